@@ -186,6 +186,7 @@ type Outcome struct {
 	OutageMs  Millis           `json:"outage_ms"` // -1: not measured
 	ReadyMs   Millis           `json:"ready_ms"`
 	TookMs    Millis           `json:"took_ms"`
+	Lost      *Risk            `json:"lost,omitempty"` // of a site failover: at most so much
 	Plan      *Plan            `json:"plan"`
 	Token     *Token           `json:"token"`
 	Spec      uint64           `json:"spec_version"`

@@ -16,6 +16,46 @@ type Sites interface {
 	SiteLeave(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
 	// SiteRemove takes the guests of a site out, or one of them.
 	SiteRemove(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
+	// SiteSwitchover moves a service to its other site without loss. Either site takes the order.
+	SiteSwitchover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
+	// SiteFailback is a SiteSwitchover to the service's first site.
+	SiteFailback(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
+	// SiteFailover takes a service from a site that is off. The surviving site takes the order.
+	SiteFailover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
+	// SiteClaim lets a site that was off serve again although it reaches no other site.
+	SiteClaim(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
+}
+
+// SiteMoveRequest changes which site serves a service.
+type SiteMoveRequest struct {
+	Order
+	Service     string       `json:"service"`
+	All         bool         `json:"all"`
+	To          string       `json:"to"`           // a site; "": the one that does not hold the service
+	VerifiedOff List[string] `json:"verified_off"` // parties that the operator declares off; see Plan.VerifiedOff
+}
+
+// States of a service that has two sites, as one of them sees it.
+const (
+	SiteHere        = "here"
+	SiteAway        = "away"
+	SiteMoving      = "moving"
+	SiteUnconfirmed = "unconfirmed" // this site was off, and nobody has told it who holds the service
+)
+
+// SiteService says which site holds a service, and what the loss of that site would mean.
+type SiteService struct {
+	Name     string       `json:"name"`
+	State    string       `json:"state"` // see SiteHere
+	Holder   string       `json:"holder"`
+	Home     string       `json:"home"`  // its first site, where a failback leads
+	Other    string       `json:"other"` // the site that does not hold it
+	Active   string       `json:"active"`
+	Term     uint64       `json:"term"`
+	Failover string       `json:"failover"`         // manual, automatic
+	LossMs   Millis       `json:"possible_loss_ms"` // if Holder were lost now; -1: not known
+	IfLost   string       `json:"if_lost"`          // what happens then
+	Notes    List[string] `json:"notes"`
 }
 
 // SiteRequest is an order about another site.
@@ -34,11 +74,13 @@ type SiteQuery struct {
 
 // SiteStatus is what is known of other sites.
 type SiteStatus struct {
-	At     Time           `json:"at"`
-	Node   string         `json:"node"`
-	Links  List[SiteLink] `json:"links"`
-	Copies List[SiteCopy] `json:"copies"`
-	Next   List[string]   `json:"next"`
+	At       Time              `json:"at"`
+	Node     string            `json:"node"`
+	Site     string            `json:"site"` // of the node that answers
+	Services List[SiteService] `json:"services"`
+	Links    List[SiteLink]    `json:"links"`
+	Copies   List[SiteCopy]    `json:"copies"`
+	Next     List[string]      `json:"next"`
 }
 
 // SiteLink is a node that is a guest elsewhere: one of another site here, or this one there.
@@ -74,6 +116,11 @@ const (
 	pathSiteJoin   = "/v1/sites/join"
 	pathSiteLeave  = "/v1/sites/leave"
 	pathSiteRemove = "/v1/sites/remove"
+
+	pathSiteSwitchover = "/v1/sites/switchover"
+	pathSiteFailback   = "/v1/sites/failback"
+	pathSiteFailover   = "/v1/sites/failover"
+	pathSiteClaim      = "/v1/sites/claim"
 )
 
 func (s *Server) routeSites(mux *http.ServeMux) {
@@ -85,6 +132,10 @@ func (s *Server) routeSites(mux *http.ServeMux) {
 	order(mux, pathSiteJoin, b.SiteJoin)
 	order(mux, pathSiteLeave, b.SiteLeave)
 	order(mux, pathSiteRemove, b.SiteRemove)
+	order(mux, pathSiteSwitchover, b.SiteSwitchover)
+	order(mux, pathSiteFailback, b.SiteFailback)
+	order(mux, pathSiteFailover, b.SiteFailover)
+	order(mux, pathSiteClaim, b.SiteClaim)
 }
 
 func (c *Client) SiteInvite(ctx context.Context, r SiteRequest, p Progress) (*Token, error) {
@@ -109,4 +160,20 @@ func (c *Client) SiteLeave(ctx context.Context, r SiteRequest, p Progress) (*Out
 
 func (c *Client) SiteRemove(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error) {
 	return send[Outcome](ctx, c, pathSiteRemove, r, p)
+}
+
+func (c *Client) SiteSwitchover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
+	return send[Outcome](ctx, c, pathSiteSwitchover, r, p)
+}
+
+func (c *Client) SiteFailback(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
+	return send[Outcome](ctx, c, pathSiteFailback, r, p)
+}
+
+func (c *Client) SiteFailover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
+	return send[Outcome](ctx, c, pathSiteFailover, r, p)
+}
+
+func (c *Client) SiteClaim(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
+	return send[Outcome](ctx, c, pathSiteClaim, r, p)
 }

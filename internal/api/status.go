@@ -33,6 +33,7 @@ const (
 	StateSuspended = "suspended"
 	StateHeld      = "held"
 	StateFailed    = "failed"
+	StateAway      = "away" // another site holds it: Service.Site
 )
 
 // States of a member.
@@ -133,6 +134,7 @@ type Service struct {
 	Standby           string           `json:"standby"`         // "" when none
 	StandbyState      string           `json:"standby_state"`   // in-sync, resync, behind, down, ""
 	Nodes             List[string]     `json:"nodes"`
+	Site              string           `json:"site,omitempty"` // that holds it, if it has two
 	Epoch             uint64           `json:"epoch"`
 	Since             Time             `json:"since"` // of the state
 	PausedUntil       Time             `json:"paused_until"`
