@@ -39,6 +39,7 @@ type ServiceSpec struct {
 	SiteFailover  string        `json:"site_failover"`
 	FailbackAfter time.Duration `json:"failback_after"`
 	MaxLoss       time.Duration `json:"max_loss"`
+	SiteTimeout   time.Duration `json:"site_timeout,omitempty"` // see TicketTime
 	Approvers     []string      `json:"approvers,omitempty"`
 	Requires      []string      `json:"requires,omitempty"`
 	Apart         []string      `json:"apart,omitempty"`
@@ -50,7 +51,10 @@ type ServiceSpec struct {
 	AloneAck      string        `json:"alone_ack"`
 	WitnessLost   string        `json:"witness_lost"` // protect, hold
 	Fence         string        `json:"fence"`
-	VIPs          []VIPSpec     `json:"vips,omitempty"`
+	VIPs          []VIPSpec     `json:"vips,omitempty"`     // of this site
+	FarVIPs       []VIPSpec     `json:"far_vips,omitempty"` // that only the other site takes
+	Home          string        `json:"home,omitempty"`     // the site whose nodes the block lists; "": this one
+	DNS           []DNSSpec     `json:"dns,omitempty"`
 	Volumes       []VolumeSpec  `json:"volumes,omitempty"`
 	Remotes       []RemoteSpec  `json:"remotes,omitempty"`
 	Memories      []MemorySpec  `json:"memories,omitempty"`

@@ -31,7 +31,20 @@ func Diff(old, new *cluster.Spec) []Change {
 	}
 	var c comparison
 	c.blocks(Root(), fresh(old), fresh(new), "", "")
+	for _, is := range fresh(new).Services {
+		if was := fresh(old).Service(is.Name); was != nil {
+			c.note(is.Name, "addresses of the other site", prefixList(was.FarVIPs), prefixList(is.FarVIPs), Live)
+		}
+	}
 	return c.changes
+}
+
+func prefixList(vips []cluster.VIPSpec) string {
+	var out []string
+	for _, v := range vips {
+		out = append(out, v.Prefix.String())
+	}
+	return strings.Join(out, ", ")
 }
 
 // DiffService compares two compiled specs of one service.

@@ -34,6 +34,8 @@ type decoder struct {
 	pos          map[string]hcl.Range // of keys, list items and labels, by path
 	members      []Member
 	knowsMembers bool
+	site         string // see AtSite
+	noArbiter    bool
 }
 
 // Parse compiles the text of a spec, all defaults filled in. It returns either a spec, or everything that is wrong with
@@ -396,6 +398,8 @@ func (b *Block) labelExample() string {
 		return `"10.0.0.50/24"`
 	case SiteLabel:
 		return `"lyon"`
+	case DomainLabel:
+		return `"db.example.org"`
 	}
 	return `"name"`
 }

@@ -30,10 +30,12 @@ func (d *decoder) references(s *cluster.Spec) {
 	}
 	for i := range s.Services {
 		sv := &s.Services[i]
+		d.mirror(s, sv)
 		d.nodes(sv)
 		d.run(sv)
 		d.checks(sv)
 		d.regions(sv)
+		d.siteFailover(sv)
 		if len(sv.Remotes) > 0 && len(sv.Volumes) == 0 && sv.Run != "everywhere" {
 			d.refer(sv, "/remote/"+sv.Remotes[0].Site, "there is no volume of which another site could hold a copy", "add a volume, or remove it")
 		}
@@ -44,8 +46,10 @@ func (d *decoder) references(s *cluster.Spec) {
 	d.apartness(s)
 	d.sites(s)
 	d.vips(s)
+	d.domains(s)
 	d.paths(s)
 	d.bounds(s)
+	d.keepOwnVIPs(s)
 }
 
 // regions wants a member to be in sync one day: a service has one in-sync set for files and regions, and where every volume is async there is nobody in it but the active.
@@ -342,72 +346,6 @@ func together(s *cluster.Spec, sv *cluster.ServiceSpec) []string {
 		}
 	}
 	return out
-}
-
-// sites checks the names of sites, when it is known who is where.
-func (d *decoder) sites(s *cluster.Spec) {
-	if !d.knowsMembers {
-		return
-	}
-	var known []string
-	for _, m := range d.members {
-		site := m.Site
-		if n, ok := s.Nodes[m.Name]; ok && m.Role == cluster.RoleNode {
-			site = n.Site
-		}
-		if site == "" {
-			site = "default"
-		}
-		if m.Role == cluster.RoleNode && !contains(known, site) {
-			known = append(known, site)
-		}
-	}
-	sort.Strings(known)
-	say := func(sv *cluster.ServiceSpec, path, site string) {
-		if !contains(known, site) {
-			d.refer(sv, path, fmt.Sprintf("no node is at site %q", site), "sites with nodes: "+strings.Join(known, ", "))
-		}
-	}
-	for i := range s.Services {
-		sv := &s.Services[i]
-		for _, v := range sv.VIPs {
-			for k, site := range v.Sites {
-				say(sv, "/vip/"+v.Prefix.String()+"/sites/"+strconv.Itoa(k), site)
-			}
-		}
-		for j := range sv.Remotes {
-			d.remote(sv, &sv.Remotes[j])
-		}
-	}
-}
-
-// remote wants guests to be there for each copy at another site.
-func (d *decoder) remote(sv *cluster.ServiceSpec, r *cluster.RemoteSpec) {
-	var sites, there []string
-	for _, m := range d.members {
-		if m.Role == cluster.RoleGuest && !contains(sites, m.Site) {
-			sites = append(sites, m.Site)
-		}
-		if m.Role == cluster.RoleGuest && m.Site == r.Site {
-			there = append(there, m.Name)
-		}
-	}
-	sort.Strings(sites)
-	sort.Strings(there)
-	path := "/remote/" + r.Site
-	if len(there) == 0 {
-		remedy := "let a node of that site join as a guest first"
-		if len(sites) > 0 {
-			remedy = "sites with guests: " + strings.Join(sites, ", ") + "; or " + remedy
-		}
-		d.refer(sv, path, fmt.Sprintf("no node of a site %q is a guest of this cluster", r.Site), remedy)
-		return
-	}
-	for i, n := range r.Nodes {
-		if !contains(there, n) {
-			d.refer(sv, path+"/nodes/"+strconv.Itoa(i), fmt.Sprintf("%s is no guest from site %q", n, r.Site), "guests from there: "+strings.Join(there, ", "))
-		}
-	}
 }
 
 // vips finds addresses that two would own.

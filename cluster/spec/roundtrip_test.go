@@ -52,6 +52,8 @@ func (g *drawing) blocks(parent *Block, v any) {
 			label := ""
 			switch b.Label {
 			case NoLabel:
+			case DomainLabel:
+				label = fmt.Sprintf("n%d.example.org", g.serial)
 			case CIDRLabel:
 				label = rapid.SampledFrom([]string{"10.1.%d.50/24", "2001:db8:%x::50/64", "172.16.%d.9/30"}).Draw(g.t, "vip")
 				label = fmt.Sprintf(label, g.serial)
@@ -178,7 +180,7 @@ func (g *drawing) word(k *Key) string {
 	case "requires", "apart":
 		return "none" // settled later
 	}
-	s, err := strconv.Unquote(k.Example)
+	s, err := strconv.Unquote(strings.Trim(k.Example, "[]"))
 	if err != nil {
 		panic(k.Name + ": " + k.Example)
 	}
@@ -211,6 +213,18 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 		for i := range sv.Processes {
 			sv.Processes[i].Standby, sv.Processes[i].Promote = "cold", nil
 		}
+	}
+	if len(sv.Remotes) == 0 {
+		sv.SiteFailover, sv.MaxLoss, sv.SiteTimeout = "manual", 0, 0
+	} else if sv.SiteFailover == "automatic" {
+		sv.MaxLoss = max(sv.MaxLoss, cluster.MinMaxLoss)
+	}
+	sv.VIPs = slices.DeleteFunc(sv.VIPs, func(v cluster.VIPSpec) bool { return v.Interface == "lo" })
+	if len(sv.VIPs) == 0 {
+		sv.VIPs = nil
+	}
+	if len(sv.VIPsAt("")) == 0 {
+		sv.DNS = nil // some site may have no address
 	}
 	if _, err := strconv.Atoi(sv.Healthy); err == nil && len(sv.Checks) == 0 {
 		sv.Healthy = "any"

@@ -55,6 +55,8 @@ func (b *Block) labelledSchema() object {
 	switch b.Label {
 	case NoLabel:
 		return s
+	case DomainLabel:
+		return object{"type": "object", "additionalProperties": s, "propertyNames": object{"pattern": domainRE.String()}}
 	case CIDRLabel:
 		return object{"type": "object", "additionalProperties": s, "propertyNames": object{"pattern": "^[0-9A-Fa-f:.]+/[0-9]{1,3}$"}}
 	}

@@ -223,13 +223,7 @@ func dnsSyntax(s string) (string, *wrong) {
 	if !has {
 		return name + "@127.0.0.1:53", nil
 	}
-	if a, err := netip.ParseAddr(strings.Trim(server, "[]")); err == nil {
-		return name + "@" + netip.AddrPortFrom(a, 53).String(), nil
-	}
-	if !strings.Contains(server, ":") {
-		server += ":53"
-	}
-	server, w := hostPortSyntax(server)
+	server, w := nameServerSyntax(server)
 	if w != nil {
 		return "", w
 	}

@@ -61,10 +61,11 @@ type Cond struct {
 type Label string
 
 const (
-	NoLabel   Label = ""
-	NameLabel Label = "NAME"
-	CIDRLabel Label = "CIDR"
-	SiteLabel Label = "SITE"
+	NoLabel     Label = ""
+	NameLabel   Label = "NAME"
+	CIDRLabel   Label = "CIDR"
+	SiteLabel   Label = "SITE"
+	DomainLabel Label = "DOMAIN"
 )
 
 // Block is one kind of block: its keys and what may stand in it.
@@ -251,6 +252,8 @@ func canonicalLabel(l Label, s string) (string, *wrong) {
 	switch l {
 	case CIDRLabel:
 		return vipSyntax(s)
+	case DomainLabel:
+		return domainSyntax(s)
 	case SiteLabel:
 		return siteSyntax(s)
 	default:

@@ -20,8 +20,7 @@ type Limit struct {
 // NotYet is what this version reads in a spec and cannot run. Refusals, warnings and the description of the language all follow it.
 func NotYet() []Limit {
 	const later = "leave it out: this version does not run it yet"
-	l := []Limit{{Block: "remote", Key: "mode", Why: "leave it out: no write waits for another site in this version"}, {Block: "service", Key: "fence", Why: later}, {Block: "service", Key: "site_failover", Why: later},
-		{Block: "service", Key: "max_loss", Why: later}, {Block: "vip", Key: "sites", Why: later}}
+	l := []Limit{{Block: "remote", Key: "mode", Why: "leave it out: no write waits for another site in this version"}, {Block: "service", Key: "fence", Why: later}}
 	l = append(l, Limit{Block: "process", Key: "ocf", Why: "use start = [...] or systemd = \"...\": this version runs no agents"})
 	for _, kind := range []string{"mysql", "rpc", "ocf"} {
 		l = append(l, Limit{Block: "check", Key: kind, Why: "use tcp, or exec with a program that asks it"})

@@ -44,7 +44,8 @@ service "db" {
   failback        = "automatic"
   site_failover   = "automatic"
   failback_after  = "5m"
-  max_loss        = "2s"
+  max_loss        = "8s"
+  site_timeout    = "10s"
   approvers       = ["alice", "bob"]
   requires        = ["proxy"]
   apart           = ["batch"]
@@ -83,6 +84,13 @@ service "db" {
   volume "log" {
     path = "/srv/log"
     mode = "sync-on-fsync"
+  }
+
+  dns "db.example.org" {
+    server    = "10.0.0.2"
+    key       = "/etc/hanode/db.key"
+    ttl       = "5s"
+    read_back = ["10.0.0.3:5353"]
   }
 
   remote "lyon" {

@@ -1,0 +1,49 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// DefaultSiteTimeout is the life of a ticket where the spec names none.
+	DefaultSiteTimeout = 30 * time.Second
+	// MinMaxLoss is the least max_loss of an automatic site failover. A site that is cut off takes
+	// writes for some seconds before it notices.
+	MinMaxLoss = 5 * time.Second
+)
+
+// DNSSpec is a dns block: a name that follows the service from site to site.
+type DNSSpec struct {
+	Name     string        `json:"name"`                // in lower case, without the last dot
+	Server   string        `json:"server"`              // host:port that takes updates
+	Key      string        `json:"key"`                 // path of the TSIG key on each node
+	TTL      time.Duration `json:"ttl"`                 // whole seconds
+	ReadBack []string      `json:"read_back,omitempty"` // host:port; none: the zone's name servers
+}
+
+// TicketTime is how long a site may serve after the last renewal that another party acknowledged.
+func (s *ServiceSpec) TicketTime() time.Duration {
+	if s.SiteTimeout == 0 {
+		return DefaultSiteTimeout
+	}
+	return s.SiteTimeout
+}
+
+// VIPsAt are the addresses of the service at a site.
+func (s *ServiceSpec) VIPsAt(site string) (out []VIPSpec) {
+	for _, v := range slices.Concat(s.VIPs, s.FarVIPs) {
+		if len(v.Sites) == 0 || slices.Contains(v.Sites, site) {
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
+// UsesSites says whether the service has something that a version without sites would ignore.
+func (s *ServiceSpec) UsesSites() bool {
+	return len(s.Remotes) > 0 || len(s.DNS) > 0 ||
+		slices.ContainsFunc(s.VIPs, func(v VIPSpec) bool { return len(v.Sites) > 0 }) ||
+		slices.ContainsFunc(s.Hooks, func(h HookSpec) bool { return strings.HasSuffix(h.At, "-site") })
+}

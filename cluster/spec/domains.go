@@ -1,0 +1,87 @@
+package spec
+
+import (
+	"fmt"
+	"net/netip"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+func dnsBlock() *Block {
+	type D = cluster.DNSSpec
+	return listed(&Block{
+		Name: "dns", Label: DomainLabel, Class: Live, Doc: "a name whose A and AAAA records are the addresses of the site that serves",
+		Keys: []Key{
+			{Name: "server", Type: String, Required: true, Class: Live, Example: `"10.0.0.2"`, syntax: nameServerSyntax,
+				Doc:   "the name server that takes updates of the zone by RFC 2136: host or host:port",
+				field: at(func(n *D) any { return &n.Server })},
+			{Name: "key", Type: String, Required: true, Class: Live, Example: `"/etc/hanode/db.key"`, syntax: keyFileSyntax,
+				Doc:   "the file with the TSIG key, as tsig-keygen writes it, on every node",
+				field: at(func(n *D) any { return &n.Key })},
+			{Name: "ttl", Type: Duration, Default: 30 * time.Second, Min: 1000 * ms, Max: day, Class: Live,
+				Doc:   "how long caches may keep the records, rounded down to seconds",
+				field: at(func(n *D) any { return &n.TTL })},
+			{Name: "read_back", Type: List, Class: Live, Example: `["10.0.0.3"]`, syntax: nameServerSyntax,
+				Doc:   "the other servers that must give the new answer; by default those of the zone's NS records",
+				field: at(func(n *D) any { return &n.ReadBack })},
+		},
+	}, func(s *cluster.ServiceSpec) *[]D { return &s.DNS }, func(n *D) *string { return &n.Name })
+}
+
+var wholeNameRE = regexp.MustCompile(`^([a-z0-9_-]{1,63}\.)+[a-z0-9-]{1,63}$`)
+
+// maxDomain leaves room for the label of the guard record within the 253 characters of a name.
+const maxDomain = 253 - len("_hanode.")
+
+func domainSyntax(s string) (string, *wrong) {
+	name := strings.ToLower(strings.TrimSuffix(s, "."))
+	if !wholeNameRE.MatchString(name) || dottedRE.MatchString(name) || len(name) > maxDomain {
+		return "", &wrong{fmt.Sprintf("%q is not a whole DNS name", short(s)), `write it with its zone and in ASCII, such as "db.example.org"`}
+	}
+	return name, nil
+}
+
+// nameServerSyntax is a host with a port, which is 53 if it is left out.
+func nameServerSyntax(s string) (string, *wrong) {
+	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
+		return netip.AddrPortFrom(a, 53).String(), nil
+	}
+	if !strings.Contains(s, ":") {
+		s += ":53"
+	}
+	return hostPortSyntax(s)
+}
+
+func keyFileSyntax(s string) (string, *wrong) {
+	if !strings.HasPrefix(s, "/") || strings.HasSuffix(s, "=") {
+		return "", &wrong{"key is not the whole path of a file", `a secret does not belong in the spec: put it in a file on each node, and write key = "/etc/hanode/db.key"`}
+	}
+	return pathSyntax(s)
+}
+
+// domains wants each name to belong to one service, which has an address for it at each site.
+func (d *decoder) domains(s *cluster.Spec) {
+	owner := map[string]string{}
+	for i := range s.Services {
+		sv := &s.Services[i]
+		for _, n := range sv.DNS {
+			path := "/dns/" + n.Name
+			if other, taken := owner[n.Name]; taken {
+				d.refer(sv, path, fmt.Sprintf("%s is a name of service %s already", n.Name, other), "a name belongs to one service: remove one of them")
+			}
+			owner[n.Name] = sv.Name
+			if here, _ := splitVIPs(sv); len(here) == 0 {
+				d.refer(sv, path, "the service has no address here for "+n.Name, "add a vip, or remove the dns block")
+				continue
+			}
+			for _, r := range sv.Remotes {
+				if len(sv.VIPsAt(r.Site)) == 0 {
+					d.refer(sv, path, fmt.Sprintf("the service has no address at %s for %s", r.Site, n.Name), fmt.Sprintf("add a vip with sites = [%q]", r.Site))
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package spec
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+const twoSites = `service "db" {
+  nodes         = ["a", "b"]
+  site_failover = "automatic"
+  max_loss      = "10s"
+  vip "10.1.0.50/24" { sites = ["paris"] }
+  vip "10.2.0.50/24" { sites = ["lyon"] }
+  volume "data" { path = "/srv/data" }
+  remote "lyon" { nodes = ["c"] }
+}
+`
+
+func TestTheOtherSiteRunsTheMirrorOfAService(t *testing.T) {
+	paris := mustParse(t, twoSites, AtSite("paris")).Services[0]
+	const own = "# of lyon\nservice \"web\" { nodes = [\"c\"] }\n"
+	text := WithBlock([]byte(own), "db", []byte(`service "db" {}`))
+	text = WithBlock(text, "db", BlockOf([]byte(own+twoSites), "db"))
+	if string(text) != own+"\n"+twoSites || BlockOf(WithBlock(text, "db", nil), "db") != nil {
+		t.Errorf("the site's own text has changed:\n%s", text)
+	}
+	members := WithMembers(Member{Name: "c", Role: cluster.RoleNode},
+		Member{Name: "a", Role: cluster.RoleGuest, Site: "paris"})
+	lyon := mustParse(t, string(text), members, AtSite("lyon")).Service("db")
+	if len(paris.VIPs) != 1 || paris.VIPs[0].Sites[0] != "paris" || !reflect.DeepEqual(paris.VIPs, lyon.FarVIPs) || !reflect.DeepEqual(lyon.VIPs, paris.FarVIPs) {
+		t.Errorf("paris takes %v, lyon %v", paris.VIPs, lyon.VIPs)
+	}
+	if paris.Home != "" || lyon.Home != "paris" || !reflect.DeepEqual(lyon.Nodes, []string{"c"}) || lyon.RemoteOf("b", "paris") == nil {
+		t.Errorf("at lyon: %+v", lyon)
+	}
+}
+
+func TestAnAutomaticSiteFailoverNeedsAnArbiter(t *testing.T) {
+	_, ds := Parse("x.hcl", []byte(twoSites), WithArbiter(false))
+	if len(ds) != 1 || ds[0].Line != 3 || !strings.Contains(ds[0].What, "no arbiter") {
+		t.Errorf("%v", ds)
+	}
+}
