@@ -53,6 +53,7 @@ type NewService struct {
 	Nodes   []string
 	VIPs    []string
 	Device  string // the interface of the addresses; "": the one whose network they are in
+	Unit    string // a unit of systemd, in the place of Command
 	Command []string
 	User    string
 	Port    int // somebody must accept connections there; 0: nothing is checked
@@ -68,6 +69,9 @@ func (s NewService) With(text string) string {
 			continue
 		}
 		fmt.Fprintf(&b, "\nvip %s {\ninterface = %s\n}\n", quote(a), quote(s.Device))
+	}
+	if s.Unit != "" {
+		fmt.Fprintf(&b, "\nprocess %s {\nsystemd = %s\n}\n", quote(s.Name), quote(s.Unit))
 	}
 	if len(s.Command) > 0 {
 		fmt.Fprintf(&b, "\nprocess %s {\nstart = %s\n", quote(s.Name), quoteList(s.Command))
