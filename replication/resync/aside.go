@@ -65,6 +65,9 @@ type Set struct {
 	Kept       int64            `json:"kept_bytes"`
 	Omitted    int              `json:"omitted"` // files whose content was not kept
 	Files      []AsideFile      `json:"files"`
+
+	// Quiet is a time after which no file without AtFork was changed before the fork; 0: not known.
+	Quiet int64 `json:"quiet,omitempty"`
 }
 
 // AsideFile is one inode that the operations touch.
@@ -83,6 +86,7 @@ type AsideFile struct {
 	Operations map[string]int `json:"operations"`
 	Kept       bool           `json:"kept"`
 	Omitted    string         `json:"omitted,omitempty"` // why the content was not kept
+	AtFork     int64          `json:"at_fork,omitempty"` // its change time at the fork; 0: see Set.Quiet
 }
 
 type fileKey struct {
@@ -133,6 +137,7 @@ func setAside(ctx context.Context, opt AsideOptions) (Set, error) {
 			return s, os.RemoveAll(a.dir)
 		}
 	}
+	a.noteFork()
 	if err := a.paths(ctx); err != nil {
 		return Set{}, err
 	}
