@@ -126,6 +126,7 @@ type State struct {
 	Sub     string
 	File    string // enabled, disabled, static, ...
 	Kind    string // the Type of a service
+	PAM     string // PAMName
 	Remains bool   // RemainAfterExit
 	Result  string // of its last run: success, exit-code, signal, ...
 	Job     bool   // one is in line or under way
@@ -147,7 +148,7 @@ func Look(ctx context.Context, name string) (State, error) {
 	}
 	s := State{Load: as[string](p, "LoadState"), Active: as[string](p, "ActiveState"), Sub: as[string](p, "SubState"), File: as[string](p, "UnitFileState"), Kind: as[string](p, "Type"),
 		Remains: as[bool](p, "RemainAfterExit"), Result: as[string](p, "Result"), Main: int(as[uint32](p, "MainPID")), Run: fmt.Sprintf("%x", as[[]byte](p, "InvocationID")),
-		Group: as[string](p, "ControlGroup"), Starts: as[[]string](p, "TriggeredBy")}
+		PAM: as[string](p, "PAMName"), Group: as[string](p, "ControlGroup"), Starts: as[[]string](p, "TriggeredBy")}
 	if j := as[[]any](p, "Job"); len(j) > 0 {
 		id, _ := j[0].(uint32)
 		s.Job = id != 0

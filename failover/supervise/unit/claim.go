@@ -22,7 +22,7 @@ const runtimeUnits = "/run/systemd/system"
 // leaves is where a file for each unit stands that may run now: see MayStart.
 const leaves = "/run/hanode/units"
 
-const dropIn = "zz-hanode.conf" // behind those of people
+const dropIn = "zzzz-hanode.conf" // the last one wins, and people call theirs zz-override.conf
 
 // Claim says whose a unit is to be.
 type Claim struct {
@@ -123,8 +123,8 @@ StartLimitIntervalSec=0
 [Service]
 Slice=%s
 Restart=no
-ExecCondition=+%s %s %s %s %s
-`, c.Service, c.Slice, execWord(c.Self), launch.Subcommand, Condition, execWord(leaveOf(c.Unit)), c.Service)
+ExecCondition=+%s %s %s %s %s %s
+`, c.Service, c.Slice, execWord(c.Self), launch.Subcommand, Condition, execWord(leaveOf(c.Unit)), c.Service, execWord(c.Slice))
 }
 
 // execWord is a word of a command line in a unit (systemd.service(5)).

@@ -3,6 +3,7 @@ package unit
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/hanode/hanode/internal/page"
 	"github.com/hanode/hanode/internal/rt"
@@ -12,10 +13,14 @@ import (
 const Condition = "--may-start"
 
 // MayStart answers systemd, which asks before each start of a unit that is ours: by our order, by a person's, and by that of a socket, a timer or another unit. args are the
-// file by which the daemon allows the start, and the name of the service. The daemon may hang or be gone by now, and so the deadline page has the last word.
+// file by which the daemon allows the start, the name of the service, and the slice. The daemon may hang or be gone by now, and so the deadline page has the last word.
 func MayStart(args []string) error {
-	if len(args) != 2 {
+	if len(args) != 3 {
 		return fmt.Errorf("%s is for systemd's use", Condition)
+	}
+	// systemd asks from within the unit's cgroup. Outside the slice the guard would not find it.
+	if own, err := os.ReadFile("/proc/self/cgroup"); err != nil || !strings.Contains(string(own), "/"+args[2]+"/") {
+		return fmt.Errorf("hanode could not fence this unit outside %s: remove the later Slice= that systemctl cat shows", args[2])
 	}
 	no := fmt.Errorf("hanode runs this unit for its service %s, which is not active here: hanode status, hanode switchover %s", args[1], args[1])
 	b, err := os.ReadFile(args[0])

@@ -47,6 +47,9 @@ func Obstacles(name string) (out []Obstacle) {
 			say("systemctl disable --now "+other, "%s starts %s by itself, and is enabled", other, name)
 		}
 	}
+	if s.PAM != "" {
+		say("systemctl edit "+name+", and set PAMName= to nothing", "%s opens a login session (PAMName=%s): its processes would leave the cgroup that is killed at the end of a lease", name, s.PAM)
+	}
 	if s.Kind == "oneshot" || s.Remains {
 		say("name the unit that runs the program (postgresql@15-main.service instead of postgresql.service), or write a hook", "%s stays active without a process (Type=%s): what it has done could not be ended with a lease", name, s.Kind)
 	}

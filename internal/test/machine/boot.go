@@ -23,6 +23,9 @@ const bootLimit = 60 * time.Second
 
 // container puts the machine together in a mount namespace of its own, and becomes its parent. Below /run/systemd nspawn keeps
 // files about its machines, which are nobody else's business.
+//
+// The machine cannot reboot anything, and /proc/sys (but for its own network) and sysrq are
+// read-only. A real-time thread that spins is killed before it starves the host.
 const container = `set -e
 base=$1 dir=$2 net=$3 group=$4 name=$5
 mount -t tmpfs tmpfs /run/systemd
@@ -35,7 +38,7 @@ echo $$ >"$group/cgroup.procs"
 export SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
 exec unshare --pid --fork --kill-child --mount-proc systemd-nspawn --quiet --directory="$dir/root" --machine="$name" --register=no --keep-unit \
   --capability=CAP_NET_ADMIN,CAP_IPC_LOCK,CAP_BPF,CAP_PERFMON,CAP_SYS_RESOURCE,CAP_DAC_READ_SEARCH --system-call-filter='bpf perf_event_open open_by_handle_at' --network-namespace-path=/run/systemd/net --resolv-conf=off --timezone=off \
-  --bind=/dev/fuse --console=pipe --boot
+  --drop-capability=CAP_SYS_BOOT --rlimit=RLIMIT_RTTIME=5s --bind=/dev/fuse --console=pipe --boot
 `
 
 // Boot starts the machine, and returns when systemd has started everything on it.
@@ -68,9 +71,9 @@ func (m *Machine) plug() {
 		m.t.Fatalf("%s runs already", m.Name)
 	}
 	m.boots++
-	m.host = nstest.New(m.t)
+	m.host = nstest.New(m.owner)
 	m.port = fmt.Sprintf("m%d", m.number)
-	nstest.Plug(m.t, m.sw, m.port, m.host, "eth0", nstest.HostMAC(m.number))
+	nstest.Plug(m.owner, m.sw, m.port, m.host, "eth0", nstest.HostMAC(m.number))
 	m.host.Addr("eth0", m.Addr.String()+"/24")
 }
 
@@ -100,7 +103,7 @@ func (m *Machine) boot() error {
 	if err := <-started; err != nil {
 		return fmt.Errorf("boot %s: %w", m.Name, err)
 	}
-	m.t.Cleanup(m.end)
+	m.owner.Cleanup(m.end)
 	return m.booted()
 }
 
@@ -148,7 +151,7 @@ func (m *Machine) end() {
 	if m.group == nil {
 		return
 	}
-	if m.t.Failed() {
+	if m.t.Failed() && m.init != 0 {
 		syscall.Kill(m.init, syscall.SIGCONT)
 		out, _ := m.Try("journalctl", "--no-pager", "-o", "short-precise", "-n", "40")
 		m.t.Logf("the journal of %s:\n%s", m.Name, out)

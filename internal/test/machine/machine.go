@@ -2,8 +2,8 @@
 // a test in namespaces cannot show, such as units, jobs, boots and logins by ssh.
 //
 // A machine is a container of systemd-nspawn. Its disk is an overlay over a root that mmdebstrap made once, and which lies in
-// the user's cache folder. The test is skipped, with a sentence, where it is not root or where these programs or the package
-// archive are missing.
+// the user's cache folder. The test is skipped, with a sentence, unless HANODE_MACHINES is set, and where it is not root
+// or these programs are missing.
 //
 // Everything of a machine ends with the test, even if that is killed: its processes are in one pid namespace, which dies with
 // its parent, and its mounts are in a mount namespace of their own. The machine that the test runs on has no new mount, name
@@ -22,6 +22,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -35,7 +36,8 @@ type Machine struct {
 	Name string
 	Addr netip.Addr // of eth0, in 10.77.0.0/24
 
-	t      testing.TB
+	t      testing.TB // which a command fails
+	owner  testing.TB // with which the machine ends
 	sw     *nstest.NS
 	number int
 	base   string // the root that all machines share, never written to
@@ -61,6 +63,9 @@ func Start(t testing.TB, names ...string) []*Machine {
 // its own in the cache.
 func StartWith(t testing.TB, more []string, names ...string) []*Machine {
 	t.Helper()
+	if os.Getenv("HANODE_MACHINES") == "" {
+		t.Skip("downloads Debian and boots it in containers: make test-machines")
+	}
 	nstest.NeedRoot(t)
 	base := root(t, more)
 	sw := nstest.Switch(t)
@@ -68,7 +73,7 @@ func StartWith(t testing.TB, more []string, names ...string) []*Machine {
 	var ms []*Machine
 	hosts := "127.0.0.1 localhost\n::1 localhost\n"
 	for i, name := range names {
-		m := &Machine{Name: name, Addr: netip.AddrFrom4([4]byte{10, 77, 0, byte(i + 1)}), t: t, sw: sw, number: i, base: base, dir: t.TempDir()}
+		m := &Machine{Name: name, Addr: netip.AddrFrom4([4]byte{10, 77, 0, byte(i + 1)}), t: t, owner: t, sw: sw, number: i, base: base, dir: t.TempDir()}
 		hosts += m.Addr.String() + " " + name + "\n"
 		ms = append(ms, m)
 	}
@@ -77,6 +82,15 @@ func StartWith(t testing.TB, more []string, names ...string) []*Machine {
 	}
 	bootAll(t, ms)
 	return ms
+}
+
+// ReportTo has commands on these machines fail a subtest, until that ends, and not the test that
+// started them.
+func ReportTo(t testing.TB, ms []*Machine) {
+	for _, m := range ms {
+		m.t = t
+		t.Cleanup(func() { m.t = m.owner })
+	}
 }
 
 // furnish writes what a new machine has besides its packages.
@@ -189,8 +203,16 @@ func (m *Machine) write(path string, b []byte, mode os.FileMode) {
 	}
 }
 
-// Init is process 1 of the machine, by its number out here: to be stopped and continued by a signal.
-func (m *Machine) Init() int { return m.init }
+// SignalInit signals process 1 from outside the machine, the only place from where it can be stopped.
+func (m *Machine) SignalInit(sig syscall.Signal) {
+	m.t.Helper()
+	if m.init == 0 {
+		m.t.Fatalf("%s does not run", m.Name)
+	}
+	if err := syscall.Kill(m.init, sig); err != nil {
+		m.t.Fatal(err)
+	}
+}
 
 // Cut pulls the cable of eth0; Join plugs it in again.
 func (m *Machine) Cut()  { m.sw.Down(m.port) }
@@ -208,6 +230,7 @@ func (m *Machine) Neighbour(prefix string) *nstest.NS {
 // Die ends everything on the machine at once, as when its power fails. What was written stays. Boot starts it again.
 func (m *Machine) Die() {
 	m.t.Helper()
+	m.Cut() // or the kernel would say goodbye on each connection
 	if err := m.die(); err != nil {
 		m.t.Fatalf("%s: %v", m.Name, err)
 	}
@@ -247,7 +270,7 @@ func (m *Machine) die() error {
 	if err := all.WaitEmpty(ctx); err != nil {
 		return err
 	}
-	m.group = nil
+	m.group, m.init = nil, 0
 	// The namespace with its addresses and rules goes with the test; without a cable it is nobody.
 	if err := m.sw.Netlink().LinkDel(m.sw.LinkByName(m.port)); err != nil {
 		return err

@@ -20,6 +20,21 @@ func TestMachinesBootDieAndAreCutOff(t *testing.T) {
 			t.Fatal(out)
 		}
 	})
+	t.Run("the switches of the host are out of reach", func(t *testing.T) {
+		for _, fact := range []string{
+			"test ! -e /proc/sysrq-trigger || findmnt -no OPTIONS -T /proc/sysrq-trigger | grep -q ^ro,",
+			"findmnt -no OPTIONS -T /proc/sys/kernel | tail -1 | grep -q ^ro,",
+			"test ! -e /dev/watchdog",
+			"test -e /sys/fs/cgroup/cgroup.type", // the root of the host's hierarchy has none
+			"grep -q 'realtime timeout *5000000 ' /proc/$(cat /run/nginx.pid)/limits",
+			// CAP_SYS_MODULE, CAP_SYS_BOOT, CAP_SYS_TIME
+			"test $((0x$(sed -n 's/^CapBnd:.//p' /proc/1/status) & (1<<16 | 1<<22 | 1<<25))) = 0",
+		} {
+			if out, err := a.Try("sh", "-c", fact); err != nil {
+				t.Errorf("%v\n%s", err, out)
+			}
+		}
+	})
 	t.Run("root logs in by ssh, by name", func(t *testing.T) {
 		if out := a.Run("ssh", "-o", "BatchMode=yes", "b", "hostname"); !strings.HasSuffix(out, "b\n") {
 			t.Fatal(out)

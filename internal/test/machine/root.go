@@ -59,11 +59,14 @@ func root(t testing.TB, more []string) string {
 	if err := os.RemoveAll(half); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.Command("mmdebstrap", "--quiet", "--variant=minbase", "--include="+list, "--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*",
+	// The scripts of packages look for running daemons, and mmdebstrap mounts parts of /dev. In
+	// namespaces they find no process of the host, and no mount is left for RemoveAll to enter.
+	out, err := exec.Command("unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
+		"mmdebstrap", "--quiet", "--variant=minbase", "--include="+list, "--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*",
 		"--dpkgopt=path-exclude=/usr/share/locale/*", `--customize-hook=rm -f "$1"/etc/ssh/ssh_host_*`, suite, half).CombinedOutput()
 	if err != nil {
 		os.RemoveAll(half)
-		t.Skipf("needs Debian's package archive, to make a machine from: mmdebstrap: %v\n%s", err, out)
+		t.Fatalf("make a machine from Debian's package archive: mmdebstrap: %v\n%s", err, out)
 	}
 	if err := os.Rename(half, dir); err != nil {
 		t.Fatal(err)

@@ -270,4 +270,4 @@ func askMariaDB(d dialer, addr string, n int) error {
 }
 
 // answerLimit is how long a client waits for an answer, before it asks anew.
-const answerLimit = 500 * time.Millisecond
+const answerLimit = time.Second

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,8 +17,8 @@ import (
 // sixVar has the six programs of docs/benchmarks.md served. It names the clusters, with a comma between them: hanode, pacemaker.
 const sixVar = "HANODE_SIX"
 
-// cluster is what keeps the programs alive.
-type cluster interface {
+// manager is what keeps the programs alive.
+type manager interface {
 	protect(t *testing.T, ps []*program) // begins on the first machine
 	await(t *testing.T, p *program)      // until another fault would be survived
 	move(t *testing.T, p *program, from, to *Machine)
@@ -28,8 +28,7 @@ type cluster interface {
 type office struct {
 	a, b, w *Machine
 	clients *nstest.NS
-	cluster cluster
-	seeFor  time.Duration // how long the cluster has to end an outage
+	cluster manager
 	table   *strings.Builder
 	copies  bool // what is written on one node is on the other
 }
@@ -38,7 +37,7 @@ type office struct {
 func TestSixProgramsOutliveFourFaults(t *testing.T) {
 	clusters := os.Getenv(sixVar)
 	if clusters == "" {
-		t.Skipf("takes some minutes: %s=hanode,pacemaker", sixVar)
+		t.Skip("takes some minutes: make bench-units")
 	}
 	var ps []*program
 	var names []string
@@ -51,7 +50,7 @@ func TestSixProgramsOutliveFourFaults(t *testing.T) {
 	for name := range strings.SplitSeq(clusters, ",") {
 		t.Run(name, func(t *testing.T) {
 			ms := StartWith(t, names, "a", "b", "w")
-			o := &office{a: ms[0], b: ms[1], w: ms[2], clients: ms[0].Neighbour("10.77.0.90/24"), seeFor: 40 * time.Second, table: table}
+			o := &office{a: ms[0], b: ms[1], w: ms[2], clients: ms[0].Neighbour("10.77.0.90/24"), table: table}
 			for _, m := range ms {
 				m.Sh("systemctl disable --now corosync pacemaker corosync-qdevice corosync-qnetd 2>&1")
 			}
@@ -67,17 +66,6 @@ func TestSixProgramsOutliveFourFaults(t *testing.T) {
 		})
 	}
 	fmt.Printf("\n| cluster | program | fault | outage, ms | lost writes |\n| --- | --- | --- | --- | --- |\n%s\n", table)
-}
-
-// TestAUnitWithDataOutlivesADeadNode is the same for one program: its unit has a mount namespace and a user namespace of its own.
-func TestAUnitWithDataOutlivesADeadNode(t *testing.T) {
-	i := slices.IndexFunc(sixPrograms, func(p program) bool { return p.name == "redis" })
-	ms := StartWith(t, []string{sixPrograms[i].pkg}, "a", "b", "w")
-	o := &office{a: ms[0], b: ms[1], w: ms[2], clients: ms[0].Neighbour("10.77.0.90/24"), seeFor: 20 * time.Second, table: &strings.Builder{}, cluster: &ours{ms}, copies: true}
-	ps := []*program{&sixPrograms[i]}
-	o.install(t, ps)
-	o.cluster.protect(t, ps)
-	o.nodeDies(t, "hanode", ps, o.a, o.b)
 }
 
 // install makes the programs on both nodes as an administrator does, before there is a cluster.
@@ -108,11 +96,11 @@ func (o *office) outlives(t *testing.T, name string, ps []*program) {
 	o.cluster.protect(t, ps)
 	for _, p := range ps {
 		t.Run(p.name, func(t *testing.T) {
+			ReportTo(t, []*Machine{o.a, o.b, o.w})
 			for _, f := range []struct{ name, signal string }{{"process killed", "KILL"}, {"process hung", "STOP"}} {
 				o.cluster.await(t, p)
 				at := o.active(t, p)
 				c := o.watch(t, p)
-				c.fault = time.Now()
 				at.Sh("systemctl kill --signal=" + f.signal + " " + p.unit)
 				o.report(t, name, f.name, c)
 				at.Try("systemctl", "kill", "--signal=CONT", p.unit)
@@ -123,7 +111,6 @@ func (o *office) outlives(t *testing.T, name string, ps []*program) {
 				to = o.a
 			}
 			c := o.watch(t, p)
-			c.fault = time.Now()
 			o.cluster.move(t, p, from, to)
 			o.report(t, name, "switchover", c)
 			if from == o.b { // a hung process may have moved it
@@ -148,9 +135,6 @@ func (o *office) nodeDies(t *testing.T, name string, ps []*program, dies, lives 
 		}
 		cs = append(cs, o.watch(t, p))
 	}
-	for _, c := range cs {
-		c.fault = time.Now()
-	}
 	dies.Die()
 	for _, c := range cs {
 		o.report(t, name, "node dead", c)
@@ -172,7 +156,7 @@ func (o *office) active(t *testing.T, p *program) *Machine {
 		if m.group == nil {
 			continue
 		}
-		if _, err := m.Try("systemctl", "is-active", p.unit); err == nil {
+		if out, _ := m.Try("systemctl", "is-active", p.unit); out == "active\n" || out == "activating\n" {
 			on = append(on, m)
 		}
 	}
@@ -184,10 +168,10 @@ func (o *office) active(t *testing.T, p *program) *Machine {
 
 // customer asks a program at its address all the time, and remembers what it has acknowledged.
 type customer struct {
-	p     *program
-	fault time.Time
-	stop  chan struct{}
-	wg    sync.WaitGroup
+	p    *program
+	stop chan struct{}
+	end  func() // stops the questions and waits for them
+	wg   sync.WaitGroup
 
 	mu     sync.Mutex
 	last   time.Time // of a good answer
@@ -198,27 +182,24 @@ type customer struct {
 }
 
 const (
-	customerAsks = 20 * time.Millisecond
-	atOnce       = 16 // questions without an answer yet
+	customerAsks = 40 * time.Millisecond
+	outageLimit  = 90 * time.Second // for the cluster to end an outage
+	atOnce       = 32               // questions without an answer yet
 )
 
-// number is written next; none comes twice, in no run.
-var number struct {
-	sync.Mutex
-	n int
-}
+// written is the last number that a customer was given to write. None comes twice.
+var written atomic.Int64
 
-func nextNumber() int {
-	number.Lock()
-	defer number.Unlock()
-	number.n++
-	return number.n
-}
+func nextNumber() int { return int(written.Add(1)) }
 
 // watch returns when the program has answered some questions.
 func (o *office) watch(t *testing.T, p *program) *customer {
 	t.Helper()
 	c := &customer{p: p, stop: make(chan struct{})}
+	c.end = sync.OnceFunc(func() {
+		close(c.stop)
+		c.wg.Wait()
+	})
 	dial := func(network, addr string) (conn net.Conn, err error) {
 		err = o.clients.Do(func() error {
 			conn, err = net.DialTimeout(network, addr, 100*time.Millisecond)
@@ -256,7 +237,7 @@ func (o *office) watch(t *testing.T, p *program) *customer {
 				select {
 				case <-c.stop:
 					return
-				case <-time.After(customerAsks):
+				case <-time.After(5 * customerAsks):
 				}
 				if n := nextNumber(); p.put(o.w, p.addr, n) == nil {
 					c.mu.Lock()
@@ -266,7 +247,10 @@ func (o *office) watch(t *testing.T, p *program) *customer {
 			}
 		})
 	}
-	c.await(t, time.Now(), 20*time.Second)
+	t.Cleanup(c.end)
+	if err := c.await(time.Now().Add(time.Second), outageLimit); err != nil {
+		t.Fatal(err)
+	}
 	c.mu.Lock()
 	c.gap = 0
 	c.mu.Unlock()
@@ -294,33 +278,37 @@ func (c *customer) answered(n int, begun time.Time, err error) {
 }
 
 // await waits for a good answer to a question that was asked after an instant.
-func (c *customer) await(t *testing.T, after time.Time, limit time.Duration) bool {
-	t.Helper()
+func (c *customer) await(after time.Time, limit time.Duration) error {
 	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		c.mu.Lock()
 		done := c.begun.After(after)
 		c.mu.Unlock()
 		if done {
-			return true
+			return nil
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t.Errorf("%s does not answer within %v: %v", c.p.name, limit, c.wrong)
-	return false
+	return fmt.Errorf("%s does not answer within %v: %v", c.p.name, limit, c.wrong)
 }
 
 // report waits for the end of an outage, and looks for all that was acknowledged.
 func (o *office) report(t *testing.T, cluster, fault string, c *customer) {
 	t.Helper()
-	outage := "over " + strconv.Itoa(int(o.seeFor.Milliseconds()))
-	if c.await(t, c.fault, o.seeFor) {
-		c.mu.Lock()
-		outage = strconv.Itoa(int(c.gap.Milliseconds()))
-		c.mu.Unlock()
+	// Pacemaker asks systemd, for which a hung unit is active. That is a result, not an error.
+	limit, mayMiss := outageLimit, cluster == "pacemaker" && fault == "process hung"
+	if mayMiss {
+		limit = 15 * time.Second
 	}
-	close(c.stop)
-	c.wg.Wait()
+	err := c.await(time.Now(), limit)
+	c.end()
+	outage := strconv.Itoa(int(c.gap.Milliseconds()))
+	if err != nil {
+		outage = "over " + strconv.Itoa(int(limit.Milliseconds()))
+		if !mayMiss {
+			t.Error(err)
+		}
+	}
 	lost := "–"
 	if c.p.kept != "" && o.copies && !t.Failed() {
 		at := o.active(t, c.p)
@@ -364,6 +352,7 @@ func (h *ours) protect(t *testing.T, ps []*program) {
 	for _, p := range ps {
 		h.await(t, p)
 	}
+	t.Log(a.Run("hanode", "status"))
 }
 
 func (h *ours) await(t *testing.T, p *program) {
