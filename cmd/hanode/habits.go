@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -22,19 +24,53 @@ var habits = map[string]string{
 	"cleanup": "hanode service clear SERVICE", "refresh": "hanode service clear SERVICE",
 	"disable": "hanode service stop SERVICE", "enable": "hanode service start SERVICE",
 	"verify": "hanode spec check FILE", "config": "hanode spec show", "cib": "hanode spec show",
+	"resource": "hanode status", "configure": "hanode spec edit", "constraint": "hanode spec edit",
+	"create": "hanode service add NAME --vip 10.0.0.50/24 --systemd nginx", "update": "hanode spec edit",
+	"restart": "hanode service restart SERVICE", "unmaintenance": "hanode resume --all", "online": "hanode member undrain NODE",
 	"history": "hanode events", "log": "hanode events",
 	"report": "hanode debug bundle", "snapshot": "hanode debug bundle",
 }
 
-// answerHabits has the root command answer such a word with the command that is meant.
+// habitOf is the command for what somebody typed; "": it is no habit. pcs and crm put a noun before
+// the word: resource move, node standby.
+func habitOf(args []string) (typed, command string) {
+	if len(args) > 1 && slices.Contains([]string{"resource", "cluster", "configure"}, args[0]) && habits[args[1]] != "" {
+		return args[0] + " " + args[1], habits[args[1]]
+	}
+	if len(args) == 0 {
+		return "", ""
+	}
+	return args[0], habits[args[0]]
+}
+
+// answerHabits has the root command, and the groups that pcs and crm have too, answer such a word
+// with the command that is meant. The word may be followed by flags of those programs.
 func answerHabits(root *cobra.Command) {
-	otherwise := root.RunE
-	root.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 || habits[args[0]] == "" {
-			return otherwise(cmd, args)
+	groups := []*cobra.Command{root}
+	for _, c := range root.Commands() {
+		if c.Name() == "node" || c.Name() == "service" {
+			groups = append(groups, c)
+		}
+	}
+	answer := func(cmd *cobra.Command, args []string) error {
+		typed, command := habitOf(args)
+		if command == "" || !slices.Contains(groups, cmd) {
+			return nil
 		}
 		return cli.Run(func(context.Context, []string) error {
-			return &api.Error{Code: api.CodeUsage, What: "hanode " + args[0] + " is no command", Do: habits[args[0]]}
+			return &api.Error{Code: api.CodeUsage, What: cmd.CommandPath() + " " + typed + " is no command", Do: command}
 		})(cmd, args)
 	}
+	for _, group := range groups {
+		otherwise := group.RunE
+		group.RunE = func(cmd *cobra.Command, args []string) error {
+			if err := answer(cmd, args); err != nil {
+				return err
+			}
+			return otherwise(cmd, args)
+		}
+	}
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cmp.Or(answer(cmd, cmd.Flags().Args()), err)
+	})
 }

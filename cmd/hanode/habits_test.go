@@ -10,6 +10,11 @@ func TestWordsOfOtherProgramsAreAnsweredWithTheRightCommand(t *testing.T) {
 	w := newWorld(t)
 	w.want(2, "", "do:   hanode member drain NODE", "standby", "a")
 	w.want(2, "", "do:   hanode switchover SERVICE", "move", "web")
+	w.want(2, "", "do:   hanode switchover SERVICE", "resource", "move", "web", "--wait")
+	w.want(2, "", "do:   hanode member drain NODE", "node", "standby", "a")
+	w.want(2, "", "do:   hanode pause --all", "node", "maintenance", "--all")
+	w.want(2, "", "do:   hanode service clear SERVICE", "service", "cleanup", "web")
+	w.want(2, "", "unknown flag", "status", "move", "--wait")
 	w.want(2, "", "nonsense is no command: choose one of", "nonsense")
 	for word, command := range habits {
 		root := commands(w.env(strings.NewReader(""), io.Discard, io.Discard))

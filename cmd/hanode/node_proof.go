@@ -144,7 +144,7 @@ func afterwards(st *api.Status) []string {
 	case witnesses == 0 && nodes == 2:
 		return []string{"hanode node add w --ssh root@ADDRESS --witness"}
 	case len(st.Services) == 0:
-		return []string{"hanode service add NAME --vip ADDRESS/LENGTH -- PROGRAM"}
+		return []string{"hanode service add NAME --vip ADDRESS/LENGTH --systemd UNIT", "hanode service add NAME --vip ADDRESS/LENGTH -- PROGRAM"}
 	}
 	return []string{"hanode status"}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -23,9 +24,9 @@ func serviceAddCmd(e *env) *cobra.Command {
 		Use:   "add NAME [-- PROGRAM ARGUMENTS...]",
 		Short: "add a service to the spec: its address, its program, and what must answer",
 		Long: `Adds a service to the spec and applies it, after every node concerned has checked it. It runs on all nodes that are in the
-cluster unless --node names some; the first one is the preferred one. The program stays in the foreground. What else a service can
-have (volumes, hooks, alerts, more processes) is written with "hanode spec edit".`,
-		Example: "  hanode service add web --vip 10.0.0.50/24 --port 80 -- /usr/sbin/nginx -g 'daemon off;'",
+cluster unless --node names some; the first one is the preferred one. Name a unit with --systemd, or a program that stays in the
+foreground. What else a service can have (volumes, hooks, alerts, more processes) is written with "hanode spec edit".`,
+		Example: "  hanode service add web --vip 10.0.0.50/24 --port 80 --systemd nginx\n  hanode service add web --vip 10.0.0.50/24 --port 80 -- /usr/sbin/nginx -g 'daemon off;'",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || cmd.ArgsLenAtDash() == 0 {
 				return fmt.Errorf("want the NAME of the service")
@@ -46,13 +47,23 @@ have (volumes, hooks, alerts, more processes) is written with "hanode spec edit"
 	fl.StringVar(&s.Device, "interface", "", "the interface of the addresses; by default the one whose network they are in")
 	fl.StringArrayVar(&s.Nodes, "node", nil, "a node on which it may run; may be repeated")
 	fl.StringVar(&s.User, "user", "", "whom the program runs as; by default root")
+	fl.StringVar(&s.Unit, "systemd", "", "the unit of systemd that runs it, in the place of a program")
 	fl.IntVar(&s.Port, "port", 0, "the service is well while somebody accepts connections on this port of its node")
 	return cmd
 }
 
+// unitKind ends the whole name of a unit. Other names are services, as for systemctl: php8.2-fpm.
+var unitKind = regexp.MustCompile(`\.(service|socket|target|timer|path|mount|automount|swap|device|slice|scope)$`)
+
 func runServiceAdd(ctx context.Context, e *env, s spec.NewService, o applyOptions) error {
 	if s.Port < 0 || s.Port > 65535 {
 		return api.Errorf(api.CodeUsage, "port %d: want 1 to 65535", s.Port)
+	}
+	if s.Unit != "" && (len(s.Command) > 0 || s.User != "") {
+		return api.Errorf(api.CodeUsage, "the unit %s names its program and user itself: leave them out, or --systemd", s.Unit)
+	}
+	if s.Unit != "" && !unitKind.MatchString(s.Unit) {
+		s.Unit += ".service"
 	}
 	now, err := e.presentSpec(ctx)
 	if err != nil {
@@ -83,6 +94,7 @@ func asTyped(s spec.NewService) string {
 	for _, n := range s.Nodes {
 		flag("--node", n)
 	}
+	flag("--systemd", s.Unit)
 	flag("--user", s.User)
 	if s.Port != 0 {
 		flag("--port", strconv.Itoa(s.Port))

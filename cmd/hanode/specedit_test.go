@@ -92,6 +92,9 @@ func TestAServiceIsAddedInOneLine(t *testing.T) {
 	if !strings.Contains(s.out, "service \"db\"") || !strings.Contains(s.out, "nodes = [\"a\", \"b\"]") {
 		t.Errorf("%s", s.out)
 	}
+	w.want(0, "spec version 3 is in force", "", "service", "add", "php", "--systemd", "php8.2-fpm")
+	w.want(0, `systemd = "php8.2-fpm.service"`, "", "spec", "show")
+	w.want(2, "", "names its program and user itself", "service", "add", "x", "--systemd", "nginx", "--", "/usr/sbin/nginx")
 	w.want(2, "", "write -- between", "service", "add", "web", "/usr/sbin/nginx")
 	w.want(2, "", "NAME", "service", "add", "--", "/usr/sbin/nginx")
 	w.want(2, "", "want 1 to 65535", "service", "add", "web", "--port", "80000")
