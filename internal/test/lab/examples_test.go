@@ -27,6 +27,9 @@ type served struct {
 }
 
 var servedExamples = []served{
+	{name: "postgres", pkg: "postgresql",
+		order: `runuser -u postgres -- psql -c 'create table kept as select 4242 as n'`, says: "4242",
+		kept: `pg_isready -h 10.0.0.51 && runuser -u postgres -- psql -c 'select n from kept'`},
 	{name: "nginx", pkg: "nginx", read: "curl -s --max-time 5 http://10.0.0.52/", says: "Welcome to nginx!"},
 	{name: "haproxy", pkg: "haproxy", before: "mkdir -p /srv/behind; echo behind it > /srv/behind/index.html; setsid python3 -m http.server 8000 --directory /srv/behind > /dev/null 2>&1 &",
 		read: "curl -s --max-time 5 http://10.0.0.55/", says: "behind it"},
@@ -45,7 +48,7 @@ var servedExamples = []served{
 
 func TestEveryExampleIsServedByATest(t *testing.T) {
 	for _, e := range examples.All() {
-		if e.Name != "postgres" && !slices.ContainsFunc(servedExamples, func(s served) bool { return s.name == e.Name }) { // that one is a page of the README
+		if !slices.ContainsFunc(servedExamples, func(s served) bool { return s.name == e.Name }) {
 			t.Errorf("nobody serves the example %s", e.Name)
 		}
 	}
@@ -67,7 +70,7 @@ func TestEveryExampleServesAndSurvivesADeadNode(t *testing.T) {
 			t.Errorf("%s=%s: no such example here", examplesVar, name)
 		}
 	}
-	o := quickOffice(t, 15*time.Minute)
+	o := quickOffice(t, 30*time.Minute)
 	for _, s := range servedExamples {
 		if wanted[0] == "all" || slices.Contains(wanted, s.name) {
 			o.Run(s.name, func(t *testing.T) {
@@ -87,10 +90,24 @@ func packagesOf(t *testing.T, name string) {
 		return
 	}
 	must(t, os.MkdirAll(filepath.Join(dir, "partial"), 0o755))
-	out, err := exec.Command("apt-get", "install", "-y", "-qq", "--no-install-recommends", "--download-only", "-o", "Debug::NoLocking=1", "-o", "Dir::Cache::archives="+dir, name).CombinedOutput()
-	if err != nil {
-		t.Skipf("this machine's apt has no package %s. Put it and what it needs into %s: %s", name, dir, out)
+	options := []string{"-qq", "-o", "Debug::NoLocking=1", "-o", "Dir::Cache::archives=" + dir}
+	apt := func(args ...string) {
+		if out, err := exec.Command("apt-get", slices.Concat(options, args)...).CombinedOutput(); err != nil {
+			t.Fatalf("this machine's apt does not get the package %s. Put it and what it needs into %s: %v\n%s", name, dir, err, out)
+		}
 	}
+	if name == "asterisk" { // Debian 12 has none, and runs that of 11
+		own := t.TempDir()
+		sources := "deb http://deb.debian.org/debian bookworm main\ndeb http://deb.debian.org/debian bullseye main\n"
+		must(t, os.WriteFile(own+"/sources.list", []byte(sources), 0o644))
+		options = append(options, "-o", "Dir::Etc::sourcelist="+own+"/sources.list", "-o", "Dir::Etc::sourceparts=-", "-o", "Dir::State::lists="+t.TempDir(), "-o", "Dir::Cache="+own)
+		apt("update")
+	}
+	install := []string{"install", "-y", "--reinstall", "--no-install-recommends", "--download-only", name}
+	if name == "postgresql" { // where it is installed already, these would be left out
+		install = append(install, "postgresql-common", "postgresql-15")
+	}
+	apt(install...)
 }
 
 func (o *office) serves(s served) {

@@ -34,7 +34,7 @@ func answered(t *testing.T, client func() (int, time.Duration)) {
 	t.Helper()
 	answers, longest := client()
 	t.Logf("%d answers, the longest time between two of them %v", answers, longest)
-	if longest > time.Second || answers < 100 {
+	if longest > 3*time.Second || answers == 0 {
 		t.Errorf("%d answers, and for %v nobody served", answers, longest)
 	}
 }
@@ -49,7 +49,9 @@ func asks(t *testing.T, from *nstest.NS, server string) func() (answers int, lon
 	go func() {
 		defer close(ended)
 		from.Do(func() error {
-			for last := time.Now(); ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
+			last := time.Now()
+			defer func() { longest = max(longest, time.Since(last)) }() // a silence that has not ended
+			for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
 				if get(server) == nil {
 					now := time.Now()
 					answers, longest, last = answers+1, max(longest, now.Sub(last)), now

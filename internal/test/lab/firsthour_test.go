@@ -17,26 +17,19 @@ var firstHour = []string{
 	"hanode node add b --ssh root@b",
 	"hanode node add w --ssh root@w --witness",
 	"for m in a b; do ssh root@$m systemctl disable --now nginx; done",
-	"hanode apply - <<'END'\n" + `service "web" {
-  nodes = ["a", "b"]
-  vip "10.77.0.50/24" {}
-  process "nginx" { systemd = "nginx.service" }
-  check "page" { http = "http://10.77.0.50/" }
-}
-END`,
+	"hanode service add web --vip 10.77.0.50/24 --port 80 --systemd nginx",
 }
 
 func TestTheFirstHourFromBareMachinesToAProtectedServiceAndItsFirstUpgrade(t *testing.T) {
-	today := programs(t)
-	alongside(t)
 	ms := machine.Start(t, "a", "b", "w")
+	today := programs(t)
 	a, b, w := ms[0], ms[1], ms[2]
 	a.Copy(filepath.Join(today, "hanode"), "/root/hanode")
 	began := time.Now()
 	for _, line := range firstHour {
 		t.Log(line + "\n" + a.Sh("cd; "+line))
 	}
-	t.Log(a.Sh("hanode wait web --for protected; hanode status"))
+	t.Log(a.Sh("hanode wait web --for protected; hanode status | grep PROTECTED"))
 	if took := time.Since(began); len(firstHour) > 5 || took > 3*time.Minute {
 		t.Errorf("%d commands, %v: 5 and 3 minutes are promised", len(firstHour), took)
 	} else {
@@ -71,7 +64,7 @@ func TestAReleasedClusterIsUpgradedWhileItServes(t *testing.T) {
 	for _, m := range []*machine.Machine{a, b} {
 		m.Copy(filepath.Join(old, "hanode"), "/usr/bin/hanode")
 		m.Write("/etc/site.conf", siteConf, 0o644)
-		m.Sh("systemctl disable --now nginx; mount -t tmpfs tmpfs /srv") // volumes want no overlay
+		m.Sh("systemctl disable --now nginx")
 	}
 	w.Copy(filepath.Join(old, "witness"), "/usr/bin/hanode-witness")
 	a.Sh("hanode init --name a --advertise 10.77.0.1 --cluster shop --unit; systemctl enable --now hanode")
@@ -92,6 +85,11 @@ func TestAReleasedClusterIsUpgradedWhileItServes(t *testing.T) {
 	for _, m := range ms {
 		isUpgraded(t, a, m)
 	}
+
+	web = asks(t, a.Neighbour("10.77.0.61/24"), "10.77.0.50:80")
+	t.Log(a.Sh("hanode upgrade finish --yes; hanode wait web --for protected; hanode switchover web --to a; hanode wait web --for protected"))
+	a.Sh("grep -x well /srv/site/index.html")
+	answered(t, web)
 }
 
 // calledOtherwise is the same program under another version: 0.2.0.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/api"
 )
 
 // Rehearsal is what became of a service that was started on this node as a trial. Nobody else noticed: it had a network, processes and a copy of the files of its own.
@@ -23,6 +24,8 @@ type Rehearsal struct {
 	Why     string   `json:"why"`     // it was not ready
 	Output  []string `json:"output"`  // of its programs, the last lines
 	Left    []string `json:"left"`    // what this cannot show
+
+	Decision *api.Decision `json:"decision,omitempty"` // of its start, if it was ready
 }
 
 // rehearsalTakes is how long a service may need until it is ready.
@@ -84,6 +87,7 @@ func (t *tryout) rehearse(ctx context.Context, r *Rehearsal) error {
 		if !runs {
 			r.TookMS = ms(time.Since(began))
 		} else if r.Ready = time.Since(began) > time.Duration(r.TookMS*float64(time.Millisecond))+rehearsalLasts; r.Ready {
+			r.Decision = t.decision(ctx, "h1", r.Service)
 			break
 		}
 		if sv.State == "failed" && sv.Note != "" || sv.State == "held" || time.Since(began) > rehearsalTakes {

@@ -3,6 +3,7 @@ package lab
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/boottime"
 	"github.com/hanode/hanode/internal/test/lab/world"
 )
@@ -46,6 +48,8 @@ type TrialMove struct {
 	From     string  `json:"from"`
 	To       string  `json:"to"`
 	OutageMS float64 `json:"outage_ms"` // longest time without an answer on the address
+
+	Decision *api.Decision `json:"decision,omitempty"` // as the new active explains the move
 }
 
 // mostTried is how many services are switched over one by one.
@@ -478,6 +482,7 @@ func (t *tryout) measure(ctx context.Context, m TrialMove, from cluster.Instant)
 			silence, answers := longestSilence(answersIn(t.knocks(m.Address)), from, now)
 			if m.Address == "" || answers && now.Sub(from) > time.Second {
 				m.To, m.OutageMS = sv.Active, ms(silence)
+				m.Decision = t.decision(ctx, t.hostOf(sv.Active), m.Service)
 				t.report.Moves = append(t.report.Moves, m)
 				return
 			}
@@ -488,6 +493,15 @@ func (t *tryout) measure(ctx context.Context, m TrialMove, from cluster.Instant)
 			return
 		}
 	}
+}
+
+// decision is the newest one about a service. nil: the host does not say, and the trial holds without it.
+func (t *tryout) decision(ctx context.Context, host, service string) *api.Decision {
+	var said struct{ Decision *api.Decision }
+	if out, err := t.command(ctx, host, "explain", service, "--json"); err != nil || json.Unmarshal(out, &said) != nil {
+		return nil
+	}
+	return said.Decision
 }
 
 func (t *tryout) print() {

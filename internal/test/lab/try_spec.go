@@ -43,10 +43,17 @@ func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
 	}
 	for i := range sv.Checks {
 		switch c := &sv.Checks[i]; {
-		case slices.Contains([]string{"mysql", "rpc", "systemd", "ocf"}, c.Kind):
+		case c.Kind == "systemd":
+			return "the lab has no systemd for check " + c.Name + " to ask"
+		case slices.Contains([]string{"mysql", "rpc", "ocf"}, c.Kind):
 			return fmt.Sprintf("check %s is of a kind that this version cannot run", c.Name)
 		case len(c.Argv) > 0 && !has(c.Argv[0]):
 			return c.Argv[0] + " is not on this machine"
+		}
+	}
+	for _, h := range sv.Hooks {
+		if len(h.Exec) > 0 && !has(h.Exec[0]) {
+			return h.Exec[0] + " is not on this machine"
 		}
 	}
 	return ""

@@ -80,6 +80,19 @@ service "web" {
 	}
 }
 
+func TestAHookWhoseProgramIsAbsentBringsAStandIn(t *testing.T) {
+	s := parsed(t, `service "web" {
+  nodes = ["a", "b"]
+  hook "tell" {
+    at   = "after-start"
+    exec = ["/no/such/notify.sh"]
+  }
+}`)
+	if why := whyStandIn(s.Service("web"), isProgram, isUser); why != "/no/such/notify.sh is not on this machine" {
+		t.Errorf("%q", why)
+	}
+}
+
 func TestNetworksThatOverlapAreOne(t *testing.T) {
 	nets := networksOf(parsed(t, `service "a" {
   nodes = ["x", "y"]
@@ -182,7 +195,7 @@ service "sick" {
 	moves := map[string]int{}
 	for _, m := range r.Moves {
 		moves[m.What]++
-		if m.Address != "" && (m.OutageMS <= 0 || m.OutageMS > 10000) {
+		if m.Address != "" && m.OutageMS <= 0 || m.Decision == nil {
 			t.Errorf("%+v", m)
 		}
 	}

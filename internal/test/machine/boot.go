@@ -34,11 +34,15 @@ mount --bind "$net" /run/systemd/net
 mkdir -p "$dir/upper" "$dir/work" "$dir/root"
 mount -t overlay overlay -o "lowerdir=$base,upperdir=$dir/upper,workdir=$dir/work" "$dir/root"
 if [ -d "$dir/seed" ]; then cp -r "$dir/seed/." "$dir/root/"; mv "$dir/seed" "$dir/seeded"; fi
+# Volumes want no overlay: /var/lib and /srv are on a disk of the machine's own.
+[ -e "$dir/disk.img" ] || { mkdir "$dir/disk"; mkfs.ext4 -q -E lazy_journal_init=1 "$dir/disk.img" 4G; }
+mount -o loop,noinit_itable "$dir/disk.img" "$dir/disk"
+[ -d "$dir/disk/lib" ] || cp -a "$base/var/lib" "$base/srv" "$dir/disk/"
 echo $$ >"$group/cgroup.procs"
 export SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
 exec unshare --pid --fork --kill-child --mount-proc systemd-nspawn --quiet --directory="$dir/root" --machine="$name" --register=no --keep-unit \
   --capability=CAP_NET_ADMIN,CAP_IPC_LOCK,CAP_BPF,CAP_PERFMON,CAP_SYS_RESOURCE,CAP_DAC_READ_SEARCH --system-call-filter='bpf perf_event_open open_by_handle_at' --network-namespace-path=/run/systemd/net --resolv-conf=off --timezone=off \
-  --drop-capability=CAP_SYS_BOOT --rlimit=RLIMIT_RTTIME=5s --bind=/dev/fuse --console=pipe --boot
+  --drop-capability=CAP_SYS_BOOT --rlimit=RLIMIT_RTTIME=5s --bind="$dir/disk/lib:/var/lib" --bind="$dir/disk/srv:/srv" --bind=/dev/fuse --console=pipe --boot
 `
 
 // Boot starts the machine, and returns when systemd has started everything on it.

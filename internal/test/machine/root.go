@@ -27,9 +27,9 @@ const suite = "bookworm"
 // root returns the directory with the machines' packages, which is made when it is not in the cache.
 func root(t testing.TB, more []string) string {
 	t.Helper()
-	for _, program := range []string{"systemd-nspawn", "mmdebstrap", "unshare", "nsenter"} {
+	for _, program := range []string{"systemd-nspawn", "mmdebstrap", "unshare", "nsenter", "mkfs.ext4"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs %s (Debian: apt install systemd-container mmdebstrap util-linux)", program)
+			t.Skipf("needs %s (Debian: apt install systemd-container mmdebstrap util-linux e2fsprogs)", program)
 		}
 	}
 	all := slices.Concat(packages, more)
