@@ -15,7 +15,7 @@ import (
 )
 
 func siteCmd(e *env) *cobra.Command {
-	return cli.Group("site", "copies of services' data at another site", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteLeaveCmd(e), siteRemoveCmd(e))
+	return cli.Group("site", "copies of services' data at another site", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e))
 }
 
 func siteStatusCmd(e *env) *cobra.Command {
@@ -98,36 +98,13 @@ its own cluster. It calls the other site and is never called: tcp port 7400 of t
 			defer hangUp()
 			return e.carryOut(ctx, order{flags: o, asking: askNever, what: "make this node a guest", command: "hanode site join", next: []string{"hanode site status"},
 				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-					return b.SiteJoin(ctx, api.SiteRequest{Order: ord, Token: join.Token, Name: join.Name}, p)
+					return b.SiteJoin(ctx, api.SiteRequest{Order: ord, Token: join.Token}, p)
 				}})
 		}),
 	}
 	cmd.Flags().StringVar(&join.Token, "token", "", `the token; "-" reads it from stdin, where no process list shows it`)
-	cmd.Flags().StringVar(&join.Name, "name", "", "what this node is called there; by default as it is here")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "give up after this time")
 	_ = cmd.MarkFlagRequired("token") // the flag was defined above
-	return cmd
-}
-
-func siteLeaveCmd(e *env) *cobra.Command {
-	var o orderFlags
-	cmd := &cobra.Command{
-		Use:   "leave SITE",
-		Short: "stop to be a guest there; the copies become plain directories here",
-		Long: `Ends that this node is a guest of another site. The copies that it has kept are brought to their last operation and
-become plain directories where they were mounted; nothing is copied or deleted. So it is also how to go on with a copy
-when the other site is lost: see "Another site" in the manual.`,
-		Args: cli.Args("SITE"),
-		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			b, hangUp := e.daemon()
-			defer hangUp()
-			return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "end the copies that this node keeps for " + args[0], command: "hanode site leave " + args[0], next: []string{"hanode site status"},
-				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-					return b.SiteLeave(ctx, api.SiteRequest{Order: ord, Site: args[0]}, p)
-				}})
-		}),
-	}
-	o.register(cmd, 10*time.Minute)
 	return cmd
 }
 

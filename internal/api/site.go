@@ -9,11 +9,9 @@ import (
 type Sites interface {
 	// SiteInvite makes a token with which one node of another site becomes a guest of this cluster.
 	SiteInvite(ctx context.Context, r SiteRequest, p Progress) (*Token, error)
-	// SiteJoin makes the asked node a guest of the cluster that the token names.
+	// SiteJoin links this cluster, both ways, with the one that the token names.
 	SiteJoin(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
 	SiteStatus(ctx context.Context, q SiteQuery) (*SiteStatus, error)
-	// SiteLeave ends that the asked node is a guest; its copies become plain directories.
-	SiteLeave(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
 	// SiteRemove takes the guests of a site out, or one of them.
 	SiteRemove(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
 	// SiteSwitchover moves a service to its other site without loss. Either site takes the order.
@@ -63,7 +61,7 @@ type SiteRequest struct {
 	Order
 	Site  string `json:"site"`
 	Token string `json:"token"`  // join
-	Name  string `json:"name"`   // join: of this node there; remove: the one guest
+	Name  string `json:"name"`   // remove: the one guest
 	TTLMs Millis `json:"ttl_ms"` // invite
 }
 
@@ -114,7 +112,6 @@ const (
 	pathSites      = "/v1/sites"
 	pathSiteInvite = "/v1/sites/invite"
 	pathSiteJoin   = "/v1/sites/join"
-	pathSiteLeave  = "/v1/sites/leave"
 	pathSiteRemove = "/v1/sites/remove"
 
 	pathSiteSwitchover = "/v1/sites/switchover"
@@ -130,7 +127,6 @@ func (s *Server) routeSites(mux *http.ServeMux) {
 	})
 	order(mux, pathSiteInvite, b.SiteInvite)
 	order(mux, pathSiteJoin, b.SiteJoin)
-	order(mux, pathSiteLeave, b.SiteLeave)
 	order(mux, pathSiteRemove, b.SiteRemove)
 	order(mux, pathSiteSwitchover, b.SiteSwitchover)
 	order(mux, pathSiteFailback, b.SiteFailback)
@@ -152,10 +148,6 @@ func (c *Client) SiteStatus(ctx context.Context, q SiteQuery) (*SiteStatus, erro
 		path += "?local=true"
 	}
 	return getOne[SiteStatus](ctx, c, path)
-}
-
-func (c *Client) SiteLeave(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteLeave, r, p)
 }
 
 func (c *Client) SiteRemove(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error) {

@@ -22,9 +22,65 @@ import (
 
 // Hosted is what a guest learns as it joins: who it is there, and by whom.
 type Hosted struct {
-	Cluster string           `json:"cluster"`
-	Site    string           `json:"site"` // of the member that took it in; "default" where nobody has named it
-	Addrs   []netip.AddrPort `json:"addrs"`
+	Cluster string     `json:"cluster"`
+	Site    string     `json:"site"`
+	Nodes   []HostNode `json:"nodes"`
+}
+
+// HostNode is a node as the other site knows it.
+type HostNode struct {
+	No    cluster.MemberNo `json:"no"`
+	Name  string           `json:"name"`
+	Addrs []string         `json:"addrs"`
+}
+
+// HostNodes are the nodes of a cluster.
+func HostNodes(st *state.State) (nodes []HostNode) {
+	for i := range st.Members {
+		if m := &st.Members[i]; !m.Removed && m.Role == cluster.RoleNode {
+			nodes = append(nodes, HostNode{No: m.No, Name: m.Name, Addrs: m.Addrs})
+		}
+	}
+	return nodes
+}
+
+// SiteOf is what other sites call a cluster: the site of its founder, or else the cluster's name.
+func SiteOf(st *state.State) string {
+	if len(st.Members) > 0 && st.Members[0].Site != "" && st.Members[0].Site != "default" {
+		return st.Members[0].Site
+	}
+	return st.Name
+}
+
+// origin is what a joining guest says of its own cluster.
+type origin struct {
+	Site    string                  `json:"site"`
+	Members map[string]cluster.Role `json:"members"`
+}
+
+func originOf(c *decide.Core) origin {
+	o := origin{Site: SiteOf(c.State()), Members: map[string]cluster.Role{}}
+	for _, m := range c.State().Members {
+		if !m.Removed {
+			o.Members[m.Name] = m.Role
+		}
+	}
+	return o
+}
+
+// mayLink refuses a guest whose cluster cannot be linked with this one. The token stays unused.
+func mayLink(st *state.State, from origin, token []byte) error {
+	for _, t := range st.Tokens {
+		if bytes.Equal(t.Hash, token) && t.Site != from.Site {
+			return fmt.Errorf("the token invites %s, and this site is called %s: at %s, run hanode site invite %s", t.Site, from.Site, SiteOf(st), from.Site)
+		}
+	}
+	for _, m := range st.Members {
+		if role, ok := from.Members[m.Name]; ok && !m.Removed && (role == cluster.RoleNode || m.Role == cluster.RoleNode) {
+			return fmt.Errorf("both sites have a member named %s: a spec names the nodes of both, so replace one of the two under another name", m.Name)
+		}
+	}
+	return nil
 }
 
 // whoAsked is the name of who has joined with an id already, and by what it proved itself.
@@ -86,11 +142,20 @@ func (m *Member) admitGuest(ctx context.Context, r link.JoinRequest) (link.JoinA
 		h := pki.HashSecret(r.Secret)
 		set.TokenHash = h[:]
 	}
+	var from origin
+	if err := json.Unmarshal(r.Data, &from); err != nil {
+		return link.JoinAnswer{}, fmt.Errorf("what the guest says of its site: %w", err)
+	}
+	if err := Ask(m, func(c *decide.Core) error { return mayLink(c.State(), from, set.TokenHash) }); err != nil {
+		return link.JoinAnswer{}, err
+	}
 	o, err := m.Commit(ctx, &state.Command{Who: "join", GuestSet: &set})
 	if err := errors.Join(err, o.Err()); err != nil {
 		return link.JoinAnswer{}, err
 	}
-	data, err := json.Marshal(Hosted{Cluster: m.ident.Cluster, Site: m.ident.Site, Addrs: m.NodeAddrs()})
+	data, err := json.Marshal(Ask(m, func(c *decide.Core) Hosted {
+		return Hosted{Cluster: m.ident.Cluster, Site: SiteOf(c.State()), Nodes: HostNodes(c.State())}
+	}))
 	a := link.JoinAnswer{Cert: cert.Raw, Data: data}
 	for _, c := range m.cfg.Dir.PKI.CAs {
 		a.CAs = append(a.CAs, c.Raw)
@@ -99,8 +164,12 @@ func (m *Member) admitGuest(ctx context.Context, r link.JoinRequest) (link.JoinA
 }
 
 // JoinAsGuest makes this node a guest of the cluster that a token names. It writes nothing.
-func (m *Member) JoinAsGuest(ctx context.Context, t pki.Token, name string) (*pki.Identity, *Hosted, error) {
-	key := pki.NewKey()
+func (m *Member) JoinAsGuest(ctx context.Context, t pki.Token) (*pki.Identity, *Hosted, error) {
+	from, err := json.Marshal(Ask(m, originOf))
+	if err != nil {
+		return nil, nil, err
+	}
+	key, name := pki.NewKey(), m.ident.Name
 	sub := pki.Subject{ClusterID: t.ClusterID, Role: cluster.RoleGuest, Name: name, ID: pki.NewNodeID()}
 	csr, err := pki.NewRequest(key, sub)
 	if err != nil {
@@ -109,7 +178,7 @@ func (m *Member) JoinAsGuest(ctx context.Context, t pki.Token, name string) (*pk
 	a, err := m.ep.Join(ctx, link.JoinTarget{ClusterID: t.ClusterID, Addrs: t.Addrs, VerifyServer: func(chain []*x509.Certificate) error {
 		_, err := t.VerifyServer(chain, time.Now())
 		return err
-	}}, link.JoinRequest{Secret: t.Secret[:], Name: name, Role: cluster.RoleGuest, ID: sub.ID, CSR: csr, Data: json.RawMessage("{}")})
+	}}, link.JoinRequest{Secret: t.Secret[:], Name: name, Role: cluster.RoleGuest, ID: sub.ID, CSR: csr, Data: from})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -143,6 +143,9 @@ func (n *Node) Applied(index uint64, cmd *state.Command, o state.Outcome) {
 		n.moves.Applied(n.m.StateNow(), o.Decision)
 	}
 	n.news.applied(index)
+	if n.sites != nil {
+		n.sites.Applied(index)
+	}
 	if cmd.Grant != nil {
 		if s := n.byNo(cmd.Grant.Service); s != nil {
 			n.metrics.granted(s.Name, cmd, o)

@@ -157,7 +157,7 @@ func New(cfg Config) (_ *Node, err error) {
 		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: n.gate.Form() == gate.TCX || n.gate.Form() == gate.Clsact}); err != nil {
 		return nil, err
 	}
-	n.sites = site.New(n.m, site.Config{Dir: filepath.Join(n.dir.Path, "sites"), Volumes: filepath.Join(n.dir.Path, "volumes"), Version: cfg.Version, Log: n.log, Now: time.Now, Group: n.root.Group})
+	n.sites = site.New(n.m, site.Config{Dir: filepath.Join(n.dir.Path, "sites"), Version: cfg.Version, Log: n.log, Now: time.Now})
 	n.operator = n.newOperator()
 	n.metrics = newMetrics(n)
 	return n, nil

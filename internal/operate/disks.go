@@ -20,9 +20,6 @@ func (b specs) mountable(sv *cluster.ServiceSpec, v *cluster.VolumeSpec) []spec.
 	if b.cfg.Services.Serves(v) {
 		return nil
 	}
-	if of, name := b.cfg.Sites.Keeps(v); of != "" {
-		return []spec.Problem{{What: fmt.Sprintf("%s has the copy of %s that it keeps for %s there", b.self, name, of), Remedy: fmt.Sprintf("choose another path and backing; or, if %s is lost, go on with that copy: hanode site leave %s", of, of)}}
-	}
 	_, begins := b.filesOf(sv, b.self)
 	return append(disks.PointFree(sv, v, b.self, begins), disks.BackingFit(v.Backing)...)
 }

@@ -18,36 +18,28 @@ import (
 	"github.com/hanode/hanode/internal/site"
 )
 
-// ownSite is what the place of this cluster is called: the site of this node, or the cluster's name where nobody has named it.
-func (b sites) ownSite() string {
-	if s := b.dir.Identity.Site; s != "" && s != "default" {
-		return s
+// mayLink refuses a link while a member would not understand it.
+func (b sites) mayLink(ctx context.Context, what string, o api.Order) error {
+	if err := b.rests(ctx, o); err != nil {
+		return err
 	}
-	return b.dir.Identity.Cluster
+	if level := member.Ask(b.m, func(c *decide.Core) uint64 { return c.State().FeatureLevel }); level < state.KnowsGuests {
+		return api.Refusal(what+" refused", fmt.Sprintf("a link between sites needs feature level %d, and the cluster has %d", state.KnowsGuests, level), "when all members run this version: hanode upgrade finish")
+	}
+	return nil
 }
 
-// SiteInvite makes a token for one guest.
+// SiteInvite makes the token that links another site with this one.
 func (b sites) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Token, error) {
 	if err := pki.CheckName(r.Site); err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	}
-	if err := b.rests(ctx, r.Order); err != nil {
+	if err := b.mayLink(ctx, "invitation", r.Order); err != nil {
 		return nil, err
 	}
-	level, mine := uint64(0), ""
-	_ = b.m.On(func(c *decide.Core) {
-		level = c.State().FeatureLevel
-		for i := range c.State().Members {
-			if m := &c.State().Members[i]; !m.Removed && m.Site == r.Site {
-				mine = m.Name
-			}
-		}
-	})
-	switch {
-	case mine != "":
-		return nil, api.Refusal("invitation refused", fmt.Sprintf("%s of this cluster is at %s: a guest is a node of another cluster, at another site", mine, r.Site), "name the other site; a node for this cluster: hanode token create")
-	case level < state.KnowsGuests:
-		return nil, api.Refusal("invitation refused", fmt.Sprintf("a member of an older version would halt at it: that needs feature level %d, and the cluster has %d", state.KnowsGuests, level), "when all members run this version: hanode upgrade finish")
+	if r.Site == b.cfg.Sites.Own() || r.Site == "default" {
+		return nil, api.Refusal("invitation refused", fmt.Sprintf("this site is called %s, and the other one needs a name of its own", b.cfg.Sites.Own()),
+			"hanode site status, at the other site, shows its name; a node for this cluster needs: hanode token create")
 	}
 	ttl := cmp.Or(r.TTLMs.D(), 10*time.Minute)
 	t, decision, err := b.m.MakeToken(ctx, member.Invitation{Role: cluster.RoleGuest, Site: r.Site, TTL: ttl, Who: r.Who, Reason: r.Reason})
@@ -69,66 +61,60 @@ func siteRefusal(what string, err error) error {
 	return api.Refusal(what+" refused", err.Error(), "mend that, and order it again")
 }
 
-// SiteJoin makes this node a guest elsewhere.
+// SiteJoin links this cluster with the one that made the token.
 func (b sites) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
-	name := cmp.Or(r.Name, b.self)
-	if err := pki.CheckName(name); err != nil {
-		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	if err := b.mayLink(ctx, "join", r.Order); err != nil {
+		return nil, err
 	}
-	host, err := b.cfg.Sites.Join(ctx, r.Token, name)
+	host, err := b.cfg.Sites.Join(ctx, r.Token)
 	if err != nil {
 		return nil, siteRefusal("join", err)
 	}
-	return &api.Outcome{Text: fmt.Sprintf("%s is a guest of %s, and holds a copy of each service there whose spec says so", name, host), OutageMs: unknownTime, ReadyMs: unknownTime,
-		Next: []string{"at " + host + ", in the block of a service:  remote \"SITE\" { nodes = [\"" + name + "\"] }  ; then hanode apply", "hanode site status"}}, nil
-}
-
-// SiteLeave ends that.
-func (b sites) SiteLeave(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
-	if r.Plan {
-		return &api.Outcome{Plan: b.based(&api.Plan{Order: "site leave " + r.Site, Risk: api.Risk{Text: "nothing"}, Steps: []api.Step{
-			{N: 1, Of: 2, Text: "end the copies that " + b.self + " keeps for " + r.Site, Who: []string{b.self}}, {N: 2, Of: 2, Text: "make their files plain directories; nothing is copied", Who: []string{b.self}}}})}, nil
-	}
-	paths, told, err := b.cfg.Sites.Leave(ctx, r.Site)
-	if err != nil {
-		return nil, siteRefusal("site leave "+r.Site, err)
-	}
-	out := &api.Outcome{Text: fmt.Sprintf("%s is no guest of %s any more", b.self, r.Site), OutageMs: unknownTime, ReadyMs: unknownTime, Next: []string{"hanode site status"}}
-	if len(paths) > 0 {
-		out.Text += "; the files of its copies are in " + strings.Join(paths, ", ")
-		out.Next = []string{"ls " + paths[0]}
-	}
-	if !told {
-		out.Text += fmt.Sprintf(". %s could not be told: there, hanode site remove takes it out", r.Site)
+	own := b.cfg.Sites.Own()
+	out := &api.Outcome{Text: fmt.Sprintf("%s and %s are linked", own, host), OutageMs: unknownTime, ReadyMs: unknownTime,
+		Next: []string{fmt.Sprintf("hanode spec edit     at %s: add  remote %q {}  to a service", host, own), "hanode site status"}}
+	wait, cancel := context.WithTimeout(ctx, linkTime)
+	defer cancel()
+	if missing := b.cfg.Sites.AwaitLinked(wait, host); len(missing) > 0 {
+		return nil, &api.Error{Code: api.CodeTimeout, What: fmt.Sprintf("the link of %s and %s is not complete", own, host), Why: "it lacks " + strings.Join(missing, ", "),
+			Do: "start these nodes, and open the cluster's tcp port between the sites in both directions; they then join by themselves: hanode site status"}
 	}
 	return out, nil
 }
 
-// SiteRemove takes guests out.
+// linkTime is how long a join waits for the other nodes of both sites.
+const linkTime = 45 * time.Second
+
+// SiteRemove ends the link with a site, or forgets one of its nodes.
 func (b sites) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
-	guests := member.Ask(b.m, func(c *decide.Core) (out []state.Guest) {
-		for _, g := range c.State().Guests {
-			if g.Site == r.Site && (r.Name == "" || r.Name == g.Name) {
-				out = append(out, g)
-			}
-		}
-		return out
-	})
-	if len(guests) == 0 {
-		return nil, api.Errorf(api.CodeNotFound, "%s has no guest here: hanode site status", strings.TrimSpace(r.Site+" "+r.Name))
+	if err := b.rests(ctx, r.Order); err != nil {
+		return nil, err
 	}
-	var out *api.Outcome
-	for _, g := range guests {
-		var err error
-		text := fmt.Sprintf("%s of %s is no guest any more", g.Name, g.Site)
-		if out, err = b.one(ctx, r.Order, "site", text+", ordered by "+r.Who, text, &state.Command{GuestSet: &state.GuestSet{Guest: state.Guest{ID: g.ID}, Remove: true}}); err != nil || r.Plan {
-			return out, err
-		}
-		r.Base = 0 // it was right for the first one
+	if err := b.knownSite(r.Site); err != nil {
+		return nil, err
 	}
-	out.Text = r.Site + " gets nothing more from here; what its nodes have stays there"
-	out.Next = []string{"take remote \"" + r.Site + "\" out of the spec, if it is there, and hanode apply", "hanode site status"}
-	return out, nil
+	step, text := "end the link with "+r.Site, r.Site+" is not linked any more; the files that its nodes have stay there"
+	if r.Name != "" {
+		if !slices.ContainsFunc(b.cfg.Sites.GuestsFrom(r.Site), func(g state.Guest) bool { return g.Name == r.Name }) {
+			return nil, api.Errorf(api.CodeNotFound, "%s has no node %s: hanode site status", r.Site, r.Name)
+		}
+		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
+	}
+	if r.Plan {
+		return &api.Outcome{Plan: b.based(&api.Plan{Order: "site remove " + r.Site, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
+	}
+	if err := b.cfg.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
+		return nil, siteRefusal("site remove "+r.Site, err)
+	}
+	return &api.Outcome{Text: text, OutageMs: unknownTime, ReadyMs: unknownTime, Next: []string{"hanode site status"}}, nil
+}
+
+// knownSite refuses the name of a site that is not linked with this one.
+func (b sites) knownSite(name string) error {
+	if len(b.cfg.Sites.GuestsFrom(name)) == 0 && b.cfg.Sites.Visit(name).Site == "" {
+		return api.Errorf(api.CodeNotFound, "no site %s is linked with this one: hanode site status lists those that are", name)
+	}
+	return nil
 }
 
 // SiteStatus tells of guests here, of this node as a guest, and of the copies that both are for.
@@ -154,7 +140,7 @@ func (b sites) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus
 					active = st.MemberName(v.Lock.Holder.Node)
 				}
 				ask[active] = true
-				out.Copies = append(out.Copies, api.SiteCopy{Service: s.Name, From: b.ownSite(), Site: g.Site, Node: g.Name, State: "unknown", AgeMs: unknownTime, MaxLagMs: api.Ms(r.MaxLag)})
+				out.Copies = append(out.Copies, api.SiteCopy{Service: s.Name, From: member.SiteOf(st), Site: g.Site, Node: g.Name, State: "unknown", AgeMs: unknownTime, MaxLagMs: api.Ms(r.MaxLag)})
 			}
 		}
 	}); err != nil {
@@ -171,9 +157,6 @@ func (b sites) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus
 	}
 	for _, v := range b.cfg.Sites.Visits() {
 		out.Links = append(out.Links, visitLink(&v))
-		for i := range v.Copies {
-			out.Copies = append(out.Copies, keptCopy(&v, &v.Copies[i]))
-		}
 	}
 	return out, nil
 }
@@ -236,7 +219,7 @@ func visitLink(v *site.Visit) api.SiteLink {
 	switch {
 	case v.Out:
 		l.State = "removed"
-	case v.By != "":
+	case len(v.Connected) > 0:
 		l.State = "connected"
 	}
 	return l
@@ -273,25 +256,4 @@ func (b sites) sees(out *api.SiteCopy, guests []state.Guest) {
 			farCopy(out, &r)
 		}
 	}
-}
-
-// keptCopy is a copy that this node keeps.
-func keptCopy(v *site.Visit, k *site.Kept) api.SiteCopy {
-	out := api.SiteCopy{Service: k.Service, From: v.Site, Node: v.Name, State: "unknown", AgeMs: unknownTime, Why: k.Why}
-	for _, r := range k.Spec.Remotes {
-		out.Site, out.MaxLagMs = r.Site, api.Ms(r.MaxLag)
-	}
-	for _, d := range k.Spec.Volumes {
-		out.Paths = append(out.Paths, d.Path)
-	}
-	if k.At.IsZero() {
-		return out
-	}
-	own := k.Status.Own
-	own.Connected = k.Connected
-	farCopy(&out, &own)
-	if out.AgeMs >= 0 {
-		out.AgeMs += api.Ms(time.Since(k.At)) // it was said then
-	}
-	return out
 }

@@ -7,18 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/pki"
 	"github.com/hanode/hanode/internal/smallfile"
 )
@@ -26,13 +29,11 @@ import (
 // Config is what a guest gets from the node that it is.
 type Config struct {
 	Dir     string // of everything that this node knows of the host: keys, and what it was told last
-	Volumes string // directory of disks.Kept, so that mounts that a crash has left are found
 	Version string
 	Log     *slog.Logger
-	Now     func() time.Time                         // the wall clock, by which certificates are renewed
-	Group   func(name string) (*cgroup.Group, error) // for a volume server
+	Now     func() time.Time // the wall clock, by which certificates are renewed
 
-	taken func(clusterID string, volumes []cluster.VolumeSpec) string // see Sites.taken
+	changed func() // there is news from the host
 }
 
 // ident is what a guest remembers of itself.
@@ -40,10 +41,9 @@ type ident struct {
 	ClusterID string              `json:"cluster_id"`
 	Cluster   string              `json:"cluster"`
 	Site      string              `json:"site"`
-	Name      string              `json:"name"` // of this node there
-	Addrs     []netip.AddrPort    `json:"addrs"`
-	Inc       cluster.Incarnation `json:"inc"` // starts of this node as a guest
-	Leaving   bool                `json:"leaving,omitempty"`
+	Name      string              `json:"name"`   // of this node there
+	Inc       cluster.Incarnation `json:"inc"`    // starts of this node as a guest
+	Mutual    bool                `json:"mutual"` // the own cluster has had a guest from there
 }
 
 const (
@@ -56,28 +56,29 @@ type Guest struct {
 	cfg Config
 	log *slog.Logger
 
-	mu     sync.Mutex
-	id     ident
-	told   *Told
-	cert   *pki.Identity
-	copies map[string]*copying
-	by     string    // the node that it is connected to; "": none
-	heard  time.Time // when the host said something last
-	why    string    // why it is not connected
-	out    bool      // the host says that it is no guest
-	conn   net.Conn
-	said   chan answer
+	mu    sync.Mutex
+	id    ident
+	told  *Told
+	cert  *pki.Identity
+	lines map[string]*hostLine // by the host's node
+	heard time.Time            // when the host said something last
+	why   string               // why the last connection failed
+	out   bool                 // the host says that it is no guest
+	news  chan struct{}        // told has changed
 }
 
-// Create keeps what has come of joining a cluster. It starts nothing.
-func Create(dir string, id *pki.Identity, clusterName, siteName string, addrs []netip.AddrPort) error {
+// create keeps what has come of joining a cluster. It starts nothing.
+func create(dir string, id *pki.Identity, h *member.Hosted) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the directory of a guest: %w", err)
 	}
 	if err := id.Save(dir); err != nil {
 		return err
 	}
-	return write(filepath.Join(dir, identFile), ident{ClusterID: id.Subject.ClusterID, Cluster: clusterName, Site: siteName, Name: id.Subject.Name, Addrs: addrs})
+	if err := write(filepath.Join(dir, toldFile), Told{Cluster: h.Cluster, Site: h.Site, Nodes: h.Nodes}); err != nil {
+		return err
+	}
+	return write(filepath.Join(dir, identFile), ident{ClusterID: id.Subject.ClusterID, Cluster: h.Cluster, Site: h.Site, Name: id.Subject.Name})
 }
 
 func write(file string, v any) error {
@@ -88,13 +89,18 @@ func write(file string, v any) error {
 	return smallfile.Replace(file, b, 0o600)
 }
 
+func read(file string, into any) error {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(b, into)
+}
+
 // Open reads what a guest remembers, and counts one more start.
 func Open(cfg Config) (*Guest, error) {
-	g := &Guest{cfg: cfg, log: cfg.Log, copies: map[string]*copying{}, why: "it has not been reached yet", said: make(chan answer, 1)}
-	b, err := os.ReadFile(filepath.Join(cfg.Dir, identFile))
-	if err == nil {
-		err = json.Unmarshal(b, &g.id)
-	}
+	g := &Guest{cfg: cfg, log: cfg.Log, why: "it has not been reached yet", told: new(Told), lines: map[string]*hostLine{}, news: make(chan struct{}, 1)}
+	err := errors.Join(read(filepath.Join(cfg.Dir, identFile), &g.id), read(filepath.Join(cfg.Dir, toldFile), g.told))
 	if err != nil {
 		return nil, fmt.Errorf("what this node knows as a guest: %w; remove %s, and join that site again", err, cfg.Dir)
 	}
@@ -105,126 +111,125 @@ func Open(cfg Config) (*Guest, error) {
 	if err := write(filepath.Join(cfg.Dir, identFile), g.id); err != nil {
 		return nil, err
 	}
-	if b, err := os.ReadFile(filepath.Join(cfg.Dir, toldFile)); err == nil {
-		told := new(Told)
-		if json.Unmarshal(b, told) == nil { // else it is told again
-			told.Self.Inc = g.id.Inc
-			g.told = told
-		}
-	}
+	g.told.Self.Inc = g.id.Inc
 	return g, nil
 }
 
-// Host names the cluster that this node is a guest of, and its site.
-func (g *Guest) Host() (clusterID, name, site string) {
+// lastTold is the newest word of the host. Nobody changes it.
+func (g *Guest) lastTold() *Told {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.id.ClusterID, g.id.Cluster, g.id.Site
+	return g.told
 }
 
-// Run follows the host and keeps the copies until ctx ends.
+// Run follows the host until ctx ends.
 func (g *Guest) Run(ctx context.Context) {
-	if g.id.Leaving {
-		g.mu.Lock()
-		g.why = "hanode site leave was given, and has not ended: give it again"
-		g.mu.Unlock()
-		return
-	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	g.follow(ctx, &wg)
-	for wait := time.Duration(0); ; {
+	wg.Go(func() { g.keepCertificate(ctx) })
+	called := map[string]bool{}
+	for kept := g.lastTold(); ; {
+		told := g.lastTold()
+		for _, n := range told.Nodes {
+			if !called[n.Name] {
+				called[n.Name] = true
+				wg.Go(func() { g.keepLine(ctx, n.Name) })
+			}
+		}
+		if told != kept {
+			if err := write(filepath.Join(g.cfg.Dir, toldFile), told); err != nil {
+				g.log.Warn("what the other site said is not kept", "site", g.id.Site, "err", err)
+			}
+			kept = told
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(wait):
-		}
-		began := time.Now()
-		err := g.listen(ctx, &wg)
-		g.mu.Lock()
-		g.by, g.conn = "", nil
-		if err != nil {
-			g.why = err.Error()
-		}
-		g.mu.Unlock()
-		if ctx.Err() == nil {
-			g.log.Info("the host of this guest is not heard", "cluster", g.id.Cluster, "why", err)
-		}
-		if wait = min(max(2*wait, time.Second), 15*time.Second); time.Since(began) > deadAfter {
-			wait = time.Second
+		case <-g.news:
 		}
 	}
 }
 
-// listen is one connection to a node of the host.
-func (g *Guest) listen(ctx context.Context, wg *sync.WaitGroup) error {
-	c, err := g.dial(ctx)
-	if err != nil {
+// pause waits for a time; false: ctx has ended.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// keepLine stays connected to one node of the host.
+func (g *Guest) keepLine(ctx context.Context, node string) {
+	for wait := time.Duration(0); pause(ctx, wait); wait = aliveEvery {
+		addrs := g.lastTold().addrsOf(node)
+		if len(addrs) == 0 { // it has left, and may be replaced under its name
+			continue
+		}
+		err := g.listen(ctx, node, addrs)
 		var refused *link.RefusedError
 		g.mu.Lock()
-		g.out = errors.As(err, &refused) && refused.Code == "not-allowed"
+		was := g.lines[node] != nil
+		delete(g.lines, node)
+		g.why = strings.ReplaceAll(err.Error(), "\n", ": ")
+		g.out = len(g.lines) == 0 && (g.out || errors.As(err, &refused) && refused.Code == "not-allowed")
 		g.mu.Unlock()
+		if was && ctx.Err() == nil {
+			g.log.Info("a node of the other site is not heard", "site", g.id.Site, "peer", node, "why", err)
+			g.cfg.changed()
+		}
+	}
+}
+
+func (t *Told) addrsOf(node string) (addrs []netip.AddrPort) {
+	for _, n := range t.Nodes {
+		for _, a := range n.Addrs {
+			if ap, err := netip.ParseAddrPort(a); err == nil && n.Name == node {
+				addrs = append(addrs, ap)
+			}
+		}
+	}
+	return addrs
+}
+
+// listen is one connection to a node of the host. It returns why that ended.
+func (g *Guest) listen(ctx context.Context, node string, addrs []netip.AddrPort) error {
+	c, err := g.dial(ctx, addrs)
+	if err != nil {
 		return err
 	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if err := send(c, question{Inc: g.id.Inc, Version: g.cfg.Version, Level: state.FeatureLevel}); err != nil {
-		return err
-	}
-	over := make(chan struct{})
-	defer close(over)
-	go g.speak(c, over)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { c.Close() })
+	l := &hostLine{over: ctx.Done(), out: make(chan question), waiting: map[uint64]chan answer{}}
+	go func() {
+		defer cancel()
+		l.speak(c, question{Inc: g.id.Inc, Version: g.cfg.Version, Level: state.FeatureLevel})
+	}()
 	for {
 		var a answer
 		if err := receive(c, &a); err != nil {
 			return err
 		}
-		g.mu.Lock()
-		g.heard, g.out, g.conn, g.why = time.Now(), false, c, ""
-		g.mu.Unlock()
-		switch {
-		case a.Told != nil:
-			g.hear(a.Told)
-			g.follow(ctx, wg)
-		case a.Cert != nil, a.Left:
-			select {
-			case g.said <- a:
-			default:
-			}
-		case a.Error != "":
+		if a.ID == 0 && a.Error != "" {
 			return errors.New(a.Error)
 		}
+		if g.hear(node, l, a.Told) {
+			g.cfg.changed()
+		}
+		l.deliver(a)
 	}
 }
 
-// speak lets the host know that this guest lives, and asks for a new certificate in time.
-func (g *Guest) speak(c net.Conn, over <-chan struct{}) {
-	t := time.NewTicker(aliveEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-over:
-			return
-		case <-t.C:
-		}
-		q := question{}
-		var keep func(answer) error
-		if g.cfg.Now().After(pki.RenewAt(g.identity().Cert)) {
-			q.Renew, keep = g.renewal()
-		}
-		if send(c, q) != nil {
-			return
-		}
-		if q.Renew == nil {
+// keepCertificate asks for a new certificate in time.
+func (g *Guest) keepCertificate(ctx context.Context) {
+	for pause(ctx, time.Minute) {
+		if g.cfg.Now().Before(pki.RenewAt(g.identity().Cert)) {
 			continue
 		}
-		select {
-		case a := <-g.said:
-			if err := keep(a); err != nil {
-				g.log.Warn("the certificate of this guest is not renewed", "cluster", g.id.Cluster, "err", err)
-			}
-		case <-over:
-			return
+		if err := g.renew(ctx); err != nil {
+			g.log.Warn("the certificate for the other site is not renewed; the next attempt is in a minute", "site", g.id.Site, "err", err)
 		}
 	}
 }
@@ -235,37 +240,39 @@ func (g *Guest) identity() *pki.Identity {
 	return g.cert
 }
 
-// renewal is a request for a new certificate, and what keeps it.
-func (g *Guest) renewal() ([]byte, func(answer) error) {
+func (g *Guest) renew(ctx context.Context) error {
 	old, key := g.identity(), pki.NewKey()
 	request, err := pki.NewRequest(key, old.Subject)
 	if err != nil {
-		return nil, nil
+		return err
 	}
-	return request, func(a answer) error {
-		cert, err := pki.ParseCert(a.Cert)
-		if err != nil {
-			return err
-		}
-		next, err := pki.NewIdentity(cert, key, slices.Clone(old.CAs))
-		if err != nil {
-			return err
-		}
-		if err := next.Replace(g.cfg.Dir); err != nil {
-			return err
-		}
-		g.mu.Lock()
-		g.cert = next
-		g.mu.Unlock()
-		return nil
+	nodes := g.state().Connected
+	if len(nodes) == 0 {
+		return ErrUnreached
 	}
+	var der []byte
+	if err := g.call(ctx, nodes[rand.N(len(nodes))], callRenew, request, &der); err != nil {
+		return err
+	}
+	cert, err := pki.ParseCert(der)
+	if err != nil {
+		return err
+	}
+	next, err := pki.NewIdentity(cert, key, slices.Clone(old.CAs))
+	if err != nil {
+		return err
+	}
+	if err := next.Replace(g.cfg.Dir); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.cert = next
+	return nil
 }
 
-func (g *Guest) dial(ctx context.Context) (net.Conn, error) {
+func (g *Guest) dial(ctx context.Context, addrs []netip.AddrPort) (net.Conn, error) {
 	id := g.identity()
-	g.mu.Lock()
-	addrs := slices.Clone(g.id.Addrs)
-	g.mu.Unlock()
 	v := pki.Verifier{ClusterID: id.Subject.ClusterID, Roots: id.CAs, Now: g.cfg.Now, Known: func(s pki.Subject) string { return g.serialOf(s.ID) }}
 	return link.Outsider{ClusterID: id.Subject.ClusterID, Certificate: id.TLS(), Verify: func(chain []*x509.Certificate) error {
 		_, err := v.Verify(chain, cluster.RoleNode)
@@ -275,12 +282,7 @@ func (g *Guest) dial(ctx context.Context) (net.Conn, error) {
 
 // serialOf is that of the newest certificate of a node, as far as this guest was told.
 func (g *Guest) serialOf(id cluster.NodeID) string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.told == nil {
-		return ""
-	}
-	for _, c := range g.told.Copies {
+	for _, c := range g.lastTold().Copies {
 		for _, p := range c.Facts.Peers {
 			if p.ID == id {
 				return p.Serial
@@ -290,54 +292,23 @@ func (g *Guest) serialOf(id cluster.NodeID) string {
 	return ""
 }
 
-// hear takes what the host says, and keeps it for the time when it cannot be asked.
-func (g *Guest) hear(t *Told) {
+// hear notes a message from a node of the host, and says whether it brought news.
+func (g *Guest) hear(node string, l *hostLine, t *Told) (news bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	news = g.lines[node] != l
+	g.lines[node], g.heard, g.out = l, time.Now(), false
+	if t == nil || t.Index < g.told.Index {
+		return news
+	}
 	t.Self.Inc = g.id.Inc
-	g.told, g.by = t, t.By
-	g.id.Cluster, g.id.Site = t.Cluster, t.Site
-	var addrs []netip.AddrPort
-	for _, n := range t.Nodes {
-		for _, a := range n.Addrs {
-			if ap, err := netip.ParseAddrPort(a); err == nil {
-				addrs = append(addrs, ap)
-			}
-		}
+	if reflect.DeepEqual(t, g.told) {
+		return news
 	}
-	if len(addrs) > 0 {
-		g.id.Addrs = addrs
+	g.told = t
+	select {
+	case g.news <- struct{}{}:
+	default:
 	}
-	if err := errors.Join(write(filepath.Join(g.cfg.Dir, toldFile), t), write(filepath.Join(g.cfg.Dir, identFile), g.id)); err != nil {
-		g.log.Warn("what the host said is not kept", "cluster", g.id.Cluster, "err", err)
-	}
-}
-
-// follow lets the copies be what the host wants.
-func (g *Guest) follow(ctx context.Context, wg *sync.WaitGroup) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.told == nil {
-		return
-	}
-	want := map[string]bool{}
-	for i := range g.told.Copies {
-		c := &g.told.Copies[i]
-		want[c.Service] = true
-		if have := g.copies[c.Service]; have != nil {
-			have.set(g.told, c)
-			continue
-		}
-		one := newCopying(g, g.told, c)
-		g.copies[c.Service] = one
-		run, end := context.WithCancel(ctx)
-		one.end = end
-		wg.Go(func() { one.run(run) })
-	}
-	for name, c := range g.copies {
-		if !want[name] {
-			c.end() // its files stay, as those of a node that a spec no longer names
-			delete(g.copies, name)
-		}
-	}
+	return true
 }

@@ -1,18 +1,19 @@
 package site
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/member"
@@ -23,13 +24,55 @@ type Host struct {
 	m   *member.Member
 	log *slog.Logger
 
-	mu    sync.Mutex
-	heard map[cluster.NodeID]time.Time // when each guest last said something here
+	index   atomic.Uint64 // of the last entry that the log applied here
+	logged  signal        // the log has moved
+	changed signal        // the log has moved, or a host or a connection has news
+
+	mu       sync.Mutex
+	handlers map[string]Handler
+	source   uint64                       // the spec version that texts is of
+	texts    map[string]string            // blocks by service
+	heard    map[cluster.NodeID]time.Time // when each guest last said something here
 }
 
 // NewHost makes the host's side of a node. It starts nothing.
 func NewHost(m *member.Member, log *slog.Logger) *Host {
-	return &Host{m: m, log: log, heard: map[cluster.NodeID]time.Time{}}
+	return &Host{m: m, log: log, handlers: map[string]Handler{}, heard: map[cluster.NodeID]time.Time{}}
+}
+
+// Applied is told of each entry of the log. It runs on the loop.
+func (h *Host) Applied(index uint64) {
+	h.index.Store(index)
+	h.logged.wake()
+	h.changed.wake()
+}
+
+// Changed is closed at the next entry of the log, the next news from another site, or when a
+// connection to one begins or ends. Call it before reading what it guards.
+func (h *Host) Changed() <-chan struct{} { return h.changed.next() }
+
+// signal wakes all who wait for the next event.
+type signal struct {
+	mu sync.Mutex
+	ch chan struct{}
+}
+
+func (s *signal) next() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ch == nil {
+		s.ch = make(chan struct{})
+	}
+	return s.ch
+}
+
+func (s *signal) wake() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ch != nil {
+		close(s.ch)
+		s.ch = nil
+	}
 }
 
 // Heard is when a guest last said something to this node; zero: not since this node began.
@@ -54,12 +97,10 @@ func (h *Host) Run(ctx context.Context) error {
 			return fmt.Errorf("accept guests: %w", err)
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
 			defer c.Close()
 			defer context.AfterFunc(ctx, func() { c.Close() })()
 			if p, ok := link.PeerOf(c); ok {
-				if err := h.serve(ctx, cancel, c, p); err != nil && ctx.Err() == nil {
+				if err := h.serve(ctx, &wg, c, p); err != nil && ctx.Err() == nil {
 					h.log.Debug("a guest", "name", p.Name, "err", err)
 				}
 			}
@@ -68,7 +109,7 @@ func (h *Host) Run(ctx context.Context) error {
 }
 
 // serve talks to one guest.
-func (h *Host) serve(ctx context.Context, end func(), c net.Conn, p link.Peer) error {
+func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link.Peer) error {
 	var q question
 	if err := receive(c, &q); err != nil {
 		return err
@@ -76,56 +117,40 @@ func (h *Host) serve(ctx context.Context, end func(), c net.Conn, p link.Peer) e
 	if err := h.admit(ctx, p, &q); err != nil {
 		return errors.Join(err, send(c, answer{Error: err.Error()}))
 	}
-	said := make(chan answer, 1) // to what it asks; one at a time
-	go func() {
-		defer end()
-		for {
-			var q question
-			if receive(c, &q) != nil {
-				return
-			}
-			h.noteHeard(p.ID)
-			if q.Renew == nil && !q.Leave {
-				continue
-			}
-			select {
-			case said <- h.answer(ctx, p, &q):
-			case <-ctx.Done():
-				return
-			}
+	from := member.Ask(h.m, func(c *decide.Core) Caller {
+		if g := c.State().GuestByID(p.ID); g != nil {
+			return Caller{Site: g.Site, Node: g.Name, peer: p}
 		}
-	}()
-	t := time.NewTicker(tellEvery)
-	defer t.Stop()
-	var last []byte
-	lastAt := time.Time{}
+		return Caller{}
+	})
+	if from.Node == "" {
+		return nil
+	}
+	over := make(chan struct{})
+	wg.Go(func() {
+		defer close(over)
+		h.answerCalls(ctx, wg, c, from)
+	})
+	alive := time.NewTicker(aliveEvery)
+	defer alive.Stop()
+	var last *Told
 	for {
+		logged := h.logged.next()
 		told := h.told(p.ID)
 		if told == nil {
 			return send(c, answer{Error: p.Name + " is no guest here any more"})
 		}
-		now, err := json.Marshal(answer{Told: told})
-		if err != nil {
-			return err
+		var a answer
+		if !reflect.DeepEqual(told, last) {
+			a.Told, last = told, told
 		}
-		switch {
-		case !bytes.Equal(now, last):
-			last, lastAt = now, time.Now()
-			err = sendBytes(c, now)
-		case time.Since(lastAt) >= aliveEvery:
-			lastAt = time.Now()
-			err = send(c, answer{})
-		}
-		if err != nil {
+		if err := send(c, a); err != nil {
 			return err
 		}
 		select {
-		case a := <-said:
-			if err := send(c, a); err != nil || a.Left {
-				return err
-			}
-		case <-t.C:
-		case <-ctx.Done():
+		case <-logged:
+		case <-alive.C:
+		case <-over:
 			return nil
 		}
 	}
@@ -156,66 +181,74 @@ func (h *Host) admit(ctx context.Context, p link.Peer, q *question) error {
 		return err
 	}
 	for { // until the log has said it here, too
+		logged := h.logged.next()
 		if member.Ask(h.m, func(c *decide.Core) bool { g := c.State().GuestByID(p.ID); return g == nil || g.Inc >= q.Inc }) {
 			return nil
 		}
 		select {
-		case <-time.After(20 * time.Millisecond):
+		case <-logged:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-func (h *Host) answer(ctx context.Context, p link.Peer, q *question) answer {
-	ctx, cancel := context.WithTimeout(ctx, deadAfter/2)
-	defer cancel()
-	if q.Leave {
-		o, err := h.m.Commit(ctx, &state.Command{Who: p.Name, GuestSet: &state.GuestSet{Guest: state.Guest{ID: p.ID}, Remove: true},
-			Decision: &state.Decision{Kind: "site", OrderedBy: p.Name, Outcome: "done", Sentence: p.Name + " ended to be a guest by itself"}})
-		if err := errors.Join(err, o.Err()); err != nil {
-			return answer{Error: err.Error()}
-		}
-		return answer{Left: true}
-	}
-	cert, err := h.m.RenewGuest(ctx, p, q.Renew)
-	if err != nil {
-		return answer{Error: err.Error()}
-	}
-	return answer{Cert: cert}
-}
-
 // told is what a guest may know: nil, if it is none.
 func (h *Host) told(id cluster.NodeID) *Told {
-	ident := &h.m.Dir().Identity
-	return member.Ask(h.m, func(c *decide.Core) *Told {
+	var source []byte
+	t := member.Ask(h.m, func(c *decide.Core) *Told {
 		st := c.State()
 		g := st.GuestByID(id)
 		if g == nil {
 			return nil
 		}
-		t := &Told{Cluster: st.Name, Site: ident.Site, By: ident.Name, Self: cluster.Run{Member: g.No, Inc: g.Inc}}
-		for i := range st.Members {
-			if m := &st.Members[i]; !m.Removed && m.Role == cluster.RoleNode {
-				t.Nodes = append(t.Nodes, Node{No: m.No, Name: m.Name, Addrs: m.Addrs})
-			}
-		}
+		source = st.Spec.Source
+		t := &Told{Cluster: st.Name, Site: member.SiteOf(st), Index: h.index.Load(), Self: cluster.Run{Member: g.No, Inc: g.Inc}, Nodes: member.HostNodes(st), Spec: st.Spec.N}
 		for i := range st.Services {
 			s := &st.Services[i]
 			spec := st.Compiled().Service(s.Name)
 			if spec == nil {
 				continue
 			}
+			if OtherOf(spec) == g.Site {
+				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: spec.Home == ""})
+			}
 			r := spec.RemoteOf(g.Name, g.Site)
 			f, ok := c.Facts(s.No)
 			if r == nil || !ok || !f.HasData {
 				continue
 			}
-			t.Copies = append(t.Copies, Copy{Service: s.Name, No: s.No, Files: s.Files, Facts: factsOf(f.Facts),
-				Spec: cluster.ServiceSpec{Name: spec.Name, Volumes: spec.Volumes, Remotes: []cluster.RemoteSpec{*r}}})
+			t.Copies = append(t.Copies, Copy{Service: s.Name, No: s.No, Facts: factsOf(f.Facts)})
 		}
 		return t
 	})
+	if t != nil {
+		h.addTexts(t, source)
+	}
+	return t
+}
+
+// addTexts fills in the text of each block. It parses the spec, which the loop must not wait for.
+func (h *Host) addTexts(t *Told, source []byte) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.source != t.Spec {
+		h.source, h.texts = t.Spec, map[string]string{}
+	}
+	for i, b := range t.Blocks {
+		if h.texts[b.Service] == "" {
+			h.texts[b.Service] = string(spec.BlockOf(source, b.Service))
+		}
+		t.Blocks[i].Text = h.texts[b.Service]
+	}
+}
+
+// OtherOf names the site that this one shares a service with; "": none.
+func OtherOf(s *cluster.ServiceSpec) string {
+	if s == nil || len(s.Remotes) == 0 {
+		return ""
+	}
+	return s.Remotes[0].Site
 }
 
 // factsOf is what the log says of a service's data, as a copy elsewhere needs it. What is a node's own is left out, and the time of the log, which would make news of everything.

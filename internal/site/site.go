@@ -1,11 +1,12 @@
-// Package site joins clusters at different places. A node of one becomes a guest of the other: it is told what that cluster's log says of the services whose data it copies, and keeps a
-// copy of them that nobody waits for.
+// Package site links the clusters of two places. Each node of one cluster is a guest of the other:
+// it has a certificate from there and no vote (see state.Guest).
 //
-// Host is the side of the cluster that has guests, on each of its nodes; Guest is the side of the node that is one. Only the guest calls: by a connection of the channel link.Site for
-// what it is told, and by one of the channel link.Stream to the active of each service for the data. So one direction has to be open between the sites, and a guest that
-// is slow or gone costs its hosts nothing. It is no member: see state.Guest.
+// A guest keeps one connection to every node of its host. Over it the host tells what its log says
+// of the services that the two sites share, as soon as the log says it. The guest also puts
+// questions over it (Sites.Call). A slow or absent guest costs its host nothing, and a cluster
+// without guests does no work here.
 //
-// A guest decides nothing and orders nothing. Whatever it copies is the host's; what it has when the host is lost is a person's to use (Guest.Leave).
+// The link decides nothing. Which site may serve is the matter of cluster/ticket.
 package site
 
 import (
@@ -17,32 +18,36 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/member"
 )
 
 // Told is what a guest knows of its host.
 type Told struct {
 	Cluster string      `json:"cluster"`
 	Site    string      `json:"site"`
-	By      string      `json:"by"` // the node that tells
+	Index   uint64      `json:"index"` // of the host's log: of two nodes' words the later one counts
 	Self    cluster.Run `json:"self"`
 	Nodes   []Node      `json:"nodes"`
 	Copies  []Copy      `json:"copies"` // that this guest is to hold
+	Blocks  []Block     `json:"blocks"` // of all services that the two sites share
+	Spec    uint64      `json:"spec"`   // the version of the host's spec
 }
 
 // Node is a node of the host.
-type Node struct {
-	No    cluster.MemberNo `json:"no"`
-	Name  string           `json:"name"`
-	Addrs []string         `json:"addrs"`
+type Node = member.HostNode
+
+// Block is a shared service's part of the host's spec.
+type Block struct {
+	Service string `json:"service"`
+	Text    string `json:"text"`
+	Held    bool   `json:"held"` // the host holds the service, so this text is the one that counts
 }
 
 // Copy is one service of which a guest holds the data.
 type Copy struct {
-	Service string              `json:"service"`
-	No      cluster.ServiceNo   `json:"no"`
-	Files   uint32              `json:"files"` // state.Service.Files
-	Spec    cluster.ServiceSpec `json:"spec"`  // its name, volumes and remote block; nothing of its programs
-	Facts   cluster.Facts       `json:"facts"`
+	Service string            `json:"service"`
+	No      cluster.ServiceNo `json:"no"`
+	Facts   cluster.Facts     `json:"facts"`
 }
 
 // question is what a guest says, first of all who it is.
@@ -50,40 +55,39 @@ type question struct {
 	Inc     cluster.Incarnation `json:"inc,omitempty"`
 	Version string              `json:"version,omitempty"`
 	Level   uint64              `json:"level,omitempty"`
-	Renew   []byte              `json:"renew,omitempty"` // a certificate request, DER
-	Leave   bool                `json:"leave,omitempty"` // it is a guest no longer
+
+	ID     uint64          `json:"id,omitempty"` // of a call
+	Kind   string          `json:"kind,omitempty"`
+	Body   json.RawMessage `json:"body,omitempty"`
+	Within time.Duration   `json:"within,omitempty"` // how long the caller waits
 }
 
-// answer is what it hears. One without anything says that the host lives.
+// answer is what a guest hears. An empty one says that the host lives.
 type answer struct {
-	Told  *Told  `json:"told,omitempty"`
-	Cert  []byte `json:"cert,omitempty"`
-	Left  bool   `json:"left,omitempty"`
-	Error string `json:"error,omitempty"`
+	Told  *Told           `json:"told,omitempty"`
+	ID    uint64          `json:"id,omitempty"` // of the call that it answers
+	Body  json.RawMessage `json:"body,omitempty"`
+	Error string          `json:"error,omitempty"`
+	Do    string          `json:"do,omitempty"` // the error is a Refused
 }
 
 const (
-	tellEvery  = time.Second      // at most so often a guest is told something
-	aliveEvery = 5 * time.Second  // and at least so often
-	deadAfter  = 20 * time.Second // a connection without a word for so long is dead
+	aliveEvery = time.Second      // each side speaks at least so often
+	deadAfter  = 10 * time.Second // a connection without a word for so long is dead
 	maxMessage = 8 << 20
 )
 
-// send writes v with its length.
+// send writes v with its length, in one write: several goroutines may send at once.
 func send(c net.Conn, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return sendBytes(c, b)
-}
-
-func sendBytes(c net.Conn, b []byte) error {
 	if len(b) > maxMessage {
 		return fmt.Errorf("a message of %d bytes: at most %d are sent", len(b), maxMessage)
 	}
 	_ = c.SetWriteDeadline(time.Now().Add(deadAfter)) // fails only on a connection that is gone
-	_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
+	_, err = c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
 	return err
 }
 

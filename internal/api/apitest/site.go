@@ -19,10 +19,6 @@ func (f *Fake) SiteJoin(ctx context.Context, r api.SiteRequest, p api.Progress) 
 	return f.simple(ctx, "site join", r.Order, p, func() string { return "a is a guest of paris" })
 }
 
-func (f *Fake) SiteLeave(ctx context.Context, r api.SiteRequest, p api.Progress) (*api.Outcome, error) {
-	return f.simple(ctx, "site leave "+r.Site, r.Order, p, func() string { return "a is no guest of " + r.Site + " any more" })
-}
-
 func (f *Fake) SiteRemove(ctx context.Context, r api.SiteRequest, p api.Progress) (*api.Outcome, error) {
 	return f.simple(ctx, "site remove "+r.Site, r.Order, p, func() string { return r.Site + " has no guests here any more" })
 }
