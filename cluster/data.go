@@ -55,6 +55,22 @@ type Facts struct {
 	Compress   bool          `json:"compress,omitempty"`    // what goes to other copies
 	MaxLag     time.Duration `json:"max_lag,omitempty"`     // of the volumes in mode async; 0: there are none
 	LogTime    int64         `json:"log_time"`              // wall clock of the newest entry, ms: certificates are not judged by an earlier one
+
+	Away     bool    `json:"away,omitempty"`      // this site has released the ticket, or the other site holds it
+	Source   *Source `json:"source,omitempty"`    // what the other site's log says; the daemon adds it while Away
+	HoldFrom Instant `json:"hold_from,omitempty"` // new writes wait from then on; 0: never
+}
+
+// Source is the other site, as a copy needs to know it while the service is away. Its numbers of
+// members and services are those of the other site's log.
+type Source struct {
+	Cluster string    `json:"cluster"` // its id
+	Site    string    `json:"site"`
+	PKI     string    `json:"pki"` // directory of this node's certificate and key as a guest there
+	No      ServiceNo `json:"no"`
+	Self    Run       `json:"self"` // this node as a guest there
+	Facts   Facts     `json:"facts"`
+	Addrs   []string  `json:"addrs"` // of Facts.Holder
 }
 
 // Tenure is the one that the log names. Facts without a Grant (tests) name each epoch as one of its own.
@@ -104,6 +120,8 @@ type Copy struct {
 	AgeMs     int64    `json:"age_ms,omitempty"`     // ... everything that was acknowledged up to so long ago is in it; -1: not known
 	MaxLagMs  int64    `json:"max_lag_ms,omitempty"` // ... how old it may be; 0: the spec does not say
 	SlowsTo   int64    `json:"slows_to,omitempty"`   // ... bytes/s to which writers are slowed for its sake
+	WriteRate int64    `json:"write_rate,omitempty"` // ... bytes/s that were written lately
+	LineRate  int64    `json:"line_rate,omitempty"`  // ... and that the copy took, before compression
 }
 
 // Resync is how far a comparison of trees has come.

@@ -5,7 +5,11 @@
 // appends what it received. See "Operations and positions" in docs/replication.md.
 package replication
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/hanode/hanode/cluster"
+)
 
 // FileID is the identity of an inode of a volume: given by the active, never used again, the same on every node, shown as
 // st_ino. 0 is no inode.
@@ -13,6 +17,14 @@ type FileID uint64
 
 // RootID is the id of each volume's root directory.
 const RootID FileID = 1
+
+// FirstID is where the file ids of a tenure begin, on a copy that knows of ids up to known. A site
+// does not know which ids the other one gave last, so each term of the ticket has a range of its
+// own, for 16384 tenures. The term stands in the epoch's bits from 40 on.
+func FirstID(known FileID, epoch cluster.Epoch) FileID {
+	const tenure, term, lastTerm = 1 << 32, 1 << 46, 1<<17 - 1
+	return max((known/tenure+1)*tenure, FileID(min(epoch>>40, lastTerm))*term)
+}
 
 // Kind says what an operation does. Values are part of the format.
 type Kind uint8

@@ -50,6 +50,7 @@ type Copy struct {
 	led    bool // the server that ended last was the active's: programs may still use its mounts
 	off    bool // disconnected by an operator
 	held   bool // its copy is being deleted: no server is to begin
+	far    farSide
 }
 
 // dialled is a connection that is being made.
@@ -112,6 +113,7 @@ func (v *Copy) SetFacts(f decide.Facts) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.facts = f
+	v.far.noteFacts(&f)
 	if v.server != nil {
 		v.server.SetFacts(v.wireFacts())
 	}
@@ -121,6 +123,9 @@ func (v *Copy) SetFacts(f decide.Facts) {
 // wireFacts is what the volume server is told. mu is held.
 func (v *Copy) wireFacts() cluster.Facts {
 	f := v.facts.Facts
+	if f.Away {
+		f.Source = v.far.source
+	}
 	if vols := v.Spec().Volumes; len(vols) > 0 { // a service may have memory alone
 		f.ResyncRate = vols[0].ResyncRate
 	}
@@ -147,12 +152,10 @@ func (v *Copy) Run(ctx context.Context) {
 	v.ctx = dialing
 	defer v.dialing.Wait()
 	defer stop()
-	scrubbing := make(chan struct{})
-	go func() {
-		defer close(scrubbing)
-		v.scrub(ctx)
-	}()
-	defer func() { <-scrubbing }()
+	var beside sync.WaitGroup
+	beside.Go(func() { v.scrub(ctx) })
+	beside.Go(func() { v.watchSource(ctx) })
+	defer beside.Wait()
 	defer func() {
 		if err := v.unmount(context.Background()); err != nil {
 			v.Log.Warn("volumes", "service", v.Service, "err", err)
@@ -227,10 +230,16 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	v.mu.Lock()
 	f, wire := v.facts, v.wireFacts()
 	v.ending = false
+	stale := v.far.staleImages
 	v.mu.Unlock()
 	paths := v.mounts()
 	if err := v.unmount(ctx); err != nil {
 		return nil, err
+	}
+	if stale {
+		if err := v.dropImages(); err != nil {
+			return nil, err
+		}
 	}
 	k, err := v.keep(func(k *disks.Kept) {
 		k.Mounts = paths
@@ -246,7 +255,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	start := server.Start{Cluster: v.Dir.Identity.ClusterID, Data: data, Service: v.Service, No: v.No, Self: f.Self, Name: v.Dir.Identity.Name,
 		PKI: v.Dir.Path, Boot: bootID(), AloneDisk: terms.AloneAck != "memory", Volumes: terms.Volumes, Facts: wire}
-	start.Found = k.Files == 0
+	start.Found = k.Files == 0 || f.Away && k.Files != f.Files // the history of an earlier service here may look like the other site's
 	start.Make = k.Makes(start.Volumes, f.Files, f.InSync.Has(f.Self.Member))
 	if start.Memory, err = v.memory(&k); err != nil {
 		return nil, err
@@ -331,11 +340,11 @@ func sameTerms(a, b *cluster.ServiceSpec) bool {
 }
 
 // renew has a standby's volume server started anew when the spec gives its volumes other modes, or another alone_ack, so that it has them when it is granted the
-// service. One that leads keeps its own until its tenure ends.
+// service. One that leads keeps its own until its tenure ends. A server whose images the other site has outdated starts anew too.
 func (v *Copy) renew() {
 	v.mu.Lock()
 	srv := v.server
-	if srv == nil || v.grant != 0 || v.ending || sameTerms(v.terms, v.Spec()) {
+	if srv == nil || v.grant != 0 || v.ending || sameTerms(v.terms, v.Spec()) && !v.hasStaleImages() {
 		v.mu.Unlock()
 		return
 	}
@@ -422,7 +431,7 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 		if hopeless = v.hopeless(began); hopeless != "" {
 			return true
 		}
-		if v.server == nil || v.ending || v.facts.Epoch < e {
+		if v.server == nil || v.ending || v.facts.Epoch < e || v.hasStaleImages() {
 			return false
 		}
 		srv, e = v.server, v.facts.Epoch // a Bump may have come meanwhile
@@ -464,13 +473,18 @@ func (v *Copy) Drain(ctx context.Context) error {
 	if srv == nil {
 		return nil
 	}
-	return srv.Drain(ctx)
+	if err := srv.Drain(ctx); err != nil {
+		return err
+	}
+	v.finishHandOver(ctx, srv)
+	return nil
 }
 
 // Undrain lets operations go on after a move that does not take place.
 func (v *Copy) Undrain() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	v.far.voidHandOver()
 	if v.server != nil {
 		v.server.Undrain()
 	}

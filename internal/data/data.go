@@ -3,8 +3,8 @@
 // A Copy keeps that process running for as long as the service is to have data here. It carries what the process says to the deciding core, and what the log says to the process;
 // it follows the active by itself, and leads only when it is told to (Lead). It raises the alarms about its copy, and carries out an operator's orders about it.
 //
-// A Copy knows its cluster by World, and whatever runs on its files by Programs. A node may therefore also keep copies for a cluster that is not its own, with the member, the
-// state directory and the identity that it has there, and without anything that could run on them. What decides who is active, and whose copy counts, is elsewhere:
+// A Copy knows its cluster by World, and whatever runs on its files by Programs. While the service is at another site, the same process follows the
+// active there, as a guest (away.go). What decides who is active, and whose copy counts, is elsewhere:
 // failover/decide and replication/insync.
 package data
 
@@ -33,6 +33,7 @@ type World struct {
 	Log    *slog.Logger
 	Raise  func(k *alarm.Kind, object string, words ...any)
 	Clear  func(k *alarm.Kind, object string)
+	Sites  Sites // nil: this node knows no other site
 }
 
 // Member is this node's part in the cluster: a *member.Member.

@@ -44,6 +44,7 @@ func (v *Copy) over(srv *server.Server) (ordered bool) {
 	grant, shut, cause := v.grant, v.shut, v.cause
 	v.led = v.led || grant != 0
 	v.server, v.grant, v.ending, v.shut, v.cause = nil, 0, false, false, ""
+	v.far.call = 0
 	v.why = "the volume server is being started"
 	for id, r := range v.raws {
 		r.Forget()

@@ -73,6 +73,10 @@ const dialWait = 3 * time.Second
 
 // dial connects to a node for the volume server, which does TLS on it.
 func (v *Copy) dial(to cluster.MemberNo, ch link.Channel) {
+	if ch == link.Site {
+		v.callHost()
+		return
+	}
 	which := dialled{to, ch}
 	v.mu.Lock()
 	srv := v.server
@@ -117,6 +121,9 @@ func (v *Copy) closed(id uint64) {
 	v.mu.Lock()
 	r := v.raws[id]
 	delete(v.raws, id)
+	if v.far.call == id {
+		v.far.call = 0
+	}
 	v.mu.Unlock()
 	if r != nil {
 		r.Forget()

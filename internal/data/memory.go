@@ -60,6 +60,24 @@ func (v *Copy) memory(k *disks.Kept) (*server.Memory, error) {
 	return m, nil
 }
 
+// hasStaleImages says that the service has been at another site since its images here were made.
+// Regions do not cross between sites, so they no longer go with the files. mu is held.
+func (v *Copy) hasStaleImages() bool { return v.far.staleImages && len(v.Spec().Memories) > 0 }
+
+// dropImages lets the regions begin empty. No volume server runs.
+func (v *Copy) dropImages() error {
+	if _, err := v.keep(func(k *disks.Kept) { k.Images = "" }); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(filepath.Join(memoryRoot(v.Dir), v.Service)); err != nil {
+		return fmt.Errorf("remove the images that are older than the other site's files: %w", err)
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.far.staleImages = false
+	return nil
+}
+
 // ForgetImages takes away the images of services that have no regions on this node any more: nothing else would free their memory.
 func (w *World) ForgetImages(has func(service string) bool) {
 	root := memoryRoot(w.Dir)

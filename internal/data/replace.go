@@ -259,6 +259,12 @@ func (v *Copy) mayDelete() error {
 
 // mayChange is mayDelete with mu held.
 func (v *Copy) mayChange() error {
+	if v.facts.Away && v.grant == 0 {
+		if s := v.far.source; s == nil || s.Facts.Holder.Member == 0 {
+			return errors.New("no active is known at the other site, and this copy may be needed here: it stays")
+		}
+		return nil
+	}
 	if f := &v.facts; f.Holder.Member == 0 || f.Holder.Member == f.Self.Member || f.InSync.Has(f.Self.Member) || v.grant != 0 {
 		return errors.New("the service has moved meanwhile, and this copy may be the one that counts: it stays")
 	}

@@ -75,6 +75,8 @@ func (a *Active) MayLead(epoch, header cluster.Epoch, consistent bool) error {
 	switch {
 	case a.deposed || a.leading:
 		return fmt.Errorf("this process has already led the service, and leads again only as a new one: %w", ErrLed)
+	case a.facts.Away:
+		return errors.New("the service is at the other site")
 	case !consistent:
 		return fmt.Errorf("this copy is marked inconsistent: a resync of it has not ended; only a member that is in sync can be made active")
 	case header >= a.facts.Grant:
@@ -100,7 +102,7 @@ func (a *Active) SetFacts(now cluster.Instant, f Facts) []Action {
 	was := a.facts
 	a.facts = f
 	if a.leading && !a.deposed {
-		if f.Holder != a.self || f.Grant != was.Grant {
+		if f.Holder != a.self || f.Grant != was.Grant || f.Away {
 			a.depose(fmt.Sprintf("the log says epoch %d, granted to member %d", f.Epoch, f.Holder.Member))
 			return a.done()
 		}

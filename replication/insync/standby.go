@@ -45,6 +45,11 @@ func (s *Standby) SetFacts(f Facts) {
 	}
 }
 
+// ChangeLog forgets what the log has said, and ends the session: the next facts are of the other
+// site's log. The header stays. Epochs rise from term to term, so it refuses every earlier tenure
+// of either site.
+func (s *Standby) ChangeLog() { s.facts, s.from = Facts{}, Run{} }
+
 // Epoch is the highest that this member knows of.
 func (s *Standby) Epoch() cluster.Epoch { return max(s.facts.Epoch, s.header) }
 

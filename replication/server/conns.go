@@ -109,7 +109,7 @@ func (c *conns) take(m message) {
 		begun := time.Now()
 		err := c.greet(*m.Conn, raw)
 		c.mu.Lock()
-		if !m.Conn.Incoming {
+		if !m.Conn.Incoming && !m.Conn.ToHost {
 			delete(c.mute, m.Conn.Peer)
 			if err != nil && time.Since(begun) > noAnswer {
 				c.mute[m.Conn.Peer] = unanswered{g.from, time.Now()}
@@ -199,14 +199,18 @@ func tcpOf(f *os.File) (*socket.Conn, error) {
 func (c *conns) greet(k Conn, raw *socket.Conn) error {
 	ctx, cancel := context.WithTimeout(c.h.ctx, handshakeTimeout)
 	defer cancel()
-	cert, err := pki.LoadIdentity(c.h.start.PKI) // anew each time: it may have been renewed
+	in, err := c.clusterOf(k)
+	if err != nil {
+		return err
+	}
+	cert, err := pki.LoadIdentity(in.PKI) // anew each time: it may have been renewed
 	if err != nil {
 		return err
 	}
 	var who cluster.Peer
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert.TLS()}, SessionTicketsDisabled: true}
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
-		p, err := c.verify(cert, s)
+		p, err := c.verify(k, cert, s)
 		if err == nil && !k.Incoming && p.Member != k.Peer {
 			err = fmt.Errorf("%s answers there, and not the member that was dialled", p.Name)
 		}
@@ -221,8 +225,8 @@ func (c *conns) greet(k Conn, raw *socket.Conn) error {
 		tc = tls.Server(link.Unread(eager, k.First), cfg)
 	} else {
 		cfg.InsecureSkipVerify = true // names are URIs: verified by VerifyConnection
-		cfg.ServerName = c.h.start.Cluster
-		cfg.NextProtos = []string{string(k.channel()), link.ServiceProto(k.channel(), c.h.start.No)}
+		cfg.ServerName = in.Cluster
+		cfg.NextProtos = []string{string(k.channel()), link.ServiceProto(k.channel(), in.No)}
 		tc = tls.Client(eager, cfg)
 	}
 	if err := tc.HandshakeContext(ctx); err != nil {
@@ -231,6 +235,9 @@ func (c *conns) greet(k Conn, raw *socket.Conn) error {
 	ch := link.Channel(tc.ConnectionState().NegotiatedProtocol)
 	if ch != link.Stream && ch != link.Memory || !k.Incoming && ch != k.channel() {
 		return fmt.Errorf("the other side speaks %q and not the channel %s", ch, k.channel())
+	}
+	if k.ToHost {
+		ch = link.Site
 	}
 	s := &streamConn{Conn: tc, c: c, id: k.ID, peer: who.Member, ch: ch, raw: raw, eager: eager}
 	c.mu.Lock()
@@ -247,10 +254,26 @@ func (k *Conn) channel() link.Channel {
 	return k.Channel
 }
 
+// clusterOf is the cluster in which a connection is made, and who this node is there.
+func (c *conns) clusterOf(k Conn) (*cluster.Source, error) {
+	f, s := c.h.Facts(), &c.h.start
+	switch {
+	case !k.ToHost:
+		return &cluster.Source{Cluster: s.Cluster, PKI: s.PKI, No: s.No, Self: s.Self, Facts: f}, nil
+	case f.Source == nil:
+		return nil, errors.New("the service has come to this site meanwhile")
+	}
+	return f.Source, nil
+}
+
 // verify says which node of the service is at the other end.
-func (c *conns) verify(cert *pki.Identity, s tls.ConnectionState) (cluster.Peer, error) {
-	f := c.h.Facts()
-	v := pki.Verifier{ClusterID: c.h.start.Cluster, Roots: cert.CAs, Now: func() time.Time {
+func (c *conns) verify(k Conn, cert *pki.Identity, s tls.ConnectionState) (cluster.Peer, error) {
+	in, err := c.clusterOf(k)
+	if err != nil {
+		return cluster.Peer{}, err
+	}
+	f := &in.Facts
+	v := pki.Verifier{ClusterID: in.Cluster, Roots: cert.CAs, Now: func() time.Time {
 		if at := time.UnixMilli(f.LogTime); at.After(time.Now()) {
 			return at // never earlier than the newest entry of the log
 		}
@@ -268,7 +291,7 @@ func (c *conns) verify(cert *pki.Identity, s tls.ConnectionState) (cluster.Peer,
 		return cluster.Peer{}, err
 	}
 	for _, p := range f.Peers {
-		if p.ID == who.ID && p.Name == who.Name && p.Member != c.h.start.Self.Member {
+		if p.ID == who.ID && p.Name == who.Name && p.Member != in.Self.Member {
 			return p, nil
 		}
 	}

@@ -46,6 +46,7 @@ type works struct {
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
 	suspended atomic.Uint64
 	fenced    atomic.Bool
+	holdFrom  atomic.Int64 // Facts.HoldFrom
 
 	mu      sync.Mutex
 	facts   cluster.Facts
@@ -159,6 +160,7 @@ func (w *works) config(st journal.State, volumes []stream.Volume) stream.Config 
 			},
 			WantDegrade: w.wantDegrade,
 			Dial:        func(m cluster.MemberNo) { w.h.event(message{Kind: kindDial, Member: m}) },
+			Call:        func() { w.h.event(message{Kind: kindDial, Conn: &Conn{Channel: link.Site}}) },
 			Higher:      func(e cluster.Epoch, why string) { w.h.event(message{Kind: kindHigher, Epoch: e, Text: why}) },
 			Failed:      w.failed,
 			Deposed: func(why string) {
@@ -239,6 +241,7 @@ func (w *works) SetFacts(f cluster.Facts) {
 	if t := w.tenure.Load(); t != nil {
 		w.follow(t, &f)
 	}
+	w.holdFrom.Store(int64(f.HoldFrom))
 	w.stream.SetCompress(f.Compress)
 	w.stream.SetLines(far(&f, w.start.Self.Member))
 	w.stream.SetFacts(f)
@@ -411,12 +414,20 @@ func (w *works) Close(ctx context.Context) error {
 	return errors.Join(append(errs, w.shut(true))...)
 }
 
-func (w *works) AddConn(p cluster.MemberNo, c net.Conn, _ link.Channel) { w.stream.AddConn(p, c) }
+func (w *works) AddConn(p cluster.MemberNo, c net.Conn, ch link.Channel) {
+	if ch == link.Site {
+		w.stream.AddHostConn(p, c)
+		return
+	}
+	w.stream.AddConn(p, c)
+}
 
 func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 	switch o.What {
 	case "distrust":
 		return nil, w.distrust(o.Volume)
+	case OrderHandTo:
+		return w.handTo(ctx, o)
 	case OrderVerify:
 		return w.verify(ctx, o)
 	}

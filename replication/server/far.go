@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,20 +17,15 @@ import (
 // far is how the members of the facts that are at other sites are sent to. A copy there answers on the terms of its own block.
 func far(f *cluster.Facts, self cluster.MemberNo) map[cluster.MemberNo]stream.Line {
 	out := map[cluster.MemberNo]stream.Line{}
-	var own *cluster.Far
 	for _, p := range f.Peers {
 		if p.Far != nil {
 			out[p.Member] = stream.Line{MaxRate: p.Far.MaxRate, Compress: p.Far.Compress}
 		}
-		if p.Member == self {
-			own = p.Far
-		}
 	}
-	if own != nil {
-		for _, p := range f.Peers {
-			out[p.Member] = stream.Line{Compress: own.Compress}
-		}
+	if f.Source != nil {
+		f, self = &f.Source.Facts, f.Source.Self.Member
 	}
+	out[stream.Host] = stream.Line{Compress: farOf(f, self).Compress}
 	return out
 }
 
@@ -49,10 +45,27 @@ func farOf(f *cluster.Facts, m cluster.MemberNo) cluster.Far {
 	return cluster.Far{}
 }
 
+// OrderHandTo waits, after a Drain, until a copy at another site holds every operation durably.
+// Its argument is that copy's member number, and its result the last position.
+const OrderHandTo = "hand-to"
+
+func (w *works) handTo(ctx context.Context, o Order) (json.RawMessage, error) {
+	var to cluster.MemberNo
+	if err := json.Unmarshal(o.Args, &to); err != nil {
+		return nil, err
+	}
+	pos, err := w.stream.HandTo(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(pos)
+}
+
 // followed is when a copy at another site was last seen to follow.
 type followed struct {
 	at    time.Time
 	known bool // it has since this server began
+	rates rates
 }
 
 // aged adds how old a copy at another site is. One that does not follow gets older, whether or not something is written: whoever has to use it cannot know. w.mu is held.
@@ -62,8 +75,10 @@ func (w *works) aged(now time.Time, x *cluster.Copy, r *stream.Replica) {
 		seen.at = now
 	}
 	if r.Connected && (r.Phase == insync.CatchUp.String() || r.Phase == insync.AtTail.String()) {
-		seen = followed{now, true}
+		seen.at, seen.known = now, true
 	}
+	seen.rates.note(now, int64(w.lag.all.bytes), x.LagBytes)
+	x.WriteRate, x.LineRate = seen.rates.write, seen.rates.line
 	if w.follows == nil {
 		w.follows = map[cluster.MemberNo]followed{}
 	}
@@ -107,6 +122,7 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 		if r.Why != "" {
 			how += ": " + r.Why
 		}
+		how += SlowLine(&r)
 		if r.SlowsTo > 0 {
 			how += fmt.Sprintf("; writers are slowed to %d KiB/s, half of what it takes", r.SlowsTo>>10)
 		}

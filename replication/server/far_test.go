@@ -28,10 +28,10 @@ func TestTheLogsWordOfACopyAtAnotherSiteReachesWhoDecides(t *testing.T) {
 	if l := here(f); l.Inc(63) != 0 || l.Inc(2) != 1 {
 		t.Errorf("regions are not copied there: %+v", l)
 	}
-	if got := far(&f, 1); len(got) != 1 || got[63] != (stream.Line{MaxRate: 1 << 20, Compress: true}) {
+	if got := far(&f, 1); got[2] != (stream.Line{}) || got[63] != (stream.Line{MaxRate: 1 << 20, Compress: true}) {
 		t.Errorf("from here: %v", got)
 	}
-	if got := far(&f, 63); got[1] != (stream.Line{Compress: true}) {
+	if got := far(&cluster.Facts{Source: &cluster.Source{Facts: f, Self: cluster.Run{Member: 63}}}, 1); got[stream.Host] != (stream.Line{Compress: true}) {
 		t.Errorf("from there: %v", got)
 	}
 }

@@ -67,7 +67,8 @@ func (w *works) lapsed(t *cluster.Tenure, s *page.Snapshot) {
 }
 
 // hold keeps a new operation back while the lease has gone without a renewal for 60 % of its length (rule H4): what is begun then might never be
-// acknowledged. A renewal lets it go on; the deadline ends it with EIO.
+// acknowledged. A renewal lets it go on; the deadline ends it with EIO. It does the same from Facts.HoldFrom on, which bounds what
+// a site loses when it is cut off.
 func (w *works) hold() error {
 	counted := false
 	for {
@@ -75,7 +76,8 @@ func (w *works) hold() error {
 		if err != nil {
 			return err
 		}
-		if boottime() < s.Deadline.Add(-s.TTL*40/100) {
+		now, from := boottime(), cluster.Instant(w.holdFrom.Load())
+		if now < s.Deadline.Add(-s.TTL*40/100) && (from == 0 || now < from) {
 			return nil
 		}
 		if !counted {

@@ -27,7 +27,7 @@ const Subcommand = "volume-server"
 type Events struct {
 	Replica  func(cluster.Copy)
 	CaughtUp func(cluster.CaughtUp)
-	Dial     func(cluster.MemberNo, link.Channel)
+	Dial     func(cluster.MemberNo, link.Channel) // link.Site: the active of the other site, whatever its number
 	Said     func(Said)
 	Higher   func(cluster.Epoch)
 	Failed   func(text string)

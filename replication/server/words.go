@@ -68,7 +68,8 @@ type Conn struct {
 	ID       uint64           `json:"id"`
 	Channel  link.Channel     `json:"channel,omitempty"` // of a dialled one; "": stream
 	Incoming bool             `json:"incoming"`
-	Peer     cluster.MemberNo `json:"peer,omitempty"` // of a dialled one
+	Peer     cluster.MemberNo `json:"peer,omitempty"`    // of a dialled one
+	ToHost   bool             `json:"to_host,omitempty"` // dialled as a guest: Peer is a member of Facts.Source
 	First    []byte           `json:"first,omitempty"`
 }
 
@@ -134,7 +135,9 @@ type Aside struct {
 	Set        string           `json:"set"`
 	To         cluster.Position `json:"to"` // of the last one
 	Operations int64            `json:"operations"`
-	Bytes      int64            `json:"bytes"` // of files that were kept
+	Bytes      int64            `json:"bytes"`             // of files that were kept
+	SpanMs     int64            `json:"span_ms,omitempty"` // from the first operation to the last
+	Lost       uint64           `json:"lost,omitempty"`    // earlier operations that the journal no longer had
 }
 
 // Order is an operator's order on a volume.

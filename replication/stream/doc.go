@@ -90,6 +90,7 @@ type Events struct {
 	CaughtUp    func(r insync.Run, epoch cluster.Epoch, gen cluster.Generation) // propose InSync
 	WantDegrade func(member cluster.MemberNo, why string)                       // propose Degrade
 	Dial        func(member cluster.MemberNo)                                   // a connection is wanted
+	Call        func()                                                          // ... to the active of the other site, for AddHostConn
 	Higher      func(epoch cluster.Epoch, why string)                           // a standby refused with an epoch that the log has not said here: the daemon judges whether the tenure is over
 	Failed      func(err error)                                                 // the own disk does not do what it must
 	Deposed     func(why string)                                                // nothing is acknowledged any more; this process has to end

@@ -90,9 +90,14 @@ func (s *standbyCopy) followSource(ctx context.Context, w *wire, peer *hello) er
 		w.refuse(refusal{Epoch: epoch, Why: fmt.Sprintf("this copy takes nothing now: %v", why), Later: true})
 		return errDeposed
 	}
+	if peer.Cluster != s.followedClusterLocked() {
+		s.mu.Unlock()
+		w.refuse(refusal{Why: errOtherSite.Error(), Later: true})
+		return errOtherSite
+	}
 	s.source = src
 	if s.guestLocked() {
-		src.mode, src.line = insync.Async, s.lineLocked(src.run.Member) // nobody waits for this copy
+		src.mode, src.line = insync.Async, s.lineLocked(Host) // nobody waits for this copy
 	}
 	src.full = s.dirty || s.disk.state.Inconsistent || s.tries.Distrusted()
 	s.mu.Unlock()
@@ -218,7 +223,12 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	if src.begun {
 		return fmt.Errorf("%w: a session begins once", errFrame)
 	}
-	err := s.judge(func() (insync.Verdict, string) { return s.standby.Begin(src.run, h.epoch) })
+	err := s.judge(func() (insync.Verdict, string) {
+		if src.over {
+			return insync.Gap, "this connection was given up"
+		}
+		return s.standby.Begin(src.run, h.epoch)
+	})
 	s.mu.Lock()
 	last, inconsistent := s.cfg.Journal.Last(), s.disk.state.Inconsistent || s.tries.GivenUp()
 	began := s.cfg.Now()
@@ -265,6 +275,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	}
 	s.toApply.Broadcast()
 	s.mu.Unlock()
+	defer s.tellClock(src)
 	return s.ack(src)
 }
 

@@ -108,6 +108,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 		f.mux.close(io.ErrUnexpectedEOF)
 	}
 	f.more.Broadcast()
+	fs.log.quiet.Broadcast()
 	for f.busy || f.reading {
 		f.more.Wait()
 	}

@@ -150,6 +150,10 @@ func (fs *followers) acknowledged(f *follower, a ack) error {
 	if fs.log.wakeWaitersLocked() && fs.nearLocked() == f {
 		f.heard = true
 	}
+	if f.remote != nil {
+		f.acked.whole = f.acked.whole || a.whole
+		fs.log.quiet.Broadcast() // HandTo may wait
+	}
 	if full && f.parked {
 		f.more.Broadcast()
 	}

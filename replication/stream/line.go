@@ -25,6 +25,9 @@ const (
 	lineBurst = 50 * time.Millisecond // what may go at once after a rest
 )
 
+// Host stands in SetLines for the source of a copy at another site.
+const Host cluster.MemberNo = 0
+
 // line is the way to one member, over all connections to it.
 type line struct {
 	rate     atomic.Int64

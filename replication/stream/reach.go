@@ -16,7 +16,9 @@ type Reach struct {
 }
 
 // guestLocked says whether this copy is at another site.
-func (run *copyRun) guestLocked() bool { return run.active.Facts().Remote(run.cfg.Self.Member) }
+func (run *copyRun) guestLocked() bool {
+	return run.away != nil || run.active.Facts().Remote(run.cfg.Self.Member)
+}
 
 // tellClock tells the source what time it is here.
 func (s *standbyCopy) tellClock(src *source) {

@@ -163,5 +163,6 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 	s.tries.Whole()
 	s.toApply.Broadcast()
 	s.mu.Unlock()
+	defer s.tellClock(src)
 	return s.ack(src)
 }

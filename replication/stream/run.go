@@ -32,6 +32,7 @@ type copyRun struct {
 	failed error
 	active *insync.Active             // decides what may be acknowledged
 	lines  map[cluster.MemberNo]*line // to other sites
+	away   *cluster.Source            // the site that has the service; nil: this one
 }
 
 // wholeStream is what a part asks for that concerns them all.

@@ -15,7 +15,13 @@ const beatEvery = time.Second
 
 // AddConn takes a connection to another copy, after TLS. The connection is the stream's, whatever comes of it. from is the member that TLS has
 // authenticated: one that says it is another one is refused. 0: whoever it says (tests without TLS).
-func (s *Stream) AddConn(from cluster.MemberNo, conn net.Conn) {
+func (s *Stream) AddConn(from cluster.MemberNo, conn net.Conn) { s.addConn(from, conn, false) }
+
+// AddHostConn takes a connection that this node has made as a guest of the other site. from is a
+// member of that site.
+func (s *Stream) AddHostConn(from cluster.MemberNo, conn net.Conn) { s.addConn(from, conn, true) }
+
+func (s *Stream) addConn(from cluster.MemberNo, conn net.Conn, toHost bool) {
 	<-s.running
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -31,17 +37,20 @@ func (s *Stream) AddConn(from cluster.MemberNo, conn net.Conn) {
 			delete(s.conns, conn)
 			s.mu.Unlock()
 		}()
-		if err := s.session(s.ctx, from, conn); err != nil && s.ctx.Err() == nil && !errors.Is(err, errRests) {
+		if err := s.session(s.ctx, from, conn, toHost); err != nil && s.ctx.Err() == nil && !errors.Is(err, errRests) {
 			s.cfg.Log.Info("a connection of the stream has ended", "peer", conn.RemoteAddr(), "why", err)
 		}
 	})
 }
 
 // session is one connection from its hellos to its end.
-func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Conn) error {
+func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Conn, toHost bool) error {
 	w := newWire(conn, s.lately)
 	w.all = s.packing
 	mine := s.hello()
+	if toHost && !s.asGuest(&mine) {
+		return errors.New("the service has come to this site meanwhile")
+	}
 	b, err := control(frameHello, mine.Epoch, mine.Gen, mine)
 	if err != nil {
 		return err
@@ -66,7 +75,7 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 		err = fmt.Errorf("it says that it is member %d, and its certificate is that of member %d", peer.Run.Member, from)
 	}
 	if err == nil {
-		err = s.fits(&peer)
+		err = s.fits(&mine, &peer)
 	}
 	if err != nil {
 		w.refuse(refusal{Why: err.Error()})
@@ -106,16 +115,16 @@ func (s *Stream) hello() hello {
 	return h
 }
 
-func (s *Stream) fits(p *hello) error {
+func (s *Stream) fits(mine, p *hello) error {
 	switch {
 	case p.Max < protoMin || p.Min > protoMax:
 		return fmt.Errorf("it speaks versions %d to %d of the stream, this node %d to %d: upgrade the older one", p.Min, p.Max, protoMin, protoMax)
-	case p.Cluster != s.cfg.Cluster || p.Service != s.cfg.Service:
-		return fmt.Errorf("it is service %s of cluster %s, and this is %s of %s", p.Service, p.Cluster, s.cfg.Service, s.cfg.Cluster)
+	case p.Cluster != mine.Cluster || p.Service != s.cfg.Service:
+		return fmt.Errorf("it is service %s of cluster %s, and this is %s of %s", p.Service, p.Cluster, s.cfg.Service, mine.Cluster)
 	case !slices.Equal(p.Volumes, s.cfg.volumeNames()):
 		return fmt.Errorf("it has the volumes %v, this node %v: both need the same version of the spec", p.Volumes, s.cfg.volumeNames())
-	case p.Run.Member == 0 || p.Run.Member == s.cfg.Self.Member:
-		return fmt.Errorf("it says that it is member %d, and this is member %d", p.Run.Member, s.cfg.Self.Member)
+	case p.Run.Member == 0 || p.Run.Member == mine.Run.Member:
+		return fmt.Errorf("it says that it is member %d, and this is member %d", p.Run.Member, mine.Run.Member)
 	}
 	for i := 1; i < len(p.History); i++ {
 		if a, b := p.History[i-1], p.History[i]; b.Epoch < a.Epoch || b.Gen < a.Gen || b.First < a.First {

@@ -30,6 +30,7 @@ type standbyCopy struct {
 	heldBack time.Duration // for how long nothing was accepted because the applier was slow
 	recorded uint64        // bytes of records since the start
 	reach    Reach         // of a copy at another site
+	calls    dialing       // of the other site
 	news     sync.Cond     // facts or role have changed, or the applier has come on
 	toApply  sync.Cond     // the journal has grown, or the applier may go on
 }
@@ -81,11 +82,14 @@ func (s *standbyCopy) applyAccepted(ctx context.Context) error {
 	defer s.wakeAtEnd(ctx, &s.news)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.failed == nil && ctx.Err() == nil && s.trees.err == nil && (s.source != nil || s.trees.applied < s.cfg.Journal.Last().Seq || s.trees.busy) {
+	for s.failed == nil && ctx.Err() == nil && s.trees.err == nil && !s.disk.state.Inconsistent && (s.source != nil || s.trees.applied < s.cfg.Journal.Last().Seq || s.trees.busy) {
 		s.toApply.Broadcast()
 		s.news.Wait()
 	}
 	s.trees.paused = true
+	if s.disk.state.Inconsistent { // the other site does not ask this site's log before it begins one
+		return errors.New("a resync of this copy has begun meanwhile")
+	}
 	return errors.Join(s.failed, ctx.Err(), s.trees.err)
 }
 

@@ -124,6 +124,7 @@ func (s *Stream) runTicks(ctx context.Context) {
 			s.log.wakeWaitersLocked()
 			s.followers.dialLocked()
 			s.followers.letGoLocked()
+			s.copy.callLocked(now)
 			s.mu.Unlock()
 		case <-ctx.Done():
 			return
@@ -163,7 +164,7 @@ func (s *Stream) SetFacts(f insync.Facts) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.copy.standby.SetFacts(f)
+	s.copy.setFactsLocked(&f)
 	s.performLocked(s.active.SetFacts(s.cfg.Now(), f))
 	s.followers.noteSpareLocked()
 	s.log.wakeLocked()

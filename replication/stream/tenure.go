@@ -45,8 +45,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	s.mu.Lock()
 	gen, last, next := s.active.Facts().Gen, s.cfg.Journal.Last().Seq, s.disk.state.NextID
 	s.mu.Unlock()
-	const step = 1 << 32
-	base := (max(top, next)/step + 1) * step
+	base := replication.FirstID(max(top, next), epoch)
 	for _, v := range s.cfg.Volumes {
 		v.Tree.SetIDBase(base)
 	}

@@ -1,0 +1,104 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/insync"
+)
+
+// While a service is at the other site, its standbys here follow the active there. They judge
+// frames by that site's log, under the numbers that they have there as guests. Journal, history and
+// trees name no member, so the same run of a copy goes on when the service comes or goes.
+
+var errOtherSite = errors.New("the log of this copy says that the service is at another site")
+
+// followedClusterLocked is the cluster whose active this copy follows.
+func (run *copyRun) followedClusterLocked() string {
+	if run.away != nil {
+		return run.away.Cluster
+	}
+	return run.cfg.Cluster
+}
+
+// setFactsLocked gives the standby the facts of the site that has the service.
+func (s *standbyCopy) setFactsLocked(f *insync.Facts) {
+	was, followed := s.away, s.followedClusterLocked()
+	if s.away = nil; f.Away {
+		s.away = cmp.Or(f.Source, new(cluster.Source))
+		f = &s.away.Facts
+	}
+	switch {
+	case followed != s.followedClusterLocked():
+		s.standby.ChangeLog()
+		s.giveUpSourceLocked()
+	case was != nil && f.Holder.Member != 0 && f.Holder != was.Facts.Holder:
+		s.giveUpSourceLocked() // a dead active does not hang up
+	}
+	s.standby.SetFacts(*f)
+}
+
+// giveUpSourceLocked ends the session, and has the next source called at once.
+func (s *standbyCopy) giveUpSourceLocked() {
+	s.calls = dialing{}
+	if s.source != nil {
+		s.source.over = true
+		cut(s.source.conn)
+	}
+}
+
+// callLocked asks for a connection to the other site's active while there is none, less and less
+// often.
+func (s *standbyCopy) callLocked(now cluster.Instant) {
+	switch {
+	case s.away == nil || s.away.Facts.Holder.Member == 0 || s.cfg.Events.Call == nil || s.failed != nil:
+	case s.source != nil:
+		if s.source.begun && !s.source.over {
+			s.calls.wait = dialEvery
+		}
+	case now.Sub(s.calls.at) >= s.calls.wait:
+		s.calls = dialing{now, min(max(2*s.calls.wait, dialEvery), dialAtMost)}
+		s.queueEvent(s.cfg.Events.Call)
+	}
+}
+
+// asGuest makes a hello that of a guest of the other site. It says whether this copy follows there.
+func (s *Stream) asGuest(h *hello) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.away == nil || h.Leads {
+		return false
+	}
+	h.Cluster, h.Run = s.away.Cluster, s.away.Self
+	return true
+}
+
+// HandTo returns when a copy at another site is whole and holds every operation durably. The caller
+// has called Drain. It takes one round trip for a copy that keeps up.
+func (s *Stream) HandTo(ctx context.Context, to cluster.MemberNo) (cluster.Position, error) {
+	defer s.wakeAtEnd(ctx, &s.log.quiet)()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last, f := s.log.positionLocked(), s.followers.ofMemberLocked(to)
+	if f == nil || f.remote == nil {
+		return last, errors.New("it is not connected")
+	}
+	f.syncWant = max(f.syncWant, last.Seq)
+	s.followers.letGoLocked()
+	for {
+		switch {
+		case s.failed != nil:
+			return last, s.failed
+		case !s.log.held:
+			return last, errors.New("writes go on here")
+		case f.acked.whole && f.acked.durable >= last.Seq:
+			return last, nil
+		case f.ended || ctx.Err() != nil:
+			return last, fmt.Errorf("it has confirmed operation %d of %d, and answers no more", f.acked.durable, last.Seq)
+		}
+		s.log.quiet.Wait()
+	}
+}
