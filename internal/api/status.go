@@ -103,6 +103,8 @@ type Member struct {
 	Operator      *OperatorState `json:"operator_state"` // drained, by whom and when; null when none
 	NodeID        string         `json:"node_id"`
 	Advertise     string         `json:"advertise"`
+
+	Reaches map[string]List[Link] `json:"reaches,omitempty"` // of another node: its links to each member, as it sees them
 }
 
 // Link is one path to a member.
@@ -213,6 +215,8 @@ type Volume struct {
 	Mode     string         `json:"mode"`
 	Copies   List[Copy]     `json:"copies"`
 	SetAside List[SetAside] `json:"set_aside"`
+
+	AckTimes List[Took] `json:"ack_times,omitempty"` // of the active, since its volume server started
 }
 
 // Copy is one member's copy of a volume.
