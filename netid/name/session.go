@@ -1,0 +1,182 @@
+package name
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+const (
+	answerWithin = 3 * time.Second   // for a connection, and for each answer on it
+	maxClockOff  = 300 * time.Second // the fudge of RFC 8945
+)
+
+// session is one TCP connection to a name server, about one record.
+type session struct {
+	Record
+	server string
+	key    *tsigKey // nil: nothing is signed
+	conn   net.Conn
+	close  func()
+}
+
+// openPrimary reads the key anew each time, so that it can be replaced while hanode runs. Queries
+// are signed too: a server may choose its view by the key.
+func (r Record) openPrimary(ctx context.Context) (*session, error) {
+	key, err := readKey(r.Key)
+	if err != nil {
+		return nil, err
+	}
+	return r.open(ctx, r.Server, &key)
+}
+
+func (r Record) open(ctx context.Context, server string, key *tsigKey) (*session, error) {
+	dial := r.dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: answerWithin}).DialContext
+	}
+	conn, err := dial(ctx, "tcp", server)
+	if err != nil {
+		return nil, unreachable(server, err)
+	}
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	return &session{Record: r, server: server, key: key, conn: conn, close: func() { stop(); conn.Close() }}, nil
+}
+
+func unreachable(server string, err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		err = op.Err // without the local port, which differs at each attempt
+	}
+	return problem("see that it runs and that this node reaches it by TCP", "the name server %s does not answer: %v", server, err)
+}
+
+// exchange returns the answer to a message, or says why the server did not take it.
+func (s *session) exchange(m *dns.Msg) (*dns.Msg, error) {
+	client, now := dns.Client{Net: "tcp", Timeout: answerWithin}, time.Now().Add(s.skew)
+	if s.key != nil {
+		client.TsigSecret = map[string]string{s.key.name: s.key.secret}
+		m.SetTsig(s.key.name, s.key.algorithm, uint16(maxClockOff/time.Second), now.Unix())
+	}
+	answer, _, err := client.ExchangeWithConn(m, &dns.Conn{Conn: s.conn})
+	if answer == nil {
+		return nil, unreachable(s.server, err)
+	}
+	signature := answer.IsTsig()
+	switch {
+	case s.key != nil && signature != nil && signature.Error != 0:
+		return nil, s.badSignature(signature, now)
+	case m.Opcode == dns.OpcodeUpdate && answer.Rcode != dns.RcodeSuccess:
+		return nil, s.refusedUpdate(answer.Rcode)
+	case m.Opcode == dns.OpcodeQuery && (!answer.Authoritative || answer.Rcode != dns.RcodeSuccess && answer.Rcode != dns.RcodeNameError):
+		return nil, problem("name a server of the zone, not a resolver, and let this node query it", "%s does not answer for the zone of %s (%s)", s.server, s.Name, dns.RcodeToString[answer.Rcode])
+	case err != nil || s.key != nil && signature == nil:
+		return nil, problem("see that nothing between this node and the server changes DNS messages", "the answer of %s is damaged or not signed with the key", s.server)
+	}
+	return answer, nil
+}
+
+func (s *session) badSignature(signature *dns.TSIG, now time.Time) error {
+	const sameKey = "give the server and every node the same key: name, algorithm and secret"
+	switch signature.Error {
+	case dns.RcodeBadTime:
+		apart := "too far"
+		if theirs, err := strconv.ParseInt(signature.OtherData, 16, 64); err == nil {
+			apart = now.Sub(time.Unix(theirs, 0)).Abs().Round(10 * time.Second).String()
+		}
+		return problem("run a time service on both: timedatectl set-ntp true", "the clocks of this node and of %s are %s apart; TSIG allows %v", s.server, apart, maxClockOff)
+	case dns.RcodeBadKey:
+		return problem(sameKey, "%s does not know the key %s of %s", s.server, s.keyName(), s.Key)
+	}
+	return problem(sameKey, "%s has another secret for the key %s than %s", s.server, s.keyName(), s.Key)
+}
+
+func (s *session) keyName() string { return strings.TrimSuffix(s.key.name, ".") }
+
+func (s *session) refusedUpdate(rcode int) error {
+	switch rcode {
+	case dns.RcodeRefused:
+		grant := "grant " + s.keyName() + " name "
+		return problem("name the zone's primary, and allow it there; in BIND: update-policy { "+grant+s.Name+" A AAAA; "+grant+s.guardName()+" TXT; };",
+			"the key %s may not change %s and %s at %s", s.keyName(), s.Name, s.guardName(), s.server)
+	case dns.RcodeYXRrset:
+		return problem("delete that record, or choose another name", "%s is a CNAME, or somebody else has written a TXT record at %s", s.Name, s.guardName())
+	case dns.RcodeNXRrset:
+		return problem("if this lasts, leave only hanode's TXT record there", "somebody else has changed %s meanwhile", s.guardName())
+	}
+	return problem("read the server's log: it must be the zone's primary, and able to write its journal", "%s answers the update of %s with %s", s.server, s.Name, dns.RcodeToString[rcode])
+}
+
+// query returns the records of the name itself, without those to which an alias leads.
+func (s *session) query(name string, kinds ...uint16) (out []dns.RR, err error) {
+	for _, kind := range kinds {
+		m := new(dns.Msg).SetQuestion(dns.Fqdn(name), kind)
+		m.RecursionDesired = false
+		answer, err := s.exchange(m)
+		if err != nil {
+			return nil, err
+		}
+		for _, rr := range answer.Answer {
+			if strings.EqualFold(rr.Header().Name, dns.Fqdn(name)) {
+				out = append(out, rr)
+			}
+		}
+	}
+	return out, nil
+}
+
+// readZone finds the zone in which the name lies, and reads the name.
+func (s *session) readZone() (*dns.SOA, entry, error) {
+	for _, label := range dns.Split(s.Name) {
+		records, err := s.query(s.Name[label:], dns.TypeSOA)
+		if err != nil {
+			return nil, entry{}, err
+		}
+		for _, rr := range records {
+			if zone, ok := rr.(*dns.SOA); ok {
+				have, err := s.readEntry()
+				return zone, have, err
+			}
+		}
+	}
+	return nil, entry{}, problem("name the primary server of its zone", "%s has no zone for %s", s.server, s.Name)
+}
+
+// readEntry reads the guard first: a change of the addresses after that fails the prerequisite.
+func (s *session) readEntry() (e entry, err error) {
+	texts, err := s.query(s.guardName(), dns.TypeTXT)
+	if err != nil {
+		return e, err
+	}
+	for _, rr := range texts {
+		if txt, ok := rr.(*dns.TXT); ok {
+			if g, ours := parseGuard(txt.Txt); ours { // a wildcard may answer with any text
+				e.guard, e.guardText = g, txt.Txt
+			}
+		}
+	}
+	e.addresses, e.ttl, err = s.readAddresses(s.Name)
+	return e, err
+}
+
+func (s *session) readAddresses(name string) (addrs []netip.Addr, ttl time.Duration, err error) {
+	records, err := s.query(name, dns.TypeA, dns.TypeAAAA)
+	for _, rr := range records {
+		var ip net.IP
+		switch rr := rr.(type) {
+		case *dns.A:
+			ip = rr.A.To4()
+		case *dns.AAAA:
+			ip = rr.AAAA
+		}
+		if a, ok := netip.AddrFromSlice(ip); ok {
+			addrs, ttl = append(addrs, a), max(ttl, time.Duration(rr.Header().Ttl)*time.Second)
+		}
+	}
+	return addrs, ttl, err
+}
