@@ -96,6 +96,6 @@ func runDemo(ctx context.Context, args []string, stdout, stderr io.Writer) error
 }
 
 func runTrial(ctx context.Context, text []byte, out io.Writer) (any, bool, error) {
-	r, err := lab.Try(ctx, lab.Trial{Text: text, Out: out})
+	r, err := lab.Try(ctx, lab.Trial{Text: text, FromUnit: operate.SpecFromUnit, Out: out})
 	return r, r.Verdict == "pass", err
 }

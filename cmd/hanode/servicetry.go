@@ -45,7 +45,7 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 	if err != nil {
 		return err
 	}
-	r, err := e.rehearse(ctx, lab.Trial{Text: []byte(now.Text)}, service, st.Node)
+	r, err := e.rehearse(ctx, lab.Trial{Text: []byte(now.Text), FromUnit: e.specFromUnit}, service, st.Node)
 	if err != nil {
 		return &api.Error{Code: api.CodeFailed, What: service + " could not be rehearsed", Why: err.Error()}
 	}

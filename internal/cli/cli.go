@@ -203,6 +203,9 @@ func Group(use, short string, sub ...*cobra.Command) *cobra.Command {
 // Args wants so many arguments, called as in names.
 func Args(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
+		if len(names) == 0 && len(args) > 0 {
+			return fmt.Errorf("%s takes no arguments, and got %q", cmd.CommandPath(), args[0])
+		}
 		if len(args) != len(names) {
 			return fmt.Errorf("want %s, got %d arguments", strings.Join(names, " "), len(args))
 		}

@@ -174,7 +174,10 @@ func (b services) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) (
 		} else if ctx.Err() == nil && member.Ask(b.m, func(c *decide.Core) bool { return c.State().Spec.N > 0 }) {
 			return false, "", noService(r.Service)
 		}
-		now = fmt.Sprintf("%s is %s, %s %v", r.Service, sv.State, sv.Protection, sv.ProtectionReasons)
+		now = fmt.Sprintf("%s is %s, %s", r.Service, sv.State, sv.Protection)
+		if len(sv.ProtectionReasons) > 0 {
+			now += fmt.Sprintf(" %v", sv.ProtectionReasons)
+		}
 		if sv.Note != "" && (sv.State == api.StateActive || sv.State == api.StateFailed) { // elsewhere it is how long something takes, and changes all the time
 			now += ": " + sv.Note
 		}

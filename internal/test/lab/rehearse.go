@@ -40,6 +40,8 @@ func Rehearse(ctx context.Context, c Trial, service, node string) (r Rehearsal, 
 	if c.Text, err = onlyService(c.Text, service, node); err != nil {
 		return r, err
 	}
+	text, notes := c.withoutSystemd()
+	c.Text, r.Left = text, append(r.Left, notes...)
 	s, wrong := spec.Parse("spec", c.Text)
 	if len(wrong) > 0 {
 		return r, errors.New(wrong[0].What)

@@ -29,6 +29,9 @@ type Trial struct {
 	Text []byte
 	Out  io.Writer // progress and table
 	Self []string  // as in Config; nil is this binary with the word "demo"
+
+	// FromUnit writes the service block for a unit of this machine. nil: units have stand-ins.
+	FromUnit func(unit string) (string, error)
 }
 
 // TrialReport is what a client saw.
@@ -73,6 +76,11 @@ type trialMember struct {
 
 // Try lets a node die under the services, and moves each as planned. The error says that it could not be tried.
 func Try(ctx context.Context, c Trial) (TrialReport, error) {
+	var notes []string
+	c.Text, notes = c.withoutSystemd()
+	for _, note := range notes {
+		fmt.Fprintln(c.Out, note)
+	}
 	s, wrong := spec.Parse("spec", c.Text)
 	if len(wrong) > 0 {
 		return TrialReport{}, errors.New(wrong[0].What)

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"net/netip"
@@ -25,7 +26,13 @@ import (
 const standInCommand = "stand-in"
 
 // oneLine is a block that stands on one line, where no second argument fits in.
-var oneLine = regexp.MustCompile(`(?m)^(\s*\w+(?:\s+"[^"\n]*")*\s*)\{(.*)\}[ \t]*(?:#.*)?$`)
+var oneLine = regexp.MustCompile(`(?m)^(\s*\w+(?:\s+"[^"\n]*")*\s*)\{(.*)\}[ \t]*(?:(?:#|//).*)?$`)
+
+// parseForChange reads a spec so that keys can be added to each block.
+func parseForChange(text []byte) (*hclwrite.File, hcl.Diagnostics) {
+	text = bytes.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
+	return hclwrite.ParseConfig(oneLine.ReplaceAll(text, []byte("$1{\n$2\n}")), "", hcl.InitialPos)
+}
 
 // whyStandIn says why a service's programs cannot run on the lab's hosts, "" if nothing speaks against it. has finds programs, knows users.
 func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
@@ -146,7 +153,7 @@ func (n *network) next() netip.Prefix {
 
 // forTrial is the text for the lab's hosts. standIns are the services that have one; self starts it.
 func forTrial(text []byte, s *cluster.Spec, standIns map[string]string, self []string) ([]byte, error) {
-	f, diags := hclwrite.ParseConfig(oneLine.ReplaceAll(text, []byte("$1{\n$2\n}")), "", hcl.InitialPos)
+	f, diags := parseForChange(text)
 	if diags.HasErrors() {
 		return nil, diags
 	}
@@ -173,7 +180,7 @@ func forTrial(text []byte, s *cluster.Spec, standIns map[string]string, self []s
 
 // onlyService leaves one service in the text, on one node.
 func onlyService(text []byte, service, node string) ([]byte, error) {
-	f, diags := hclwrite.ParseConfig(oneLine.ReplaceAll(text, []byte("$1{\n$2\n}")), "", hcl.InitialPos)
+	f, diags := parseForChange(text)
 	if diags.HasErrors() {
 		return nil, diags
 	}

@@ -93,6 +93,26 @@ func TestAHookWhoseProgramIsAbsentBringsAStandIn(t *testing.T) {
 	}
 }
 
+func TestAUnitIsRehearsedWithItsOwnProgram(t *testing.T) {
+	alongside(t)
+	const unit = "[Service]\nEnvironment=WORD=well\nExecStartPre=/bin/touch /run/prepared\n" +
+		"ExecStart=/bin/sh -c 'ls /run/prepared && printenv WORD && exec sleep infinity'\n"
+	text := "\ufeff" + strings.ReplaceAll(`service "web" {
+  nodes = ["a", "b"]
+  vip "192.0.2.50/24" {} // ours
+  process "p" { systemd = "web.service" }
+  check "unit" { systemd = "web.service" }
+}
+`, "\n", "\r\n")
+	c := Trial{Text: []byte(text), Self: []string{filepath.Join(programs(t), "hanode"), "demo"},
+		FromUnit: func(name string) (string, error) { return spec.FromUnit(name, []string{unit}, os.ReadFile) }}
+	r, err := Rehearse(t.Context(), c, "web", "b")
+	must(t, err)
+	if !r.Ready || !slices.Contains(r.Output, "p: well") || len(r.Left) != 2 || r.Decision == nil {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestNetworksThatOverlapAreOne(t *testing.T) {
 	nets := networksOf(parsed(t, `service "a" {
   nodes = ["x", "y"]

@@ -99,7 +99,7 @@ func setUpServes(t *testing.T, all []*Machine, name string) {
 	moving := slices.DeleteFunc(slices.Clone(s.Services), func(sv cluster.ServiceSpec) bool { return sv.Run == "everywhere" })
 	servedBy := func(sv cluster.ServiceSpec, node string) {
 		t.Helper()
-		c.Await(time.Minute, "hanode status "+sv.Name+` --json | grep -q '"active":"`+node+`"' || { hanode status; exit 1; }`)
+		c.Await(time.Minute, "hanode wait "+sv.Name+" --for active --timeout 30s | grep -q 'is active on "+node+"' || { hanode status; exit 1; }")
 		for _, vip := range sv.VIPs {
 			addr := vip.Prefix.Addr()
 			if addr.IsLinkLocalUnicast() {

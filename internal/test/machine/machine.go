@@ -162,7 +162,7 @@ func (m *Machine) Sh(line string) string {
 // Await repeats a line of shell until it succeeds, and returns what it has printed then.
 func (m *Machine) Await(limit time.Duration, line string) string {
 	m.t.Helper()
-	for deadline := time.Now().Add(limit); ; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(limit); ; time.Sleep(150 * time.Millisecond) {
 		out, err := m.Try("sh", "-c", line)
 		if err == nil {
 			return out

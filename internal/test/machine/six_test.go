@@ -344,7 +344,7 @@ func (h *ours) protect(t *testing.T, ps []*program) {
 		spec.WriteString(p.spec())
 		for i, path := range p.data {
 			b.Sh("rm -r " + path)
-			a.Sh(fmt.Sprintf("hanode volume adopt %s/v%d --from %s", p.name, i, path))
+			a.Sh(fmt.Sprintf("hanode volume adopt %s/v%d --from %s --yes", p.name, i, path))
 		}
 	}
 	a.Write("/root/six.hcl", spec.String(), 0o644)
@@ -357,7 +357,7 @@ func (h *ours) protect(t *testing.T, ps []*program) {
 
 func (h *ours) await(t *testing.T, p *program) {
 	t.Helper()
-	h.ms[0].Await(90*time.Second, "hanode wait "+p.name+" --for protected --timeout 90s 2>&1 || { hanode status "+p.name+"; exit 1; }")
+	h.ms[0].Await(90*time.Second, "hanode wait "+p.name+" --for protected --timeout 90s 2>&1 || { hanode status; exit 1; }")
 }
 
 func (h *ours) move(t *testing.T, p *program, _, _ *Machine) {
