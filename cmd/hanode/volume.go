@@ -38,6 +38,7 @@ func divergentCmd(e *env) *cobra.Command {
 		divergentOrderCmd(e, api.VolumeDivergent, "list SERVICE/VOLUME", askNever, 1, "list what was set aside, on all nodes"),
 		divergentOrderCmd(e, api.VolumeDiff, "diff SERVICE/VOLUME SET", askNever, 2, "compare a set with what the volume holds now"),
 		divergentOrderCmd(e, api.VolumeRestore, "restore SERVICE/VOLUME SET FILE", askNever, 3, "write a file of a set to a directory outside the volume, on the node that has the set"),
+		divergentMergeCmd(e),
 		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", askAlways, 2, "remove a set for good"))
 }
 
@@ -86,6 +87,7 @@ type volumeOptions struct {
 	node, dir string
 	backing   string
 	set, file string
+	merge     *api.MergeChoices
 }
 
 func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobra.Command {
@@ -127,7 +129,7 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	r := api.VolumeRequest{Order: o.order(), Action: action, Service: service, Volume: volume, Node: o.node, Dir: o.dir, Backing: o.backing, Set: o.set, File: o.file}
+	r := api.VolumeRequest{Order: o.order(), Action: action, Service: service, Volume: volume, Node: o.node, Dir: o.dir, Backing: o.backing, Set: o.set, File: o.file, Merge: o.merge}
 	r.Plan = action != api.VolumeDivergent && action != api.VolumeDiff // those only look
 	o.plan = o.plan || !r.Plan
 	a, err := b.Volume(ctx, r, e.Progress()) // refused before anybody is asked
@@ -154,6 +156,9 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 		e.Next(a.Next...)
 	}); err != nil {
 		return err
+	}
+	if a.Merged != nil && a.Merged.Open > 0 && !a.Plan {
+		return api.Errorf(api.CodeFailed, "set %s is merged except for %s", o.set, api.Counted(int64(a.Merged.Open), "collision"))
 	}
 	for _, c := range a.Verified {
 		if len(c.Differences) > 0 {

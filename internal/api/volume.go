@@ -31,6 +31,8 @@ const (
 	VolumeDiff      = "divergent-diff"
 	VolumeRestore   = "divergent-restore"
 	VolumeDiscard   = "divergent-discard"
+	VolumeMerge     = "divergent-merge"
+	VolumeRead      = "divergent-read" // between nodes only: a piece of a set
 )
 
 // VolumeRequest is about the volumes of one service, on one node or on all.
@@ -45,6 +47,9 @@ type VolumeRequest struct {
 	Set     string `json:"set"`     // divergent: which set
 	File    string `json:"file"`    // divergent-restore: which file of it
 	Local   bool   `json:"local"`   // of the asked node only
+
+	Merge *MergeChoices `json:"merge,omitempty"`
+	From  int64         `json:"from,omitempty"` // divergent-read: the byte of the part File
 }
 
 // VolumeAnswer is what came of it.
@@ -61,6 +66,8 @@ type VolumeAnswer struct {
 	Next     List[string]     `json:"next"`
 
 	Verified List[VerifiedCopy] `json:"verified"`
+	Merged   *Merged            `json:"merged,omitempty"`
+	Piece    *SetPiece          `json:"piece,omitempty"`
 }
 
 // AsideSet holds operations that one copy had and nobody else, and the files that they touched as they were then.
@@ -194,7 +201,7 @@ func (s *Server) routeVolumes(mux *http.ServeMux) {
 }
 
 // volumeChanges are the actions that replace or destroy files of a copy, or decide which files a volume has.
-var volumeChanges = []string{VolumeResync, VolumeReplace, VolumeAdopt, VolumeRelease, VolumeRestore, VolumeDiscard}
+var volumeChanges = []string{VolumeResync, VolumeReplace, VolumeAdopt, VolumeRelease, VolumeRestore, VolumeDiscard, VolumeMerge}
 
 func (c *Client) Volume(ctx context.Context, r VolumeRequest, p Progress) (*VolumeAnswer, error) {
 	if r.Action == VolumeStatus && !r.Local && r.Node == "" {

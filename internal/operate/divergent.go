@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -51,10 +50,11 @@ func tellAside(s *state.State, d *api.Decision, st *api.Status) {
 func (b volumes) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d *dataOf, p api.Progress) (*api.VolumeAnswer, error) {
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.inSync, Active: d.active, Plan: r.Plan}
 	name := r.Service + "/" + cmp.Or(r.Volume, d.spec.Volumes[0].Name)
-	answers, errs := b.allSets(ctx, r, d)
-	for i, node := range d.spec.Nodes {
+	keepers := b.keepersOf(d)
+	answers, errs := b.askKeepers(ctx, keepers, api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Volume: r.Volume})
+	for i, k := range keepers {
 		if errs[i] != nil {
-			out.Text = append(out.Text, fmt.Sprintf("what was set aside on %s is not known: %v", node, errs[i]))
+			out.Text = append(out.Text, fmt.Sprintf("what was set aside on %s is not known: %v", k.node, errs[i]))
 			continue
 		}
 		out.Sets = append(out.Sets, answers[i].Sets...)
@@ -62,7 +62,7 @@ func (b volumes) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 	if r.Action == api.VolumeDivergent {
 		switch {
 		case len(out.Sets) > 0:
-			out.Next = append(out.Next, "hanode volume divergent diff "+name+" "+out.Sets[0].Set)
+			out.Next = append(out.Next, "hanode volume divergent diff "+name+" "+out.Sets[0].Set, "hanode volume divergent merge "+name+" "+out.Sets[0].Set+" --plan")
 		case len(out.Text) == 0:
 			out.Text = append(out.Text, "nothing was set aside from any copy of "+r.Service)
 		}
@@ -70,26 +70,15 @@ func (b volumes) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 	}
 	for _, s := range out.Sets {
 		if s.Set == r.Set {
+			if !slices.Contains(d.spec.Nodes, s.Node) {
+				return nil, refused("set "+r.Set+" lies at another site", "only list and merge reach across sites", "give this order on "+s.Node)
+			}
 			q := *r
 			q.Node = s.Node
 			return b.Volume(ctx, q, p)
 		}
 	}
 	return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("there is no set %q of %s", r.Set, r.Service), Why: strings.Join(out.Text, "; "), Do: "hanode volume divergent list " + name}
-}
-
-// allSets asks each node of a service for its listings, all at the same time.
-func (b volumes) allSets(ctx context.Context, r *api.VolumeRequest, d *dataOf) ([]*api.VolumeAnswer, []error) {
-	ctx, cancel := context.WithTimeout(ctx, askSets)
-	defer cancel()
-	answers, errs := make([]*api.VolumeAnswer, len(d.spec.Nodes)), make([]error, len(d.spec.Nodes))
-	var all sync.WaitGroup
-	for i, node := range d.spec.Nodes {
-		q := api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Volume: r.Volume, Node: node}
-		all.Go(func() { answers[i], errs[i] = b.Volume(ctx, q, nil) })
-	}
-	all.Wait()
-	return answers, errs
 }
 
 // divergentHere is about what was set aside from this node's copy.
@@ -110,12 +99,6 @@ func (b volumes) divergentHere(ctx context.Context, r *api.VolumeRequest, d *dat
 	var have []resync.Set
 	if err := ask(api.VolumeDivergent, &have); err != nil {
 		return err
-	}
-	if r.Action == api.VolumeDivergent {
-		for i := range have {
-			out.Sets = append(out.Sets, setOf(&have[i], d.self))
-		}
-		return nil
 	}
 	at := slices.IndexFunc(have, func(s resync.Set) bool { return s.Name == r.Set })
 	if at < 0 {

@@ -35,7 +35,14 @@ func (b volumes) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	if r.Volume != "" && !slices.ContainsFunc(d.spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }) {
 		return nil, api.Errorf(api.CodeNotFound, "service %s has no volume %s", r.Service, r.Volume)
 	}
-	if strings.HasPrefix(r.Action, api.VolumeDivergent) && r.Node == "" {
+	switch {
+	case r.Action == api.VolumeMerge:
+		return b.mergeSet(ctx, &r, &d, p)
+	case r.Action == api.VolumeRead && r.Via == "":
+		return nil, api.Denied("only nodes read the parts of a set", "use hanode volume divergent restore")
+	case r.Action == api.VolumeRead || r.Action == api.VolumeDivergent && r.Node == d.self:
+		return readSets(&r, &d)
+	case strings.HasPrefix(r.Action, api.VolumeDivergent) && r.Node == "":
 		return b.divergentAnywhere(ctx, &r, &d, p)
 	}
 	if r.Action != api.VolumeStatus && r.Node != "" && r.Node != d.self && r.Via == "" {
@@ -79,7 +86,11 @@ func concerns(r *api.VolumeRequest, d *dataOf) error {
 
 // orderAt has another node carry an order out.
 func (b volumes) orderAt(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
-	c, err := b.peer(r.Node)
+	return b.orderOn(ctx, r.Node, r, p)
+}
+
+func (b volumes) orderOn(ctx context.Context, node string, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+	c, err := b.peer(node)
 	if err != nil {
 		return nil, api.Errorf(api.CodeUnreachable, "%v", err)
 	}

@@ -9,6 +9,9 @@ import (
 
 // asideSets lists what was set aside, or the files of one set beside what the volume has now.
 func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
+	if a.Merged != nil {
+		merged(w, a.Merged, o)
+	}
 	if len(a.Sets) == 0 {
 		return
 	}
