@@ -12,9 +12,9 @@ import (
 // Both nodes write, each while the other is away. A person merges the set as the page says, on the
 // node that has the set and is not active.
 func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
-	s := openStore(t, &ledger{mode: "sync", fsync: true})
-	s.must(s.clerk.stop(s.ctx))
-	old, now := s.active, otherNode(s.active)
+	s := &store{play: openCluster(t, 8*time.Minute, func(p *product) { p.ledger, p.profile = &ledger{mode: "sync"}, "normal" })}
+	old := s.whoIsActive()
+	now := otherNode(old)
 	inVolume := func(host, script string) { t.Helper(); s.sh(host, "set -e; cd %s; %s", ledgerPath, script) }
 	said := func(host, line string) string {
 		t.Helper()
@@ -27,9 +27,14 @@ func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
 	inVolume(old, `for f in notes log offer shop.db; do echo theirs >> $f; done; mkdir letters; mv draft letters/final; rm old
 		seq 300000 > letters/long; chown 7:8 letters/long; chmod 640 letters/long; sync log`)
 	s.must(s.host(old).Die(s.ctx))
-	FORCE
+	s.must(s.revive(s.ctx, now))
+	s.until("the ledger is forced to "+now, time.Minute, func() bool {
+		_, err := s.command(s.ctx, now, "force", ledgerName, "--to", now, "--accept-loss", "--yes", "--i-have-verified-off", old)
+		return err == nil
+	})
+	s.must(s.await(s.ctx, ledgerName, "active", time.Minute))
 	inVolume(now, "echo ours >> notes; echo ours > offer")
-	BACK
+	s.must(s.revive(s.ctx, old))
 	s.must(s.await(s.ctx, ledgerName, "protected", 90*time.Second))
 
 	var list api.VolumeAnswer

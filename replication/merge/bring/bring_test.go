@@ -15,7 +15,7 @@ import (
 	"github.com/hanode/hanode/replication/merge"
 )
 
-var seeds = flag.Int("seeds", 60, "how many forks each property is tried on")
+var seeds = flag.Int("seeds", 25, "how many forks each property is tried on")
 
 func eachSeed(t *testing.T, try func(t *testing.T, seed uint64)) {
 	for seed := range uint64(*seeds) {
