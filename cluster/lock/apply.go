@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 )
 
 // Grant gives the service to another incarnation, or again to the same one, in the next epoch.
@@ -170,6 +171,8 @@ func (s *Service) Grant(g *Group, c Grant) Result {
 	switch {
 	case c.Epoch != s.Epoch:
 		return StaleEpoch
+	case !s.Ticket.Allows(c.To.Node):
+		return NoTicket
 	case s.Held:
 		return IsHeld
 	case s.Sticky && (c.To.Node != s.Holder.Node || c.To == s.Holder && !gave(c.Promises, s.Holder)):
@@ -196,6 +199,8 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 	switch r := s.MayHold(g, c.To); {
 	case c.Epoch != s.Epoch:
 		return StaleEpoch
+	case !s.Ticket.Allows(c.To.Node):
+		return NoTicket
 	case s.Held:
 		return IsHeld
 	case r != Accepted && r != NotInSync && r != Rebooted:
@@ -211,11 +216,11 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 }
 
 func (s *Service) grant(g *Group, c Grant) {
-	s.Epoch++
+	s.Epoch = ticket.InTerm(s.Epoch, s.Ticket.Term) + 1
 	s.Holder = c.To
 	s.InSync = cluster.SetOf(c.To.Node)
 	s.keepBoots()
-	s.Gen++
+	s.Gen = ticket.InTerm(s.Gen, s.Ticket.Term) + 1
 	s.Sticky = false
 	s.TTL, s.TTLMax = c.TTL, c.TTL
 	s.Confirmed = g.C()

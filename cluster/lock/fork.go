@@ -24,4 +24,6 @@ func (s *Service) Fork(g *Group, keep cluster.MemberNo) {
 	s.Sticky = false
 	s.Forced = s.Epoch
 	s.Confirmed = g.C()
+	s.Ticket.Recover()
+	s.dropCopies()
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 )
 
 // Holder is one incarnation of one member. The zero Holder is nobody.
@@ -122,6 +123,8 @@ type Service struct {
 	// Confirmed is the number of the newest voter set under which the present holder is known to count its
 	// acknowledgements: it was granted after that set came, or has committed Confirm.
 	Confirmed uint64 `pb:"13"`
+	// Ticket says whether this site may grant the service at all.
+	Ticket ticket.Record `pb:"14" json:",omitzero"`
 }
 
 // Clone returns a copy that shares nothing with s.
@@ -151,6 +154,7 @@ const (
 	NotSettled             // a holder may still count under the older voter set
 	Unknown                // no such member, service or voter set
 	Conflict               // the name is taken, or the command contradicts the state
+	NoTicket               // another site may be serving
 )
 
 var resultText = [...]string{
@@ -159,6 +163,7 @@ var resultText = [...]string{
 	NotEligible: "not in the service's list of nodes", Rebooted: "rebooted since it was in sync", IsHeld: "held",
 	IsSticky: "the active may be alone", NotSticky: "was not alone", NoMajority: "no majority has promised",
 	LowerTTL: "a lower lease needs a new grant", NotSettled: "voters not settled", Unknown: "unknown", Conflict: "conflict",
+	NoTicket: "another site may be serving it: see hanode site status",
 }
 
 func (r Result) String() string {

@@ -95,7 +95,7 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("service number %d is not in the spec", no)}, true
 	}
 	before := v.Lock.Holder
-	o := Outcome{Result: f(v), Service: no, Epoch: v.Lock.Epoch}
+	o := Outcome{Result: f(v), Service: no, Epoch: v.Lock.Epoch, TicketRev: v.Lock.Ticket.Rev}
 	if o.Result == lock.Accepted && (c.Grant != nil || c.Force != nil) {
 		s.moved(v, before, index, c)
 	}
@@ -251,6 +251,10 @@ func (s *State) join(index uint64, c *Command) Outcome {
 	m.Version, m.Level = c.Join.Version, c.Join.Level
 	for i := range s.Services {
 		s.Services[i].Lock.FirstBoot(m.No, c.Join.Boot)
+		s.Services[i].Lock.Ticket.Restarted(m.No)
+	}
+	for i := range s.Gone {
+		s.Gone[i].Lock.Ticket.Restarted(m.No)
 	}
 	s.event(index, c, "member-up", m.Name, "info", m.Name+" started")
 	return o

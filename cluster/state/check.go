@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/pbwire"
 )
 
@@ -27,6 +28,7 @@ func (c *Command) known() bool {
 	case c.Level != nil:
 		return c.Level.Level <= FeatureLevel
 	case c.CheckPause != nil, c.Approval != nil, c.KeyChange != nil, c.OperatorSet != nil, c.GuestSet != nil, c.Avoid != nil, c.Appointment != nil,
+		c.Ticket != nil, c.Vacate != nil, c.ArbiterSet != nil,
 		c.Init != nil, c.MemberAdd != nil, c.MemberSet != nil, c.MemberRemove != nil, c.Join != nil, c.TokenCreate != nil, c.SpecApply != nil, c.Desired != nil,
 		c.Pin != nil, c.AckAlarm != nil, c.Fork != nil, c.Settle != nil, c.Event != nil, c.Nop != nil,
 		c.Grant != nil, c.Force != nil, c.Bump != nil, c.Degrade != nil, c.InSync != nil, c.Sticky != nil, c.Confirm != nil:
@@ -53,11 +55,11 @@ func FromWitness(c *Command, name string) error {
 	switch {
 	case c.SpecApply != nil:
 		what = "a spec"
-	case c.Init != nil, c.MemberAdd != nil, c.MemberRemove != nil, c.GuestSet != nil:
+	case c.Init != nil, c.MemberAdd != nil, c.MemberRemove != nil, c.GuestSet != nil, c.ArbiterSet != nil:
 		what = "a change of the members"
 	case c.TokenCreate != nil, c.OperatorSet != nil, c.KeyChange != nil:
 		what = "a key or an invitation"
-	case c.Force != nil, c.Fork != nil:
+	case c.Force != nil, c.Fork != nil, c.Ticket != nil && c.Ticket.Op == ticket.Declare:
 		what = "a takeover by force"
 	case c.Approval != nil:
 		what = "an approver's word"

@@ -51,6 +51,9 @@ type Command struct {
 	GuestSet    *GuestSet    `pb:"54"`
 	Avoid       *Avoid       `pb:"55"`
 	Appointment *Appointment `pb:"56"`
+	Ticket      *Ticket      `pb:"57"`
+	Vacate      *Vacate      `pb:"58"`
+	ArbiterSet  *Arbiter     `pb:"59"`
 
 	Fork *Fork `pb:"60"` // never proposed: see fork.go
 
@@ -105,6 +108,7 @@ type SpecApply struct {
 	Source   []byte   `pb:"2"`
 	Compiled []byte   `pb:"3"`
 	Remove   []string `pb:"4"`
+	Away     []string `pb:"5"` // services that were copied from the site that holds their ticket
 }
 
 // Desired is what an operator, or the damping, wants of a service.
@@ -196,6 +200,8 @@ type Outcome struct {
 	Version  uint64            `pb:"6"` // of the spec
 	Service  cluster.ServiceNo `pb:"7"`
 	Index    uint64            `pb:"8"`
+
+	TicketRev uint64 `pb:"9"` // the revision of the service's ticket after the command
 }
 
 // Err is nil for an accepted command.
@@ -218,7 +224,8 @@ func (c *Command) OnlyTells() bool {
 	return (c.Decision != nil || c.Event != nil) && len(c.Unknown) == 0 &&
 		c.Init == nil && c.MemberAdd == nil && c.MemberSet == nil && c.MemberRemove == nil && c.Join == nil && c.TokenCreate == nil && c.SpecApply == nil && c.Desired == nil &&
 		c.Pin == nil && c.AckAlarm == nil && c.Grant == nil && c.Force == nil && c.Bump == nil && c.Degrade == nil && c.InSync == nil && c.Sticky == nil && c.Confirm == nil &&
-		c.Settle == nil && c.Level == nil && c.Nop == nil && c.CheckPause == nil && c.Approval == nil && c.KeyChange == nil && c.OperatorSet == nil && c.GuestSet == nil && c.Avoid == nil && c.Appointment == nil && c.Fork == nil
+		c.Settle == nil && c.Level == nil && c.Nop == nil && c.CheckPause == nil && c.Approval == nil && c.KeyChange == nil && c.OperatorSet == nil && c.GuestSet == nil && c.Avoid == nil && c.Appointment == nil && c.Fork == nil &&
+		c.Ticket == nil && c.Vacate == nil && c.ArbiterSet == nil
 }
 
 // Encode is the command as bytes of the log.

@@ -44,7 +44,7 @@ const maxKeys = 2
 
 // Needs is the feature level that the cluster must have for a command to be proposed: a member of an older version would halt at it.
 func (c *Command) Needs() uint64 {
-	if c.GuestSet != nil || c.Avoid != nil || c.Appointment != nil {
+	if c.GuestSet != nil || c.Avoid != nil || c.Appointment != nil || c.Ticket != nil || c.Vacate != nil || c.ArbiterSet != nil {
 		return KnowsGuests
 	}
 	if c.CheckPause != nil || c.Approval != nil || c.KeyChange != nil || c.OperatorSet != nil {
@@ -69,6 +69,12 @@ func (s *State) contract(index uint64, c *Command) (Outcome, bool) {
 		return s.operatorSet(index, c), true
 	case c.GuestSet != nil:
 		return s.guestSet(index, c), true
+	case c.Ticket != nil:
+		return s.changeTicket(index, c), true
+	case c.Vacate != nil:
+		return s.vacate(c.Vacate), true
+	case c.ArbiterSet != nil:
+		return s.arbiterSet(index, c), true
 	case c.Avoid != nil:
 		return s.avoid(index, c), true
 	case c.Appointment != nil:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/pbwire"
 )
 
@@ -25,9 +26,10 @@ type Restored struct {
 
 // RestoredService is where the lock of one service stood.
 type RestoredService struct {
-	Name  string             `pb:"1"`
-	Epoch cluster.Epoch      `pb:"2"`
-	Gen   cluster.Generation `pb:"3"`
+	Name   string             `pb:"1"`
+	Epoch  cluster.Epoch      `pb:"2"`
+	Gen    cluster.Generation `pb:"3"`
+	Ticket ticket.Record      `pb:"4"`
 }
 
 // forkEpochs is by how much epochs grow when a cluster is forked or made anew (protocol, situation e').
@@ -39,7 +41,7 @@ func (s *State) Restore() *Restored {
 	r.Was = append(slices.Clone(s.Was), s.ClusterID)
 	for _, list := range [][]Service{s.Services, s.Gone} {
 		for i := range list {
-			r.Services = append(r.Services, RestoredService{Name: list[i].Name, Epoch: list[i].Lock.Epoch, Gen: list[i].Lock.Gen})
+			r.Services = append(r.Services, RestoredService{Name: list[i].Name, Epoch: list[i].Lock.Epoch, Gen: list[i].Lock.Gen, Ticket: list[i].Lock.Ticket})
 		}
 	}
 	return r
@@ -91,6 +93,8 @@ func (s *State) restored(r *Restored) Outcome {
 	}
 	for _, old := range r.Services {
 		v := Service{Name: old.Name, Lock: lock.Service{Epoch: old.Epoch + forkEpochs, Gen: old.Gen + 1}, Stopped: true, StoppedBy: fmt.Sprintf("restore of cluster %.8s", r.From)}
+		v.Lock.Ticket = old.Ticket
+		v.Lock.Ticket.Recover()
 		s.LastService++
 		v.No = cluster.ServiceNo(s.LastService)
 		if s.compiled.Service(old.Name) == nil {

@@ -49,9 +49,12 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 		return gone
 	})
 	for i := range spec.Services {
-		if s.ServiceByName(spec.Services[i].Name) == nil {
-			s.serviceCreate(&spec.Services[i])
+		one := &spec.Services[i]
+		created := s.ServiceByName(one.Name) == nil
+		if created {
+			s.serviceCreate(one)
 		}
+		s.beginTicket(s.ServiceByName(one.Name), one, created, slices.Contains(a.Away, one.Name))
 	}
 	s.refreshEligible()
 	s.event(index, c, "spec", fmt.Sprint(s.Spec.N), "info", fmt.Sprintf("spec version %d applied by %s", s.Spec.N, c.Who))
@@ -60,7 +63,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 
 // bury keeps the lock of a deleted service: its last holder may not have heard of that yet.
 func (s *State) bury(v Service) {
-	if v.Lock.Epoch == 0 {
+	if v.Lock.Epoch == 0 && v.Lock.Ticket.Rev == 0 {
 		return
 	}
 	if len(s.Gone) >= maxGone {
@@ -143,7 +146,7 @@ func (s *State) refreshEligible() {
 		if spec == nil {
 			continue
 		}
-		if spec.HasData() && (!v.Lock.Data || v.Lock.InSync == 0) {
+		if spec.HasData() && (!v.Lock.Data || v.Lock.InSync == 0) && !v.Lock.Ticket.Elsewhere() {
 			s.withData(v, spec)
 		}
 		v.Lock.Data = spec.HasData()

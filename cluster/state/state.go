@@ -62,6 +62,7 @@ type State struct {
 	Operators    []Operator    `pb:"25"` // who may ask from elsewhere
 	Guests       []Guest       `pb:"26"` // nodes of other sites, in the order in which they came
 	LastGuest    uint64        `pb:"27"` // how many ever came
+	Arbiter      *Arbiter      `pb:"28" json:",omitempty"`
 	compiled     *cluster.Spec // decoded Spec.Compiled
 }
 
@@ -108,6 +109,7 @@ type Service struct {
 	Files       uint32            `pb:"22"` // times that it got volumes, and that they were taken from it: odd while it has some, 1 when it has its first ones. Below countsFiles: 1 or 0
 	Avoids      []Avoid           `pb:"23"` // nodes that it is to be kept off
 	Appointment *Appointment      `pb:"24"` // a switchover at a time
+	SiteMove    SiteMove          `pb:"25" json:",omitzero"`
 	Unknown     []byte            `pb:"unknown"`
 }
 
@@ -326,6 +328,9 @@ func (s *State) Clone() *State {
 func (s *State) Redacted() *State {
 	c := s.Clone()
 	c.GossipKeys, c.Tokens = nil, nil
+	if c.Arbiter != nil {
+		c.Arbiter.Access = nil
+	}
 	return c
 }
 

@@ -13,6 +13,8 @@ const (
 	heardBytes  = 9  // of what is said of another member
 	durableRoom = 3  // places that a report takes which tells a position, too
 
+	longEpoch = 1 << 21 // an epoch takes more than three bytes after a fork or a move between sites
+
 	repeated = 5 // beats that tell a report that has changed: each of them may be lost
 )
 
@@ -52,16 +54,20 @@ func (c *Core) beat() {
 
 func (c *Core) report(v *service) Report {
 	own := c.ownReport(v)
-	r := Report{Service: v.no, Epoch: own.Epoch, Ready: own.Ready, Unhealthy: own.Unhealthy, Serving: own.Serving}
+	r := Report{Service: v.no, Epoch: own.Epoch, Ready: own.Ready, Unhealthy: own.Unhealthy, Serving: own.Serving, NoTicket: own.NoTicket}
 	c.durable(v, &r)
 	return r
 }
 
 func (r *Report) room() int {
+	room := 1
 	if r.Durable {
-		return durableRoom
+		room = durableRoom
 	}
-	return 1
+	if r.NoTicket || max(r.Epoch, r.DurEpoch) >= longEpoch {
+		room++
+	}
+	return room
 }
 
 // firstReports are those that fit into one frame, and whether these are all.

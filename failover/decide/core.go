@@ -22,6 +22,7 @@ import (
 	"github.com/hanode/hanode/cluster/lease"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/plan"
 )
@@ -121,6 +122,7 @@ type service struct {
 	terms     *cluster.ServiceSpec // in termsOf, see spec
 	termsOf   *cluster.Spec
 	data      data
+	sites     sites
 
 	// Leader side.
 	move     *move
@@ -215,6 +217,7 @@ func (c *Core) refresh() {
 			v.holder.Self = c.self
 		}
 		v.holder.Self = c.self
+		v.sites.Self = ticket.Run(c.me())
 		v.voter.Open = c.joined
 		kept = append(kept, v)
 	}
@@ -288,7 +291,7 @@ func (c *Core) Apply(now cluster.Instant, wall int64, index uint64, cmd *state.C
 	if err != nil {
 		return o, nil, err
 	}
-	switch no, narrow := about(cmd); {
+	switch no, narrow := about(cmd, o); {
 	case !narrow:
 		c.refresh()
 		if o.Result == lock.Accepted {
@@ -306,10 +309,12 @@ func (c *Core) Apply(now cluster.Instant, wall int64, index uint64, cmd *state.C
 
 // about says whether a command changes nothing but the lock of one service, or nothing that the core decides by (0). A takeover of hundreds of services brings some of
 // these for each: whoever looked at all services each time would have no time left for their leases.
-func about(cmd *state.Command) (no cluster.ServiceNo, narrow bool) {
+func about(cmd *state.Command, o state.Outcome) (no cluster.ServiceNo, narrow bool) {
 	switch {
 	case cmd.Grant != nil:
 		return cmd.Grant.Service, true
+	case cmd.Ticket != nil, cmd.Vacate != nil:
+		return o.Service, true
 	case cmd.Bump != nil:
 		return cmd.Bump.Service, true
 	case cmd.Sticky != nil:
@@ -337,6 +342,9 @@ func (c *Core) Restore(now cluster.Instant, st *state.State) []Action {
 	c.now = now
 	for _, v := range c.svcs {
 		c.end(v, "the state was replaced by a newer snapshot", false)
+	}
+	for _, v := range c.svcs {
+		v.sites.Permit = ticket.Permit{} // the arbiter may be another one by now
 	}
 	c.st = st
 	c.refresh()
@@ -392,6 +400,7 @@ func (c *Core) follow(v *service) {
 		c.do(Bumped{Service: v.no, Epoch: l.Epoch})
 		c.extend(v)
 	}
+	c.keepToTicket(v) // the gates shut before the copy hears that it is to follow the other site
 	c.tellFacts(v)
 	for e := range v.released {
 		if e < l.Epoch {
@@ -420,6 +429,7 @@ func (c *Core) follow(v *service) {
 		}
 	}
 	c.followSticky(v, l)
+	c.followTicket(v)
 }
 
 func (c *Core) followSticky(v *service, l *lock.Service) {

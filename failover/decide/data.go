@@ -35,7 +35,7 @@ type Facts struct {
 func (f *Facts) same(g *Facts) bool {
 	return f.Service == g.Service && f.Epoch == g.Epoch && f.Grant == g.Grant && f.Closed == g.Closed && f.Gen == g.Gen && f.Holder == g.Holder && f.Self == g.Self &&
 		f.InSync == g.InSync && f.Sticky == g.Sticky && f.Alone == g.Alone && f.Rebooted == g.Rebooted && f.Forced == g.Forced && f.HasData == g.HasData && f.Files == g.Files &&
-		slices.EqualFunc(f.Peers, g.Peers, samePeer)
+		f.Away == g.Away && f.HoldFrom == g.HoldFrom && slices.EqualFunc(f.Peers, g.Peers, samePeer)
 }
 
 func samePeer(a, b cluster.Peer) bool {
@@ -142,6 +142,9 @@ func (c *Core) tellFacts(v *service) {
 	}
 	f.Rebooted = l.InSync.Has(c.self) && l.MayHold(&c.st.Group, c.me()) == lock.Rebooted
 	f.LogTime = c.st.LogTime
+	if f.Away = l.Ticket.Elsewhere(); l.Holder == c.me() {
+		f.HoldFrom = v.sites.HoldFrom(&l.Ticket)
+	}
 	if !f.same(&d.told) {
 		d.told = f
 		c.do(FactsChanged{f})
@@ -194,7 +197,7 @@ func (c *Core) pushed(v *service, g *Granted) {
 	f.Service, f.Self, f.HasData, f.Files = v.no, c.me().Run(), true, s.Files
 	f.Epoch, f.Gen, f.Holder, f.InSync = g.Epoch, g.Gen, g.To.Run(), cluster.SetOf(g.To.Node)
 	f.Sticky, f.Alone, f.Rebooted = false, 0, false
-	f.Grant, f.Closed = g.Epoch, 0
+	f.Grant, f.Closed, f.HoldFrom = g.Epoch, 0, v.sites.HoldFrom(&s.Lock.Ticket)
 	f.Peers = c.copies(v, s.Lock.Eligible)
 	v.data.told = f
 	v.data.alone, v.data.waits, v.data.entering = 0, 0, 0
@@ -456,6 +459,7 @@ func (c *Core) durable(v *service, r *Report) {
 func (c *Core) ownReport(v *service) plan.Report {
 	r := v.report
 	r.Serving, r.Epoch = c.tenure(v), v.holder.Epoch
+	r.NoTicket = c.ticketOf(v).Holds() && c.now >= c.ticketDeadline(v)
 	if !r.Serving && v.data.replicas[c.self].Failed != "" {
 		r.Ready, r.Unhealthy = false, true
 	}

@@ -42,7 +42,7 @@ func TestFactsAreToldOncePerChange(t *testing.T) {
 			g := facts()
 			name := part(g).Type().Field(i).Name
 			switch v := part(g).Field(i); {
-			case name == "Facts":
+			case name == "Facts", name == "Source": // the daemon adds the source
 				continue
 			case name == "Peers":
 				g.Peers[0].Inc = 2

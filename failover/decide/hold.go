@@ -41,7 +41,7 @@ func (c *Core) tenure(v *service) bool {
 
 // extend passes a deadline on that has grown.
 func (c *Core) extend(v *service) {
-	d := v.holder.Deadline(c.now)
+	d := min(v.holder.Deadline(c.now), c.ticketDeadline(v))
 	if d <= v.deadline || d <= c.now {
 		return
 	}
@@ -180,6 +180,7 @@ func (c *Core) dropOrder(v *service, why error) {
 func (c *Core) expire() {
 	for _, v := range c.svcs {
 		if v.deadline != 0 && c.now >= v.deadline {
+			c.keepToTicket(v)
 			c.end(v, "no voter has renewed its lease in time", false)
 		}
 	}
@@ -271,6 +272,7 @@ func clip(s string, n int) string {
 
 // tend runs what a holder does with time.
 func (c *Core) tend(v *service) {
+	c.tendTicket(v)
 	ended, began := v.holder.Tick(c.now)
 	switch {
 	case ended:

@@ -74,7 +74,7 @@ func (c *Core) facts(v *service) *plan.Service {
 			continue
 		}
 		if r, ok := p.said[s.No]; ok {
-			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, Epoch: r.Epoch}
+			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch}
 		}
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
@@ -120,7 +120,7 @@ func (c *Core) planAgain() cluster.Instant {
 	}
 	for _, v := range c.svcs {
 		s := c.rec(v)
-		if s == nil || (s.Stopped && v.move == nil) {
+		if s == nil || (s.Stopped && v.move == nil) || s.Lock.Ticket.Bars() && s.Lock.Holder.Node == 0 {
 			continue
 		}
 		age := c.age(s.Lock.Holder.Node)
@@ -270,6 +270,10 @@ func (c *Core) grant(v *service, m *move) {
 	if !ok {
 		return
 	}
+	if g.To.Node == 0 {
+		c.vacate(v, m, g)
+		return
+	}
 	lost := "nothing acknowledged"
 	if reports, all := c.afterPowerLoss(v); all && s.Lock.Data {
 		g.Reports = reports
@@ -298,6 +302,7 @@ func (c *Core) grant(v *service, m *move) {
 // tellGranted pushes the news on the lease channel: followers learn the commit index late.
 func (c *Core) tellGranted(v *service, m *move, g lock.Grant, o state.Outcome) {
 	f := &Granted{Service: v.no, Epoch: o.Epoch, To: g.To, TTL: g.TTL, Index: o.Index, Since: c.now.Sub(m.zero), VoterSets: c.st.Group.C()}
+	f.TicketRev = o.TicketRev
 	if s := c.rec(v); s != nil && s.Lock.Epoch == o.Epoch && s.Lock.Data {
 		f.Gen = s.Lock.Gen
 	}

@@ -61,7 +61,7 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 		verdict = view.Decide(f).Sentence
 	}
 	_, _, _, quorum := c.Quorum() // without it nobody can take up what was released
-	return Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: v.holder.Deadline(c.now), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
+	return Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
 		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop"}, true
 }
 

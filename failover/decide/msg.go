@@ -62,6 +62,8 @@ type Report struct {
 	DurEpoch cluster.Epoch      `pb:"7"`
 	DurGen   cluster.Generation `pb:"8"`
 	DurSeq   uint64             `pb:"9"`
+
+	NoTicket bool `pb:"10"` // its time from the arbiter has run out
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.
@@ -130,6 +132,8 @@ type Granted struct {
 	// not begin before its own log has come so far.
 	VoterSets uint64             `pb:"7"`
 	Gen       cluster.Generation `pb:"8"` // of the service's data, from this Grant on
+	// TicketRev is the revision of the ticket at the Grant. A node whose log is behind it waits (T10).
+	TicketRev uint64 `pb:"9"`
 }
 
 func (*Beat) Kind() Kind       { return KindBeat }

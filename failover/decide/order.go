@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lease"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/plan"
 )
 
@@ -111,6 +112,9 @@ func (c *Core) abort(v *service, err error) {
 	v.tries++
 	if o.ID == 0 {
 		v.rests = c.now.Add(moveAgain)
+	}
+	if r := c.ticketOf(v); o.What == siteMove {
+		c.proposeTicket(v, ticket.Command{Op: ticket.TakeBack, Rev: r.Rev}, err.Error())
 	}
 	c.do(Restore{Service: v.no, Epoch: v.holder.Epoch})
 	c.do(OrderDone{Service: v.no, ID: o.ID, Err: err})
@@ -220,6 +224,10 @@ func (c *Core) tendOrder(v *service) {
 	}
 	s := c.rec(v)
 	if s == nil || v.closing || s.Lock.Epoch != v.holder.Epoch {
+		return
+	}
+	if s.Lock.Ticket.Phase == ticket.Leaving {
+		c.leaveSite(v, s)
 		return
 	}
 	if s.Stopped {

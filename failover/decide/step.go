@@ -69,6 +69,10 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onHigherEpoch(e)
 	case DiskFailed:
 		c.onDiskFailed(e)
+	case Asked:
+		c.onAsked(e)
+	case Answered:
+		c.onAnswered(e)
 	case Lapsed:
 		c.onLapsed(e)
 	}
@@ -343,7 +347,7 @@ func (c *Core) onRelease(from cluster.MemberNo, r *Release) {
 
 func (c *Core) onGranted(g *Granted) {
 	v := c.find(g.Service)
-	if v == nil || !c.joined {
+	if v == nil || !c.joined || c.ticketOf(v).Rev < g.TicketRev {
 		return
 	}
 	if g.To == c.me() {

@@ -36,6 +36,7 @@ type Report struct {
 	Ready     bool // its processes run (hot), or nothing stands against starting them: the node has looked at what they need
 	Unhealthy bool // something that it needs is missing there, or its processes or checks have failed there of late
 	Serving   bool // holds Epoch and has not ended its tenure
+	NoTicket  bool // its time from the arbiter has run out
 	Epoch     cluster.Epoch
 }
 
@@ -81,7 +82,7 @@ type View struct {
 // Verdict is what to do with one service: a move, or to leave it and why.
 type Verdict struct {
 	Move      bool
-	To        lock.Holder
+	To        lock.Holder       // nobody, if the service leaves this site
 	Ask       cluster.MemberSet // whose promises to collect
 	Kind      string            // start, failover, switchover, failback, drain, return
 	Automatic bool              // counts for the damping
@@ -132,6 +133,8 @@ func (v *View) Decide(s *Service) Verdict {
 	switch {
 	case s.Spec == nil || s.Spec.Run == "everywhere":
 		return Verdict{Sentence: "runs everywhere, without a lease"}
+	case s.Lock.Ticket.Bars():
+		return v.vacate(s)
 	case s.Stopped:
 		return Verdict{Sentence: "stopped by order"}
 	}
@@ -159,6 +162,9 @@ func (v *View) Decide(s *Service) Verdict {
 	}
 	if to == nil {
 		return Verdict{WhyNot: whyNot, Sentence: "nobody can take it: " + strings.Join(whyNot, "; ")}
+	}
+	if why := s.lacksTicket(to); why != "" {
+		return Verdict{Sentence: why}
 	}
 	out := Verdict{Move: true, To: lock.Holder{Node: to.No, Inc: to.Inc}, Automatic: automatic && to.No != h.Node, WhyNot: whyNot, By: "policy"}
 	out.Ask = v.Group.Voters()
@@ -286,6 +292,9 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return fmt.Sprintf("%s may not: the witness was lost and %s may be going on alone (hanode force %s)", name, v.name(h.Node), s.Name), 0
 	case s.Lock.Sticky && m.Inc == h.Inc && !s.Released:
 		return fmt.Sprintf("%s has not said yet that everything of its tenure is shut", name), 0
+	}
+	if why := s.lacksTicket(m); why != "" {
+		return why, 0
 	}
 	to := lock.Holder{Node: m.No, Inc: m.Inc}
 	switch r := s.Lock.MayHold(v.Group, to); {

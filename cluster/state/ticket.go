@@ -1,0 +1,125 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/ticket"
+)
+
+// Ticket is ticket.Command for one service. Sites know a service by its name.
+type Ticket struct {
+	ticket.Command
+	Service string `pb:"9"`
+}
+
+// Vacate is lock.Vacate for one service.
+type Vacate struct {
+	lock.Vacate
+	Service cluster.ServiceNo `pb:"9"`
+}
+
+// SiteMove is what the log keeps of a service's moves between sites.
+type SiteMove struct {
+	By       string `pb:"1"` // who began the last planned move
+	Reason   string `pb:"2"` // why; after a TakeBack, why it was given up
+	SeizedAt int64  `pb:"3"` // wall clock (ms) of the last automatic takeover since then
+	Decision uint64 `pb:"4"` // with which this site's last term began
+}
+
+// Linked says whether a node of the named site is a guest here.
+func (s *State) Linked(site string) bool {
+	return slices.ContainsFunc(s.Guests, func(g Guest) bool { return g.Site == site })
+}
+
+func (s *State) vacate(c *Vacate) Outcome {
+	v := s.Service(c.Service)
+	if v == nil {
+		return Outcome{Result: lock.Unknown}
+	}
+	holder := s.Member(v.Lock.Holder.Node)
+	result := v.Lock.Vacate(&s.Group, c.Vacate, holder != nil && holder.Removed)
+	return Outcome{Result: result, Service: v.No, Epoch: v.Lock.Epoch}
+}
+
+func (s *State) changeTicket(index uint64, c *Command) Outcome {
+	v := s.ServiceByName(c.Ticket.Service)
+	if v == nil {
+		return Outcome{Result: lock.Unknown, Text: "there is no service " + c.Ticket.Service}
+	}
+	before := v.Lock.Ticket
+	if result := v.Lock.ChangeTicket(&s.Group, c.Ticket.Command); result != lock.Accepted {
+		return Outcome{Result: result, Service: v.No, TicketRev: before.Rev}
+	}
+	switch c.Ticket.Op {
+	case ticket.Give:
+		v.SiteMove = SiteMove{By: c.Who, Reason: c.Reason}
+	case ticket.TakeBack:
+		v.SiteMove.Reason = c.Reason
+	case ticket.Seize:
+		v.SiteMove.SeizedAt = c.At
+	case ticket.Retire: // the spec may name a new site in place of the old one
+		s.beginTicket(v, s.compiled.Service(v.Name), false, false)
+	}
+	if now := v.Lock.Ticket; now.Holds() && now.Term != before.Term && c.Decision != nil {
+		v.SiteMove.Decision = s.LastDecision + 1
+	}
+	if kind, severity, text := ticketEvent(before, v.Lock.Ticket, c); kind != "" {
+		s.event(index, c, kind, v.Name, severity, v.Name+" "+text)
+	}
+	return Outcome{Service: v.No, Epoch: v.Lock.Epoch, TicketRev: v.Lock.Ticket.Rev}
+}
+
+// ticketEvent words a change of a ticket. The text follows the name of the service.
+func ticketEvent(was, is ticket.Record, c *Command) (kind, severity, text string) {
+	switch op := c.Ticket.Op; {
+	case op == ticket.Give:
+		return "site-leaving", "info", fmt.Sprintf("is to move to %s, ordered by %s", is.Other, c.Who)
+	case op == ticket.TakeBack:
+		return "site-stays", "warn", fmt.Sprintf("stays at this site: its move to %s was given up", is.Other)
+	case op == ticket.Release:
+		return "site-released", "info", "was handed to " + is.Other
+	case op == ticket.Inherit:
+		return "site-taken", "info", "has come from " + is.Other
+	case op == ticket.Seize:
+		return "site-taken", "warn", fmt.Sprintf("was taken over from %s, which the arbiter heard no longer", is.Other)
+	case op == ticket.Declare:
+		return "site-taken", "warn", fmt.Sprintf("belongs to this site: %s has declared %s off", c.Who, is.Other)
+	case was.Holds() && is.Phase == ticket.Away:
+		return "site-lost", "warn", "was taken over by " + is.Other
+	case is.Phase != was.Phase || is.Word().Automatic == was.Word().Automatic:
+		return "", "", ""
+	case is.Mode == ticket.Automatic:
+		return "site-automatic", "info", "fails over between the sites by itself"
+	}
+	return "site-manual", "warn", "moves between the sites only by order for now"
+}
+
+// beginTicket gives a ticket to a service whose spec names another site. No change of the spec ends
+// the ticket of an existing service: that is left to ticket.Retire.
+func (s *State) beginTicket(v *Service, spec *cluster.ServiceSpec, created, copied bool) {
+	r := &v.Lock.Ticket
+	if s.FeatureLevel < KnowsGuests || len(spec.Remotes) == 0 {
+		if created && (r.Mode == ticket.Manual || r.Elsewhere()) {
+			r.End()
+		}
+		return
+	}
+	switch other := spec.Remotes[0].Site; {
+	case created && (copied || spec.Home != ""):
+		r.BeginAway(other)
+	case r.Phase == ticket.None:
+		r.Begin(other, s.allMembers())
+	case created:
+		r.BeginAgain()
+	}
+}
+
+func (s *State) allMembers() (set cluster.MemberSet) {
+	for i := range s.Members {
+		set = set.With(s.Members[i].No)
+	}
+	return set
+}

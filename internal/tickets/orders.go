@@ -1,0 +1,221 @@
+package tickets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/member"
+)
+
+// Order says who wants a ticket changed. Its Decision is recorded if the change is accepted.
+type Order struct {
+	Service, Who, Reason string
+	Decision             *state.Decision
+}
+
+// Basis is what a new term rests on. With none of it, the other site is asked whether it holds nothing.
+type Basis struct {
+	Released   *ticket.Word // what Release has returned at the other site
+	SiteOff    bool         // a person has declared all nodes of the other site off
+	ArbiterOff bool         // and the arbiter
+}
+
+var errChanged = refuse(seeStatus+", and give the order again", "the ticket changed while the order was carried out")
+
+// commit commits a command that rests on v, and waits until this node's log has come so far.
+func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command) (*view, error) {
+	c.Rev, c.By = v.Rev, v.agent.Self
+	ctx, cancel := context.WithTimeout(ctx, ticket.VoteLasts)
+	defer cancel()
+	out, err := k.cfg.Member.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
+		Ticket: &state.Ticket{Service: o.Service, Command: c}})
+	if err == nil {
+		v, err = k.await(ctx, o.Service, func(v *view) bool { return v.Rev >= out.TicketRev })
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("this site's log has not confirmed the change of %s, which may still take effect (%s): %w", o.Service, seeStatus, err)
+	case out.Result == lock.Conflict:
+		return nil, errChanged
+	case out.Err() != nil:
+		return nil, refuse("look at hanode status", "the node for %s was refused: %v", o.Service, out.Err())
+	}
+	return v, nil
+}
+
+// step commits a command for a ticket in the phase from. A change of the mode may get in between.
+func (k *Keeper) step(ctx context.Context, o Order, from ticket.Phase, c ticket.Command) (v *view, err error) {
+	for range 5 {
+		if v, err = k.look(o.Service); err != nil {
+			return nil, err
+		}
+		if v.Phase != from {
+			return nil, v.wrongPhase()
+		}
+		if v, err = k.commit(ctx, o, v, c); !errors.Is(err, errChanged) {
+			break
+		}
+	}
+	return v, err
+}
+
+func (v *view) wrongPhase() error {
+	switch v.Phase {
+	case ticket.Here:
+		return refuse(seeStatus, "%s is at this site, and no move is under way", v.name)
+	case ticket.Leaving, ticket.Released:
+		return refuse(seeStatus, "%s is on its way to %s", v.name, v.Other)
+	case ticket.Blank:
+		return refuse(seeStatus, "%s has never told this site of its ticket for %s", v.Other, v.name)
+	}
+	return refuse(seeStatus, "%s is at %s", v.name, v.Other)
+}
+
+// Give begins a planned move to the other site. It returns when everything is shut here.
+func (k *Keeper) Give(ctx context.Context, o Order) error {
+	if _, err := k.step(ctx, o, ticket.Here, ticket.Command{Op: ticket.Give}); err != nil {
+		return err
+	}
+	v, err := k.await(ctx, o.Service, func(v *view) bool { return v.Phase != ticket.Leaving || v.active == "" })
+	switch {
+	case err != nil:
+		return fmt.Errorf("wait until %s is shut at this site: %w", o.Service, err)
+	case v.Phase == ticket.Here:
+		return refuse("look at hanode explain "+o.Service, "%s stays at this site: %s", o.Service, v.move.Reason)
+	case v.Phase != ticket.Leaving:
+		return v.wrongPhase()
+	}
+	return nil
+}
+
+// TakeBack gives a planned move up before its Release. One that was given up already is no error.
+func (k *Keeper) TakeBack(ctx context.Context, o Order) error {
+	_, err := k.step(ctx, o, ticket.Leaving, ticket.Command{Op: ticket.TakeBack})
+	if v, _ := k.look(o.Service); v != nil && v.Phase == ticket.Here {
+		return nil
+	}
+	return err
+}
+
+// Release ends this site's term after Give. heir is the node of the other site that has all data.
+func (k *Keeper) Release(ctx context.Context, o Order, heir string) (ticket.Word, error) {
+	v, err := k.step(ctx, o, ticket.Leaving, ticket.Command{Op: ticket.Release, Word: ticket.Word{Heir: heir}})
+	if err != nil {
+		return ticket.Word{}, err
+	}
+	return v.Word(), nil
+}
+
+// Take begins a term at this site with the copy of a node, and returns the number of its decision.
+// The Grant follows by itself.
+func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint64, error) {
+	v, err := k.look(o.Service)
+	switch {
+	case err != nil:
+		return 0, err
+	case v.inherited(b.Released):
+		return v.move.Decision, nil
+	case v.Holds(), v.Phase == ticket.Blank && b.Released == nil:
+		return 0, v.wrongPhase()
+	case v.active != "":
+		return 0, refuse("start it, or take it out: hanode member remove "+v.active, "%s served %s last at this site, and has not said that it has stopped", v.active, v.name)
+	case b.SiteOff && b.Released == nil:
+		return k.declare(ctx, o, v, k.runOf(node), b)
+	case b.Released == nil:
+		a, err := k.askOne(ctx, v, ticket.News)
+		if err != nil {
+			return 0, v.mustDeclare()
+		}
+		if a.Holds() {
+			return 0, refuse("move it from there: hanode site switchover "+v.name, "%s answers, and has %s", v.Other, v.name)
+		}
+		if b.Released = &a.Word; !a.Word.After(v.Word()) {
+			a.Word = v.Word()
+		}
+	}
+	_, err = k.commit(ctx, o, v, ticket.Command{Op: ticket.Inherit, Word: *b.Released, Node: k.runOf(node)})
+	if v, _ := k.look(o.Service); v != nil && v.inherited(b.Released) {
+		return v.move.Decision, nil
+	}
+	return 0, err
+}
+
+// inherited says whether this site holds a term after the one that w ended.
+func (v *view) inherited(w *ticket.Word) bool { return w != nil && v.Holds() && v.Term > w.Term }
+
+func (v *view) mustDeclare() error {
+	return refuse("if all its nodes are off, add --i-have-verified-off="+v.Other, "%s may be serving %s", v.Other, v.name)
+}
+
+// runOf is the admitted run of a node of this site. The log refuses the zero Run.
+func (k *Keeper) runOf(node string) ticket.Run {
+	return member.Ask(k.cfg.Member, func(c *decide.Core) (run ticket.Run) {
+		if m := c.State().MemberByName(node); m != nil {
+			run = ticket.Run{Node: m.No, Inc: c.State().Group.Admission(m.No).Inc}
+		}
+		return run
+	})
+}
+
+// Claim lets a site serve that holds the ticket and reaches nobody who confirms it.
+func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
+	v, err := k.look(o.Service)
+	switch {
+	case err != nil:
+		return 0, err
+	case v.Phase != ticket.Here:
+		return 0, v.wrongPhase()
+	case v.waits() == "" && v.Mode != ticket.Disarming:
+		return 0, refuse("look at hanode status", "this site may serve %s already", v.name)
+	case !b.SiteOff:
+		return 0, v.mustDeclare()
+	}
+	return k.declare(ctx, o, v, ticket.Run{}, b)
+}
+
+// declare begins a term on a person's word that the other site is off (T7).
+func (k *Keeper) declare(ctx context.Context, o Order, v *view, node ticket.Run, b Basis) (uint64, error) {
+	if v.Arbiter != "" {
+		if err := k.declaredVote(ctx, v, b.ArbiterOff); err != nil {
+			return 0, err
+		}
+	}
+	v, err := k.commit(ctx, o, v, ticket.Command{Op: ticket.Declare, Node: node})
+	if err != nil {
+		return 0, err
+	}
+	return v.move.Decision, nil
+}
+
+// declaredVote gets the arbiter's vote. An arbiter that was declared off is asked as well, briefly.
+func (k *Keeper) declaredVote(ctx context.Context, v *view, off bool) error {
+	asking := ctx
+	if off && !v.agent.Arbiter.Lately(v.now) {
+		var cancel func()
+		asking, cancel = context.WithTimeout(ctx, ticket.AskEvery)
+		defer cancel()
+	}
+	a, err := k.askOne(asking, v, ticket.DeclaredVote)
+	if err == nil && a.Wait > 0 { // the other site may have died a moment ago
+		select {
+		case <-time.After(min(a.Wait, ticket.Silence) + ticket.AskEvery/2):
+		case <-ctx.Done():
+		}
+		a, err = k.askOne(ctx, v, ticket.DeclaredVote)
+	}
+	switch {
+	case a.Yes, err != nil && off:
+		return nil
+	case err != nil:
+		return refuse(fmt.Sprintf("if it is off too, use --i-have-verified-off=%s,arbiter", v.Other), "the arbiter must agree, and does not answer")
+	case a.Wait > 0:
+		return refuse("switch its nodes off first, or mend the line", "%s is not off: the arbiter heard it %s ago", v.Other, a.Silent.Round(time.Millisecond))
+	}
+	return refuse(seeStatus, "the arbiter knows of a later move of %s than this site did", v.name)
+}
