@@ -262,6 +262,8 @@ func (d *decoder) named(s *cluster.Spec, sv *cluster.ServiceSpec, key string, li
 			d.refer(sv, path, fmt.Sprintf("there is no service %q", n), remedy)
 		case key == "apart" && (o.Run == "everywhere" || sv.Run == "everywhere"):
 			d.refer(sv, path, fmt.Sprintf("%s and %s cannot be apart: one of them runs everywhere", sv.Name, n), "remove it from apart")
+		case key == "requires" && o.Run == "active" && len(sv.Remotes)+len(o.Remotes) > 0:
+			d.refer(sv, path, fmt.Sprintf("%s requires %s, but each service moves to another site by itself", sv.Name, n), "make one service of the two, or remove it from requires")
 		case key == "requires" && len(sv.Nodes) > 0 && len(o.Nodes) > 0 && !meet(sv.Nodes, o.Nodes):
 			d.refer(sv, path, fmt.Sprintf("%s requires %s, but they have no node in common", sv.Name, n), fmt.Sprintf("%s may run on %s: name one of them in nodes", n, strings.Join(o.Nodes, ", ")))
 		case key == "requires" && sv.Run == "everywhere" && o.Run == "active":

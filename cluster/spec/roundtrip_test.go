@@ -241,7 +241,7 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 		case !rapid.Bool().Draw(g.t, "refers"):
 		case apart && sv.Run == "active" && o.Run == "active":
 			sv.Apart = append(sv.Apart, o.Name)
-		case !apart && (sv.Run == "active" || o.Run == "everywhere") && !anyApart(earlier):
+		case !apart && (sv.Run == "active" && len(sv.Remotes)+len(o.Remotes) == 0 || o.Run == "everywhere") && !anyApart(earlier):
 			sv.Requires = append(sv.Requires, o.Name)
 		}
 	}

@@ -84,7 +84,7 @@ func (d *decoder) siteFailover(sv *cluster.ServiceSpec) {
 		d.refer(sv, "/site_failover", "there is no other site to which it could move", `add a block such as remote "lyon" {}, or remove site_failover`)
 	case d.noArbiter:
 		d.refer(sv, "/site_failover", "there is no arbiter: two sites alone cannot tell a dead site from a dead line",
-			"run hanode-witness at a third place and let it join (hanode site arbiter invite), or remove site_failover")
+			"at a third place: hanode-witness arbiter add, then here: hanode site arbiter join; or remove site_failover")
 	}
 	remedy := fmt.Sprintf("write max_loss = %q or more: a site that is cut off takes writes for some seconds before it notices", cluster.MinMaxLoss)
 	if _, given := d.pos[servicePath(sv)+"/max_loss"]; !given {
