@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -45,5 +46,16 @@ func (s *ServiceSpec) VIPsAt(site string) (out []VIPSpec) {
 func (s *ServiceSpec) UsesSites() bool {
 	return len(s.Remotes) > 0 || len(s.DNS) > 0 ||
 		slices.ContainsFunc(s.VIPs, func(v VIPSpec) bool { return len(v.Sites) > 0 }) ||
-		slices.ContainsFunc(s.Hooks, func(h HookSpec) bool { return strings.HasSuffix(h.At, "-site") })
+		slices.ContainsFunc(s.Hooks, HookSpec.OfSiteMove)
+}
+
+// OfSiteMove says whether the hook runs when the service has come from another site.
+func (h HookSpec) OfSiteMove() bool { return strings.HasSuffix(h.At, "-site") }
+
+// AddressesOf are the addresses of vips, without their networks.
+func AddressesOf(vips []VIPSpec) (out []netip.Addr) {
+	for _, v := range vips {
+		out = append(out, v.Prefix.Addr())
+	}
+	return out
 }

@@ -139,6 +139,9 @@ var (
 	HookFailed = declare(Kind{Code: "hook-failed", Severity: Warn, Ends: WithService,
 		Text:   "{error}, on {node}",
 		Remedy: "mend its program; hanode alarm ack hook-failed"})
+	DNSLate = declare(Kind{Code: "dns-late", Severity: Warn, Worst: Crit, Ends: WithService,
+		Text:   "{state}",
+		Remedy: "{remedy}; hanode tries again every 5 s"})
 	Gate = declare(Kind{Code: "gate", Severity: Crit, Ends: WithService,
 		Text:   "the kernel's gate did not take a deadline: {error}",
 		Remedy: "restart hanode on this node"})

@@ -66,8 +66,13 @@ func (s *Runner) doWhatWaitedForReady(ctx context.Context, e cluster.Epoch) {
 			return
 		}
 	}
+	s.beginOffer(e)
 	if m.failover() {
 		s.runHooks(ctx, "after-failover", m)
+	}
+	if s.arrival != nil {
+		s.runHooks(ctx, "after-site", m)
+		s.arrival = nil
 	}
 	s.RecordSteps()
 }

@@ -66,6 +66,9 @@ func (s *Runner) runOneHook(ctx context.Context, h *cluster.HookSpec, m *Move) e
 	if m != nil {
 		env = append(env, "HANODE_KIND="+m.Kind, "HANODE_FROM="+m.From, "HANODE_TO="+m.To, "HANODE_DECISION="+m.Decision, "HANODE_REASON="+m.Sentence)
 	}
+	if h.OfSiteMove() {
+		env = append(env, s.arrival...)
+	}
 	err := s.w.run(ctx, h.Exec, env)
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("not done within %v", h.Timeout)

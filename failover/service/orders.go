@@ -54,6 +54,7 @@ type queue struct {
 // Run carries out the orders of the core and runs the checks until ctx ends. An error says that something of the service may still run.
 func (s *Runner) Run(ctx context.Context) error {
 	defer close(s.ended)
+	defer s.endOffer()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	checks := make(chan struct{})

@@ -35,6 +35,7 @@ type World struct {
 	OnLoop    func(func())                                                  // runs on the loop, where the page is written
 	Record    func(service string, d state.Decision)                        // adds steps to the service's last decision in the log
 	MoveOf    func(context.Context, cluster.ServiceNo, cluster.Epoch) *Move // what the log says of the move that made an epoch; nil: nothing
+	ArrivedAt func(service string, e cluster.Epoch) string                  // this site's name if HasArrived; else ""
 	IsStopped func(cluster.ServiceNo) bool                                  // by order of an operator
 
 	Gate        Gate
@@ -71,6 +72,7 @@ type Runner struct {
 	ending
 	Needs   Needs
 	reports reports
+	offer   offer
 
 	telling sync.Mutex // one tells the core at a time
 	mu      sync.Mutex // of what follows
@@ -92,6 +94,7 @@ type course struct {
 	restarted atomic.Uint64 // counts the orders to restart that were carried out, well or not
 	life      atomic.Uint64 // counts the starts of the processes, for the checks
 	rested    atomic.Int64  // Instant at which the service began to stop under its lease; 0: it did not
+	arrival   []string      // see arrivalEnv; nil once the hooks after-site have run
 	prepared  bool          // prepare has begun, and neither the end nor restore has followed
 }
 
@@ -195,6 +198,7 @@ func (s *Runner) Spec() *cluster.ServiceSpec { return s.terms.Load() }
 // setSpec takes over changes of policy, which need no stop.
 func (s *Runner) setSpec(spec cluster.ServiceSpec) {
 	old := s.terms.Swap(&spec)
+	s.offer.change(func() {})
 	if reflect.DeepEqual(old.Checks, spec.Checks) {
 		return
 	}

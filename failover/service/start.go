@@ -20,6 +20,9 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 		return
 	}
 	move := s.presentMove(ctx, o.epoch)
+	if s.arrival = s.arrivalEnv(o.epoch); s.arrival != nil {
+		s.runHooks(ctx, "before-site", move)
+	}
 	if move.failover() {
 		s.runHooks(ctx, "before-failover", move)
 	}

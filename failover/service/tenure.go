@@ -132,6 +132,7 @@ func (s *Runner) CloseTenure(a decide.Close) {
 		}
 	}
 	s.active.Store(false)
+	s.endOffer()
 	s.moving.Store(false)
 	s.w.Log.Info("shut", "service", s.Name, "epoch", a.Epoch, "why", a.Why)
 	s.orderOnLoop(o)

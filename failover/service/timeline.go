@@ -49,6 +49,8 @@ func (s *Runner) noteReady(how string) {
 	s.AddStep(how, "")
 	if len(s.Spec().Hooks) > 0 || s.announcesLate() {
 		s.postOrder(orderReady{cluster.Epoch(s.epoch.Load())})
+	} else {
+		s.beginOffer(s.Epoch())
 	}
 }
 

@@ -146,6 +146,7 @@ type Service struct {
 	LagBytes          int64            `json:"lag_bytes"`
 	LastMove          *LastMove        `json:"last_move"`
 	Identity          List[Identity]   `json:"identity"`
+	Names             List[DNSName]    `json:"names,omitempty"`
 	Volumes           List[Volume]     `json:"volumes"`
 	Regions           List[Region]     `json:"regions"`
 	Processes         List[Process]    `json:"processes"`

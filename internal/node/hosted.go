@@ -22,6 +22,7 @@ import (
 type hosted struct {
 	*service.Runner
 	vol   *data.Copy            // nil: it has no data
+	names sync.Map              // the name.State of each DNS name that is kept here
 	over  chan struct{}         // closed when its runner has ended, and everybody was told
 	ports atomic.Pointer[ports] // on which it listens where it is active; nil: nobody has said so
 }
@@ -80,7 +81,7 @@ func (r *roster) isRemaking(no cluster.ServiceNo) bool {
 // world is what the services of this node need of it.
 func (n *Node) world() service.World {
 	return service.World{Node: n.dir.Identity.Name, Log: n.log, Now: n.m.Now, Turn: n.m.NextBeat, Step: n.m.Step, StepNow: n.m.StepNow, OnLoop: func(f func()) { _ = n.m.On(func(*decide.Core) { f() }) },
-		Record: n.record, MoveOf: n.moved, IsStopped: n.isStopped, Gate: n.gate, Addresses: n.vips, Sever: conns.Destroy, TellClients: n.tellClients, Look: n.guardLook, Env: n.environmentOf, Output: n.output,
+		Record: n.record, MoveOf: n.moved, ArrivedAt: n.arrivedAt, IsStopped: n.isStopped, Gate: n.gate, Addresses: n.vips, Sever: conns.Destroy, TellClients: n.tellClients, Look: n.guardLook, Env: n.environmentOf, Output: n.output,
 		Raise: n.raise, Clear: n.clear}
 }
 

@@ -70,6 +70,7 @@ func (s *hosted) Describe(out *api.Service, self string) {
 		out.Processes = append(out.Processes, api.Process{Name: p.Name, State: p.State, PID: p.PID, Restarts: p.Restarts})
 	}
 	out.Checks = append(out.Checks, checksOf(s, self)...)
+	out.Names = namesOf(s)
 	down := s.WhyDown()
 	if down == "" && s.vol != nil {
 		down = s.vol.Unopened()

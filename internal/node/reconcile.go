@@ -257,6 +257,7 @@ func (n *Node) startService(w wanted) (err error) {
 	if s.vol != nil {
 		s.vol.CatchUp() // what the log said before the service was known here
 	}
+	n.run.Go(func() error { n.keepNames(ctx, s); return nil })
 	n.run.Go(func() error {
 		defer close(s.over)
 		if err := s.Run(ctx); err != nil && n.ctx.Err() == nil {

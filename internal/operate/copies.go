@@ -199,6 +199,9 @@ func (b *desk) otherVolumes(ctx context.Context, st *api.Status) (others map[str
 			}
 			return nil
 		}
+		if o := of(s.Active); o != nil {
+			s.Names = o.Names
+		}
 		aside := map[string]api.List[api.SetAside]{}
 		gather := func(vs []api.Volume) {
 			for _, v := range vs {

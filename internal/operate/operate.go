@@ -52,12 +52,15 @@ type Services interface {
 type Service interface {
 	IsActive() bool                         // here
 	Describe(out *api.Service, self string) // its processes and checks on this node, self; where it is active, on what it listens and why it is down
-	IsSettled() bool                        // it runs, or has failed
-	WhyUnwell() string                      // "": it runs as it should
-	OrderRestart(decide.Restart)            // of its processes
-	RestartsDone() uint64                   // how many such orders were carried out, well or not
-	CheckWith(*agent.Deps)                  // what its checks need of it
-	Copies() Copies                         // nil: it has no data
+	Spec() *cluster.ServiceSpec
+	MayServe(now cluster.Instant) bool         // its deadline has not passed
+	Serving() (cluster.Epoch, <-chan struct{}) // see service.Runner
+	IsSettled() bool                           // it runs, or has failed
+	WhyUnwell() string                         // "": it runs as it should
+	OrderRestart(decide.Restart)               // of its processes
+	RestartsDone() uint64                      // how many such orders were carried out, well or not
+	CheckWith(*agent.Deps)                     // what its checks need of it
+	Copies() Copies                            // nil: it has no data
 }
 
 // Copies are this node's copies of a service's volumes and regions.

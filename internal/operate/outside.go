@@ -22,6 +22,7 @@ import (
 //
 //	GET /service/NAME/active    200 where the service is active on this node, else 503
 //	GET /service/NAME/standby   200 where this node would take it over now, else 503
+//	GET /service/NAME/serving   for package client: see servingPage
 //	GET /status                 the status as JSON
 //	GET /metrics                figures for Prometheus
 
@@ -55,7 +56,10 @@ func (b *Backend) outside(metrics http.Handler) http.Handler {
 			answer(w, ok, text)
 		}
 	}
-	mux.HandleFunc("GET /service/{name}/active", service(func(s *api.Service, self string) bool { return s.Active == self && s.State == api.StateActive }, "active"))
+	mux.HandleFunc("GET /service/{name}/active", service(func(s *api.Service, self string) bool {
+		return s.Active == self && s.State == api.StateActive && b.mayServe(s.Name)
+	}, "active"))
+	mux.HandleFunc("GET /service/{name}/serving", b.servingPage())
 	mux.HandleFunc("GET /service/{name}/standby", service(func(s *api.Service, self string) bool {
 		return s.Standby == self && (s.StandbyState == "ready" || s.StandbyState == "in-sync") && s.Active != self
 	}, "standby"))

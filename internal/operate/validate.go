@@ -23,6 +23,9 @@ const validateTime = 8 * time.Second
 // validateEverywhere asks each node that is to carry a changed service whether it can, one after the other: two nodes that ask the network for
 // one address at the same time might take each other for its owner. Warnings stand in nobody's way.
 func (b specs) validateEverywhere(ctx context.Context, next *cluster.Spec, compiled []byte, services []string, p api.Progress) (out, warnings []spec.Problem) {
+	if out = b.tooNewForCluster(next); out != nil {
+		return out, nil
+	}
 	var facts []spec.Facts
 	for _, name := range nodesOf(next, services) {
 		if b.isAwaited(name) {
@@ -104,7 +107,7 @@ func (b specs) validateOn(ctx context.Context, name string, r api.ValidateReques
 }
 
 // Validate says what stands in the way of running the named services of a spec on this node.
-func (b specs) Validate(_ context.Context, r api.ValidateRequest) (*api.Validation, error) {
+func (b specs) Validate(ctx context.Context, r api.ValidateRequest) (*api.Validation, error) {
 	next, err := cluster.DecodeSpec(r.Compiled)
 	if err != nil {
 		return nil, api.Errorf(api.CodeUsage, "the spec to look at cannot be read: %v", err)
@@ -118,7 +121,7 @@ func (b specs) Validate(_ context.Context, r api.ValidateRequest) (*api.Validati
 	env := b.environment()
 	out := &api.Validation{Node: env.Name}
 	found := spec.Validate(next, env)
-	for _, p := range slices.Concat(crowded, found, b.unfit(next, env.Name), freshAddresses(next, now, env.Name, found)) {
+	for _, p := range slices.Concat(crowded, found, b.unfit(next, env.Name), freshAddresses(next, now, env.Name, found), freshNames(ctx, next, now, env.Name)) {
 		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}
 	f := spec.Gather(next, env)

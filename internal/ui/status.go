@@ -423,6 +423,9 @@ func parts(w io.Writer, s *api.Status, v *api.Service, o Options) {
 		}
 		wrap(w, o, label("check"), t)
 	}
+	for _, n := range v.Names {
+		wrap(w, o, label("name"), clean(n.Text))
+	}
 	if n := v.Suspensions; n.Count > 0 {
 		wrap(w, o, label("writes"), fmt.Sprintf("were suspended %s near the end of a lease, %s in all", times(n.Count), span(n.TotalMs.D())))
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -222,5 +223,18 @@ func TestKeyFilesAreReadAsPeopleSaveThem(t *testing.T) {
 		if got, err := parseKey(text); got != want {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
+	}
+}
+
+func TestTheManualsKeyAndPolicyAreTheTestedOnes(t *testing.T) {
+	if page, err := os.ReadFile("../../docs/names-and-routes.md"); !strings.Contains(string(page), daemons.Policy) {
+		t.Error("the manual has another update-policy", err)
+	}
+	if why := daemons.Missing("/usr/sbin/tsig-keygen"); why != "" {
+		t.Skip(why)
+	}
+	text, err := exec.Command("/usr/sbin/tsig-keygen", "db-key").Output()
+	if key, unread := parseKey(string(text)); key.name != "db-key." {
+		t.Error(err, unread)
 	}
 }

@@ -22,6 +22,8 @@ func TestMain(m *testing.M) {
 	}
 	if len(os.Args) > 2 && os.Args[1] == "demo" {
 		switch os.Args[2] {
+		case outsideCommand:
+			os.Exit(outsideMain(os.Args[3:]))
 		case holdCommand:
 			os.Exit(holdMain(os.Args[3]))
 		case diaryCommand:
