@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	routedVIP  = "192.0.2.10"
-	healthPort = ":9744"
+	loopbackVIP = "192.0.2.10"
+	healthPort  = ":9744"
 )
 
 // withHealth are the words before a daemon's argv that give it the page for load balancers.
@@ -112,7 +112,7 @@ func askFromOutside(question string, args []string) error {
 			fmt.Print(" ", dns.Field(rr, 1))
 		}
 	case "route":
-		routes, err := netlink.RouteGet(net.ParseIP(routedVIP))
+		routes, err := netlink.RouteGet(net.ParseIP(loopbackVIP))
 		if err != nil {
 			return err
 		}
@@ -174,13 +174,13 @@ func TestNameRouteAndClientFollowTheService(t *testing.T) {
 
 	usual := fmt.Sprintf(`vip "%s/24" {}`, VIP)
 	routed := func(name string) string {
-		return fmt.Sprintf("vip \"%s/32\" { interface = \"lo\" }\ndns %q {\nserver = %q\nkey = %q\n}", routedVIP, name, at, filepath.Join(router.Dir(), daemons.KeyFile))
+		return fmt.Sprintf("vip \"%s/32\" { interface = \"lo\" }\ndns %q {\nserver = %q\nkey = %q\n}", loopbackVIP, name, at, filepath.Join(router.Dir(), daemons.KeyFile))
 	}
 	p.must(os.WriteFile(p.file("www.hcl"), []byte(strings.Replace(p.spec(), usual, routed("www.example.org"), 1)), 0o644))
 	_, err := p.command(p.ctx, nodeA, "apply", p.file("www.hcl"), "--yes")
 	p.check(err != nil && strings.Contains(err.Error(), "may not change"), "a name that the key may not change: %v", err)
 	p.applyWith(usual, routed(daemons.Name))
-	router.gets("NOERROR "+routedVIP, "name", at)
+	router.gets("NOERROR "+loopbackVIP, "name", at)
 	for _, command := range [][]string{{"status"}, {"explain", serviceName}} {
 		p.until(command[0]+" on the standby tells of caches", time.Minute, func() bool {
 			out, _ := p.command(p.ctx, nodeB, command...)
@@ -192,7 +192,7 @@ func TestNameRouteAndClientFollowTheService(t *testing.T) {
 	servedBy := func(node string) {
 		t.Helper()
 		router.gets(address(node, 0), "route")
-		connected(node, routedVIP)
+		connected(node, loopbackVIP)
 	}
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	first := p.ask(nodeA).active()
@@ -211,7 +211,7 @@ func TestNameRouteAndClientFollowTheService(t *testing.T) {
 
 	p.alarmed(second, "dns-late", time.Minute)
 	router.runs(daemons.Named(filepath.Join(router.Dir(), "anew"), at))
-	router.gets("NOERROR "+routedVIP, "name", at)
+	router.gets("NOERROR "+loopbackVIP, "name", at)
 	p.until("the alarm is over", time.Minute, func() bool { return p.ask(second).alarm("dns-late") == "" })
 	p.check(!strings.Contains(p.host(second).Tail("daemon", 1<<20), daemons.Secret), "the log of %s has the secret", second)
 }
