@@ -30,7 +30,8 @@ const (
 )
 
 // address gives a host's place on a network: 0 is the clients', 1 joins only the members.
-var hostNumbers = map[string]int{nodeA: 1, nodeB: 2, witnessHost: 3, client: 10, clientOfA: 11, clientOfB: 12}
+var hostNumbers = map[string]int{nodeA: 1, nodeB: 2, witnessHost: 3, client: 10, clientOfA: 11, clientOfB: 12,
+	nodeD: 4, nodeE: 5, farWitness: 6, arbiterHost: 7, farClient: 13, namesHost: 14}
 
 func address(host string, link int) string {
 	return fmt.Sprintf("10.%d.0.%d", 77+link, hostNumbers[host])
@@ -41,6 +42,10 @@ func mac(host string, link int) string {
 }
 
 func isMember(host string) bool { return hostNumbers[host] < 10 }
+
+func isWitness(host string) bool {
+	return host == witnessHost || host == farWitness || host == arbiterHost
+}
 
 // pinnedOf is the client that always reaches a node.
 func pinnedOf(node string) string {

@@ -57,6 +57,10 @@ func Child(args []string, stderr io.Writer) (status int, ok bool) {
 		return postgres.ServerMain(args[1:], stderr), true
 	case postgres.ClientCommand:
 		return postgres.ClientMain(args[1:], os.Stdout, stderr), true
+	case postgres.LoadCommand:
+		return postgres.LoadMain(args[1:], stderr), true
+	case pourCommand, lookupCommand:
+		return sitesChildMain(args, stderr), true
 	case knockCommand:
 		return knockMain(args[1:], stderr), true
 	case standInCommand:

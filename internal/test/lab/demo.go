@@ -27,6 +27,7 @@ type Report struct {
 	Data        []DataMeasurement  `json:"data,omitempty"` // the service with data
 	DataService string             `json:"data_service,omitempty"`
 	Calls       []CallsMeasurement `json:"calls,omitempty"` // the service with replicated memory
+	Sites       []SiteRun          `json:"sites,omitempty"` // the loss of a whole site
 	NotShown    []string           `json:"not_shown"`       // what this machine or user does not allow
 	Problems    []string           `json:"problems"`
 }
@@ -160,7 +161,9 @@ func Demo(ctx context.Context, cfg Config, out io.Writer) (Report, error) {
 			r.Problems = append(r.Problems, e.Error())
 		}
 	}
-	err = errors.Join(err, s.close())
+	if err = errors.Join(err, s.close()); err == nil && cfg.Sites {
+		sitesAct(ctx, cfg, &r, out)
+	}
 	if len(r.Problems) > 0 {
 		r.Verdict = "fail"
 	}

@@ -49,7 +49,7 @@ func (p *product) slowDisk(host string) string {
 }
 
 func (p *product) binary(host string) string {
-	if host == witnessHost {
+	if isWitness(host) {
 		return p.witness
 	}
 	return p.hanode
@@ -156,7 +156,7 @@ func (p *product) assemble(ctx context.Context) error {
 // startDaemon starts `run` on a host; on nodes it waits until the daemon answers on its socket.
 func (p *product) startDaemon(ctx context.Context, host string) error {
 	h := p.bed.world.Host(host)
-	if err := p.spawnDaemon(ctx, host); err != nil || host == witnessHost {
+	if err := p.spawnDaemon(ctx, host); err != nil || isWitness(host) {
 		return err
 	}
 	pid := p.daemons[host]

@@ -22,12 +22,14 @@ const usage = `Shows and measures on this machine what hanode promises, in hosts
   demo scale [--services 10,500] [--for D] [--profile P] [--out FILE] [--json]      what many services take, and their takeover
   demo soak cpu|fsync [--for D] [--profile P] [--out FILE] [--json]      a long load, under which nothing may move
   demo storm [--for D] [--seed N] [--first N] [--steps N] [--go-on] [--faults a,b] [--out FILE] [--json]      faults at random, with programs that write
+  demo sites [--rows a,b] [--runs N] [--out FILE]      two sites and an arbiter; --help lists the rows
   demo faults
 
 `
 
-// Among the names of faults, dataWord stands for the service with data and callsWord for the call server.
-const dataWord, callsWord = "data", "calls"
+// Among the names of faults, dataWord stands for the service with data, callsWord for the call
+// server, and sitesWord for the loss of a site.
+const dataWord, callsWord, sitesWord = "data", "calls", "sites"
 
 // Main is the command `demo`: args are the words behind it. Progress goes to stderr with --json, else to stdout; the
 // result to stdout. It returns the exit status: 0 pass, 1 fail, 2 wrong usage.
@@ -42,6 +44,9 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	if len(args) > 0 && args[0] == "scale" {
 		return runScale(ctx, args[1:], stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == sitesWord {
+		return runSites(ctx, args[1:], stdout, stderr)
 	}
 	bench := len(args) > 0 && args[0] == "bench"
 	idle := len(args) > 0 && args[0] == "idle"
@@ -65,7 +70,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.Usage = func() { fmt.Fprint(stderr, usage); fs.PrintDefaults() }
-	fs.StringVar(&faults, "faults", "", "which, by name, separated by commas (demo faults lists them); data: the service with data; calls: the call server")
+	fs.StringVar(&faults, "faults", "", "which, by name, separated by commas (demo faults lists them); data: the service with data; calls: the call server; sites: the loss of a site")
 	fs.StringVar(&cfg.Profile, "profile", "", "fastest, fast, normal, wan or auto; fast for root, else normal")
 	fs.StringVar(&cfg.Hanode, "hanode", "", "the binary under test; this one")
 	fs.StringVar(&cfg.Witness, "witness", "", "the witness's binary; the file witness beside it")
@@ -133,7 +138,7 @@ func (c *Config) choose(names []string, bench bool) {
 		return
 	}
 	c.Faults = names
-	for word, part := range map[string]*bool{dataWord: &c.Data, callsWord: &c.Calls} {
+	for word, part := range map[string]*bool{dataWord: &c.Data, callsWord: &c.Calls, sitesWord: &c.Sites} {
 		if !bench && slices.Contains(c.Faults, word) {
 			*part, c.Faults = true, slices.DeleteFunc(c.Faults, func(f string) bool { return f == word })
 		}

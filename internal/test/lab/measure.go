@@ -218,6 +218,7 @@ type Config struct {
 	Faults  []string // names; nil: the usual ones
 	Calls   bool     // Demo: then the call server
 	Data    bool     // Demo: then the service with data
+	Sites   bool     // Demo: then the loss of a whole site
 	Runs    int      // Bench: of each fault; default 5
 	Hot     bool     // Scale: the processes run on the standby too
 	Volume  bool     // Bench: each answer is written into a replicated volume before it is given

@@ -36,6 +36,7 @@ func (r Report) print(out io.Writer) {
 	r.printFaults(out)
 	r.printCalls(out)
 	r.printData(out)
+	r.printSites(out)
 	if len(r.NotShown) > 0 {
 		fmt.Fprintln(out, "\nNot shown on this machine:")
 		for _, n := range r.NotShown {

@@ -103,7 +103,8 @@ func serve(bin, data string, port int, stderr io.Writer) error {
 		return err
 	}
 	program := filepath.Join(bin, "postgres") // it finds its other files beside itself
-	return syscall.Exec(program, []string{program, "-D", data, "-p", strconv.Itoa(port), "-h", "0.0.0.0", "-k", "/tmp",
+	return syscall.Exec(program, []string{program, "-D", data, "-p", strconv.Itoa(port), "-h", "0.0.0.0", "-k", "",
+		"-c", "dynamic_shared_memory_type=sysv", // the hosts of a lab share /tmp and /dev/shm
 		"-c", "shared_buffers=64MB", "-c", "max_connections=50", "-c", "logging_collector=off"}, os.Environ())
 }
 

@@ -55,6 +55,7 @@ func RunChild(command string) int {
 		ops["port-set"] = do(portSet)
 		ops["rules"] = do(setRules)
 		ops["wire"] = do(layWire)
+		ops["carried"] = op(carried)
 	default:
 		fmt.Fprintln(os.Stderr, "unknown lab command", command)
 		return 2

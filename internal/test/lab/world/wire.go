@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"sync"
@@ -12,16 +13,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Wire joins two of the lab's networks over a distance: each frame is held back for as long as the way takes. It carries whatever a switch does, and needs no netem.
+// Wire joins two of the lab's networks over a distance: each frame is held back for as long as the
+// way takes. It carries whatever a switch does, and needs no netem. No frame goes from one wire
+// into another, so wires may form a ring.
 type Wire struct {
 	A     int           `json:"a"` // networks
 	B     int           `json:"b"`
 	Delay time.Duration `json:"delay"` // each way
+	Rate  int64         `json:"rate"`  // bytes a second, each way; 0: no bound
 	Cut   bool          `json:"cut"`   // nothing arrives
+	Hold  [2]bool       `json:"hold"`  // frames from A, and from B, arrive only when this is taken back
 }
 
 // Join lays a wire, or changes the one that is there.
 func (w *World) Join(ctx context.Context, x Wire) error { return w.sw.call(ctx, "wire", x, nil) }
+
+// Carried is how many bytes were put on a wire, both ways together, with all headers.
+func (w *World) Carried(ctx context.Context, a, b int) (bytes int64, err error) {
+	err = w.sw.call(ctx, "carried", [2]int{a, b}, &bytes)
+	return bytes, err
+}
 
 // laid are the wires of a switch.
 var laid struct {
@@ -31,13 +42,19 @@ var laid struct {
 
 // wire is a Wire at work.
 type wire struct {
-	delay atomic.Int64
-	cut   atomic.Bool
+	now   atomic.Pointer[Wire]
+	bytes atomic.Int64
 }
 
-func (l *wire) set(x Wire) {
-	l.delay.Store(int64(x.Delay))
-	l.cut.Store(x.Cut)
+func (l *wire) set(x Wire) { l.now.Store(&x) }
+
+func carried(ends [2]int) (int64, error) {
+	laid.mu.Lock()
+	defer laid.mu.Unlock()
+	if laid.all[ends] == nil {
+		return 0, fmt.Errorf("no wire joins the networks %d and %d", ends[0], ends[1])
+	}
+	return laid.all[ends].bytes.Load(), nil
 }
 
 func layWire(x Wire) error {
@@ -62,8 +79,8 @@ func layWire(x Wire) error {
 		laid.all = map[[2]int]*wire{}
 	}
 	laid.all[[2]int{x.A, x.B}] = l
-	go l.carry(a, b) // until the switch ends
-	go l.carry(b, a)
+	go l.carry(a, b, 0) // until the switch ends
+	go l.carry(b, a, 1)
 	return nil
 }
 
@@ -76,8 +93,11 @@ func tap(on, to int) (*os.File, error) {
 	name := fmt.Sprintf("wire%d-%d", on, to)
 	req, err := unix.NewIfreq(name)
 	if err == nil {
-		req.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+		req.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
 		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, req)
+	}
+	if err == nil { // TCP's segments cross in bundles, for a fraction of the work
+		err = unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, unix.TUN_F_CSUM|unix.TUN_F_TSO4)
 	}
 	if err != nil {
 		unix.Close(fd)
@@ -89,6 +109,9 @@ func tap(on, to int) (*os.File, error) {
 		var l netlink.Link
 		if l, err = netlink.LinkByName(name); err == nil {
 			err = netlink.LinkSetMasterByIndex(l, br.Attrs().Index)
+		}
+		if err == nil {
+			err = netlink.LinkSetIsolated(l, true)
 		}
 	}
 	if err == nil {
@@ -109,25 +132,52 @@ type frame struct {
 	b   []byte
 }
 
-func (l *wire) carry(from, to *os.File) {
+const (
+	vnetHeader = 10                     // struct virtio_net_hdr, before each frame
+	tcpHeaders = 66                     // Ethernet, IPv4, and TCP with time stamps
+	queueTime  = 200 * time.Millisecond // what a wire with a Rate queues; more is lost
+)
+
+// onTheLine is what a frame takes on a real line, where each segment of a bundle has its headers.
+func onTheLine(b []byte) int64 {
+	n := int64(len(b) - vnetHeader)
+	if segment := int64(binary.NativeEndian.Uint16(b[4:])); segment > 0 {
+		n += (n - tcpHeaders - 1) / segment * tcpHeaders
+	}
+	return n
+}
+
+func (l *wire) carry(from, to *os.File, way int) {
 	held := make(chan frame, underWay)
 	defer close(held)
 	go func() {
 		for f := range held {
 			time.Sleep(time.Until(f.due))
-			if !l.cut.Load() {
+			for l.now.Load().Hold[way] {
+				time.Sleep(10 * time.Millisecond)
+			}
+			if !l.now.Load().Cut {
 				_, _ = to.Write(f.b) // a frame that is refused is lost
 			}
 		}
 	}()
-	buf := make([]byte, 64<<10)
-	for {
+	buf := make([]byte, 65<<10)
+	for free := time.Now(); ; {
 		n, err := from.Read(buf)
 		if err != nil {
 			return
 		}
+		x, size, now := l.now.Load(), onTheLine(buf[:n]), time.Now()
+		if l.bytes.Add(size); free.Before(now) {
+			free = now
+		} else if free.Sub(now) > queueTime {
+			continue
+		}
+		if x.Rate > 0 {
+			free = free.Add(time.Duration(size) * time.Second / time.Duration(x.Rate))
+		}
 		select {
-		case held <- frame{time.Now().Add(time.Duration(l.delay.Load())), append([]byte(nil), buf[:n]...)}:
+		case held <- frame{free.Add(x.Delay), append([]byte(nil), buf[:n]...)}:
 		default:
 		}
 	}
