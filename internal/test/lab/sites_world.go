@@ -51,6 +51,7 @@ type siteSetting struct {
 	farPair  bool          // lyon has two nodes and a witness, instead of one node
 	writes   time.Duration // between two writes of a measuring client
 	profile  string
+	wrapped  func(host string) []string // see product.around
 }
 
 // siteWorld is such a world. After its first error all its methods do nothing, so that a situation
@@ -70,7 +71,7 @@ type siteWorld struct {
 // after an error.
 func openSites(ctx context.Context, cfg Config, set siteSetting) *siteWorld {
 	w := &siteWorld{siteSetting: set, ctx: ctx, judged: map[string]int{}, line: world.Wire{Delay: 25 * time.Millisecond},
-		product: &product{hanode: cfg.Hanode, witness: cfg.Witness, daemons: map[string]int{}, started: map[string]time.Time{}},
+		product: &product{hanode: cfg.Hanode, witness: cfg.Witness, around: set.wrapped, daemons: map[string]int{}, started: map[string]time.Time{}},
 		paris:   place{"paris", []string{nodeA, nodeB}, []string{nodeA, nodeB, witnessHost}, client, VIP, ledgerVIP},
 		lyon:    place{"lyon", []string{nodeD}, []string{nodeD}, farClient, "10.77.0.200", "10.77.0.201"}}
 	if set.farPair {
