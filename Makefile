@@ -6,7 +6,7 @@
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS  = -s -w -X main.version=$(VERSION)
-SRC      = $(shell find cmd cluster failover netid replication internal -name '*.go' -not -name '*_test.go' 2>/dev/null) go.mod go.sum
+SRC      = $(shell find cmd cluster failover netid replication internal contrib/routes -type f -not -name '*_test.go' -not -path '*/testdata/*' 2>/dev/null) go.mod go.sum
 
 export CGO_ENABLED = 0
 
@@ -31,6 +31,13 @@ bin/hanode: $(SRC) bin/.version
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $@ ./cmd/hanode
 bin/witness: $(SRC) bin/.version
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $@ ./cmd/witness
+
+# The programs of the last release, to compare with and to upgrade from.
+RELEASE ?= 5eec390
+bin/$(RELEASE)/hanode:
+	install -d $(@D)
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && git archive $(RELEASE) | tar -x -C $$d && \
+	  $(GO) build -C $$d -trimpath -ldflags '-s -w -X main.version=$(RELEASE)' -o $(abspath $(@D)) ./cmd/...
 
 # Nothing is started, stopped or enabled: on a node that would be an outage. DESTDIR is where a package is put together.
 PREFIX   ?= /usr
@@ -130,9 +137,9 @@ bench-volume:
 bench-resync:
 	$(GO) test ./replication/resync -run '^TestMeasure$$' -timeout 60m -v -measure $(abspath $(or $(OUT),bench-resync.json)) -rounds $(or $(RUNS),5) -mib $(or $(MIB),1024) -many $(or $(MANY),1000000)
 
-# RUNS failovers alone, and as many while another site, 100 ms away, keeps a copy (as root)
-bench-sites:
-	HANODE_SITES=$(or $(RUNS),20) $(GO) test ./internal/test/lab -run '^TestMeasureFailoverBesideAnotherSite$$' -count=1 -timeout 2h -v
+# Two sites and an arbiter (as root); `bin/hanode demo sites --help` lists ROWS and FLAGS.
+bench-sites: build bin/$(RELEASE)/hanode
+	./bin/hanode demo sites --runs $(or $(RUNS),20) --rows "$(ROWS)" --released bin/$(RELEASE) --out $(or $(OUT),sites.jsonl) $(FLAGS)
 
 # FILES files through the mount of a service: what creation, resync, verify, promotion, switchover and a restart take, and the memory of both servers (as root)
 bench-files:
@@ -144,4 +151,4 @@ bench-memory:
 
 clean:
 	$(MAKE) -C contrib/c clean
-	rm -rf bin dist demo-report.json bench.json bench-resync.json volume-bench.json memory-bench.json storm.json scale.json
+	rm -rf bin dist demo-report.json bench.json bench-resync.json volume-bench.json memory-bench.json storm.json scale.json sites.jsonl
