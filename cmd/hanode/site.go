@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -15,16 +16,19 @@ import (
 )
 
 func siteCmd(e *env) *cobra.Command {
-	return cli.Group("site", "copies of services' data at another site", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e))
+	cmd := cli.Group("site", "link another site, and move services between the two", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e))
+	for _, s := range siteOrders {
+		cmd.AddCommand(s.command(e))
+	}
+	return cmd
 }
 
 func siteStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "show the other sites, and how old each copy is",
-		Long: `Shows which nodes of other sites are guests here, where this node is a guest, and each copy of a service's data at
-another site with its age: everything that was acknowledged up to so long ago is in it. Both sites answer, also when
-the other one is gone.`,
+		Short: "show which site holds each service, and how old each copy is",
+		Long: `Shows which site holds each service, what happens if that site is lost, and each copy at the other site with its
+age. A copy has everything that was acknowledged up to so long ago. Both sites answer, also when the other one is gone.`,
 		Args: cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			b, hangUp := e.daemon()
@@ -37,9 +41,7 @@ the other one is gone.`,
 			}
 			return e.Print(st, func(w io.Writer) {
 				ui.Sites(w, st, e.Screen())
-				if len(st.Links) == 0 {
-					e.Next("hanode site invite SITE")
-				}
+				e.Next(st.Next...)
 			})
 		}),
 	}
@@ -50,10 +52,10 @@ func siteInviteCmd(e *env) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "invite SITE",
-		Short: "make a token with which a node of another site becomes a guest",
-		Long: `Makes a token with which one node of another site's cluster becomes a guest of this one. A guest keeps copies of
-the services whose spec has a block remote "SITE". It has no vote, no write waits for it, and it never takes a service
-over. The token works once; it alone stands on stdout.`,
+		Short: "make the token that links another site with this one",
+		Long: `Makes a token for "hanode site join" at the other site. SITE is the name that "hanode site status" shows there.
+The token works once; it alone stands on stdout. Linked sites trust each other: each runs the services that the other
+one shares with it.`,
 		Args: cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			if ttl < time.Second || ttl > 24*time.Hour {
@@ -70,7 +72,7 @@ over. The token works once; it alone stands on stdout.`,
 			t.Next = []string{"hanode site join --token " + t.Token + "     on a node at " + args[0]}
 			return e.Print(t, func(w io.Writer) {
 				fmt.Fprintln(w, t.Token)
-				e.Say("for one guest at %s, until %s (%s)", args[0], e.Screen().Clock(t.Expires.Time), t.Decision)
+				e.Say("for %s, until %s (%s)", args[0], e.Screen().Clock(t.Expires.Time), t.Decision)
 				e.Next(t.Next...)
 			})
 		}),
@@ -86,9 +88,9 @@ func siteJoinCmd(e *env) *cobra.Command {
 	var join api.JoinOptions
 	cmd := &cobra.Command{
 		Use:   "join --token TOKEN",
-		Short: "make this node a guest of another site's cluster",
-		Long: `Makes this node a guest of the cluster that the token comes from ("hanode site invite", there). It stays a node of
-its own cluster. It calls the other site and is never called: tcp port 7400 of the nodes there has to be open to it.`,
+		Short: "link this site with the one that made the token",
+		Long: `Links this cluster with the one that the token comes from ("hanode site invite", there). Run it once: the other
+nodes of both sites follow by themselves. Each node has to reach tcp port 7400 of each node of the other site.`,
 		Args: cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			if err := witness.ReadToken(e.Env, &join); err != nil {
@@ -96,7 +98,7 @@ its own cluster. It calls the other site and is never called: tcp port 7400 of t
 			}
 			b, hangUp := e.daemon()
 			defer hangUp()
-			return e.carryOut(ctx, order{flags: o, asking: askNever, what: "make this node a guest", command: "hanode site join", next: []string{"hanode site status"},
+			return e.carryOut(ctx, order{flags: o, asking: askNever, what: "link the two sites", command: "hanode site join", next: []string{"hanode site status"},
 				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
 					return b.SiteJoin(ctx, api.SiteRequest{Order: ord, Token: join.Token}, p)
 				}})
@@ -113,12 +115,16 @@ func siteRemoveCmd(e *env) *cobra.Command {
 	var name string
 	cmd := &cobra.Command{
 		Use:   "remove SITE",
-		Short: "take the guests of another site out; they get nothing more",
+		Short: "end the link with another site; no data go there any more",
 		Args:  cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			b, hangUp := e.daemon()
 			defer hangUp()
-			return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "take the guests of " + args[0] + " out", command: "hanode site remove " + args[0], next: []string{"hanode site status"},
+			command := "hanode site remove " + args[0]
+			if name != "" {
+				command += " --guest " + name
+			}
+			return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "end the link with " + cmp.Or(name, args[0]), command: command, next: []string{"hanode site status"},
 				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
 					return b.SiteRemove(ctx, api.SiteRequest{Order: ord, Site: args[0], Name: name}, p)
 				}})
@@ -126,6 +132,6 @@ func siteRemoveCmd(e *env) *cobra.Command {
 	}
 	o.register(cmd, 30*time.Second)
 	o.registerBase(cmd)
-	cmd.Flags().StringVar(&name, "guest", "", "only this node of it")
+	cmd.Flags().StringVar(&name, "guest", "", "only forget this node, which has left that site or was replaced")
 	return cmd
 }

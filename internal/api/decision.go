@@ -1,5 +1,7 @@
 package api
 
+import ()
+
 // Decision is one entry of the log that changed who serves, with what was known when it was taken.
 type Decision struct {
 	ID        string          `json:"id"` // "D-231"
@@ -24,6 +26,8 @@ type Decision struct {
 	Log       uint64          `json:"log"`     // its place in the log
 	Related   List[string]    `json:"related"` // other decisions
 	Extra     List[NamedText] `json:"extra"`
+
+	PossibleLossMs Millis `json:"possible_loss_ms,omitempty"` // of a site failover; -1: not known
 }
 
 // Moment is one line of a time line.

@@ -78,16 +78,28 @@ type SiteStatus struct {
 	Services List[SiteService] `json:"services"`
 	Links    List[SiteLink]    `json:"links"`
 	Copies   List[SiteCopy]    `json:"copies"`
+	SetAside List[SiteAside]   `json:"set_aside"`
 	Next     List[string]      `json:"next"`
 }
 
-// SiteLink is a node that is a guest elsewhere: one of another site here, or this one there.
+// SiteAside is a set of operations that one node alone had when the service went on elsewhere.
+type SiteAside struct {
+	Service    string `json:"service"`
+	Site       string `json:"site"`
+	Node       string `json:"node"`
+	Set        string `json:"set"`
+	Epoch      uint64 `json:"epoch"` // in which they were written
+	Operations int64  `json:"operations"`
+	Bytes      int64  `json:"bytes"`
+	SpanMs     Millis `json:"span_ms"` // from the first to the last
+}
+
+// SiteLink is the asked node's connection with one node of another site.
 type SiteLink struct {
-	Site    string `json:"site"`    // the other one
-	Cluster string `json:"cluster"` // of the host
-	Guest   string `json:"guest"`   // the node, as the host calls it
-	Here    bool   `json:"here"`    // this node is the guest
-	State   string `json:"state"`   // connected, silent, removed, new
+	Site    string `json:"site"`
+	Cluster string `json:"cluster"`
+	Guest   string `json:"guest"` // that node
+	State   string `json:"state"` // connected, one-way, silent, removed, new
 	HeardMs Millis `json:"heard_ms"`
 	Version string `json:"version"`
 	Why     string `json:"why"`
@@ -95,17 +107,22 @@ type SiteLink struct {
 
 // SiteCopy is a copy of a service's data at another site.
 type SiteCopy struct {
-	Service  string       `json:"service"`
-	From     string       `json:"from"`   // the site where the service is
-	Site     string       `json:"site"`   // where the copy is,
-	Node     string       `json:"node"`   // on this node
-	State    string       `json:"state"`  // follows, behind, resync, away, unknown
-	AgeMs    Millis       `json:"age_ms"` // everything that was acknowledged up to so long ago is in it; -1: not known
-	LagBytes int64        `json:"lag_bytes"`
-	LagOps   int64        `json:"lag_operations"`
-	MaxLagMs Millis       `json:"max_lag_ms"`
-	Paths    List[string] `json:"paths"` // on the node that has it
-	Why      string       `json:"why"`
+	Service   string          `json:"service"`
+	From      string          `json:"from"`   // the site where the service is
+	Site      string          `json:"site"`   // where the copy is,
+	Node      string          `json:"node"`   // on this node
+	State     string          `json:"state"`  // follows, behind, resync, away, unknown
+	AgeMs     Millis          `json:"age_ms"` // everything that was acknowledged up to so long ago is in it; -1: not known
+	LagBytes  int64           `json:"lag_bytes"`
+	LagOps    int64           `json:"lag_operations"`
+	MaxLagMs  Millis          `json:"max_lag_ms"`
+	Paths     List[string]    `json:"paths"` // on the node that has it
+	Position  Position        `json:"position"`
+	WriteRate int64           `json:"write_rate"` // bytes a second that the service writes
+	LineRate  int64           `json:"line_rate"`  // bytes a second that reach this copy
+	Unable    string          `json:"unable"`     // why its node could not take the service; "": it could
+	SetAside  List[SiteAside] `json:"set_aside,omitempty"`
+	Why       string          `json:"why"`
 }
 
 const (

@@ -32,6 +32,7 @@ import (
 	"github.com/hanode/hanode/internal/operate"
 	"github.com/hanode/hanode/internal/rt"
 	"github.com/hanode/hanode/internal/site"
+	"github.com/hanode/hanode/internal/tickets"
 	"github.com/hanode/hanode/netid/conns"
 	"github.com/hanode/hanode/netid/gate"
 	"github.com/hanode/hanode/netid/vip"
@@ -74,6 +75,7 @@ type Node struct {
 	news       news
 	conns      *conns.Exchange // clients hear of a takeover by it
 	sites      *site.Sites     // clusters at other places
+	tickets    *tickets.Keeper // which site may serve
 }
 
 // host is what a node uses of its machine. New opens it; the guard is another one when it has ended.
@@ -157,7 +159,7 @@ func New(cfg Config) (_ *Node, err error) {
 		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: n.gate.Form() == gate.TCX || n.gate.Form() == gate.Clsact}); err != nil {
 		return nil, err
 	}
-	n.sites = site.New(n.m, site.Config{Dir: filepath.Join(n.dir.Path, "sites"), Version: cfg.Version, Log: n.log, Now: time.Now})
+	n.openSites()
 	n.operator = n.newOperator()
 	n.metrics = newMetrics(n)
 	return n, nil
@@ -224,7 +226,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.reconcile, n.tendServices, n.lookAround, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
 		n.watchHealth, n.examine, n.hurry, // this node itself
-		n.sites.Run,
+		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, // other sites
 		n.m.Run,
 	} {
 		g.Go(func() error { return part(gctx) })

@@ -11,12 +11,13 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/rt"
 )
 
 // What the operator's side (internal/operate) is given of this node.
 
 func (n *Node) newOperator() *operate.Backend {
-	return operate.New(operate.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites,
+	return operate.New(operate.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Tickets: n.tickets,
 		Move: func(ctx context.Context, o *decide.Order) (decide.OrderDone, error) {
 			return n.orders.give(ctx, n.m, o)
 		},
@@ -92,6 +93,9 @@ func noteHere(out *api.Service, self, down string) string {
 	}
 	return cmp.Or(out.Note, down)
 }
+
+// WhyUnready says what this node lacks to take the service over.
+func (s *hosted) WhyUnready() string { return s.Needs.ForTakeover(rt.Now()) }
 
 // CheckWith gives a check what those of this service run with.
 func (s *hosted) CheckWith(d *agent.Deps) { d.Group, d.Heard = s.Group, s.Heartbeats() }

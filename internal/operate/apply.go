@@ -29,11 +29,15 @@ func (b specs) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*
 	if file == "" {
 		file = "spec.hcl"
 	}
-	next, ds := spec.Parse(file, []byte(r.Text), spec.WithMembers(in.members...))
+	r.Text = in.withAway(&r)
+	next, ds := in.parse(file, r.Text)
 	if len(ds) > 0 {
 		return nil, invalid(ds)
 	}
 	changes := spec.Diff(now, next)
+	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
+		return nil, err
+	}
 	changed, same := touched(next, changes)
 	plan := &api.Plan{Order: fmt.Sprintf("apply %s", file), SpecVersion: version, Unchanged: same, Risk: api.Risk{Text: "nothing"}}
 	for _, c := range changes {
@@ -62,6 +66,10 @@ func (b specs) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
 		problems, warnings = append(b.unkept(next, now), problems...), append(idle, warnings...)
+	}
+	if len(problems) == 0 {
+		there := b.checkThere(ctx, next, r.Text, changed, p)
+		problems, warnings = there.Problems, append(warnings, there.Warnings...)
 	}
 	if len(problems) > 0 {
 		return nil, unusable(file, r.Text, problems)
@@ -92,11 +100,15 @@ type inForce struct {
 	version uint64
 	source  string
 	members []spec.Member // that it may name
+	site    string
+	arbiter bool
+	shared  []shared
 }
 
 func (b specs) inForce() inForce {
 	return member.Ask(b.m, func(c *decide.Core) inForce {
 		in := inForce{spec: c.State().Compiled(), version: c.State().Spec.N, source: string(c.State().Spec.Source)}
+		in.site, in.shared, in.arbiter = member.SiteOf(c.State()), sharedOf(c), c.State().Arbiter != nil
 		for i := range c.State().Members {
 			m := &c.State().Members[i]
 			if m.Removed {
@@ -122,7 +134,7 @@ func (b specs) inForce() inForce {
 // takes its address or name meanwhile must wait for that.
 func (b specs) stopRemoved(ctx context.Context, next *cluster.Spec, r api.ApplyRequest, p api.Progress) error {
 	for _, name := range r.Remove {
-		if b.tenantOf(name).no == 0 || next.Service(name) != nil {
+		if b.tenantOf(name).no == 0 || b.heldHere("stop", name) != nil || next.Service(name) != nil {
 			continue
 		}
 		if _, err := b.services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "it is deleted from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -23,6 +24,8 @@ type desk struct {
 	dir  *member.Dir
 	log  *slog.Logger
 	self string // this node's name
+
+	handing sync.Map // the names of the services that this node is moving to another site
 }
 
 // one has a command about a member committed with its decision.

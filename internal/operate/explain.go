@@ -40,6 +40,7 @@ func (b *desk) Explain(ctx context.Context, target string) (*api.Explanation, er
 	if !found {
 		return nil, api.Errorf(api.CodeNotFound, "%q is no service, decision or alarm here: hanode status lists the services, hanode events the decisions", target)
 	}
+	b.tellSiteAside(ctx, out.Decision)
 	return out, nil
 }
 
@@ -76,7 +77,12 @@ func (b *desk) explain(c *decide.Core, st *api.Status, out *api.Explanation) boo
 	view := c.View(b.m.Now(), time.Now().UnixMilli())
 	look, _ := c.Look(view, svc.No)
 	d, later := telling(s, svc, b.cfg.Moves.last(s, svc))
+	if move, start, current := siteMoveOf(s, svc.Name); current && start != nil && d != nil && d.ID == start.ID {
+		d, later = move, append(later, DecisionID(start.ID))
+	}
 	switch {
+	case svc.Lock.Ticket.Elsewhere() && d != nil && isSiteMove(d.Kind):
+		out.Sentence = d.Sentence
 	case out.Service != nil && out.Service.State != api.StateActive && look.Verdict != "":
 		out.Sentence = look.Verdict
 	case d != nil:
@@ -108,7 +114,7 @@ func telling(s *state.State, svc *state.Service, last *state.Decision) (d *state
 	for i := len(s.Decisions) - 1; i >= 0; i-- {
 		switch x := &s.Decisions[i]; {
 		case x.Service != svc.Name || d != nil && x.ID <= d.ID:
-		case x.Kind == "witness" || x.Kind == "degrade" || x.Kind == "in-sync" || strings.HasPrefix(x.Kind, "volume-"):
+		case isAboutCopies(x.Kind):
 			if newest == nil {
 				newest = x
 			}
@@ -123,6 +129,11 @@ func telling(s *state.State, svc *state.Service, last *state.Decision) (d *state
 		return newest, later[1:]
 	}
 	return d, later
+}
+
+// isAboutCopies says that a kind of decision follows by itself as copies come and go.
+func isAboutCopies(kind string) bool {
+	return kind == "witness" || kind == "degrade" || kind == "in-sync" || strings.HasPrefix(kind, "volume-")
 }
 
 // whyDegraded says why a service that is served would not survive the loss of its active: what keeps each of the others.
@@ -164,6 +175,9 @@ func countsFrom(d *state.Decision) string {
 func (b *desk) decision(s *state.State, d *state.Decision) *api.Decision {
 	out := &api.Decision{ID: DecisionID(d.ID), At: Stamp(d.At), Service: d.Service, Kind: d.Kind, From: d.From, To: d.To, EpochFrom: uint64(d.EpochFrom), EpochTo: uint64(d.EpochTo),
 		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: d.Sentence, Lost: d.Lost, Log: d.Index}
+	if ms, err := strconv.ParseInt(d.Values["possible_loss_ms"], 10, 64); err == nil {
+		out.PossibleLossMs = millisOr(ms)
+	}
 	out.Zero = countsFrom(d)
 	steps := slices.Clone(d.Steps)
 	slices.SortStableFunc(steps, func(a, b state.Step) int { return cmp.Compare(a.Us, b.Us) }) // each member has added its own

@@ -16,6 +16,9 @@ import (
 // Force gives a service to a node although the group may not: because the witness was lost and the active may be going on alone, or is
 // off. If the old active still runs, two serve: that is the operator's risk, who has typed that it is off.
 func (b services) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.heldHere("force", r.Service); err != nil {
+		return nil, err
+	}
 	what := fmt.Sprintf("force of %s to %s refused", r.Service, r.To)
 	var cmd *state.ForceGrant
 	var refusal error

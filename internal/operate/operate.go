@@ -16,8 +16,10 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/data"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/site"
+	"github.com/hanode/hanode/internal/tickets"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -33,6 +35,7 @@ type Config struct {
 	Alerts   *notify.Notifier
 	Alarms   func() []notify.Standing // that this node has raised
 	Sites    *site.Sites
+	Tickets  *tickets.Keeper
 
 	Move   func(context.Context, *decide.Order) (decide.OrderDone, error) // gives a planned move to the core, and waits for what comes of it
 	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again
@@ -61,6 +64,7 @@ type Service interface {
 	RestartsDone() uint64                      // how many such orders were carried out, well or not
 	CheckWith(*agent.Deps)                     // what its checks need of it
 	Copies() Copies                            // nil: it has no data
+	WhyUnready() string                        // "": this node has what a takeover needs
 }
 
 // Copies are this node's copies of a service's volumes and regions.
@@ -75,6 +79,10 @@ type Copies interface {
 	Present() []string // the backing directories that are there
 	Replace(ctx context.Context, present []string) error
 	Disconnect(off bool) error
+
+	Standing(context.Context) data.Standing
+	Near(ctx context.Context, guest string, within time.Duration) error
+	HandTo(guest string) (done func() (cluster.Position, error))
 }
 
 // News tells what the log has said.
@@ -100,7 +108,11 @@ var _ api.Backend = (*Backend)(nil)
 func New(cfg Config) *Backend {
 	d := &desk{cfg: cfg, m: cfg.Member, dir: cfg.Dir, log: cfg.Log, self: cfg.Dir.Identity.Name}
 	s := services{d}
-	return &Backend{desk: d, services: s, members: members{d, s}, volumes: volumes{d}, specs: specs{d, s}, upkeep: upkeep{d}, sites: sites{d}}
+	b := &Backend{desk: d, services: s, members: members{d, s}, volumes: volumes{d}, specs: specs{d, s}, upkeep: upkeep{d}, sites: sites{d}}
+	if cfg.Sites != nil {
+		b.answerOtherSites(cfg.Sites)
+	}
+	return b
 }
 
 type (

@@ -45,7 +45,7 @@ func (b services) moving(service, to string) moving {
 
 // move is a planned move: it is carried out by the active, which alone judges it if it can be asked.
 func (b services) move(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.rests(ctx, r.Order); err != nil {
+	if err := cmp.Or(b.rests(ctx, r.Order), b.heldHere(kind, r.Service)); err != nil {
 		return nil, err
 	}
 	out, err := persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
@@ -225,7 +225,7 @@ func (b services) Switchover(ctx context.Context, r api.MoveRequest, p api.Progr
 
 // Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
 func (b services) Failover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.rests(ctx, r.Order); err != nil {
+	if err := cmp.Or(b.rests(ctx, r.Order), b.heldHere("failover", r.Service)); err != nil {
 		return nil, err
 	}
 	if out, lost, err := b.failoverLost(ctx, r, p); err != nil || lost {
@@ -241,7 +241,7 @@ func (b services) Failback(ctx context.Context, r api.MoveRequest, p api.Progres
 		for i := range c.State().Services {
 			s := &c.State().Services[i]
 			sp := c.State().Compiled().Service(s.Name)
-			if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" {
+			if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && s.Lock.Ticket.Elsewhere() {
 				continue
 			}
 			if !r.All || c.State().MemberName(s.Lock.Holder.Node) != sp.Nodes[0] {

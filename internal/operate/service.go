@@ -23,6 +23,12 @@ func (b services) Service(ctx context.Context, r api.ServiceRequest, p api.Progr
 		return b.later(ctx, r, p)
 	}
 	want := map[string]string{api.ActionStart: "run", api.ActionStop: "stop", api.ActionRestart: "restart", api.ActionClear: "clear"}[r.Action]
+	if err := b.heldHere(r.Action, r.Service); err != nil {
+		if r.Action == api.ActionClear || r.Action == api.ActionStart && b.tenantOf(r.Service).stopped {
+			return b.desire(ctx, r.Order, r.Service, want, 0) // so that it can come back
+		}
+		return nil, err
+	}
 	if r.Action == api.ActionRestart && !r.Plan {
 		return b.restart(ctx, r, p)
 	}

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -115,6 +116,7 @@ func (b *desk) status(c *decide.Core, out *api.Status) {
 	}
 	for i := range s.Services {
 		sv := b.service(c, view, &s.Services[i])
+		siteOfService(s, &s.Services[i], &sv)
 		if worse(sv.Protection, out.Cluster.Protection) {
 			out.Cluster.Protection = sv.Protection
 		}
@@ -328,7 +330,12 @@ func (b *desk) operator(out *api.Service, s *state.Service) {
 func (b *desk) ofThisNode(out *api.Service) {
 	if s := b.cfg.Services.Service(out.Name); s != nil {
 		s.Describe(out, b.self)
-		b.volumesOf(out, s)
+		if out.State != api.StateAway { // site status tells of its copies
+			b.volumesOf(out, s)
+		}
+	}
+	if out.Site != "" && out.Protection == api.Down {
+		out.Note = cmp.Or(b.cfg.Tickets.Standing(out.Name).Waits, out.Note)
 	}
 	if out.Note == "" && b.cfg.Services.BeingMade(out.Name) {
 		out.Note = "it is just being made anew on " + b.self + " for its new spec"

@@ -211,7 +211,7 @@ func (h *Host) told(id cluster.NodeID) *Told {
 				continue
 			}
 			if OtherOf(spec) == g.Site {
-				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: spec.Home == ""})
+				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: s.Lock.Ticket.Holds() && s.Lock.Ticket.Sure != 0, Term: uint64(s.Lock.Ticket.Term)})
 			}
 			r := spec.RemoteOf(g.Name, g.Site)
 			f, ok := c.Facts(s.No)

@@ -41,6 +41,7 @@ type Block struct {
 	Service string `json:"service"`
 	Text    string `json:"text"`
 	Held    bool   `json:"held"` // the host holds the service, so this text is the one that counts
+	Term    uint64 `json:"term"`
 }
 
 // Copy is one service of which a guest holds the data.

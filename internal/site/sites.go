@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/member"
 )
@@ -96,6 +97,25 @@ func (s *Sites) visitAt(site string) *visit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.guests[site]
+}
+
+// Source is the other site's last word on a service's data, also from before this node's start.
+func (s *Sites) Source(service string) (cluster.Source, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range s.guests {
+		t := v.lastTold()
+		for _, c := range t.Copies {
+			if c.Service == service {
+				from := cluster.Source{Cluster: v.id.ClusterID, Site: v.id.Site, PKI: v.cfg.Dir, No: c.No, Self: t.Self, Facts: c.Facts}
+				if i := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.No == c.Facts.Holder.Member }); i >= 0 {
+					from.Addrs = t.Nodes[i].Addrs
+				}
+				return from, true
+			}
+		}
+	}
+	return cluster.Source{}, false
 }
 
 // Visit is how this node stands as a guest.

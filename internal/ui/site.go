@@ -1,25 +1,61 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/hanode/hanode/internal/api"
 )
 
 // Sites draws the other sites and the copies between them.
 func Sites(w io.Writer, s *api.SiteStatus, o Options) {
-	if len(s.Links) == 0 {
-		fmt.Fprintln(w, "this cluster has no guests from other sites, and this node is a guest of none")
+	if len(s.Links)+len(s.Services) == 0 {
+		fmt.Fprintf(w, "this site is called %s, and is linked with no other\n", clean(s.Site))
 		return
 	}
-	cols := []column{{"SITE", 10}, {"GUEST", 24}, {"STATE", 9}, {"HEARD", 0}}
+	fmt.Fprintf(w, "site %s, as %s sees it\n", o.paint(bold, clean(s.Site)), clean(s.Node))
+	siteServices(w, s, o)
+	siteCopies(w, s, o)
+	siteLinks(w, s, o)
+}
+
+func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
+	if len(s.Services) == 0 {
+		return
+	}
+	var rows [][]cell
+	for _, v := range s.Services {
+		state, loss := cell{clean(v.State), amber}, "not known"
+		if v.State == api.SiteHere || v.State == api.SiteAway {
+			state.style = green
+		}
+		if v.LossMs >= 0 {
+			loss = span(v.LossMs.D())
+		}
+		rows = append(rows, []cell{c(clean(v.Name)), state, c(clean(v.Holder)), c(orDash(clean(v.Active))), c(clean(v.Failover)), c(loss)})
+	}
+	fmt.Fprintln(w)
+	table(w, o, []column{{"SERVICE", 12}, {"STATE", 8}, {"HELD BY", 8}, {"ACTIVE", 8}, {"FAILOVER", 9}, {"POSSIBLE LOSS", 0}}, rows)
+	for _, v := range s.Services {
+		for _, note := range slices.Concat(v.Notes, []string{"if " + v.Holder + " is lost: " + v.IfLost}) {
+			wrap(w, o, "  "+clean(v.Name)+"  ", clean(note))
+		}
+	}
+	for _, a := range s.SetAside {
+		wrap(w, o, "  "+clean(a.Service)+"  ", clean(fmt.Sprintf("set aside on %s (%s): %s, written within %s", a.Node, a.Site, count(a.Operations, "operation"), span(a.SpanMs.D()))))
+	}
+}
+
+func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
+	if len(s.Links) == 0 {
+		return
+	}
+	fmt.Fprintln(w)
+	cols := []column{{"SITE", 12}, {"NODE", 8}, {"LINK", 9}, {"HEARD", 0}}
 	var rows [][]cell
 	for _, l := range s.Links {
-		guest := clean(l.Guest) + " here"
-		if l.Here {
-			guest = "this node is one, " + clean(l.Guest)
-		}
 		state := cell{clean(l.State), green}
 		if l.State != "connected" {
 			state.style = amber
@@ -28,7 +64,7 @@ func Sites(w io.Writer, s *api.SiteStatus, o Options) {
 		if l.HeardMs >= 0 {
 			heard = span(l.HeardMs.D()) + " ago"
 		}
-		rows = append(rows, []cell{c(clean(l.Site)), c(guest), state, c(heard)})
+		rows = append(rows, []cell{c(clean(l.Site)), c(clean(l.Guest)), state, c(heard)})
 	}
 	table(w, o, cols, rows)
 	for _, l := range s.Links {
@@ -36,12 +72,15 @@ func Sites(w io.Writer, s *api.SiteStatus, o Options) {
 			wrap(w, o, "  "+clean(l.Site)+"  ", clean(l.Why))
 		}
 	}
+}
+
+func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 	if len(s.Copies) == 0 {
 		return
 	}
 	fmt.Fprintln(w)
-	cols = []column{{"COPY", 12}, {"FROM", 8}, {"AT", 14}, {"STATE", 8}, {"AGE", 8}, {"LACKS", 0}}
-	rows = nil
+	cols := []column{{"COPY", 12}, {"FROM", 8}, {"AT", 14}, {"STATE", 8}, {"AGE", 8}, {"LACKS", 0}}
+	var rows [][]cell
 	for _, k := range s.Copies {
 		state := cell{clean(k.State), green}
 		if k.State != "follows" {
@@ -58,8 +97,8 @@ func Sites(w io.Writer, s *api.SiteStatus, o Options) {
 	}
 	table(w, o, cols, rows)
 	for _, k := range s.Copies {
-		if k.Why != "" {
-			wrap(w, o, "  "+clean(k.Service)+"  ", clean(k.Why))
+		if why := cmp.Or(k.Unable, k.Why); why != "" {
+			wrap(w, o, "  "+clean(k.Service)+"  ", clean(k.Node+": "+why))
 		}
 	}
 }

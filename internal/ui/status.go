@@ -167,6 +167,9 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 		fate.style = green
 	}
 	state := cell{v.State, stateStyle(v.State)}
+	if v.State == api.StateAway {
+		state = c("away (" + clean(v.Site) + ")")
+	}
 	if s.Source == api.SourceLastKnown {
 		state, fate = c("was "+v.State), c("not known here")
 	}

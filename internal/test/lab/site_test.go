@@ -1,9 +1,11 @@
 package lab
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,21 +20,44 @@ const (
 	far  = 50 * time.Millisecond
 )
 
-// TestACopyAtAnotherSiteIsKeptAndGoesOnWhenTheSiteIsLost types the pages about another site: a guest gets a copy of a service's files, which follows through cuts of the line; and when the
-// site with the service is gone, a person goes on with it.
-func TestACopyAtAnotherSiteIsKeptAndGoesOnWhenTheSiteIsLost(t *testing.T) {
-	o := quickOffice(t, 6*time.Minute)
+// TestThePageAboutTwoSites types docs/sites.md from its first line to its last.
+func TestThePageAboutTwoSites(t *testing.T) {
+	o := twoOffices(t)
+	o.linkRefusals()
+	o.linksAndShares()
+	o.opens("Read the state of the sites").rest()
+	o.moveRefusals()
+	o.movesAndReturns()
+	o.losesParis()
+	o.getsParisBack()
+	o.claims()
+	o.endsLink()
+}
+
+// twoOffices are the clusters paris and lyon, not yet linked.
+func twoOffices(t *testing.T) *office {
+	t.Helper()
+	alongside(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Minute)
+	t.Cleanup(cancel)
+	o := openOffice(t, ctx, programs(t))
+	o.types(nodeA, initParis)
+	o.opens("Joining without ssh").rest()
 	o.opensAt(lyon, "lyon")
-	o.hasDB()
-	page := o.opens("Another site")
-	page.edits(nodeA, `sed -i '/^service "db"/a remote "lyon" {}' "$1"`)
-	page.upTo("hanode site status")
-	o.followed()
+	return o
+}
+
+const initParis = "./bin/hanode init --name a --advertise 10.0.0.11 --cluster shop --site paris --start"
+
+func (o *office) linksAndShares() {
+	o.Helper()
+	o.opens("Link two sites").rest()
+	page := o.opens("Give a service a second site")
+	page.next(1)
+	o.types(nodeA, `printf 'cluster {\n  profile = "normal"\n}\n' >> db.hcl`) // a busy machine moves nothing
 	page.rest()
-	o.refusals()
-	o.cutAndBack()
-	o.removed()
-	o.siteLost()
+	o.writes(nodeA, "first")
+	o.followed()
 }
 
 // opensAt makes one more machine, with a cluster of its own.
@@ -53,18 +78,6 @@ func (o *office) opensAt(name, site string) {
 			o.Logf("hanode on %s: %s", name, o.world.Host(name).Tail("hanode", 4000))
 		}
 	})
-}
-
-// hasDB gives the cluster a service with a volume.
-func (o *office) hasDB() {
-	o.Helper()
-	o.types(nodeA, "hanode spec show > ha.hcl")
-	file := o.at(nodeA, "/root/ha.hcl")
-	b, err := os.ReadFile(file)
-	must(o.T, err)
-	must(o.T, os.WriteFile(file, append(b, []byte("\nservice \"db\" {\n  nodes = [\"a\", \"b\"]\n  volume \"data\" {\n    path = \"/srv/db\"\n  }\n}\n")...), 0o644))
-	o.types(nodeA, "hanode apply ha.hcl && hanode wait db --for protected")
-	o.types(nodeA, "echo text > /srv/db/f")
 }
 
 // sites is what a node says of other sites.
@@ -90,40 +103,41 @@ func (o *office) until(what string, within time.Duration, yes func() bool) {
 	}
 }
 
-func (o *office) copyIs(host, state string) bool {
-	st := o.sites(host)
-	if len(st.Copies) != 1 || st.Copies[0].State != state {
-		return false
-	}
-	age := st.Copies[0].AgeMs.D() // one that follows is never older than some seconds, also when nothing is written
-	return age >= 0 && (state != "follows" || age < 5*time.Second)
-}
+// siteWait bounds each wait of these tests.
+const siteWait = 90 * time.Second
 
+// followed waits until both sites say that every copy follows, and is young.
 func (o *office) followed() {
 	o.Helper()
-	o.until("the copy follows, and both sites say so", time.Minute, func() bool { return o.copyIs(nodeA, "follows") && o.copyIs(lyon, "follows") })
-	if out, _ := o.sh(lyon, "cat /srv/db/f"); out != "text\n" {
-		o.Errorf("/srv/db/f on %s: %q", lyon, out)
+	follows := func(host string) bool {
+		copies := o.sites(host).Copies
+		return len(copies) > 0 && !slices.ContainsFunc(copies, func(k api.SiteCopy) bool {
+			return k.State != "follows" || k.Unable != "" || k.AgeMs < 0 || k.AgeMs.D() > 5*time.Second
+		})
+	}
+	o.until("the copies follow, and both sites say so", siteWait, func() bool { return follows(nodeA) && follows(lyon) })
+}
+
+// writes makes a durable file in the volume of db, whose content is its name.
+func (o *office) writes(host, name string) {
+	o.Helper()
+	o.types(host, fmt.Sprintf("echo %[1]s > /srv/db/%[1]s && sync /srv/db/%[1]s", name))
+}
+
+// servedAt checks that the site of a node answers with these files at its address.
+func (o *office) servedAt(host string, files ...string) {
+	o.Helper()
+	addr := map[bool]string{false: "10.0.0.51", true: "10.0.0.61"}[host == lyon]
+	for _, name := range files {
+		o.sees(host, "curl -sf --max-time 5 http://"+addr+":8081/"+name, name, siteWait)
 	}
 }
 
-// refusals are orders about sites that make no sense.
-func (o *office) refusals() {
+// tells checks the status and the words of a command.
+func (o *office) tells(host, line string, status int, words string) {
 	o.Helper()
-	for _, x := range []struct{ on, line, says string }{
-		{nodeA, "hanode site invite default", "of this cluster is at default"},
-		{lyon, "hanode site join --token hn1-x", "damaged"},
-		{lyon, "hanode site join --token " + o.tokenFor(nodeA, "hanode token create"), "lets a node join"},
-		{nodeA, "hanode site join --token " + o.tokenFor(nodeA, "hanode site invite lyon"), "the cluster that this node belongs to"},
-		{lyon, "hanode site join --token " + o.tokenFor(nodeA, "hanode site invite lyon"), "is a guest of shop already"},
-		{lyon, "hanode join --data /root/x --name d --advertise 10.0.0.14:7500 --token " + o.tokenFor(nodeA, "hanode site invite lyon"), "this token is for a guest"},
-		{lyon, "hanode site leave oslo --yes", "is no guest of oslo"},
-		{nodeA, "hanode site remove oslo --yes", "oslo has no guest here"},
-		{lyon, "printf 'service \"x\" {\\n  nodes = [\"c\"]\\n  volume \"data\" {\\n    path = \"/srv/db\"\\n  }\\n}\\n' > x.hcl && hanode apply x.hcl", "c has the copy of db that it keeps for shop there"},
-	} {
-		if out, exit := o.sh(x.on, x.line); exit == 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), x.says) {
-			o.Errorf("on %s, %.60s: status %d, want %q:\n%s", x.on, x.line, exit, x.says, out)
-		}
+	if out, exit := o.sh(host, line); exit != status || !strings.Contains(strings.Join(strings.Fields(out), " "), words) {
+		o.Errorf("on %s, %.90s: status %d, want %d and %q:\n%s", host, line, exit, status, words, out)
 	}
 }
 
@@ -133,51 +147,141 @@ func (o *office) tokenFor(host, line string) string {
 	return tokenRE.FindString(out)
 }
 
-// cutAndBack cuts the line. The cluster is as protected as without the guest, writes go on, and the copy catches up.
-func (o *office) cutAndBack() {
+func (o *office) cutsLine(cut bool) {
 	o.Helper()
-	must(o.T, o.world.Join(o.ctx, world.Wire{B: 1, Delay: far, Cut: true}))
-	o.types(nodeA, "echo more > /srv/db/g")
-	o.until("both sites say that they do not hear each other", time.Minute, func() bool { return o.copyIs(nodeA, "away") && o.copyIs(lyon, "away") })
-	if out, exit := o.sh(nodeA, "hanode status"); exit != 0 || !strings.Contains(out, "PROTECTED") {
-		o.Errorf("a guest that is away is no fault of the cluster: status %d\n%s", exit, out)
-	}
-	o.types(nodeA, "hanode switchover db")
-	must(o.T, o.world.Join(o.ctx, world.Wire{B: 1, Delay: far}))
-	o.until("the copy follows again", time.Minute, func() bool { return o.copyIs(nodeA, "follows") && o.copyIs(lyon, "follows") })
-	if out, _ := o.sh(lyon, "cat /srv/db/g"); out != "more\n" {
-		o.Errorf("/srv/db/g on %s: %q", lyon, out)
-	}
+	must(o.T, o.world.Join(o.ctx, world.Wire{B: 1, Delay: far, Cut: cut}))
 }
 
-// removed takes the guest out: it hears of it, and gets nothing that is written after that.
-func (o *office) removed() {
+func (o *office) switchesOff(hosts ...string) {
 	o.Helper()
-	o.types(nodeA, "hanode site remove lyon --yes")
-	o.until("the guest knows that it is none any more", 30*time.Second, func() bool {
-		l := o.sites(lyon).Links
-		return len(l) == 1 && l[0].State == "removed"
-	})
-	o.types(nodeB, "echo late > /srv/db/late")
-	o.until("its copy is away", 30*time.Second, func() bool { return o.copyIs(lyon, "away") })
-	if out, _ := o.sh(lyon, "ls /srv/db"); strings.Contains(out, "late") || !strings.Contains(out, "g") {
-		o.Errorf("who is no guest any more has %q", out)
-	}
-}
-
-// siteLost ends all of the first site and goes on with the copy, as the page says.
-func (o *office) siteLost() {
-	o.Helper()
-	for _, h := range []string{nodeA, nodeB, witnessHost} {
+	for _, h := range hosts {
 		must(o.T, o.world.Host(h).Die(o.ctx))
 	}
-	page := o.opens("Another site is lost")
-	page.edits(lyon, "cat > \"$1\" <<'END'\nservice \"db\" {\n  nodes = [\"c\"]\n  volume \"data\" {\n    path = \"/srv/db\"\n  }\n}\nEND")
-	page.rest()
-	o.types(lyon, "hanode wait db --for active")
-	page.hold("/srv/db/f", lyon)
-	o.types(lyon, "echo on > /srv/db/h")
-	if left, _ := filepath.Glob(o.at(lyon, "/var/lib/hanode/sites/*")); len(left) > 0 {
-		o.Errorf("it is a guest no longer, and keeps %v", left)
+}
+
+func (o *office) switchesOn(hosts ...string) {
+	o.Helper()
+	for _, h := range hosts {
+		(&reader{office: o}).boots(h)
 	}
+}
+
+func (o *office) linkRefusals() {
+	const join = "hanode site join --token "
+	invitation := o.tokenFor(nodeA, "hanode site invite lyon")
+	o.tells(nodeA, "hanode site invite paris", api.ExitRefused, "this site is called paris")
+	o.tells(lyon, join+"hn1-x", api.ExitRefused, "damaged")
+	o.tells(lyon, join+o.tokenFor(nodeA, "hanode token create"), api.ExitRefused, "lets a node join")
+	o.tells(lyon, join+o.tokenFor(nodeA, "hanode site invite oslo"), api.ExitRefused, "the token invites oslo, and this site is called lyon")
+	o.tells(nodeA, join+invitation, api.ExitRefused, "the cluster that this node belongs to")
+	o.tells(lyon, "hanode join --data /root/x --name d --advertise 10.0.0.14:7500 --token "+invitation, api.ExitFailed, "this token is for a guest")
+	o.tells(nodeA, "hanode site remove oslo --yes", api.ExitUsage, "no site oslo is linked")
+}
+
+// changedSpec is a command line that applies the spec in force with one change.
+func changedSpec(sed string) string {
+	return "hanode spec show | sed '" + sed + "' > x.hcl && hanode apply x.hcl"
+}
+
+func (o *office) moveRefusals() {
+	automatic := func(loss string) string {
+		return changedSpec(`/^service "db"/a site_failover = "automatic"\nmax_loss = "` + loss + `"`)
+	}
+	o.tells(lyon, "hanode site join --token "+o.tokenFor(nodeA, "hanode site invite lyon"), api.ExitRefused, "linked with paris already")
+	o.tells(nodeA, automatic("10s"), api.ExitUsage, "there is no arbiter")
+	o.tells(nodeA, automatic("2s"), api.ExitUsage, "could never be kept")
+	o.tells(nodeA, changedSpec("s/lyon/oslo/"), api.ExitUsage, `site "oslo"`)
+	o.tells(nodeA, changedSpec("s/10.0.0.61/10.9.0.61/"), api.ExitUsage, "10.9.0.61") // only lyon can know that
+	o.tells(lyon, changedSpec("s/30s/40s/"), api.ExitRefused, "apply that change on a node at paris")
+	o.tells(nodeA, "hanode site switchover db --to oslo", api.ExitUsage, "oslo is no site of db: choose paris or lyon")
+	o.tells(nodeA, "hanode site switchover mail", api.ExitUsage, "there is no service mail")
+	o.tells(nodeA, "hanode site failover db --to lyon --yes", api.ExitRefused, "give it on a node at lyon")
+	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not off")
+	o.tells(lyon, "hanode site failover db --i-have-verified-off=oslo --yes", api.ExitUsage, "the other site of db is paris")
+	for _, order := range []string{"site claim db", "switchover db", "service stop db", "force db --to c --accept-loss"} {
+		o.tells(lyon, "hanode "+order+" --yes", api.ExitRefused, "paris holds it")
+	}
+	o.types(lyon, `printf 'cluster {\n  profile = "normal"\n}\n' > own.hcl && hanode apply own.hcl`)
+	o.tells(lyon, "hanode spec show", api.ExitDone, `service "db"`)
+	if out, _ := o.sh(lyon, "hanode alarm list"); strings.Contains(out, "db") {
+		o.Errorf("a service that is away raises an alarm:\n%s", out)
+	}
+}
+
+func (o *office) movesAndReturns() {
+	page := o.opens("Move a service to the other site")
+	o.Log(page.next(1))
+	o.writes(nodeA, "last")
+	o.Log(page.next(1))
+	o.servedAt(lyon, "first", "last")
+	if _, exit := o.sh(nodeA, "touch /srv/db/stale"); exit == 0 {
+		o.Error("paris takes a write after the move")
+	}
+	o.Log(page.next(1))
+	o.tells(lyon, "hanode explain db", api.ExitDone, "root moved db from paris to lyon")
+	o.types(lyon, changedSpec("s/30s/40s/"))
+	o.sees(nodeA, "hanode spec show", "40s", siteWait)
+	o.writes(lyon, "there")
+	o.followed()
+	o.Log(page.rest())
+	o.servedAt(nodeA, "there")
+	o.followed()
+}
+
+// losesParis cuts the line, so that paris alone has a write, and then ends paris.
+func (o *office) losesParis() {
+	active := o.sites(nodeA).Services[0].Active
+	o.cutsLine(true)
+	o.writes(active, "lost")
+	acknowledged := time.Now()
+	o.switchesOff(nodeA, nodeB, witnessHost)
+	o.cutsLine(false)
+	o.tells(lyon, "hanode site failover db --yes", api.ExitRefused, "nobody has said that paris is off")
+	var plan api.Plan
+	lost := time.Since(acknowledged)
+	must(o.T, json.Unmarshal([]byte(o.types(lyon, "hanode site failover db --plan --json")), &plan))
+	if stated := plan.Risk.AgeMs.D(); stated < lost {
+		o.Errorf("the stated loss is %v, and a write of %v ago is missing", stated, lost)
+	}
+	page := o.opens("A site is lost")
+	o.Log(page.next(1), page.next(1), page.rest())
+	o.tells(lyon, "hanode explain db", api.ExitDone, "root declared paris off")
+	o.writes(lyon, "after")
+	o.servedAt(lyon, "there", "after")
+}
+
+func (o *office) getsParisBack() {
+	o.switchesOn(witnessHost, nodeA, nodeB)
+	o.until("lyon lists what paris has set aside", siteWait, func() bool { return len(o.sites(lyon).SetAside) > 0 })
+	o.followed()
+	o.sees(lyon, "hanode explain db --json", " at paris: ", siteWait)
+	page := o.opens("The lost site returns")
+	o.Log(page.next(1), page.next(1), page.rest())
+	o.servedAt(nodeA, "first", "after")
+	o.tells(nodeA, "cat /srv/db/lost", 1, "No such file")
+	o.types(nodeA, "hanode wait db --for protected")
+}
+
+func (o *office) claims() {
+	o.switchesOff(lyon, nodeA, nodeB, witnessHost)
+	o.switchesOn(witnessHost, nodeA, nodeB)
+	o.sees(nodeA, "hanode status", "quorum 3/3", siteWait)
+	o.Log(o.sees(nodeA, "hanode site status", api.SiteUnconfirmed, siteWait))
+	o.tells(nodeA, "hanode site claim db --yes", api.ExitRefused, "nobody has said that lyon is off")
+	o.Log(o.opens("Both sites were off").rest())
+	o.servedAt(nodeA, "after")
+	o.switchesOn(lyon)
+	o.followed()
+}
+
+func (o *office) endsLink() {
+	page := o.opens("End the link")
+	page.edits(nodeA, `sed -i -e '/remote "lyon"/,/}/d' -e /10.0.0.61/d "$1"`)
+	page.next(1)
+	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })
+	page.rest()
+	for _, h := range []string{nodeA, nodeB, lyon} {
+		o.sees(h, "hanode site status", "linked with no other", siteWait)
+	}
+	o.servedAt(nodeA, "after")
 }

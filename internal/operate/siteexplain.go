@@ -1,0 +1,72 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
+)
+
+func isSiteMove(kind string) bool { return strings.HasPrefix(kind, "site-") }
+
+// siteMoveOf is the newest decision that took a service to or from this site; nil: none is kept.
+// It is current unless the service has moved within this site after its start here.
+func siteMoveOf(s *state.State, service string) (d, start *state.Decision, current bool) {
+	moves := 0
+	for i := len(s.Decisions) - 1; i >= 0; i-- {
+		switch x := &s.Decisions[i]; {
+		case x.Service != service:
+		case isSiteMove(x.Kind):
+			return x, start, moves <= 1
+		case x.EpochTo > x.EpochFrom && x.To != "" && !isAboutCopies(x.Kind):
+			start, moves = x, moves+1
+		}
+	}
+	return nil, nil, false
+}
+
+// lastSiteMove is the id of that decision.
+func (b *desk) lastSiteMove(service string) string {
+	return member.Ask(b.m, func(c *decide.Core) string {
+		if d, _, _ := siteMoveOf(c.State(), service); d != nil {
+			return DecisionID(d.ID)
+		}
+		return ""
+	})
+}
+
+// siteOfService adds to a service's status which site holds it. It runs on the loop.
+func siteOfService(st *state.State, s *state.Service, out *api.Service) {
+	t := &s.Lock.Ticket
+	if t.Phase == ticket.None {
+		return
+	}
+	out.Site = member.SiteOf(st)
+	switch {
+	case t.Elsewhere():
+		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Protected, IfActiveFails: "-"}
+	case t.Phase == ticket.Leaving:
+		out.State, out.Note = api.StateMoving, "it is on its way to "+t.Other
+	case out.LastMove != nil:
+		if d, start, current := siteMoveOf(st, s.Name); current && start != nil {
+			out.LastMove.Reason = d.Sentence
+		}
+	}
+}
+
+// tellSiteAside adds to a site failover what the lost site has set aside since it returned.
+func (b *desk) tellSiteAside(ctx context.Context, d *api.Decision) {
+	if d == nil || d.Kind != "site-failover" {
+		return
+	}
+	for _, a := range (sites{b}).survey(ctx).setAside() {
+		if a.Service == d.Service && a.Site == d.From {
+			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s at %s: %s", d.SetAside, a.Node, a.Site, api.Counted(a.Operations, "operation")), "; ")
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package operate
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/site"
+)
+
+func TestTheStatedLossCoversEveryCopyHoweverLateItAnswered(t *testing.T) {
+	random := rand.New(rand.NewPCG(14, 1))
+	some := func() time.Duration { return time.Duration(random.Int64N(int64(3 * time.Second))) }
+	for round := range 1000 {
+		asked := time.Unix(1e9, 0)
+		now := asked.Add(3*time.Second + some())
+		var sum api.Outcome
+		oldest, unknown := now, false
+		for range 3 {
+			complete, read := asked.Add(-some()), asked.Add(some())
+			k := api.SiteCopy{AgeMs: api.Ms(read.Sub(complete).Truncate(time.Millisecond))}
+			if random.IntN(20) == 0 {
+				k.AgeMs, unknown = unknownTime, true
+			}
+			if complete.Before(oldest) {
+				oldest = complete
+			}
+			lost := possibleLoss(&k, asked, now)
+			addOutcome(&sum, &api.Outcome{Lost: &lost})
+		}
+		if stated := sum.Lost.AgeMs.D(); sum.Lost.None() || unknown != (stated < 0) || !unknown && stated < now.Sub(oldest) {
+			t.Fatalf("round %d: stated %v, real %v, an age is unknown: %v", round, stated, now.Sub(oldest), unknown)
+		}
+	}
+}
+
+func TestWhichCopyTakesAService(t *testing.T) {
+	db := &shared{SiteService: api.SiteService{Name: "db", Active: "a"}, spec: &cluster.ServiceSpec{Remotes: []cluster.RemoteSpec{{}}}, spareNodes: []string{"silent", "cut", "near", "newest", "partial"}}
+	all := survey{}
+	for _, k := range []api.SiteCopy{
+		{Node: "cut", State: "away", Position: api.Position{Epoch: 1, Sequence: 90}},
+		{Node: "near", State: "behind", Position: api.Position{Epoch: 2, Sequence: 7}},
+		{Node: "newest", State: "follows", Position: api.Position{Epoch: 2, Sequence: 8}},
+		{Node: "partial", State: "resync", Unable: "it is not whole", Position: api.Position{Epoch: 2, Sequence: 9}},
+	} {
+		k.Service = "db"
+		all[k.Node] = &api.SiteStatus{Copies: []api.SiteCopy{k}}
+	}
+	for newest, want := range map[bool]string{true: "newest", false: "near"} {
+		if heir, _ := all.taker(db, newest); heir == nil || heir.Node != want {
+			t.Errorf("got %+v, want %s", heir, want)
+		}
+	}
+	db.spareNodes = []string{"silent", "partial"}
+	if heir, why := all.taker(db, true); heir != nil || why != "silent: it does not answer; partial: it is not whole" {
+		t.Errorf("got %+v: %s", heir, why)
+	}
+}
+
+func TestOnlyTheHoldersBlockReplacesAService(t *testing.T) {
+	const old, newer = `service "db" { priority = 1 }`, `service "db" { priority = 2 }`
+	for name, x := range map[string]struct {
+		state, peer         string
+		held, copied, taken bool
+	}{
+		"paris holds it":                 {api.SiteAway, "paris", true, true, false},
+		"neither holds it":               {api.SiteAway, "paris", false, false, false},
+		"paris has not heard of a move":  {api.SiteHere, "paris", true, false, false},
+		"it is shared with a third site": {api.SiteAway, "oslo", true, false, true},
+	} {
+		in := inForce{source: old, spec: &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db"}}}, shared: []shared{{SiteService: api.SiteService{Name: "db", State: x.state}, peer: x.peer}}}
+		if text, _, taken := in.withBlocks("paris", []site.Block{{Service: "db", Text: newer, Held: x.held}}); (text == newer) != x.copied || (taken != nil) != x.taken {
+			t.Errorf("%s: %s, %v", name, text, taken)
+		}
+	}
+}

@@ -1,0 +1,222 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/site"
+)
+
+// A service with a remote block stands in the specs of both sites, as the same text. The site that
+// holds the service owns that text. The other site copies each version into its own spec.
+
+const (
+	callCheckBlocks = "spec-check"
+	copyAgain       = 5 * time.Second // after a copy has failed
+)
+
+// parse compiles a text as this site would run it.
+func (in *inForce) parse(file, text string) (*cluster.Spec, spec.Diagnostics) {
+	return spec.Parse(file, []byte(text), spec.WithMembers(in.members...), spec.AtSite(in.site), spec.WithArbiter(in.arbiter))
+}
+
+func blockOf(text, service string) string { return string(spec.BlockOf([]byte(text), service)) }
+
+func withBlock(text, service, block string) string {
+	return string(spec.WithBlock([]byte(text), service, []byte(block)))
+}
+
+// withAway adds to a file the services that another site holds, unless it has or removes them.
+func (in *inForce) withAway(r *api.ApplyRequest) string {
+	text := r.Text
+	for _, s := range in.shared {
+		if s.State == api.SiteAway && blockOf(text, s.Name) == "" && !slices.Contains(r.Remove, s.Name) {
+			text = withBlock(text, s.Name, blockOf(in.source, s.Name))
+		}
+	}
+	return text
+}
+
+// ownedHere refuses changes to services that another site holds, and says where to make them.
+func (b specs) ownedHere(in *inForce, next *cluster.Spec, text string, changes []spec.Change) error {
+	elsewhere := func(service, holder string) error {
+		return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, which %s holds", service, holder),
+			fmt.Sprintf("apply that change on a node at %s; it reaches this site by itself. A file that you apply here may leave %s out", holder, service))
+	}
+	for _, s := range in.shared {
+		// The same text compiles to more nodes after one has joined.
+		changed := spec.Touched(changes, s.Name) && blockOf(text, s.Name) != blockOf(in.source, s.Name)
+		switch {
+		case !changed, s.State == api.SiteHere:
+		case next.Service(s.Name) == nil && len(b.cfg.Sites.GuestsFrom(s.peer)) == 0: // the link was ended
+		case s.State == api.SiteAway:
+			return elsewhere(s.Name, s.Holder)
+		default:
+			return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, and it is not settled which site holds it", s.Name), "hanode site status")
+		}
+	}
+	for i := range next.Services {
+		s := &next.Services[i]
+		other := site.OtherOf(s)
+		if was := sharedNamed(in.shared, s.Name); other == "" || was != nil && was.peer == other {
+			continue
+		}
+		if s.Home != "" || slices.ContainsFunc(b.cfg.Sites.Visit(other).Told.Blocks, func(k site.Block) bool { return k.Service == s.Name && k.Held }) {
+			return elsewhere(s.Name, other)
+		}
+	}
+	return nil
+}
+
+// blockCheck is what the other site finds in blocks that are about to be applied.
+type blockCheck struct{ Problems, Warnings []spec.Problem }
+
+// checkThere asks the other sites whether they could run the changed services. A site that does
+// not answer gives a warning only: the loss of a line never stops the work of this one.
+func (b specs) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
+	bySite := map[string][]site.Block{}
+	for _, name := range changed {
+		if other := site.OtherOf(next.Service(name)); other != "" {
+			bySite[other] = append(bySite[other], site.Block{Service: name, Text: blockOf(text, name), Held: true, Term: math.MaxUint64})
+		}
+	}
+	for _, other := range slices.Sorted(maps.Keys(bySite)) {
+		tellStep(p, "asking %s whether it can run what is new", other)
+		var found blockCheck
+		if err := b.callOne(ctx, other, callCheckBlocks, bySite[other], &found); err != nil {
+			found.Warnings = []spec.Problem{{Service: bySite[other][0].Service, Where: "remote " + strconv.Quote(other), What: fmt.Sprintf("%s has not checked this: %v", other, err),
+				Remedy: "it copies the change when it is heard again: hanode site status"}}
+		}
+		all.Problems, all.Warnings = append(all.Problems, found.Problems...), append(all.Warnings, found.Warnings...)
+	}
+	return all
+}
+
+// checkBlocks answers checkThere.
+func (b specs) checkBlocks(ctx context.Context, from site.Caller, blocks []site.Block) (out blockCheck, _ error) {
+	in := b.inForce()
+	text, names, err := in.withBlocks(from.Site, blocks)
+	var next *cluster.Spec
+	if err == nil {
+		next, err = in.parseCopy(text)
+	}
+	if err != nil && len(blocks) > 0 {
+		out.Problems = []spec.Problem{{Service: blocks[0].Service, Where: "remote " + strconv.Quote(in.site), What: err.Error(), Remedy: "change this service, or the spec of " + in.site}}
+		return out, nil
+	}
+	compiled, err := next.Encode()
+	if err != nil {
+		return out, err
+	}
+	found, warnings := b.validateEverywhere(ctx, next, compiled, names, nil)
+	for _, f := range found {
+		// A node may be down. In a network that spans both sites, the holder answers at the address.
+		if f.Where == "node" || strings.Contains(f.What, "is in use already") {
+			warnings = append(warnings, f)
+			continue
+		}
+		if strings.HasPrefix(f.Where, "vip") {
+			f.Remedy += fmt.Sprintf("; an address of one site needs sites = [%q]", from.Site)
+		}
+		out.Problems = append(out.Problems, f)
+	}
+	out.Warnings = warnings
+	return out, nil
+}
+
+// withBlocks is this site's spec with the blocks that another site holds, and the services that change.
+// A block whose name is taken here is left out, and named in the error.
+func (in *inForce) withBlocks(from string, blocks []site.Block) (text string, changed []string, taken error) {
+	text = in.source
+	for _, k := range blocks {
+		here := sharedNamed(in.shared, k.Service)
+		switch known := in.spec != nil && in.spec.Service(k.Service) != nil; {
+		case !k.Held:
+		case known && (here == nil || here.peer != from):
+			taken = fmt.Errorf("%s has a service %s of its own", in.site, k.Service)
+		case known && (here.State != api.SiteAway || k.Term < here.Term): // one of the two has yet to hear of a move
+		case !known || !strings.Contains(text, k.Text):
+			text, changed = withBlock(text, k.Service, k.Text), append(changed, k.Service)
+		}
+	}
+	return text, changed, taken
+}
+
+func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
+	next, ds := in.parse("spec", text)
+	if len(ds) > 0 {
+		return nil, fmt.Errorf("it does not fit into the spec of %s: %s: %s", in.site, ds[0].Where, ds[0].What)
+	}
+	return next, nil
+}
+
+// copyBlocks makes the services that another site holds what that site says. Every node does it;
+// the log takes the first.
+func (b specs) copyBlocks(ctx context.Context, v *site.Visit) error {
+	in := b.inForce()
+	text, copied, taken := in.withBlocks(v.Site, v.Told.Blocks)
+	var gone []string
+	for _, s := range in.shared {
+		if s.State == api.SiteAway && s.peer == v.Site && !slices.ContainsFunc(v.Told.Blocks, func(k site.Block) bool { return k.Service == s.Name }) {
+			text, gone = withBlock(text, s.Name, ""), append(gone, s.Name)
+		}
+	}
+	if text == in.source {
+		return taken
+	}
+	next, err := in.parseCopy(text)
+	if err != nil {
+		return err
+	}
+	compiled, err := next.Encode()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	why := fmt.Sprintf("it follows version %d of %s for %s", v.Told.Spec, v.Site, strings.Join(slices.Concat(copied, gone), ", "))
+	o, err := b.m.Commit(ctx, &state.Command{Who: "site " + v.Site, Reason: why,
+		SpecApply: &state.SpecApply{Base: in.version, Source: []byte(text), Compiled: compiled, Remove: gone, Away: copied},
+		Decision:  &state.Decision{Kind: "apply", OrderedBy: "policy", Outcome: "done", Sentence: fmt.Sprintf("spec version %d: %s", in.version+1, why)}})
+	if err != nil || o.Version <= in.version {
+		return cmp.Or(err, o.Err())
+	}
+	b.cfg.News.Wait(ctx, func() bool { return b.cfg.News.Reached(o.Index) })
+	return taken
+}
+
+// CopySpecs follows the specs of other sites until ctx ends, and reports how each attempt went.
+func (b specs) CopySpecs(ctx context.Context, report func(site string, err error)) {
+	for {
+		changed := b.cfg.Sites.Changed()
+		var again <-chan time.Time
+		for _, v := range b.cfg.Sites.Visits() {
+			if len(v.Connected) == 0 || !member.Ask(b.m, (*decide.Core).Joined) || len(b.cfg.Sites.GuestsFrom(v.Site)) == 0 {
+				continue
+			}
+			err := b.copyBlocks(ctx, &v)
+			if report(v.Site, err); err != nil {
+				changed, again = nil, time.After(copyAgain) // a refused command is news of the log too
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-again:
+		}
+	}
+}

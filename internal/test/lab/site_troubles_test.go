@@ -1,0 +1,128 @@
+package lab
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// TestOrdersBetweenSitesInTrouble gives the orders of docs/sites.md when something is wrong.
+func TestOrdersBetweenSitesInTrouble(t *testing.T) {
+	if os.Getenv("HANODE_SITE_TROUBLES") == "" {
+		t.Skip("it takes some minutes: set HANODE_SITE_TROUBLES=1")
+	}
+	for name, troubles := range map[string][]func(*office){
+		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
+		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := twoOffices(t)
+			o.linksAndShares()
+			for _, trouble := range troubles {
+				trouble(o)
+			}
+		})
+	}
+}
+
+// hooks gives db a hook that runs a line of the shell.
+func (o *office) hooks(at, script string) {
+	o.Helper()
+	o.types(nodeA, changedSpec(fmt.Sprintf(`/^service "db"/a hook %q {\nat = %[1]q\nexec = ["/bin/sh", "-c", %q]\ntimeout = "60s"\n}`, at, script)))
+	o.followed()
+}
+
+// cutDuringAMove cuts the line while the service stops, so that its last write cannot reach lyon.
+func (o *office) cutDuringAMove() {
+	o.hooks("before-stop", "touch /root/stopping; while [ -e /root/hold ]; do sleep 0.1; done; echo final > /srv/db/final; true")
+	o.types(nodeA, "touch hold; rm -f stopping; hanode site switchover db > moved 2>&1 < /dev/null &")
+	o.sees(nodeA, "ls", "stopping", siteWait)
+	o.tells(nodeB, "hanode site switchover db", api.ExitRefused, "on its way to lyon already")
+	o.cutsLine(true)
+	o.types(nodeA, "rm hold")
+	o.Log(o.sees(nodeA, "cat moved", "paris keeps the service", siteWait))
+	o.servedAt(nodeA, "final")
+	o.Log(o.types(nodeA, "hanode explain db"))
+	o.tells(nodeA, "hanode site switchover db", api.ExitRefused, "lyon does not answer")
+	o.tells(nodeA, changedSpec("s/30s/45s/"), api.ExitDone, "lyon has not checked this")
+	o.sees(lyon, "hanode alarm list", "site-lost", siteWait)
+	o.sees(nodeA, "hanode alarm list", "site-silent", siteWait)
+	o.cutsLine(false)
+	o.sees(lyon, "hanode spec show", "45s", siteWait)
+	o.followed()
+}
+
+func (o *office) failsAtLyon() {
+	o.hooks("before-start", "test ! -e /root/broken")
+	o.types(lyon, "touch broken")
+	o.tells(nodeB, "hanode site switchover db", api.ExitFailed, "db is at lyon now, and does not run there")
+	o.types(lyon, "hanode site failback db && rm broken")
+	o.servedAt(nodeA, "final")
+	o.followed()
+}
+
+func (o *office) movesAStoppedService() {
+	o.types(nodeA, "hanode service stop db")
+	o.types(nodeA, "hanode site switchover db")
+	o.servedAt(lyon, "final")
+	o.tells(lyon, "hanode site failback db", api.ExitRefused, "the service is stopped at its site")
+	o.types(nodeA, "hanode service start db && hanode site failback db")
+}
+
+// movesAll shares a service of lyon too.
+func (o *office) movesAll() {
+	o.types(lyon, `printf 'service "mail" {\nnodes = ["c"]\nvolume "data" { path = "/srv/mail" }\nremote "paris" {}\n}\n' > mail.hcl && hanode apply mail.hcl`)
+	o.types(lyon, "hanode wait mail --for active && echo letter > /srv/mail/box")
+	o.sees(nodeA, "hanode status", "away (lyon)", siteWait)
+	for _, x := range []struct{ order, holders string }{{"switchover --all --to paris", "paris paris"}, {"switchover --all --to lyon", "lyon lyon"}, {"failback --all", "paris lyon"}} {
+		o.followed()
+		o.Log(o.types(nodeB, "hanode site "+x.order+" --plan"), o.types(nodeB, "hanode site "+x.order))
+		if s := o.sites(lyon).Services; len(s) != 2 || s[0].Holder+" "+s[1].Holder != x.holders {
+			o.Errorf("after %s: %+v", x.order, s)
+		}
+	}
+	o.tells(lyon, "cat /srv/mail/box", 0, "letter")
+}
+
+func (o *office) slowLine() {
+	o.types(nodeA, changedSpec(`/max_lag/a max_rate = "128KiB"`))
+	o.followed()
+	o.types(nodeA, "for i in $(seq 600); do head -c 100000 /dev/urandom >> /srv/db/big; sleep 0.1; done > /dev/null 2>&1 < /dev/null &")
+	o.Log(o.sees(nodeA, "hanode site status", "the line is too slow", siteWait))
+	o.tells(nodeA, "hanode site switchover db", api.ExitRefused, "KiB/s are written, and it carries")
+	o.servedAt(nodeA, "first")
+}
+
+// falseDeclaration lets both sites serve. paris stops at the first contact.
+func (o *office) falseDeclaration() {
+	o.cutsLine(true)
+	o.types(lyon, "hanode site failover db --i-have-verified-off=paris")
+	o.writes(nodeA, "ours")
+	o.writes(lyon, "theirs")
+	o.cutsLine(false)
+	o.Log(o.sees(nodeA, "hanode status", "away (lyon)", siteWait))
+	o.sees(nodeA, "hanode site status", "set aside on a", siteWait)
+	o.sees(nodeA, "grep -c theirs /srv/db/theirs", "1", siteWait)
+	o.Log(o.types(nodeA, "hanode explain db"))
+}
+
+// buildsParisAnew empties the machines of paris while lyon holds db. Node b joins after the link.
+func (o *office) buildsParisAnew() {
+	o.switchesOff(nodeA, nodeB, witnessHost)
+	for _, h := range []string{nodeA, nodeB, witnessHost} {
+		for _, dir := range []string{"/var/lib/hanode", "/var/lib/hanode-witness"} {
+			must(o.T, os.RemoveAll(o.at(h, dir)))
+		}
+		o.on(h)
+	}
+	o.types(lyon, "hanode site remove paris")
+	o.types(nodeA, initParis)
+	o.opens("Link two sites").rest()
+	o.opens("Joining without ssh").rest()
+	o.until("b is linked", siteWait, func() bool { return len(o.sites(lyon).Copies) == 2 })
+	o.followed()
+	o.types(nodeA, "hanode site failback db")
+	o.servedAt(nodeA, "first", "theirs")
+}
