@@ -118,6 +118,9 @@ func (b *desk) volumesOf(out *api.Service, s Service) {
 		one := api.Volume{Name: v.Name, Path: v.Path, Mode: v.Mode, Copies: copies}
 		if i < len(st.Volumes) && st.Volumes[i].Mode != "" {
 			one.Mode = st.Volumes[i].Mode // a change counts from the next grant on
+			if out.Active == d.self {
+				one.AckTimes = tookOf(st.Volumes[i].Acks)
+			}
 		}
 		if i == 0 { // the volumes of a service share a journal, and the first has what was set aside
 			one.SetAside = b.setAside(&d, st.Aside)
@@ -191,6 +194,7 @@ func position(p cluster.Position) api.Position {
 func (b *desk) otherVolumes(ctx context.Context, st *api.Status) (others map[string]*api.Status) {
 	self := b.self
 	others = b.askOthers(ctx, st)
+	addLinksOfOthers(st, others)
 	for i := range st.Services {
 		s := &st.Services[i]
 		of := func(node string) *api.Service {
@@ -217,6 +221,9 @@ func (b *desk) otherVolumes(ctx context.Context, st *api.Status) (others map[str
 		if o := of(s.Active); o != nil && s.Active != self && len(o.Volumes)+len(o.Regions) > 0 {
 			s.Volumes, s.Regions, s.Position, s.LagBytes, s.Suspensions = o.Volumes, o.Regions, o.Position, o.LagBytes, o.Suspensions
 		}
+		if o := of(s.Active); o != nil && o.Epoch == s.Epoch {
+			s.LeaseRemainingMs = o.LeaseRemainingMs
+		}
 		for v := range s.Volumes {
 			s.Volumes[v].SetAside = aside[s.Volumes[v].Name]
 			for k := range s.Volumes[v].Copies {
@@ -231,6 +238,19 @@ func (b *desk) otherVolumes(ctx context.Context, st *api.Status) (others map[str
 		}
 	}
 	return others
+}
+
+// addLinksOfOthers adds the links that only the other nodes can see.
+func addLinksOfOthers(st *api.Status, others map[string]*api.Status) {
+	for name, other := range others {
+		reaches := map[string]api.List[api.Link]{}
+		for _, m := range other.Members {
+			if len(m.Links) > 0 {
+				reaches[m.Name] = m.Links
+			}
+		}
+		st.Member(name).Reaches = reaches
+	}
 }
 
 // askOthers asks every node that is heard for what it knows by itself.
