@@ -36,7 +36,7 @@ func TestTheConsoleListensOnlyWhereNobodyCanReadAlong(t *testing.T) {
 func TestTheCommandsOfTheConsoleExist(t *testing.T) {
 	e := newWorld(t).env(strings.NewReader(""), nil, nil)
 	for _, line := range web.Commands() {
-		args := strings.Split(strings.ReplaceAll(line, "'a b'", "a"), " ")[1:]
+		args := strings.Fields(line)[1:]
 		cmd, rest, err := commands(e).Find(args)
 		if err == nil {
 			err = cmd.ParseFlags(rest)

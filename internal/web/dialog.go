@@ -1,7 +1,9 @@
 package web
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -22,31 +24,75 @@ type button struct {
 	Href  string // of its dialog
 	Why   string // it cannot be pressed; "": it can
 	Loses bool
+	Key   string
 }
+
+// Named is the button with its subject in sight, for where several alike stand together.
+func (b button) Named() button {
+	b.Verb, b.About = words(b.Verb, b.About), ""
+	return b
+}
+
+// orderKeys are the capital letters that open a dialog.
+var orderKeys = map[string]string{"switchover": "S", "failback": "B", "pause": "P", "drain": "D", "restart": "R", "clear": "C", "ack": "A"}
 
 // button makes one; args are the fields of its form and their values.
 func (v *view) button(name string, args ...string) button {
 	d := deeds[name]
 	q := url.Values{"do": {name}}
-	about := ""
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i+1] != "" {
 			q.Set(args[i], args[i+1])
-			about = args[i+1]
 		}
 	}
-	return button{Verb: d.Verb, About: about, Href: "/c/" + url.PathEscape(v.Key) + "/order?" + q.Encode(), Why: v.mayNot(d), Loses: d.Loses}
+	d.Marks &^= typed // the dialog has room to say that a newer login is needed
+	return button{Verb: d.Verb, About: about(q), Href: v.dialogOf(q), Why: v.mayNot(d), Loses: d.is(loses), Key: orderKeys[name]}
+}
+
+// Button is button for templates.
+func (v *view) Button(name string, args ...string) button { return v.button(name, args...) }
+
+func (v *view) dialogOf(form url.Values) string {
+	return "/c/" + url.PathEscape(v.Key) + "/order?" + form.Encode()
+}
+
+// subject is the one name that an order is about.
+func subject(form url.Values) string {
+	return cmp.Or(form.Get("service"), form.Get("member"), form.Get("site"), form.Get("code"), form.Get("back"))
+}
+
+// about is the subject with what narrows it: "db/sql", "db on b".
+func about(form url.Values) string {
+	text := subject(form)
+	if part := cmp.Or(form.Get("check"), form.Get("set")); part != "" {
+		text += "/" + part
+	}
+	if node := form.Get("node"); node != "" {
+		text += " on " + node
+	}
+	return text
+}
+
+// titleOf names an order: "Drain b", "Avoid a node: db on b".
+func titleOf(d deed, form url.Values) string {
+	if what := about(form); strings.Count(d.Verb, " ") > 1 && what != "" && !form.Has("back") {
+		return d.Verb + ": " + what
+	}
+	return words(d.Verb, about(form))
 }
 
 // mayNot is why the visitor cannot give an order now; "": it can be given.
 func (v *view) mayNot(d deed) string {
-	if v.Why != "" {
+	needs := "operate"
+	if d.is(admin) {
+		needs = "admin"
+	}
+	switch {
+	case v.Why != "":
 		return v.Why
-	}
-	if slices.Index(api.RemoteRoles, v.role) < slices.Index(api.RemoteRoles, d.Role) {
-		return fmt.Sprintf("%s has the role %s, and this needs %s", v.user(), v.role, d.Role)
-	}
-	if d.Typed && !v.fresh {
+	case slices.Index(api.RemoteRoles, v.role) < slices.Index(api.RemoteRoles, needs):
+		return fmt.Sprintf("%s has the role %s, and this needs %s", v.user(), v.role, needs)
+	case d.is(typed) && !v.fresh:
 		return "this needs a login that is not older than " + ui.Span(freshFor) + ": " + loginCommand
 	}
 	return ""
@@ -63,116 +109,192 @@ func (v *view) user() string {
 }
 
 // MayNot is why the visitor can order nothing here, for a page to say it once.
-func (v *view) MayNot() string { return v.mayNot(deed{Role: "operate"}) }
+func (v *view) MayNot() string { return v.mayNot(deed{}) }
 
 // askPage is the dialog before an order.
 type askPage struct {
-	Do       string
-	Verb     string
-	About    string
-	Loses    bool
-	Fields   []field
-	Command  string
-	Plan     []ui.Piece
-	Gap      string // how long clients would wait, in large letters
-	Base     uint64
-	Why      string // it cannot be given
-	Type     string // what has to be typed
-	Refused  *api.Error
-	Choices  []choice // of what the person may still decide
-	Problems []ui.Piece
+	Title, Verb string
+	Loses       bool
+	Hidden      url.Values
+	Choices     []choice // what the person may still decide
+	Type        []string // what has to be typed
+	Command     string
+	Plan        []ui.Piece
+	Gap, Risk   string // in large letters: how long clients would wait, and what may be lost
+	Refused     *api.Error
+	Diffs       []titledDiff
+	Newer       uint64 // the version of the spec that somebody else has applied meanwhile
 }
 
-type field struct{ Name, Value string }
-
+// choice is a list to choose from or, without Values, a point in time.
 type choice struct {
 	Name, Label, Chosen string
 	Values              []string
 }
 
+// deedOf finds the order of a form, and the fields that it takes.
+func deedOf(sent url.Values) (d deed, form url.Values, ok bool) {
+	d, ok = deeds[sent.Get("do")]
+	if form = d.fields(sent); form.Has("remove") {
+		d.Marks |= loses | typed
+	}
+	return d, form, ok
+}
+
+// toType is what a person types before one of the worst orders, as in a terminal.
+func (v *view) toType(d deed, form url.Values) []string {
+	switch {
+	case !d.is(typed):
+		return nil
+	case form.Has("remove"):
+		return form["remove"]
+	}
+	out := []string{cmp.Or(subject(form), v.Name)}
+	for _, name := range form["off"] {
+		out = append(out, name+" is off")
+	}
+	return out
+}
+
 // askOrder shows what an order would do. It changes nothing.
 func (s *Server) askOrder(w http.ResponseWriter, r *http.Request) {
+	if q := r.URL.Query(); q.Get("do") != "apply" { // a link must not bring a spec with it
+		s.plan(w, r, q)
+		return
+	}
+	s.missing(w, r, "There is no such order.")
+}
+
+// planTime bounds the wait for a plan: that of a spec asks every node.
+const planTime = 30 * time.Second
+
+// plan shows the dialog of an order with its plan.
+func (s *Server) plan(w http.ResponseWriter, r *http.Request, sent url.Values) {
 	v := s.view(w, r, "now")
 	if v == nil {
 		return
 	}
-	form := r.URL.Query()
-	name := form.Get("do")
-	d, ok := deeds[name]
-	if !ok || name == "apply" {
+	d, form, ok := deedOf(sent)
+	if !ok {
 		s.missing(w, r, "There is no such order.")
 		return
 	}
-	if name == "pause" && form.Get("for") == "" {
-		form.Set("for", "1h")
-	}
-	s.plan(w, r, v, name, d, form)
-}
-
-// plan shows the dialog of an order with its plan.
-func (s *Server) plan(w http.ResponseWriter, r *http.Request, v *view, name string, d deed, form url.Values) {
-	p := askPage{Do: name, Verb: d.Verb, Loses: d.Loses, Command: v.feed.Command + " " + d.Command(form), Why: v.mayNot(d), Choices: v.choices(name, form)}
-	for k, values := range form {
-		chosen := slices.ContainsFunc(p.Choices, func(c choice) bool { return c.Name == k })
-		for _, value := range values {
-			if !chosen && k != "do" && k != "base" && k != "reason" {
-				p.Fields = append(p.Fields, field{k, value})
-			}
-			if k == "service" || k == "member" || k == "code" {
-				p.About = value
-			}
+	form.Del("off") // the plan says who has to be off
+	p := askPage{Verb: words(d.Verb, form.Get("back")), Loses: d.is(loses), Choices: v.choices(d, form), Hidden: form}
+	ctx, cancel := context.WithTimeout(r.Context(), planTime)
+	defer cancel()
+	if why := v.mayNot(d); why != "" {
+		p.Refused = &api.Error{What: why}
+	} else if !d.is(unplanned) {
+		form.Set("seen", decimal(v.feed.lastEvent()))
+		p.take(d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(v.user(), v.role), order: api.Order{Plan: true}, progress: func(api.Step) {}}, s.cfg.Zone))
+		if form.Has("version") {
+			p.compareSpecs(ctx, v.feed, form)
 		}
 	}
-	if d.Typed {
-		p.Type = p.About
-	}
-	slices.SortFunc(p.Fields, func(a, b field) int { return strings.Compare(a.Name+a.Value, b.Name+b.Value) })
-	if p.Why == "" && !d.Unplanned {
-		ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
-		defer cancel()
-		out, err := d.Do(ctx, v.feed.As(v.user(), v.role), api.Order{Plan: true}, form, func(api.Step) {})
-		switch {
-		case err != nil:
-			p.Refused = api.AsError(err)
-			p.Problems = ui.On(ui.Options{}, func(w io.Writer, o ui.Options) { ui.Problems(w, p.Refused.Problems, o) }).Pieces
-		case out.Plan != nil:
-			p.Base = out.Plan.Base
-			p.Plan = ui.On(v.opts, func(w io.Writer, o ui.Options) { ui.Plan(w, out.Plan, "", o) }).Pieces
-			if out.Plan.OutageMs > 0 {
-				p.Gap = "~" + ui.Span(out.Plan.OutageMs.D())
-			}
-		default: // there is nothing to plan: "b leads already"
-			p.Refused = &api.Error{What: out.Text}
-		}
+	p.Title, p.Type, p.Command = titleOf(d, form), v.toType(d, form), v.feed.Command+" "+d.command(form)
+	for _, c := range p.Choices {
+		p.Hidden.Del(c.Name)
 	}
 	v.still()
-	v.Title = d.Verb + " " + p.About + " · " + v.Name
+	v.Title = p.Title + " · " + v.Name
 	s.show(w, http.StatusOK, v, "ask", p)
 }
 
-// choices are what a person may decide in the dialog: where to, and how long.
-func (v *view) choices(name string, form url.Values) []choice {
-	switch name {
-	case "pause":
-		return []choice{{Name: "for", Label: "For", Chosen: form.Get("for"), Values: pauseFor}}
-	case "switchover":
-		sv := (*api.Service)(nil)
-		if v.Sight.Status != nil {
-			sv = v.Sight.Status.Service(form.Get("service"))
-		}
-		if sv == nil || len(sv.Nodes) < 3 {
-			return nil
-		}
-		c := choice{Name: "to", Label: "To", Chosen: form.Get("to")}
-		for _, n := range sv.Nodes {
-			if n != sv.Active {
-				c.Values = append(c.Values, n)
+// take puts the cluster's plan, or its refusal, into the dialog.
+func (p *askPage) take(out *result, err error) {
+	switch {
+	case err != nil:
+		p.Refused = api.AsError(err)
+		p.Plan = problems(p.Refused.Problems)
+		return
+	case out.Pieces != nil:
+		p.Plan = out.Pieces
+		return
+	case out.Plan == nil: // there is nothing to do: "b leads already"
+		p.Refused = &api.Error{What: out.Text}
+		return
+	}
+	plan := out.Plan
+	if plan.Base != 0 { // the cluster guards this order itself
+		p.Hidden.Set("base", decimal(plan.Base))
+		p.Hidden.Del("seen")
+	}
+	p.Hidden["off"] = plan.VerifiedOff
+	if risk, err := json.Marshal(plan.Risk); err == nil {
+		p.Hidden.Set("risk", string(risk))
+	}
+	if plan.OutageMs > 0 {
+		p.Gap = "~" + ui.Span(plan.OutageMs.D())
+	}
+	for _, piece := range pieces(func(w io.Writer, o ui.Options) { ui.Plan(w, plan, "", o) }) {
+		if t := piece.Table; t != nil && t.Head[0] == "STEP" {
+			for i, step := range plan.Steps {
+				t.Rows[i][1].Text = ui.Clean(step.Text) // a terminal cuts it short
 			}
 		}
-		if c.Chosen == "" {
-			c.Chosen = sv.Standby
+		if piece.Label == "At risk:" && !plan.Risk.None() {
+			p.Risk = piece.Text
+			continue
 		}
-		return []choice{c}
+		p.Plan = append(p.Plan, piece)
+	}
+}
+
+// problems words the faults of a spec, without the lines of source that need a terminal's columns.
+func problems(all []api.Diagnostic) []ui.Piece {
+	all = slices.Clone(all)
+	for i := range all {
+		all[i].Source = ""
+	}
+	return pieces(func(w io.Writer, o ui.Options) { ui.Problems(w, all, o) })
+}
+
+// choices are what a person may decide in the dialog: where, when, and how long. The form gets
+// their defaults.
+func (v *view) choices(d deed, form url.Values) (out []choice) {
+	offer := func(name, label, usual string, values []string) {
+		if !strings.Contains(d.Shell, "{"+name+"}") {
+			return
+		}
+		if !form.Has(name) || values != nil && !slices.Contains(values, form.Get(name)) {
+			form.Set(name, usual)
+		}
+		out = append(out, choice{name, label, form.Get(name), values})
+	}
+	if st := v.Sight.Status; st != nil && st.Service(form.Get("service")) != nil {
+		sv := st.Service(form.Get("service"))
+		others := slices.DeleteFunc(slices.Clone(sv.Nodes), func(n string) bool { return n == sv.Active })
+		switch {
+		case len(others) == 0:
+		case form.Get("do") == "avoid":
+			offer("node", "Node", others[0], sv.Nodes)
+		case form.Get("do") == "force":
+			heard := slices.IndexFunc(sv.Nodes, func(n string) bool { return st.Member(n) != nil && st.Member(n).State == api.MemberUp })
+			offer("to", "To", sv.Nodes[max(0, heard)], sv.Nodes)
+		case len(others) > 1:
+			offer("to", "To", cmp.Or(sv.Standby, others[0]), others)
+		}
+	}
+	soon := time.Now().In(v.opts.Zone).Add(2 * time.Hour).Truncate(time.Hour)
+	offer("at", "At ("+soon.Format("MST")+")", soon.Format(formTime), nil)
+	offer("for", "For", "1h", []string{"15m", "1h", "4h", "24h"})
+	return out
+}
+
+// refusal is why the console does not pass an order on; nil: it does.
+func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
+	if why := v.mayNot(d); why != "" {
+		return api.Denied(why, "")
+	}
+	for i, want := range v.toType(d, form) {
+		if got := sent["typed"]; i >= len(got) || strings.TrimSpace(got[i]) != want {
+			return api.Refusal("nothing was done", fmt.Sprintf("%q was to be typed, and was not", want), "")
+		}
+	}
+	// Plans of force and of volumes name no state for the cluster to compare.
+	if sent.Has("seen") && number(sent.Get("seen")) != v.feed.lastEvent() {
+		return api.Refusal("nothing was done", "something has happened in "+v.Name+" since this plan was made", "")
 	}
 	return nil
 }
@@ -180,53 +302,58 @@ func (v *view) choices(name string, form url.Values) []choice {
 // giveOrder gives it, on the state that the person has seen.
 func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 	v := s.view(w, r, "now")
-	if v == nil {
+	if v == nil || !wholeForm(w, r) {
 		return
 	}
-	if err := r.ParseForm(); err != nil {
-		http.Error(w, "This form did not arrive whole.", http.StatusBadRequest)
-		return
-	}
-	form := r.PostForm
-	d, ok := deeds[form.Get("do")]
+	d, form, ok := deedOf(r.PostForm)
 	if !ok {
 		s.missing(w, r, "There is no such order.")
 		return
 	}
-	if why := v.mayNot(d); why != "" {
-		s.cfg.Log.Warn("order refused", "who", v.user(), "cluster", v.Name, "command", d.Command(form), "why", why)
-		v.Title = "Refused"
-		s.show(w, http.StatusForbidden, v, "refused", api.Denied(why, ""))
-		return
+	o := api.Order{Reason: r.PostForm.Get("reason"), Base: number(r.PostForm.Get("base"))}
+	one := running{Title: titleOf(d, form), Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.command(form)}
+	if !form.Has("text") { // the editor is still open behind the dialog
+		one.Again = v.dialogOf(form)
 	}
-	if d.Typed && form.Get("typed") != form.Get("member") {
-		s.show(w, http.StatusForbidden, v, "refused", api.Refusal("nothing was done", fmt.Sprintf("%q was to be typed, and was not", form.Get("member")), ""))
-		return
-	}
-	o := api.Order{Reason: form.Get("reason"), Base: number(form.Get("base"))}
-	one := running{Title: words(d.Verb, form.Get("service"), form.Get("member"), form.Get("code")), Who: v.user(), Reason: o.Reason, Command: v.feed.Command + " " + d.Command(form)}
-	as := v.feed.As(v.user(), v.role)
-	no, err := v.feed.orders.give(one, func(ctx context.Context, p api.Progress) (*api.Outcome, error) { return d.Do(ctx, as, o, form, p) }, func(r running) {
-		args := []any{"who", r.Who, "cluster", v.Name, "command", r.Command, "reason", r.Reason, "took", r.Ended.Sub(r.Began).Round(time.Millisecond).String()}
-		if r.Failed != nil {
-			s.cfg.Log.Warn("order not carried out", append(args, "why", r.Failed.Error())...)
+	audit := s.cfg.Log.With("who", one.Who, "cluster", v.Name, "command", one.Command, "reason", one.Reason)
+	if one.Failed = v.refusal(d, form, r.PostForm); one.Failed == nil {
+		no, err := v.feed.orders.give(one, func(ctx context.Context, p api.Progress) (*result, error) {
+			defer v.feed.forget()
+			return d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(one.Who, v.role), order: o, progress: p}, s.cfg.Zone)
+		}, func(r running) {
+			took := r.Ended.Sub(r.Began).Round(time.Millisecond).String()
+			if r.Failed != nil {
+				audit.Warn("order not carried out", "took", took, "why", r.Failed.Error())
+				return
+			}
+			audit.Info("order carried out", "took", took, "decision", r.Outcome.Decision)
+		})
+		if one.Failed = api.AsError(err); err == nil {
+			http.Redirect(w, r, "/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
 			return
 		}
-		s.cfg.Log.Info("order carried out", append(args, "decision", r.Outcome.Decision)...)
-	})
-	if err != nil {
-		s.show(w, http.StatusConflict, v, "refused", api.AsError(err))
-		return
 	}
-	http.Redirect(w, r, "/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
+	audit.Warn("order refused", "why", one.Failed.Error())
+	one.Ended = time.Now()
+	s.show(w, http.StatusForbidden, v, "order", orderPage{running: &one})
+}
+
+// wholeForm reads a form, or tells the browser that it cannot be read.
+func wholeForm(w http.ResponseWriter, r *http.Request) bool {
+	err := r.ParseForm()
+	if err != nil {
+		http.Error(w, "This form did not arrive whole, or is larger than "+ui.Size(maxForm)+".", http.StatusBadRequest)
+	}
+	return err == nil
 }
 
 type orderPage struct {
 	*running
-	Lines []string // its steps
-	End   []ui.Piece
-	Next  []string
-	For   string
+	Lines   []string // its steps
+	End     []ui.Piece
+	For     string
+	Picture *picture
+	Back    button // takes a spec back
 }
 
 // order shows an order that was given: its steps as they happen, and its end.
@@ -245,15 +372,20 @@ func (s *Server) order(w http.ResponseWriter, r *http.Request) {
 	for _, st := range one.Steps {
 		p.Lines = append(p.Lines, strings.TrimSpace(ui.Step(st, ui.Options{})))
 	}
-	switch {
+	switch out := one.Outcome; {
 	case one.Failed != nil:
-		p.End = ui.On(v.opts, func(w io.Writer, o ui.Options) { ui.Problems(w, one.Failed.Problems, o) }).Pieces
-	case one.Outcome != nil:
-		p.End = ui.On(v.opts, func(w io.Writer, o ui.Options) {
-			ui.Outcome(w, one.Outcome, o)
-			ui.Problems(w, one.Outcome.Problems, o)
-		}).Pieces
-		p.Next = one.Outcome.Next
+		p.End = problems(one.Failed.Problems)
+	case out == nil:
+	case out.Pieces != nil:
+		p.End = out.Pieces
+	default:
+		p.End = append(pieces(func(w io.Writer, o ui.Options) { ui.Outcome(w, out.Outcome, o) }), problems(out.Problems)...)
+		if out.To != "" {
+			p.Picture = v.pictureOf(r.Context(), out.Decision)
+		}
+		if out.Spec > 1 && out.Decision != "" {
+			p.Back = v.revertButton(out.Spec-1, out.Spec)
+		}
 	}
 	s.show(w, http.StatusOK, v, "order", p)
 }

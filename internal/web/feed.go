@@ -1,8 +1,8 @@
 package web
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -24,48 +24,51 @@ type Cluster struct {
 
 // How a feed asks.
 const (
-	lively    = time.Second            // between two questions while somebody looks
-	atOnce    = 250 * time.Millisecond // ... and when something has just happened
-	calm      = 5 * time.Second        // ... and while nobody does
-	lookedFor = 5 * time.Second        // somebody looks who has asked so recently
-	patience  = 3 * time.Second        // with one answer; a status that is older than this is old
-	maxEvents = 10000                  // that are kept of a cluster
-	maxAsked  = 200                    // other answers that are kept
+	lively    = time.Second             // between two questions while somebody looks
+	atOnce    = 250 * time.Millisecond  // ... and when something has just happened
+	calm      = 5 * time.Second         // ... and while nobody does
+	lookedFor = 5 * time.Second         // somebody looks who has asked so recently
+	patience  = 3 * time.Second         // with one answer
+	oldAfter  = 2500 * time.Millisecond // a status is old then, so that pages say so within 3 s
+	maxEvents = 10000                   // that are kept of a cluster
+	maxAsked  = 200                     // other answers that are kept
 )
 
 // feed has what a cluster has said last. All browsers share it.
 type feed struct {
 	Cluster
-	orders orders
+	orders  orders
+	history history
 
-	mu      sync.Mutex
-	status  *api.Status
-	got     time.Time // when that came
-	failed  *api.Error
-	events  []api.Event // the oldest first
-	looked  time.Time
-	wake    chan struct{} // holds one when somebody looks who did not before, or when something has happened
-	news    chan struct{} // closed when there is something new
-	answers map[string]*answer
-	work    sync.WaitGroup // questions that are asked in the background
+	mu       sync.Mutex
+	status   *api.Status
+	got      time.Time // when that came
+	failed   *api.Error
+	events   []api.Event // the oldest first
+	looked   time.Time
+	wake     chan struct{} // holds one when somebody looks who did not before, or when something has happened
+	news     chan struct{} // closed when there is something new
+	answers  map[string]*answer
+	unfollow func()         // ends the present stream of events
+	work     sync.WaitGroup // questions that are asked in the background
 }
 
 func newFeed(c Cluster) *feed {
-	return &feed{Cluster: c, wake: make(chan struct{}, 1), news: make(chan struct{}), answers: map[string]*answer{}}
+	return &feed{Cluster: c, wake: make(chan struct{}, 1), news: make(chan struct{}), answers: map[string]*answer{}, unfollow: func() {}}
 }
 
 // run asks until ctx ends.
 func (f *feed) run(ctx context.Context) {
 	f.work.Go(func() { f.follow(ctx) })
 	for ctx.Err() == nil {
+		asked := time.Now()
 		f.poll(ctx)
 		pause := calm
 		if f.isLookedAt() {
 			pause = lively
 		}
-		asked := time.Now()
 		select {
-		case <-time.After(pause):
+		case <-time.After(max(atOnce, pause-time.Since(asked))):
 		case <-f.wake:
 			time.Sleep(atOnce - time.Since(asked)) // much may happen at once
 		case <-ctx.Done():
@@ -85,10 +88,17 @@ func (f *feed) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	st, err := f.As("", "").Status(ctx, api.StatusQuery{})
+	if err == nil {
+		f.history.recordStatus(time.Now(), st)
+		if hasSites(st) {
+			f.work.Go(func() { _, _ = f.sites(context.WithoutCancel(ctx)) }) // for the plot; pages tell the error
+		}
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err != nil {
 		f.failed = api.AsError(err)
+		f.unfollow() // a stream from a dead host stays open and silent
 		if ctx.Err() != nil {
 			f.failed = &api.Error{Code: api.CodeTimeout, What: "it has not answered for " + ui.Span(patience)}
 		}
@@ -108,7 +118,12 @@ func (f *feed) changed() {
 func (f *feed) follow(ctx context.Context) {
 	for ctx.Err() == nil {
 		fresh := true
-		err := f.As("", "").Events(ctx, api.EventQuery{Follow: true, Limit: maxEvents}, func(e api.Event) error {
+		stream, cancel := context.WithCancel(ctx)
+		f.mu.Lock()
+		f.unfollow = cancel
+		f.mu.Unlock()
+		// poll tells why a cluster does not answer.
+		_ = f.As("", "").Events(stream, api.EventQuery{Follow: true, Limit: maxEvents}, func(e api.Event) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			if fresh {
@@ -117,14 +132,15 @@ func (f *feed) follow(ctx context.Context) {
 			if f.events = append(f.events, e); len(f.events) > maxEvents+maxEvents/10 { // seldom, so that it costs little
 				f.events = append([]api.Event(nil), f.events[len(f.events)-maxEvents:]...)
 			}
+			for _, a := range f.answers {
+				a.overtaken = true
+			}
 			if time.Since(f.looked) < lookedFor {
 				f.rouse()
 			}
 			return nil
 		})
-		if errors.Is(err, context.Canceled) {
-			return
-		}
+		cancel()
 		select {
 		case <-time.After(patience):
 		case <-ctx.Done():
@@ -152,6 +168,32 @@ func (f *feed) look() sight {
 	return f.sightLocked()
 }
 
+// lookAfresh is look for a page. A feed that nobody looked at asks seldom, so its status may be
+// old although the cluster is well: the first visitor waits for the next one.
+func (f *feed) lookAfresh(ctx context.Context) sight {
+	rested := !f.isLookedAt()
+	s := f.look()
+	if !rested || s.Failed != nil || !s.Old && s.Age < lively {
+		return s
+	}
+	select {
+	case <-s.News:
+	case <-time.After(oldAfter):
+	case <-ctx.Done():
+	}
+	return f.look()
+}
+
+// lastEvent numbers the newest thing that has happened.
+func (f *feed) lastEvent() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.events) == 0 {
+		return 0
+	}
+	return f.events[len(f.events)-1].Seq
+}
+
 // rouse has the cluster asked at once.
 func (f *feed) rouse() {
 	select {
@@ -172,7 +214,7 @@ func (f *feed) sightLocked() sight {
 	if f.status != nil {
 		s.Age = time.Since(f.got)
 	}
-	bound := patience
+	bound := oldAfter
 	if time.Since(f.looked) > lookedFor {
 		bound += calm
 	}
@@ -203,52 +245,68 @@ func (f *feed) newest(n int, pass func(*api.Event) bool) (out []api.Event, more 
 
 // answer is what a cluster has said to another question than that for its status.
 type answer struct {
-	value any
-	err   error
-	at    time.Time
-	done  chan struct{} // closed when the first one has come
-	busy  bool
+	value     any // the last good one
+	err       error
+	at        time.Time
+	coming    chan struct{} // closed when the next one has come; nil: none is asked for
+	overtaken bool          // something has happened since it was asked for
 }
 
-// ask answers a question that pages have beside the status. A first answer is waited for; later ones are asked for in the background when the last is older
-// than fresh, so that a cluster that hangs keeps no page waiting twice.
+// ask answers a question that pages have beside the status. An answer older than fresh is renewed
+// in the background. The caller waits where there is none, or only one too old to be shown as true.
+// Nobody waits for a cluster whose status is old: its pages are grey and show the last answer.
 func ask[A any](ctx context.Context, f *feed, question string, fresh time.Duration, do func(context.Context, api.Backend) (A, error)) (A, error) {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	a := f.answers[question]
 	if a == nil {
 		if len(f.answers) >= maxAsked {
 			clear(f.answers)
 		}
-		a = &answer{done: make(chan struct{})}
+		a = &answer{}
 		f.answers[question] = a
 	}
-	if !a.busy && time.Since(a.at) > fresh {
-		a.busy = true
-		first := a.at.IsZero()
+	var none A
+	if f.sightLocked().Old {
+		if last, ok := a.value.(A); ok {
+			return last, nil
+		}
+		return none, api.Errorf(api.CodeUnreachable, "%s does not answer", f.Name)
+	}
+	tooOld := time.Since(a.at) > fresh+patience
+	if a.coming == nil && (a.overtaken || time.Since(a.at) > fresh) {
+		a.coming, a.overtaken = make(chan struct{}), false
 		f.work.Go(func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 			defer cancel()
 			v, err := do(ctx, f.As("", ""))
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			a.value, a.err, a.at, a.busy = v, err, time.Now(), false
-			if first {
-				close(a.done)
+			if err == nil {
+				a.value = v
 			}
+			close(a.coming)
+			a.err, a.at, a.coming = err, time.Now(), nil
 		})
 	}
-	done := a.done
-	f.mu.Unlock()
-	var none A
-	select {
-	case <-done:
-	case <-ctx.Done():
-		return none, ctx.Err()
+	if coming := a.coming; tooOld {
+		f.mu.Unlock()
+		select {
+		case <-coming:
+		case <-ctx.Done():
+		}
+		f.mu.Lock()
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if a.err != nil {
-		return none, a.err
+	if err := cmp.Or(ctx.Err(), a.err); err != nil {
+		return none, err
 	}
 	return a.value.(A), nil
+}
+
+// forget drops all answers: an order has changed what they say.
+func (f *feed) forget() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clear(f.answers)
+	f.rouse()
 }

@@ -15,6 +15,9 @@ const (
 	tickEvery   = time.Second
 )
 
+// maxStreams is how many pages are kept up to date at a time.
+const maxStreams = 200
+
 // live sends a page again whenever it has changed, and a tick each second: a browser that hears none for three seconds knows that what it shows is old. There is no
 // replay: whoever connects gets the page as it is.
 func (s *Server) live(w http.ResponseWriter, r *http.Request) {
@@ -23,14 +26,19 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "at: want the address of a page of this console", http.StatusBadRequest)
 		return
 	}
+	defer s.streams.Add(-1)
+	if s.streams.Add(1) > maxStreams {
+		http.Error(w, fmt.Sprintf("%d pages of this console are open already: close one.", maxStreams), http.StatusServiceUnavailable)
+		return
+	}
 	rc := http.NewResponseController(w)
 	w.Header().Set("Content-Type", "text/event-stream")
 	send := func(event string, data []byte) bool {
 		_ = rc.SetWriteDeadline(time.Now().Add(10 * time.Second)) // fails only on a connection that is gone
 		var b bytes.Buffer
 		fmt.Fprintf(&b, "event: %s\n", event)
-		for line := range bytes.Lines(data) {
-			fmt.Fprintf(&b, "data: %s\n", bytes.TrimRight(line, "\r\n"))
+		for line := range bytes.Lines(bytes.ReplaceAll(data, []byte("\r"), nil)) { // a lone CR would begin a field
+			fmt.Fprintf(&b, "data: %s\n", bytes.TrimRight(line, "\n"))
 		}
 		b.WriteString("\n")
 		_, err := w.Write(b.Bytes())
@@ -48,11 +56,18 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	var last []byte
 	for {
 		var news <-chan struct{}
+		var ages <-chan time.Time
 		if f != nil {
-			news = f.look().News
+			seen := f.lookAfresh(r.Context())
+			if news = seen.News; !seen.Old {
+				ages = time.After(oldAfter - seen.Age)
+			}
 		}
 		g := &region{header: http.Header{}}
 		s.pages.ServeHTTP(g, asked)
+		if !g.live {
+			return
+		}
 		if !bytes.Equal(g.body.Bytes(), last) {
 			last = g.body.Bytes()
 			if !send("page", last) {
@@ -63,6 +78,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-news:
 			time.Sleep(time.Until(soonest))
+		case <-ages:
 		case <-tick.C: // ages grow without any news
 			if _, id := s.sessions.visited(r); id == "" {
 				send("gone", []byte("x"))

@@ -18,6 +18,10 @@ func (s *Server) pagesOf() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /{$}":                        s.first,
 		"GET /clusters":                   s.clusters,
+		"GET /rehearsal":                  s.rehearsal,
+		"POST /rehearsal":                 s.rehearsal,
+		"GET /c/{cluster}/sites":          s.sites,
+		"GET /c/{cluster}/decisions":      s.decisionList,
 		"GET /me":                         s.me,
 		"GET /c/{cluster}/{$}":            s.now,
 		"GET /c/{cluster}/service/{name}": s.service,
@@ -113,6 +117,9 @@ func worstFirst(st *api.Status) []*api.Service {
 	}
 	sick := func(v *api.Service) int {
 		n := 2 * protectionRank(v.Protection)
+		if n == 0 && !serves(v) { // stopped by order, or at its other site: nothing of it can die here
+			return -1
+		}
 		if !ui.Well(v) {
 			n++
 		}
@@ -130,11 +137,16 @@ func (s *Server) me(w http.ResponseWriter, r *http.Request) {
 	for _, f := range s.feeds {
 		rights = append(rights, right{f.Key, f.Name, cmp.Or(f.User, v.Visitor.User), s.roleOf(v.Visitor, f)})
 	}
+	var logins []string
+	for _, l := range s.sessions.ofUser(v.Visitor.User) {
+		logins = append(logins, v.opts.Clock(l.Began))
+	}
 	s.show(w, http.StatusOK, v, "me", struct {
 		Rights   []right
 		Until    string
 		ReadOnly bool
-	}{rights, v.opts.Clock(v.Visitor.Began.Add(sessionFor)), s.cfg.ReadOnly})
+		Logins   []string
+	}{rights, v.opts.Clock(v.Visitor.Began.Add(sessionFor)), s.cfg.ReadOnly, logins})
 }
 
 // roleOf is what the visitor may do on a cluster. The daemon judges each request anew.
@@ -164,7 +176,7 @@ func (s *Server) log(w http.ResponseWriter, r *http.Request) {
 		Severity                           ui.Word
 	}
 	events, more := v.feed.newest(logPage, func(e *api.Event) bool {
-		return (before == 0 || e.Seq < before) && (service == "" || e.Service == service) && (severity == "" || e.Severity == severity || severity == "warn" && e.Severity == "crit") &&
+		return (before == 0 || e.Seq < before) && (service == "" || e.Service == service || e.Node == service) && (severity == "" || e.Severity == severity || severity == "warn" && e.Severity == "crit") &&
 			(text == "" || strings.Contains(strings.ToLower(e.Text+" "+e.Who+" "+e.Decision), text))
 	})
 	var lines []line
@@ -183,13 +195,28 @@ func (s *Server) log(w http.ResponseWriter, r *http.Request) {
 		q.Set("before", decimal(events[len(events)-1].Seq))
 		older = "?" + q.Encode()
 	}
-	v.Title = "Log · " + v.Name
+	v.Title, v.Facts = "Log · "+v.Name, api.List[api.Event](events)
 	s.show(w, http.StatusOK, v, "log", struct {
 		Lines                   []line
 		Service, Severity, Text string
 		Older                   string
 		Filtered                bool
 	}{lines, service, severity, q.Get("text"), older, service+severity+text != "" || before != 0})
+}
+
+func (s *Server) decisionList(w http.ResponseWriter, r *http.Request) {
+	v := s.view(w, r, "log")
+	if v == nil {
+		return
+	}
+	v.Title, v.Facts = "Decisions · "+v.Name, api.List[api.Decision](v.decisions())
+	only := r.URL.Query().Get("only")
+	s.show(w, http.StatusOK, v, "decision-list", struct {
+		Only  string
+		Lines []decisionLine
+	}{only, v.decisionLines(maxEvents, func(d *api.Decision) bool {
+		return (only != "moves" || isMove(d)) && (only != "orders" || d.OrderedBy != "policy")
+	})})
 }
 
 type alarmView struct {
@@ -261,7 +288,7 @@ func (v *view) memberViews() (out []memberView) {
 		if m.Vote && !m.Leader && m.State == api.MemberUp {
 			one.Lead = v.button("lead", "member", m.Name)
 		}
-		if v.role == "admin" && !one.IsSelf {
+		if !one.IsSelf {
 			one.Remove = v.button("remove", "member", m.Name)
 		}
 		out = append(out, one)
@@ -276,7 +303,7 @@ func (s *Server) members(w http.ResponseWriter, r *http.Request) {
 	}
 	v.Title = "Members · " + v.Name
 	members := v.memberViews()
-	certs, _ := ask(r.Context(), v.feed, "certificates", slowly, func(ctx context.Context, b api.Backend) (*api.CertStatus, error) { return b.CertStatus(ctx) }) // left out where it is not told
+	certs, _ := ask(r.Context(), v.feed, "certificates", seldom, func(ctx context.Context, b api.Backend) (*api.CertStatus, error) { return b.CertStatus(ctx) }) // left out where it is not told
 	if certs != nil {
 		for i := range members {
 			for _, c := range certs.Members {
@@ -286,36 +313,10 @@ func (s *Server) members(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	upgrade, _ := ask(r.Context(), v.feed, "upgrade", slowly, func(ctx context.Context, b api.Backend) (*api.UpgradeStatus, error) { return b.UpgradeStatus(ctx) })
+	upgrade, _ := ask(r.Context(), v.feed, "upgrade", seldom, func(ctx context.Context, b api.Backend) (*api.UpgradeStatus, error) { return b.UpgradeStatus(ctx) })
 	s.show(w, http.StatusOK, v, "members", struct {
 		Members []memberView
 		Upgrade *api.UpgradeStatus
-	}{members, upgrade})
-}
-
-func (s *Server) data(w http.ResponseWriter, r *http.Request) {
-	v := s.view(w, r, "data")
-	if v == nil {
-		return
-	}
-	v.Title = "Data · " + v.Name
-	type one struct {
-		Name   string
-		Answer *api.VolumeAnswer
-		Failed *api.Error
-	}
-	var all []one
-	if st := v.Sight.Status; st != nil {
-		for i := range st.Services {
-			sv := &st.Services[i]
-			if len(sv.Volumes)+len(sv.Regions) == 0 {
-				continue
-			}
-			a, err := ask(r.Context(), v.feed, "volumes of "+sv.Name, time.Second, func(ctx context.Context, b api.Backend) (*api.VolumeAnswer, error) {
-				return b.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: sv.Name}, nil)
-			})
-			all = append(all, one{sv.Name, a, api.AsError(err)})
-		}
-	}
-	s.show(w, http.StatusOK, v, "data", all)
+		Plots   *plotGroup
+	}{members, upgrade, v.plots("", roundTrip)})
 }

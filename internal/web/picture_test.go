@@ -6,16 +6,18 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"github.com/hanode/hanode/internal/api"
 )
 
 // overlaps looks for numbers that cover each other, and for what lies outside the drawing.
-func overlaps(t *testing.T, name string, k sketch) {
+func overlaps(t rapid.TB, name string, k sketch) {
 	t.Helper()
 	bottom := 0.0
 	for _, l := range k.Lanes {
 		for i, p := range l.Points {
-			if i > 0 && p.BX-l.Points[i-1].BX < 2*badge {
+			if i > 0 && p.BY == l.Points[i-1].BY && p.BX-l.Points[i-1].BX < 2*badge {
 				t.Errorf("%s, %s, lane %s: the numbers %d and %d cover each other", name, k.Name, l.Name, l.Points[i-1].No, p.No)
 			}
 			if p.BX < badge || p.BX > float64(k.W)-badge || p.X < k.X0-0.1 || p.X > float64(k.W) {
@@ -45,7 +47,7 @@ func TestEveryFaultOfTheManualIsDrawnWithoutOverlap(t *testing.T) {
 	for _, f := range files {
 		name := strings.TrimSuffix(filepath.Base(f), ".json")
 		r := readReplay(t, name)
-		p := draw(r.explain.Decision, r.status.Cluster.LeaseMs.D())
+		p := draw(r.explain.Decision, 0)
 		if p == nil {
 			t.Errorf("%s has no picture", name)
 			continue
@@ -68,12 +70,12 @@ func TestThePictureTellsHowLongClientsWaited(t *testing.T) {
 	}{
 		{"a failover", "Served by a, then by b, and nobody answered for 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(299, api.MomentReady, "b")}}, true, false},
 		{"a planned move", "Served by a, then by b, and nobody answered for 3 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(2, api.MomentShut, "a"), at(3, api.MomentGrant, "w"), at(5, api.MomentAddress, "b")}}, false, false},
-		{"another lease then than now", "Served by a, then by b, and nobody answered for 900 ms", api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 800 ms"}}, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(900, api.MomentAddress, "b")}}, false, false},
+		{"another lease then than now", "Served by a, then by b, and nobody answered for 900 ms", api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 800 ms"}}, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(900, api.MomentAddress, "b")}}, true, false},
 		{"a database that starts for long", "Served by a, then by b, and nobody answered for 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(41000, api.MomentReady, "b")}}, true, true},
-		{"without an address", "b took over, and nobody answered for 40 ms", api.Decision{From: "nobody", To: "b", TimeLine: []api.Moment{at(0, api.MomentQuorum, "w"), at(2, api.MomentGrant, "w"), at(40, api.MomentReady, "b")}}, false, true},
+		{"without an address", "b took over, and nobody answered for 40 ms", api.Decision{From: "nobody", To: "b", TimeLine: []api.Moment{at(0, api.MomentQuorum, "w"), at(2, api.MomentGrant, "w"), at(40, api.MomentReady, "b")}}, false, false},
 		{"from members that know no kinds", "Served by a, then by b. The", api.Decision{From: "a", To: "b", TimeLine: []api.Moment{at(0, "", "w"), at(300, "", "b")}}, false, false},
 	} {
-		p := draw(&c.d, 250*time.Millisecond)
+		p := draw(&c.d, 0)
 		if !strings.HasPrefix(p.Summary, c.summary) {
 			t.Errorf("%s: %s", c.name, p.Summary)
 		}
@@ -93,12 +95,17 @@ func TestThePictureTellsHowLongClientsWaited(t *testing.T) {
 	}
 }
 
-func TestManyMomentsAtOnceFindRoom(t *testing.T) {
-	d := api.Decision{From: "a", To: "b"}
-	for i := range 12 {
-		d.TimeLine = append(d.TimeLine, api.Moment{OffsetMs: api.Ms(time.Duration(270+i) * time.Millisecond), What: "hook", Who: []string{"b"}})
-	}
-	for _, k := range draw(&d, 0).Sketches {
-		overlaps(t, "twelve", k)
-	}
+func TestAnyTimeLineFindsRoom(t *testing.T) {
+	kinds := []string{"", api.MomentHeard, api.MomentShut, api.MomentGrant, api.MomentAddress, api.MomentReady}
+	rapid.Check(t, func(t *rapid.T) {
+		d := api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 250 ms"}}}
+		var at time.Duration
+		for range rapid.IntRange(1, 60).Draw(t, "moments") {
+			at += rapid.SampledFrom([]time.Duration{0, time.Microsecond, time.Millisecond, time.Second, time.Hour}).Draw(t, "after")
+			d.TimeLine = append(d.TimeLine, api.Moment{OffsetMs: api.Ms(at), Kind: rapid.SampledFrom(kinds).Draw(t, "kind"), Who: []string{rapid.SampledFrom([]string{"a", "b", "w"}).Draw(t, "who")}})
+		}
+		for _, k := range draw(&d, 0).Sketches {
+			overlaps(t, "any", k)
+		}
+	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/browser"
 )
 
 // replay is a cluster as it answered at one moment of docs/screens.md; see the lab's test of that document.
@@ -131,7 +132,7 @@ func (c *console) request(t *testing.T, method, path, body string) *http.Request
 }
 
 // login puts the visitor's session into a browser.
-func (c *console) login(p *tab) {
+func (c *console) login(p *browser.Tab) {
 	p.Helper()
-	p.do("Network.setCookie", object{"name": cookieName, "value": c.cookie, "url": c.url, "path": "/", "secure": true, "httpOnly": true})
+	p.Do("Network.setCookie", browser.Object{"name": cookieName, "value": c.cookie, "url": c.url, "path": "/", "secure": true, "httpOnly": true})
 }

@@ -2,11 +2,8 @@ package web
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/ui"
@@ -32,6 +29,7 @@ type serviceView struct {
 	Tone    string // of the whole card
 	Alone   bool   // what happens if the active dies is not to be told
 	Picture *picture
+	Sites   *siteService
 }
 
 // place is a node of a service, and what it is to it.
@@ -39,7 +37,7 @@ type place struct{ Node, What, Tone string }
 
 func (v *view) serviceView(sv *api.Service) serviceView {
 	st := v.Sight.Status
-	out := serviceView{Service: sv, Words: ui.ServiceWords(st, sv), Notes: ui.Notes(st, sv, v.opts), Move: ui.MoveOf(st, sv), Buttons: v.serviceButtons(sv), Nodes: places(st, sv)}
+	out := serviceView{Service: sv, Words: ui.ServiceWords(st, sv), Notes: ui.Notes(st, sv, v.opts), Move: ui.MoveOf(st, sv), Buttons: v.serviceButtons(sv), Nodes: places(st, sv), Sites: v.siteOf(sv)}
 	if sv.LastMove != nil {
 		out.Moved = sv.LastMove.Decision
 	}
@@ -74,6 +72,8 @@ func places(st *api.Status, sv *api.Service) (out []place) {
 func (v *view) serviceButtons(sv *api.Service) []button {
 	var names []string
 	switch {
+	case sv.State == api.StateAway:
+		return nil // its orders are those between sites
 	case sv.Operator != nil && sv.Operator.State == "stopped" || sv.State == api.StateStopped:
 		names = []string{"start"}
 	case sv.State == api.StateHeld || sv.State == api.StateFailed:
@@ -94,6 +94,15 @@ func (v *view) serviceButtons(sv *api.Service) []button {
 			names = append([]string{"approve", "decline"}, names...)
 		}
 	}
+	if sv.State == api.StateFailed && sv.Active == "" {
+		names = append(names, "force")
+	}
+	if sv.SwitchoverAt != nil {
+		names = append(names, "call-off")
+	}
+	if len(sv.Avoids) > 0 {
+		names = append(names, "allow")
+	}
 	paused := "pause"
 	if !sv.PausedUntil.IsZero() {
 		paused = "resume"
@@ -104,6 +113,42 @@ func (v *view) serviceButtons(sv *api.Service) []button {
 	var out []button
 	for _, n := range names {
 		out = append(out, v.button(n, "service", sv.Name))
+	}
+	return out
+}
+
+// seldomButtons are the other orders of a service, for its own page.
+func (v *view) seldomButtons(sv *api.Service) (out []button) {
+	if sv.Run == "everywhere" || sv.State == api.StateAway {
+		return nil
+	}
+	usual := v.serviceButtons(sv)
+	for _, name := range []string{"arrange", "avoid", "clear", "failover", "force"} {
+		if b := v.button(name, "service", sv.Name); !slices.Contains(usual, b) {
+			out = append(out, b)
+		}
+	}
+	return out
+}
+
+// standingOrder is something that somebody has switched off, and the way back.
+type standingOrder struct {
+	Name string
+	*api.OperatorState
+	End button
+}
+
+func (v *view) standingOrders(st *api.Status) (out []standingOrder) {
+	for _, m := range st.Members {
+		if m.Operator != nil {
+			out = append(out, standingOrder{m.Name, m.Operator, v.button("undrain", "member", m.Name)})
+		}
+	}
+	ends := map[string]string{"paused": "resume", "held": "clear"}
+	for _, sv := range st.Services {
+		if sv.Operator != nil && ends[sv.Operator.State] != "" && len(out) < fewCards {
+			out = append(out, standingOrder{sv.Name, sv.Operator, v.button(ends[sv.Operator.State], "service", sv.Name)})
+		}
 	}
 	return out
 }
@@ -126,6 +171,9 @@ type lead struct {
 // leadOf tells it of the worst service. What does not serve now is told as it is.
 func leadOf(st *api.Status, sv *api.Service) *lead {
 	w := ui.ServiceWords(st, sv)
+	if sv.State == api.StateAway {
+		return &lead{sv.Name + ", " + w["STATE"].Text, ui.Word{Text: "the site " + sv.Site + " holds it"}}
+	}
 	if !serves(sv) {
 		return &lead{sv.Name + ", " + sv.Protection, w["STATE"]}
 	}
@@ -137,18 +185,20 @@ func leadOf(st *api.Status, sv *api.Service) *lead {
 }
 
 // serves says whether the question what would happen makes sense.
-func serves(sv *api.Service) bool { return sv.Protection != api.Down && sv.State != api.StateStopped }
+func serves(sv *api.Service) bool {
+	return sv.Protection != api.Down && sv.State != api.StateStopped && sv.State != api.StateAway
+}
 
 type nowPage struct {
-	Lead    *lead
-	Cards   []serviceView
-	Lines   []serviceView // that are well, where there are many
-	Counted int           // ... and beyond
-	Open    []alarmView
-	Acked   int
-	Members []memberView
-	Wide    bool // there is room for the members below the services
-	Next    []string
+	Lead     *lead
+	Cards    []serviceView
+	Lines    []serviceView // that are well, where there are many
+	Counted  int           // ... and beyond
+	Open     []alarmView
+	Acked    int
+	Standing []standingOrder
+	MoreOpen int // alarms that only their own page has room for
+	Next     []string
 }
 
 func (s *Server) now(w http.ResponseWriter, r *http.Request) {
@@ -165,7 +215,7 @@ func (s *Server) now(w http.ResponseWriter, r *http.Request) {
 			case len(all) <= fewCards || !ui.Well(sv) && i < fewLines:
 				card := v.serviceView(sv)
 				card.Alone, card.Buttons = len(all) == 1 || !serves(sv), calmly(card.Buttons)
-				if len(all) <= fewPictures && sv.LastMove != nil && sv.LastMove.Kind == "failover" {
+				if len(all) <= fewPictures && sv.LastMove != nil && sv.LastMove.Kind != "start" {
 					card.Picture = v.lastPicture(r.Context(), sv)
 				}
 				p.Cards = append(p.Cards, card)
@@ -178,9 +228,9 @@ func (s *Server) now(w http.ResponseWriter, r *http.Request) {
 		if len(all) > 0 {
 			p.Lead = leadOf(st, all[0])
 		}
-		p.Wide = len(p.Cards) <= fewPictures && len(p.Lines) == 0
 		open, acked := s.alarmViews(v)
-		p.Open, p.Acked, p.Members, p.Next = open, len(acked), v.memberViews(), ui.NextFor(st)
+		p.Open, p.MoreOpen = open[:min(len(open), fewCards)], max(0, len(open)-fewCards)
+		p.Acked, p.Standing, p.Next = len(acked), v.standingOrders(st), ui.NextFor(st)
 	}
 	s.show(w, http.StatusOK, v, "now", p)
 }
@@ -190,9 +240,9 @@ type servicePage struct {
 	Lead      *lead
 	Checks    []api.CheckLine
 	Decisions []decisionLine
+	Plots     *plotGroup
+	Seldom    []button
 }
-
-type decisionLine struct{ ID, Clock, Title, Sentence string }
 
 func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	v := s.view(w, r, "now")
@@ -212,17 +262,18 @@ func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	v.Title = sv.Name + " · " + v.Name
 	p := servicePage{serviceView: v.serviceView(sv), Lead: leadOf(v.Sight.Status, sv)}
 	p.Picture = v.lastPicture(r.Context(), sv)
-	checks, _ := ask(r.Context(), v.feed, "checks", 2*time.Second, func(ctx context.Context, b api.Backend) ([]api.CheckLine, error) { return b.Checks(ctx) }) // those of the status stand on the page too
+	checks, _ := ask(r.Context(), v.feed, "checks", slowly/2, func(ctx context.Context, b api.Backend) ([]api.CheckLine, error) { return b.Checks(ctx) }) // those of the status stand on the page too
 	for _, c := range checks {
 		if c.Service == name {
 			p.Checks = append(p.Checks, c)
 		}
 	}
-	for _, d := range s.decisions(r.Context(), v) {
-		if d.Service == name && len(p.Decisions) < 12 {
-			p.Decisions = append(p.Decisions, decisionLine{d.ID, v.Clock(d.At), ui.DecisionTitle(&d), ui.Clean(d.Sentence)})
-		}
+	p.Decisions = v.decisionLines(fewCards, func(d *api.Decision) bool { return d.Service == name })
+	measures := []measure{leaseLeft, roundTrip}
+	if len(sv.Volumes)+len(sv.Regions) > 0 {
+		measures = append([]measure{lagBytes, ackWait}, measures...)
 	}
+	p.Plots, p.Seldom, v.Facts = v.plots(name, measures...), v.seldomButtons(sv), sv
 	s.show(w, http.StatusOK, v, "service", p)
 }
 
@@ -231,75 +282,5 @@ func (v *view) lastPicture(ctx context.Context, sv *api.Service) *picture {
 	if ui.MoveOf(v.Sight.Status, sv) == nil {
 		return nil
 	}
-	x, err := v.explain(ctx, sv.LastMove.Decision)
-	if err != nil || x.Decision == nil {
-		return nil // the words stand there without it
-	}
-	return draw(x.Decision, v.Sight.Status.Cluster.LeaseMs.D())
-}
-
-func (v *view) explain(ctx context.Context, id string) (*api.Explanation, error) {
-	return ask(ctx, v.feed, "explain "+id, 2*time.Second, func(ctx context.Context, b api.Backend) (*api.Explanation, error) { return b.Explain(ctx, id) })
-}
-
-// keptDecisions is how many decisions pages list.
-const keptDecisions = 100
-
-// decisions are the newest, the newest first; none where the daemon is too old to list them.
-func (s *Server) decisions(ctx context.Context, v *view) []api.Decision {
-	all, _ := ask(ctx, v.feed, "decisions", slowly/2, func(ctx context.Context, b api.Backend) ([]api.Decision, error) {
-		return b.Decisions(ctx, keptDecisions)
-	})
-	var out []api.Decision
-	for i := len(all) - 1; i >= 0; i-- {
-		out = append(out, all[i])
-	}
-	return out
-}
-
-type decisionPage struct {
-	*api.Decision
-	Title    string
-	Clock    string
-	Now      string
-	Line     string // what the time line counts
-	Picture  *picture
-	Rows     []momentRow
-	Related  []string
-	Measured string
-}
-
-type momentRow struct {
-	No                  int
-	At, What, Who, Note string
-}
-
-func (s *Server) decision(w http.ResponseWriter, r *http.Request) {
-	v := s.view(w, r, "log")
-	if v == nil {
-		return
-	}
-	id := strings.ToUpper(r.PathValue("id"))
-	x, err := v.explain(r.Context(), id)
-	if err != nil || x.Decision == nil {
-		s.missing(w, r, fmt.Sprintf("The log of %s has no decision %.20s, or does not answer now.", v.Name, id))
-		return
-	}
-	d := x.Decision
-	v.Title = d.ID + " " + d.Kind + " · " + v.Name
-	p := decisionPage{Decision: d, Title: ui.DecisionTitle(d), Clock: v.Clock(d.At), Now: x.Now, Line: ui.TimeLineTitle(d), Related: d.Related}
-	var lease time.Duration
-	if st := v.Sight.Status; st != nil {
-		lease = st.Cluster.LeaseMs.D()
-		if sv := st.Service(d.Service); sv != nil && sv.LastMove != nil && sv.LastMove.Decision == d.ID {
-			if m := ui.MoveOf(st, sv); m != nil {
-				p.Measured = m.Measured
-			}
-		}
-	}
-	p.Picture = draw(d, lease)
-	for i, m := range d.TimeLine {
-		p.Rows = append(p.Rows, momentRow{i + 1, fmt.Sprint(m.OffsetMs.D().Milliseconds()), ui.Clean(m.What), strings.Join(m.Who, ", "), ui.Clean(m.Note)})
-	}
-	s.show(w, http.StatusOK, v, "decision", p)
+	return v.pictureOf(ctx, sv.LastMove.Decision)
 }

@@ -3,7 +3,9 @@ package web
 import (
 	"context"
 	"crypto/rand"
+	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 )
@@ -84,6 +86,26 @@ func (s *sessions) find(id string) *session {
 	v.used = s.now()
 	one := *v
 	return &one
+}
+
+// ofUser are the logins of one person, the oldest first.
+func (s *sessions) ofUser(user string) (out []session) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range s.open {
+		if v.User == user {
+			out = append(out, *v)
+		}
+	}
+	slices.SortFunc(out, func(a, b session) int { return a.Began.Compare(b.Began) })
+	return out
+}
+
+// leaveAll ends every login of one person.
+func (s *sessions) leaveAll(user string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.open, func(_ string, v *session) bool { return v.User == user })
 }
 
 func (s *sessions) leave(id string) {

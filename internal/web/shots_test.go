@@ -2,29 +2,26 @@ package web
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/browser"
 )
 
-// TestShots keeps every page as a picture in the folder HANODE_SHOTS: make shots.
+// TestShots reviews the pages of states that the lab's cluster does not come into. The lab has the others.
 func TestShots(t *testing.T) {
 	if os.Getenv("HANODE_SHOTS") == "" {
 		t.Skip("pictures are made by: make shots")
 	}
-	b := startBrowser(t)
-	screen := func(name string) func(*testing.T) []Cluster {
-		return func(t *testing.T) []Cluster { return oneCluster(readReplay(t, name)) }
-	}
+	b := browser.Start(t)
 	shop := func(*testing.T) []Cluster { return oneCluster(shop()) }
-	open := func(selector string) func(*tab) {
-		return func(p *tab) {
-			p.click(selector)
-			p.until("document.getElementById('dialog').open")
+	open := func(selector string) func(*browser.Tab) {
+		return func(p *browser.Tab) {
+			p.Click(selector)
+			p.Until("document.getElementById('dialog').open")
 		}
 	}
 	for _, x := range []struct {
@@ -32,56 +29,30 @@ func TestShots(t *testing.T) {
 		clusters func(*testing.T) []Cluster
 		path     string
 		role     string
-		then     func(*tab)
+		then     func(*browser.Tab)
 	}{
-		{"now-failover", screen("node-dead"), "/c/lab/", "operate", nil},
-		{"now-witness-dead", screen("witness-dead"), "/c/lab/", "operate", nil},
-		{"now-well", screen("switchover"), "/c/lab/", "operate", nil},
 		{"now-several-services", shop, "/c/lab/", "read", nil},
-		{"now-no-answer", dead, "/c/lab/", "operate", func(p *tab) { p.until("!!document.querySelector('.region.old')") }},
-		{"service", shop, "/c/lab/service/db", "operate", nil},
-		{"decision-failover", screen("node-dead"), "/c/lab/decision/d-18", "operate", nil},
-		{"decision-frozen", screen("host-frozen"), "/c/lab/decision/d-18", "operate", nil},
-		{"decision-switchover", screen("switchover"), "/c/lab/decision/d-27", "operate", nil},
-		{"log", screen("host-frozen"), "/c/lab/log", "operate", nil},
+		{"service-held", shop, "/c/lab/service/mail", "admin", nil},
+		{"decision-slow-start", shop, "/c/lab/decision/D-231", "operate", nil},
 		{"alarms", shop, "/c/lab/alarms", "operate", nil},
-		{"members", screen("node-dead"), "/c/lab/members", "operate", nil},
-		{"data", shop, "/c/lab/data", "operate", nil},
-		{"spec", shop, "/c/lab/spec", "operate", nil},
-		{"spec-compare", shop, "/c/lab/spec?version=2&with=1", "operate", nil},
-		{"spec-edit", shop, "/c/lab/spec/edit", "operate", nil},
-		{"order-switchover", shop, "/c/lab/service/web", "operate", open("a[href*='do=switchover']")},
+		{"members-five", five, "/c/lab/members", "operate", nil},
+		{"data-resync", shop, "/c/lab/data", "operate", nil},
 		{"order-refused", shop, "/c/lab/service/db", "operate", open("a[href*='do=switchover']")},
-		{"order-done", shop, "/c/lab/service/web", "operate", func(p *tab) {
-			open("a[href*='do=restart']")(p)
-			p.click("#box button.main")
-			p.until("!!document.querySelector('#box .banner')")
-		}},
 		{"clusters", many, "/", "operate", nil},
 		{"me", many, "/me", "operate", nil},
 		{"login", shop, "/login?code=", "operate", nil},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			c := run(t, Config{Clusters: x.clusters(t), CheckSpec: func(string, []byte) []api.Diagnostic {
-				return []api.Diagnostic{{Line: 9, Severity: "error", Text: `service "web" has no key "adress"`, Do: `did you mean "address"?`}}
-			}}, x.role)
-			p := b.open(t, "")
+			c := run(t, Config{Clusters: x.clusters(t)}, x.role)
+			p := b.Open(t, "")
 			c.login(p)
-			for _, width := range []int{1440, 360} {
-				for _, scheme := range []string{"light", "dark"} {
-					p.dress(width, scheme)
-					p.visit(c.url + x.path)
-					if x.then != nil {
-						x.then(p)
-					}
-					if scheme == "light" || width > 1000 {
-						p.axe()
-					}
-					p.shoot(fmt.Sprintf("%s-%d-%s", x.name, width, scheme))
-				}
+			p.Visit(c.url + x.path)
+			if x.then != nil {
+				x.then(p)
 			}
-			if len(p.said) > 0 {
-				t.Errorf("the browser complains: %s", p.said)
+			p.Review(x.name)
+			if len(p.Complaints()) > 0 {
+				t.Errorf("the browser complains: %s", p.Complaints())
 			}
 		})
 	}
@@ -127,18 +98,17 @@ func shop() *replay {
 	return &replay{Fake: f, explain: &api.Explanation{Kind: "decision", Sentence: d.Sentence, Decision: d}}
 }
 
-// dead is a cluster that answered until just now.
-func dead(t *testing.T) []Cluster {
+// five has more members than a triangle has corners, and long names.
+func five(*testing.T) []Cluster {
 	f := apitest.New()
-	asked := 0
-	return []Cluster{{Key: "lab", Name: "lab", Command: "hanode", As: func(string, string) api.Backend {
-		if asked++; asked == 4 {
-			f.Do(func(*api.Status) {
-				f.Fail = &api.Error{Code: api.CodeUnreachable, What: "hanode does not answer on this machine", Why: "connect: connection refused", Do: "systemctl start hanode"}
-			})
+	f.Do(func(s *api.Status) {
+		for _, name := range []string{"warehouse-database-03", "warehouse-database-04"} {
+			m := s.Members[1]
+			m.Name = name
+			s.Members = append(s.Members, m)
 		}
-		return f
-	}}}
+	})
+	return oneCluster(f)
 }
 
 func many(*testing.T) []Cluster {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -35,6 +36,7 @@ type Server struct {
 	sessions *sessions
 	pages    *http.ServeMux // what stands below a login
 	hosts    []string
+	streams  atomic.Int32 // open ones of live
 }
 
 // New checks cfg and fills its defaults.
@@ -74,7 +76,7 @@ func (s *Server) feed(key string) *feed {
 // Code is a login that works once, for a minute. Path is where a browser takes it.
 func (s *Server) Code(v Visitor) (path string) { return "/login?code=" + s.sessions.code(v) }
 
-// Run serves ln, and asks the clusters, until ctx ends. Orders that run then are waited for as long as the context of stop lasts, then given up.
+// Run serves ln, and asks the clusters, until ctx ends. Orders that run then are given up.
 func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 	if host, _, err := net.SplitHostPort(ln.Addr().String()); err == nil {
 		s.hosts = append(slices.Clone(s.cfg.Hosts), host)
@@ -146,7 +148,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		if name, _, err := net.SplitHostPort(host); err == nil {
 			host = name
 		}
-		if !slices.Contains(s.hosts, strings.Trim(strings.ToLower(host), "[]")) {
+		if !slices.ContainsFunc(s.hosts, func(known string) bool { return strings.EqualFold(known, strings.Trim(host, "[]")) }) {
 			http.Error(w, "This console does not know itself by that name. If it is right: hanode web --host NAME", http.StatusMisdirectedRequest)
 			return
 		}
@@ -190,8 +192,11 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
-	if _, id := s.sessions.visited(r); id != "" {
+	if known, id := s.sessions.visited(r); id != "" {
 		s.sessions.leave(id)
+		if r.PostFormValue("everywhere") != "" {
+			s.sessions.leaveAll(sessionOf(known).User)
+		}
 	}
 	setSession(w, "")
 	s.bare(w, http.StatusOK, "login", loginPage{Command: loginCommand, Wrong: "You have logged out."})

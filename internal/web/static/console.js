@@ -3,10 +3,16 @@
 (() => {
   const root = document.documentElement;
   const theme = (name) => { name ? root.dataset.theme = name : delete root.dataset.theme; };
-  try { theme(localStorage.getItem("theme")); } catch { /* a browser that keeps nothing follows the system */ }
+  // A browser that keeps nothing has its settings for as long as the page lasts.
+  const recall = (name) => { try { return localStorage.getItem(name); } catch { return null; } };
+  const keep = (name, value) => { try { localStorage.setItem(name, value); } catch { /* see above */ } };
+  const byId = (id) => document.getElementById(id);
+  theme(recall("theme"));
 
   // morph makes a node like another and keeps what is alike, so that focus, selection and scrolling stay.
-  const alike = (a, b) => a.nodeType === b.nodeType && a.nodeName === b.nodeName && (a.id || "") === (b.id || "");
+  // A button is known by its order: the one with the focus never turns into another.
+  const key = (n) => n.id || (n.matches?.("[data-ask]") ? n.getAttribute("href") : "");
+  const alike = (a, b) => a.nodeType === b.nodeType && a.nodeName === b.nodeName && key(a) === key(b);
   function morph(old, want) {
     if (old.nodeType !== Node.ELEMENT_NODE) {
       if (old.nodeValue !== want.nodeValue) old.nodeValue = want.nodeValue;
@@ -17,7 +23,12 @@
     if (old === document.activeElement && /^(INPUT|TEXTAREA|SELECT)$/.test(old.nodeName)) return;
     const fresh = [...want.childNodes];
     for (let i = 0; i < fresh.length; i++) {
-      const have = old.childNodes[i];
+      let have = old.childNodes[i];
+      if (have && !alike(have, fresh[i])) { // something has come or gone before a part that is known by its key
+        const kept = key(fresh[i]) && [...old.childNodes].slice(i).find((n) => alike(n, fresh[i]));
+        if (kept) while (have !== kept) { have.remove(); have = old.childNodes[i]; }
+        else if (key(have)) { have.before(fresh[i]); continue; }
+      }
       if (!have) old.append(fresh[i]);
       else if (alike(have, fresh[i])) morph(have, fresh[i]);
       else old.replaceChild(fresh[i], have);
@@ -27,7 +38,7 @@
   const parse = (html) => new DOMParser().parseFromString(html, "text/html");
 
   // What is shown is true only while ticks are heard.
-  const patience = 3000;
+  const patience = 2500;
   let heard = Date.now(), source;
   function listen() {
     const at = document.body.dataset.at;
@@ -39,6 +50,7 @@
       if (!fresh) return;
       document.title = fresh.dataset.title;
       morph(document.querySelector("#live .region"), fresh);
+      watch();
     });
     source.addEventListener("tick", () => { heard = Date.now(); });
     source.addEventListener("gone", () => location.reload());
@@ -51,91 +63,171 @@
     const banner = document.getElementById("lost");
     document.body.classList.toggle("lost", lost);
     if (banner.hidden === lost) banner.hidden = !lost;
-    if (lost) {
-      const text = "What you see is old: this page has heard nothing from its console for " + Math.floor(silent / 1000) + " s.";
-      if (!banner.textContent || silent % 10000 < 1000) banner.textContent = text;
-    } else banner.textContent = "";
+    if (lost) banner.lastElementChild.textContent = Math.round(silent / 1000);
   }
 
   // Orders.
-  const dialog = () => document.getElementById("dialog");
+  const dialog = () => byId("dialog");
   let turn = 0; // answers of a dialog that is closed, or shows something else, come too late
-  async function show(request, options) {
-    const mine = ++turn;
-    let page;
+  let reason = ""; // of the last order, for planning it again
+  function notice(title, text) {
+    const box = parse('<section id="box" class="ask"><h1 id="dialog-title"></h1><p id="dialog-text"></p><p class="choices"><a class="button" href="/" data-close autofocus>Close</a></p></section>').getElementById("box");
+    box.children[0].textContent = title;
+    box.children[1].textContent = text;
+    return box;
+  }
+  async function fetchBox(address, body) {
     try {
-      const answer = await fetch(request, options);
-      page = parse(await answer.text()).getElementById("box");
-      if (!page) { location.assign(options ? location.href : request); return; }
+      const answer = await fetch(address, { method: body ? "POST" : "GET", body, signal: AbortSignal.timeout(40000) });
+      const page = parse(await answer.text());
+      return page.getElementById("box") || notice("Refused", (page.querySelector("main") || page.body).textContent);
     } catch {
-      page = parse('<section id="box" class="ask"><h1 id="dialog-title">No answer</h1><p>The console does not answer. An order that was given may be carried out: look at the log.</p><p class="choices"><a class="button" href="/" data-close autofocus>Close</a></p></section>').getElementById("box");
+      return notice("No answer", "The console does not answer. An order that was given may be carried out: look at the log.");
     }
+  }
+  // show puts a page into the dialog. inPlace keeps the focus and what was typed.
+  async function show(address, body, inPlace) {
+    const mine = ++turn;
+    root.style.cursor = "progress";
+    const page = await fetchBox(address, body);
+    root.style.cursor = "";
     if (mine !== turn) return;
-    const d = dialog(), box = d.querySelector("#box");
-    if (box && box.dataset.running && page.dataset.running) morph(box, page);
-    else d.replaceChildren(page);
-    if (!d.open) d.showModal();
-    if (!box || !box.dataset.running || !page.dataset.running) d.querySelector("[autofocus]")?.focus();
-    const running = d.querySelector("#box").dataset.running;
+    const d = dialog(), box = d.querySelector("#box"), running = page.dataset.running;
+    if (box && (inPlace || box.dataset.running && running)) morph(box, page);
+    else {
+      d.replaceChildren(page);
+      if (!d.open) d.showModal();
+      d.querySelector("[autofocus]")?.focus();
+      d.scrollTop = 0; // the risk is read first
+    }
     if (running) setTimeout(() => { if (mine === turn && d.open) show(running); }, 250);
   }
-  document.addEventListener("click", (e) => {
-    const on = (what) => e.target.closest(what);
-    if (on("[data-close]") && dialog()?.open) { e.preventDefault(); dialog().close(); return; }
-    const ask = on("[data-ask]");
-    if (ask && !e.ctrlKey && !e.metaKey && !e.shiftKey) {
+  document.addEventListener("click", async (e) => {
+    const on = e.target.closest("a, button");
+    if (!on) return;
+    const has = on.dataset;
+    if (has.rebase) byId("text").form.elements.version.value = has.rebase;
+    if ("close" in has && dialog()?.open) {
       e.preventDefault();
-      if (!document.body.classList.contains("lost")) show(ask.href);
-      return;
-    }
-    const copy = on("code.copy");
-    if (copy && navigator.clipboard) {
-      const text = copy.textContent;
-      navigator.clipboard.writeText(text).then(() => { copy.textContent = "copied"; setTimeout(() => { copy.textContent = text; }, 700); }, () => {});
-      return;
-    }
-    const set = on("[data-theme-set]");
-    if (set) {
-      theme(set.dataset.themeSet);
-      try { localStorage.setItem("theme", set.dataset.themeSet); } catch { /* then it lasts as long as this page */ }
+      dialog().close();
+    } else if ("ask" in has && !e.ctrlKey && !e.metaKey && !e.shiftKey) {
+      e.preventDefault();
+      await show(on.href);
+      if ("again" in has && byId("reason")) byId("reason").control.value = reason;
+    } else if (on.matches(".copy")) {
+      const copied = () => { on.classList.add("copied"); setTimeout(() => on.classList.remove("copied"), 900); };
+      navigator.clipboard.writeText(on.textContent).then(copied, () => getSelection().selectAllChildren(on));
+    } else if ("themeSet" in has) {
+      theme(has.themeSet);
+      keep("theme", has.themeSet);
+    } else if (has.line) {
+      e.preventDefault();
+      goToMark(has.line - 1, Math.max(0, has.column - 1));
     }
   });
   document.addEventListener("submit", (e) => {
     const form = e.target;
     if (!form.matches("[data-give], [data-plan]")) return;
     e.preventDefault();
-    for (const b of form.querySelectorAll("button")) b.disabled = form.matches("[data-give]");
-    show(form.action, { method: "POST", body: new URLSearchParams(new FormData(form)) });
+    if (form.matches("[data-give]")) {
+      if (!e.submitter) return; // Enter in a dialog whose plan was refused
+      e.submitter.disabled = true;
+      reason = form.elements.reason.value;
+    }
+    show(form.action, new URLSearchParams(new FormData(form)));
   });
-  // Choosing how long or where to asks for the plan anew.
+  // Choosing where, when or how long asks for the plan anew. Until it is there, nothing can be ordered.
   document.addEventListener("change", (e) => {
-    const form = e.target.closest("#box form[data-give]");
-    if (!form || e.target.nodeName !== "SELECT") return;
-    const q = new URLSearchParams(new FormData(form));
-    q.delete("base");
-    show(form.getAttribute("action") + "?" + q);
+    if (!e.target.matches("[data-choice]")) return;
+    const form = e.target.form;
+    form.querySelector(".main")?.setAttribute("disabled", "");
+    show(form.action + "?" + new URLSearchParams(new FormData(form)), undefined, true);
   });
+  document.addEventListener("input", ({ target }) => {
+    const want = target.dataset.want;
+    if (want) target.setCustomValidity(target.value.trim() === want ? "" : "Type: " + want);
+  });
+
+  // The editor of the spec.
+  function drawGutter() {
+    const text = byId("text"), gutter = byId("gutter"), lines = text.value.split("\n").length;
+    text.rows = Math.max(12, lines + 1);
+    while (gutter.children.length > lines) gutter.lastChild.remove();
+    for (let n = gutter.children.length; n < lines; n++) gutter.append(document.createElement("li"));
+    for (const line of gutter.querySelectorAll("[class]")) line.removeAttribute("class");
+    for (const mark of byId("marks").querySelectorAll("[data-line]")) gutter.children[mark.dataset.line - 1]?.classList.add(mark.parentNode.className);
+    text.setAttribute("aria-invalid", !!byId("marks").querySelector(".bad"));
+  }
+  function goToMark(line, column) {
+    const text = byId("text"), at = text.value.split("\n", line).reduce((n, l) => n + l.length + 1, column);
+    text.focus();
+    text.setSelectionRange(at, at);
+    byId("gutter").children[line]?.scrollIntoView({ block: "center" });
+  }
   let typing;
-  document.addEventListener("input", (e) => {
-    const url = e.target.dataset?.check;
-    if (!url) return;
+  document.addEventListener("input", ({ target }) => {
+    if (!target.dataset.check) return;
+    drawGutter();
     clearTimeout(typing);
     typing = setTimeout(async () => {
-      const answer = await fetch(url, { method: "POST", body: new URLSearchParams({ text: e.target.value }) }).catch(() => undefined);
-      if (answer?.ok) document.getElementById("marks").replaceChildren(...parse(await answer.text()).body.childNodes);
+      const text = target.value;
+      const marks = await fetch(target.dataset.check, { method: "POST", body: new URLSearchParams({ text }) })
+        .then((answer) => answer.text()).catch(() => "The text was not checked: the console does not answer.");
+      if (text !== target.value) return;
+      byId("marks").replaceChildren(...parse(marks).body.childNodes);
+      drawGutter();
     }, 300);
+  });
+
+  // Pointing at a plot shows that row of its table.
+  document.addEventListener("pointermove", (e) => {
+    const area = e.target.closest?.(".axes > svg"), tip = byId("tip");
+    if (!tip || (tip.hidden = !area)) return;
+    const [head, ...rows] = area.closest(".plot").querySelector("table").rows, box = area.getBoundingClientRect();
+    const row = rows[Math.max(0, Math.min(rows.length - 1, Math.floor(rows.length * (e.x - box.x) / box.width)))];
+    tip.textContent = [...row.cells].filter((c) => c.textContent).map((c) => head.cells[c.cellIndex].textContent + ": " + c.textContent).join("\n");
+    tip.style.left = Math.min(e.x + 12, root.clientWidth - tip.offsetWidth) + "px";
+    tip.style.top = e.y + 16 + "px";
+  });
+
+  // Single keys. None gives an order: a capital letter opens its dialog.
+  let keysOn = recall("keys") !== "false";
+  document.addEventListener("change", ({ target }) => { if (target.id === "keys-on") keep("keys", keysOn = target.checked); });
+  document.addEventListener("keydown", (e) => {
+    if (!dialog()) return;
+    byId("tip").hidden = true;
+    if (!keysOn || e.ctrlKey || e.metaKey || e.altKey || e.target.matches("input, textarea, select")) return;
+    const stepping = e.key === "j" || e.key === "k";
+    const selector = stepping ? "main :is(a, button, summary)" : /^[1-9]$/.test(e.key) ? `nav li:nth-child(${e.key}) a` : `[data-key="${CSS.escape(e.key)}"]`;
+    const all = [...(dialog().open ? dialog() : document).querySelectorAll(selector)].filter((n) => n.checkVisibility?.({ visibilityProperty: true }) ?? true);
+    if (!all.length) return;
+    e.preventDefault();
+    if (e.key === "k") all.reverse();
+    all[(all.indexOf(e.target) + 1) % all.length].focus();
+    if (all.length === 1 && !stepping) all[0].click();
   });
 
   document.addEventListener("DOMContentLoaded", () => {
     const enter = document.querySelector("form[data-enter]");
     if (enter) { enter.submit(); return; }
     if (!document.getElementById("live")) return;
-    dialog().addEventListener("close", () => { turn++; dialog().replaceChildren(); });
+    dialog().addEventListener("close", () => {
+      if (dialog().open) return; // the next one is there already
+      const applied = dialog().querySelector("#box")?.dataset.applied;
+      turn++;
+      dialog().replaceChildren();
+      if (applied && byId("gutter")) { byId("text").defaultValue = byId("text").value; location.assign(applied); }
+    });
+    if (byId("gutter")) {
+      drawGutter();
+      addEventListener("beforeunload", (e) => { if (byId("text").value !== byId("text").defaultValue) e.preventDefault(); });
+    }
+    if (byId("keys-on")) byId("keys-on").checked = keysOn;
     listen();
-    setInterval(watch, 500);
+    setInterval(watch, 200);
     document.addEventListener("visibilitychange", () => { // a browser has few connections to one host, and needs none for what nobody sees
       if (document.hidden) { source?.close(); source = undefined; return; }
-      heard = Date.now();
+      watch(); // what was hidden is old until it has been sent again
       listen();
     });
   });

@@ -1,0 +1,150 @@
+package web
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/ui"
+)
+
+func hasSites(st *api.Status) bool {
+	return slices.ContainsFunc(st.Services, func(sv api.Service) bool { return sv.Site != "" })
+}
+
+// sites is what the cluster knows of other sites. Each answer goes into the history.
+func (f *feed) sites(ctx context.Context) (*api.SiteStatus, error) {
+	return ask(ctx, f, "sites", oldAfter, func(ctx context.Context, b api.Backend) (*api.SiteStatus, error) {
+		st, err := b.SiteStatus(ctx, api.SiteQuery{})
+		if err == nil {
+			f.history.recordSites(time.Now(), st)
+		}
+		return st, err
+	})
+}
+
+// siteService is a service with its two sites.
+type siteService struct {
+	api.SiteService
+	Fate    ui.Word    // if the site that holds it is lost
+	Sites   [2]siteBox // the holder first
+	Link    ui.Word
+	Buttons []button
+	Move    *decisionLine // its last one between sites
+	Picture *picture
+	Plots   *plotGroup
+}
+
+type siteBox struct {
+	Name  string
+	Here  bool
+	State ui.Word
+	Nodes []place
+}
+
+func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
+	out := siteService{SiteService: sv, Fate: ui.Word{Text: ui.Clean(sv.IfLost), Tone: "warn"}, Link: ui.Word{Text: "age not known", Tone: "warn"}}
+	out.Sites = [2]siteBox{{Name: sv.Holder, State: ui.Word{Text: "holds " + sv.Name, Tone: "good"}}, {Name: sv.Other, State: ui.Word{Text: "keeps a copy"}}}
+	if sv.State != api.SiteHere && sv.State != api.SiteAway {
+		out.Sites[0].State = ui.Word{Text: sv.State, Tone: "warn"}
+	}
+	if sv.LossMs >= 0 {
+		out.Link.Text = ui.Span(sv.LossMs.D()) + " behind"
+	}
+	for _, c := range st.Copies {
+		if c.Service != sv.Name {
+			continue
+		}
+		out.Sites[1].Nodes = append(out.Sites[1].Nodes, place{c.Node, c.State, toneOf(c.State)})
+		if c.State == "follows" && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs <= c.MaxLagMs) {
+			out.Link.Tone = "good"
+		}
+	}
+	heard := true
+	for i := range out.Sites {
+		b := &out.Sites[i]
+		b.Here = b.Name == st.Site
+		if !b.Here && !slices.ContainsFunc(st.Links, func(l api.SiteLink) bool { return l.Site == b.Name && l.State == "connected" }) {
+			heard, b.State, out.Link.Tone = false, ui.Word{Text: "not heard", Tone: "bad"}, "bad"
+		}
+	}
+	if sv.Active != "" && (heard || out.Sites[0].Here) {
+		out.Sites[0].Nodes = []place{{sv.Active, "active", "good"}}
+	}
+	if out.Fate.Tone = out.Link.Tone; v.Sight.Old {
+		out.Fate = ui.Word{Text: "not known here"}
+	}
+	for _, name := range siteOrders(sv, heard) {
+		out.Buttons = append(out.Buttons, v.button(name, "service", sv.Name))
+	}
+	return out
+}
+
+// siteOrders are the orders that make sense between the sites. The cluster judges each.
+func siteOrders(sv api.SiteService, otherHeard bool) []string {
+	switch {
+	case sv.State == api.SiteUnconfirmed:
+		return []string{"site-claim"}
+	case sv.State != api.SiteHere && !otherHeard:
+		return []string{"site-failover"}
+	case sv.Holder != sv.Home:
+		return []string{"site-failback"}
+	}
+	return []string{"site-switchover"}
+}
+
+// siteOf is a service between its sites; nil: it has one, or the cluster does not tell.
+func (v *view) siteOf(sv *api.Service) *siteService {
+	if sv.Site == "" {
+		return nil
+	}
+	st, err := v.feed.sites(v.request.Context())
+	if err != nil {
+		return nil
+	}
+	for _, one := range st.Services {
+		if one.Name == sv.Name {
+			return new(v.siteService(st, one))
+		}
+	}
+	return nil
+}
+
+type sitesPage struct {
+	Services []siteService
+	Tables   []ui.Piece
+	Others   []string // the linked sites
+	Failed   *api.Error
+}
+
+func (s *Server) sites(w http.ResponseWriter, r *http.Request) {
+	v := s.view(w, r, "sites")
+	if v == nil {
+		return
+	}
+	v.Title = "Sites · " + v.Name
+	st, err := v.feed.sites(r.Context())
+	p := sitesPage{Failed: api.AsError(err)}
+	if err == nil {
+		v.Facts, p.Tables = st, pieces(func(w io.Writer, o ui.Options) { ui.Sites(w, st, o) })
+		for _, l := range st.Links {
+			if !slices.Contains(p.Others, l.Site) {
+				p.Others = append(p.Others, l.Site)
+			}
+		}
+		for i, sv := range st.Services {
+			one := v.siteService(st, sv)
+			if i < fewCards {
+				one.Plots = v.plots(sv.Name, siteAge)
+				for _, l := range v.decisionLines(1, func(d *api.Decision) bool { return d.Service == sv.Name && isSiteMove(d) }) {
+					one.Move, one.Picture = &l, v.pictureOf(r.Context(), l.ID)
+				}
+			}
+			p.Services = append(p.Services, one)
+		}
+	}
+	s.show(w, http.StatusOK, v, "sites", p)
+}
