@@ -15,12 +15,21 @@ export CGO_ENABLED = 0
 all: build
 build: bin/hanode bin/witness
 
-# make shots   every page of the console as pictures, at 1440 and 360 pixels, light and dark, in SHOTS; needs Chromium
+# make shots   every page of the console as pictures in SHOTS, judged for overlap, keyboard and WCAG 2.2 AA (as root; needs Chromium, and npm once)
 SHOTS ?= shots
-.PHONY: shots
-shots:
-	rm -rf $(SHOTS) && mkdir -p $(SHOTS)
-	HANODE_SHOTS=$(abspath $(SHOTS)) $(GO) test ./internal/web -run TestShots -count=1 -v
+AXE_VERSION = 4.14.1
+AXE_CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/hanode/axe-$(AXE_VERSION)
+AXE = $(AXE_CACHE)/node_modules/axe-core/axe.min.js
+.PHONY: shots bench-console
+$(AXE):
+	npm install --no-audit --no-fund --ignore-scripts --prefix $(AXE_CACHE) axe-core@$(AXE_VERSION)
+shots: $(AXE)
+	mkdir -p $(SHOTS)
+	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/web ./internal/test/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
+
+# the console's first screen, its load and the daemon's, and how soon a page turns grey, with the targets (as root; needs Chromium)
+bench-console:
+	HANODE_CONSOLE=$(or $(DURATION),60s) $(GO) test ./internal/test/lab -run '^TestMeasureConsole$$' -count=1 -timeout 1h -v
 
 # The version is part of the programs: another one is another build.
 bin/.version: FORCE

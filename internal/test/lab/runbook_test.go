@@ -15,7 +15,7 @@ func TestTheRunbookIsRightWordForWord(t *testing.T) {
 	playPages(t, []playedPage{
 		{"Operations", (*reader).readsAll}, {"Node lost", nodeLost}, {"Witness lost", witnessLostPage}, {"The daemon does not run", daemonDead}, {"Cold start", coldStart},
 		{"Planned maintenance", maintenance}, {"Upgrade", upgradePage}, {"Waiting for a person", waitingForAPerson}, {"Replacing a member", replacing}, {"Both lost", bothLost},
-		{"Who may do what", alice}, {"The console", console}, {"Certificates", (*reader).readsAll}, {"When you need help", (*reader).readsAll}, {"Another address for a member", anotherAddress},
+		{"Who may do what", alice}, {"Starting the console", console}, {"Certificates", (*reader).readsAll}, {"When you need help", (*reader).readsAll}, {"Another address for a member", anotherAddress},
 		{"Removing a member", removing}, {"Backup and restore", restoring},
 	})
 }
