@@ -89,11 +89,18 @@ func (e *Endpoint) serve(ctx context.Context, raw *net.TCPConn) {
 		return
 	}
 	var m *Mesh
+	var other func(*tls.Conn)
 	var service cluster.ServiceNo
 	heard := &overheard{Conn: Unread(quiet(raw), first[:]), limit: maxOverheard}
 	tc := tls.Server(heard, &tls.Config{
 		GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 			if m = e.mesh(h.ServerName); m == nil {
+				if e.cfg.Other != nil {
+					if config, serve := e.cfg.Other(h.ServerName); config != nil {
+						other, heard.limit, heard.seen = serve, 0, nil
+						return config, nil
+					}
+				}
 				return nil, fmt.Errorf("no cluster %q here", h.ServerName)
 			}
 			var ok bool
@@ -114,6 +121,16 @@ func (e *Endpoint) serve(ctx context.Context, raw *net.TCPConn) {
 		}
 		e.count.failed.Add(1)
 		e.log.Debug("handshake", "remote", raw.RemoteAddr(), "error", err)
+		return
+	}
+	if other != nil {
+		kept = e.spawn(func(context.Context) {
+			if e.track(tc) {
+				defer e.untrack(tc)
+				defer raw.Close()
+				other(tc)
+			}
+		})
 		return
 	}
 	state := tc.ConnectionState()

@@ -140,6 +140,10 @@ type Config struct {
 	Limits Limits
 	Now    func() cluster.Instant // nil: CLOCK_BOOTTIME
 	Wall   func() time.Time       // nil: time.Now; only for the clock comparison at join
+
+	// Other shares the port with a server that is no member. It is asked about each TLS server name
+	// that is no cluster's; a nil config refuses. serve has the connection until it returns.
+	Other func(serverName string) (config *tls.Config, serve func(*tls.Conn))
 }
 
 // Limits bound what others can make this process do. Zero fields get the values of DefaultLimits.

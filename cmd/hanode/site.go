@@ -16,7 +16,7 @@ import (
 )
 
 func siteCmd(e *env) *cobra.Command {
-	cmd := cli.Group("site", "link another site, and move services between the two", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e))
+	cmd := cli.Group("site", "link another site, and move services between the two", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e), siteArbiterCmd(e))
 	for _, s := range siteOrders {
 		cmd.AddCommand(s.command(e))
 	}

@@ -6,20 +6,22 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
 )
 
 // HasArrived says whether the tenure of e continues a move from the other site: the service has not
 // been ready at this site since it came. So the next node runs the hooks if the first one fails.
 func HasArrived(decisions []state.Decision, service string, e cluster.Epoch) bool {
+	term := ticket.TermOf(e)
 	came := false // the log still reaches back to before the move
 	for i := range decisions {
 		d := &decisions[i]
-		if d.Service == service && d.EpochTo>>40 == e>>40 && d.EpochTo < e && d.ReadyMs != 0 {
+		if d.Service == service && ticket.TermOf(d.EpochTo) == term && d.EpochTo < e && d.ReadyMs != 0 {
 			return false
 		}
-		came = came || d.ID == 1 || d.Service == service && d.EpochFrom>>40 < e>>40
+		came = came || d.ID == 1 || d.Service == service && ticket.TermOf(d.EpochFrom) < term
 	}
-	return came && e>>40 > 0
+	return came && term > 0
 }
 
 // arrivalEnv is what hooks are told of the move between sites that led to e; nil: none did.

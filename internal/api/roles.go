@@ -57,7 +57,7 @@ func (p peer) atPresent() peer {
 }
 
 // dangerous are the requests that can lose data, take a member away, or give a secret out.
-var dangerous = []string{pathForce, pathReplace, pathRemove, pathLeave, pathToken, pathBackup, pathKeyRotate, pathUpgradeFinish, pathRecover, pathCertRenew, pathOperatorCreate, pathOperatorRemove, pathSiteInvite, pathSiteJoin, pathSiteRemove, pathSiteFailover, pathSiteClaim}
+var dangerous = []string{pathForce, pathArbiterJoin, pathArbiterRemove, pathReplace, pathRemove, pathLeave, pathToken, pathBackup, pathKeyRotate, pathUpgradeFinish, pathRecover, pathCertRenew, pathOperatorCreate, pathOperatorRemove, pathSiteInvite, pathSiteJoin, pathSiteRemove, pathSiteFailover, pathSiteClaim}
 
 // needs is the role that a request needs.
 func needs(r *http.Request) role {

@@ -74,6 +74,7 @@ type WitnessStatus struct {
 	DataDir  string               `json:"data_dir"`
 	Listen   string               `json:"listen"`
 	Clusters List[WitnessCluster] `json:"clusters"`
+	Arbiters List[WitnessArbiter] `json:"arbiters,omitempty"`
 	Next     List[string]         `json:"next"`
 }
 

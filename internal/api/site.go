@@ -7,6 +7,7 @@ import (
 
 // Sites joins this cluster with those of other places.
 type Sites interface {
+	Arbiters
 	// SiteInvite makes a token with which one node of another site becomes a guest of this cluster.
 	SiteInvite(ctx context.Context, r SiteRequest, p Progress) (*Token, error)
 	// SiteJoin links this cluster, both ways, with the one that the token names.
@@ -144,6 +145,7 @@ func (s *Server) routeSites(mux *http.ServeMux) {
 	})
 	order(mux, pathSiteInvite, b.SiteInvite)
 	order(mux, pathSiteJoin, b.SiteJoin)
+	s.routeArbiter(mux)
 	order(mux, pathSiteRemove, b.SiteRemove)
 	order(mux, pathSiteSwitchover, b.SiteSwitchover)
 	order(mux, pathSiteFailback, b.SiteFailback)

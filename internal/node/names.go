@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
@@ -46,7 +47,7 @@ func recordsOf(spec *cluster.ServiceSpec, grant cluster.Epoch) (out []name.Recor
 		return nil
 	}
 	for _, d := range spec.DNS {
-		out = append(out, name.Record{DNSSpec: d, Addresses: cluster.AddressesOf(spec.VIPs), Term: uint64(grant >> 40)})
+		out = append(out, name.Record{DNSSpec: d, Addresses: cluster.AddressesOf(spec.VIPs), Term: ticket.TermOf(grant)})
 	}
 	return out
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/arbiter"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/site"
 	"github.com/hanode/hanode/internal/tickets"
@@ -19,6 +20,9 @@ import (
 func (n *Node) openSites() {
 	n.sites = site.New(n.m, site.Config{Dir: filepath.Join(n.dir.Path, "sites"), Version: n.cfg.Version, Log: n.log, Now: time.Now})
 	n.tickets = tickets.New(tickets.Config{Member: n.m, Sites: n.sites, Log: n.log,
+		Arbiter: arbiter.NewClient(func() *state.Arbiter {
+			return member.Ask(n.m, func(c *decide.Core) *state.Arbiter { return c.State().Arbiter })
+		}),
 		Candidate: func(ctx context.Context, service string) (string, time.Duration, string) {
 			return n.operator.Candidate(ctx, service)
 		}})

@@ -261,6 +261,7 @@ func farOutcomeOf(out *api.Outcome, err error) (farOutcome, error) {
 // answerOtherSites registers what the nodes of other sites may ask this one.
 func (b *Backend) answerOtherSites(s *site.Sites) {
 	site.Answer(s, callName, func(context.Context, site.Caller, any) (string, error) { return b.self, b.noQuorum() })
+	b.answerAboutArbiter(s)
 	site.Answer(s, callStatus, b.viewFor)
 	site.Answer(s, callCheckBlocks, b.checkBlocks)
 	site.Answer(s, callExpect, b.expect)

@@ -25,6 +25,9 @@ const (
 	maxAddrs     = 16
 )
 
+// ArbiterTokenPrefix begins the token of an arbiter, which internal/arbiter reads.
+const ArbiterTokenPrefix = "hna1-"
+
 // ErrBadToken is the answer to a token that is unknown, used up, expired, or bound to another name or role. It does not say
 // which: that is for the log of the member that issued it.
 var ErrBadToken = errors.New("the token is not accepted: make a new one with `hanode token create`")
@@ -96,6 +99,9 @@ func (t Token) String() string {
 // ParseToken reads what String writes. The error never repeats the token.
 func ParseToken(text string) (Token, error) {
 	text = strings.TrimSpace(text)
+	if strings.HasPrefix(text, ArbiterTokenPrefix) {
+		return Token{}, errors.New("this token is from an arbiter: give it to `hanode site arbiter join`")
+	}
 	if len(text) > maxTokenText || !strings.HasPrefix(text, tokenPrefix) {
 		return Token{}, fmt.Errorf("this is not a join token: it starts with %q; copy the whole line that `hanode token create` printed", tokenPrefix)
 	}

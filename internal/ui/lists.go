@@ -74,9 +74,9 @@ func Witness(w io.Writer, s *api.WitnessStatus, o Options) {
 		state = o.paint(red, "NOT RUNNING")
 	}
 	fmt.Fprintf(w, "witness  %s  %s  %s    %s\n", state, orDash(s.Listen), orDash(s.Version), o.clock(s.At.Time, toSecond))
-	if len(s.Clusters) == 0 {
+	if len(s.Clusters)+len(s.Arbiters) == 0 {
 		fmt.Fprintln(w, "it serves no cluster yet")
-	} else {
+	} else if len(s.Clusters) > 0 {
 		fmt.Fprintln(w)
 		WitnessClusters(w, s.Clusters, o)
 	}
@@ -85,6 +85,7 @@ func Witness(w io.Writer, s *api.WitnessStatus, o Options) {
 			wrap(w, o, "  "+clean(cl.Name)+"  ", cl.Note)
 		}
 	}
+	witnessArbiters(w, s.Arbiters, o)
 	if len(s.Next) > 0 {
 		fmt.Fprintln(w)
 		next(w, o, s.Next)

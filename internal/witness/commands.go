@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,7 +49,7 @@ func Whole(e *cli.Env, f Funcs) *cobra.Command {
 
 // Commands returns the commands; name is what stands before them on the command line ("hanode witness").
 func Commands(e *cli.Env, f Funcs, name string) []*cobra.Command {
-	return []*cobra.Command{joinCmd(e, f, name), runCmd(e, f), statusCmd(e, f, name), listCmd(e, f), leaveCmd(e, f, name)}
+	return []*cobra.Command{joinCmd(e, f, name), runCmd(e, f), statusCmd(e, f, name), listCmd(e, f), leaveCmd(e, f, name), arbiterCmd(e, name)}
 }
 
 func socketFlag(cmd *cobra.Command, e *cli.Env, socket *string) {
@@ -201,7 +202,7 @@ func statusCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "show the witness and the clusters that it serves",
-		Long:  "Shows the witness and the clusters that it serves. Exit status 4: it does not run, or a cluster has no quorum.",
+		Long:  "Shows the witness and the clusters that it serves. Exit status 4: it does not run, a cluster has no quorum, or\nan arbiter has failed.",
 		Args:  cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			s, err := askStatus(ctx, f, o)
@@ -219,7 +220,7 @@ func statusCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 					return &cli.Quiet{Status: api.ExitUnreachable}
 				}
 			}
-			if !s.Running {
+			if !s.Running || slices.ContainsFunc(s.Arbiters, func(a api.WitnessArbiter) bool { return a.State == "failed" }) {
 				return &cli.Quiet{Status: api.ExitUnreachable}
 			}
 			return nil
@@ -237,7 +238,7 @@ func askStatus(ctx context.Context, f Funcs, o where) (*api.WitnessStatus, error
 
 func nextFor(s *api.WitnessStatus, name string) []string {
 	switch {
-	case len(s.Clusters) == 0:
+	case len(s.Clusters)+len(s.Arbiters) == 0:
 		return []string{"hanode token create --role witness     on a node, then here:", name + " join --token TOKEN --name w --advertise IP"}
 	case !s.Running:
 		return []string{"systemctl start hanode-witness", "journalctl -u hanode-witness -n 50"}

@@ -110,9 +110,15 @@ func (w *Witness) join(ctx context.Context, want wish) (*member.Identity, error)
 	}
 	mine := w.ep.Addrs()
 	for _, a := range addrs {
-		if !slices.Contains(mine, a) && !slices.Contains(mine, netip.AddrPortFrom(netip.IPv4Unspecified(), a.Port())) && !slices.Contains(mine, netip.AddrPortFrom(netip.IPv6Unspecified(), a.Port())) {
+		if !w.listensOn(a) {
 			return nil, member.Misuse{Err: fmt.Errorf("the witness that runs here listens on %v and not on %v: join with that address, or stop it for the join", mine, a)}
 		}
 	}
 	return joinHere(ctx, w.dataDir, o)
+}
+
+func (w *Witness) listensOn(a netip.AddrPort) bool {
+	return slices.ContainsFunc(w.ep.Addrs(), func(mine netip.AddrPort) bool {
+		return mine == a || mine.Addr().IsUnspecified() && mine.Port() == a.Port()
+	})
 }

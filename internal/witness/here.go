@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/arbiter"
 	"github.com/hanode/hanode/internal/member"
 )
 
@@ -91,6 +92,7 @@ func live(w *Witness, o api.RunOptions) *api.WitnessStatus {
 		}
 		out.Clusters = append(out.Clusters, c)
 	}
+	describeArbiters(out, w.arbiters.List(), w)
 	return out
 }
 
@@ -144,7 +146,9 @@ func status(ctx context.Context, socket, dataDir string) (*api.WitnessStatus, er
 		}
 		out.Clusters = append(out.Clusters, api.WitnessCluster{Name: id.Cluster, ID: id.ClusterID, Member: id.Name, State: "stopped"})
 	}
-	return out, nil
+	seats, err := arbiter.List(dataDir)
+	describeArbiters(out, seats, nil)
+	return out, err
 }
 
 // leave takes the witness's directory of one cluster away. The cluster is told by hanode member remove on a node, which needs no witness.

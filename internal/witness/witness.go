@@ -1,4 +1,5 @@
 // Package witness runs witnesses: members that vote and carry no data. One process, one listener, many clusters.
+// The same process is the arbiter of any number of pairs of sites (internal/arbiter).
 //
 // Its data directory has one state directory per cluster, named by the cluster's id. Nothing is shared between the clusters but the
 // port, and nothing of one can keep another from running: a member that fails is reported and left out until the next start.
@@ -25,6 +26,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/internal/arbiter"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/pki"
 	"github.com/hanode/hanode/internal/rt"
@@ -66,12 +68,13 @@ type Served struct {
 
 // Witness is the process.
 type Witness struct {
-	dataDir string
-	version string
-	log     *slog.Logger
-	ep      *link.Endpoint
-	rt      rt.Report
-	late    *rt.Histogram // one for the whole process: it is the machine that is late
+	dataDir  string
+	version  string
+	log      *slog.Logger
+	ep       *link.Endpoint
+	arbiters *arbiter.Server
+	rt       rt.Report
+	late     *rt.Histogram // one for the whole process: it is the machine that is late
 
 	mu     sync.Mutex
 	served map[string]*Served
@@ -92,7 +95,11 @@ func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(dirs) == 0 {
+	seats, err := arbiter.List(dataDir)
+	if err != nil {
+		return nil, err
+	}
+	if len(dirs)+len(seats) == 0 {
 		return nil, fmt.Errorf("%s serves no cluster yet: join one with hanode-witness join --token TOKEN", dataDir)
 	}
 	var addrs []netip.AddrPort
@@ -113,7 +120,15 @@ func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
 			}
 		}
 	}
-	w.ep, err = link.Listen(link.Config{Listen: addrs, Log: log})
+	for _, s := range seats {
+		if s.Err != nil {
+			log.Error("an arbiter is left out", "err", s.Err)
+		} else if !slices.Contains(addrs, s.Listen) {
+			addrs = append(addrs, s.Listen)
+		}
+	}
+	w.arbiters = arbiter.NewServer(dataDir, log)
+	w.ep, err = link.Listen(link.Config{Listen: addrs, Log: log, Other: w.arbiters.Accept})
 	return w, err
 }
 
@@ -155,8 +170,10 @@ func (w *Witness) Run(ctx context.Context) error {
 		for _, d := range dirs {
 			w.take(g, gctx, d)
 		}
+		w.arbiters.Look()
 	}
 	g.Go(func() error {
+		defer w.arbiters.Close()
 		look()
 		rt.Every(gctx, lookEvery, look)
 		return nil
