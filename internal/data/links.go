@@ -155,11 +155,16 @@ func (v *Copy) set(on bool, k *alarm.Kind, words ...any) {
 
 // watchAlarms raises and clears the alarms that follow from how the copies stand.
 func (v *Copy) watchAlarms(st *server.Status) {
-	aside := int64(0)
+	var aside, lost int64
 	for _, x := range st.Aside {
 		aside += x.Operations
+		lost += int64(x.Lost)
 	}
-	v.set(len(st.Aside) > 0, alarm.Divergent, v.Dir.Identity.Name, api.Counted(aside, "operation"))
+	counted := api.Counted(aside, "operation")
+	if lost > 0 {
+		counted += fmt.Sprintf(" (%d earlier ones could not be kept)", lost)
+	}
+	v.set(len(st.Aside) > 0, alarm.Divergent, v.Dir.Identity.Name, counted)
 	behind, late, room, far := "", "", "", ""
 	if st.Role == "active" {
 		v.mu.Lock()

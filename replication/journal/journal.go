@@ -106,6 +106,7 @@ type Journal struct {
 	cuts    uint64 // how often records were dropped: readers of before end
 	more    int64  // bytes that are allowed beyond Limits.Max, until it is that small again
 	tight   bool   // the disk had no room for another segment: one that only others may still want goes before its time
+	keep    keeping
 	syncing bool
 	broken  error
 	need    chan struct{} // a segment was used up or released
@@ -288,7 +289,7 @@ func (j *Journal) append(first uint64, last cluster.Position, b []byte) error {
 // rotate goes on in the next segment. wmu is held.
 func (j *Journal) rotate() (*segment, error) {
 	j.mu.Lock()
-	held, most := int64(len(j.segs)+1)*j.lim.Segment, max(j.lim.Max, 2*j.lim.Segment)+j.more
+	held, most := int64(len(j.segs)+1)*j.lim.Segment, max(j.lim.Max, 2*j.lim.Segment)+j.more+j.keep.bytes
 	j.mu.Unlock()
 	if held > most {
 		return nil, fmt.Errorf("append to the journal of %s: %d MiB of records are neither applied nor released: %w", j.lim.Service, held>>20, ErrFull)

@@ -98,6 +98,12 @@ func (j *Journal) make(spare bool) (*segment, error) {
 	for j.making {
 		j.cond.Wait()
 	}
+	if !spare && len(j.spares) > 0 { // Run was quicker, and segments are used in the order of their numbers
+		defer j.mu.Unlock()
+		s := j.spares[0]
+		j.spares = j.spares[1:]
+		return s, nil
+	}
 	j.making = true
 	s := &segment{no: j.nextNo, size: j.lim.Segment}
 	j.nextNo++
@@ -198,7 +204,7 @@ func warm(f disk.File, size int64) error {
 }
 
 // Release lets segments go whose records are all at or before upto and the checkpoint before the last one, oldest first, as long as the journal is larger than Limits.Size,
-// or the disk had no room for another one.
+// or the disk had no room for another one. See also Keep.
 func (j *Journal) Release(upto uint64) error {
 	for {
 		j.mu.Lock()
@@ -207,10 +213,16 @@ func (j *Journal) Release(upto uint64) error {
 			return j.broken
 		}
 		s := j.segs[0]
-		if int64(len(j.segs))*j.lim.Segment <= j.lim.Max {
+		if int64(len(j.segs))*j.lim.Segment <= j.lim.Max+j.keep.bytes {
 			j.more = 0
 		}
 		if len(j.segs) < 2 || int64(len(j.segs)+len(j.spares))*j.lim.Segment <= j.lim.Size && !j.tight || j.segs[1].base.Seq > min(upto, j.slots.before) || j.syncing && s.dirty {
+			j.keep.bytes = min(j.keep.bytes, j.oversize())
+			j.mu.Unlock()
+			return nil
+		}
+		if j.keepsOldest() {
+			j.keep.bytes = j.oversize()
 			j.mu.Unlock()
 			return nil
 		}

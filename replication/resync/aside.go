@@ -45,7 +45,7 @@ const (
 type AsideOptions struct {
 	Dir      string // divergent/
 	Journal  *journal.Journal
-	From, To uint64 // sequences, both included
+	From, To uint64 // sequences, both included; those before the journal's first are counted as lost
 	Trees    []*Tree
 	Names    []string // of the volumes
 	Most     int64    // bytes of content kept in all; what does not fit is listed as omitted; 0: 10 GiB. Records are always kept
@@ -68,6 +68,10 @@ type Set struct {
 
 	// Quiet is a time after which no file without AtFork was changed before the fork; 0: not known.
 	Quiet int64 `json:"quiet,omitempty"`
+	// Span is the time from the first operation to the last.
+	Span time.Duration `json:"span,omitempty"`
+	// Lost counts the operations between the fork and From, which the journal no longer had.
+	Lost uint64 `json:"lost,omitempty"`
 }
 
 // AsideFile is one inode that the operations touch.
@@ -98,6 +102,7 @@ type aside struct {
 	opt   AsideOptions
 	dir   string
 	set   Set
+	began int64 // time of the first operation
 	files map[fileKey]*AsideFile
 }
 
@@ -124,6 +129,10 @@ func setAside(ctx context.Context, opt AsideOptions) (Set, error) {
 	}
 	if err := os.Mkdir(a.dir, 0o700); err != nil {
 		return Set{}, err
+	}
+	if first := opt.Journal.First(); opt.From < first {
+		a.set.Lost, a.opt.From = first-opt.From, first
+		opt.Why += fmt.Sprintf("; %d earlier operations are lost, because the journal no longer had them, and files that only they changed are not kept", a.set.Lost)
 	}
 	if err := a.records(ctx); err != nil {
 		return Set{}, err
@@ -205,6 +214,10 @@ func (a *aside) note(op *replication.Op) {
 	if op.Kind == replication.Mark || op.Volume == 0 {
 		return
 	}
+	if at := op.ChangeTime(); at > 0 {
+		a.began = cmp.Or(a.began, at)
+		a.set.Span = max(a.set.Span, time.Duration(at-a.began))
+	}
 	for _, id := range [...]FileID{op.ID, op.Before} {
 		if id == 0 {
 			continue
@@ -246,13 +259,27 @@ func (a *aside) tree(volume uint8) *Tree {
 	return a.opt.Trees[volume-1]
 }
 
-// paths finds the names of files that no operation named, by one walk for all.
+// nameQuickly gives a file its path without a walk. It says false if a walk may find more.
+func (a *aside) nameQuickly(f *AsideFile) bool {
+	t := a.tree(f.Number)
+	s, err := t.Stat(f.ID)
+	if err != nil || s.Nlink == 0 || f.ID == replication.RootID {
+		return err == nil || gone(err)
+	}
+	p, ok := t.Path(f.ID)
+	if ok {
+		f.addPath(p)
+	}
+	return ok && (s.Nlink == 1 || s.Mode&unix.S_IFMT == unix.S_IFDIR)
+}
+
+// paths finds the names of files that no operation named, by at most one walk for all.
 func (a *aside) paths(ctx context.Context) error {
 	for n := range a.opt.Trees {
 		volume := uint8(n + 1)
 		unnamed := 0
 		for k, f := range a.files {
-			if k.volume == volume && len(f.Paths) == 0 {
+			if k.volume == volume && len(f.Paths) == 0 && !a.nameQuickly(f) {
 				unnamed++
 			}
 		}

@@ -182,3 +182,28 @@ func TestASetThatCannotBeCompletedIsNone(t *testing.T) {
 		t.Errorf("with room: %+v, %v", s, err)
 	}
 }
+
+func TestASetSaysWhatTheJournalNoLongerHad(t *testing.T) {
+	opt, _, j := diverged(t)
+	pos := cluster.Position{Epoch: 7, Gen: 9, Seq: 10}
+	must(t, j.Reset(pos))
+	for i := range int64(2) {
+		pos.Seq++
+		b, err := replication.AppendRecord(nil, pos, &replication.Op{Kind: replication.Write, Volume: 1, ID: 3, Data: []byte("x"), Time: 2e18 + i*3e9})
+		must(t, err, j.Append(pos, b))
+	}
+	opt.To = 12
+	s, err := SetAside(context.Background(), opt)
+	must(t, err)
+	if s.Lost != 7 || s.Operations != 2 || s.Span != 3*time.Second || !strings.Contains(s.Why, "7 earlier operations are lost") {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestAFileInTheKernelsCacheIsNamedWithoutAWalk(t *testing.T) {
+	opt, _, _ := diverged(t)
+	f := AsideFile{Number: 1, ID: 3}
+	if !(&aside{opt: opt}).nameQuickly(&f) || len(f.Paths) != 1 || f.Paths[0] != "d/ledger" {
+		t.Errorf("%q", f.Paths)
+	}
+}

@@ -251,8 +251,22 @@ func (a *asker) ask(f *comparing) error {
 	}
 	defer file.Close()
 	holes := f.fresh || here.Blocks*512 < f.size
-	for off := int64(0); off < f.size; {
-		n := min(f.size-off, chunkBlocks*blockSize)
+	left := f.size
+	for _, s := range a.t.spansOf(f.id) {
+		end := min(s.to, f.size)
+		if err := a.askSpan(f, file, holes, s.from, end); err != nil {
+			return err
+		}
+		left -= max(end-s.from, 0)
+	}
+	a.all.Add(-left)
+	return nil
+}
+
+// askSpan asks for the bytes from off to end. holes says that this copy of the file may have some.
+func (a *asker) askSpan(f *comparing, file *tree.File, holes bool, off, end int64) (err error) {
+	for off < end {
+		n := min(end-off, chunkBlocks*blockSize)
 		m := message{kind: mBlocks, id: f.id, off: off, len: n}
 		data := off // where this copy has data next
 		if f.fresh {
@@ -284,9 +298,9 @@ func (a *asker) ask(f *comparing) error {
 			select {
 			case next := <-r.next:
 				if next = min(next, data); next > off {
-					skipped := min(next/blockSize*blockSize, f.size)
-					if next >= f.size {
-						skipped = f.size
+					skipped := min(next/blockSize*blockSize, end)
+					if next >= end {
+						skipped = end
 					}
 					a.done.Add(skipped - off)
 					off = skipped

@@ -62,6 +62,7 @@ type SourceOptions struct {
 type TargetOptions struct {
 	Volume   uint8
 	Full     bool  // compare all content; else files of equal id, size and mtime are taken for equal, which only a consistent copy allows
+	Tail     *Tail // not nil: the tree is that of S0 with this applied, and nothing else is compared (undo.go)
 	Workers  int   // 0: 2
 	Window   int64 // bytes under way; 0: 16 MiB
 	Progress func(Progress)

@@ -142,6 +142,9 @@ func (t *target) report(over chan struct{}) {
 
 // work is the walk and the wait for the content.
 func (t *target) work() error {
+	if t.opt.Tail != nil {
+		return t.undo()
+	}
 	if err := t.makeRoom(); err != nil {
 		return t.full(err)
 	}

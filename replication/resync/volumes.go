@@ -10,6 +10,7 @@ import (
 // Volumes are the volumes of a service, as a stream resynchronises them: one after the other over one channel (stream.Resyncer).
 type Volumes struct {
 	Trees    []*Tree // in the order of their numbers, from 1
+	Tails    []Tail  // of each tree, for a Fetch that undoes them; nil: it walks
 	Rate     int64   // resync_rate; 0: as fast as Busy allows
 	Busy     func() bool
 	Position func() uint64
@@ -34,6 +35,9 @@ func (v *Volumes) Fetch(ctx context.Context, _ cluster.MemberNo, rw io.ReadWrite
 	ch := Conn(rw)
 	for i, t := range v.Trees {
 		opt := TargetOptions{Volume: uint8(i + 1), Full: full}
+		if v.Tails != nil {
+			opt.Tail = &v.Tails[i]
+		}
 		if v.Progress != nil {
 			opt.Progress = func(p Progress) { v.Progress(i+1, p) }
 		}

@@ -39,6 +39,7 @@ func (a *asides) list(dir string) (out []Aside) {
 			x.Set = e.Name()
 			if s, err := resync.ReadSet(dir, e.Name()); err == nil { // a damaged one is told without its numbers
 				x.To, x.Operations, x.Bytes = s.To, int64(s.Operations), s.Kept
+				x.SpanMs, x.Lost = s.Span.Milliseconds(), s.Lost
 			}
 		}
 		now[x.Set] = x
@@ -59,7 +60,7 @@ func (w *works) setAside(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	w.h.log.Warn("operations that nobody else has were set aside", "set", set.Name, "operations", set.Operations, "files", len(set.Files))
+	w.h.log.Warn("operations that nobody else has were set aside", "set", set.Name, "operations", set.Operations, "files", len(set.Files), "lost", set.Lost)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,7 +50,24 @@ func (c *copying) Serve(ctx context.Context, peer cluster.MemberNo, ch io.ReadWr
 }
 
 // Fetch is the follower's side.
-func (c *copying) Fetch(ctx context.Context, peer cluster.MemberNo, ch io.ReadWriter, full bool) error {
+func (c *copying) Fetch(ctx context.Context, _ cluster.MemberNo, ch io.ReadWriter, full bool) error {
+	return c.fetch(ctx, c.volumes(), ch, full)
+}
+
+// undo is the follower's side of a resync without a walk (stream.Undoer).
+func (c *copying) undo(from, to uint64) (fetch func(context.Context, io.ReadWriter) error, empty bool, err error) {
+	v := c.volumes()
+	if v.Tails, err = resync.ReadTails(c.w.journal, from, to, len(v.Trees)); err != nil {
+		return nil, false, err
+	}
+	v.Ended = func(volume int, r resync.Result) {
+		c.w.h.log.Info("the tail of this copy is undone", "volume", c.w.start.Volumes[volume-1].Name, "inodes", r.Inodes, "received_bytes", r.Received, "took", r.Took)
+	}
+	fetch = func(ctx context.Context, ch io.ReadWriter) error { return c.fetch(ctx, v, ch, false) }
+	return fetch, !slices.ContainsFunc(v.Tails, resync.Tail.Changes), nil
+}
+
+func (c *copying) fetch(ctx context.Context, v *resync.Volumes, ch io.ReadWriter, full bool) error {
 	c.mu.Lock()
 	c.done, c.from = make([]resync.Progress, len(c.w.trees)), time.Now()
 	c.mu.Unlock()
@@ -58,7 +76,7 @@ func (c *copying) Fetch(ctx context.Context, peer cluster.MemberNo, ch io.ReadWr
 		c.done = nil
 		c.mu.Unlock()
 	}()
-	return c.volumes().Fetch(ctx, peer, ch, full)
+	return v.Fetch(ctx, 0, ch, full)
 }
 
 // progress is how far this node's copying has come; nil: there is none.

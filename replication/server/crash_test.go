@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/pki"
 )
 
 var (
@@ -65,6 +67,7 @@ type crashNode struct {
 	page *page.Writer
 	srv  *Server
 	log  tail
+	call atomic.Uint64 // its connection to the other site
 
 	ready Ready
 }
@@ -79,7 +82,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.b = append(t.b, p...)
-	t.b = t.b[max(0, len(t.b)-6000):]
+	t.b = t.b[max(0, len(t.b)-12000):]
 	return len(p), nil
 }
 
@@ -105,6 +108,7 @@ type crashWorld struct {
 	wait  time.Duration
 	led   Led // the last promotion
 	nodes [3]*crashNode
+	signs *pki.Authority
 
 	mu     sync.Mutex
 	moved  chan struct{} // closed and replaced at each change
@@ -114,6 +118,7 @@ type crashWorld struct {
 	conns  uint64
 	cables []*cable
 	failed []string
+	site   *crashSite // nil: there is no other site
 
 	clients []*exec.Cmd
 	said    []*strings.Builder
@@ -164,15 +169,17 @@ func (w *crashWorld) facts() cluster.Facts {
 	for _, n := range w.nodes[1:] {
 		f.Peers = append(f.Peers, cluster.Peer{Run: cluster.Run{Member: n.no, Inc: 1}, ID: n.id, Name: n.name})
 	}
+	w.site.addFacts(&f)
 	return f
 }
 
 func (w *crashWorld) spread() {
 	for _, n := range w.nodes[1:] {
 		if n.srv != nil {
-			n.srv.SetFacts(w.facts())
+			n.srv.SetFacts(w.factsFor(n))
 		}
 	}
+	w.site.tellGuests()
 	w.changed()
 }
 
@@ -188,7 +195,7 @@ func (w *crashWorld) degrade(no cluster.MemberNo) {
 func (w *crashWorld) start(n *crashNode) {
 	w.t.Helper()
 	w.mu.Lock()
-	f := w.facts()
+	f := w.factsFor(n)
 	w.mu.Unlock()
 	vol := cluster.VolumeSpec{Name: "data", Path: n.base + "/mnt", Backing: n.base + "/back", Mode: w.mode, JournalSize: 32 << 20}
 	if w.terms != nil {
@@ -205,7 +212,8 @@ func (w *crashWorld) start(n *crashNode) {
 	}
 	w.mu.Lock()
 	n.srv = srv
-	srv.SetFacts(w.facts())
+	n.call.Store(0)
+	srv.SetFacts(w.factsFor(n))
 	w.mu.Unlock()
 	n.ready = ready
 }
@@ -224,7 +232,14 @@ func (w *crashWorld) events(n *crashNode) Events {
 				w.degrade(r.Member)
 			}
 		},
-		Dial: func(m cluster.MemberNo, ch link.Channel) { go w.connect(n, w.nodes[m], ch) },
+		Dial: func(m cluster.MemberNo, ch link.Channel) {
+			if ch == link.Site {
+				go w.callHost(n)
+			} else if int(m) < len(w.nodes) {
+				go w.connect(n, w.nodes[m], ch)
+			}
+		},
+		Closed: func(id uint64) { n.call.CompareAndSwap(id, 0) },
 		Failed: func(text string) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -389,7 +404,7 @@ func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
 		f.Close()
 	}
 	ca := authority(t)
-	w := &crashWorld{t: t, r: rand.New(rand.NewPCG(seed, 5)), mode: mode, ca: ca.ClusterID, moved: make(chan struct{}), path: filepath.Join(t.TempDir(), "board")}
+	w := &crashWorld{t: t, r: rand.New(rand.NewPCG(seed, 5)), mode: mode, ca: ca.ClusterID, signs: ca, moved: make(chan struct{}), path: filepath.Join(t.TempDir(), "board")}
 	var err error
 	if w.board, err = openBoard(w.path); err != nil {
 		t.Fatal(err)

@@ -34,10 +34,11 @@ func (w *crashWorld) connect(from, to *crashNode, ch link.Channel) {
 
 // cable carries what two nodes say to each other until one of them is dead.
 type cable struct {
-	way   int64 // bytes/s; 0: what it can
-	ends  [2]*net.TCPConn
-	nodes [2]*crashNode
-	cut   atomic.Bool
+	way    int64 // bytes/s; 0: what it can
+	ends   [2]*net.TCPConn
+	nodes  [2]*crashNode
+	cut    atomic.Bool
+	passes func(bytes int) bool // nil: everything does
 }
 
 func (k *cable) carry(from, to *net.TCPConn) {
@@ -46,7 +47,7 @@ func (k *cable) carry(from, to *net.TCPConn) {
 	b := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(b)
-		if err != nil || k.cut.Load() {
+		if err != nil || k.cut.Load() || k.passes != nil && !k.passes(n) {
 			return
 		}
 		if k.way > 0 {

@@ -61,6 +61,7 @@ type works struct {
 	// Of copies at other sites.
 	follows  map[cluster.MemberNo]followed
 	farBrake brake // on_lag = "slow"
+	segments segmentMaker
 	kept     complete
 	keptAt   time.Time
 	bad      bool // the state last stored said inconsistent
@@ -154,6 +155,7 @@ func (w *works) config(st journal.State, volumes []stream.Volume) stream.Config 
 	return stream.Config{
 		Self: s.Self, Cluster: s.Cluster, Service: s.Service, Volumes: volumes, AloneDisk: s.AloneDisk, Journal: w.journal,
 		State: st, Store: w.store, Serves: func() bool { return w.gate() == nil }, Dirty: w.dirty, Now: boottime, Rest: rest, Log: w.h.log, Resync: &w.copying, Compare: w.copying.compare, SetAside: w.setAside, Explain: w.worded,
+		Undo: w.copying.undo, Room: w.roomForSites,
 		Events: stream.Events{
 			CaughtUp: func(r cluster.Run, e cluster.Epoch, g cluster.Generation) {
 				w.h.event(message{Kind: kindCaughtUp, Caught: &cluster.CaughtUp{Run: r, Epoch: e, Gen: g}})
@@ -362,6 +364,7 @@ func (w *works) shut(orderly bool) error {
 	}
 	w.halt()
 	<-w.ended
+	w.segments.stop()
 	var errs []error
 	if orderly {
 		errs = append(errs, w.stream.Shutdown())

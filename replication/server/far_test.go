@@ -105,3 +105,16 @@ func TestTheAgeOfACopyOutlivesARestart(t *testing.T) {
 		t.Errorf("after a reboot: %v old", age)
 	}
 }
+
+func TestALineThatIsTooSlowIsToldInNumbers(t *testing.T) {
+	w := &works{facts: twoSites("alarm")}
+	var x cluster.Copy
+	for s := range int64(20) {
+		w.lag.all.bytes = uint64(s) * 4 << 20
+		x = cluster.Copy{Member: 63, Connected: true, LagBytes: s * 3 << 20, LagMs: s * 750}
+		w.aged(time.Unix(1000+s, 0), &x, &stream.Replica{Member: 63, Connected: true, Phase: insync.AtTail.String()})
+	}
+	if got := TooOld([]cluster.Copy{x}, func(cluster.MemberNo) string { return "c" }); !strings.Contains(got, "4096 KiB/s are written, and it carries 1024 KiB/s") {
+		t.Error(got)
+	}
+}

@@ -229,6 +229,7 @@ func (a *applier) failed(ctx context.Context, err error) {
 	why := s.worded(err)
 	s.mu.Lock()
 	comparing := s.disk.state.Inconsistent
+	s.undoing = nil
 	s.mu.Unlock()
 	if errors.Is(err, tree.ErrDiverged) {
 		s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why = true, err.Error() })

@@ -34,6 +34,7 @@ func (s *standbyCopy) setFactsLocked(f *insync.Facts) {
 	switch {
 	case followed != s.followedClusterLocked():
 		s.standby.ChangeLog()
+		s.far, s.detour = farCopies{}, detour{}
 		s.giveUpSourceLocked()
 	case was != nil && f.Holder.Member != 0 && f.Holder != was.Facts.Holder:
 		s.giveUpSourceLocked() // a dead active does not hang up

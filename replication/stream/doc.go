@@ -111,8 +111,10 @@ type Config struct {
 	Serves           func() bool                 // the lease of this tenure has not run out; nil: it never does
 	Rest             func(time.Duration)         // sleeps for a moment; nil: in the kernel
 	Resync           Resyncer                    // nil: a copy that needs one is refused
+	Undo             Undoer                      // nil: every resync walks
+	Room             func() int64                // bytes that the journal may keep for another site, beyond its size; nil: none
 	Compare          Comparer                    // nil: a follower that wants to verify its copy is refused
-	SetAside         func(from, to uint64) error // keeps the records from..to and what they touch under divergent/, before they go
+	SetAside         func(from, to uint64) error // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from
 	Explain          func(error) string          // what people are told of an error of this copy, as how much room its disk has; nil: the error
 	Events           Events
 	Checkpoint       time.Duration // how often; 0: 10 s

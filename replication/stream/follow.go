@@ -19,11 +19,12 @@ const waitForFacts = 5 * time.Second
 // source is the standby's side of a connection.
 type source struct {
 	*wire
-	run  insync.Run
-	full bool            // a resync may trust nothing of this copy
-	echo cluster.Instant // the source's time in its last reach; with copyRun.mu held
-	max  int             // the newest version of the stream that it speaks
-	mode insync.Mode     // the strictest of its volumes: this copy's may be the ones of the next grant already
+	run   insync.Run
+	relay cluster.MemberNo // the neighbour that stands in for run; 0: none does
+	full  bool             // a resync may trust nothing of this copy
+	echo  cluster.Instant  // the source's time in its last reach; with copyRun.mu held
+	max   int              // the newest version of the stream that it speaks
+	mode  insync.Mode      // the strictest of its volumes: this copy's may be the ones of the next grant already
 
 	// With copyRun.mu held.
 	begun   bool
@@ -57,6 +58,7 @@ type sourceWalks struct {
 	resyncing bool
 	verifying bool
 	again     chan start
+	undo      *undoing // nil: the resync walks
 }
 
 // errRefused ends a session, which may be tried again soon if later is set.
@@ -68,8 +70,8 @@ type errRefused struct {
 func (e errRefused) Error() string { return e.why }
 
 // followSource is a session of the standby.
-func (s *standbyCopy) followSource(ctx context.Context, w *wire, peer *hello) error {
-	src := &source{wire: w, run: peer.Run, max: peer.Max, mode: peer.Mode, sourceWalks: sourceWalks{again: make(chan start, 1)}, turn: make(chan struct{}, 1), buf: make([]byte, 64<<10), hungUp: make(chan struct{})}
+func (s *standbyCopy) followSource(ctx context.Context, w *wire, peer *hello, relay cluster.MemberNo) error {
+	src := &source{wire: w, run: peer.Run, relay: relay, max: peer.Max, mode: peer.Mode, sourceWalks: sourceWalks{again: make(chan start, 1)}, turn: make(chan struct{}, 1), buf: make([]byte, 64<<10), hungUp: make(chan struct{})}
 	s.mu.Lock()
 	if old := s.source; old != nil {
 		old.conn.Close() // the source has made a new connection: the old one is dead
@@ -136,6 +138,7 @@ func (s *standbyCopy) followSource(ctx context.Context, w *wire, peer *hello) er
 	s.mu.Lock()
 	s.source = nil
 	s.standby.End()
+	s.noteDetourLocked(err)
 	s.news.Broadcast()
 	s.mu.Unlock()
 	return err
@@ -166,6 +169,11 @@ func (s *standbyCopy) readOnePassingTurn(ctx context.Context, src *source, wg *s
 	case frameSync:
 		return s.syncPassingTurn(src, h.seq)
 	case frameBeat:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if src.begun && !src.over {
+			s.far.all = h.seq
+		}
 		return nil
 	case frameStart:
 		var st start
@@ -247,7 +255,11 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	case insync.PlanRewind:
 		err = s.rewind(st.Fork.Seq, last.Seq)
 	case insync.PlanResync:
-		err = s.beginResync(st, last.Seq)
+		if st.Undo {
+			err = s.beginUndo(ctx, src, h.epoch, st, last.Seq)
+		} else {
+			err = s.beginResync(st, last.Seq)
+		}
 	default:
 		err = fmt.Errorf("%w: plan %d", errFrame, st.Plan)
 	}
@@ -259,6 +271,9 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	at := s.cfg.Journal.Last().Seq
 	s.standby.Stored(h.epoch)
 	s.standby.Based(at)
+	if src.relay == 0 {
+		s.detour = detour{}
+	}
 	src.begun, src.have.epoch, src.have.gen, src.have.accepted, src.have.durable = true, h.epoch, h.gen, at, min(at, s.cfg.Journal.Durable())
 	src.have.whole, src.since = st.Plan != insync.PlanResync, s.lately()
 	if src.have.whole {

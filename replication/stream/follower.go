@@ -53,6 +53,7 @@ type followerWalks struct {
 	mux       *channel
 	again     int // further walks asked for
 	comparing bool
+	undo      bool // the resync needs no walk
 }
 
 // serve is a session of the active.
@@ -71,7 +72,17 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 	if fs.active.Facts().Remote(f.run.Member) {
 		f.remote, w.line = &remote{window: uint64(fs.cfg.Window)}, fs.lineLocked(f.run.Member)
 	}
-	f.plan, f.fork = insync.Compare(fs.disk.state.History, fs.log.last, fs.cfg.Journal.First(), peer.History, peer.Last, peer.Applied, peer.Dirty)
+	f.plan, f.fork, f.undo = fs.planLocked(peer, fs.active.Facts().Tenure(), fs.log.last, fs.log.applied.low)
+	if f.remote != nil {
+		fs.far.note(f.run.Member, ack{accepted: f.fork, durable: f.fork})
+	}
+	if via := fs.neighbourLocked(f, peer); via != "" {
+		why := "it catches up from " + via + ", so that the data cross the line once"
+		fs.refused[f.run.Member] = resting{why: why}
+		fs.mu.Unlock()
+		w.refuse(refusal{Why: why, Later: true, Via: via})
+		return nil
+	}
 	if f.plan == insync.PlanResync && fs.cfg.Resync == nil {
 		fs.mu.Unlock()
 		w.refuse(refusal{Why: "its copy needs a resync, which is not configured"})
@@ -84,7 +95,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 	f.spare.Store(!fs.active.Needed(f.run.Member))
 	level := fs.levelLocked(f.run.Member)
 	fs.mu.Unlock()
-	fs.cfg.Log.Log(ctx, level, "a copy follows", "member", f.run.Member, "its_last", peer.Last, "fork", f.fork, "plan", f.plan)
+	fs.cfg.Log.Log(ctx, level, "a copy follows", "member", f.run.Member, "its_last", peer.Last, "fork", f.fork, "plan", f.plan, "undo", f.undo)
 
 	var wg sync.WaitGroup
 	wg.Go(func() { fs.beats(ctx, w, nil) })
@@ -137,8 +148,10 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 	}
 	st := start{Plan: f.plan, Fork: fs.disk.state.History.Last(f.fork)}
 	if f.plan == insync.PlanResync {
-		st = fs.resyncFromLocked(f)
-		st.Common = f.fork
+		if st = fs.resyncFromLocked(f); f.undo {
+			st = resyncAfter(fs.disk.state.History, f.fork)
+		}
+		st.Common, st.Undo = f.fork, f.undo
 		f.mux = newChannel(f.wire)
 	}
 	epoch, gen := fs.log.epoch, fs.log.gen
@@ -177,8 +190,7 @@ func (fs *followers) resyncFromLocked(f *follower) start {
 	if f.remote != nil {
 		at = min(at, fs.active.MayLeave())
 	}
-	h := fs.disk.state.History.Cut(at)
-	return start{Plan: insync.PlanResync, Fork: h.Last(at), History: h}
+	return resyncAfter(fs.disk.state.History, at)
 }
 
 // begin tells the follower how it goes on.

@@ -152,6 +152,7 @@ func (fs *followers) acknowledged(f *follower, a ack) error {
 	}
 	if f.remote != nil {
 		f.acked.whole = f.acked.whole || a.whole
+		fs.far.note(f.run.Member, f.acked)
 		fs.log.quiet.Broadcast() // HandTo may wait
 	}
 	if full && f.parked {

@@ -134,6 +134,7 @@ func (d *ownDisk) checkpoint() error {
 		d.whole.fail(err)
 		return err
 	}
+	d.keepForSites()
 	return d.cfg.Journal.Release(pos)
 }
 

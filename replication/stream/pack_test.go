@@ -280,7 +280,7 @@ func TestAnOlderPeerIsSentNothingCompressed(t *testing.T) {
 	for _, version := range []int{protoPacked - 1, protoPacked} {
 		eventually(t, "the last session has ended", alone)
 		a, b := tcpPair()
-		h := g.nodes[1].s.hello()
+		h := g.nodes[1].s.hello(0, false)
 		h.Max, h.Dirty = version, true
 		x, err := control(frameHello, h.Epoch, h.Gen, h)
 		if err != nil {

@@ -119,7 +119,11 @@ func (fs *followers) letGoLocked() {
 		if f.remote == nil {
 			continue
 		}
-		f.remote.upto = min(fs.active.MayLeave(), fs.log.written, fs.offered)
+		may := fs.active.MayLeave()
+		if may == f.remote.upto && may < fs.log.written {
+			fs.log.syncAloneLocked() // no writer syncs the record that begins a tenure
+		}
+		f.remote.upto = min(may, fs.log.written, fs.offered)
 		if f.parked && fs.feederHasWorkLocked(f) {
 			f.more.Broadcast()
 		}

@@ -54,8 +54,12 @@ func (s *standbyCopy) beginResync(st start, last uint64) error {
 	s.pauseApplier()
 	s.mu.Lock()
 	fresh := len(s.disk.state.History) == 0
+	s.undoing = nil
 	s.mu.Unlock()
 	if from := max(st.Common+1, s.cfg.Journal.First()); from <= last && !fresh { // with nothing in common, all that the journal still has
+		if st.Common > 0 {
+			from = st.Common + 1 // the set says how many of them the journal no longer has
+		}
 		if err := s.cfg.SetAside(from, last); err != nil {
 			s.mu.Lock()
 			s.trees.paused = s.disk.state.Inconsistent
@@ -64,13 +68,19 @@ func (s *standbyCopy) beginResync(st start, last uint64) error {
 			return fmt.Errorf("set aside operations %d to %d, which nobody else has: %w", from, last, err)
 		}
 	}
+	return s.restartAt(st, func() error { return s.disk.resetJournal(st.Fork) })
+}
+
+// restartAt marks the copy inconsistent and has the redo begin after st.Fork. shorten makes the
+// journal end there. The applier is paused.
+func (s *standbyCopy) restartAt(st start, shorten func() error) error {
 	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why = true, "a resync has begun" }); err != nil {
 		return err
 	}
 	for _, v := range s.cfg.Volumes {
 		v.Tree.Unsettle()
 	}
-	if err := s.disk.resetJournal(st.Fork); err != nil {
+	if err := shorten(); err != nil {
 		if !journal.NoRoom(err) { // else it is tried again
 			s.whole.fail(err)
 		}
@@ -96,7 +106,7 @@ func (s *standbyCopy) redoFromLocked(at uint64) {
 // resync is the follower's part: fetch, redo, and again while the redo misses something.
 func (s *standbyCopy) resync(ctx context.Context, src *source) error {
 	for full := src.full; ; full = false { // the first walk has compared everything, and the redo gives each inode the time of its last operation
-		if err := s.cfg.Resync.Fetch(ctx, src.run.Member, src.mux, full); err != nil {
+		if err := s.fetch(ctx, src, full); err != nil {
 			return err
 		}
 		end, err := src.mux.awaitEnd()
@@ -120,7 +130,7 @@ func (s *standbyCopy) resync(ctx context.Context, src *source) error {
 			return err
 		case ended:
 			return io.ErrUnexpectedEOF
-		case missing == 0:
+		case missing == 0 || src.undo != nil: // an undo misses only what both sides have removed
 			return s.consistent(src, at)
 		}
 		s.cfg.Log.Info("the walk has missed inodes that were moved meanwhile", "missing", missing)
@@ -157,7 +167,7 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 		return err
 	}
 	s.mu.Lock()
-	s.dirty = false
+	s.dirty, s.undoing, s.trees.touched = false, nil, at
 	s.trees.paused, s.trees.settled, s.trees.settleAt = false, true, at
 	src.have.whole, src.resyncing = true, false
 	s.tries.Whole()

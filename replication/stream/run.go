@@ -33,6 +33,7 @@ type copyRun struct {
 	active *insync.Active             // decides what may be acknowledged
 	lines  map[cluster.MemberNo]*line // to other sites
 	away   *cluster.Source            // the site that has the service; nil: this one
+	far    farCopies
 }
 
 // wholeStream is what a part asks for that concerns them all.

@@ -47,7 +47,7 @@ func (s *Stream) addConn(from cluster.MemberNo, conn net.Conn, toHost bool) {
 func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Conn, toHost bool) error {
 	w := newWire(conn, s.lately)
 	w.all = s.packing
-	mine := s.hello()
+	mine := s.hello(from, toHost)
 	if toHost && !s.asGuest(&mine) {
 		return errors.New("the service has come to this site meanwhile")
 	}
@@ -95,13 +95,17 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 	case mine.Leads:
 		return s.followers.serve(ctx, w, &peer)
 	case peer.Leads:
-		return s.copy.followSource(ctx, w, &peer)
+		return s.copy.followSource(ctx, w, &peer, 0)
+	case mine.AsksRelay && !peer.AsksRelay:
+		return s.copy.followRelay(ctx, w, &peer)
+	case peer.AsksRelay && !mine.AsksRelay && !toHost:
+		return s.copy.relayTo(ctx, w, &peer)
 	}
 	w.refuse(refusal{Epoch: mine.Epoch, Why: "neither side leads", Later: true})
 	return errors.New("neither side leads")
 }
 
-func (s *Stream) hello() hello {
+func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := hello{Min: protoMin, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
@@ -111,6 +115,7 @@ func (s *Stream) hello() hello {
 	} else {
 		h.Last = s.cfg.Journal.Last().Seq
 		h.History = h.History.Cut(h.Last)
+		s.copy.offerLocked(&h, to, toHost)
 	}
 	return h
 }
@@ -157,9 +162,9 @@ func (run *copyRun) beats(ctx context.Context, w *wire, also func()) {
 		select {
 		case <-t.C:
 			run.mu.Lock()
-			e, g := run.active.Facts().Epoch, run.active.Facts().Gen
+			e, g, keep := run.active.Facts().Epoch, run.active.Facts().Gen, run.keepAfterLocked()
 			run.mu.Unlock()
-			if w.beat(head{typ: frameBeat, epoch: e, gen: g}) != nil {
+			if w.beat(head{typ: frameBeat, epoch: e, gen: g, seq: keep}) != nil {
 				return
 			}
 			if also != nil {

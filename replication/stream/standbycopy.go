@@ -31,8 +31,10 @@ type standbyCopy struct {
 	recorded uint64        // bytes of records since the start
 	reach    Reach         // of a copy at another site
 	calls    dialing       // of the other site
-	news     sync.Cond     // facts or role have changed, or the applier has come on
-	toApply  sync.Cond     // the journal has grown, or the applier may go on
+	detour   detour
+	undoing  *undoing
+	news     sync.Cond // facts or role have changed, or the applier has come on
+	toApply  sync.Cond // the journal has grown, or the applier may go on
 }
 
 // treeProgress is how far the trees are.

@@ -238,7 +238,7 @@ func TestABumpGoesOnWithoutAnError(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	g.sameTrees(1, 2)
-	if h := g.nodes[1].s.hello().History; len(h) < 4 {
+	if h := g.nodes[1].s.hello(0, false).History; len(h) < 4 {
 		t.Errorf("the standby's history: %v", h)
 	}
 }
@@ -419,7 +419,7 @@ func TestACopyThatIsOlderThanTheHistoryIsMadeAnew(t *testing.T) {
 		g.degrade(2)
 	}
 	var h replication.History
-	eventually(t, "every turn is stored", func() bool { h = a.s.hello().History; return h[len(h)-1].Gen == g.svc.Gen })
+	eventually(t, "every turn is stored", func() bool { h = a.s.hello(0, false).History; return h[len(h)-1].Gen == g.svc.Gen })
 	if len(h) > 1000 {
 		t.Errorf("%d turns are remembered", len(h))
 	}

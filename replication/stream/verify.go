@@ -56,6 +56,8 @@ func (s *standbyCopy) beginVerify() (*source, *channel, error) {
 		return nil, nil, errors.New("this copy is the active's: the others are compared with it")
 	case src == nil || !src.begun:
 		return nil, nil, errors.New("this copy follows nobody at the moment, so there is nothing to compare it with")
+	case src.relay != 0:
+		return nil, nil, errors.New("this copy is catching up from its neighbour: order it again when it follows the active")
 	case src.resyncing:
 		return nil, nil, errors.New("a resync of this copy is under way: it compares everything itself")
 	case src.verifying:

@@ -44,15 +44,8 @@ func (l *activeLog) wakeWaitersLocked() bool {
 	for k := range upto {
 		upto[k] = l.thresholdLocked(waitKind(k))
 	}
-	if (len(l.waiters) > 0 || l.held) && !l.syncing && l.failed == nil && l.active.OnOwnDisk() && upto[waitWritten] > upto[waitAck] {
-		l.syncing = true // for those who began to wait when a standby was needed, and for Drain
-		l.chores.Add(func() {
-			l.syncOwn()
-			l.mu.Lock()
-			l.syncing = false
-			l.wakeWaitersLocked()
-			l.mu.Unlock()
-		})
+	if (len(l.waiters) > 0 || l.held) && upto[waitWritten] > upto[waitAck] {
+		l.syncAloneLocked() // for those who began to wait when a standby was needed, and for Drain
 	}
 	all, keep := len(l.waiters), l.waiters[:0]
 	for _, w := range l.waiters {
@@ -71,6 +64,21 @@ func (l *activeLog) wakeWaitersLocked() bool {
 		l.quiet.Broadcast()
 	}
 	return len(keep) < all
+}
+
+// syncAloneLocked has the own journal made durable soon, if operations count only then.
+func (l *activeLog) syncAloneLocked() {
+	if l.syncing || l.failed != nil || !l.active.OnOwnDisk() {
+		return
+	}
+	l.syncing = true
+	l.chores.Add(func() {
+		l.syncOwn()
+		l.mu.Lock()
+		l.syncing = false
+		l.wakeWaitersLocked()
+		l.mu.Unlock()
+	})
 }
 
 func (l *activeLog) wait(seq uint64, kind waitKind) error {

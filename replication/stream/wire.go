@@ -51,7 +51,7 @@ const (
 	frameAck    frameType = 4  // seq: accepted; durable, applied, bytes consumed, flags
 	frameSync   frameType = 5  // make everything up to seq durable
 	frameRefuse frameType = 6  // JSON: why the sender of this ends the session
-	frameBeat   frameType = 7  // nothing; both sides, so that a dead connection is noticed
+	frameBeat   frameType = 7  // both sides, so that a dead connection is noticed; seq: see keep.go
 	frameChunk  frameType = 8  // of the channel of the resync
 	frameCredit frameType = 9  // seq: bytes of that channel that were consumed
 	frameEnd    frameType = 10 // the source's walk has ended; seq: what it may have seen
@@ -150,6 +150,12 @@ type hello struct {
 	Applied uint64              `json:"applied"` // up to which record it may have applied
 	Dirty   bool                `json:"dirty"`   // its trees may hold what its journal does not say
 	Mode    insync.Mode         `json:"mode"`    // the strictest of its volumes; 0, from older versions: taken for sync
+
+	// Of a service with two sites.
+	First     uint64        `json:"first,omitempty"`      // record of its journal: it can undo a tail from there on
+	Undoing   cluster.Epoch `json:"undoing,omitempty"`    // it is dirty only by an undo that began in this epoch
+	Detours   bool          `json:"detours,omitempty"`    // it may be sent to a neighbour
+	AsksRelay bool          `json:"asks_relay,omitempty"` // it was sent to this neighbour
 }
 
 // start is how the source goes on.
@@ -159,6 +165,7 @@ type start struct {
 	History replication.History `json:"history,omitempty"`
 	Common  uint64              `json:"common,omitempty"` // resync: what the follower has after this, nobody else has
 	Again   bool                `json:"again,omitempty"`  // a further walk of the same resync
+	Undo    bool                `json:"undo,omitempty"`   // resync: Fork is where the copies parted, so no walk is needed
 }
 
 // refusal is why a session ends.
@@ -167,6 +174,7 @@ type refusal struct {
 	Why     string        `json:"why"`
 	Later   bool          `json:"later"`              // it may be tried again
 	AfterMs int64         `json:"after_ms,omitempty"` // ... and not before: the copy cannot be brought forward now
+	Via     string        `json:"via,omitempty"`      // the neighbour from which the copy is to get what it lacks
 }
 
 func (r refusal) Error() string { return r.Why }

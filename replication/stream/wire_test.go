@@ -51,7 +51,7 @@ func evil(t *testing.T, g *group, change func(*hello)) (net.Conn, hello) {
 	a, b := tcpPair()
 	go n.s.AddConn(0, b)
 	t.Cleanup(func() { a.Close() })
-	h := g.nodes[0].s.hello()
+	h := g.nodes[0].s.hello(0, false)
 	h.Leads = true
 	if change != nil {
 		change(&h)
@@ -212,7 +212,7 @@ func deaf(t *testing.T, g *group) net.Conn {
 	b.(*net.TCPConn).SetWriteBuffer(64 << 10)
 	a.(*net.TCPConn).SetReadBuffer(64 << 10)
 	t.Cleanup(func() { a.Close() })
-	h := g.nodes[1].s.hello()
+	h := g.nodes[1].s.hello(0, false)
 	h.Leads, h.Dirty = false, false
 	x, _ := control(frameHello, h.Epoch, h.Gen, h)
 	a.Write(x)
@@ -342,7 +342,7 @@ func TestAStandbyThatAcknowledgesWhatItWasNotSentIsDropped(t *testing.T) {
 	eventually(t, "it waits", func() bool { return g.nodes[0].s.Status().Waiting == 1 })
 	a, b := tcpPair()
 	go g.nodes[0].s.AddConn(0, b)
-	h := g.nodes[1].s.hello()
+	h := g.nodes[1].s.hello(0, false)
 	x, _ := control(frameHello, h.Epoch, h.Gen, h)
 	a.Write(x)
 	for _, y := range []ack{{epoch: h.Epoch, accepted: 1 << 40}, {epoch: h.Epoch, accepted: 5, durable: 9}} {
@@ -374,7 +374,7 @@ func TestACopyThatSaysItIsAnotherMemberThanItsCertificateIsRefused(t *testing.T)
 		a, b := tcpPair()
 		t.Cleanup(func() { a.Close() })
 		go g.nodes[1].s.AddConn(c.from, b)
-		h := g.nodes[0].s.hello()
+		h := g.nodes[0].s.hello(0, false)
 		x, err := control(frameHello, h.Epoch, h.Gen, h)
 		if err != nil {
 			t.Fatal(err)

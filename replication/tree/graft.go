@@ -262,6 +262,16 @@ func (t *Tree) SetOpen(id FileID) error {
 	})
 }
 
+// SetParked takes SetOpen back: the inode waits for a name.
+func (t *Tree) SetParked(id FileID) error {
+	return t.graft(func() error {
+		if t.limbo.get(id) != isOpen {
+			return nil
+		}
+		return t.relabel(id, isOpen, isParked)
+	})
+}
+
 // DropLimbo removes from limbo, with all below it, whatever keep does not want.
 func (t *Tree) DropLimbo(keep func(FileID) bool) error {
 	return t.graft(func() error {

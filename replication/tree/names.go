@@ -381,6 +381,7 @@ func (t *Tree) exchange(op *replication.Op) error {
 			return fail("exchange", op.ID, err)
 		}
 	}
+	var missing error // the times of what is here are set all the same
 	switch {
 	case exact && err == nil:
 	case t.settled.Load() && from.now != op.ID:
@@ -388,8 +389,8 @@ func (t *Tree) exchange(op *replication.Op) error {
 	case t.settled.Load():
 		return t.diverged(op, to, op.Before)
 	default:
-		if err := t.exchangeLater(op, from, to); err != nil {
-			return err
+		if missing = t.exchangeLater(op, from, to); missing != nil && !errors.As(missing, new(lacks)) {
+			return missing
 		}
 	}
 	if op.Valid&replication.ValidMtime != 0 {
@@ -400,7 +401,7 @@ func (t *Tree) exchange(op *replication.Op) error {
 	t.stamp(from, op.Time)
 	t.stamp(to, op.Time)
 	t.stampChange(op.Time, op.ID, op.Before)
-	return nil
+	return missing
 }
 
 // keepMtime gives an inode the mtime that it had before a system call that may have changed it.
