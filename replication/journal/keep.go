@@ -35,3 +35,12 @@ func (j *Journal) oversize() int64 {
 func (j *Journal) keepsOldest() bool {
 	return len(j.segs) > 1 && !j.tight && j.segs[1].base.Seq > j.keep.after && j.oversize() <= j.keep.most
 }
+
+// findKept counts, at Open, the segments that Release has spared in the previous run.
+func (j *Journal) findKept() {
+	for _, s := range j.segs[1:] {
+		if s.base.Seq <= j.slots.before {
+			j.keep.bytes = min(j.keep.bytes+j.lim.Segment, j.oversize())
+		}
+	}
+}

@@ -90,6 +90,7 @@ func Open(dir string, fs FS, limits Limits) (*Journal, Recovered, error) {
 		}
 		return nil, Recovered{}, fmt.Errorf("open the journal: %w", err)
 	}
+	j.findKept()
 	o.result.First, o.result.Last, o.result.Applied = j.First(), j.last.Seq, j.applied
 	return j, o.result, nil
 }

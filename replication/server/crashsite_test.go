@@ -93,6 +93,8 @@ func (w *crashWorld) callHost(n *crashNode) {
 	}
 	d, near := tcpPair(w.t)
 	far, a := tcpPair(w.t)
+	d.SetReadBuffer(128 << 10) // bounds what was counted and is lost when the line breaks
+	near.SetWriteBuffer(128 << 10)
 	k := &cable{passes: s.line.passes}
 	go k.carry(near, far)
 	go k.carry(far, near)
