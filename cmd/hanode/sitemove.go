@@ -39,14 +39,14 @@ the hand-over brings the service back. Either site takes the order.`,
 Either site takes the order.`,
 	example: "  hanode site failback db --plan\n  hanode site failback --all",
 }, {
-	verb: "failover", to: true, declares: true, call: api.Backend.SiteFailover, what: "take %s over from a site that is off",
+	verb: "failover", to: true, declares: true, call: api.Backend.SiteFailover, what: "take %s over",
 	short: "take a service over from a site that is off; the newest writes may be lost",
 	long: `Starts a service at this site, from the copy here. The possible loss is shown first. What only the other site had
 is set aside there when it returns. You must have verified that the other site is off: if it still runs, both sites
 serve until they hear each other. A person types that it is off; a script names it and says --yes.`,
 	example: "  hanode site failover db --plan\n  hanode site failover db --i-have-verified-off=paris",
 }, {
-	verb: "claim", declares: true, call: api.Backend.SiteClaim, what: "serve %s here without a word from the other site",
+	verb: "claim", declares: true, call: api.Backend.SiteClaim, what: "serve %s here",
 	short: "serve again after this site was off, although the other site does not answer",
 	long: `A site that was off as a whole cannot know whether the other one has taken its services, and waits for its word.
 This order ends the wait. You must have verified that the other site is off, and that it has not taken the service.`,

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -148,6 +149,7 @@ func (b sites) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]shared,
 // eachShared carries an order out for several services at the same time, and joins the outcomes.
 // The failure of one does not hold the others up.
 func eachShared(all []shared, p api.Progress, do func(*shared, api.Progress) (*api.Outcome, error)) (*api.Outcome, error) {
+	p = timed(p)
 	if len(all) == 1 {
 		return do(&all[0], p)
 	}
@@ -159,7 +161,7 @@ func eachShared(all []shared, p api.Progress, do func(*shared, api.Progress) (*a
 			outs[i], errs[i] = do(&all[i], func(s api.Step) {
 				telling.Lock()
 				defer telling.Unlock()
-				tellStep(p, "%s", s.Text)
+				p(s)
 			})
 		})
 	}
@@ -223,7 +225,17 @@ func numbered(steps []api.Step) []api.Step {
 
 func tellStep(p api.Progress, format string, args ...any) {
 	if p != nil {
-		p(api.Step{Text: fmt.Sprintf(format, args...), State: "running"})
+		p(api.Step{Text: fmt.Sprintf(format, args...)})
+	}
+}
+
+// timed gives each step its time since now.
+func timed(p api.Progress) api.Progress {
+	began := time.Now()
+	return func(s api.Step) {
+		if s.AtMs = api.Ms(time.Since(began)); p != nil {
+			p(s)
+		}
 	}
 }
 

@@ -174,7 +174,7 @@ func (o *office) linkRefusals() {
 	o.tells(lyon, join+o.tokenFor(nodeA, "hanode token create"), api.ExitRefused, "lets a node join")
 	o.tells(lyon, join+o.tokenFor(nodeA, "hanode site invite oslo"), api.ExitRefused, "the token invites oslo, and this site is called lyon")
 	o.tells(nodeA, join+invitation, api.ExitRefused, "the cluster that this node belongs to")
-	o.tells(lyon, "hanode join --data /root/x --name d --advertise 10.0.0.14:7500 --token "+invitation, api.ExitFailed, "this token is for a guest")
+	o.tells(lyon, "hanode join --data /root/x --name d --advertise 10.0.0.14:7500 --token "+invitation, api.ExitRefused, "this token is for a guest")
 	o.tells(nodeA, "hanode site remove oslo --yes", api.ExitUsage, "no site oslo is linked")
 }
 
@@ -225,6 +225,9 @@ func (o *office) movesAndReturns() {
 	o.followed()
 	o.Log(page.rest())
 	o.servedAt(nodeA, "there")
+	if out, _ := o.sh(nodeA, "hanode explain D-100"); !strings.Contains(out, "is no service, decision or alarm") {
+		o.Errorf("two moves have flooded the log with decisions:\n%s%s", out, o.types(nodeA, "hanode events -n 25"))
+	}
 	o.followed()
 }
 
