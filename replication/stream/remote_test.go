@@ -286,7 +286,7 @@ func TestALineThatTakesNothingHoldsNoWriter(t *testing.T) {
 				}
 				worst = max(worst, time.Since(at))
 			}
-			if worst > time.Second {
+			if worst > deadConn/2 { // a writer that met the line would wait until the connection is given up
 				t.Errorf("a writer has waited for %v", worst)
 			}
 			line.stall.Store(false)
