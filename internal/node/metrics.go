@@ -149,6 +149,7 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 		f.gauge(serviceProtected, map[string]float64{api.Protected: 1, api.Degraded: 0.5}[v.Protection], v.Name)
 		f.gauge(serviceEpoch, float64(v.Epoch), v.Name)
 		f.regions(v)
+		n.siteFigures(f, v)
 		n.volumeFigures(f, v)
 		if role == "active" {
 			f.gauge(leaseRemaining, v.LeaseRemainingMs.D().Seconds(), v.Name)

@@ -76,3 +76,13 @@ func TestOnlyTheHoldersBlockReplacesAService(t *testing.T) {
 		}
 	}
 }
+
+func TestASiteThatWasBuiltAnewDeletesNoService(t *testing.T) {
+	in := inForce{source: `service "db" {}`, shared: []shared{{SiteService: api.SiteService{Name: "db", State: api.SiteAway}, peer: "paris"}}}
+	if cmd, err := in.copyOf(&site.Told{Site: "paris"}); cmd != nil || err != nil {
+		t.Errorf("paris has never heard of db: %+v, %v", cmd, err)
+	}
+	if cmd, err := in.copyOf(&site.Told{Site: "paris", Unshared: []string{"db"}}); err != nil || cmd == nil || len(cmd.SpecApply.Remove) != 1 {
+		t.Errorf("paris has deleted db: %+v, %v", cmd, err)
+	}
+}

@@ -61,7 +61,7 @@ func (b specs) ownedHere(in *inForce, next *cluster.Spec, text string, changes [
 		changed := spec.Touched(changes, s.Name) && blockOf(text, s.Name) != blockOf(in.source, s.Name)
 		switch {
 		case !changed, s.State == api.SiteHere:
-		case next.Service(s.Name) == nil && len(b.cfg.Sites.GuestsFrom(s.peer)) == 0: // the link was ended
+		case next.Service(s.Name) == nil && b.cfg.Sites.Visit(s.peer).Told.Block(s.Name) == nil: // nobody there could delete it
 		case s.State == api.SiteAway:
 			return elsewhere(s.Name, s.Holder)
 		default:
@@ -74,8 +74,13 @@ func (b specs) ownedHere(in *inForce, next *cluster.Spec, text string, changes [
 		if was := sharedNamed(in.shared, s.Name); other == "" || was != nil && was.peer == other {
 			continue
 		}
-		if s.Home != "" || slices.ContainsFunc(b.cfg.Sites.Visit(other).Told.Blocks, func(k site.Block) bool { return k.Service == s.Name && k.Held }) {
+		told := b.cfg.Sites.Visit(other).Told
+		switch there := told.Block(s.Name); {
+		case s.Home != "" || there != nil && there.Held:
 			return elsewhere(s.Name, other)
+		case there != nil && (in.spec == nil || in.spec.Service(s.Name) == nil):
+			return api.Refusal("apply refused", fmt.Sprintf("%s has the data of an earlier service %s, and the new one would replace them", other, s.Name),
+				fmt.Sprintf("to go on with those data, at %s: hanode site remove %s, hanode site failover %s, then link again; to give them up, there: hanode apply --remove %[3]s FILE", other, in.site, s.Name))
 		}
 	}
 	return nil
@@ -87,6 +92,7 @@ type blockCheck struct{ Problems, Warnings []spec.Problem }
 // checkThere asks the other sites whether they could run the changed services. A site that does
 // not answer gives a warning only: the loss of a line never stops the work of this one.
 func (b specs) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
+	all.Problems = b.tooSlow(ctx, next)
 	bySite := map[string][]site.Block{}
 	for _, name := range changed {
 		if other := site.OtherOf(next.Service(name)); other != "" {
@@ -103,6 +109,44 @@ func (b specs) checkThere(ctx context.Context, next *cluster.Spec, text string, 
 		all.Problems, all.Warnings = append(all.Problems, found.Problems...), append(all.Warnings, found.Warnings...)
 	}
 	return all
+}
+
+// tooSlow finds a new max_rate that is below what the service writes now. Compression may make up
+// for that, and on_lag = "slow" asks for it.
+func (b specs) tooSlow(ctx context.Context, next *cluster.Spec) (problems []spec.Problem) {
+	for _, s := range next.Services {
+		for _, r := range s.Remotes {
+			if r.MaxRate == 0 || r.Compress || r.OnLag == "slow" {
+				continue
+			}
+			now, err := b.dataOf(s.Name)
+			if err != nil || slices.ContainsFunc(now.spec.Remotes, func(was cluster.RemoteSpec) bool { return was.MaxRate == r.MaxRate }) {
+				continue
+			}
+			if written := b.writeRate(ctx, s.Name); written > r.MaxRate {
+				problems = append(problems, spec.Problem{Service: s.Name, Where: "remote " + strconv.Quote(r.Site),
+					What:   fmt.Sprintf("%s writes %d KiB/s now, and max_rate lets %d KiB/s through: the copy would fall ever further behind", s.Name, written>>10, r.MaxRate>>10),
+					Remedy: `raise max_rate, or set compress = true or on_lag = "slow"; if this is a burst, apply again after it`})
+			}
+		}
+	}
+	return problems
+}
+
+// writeRate is how many bytes a service has written each second of late; 0 if nobody says.
+func (b *desk) writeRate(ctx context.Context, service string) (bytes int64) {
+	st, err := volumes{b}.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: service}, nil)
+	if err != nil {
+		return 0
+	}
+	for _, n := range st.Nodes {
+		sum := int64(0)
+		for _, v := range n.Volumes {
+			sum += v.RateBytes
+		}
+		bytes = max(bytes, sum)
+	}
+	return bytes
 }
 
 // checkBlocks answers checkThere.
@@ -163,39 +207,58 @@ func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
 	return next, nil
 }
 
-// copyBlocks makes the services that another site holds what that site says. Every node does it;
-// the log takes the first.
-func (b specs) copyBlocks(ctx context.Context, v *site.Visit) error {
-	in := b.inForce()
-	text, copied, taken := in.withBlocks(v.Site, v.Told.Blocks)
+// copyOf is the command that makes this site's spec follow another site's word; nil: none is needed
+// or possible. An error beside a command names a block that was left out.
+func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
+	text, copied, taken := in.withBlocks(told.Site, told.Blocks)
 	var gone []string
 	for _, s := range in.shared {
-		if s.State == api.SiteAway && s.peer == v.Site && !slices.ContainsFunc(v.Told.Blocks, func(k site.Block) bool { return k.Service == s.Name }) {
+		if s.State == api.SiteAway && s.peer == told.Site && slices.Contains(told.Unshared, s.Name) {
 			text, gone = withBlock(text, s.Name, ""), append(gone, s.Name)
 		}
 	}
 	if text == in.source {
-		return taken
+		return nil, taken
 	}
 	next, err := in.parseCopy(text)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	compiled, err := next.Encode()
 	if err != nil {
+		return nil, err
+	}
+	why := fmt.Sprintf("it follows version %d of %s for %s", told.Spec, told.Site, strings.Join(slices.Concat(copied, gone), ", "))
+	return &state.Command{Who: "site " + told.Site, Reason: why,
+		SpecApply: &state.SpecApply{Base: in.version, Source: []byte(text), Compiled: compiled, Remove: gone, Away: copied},
+		Decision:  &state.Decision{Kind: "apply", OrderedBy: "policy", Outcome: "done", Sentence: fmt.Sprintf("spec version %d: %s", in.version+1, why)}}, taken
+}
+
+// copyBlocks makes the services that another site holds what that site says. Every node does it,
+// and the log takes the first. The word that is copied is read after the version that it replaces.
+// Otherwise a node that hears late would undo the copy of one that has heard already.
+func (b specs) copyBlocks(ctx context.Context, v *site.Visit) error {
+	in := b.inForce()
+	if cmd, err := in.copyOf(v.Told); cmd == nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	why := fmt.Sprintf("it follows version %d of %s for %s", v.Told.Spec, v.Site, strings.Join(slices.Concat(copied, gone), ", "))
-	o, err := b.m.Commit(ctx, &state.Command{Who: "site " + v.Site, Reason: why,
-		SpecApply: &state.SpecApply{Base: in.version, Source: []byte(text), Compiled: compiled, Remove: gone, Away: copied},
-		Decision:  &state.Decision{Kind: "apply", OrderedBy: "policy", Outcome: "done", Sentence: fmt.Sprintf("spec version %d: %s", in.version+1, why)}})
+	fresh, err := b.cfg.Sites.Fresh(ctx, v.Site)
+	if err != nil {
+		return err
+	}
+	in.shared = member.Ask(b.m, sharedOf) // a service may have come here meanwhile
+	cmd, leftOut := in.copyOf(fresh)
+	if cmd == nil {
+		return leftOut
+	}
+	o, err := b.m.Commit(ctx, cmd)
 	if err != nil || o.Version <= in.version {
 		return cmp.Or(err, o.Err())
 	}
 	b.cfg.News.Wait(ctx, func() bool { return b.cfg.News.Reached(o.Index) })
-	return taken
+	return leftOut
 }
 
 // CopySpecs follows the specs of other sites until ctx ends, and reports how each attempt went.

@@ -289,7 +289,7 @@ func (s survey) outlook(sv *shared) api.SiteService {
 	if heir != nil {
 		out.LossMs = heir.AgeMs
 	}
-	switch order := fmt.Sprintf("down until a person orders at %s: hanode site failover %s", sv.Other, sv.Name); {
+	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Name, sv.Other); {
 	case len(s.nodesAt(sv.Other)) == 0:
 		out.IfLost = "not known: " + sv.Other + " does not answer"
 	case heir == nil:

@@ -204,6 +204,9 @@ func (h *Host) told(id cluster.NodeID) *Told {
 		}
 		source = st.Spec.Source
 		t := &Told{Cluster: st.Name, Site: member.SiteOf(st), Index: h.index.Load(), Self: cluster.Run{Member: g.No, Inc: g.Inc}, Nodes: member.HostNodes(st), Spec: st.Spec.N}
+		for i := range st.Gone {
+			t.Unshared = append(t.Unshared, st.Gone[i].Name)
+		}
 		for i := range st.Services {
 			s := &st.Services[i]
 			spec := st.Compiled().Service(s.Name)
@@ -212,6 +215,8 @@ func (h *Host) told(id cluster.NodeID) *Told {
 			}
 			if OtherOf(spec) == g.Site {
 				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: s.Lock.Ticket.Holds() && s.Lock.Ticket.Sure != 0, Term: uint64(s.Lock.Ticket.Term)})
+			} else {
+				t.Unshared = append(t.Unshared, s.Name)
 			}
 			r := spec.RemoteOf(g.Name, g.Site)
 			f, ok := c.Facts(s.No)
@@ -254,4 +259,29 @@ func OtherOf(s *cluster.ServiceSpec) string {
 // factsOf is what the log says of a service's data, as a copy elsewhere needs it. What is a node's own is left out, and the time of the log, which would make news of everything.
 func factsOf(f cluster.Facts) cluster.Facts {
 	return cluster.Facts{Epoch: f.Epoch, Grant: f.Grant, Gen: f.Gen, Holder: f.Holder, InSync: f.InSync, Forced: f.Forced, Peers: f.Peers}
+}
+
+// Fresh is a site's word with everything that its log had committed before this call began.
+// The word in a Visit may be older than one that another node here has heard.
+func (s *Sites) Fresh(ctx context.Context, site string) (*Told, error) {
+	t := new(Told)
+	return t, s.Call(ctx, site, "", callFresh, nil, t)
+}
+
+func (h *Host) freshTold(ctx context.Context, from Caller, _ any) (*Told, error) {
+	o, err := h.m.Commit(ctx, &state.Command{Nop: &state.Nop{}})
+	if err == nil { // a follower learns of a Nop's commit with the next entry
+		_, err = h.m.Commit(ctx, &state.Command{Nop: &state.Nop{}})
+	}
+	for ; err == nil; err = ctx.Err() {
+		logged := h.logged.next()
+		if t := h.told(from.peer.ID); t != nil && t.Index >= o.Index {
+			return t, nil
+		}
+		select {
+		case <-logged:
+		case <-ctx.Done():
+		}
+	}
+	return nil, err
 }

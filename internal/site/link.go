@@ -26,12 +26,14 @@ const (
 	callGuests    = "link-guests" // which nodes of the caller's site have come as guests?
 	callRemove    = "link-remove"
 	callRenew     = "link-renew"
+	callFresh     = "link-fresh"
 )
 
 // inviteAgain is the pause after a failed invitation. Each attempt leaves a decision in the log.
 const inviteAgain = 5 * time.Second
 
 func (s *Sites) answerLinks() {
+	Answer(s, callFresh, s.freshTold)
 	Answer(s, callRenew, func(ctx context.Context, from Caller, request []byte) ([]byte, error) {
 		return s.m.RenewGuest(ctx, from.peer, request)
 	})

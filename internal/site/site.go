@@ -31,6 +31,20 @@ type Told struct {
 	Copies  []Copy      `json:"copies"` // that this guest is to hold
 	Blocks  []Block     `json:"blocks"` // of all services that the two sites share
 	Spec    uint64      `json:"spec"`   // the version of the host's spec
+
+	// Unshared are the host's other services, deleted ones too. Only these are deleted at the guest's
+	// site: a host that was built anew knows nothing of the services whose last copies are there.
+	Unshared []string `json:"unshared"`
+}
+
+// Block is that of one shared service; nil: there is none.
+func (t *Told) Block(service string) *Block {
+	for i := range t.Blocks {
+		if t.Blocks[i].Service == service {
+			return &t.Blocks[i]
+		}
+	}
+	return nil
 }
 
 // Node is a node of the host.

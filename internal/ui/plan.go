@@ -41,7 +41,11 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 	}
 	wrap(w, o, "At risk: ", strings.TrimSuffix(RiskText(p.Risk), ". nothing"))
 	for _, m := range p.VerifiedOff {
-		wrap(w, o, "Before: ", "make sure that "+m+" is switched off; if it still runs, two members serve")
+		both := "two members serve"
+		if strings.Contains(p.Order, "site ") {
+			both = "two sites may serve"
+		}
+		wrap(w, o, "Before: ", "make sure that "+m+" is switched off; if it still runs, "+both)
 	}
 	for _, t := range p.Warnings {
 		wrap(w, o, "Note: ", t)

@@ -86,6 +86,10 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 		if k.State != "follows" {
 			state.style = amber
 		}
+		lacks := fmt.Sprintf("%s in %s", size(k.LagBytes), count(k.LagOps, "operation"))
+		if k.State != "follows" && k.LagOps == 0 {
+			lacks = "not known"
+		}
 		old := c("-")
 		if k.AgeMs >= 0 {
 			old = c(span(k.AgeMs.D()))
@@ -93,7 +97,7 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 				old.style = red
 			}
 		}
-		rows = append(rows, []cell{c(clean(k.Service)), c(clean(k.From)), c(clean(k.Node) + " (" + clean(k.Site) + ")"), state, old, c(fmt.Sprintf("%s in %s", size(k.LagBytes), count(k.LagOps, "operation")))})
+		rows = append(rows, []cell{c(clean(k.Service)), c(clean(k.From)), c(clean(k.Node) + " (" + clean(k.Site) + ")"), state, old, c(lacks)})
 	}
 	table(w, o, cols, rows)
 	for _, k := range s.Copies {

@@ -92,6 +92,7 @@ func (o *office) slowLine() {
 	o.types(nodeA, "for i in $(seq 600); do head -c 100000 /dev/urandom >> /srv/db/big; sleep 0.1; done > /dev/null 2>&1 < /dev/null &")
 	o.Log(o.sees(nodeA, "hanode site status", "the line is too slow", siteWait))
 	o.tells(nodeA, "hanode site switchover db", api.ExitRefused, "KiB/s are written, and it carries")
+	o.tells(nodeB, changedSpec("s/128KiB/100KiB/"), api.ExitUsage, "max_rate lets 100 KiB/s through")
 	o.servedAt(nodeA, "first")
 }
 
@@ -106,6 +107,8 @@ func (o *office) falseDeclaration() {
 	o.sees(nodeA, "hanode site status", "set aside on a", siteWait)
 	o.sees(nodeA, "grep -c theirs /srv/db/theirs", "1", siteWait)
 	o.Log(o.types(nodeA, "hanode explain db"))
+	o.followed()
+	o.sees(nodeA, "curl -s --unix-socket /run/hanode/hanode.sock http://localhost/metrics", `hanode_site_copy_age_seconds{service="db"}`, siteWait)
 }
 
 // buildsParisAnew empties the machines of paris while lyon holds db. Node b joins after the link.
