@@ -56,9 +56,10 @@ func within(path, room string) bool { return path == room || strings.HasPrefix(p
 // See the picture in docs/architecture.md; a new edge needs a reason there.
 var mayImport = map[string][]string{
 	"cluster":           {},
-	"cluster/lock":      {"cluster"},
+	"cluster/ticket":    {"cluster"},
+	"cluster/lock":      {"cluster", "cluster/ticket"},
 	"cluster/lease":     {"cluster", "cluster/lock"},
-	"cluster/state":     {"cluster", "cluster/lock", "internal/pbwire"},
+	"cluster/state":     {"cluster", "cluster/lock", "cluster/ticket", "internal/pbwire"},
 	"cluster/spec":      {"cluster"},
 	"cluster/link":      {"cluster", "internal/boottime"},
 	"cluster/raft":      {},
@@ -66,12 +67,12 @@ var mayImport = map[string][]string{
 	"cluster/placement": {"cluster"},
 
 	"failover/alarm":     {},
-	"failover/plan":      {"cluster", "cluster/lock"},
-	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "internal/pbwire"},
+	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
+	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "internal/pbwire"},
 	"failover/supervise": {"cluster", "internal/cgroup", "internal/page", "internal/rt"},
 	"failover/agent":     {"cluster", "failover/supervise", "internal/cgroup", "internal/rt"},
 	"failover/notify":    {"cluster", "failover/alarm"},
-	"failover/service": {"cluster", "cluster/spec", "cluster/state", "failover/agent", "failover/alarm", "failover/decide", "failover/plan", "failover/supervise", "internal/cgroup",
+	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/plan", "failover/supervise", "internal/cgroup",
 		"internal/page", "internal/rt"},
 
 	"netid":              {"cluster", "internal/boottime", "internal/smallfile"},
@@ -94,25 +95,31 @@ var mayImport = map[string][]string{
 	"internal/cli":       {"internal/api", "internal/ui"},
 	"internal/web":       {"internal/api", "internal/ui"},
 	"internal/member":    {"cluster", "failover/decide", "internal/boottime", "internal/pki", "internal/rt"},
-	"internal/witness":   {"cluster", "failover/decide", "internal/api", "internal/cli", "internal/logpipe", "internal/member", "internal/pki", "internal/rt", "internal/ui"},
-	"internal/operate":   {"cluster", "failover", "netid", "replication", "internal/api", "internal/boottime", "internal/disks", "internal/member", "internal/pki", "internal/site", "internal/smallfile"},
-	"internal/site": {"cluster", "failover/decide", "replication", "internal/boottime", "internal/cgroup", "internal/data", "internal/disks", "internal/member", "internal/page", "internal/pki",
-		"internal/smallfile"},
-	"internal/data": {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/boottime", "internal/cgroup", "internal/disks", "internal/member", "internal/mounts"},
+	"internal/witness":   {"cluster", "failover/decide", "internal/api", "internal/arbiter", "internal/cli", "internal/logpipe", "internal/member", "internal/pki", "internal/rt", "internal/ui"},
+	"internal/operate": {"cluster", "failover", "netid", "replication", "internal/api", "internal/arbiter", "internal/boottime", "internal/data", "internal/disks", "internal/member",
+		"internal/pki", "internal/site", "internal/smallfile", "internal/tickets"},
+	"internal/site":    {"cluster", "failover/decide", "internal/member", "internal/pki", "internal/smallfile"},
+	"internal/tickets": {"cluster", "failover/decide", "internal/member", "internal/site"},
+	"internal/arbiter": {"cluster", "internal/boottime", "internal/pki", "internal/smallfile"},
+	"internal/data":    {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/boottime", "internal/cgroup", "internal/disks", "internal/member", "internal/mounts"},
 	"internal/node": {"cluster", "failover", "netid", "replication", "internal/api", "internal/cgroup", "internal/data", "internal/guard", "internal/member", "internal/operate",
-		"internal/rt", "internal/site"},
+		"internal/rt", "internal/site", "internal/tickets", "internal/arbiter"},
 	"internal/examples": {},
 	"internal/house":    {},
 	"internal/ssh":      {},
 	"internal/import":   {"cluster"},
 
+	"contrib/routes": {},
+
+	"internal/test/browser":  {},
+	"internal/test/daemons":  {"contrib/routes"},
 	"internal/test/nstest":   {},
 	"internal/test/machine":  {"internal/cgroup", "internal/test/nstest"},
 	"internal/test/model":    {},
 	"internal/test/faultfs":  {"replication/journal/disk"},
 	"internal/test/sim":      {"cluster", "failover/decide"},
 	"internal/test/demoapp":  {"internal/boottime", "internal/page", "replication"}, // as any application: the library for regions
-	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/test/demoapp", "replication/memory/examples"},
+	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
 	"internal/test/volbench": {"cluster", "internal/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/guard", "internal/import", "internal/member", "internal/node", "internal/operate", "internal/pki", "internal/smallfile",
@@ -167,7 +174,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
-		case "cluster", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/insync", "replication/memory/image":
+		case "cluster", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/insync", "replication/memory/image":
 		default:
 			continue
 		}
