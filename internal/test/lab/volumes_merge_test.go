@@ -2,6 +2,8 @@ package lab
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,9 +12,15 @@ import (
 )
 
 // Both nodes write, each while the other is away. A person merges the set as the page says, on the
-// node that has the set and is not active.
+// node that has the set and is not active. HANODE_RELEASED may name an earlier hanode, which then
+// writes the set.
 func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
-	s := &store{play: openCluster(t, 8*time.Minute, func(p *product) { p.ledger, p.profile = &ledger{mode: "sync"}, "normal" })}
+	released := os.Getenv("HANODE_RELEASED")
+	s := &store{play: openCluster(t, 8*time.Minute, func(p *product) {
+		if p.ledger, p.profile = (&ledger{mode: "sync"}), "normal"; released != "" {
+			p.hanode = released
+		}
+	})}
 	old := s.whoIsActive()
 	now := otherNode(old)
 	inVolume := func(host, script string) { t.Helper(); s.sh(host, "set -e; cd %s; %s", ledgerPath, script) }
@@ -36,6 +44,15 @@ func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
 	inVolume(now, "echo ours >> notes; echo ours > offer")
 	s.must(s.revive(s.ctx, old))
 	s.must(s.await(s.ctx, ledgerName, "protected", 90*time.Second))
+	if released != "" {
+		s.hanode = filepath.Join(programs(t), "hanode")
+		for _, node := range []string{now, old} {
+			s.must(s.host(node).Die(s.ctx))
+			s.until("the other node takes over", time.Minute, func() bool { return s.whoIsActive() == otherNode(node) })
+			s.must(s.revive(s.ctx, node))
+			s.must(s.await(s.ctx, ledgerName, "protected", 90*time.Second))
+		}
+	}
 
 	var list api.VolumeAnswer
 	s.must(json.Unmarshal([]byte(said(now, "volume divergent list "+ledgerName+" --json")), &list))
