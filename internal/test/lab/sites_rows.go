@@ -42,6 +42,7 @@ const (
 	orderFigure    = "after the order ms"
 	lossFigure     = "real loss ms"
 	lineFigure     = "on the line %"
+	shortFigure    = "load short by %"
 	walksFigure    = "walks"
 
 	shortTicket = 5 * time.Second
@@ -68,7 +69,7 @@ func siteRows() []*siteRow {
 		{"local-200", "the same at 200 ms", local, 200 * milli, (*sitePlay).nodeDies, quick},
 		{"planned", "a planned move to lyon", orders, 100 * milli, (*sitePlay).plannedMove, []siteTarget{{outageFigure, false, 1000 + 3*100}}},
 		{"by-order", "paris dies under 2 MB/s of writes on a line of 5 MB/s; a person orders the failover", orders, 100 * milli, (*sitePlay).byOrder,
-			[]siteTarget{{orderFigure, false, 5000}, {lossFigure, false, 1000}}},
+			[]siteTarget{{orderFigure, false, 5000}, {lossFigure, false, 1000}, {shortFigure, true, 5}}},
 		{"names", "paris dies; named and BIRD lead a client at a third place to lyon, and back", names, 50 * milli, (*sitePlay).namesFollow, nil},
 		{"by-itself", "paris dies; site_timeout is 30 s", slow, 100 * milli, (*sitePlay).siteDies, []siteTarget{{outageFigure, false, 40000}}},
 		{"site-dead", "paris dies; site_timeout is 5 s, as in the next eight", faults, 100 * milli, (*sitePlay).siteDies, nil},
@@ -135,7 +136,7 @@ func (p *sitePlay) underLoad() {
 	p.do(func() error {
 		st, err := os.Stat(fmt.Sprintf("/proc/%d/root%s", p.host(active).PID(), file))
 		if err == nil {
-			p.figure("load kB/s", float64(st.Size())/ms(time.Since(begin)))
+			p.figure(shortFigure, max(0, 100-100*float64(st.Size())/time.Since(begin).Seconds()/loadRate))
 		}
 		return err
 	})
