@@ -155,7 +155,7 @@ func TestWithoutNamesTheWholeTourIsShown(t *testing.T) {
 		cfg.choose(words(c.names), false)
 		faults, err := cfg.tour()
 		must(t, err)
-		if len(faults) != c.faults || cfg.Data != c.data || cfg.Calls != c.calls {
+		if len(faults) != c.faults || cfg.Data != c.data || cfg.Calls != c.calls || cfg.Sites != (c.names == "") {
 			t.Errorf("%q shows %d faults, data %v, calls %v", c.names, len(faults), cfg.Data, cfg.Calls)
 		}
 	}

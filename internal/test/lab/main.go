@@ -134,7 +134,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 // choose takes the names of what is to be shown. Without any, Faults is nil: all of the tour, with its other parts. It is empty where only such parts were named.
 func (c *Config) choose(names []string, bench bool) {
 	if len(names) == 0 {
-		c.Faults, c.Data, c.Calls = nil, true, true
+		c.Faults, c.Data, c.Calls, c.Sites = nil, true, true, true
 		return
 	}
 	c.Faults = names
