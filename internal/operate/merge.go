@@ -33,6 +33,9 @@ const (
 
 // mergeSet brings a set back into a volume. The active does that, wherever the set lies.
 func (b volumes) mergeSet(ctx context.Context, r *api.VolumeRequest, d *dataOf, p api.Progress) (*api.VolumeAnswer, error) {
+	if err := b.heldHere("volume divergent merge", r.Service); err != nil {
+		return nil, err
+	}
 	what := fmt.Sprintf("merge of set %s into %s refused", r.Set, r.Service)
 	switch s := b.cfg.Services.Service(r.Service); {
 	case r.Volume == "" && len(d.spec.Volumes) > 1:

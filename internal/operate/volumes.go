@@ -51,9 +51,15 @@ func (b volumes) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.inSync, Active: d.active, Plan: r.Plan}
 	switch r.Action {
 	case api.VolumeStatus:
+		if b.heldHere("", r.Service) != nil {
+			out.Text = append(out.Text, "another site holds "+r.Service+", so no copy here counts as in sync: hanode site status")
+		}
 		b.volumeStatus(ctx, &r, &d, out)
 		return out, nil
 	case api.VolumeVerify:
+		if err := b.heldHere("volume verify", r.Service); err != nil {
+			return nil, err
+		}
 		return out, b.verifyVolumes(ctx, &r, &d, p, out)
 	}
 	s := b.cfg.Services.Service(r.Service)
