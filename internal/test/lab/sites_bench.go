@@ -97,7 +97,7 @@ func chooseRows(all []*siteRow, names []string) ([]*siteRow, error) {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(r *siteRow) bool {
-		return len(names) > 0 && !slices.Contains(names, r.name) && !slices.Contains(names, r.stage.group)
+		return (len(names) > 0 || r.stage.group == extraGroup) && !slices.Contains(names, r.name) && !slices.Contains(names, r.stage.group)
 	}), nil
 }
 

@@ -45,6 +45,7 @@ const (
 	shortFigure    = "load short by %"
 	walksFigure    = "walks"
 
+	extraGroup  = "extra"
 	shortTicket = 5 * time.Second
 	loadRate    = 2e6 // bytes a second
 	lineRate    = 5e6
@@ -57,6 +58,7 @@ func siteRows() []*siteRow {
 		local  = &siteStage{"local", 2, siteSetting{ticket: 30 * time.Second, writes: often, profile: "fast"}}
 		orders = &siteStage{"orders", 2, siteSetting{writes: often, profile: "normal"}}
 		bulk   = &siteStage{"bulk", 2, siteSetting{writes: seldom, profile: "normal"}}
+		extra  = &siteStage{extraGroup, 2, bulk.siteSetting}
 		names  = &siteStage{"orders", 3, siteSetting{names: true, writes: seldom, profile: "normal"}}
 		slow   = &siteStage{"automatic", 5, siteSetting{ticket: 30 * time.Second, writes: seldom, profile: "normal"}}
 		faults = &siteStage{"faults", 5, siteSetting{ticket: shortTicket, writes: seldom, profile: "normal"}}
@@ -81,8 +83,10 @@ func siteRows() []*siteRow {
 		{"return-early", "paris dies, and boots about when lyon may take over", faults, 100 * milli, (*sitePlay).returnsEarly, nil},
 		{"return-cut", "paris dies, and boots cut off when lyon serves", faults, 100 * milli, (*sitePlay).returnsCut, nil},
 		{"late-packets", "all packets of paris arrive only when lyon serves", faults, 100 * milli, (*sitePlay).latePackets, nil},
-		{"failback", "paris dies, lyon writes 1 GiB, paris returns", bulk, 50 * milli, (*sitePlay).failback,
+		{"failback", "paris dies, lyon writes 1 GiB, paris returns in the same boot", bulk, 50 * milli, func(p *sitePlay) { p.failback(false) },
 			[]siteTarget{{lineFigure, false, 110}, {walksFigure, false, 0}}},
+		{"failback-boot", "the same after a loss of power, when each file is compared; only if it is named", extra, 50 * milli, func(p *sitePlay) { p.failback(true) },
+			[]siteTarget{{lineFigure, false, 110}}},
 	}
 }
 
@@ -246,7 +250,8 @@ func (p *sitePlay) latePackets() {
 }
 
 // failback counts all that crosses the line from the return of paris until it serves, protected.
-func (p *sitePlay) failback() {
+func (p *sitePlay) failback(reboots bool) {
+	p.reboots = reboots
 	write := func(node, file string, bytes int64) {
 		p.do(func() error {
 			_, err := p.exec(node, p.selfWith(pourCommand, echoPath+file, fmt.Sprint(bytes), "0")...)

@@ -60,7 +60,7 @@ func (w *siteWorld) play(row *siteRow, run int, bulk int64) SiteRun {
 	}
 	if w.err == nil {
 		w.bed.coll.Forget(p.begin)
-		w.line.Delay, w.line.Rate = row.distance/2, 0
+		w.line.Delay, w.line.Rate, w.reboots = row.distance/2, 0, run%2 == 0
 		w.wires(nil)
 		w.wait(500*time.Millisecond + p.upTo(500*time.Millisecond)) // at any phase of beats and renewals
 		p.fault = probe.Now()

@@ -63,6 +63,7 @@ type siteWorld struct {
 	err         error
 	paris, lyon place
 	line        world.Wire     // delay and rate of the wires
+	reboots     bool           // hosts return with a new boot id, and distrust what they had not synced
 	ballast     bool           // the volume has files that no failback has to send
 	judged      map[string]int // commits of each client that were looked for already
 }
@@ -382,6 +383,11 @@ func (w *siteWorld) boot(hosts ...string) {
 	for _, h := range hosts {
 		if w.err == nil && !w.host(h).Alive() {
 			w.do(func() error { return w.host(h).Start(w.ctx) })
+			w.do(func() error {
+				const script = `id=/proc/sys/kernel/random; if $1; then cat $id/uuid > "$0"; fi; if [ -e "$0" ]; then mount --bind "$0" $id/boot_id; fi`
+				_, err := w.exec(h, "/bin/sh", "-ec", script, filepath.Join(w.host(h).Dir(), "boot_id"), fmt.Sprint(w.reboots))
+				return err
+			})
 			w.do(func() error { return w.spawnDaemon(w.ctx, h) })
 			if w.names && !isWitness(h) {
 				w.startBIRD(h)
