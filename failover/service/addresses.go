@@ -79,7 +79,7 @@ func (s *Runner) doWhatWaitedForReady(ctx context.Context, e cluster.Epoch) {
 
 // answeredAt is when the addresses answered in this tenure; 0: not yet. Called with mu held.
 func (s *Runner) answeredAt() cluster.Instant {
-	if s.announcesLate() {
+	if len(s.Addresses) > 0 {
 		return s.claimedAt
 	}
 	return s.openedAt

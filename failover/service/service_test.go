@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -71,6 +72,22 @@ func TestThatAServiceIsReadyIsRecordedOnce(t *testing.T) {
 	s.judgeChecks("checks ok")
 	if last := recorded[len(recorded)-1]; last.ReadyMs != recorded[0].ReadyMs {
 		t.Errorf("a restart in place counts as a move of %d ms", last.ReadyMs)
+	}
+}
+
+// Volumes and hooks may take seconds between the opening of the gate and the announcement.
+func TestAnOutageEndsWhenTheAddressesAreTaken(t *testing.T) {
+	for want, addresses := range map[int64][]netip.Addr{3000: {netip.MustParseAddr("10.0.0.50")}, 1000: nil} {
+		var recorded state.Decision
+		s := &Runner{Name: "web", Addresses: addresses, w: World{Record: func(_ string, d state.Decision) { recorded = d }}}
+		s.terms.Store(&cluster.ServiceSpec{})
+		s.zero, s.openedAt, s.claimedAt, s.readyAt = 1e9, 2e9, 4e9, 5e9
+		s.RecordSteps()
+		s.openedAt = 60e9 // the processes were restarted where they are
+		s.RecordSteps()
+		if recorded.OutageMs != want {
+			t.Errorf("with the addresses %v the outage is %d ms, want %d", addresses, recorded.OutageMs, want)
+		}
 	}
 }
 

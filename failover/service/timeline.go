@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 )
@@ -64,7 +66,8 @@ func (s *Runner) RecordSteps() {
 	}
 	d := state.Decision{Steps: s.steps}
 	if at := s.answeredAt(); at != 0 {
-		d.OutageMs = max(1, at.Sub(s.zero).Milliseconds()) // 0 means: not yet
+		// 0 means: not yet. A later restart in place says nothing of the move.
+		d.OutageMs = cmp.Or(s.told.OutageMs, max(1, at.Sub(s.zero).Milliseconds()))
 	}
 	if s.readyAt != 0 {
 		d.ReadyMs, d.Outcome = max(1, s.readyAt.Sub(s.zero).Milliseconds()), "done"

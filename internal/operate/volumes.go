@@ -336,7 +336,7 @@ func (b volumes) verifyHere(ctx context.Context, r *api.VolumeRequest, d *dataOf
 		if err != nil {
 			return api.Errorf(api.CodeFailed, "%v", err)
 		}
-		c := api.VerifiedCopy{Member: d.self, Volume: name, Files: v.Files, Bytes: v.Bytes, More: v.More, Undecided: v.Undecided, TookMs: api.Millis(v.TookMs)}
+		c := api.VerifiedCopy{Member: d.self, Volume: name, Files: v.Files, Bytes: v.Bytes, More: v.More, Undecided: v.Undecided, TookMs: api.Ms(time.Duration(v.TookMs) * time.Millisecond)}
 		for _, x := range v.Differences {
 			c.Differences = append(c.Differences, api.VolumeDifference{Path: x.Path, Inode: uint64(x.ID), What: x.What, Active: x.Source, Here: x.Here})
 		}

@@ -17,7 +17,7 @@ func Outcome(w io.Writer, out *api.Outcome, o Options) {
 	if out.Decision != "" {
 		text += " (" + out.Decision + ")"
 	}
-	if out.To != "" && out.OutageMs >= 0 {
+	if out.To != "" && out.OutageMs > 0 { // what was measured is at least 1 ms
 		text += fmt.Sprintf("; VIP answered after %s", span(out.OutageMs.D()))
 		if out.ReadyMs >= 0 {
 			text += ", ready after " + span(out.ReadyMs.D())
