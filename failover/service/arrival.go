@@ -38,10 +38,15 @@ func (s *Runner) arrivalEnv(e cluster.Epoch) []string {
 		"HANODE_OLD_ADDRESS=" + addressWords(spec.VIPsAt(from)), "HANODE_NEW_ADDRESS=" + addressWords(spec.VIPs)}
 }
 
+// addressWords names the addresses of one site only before those that both sites have.
 func addressWords(vips []cluster.VIPSpec) string {
-	var words []string
+	var own, shared []string
 	for _, v := range vips {
-		words = append(words, v.Prefix.Addr().String())
+		if len(v.Sites) == 1 {
+			own = append(own, v.Prefix.Addr().String())
+		} else {
+			shared = append(shared, v.Prefix.Addr().String())
+		}
 	}
-	return strings.Join(words, " ")
+	return strings.Join(append(own, shared...), " ")
 }
