@@ -22,6 +22,11 @@ func Explain(w io.Writer, x *api.Explanation, o Options) {
 	default:
 		wrap(w, o, "", x.Sentence)
 	}
+	if x.Service != nil {
+		for _, n := range x.Service.Names {
+			wrap(w, o, "Name: ", clean(n.Text))
+		}
+	}
 	if x.Decision == nil || len(x.Known.Rows) > 0 {
 		known(w, "What is known now", x.Known, o)
 	}

@@ -50,6 +50,8 @@ func parseKey(text string) (tsigKey, error) {
 		}
 	}
 	switch {
+	case len(words) == 0:
+		return tsigKey{}, errors.New("it is empty")
 	case len(words) < 8 || !strings.EqualFold(words[0], "key") || words[2] != "{" || words[7] != "}":
 		return tsigKey{}, errors.New(`it does not have the form key "NAME" { algorithm ...; secret "..."; }`)
 	case len(words) > 8:

@@ -166,7 +166,7 @@ func TestNameRouteAndClientFollowTheService(t *testing.T) {
 	p := openCluster(t, 6*time.Minute, func(p *product) { p.profile, p.around = "normal", withHealth })
 	router, at := outsider{t, p.host(client)}, address(client, 0)
 	a, b := address(nodeA, 0), address(nodeB, 0)
-	named := router.runs(daemons.Named(router.Dir(), at, "db A 192.0.2.99"))
+	named := router.runs(daemons.Named(router.Dir(), at, "db 3600 A 192.0.2.99"))
 	router.runs(daemons.Router(router.Dir(), at, a, b))
 	outsider{t, p.host(nodeA)}.runs(daemons.BIRD(p.host(nodeA).Dir(), a, at))
 	outsider{t, p.host(nodeB)}.runs(daemons.FRR(p.host(nodeB).Dir(), b, at))
