@@ -50,6 +50,9 @@ func (a *address) on(i *instance) string {
 func (s *service) vip(u *unit, i *instance, a address) {
 	ip := a.prefix.Addr()
 	switch {
+	case !ip.IsGlobalUnicast():
+		s.tell(a.at, Missing, a.text, "link-local, loopback and multicast addresses do not move here. VRRP wants a link-local one for itself; if hosts have it as their router, give them a global one")
+		return
 	case s.addresses[ip.String()]:
 		s.tell(a.at, Missing, a.text, "another service has this address")
 		return

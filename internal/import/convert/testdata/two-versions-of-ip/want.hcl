@@ -24,11 +24,6 @@ service "v6" {
   nodes    = ["a", "b"]
   failback = "automatic"
 
-  # six.conf:22
-  vip "fe80::4/64" {
-    interface = "eth0"
-  }
-
   # six.conf:23
   vip "2001:db8::5/64" {
     interface = "eth0"
