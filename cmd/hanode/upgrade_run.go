@@ -362,9 +362,16 @@ func unready(st *api.Status) ssh.Trouble {
 	if !st.Cluster.Quorum {
 		return ssh.Trouble{Text: "the cluster has no quorum", Do: "hanode status"}
 	}
+	voters := 0
 	for _, m := range st.Members {
-		switch m.State {
-		case api.MemberUp, api.MemberDrained:
+		if m.Vote {
+			voters++
+		}
+	}
+	for _, m := range st.Members {
+		switch {
+		case m.State == api.MemberUp, m.State == api.MemberDrained:
+		case m.State == api.MemberJoining && voters >= 3: // a fourth member stays without a vote
 		default:
 			return ssh.Trouble{Text: m.Name + " is " + m.State, Do: "get it back, or remove it: hanode member remove " + m.Name}
 		}
