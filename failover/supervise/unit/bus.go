@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -136,6 +137,7 @@ type State struct {
 	Run     string   // its invocation, in hexadecimal
 	Group   string   // its cgroup, while it has one
 	Starts  []string // sockets, timers and paths that start it
+	Wanted  []string // units that start it along with themselves
 }
 
 // Look asks for the state of a unit.
@@ -149,6 +151,7 @@ func Look(ctx context.Context, name string) (State, error) {
 	s := State{Load: as[string](p, "LoadState"), Active: as[string](p, "ActiveState"), Sub: as[string](p, "SubState"), File: as[string](p, "UnitFileState"), Kind: as[string](p, "Type"),
 		Remains: as[bool](p, "RemainAfterExit"), Result: as[string](p, "Result"), Main: int(as[uint32](p, "MainPID")), Run: fmt.Sprintf("%x", as[[]byte](p, "InvocationID")),
 		PAM: as[string](p, "PAMName"), Group: as[string](p, "ControlGroup"), Starts: as[[]string](p, "TriggeredBy")}
+	s.Wanted = slices.Concat(as[[]string](p, "WantedBy"), as[[]string](p, "RequiredBy"), as[[]string](p, "BoundBy"))
 	if j := as[[]any](p, "Job"); len(j) > 0 {
 		id, _ := j[0].(uint32)
 		s.Job = id != 0

@@ -39,11 +39,14 @@ func Obstacles(name string) (out []Obstacle) {
 		say("look at `systemctl status` there", "%v", err)
 		return out
 	}
-	if atBoot(s.File) {
+	// A unit that a generator ties to another one is "enabled-runtime" for good, as is
+	// postgresql@15-main. Whether it starts at boot depends on that other unit.
+	byTarget := slices.ContainsFunc(s.Wanted, isTarget)
+	if s.File == "enabled" || s.File == "generated" && byTarget {
 		say("systemctl disable "+strings.TrimSuffix(name, ".service"), "%s is enabled: systemd starts it at boot, on each node", name)
 	}
-	for _, other := range s.Starts {
-		if o, err := Look(context.Background(), other); err == nil && atBoot(o.File) {
+	for _, other := range slices.Concat(s.Starts, slices.DeleteFunc(s.Wanted, isTarget)) {
+		if o, err := Look(context.Background(), other); err == nil && o.File == "enabled" {
 			say("systemctl disable --now "+other, "%s starts %s by itself, and is enabled", other, name)
 		}
 	}
@@ -56,7 +59,7 @@ func Obstacles(name string) (out []Obstacle) {
 	return out
 }
 
-func atBoot(file string) bool { return slices.Contains([]string{"enabled", "enabled-runtime"}, file) }
+func isTarget(unit string) bool { return strings.HasSuffix(unit, ".target") }
 
 // IsActive is the check of a unit: it succeeds while that is active, and neither failed nor reloading.
 func IsActive(ctx context.Context, name string) (string, error) {

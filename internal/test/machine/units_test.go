@@ -95,8 +95,15 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		refused(t, webSpec, "nginx.service is enabled", "systemctl disable nginx")
 		a.Sh("systemctl disable nginx") // it still runs, and is stopped as the service begins
 		b.Sh("systemctl disable nginx")
+		b.Write("/etc/systemd/system/all.service", "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n", 0o644)
+		b.Sh("systemctl add-wants --runtime all.service nginx.service; systemctl enable all") // as postgresql.service does
+		refused(t, webSpec, "all.service starts nginx.service", "systemctl disable --now all.service")
+		b.Sh("systemctl disable --now all.service")
 		a.Run("hanode", "apply", "/root/web.hcl")
 		protected(t, a)
+		a.Sh("hanode wait web --for active | grep -q 'active on a' || hanode switchover web") // it begins where it is ready first
+		protected(t, a)
+		b.Await(time.Minute, "systemctl show -p ActiveState --value nginx | grep -qxE 'inactive|failed'")
 		if !a.Runs(webUnit("a")) || a.Runs("system.slice/nginx.service") || b.Runs("system.slice/nginx.service") {
 			t.Error("nginx does not run in the slice of its service on a, and nowhere else")
 		}
@@ -113,11 +120,8 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		b.Sh("systemctl start clock.timer")
 		b.Await(time.Minute, refusal+"3")
 		b.Sh("systemctl start door.socket; bash -c '</dev/tcp/127.0.0.1/8081'")
-		b.Await(time.Minute, "journalctl -u door.socket -o cat | grep -q 'Trigger limit hit'")
-		if b.Runs(webUnit("b")) {
-			t.Error("it runs")
-		}
-		b.Sh("systemctl stop friend clock.timer")
+		b.Await(time.Minute, refusal+"-v 3") // it asks again and again
+		b.Sh("systemctl stop friend clock.timer door.socket; ! pgrep -x nginx")
 	})
 	step("a killed process is started again, and a restart by a person is none of our business", func(t *testing.T) {
 		during(t, func() {
