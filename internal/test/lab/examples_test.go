@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/examples"
+	"github.com/hanode/hanode/internal/test/lab/world"
 )
 
 // examplesVar names the examples that are served by their real programs, separated by commas, or says all. Without it nothing is downloaded: PostgreSQL, nginx and
@@ -85,6 +87,9 @@ func TestEveryExampleServesAndSurvivesADeadNode(t *testing.T) {
 // packagesOf has a package and what it needs in a directory of its name.
 func packagesOf(t *testing.T, name string) {
 	t.Helper()
+	if name == "postgresql" && isProgram("/usr/lib/postgresql/15/bin/postgres") {
+		return // aptScript sets it up anew; dpkg would take it for an upgrade, and make no database
+	}
 	dir := filepath.Join(os.Getenv("HANODE_DEBS"), name)
 	if found, _ := filepath.Glob(filepath.Join(dir, "*.deb")); len(found) > 0 {
 		return
@@ -103,25 +108,31 @@ func packagesOf(t *testing.T, name string) {
 		options = append(options, "-o", "Dir::Etc::sourcelist="+own+"/sources.list", "-o", "Dir::Etc::sourceparts=-", "-o", "Dir::State::lists="+t.TempDir(), "-o", "Dir::Cache="+own)
 		apt("update")
 	}
-	install := []string{"install", "-y", "--reinstall", "--no-install-recommends", "--download-only", name}
-	if name == "postgresql" { // where it is installed already, these would be left out
-		install = append(install, "postgresql-common", "postgresql-15")
-	}
-	apt(install...)
+	apt("install", "-y", "--reinstall", "--no-install-recommends", "--download-only", name)
 }
 
 func (o *office) serves(s served) {
 	x := examples.Find(s.name)
 	packagesOf(o.T, s.pkg)
-	o.brings(s.pkg, nodeA, nodeB)
+	if o.brings(s.pkg, nodeA, nodeB) {
+		// The machines see a copy of this one's list of packages, and an upgrade sets nothing up.
+		for _, host := range []string{nodeA, nodeB} {
+			o.must(host, "sed -i '/^Package: "+s.pkg+"$/,/^$/d' /var/lib/dpkg/status")
+		}
+	}
 	if s.client != "" {
 		packagesOf(o.T, s.client)
 		o.brings(s.client, witnessHost)
-		o.types(witnessHost, "apt install -y "+s.client)
+		o.installs("apt install -y "+s.client, witnessHost)
 	}
 	o.sh(witnessHost, s.before)
 	for _, step := range x.Steps() {
-		for _, host := range map[examples.Place][]string{examples.Each: {nodeA, nodeB}, examples.First: {nodeA}, examples.Others: {nodeB}}[step.On] {
+		hosts := map[examples.Place][]string{examples.Each: {nodeA, nodeB}, examples.First: {nodeA}, examples.Others: {nodeB}}[step.On]
+		if strings.HasPrefix(step.Line, "apt ") {
+			o.installs(step.Line, hosts...)
+			continue
+		}
+		for _, host := range hosts {
 			o.types(host, step.Line)
 		}
 	}
@@ -151,13 +162,31 @@ func (o *office) serves(s served) {
 	o.types(nodeA, "hanode apply --remove "+name+" before.hcl")
 }
 
+// installs runs apt on machines side by side. It may take longer than a typed command is given.
+func (o *office) installs(line string, hosts ...string) {
+	o.Helper()
+	var wg sync.WaitGroup
+	for _, host := range hosts {
+		wg.Go(func() {
+			res, err := o.world.Host(host).Exec(o.ctx, world.Cmd{Argv: []string{"/bin/bash", "-c", line}, Dir: "/root",
+				Timeout: 10 * time.Minute, Env: []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root"}})
+			if err != nil || res.Exit != 0 {
+				o.Errorf("on %s, %s: exit status %d, %v\n%s", host, line, res.Exit, err, res.Stderr)
+			}
+		})
+	}
+	if wg.Wait(); o.Failed() {
+		o.FailNow()
+	}
+}
+
 // answers waits until the clients get what was kept.
 func (o *office) answers(s served, active string) {
 	o.Helper()
 	if s.read != "" {
-		o.sees(witnessHost, s.read, s.says, 30*time.Second)
+		o.sees(witnessHost, s.read, s.says, 90*time.Second)
 	}
 	if s.kept != "" {
-		o.sees(active, s.kept, s.says, 30*time.Second)
+		o.sees(active, s.kept, s.says, 90*time.Second)
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // bootLimit bounds a boot on a busy machine.
-const bootLimit = 60 * time.Second
+const bootLimit = 3 * time.Minute
 
 // container puts the machine together in a mount namespace of its own, and becomes its parent. Below /run/systemd nspawn keeps
 // files about its machines, which are nobody else's business.

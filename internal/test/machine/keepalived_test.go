@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -101,15 +100,14 @@ func setUpServes(t *testing.T, all []*Machine, name string) {
 		t.Helper()
 		c.Await(time.Minute, "hanode wait "+sv.Name+" --for active --timeout 30s | grep -q 'is active on "+node+"' || { hanode status; exit 1; }")
 		for _, vip := range sv.VIPs {
-			addr := vip.Prefix.Addr()
-			if addr.IsLinkLocalUnicast() {
-				addr = addr.WithZone("eth0")
-			}
-			client.Await(time.Minute, `timeout 1 bash -c 'exec 3<>/dev/tcp/`+addr.String()+`/80; echo GET / >&3; cat <&3' | grep -x `+node)
+			client.Await(time.Minute, `timeout 1 bash -c 'exec 3<>/dev/tcp/`+vip.Prefix.Addr().String()+`/80; echo GET / >&3; cat <&3' | grep -x `+node)
 		}
 	}
 	protected := func(sv cluster.ServiceSpec) { c.Sh("hanode wait " + sv.Name + " --for protected --timeout 90s") }
 	for _, sv := range moving {
+		protected(sv)
+		// A new service begins on the node that is ready first.
+		c.Await(time.Minute, fmt.Sprintf("hanode wait %[1]s --for active | grep -q 'active on %[2]s' || hanode switchover %[1]s --to %[2]s --yes", sv.Name, sv.Nodes[0]))
 		protected(sv)
 		servedBy(sv, sv.Nodes[0])
 	}
@@ -156,7 +154,7 @@ func joinNetworks(t *testing.T, all []*Machine, s *cluster.Spec) {
 			if i == len(all)-1 {
 				card = "eth0"
 			}
-			own := strings.Join([]string{netip.PrefixFrom(addr, network.Bits()).String(), "dev", card}, " ")
+			own := fmt.Sprintf("%v/%d dev %s", addr, network.Bits(), card)
 			m.Sh("ip address add " + own)
 			t.Cleanup(func() { m.Sh("ip address delete " + own + "; ip neighbour flush to " + network.String()) })
 		}

@@ -22,6 +22,10 @@ import (
 // packages is what each machine has. The units of openssh-server and nginx-light are enabled, as Debian does it.
 var packages = []string{"systemd", "systemd-sysv", "dbus", "iproute2", "nftables", "openssh-server", "procps", "nginx-light"}
 
+// noCorosync keeps the daemons of Pacemaker's stack from starting at boot. As Debian sets them up,
+// they take the highest real-time priority of the host.
+const noCorosync = `rm -f "$1"/etc/systemd/system/*.wants/corosync* "$1"/etc/systemd/system/*.wants/pacemaker*`
+
 const suite = "bookworm"
 
 // root returns the directory with the machines' packages, which is made when it is not in the cache.
@@ -63,7 +67,7 @@ func root(t testing.TB, more []string) string {
 	// namespaces they find no process of the host, and no mount is left for RemoveAll to enter.
 	out, err := exec.Command("unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
 		"mmdebstrap", "--quiet", "--variant=minbase", "--include="+list, "--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*",
-		"--dpkgopt=path-exclude=/usr/share/locale/*", `--customize-hook=rm -f "$1"/etc/ssh/ssh_host_*`, suite, half).CombinedOutput()
+		"--dpkgopt=path-exclude=/usr/share/locale/*", `--customize-hook=rm -f "$1"/etc/ssh/ssh_host_*`, "--customize-hook="+noCorosync, suite, half).CombinedOutput()
 	if err != nil {
 		os.RemoveAll(half)
 		t.Fatalf("make a machine from Debian's package archive: mmdebstrap: %v\n%s", err, out)

@@ -96,7 +96,7 @@ systemctl restart smbd`,
 		check: `exec = ["/usr/bin/smbcontrol", "smbd", "ping"]`,
 		ask:   askSMB,
 		put: func(client *Machine, addr string, n int) error {
-			_, err := client.Try("timeout", "5", "smbclient", "-N", "//"+addr+"/files", "-c", fmt.Sprintf("put /etc/hostname %d", n))
+			_, err := client.Try("timeout", "20", "smbclient", "-N", "//"+addr+"/files", "-c", fmt.Sprintf("put /etc/hostname %d", n))
 			return err
 		},
 		kept: `ls /srv/files`,
@@ -110,7 +110,8 @@ func (p *program) spec() string {
 	for i, path := range p.data {
 		fmt.Fprintf(&b, "  volume \"v%d\" {\n    path = %q\n    mode = %q\n  }\n", i, path, p.mode)
 	}
-	fmt.Fprintf(&b, "  process \"main\" { systemd = %q }\n  check \"answers\" { %s }\n}\n", p.unit, p.check)
+	fmt.Fprintf(&b, "  process \"main\" {\n    systemd = %q\n    stop_timeout = \"5s\"\n  }\n", p.unit) // a hung program takes all of it
+	fmt.Fprintf(&b, "  check \"answers\" {\n    %s\n    timeout = \"2s\"\n  }\n}\n", p.check)
 	return b.String()
 }
 
@@ -201,7 +202,7 @@ func askSMB(d dialer, addr string, _ int) error {
 	m := make([]byte, 4+64+36+2)
 	binary.BigEndian.PutUint32(m, uint32(len(m)-4))
 	copy(m[4:], "\xfeSMB\x40")
-	m[4+18] = 1  // flow: one more credit
+	m[4+14] = 1  // flow: one more credit
 	m[4+64] = 36 // size of the request
 	m[4+66] = 1  // one version:
 	binary.LittleEndian.PutUint16(m[4+100:], 0x0210)

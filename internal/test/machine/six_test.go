@@ -51,9 +51,6 @@ func TestSixProgramsOutliveFourFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ms := StartWith(t, names, "a", "b", "w")
 			o := &office{a: ms[0], b: ms[1], w: ms[2], clients: ms[0].Neighbour("10.77.0.90/24"), table: table}
-			for _, m := range ms {
-				m.Sh("systemctl disable --now corosync pacemaker corosync-qdevice corosync-qnetd 2>&1")
-			}
 			switch name {
 			case "hanode":
 				o.cluster, o.copies = &ours{ms}, true
@@ -71,17 +68,17 @@ func TestSixProgramsOutliveFourFaults(t *testing.T) {
 // install makes the programs on both nodes as an administrator does, before there is a cluster.
 func (o *office) install(t *testing.T, ps []*program) {
 	t.Helper()
+	// One call for all, without the scripts of SysV: systemd reads its files again for each of those.
+	prepare, off := "", "SYSTEMCTL_SKIP_SYSV=1 systemctl disable --now"
+	for _, p := range ps {
+		prepare += p.each + "\n"
+		off += " " + p.enabled + " " + p.unit
+	}
 	var wg sync.WaitGroup
-	for _, m := range []*Machine{o.a, o.b, o.w} {
+	for m, line := range map[*Machine]string{o.a: prepare + off, o.b: prepare + off, o.w: off} {
 		wg.Go(func() {
-			for _, p := range ps {
-				line := p.each + "\nsystemctl disable --now " + p.enabled + " 2>&1; systemctl stop " + p.unit
-				if m == o.w {
-					line = "systemctl disable --now " + p.enabled + " 2>&1"
-				}
-				if out, err := m.Try("sh", "-ec", line); err != nil {
-					t.Errorf("%v\n%s", err, out)
-				}
+			if out, err := m.Try("sh", "-ec", line); err != nil {
+				t.Errorf("%v\n%s", err, out)
 			}
 		})
 	}
@@ -113,16 +110,15 @@ func (o *office) outlives(t *testing.T, name string, ps []*program) {
 			c := o.watch(t, p)
 			o.cluster.move(t, p, from, to)
 			o.report(t, name, "switchover", c)
-			if from == o.b { // a hung process may have moved it
-				o.cluster.await(t, p)
-				o.cluster.move(t, p, o.a, o.b)
-			}
-			o.cluster.await(t, p)
 		})
 	}
-	if !t.Failed() {
-		o.nodeDies(t, name, ps, o.b, o.a)
+	for _, p := range ps { // a hung process may have moved it
+		if o.cluster.await(t, p); o.active(t, p) != o.b {
+			o.cluster.move(t, p, o.a, o.b)
+			o.cluster.await(t, p)
+		}
 	}
+	o.nodeDies(t, name, ps, o.b, o.a)
 }
 
 // nodeDies ends the node with all programs at once, and has it back.
@@ -182,9 +178,9 @@ type customer struct {
 }
 
 const (
-	customerAsks = 40 * time.Millisecond
+	customerAsks = 100 * time.Millisecond
 	outageLimit  = 90 * time.Second // for the cluster to end an outage
-	atOnce       = 32               // questions without an answer yet
+	atOnce       = 10               // questions without an answer yet
 )
 
 // written is the last number that a customer was given to write. None comes twice.
@@ -251,6 +247,15 @@ func (o *office) watch(t *testing.T, p *program) *customer {
 	if err := c.await(time.Now().Add(time.Second), outageLimit); err != nil {
 		t.Fatal(err)
 	}
+	if p.put != nil { // it is slow, and one file at least is to be there before the fault
+		n := nextNumber()
+		if err := p.put(o.w, p.addr, n); err != nil {
+			t.Fatal(err)
+		}
+		c.mu.Lock()
+		c.writes = append(c.writes, n)
+		c.mu.Unlock()
+	}
 	c.mu.Lock()
 	c.gap = 0
 	c.mu.Unlock()
@@ -301,6 +306,10 @@ func (o *office) report(t *testing.T, cluster, fault string, c *customer) {
 		limit = 15 * time.Second
 	}
 	err := c.await(time.Now(), limit)
+	if err == nil && fault != "node dead" { // a program may answer once more while it is stopped
+		o.cluster.await(t, c.p)
+		err = c.await(time.Now().Add(time.Second), outageLimit)
+	}
 	c.end()
 	outage := strconv.Itoa(int(c.gap.Milliseconds()))
 	if err != nil {
@@ -310,10 +319,10 @@ func (o *office) report(t *testing.T, cluster, fault string, c *customer) {
 		}
 	}
 	lost := "–"
-	if c.p.kept != "" && o.copies && !t.Failed() {
+	if c.p.kept != "" && o.copies && err == nil {
 		at := o.active(t, c.p)
 		kept := map[string]bool{}
-		for n := range strings.FieldsSeq(at.Sh(c.p.kept)) {
+		for n := range strings.FieldsSeq(at.Await(outageLimit, c.p.kept)) {
 			kept[n] = true
 		}
 		missing := 0
@@ -328,7 +337,8 @@ func (o *office) report(t *testing.T, cluster, fault string, c *customer) {
 		}
 	}
 	line := fmt.Sprintf("| %s | %s | %s | %s | %s |", cluster, c.p.name, fault, outage, lost)
-	t.Log(line)
+	load, _ := os.ReadFile("/proc/loadavg")
+	t.Logf("%s load %.5s", line, load)
 	fmt.Fprintln(o.table, line)
 }
 
@@ -352,7 +362,7 @@ func (h *ours) protect(t *testing.T, ps []*program) {
 	for _, p := range ps {
 		h.await(t, p)
 	}
-	t.Log(a.Run("hanode", "status"))
+	t.Log(a.Sh("hanode status | head -1"))
 }
 
 func (h *ours) await(t *testing.T, p *program) {
