@@ -118,6 +118,7 @@ func (o *office) serves(s served) {
 		// The machines see a copy of this one's list of packages, and an upgrade sets nothing up.
 		for _, host := range []string{nodeA, nodeB} {
 			o.must(host, "sed -i '/^Package: "+s.pkg+"$/,/^$/d' /var/lib/dpkg/status")
+			o.must(host, "rm -f /etc/bind/rndc.key") // it belongs to a user that they do not have
 		}
 	}
 	if s.client != "" {

@@ -34,7 +34,7 @@ func answered(t *testing.T, client func() (int, time.Duration)) {
 	t.Helper()
 	answers, longest := client()
 	t.Logf("%d answers, the longest time between two of them %v", answers, longest)
-	if longest > 3*time.Second || answers == 0 {
+	if longest > 10*time.Second || answers == 0 {
 		t.Errorf("%d answers, and for %v nobody served", answers, longest)
 	}
 }

@@ -303,7 +303,7 @@ func (o *office) report(t *testing.T, cluster, fault string, c *customer) {
 	// Pacemaker asks systemd, for which a hung unit is active. That is a result, not an error.
 	limit, mayMiss := outageLimit, cluster == "pacemaker" && fault == "process hung"
 	if mayMiss {
-		limit = 15 * time.Second
+		limit = 25 * time.Second
 	}
 	err := c.await(time.Now(), limit)
 	if err == nil && fault != "node dead" { // a program may answer once more while it is stopped

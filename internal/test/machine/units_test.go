@@ -21,8 +21,14 @@ service "web" {
     systemd      = "nginx.service"
     stop_timeout = "3s"
   }
-  check "page" { http = "http://10.77.0.50/" }
-  check "unit" { systemd = "nginx.service" }
+  check "page" {
+    http     = "http://10.77.0.50/"
+    failures = 30 # the test restarts it several times in a row
+  }
+  check "unit" {
+    systemd  = "nginx.service"
+    failures = 30
+  }
 }
 `
 
@@ -152,9 +158,8 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		// Process 1 wakes first, and the daemon has not taken its permission back yet.
 		a.SignalInit(syscall.SIGCONT)
 		a.Await(time.Minute, "systemctl is-failed nginx") // Restart=always would never leave it so
-		a.Sh("systemctl start nginx")
-		a.Await(time.Minute, "journalctl -u nginx -o cat -n 6 | grep -q 'which is not active here'")
-		a.Sh("! systemctl is-active nginx")
+		// The start is refused, or the guard kills it before that.
+		a.Sh("systemctl start nginx || :; ! systemctl is-active nginx && ! pgrep -x nginx")
 		a.Sh("kill -CONT " + daemon)
 		protected(t, b)
 	})
@@ -204,6 +209,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		a.Write(last, "[Service]\nSlice=system.slice\n", 0o644)
 		a.Sh("systemctl daemon-reload; systemctl stop nginx; systemctl daemon-reload")
 		a.Await(time.Minute, "journalctl -u nginx -o cat | grep -q 'could not fence this unit'")
+		a.Sh("! pgrep -x nginx")
 		b.Await(time.Minute, "systemctl is-active nginx")
 		a.Sh("rm " + last + "; systemctl daemon-reload; ! systemctl is-active nginx")
 	})
