@@ -266,6 +266,11 @@ func (a *Active) Tick(now cluster.Instant) []Action {
 	for _, no := range a.facts.InSync.Without(a.self.Member).List() {
 		a.member(no)
 	}
+	for i := range a.facts.Peers {
+		if p := &a.facts.Peers[i]; p.Remote {
+			a.member(p.Member) // it gets too old also if it never calls
+		}
+	}
 	for i := range a.members {
 		m := &a.members[i]
 		switch owes := a.owes(m); {

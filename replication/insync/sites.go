@@ -15,3 +15,10 @@ func MayUndo(fork, reach, ownReach uint64, dirty bool) bool {
 // position than relay. So the asker has none of them, and it forks from the relay exactly where it
 // forks from the active.
 func MayRelay(relay, asker cluster.Position) bool { return asker.Compare(relay) <= 0 }
+
+// Unrelated says that a copy at another site must not follow a source, because its data began
+// elsewhere. Histories cannot tell: a site that is built anew counts its epochs from 1 again. Such
+// a copy may be the only one that is left of the real data, so only a person gives it up.
+func Unrelated(sourceOrigin, origin string, last uint64) bool {
+	return last > 0 && origin != sourceOrigin
+}

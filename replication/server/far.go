@@ -115,7 +115,7 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 		how := fmt.Sprintf("is %v old (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
 		switch {
 		case r.State == insync.Resync.String():
-			how = fmt.Sprintf("has been compared for %v, and cannot be used before that has ended", span(r.LagMs))
+			how = fmt.Sprintf("has been catching up or being compared for %v, and cannot be used before that has ended", span(r.LagMs))
 		case !r.Connected:
 			how = fmt.Sprintf("has not been connected for %v (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
 		}
@@ -178,5 +178,8 @@ func (s *Start) keptAge() cluster.Instant {
 	if c.Boot == s.Boot {
 		return c.At
 	}
-	return boottime().Add(-time.Since(time.UnixMilli(c.Wall)))
+	if at := boottime().Add(-time.Since(time.UnixMilli(c.Wall))); at < 0 {
+		return at
+	}
+	return 0 // it was noted before this boot, so the wall clock is wrong
 }

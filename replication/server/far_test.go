@@ -90,18 +90,22 @@ func TestTheAgeOfACopyOutlivesARestart(t *testing.T) {
 		t.Error("known before anything was noted")
 	}
 	now := boottime()
-	note := func(boot string) {
-		b, _ := json.Marshal(complete{Wall: time.Now().Add(-time.Minute).UnixMilli(), At: now.Add(-time.Minute), Boot: boot})
+	note := func(boot string, ago time.Duration) {
+		b, _ := json.Marshal(complete{Wall: time.Now().Add(-ago).UnixMilli(), At: now.Add(-time.Minute), Boot: boot})
 		if err := os.WriteFile(filepath.Join(dir, completeFile), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	note("this")
+	note("this", time.Minute)
 	if got := s.keptAge(); got != now.Add(-time.Minute) {
 		t.Errorf("in the same boot: %v old", now.Sub(got))
 	}
-	note("another")
-	if age := now.Sub(s.keptAge()); age < 59*time.Second || age > 61*time.Second {
+	note("another", -time.Hour)
+	if s.keptAge() != 0 {
+		t.Error("known by a clock that was set back")
+	}
+	note("another", time.Duration(now)+time.Minute)
+	if age := -time.Duration(s.keptAge()); age < 30*time.Second || age > 61*time.Second {
 		t.Errorf("after a reboot: %v old", age)
 	}
 }

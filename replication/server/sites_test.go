@@ -205,3 +205,39 @@ func TestWritesWaitFromAnInstantOnUntilItIsMoved(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The first site is built anew on empty disks, and counts its epochs from 1 again.
+func TestACopyDoesNotFollowDataThatBeganElsewhere(t *testing.T) {
+	paris, lyon, _ := newSites(t, 1)
+	paris.idle = true
+	a, c := paris.nodes[1], lyon.nodes[1]
+	paris.kill(paris.nodes[2])
+	anew := func(w *crashWorld, n *crashNode) {
+		w.kill(n)
+		if err := os.RemoveAll(n.base + "/back"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	unused := paris.svc
+	paris.promote(a, false)
+	paris.scribble(a, "precious", 0, 100)
+	paris.awaitGuests(a)
+	anew(paris, a)
+	paris.mu.Lock()
+	paris.svc, paris.grant = unused, 0
+	paris.mu.Unlock()
+	paris.start(a)
+	paris.promote(a, false)
+	within(t, "both sites say why", func() bool {
+		far := paris.statusOf(a).Remotes
+		return len(far) == 2 && strings.Contains(far[0].Why, "did not come from") && lyon.statusOf(c).Own.Why == far[0].Why
+	})
+	if _, err := os.Stat(c.base + "/mnt/precious"); err != nil || lyon.statusOf(c).Inconsistent != "" {
+		t.Errorf("the copy was changed: %v", err)
+	}
+	for _, n := range lyon.nodes[1:] {
+		anew(lyon, n)
+		lyon.start(n)
+	}
+	paris.awaitGuests(a)
+}

@@ -72,7 +72,7 @@ func news(a, b cluster.Copy) bool {
 
 // replicas are the copies as they are told: this one, and on the active each follower.
 func (w *works) replicas(st *stream.Status) []cluster.Copy {
-	own := cluster.Copy{Member: w.start.Self.Member, Pos: st.Position, Durable: st.Durable, Good: !st.Inconsistent, Connected: true, State: "standby", Failed: st.Failed}
+	own := cluster.Copy{Member: w.start.Self.Member, Pos: st.Position, Durable: st.Durable, Good: !st.Inconsistent, Connected: true, State: "standby", Failed: st.Failed, Why: st.Apart}
 	if st.Leads {
 		own.State = "active"
 	} else if st.Source != 0 {

@@ -34,7 +34,7 @@ func (s *standbyCopy) setFactsLocked(f *insync.Facts) {
 	switch {
 	case followed != s.followedClusterLocked():
 		s.standby.ChangeLog()
-		s.far, s.detour = farCopies{}, detour{}
+		s.far, s.detour, s.apart = farCopies{}, detour{}, ""
 		s.giveUpSourceLocked()
 	case was != nil && f.Holder.Member != 0 && f.Holder != was.Facts.Holder:
 		s.giveUpSourceLocked() // a dead active does not hang up
@@ -75,6 +75,39 @@ func (s *Stream) asGuest(h *hello) bool {
 	}
 	h.Cluster, h.Run = s.away.Cluster, s.away.Self
 	return true
+}
+
+// mayJoinSites says whether a session between the sites may begin. Both ends come to the same
+// answer from the two hellos, and keep the reason for their status.
+func (s *Stream) mayJoinSites(mine, peer *hello, toHost bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch m := peer.Run.Member; {
+	case toHost && peer.Leads:
+		s.copy.apart = whyApart(peer, mine)
+		return s.copy.apart == ""
+	case mine.Leads && s.active.Facts().Remote(m):
+		if why := whyApart(mine, peer); why != "" {
+			s.followers.refused[m] = resting{why: why}
+			return false
+		}
+	}
+	return true
+}
+
+// whyApart is why a guest's copy stays as it is; "": it may follow.
+func whyApart(active, guest *hello) string {
+	var why string
+	switch {
+	case insync.Unrelated(active.Origin, guest.Origin, guest.Last):
+		why = "its data did not come from those of the active"
+	case guest.History.Last(guest.Last).Epoch > active.Epoch:
+		why = "its data are newer than those of the active"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("%s, so it stays as it is. If the active's data are the right ones, give up this copy at its site: hanode volume replace %s/%s --node NODE. "+
+		"If not, switch the active's site off and order hanode site failover", why, guest.Service, guest.Volumes[0])
 }
 
 // HandTo returns when a copy at another site is whole and holds every operation durably. The caller

@@ -155,7 +155,7 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 		f.mux = newChannel(f.wire)
 	}
 	epoch, gen := fs.log.epoch, fs.log.gen
-	f.sent = st.Fork.Seq
+	f.sent, st.Origin = st.Fork.Seq, fs.disk.state.Origin
 	fs.mu.Unlock()
 	if err := f.begin(epoch, gen, st); err != nil {
 		return err

@@ -46,7 +46,7 @@ func (s *standbyCopy) reached(src *source, h head) error {
 	defer s.mu.Unlock()
 	src.echo = cluster.Instant(n[1])
 	r := Reach{At: s.reach.At, Heard: s.cfg.Now(), Last: n[2], Lacks: n[3], Bytes: n[4]}
-	if at := cluster.Instant(n[0]); src.have.whole && at <= r.Heard {
+	if at := cluster.Instant(n[0]); src.have.whole && at != 0 && at <= r.Heard {
 		r.At = max(r.At, at)
 	}
 	s.reach = r

@@ -102,7 +102,7 @@ func (r *relay) begin(peer *hello) (st start, err error) {
 		default:
 			st = start{Plan: plan, Fork: history.Last(fork)}
 		}
-		st.Common, st.Undo = fork, undo
+		st.Common, st.Undo, st.Origin = fork, undo, s.disk.state.Origin
 		return true
 	})
 	if err != nil {

@@ -81,6 +81,9 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 		w.refuse(refusal{Why: err.Error()})
 		return err
 	}
+	if !s.mayJoinSites(&mine, &peer, toHost) {
+		return errRests
+	}
 	w.peerUnpacks = peer.Max >= protoPacked
 	switch {
 	case mine.Leads && peer.Leads && peer.Epoch > mine.Epoch: // which no Bump brings about
@@ -109,7 +112,8 @@ func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := hello{Min: protoMin, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
-		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: s.copy.dirty || s.disk.state.Inconsistent || s.copy.tries.GivenUp(), Mode: s.cfg.strictest()}
+		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: s.copy.dirty || s.disk.state.Inconsistent || s.copy.tries.GivenUp(), Mode: s.cfg.strictest(),
+		Origin: s.disk.state.Origin}
 	if h.Leads {
 		h.Epoch, h.Gen, h.Last = s.log.epoch, s.log.gen, s.log.last
 	} else {
@@ -140,13 +144,14 @@ func (s *Stream) fits(mine, p *hello) error {
 }
 
 // refusedBy reads a refusal. One with a later epoch is the daemon's to judge (V4): it knows whether that is the next epoch of the own tenure.
+// A copy at another site ends no tenure: the ticket does.
 func (run *copyRun) refusedBy(w *wire, h head) error {
 	var r refusal
 	if err := w.control(h, &r); err != nil {
 		return err
 	}
 	run.mu.Lock()
-	higher := run.active.Leads() && run.active.Facts().Tenure().Place(r.Epoch) == cluster.Ahead
+	higher := w.line == nil && run.active.Leads() && run.active.Facts().Tenure().Place(r.Epoch) == cluster.Ahead
 	run.mu.Unlock()
 	if higher {
 		run.higher(r.Epoch, r.Why)

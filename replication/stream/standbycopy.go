@@ -32,6 +32,7 @@ type standbyCopy struct {
 	reach    Reach         // of a copy at another site
 	calls    dialing       // of the other site
 	detour   detour
+	apart    string // why it does not follow the other site's active
 	undoing  *undoing
 	news     sync.Cond // facts or role have changed, or the applier has come on
 	toApply  sync.Cond // the journal has grown, or the applier may go on

@@ -40,6 +40,7 @@ type Status struct {
 	Wire         uint64           `json:"wire"`             // ... and as they were handed to TLS
 	Replicas     []Replica        `json:"replicas,omitempty"`
 	Failed       string           `json:"failed,omitempty"`
+	Apart        string           `json:"apart,omitempty"` // why this copy does not follow the other site
 	Reach        *Reach           `json:"reach,omitempty"` // of a copy at another site: how old it is
 }
 
@@ -70,6 +71,7 @@ func (s *Stream) Status() Status {
 		st.Source = s.copy.source.run.Member
 	}
 	if !st.Leads {
+		st.Apart = s.copy.apart
 		st.Behind, st.HeldBack, st.Reach = s.copy.behindLocked(), s.copy.heldBack, s.copy.reachLocked()
 		return st
 	}

@@ -1,7 +1,9 @@
 package stream
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 
@@ -51,6 +53,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	}
 	err := s.disk.store(func(st *journal.State) {
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
+		st.Origin = cmp.Or(st.Origin, rand.Text())
 		st.History = st.History.Add(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1})
 	})
 	if err != nil {

@@ -152,6 +152,7 @@ type hello struct {
 	Mode    insync.Mode         `json:"mode"`    // the strictest of its volumes; 0, from older versions: taken for sync
 
 	// Of a service with two sites.
+	Origin    string        `json:"origin,omitempty"`     // journal.State.Origin
 	First     uint64        `json:"first,omitempty"`      // record of its journal: it can undo a tail from there on
 	Undoing   cluster.Epoch `json:"undoing,omitempty"`    // it is dirty only by an undo that began in this epoch
 	Detours   bool          `json:"detours,omitempty"`    // it may be sent to a neighbour
@@ -166,6 +167,7 @@ type start struct {
 	Common  uint64              `json:"common,omitempty"` // resync: what the follower has after this, nobody else has
 	Again   bool                `json:"again,omitempty"`  // a further walk of the same resync
 	Undo    bool                `json:"undo,omitempty"`   // resync: Fork is where the copies parted, so no walk is needed
+	Origin  string              `json:"origin,omitempty"` // which the copy takes on
 }
 
 // refusal is why a session ends.
