@@ -146,10 +146,13 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 		for _, one := range []string{"active", "standby", "none"} {
 			f.gauge(serviceRole, yes(one == role), v.Name, one)
 		}
+		n.siteFigures(f, v)
+		if v.State == api.StateAway { // a rule over both sites must see the holder's figures only
+			continue
+		}
 		f.gauge(serviceProtected, map[string]float64{api.Protected: 1, api.Degraded: 0.5}[v.Protection], v.Name)
 		f.gauge(serviceEpoch, float64(v.Epoch), v.Name)
 		f.regions(v)
-		n.siteFigures(f, v)
 		n.volumeFigures(f, v)
 		if role == "active" {
 			f.gauge(leaseRemaining, v.LeaseRemainingMs.D().Seconds(), v.Name)

@@ -81,8 +81,10 @@ func (b *desk) explain(c *decide.Core, st *api.Status, out *api.Explanation) boo
 		d, later = move, append(later, DecisionID(start.ID))
 	}
 	switch {
-	case svc.Lock.Ticket.Elsewhere() && d != nil && isSiteMove(d.Kind):
+	case svc.Lock.Ticket.Elsewhere() && d != nil && isSiteMove(d.Kind) && d.To == svc.Lock.Ticket.Other && d.Outcome == "done":
 		out.Sentence = d.Sentence
+	case svc.Lock.Ticket.Elsewhere():
+		out.Sentence, d = whyAway(s, svc), nil
 	case out.Service != nil && out.Service.State != api.StateActive && look.Verdict != "":
 		out.Sentence = look.Verdict
 	case d != nil:

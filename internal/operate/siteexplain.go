@@ -3,7 +3,9 @@ package operate
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
@@ -69,4 +71,18 @@ func (b *desk) tellSiteAside(ctx context.Context, d *api.Decision) {
 			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s at %s: %s", d.SetAside, a.Node, a.Site, api.Counted(a.Operations, "operation")), "; ")
 		}
 	}
+}
+
+// whyAway tells of a service that is at the other site by no decision of this one.
+func whyAway(st *state.State, s *state.Service) string {
+	text := s.Lock.Ticket.Other + " holds " + s.Name
+	for _, e := range slices.Backward(st.Events) {
+		if e.Object == s.Name && isSiteMove(e.Kind) {
+			if e.Kind == "site-lost" {
+				text = e.Text + ", as this site heard at " + time.UnixMilli(e.At).Format(time.DateTime)
+			}
+			break
+		}
+	}
+	return fmt.Sprintf("%s. The decision is in the log there: run hanode explain %s on a node at %s", text, s.Name, s.Lock.Ticket.Other)
 }

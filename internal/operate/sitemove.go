@@ -357,6 +357,7 @@ func (m *siteMove) plan(heir *api.SiteCopy, trip time.Duration) *api.Plan {
 	if gain := heir.LineRate - heir.WriteRate; gain > 0 && heir.AgeMs.D() > silentAfter {
 		p.Steps[0].TookMs = api.Ms(time.Duration(heir.LagBytes/gain) * time.Second)
 	}
+	p.ExpectedMs = p.Steps[0].TookMs + p.OutageMs
 	if slices.ContainsFunc(s.spec.Processes, func(p cluster.ProcessSpec) bool { return p.Standby != "hot" }) {
 		p.OutageMs = unknownTime
 		p.Warnings = append(p.Warnings, "the times leave out how long the programs of "+s.Name+" take to stop and to start")

@@ -228,6 +228,9 @@ func (s survey) spares(sv *shared) (copies []api.SiteCopy) {
 		k = *cmp.Or(own, fed, &k)
 		if fed != nil && fed.State != "away" {
 			k.LagBytes, k.LagOps, k.WriteRate, k.LineRate, k.Why = fed.LagBytes, fed.LagOps, fed.WriteRate, fed.LineRate, cmp.Or(fed.Why, k.Why)
+			if k.State == "follows" {
+				k.State = fed.State
+			}
 		}
 		if s[node] == nil {
 			k.Unable = "it does not answer"
@@ -285,7 +288,7 @@ func (s survey) setAside() (sets []api.SiteAside) {
 func (s survey) outlook(sv *shared) api.SiteService {
 	out := sv.SiteService
 	out.Active = s.activeOf(sv)
-	heir, whyNot := s.taker(sv, true)
+	heir, _ := s.taker(sv, true)
 	if heir != nil {
 		out.LossMs = heir.AgeMs
 	}
@@ -293,7 +296,7 @@ func (s survey) outlook(sv *shared) api.SiteService {
 	case len(s.nodesAt(sv.Other)) == 0:
 		out.IfLost = "not known: " + sv.Other + " does not answer"
 	case heir == nil:
-		out.IfLost = fmt.Sprintf("DOWN: %s cannot take it: %s", sv.Other, whyNot)
+		out.IfLost = "DOWN, because no node at " + sv.Other + " can take it"
 	case sv.Failover != "automatic":
 		out.IfLost = order
 	case out.LossMs < 0 || out.LossMs.D() > sv.spec.MaxLoss && len(s.nodesAt(sv.Holder)) > 0:
@@ -311,12 +314,13 @@ func (s survey) outlook(sv *shared) api.SiteService {
 }
 
 func (s survey) nextFor(sv *shared) string {
+	heir, _ := s.taker(sv, false)
 	switch silent := len(s.nodesAt(sv.peer)) == 0; {
 	case silent && sv.State == api.SiteAway:
 		return "hanode site failover " + sv.Name + " --plan"
 	case silent && sv.State == api.SiteUnconfirmed:
 		return "hanode site claim " + sv.Name + " --plan"
-	case !silent && sv.Holder != sv.Home:
+	case !silent && heir != nil && sv.Holder != sv.Home:
 		return "hanode site failback " + sv.Name + " --plan"
 	}
 	return ""

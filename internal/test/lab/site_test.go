@@ -198,7 +198,7 @@ func (o *office) moveRefusals() {
 	o.tells(nodeA, "hanode site failover db --to lyon --yes", api.ExitRefused, "give it on a node at lyon")
 	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not off")
 	o.tells(lyon, "hanode site failover db --i-have-verified-off=oslo --yes", api.ExitUsage, "the other site of db is paris")
-	for _, order := range []string{"site claim db", "switchover db", "service stop db", "force db --to c --accept-loss"} {
+	for _, order := range []string{"site claim db", "switchover db", "service stop db", "approve db", "force db --to c --accept-loss"} {
 		o.tells(lyon, "hanode "+order+" --yes", api.ExitRefused, "paris holds it")
 	}
 	o.types(lyon, `printf 'cluster {\n  profile = "normal"\n}\n' > own.hcl && hanode apply own.hcl`)

@@ -3,7 +3,9 @@ package lab
 import (
 	"fmt"
 	"os"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
 )
@@ -16,6 +18,7 @@ func TestOrdersBetweenSitesInTrouble(t *testing.T) {
 	for name, troubles := range map[string][]func(*office){
 		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
 		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew},
+		"nodes":  {(*office).forgetsANode, (*office).activeDiesDuringAMove, (*office).recoversParis},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := twoOffices(t)
@@ -36,9 +39,7 @@ func (o *office) hooks(at, script string) {
 
 // cutDuringAMove cuts the line while the service stops, so that its last write cannot reach lyon.
 func (o *office) cutDuringAMove() {
-	o.hooks("before-stop", "touch /root/stopping; while [ -e /root/hold ]; do sleep 0.1; done; echo final > /srv/db/final; true")
-	o.types(nodeA, "touch hold; rm -f stopping; hanode site switchover db > moved 2>&1 < /dev/null &")
-	o.sees(nodeA, "ls", "stopping", siteWait)
+	o.beginsAMove()
 	o.tells(nodeB, "hanode site switchover db", api.ExitRefused, "on its way to lyon already")
 	o.cutsLine(true)
 	o.types(nodeA, "rm hold")
@@ -106,7 +107,7 @@ func (o *office) falseDeclaration() {
 	o.Log(o.sees(nodeA, "hanode status", "away (lyon)", siteWait))
 	o.sees(nodeA, "hanode site status", "set aside on a", siteWait)
 	o.sees(nodeA, "grep -c theirs /srv/db/theirs", "1", siteWait)
-	o.Log(o.types(nodeA, "hanode explain db"))
+	o.tells(nodeA, "hanode explain db", api.ExitDone, "db was taken over by lyon")
 	o.followed()
 	o.sees(nodeA, "curl -s --unix-socket /run/hanode/hanode.sock http://localhost/metrics", `hanode_site_copy_age_seconds{service="db"}`, siteWait)
 }
@@ -115,7 +116,7 @@ func (o *office) falseDeclaration() {
 func (o *office) buildsParisAnew() {
 	o.switchesOff(nodeA, nodeB, witnessHost)
 	for _, h := range []string{nodeA, nodeB, witnessHost} {
-		for _, dir := range []string{"/var/lib/hanode", "/var/lib/hanode-witness"} {
+		for _, dir := range []string{"/var/lib/hanode", "/var/lib/hanode-witness", "/srv/.hanode-db"} {
 			must(o.T, os.RemoveAll(o.at(h, dir)))
 		}
 		o.on(h)
@@ -128,4 +129,41 @@ func (o *office) buildsParisAnew() {
 	o.followed()
 	o.types(nodeA, "hanode site failback db")
 	o.servedAt(nodeA, "first", "theirs")
+}
+
+// beginsAMove orders a move whose stop lasts until /root/hold is removed, and then writes a file.
+func (o *office) beginsAMove() {
+	o.hooks("before-stop", "touch /root/stopping; while [ -e /root/hold ]; do sleep 0.1; done; echo final > /srv/db/final; true")
+	o.types(nodeA, "touch hold; rm -f stopping; hanode site switchover db > moved 2>&1 < /dev/null &")
+	o.sees(nodeA, "ls", "stopping", siteWait)
+}
+
+func (o *office) forgetsANode() {
+	o.types(lyon, "hanode site remove paris --guest b")
+	o.until("b is linked anew", siteWait, func() bool {
+		return slices.ContainsFunc(o.sites(lyon).Links, func(l api.SiteLink) bool { return l.Guest == nodeB && l.State == "connected" })
+	})
+}
+
+// activeDiesDuringAMove ends the node that carries the order out.
+func (o *office) activeDiesDuringAMove() {
+	o.beginsAMove()
+	o.switchesOff(nodeA)
+	began := time.Now()
+	o.servedAt(nodeB, "first")
+	o.Logf("b serves after %v", time.Since(began))
+}
+
+// recoversParis makes a new cluster of b alone, and links that with lyon.
+func (o *office) recoversParis() {
+	o.writes(nodeB, "alone")
+	o.switchesOff(witnessHost)
+	o.Log(o.sees(nodeB, "sleep 2; hanode recover --keep b --i-have-verified-off=a,w --yes && echo forked-$?", "forked-0", 2*siteWait))
+	o.Log(o.sees(nodeB, "hanode status", "quorum 1/1", siteWait), o.types(nodeB, "hanode site status"))
+	o.types(lyon, "hanode site remove paris")
+	o.types(nodeB, "hanode site invite lyon")
+	o.types(lyon, "hanode site join --token TOKEN")
+	o.servedAt(nodeB, "alone")
+	o.types(nodeB, "hanode site switchover db")
+	o.servedAt(lyon, "alone")
 }
