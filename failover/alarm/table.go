@@ -195,15 +195,15 @@ var (
 		Text:   "the copy of {object} on {state}",
 		Remedy: "look at the line to that site, and whether max_rate in its remote block leaves room for what is written: hanode volume status {object}"})
 	SiteLost = declare(Kind{Code: "site-lost", Severity: Crit, Ends: WithService,
-		Text:   "{object} may be down: {site} holds it and is not heard: {why}",
-		Remedy: "find out whether {site} runs; if it is off: hanode site failover {object} --plan"})
+		Text:   "{object} may be down: {why}",
+		Remedy: "hanode site status; if {site} is off or does not hold it: hanode site failover {object} --plan"})
 	SiteSilent = declare(Kind{Code: "site-silent", Severity: Warn,
 		Text:   "the site {object} is not heard: its copies grow old, and no service can move there",
 		Remedy: "look at that site and at the line: hanode site status"})
 	SiteManual = declare(Kind{Code: "site-manual", Severity: Warn, Ends: WithService,
 		Text:   "{object} would not move to its other site by itself: {why}",
 		Remedy: "both sites and the arbiter have to hear each other: hanode site status"})
-	SiteSpec = declare(Kind{Code: "site-spec", Severity: Warn, Lasts: time.Minute,
+	SiteSpec = declare(Kind{Code: "site-spec", Severity: Warn,
 		Text:   "a service of {object} cannot be copied to this site: {why}",
 		Remedy: "change the spec there or here; it is tried again by itself"})
 	CheckpointLate = declare(Kind{Code: "checkpoint-late", Severity: Warn, Ends: WithCopy,

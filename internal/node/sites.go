@@ -80,15 +80,23 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 	}
 	for _, s := range shared {
 		other, t := s.Lock.Ticket.Other, n.tickets.Standing(s.Name)
-		if time.Since(n.sites.Visit(other).Heard) > siteLasts/2 && lasts("silent "+other) {
-			if s.Lock.Ticket.Elsewhere() {
-				look.raise(alarm.SiteLost, s.Name, other, cmp.Or(t.NoTakeover, "the site or the line is down"))
-			} else {
-				look.raise(alarm.SiteSilent, other)
-			}
+		v, away := n.sites.Visit(other), s.Lock.Ticket.Elsewhere()
+		silent, there := time.Since(v.Heard) > siteLasts/2, v.Told.Block(s.Name)
+		switch {
+		case silent && away && lasts("lost "+s.Name):
+			look.raise(alarm.SiteLost, s.Name, other+" holds it and is not heard: "+cmp.Or(t.NoTakeover, "the site or the line is down"), other)
+		case silent && !away && lasts("silent "+other):
+			look.raise(alarm.SiteSilent, other)
+		case !silent && away && (there == nil || !there.Held) && lasts("lost "+s.Name):
+			look.raise(alarm.SiteLost, s.Name, "neither this site nor "+other+" may serve it", other)
 		}
 		if t.NotAutomatic != "" && lasts("manual "+s.Name) {
 			look.raise(alarm.SiteManual, s.Name, t.NotAutomatic)
+		}
+	}
+	for _, a := range n.standing() {
+		if a.Code == alarm.SiteSpec.Code && n.sites.Visit(a.Object).Site == "" {
+			n.clear(alarm.SiteSpec, a.Object)
 		}
 	}
 	look.clearOthers(alarm.SiteLost, alarm.SiteSilent, alarm.SiteManual)

@@ -83,6 +83,10 @@ func (b specs) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*
 	if len(changes) == 0 && version > 0 && in.source == r.Text {
 		return &api.Outcome{Text: fmt.Sprintf("nothing changes: spec version %d is in force", version), Spec: version, Next: []string{"hanode status"}}, nil
 	}
+	in.shared = member.Ask(b.m, sharedOf) // a service may have left during the checks
+	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
+		return nil, err
+	}
 	if err := b.stopRemoved(ctx, next, r, p); err != nil {
 		return nil, err
 	}
@@ -125,6 +129,7 @@ func (b specs) inForce() inForce {
 		for _, g := range c.State().Guests {
 			in.members = append(in.members, spec.Member{Name: g.Name, Role: cluster.RoleGuest, Site: g.Site})
 		}
+		in.members = append(in.members, unlinked(c.State(), in.shared)...)
 		in.members = append(in.members, awaited(in.spec, c.State().Was, in.members)...)
 		return in
 	})

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -53,7 +54,7 @@ func mayApprove(approvers []string, who string) bool {
 // Approve takes an approver's word on the loss of the present active.
 func (b services) Approve(ctx context.Context, r api.ApproveRequest, p api.Progress) (*api.Outcome, error) {
 	l, err := b.lost(r.Service)
-	if err != nil {
+	if err := cmp.Or(err, b.heldHere("approval", r.Service)); err != nil {
 		return nil, err
 	}
 	verb := map[bool]string{true: "approve", false: "decline"}[r.Yes]

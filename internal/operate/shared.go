@@ -23,8 +23,9 @@ import (
 type shared struct {
 	api.SiteService
 	spec       *cluster.ServiceSpec
-	peer       string   // the site that is not this one
-	spareNodes []string // the service's nodes at the site that does not hold it
+	peer       string             // the site that is not this one
+	remote     cluster.RemoteSpec // empty while the ticket outlives the remote block
+	spareNodes []string           // the service's nodes at the site that does not hold it
 	inSync     []string
 	arbitrated bool
 	barred     string // why this node would not be given the service; "": it would
@@ -37,9 +38,12 @@ func sharedOf(c *decide.Core) (all []shared) {
 	for i := range st.Services {
 		v := &st.Services[i]
 		spec, t := st.Compiled().Service(v.Name), &v.Lock.Ticket
-		s := shared{spec: spec, peer: site.OtherOf(spec), arbitrated: t.Arbiter != ""}
-		if s.peer == "" {
+		if t.Phase == ticket.None {
 			continue
+		}
+		s := shared{spec: spec, peer: t.Other, arbitrated: t.Arbiter != ""}
+		if site.OtherOf(spec) == s.peer {
+			s.remote = spec.Remotes[0]
 		}
 		s.SiteService = api.SiteService{Name: v.Name, State: api.SiteHere, Holder: own, Other: s.peer, Home: cmp.Or(spec.Home, own),
 			Term: uint64(t.Term), Failover: "manual", LossMs: unknownTime}
@@ -54,7 +58,7 @@ func sharedOf(c *decide.Core) (all []shared) {
 				s.spareNodes = append(s.spareNodes, g.Name)
 			}
 		}
-		preferred := spec.Remotes[0].Nodes
+		preferred := s.remote.Nodes
 		slices.SortStableFunc(s.spareNodes, func(a, b string) int { return slices.Index(preferred, a) - slices.Index(preferred, b) })
 		for _, m := range st.Members {
 			if v.Lock.InSync.Has(m.No) {
@@ -81,6 +85,8 @@ func whyBarred(c *decide.Core, v *state.Service) string {
 		return "its site has no quorum"
 	case v.Lock.Ticket.Phase == ticket.Blank:
 		return "its site has not heard yet who holds the service"
+	case v.Lock.Ticket.Elsewhere() && v.Lock.Holder.Node != 0:
+		return fmt.Sprintf("%s served it last at its site, and has not said that it has stopped (start it, or: hanode member remove %[1]s)", c.State().MemberName(v.Lock.Holder.Node))
 	case self.Drained:
 		return "it is drained (hanode member undrain " + self.Name + ")"
 	case v.Stopped:

@@ -100,13 +100,35 @@ func (b sites) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progress
 		}
 		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
 	}
+	left, err := b.leftShared(ctx, &r)
+	if err != nil {
+		return nil, err
+	}
 	if r.Plan {
-		return &api.Outcome{Plan: b.based(&api.Plan{Order: "site remove " + r.Site, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
+		return &api.Outcome{Plan: b.based(&api.Plan{Order: "site remove " + r.Site, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
 	}
 	if err := b.cfg.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
 		return nil, siteRefusal("site remove "+r.Site, err)
 	}
-	return &api.Outcome{Text: text, OutageMs: unknownTime, ReadyMs: unknownTime, Next: []string{"hanode site status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: unknownTime, ReadyMs: unknownTime, Next: []string{"hanode site status"}}, nil
+}
+
+// leftShared says what the end of a link means for each service that still has both sites.
+// While the other site answers, it refuses: the services can be parted in good order then.
+func (b sites) leftShared(ctx context.Context, r *api.SiteRequest) (warnings []string, _ error) {
+	all := b.survey(ctx)
+	for _, s := range b.sharedNow() {
+		switch {
+		case r.Name != "" || s.remote.Site != r.Site:
+		case slices.ContainsFunc(all.nodesAt(r.Site), func(node string) bool { return all.serviceOf(node, s.Name).Name != "" }):
+			return nil, api.Refusal("site remove "+r.Site+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
+		case s.State == api.SiteAway:
+			warnings = append(warnings, fmt.Sprintf("%s stays away. If %s has lost its data, take it over before you link again: hanode site failover %[1]s", s.Name, r.Site))
+		default:
+			warnings = append(warnings, s.Name+" has no copy elsewhere, and needs hanode site claim after each start of this site, until you link again or take its remote block out")
+		}
+	}
+	return warnings, nil
 }
 
 // knownSite refuses the name of a site that is not linked with this one.

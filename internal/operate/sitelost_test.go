@@ -37,7 +37,7 @@ func TestTheStatedLossCoversEveryCopyHoweverLateItAnswered(t *testing.T) {
 }
 
 func TestWhichCopyTakesAService(t *testing.T) {
-	db := &shared{SiteService: api.SiteService{Name: "db", Active: "a"}, spec: &cluster.ServiceSpec{Remotes: []cluster.RemoteSpec{{}}}, spareNodes: []string{"silent", "cut", "near", "newest", "partial"}}
+	db := &shared{SiteService: api.SiteService{Name: "db", Active: "a"}, spec: &cluster.ServiceSpec{}, spareNodes: []string{"silent", "cut", "near", "newest", "partial"}}
 	all := survey{}
 	for _, k := range []api.SiteCopy{
 		{Node: "cut", State: "away", Position: api.Position{Epoch: 1, Sequence: 90}},
@@ -84,5 +84,26 @@ func TestASiteThatWasBuiltAnewDeletesNoService(t *testing.T) {
 	}
 	if cmd, err := in.copyOf(&site.Told{Site: "paris", Unshared: []string{"db"}}); err != nil || cmd == nil || len(cmd.SpecApply.Remove) != 1 {
 		t.Errorf("paris has deleted db: %+v, %v", cmd, err)
+	}
+}
+
+func TestAStoppedServiceMovesOnlyToACopyThatHasAll(t *testing.T) {
+	db := &shared{SiteService: api.SiteService{Name: "db"}, inSync: []string{"a", "b"}}
+	for _, x := range []struct {
+		last map[string]uint64
+		want bool
+	}{
+		{map[string]uint64{"a": 100, "b": 90, "c": 100}, true},
+		{map[string]uint64{"a": 100, "b": 90, "c": 90}, false},
+		{map[string]uint64{"b": 90, "c": 90}, false},
+		{map[string]uint64{"a": 0, "b": 0, "c": 0}, false},
+	} {
+		all := survey{}
+		for node, last := range x.last {
+			all[node] = &api.SiteStatus{Copies: []api.SiteCopy{{Service: "db", Node: node, Position: api.Position{Sequence: last}}}}
+		}
+		if all.hasAll(db, "c") != x.want {
+			t.Errorf("%v: want %v", x.last, x.want)
+		}
 	}
 }

@@ -263,12 +263,7 @@ func (m *siteMove) bringNear(ctx context.Context, heir string) (complete func(co
 
 // sameAsInSync checks the heir's copy of a service that nobody served, and so nobody drained.
 func (m *siteMove) sameAsInSync(ctx context.Context, heir string) error {
-	now, all := sharedNamed(m.sharedNow(), m.s.Name), m.survey(ctx)
-	there := all.copyOf(heir, m.s.Name, heir)
-	if now == nil || there == nil || !slices.ContainsFunc(now.inSync, func(node string) bool {
-		here := all.copyOf(node, m.s.Name, node)
-		return here != nil && here.Position == there.Position
-	}) {
+	if now := sharedNamed(m.sharedNow(), m.s.Name); now == nil || !m.survey(ctx).hasAll(now, heir) {
 		return fmt.Errorf("the copy on %s may lack the last writes, and gets them only while the service runs (hanode service start %s)", heir, m.s.Name)
 	}
 	return nil

@@ -33,6 +33,19 @@ func (in *inForce) parse(file, text string) (*cluster.Spec, spec.Diagnostics) {
 	return spec.Parse(file, []byte(text), spec.WithMembers(in.members...), spec.AtSite(in.site), spec.WithArbiter(in.arbiter))
 }
 
+// unlinked stands in for the nodes of sites whose link was ended while they shared a service.
+// So the rest of the spec can still be changed.
+func unlinked(st *state.State, all []shared) (guests []spec.Member) {
+	for _, s := range all {
+		if s.remote.Site != "" && !st.Linked(s.peer) {
+			for _, name := range append([]string{"nodes of " + s.peer}, s.remote.Nodes...) {
+				guests = append(guests, spec.Member{Name: name, Role: cluster.RoleGuest, Site: s.peer})
+			}
+		}
+	}
+	return guests
+}
+
 func blockOf(text, service string) string { return string(spec.BlockOf([]byte(text), service)) }
 
 func withBlock(text, service, block string) string {

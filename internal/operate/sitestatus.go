@@ -212,7 +212,7 @@ func copyState(partial, connected bool, lacks int64) string {
 
 // copyOn is a copy of which nothing is known yet.
 func (s *shared) copyOn(site, node string) api.SiteCopy {
-	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: unknownTime, MaxLagMs: api.Ms(s.spec.Remotes[0].MaxLag)}
+	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: unknownTime, MaxLagMs: api.Ms(s.remote.MaxLag)}
 	for _, v := range s.spec.Volumes {
 		k.Paths = append(k.Paths, v.Path)
 	}
@@ -307,16 +307,34 @@ func (s survey) outlook(sv *shared) api.SiteService {
 	if len(s.nodesAt(sv.Holder)) == 0 {
 		out.Notes = append(out.Notes, sv.Holder+" does not answer: the site or the line is down")
 	}
+	if s.unheld(sv) {
+		out.Notes = append(out.Notes, "neither site holds it; during a move that lasts a moment")
+	}
 	if len(sv.spec.Memories) > 0 {
 		out.Notes = append(out.Notes, regionsStay)
 	}
 	return out
 }
 
+// unheld says that each site takes the other one for the holder.
+func (s survey) unheld(sv *shared) bool {
+	there := s.nodesAt(sv.peer)
+	return sv.State == api.SiteAway && len(there) > 0 && !slices.ContainsFunc(there, func(node string) bool { return s.serviceOf(node, sv.Name).State != api.SiteAway })
+}
+
+// hasAll says that a node's copy lacks nothing of any copy in sync. Each of those has to answer.
+func (s survey) hasAll(sv *shared, node string) bool {
+	there := s.copyOf(node, sv.Name, node)
+	return there != nil && len(sv.inSync) > 0 && !slices.ContainsFunc(sv.inSync, func(name string) bool {
+		here := s.copyOf(name, sv.Name, name)
+		return here == nil || here.Position.Sequence == 0 || positionOf(here).Compare(positionOf(there)) > 0
+	})
+}
+
 func (s survey) nextFor(sv *shared) string {
 	heir, _ := s.taker(sv, false)
 	switch silent := len(s.nodesAt(sv.peer)) == 0; {
-	case silent && sv.State == api.SiteAway:
+	case silent && sv.State == api.SiteAway, s.unheld(sv):
 		return "hanode site failover " + sv.Name + " --plan"
 	case silent && sv.State == api.SiteUnconfirmed:
 		return "hanode site claim " + sv.Name + " --plan"

@@ -17,7 +17,7 @@ func TestOrdersBetweenSitesInTrouble(t *testing.T) {
 	}
 	for name, troubles := range map[string][]func(*office){
 		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
-		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew},
+		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew, (*office).parisIsGoneForGood},
 		"nodes":  {(*office).forgetsANode, (*office).activeDiesDuringAMove, (*office).recoversParis},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -122,6 +122,7 @@ func (o *office) buildsParisAnew() {
 		o.on(h)
 	}
 	o.types(lyon, "hanode site remove paris")
+	o.types(lyon, changedSpec("s/30s/50s/"))
 	o.types(nodeA, initParis)
 	o.opens("Link two sites").rest()
 	o.opens("Joining without ssh").rest()
@@ -166,4 +167,19 @@ func (o *office) recoversParis() {
 	o.servedAt(nodeB, "alone")
 	o.types(nodeB, "hanode site switchover db")
 	o.servedAt(lyon, "alone")
+}
+
+// parisIsGoneForGood makes db a service of lyon alone, which then starts without anybody's word.
+func (o *office) parisIsGoneForGood() {
+	o.followed()
+	o.switchesOff(nodeA, nodeB, witnessHost)
+	o.types(lyon, "hanode site failover --all --i-have-verified-off=paris")
+	o.types(lyon, changedSpec(`s/"a", "b"/"c"/; /remote "lyon"/,/}/d; /10.0.0.51/d`))
+	o.types(lyon, "systemctl restart hanode")
+	o.sees(lyon, "hanode site status", api.SiteUnconfirmed, siteWait)
+	o.types(lyon, "hanode site claim db --i-have-verified-off=paris")
+	o.types(lyon, "hanode site remove paris")
+	o.sees(lyon, "hanode site status", "linked with no other", siteWait)
+	o.types(lyon, "systemctl restart hanode")
+	o.servedAt(lyon, "theirs")
 }
