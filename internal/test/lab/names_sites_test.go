@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/test/daemons"
 )
@@ -105,4 +106,23 @@ func followSiteMoves(t *testing.T, w *siteWorld) {
 	w.settle()
 	w.order(nodeA, "switchover", serviceName, "--yes") // within the site: no hook runs
 	servedAt(w.paris)
+}
+
+// The site that is cut off keeps its quorum, and its log goes on naming an active node.
+func TestASiteThatIsCutOffSendsItsClientsAway(t *testing.T) {
+	if os.Getenv("HANODE_SITES") == "" {
+		t.Skip("waits for a ticket to run out: set HANODE_SITES=1")
+	}
+	w := twoSites(t, siteSetting{ticket: 10 * time.Second, wrapped: withHealth})
+	a, b, d := address(nodeA, 0), address(nodeB, 0), address(nodeD, 0)
+	third := outsider{t, w.host(namesHost)}
+	connected := third.follows(serviceName, a, b, d)
+	connected(w.serves(w.paris), w.paris.vip)
+	w.wires(parisCut)
+	connected(nodeD, w.lyon.vip)
+	third.gets("200", "page", "/service/echo/active", d)
+	codes, err := w.exec(client, third.command("page", "/service/echo/active", a, b)...)
+	if codes != "503 503 " {
+		t.Errorf("lyon serves, and the nodes of paris answer %q (%v)", codes, err)
+	}
 }
