@@ -119,6 +119,21 @@ test-crash:
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(MAKE) test-crash-memory
 
+# On Debian machines with a real systemd: units, the first hour, an upgrade from RELEASE, keepalived's set-ups (as root; needs systemd-container and mmdebstrap)
+.PHONY: test-machines test-examples bench-units
+test-machines: bin/$(RELEASE)/hanode
+	HANODE_MACHINES=1 $(GO) test ./internal/test/machine -count=1 -timeout 1h -v
+	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/test/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
+
+# Each of hanode spec example, or those in EXAMPLES, with Debian's packages of its program (as root)
+test-examples:
+	HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/test/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
+
+# Six programs through their units under four faults, beside Pacemaker (needs what test-machines needs)
+CLUSTERS ?= hanode,pacemaker
+bench-units:
+	HANODE_MACHINES=1 HANODE_SIX=$(CLUSTERS) $(GO) test ./internal/test/machine -run TestSixPrograms -count=1 -timeout 1h -v
+
 bench-failover: build
 	./bin/hanode demo bench --runs $(or $(RUNS),20) --out $(or $(OUT),bench.json) --faults "$(FAULTS)" --profile "$(PROFILE)" $(if $(VOLUME),--volume) \
 	  --peer "$(PEER)" --peers-dir "$(PEERS_DIR)"
