@@ -84,7 +84,7 @@ func (t Timing) WithLease(ttl time.Duration) (Timing, error) {
 		return t, fmt.Errorf("lease %v: choose 100ms to 60s", ttl)
 	}
 	scale := func(d time.Duration) time.Duration {
-		return time.Duration(int64(d) * int64(ttl) / int64(t.TTL)).Round(time.Millisecond)
+		return time.Duration(d.Microseconds() * int64(ttl) / t.TTL.Microseconds()).Round(time.Millisecond)
 	}
 	return Timing{Profile: t.Profile, TTL: ttl, Renew: scale(t.Renew), Margin: MarginFor(ttl), Kick: scale(t.Kick)}, nil
 }

@@ -133,7 +133,7 @@ func (a *Agent) FromSite(now cluster.Instant, r *Record, q Question, ans Answer)
 	case ans.Phase == None, ans.Phase == Blank && ans.Word.Term != r.Term:
 		return Command{}
 	}
-	return a.Hear(r, ans.Word, ans.Holds())
+	return a.Hear(r, ans.Word, ans.Holds() || ans.Phase == Released)
 }
 
 // FromArbiter takes the arbiter's answer to q, which was sent at sent.

@@ -10,7 +10,7 @@ const (
 
 	// These commands bring what another party has said.
 	Hear         // Word is the latest that another party knows
-	HearHolder   // Word comes from the other site, which holds the ticket
+	HearHolder   // Word comes from the other site, whose term it is
 	Acknowledge  // as HearHolder; accepted only if this site follows Word and everything is shut
 	SiteAcked    // the other site has acknowledged Word to the run By
 	SiteLacks    // the other site has told the run By that it has no such service
@@ -60,7 +60,7 @@ func (r *Record) Apply(c Command, active Run) bool {
 		return false
 	}
 	confirmed := *r
-	confirmed.Sure, confirmed.Echo = next.Sure, next.Echo
+	confirmed.Sure = next.Sure
 	if next != confirmed || c.Op == Acknowledge || c.Op == Abandon {
 		next.Rev++
 	}

@@ -42,6 +42,7 @@ type Config struct {
 type Core struct {
 	cfg     Config
 	st      *state.State
+	timing  cluster.Timing   // of st, as of the last refresh
 	self    cluster.MemberNo // 0 until this member finds itself in the state
 	started cluster.Instant
 	now     cluster.Instant
@@ -189,6 +190,7 @@ func (c *Core) take() []Action {
 
 // refresh follows the state: finds itself, makes the voter and holder of each new service, forgets those that are gone.
 func (c *Core) refresh() {
+	c.timing = c.st.Timing()
 	c.findLeader()
 	m := c.st.MemberByID(c.cfg.ID)
 	if m != nil {

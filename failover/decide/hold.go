@@ -55,7 +55,7 @@ const renewPart = 5
 // renewEvery is the time between two renewals. A lease keeps the time that it was given with (rule V6): when the profile becomes a slower one, those
 // that are held from before are renewed at their own pace until the next Grant.
 func (c *Core) renewEvery() time.Duration {
-	every := c.st.Timing().Renew
+	every := c.timing.Renew
 	for _, v := range c.svcs {
 		if v.holder.Renews() && v.holder.TTL > 0 {
 			every = min(every, v.holder.TTL/renewPart)

@@ -19,7 +19,7 @@ const never = plan.Never
 // view is this moment as this member sees it. It is good until the next call: it is made many times a second, and its memory is used again.
 func (c *Core) view() *plan.View {
 	v := &c.viewed
-	*v = plan.View{Self: c.self, Up: c.now.Sub(c.started), Timing: c.st.Timing(), Group: &c.st.Group, Damping: 3, Members: v.Members[:0]}
+	*v = plan.View{Self: c.self, Up: c.now.Sub(c.started), Timing: c.timing, Group: &c.st.Group, Damping: 3, Members: v.Members[:0]}
 	if s := c.st.Compiled(); s != nil {
 		v.Damping = s.MaxFailovers
 	}
@@ -114,7 +114,7 @@ func (c *Core) leadFor(v *service) {
 // as silent; at once while something moves or nobody serves.
 func (c *Core) planAgain() cluster.Instant {
 	again := c.nextTurn(c.renewEvery())
-	kick := c.st.Timing().Kick
+	kick := c.timing.Kick
 	if len(c.st.Group.Sets) > 1 {
 		return c.now.Add(c.planPace())
 	}
@@ -168,7 +168,7 @@ func (c *Core) decide(view *plan.View, v *service) {
 	case v.move != nil && v.move.coord.To == d.To && v.move.coord.Epoch == f.Lock.Epoch:
 		v.move.coord.Ask(c.now, d.Ask)
 	default:
-		v.move = &move{coord: lease.Begin(c.now, f.Lock.Epoch, d.To, c.st.Timing().TTL, d.Ask), verdict: d, zero: c.zero(v, f)}
+		v.move = &move{coord: lease.Begin(c.now, f.Lock.Epoch, d.To, c.timing.TTL, d.Ask), verdict: d, zero: c.zero(v, f)}
 		c.missed(v.move, f)
 		if r, ok := v.released[f.Lock.Epoch]; ok {
 			v.move.coord.Promises = []lock.Promise{{Node: f.Lock.Holder.Node, Inc: r.Inc}}
@@ -192,7 +192,7 @@ func (c *Core) zero(v *service, f *plan.Service) cluster.Instant {
 		last = max(v.lost, c.started)
 	case age == never:
 		last = c.started
-	case age >= c.st.Timing().Kick:
+	case age >= c.timing.Kick:
 		last = c.now.Add(-age)
 	case v.voter.Acked == l.Epoch && v.voter.LastAck != 0: // it is heard, and renews no more
 		last = v.voter.LastAck
@@ -206,7 +206,7 @@ func (c *Core) zero(v *service, f *plan.Service) cluster.Instant {
 
 // missed begins the time line of a move away from a member that has gone silent.
 func (c *Core) missed(m *move, f *plan.Service) {
-	t, n := c.st.Timing(), f.Lock.Holder.Node
+	t, n := c.timing, f.Lock.Holder.Node
 	if age := c.age(n); m.verdict.Kind != "failover" || f.Released || age < t.Kick || m.zero != c.now.Add(-age) {
 		return
 	}
@@ -350,7 +350,7 @@ func (c *Core) tell(cmd *state.Command) {
 }
 
 func (c *Core) policy() string {
-	t := c.st.Timing()
+	t := c.timing
 	return fmt.Sprintf("profile %s: %d beats, lease %d ms (spec version %d)", t.Profile, t.Kick/t.Renew, t.TTL.Milliseconds(), c.st.Spec.N)
 }
 
@@ -397,7 +397,7 @@ func (c *Core) seen(v *service) []state.Seen {
 
 // hearers names who has heard a member within the time after which it counts as silent.
 func (c *Core) hearers(n cluster.MemberNo) string {
-	kick := c.st.Timing().Kick
+	kick := c.timing.Kick
 	var names []string
 	if n != c.self && c.own(n) < kick {
 		names = append(names, c.st.MemberName(c.self))
@@ -493,7 +493,7 @@ func (c *Core) settle(view *plan.View) {
 
 // deafFor is for how long a member must have heard nothing of another one before that counts. Twice the time after which a member is silent: one that was stopped for a
 // moment says with its first beat that it has heard nobody lately.
-func (c *Core) deafFor() time.Duration { return 2 * c.st.Timing().Kick }
+func (c *Core) deafFor() time.Duration { return 2 * c.timing.Kick }
 
 // deaf says whether a member that is heard hears no majority of the voters itself, as far as its last beat tells.
 func (c *Core) deaf(n cluster.MemberNo) bool {
@@ -583,4 +583,4 @@ func (c *Core) standAside(view *plan.View) {
 }
 
 // Alive says whether this member has heard another one of late.
-func (c *Core) Alive(n cluster.MemberNo) bool { return c.own(n) < c.st.Timing().Kick }
+func (c *Core) Alive(n cluster.MemberNo) bool { return c.own(n) < c.timing.Kick }

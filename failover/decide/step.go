@@ -92,7 +92,7 @@ func (c *Core) Next(now cluster.Instant) cluster.Instant {
 	if c.leads {
 		at(c.nextPlan)
 	} else if c.leader != 0 && c.leader != c.self {
-		if silent := c.peers[c.leader].heard.Add(c.st.Timing().Kick); silent > now {
+		if silent := c.peers[c.leader].heard.Add(c.timing.Kick); silent > now {
 			at(silent)
 		}
 	}
@@ -114,7 +114,7 @@ const busyTick = 20 * time.Millisecond
 // idle is how long nothing need be looked at: in calm, as long as the beats leave between them, so that a quiet member wakes up no more
 // often than it has to send.
 func (c *Core) idle() time.Duration {
-	if c.self == 0 || !c.joined || c.leader == 0 || c.own(c.leader) >= c.st.Timing().Kick {
+	if c.self == 0 || !c.joined || c.leader == 0 || c.own(c.leader) >= c.timing.Kick {
 		return busyTick
 	}
 	for _, v := range c.svcs {
@@ -229,7 +229,7 @@ func (c *Core) heard(from cluster.MemberNo) {
 
 // silences ends the unbroken hearing of members that have gone silent.
 func (c *Core) silences() {
-	kick := c.st.Timing().Kick
+	kick := c.timing.Kick
 	for n := range c.peers {
 		if p := &c.peers[n]; p.since != 0 && c.now.Sub(p.heard) >= kick {
 			p.since = 0
@@ -411,7 +411,7 @@ func (c *Core) noLead() time.Duration {
 	if c.deafSince == 0 {
 		c.deafSince = c.now
 	}
-	return max(silent, c.st.Timing().Kick+c.now.Sub(c.deafSince))
+	return max(silent, c.timing.Kick+c.now.Sub(c.deafSince))
 }
 
 // kick makes this member a candidate when the leader has gone silent, or hears nobody, and it is the one to do so: the first of the voters that are heard, nodes that
@@ -420,7 +420,7 @@ func (c *Core) kick() {
 	if m := c.st.Member(c.self); m == nil || m.Removed {
 		return // nobody sends it beats any more
 	}
-	t := c.st.Timing()
+	t := c.timing
 	if c.leads || c.leader == 0 || c.leader == c.self || c.now < c.nextKick || !c.st.Group.IsVoter(c.self) {
 		return
 	}
@@ -468,7 +468,7 @@ func (c *Core) candidacy() int {
 func (c *Core) candidateRank(n cluster.MemberNo) int {
 	m := c.st.Member(n)
 	switch {
-	case m == nil || n == c.leader || !c.st.Group.IsVoter(n) || n != c.self && c.own(n) >= c.st.Timing().Kick:
+	case m == nil || n == c.leader || !c.st.Group.IsVoter(n) || n != c.self && c.own(n) >= c.timing.Kick:
 		return -1
 	case m.Role == cluster.RoleWitness:
 		return 0

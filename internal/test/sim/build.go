@@ -26,6 +26,9 @@ func (w *world) build() {
 	if w.o.Machines != nil {
 		size, w.buggify, w.wan = sizes[0], false, false
 	}
+	if w.place != nil && !w.chance(5) {
+		size = sizes[0]
+	}
 	for i := range size[0] + size[1] {
 		h := w.newHost(string(rune('a'+i)), cluster.RoleNode)
 		if i >= size[0] {
@@ -68,7 +71,9 @@ func (w *world) build() {
 	}
 	w.after(w.between(time.Second, 3*time.Second), w.nemesis)
 	w.after(w.between(2*time.Second, 4*time.Second), w.operator)
-	w.after(time.Second, w.volumeLoop)
+	if w.place == nil || w.place.data {
+		w.after(time.Second, w.volumeLoop)
+	}
 }
 
 func (w *world) newHost(name string, role cluster.Role) *host {
@@ -107,6 +112,9 @@ func (w *world) firstSpec(nodes int) {
 		x := &s.Services[0]
 		x.Volumes, x.Failover, x.Failback, x.Load = []cluster.VolumeSpec{{Name: "data"}}, "automatic", "manual", 0
 		s.MaxFailovers, s.Profile = 1000, "fast" // short leases: more of everything in a run
+	}
+	if w.place != nil {
+		w.siteSpec()
 	}
 	w.enter(w.specCommand(0))
 }

@@ -14,6 +14,9 @@ import (
 // as the other begins, so that asking at each opening asks at every instant. It goes by the name: a service that was deleted and made
 // again has the same addresses.
 func (w *world) checkOne(h *host, g *gate) {
+	if w.place != nil {
+		w.checkOneSite(h)
+	}
 	for _, o := range w.hosts {
 		if o == h {
 			continue
@@ -87,6 +90,8 @@ func (w *world) count(h *host, cmd *state.Command, o state.Outcome, before *lock
 		w.dataGranted(st, cmd.Force.Service, cmd.Force.To.Node, 0, true)
 	case cmd.SpecApply != nil:
 		w.dataMade(st)
+	case cmd.Ticket != nil:
+		w.ticketChanged(st.Service(o.Service), cmd.Ticket.Command)
 	case cmd.Bump != nil:
 		w.res.Bumps++
 	case cmd.Sticky != nil && !cmd.Sticky.Off:
@@ -144,7 +149,7 @@ func digest(st *state.State) uint64 {
 		mix(uint64(l.Gen)<<2 | bit(l.Held)<<1 | bit(l.Sticky))
 		mix(uint64(l.InSync)<<32 ^ uint64(l.Eligible))
 		mix(uint64(l.TTLMax))
-		mix(l.Confirmed)
+		mix(l.Confirmed ^ l.Ticket.Rev<<32 ^ uint64(l.Ticket.Sure)<<16)
 	}
 	for _, s := range st.Group.Sets {
 		mix(s.C<<40 ^ uint64(s.Set))
@@ -217,7 +222,7 @@ func (w *world) aliveService(leader *host, s *state.Service) {
 			}
 		}
 	}
-	if s.Stopped {
+	if s.Stopped || s.Lock.Ticket.Elsewhere() {
 		if at != nil {
 			w.fail("liveness: %s is stopped and runs on %s", s.Name, at.name)
 		}

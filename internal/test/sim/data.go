@@ -210,13 +210,13 @@ func (v *volume) open() bool {
 
 // volumeLoop lets the volume servers do what they do.
 func (w *world) volumeLoop() {
-	w.after(w.between(5*time.Millisecond, 40*time.Millisecond), w.volumeLoop)
+	w.after(w.coarser(w.between(5*time.Millisecond, 40*time.Millisecond)), w.volumeLoop)
 	for _, h := range w.hosts {
 		for _, v := range h.volumes {
 			if !v.live() || v.leads == 0 {
 				continue
 			}
-			if v.open() && len(v.ops) < 40_000 && w.chance(2) {
+			if v.open() && len(v.ops) < 40_000 && w.chance(2) && v.takesWrite() {
 				w.lastOp++
 				seq := uint64(1)
 				if n := len(v.ops); n > 0 {

@@ -24,7 +24,7 @@ func (w *world) nemesis() {
 	if w.chance(10) {
 		next += 5 * time.Second
 	}
-	w.after(next, w.nemesis)
+	w.after(w.slower(next), w.nemesis)
 }
 
 // span is how long a fault lasts: mostly about as long as leases do.
@@ -215,8 +215,10 @@ func (w *world) meddle(h *host, a decide.Action) bool {
 		switch c := a.Command; {
 		case c.Sticky != nil && c.Sticky.Off:
 			n = 3
-		case c.Grant != nil, c.Bump != nil, c.Sticky != nil, c.Settle != nil, c.Confirm != nil:
+		case c.Grant != nil, c.Bump != nil, c.Sticky != nil, c.Settle != nil, c.Confirm != nil, c.Vacate != nil:
 			n = 10
+		case c.Ticket != nil:
+			n = 30
 		}
 	case decide.Send:
 		switch f := a.Frame.(type) {

@@ -135,7 +135,7 @@ func (h *host) reboot() {
 // start begins a run of the daemon. What an earlier run left is gone before it says a word (rule V0).
 func (h *host) start() {
 	w := h.w
-	if h.up {
+	if h.up || h.heldOff(h.start) {
 		return
 	}
 	if w.o.Plant != "restart-forgets" || h.inc == 0 {
@@ -152,7 +152,7 @@ func (h *host) start() {
 		v.reset()
 	}
 	h.core = decide.New(decide.Config{ID: h.id, Role: h.role, Inc: h.inc, Boot: h.boot, Version: "sim"}, h.now(), new(state.State))
-	h.raft = part{leader: -1, term: h.raft.term, contact: w.t, timeout: w.between(raftT, 2*raftT), stored: h.raft.stored}
+	h.raft = part{leader: -1, term: h.raft.term, contact: w.t, timeout: w.between(w.coarser(raftT), 2*w.coarser(raftT)), stored: h.raft.stored}
 	if h.snap != nil {
 		st, err := state.Restore(h.snap)
 		if err != nil {
@@ -175,7 +175,7 @@ func (h *host) crash() {
 	if !h.up {
 		return
 	}
-	if w.chance(3) {
+	if w.chance(3) && (!w.coarse() || w.chance(5)) {
 		h.snap, h.snapAt = h.core.State().Snapshot(), h.raft.applied
 	}
 	w.log(h, "crashes")
@@ -271,6 +271,13 @@ func (h *host) again() {
 		return
 	}
 	w := h.w
+	if w.coarse() {
+		if h.tickAt == 0 {
+			h.tickAt = w.t + int64(w.between(coarseTick/2, coarseTick*3/2))
+			w.push(event{at: h.tickAt, kind: evTick, host: int16(h.i), life: h.life})
+		}
+		return
+	}
 	r := h.real(h.core.Next(h.now()))
 	if h.tickAt != 0 && h.tickAt <= r {
 		return
@@ -330,7 +337,7 @@ func (h *host) act(a decide.Action) {
 		})
 	case decide.Kick:
 		w.log(h, "kicks: %s", a.Why)
-		if time.Duration(w.t-h.raft.kicked) >= raftT {
+		if time.Duration(w.t-h.raft.kicked) >= w.coarser(raftT) {
 			h.raft.kicked = w.t
 			life := h.life
 			w.after(w.between(time.Millisecond, 5*time.Millisecond)+w.disk(), func() {

@@ -74,7 +74,9 @@ func (w *world) send(h *host, to int, f decide.Frame) {
 	if dst.deaf || l.cut > 0 || w.rng.IntN(1000) < l.loss || !dst.up {
 		return
 	}
-	if h.lastFrame != f {
+	if w.coarse() {
+		h.lastSent = f
+	} else if h.lastFrame != f {
 		b := decide.EncodeFrame(f)
 		if len(b) > 1200 {
 			w.fail("%s sends a frame of %d bytes: %s", h.name, len(b), show(f))

@@ -32,7 +32,7 @@ func (w *world) operator() {
 	if w.healed {
 		return
 	}
-	w.after(w.between(500*time.Millisecond, 6*time.Second), w.operator)
+	w.after(w.slower(w.between(500*time.Millisecond, 6*time.Second)), w.operator)
 	h := w.pick()
 	if !h.up || h.paused || len(h.core.State().Services) == 0 {
 		return
@@ -109,6 +109,10 @@ func (w *world) switchover(s *state.Service) {
 
 // respec changes the spec: another profile, a service more or less.
 func (w *world) respec(h *host) {
+	if w.place != nil {
+		w.respecSite(h)
+		return
+	}
 	s := &w.specs.spec
 	nodes := 0
 	for _, x := range w.hosts {

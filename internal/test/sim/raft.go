@@ -18,9 +18,10 @@ type raft struct {
 }
 
 type entry struct {
-	data   []byte
-	voters []string
-	hosts  []int // the voters as hosts
+	decoded *state.Command
+	data    []byte
+	voters  []string
+	hosts   []int // the voters as hosts
 }
 
 type proposal struct {
@@ -62,7 +63,7 @@ func (w *world) raftLoop() {
 			w.raftStep(h)
 		}
 	}
-	w.after(raftTick, w.raftLoop)
+	w.after(w.coarser(raftTick), w.raftLoop)
 }
 
 // alike says whether a reaches b, which runs. A member that either knows to be removed is not let in any more.
@@ -88,7 +89,7 @@ func (w *world) raftStep(h *host) {
 	r := &h.raft
 	if !r.mine {
 		if time.Duration(w.t-r.contact) > r.timeout {
-			r.contact, r.timeout = w.t, w.between(raftT, 2*raftT)
+			r.contact, r.timeout = w.t, w.between(w.coarser(raftT), 2*w.coarser(raftT))
 			w.follow(h, -1, r.term)
 			w.candidate(h, false)
 		}
@@ -122,7 +123,7 @@ func (w *world) raftStep(h *host) {
 	}
 	if w.majority(n) {
 		r.quorum = w.t
-	} else if time.Duration(w.t-r.quorum) > raftT/2 {
+	} else if time.Duration(w.t-r.quorum) > w.coarser(raftT)/2 {
 		w.stepDown(h)
 	}
 	w.pump(h)
@@ -184,7 +185,7 @@ func (w *world) candidate(h *host, force bool) {
 			votes++
 		case !w.alike(h, f) || f.raft.stored > h.raft.stored:
 		case h.shut && !force && f.raft.mine: // a leader refuses a vote before the vote to one that only missed its heartbeats
-		case force || (f.raft.leader < 0 && !f.raft.mine) || time.Duration(w.t-f.raft.contact) > raftT:
+		case force || (f.raft.leader < 0 && !f.raft.mine) || time.Duration(w.t-f.raft.contact) > w.coarser(raftT):
 			votes++
 		}
 	}
@@ -362,6 +363,14 @@ func (w *world) learn(f, from *host, upto int) {
 	w.apply(f, upto)
 }
 
+// decode reads an entry. A coarse world reads each one only once.
+func (w *world) decode(e *entry) (_ *state.Command, err error) {
+	if e.decoded == nil || !w.coarse() {
+		e.decoded, err = state.Decode(e.data)
+	}
+	return e.decoded, err
+}
+
 // apply applies committed entries in order and answers the outcome of the last one.
 func (w *world) apply(h *host, upto int) (out state.Outcome) {
 	for h.raft.applied < upto && h.up && !h.paused {
@@ -372,7 +381,7 @@ func (w *world) apply(h *host, upto int) (out state.Outcome) {
 			w.applied(h, nil, out)
 			continue
 		}
-		cmd, err := state.Decode(e.data)
+		cmd, err := w.decode(e)
 		if err != nil {
 			w.fail("a command of the log cannot be read: %v", err)
 		}
@@ -420,7 +429,9 @@ func (w *world) route(p *proposal, until int64) {
 	if p.done || h.life != p.life || w.t >= until {
 		return
 	}
-	again := func() { w.after(w.between(5*time.Millisecond, 30*time.Millisecond), func() { w.route(p, until) }) }
+	again := func() {
+		w.after(w.coarser(w.between(5*time.Millisecond, 30*time.Millisecond)), func() { w.route(p, until) })
+	}
 	if h.paused {
 		again()
 		return

@@ -97,6 +97,7 @@ type world struct {
 	acks    []*acks
 	present map[cluster.ServiceNo]bool
 	lastOp  uint64
+	place   *place // nil unless it is one of two sites
 
 	// With machines only.
 	linked bool // as they were last told
@@ -106,6 +107,10 @@ type world struct {
 }
 
 type violation struct{ text string }
+
+func newWorld(o Options, rng *rand.Rand) *world {
+	return &world{o: o, rng: rng, top: map[cluster.ServiceNo]lock.Service{}, res: Result{Hash: 14695981039346656037}}
+}
 
 // Run simulates one seed.
 func Run(o Options) (res Result) {
@@ -118,8 +123,7 @@ func Run(o Options) (res Result) {
 	if o.Drift == 0 {
 		o.Drift = 10_000
 	}
-	w := &world{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0x68616e6f6465)), top: map[cluster.ServiceNo]lock.Service{}}
-	w.res.Hash = 14695981039346656037
+	w := newWorld(o, rand.New(rand.NewPCG(o.Seed, 0x68616e6f6465)))
 	defer func() {
 		res = w.res
 		res.Seed, res.Simulated, res.Transcript = o.Seed, time.Duration(w.t), w.trace
@@ -156,6 +160,9 @@ func (w *world) log(h *host, format string, a ...any) {
 		if h.paused {
 			up = "(paused)"
 		}
+	}
+	if p := w.place; p != nil && w != p.third {
+		w, who = p.third, siteNames[p.side]+" "+who
 	}
 	if len(w.trace) > 200_000 {
 		w.trace = w.trace[100_000:]

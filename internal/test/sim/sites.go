@@ -1,0 +1,239 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+)
+
+// shared is the service that the two sites have.
+const shared = "db"
+
+// One seed in fineEvery has the leases and timers of a real site. The others are coarse: leases of
+// seconds, a slow log, and timers that fire only every coarseTick. That makes a simulated day cheap,
+// and lets a lease outlast the ticket's time.
+const (
+	fineEvery  = 500
+	coarseTick = 600 * time.Millisecond
+)
+
+var siteNames = [2]string{"paris", "lyon"}
+
+// SitesResult is what came of a run of two sites.
+type SitesResult struct {
+	Err        error
+	Events     uint64
+	Faults     int
+	Accepted   [ticket.Retire + 1]int // commands, by their Op
+	Simulated  time.Duration
+	Transcript []string
+}
+
+// pair is two sites, each a whole simulated cluster, and their arbiter.
+type pair struct {
+	sites   [2]*world
+	third   *world // has no members: it keeps the events of the arbiter, the lines and the operators
+	arbiter arbiter
+	lines   [parties][parties]link
+	res     SitesResult
+
+	timeout   time.Duration // site_timeout
+	lease     time.Duration
+	coarse    bool
+	patience  int // an operator declares a dead site off at one look in so many
+	data      bool
+	automatic bool
+}
+
+// place is what a world has as one of a pair.
+type place struct {
+	*pair
+	side      int
+	keptOff   int64 // a person has declared it off: nothing starts before then
+	lastWrite int64
+}
+
+// RunSites simulates two sites and an arbiter for one seed. Each site fails as in Run. Whole sites,
+// the arbiter and the lines between all of them fail too, and operators move the service. Their
+// declarations are true. No two gates of the service may ever be open at once.
+func RunSites(o Options) (res SitesResult) {
+	o.Faults, o.Calm, o.Drift = cmp.Or(o.Faults, 8*time.Minute), cmp.Or(o.Calm, 2*time.Minute), cmp.Or(o.Drift, 10_000)
+	p := new(pair)
+	rng := rand.New(rand.NewPCG(o.Seed, 0x7369746573))
+	all := [3]*world{}
+	for i := range all {
+		all[i] = newWorld(o, rng)
+		all[i].place = &place{pair: p, side: i}
+	}
+	p.sites, p.third = [2]*world(all[:2]), all[2]
+	defer func() {
+		res = p.res
+		res.Simulated, res.Transcript = time.Duration(p.third.t), p.third.trace
+		for _, w := range all {
+			res.Events, res.Faults = res.Events+w.res.Events, res.Faults+w.res.Faults
+		}
+		switch r := recover().(type) {
+		case nil:
+		case violation:
+			res.Err = fmt.Errorf("at %v: %s", res.Simulated, r.text)
+		default:
+			res.Err = fmt.Errorf("at %v: panic: %v\n%s", res.Simulated, r, debug.Stack())
+		}
+	}()
+	p.build()
+	runTogether(all, int64(o.Faults))
+	p.heal()
+	runTogether(all, int64(o.Faults+o.Calm))
+	p.alive()
+	return res
+}
+
+// runTogether processes the events of several worlds in the order of their times.
+func runTogether(all [3]*world, until int64) {
+	for {
+		var next *world
+		at := until
+		for _, w := range all {
+			if len(w.queue) > 0 && w.queue[0].at <= at {
+				next, at = w, w.queue[0].at
+			}
+		}
+		for _, w := range all {
+			w.t = at
+		}
+		if next == nil {
+			return
+		}
+		next.run(at)
+	}
+}
+
+func (p *pair) build() {
+	x := p.third
+	p.timeout = []time.Duration{5, 5, 5, 8, 30}[x.rng.IntN(5)] * time.Second
+	p.lease = 600 * time.Millisecond
+	if p.coarse = x.o.Seed%fineEvery != 50; p.coarse {
+		p.lease = x.between(5*time.Second, 10*time.Second).Round(time.Millisecond)
+	}
+	p.patience = []int{4, 20, 100}[x.rng.IntN(3)]
+	p.data, p.automatic = x.chance(20), !x.chance(8)
+	p.arbiter.host = x.newHost("x", cluster.RoleWitness)
+	if p.automatic || x.chance(2) {
+		p.newArbiter()
+	}
+	p.calmLines()
+	for _, w := range p.sites {
+		w.build()
+		w.after(x.between(0, ticket.AskEvery), w.errands)
+	}
+	x.after(5*time.Second, p.nemesis)
+	x.after(time.Second, p.operator)
+}
+
+// siteSpec makes the spec of a world that of one of two sites.
+func (w *world) siteSpec() {
+	p, s := w.place, &w.specs.spec
+	s.Profile, s.Lease, s.MaxFailovers, s.Services = "wan", p.lease, 1000, s.Services[:1]
+	v := &s.Services[0]
+	v.Name, v.Volumes, v.SiteTimeout = shared, nil, p.timeout
+	v.Remotes = []cluster.RemoteSpec{{Site: siteNames[1-p.side]}}
+	if p.side == 1 {
+		v.Home = siteNames[0]
+	}
+	if p.data {
+		v.Volumes = []cluster.VolumeSpec{{Name: "data"}}
+	}
+	if p.automatic {
+		v.SiteFailover = "automatic"
+	}
+}
+
+func (w *world) coarse() bool { return w.place != nil && w.place.coarse }
+
+// coarser stretches a period of the log or of the volumes.
+func (w *world) coarser(d time.Duration) time.Duration {
+	if w.coarse() {
+		return 10 * d
+	}
+	return d
+}
+
+// slower stretches the time between a site's own faults and orders, to leave room for the ticket.
+func (w *world) slower(d time.Duration) time.Duration {
+	if w.place != nil {
+		return 8 * d
+	}
+	return d
+}
+
+func (w *world) otherSite() *world { return w.place.sites[1-w.place.side] }
+
+// acting is the host at which something of the service may act now.
+func (w *world) acting() *host {
+	for _, h := range w.hosts {
+		if slices.ContainsFunc(h.gates, func(g *gate) bool { return g.until > w.t }) {
+			return h
+		}
+	}
+	return nil
+}
+
+// checkOneSite is I6, asked whenever a gate opens or stays open.
+func (w *world) checkOneSite(h *host) {
+	if o := w.otherSite().acting(); o != nil {
+		w.fail("I6: %s serves at %s while %s serves at the other site", h.name, siteNames[w.place.side], o.name)
+	}
+}
+
+// ticketChanged counts a command. The data of a new term come from elsewhere, which is not simulated.
+func (w *world) ticketChanged(s *state.Service, c ticket.Command) {
+	w.place.res.Accepted[c.Op]++
+	if w.top[s.No].Ticket.Elsewhere() && s.Lock.Ticket.Holds() {
+		a := w.acked(s.No)
+		a.floor, a.ops = s.Lock.Epoch, nil
+	}
+}
+
+// takesWrite says whether the ticket lets a volume take a write now, and notes it.
+func (v *volume) takesWrite() bool {
+	if from := v.facts.HoldFrom; from != 0 && v.h.now() >= from {
+		return false
+	}
+	if w := v.h.w; w.place != nil {
+		w.place.lastWrite = w.t
+	}
+	return true
+}
+
+func (p *pair) heal() {
+	p.third.healed = true
+	p.calmLines()
+	p.startArbiter()
+	for _, w := range p.sites {
+		w.heal()
+	}
+}
+
+// alive wants one site to serve after everything has healed, in the mode of its spec.
+func (p *pair) alive() {
+	var at [2]*state.Service
+	for i, w := range p.sites {
+		w.alive()
+		at[i] = w.leader().core.State().ServiceByName(shared)
+	}
+	if at[1].Lock.Ticket.Holds() {
+		at[0], at[1] = at[1], at[0]
+	}
+	here, away := at[0].Lock.Ticket, at[1].Lock.Ticket
+	if here.Phase != ticket.Here || away.Phase != ticket.Away || here.Word() != away.Word() || at[1].Lock.Holder.Node != 0 ||
+		here.Word().Automatic != (p.automatic && !at[0].Stopped) {
+		p.third.fail("liveness: the sites have not settled: %+v and %+v; the arbiter has %+v", here, away, p.arbiter.register)
+	}
+}

@@ -1,0 +1,81 @@
+package sim
+
+import (
+	"fmt"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster/ticket"
+)
+
+// seedsPerDay is how many runs of two sites make a simulated day.
+const seedsPerDay = 144
+
+// HANODE_SIM_DAYS says for how many simulated days this runs; without it, half a day.
+func TestTwoSitesNeverServeAtOnce(t *testing.T) {
+	if *oneSeed != 0 {
+		r := RunSites(Options{Seed: *oneSeed, Trace: true})
+		fmt.Println(strings.Join(r.Transcript, "\n"))
+		if r.Err != nil {
+			t.Fatal(r.Err)
+		}
+		return
+	}
+	n := seedsPerDay / 2
+	if s := os.Getenv("HANODE_SIM_DAYS"); s != "" {
+		days, err := strconv.Atoi(s)
+		if err != nil || days < 1 {
+			t.Fatalf("HANODE_SIM_DAYS=%q is not a number of days", s)
+		}
+		n = days * seedsPerDay
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	var mu sync.Mutex
+	var sum SitesResult
+	ran, failed := 0, 0
+	each(1, n, func(seed uint64) bool {
+		r := RunSites(Options{Seed: seed})
+		mu.Lock()
+		defer mu.Unlock()
+		sum.Events, sum.Faults, sum.Simulated = sum.Events+r.Events, sum.Faults+r.Faults, sum.Simulated+r.Simulated
+		for op, times := range r.Accepted {
+			sum.Accepted[op] += times
+		}
+		if r.Err != nil {
+			failed++
+			t.Errorf("%v\nreplay: go test ./internal/test/sim -run %s -seed=%d -v", r.Err, t.Name(), seed)
+		}
+		if ran++; ran%(5*seedsPerDay) == 0 {
+			t.Logf("%d days", ran/seedsPerDay)
+		}
+		return failed >= 10
+	})
+	did := sum.Accepted
+	t.Logf("%.1f days: %d events, %d faults; %d planned moves, %d declarations, %d automatic takeovers, %d times armed",
+		sum.Simulated.Hours()/24, sum.Events, sum.Faults, did[ticket.Release], did[ticket.Declare], did[ticket.Seize], did[ticket.Arm])
+	if min(did[ticket.Release], did[ticket.Declare], did[ticket.Seize], did[ticket.Vouch]) == 0 {
+		t.Errorf("a kind of move never happened: %v", did)
+	}
+}
+
+func TestThePlantedBugsOfTheTicketAreCaught(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	for _, plant := range SitePlants() {
+		t.Run(plant, func(t *testing.T) {
+			t.Parallel()
+			for seed := uint64(1); seed <= 20*seedsPerDay; seed++ {
+				r := RunSites(Options{Seed: seed, Plant: plant, Calm: time.Millisecond})
+				if r.Err != nil && strings.Contains(r.Err.Error(), "I6") {
+					t.Logf("seed %d: %v", seed, r.Err)
+					return
+				}
+			}
+			t.Error("20 simulated days did not find it")
+		})
+	}
+}
