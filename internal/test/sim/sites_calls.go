@@ -42,7 +42,7 @@ func (p *pair) newArbiter() {
 
 func (p *pair) startArbiter() {
 	x := &p.arbiter
-	if x.up || x.id == "" || x.heldOff(p.startArbiter) {
+	if x.up || x.id == "" {
 		return
 	}
 	kept, random := x.register.Kept, p.third.rng.Uint64()
@@ -189,6 +189,9 @@ func (h *host) changeTicket(r ticket.Record, op ticket.Op, word ticket.Word, don
 	self := ticket.Run{Node: no(h.i), Inc: h.inc}
 	c := &state.Command{Who: "operator", Ticket: &state.Ticket{Service: shared, Command: ticket.Command{Op: op, Rev: r.Rev, Word: word, By: self, Node: self}}}
 	h.w.propose(h, c.Encode(), nil, done)
+	if op == ticket.Declare || op == ticket.Seize {
+		h.w.place.hush(h)
+	}
 }
 
 // askVote calls voted if the arbiter gives its vote.

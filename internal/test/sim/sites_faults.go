@@ -17,8 +17,6 @@ func (p *pair) nemesis() {
 	}
 	x.res.Faults++
 	d, w := x.between(100*time.Millisecond, 5*p.timeout), p.sites[x.rng.IntN(2)]
-	at := func(place int) func(int) bool { return func(end int) bool { return end/perSite == place } }
-	anywhere := func(int) bool { return true }
 	switch x.rng.IntN(10) {
 	case 0, 1:
 		x.log(nil, "FAULT: %s loses its power for %v", siteNames[w.place.side], d)
@@ -27,19 +25,21 @@ func (p *pair) nemesis() {
 				w.crash(h, d+x.between(0, time.Second), !x.chance(4))
 			}
 		}
-	case 2, 3:
-		if x.chance(2) {
-			d /= 20
+		if x.chance(3) {
+			p.stopArbiter(x.between(0, d))
 		}
-		x.log(nil, "FAULT: the arbiter is off for %v", d)
-		p.arbiter.up = false
-		x.after(d, p.startArbiter)
-	case 4, 5:
-		p.spoil(at(x.rng.IntN(3)), anywhere, d)
+	case 2:
+		p.stopArbiter(d)
+	case 3:
+		p.stopArbiter(d / 20)
+	case 4:
+		p.dyingLine(w, d+p.timeout)
+	case 5:
+		p.spoil(endsAt(x.rng.IntN(3)), anywhere, d)
 	case 6:
-		p.spoil(at(0), at(1), 3*d)
+		p.spoil(endsAt(0), endsAt(1), 3*d)
 	case 7:
-		p.spoil(at(w.place.side), at(2), d)
+		p.spoil(endsAt(w.place.side), endsAt(2), d)
 	case 8:
 		h := w.anyNode()
 		p.spoil(func(end int) bool { return end == h.lineEnd() }, anywhere, d)
@@ -50,6 +50,44 @@ func (p *pair) nemesis() {
 		x.after(x.between(2*p.timeout, 10*p.timeout), p.nemesis)
 	} else {
 		x.after(x.between(0, 2*p.timeout), p.nemesis)
+	}
+}
+
+func endsAt(place int) func(end int) bool { return func(end int) bool { return end/perSite == place } }
+
+func anywhere(int) bool { return true }
+
+func (p *pair) stopArbiter(d time.Duration) {
+	p.third.log(nil, "FAULT: the arbiter is off for %v", d)
+	p.arbiter.up = false
+	p.third.after(d, p.startArbiter)
+}
+
+// dyingLine cuts a site off, and lets the last answers to it arrive much later.
+func (p *pair) dyingLine(w *world, d time.Duration) {
+	for i := range perSite {
+		late := &p.lines[arbiterEnd][w.place.side*perSite+i].late
+		*late++
+		p.third.after(time.Second, func() { *late = max(0, *late-1) })
+	}
+	p.third.after(time.Second, func() { p.spoil(endsAt(w.place.side), anywhere, d) })
+}
+
+// hush keeps the news of a takeover at h from the other parties, now and then.
+func (p *pair) hush(h *host) {
+	x, d := p.third, 6*p.timeout
+	if x.healed || x.chance(2) {
+		return
+	}
+	x.res.Faults++
+	if o := h.w.anyNode(); o != h && x.chance(2) {
+		o.behind = x.t + int64(d)
+		p.spoil(func(end int) bool { return end == h.lineEnd() }, anywhere, d)
+	} else {
+		p.spoil(endsAt(h.w.place.side), anywhere, d)
+	}
+	if x.chance(3) {
+		p.stopArbiter(time.Second)
 	}
 }
 

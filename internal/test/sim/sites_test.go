@@ -67,15 +67,14 @@ func TestThePlantedBugsOfTheTicketAreCaught(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	for _, plant := range SitePlants() {
 		t.Run(plant, func(t *testing.T) {
-			t.Parallel()
-			for seed := uint64(1); seed <= 20*seedsPerDay; seed++ {
+			for seed := uint64(1); seed <= 5*seedsPerDay; seed++ {
 				r := RunSites(Options{Seed: seed, Plant: plant, Calm: time.Millisecond})
 				if r.Err != nil && strings.Contains(r.Err.Error(), "I6") {
 					t.Logf("seed %d: %v", seed, r.Err)
 					return
 				}
 			}
-			t.Error("20 simulated days did not find it")
+			t.Error("five simulated days did not find it")
 		})
 	}
 }
