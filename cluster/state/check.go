@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/ticket"
@@ -59,8 +60,10 @@ func FromWitness(c *Command, name string) error {
 		what = "a change of the members"
 	case c.TokenCreate != nil, c.OperatorSet != nil, c.KeyChange != nil:
 		what = "a key or an invitation"
-	case c.Force != nil, c.Fork != nil, c.Ticket != nil && c.Ticket.Op == ticket.Declare:
+	case c.Force != nil, c.Fork != nil:
 		what = "a takeover by force"
+	case c.Ticket != nil && slices.Contains([]ticket.Op{ticket.Give, ticket.Release, ticket.Inherit, ticket.Seize, ticket.Declare, ticket.Retire}, c.Ticket.Op):
+		what = "a move between sites"
 	case c.Approval != nil:
 		what = "an approver's word"
 	case c.Level != nil:

@@ -87,6 +87,8 @@ func ticketEvent(was, is ticket.Record, c *Command) (kind, severity, text string
 		return "site-taken", "warn", fmt.Sprintf("was taken over from %s, which the arbiter heard no longer", is.Other)
 	case op == ticket.Declare:
 		return "site-taken", "warn", fmt.Sprintf("belongs to this site: %s has declared %s off", c.Who, is.Other)
+	case op == ticket.Outbid:
+		return "site-kept", "warn", fmt.Sprintf("stays at this site, although %s had been given it too before it went off", is.Other)
 	case was.Holds() && is.Phase == ticket.Away:
 		return "site-lost", "warn", "was taken over by " + is.Other
 	case is.Phase != was.Phase || is.Word().Automatic == was.Word().Automatic:

@@ -18,7 +18,7 @@ const (
 	// VoteLasts is how long a site keeps a vote that it does not use.
 	VoteLasts = 10 * time.Second
 	// LeavingLasts is how long a service stays shut for a planned move that nobody completes.
-	LeavingLasts = 30 * time.Second
+	LeavingLasts = 8 * time.Second
 	// steady is how long the arbiter must have answered without a break before a holder relies on it.
 	steady = 2 * time.Second
 
@@ -93,10 +93,12 @@ func (a *Agent) AskSite(r *Record) Question {
 	if a.Site.At != 0 && a.Site.Phase == None {
 		op = SiteLacks
 	}
-	if r.changedBy(Command{Op: op, Word: r.Word(), By: a.Self}, Run{}) {
-		return r.Question(Ack)
+	q := r.Question(News)
+	if r.changedBy(Command{Op: op, Word: q.Word, By: a.Self}, Run{}) {
+		q.Want = Ack
 	}
-	return r.Question(News)
+	q.Waits = r.waits(a.Self)
+	return q
 }
 
 // AskArbiter is the next question to the arbiter. A holder asks for the time t.
@@ -109,13 +111,17 @@ func (a *Agent) AskArbiter(r *Record, t time.Duration) Question {
 	return q
 }
 
-// Hear takes a word that another party has said. Like the following methods it returns the command
-// to propose, which may be Nothing.
-func (a *Agent) Hear(r *Record, w Word, fromHolder bool) Command {
-	c := Command{Op: Hear, Word: w}
-	if fromHolder {
-		c.Op = HearHolder
+// HearHolder takes the other site's word on its own term; waits is as in Question. Like the
+// following methods it returns the command to propose, which may be Nothing.
+func (a *Agent) HearHolder(r *Record, w Word, waits bool) Command {
+	if c := a.worth(r, Command{Op: Outbid, Word: w}); waits && c.Op != Nothing {
+		return c
 	}
+	return a.hear(r, HearHolder, w)
+}
+
+func (a *Agent) hear(r *Record, op Op, w Word) Command {
+	c := Command{Op: op, Word: w}
 	if next := *r; r.Holds() && next.Apply(c, Run{}) && next.Phase == Away {
 		a.Rival = max(a.Rival, w.Term)
 	}
@@ -132,8 +138,10 @@ func (a *Agent) FromSite(now cluster.Instant, r *Record, q Question, ans Answer)
 		return a.worth(r, Command{Op: SiteAcked, Word: q.Word})
 	case ans.Phase == None, ans.Phase == Blank && ans.Word.Term != r.Term:
 		return Command{}
+	case ans.Holds(), ans.Phase == Released:
+		return a.HearHolder(r, ans.Word, ans.Waits)
 	}
-	return a.Hear(r, ans.Word, ans.Holds() || ans.Phase == Released)
+	return a.hear(r, Hear, ans.Word)
 }
 
 // FromArbiter takes the arbiter's answer to q, which was sent at sent.
@@ -141,7 +149,7 @@ func (a *Agent) FromArbiter(now, sent cluster.Instant, r *Record, q Question, an
 	a.Arbiter = Heard{ans, now}
 	since(&a.votedSince, ans.Voted, now)
 	if !ans.Yes || q.Want != Ack {
-		return a.Hear(r, ans.Word, false)
+		return a.hear(r, Hear, ans.Word)
 	}
 	if q.Word.Term != r.Term || q.Word.Arbiter != r.Arbiter {
 		return Command{}
@@ -195,8 +203,7 @@ type Situation struct {
 	OneSite   bool            // the spec names the other site no longer
 	Unlinked  bool            // no node of the other site is a guest here
 	Gates     cluster.Instant // the deadline that this node's gates have; 0: it does not serve
-	Served    bool            // some node of this site serves
-	Shut      bool            // nobody holds the lock
+	Served    bool            // another node of this site serves
 }
 
 // MayArm says whether gates with this deadline keep to the arbiter's time (T10).
@@ -206,7 +213,7 @@ func (a *Agent) MayArm(r *Record, gates cluster.Instant) bool {
 
 // Tend lets time pass. The node that serves chooses the mode.
 func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
-	since(&a.shutSince, r.Phase == Leaving && s.Shut, now)
+	since(&a.shutSince, r.Phase == Leaving && s.Gates == 0 && !s.Served, now)
 	wanted := s.Automatic && !s.OneSite && s.Arbiter == r.Arbiter
 	// A holder that has lost one party stops depending on the other one.
 	lost := now.Sub(max(a.Permit.Sent, a.Started)) >= Silence || now.Sub(max(a.Site.At, a.Started)) >= 2*s.Time

@@ -24,6 +24,7 @@ const (
 	Release    // the term ends, in favour of Word.Heir
 	Seize      // a term begins on the arbiter's vote alone
 	Declare    // a term begins because a person has declared the other site off
+	Outbid     // a declared term rises above Word, which a site has that was off meanwhile
 	Abandon    // the votes that this site has got so far will not be used
 	Bind       // Manual becomes Arming
 	Arm        // Arming becomes Automatic
@@ -109,6 +110,11 @@ func (r *Record) apply(c Command, active Run) bool {
 	case Declare: // T7
 		ok := r.Phase != Blank && (r.Holds() || shut)
 		r.take(r.Sure.With(c.By.Node))
+		r.Declared = true
+		return ok
+	case Outbid: // T13
+		ok := r.Declared && r.Mode == Manual && r.Sure.Has(c.By.Node) && c.Word.Term > r.Term && !r.ownTerm(c.Word.Term)
+		r.Term, r.Turn, r.Echo = c.Word.Term+1, 0, 0
 		return ok
 	case Abandon:
 		return true
@@ -124,7 +130,7 @@ func (r *Record) step(from, to Phase) bool {
 
 // take begins this site's next term.
 func (r *Record) take(sure cluster.MemberSet) {
-	r.Term, r.Turn = r.NextTerm(), 0
+	r.Term, r.Turn, r.Declared = r.NextTerm(), 0, false
 	r.Phase, r.Mode, r.Heir, r.Sure, r.Echo = Here, Manual, "", sure, 0
 }
 
@@ -166,6 +172,7 @@ func (r *Record) acked(c Command) bool {
 	}
 	if c.Op == SiteAcked {
 		r.Arbiter, r.Seat = c.Word.Arbiter, Agreed // T11
+		r.Declared = false
 	}
 	switch {
 	case c.Op != ArbiterAcked:

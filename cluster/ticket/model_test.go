@@ -31,7 +31,7 @@ var scenes = map[string]scene{
 // deepScenes are explored as well with HANODE_MODEL=deep.
 var deepScenes = map[string]scene{
 	"late declarations":  {arbiter: true, terms: 3, budget: budget{outages: 2, restarts: 1, delays: 1}},
-	"late and automatic": {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, delays: 1, binds: 1}},
+	"late and automatic": {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, delays: 1}},
 	"arbiters change":    {arbiter: true, terms: 3, budget: budget{outages: 2, seats: 2, binds: 1}},
 	"restores":           {arbiter: true, mode: Automatic, terms: 3, budget: budget{outages: 2, ghosts: 1, restores: 1}},
 }

@@ -173,7 +173,7 @@ func (m *model) advance(w *world, e exchange) exchange {
 		e.orphan = e.orphan || e.question.Want == DeclaredVote && !other.off // that declaration was false
 	case e.stage == asked && !other.off:
 		var c Command
-		if e.answer, c = other.view.Answer(e.question); c.Op != Nothing && (m.plant == "ack-without-log" || m.commit(w, 1-e.side, c)) {
+		if e.answer, c = other.view.Answer(e.question, theRun); c.Op != Nothing && (m.plant == "ack-without-log" || m.commit(w, 1-e.side, c)) {
 			e.answer = Answer{Yes: true, Phase: Away}
 		}
 	case e.stage == answered:
@@ -252,7 +252,7 @@ func (m *model) next(w world) {
 		if g.Arbiter != "" {
 			m.play(w, exchange{stage: asked, side: side, orphan: true, toArbiter: true, question: q}, "asks the arbiter by an old record")
 		}
-		a, _ := g.Answer(Question{})
+		a, _ := g.Answer(Question{}, Run{})
 		if !w.sites[1-side].off {
 			m.play(w, exchange{stage: answered, side: 1 - side, answer: a}, "is answered by an old record")
 		}

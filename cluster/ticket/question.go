@@ -18,6 +18,8 @@ type Question struct {
 	Want    Want   `json:"want,omitempty"`
 	Word    Word   `json:"word"`
 	Holds   bool   `json:"holds,omitempty"`
+	// Waits says that the site holds the ticket, and the speaking run is not confirmed.
+	Waits bool `json:"waits,omitempty"`
 
 	// Only the arbiter reads these.
 	Next uint64        `json:"next"` // the term that the asking site would take
@@ -33,6 +35,7 @@ type Answer struct {
 
 	// From a site.
 	Phase Phase `json:"phase,omitempty"`
+	Waits bool  `json:"waits,omitempty"` // as in Question
 
 	// From the arbiter.
 	Nonce  uint64        `json:"nonce,omitempty"`
@@ -50,13 +53,15 @@ func (r Record) Question(want Want) Question {
 	return Question{Want: want, Word: r.Word(), Holds: r.Holds(), Next: r.NextTerm(), Rev: r.Rev, Echo: r.Echo}
 }
 
-// Answer is this site's answer to q. If the command is not Nothing, the caller commits it, and sets
-// Yes if the log accepts it. A node's own copy of the log may be old, and acknowledges nothing (T4).
-func (r Record) Answer(q Question) (Answer, Command) {
-	a := Answer{Word: r.Word(), Phase: r.Phase}
+// Answer is what the node self answers to q. If the command is not Nothing, the caller commits it,
+// and sets Yes if the log accepts it. The node's own copy of the log may be old (T4).
+func (r Record) Answer(q Question, self Run) (Answer, Command) {
+	a := Answer{Word: r.Word(), Phase: r.Phase, Waits: r.waits(self)}
 	c := Command{Op: Acknowledge, Word: q.Word}
-	if q.Want == Ack && q.Holds && (r.Phase == None || r.changedBy(c, Run{})) {
+	if q.Want == Ack && q.Holds && !r.Holds() && (r.Phase == None || r.changedBy(c, Run{})) {
 		return a, c
 	}
 	return a, Command{}
 }
+
+func (r Record) waits(run Run) bool { return r.Holds() && !r.Sure.Has(run.Node) }

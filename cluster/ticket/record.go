@@ -13,7 +13,7 @@
 //   - A person has declared the other site off. Its nodes come back in new runs. A new run serves
 //     only when a party confirms it that would know of the takeover.
 //
-// docs/protocol.md names the rules, T1 to T12, and has the whole argument.
+// docs/protocol.md names the rules, T1 to T13, and has the whole argument.
 //
 // Callers hand an answer only to the run that asked. They acknowledge for a site only what its log
 // has accepted, and answer for an arbiter only when its Kept is durable.
@@ -85,6 +85,8 @@ type Record struct {
 	Sure cluster.MemberSet `pb:"10"`
 	// Echo is the arbiter's nonce, as a confirmed run has seen it in this term (T6).
 	Echo uint64 `pb:"11"`
+	// Declared says that this term rests on a declaration, and the other site has not acknowledged it.
+	Declared bool `pb:"12"`
 }
 
 // Holds says whether the ticket is at this site, as far as its log knows.

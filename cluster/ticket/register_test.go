@@ -59,3 +59,24 @@ func TestAClaimIsRefusedOnceTheArbiterIsBack(t *testing.T) {
 		t.Error("it was accepted")
 	}
 }
+
+// Each site was declared off in its turn. The one that runs keeps the service, whatever the terms.
+func TestASiteThatComesBackDoesNotDeposeTheOneThatRuns(t *testing.T) {
+	for first := range uint8(2) {
+		m, w := new(model), scene{}.first()
+		for _, side := range []uint8{first, 1 - first} {
+			m.commit(&w, side, Command{Op: Declare, Rev: w.sites[side].log.Rev, By: theRun})
+		}
+		w.sites[first].log.Restarted(theRun.Node)
+		for _, side := range []uint8{first, 1 - first, first} {
+			m.settle(&w)
+			s := &w.sites[side]
+			for e := (exchange{stage: asked, side: side, question: s.agent().AskSite(&s.view)}); e.stage != over; {
+				e = m.advance(&w, e)
+			}
+		}
+		if back, runs := w.sites[first].log, w.sites[1-first].log; back.Phase != Away || !runs.Allows(theRun.Node) {
+			t.Errorf("the site that came back has %+v, the other one %+v", back, runs)
+		}
+	}
+}

@@ -121,7 +121,13 @@ func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Comm
 			return ticket.Answer{}, nil // a service of the same name, which is not shared with that site
 		}
 	}
-	a, cmd := r.Answer(q)
+	for i := range c.st.Gone { // a site that was deposed before the service was deleted must not serve it
+		g := &c.st.Gone[i]
+		if last := &g.Lock.Ticket; g.Name == q.Service && last.Other == site && last.Holds() && last.Term > q.Word.Term {
+			return ticket.Answer{Phase: ticket.Released, Word: ticket.Word{Term: last.Term, Arbiter: last.Arbiter}}, nil
+		}
+	}
+	a, cmd := r.Answer(q, ticket.Run(c.me()))
 	if cmd.Op == ticket.Nothing {
 		return a, nil
 	}
@@ -142,7 +148,7 @@ func Acknowledged(q ticket.Question, a ticket.Answer, o state.Outcome) ticket.An
 func (c *Core) onAsked(e Asked) {
 	for _, q := range e.Questions {
 		if v := c.ticketed(q.Service); v != nil && q.Holds && c.ticketOf(v).Other == e.Site {
-			c.proposeTicket(v, v.sites.Hear(c.ticketOf(v), q.Word, true), "")
+			c.proposeTicket(v, v.sites.HearHolder(c.ticketOf(v), q.Word, q.Waits), "")
 			c.keepToTicket(v)
 		}
 	}
@@ -183,14 +189,14 @@ func (c *Core) proposeTicket(v *service, cmd ticket.Command, reason string) {
 
 // keepToTicket ends a tenure that the ticket allows no longer (T4, T8).
 func (c *Core) keepToTicket(v *service) {
-	if !v.holder.Renews() || c.now < c.ticketDeadline(v) {
-		return
-	}
-	r := c.ticketOf(v)
-	if r.Holds() && v.sites.Rival <= r.Term {
-		c.end(v, "neither the arbiter nor "+r.Other+" has answered within site_timeout", false)
-	} else {
+	switch r := c.ticketOf(v); {
+	case r.Phase == ticket.None || !v.holder.Renews():
+	case !r.Holds() || v.sites.Rival > r.Term:
 		c.end(v, r.Other+" has taken the service over", false)
+	case c.now >= v.sites.Deadline(r):
+		c.end(v, "neither the arbiter nor "+r.Other+" has answered within site_timeout", false)
+	case v.holder.Epoch < ticket.InTerm(v.holder.Epoch, r.Term): // T3
+		c.end(v, "it needs an epoch above those of "+r.Other, false)
 	}
 }
 
@@ -230,7 +236,6 @@ func (c *Core) tendTicket(v *service) {
 		Unlinked:  !c.st.Linked(r.Other),
 		Gates:     c.gates(v),
 		Served:    c.peers[holder].said[v.no].Serving,
-		Shut:      holder == 0,
 	}), "")
 }
 

@@ -108,3 +108,16 @@ func TestFramesHaveRoomForTheEpochsOfLateTerms(t *testing.T) {
 		}
 	}
 }
+
+func TestADeletedServiceDoesNotReviveADeposedSite(t *testing.T) {
+	k := newBench(t, a).share()
+	k.record().Term = 1
+	empty, err := (&cluster.Spec{Profile: "fast"}).Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.apply(&state.Command{SpecApply: &state.SpecApply{Base: 2, Compiled: empty, Remove: []string{"web"}}})
+	if answer, cmd := k.c.Reply("lyon", ticket.Question{Service: "web", Want: ticket.Ack, Holds: true}); cmd != nil || answer.Word.Term != 1 {
+		t.Errorf("term 0 is answered with %+v and %+v", answer, cmd)
+	}
+}

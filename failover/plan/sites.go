@@ -22,7 +22,7 @@ func (v *View) vacate(s *Service) Verdict {
 			out.Ask |= v.Group.Voters()
 		}
 	case holder != nil && s.Lock.Sticky:
-		out.Sentence += fmt.Sprintf("; %s may be going on alone, and has not said that it has stopped", holder.Name)
+		out.Sentence += fmt.Sprintf("; %s may be going on alone: start it, or if it is off for good: hanode member remove %[1]s", holder.Name)
 	case v.Silent(h.Node) || v.Idle(s):
 		out.Move, out.Ask = true, v.Group.Voters().Without(h.Node)
 	}

@@ -135,6 +135,9 @@ func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint6
 		if a.Holds() {
 			return 0, refuse("move it from there: hanode site switchover "+v.name, "%s answers, and has %s", v.Other, v.name)
 		}
+		if v.Phase == ticket.Away && v.Heir == "" && v.Word().After(a.Word) {
+			return 0, v.mustDeclare() // the node that answered knows less than this one
+		}
 		if b.Released = &a.Word; !a.Word.After(v.Word()) {
 			a.Word = v.Word()
 		}

@@ -116,6 +116,8 @@ func (v *view) waits() string {
 	claim := fmt.Sprintf("if %s is off: hanode site claim %s", v.Other, v.name)
 	switch {
 	case v.Phase != ticket.Here:
+	case !v.Allows(v.agent.Self.Node) && v.agent.Site.Lately(v.now):
+		return fmt.Sprintf("%s answers, and has not confirmed that %s is shut there: it may lack its majority, or the node that served last; look at hanode status there", v.Other, v.name)
 	case !v.Allows(v.agent.Self.Node):
 		return fmt.Sprintf("%s may have taken %s over while this site was off, and nobody has said otherwise; %s", v.Other, v.name, claim)
 	case v.now >= v.agent.Deadline(&v.Record):
