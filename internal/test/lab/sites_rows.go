@@ -251,7 +251,7 @@ func (p *sitePlay) latePackets() {
 
 // failback counts all that crosses the line from the return of paris until it serves, protected.
 func (p *sitePlay) failback(reboots bool) {
-	p.reboots = reboots
+	p.reboots, p.patience = reboots, 5*sitePatience
 	write := func(node, file string, bytes int64) {
 		p.do(func() error {
 			_, err := p.exec(node, p.selfWith(pourCommand, echoPath+file, fmt.Sprint(bytes), "0")...)

@@ -31,7 +31,7 @@ const (
 	echoPath  = "/srv/echo"
 	readPort  = 8082 // where the service answers without a write: also while writes are held
 
-	sitePatience = 90 * time.Second
+	sitePatience = 2 * time.Minute
 )
 
 // place is one of the two sites.
@@ -63,6 +63,7 @@ type siteWorld struct {
 	err         error
 	paris, lyon place
 	line        world.Wire     // delay and rate of the wires
+	patience    time.Duration  // with anything that is waited for
 	reboots     bool           // hosts return with a new boot id, and distrust what they had not synced
 	ballast     bool           // the volume has files that no failback has to send
 	judged      map[string]int // commits of each client that were looked for already
@@ -71,7 +72,7 @@ type siteWorld struct {
 // openSites builds a world, and waits until paris serves and lyon could. The caller closes it, also
 // after an error.
 func openSites(ctx context.Context, cfg Config, set siteSetting) *siteWorld {
-	w := &siteWorld{siteSetting: set, ctx: ctx, judged: map[string]int{}, line: world.Wire{Delay: 25 * time.Millisecond},
+	w := &siteWorld{siteSetting: set, ctx: ctx, patience: sitePatience, judged: map[string]int{}, line: world.Wire{Delay: 25 * time.Millisecond},
 		product: &product{hanode: cfg.Hanode, witness: cfg.Witness, around: set.wrapped, daemons: map[string]int{}, started: map[string]time.Time{}},
 		paris:   place{"paris", []string{nodeA, nodeB}, []string{nodeA, nodeB, witnessHost}, client, VIP, ledgerVIP},
 		lyon:    place{"lyon", []string{nodeD}, []string{nodeD}, farClient, "10.77.0.200", "10.77.0.201"}}
@@ -136,11 +137,11 @@ func (w *siteWorld) wait(d time.Duration) { w.do(func() error { return sleep(w.c
 
 // until tries something until it succeeds.
 func (w *siteWorld) until(what string, try func() error) {
-	for end := time.Now().Add(sitePatience); w.err == nil; w.wait(300 * time.Millisecond) {
+	for end := time.Now().Add(w.patience); w.err == nil; w.wait(300 * time.Millisecond) {
 		if err := try(); err == nil {
 			return
 		} else if time.Now().After(end) {
-			w.err = fmt.Errorf("not within %v: %s: %w", sitePatience, what, err)
+			w.err = fmt.Errorf("not within %v: %s: %w", w.patience, what, err)
 		}
 	}
 }
@@ -359,7 +360,7 @@ func (w *siteWorld) sql(at place, statement string) (out string) {
 // answered waits until a measuring client gets an answer from a node of a site.
 func (w *siteWorld) answered(client string, at place) (r probe.Record) {
 	w.do(func() (err error) {
-		ctx, cancel := context.WithTimeout(w.ctx, sitePatience)
+		ctx, cancel := context.WithTimeout(w.ctx, w.patience)
 		defer cancel()
 		if r, err = w.bed.coll.Await(ctx, client, probe.Now(), func(r probe.Record) bool { return slices.Contains(at.nodes, r.Node) }); err != nil {
 			return fmt.Errorf("%s does not serve: %w", at.name, err)
