@@ -233,7 +233,7 @@ func (b volumes) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *dataO
 		if len(here) == 0 {
 			out.Text = append(out.Text, "the backing directories that are missing on "+d.self+" are made anew and filled from the active")
 		} else {
-			if !b.alive(d.active) {
+			if !b.alive(d.active) && b.heldHere("", name) == nil { // a copy that is away asks the other site itself
 				return refused(what, "no active is heard, and this may be the only copy", "wait until hanode status shows where "+name+" is active, and order it again")
 			}
 			out.Text = append(out.Text, "the copy on "+d.self+" is deleted ("+strings.Join(here, ", ")+"), and made anew from the active's")
