@@ -11,8 +11,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/test/daemons"
 	"github.com/hanode/hanode/internal/test/demoapp/postgres"
@@ -115,6 +118,16 @@ func (b *siteBench) check(rows []*siteRow) (err error) {
 		return errors.New(missing + ": install it, or choose --rows without names")
 	case b.released == "" && slices.Contains(rows, quietRow):
 		return errors.New("the row no-sites needs --released DIR: give that, or choose other --rows")
+	}
+	var machine unix.Sysinfo_t
+	if err := unix.Sysinfo(&machine); err != nil {
+		return err
+	}
+	for _, row := range rows { // three copies and their journals lie in memory
+		needs, has := 8*b.mib*int64(cmp.Or(b.worlds, row.stage.worlds)), int64(machine.Totalram)*int64(machine.Unit)>>20
+		if strings.HasPrefix(row.name, "failback") && needs > has*3/4 {
+			return fmt.Errorf("the row %s needs %d of this machine's %d MiB of memory: give --worlds 1, or a smaller --mib", row.name, needs, has)
+		}
 	}
 	b.released, err = filepath.Abs(b.released)
 	return err
