@@ -89,6 +89,12 @@ func (v *Copy) CompareAnew(ctx context.Context) error {
 	if err := v.opened(ctx); err != nil {
 		return fmt.Errorf("there is no volume server here now: %w", err)
 	}
+	if err := v.hostAnswers(ctx); err != nil {
+		return err
+	}
+	if st, _, _ := v.Status(); st.Own.Why != "" { // it would be marked, and never compared
+		return errors.New("this copy does not follow: " + st.Own.Why)
+	}
 	srv, err := v.spare()
 	if err != nil {
 		return err
@@ -190,6 +196,11 @@ func (v *Copy) ours(dir string) error {
 
 // Replace lets backing directories that are missing be made anew, after those that are here were deleted.
 func (v *Copy) Replace(ctx context.Context, here []string) error {
+	if len(here) > 0 {
+		if err := v.hostAnswers(ctx); err != nil {
+			return err
+		}
+	}
 	v.mu.Lock()
 	srv := v.server
 	v.held, v.ending = true, v.ending || srv != nil

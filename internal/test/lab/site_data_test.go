@@ -60,3 +60,23 @@ func TestRegionsBeginEmptyAfterEachMoveBetweenSites(t *testing.T) {
 		gives(nodeA, "1")
 	}
 }
+
+func TestACopyThatIsAwayIsGivenUpOnlyWhileTheActiveAnswers(t *testing.T) {
+	if os.Getenv("HANODE_SITE_TROUBLES") == "" {
+		t.Skip("it takes a minute: set HANODE_SITE_TROUBLES=1")
+	}
+	o := twoOffices(t)
+	o.linksAndShares()
+	orders := []string{"hanode volume replace db/data --node c --yes", "hanode volume resync db/data --node c --yes"}
+	for _, order := range orders {
+		o.types(lyon, order)
+		o.followed()
+	}
+	o.cutsLine(true)
+	for _, order := range orders {
+		if out, exit := o.sh(lyon, order); exit == 0 || !strings.Contains(out, "the only copy") {
+			t.Errorf("%s without the line: status %d: %s", order, exit, out)
+		}
+	}
+	o.tells(lyon, "cat /srv/db/first", 0, "first")
+}
