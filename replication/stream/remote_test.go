@@ -387,3 +387,23 @@ func TestWritersDoNotNoticeACopyAtAnotherSite(t *testing.T) {
 		}
 	}
 }
+
+func TestALineIsCompressedByItsOwnSetting(t *testing.T) {
+	line := &slowLine{}
+	g := withRemote(t, line, 2)
+	a := g.lead(1)
+	eventually(t, "it follows", func() bool { return g.nodes[1].reach().At != 0 })
+	data := strings.Repeat("some text ", 20000)
+	for i, compress := range []bool{true, false} {
+		a.SetCompress(!compress)
+		a.SetLines(map[cluster.MemberNo]Line{2: {Compress: compress}})
+		before := line.moved.Load()
+		if err := g.nodes[0].write(1, replication.FileID(i+1), 0, data); err != nil {
+			t.Fatal(err)
+		}
+		g.sameTrees(1, 2)
+		if n := line.moved.Load() - before; n < int64(len(data)/2) != compress {
+			t.Errorf("compress = %v: %d bytes crossed for %d", compress, n, len(data))
+		}
+	}
+}
