@@ -93,5 +93,7 @@ func (x *pacemaker) await(t *testing.T, p *program) {
 
 func (x *pacemaker) move(t *testing.T, p *program, _, to *Machine) {
 	t.Helper()
-	x.ms[0].Sh("crm_resource --move --resource " + p.name + " --node " + to.Name + " 2>&1; crm_resource --wait --timeout 90; crm_resource --clear --resource " + p.name)
+	x.ms[0].Sh("crm_resource --move --resource " + p.name + " --node " + to.Name + " 2>&1")
+	to.Await(outageLimit, "systemctl is-active "+p.unit) // or the move is taken back before it began
+	x.ms[0].Sh("crm_resource --wait --timeout 90; crm_resource --clear --resource " + p.name)
 }

@@ -34,6 +34,8 @@ type program struct {
 
 	// ask is one request of a client: where there is data it writes n. nil: the service has done it.
 	ask func(d dialer, addr string, n int) error
+	// askEvery is for a program that a busy machine cannot fork as fast as customers ask.
+	askEvery time.Duration
 	// put writes n on the machine of a client, for a program that ask does not write to.
 	put func(client *Machine, addr string, n int) error
 	// kept prints all that was written, a number a line, on the active.
@@ -94,7 +96,7 @@ install -d -o nobody /srv/files
 systemctl restart smbd`,
 		data: []string{"/srv/files", "/var/lib/samba"}, mode: "sync",
 		check: `exec = ["/usr/bin/smbcontrol", "smbd", "ping"]`,
-		ask:   askSMB,
+		ask:   askSMB, askEvery: 400 * time.Millisecond,
 		put: func(client *Machine, addr string, n int) error {
 			_, err := client.Try("timeout", "20", "smbclient", "-N", "//"+addr+"/files", "-c", fmt.Sprintf("put /etc/hostname %d", n))
 			return err

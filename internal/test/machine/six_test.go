@@ -110,6 +110,9 @@ func (o *office) outlives(t *testing.T, name string, ps []*program) {
 			c := o.watch(t, p)
 			o.cluster.move(t, p, from, to)
 			o.report(t, name, "switchover", c)
+			if o.active(t, p) != to {
+				t.Errorf("%s has not moved to %s", p.name, to.Name)
+			}
 		})
 	}
 	for _, p := range ps { // a hung process may have moved it
@@ -208,7 +211,7 @@ func (o *office) watch(t *testing.T, p *program) *customer {
 	}
 	c.wg.Go(func() {
 		places := make(chan struct{}, atOnce)
-		for tick := time.Tick(customerAsks); ; {
+		for tick := time.Tick(max(customerAsks, p.askEvery)); ; {
 			select {
 			case <-c.stop:
 				return
