@@ -377,7 +377,7 @@ func unready(st *api.Status) ssh.Trouble {
 		}
 	}
 	for _, s := range st.Services {
-		if s.State == api.StateStopped || s.Protection == api.Protected {
+		if s.State == api.StateStopped || s.State == api.StateAway || s.Protection == api.Protected {
 			continue
 		}
 		why := s.State
