@@ -53,6 +53,9 @@ func (v *view) explain(ctx context.Context, id string) *api.Decision {
 	if err != nil {
 		return nil
 	}
+	if x.Decision != nil && isSiteMove(x.Decision) {
+		return withStart(x.Decision, v.explain(ctx, startAfter(x.Decision, v.decisions())))
+	}
 	return x.Decision
 }
 

@@ -294,9 +294,18 @@ func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
 	}
 	// Plans of force and of volumes name no state for the cluster to compare.
 	if sent.Has("seen") && number(sent.Get("seen")) != v.feed.lastEvent() {
-		return api.Refusal("nothing was done", "something has happened in "+v.Name+" since this plan was made", "")
+		return v.worldMoved()
 	}
 	return nil
+}
+
+// worldMoved words the refusal of a plan that is overtaken, with the newest event.
+func (v *view) worldMoved() *api.Error {
+	e := api.Refusal("nothing was done", "something has happened in "+v.Name+" since this plan was made", "")
+	if events, _ := v.feed.newest(1, func(*api.Event) bool { return true }); len(events) > 0 {
+		e.Why += ". The newest event: " + events[0].Text
+	}
+	return e
 }
 
 // giveOrder gives it, on the state that the person has seen.
@@ -373,6 +382,8 @@ func (s *Server) order(w http.ResponseWriter, r *http.Request) {
 		p.Lines = append(p.Lines, strings.TrimSpace(ui.Step(st, ui.Options{})))
 	}
 	switch out := one.Outcome; {
+	case one.Failed != nil && one.Failed.Code == api.CodeMoved && strings.HasSuffix(one.Failed.Do, "--plan"):
+		one.Failed = v.worldMoved()
 	case one.Failed != nil:
 		p.End = problems(one.Failed.Problems)
 	case out == nil:

@@ -116,7 +116,7 @@ func draw(d *api.Decision, end float64) *picture {
 	for i, m := range d.TimeLine {
 		p.Rows = append(p.Rows, momentRow{i + 1, fmt.Sprint(m.OffsetMs.D().Milliseconds()), ui.Clean(m.What), strings.Join(m.Who, ", "), ui.Clean(m.Note)})
 	}
-	if d.To != "" && len(d.TimeLine) <= maxMoments && len(s.members) <= maxLanes {
+	if d.To != "" && d.Failed != "restored" && len(d.TimeLine) <= maxMoments && len(s.members) <= maxLanes {
 		p.Sketches = []sketch{s.sketch("wide", 1040, 110), s.sketch("middle", 660, 80), s.sketch("narrow", 300, 0)}
 	}
 	return p
@@ -332,7 +332,11 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 		gap = "no answer"
 		g1 = right
 	}
-	add(&clients, "gap", gap, gap, g0, max(g1, g0+3), barHeight)
+	class := "gap"
+	if !s.measured && isSiteMove(s.d) && s.d.Kind != "site-failover" {
+		class, gap = "starting", s.d.To+" knows the rest"
+	}
+	add(&clients, class, gap, gap, g0, max(g1, g0+3), barHeight)
 	if s.measured {
 		g1 = max(g1, g0+3)
 		ready := max(g1, sc.x(s.ready))

@@ -42,6 +42,11 @@ func (v *view) serviceView(sv *api.Service) serviceView {
 		out.Moved = sv.LastMove.Decision
 	}
 	out.Tone = map[string]string{api.Protected: "good", api.Degraded: "warn", api.Down: "bad"}[sv.Protection]
+	if sv.State == api.StateAway { // how well it is protected, only its site knows
+		away := *sv
+		away.Protection = "at " + sv.Site
+		out.Service, out.Tone = &away, ""
+	}
 	return out
 }
 
@@ -227,6 +232,12 @@ func (s *Server) now(w http.ResponseWriter, r *http.Request) {
 		}
 		if len(all) > 0 {
 			p.Lead = leadOf(st, all[0])
+		}
+		for _, sv := range all {
+			if lost := v.siteOf(sv).lostLead(); lost != nil && st.Cluster.Protection != api.Down {
+				p.Lead, v.Head.Protection = lost, ui.Word{Text: "SITE NOT HEARD", Tone: "bad"}
+				v.Title = v.Head.Protection.Text + " · " + v.Name
+			}
 		}
 		open, acked := s.alarmViews(v)
 		p.Open, p.MoreOpen = open[:min(len(open), fewCards)], max(0, len(open)-fewCards)

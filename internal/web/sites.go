@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -29,6 +30,8 @@ func (f *feed) sites(ctx context.Context) (*api.SiteStatus, error) {
 // siteService is a service with its two sites.
 type siteService struct {
 	api.SiteService
+	Lost    bool // the site that holds it is not heard
+	If      string
 	Fate    ui.Word    // if the site that holds it is lost
 	Sites   [2]siteBox // the holder first
 	Link    ui.Word
@@ -59,7 +62,7 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 			continue
 		}
 		out.Sites[1].Nodes = append(out.Sites[1].Nodes, place{c.Node, c.State, toneOf(c.State)})
-		if c.State == "follows" && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs <= c.MaxLagMs) {
+		if c.State == "follows" && c.Unable == "" && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs <= c.MaxLagMs) {
 			out.Link.Tone = "good"
 		}
 	}
@@ -74,8 +77,16 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	if sv.Active != "" && (heard || out.Sites[0].Here) {
 		out.Sites[0].Nodes = []place{{sv.Active, "active", "good"}}
 	}
-	if out.Fate.Tone = out.Link.Tone; v.Sight.Old {
+	if out.If, out.Lost = "If "+sv.Holder+" is lost", !heard && !out.Sites[0].Here; out.Lost {
+		out.If = sv.Holder + " holds " + sv.Name + " and is not heard. If it is lost"
+	}
+	switch {
+	case v.Sight.Old:
 		out.Fate = ui.Word{Text: "not known here"}
+	case !heard || strings.HasPrefix(sv.IfLost, "DOWN"):
+		out.Fate.Tone = "bad"
+	case strings.HasSuffix(sv.IfLost, "by itself"):
+		out.Fate.Tone = "good"
 	}
 	for _, name := range siteOrders(sv, heard) {
 		out.Buttons = append(out.Buttons, v.button(name, "service", sv.Name))
@@ -111,6 +122,52 @@ func (v *view) siteOf(sv *api.Service) *siteService {
 		}
 	}
 	return nil
+}
+
+// startAfter names the decision that started a service here after it came from its other site.
+func startAfter(move *api.Decision, newestFirst []api.Decision) (id string) {
+	for _, d := range newestFirst {
+		switch {
+		case d.ID == move.ID:
+			return id
+		case d.Service != move.Service:
+		case isSiteMove(&d):
+			id = ""
+		case isMove(&d):
+			id = d.ID
+		}
+	}
+	return ""
+}
+
+// withStart is a move between sites with the moments of the start that ended it. The log has them
+// as two decisions: the first is stamped at its last moment, the second at its grant.
+func withStart(move, start *api.Decision) *api.Decision {
+	if start == nil || move.Failed != "" {
+		return move
+	}
+	whole := *move
+	whole.TimeLine, whole.Related = slices.Clone(move.TimeLine), append(slices.Clone(move.Related), start.ID)
+	var taken api.Millis
+	for _, m := range move.TimeLine {
+		taken = max(taken, m.OffsetMs)
+	}
+	shift := taken + api.Ms(max(0, start.At.Sub(move.At.Time))-time.Duration(tell(start).granted()*float64(time.Millisecond)))
+	for _, m := range start.TimeLine {
+		if !slices.Contains([]string{api.MomentHeard, api.MomentMissed, api.MomentShut, api.MomentPromise, api.MomentQuorum}, m.Kind) { // those are about the previous active here
+			m.OffsetMs = max(taken, m.OffsetMs+shift)
+			whole.TimeLine = append(whole.TimeLine, m)
+		}
+	}
+	return &whole
+}
+
+// lostLead is the headline for a service that no site is known to serve; nil: one is.
+func (s *siteService) lostLead() *lead {
+	if s == nil || !s.Lost {
+		return nil
+	}
+	return &lead{s.If, s.Fate}
 }
 
 type sitesPage struct {

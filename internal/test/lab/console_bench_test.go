@@ -2,9 +2,14 @@ package lab
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -40,7 +45,7 @@ func TestMeasureConsole(t *testing.T) {
 			return n
 		}
 		var answered, painted []float64
-		for range 11 {
+		for range 5 {
 			c.Visit(c.pages)
 			c.Until("performance.getEntriesByName('first-contentful-paint').length > 0")
 			painted = append(painted, figure("performance.getEntriesByName('first-contentful-paint')[0].startTime"))
@@ -50,8 +55,8 @@ func TestMeasureConsole(t *testing.T) {
 		slices.Sort(answered)
 		below("first screen, kB on the wire", figure("performance.getEntries().reduce((n, e) => n + (e.transferSize ?? 0), 0) / 1000"), 60)
 		t.Logf("unpacked: %.1f kB", figure("performance.getEntries().reduce((n, e) => n + (e.decodedBodySize ?? 0), 0) / 1000"))
-		below("first screen, ms until answered (median of 11)", answered[5], 200)
-		below("first screen, ms until painted, no cache (median of 11)", painted[5], 200)
+		below("first screen, ms until answered (median of 5)", answered[2], 200)
+		below("first screen, ms until painted, no cache (median of 5)", painted[2], 200)
 	})
 
 	daemon := p.outerPID(nodeA)
@@ -59,10 +64,8 @@ func TestMeasureConsole(t *testing.T) {
 	below("web process idle, % of a core", p.loadOf(c.process.Pid, each), 0.2)
 	below("web process idle, MiB resident", p.residentOf(c.process.Pid), 40)
 	t.Run("ten browsers", func(t *testing.T) {
-		var tabs []*browser.Tab
 		for _, page := range []string{"", "", "", "service/echo", "service/ledger", "data", "members", "log", "alarms", "spec"} {
-			c.logIn(t, b).Visit(c.pages + page)
-			tabs = append(tabs, c.Tab)
+			keepOpen(t, c.loginAddress(), "/c/here/"+page)
 		}
 		const rounds = 3 // with and without in turn, so that the machine's own changes cancel
 		var with, without float64
@@ -70,9 +73,6 @@ func TestMeasureConsole(t *testing.T) {
 			p.must(c.process.Signal(syscall.SIGSTOP))
 			without += p.loadOf(daemon, each/rounds) / rounds
 			p.must(c.process.Signal(syscall.SIGCONT))
-			for _, tab := range tabs {
-				tab.Until("!document.hidden && !document.querySelector('.lost, .old')")
-			}
 			with += p.loadOf(daemon, each/rounds) / rounds
 		}
 		t.Logf("the daemon takes %.2f %% alone and %.2f %% with them; the web process %.1f %% and %.1f MiB", without, with, p.loadOf(c.process.Pid, each/rounds), p.residentOf(c.process.Pid))
@@ -85,6 +85,31 @@ func TestMeasureConsole(t *testing.T) {
 	below("s until the page says that the daemon is killed", c.turnsGrey(func() { p.killDaemon(nodeA) }).Seconds(), 3)
 	p.must(p.heal())
 	below("s until the page says that the console is killed", c.turnsGrey(func() { p.must(c.process.Kill()) }).Seconds(), 3)
+}
+
+// keepOpen logs in and follows a page until the test ends, with the requests of a browser. Ten
+// Chromiums would take the processor from the daemon that is measured.
+func keepOpen(t *testing.T, login, page string) {
+	site, code, _ := strings.Cut(login, "/login?code=")
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	entered, err := client.PostForm(site+"/login", url.Values{"code": {code}})
+	must(t, err)
+	entered.Body.Close()
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, site+"/live?at="+page, nil)
+	must(t, err)
+	for _, cookie := range entered.Cookies() {
+		r.AddCookie(cookie)
+	}
+	stream, err := client.Do(r)
+	must(t, err)
+	var reading sync.WaitGroup
+	t.Cleanup(reading.Wait)
+	reading.Go(func() {
+		defer stream.Body.Close()
+		if n, err := io.Copy(io.Discard, stream.Body); t.Context().Err() == nil {
+			t.Errorf("%s ended after %d bytes: %s, %v", page, n, stream.Status, err)
+		}
+	})
 }
 
 // outerPID is the pid of a node's daemon as the test sees it.

@@ -54,13 +54,17 @@ func (c *webConsole) logIn(t *testing.T, b *browser.Browser) *webConsole {
 }
 
 func (c *webConsole) logInAgain() *webConsole {
+	c.Visit(c.loginAddress())
+	c.pages = c.JS("location.href")
+	return c
+}
+
+func (c *webConsole) loginAddress() string {
 	c.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		out, err := exec.Command(c.hanode, "web", "login", "--login-socket", filepath.Join(c.dir, "door")).Output()
 		if err == nil {
-			c.Visit(strings.TrimSpace(string(out)))
-			c.pages = c.JS("location.href")
-			return c
+			return strings.TrimSpace(string(out))
 		}
 		if time.Now().After(end) {
 			c.Fatalf("no login: %v; the console says: %s", err, c.audit())

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/browser"
 )
 
@@ -29,7 +30,7 @@ func TestConsoleTour(t *testing.T) {
 	_, err := p.command(p.ctx, nodeA, "pause", serviceName, "--yes")
 	p.must(err)
 	c.Click("#box .main")
-	c.Sees("#box", "it rests on the state")
+	c.Sees("#box", "something has happened")
 	c.orders(c.Click, orderButton("resume"))
 	c.orders(c.Click, orderButton("switchover"))
 	c.Sees("#box .picture", "no answer for")
@@ -143,4 +144,41 @@ func TestConsoleDrawsARehearsal(t *testing.T) {
 	c.Sees("h1", "The spec fails over")
 	c.Sees(".picture", "its lease")
 	c.Review("rehearsal")
+}
+
+// TestConsoleMovesBetweenSites moves a service to lyon and back, takes it over when paris is lost,
+// and claims it after lyon was off too.
+func TestConsoleMovesBetweenSites(t *testing.T) {
+	onlyForShots(t)
+	o := twoOffices(t)
+	o.linksAndShares()
+	c := startConsole(t, o.at(lyon, api.DefaultSocket)).logIn(t, browser.Start(t))
+	c.Visit(c.pages + "sites")
+	c.orders(c.Click, orderButton("site-switchover"))
+	o.servedAt(lyon, "first")
+	o.followed()
+	c.closeDialog()
+	c.Sees(".picture", "served by lyon")
+	c.Sees(".legend", "at paris")
+	c.Review("sites-moved")
+	c.orders(c.Press, orderButton("site-failback"))
+	o.servedAt(nodeA, "first")
+	o.followed()
+
+	o.switchesOff(nodeA, nodeB, witnessHost)
+	c.logInAgain().Sees("h1", "paris holds db and is not heard")
+	c.Review("site-lost-now")
+	c.orders(c.Click, orderButton("site-failover"), "db", "paris is off")
+	t.Log(c.Text("#box .banner"))
+	o.servedAt(lyon, "first")
+	c.Click("#box a[href*='/decision/']")
+	c.Sees("main .moments", "paris declared off")
+	c.Sees("main .picture", "served by lyon")
+	c.Review("site-lost-decision")
+
+	o.switchesOff(lyon)
+	o.switchesOn(lyon)
+	c.logInAgain().Visit(c.pages + "sites")
+	c.orders(c.Click, orderButton("site-claim"), "db", "paris is off")
+	o.servedAt(lyon, "first")
 }
