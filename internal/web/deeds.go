@@ -216,9 +216,6 @@ func onVolume(action string) func(call) (*result, error) {
 		out := &result{Outcome: &api.Outcome{Decision: a.Decision, Next: a.Next}}
 		out.Pieces = pieces(func(w io.Writer, o ui.Options) { ui.Volume(w, a, o) })
 		out.Differs = slices.ContainsFunc(a.Verified, func(v api.VerifiedCopy) bool { return len(v.Differences)+v.More > 0 })
-		if len(out.Pieces) > 0 {
-			out.Text = words(out.Pieces[0].Label, out.Pieces[0].Text)
-		}
 		return out, nil
 	}
 }

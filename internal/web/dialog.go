@@ -75,7 +75,7 @@ func about(form url.Values) string {
 
 // titleOf names an order: "Drain b", "Avoid a node: db on b".
 func titleOf(d deed, form url.Values) string {
-	if what := about(form); strings.Count(d.Verb, " ") > 1 && what != "" && !form.Has("back") {
+	if what := about(form); (strings.Count(d.Verb, " ") > 1 || strings.HasPrefix(d.Shell, "site ")) && what != "" && !form.Has("back") {
 		return d.Verb + ": " + what
 	}
 	return words(d.Verb, about(form))
@@ -231,6 +231,12 @@ func (p *askPage) take(out *result, err error) {
 		if t := piece.Table; t != nil && t.Head[0] == "STEP" {
 			for i, step := range plan.Steps {
 				t.Rows[i][1].Text = ui.Clean(step.Text) // a terminal cuts it short
+			}
+			if !slices.ContainsFunc(plan.Steps, func(s api.Step) bool { return s.TookMs > 0 }) { // no column of dashes
+				t.Head = t.Head[:3]
+				for i := range t.Rows {
+					t.Rows[i] = t.Rows[i][:3]
+				}
 			}
 		}
 		if piece.Label == "At risk:" && !plan.Risk.None() {

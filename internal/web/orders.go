@@ -100,12 +100,12 @@ func (o *orders) find(no int) *running {
 	return nil
 }
 
-// recent are those that run, and the last two if they have just ended, the newest first.
+// recent are those that run, and the last one if it has just ended, the newest first.
 func (o *orders) recent() (out []*running) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i := len(o.all) - 1; i >= 0; i-- {
-		if r := *o.all[i]; !r.Done() || time.Since(r.Ended) < shownFor && len(out) < 2 {
+		if r := *o.all[i]; !r.Done() || time.Since(r.Ended) < shownFor && len(out) == 0 {
 			r.Steps = slices.Clone(r.Steps)
 			out = append(out, &r)
 		}

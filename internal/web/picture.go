@@ -244,7 +244,7 @@ type scale struct {
 	from, till float64 // left out
 }
 
-const shownOfGap = 0.4 // of the width, that a stretch keeps of which most is left out
+const shownOfGap = 0.6 // of the width, that a stretch keeps of which most is left out
 
 func (s *story) scale(x0, x1 float64) scale {
 	at := []float64{0, s.lease}

@@ -44,7 +44,7 @@ func (v *view) serviceView(sv *api.Service) serviceView {
 	out.Tone = map[string]string{api.Protected: "good", api.Degraded: "warn", api.Down: "bad"}[sv.Protection]
 	if sv.State == api.StateAway { // how well it is protected, only its site knows
 		away := *sv
-		away.Protection = "at " + sv.Site
+		away.Protection = ""
 		out.Service, out.Tone = &away, ""
 	}
 	return out

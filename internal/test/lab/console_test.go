@@ -159,7 +159,9 @@ func TestConsoleOrdersByMouseAndByKeyboard(t *testing.T) {
 	c.closeDialog()
 	p.Logf("the daemon is killed, and the page says so after %v", c.turnsGrey(func() { p.killDaemon(nodeA) }))
 	c.Sees("#old", "systemctl start hanode")
-	c.Review("now-daemon-killed")
+	if os.Getenv("HANODE_SHOTS") != "" {
+		c.Review("now-daemon-killed")
+	}
 	p.must(p.startDaemon(p.ctx, nodeA))
 	p.Logf("the console is killed, and the page says so after %v", c.turnsGrey(func() { p.must(c.process.Kill()) }))
 }

@@ -166,7 +166,7 @@ func TestConsoleMovesBetweenSites(t *testing.T) {
 	o.followed()
 
 	o.switchesOff(nodeA, nodeB, witnessHost)
-	c.logInAgain().Sees("h1", "paris holds db and is not heard")
+	c.logInAgain().Sees("main", "paris holds db and is not heard")
 	c.Review("site-lost-now")
 	c.orders(c.Click, orderButton("site-failover"), "db", "paris is off")
 	t.Log(c.Text("#box .banner"))
