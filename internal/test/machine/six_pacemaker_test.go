@@ -70,8 +70,8 @@ func (x *pacemaker) protect(t *testing.T, ps []*program) {
 	}
 	a.Await(time.Minute, "crm_mon -1 | grep -q 'Online: .* a b '")
 	var conf strings.Builder
-	// It sees the load of the host, and would start one unit at a time because of it.
-	conf.WriteString("property load-threshold=100000% node-action-limit=12 stonith-enabled=false no-quorum-policy=stop\nrsc_defaults resource-stickiness=100\n")
+	// On a busy host it starts one unit at a time: compare on a quiet one.
+	conf.WriteString("property stonith-enabled=false no-quorum-policy=stop\nrsc_defaults resource-stickiness=100\n")
 	for _, p := range ps {
 		fmt.Fprintf(&conf, `primitive %[1]s-ip IPaddr2 params ip=%[2]s cidr_netmask=24 op monitor interval=10s timeout=20s
 primitive %[1]s-unit systemd:%[3]s op start interval=0 timeout=100s op stop interval=0 timeout=100s op monitor interval=1s timeout=100s
