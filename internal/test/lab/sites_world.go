@@ -408,7 +408,9 @@ func (w *siteWorld) readyAt(holder place) error {
 			return s.Holder != holder.name || s.LossMs < 0 || s.LossMs.D() > 3*time.Second || w.ticket > 0 && s.Failover != "automatic"
 		}
 		if len(st.Services) != len(w.services()) || slices.ContainsFunc(st.Services, unready) ||
-			slices.ContainsFunc(st.Copies, func(c api.SiteCopy) bool { return c.State != "follows" }) {
+			slices.ContainsFunc(st.Copies, func(c api.SiteCopy) bool { // one operation on its way makes a copy behind
+				return c.State != "follows" && c.State != "behind" || c.AgeMs < 0 || c.AgeMs.D() > 3*time.Second
+			}) {
 			return fmt.Errorf("%s says %+v, %+v", at.name, st.Services, st.Copies)
 		}
 	}
