@@ -1,6 +1,8 @@
 package lab
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -191,7 +193,13 @@ func (p *sitePlay) siteCut() {
 }
 
 func (p *sitePlay) siteFrozen() {
-	p.each(p.paris.hosts, (*world.Host).Freeze)
+	p.each(p.paris.hosts, func(h *world.Host, ctx context.Context) error {
+		// A writer that waits for its frozen volume server never counts as frozen itself.
+		if err := h.Freeze(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+		return nil
+	})
 	p.lyonTakesOver()
 	p.wires(parisCut)
 	p.each(p.paris.hosts, (*world.Host).Thaw)
