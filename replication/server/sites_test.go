@@ -91,6 +91,7 @@ func TestFailbackSendsWhatWasWritten(t *testing.T) {
 			t.Errorf("a tree was walked:\n%s", &n.log)
 		}
 	}
+	within(t, "d has redone its journal", func() bool { return lyon.statusOf(d).Applied == paris.statusOf(b).Pos.Seq })
 	for _, n := range []*crashNode{a, b} {
 		lyon.alike(d, n)
 		sets, err := resync.Sets(n.base + "/back/divergent")
