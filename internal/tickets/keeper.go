@@ -2,7 +2,7 @@
 //
 // It carries the questions of failover/decide to the other site and to the arbiter, answers those of
 // the other site, and turns orders into commands of the log. What is safe is decided in
-// cluster/ticket. A node whose services have one site sends nothing and sets no timer here.
+// cluster/ticket. A node whose services have one site sends nothing, and rests while its log does.
 package tickets
 
 import (
@@ -72,6 +72,12 @@ func (k *Keeper) Run(ctx context.Context) error {
 				k.send(ctx, e)
 			}
 			k.considerTakeovers(ctx, errands)
+		}
+		if len(errands) == 0 && len(k.cfg.Sites.Visits()) == 0 { // a busy log is no reason to look often
+			select {
+			case <-ctx.Done():
+			case <-time.After(ticket.AskEvery):
+			}
 		}
 		select {
 		case <-ctx.Done():
