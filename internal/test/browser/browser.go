@@ -159,7 +159,7 @@ func (b *Browser) call(session, method string, params any) (json.RawMessage, err
 			return nil, fmt.Errorf("%s: %s", method, r.Error.Message)
 		}
 		return r.Result, nil
-	case <-time.After(patience):
+	case <-time.After(3 * patience): // axe-core computes for seconds of a whole processor
 		return nil, fmt.Errorf("%s: no answer", method)
 	}
 }

@@ -63,21 +63,21 @@ func TestMeasureConsole(t *testing.T) {
 	p.wait(6 * time.Second) // the console notices that nobody looks
 	below("web process idle, % of a core", p.loadOf(c.process.Pid, each), 0.2)
 	below("web process idle, MiB resident", p.residentOf(c.process.Pid), 40)
-	t.Run("ten browsers", func(t *testing.T) {
-		for _, page := range []string{"", "", "", "service/echo", "service/ledger", "data", "members", "log", "alarms", "spec"} {
-			keepOpen(t, c.loginAddress(), "/c/here/"+page)
-		}
-		const rounds = 3 // with and without in turn, so that the machine's own changes cancel
-		var with, without float64
-		for range rounds {
-			p.must(c.process.Signal(syscall.SIGSTOP))
-			without += p.loadOf(daemon, each/rounds) / rounds
-			p.must(c.process.Signal(syscall.SIGCONT))
+	const rounds = 3 // with and without in turn, so that the machine's own changes cancel
+	var with, without float64
+	for range rounds {
+		p.must(c.process.Signal(syscall.SIGSTOP))
+		without += p.loadOf(daemon, each/rounds) / rounds
+		p.must(c.process.Signal(syscall.SIGCONT))
+		t.Run("ten browsers", func(t *testing.T) {
+			for _, page := range []string{"", "", "", "service/echo", "service/ledger", "data", "members", "log", "alarms", "spec"} {
+				keepOpen(t, c.loginAddress(), "/c/here/"+page)
+			}
 			with += p.loadOf(daemon, each/rounds) / rounds
-		}
-		t.Logf("the daemon takes %.2f %% alone and %.2f %% with them; the web process %.1f %% and %.1f MiB", without, with, p.loadOf(c.process.Pid, each/rounds), p.residentOf(c.process.Pid))
-		below("daemon with ten browsers, % of a core more", with-without, 0.5)
-	})
+		})
+	}
+	t.Logf("the daemon takes %.2f %% alone and %.2f %% with them; the web process has %.1f MiB then", without, with, p.residentOf(c.process.Pid))
+	below("daemon with ten browsers, % of a core more", with-without, 0.5)
 
 	c.logIn(t, b)
 	below("s until the page says that the daemon hangs", c.turnsGrey(func() { p.must(p.signalDaemon(p.ctx, nodeA, syscall.SIGSTOP)) }).Seconds(), 3)
