@@ -254,7 +254,7 @@ func TestAnOrderIsPlannedGivenWithItsBaseAndFollowed(t *testing.T) {
 	if got := end(); !strings.Contains(got, "db is active on b, epoch 8 (D-1)") || !strings.Contains(got, "VIP answered after 28 ms") || !strings.Contains(got, "epoch 8 granted") {
 		t.Errorf("the end: %s", got)
 	}
-	if got := end(); !strings.Contains(got, "the state has moved") { // the same plan once more
+	if got := end(); !strings.Contains(got, "since this plan was made") { // the same plan once more
 		t.Errorf("on a world that has moved: %s", got)
 	}
 	if len(f.Orders) != 1 {
