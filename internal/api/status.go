@@ -20,7 +20,8 @@ const (
 	ReasonApprovalNeeded = "approval-needed"
 	ReasonPaused         = "paused"
 	ReasonHeld           = "held"
-	ReasonOneVote        = "one-vote" // the votes have not gone from 1 to 3 yet: any loss stops all
+	ReasonSiteSilent     = "site-silent" // it is away, and its site does not say that it holds it
+	ReasonOneVote        = "one-vote"    // the votes have not gone from 1 to 3 yet: any loss stops all
 )
 
 // States of a service.

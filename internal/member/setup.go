@@ -363,11 +363,11 @@ func (m *Member) authorize(ctx context.Context, r link.JoinRequest) error {
 			if have := st.MemberByName(r.Name); err == nil && have != nil && have.ID != r.ID && have.Name != t.Replace {
 				err = fmt.Errorf("a member named %s exists: choose another --name, or make the token with --replace %s", r.Name, r.Name)
 				if r.Role == cluster.RoleGuest {
-					err = fmt.Errorf("a member there is named %s: choose another --name", r.Name)
+					err = fmt.Errorf("both sites have a member named %s: replace one of the two under another name", r.Name)
 				}
 			}
 			if have := st.GuestByName(r.Name); err == nil && have != nil && have.ID != r.ID {
-				err = fmt.Errorf("%s of %s is a guest there: choose another --name, or take it out first: hanode site remove %s", r.Name, have.Site, have.Site)
+				err = fmt.Errorf("%s of %s is linked there under that name: choose another name, or, if that node is gone, run there: hanode site remove %[2]s --guest %[1]s", r.Name, have.Site)
 			}
 		}
 	})

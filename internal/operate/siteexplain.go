@@ -86,3 +86,24 @@ func whyAway(st *state.State, s *state.Service) string {
 	}
 	return fmt.Sprintf("%s. The decision is in the log there: run hanode explain %s on a node at %s", text, s.Name, s.Lock.Ticket.Other)
 }
+
+// doubtAway calls a service that is away degraded unless its site says that it holds it.
+// From here a dead site and a dead line look the same, so it is not called down.
+func (b *desk) doubtAway(st *api.Status, s *api.Service) {
+	if s.State != api.StateAway {
+		return
+	}
+	v := b.cfg.Sites.Visit(s.Site)
+	switch there := v.Told.Block(s.Name); {
+	case time.Since(v.Heard) > silentAfter:
+		s.Note = s.Site + " is not heard: hanode site status"
+	case there == nil || !there.Held:
+		s.Note = s.Site + " has not taken it: hanode site status"
+	default:
+		return
+	}
+	s.Protection, s.ProtectionReasons = api.Degraded, []string{api.ReasonSiteSilent}
+	if worse(s.Protection, st.Cluster.Protection) {
+		st.Cluster.Protection = s.Protection
+	}
+}

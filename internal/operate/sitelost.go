@@ -16,6 +16,9 @@ import (
 // arbiterParty is how a person names the arbiter among the parties that are off.
 const arbiterParty = "arbiter"
 
+// inFlight is how long the last words of a dead site may still arrive.
+const inFlight = 500 * time.Millisecond
+
 // SiteFailover takes services from a site that a person has declared off.
 func (b sites) SiteFailover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	return b.declared(ctx, "failover", r, p, (*declaration).failover)
@@ -76,6 +79,10 @@ func (d *declaration) basis(plan *api.Plan) (tickets.Basis, error) {
 			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
 				"make sure that it is off, then add --i-have-verified-off="+strings.Join(plan.VerifiedOff, ","))
 		}
+	}
+	// A site that is too busy to answer still sends its beats. Those in flight at its end do not count.
+	if len(plan.VerifiedOff) > 0 && d.cfg.Sites.Visit(d.s.peer).Heard.Sub(d.began) > inFlight {
+		return tickets.Basis{}, api.Refusal(d.what+" refused", d.s.peer+" is not off: it was heard after this order was given", "switch its nodes off, and give the order again")
 	}
 	off := len(plan.VerifiedOff) > 0
 	return tickets.Basis{SiteOff: off, ArbiterOff: off && slices.Contains(d.r.VerifiedOff, arbiterParty)}, nil

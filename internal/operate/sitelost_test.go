@@ -95,6 +95,7 @@ func TestAStoppedServiceMovesOnlyToACopyThatHasAll(t *testing.T) {
 	}{
 		{map[string]uint64{"a": 100, "b": 90, "c": 100}, true},
 		{map[string]uint64{"a": 100, "b": 90, "c": 90}, false},
+		{map[string]uint64{"a": 100, "b": 90, "c": 101}, false},
 		{map[string]uint64{"b": 90, "c": 90}, false},
 		{map[string]uint64{"a": 0, "b": 0, "c": 0}, false},
 	} {

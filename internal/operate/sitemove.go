@@ -120,7 +120,7 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 }
 
 func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin+2*m.patience(m.s.Name))
+	ctx, cancel := context.WithTimeout(ctx, 2*catchUpWithin+2*m.patience(m.s.Name))
 	defer cancel()
 	tellStep(m.p, "asking %s to hand %s over", m.s.Holder, m.s.Name)
 	var far farOutcome
@@ -155,6 +155,7 @@ func (b sites) moveFor(ctx context.Context, from site.Caller, q farMove) (farOut
 
 // chooseHeir is the copy at the other site whose node is to serve.
 func (m *siteMove) chooseHeir(ctx context.Context) (*api.SiteCopy, error) {
+	began, within := time.Now(), passesWithin
 	return persist(ctx, m.p, func() (*api.SiteCopy, error) {
 		all := m.survey(ctx)
 		heir, whyNot := all.taker(m.s, false)
@@ -162,13 +163,17 @@ func (m *siteMove) chooseHeir(ctx context.Context) (*api.SiteCopy, error) {
 		case heir != nil:
 			return heir, nil
 		case len(all.nodesAt(m.s.peer)) == 0:
-			return nil, passing{api.Refusal(m.what()+" refused", m.s.peer+" does not answer", "hanode site status"), m.s.peer, passesWithin}
+			return nil, passing{api.Refusal(m.what()+" refused", m.s.peer+" does not answer", "hanode site status"), m.s.peer, within}
 		}
 		err := api.Refusal(m.what()+" refused", fmt.Sprintf("no node at %s can take it: %s", m.s.peer, whyNot), "mend that, or wait until hanode site status shows that a copy follows")
-		if !slices.ContainsFunc(all.spares(m.s), func(k api.SiteCopy) bool { return k.State != "follows" && k.State != "behind" }) {
-			return nil, passing{err, whyNot, passesWithin}
+		switch {
+		case m.r.Plan:
+		case all.catchingUp(m.s):
+			within = min(time.Since(began)+takerWithin, catchUpWithin)
+		case slices.ContainsFunc(all.spares(m.s), func(k api.SiteCopy) bool { return k.State != "follows" && k.State != "behind" }):
+			within = max(within, takerWithin)
 		}
-		return nil, passing{err, whyNot, takerWithin}
+		return nil, passing{err, whyNot, within}
 	})
 }
 
@@ -250,7 +255,11 @@ func (m *siteMove) bringNear(ctx context.Context, heir string) (complete func(co
 		// The wait goes on only while the copy gains.
 		k := survey{m.self: m.ownView(ctx)}.copyOf(m.self, m.s.Name, heir)
 		if k == nil || k.LineRate <= k.WriteRate || ctx.Err() != nil || time.Since(began) > catchUpWithin {
-			return nil, api.Refusal(m.what()+" refused", err.Error(), "give the order again when less is written, or raise max_rate: hanode site status")
+			do := "give the order again when hanode site status shows that the copy follows"
+			if k != nil && k.State == "behind" && k.LineRate < k.WriteRate {
+				do = "give the order again when less is written, or give the copy more of the line (max_rate, compress)"
+			}
+			return nil, api.Refusal(m.what()+" refused", err.Error(), do)
 		}
 		tellStep(m.p, "%v", err)
 	}

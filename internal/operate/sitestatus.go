@@ -316,19 +316,32 @@ func (s survey) outlook(sv *shared) api.SiteService {
 	return out
 }
 
+// catchingUp says that a copy which the active feeds is on its way to be whole.
+func (s survey) catchingUp(sv *shared) bool {
+	return slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool {
+		fed := s.copyOf(sv.Active, sv.Name, k.Node)
+		return fed != nil && fed.State != "away" && (fed.State == "resync" || k.State == "resync")
+	})
+}
+
 // unheld says that each site takes the other one for the holder.
 func (s survey) unheld(sv *shared) bool {
 	there := s.nodesAt(sv.peer)
 	return sv.State == api.SiteAway && len(there) > 0 && !slices.ContainsFunc(there, func(node string) bool { return s.serviceOf(node, sv.Name).State != api.SiteAway })
 }
 
-// hasAll says that a node's copy lacks nothing of any copy in sync. Each of those has to answer.
+// hasAll says that a node's copy equals the newest copy in sync. Each of those has to answer.
 func (s survey) hasAll(sv *shared, node string) bool {
-	there := s.copyOf(node, sv.Name, node)
-	return there != nil && len(sv.inSync) > 0 && !slices.ContainsFunc(sv.inSync, func(name string) bool {
+	var all []cluster.Position
+	for _, name := range sv.inSync {
 		here := s.copyOf(name, sv.Name, name)
-		return here == nil || here.Position.Sequence == 0 || positionOf(here).Compare(positionOf(there)) > 0
-	})
+		if here == nil || here.Position.Sequence == 0 {
+			return false
+		}
+		all = append(all, positionOf(here))
+	}
+	there := s.copyOf(node, sv.Name, node)
+	return there != nil && len(all) > 0 && positionOf(there) == slices.MaxFunc(all, cluster.Position.Compare)
 }
 
 func (s survey) nextFor(sv *shared) string {
@@ -349,11 +362,13 @@ func (s survey) nextFor(sv *shared) string {
 func (s survey) taker(sv *shared, newest bool) (heir *api.SiteCopy, whyNot string) {
 	var whys []string
 	for _, k := range s.spares(sv) {
-		switch {
+		switch fed := s.copyOf(sv.Active, sv.Name, k.Node); {
 		case k.Unable != "":
 			whys = append(whys, k.Node+": "+k.Unable)
 		case !newest && sv.Active != "" && k.State == "away":
 			whys = append(whys, k.Node+": "+cmp.Or(k.Why, "its copy does not follow"))
+		case !newest && fed != nil && (fed.State == "away" || fed.State == "resync"):
+			whys = append(whys, k.Node+": "+cmp.Or(fed.Why, "its copy is still catching up"))
 		case heir == nil || newest && positionOf(&k).Compare(positionOf(heir)) > 0:
 			heir = &k
 		}

@@ -40,6 +40,7 @@ func (b *desk) Status(ctx context.Context, q api.StatusQuery) (*api.Status, erro
 	b.health(st)
 	for i := range st.Services {
 		b.ofThisNode(&st.Services[i])
+		b.doubtAway(st, &st.Services[i])
 	}
 	b.alarms(st)
 	if !q.Local {

@@ -31,6 +31,8 @@ func NextFor(s *api.Status) []string {
 
 func nextForService(v *api.Service) string {
 	switch {
+	case v.State == api.StateAway && v.Protection != api.Protected:
+		return "hanode site status"
 	case v.State == api.StateHeld || v.State == api.StateFailed:
 		return "hanode explain " + v.Name
 	case v.State == api.StateStopped:

@@ -394,6 +394,8 @@ func reasonText(r string, v *api.Service) string {
 			return "held: it has moved as often as it may; hanode service clear " + v.Name + " counts anew"
 		}
 		return "held: it moved too often, and stays until hanode service clear " + v.Name
+	case api.ReasonSiteSilent:
+		return "site-silent: it may be down at " + v.Site
 	case api.ReasonOneVote:
 		return "one-vote: the loss of any member stops all, until a second node and a witness have joined"
 	}

@@ -85,7 +85,7 @@ func (r *reader) rest() string {
 func (r *reader) compares(host string, s step, out string) {
 	r.Helper()
 	missing := likeShown(s.shown, out)
-	for end := time.Now().Add(20 * time.Second); missing != "" && strings.HasPrefix(s.line, "hanode status") && time.Now().Before(end); missing = likeShown(s.shown, out) {
+	for end := time.Now().Add(20 * time.Second); missing != "" && (strings.HasPrefix(s.line, "hanode status") || s.line == "hanode site status") && time.Now().Before(end); missing = likeShown(s.shown, out) {
 		must(r.T, sleep(r.ctx, 200*time.Millisecond))
 		out, _ = r.sh(host, s.line)
 	}

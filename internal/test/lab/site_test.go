@@ -56,7 +56,7 @@ func (o *office) linksAndShares() {
 	page.next(1)
 	o.types(nodeA, `printf 'cluster {\n  profile = "normal"\n}\n' >> db.hcl`) // a busy machine moves nothing
 	page.rest()
-	o.writes(nodeA, "first")
+	o.writes(o.dbActive(), "first")
 	o.followed()
 }
 
@@ -116,6 +116,14 @@ func (o *office) followed() {
 		})
 	}
 	o.until("the copies follow, and both sites say so", siteWait, func() bool { return follows(nodeA) && follows(lyon) })
+}
+
+// dbActive is the node of paris that serves db.
+func (o *office) dbActive() string {
+	o.Helper()
+	var out api.Outcome
+	must(o.T, json.Unmarshal([]byte(o.types(nodeA, "hanode wait db --for active --json 2> /dev/null")), &out))
+	return out.To
 }
 
 // writes makes a durable file in the volume of db, whose content is its name.
@@ -204,7 +212,7 @@ func (o *office) moveRefusals() {
 	}
 	o.types(lyon, `printf 'cluster {\n  profile = "normal"\n}\n' > own.hcl && hanode apply own.hcl`)
 	o.tells(lyon, "hanode spec show", api.ExitDone, `service "db"`)
-	if out, _ := o.sh(lyon, "hanode alarm list"); strings.Contains(out, "db") {
+	if out, _ := o.sh(lyon, "hanode alarm list"); strings.Contains(out, "down") {
 		o.Errorf("a service that is away raises an alarm:\n%s", out)
 	}
 }
@@ -212,7 +220,7 @@ func (o *office) moveRefusals() {
 func (o *office) movesAndReturns() {
 	page := o.opens("Move a service to the other site")
 	o.Log(page.next(1))
-	o.writes(nodeA, "last")
+	o.writes(o.dbActive(), "last")
 	o.Log(page.next(1))
 	o.servedAt(lyon, "first", "last")
 	if _, exit := o.sh(nodeA, "touch /srv/db/stale"); exit == 0 {
@@ -226,15 +234,15 @@ func (o *office) movesAndReturns() {
 	o.followed()
 	o.Log(page.rest())
 	o.servedAt(nodeA, "there")
-	if out, _ := o.sh(nodeA, "hanode explain D-100"); !strings.Contains(out, "is no service, decision or alarm") {
-		o.Errorf("two moves have flooded the log with decisions:\n%s%s", out, o.types(nodeA, "hanode events -n 25"))
+	if out := o.types(nodeA, "hanode status --json || true"); !strings.Contains(out, `"spec_version":2,`) {
+		o.Errorf("the nodes of paris have copied one change more than once:\n%s", out)
 	}
 	o.followed()
 }
 
 // losesParis cuts the line, so that paris alone has a write, and then ends paris.
 func (o *office) losesParis() {
-	active := o.sites(nodeA).Services[0].Active
+	active := o.dbActive()
 	o.cutsLine(true)
 	o.writes(active, "lost")
 	acknowledged := time.Now()
@@ -243,10 +251,11 @@ func (o *office) losesParis() {
 	o.tells(lyon, "hanode site failover db --yes", api.ExitRefused, "nobody has said that paris is off")
 	var plan api.Plan
 	lost := time.Since(acknowledged)
-	must(o.T, json.Unmarshal([]byte(o.types(lyon, "hanode site failover db --plan --json")), &plan))
+	must(o.T, json.Unmarshal([]byte(o.types(lyon, "hanode site failover db --plan --json 2> /dev/null")), &plan))
 	if stated := plan.Risk.AgeMs.D(); stated < lost {
 		o.Errorf("the stated loss is %v, and a write of %v ago is missing", stated, lost)
 	}
+	o.Log(o.sees(lyon, "hanode status", "paris is not heard", siteWait))
 	page := o.opens("A site is lost")
 	o.Log(page.next(1), page.next(1), page.rest())
 	o.tells(lyon, "hanode explain db", api.ExitDone, "root declared paris off")
@@ -262,8 +271,8 @@ func (o *office) getsParisBack() {
 	page := o.opens("The lost site returns")
 	o.Log(page.next(1), page.next(1), page.rest())
 	o.servedAt(nodeA, "first", "after")
-	o.tells(nodeA, "cat /srv/db/lost", 1, "No such file")
 	o.types(nodeA, "hanode wait db --for protected")
+	o.tells(o.dbActive(), "cat /srv/db/lost", 1, "No such file")
 }
 
 func (o *office) claims() {

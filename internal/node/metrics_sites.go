@@ -1,0 +1,24 @@
+package node
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+var (
+	siteHolds = prometheus.NewDesc("hanode_site_holds", "1 if this site holds a service that has two sites.", []string{"service"}, nil)
+	siteAge   = prometheus.NewDesc("hanode_site_copy_age_seconds", "This node's copy of a service that is away has every write that is older.", []string{"service"}, nil)
+)
+
+func (n *Node) siteFigures(f figures, v *api.Service) {
+	if v.Site == "" {
+		return
+	}
+	f.gauge(siteHolds, yes(v.State != api.StateAway), v.Name)
+	if s := n.byName(v.Name); v.State == api.StateAway && s != nil && s.vol != nil {
+		if st, since, why := s.vol.Status(); why == "" && st.Own.Remote && st.Own.AgeMs >= 0 {
+			f.gauge(siteAge, float64(st.Own.AgeMs)/1000+since.Seconds(), v.Name)
+		}
+	}
+}
