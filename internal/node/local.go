@@ -143,7 +143,7 @@ func (n *Node) Applied(index uint64, cmd *state.Command, o state.Outcome) {
 		n.moves.Applied(n.m.StateNow(), o.Decision)
 	}
 	n.news.applied(index)
-	if n.sites != nil {
+	if n.sites != nil && n.m.StateNow().LastGuest > 0 { // a cluster that was never linked wakes nobody
 		n.sites.Applied(index)
 	}
 	if cmd.Grant != nil {

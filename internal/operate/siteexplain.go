@@ -93,6 +93,7 @@ func (b *desk) doubtAway(st *api.Status, s *api.Service) {
 	if s.State != api.StateAway {
 		return
 	}
+	s.Checks = nil // they run where it is served
 	v := b.cfg.Sites.Visit(s.Site)
 	switch there := v.Told.Block(s.Name); {
 	case time.Since(v.Heard) > silentAfter:

@@ -160,6 +160,8 @@ func (m *siteMove) chooseHeir(ctx context.Context) (*api.SiteCopy, error) {
 		all := m.survey(ctx)
 		heir, whyNot := all.taker(m.s, false)
 		switch {
+		case heir != nil && heir.Node != m.s.spareNodes[0] && all[m.s.spareNodes[0]] != nil && time.Since(began) < passesWithin/2:
+			return nil, passing{errors.New(whyNot), "the preferred node " + m.s.spareNodes[0], catchUpWithin}
 		case heir != nil:
 			return heir, nil
 		case len(all.nodesAt(m.s.peer)) == 0:
@@ -272,10 +274,14 @@ func (m *siteMove) bringNear(ctx context.Context, heir string) (complete func(co
 
 // sameAsInSync checks the heir's copy of a service that nobody served, and so nobody drained.
 func (m *siteMove) sameAsInSync(ctx context.Context, heir string) error {
-	if now := sharedNamed(m.sharedNow(), m.s.Name); now == nil || !m.survey(ctx).hasAll(now, heir) {
-		return fmt.Errorf("the copy on %s may lack the last writes, and gets them only while the service runs (hanode service start %s)", heir, m.s.Name)
-	}
-	return nil
+	_, err := persist(ctx, m.p, func() (any, error) {
+		if now := sharedNamed(m.sharedNow(), m.s.Name); now != nil && m.survey(ctx).hasAll(now, heir) {
+			return nil, nil
+		}
+		err := fmt.Errorf("the copy on %s may lack the last writes, and gets them only while the service runs (hanode service start %s)", heir, m.s.Name)
+		return nil, passing{err, "the volume server, which starts again after a stop", passesWithin}
+	})
+	return err
 }
 
 // released is what the heir needs to take a service.

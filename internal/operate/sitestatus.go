@@ -116,7 +116,7 @@ func (b sites) ownView(ctx context.Context) *api.SiteStatus {
 	for _, s := range b.sharedNow() {
 		out.Services = append(out.Services, s.SiteService)
 		if slices.Contains(s.spec.Nodes, b.self) {
-			out.Copies = append(append(out.Copies, b.ownCopy(ctx, &s, out.Site)), b.fedCopies(&s, guests)...)
+			out.Copies = append(append(out.Copies, b.ownCopy(ctx, &s, out.Site)), b.fedCopies(ctx, &s, guests)...)
 		}
 	}
 	return out
@@ -165,10 +165,10 @@ func (b sites) ownCopy(ctx context.Context, s *shared, own string) api.SiteCopy 
 	out.Position = api.Position{Epoch: uint64(st.Pos.Epoch), Generation: uint64(st.Pos.Gen), Sequence: st.Pos.Seq}
 	out.LagOps, out.LagBytes, out.Why = st.LacksOps, st.LacksBytes, st.Unreached
 	out.Unable = cmp.Or(s.barred, run.WhyUnready(), st.WhyNot)
-	out.State = copyState(st.WhyNot != "", st.Following, st.LacksOps)
 	if st.AgeKnown {
 		out.AgeMs = api.Ms(st.Age)
 	}
+	out.State = copyState(st.WhyNot != "", st.Following, st.LacksOps, out.AgeMs)
 	for _, a := range st.Aside {
 		out.SetAside = append(out.SetAside, api.SiteAside{Service: s.Name, Site: own, Node: b.self, Set: a.Set, Epoch: uint64(a.To.Epoch),
 			Operations: a.Operations + int64(a.Lost), Bytes: a.Bytes, SpanMs: api.Ms(time.Duration(a.SpanMs) * time.Millisecond)})
@@ -177,17 +177,18 @@ func (b sites) ownCopy(ctx context.Context, s *shared, own string) api.SiteCopy 
 }
 
 // fedCopies are the other site's copies as this node sees them, if it is the active.
-func (b sites) fedCopies(s *shared, guests []state.Guest) (copies []api.SiteCopy) {
+func (b sites) fedCopies(ctx context.Context, s *shared, guests []state.Guest) (copies []api.SiteCopy) {
 	run := b.cfg.Services.Service(s.Name)
 	if run == nil || run.Copies() == nil || !run.IsActive() {
 		return nil
 	}
+	run.Copies().Refresh(ctx)
 	st, _, _ := run.Copies().Status()
 	for _, r := range st.Remotes {
 		if i := slices.IndexFunc(guests, func(g state.Guest) bool { return g.No == r.Member }); i >= 0 {
 			k := s.copyOn(s.peer, guests[i].Name)
 			k.AgeMs, k.LagBytes, k.LagOps = api.Ms(time.Duration(r.AgeMs)*time.Millisecond), r.LagBytes, r.LagOps
-			k.State, k.Why = copyState(r.Resync != nil || r.State == "resync", r.Connected, r.LagOps), r.Why
+			k.State, k.Why = copyState(r.Resync != nil || r.State == "resync", r.Connected, r.LagOps, k.AgeMs), r.Why
 			k.WriteRate, k.LineRate = r.WriteRate, r.LineRate
 			if r.LagMs > nearEnough.Milliseconds() {
 				k.Why = strings.TrimPrefix(k.Why+server.SlowLine(&r), "; ")
@@ -198,13 +199,13 @@ func (b sites) fedCopies(s *shared, guests []state.Guest) (copies []api.SiteCopy
 	return copies
 }
 
-func copyState(partial, connected bool, lacks int64) string {
+func copyState(partial, connected bool, lacks int64, age api.Millis) string {
 	switch {
 	case partial:
 		return "resync"
 	case !connected:
 		return "away"
-	case lacks > 0:
+	case lacks > 0 && (age < 0 || age.D() > 2*time.Second): // some operations are always in flight
 		return "behind"
 	}
 	return "follows"

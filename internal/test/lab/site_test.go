@@ -247,7 +247,6 @@ func (o *office) losesParis() {
 	o.writes(active, "lost")
 	acknowledged := time.Now()
 	o.switchesOff(nodeA, nodeB, witnessHost)
-	o.cutsLine(false)
 	o.tells(lyon, "hanode site failover db --yes", api.ExitRefused, "nobody has said that paris is off")
 	var plan api.Plan
 	lost := time.Since(acknowledged)
@@ -264,6 +263,7 @@ func (o *office) losesParis() {
 }
 
 func (o *office) getsParisBack() {
+	o.cutsLine(false) // not earlier: the wire drops a frame at its far end
 	o.switchesOn(witnessHost, nodeA, nodeB)
 	o.until("lyon lists what paris has set aside", siteWait, func() bool { return len(o.sites(lyon).SetAside) > 0 })
 	o.followed()
