@@ -129,6 +129,13 @@ test-machines: bin/$(RELEASE)/hanode
 test-examples:
 	HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/test/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
 
+# Two sites in rare troubles, with the real programs (as root); and DAYS of them in the simulator
+.PHONY: test-sites sim-sites
+test-sites:
+	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/test/lab -run 'Site|IsGivenUpOnly' -count=1 -timeout 1h -v
+sim-sites:
+	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/test/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
+
 # Six programs through their units under four faults, beside Pacemaker (needs what test-machines needs)
 CLUSTERS ?= hanode,pacemaker
 bench-units:
