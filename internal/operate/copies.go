@@ -261,7 +261,7 @@ func (b *desk) askOthers(ctx context.Context, st *api.Status) map[string]*api.St
 			names = append(names, m.Name)
 		}
 	}
-	return askNodes(ctx, b, askCopies, names, knows)
+	return askNodesBy(ctx, b.warmPeer, askCopies, names, knows)
 }
 
 // StatusOf is what another node knows by itself; nil: it does not answer in time.

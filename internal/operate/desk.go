@@ -25,6 +25,8 @@ type desk struct {
 	log  *slog.Logger
 	self string // this node's name
 
+	warm warmClients
+
 	handing sync.Map // the names of the services that this node is moving to another site
 }
 

@@ -104,6 +104,14 @@ func (b *desk) peer(name string) (*api.Client, error) {
 
 // askNodes puts a question to nodes, all at the same time, and returns the answers by their names. That of one that does not answer in time is missing.
 func askNodes[T any](ctx context.Context, b *desk, within time.Duration, names []string, ask func(context.Context, *api.Client) (T, error)) map[string]T {
+	return askNodesBy(ctx, func(name string) (*api.Client, func(bool), error) {
+		c, err := b.peer(name)
+		return c, func(bool) { c.Close() }, err
+	}, within, names, ask)
+}
+
+// askNodesBy is askNodes with the caller's way to a node. done is called after the question.
+func askNodesBy[T any](ctx context.Context, reach func(name string) (c *api.Client, done func(answered bool), err error), within time.Duration, names []string, ask func(context.Context, *api.Client) (T, error)) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	out := map[string]T{}
@@ -111,12 +119,12 @@ func askNodes[T any](ctx context.Context, b *desk, within time.Duration, names [
 	var all sync.WaitGroup
 	for _, name := range names {
 		all.Go(func() {
-			c, err := b.peer(name)
+			c, done, err := reach(name)
 			if err != nil {
 				return
 			}
-			defer c.Close()
-			if answer, err := ask(ctx, c); err == nil {
+			answer, err := ask(ctx, c)
+			if done(err == nil); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				out[name] = answer

@@ -90,7 +90,7 @@ func (b upkeep) Checks(ctx context.Context) ([]api.CheckLine, error) {
 	}
 	add(own)
 	names := b.otherNames()
-	others := askNodes(ctx, b.desk, askTime, names, knows)
+	others := askNodesBy(ctx, b.warmPeer, askTime, names, knows)
 	for _, name := range names {
 		if st := others[name]; st != nil {
 			add(st)
