@@ -131,6 +131,7 @@ func TestEveryCommandOfTheDocumentsExists(t *testing.T) {
 			}
 			root.SetOut(io.Discard)
 			root.SetErr(io.Discard)
+			root.PersistentFlags().Bool("json", false, "") // cli.Execute gives it to every command
 			if err := parseAsTyped(root, line, typed); err != nil {
 				t.Errorf("%s: %q: %v", file, line, err)
 			}

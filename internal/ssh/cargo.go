@@ -34,7 +34,7 @@ func Read(ctx context.Context, file string) (*Manifest, error) {
 		return nil, err
 	}
 	m := &Manifest{Cargo: Cargo{File: file, Kind: "program"}, Size: s.Size()}
-	ask := []string{}
+	var ask []string
 	switch filepath.Ext(file) {
 	case ".deb":
 		m.Kind, ask = "dpkg", []string{"dpkg-deb", "-W", "--showformat=${Package} ${Architecture} ${Version}", file}
