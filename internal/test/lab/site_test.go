@@ -255,6 +255,7 @@ func (o *office) losesParis() {
 		o.Errorf("the stated loss is %v, and a write of %v ago is missing", stated, lost)
 	}
 	o.Log(o.sees(lyon, "hanode status", "paris is not heard", siteWait))
+	o.sees(lyon, "hanode status", api.ReasonSiteSilent, siteWait)
 	page := o.opens("A site is lost")
 	o.Log(page.next(1), page.next(1), page.rest())
 	o.tells(lyon, "hanode explain db", api.ExitDone, "root declared paris off")

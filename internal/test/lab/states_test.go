@@ -243,7 +243,8 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 		known[s] = true
 	}
 	for _, w := range rows {
-		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" {
+		// The way out of site-silent takes two sites: TestThePageAboutTwoSites goes it.
+		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && w.state != "reason site-silent" {
 			t.Errorf("the table has %q, and nobody has tried the way out", w.state)
 		}
 		known[w.state] = true
