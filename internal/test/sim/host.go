@@ -248,7 +248,15 @@ func (h *host) call(f func()) {
 	}
 }
 
-func (h *host) post(ev decide.Event) { h.call(func() { h.step(ev) }) }
+// post gives the core an event of a volume. The actions that a pause has interrupted come first, as
+// on the daemon's loop.
+func (h *host) post(ev decide.Event) {
+	if step := func() { h.step(ev) }; h.late {
+		h.deferred = append(h.deferred, step)
+	} else {
+		h.call(step)
+	}
+}
 
 func (h *host) tick() {
 	h.step(decide.Tick{})

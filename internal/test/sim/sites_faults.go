@@ -94,6 +94,9 @@ func (p *pair) hush(h *host) {
 // spoil cuts or delays the lines between two sets of their ends, in one direction or in both.
 func (p *pair) spoil(a, b func(end int) bool, d time.Duration) {
 	x := p.third
+	if x.healed {
+		return
+	}
 	late, way := x.chance(4), x.rng.IntN(6)
 	for i := range parties {
 		for j := range parties {

@@ -63,6 +63,17 @@ func TestTwoSitesNeverServeAtOnce(t *testing.T) {
 	}
 }
 
+func TestRareSeedsOfTwoSites(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		2907: "a daemon is paused between new facts and a new deadline, until its ticket is over",
+		6387: "a line is about to die when everything heals",
+	} {
+		if r := RunSites(Options{Seed: seed}); r.Err != nil {
+			t.Errorf("seed %d, %s: %v", seed, what, r.Err)
+		}
+	}
+}
+
 func TestThePlantedBugsOfTheTicketAreCaught(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	for _, plant := range SitePlants() {
