@@ -34,6 +34,9 @@ type World struct {
 	Raise  func(k *alarm.Kind, object string, words ...any)
 	Clear  func(k *alarm.Kind, object string)
 	Sites  Sites // nil: this node knows no other site
+
+	// IsStopped says whether an operator has stopped a service.
+	IsStopped func(cluster.ServiceNo) bool
 }
 
 // Member is this node's part in the cluster: a *member.Member.

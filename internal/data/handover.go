@@ -28,8 +28,9 @@ func (s *farSide) voidHandOver() {
 }
 
 const (
-	handOverWait = 10 * time.Second // writers are held meanwhile
-	nearEvery    = 20 * time.Millisecond
+	handOverWait   = 10 * time.Second // writers are held meanwhile
+	lastWritesWait = 2 * time.Second  // a stop takes so much longer at most
+	nearEvery      = 20 * time.Millisecond
 )
 
 // guestNo is the member number of a node of the other site; 0: it has no copy.
@@ -93,12 +94,32 @@ func (v *Copy) HandTo(guest string) (done func() (cluster.Position, error)) {
 	}
 }
 
+// sendLastWrites lets the other site's copies catch up with a service that is being stopped. No
+// active will feed them afterwards. A move within the site never waits for this.
+func (v *Copy) sendLastWrites(ctx context.Context, srv *server.Server) {
+	if len(v.Spec().Remotes) == 0 || !v.IsStopped(v.No) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastWritesWait)
+	defer cancel()
+	st, err := srv.Status(ctx)
+	if err != nil {
+		return
+	}
+	for _, far := range st.Remotes {
+		if far.Connected { // a copy that stays behind shows in site status, and takes no planned move
+			_, _ = srv.Order(ctx, server.Order{What: server.OrderHandTo, Args: fmt.Appendf(nil, "%d", far.Member)})
+		}
+	}
+}
+
 // finishHandOver waits for the guest that HandTo has named, if any. The server is drained.
 func (v *Copy) finishHandOver(ctx context.Context, srv *server.Server) {
 	v.mu.Lock()
 	h := v.far.handOver
 	v.mu.Unlock()
 	if h == nil {
+		v.sendLastWrites(ctx, srv)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverWait)

@@ -87,7 +87,7 @@ func (n *Node) world() service.World {
 
 // data is what the copies on this node need of it.
 func (n *Node) data() *data.World {
-	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites}
+	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites, IsStopped: n.isStopped}
 }
 
 // isStopped says whether a service is stopped by order of an operator.
