@@ -15,11 +15,11 @@ func TestTheSiteThatRunsKeepsTheServiceAfterTwoDeclarations(t *testing.T) {
 	o.switchesOff(lyon, nodeA, nodeB, witnessHost)
 
 	o.switchesOn(nodeA, nodeB, witnessHost)
-	o.sees(nodeA, "hanode site claim db --i-have-verified-off=lyon && echo claimed-$?", "claimed-0", siteWait)
+	o.sees(nodeA, "hanode site claim db --yes --i-have-verified-off=lyon && echo claimed-$?", "claimed-0", siteWait)
 	o.switchesOff(nodeA, nodeB, witnessHost)
 
 	o.switchesOn(lyon)
-	o.sees(lyon, "hanode site failover db --i-have-verified-off=paris && echo taken-$?", "taken-0", siteWait)
+	o.sees(lyon, "hanode site failover db --yes --i-have-verified-off=paris && echo taken-$?", "taken-0", siteWait)
 	o.writes(lyon, "theirs")
 
 	o.switchesOn(nodeA, nodeB, witnessHost)
