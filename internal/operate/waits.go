@@ -161,6 +161,14 @@ func (b *desk) obstacles(ctx context.Context, last string) string {
 	return last
 }
 
+// surelyLacks says that the spec has no such service. A daemon that has just been started is still
+// reading its log, and the service may come between two looks.
+func (b *desk) surelyLacks(service string) bool {
+	return member.Ask(b.m, func(c *decide.Core) bool {
+		return c.Joined() && c.State().Spec.N > 0 && c.State().ServiceByName(service) == nil
+	})
+}
+
 // Wait returns when the service has reached the state.
 func (b services) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) (*api.Outcome, error) {
 	if r.For != api.WaitActive && r.For != api.WaitInSync && r.For != api.WaitProtected {
@@ -169,10 +177,13 @@ func (b services) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) (
 	var sv api.Service
 	last, err := b.watch(ctx, p, func(st *api.Status) (done bool, now string, err error) {
 		sv = api.Service{}
-		if s := st.Service(r.Service); s != nil {
+		switch s := st.Service(r.Service); {
+		case s != nil:
 			sv = *s
-		} else if ctx.Err() == nil && member.Ask(b.m, func(c *decide.Core) bool { return c.State().Spec.N > 0 }) {
+		case ctx.Err() == nil && b.surelyLacks(r.Service):
 			return false, "", noService(r.Service)
+		default:
+			return false, r.Service + " is not known on this node yet", nil
 		}
 		now = fmt.Sprintf("%s is %s, %s", r.Service, sv.State, sv.Protection)
 		if len(sv.ProtectionReasons) > 0 {
