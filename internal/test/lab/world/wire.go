@@ -26,7 +26,12 @@ type Wire struct {
 }
 
 // Join lays a wire, or changes the one that is there.
-func (w *World) Join(ctx context.Context, x Wire) error { return w.sw.call(ctx, "wire", x, nil) }
+func (w *World) Join(ctx context.Context, x Wire) error {
+	// The switch carries each frame of a wire itself. With less weight than the hosts it falls
+	// behind them on a busy machine, and the wire becomes many times longer.
+	w.favour(w.swProc.Process.Pid, true)
+	return w.sw.call(ctx, "wire", x, nil)
+}
 
 // Carried is how many bytes were put on a wire, both ways together, with all headers.
 func (w *World) Carried(ctx context.Context, a, b int) (bytes int64, err error) {
