@@ -87,7 +87,8 @@ systemctl restart named`,
 		data: []string{"/var/lib/bind"}, mode: "sync",
 		check: `dns = "example.org@127.0.0.1"`,
 		ask:   askDNS,
-		kept:  `rndc sync example.org; sed -n 's/^n\([0-9]*\)[[:space:]].*/\1/p' /var/lib/bind/example.org`,
+		// The zone is its file and its journal. rndc sync answers before it has written the file.
+		kept: `named-checkzone -q -i none -j -D -o - example.org /var/lib/bind/example.org | sed -n 's/^n\([0-9]*\)\..*/\1/p'`,
 	},
 	{
 		name: "samba", pkg: "samba", unit: "smbd.service", enabled: "smbd nmbd", addr: "10.77.0.56",
