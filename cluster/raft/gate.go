@@ -2,8 +2,10 @@ package raft
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
@@ -75,6 +77,40 @@ func (g *gate) enter(c net.Conn, extra time.Duration) (net.Conn, error) {
 	return gc, nil
 }
 
+// calledConn is a connection on which calls arrive. hashicorp/raft reads a call, writes the answer, and only then reads again.
+type calledConn struct {
+	net.Conn
+	turn atomic.Uint64 // odd while it waits for a call; it grows with each change
+}
+
+func (c *calledConn) Read(b []byte) (int, error) {
+	c.turn.Add(1)
+	defer c.turn.Add(1)
+	return c.Conn.Read(b)
+}
+
+// finishAnswers returns when the calls that have arrived by now are answered, or after d.
+func (g *gate) finishAnswers(d time.Duration) {
+	answering := map[*gateConn]uint64{}
+	g.mu.Lock()
+	for c := range g.conns {
+		if called, ok := c.Conn.(*calledConn); ok {
+			if turn := called.turn.Load(); turn%2 == 0 {
+				answering[c] = turn
+			}
+		}
+	}
+	g.mu.Unlock()
+	for end := time.Now().Add(d); len(answering) > 0 && time.Now().Before(end); time.Sleep(time.Millisecond) {
+		g.mu.Lock()
+		maps.DeleteFunc(answering, func(c *gateConn, turn uint64) bool {
+			_, open := g.conns[c]
+			return !open || c.Conn.(*calledConn).turn.Load() != turn
+		})
+		g.mu.Unlock()
+	}
+}
+
 // offer hands an accepted connection to the instance, or closes it when there is none.
 func (g *gate) offer(c net.Conn) {
 	select {
@@ -87,7 +123,7 @@ func (g *gate) offer(c net.Conn) {
 func (g *gate) Accept() (net.Conn, error) {
 	select {
 	case c := <-g.in:
-		return g.enter(c, 0)
+		return g.enter(&calledConn{Conn: c}, 0)
 	case <-g.closed:
 		return nil, net.ErrClosed
 	}

@@ -145,6 +145,9 @@ func (g *Group) Run(ctx context.Context) error {
 // leaveBehind is how long Run waits at its end for what hangs in the kernel.
 const leaveBehind = 2 * time.Second
 
+// lastAnswer is how long a member that was set back waits for its answers to leave.
+const lastAnswer = time.Second
+
 // pump takes connections from the caller's stream and gives them to the instance that runs, if one does.
 func (g *Group) pump(ctx context.Context, failed chan<- error) {
 	for wait := 5 * time.Millisecond; ; {
@@ -201,6 +204,7 @@ func (g *Group) supervise(ctx context.Context, streamErr <-chan error) error {
 				g.cfg.OnFatal(err)
 				return err
 			case err := <-g.past.forgot:
+				g.last.gate.finishAnswers(lastAnswer) // only that answer tells the caller why this member is gone
 				g.cfg.OnFatal(err)
 				return err
 			case <-refill.C:

@@ -22,6 +22,7 @@ type network struct {
 	mu    sync.Mutex
 	addrs map[string]string
 	cuts  map[[2]string]bool
+	late  sync.Map // member: the time.Duration that each of its writes takes to leave
 }
 
 func newNetwork() *network {
@@ -113,6 +114,9 @@ type lossy struct {
 }
 
 func (l *lossy) Write(b []byte) (int, error) {
+	if d, ok := l.net.late.Load(l.from); ok {
+		time.Sleep(d.(time.Duration))
+	}
 	if l.dead.Load() || l.net.isCut(l.from, l.to) {
 		l.dead.Store(true)
 		return len(b), nil

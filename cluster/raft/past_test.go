@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -84,6 +85,23 @@ func TestALeaderCutsOffAMemberThatWasSetBack(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Error("the alarm stays when the member has gone")
 	}
+}
+
+// The member learns from a call that it was set back, and its answer is the only way for the leader to learn it.
+func TestAMemberThatWasSetBackAnswersBeforeItEnds(t *testing.T) {
+	c := newCluster(t, "a-1", "b-2", "w-3")
+	w := c.start("w-3")
+	within(t, 20*time.Second, "w takes calls", func() bool { return w.inst.Load() != nil })
+	c.net.late.Store("w-3", 100*time.Millisecond)
+	leader := hraft.NewNetworkTransport(c.net.listen(t, "a-1", "raft/"), 1, 20*time.Second, io.Discard)
+	defer leader.Close()
+	q := &hraft.AppendEntriesRequest{RPCHeader: hraft.RPCHeader{ProtocolVersion: hraft.ProtocolVersionMax, ID: []byte("a-1"), Addr: []byte("a-1")},
+		Term: 2, Leader: Marks{"w-3": 20}.encode(), PrevLogEntry: 20, PrevLogTerm: 2, LeaderCommitIndex: 20}
+	var answer hraft.AppendEntriesResponse
+	if err := leader.AppendEntries("w-3", "w-3", q, &answer); err != nil || answer.Success || answer.LastLog != 1 {
+		t.Errorf("the leader hears %+v, %v; want a refusal by a log that ends at 1", answer, err)
+	}
+	setBack(t, w)
 }
 
 // a is off, and it alone has what was committed with the vote of w.
