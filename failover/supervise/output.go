@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/drain"
 	"github.com/hanode/hanode/internal/rt"
 )
 
@@ -34,9 +35,9 @@ func readLines(f *os.File, emit func([]byte)) {
 	defer f.Close()
 	b := lineBudget{left: maxLinesAtOnce, at: rt.Now(), emit: emit}
 	defer func() { b.report() }()
-	buf := make([]byte, 0, maxLine)
+	said, buf := drain.Reader(f), make([]byte, 0, maxLine)
 	for floods := 0; ; {
-		n, err := f.Read(buf[len(buf):cap(buf)])
+		n, err := said.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
 		rest := buf
 		for {

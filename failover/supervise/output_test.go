@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestAProgramThatPrintsWithoutEndIsCutShortAndEachLineIsCounted(t *testing.T) {
@@ -48,5 +49,20 @@ func TestOrdinaryOutputIsHandedOnLineByLine(t *testing.T) {
 	readLines(r, func(b []byte) { got = append(got, string(b)) })
 	if want := []string{"one", "", "two", long[:maxLine], long[maxLine:], "last"}; strings.Join(got, "|") != strings.Join(want, "|") {
 		t.Errorf("%.200q", got)
+	}
+}
+
+func TestLastWordsAreHandedOnAlthoughTheReaderComesLate(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close() // as a grandchild that keeps it open
+	fmt.Fprint(w, "bind: address in use\n")
+	r.SetReadDeadline(time.Unix(1, 0))
+	var got []string
+	readLines(r, func(b []byte) { got = append(got, string(b)) })
+	if len(got) != 1 || got[0] != "bind: address in use" {
+		t.Errorf("%q", got)
 	}
 }

@@ -69,7 +69,7 @@ var mayImport = map[string][]string{
 	"failover/alarm":     {},
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
 	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "internal/pbwire"},
-	"failover/supervise": {"cluster", "internal/cgroup", "internal/page", "internal/rt"},
+	"failover/supervise": {"cluster", "internal/cgroup", "internal/drain", "internal/page", "internal/rt"},
 	"failover/agent":     {"cluster", "failover/supervise", "internal/cgroup", "internal/rt"},
 	"failover/notify":    {"cluster", "failover/alarm"},
 	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/plan", "failover/supervise", "internal/cgroup",
@@ -82,6 +82,7 @@ var mayImport = map[string][]string{
 	"internal/pbwire":    {},
 	"internal/smallfile": {},
 	"internal/mounts":    {},
+	"internal/drain":     {},
 	"internal/logpipe":   {},
 	"internal/cgroup":    {"internal/mounts"},
 	"internal/boottime":  {"cluster"},
@@ -119,7 +120,7 @@ var mayImport = map[string][]string{
 	"internal/test/faultfs":  {"replication/journal/disk"},
 	"internal/test/sim":      {"cluster", "failover/decide"},
 	"internal/test/demoapp":  {"internal/boottime", "internal/page", "replication"}, // as any application: the library for regions
-	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
+	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/drain", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
 	"internal/test/volbench": {"cluster", "internal/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/guard", "internal/import", "internal/member", "internal/node", "internal/operate", "internal/pki", "internal/smallfile",

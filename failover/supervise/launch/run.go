@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/drain"
 )
 
 // Result is what a short command left.
@@ -77,8 +78,9 @@ func Run(ctx context.Context, p Program) (Result, error) {
 	}
 	read := make(chan []byte, 1)
 	go func() {
-		b, _ := io.ReadAll(io.LimitReader(out, outputKept))
-		io.Copy(io.Discard, out)
+		said := drain.Reader(out)
+		b, _ := io.ReadAll(io.LimitReader(said, outputKept))
+		io.Copy(io.Discard, said)
 		read <- b
 	}()
 	type end struct {

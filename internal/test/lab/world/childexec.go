@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/hanode/hanode/internal/drain"
 )
 
 // Cmd is a command to be run within a host.
@@ -192,8 +194,8 @@ func (p *procs) exec(c Cmd) (Result, error) {
 	return res, nil
 }
 
-// stream collects one output of a command. A grandchild may keep the pipe open: 100 ms after the command's end the
-// rest is let go.
+// stream collects one output of a command. A grandchild may keep the pipe open: 100 ms after the command's end,
+// what is written from then on is let go.
 type stream struct {
 	r, w *os.File
 	buf  bytes.Buffer
@@ -215,7 +217,7 @@ func (s *stream) collect() {
 	s.done = make(chan struct{})
 	go func() {
 		defer close(s.done)
-		_, _ = io.Copy(&s.buf, io.LimitReader(s.r, maxOutput)) // what was read before an error counts
+		_, _ = io.Copy(&s.buf, io.LimitReader(drain.Reader(s.r), maxOutput)) // what was read before an error counts
 	}()
 }
 
