@@ -3,6 +3,7 @@ package lab
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -136,21 +137,35 @@ func (p *sitePlay) comeHome() {
 // failBack first notes the loss that lyon has stated, if it has taken the service over by itself.
 func (p *sitePlay) failBack(service string) error {
 	if l := p.Loss[service]; p.ticket > 0 && l.StatedMS == 0 {
+		id, err := p.takeoverOf(service)
 		var e struct {
 			Decision struct {
-				Kind, Sentence string
-				At             api.Time
-				Loss           float64 `json:"possible_loss_ms"`
+				Sentence string
+				Loss     float64 `json:"possible_loss_ms"`
 			}
 		}
-		if err := p.ask(&e, nodeD, "explain", service); err != nil {
+		if id != "" {
+			err = p.ask(&e, nodeD, "explain", id)
+		}
+		if err != nil {
 			return err
 		}
-		if d := e.Decision; d.Kind == "site-failover" && d.At.After(p.began) {
-			l.StatedMS, p.Explanation = d.Loss, cmp.Or(p.Explanation, d.Sentence)
-		}
+		l.StatedMS, p.Explanation = e.Decision.Loss, cmp.Or(p.Explanation, e.Decision.Sentence)
 	}
 	return p.ask(nil, nodeD, "site", "failback", service, "--yes")
+}
+
+// takeoverOf is the decision by which lyon has taken a service in this run; "": none. It need not be
+// the service's last move: on a busy machine a lease may run out at lyon afterwards.
+func (p *sitePlay) takeoverOf(service string) (decision string, _ error) {
+	out, err := p.command(p.ctx, nodeD, "events", "--service", service, "--json")
+	for line := range bytes.Lines(out) {
+		var e api.Event
+		if json.Unmarshal(line, &e) == nil && e.Kind == "site-failover" && e.At.After(p.began) {
+			decision = e.Decision
+		}
+	}
+	return decision, err
 }
 
 func (p *sitePlay) judgeAnswers() {
