@@ -25,7 +25,7 @@ $(AXE):
 	npm install --no-audit --no-fund --ignore-scripts --prefix $(AXE_CACHE) axe-core@$(AXE_VERSION)
 shots: $(AXE)
 	mkdir -p $(SHOTS)
-	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/web ./internal/test/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
+	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/test/browser ./internal/web ./internal/test/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
 
 # the console's first screen, its load and the daemon's, and how soon a page turns grey, with the targets (as root; needs Chromium)
 bench-console:

@@ -124,6 +124,55 @@ func (c *webConsole) forces(p *play) {
 	c.orders(c.Click, orderButton("ack"))
 }
 
+// TestConsoleAfterALoss gives the orders that only a loss asks for, and looks at what each has done.
+func TestConsoleAfterALoss(t *testing.T) {
+	onlyForShots(t)
+	p := openCluster(t, 20*time.Minute, func(p *product) { p.profile, p.volume, p.bed.every = "normal", true, 200*time.Millisecond })
+	p.more = fmt.Sprintf("alert \"night\" {\n  exec = [\"/bin/touch\", %q]\n}\n", p.file("told"))
+	p.applyWith(nodesLine, nodesLine+"\n  approvers = [\"root\"]")
+	p.start()
+	lost, kept := p.active, p.standby
+	c := p.consoleOn(kept).logIn(t, browser.Start(t))
+	c.Visit(c.pages + "alarms")
+	c.orders(c.Click, orderButton("alert-test"))
+	_, err := os.Stat(p.file("told"))
+	p.must(err)
+
+	p.sh(lost, "(while echo more >> %s/notes; do sleep 0.02; done) >/dev/null 2>&1 &", echoPath)
+	p.must(p.bed.world.Isolate(p.ctx, lost))
+	c.Visit(c.pages)
+	c.orders(c.Click, orderButton("decline"))
+	p.check(p.ask(kept).service(serviceName).Active == "", "%s has taken over against the approver's word", kept)
+	c.orders(c.Press, orderButton("approve"))
+	p.servedBy(kept, p.begin, time.Minute)
+
+	p.must(p.bed.world.Heal(p.ctx))
+	sets := func() []string {
+		dirs, _ := filepath.Glob(filepath.Join(p.host(lost).Dir(), "srv", ".hanode-*", "divergent", "[0-9]*")) // the pattern is good
+		return dirs
+	}
+	p.until("the old active has set its writes aside", time.Minute, func() bool { return len(sets()) == 1 })
+	c.logInAgain().Visit(c.pages + "data")
+	c.Sees(".standing", "set aside on "+lost)
+	c.Review("data-set-aside")
+	c.orders(c.Click, orderButton("discard"), serviceName)
+	p.check(len(sets()) == 0, "still there: %v", sets())
+
+	c.orders(c.Click, orderButton("disconnect"))
+	c.orders(c.Click, orderButton("replace"), serviceName)
+	p.must(p.await(p.ctx, serviceName, "active", time.Minute))
+	if c.closeDialog(); c.within(0, orderButton("connect")) {
+		c.orders(c.Click, orderButton("connect"))
+	}
+	p.must(p.await(p.ctx, serviceName, "protected", time.Minute))
+	p.prints(kept, []string{"the same as the active"}, "volume", "verify", serviceName)
+
+	p.must(p.host(witnessHost).Die(p.ctx))
+	c.logInAgain().Visit(c.pages + "members")
+	c.orders(c.Click, orderButton("remove&member="+witnessHost), witnessHost)
+	p.check(len(p.ask(kept).Members) == 2, "the members: %+v", p.ask(kept).Members)
+}
+
 // TestConsoleDrawsARehearsal has the console draw what hanode try has printed.
 func TestConsoleDrawsARehearsal(t *testing.T) {
 	onlyForShots(t)
@@ -147,7 +196,7 @@ func TestConsoleDrawsARehearsal(t *testing.T) {
 }
 
 // TestConsoleMovesBetweenSites moves a service to lyon and back, takes it over when paris is lost,
-// and claims it after lyon was off too.
+// claims it after lyon was off too, and removes paris.
 func TestConsoleMovesBetweenSites(t *testing.T) {
 	onlyForShots(t)
 	o := twoOffices(t)
@@ -181,4 +230,6 @@ func TestConsoleMovesBetweenSites(t *testing.T) {
 	c.logInAgain().Visit(c.pages + "sites")
 	c.orders(c.Click, orderButton("site-claim"), "db", "paris is off")
 	o.servedAt(lyon, "first")
+	c.orders(c.Click, orderButton("site-remove"), "paris", "paris is off")
+	o.until("paris is not linked", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Links) == 0 })
 }
