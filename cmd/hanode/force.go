@@ -49,16 +49,7 @@ func runForce(ctx context.Context, e *env, service string, o forceOptions) error
 		command: command, next: []string{"hanode explain " + service},
 		do:     send(e, api.Backend.Force, req),
 		accept: func(p *api.Plan) { req.Loses = p.Risk },
-		words: func(p *api.Plan) []string {
-			words := []string{service}
-			for _, m := range p.VerifiedOff {
-				if !slices.Contains(o.verifiedOff, m) {
-					words = append(words, m+" is off")
-					req.VerifiedOff = append(req.VerifiedOff, m)
-				}
-			}
-			return words
-		}}
+		words:  func(p *api.Plan) []string { return append([]string{service}, declareOff(p, &req.VerifiedOff)...) }}
 	if o.plan || o.acceptLoss && !o.yes {
 		return e.carryOut(ctx, ord)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -167,10 +168,14 @@ func (e *env) agree(ctx context.Context, o order) (uint64, error) {
 	if o.accept != nil {
 		o.accept(p)
 	}
-	if o.asking != askTheWords {
+	var toType []string
+	if o.asking == askTheWords {
+		toType = o.words(p)
+	}
+	if len(toType) == 0 {
 		return p.Base, e.MustAgree(false, o.what)
 	}
-	for _, words := range o.words(p) {
+	for _, words := range toType {
 		ok, err := e.AskToType(words)
 		if err != nil {
 			return 0, err
@@ -180,6 +185,17 @@ func (e *env) agree(ctx context.Context, o order) (uint64, error) {
 		}
 	}
 	return p.Base, nil
+}
+
+// declareOff adds to the parties that a request names as off those that its plan needs beside them.
+// It returns what the person types for these.
+func declareOff(p *api.Plan, named *api.List[string]) (words []string) {
+	for _, party := range p.VerifiedOff {
+		if !slices.Contains(*named, party) {
+			words, *named = append(words, party+" is off"), append(*named, party)
+		}
+	}
+	return words
 }
 
 // timedOut adds to a time-out that the order may go on, and how far it was: last is the last step that was told.

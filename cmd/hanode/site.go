@@ -112,26 +112,27 @@ nodes of both sites follow by themselves. Each node has to reach tcp port 7400 o
 
 func siteRemoveCmd(e *env) *cobra.Command {
 	var o orderFlags
-	var name string
+	var req api.SiteRequest
 	cmd := &cobra.Command{
 		Use:   "remove SITE",
 		Short: "end the link with another site; no data go there any more",
-		Args:  cli.Args("SITE"),
+		Long: `Ends the link at both sites. A site that does not answer is not told, and keeps the services that it shares with
+this one. You must have verified that it is off, and its machines must be emptied before they run again.`,
+		Example: "  hanode site remove lyon\n  hanode site remove lyon --i-have-verified-off=lyon",
+		Args:    cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			b, hangUp := e.daemon()
-			defer hangUp()
-			command := "hanode site remove " + args[0]
-			if name != "" {
-				command += " --guest " + name
+			req.Site = args[0]
+			command := "hanode site remove " + req.Site
+			if req.Name != "" {
+				command += " --guest " + req.Name
 			}
-			return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "end the link with " + cmp.Or(name, args[0]), command: command, next: []string{"hanode site status"},
-				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-					return b.SiteRemove(ctx, api.SiteRequest{Order: ord, Site: args[0], Name: name}, p)
-				}})
+			return e.carryOut(ctx, order{flags: o, asking: askTheWords, what: "end the link with " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
+				do: send(e, api.Backend.SiteRemove, &req), words: func(p *api.Plan) []string { return declareOff(p, &req.VerifiedOff) }})
 		}),
 	}
 	o.register(cmd, 30*time.Second)
 	o.registerBase(cmd)
-	cmd.Flags().StringVar(&name, "guest", "", "only forget this node, which has left that site or was replaced")
+	cmd.Flags().StringVar(&req.Name, "guest", "", "only forget this node, which has left that site or was replaced")
+	cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site, if it does not answer and you have seen it to be off")
 	return cmd
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -91,14 +90,7 @@ func (s siteOrder) order(e *env, flags orderFlags, req *api.SiteMoveRequest) ord
 	}
 	o.asking = askTheWords
 	o.words = func(p *api.Plan) []string {
-		words := []string{cmp.Or(req.Service, "all")}
-		for _, party := range p.VerifiedOff {
-			if !slices.Contains(req.VerifiedOff, party) {
-				words = append(words, party+" is off")
-				req.VerifiedOff = append(req.VerifiedOff, party)
-			}
-		}
-		return words
+		return append([]string{cmp.Or(req.Service, "all")}, declareOff(p, &req.VerifiedOff)...)
 	}
 	return o
 }

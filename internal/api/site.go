@@ -64,6 +64,8 @@ type SiteRequest struct {
 	Token string `json:"token"`  // join
 	Name  string `json:"name"`   // remove: the one guest
 	TTLMs Millis `json:"ttl_ms"` // invite
+
+	VerifiedOff List[string] `json:"verified_off"` // remove: the site, if the operator declares it off; see Plan.VerifiedOff
 }
 
 // SiteQuery asks for the other sites.

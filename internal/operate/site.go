@@ -100,35 +100,69 @@ func (b sites) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progress
 		}
 		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
 	}
-	left, err := b.leftShared(ctx, &r)
+	what, began := "site remove "+r.Site, time.Now()
+	left, off, err := b.leftShared(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
 	if r.Plan {
-		return &api.Outcome{Plan: b.based(&api.Plan{Order: "site remove " + r.Site, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
+		return &api.Outcome{Plan: b.based(&api.Plan{Order: what, Warnings: left, VerifiedOff: off, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
+	}
+	if err := b.declaredOff(what, off, r.VerifiedOff, r.Site, began); err != nil {
+		return nil, err
 	}
 	if err := b.cfg.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
-		return nil, siteRefusal("site remove "+r.Site, err)
+		return nil, siteRefusal(what, err)
 	}
 	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: unknownTime, ReadyMs: unknownTime, Next: []string{"hanode site status"}}, nil
 }
 
 // leftShared says what the end of a link means for each service that still has both sites.
 // While the other site answers, it refuses: the services can be parted in good order then.
-func (b sites) leftShared(ctx context.Context, r *api.SiteRequest) (warnings []string, _ error) {
+//
+// A silent site keeps the services that are held here, and their tickets end here without its word.
+// So a person has to declare it off for good (T7), and off names it.
+func (b sites) leftShared(ctx context.Context, r *api.SiteRequest) (warnings, off []string, _ error) {
+	if r.Name != "" && len(b.cfg.Sites.GuestsFrom(r.Site)) > 1 {
+		return nil, nil, nil // the link stays
+	}
 	all := b.survey(ctx)
+	answer := all.nodesAt(r.Site)
+	if len(answer) > 0 {
+		b.awaitParted(ctx, r.Site)
+	}
 	for _, s := range b.sharedNow() {
+		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
 		switch {
-		case r.Name != "" || s.remote.Site != r.Site:
-		case slices.ContainsFunc(all.nodesAt(r.Site), func(node string) bool { return all.serviceOf(node, s.Name).Name != "" }):
-			return nil, api.Refusal("site remove "+r.Site+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
+		case s.peer != r.Site:
+			continue
+		case stillThere && s.remote.Site == "":
+			return nil, nil, api.Refusal("site remove "+r.Site+" refused", r.Site+" has not dropped "+s.Name+" yet", "it does so as soon as it has a quorum: hanode status, at "+r.Site)
+		case stillThere:
+			return nil, nil, api.Refusal("site remove "+r.Site+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
 		case s.State == api.SiteAway:
 			warnings = append(warnings, fmt.Sprintf("%s stays away. If %s has lost its data, take it over before you link again: hanode site failover %[1]s", s.Name, r.Site))
-		default:
+			continue
+		case s.remote.Site != "":
 			warnings = append(warnings, s.Name+" has no copy elsewhere, and needs hanode site claim after each start of this site, until you link again or take its remote block out")
 		}
+		if len(answer) == 0 {
+			off = []string{r.Site}
+		}
 	}
-	return warnings, nil
+	if len(off) > 0 {
+		warnings = append(warnings, r.Site+" is not told, and a failover there would serve beside this site. Empty its machines before they run again")
+	}
+	return warnings, off, nil
+}
+
+// awaitParted gives a site that answers the time to drop the services whose remote block has just gone.
+func (b sites) awaitParted(ctx context.Context, other string) {
+	wait, cancel := context.WithTimeout(ctx, silentAfter)
+	defer cancel()
+	b.cfg.News.Wait(wait, func() bool {
+		return !slices.ContainsFunc(member.Ask(b.m, sharedOf), func(s shared) bool { return s.peer == other && s.remote.Site == "" })
+	})
 }
 
 // knownSite refuses the name of a site that is not linked with this one.

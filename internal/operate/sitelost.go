@@ -72,17 +72,26 @@ func (d *declaration) silentParties() (parties []string) {
 	return []string{d.s.peer}
 }
 
-// basis is what the person has declared. It refuses an order that does not name every silent party.
-func (d *declaration) basis(plan *api.Plan) (tickets.Basis, error) {
-	for _, party := range plan.VerifiedOff {
-		if !slices.Contains(d.r.VerifiedOff, party) {
-			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
-				"make sure that it is off, then add --i-have-verified-off="+strings.Join(plan.VerifiedOff, ","))
+// declaredOff refuses an order unless the person has named every silent party, and the other site
+// has not been heard since the order began.
+func (b sites) declaredOff(what string, silent, named []string, other string, began time.Time) error {
+	for _, party := range silent {
+		if !slices.Contains(named, party) {
+			return api.Refusal(what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
+				"make sure that it is off, then add --i-have-verified-off="+strings.Join(silent, ","))
 		}
 	}
 	// A site that is too busy to answer still sends its beats. Those in flight at its end do not count.
-	if len(plan.VerifiedOff) > 0 && d.cfg.Sites.Visit(d.s.peer).Heard.Sub(d.began) > inFlight {
-		return tickets.Basis{}, api.Refusal(d.what+" refused", d.s.peer+" is not off: it was heard after this order was given", "switch its nodes off, and give the order again")
+	if len(silent) > 0 && b.cfg.Sites.Visit(other).Heard.Sub(began) > inFlight {
+		return api.Refusal(what+" refused", other+" is not off: it was heard after this order was given", "switch its nodes off, and give the order again")
+	}
+	return nil
+}
+
+// basis is what the person has declared.
+func (d *declaration) basis(plan *api.Plan) (tickets.Basis, error) {
+	if err := d.declaredOff(d.what, plan.VerifiedOff, d.r.VerifiedOff, d.s.peer, d.began); err != nil {
+		return tickets.Basis{}, err
 	}
 	off := len(plan.VerifiedOff) > 0
 	return tickets.Basis{SiteOff: off, ArbiterOff: off && slices.Contains(d.r.VerifiedOff, arbiterParty)}, nil

@@ -284,6 +284,9 @@ func (o *office) claims() {
 	o.tells(nodeA, "hanode site claim db --yes", api.ExitRefused, "nobody has said that lyon is off")
 	o.Log(o.opens("Both sites were off").rest())
 	o.servedAt(nodeA, "after")
+	for _, removal := range []string{"lyon", "lyon --guest c"} { // the last guest is the whole link
+		o.tells(nodeA, "hanode site remove "+removal+" --yes", api.ExitRefused, "nobody has said that lyon is off")
+	}
 	o.switchesOn(lyon)
 	o.followed()
 }
@@ -291,9 +294,8 @@ func (o *office) claims() {
 func (o *office) endsLink() {
 	page := o.opens("End the link")
 	page.edits(nodeA, `sed -i -e '/remote "lyon"/,/}/d' -e /10.0.0.61/d "$1"`)
-	page.next(1)
-	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })
 	page.rest()
+	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })
 	for _, h := range []string{nodeA, nodeB, lyon} {
 		o.sees(h, "hanode site status", "linked with no other", siteWait)
 	}

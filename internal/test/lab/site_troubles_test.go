@@ -121,7 +121,7 @@ func (o *office) buildsParisAnew() {
 		}
 		o.on(h)
 	}
-	o.types(lyon, "hanode site remove paris")
+	o.types(lyon, "hanode site remove paris --i-have-verified-off=paris")
 	o.types(lyon, changedSpec("s/30s/50s/"))
 	o.types(nodeA, initParis)
 	o.opens("Link two sites").rest()
@@ -178,7 +178,8 @@ func (o *office) parisIsGoneForGood() {
 	o.types(lyon, "systemctl restart hanode")
 	o.sees(lyon, "hanode site status", api.SiteUnconfirmed, siteWait)
 	o.types(lyon, "hanode site claim db --i-have-verified-off=paris")
-	o.types(lyon, "hanode site remove paris")
+	o.tells(lyon, "hanode site remove paris --yes", api.ExitRefused, "nobody has said that paris is off")
+	o.types(lyon, "hanode site remove paris --i-have-verified-off=paris")
 	o.sees(lyon, "hanode site status", "linked with no other", siteWait)
 	o.types(lyon, "systemctl restart hanode")
 	o.servedAt(lyon, "theirs")
