@@ -1,5 +1,7 @@
 package raft
 
+//lint:file-ignore SA1019 Leader carries the marks
+
 import (
 	"errors"
 	"io"

@@ -128,7 +128,7 @@ func (c *webConsole) forces(p *play) {
 func TestConsoleAfterALoss(t *testing.T) {
 	onlyForShots(t)
 	p := openCluster(t, 20*time.Minute, func(p *product) { p.profile, p.volume, p.bed.every = "normal", true, 200*time.Millisecond })
-	p.more = fmt.Sprintf("alert \"night\" {\n  exec = [\"/bin/touch\", %q]\n}\n", p.file("told"))
+	p.product.more = fmt.Sprintf("alert \"night\" {\n  exec = [\"/bin/touch\", %q]\n}\n", p.file("told"))
 	p.applyWith(nodesLine, nodesLine+"\n  approvers = [\"root\"]")
 	p.start()
 	lost, kept := p.active, p.standby
