@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/guard"
 	"github.com/hanode/hanode/internal/node"
-	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/specs"
 	"github.com/hanode/hanode/internal/test/lab"
 	"github.com/hanode/hanode/internal/witness"
 	"github.com/hanode/hanode/replication/server"
@@ -61,7 +61,7 @@ type seams struct {
 
 func wire() seams {
 	return seams{
-		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: operate.CheckSpec, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: operate.SpecFromUnit, demo: runDemo, trySpec: runTrial, rehearse: lab.Rehearse,
+		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.FromUnit, demo: runDemo, trySpec: runTrial, rehearse: lab.Rehearse,
 		execChild:    func(args []string) int { return status(supervise.ExecChild(args)) },
 		guard:        func([]string) int { return status(guard.Main()) },
 		volumeServer: server.Main,
@@ -84,7 +84,7 @@ func status(err error) int {
 }
 
 func formatSpec(file string, text []byte) ([]byte, []api.Diagnostic) {
-	return spec.Format(text), operate.CheckSpec(file, text)
+	return spec.Format(text), specs.CheckText(file, text)
 }
 
 // runDemo is never reached with demoMain set; it keeps the command in the help.
@@ -96,6 +96,6 @@ func runDemo(ctx context.Context, args []string, stdout, stderr io.Writer) error
 }
 
 func runTrial(ctx context.Context, text []byte, out io.Writer) (any, bool, error) {
-	r, err := lab.Try(ctx, lab.Trial{Text: text, FromUnit: operate.SpecFromUnit, Out: out})
+	r, err := lab.Try(ctx, lab.Trial{Text: text, FromUnit: specs.FromUnit, Out: out})
 	return r, r.Verdict == "pass", err
 }

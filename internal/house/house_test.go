@@ -97,8 +97,20 @@ var mayImport = map[string][]string{
 	"internal/web":       {"internal/api", "internal/ui"},
 	"internal/member":    {"cluster", "failover/decide", "internal/boottime", "internal/pki", "internal/rt"},
 	"internal/witness":   {"cluster", "failover/decide", "internal/api", "internal/arbiter", "internal/cli", "internal/logpipe", "internal/member", "internal/pki", "internal/rt", "internal/ui"},
-	"internal/operate": {"cluster", "failover", "netid", "replication", "internal/api", "internal/arbiter", "internal/boottime", "internal/data", "internal/disks", "internal/member",
-		"internal/pki", "internal/site", "internal/smallfile", "internal/tickets"},
+
+	"internal/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/member", "internal/pki", "internal/operate"},
+	"internal/operate/desk":     {"cluster", "failover", "replication/server", "internal/api", "internal/data", "internal/member", "internal/site", "internal/smallfile", "internal/tickets"},
+	"internal/operate/report":   {"cluster", "failover", "replication/server", "internal/api", "internal/member", "internal/operate/desk"},
+	"internal/operate/services": {"cluster", "failover", "internal/api", "internal/member", "internal/operate/desk", "internal/operate/report"},
+	"internal/operate/members":  {"cluster", "failover", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report", "internal/operate/services"},
+	"internal/operate/upkeep":   {"cluster", "failover", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report"},
+	"internal/operate/volumes": {"cluster", "failover/decide", "replication", "internal/api", "internal/boottime", "internal/disks", "internal/member", "internal/site",
+		"internal/operate/desk", "internal/operate/report"},
+	"internal/operate/specs": {"cluster", "failover", "netid", "internal/api", "internal/disks", "internal/member", "internal/site",
+		"internal/operate/desk", "internal/operate/report", "internal/operate/services", "internal/operate/volumes"},
+	"internal/operate/sites": {"cluster", "failover/decide", "replication/server", "internal/api", "internal/arbiter", "internal/member", "internal/pki", "internal/site", "internal/tickets",
+		"internal/operate/desk", "internal/operate/report", "internal/operate/services", "internal/operate/specs"},
+
 	"internal/site":    {"cluster", "failover/decide", "internal/member", "internal/pki", "internal/smallfile"},
 	"internal/tickets": {"cluster", "failover/decide", "internal/member", "internal/site"},
 	"internal/arbiter": {"cluster", "internal/boottime", "internal/pki", "internal/smallfile"},
@@ -123,7 +135,7 @@ var mayImport = map[string][]string{
 	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/drain", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
 	"internal/test/volbench": {"cluster", "internal/boottime", "replication"},
 
-	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/guard", "internal/import", "internal/member", "internal/node", "internal/operate", "internal/pki", "internal/smallfile",
+	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/guard", "internal/import", "internal/member", "internal/node", "internal/operate/specs", "internal/pki", "internal/smallfile",
 		"internal/ssh", "internal/ui", "internal/web", "internal/witness", "internal/test/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/cli", "internal/witness"},
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/desk"
+	"github.com/hanode/hanode/internal/operate/report"
 	"github.com/hanode/hanode/netid/vip"
 )
 
@@ -132,7 +133,7 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 	}
 	d := cmd.Decision
 	if cmd.Grant != nil && d != nil && d.OrderedBy == "policy" && d.From != "nobody" && d.From != d.To && n.m.Now().Sub(n.begun) > settleTime {
-		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, operate.DecisionID(o.Decision))
+		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, desk.DecisionID(o.Decision))
 	}
 }
 
@@ -152,7 +153,7 @@ func (n *Node) watchMembers() {
 		var needed, total int
 		_, total, needed, quorum = c.Quorum()
 		quorum = quorum || total == 0
-		awaits = operate.Awaiting(c, needed, total)
+		awaits = report.Awaiting(c, needed, total)
 		for i := range c.State().Members {
 			switch m := &c.State().Members[i]; {
 			case m.Removed || m.No == c.Self() || c.Age(m.No) < witnessGone:

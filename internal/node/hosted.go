@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/data"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/netid/conns"
 	"github.com/hanode/hanode/replication/memory/region"
 )
@@ -132,7 +132,7 @@ func (n *Node) moved(ctx context.Context, no cluster.ServiceNo, e cluster.Epoch)
 		if d == nil || d.EpochTo != e {
 			return nil
 		}
-		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: operate.DecisionID(d.ID), Sentence: d.Sentence}
+		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: desk.DecisionID(d.ID), Sentence: d.Sentence}
 	}
 	var out *service.Move
 	n.news.Wait(ctx, func() bool {

@@ -30,6 +30,7 @@ import (
 	"github.com/hanode/hanode/internal/guard"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/rt"
 	"github.com/hanode/hanode/internal/site"
 	"github.com/hanode/hanode/internal/tickets"
@@ -68,7 +69,7 @@ type Node struct {
 	late       *rt.Histogram // of the loop's timer
 	metrics    *metrics
 	operator   *operate.Backend // answers people
-	moves      *operate.Moves
+	moves      *desk.Moves
 	conscience conscience
 	alerts     *notify.Notifier // keeps the alarms that stand, and tells people of them
 	orders     orders
@@ -129,7 +130,7 @@ func New(cfg Config) (_ *Node, err error) {
 	if n.dir, err = member.OpenDir(cfg.DataDir); err != nil {
 		return nil, err
 	}
-	n.moves = operate.OpenMoves(n.dir.Path)
+	n.moves = desk.OpenMoves(n.dir.Path)
 	defer func() {
 		if err != nil {
 			n.close()

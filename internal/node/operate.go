@@ -11,13 +11,14 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/rt"
 )
 
 // What the operator's side (internal/operate) is given of this node.
 
 func (n *Node) newOperator() *operate.Backend {
-	return operate.New(operate.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Tickets: n.tickets,
+	return operate.New(desk.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Tickets: n.tickets,
 		Move: func(ctx context.Context, o *decide.Order) (decide.OrderDone, error) {
 			return n.orders.give(ctx, n.m, o)
 		},
@@ -58,7 +59,7 @@ func (r running) Serves(v *cluster.VolumeSpec) bool {
 	})
 }
 
-func (r running) Service(name string) operate.Service {
+func (r running) Service(name string) desk.Service {
 	if s := r.n.byName(name); s != nil {
 		return s
 	}
@@ -101,7 +102,7 @@ func (s *hosted) WhyUnready() string { return s.Needs.ForTakeover(rt.Now()) }
 func (s *hosted) CheckWith(d *agent.Deps) { d.Group, d.Heard = s.Group, s.Heartbeats() }
 
 // Copies are its data as the operator's side sees them.
-func (s *hosted) Copies() operate.Copies {
+func (s *hosted) Copies() desk.Copies {
 	if s.vol == nil {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/service"
-	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/specs"
 	"github.com/hanode/hanode/internal/rt"
 )
 
@@ -25,7 +25,7 @@ func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", ";
 func (n *Node) lookAt(s *hosted) {
 	sv := *s.Spec()
 	sv.Alerts = nil // nobody waits for them
-	env := operate.Environment(n.dir)
+	env := specs.Environment(n.dir)
 	executable := env.Executable
 	env.Interfaces, env.File = nil, nil
 	env.Startable = nil // a unit that systemd starts at boot as well is stopped then

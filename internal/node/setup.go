@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/data"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate"
+	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/rt"
 )
 
@@ -143,7 +144,7 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	if err != nil {
 		return nil, err
 	}
-	out := &api.RestoreResult{InitResult: *first, From: from.From, SpecVersion: from.Spec.N, BackupAt: operate.Stamp(from.LogTime)}
+	out := &api.RestoreResult{InitResult: *first, From: from.From, SpecVersion: from.Spec.N, BackupAt: desk.Stamp(from.LogTime)}
 	for _, s := range from.Services {
 		out.Stopped = append(out.Stopped, s.Name)
 	}

@@ -1,137 +1,71 @@
-// Package operate is the operator's side of a node: it answers what he asks, and carries out what he orders.
+// Package operate is the operator's side of a node: it answers questions and carries out orders.
 //
-// It reads the deciding core on the core's loop, and has everything that changes something committed to the log. Every order gets an answer: when what it asks for is there, when
-// that was given up, or when it has taken too long. What makes an order safe is decided in failover/plan and cluster/lock, which this package asks. It knows the node that it is
-// part of by what stands in Config, and never starts or stops anything of a service itself.
+// Each subject has a package below this one. All of them stand on report, which says how things are, and
+// that stands on desk, which reads the core and has commands committed. This package joins them to one
+// api.Backend, and serves it on the socket, to other members and to load balancers.
+//
+// Every order gets an answer: when what it asks for is there, when that was given up, or when it has taken
+// too long. What makes an order safe is decided in failover/plan and cluster/lock. Nothing here starts or
+// stops anything of a service itself.
 package operate
 
 import (
 	"context"
-	"encoding/json"
-	"log/slog"
-	"time"
 
-	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/agent"
-	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/data"
-	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/site"
-	"github.com/hanode/hanode/internal/tickets"
-	"github.com/hanode/hanode/replication/server"
+	"github.com/hanode/hanode/internal/operate/desk"
+	"github.com/hanode/hanode/internal/operate/members"
+	"github.com/hanode/hanode/internal/operate/report"
+	"github.com/hanode/hanode/internal/operate/services"
+	"github.com/hanode/hanode/internal/operate/sites"
+	"github.com/hanode/hanode/internal/operate/specs"
+	"github.com/hanode/hanode/internal/operate/upkeep"
+	"github.com/hanode/hanode/internal/operate/volumes"
 )
 
-// Config is what the operator's side needs of its node.
-type Config struct {
-	Member   *member.Member
-	Dir      *member.Dir
-	Version  string
-	Log      *slog.Logger
-	Services Services
-	News     News
-	Moves    *Moves
-	Alerts   *notify.Notifier
-	Alarms   func() []notify.Standing // that this node has raised
-	Sites    *site.Sites
-	Tickets  *tickets.Keeper
-
-	Move   func(context.Context, *decide.Order) (decide.OrderDone, error) // gives a planned move to the core, and waits for what comes of it
-	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again
-	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet
-}
-
-// Services are what this node runs.
-type Services interface {
-	Service(name string) Service       // nil: this node does not run it
-	BeingMade(service string) bool     // it was taken down for a new spec, and comes again by itself
-	Unmade(service string) string      // why it cannot be made here; "": it can, or nobody has tried
-	Retry()                            // makes at once what could not be made
-	Serves(v *cluster.VolumeSpec) bool // where v is to be mounted, from where it is kept
-}
-
-// Service is one of them.
-type Service interface {
-	IsActive() bool                         // here
-	Describe(out *api.Service, self string) // its processes and checks on this node, self; where it is active, on what it listens and why it is down
-	Spec() *cluster.ServiceSpec
-	MayServe(now cluster.Instant) bool         // its deadline has not passed
-	Serving() (cluster.Epoch, <-chan struct{}) // see service.Runner
-	IsSettled() bool                           // it runs, or has failed
-	WhyUnwell() string                         // "": it runs as it should
-	OrderRestart(decide.Restart)               // of its processes
-	RestartsDone() uint64                      // how many such orders were carried out, well or not
-	CheckWith(*agent.Deps)                     // what its checks need of it
-	Copies() Copies                            // nil: it has no data
-	WhyUnready() string                        // "": this node has what a takeover needs
-}
-
-// Copies are this node's copies of a service's volumes and regions.
-type Copies interface {
-	Status() (last server.Status, age time.Duration, why string) // why: there is no volume server now
-	Late() bool                                                  // it has not answered in time
-	Refresh(context.Context)
-	Rate(volume int) (bytes, operations int64) // per second
-	Order(context.Context, server.Order) (json.RawMessage, error)
-	Verify(ctx context.Context, volume string, p api.Progress) (server.Verified, error)
-	CompareAnew(context.Context) error
-	Present() []string // the backing directories that are there
-	Replace(ctx context.Context, present []string) error
-	Disconnect(off bool) error
-
-	Standing(context.Context) data.Standing
-	Near(ctx context.Context, guest string, within time.Duration) error
-	HandTo(guest string) (done func() (cluster.Position, error))
-}
-
-// News tells what the log has said.
-type News interface {
-	Wait(ctx context.Context, yes func() bool) bool // asks until the answer is yes, anew whenever the log has moved
-	Reached(index uint64) bool
-}
-
-// Backend answers the operator. Each subject has a type of its own, and all share the desk.
+// Backend answers the operator.
 type Backend struct {
-	*desk
-	services
-	members
-	volumes
-	specs
-	upkeep
-	sites
+	*report.Reporter
+	*serviceOrders
+	*memberOrders
+	*volumeOrders
+	*specOrders
+	*upkeepOrders
+	*siteOrders
 }
+
+// An embedded field has the name of its type, and these six types have the same one.
+type (
+	serviceOrders = services.Orders
+	memberOrders  = members.Orders
+	volumeOrders  = volumes.Orders
+	specOrders    = specs.Orders
+	upkeepOrders  = upkeep.Orders
+	siteOrders    = sites.Orders
+)
 
 var _ api.Backend = (*Backend)(nil)
 
 // New makes the operator's side of a node.
-func New(cfg Config) *Backend {
-	d := &desk{cfg: cfg, m: cfg.Member, dir: cfg.Dir, log: cfg.Log, self: cfg.Dir.Identity.Name}
-	s := services{d}
-	b := &Backend{desk: d, services: s, members: members{d, s}, volumes: volumes{d}, specs: specs{d, s}, upkeep: upkeep{d}, sites: sites{d}}
+func New(cfg desk.Config) *Backend {
+	r := &report.Reporter{Desk: desk.New(cfg)}
+	b := &Backend{Reporter: r, serviceOrders: services.New(r), volumeOrders: volumes.New(r), upkeepOrders: upkeep.New(r)}
+	b.memberOrders = members.New(r, b.serviceOrders)
+	b.specOrders = specs.New(r, b.serviceOrders, b.volumeOrders)
+	b.siteOrders = sites.New(r, b.serviceOrders)
 	if cfg.Sites != nil {
-		b.answerOtherSites(cfg.Sites)
+		b.siteOrders.AnswerOtherSites(cfg.Sites)
+		b.specOrders.AnswerOtherSites(cfg.Sites)
+		b.volumeOrders.AnswerOtherSites(cfg.Sites)
 	}
 	return b
 }
 
-type (
-	// services carries out orders on services: start, stop, restart, moves, approvals, force.
-	services struct{ *desk }
-	// members carries out orders on members: what they are called, where they are, what they may carry, who may join.
-	members struct {
-		*desk
-		services services
+// Explain adds to the report what only the other site knows.
+func (b *Backend) Explain(ctx context.Context, target string) (*api.Explanation, error) {
+	out, err := b.Reporter.Explain(ctx, target)
+	if err == nil {
+		b.TellSiteAside(ctx, out.Decision)
 	}
-	// volumes carries out orders on the copies of data.
-	volumes struct{ *desk }
-	// specs says whether a spec can be run, and puts it in force.
-	specs struct {
-		*desk
-		services services
-	}
-	// upkeep is checks, alarms, keys, upgrades, backups, and making a cluster anew.
-	upkeep struct{ *desk }
-	// sites is what joins this cluster with those of other places.
-	sites struct{ *desk }
-)
+	return out, err
+}

@@ -1,0 +1,72 @@
+package members
+
+import (
+	"context"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// TransferLeader hands the leadership over. The leader does it if it is this member; one that another node holds is asked for there; and what a witness holds,
+// which takes no orders, the member that shall lead takes by becoming a candidate, as it does when a leader has gone silent.
+func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	target, leads := "", ""
+	var leader, to state.Member
+	_ = b.Member.On(func(c *decide.Core) {
+		if m := c.State().MemberByName(r.To); m != nil && c.State().Group.IsVoter(m.No) {
+			target, to = m.ServerID(), *m
+		}
+		if m := c.State().Member(c.Leader()); m != nil {
+			leader, leads = *m, m.Name
+		}
+	})
+	_, mine, _ := b.Member.Group().Leader()
+	switch {
+	case target == "":
+		return nil, api.Errorf(api.CodeNotFound, "there is no member %s with a vote: hanode member list", r.To)
+	case leads == "" && !mine:
+		return nil, api.Errorf(api.CodeNoQuorum, "nobody leads at present: hanode status")
+	case leads == r.To:
+		return &api.Outcome{Text: r.To + " leads already", Next: []string{"hanode leader"}}, nil
+	case r.Plan:
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "hand the lead to " + r.To}}, Risk: api.Risk{Text: "nothing"}})}, nil
+	case mine:
+		if err := b.Member.Group().TransferTo(ctx, target); err != nil {
+			return nil, api.Errorf(api.CodeFailed, "%v", err)
+		}
+	case leader.Role == cluster.RoleWitness && r.To == b.Self:
+		// A witness takes no orders: whoever is to lead makes itself a candidate.
+		if err := b.Member.Group().Kick(); err != nil {
+			return nil, api.Errorf(api.CodeFailed, "%v", err)
+		}
+	case r.Via != "":
+		return nil, api.Errorf(api.CodeFailed, "the lead has just moved: hanode leader, then try again")
+	default:
+		if leader.Role == cluster.RoleWitness {
+			leader = to
+		}
+		c := b.Forward(&leader)
+		defer c.Close()
+		return c.TransferLeader(ctx, r, p)
+	}
+	return b.led(ctx, r, p)
+}
+
+// leadsWithin is how long a member that is to lead may need for it: some elections of the slowest profile.
+const leadsWithin = 20 * time.Second
+
+// led waits until the member leads, and records who ordered it.
+func (b *Orders) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Until(ctx, leadsWithin, p, func(st *api.Status) (bool, string) {
+		return st.Cluster.Leader == r.To, "the leader is " + st.Cluster.Leader
+	}); err != nil {
+		return nil, err
+	}
+	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", r.To+" leads the group, ordered by "+r.Who, r.To+" leads", &state.Command{})
+}

@@ -1,0 +1,48 @@
+package report
+
+import (
+	"strings"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// serviceEverywhere tells of a service that each node of its list runs for itself.
+func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.Service, f *plan.Service, out *api.Service) {
+	var well, ill []string
+	for _, name := range f.Spec.Nodes {
+		m := c.State().MemberByName(name)
+		switch {
+		case m == nil:
+			ill = append(ill, name+" has not joined")
+		case view.Silent(m.No):
+			ill = append(ill, name+" is not heard")
+		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
+			well = append(well, name)
+		default:
+			ill = append(ill, name+" is not well")
+		}
+	}
+	out.Since = api.Time{}
+	b.operator(out, s)
+	switch {
+	case s.Stopped:
+		out.State, out.Protection, out.IfActiveFails = api.StateStopped, api.Protected, "-"
+		return
+	case len(well) == 0:
+		out.State, out.Protection, out.IfActiveFails = api.StateFailed, api.Down, api.DownUntil(strings.Join(f.Spec.Nodes, " or "))
+	case len(ill) == 0 && len(well) > 1:
+		out.State, out.Protection, out.IfActiveFails = api.StateActive, api.Protected, api.OthersGoOn
+	default:
+		out.State, out.Protection, out.IfActiveFails = api.StateActive, api.Degraded, api.OthersGoOn
+		if len(well) == 1 {
+			out.IfActiveFails = api.DownUntil(well[0])
+		}
+		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)
+	}
+	if len(ill) > 0 {
+		out.Note = strings.Join(ill, "; ")
+	}
+}

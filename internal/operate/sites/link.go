@@ -1,0 +1,172 @@
+package sites
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/operate/desk"
+	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/site"
+)
+
+// mayLink refuses a link while a member would not understand it.
+func (b *Orders) mayLink(ctx context.Context, what string, o api.Order) error {
+	if err := b.CheckBase(ctx, o); err != nil {
+		return err
+	}
+	if level := member.Ask(b.Member, func(c *decide.Core) uint64 { return c.State().FeatureLevel }); level < state.KnowsGuests {
+		return api.Refusal(what+" refused", fmt.Sprintf("a link between sites needs feature level %d, and the cluster has %d", state.KnowsGuests, level), "when all members run this version: hanode upgrade finish")
+	}
+	return nil
+}
+
+// SiteInvite makes the token that links another site with this one.
+func (b *Orders) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Token, error) {
+	if err := pki.CheckName(r.Site); err != nil {
+		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	}
+	if err := b.mayLink(ctx, "invitation", r.Order); err != nil {
+		return nil, err
+	}
+	if r.Site == b.Cfg.Sites.Own() || r.Site == "default" {
+		return nil, api.Refusal("invitation refused", fmt.Sprintf("this site is called %s, and the other one needs a name of its own", b.Cfg.Sites.Own()),
+			"hanode site status, at the other site, shows its name; a node for this cluster needs: hanode token create")
+	}
+	ttl := cmp.Or(r.TTLMs.D(), 10*time.Minute)
+	t, decision, err := b.Member.MakeToken(ctx, member.Invitation{Role: cluster.RoleGuest, Site: r.Site, TTL: ttl, Who: r.Who, Reason: r.Reason})
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	return &api.Token{Token: t.String(), Role: pki.RoleWord(t.Role), Expires: api.At(t.Expires), Decision: desk.DecisionID(decision)}, nil
+}
+
+// siteRefusal words what went wrong with an order about another site.
+func siteRefusal(what string, err error) error {
+	var r *site.Refused
+	if errors.As(err, &r) {
+		return api.Refusal(what+" refused", r.Why, r.Do)
+	}
+	return api.Refusal(what+" refused", err.Error(), "mend that, and order it again")
+}
+
+// SiteJoin links this cluster with the one that made the token.
+func (b *Orders) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.mayLink(ctx, "join", r.Order); err != nil {
+		return nil, err
+	}
+	host, err := b.Cfg.Sites.Join(ctx, r.Token)
+	if err != nil {
+		return nil, siteRefusal("join", err)
+	}
+	own := b.Cfg.Sites.Own()
+	out := &api.Outcome{Text: fmt.Sprintf("%s and %s are linked", own, host), OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime,
+		Next: []string{fmt.Sprintf("hanode spec edit     at %s: add  remote %q {}  to a service", host, own), "hanode site status"}}
+	wait, cancel := context.WithTimeout(ctx, linkTime)
+	defer cancel()
+	if missing := b.Cfg.Sites.AwaitLinked(wait, host); len(missing) > 0 {
+		return nil, &api.Error{Code: api.CodeTimeout, What: fmt.Sprintf("the link of %s and %s is not complete", own, host), Why: "it lacks " + strings.Join(missing, ", "),
+			Do: "start these nodes, and open the cluster's tcp port between the sites in both directions; they then join by themselves: hanode site status"}
+	}
+	return out, nil
+}
+
+// linkTime is how long a join waits for the other nodes of both sites.
+const linkTime = 45 * time.Second
+
+// SiteRemove ends the link with a site, or forgets one of its nodes.
+func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	if err := b.knownSite(r.Site); err != nil {
+		return nil, err
+	}
+	step, text := "end the link with "+r.Site, r.Site+" is not linked any more; the files that its nodes have stay there"
+	if r.Name != "" {
+		if !slices.ContainsFunc(b.Cfg.Sites.GuestsFrom(r.Site), func(g state.Guest) bool { return g.Name == r.Name }) {
+			return nil, api.Errorf(api.CodeNotFound, "%s has no node %s: hanode site status", r.Site, r.Name)
+		}
+		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
+	}
+	what, began := "site remove "+r.Site, time.Now()
+	left, off, err := b.leftShared(ctx, &r)
+	if err != nil {
+		return nil, err
+	}
+	if r.Plan {
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: what, Warnings: left, VerifiedOff: off, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
+	}
+	if err := b.declaredOff(what, off, r.VerifiedOff, r.Site, began); err != nil {
+		return nil, err
+	}
+	if err := b.Cfg.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
+		return nil, siteRefusal(what, err)
+	}
+	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode site status"}}, nil
+}
+
+// leftShared says what the end of a link means for each service that still has both sites.
+// While the other site answers, it refuses: the services can be parted in good order then.
+//
+// A silent site keeps the services that are held here, and their tickets end here without its word.
+// So a person has to declare it off for good (T7), and off names it.
+func (b *Orders) leftShared(ctx context.Context, r *api.SiteRequest) (warnings, off []string, _ error) {
+	if r.Name != "" && len(b.Cfg.Sites.GuestsFrom(r.Site)) > 1 {
+		return nil, nil, nil // the link stays
+	}
+	all := b.survey(ctx)
+	answer := all.nodesAt(r.Site)
+	if len(answer) > 0 {
+		b.awaitParted(ctx, r.Site)
+	}
+	for _, s := range b.SharedNow() {
+		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
+		switch {
+		case s.Peer != r.Site:
+			continue
+		case stillThere && s.Remote.Site == "":
+			return nil, nil, api.Refusal("site remove "+r.Site+" refused", r.Site+" has not dropped "+s.Name+" yet", "it does so as soon as it has a quorum: hanode status, at "+r.Site)
+		case stillThere:
+			return nil, nil, api.Refusal("site remove "+r.Site+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
+		case s.State == api.SiteAway:
+			warnings = append(warnings, fmt.Sprintf("%s stays away. If %s has lost its data, take it over before you link again: hanode site failover %[1]s", s.Name, r.Site))
+			continue
+		case s.Remote.Site != "":
+			warnings = append(warnings, s.Name+" has no copy elsewhere, and needs hanode site claim after each start of this site, until you link again or take its remote block out")
+		}
+		if len(answer) == 0 {
+			off = []string{r.Site}
+		}
+	}
+	if len(off) > 0 {
+		warnings = append(warnings, r.Site+" is not told, and a failover there would serve beside this site. Empty its machines before they run again")
+	}
+	return warnings, off, nil
+}
+
+// awaitParted gives a site that answers the time to drop the services whose remote block has just gone.
+func (b *Orders) awaitParted(ctx context.Context, other string) {
+	wait, cancel := context.WithTimeout(ctx, desk.SilentAfter)
+	defer cancel()
+	b.Cfg.News.Wait(wait, func() bool {
+		return !slices.ContainsFunc(member.Ask(b.Member, desk.SharedOf), func(s desk.Shared) bool { return s.Peer == other && s.Remote.Site == "" })
+	})
+}
+
+// knownSite refuses the name of a site that is not linked with this one.
+func (b *Orders) knownSite(name string) error {
+	if len(b.Cfg.Sites.GuestsFrom(name)) == 0 && b.Cfg.Sites.Visit(name).Site == "" {
+		return api.Errorf(api.CodeNotFound, "no site %s is linked with this one: hanode site status lists those that are", name)
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package specs
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// The released version has taken such checks: files that have them go on working.
+func TestACheckThatNobodyWouldRunIsAWarning(t *testing.T) {
+	text := func(block string) []byte {
+		return []byte("service \"web\" {\n  nodes = [\"a\", \"b\"]\n" + block + "}\n")
+	}
+	for _, x := range []struct {
+		block         string
+		refused, idle int
+	}{
+		{"  check \"port\" {\n    tcp  = \"10.0.0.50:80\"\n    from = [\"active\", \"witness\"]\n  }\n", 0, 1},
+		{"  check \"port\" {\n    tcp  = \"10.0.0.50:80\"\n    from = [\"active\", \"standby\"]\n  }\n", 0, 0},
+		{"  process \"p\" {\n    ocf = \"heartbeat:pgsql\"\n  }\n", 1, 0},
+	} {
+		s, ds := spec.Parse("new.hcl", text(x.block))
+		if len(ds) > 0 {
+			t.Fatal(ds)
+		}
+		if refused, idle := notRun(s); len(refused) != x.refused || len(idle) != x.idle {
+			t.Errorf("%srefused %v, warnings %v", x.block, refused, idle)
+		}
+		if ds := CheckText("new.hcl", text(x.block)); len(ds) != x.refused+x.idle || len(ds) > 0 && ds[0].Severity != "warning" {
+			t.Errorf("%shanode spec check: %+v", x.block, ds)
+		}
+	}
+}
+
+func TestAPlanNamesWhatIsChangedAndWhatIsDeleted(t *testing.T) {
+	if d, _ := deltaOf(spec.Change{Key: "cluster max_failovers", Old: "3", New: "9", Class: spec.Live}, nil); d.Object != "cluster" || d.Key != "max_failovers" {
+		t.Errorf("a key of the cluster: %+v", d)
+	}
+	gone := spec.Change{Service: "web", Key: "service", Old: spec.Present, Class: spec.Refused}
+	if d, warning := deltaOf(gone, []string{"web"}); d.Class != api.ClassNeedsStop || !strings.Contains(warning, "web is stopped") {
+		t.Errorf("a service that is to be deleted: %+v, %q", d, warning)
+	}
+	if d, _ := deltaOf(gone, []string{"mail"}); d.Class != string(spec.Refused) {
+		t.Errorf("a service that is missing in the file: %+v", d)
+	}
+}

@@ -1,0 +1,62 @@
+package upkeep
+
+import (
+	"context"
+	"errors"
+	"io"
+	"runtime"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/pki"
+)
+
+// maxBundled is how many of the newest decisions a bundle shows in words; state.pb holds all that are kept.
+const maxBundled = 50
+
+// DebugBundle writes what is needed to look into a problem elsewhere.
+func (b *Orders) DebugBundle(ctx context.Context, w io.Writer) error {
+	var st []byte
+	var events []state.Event
+	decisions := b.Newest(maxBundled)
+	_ = b.Member.On(func(c *decide.Core) {
+		events = append(events, c.State().Events...)
+		st = c.State().Redacted().Snapshot()
+	})
+	status, err := b.Status(ctx, api.StatusQuery{})
+	if err != nil {
+		return err
+	}
+	bw := api.NewBundle(w, "hanode-"+b.Self, time.Now())
+	stacks := make([]byte, 1<<20)
+	stacks = stacks[:runtime.Stack(stacks, true)]
+	return errors.Join(bw.AddJSON("status.json", status), bw.AddJSON("decisions.json", decisions), bw.AddJSON("events.json", events), bw.AddJSON("health.json", b.Member.Health()), bw.Add("state.pb", st), bw.AddJSON("raft.json", b.Member.Group().Stats()), bw.Add("stacks.txt", stacks), bw.Close())
+}
+
+// The format of a backup, as backup.json in it says, and the file with the agreed state.
+const (
+	backupFormat = 1
+	backupState  = "state.pb"
+)
+
+// Backup writes what a cluster is made anew from: the agreed state, the spec as it was written, and the authority.
+func (b *Orders) Backup(_ context.Context, w io.Writer) error {
+	ca := b.Dir.CA
+	if ca == nil {
+		return api.Refusal("backup refused", "this node does not hold the cluster's authority", "make the backup on a node that holds ca.key")
+	}
+	key, err := ca.KeyPEM()
+	if err != nil {
+		return err
+	}
+	var st *state.State
+	if err := b.Member.On(func(c *decide.Core) { st = c.State().Redacted() }); err != nil {
+		return api.Errorf(api.CodeFailed, "%v", err)
+	}
+	bw := api.NewBundle(w, "hanode-backup-"+st.Name, time.Now())
+	return errors.Join(bw.AddJSON("backup.json", map[string]any{"format": backupFormat, "cluster": st.Name, "cluster_id": st.ClusterID, "fork_count": st.ForkCount, "node": b.Self,
+		"at": api.At(time.Now()), "version": b.Cfg.Version, "feature_level": st.FeatureLevel, "spec_version": st.Spec.N}),
+		bw.Add(backupState, st.Snapshot()), bw.Add("spec.hcl", st.Spec.Source), bw.Add(pki.CAKeyFile, key), bw.Add(pki.CAFile, pki.EncodeCerts(ca.Cert)), bw.Close())
+}
