@@ -22,7 +22,7 @@ import (
 
 // The active node carries a planned move between sites out:
 //
-//  1. It chooses the node of the other site, and waits until that node's copy is near.
+//  1. It chooses the node of the other site, and waits until the copies there are near.
 //  2. It gives the ticket up. The service stops, and the copy becomes durable to the last operation.
 //  3. It releases the ticket. Until here any error brings the service back.
 //  4. The chosen node takes the ticket, and starts the service.
@@ -158,9 +158,16 @@ func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farO
 // chooseHeir is the copy at the other site whose node is to serve.
 func (m *siteMove) chooseHeir(ctx context.Context) (*api.SiteCopy, error) {
 	began, within := time.Now(), desk.PassesWithin
+	var neighbours neighbourWait
 	return desk.Persist(ctx, m.p, func() (*api.SiteCopy, error) {
 		all := m.survey(ctx)
 		heir, whyNot := all.taker(m.s, false)
+		if heir != nil && !m.r.Plan && time.Since(began) < catchUpWithin {
+			if node := neighbours.awaited(all, m.s, heir.Node, time.Now()); node != "" {
+				return nil, desk.Passing(api.Refusal(m.what()+" is not done", "the copy on "+node+" is still catching up", "give the order again"),
+					"the copy on "+node+", so that "+m.s.Name+" arrives with a standby", 2*catchUpWithin)
+			}
+		}
 		switch {
 		case heir != nil && heir.Node != m.s.SpareNodes[0] && all[m.s.SpareNodes[0]] != nil && time.Since(began) < desk.PassesWithin/2:
 			return nil, desk.Passing(errors.New(whyNot), "the preferred node "+m.s.SpareNodes[0], catchUpWithin)
