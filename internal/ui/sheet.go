@@ -185,9 +185,6 @@ func DecisionTitle(d *api.Decision) string { return decisionTitle(d) }
 // TimeLineTitle says what a time line counts.
 func TimeLineTitle(d *api.Decision) string { return timeLineTitle(d) }
 
-// CopyText says how a copy stands.
-func CopyText(c api.Copy) string { return copyText(c) }
-
 // Span, Age, Size and Clean are how figures and foreign text are shown.
 func Span(d time.Duration) string { return span(d) }
 func Age(d time.Duration) string  { return age(d) }
