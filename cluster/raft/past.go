@@ -261,6 +261,9 @@ func (t *recorder) Consumer() <-chan hraft.RPC { return t.in }
 
 // AppendEntries sends entries, or a heartbeat.
 func (t *recorder) AppendEntries(id hraft.ServerID, to hraft.ServerAddress, q *hraft.AppendEntriesRequest, a *hraft.AppendEntriesResponse) error {
+	if t.g.past.isOut(t.g.cfg.ServerID) { // it has won a vote while its last answer leaves
+		return errOut
+	}
 	mark, beat := t.g.past.mark(string(id)), isHeartbeat(q)
 	if t.g.past.isOut(string(id)) { // it gets no entries, and is told why: an entry that it lacks is named as the one before
 		told := &hraft.AppendEntriesRequest{RPCHeader: q.RPCHeader, Term: q.Term, Leader: Marks{string(id): mark}.encode(), PrevLogEntry: mark, PrevLogTerm: q.Term, LeaderCommitIndex: mark}
