@@ -161,7 +161,7 @@ func (p *sitePlay) takeoverOf(service string) (decision string, _ error) {
 	out, err := p.command(p.ctx, nodeD, "events", "--service", service, "--json")
 	for line := range bytes.Lines(out) {
 		var e api.Event
-		if json.Unmarshal(line, &e) == nil && e.Kind == "site-failover" && e.At.After(p.began) {
+		if json.Unmarshal(line, &e) == nil && e.Kind == "site-taken" && e.At.After(p.began) {
 			decision = e.Decision
 		}
 	}
