@@ -115,6 +115,7 @@ type SiteCopy struct {
 	Site      string          `json:"site"`   // where the copy is,
 	Node      string          `json:"node"`   // on this node
 	State     string          `json:"state"`  // follows, behind, resync, away, unknown
+	Fed       bool            `json:"fed"`    // by its own word it gets data now, from the active or from a neighbour
 	AgeMs     Millis          `json:"age_ms"` // everything that was acknowledged up to so long ago is in it; -1: not known
 	LagBytes  int64           `json:"lag_bytes"`
 	LagOps    int64           `json:"lag_operations"`

@@ -139,6 +139,7 @@ type Standing struct {
 	Age        time.Duration    `json:"age"` // it has every write that was acknowledged longer ago
 	AgeKnown   bool             `json:"age_known"`
 	Following  bool             `json:"following"`
+	Fed        bool             `json:"fed"`                 // it follows, or is being made whole
 	Unreached  string           `json:"unreached,omitempty"` // why the other site's active is not reached, or not followed
 	LacksOps   int64            `json:"lacks_ops"`           // as of the last word of the active
 	LacksBytes int64            `json:"lacks_bytes"`
@@ -169,6 +170,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	own := &st.Own
 	s := Standing{WhyNot: cmp.Or(st.Failed, st.Inconsistent), Pos: st.Pos, Following: own.State == "following", Unreached: cmp.Or(unreached, own.Why),
 		AgeKnown: own.Remote && own.AgeMs >= 0, LacksOps: own.LagOps, LacksBytes: own.LagBytes, Aside: st.Aside}
+	s.Fed = s.Following || own.State == "resync"
 	if s.AgeKnown {
 		s.Age = time.Duration(own.AgeMs+1)*time.Millisecond + time.Since(asked) // rounded up
 	}

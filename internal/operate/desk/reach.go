@@ -110,7 +110,7 @@ func AskNodes[T any](ctx context.Context, b *Desk, within time.Duration, names [
 	}, within, names, ask)
 }
 
-// AskNodesBy is askNodes with the caller's way to a node. done is called after the question.
+// AskNodesBy is AskNodes with the caller's way to a node. done is called after the question.
 func AskNodesBy[T any](ctx context.Context, reach func(name string) (c *api.Client, done func(answered bool), err error), within time.Duration, names []string, ask func(context.Context, *api.Client) (T, error)) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()

@@ -101,7 +101,7 @@ func SharedNamed(all []Shared, name string) *Shared {
 	return nil
 }
 
-// SharedNow adds to sharedOf what this node knows of the tickets beside the log.
+// SharedNow adds to SharedOf what this node knows of the tickets beside the log.
 func (b *Desk) SharedNow() []Shared {
 	all := member.Ask(b.Member, SharedOf)
 	for i := range all {

@@ -158,16 +158,9 @@ func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farO
 // chooseHeir is the copy at the other site whose node is to serve.
 func (m *siteMove) chooseHeir(ctx context.Context) (*api.SiteCopy, error) {
 	began, within := time.Now(), desk.PassesWithin
-	var neighbours neighbourWait
 	return desk.Persist(ctx, m.p, func() (*api.SiteCopy, error) {
 		all := m.survey(ctx)
 		heir, whyNot := all.taker(m.s, false)
-		if heir != nil && !m.r.Plan && time.Since(began) < catchUpWithin {
-			if node := neighbours.awaited(all, m.s, heir.Node, time.Now()); node != "" {
-				return nil, desk.Passing(api.Refusal(m.what()+" is not done", "the copy on "+node+" is still catching up", "give the order again"),
-					"the copy on "+node+", so that "+m.s.Name+" arrives with a standby", 2*catchUpWithin)
-			}
-		}
 		switch {
 		case heir != nil && heir.Node != m.s.SpareNodes[0] && all[m.s.SpareNodes[0]] != nil && time.Since(began) < desk.PassesWithin/2:
 			return nil, desk.Passing(errors.New(whyNot), "the preferred node "+m.s.SpareNodes[0], catchUpWithin)
@@ -208,6 +201,12 @@ func (b *Orders) specText() string {
 func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	began := time.Now()
 	heir, err := m.chooseHeir(ctx)
+	if err == nil && !m.r.Plan {
+		var waited bool
+		if waited, err = m.awaitNeighbours(ctx, heir.Node); err == nil && waited {
+			heir, err = m.chooseHeir(ctx) // the preferred node may be ready now
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

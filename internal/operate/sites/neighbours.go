@@ -1,20 +1,46 @@
 package sites
 
 import (
+	"context"
 	"time"
 
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/operate/desk"
 )
 
-// neighbourStalls is for how long a copy may gain nothing before a move goes on without it.
-const neighbourStalls = 5 * time.Second
+const (
+	neighbourStalls = 5 * time.Second // a copy that nobody feeds for so long is left behind by a move
+	neighbourLook   = 100 * time.Millisecond
+)
 
-// neighbourWait holds a planned move while a further copy at the other site catches up. The move would
-// break that copy's undo off. Its trees would then be compared as a whole, and the service would be
-// unprotected for as long. It has no clock.
+// awaitNeighbours holds a planned move while a further copy at the other site catches up. The move
+// would break that copy's undo off. Its trees would then be compared as a whole, and the service
+// would be unprotected for as long.
+func (m *siteMove) awaitNeighbours(ctx context.Context, heir string) (waited bool, _ error) {
+	var w neighbourWait
+	for began := time.Now(); len(m.s.SpareNodes) > 1 && time.Since(began) < catchUpWithin; waited = true {
+		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
+			return waited, api.Refusal(m.what()+" refused", "it has left "+m.s.Active+" while the order waited", "give the order again")
+		}
+		node := w.awaited(m.survey(ctx), m.s, heir, time.Now())
+		if node == "" {
+			break
+		}
+		if !waited {
+			desk.TellStep(m.p, "waiting for the copy on %s, so that %s arrives with a standby", node, m.s.Name)
+		}
+		select {
+		case <-time.After(neighbourLook):
+		case <-ctx.Done():
+			return waited, api.Refusal(m.what()+" is not done", "the copy on "+node+" is still catching up", "give the order again")
+		}
+	}
+	return waited, nil
+}
+
+// neighbourWait judges, look by look, whether such a copy is worth waiting for. It has no clock.
 type neighbourWait struct {
-	sequence map[string]uint64 // of each such copy, at the last look
-	gained   time.Time         // when one of them last came on
+	gained time.Time // when there was last a reason to hope; at first, the first look
 }
 
 // awaited takes a look, and names a node to wait for; "": there is none, or none that gains.
@@ -22,22 +48,19 @@ func (w *neighbourWait) awaited(all survey, sv *desk.Shared, heir string, now ti
 	if sv.Active == "" { // nobody feeds any copy
 		return ""
 	}
-	before := w.sequence
-	w.sequence = map[string]uint64{}
+	gains := w.gained.IsZero()
 	for _, k := range all.spares(sv) {
-		fed := all.copyOf(sv.Active, sv.Name, k.Node)
+		seen := all.copyOf(sv.Active, sv.Name, k.Node)
 		switch {
-		case k.Node == heir:
-			if k.State == "behind" { // the others get their data from it, so their turn has not come
-				w.gained = now
-			}
+		case k.Node == heir: // the others get their data from it, so their turn may not have come
+			gains = gains || k.State == "behind" && k.LineRate > k.WriteRate
 		case all[k.Node] == nil:
-		case k.State == "resync" || fed == nil || fed.State == "resync" || fed.State == "away":
-			node, w.sequence[k.Node] = k.Node, k.Position.Sequence
-			if last, seen := before[k.Node]; !seen || last != k.Position.Sequence {
-				w.gained = now
-			}
+		case k.State == "resync" || seen == nil || seen.State == "resync" || seen.State == "away":
+			node, gains = k.Node, gains || k.Fed
 		}
+	}
+	if gains {
+		w.gained = now
 	}
 	if now.Sub(w.gained) >= neighbourStalls {
 		return ""

@@ -11,28 +11,37 @@ import (
 
 // d serves at lyon, and b is to take the service at paris. Each look is 3 s after the one before.
 func TestAMoveWaitsForTheSecondCopyWhileThatGains(t *testing.T) {
+	var (
+		near    = api.SiteCopy{State: "follows"}
+		gaining = api.SiteCopy{State: "behind", LineRate: 9, WriteRate: 1}
+		losing  = api.SiteCopy{State: "behind", LineRate: 1, WriteRate: 9}
+		undoing = api.SiteCopy{State: "resync", Fed: true}
+		relayed = api.SiteCopy{State: "follows", Fed: true}
+		stuck   = api.SiteCopy{State: "resync"}
+		silent  = api.SiteCopy{}
+	)
 	type look struct {
-		heir, own, fed string // the state of b; that of a as a sees it ("": a is silent), and as d does
-		sequence       uint64 // of a
-		want           string
+		b, a       api.SiteCopy // as each sees itself
+		seen, want string       // the state of a as d sees it; the node that is waited for
 	}
 	for name, looks := range map[string][]look{
-		"both follow":    {{"follows", "follows", "follows", 9, ""}},
-		"a is off":       {{"follows", "", "away", 0, ""}},
-		"a is only late": {{"follows", "behind", "behind", 5, ""}},
-		"a undoes its tail from b": {{"follows", "resync", "away", 1, "a"}, {"follows", "resync", "away", 2, "a"}, {"follows", "resync", "away", 3, "a"},
-			{"follows", "follows", "away", 9, "a"}, {"follows", "follows", "follows", 9, ""}},
-		"a is stuck": {{"follows", "resync", "away", 1, "a"}, {"follows", "resync", "away", 1, "a"}, {"follows", "resync", "away", 1, ""}},
-		"a waits for b": {{"behind", "away", "away", 1, "a"}, {"behind", "away", "away", 1, "a"}, {"behind", "away", "away", 1, "a"},
-			{"follows", "away", "away", 1, "a"}, {"follows", "away", "away", 1, ""}},
+		"both follow":    {{near, relayed, "follows", ""}},
+		"a is off":       {{near, silent, "away", ""}},
+		"a is only late": {{near, relayed, "behind", ""}},
+		"a undoes its tail from b": {{near, undoing, "away", "a"}, {near, undoing, "away", "a"}, {near, undoing, "away", "a"},
+			{near, relayed, "away", "a"}, {near, relayed, "follows", ""}},
+		"a is stuck": {{near, stuck, "away", "a"}, {near, stuck, "away", "a"}, {near, stuck, "away", ""}},
+		"a waits for b": {{gaining, stuck, "away", "a"}, {gaining, stuck, "away", "a"}, {gaining, stuck, "away", "a"},
+			{near, stuck, "away", "a"}, {near, stuck, "away", ""}},
+		"the line is too slow for b": {{losing, stuck, "away", "a"}, {losing, stuck, "away", "a"}, {losing, stuck, "away", ""}},
 	} {
 		db := &desk.Shared{SiteService: api.SiteService{Name: "db", Active: "d"}, Spec: &cluster.ServiceSpec{}, SpareNodes: []string{"a", "b"}}
 		var w neighbourWait
 		for i, l := range looks {
-			b := api.SiteCopy{Service: "db", Node: "b", State: l.heir}
-			all := survey{"b": {Copies: []api.SiteCopy{b}}, "d": {Copies: []api.SiteCopy{b, {Service: "db", Node: "a", State: l.fed}}}}
-			if l.own != "" {
-				all["a"] = &api.SiteStatus{Copies: []api.SiteCopy{{Service: "db", Node: "a", State: l.own, Position: api.Position{Sequence: l.sequence}}}}
+			l.a.Service, l.a.Node, l.b.Service, l.b.Node = "db", "a", "db", "b"
+			all := survey{"b": {Copies: []api.SiteCopy{l.b}}, "d": {Copies: []api.SiteCopy{l.b, {Service: "db", Node: "a", State: l.seen}}}}
+			if l.a.State != "" {
+				all["a"] = &api.SiteStatus{Copies: []api.SiteCopy{l.a}}
 			}
 			if got := w.awaited(all, db, "b", time.Unix(int64(1e9+3*i), 0)); got != l.want {
 				t.Errorf("%s, look %d: waits for %q, want %q", name, i+1, got, l.want)

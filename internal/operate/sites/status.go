@@ -163,7 +163,7 @@ func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.Si
 	}
 	st := run.Copies().Standing(ctx)
 	out.Position = api.Position{Epoch: uint64(st.Pos.Epoch), Generation: uint64(st.Pos.Gen), Sequence: st.Pos.Seq}
-	out.LagOps, out.LagBytes, out.Why = st.LacksOps, st.LacksBytes, st.Unreached
+	out.LagOps, out.LagBytes, out.Why, out.Fed = st.LacksOps, st.LacksBytes, st.Unreached, st.Fed
 	out.Unable = cmp.Or(s.Barred, run.WhyUnready(), st.WhyNot)
 	if st.AgeKnown {
 		out.AgeMs = api.Ms(st.Age)
