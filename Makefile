@@ -168,6 +168,12 @@ bench-volume:
 bench-resync:
 	$(GO) test ./replication/resync -run '^TestMeasure$$' -timeout 60m -v -measure $(abspath $(or $(OUT),bench-resync.json)) -rounds $(or $(RUNS),5) -mib $(or $(MIB),1024) -many $(or $(MANY),1000000)
 
+# Failover, volumes, memory and resync of this tree and of RELEASE in turn, as ratios (as root); PAIRS=5 AREAS=a,b
+.PHONY: bench-release
+bench-release:
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && git archive $(RELEASE) | tar -x -C $$d && \
+	  $(GO) run ./internal/test/beside -earlier $$d -pairs $(or $(PAIRS),5) -areas "$(AREAS)"
+
 # Two sites and an arbiter (as root); `bin/hanode demo sites --help` lists ROWS and FLAGS.
 bench-sites: build bin/$(RELEASE)/hanode
 	./bin/hanode demo sites --runs $(or $(RUNS),20) --rows "$(ROWS)" --released bin/$(RELEASE) --out $(or $(OUT),sites.jsonl) $(FLAGS)

@@ -124,6 +124,7 @@ var mayImport = map[string][]string{
 
 	"contrib/routes": {},
 
+	"internal/test/beside":   {},
 	"internal/test/browser":  {},
 	"internal/test/daemons":  {"contrib/routes"},
 	"internal/test/nstest":   {},
