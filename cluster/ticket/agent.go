@@ -201,7 +201,6 @@ type Situation struct {
 	Time      time.Duration   // the spec's site_timeout
 	Arbiter   string          // the id of the arbiter that this site has joined
 	OneSite   bool            // the spec names the other site no longer
-	Unlinked  bool            // no node of the other site is a guest here
 	Gates     cluster.Instant // the deadline that this node's gates have; 0: it does not serve
 	Served    bool            // another node of this site serves
 }
@@ -226,7 +225,7 @@ func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
 		c.Op = TakeBack
 	case r.Mode != Manual && (!wanted || lost && (s.Gates != 0 || !s.Served)):
 		c.Op = Disarm
-	case s.OneSite && (s.Unlinked || a.Site.Lately(now) && a.Site.Phase == None):
+	case s.OneSite && a.Site.Lately(now) && a.Site.Phase == None: // T14; a site that is silent may still have the service
 		c.Op = Retire
 	case s.Arbiter != r.Arbiter:
 		c.Op, c.Word.Arbiter = SetArbiter, s.Arbiter

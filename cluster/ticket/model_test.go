@@ -25,6 +25,7 @@ var scenes = map[string]scene{
 	"automatic":       {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, moves: 1}},
 	"an old record":   {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, ghosts: 1}},
 	"a new arbiter":   {terms: 2, budget: budget{outages: 1, seats: 2}},
+	"a parting":       {terms: 2, budget: budget{outages: 2, partings: 1, delays: 1}},
 	"a restore":       {arbiter: true, terms: 1, budget: budget{outages: 1, binds: 1, ghosts: 1, restores: 1}},
 }
 
@@ -54,6 +55,7 @@ var plants = map[string]string{
 	"vote-not-kept":             "automatic",
 	"vote-without-echo":         "automatic",
 	"arbiter-without-agreement": "a new arbiter",
+	"retire-without-word":       "a parting",
 	"restore-trusts-backup":     "a restore",
 }
 

@@ -31,6 +31,7 @@ type budget struct {
 	moves    uint8 // planned
 	binds    uint8
 	seats    uint8 // the arbiter is offered or withdrawn
+	partings uint8 // the remote block is taken out, and the ticket ends
 }
 
 type modelSite struct {
@@ -39,6 +40,7 @@ type modelSite struct {
 	gates        cluster.Instant
 	off, lagging bool
 	holdsLock    bool
+	gone         bool // it was declared off for good
 }
 
 // The stages of an exchange.
@@ -294,8 +296,8 @@ func (m *model) faults(w world, side uint8) {
 			w.held = exchange{} // the log refuses the commands of an earlier run
 		}
 	}
-	may("comes back", s.off, start)
-	may("is restored from the old record", s.off && w.left.restores > 0 && w.ghost.Phase != None && w.ghostSide == side, func(w *world, s *modelSite) {
+	may("comes back", s.off && !s.gone, start)
+	may("is restored from the old record", s.off && !s.gone && w.left.restores > 0 && w.ghost.Phase != None && w.ghostSide == side, func(w *world, s *modelSite) {
 		w.left.restores--
 		if s.log, w.ghost = w.ghost, (Record{}); m.plant != "restore-trusts-backup" {
 			s.log.Recover()
@@ -349,6 +351,14 @@ func (m *model) deeds(w world, side uint8) {
 	}
 	if w.register.Kept.Votes[side].Rev == r.Rev {
 		order("abandons its vote", Abandon, Word{}, &free)
+	}
+	if a.Tend(present, &r, Situation{OneSite: true, Arbiter: r.Arbiter}).Op == Retire || m.plant == "retire-without-word" {
+		order("ends the ticket although the other site is silent", Retire, Word{}, &w.left.partings)
+	}
+	if other := &w.sites[1-side]; other.off && !other.gone {
+		other.gone = true
+		order("declares the other site off for good", Retire, Word{}, &w.left.partings)
+		other.gone = false
 	}
 	if r.NextTerm() > m.terms {
 		return

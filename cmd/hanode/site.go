@@ -116,8 +116,9 @@ func siteRemoveCmd(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove SITE",
 		Short: "end the link with another site; no data go there any more",
-		Long: `Ends the link at both sites. A site that does not answer is not told, and keeps the services that it shares with
-this one. You must have verified that it is off, and its machines must be emptied before they run again.`,
+		Long: `Ends the link at both sites. A site that does not answer is not told, and keeps the services that it shared with
+this one. Those that have lost their remote block here become this site's alone. For that you must have verified that
+the other site is off, and its machines must be emptied before they run again.`,
 		Example: "  hanode site remove lyon\n  hanode site remove lyon --i-have-verified-off=lyon",
 		Args:    cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -130,7 +131,7 @@ this one. You must have verified that it is off, and its machines must be emptie
 				do: send(e, api.Backend.SiteRemove, &req), words: func(p *api.Plan) []string { return declareOff(p, &req.VerifiedOff) }})
 		}),
 	}
-	o.register(cmd, 30*time.Second)
+	o.register(cmd, siteMoveTimeout) // a person may have to look at the other site first
 	o.registerBase(cmd)
 	cmd.Flags().StringVar(&req.Name, "guest", "", "only forget this node, which has left that site or was replaced")
 	cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site, if it does not answer and you have seen it to be off")

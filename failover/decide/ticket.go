@@ -233,7 +233,6 @@ func (c *Core) tendTicket(v *service) {
 		Time:      spec.TicketTime(),
 		Arbiter:   c.st.ArbiterID(),
 		OneSite:   len(spec.Remotes) == 0 || spec.Remotes[0].Site != r.Other,
-		Unlinked:  !c.st.Linked(r.Other),
 		Gates:     c.gates(v),
 		Served:    c.peers[holder].said[v.no].Serving,
 	}), "")

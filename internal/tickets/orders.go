@@ -182,6 +182,31 @@ func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
 	return k.declare(ctx, o, v, ticket.Run{}, b)
 }
 
+// Retire ends the ticket of a service that has one site again, on a person's word that the other site
+// is gone for good (T14).
+func (k *Keeper) Retire(ctx context.Context, o Order) error {
+	settling, cancel := context.WithTimeout(ctx, 2*ticket.Silence) // the way back to Manual may have just begun
+	defer cancel()
+	_, _ = k.await(settling, o.Service, func(v *view) bool { return v.Mode == ticket.Manual })
+	for range 5 {
+		v, err := k.look(o.Service)
+		switch {
+		case err != nil:
+			return err
+		case v.Phase != ticket.Here:
+			return v.wrongPhase()
+		case v.Mode != ticket.Manual || !v.Allows(v.agent.Self.Node):
+			return refuse("hanode site claim "+v.name+", and give the order again", "this site cannot be sure that %s is its own", v.name)
+		}
+		out, err := k.cfg.Member.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
+			Ticket: &state.Ticket{Service: o.Service, Command: ticket.Command{Op: ticket.Retire, Rev: v.Rev, By: v.agent.Self}}})
+		if err != nil || out.Result != lock.Conflict {
+			return errors.Join(err, out.Err())
+		}
+	}
+	return errChanged
+}
+
 // declare begins a term on a person's word that the other site is off (T7).
 func (k *Keeper) declare(ctx context.Context, o Order, v *view, node ticket.Run, b Basis) (uint64, error) {
 	if v.Arbiter != "" {

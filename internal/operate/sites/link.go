@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/pki"
 	"github.com/hanode/hanode/internal/site"
+	"github.com/hanode/hanode/internal/tickets"
 )
 
 // mayLink refuses a link while a member would not understand it.
@@ -99,9 +100,13 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
 	}
 	what, began := "site remove "+r.Site, time.Now()
-	left, off, err := b.leftShared(ctx, &r)
+	left, ending, err := b.leftShared(ctx, &r)
 	if err != nil {
 		return nil, err
+	}
+	var off []string
+	if len(ending) > 0 {
+		off = []string{r.Site}
 	}
 	if r.Plan {
 		return &api.Outcome{Plan: b.Based(&api.Plan{Order: what, Warnings: left, VerifiedOff: off, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
@@ -109,20 +114,27 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 	if err := b.declaredOff(what, off, r.VerifiedOff, r.Site, began); err != nil {
 		return nil, err
 	}
+	for _, service := range ending {
+		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
+			Sentence: fmt.Sprintf("%s has one site again because %s declared %s gone for good", service, r.Who, r.Site)}
+		if err := b.Cfg.Tickets.Retire(ctx, tickets.Order{Service: service, Who: r.Who, Reason: r.Reason, Decision: d}); err != nil {
+			return nil, siteRefusal(what, err)
+		}
+	}
 	if err := b.Cfg.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
 		return nil, siteRefusal(what, err)
 	}
 	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode site status"}}, nil
 }
 
-// leftShared says what the end of a link means for each service that still has both sites.
+// leftShared says what the end of a link means for each service that still has a ticket with that site.
 // While the other site answers, it refuses: the services can be parted in good order then.
 //
-// A silent site keeps the services that are held here, and their tickets end here without its word.
-// So a person has to declare it off for good (T7), and off names it.
-func (b *Orders) leftShared(ctx context.Context, r *api.SiteRequest) (warnings, off []string, _ error) {
-	if r.Name != "" && len(b.Cfg.Sites.GuestsFrom(r.Site)) > 1 {
-		return nil, nil, nil // the link stays
+// ending are those that are held here and have lost their remote block. A silent site may still have
+// them, so their tickets end only on a person's word (T14). All other tickets outlast the link.
+func (b *Orders) leftShared(ctx context.Context, r *api.SiteRequest) (warnings, ending []string, _ error) {
+	if r.Name != "" {
+		return nil, nil, nil
 	}
 	all := b.survey(ctx)
 	answer := all.nodesAt(r.Site)
@@ -130,28 +142,22 @@ func (b *Orders) leftShared(ctx context.Context, r *api.SiteRequest) (warnings, 
 		b.awaitParted(ctx, r.Site)
 	}
 	for _, s := range b.SharedNow() {
-		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
-		switch {
+		switch parted := s.Remote.Site == "" && s.State != api.SiteAway; {
 		case s.Peer != r.Site:
-			continue
-		case stillThere && s.Remote.Site == "":
+		case parted && len(answer) > 0:
 			return nil, nil, api.Refusal("site remove "+r.Site+" refused", r.Site+" has not dropped "+s.Name+" yet", "it does so as soon as it has a quorum: hanode status, at "+r.Site)
-		case stillThere:
+		case parted:
+			ending = append(ending, s.Name)
+			warnings = append(warnings, fmt.Sprintf("%s may still have %s, and a failover there would serve beside this site. Empty its machines before they run again", r.Site, s.Name))
+		case slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" }):
 			return nil, nil, api.Refusal("site remove "+r.Site+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
 		case s.State == api.SiteAway:
 			warnings = append(warnings, fmt.Sprintf("%s stays away. If %s has lost its data, take it over before you link again: hanode site failover %[1]s", s.Name, r.Site))
-			continue
-		case s.Remote.Site != "":
-			warnings = append(warnings, s.Name+" has no copy elsewhere, and needs hanode site claim after each start of this site, until you link again or take its remote block out")
-		}
-		if len(answer) == 0 {
-			off = []string{r.Site}
+		default:
+			warnings = append(warnings, s.Name+" has no copy elsewhere, and needs hanode site claim after each start of this site. Link again, or take its remote block out and repeat this order")
 		}
 	}
-	if len(off) > 0 {
-		warnings = append(warnings, r.Site+" is not told, and a failover there would serve beside this site. Empty its machines before they run again")
-	}
-	return warnings, off, nil
+	return warnings, ending, nil
 }
 
 // awaitParted gives a site that answers the time to drop the services whose remote block has just gone.
@@ -163,9 +169,10 @@ func (b *Orders) awaitParted(ctx context.Context, other string) {
 	})
 }
 
-// knownSite refuses the name of a site that is not linked with this one.
+// knownSite refuses the name of a site that has neither a link nor a ticket with this one.
 func (b *Orders) knownSite(name string) error {
-	if len(b.Cfg.Sites.GuestsFrom(name)) == 0 && b.Cfg.Sites.Visit(name).Site == "" {
+	shares := slices.ContainsFunc(b.SharedNow(), func(s desk.Shared) bool { return s.Peer == name })
+	if !shares && len(b.Cfg.Sites.GuestsFrom(name)) == 0 && b.Cfg.Sites.Visit(name).Site == "" {
 		return api.Errorf(api.CodeNotFound, "no site %s is linked with this one: hanode site status lists those that are", name)
 	}
 	return nil

@@ -352,6 +352,8 @@ func (s survey) nextFor(sv *desk.Shared) string {
 		return "hanode site failover " + sv.Name + " --plan"
 	case silent && sv.State == api.SiteUnconfirmed:
 		return "hanode site claim " + sv.Name + " --plan"
+	case silent && sv.Remote.Site == "":
+		return "hanode site remove " + sv.Peer + " --plan"
 	case !silent && heir != nil && sv.Holder != sv.Home:
 		return "hanode site failback " + sv.Name + " --plan"
 	}

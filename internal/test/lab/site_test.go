@@ -284,9 +284,6 @@ func (o *office) claims() {
 	o.tells(nodeA, "hanode site claim db --yes", api.ExitRefused, "nobody has said that lyon is off")
 	o.Log(o.opens("Both sites were off").rest())
 	o.servedAt(nodeA, "after")
-	for _, removal := range []string{"lyon", "lyon --guest c"} { // the last guest is the whole link
-		o.tells(nodeA, "hanode site remove "+removal+" --yes", api.ExitRefused, "nobody has said that lyon is off")
-	}
 	o.switchesOn(lyon)
 	o.followed()
 }

@@ -12,9 +12,7 @@ import (
 
 // TestOrdersBetweenSitesInTrouble gives the orders of docs/sites.md when something is wrong.
 func TestOrdersBetweenSitesInTrouble(t *testing.T) {
-	if os.Getenv("HANODE_SITE_TROUBLES") == "" {
-		t.Skip("it takes some minutes: set HANODE_SITE_TROUBLES=1")
-	}
+	onlyForTroubles(t)
 	for name, troubles := range map[string][]func(*office){
 		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
 		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew, (*office).parisIsGoneForGood},
@@ -121,7 +119,7 @@ func (o *office) buildsParisAnew() {
 		}
 		o.on(h)
 	}
-	o.types(lyon, "hanode site remove paris --i-have-verified-off=paris")
+	o.types(lyon, "hanode site remove paris")
 	o.types(lyon, changedSpec("s/30s/50s/"))
 	o.types(nodeA, initParis)
 	o.opens("Link two sites").rest()
@@ -169,14 +167,18 @@ func (o *office) recoversParis() {
 	o.servedAt(lyon, "alone")
 }
 
-// parisIsGoneForGood makes db a service of lyon alone, which then starts without anybody's word.
+// parisIsGoneForGood makes db a service of lyon alone. The end of the link does not do that: paris still
+// has the service. Only after a person's word does lyon start it without asking anybody.
 func (o *office) parisIsGoneForGood() {
 	o.followed()
 	o.switchesOff(nodeA, nodeB, witnessHost)
 	o.types(lyon, "hanode site failover --all --i-have-verified-off=paris")
+	o.types(lyon, "hanode site remove paris")
 	o.types(lyon, changedSpec(`s/"a", "b"/"c"/; /remote "lyon"/,/}/d; /10.0.0.51/d`))
+	o.sees(lyon, "hanode site status", "hanode site remove paris --plan", siteWait)
 	o.types(lyon, "systemctl restart hanode")
 	o.sees(lyon, "hanode site status", api.SiteUnconfirmed, siteWait)
+	o.tells(lyon, "hanode site remove paris --i-have-verified-off=paris --yes", api.ExitRefused, "hanode site claim db")
 	o.types(lyon, "hanode site claim db --i-have-verified-off=paris")
 	o.tells(lyon, "hanode site remove paris --yes", api.ExitRefused, "nobody has said that paris is off")
 	o.types(lyon, "hanode site remove paris --i-have-verified-off=paris")
