@@ -1,6 +1,7 @@
 package house
 
 import (
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,7 +45,7 @@ func text(t *testing.T) map[string]string {
 func TestEveryRuleThatIsCitedIsDefined(t *testing.T) {
 	all := text(t)
 	defined := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^(?:\* |\| )\*\*([DGHIV]\d+)\*\*`).FindAllStringSubmatch(all["docs/protocol.md"], -1) {
+	for _, m := range regexp.MustCompile(`(?m)^(?:\* |\| )\*\*([DGHITV]\d+)\*\*`).FindAllStringSubmatch(all["docs/protocol.md"], -1) {
 		if defined[m[1]] {
 			t.Errorf("docs/protocol.md defines %s twice", m[1])
 		}
@@ -53,7 +54,7 @@ func TestEveryRuleThatIsCitedIsDefined(t *testing.T) {
 	if len(defined) < 30 {
 		t.Errorf("docs/protocol.md defines only %d rules that can be found", len(defined))
 	}
-	rule := regexp.MustCompile(`\b[DGHIV]\d{1,2}\b`)
+	rule := regexp.MustCompile(`\b[DGHITV]\d{1,2}\b`)
 	number := regexp.MustCompile(`(?i)(docs/\w+\.md|protocol)(, | )\(?sections? \d`)
 	for name, s := range all {
 		if name == "internal/house/cites_test.go" {
@@ -113,4 +114,20 @@ func anchors(s string) []string {
 		out = append(out, "#"+strings.ReplaceAll(a, " ", "-"))
 	}
 	return out
+}
+
+// A page may name a file by the end of its path.
+func TestEveryFileThatAPageNamesIsThere(t *testing.T) {
+	all := text(t)
+	names := slices.Collect(maps.Keys(all))
+	for page, s := range all {
+		if filepath.Ext(page) != ".md" {
+			continue
+		}
+		for _, m := range regexp.MustCompile("`([\\w/.-]+\\.go)`").FindAllStringSubmatch(s, -1) {
+			if !slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix("/"+name, "/"+m[1]) }) {
+				t.Errorf("%s names %s, which is not in the tree", page, m[1])
+			}
+		}
+	}
 }
