@@ -52,6 +52,7 @@ type Agent struct {
 	steadySince cluster.Instant
 	votedSince  cluster.Instant
 	shutSince   cluster.Instant
+	parting     bool // the spec names the other site no longer
 }
 
 // Heard is the latest answer of a party.
@@ -94,7 +95,7 @@ func (a *Agent) AskSite(r *Record) Question {
 		op = SiteLacks
 	}
 	q := r.Question(News)
-	if r.changedBy(Command{Op: op, Word: q.Word, By: a.Self}, Run{}) {
+	if op == SiteLacks && a.parting && r.Holds() || r.changedBy(Command{Op: op, Word: q.Word, By: a.Self}, Run{}) {
 		q.Want = Ack
 	}
 	q.Waits = r.waits(a.Self)
@@ -213,6 +214,7 @@ func (a *Agent) MayArm(r *Record, gates cluster.Instant) bool {
 // Tend lets time pass. The node that serves chooses the mode.
 func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
 	since(&a.shutSince, r.Phase == Leaving && s.Gates == 0 && !s.Served, now)
+	a.parting = s.OneSite
 	wanted := s.Automatic && !s.OneSite && s.Arbiter == r.Arbiter
 	// A holder that has lost one party stops depending on the other one.
 	lost := now.Sub(max(a.Permit.Sent, a.Started)) >= Silence || now.Sub(max(a.Site.At, a.Started)) >= 2*s.Time
@@ -225,7 +227,7 @@ func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
 		c.Op = TakeBack
 	case r.Mode != Manual && (!wanted || lost && (s.Gates != 0 || !s.Served)):
 		c.Op = Disarm
-	case s.OneSite && a.Site.Lately(now) && a.Site.Phase == None: // T14; a site that is silent may still have the service
+	case s.OneSite && a.Site.Lately(now) && a.Site.Yes && a.Site.Phase == None: // T14: by its log, not by one node's old copy of it
 		c.Op = Retire
 	case s.Arbiter != r.Arbiter:
 		c.Op, c.Word.Arbiter = SetArbiter, s.Arbiter

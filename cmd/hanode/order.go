@@ -168,14 +168,10 @@ func (e *env) agree(ctx context.Context, o order) (uint64, error) {
 	if o.accept != nil {
 		o.accept(p)
 	}
-	var toType []string
-	if o.asking == askTheWords {
-		toType = o.words(p)
-	}
-	if len(toType) == 0 {
+	if o.asking != askTheWords {
 		return p.Base, e.MustAgree(false, o.what)
 	}
-	for _, words := range toType {
+	for _, words := range o.words(p) {
 		ok, err := e.AskToType(words)
 		if err != nil {
 			return 0, err

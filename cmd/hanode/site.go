@@ -117,9 +117,10 @@ func siteRemoveCmd(e *env) *cobra.Command {
 		Use:   "remove SITE",
 		Short: "end the link with another site; no data go there any more",
 		Long: `Ends the link at both sites. A site that does not answer is not told, and keeps the services that it shared with
-this one. Those that have lost their remote block here become this site's alone. For that you must have verified that
-the other site is off, and its machines must be emptied before they run again.`,
-		Example: "  hanode site remove lyon\n  hanode site remove lyon --i-have-verified-off=lyon",
+this one. So they need hanode site claim after each start of this site, until the sites are linked again.
+--gone-for-good ends that for services without a remote block. It is your word that the other site never runs again
+with what it has: a failover there would serve beside this site. A person types that; a script says --yes.`,
+		Example: "  hanode site remove lyon\n  hanode site remove lyon --gone-for-good",
 		Args:    cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			req.Site = args[0]
@@ -127,13 +128,18 @@ the other site is off, and its machines must be emptied before they run again.`,
 			if req.Name != "" {
 				command += " --guest " + req.Name
 			}
-			return e.carryOut(ctx, order{flags: o, asking: askTheWords, what: "end the link with " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
-				do: send(e, api.Backend.SiteRemove, &req), words: func(p *api.Plan) []string { return declareOff(p, &req.VerifiedOff) }})
+			ord := order{flags: o, asking: askAlways, what: "end the link with " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
+				do: send(e, api.Backend.SiteRemove, &req)}
+			if req.GoneForGood {
+				ord.asking, ord.command = askTheWords, command+" --gone-for-good"
+				ord.words = func(*api.Plan) []string { return []string{req.Site + " is gone for good"} }
+			}
+			return e.carryOut(ctx, ord)
 		}),
 	}
 	o.register(cmd, siteMoveTimeout) // a person may have to look at the other site first
 	o.registerBase(cmd)
 	cmd.Flags().StringVar(&req.Name, "guest", "", "only forget this node, which has left that site or was replaced")
-	cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site, if it does not answer and you have seen it to be off")
+	cmd.Flags().BoolVar(&req.GoneForGood, "gone-for-good", false, "the site never runs again with what it has; services without a remote block become this site's alone")
 	return cmd
 }

@@ -65,7 +65,7 @@ type SiteRequest struct {
 	Name  string `json:"name"`   // remove: the one guest
 	TTLMs Millis `json:"ttl_ms"` // invite
 
-	VerifiedOff List[string] `json:"verified_off"` // remove: the site, if the operator declares it off; see Plan.VerifiedOff
+	GoneForGood bool `json:"gone_for_good"` // remove: the operator says that the site never runs again with what it has
 }
 
 // SiteQuery asks for the other sites.

@@ -195,7 +195,9 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 			return err
 		case v.Phase != ticket.Here:
 			return v.wrongPhase()
-		case v.Mode != ticket.Manual || !v.Allows(v.agent.Self.Node):
+		case v.Mode != ticket.Manual:
+			return refuse("start the arbiter; if it is gone too, wait for site_timeout to pass, then: hanode site claim "+v.name, "%s may still fail over by itself", v.name)
+		case !v.Allows(v.agent.Self.Node):
 			return refuse("hanode site claim "+v.name+", and give the order again", "this site cannot be sure that %s is its own", v.name)
 		}
 		out, err := k.cfg.Member.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,

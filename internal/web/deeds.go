@@ -85,7 +85,7 @@ var deeds = map[string]deed{
 	"site-failback":   {"Bring home", "site failback {service}", 0, send(api.Backend.SiteFailback, call.siteMove)},
 	"site-failover":   {"Take over", "site failover {service} --i-have-verified-off {off}", grave, send(api.Backend.SiteFailover, call.siteMove)},
 	"site-claim":      {"Claim", "site claim {service} --i-have-verified-off {off}", grave, send(api.Backend.SiteClaim, call.siteMove)},
-	"site-remove":     {"Remove site", "site remove {site} --i-have-verified-off {off}", grave, send(api.Backend.SiteRemove, call.site)},
+	"site-remove":     {"Remove site", "site remove {site}", grave, send(api.Backend.SiteRemove, call.site)},
 }
 
 // call is one order on its way to a cluster, with the fields of its form.
@@ -172,7 +172,7 @@ func (c call) siteMove() api.SiteMoveRequest {
 }
 
 func (c call) site() api.SiteRequest {
-	return api.SiteRequest{Order: c.order, Site: c.Get("site"), VerifiedOff: c.Values["off"]}
+	return api.SiteRequest{Order: c.order, Site: c.Get("site")}
 }
 
 func (c call) alert() api.AlertRequest { return api.AlertRequest{Order: c.order} }

@@ -99,20 +99,17 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 		}
 		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
 	}
-	what, began := "site remove "+r.Site, time.Now()
-	left, ending, err := b.leftShared(ctx, &r)
+	what := "site remove " + r.Site
+	left, ending, err := b.leftShared(ctx, what, &r)
 	if err != nil {
 		return nil, err
 	}
-	var off []string
-	if len(ending) > 0 {
-		off = []string{r.Site}
-	}
 	if r.Plan {
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: what, Warnings: left, VerifiedOff: off, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.Risk{Text: "nothing"}})}, nil
-	}
-	if err := b.declaredOff(what, off, r.VerifiedOff, r.Site, began); err != nil {
-		return nil, err
+		risk := api.Risk{Text: "nothing"}
+		if len(ending) > 0 {
+			risk = api.Risk{Unknown: true, Text: fmt.Sprintf("if %s runs again before it is emptied, a failover there serves %s beside this site", r.Site, strings.Join(ending, ", "))}
+		}
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: what, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: risk})}, nil
 	}
 	for _, service := range ending {
 		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
@@ -130,31 +127,40 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 // leftShared says what the end of a link means for each service that still has a ticket with that site.
 // While the other site answers, it refuses: the services can be parted in good order then.
 //
-// ending are those that are held here and have lost their remote block. A silent site may still have
-// them, so their tickets end only on a person's word (T14). All other tickets outlast the link.
-func (b *Orders) leftShared(ctx context.Context, r *api.SiteRequest) (warnings, ending []string, _ error) {
-	if r.Name != "" {
+// A ticket outlasts the link, because a silent site may still have its service. ending are those whose
+// tickets end on the person's word that the site is gone for good (T14).
+func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest) (warnings, ending []string, _ error) {
+	switch {
+	case r.Name != "" && r.GoneForGood:
+		return nil, nil, api.Errorf(api.CodeUsage, "--gone-for-good is about a whole site: leave --guest out")
+	case r.Name != "":
 		return nil, nil, nil
 	}
+	began := time.Now()
 	all := b.survey(ctx)
 	answer := all.nodesAt(r.Site)
+	if r.GoneForGood && (len(answer) > 0 || b.heardSince(r.Site, began)) {
+		return nil, nil, api.Refusal(what+" refused", r.Site+" is not gone: it is heard", "leave --gone-for-good out")
+	}
 	if len(answer) > 0 {
 		b.awaitParted(ctx, r.Site)
 	}
 	for _, s := range b.SharedNow() {
-		switch parted := s.Remote.Site == "" && s.State != api.SiteAway; {
+		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
+		switch hasBlock := s.Remote.Site != ""; {
 		case s.Peer != r.Site:
-		case parted && len(answer) > 0:
-			return nil, nil, api.Refusal("site remove "+r.Site+" refused", r.Site+" has not dropped "+s.Name+" yet", "it does so as soon as it has a quorum: hanode status, at "+r.Site)
-		case parted:
-			ending = append(ending, s.Name)
-			warnings = append(warnings, fmt.Sprintf("%s may still have %s, and a failover there would serve beside this site. Empty its machines before they run again", r.Site, s.Name))
-		case slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" }):
-			return nil, nil, api.Refusal("site remove "+r.Site+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
-		case s.State == api.SiteAway:
+		case stillThere && !hasBlock:
+			return nil, nil, api.Refusal(what+" refused", r.Site+" has not dropped "+s.Name+" yet", "it does so as soon as it has a quorum: hanode status, at "+r.Site)
+		case s.State == api.SiteAway && !stillThere:
 			warnings = append(warnings, fmt.Sprintf("%s stays away. If %s has lost its data, take it over before you link again: hanode site failover %[1]s", s.Name, r.Site))
+		case stillThere, r.GoneForGood && hasBlock:
+			return nil, nil, api.Refusal(what+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
+		case r.GoneForGood:
+			ending = append(ending, s.Name)
+			warnings = append(warnings, fmt.Sprintf("%s is this site's alone from then on. Empty the machines of %s before they run again", s.Name, r.Site))
 		default:
-			warnings = append(warnings, s.Name+" has no copy elsewhere, and needs hanode site claim after each start of this site. Link again, or take its remote block out and repeat this order")
+			warnings = append(warnings, fmt.Sprintf("%s has no copy elsewhere, and needs hanode site claim after each start of this site, until you link again. "+
+				"If %s never returns, take the remote block out, then: hanode site remove %[2]s --gone-for-good", s.Name, r.Site))
 		}
 	}
 	return warnings, ending, nil

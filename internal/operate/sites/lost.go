@@ -73,26 +73,22 @@ func (d *declaration) silentParties() (parties []string) {
 	return []string{d.s.Peer}
 }
 
-// declaredOff refuses an order unless the person has named every silent party, and the other site
-// has not been heard since the order began.
-func (b *Orders) declaredOff(what string, silent, named []string, other string, began time.Time) error {
-	for _, party := range silent {
-		if !slices.Contains(named, party) {
-			return api.Refusal(what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
-				"make sure that it is off, then add --i-have-verified-off="+strings.Join(silent, ","))
-		}
-	}
-	// A site that is too busy to answer still sends its beats. Those in flight at its end do not count.
-	if len(silent) > 0 && b.Cfg.Sites.Visit(other).Heard.Sub(began) > inFlight {
-		return api.Refusal(what+" refused", other+" is not off: it was heard after this order was given", "switch its nodes off, and give the order again")
-	}
-	return nil
+// heardSince says that another site has spoken since an order began. A site that is too busy to answer
+// still sends its beats. Those in flight at its end do not count.
+func (b *Orders) heardSince(other string, began time.Time) bool {
+	return b.Cfg.Sites.Visit(other).Heard.Sub(began) > inFlight
 }
 
-// basis is what the person has declared.
+// basis is what the person has declared. It refuses an order that does not name every silent party.
 func (d *declaration) basis(plan *api.Plan) (tickets.Basis, error) {
-	if err := d.declaredOff(d.what, plan.VerifiedOff, d.r.VerifiedOff, d.s.Peer, d.began); err != nil {
-		return tickets.Basis{}, err
+	for _, party := range plan.VerifiedOff {
+		if !slices.Contains(d.r.VerifiedOff, party) {
+			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
+				"make sure that it is off, then add --i-have-verified-off="+strings.Join(plan.VerifiedOff, ","))
+		}
+	}
+	if len(plan.VerifiedOff) > 0 && d.heardSince(d.s.Peer, d.began) {
+		return tickets.Basis{}, api.Refusal(d.what+" refused", d.s.Peer+" is not off: it was heard after this order was given", "switch its nodes off, and give the order again")
 	}
 	off := len(plan.VerifiedOff) > 0
 	return tickets.Basis{SiteOff: off, ArbiterOff: off && slices.Contains(d.r.VerifiedOff, arbiterParty)}, nil

@@ -203,7 +203,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	heir, err := m.chooseHeir(ctx)
 	if err == nil && !m.r.Plan {
 		var waited bool
-		if waited, err = m.awaitNeighbours(ctx, heir.Node); err == nil && waited {
+		if waited, err = m.awaitNeighbours(ctx, heir.Node, began); err == nil && waited {
 			heir, err = m.chooseHeir(ctx) // the preferred node may be ready now
 		}
 	}

@@ -16,9 +16,9 @@ const (
 // awaitNeighbours holds a planned move while a further copy at the other site catches up. The move
 // would break that copy's undo off. Its trees would then be compared as a whole, and the service
 // would be unprotected for as long.
-func (m *siteMove) awaitNeighbours(ctx context.Context, heir string) (waited bool, _ error) {
+func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered time.Time) (waited bool, _ error) {
 	var w neighbourWait
-	for began := time.Now(); len(m.s.SpareNodes) > 1 && time.Since(began) < catchUpWithin; waited = true {
+	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < catchUpWithin; waited = true {
 		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
 			return waited, api.Refusal(m.what()+" refused", "it has left "+m.s.Active+" while the order waited", "give the order again")
 		}

@@ -230,7 +230,6 @@ func TestConsoleMovesBetweenSites(t *testing.T) {
 	c.logInAgain().Visit(c.pages + "sites")
 	c.orders(c.Click, orderButton("site-claim"), "db", "paris is off")
 	o.servedAt(lyon, "first")
-	o.types(lyon, changedSpec(`s/"a", "b"/"c"/; /remote "lyon"/,/}/d; /10.0.0.51/d`))
-	c.orders(c.Click, orderButton("site-remove"), "paris", "paris is off")
-	o.sees(lyon, "hanode site status", "linked with no other", siteWait)
+	c.orders(c.Click, orderButton("site-remove"), "paris")
+	o.until("paris is not linked", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Links) == 0 })
 }

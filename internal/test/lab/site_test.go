@@ -197,6 +197,7 @@ func (o *office) moveRefusals() {
 	}
 	o.tells(lyon, "hanode site join --token "+o.tokenFor(nodeA, "hanode site invite lyon"), api.ExitRefused, "linked with paris already")
 	o.tells(lyon, "hanode site remove paris --yes", api.ExitRefused, "db still has both sites")
+	o.tells(nodeA, "hanode site remove lyon --gone-for-good --yes", api.ExitRefused, "lyon is not gone")
 	o.tells(nodeA, automatic("10s"), api.ExitUsage, "there is no arbiter")
 	o.tells(nodeA, automatic("2s"), api.ExitUsage, "could never be kept")
 	o.tells(nodeA, changedSpec("s/lyon/oslo/"), api.ExitUsage, `site "oslo"`)
