@@ -371,7 +371,7 @@ func unready(st *api.Status) ssh.Trouble {
 	for _, m := range st.Members {
 		switch {
 		case m.State == api.MemberUp, m.State == api.MemberDrained:
-		case m.State == api.MemberJoining && voters >= 3: // a fourth member stays without a vote
+		case m.State == api.MemberJoining && voters >= 3: // an older daemon says so of a fourth member, which gets no vote
 		default:
 			return ssh.Trouble{Text: m.Name + " is " + m.State, Do: "get it back, or remove it: hanode member remove " + m.Name}
 		}

@@ -223,13 +223,40 @@ func (m *Member) roster(ctx context.Context, members []state.Member, settled boo
 // maxVoters is the most votes that a group has.
 const maxVoters = 7
 
-// vote gives votes so that their number stays odd; a single one only where a vote was taken away before.
-func (m *Member) vote(ctx context.Context, voters int, candidates []string) error {
+// votesDue is how many members get a vote next. The number of votes stays odd, so a single one is given
+// only where one was taken away before.
+func votesDue(voters, candidates int) int {
 	switch {
-	case voters%2 == 1 && len(candidates) >= 2 && voters+2 <= maxVoters:
+	case voters%2 == 1 && candidates >= 2 && voters+2 <= maxVoters:
+		return 2
+	case voters%2 == 0 && candidates >= 1:
+		return 1
+	}
+	return 0
+}
+
+// HasItsVoters says that a group survives a loss and gives no more votes. A member without one, as a
+// fourth is, then waits for nothing.
+func HasItsVoters(st *state.State) bool {
+	voters, others := 0, 0
+	for i := range st.Members {
+		switch m := &st.Members[i]; {
+		case m.Removed:
+		case st.Group.IsVoter(m.No):
+			voters++
+		default:
+			others++
+		}
+	}
+	return voters >= 3 && votesDue(voters, others) == 0
+}
+
+func (m *Member) vote(ctx context.Context, voters int, candidates []string) error {
+	switch votesDue(voters, len(candidates)) {
+	case 2:
 		_, err := m.group.PromoteTogether(ctx, candidates[0], candidates[1], m.proposer.Ask)
 		return err
-	case voters%2 == 0 && len(candidates) >= 1:
+	case 1:
 		if _, err := m.proposer.Ask(ctx, candidates[0]); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
 )
 
@@ -161,7 +162,7 @@ func (b *Reporter) MemberStatus(c *decide.Core, m *state.Member) api.Member {
 			out.State = api.MemberDraining
 		case m.Drained:
 			out.State = api.MemberDrained
-		case !out.Vote:
+		case !out.Vote && (c.State().Group.Admission(m.No).Inc == 0 || !member.HasItsVoters(c.State())):
 			out.State = api.MemberJoining
 		}
 	}
