@@ -129,8 +129,8 @@ func TestConsoleAfterALoss(t *testing.T) {
 	onlyForShots(t)
 	p := openCluster(t, 20*time.Minute, func(p *product) { p.profile, p.volume, p.bed.every = "normal", true, 200*time.Millisecond })
 	p.product.more = fmt.Sprintf("alert \"night\" {\n  exec = [\"/bin/touch\", %q]\n}\n", p.file("told"))
-	p.applyWith(nodesLine, nodesLine+"\n  approvers = [\"root\"]")
 	p.start()
+	p.applyWith(nodesLine, nodesLine+"\n  approvers = [\"root\"]")
 	lost, kept := p.active, p.standby
 	c := p.consoleOn(kept).logIn(t, browser.Start(t))
 	c.Visit(c.pages + "alarms")
@@ -152,6 +152,7 @@ func TestConsoleAfterALoss(t *testing.T) {
 		return dirs
 	}
 	p.until("the old active has set its writes aside", time.Minute, func() bool { return len(sets()) == 1 })
+	p.applyWith(nodesLine, nodesLine) // a service with approvers is never called protected
 	c.logInAgain().Visit(c.pages + "data")
 	c.Sees(".standing", "set aside on "+lost)
 	c.Review("data-set-aside")
