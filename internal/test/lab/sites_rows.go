@@ -63,7 +63,7 @@ func siteRows() []*siteRow {
 		extra  = &siteStage{extraGroup, 2, bulk.siteSetting}
 		names  = &siteStage{"orders", 3, siteSetting{names: true, writes: seldom, profile: "normal"}}
 		slow   = &siteStage{"automatic", 5, siteSetting{ticket: 30 * time.Second, writes: seldom, profile: "normal"}}
-		faults = &siteStage{"faults", 5, siteSetting{ticket: shortTicket, writes: seldom, profile: "normal"}}
+		faults = &siteStage{"faults", 2, siteSetting{ticket: shortTicket, writes: seldom, profile: "normal"}}
 		quick  = []siteTarget{{outageFigure, true, 300}}
 	)
 	return []*siteRow{
