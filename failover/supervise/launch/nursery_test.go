@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -184,7 +184,12 @@ func TestAProgramThatWasKilledBeforeItBeganIsToldFromOneThatRan(t *testing.T) {
 			if err := g.Freeze(); err != nil {
 				t.Fatal(err)
 			}
-			time.AfterFunc(50*time.Millisecond, func() { g.Kill() })
+			go func() {
+				for born := false; !born && t.Context().Err() == nil; time.Sleep(time.Millisecond) {
+					born, _ = g.Lives()
+				}
+				g.Kill()
+			}()
 		}
 		if r, err := Run(t.Context(), p); err != nil || r.Code != -1 || r.Unborn != frozen {
 			t.Errorf("frozen at its birth: %v: %+v, %v", frozen, r, err)
@@ -265,52 +270,29 @@ func TestANurseryThatHasEndedIsStartedAnew(t *testing.T) {
 	}
 }
 
-// used is how long the nursery has had a processor.
-func (n *nursery) used(t *testing.T) time.Duration {
-	var ns int64
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.pid))
-	if len(threads) == 0 {
-		t.Fatal("the nursery is not there: ", err)
-	}
-	for _, thread := range threads {
-		b, _ := os.ReadFile(thread)
-		var one int64
-		fmt.Sscan(string(b), &one)
-		ns += one
-	}
-	return time.Duration(ns)
-}
-
+// The exec step is dear because it begins as the whole daemon does. The pages that a child touches count that work, and do not depend on the speed of the machine.
 func TestAStartByTheNurseryCostsAFractionOfTheExecStep(t *testing.T) {
-	n := nursed(t)
-	res, err := exec.Command("sh", "-c", "true").CombinedOutput() // the machine has it in its memory
-	if err != nil {
-		t.Fatal(string(res), err)
-	}
-	used := func(who int) time.Duration {
-		var r unix.Rusage
-		if err := unix.Getrusage(who, &r); err != nil {
-			t.Fatal(err)
-		}
-		return time.Duration(r.Utime.Nano() + r.Stime.Nano())
-	}
-	const runs = 100
-	measure := func() time.Duration {
-		own, theirs := used(unix.RUSAGE_SELF)+n.used(t), used(unix.RUSAGE_CHILDREN)
-		for range runs {
-			if res, err := Run(t.Context(), program("/bin/true")); err != nil || res.Code != 0 {
-				t.Fatalf("%+v, %v", res, err)
+	pages := func() int64 {
+		fewest := int64(math.MaxInt64)
+		for range 10 {
+			r, err := Start(program("/bin/true"))
+			if err != nil {
+				t.Fatal(err)
 			}
+			ended, err := r.Wait()
+			if err != nil || !ended.Success() {
+				t.Fatalf("%v, %v", ended, err)
+			}
+			fewest = min(fewest, ended.SysUsage().(*syscall.Rusage).Minflt)
 		}
-		return (used(unix.RUSAGE_SELF) + n.used(t) - own + used(unix.RUSAGE_CHILDREN) - theirs) / runs
+		return fewest
 	}
-	quick := measure()
-	present.Store(nil)
-	slow := measure()
-	present.Store(n)
-	t.Logf("with the program itself: %v by the nursery, %v by the exec step", quick, slow)
-	if quick > slow/2 {
-		t.Errorf("a start takes %v of a processor by the nursery and %v by the exec step", quick, slow)
+	byStep := pages()
+	nursed(t)
+	byNursery := pages()
+	t.Logf("page faults with the program itself: %d by the nursery, %d by the exec step", byNursery, byStep)
+	if byNursery > byStep/2 {
+		t.Error("the nursery does not save half of them")
 	}
 }
 
