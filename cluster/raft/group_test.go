@@ -41,7 +41,9 @@ func TestThreeMembersElectALeaderAndApplyInTheSameOrder(t *testing.T) {
 
 func TestAKickedMemberLeadsLongBeforeTheElectionTimeout(t *testing.T) {
 	c := newCluster(t, "a-1", "b-2", "w-3")
-	_, b, w := c.three()
+	calm := func(cfg *Config) { cfg.HeartbeatTimeout = 3 * time.Second } // no timer comes before a kick, however late that is
+	a, b, w := c.start("a-1", calm), c.start("b-2", calm), c.start("w-3", calm)
+	within(t, 20*time.Second, "a first election", func() bool { return a.State().Running && w.State().Running && b.Kick() == nil })
 	slow := 0
 	for i := 0; i < 3; i++ {
 		c.leads("a-1")

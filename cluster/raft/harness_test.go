@@ -204,10 +204,20 @@ type cluster struct {
 
 const testCluster = "c0ffee"
 
+// quickDir is a member's directory, in memory if the machine allows it: a slow fsync stalls a member and moves the lead, and only member.slow is to do that.
+func quickDir(t testing.TB) string {
+	dir, err := os.MkdirTemp("/dev/shm", "hanode-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
 func newCluster(t testing.TB, ids ...string) *cluster {
 	c := &cluster{t: t, net: newNetwork(), dirs: map[string]string{}, members: map[string]*member{}}
 	for i, id := range ids {
-		c.dirs[id] = t.TempDir()
+		c.dirs[id] = quickDir(t)
 		others := append(append([]string{}, ids[:i]...), ids[i+1:]...)
 		if err := Bootstrap(c.dirs[id], testCluster, id, others...); err != nil {
 			t.Fatal(err)
@@ -220,7 +230,7 @@ func newCluster(t testing.TB, ids ...string) *cluster {
 func (c *cluster) start(id string, change ...func(*Config)) *member {
 	c.t.Helper()
 	if c.dirs[id] == "" {
-		c.dirs[id] = c.t.TempDir()
+		c.dirs[id] = quickDir(c.t)
 	}
 	m := &member{id: id, fsm: &counter{}, alarms: make(chan Alarm, 16), fatal: make(chan error, 1), done: make(chan error, 1)}
 	m.cfg = Config{
@@ -246,7 +256,7 @@ func (c *cluster) start(id string, change ...func(*Config)) *member {
 	}
 	m.Group = g
 	relayStream := c.net.listen(c.t, id, "relay/")
-	relay := NewRelay(relayStream.dial, 0)
+	relay := NewRelay(relayStream.dial, time.Second) // a silence of this length makes an outcome unknown
 	m.prop = NewProposer(g, relay, func(v any) ([]byte, error) { return add(v.(uint64)), nil })
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { m.done <- g.Run(ctx) }()
