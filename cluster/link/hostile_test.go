@@ -244,13 +244,12 @@ func TestMalformedHellosAndDatagramsAreCountedAndHarmless(t *testing.T) {
 		rand.Read(junk)
 		copy(junk, []string{"Lhn\x01", "Ghn\x01", "Phn\x01", "", "L"}[n%5])
 		raw.Write(junk[:n*1500/400])
-		if n%50 == 0 {
-			time.Sleep(time.Millisecond)
+		if n%20 == 19 { // also empties the receiver's queue: a full one would drop the frame
+			a.Send(b.person.id, 1, []byte("still well"))
+			if d := b.receive(); string(d.Payload) != "still well" {
+				t.Errorf("%q", d.Payload)
+			}
 		}
-	}
-	a.Send(b.person.id, 1, []byte("still well"))
-	if d := b.receive(); string(d.Payload) != "still well" {
-		t.Errorf("%q", d.Payload)
 	}
 	c := b.e.Counters()
 	if c.DatagramsMalformed == 0 || c.DatagramsNoKey == 0 {

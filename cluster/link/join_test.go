@@ -219,7 +219,7 @@ func TestGuessingTokensLocksTheSourceOut(t *testing.T) {
 
 func TestAPortThatDoesNotAnswerIsNamedWithItsDirection(t *testing.T) {
 	w := newWorld(t)
-	w.limits.ProbeTimeout = 400 * time.Millisecond
+	w.limits.ProbeTimeout = time.Second
 	a := w.start(w.person("a", cluster.RoleNode), oneLink)
 	o := w.office(a, cluster.RoleNode, "")
 

@@ -45,9 +45,7 @@ func TestABrokenTCPSessionEndsNoKey(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	if a.up(b.person) != 1 {
-		t.Error("the link is down because TCP is")
-	}
+	within(t, 5*time.Second, "the link is up although TCP is not", func() bool { return a.up(b.person) == 1 })
 	for _, r := range rs[0] {
 		r.refuse(false, false)
 	}
@@ -169,20 +167,19 @@ func TestReplayedAndForgedDatagramsAreCountedAndDropped(t *testing.T) {
 		t.Error("a replayed frame came through")
 	}
 	last := frames[len(frames)-1]
-	n := 0
-	for bit := range 8 * len(last) {
-		f := slices.Clone(last)
-		f[bit/8] ^= 1 << (bit % 8)
-		r.inject(f)
-		if n++; n%32 == 0 {
-			time.Sleep(time.Millisecond) // the receiver's queue
-		}
-	}
 	sum := func() uint64 {
 		c := b.e.Counters()
 		return c.DatagramsForged + c.DatagramsMalformed + c.DatagramsNoKey + c.DatagramsReplayed - before.DatagramsReplayed - uint64(len(frames))
 	}
-	within(t, 5*time.Second, "each flipped bit is noticed", func() bool { return sum() >= uint64(n) })
+	for i := range last {
+		for bit := range 8 {
+			f := slices.Clone(last)
+			f[i] ^= 1 << bit
+			r.inject(f)
+		}
+		// Byte by byte: all of them need not fit into the receiver's queue.
+		within(t, 5*time.Second, "each flipped bit is noticed", func() bool { return sum() >= uint64(8*(i+1)) })
+	}
 	if len(b.got) != 0 {
 		t.Errorf("a frame with a flipped bit came through: %+v", <-b.got)
 	}
@@ -190,14 +187,18 @@ func TestReplayedAndForgedDatagramsAreCountedAndDropped(t *testing.T) {
 
 func TestKeysAreReplacedWithoutAGap(t *testing.T) {
 	w := newWorld(t)
-	w.limits.KeyLife = 1500 * time.Millisecond
+	w.limits.KeyLife = 3 * time.Second
 	a := w.start(w.person("a", cluster.RoleNode), oneLink)
 	b := w.start(w.person("b", cluster.RoleNode), oneLink)
 	introduce(a, b)
 	keyedBoth(t, a, b)
 	before := a.e.Counters().Keyings
 	n := 0
-	for end := time.Now().Add(2200 * time.Millisecond); time.Now().Before(end); n++ {
+	// Beyond the life of the first key, and until two more are made.
+	for end := time.Now().Add(w.limits.KeyLife); time.Now().Before(end) || a.e.Counters().Keyings < before+2; n++ {
+		if time.Since(end) > 20*time.Second {
+			t.Fatalf("%d keyings with keys that live for %v", a.e.Counters().Keyings-before, w.limits.KeyLife)
+		}
 		if err := a.Send(b.person.id, 1, []byte{byte(n)}); err != nil {
 			t.Fatalf("frame %d: %v", n, err)
 		}
@@ -205,9 +206,6 @@ func TestKeysAreReplacedWithoutAGap(t *testing.T) {
 			t.Fatalf("frame %d came where %d was sent", d.Payload[0], byte(n))
 		}
 		time.Sleep(5 * time.Millisecond)
-	}
-	if k := a.e.Counters().Keyings - before; k < 2 {
-		t.Errorf("%d keyings in 2.2 s with keys that live for 1.5 s", k)
 	}
 }
 

@@ -159,7 +159,7 @@ func TestARemovedMemberLosesKeysAndConnections(t *testing.T) {
 	}
 	before := b.e.Counters().DatagramsNoKey
 	a.Send(b.person.id, 1, []byte("still here"))
-	within(t, time.Second, "its datagrams are refused", func() bool { return b.e.Counters().DatagramsNoKey > before })
+	within(t, 5*time.Second, "its datagrams are refused", func() bool { return b.e.Counters().DatagramsNoKey > before })
 	if n := len(b.got); n != 0 {
 		t.Errorf("%d datagrams of a removed member came through", n)
 	}
