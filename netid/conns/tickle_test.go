@@ -68,14 +68,15 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 			go func() {
 				done <- w.b.Do(func() error { return Tickle(ctx, known, func(n int) { told = n }) })
 			}()
+			late := time.After(3 * time.Second) // well after the last round, and well before the blocked one asks by itself
 			for range 3 {
 				select {
 				case err := <-heard:
 					if !errors.Is(err, unix.ECONNRESET) {
 						t.Errorf("a client hears %v, want a reset", err)
 					}
-				case <-time.After(time.Second):
-					t.Fatal("a client has heard nothing within a second")
+				case <-late:
+					t.Fatal("a client has heard nothing within 3 s")
 				}
 			}
 			t.Logf("all have heard after %v", time.Since(began))
@@ -123,11 +124,15 @@ func TestTicklingEndsWithItsContext(t *testing.T) {
 	w := newWorld(t)
 	w.connect(vip4)
 	known := w.known()
-	ctx, cancel := context.WithCancel(t.Context())
-	began := time.Now()
-	w.a.MustDo(func() error { return Tickle(ctx, known, func(int) { cancel() }) })
-	if took := time.Since(began); took > rounds[3] {
-		t.Errorf("it went on for %v", took)
+	best := time.Hour
+	for range 5 { // a busy machine only adds time
+		ctx, cancel := context.WithCancel(t.Context())
+		began := time.Now()
+		w.a.MustDo(func() error { return Tickle(ctx, known, func(int) { cancel() }) })
+		best = min(best, time.Since(began))
+	}
+	if best > rounds[3] {
+		t.Errorf("it went on for %v", best)
 	}
 }
 

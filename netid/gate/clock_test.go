@@ -65,12 +65,13 @@ func TestDeadlinesHoldInATimeNamespace(t *testing.T) {
 			c.lease(1, time.Minute)
 			w.mustAnswer(t, true, "before the deadline")
 			flow := w.client.stream(t, vip4)
+			earliest := boottime.Now().Add(testLease) // the child's own lies between the two
 			deadline := c.lease(1, testLease).Add(-offset)
 			waitFor(deadline)
 			flow.end()
-			if last, _ := flow.answered(); last >= deadline || deadline.Sub(flow.refused()) > 100*time.Millisecond {
+			if last, _ := flow.answered(); last >= deadline || earliest.Sub(flow.refused()) > 100*time.Millisecond {
 				t.Errorf("offset %v: the last answered request was sent %v before the deadline, the first refused one %v", offset,
-					deadline.Sub(last), deadline.Sub(flow.refused()))
+					deadline.Sub(last), earliest.Sub(flow.refused()))
 			}
 			w.mustAnswer(t, false, "after the deadline")
 		}

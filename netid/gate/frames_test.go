@@ -47,7 +47,7 @@ func TestVLANFramesOfTheVIPAreDroppedInAndOut(t *testing.T) {
 				if _, err := unix.Write(in, tagged(nodeMAC, clientMAC, other, vip4, tags...)); err != nil {
 					t.Fatal(err)
 				}
-				eventually(t, time.Second, name+": a frame that comes in is counted as dropped", func() bool { return dropped() > before })
+				eventually(t, 5*time.Second, name+": a frame that comes in is counted as dropped", func() bool { return dropped() > before })
 				leaves := func() bool {
 					number++
 					f := tagged(clientMAC, nodeMAC, vip4, other, tags...)

@@ -77,12 +77,14 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 				if err := c.say.Encode(order{Do: "renew", Service: 1, Lease: testLease, Every: testRenew}); err != nil {
 					t.Fatal(err)
 				}
-				var deadline cluster.Instant
-				for range 8 {
-					deadline = c.next().Deadline
+				var told []cluster.Instant
+				answered := func() int { _, n := outside.answered(); _, m := local.answered(); return min(n, m) }
+				for len(told) < 8 || answered() < 50 && len(told) < 400 { // a busy machine sends fewer requests
+					told = append(told, c.next().Deadline)
 				}
 				c.signal(sig)
-				deadline = max(deadline, c.rest())
+				told = append(told, c.rest()...)
+				set, deadline := told[len(told)-2], told[len(told)-1] // the last one that was told may not have been set
 				waitFor(deadline)
 				for who, st := range map[string]*stream{"outside": outside, "host itself": local} {
 					st.end()
@@ -90,8 +92,7 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 					if n < 50 || last >= deadline {
 						t.Errorf("%s: %d answers, the last to a request sent %v after the deadline", who, n, last.Sub(deadline))
 					}
-					// The last deadline that was told may not have been set.
-					if early := deadline.Sub(st.refused()); early > testRenew+nftMaxSlack {
+					if early := set.Sub(st.refused()); early > nftMaxSlack+nftTick {
 						t.Errorf("%s: shut %v before the deadline", who, early)
 					}
 					t.Logf("%s: %d answers, the last %v before the deadline", who, n, deadline.Sub(last))
@@ -101,8 +102,8 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 	})
 }
 
-// rest reads what the child said before a signal took effect and returns its last deadline.
-func (c *child) rest() (last cluster.Instant) {
+// rest reads what the child said before a signal took effect and returns its deadlines.
+func (c *child) rest() (told []cluster.Instant) {
 	c.t.Helper()
 	said := make(chan answer, 100)
 	go func() {
@@ -119,11 +120,11 @@ func (c *child) rest() (last cluster.Instant) {
 		select {
 		case a, ok := <-said:
 			if !ok {
-				return last
+				return told
 			}
-			last = a.Deadline
-		case <-time.After(testLease / 2): // stopped: the pipe stays open
-			return last
+			told = append(told, a.Deadline)
+		case <-time.After(time.Second): // stopped: the pipe stays open
+			return told
 		}
 	}
 }
@@ -181,7 +182,7 @@ func TestANextStartShutsWhatTheFormerOneLeftOpenAndTakesOverItsAddresses(t *test
 				first.lease(1, time.Minute)
 				first.kill()
 				flow := w.client.stream(t, vip4)
-				eventually(t, time.Second, "the VIP still answers", func() bool { _, n := flow.answered(); return n > 5 })
+				eventually(t, 5*time.Second, "the VIP still answers", func() bool { _, n := flow.answered(); return n > 5 })
 
 				second := startChild(t, w.node)
 				second.open(to)

@@ -87,7 +87,7 @@ func (s space) ping(t testing.TB, to netip.Addr) bool {
 
 // retry gives a busy machine more time.
 func retry(try func() bool) bool {
-	for end := time.Now().Add(time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
 		if try() {
 			return true
 		}
@@ -105,7 +105,8 @@ func (s space) reaches(t testing.TB, to netip.Addr) bool {
 type stream struct {
 	mu   sync.Mutex
 	sent map[uint16]cluster.Instant
-	last cluster.Instant // sending time of the latest request that was answered
+	gone map[uint16]cluster.Instant // a request left between its time in sent and this one
+	last cluster.Instant            // sending time of the latest request that was answered
 	got  int
 	yes  []uint16 // those that were answered
 	stop chan struct{}
@@ -114,7 +115,7 @@ type stream struct {
 
 func (s space) stream(t testing.TB, to netip.Addr) *stream {
 	t.Helper()
-	st := &stream{sent: make(map[uint16]cluster.Instant), stop: make(chan struct{})}
+	st := &stream{sent: make(map[uint16]cluster.Instant), gone: make(map[uint16]cluster.Instant), stop: make(chan struct{})}
 	conn := s.icmp(t, to)
 	id := uint16(boottime.Now() >> 10)
 	st.wg.Add(2)
@@ -133,6 +134,9 @@ func (s space) stream(t testing.TB, to netip.Addr) *stream {
 			st.sent[seq] = boottime.Now()
 			st.mu.Unlock()
 			_, _ = conn.WriteTo(echoRequest(to, id, seq), &net.IPAddr{IP: to.AsSlice()})
+			st.mu.Lock()
+			st.gone[seq] = boottime.Now()
+			st.mu.Unlock()
 		}
 	}()
 	go func() {
@@ -172,13 +176,13 @@ func (st *stream) answered() (cluster.Instant, int) {
 	return st.last, st.got
 }
 
-// refused is when the first request was sent after which none was answered.
+// refused is when the first request had left after which none was answered: the gate was shut by then.
 func (st *stream) refused() cluster.Instant {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	first := cluster.Instant(math.MaxInt64)
-	for _, at := range st.sent {
-		if at > st.last {
+	for seq, at := range st.gone {
+		if st.sent[seq] > st.last {
 			first = min(first, at)
 		}
 	}

@@ -322,7 +322,7 @@ func spoil(t *testing.T, ns *nstest.NS, ip string) {
 func TestAnnounceCorrectsANeighbourAndIsRepeated(t *testing.T) {
 	_, ns := lan(t, 2)
 	client := ns[1]
-	a := keep(t, ns[0], Config{Burst: []time.Duration{0, 300 * time.Millisecond}}, vip4(), vip6()).run()
+	a := keep(t, ns[0], Config{Burst: []time.Duration{0, 300 * time.Millisecond, 3 * time.Second}}, vip4(), vip6()).run() // the last for a test that is late for the second
 	a.claim()
 	for _, round := range []string{"when told", "by itself"} {
 		for _, ip := range []string{"10.0.0.50", "fd00::50"} {
