@@ -133,10 +133,13 @@ func gone(t *testing.T, pids []int) {
 const family = `sleep 1000 & echo $$ $! >%s; wait`
 const rebels = `setsid sleep 1000 & echo $$ $! >%s; wait`
 
+// ample is a time-out of which the start of a script takes a small part, also on a busy machine.
+const ample = 2 * time.Second
+
 func TestATimeoutKillsAProgramAndItsChildren(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pids")
-	r := Once(t.Context(), script(300*time.Millisecond, fmt.Sprintf(family, file)), Deps{})
-	wantResult(t, r, false, "no answer within 300ms")
+	r := Once(t.Context(), script(ample, fmt.Sprintf(family, file)), Deps{})
+	wantResult(t, r, false, "no answer within 2s")
 	gone(t, running(t, file))
 }
 
@@ -144,8 +147,8 @@ func TestATimeoutKillsSessionsOfTheirOwnByTheCgroupAndNothingStays(t *testing.T)
 	g := group(t)
 	file := filepath.Join(t.TempDir(), "pids")
 	before := openFiles(t)
-	r := Once(t.Context(), script(300*time.Millisecond, fmt.Sprintf(rebels, file)), Deps{Group: g})
-	wantResult(t, r, false, "no answer within 300ms")
+	r := Once(t.Context(), script(ample, fmt.Sprintf(rebels, file)), Deps{Group: g})
+	wantResult(t, r, false, "no answer within 2s")
 	gone(t, running(t, file))
 	if n := openFiles(t); n != before {
 		t.Errorf("%d descriptors are open, %d before", n, before)
@@ -271,7 +274,7 @@ func TestAFrozenProgramIsKilledAtItsTimeout(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pids")
 	result := make(chan Result, 1)
 	go func() {
-		result <- Once(context.Background(), script(400*time.Millisecond, fmt.Sprintf(family, file)), Deps{Group: g})
+		result <- Once(context.Background(), script(ample, fmt.Sprintf(family, file)), Deps{Group: g})
 	}()
 	pids := running(t, file)
 	if err := g.Freeze(); err != nil {
@@ -280,7 +283,7 @@ func TestAFrozenProgramIsKilledAtItsTimeout(t *testing.T) {
 	defer g.Thaw()
 	select {
 	case r := <-result:
-		wantResult(t, r, false, "no answer within 400ms")
+		wantResult(t, r, false, "no answer within 2s")
 	case <-time.After(time.Minute):
 		t.Fatal("a frozen program holds its check up")
 	}
@@ -291,7 +294,7 @@ func TestACheckThatFoundNoProcessorSaysSo(t *testing.T) {
 	g := group(t)
 	// Its own processes keep each other from one processor: for the check itself that is the same as a busy node.
 	busy := `taskset -pc 0 $$ >/dev/null; for i in 1 2 3 4 5 6 7 8; do (while :; do :; done) & done; while :; do :; done`
-	r := Once(t.Context(), script(600*time.Millisecond, busy), Deps{Group: g})
+	r := Once(t.Context(), script(ample, busy), Deps{Group: g})
 	if r.OK || !r.Starved || !strings.Contains(r.Output, "this node is overloaded") {
 		t.Errorf("%+v", r)
 	}

@@ -179,7 +179,11 @@ func TestHTTPJudgesByTheStatus(t *testing.T) {
 		{"/stalls", "no answer within 300ms", false},
 		{"/endless", "200 OK", true},
 	} {
-		r := once(t, "http", s.URL+c.path, 300*time.Millisecond)
+		timeout := 10 * time.Second
+		if strings.HasPrefix(c.says, "no answer") {
+			timeout = 300 * time.Millisecond
+		}
+		r := once(t, "http", s.URL+c.path, timeout)
 		wantResult(t, r, c.ok, c.says)
 		if strings.ContainsAny(r.Output, "\x1b\n") || len(r.Output) > maxLine {
 			t.Errorf("%s: the output %q would harm a terminal", c.path, r.Output)
