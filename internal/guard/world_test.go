@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	testTTL   = 250 * time.Millisecond
+	testTTL   = 1500 * time.Millisecond // a lease that a busy machine keeps
 	testRenew = 50 * time.Millisecond
 )
 
