@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -177,12 +178,14 @@ func TestWrongUsageIsExitStatus2AndDoesNothing(t *testing.T) {
 }
 
 func TestAnOrderThatTakesTooLongIsExitStatus5(t *testing.T) {
-	w := newWorld(t)
-	w.Hang = make(chan struct{})
-	w.want(5, "", "may still be carried out; last: ", "switchover", "db", "--timeout", "20ms")
-	w.Hang = nil
-	w.Do(func(s *api.Status) { s.Services[0].Protection = api.Degraded })
-	w.want(5, "", "db is not protected after 20ms", "wait", "db", "--for", "protected", "--timeout", "20ms")
+	synctest.Test(t, func(t *testing.T) { // the time runs out only while the order waits
+		w := newWorld(t)
+		w.Hang = make(chan struct{})
+		w.want(5, "", "may still be carried out; last: ", "switchover", "db", "--timeout", "20ms")
+		w.Hang = nil
+		w.Do(func(s *api.Status) { s.Services[0].Protection = api.Degraded })
+		w.want(5, "", "db is not protected after 20ms", "wait", "db", "--for", "protected", "--timeout", "20ms")
+	})
 }
 
 func TestStatusWithADeadDaemonShowsTheLastKnownState(t *testing.T) {

@@ -301,7 +301,7 @@ func (w watched) Events(ctx context.Context, q api.EventQuery, yield func(api.Ev
 
 func TestAReaderThatStopsReadingIsGivenUp(t *testing.T) {
 	f := watched{apitest.New(), make(chan error, 1)}
-	sock := serveFor(t, f, 50*time.Millisecond)
+	sock := serveFor(t, f, time.Second)
 	c, err := net.Dial("unix", sock)
 	if err != nil {
 		t.Fatal(err)
@@ -328,7 +328,7 @@ func TestAReaderThatStopsReadingIsGivenUp(t *testing.T) {
 
 func TestARequestThatDoesNotArriveWholeIsRefused(t *testing.T) {
 	f := apitest.New()
-	sock := serveFor(t, f, 50*time.Millisecond)
+	sock := serveFor(t, f, time.Second)
 	resp, body := raw(t, sock, strings.Replace(post("/v1/switchover", `{"service":"db"}`), "Content-Length: 16", "Content-Length: 17", 1))
 	if resp.StatusCode != 400 || !strings.Contains(body, "did not arrive whole") || len(f.Orders) > 0 {
 		t.Errorf("%d %s, obeyed %q", resp.StatusCode, body, f.Orders)

@@ -52,11 +52,11 @@ func beRealtime() {
 		return err.Error()
 	}
 	f := facts{Sched: say(r.Sched), Memory: say(r.Memory), OOM: say(r.OOM)}
-	done := make(chan struct{})
+	locked, done := make(chan struct{}), make(chan struct{})
 	for range 8 { // threads made after Enter must have inherited
-		go func() { runtime.LockOSThread(); <-done }()
+		go func() { runtime.LockOSThread(); locked <- struct{}{}; <-done }()
+		<-locked
 	}
-	time.Sleep(20 * time.Millisecond)
 	tids, _ := threads()
 	for _, tid := range tids {
 		policy, prio, err := Policy(tid)

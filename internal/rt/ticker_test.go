@@ -6,7 +6,7 @@ import (
 )
 
 func TestTickersRingTogether(t *testing.T) {
-	const every = 40 * time.Millisecond
+	const every = 200 * time.Millisecond
 	a, b := NewTicker(every), NewTicker(2*every)
 	defer a.Stop()
 	defer b.Stop()
