@@ -202,13 +202,22 @@ func trio(t *testing.T, change ...func(*host)) (a, b, w *host) {
 	return a, b, w
 }
 
+var portsGiven atomic.Int64
+
+// freePort gives no port twice, and none that the kernel may give to a connection while a member does not listen: those begin at 32768.
 func freePort(t *testing.T) int {
-	l, err := net.Listen("tcp", "127.0.7.1:0")
-	if err != nil {
-		t.Fatal(err)
+	t.Helper()
+	var err error
+	for range 100 {
+		port := 20000 + (100*os.Getpid()+int(portsGiven.Add(1)))%10000
+		var l net.Listener
+		if l, err = net.Listen("tcp", fmt.Sprintf("127.0.7.1:%d", port)); err == nil {
+			l.Close()
+			return port
+		}
 	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	t.Fatal(err)
+	return 0
 }
 
 func (h *host) apply(t *testing.T, spec *cluster.Spec) {
