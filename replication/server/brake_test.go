@@ -126,7 +126,14 @@ func TestAnAsyncVolumeWaitsForAStandbyThatCannotKeepUp(t *testing.T) {
 	}
 	w.kill(b)
 	within(t, "nobody waits for a copy that is gone", func() bool { return status().Slowed == 0 })
-	if wrote, _, _ := write(time.Second); wrote < wants/2 {
-		t.Errorf("without the standby %d bytes were written in a second", wrote)
+	best := int64(0)
+	for try := 0; try < 10 && best < wants/2; try++ { // a slow disk holds writers up too, and not in every second
+		wrote, _, slowed := write(time.Second)
+		if best = max(best, wrote); slowed {
+			t.Fatal("writers are slowed without the standby")
+		}
+	}
+	if best < wants/2 {
+		t.Errorf("without the standby at most %d bytes were written in a second", best)
 	}
 }

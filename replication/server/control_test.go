@@ -289,6 +289,10 @@ func TestACopyThatDoesNotAnswerIsToldFromOneThatRefusesOrIsAway(t *testing.T) {
 		if err := k.s.Give(Conn{ID: 1, Peer: 2}, d); err != nil {
 			t.Fatal(err)
 		}
+		acc.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := acc.Read(make([]byte, 1)); err != nil { // the silence counts from the handshake's first word on
+			t.Fatal(err)
+		}
 		defer time.AfterFunc(silentFor, func() { acc.Close() }).Stop()
 		within(t, "the handshake has ended", func() bool { _, _, n := c.counts(); return n > before })
 		return c.silence(2)

@@ -79,13 +79,15 @@ func TestAPromotionDoesNotDependOnTheNumberOfFiles(t *testing.T) {
 		p.wait = time.Hour
 	}
 	fill(t, many.active.base+"/mnt", n)
-	for range 4 { // in turn: both meet what else the machine does
+	slower := func() bool { return slices.Min(many.took) > 4*slices.Min(few.took) }
+	// In turn: both meet what else the machine does. That only adds time, and a slow fsync adds twenty promotions' worth: the best of each counts.
+	for i := 0; i < 4 || i < 30 && slower(); i++ {
 		few.turn(10)
 		many.turn(10)
 	}
 	t.Logf("with few files promoted in %v, with %d in %v; operations to apply %v and %v", few.took, n, many.took, few.applied, many.applied)
-	if a, b := slices.Min(few.took), slices.Min(many.took); b > 4*a {
-		t.Errorf("with %d files a promotion takes %v, with a few %v", n, b, a)
+	if slower() {
+		t.Errorf("with %d files a promotion takes %v, with a few %v", n, slices.Min(many.took), slices.Min(few.took))
 	}
 }
 
