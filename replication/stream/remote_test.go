@@ -230,12 +230,13 @@ func TestACopyAtAnotherSiteKnowsItsAgeWhenItsSourceIsGone(t *testing.T) {
 	})
 	g.cutBetween(1, 3, true)
 	line.stall.Store(true)
+	eventually(t, "its session has ended", func() bool { return c.s.Status().Source == 0 }) // the last answer may have been on its way
 	at := c.reach().At
 	if err := g.nodes[0].write(1, 1, 0, "what the other site does not get"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "its age grows", func() bool { age, _ := ptr(c.reach()).Age(boottime()); return age > 2*time.Second })
-	if now := c.reach().At; now.Sub(at) > 200*time.Millisecond { // the last answer may have been on its way
+	if now := c.reach().At; now != at {
 		t.Errorf("nobody has told it anything, and it is complete as of %v later", now.Sub(at))
 	}
 }
@@ -366,24 +367,29 @@ func TestWritersDoNotNoticeACopyAtAnotherSite(t *testing.T) {
 		g.lead(1)
 		g.awaitInSync(1, 2)
 		data := strings.Repeat("0123456789abcdef", 256)
-		var took [2][]time.Duration
-		for round := range 6 {
-			with := round % 2
-			g.cutBetween(1, 3, with == 0)
-			eventually(t, "the other site is there, or not", func() bool { return g.nodes[2].s.Status().Source == cluster.MemberNo(with) })
-			for i := range 400 {
-				at := time.Now()
-				if err := g.nodes[0].write(1, replication.FileID(i%50+1), 0, data); err != nil {
-					t.Fatal(err)
+		noticed := func() bool {
+			var took [2][]time.Duration
+			for round := range 6 {
+				with := round % 2
+				g.cutBetween(1, 3, with == 0)
+				eventually(t, "the other site is there, or not", func() bool { return g.nodes[2].s.Status().Source == cluster.MemberNo(with) })
+				for i := range 400 {
+					at := time.Now()
+					if err := g.nodes[0].write(1, replication.FileID(i%50+1), 0, data); err != nil {
+						t.Fatal(err)
+					}
+					took[with] = append(took[with], time.Since(at))
 				}
-				took[with] = append(took[with], time.Since(at))
 			}
+			alone, both := median(took[0]), median(took[1])
+			late := func(d []time.Duration) time.Duration { return d[len(d)*99/100] } // median has sorted them
+			t.Logf("%v: a write of 4 KiB took %v without and %v with another site, 99 %% of them %v and %v", mode, alone, both, late(took[0]), late(took[1]))
+			return both > 3*alone/2+50*time.Microsecond
 		}
-		alone, both := median(took[0]), median(took[1])
-		late := func(d []time.Duration) time.Duration { return d[len(d)*99/100] } // median has sorted them
-		t.Logf("%v: a write of 4 KiB took %v without and %v with another site, 99 %% of them %v and %v", mode, alone, both, late(took[0]), late(took[1]))
-		if both > 3*alone/2+50*time.Microsecond {
-			t.Errorf("%v: %v with another site, and %v without", mode, both, alone)
+		for try := 1; noticed(); try++ { // what the other site costs, it costs each time
+			if try == 5 {
+				t.Fatalf("%v: writes took longer with another site than without, %d times in a row", mode, try)
+			}
 		}
 	}
 }
