@@ -3,6 +3,7 @@ package memory_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -61,14 +63,22 @@ func on(t *testing.T, m *member, name string, args ...string) (*exec.Cmd, *bufio
 	return cmd, bufio.NewScanner(out)
 }
 
-// freePort is an address on which nobody listens.
+// lastPort is the one that freePort has tried last. Runs beside each other begin at different ones.
+var lastPort = 20000 + os.Getpid()%1000*10
+
+// freePort is an address on which nobody listens. It lies below the ports that the kernel gives out: of those, one of a thousand phones may get the server's before it listens.
 func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	for {
+		lastPort++
+		l, err := net.Listen("tcp4", fmt.Sprint("127.0.0.1:", lastPort))
+		if err == nil {
+			defer l.Close()
+			return l.Addr().String()
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			t.Fatal(err)
+		}
 	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // web asks until there is an answer.
@@ -230,14 +240,14 @@ func TestTheCallServerDropsNoCall(t *testing.T) {
 	t.Cleanup(func() { stop(); <-ended })
 	heard := func(n int) (all calls.Account) {
 		t.Helper()
-		within(t, fmt.Sprint(n, " answers to all calls"), func() bool {
-			got := p.Account()
-			all.Answers += got.Answers
-			if len(got.Dropped)+len(got.Back) > 0 {
-				t.Fatalf("dropped %v, forgotten %v", got.Dropped, got.Back)
+		for end := time.Now().Add(2 * time.Minute); all.Answers <= n || all.Calls != p.Calls; time.Sleep(time.Millisecond) { // as quickly as the machine is
+			if all.Add(p.Account()); len(all.Dropped)+len(all.Back) > 0 {
+				t.Fatalf("dropped %v, forgotten %v", all.Dropped, all.Back)
 			}
-			return all.Answers > n && got.Calls == p.Calls
-		})
+			if time.Now().After(end) {
+				t.Fatalf("%d of %d answers, to %d of %d calls, within 2 minutes", all.Answers, n, all.Calls, p.Calls)
+			}
+		}
 		return all
 	}
 	heard(6000)

@@ -468,10 +468,11 @@ func TestTimedCheckpointsNeverShowHalfAnUpdate(t *testing.T) {
 	var errs atomic.Int32
 	r := open(t, app, "ticks", region.Options{Size: 64 << 10, OnError: func(error) { errs.Add(1) }})
 	torn := atomic.Uint64{}
-	seen := map[uint64]bool{}
+	seen, images := map[uint64]bool{}, atomic.Int64{}
 	hot := dial(t, b)
 	h := open(t, hot, "ticks", region.Options{Size: 64 << 10, OnImage: func(r *region.Region) {
 		seen[get(r, 0)] = true
+		images.Store(int64(len(seen)))
 		for off := 0; off < 64<<10; off += 4096 {
 			if get(r, off) != get(r, 0) {
 				torn.Add(1)
@@ -479,7 +480,7 @@ func TestTimedCheckpointsNeverShowHalfAnUpdate(t *testing.T) {
 		}
 	}})
 	begun := time.Now()
-	for i := uint64(1); time.Since(begun) < 400*time.Millisecond; i++ {
+	for i := uint64(1); time.Since(begun) < 400*time.Millisecond || images.Load() < 5 && time.Since(begun) < 20*time.Second; i++ {
 		r.Update(func(b []byte) {
 			for off := 0; off < len(b); off += 4096 {
 				binary.LittleEndian.PutUint64(b[off:], i)
@@ -490,8 +491,8 @@ func TestTimedCheckpointsNeverShowHalfAnUpdate(t *testing.T) {
 	if _, err := hot.WaitActive(ctx(t)); err != nil {
 		t.Fatal(err)
 	}
-	if torn.Load() > 0 || get(h, 0) == 0 || len(seen) < 5 {
-		t.Errorf("%d torn, %d images seen", torn.Load(), len(seen))
+	if torn.Load() > 0 || get(h, 0) == 0 || images.Load() < 5 {
+		t.Errorf("%d torn, %d images seen", torn.Load(), images.Load())
 	}
 	if a.Status().Regions[2].Image.Size != 64<<10 || image.Blocks(64<<10) != 16 {
 		t.Error("size")

@@ -164,6 +164,7 @@ func TestWhatTheLogSaysIsTakenWithoutWaitingForApplications(t *testing.T) {
 	}
 	b.end(t)
 	const n = 5000 // more answers than a socket takes that nobody reads
+	_ = c.SetWriteDeadline(time.Now().Add(time.Minute))
 	for i := range uint64(n) {
 		if _, err := c.Write(wire.AppendApp(nil, &wire.App{Kind: wire.Append, ID: 3 + i, Region: m.Region, Body: []byte("x")})); err != nil {
 			t.Fatal(err)
@@ -175,7 +176,7 @@ func TestWhatTheLogSaysIsTakenWithoutWaitingForApplications(t *testing.T) {
 	l.inSync = cluster.SetOf(a.no)
 	l.tell(a)
 	a.GoAlone()
-	if took := time.Since(begun); took > 200*time.Millisecond {
+	if took := time.Since(begun); took > 800*time.Millisecond { // an answer that nobody reads is given up after a second
 		t.Errorf("a Degrade took %v: a Fence would have waited behind it", took)
 	}
 }

@@ -185,9 +185,12 @@ func TestWhatTheClientReadsJustBeforeTheStopWasSent(t *testing.T) {
 	client, server := w.connect(l, vips["IPv4"])
 	check(t, client.SetReadBuffer(32<<10))
 	down := pattern(2_000_000)
+	const least = 200_000
+	check(t, server.SetWriteDeadline(time.Now().Add(10*time.Second)))
+	check(t, second(server.Write(down[:least])))
 	check(t, server.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
-	if sent, err := server.Write(down); sent < 200_000 || sent == len(down) {
-		t.Fatalf("%d bytes were taken, want some that stay: %v", sent, err)
+	if _, err := server.Write(down[least:]); err == nil {
+		t.Fatal("everything was taken, want some that stays")
 	}
 	var s *Stopped
 	w.a.MustDo(func() (err error) { s, err = hush(server); return err })

@@ -55,18 +55,20 @@ func TestAnEagerReaderGetsEverythingAndSleepsWhenNothingComes(t *testing.T) {
 			t.Fatalf("answer %d: %v", i, err)
 		}
 	}
-	go func() {
-		for range 40 {
-			time.Sleep(2 * lookFor)
-			a.Write(msg[:1])
+	b.misses, b.sleeps = 0, 0
+	rests := false
+	for i := range 40 { // each is sent after the one before was read: a reader that is held up finds no heap of them
+		time.AfterFunc(2*lookFor, func() { a.Write(msg[:1]) })
+		if n, err := b.Read(back); n != 1 || err != nil {
+			t.Fatalf("message %d: %d bytes, %v", i, n, err)
 		}
-		a.Close()
-	}()
-	n, err := io.Copy(io.Discard, b)
-	if n != 40 || err != nil {
-		t.Errorf("%d bytes, %v", n, err)
+		rests = rests || b.sleeps > 0
 	}
-	if b.misses == 0 && b.sleeps <= 0 {
+	a.Close()
+	if n, err := io.Copy(io.Discard, b); n != 0 || err != nil {
+		t.Errorf("at the end %d bytes, %v", n, err)
+	}
+	if !rests {
 		t.Error("it looks as often as before for what comes rarely")
 	}
 }
