@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -182,7 +183,7 @@ func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 	var text string
 	want := []string{`hanode_service_role{role="active",service="db"} 1`, `hanode_service_role{role="standby",service="db"} 0`, `hanode_service_epoch{service="db"} 2`,
 		`hanode_service_moves_total{kind="switchover",service="db"} 1`, `hanode_member_up{member="w",role="witness"} 1`, "hanode_quorum 1", "hanode_lease_seconds 0.6",
-		`hanode_lease_remaining_seconds{service="db"} 0.`, "hanode_raft_fsync_p99_seconds 0.0", "hanode_lateness_p999_seconds 0.", `hanode_info{cluster="test",node="b",profile="normal",version="test"} 1`}
+		`hanode_lease_remaining_seconds{service="db"} 0.`, `hanode_info{cluster="test",node="b",profile="normal",version="test"} 1`}
 	eventually(t, "all figures", func() bool {
 		res, err := hc.Get("http://hanode/metrics")
 		if err != nil {
@@ -194,12 +195,15 @@ func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 			t.Fatalf("status %d, %v: %s", res.StatusCode, err, body)
 		}
 		text = string(body)
-		for _, w := range want {
+		fsync := tr.b.m.Group().Stats().FsyncP99
+		late, _ := tr.b.late.Quantile(tr.b.m.Now(), 0.999)
+		measured := []string{fmt.Sprintf("hanode_raft_fsync_p99_seconds %g\n", fsync.Seconds()), fmt.Sprintf("hanode_lateness_p999_seconds %g\n", late.Seconds())}
+		for _, w := range append(measured, want...) {
 			if !strings.Contains(text, w) {
 				return false
 			}
 		}
-		return !strings.Contains(text, "hanode_renew_round_trip_seconds_count 0\n")
+		return fsync > 0 && late > 0 && !strings.Contains(text, "hanode_renew_round_trip_seconds_count 0\n")
 	})
 	if t.Failed() {
 		t.Log(text)

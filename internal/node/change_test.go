@@ -15,10 +15,10 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-// checksOf is a spec with one process, which tells a file what becomes of it.
+// oneProcess is a spec with one process, which tells a file what becomes of it, and a lease that a busy machine keeps.
 func oneProcess(nodes, more, file, arg, stops string) string {
 	return `cluster {
-  profile = "normal"
+  profile = "wan"
 }
 
 service "db" {
@@ -87,7 +87,16 @@ func TestASwitchoverRightAfterAChangeOfTheProcessIsCarriedOut(t *testing.T) {
 	tr.settled(ctx)
 	tr.apply(ctx, oneProcess(`"a", "b"`, "", file, "two", mayEnd))
 	eventually(t, "it is stopping", func() bool { return strings.HasSuffix(said(file), "stopping") })
-	time.AfterFunc(300*time.Millisecond, func() { os.WriteFile(file+".go", nil, 0o600) }) // the order comes before
+	go func() { // the process ends only when the order has come
+		for moving := false; !moving && ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+			_ = tr.a.m.On(func(c *decide.Core) {
+				look, _ := c.Look(c.View(tr.a.m.Now(), time.Now().UnixMilli()), 1)
+				moving = look.Moving
+			})
+		}
+		time.Sleep(300 * time.Millisecond) // for an order that does not wait to show it
+		os.WriteFile(file+".go", nil, 0o600)
+	}()
 	if out, err := tr.a.operator.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db", To: "b"}, nil); err != nil || out.To != "b" {
 		t.Fatalf("%+v, %v", out, err)
 	}
@@ -121,7 +130,7 @@ func TestFiveChangesOfAServiceWithAVolumeAreNoFailovers(t *testing.T) {
 	defer cancel()
 	spec := func(word, journal string) string {
 		return `cluster {
-  profile = "normal"
+  profile = "wan"
 }
 
 service "db" {

@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
 )
 
 func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
@@ -15,6 +17,9 @@ func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
 	tr.protected(ctx)
+	eventually(t, "a knows that b is well", func() bool {
+		return slices.ContainsFunc(tr.a.m.Health(), func(h member.Health) bool { return h.Member == 2 && h.Known && !h.Degraded })
+	})
 	c := &tr.a.conscience
 	if err := tr.a.m.On(func(*decide.Core) { tr.a.onLate(400*time.Millisecond, 600*time.Millisecond) }); err != nil {
 		t.Fatal(err)
