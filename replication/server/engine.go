@@ -211,7 +211,7 @@ func (w *works) mount() error {
 			slow = func(n int) { w.brake.take(n); w.farBrake.take(n) }
 		}
 		fs, err := volume.New(volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
-			Log: &log{w.stream.Log(uint8(i + 1)), w}, Slow: slow, Gate: w.gate, Logger: w.h.log, Disk: w.disk.during, Suid: v.Suid, Dev: v.Dev,
+			Log: &log{w.stream.Log(uint8(i + 1)), w}, Slow: slow, Gate: w.gate, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
 			Kernel: w.h.kernel})
 		if err != nil {
 			return err

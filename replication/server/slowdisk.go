@@ -18,6 +18,12 @@ const (
 	diskHung = 2 * time.Second        // the service is given to a standby that holds everything, if there is one
 )
 
+// To remove or cut off a large file takes a sound disk long, and the standby's just as long. The clock of such a call starts later.
+const (
+	bulkPerTick = 10 << 20 // bytes freed or allotted
+	bulkLongest = time.Minute
+)
+
 // calls are the system calls on a disk that are under way: the tick of the beginning of each, 0 for a free place. More than there are places are not looked at.
 type calls struct {
 	tick  atomic.Int64
@@ -25,8 +31,11 @@ type calls struct {
 }
 
 // during carries out a call.
-func (c *calls) during(f func() error) error {
-	now := c.tick.Load() + 1
+func (c *calls) during(f func() error) error { return c.duringBulk(0, f) }
+
+// duringBulk carries out a call that frees or allots so many bytes.
+func (c *calls) duringBulk(bytes int64, f func() error) error {
+	now := c.tick.Load() + 1 + min(bytes/bulkPerTick, int64(bulkLongest/diskTick))
 	for i := range c.begun {
 		if c.begun[i].Load() == 0 && c.begun[i].CompareAndSwap(0, now) {
 			defer c.begun[i].Store(0)
@@ -47,7 +56,7 @@ func (c *calls) longest() time.Duration {
 	if first == 0 {
 		return 0
 	}
-	return time.Duration(now-first) * diskTick
+	return time.Duration(max(now-first, 0)) * diskTick
 }
 
 // watchedDisk is the machine's file system with its calls noted.

@@ -2,8 +2,14 @@ package server
 
 import (
 	"errors"
+	"os/exec"
+	"strconv"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 func TestTheOldestCallOnTheDiskIsTheOneThatCounts(t *testing.T) {
@@ -35,4 +41,71 @@ func TestTheOldestCallOnTheDiskIsTheOneThatCounts(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestACallOnALargeFileHasLongerAndNotForEver(t *testing.T) {
+	for bytes, more := range map[int64]time.Duration{4096: 0, 1000 << 20: 10 * time.Second, 1 << 50: bulkLongest} {
+		var c calls
+		c.duringBulk(bytes, func() error {
+			if d := c.longest(); d != 0 {
+				t.Errorf("%d bytes: a call that has just begun is %v old", bytes, d)
+			}
+			c.during(func() error {
+				if c.tick.Add(1); c.longest() != diskTick {
+					t.Errorf("%d bytes: a small call beside it is %v old", bytes, c.longest())
+				}
+				return nil
+			})
+			if c.tick.Add(int64((more+diskHung)/diskTick) - 1); c.longest() != diskHung {
+				t.Errorf("%d bytes: after %v it is %v old", bytes, more+diskHung, c.longest())
+			}
+			return nil
+		})
+	}
+}
+
+// freezable mounts a file system of its own. freeze makes every change of it wait until the test ends.
+func freezable(t *testing.T) (dir string, freeze func()) {
+	dir, image := t.TempDir(), t.TempDir()+"/image"
+	if out, err := exec.Command("sh", "-c", `mkfs.ext4 -q "$0" 1G && mount -o loop "$0" "$1"`, image, dir).CombinedOutput(); err != nil {
+		t.Skipf("no file system can be made here: %v: %s", err, out)
+	}
+	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir, func() {
+		if out, err := exec.Command("fsfreeze", "-f", dir).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		t.Cleanup(func() { exec.Command("fsfreeze", "-u", dir).Run() })
+	}
+}
+
+// The journal lies with the first volume, so the second one's disk holds up nothing but the file that is cut off.
+func TestCuttingOffALargeFileIsNoHangingDiskAtFirst(t *testing.T) {
+	const size, more = 200 << 20, 2 * time.Second
+	disk, freeze := freezable(t)
+	w := newCrashWorld(t, 1, "sync")
+	a, second := w.nodes[1], t.TempDir()
+	w.kill(a, w.nodes[2])
+	w.idle, w.more = true, func(_ *crashNode, s *Start) {
+		first := &s.Volumes[0]
+		first.Backing += "-new"
+		s.Volumes = append(s.Volumes, cluster.VolumeSpec{Name: "large", Path: second, Backing: disk + "/back", Mode: first.Mode, JournalSize: first.JournalSize})
+	}
+	w.start(a)
+	t.Cleanup(func() { w.kill(a); unix.Unmount(second, unix.MNT_DETACH); mutable(second) })
+	w.promote(a, false)
+	if out, err := exec.Command("fallocate", "-l", strconv.Itoa(size), second+"/f").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	cut := exec.Command("truncate", "-s", "0", second+"/f")
+	t.Cleanup(func() { cut.Wait() })
+	freeze()
+	began := time.Now()
+	if err := cut.Start(); err != nil {
+		t.Fatal(err)
+	}
+	within(t, "a disk that stays silent is a failure", func() bool { w.mu.Lock(); defer w.mu.Unlock(); return len(w.failed) > 0 })
+	if took := time.Since(began); took < diskHung+more-2*diskTick {
+		t.Errorf("after %v: %s", took, w.failed[0])
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"os/exec"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/replication/volume"
 )
@@ -40,5 +41,38 @@ func TestTheDiskIsWatchedWhereFilesAreWritten(t *testing.T) {
 	sh(t, m.dir, "echo a >$D/f")
 	if calls.Load() < 2 { // it is made, and written
 		t.Errorf("%d calls were seen", calls.Load())
+	}
+}
+
+func TestWhoWatchesTheDiskIsToldOfOperationsOnLargeFiles(t *testing.T) {
+	const size = 8 << 20
+	var large atomic.Int64
+	m := mount(t, accept(), volume.Active, func(c *volume.Config) {
+		c.Bulk = func(bytes int64, f func() error) error {
+			if bytes >= size {
+				large.Add(1)
+			}
+			return f()
+		}
+	})
+	for script, want := range map[string]int64{
+		"rm f":                 1,
+		"truncate -s 1 f":      1,
+		": >f":                 1,
+		"echo >g; mv g f":      1,
+		"fallocate -p -l 8M f": 1,
+		"exec 3<f; rm f":       2, // its name goes, and then the file
+		"chmod 600 f; echo >>f; ln f h; mv h i; mv f j": 0,
+	} {
+		sh(t, m.dir, "cd $D; rm -f *; dd if=/dev/zero of=f bs=1M count=8 2>/dev/null")
+		large.Store(0)
+		sh(t, m.dir, "cd $D; "+script)
+		// The kernel tells of the last close after the program has ended.
+		for end := time.Now().Add(time.Minute); large.Load() < want && time.Now().Before(end); {
+			time.Sleep(time.Millisecond)
+		}
+		if got := large.Load(); got < want || want == 0 && got > 0 {
+			t.Errorf("%s: told %d times, want %d", script, got, want)
+		}
 	}
 }

@@ -184,7 +184,7 @@ func (v *FS) remove(dir replication.FileID, name string, kind replication.Kind) 
 	case orphan(n, &st):
 		op.Flags = replication.FlagOpen
 	}
-	if _, err := v.commit(op); err != nil {
+	if _, err := v.commitFreeing(op, occupied(&st)); err != nil {
 		return status(err)
 	}
 	if op.Flags&replication.FlagOpen != 0 {
@@ -261,13 +261,14 @@ func (v *FS) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName strin
 		op.Valid, op.Off, op.Len = replication.ValidMtime, st.Mtime, bst.Mtime
 	}
 	var gone *node
+	var freed int64
 	if before != 0 && !exchange {
-		gone = held.add(before)
+		gone, freed = held.add(before), occupied(&bst)
 		if !isDir(bst.Mode) && orphan(gone, &bst) {
 			op.Flags |= replication.FlagOpen
 		}
 	}
-	if _, err := v.commit(op); err != nil {
+	if _, err := v.commitFreeing(op, freed); err != nil {
 		return status(err)
 	}
 	if op.Flags&replication.FlagOpen != 0 {

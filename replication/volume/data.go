@@ -103,7 +103,7 @@ func (v *FS) commitInTurn(n *node, op *replication.Op) (tree.Applied, error) {
 		return tree.Applied{}, syscall.EIO
 	}
 	v.stats.Ack.since(start)
-	return v.apply(op, t)
+	return v.apply(op, t, op.Len) // of fallocate; a write has none
 }
 
 // killed is the mode that is left when an unprivileged writer has changed a file or its owner.
@@ -183,7 +183,11 @@ func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) f
 	if code := attrOp(in, &st, op); code != fuse.OK {
 		return code
 	}
-	a, err := v.commit(op)
+	var freed int64
+	if op.Valid&replication.ValidSize != 0 {
+		freed = occupied(&st)
+	}
+	a, err := v.commitFreeing(op, freed)
 	if err != nil {
 		return gone(err)
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	Suid, Dev bool
 	// Disk runs what may wait for the backing disk, and can tell how long it does. nil: nobody looks.
 	Disk func(func() error) error
+	// Bulk runs in its place what frees or allots so many bytes of the disk at once: a sound disk needs time for that. nil: Disk does.
+	Bulk func(bytes int64, f func() error) error
 	// Slow waits while writers are to be slowed: before a write takes anything, and before any other operation reserves room or is submitted. nil: nobody is.
 	Slow func(bytes int)
 	// MaxHandles is how many files clients may have open, of all processes together: one more is refused with ENFILE. 0: a million, which cost this process half a GiB.
@@ -307,7 +309,13 @@ func (v *FS) slow(op *replication.Op) {
 }
 
 // commit takes op, whose inodes the caller holds exclusively, through gate, log and tree.
-func (v *FS) commit(op *replication.Op) (a tree.Applied, err error) {
+func (v *FS) commit(op *replication.Op) (tree.Applied, error) { return v.commitFreeing(op, 0) }
+
+// occupied is how many bytes of the disk a file takes: the most that its removal, or a new size, can free.
+func occupied(st *tree.Stat) int64 { return st.Blocks * 512 }
+
+// commitFreeing is commit for an operation that may free so many bytes of the disk.
+func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err error) {
 	v.slow(op)
 	if st := v.mayChange(); st != fuse.OK {
 		return a, syscall.Errno(st)
@@ -328,15 +336,19 @@ func (v *FS) commit(op *replication.Op) (a tree.Applied, err error) {
 		return a, syscall.EIO
 	}
 	v.stats.Ack.since(start)
-	return v.apply(op, t)
+	return v.apply(op, t, freed)
 }
 
-// apply brings an operation that the log has let go into the tree.
-func (v *FS) apply(op *replication.Op, t Ticket) (a tree.Applied, err error) {
-	if v.cfg.Disk == nil {
-		a, err = v.tree.Apply(op)
-	} else {
-		err = v.cfg.Disk(func() (err error) { a, err = v.tree.Apply(op); return err })
+// apply brings an operation that the log has let go into the tree. bulk is how many bytes it frees or allots.
+func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, err error) {
+	do := func() (err error) { a, err = v.tree.Apply(op); return err }
+	switch {
+	case bulk > 0 && v.cfg.Bulk != nil:
+		err = v.cfg.Bulk(bulk, do)
+	case v.cfg.Disk != nil:
+		err = v.cfg.Disk(do)
+	default:
+		err = do()
 	}
 	v.log.Done(t, err)
 	if err != nil {

@@ -48,16 +48,14 @@ func (v *FS) truncate(n *node, kill bool) fuse.Status {
 	op := ops.Get().(*replication.Op)
 	defer ops.Put(op)
 	*op = replication.Op{Kind: replication.SetAttr, ID: n.id, Valid: replication.ValidSize}
-	if kill {
-		st, err := v.tree.Stat(n.id)
-		if err != nil {
-			return gone(err)
-		}
-		if m := killed(st.Mode); m != st.Mode {
-			op.Mode, op.Valid = m&0o7777, op.Valid|replication.ValidMode
-		}
+	st, err := v.tree.Stat(n.id)
+	if err != nil {
+		return gone(err)
 	}
-	_, err := v.commit(op)
+	if m := killed(st.Mode); kill && m != st.Mode {
+		op.Mode, op.Valid = m&0o7777, op.Valid|replication.ValidMode
+	}
+	_, err = v.commitFreeing(op, occupied(&st))
 	return gone(err)
 }
 
@@ -220,7 +218,8 @@ func (v *FS) lastClosed(n *node) {
 	if !limbo || v.mayChange() != fuse.OK {
 		return // what is left in limbo is purged at the next promotion
 	}
-	if _, err := v.commit(&replication.Op{Kind: replication.Forget, ID: n.id}); err != nil {
+	st, _ := v.tree.Stat(n.id) // without it the file goes all the same
+	if _, err := v.commitFreeing(&replication.Op{Kind: replication.Forget, ID: n.id}, occupied(&st)); err != nil {
 		v.logger.Debug("an unlinked file stays in limbo until the next promotion", "id", n.id, "error", err)
 		return
 	}
