@@ -21,18 +21,19 @@ func (h *host) serial(name string) (out string) {
 	return out
 }
 
-// renewed has members look at their certificates until the log of a names a new one for each.
+// renewed has members look at their certificates until the log of a names one that is not due for each.
+// A member looks by itself too, and may have been quicker.
 func renewed(t *testing.T, a *host, members ...*host) {
 	t.Helper()
 	for _, h := range members {
-		before := a.serial(h.name)
 		eventually(t, h.name+" has a new certificate", func() bool {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			defer cancel()
 			if err := h.m.lookAtCert(ctx); err != nil {
 				t.Log(h.name, err)
 			}
-			return a.serial(h.name) != before
+			cert := h.m.identity.Load().Cert
+			return a.serial(h.name) == pki.Serial(cert) && pki.RenewAt(cert).After(time.Now().Add(time.Duration(h.skew.Load())))
 		})
 		if id, err := pki.LoadIdentity(h.dir); err != nil || pki.Serial(id.Cert) != a.serial(h.name) {
 			t.Errorf("%s: its state directory does not hold the certificate that the log names: %v", h.name, err)

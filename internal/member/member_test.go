@@ -226,12 +226,15 @@ func (h *host) apply(t *testing.T, spec *cluster.Spec) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	o, err := h.m.Commit(ctx, &state.Command{Who: "test", SpecApply: &state.SpecApply{Source: b, Compiled: b}})
-	if err := errors.Join(err, o.Err()); err != nil {
-		t.Fatal(err)
-	}
+	eventually(t, "the first spec is in force", func() bool { // a slow disk may cost the leader its lead
+		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		defer cancel()
+		o, err := h.m.Commit(ctx, &state.Command{Who: "test", SpecApply: &state.SpecApply{Source: b, Compiled: b}})
+		if err := errors.Join(err, o.Err()); err != nil {
+			t.Log(err)
+		}
+		return o.Version == 1
+	})
 }
 
 // webSpec has a lease that a busy machine keeps.

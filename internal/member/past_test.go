@@ -36,10 +36,10 @@ func (h *host) copied() (setBack func()) {
 func (h *host) degrade(n int) {
 	h.t.Helper()
 	for range n {
-		o, err := h.m.Commit(h.t.Context(), &state.Command{Who: "test", Event: &state.Event{Kind: "degraded", Text: "a goes on without b"}})
-		if err := errors.Join(err, o.Err()); err != nil {
-			h.t.Fatal(err)
-		}
+		eventually(h.t, "an event is committed", func() bool { // a slow disk may cost the leader its lead
+			o, err := h.m.Commit(h.t.Context(), &state.Command{Who: "test", Event: &state.Event{Kind: "degraded", Text: "a goes on without b"}})
+			return errors.Join(err, o.Err()) == nil
+		})
 	}
 }
 
