@@ -209,6 +209,14 @@ func (s *Spec) Service(name string) *ServiceSpec {
 	return nil
 }
 
+// OtherSite names the site that this one shares the service with; "": none, or s is nil.
+func (s *ServiceSpec) OtherSite() string {
+	if s == nil || len(s.Remotes) == 0 {
+		return ""
+	}
+	return s.Remotes[0].Site
+}
+
 // Encode is the form in which the log keeps the compiled spec.
 func (s *Spec) Encode() ([]byte, error) { return json.Marshal(s) }
 

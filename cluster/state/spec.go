@@ -40,6 +40,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 		}
 	}
 	s.Spec = SpecVersion{N: s.Spec.N + 1, Source: a.Source, Compiled: a.Compiled, Who: c.Who, Reason: c.Reason, At: c.At}
+	before := s.compiled
 	s.compiled = spec
 	s.Services = slices.DeleteFunc(s.Services, func(v Service) bool {
 		gone := spec.Service(v.Name) == nil
@@ -54,7 +55,11 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 		if created {
 			s.serviceCreate(one)
 		}
-		s.beginTicket(s.ServiceByName(one.Name), one, created, slices.Contains(a.Away, one.Name))
+		v := s.ServiceByName(one.Name)
+		if created || before.Service(one.Name).OtherSite() != one.OtherSite() {
+			v.Lock.Ticket.Reconsider()
+		}
+		s.beginTicket(v, one, created, slices.Contains(a.Away, one.Name))
 	}
 	s.refreshEligible()
 	s.event(index, c, "spec", fmt.Sprint(s.Spec.N), "info", fmt.Sprintf("spec version %d applied by %s", s.Spec.N, c.Who))

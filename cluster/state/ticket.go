@@ -44,10 +44,25 @@ func (s *State) vacate(c *Vacate) Outcome {
 	return Outcome{Result: result, Service: v.No, Epoch: v.Lock.Epoch}
 }
 
+// DeletedTicket is the last record of a service that was deleted; the zero one if there is none.
+func (s *State) DeletedTicket(service string) ticket.Record {
+	for i := range s.Gone {
+		if s.Gone[i].Name == service {
+			return s.Gone[i].Lock.Ticket
+		}
+	}
+	return ticket.Record{}
+}
+
 func (s *State) changeTicket(index uint64, c *Command) Outcome {
 	v := s.ServiceByName(c.Ticket.Service)
-	if v == nil {
+	switch {
+	case v == nil && s.DeletedTicket(c.Ticket.Service).Deposes(c.Ticket.Word):
+		return Outcome{Result: lock.Conflict, Text: c.Ticket.Service + " was deleted in a later term"}
+	case v == nil:
 		return Outcome{Result: lock.Unknown, Text: "there is no service " + c.Ticket.Service}
+	case v.Lock.Ticket.NeverShared():
+		return Outcome{Result: lock.Unknown, Text: c.Ticket.Service + " has one site"}
 	}
 	before := v.Lock.Ticket
 	if result := v.Lock.ChangeTicket(&s.Group, c.Ticket.Command); result != lock.Accepted {
@@ -100,12 +115,12 @@ func ticketEvent(was, is ticket.Record, c *Command) (kind, severity, text string
 }
 
 // beginTicket gives a ticket to a service whose spec names another site. No change of the spec ends
-// the ticket of an existing service: that is left to ticket.Retire.
+// a ticket that is held here: that is left to ticket.Retire.
 func (s *State) beginTicket(v *Service, spec *cluster.ServiceSpec, created, copied bool) {
 	r := &v.Lock.Ticket
 	if s.FeatureLevel < KnowsGuests || len(spec.Remotes) == 0 {
-		if created && (r.Mode == ticket.Manual || r.Elsewhere()) {
-			r.End()
+		if created {
+			r.BeginAlone()
 		}
 		return
 	}

@@ -133,3 +133,55 @@ func TestRecoverAndRestoreConfirmNobody(t *testing.T) {
 		}
 	}
 }
+
+// The other site may still have the service, and take it over (T14).
+func TestATicketOutlivesTheDeletionOfItsService(t *testing.T) {
+	alone := sharedDB
+	alone.Remotes = nil
+	s := newSite(t)
+	s.respec(nil)
+	s.want(lock.Accepted, &Command{Join: &Join{ID: id(1), Inc: 2}})
+	s.respec(nil, alone)
+	s.want(lock.NoTicket, s.grantTo(1))
+
+	s = newSite(t, "db") // a copy that its holder has let go
+	s.respec(nil)
+	s.respec(nil, alone)
+	s.want(lock.Accepted, s.grantTo(1))
+}
+
+func TestAWordFromBeforeTheRemoteBlockWentEndsNoTicket(t *testing.T) {
+	alone := sharedDB
+	alone.Remotes = nil
+	s := newSite(t)
+	s.respec(nil, alone)
+	late := s.change(ticket.Retire, ticket.Word{}, 1)
+	s.respec(nil, sharedDB)
+	s.respec(nil, alone)
+	s.want(lock.Conflict, late)
+	s.want(lock.Accepted, s.change(ticket.Retire, ticket.Word{}, 1))
+}
+
+// lock.Unknown confirms the asking site, and may end its ticket.
+func TestTheLogSaysThatItLacksAServiceOnlyIfThatCannotBeTheOtherSites(t *testing.T) {
+	alone := sharedDB
+	alone.Remotes = nil
+	ask := func(term uint64) *Command {
+		return &Command{Ticket: &Ticket{Service: "db", Command: ticket.Command{Op: ticket.Acknowledge, Word: ticket.Word{Term: term}}}}
+	}
+	s := twoSites{t, group(t)}
+	s.FeatureLevel = KnowsGuests
+	s.want(lock.Unknown, ask(0))
+	s.respec(nil, alone)
+	s.want(lock.Unknown, ask(0))
+
+	s.respec(nil, sharedDB)
+	s.want(lock.Accepted, s.change(ticket.Retire, ticket.Word{}, 1))
+	s.want(lock.Conflict, ask(0))
+
+	s.respec(nil, sharedDB)
+	s.want(lock.Accepted, s.change(ticket.Declare, ticket.Word{}, 1))
+	s.respec(nil)
+	s.want(lock.Conflict, ask(1))
+	s.want(lock.Unknown, ask(3))
+}

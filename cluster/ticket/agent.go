@@ -44,6 +44,7 @@ type Agent struct {
 	Self   Run
 	Permit Permit
 	Rival  uint64 // the latest term of the other site that this run has heard of before its log
+	lacks  uint64 // the revision at which the other site's log was asked, and had no such service (T14)
 
 	// The rest decides when the mode changes, and what people are told. Safety does not rest on it.
 	Started     cluster.Instant
@@ -134,6 +135,7 @@ func (a *Agent) FromSite(now cluster.Instant, r *Record, q Question, ans Answer)
 	a.Site = Heard{ans, now}
 	switch {
 	case ans.Yes && ans.Phase == None:
+		a.lacks = q.Rev
 		return a.worth(r, Command{Op: SiteLacks, Word: q.Word})
 	case ans.Yes:
 		return a.worth(r, Command{Op: SiteAcked, Word: q.Word})
@@ -227,7 +229,7 @@ func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
 		c.Op = TakeBack
 	case r.Mode != Manual && (!wanted || lost && (s.Gates != 0 || !s.Served)):
 		c.Op = Disarm
-	case s.OneSite && a.Site.Lately(now) && a.Site.Yes && a.Site.Phase == None: // T14: by its log, not by one node's old copy of it
+	case s.OneSite && a.lacks == r.Rev:
 		c.Op = Retire
 	case s.Arbiter != r.Arbiter:
 		c.Op, c.Word.Arbiter = SetArbiter, s.Arbiter

@@ -24,3 +24,15 @@ func TestATicketEndsOnlyByTheLogOfTheOtherSite(t *testing.T) {
 		t.Errorf("that log lacks it, and the holder proposes %+v", c)
 	}
 }
+
+func TestWhatTheOtherSiteSaidBeforeTheRemoteBlockWentEndsNoTicket(t *testing.T) {
+	var r Record
+	r.Begin("lyon", cluster.SetOf(theRun.Node))
+	a := &Agent{Self: theRun}
+	early := a.AskSite(&r)
+	r.Reconsider()
+	a.FromSite(present, &r, early, Answer{Yes: true, Phase: None})
+	if c := a.Tend(present, &r, Situation{OneSite: true}); c.Op != Nothing {
+		t.Errorf("lyon may have copied the service since, and the holder proposes %+v", c)
+	}
+}

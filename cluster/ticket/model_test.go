@@ -19,14 +19,16 @@ type scene struct {
 }
 
 var scenes = map[string]scene{
-	"by order":        {terms: 3, budget: budget{outages: 2, moves: 1, delays: 1}},
-	"with an arbiter": {arbiter: true, terms: 2, budget: budget{outages: 2, restarts: 1}},
-	"arming":          {arbiter: true, terms: 1, budget: budget{binds: 1, delays: 1}},
-	"automatic":       {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, moves: 1}},
-	"an old record":   {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, ghosts: 1}},
-	"a new arbiter":   {terms: 2, budget: budget{outages: 1, seats: 2}},
-	"a parting":       {terms: 2, budget: budget{outages: 2, partings: 1, delays: 1}},
-	"a restore":       {arbiter: true, terms: 1, budget: budget{outages: 1, binds: 1, ghosts: 1, restores: 1}},
+	"by order":         {terms: 3, budget: budget{outages: 2, moves: 1, delays: 1}},
+	"with an arbiter":  {arbiter: true, terms: 2, budget: budget{outages: 2, restarts: 1}},
+	"arming":           {arbiter: true, terms: 1, budget: budget{binds: 1, delays: 1}},
+	"automatic":        {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, moves: 1}},
+	"an old record":    {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, ghosts: 1}},
+	"a new arbiter":    {terms: 2, budget: budget{outages: 1, seats: 2}},
+	"a parting":        {terms: 2, budget: budget{outages: 2, partings: 1, delays: 1}},
+	"a change of mind": {terms: 1, budget: budget{outages: 1, partings: 3, delays: 1}},
+	"a deletion":       {terms: 2, budget: budget{outages: 2, removals: 1}},
+	"a restore":        {arbiter: true, terms: 1, budget: budget{outages: 1, binds: 1, ghosts: 1, restores: 1}},
 }
 
 // deepScenes are explored as well with HANODE_MODEL=deep.
@@ -56,6 +58,8 @@ var plants = map[string]string{
 	"vote-without-echo":         "automatic",
 	"arbiter-without-agreement": "a new arbiter",
 	"retire-without-word":       "a parting",
+	"old-word-ends-ticket":      "a change of mind",
+	"deletion-ends-ticket":      "a deletion",
 	"restore-trusts-backup":     "a restore",
 }
 

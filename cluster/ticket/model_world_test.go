@@ -31,7 +31,8 @@ type budget struct {
 	moves    uint8 // planned
 	binds    uint8
 	seats    uint8 // the arbiter is offered or withdrawn
-	partings uint8 // the remote block is taken out, and the ticket ends
+	partings uint8 // the remote block is taken out or put back
+	removals uint8 // a holder deletes the service, and applies it again without a remote block
 }
 
 type modelSite struct {
@@ -40,7 +41,15 @@ type modelSite struct {
 	gates        cluster.Instant
 	off, lagging bool
 	holdsLock    bool
-	gone         bool // it was declared off for good
+	lacks        uint64 // as in Agent
+	kept
+}
+
+// kept is what a site has beside its record, also while it is off.
+type kept struct {
+	gone    bool // it was declared off for good
+	alone   bool // its spec names no other site
+	dropped bool // its spec has no such service
 }
 
 // The stages of an exchange.
@@ -72,7 +81,7 @@ type world struct {
 	left      budget
 }
 
-func (s *modelSite) agent() *Agent { return &Agent{Self: theRun, Permit: s.permit} }
+func (s *modelSite) agent() *Agent { return &Agent{Self: theRun, Permit: s.permit, lacks: s.lacks} }
 
 func (w *world) twoActive() bool { return w.sites[0].gates > present && w.sites[1].gates > present }
 
@@ -90,7 +99,7 @@ func (w *world) tick() {
 func (m *model) settle(w *world) {
 	for i := range w.sites {
 		s := &w.sites[i]
-		granted := !s.off && !s.holdsLock && s.log.Allows(theRun.Node)
+		granted := !s.off && !s.dropped && !s.holdsLock && s.log.Allows(theRun.Node)
 		if s.holdsLock = s.holdsLock || granted; granted || !s.lagging {
 			s.view = s.log
 		}
@@ -102,7 +111,10 @@ func (m *model) settle(w *world) {
 		if s.permit = (Permit{Term: a.Permit.Term, Until: a.Permit.Until}); s.permit.Until <= present {
 			s.permit = Permit{}
 		}
-		revs := append(make([]*uint64, 0, 6), &s.log.Rev, &s.view.Rev, &w.register.Kept.Votes[i].Rev)
+		if s.lacks < s.view.Rev {
+			s.lacks = 0
+		}
+		revs := append(make([]*uint64, 0, 7), &s.lacks, &s.log.Rev, &s.view.Rev, &w.register.Kept.Votes[i].Rev)
 		if int(w.held.side) == i {
 			revs = append(revs, &w.held.question.Rev, &w.held.command.Rev)
 		}
@@ -147,6 +159,8 @@ func (m *model) commit(w *world, side uint8, c Command) bool {
 		return false
 	}
 	switch {
+	case c.Op == Retire && !s.alone: // the remote block is back
+		s.log.Begin("other", cluster.SetOf(theRun.Node))
 	case m.plant == "heir-needs-no-ack" && c.Op == Inherit:
 		s.log.Sure = cluster.SetOf(theRun.Node)
 	case m.plant == "manual-without-ack" && c.Op == Disarm:
@@ -175,7 +189,11 @@ func (m *model) advance(w *world, e exchange) exchange {
 		e.orphan = e.orphan || e.question.Want == DeclaredVote && !other.off // that declaration was false
 	case e.stage == asked && !other.off:
 		var c Command
-		if e.answer, c = other.view.Answer(e.question, theRun); c.Op != Nothing && (m.plant == "ack-without-log" || m.commit(w, 1-e.side, c)) {
+		switch e.answer, c = other.view.Answer(e.question, theRun); {
+		case c.Op == Nothing:
+		case other.dropped:
+			e.answer = Answer{Yes: true, Phase: None}
+		case m.plant == "ack-without-log" || m.commit(w, 1-e.side, c):
 			e.answer = Answer{Yes: true, Phase: Away}
 		}
 	case e.stage == answered:
@@ -202,7 +220,9 @@ func (m *model) conclude(s *modelSite, e exchange) Command {
 	a := s.agent()
 	switch {
 	case !e.toArbiter:
-		return a.FromSite(present, &s.view, e.question, e.answer)
+		c := a.FromSite(present, &s.view, e.question, e.answer)
+		s.lacks = a.lacks
+		return c
 	case e.answer.Yes && e.question.Want == Vote:
 		return Command{Op: Seize, Rev: e.question.Rev, By: theRun}
 	case e.answer.Yes && e.question.Want == DeclaredVote:
@@ -262,6 +282,7 @@ func (m *model) next(w world) {
 	for side := range uint8(2) {
 		if m.faults(w, side); !w.sites[side].off {
 			m.deeds(w, side)
+			m.parting(w, side)
 		}
 	}
 }
@@ -281,7 +302,7 @@ func (m *model) faults(w world, side uint8) {
 	}
 	may("goes off", !s.off && w.left.outages > 0, func(w *world, s *modelSite) {
 		w.left.outages--
-		*s = modelSite{log: s.log, off: true}
+		*s = modelSite{log: s.log, kept: s.kept, off: true}
 		if w.held.side == side && w.held.stage == asked {
 			w.held.orphan = true
 		} else if w.held.side == side && w.held.stage == answered {
@@ -351,14 +372,6 @@ func (m *model) deeds(w world, side uint8) {
 	}
 	if w.register.Kept.Votes[side].Rev == r.Rev {
 		order("abandons its vote", Abandon, Word{}, &free)
-	}
-	if a.Tend(present, &r, Situation{OneSite: true, Arbiter: r.Arbiter}).Op == Retire || m.plant == "retire-without-word" {
-		order("ends the ticket although the other site is silent", Retire, Word{}, &w.left.partings)
-	}
-	if other := &w.sites[1-side]; other.off && !other.gone {
-		other.gone = true
-		order("declares the other site off for good", Retire, Word{}, &w.left.partings)
-		other.gone = false
 	}
 	if r.NextTerm() > m.terms {
 		return

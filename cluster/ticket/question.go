@@ -21,7 +21,7 @@ type Question struct {
 	// Waits says that the site holds the ticket, and the speaking run is not confirmed.
 	Waits bool `json:"waits,omitempty"`
 
-	// Only the arbiter reads these.
+	// The other site does not read these.
 	Next uint64        `json:"next"` // the term that the asking site would take
 	Rev  uint64        `json:"rev"`
 	Echo uint64        `json:"echo,omitempty"`

@@ -141,6 +141,28 @@ func (r *Record) BeginAgain() {
 	}
 }
 
+// BeginAlone is for a service that was deleted and is applied again without another site. A ticket
+// that was here stays, because the other site may still have the service (T14).
+func (r *Record) BeginAlone() {
+	if r.Elsewhere() {
+		r.End()
+	}
+}
+
+// Reconsider notes that the spec has begun or ceased to name the other site. What that site has said
+// before ends no ticket (T14).
+func (r *Record) Reconsider() {
+	if r.Phase != None {
+		r.Rev++
+	}
+}
+
+// Deposes says whether this record, of a deleted service, is of a later term than w (T4).
+func (r Record) Deposes(w Word) bool { return r.Holds() && r.Term > w.Term }
+
+// NeverShared says whether the service has had no ticket so far, and so is no other site's.
+func (r Record) NeverShared() bool { return r.Rev == 0 }
+
 // End makes r the record of a service with one site. Its numbers stay, so that they never go back.
 func (r *Record) End() { *r = Record{Term: r.Term, Turn: r.Turn, Rev: r.Rev} }
 

@@ -117,15 +117,13 @@ func (c *Core) Errands(now cluster.Instant) (out []Errand) {
 func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Command) {
 	var r ticket.Record
 	if s := c.st.ServiceByName(q.Service); s != nil {
-		if r = s.Lock.Ticket; r.Other != site {
-			return ticket.Answer{}, nil // a service of the same name, which is not shared with that site
+		if r = s.Lock.Ticket; r.Other != site && !r.NeverShared() {
+			return ticket.Answer{}, nil // a service of the same name, which is not shared with that site, or no longer
 		}
 	}
-	for i := range c.st.Gone { // a site that was deposed before the service was deleted must not serve it
-		g := &c.st.Gone[i]
-		if last := &g.Lock.Ticket; g.Name == q.Service && last.Other == site && last.Holds() && last.Term > q.Word.Term {
-			return ticket.Answer{Phase: ticket.Released, Word: ticket.Word{Term: last.Term, Arbiter: last.Arbiter}}, nil
-		}
+	// A site that was deposed before the service was deleted must not serve it.
+	if last := c.st.DeletedTicket(q.Service); last.Other == site && last.Deposes(q.Word) {
+		return ticket.Answer{Phase: ticket.Released, Word: ticket.Word{Term: last.Term, Arbiter: last.Arbiter}}, nil
 	}
 	a, cmd := r.Answer(q, ticket.Run(c.me()))
 	if cmd.Op == ticket.Nothing {
@@ -139,7 +137,7 @@ func Acknowledged(q ticket.Question, a ticket.Answer, o state.Outcome) ticket.An
 	switch o.Result {
 	case lock.Accepted:
 		return ticket.Answer{Yes: true, Phase: ticket.Away, Word: q.Word}
-	case lock.Unknown: // the log has no such service
+	case lock.Unknown: // the log has no such service, or only one of its own
 		return ticket.Answer{Yes: true, Phase: ticket.None}
 	}
 	return a
@@ -232,7 +230,7 @@ func (c *Core) tendTicket(v *service) {
 		Automatic: spec.SiteFailover == "automatic" && !s.Stopped && !s.Lock.Held && s.PausedUntil <= c.wall,
 		Time:      spec.TicketTime(),
 		Arbiter:   c.st.ArbiterID(),
-		OneSite:   len(spec.Remotes) == 0 || spec.Remotes[0].Site != r.Other,
+		OneSite:   spec.OtherSite() != r.Other,
 		Gates:     c.gates(v),
 		Served:    c.peers[holder].said[v.no].Serving,
 	}), "")

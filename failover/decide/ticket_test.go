@@ -121,3 +121,14 @@ func TestADeletedServiceDoesNotReviveADeposedSite(t *testing.T) {
 		t.Errorf("term 0 is answered with %+v and %+v", answer, cmd)
 	}
 }
+
+func TestAServiceOfTheSameNameKeepsNoTicketOfAnotherSiteAlive(t *testing.T) {
+	k := serve(t)
+	q := ticket.Question{Service: "web", Want: ticket.Ack, Holds: true, Word: ticket.Word{Turn: 1}}
+	if _, cmd := k.c.Reply("berlin", q); cmd == nil {
+		t.Error("web was never shared, and the log is not asked to say so")
+	}
+	if a, cmd := k.share().c.Reply("berlin", q); cmd != nil || a.Yes {
+		t.Errorf("web is shared with lyon, and berlin gets %+v, %+v", a, cmd)
+	}
+}

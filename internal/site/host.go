@@ -213,7 +213,7 @@ func (h *Host) told(id cluster.NodeID) *Told {
 			if spec == nil {
 				continue
 			}
-			if OtherOf(spec) == g.Site {
+			if spec.OtherSite() == g.Site {
 				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: s.Lock.Ticket.Holds() && s.Lock.Ticket.Sure != 0, Term: uint64(s.Lock.Ticket.Term)})
 			} else {
 				t.Unshared = append(t.Unshared, s.Name)
@@ -246,14 +246,6 @@ func (h *Host) addTexts(t *Told, source []byte) {
 		}
 		t.Blocks[i].Text = h.texts[b.Service]
 	}
-}
-
-// OtherOf names the site that this one shares a service with; "": none.
-func OtherOf(s *cluster.ServiceSpec) string {
-	if s == nil || len(s.Remotes) == 0 {
-		return ""
-	}
-	return s.Remotes[0].Site
 }
 
 // factsOf is what the log says of a service's data, as a copy elsewhere needs it. What is a node's own is left out, and the time of the log, which would make news of everything.

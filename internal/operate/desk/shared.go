@@ -13,7 +13,6 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/site"
 )
 
 // Shared is what this site's log says of a service that has two sites.
@@ -25,6 +24,7 @@ type Shared struct {
 	SpareNodes []string           // the service's nodes at the site that does not hold it
 	InSync     []string
 	Arbitrated bool
+	Confirmed  bool   // this site holds the ticket, and a run of one of its nodes may serve
 	Barred     string // why this node would not be given the service; "": it would
 }
 
@@ -38,8 +38,8 @@ func SharedOf(c *decide.Core) (all []Shared) {
 		if t.Phase == ticket.None {
 			continue
 		}
-		s := Shared{Spec: spec, Peer: t.Other, Arbitrated: t.Arbiter != ""}
-		if site.OtherOf(spec) == s.Peer {
+		s := Shared{Spec: spec, Peer: t.Other, Arbitrated: t.Arbiter != "", Confirmed: t.Holds() && t.Sure != 0}
+		if spec.OtherSite() == s.Peer {
 			s.Remote = spec.Remotes[0]
 		}
 		s.SiteService = api.SiteService{Name: v.Name, State: api.SiteHere, Holder: own, Other: s.Peer, Home: cmp.Or(spec.Home, own),
@@ -142,3 +142,12 @@ const CallName = "node-name"
 
 // UnknownTime is a time that nobody knows.
 const UnknownTime = api.Millis(-time.Millisecond)
+
+// AwaitParted gives another site the time to drop those of some services whose remote block has just gone.
+func (b *Desk) AwaitParted(ctx context.Context, some func(Shared) bool) {
+	wait, cancel := context.WithTimeout(ctx, SilentAfter)
+	defer cancel()
+	b.Cfg.News.Wait(wait, func() bool {
+		return !slices.ContainsFunc(member.Ask(b.Member, SharedOf), func(s Shared) bool { return some(s) && s.Remote.Site == "" })
+	})
+}

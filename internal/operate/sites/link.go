@@ -143,7 +143,7 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 		return nil, nil, api.Refusal(what+" refused", r.Site+" is not gone: it is heard", "leave --gone-for-good out")
 	}
 	if len(answer) > 0 {
-		b.awaitParted(ctx, r.Site)
+		b.AwaitParted(ctx, func(s desk.Shared) bool { return s.Peer == r.Site })
 	}
 	for _, s := range b.SharedNow() {
 		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
@@ -164,15 +164,6 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 		}
 	}
 	return warnings, ending, nil
-}
-
-// awaitParted gives a site that answers the time to drop the services whose remote block has just gone.
-func (b *Orders) awaitParted(ctx context.Context, other string) {
-	wait, cancel := context.WithTimeout(ctx, desk.SilentAfter)
-	defer cancel()
-	b.Cfg.News.Wait(wait, func() bool {
-		return !slices.ContainsFunc(member.Ask(b.Member, desk.SharedOf), func(s desk.Shared) bool { return s.Peer == other && s.Remote.Site == "" })
-	})
 }
 
 // knownSite refuses the name of a site that has neither a link nor a ticket with this one.

@@ -21,6 +21,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := b.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
+	b.AwaitParted(ctx, func(s desk.Shared) bool { return slices.Contains(r.Remove, s.Name) })
 	in := b.inForce()
 	now, version := in.spec, in.version
 	if r.SpecVersion != 0 && r.SpecVersion != version {

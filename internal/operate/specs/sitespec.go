@@ -74,6 +74,8 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 		// The same text compiles to more nodes after one has joined.
 		changed := spec.Touched(changes, s.Name) && BlockOf(text, s.Name) != BlockOf(in.source, s.Name)
 		switch {
+		case s.Confirmed && next.Service(s.Name) == nil:
+			return stillShared(&s)
 		case !changed, s.State == api.SiteHere:
 		case next.Service(s.Name) == nil && b.Cfg.Sites.Visit(s.Peer).Told.Block(s.Name) == nil: // nobody there could delete it
 		case s.State == api.SiteAway:
@@ -84,7 +86,7 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 	}
 	for i := range next.Services {
 		s := &next.Services[i]
-		other := site.OtherOf(s)
+		other := s.OtherSite()
 		if was := desk.SharedNamed(in.shared, s.Name); other == "" || was != nil && was.Peer == other {
 			continue
 		}
@@ -100,6 +102,15 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 	return nil
 }
 
+// stillShared refuses to delete a service that the other site may still take over (T14).
+func stillShared(s *desk.Shared) error {
+	remedy := "take its remote block out first (hanode spec edit), then delete it"
+	if s.Remote.Site == "" {
+		remedy = fmt.Sprintf("%s drops it as soon as it is heard and has a quorum: hanode site status. If it never returns: hanode site remove %[1]s --gone-for-good", s.Peer)
+	}
+	return api.Refusal("apply refused", fmt.Sprintf("the file deletes service %s, which %s may still take over", s.Name, s.Peer), remedy)
+}
+
 // blockCheck is what the other site finds in blocks that are about to be applied.
 type blockCheck struct{ Problems, Warnings []spec.Problem }
 
@@ -109,7 +120,7 @@ func (b *Orders) checkThere(ctx context.Context, next *cluster.Spec, text string
 	all.Problems = b.tooSlow(ctx, next)
 	bySite := map[string][]site.Block{}
 	for _, name := range changed {
-		if other := site.OtherOf(next.Service(name)); other != "" {
+		if other := next.Service(name).OtherSite(); other != "" {
 			bySite[other] = append(bySite[other], site.Block{Service: name, Text: BlockOf(text, name), Held: true, Term: math.MaxUint64})
 		}
 	}

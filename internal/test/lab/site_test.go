@@ -191,6 +191,11 @@ func changedSpec(sed string) string {
 	return "hanode spec show | sed '" + sed + "' > x.hcl && hanode apply x.hcl"
 }
 
+const (
+	deleteDB      = `printf 'cluster {\n  profile = "normal"\n}\n' > none.hcl && hanode apply --remove db --yes none.hcl`
+	withoutRemote = `/remote "lyon"/,/}/d; /10.0.0.61/d`
+)
+
 func (o *office) moveRefusals() {
 	automatic := func(loss string) string {
 		return changedSpec(`/^service "db"/a site_failover = "automatic"\nmax_loss = "` + loss + `"`)
@@ -198,6 +203,7 @@ func (o *office) moveRefusals() {
 	o.tells(lyon, "hanode site join --token "+o.tokenFor(nodeA, "hanode site invite lyon"), api.ExitRefused, "linked with paris already")
 	o.tells(lyon, "hanode site remove paris --yes", api.ExitRefused, "db still has both sites")
 	o.tells(nodeA, "hanode site remove lyon --gone-for-good --yes", api.ExitRefused, "lyon is not gone")
+	o.tells(nodeA, deleteDB, api.ExitRefused, "take its remote block out first")
 	o.tells(nodeA, automatic("10s"), api.ExitUsage, "there is no arbiter")
 	o.tells(nodeA, automatic("2s"), api.ExitUsage, "could never be kept")
 	o.tells(nodeA, changedSpec("s/lyon/oslo/"), api.ExitUsage, `site "oslo"`)

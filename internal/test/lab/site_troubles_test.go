@@ -17,6 +17,7 @@ func TestOrdersBetweenSitesInTrouble(t *testing.T) {
 		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
 		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew, (*office).parisIsGoneForGood},
 		"nodes":  {(*office).forgetsANode, (*office).activeDiesDuringAMove, (*office).recoversParis},
+		"names":  {(*office).deletesDB, (*office).lyonHasItsOwnDB},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := twoOffices(t)
@@ -187,4 +188,27 @@ func (o *office) parisIsGoneForGood() {
 	o.sees(lyon, "hanode site status", "linked with no other", siteWait)
 	o.types(lyon, "systemctl restart hanode")
 	o.servedAt(lyon, "theirs")
+}
+
+// deletesDB is refused for as long as lyon may take the service over, and not a moment longer (T14).
+func (o *office) deletesDB() {
+	o.cutsLine(true)
+	o.types(nodeA, changedSpec(withoutRemote))
+	o.tells(nodeA, deleteDB, api.ExitRefused, "which lyon may still take over")
+	o.types(nodeA, "hanode apply db.hcl")
+	o.cutsLine(false)
+	o.followed()
+	o.types(nodeA, changedSpec(withoutRemote)+" && "+deleteDB)
+	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })
+}
+
+// lyonHasItsOwnDB lets paris share a name that is taken at lyon, while lyon cannot say so. paris gets out of that alone.
+func (o *office) lyonHasItsOwnDB() {
+	const own = `printf 'service "mail" {\n nodes = ["c"]\n process "p" { start = ["/bin/sleep", "1000"] }\n}\n' | cat none.hcl - > mail.hcl && hanode apply mail.hcl`
+	o.types(lyon, `printf 'cluster {\n  profile = "normal"\n}\n' > none.hcl && `+own)
+	o.cutsLine(true)
+	o.types(nodeA, `sed 's/"db"/"mail"/; s,/srv/db,/srv/mail,' db.hcl > mail.hcl && hanode apply mail.hcl`)
+	o.cutsLine(false)
+	o.types(nodeA, changedSpec(withoutRemote))
+	o.until("the ticket of mail has ended", siteWait, func() bool { st := o.sites(nodeA); return st.Site != "" && len(st.Services) == 0 })
 }
