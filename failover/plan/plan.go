@@ -323,6 +323,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return fmt.Sprintf("%s is kept off %s by order (hanode service avoid %s --clear)", s.Name, name, s.Name), 0
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can
+	case h.Node == 0:
+		return "", rank + 3000 // a first start keeps nobody waiting, and who has spoken first is chance
 	case !known:
 		rank -= 500 // it may never have begun to look
 	}

@@ -134,6 +134,14 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
 			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
 		}, a, "start", false, 0, "a starts web"},
+		{"first start: the node that decides is ready before the preferred one has spoken", b, func(v *View, s *Service) {
+			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
+			s.Reports = map[cluster.MemberNo]Report{b: {Ready: true}}
+		}, a, "start", false, 0, "a starts web"},
+		{"first start: the preferred node lacks something", b, func(v *View, s *Service) {
+			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
+			s.Reports = map[cluster.MemberNo]Report{a: {Unhealthy: true}}
+		}, b, "start", false, 0, "b starts web"},
 		{"switchover: released for a named node", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why = true, b, "switchover", "tom", "trial"
 		}, b, "switchover", false, cluster.SetOf(a, b, w), "b took over from a because tom ordered it"},

@@ -123,7 +123,7 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 		t.Fatalf("after start: %+v", s)
 	}
 	tr.settled(ctx)
-	if _, err := b.Failback(ctx, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil { // whoever was ready first has started it
+	if _, err := b.Failback(ctx, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil {
 		t.Fatal(err)
 	}
 	tr.settled(ctx)

@@ -106,9 +106,6 @@ func setUpServes(t *testing.T, all []*Machine, name string) {
 	protected := func(sv cluster.ServiceSpec) { c.Sh("hanode wait " + sv.Name + " --for protected --timeout 90s") }
 	for _, sv := range moving {
 		protected(sv)
-		// A new service begins on the node that is ready first.
-		c.Await(time.Minute, fmt.Sprintf("hanode wait %[1]s --for active | grep -q 'active on %[2]s' || hanode switchover %[1]s --to %[2]s --yes", sv.Name, sv.Nodes[0]))
-		protected(sv)
 		servedBy(sv, sv.Nodes[0])
 	}
 	a.Cut()

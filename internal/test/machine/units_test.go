@@ -107,8 +107,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		b.Sh("systemctl disable --now all.service")
 		a.Run("hanode", "apply", "/root/web.hcl")
 		protected(t, a)
-		a.Sh("hanode wait web --for active | grep -q 'active on a' || hanode switchover web") // it begins where it is ready first
-		protected(t, a)
+		a.Sh("hanode wait web --for active | grep -q 'active on a'")
 		b.Await(time.Minute, "systemctl show -p ActiveState --value nginx | grep -qxE 'inactive|failed'")
 		if !a.Runs(webUnit("a")) || a.Runs("system.slice/nginx.service") || b.Runs("system.slice/nginx.service") {
 			t.Error("nginx does not run in the slice of its service on a, and nowhere else")
