@@ -271,7 +271,7 @@ func (p *Proposer) answer(ctx context.Context, q relayRequest) relayAnswer {
 	case errors.As(err, &not):
 		return relayAnswer{code: codeNotLeader, leader: not.Leader, data: []byte(err.Error())}
 	case errors.As(err, new(ErrUnknownOutcome)):
-		return relayAnswer{code: codeUnknown, data: []byte(err.Error())}
+		return relayAnswer{code: codeUnknown, data: []byte(unwrapOutcome(err).Error())} // the code says the doubt
 	}
 	p.log().Debug("relayed command was refused", "err", err)
 	return relayAnswer{code: codeRefused, data: []byte(err.Error())}
