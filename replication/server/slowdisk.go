@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -91,8 +92,13 @@ func (f watchedFile) WriteVec(v [][]byte, off int64) error {
 }
 func (f watchedFile) Sync() error { return f.calls.during(f.File.Sync) }
 
+// unanswered names every volume: the calls do not say whose they are.
 func (w *works) unanswered(d time.Duration) string {
-	return fmt.Sprintf("the disk of %s has not answered for %v", w.start.Volumes[0].Backing, d)
+	var dirs []string
+	for _, v := range w.start.Volumes {
+		dirs = append(dirs, v.Backing)
+	}
+	return fmt.Sprintf("the disk of %s has not answered for %v", strings.Join(dirs, " or "), d)
 }
 
 // watchDisk tells the daemon of a disk that is slow, or hangs. It asks nobody who could be waiting for that disk.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os/exec"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,7 +106,7 @@ func TestCuttingOffALargeFileIsNoHangingDiskAtFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	within(t, "a disk that stays silent is a failure", func() bool { w.mu.Lock(); defer w.mu.Unlock(); return len(w.failed) > 0 })
-	if took := time.Since(began); took < diskHung+more-2*diskTick {
+	if took := time.Since(began); took < diskHung+more-2*diskTick || !strings.Contains(w.failed[0], disk) {
 		t.Errorf("after %v: %s", took, w.failed[0])
 	}
 }
