@@ -46,32 +46,31 @@ func TestTheDiskIsWatchedWhereFilesAreWritten(t *testing.T) {
 
 func TestWhoWatchesTheDiskIsToldOfOperationsOnLargeFiles(t *testing.T) {
 	const size = 8 << 20
-	var large atomic.Int64
-	m := mount(t, accept(), volume.Active, func(c *volume.Config) {
-		c.Bulk = func(bytes int64, f func() error) error {
-			if bytes >= size {
-				large.Add(1)
-			}
-			return f()
-		}
-	})
 	for script, want := range map[string]int64{
 		"rm f":                 1,
 		"truncate -s 1 f":      1,
 		": >f":                 1,
 		"echo >g; mv g f":      1,
 		"fallocate -p -l 8M f": 1,
-		"exec 3<f; rm f":       2, // its name goes, and then the file
-		"chmod 600 f; echo >>f; ln f h; mv h i; mv f j": 0,
+		"exec 3<f; rm f":       1,
+		"chmod 600 f; echo >>f; ln f h; rm h; truncate -s 9M f; mv f j": 0,
 	} {
-		sh(t, m.dir, "cd $D; rm -f *; dd if=/dev/zero of=f bs=1M count=8 2>/dev/null")
-		large.Store(0)
+		var large atomic.Int64
+		m := mount(t, accept(), volume.Active, func(c *volume.Config) {
+			c.Bulk = func(bytes int64, f func() error) error {
+				if bytes >= size {
+					large.Add(1)
+				}
+				return f()
+			}
+		})
+		sh(t, m.dir, "dd if=/dev/zero of=$D/f bs=1M count=8 2>/dev/null")
 		sh(t, m.dir, "cd $D; "+script)
 		// The kernel tells of the last close after the program has ended.
 		for end := time.Now().Add(time.Minute); large.Load() < want && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
-		if got := large.Load(); got < want || want == 0 && got > 0 {
+		if got := large.Load(); got != want {
 			t.Errorf("%s: told %d times, want %d", script, got, want)
 		}
 	}

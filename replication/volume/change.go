@@ -184,7 +184,7 @@ func (v *FS) remove(dir replication.FileID, name string, kind replication.Kind) 
 	case orphan(n, &st):
 		op.Flags = replication.FlagOpen
 	}
-	if _, err := v.commitFreeing(op, occupied(&st)); err != nil {
+	if _, err := v.commitFreeing(op, unnamed(op, &st)); err != nil {
 		return status(err)
 	}
 	if op.Flags&replication.FlagOpen != 0 {
@@ -263,10 +263,11 @@ func (v *FS) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName strin
 	var gone *node
 	var freed int64
 	if before != 0 && !exchange {
-		gone, freed = held.add(before), occupied(&bst)
+		gone = held.add(before)
 		if !isDir(bst.Mode) && orphan(gone, &bst) {
 			op.Flags |= replication.FlagOpen
 		}
+		freed = unnamed(op, &bst)
 	}
 	if _, err := v.commitFreeing(op, freed); err != nil {
 		return status(err)

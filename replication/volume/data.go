@@ -184,7 +184,7 @@ func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) f
 		return code
 	}
 	var freed int64
-	if op.Valid&replication.ValidSize != 0 {
+	if op.Valid&replication.ValidSize != 0 && op.Len <= st.Size {
 		freed = occupied(&st)
 	}
 	a, err := v.commitFreeing(op, freed)

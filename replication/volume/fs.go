@@ -314,6 +314,14 @@ func (v *FS) commit(op *replication.Op) (tree.Applied, error) { return v.commitF
 // occupied is how many bytes of the disk a file takes: the most that its removal, or a new size, can free.
 func occupied(st *tree.Stat) int64 { return st.Blocks * 512 }
 
+// unnamed is what the loss of one name frees of a file.
+func unnamed(op *replication.Op, st *tree.Stat) int64 {
+	if st.Nlink > 1 || op.Flags&replication.FlagOpen != 0 {
+		return 0
+	}
+	return occupied(st)
+}
+
 // commitFreeing is commit for an operation that may free so many bytes of the disk.
 func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err error) {
 	v.slow(op)
