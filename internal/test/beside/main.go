@@ -1,7 +1,7 @@
 // Command beside measures the speed of this tree beside that of an earlier one: make bench-release.
 //
-// Each tree runs its own benchmarks by its own Makefile. The two take turns, and who goes first changes
-// from pair to pair, so that a machine that drifts hits both alike. Only ratios within a pair count.
+// The two take turns, and who goes first changes from pair to pair, so that a machine that drifts hits
+// both alike. Only ratios within a pair count.
 package main
 
 import (
@@ -14,17 +14,17 @@ import (
 	"strings"
 )
 
-// area is one benchmark, as make is told to run it briefly.
+// area is one benchmark. round measures it in both trees, the earlier one first in each pair; the side first begins.
 type area struct {
-	name string
-	make []string
+	name  string
+	round func(trees [2]string, first int) ([][2][]figure, error)
 }
 
 var areas = []area{
-	{"failover", []string{"bench-failover", "RUNS=3", "PROFILE=fast", "FAULTS=node-dead,app-killed,switchover"}},
-	{"volumes", []string{"bench-volume", "QUICK=1", "SYSTEMS=hanode-sync,hanode-sync-on-fsync", "WORKLOADS=write_seq,write_rand_4k,fdatasync_4k,create_4k,untar,sqlite_wal,pgbench"}},
-	{"memory", []string{"bench-memory", "TIME=2s"}},
-	{"resync", []string{"bench-resync", "RUNS=3", "MIB=256", "MANY=0"}},
+	{"failover", byMake("bench-failover", "RUNS=3", "PROFILE=fast", "FAULTS=node-dead,app-killed,switchover")},
+	{"volumes", volumesInTurns},
+	{"memory", byMake("bench-memory", "TIME=2s")},
+	{"resync", byMake("bench-resync", "RUNS=3", "MIB=256", "MANY=0")},
 }
 
 func main() {
@@ -46,33 +46,45 @@ func run(trees [2]string, pairs int, only string) error {
 	var all table
 	for _, a := range chosen {
 		for pair := range pairs {
-			fmt.Fprintf(os.Stderr, "%s: pair %d of %d\n", a.name, pair+1, pairs)
-			var both [2][]figure
-			for _, side := range []int{pair % 2, 1 - pair%2} {
-				var err error
-				if both[side], err = a.measure(trees[side]); err != nil {
-					return err
-				}
+			fmt.Fprintf(os.Stderr, "%s: round %d of %d\n", a.name, pair+1, pairs)
+			found, err := a.round(trees, pair%2)
+			if err != nil {
+				return err
 			}
-			all.add(both[0], both[1])
+			for _, both := range found {
+				all.add(both[0], both[1])
+			}
 		}
 	}
 	return all.print(os.Stdout)
 }
 
-// measure runs the benchmark in a tree. One that has missed a target of its own has still measured.
-func (a area) measure(tree string) ([]figure, error) {
+// byMake is a round in which each tree runs a target of its Makefile once.
+func byMake(args ...string) func([2]string, int) ([][2][]figure, error) {
+	return func(trees [2]string, first int) (_ [][2][]figure, err error) {
+		var both [2][]figure
+		for _, side := range []int{first, 1 - first} {
+			if both[side], err = measure(trees[side], args); err != nil {
+				return nil, err
+			}
+		}
+		return [][2][]figure{both}, nil
+	}
+}
+
+// measure runs a benchmark in a tree. One that has missed a target of its own has still measured.
+func measure(tree string, args []string) ([]figure, error) {
 	dir, err := os.MkdirTemp("", "beside")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	out := filepath.Join(dir, "figures.json")
-	said, ended := exec.Command("make", slices.Concat([]string{"-C", tree, "OUT=" + out}, a.make)...).CombinedOutput()
+	said, ended := exec.Command("make", slices.Concat([]string{"-C", tree, "OUT=" + out}, args)...).CombinedOutput()
 	report, _ := os.ReadFile(out) // a missing one has no figures
 	figures := figuresOf(report)
 	if len(figures) == 0 {
-		return nil, fmt.Errorf("make %s in %s has measured nothing (%v):\n%s", a.make[0], tree, ended, said)
+		return nil, fmt.Errorf("make %s in %s has measured nothing (%v):\n%s", args[0], tree, ended, said)
 	}
 	return figures, nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -78,16 +79,25 @@ func median(v []float64) float64 {
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
+// interval bounds the true median in 19 of 20 cases, by ranks alone. Up to eight values it is the least and the most.
+func interval(v []float64) (low, high float64) {
+	s := slices.Sorted(slices.Values(v))
+	n := float64(len(s))
+	skip := max(int(math.Round(n/2-0.98*math.Sqrt(n)))-1, 0)
+	return s[skip], s[len(s)-1-skip]
+}
+
 // leastSpeed is the part of the earlier tree's speed that a figure has to keep.
 const leastSpeed = 0.95
 
 // print shows all rows. Its error names those whose median is short.
 func (t table) print(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "FIGURE\tUNIT\tEARLIER\tNOW\tSPEED\tLEAST\tMOST\tPAIRS")
+	fmt.Fprintln(tw, "FIGURE\tUNIT\tEARLIER\tNOW\tSPEED\tFROM\tTO\tPAIRS")
 	var short []string
 	for _, r := range t {
-		fmt.Fprintf(tw, "%s\t%s\t%.5g\t%.5g\t%.2f\t%.2f\t%.2f\t%d\n", r.name, r.unit, median(r.earlier), median(r.now), median(r.speed), slices.Min(r.speed), slices.Max(r.speed), len(r.speed))
+		low, high := interval(r.speed)
+		fmt.Fprintf(tw, "%s\t%s\t%.5g\t%.5g\t%.2f\t%.2f\t%.2f\t%d\n", r.name, r.unit, median(r.earlier), median(r.now), median(r.speed), low, high, len(r.speed))
 		if median(r.speed) < leastSpeed {
 			short = append(short, r.name)
 		}

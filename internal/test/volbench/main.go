@@ -3,6 +3,7 @@
 // network and disks. `make bench-volume` runs it; docs/benchmarks.md has its figures. It is no part of the product: nothing imports it.
 //
 //	volbench run [--quick] [--out FILE.json] [--systems a,b] [--workloads a,b] [--rounds n]
+//	volbench turns --other VOLBENCH                 this one's servers and another one's, in short turns
 //	volbench serve --backing DIR --mount DIR        a loopback volume, until it is told to end by SIGTERM
 //	volbench node …, echo …, work …                 the processes that run starts
 package main
@@ -14,7 +15,7 @@ import (
 
 func main() {
 	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: volbench run|serve …")
+		fmt.Fprintln(os.Stderr, "usage: volbench run|turns|serve …")
 		os.Exit(2)
 	}
 	var err error
@@ -22,6 +23,8 @@ func main() {
 	switch os.Args[1] {
 	case "run":
 		err = run(args)
+	case "turns":
+		err = turns(args)
 	case "serve":
 		err = serve(args)
 	case "node":

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -45,6 +46,7 @@ type bench struct {
 	units  map[string]string
 	order  [][2]string
 	n      int
+	server string // the volbench that is started as a server; "": this one
 
 	mu   sync.Mutex
 	undo []func()
@@ -67,7 +69,7 @@ func run(args []string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("needs root: it mounts file systems and makes network namespaces")
 	}
-	b := &bench{time: 3 * time.Second, values: map[[2]string][]float64{}, units: map[string]string{}, live: map[*proc]bool{}}
+	b := newBench(3*time.Second, *only)
 	if *quick {
 		b.time = 1500 * time.Millisecond
 	}
@@ -83,8 +85,19 @@ func run(args []string) error {
 	if *systems != "" {
 		list = strings.Split(*systems, ",")
 	}
-	if *only != "" {
-		b.only = strings.Split(*only, ",")
+	err := b.all(list, *rounds)
+	b.tidy()
+	if werr := b.report(*out); err == nil {
+		err = werr
+	}
+	return err
+}
+
+// newBench is a bench that tidies up when it is interrupted. only names workloads, with commas.
+func newBench(each time.Duration, only string) *bench {
+	b := &bench{time: each, values: map[[2]string][]float64{}, units: map[string]string{}, live: map[*proc]bool{}}
+	if only != "" {
+		b.only = strings.Split(only, ",")
 	}
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGINT, syscall.SIGTERM)
@@ -94,12 +107,7 @@ func run(args []string) error {
 		fmt.Fprintln(os.Stderr, "volbench: interrupted; its processes, mounts and disks are gone")
 		os.Exit(1)
 	}()
-	err := b.all(list, *rounds)
-	b.tidy()
-	if werr := b.report(*out); err == nil {
-		err = werr
-	}
-	return err
+	return b
 }
 
 // tidy ends what was started and takes away what was made.
@@ -131,11 +139,11 @@ func (b *bench) all(systems []string, rounds int) error {
 		}
 		for _, s := range systems {
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, rounds, s)
-			if err := b.system(s); err != nil {
+			if err := b.system(s, func(dir string) error { return b.workloads(s, dir) }); err != nil {
 				return fmt.Errorf("%s: %w", s, err)
 			}
 		}
-		if b.wants("pgbench") && pgBin() != "" {
+		if b.wants("pgbench") {
 			tps, err := pgOwnSync(b.disks[0], b.disks[1], 2*b.time)
 			if err != nil {
 				return fmt.Errorf("PostgreSQL's own standby: %w", err)
@@ -147,7 +155,7 @@ func (b *bench) all(systems []string, rounds int) error {
 }
 
 func (b *bench) wants(workload string) bool {
-	return b.only == nil || slices.Contains(b.only, workload)
+	return (b.only == nil || slices.Contains(b.only, workload)) && (workload != "pgbench" || pgBin() != "")
 }
 
 func (b *bench) note(system string, v value) {
@@ -219,7 +227,7 @@ type proc struct {
 
 // start starts volbench anew, in a network namespace of its own if told so.
 func (b *bench) start(ownNet bool, args ...string) (*proc, error) {
-	cmd := exec.Command("/proc/self/exe", args...)
+	cmd := exec.Command(cmp.Or(b.server, "/proc/self/exe"), args...)
 	cmd.Stderr = os.Stderr
 	if ownNet {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
@@ -341,8 +349,8 @@ func (b *bench) bounds() error {
 	return nil
 }
 
-// system sets one system up, runs the workloads on it, and takes it away.
-func (b *bench) system(name string) error {
+// system sets one system up, lets use work in its directory, and takes it away.
+func (b *bench) system(name string, use func(dir string) error) error {
 	b.n++
 	mnt := filepath.Join(b.dir, fmt.Sprintf("mnt%d", b.n))
 	b.later(func() {
@@ -363,7 +371,7 @@ func (b *bench) system(name string) error {
 		if err := os.MkdirAll(back(0), 0o755); err != nil {
 			return err
 		}
-		return b.workloads(name, back(0))
+		return use(back(0))
 	case "loopback":
 		p, err := b.start(false, "serve", "--backing", back(0), "--mount", mnt)
 		if err != nil {
@@ -373,7 +381,7 @@ func (b *bench) system(name string) error {
 		if _, err := p.await("ready"); err != nil {
 			return err
 		}
-		return b.workloads(name, mnt)
+		return use(mnt)
 	case "gluster":
 		if _, err := exec.LookPath("glusterd"); err != nil {
 			fmt.Fprintln(os.Stderr, "  GlusterFS is not installed: left out")
@@ -418,7 +426,7 @@ func (b *bench) system(name string) error {
 			}
 		}
 	}
-	return b.workloads(name, mnt)
+	return use(mnt)
 }
 
 // mutable takes the flag off a mount point that keeps it from being removed.
@@ -433,30 +441,36 @@ func mutable(dir string) {
 	}
 }
 
-// workloads runs each workload in a process of its own.
-func (b *bench) workloads(system, dir string) error {
+// workload runs one in a process of its own.
+func (b *bench) workload(name, dir string) (vs []value, _ error) {
 	work := filepath.Join(dir, "w")
 	if err := exec.Command("mkdir", "-p", "-m", "755", work).Run(); err != nil {
-		return err
+		return nil, err
 	}
+	cmd := exec.Command("/proc/self/exe", "work", "--name", name, "--dir", work, "--time", b.time.String())
+	cmd.Env = append(os.Environ(), "GODEBUG=asyncpreemptoff=1", "GOMAXPROCS=16") // a thread in a raw system call is neither interrupted nor in anybody's way
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	err = json.Unmarshal(out, &vs)
+	return vs, err
+}
+
+// workloads runs those that are wanted, and notes their values.
+func (b *bench) workloads(system, dir string) error {
 	for _, w := range workloads {
-		if !b.wants(w.name) || w.name == "pgbench" && pgBin() == "" {
+		if !b.wants(w.name) {
 			continue
 		}
 		rest(b.time / 2)
-		cmd := exec.Command("/proc/self/exe", "work", "--name", w.name, "--dir", work, "--time", b.time.String())
-		cmd.Env = append(os.Environ(), "GODEBUG=asyncpreemptoff=1", "GOMAXPROCS=16") // a thread in a raw system call is neither interrupted nor in anybody's way
-		cmd.Stderr = os.Stderr
 		before := b.processorTime()
-		out, err := cmd.Output()
+		vs, err := b.workload(w.name, dir)
 		if err != nil {
-			return fmt.Errorf("%s: %w", w.name, err)
-		}
-		after := b.processorTime()
-		var vs []value
-		if err := json.Unmarshal(out, &vs); err != nil {
 			return err
 		}
+		after := b.processorTime()
 		for _, v := range vs {
 			b.note(system, v)
 		}
