@@ -72,7 +72,8 @@ func (s *State) bury(v Service) {
 		return
 	}
 	if len(s.Gone) >= maxGone {
-		s.Gone = append(s.Gone[:0:0], s.Gone[1:]...)
+		oldest := max(slices.IndexFunc(s.Gone, func(g Service) bool { return !g.Lock.Ticket.Holds() }), 0) // a ticket goes last (T14)
+		s.Gone = slices.Delete(slices.Clone(s.Gone), oldest, oldest+1)
 	}
 	v.Files += v.Files % 2
 	if s.FeatureLevel < countsFiles {

@@ -44,6 +44,12 @@ func (s *State) vacate(c *Vacate) Outcome {
 	return Outcome{Result: result, Service: v.No, Epoch: v.Lock.Epoch}
 }
 
+// Confirmed says whether this site holds a service's ticket, and one of its nodes may serve it (T5).
+func (s *State) Confirmed(v *Service) bool {
+	t := &v.Lock.Ticket
+	return t.Holds() && slices.ContainsFunc(s.Members, func(m Member) bool { return m.Role == cluster.RoleNode && !m.Removed && t.Sure.Has(m.No) })
+}
+
 // DeletedTicket is the last record of a service that was deleted; the zero one if there is none.
 func (s *State) DeletedTicket(service string) ticket.Record {
 	for i := range s.Gone {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -141,6 +142,9 @@ func TestATicketOutlivesTheDeletionOfItsService(t *testing.T) {
 	s := newSite(t)
 	s.respec(nil)
 	s.want(lock.Accepted, &Command{Join: &Join{ID: id(1), Inc: 2}})
+	for i := range 2 * maxGone {
+		s.bury(Service{Name: fmt.Sprint("old", i), Lock: lock.Service{Epoch: 1}})
+	}
 	s.respec(nil, alone)
 	s.want(lock.NoTicket, s.grantTo(1))
 
@@ -184,4 +188,17 @@ func TestTheLogSaysThatItLacksAServiceOnlyIfThatCannotBeTheOtherSites(t *testing
 	s.respec(nil)
 	s.want(lock.Conflict, ask(1))
 	s.want(lock.Unknown, ask(3))
+}
+
+func TestAWitnessConfirmsNoSite(t *testing.T) {
+	s := newSite(t)
+	for n := range 2 {
+		if !s.Confirmed(s.ServiceByName("db")) {
+			t.Errorf("%d of two nodes have started anew: %+v", n, s.db().Ticket)
+		}
+		s.want(lock.Accepted, &Command{Join: &Join{ID: id(byte(n + 1)), Inc: 2}})
+	}
+	if s.Confirmed(s.ServiceByName("db")) {
+		t.Errorf("both nodes have started anew: %+v", s.db().Ticket)
+	}
 }

@@ -214,7 +214,7 @@ func (h *Host) told(id cluster.NodeID) *Told {
 				continue
 			}
 			if spec.OtherSite() == g.Site {
-				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: s.Lock.Ticket.Holds() && s.Lock.Ticket.Sure != 0, Term: uint64(s.Lock.Ticket.Term)})
+				t.Blocks = append(t.Blocks, Block{Service: s.Name, Held: st.Confirmed(s), Term: uint64(s.Lock.Ticket.Term)})
 			} else {
 				t.Unshared = append(t.Unshared, s.Name)
 			}

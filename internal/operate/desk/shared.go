@@ -24,7 +24,7 @@ type Shared struct {
 	SpareNodes []string           // the service's nodes at the site that does not hold it
 	InSync     []string
 	Arbitrated bool
-	Confirmed  bool   // this site holds the ticket, and a run of one of its nodes may serve
+	Followed   bool   // this site may serve it, and the other one may have a copy that could take over
 	Barred     string // why this node would not be given the service; "": it would
 }
 
@@ -38,7 +38,9 @@ func SharedOf(c *decide.Core) (all []Shared) {
 		if t.Phase == ticket.None {
 			continue
 		}
-		s := Shared{Spec: spec, Peer: t.Other, Arbitrated: t.Arbiter != "", Confirmed: t.Holds() && t.Sure != 0}
+		s := Shared{Spec: spec, Peer: t.Other, Arbitrated: t.Arbiter != ""}
+		agent, _ := c.Agent(v.Name)
+		s.Followed = st.Confirmed(v) && (agent.Site.At == 0 || ticket.Record{Phase: agent.Site.Phase}.Elsewhere())
 		if spec.OtherSite() == s.Peer {
 			s.Remote = spec.Remotes[0]
 		}

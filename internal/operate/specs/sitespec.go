@@ -74,7 +74,7 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 		// The same text compiles to more nodes after one has joined.
 		changed := spec.Touched(changes, s.Name) && BlockOf(text, s.Name) != BlockOf(in.source, s.Name)
 		switch {
-		case s.Confirmed && next.Service(s.Name) == nil:
+		case s.Followed && next.Service(s.Name) == nil:
 			return stillShared(&s)
 		case !changed, s.State == api.SiteHere:
 		case next.Service(s.Name) == nil && b.Cfg.Sites.Visit(s.Peer).Told.Block(s.Name) == nil: // nobody there could delete it
@@ -106,7 +106,7 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 func stillShared(s *desk.Shared) error {
 	remedy := "take its remote block out first (hanode spec edit), then delete it"
 	if s.Remote.Site == "" {
-		remedy = fmt.Sprintf("%s drops it as soon as it is heard and has a quorum: hanode site status. If it never returns: hanode site remove %[1]s --gone-for-good", s.Peer)
+		remedy = fmt.Sprintf("%s drops it as soon as it is linked, heard and has a quorum: hanode site status. If it never returns: hanode site remove %[1]s --gone-for-good", s.Peer)
 	}
 	return api.Refusal("apply refused", fmt.Sprintf("the file deletes service %s, which %s may still take over", s.Name, s.Peer), remedy)
 }

@@ -17,7 +17,7 @@ func TestOrdersBetweenSitesInTrouble(t *testing.T) {
 		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
 		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew, (*office).parisIsGoneForGood},
 		"nodes":  {(*office).forgetsANode, (*office).activeDiesDuringAMove, (*office).recoversParis},
-		"names":  {(*office).deletesDB, (*office).lyonHasItsOwnDB},
+		"names":  {(*office).deletesDB, (*office).lyonHasTheName, (*office).bothShareOneName},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := twoOffices(t)
@@ -202,8 +202,8 @@ func (o *office) deletesDB() {
 	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })
 }
 
-// lyonHasItsOwnDB lets paris share a name that is taken at lyon, while lyon cannot say so. paris gets out of that alone.
-func (o *office) lyonHasItsOwnDB() {
+// lyonHasTheName lets paris share a name that is taken at lyon, while lyon cannot say so. paris gets out of that alone.
+func (o *office) lyonHasTheName() {
 	const own = `printf 'service "mail" {\n nodes = ["c"]\n process "p" { start = ["/bin/sleep", "1000"] }\n}\n' | cat none.hcl - > mail.hcl && hanode apply mail.hcl`
 	o.types(lyon, `printf 'cluster {\n  profile = "normal"\n}\n' > none.hcl && `+own)
 	o.cutsLine(true)
@@ -211,4 +211,15 @@ func (o *office) lyonHasItsOwnDB() {
 	o.cutsLine(false)
 	o.types(nodeA, changedSpec(withoutRemote))
 	o.until("the ticket of mail has ended", siteWait, func() bool { st := o.sites(nodeA); return st.Site != "" && len(st.Services) == 0 })
+}
+
+// bothShareOneName gives each site a service that names the other one, while the line is cut. Neither follows, and either can be deleted.
+func (o *office) bothShareOneName() {
+	o.cutsLine(true)
+	o.types(nodeA, `sed 's/"db"/"news"/; s,/srv/db,/srv/news,; /vip/d' db.hcl > news.hcl && hanode apply --remove mail --yes news.hcl`)
+	news, _ := o.sh(nodeA, `sed 's/"a", "b"/"c"/; s/lyon/paris/' news.hcl`)
+	must(o.T, os.WriteFile(o.at(lyon, "/root/news.hcl"), []byte(news), 0o644))
+	o.types(lyon, "hanode apply --remove mail --yes news.hcl")
+	o.cutsLine(false)
+	o.sees(lyon, "hanode apply --remove news --yes none.hcl && echo deleted-$?", "deleted-0", siteWait)
 }
