@@ -66,6 +66,10 @@ type Service struct {
 	Approver  string                     // who said so, or declined it; "": nobody has said anything
 }
 
+// hasRun says whether a run has held the service since it was made. The lock of one that was deleted and made again
+// still names the last node, because that node's lease has to be waited for.
+func (s *Service) hasRun() bool { return s.Lock.Holder.Inc != 0 }
+
 // View is one moment, as the member that decides sees it.
 type View struct {
 	Self    cluster.MemberNo
@@ -147,17 +151,17 @@ func (v *View) Decide(s *Service) Verdict {
 	switch {
 	case s.Lock.Held:
 		return Verdict{Sentence: "held: " + s.HeldWhy}
-	case s.Paused && h.Node != 0 && !planned && !s.Approved:
+	case s.Paused && s.hasRun() && !planned && !s.Approved:
 		return Verdict{Sentence: "automatic actions are paused"}
-	case h.Node != 0 && !planned && v.asks(s) != "" && !v.mayReturn(s):
+	case s.hasRun() && !planned && v.asks(s) != "" && !v.mayReturn(s):
 		return Verdict{Sentence: v.asks(s)}
 	}
-	automatic := h.Node != 0 && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
+	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
 	to, whyNot := v.choose(s)
 	if automatic && to != nil && to.No != h.Node && v.Spent(s) {
 		return Verdict{Hold: true, Sentence: fmt.Sprintf("%d automatic failovers of late: held until hanode service clear %s", s.Moves, s.Name)}
 	}
-	if h.Node != 0 && !planned && v.asks(s) != "" {
+	if s.hasRun() && !planned && v.asks(s) != "" {
 		to, whyNot, automatic = v.Member(h.Node), nil, false
 	}
 	if to == nil {
@@ -195,7 +199,7 @@ const GaveItUp = " gave it up: "
 func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 	h := s.Lock.Holder
 	switch {
-	case h.Node == 0:
+	case !s.hasRun():
 		out.Kind, out.Sentence = "start", fmt.Sprintf("%s starts %s: it is the first of its nodes that can", to.Name, s.Name)
 	case s.Released && s.Kind != "" && s.Kind != "stop" && to.No != h.Node && s.By != "" && s.By != "policy":
 		out.Kind = s.Kind
@@ -323,7 +327,7 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return fmt.Sprintf("%s is kept off %s by order (hanode service avoid %s --clear)", s.Name, name, s.Name), 0
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can
-	case h.Node == 0:
+	case !s.hasRun():
 		return "", rank + 3000 // a first start keeps nobody waiting, and who has spoken first is chance
 	case !known:
 		rank -= 500 // it may never have begun to look

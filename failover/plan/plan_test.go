@@ -142,6 +142,10 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
 			s.Reports = map[cluster.MemberNo]Report{a: {Unhealthy: true}}
 		}, b, "start", false, 0, "b starts web"},
+		{"deleted on a and made again: a start, after a's lease", w, func(v *View, s *Service) { s.Lock.Holder.Inc = 0 }, a, "start", false, cluster.SetOf(a, b, w), "a starts web"},
+		{"deleted on b and made again, with failover = manual", w, func(v *View, s *Service) {
+			s.Lock.Holder, s.Spec.Failover = lock.Holder{Node: b}, "manual"
+		}, a, "start", false, cluster.SetOf(a, b, w), "a starts web"},
 		{"switchover: released for a named node", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why = true, b, "switchover", "tom", "trial"
 		}, b, "switchover", false, cluster.SetOf(a, b, w), "b took over from a because tom ordered it"},
