@@ -125,9 +125,10 @@ test-machines: bin/$(RELEASE)/hanode
 	HANODE_MACHINES=1 $(GO) test ./internal/test/machine -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/test/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
-# Each of hanode spec example, or those in EXAMPLES, with Debian's packages of its program (as root)
+# Each of hanode spec example, or those in EXAMPLES, with Debian's packages of its program (as root); HANODE_DEBS=DIR keeps them
 test-examples:
-	HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/test/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/test/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
 
 # Two sites in rare troubles, with the real programs (as root); and DAYS of them in the simulator
 .PHONY: test-sites sim-sites

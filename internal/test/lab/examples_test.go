@@ -59,13 +59,8 @@ func TestEveryExampleIsServedByATest(t *testing.T) {
 // TestEveryExampleServesAndSurvivesADeadNode installs each program from Debian's packages on bare machines, types what the example says, and switches the active off.
 func TestEveryExampleServesAndSurvivesADeadNode(t *testing.T) {
 	wanted := strings.Split(os.Getenv(examplesVar), ",")
-	if wanted[0] == "" {
-		t.Skipf("downloads 60 MB and takes some minutes: %s=all, or names of examples with commas; HANODE_DEBS=DIR keeps the packages", examplesVar)
-	}
-	debs := os.Getenv("HANODE_DEBS")
-	if debs == "" {
-		debs = t.TempDir()
-		t.Setenv("HANODE_DEBS", debs)
+	if wanted[0] == "" || os.Getenv("HANODE_DEBS") == "" {
+		t.Skip("downloads 60 MB and takes some minutes: make test-examples")
 	}
 	for _, name := range wanted {
 		if name != "all" && !slices.ContainsFunc(servedExamples, func(s served) bool { return s.name == name }) {
