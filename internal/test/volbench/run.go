@@ -130,7 +130,7 @@ func (b *bench) tidy() {
 }
 
 func (b *bench) all(systems []string, rounds int) error {
-	if err := b.makeDisks(); err != nil {
+	if err := b.makeDisks(diskSize); err != nil {
 		return err
 	}
 	for round := range rounds {
@@ -175,7 +175,7 @@ func (b *bench) later(undo func()) {
 }
 
 // makeDisks makes an ext4 for each node on a loop device whose file is in memory.
-func (b *bench) makeDisks() error {
+func (b *bench) makeDisks(size int) error {
 	var err error
 	if b.dir, err = os.MkdirTemp("/dev/shm", "volbench-"); err != nil {
 		return err
@@ -188,7 +188,7 @@ func (b *bench) makeDisks() error {
 			return err
 		}
 		// Everything that a disk does only once is done before anything is measured: its memory is taken, its tables are written.
-		if err := filled(img, diskSize); err != nil {
+		if err := filled(img, size); err != nil {
 			return err
 		}
 		for _, c := range [][]string{{"mkfs.ext4", "-q", "-F", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", img}, {"mount", "-o", "loop", img, b.disks[i]}} {

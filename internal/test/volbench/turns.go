@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -16,15 +17,15 @@ func turns(args []string) error {
 	other := fs.String("other", "", "the other volbench; this one, to see what chance does")
 	systems := fs.String("systems", "hanode-sync,hanode-sync-on-fsync", "with commas")
 	only := fs.String("workloads", "", "only these, with commas")
-	pairs := fs.Int("pairs", 4, "pairs of turns for each workload")
+	pairs := fs.Int("pairs", 20, "pairs of turns for each workload; a fifth of them for one with a size of its own")
 	second := fs.Bool("second", false, "this one's volume is made second")
-	each := fs.Duration("time", 300*time.Millisecond, "how long a turn lasts, where the workload has no size of its own")
+	each := fs.Duration("time", 50*time.Millisecond, "how long a turn lasts, where the workload has no size of its own")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	b := newBench(*each, *only)
 	defer b.tidy()
-	if err := b.makeDisks(); err != nil {
+	if err := b.makeDisks(2 * diskSize); err != nil {
 		return err
 	}
 	servers, first := [2]string{*other, ""}, 1
@@ -48,7 +49,11 @@ func turns(args []string) error {
 
 func (b *bench) takeTurns(system string, dirs [2]string, pairs int) error {
 	for _, w := range workloads {
-		for pair := 0; pair < pairs && b.wants(w.name); pair++ {
+		n := pairs
+		if slices.Contains([]string{"write_seq", "untar", "pgbench"}, w.name) { // a turn takes seconds
+			n = max(pairs/5, 1)
+		}
+		for pair := 0; pair < n && b.wants(w.name); pair++ {
 			var both [2][]result
 			for _, side := range []int{pair % 2, 1 - pair%2} {
 				rest(time.Second)
