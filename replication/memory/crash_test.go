@@ -354,7 +354,12 @@ func crashServer(no, dir string, measures bool) {
 		}}}
 	addr := "127.0.0.1:0"
 	if measures {
-		volume.Processors(0, memory.Waiting) // as the volume server does
+		volume.Processors(0, memory.Waiting) // as the volume server does, and this
+		go func() {
+			for range time.Tick(time.Second) {
+				volume.Threads()
+			}
+		}()
 		p, err := page.Create("db")
 		if err != nil {
 			panic(err)

@@ -54,6 +54,7 @@ func (t *telling) tell(copies []cluster.Copy, event func(message)) {
 	always := time.Since(t.last) >= tellAlways
 	if always {
 		t.last, t.of = time.Now(), map[cluster.MemberNo]cluster.Copy{}
+		volume.Threads()
 	}
 	for _, c := range copies {
 		if was, known := t.of[c.Member]; known && !news(was, c) {

@@ -9,6 +9,9 @@ import "runtime"
 // how many processors they may keep, from what there was before. others is how many more goroutines wait in system calls and are in a hurry when one returns.
 func Processors(mounts, others int) {
 	runtime.GOMAXPROCS(processors(runtime.NumCPU(), mounts) + others)
+	if mounts <= busyMounts {
+		calmMonitor()
+	}
 }
 
 // busyMounts bounds what is set aside for readers: each processor has memory of its own, and the garbage collector takes a quarter of them at once. Beyond so many mounts the monitor
