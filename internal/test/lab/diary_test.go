@@ -123,8 +123,8 @@ func (d *diary) beat() {
 		if active && os.Remove(d.dir+"/fail") == nil {
 			_ = d.app.Fail("there is no ink")
 		}
-		if _, err := os.Stat(d.dir + "/silent"); err == nil && active {
-			continue
+		if active && os.Remove(d.dir+"/silent") == nil { // the next active does not find it
+			return
 		}
 		_ = d.app.Heartbeat()
 	}
@@ -287,7 +287,6 @@ func TestFilesAndMemoryOfAServiceAgree(t *testing.T) {
 	run("the application is silent", func(active, standby string) {
 		d.must(os.WriteFile(dir+"/silent", nil, 0o644))
 		d.until("it is active elsewhere", 30*time.Second, func() bool { return d.where() == standby })
-		d.must(os.Remove(dir + "/silent"))
 		d.agrees(standby)
 		d.tells(standby, "may be silent for")
 	})

@@ -322,7 +322,7 @@ func diskMishaps() []mishap {
 		x.sh(host, "dd if=/dev/zero of=$disk/fill bs=1M 2>/dev/null || true; dd if=/dev/zero of=$disk/fill bs=4k oflag=append conv=notrunc 2>/dev/null || true")
 	}
 	room := func(host func(*trial) string) func(*trial) {
-		return func(x *trial) { x.sh(host(x), "rm -rf $disk/fill $disk/many") }
+		return func(x *trial) { x.sh(host(x), "rm -rf $disk/fill $disk/many && sync -f $disk") } // else a disk that fails next is full again
 	}
 	wasActive, wasStandby := func(x *trial) string { return x.active }, func(x *trial) string { return x.standby }
 	write := func(x *trial) { x.sh(x.active, "timeout 8 head -c 20000000 /dev/zero > $srv/data/big || true") }
