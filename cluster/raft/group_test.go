@@ -161,6 +161,17 @@ func TestWithoutAQuorumACommandIsNeverSaidToBeDone(t *testing.T) {
 	}
 }
 
+func TestADoubtThatIsRelayedIsSaidOnce(t *testing.T) {
+	t.Parallel()
+	a := newCluster(t, "a-1").start("a-1")
+	within(t, 20*time.Second, "a leads", func() bool { _, mine, _ := a.Leader(); return mine })
+	leader := NewProposer(a.Group, nil, func(any) ([]byte, error) { return nil, errors.New("no words") })
+	got := leader.answer(short(t), relayRequest{data: add(1)})
+	if said := string(got.data); got.code != codeUnknown || !strings.Contains(said, "no words") || strings.Contains(said, "not known") {
+		t.Errorf("the asking member puts its own doubt around code %d, %q", got.code, said)
+	}
+}
+
 func TestALeaderWhoseDiskHangsLosesTheLeadAndComesBack(t *testing.T) {
 	t.Parallel()
 	const untilItIsKnown, electionTimeout = 300 * time.Millisecond, 290 * time.Millisecond
