@@ -54,7 +54,7 @@ func (t *telling) tell(copies []cluster.Copy, event func(message)) {
 	always := time.Since(t.last) >= tellAlways
 	if always {
 		t.last, t.of = time.Now(), map[cluster.MemberNo]cluster.Copy{}
-		volume.Threads()
+		volume.Threads() // wanted each second, and the servers of files and of memory both come by here
 	}
 	for _, c := range copies {
 		if was, known := t.of[c.Member]; known && !news(was, c) {
