@@ -2,7 +2,6 @@ package stream
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 
@@ -108,31 +107,4 @@ func whyApart(active, guest *hello) string {
 	}
 	return fmt.Sprintf("%s, so it stays as it is. If the active's data are the right ones, give up this copy at its site: hanode volume replace %s/%s --node NODE. "+
 		"If not, switch the active's site off and order hanode site failover", why, guest.Service, guest.Volumes[0])
-}
-
-// HandTo returns when a copy at another site is whole and holds every operation durably. The caller
-// has called Drain. It takes one round trip for a copy that keeps up.
-func (s *Stream) HandTo(ctx context.Context, to cluster.MemberNo) (cluster.Position, error) {
-	defer s.wakeAtEnd(ctx, &s.log.quiet)()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	last, f := s.log.positionLocked(), s.followers.ofMemberLocked(to)
-	if f == nil || f.remote == nil {
-		return last, errors.New("it is not connected")
-	}
-	f.syncWant = max(f.syncWant, last.Seq)
-	s.followers.letGoLocked()
-	for {
-		switch {
-		case s.failed != nil:
-			return last, s.failed
-		case !s.log.held:
-			return last, errors.New("writes go on here")
-		case f.acked.whole && f.acked.durable >= last.Seq:
-			return last, nil
-		case f.ended || ctx.Err() != nil:
-			return last, fmt.Errorf("it has confirmed operation %d of %d, and answers no more", f.acked.durable, last.Seq)
-		}
-		s.log.quiet.Wait()
-	}
 }
