@@ -158,6 +158,7 @@ type Service struct {
 	SwitchoverAt      *Arranged        `json:"switchover_at,omitempty"` // what is arranged
 	Note              string           `json:"note"`                    // one sentence: why it is in this state; may be ""
 	Suspensions       SuspensionCounts `json:"suspensions"`
+	Remedy            *Remedy          `json:"remedy,omitempty"` // it is down, or may be, and does not start without this command
 }
 
 // Avoided is a node that a service is kept off.

@@ -211,6 +211,7 @@ func beside(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	volumes(w, v, o)
 	regions(w, v, o)
 	why(w, v, o)
+	remedy(w, v, o)
 	parts(w, s, v, o)
 }
 
@@ -375,6 +376,20 @@ func why(w io.Writer, v *api.Service, o Options) {
 	if v.Note != "" {
 		wrap(w, o, label(""), v.Note)
 	}
+}
+
+// remedy shows the command that starts a service. The command is never wrapped, so that it can be copied.
+func remedy(w io.Writer, v *api.Service, o Options) {
+	r := v.Remedy
+	if r == nil {
+		return
+	}
+	where := r.Node
+	if r.Site != "" {
+		where += " (" + r.Site + ")"
+	}
+	wrap(w, o, label("remedy"), r.Text+" Run on "+where+":")
+	fmt.Fprintln(w, label("")+o.paint(bold, clean(r.Line())))
 }
 
 func reasonText(r string, v *api.Service) string {

@@ -48,6 +48,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 				}
 			}
 		}
+		b.addRemedies(st)
 	}
 	return st, nil
 }
