@@ -1,0 +1,173 @@
+package loss
+
+import "slices"
+
+// assessment is the working state of Assess.
+type assessment struct {
+	inv       *Inventory
+	act       *Action
+	affected  []*Replica
+	remaining []*Replica
+	counted   []*Replica // affected replicas whose operations are already in Answer.Operations
+
+	uncovered []*Replica // affected replicas whose content is unknown, and that nothing covers
+	inferred  []*Replica // affected replicas that are unreachable, but covered by a current replica
+	certain   bool       // some loss does not depend on an unexamined replica
+	answer    Answer
+}
+
+// current returns a remaining replica that has every acknowledged write that r can have, or nil.
+func (s *assessment) current(r *Replica) *Replica {
+	var found *Replica
+	for _, k := range s.remaining {
+		if k.Usable() && k.Consistent && (k.Active || k.InSync) && (!k.Unconfirmed || k.Site == r.Site) && (found == nil || k.Active) {
+			found = k
+		}
+	}
+	return found
+}
+
+// infer handles an affected replica that did not report its state.
+func (s *assessment) infer(r *Replica) {
+	switch k := s.current(r); {
+	case k != nil:
+		s.inferred = append(s.inferred, r)
+		add(&s.answer.Proof, k.Node)
+	case !s.inv.NeverStarted:
+		s.uncovered = append(s.uncovered, r)
+	}
+}
+
+// examine handles an affected replica that reported its state.
+func (s *assessment) examine(r *Replica) {
+	loss := Loss{Node: r.Node}
+	var undecided []string
+	if s.destroys(r) {
+		undecided = s.compare(r, &loss)
+	}
+	if s.act.Kind == Remove {
+		for _, set := range r.Divergent {
+			if !slices.ContainsFunc(s.remaining, func(k *Replica) bool { return k.Reachable && hasSet(k, set) }) {
+				loss.Divergent = append(loss.Divergent, set)
+			}
+		}
+	}
+	if loss.Operations == 0 && !loss.OnlyConsistent && !loss.Unrelated && len(loss.Divergent) == 0 {
+		return
+	}
+	for _, k := range s.remaining {
+		if !k.Reachable {
+			undecided = append(undecided, k.Node)
+		}
+	}
+	s.answer.Losses = append(s.answer.Losses, loss)
+	s.certain = s.certain || len(undecided) == 0
+	for _, node := range undecided {
+		add(&s.answer.Unexamined, node)
+	}
+}
+
+// destroys reports whether the action takes away the data that r has now.
+func (s *assessment) destroys(r *Replica) bool {
+	if s.act.Kind == Invalidate {
+		return r.Usable() && !s.act.Preserve
+	}
+	return r.HasData
+}
+
+// compare fills in what only r has. It returns the remaining replicas that could not be compared with r.
+func (s *assessment) compare(r *Replica, loss *Loss) (undecided []string) {
+	var best *Replica
+	var shared uint64
+	for _, k := range s.remaining {
+		if !k.Usable() {
+			continue
+		}
+		seq, known := Shared(r, k)
+		switch {
+		case r.Active && keepsUp(k, r):
+			add(&s.answer.Proof, k.Node)
+			return nil
+		case !known:
+			undecided = append(undecided, k.Node)
+		case best == nil || seq > shared || seq == shared && k.Active:
+			best, shared = k, seq
+		}
+	}
+	// Files without a position are a first resync in progress, or were never served by hanode.
+	unversioned := r.Position.Seq == 0
+	operations := operationsAfter(r, shared)
+	switch {
+	case best != nil && operations == 0 && (shared > 0 || unversioned && !r.Usable()):
+		if r.Active { // the next write would exist only here
+			s.uncovered = append(s.uncovered, r)
+		} else {
+			add(&s.answer.Proof, best.Node)
+		}
+		return nil
+	case best != nil && s.saves(r, shared):
+		s.answer.Saved += operations
+		add(&s.answer.Proof, best.Node)
+		return nil
+	case len(undecided) > 0 && !r.Active && !r.Usable() && s.current(r) != nil:
+		add(&s.answer.Proof, s.current(r).Node) // an older version in the middle of a resync
+		return nil
+	}
+	loss.Operations, loss.From, loss.To = operations, shared+1, r.Position.Seq
+	loss.Inconsistent = !r.Usable()
+	loss.OnlyConsistent = r.Usable() && best == nil && len(undecided) == 0
+	loss.Unrelated = shared == 0 && !loss.OnlyConsistent
+	for _, k := range s.counted {
+		if seq, known := Shared(r, k); known {
+			shared = max(shared, seq)
+		}
+	}
+	s.answer.Operations += operationsAfter(r, shared)
+	s.counted = append(s.counted, r)
+	return undecided
+}
+
+// keepsUp reports whether the active waits for k before it acknowledges a write. Their positions
+// then differ only by operations in flight and by the time between the two reports.
+func keepsUp(k, active *Replica) bool {
+	return k.InSync && k.Following && k.Consistent && k.Site == active.Site && k.Position.Epoch == active.Position.Epoch &&
+		(k.NoHistory || active.NoHistory || sameOrigin(k, active))
+}
+
+// saves reports whether everything that r has after a sequence goes into a divergent set.
+func (s *assessment) saves(r *Replica, shared uint64) bool {
+	source := s.inv.Find(s.act.Source)
+	return s.act.Kind == Overwrite && s.act.SaveDivergent && source != nil && source.Usable() && !r.Active &&
+		shared > 0 && r.JournalFrom != 0 && r.JournalFrom <= shared+1
+}
+
+func (s *assessment) conclude() {
+	a := &s.answer
+	for _, r := range s.uncovered {
+		add(&a.Unexamined, r.Node)
+	}
+	switch {
+	case s.certain:
+		a.Verdict = Lost
+	case len(a.Losses) > 0 || len(s.uncovered) > 0:
+		a.Verdict = Unknown
+	default:
+		a.Verdict = Nothing
+		for _, r := range s.inferred {
+			add(&a.Unexamined, r.Node)
+		}
+	}
+	preserved := s.act.Preserve && (s.act.Kind == Overwrite || s.act.Kind == Invalidate)
+	for _, r := range s.affected {
+		if r.Usable() && !preserved && !slices.ContainsFunc(s.remaining, func(k *Replica) bool { return k.Site == r.Site && k.Usable() }) {
+			add(&a.SitesWithoutReplica, r.Site)
+		}
+	}
+	a.Sentence = s.sentence()
+}
+
+func add(list *[]string, name string) {
+	if !slices.Contains(*list, name) {
+		*list = append(*list, name)
+	}
+}

@@ -1,0 +1,85 @@
+package loss
+
+import "github.com/hanode/hanode/replication"
+
+// Shared returns the sequence up to which other has the operations of r. Both must be reachable.
+// known is false if they cannot be compared because one of them reported no history.
+func Shared(r, other *Replica) (seq uint64, known bool) {
+	last := r.Position.Seq
+	switch {
+	case !r.HasData || !other.HasData:
+		return 0, true
+	case r.NoHistory || other.NoHistory:
+		return last, containsPosition(other, r)
+	case !sameOrigin(r, other):
+		return 0, true
+	}
+	otherLast := other.Position.Seq
+	if other.Active && sameTurn(r, other) {
+		// The active wrote every operation of its current turn, even if it reported earlier than r.
+		otherLast = max(otherLast, last)
+	}
+	seq, _ = replication.Fork(r.History.Cut(last), last, other.History.Cut(otherLast), otherLast)
+	return seq, true
+}
+
+// Missing counts the operations of r that other does not have. known is as for Shared.
+func Missing(r, other *Replica) (operations uint64, known bool) {
+	seq, known := Shared(r, other)
+	if !known {
+		return 0, false
+	}
+	return operationsAfter(r, seq), true
+}
+
+// sameOrigin reports whether two histories can be compared at all: a rebuilt site counts its epochs
+// from 1 again. Data from before origins existed has none, and has never left its site.
+func sameOrigin(a, b *Replica) bool {
+	return a.Origin == b.Origin || (a.Origin == "" || b.Origin == "") && a.Site == b.Site
+}
+
+func sameTurn(a, b *Replica) bool {
+	return a.Position.Epoch == b.Position.Epoch && a.Position.Gen == b.Position.Gen
+}
+
+// containsPosition reports whether other provably has the last operation of r, and thus all of them,
+// when an origin is unknown. Across sites only a running stream proves a common origin.
+func containsPosition(other, r *Replica) bool {
+	streaming := (r.Following || r.Active) && (other.Following || other.Active)
+	switch {
+	case r.Site != other.Site && !streaming:
+		return false
+	case r.Following && r.Consistent && other.Active && r.Position.Epoch == other.Position.Epoch:
+		return true
+	case other.NoHistory:
+		return sameTurn(r, other) && (other.Active || r.Position.Seq <= other.Position.Seq)
+	}
+	return (r.Position.Seq <= other.Position.Seq || other.Active && sameTurn(r, other)) && other.History.Last(r.Position.Seq) == r.Position
+}
+
+// operationsAfter counts the operations of r after a sequence. The first record of each turn is a
+// mark that changes no file, and is not counted.
+func operationsAfter(r *Replica, seq uint64) uint64 {
+	last := r.Position.Seq
+	if seq >= last {
+		return 0
+	}
+	n, counted := last-seq, seq
+	for _, turn := range r.History {
+		if turn.First > counted && turn.First <= last {
+			n, counted = n-1, turn.First
+		}
+	}
+	return n
+}
+
+// hasSet reports whether r has a divergent set that contains the operations of set.
+func hasSet(r *Replica, set DivergentSet) bool {
+	for _, own := range r.Divergent {
+		if own.Last.Epoch == set.Last.Epoch && own.Last.Gen == set.Last.Gen && own.Last.Seq >= set.Last.Seq &&
+			own.Operations >= set.Operations+(own.Last.Seq-set.Last.Seq) {
+			return true
+		}
+	}
+	return false
+}

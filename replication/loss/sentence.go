@@ -1,0 +1,102 @@
+package loss
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// sentence words the answer for the "At risk" line of a plan.
+func (s *assessment) sentence() string {
+	a := &s.answer
+	if a.Verdict == Nothing {
+		return s.whyNothing()
+	}
+	var parts []string
+	for i := range a.Losses {
+		parts = append(parts, s.describe(&a.Losses[i]))
+	}
+	if a.Verdict == Lost {
+		return strings.Join(parts, "; ")
+	}
+	for _, r := range s.uncovered {
+		if r.Reachable {
+			parts = append(parts, fmt.Sprintf("%s is writing to %s and no remaining replica is in sync", r.Node, a.Service))
+		} else {
+			parts = append(parts, fmt.Sprintf("%s and may have writes of %s that no other replica has", unexamined(r), a.Service))
+		}
+	}
+	for _, r := range s.remaining {
+		if slices.Contains(a.Unexamined, r.Node) {
+			parts = append(parts, unexamined(r))
+		}
+	}
+	return "unknown: " + strings.Join(parts, "; ")
+}
+
+func (s *assessment) whyNothing() string {
+	a := &s.answer
+	switch {
+	case a.Saved > 0:
+		return fmt.Sprintf("nothing: %s of %s will be saved as divergent writes", count(a.Saved, "operation"), a.Service)
+	case len(a.Proof) == 0 && slices.ContainsFunc(s.affected, func(r *Replica) bool { return r.Reachable && r.HasData }):
+		return fmt.Sprintf("nothing: no usable state of %s is given up", a.Service)
+	case len(a.Proof) == 0:
+		return fmt.Sprintf("nothing: no data of %s is affected", a.Service)
+	case len(s.inferred) > 0:
+		return fmt.Sprintf("nothing: the current data of %s is on %s (%s could not be checked for divergent writes)", a.Service, list(a.Proof), list(a.Unexamined))
+	}
+	return fmt.Sprintf("nothing: the data of %s is also on %s", a.Service, list(a.Proof))
+}
+
+func (s *assessment) describe(l *Loss) string {
+	service, others := s.answer.Service, "no remaining replica"
+	if s.answer.Verdict == Unknown {
+		others = "no remaining replica is known to have"
+	} else {
+		others += " has"
+	}
+	var parts []string
+	switch {
+	case l.OnlyConsistent && s.answer.Verdict == Unknown:
+		parts = append(parts, fmt.Sprintf("the only reachable consistent replica of %s, on %s", service, l.Node))
+	case l.OnlyConsistent && len(s.affected) > 1:
+		parts = append(parts, fmt.Sprintf("the replica of %s on %s, with no consistent replica left", service, l.Node))
+	case l.OnlyConsistent:
+		parts = append(parts, fmt.Sprintf("the only consistent replica of %s, on %s", service, l.Node))
+	case l.Unrelated:
+		parts = append(parts, fmt.Sprintf("all data of %s on %s, which %s", service, l.Node, others))
+	case l.Operations > 0:
+		parts = append(parts, fmt.Sprintf("%s of %s on %s that %s", count(l.Operations, "operation"), service, l.Node, others))
+	}
+	if n := len(l.Divergent); n > 0 {
+		parts = append(parts, fmt.Sprintf("%s of %s saved on %s", count(uint64(n), "divergent set"), service, l.Node))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// unexamined says why a replica is no evidence.
+func unexamined(r *Replica) string {
+	if r.Reachable {
+		return fmt.Sprintf("the replica on %s cannot be compared because a history is missing", r.Node)
+	}
+	if r.Why != "" {
+		return fmt.Sprintf("the replica on %s cannot be examined (%s)", r.Node, r.Why)
+	}
+	return r.Node + " is unreachable"
+}
+
+func count(n uint64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+func list(names []string) string {
+	if n := len(names); n > 1 {
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return cmp.Or(strings.Join(names, ""), "no node")
+}
