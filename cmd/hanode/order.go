@@ -22,6 +22,7 @@ type orderFlags struct {
 	base    uint64
 	timeout time.Duration
 	reason  string
+	discard []string
 }
 
 func (f *orderFlags) register(cmd *cobra.Command, timeout time.Duration) {
@@ -37,7 +38,14 @@ func (f *orderFlags) registerBase(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.base, "base", 0, "refuse if the state is not the one that --plan showed under this number")
 }
 
-func (f *orderFlags) order() api.Order { return api.Order{Reason: f.reason, Base: f.base} }
+// registerDiscard is for commands that can give up data that exists nowhere else.
+func (f *orderFlags) registerDiscard(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&f.discard, "discard", nil, "give up data of this `SERVICE` that no remaining replica is known to have")
+}
+
+func (f *orderFlags) order() api.Order {
+	return api.Order{Reason: f.reason, Base: f.base, Discard: f.discard}
+}
 
 // How an order is agreed to.
 type asking int
@@ -94,6 +102,9 @@ func (e *env) carryOut(ctx context.Context, o order) error {
 		return e.showPlan(ctx, o)
 	}
 	req := o.flags.order()
+	if len(req.Discard) > 0 {
+		o.asking = max(o.asking, askAlways)
+	}
 	if o.asking != askNever && !o.flags.yes {
 		base, err := e.agree(ctx, o)
 		if err != nil {
@@ -132,6 +143,13 @@ func (e *env) showPlan(ctx context.Context, o order) error {
 	if err != nil {
 		return err
 	}
+	for _, service := range p.Discard {
+		if !slices.Contains(o.flags.discard, service) {
+			o.command = "" // it would be refused; the plan's note says what to do
+			break
+		}
+		o.command += " --discard " + service
+	}
 	return e.Print(p, func(w io.Writer) { ui.Plan(w, p, o.command, e.Screen()) })
 }
 
@@ -165,6 +183,11 @@ func (e *env) agree(ctx context.Context, o order) (uint64, error) {
 		return 0, err
 	}
 	ui.Plan(e.Stderr, p, "", e.Side())
+	for _, service := range p.Discard {
+		if !slices.Contains(o.flags.discard, service) {
+			return 0, api.Refusal("nothing was changed", "data of "+service+" is at risk", "follow the note above, or repeat the command with --discard "+service)
+		}
+	}
 	if o.accept != nil {
 		o.accept(p)
 	}

@@ -120,7 +120,16 @@ type Plan struct {
 	Warnings    List[string]     `json:"warnings"`
 	VerifiedOff List[string]     `json:"verified_off"` // members that the operator must have verified off (force)
 	Problems    List[Diagnostic] `json:"problems"`
+
+	Discard []string `json:"discard,omitempty"` // services that Order.Discard must name, because their data is or may be lost
 }
+
+// Verdicts of a Risk.
+const (
+	RiskNothing = "nothing"
+	RiskLost    = "lost"
+	RiskUnknown = "unknown"
+)
 
 // Risk is what an order may lose.
 type Risk struct {
@@ -129,6 +138,8 @@ type Risk struct {
 	AgeMs      Millis `json:"age_ms"`  // of the newest thing that the target holds
 	Unknown    bool   `json:"unknown"` // the numbers are only what this side knows: there may be more
 	Text       string `json:"text"`
+
+	Verdict string `json:"verdict,omitempty"` // set if the replicas were examined; Text is then the complete answer
 }
 
 // None says that nothing is at risk.

@@ -9,6 +9,9 @@ type Order struct {
 	Base   uint64 `json:"base"` // Plan.Base: refuse (CodeMoved) if that state is not the present one; 0: do not care
 	Who    string `json:"who"`  // who ordered it; set by the server on the Unix socket, whatever the client says
 	Via    string `json:"via"`  // the member that passed it on; set by the server. Not "": it must not be passed on again
+
+	// Discard names the services whose data the command may give up although it exists nowhere else.
+	Discard []string `json:"discard,omitempty"`
 }
 
 func (o *Order) order() *Order { return o }

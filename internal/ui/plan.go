@@ -62,6 +62,9 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 
 // RiskText says what an order may lose.
 func RiskText(r api.Risk) string {
+	if r.Verdict != "" {
+		return clean(r.Text) + "."
+	}
 	if r.None() {
 		if r.Text != "" {
 			return "nothing. " + clean(r.Text)

@@ -109,9 +109,6 @@ func (s *assessment) compare(r *Replica, loss *Loss) (undecided []string) {
 		s.answer.Saved += operations
 		add(&s.answer.Proof, best.Node)
 		return nil
-	case len(undecided) > 0 && !r.Active && !r.Usable() && s.current(r) != nil:
-		add(&s.answer.Proof, s.current(r).Node) // an older version in the middle of a resync
-		return nil
 	}
 	loss.Operations, loss.From, loss.To = operations, shared+1, r.Position.Seq
 	loss.Inconsistent = !r.Usable()

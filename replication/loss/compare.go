@@ -3,7 +3,7 @@ package loss
 import "github.com/hanode/hanode/replication"
 
 // Shared returns the sequence up to which other has the operations of r. Both must be reachable.
-// known is false if they cannot be compared because one of them reported no history.
+// known is false if they cannot be compared because a history is missing or no longer reaches back.
 func Shared(r, other *Replica) (seq uint64, known bool) {
 	last := r.Position.Seq
 	switch {
@@ -13,6 +13,8 @@ func Shared(r, other *Replica) (seq uint64, known bool) {
 		return last, containsPosition(other, r)
 	case !sameOrigin(r, other):
 		return 0, true
+	case PredatesHistory(r, other):
+		return 0, false
 	}
 	otherLast := other.Position.Seq
 	if other.Active && sameTurn(r, other) {
@@ -82,4 +84,30 @@ func hasSet(r *Replica, set DivergentSet) bool {
 		}
 	}
 	return false
+}
+
+// Newest returns the usable replica with the latest position, or nil. Of equal ones it prefers the
+// active, then one that is in sync. Positions of different origins are not comparable, and a later
+// position need not contain an earlier one: use Missing to learn what another replica has in addition.
+func (inv *Inventory) Newest() *Replica {
+	var newest *Replica
+	for i := range inv.Replicas {
+		r := &inv.Replicas[i]
+		if !r.Usable() {
+			continue
+		}
+		if newest == nil {
+			newest = r
+		} else if c := r.Position.Compare(newest.Position); c > 0 || c == 0 && !newest.Active && (r.Active || r.InSync && !newest.InSync) {
+			newest = r
+		}
+	}
+	return newest
+}
+
+// PredatesHistory reports whether r ends before the oldest turn that other still remembers. Histories
+// are trimmed, so r may then be merely old: it can be neither proven nor ruled out that other contains it.
+func PredatesHistory(r, other *Replica) bool {
+	return !r.NoHistory && !other.NoHistory && sameOrigin(r, other) && len(other.History) > 0 &&
+		other.History[0].First > 1 && r.Position.Seq < other.History[0].First && r.Position.Epoch <= other.History[0].Epoch
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/site"
 	"github.com/hanode/hanode/internal/tickets"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -76,6 +77,7 @@ type Copies interface {
 	Disconnect(off bool) error
 
 	Standing(context.Context) data.Standing
+	Replica(context.Context) loss.Replica
 	Near(ctx context.Context, guest string, within time.Duration) error
 	HandTo(guest string) (done func() (cluster.Position, error))
 }

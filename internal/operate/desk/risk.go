@@ -1,0 +1,95 @@
+package desk
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// RiskOf turns the rule's answers, one for each affected service, into the "At risk" of a plan.
+func RiskOf(answers ...loss.Answer) api.Risk {
+	risk := api.Risk{Verdict: api.RiskNothing}
+	var safe, unsafe []string
+	for _, a := range answers {
+		if a.Safe() {
+			safe = append(safe, strings.TrimPrefix(a.Sentence, "nothing: "))
+			continue
+		}
+		unsafe = append(unsafe, a.Sentence)
+		risk.Operations += int64(a.Operations)
+		risk.Unknown = risk.Unknown || a.Verdict == loss.Unknown || a.Operations == 0
+		if risk.Verdict != api.RiskLost {
+			risk.Verdict = a.Verdict.String()
+		}
+	}
+	const mostListed = 3
+	switch {
+	case len(unsafe) > 0:
+		risk.Text = strings.Join(unsafe, "; ")
+	case len(safe) == 0:
+		risk.Text = "nothing: no replica is affected"
+	case len(safe) > mostListed:
+		risk.Text = fmt.Sprintf("nothing: the replicas of %d services were checked", len(safe))
+	default:
+		risk.Text = "nothing: " + strings.Join(safe, "; ")
+	}
+	return risk
+}
+
+// Guard decides whether a command that affects replicas may run.
+type Guard struct {
+	What    string        // the command, as in "removal of a"
+	Remedy  string        // how to get there without loss; the refusal adds the --discard flags
+	Answers []loss.Answer // one for each affected service
+}
+
+// undeclared are the answers that lose data, or may, of services that the command does not discard.
+func (g Guard) undeclared(o api.Order) []loss.Answer {
+	return slices.DeleteFunc(slices.Clone(g.Answers), func(a loss.Answer) bool { return a.Safe() || slices.Contains(o.Discard, a.Service) })
+}
+
+// Check refuses the command unless it loses nothing, or names every service at risk with --discard.
+// A plan is never refused: it shows the risk.
+func (g Guard) Check(o api.Order) error {
+	open := g.undeclared(o)
+	if o.Plan || len(open) == 0 {
+		return nil
+	}
+	return api.Refusal(g.What+" refused", "data is at risk: "+RiskOf(open...).Text, g.advice(open))
+}
+
+func (g Guard) advice(open []loss.Answer) string {
+	flags := ""
+	for _, a := range open {
+		flags += " --discard " + a.Service
+	}
+	if g.Remedy == "" {
+		return "to give this data up, repeat the command with" + flags
+	}
+	return g.Remedy + ". To give this data up instead, repeat the command with" + flags
+}
+
+// Fill sets the risk of a plan, and the services that the command must name with --discard.
+func (g Guard) Fill(p *api.Plan, o api.Order) *api.Plan {
+	p.Risk = RiskOf(g.Answers...)
+	for _, a := range g.Answers {
+		if !a.Safe() {
+			p.Discard = append(p.Discard, a.Service)
+		}
+	}
+	if open := g.undeclared(o); len(open) > 0 {
+		p.Warnings = append(p.Warnings, "this command will be refused: "+g.advice(open))
+	}
+	return p
+}
+
+// Discarded describes, for the decision log, the data that the command gives up; "" if there is none.
+func (g Guard) Discarded() string {
+	if risk := RiskOf(g.Answers...); risk.Verdict != api.RiskNothing {
+		return "; discarded: " + risk.Text
+	}
+	return ""
+}
