@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
+	"net/url"
 )
 
 // Sites joins this cluster with those of other places.
@@ -71,6 +73,8 @@ type SiteRequest struct {
 // SiteQuery asks for the other sites.
 type SiteQuery struct {
 	Local bool `json:"local"` // what the asked node knows by itself
+	// Replica names a service: the answer is then only the asked node's replica of it. Older versions ignore this.
+	Replica string `json:"replica,omitempty"`
 }
 
 // SiteStatus is what is known of other sites.
@@ -83,6 +87,8 @@ type SiteStatus struct {
 	Copies   List[SiteCopy]    `json:"copies"`
 	SetAside List[SiteAside]   `json:"set_aside"`
 	Next     List[string]      `json:"next"`
+
+	Replica json.RawMessage `json:"replica,omitempty"` // a loss.Replica, for other nodes: see SiteQuery
 }
 
 // SiteAside is a set of operations that one node alone had when the service went on elsewhere.
@@ -144,7 +150,7 @@ const (
 func (s *Server) routeSites(mux *http.ServeMux) {
 	b := s.cfg.Backend
 	get(mux, pathSites, func(ctx context.Context, r *http.Request) (any, error) {
-		return b.SiteStatus(ctx, SiteQuery{Local: r.URL.Query().Get("local") == "true"})
+		return b.SiteStatus(ctx, SiteQuery{Local: r.URL.Query().Get("local") == "true", Replica: r.URL.Query().Get("replica")})
 	})
 	order(mux, pathSiteInvite, b.SiteInvite)
 	order(mux, pathSiteJoin, b.SiteJoin)
@@ -166,7 +172,9 @@ func (c *Client) SiteJoin(ctx context.Context, r SiteRequest, p Progress) (*Outc
 
 func (c *Client) SiteStatus(ctx context.Context, q SiteQuery) (*SiteStatus, error) {
 	path := pathSites
-	if q.Local {
+	if q.Replica != "" {
+		path += "?local=true&replica=" + url.QueryEscape(q.Replica)
+	} else if q.Local {
 		path += "?local=true"
 	}
 	return getOne[SiteStatus](ctx, c, path)

@@ -99,7 +99,7 @@ var mayImport = map[string][]string{
 	"internal/witness":   {"cluster", "failover/decide", "internal/api", "internal/arbiter", "internal/cli", "internal/logpipe", "internal/member", "internal/pki", "internal/rt", "internal/ui"},
 
 	"internal/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/member", "internal/pki", "internal/operate"},
-	"internal/operate/desk":     {"cluster", "failover", "replication/server", "internal/api", "internal/data", "internal/member", "internal/site", "internal/smallfile", "internal/tickets"},
+	"internal/operate/desk":     {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/data", "internal/member", "internal/site", "internal/smallfile", "internal/tickets"},
 	"internal/operate/report":   {"cluster", "failover", "replication/server", "internal/api", "internal/member", "internal/operate/desk"},
 	"internal/operate/services": {"cluster", "failover", "internal/api", "internal/member", "internal/operate/desk", "internal/operate/report"},
 	"internal/operate/members":  {"cluster", "failover", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report", "internal/operate/services"},
@@ -188,7 +188,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
-		case "cluster", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/insync", "replication/memory/image":
+		case "cluster", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/insync", "replication/loss", "replication/memory/image":
 		default:
 			continue
 		}

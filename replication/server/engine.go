@@ -429,6 +429,8 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 	switch o.What {
 	case "distrust":
 		return nil, w.distrust(o.Volume)
+	case OrderDescribe:
+		return w.describe()
 	case OrderHandTo:
 		return w.handTo(ctx, o)
 	case OrderVerify:

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	callStatus = "site-status"
+	callStatus = desk.CallStatus
 	surveyTime = 1500 * time.Millisecond // bounds the wait for a node's own view
 )
 
@@ -69,7 +69,10 @@ func (b *Orders) surveyHere(ctx context.Context) survey {
 }
 
 // viewFor is the part of this node's view that concerns the site that asks.
-func (b *Orders) viewFor(ctx context.Context, from site.Caller, _ any) (*api.SiteStatus, error) {
+func (b *Orders) viewFor(ctx context.Context, from site.Caller, q api.SiteQuery) (*api.SiteStatus, error) {
+	if s := desk.SharedNamed(b.SharedNow(), q.Replica); s != nil && s.Peer == from.Site {
+		return b.ReplicaView(ctx, q.Replica)
+	}
 	view := b.ownView(ctx)
 	view.Links = nil
 	view.Services = slices.DeleteFunc(view.Services, func(s api.SiteService) bool { return s.Holder != from.Site && s.Other != from.Site })
@@ -254,6 +257,9 @@ func (s survey) activeOf(sv *desk.Shared) string {
 
 // SiteStatus tells which site holds each service, and how the copies and the links are.
 func (b *Orders) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus, error) {
+	if q.Replica != "" {
+		return b.ReplicaView(ctx, q.Replica)
+	}
 	if q.Local {
 		return b.ownView(ctx), nil
 	}
