@@ -3,6 +3,8 @@
 // It carries the questions of failover/decide to the other site and to the arbiter, answers those of
 // the other site, and turns orders into commands of the log. What is safe is decided in
 // cluster/ticket. A node whose services have one site sends nothing, and rests while its log does.
+//
+// The simulator of two sites runs this package unchanged, in an Env of its own.
 package tickets
 
 import (
@@ -28,8 +30,8 @@ type Arbiter interface {
 
 // Config is what a Keeper works with.
 type Config struct {
-	Member  *member.Member
-	Sites   *site.Sites
+	Member  *member.Member // only for New
+	Sites   *site.Sites    // only for New
 	Log     *slog.Logger
 	Arbiter Arbiter // nil: none can be reached
 	// Candidate names the node of this site that would take a service over, with an upper bound of
@@ -39,54 +41,48 @@ type Config struct {
 
 // Keeper runs the tickets of one node.
 type Keeper struct {
-	cfg Config
-	wg  sync.WaitGroup
+	cfg   Config
+	env   Env
+	tasks group
 
 	mu        sync.Mutex
 	takeovers map[string]*takeover // by service
 }
 
-const (
-	callKind   = "tickets"
-	callWithin = 3 * time.Second // bounds one question, and one commit
-)
+// callWithin bounds one question, and one commit.
+const callWithin = 3 * time.Second
 
-// New starts nothing.
-func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, takeovers: map[string]*takeover{}}
-	site.Answer(cfg.Sites, callKind, k.answer)
-	return k
+// NewIn returns a Keeper that runs in env. It starts nothing.
+func NewIn(env Env, cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, env: env, tasks: group{on: env}, takeovers: map[string]*takeover{}}
 }
 
 // Run works until ctx ends. A question that gets no answer is put again in the next round.
 func (k *Keeper) Run(ctx context.Context) error {
-	defer k.wg.Wait()
+	defer k.tasks.wait()
 	var last []decide.Errand
-	var round <-chan time.Time // nil: a round is due, or there is nothing to ask
-	for {
-		changed := k.cfg.Sites.Changed()
-		errands := member.Ask(k.cfg.Member, func(c *decide.Core) []decide.Errand { return c.Errands(k.cfg.Member.Now()) })
-		if len(errands) > 0 && (round == nil || !slices.EqualFunc(errands, last, sameErrand)) {
-			last, round = errands, time.After(ticket.AskEvery)
+	round, endRound, due := ctx, func() {}, true // round ends when the next one is due
+	for ctx.Err() == nil {
+		changed := k.env.Changed()
+		errands := read(k, func(c *decide.Core) []decide.Errand { return c.Errands(k.env.Now()) })
+		if len(errands) > 0 && (due || !slices.EqualFunc(errands, last, sameErrand)) {
+			endRound()
+			round, endRound = k.env.WithTimeout(ctx, ticket.AskEvery)
+			last, due = errands, false
 			for _, e := range errands {
 				k.send(ctx, e)
 			}
 			k.considerTakeovers(ctx, errands)
 		}
-		if len(errands) == 0 && len(k.cfg.Sites.Visits()) == 0 { // a busy log is no reason to look often
-			select {
-			case <-ctx.Done():
-			case <-time.After(ticket.AskEvery):
-			}
+		if len(errands) == 0 && !k.env.Linked() { // a busy log is no reason to look often
+			k.sleep(ctx, ticket.AskEvery)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-round:
-			round = nil
+		if k.env.Wait(round, changed) != nil {
+			round, due = ctx, true
 		}
 	}
+	endRound()
+	return nil
 }
 
 // sameErrand says that a has no news beside b. An acknowledgement changes Rev, and is no news.
@@ -102,10 +98,10 @@ func sameErrand(a, b decide.Errand) bool {
 func (k *Keeper) send(ctx context.Context, e decide.Errand) {
 	nodes := []string{""}
 	if e.Site != "" {
-		nodes = k.cfg.Sites.Visit(e.Site).Connected
+		nodes = k.env.Connected(e.Site)
 	}
 	for _, node := range nodes {
-		k.wg.Go(func() {
+		k.tasks.run(func() {
 			if _, err := k.ask(ctx, e, node); err != nil {
 				k.cfg.Log.Debug("no answer about tickets", "site", e.Site, "peer", node, "err", err)
 			}
@@ -115,10 +111,10 @@ func (k *Keeper) send(ctx context.Context, e decide.Errand) {
 
 // ask runs one errand, and tells the core its answers.
 func (k *Keeper) ask(ctx context.Context, e decide.Errand, node string) (answers []ticket.Answer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := k.env.WithTimeout(ctx, callWithin)
 	defer cancel()
 	if e.Site != "" {
-		err = k.cfg.Sites.Call(ctx, e.Site, node, callKind, e.Questions, &answers)
+		answers, err = k.env.AskSite(ctx, e.Site, node, e.Questions)
 	} else if k.cfg.Arbiter != nil {
 		answers, err = k.cfg.Arbiter.Ask(ctx, e.Arbiter, e.Questions)
 	}
@@ -126,7 +122,7 @@ func (k *Keeper) ask(ctx context.Context, e decide.Errand, node string) (answers
 		err = site.ErrUnreached
 	}
 	if err == nil {
-		k.cfg.Member.Step(decide.Answered{Errand: e, Answers: answers})
+		k.env.Step(decide.Answered{Errand: e, Answers: answers})
 	}
 	return answers, err
 }
@@ -135,7 +131,7 @@ func (k *Keeper) ask(ctx context.Context, e decide.Errand, node string) (answers
 func (k *Keeper) askOne(ctx context.Context, v *view, want ticket.Want) (ticket.Answer, error) {
 	q := v.Question(want)
 	q.Service = v.name
-	e := decide.Errand{Site: v.Other, Sent: k.cfg.Member.Now(), Questions: []ticket.Question{q}}
+	e := decide.Errand{Site: v.Other, Sent: k.env.Now(), Questions: []ticket.Question{q}}
 	if want != ticket.News {
 		e.Site, e.Arbiter = "", v.Arbiter
 	}
@@ -146,36 +142,35 @@ func (k *Keeper) askOne(ctx context.Context, v *view, want ticket.Want) (ticket.
 	return answers[0], nil
 }
 
-// answer answers the questions of a node of the other site.
-func (k *Keeper) answer(ctx context.Context, from site.Caller, questions []ticket.Question) ([]ticket.Answer, error) {
+// Answer answers the questions of a node of the site from.
+func (k *Keeper) Answer(ctx context.Context, from string, questions []ticket.Question) ([]ticket.Answer, error) {
 	if len(questions) > cluster.MaxServices {
 		return nil, &site.Refused{Why: "more questions came than there can be services", Do: "run the same version at both sites"}
 	}
-	m := k.cfg.Member
-	m.Step(decide.Asked{Site: from.Site, Questions: questions})
+	k.env.Step(decide.Asked{Site: from, Questions: questions})
 	answers := make([]ticket.Answer, len(questions))
 	commands := make([]*state.Command, len(questions))
-	joined := member.Ask(m, func(c *decide.Core) bool {
+	joined := read(k, func(c *decide.Core) bool {
 		for i, q := range questions {
-			answers[i], commands[i] = c.Reply(from.Site, q)
+			answers[i], commands[i] = c.Reply(from, q)
 		}
 		return c.Joined()
 	})
 	if !joined { // it may not have read its log to the end
 		return nil, site.ErrUnreached
 	}
-	ctx, cancel := context.WithTimeout(ctx, ticket.Silence) // the news is worth an answer without the log
+	ctx, cancel := k.env.WithTimeout(ctx, ticket.Silence) // the news is worth an answer without the log
 	defer cancel()
-	var wg sync.WaitGroup
+	commits := group{on: k.env}
 	for i, cmd := range commands {
 		if cmd != nil {
-			wg.Go(func() {
-				if o, err := m.Commit(ctx, cmd); err == nil {
+			commits.run(func() {
+				if o, err := k.env.Commit(ctx, cmd); err == nil {
 					answers[i] = decide.Acknowledged(questions[i], answers[i], o)
 				}
 			})
 		}
 	}
-	wg.Wait()
+	commits.wait()
 	return answers, nil
 }

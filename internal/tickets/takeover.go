@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/member"
 )
 
 const (
@@ -61,7 +62,7 @@ func (k *Keeper) attempt(ctx context.Context, v *view, take func(context.Context
 		return
 	}
 	t.busy = true
-	k.wg.Go(func() {
+	k.tasks.run(func() {
 		err := take(ctx, v)
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -79,7 +80,7 @@ func (k *Keeper) attempt(ctx context.Context, v *view, take func(context.Context
 // inherit completes a planned move whose order did not arrive.
 func (k *Keeper) inherit(ctx context.Context, v *view) error {
 	word := v.Word()
-	waiting, cancel := context.WithTimeout(ctx, heirWaits)
+	waiting, cancel := k.env.WithTimeout(ctx, heirWaits)
 	defer cancel()
 	if _, err := k.await(waiting, v.name, func(v *view) bool { return v.Word() != word }); err == nil {
 		return nil
@@ -97,7 +98,7 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 		return errors.New("the spec at this site does not say automatic")
 	case v.resting != "":
 		return fmt.Errorf("the service is %s at this site", v.resting)
-	case time.Since(last) < seizeOnceIn:
+	case k.env.Wall().Sub(last) < seizeOnceIn:
 		return fmt.Errorf("it did so at %s, and does so at most once a day", last.Format(time.DateTime))
 	}
 	// A vote keeps the holder out, so it is asked for only when it is likely to be used.
@@ -130,7 +131,7 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 
 // candidate names the node that may take over from a holder that has been silent for so long.
 func (k *Keeper) candidate(ctx context.Context, v *view, silent time.Duration) (node string, loss time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := k.env.WithTimeout(ctx, callWithin)
 	defer cancel()
 	node, age, whyNot := k.cfg.Candidate(ctx, v.name)
 	if whyNot != "" {
@@ -144,7 +145,7 @@ func (k *Keeper) candidate(ctx context.Context, v *view, silent time.Duration) (
 }
 
 func (k *Keeper) decision(v *view, kind, because string, words ...any) *state.Decision {
-	own := k.cfg.Sites.Own()
+	own := read(k, func(c *decide.Core) string { return member.SiteOf(c.State()) })
 	return &state.Decision{Kind: kind, Service: v.name, From: v.Other, To: own, OrderedBy: "policy", Outcome: "done",
 		Sentence: fmt.Sprintf("%s took %s over because %s", own, v.name, fmt.Sprintf(because, words...))}
 }

@@ -37,6 +37,7 @@ type host struct {
 	started int64
 	inc     cluster.Incarnation
 	core    *decide.Core
+	daemon  *daemon // of a node of one of two sites
 	raft    part
 	snap    []byte // on disk
 	snapAt  int
@@ -167,6 +168,9 @@ func (h *host) start() {
 	}
 	h.tickAt = w.t
 	w.push(event{at: w.t, kind: evTick, host: int16(h.i), life: h.life})
+	if w.place != nil && h.role == cluster.RoleNode && h.up {
+		h.startDaemon()
+	}
 }
 
 // crash ends the daemon at once. The kernel's gates stay as they are.
@@ -181,6 +185,9 @@ func (h *host) crash() {
 	w.log(h, "crashes")
 	if w.o.Machines != nil && h.role == cluster.RoleNode {
 		w.o.Machines.End(h.i)
+	}
+	if h.daemon != nil {
+		h.daemon.stop()
 	}
 	w.deposed(h)
 	h.up, h.paused, h.life, h.core = false, false, h.life+1, nil
@@ -279,6 +286,9 @@ func (h *host) again() {
 		return
 	}
 	w := h.w
+	if h.daemon != nil {
+		h.daemon.noteChanges()
+	}
 	if w.coarse() {
 		if h.tickAt == 0 {
 			h.tickAt = w.t + int64(w.between(coarseTick/2, coarseTick*3/2))

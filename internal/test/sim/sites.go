@@ -24,16 +24,22 @@ const (
 	coarseTick = 600 * time.Millisecond
 )
 
+// maxLoss is the max_loss of the service.
+const maxLoss = 10 * time.Second
+
 var siteNames = [2]string{"paris", "lyon"}
 
 // SitesResult is what came of a run of two sites.
 type SitesResult struct {
-	Err        error
-	Events     uint64
-	Faults     int
-	Accepted   [ticket.Retire + 1]int // commands, by their Op
-	Simulated  time.Duration
-	Transcript []string
+	Err          error
+	Events       uint64
+	Faults       int
+	Accepted     [ticket.Retire + 1]int // commands, by their Op
+	VotesRefused int                    // by the arbiter, to automatic takeovers
+	TooOld       int                    // replicas that were offered for a takeover although they exceed max_loss
+	Hash         uint64
+	Simulated    time.Duration
+	Transcript   []string
 }
 
 // pair is two sites, each a whole simulated cluster, and their arbiter.
@@ -43,6 +49,8 @@ type pair struct {
 	arbiter arbiter
 	lines   [parties][parties]link
 	res     SitesResult
+	tasks   []*task // all that were made
+	idle    []*task
 
 	timeout   time.Duration // site_timeout
 	lease     time.Duration
@@ -56,7 +64,7 @@ type pair struct {
 type place struct {
 	*pair
 	side      int
-	keptOff   int64 // a person has declared it off: nothing starts before then
+	keptOff   int // operators who have declared it off, and whose commands are not proposed yet
 	lastWrite int64
 }
 
@@ -73,11 +81,13 @@ func RunSites(o Options) (res SitesResult) {
 		all[i].place = &place{pair: p, side: i}
 	}
 	p.sites, p.third = [2]*world(all[:2]), all[2]
+	defer p.endTasks()
 	defer func() {
 		res = p.res
 		res.Simulated, res.Transcript = time.Duration(p.third.t), p.third.trace
 		for _, w := range all {
 			res.Events, res.Faults = res.Events+w.res.Events, res.Faults+w.res.Faults
+			res.Hash = res.Hash*31 + w.res.Hash
 		}
 		switch r := recover().(type) {
 		case nil:
@@ -131,7 +141,6 @@ func (p *pair) build() {
 	p.calmLines()
 	for _, w := range p.sites {
 		w.build()
-		w.after(x.between(0, ticket.AskEvery), w.errands)
 	}
 	x.after(5*time.Second, p.nemesis)
 	x.after(time.Second, p.operator)
@@ -151,7 +160,7 @@ func (w *world) siteSpec() {
 		v.Volumes = []cluster.VolumeSpec{{Name: "data"}}
 	}
 	if p.automatic {
-		v.SiteFailover = "automatic"
+		v.SiteFailover, v.MaxLoss = "automatic", maxLoss
 	}
 }
 

@@ -1,10 +1,11 @@
 package sim
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
@@ -42,7 +43,7 @@ func (p *pair) newArbiter() {
 
 func (p *pair) startArbiter() {
 	x := &p.arbiter
-	if x.up || x.id == "" {
+	if x.up || x.id == "" || x.heldOff(p.startArbiter) {
 		return
 	}
 	kept, random := x.register.Kept, p.third.rng.Uint64()
@@ -60,10 +61,10 @@ func (p *pair) startArbiter() {
 // heldOff puts a start off while a declaration about this host's place has to stay true.
 func (h *host) heldOff(start func()) bool {
 	w := h.w
-	if w.place == nil || w.t >= w.place.keptOff {
+	if w.place == nil || w.place.keptOff == 0 {
 		return false
 	}
-	w.after(time.Duration(w.place.keptOff-w.t), start)
+	w.after(100*time.Millisecond, start)
 	return true
 }
 
@@ -83,6 +84,8 @@ func (p *pair) travel(from, to *host, arrive func()) {
 	x, l := p.third, &p.lines[from.lineEnd()][to.lineEnd()]
 	switch {
 	case l.cut > 0:
+	case l.late > 0 && !x.chance(3): // just before the caller gives up
+		x.after(x.between(2*time.Second, 3*time.Second), arrive)
 	case l.late > 0:
 		x.after(x.between(0, 3*p.timeout), arrive)
 		if x.chance(4) {
@@ -93,51 +96,76 @@ func (p *pair) travel(from, to *host, arrive func()) {
 	}
 }
 
-// errands is a round of each node, as internal/tickets runs it.
-func (w *world) errands() {
-	w.after(min(w.coarser(ticket.AskEvery), ticket.Silence*2/3), w.errands)
-	for _, h := range w.hosts {
-		if !h.up || h.paused {
-			continue
-		}
-		for _, e := range h.core.Errands(h.now()) {
-			if e.Site == "" {
-				h.askArbiter(e, h.seizeIfDue)
-			} else {
-				h.askSite(e, w.otherSite().anyNode())
-			}
-		}
-	}
-}
-
 func (w *world) anyNode() *host {
 	return w.hosts[w.rng.IntN(len(w.specs.spec.Services[0].Nodes))]
 }
 
-// answer brings an answer to the run that asked.
-func (h *host) answer(from *host, life uint32, e decide.Errand, a ticket.Answer, then func(ticket.Answer)) {
-	p := h.w.place
-	p.travel(from, h, func() {
-		if h.life != life {
-			return
+// ticket is the record as this host's log has it.
+func (h *host) ticket() ticket.Record { return h.core.State().ServiceByName(shared).Lock.Ticket }
+
+func (d *daemon) Linked() bool { return true }
+
+// Connected lists the nodes of the other site. To save events, a coarse world has one connection at a time.
+func (d *daemon) Connected(string) []string {
+	other := d.h.w.otherSite()
+	if other.coarse() {
+		return []string{other.anyNode().name}
+	}
+	return other.specs.spec.Services[0].Nodes
+}
+
+// call sends a request, and waits for the first reply. serve runs when the request arrives at to.
+func (d *daemon) call(ctx context.Context, to *host, serve func(reply func([]ticket.Answer))) (answers []ticket.Answer, err error) {
+	if err := d.err(ctx); err != nil {
+		return nil, err
+	}
+	p, wake := d.h.w.place, d.waker()
+	var got []ticket.Answer
+	p.travel(d.h, to, func() {
+		serve(func(a []ticket.Answer) {
+			p.travel(to, d.h, func() { got = a; wake() })
+		})
+	})
+	if err := d.block(ctx); err != nil {
+		return nil, err
+	}
+	return got, nil
+}
+
+// AskSite takes questions to the Keeper of a node of the other site.
+func (d *daemon) AskSite(ctx context.Context, _, node string, questions []ticket.Question) ([]ticket.Answer, error) {
+	h, q := d.h, questions[0]
+	p, other := h.w.place, h.w.otherSite()
+	if q.Want == ticket.Ack && !d.stopped {
+		if r := h.ticket(); p.planted("back-without-contact") && r.Sure == 0 || p.planted("manual-without-ack") && r.Mode == ticket.Disarming {
+			return []ticket.Answer{decide.Acknowledged(q, ticket.Answer{}, state.Outcome{Result: lock.Accepted})}, nil
 		}
-		h.call(func() {
-			if p.planted("time-from-receipt") {
-				e.Sent = h.now()
-			}
-			h.step(decide.Answered{Errand: e, Answers: []ticket.Answer{a}})
-			if then != nil && h.life == life && !h.paused {
-				then(a)
-			}
+	}
+	to := other.anyNode()
+	if node != "" {
+		to = other.hosts[slices.IndexFunc(other.hosts, func(o *host) bool { return o.name == node })]
+	}
+	return d.call(ctx, to, func(reply func([]ticket.Answer)) {
+		to.call(func() {
+			there := to.daemon
+			there.run(func() {
+				if answers, err := there.keeper.Answer(there.ctx, siteNames[p.side], questions); err == nil && !there.stopped {
+					reply(answers)
+				}
+			})
 		})
 	})
 }
 
-func (h *host) askArbiter(e decide.Errand, then func(ticket.Answer)) {
-	p, life := h.w.place, h.life
-	x, q := &p.arbiter, e.Questions[0]
-	p.travel(h, x.host, func() {
-		if !x.up || x.id != e.Arbiter {
+// Ask takes questions to the arbiter.
+func (d *daemon) Ask(ctx context.Context, id string, questions []ticket.Question) ([]ticket.Answer, error) {
+	p := d.h.w.place
+	x, q := &p.arbiter, questions[0]
+	if q.Want == ticket.DeclaredVote && p.planted("declared-without-arbiter") {
+		return []ticket.Answer{{Yes: true}}, nil
+	}
+	return d.call(ctx, x.host, func(reply func([]ticket.Answer)) {
+		if !x.up || x.id != id {
 			return
 		}
 		if p.planted("vote-does-not-wait") {
@@ -147,82 +175,9 @@ func (h *host) askArbiter(e decide.Errand, then func(ticket.Answer)) {
 		if q.Want >= ticket.Vote {
 			p.third.log(x.host, "answers %+v with %+v", q, a)
 		}
-		h.answer(x.host, life, e, a, then)
-	})
-}
-
-func (h *host) askSite(e decide.Errand, o *host) {
-	p, life, q := h.w.place, h.life, e.Questions[0]
-	yes := decide.Acknowledged(q, ticket.Answer{}, state.Outcome{Result: lock.Accepted})
-	if q.Want == ticket.Ack && h.up {
-		if r := h.ticket(); p.planted("back-without-contact") && r.Sure == 0 || p.planted("manual-without-ack") && r.Mode == ticket.Disarming {
-			h.answer(h, life, e, yes, nil)
+		if q.Want == ticket.Vote && !a.Yes {
+			p.res.VotesRefused++
 		}
-	}
-	p.travel(h, o, func() {
-		o.call(func() {
-			if o.step(decide.Asked{Site: siteNames[p.side], Questions: e.Questions}); !o.up || !o.core.Joined() {
-				return
-			}
-			switch a, cmd := o.core.Reply(siteNames[p.side], q); {
-			case cmd == nil:
-				h.answer(o, life, e, a, nil)
-			case p.planted("ack-without-log"):
-				h.answer(o, life, e, yes, nil)
-			default:
-				o.w.propose(o, cmd.Encode(), nil, func(out state.Outcome, err error) {
-					if err == nil {
-						a = decide.Acknowledged(q, a, out)
-					}
-					h.answer(o, life, e, a, nil)
-				})
-			}
-		})
-	})
-}
-
-// ticket is the record as this host's log has it.
-func (h *host) ticket() ticket.Record { return h.core.State().ServiceByName(shared).Lock.Ticket }
-
-// changeTicket proposes a command that rests on r. A new term begins on this host.
-func (h *host) changeTicket(r ticket.Record, op ticket.Op, word ticket.Word, done func(state.Outcome, error)) {
-	self := ticket.Run{Node: no(h.i), Inc: h.inc}
-	c := &state.Command{Who: "operator", Ticket: &state.Ticket{Service: shared, Command: ticket.Command{Op: op, Rev: r.Rev, Word: word, By: self, Node: self}}}
-	h.w.propose(h, c.Encode(), nil, done)
-	if op == ticket.Declare || op == ticket.Seize {
-		h.w.place.hush(h)
-	}
-}
-
-// askVote calls voted if the arbiter gives its vote.
-func (h *host) askVote(r ticket.Record, want ticket.Want, voted func(ticket.Answer)) {
-	q := r.Question(want)
-	q.Service = shared
-	h.askArbiter(decide.Errand{Arbiter: r.Arbiter, Sent: h.now(), Questions: []ticket.Question{q}}, func(a ticket.Answer) {
-		if a.Yes {
-			voted(a)
-		}
-	})
-}
-
-// seizeIfDue is the automatic takeover. It is sometimes slow, or given up after the vote.
-func (h *host) seizeIfDue(a ticket.Answer) {
-	if !a.Due {
-		return
-	}
-	w, r := h.w, h.ticket()
-	h.askVote(r, ticket.Vote, func(vote ticket.Answer) {
-		// A copy from the beginning of time may lack the writes up to this moment, and no later ones.
-		const drift = 2 * cluster.DriftPercent
-		stated := ticket.PossibleLoss(time.Duration(w.t), vote.Silent*(100-drift)/100)
-		delay := []time.Duration{0, 0, time.Second, 20 * time.Second}[w.rng.IntN(4)]
-		h.later(w.between(0, delay+1), func() {
-			written := time.Duration(w.otherSite().place.lastWrite)
-			h.changeTicket(r, ticket.Seize, ticket.Word{}, func(o state.Outcome, err error) {
-				if err == nil && o.Err() == nil && written > stated && w.o.Plant == "" {
-					w.fail("the stated loss ends at %v, and the old site took a write at %v", stated, written)
-				}
-			})
-		})
+		reply([]ticket.Answer{a})
 	})
 }

@@ -1,12 +1,9 @@
 package sim
 
 import (
-	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/cluster/ticket"
 )
 
 // nemesis lets places and lines fail, in bursts, with time between them for the ticket to arm.
@@ -112,66 +109,6 @@ func (p *pair) spoil(a, b func(end int) bool, d time.Duration) {
 		}
 	}
 	x.log(nil, "FAULT: lines are bad for %v (late: %v)", d, late)
-}
-
-// operator gives the orders about sites, at any node and by what that node knows.
-func (p *pair) operator() {
-	x := p.third
-	x.after(x.between(0, time.Second), p.operator)
-	w := p.sites[x.rng.IntN(2)]
-	h := w.anyNode()
-	if !h.up || h.paused || !h.core.Joined() {
-		return
-	}
-	service := h.core.State().ServiceByName(shared)
-	switch r := service.Lock.Ticket; {
-	case h.core.State().ArbiterID() != p.arbiter.id:
-		w.order(h, &state.Command{ArbiterSet: &state.Arbiter{ID: p.arbiter.id}})
-	case r.Phase == ticket.Leaving && x.chance(8):
-		h.changeTicket(r, ticket.TakeBack, ticket.Word{}, nil)
-	case r.Phase == ticket.Leaving:
-		h.changeTicket(r, ticket.Release, ticket.Word{Heir: "a"}, nil)
-	case r.Phase == ticket.Away && r.Heir != "":
-		h.changeTicket(r, ticket.Inherit, r.Word(), nil)
-	case time.Duration(x.t)+declarationLasts > x.o.Faults:
-	case x.chance(p.patience) && w.otherSite().off():
-		p.declare(h, r)
-	case x.chance(5) && (service.Stopped || service.Lock.Held):
-		w.again(shared, "run")
-		w.again(shared, "clear")
-	case r.Phase == ticket.Here && x.chance(100):
-		h.changeTicket(r, ticket.Give, ticket.Word{}, nil)
-	case r.Elsewhere() && x.chance(300): // by an answer of the other site that is out of date
-		h.changeTicket(r, ticket.Inherit, r.Word(), nil)
-	case p.arbiter.id != "" && x.chance(1500):
-		x.log(nil, "OPERATOR: a new arbiter")
-		p.newArbiter()
-	}
-}
-
-// off says whether no node of this site runs.
-func (w *world) off() bool {
-	return w.acting() == nil && !slices.ContainsFunc(w.hosts, func(h *host) bool { return h.up && h.role == cluster.RoleNode })
-}
-
-// declarationLasts is how long a declaration stays true. A vote that takes longer is not used.
-const declarationLasts = 500 * time.Millisecond
-
-// declare is a failover or a claim, on the true word that the other site is off.
-func (p *pair) declare(h *host, r ticket.Record) {
-	w := h.w
-	until := w.t + int64(declarationLasts)
-	w.otherSite().place.keptOff = until
-	w.log(h, "OPERATOR: the other site is off; the arbiter runs: %v", p.arbiter.up)
-	if r.Arbiter != p.arbiter.id || !p.arbiter.up || p.planted("declared-without-arbiter") {
-		h.changeTicket(r, ticket.Declare, ticket.Word{}, nil)
-		return
-	}
-	h.askVote(r, ticket.DeclaredVote, func(ticket.Answer) {
-		if w.t < until {
-			h.changeTicket(r, ticket.Declare, ticket.Word{}, nil)
-		}
-	})
 }
 
 // respecSite changes site_timeout at one site.

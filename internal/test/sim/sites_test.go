@@ -43,6 +43,7 @@ func TestTwoSitesNeverServeAtOnce(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		sum.Events, sum.Faults, sum.Simulated = sum.Events+r.Events, sum.Faults+r.Faults, sum.Simulated+r.Simulated
+		sum.VotesRefused, sum.TooOld = sum.VotesRefused+r.VotesRefused, sum.TooOld+r.TooOld
 		for op, times := range r.Accepted {
 			sum.Accepted[op] += times
 		}
@@ -56,20 +57,21 @@ func TestTwoSitesNeverServeAtOnce(t *testing.T) {
 		return failed >= 10
 	})
 	did := sum.Accepted
-	t.Logf("%.1f days: %d events, %d faults; %d planned moves, %d declarations, %d automatic takeovers, %d times armed",
-		sum.Simulated.Hours()/24, sum.Events, sum.Faults, did[ticket.Release], did[ticket.Declare], did[ticket.Seize], did[ticket.Arm])
+	t.Logf("%.1f days: %d events, %d faults; %d planned moves, %d declarations, %d automatic takeovers, %d times armed; %d votes refused, %d replicas beyond max_loss",
+		sum.Simulated.Hours()/24, sum.Events, sum.Faults, did[ticket.Release], did[ticket.Declare], did[ticket.Seize], did[ticket.Arm], sum.VotesRefused, sum.TooOld)
 	if min(did[ticket.Release], did[ticket.Declare], did[ticket.Seize], did[ticket.Vouch]) == 0 {
 		t.Errorf("a kind of move never happened: %v", did)
 	}
+	if sum.VotesRefused == 0 || sum.TooOld == 0 {
+		t.Error("the arbiter or max_loss never refused a takeover")
+	}
 }
 
-func TestRareSeedsOfTwoSites(t *testing.T) {
-	for seed, what := range map[uint64]string{
-		2907: "a daemon is paused between new facts and a new deadline, until its ticket is over",
-		6387: "a line is about to die when everything heals",
-	} {
-		if r := RunSites(Options{Seed: seed}); r.Err != nil {
-			t.Errorf("seed %d, %s: %v", seed, what, r.Err)
+func TestTheSameSeedGivesTheSameEventsAtTwoSites(t *testing.T) {
+	for seed := uint64(1); seed <= 3; seed++ {
+		a, b := RunSites(Options{Seed: seed}), RunSites(Options{Seed: seed, Trace: true})
+		if a.Hash != b.Hash || a.Events != b.Events {
+			t.Errorf("seed %d: %d events with hash %016x, and %d with hash %016x", seed, a.Events, a.Hash, b.Events, b.Hash)
 		}
 	}
 }
