@@ -119,6 +119,11 @@ test-crash:
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(MAKE) test-crash-memory
 
+# Plants each known bug, or those in MUTATIONS (with commas), and expects a test to fail (as root)
+.PHONY: test-mutations
+test-mutations:
+	HANODE_MUTATIONS=$(or $(MUTATIONS),all) $(GO) test ./internal/test/mutation -count=1 -timeout 3h -v
+
 # On Debian machines with a real systemd: units, the first hour, an upgrade from RELEASE, keepalived's set-ups (as root; needs systemd-container and mmdebstrap)
 .PHONY: test-machines test-examples bench-units
 test-machines: bin/$(RELEASE)/hanode

@@ -130,8 +130,9 @@ var mayImport = map[string][]string{
 	"internal/test/nstest":   {},
 	"internal/test/machine":  {"internal/cgroup", "internal/test/nstest"},
 	"internal/test/model":    {},
+	"internal/test/mutation": {},
 	"internal/test/faultfs":  {"replication/journal/disk"},
-	"internal/test/sim":      {"cluster", "failover/decide"},
+	"internal/test/sim":      {"cluster", "failover/decide", "internal/tickets"},
 	"internal/test/demoapp":  {"internal/boottime", "internal/page", "replication"}, // as any application: the library for regions
 	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/drain", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
 	"internal/test/volbench": {"cluster", "internal/boottime", "replication"},

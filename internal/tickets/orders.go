@@ -10,7 +10,6 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/member"
 )
 
 // Order says who wants a ticket changed. Its Decision is recorded if the change is accepted.
@@ -31,9 +30,9 @@ var errChanged = refuse(seeStatus+", and give the order again", "the ticket chan
 // commit commits a command that rests on v, and waits until this node's log has come so far.
 func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command) (*view, error) {
 	c.Rev, c.By = v.Rev, v.agent.Self
-	ctx, cancel := context.WithTimeout(ctx, ticket.VoteLasts)
+	ctx, cancel := k.env.WithTimeout(ctx, ticket.VoteLasts)
 	defer cancel()
-	out, err := k.cfg.Member.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
+	out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
 		Ticket: &state.Ticket{Service: o.Service, Command: c}})
 	if err == nil {
 		v, err = k.await(ctx, o.Service, func(v *view) bool { return v.Rev >= out.TicketRev })
@@ -158,7 +157,7 @@ func (v *view) mustDeclare() error {
 
 // runOf is the admitted run of a node of this site. The log refuses the zero Run.
 func (k *Keeper) runOf(node string) ticket.Run {
-	return member.Ask(k.cfg.Member, func(c *decide.Core) (run ticket.Run) {
+	return read(k, func(c *decide.Core) (run ticket.Run) {
 		if m := c.State().MemberByName(node); m != nil {
 			run = ticket.Run{Node: m.No, Inc: c.State().Group.Admission(m.No).Inc}
 		}
@@ -185,7 +184,7 @@ func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
 // Retire ends the ticket of a service that has one site again, on a person's word that the other site
 // is gone for good (T14).
 func (k *Keeper) Retire(ctx context.Context, o Order) error {
-	settling, cancel := context.WithTimeout(ctx, 2*ticket.Silence) // the way back to Manual may have just begun
+	settling, cancel := k.env.WithTimeout(ctx, 2*ticket.Silence) // the way back to Manual may have just begun
 	defer cancel()
 	_, _ = k.await(settling, o.Service, func(v *view) bool { return v.Mode == ticket.Manual })
 	for range 5 {
@@ -200,7 +199,7 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 		case !v.Allows(v.agent.Self.Node):
 			return refuse("hanode site claim "+v.name+", and give the order again", "this site cannot be sure that %s is its own", v.name)
 		}
-		out, err := k.cfg.Member.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
+		out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
 			Ticket: &state.Ticket{Service: o.Service, Command: ticket.Command{Op: ticket.Retire, Rev: v.Rev, By: v.agent.Self}}})
 		if err != nil || out.Result != lock.Conflict {
 			return errors.Join(err, out.Err())
@@ -228,15 +227,12 @@ func (k *Keeper) declaredVote(ctx context.Context, v *view, off bool) error {
 	asking := ctx
 	if off && !v.agent.Arbiter.Lately(v.now) {
 		var cancel func()
-		asking, cancel = context.WithTimeout(ctx, ticket.AskEvery)
+		asking, cancel = k.env.WithTimeout(ctx, ticket.AskEvery)
 		defer cancel()
 	}
 	a, err := k.askOne(asking, v, ticket.DeclaredVote)
 	if err == nil && a.Wait > 0 { // the other site may have died a moment ago
-		select {
-		case <-time.After(min(a.Wait, ticket.Silence) + ticket.AskEvery/2):
-		case <-ctx.Done():
-		}
+		k.sleep(ctx, min(a.Wait, ticket.Silence)+ticket.AskEvery/2)
 		a, err = k.askOne(ctx, v, ticket.DeclaredVote)
 	}
 	switch {

@@ -9,7 +9,6 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/site"
 )
 
@@ -34,14 +33,14 @@ func refuse(do, why string, words ...any) error {
 const seeStatus = "look at hanode site status"
 
 func (k *Keeper) look(service string) (*view, error) {
-	v := member.Ask(k.cfg.Member, func(c *decide.Core) *view {
+	v := read(k, func(c *decide.Core) *view {
 		agent, ok := c.Agent(service)
 		if !ok {
 			return nil
 		}
 		st := c.State()
 		s := st.ServiceByName(service)
-		v := &view{Record: s.Lock.Ticket, name: service, now: k.cfg.Member.Now(), agent: agent, move: s.SiteMove,
+		v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
 			spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
 		if n := s.Lock.Holder.Node; n != 0 {
 			v.active = st.MemberName(n)
@@ -51,7 +50,7 @@ func (k *Keeper) look(service string) (*view, error) {
 			v.resting = "stopped"
 		case s.Lock.Held:
 			v.resting = "held"
-		case s.PausedUntil > time.Now().UnixMilli():
+		case s.PausedUntil > k.env.Wall().UnixMilli():
 			v.resting = "paused"
 		}
 		return v
@@ -65,15 +64,13 @@ func (k *Keeper) look(service string) (*view, error) {
 // await returns the first view for which done is true.
 func (k *Keeper) await(ctx context.Context, service string, done func(*view) bool) (*view, error) {
 	for {
-		changed := k.cfg.Sites.Changed()
+		changed := k.env.Changed()
 		v, err := k.look(service)
 		if err != nil || done(v) {
 			return v, err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := k.env.Wait(ctx, changed); err != nil {
+			return nil, err
 		}
 	}
 }
