@@ -377,12 +377,12 @@ func unready(st *api.Status) ssh.Trouble {
 		}
 	}
 	for _, s := range st.Services {
-		if s.State == api.StateStopped || s.State == api.StateAway || s.Protection == api.Protected {
+		if s.State == api.StateStopped || s.State == api.StateAway || s.ProtectionWithinSite() == api.Protected {
 			continue
 		}
 		why := s.State
-		if len(s.ProtectionReasons) > 0 {
-			why = strings.Join(s.ProtectionReasons, ", ")
+		if reasons := s.ReasonsWithinSite(); len(reasons) > 0 {
+			why = strings.Join(reasons, ", ")
 		}
 		if s.State == api.StateActive && why == api.ReasonApprovalNeeded {
 			continue // a planned move asks nobody

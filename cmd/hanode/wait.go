@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,26 +23,28 @@ type waitOptions struct {
 func waitCmd(e *env) *cobra.Command {
 	var o waitOptions
 	cmd := &cobra.Command{
-		Use:               "wait SERVICE --for active|in-sync|protected",
-		Short:             "wait until a service is active, in sync or protected",
-		Long:              "Waits until a service is active, in sync or protected. Exit status 5: not within --timeout.",
-		Example:           "  hanode wait db --for in-sync --timeout 10m && hanode failback db --yes",
+		Use:   "wait SERVICE --for STATE",
+		Short: "wait until a service is active, in sync or protected",
+		Long: `Waits until a service has reached a state. Exit status 5: not within --timeout.
+
+  active             it runs at this site
+  locally-protected  it would survive the loss of its active node; in-sync means the same
+  remote-in-sync     a replica at the second site is within max_lag, and could take over
+  protected          locally-protected and, if the service has a second site, remote-in-sync`,
+		Example:           "  hanode wait db --for in-sync --timeout 10m && hanode failback db --yes\n  hanode wait db --for remote-in-sync --timeout 12h",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runWait(ctx, e, args[0], o) }),
 	}
-	goals := []string{api.WaitActive, api.WaitInSync, api.WaitProtected}
-	cmd.Flags().StringVar(&o.goal, "for", api.WaitActive, "active, in-sync or protected")
+	cmd.Flags().StringVar(&o.goal, "for", api.WaitActive, strings.Join(api.WaitGoals, ", "))
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Minute, "give up after this time")
-	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions(goals, cobra.ShellCompDirectiveNoFileComp)) // defined above
+	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions(api.WaitGoals, cobra.ShellCompDirectiveNoFileComp)) // defined above
 	return cmd
 }
 
 func runWait(ctx context.Context, e *env, service string, o waitOptions) error {
-	switch o.goal {
-	case api.WaitActive, api.WaitInSync, api.WaitProtected:
-	default:
-		return api.Errorf(api.CodeUsage, "--for %s: choose active, in-sync or protected", o.goal)
+	if !slices.Contains(api.WaitGoals, o.goal) {
+		return api.Errorf(api.CodeUsage, "--for %s: choose one of %s", o.goal, strings.Join(api.WaitGoals, ", "))
 	}
 	b, hangUp := e.daemon()
 	defer hangUp()

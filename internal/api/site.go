@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"strconv"
 )
 
 // Sites joins this cluster with those of other places.
@@ -57,6 +58,13 @@ type SiteService struct {
 	LossMs   Millis       `json:"possible_loss_ms"` // if Holder were lost now; -1: not known
 	IfLost   string       `json:"if_lost"`          // what happens then
 	Notes    List[string] `json:"notes"`
+
+	Serving      *Serving     `json:"serving,omitempty"`       // absent if no node of Holder has reported it
+	Unheld       bool         `json:"unheld,omitempty"`        // each site takes the other one for the holder
+	NotAutomatic string       `json:"not_automatic,omitempty"` // why Other would not take over automatically although the spec says so
+	Differences  List[string] `json:"differences,omitempty"`   // in users, groups and same_files between its nodes
+	NotCompared  List[string] `json:"not_compared,omitempty"`  // sites that have not reported those
+	Setup        *NodeSetup   `json:"setup,omitempty"`         // only with SiteQuery.Local
 }
 
 // SiteRequest is an order about another site.
@@ -73,6 +81,7 @@ type SiteRequest struct {
 // SiteQuery asks for the other sites.
 type SiteQuery struct {
 	Local bool `json:"local"` // what the asked node knows by itself
+	Fresh bool `json:"fresh"` // with Local: read users, programs and same_files again
 	// Replica names a service: the answer is then only the asked node's replica of it. Older versions ignore this.
 	Replica string `json:"replica,omitempty"`
 }
@@ -93,14 +102,15 @@ type SiteStatus struct {
 
 // SiteAside is a set of operations that one node alone had when the service went on elsewhere.
 type SiteAside struct {
-	Service    string `json:"service"`
-	Site       string `json:"site"`
-	Node       string `json:"node"`
-	Set        string `json:"set"`
-	Epoch      uint64 `json:"epoch"` // in which they were written
-	Operations int64  `json:"operations"`
-	Bytes      int64  `json:"bytes"`
-	SpanMs     Millis `json:"span_ms"` // from the first to the last
+	Service        string `json:"service"`
+	Site           string `json:"site"`
+	Node           string `json:"node"`
+	Set            string `json:"set"`
+	Epoch          uint64 `json:"epoch"`           // in which they were written
+	Operations     int64  `json:"operations"`      // that the set keeps
+	LostOperations int64  `json:"lost_operations"` // earlier ones that the journal no longer had
+	Bytes          int64  `json:"bytes"`
+	SpanMs         Millis `json:"span_ms"` // from the first to the last
 }
 
 // SiteLink is the asked node's connection with one node of another site.
@@ -112,6 +122,8 @@ type SiteLink struct {
 	HeardMs Millis `json:"heard_ms"`
 	Version string `json:"version"`
 	Why     string `json:"why"`
+
+	Clock *ClockOffset `json:"clock,omitempty"` // as last measured; absent: never
 }
 
 // SiteCopy is a copy of a service's data at another site.
@@ -133,6 +145,10 @@ type SiteCopy struct {
 	Unable    string          `json:"unable"`     // why its node could not take the service; "": it could
 	SetAside  List[SiteAside] `json:"set_aside,omitempty"`
 	Why       string          `json:"why"`
+
+	LagKnown bool            `json:"lag_known"`          // false: LagBytes and LagOps are only lower bounds
+	Silent   bool            `json:"silent,omitempty"`   // its node did not answer
+	Progress *ResyncProgress `json:"progress,omitempty"` // of a first copy or resync, once it is measured
 }
 
 const (
@@ -150,7 +166,7 @@ const (
 func (s *Server) routeSites(mux *http.ServeMux) {
 	b := s.cfg.Backend
 	get(mux, pathSites, func(ctx context.Context, r *http.Request) (any, error) {
-		return b.SiteStatus(ctx, SiteQuery{Local: r.URL.Query().Get("local") == "true", Replica: r.URL.Query().Get("replica")})
+		return b.SiteStatus(ctx, SiteQuery{Local: r.URL.Query().Get("local") == "true", Fresh: r.URL.Query().Get("fresh") == "true", Replica: r.URL.Query().Get("replica")})
 	})
 	order(mux, pathSiteInvite, b.SiteInvite)
 	order(mux, pathSiteJoin, b.SiteJoin)
@@ -175,7 +191,7 @@ func (c *Client) SiteStatus(ctx context.Context, q SiteQuery) (*SiteStatus, erro
 	if q.Replica != "" {
 		path += "?local=true&replica=" + url.QueryEscape(q.Replica)
 	} else if q.Local {
-		path += "?local=true"
+		path += "?local=true&fresh=" + strconv.FormatBool(q.Fresh)
 	}
 	return getOne[SiteStatus](ctx, c, path)
 }

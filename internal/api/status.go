@@ -158,7 +158,9 @@ type Service struct {
 	SwitchoverAt      *Arranged        `json:"switchover_at,omitempty"` // what is arranged
 	Note              string           `json:"note"`                    // one sentence: why it is in this state; may be ""
 	Suspensions       SuspensionCounts `json:"suspensions"`
-	Remedy            *Remedy          `json:"remedy,omitempty"` // it is down, or may be, and does not start without this command
+	LocalProtection   string           `json:"local_protection,omitempty"` // with two sites: within the site that holds it
+	Remote            *RemoteReplica   `json:"remote,omitempty"`           // with two sites, unless it is stopped
+	Remedy            *Remedy          `json:"remedy,omitempty"`           // it is down, or may be, and does not start without this command
 }
 
 // Avoided is a node that a service is kept off.

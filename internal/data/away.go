@@ -144,6 +144,7 @@ type Standing struct {
 	LacksOps   int64            `json:"lacks_ops"`           // as of the last word of the active
 	LacksBytes int64            `json:"lacks_bytes"`
 	Aside      []server.Aside   `json:"aside,omitempty"`
+	Resync     *cluster.Resync  `json:"resync,omitempty"` // the progress of a first copy or resync
 }
 
 // standingWait bounds the wait for the volume server's word.
@@ -169,7 +170,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	}
 	own := &st.Own
 	s := Standing{WhyNot: cmp.Or(st.Failed, st.Inconsistent), Pos: st.Pos, Following: own.State == "following", Unreached: cmp.Or(unreached, own.Why),
-		AgeKnown: own.Remote && own.AgeMs >= 0, LacksOps: own.LagOps, LacksBytes: own.LagBytes, Aside: st.Aside}
+		AgeKnown: own.Remote && own.AgeMs >= 0, LacksOps: own.LagOps, LacksBytes: own.LagBytes, Aside: st.Aside, Resync: own.Resync}
 	s.Fed = s.Following || own.State == "resync"
 	if s.AgeKnown {
 		s.Age = time.Duration(own.AgeMs+1)*time.Millisecond + time.Since(asked) // rounded up

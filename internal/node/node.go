@@ -227,7 +227,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.reconcile, n.tendServices, n.lookAround, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
 		n.watchHealth, n.examine, n.hurry, // this node itself
-		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, // other sites
+		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.m.Run,
 	} {
 		g.Go(func() error { return part(gctx) })

@@ -39,13 +39,47 @@ func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
 	fmt.Fprintln(w)
 	table(w, o, []column{{"SERVICE", 12}, {"STATE", 8}, {"HELD BY", 8}, {"ACTIVE", 8}, {"FAILOVER", 9}, {"POSSIBLE LOSS", 0}}, rows)
 	for _, v := range s.Services {
-		for _, note := range slices.Concat(v.Notes, []string{"if " + v.Holder + " is lost: " + v.IfLost}) {
+		for _, note := range slices.Concat(v.Notes, SiteFindings(&v), []string{"if " + v.Holder + " is lost: " + v.IfLost}) {
 			wrap(w, o, "  "+clean(v.Name)+"  ", clean(note))
 		}
 	}
 	for _, a := range s.SetAside {
-		wrap(w, o, "  "+clean(a.Service)+"  ", clean(fmt.Sprintf("set aside on %s (%s): %s, written within %s", a.Node, a.Site, count(a.Operations, "operation"), span(a.SpanMs.D()))))
+		text := fmt.Sprintf("set aside on %s (%s): %s, written within %s", a.Node, a.Site, count(a.Operations, "operation"), span(a.SpanMs.D()))
+		if a.LostOperations > 0 {
+			text += fmt.Sprintf(". LOST: %s that the journal no longer had", count(a.LostOperations, "earlier operation"))
+		}
+		wrap(w, o, "  "+clean(a.Service)+"  ", clean(text))
 	}
+}
+
+// SiteFindings are the sentences about a service that is down or may not start at its other site.
+func SiteFindings(v *api.SiteService) (found []string) {
+	if s := v.Serving; s != nil && s.Protection == api.Down && !slices.Contains(v.Notes, s.Note) {
+		found = append(found, "DOWN at "+v.Holder+": "+cmp.Or(s.Note, s.State))
+	}
+	for _, d := range v.Differences {
+		found = append(found, "it may not start at "+v.Other+": "+d)
+	}
+	return found
+}
+
+// ResyncText describes the first copy or resync of a replica; "": none is in progress.
+func ResyncText(k *api.SiteCopy) string {
+	if k.State != "resync" || !k.Fed {
+		return ""
+	}
+	text := "progress and remaining time are unknown"
+	if p := k.Progress; p != nil {
+		left := "remaining time unknown"
+		if p.EtaMs >= 0 {
+			left = "about " + span(p.EtaMs.D()) + " left"
+		}
+		text = fmt.Sprintf("%d %% of %s at %s/s, %s", p.Percent(), size(p.TotalBytes), size(p.RateBytes), left)
+	}
+	if k.Unable == "" {
+		text += "; its previous state can still be promoted"
+	}
+	return "resync: " + text
 }
 
 func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
@@ -71,6 +105,9 @@ func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
 		if l.Why != "" {
 			wrap(w, o, "  "+clean(l.Site)+"  ", clean(l.Why))
 		}
+		if l.Clock != nil && l.Clock.Significant() {
+			wrap(w, o, "  "+clean(l.Site)+"  ", clean(fmt.Sprintf("the clock of %s is %s that of %s", l.Guest, l.Clock.Text(), s.Node)))
+		}
 	}
 }
 
@@ -87,10 +124,14 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 			state.style = amber
 		}
 		lacks := fmt.Sprintf("%s in %s", size(k.LagBytes), count(k.LagOps, "operation"))
-		if k.State != "follows" && k.LagOps == 0 {
+		switch {
+		case k.LagKnown || k.State == "follows" && k.AgeMs >= 0:
+		case k.LagOps == 0:
 			lacks = "not known"
+		default:
+			lacks = "at least " + lacks
 		}
-		old := c("-")
+		old := c("unknown")
 		if k.AgeMs >= 0 {
 			old = c(span(k.AgeMs.D()))
 			if k.MaxLagMs > 0 && k.AgeMs > k.MaxLagMs {
@@ -101,6 +142,9 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 	}
 	table(w, o, cols, rows)
 	for _, k := range s.Copies {
+		if text := ResyncText(&k); text != "" {
+			wrap(w, o, "  "+clean(k.Service)+"  ", clean(k.Node+": "+text))
+		}
 		if why := cmp.Or(k.Unable, k.Why); why != "" {
 			wrap(w, o, "  "+clean(k.Service)+"  ", clean(k.Node+": "+why))
 		}

@@ -364,6 +364,8 @@ func why(w io.Writer, v *api.Service, o Options) {
 	var told []string
 	for _, r := range v.ProtectionReasons {
 		switch {
+		case v.Remote != nil && r == v.Remote.State:
+			told = append(told, r+": "+strings.TrimSuffix(clean(v.Remote.Text), "."))
 		case r == api.ReasonStandbyBehind && len(v.Volumes) > 0:
 		case r == api.ReasonPaused && (v.Operator != nil || !v.PausedUntil.IsZero()):
 		default:
@@ -375,6 +377,9 @@ func why(w io.Writer, v *api.Service, o Options) {
 	}
 	if v.Note != "" {
 		wrap(w, o, label(""), v.Note)
+	}
+	if r := v.Remote; r != nil && v.Protection == api.Down {
+		wrap(w, o, label("remote"), r.Text)
 	}
 }
 
@@ -411,6 +416,10 @@ func reasonText(r string, v *api.Service) string {
 		return "held: it moved too often, and stays until hanode service clear " + v.Name
 	case api.ReasonSiteSilent:
 		return "site-silent: it may be down at " + v.Site
+	case api.ReasonSiteDegraded:
+		return "site-degraded: it is not protected at " + v.Site
+	case api.ReasonSiteDown:
+		return "site-down: no site serves it"
 	case api.ReasonOneVote:
 		return "one-vote: the loss of any member stops all, until a second node and a witness have joined"
 	}

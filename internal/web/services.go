@@ -42,7 +42,7 @@ func (v *view) serviceView(sv *api.Service) serviceView {
 		out.Moved = sv.LastMove.Decision
 	}
 	out.Tone = map[string]string{api.Protected: "good", api.Degraded: "warn", api.Down: "bad"}[sv.Protection]
-	if sv.State == api.StateAway { // how well it is protected, only its site knows
+	if sv.State == api.StateAway && sv.LocalProtection == "" { // an older daemon does not ask the site that holds it
 		away := *sv
 		away.Protection = ""
 		out.Service, out.Tone = &away, ""
@@ -176,6 +176,9 @@ type lead struct {
 // leadOf tells it of the worst service. What does not serve now is told as it is.
 func leadOf(st *api.Status, sv *api.Service) *lead {
 	w := ui.ServiceWords(st, sv)
+	if sv.State == api.StateAway && sv.Protection == api.Down {
+		return &lead{sv.Name + ", " + w["STATE"].Text, ui.Word{Text: "DOWN: no site serves it", Tone: "bad"}}
+	}
 	if sv.State == api.StateAway {
 		return &lead{sv.Name + ", " + w["STATE"].Text, ui.Word{Text: "the site " + sv.Site + " holds it"}}
 	}

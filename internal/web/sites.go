@@ -54,6 +54,10 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	if sv.State != api.SiteHere && sv.State != api.SiteAway {
 		out.Sites[0].State = ui.Word{Text: sv.State, Tone: "warn"}
 	}
+	out.Notes = slices.Concat(sv.Notes, ui.SiteFindings(&sv))
+	if sv.Unheld || sv.Serving != nil && sv.Serving.Protection == api.Down {
+		out.Sites[0].State = ui.Word{Text: "does not serve " + sv.Name, Tone: "bad"}
+	}
 	if sv.LossMs >= 0 {
 		out.Link.Text = ui.Span(sv.LossMs.D()) + " behind"
 	}
@@ -62,7 +66,10 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 			continue
 		}
 		out.Sites[1].Nodes = append(out.Sites[1].Nodes, place{c.Node, c.State, toneOf(c.State)})
-		if c.State == "follows" && c.Unable == "" && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs <= c.MaxLagMs) {
+		if text := ui.ResyncText(&c); text != "" {
+			out.Notes = append(out.Notes, c.Node+": "+text)
+		}
+		if c.State == "follows" && c.Unable == "" && len(sv.Differences) == 0 && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs <= c.MaxLagMs) {
 			out.Link.Tone = "good"
 		}
 	}
@@ -85,7 +92,7 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		out.Fate = ui.Word{Text: "not known here"}
 	case !heard || strings.HasPrefix(sv.IfLost, "DOWN"):
 		out.Fate.Tone = "bad"
-	case strings.HasSuffix(sv.IfLost, "by itself"):
+	case strings.HasSuffix(sv.IfLost, "by itself") && len(sv.Differences) == 0:
 		out.Fate.Tone = "good"
 	}
 	for _, name := range siteOrders(sv, heard) {

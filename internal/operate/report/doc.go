@@ -5,4 +5,8 @@ package report
 import "github.com/hanode/hanode/internal/operate/desk"
 
 // Reporter joins what the log says, what this node sees, and what the other nodes answer.
-type Reporter struct{ *desk.Desk }
+type Reporter struct {
+	*desk.Desk
+
+	surveys surveyCache
+}

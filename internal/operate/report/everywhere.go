@@ -12,6 +12,7 @@ import (
 // serviceEverywhere tells of a service that each node of its list runs for itself.
 func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.Service, f *plan.Service, out *api.Service) {
 	var well, ill []string
+	reachable := false
 	for _, name := range f.Spec.Nodes {
 		m := c.State().MemberByName(name)
 		switch {
@@ -22,7 +23,7 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
 			well = append(well, name)
 		default:
-			ill = append(ill, name+" is not well")
+			ill, reachable = append(ill, name+" is not well"), true
 		}
 	}
 	out.Since = api.Time{}
@@ -32,7 +33,10 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		out.State, out.Protection, out.IfActiveFails = api.StateStopped, api.Protected, "-"
 		return
 	case len(well) == 0:
-		out.State, out.Protection, out.IfActiveFails = api.StateFailed, api.Down, api.DownUntil(strings.Join(f.Spec.Nodes, " or "))
+		out.State, out.Protection, out.IfActiveFails = api.StateFailed, api.Down, notServed
+		if !reachable {
+			out.IfActiveFails = api.DownUntil(strings.Join(f.Spec.Nodes, " or "))
+		}
 	case len(ill) == 0 && len(well) > 1:
 		out.State, out.Protection, out.IfActiveFails = api.StateActive, api.Protected, api.OthersGoOn
 	default:

@@ -97,6 +97,9 @@ func (b *Reporter) explain(c *decide.Core, st *api.Status, out *api.Explanation)
 	}
 	if out.Service != nil && out.Service.State == api.StateActive && out.Service.Protection != api.Protected {
 		out.Now = whyDegraded(st, out.Service)
+		if r := out.Service.Remote; r != nil && r.State != api.RemoteInSync {
+			out.Now += ". " + strings.TrimSuffix(r.Text, ".")
+		}
 	}
 	if d != nil {
 		out.Decision = b.decision(s, d)

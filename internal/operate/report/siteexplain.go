@@ -51,7 +51,7 @@ func siteOfService(st *state.State, s *state.Service, out *api.Service) {
 	out.Site = member.SiteOf(st)
 	switch {
 	case t.Elsewhere():
-		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Protected, IfActiveFails: "-"}
+		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Degraded, IfActiveFails: "-"}
 	case t.Phase == ticket.Leaving:
 		out.State, out.Note = api.StateMoving, "it is on its way to "+t.Other
 	case out.LastMove != nil:
@@ -73,26 +73,4 @@ func whyAway(st *state.State, s *state.Service) string {
 		}
 	}
 	return fmt.Sprintf("%s. The decision is in the log there: run hanode explain %s on a node at %s", text, s.Name, s.Lock.Ticket.Other)
-}
-
-// doubtAway calls a service that is away degraded unless its site says that it holds it.
-// From here a dead site and a dead line look the same, so it is not called down.
-func (b *Reporter) doubtAway(st *api.Status, s *api.Service) {
-	if s.State != api.StateAway {
-		return
-	}
-	s.Checks = nil // they run where it is served
-	v := b.Cfg.Sites.Visit(s.Site)
-	switch there := v.Told.Block(s.Name); {
-	case time.Since(v.Heard) > desk.SilentAfter:
-		s.Note = s.Site + " is not heard: hanode site status"
-	case there == nil || !there.Held:
-		s.Note = s.Site + " has not taken it: hanode site status"
-	default:
-		return
-	}
-	s.Protection, s.ProtectionReasons = api.Degraded, []string{api.ReasonSiteSilent}
-	if worse(s.Protection, st.Cluster.Protection) {
-		st.Cluster.Protection = s.Protection
-	}
 }

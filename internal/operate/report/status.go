@@ -29,28 +29,57 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	if q.Local || !st.Cluster.Quorum {
 		st.Source = api.SourceLocal
 	}
+	var survey *siteSurvey
+	twoSites := slices.ContainsFunc(st.Services, func(v api.Service) bool { return v.Site != "" })
+	if twoSites && !q.Local {
+		survey = b.surveys.start()
+	}
 	b.links(st)
 	b.health(st)
 	for i := range st.Services {
 		b.ofThisNode(&st.Services[i])
-		b.doubtAway(st, &st.Services[i])
 	}
 	b.alarms(st)
 	if !q.Local {
-		others := b.otherVolumes(ctx, st)
-		for _, m := range st.Members {
-			alarmsOf(st, m.Name, others[m.Name])
+		b.addOtherNodes(ctx, st)
+	}
+	if survey != nil {
+		survey.await(ctx, surveyWait)
+	}
+	var sites map[string]*bothSites
+	if twoSites {
+		sites = b.sitesOf()
+	}
+	for i := range st.Services {
+		v := &st.Services[i]
+		if e := sites[v.Name]; e != nil && v.Site == e.shared.Holder {
+			e.cover(v)
+		} else if v.Site != "" && v.State != api.StateStopped && v.Protection == api.Protected { // it has just changed sites
+			v.Protection = api.Degraded
 		}
-		for i := range st.Services {
-			if sv := &st.Services[i]; sv.Note == "" && sv.Active != "" {
-				if o := others[sv.Active]; o != nil && o.Service(sv.Name) != nil && sv.State == api.StateFailed {
-					sv.Note = o.Service(sv.Name).Note
-				}
-			}
+		if worse(v.Protection, st.Cluster.Protection) {
+			st.Cluster.Protection = v.Protection
 		}
+	}
+	if !q.Local {
 		b.addRemedies(st)
 	}
 	return st, nil
+}
+
+// addOtherNodes adds what only the other nodes of this site know.
+func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) {
+	others := b.otherVolumes(ctx, st)
+	for _, m := range st.Members {
+		alarmsOf(st, m.Name, others[m.Name])
+	}
+	for i := range st.Services {
+		if sv := &st.Services[i]; sv.Note == "" && sv.Active != "" {
+			if o := others[sv.Active]; o != nil && o.Service(sv.Name) != nil && sv.State == api.StateFailed {
+				sv.Note = o.Service(sv.Name).Note
+			}
+		}
+	}
 }
 
 // alarmsOf adds the alarms that stand on another node, and says which one told them. What several tell is shown once.
@@ -112,9 +141,6 @@ func (b *Reporter) status(c *decide.Core, out *api.Status) {
 	for i := range s.Services {
 		sv := b.ServiceStatus(c, view, &s.Services[i])
 		siteOfService(s, &s.Services[i], &sv)
-		if worse(sv.Protection, out.Cluster.Protection) {
-			out.Cluster.Protection = sv.Protection
-		}
 		out.Services = append(out.Services, sv)
 	}
 }
@@ -182,6 +208,9 @@ func (b *Reporter) HoldsAny(c *decide.Core, n cluster.MemberNo) bool {
 	return false
 }
 
+// notServed is the outlook of a service that is down although no node that could serve it is missing.
+const notServed = "DOWN: no node serves it"
+
 // ServiceStatus tells of one service what the log and the beats say.
 func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Service) api.Service {
 	look, _ := c.Look(view, s.No)
@@ -231,10 +260,14 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	switch {
 	case out.State == api.StateStopped:
 		out.Protection, out.ProtectionReasons, out.IfActiveFails = api.Protected, nil, "-"
-	case !alive && !quorum && out.State != api.StateHeld:
+	case !alive && !quorum && out.State != api.StateHeld && missing(c) != "":
 		out.Protection, out.IfActiveFails = api.Down, api.DownUntil(missing(c))
 	case !alive:
 		out.Protection = api.Down
+		// The outlook assumes that the last active is lost. If it is up, or there is none, nobody has to return.
+		if (holder == nil || !view.Silent(h.Node)) && out.State != api.StateHeld && look.Awaits == "" && s.Lock.Epoch > 0 {
+			out.IfActiveFails = notServed
+		}
 	case out.State == api.StateFailed:
 		out.Protection, out.IfActiveFails = api.Down, "DOWN: it does not run on "+out.Active
 	case total < 3:

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,11 +118,23 @@ func (b *Reporter) surelyLacks(service string) bool {
 
 // Wait returns when the service has reached the state.
 func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) (*api.Outcome, error) {
-	if r.For != api.WaitActive && r.For != api.WaitInSync && r.For != api.WaitProtected {
-		return nil, api.Errorf(api.CodeUsage, "wait for %q: choose %s, %s or %s", r.For, api.WaitActive, api.WaitInSync, api.WaitProtected)
+	if !slices.Contains(api.WaitGoals, r.For) {
+		return nil, api.Errorf(api.CodeUsage, "wait for %q: choose one of %s", r.For, strings.Join(api.WaitGoals, ", "))
 	}
 	var sv api.Service
+	var surveyed time.Time // when this wait last had both sites surveyed
 	last, err := b.watch(ctx, p, func(st *api.Status) (done bool, now string, err error) {
+		both := r.For == api.WaitProtected || r.For == api.WaitRemoteInSync
+		if s := st.Service(r.Service); both && s != nil && s.Site != "" && time.Since(surveyed) >= waitSurveyEvery {
+			b.surveys.refresh(ctx)
+			if ctx.Err() != nil {
+				return false, r.Service + " is not " + r.For, nil
+			}
+			surveyed = time.Now()
+			if st, err = b.Status(ctx, api.StatusQuery{Local: true}); err != nil {
+				return false, "", err
+			}
+		}
 		sv = api.Service{}
 		switch s := st.Service(r.Service); {
 		case s != nil:
@@ -138,13 +151,49 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 		if sv.Note != "" && (sv.State == api.StateActive || sv.State == api.StateFailed) { // elsewhere it is how long something takes, and changes all the time
 			now += ": " + sv.Note
 		}
-		return sv.State == api.StateActive && (r.For == api.WaitActive || sv.Protection == api.Protected), now, nil
+		if r.For == api.WaitRemoteInSync && sv.Site == "" && !b.hasRemote(r.Service) {
+			return false, "", api.Errorf(api.CodeUsage, "%s has no second site: add a remote block, or wait for %s", r.Service, api.WaitProtected)
+		}
+		return reached(&sv, r.For) && (sv.Site != "" || !both || !b.hasRemote(r.Service)), now, nil
 	})
 	if errors.Is(err, errNotThere) {
+		if sv.Remote != nil && sv.Remote.State != api.RemoteInSync {
+			sv.Note = cmp.Or(sv.Note, sv.Remote.Text)
+		}
 		return nil, api.Errorf(api.CodeTimeout, "%s; %s", last, sv.Note)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Text: fmt.Sprintf("%s is %s on %s", r.Service, r.For, sv.Active), Service: r.Service, To: sv.Active, Epoch: sv.Epoch}, nil
+	out := &api.Outcome{Text: fmt.Sprintf("%s is %s on %s", r.Service, r.For, sv.Active), Service: r.Service, To: sv.Active, Epoch: sv.Epoch}
+	switch {
+	case r.For == api.WaitRemoteInSync:
+		out.Text = strings.TrimSuffix(sv.Remote.Text, ".")
+	case sv.State == api.StateAway:
+		out.Text = fmt.Sprintf("%s is %s at %s", r.Service, r.For, sv.Site)
+	}
+	return out, nil
+}
+
+// waitSurveyEvery is the pause between the surveys of a wait that covers the second site.
+const waitSurveyEvery = 500 * time.Millisecond
+
+// hasRemote says whether the spec gives a service a second site.
+func (b *Reporter) hasRemote(service string) bool {
+	d, err := b.DataOf(service)
+	return err == nil && len(d.Spec.Remotes) > 0
+}
+
+// reached says whether a service has reached a goal of Wait.
+func reached(v *api.Service, goal string) bool {
+	active := v.State == api.StateActive
+	switch goal {
+	case api.WaitActive:
+		return active
+	case api.WaitProtected: // a service that is away has no Remote while it is stopped
+		return (active || v.State == api.StateAway && v.Remote != nil) && v.Protection == api.Protected
+	case api.WaitRemoteInSync:
+		return v.Remote != nil && v.Remote.State == api.RemoteInSync
+	}
+	return active && v.ProtectionWithinSite() == api.Protected
 }

@@ -15,6 +15,8 @@ type Orders struct {
 	services *services.Orders
 
 	handing sync.Map // the names of the services that this node is moving to another site
+	links   linkWatch
+	setups  setupCache
 }
 
 // New starts nothing.

@@ -150,6 +150,7 @@ func farOutcomeOf(out *api.Outcome, err error) (farOutcome, error) {
 func (b *Orders) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, desk.CallName, func(context.Context, site.Caller, any) (string, error) { return b.Self, b.NoQuorum() })
 	b.answerAboutArbiter(s)
+	b.SurveySitesWith(b.bothSites)
 	site.Answer(s, callStatus, b.viewFor)
 	site.Answer(s, callExpect, b.expect)
 	site.Answer(s, callTake, b.takeReleased)

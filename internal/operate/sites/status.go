@@ -16,71 +16,8 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
-	"github.com/hanode/hanode/internal/site"
 	"github.com/hanode/hanode/replication/server"
 )
-
-const (
-	callStatus = desk.CallStatus
-	surveyTime = 1500 * time.Millisecond // bounds the wait for a node's own view
-)
-
-// survey is what the nodes of this site and of the linked ones say of themselves, by their names.
-// A node that did not answer in time is missing.
-type survey map[string]*api.SiteStatus
-
-func (b *Orders) survey(ctx context.Context) survey {
-	all := survey{}
-	far, cancel := context.WithTimeout(ctx, surveyTime)
-	defer cancel()
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for _, v := range b.Cfg.Sites.Visits() {
-		if time.Since(v.Heard) > desk.SilentAfter {
-			continue
-		}
-		for _, node := range v.Connected {
-			asking.Go(func() {
-				view := new(api.SiteStatus)
-				if b.Cfg.Sites.Call(far, v.Site, node, callStatus, nil, view) == nil {
-					mu.Lock()
-					defer mu.Unlock()
-					all[node] = view
-				}
-			})
-		}
-	}
-	near := b.surveyHere(ctx)
-	asking.Wait()
-	maps.Copy(all, near)
-	return all
-}
-
-// surveyHere asks the nodes of this site only.
-func (b *Orders) surveyHere(ctx context.Context) survey {
-	own, all := b.ownView(ctx), survey{}
-	if len(own.Services) > 0 {
-		all = desk.AskNodes(ctx, b.Desk, surveyTime, b.OtherNames(), func(ctx context.Context, c *api.Client) (*api.SiteStatus, error) {
-			return c.SiteStatus(ctx, api.SiteQuery{Local: true})
-		})
-	}
-	all[b.Self] = own
-	return all
-}
-
-// viewFor is the part of this node's view that concerns the site that asks.
-func (b *Orders) viewFor(ctx context.Context, from site.Caller, q api.SiteQuery) (*api.SiteStatus, error) {
-	if s := desk.SharedNamed(b.SharedNow(), q.Replica); s != nil && s.Peer == from.Site {
-		return b.ReplicaView(ctx, q.Replica)
-	}
-	view := b.ownView(ctx)
-	view.Links = nil
-	view.Services = slices.DeleteFunc(view.Services, func(s api.SiteService) bool { return s.Holder != from.Site && s.Other != from.Site })
-	view.Copies = slices.DeleteFunc(view.Copies, func(k api.SiteCopy) bool {
-		return !slices.ContainsFunc(view.Services, func(s api.SiteService) bool { return s.Name == k.Service })
-	})
-	return view, nil
-}
 
 // nodesAt names the nodes of a site that have answered.
 func (s survey) nodesAt(site string) []string {
@@ -113,15 +50,44 @@ func (s survey) serviceOf(node, name string) api.SiteService {
 
 // ownView is what this node knows without asking anybody.
 func (b *Orders) ownView(ctx context.Context) *api.SiteStatus {
+	return b.ownViewWith(ctx, api.SiteQuery{})
+}
+
+// askAtOnce bounds how many volume servers a view asks at the same time.
+const askAtOnce = 16
+
+func (b *Orders) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStatus {
 	out := &api.SiteStatus{At: api.At(time.Now()), Node: b.Self, Site: b.Cfg.Sites.Own()}
 	guests := member.Ask(b.Member, func(c *decide.Core) []state.Guest { return slices.Clone(c.State().Guests) })
 	out.Links = b.siteLinks(guests)
-	for _, s := range b.SharedNow() {
-		out.Services = append(out.Services, s.SiteService)
-		if slices.Contains(s.Spec.Nodes, b.Self) {
-			out.Copies = append(append(out.Copies, b.ownCopy(ctx, &s, out.Site)), b.fedCopies(ctx, &s, guests)...)
+	shared := b.SharedNow()
+	if len(shared) == 0 {
+		return out
+	}
+	var own []*cluster.ServiceSpec
+	var asking sync.WaitGroup
+	copies, slots := make([][]api.SiteCopy, len(shared)), make(chan struct{}, askAtOnce)
+	for i := range shared {
+		if s := &shared[i]; slices.Contains(s.Spec.Nodes, b.Self) {
+			own = append(own, s.Spec)
+			slots <- struct{}{}
+			asking.Go(func() {
+				copies[i] = append([]api.SiteCopy{b.ownCopy(ctx, s, out.Site)}, b.fedCopies(ctx, s, guests)...)
+				<-slots
+			})
 		}
 	}
+	setups, serving := b.ownSetup(ctx, own, q.Fresh), b.ServingHere()
+	for _, s := range shared {
+		v, t := s.SiteService, b.Cfg.Tickets.Standing(s.Name)
+		v.Setup, v.Serving, v.NotAutomatic = setups[s.Spec], serving[s.Name], cmp.Or(t.NoTakeover, t.NotAutomatic)
+		if v.Serving != nil && v.Serving.Protection == api.Down {
+			v.Serving.Note = cmp.Or(t.Waits, v.Serving.Note)
+		}
+		out.Services = append(out.Services, v)
+	}
+	asking.Wait()
+	out.Copies = slices.Concat(copies...)
 	return out
 }
 
@@ -143,7 +109,10 @@ func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 			l.State, l.Why = "one-way", strings.TrimSuffix(fmt.Sprintf("%s does not reach %s: %s", b.Self, g.Name, v.Why), ": ")
 		case g.Inc == 0:
 			l.State = "new"
+		default:
+			l.Why = b.whySilent(&v, g.Name)
 		}
+		l.Clock = b.links.clockOf(g.Name)
 		links = append(links, l)
 	}
 	for _, v := range b.Cfg.Sites.Visits() {
@@ -171,10 +140,16 @@ func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.Si
 	if st.AgeKnown {
 		out.AgeMs = api.Ms(st.Age)
 	}
-	out.State = copyState(st.WhyNot != "", st.Following, st.LacksOps, out.AgeMs)
+	out.State = copyState(st.WhyNot != "" || st.Resync != nil, st.Following, out.AgeMs)
+	if p := st.Resync; p != nil && p.TotalBytes > 0 {
+		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, EtaMs: desk.UnknownTime}
+		if p.Left > 0 {
+			out.Progress.EtaMs = api.Ms(p.Left)
+		}
+	}
 	for _, a := range st.Aside {
 		out.SetAside = append(out.SetAside, api.SiteAside{Service: s.Name, Site: own, Node: b.Self, Set: a.Set, Epoch: uint64(a.To.Epoch),
-			Operations: a.Operations + int64(a.Lost), Bytes: a.Bytes, SpanMs: api.Ms(time.Duration(a.SpanMs) * time.Millisecond)})
+			Operations: a.Operations, LostOperations: int64(a.Lost), Bytes: a.Bytes, SpanMs: api.Ms(time.Duration(a.SpanMs) * time.Millisecond)})
 	}
 	return out
 }
@@ -191,7 +166,7 @@ func (b *Orders) fedCopies(ctx context.Context, s *desk.Shared, guests []state.G
 		if i := slices.IndexFunc(guests, func(g state.Guest) bool { return g.No == r.Member }); i >= 0 {
 			k := copyOn(s, s.Peer, guests[i].Name)
 			k.AgeMs, k.LagBytes, k.LagOps = api.Ms(time.Duration(r.AgeMs)*time.Millisecond), r.LagBytes, r.LagOps
-			k.State, k.Why = copyState(r.Resync != nil || r.State == "resync", r.Connected, r.LagOps, k.AgeMs), r.Why
+			k.State, k.Why = copyState(r.Resync != nil || r.State == "resync", r.Connected, k.AgeMs), r.Why
 			k.WriteRate, k.LineRate = r.WriteRate, r.LineRate
 			if r.LagMs > nearEnough.Milliseconds() {
 				k.Why = strings.TrimPrefix(k.Why+server.SlowLine(&r), "; ")
@@ -202,13 +177,18 @@ func (b *Orders) fedCopies(ctx context.Context, s *desk.Shared, guests []state.G
 	return copies
 }
 
-func copyState(partial, connected bool, lacks int64, age api.Millis) string {
+// followsWithin is the largest age of a replica that follows. Some operations are always in flight.
+const followsWithin = 2 * time.Second
+
+// copyState goes by the age alone. A replica that has not been told what it lacks, or whose source
+// has died, counts 0 missing operations.
+func copyState(partial, connected bool, age api.Millis) string {
 	switch {
 	case partial:
 		return "resync"
 	case !connected:
 		return "away"
-	case lacks > 0 && (age < 0 || age.D() > 2*time.Second): // some operations are always in flight
+	case age < 0 || age.D() > followsWithin:
 		return "behind"
 	}
 	return "follows"
@@ -236,8 +216,12 @@ func (s survey) spares(sv *desk.Shared) (copies []api.SiteCopy) {
 				k.State = fed.State
 			}
 		}
+		if k.State == "follows" && k.AgeMs < 0 { // as older versions report it
+			k.State = "behind"
+		}
+		k.LagKnown = k.AgeMs >= 0 && (k.State == "follows" || k.State == "behind" && k.LagOps > 0)
 		if s[node] == nil {
-			k.Unable = "it does not answer"
+			k.Unable, k.Silent = "it does not answer", true
 		} else if own == nil {
 			k.Unable = "its spec does not give it the service yet"
 		}
@@ -255,20 +239,42 @@ func (s survey) activeOf(sv *desk.Shared) string {
 	return active
 }
 
+// servingOf is the best report from the site that holds a service: that of the active, or else that of a
+// node with quorum. It is nil if no node there has reported.
+func (s survey) servingOf(sv *desk.Shared) (best *api.Serving) {
+	active := s.activeOf(sv)
+	for _, node := range s.nodesAt(sv.Holder) {
+		r := s.serviceOf(node, sv.Name).Serving
+		if r != nil && (best == nil || r.Quorum && (!best.Quorum || node == active)) {
+			best = r
+		}
+	}
+	return best
+}
+
 // SiteStatus tells which site holds each service, and how the copies and the links are.
 func (b *Orders) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus, error) {
 	if q.Replica != "" {
 		return b.ReplicaView(ctx, q.Replica)
 	}
 	if q.Local {
-		return b.ownView(ctx), nil
+		return b.ownViewWith(ctx, q), nil
 	}
+	return b.bothSites(ctx), nil
+}
+
+func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
+	began := time.Now()
 	all := b.survey(ctx)
+	all.addAge(time.Since(began))
 	own := all[b.Self]
 	out := &api.SiteStatus{At: own.At, Node: b.Self, Site: own.Site, Links: own.Links, SetAside: all.setAside()}
+	for i := range out.Links {
+		out.Links[i].Clock = b.links.clockOf(out.Links[i].Guest) // the survey has just measured it
+	}
 	for _, s := range b.SharedNow() {
 		out.Copies = append(out.Copies, all.spares(&s)...)
-		out.Services = append(out.Services, all.outlook(&s))
+		out.Services = append(out.Services, all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard)))
 		if next := all.nextFor(&s); next != "" {
 			out.Next = append(out.Next, next)
 		}
@@ -279,7 +285,18 @@ func (b *Orders) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStat
 	if len(out.Links) == 0 {
 		out.Next = append(out.Next, "hanode site invite SITE")
 	}
-	return out, nil
+	return out
+}
+
+// addAge adds the duration of the survey to every age, so that none is understated when it is shown.
+func (s survey) addAge(took time.Duration) {
+	for _, view := range s {
+		for i := range view.Copies {
+			if k := &view.Copies[i]; k.AgeMs >= 0 {
+				k.AgeMs += api.Ms(took)
+			}
+		}
+	}
 }
 
 func (s survey) setAside() (sets []api.SiteAside) {
@@ -291,30 +308,43 @@ func (s survey) setAside() (sets []api.SiteAside) {
 	return sets
 }
 
-// outlook says what the loss of the holding site would mean for a service.
-func (s survey) outlook(sv *desk.Shared) api.SiteService {
+// outlook says what the loss of the holding site would mean for a service. peerSilent is the time since the other site was last heard.
+func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteService {
 	out := sv.SiteService
-	out.Active = s.activeOf(sv)
+	out.Active, out.Serving, out.Unheld = s.activeOf(sv), s.servingOf(sv), s.unheld(sv)
+	differences, notCompared := s.compareSetup(sv)
+	for _, d := range differences {
+		out.Differences = append(out.Differences, d.What)
+	}
+	out.NotCompared = notCompared
 	heir, _ := s.taker(sv, true)
 	if heir != nil {
 		out.LossMs = heir.AgeMs
+		out.NotAutomatic = cmp.Or(s.serviceOf(heir.Node, sv.Name).NotAutomatic, s.serviceOf(out.Active, sv.Name).NotAutomatic)
+	}
+	lag := out.LossMs.D()
+	if len(s.nodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
+		lag -= min(lag, peerSilent)
 	}
 	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Name, sv.Other); {
 	case len(s.nodesAt(sv.Other)) == 0:
 		out.IfLost = "not known: " + sv.Other + " does not answer"
 	case heir == nil:
 		out.IfLost = "DOWN, because no node at " + sv.Other + " can take it"
-	case sv.Failover != "automatic":
+	case sv.Failover != "automatic" || out.NotAutomatic != "":
 		out.IfLost = order
-	case out.LossMs < 0 || out.LossMs.D() > sv.Spec.MaxLoss && len(s.nodesAt(sv.Holder)) > 0:
+	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
 		out.IfLost = fmt.Sprintf("more than max_loss = %v could be lost, so it is %s", sv.Spec.MaxLoss, order)
 	default:
 		out.IfLost = fmt.Sprintf("after %v %s takes over by itself", sv.Spec.TicketTime(), sv.Other)
 	}
+	if out.NotAutomatic != "" && !slices.Contains(out.Notes, out.NotAutomatic) {
+		out.Notes = append(out.Notes, out.NotAutomatic)
+	}
 	if len(s.nodesAt(sv.Holder)) == 0 {
 		out.Notes = append(out.Notes, sv.Holder+" does not answer: the site or the line is down")
 	}
-	if s.unheld(sv) {
+	if out.Unheld {
 		out.Notes = append(out.Notes, "neither site holds it; during a move that lasts a moment")
 	}
 	if len(sv.Spec.Memories) > 0 {
@@ -397,6 +427,9 @@ func (b *Orders) TellSiteAside(ctx context.Context, d *api.Decision) {
 	for _, a := range b.survey(ctx).setAside() {
 		if a.Service == d.Service && a.Site == d.From {
 			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s at %s: %s", d.SetAside, a.Node, a.Site, api.Counted(a.Operations, "operation")), "; ")
+			if a.LostOperations > 0 {
+				d.SetAside += fmt.Sprintf(" kept, %d lost", a.LostOperations)
+			}
 		}
 	}
 }

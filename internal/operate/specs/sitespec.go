@@ -112,7 +112,12 @@ func stillShared(s *desk.Shared) error {
 }
 
 // blockCheck is what the other site finds in blocks that are about to be applied.
-type blockCheck struct{ Problems, Warnings []spec.Problem }
+type blockCheck struct {
+	Problems, Warnings []spec.Problem
+	Facts              map[string][]spec.Facts // of its nodes, by service; older versions send none
+}
+
+func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
 
 // checkThere asks the other sites whether they could run the changed services. A site that does
 // not answer gives a warning only: the loss of a line never stops the work of this one.
@@ -128,8 +133,15 @@ func (b *Orders) checkThere(ctx context.Context, next *cluster.Spec, text string
 		desk.TellStep(p, "asking %s whether it can run what is new", other)
 		var found blockCheck
 		if err := b.CallOne(ctx, other, callCheckBlocks, bySite[other], &found); err != nil {
-			found.Warnings = []spec.Problem{{Service: bySite[other][0].Service, Where: "remote " + strconv.Quote(other), What: fmt.Sprintf("%s has not checked this: %v", other, err),
-				Remedy: "it copies the change when it is heard again: hanode site status"}}
+			found.Warnings = []spec.Problem{{Service: bySite[other][0].Service, Where: remoteBlock(other), What: fmt.Sprintf("%s has not checked this: %v", other, err),
+				Remedy: "it receives the change when it is reachable again. If it takes the service over before that, its older block replaces this change: hanode site status"}}
+		} else if len(found.Problems) == 0 {
+			var names []string
+			for _, k := range bySite[other] {
+				names = append(names, k.Service)
+			}
+			differences, warnings := b.compareWith(ctx, next, other, names, found.Facts)
+			found.Problems, found.Warnings = differences, append(found.Warnings, warnings...)
 		}
 		all.Problems, all.Warnings = append(all.Problems, found.Problems...), append(all.Warnings, found.Warnings...)
 	}
@@ -159,7 +171,10 @@ func (b *Orders) tooSlow(ctx context.Context, next *cluster.Spec) (problems []sp
 }
 
 // AnswerOtherSites registers what the nodes of other sites may ask about specs.
-func (b *Orders) AnswerOtherSites(s *site.Sites) { site.Answer(s, callCheckBlocks, b.checkBlocks) }
+func (b *Orders) AnswerOtherSites(s *site.Sites) {
+	site.Answer(s, callCheckBlocks, b.checkBlocks)
+	site.Answer(s, callLastCopied, b.lastCopied)
+}
 
 // writeRate is how many bytes a service has written each second of late; 0 if nobody says.
 func (b *Orders) writeRate(ctx context.Context, service string) (bytes int64) {
@@ -205,7 +220,13 @@ func (b *Orders) checkBlocks(ctx context.Context, from site.Caller, blocks []sit
 		}
 		out.Problems = append(out.Problems, f)
 	}
-	out.Warnings = warnings
+	var asked []string
+	for _, k := range blocks {
+		if next.Service(k.Service) != nil {
+			asked = append(asked, k.Service)
+		}
+	}
+	out.Warnings, out.Facts = warnings, b.factsOf(ctx, next, asked)
 	return out, nil
 }
 
@@ -257,7 +278,7 @@ func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
 		return nil, err
 	}
 	why := fmt.Sprintf("it follows version %d of %s for %s", told.Spec, told.Site, strings.Join(slices.Concat(copied, gone), ", "))
-	return &state.Command{Who: "site " + told.Site, Reason: why,
+	return &state.Command{Who: copiedBy(told.Site), Reason: why,
 		SpecApply: &state.SpecApply{Base: in.version, Source: []byte(text), Compiled: compiled, Remove: gone, Away: copied},
 		Decision:  &state.Decision{Kind: "apply", OrderedBy: "policy", Outcome: "done", Sentence: fmt.Sprintf("spec version %d: %s", in.version+1, why)}}, taken
 }
@@ -281,9 +302,18 @@ func (b *Orders) copyBlocks(ctx context.Context, v *site.Visit) error {
 	if cmd == nil {
 		return leftOut
 	}
+	reverted := b.reverted(ctx, v.Site, cmd.SpecApply.Away)
 	o, err := b.Member.Commit(ctx, cmd)
 	if err != nil || o.Version <= in.version {
 		return cmp.Or(err, o.Err())
+	}
+	for _, e := range reverted {
+		if o.Err() != nil { // another node has copied the block, and reports it
+			break
+		}
+		if _, err := b.Member.Commit(ctx, &state.Command{Who: "policy", Event: e}); err != nil {
+			b.Log.Warn(e.Text, "service", e.Object, "err", err)
+		}
 	}
 	b.Cfg.News.Wait(ctx, func() bool { return b.Cfg.News.Reached(o.Index) })
 	return leftOut

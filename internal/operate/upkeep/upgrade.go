@@ -19,9 +19,14 @@ import (
 func (b *Orders) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) {
 	out := &api.UpgradeStatus{Known: state.FeatureLevel}
 	self := b.Cfg.Version
-	var idle []string
+	var idle, remote []string
 	err := b.Member.On(func(c *decide.Core) {
 		out.Level = max(1, c.State().FeatureLevel)
+		for _, g := range c.State().Guests {
+			if g.Version != "" && g.Version != self {
+				remote = append(remote, fmt.Sprintf("%s at %s runs %s", g.Name, g.Site, g.Version))
+			}
+		}
 		for i := range c.State().Members {
 			m := &c.State().Members[i]
 			if m.Removed {
@@ -71,6 +76,12 @@ func (b *Orders) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) 
 	default:
 		out.Text = "nothing is to be done: every member runs " + self
 		out.Next = []string{"hanode status"}
+		if len(remote) > 0 {
+			out.Text = "every member of this site runs " + self
+		}
+	}
+	if len(remote) > 0 {
+		out.Text += ". Another version runs at the other site: " + strings.Join(remote, ", ") + ". Run hanode upgrade status there"
 	}
 	return out, nil
 }

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Reasons why a service with two sites is not protected although its own site may be.
+const (
+	ReasonRemoteMissing     = "remote-missing"     // no node of the other site has a replica
+	ReasonRemoteUnreachable = "remote-unreachable" // the other site does not answer
+	ReasonRemoteResync      = "remote-resync"      // the first copy or a resync is in progress
+	ReasonRemoteBehind      = "remote-behind"      // the lag is unknown or too large, or replication has stopped
+	ReasonRemoteUnable      = "remote-unable"      // the replica is current, but its node could not start the service
+	ReasonRemoteDiffers     = "remote-differs"     // users, groups or same_files differ between the nodes
+	ReasonRemoteUnknown     = "remote-unknown"     // there is no current information
+	ReasonSiteDegraded      = "site-degraded"      // the service is away, and is degraded at the site that holds it
+	ReasonSiteDown          = "site-down"          // the service is away, and no site serves it
+)
+
+// RemoteInSync is the State of a replica that is within max_lag and whose node could take over.
+const RemoteInSync = "in-sync"
+
+// Goals of a WaitRequest that cover one of the two sites. WaitProtected covers both.
+const (
+	WaitLocallyProtected = "locally-protected"
+	WaitRemoteInSync     = "remote-in-sync"
+)
+
+// WaitGoals are all goals of a WaitRequest.
+var WaitGoals = []string{WaitActive, WaitInSync, WaitProtected, WaitLocallyProtected, WaitRemoteInSync}
+
+// RemoteReplica describes the best replica at the site that does not hold a service.
+type RemoteReplica struct {
+	Site  string `json:"site"`
+	Node  string `json:"node"`   // "" if no replica is known
+	State string `json:"state"`  // RemoteInSync, or one of the reasons that begin with "remote-"
+	LagMs Millis `json:"lag_ms"` // an upper bound of the replication lag; -1: unknown
+	Text  string `json:"text"`
+}
+
+// ProtectionWithinSite is the protection against the loss of one node. It ignores the second site.
+func (s *Service) ProtectionWithinSite() string { return cmp.Or(s.LocalProtection, s.Protection) }
+
+// ReasonsWithinSite are the ProtectionReasons without the one about the remote replica.
+func (s *Service) ReasonsWithinSite() []string {
+	return slices.DeleteFunc(slices.Clone(s.ProtectionReasons), func(r string) bool { return s.Remote != nil && r == s.Remote.State })
+}
+
+// Serving is what a node of the site that holds a service reports about it.
+type Serving struct {
+	Node       string       `json:"node"` // that reports
+	Quorum     bool         `json:"quorum"`
+	State      string       `json:"state"`
+	Protection string       `json:"protection"` // within that site
+	Reasons    List[string] `json:"reasons"`
+	Note       string       `json:"note"`
+	Outage     *Outage      `json:"outage,omitempty"` // it is down
+}
+
+// Outage is what keeps a site from starting a service that it holds.
+type Outage struct {
+	Temporary   bool         `json:"temporary"`   // the site is about to start it automatically
+	Awaits      List[string] `json:"awaits"`      // the command that confirms a pending failover
+	LastActive  string       `json:"last_active"` // "" if the log names none
+	Members     List[string] `json:"members"`     // of the site, with witnesses
+	Unreachable List[string] `json:"unreachable"` // of those
+}
+
+// NodeSetup is what has to be equal on all nodes of a service, as one node has it.
+type NodeSetup struct {
+	Users   map[string]string `json:"users,omitempty"`   // "uid:gid" by account
+	Files   map[string]string `json:"files,omitempty"`   // the beginning of the digest of each of same_files
+	Missing List[string]      `json:"missing,omitempty"` // programs, users and directories; only with SiteQuery.Fresh
+}
+
+// ResyncProgress is how far a first copy or a resync is. Its total grows while files are still being listed.
+type ResyncProgress struct {
+	DoneBytes  int64  `json:"done_bytes"`
+	TotalBytes int64  `json:"total_bytes"`
+	RateBytes  int64  `json:"rate_bytes"` // per second
+	EtaMs      Millis `json:"eta_ms"`     // -1: unknown
+}
+
+// Percent is the share that is done. It is below 100 while the resync lasts.
+func (p *ResyncProgress) Percent() int64 { return min(99, 100*p.DoneBytes/max(p.TotalBytes, 1)) }
+
+// ClockOffset is the wall clock of a node of the other site minus that of the node that answers.
+type ClockOffset struct {
+	OffsetMs Millis `json:"offset_ms"`
+	ErrorMs  Millis `json:"error_ms"` // the most by which OffsetMs can be wrong
+}
+
+// Significant says that the clocks certainly differ by more than a second.
+func (c *ClockOffset) Significant() bool { return c.OffsetMs.D().Abs()-c.ErrorMs.D() > time.Second }
+
+// Text is "10m0s ahead of" or "3s behind".
+func (c *ClockOffset) Text() string {
+	if d := c.OffsetMs.D().Round(time.Second); d < 0 {
+		return d.Abs().String() + " behind"
+	}
+	return c.OffsetMs.D().Round(time.Second).String() + " ahead of"
+}
