@@ -206,6 +206,15 @@ var (
 	SiteSpec = declare(Kind{Code: "site-spec", Severity: Warn,
 		Text:   "a service of {object} cannot be copied to this site: {why}",
 		Remedy: "change the spec there or here; it is tried again by itself"})
+	SiteDiffers = declare(Kind{Code: "site-differs", Severity: Warn, Ends: WithService,
+		Text:   "{object} may not start at its other site: {why}",
+		Remedy: "make users, groups and same_files equal on the nodes of both sites: hanode site status"})
+	SiteClock = declare(Kind{Code: "site-clock", Severity: Warn,
+		Text:   "the clocks of this site and of {object} differ: {how}",
+		Remedy: "check the time service (chrony, systemd-timesyncd) at both sites"})
+	SpecReverted = declare(Kind{Code: "spec-reverted", Severity: Warn, Ends: WithService,
+		Text:   "{what}",
+		Remedy: "if the change is still wanted, apply it again at the site that holds {object}: hanode spec edit"})
 	CheckpointLate = declare(Kind{Code: "checkpoint-late", Severity: Warn, Ends: WithCopy,
 		Text:   "{what}",
 		Remedy: "look whether that process hangs, and whether it says when it changes the region: hanode_begin and hanode_end in C, update in Python (docs/memory.md)"})

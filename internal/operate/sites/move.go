@@ -215,6 +215,9 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 		return nil, siteRefusal(m.what(), err)
 	}
 	trip := time.Since(asked)
+	if err := m.checkSetup(ctx, m.what(), m.s, heir.Node, m.p); err != nil {
+		return nil, err
+	}
 	if m.r.Plan {
 		return &api.Outcome{Service: m.s.Name, Plan: m.plan(heir, trip)}, nil
 	}
