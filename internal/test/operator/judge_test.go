@@ -1,0 +1,73 @@
+package operator
+
+import (
+	"testing"
+	"time"
+)
+
+func second(n int) time.Time { return time.Unix(int64(1000+n), 0) }
+
+// serve adds a run that acknowledges one write each second, from the first second to the last.
+func serve(j *judge, node, run string, first, last int, found ...string) {
+	for at := first; at <= last; at++ {
+		j.add(ack{Run: run, Node: node, N: at - first + 1, Began: second(at), At: second(at).Add(time.Millisecond), Found: found})
+	}
+}
+
+func TestJudge(t *testing.T) {
+	all := []string{"x.1", "x.2", "x.3", "x.4"}
+	for _, c := range []struct {
+		name  string
+		node  string
+		start int
+		found []string
+		loss  *statedLoss
+		gone  []string
+		want  string
+	}{
+		{name: "failover without loss", node: "b", start: 10, found: all},
+		{name: "loss without a statement", node: "b", start: 10, found: all[:3], want: writeLost},
+		{name: "a fault destroyed the write", node: "b", start: 10, found: all[:3], gone: all[3:]},
+		{name: "a fault destroyed only some", node: "b", start: 10, found: all[:2], gone: all[3:], want: writeLost},
+		{name: "unknown loss", node: "b", start: 10, loss: &statedLoss{from: second(8)}},
+		{name: "the statement has expired", node: "b", start: 10, loss: &statedLoss{from: second(6), until: second(8)}, want: writeLost},
+		{name: "the statement came later", node: "b", start: 10, loss: &statedLoss{from: second(12)}, want: writeLost},
+		{name: "the stated age covers it", node: "c", start: 10, found: all[:2], loss: &statedLoss{from: second(8), after: second(3)}},
+		{name: "the stated age is too small", node: "c", start: 10, found: all[:1], gone: all, loss: &statedLoss{from: second(8), after: second(3)}, want: writeLost},
+		{name: "the stated count is too small", node: "b", start: 10, found: all[:2], loss: &statedLoss{from: second(8), operations: 1}, want: writeLost},
+		{name: "within max_loss", node: "c", start: 10, found: all[:3], loss: &statedLoss{maxLoss: time.Second}},
+		{name: "beyond max_loss", node: "c", start: 10, found: all[:1], loss: &statedLoss{maxLoss: time.Second}, want: writeLost},
+		{name: "max_loss does not cover a local failover", node: "b", start: 10, found: all[:3], loss: &statedLoss{maxLoss: time.Minute}, want: writeLost},
+		{name: "a gap in the writes", node: "b", start: 10, found: all[1:], loss: &statedLoss{}, want: inconsistent},
+		{name: "two nodes at once", node: "b", start: 3, found: all, want: splitBrain},
+	} {
+		j := newJudge(func(node string) string { return map[string]string{"c": "lyon"}[node] })
+		serve(j, "a", "x", 1, 4)
+		serve(j, c.node, "y", c.start, c.start+1, c.found...)
+		if c.loss != nil {
+			j.losses = append(j.losses, c.loss)
+		}
+		for _, name := range c.gone {
+			j.gone[name] = true
+		}
+		var got violation
+		if v := j.verdict(); v != nil {
+			got = *v
+		}
+		if got.kind != c.want {
+			t.Errorf("%s: got %+v, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestATornBulkFileIsNoticed(t *testing.T) {
+	dir := t.TempDir()
+	if err := writeSynced(dir+"/"+bulkFile, append(bulkOf(5)[:bulkBytes/2], bulkOf(4)[:bulkBytes/2]...)); err != nil {
+		t.Fatal(err)
+	}
+	for generation, damaged := range map[uint64]bool{3: true, 4: false, 5: true} {
+		if damage := must(checkBulk(dir, generation)); (damage != "") != damaged {
+			t.Errorf("after a write of generation %d: damage %q", generation, damage)
+		}
+	}
+}

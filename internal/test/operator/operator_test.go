@@ -1,0 +1,109 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/test/nstest"
+)
+
+func TestMain(m *testing.M) {
+	if status, ok := Child(os.Args[1:]); ok {
+		os.Exit(status)
+	}
+	os.Exit(m.Run())
+}
+
+// setting reads HANODE_OPERATOR_<name>.
+func setting(name, otherwise string) string {
+	return cmp.Or(os.Getenv("HANODE_OPERATOR_"+name), otherwise)
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// TestRandomOperator is "make test-operator". Its settings are in the environment, each after HANODE_OPERATOR_:
+//
+//	SEED      the first seed, or a list with commas
+//	DURATION  how long further seeds are started; by default only SEED is run
+//	EPISODES  situations in each scenario (2)
+//	PARALLEL  scenarios at a time (3)
+//	PROGRAMS  a directory with hanode and witness; by default they are built from this tree
+//	OUT       a directory in which transcripts and logs are kept
+func TestRandomOperator(t *testing.T) {
+	if setting("SEED", "") == "" {
+		t.Skip("set HANODE_OPERATOR_SEED, or run make test-operator")
+	}
+	cfg := Config{
+		Duration: must(time.ParseDuration(setting("DURATION", "0s"))),
+		Episodes: must(strconv.Atoi(setting("EPISODES", "2"))),
+		Parallel: must(strconv.Atoi(setting("PARALLEL", "3"))),
+	}
+	for seed := range strings.SplitSeq(setting("SEED", ""), ",") {
+		cfg.Seeds = append(cfg.Seeds, must(strconv.ParseUint(seed, 10, 64)))
+	}
+	runAndJudge(t, cfg)
+}
+
+func programs(t *testing.T) string {
+	if dir := setting("PROGRAMS", ""); dir != "" {
+		return must(filepath.Abs(dir))
+	}
+	dir := t.TempDir()
+	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", dir, "../../../cmd/hanode", "../../../cmd/witness")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the programs: %v\n%s", err, out)
+	}
+	return dir
+}
+
+func runAndJudge(t *testing.T, cfg Config) {
+	nstest.NeedRoot(t)
+	for _, device := range []string{"/dev/fuse", "/dev/net/tun"} {
+		if _, err := os.Stat(device); err != nil {
+			t.Skipf("needs %s: %v", device, err)
+		}
+	}
+	cfg.Self, cfg.Programs, cfg.Out = must(os.Executable()), programs(t), must(filepath.Abs(setting("OUT", t.TempDir())))
+	if err := os.MkdirAll(cfg.Out, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	results := Run(t.Context(), cfg, os.Stdout)
+	for _, r := range results {
+		if r.Violation == "" && r.LabError == "" {
+			continue
+		}
+		steps := "The steps are in " + TranscriptPath(cfg.Out, r.Seed)
+		if setting("OUT", "") == "" {
+			text, _ := os.ReadFile(TranscriptPath(cfg.Out, r.Seed)) // absent if the scenario did not start
+			steps = string(text)
+		}
+		t.Errorf("%v\nTo replay it: make test-operator SEED=%d EPISODES=%d\n%s", r, r.Seed, cfg.Episodes, steps)
+	}
+	totals := Totals(results)
+	fmt.Printf("%7d  scenarios\n", len(results))
+	PrintTotals(os.Stdout, totals)
+	for _, kind := range []string{"claim: ", "command: ", "writes acknowledged"} {
+		n := 0
+		for what, count := range totals {
+			if strings.HasPrefix(what, kind) {
+				n += count
+			}
+		}
+		if n == 0 {
+			t.Errorf("the run checked nothing: no count begins with %q", kind)
+		}
+	}
+}

@@ -1,0 +1,109 @@
+package operator
+
+import (
+	"slices"
+	"time"
+)
+
+// repair ends all faults, brings the service up, and restores its protection as the manual says.
+// Only the service is a promise. The other steps may fail, and the next episode then starts from there.
+func (s *scenario) repair() {
+	s.note("REPAIR")
+	s.healNetwork()
+	s.bootAll()
+	for _, m := range s.all(func(m *machine) bool { return m.drained && m.member }) {
+		m.drained = !s.within(15*time.Second, 2*time.Second, func() bool {
+			on := s.console(m.site)
+			return on == nil || s.counted("member undrain", s.show(on, "member", "undrain", m.name, "--timeout", "10s").Exit)
+		})
+	}
+	s.rejoinMembers()
+	if !s.linked && !s.siteLost(s.paris) && !s.siteLost(s.lyon) {
+		s.relink()
+	}
+	if !s.bringUp() {
+		s.audit()
+		s.count("scenarios that ended without usable data")
+		panic(end{})
+	}
+	s.bootAll() // a remedy may have needed machines to be off
+	s.rejoinMembers()
+	for _, m := range s.all(func(m *machine) bool { return m.member && m.blank }) {
+		s.replace(m)
+	}
+	if s.siteLost(s.remote()) {
+		s.rebuildSite(s.remote())
+	}
+	if !s.linked {
+		s.relink()
+	}
+	for _, m := range s.all(func(m *machine) bool { return m.diskLost && m.replica() }) {
+		s.repairVolume("replace", m, true)
+	}
+	full := s.spec
+	full.nodes, full.remote, full.remoteNodes = names(s.nodesAt(full.home)), s.linked, nil
+	if len(full.nodes) > 0 && s.linked && s.specText(full) != s.specText(s.spec) {
+		s.apply(full, true)
+	}
+	if s.within(20*time.Second, time.Second, s.healthy) {
+		s.count("repairs after which all replicas follow")
+	} else {
+		s.count("repairs after which a replica does not follow")
+		if on := s.console(s.holder()); on != nil {
+			s.show(on, "status")
+			s.show(on, "site", "status")
+		}
+	}
+	up := s.bringUp()
+	if s.audit(); !up {
+		panic(end{})
+	}
+}
+
+func (s *scenario) bootAll() {
+	down := s.all(func(m *machine) bool { return m.member && !m.blank && !m.running() })
+	s.powerOn(down...)
+	for _, m := range down {
+		s.awaitDaemon(m)
+	}
+}
+
+// siteLost reports whether no node of a site has a state directory.
+func (s *scenario) siteLost(at *site) bool {
+	return !slices.ContainsFunc(s.nodesAt(at), func(m *machine) bool { return !m.blank })
+}
+
+// rejoinMembers joins the former members of a recovered or restored cluster, with the data that they still have.
+func (s *scenario) rejoinMembers() {
+	s.rejoin = slices.DeleteFunc(s.rejoin, func(m *machine) bool {
+		on := s.console(m.site)
+		return on != nil && s.join(m, s.joinToken(on, m))
+	})
+}
+
+func (s *scenario) relink() {
+	for _, at := range []*site{s.paris, s.lyon} {
+		s.run(command{on: s.console(at), args: []string{"site", "remove", s.other(at).name}, gentle: true})
+	}
+	s.within(15*time.Second, 3*time.Second, s.link)
+	if on := s.console(s.holder()); s.linked && s.arbiter != nil && on != nil {
+		s.show(on, "site", "arbiter", "join", "--timeout", "20s")
+	}
+}
+
+// rebuildSite makes a new cluster on the empty machines of a lost site.
+func (s *scenario) rebuildSite(at *site) {
+	machines := s.nodesAt(at)
+	if len(machines) == 0 {
+		return
+	}
+	machines = append(machines, s.all(func(m *machine) bool { return m.site == at && m.member && m.witness })...)
+	s.step("%s is built again", at.name)
+	s.powerOff(machines...)
+	for _, m := range machines {
+		s.eraseState(m)
+		m.diskLost = false
+	}
+	s.linked = false
+	s.setUp("make the cluster "+at.name, func() bool { return s.found(machines) })
+}
