@@ -142,6 +142,14 @@ test-sites:
 sim-sites:
 	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/test/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
 
+# Random faults and commands at two sites, judged by what the product claims (as root). SEED=7 alone replays one scenario.
+# PROGRAMS=DIR tests the hanode and witness in DIR. Transcripts, and the logs of failed scenarios, are kept in OUT.
+.PHONY: test-operator
+test-operator:
+	HANODE_OPERATOR_SEED=$(or $(SEED),1) HANODE_OPERATOR_DURATION=$(DURATION) HANODE_OPERATOR_EPISODES=$(EPISODES) HANODE_OPERATOR_PARALLEL=$(PARALLEL) \
+	  HANODE_OPERATOR_PROGRAMS=$(abspath $(PROGRAMS)) HANODE_OPERATOR_OUT=$(abspath $(or $(OUT),bin/operator)) \
+	  $(GO) test ./internal/test/operator -run '^TestRandomOperator$$' -count=1 -timeout 0 -v
+
 # Six programs through their units under four faults, beside Pacemaker (needs what test-machines needs)
 CLUSTERS ?= hanode,pacemaker
 bench-units:

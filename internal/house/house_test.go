@@ -135,6 +135,7 @@ var mayImport = map[string][]string{
 	"internal/test/sim":      {"cluster", "failover/decide", "internal/tickets"},
 	"internal/test/demoapp":  {"internal/boottime", "internal/page", "replication"}, // as any application: the library for regions
 	"internal/test/lab":      {"cluster", "internal/api", "internal/boottime", "internal/drain", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
+	"internal/test/operator": {"internal/test/lab/world"}, // its judge shares no code with the product
 	"internal/test/volbench": {"cluster", "internal/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/guard", "internal/import", "internal/member", "internal/node", "internal/operate/specs", "internal/pki", "internal/smallfile",
