@@ -23,12 +23,14 @@ func leaveCmd(e *env) *cobra.Command {
 		Use:   "leave",
 		Short: "take this node out of the cluster",
 		Long: `Takes this node out of the cluster: its services move away without loss, its vote ends, its daemon stops. Refused
-(exit status 3) if a service would stop, unless --force. Volumes and their data are never removed; --wipe empties the
-state directory, so that the machine can join again as a new member.`,
+(exit status 3) if a service would stop, unless --force, and if this node has data that no other replica has, unless
+--discard names the service. The files of volumes are never deleted; --wipe empties the state directory, so that the
+machine can join again as a new member.`,
 		Args: cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runLeave(ctx, e, o) }),
 	}
 	o.register(cmd, 10*time.Minute)
+	o.registerDiscard(cmd)
 	cmd.Flags().BoolVar(&o.wipe, "wipe", false, "empty the state directory afterwards")
 	cmd.Flags().BoolVar(&o.force, "force", false, "although services stop or protection ends")
 	cmd.Flags().StringVar(&o.data, "data", dataDir, "state directory, for --wipe")

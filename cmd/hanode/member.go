@@ -67,6 +67,12 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 	return cmd
 }
 
+// registerRemoval is for the commands that take a member's replicas out of the cluster.
+func (o *memberOrder) registerRemoval(cmd *cobra.Command) {
+	o.registerDiscard(cmd)
+	cmd.Flags().BoolVar(&o.req.Force, "force", false, "has no effect: an unreachable member needs no flag, and only --discard gives up data")
+}
+
 func memberSetCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "set", what: "change", timeout: time.Minute, which: api.Backend.MemberSet}
 	cmd := o.cmd(e, "change a member's address and links", "Changes where the others reach a member. Each new address is proved in both directions before it is taken.")
@@ -83,17 +89,18 @@ func memberSetCmd(e *env) *cobra.Command {
 func memberReplaceCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "replace", what: "replace", timeout: 10 * time.Minute, asking: askAlways, which: api.Backend.MemberReplace}
 	cmd := o.cmd(e, "let a new member take the place of a lost one", `Lets a new member take the place of one whose disk is gone. With --by it is a member that has joined already;
-without, a token for the newcomer is printed, and the exchange happens when it has joined and caught up.`)
+without, a token for the newcomer is printed, and the exchange happens when it has joined and caught up.
+Refused (exit status 3) while the old member has, or may have, data that no other replica has; see --discard.`)
 	cmd.Flags().StringVar(&o.req.By, "by", "", "the member that takes its place")
-	cmd.Flags().BoolVar(&o.req.Force, "force", false, "although it cannot be asked; what it alone holds is lost")
+	o.registerRemoval(cmd)
 	return cmd
 }
 
 func memberRemoveCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "remove", what: "remove", timeout: 10 * time.Minute, asking: askAlways, which: api.Backend.MemberRemove}
 	cmd := o.cmd(e, "remove a member for good", `Removes a member for good: its certificate is revoked. Refused (exit status 3) while it is active for a service, or
-while it alone holds what was acknowledged.`)
-	cmd.Flags().BoolVar(&o.req.Force, "force", false, "although it cannot be asked; what it alone holds is lost")
+while it has, or may have, data that no other replica has. --discard names a service whose data may be given up.`)
+	o.registerRemoval(cmd)
 	return cmd
 }
 

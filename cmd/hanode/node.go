@@ -98,6 +98,9 @@ func runNodeAdd(ctx context.Context, e *env, o nodeAddOptions) error {
 	}
 	if o.plan {
 		p := n.planned()
+		if o.replace && st.Member(o.name) != nil {
+			p.Risk = replacementRisk(ctx, b, o.name)
+		}
 		return e.Print(p, func(w io.Writer) { ui.Plan(w, p, n.command(), e.Screen()) })
 	}
 	for _, w := range n.warnings {
@@ -238,7 +241,7 @@ func walled(ctx context.Context, to []netip.AddrPort) []ssh.Trouble {
 }
 
 func (n *newcomer) planned() *api.Plan {
-	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + listed(n.place.Addrs), Risk: api.Risk{Text: "nothing"}, Warnings: n.warnings}
+	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + listed(n.place.Addrs), Risk: api.NoReplicaAffected, Warnings: n.warnings}
 	add := func(text string) { p.Steps = append(p.Steps, api.Step{Text: text, Who: api.List[string]{n.ssh}}) }
 	if n.facts.Brings(n.place) {
 		add(fmt.Sprintf("bring %s %s (%d MiB)", ssh.Unit(n.place.Role), n.cargo.Version, n.cargo.Size>>20))
@@ -252,6 +255,15 @@ func (n *newcomer) planned() *api.Plan {
 		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
 	}
 	return p
+}
+
+// replacementRisk is what the removal of the old member of that name would lose.
+func replacementRisk(ctx context.Context, b api.Backend, name string) api.Risk {
+	out, err := b.MemberReplace(ctx, api.MemberRequest{Order: api.Order{Plan: true}, Name: name}, func(api.Step) {})
+	if err != nil || out.Plan == nil {
+		return api.Risk{Verdict: api.RiskUnknown, Unknown: true, Text: "unknown: see hanode member replace " + name + " --plan"}
+	}
+	return out.Plan.Risk
 }
 
 func listed(addrs []netip.AddrPort) string {

@@ -139,6 +139,7 @@ with what it has: a failover there would serve beside this site. A person types 
 	}
 	o.register(cmd, siteMoveTimeout) // a person may have to look at the other site first
 	o.registerBase(cmd)
+	o.registerDiscard(cmd)
 	cmd.Flags().StringVar(&req.Name, "guest", "", "only forget this node, which has left that site or was replaced")
 	cmd.Flags().BoolVar(&req.GoneForGood, "gone-for-good", false, "the site never runs again with what it has; services without a remote block become this site's alone")
 	return cmd

@@ -142,6 +142,10 @@ type Risk struct {
 	Verdict string `json:"verdict,omitempty"` // set if the replicas were examined; Text is then the complete answer
 }
 
+// NoReplicaAffected is the risk of a command that does not change, remove or promote any replica.
+// Every other command gets its risk from the state of the replicas.
+var NoReplicaAffected = Risk{Text: "nothing"}
+
 // None says that nothing is at risk.
 func (r Risk) None() bool { return r.Bytes == 0 && r.Operations == 0 && !r.Unknown }
 

@@ -366,6 +366,9 @@ func (m *Member) authorize(ctx context.Context, r link.JoinRequest) error {
 					err = fmt.Errorf("both sites have a member named %s: replace one of the two under another name", r.Name)
 				}
 			}
+			if err == nil && !t.Used && t.Replace != "" {
+				err = mayReplace(c, t.Replace)
+			}
 			if have := st.GuestByName(r.Name); err == nil && have != nil && have.ID != r.ID {
 				err = fmt.Errorf("%s of %s is linked there under that name: choose another name, or, if that node is gone, run there: hanode site remove %[2]s --guest %[1]s", r.Name, have.Site)
 			}

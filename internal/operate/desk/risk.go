@@ -44,6 +44,49 @@ type Guard struct {
 	What    string        // the command, as in "removal of a"
 	Remedy  string        // how to get there without loss; the refusal adds the --discard flags
 	Answers []loss.Answer // one for each affected service
+
+	Remedies []string // further remedies, for single services
+	Command  string   // the command that takes --discard, if this one does not
+}
+
+// Assess asks the rule about one service, and adds its answer and the usual remedy to the guard.
+func (g *Guard) Assess(inv loss.Inventory, action loss.Action) loss.Answer {
+	a := loss.Assess(inv, action)
+	g.Answers = append(g.Answers, a)
+	if !a.Safe() && slices.ContainsFunc(inv.Replicas, func(r loss.Replica) bool { return !slices.Contains(action.Nodes, r.Node) }) {
+		g.Remedies = append(g.Remedies, remediesFor(&inv, &a)...)
+	} else if !a.Safe() {
+		g.Remedies = append(g.Remedies, fmt.Sprintf("add another node to %s (hanode spec edit) and wait until it is in sync", a.Service))
+	}
+	return a
+}
+
+// remediesFor says how the data at risk gets to a remaining replica.
+func remediesFor(inv *loss.Inventory, a *loss.Answer) (steps []string) {
+	var missing []string
+	for _, node := range a.Unexamined {
+		if !inv.Find(node).Reachable {
+			missing = append(missing, node)
+		}
+	}
+	if len(missing) > 0 {
+		steps = append(steps, "bring "+strings.Join(missing, " and ")+" back")
+	}
+	onlySets := len(a.Losses) > 0 && !slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Operations > 0 || l.OnlyConsistent || l.Unrelated })
+	active := slices.IndexFunc(inv.Replicas, func(r loss.Replica) bool { return r.Active })
+	switch {
+	case onlySets:
+	case active < 0:
+		steps = append(steps, fmt.Sprintf("start the service and let another replica catch up (hanode service start %s, then hanode wait %[1]s --for in-sync)", a.Service))
+	case slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Node != inv.Replicas[active].Node }):
+		steps = append(steps, "see why a replica does not follow the active (hanode volume status "+a.Service+", hanode site status)")
+	default:
+		steps = append(steps, fmt.Sprintf("let another replica catch up (hanode wait %s --for in-sync; in mode async, hanode service stop %[1]s)", a.Service))
+	}
+	if slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return len(l.Divergent) > 0 }) {
+		steps = append(steps, "merge or discard the divergent sets (hanode volume divergent list "+a.Service+")")
+	}
+	return steps
 }
 
 // undeclared are the answers that lose data, or may, of services that the command does not discard.
@@ -66,10 +109,20 @@ func (g Guard) advice(open []loss.Answer) string {
 	for _, a := range open {
 		flags += " --discard " + a.Service
 	}
-	if g.Remedy == "" {
-		return "to give this data up, repeat the command with" + flags
+	discard := "repeat the command with" + flags
+	if g.Command != "" {
+		discard = "run " + g.Command + flags
 	}
-	return g.Remedy + ". To give this data up instead, repeat the command with" + flags
+	var steps []string
+	for _, step := range append([]string{g.Remedy}, g.Remedies...) {
+		if step != "" && !slices.Contains(steps, step) {
+			steps = append(steps, step)
+		}
+	}
+	if len(steps) == 0 {
+		return "to give this data up, " + discard
+	}
+	return strings.Join(steps, "; ") + ". To give this data up instead, " + discard
 }
 
 // Fill sets the risk of a plan, and the services that the command must name with --discard.

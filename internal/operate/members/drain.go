@@ -37,7 +37,15 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 		if err := b.CheckBase(ctx, r.Order); err != nil {
 			return nil, err
 		}
-		return &api.Outcome{Plan: b.Based(drainPlan(r, leaving))}, nil
+		plan := drainPlan(r, leaving)
+		var moves []desk.Move
+		for _, l := range leaving {
+			if l.to != "" {
+				moves = append(moves, desk.Move{Service: l.service, From: r.Name, To: l.to})
+			}
+		}
+		plan.Risk, plan.Warnings = b.MoveRisk(ctx, moves...), append(plan.Warnings, b.StopWarnings(ctx, stuck...)...)
+		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}
 	out, err := b.CommitOne(ctx, r.Order, "drain", r.Name+" is drained, ordered by "+r.Who, r.Name+" carries no service, and takes none until hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
@@ -82,8 +90,9 @@ func stuck(l []leaver) []string {
 	return out
 }
 
+// drainPlan lists the steps of a drain. The caller sets the risk.
 func drainPlan(r api.MemberRequest, l []leaver) *api.Plan {
-	p := &api.Plan{Order: "drain of " + r.Name, Risk: api.Risk{Text: "nothing"}}
+	p := &api.Plan{Order: "drain of " + r.Name}
 	for _, s := range l {
 		switch {
 		case s.to != "":

@@ -35,7 +35,7 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 	case leads == r.To:
 		return &api.Outcome{Text: r.To + " leads already", Next: []string{"hanode leader"}}, nil
 	case r.Plan:
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "hand the lead to " + r.To}}, Risk: api.Risk{Text: "nothing"}})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "hand the lead to " + r.To}}, Risk: api.NoReplicaAffected})}, nil
 	case mine:
 		if err := b.Member.Group().TransferTo(ctx, target); err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)

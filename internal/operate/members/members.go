@@ -103,8 +103,11 @@ func (b *Orders) canLose(what, name string, first bool) error {
 		if known = m != nil; !known {
 			return
 		}
-		if !first && b.HoldsAny(c, m.No) {
+		if !first && servesHere(c, name) {
 			why, do = name+" has active services", "hanode status; move its services away first: hanode member drain "+name
+			if m.No != c.Self() && !c.Alive(m.No) {
+				do = "wait for the failover. If none follows, hanode status names the command that starts them on another node"
+			}
 			return
 		}
 		var alive cluster.MemberSet
@@ -131,7 +134,20 @@ func (b *Orders) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Pr
 	if err := b.canLose("removal", r.Name, false); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, r.Order, "member-remove", r.Name+" was removed from the cluster by "+r.Who, r.Name+" is removed", &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	removal := b.assessRemoval(ctx, "removal", r.Name)
+	if err := removal.Check(r.Order); err != nil {
+		return nil, err
+	}
+	warnings := append(removal.warnings, b.stillNamed(r.Name)...)
+	if r.Plan {
+		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
+		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
+	}
+	return b.CommitOne(ctx, r.Order, "member-remove", r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
+		strings.Join(append([]string{r.Name + " is removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
 }
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
@@ -148,13 +164,19 @@ func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.P
 	if err := b.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
+	removal := b.assessRemoval(ctx, "replacement", r.Name)
+	if err := removal.Check(r.Order); err != nil {
+		return nil, err
+	}
 	if r.Plan {
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "replacement of " + r.Name, Risk: api.Risk{Text: "nothing"}, Steps: []api.Step{
+		plan := &api.Plan{Order: "replacement of " + r.Name, Warnings: removal.warnings, Steps: []api.Step{
 			{N: 1, Of: 3, Text: "make a token for the new " + role, Who: []string{b.Self}},
 			{N: 2, Of: 3, Text: "let it join with the token, by your hand"},
-			{N: 3, Of: 3, Text: "take the vote of the old " + r.Name + " away"}}})}, nil
+			{N: 3, Of: 3, Text: "take the vote of the old " + r.Name + " away"}}}
+		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
 	}
-	t, err := b.TokenCreate(ctx, api.TokenRequest{Order: r.Order, Role: role, Replace: r.Name})
+	r.Reason = strings.TrimPrefix(r.Reason+removal.Discarded(), "; ")
+	t, err := b.makeToken(ctx, api.TokenRequest{Order: r.Order, Role: role, Replace: r.Name})
 	if err != nil {
 		return nil, err
 	}
@@ -177,9 +199,17 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 	if left := stuck(leaving); len(left) > 0 && !r.Force {
 		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+strings.Join(left, ", "), "hanode status; or let it stop: hanode leave --force")
 	}
-	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" leaves the cluster"), Plan: r.Plan}, Name: name, AllowDown: r.Force}
+	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
+	removal := b.assessRemoval(ctx, "removal", name)
+	if err := removal.Check(r.Order); err != nil {
+		return nil, err
+	}
+	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" leaves the cluster"), Plan: r.Plan, Discard: r.Discard},
+		Name: name, AllowDown: r.Force}
 	if r.Plan {
 		plan := drainPlan(of, leaving)
+		plan.Warnings = slices.Concat(plan.Warnings, removal.warnings, b.stillNamed(name))
+		removal.Fill(plan, r.Order)
 		plan.Order = "removal of " + name
 		plan.Steps[len(plan.Steps)-1].Text = "take " + name + " out of the cluster, and end its daemon"
 		return &api.Outcome{Plan: b.Based(plan)}, nil
@@ -201,7 +231,19 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 	return out, nil
 }
 
+// TokenCreate makes a token with which one machine can join. The use of a token that replaces a member removes that member.
 func (b *Orders) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
+	if r.Replace != "" {
+		removal := b.assessRemoval(ctx, "replacement", r.Replace)
+		removal.Command = "hanode member replace " + r.Replace
+		if err := removal.Check(api.Order{Discard: r.Discard}); err != nil {
+			return nil, err
+		}
+	}
+	return b.makeToken(ctx, r)
+}
+
+func (b *Orders) makeToken(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
 	role, err := pki.ParseRole(r.Role)
 	if err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)

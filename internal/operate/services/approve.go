@@ -79,6 +79,9 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 	}
 	out, err := b.CommitOne(ctx, o, map[bool]string{true: "approve", false: "decline"}[yes], sentence, text,
 		&state.Command{Approval: &state.Approval{Service: service, Epoch: l.epoch, Yes: yes, Who: o.Who, At: time.Now().UnixMilli()}})
+	if err == nil && o.Plan && yes {
+		out.Plan.Risk = b.MoveRisk(ctx, desk.Move{Service: service, From: l.holder})
+	}
 	if err != nil || o.Plan || !yes {
 		return out, err
 	}

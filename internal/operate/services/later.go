@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func (b *Orders) done(ctx context.Context, r api.ServiceRequest, steps *api.Plan
 		if steps == nil {
 			steps = &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
 		}
-		steps.Order, steps.Risk = r.Action+" "+r.Service, api.Risk{Text: "nothing"}
+		steps.Order, steps.Risk = r.Action+" "+r.Service, cmp.Or(steps.Risk, api.NoReplicaAffected)
 		return &api.Outcome{Service: r.Service, Plan: b.Based(steps)}, nil
 	}
 	if _, err := b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
@@ -106,6 +107,9 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	if there {
 		steps.Steps = []api.Step{{N: 1, Of: 2, Text: "move " + r.Service + " to " + m.to.Name, Who: []string{r.Node, m.to.Name}, TookMs: api.Ms(MoveOutage)}}
 		steps.OutageMs = api.Ms(MoveOutage)
+		if r.Plan {
+			steps.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: r.Node, To: m.to.Name})
+		}
 	}
 	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: text})
 	if len(left) == 1 {

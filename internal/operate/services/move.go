@@ -68,7 +68,9 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 	case m.Holder == nil || m.to == nil:
 		return nil, api.Refusal(kind+" of "+r.Service+" refused", "nobody is active", "hanode explain "+r.Service)
 	case r.Plan:
-		return &api.Outcome{Service: r.Service, Plan: b.Based(movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads))}, nil
+		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads)
+		plan.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
+		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
 	case !m.Here && r.Via != "":
 		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s: hanode status", r.Service, b.Self)
 	case !m.Here:
@@ -101,7 +103,7 @@ func movePlan(kind, service, from, to, leader string) *api.Plan {
 	return &api.Plan{Order: fmt.Sprintf("%s of %s, %s to %s", kind, service, from, to), Steps: []api.Step{
 		{N: 1, Of: 4, Text: "check that " + to + " can take it", Who: []string{from}}, {N: 2, Of: 4, Text: "shut " + service + " on " + from, Who: []string{from}},
 		{N: 3, Of: 4, Text: "grant it to " + to, Who: []string{leader}}, {N: 4, Of: 4, Text: "open it on " + to, Who: []string{to}}},
-		ExpectedMs: api.Ms(MoveOutage), OutageMs: api.Ms(MoveOutage), Risk: api.Risk{Text: "nothing"}}
+		ExpectedMs: api.Ms(MoveOutage), OutageMs: api.Ms(MoveOutage)}
 }
 
 // timeLine is how long a move that is done waits for its times to be in the log.

@@ -168,7 +168,7 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 
 // desirePlan is what stop, restart and the like do with a service that is served by on, if by anybody.
 func desirePlan(want, service string, on []string) *api.Plan {
-	p := &api.Plan{Order: want + " " + service, Steps: []api.Step{{N: 1, Of: 1, Text: want + " " + service, Who: on}}, Risk: api.Risk{Text: "nothing"}}
+	p := &api.Plan{Order: want + " " + service, Steps: []api.Step{{N: 1, Of: 1, Text: want + " " + service, Who: on}}, Risk: api.NoReplicaAffected}
 	if len(on) > 0 && (want == "stop" || want == "restart") {
 		p.OutageMs = api.Ms(-time.Millisecond)
 	}
@@ -195,7 +195,11 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 		on = []string{t.Name()}
 	}
 	if o.Plan {
-		return &api.Outcome{Service: service, Plan: b.Based(desirePlan(want, service, on))}, nil
+		plan := desirePlan(want, service, on)
+		if want == "stop" {
+			plan.Warnings = b.StopWarnings(ctx, service)
+		}
+		return &api.Outcome{Service: service, Plan: b.Based(plan)}, nil
 	}
 	cmd := b.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
 		Decision: &state.Decision{Kind: want, Service: service, From: t.Name(), OrderedBy: o.Who, Reason: o.Reason, Outcome: "done",

@@ -92,25 +92,32 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 	if err := b.knownSite(r.Site); err != nil {
 		return nil, err
 	}
-	step, text := "end the link with "+r.Site, r.Site+" is not linked any more; the files that its nodes have stay there"
-	if r.Name != "" {
-		if !slices.ContainsFunc(b.Cfg.Sites.GuestsFrom(r.Site), func(g state.Guest) bool { return g.Name == r.Name }) {
-			return nil, api.Errorf(api.CodeNotFound, "%s has no node %s: hanode site status", r.Site, r.Name)
-		}
-		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
-	}
 	what := "site remove " + r.Site
+	step, text := "end the link with "+r.Site, r.Site+" is not linked any more; the files that its nodes have stay there"
 	left, ending, err := b.leftShared(ctx, what, &r)
 	if err != nil {
 		return nil, err
 	}
-	if r.Plan {
-		risk := api.Risk{Text: "nothing"}
-		if len(ending) > 0 {
-			risk = api.Risk{Unknown: true, Text: fmt.Sprintf("if %s runs again before it is emptied, a failover there serves %s beside this site", r.Site, strings.Join(ending, ", "))}
+	if r.Name != "" {
+		if err := b.mayForget(what, r.Site, r.Name); err != nil {
+			return nil, err
 		}
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: what, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: risk})}, nil
+		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
 	}
+	guard, reversible := b.assessRemoval(ctx, what, &r)
+	if err := guard.Check(r.Order); err != nil {
+		return nil, err
+	}
+	if r.Plan {
+		plan := guard.Fill(&api.Plan{Order: what, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}}, r.Order)
+		plan.Risk = desk.RiskOf(append(reversible, guard.Answers...)...)
+		if len(ending) > 0 {
+			plan.Risk.Unknown = true
+			plan.Risk.Text += fmt.Sprintf(". However, if %s runs again before it is emptied, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
+		}
+		return &api.Outcome{Plan: b.Based(plan)}, nil
+	}
+	r.Reason = strings.TrimPrefix(r.Reason+guard.Discarded(), "; ")
 	for _, service := range ending {
 		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
 			Sentence: fmt.Sprintf("%s has one site again because %s declared %s gone for good", service, r.Who, r.Site)}

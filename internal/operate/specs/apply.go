@@ -1,6 +1,7 @@
 package specs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -41,7 +42,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 		return nil, err
 	}
 	changed, same := touched(next, changes)
-	plan := &api.Plan{Order: fmt.Sprintf("apply %s", file), SpecVersion: version, Unchanged: same, Risk: api.Risk{Text: "nothing"}}
+	plan := &api.Plan{Order: fmt.Sprintf("apply %s", file), SpecVersion: version, Unchanged: same}
 	for _, c := range changes {
 		d, warning := deltaOf(c, r.Remove)
 		if d.Class == string(spec.Refused) {
@@ -56,6 +57,10 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 		return nil, err
 	}
 	if err := b.addressesFree(ctx, now, next, file); err != nil {
+		return nil, err
+	}
+	siteWarnings, err := b.checkNewSites(ctx, &in, next)
+	if err != nil {
 		return nil, err
 	}
 	compiled, err := next.Encode()
@@ -79,7 +84,16 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	for _, w := range warnings {
 		plan.Warnings = append(plan.Warnings, warningLine(w))
 	}
+	// The replicas are examined last, so that the answer is fresh. --remove names a service as --discard does.
+	named := api.Order{Plan: r.Plan, Discard: slices.Concat(r.Discard, r.Remove)}
+	guard, err := b.guardReplicas(ctx, &in, next, named)
+	if err := cmp.Or(err, guard.Check(named)); err != nil {
+		return nil, err
+	}
 	if r.Plan {
+		plan.Warnings = append(plan.Warnings, siteWarnings...)
+		guard.Fill(plan, named)
+		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(r.Remove, service) })
 		return &api.Outcome{Plan: b.Based(plan), Spec: version}, nil
 	}
 	if len(changes) == 0 && version > 0 && in.source == r.Text {
@@ -93,11 +107,11 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 		return nil, err
 	}
 	o, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
-		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s", version+1, r.Who)}}))
+		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Text: fmt.Sprintf("spec version %d is in force", o.Version), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in force", o.Version)}, siteWarnings...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
 
 // inForce is what a new spec is compared with.

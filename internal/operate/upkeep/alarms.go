@@ -30,7 +30,7 @@ func (b *Orders) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress)
 func (b *Orders) AlertTest(ctx context.Context, r api.AlertRequest, _ api.Progress) (*api.Outcome, error) {
 	self := b.Self
 	if r.Plan {
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "alert test " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "tell a trial alarm from " + self + ", and that it is over"}}, Risk: api.Risk{Text: "nothing"}})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "alert test " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "tell a trial alarm from " + self + ", and that it is over"}}, Risk: api.NoReplicaAffected})}, nil
 	}
 	trials := b.Cfg.Alerts.Test(ctx, r.Name, notify.Alarm{Alarm: alarm.Alarm{Code: "test", Object: self, Severity: alarm.Info, Text: "this is a trial, ordered by " + r.Who + " on " + self, Remedy: "nothing is wrong"}, Since: time.Now()})
 	if len(trials) == 0 {

@@ -144,7 +144,7 @@ func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.Che
 	t := b.TenantOf(r.Service)
 	switch {
 	case r.Plan:
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run it once where the service is active, outside its schedule"}}, Risk: api.Risk{Text: "nothing"}})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run it once where the service is active, outside its schedule"}}, Risk: api.NoReplicaAffected})}, nil
 	case t.Heard && !t.Here && !r.Local && r.Via == "":
 		cl := b.Forward(t.Holder)
 		defer cl.Close()

@@ -20,7 +20,7 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 	}
 	steps := []struct{ step, text string }{{state.KeyAdd, "every member can read the new key"}, {state.KeyUse, "every member writes with the new key"}, {state.KeyDrop, "nobody reads the old key any more"}}
 	if r.Plan {
-		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * member.KeysFollow), Risk: api.Risk{Text: "nothing"}}
+		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * member.KeysFollow), Risk: api.NoReplicaAffected}
 		for i, s := range steps {
 			pl.Steps = append(pl.Steps, api.Step{N: i + 1, Of: len(steps), Text: s.text})
 		}
