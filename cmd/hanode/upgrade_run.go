@@ -261,7 +261,8 @@ func machineOf(words []string, m api.Member) (string, error) {
 }
 
 func (r *rollout) planned(st *api.Status) *api.Plan {
-	p := &api.Plan{Order: "upgrade to " + r.version, Risk: api.Risk{Text: "nothing"}}
+	// look has refused the upgrade unless unready finds nothing, and each step asks unready again.
+	p := &api.Plan{Order: "upgrade to " + r.version, Risk: api.Risk{Text: "Every running service has a standby that can take over, and this is checked again before each restart."}}
 	for _, m := range r.steps {
 		for _, s := range st.Services {
 			if s.Active == m.name {
