@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"errors"
-	"fmt"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/insync"
@@ -72,19 +71,18 @@ func (s *Stream) asGuest(h *hello) bool {
 	if s.away == nil || h.Leads {
 		return false
 	}
-	h.Cluster, h.Run = s.away.Cluster, s.away.Self
+	h.Cluster, h.Run, h.Discards = s.away.Cluster, s.away.Self, s.copy.discardsLocked()
 	return true
 }
 
-// mayJoinSites says whether a session between the sites may begin. Both ends come to the same
-// answer from the two hellos, and keep the reason for their status.
+// mayJoinSites decides from the two hellos whether a replica is held (hold.go), and keeps the reason
+// for the status. A held replica refuses its source later, in followSource.
 func (s *Stream) mayJoinSites(mine, peer *hello, toHost bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch m := peer.Run.Member; {
-	case toHost && peer.Leads:
-		s.copy.apart = whyApart(peer, mine)
-		return s.copy.apart == ""
+	case peer.Leads && !mine.Leads:
+		s.copy.judgeSourceLocked(mine, peer, toHost)
 	case mine.Leads && s.active.Facts().Remote(m):
 		if why := whyApart(mine, peer); why != "" {
 			s.followers.refused[m] = resting{why: why}
@@ -92,19 +90,4 @@ func (s *Stream) mayJoinSites(mine, peer *hello, toHost bool) bool {
 		}
 	}
 	return true
-}
-
-// whyApart is why a guest's copy stays as it is; "": it may follow.
-func whyApart(active, guest *hello) string {
-	var why string
-	switch {
-	case insync.Unrelated(active.Origin, guest.Origin, guest.Last):
-		why = "its data did not come from those of the active"
-	case guest.History.Last(guest.Last).Epoch > active.Epoch:
-		why = "its data are newer than those of the active"
-	default:
-		return ""
-	}
-	return fmt.Sprintf("%s, so it stays as it is. If the active's data are the right ones, give up this copy at its site: hanode volume replace %s/%s --node NODE. "+
-		"If not, switch the active's site off and order hanode site failover", why, guest.Service, guest.Volumes[0])
 }

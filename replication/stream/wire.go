@@ -157,6 +157,7 @@ type hello struct {
 	Undoing   cluster.Epoch `json:"undoing,omitempty"`    // it is dirty only by an undo that began in this epoch
 	Detours   bool          `json:"detours,omitempty"`    // it may be sent to a neighbour
 	AsksRelay bool          `json:"asks_relay,omitempty"` // it was sent to this neighbour
+	Discards  bool          `json:"discards,omitempty"`   // an operator has given up its data
 }
 
 // start is how the source goes on.
