@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -80,6 +81,10 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 		v, away := n.sites.Visit(other), s.Lock.Ticket.Elsewhere()
 		silent, there := time.Since(v.Heard) > siteLasts/2, v.Told.Block(s.Name)
 		switch {
+		case away && slices.Contains(v.RolledBack, s.Name):
+			look.raise(alarm.SiteRolledBack, s.Name, other, n.dir.Identity.Name)
+		case !away && slices.Contains(v.Distrusts, s.Name):
+			look.raise(alarm.OwnSiteRolledBack, s.Name, other)
 		case silent && away && lasts("lost "+s.Name):
 			look.raise(alarm.SiteLost, s.Name, other+" holds it and is not heard: "+cmp.Or(t.NoTakeover, "the site or the line is down"), other)
 		case silent && !away && lasts("silent "+other):
@@ -96,6 +101,6 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 			n.clear(alarm.SiteSpec, a.Object)
 		}
 	}
-	look.clearOthers(alarm.SiteLost, alarm.SiteSilent, alarm.SiteManual)
+	look.clearOthers(alarm.SiteLost, alarm.SiteSilent, alarm.SiteManual, alarm.SiteRolledBack)
 	return since
 }

@@ -19,6 +19,7 @@ var ErrUnreached = errors.New("the other site does not answer")
 // Caller is the node of another site that puts a question.
 type Caller struct {
 	Site, Node string
+	RolledBack []string // services for which the caller must not be confirmed, because its site was rolled back
 	peer       link.Peer
 }
 
@@ -88,6 +89,7 @@ func (h *Host) answerCall(ctx context.Context, from Caller, q *question) answer 
 	ctx, cancel := context.WithTimeout(ctx, q.Within)
 	defer cancel()
 	a := answer{ID: q.ID}
+	from.RolledBack = h.protected(from.Site, q.Log)
 	out, err := handle(ctx, from, q.Body)
 	if err == nil {
 		a.Body, err = json.Marshal(out)
@@ -115,7 +117,7 @@ func (g *Guest) call(ctx context.Context, node, kind string, request, reply any)
 	if err != nil {
 		return err
 	}
-	q := question{Kind: kind, Body: body, Within: defaultCall}
+	q := question{Kind: kind, Body: body, Within: defaultCall, Log: g.ownLog()}
 	if end, ok := ctx.Deadline(); ok {
 		q.Within = time.Until(end)
 	}

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -33,7 +34,8 @@ type Config struct {
 	Log     *slog.Logger
 	Now     func() time.Time // the wall clock, by which certificates are renewed
 
-	changed func() // there is news from the host
+	changed func()                   // there is news from the host
+	applied *atomic.Pointer[logMark] // the newest entry of the own site's log
 }
 
 // ident is what a guest remembers of itself.
@@ -65,6 +67,9 @@ type Guest struct {
 	why   string               // why the last connection failed
 	out   bool                 // the host says that it is no guest
 	news  chan struct{}        // told has changed
+
+	rollback  rollback
+	distrusts map[string][]string // Told.RolledBack, by the host's node
 }
 
 // create keeps what has come of joining a cluster. It starts nothing.
@@ -100,14 +105,14 @@ func read(file string, into any) error {
 // Open reads what a guest remembers, and counts one more start.
 func Open(cfg Config) (*Guest, error) {
 	g := &Guest{cfg: cfg, log: cfg.Log, why: "it has not been reached yet", told: new(Told), lines: map[string]*hostLine{}, news: make(chan struct{}, 1)}
-	err := errors.Join(read(filepath.Join(cfg.Dir, identFile), &g.id), read(filepath.Join(cfg.Dir, toldFile), g.told))
+	err := errors.Join(read(filepath.Join(cfg.Dir, identFile), &g.id), read(filepath.Join(cfg.Dir, toldFile), g.told), g.loadRollback())
 	if err != nil {
 		return nil, fmt.Errorf("what this node knows as a guest: %w; remove %s, and join that site again", err, cfg.Dir)
 	}
 	if g.cert, err = pki.LoadIdentity(cfg.Dir); err != nil {
 		return nil, err
 	}
-	g.id.Inc++
+	g.id.Inc = g.run() + 1
 	if err := write(filepath.Join(cfg.Dir, identFile), g.id); err != nil {
 		return nil, err
 	}
@@ -120,6 +125,13 @@ func (g *Guest) lastTold() *Told {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.told
+}
+
+func (g *Guest) ownLog() logMark {
+	if g.cfg.applied == nil {
+		return logMark{}
+	}
+	return *g.cfg.applied.Load()
 }
 
 // Run follows the host until ctx ends.
@@ -205,7 +217,7 @@ func (g *Guest) listen(ctx context.Context, node string, addrs []netip.AddrPort)
 	l := &hostLine{over: ctx.Done(), out: make(chan question), waiting: map[uint64]chan answer{}}
 	go func() {
 		defer cancel()
-		l.speak(c, question{Inc: g.id.Inc, Version: g.cfg.Version, Level: state.FeatureLevel})
+		l.speak(c, question{Inc: g.run(), Version: g.cfg.Version, Level: state.FeatureLevel, Log: g.ownLog()})
 	}()
 	for {
 		var a answer
@@ -213,7 +225,7 @@ func (g *Guest) listen(ctx context.Context, node string, addrs []netip.AddrPort)
 			return err
 		}
 		if a.ID == 0 && a.Error != "" {
-			return errors.New(a.Error)
+			return errors.Join(errors.New(a.Error), g.skipRunsUpTo(a.Admitted))
 		}
 		if g.hear(node, l, a.Told) {
 			g.cfg.changed()
@@ -298,17 +310,25 @@ func (g *Guest) hear(node string, l *hostLine, t *Told) (news bool) {
 	defer g.mu.Unlock()
 	news = g.lines[node] != l
 	g.lines[node], g.heard, g.out = l, time.Now(), false
-	if t == nil || t.Index < g.told.Index {
+	if t == nil {
 		return news
 	}
-	t.Self.Inc = g.id.Inc
-	if reflect.DeepEqual(t, g.told) {
+	if g.distrusts == nil {
+		g.distrusts = map[string][]string{}
+	}
+	g.distrusts[node], t.RolledBack, t.Self.Inc = t.RolledBack, nil, g.runLocked()
+	g.checkLogLocked(t.mark())
+	if t.Index < g.told.Index || reflect.DeepEqual(t, g.told) {
 		return news
 	}
+	g.setToldLocked(t)
+	return true
+}
+
+func (g *Guest) setToldLocked(t *Told) {
 	g.told = t
 	select {
 	case g.news <- struct{}{}:
 	default:
 	}
-	return true
 }

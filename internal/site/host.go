@@ -24,9 +24,11 @@ type Host struct {
 	m   *member.Member
 	log *slog.Logger
 
-	index   atomic.Uint64 // of the last entry that the log applied here
-	logged  signal        // the log has moved
-	changed signal        // the log has moved, or a host or a connection has news
+	protected func(site string, seen logMark) []string // Sites.protectedFrom
+
+	applied atomic.Pointer[logMark] // the last entry that the log applied here
+	logged  signal                  // the log has moved
+	changed signal                  // the log has moved, or a host or a connection has news
 
 	mu       sync.Mutex
 	handlers map[string]Handler
@@ -37,12 +39,14 @@ type Host struct {
 
 // NewHost makes the host's side of a node. It starts nothing.
 func NewHost(m *member.Member, log *slog.Logger) *Host {
-	return &Host{m: m, log: log, handlers: map[string]Handler{}, heard: map[cluster.NodeID]time.Time{}}
+	h := &Host{m: m, log: log, handlers: map[string]Handler{}, heard: map[cluster.NodeID]time.Time{}, protected: func(string, logMark) []string { return nil }}
+	h.applied.Store(new(logMark))
+	return h
 }
 
 // Applied is told of each entry of the log. It runs on the loop.
 func (h *Host) Applied(index uint64) {
-	h.index.Store(index)
+	h.applied.Store(&logMark{index, h.m.StateNow().LogTime})
 	h.logged.wake()
 	h.changed.wake()
 }
@@ -115,7 +119,7 @@ func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link
 		return err
 	}
 	if err := h.admit(ctx, p, &q); err != nil {
-		return errors.Join(err, send(c, answer{Error: err.Error()}))
+		return errors.Join(err, send(c, answer{Error: err.Error(), Admitted: h.runToSkip(p, &q)}))
 	}
 	from := member.Ask(h.m, func(c *decide.Core) Caller {
 		if g := c.State().GuestByID(p.ID); g != nil {
@@ -140,6 +144,7 @@ func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link
 		if told == nil {
 			return send(c, answer{Error: p.Name + " is no guest here any more"})
 		}
+		told.RolledBack = h.protected(from.Site, logMark{})
 		var a answer
 		if !reflect.DeepEqual(told, last) {
 			a.Told, last = told, told
@@ -156,6 +161,23 @@ func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link
 	}
 }
 
+// runToSkip is the newest admitted run of a guest whose site is known to be rolled back; otherwise 0.
+func (h *Host) runToSkip(p link.Peer, q *question) cluster.Incarnation {
+	if g := h.guest(p.ID); len(h.protected(g.Site, q.Log)) > 0 {
+		return g.Inc
+	}
+	return 0
+}
+
+func (h *Host) guest(id cluster.NodeID) state.Guest {
+	return member.Ask(h.m, func(c *decide.Core) state.Guest {
+		if g := c.State().GuestByID(id); g != nil {
+			return *g
+		}
+		return state.Guest{}
+	})
+}
+
 func (h *Host) noteHeard(id cluster.NodeID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -165,13 +187,7 @@ func (h *Host) noteHeard(id cluster.NodeID) {
 // admit has the log know the present run of a guest, so that the copies know it too.
 func (h *Host) admit(ctx context.Context, p link.Peer, q *question) error {
 	h.noteHeard(p.ID)
-	g := member.Ask(h.m, func(c *decide.Core) state.Guest {
-		if g := c.State().GuestByID(p.ID); g != nil {
-			return *g
-		}
-		return state.Guest{}
-	})
-	if g.Inc == q.Inc && g.Version == q.Version && g.Level == q.Level {
+	if g := h.guest(p.ID); g.Inc == q.Inc && g.Version == q.Version && g.Level == q.Level {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, deadAfter/2)
@@ -203,7 +219,8 @@ func (h *Host) told(id cluster.NodeID) *Told {
 			return nil
 		}
 		source = st.Spec.Source
-		t := &Told{Cluster: st.Name, Site: member.SiteOf(st), Index: h.index.Load(), Self: cluster.Run{Member: g.No, Inc: g.Inc}, Nodes: member.HostNodes(st), Spec: st.Spec.N}
+		at := h.applied.Load()
+		t := &Told{Cluster: st.Name, Site: member.SiteOf(st), Index: at.Index, LogTime: at.Time, Self: cluster.Run{Member: g.No, Inc: g.Inc}, Nodes: member.HostNodes(st), Spec: st.Spec.N}
 		for i := range st.Gone {
 			t.Unshared = append(t.Unshared, st.Gone[i].Name)
 		}
@@ -257,7 +274,8 @@ func factsOf(f cluster.Facts) cluster.Facts {
 // The word in a Visit may be older than one that another node here has heard.
 func (s *Sites) Fresh(ctx context.Context, site string) (*Told, error) {
 	t := new(Told)
-	return t, s.Call(ctx, site, "", callFresh, nil, t)
+	err := s.Call(ctx, site, "", callFresh, nil, t)
+	return (&rollback{Services: s.protectedFrom(site, t.mark())}).screen(t), err
 }
 
 func (h *Host) freshTold(ctx context.Context, from Caller, _ any) (*Told, error) {

@@ -25,7 +25,8 @@ import (
 type Told struct {
 	Cluster string      `json:"cluster"`
 	Site    string      `json:"site"`
-	Index   uint64      `json:"index"` // of the host's log: of two nodes' words the later one counts
+	Index   uint64      `json:"index"`              // of the host's log: of two nodes' words the later one counts
+	LogTime int64       `json:"log_time,omitempty"` // of the entry at Index: see logMark
 	Self    cluster.Run `json:"self"`
 	Nodes   []Node      `json:"nodes"`
 	Copies  []Copy      `json:"copies"` // that this guest is to hold
@@ -35,6 +36,9 @@ type Told struct {
 	// Unshared are the host's other services, deleted ones too. Only these are deleted at the guest's
 	// site: a host that was built anew knows nothing of the services whose last copies are there.
 	Unshared []string `json:"unshared"`
+
+	// RolledBack are the services that this node of the host protects from a rollback of the guest's site.
+	RolledBack []string `json:"rolled_back,omitempty"`
 }
 
 // Block is that of one shared service; nil: there is none.
@@ -70,6 +74,7 @@ type question struct {
 	Inc     cluster.Incarnation `json:"inc,omitempty"`
 	Version string              `json:"version,omitempty"`
 	Level   uint64              `json:"level,omitempty"`
+	Log     logMark             `json:"log,omitzero"` // the newest entry of its own site's log
 
 	ID     uint64          `json:"id,omitempty"` // of a call
 	Kind   string          `json:"kind,omitempty"`
@@ -84,6 +89,8 @@ type answer struct {
 	Body  json.RawMessage `json:"body,omitempty"`
 	Error string          `json:"error,omitempty"`
 	Do    string          `json:"do,omitempty"` // the error is a Refused
+
+	Admitted cluster.Incarnation `json:"admitted,omitempty"` // with Error, to a guest that was rolled back: its newest run
 }
 
 const (

@@ -38,6 +38,7 @@ type visit struct {
 // New reads nothing and starts nothing.
 func New(m *member.Member, cfg Config) *Sites {
 	s := &Sites{Host: NewHost(m, cfg.Log), cfg: cfg, guests: map[string]*visit{}}
+	s.protected = s.protectedFrom
 	s.answerLinks()
 	return s
 }
@@ -65,7 +66,7 @@ func (s *Sites) Run(ctx context.Context) error {
 
 func (s *Sites) begin(dir string) error {
 	cfg := s.cfg
-	cfg.Dir, cfg.changed = dir, s.changed.wake
+	cfg.Dir, cfg.changed, cfg.applied = dir, s.changed.wake, &s.applied
 	g, err := Open(cfg)
 	if err != nil {
 		return err
@@ -80,6 +81,7 @@ func (s *Sites) begin(dir string) error {
 	s.guests[g.id.Site] = v
 	s.changed.wake()
 	s.wg.Go(func() { s.keepMutual(ctx, v) })
+	s.wg.Go(func() { s.releaseHeldHere(ctx, v) })
 	s.wg.Go(func() {
 		defer close(v.done)
 		g.Run(ctx)
@@ -100,13 +102,15 @@ func (s *Sites) visitAt(site string) *visit {
 }
 
 // Source is the other site's last word on a service's data, also from before this node's start.
+// There is none while the service is protected from a rollback of that site.
 func (s *Sites) Source(service string) (cluster.Source, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, v := range s.guests {
-		t := v.lastTold()
+		now := v.state()
+		t := now.Told
 		for _, c := range t.Copies {
-			if c.Service == service {
+			if c.Service == service && !slices.Contains(now.RolledBack, service) {
 				from := cluster.Source{Cluster: v.id.ClusterID, Site: v.id.Site, PKI: v.cfg.Dir, No: c.No, Self: t.Self, Facts: c.Facts}
 				if i := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.No == c.Facts.Holder.Member }); i >= 0 {
 					from.Addrs = t.Nodes[i].Addrs
@@ -127,6 +131,8 @@ type Visit struct {
 	Why                      string // it is not connected
 	Out                      bool   // it is no guest there any more
 	Told                     *Told
+	RolledBack               []string // services that this node protects, because the host was rolled back
+	Distrusts                []string // services that the host protects, because this site was rolled back
 }
 
 // Visit is how this node stands at one site. Its Site is "" if this node is no guest there.
@@ -156,7 +162,10 @@ func (s *Sites) Visits() []Visit {
 func (g *Guest) state() Visit {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	v := Visit{ClusterID: g.id.ClusterID, Cluster: g.id.Cluster, Site: g.id.Site, Name: g.id.Name, Connected: slices.Sorted(maps.Keys(g.lines)), Heard: g.heard, Out: g.out, Told: g.told}
+	v := Visit{ClusterID: g.id.ClusterID, Cluster: g.id.Cluster, Site: g.id.Site, Name: g.id.Name, Connected: slices.Sorted(maps.Keys(g.lines)), Heard: g.heard, Out: g.out, Told: g.rollback.screen(g.told), RolledBack: g.rollback.Services}
+	for _, node := range v.Connected {
+		v.Distrusts = append(v.Distrusts, g.distrusts[node]...)
+	}
 	if len(g.lines) == 0 {
 		v.Why = g.why
 	}
