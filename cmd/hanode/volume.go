@@ -20,9 +20,11 @@ func volumeCmd(e *env) *cobra.Command {
 		volumeOrderCmd(e, api.VolumeVerify, askNever, "compare copies with the active's, byte for byte, while the service runs",
 			"Compares every file of the other nodes' copies with the active's: content, metadata, extended attributes, link counts. Nothing is changed. Ends with status 1 if anything differs."),
 		volumeOrderCmd(e, api.VolumeResync, askIfThere, "compare a copy with the active's from end to end",
-			"Compares every byte of a copy that is not in sync with the active's. Only what differs crosses the network."),
+			"Compares every byte of a copy that is not in sync with the active's. Only what differs crosses the network. "+
+				"With --discard it releases a replica that refuses to follow because it has writes that exist nowhere else."),
 		volumeOrderCmd(e, api.VolumeReplace, askAlways, "make a lost copy anew",
-			"After a lost disk: lets the backing directories that are missing on the node be made anew; they are filled from the active. Refused while the log calls this copy in sync."),
+			"After a lost disk: lets the backing directories that are missing on the node be made anew; they are filled from the active. Refused while the log calls this copy in sync. "+
+				"An existing replica is deleted only if a reachable replica has all its data, or with --discard."),
 		volumeOrderCmd(e, api.VolumeDisconnect, askAlways, "keep a copy away from the active",
 			"The copy on the node follows no more, until \"hanode volume connect\". The service goes on, degraded."),
 		volumeOrderCmd(e, api.VolumeConnect, askNever, "let a copy follow again", "Ends \"hanode volume disconnect\"."),
@@ -107,6 +109,9 @@ func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobr
 	}
 	o.register(cmd, timeout)
 	cmd.Flags().StringVar(&o.node, "node", "", whose)
+	if action == api.VolumeResync || action == api.VolumeReplace {
+		o.registerDiscard(cmd)
+	}
 	if action == api.VolumeRelease {
 		cmd.Flags().StringVar(&o.dir, "to", "", "another directory on the same file system")
 	}
@@ -137,7 +142,7 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 		return err
 	}
 	if !o.plan {
-		if ask == askAlways && !o.yes {
+		if (ask == askAlways || len(o.discard) > 0) && !o.yes {
 			ui.Volume(e.Stderr, a, e.Screen())
 			if err := e.MustAgree(false, strings.TrimPrefix(action, api.VolumeDivergent+"-")+" "+strings.TrimSpace(name+" "+o.set)); err != nil {
 				return err

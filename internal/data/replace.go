@@ -35,6 +35,11 @@ func (v *Copy) copyFailed(cause string) {
 
 // watchCopy raises the alarm about this node's copy, and ends it with its cause: when the copy is served, or whole again.
 func (v *Copy) watchCopy(st *server.Status) {
+	if st.Role == "standby" && st.Own.Why != "" {
+		v.Raise(alarm.ReplicaHeld, v.Service, v.Dir.Identity.Name, st.Own.Why)
+	} else {
+		v.Clear(alarm.ReplicaHeld, v.Service)
+	}
 	switch {
 	case st.Failed != "" && st.Role == "active":
 		text, remedy := failure(st.Failed)
@@ -88,9 +93,6 @@ func (v *Copy) CompareAnew(ctx context.Context) error {
 	defer cancel()
 	if err := v.opened(ctx); err != nil {
 		return fmt.Errorf("there is no volume server here now: %w", err)
-	}
-	if err := v.hostAnswers(ctx); err != nil {
-		return err
 	}
 	if st, _, _ := v.Status(); st.Own.Why != "" { // it would be marked, and never compared
 		return errors.New("this copy does not follow: " + st.Own.Why)
@@ -195,58 +197,23 @@ func (v *Copy) ours(dir string) error {
 }
 
 // Replace lets backing directories that are missing be made anew, after those that are here were deleted.
+// The caller has asked the loss rule.
 func (v *Copy) Replace(ctx context.Context, here []string) error {
-	if len(here) > 0 {
-		if err := v.hostAnswers(ctx); err != nil {
-			return err
+	old, err := v.whileStopped(ctx, func() error {
+		for _, dir := range here {
+			if err := cmp.Or(v.mayDelete(), v.ours(dir)); err != nil {
+				return err
+			}
+			if err := deleteCopy(dir); err != nil {
+				return fmt.Errorf("delete the copy in %s: %w", dir, err)
+			}
 		}
-	}
-	v.mu.Lock()
-	srv := v.server
-	v.held, v.ending = true, v.ending || srv != nil
-	v.mu.Unlock()
-	defer func() {
-		v.mu.Lock()
-		v.held = false
-		v.changed()
-		v.mu.Unlock()
-	}()
-	if srv != nil {
-		srv.Kill()
-		gone, cancel := context.WithTimeout(ctx, orderedFor)
-		defer cancel()
-		if err := v.wait(gone, func() bool { return v.server != srv }); err != nil {
-			return fmt.Errorf("nothing was deleted: the volume server (pid %d) does not end: its disk may hang: %w", srv.Pid(), err)
-		}
-	}
-	first, err := os.Open(v.backings()[0])
-	if err == nil { // a server that is just opening the copy has this lock (replication/server)
-		defer first.Close()
-		if err := unix.Flock(int(first.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-			return fmt.Errorf("%s is in use: order it again in a moment (%w)", first.Name(), err)
-		}
-	}
-	for _, dir := range here {
-		if err := v.mayDelete(); err != nil {
-			return err
-		}
-		if err := v.ours(dir); err != nil {
-			return err
-		}
-		if err := deleteCopy(dir); err != nil {
-			return fmt.Errorf("delete the copy in %s: %w", dir, err)
-		}
-	}
-	if _, err := v.keep(func(k *disks.Kept) { k.Made = nil }); err != nil {
+		_, err := v.keep(func(k *disks.Kept) { k.Made = nil })
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	if first != nil {
-		first.Close()
-	}
-	v.mu.Lock()
-	v.held, v.since = false, time.Time{}
-	v.changed()
-	v.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, orderedFor)
 	defer cancel()
 	if err := v.opened(ctx); err != nil {
@@ -255,10 +222,43 @@ func (v *Copy) Replace(ctx context.Context, here []string) error {
 	if len(here) == 0 {
 		return nil // an active may come later
 	}
-	if err := v.begun(ctx, srv); err != nil {
+	if err := v.begun(ctx, old); err != nil {
 		return fmt.Errorf("the old copy is deleted, and the new one is not whole: %w", err)
 	}
 	return nil
+}
+
+// whileStopped ends the volume server, runs change on its files, and lets the next server start. It returns the old one, if any.
+func (v *Copy) whileStopped(ctx context.Context, change func() error) (*server.Server, error) {
+	v.mu.Lock()
+	srv := v.server
+	if v.grant != 0 {
+		v.mu.Unlock()
+		return nil, errors.New("this node has become the active meanwhile, so nothing was changed")
+	}
+	v.held, v.ending = true, v.ending || srv != nil
+	v.mu.Unlock()
+	defer func() {
+		v.mu.Lock()
+		v.held, v.since = false, time.Time{}
+		v.changed()
+		v.mu.Unlock()
+	}()
+	if srv != nil {
+		srv.Kill()
+		gone, cancel := context.WithTimeout(ctx, orderedFor)
+		defer cancel()
+		if err := v.wait(gone, func() bool { return v.server != srv }); err != nil {
+			return nil, fmt.Errorf("nothing was changed: the volume server (pid %d) does not end: its disk may hang: %w", srv.Pid(), err)
+		}
+	}
+	if first, err := os.Open(v.backings()[0]); err == nil { // a server that is just opening the copy has this lock (replication/server)
+		defer first.Close()
+		if err := unix.Flock(int(first.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+			return nil, fmt.Errorf("%s is in use: order it again in a moment (%w)", first.Name(), err)
+		}
+	}
+	return srv, change()
 }
 
 // mayDelete refuses as soon as this copy counts, or nobody else has one that does.

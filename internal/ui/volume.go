@@ -23,6 +23,9 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 		}
 		wrap(w, o, head, t)
 	}
+	if a.Plan && a.Risk != nil {
+		Risk(w, *a.Risk, a.Warnings, o)
+	}
 	asideSets(w, a, o)
 	for i := range a.Verified {
 		verified(w, &a.Verified[i], o)
@@ -103,4 +106,12 @@ func copyOf(n *api.VolumeNode) api.Copy {
 		c.State = n.State
 	}
 	return c
+}
+
+// Risk draws the risk and the notes of a command that has no plan with steps.
+func Risk(w io.Writer, r api.Risk, notes []string, o Options) {
+	wrap(w, o, "At risk: ", RiskText(r))
+	for _, note := range notes {
+		wrap(w, o, "Note: ", note)
+	}
 }

@@ -228,17 +228,21 @@ func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *repor
 	var do func() error
 	switch r.Action {
 	case api.VolumeResync:
-		out.Text = append(out.Text, "the copy on "+d.Self+" is compared with the active's from end to end; only what differs crosses")
-		do = func() error { return s.Copies().CompareAnew(ctx) }
+		var err error
+		if do, err = b.examine(ctx, r, s.Copies()).resync(ctx, s.Copies(), out); err != nil {
+			return err
+		}
 	case api.VolumeReplace:
 		here := s.Copies().Present()
 		if len(here) == 0 {
 			out.Text = append(out.Text, "the backing directories that are missing on "+d.Self+" are made anew and filled from the active")
+			risk := desk.RiskOf()
+			out.Risk = &risk
 		} else {
-			if !b.IsHeard(d.Active) && b.HeldHere("", name) == nil { // a copy that is away asks the other site itself
-				return desk.Refused(what, "no active is heard, and this may be the only copy", "wait until hanode status shows where "+name+" is active, and order it again")
-			}
 			out.Text = append(out.Text, "the copy on "+d.Self+" is deleted ("+strings.Join(here, ", ")+"), and made anew from the active's")
+			if err := b.examine(ctx, r, s.Copies()).mayDelete(out); err != nil {
+				return err
+			}
 		}
 		do = func() error { return s.Copies().Replace(ctx, here) }
 	case api.VolumeDisconnect, api.VolumeConnect:

@@ -74,7 +74,7 @@ func TestACopyThatIsAwayIsGivenUpOnlyWhileTheActiveAnswers(t *testing.T) {
 	}
 	o.cutsLine(true)
 	for _, order := range orders {
-		if out, exit := o.sh(lyon, order); exit == 0 || !strings.Contains(out, "the only copy") {
+		if out, exit := o.sh(lyon, order); exit == 0 || !strings.Contains(out, "data is at risk") {
 			t.Errorf("%s without the line: status %d: %s", order, exit, out)
 		}
 	}
