@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/ui"
 )
 
 type backupOptions struct {
@@ -79,6 +80,7 @@ data that a service needs are on this node.`,
 	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
 	fl.StringVar(&o.DataDir, "data", dataDir, "state directory; it must be empty")
 	o.daemonSetup.flags(fl)
+	fl.BoolVar(&o.Plan, "plan", false, "only show what is at risk")
 	fl.BoolVar(&o.yes, "yes", false, "do not ask: all old members are off")
 	fl.DurationVar(&o.timeout, "timeout", time.Minute, "give up after this time")
 	for _, n := range []string{"name", "advertise"} {
@@ -91,12 +93,24 @@ func runRestore(ctx context.Context, e *env, file string, o restoreOptions) erro
 	if e.restoreNode == nil {
 		return unwired("restore a cluster")
 	}
+	o.File = file
+	look := o.RestoreOptions
+	look.Plan = true
+	plan, err := e.restoreNode(ctx, look, e.Progress())
+	if err != nil {
+		return err
+	}
+	if o.Plan {
+		return e.Print(&api.Plan{Order: "restore from " + file, Risk: plan.Risk, Warnings: plan.Warnings}, func(w io.Writer) { ui.Risk(w, plan.Risk, plan.Warnings, e.Screen()) })
+	}
+	if !e.JSON {
+		ui.Risk(e.Stderr, plan.Risk, plan.Warnings, e.Side())
+	}
 	if err := e.MustAgree(o.yes, "make the cluster anew: every old member is off, and stays off"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	o.File = file
 	res, err := e.restoreNode(ctx, o.RestoreOptions, e.Progress())
 	if err != nil {
 		return err

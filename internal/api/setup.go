@@ -106,6 +106,7 @@ type WitnessLeave struct {
 type RestoreOptions struct {
 	InitOptions
 	File string
+	Plan bool // only read the backup, and state the risk
 }
 
 // RestoreResult is what restore made.
@@ -115,4 +116,6 @@ type RestoreResult struct {
 	BackupAt    Time         `json:"backup_at"` // the newest entry of the log that the backup holds
 	SpecVersion uint64       `json:"spec_version"`
 	Stopped     List[string] `json:"stopped"` // services that wait for service start
+	Risk        Risk         `json:"risk"`    // of starting them with the data on this node
+	Warnings    List[string] `json:"warnings"`
 }

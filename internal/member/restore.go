@@ -93,6 +93,15 @@ func readBackup(file string) (*backup, error) {
 	return out, nil
 }
 
+// BackupState is the state of the cluster that a backup file holds.
+func BackupState(file string) (*state.State, error) {
+	b, err := readBackup(file)
+	if err != nil {
+		return nil, err
+	}
+	return b.state, nil
+}
+
 // RestoreOptions make a cluster anew from a backup, with this machine as its first member.
 type RestoreOptions struct {
 	InitOptions

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate"
 	"github.com/hanode/hanode/internal/operate/desk"
+	"github.com/hanode/hanode/internal/operate/upkeep"
 	"github.com/hanode/hanode/internal/rt"
 )
 
@@ -136,6 +137,14 @@ func (n *Node) keepStatus(ctx context.Context) {
 
 // Restore makes a cluster anew from a backup, for the command of that name.
 func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.RestoreResult, error) {
+	old, err := member.BackupState(o.File)
+	if err != nil {
+		return nil, notMade(err)
+	}
+	out := new(api.RestoreResult)
+	if out.Risk, out.Warnings = upkeep.RestoreRisk(old, o.Name); o.Plan {
+		return out, nil
+	}
 	id, from, err := member.Restore(member.RestoreOptions{File: o.File, InitOptions: member.InitOptions{Dir: o.DataDir, Name: o.Name, Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links}})
 	if err != nil {
 		return nil, notMade(err)
@@ -144,7 +153,7 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	if err != nil {
 		return nil, err
 	}
-	out := &api.RestoreResult{InitResult: *first, From: from.From, SpecVersion: from.Spec.N, BackupAt: desk.Stamp(from.LogTime)}
+	out.InitResult, out.From, out.SpecVersion, out.BackupAt = *first, from.From, from.Spec.N, desk.Stamp(from.LogTime)
 	for _, s := range from.Services {
 		out.Stopped = append(out.Stopped, s.Name)
 	}

@@ -1,12 +1,16 @@
 package services
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 func TestAForcedGrantSaysSinceWhenTheTargetMayLackWrites(t *testing.T) {
@@ -30,13 +34,42 @@ func TestAForcedGrantSaysSinceWhenTheTargetMayLackWrites(t *testing.T) {
 		{"the active may have gone on alone", lock.Service{Data: true, InSync: cluster.SetOf(a, b), Sticky: true}, true},
 	} {
 		x.lock.Eligible = cluster.SetOf(a, b)
-		r := forceRisk(st, &state.Service{Name: "db", Lock: x.lock}, b, "a", now)
+		r := forceRisk(st, &state.Service{Name: "db", Lock: x.lock}, b, now)
 		age := time.Duration(0)
 		if x.unknown {
 			age = 2 * time.Minute // since the first decision after the last in-sync
 		}
-		if r.Unknown != x.unknown || r.AgeMs.D() != age || r.None() == x.unknown || r.Text == "" {
+		if r.Unknown != x.unknown || r.AgeMs.D() != age || r.None() == x.unknown {
 			t.Errorf("%s: %+v", x.name, r)
+		}
+	}
+}
+
+func TestThePlanOfForceNamesANewerReplica(t *testing.T) {
+	replica := func(site, node string, last uint64) loss.Replica {
+		return loss.Replica{Site: site, Node: node, Reachable: true, HasData: true, Consistent: true, Origin: "o", JournalFrom: 1,
+			History: replication.History{{Epoch: 1, Gen: 1, First: 1}}, Position: cluster.Position{Epoch: 1, Gen: 1, Seq: last}}
+	}
+	for _, x := range []struct {
+		name, holder string
+		third        loss.Replica
+		verdict      string
+		instead      string
+	}{
+		{"at the other site", "a", replica("lyon", "c", 90), api.RiskLost, "hanode site switchover db --to lyon --accept-loss"},
+		{"at this site", "a", replica("paris", "c", 90), api.RiskLost, "hanode force db --to c --accept-loss --i-have-verified-off a"},
+		{"no holder", "", replica("paris", "c", 90), api.RiskLost, "hanode force db --to c --accept-loss"},
+		{"an older one", "a", replica("lyon", "c", 20), "unknown", ""},
+		{"an unreachable one", "a", loss.Replica{Site: "lyon", Node: "c"}, "unknown", ""},
+	} {
+		inv := loss.Inventory{Service: "db", Replicas: []loss.Replica{{Site: "paris", Node: "a"}, replica("paris", "b", 50), x.third}}
+		p := forcePlan(&api.ForceRequest{Service: "db", To: "b"}, x.holder, api.Risk{Unknown: true}, inv)
+		notes := strings.Join(p.Warnings, "")
+		if p.Risk.Verdict != x.verdict || !strings.HasSuffix(notes, x.instead) || (notes == "") != (x.instead == "") || strings.Join(p.VerifiedOff, "") != x.holder {
+			t.Errorf("%s: %+v", x.name, p)
+		}
+		if x.verdict == api.RiskLost && !strings.Contains(p.Risk.Text, "40 operations of db on c") {
+			t.Errorf("%s: at risk: %s", x.name, p.Risk.Text)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/operate/desk"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // quorumLostFor is how long a majority must not have been heard before the cluster may be forked: a network or a machine that comes back is the better way.
@@ -17,12 +19,12 @@ const quorumLostFor = 60 * time.Second
 
 // Recover forks the cluster to this node. If another member lives, two clusters serve, and what one of them writes will be set aside: that is the operator's risk, who has
 // said that all others are off. What this node itself can see of that it checks.
-func (b *Orders) Recover(_ context.Context, r api.RecoverRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progress) (*api.Outcome, error) {
 	const what = "recover refused"
 	var refusal error
 	var others, missing []string
 	var age time.Duration
-	var services []string
+	var services, withData []string
 	now := b.Member.Now()
 	err := b.Member.On(func(c *decide.Core) {
 		st := c.State()
@@ -68,8 +70,16 @@ func (b *Orders) Recover(_ context.Context, r api.RecoverRequest, _ api.Progress
 		}
 		for i := range st.Services {
 			s := &st.Services[i]
-			held := "last held by " + st.MemberName(s.Lock.Holder.Node)
+			if s.Lock.Ticket.Elsewhere() { // this site's replicas only follow
+				services = append(services, s.Name+" (held by site "+s.Lock.Ticket.Other+")")
+				continue
+			}
+			held := "held by no node"
+			if s.Lock.Holder.Node != 0 {
+				held = "last held by " + st.MemberName(s.Lock.Holder.Node)
+			}
 			if s.Lock.Data {
+				withData = append(withData, s.Name)
 				held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(c.Self())]
 			}
 			services = append(services, s.Name+" ("+held+")")
@@ -86,6 +96,7 @@ func (b *Orders) Recover(_ context.Context, r api.RecoverRequest, _ api.Progress
 			age.Round(time.Second), strings.Join(services, ", "))},
 		Steps: []api.Step{{N: 1, Of: 3, Text: "end this daemon's tenure"}, {N: 2, Of: 3, Text: "make a new cluster of " + r.Keep + " alone, all epochs raised by 2^32"},
 			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " join anew, as new members"}}}
+	b.addReplicas(ctx, plan, withData)
 	if r.Plan {
 		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 	}
@@ -98,8 +109,28 @@ func (b *Orders) Recover(_ context.Context, r api.RecoverRequest, _ api.Progress
 	}
 	out := &api.Outcome{To: r.Keep, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
 		Text: fmt.Sprintf("the daemon starts anew as the only member of cluster %s", id), Next: b.rejoin(others)}
+	if len(plan.Warnings) > 0 {
+		out.Text += ". At risk: " + plan.Risk.Text
+	}
 	b.Cfg.End(true)
 	return out, nil
+}
+
+// addReplicas adds the loss rule's answer to the plan of a recover, and names every newer replica.
+// No other member is reachable, so such a replica is at the other site.
+func (b *Orders) addReplicas(ctx context.Context, plan *api.Plan, services []string) {
+	var answers []loss.Answer
+	for _, inv := range b.Inventories(ctx, services) {
+		p := desk.PromotionOf(inv, b.Self)
+		answers = append(answers, p.Answer)
+		if p.Newer != nil {
+			plan.Warnings = append(plan.Warnings, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: hanode site failover %s --i-have-verified-off=%s",
+				b.Self, p.Newer.Node, inv.Service, b.Cfg.Sites.Own())))
+		}
+	}
+	if risk := desk.RiskOf(answers...); risk.Verdict != api.RiskNothing { // the end of the log is at risk in any case
+		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
+	}
 }
 
 // rejoin is how each old member comes back: its state directory is put aside, never used again; its data stay where they are and are compared.
