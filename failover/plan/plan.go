@@ -66,7 +66,8 @@ type Service struct {
 	Approver  string                     // who said so, or declined it; "": nobody has said anything
 }
 
-// hasRun says whether a run has held the service since it was made. The lock of one that was deleted and made again
+// hasRun says whether the lock names a run that has held the service, so that the next Grant is a takeover. It is
+// also false for a service that has run, after a move between sites or a recover has left it without a holder. The lock of one that was deleted and made again
 // still names the last node, because that node's lease has to be waited for.
 func (s *Service) hasRun() bool { return s.Lock.Holder.Inc != 0 }
 
@@ -173,7 +174,7 @@ func (v *View) Decide(s *Service) Verdict {
 	out := Verdict{Move: true, To: lock.Holder{Node: to.No, Inc: to.Inc}, Automatic: automatic && to.No != h.Node, WhyNot: whyNot, By: "policy"}
 	out.Ask = v.Group.Voters()
 	if h.Node == 0 {
-		out.Ask = 0 // no lease was ever given: nobody has anything to promise
+		out.Ask = 0 // no lease is outstanding: nobody has anything to promise
 	}
 	if holder != nil && holder.Inc == h.Inc && !s.Released {
 		out.Ask = out.Ask.Without(h.Node) // a holder that is asked stops; this one is silent
@@ -199,6 +200,8 @@ const GaveItUp = " gave it up: "
 func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 	h := s.Lock.Holder
 	switch {
+	case h.Node == 0 && s.Lock.Epoch > 0 && s.Lock.Data: // after a move between sites, a recover or a restore
+		out.Kind, out.Sentence = "start", fmt.Sprintf("%s starts %s: no node held the service, and the replica on %[1]s is in sync", to.Name, s.Name)
 	case !s.hasRun():
 		out.Kind, out.Sentence = "start", fmt.Sprintf("%s starts %s: it is the first of its nodes that can", to.Name, s.Name)
 	case s.Released && s.Kind != "" && s.Kind != "stop" && to.No != h.Node && s.By != "" && s.By != "policy":
