@@ -200,6 +200,12 @@ var (
 	SiteSilent = declare(Kind{Code: "site-silent", Severity: Warn,
 		Text:   "the site {object} is not heard: its copies grow old, and no service can move there",
 		Remedy: "look at that site and at the line: hanode site status"})
+	SiteRolledBack = declare(Kind{Code: "site-rolled-back", Severity: Crit, Ends: WithService,
+		Text:   "{site} was restored from a snapshot, and its data of {object} may be old. This node does not confirm that site, and keeps its replica unchanged",
+		Remedy: "to continue from this site's data: hanode site switchover {object} --accept-loss. To continue from the restored data: hanode volume resync {object} --node {node} --discard {object}"})
+	OwnSiteRolledBack = alike(SiteRolledBack,
+		"this site was restored from a snapshot, and its data of {object} may be old. {site} does not confirm it, and keeps its replica unchanged",
+		"to continue from the data at {site}: hanode site switchover {object} --to {site} --accept-loss. To continue from the restored data, run on each node at {site}: hanode volume resync {object} --discard {object}")
 	SiteManual = declare(Kind{Code: "site-manual", Severity: Warn, Ends: WithService,
 		Text:   "{object} would not move to its other site by itself: {why}",
 		Remedy: "both sites and the arbiter have to hear each other: hanode site status"})
@@ -218,6 +224,9 @@ var (
 	CheckpointLate = declare(Kind{Code: "checkpoint-late", Severity: Warn, Ends: WithCopy,
 		Text:   "{what}",
 		Remedy: "look whether that process hangs, and whether it says when it changes the region: hanode_begin and hanode_end in C, update in Python (docs/memory.md)"})
+	ReplicaHeld = declare(Kind{Code: "replica-held", Severity: Crit, Ends: WithCopy,
+		Text:   "{node} does not replicate {object}: {why}",
+		Remedy: "see what only this replica has, and how to keep it: hanode volume resync {object} --node {node} --plan. To overwrite it: hanode volume resync {object} --node {node} --discard {object}"})
 	Divergent = declare(Kind{Code: "divergent", Severity: Warn, Ends: WithCopy,
 		Text:   "set aside on {node}: {operations} of {object} that nobody else has",
 		Remedy: "look at them: hanode volume divergent list {object}"})

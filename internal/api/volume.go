@@ -65,6 +65,11 @@ type VolumeAnswer struct {
 	Sets     List[AsideSet]   `json:"sets"` // that were set aside
 	Next     List[string]     `json:"next"`
 
+	// Of resync and replace, as in a Plan.
+	Risk     *Risk    `json:"risk,omitempty"`
+	Discard  []string `json:"discard,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+
 	Verified List[VerifiedCopy] `json:"verified"`
 	Merged   *Merged            `json:"merged,omitempty"`
 	Piece    *SetPiece          `json:"piece,omitempty"`

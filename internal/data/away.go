@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"reflect"
 	"time"
@@ -102,22 +101,6 @@ func (v *Copy) callHost() {
 			v.far.call, v.far.unreached = 0, err.Error()
 		}
 	})
-}
-
-// hostAnswers refuses to give up a copy that is away while the other site's active does not answer:
-// the log as last heard also names an active that has died since.
-func (v *Copy) hostAnswers(ctx context.Context) error {
-	v.mu.Lock()
-	away, s := v.facts.Away, cmp.Or(v.far.source, new(cluster.Source))
-	v.mu.Unlock()
-	if !away {
-		return nil
-	}
-	c, err := dialAny(ctx, s.Addrs)
-	if err != nil {
-		return fmt.Errorf("this may be the only copy, so it stays until the other site's active answers: %w", err)
-	}
-	return c.Close()
 }
 
 // dialAny connects to the first address that answers.

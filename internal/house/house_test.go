@@ -76,7 +76,7 @@ var mayImport = map[string][]string{
 		"internal/page", "internal/rt"},
 
 	"netid":              {"cluster", "internal/boottime", "internal/smallfile"},
-	"replication":        {"cluster", "internal/boottime", "internal/mounts", "internal/page", "internal/smallfile"},
+	"replication":        {"cluster", "cluster/ticket", "internal/boottime", "internal/mounts", "internal/page", "internal/smallfile"},
 	"replication/server": {"cluster", "cluster/link", "replication", "failover/supervise", "internal/cgroup", "internal/page", "internal/pki", "internal/rt"},
 
 	"internal/pbwire":    {},
@@ -101,9 +101,9 @@ var mayImport = map[string][]string{
 	"internal/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/member", "internal/pki", "internal/operate"},
 	"internal/operate/desk":     {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/data", "internal/member", "internal/site", "internal/smallfile", "internal/tickets"},
 	"internal/operate/report":   {"cluster", "failover", "replication/server", "internal/api", "internal/member", "internal/operate/desk"},
-	"internal/operate/services": {"cluster", "failover", "internal/api", "internal/member", "internal/operate/desk", "internal/operate/report"},
+	"internal/operate/services": {"cluster", "failover", "replication/loss", "internal/api", "internal/member", "internal/operate/desk", "internal/operate/report"},
 	"internal/operate/members":  {"cluster", "failover", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report", "internal/operate/services"},
-	"internal/operate/upkeep":   {"cluster", "failover", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report"},
+	"internal/operate/upkeep":   {"cluster", "failover", "replication/loss", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report"},
 	"internal/operate/volumes": {"cluster", "failover/decide", "replication", "internal/api", "internal/boottime", "internal/disks", "internal/member", "internal/site",
 		"internal/operate/desk", "internal/operate/report"},
 	"internal/operate/specs": {"cluster", "failover", "netid", "internal/api", "internal/disks", "internal/member", "internal/site",

@@ -2,6 +2,7 @@ package tickets
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -69,6 +70,11 @@ func New(cfg Config) *Keeper {
 		Scheduler
 	}{daemon{cfg.Member, cfg.Sites}, goroutines{}}, cfg)
 	site.Answer(cfg.Sites, callKind, func(ctx context.Context, from site.Caller, questions []ticket.Question) ([]ticket.Answer, error) {
+		for i, q := range questions {
+			if slices.Contains(from.RolledBack, q.Service) { // a site that was rolled back is not confirmed (T5)
+				questions[i].Want = ticket.News
+			}
+		}
 		return k.Answer(ctx, from.Site, questions)
 	})
 	return k

@@ -23,6 +23,9 @@ const (
 
 // restForLocked says for how long nobody is followed, and why.
 func (s *standbyCopy) restForLocked() (time.Duration, string) {
+	if s.apart != "" {
+		return askAgain, s.apart
+	}
 	if s.trees.err != nil && !s.tries.GivenUp() {
 		return holdMost, s.tries.Why()
 	}

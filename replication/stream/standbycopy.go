@@ -32,7 +32,7 @@ type standbyCopy struct {
 	reach    Reach         // of a copy at another site
 	calls    dialing       // of the other site
 	detour   detour
-	apart    string // why it does not follow the other site's active
+	apart    string // why it does not follow the active: see hold.go
 	undoing  *undoing
 	news     sync.Cond // facts or role have changed, or the applier has come on
 	toApply  sync.Cond // the journal has grown, or the applier may go on
@@ -61,6 +61,7 @@ func newStandbyCopy(run *copyRun, last uint64) *standbyCopy {
 	s.trees = treeProgress{applied: run.cfg.Journal.Applied(), touched: last, settleAt: last, paused: run.disk.state.Inconsistent, speed: unknownSpeed, missing: map[missingID]int{}}
 	s.news.L, s.toApply.L = &run.mu, &run.mu
 	s.reach.At = run.cfg.Complete
+	run.cfg.SetAside = s.keepingAll(run.cfg.SetAside)
 	return s
 }
 

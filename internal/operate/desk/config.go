@@ -72,6 +72,7 @@ type Copies interface {
 	Order(context.Context, server.Order) (json.RawMessage, error)
 	Verify(ctx context.Context, volume string, p api.Progress) (server.Verified, error)
 	CompareAnew(context.Context) error
+	Release(ctx context.Context, at cluster.Position) error
 	Present() []string // the backing directories that are there
 	Replace(ctx context.Context, present []string) error
 	Disconnect(off bool) error

@@ -23,6 +23,7 @@ type lost struct {
 	alive     bool // the active serves
 	unwell    bool // and says that the service is not well
 	held      bool
+	vacant    bool // no node holds it, so there is no failover to approve
 }
 
 func (b *Orders) lost(service string) (lost, error) {
@@ -38,6 +39,7 @@ func (b *Orders) lost(service string) (lost, error) {
 		sv := b.ServiceStatus(c, view, s)
 		look, ok := c.Look(view, s.No)
 		out.epoch, out.holder, out.alive = s.Lock.Epoch, c.State().MemberName(s.Lock.Holder.Node), sv.Active != ""
+		out.vacant = s.Lock.Holder.Node == 0
 		if ok && look.Facts.Spec != nil {
 			out.approvers, out.held = look.Facts.Spec.Approvers, look.Facts.Lock.Held
 			out.unwell = look.Facts.Reports[s.Lock.Holder.Node].Unhealthy
@@ -62,6 +64,8 @@ func (b *Orders) Approve(ctx context.Context, r api.ApproveRequest, p api.Progre
 	switch {
 	case !mayApprove(l.approvers, r.Who):
 		return nil, api.Denied(fmt.Sprintf("%s is none of the approvers of %s: %s", r.Who, r.Service, strings.Join(l.approvers, ", ")), "ask one of them")
+	case l.vacant:
+		return nil, api.Refusal(verb+" of "+r.Service+" refused", "no node holds "+r.Service+", so no failover waits for approval", "hanode explain "+r.Service)
 	case l.alive && !l.unwell:
 		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("nothing waits for your word: %s is active on %s", r.Service, l.holder), "hanode status; to move it now: hanode switchover "+r.Service)
 	}
@@ -97,7 +101,7 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 // failoverLost is the order to fail over although the active cannot be asked: it is an approval, and the group takes over by the rules.
 func (b *Orders) failoverLost(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, bool, error) {
 	l, err := b.lost(r.Service)
-	if err != nil || l.alive || l.epoch == 0 || l.holder == "nobody" {
+	if err != nil || l.alive || l.vacant {
 		return nil, false, err
 	}
 	if !mayApprove(l.approvers, r.Who) {

@@ -191,7 +191,7 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 	case t.Stopped:
 	case t.Everywhere:
 		on = t.Nodes
-	default:
+	case t.Holder != nil:
 		on = []string{t.Name()}
 	}
 	if o.Plan {
