@@ -53,6 +53,7 @@ type Agent struct {
 	steadySince cluster.Instant
 	votedSince  cluster.Instant
 	shutSince   cluster.Instant
+	standby     standbyWatch
 	parting     bool // the spec names the other site no longer
 }
 
@@ -64,6 +65,13 @@ type Heard struct {
 
 // Lately says whether the party counts as heard.
 func (h Heard) Lately(now cluster.Instant) bool { return h.At != 0 && now.Sub(h.At) < Silence }
+
+// MayBeFollowed says whether the other site may have a replica that could take over from r (T14). Only
+// a recent answer proves otherwise: that site has no such service, or an unrelated one of the same name.
+func (a *Agent) MayBeFollowed(now cluster.Instant, r *Record) bool {
+	unrelated := a.Site.Holds() && r.ownTerm(a.Site.Word.Term)
+	return !a.Site.Lately(now) || a.Site.Phase != None && !unrelated
+}
 
 // Deadline is the instant from which the ticket lets this run serve no longer (T4, T8).
 func (a *Agent) Deadline(r *Record) cluster.Instant {
@@ -133,6 +141,7 @@ func (a *Agent) hear(r *Record, op Op, w Word) Command {
 // FromSite takes the other site's answer to q.
 func (a *Agent) FromSite(now cluster.Instant, r *Record, q Question, ans Answer) Command {
 	a.Site = Heard{ans, now}
+	a.standby.note(now, ans)
 	switch {
 	case ans.Yes && ans.Phase == None:
 		a.lacks = q.Rev
@@ -202,6 +211,7 @@ func since(at *cluster.Instant, so bool, now cluster.Instant) {
 type Situation struct {
 	Automatic bool            // the spec wants it, and the service is not stopped, paused or held
 	Time      time.Duration   // the spec's site_timeout
+	MaxLoss   time.Duration   // the spec's max_loss
 	Arbiter   string          // the id of the arbiter that this site has joined
 	OneSite   bool            // the spec names the other site no longer
 	Gates     cluster.Instant // the deadline that this node's gates have; 0: it does not serve
@@ -220,6 +230,10 @@ func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
 	wanted := s.Automatic && !s.OneSite && s.Arbiter == r.Arbiter
 	// A holder that has lost one party stops depending on the other one.
 	lost := now.Sub(max(a.Permit.Sent, a.Started)) >= Silence || now.Sub(max(a.Site.At, a.Started)) >= 2*s.Time
+	// Neither does it risk a stop for a takeover that cannot happen.
+	if r.Mode != Manual && a.standby.unable(now, s.MaxLoss) {
+		lost, a.standby.failed = true, true
+	}
 	var c Command
 	switch {
 	case a.votedSince != 0 && now.Sub(a.votedSince) >= VoteLasts:
@@ -236,7 +250,7 @@ func (a *Agent) Tend(now cluster.Instant, r *Record, s Situation) Command {
 	case !wanted || s.Gates == 0 || !a.renewed(now, r):
 	case a.MayArm(r, s.Gates):
 		c.Op = Arm
-	case now.Sub(a.steadySince) >= steady && a.Site.Lately(now) && a.Site.Phase == Away && a.Site.Word == r.Word():
+	case now.Sub(a.steadySince) >= steady && a.Site.Lately(now) && a.Site.Phase == Away && a.Site.Word == r.Word() && a.standby.reliable(now):
 		c.Op = Bind
 	}
 	return a.worth(r, c)

@@ -19,24 +19,28 @@ type scene struct {
 }
 
 var scenes = map[string]scene{
-	"by order":         {terms: 3, budget: budget{outages: 2, moves: 1, delays: 1}},
-	"with an arbiter":  {arbiter: true, terms: 2, budget: budget{outages: 2, restarts: 1}},
-	"arming":           {arbiter: true, terms: 1, budget: budget{binds: 1, delays: 1}},
-	"automatic":        {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, moves: 1}},
-	"an old record":    {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, ghosts: 1}},
-	"a new arbiter":    {terms: 2, budget: budget{outages: 1, seats: 2}},
-	"a parting":        {terms: 2, budget: budget{outages: 2, partings: 1, delays: 1}},
-	"a change of mind": {terms: 1, budget: budget{outages: 1, partings: 3, delays: 1}},
-	"a deletion":       {terms: 2, budget: budget{outages: 2, removals: 1}},
-	"a restore":        {arbiter: true, terms: 1, budget: budget{outages: 1, binds: 1, ghosts: 1, restores: 1}},
+	"by order":                 {terms: 3, budget: budget{outages: 2, moves: 1, delays: 1}},
+	"with an arbiter":          {arbiter: true, terms: 2, budget: budget{outages: 2, restarts: 1}},
+	"arming":                   {arbiter: true, terms: 1, budget: budget{binds: 1, delays: 1}},
+	"automatic":                {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, moves: 1}},
+	"an old record":            {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, ghosts: 1}},
+	"a new arbiter":            {terms: 2, budget: budget{outages: 1, seats: 2}},
+	"a parting":                {terms: 2, budget: budget{outages: 2, partings: 1, delays: 1}},
+	"a change of mind":         {terms: 1, budget: budget{outages: 1, partings: 3, delays: 1}},
+	"a deletion":               {terms: 2, budget: budget{outages: 2, removals: 1}},
+	"a broken link":            {terms: 3, budget: budget{moves: 2, outages: 1, carried: 1}},
+	"a broken link, automatic": {arbiter: true, mode: Automatic, terms: 3, budget: budget{moves: 1, carried: 1}},
+	"a restore":                {arbiter: true, terms: 1, budget: budget{outages: 1, binds: 1, ghosts: 1, restores: 1}},
 }
 
 // deepScenes are explored as well with HANODE_MODEL=deep.
 var deepScenes = map[string]scene{
-	"late declarations":  {arbiter: true, terms: 3, budget: budget{outages: 2, restarts: 1, delays: 1}},
-	"late and automatic": {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, delays: 1}},
-	"arbiters change":    {arbiter: true, terms: 3, budget: budget{outages: 2, seats: 2, binds: 1}},
-	"restores":           {arbiter: true, mode: Automatic, terms: 3, budget: budget{outages: 2, ghosts: 1, restores: 1}},
+	"late declarations":       {arbiter: true, terms: 3, budget: budget{outages: 2, restarts: 1, delays: 1}},
+	"late and automatic":      {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, delays: 1}},
+	"arbiters change":         {arbiter: true, terms: 3, budget: budget{outages: 2, seats: 2, binds: 1}},
+	"late concessions":        {arbiter: true, mode: Automatic, terms: 3, budget: budget{moves: 2, carried: 1, delays: 1}},
+	"concessions and outages": {arbiter: true, terms: 3, budget: budget{moves: 1, outages: 1, binds: 1, carried: 1}},
+	"restores":                {arbiter: true, mode: Automatic, terms: 3, budget: budget{outages: 2, ghosts: 1, restores: 1}},
 }
 
 // plants are mistakes, each with the scene in which it must lead to two active sites.
@@ -60,6 +64,8 @@ var plants = map[string]string{
 	"retire-without-word":       "a parting",
 	"old-word-ends-ticket":      "a change of mind",
 	"deletion-ends-ticket":      "a deletion",
+	"conceded-before-release":   "a broken link",
+	"any-term-is-conceded":      "a broken link",
 	"restore-trusts-backup":     "a restore",
 }
 

@@ -30,6 +30,7 @@ type budget struct {
 	restores uint8 // from that backup
 	moves    uint8 // planned
 	binds    uint8
+	carried  uint8 // a person reads a conceded term at one site, to use it at the other
 	seats    uint8 // the arbiter is offered or withdrawn
 	partings uint8 // the remote block is taken out or put back
 	removals uint8 // a holder deletes the service, and applies it again without a remote block
@@ -42,6 +43,7 @@ type modelSite struct {
 	off, lagging bool
 	holdsLock    bool
 	lacks        uint64 // as in Agent
+	conceded     uint64 // what a person has read at the other site since this one started
 	kept
 }
 
@@ -65,6 +67,7 @@ type exchange struct {
 	stage     uint8
 	side      uint8
 	toArbiter bool
+	conceded  bool // a DeclaredVote that rests on a conceded term
 	orphan    bool // the run that asked has ended
 	sent      cluster.Instant
 	question  Question
@@ -186,7 +189,7 @@ func (m *model) advance(w *world, e exchange) exchange {
 		if m.plant == "vote-not-kept" {
 			w.register.Kept.Votes = [2]Ballot{}
 		}
-		e.orphan = e.orphan || e.question.Want == DeclaredVote && !other.off // that declaration was false
+		e.orphan = e.orphan || e.question.Want == DeclaredVote && !other.off && !e.conceded // that declaration was false
 	case e.stage == asked && !other.off:
 		var c Command
 		switch e.answer, c = other.view.Answer(e.question, theRun); {
@@ -283,6 +286,7 @@ func (m *model) next(w world) {
 		if m.faults(w, side); !w.sites[side].off {
 			m.deeds(w, side)
 			m.parting(w, side)
+			m.concession(w, side)
 		}
 	}
 }

@@ -36,6 +36,9 @@ type Answer struct {
 	// From a site.
 	Phase Phase `json:"phase,omitempty"`
 	Waits bool  `json:"waits,omitempty"` // as in Question
+	// Unable is why the answering node would not take over automatically. It is empty if the node
+	// would, and if it runs a version that does not say.
+	Unable string `json:"unable,omitempty"`
 
 	// From the arbiter.
 	Nonce  uint64        `json:"nonce,omitempty"`

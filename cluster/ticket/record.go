@@ -120,6 +120,23 @@ func (r Record) NextTerm() uint64 {
 	return r.Term + 2
 }
 
+// Conceded is the term of the other site before which this site cannot serve again without that site
+// or a declaration; 0: there is none. A person may carry it across a broken link (T16).
+func (r Record) Conceded() uint64 {
+	switch {
+	case r.Phase == Released:
+		return r.Term + 1
+	case r.Phase == Away && r.Mode == Manual && r.Heir == "":
+		return r.Term
+	}
+	return 0
+}
+
+// MayUse says whether this site may declare on the strength of a term that the other site has conceded (T16).
+func (r Record) MayUse(conceded uint64) bool {
+	return conceded != 0 && (r.Phase == Away && r.Term+1 == conceded || r.Phase == Here && r.Term == conceded && r.Mode == Manual)
+}
+
 func (r Record) ownTerm(term uint64) bool { return term%2 == r.NextTerm()%2 }
 
 // Begin gives a ticket to a service that had one site so far. All present runs are confirmed.

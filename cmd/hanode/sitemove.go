@@ -16,6 +16,10 @@ import (
 // siteMoveTimeout leaves room for a copy to catch up, and for a cold start at the other site.
 const siteMoveTimeout = 10 * time.Minute
 
+// noTimeout stands for a --timeout of 0, the default of these commands. The time of a move grows with
+// the data, and the daemon gives a move up when it stops advancing.
+const noTimeout = 100 * 365 * 24 * time.Hour
+
 // siteOrder is one of the commands that change which site serves.
 type siteOrder struct {
 	verb, short, long, example string
@@ -27,13 +31,16 @@ type siteOrder struct {
 
 var siteOrders = []siteOrder{{
 	verb: "switchover", to: true, call: api.Backend.SiteSwitchover, what: "move %s to the other site",
-	short: "move a service to its other site; nothing is lost",
+	short: "move a service to its other site; volumes lose nothing",
 	long: `Stops a service in good order, waits until the other site has its last write, and starts it there. An error before
-the hand-over brings the service back. Either site takes the order.`,
-	example: "  hanode site switchover db --to lyon --plan\n  hanode site switchover --all --to lyon",
+the hand-over brings the service back. Either site takes the order. Memory regions do not move.
+
+If the site that holds the service answers but cannot serve it, --accept-loss moves the service to the newest replica
+at the other site. --plan states the potential data loss. No node has to be switched off.`,
+	example: "  hanode site switchover db --to lyon --plan\n  hanode site switchover --all --to lyon\n  hanode site switchover db --to lyon --accept-loss",
 }, {
 	verb: "failback", call: api.Backend.SiteFailback, what: "move %s back to the first site",
-	short: "move a service back to its first site; nothing is lost",
+	short: "move a service back to its first site; volumes lose nothing",
 	long: `Makes a site switchover to the site whose nodes the service lists. It waits until the copy there has caught up.
 Either site takes the order.`,
 	example: "  hanode site failback db --plan\n  hanode site failback --all",
@@ -48,7 +55,10 @@ serve until they hear each other. A person types that it is off; a script names 
 	verb: "claim", declares: true, call: api.Backend.SiteClaim, what: "serve %s here",
 	short: "serve again after this site was off, although the other site does not answer",
 	long: `A site that was off as a whole cannot know whether the other one has taken its services, and waits for its word.
-This order ends the wait. You must have verified that the other site is off, and that it has not taken the service.`,
+This order ends the wait. You must have verified that the other site is off, and that it has not taken the service.
+
+If the other site is running and only the WAN link is down, hanode site status there may show a --conceded-term.
+With that flag the other site does not have to be off.`,
 	example: "  hanode site claim db --plan\n  hanode site claim --all --i-have-verified-off=lyon",
 }}
 
@@ -64,14 +74,21 @@ func (s siteOrder) command(e *env) *cobra.Command {
 				return api.Errorf(api.CodeUsage, "site %s: name one service, or say --all", s.verb)
 			}
 			req.Service = strings.Join(args, "")
+			o.timeout = cmp.Or(o.timeout, noTimeout)
 			return e.carryOut(ctx, s.order(e, o, &req))
 		}),
 	}
-	o.register(cmd, siteMoveTimeout)
+	o.register(cmd, 0)
+	cmd.Flags().Lookup("timeout").Usage = "give up after this time; by default the command waits while the move makes progress"
 	o.registerBase(cmd)
 	cmd.Flags().BoolVar(&req.All, "all", false, "every service that has two sites")
 	if s.to {
 		cmd.Flags().StringVar(&req.To, "to", "", "the site that is to serve; by default the one that does not")
+	}
+	if s.verb == "claim" {
+		cmd.Flags().Uint64Var(&req.ConcededTerm, "conceded-term", 0, "the term that hanode site status at the other site has just shown, while only the WAN link is down")
+	} else {
+		cmd.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "move the service although the replica may lack acknowledged writes")
 	}
 	if s.declares {
 		cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site that you have seen to be off; add \"arbiter\" if that is off too")
@@ -84,6 +101,12 @@ func (s siteOrder) order(e *env, flags orderFlags, req *api.SiteMoveRequest) ord
 		command: "hanode site " + s.verb + " " + cmp.Or(req.Service, "--all"), next: []string{"hanode site status"}}
 	if req.To != "" {
 		o.command += " --to " + req.To
+	}
+	if req.AcceptLoss {
+		o.command, o.asking = o.command+" --accept-loss", askAlways
+	}
+	if req.ConcededTerm != 0 {
+		o.command += fmt.Sprintf(" --conceded-term=%d", req.ConcededTerm)
 	}
 	if !s.declares {
 		return o

@@ -81,6 +81,18 @@ func (c *Core) onDrained(e Drained) {
 	c.goOn(v)
 }
 
+// Draining reports that a drain is still sending the last writes to the other site, and has advanced.
+// Patience counts from the latest such report.
+type Draining struct{ Service cluster.ServiceNo }
+
+func (Draining) event() {}
+
+func (c *Core) onDraining(e Draining) {
+	if v := c.find(e.Service); v != nil {
+		v.sites.advanced = c.now
+	}
+}
+
 // goOn passes the point from which the gates are shut: everything is prepared, and the target can still take over.
 func (c *Core) goOn(v *service) {
 	o := v.order
@@ -213,7 +225,7 @@ func (c *Core) tendOrder(v *service) {
 			return
 		}
 		switch {
-		case v.drained == 0 && c.now.Sub(o.at) > Patience(c.spec(v), v.gaveUp == ""):
+		case v.drained == 0 && c.now.Sub(max(o.at, v.sites.advanced)) > Patience(c.spec(v), v.gaveUp == ""):
 			c.overdue(v)
 		case v.askAgain != 0 && c.now >= v.askAgain:
 			c.prepare(v)

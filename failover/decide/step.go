@@ -69,6 +69,10 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onHigherEpoch(e)
 	case DiskFailed:
 		c.onDiskFailed(e)
+	case Draining:
+		c.onDraining(e)
+	case SiteReplica:
+		c.onSiteReplica(e)
 	case Asked:
 		c.onAsked(e)
 	case Answered:

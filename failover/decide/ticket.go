@@ -42,7 +42,10 @@ const ticketRetry = 250 * time.Millisecond
 // sites is what the core keeps of a service's ticket.
 type sites struct {
 	ticket.Agent
-	proposed map[ticket.Op]proposal
+	proposed  map[ticket.Op]proposal
+	replica   SiteReplica
+	replicaAt cluster.Instant // 0: never reported
+	advanced  cluster.Instant // the latest Draining
 }
 
 // proposal is the last command of one kind.
@@ -82,6 +85,12 @@ func (c *Core) Agent(service string) (ticket.Agent, bool) {
 		return v.sites.Agent, true
 	}
 	return ticket.Agent{}, false
+}
+
+// MayBeFollowed says whether this site may serve a service while the other site may have a replica of it (T14).
+func (c *Core) MayBeFollowed(s *state.Service) bool {
+	agent, _ := c.Agent(s.Name)
+	return c.st.Confirmed(s) && agent.MayBeFollowed(c.now, &s.Lock.Ticket)
 }
 
 // Errands are the questions to put now. The caller asks every ticket.AskEvery, and after a change.
@@ -126,6 +135,7 @@ func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Comm
 		return ticket.Answer{Phase: ticket.Released, Word: ticket.Word{Term: last.Term, Arbiter: last.Arbiter}}, nil
 	}
 	a, cmd := r.Answer(q, ticket.Run(c.me()))
+	a.Unable = c.WhyNoTakeover(q.Service)
 	if cmd.Op == ticket.Nothing {
 		return a, nil
 	}
@@ -229,6 +239,7 @@ func (c *Core) tendTicket(v *service) {
 	c.proposeTicket(v, v.sites.Tend(c.now, r, ticket.Situation{
 		Automatic: spec.SiteFailover == "automatic" && !s.Stopped && !s.Lock.Held && s.PausedUntil <= c.wall,
 		Time:      spec.TicketTime(),
+		MaxLoss:   spec.MaxLoss,
 		Arbiter:   c.st.ArbiterID(),
 		OneSite:   spec.OtherSite() != r.Other,
 		Gates:     c.gates(v),

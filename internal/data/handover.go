@@ -1,13 +1,18 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -15,6 +20,7 @@ import (
 type handOver struct {
 	to    string
 	grant cluster.Epoch // of the tenure that it ends
+	left  int64         // bytes that the node is behind, while the drain waits for it
 	last  cluster.Position
 	err   error // nil: that node holds everything up to last, and nothing was written after it
 }
@@ -28,9 +34,12 @@ func (s *farSide) voidHandOver() {
 }
 
 const (
-	handOverWait   = 10 * time.Second // writers are held meanwhile
-	lastWritesWait = 2 * time.Second  // a stop takes so much longer at most
-	nearEvery      = 20 * time.Millisecond
+	// A handover and a stop wait for a remote replica as long as it advances. These bound a stall.
+	handOverStall   = 10 * time.Second
+	lastWritesStall = 2 * time.Second
+
+	progressEvery = 250 * time.Millisecond
+	nearEvery     = 20 * time.Millisecond
 )
 
 // guestNo is the member number of a node of the other site; 0: it has no copy.
@@ -94,27 +103,49 @@ func (v *Copy) HandTo(guest string) (done func() (cluster.Position, error)) {
 	}
 }
 
-// sendLastWrites lets the other site's copies catch up with a service that is being stopped. No
-// active will feed them afterwards. A move within the site never waits for this.
-func (v *Copy) sendLastWrites(ctx context.Context, srv *server.Server) {
+// HandOverLeft returns how many bytes the target of a running handover is behind.
+func (v *Copy) HandOverLeft() (bytes int64, running bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if h := v.far.handOver; h != nil && h.left > 0 {
+		return h.left, true
+	}
+	return 0, false
+}
+
+// ResyncProgress returns a number that changes whenever the resync of a remote replica advances.
+func (v *Copy) ResyncProgress() (sum int64) {
+	st, _, _ := v.Status()
+	for _, r := range st.Remotes {
+		if r.Resync != nil {
+			sum += r.Resync.DoneBytes + r.Resync.Files
+		}
+	}
+	return sum
+}
+
+// sendLastWrites lets the remote replicas catch up with a service that is being stopped, because no
+// active will feed them afterwards. A move within the site never waits for this. A replica that
+// stalls or is in a resync stays behind, which site status shows.
+func (v *Copy) sendLastWrites(ctx context.Context, srv volumeServer) {
 	if len(v.Spec().Remotes) == 0 || !v.IsStopped(v.No) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, lastWritesWait)
+	asking, cancel := context.WithTimeout(ctx, lastWritesStall)
 	defer cancel()
-	st, err := srv.Status(ctx)
+	st, err := srv.Status(asking)
 	if err != nil {
 		return
 	}
 	for _, far := range st.Remotes {
-		if far.Connected { // a copy that stays behind shows in site status, and takes no planned move
-			_, _ = srv.Order(ctx, server.Order{What: server.OrderHandTo, Args: fmt.Appendf(nil, "%d", far.Member)})
+		if far.Connected && far.Resync == nil {
+			_, _ = v.awaitReplica(ctx, srv, far.Member, lastWritesStall, func(int64) bool { return v.IsStopped(v.No) })
 		}
 	}
 }
 
 // finishHandOver waits for the guest that HandTo has named, if any. The server is drained.
-func (v *Copy) finishHandOver(ctx context.Context, srv *server.Server) {
+func (v *Copy) finishHandOver(ctx context.Context, srv volumeServer) {
 	v.mu.Lock()
 	h := v.far.handOver
 	v.mu.Unlock()
@@ -122,18 +153,72 @@ func (v *Copy) finishHandOver(ctx context.Context, srv *server.Server) {
 		v.sendLastWrites(ctx, srv)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, handOverWait)
-	defer cancel()
-	var last cluster.Position
-	b, err := srv.Order(ctx, server.Order{What: server.OrderHandTo, Args: fmt.Appendf(nil, "%d", v.guestNo(h.to))})
-	if err == nil {
-		err = json.Unmarshal(b, &last)
-	} else if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("it has not confirmed them within %v", handOverWait)
-	}
+	current := func() bool { return v.far.handOver == h && v.grant == h.grant && v.facts.Grant == h.grant }
+	last, err := v.awaitReplica(ctx, srv, v.guestNo(h.to), handOverStall, func(left int64) bool {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		h.left = left
+		return current()
+	})
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.far.handOver == h && v.grant == h.grant && v.facts.Grant == h.grant {
+	if h.left = 0; current() {
 		h.last, h.err = last, err
 	}
+}
+
+// volumeServer is what a handover needs of a *server.Server.
+type volumeServer interface {
+	Status(context.Context) (server.Status, error)
+	Order(context.Context, server.Order) (json.RawMessage, error)
+}
+
+// awaitReplica waits until a remote replica has every operation on its disk. It gives up when the
+// replica has confirmed nothing for stall, or when wanted, which is told the lag in bytes, returns false.
+func (v *Copy) awaitReplica(ctx context.Context, srv volumeServer, to cluster.MemberNo, stall time.Duration, wanted func(left int64) bool) (last cluster.Position, _ error) {
+	stall += oneRecordTime(v.Spec())
+	ctx, giveUp := context.WithCancelCause(ctx)
+	stalled := time.AfterFunc(stall, func() { giveUp(fmt.Errorf("it has confirmed nothing for %v", stall.Round(time.Second))) })
+	var watching sync.WaitGroup
+	defer func() { giveUp(nil); watching.Wait(); stalled.Stop() }()
+	watching.Go(func() {
+		poll := time.NewTicker(progressEvery)
+		defer poll.Stop()
+		for confirmed := uint64(0); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-poll.C:
+			}
+			st, err := srv.Status(ctx)
+			i := slices.IndexFunc(st.Remotes, func(r cluster.Copy) bool { return r.Member == to })
+			if err != nil || i < 0 {
+				continue
+			}
+			r := &st.Remotes[i]
+			if !wanted(r.LagBytes) {
+				giveUp(errNotDrained)
+			}
+			if now := r.Pos.Seq + r.Durable; now > confirmed {
+				confirmed = now
+				stalled.Reset(stall)
+				v.Member.Step(decide.Draining{Service: v.No})
+			}
+		}
+	})
+	b, err := srv.Order(ctx, server.Order{What: server.OrderHandTo, Args: fmt.Appendf(nil, "%d", to)})
+	if err != nil {
+		return last, cmp.Or(context.Cause(ctx), err)
+	}
+	err = json.Unmarshal(b, &last)
+	return last, err
+}
+
+// oneRecordTime is how long max_rate can delay the largest write. A replica confirms whole records only.
+func oneRecordTime(s *cluster.ServiceSpec) time.Duration {
+	const leastRate = 16 << 10
+	if len(s.Remotes) == 0 || s.Remotes[0].MaxRate == 0 {
+		return 0
+	}
+	return replication.MaxData * time.Second / time.Duration(max(s.Remotes[0].MaxRate, leastRate))
 }

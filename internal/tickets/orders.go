@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster/lock"
@@ -23,6 +24,8 @@ type Basis struct {
 	Released   *ticket.Word // what Release has returned at the other site
 	SiteOff    bool         // a person has declared all nodes of the other site off
 	ArbiterOff bool         // and the arbiter
+	// Conceded is a term of this site that the other site showed a person as conceded (T16); 0: none.
+	Conceded uint64
 }
 
 var errChanged = refuse(seeStatus+", and give the order again", "the ticket changed while the order was carried out")
@@ -30,6 +33,7 @@ var errChanged = refuse(seeStatus+", and give the order again", "the ticket chan
 // commit commits a command that rests on v, and waits until this node's log has come so far.
 func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command) (*view, error) {
 	c.Rev, c.By = v.Rev, v.agent.Self
+	o.Decision = v.completed(o.Decision, c)
 	ctx, cancel := k.env.WithTimeout(ctx, ticket.VoteLasts)
 	defer cancel()
 	out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
@@ -46,6 +50,34 @@ func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command)
 		return nil, refuse("look at hanode status", "the node for %s was refused: %v", o.Service, out.Err())
 	}
 	return v, nil
+}
+
+// RegionsStay is part of every statement of loss about a service with memory regions.
+const RegionsStay = "the contents of memory regions, which are not replicated between sites"
+
+// completed returns a copy of d with what every move between sites records: the loss of memory
+// regions, and the epoch with which a term begins.
+func (v *view) completed(d *state.Decision, c ticket.Command) *state.Decision {
+	arrives := v.Elsewhere() && (c.Op == ticket.Inherit || c.Op == ticket.Seize || c.Op == ticket.Declare)
+	if d == nil || !arrives && c.Op != ticket.Release {
+		return d
+	}
+	out := *d
+	if len(v.spec.Memories) > 0 {
+		out.Lost = LostWithRegions(d.Lost)
+	}
+	if next := v.Record; arrives && next.Apply(c, ticket.Run{}) {
+		out.NoteFirstEpoch(ticket.InTerm(v.epoch, next.Term) + 1)
+	}
+	return &out
+}
+
+// LostWithRegions adds memory regions to a statement of what volumes lose.
+func LostWithRegions(volumes string) string {
+	if strings.HasPrefix(volumes, RegionsStay) {
+		return volumes
+	}
+	return RegionsStay + ". On volumes: " + volumes
 }
 
 // step commits a command for a ticket in the phase from. A change of the mode may get in between.
@@ -124,7 +156,7 @@ func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint6
 		return 0, v.wrongPhase()
 	case v.active != "":
 		return 0, refuse("start it, or take it out: hanode member remove "+v.active, "%s served %s last at this site, and has not said that it has stopped", v.active, v.name)
-	case b.SiteOff && b.Released == nil:
+	case (b.SiteOff || b.Conceded != 0) && b.Released == nil:
 		return k.declare(ctx, o, v, k.runOf(node), b)
 	case b.Released == nil:
 		a, err := k.askOne(ctx, v, ticket.News)
@@ -175,7 +207,7 @@ func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
 		return 0, v.wrongPhase()
 	case v.waits() == "" && v.Mode != ticket.Disarming:
 		return 0, refuse("look at hanode status", "this site may serve %s already", v.name)
-	case !b.SiteOff:
+	case !b.SiteOff && b.Conceded == 0:
 		return 0, v.mustDeclare()
 	}
 	return k.declare(ctx, o, v, ticket.Run{}, b)
@@ -208,8 +240,12 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 	return errChanged
 }
 
-// declare begins a term on a person's word that the other site is off (T7).
+// declare begins a term on a person's word that the other site is off (T7), or has conceded the term (T16).
 func (k *Keeper) declare(ctx context.Context, o Order, v *view, node ticket.Run, b Basis) (uint64, error) {
+	if !b.SiteOff && !v.MayUse(b.Conceded) {
+		return 0, refuse("run hanode site status at "+v.Other+" again, and use the command that it shows",
+			"term %d does not match the ticket of %s at this site (term %d, %s)", b.Conceded, v.name, v.Term, v.Phase)
+	}
 	if v.Arbiter != "" {
 		if err := k.declaredVote(ctx, v, b.ArbiterOff); err != nil {
 			return 0, err

@@ -23,6 +23,8 @@ type view struct {
 	self    string // this node's name
 	active  string // the node that holds the lock; "": everything is shut
 	arbiter string // the id of the arbiter that this site has joined
+	unable  string // why this node would not take over automatically
+	epoch   cluster.Epoch
 	resting string // "stopped", "paused", "held", or ""
 }
 
@@ -42,6 +44,7 @@ func (k *Keeper) look(service string) (*view, error) {
 		s := st.ServiceByName(service)
 		v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
 			spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
+		v.unable, v.epoch = c.WhyNoTakeover(service), s.Lock.Epoch
 		if n := s.Lock.Holder.Node; n != 0 {
 			v.active = st.MemberName(n)
 		}
@@ -124,6 +127,7 @@ func (v *view) waits() string {
 }
 
 func (v *view) notAutomatic() string {
+	unable, recovering := v.agent.OtherSiteUnable(v.now)
 	switch {
 	case v.spec.SiteFailover != "automatic":
 		return ""
@@ -139,6 +143,12 @@ func (v *view) notAutomatic() string {
 		return ""
 	case !v.agent.Site.Lately(v.now):
 		return v.Other + " does not answer"
+	case v.Holds() && unable != "":
+		return v.Other + " could not take over: " + unable
+	case v.Holds() && recovering:
+		return fmt.Sprintf("%s can take over again; automatic mode resumes when that has lasted %v", v.Other, ticket.AbleAgainAfter)
+	case v.unable != "":
+		return "this site could not take over: " + v.unable
 	}
 	return "no active node has heard both the arbiter and the other site for some seconds yet"
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
@@ -39,8 +40,7 @@ func SharedOf(c *decide.Core) (all []Shared) {
 			continue
 		}
 		s := Shared{Spec: spec, Peer: t.Other, Arbitrated: t.Arbiter != ""}
-		agent, _ := c.Agent(v.Name)
-		s.Followed = st.Confirmed(v) && (agent.Site.At == 0 || ticket.Record{Phase: agent.Site.Phase}.Elsewhere())
+		s.Followed = c.MayBeFollowed(v)
 		if spec.OtherSite() == s.Peer {
 			s.Remote = spec.Remotes[0]
 		}
@@ -70,10 +70,33 @@ func SharedOf(c *decide.Core) (all []Shared) {
 		case t.Phase == ticket.Leaving:
 			s.State = api.SiteMoving
 		}
-		s.Barred = whyBarred(c, v)
+		s.Barred, s.Lock = whyBarred(c, v), lockOf(c, v)
 		all = append(all, s)
 	}
 	return all
+}
+
+// lockOf is what the other site needs to know of a service's lock in order to find a way forward.
+func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
+	st, l := c.State(), &v.Lock
+	_, _, _, quorum := c.Quorum()
+	out := &api.SiteLock{Quorum: quorum && c.Joined(), Resting: v.Stopped || l.Held, Sticky: l.Sticky, NeverServed: st.NeverServed(v),
+		ConcededTerm: l.Ticket.Conceded(), PeerHeardMs: UnknownTime}
+	up := func(n cluster.MemberNo) bool { return n == c.Self() || c.Alive(n) }
+	if n := l.Holder.Node; n != 0 && st.Member(n) != nil && !st.Member(n).Removed {
+		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)
+	}
+	powerLoss := l.AllRebooted(&st.Group) && !slices.ContainsFunc(l.InSync.List(), func(n cluster.MemberNo) bool { return !up(n) })
+	for _, n := range l.InSync.List() {
+		may := l.MayHold(&st.Group, lock.Holder{Node: n, Inc: st.Group.Admission(n).Inc}) == lock.Accepted
+		if up(n) && (may || powerLoss) && (!l.Sticky || n == l.Holder.Node) {
+			out.Candidates = append(out.Candidates, st.MemberName(n))
+		}
+	}
+	if term, last, ok := st.LastRelease(v); ok {
+		out.Release = &api.SiteRelease{Term: term, Last: api.Position{Epoch: uint64(last.Epoch), Generation: uint64(last.Gen), Sequence: last.Seq}}
+	}
+	return out
 }
 
 // whyBarred says what would keep this node from starting a service that came to this site.
@@ -112,6 +135,13 @@ func (b *Desk) SharedNow() []Shared {
 			s.State, s.Active = api.SiteUnconfirmed, ""
 		}
 		s.Notes = slices.DeleteFunc([]string{t.Waits, t.NotAutomatic, t.NoTakeover}, func(note string) bool { return note == "" })
+		heard := b.Cfg.Sites.Visit(s.Peer).Heard
+		if !heard.IsZero() {
+			s.Lock.PeerHeardMs = api.Ms(time.Since(heard))
+		}
+		if l := s.Lock; l.Quorum && l.Release != nil && l.ConcededTerm == l.Release.Term+1 && time.Since(heard) > SilentAfter {
+			s.Notes = append(s.Notes, fmt.Sprintf("if %s is running, does not serve it, and only the WAN link is down, run there: hanode site claim %s --conceded-term=%d", s.Peer, s.Name, s.Lock.ConcededTerm))
+		}
 	}
 	return all
 }

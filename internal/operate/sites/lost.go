@@ -17,9 +17,6 @@ import (
 // arbiterParty is how a person names the arbiter among the parties that are off.
 const arbiterParty = "arbiter"
 
-// inFlight is how long the last words of a dead site may still arrive.
-const inFlight = 500 * time.Millisecond
-
 // SiteFailover takes services from a site that a person has declared off.
 func (b *Orders) SiteFailover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	return b.declared(ctx, "failover", r, p, (*declaration).failover)
@@ -55,6 +52,9 @@ func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveReques
 			return nil, api.Errorf(api.CodeNotFound, "--i-have-verified-off names %s, and the other site of %s is %s", name, list[0].Name, list[0].Peer)
 		}
 	}
+	if r.ConcededTerm != 0 && (r.All || verb != "claim") {
+		return nil, api.Errorf(api.CodeUsage, "--conceded-term applies to site claim of one service")
+	}
 	began := time.Now()
 	all := b.survey(ctx)
 	return eachShared(list, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
@@ -67,31 +67,32 @@ func (d *declaration) silentParties() (parties []string) {
 	if len(d.all.nodesAt(d.s.Peer)) > 0 {
 		return nil
 	}
-	if heard := d.Cfg.Tickets.Standing(d.s.Name).ArbiterHeard; d.s.Arbitrated && (heard < 0 || heard > desk.SilentAfter) {
-		return []string{d.s.Peer, arbiterParty}
+	if d.r.ConcededTerm == 0 {
+		parties = append(parties, d.s.Peer)
 	}
-	return []string{d.s.Peer}
-}
-
-// heardSince says that another site has spoken since an order began. A site that is too busy to answer
-// still sends its beats. Those in flight at its end do not count.
-func (b *Orders) heardSince(other string, began time.Time) bool {
-	return b.Cfg.Sites.Visit(other).Heard.Sub(began) > inFlight
+	if heard := d.Cfg.Tickets.Standing(d.s.Name).ArbiterHeard; d.s.Arbitrated && (heard < 0 || heard > desk.SilentAfter) {
+		parties = append(parties, arbiterParty)
+	}
+	return parties
 }
 
 // basis is what the person has declared. It refuses an order that does not name every silent party.
-func (d *declaration) basis(plan *api.Plan) (tickets.Basis, error) {
+func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis, error) {
 	for _, party := range plan.VerifiedOff {
 		if !slices.Contains(d.r.VerifiedOff, party) {
 			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
 				"make sure that it is off, then add --i-have-verified-off="+strings.Join(plan.VerifiedOff, ","))
 		}
 	}
-	if len(plan.VerifiedOff) > 0 && d.heardSince(d.s.Peer, d.began) {
-		return tickets.Basis{}, api.Refusal(d.what+" refused", d.s.Peer+" is not off: it was heard after this order was given", "switch its nodes off, and give the order again")
+	off := slices.Contains(plan.VerifiedOff, d.s.Peer)
+	if off {
+		if node := d.heardBy(ctx, d.s.Peer, d.began); node != "" {
+			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not off: %s heard it after this command was given", d.s.Peer, node),
+				fmt.Sprintf("switch its nodes off and run the command again, or run hanode site switchover %s on a node that reaches it", d.s.Name))
+		}
 	}
-	off := len(plan.VerifiedOff) > 0
-	return tickets.Basis{SiteOff: off, ArbiterOff: off && slices.Contains(d.r.VerifiedOff, arbiterParty)}, nil
+	declares := off || d.r.ConcededTerm != 0
+	return tickets.Basis{SiteOff: off, ArbiterOff: declares && slices.Contains(d.r.VerifiedOff, arbiterParty), Conceded: d.r.ConcededTerm}, nil
 }
 
 // lastHeard says when this site last heard the other one.
@@ -107,18 +108,6 @@ func (d *declaration) lastHeard() (at time.Time, text string) {
 	return at, text
 }
 
-// possibleLoss is the most that a copy can lack now. Its age was read after asked.
-func possibleLoss(k *api.SiteCopy, asked, now time.Time) api.Risk {
-	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: desk.UnknownTime,
-		Text: fmt.Sprintf("the age of the copy on %s is not known, so any write of %s may be missing", k.Node, k.From)}
-	if k.AgeMs >= 0 {
-		complete := asked.Add(-k.AgeMs.D() - time.Millisecond)
-		r.AgeMs = api.Ms(now.Sub(complete))
-		r.Text = fmt.Sprintf("what %s acknowledged after %s may be missing", k.From, complete.Format("Jan 2 15:04:05.0 MST"))
-	}
-	return r
-}
-
 func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	s := d.s
 	switch {
@@ -130,28 +119,33 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	for _, node := range d.all.nodesAt(s.Peer) {
 		if d.all.serviceOf(node, s.Name).State != api.SiteAway {
 			return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not off: %s answers", s.Peer, node),
-				fmt.Sprintf("hanode site switchover %s loses nothing; if that fails, stop hanode on every node at %s, and give this order again", s.Name, s.Peer))
+				fmt.Sprintf("hanode site switchover %s loses nothing. If %s cannot serve, add --accept-loss to that command. If it has no quorum, stop hanode on every node there, and run this command again", s.Name, s.Peer))
 		}
 	}
 	heir, whyNot := d.all.taker(s, true)
 	if heir == nil {
 		return nil, api.Refusal(d.what+" refused", "no node here can take it: "+whyNot, "mend that, and give the order again: hanode site status")
 	}
+	risk := d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer))
+	if better := newest(d.all.usableAt(s.Peer, s.Name)); !risk.None() && !d.r.AcceptLoss && better != nil && positionOf(better).Compare(positionOf(heir)) > 0 {
+		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("the replica on %s at %s has writes that %s lacks", better.Node, s.Peer, heir.Node),
+			fmt.Sprintf("run this command on %s, or add --accept-loss", better.Node))
+	}
 	heard, heardText := d.lastHeard()
 	there := []string{heir.Node}
-	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: desk.UnknownTime, Risk: possibleLoss(heir, d.began, time.Now()), VerifiedOff: d.silentParties(),
+	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: desk.UnknownTime, Risk: withRegions(risk, s.Spec), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText, "what only " + s.Peer + " has is set aside there when it returns"},
 		Steps:    numbered([]api.Step{{Text: "take " + s.Name + " from " + s.Peer, Who: there}, {Text: "start " + s.Name + " from the newest copy here", Who: there}})}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Based(plan)}, nil
 	}
-	basis, err := d.basis(plan)
+	basis, err := d.basis(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
 	desk.TellStep(d.p, "possible loss of %s: %s", s.Name, plan.Risk.Text)
 	o := d.ticketOrder("site-failover", s.Peer, s.Other, plan)
-	o.Decision.Values = map[string]string{"possible_loss_ms": fmt.Sprint(plan.Risk.AgeMs.D().Milliseconds())}
+	o.Decision.Values = possibleLossValue(risk)
 	o.Decision.Seen = []state.Seen{seenCopies(d.all.spares(s))}
 	if !heard.IsZero() && basis.SiteOff {
 		o.Decision.Steps = []state.Step{{What: "last beat of " + s.Peer + " heard", Who: d.Self}, {Us: time.Since(heard).Microseconds(), What: s.Peer + " declared off", Who: d.r.Who}}
@@ -163,8 +157,8 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	lost := possibleLoss(heir, d.began, time.Now())
-	out.Lost, out.Text = &lost, out.Text+"; "+lost.Text
+	lost := withRegions(d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer)), s.Spec)
+	out.Lost, out.Text = &lost, out.Text+". Potential data loss: "+lost.Text
 	return out, nil
 }
 
@@ -179,7 +173,9 @@ func seenCopies(copies []api.SiteCopy) state.Seen {
 
 func (d *declaration) ticketOrder(kind, from, to string, plan *api.Plan) tickets.Order {
 	why := d.r.Who + " ordered it while neither site held it"
-	if len(plan.VerifiedOff) > 0 {
+	if d.r.ConcededTerm != 0 {
+		why = fmt.Sprintf("%s reported that %s had conceded term %d", d.r.Who, d.s.Peer, d.r.ConcededTerm)
+	} else if len(plan.VerifiedOff) > 0 {
 		why = fmt.Sprintf("%s declared %s off", d.r.Who, strings.Join(plan.VerifiedOff, " and the "))
 	}
 	return tickets.Order{Service: d.s.Name, Who: d.r.Who, Reason: d.r.Reason, Decision: &state.Decision{Kind: kind, Service: d.s.Name, From: from, To: to,
@@ -189,6 +185,8 @@ func (d *declaration) ticketOrder(kind, from, to string, plan *api.Plan) tickets
 func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	s := d.s
 	switch answer := d.all.nodesAt(s.Peer); {
+	case s.State == api.SiteAway && d.r.ConcededTerm != 0 && len(answer) == 0: // the release has not arrived
+		return d.failover(ctx)
 	case s.State == api.SiteAway && !d.r.All:
 		return nil, api.Refusal(d.what+" refused", s.Peer+" holds it", "if "+s.Peer+" is lost: hanode site failover "+s.Name+" --plan")
 	case s.State != api.SiteUnconfirmed:
@@ -200,10 +198,13 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: desk.UnknownTime, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
 		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("nothing is lost unless %s has served %s meanwhile; then the writes of one site are set aside when the two meet", s.Peer, s.Name)},
 		Steps: numbered([]api.Step{{Text: "start " + s.Name + " without the word of " + s.Peer, Who: []string{d.Self}}})}
+	if d.r.ConcededTerm != 0 {
+		plan.Risk = noLoss
+	}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Based(plan)}, nil
 	}
-	basis, err := d.basis(plan)
+	basis, err := d.basis(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +226,7 @@ func (b *Orders) Candidate(ctx context.Context, service string) (node string, ag
 	if heir == nil {
 		return "", 0, whyNot
 	}
-	loss := possibleLoss(heir, asked, time.Now())
+	loss := possibleLoss(heir, asked, time.Now(), b.clockOf(s.Peer))
 	if loss.AgeMs < 0 {
 		return "", 0, loss.Text
 	}

@@ -27,7 +27,7 @@ func TestTheStatedLossCoversEveryCopyHoweverLateItAnswered(t *testing.T) {
 			if complete.Before(oldest) {
 				oldest = complete
 			}
-			lost := possibleLoss(&k, asked, now)
+			lost := possibleLoss(&k, asked, now, siteClock{})
 			addOutcome(&sum, &api.Outcome{Lost: &lost})
 		}
 		if stated := sum.Lost.AgeMs.D(); sum.Lost.None() || unknown != (stated < 0) || !unknown && stated < now.Sub(oldest) {

@@ -3,9 +3,9 @@ package sites
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -26,14 +26,15 @@ import (
 //  2. It gives the ticket up. The service stops, and the copy becomes durable to the last operation.
 //  3. It releases the ticket. Until here any error brings the service back.
 //  4. The chosen node takes the ticket, and starts the service.
+//
+// No step has a fixed time limit: each waits while the replica advances. Any node of the holding site
+// can move a service that does not run. The replicas are compared then, because nothing feeds them.
 const (
-	callMove   = "site-move"
 	callExpect = "site-expect"
 	callTake   = "site-take"
 
-	nearEnough    = 500 * time.Millisecond // what a copy lacks beyond this would lengthen the outage
-	catchUpWithin = 5 * time.Minute
-	takerWithin   = 15 * time.Second // a site that has just started, or given the service up, needs a moment
+	nearEnough  = 500 * time.Millisecond // what a copy lacks beyond this would lengthen the outage
+	takerWithin = 15 * time.Second       // a site that has just started, or given the service up, needs a moment
 )
 
 // SiteSwitchover moves services to their other site without loss.
@@ -77,12 +78,6 @@ type siteMove struct {
 	p    api.Progress
 }
 
-// farMove passes an order on to the site that holds the service.
-type farMove struct {
-	Verb    string
-	Request api.SiteMoveRequest
-}
-
 func (m *siteMove) what() string { return "site " + m.verb + " of " + m.s.Name }
 
 // alreadyAt answers an order that has nothing left to do.
@@ -99,7 +94,7 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 	switch s := m.s; {
 	case s.State == api.SiteMoving:
 		return nil, api.Refusal(m.what()+" refused", "it is on its way to "+s.Peer+" already", "hanode site status")
-	case s.State == api.SiteUnconfirmed:
+	case s.State == api.SiteUnconfirmed && !m.r.AcceptLoss: // the other site confirms the new term in any case (T3)
 		return nil, api.Refusal(m.what()+" refused", s.Notes[0], "hanode site status")
 	case s.Holder == m.r.To:
 		return alreadyAt(s, m.r.Plan), nil
@@ -119,66 +114,6 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 		return c.SiteFailback(ctx, m.r, m.p)
 	}
 	return c.SiteSwitchover(ctx, m.r, m.p)
-}
-
-func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*catchUpWithin+2*m.Patience(m.s.Name))
-	defer cancel()
-	desk.TellStep(m.p, "asking %s to hand %s over", m.s.Holder, m.s.Name)
-	var far farOutcome
-	err := m.CallOne(ctx, m.s.Holder, callMove, farMove{m.verb, m.r}, &far)
-	switch {
-	case errors.Is(err, site.ErrUnreached):
-		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " is not done", Why: m.s.Holder + " holds it, and does not answer",
-			Do: fmt.Sprintf("hanode site status; if %s is lost: hanode site failover %s --plan", m.s.Holder, m.s.Name)}
-	case err != nil:
-		return nil, siteRefusal(m.what(), err)
-	case far.Err != nil:
-		return nil, far.Err
-	case far.Out.Decision != "":
-		far.Out.Decision = m.LastSiteMove(m.s.Name)
-	}
-	return far.Out, nil
-}
-
-// moveFor answers askHolder.
-func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farOutcome, error) {
-	s, err := b.sharedWith(from, q.Request.Service)
-	if err != nil {
-		return farOutcome{}, err
-	}
-	if s.State == api.SiteAway {
-		return farOutcome{}, &site.Refused{Why: "neither site holds it", Do: "at the site that is to serve: hanode site failover " + s.Name}
-	}
-	m := siteMove{Orders: b, verb: q.Verb, r: q.Request, s: s}
-	m.r.Who, m.r.Via = m.r.Who+" at "+from.Site, ""
-	return farOutcomeOf(m.route(ctx))
-}
-
-// chooseHeir is the copy at the other site whose node is to serve.
-func (m *siteMove) chooseHeir(ctx context.Context) (*api.SiteCopy, error) {
-	began, within := time.Now(), desk.PassesWithin
-	return desk.Persist(ctx, m.p, func() (*api.SiteCopy, error) {
-		all := m.survey(ctx)
-		heir, whyNot := all.taker(m.s, false)
-		switch {
-		case heir != nil && heir.Node != m.s.SpareNodes[0] && all[m.s.SpareNodes[0]] != nil && time.Since(began) < desk.PassesWithin/2:
-			return nil, desk.Passing(errors.New(whyNot), "the preferred node "+m.s.SpareNodes[0], catchUpWithin)
-		case heir != nil:
-			return heir, nil
-		case len(all.nodesAt(m.s.Peer)) == 0:
-			return nil, desk.Passing(api.Refusal(m.what()+" refused", m.s.Peer+" does not answer", "hanode site status"), m.s.Peer, within)
-		}
-		err := api.Refusal(m.what()+" refused", fmt.Sprintf("no node at %s can take it: %s", m.s.Peer, whyNot), "mend that, or wait until hanode site status shows that a copy follows")
-		switch {
-		case m.r.Plan:
-		case all.catchingUp(m.s):
-			within = min(time.Since(began)+takerWithin, catchUpWithin)
-		case slices.ContainsFunc(all.spares(m.s), func(k api.SiteCopy) bool { return k.State != "follows" && k.State != "behind" }):
-			within = max(within, takerWithin)
-		}
-		return nil, desk.Passing(err, whyNot, within)
-	})
 }
 
 // expect tells the holder whether this site runs the same block of a service.
@@ -201,7 +136,7 @@ func (b *Orders) specText() string {
 func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	began := time.Now()
 	heir, err := m.chooseHeir(ctx)
-	if err == nil && !m.r.Plan {
+	if err == nil && !m.r.Plan && heir.fed {
 		var waited bool
 		if waited, err = m.awaitNeighbours(ctx, heir.Node, began); err == nil && waited {
 			heir, err = m.chooseHeir(ctx) // the preferred node may be ready now
@@ -225,49 +160,62 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 		return nil, api.Refusal(m.what()+" refused", "another order is moving it", "hanode site status")
 	}
 	defer m.handing.Delete(m.s.Name)
-	complete, err := m.bringNear(ctx, heir.Node)
+	complete, err := m.bringNear(ctx, heir)
 	if err != nil {
 		return nil, err
 	}
 	// From here on the move ends one way or the other, also if the operator hangs up.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
-	defer cancel()
-	take, err := m.release(ctx, heir.Node, complete)
-	if err != nil {
+	stopping, stopped := m.watchHandOver(context.WithoutCancel(ctx), heir.Node)
+	take, lost, err := m.release(stopping, heir.Node, complete)
+	if stopped(); err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
+	defer cancel()
 	take.Elapsed += trip / 2
 	desk.TellStep(m.p, "%s is released; %s starts it on %s", m.s.Name, m.s.Peer, heir.Node)
 	var far farOutcome
 	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callTake, take, &far); err != nil {
 		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is released to %s, which has not confirmed it", m.s.Name, m.s.Peer), Why: err.Error(),
-			Do: fmt.Sprintf("%s starts it when it hears of that: hanode site status; if %[1]s is lost: hanode site failover %s --plan", m.s.Peer, m.s.Name)}
+			Do: fmt.Sprintf("%s starts it when it hears of the release. If the service stays down, hanode status names the command that starts it", m.s.Peer)}
 	}
 	if far.Err != nil {
 		return nil, far.Err
 	}
 	far.Out.Decision, far.Out.TookMs = m.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
+	if !lost.None() {
+		far.Out.Lost, far.Out.Text = &lost, far.Out.Text+". Potential data loss: "+lost.Text
+	}
 	return far.Out, nil
 }
 
+// handed is what the heir has of a service that has stopped.
+type handed struct {
+	last cluster.Position // the service's last operation, if the heir has it
+	risk api.Risk         // what the volumes may lose
+}
+
 // bringNear waits until the heir's copy lacks little. After the service has stopped, complete
-// says whether that copy has everything.
-func (m *siteMove) bringNear(ctx context.Context, heir string) (complete func(context.Context) error, err error) {
-	run := m.Cfg.Services.Service(m.s.Name)
-	if run == nil || run.Copies() == nil || !run.IsActive() {
-		return func(ctx context.Context) error { return m.sameAsInSync(ctx, heir) }, nil
+// says what that copy has, or why the service must not move to it.
+func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(context.Context) (handed, error), err error) {
+	if !heir.fed {
+		return func(ctx context.Context) (handed, error) { return m.compareAgain(ctx, heir.Node) }, nil
 	}
-	desk.TellStep(m.p, "waiting until the copy of %s on %s is near", m.s.Name, heir)
-	for began := time.Now(); ; {
+	run := m.Cfg.Services.Service(m.s.Name)
+	if run == nil || run.Copies() == nil {
+		return nil, api.Refusal(m.what()+" refused", "the service is being restarted for a new spec", "run the command again")
+	}
+	desk.TellStep(m.p, "waiting until the copy of %s on %s is near", m.s.Name, heir.Node)
+	for {
 		turn, cancel := context.WithTimeout(ctx, takerWithin)
-		err := run.Copies().Near(turn, heir, nearEnough)
+		err := run.Copies().Near(turn, heir.Node, nearEnough)
 		cancel()
 		if err == nil {
 			break
 		}
 		// The wait goes on only while the copy gains.
-		k := survey{m.Self: m.ownView(ctx)}.copyOf(m.Self, m.s.Name, heir)
-		if k == nil || k.LineRate <= k.WriteRate || ctx.Err() != nil || time.Since(began) > catchUpWithin {
+		k := survey{m.Self: m.ownView(ctx)}.copyOf(m.Self, m.s.Name, heir.Node)
+		if k == nil || k.LineRate <= k.WriteRate || ctx.Err() != nil {
 			do := "give the order again when hanode site status shows that the copy follows"
 			if k != nil && k.State == "behind" && k.LineRate < k.WriteRate {
 				do = "give the order again when less is written, or give the copy more of the line (max_rate, compress)"
@@ -276,23 +224,38 @@ func (m *siteMove) bringNear(ctx context.Context, heir string) (complete func(co
 		}
 		desk.TellStep(m.p, "%v", err)
 	}
-	done := run.Copies().HandTo(heir)
-	return func(context.Context) error {
-		_, err := done()
-		return err
+	done := run.Copies().HandTo(heir.Node)
+	return func(context.Context) (handed, error) {
+		last, err := done()
+		return handed{last: last, risk: noLoss}, err
 	}, nil
 }
 
-// sameAsInSync checks the heir's copy of a service that nobody served, and so nobody drained.
-func (m *siteMove) sameAsInSync(ctx context.Context, heir string) error {
-	_, err := desk.Persist(ctx, m.p, func() (any, error) {
-		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); now != nil && m.survey(ctx).hasAll(now, heir) {
-			return nil, nil
+// watchHandOver reports the progress of the last writes. The context ends when nothing has advanced
+// for twice as long as the service may take to stop.
+func (m *siteMove) watchHandOver(ctx context.Context, heir string) (_ context.Context, stop func()) {
+	patience := 2 * m.Patience(m.s.Name)
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		look := time.NewTicker(2 * time.Second)
+		defer look.Stop()
+		for advanced, told := time.Now(), int64(0); time.Since(advanced) < patience; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-look.C:
+			}
+			if run := m.Cfg.Services.Service(m.s.Name); run != nil && run.Copies() != nil {
+				if left, running := run.Copies().HandOverLeft(); running && left != told {
+					advanced, told = time.Now(), left
+					desk.TellStep(m.p, "%s is stopped; sending its last writes to %s, %d KiB left", m.s.Name, heir, (left+1023)>>10)
+				}
+			}
 		}
-		err := fmt.Errorf("the copy on %s may lack the last writes, and gets them only while the service runs (hanode service start %s)", heir, m.s.Name)
-		return nil, desk.Passing(err, "the volume server, which starts again after a stop", desk.PassesWithin)
 	})
-	return err
+	return ctx, func() { cancel(); watching.Wait() }
 }
 
 // released is what the heir needs to take a service.
@@ -303,32 +266,40 @@ type released struct {
 }
 
 // release stops the service and releases its ticket. After an error this site keeps the service.
-func (m *siteMove) release(ctx context.Context, heir string, complete func(context.Context) error) (*released, error) {
+func (m *siteMove) release(ctx context.Context, heir string, complete func(context.Context) (handed, error)) (_ *released, lost api.Risk, _ error) {
 	s, began := m.s, time.Now()
 	desk.TellStep(m.p, "stopping %s at %s", s.Name, s.Holder)
 	o := tickets.Order{Service: s.Name, Who: m.r.Who, Reason: m.r.Reason}
 	if err := m.Cfg.Tickets.Give(ctx, o); err != nil {
-		_ = complete(ctx) // ends the hand-over
-		return nil, siteRefusal(m.what(), err)
+		_, _ = complete(ctx) // ends the hand-over
+		return nil, lost, siteRefusal(m.what(), err)
 	}
-	err := complete(ctx)
-	d := state.Decision{Kind: "site-" + m.verb, Service: s.Name, From: s.Holder, To: s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason, Outcome: "done", Lost: "nothing",
+	has, err := complete(ctx)
+	d := state.Decision{Kind: "site-" + m.verb, Service: s.Name, From: s.Holder, To: s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason, Outcome: "done", Lost: has.risk.Text,
 		Sentence: fmt.Sprintf("%s moved %s from %s to %s, where %s had its last write", m.r.Who, s.Name, s.Holder, s.Peer, heir),
 		Steps:    []state.Step{{What: "stop begun", Who: m.Self}, {Us: time.Since(began).Microseconds(), What: "everything shut", Who: m.Self}}}
 	o.Decision = &d
 	var word ticket.Word
 	if err == nil {
+		if has.risk.None() {
+			d.NoteRelease(s.Term, has.last)
+		} else {
+			d.Sentence = fmt.Sprintf("%s moved %s from %s to %s, and accepted that %s may lack acknowledged writes", m.r.Who, s.Name, s.Holder, s.Peer, heir)
+			d.Values = possibleLossValue(has.risk)
+		}
 		word, err = m.Cfg.Tickets.Release(ctx, o, heir)
 	}
 	if err == nil {
 		d.Steps = append(d.Steps, state.Step{Us: time.Since(began).Microseconds(), What: "released to " + s.Peer, Who: m.Self})
-		return &released{Word: word, Decision: d, Elapsed: time.Since(began)}, nil
+		return &released{Word: word, Decision: d, Elapsed: time.Since(began)}, withRegions(has.risk, s.Spec), nil
 	}
-	d.Outcome, d.Sentence = "restored", fmt.Sprintf("%s stays at %s, although %s ordered it to %s: %v", s.Name, s.Holder, m.r.Who, s.Peer, err)
+	d.Outcome, d.Lost, d.Values = "restored", "nothing", nil
+	d.Sentence = fmt.Sprintf("%s stays at %s, although %s ordered it to %s: %v", s.Name, s.Holder, m.r.Who, s.Peer, err)
 	if back := m.Cfg.Tickets.TakeBack(ctx, o); back != nil {
-		return nil, &api.Error{Code: api.CodeFailed, What: m.what() + " failed half-way", Why: fmt.Sprintf("%v; then: %v", err, back), Do: "one of the sites starts it by itself within a minute: hanode site status"}
+		return nil, lost, &api.Error{Code: api.CodeFailed, What: m.what() + " failed half-way", Why: fmt.Sprintf("%v; then: %v", err, back),
+			Do: "one of the sites should start it within a minute. If the service stays down, hanode status names the command that starts it"}
 	}
-	return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: err.Error(), Do: "hanode site status; then give the order again"}
+	return nil, lost, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: err.Error(), Do: "hanode site status; then give the order again"}
 }
 
 // takeReleased starts a service that the other site has released to this node.
@@ -366,29 +337,35 @@ func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time,
 // siteMoveWork is what the two sites need for a hot service, beside the round trips.
 const siteMoveWork = 200 * time.Millisecond
 
-func (m *siteMove) plan(heir *api.SiteCopy, trip time.Duration) *api.Plan {
+func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	s, here, there := m.s, []string{m.Self}, []string{heir.Node}
-	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", m.what(), s.Holder, s.Peer), OutageMs: api.Ms(siteMoveWork + 2*trip), Risk: api.Risk{Text: "nothing"},
-		Steps: numbered([]api.Step{
-			{Text: fmt.Sprintf("send the %d KiB that the copy lacks", (heir.LagBytes+1023)>>10), Who: here},
-			{Text: "stop " + s.Name + " in good order", Who: here},
-			{Text: "make the last write durable at " + s.Peer, Who: there, TookMs: api.Ms(trip)},
-			{Text: "release it; before this, an error brings it back", Who: here, TookMs: api.Ms(trip)},
-			{Text: "start " + s.Name + " with the addresses of " + s.Peer, Who: there, TookMs: api.Ms(siteMoveWork)}})}
-	if gain := heir.LineRate - heir.WriteRate; gain > 0 && heir.AgeMs.D() > desk.SilentAfter {
-		p.Steps[0].TookMs = api.Ms(time.Duration(heir.LagBytes/gain) * time.Second)
-	}
-	p.ExpectedMs = p.Steps[0].TookMs + p.OutageMs
-	if slices.ContainsFunc(s.Spec.Processes, func(p cluster.ProcessSpec) bool { return p.Standby != "hot" }) {
-		p.OutageMs = desk.UnknownTime
-		p.Warnings = append(p.Warnings, "the times leave out how long the programs of "+s.Name+" take to stop and to start")
-	}
+	release := api.Step{Text: "release it; before this, an error brings it back", Who: here, TookMs: api.Ms(trip)}
+	start := api.Step{Text: "start " + s.Name + " with the addresses of " + s.Peer, Who: there}
+	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", m.what(), s.Holder, s.Peer), ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime,
+		Risk: withRegions(heir.risk, s.Spec), Warnings: heir.warnings}
 	if heir.Why != "" {
 		p.Warnings = append(p.Warnings, heir.Why)
 	}
-	if len(s.Spec.Memories) > 0 {
-		p.Risk = api.Risk{Unknown: true, Text: regionsStay}
+	if !heir.fed {
+		p.Steps = numbered([]api.Step{{Text: "make sure that " + s.Name + " is stopped at " + s.Holder, Who: here}, release, start})
+		return p
 	}
+	send := api.Step{Text: fmt.Sprintf("send the %d KiB that the copy lacks", (heir.LagBytes+1023)>>10), Who: here}
+	last := api.Step{Text: "make the last write durable at " + s.Peer, Who: there}
+	behind, gain := heir.AgeMs < 0 || heir.AgeMs.D() > desk.SilentAfter, heir.LineRate-heir.WriteRate
+	if behind && gain > 0 {
+		send.TookMs = api.Ms(time.Duration(heir.LagBytes/gain) * time.Second)
+	}
+	if slices.ContainsFunc(s.Spec.Processes, func(p cluster.ProcessSpec) bool { return p.Standby != "hot" }) {
+		p.Warnings = append(p.Warnings, "the duration is unknown. It depends on how long the programs of "+s.Name+
+			" take to stop and start, and on how much they write when they stop. Run a checkpoint in a database first")
+	} else {
+		last.TookMs, start.TookMs, p.OutageMs = api.Ms(trip), api.Ms(siteMoveWork), api.Ms(siteMoveWork+2*trip)
+		if !behind || gain > 0 {
+			p.ExpectedMs = send.TookMs + p.OutageMs
+		}
+	}
+	p.Steps = numbered([]api.Step{send, {Text: "stop " + s.Name + " gracefully", Who: here}, last, release, start})
 	return p
 }
 

@@ -10,7 +10,9 @@ import (
 
 const (
 	neighbourStalls = 5 * time.Second // a copy that nobody feeds for so long is left behind by a move
-	neighbourLook   = 100 * time.Millisecond
+	// neighbourWaitLimit fails nothing: afterwards the service moves, and arrives without a standby.
+	neighbourWaitLimit = 5 * time.Minute
+	neighbourLook      = 100 * time.Millisecond
 )
 
 // awaitNeighbours holds a planned move while a further copy at the other site catches up. The move
@@ -18,7 +20,7 @@ const (
 // would be unprotected for as long.
 func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered time.Time) (waited bool, _ error) {
 	var w neighbourWait
-	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < catchUpWithin; waited = true {
+	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < neighbourWaitLimit; waited = true {
 		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
 			return waited, api.Refusal(m.what()+" refused", "it has left "+m.s.Active+" while the order waited", "give the order again")
 		}

@@ -1,0 +1,25 @@
+package sites
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// ReportReplicas tells the core the state of this node's replicas of the services that could fail
+// over to this site automatically. The holder learns it with the next answer about the ticket.
+func (b *Orders) ReportReplicas(ctx context.Context) {
+	var reporting sync.WaitGroup
+	for _, s := range b.SharedNow() {
+		if s.State == api.SiteAway && s.Spec.SiteFailover == "automatic" && slices.Contains(s.Spec.Nodes, b.Self) {
+			reporting.Go(func() {
+				k := b.ownCopy(ctx, &s, s.Other)
+				b.Member.Step(decide.SiteReplica{Service: b.TenantOf(s.Name).No, Age: k.AgeMs.D(), WhyNot: k.Unable})
+			})
+		}
+	}
+	reporting.Wait()
+}
