@@ -17,6 +17,7 @@ type Data interface {
 	// Lead makes them writable in an epoch, as long as current says that it lasts, and tells the steps of that.
 	Lead(ctx context.Context, e cluster.Epoch, current func() bool) ([]state.Step, error)
 	Leads() bool
+	// Drain bounds itself: DrainWait for what is in flight, and a handover for as long as it advances.
 	Drain(context.Context) error
 	Undrain()
 	Fence(ctx context.Context, why string) error
@@ -100,8 +101,6 @@ func (s *Runner) drainData(ctx context.Context) error {
 	if s.data == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, DrainWait)
-	defer cancel()
 	if err := s.data.Drain(ctx); err != nil {
 		return fmt.Errorf("finish what is in flight on the volumes of %s: %w", s.Name, err)
 	}

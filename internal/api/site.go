@@ -35,6 +35,10 @@ type SiteMoveRequest struct {
 	All         bool         `json:"all"`
 	To          string       `json:"to"`           // a site; "": the one that does not hold the service
 	VerifiedOff List[string] `json:"verified_off"` // parties that the operator declares off; see Plan.VerifiedOff
+	// AcceptLoss lets a service move to a replica that is not known to have every acknowledged write.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
+	// ConcededTerm is SiteLock.ConcededTerm of the other site, as the operator has just read it there. For a claim.
+	ConcededTerm uint64 `json:"conceded_term,omitempty"`
 }
 
 // States of a service that has two sites, as one of them sees it.
@@ -65,6 +69,7 @@ type SiteService struct {
 	Differences  List[string] `json:"differences,omitempty"`   // in users, groups and same_files between its nodes
 	NotCompared  List[string] `json:"not_compared,omitempty"`  // sites that have not reported those
 	Setup        *NodeSetup   `json:"setup,omitempty"`         // only with SiteQuery.Local
+	Lock         *SiteLock    `json:"lock,omitempty"`          // nil: the node runs a version that does not report it
 }
 
 // SiteRequest is an order about another site.

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/boottime"
 	"github.com/hanode/hanode/internal/disks"
 	"github.com/hanode/hanode/replication/server"
@@ -465,7 +466,7 @@ func (v *Copy) Leads() bool {
 	return v.server != nil && v.grant != 0
 }
 
-// Drain holds new operations and waits for those in flight.
+// Drain holds new operations and waits for those in flight, and then for a remote replica that needs the last writes.
 func (v *Copy) Drain(ctx context.Context) error {
 	v.mu.Lock()
 	srv := v.server
@@ -473,7 +474,9 @@ func (v *Copy) Drain(ctx context.Context) error {
 	if srv == nil {
 		return nil
 	}
-	if err := srv.Drain(ctx); err != nil {
+	inFlight, cancel := context.WithTimeout(ctx, service.DrainWait)
+	defer cancel()
+	if err := srv.Drain(inFlight); err != nil {
 		return err
 	}
 	v.finishHandOver(ctx, srv)

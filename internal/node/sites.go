@@ -58,6 +58,7 @@ func (n *Node) watchSites(ctx context.Context) error {
 		})
 		since = n.raiseSiteAlarms(shared, since)
 		if len(shared) > 0 {
+			n.operator.ReportReplicas(ctx)
 			changed, again = nil, time.After(2*time.Second)
 		}
 		select {

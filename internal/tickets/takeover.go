@@ -13,13 +13,8 @@ import (
 	"github.com/hanode/hanode/internal/member"
 )
 
-const (
-	// heirWaits is how long the heir of a released ticket waits for the order that completes the move.
-	heirWaits = 3 * time.Second
-	// seizeOnceIn is the least time between two automatic takeovers by one site. A planned move away
-	// from that site ends the wait.
-	seizeOnceIn = 24 * time.Hour
-)
+// heirWaits is how long the heir of a released ticket waits for the order that completes the move.
+const heirWaits = 3 * time.Second
 
 // takeover is this node's attempt to take a service without an order.
 type takeover struct {
@@ -98,7 +93,7 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 		return errors.New("the spec at this site does not say automatic")
 	case v.resting != "":
 		return fmt.Errorf("the service is %s at this site", v.resting)
-	case k.env.Wall().Sub(last) < seizeOnceIn:
+	case k.env.Wall().Sub(last) < ticket.SeizeOnceIn:
 		return fmt.Errorf("it did so at %s, and does so at most once a day", last.Format(time.DateTime))
 	}
 	// A vote keeps the holder out, so it is asked for only when it is likely to be used.

@@ -81,6 +81,9 @@ type Copies interface {
 	Replica(context.Context) loss.Replica
 	Near(ctx context.Context, guest string, within time.Duration) error
 	HandTo(guest string) (done func() (cluster.Position, error))
+	HandOverLeft() (bytes int64, running bool)
+	ResyncProgress() int64
+	Leads() bool
 }
 
 // News tells what the log has said.

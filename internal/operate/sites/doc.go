@@ -17,6 +17,7 @@ type Orders struct {
 	handing sync.Map // the names of the services that this node is moving to another site
 	links   linkWatch
 	setups  setupCache
+	asked   sync.Map // *askedMove by its id: the moves that another site has requested
 }
 
 // New starts nothing.

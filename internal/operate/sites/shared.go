@@ -90,7 +90,7 @@ func addOutcome(sum, o *api.Outcome) {
 		p.Order, p.Risk = p.Order+"; "+o.Plan.Order, worseRisk(p.Risk, o.Plan.Risk)
 		p.Steps, p.Warnings = numbered(append(p.Steps, o.Plan.Steps...)), append(p.Warnings, o.Plan.Warnings...)
 		p.VerifiedOff = slices.Compact(slices.Sorted(slices.Values(append(p.VerifiedOff, o.Plan.VerifiedOff...))))
-		p.ExpectedMs, p.OutageMs = max(p.ExpectedMs, o.Plan.ExpectedMs), longerTime(p.OutageMs, o.Plan.OutageMs)
+		p.ExpectedMs, p.OutageMs = longerTime(p.ExpectedMs, o.Plan.ExpectedMs), longerTime(p.OutageMs, o.Plan.OutageMs)
 	}
 }
 
@@ -155,6 +155,7 @@ func (b *Orders) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, callExpect, b.expect)
 	site.Answer(s, callTake, b.takeReleased)
 	site.Answer(s, callMove, b.moveFor)
+	site.Answer(s, callMoveSteps, b.stepsFor)
 }
 
 // sharedWith is a service that this site shares with the one that calls.
