@@ -14,3 +14,14 @@ type Remedy struct {
 
 // Line is the command as it is typed in a shell. No argument needs quoting.
 func (r *Remedy) Line() string { return strings.Join(r.Command, " ") }
+
+// Where is the node on which to run the command, with its site.
+func (r *Remedy) Where() string {
+	if r.Site == "" {
+		return r.Node
+	}
+	return r.Node + " (" + r.Site + ")"
+}
+
+// Sentence is the whole remedy in one line.
+func (r *Remedy) Sentence() string { return r.Text + " Run on " + r.Where() + ": " + r.Line() }

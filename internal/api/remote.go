@@ -56,16 +56,9 @@ type Serving struct {
 	Protection string       `json:"protection"` // within that site
 	Reasons    List[string] `json:"reasons"`
 	Note       string       `json:"note"`
-	Outage     *Outage      `json:"outage,omitempty"` // it is down
-}
 
-// Outage is what keeps a site from starting a service that it holds.
-type Outage struct {
-	Temporary   bool         `json:"temporary"`   // the site is about to start it automatically
-	Awaits      List[string] `json:"awaits"`      // the command that confirms a pending failover
-	LastActive  string       `json:"last_active"` // "" if the log names none
-	Members     List[string] `json:"members"`     // of the site, with witnesses
-	Unreachable List[string] `json:"unreachable"` // of those
+	Unblock *Remedy `json:"unblock,omitempty"` // it is down, and this lets its site fail over normally
+	Recover *Remedy `json:"recover,omitempty"` // it is down without quorum, and this node would accept recover
 }
 
 // NodeSetup is what has to be equal on all nodes of a service, as one node has it.

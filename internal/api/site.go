@@ -68,6 +68,7 @@ type SiteService struct {
 	NotAutomatic string       `json:"not_automatic,omitempty"` // why Other would not take over automatically although the spec says so
 	Differences  List[string] `json:"differences,omitempty"`   // in users, groups and same_files between its nodes
 	NotCompared  List[string] `json:"not_compared,omitempty"`  // sites that have not reported those
+	Remedy       *Remedy      `json:"remedy,omitempty"`        // it is down, or may be; status also knows remedies within one site
 	Setup        *NodeSetup   `json:"setup,omitempty"`         // only with SiteQuery.Local
 	Lock         *SiteLock    `json:"lock,omitempty"`          // nil: the node runs a version that does not report it
 }
@@ -102,7 +103,8 @@ type SiteStatus struct {
 	SetAside List[SiteAside]   `json:"set_aside"`
 	Next     List[string]      `json:"next"`
 
-	Replica json.RawMessage `json:"replica,omitempty"` // a loss.Replica, for other nodes: see SiteQuery
+	NoQuorumMs Millis          `json:"no_quorum_ms,omitempty"` // for how long the node that answers has had no quorum
+	Replica    json.RawMessage `json:"replica,omitempty"`      // a loss.Replica, for other nodes: see SiteQuery
 }
 
 // SiteAside is a set of operations that one node alone had when the service went on elsewhere.

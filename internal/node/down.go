@@ -163,6 +163,9 @@ func downText(sv *api.Service, awaits string) (text, remedy string) {
 		waits = " and waits for a person's word"
 		why, _, _ = strings.Cut(why, ": hanode ") // the order stands in the remedy
 	}
+	if sv.Remedy != nil && awaits == "" {
+		return fmt.Sprintf("%s is down: %s", sv.Name, why), sv.Remedy.Sentence()
+	}
 	if sv.Active == "" {
 		return fmt.Sprintf("%s is down%s, nobody serves it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}

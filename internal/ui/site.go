@@ -42,6 +42,7 @@ func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
 		for _, note := range slices.Concat(v.Notes, SiteFindings(&v), []string{"if " + v.Holder + " is lost: " + v.IfLost}) {
 			wrap(w, o, "  "+clean(v.Name)+"  ", clean(note))
 		}
+		remedy(w, v.Remedy, o)
 	}
 	for _, a := range s.SetAside {
 		text := fmt.Sprintf("set aside on %s (%s): %s, written within %s", a.Node, a.Site, count(a.Operations, "operation"), span(a.SpanMs.D()))

@@ -211,7 +211,7 @@ func beside(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	volumes(w, v, o)
 	regions(w, v, o)
 	why(w, v, o)
-	remedy(w, v, o)
+	remedy(w, v.Remedy, o)
 	parts(w, s, v, o)
 }
 
@@ -384,16 +384,11 @@ func why(w io.Writer, v *api.Service, o Options) {
 }
 
 // remedy shows the command that starts a service. The command is never wrapped, so that it can be copied.
-func remedy(w io.Writer, v *api.Service, o Options) {
-	r := v.Remedy
+func remedy(w io.Writer, r *api.Remedy, o Options) {
 	if r == nil {
 		return
 	}
-	where := r.Node
-	if r.Site != "" {
-		where += " (" + r.Site + ")"
-	}
-	wrap(w, o, label("remedy"), r.Text+" Run on "+where+":")
+	wrap(w, o, label("remedy"), r.Text+" Run on "+r.Where()+":")
 	fmt.Fprintln(w, label("")+o.paint(bold, clean(r.Line())))
 }
 

@@ -101,6 +101,9 @@ func (b *Reporter) explain(c *decide.Core, st *api.Status, out *api.Explanation)
 			out.Now += ". " + strings.TrimSuffix(r.Text, ".")
 		}
 	}
+	if out.Service != nil && out.Service.Remedy != nil {
+		out.Now = out.Service.Remedy.Sentence()
+	}
 	if d != nil {
 		out.Decision = b.decision(s, d)
 		out.Decision.Related = later

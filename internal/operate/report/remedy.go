@@ -1,39 +1,92 @@
 package report
 
 import (
-	"fmt"
+	"context"
 	"slices"
-	"strings"
+	"sync"
 	"time"
 
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/operate/desk"
 )
 
-// addRemedies names the command that starts each service that is down.
-func (b *Reporter) addRemedies(st *api.Status) {
-	shared := b.SharedNow()
+// A remedy comes from the first of these that has one:
+//
+//  1. a command that lets the holding site fail over normally (outage.unblocking)
+//  2. the survey of both sites, which compares the replicas of both (api.SiteService.Remedy)
+//  3. force or recover within this site, if there is no other site or it is unreachable (outage.lastResort)
+
+const (
+	remedyWait     = time.Second // bounds the time in which one status asks for replicas
+	remediesAtOnce = 16
+)
+
+// addRemedies names the command that starts each service that is down. With local it asks no other node.
+func (b *Reporter) addRemedies(ctx context.Context, st *api.Status, sites map[string]*bothSites, local bool) {
+	outages := b.outagesOf(st)
+	ctx, cancel := context.WithTimeout(ctx, remedyWait)
+	defer cancel()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	slots := make(chan struct{}, remediesAtOnce)
 	for i := range st.Services {
 		v := &st.Services[i]
-		s := desk.SharedNamed(shared, v.Name)
-		silent := s != nil && time.Since(b.Cfg.Sites.Visit(s.Peer).Heard) > desk.SilentAfter
-		switch {
-		case !st.Cluster.Quorum:
-		case v.State == api.StateHeld:
-			v.Remedy = &api.Remedy{Command: []string{"hanode", "service", "clear", v.Name}, Node: b.Self, Site: v.Site, Text: "Reset the failover limit. No data is lost."}
-		case silent && s.State == api.SiteAway && slices.Contains(s.Spec.Nodes, b.Self):
-			v.Remedy = b.declare("failover", s, s.Other)
-		case silent && s.State == api.SiteUnconfirmed:
-			v.Remedy = b.declare("claim", s, s.Holder)
+		o, e := outages[v.Name], sites[v.Name]
+		if v.Remedy = knownRemedy(v, o, e); v.Remedy != nil || local || o == nil || !o.stuck() || !e.aloneWithIt() {
+			continue
 		}
+		slots <- struct{}{}
+		asking.Go(func() {
+			defer func() { <-slots }()
+			if ctx.Err() != nil {
+				return
+			}
+			inv := b.LocalInventory(ctx, v.Name)
+			if ctx.Err() != nil { // a node that was too slow may have the best replica
+				return
+			}
+			if v.Remedy = o.lastResort(inv); v.Remedy != nil && e != nil {
+				v.Remedy.Site = v.Site
+				v.Remedy.Text += " The replica at " + e.shared.Peer + " is unreachable and may be newer."
+			}
+		})
 	}
 }
 
-func (b *Reporter) declare(verb string, s *desk.Shared, site string) *api.Remedy {
-	off := []string{s.Peer}
-	if heard := b.Cfg.Tickets.Standing(s.Name).ArbiterHeard; s.Arbitrated && (heard < 0 || heard > desk.SilentAfter) {
-		off = append(off, "arbiter")
+// outagesOf describes the services that this site holds and does not serve.
+func (b *Reporter) outagesOf(st *api.Status) map[string]*outage {
+	down := func(v api.Service) bool { return v.Protection == api.Down && v.State != api.StateAway }
+	if !slices.ContainsFunc(st.Services, down) {
+		return nil
 	}
-	return &api.Remedy{Command: []string{"hanode", "site", verb, s.Name, "--i-have-verified-off=" + strings.Join(off, ",")}, Node: b.Self, Site: site, CanLoseData: true, VerifyOff: off,
-		Text: fmt.Sprintf("If %s is powered off, start %s at %s. Writes that only %[1]s has will be missing.", s.Peer, s.Name, site)}
+	all := map[string]*outage{}
+	_ = b.Member.On(func(c *decide.Core) { // fails only when the daemon exits
+		view := c.View(b.Member.Now(), time.Now().UnixMilli())
+		for _, v := range st.Services {
+			if s := c.State().ServiceByName(v.Name); down(v) && s != nil && !s.Lock.Ticket.Bars() {
+				all[v.Name] = b.outageOf(c, view, s)
+			}
+		}
+	})
+	return all
+}
+
+// knownRemedy is the remedy that needs no further question to any node. o and e may be nil.
+func knownRemedy(v *api.Service, o *outage, e *bothSites) *api.Remedy {
+	if o != nil {
+		if r := o.unblocking(); r != nil {
+			r.Site = v.Site
+			return r
+		}
+	}
+	if e == nil || e.service == nil || e.service.Remedy == nil || v.Protection != api.Down && !(v.State == api.StateAway && e.silent) {
+		return nil
+	}
+	r := *e.service.Remedy
+	return &r
+}
+
+// aloneWithIt says that this site may serve the service and that no other site can be asked about it.
+func (e *bothSites) aloneWithIt() bool {
+	return e == nil || e.silent && e.service != nil && e.service.State == api.SiteHere
 }

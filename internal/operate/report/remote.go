@@ -75,8 +75,8 @@ func (e *bothSites) serving() api.Serving {
 	return *e.service.Serving
 }
 
-func isDownAway(s *api.SiteService) bool {
-	return s.State == api.SiteAway && (s.Unheld || s.Serving != nil && s.Serving.Protection == api.Down)
+func isDown(s *api.SiteService) bool {
+	return s.Unheld || s.Serving != nil && s.Serving.Protection == api.Down
 }
 
 // judgeHolder sets the protection of a service that is away from what its site reports.
@@ -160,6 +160,10 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 		set(api.ReasonRemoteResync, "is still being copied%s, and cannot take over", percentDone(k.Progress))
 	case k.State == "resync" || k.State == "unknown":
 		set(api.ReasonRemoteResync, "cannot take over: %s", cmp.Or(k.Unable, "it is not ready"))
+	case k.State == "away" && k.Unable != "":
+		set(api.ReasonRemoteBehind, "is not receiving writes, and cannot take over: %s", k.Unable)
+	case k.State == "away" && k.AgeMs >= 0:
+		set(api.ReasonRemoteBehind, "is up to %v behind, and is not receiving writes%s", lag, because(k.Why))
 	case k.State == "away":
 		set(api.ReasonRemoteBehind, "is not receiving writes%s", because(k.Why))
 	case k.AgeMs < 0:
@@ -203,7 +207,21 @@ func (b *Reporter) ServingHere() map[string]*api.Serving {
 			}
 			v := b.ServiceStatus(c, view, s)
 			siteOfService(c.State(), s, &v)
-			all[s.Name] = &api.Serving{Node: b.Self, Quorum: quorum, State: v.State, Protection: v.Protection, Reasons: v.ProtectionReasons, Note: v.Note}
+			out := &api.Serving{Node: b.Self, Quorum: quorum, State: v.State, Protection: v.Protection, Reasons: v.ProtectionReasons, Note: v.Note}
+			all[s.Name] = out
+			if v.Protection != api.Down {
+				continue
+			}
+			switch o := b.outageOf(c, view, s); {
+			case o == nil:
+			case o.quorumLost >= RecoverAfter:
+				out.Recover = o.recoverOn(b.Self)
+				out.Recover.Site = v.Site
+			case !s.Lock.Ticket.Bars():
+				if out.Unblock = o.unblocking(); out.Unblock != nil {
+					out.Unblock.Site = v.Site
+				}
+			}
 		}
 	})
 	return all

@@ -110,7 +110,7 @@ func (b *Reporter) WatchSites(ctx context.Context) *api.SiteStatus {
 	st, age := b.surveys.current(time.Now())
 	due := st == nil || age >= surveyPeriod(len(st.Services))
 	for i := 0; !due && i < len(st.Services); i++ {
-		due = isDownAway(&st.Services[i])
+		due = isDown(&st.Services[i])
 	}
 	if due {
 		b.surveys.refresh(ctx)

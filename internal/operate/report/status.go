@@ -61,9 +61,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 			st.Cluster.Protection = v.Protection
 		}
 	}
-	if !q.Local {
-		b.addRemedies(st)
-	}
+	b.addRemedies(ctx, st, sites, q.Local)
 	return st, nil
 }
 

@@ -64,6 +64,7 @@ func (b *Orders) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStat
 	if len(shared) == 0 {
 		return out
 	}
+	out.NoQuorumMs = api.Ms(member.Ask(b.Member, func(c *decide.Core) time.Duration { return c.QuorumLost(b.Member.Now()) }))
 	var own []*cluster.ServiceSpec
 	var asking sync.WaitGroup
 	copies, slots := make([][]api.SiteCopy, len(shared)), make(chan struct{}, askAtOnce)
@@ -274,7 +275,9 @@ func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
 	}
 	for _, s := range b.SharedNow() {
 		out.Copies = append(out.Copies, all.spares(&s)...)
-		out.Services = append(out.Services, all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard)))
+		v := all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard))
+		v.Remedy = all.remedy(&s, &v, b.declarationsFor(&s))
+		out.Services = append(out.Services, v)
 		if next := all.nextFor(&s); next != "" {
 			out.Next = append(out.Next, next)
 		}
@@ -390,7 +393,7 @@ func (s survey) nextFor(sv *desk.Shared) string {
 		return "hanode site claim " + sv.Name + " --plan"
 	case silent && sv.Remote.Site == "":
 		return "hanode site remove " + sv.Peer + " --plan"
-	case !silent && heir != nil && sv.Holder != sv.Home:
+	case !silent && heir != nil && sv.Holder != sv.Home && s.activeOf(sv) != "":
 		return "hanode site failback " + sv.Name + " --plan"
 	}
 	return ""
