@@ -9,37 +9,32 @@ import (
 	"github.com/hanode/hanode/internal/operate/desk"
 )
 
-// declarations are the parties that a remedy has to declare off, in addition to a site.
-type declarations struct {
-	arbiter bool // the sites have one, and it does not answer
-}
-
 // remedy is the command that starts a service, from the replicas of both sites; nil: it runs, it will
 // start automatically, or no reachable node has usable data. v is its outlook.
-func (s survey) remedy(sv *desk.Shared, v *api.SiteService, d declarations) *api.Remedy {
+func (s survey) remedy(sv *desk.Shared, v *api.SiteService, arbiterSilent bool) *api.Remedy {
 	silent := len(s.nodesAt(sv.Peer)) == 0
 	switch {
 	case silent && s.hears(sv.Peer):
 		return nil
 	case silent && sv.State == api.SiteAway:
-		return s.failoverRemedy(sv, v, d, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
+		return s.failoverRemedy(sv, v, arbiterSilent, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
 	case v.Serving == nil || v.Serving.Protection != api.Down:
 		if !v.Unheld {
 			return nil
 		}
 	case !v.Serving.Quorum:
-		return s.withoutQuorum(sv, v, d)
+		return s.withoutQuorum(sv, v, arbiterSilent)
 	case s.serviceOf(v.Serving.Node, sv.Name).State == api.SiteUnconfirmed:
 		if s.hasQuorum(sv.Other) {
 			return nil
 		}
-		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, d)
+		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, arbiterSilent)
 		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has served it meanwhile, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
 		return r
 	case v.Serving.Unblock != nil:
 		return v.Serving.Unblock
 	}
-	return nil // wayForward
+	return nil
 }
 
 // hears says whether any node that answered has recently heard a node of a site.
@@ -58,18 +53,18 @@ func (s survey) hasQuorum(site string) bool {
 }
 
 // failoverRemedy takes a service from its holder. It is nil while an automatic takeover is expected.
-func (s survey) failoverRemedy(sv *desk.Shared, v *api.SiteService, d declarations, first string) *api.Remedy {
+func (s survey) failoverRemedy(sv *desk.Shared, v *api.SiteService, arbiterSilent bool, first string) *api.Remedy {
 	heir, _ := s.taker(sv, true)
 	if heir == nil || v.Failover == "automatic" && v.NotAutomatic == "" {
 		return nil
 	}
-	r := declare("failover", sv, heir.Node, sv.Other, sv.Holder, d)
+	r := declare("failover", sv, heir.Node, sv.Other, sv.Holder, arbiterSilent)
 	r.Text = fmt.Sprintf("%s Then start %s from the replica on %s. The newest writes may be lost: add --plan to see how many.", first, sv.Name, heir.Node)
 	return r
 }
 
 // withoutQuorum chooses between the replicas of a holding site that has lost its quorum and those of the other site.
-func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, d declarations) *api.Remedy {
+func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, arbiterSilent bool) *api.Remedy {
 	fed := slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool { return k.State == "follows" })
 	if fed || s.hasQuorum(sv.Holder) { // the nodes that answer are a minority, or the quorum was lost only now
 		return nil
@@ -82,7 +77,7 @@ func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, d declaration
 		}
 	}
 	if heir, _ := s.taker(sv, true); heir != nil && (local == nil || positionOf(heir).Compare(positionOf(local)) >= 0) {
-		return s.failoverRemedy(sv, v, d, fmt.Sprintf("If the quorum at %s cannot be restored, power off all its nodes.", sv.Holder))
+		return s.failoverRemedy(sv, v, arbiterSilent, fmt.Sprintf("If the quorum at %s cannot be restored, power off all its nodes.", sv.Holder))
 	}
 	if local == nil {
 		return nil
@@ -96,19 +91,20 @@ func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, d declaration
 }
 
 // declare is a site command that is run on node at site, and declares the site off as powered off.
-func declare(verb string, sv *desk.Shared, node, site, off string, d declarations) *api.Remedy {
+func declare(verb string, sv *desk.Shared, node, site, off string, arbiterSilent bool) *api.Remedy {
 	parties := []string{off}
-	if d.arbiter {
+	if arbiterSilent {
 		parties = append(parties, arbiterParty)
 	}
 	return &api.Remedy{Command: []string{"hanode", "site", verb, sv.Name, "--i-have-verified-off=" + strings.Join(parties, ",")},
 		Node: node, Site: site, CanLoseData: true, VerifyOff: parties}
 }
 
-func (b *Orders) declarationsFor(sv *desk.Shared) declarations {
+// arbiterSilent says that the sites have an arbiter and that it does not answer, so a declaration has to name it too.
+func (b *Orders) arbiterSilent(sv *desk.Shared) bool {
 	if !sv.Arbitrated {
-		return declarations{}
+		return false
 	}
 	heard := b.Cfg.Tickets.Standing(sv.Name).ArbiterHeard
-	return declarations{arbiter: heard < 0 || heard > desk.SilentAfter}
+	return heard < 0 || heard > desk.SilentAfter
 }
