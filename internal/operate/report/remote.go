@@ -137,7 +137,7 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 		best.State, best.Text = api.ReasonRemoteDiffers, fmt.Sprintf("%s may not start at %s: %s.", s.Name, site, strings.Join(s.Differences, "; "))
 	case len(s.NotCompared) > 0:
 		best.State = api.ReasonRemoteUnknown
-		best.Text = fmt.Sprintf("Users and same_files have not been compared with %s. No answer from %s, which may run an older version.", e.shared.Peer, strings.Join(s.NotCompared, ", "))
+		best.Text = fmt.Sprintf("Users and same_files were not compared, because %s did not report them. It may be slow to answer, or run an older version.", strings.Join(s.NotCompared, " and "))
 	}
 	return best
 }
@@ -151,6 +151,7 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 		r.State, r.Text = state, fmt.Sprintf("The replica on %s at %s ", k.Node, k.Site)+fmt.Sprintf(format, args...)+"."
 	}
 	lag, spec := r.LagMs.D().Truncate(100*time.Millisecond)+100*time.Millisecond, e.shared.Spec
+	cutOff := k.State == "away" || e.silent // a connection outlives its source for some seconds
 	switch {
 	case k.Silent:
 		set(api.ReasonRemoteUnreachable, "is unreachable")
@@ -160,11 +161,11 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 		set(api.ReasonRemoteResync, "is still being copied%s, and cannot take over", percentDone(k.Progress))
 	case k.State == "resync" || k.State == "unknown":
 		set(api.ReasonRemoteResync, "cannot take over: %s", cmp.Or(k.Unable, "it is not ready"))
-	case k.State == "away" && k.Unable != "":
+	case cutOff && k.Unable != "":
 		set(api.ReasonRemoteBehind, "is not receiving writes, and cannot take over: %s", k.Unable)
-	case k.State == "away" && k.AgeMs >= 0:
+	case cutOff && k.AgeMs >= 0:
 		set(api.ReasonRemoteBehind, "is up to %v behind, and is not receiving writes%s", lag, because(k.Why))
-	case k.State == "away":
+	case cutOff:
 		set(api.ReasonRemoteBehind, "is not receiving writes%s", because(k.Why))
 	case k.AgeMs < 0:
 		set(api.ReasonRemoteBehind, "has not caught up, and its lag is unknown")
