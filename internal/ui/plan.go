@@ -63,6 +63,9 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 // RiskText says what an order may lose.
 func RiskText(r api.Risk) string {
 	if r.Verdict != "" {
+		if why, ok := strings.CutPrefix(r.Text, "nothing: "); ok {
+			return "nothing, because " + clean(why) + "."
+		}
 		return clean(r.Text) + "."
 	}
 	if r.None() {

@@ -40,7 +40,8 @@ func (b *Orders) stranded(inv *loss.Inventory, answer loss.Answer, name string) 
 	}
 	do := "hanode status names the command that starts it"
 	if i := slices.IndexFunc(answer.Proof, func(node string) bool { return slices.Contains(d.Spec.Nodes, node) }); i >= 0 {
-		do = fmt.Sprintf("start it with: hanode force %s --to %s --accept-loss", inv.Service, answer.Proof[i])
+		do = fmt.Sprintf("once %s is off, run hanode service start %s, then hanode force %[2]s --to %s --accept-loss --i-have-verified-off %[1]s",
+			name, inv.Service, answer.Proof[i])
 	}
 	return fmt.Sprintf("%s is the only in-sync replica of %s, so %[2]s will not start automatically; %s", name, inv.Service, do)
 }

@@ -101,10 +101,15 @@ func (b *Orders) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []strin
 	if slices.ContainsFunc(d.InSync, leaves) && !slices.ContainsFunc(d.InSync, stays) {
 		both := slices.Clone(is.Nodes)
 		both = slices.Insert(both, 0, slices.DeleteFunc(slices.Clone(d.InSync), func(node string) bool { return !leaves(node) })...)
+		then := fmt.Sprintf("When hanode volume status %s shows %s in sync, apply this file again", is.Name, is.Nodes[0])
+		if slices.ContainsFunc(is.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }) { // no standby is ever in sync
+			then = fmt.Sprintf("When hanode volume status %s shows that %s has caught up, stop hanode on %s, run hanode force %[1]s --to %[2]s --accept-loss --i-have-verified-off %[3]s, "+
+				"and apply this file again", is.Name, is.Nodes[0], both[0])
+		}
 		return api.Refusal("apply refused",
-			fmt.Sprintf("service %s would have no in-sync replica: its data is on %s, and the new nodes could not get it", is.Name, strings.Join(d.InSync, " and ")),
-			fmt.Sprintf(`change the nodes in two steps. First apply nodes = ["%s"], with %s running. When hanode volume status %[2]s shows %s in sync, apply this file again. `+
-				"To give up the data instead, add --discard %[2]s", strings.Join(both, `", "`), is.Name, is.Nodes[0]))
+			fmt.Sprintf("service %s would have no in-sync replica: the new nodes do not include %s", is.Name, strings.Join(d.InSync, " or ")),
+			fmt.Sprintf(`change the nodes in two steps. First apply nodes = ["%s"], with %s running. %s. To give up the data instead, add --discard %[2]s`,
+				strings.Join(both, `", "`), is.Name, then))
 	}
 	pinned := member.Ask(b.Member, func(c *decide.Core) bool {
 		s := c.State().ServiceByName(is.Name)
