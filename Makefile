@@ -138,7 +138,7 @@ test-examples:
 # Two sites in rare troubles, with the real programs (as root); and DAYS of them in the simulator
 .PHONY: test-sites sim-sites
 test-sites:
-	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/test/lab -run 'Site|IsGivenUpOnly' -count=1 -timeout 1h -v
+	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/test/lab -run 'Site|AsyncReplica|IsGivenUpOnly' -count=1 -timeout 1h -v
 sim-sites:
 	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/test/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
 
