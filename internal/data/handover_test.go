@@ -1,0 +1,80 @@
+package data
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/replication/server"
+)
+
+// slowReplica is a volume server whose remote replica confirms one operation a second, up to stallsAt.
+type slowReplica struct {
+	began          time.Time
+	last, stallsAt uint64
+}
+
+func (s *slowReplica) Status(context.Context) (server.Status, error) {
+	seq := min(uint64(time.Since(s.began)/time.Second), s.stallsAt)
+	return server.Status{Remotes: []cluster.Copy{{Member: 9, Connected: true, Pos: cluster.Position{Seq: seq}, LagBytes: int64(s.last - seq)}}}, nil
+}
+
+func (s *slowReplica) Order(ctx context.Context, _ server.Order) (json.RawMessage, error) {
+	var done <-chan time.Time
+	if s.stallsAt >= s.last {
+		done = time.After(time.Duration(s.last) * time.Second)
+	}
+	select {
+	case <-done:
+		return json.Marshal(cluster.Position{Seq: s.last})
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// drainReports counts what the core is told.
+type drainReports struct {
+	Member
+	n int
+}
+
+func (d *drainReports) Step(decide.Event) { d.n++ }
+
+func TestTheLastWritesAreAwaitedWhileTheReplicaAdvances(t *testing.T) {
+	for _, x := range []struct {
+		name     string
+		move     bool
+		stallsAt uint64
+		takes    time.Duration
+		err      string
+	}{
+		{"a move", true, 600, 600 * time.Second, ""},
+		{"a move that stalls", true, 100, 100*time.Second + handOverStall, "confirmed nothing for 10s"},
+		{"a stop", false, 600, 600 * time.Second, ""},
+		{"a stop that stalls", false, 100, 100*time.Second + lastWritesStall, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			core, spec := new(drainReports), &cluster.ServiceSpec{Volumes: make([]cluster.VolumeSpec, 1), Remotes: make([]cluster.RemoteSpec, 1)}
+			v := New(Config{World: World{Member: core, IsStopped: func(cluster.ServiceNo) bool { return !x.move }}, Spec: func() *cluster.ServiceSpec { return spec }})
+			v.facts.Peers = []cluster.Peer{{Run: cluster.Run{Member: 9}, Name: "c", Remote: true}}
+			done := func() (cluster.Position, error) { return cluster.Position{}, nil }
+			if x.move {
+				done = v.HandTo("c")
+			}
+			began := time.Now()
+			v.finishHandOver(t.Context(), &slowReplica{began: began, last: 600, stallsAt: x.stallsAt})
+			_, err := done()
+			if took := time.Since(began); took != x.takes || (err == nil) != (x.err == "") || err != nil && !strings.Contains(err.Error(), x.err) {
+				t.Errorf("%s: ended after %v with %v, want %v and %q", x.name, took, err, x.takes, x.err)
+			}
+			if core.n < int(x.stallsAt)-1 {
+				t.Errorf("%s: the core heard of %d advances", x.name, core.n)
+			}
+		})
+	}
+}
