@@ -32,7 +32,7 @@ import (
 var (
 	crashSeed  = flag.Uint64("crash.seed", 1, "seed of the random kills")
 	crashKills = flag.Int("crash.kills", 200, "number of random kills")
-	crashTime  = flag.Duration("crash.time", 60*time.Second, "after this time no more kills are begun; 0: no bound")
+	crashTime  = flag.Duration("crash.time", 60*time.Second, "after this time no more kills are begun, beyond the first 50; 0: no bound")
 )
 
 // child is a process of the test: this binary, in another role.
@@ -141,8 +141,9 @@ func TestNoImageIsTornStaleOrMixedAfterRandomKills(t *testing.T) {
 	w.bringUp(2)
 	w.startApp(1)
 	w.startApp(2)
+	const minKills = 50 // however slow the machine is
 	begun, kills := time.Now(), 0
-	for ; kills < *crashKills && (*crashTime == 0 || time.Since(begun) < *crashTime) && !t.Failed(); kills++ {
+	for ; kills < *crashKills && (kills < minKills || *crashTime == 0 || time.Since(begun) < *crashTime) && !t.Failed(); kills++ {
 		w.progress()
 		for range w.rng.IntN(3) {
 			w.bump(1 + w.rng.IntN(2))
@@ -163,9 +164,6 @@ func TestNoImageIsTornStaleOrMixedAfterRandomKills(t *testing.T) {
 		}
 	}
 	t.Logf("%d kills, %d restarts and takeovers looked at, %d checkpoints acknowledged", kills, w.checks, w.acked)
-	if kills < 5 {
-		t.Errorf("only %d kills within %v", kills, *crashTime)
-	}
 }
 
 func (w *crashWorld) startServer(i int) {

@@ -30,7 +30,7 @@ import (
 var (
 	kills     = flag.Int("kills", 8, "how many times TestCrashThroughTheMount kills something, in each mode a part")
 	crashSeed = flag.Uint64("crash-seed", 0, "seed of TestCrashThroughTheMount; 0: a new one")
-	crashTime = flag.Duration("crash-time", 30*time.Second, "end TestCrashThroughTheMount after this long, whatever is left; 0: never")
+	crashTime = flag.Duration("crash-time", 0, "end TestCrashThroughTheMount after this long, whatever is left; 0: never")
 )
 
 func TestMain(m *testing.M) {
