@@ -9,8 +9,8 @@ import (
 	"github.com/hanode/hanode/failover/supervise"
 )
 
-// processes is what a service needs of failover/supervise.
-type processes interface {
+// Supervisor is what a service needs of failover/supervise.
+type Supervisor interface {
 	Run(context.Context) error
 	Start(ctx context.Context, role string, epoch cluster.Epoch) error
 	Demote(ctx context.Context, epoch cluster.Epoch) error
@@ -24,17 +24,17 @@ type processes interface {
 // crew is the processes of a service over the changes of its spec: each set of them has its own supervisor, one after the other.
 type crew struct {
 	mu    sync.Mutex
-	now   processes
+	now   Supervisor
 	next  chan successor
 	ended chan struct{} // Run has returned
 }
 
 type successor struct {
-	processes
+	Supervisor
 	begun chan error
 }
 
-func newCrew(p processes) *crew {
+func newCrew(p Supervisor) *crew {
 	return &crew{now: p, next: make(chan successor), ended: make(chan struct{})}
 }
 
@@ -56,7 +56,7 @@ func (c *crew) Run(ctx context.Context) error {
 				return err
 			}
 			c.mu.Lock()
-			c.now = next.processes
+			c.now = next.Supervisor
 			c.mu.Unlock()
 			next.begun <- nil
 		}
@@ -64,7 +64,7 @@ func (c *crew) Run(ctx context.Context) error {
 }
 
 // exchange returns when the next ones can be started.
-func (c *crew) exchange(ctx context.Context, p processes) error {
+func (c *crew) exchange(ctx context.Context, p Supervisor) error {
 	next := successor{p, make(chan error, 1)}
 	select {
 	case c.next <- next:
@@ -76,7 +76,7 @@ func (c *crew) exchange(ctx context.Context, p processes) error {
 	}
 }
 
-func (c *crew) present() processes {
+func (c *crew) present() Supervisor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now

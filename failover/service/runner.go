@@ -62,7 +62,7 @@ type Runner struct {
 	Page      *page.Writer  // its deadline page, which is written on the loop
 
 	w     World
-	procs processes
+	procs Supervisor
 	data  Data // nil: it has neither volumes nor regions
 
 	wishes
@@ -115,6 +115,7 @@ type Config struct {
 	PausedChecks []state.CheckPause
 	Incarnation  cluster.Incarnation // of this run of the node
 	Group        *cgroup.Group       // for its processes
+	Supervisor   Supervisor          // for tests in simulated time; nil: failover/supervise runs the processes
 	World
 }
 
@@ -134,13 +135,16 @@ func New(c Config) (*Runner, error) {
 	}
 	s.Page.SetIncarnation(c.Incarnation)
 	s.Page.Set(0, 0, page.Standby)
-	sup, err := s.supervisor(&c.Spec)
-	if err != nil {
-		s.Page.Close()
-		return nil, err
+	if c.Supervisor == nil {
+		sup, err := s.supervisor(&c.Spec)
+		if err != nil {
+			s.Page.Close()
+			return nil, err
+		}
+		c.Supervisor, s.Units = sup, sup.Units()
+		s.reports.by.Store(sup)
 	}
-	s.procs, s.Units = newCrew(sup), sup.Units()
-	s.reports.by.Store(sup)
+	s.procs = newCrew(c.Supervisor)
 	s.orders <- orderStandby{}
 	return s, nil
 }

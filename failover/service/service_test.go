@@ -119,7 +119,7 @@ func TestHooksChangeWhileTheyRun(t *testing.T) {
 
 // started notes what is started of a service; nothing else is asked of it.
 type started struct {
-	processes
+	Supervisor
 	roles []string
 }
 

@@ -6,6 +6,7 @@
 package boottime
 
 import (
+	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -13,8 +14,19 @@ import (
 	"github.com/hanode/hanode/cluster"
 )
 
+var simulated atomic.Pointer[func() cluster.Instant]
+
+// Simulate replaces the clock of the whole process until restore is called. Only tests may call it.
+func Simulate(now func() cluster.Instant) (restore func()) {
+	simulated.Store(&now)
+	return func() { simulated.Store(nil) }
+}
+
 // Now reads the clock.
 func Now() cluster.Instant {
+	if now := simulated.Load(); now != nil {
+		return (*now)()
+	}
 	if function != 0 {
 		if ns := call(function); ns >= 0 {
 			return cluster.Instant(ns)

@@ -24,6 +24,7 @@ import (
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/server"
 )
 
 // World is the cluster that copies belong to, as this node knows it, and who hears of what befalls them.
@@ -55,6 +56,9 @@ type Config struct {
 	Group    *cgroup.Group               // of the volume server
 	Page     *os.File                    // the service's deadline page
 	Programs Programs                    // nil: nothing runs on this copy
+
+	// Launch starts a volume server; nil: server.Launch. A test in simulated time has no process, and no Group.
+	Launch func(context.Context, server.Config) (*server.Server, server.Ready, error)
 }
 
 // Programs are what runs on a service's files here: a *service.Runner.

@@ -52,8 +52,10 @@ func (v *Copy) over(srv *server.Server) (ordered bool) {
 	}
 	v.changed()
 	v.mu.Unlock()
-	if err := v.Group.Kill(); err != nil { // nobody but it should be there
-		v.Log.Debug("cgroup", "service", v.Service, "err", err)
+	if v.Group != nil {
+		if err := v.Group.Kill(); err != nil { // nobody but it should be there
+			v.Log.Debug("cgroup", "service", v.Service, "err", err)
+		}
 	}
 	if cause == "" {
 		if cause = srv.Ended(); !strings.HasPrefix(cause, bySignal) {

@@ -71,13 +71,6 @@ func (r *roster) byName(name string) *hosted {
 	return nil
 }
 
-// isRemaking says whether a service was taken down here and is about to be made anew.
-func (r *roster) isRemaking(no cluster.ServiceNo) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.ending[no] != nil
-}
-
 // world is what the services of this node need of it.
 func (n *Node) world() service.World {
 	return service.World{Node: n.dir.Identity.Name, Log: n.log, Now: n.m.Now, Turn: n.m.NextBeat, Step: n.m.Step, StepNow: n.m.StepNow, OnLoop: func(f func()) { _ = n.m.On(func(*decide.Core) { f() }) },

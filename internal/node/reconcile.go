@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/lease"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/data"
+	"github.com/hanode/hanode/internal/dispatch"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/netid/vip"
 )
@@ -149,13 +149,7 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 
 // resume opens a service anew that was taken down for a change of its spec while it was active here: its lease goes on.
 func (n *Node) resume(no cluster.ServiceNo) {
-	_ = n.m.On(func(c *decide.Core) {
-		look, ok := c.Look(c.View(n.m.Now(), time.Now().UnixMilli()), no)
-		if s := n.byNo(no); ok && look.Phase == lease.Serving && look.Deadline > n.m.Now() && s != nil && !s.IsActive() {
-			n.beginTenure(decide.Begin{Service: no, Epoch: look.Epoch})
-			n.Do(decide.Extend{Service: no, Epoch: look.Epoch, Grant: look.Grant, Deadline: look.Deadline, TTL: look.TTL, First: true})
-		}
-	})
+	_ = n.m.On(func(c *decide.Core) { dispatch.Resume(dispatchNode{n}, c, no, n.m.Now(), time.Now().UnixMilli()) })
 }
 
 // madeAnew tells the core that a service with data has ended here for a change of its spec. A volume server leads once in a tenure: the next one needs a new Grant, which
@@ -172,11 +166,7 @@ func (n *Node) cannotMake(no cluster.ServiceNo, err error) {
 	delete(n.ending, no)
 	n.unmade[no] = err
 	n.mu.Unlock()
-	n.m.Step(unable(no, err))
-}
-
-func unable(no cluster.ServiceNo, err error) decide.Health {
-	return decide.Health{Service: no, Unhealthy: true, GaveUp: err.Error(), Then: "failover"}
+	n.m.Step(dispatch.Unable(no, err))
 }
 
 // restAll has all these services stop in good order at the same time, under leases that are renewed meanwhile, and returns them.

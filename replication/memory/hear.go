@@ -105,9 +105,10 @@ func (c *session) hear(f *flight) {
 	_, peers := s.snapshot()
 	s.mu.Unlock()
 	for _, p := range peers {
-		would := len(peers) == 1 && p.eager != nil
+		app, ok := c.conn.(*socket.Eager)
+		would := ok && len(peers) == 1 && p.eager != nil
 		if would && p.turn.TryLock() {
-			p.hear(f, c.conn)
+			p.hear(f, app)
 			p.turn.Unlock()
 		}
 		p.back(would)

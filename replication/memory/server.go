@@ -52,7 +52,7 @@ type Config struct {
 	Cluster, Service string
 	Self             insync.Run
 	Dir              string // for the images, on a tmpfs; 0700
-	Socket           string // of the applications
+	Socket           string // of the applications; "": they connect only through Attach
 	SocketMode       os.FileMode
 	SocketUID        int // whose it is; 0: unchanged
 	Regions          []Spec
@@ -203,6 +203,9 @@ func (s *Server) open() (err error) {
 }
 
 func (s *Server) listen() error {
+	if s.cfg.Socket == "" {
+		return nil
+	}
 	if err := os.MkdirAll(filepath.Dir(s.cfg.Socket), 0o755); err != nil {
 		return err
 	}
@@ -251,7 +254,9 @@ func (s *Server) Close() error {
 // Serve serves applications and other members until ctx ends, then closes everything.
 func (s *Server) Serve(ctx context.Context) error {
 	ln := s.ln
-	s.wg.Go(func() { s.accept(ln) })
+	if ln != nil {
+		s.wg.Go(func() { s.accept(ln) })
+	}
 	s.wg.Go(func() { s.events.Run(ctx) })
 	s.wg.Go(func() { s.answers.Run(ctx) })
 	s.wg.Go(func() { s.tick(ctx) })
@@ -265,8 +270,9 @@ func (s *Server) Serve(ctx context.Context) error {
 	sessions, peers := s.snapshot()
 	s.changed.Broadcast()
 	s.mu.Unlock()
-	s.ln.Close()
-	s.ln = nil
+	if s.ln = nil; ln != nil {
+		ln.Close()
+	}
 	for _, c := range sessions {
 		c.conn.Close()
 	}

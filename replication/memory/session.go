@@ -33,10 +33,31 @@ const (
 	maxPending   = 1024
 )
 
+// AppConn carries the messages of one application, and the descriptors that go with them.
+type AppConn interface {
+	ReadMsg(b, oob []byte) (n, oobn, flags int, err error)
+	WriteMsg(b, oob []byte) error
+	Close() error
+}
+
+// Attach serves an application inside this process, without an admission check. Tests in simulated
+// time use it, because that time stops while a goroutine waits on a socket.
+func (s *Server) Attach(conn AppConn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		conn.Close()
+		return
+	}
+	c := &session{s: s, conn: conn, peer: Peer{PID: os.Getpid()}, open: map[uint32]*opened{}}
+	s.sessions[c] = true
+	s.wg.Go(c.run)
+}
+
 // session is one application's connection.
 type session struct {
 	s    *Server
-	conn *socket.Eager
+	conn AppConn
 	peer Peer
 	why  *refused // it is none of the service's: that is what it hears, and it takes nobody's place
 	met  bool     // it has said hello (s.mu, as what)
@@ -85,7 +106,7 @@ func (s *Server) accept(ln *net.UnixListener) {
 		}
 		c := &session{s: s, conn: socket.NewEager(conn), open: map[uint32]*opened{}}
 		most := maxSessions
-		if err := c.admit(); err != nil {
+		if err := c.admit(conn); err != nil {
 			c.why, most = &refused{wire.Foreign, err.Error()}, maxStrangers
 			conn.SetReadDeadline(time.Now().Add(time.Second))
 		}
@@ -152,10 +173,10 @@ func (c *session) run() {
 	}
 }
 
-func (c *session) admit() error {
+func (c *session) admit(conn *socket.Conn) error {
 	var cred *unix.Ucred
 	var err error
-	if e := c.conn.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); e != nil || err != nil {
+	if e := conn.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); e != nil || err != nil {
 		return errors.Join(e, err)
 	}
 	c.peer = Peer{PID: int(cred.Pid), UID: cred.Uid, GID: cred.Gid}

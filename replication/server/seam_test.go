@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"cmp"
@@ -22,20 +22,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/boottime"
 	"github.com/hanode/hanode/internal/test/sim"
+	"github.com/hanode/hanode/replication/server"
 )
 
 var (
-	seamSeeds = flag.Int("seam-seeds", 0, "how many seeds TestDecidingAndDataTogether runs; 0: 20, and none is begun after 25 s")
-	seamSeed  = flag.Uint64("seam-seed", 0, "run this seed only")
-	seamShow  = flag.String("seam-show", "", "a directory for the transcripts of seeds that fail")
+	seamSeeds  = flag.Int("seam-seeds", 20, "how many seeds TestDecidingAndDataTogether runs")
+	seamFirst  = flag.Bool("seam-stop", false, "stop at the first violation")
+	seamIgnore = flag.String("seam-ignore", "", "a kind of violation to ignore, to see what else a planted bug leads to")
+	seamSeed   = flag.Uint64("seam-seed", 0, "run this seed only")
+	seamShow   = flag.String("seam-show", "", "a directory for the transcripts of seeds that fail")
 )
 
-var healthy = decide.Health{Service: 1, Ready: true}
-
-// seam is two nodes whose cores live in the simulator, and whose pages, volume servers, journals and files are real.
+// seam is two nodes whose cores live in the simulator, and whose runners, replicas, pages, volume servers, journals and files are real.
 type seam struct {
 	ca    string
 	nodes [2]*seamNode
@@ -43,27 +45,33 @@ type seam struct {
 	pace  time.Duration
 	acked [seamWriters]acked
 
-	mu      sync.Mutex
-	said    []word
-	news    chan struct{}
-	errs    map[string]error // the first of each kind
-	notes   []string
-	last    time.Time // something was acknowledged
-	linked  bool
-	lost    atomic.Bool // by two faults at once: a disk broke the only copy that counts, and nobody but an operator could go on with the other one
-	cables  []*seamCable
-	refusal []refusedWrite
-	stacks  []byte // of a run that a violation has ended
+	memory        bool          // the service has a region too
+	checkpoint    atomic.Uint64 // the newest one that was acknowledged
+	imagesChecked atomic.Int64  // by a program that started after a checkpoint
+	finished      atomic.Bool   // the programs write no more
+
+	mu             sync.Mutex
+	said           []word
+	urgent         int // how many at the head of said are urgent
+	news           chan struct{}
+	errs           map[string]error // the first of each kind
+	notes          []string
+	last           time.Time // a write was acknowledged
+	lastCheckpoint time.Time
+	linked         bool
+	lost           atomic.Bool // by two faults at once: a disk broke the only copy that counts, and nobody but an operator could go on with the other one
+	cables         []*seamCable
+	refusal        []refusedWrite
+	stacks         []byte // of a run that a violation has ended
 }
 
 // word is what a run of a node's daemon says to its loop.
 type word struct {
 	r *seamRun
 	e decide.Event
-	f func()
 }
 
-// refusedWrite failed although the lease lasted.
+// refusedWrite is something that may happen only in a tenure that is about to end.
 type refusedWrite struct {
 	r      *seamRun
 	tenure uint64
@@ -73,14 +81,20 @@ type refusedWrite struct {
 
 func (s *seam) now() time.Duration { return time.Since(s.begin) }
 
-func (s *seam) say(r *seamRun, e decide.Event, f func()) {
+// say queues an event for the core of a run. An urgent one goes first.
+func (s *seam) say(r *seamRun, e decide.Event, urgent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.said) == 0 {
+	at := len(s.said)
+	if at == 0 {
 		close(s.news)
 		s.news = make(chan struct{})
 	}
-	s.said = append(s.said, word{r, e, f})
+	if urgent {
+		at = s.urgent
+		s.urgent++
+	}
+	s.said = slices.Insert(s.said, at, word{r, e})
 }
 
 func (s *seam) note(format string, a ...any) {
@@ -93,7 +107,7 @@ func (s *seam) note(format string, a ...any) {
 func (s *seam) violated(kind, format string, a ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.errs[kind] == nil {
+	if s.errs[kind] == nil && kind != *seamIgnore {
 		s.errs[kind] = fmt.Errorf("%s: at %v: %s", kind, s.now(), fmt.Sprintf(format, a...))
 	}
 }
@@ -103,16 +117,11 @@ func (s *seam) Wait(until time.Duration) (time.Duration, int, decide.Event) {
 		s.mu.Lock()
 		for len(s.said) > 0 {
 			w := s.said[0]
-			s.said = s.said[1:]
-			if w.r.ctx.Err() != nil {
-				continue
-			}
-			s.mu.Unlock()
-			if w.e != nil {
+			s.said, s.urgent = s.said[1:], max(0, s.urgent-1)
+			if w.r.ctx.Err() == nil {
+				s.mu.Unlock()
 				return s.now(), w.r.n.i, w.e
 			}
-			w.f()
-			s.mu.Lock()
 		}
 		news := s.news
 		s.mu.Unlock()
@@ -129,37 +138,9 @@ func (s *seam) Wait(until time.Duration) (time.Duration, int, decide.Event) {
 	}
 }
 
-func (s *seam) Start(node int, inc cluster.Incarnation) {
-	n := s.nodes[node]
-	r := &seamRun{n: n, inc: inc, orders: make(chan any, 1024), done: make(chan struct{}), told: make(chan struct{})}
-	r.ctx, r.cancel = newRunContext()
-	var err error
-	if r.page, err = page.Create("db"); err != nil {
-		s.violated("page", "%v", err)
-		return
-	}
-	r.page.SetIncarnation(inc)
-	r.page.Set(0, 0, page.Standby)
-	before := n.run
-	n.run = r
-	go func() {
-		if before != nil {
-			<-before.done // what an earlier run left here ends before anything begins
-		}
-		r.wg.Go(r.keep)
-		r.wg.Go(r.carryOut)
-		r.wg.Wait()
-		for _, p := range r.readers {
-			p.Close()
-		}
-		r.page.Close()
-		close(r.done)
-	}()
-}
-
-func (s *seam) End(node int) { s.nodes[node].run.cancel() }
-
-func (s *seam) Do(node int, a decide.Action) { s.nodes[node].run.do(a) }
+func (s *seam) Start(node int, inc cluster.Incarnation) { s.nodes[node].start(inc) }
+func (s *seam) End(node int)                            { s.nodes[node].run.Load().crash() }
+func (s *seam) Do(node int, a decide.Action)            { s.nodes[node].run.Load().do(a) }
 
 // Link has connections stand still while the nodes do not reach each other. After a while they are given up.
 func (s *seam) Link(up bool) {
@@ -194,20 +175,15 @@ func (s *seam) hangUp() {
 }
 
 // connect gives both volume servers an end of a connection, as their daemons do.
-func (s *seam) connect(r *seamRun, to int) {
-	far := s.nodes[to].run
+func (s *seam) connect(r *seamRun, to int, ch link.Channel) {
+	far := s.nodes[to].run.Load()
 	if far == nil || far == r {
 		return
 	}
 	s.mu.Lock()
 	linked := s.linked
 	s.mu.Unlock()
-	r.mu.Lock()
-	a := r.server
-	r.mu.Unlock()
-	far.mu.Lock()
-	b := far.server
-	far.mu.Unlock()
+	a, b := r.server.Load(), far.server.Load()
 	if a == nil || b == nil || !linked {
 		return
 	}
@@ -215,8 +191,8 @@ func (s *seam) connect(r *seamRun, to int) {
 	s.mu.Lock()
 	s.cables = append(s.cables, c)
 	s.mu.Unlock()
-	r.wg.Go(func() { a.host.eng.AddConn(far.n.no, x, "") })
-	r.wg.Go(func() { b.host.eng.AddConn(r.n.no, y, "") })
+	go a.AddConn(far.n.no, x, ch)
+	go b.AddConn(r.n.no, y, ch)
 }
 
 func (s *seam) Fault(rng *rand.Rand, d time.Duration) string {
@@ -224,18 +200,16 @@ func (s *seam) Fault(rng *rand.Rand, d time.Duration) string {
 	d = min(d, 3*time.Second)
 	switch what := rng.IntN(8); what {
 	case 6, 7:
-		n.run.mu.Lock()
-		both := n.run.facts.InSync.Len() == len(s.nodes)
-		n.run.mu.Unlock()
-		if !both { // the only copy that counts
+		if n.run.Load().facts.InSync.Len() < len(s.nodes) { // the only copy that counts
 			return ""
 		}
 		n.fails(d, what == 7)
 		return fmt.Sprintf("the disk of %s fails for %v (it hangs: %v)", n.name, d, what == 7)
 	case 5:
 		for _, n := range s.nodes {
-			if n.run.active.Load() {
-				n.run.orders <- doRemake{}
+			if r := n.run.Load(); r.active.Load() {
+				r.recreate.Store(true)
+				r.Reconcile()
 				return "the service is made anew on " + n.name
 			}
 		}
@@ -244,11 +218,8 @@ func (s *seam) Fault(rng *rand.Rand, d time.Duration) string {
 		n.fill(d)
 		return fmt.Sprintf("the disk of %s is full for %v", n.name, d)
 	case 0:
-		n.run.mu.Lock()
-		srv := n.run.server
-		n.run.mu.Unlock()
-		if srv != nil {
-			srv.hangUp()
+		if srv := n.run.Load().server.Load(); srv != nil {
+			srv.Kill()
 		}
 		return "the volume server of " + n.name + " ends"
 	case 1:
@@ -289,14 +260,14 @@ func (s *seam) Check() error {
 	for len(due) > 0 && time.Since(due[0].at) > settles {
 		x := due[0]
 		due = due[1:]
-		if x.r.ctx.Err() == nil && x.r.active.Load() && x.r.tenure.Load() == x.tenure && x.r.hurt.Load() != x.tenure && !x.r.lapsed.Load() {
-			s.violated("EIO", "%s failed on %s %v ago, and the tenure goes on", x.what, x.r.n.name, time.Since(x.at))
+		if x.r.ctx.Err() == nil && x.r.active.Load() && x.r.tenure.Load() == x.tenure && x.r.hurt.Load() != x.tenure {
+			s.violated("tenure", "%s on %s %v ago, and the tenure goes on", x.what, x.r.n.name, time.Since(x.at))
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refusal = append(due, s.refusal...)
-	if os.Getenv(seamPlant) != "" { // which is found with the first thing that must not be
+	if *seamFirst {
 		return errors.Join(slices.Collect(maps.Values(s.errs))...)
 	}
 	return nil
@@ -305,18 +276,28 @@ func (s *seam) Check() error {
 // refused takes note of a request that failed.
 func (s *seam) refused(r *seamRun, what string, st fuse.Status) {
 	s.note("%s: %s: %v", r.n.name, what, st)
-	if st != fuse.EIO || !r.active.Load() || int64(boottime()) >= r.until.Load() || r.hurt.Load() == r.tenure.Load() {
-		return
+	if st == fuse.EIO {
+		s.failed(r, what)
 	}
+}
+
+// failed takes note of a request that failed. While the lease lasts, only a broken disk is a reason for that.
+func (s *seam) failed(r *seamRun, what string) {
+	if r.mayAct() {
+		s.mustEnd(r, what+" failed")
+	}
+}
+
+// mustEnd is a violation unless the current tenure of r ends soon.
+func (s *seam) mustEnd(r *seamRun, because string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refusal = append(s.refusal, refusedWrite{r, r.tenure.Load(), time.Now(), what})
+	s.refusal = append(s.refusal, refusedWrite{r, r.tenure.Load(), time.Now(), because})
 }
 
 // served takes note of an acknowledgement.
 func (s *seam) served(r *seamRun) {
-	other := s.nodes[1-r.n.i].run
-	if now := boottime(); other != nil && int64(now) < other.until.Load() && int64(now) < r.until.Load() {
+	if other := s.nodes[1-r.n.i].run.Load(); other != nil && other.mayAct() && r.mayAct() {
 		s.violated("one active", "%s and %s may act at one instant", r.n.name, other.n.name)
 	}
 	s.mu.Lock()
@@ -324,10 +305,10 @@ func (s *seam) served(r *seamRun) {
 	s.mu.Unlock()
 }
 
-// tookOver looks at the files of a new active before anybody writes to them.
-func (s *seam) tookOver(r *seamRun) {
-	s.note("%s leads", r.n.name)
-	if err := s.lacks(filepath.Join(r.n.base, "back", "tree")); err != nil {
+// started checks the files of an active before its program writes to them.
+func (s *seam) started(r *seamRun) {
+	s.note("%s starts the program", r.n.name)
+	if err := s.lacks(filepath.Join(r.n.base, "back", "tree")); err != nil && r.mayAct() {
 		s.violated("acknowledged", "%s has taken over: %v", r.n.name, err)
 	}
 }
@@ -338,9 +319,11 @@ func (s *seam) alike() {
 		s.violated("liveness", "nothing was acknowledged for %v", ago)
 		return
 	}
-	for _, n := range s.nodes {
-		n.run.stopApp()
+	if ago := time.Since(s.lastCheckpoint); s.memory && ago > time.Second {
+		s.violated("liveness", "no checkpoint was acknowledged for %v", ago)
+		return
 	}
+	s.finished.Store(true)
 	time.Sleep(time.Second)
 	if err := differs(filepath.Join(s.nodes[0].base, "back", "tree"), filepath.Join(s.nodes[1].base, "back", "tree")); err != nil {
 		s.violated("in sync", "the copies differ: %v", err)
@@ -353,12 +336,14 @@ func runSeam(t *testing.T, seed uint64, ca string, ids [2]cluster.NodeID, pki [2
 		runtime.GC()
 	}
 	dir := t.TempDir()
+	if err := unix.Mount("seam", dir, "tmpfs", 0, seamDisk); err != nil { // for state directories and images
+		t.Fatal(err)
+	}
+	defer unix.Unmount(dir, unix.MNT_DETACH)
 	synctest.Test(t, func(t *testing.T) {
-		s = &seam{errs: map[string]error{}, ca: ca, begin: time.Now(), news: make(chan struct{}), pace: 25 * time.Millisecond}
-		clock := boottime
-		boottime = func() cluster.Instant { return sim.ClockBegin.Add(time.Since(s.begin)) }
-		rest = time.Sleep
-		defer func() { boottime, rest = clock, nil }()
+		s = &seam{errs: map[string]error{}, ca: ca, begin: time.Now(), news: make(chan struct{}), pace: 25 * time.Millisecond, memory: seed%2 == 0}
+		defer boottime.Simulate(func() cluster.Instant { return sim.ClockBegin.Add(s.now()) })()
+		defer server.SleepInSimulatedTime()()
 		for i := range s.nodes {
 			n := &seamNode{s: s, i: i, no: cluster.MemberNo(i + 1), name: string('a' + rune(i)), base: filepath.Join(dir, string('a'+rune(i))), pki: pki[i], id: ids[i]}
 			if err := n.mountDisk(); err != nil {
@@ -377,44 +362,43 @@ func runSeam(t *testing.T, seed uint64, ca string, ids [2]cluster.NodeID, pki [2
 			s.stacks = s.stacks[:runtime.Stack(s.stacks, true)]
 		}
 		for _, n := range s.nodes {
-			n.run.cancel()
+			n.run.Load().crash()
 		}
 		for _, n := range s.nodes {
-			<-n.run.done
-			mutable(n.base + "/mnt")
+			<-n.run.Load().done
 		}
 	})
 	return res, s
 }
 
-// Core, deadline page, gate, journal, stream and files of two nodes work together while a seed lets everything between them go wrong. The witness, Raft, the network and the kernel's
-// gate are the simulator's (internal/test/sim), and what internal/node does between core and volume server is repeated in seamRun. There are no regions here: their server waits for sockets
-// of the kernel, and simulated time would stand still.
+// The daemon's code between the core and the data runs on two nodes while a seed injects faults: internal/dispatch,
+// service.Runner, data.Copy, the deadline page, and the volume server with its journal, stream and files. With even
+// seeds the service also has a sync region, served by the memory server. The witness, Raft, the network and the kernel's
+// gate are simulated (internal/test/sim). Processes are goroutines, and sockets are queues.
 //
 // Faults and orders follow from the seed. Goroutines do not always come to their turns in the same order, so that a seed may have to be run more than once to show a fault again.
 //
 // TestFaultsBetweenDecidingAndDataAreFound plants faults that it must find.
 func TestDecidingAndDataTogether(t *testing.T) {
 	mayMount(t)
-	ca := authority(t)
+	ca := server.Authority(t)
 	var ids [2]cluster.NodeID
 	var pki [2]string
 	for i := range pki {
-		pki[i], ids[i] = member(t, ca, string('a'+rune(i)))
+		pki[i], ids[i] = server.Member(t, ca, string('a'+rune(i)))
 	}
-	first, n, limit := uint64(1), *seamSeeds, time.Hour
-	if n == 0 {
-		n, limit = 20, 25*time.Second
-	}
+	first, n := uint64(1), *seamSeeds
 	if *seamSeed != 0 {
 		first, n = *seamSeed, 1
 	}
 	began := time.Now()
-	for seed := first; seed < first+uint64(n) && time.Since(began) < limit; seed++ {
+	var sum seamWork
+	for seed := first; seed < first+uint64(n); seed++ {
 		res, s := runSeam(t, seed, ca.ClusterID, ids, pki, *seamShow != "")
 		err := errors.Join(append(slices.Collect(maps.Values(s.errs)), res.Err)...)
-		t.Logf("seed %d: %d bumps, %d grants, %d faults, %d records, lost %v, after %v", seed, res.Bumps, res.Grants, res.Faults, s.acked[0].records, s.lost.Load(),
-			time.Since(began).Round(time.Millisecond))
+		t.Logf("seed %d: %d bumps, %d grants, %d faults, %d records, %d checkpoints, lost %v, after %v", seed, res.Bumps, res.Grants, res.Faults, s.acked[0].records,
+			s.checkpoint.Load(), s.lost.Load(), time.Since(began).Round(time.Millisecond))
+		sum.add(res, s)
 		if *seamShow != "" && (err != nil || s.lost.Load()) {
 			s.show(t, filepath.Join(*seamShow, fmt.Sprint("seed-", seed)), res.Transcript, err)
 		}
@@ -422,9 +406,31 @@ func TestDecidingAndDataTogether(t *testing.T) {
 			continue
 		}
 		t.Errorf("seed %d: %v\nreplay: go test ./replication/server -run TestDecidingAndDataTogether -seam-seed=%d -seam-show=DIRECTORY", seed, err, seed)
-		if os.Getenv(seamPlant) != "" {
+		if *seamFirst {
 			return
 		}
+	}
+	if n > 1 {
+		sum.check(t, n)
+	}
+}
+
+// seamWork is what the seeds have done together.
+type seamWork struct{ completed, bumps, moves, faults, records, checkpoints, images int }
+
+func (w *seamWork) add(res sim.Result, s *seam) {
+	if !s.lost.Load() {
+		w.completed++
+	}
+	w.bumps, w.moves, w.faults = w.bumps+res.Bumps, w.moves+res.Moves, w.faults+res.Faults
+	w.records, w.checkpoints, w.images = w.records+s.acked[0].records, w.checkpoints+int(s.checkpoint.Load()), w.images+int(s.imagesChecked.Load())
+}
+
+// check fails if the seeds did much less than they usually do. The simulated time makes this independent of the machine's load.
+func (w *seamWork) check(t *testing.T, seeds int) {
+	t.Logf("%d seeds: %+v", seeds, *w)
+	if w.completed < seeds/2 || w.bumps < 4*seeds || w.moves < seeds || w.faults < 4*seeds || w.records < 400*seeds || w.checkpoints < 150*seeds || w.images < seeds {
+		t.Errorf("%d seeds did too little work: %+v", seeds, *w)
 	}
 }
 

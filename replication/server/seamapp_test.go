@@ -1,15 +1,23 @@
-package server
+package server_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/failover/supervise"
+	"github.com/hanode/hanode/replication/server"
 )
 
 // seamWriters is how many write at once, each to files of its own: who waits for a lock that another holds until its standby has answered would stop the time of the bubble.
@@ -17,12 +25,15 @@ const seamWriters = 3
 
 const seamRecord = 32
 
-// seamApp is the service: it writes to the volume of the active, and tries again what was refused.
+// seamApp is one run of the service's program. It writes to the volume and the region of the active, and retries what was refused.
 type seamApp struct {
-	r    *seamRun
-	fs   fuse.RawFileSystem
-	stop chan struct{}
-	wg   sync.WaitGroup
+	r      *seamRun
+	server *server.InProcess
+	fs     fuse.RawFileSystem
+	ctx    context.Context // ends when it is told to stop
+	stop   context.CancelFunc
+	wg     sync.WaitGroup
+	ended  chan struct{}
 }
 
 // acked is what one writer was told to be safe.
@@ -32,57 +43,93 @@ type acked struct {
 	files   []string // beside it; each holds its own name
 }
 
-func (r *seamRun) startApp() {
-	r.mu.Lock()
-	srv := r.server
-	r.mu.Unlock()
-	if srv == nil || r.app != nil {
-		return
-	}
-	a := &seamApp{r: r, fs: srv.kernel.fs, stop: make(chan struct{})}
-	r.mu.Lock()
-	r.app = a
-	r.mu.Unlock()
-	begun := make(chan struct{})
-	a.wg.Go(func() {
-		defer close(begun)
-		for w := range seamWriters { // one after the other: they share the directory above theirs
-			for !a.over() {
-				dir, ok := a.dir(w)
-				if ok {
-					a.wg.Go(func() { a.write(w, dir) })
-					break
-				}
-				a.pause(20 * time.Millisecond)
-			}
-		}
-	})
-	r.step(healthy)
+// seamPrograms is the service.Supervisor of a Runner. Its program is a set of goroutines. Like a process that
+// waits for FUSE, the program does not end before its requests are answered.
+type seamPrograms struct {
+	r      *seamRun
+	runner *service.Runner
+	app    atomic.Pointer[seamApp]
 }
 
-func (r *seamRun) stopApp() {
-	r.mu.Lock()
-	a := r.app
-	r.app = nil
-	r.mu.Unlock()
-	if a != nil {
-		close(a.stop)
-		a.wg.Wait()
+func (p *seamPrograms) Start(_ context.Context, role string, _ cluster.Epoch) error {
+	r := p.r
+	if role != supervise.Active || p.running() {
+		return nil
 	}
+	srv := r.server.Load()
+	if srv == nil {
+		return errors.New("the volume is not mounted")
+	}
+	r.n.s.started(r)
+	a := &seamApp{r: r, server: srv, fs: srv.FS(), ended: make(chan struct{})}
+	a.ctx, a.stop = context.WithCancel(r.ctx)
+	p.app.Store(a)
+	r.wg.Go(a.run)
+	return nil
 }
 
-func (a *seamApp) over() bool {
+func (p *seamPrograms) running() bool {
+	a := p.app.Load()
+	return a != nil && !a.over()
+}
+
+func (p *seamPrograms) Stop(ctx context.Context) error {
+	if a := p.app.Load(); a != nil {
+		a.stop()
+	}
+	return p.WaitEnded(ctx)
+}
+
+func (p *seamPrograms) WaitEnded(ctx context.Context) error {
+	a := p.app.Load()
+	if a == nil {
+		return nil
+	}
 	select {
-	case <-a.stop:
-		return true
-	default:
-		return false
+	case <-a.ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
+
+func (p *seamPrograms) Processes() []supervise.ProcessState {
+	if !p.running() {
+		return nil
+	}
+	return []supervise.ProcessState{{State: "running"}}
+}
+
+func (p *seamPrograms) Run(ctx context.Context) error                     { <-ctx.Done(); return nil }
+func (p *seamPrograms) Kill(ctx context.Context) error                    { return p.Stop(ctx) }
+func (p *seamPrograms) Freeze(ctx context.Context) error                  { return p.Stop(ctx) }
+func (p *seamPrograms) Demote(ctx context.Context, _ cluster.Epoch) error { return p.Stop(ctx) }
+func (p *seamPrograms) Thaw() error                                       { return nil }
+func (p *seamPrograms) Hear(r service.Report)                             { p.runner.Hear(r) }
+func (p *seamPrograms) NoteFull(why string)                               { p.runner.NoteFull(why) }
+
+func (a *seamApp) run() {
+	defer close(a.ended)
+	defer a.wg.Wait()
+	if a.r.n.s.memory {
+		a.wg.Go(a.checkpoints)
+	}
+	for w := range seamWriters { // one after the other: they share the directory above theirs
+		for !a.over() {
+			if dir, ok := a.dir(w); ok {
+				a.wg.Go(func() { a.write(w, dir) })
+				break
+			}
+			a.pause(20 * time.Millisecond)
+		}
+	}
+}
+
+func (a *seamApp) over() bool { return a.ctx.Err() != nil || a.r.n.s.finished.Load() }
 
 func (a *seamApp) pause(d time.Duration) {
 	select {
-	case <-a.stop:
+	case <-a.ctx.Done():
 	case <-time.After(d):
 	}
 }

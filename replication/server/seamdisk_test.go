@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"os"
@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
@@ -55,8 +54,14 @@ func (n *seamNode) fill(d time.Duration) {
 			break
 		}
 	}
-	n.run.hurt.Store(n.run.tenure.Load())
+	n.hurt()
 	time.AfterFunc(d, n.free)
+}
+
+// hurt notes that the current tenure has a reason to end.
+func (n *seamNode) hurt() {
+	r := n.run.Load()
+	r.hurt.Store(r.tenure.Load())
 }
 
 // free makes room again.
@@ -77,7 +82,7 @@ func (n *seamNode) failed() error {
 	if int64(n.s.now()) >= n.broken.Load() {
 		return nil
 	}
-	n.run.hurt.Store(n.run.tenure.Load())
+	n.hurt()
 	return syscall.EIO
 }
 
@@ -91,29 +96,10 @@ func (n *seamNode) hang() {
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs[:])])
 	for f, more := frames.Next(); more; f, more = frames.Next() {
 		if strings.HasSuffix(f.Function, ".(*Stream).syncOwn") || strings.HasSuffix(f.Function, ".(*Stream).syncTo") {
-			n.run.hurt.Store(n.run.tenure.Load())
+			n.hurt()
 			time.Sleep(d)
 			return
 		}
-	}
-}
-
-// mended is what an operator does about a copy that its disk has broken: `hanode volume replace`, as soon as the copy is not one that counts.
-func (r *seamRun) mended(why error) {
-	if !strings.Contains(why.Error(), "hanode volume replace") {
-		return
-	}
-	r.mu.Lock()
-	f := r.facts
-	r.mu.Unlock()
-	switch self := f.Self.Member; {
-	case f.Holder.Member == self && f.InSync == cluster.SetOf(self):
-		r.n.s.note("%s: only the copy that its disk has broken counts", r.n.name)
-		r.n.s.lost.Store(true)
-	case f.Holder.Member != self && f.Holder.Member != 0 && !f.InSync.Has(self):
-		r.n.s.note("%s: its copy is made anew", r.n.name)
-		os.RemoveAll(r.n.base + "/back")
-		r.n.made = false
 	}
 }
 

@@ -3,10 +3,8 @@ package server
 import (
 	"io"
 	"net"
-	"os"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -14,15 +12,20 @@ import (
 
 // What a volume server has of the outside world, in the time of a synctest bubble: nothing here waits for the kernel.
 
-// packetPipe is a socket pair of the kind SOCK_SEQPACKET that passes no descriptors.
+// packetPipe is a socket pair of the kind SOCK_SEQPACKET that passes descriptors.
 type packetPipe struct {
 	in, out *packetQueue
+}
+
+type packet struct {
+	b   []byte
+	fds []int // duplicates, which belong to the reader
 }
 
 type packetQueue struct {
 	mu     sync.Mutex
 	moved  sync.Cond
-	q      [][]byte
+	q      []packet
 	closed bool
 }
 
@@ -32,19 +35,29 @@ func packetPair() (a, b *packetPipe) {
 	return &packetPipe{x, y}, &packetPipe{y, x}
 }
 
-func (p *packetPipe) WriteMsgUnix(b, _ []byte, _ *net.UnixAddr) (int, int, error) {
+func (p *packetPipe) WriteMsgUnix(b, oob []byte, _ *net.UnixAddr) (int, int, error) {
 	q := p.out
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return 0, 0, syscall.EPIPE
 	}
-	q.q = append(q.q, append([]byte(nil), b...))
+	sent := packet{b: append([]byte(nil), b...)}
+	if msgs, _ := unix.ParseSocketControlMessage(oob); len(msgs) > 0 {
+		sent.fds, _ = unix.ParseUnixRights(&msgs[0])
+	}
+	for i, fd := range sent.fds {
+		var err error
+		if sent.fds[i], err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err != nil {
+			return 0, 0, err
+		}
+	}
+	q.q = append(q.q, sent)
 	q.moved.Broadcast()
 	return len(b), 0, nil
 }
 
-func (p *packetPipe) ReadMsgUnix(b, _ []byte) (int, int, int, *net.UnixAddr, error) {
+func (p *packetPipe) ReadMsgUnix(b, oob []byte) (int, int, int, *net.UnixAddr, error) {
 	q := p.in
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -54,13 +67,26 @@ func (p *packetPipe) ReadMsgUnix(b, _ []byte) (int, int, int, *net.UnixAddr, err
 		}
 		q.moved.Wait()
 	}
-	n := copy(b, q.q[0])
+	n, oobn := copy(b, q.q[0].b), 0
+	if fds := q.q[0].fds; len(fds) > 0 {
+		oobn = copy(oob, unix.UnixRights(fds...))
+	}
 	flags := 0
-	if n < len(q.q[0]) {
+	if n < len(q.q[0].b) {
 		flags = unix.MSG_TRUNC
 	}
 	q.q = q.q[1:]
-	return n, 0, flags, nil, nil
+	return n, oobn, flags, nil, nil
+}
+
+func (p *packetPipe) WriteMsg(b, oob []byte) error {
+	_, _, err := p.WriteMsgUnix(b, oob, nil)
+	return err
+}
+
+func (p *packetPipe) ReadMsg(b, oob []byte) (n, oobn, flags int, err error) {
+	n, oobn, flags, _, err = p.ReadMsgUnix(b, oob)
+	return n, oobn, flags, err
 }
 
 func (p *packetPipe) Close() error {
@@ -70,138 +96,6 @@ func (p *packetPipe) Close() error {
 		q.moved.Broadcast()
 		q.mu.Unlock()
 	}
-	return nil
-}
-
-// seamCable is a TCP connection between two hosts. What was sent is never lost while it stands; it arrives later while the link is down.
-type seamCable struct {
-	way   [2]seamWay
-	nodes [2]int
-}
-
-// seamWay is one direction.
-type seamWay struct {
-	mu    sync.Mutex
-	q     []parcel
-	last  time.Time
-	ended bool
-	fin   bool // its writer has closed it: what is under way arrives still
-	held  bool // nothing arrives
-	limit time.Time
-	moved chan struct{}
-}
-
-type parcel struct {
-	at time.Time
-	b  []byte
-}
-
-// cableEnd is what one host has of it.
-type cableEnd struct {
-	c       *seamCable
-	in, out *seamWay
-	delay   time.Duration
-}
-
-func newCable(from, to int, delay time.Duration, held bool) (c *seamCable, a, b *cableEnd) {
-	c = &seamCable{nodes: [2]int{from, to}}
-	for i := range c.way {
-		c.way[i].moved, c.way[i].held = make(chan struct{}), held
-	}
-	return c, &cableEnd{c, &c.way[0], &c.way[1], delay}, &cableEnd{c, &c.way[1], &c.way[0], delay}
-}
-
-func (w *seamWay) change(f func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	f()
-	close(w.moved)
-	w.moved = make(chan struct{})
-}
-
-func (c *seamCable) hold(held bool) {
-	for i := range c.way {
-		c.way[i].change(func() { c.way[i].held = held })
-	}
-}
-
-func (c *seamCable) end() {
-	for i := range c.way {
-		c.way[i].change(func() { c.way[i].ended = true })
-	}
-}
-
-// Write never waits: who writes holds locks, and time does not pass in a bubble while somebody waits for a lock. The stream bounds what is under way.
-func (e *cableEnd) Write(b []byte) (int, error) {
-	w := e.out
-	w.mu.Lock()
-	ended := w.ended || w.fin
-	w.mu.Unlock()
-	if ended {
-		return 0, syscall.EPIPE
-	}
-	w.change(func() {
-		at := time.Now().Add(e.delay)
-		if at.Before(w.last) {
-			at = w.last
-		}
-		w.last = at
-		w.q = append(w.q, parcel{at, append([]byte(nil), b...)})
-	})
-	return len(b), nil
-}
-
-func (e *cableEnd) Read(b []byte) (int, error) {
-	w := e.in
-	for {
-		w.mu.Lock()
-		now := time.Now()
-		wait := time.Hour
-		switch {
-		case w.ended:
-			w.mu.Unlock()
-			return 0, io.EOF
-		case !w.held && w.fin && len(w.q) == 0:
-			w.mu.Unlock()
-			return 0, io.EOF
-		case !w.limit.IsZero() && !now.Before(w.limit):
-			w.mu.Unlock()
-			return 0, os.ErrDeadlineExceeded
-		case !w.held && len(w.q) > 0 && !now.Before(w.q[0].at):
-			n := copy(b, w.q[0].b)
-			if w.q[0].b = w.q[0].b[n:]; len(w.q[0].b) == 0 {
-				w.q = w.q[1:]
-			}
-			w.mu.Unlock()
-			return n, nil
-		case !w.held && len(w.q) > 0:
-			wait = w.q[0].at.Sub(now)
-		}
-		if !w.limit.IsZero() {
-			wait = min(wait, w.limit.Sub(now))
-		}
-		moved := w.moved
-		w.mu.Unlock()
-		t := time.NewTimer(wait)
-		select {
-		case <-moved:
-		case <-t.C:
-		}
-		t.Stop()
-	}
-}
-
-func (e *cableEnd) Close() error {
-	e.out.change(func() { e.out.fin = true })
-	e.in.change(func() { e.in.ended = true })
-	return nil
-}
-func (e *cableEnd) LocalAddr() net.Addr              { return &net.TCPAddr{} }
-func (e *cableEnd) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
-func (e *cableEnd) SetDeadline(t time.Time) error    { return e.SetReadDeadline(t) }
-func (e *cableEnd) SetWriteDeadline(time.Time) error { return nil }
-func (e *cableEnd) SetReadDeadline(t time.Time) error {
-	e.in.change(func() { e.in.limit = t })
 	return nil
 }
 

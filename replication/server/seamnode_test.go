@@ -1,23 +1,32 @@
-package server
+package server_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
-
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/data"
+	"github.com/hanode/hanode/internal/dispatch"
+	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/replication/volume"
+	"github.com/hanode/hanode/internal/test/sim"
+	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/server"
 )
+
+const seamService = cluster.ServiceNo(1)
 
 // seamNode is a node's machine: what outlives its daemon.
 type seamNode struct {
@@ -28,531 +37,283 @@ type seamNode struct {
 	base string // mnt and back are in it
 	pki  string
 	id   cluster.NodeID
-	made bool
-	run  *seamRun // of the daemon, as last started
-	log  tail
+	run  atomic.Pointer[seamRun] // of the daemon, as last started
+	log  server.Tail
 
 	broken, hangs atomic.Int64 // until when its disk fails what is written to journal and state, and lets syncs of the journal hang
 }
 
-// seamRun is what a run of a node's daemon does between its core and its volume server: internal/node, without addresses, hooks and checks. What is done on the loop there
-// is done by the simulator's goroutine here.
+// seamRun is one run of a node's daemon. Like internal/node, it only creates the product's Runner and Copy and
+// connects them with the core. The simulator's goroutine is its loop.
 type seamRun struct {
-	n      *seamNode
-	inc    cluster.Incarnation
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	orders chan any
-	done   chan struct{} // nothing of it is left
-
-	page   *page.Writer  // written on the loop
-	epoch  atomic.Uint64 // of the present tenure here
-	grant  atomic.Uint64 // the epoch with which it began
-	moving atomic.Bool   // it is being made ready to be given away
-	active atomic.Bool
-	lapsed atomic.Bool   // the deadline has passed in this tenure
-	tenure atomic.Uint64 // counts them
-	hurt   atomic.Uint64 // the tenure in which its disk was full
-	until  atomic.Int64  // the deadline, as it stands on the page
+	n         *seamNode
+	inc       cluster.Incarnation
+	log       *slog.Logger
+	ctx       context.Context // ends with a crash
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
+	done      chan struct{} // nothing of it is left
+	reconcile chan struct{}
+	recreate  atomic.Bool // the spec has changed in a way that needs a new Runner
+	replacing atomic.Bool // an operator is replacing its replica
+	server    atomic.Pointer[server.InProcess]
 
 	mu      sync.Mutex
-	facts   decide.Facts
-	told    chan struct{} // closed and replaced when facts or server change
-	server  *inside
-	leads   cluster.Epoch // the Grant of the tenure that the server leads
-	ending  bool          // its end was ordered
-	shut    bool          // ... by whoever ends the tenure too
-	standby bool          // it has begun as one
-	away    bool          // it is being made anew; of the loop
-	app     *seamApp
-	readers []*page.Reader
+	service dispatch.Service
+	cleanup []func()
+
+	// What the checks have observed. The loop writes it.
+	facts  decide.Facts
+	active atomic.Bool   // the page says so
+	until  atomic.Int64  // the deadline on the page
+	tenure atomic.Uint64 // counts how often the page became active
+	hurt   atomic.Uint64 // the tenure in which its disk failed
 }
 
-// Orders to the runner.
-type (
-	doOpen  struct{ epoch cluster.Epoch }
-	doClose struct {
-		epoch   cluster.Epoch
-		planned bool
-		why     string
-	}
-	doPrepare struct {
-		epoch cluster.Epoch
-		try   uint64
-	}
-	doRestore struct{ epoch cluster.Epoch }
-	doRestart struct{}
-	doStandby struct{}
-	doRemake  struct{}
-)
-
-// inside is a volume server that runs in this process, with its daemon's end.
-type inside struct {
-	*Server
-	host   *host
-	kernel *seamKernel
-	facts  cluster.Facts
-}
-
-// insideEngine is the data path with what else its process would do.
-type insideEngine struct {
-	engine
-	in  *inside
-	run *seamRun
-}
-
-func (e *insideEngine) SetFacts(f cluster.Facts) {
-	was := e.in.facts
-	e.in.facts = f
-	e.engine.SetFacts(f)
-	if out := was.InSync &^ f.InSync; out != 0 && was.Epoch == f.Epoch && f.Holder == e.in.host.start.Self { // as conns.left does
-		e.run.n.s.hangUp()
-	}
-}
-
-func (e *insideEngine) Abort() {
-	e.in.kernel.Unmount()
-	e.engine.Abort()
-}
-
-// launch starts a volume server as standby.
-func (r *seamRun) launch(f decide.Facts) (*inside, error) {
-	n := r.n
-	ours, theirs := packetPair()
-	reader, err := page.OpenFD(int(r.page.File().Fd()))
-	if err != nil {
-		return nil, err
-	}
-	r.mu.Lock()
-	r.readers = append(r.readers, reader) // programs may ask a server that has ended
-	r.mu.Unlock()
-	in := &inside{kernel: &seamKernel{gone: make(chan struct{})}}
-	log := slog.New(slog.NewTextHandler(&n.log, nil)).With("inc", r.inc)
-	start := Start{Cluster: n.s.ca, Data: n.s.ca, Service: "db", No: f.Service, Self: f.Self, Name: n.name, PKI: n.pki, Boot: "boot", AloneDisk: true, Make: !n.made,
-		Volumes: []cluster.VolumeSpec{{Name: "data", Path: n.base + "/mnt", Backing: n.base + "/back", Mode: "sync", JournalSize: 16 << 20}}, Facts: f.Facts}
-	served := make(chan struct{})
-	r.wg.Go(func() {
-		defer close(served)
-		var copied *works
-		defer func() {
-			if copied != nil && copied.mine != nil {
-				copied.mine.Close() // as the end of a process does, where the copy could not be opened
-			}
-		}()
-		far := &wire{conn: theirs, buf: make([]byte, maxPacket)}
-		err := serve(far, reader, nil, log, func(h *host, s Start) (engine, error) {
-			h.kernel = func(fs fuse.RawFileSystem, _ string, _ *fuse.MountOptions) (volume.Kernel, error) {
-				in.kernel.fs = fs
-				return in.kernel, nil
-			}
-			in.host = h
-			eng, err := engineFor(h, s)
-			if err == nil {
-				copied = eng.(*works)
-				copied.state.FS = brittleDisk{copied.state.FS, n}
-			}
-			return &insideEngine{eng, in, r}, err
-		})
-		if err != nil {
-			log.Error("the volume server ends", "err", err)
+func (n *seamNode) start(inc cluster.Incarnation) {
+	r := &seamRun{n: n, inc: inc, done: make(chan struct{}), reconcile: make(chan struct{}, 1), log: slog.New(slog.NewTextHandler(&n.log, nil)).With("inc", inc)}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	before := n.run.Swap(r)
+	go func() {
+		defer close(r.done)
+		if before != nil {
+			<-before.done // what an earlier run left here ends before anything begins
 		}
-		far.close()
-	})
-	in.Server = attach(Config{Log: log, Start: start, Events: r.events(in)}, &wire{conn: ours, buf: make([]byte, maxPacket)})
-	r.wg.Go(func() {
-		<-served
-		in.over()
-	})
-	ready, err := in.begin(r.ctx)
-	if err != nil {
-		in.hangUp()
-		<-in.done
-		return nil, err
-	}
-	n.made = true
-	r.mu.Lock()
-	r.server = in
-	in.Server.SetFacts(r.facts.Facts)
-	r.changed()
-	r.mu.Unlock()
-	r.step(decide.Replica{Service: f.Service, Copy: cluster.Copy{Member: f.Self.Member, Pos: ready.Pos, Good: ready.Inconsistent == "", Connected: true}})
-	return in, nil
-}
-
-// events carries what the volume server says to the core, as in internal/node.
-func (r *seamRun) events(in *inside) Events {
-	no := cluster.ServiceNo(1)
-	return Events{
-		Replica:  func(x cluster.Copy) { r.step(decide.Replica{Service: no, Copy: x}) },
-		CaughtUp: func(c cluster.CaughtUp) { r.step(decide.CaughtUp{Service: no, CaughtUp: c}) },
-		Dial:     func(m cluster.MemberNo, _ link.Channel) { r.n.s.connect(r, int(m)-1) },
-		Higher:   func(e cluster.Epoch) { r.step(decide.HigherEpoch{Service: no, Epoch: e}) },
-		Failed: func(text string) {
-			r.mu.Lock()
-			grant := r.leads
-			r.mu.Unlock()
-			if grant != 0 {
-				r.step(decide.DiskFailed{Service: no, Grant: grant, Text: text})
-			}
-		},
-		Deposed: func(why string) {
-			r.unfounded(why)
-			r.mu.Lock()
-			r.ending = true
-			srv := r.server
-			r.mu.Unlock()
-			if srv != nil {
-				r.wg.Go(func() { r.end(srv, why) })
-			}
-		},
-	}
-}
-
-// unfounded looks at the end of a tenure that the data path has ordered: while the lease lasts, there is no reason for it but a disk that fails.
-func (r *seamRun) unfounded(why string) {
-	r.mu.Lock()
-	ordered := r.ending
-	r.mu.Unlock()
-	if !ordered && why != "its lease ran out" && r.ctx.Err() == nil && r.active.Load() && int64(boottime()) < r.until.Load() && r.hurt.Load() != r.tenure.Load() && !r.lapsed.Load() {
-		r.n.s.violated("deposed", "the volume server of %s ends a tenure whose lease lasts: %s", r.n.name, why)
-	}
-}
-
-func (r *seamRun) end(srv *inside, why string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	if err := srv.Fence(ctx, why); err != nil {
-		srv.hangUp()
-	}
-}
-
-func (r *seamRun) step(e decide.Event) { r.n.s.say(r, e, nil) }
-
-func (r *seamRun) changed() {
-	close(r.told)
-	r.told = make(chan struct{})
-}
-
-// wait waits until ok, which is called with mu held, says so.
-func (r *seamRun) wait(ctx context.Context, ok func() bool) error {
-	for {
-		r.mu.Lock()
-		done, told := ok(), r.told
-		r.mu.Unlock()
-		if done {
-			return nil
-		}
-		select {
-		case <-told:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// keep keeps a volume server running, as volumes.Run does.
-func (r *seamRun) keep() {
-	for wait := time.Duration(0); ; {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-time.After(wait):
-		}
-		if r.wait(r.ctx, func() bool { return r.facts.HasData && r.facts.Self.Inc != 0 }) != nil {
-			return
-		}
-		r.mu.Lock()
-		f := r.facts
-		r.ending = false
-		r.mu.Unlock()
-		began := time.Now()
-		srv, err := r.launch(f)
-		if err != nil {
-			fmt.Fprintln(&r.n.log, "no volume server:", err)
-			r.step(decide.Replica{Service: f.Service, Copy: cluster.Copy{Member: f.Self.Member, Failed: err.Error()}})
-			r.mended(err)
-			wait = min(max(2*wait, 250*time.Millisecond), 10*time.Second)
-			continue
-		}
-		select {
-		case <-srv.Done():
-		case <-r.ctx.Done(): // the daemon is gone, and its end of the socket with it
-			srv.hangUp()
-			<-srv.Done()
-		}
-		srv.Wait()
-		ordered := r.over(srv)
-		wait = 0
-		if !ordered && time.Since(began) < 10*time.Second {
-			wait = 250 * time.Millisecond
-		}
-	}
-}
-
-func (r *seamRun) over(srv *inside) (ordered bool) {
-	r.mu.Lock()
-	ordered = r.ending
-	grant, shut := r.leads, r.shut
-	r.server, r.leads, r.ending, r.shut = nil, 0, false, false
-	r.changed()
-	r.mu.Unlock()
-	if grant != 0 && !shut {
-		r.regrant(grant, "its volume server ended")
-	}
-	return ordered
-}
-
-func newRunContext() (context.Context, context.CancelFunc) {
-	return context.WithCancel(context.Background())
-}
-
-// regrant tells the core that nothing leads in a tenure any more.
-func (r *seamRun) regrant(grant cluster.Epoch, why string) {
-	r.step(decide.DiskFailed{Service: 1, Grant: grant, Text: why, Ended: true})
-}
-
-// do carries out an order of the core, on the loop, as internal/node/local.go does.
-func (r *seamRun) do(a decide.Action) {
-	switch a := a.(type) {
-	case decide.Begin:
-		r.epoch.Store(uint64(a.Epoch))
-		r.grant.Store(uint64(a.Epoch))
-		r.moving.Store(false)
-		r.away = false
-	case decide.Extend:
-		r.grant.Store(uint64(a.Grant))
-		r.extend(a)
-	case decide.Lower:
-		r.page.Set(a.Epoch, a.Deadline, page.Active)
-		r.until.Store(int64(a.Deadline))
-		r.step(decide.Lowered{Service: a.Service, Epoch: a.Epoch})
-	case decide.Bumped:
-		r.epoch.Store(uint64(a.Epoch))
-		if last := r.page.Last(); last.State == page.Active && os.Getenv(seamPlant) != "page" {
-			r.page.Set(a.Epoch, last.Deadline, page.Active)
-		}
-	case decide.Close:
-		st := page.Fenced
-		if a.Planned {
-			st = page.Draining
-		}
-		r.page.Set(a.Epoch, 0, st)
-		r.until.Store(0)
-		r.active.Store(false)
-		r.moving.Store(false)
-		r.orders <- doClose{a.Epoch, a.Planned, a.Why}
-	case decide.Prepare:
-		r.moving.Store(true)
-		r.orders <- doPrepare{a.Epoch, a.Try}
-	case decide.Restore:
-		r.moving.Store(false)
-		r.orders <- doRestore{a.Epoch}
-	case decide.Restart:
-		r.orders <- doRestart{}
-	case decide.Standby:
-		r.orders <- doStandby{}
-	case decide.Joined:
-		if !r.standby {
-			r.standby = true
-			r.orders <- doStandby{}
-		}
-	case decide.FactsChanged:
-		r.mu.Lock()
-		r.facts = a.Facts
-		if r.server != nil {
-			r.server.SetFacts(a.Facts.Facts)
-		}
-		r.changed()
-		r.mu.Unlock()
-	case decide.GoAlone:
-		r.mu.Lock()
-		if r.server != nil {
-			r.server.Alone()
-		}
-		r.mu.Unlock()
-	}
-}
-
-func (r *seamRun) extend(a decide.Extend) {
-	if r.away {
-		return
-	}
-	r.epoch.Store(uint64(a.Epoch))
-	last := r.page.Last()
-	r.page.SetTTL(a.TTL)
-	r.page.Set(a.Epoch, a.Deadline, page.Active)
-	r.until.Store(int64(a.Deadline))
-	if last.State == page.Active && last.Deadline <= boottime() {
-		r.lapsed.Store(true)
-		r.step(decide.Lapsed{Service: a.Service, Epoch: a.Epoch})
-	}
-	if !a.First && r.active.Load() {
-		return
-	}
-	r.tenure.Add(1)
-	r.lapsed.Store(false)
-	r.active.Store(true)
-	r.orders <- doOpen{a.Epoch}
-}
-
-// current says whether the tenure that an order belongs to still lasts.
-func (r *seamRun) current(e cluster.Epoch) bool {
-	return r.grant.Load() <= uint64(e) && uint64(e) <= r.epoch.Load() && r.active.Load()
-}
-
-// carryOut is the service's own goroutine, as in internal/node/service.go.
-func (r *seamRun) carryOut() {
-	for {
-		select {
-		case <-r.ctx.Done():
-			r.stopApp()
-			return
-		case o := <-r.orders:
-			switch o := o.(type) {
-			case doOpen:
-				r.open(o.epoch)
-			case doClose:
-				r.close(o)
-			case doPrepare:
-				r.step(decide.Drained{Service: 1, Epoch: o.epoch, Try: o.try, Err: r.prepare(o.epoch)})
-			case doRestore:
-				r.restore(o.epoch)
-			case doRestart:
-				r.restart()
-			case doStandby:
-				r.beStandby()
-			case doRemake:
-				r.remake()
-			}
-		}
-	}
-}
-
-func (r *seamRun) open(e cluster.Epoch) {
-	if r.current(e) && r.lead(e) && r.current(e) {
-		r.startApp()
-	}
-}
-
-// lead makes the volumes writable. It says whether the tenure lasts.
-func (r *seamRun) lead(e cluster.Epoch) bool {
-	ctx, cancel := context.WithTimeout(r.ctx, 2*time.Minute)
-	defer cancel()
-	stop := make(chan struct{})
-	defer close(stop)
-	go func() { // a tenure that is over needs no promotion
-		t := time.NewTicker(20 * time.Millisecond)
-		defer t.Stop()
-		for {
-			select {
-			case <-stop:
-				return
-			case <-t.C:
-				if !r.active.Load() {
-					cancel()
-				}
-			}
+		r.keepService()
+		r.wg.Wait()
+		for _, f := range r.cleanup {
+			f()
 		}
 	}()
-	var srv *inside
-	err := r.wait(ctx, func() bool {
-		if r.server == nil || r.ending || r.facts.Epoch < e {
-			return false
-		}
-		srv, e = r.server, r.facts.Epoch
-		r.leads = r.facts.Grant
-		return true
-	})
-	if err == nil {
-		var led Led
-		if led, err = srv.Lead(ctx, e); err == nil {
-			r.n.s.tookOver(r)
-			return r.active.Load()
-		}
-		if !errors.Is(err, ErrGone) { // of one that has ended, over tells
-			r.mu.Lock()
-			grant := r.leads
-			if r.server == srv {
-				r.leads = 0
-			}
-			r.mu.Unlock()
-			if led.Spent {
-				r.regrant(grant, err.Error())
-			}
-		}
-	}
-	if r.active.Load() && r.ctx.Err() == nil {
-		r.n.s.note("%s: its data could not be taken over: %v", r.n.name, err)
-		r.gaveUp("its data could not be taken over: " + err.Error())
-	}
-	return false
 }
 
-func (r *seamRun) gaveUp(why string) {
-	r.step(decide.Health{Service: 1, Unhealthy: true, GaveUp: why, Then: "failover"})
+// crash ends the run. The volume server loses its socket first, so that it cannot stop gracefully.
+func (r *seamRun) crash() {
+	if srv := r.server.Load(); srv != nil {
+		srv.Kill()
+	}
+	r.cancel()
 }
 
-// Time-outs of internal/node.
-const (
-	seamFence = 50 * time.Millisecond
-	seamGone  = 20 * time.Second
-	seamDrain = 30 * time.Second
-)
-
-func (r *seamRun) beStandby() {
-	if r.active.Load() {
-		return
-	}
-	r.n.s.say(r, nil, func() {
-		if !r.active.Load() {
-			r.page.Set(cluster.Epoch(r.epoch.Load()), 0, page.Standby)
-		}
-	})
-	r.step(decide.Health{Service: 1, Ready: true})
-}
-
-func (r *seamRun) prepare(e cluster.Epoch) error {
-	if !r.current(e) {
-		return errors.New("the tenure has ended meanwhile")
-	}
-	r.stopApp()
+func (r *seamRun) atEnd(f func()) {
 	r.mu.Lock()
-	srv := r.server
-	r.mu.Unlock()
-	if srv == nil {
+	defer r.mu.Unlock()
+	r.cleanup = append(r.cleanup, f)
+}
+
+func (r *seamRun) Step(e decide.Event)        { r.n.s.say(r, e, false) }
+func (r *seamRun) StepNow(e decide.Event)     { r.n.s.say(r, e, true) }
+func (r *seamRun) Go(f func(context.Context)) { r.wg.Go(func() { f(r.ctx) }) }
+func (r *seamRun) Mesh() *link.Mesh           { return nil } // launch replaces the dialer
+
+func (r *seamRun) On(f func(*decide.Core)) error {
+	done := make(chan struct{})
+	r.Step(sim.OnLoop{Run: func(c *decide.Core) {
+		defer close(done)
+		f(c)
+		r.observe()
+	}})
+	select {
+	case <-done:
+	case <-r.ctx.Done():
+	}
+	return r.ctx.Err()
+}
+
+func (r *seamRun) Reconcile() {
+	select {
+	case r.reconcile <- struct{}{}:
+	default:
+	}
+}
+
+func (r *seamRun) Service(cluster.ServiceNo) dispatch.Service {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.service
+}
+
+func (r *seamRun) setService(s dispatch.Service) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.service = s
+}
+
+// do gives an action of the core to the product, and checks the deadline page around it.
+func (r *seamRun) do(a decide.Action) {
+	switch a := a.(type) {
+	case decide.Joined:
+		r.Reconcile()
+	case decide.Extend:
+		if r.active.Load() && !r.mayAct() {
+			r.n.s.mustEnd(r, "a deadline was written after the previous one had passed")
+		}
+		dispatch.Renewed(r, a)
+	case decide.FactsChanged:
+		r.facts = a.Facts
+	}
+	dispatch.Do(r, a)
+	now := r.observe()
+	if b, ok := a.(decide.Bumped); ok && now.State == page.Active && now.Epoch != b.Epoch {
+		r.n.s.violated("fencing", "%s is in epoch %d, and its page gives programs epoch %d", r.n.name, b.Epoch, now.Epoch)
+	}
+}
+
+// observe reads the page, on the loop.
+func (r *seamRun) observe() (now page.Snapshot) {
+	if run := r.Service(seamService).Runner; run != nil {
+		now = run.Page.Last()
+	}
+	r.until.Store(int64(now.Deadline))
+	if active := now.State == page.Active; r.active.Swap(active) != active && active {
+		r.tenure.Add(1)
+	}
+	return now
+}
+
+func (r *seamRun) mayAct() bool { return r.active.Load() && int64(boottime.Now()) < r.until.Load() }
+
+// keepService creates the service when the log has admitted this run, and recreates it on request.
+func (r *seamRun) keepService() {
+	var stop func()
+	tend := time.NewTicker(500 * time.Millisecond)
+	defer tend.Stop()
+	for {
+		run := r.Service(seamService).Runner
+		select {
+		case <-r.ctx.Done():
+			return
+		case <-tend.C:
+			if run != nil {
+				run.Tend(boottime.Now())
+			}
+		case <-r.reconcile:
+			if run == nil {
+				stop = r.startService()
+			} else if r.recreate.Swap(false) {
+				r.stopService(run, stop)
+				stop = r.startService()
+			}
+		}
+	}
+}
+
+func (r *seamRun) spec() cluster.ServiceSpec {
+	s := cluster.ServiceSpec{Name: "db", Run: "active", Processes: []cluster.ProcessSpec{{Name: "app"}}, OnFailure: cluster.OnFailure{Then: "failover"},
+		Volumes: []cluster.VolumeSpec{{Name: "data", Path: r.n.base + "/mnt", Backing: r.n.base + "/back", Mode: "sync", JournalSize: 16 << 20}}}
+	if r.n.s.memory {
+		s.Memories = []cluster.MemorySpec{{Name: seamRegion, Size: seamRegionSize, Checkpoint: "sync"}}
+	}
+	return s
+}
+
+// noGate is the kernel's gate of a service without addresses.
+type noGate struct{}
+
+func (noGate) Refresh(cluster.ServiceNo, cluster.Instant) error { return nil }
+func (noGate) Close(cluster.ServiceNo) error                    { return nil }
+
+// startService returns a function that ends the Runner and waits for it.
+func (r *seamRun) startService() (stop func()) {
+	n, programs := r.n, &seamPrograms{r: r}
+	lower, running := func(*alarm.Kind, string) {}, func(cluster.ServiceNo) bool { return false }
+	run, err := service.New(service.Config{No: seamService, Spec: r.spec(), Incarnation: r.inc, Supervisor: programs, World: service.World{
+		Node: n.name, Log: r.log, Now: boottime.Now, Step: r.Step, StepNow: r.StepNow, Gate: noGate{}, Raise: r.raise, Clear: lower, IsStopped: running,
+		OnLoop:    func(f func()) { _ = r.On(func(*decide.Core) { f() }) },
+		Look:      func() {},
+		Record:    func(string, state.Decision) {},
+		MoveOf:    func(context.Context, cluster.ServiceNo, cluster.Epoch) *service.Move { return nil },
+		ArrivedAt: func(string, cluster.Epoch) string { return "" },
+	}})
+	if err != nil {
+		n.s.violated("service", "%v", err)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, seamDrain)
-	defer cancel()
-	return srv.Drain(ctx)
+	r.atEnd(func() { run.Page.Close() })
+	programs.runner = run
+	dir := &member.Dir{Path: n.base + "-state", Identity: member.Identity{ClusterID: n.s.ca, Name: n.name, NodeID: n.id.String()}}
+	replica := data.New(data.Config{World: data.World{Member: r, Dir: dir, Log: r.log, Raise: r.raise, Clear: lower, IsStopped: running},
+		No: seamService, Service: run.Name, Spec: run.Spec, Page: run.Page.File(), Programs: programs, Launch: r.launch})
+	run.UseData(replica)
+	r.setService(dispatch.Service{Runner: run, Data: replica})
+	replica.CatchUp()
+	ctx, cancel := context.WithCancel(r.ctx)
+	over := make(chan struct{})
+	r.wg.Go(func() {
+		defer close(over)
+		if err := run.Run(ctx); err != nil {
+			n.s.violated("service", "%v", err)
+		}
+	})
+	_ = r.On(func(c *decide.Core) { dispatch.Resume(r, c, seamService, boottime.Now(), time.Now().UnixMilli()) })
+	return func() { cancel(); <-over }
 }
 
-func (r *seamRun) restore(e cluster.Epoch) {
-	if !r.current(e) {
-		return
+// stopService takes a Runner down under its lease, for a change of the spec.
+func (r *seamRun) stopService(run *service.Runner, stop func()) {
+	if done := run.OrderRest(); done != nil {
+		<-done
 	}
-	r.mu.Lock()
-	if r.server != nil {
-		r.server.Undrain()
+	_ = r.On(func(*decide.Core) {
+		r.setService(dispatch.Service{Ending: run})
+		run.ShutForGood()
+	})
+	stop()
+	if e, ended := run.MadeAnew(); ended {
+		_ = r.On(func(*decide.Core) { r.StepNow(e) })
 	}
-	r.mu.Unlock()
-	r.startApp()
 }
 
-func (r *seamRun) restart() {
-	if r.moving.Load() {
+// launch starts a volume server for the Copy, on the simulated disk and network.
+func (r *seamRun) launch(ctx context.Context, cfg server.Config) (*server.Server, server.Ready, error) {
+	n := r.n
+	if err := r.ctx.Err(); err != nil {
+		return nil, server.Ready{}, err
+	}
+	p := &server.InProcess{Disk: func(fs disk.FS) disk.FS { return brittleDisk{fs, n} }, Degraded: n.s.hangUp}
+	r.atEnd(p.Release)
+	if cfg.Start.PKI = n.pki; cfg.Start.Memory != nil {
+		cfg.Start.Memory.Images = filepath.Join(n.base+"-images", "db")
+	}
+	cfg.Events.Dial = func(m cluster.MemberNo, ch link.Channel) { n.s.connect(r, int(m)-1, ch) }
+	deposed := cfg.Events.Deposed
+	cfg.Events.Deposed = func(why string) {
+		if !p.Fenced() && why != "its lease ran out" && r.ctx.Err() == nil && r.mayAct() && r.hurt.Load() != r.tenure.Load() {
+			n.s.violated("deposed", "the volume server of %s ends a tenure whose lease lasts: %s", n.name, why)
+		}
+		deposed(why)
+	}
+	ready, err := p.Launch(ctx, cfg)
+	if err != nil {
+		return nil, ready, err
+	}
+	r.server.Store(p)
+	r.wg.Go(func() {
+		<-p.Done()
+		r.server.CompareAndSwap(p, nil)
+	})
+	return p.Server, ready, nil
+}
+
+// raise is the operator who reads the alarms. A replica that its disk has broken is replaced as soon as it is not in sync.
+func (r *seamRun) raise(k *alarm.Kind, object string, words ...any) {
+	n, text := r.n, fmt.Sprint(words...)
+	fmt.Fprintln(&n.log, "alarm", k.Code, object, text)
+	if k != alarm.Volume || !strings.Contains(text, "hanode volume replace") || r.replacing.Swap(true) {
 		return
 	}
-	r.stopApp()
-	if !r.active.Load() {
-		r.beStandby()
-		return
-	}
-	r.mu.Lock()
-	leads := r.server != nil && r.leads != 0
-	r.mu.Unlock()
-	if leads || r.lead(cluster.Epoch(r.epoch.Load())) {
-		r.startApp()
-	}
+	r.Go(func(ctx context.Context) {
+		defer r.replacing.Store(false)
+		var f decide.Facts
+		if r.On(func(*decide.Core) { f = r.facts }) != nil {
+			return
+		}
+		switch self, replica := f.Self.Member, r.Service(seamService).Data; {
+		case f.Holder.Member == self && f.InSync == cluster.SetOf(self):
+			n.s.note("%s: only the copy that its disk has broken counts", n.name)
+			n.s.lost.Store(true)
+		case f.Holder.Member != self && f.Holder.Member != 0 && !f.InSync.Has(self) && replica != nil:
+			n.s.note("%s: volume replace returns %v", n.name, replica.Replace(ctx, replica.Present()))
+		}
+	})
 }

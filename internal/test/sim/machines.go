@@ -29,6 +29,12 @@ type Machines interface {
 	Check() error
 }
 
+// OnLoop is what Machines.Wait returns to run a function on the loop of a node. It is never given to the core.
+type OnLoop struct {
+	decide.Event
+	Run func(*decide.Core)
+}
+
 // ClockBegin is what the clocks of all members show as a run with machines begins.
 const ClockBegin = cluster.Instant(time.Hour)
 
@@ -52,6 +58,10 @@ func (w *world) heed(until int64) bool {
 	w.t = max(w.t, int64(now))
 	h := w.hosts[node]
 	h.call(func() {
+		if on, ok := said.(OnLoop); ok {
+			on.Run(h.core)
+			return
+		}
 		if s, ok := said.(decide.Shut); ok {
 			h.wasShut(s)
 		}
