@@ -65,6 +65,9 @@ func New(c Config) *Copy {
 	if c.Programs == nil {
 		c.Programs = nothing{}
 	}
+	if c.Launch == nil {
+		c.Launch = server.Launch
+	}
 	return &Copy{Config: c, told: make(chan struct{}), raws: map[uint64]*link.Raw{}, dials: map[dialled]bool{}}
 }
 
@@ -261,7 +264,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	if start.Memory, err = v.memory(&k); err != nil {
 		return nil, err
 	}
-	srv, ready, err := server.Launch(ctx, server.Config{Group: v.Group, Page: v.Page, Log: v.Log, Start: start, Events: v.events()})
+	srv, ready, err := v.Launch(ctx, server.Config{Group: v.Group, Page: v.Page, Log: v.Log, Start: start, Events: v.events()})
 	if err != nil {
 		return nil, err
 	}

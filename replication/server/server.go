@@ -429,13 +429,20 @@ func (s *Server) Stop(ctx context.Context) error {
 
 // Kill ends the process at once; the kernel aborts its mounts.
 func (s *Server) Kill() {
-	if s.child != nil {
-		s.child.Signal(syscall.SIGKILL)
+	if s.child == nil { // a server in this process ends with its socket
+		s.hangUp()
+		return
 	}
+	s.child.Signal(syscall.SIGKILL)
 }
 
 // Pid is the process.
-func (s *Server) Pid() int { return s.child.Pid }
+func (s *Server) Pid() int {
+	if s.child == nil {
+		return os.Getpid()
+	}
+	return s.child.Pid
+}
 
 // Wait waits until the process has ended and nothing of this end runs any more.
 func (s *Server) Wait() {

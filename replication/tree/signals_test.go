@@ -34,7 +34,7 @@ func TestADirectoryIsEmptiedWhateverSignalsCome(t *testing.T) {
 	fd, err := unix.Open(disk, unix.O_RDONLY|unix.O_DIRECTORY, 0)
 	must(t, err)
 	defer unix.Close(fd)
-	for end := time.Now().Add(time.Second / 2); time.Now().Before(end); {
+	for round, end := 0, time.Now().Add(time.Second/2); round < 200 || time.Now().Before(end); round++ {
 		must(t, os.Mkdir(dir, 0o700))
 		must(t, os.WriteFile(filepath.Join(dir, "a"), nil, 0o600))
 		if err := tr.removeAll(fd, "d"); err != nil {

@@ -71,7 +71,7 @@ func init() {
 		cbs := make([]iocb, crowd)
 		list := make([]*iocb, crowd)
 		events := make([]ioEvent, crowd)
-		for deadline := time.Now().Add(400 * time.Millisecond); time.Now().Before(deadline); {
+		for round, deadline := 0, time.Now().Add(400*time.Millisecond); round < 5 || time.Now().Before(deadline); round++ {
 			for i := range cbs {
 				cbs[i] = iocb{op: 1, fd: uint32(w.Fd()), buf: uint64(uintptr(unsafe.Pointer(&buf[0]))), length: 4096, off: int64(i) * 4096}
 				list[i] = &cbs[i]

@@ -150,7 +150,7 @@ func init() {
 		var stop atomic.Bool
 		wg.Go(func() {
 			defer stop.Store(true)
-			for time.Now().Before(deadline) {
+			for n := 0; n < minWrites || time.Now().Before(deadline); n++ {
 				if a[1] == "each line" {
 					w.Close()
 					if w, failed = os.OpenFile(path, flags, 0); failed != nil {
@@ -180,6 +180,9 @@ func init() {
 	}
 }
 
+// minWrites is how often a loop that runs for a fixed time writes at least, however slow the machine is.
+const minWrites = 200
+
 // writeNumbers writes for a moment, and looks after each write at what a reader gets.
 func writeNumbers(w *os.File, rnd *rand.Rand, look func(int) (uint64, error), what string) error {
 	var ctx uintptr
@@ -193,7 +196,7 @@ func writeNumbers(w *os.File, rnd *rand.Rand, look func(int) (uint64, error), wh
 	}
 	old, deadline := 0, time.Now().Add(400*time.Millisecond)
 	number := uint64(0)
-	for time.Now().Before(deadline) {
+	for number < minWrites || time.Now().Before(deadline) {
 		number++
 		page := rnd.Intn(aioPages)
 		binary.LittleEndian.PutUint64(buf, number)
