@@ -14,7 +14,7 @@ import (
 //
 //  1. a command that lets the holding site fail over normally (outage.unblocking)
 //  2. the survey of both sites, which compares the replicas of both (api.SiteService.Remedy)
-//  3. force or recover within this site, if there is no other site or it is unreachable (outage.lastResort)
+//  3. force or recover within this site, if there is no other site or it cannot take over (outage.lastResort)
 
 const (
 	remedyWait     = time.Second // bounds the time in which one status asks for replicas
@@ -32,7 +32,7 @@ func (b *Reporter) addRemedies(ctx context.Context, st *api.Status, sites map[st
 	for i := range st.Services {
 		v := &st.Services[i]
 		o, e := outages[v.Name], sites[v.Name]
-		if v.Remedy = knownRemedy(v, o, e); v.Remedy != nil || local || o == nil || !o.stuck() || !e.aloneWithIt() {
+		if v.Remedy = knownRemedy(v, o, e); v.Remedy != nil || local || o == nil || !o.stuck() || !e.dependsOnThisSite() {
 			continue
 		}
 		slots <- struct{}{}
@@ -47,7 +47,7 @@ func (b *Reporter) addRemedies(ctx context.Context, st *api.Status, sites map[st
 			}
 			if v.Remedy = o.lastResort(inv); v.Remedy != nil && e != nil {
 				v.Remedy.Site = v.Site
-				v.Remedy.Text += " The replica at " + e.shared.Peer + " is unreachable and may be newer."
+				v.Remedy.Text += " " + e.shared.Peer + " cannot take over now, and its replica may be newer: see hanode site status."
 			}
 		})
 	}
@@ -86,7 +86,11 @@ func knownRemedy(v *api.Service, o *outage, e *bothSites) *api.Remedy {
 	return &r
 }
 
-// aloneWithIt says that this site may serve the service and that no other site can be asked about it.
-func (e *bothSites) aloneWithIt() bool {
-	return e == nil || e.silent && e.service != nil && e.service.State == api.SiteHere
+// dependsOnThisSite says that this site may serve the service, and that no other site could take it.
+func (e *bothSites) dependsOnThisSite() bool {
+	if e == nil {
+		return true
+	}
+	able := slices.ContainsFunc(e.replicas, func(k api.SiteCopy) bool { return k.Unable == "" })
+	return e.service != nil && e.service.State == api.SiteHere && (e.silent || !able)
 }

@@ -276,7 +276,7 @@ func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
 	for _, s := range b.SharedNow() {
 		out.Copies = append(out.Copies, all.spares(&s)...)
 		v := all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard))
-		v.Remedy = all.remedy(&s, &v, b.arbiterSilent(&s))
+		v.Remedy = all.remedy(&s, &v, b.peerFactsOf(&s))
 		out.Services = append(out.Services, v)
 		if next := all.nextFor(&s); next != "" {
 			out.Next = append(out.Next, next)

@@ -106,11 +106,32 @@ func TestTheRemedyWhenASiteIsUnreachableOrHasNoQuorum(t *testing.T) {
 		all, db := seenFromLyon()
 		x.change(all, db)
 		v := all.outlook(db, time.Minute)
-		switch r := all.remedy(db, &v, false); {
+		switch r := all.remedy(db, &v, peerFacts{}); {
 		case r == nil && x.want == "":
 		case r == nil || r.Line() != x.want || r.Node != x.node:
 			t.Errorf("%s: %+v, want %q on %s", x.name, r, x.want, x.node)
 		}
+	}
+}
+
+func TestAnUnconfirmedSiteGivesUpTheServiceOnlyIfItWasRolledBack(t *testing.T) {
+	all, db := seenFromLyon()
+	all["a"].Services[0].State, all["a"].Services[0].Serving.Protection = api.SiteUnconfirmed, api.Down
+	v := all.outlook(db, 0)
+	if r := all.remedy(db, &v, peerFacts{}); r != nil {
+		t.Errorf("while the confirmation is on its way: %+v", r)
+	}
+	if r := all.remedy(db, &v, peerFacts{rolledBack: true}); r == nil || r.Line() != "hanode site switchover db --to lyon --accept-loss" {
+		t.Errorf("after a rollback: %+v", r)
+	}
+}
+
+func TestARemedyNamesANewerReplicaThatItCannotUse(t *testing.T) {
+	all, db := seenFromLyon()
+	all["c"].Copies[0].Position.Sequence++
+	r := all.withWarnings(db, &api.Remedy{Node: "a", Site: "paris", CanLoseData: true, VerifyOff: []string{"b"}})
+	if !strings.Contains(r.Text, "on c at lyon is newer") || !strings.Contains(r.Text, "b is powered off") {
+		t.Error(r.Text)
 	}
 }
 
