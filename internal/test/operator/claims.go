@@ -122,6 +122,9 @@ func (s *scenario) findRemedy(complete []*machine) (*remedy, *machine) {
 func (s *scenario) bringUp() bool {
 	const mostRemedies = 4
 	remedies, deadline := 0, time.Now().Add(patience)
+	if slices.ContainsFunc(s.all((*machine).node), func(m *machine) bool { _, quorum, ok := s.status(m); return ok && !quorum }) {
+		deadline = deadline.Add(patience / 2) // recover is offered after a minute without quorum
+	}
 	var complete []*machine
 	var tried []string
 	excused := false

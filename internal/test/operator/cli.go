@@ -49,6 +49,7 @@ type (
 	siteCopy struct{ Node, State, Unable string }
 	plan     struct {
 		Risk        risk
+		Discard     []string
 		VerifiedOff []string `json:"verified_off"`
 	}
 	risk struct {

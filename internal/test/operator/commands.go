@@ -87,7 +87,7 @@ func (s *scenario) replace(m *machine) {
 	}
 	p, _, _ := s.plan(c)
 	args := append(c.args, "--yes", "--timeout", "20s")
-	if m.blank && !p.Risk.nothing() && s.offers(c, discardFlag) {
+	if m.blank && len(p.Discard) > 0 {
 		args = append(args, discardFlag, service) // the machine is lost already
 	}
 	token := s.token(c.on, args...)

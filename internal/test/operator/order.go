@@ -17,7 +17,8 @@ type command struct {
 	after    time.Time  // the product has promised elsewhere that older writes are not lost
 	discards []*machine // it destroys the replicas on these machines, or removes them from the service
 	removes  bool       // the latter
-	gentle   bool       // never confirm a discard, and never run it against a refused plan
+	confirm  bool       // confirm a discard if the plan asks for it
+	gentle   bool       // never confirm a discard at random, and never run it against a refused plan
 }
 
 // verb is the name under which a command is counted.
@@ -56,7 +57,7 @@ func (s *scenario) plan(c command) (p plan, asked time.Time, ok bool) {
 
 // run shows the plan of a command, makes the declarations that it needs true, runs it, and checks what the plan claimed.
 func (s *scenario) run(c command) bool {
-	insist, confirm := s.chance(50) && !c.gentle, s.chance(30) && !c.gentle
+	insist, confirm := s.chance(50) && !c.gentle, s.chance(30) && !c.gentle || c.confirm
 	if c.on == nil || !c.on.running() {
 		return false
 	}
@@ -73,7 +74,7 @@ func (s *scenario) run(c command) bool {
 		return s.counted(name, exitRefused)
 	}
 	args := append(slices.Clip(c.args), "--yes", "--timeout", "40s")
-	confirm = confirm && planned && !p.Risk.nothing() && len(c.discards) > 0 && s.offers(c, discardFlag)
+	confirm = confirm && len(p.Discard) > 0 && len(c.discards) > 0
 	if confirm {
 		args = append(args, discardFlag, service)
 		s.writeOff(c.discards...)
@@ -118,11 +119,6 @@ const (
 )
 
 func isDeclaration(arg string) bool { return strings.HasPrefix(arg, declaration) }
-
-// offers reports whether the programs under test know a flag of a command.
-func (s *scenario) offers(c command, flag string) bool {
-	return strings.Contains(string(s.exec(c.on, append(strings.Fields(verb(c.args)), "--help")...).Stdout), flag+" ")
-}
 
 // lossOf translates a plan's risk into the writes that may be missing afterwards.
 func lossOf(verb string, r risk, asked, promised time.Time) *statedLoss {

@@ -45,7 +45,13 @@ func (s *scenario) repair() {
 	if len(full.nodes) > 0 && s.linked && s.specText(full) != s.specText(s.spec) {
 		s.apply(full, true)
 	}
-	if s.within(20*time.Second, time.Second, s.healthy) {
+	if !s.within(12*time.Second, time.Second, s.healthy) { // a replica with unique data waits for the operator
+		s.audit()
+		for _, m := range s.lagging() {
+			s.run(command{on: m, args: []string{"volume", "resync", volume, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
+		}
+	}
+	if s.within(10*time.Second, time.Second, s.healthy) {
 		s.count("repairs after which all replicas follow")
 	} else {
 		s.count("repairs after which a replica does not follow")
@@ -66,6 +72,12 @@ func (s *scenario) bootAll() {
 	for _, m := range down {
 		s.awaitDaemon(m)
 	}
+	s.within(10*time.Second, time.Second, func() bool {
+		return !slices.ContainsFunc(down, func(m *machine) bool {
+			_, quorum, ok := s.status(m)
+			return !m.witness && !(ok && quorum)
+		})
+	})
 }
 
 // siteLost reports whether no node of a site has a state directory.
@@ -86,8 +98,10 @@ func (s *scenario) relink() {
 		s.run(command{on: s.console(at), args: []string{"site", "remove", s.other(at).name}, gentle: true})
 	}
 	s.within(15*time.Second, 3*time.Second, s.link)
-	if on := s.console(s.holder()); s.linked && s.arbiter != nil && on != nil {
-		s.show(on, "site", "arbiter", "join", "--timeout", "20s")
+	for _, at := range []*site{s.paris, s.lyon} { // one of them still knows the arbiter
+		if on := s.console(at); s.linked && s.arbiter != nil && on != nil && s.show(on, "site", "arbiter", "join", "--timeout", "20s").Exit == 0 {
+			break
+		}
 	}
 }
 

@@ -158,25 +158,19 @@ func (s *scenario) link() bool {
 	return s.linked
 }
 
-// healthy reports whether the product says that all replicas are in sync or following.
-func (s *scenario) healthy() bool {
+// healthy reports whether the service is active, and all its replicas are in sync or following.
+func (s *scenario) healthy() bool { return len(s.lagging()) == 0 && s.serves(time.Second) }
+
+// lagging lists the replicas that the product does not report as in sync or following.
+func (s *scenario) lagging() []*machine {
 	active := s.active()
-	sv, _, ok := s.status(active)
-	if !ok || sv.State != "active" {
-		return false
-	}
+	sv, _, _ := s.status(active)
 	var there siteStatus
-	if far := s.runningAt(s.remote()); s.spec.remote && len(far) > 0 && !s.ask(&there, far[0], "site", "status") {
-		return false
+	if far := s.runningAt(s.remote()); s.spec.remote && len(far) > 0 {
+		s.ask(&there, far[0], "site", "status")
 	}
-	for _, m := range s.all(func(m *machine) bool { return m.replica() && m != active }) {
-		follows := slices.Contains(sv.InSync, m.name)
-		for _, c := range there.Copies {
-			follows = follows || c.Node == m.name && c.State == "follows"
-		}
-		if !follows {
-			return false
-		}
-	}
-	return true
+	return s.all(func(m *machine) bool {
+		follows := slices.ContainsFunc(there.Copies, func(c siteCopy) bool { return c.Node == m.name && c.State == "follows" })
+		return m.replica() && m != active && !follows && !slices.Contains(sv.InSync, m.name)
+	})
 }
