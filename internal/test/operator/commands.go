@@ -70,7 +70,7 @@ func (s *scenario) decommission(m *machine) {
 
 func (s *scenario) forgetGuest(m *machine) {
 	if s.linked && !m.witness {
-		s.run(command{on: s.console(s.other(m.site)), args: []string{"site", "remove", m.site.name, "--guest", m.name}, gentle: true})
+		s.run(command{on: s.console(s.other(m.site)), args: []string{"site", "remove", m.site.name, "--guest", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
 	}
 }
 

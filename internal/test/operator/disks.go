@@ -101,7 +101,9 @@ func (s *scenario) requireOn(machines []*machine, writes func() []ack, otherwise
 // Call it when they no longer take writes.
 func (s *scenario) writeOff(destroyed ...*machine) {
 	s.readAcks()
-	others := s.all(func(m *machine) bool { return m.replica() && !slices.Contains(destroyed, m) })
+	others := s.all(func(m *machine) bool {
+		return m.replica() && !slices.Contains(destroyed, m) && (!slices.Contains(s.overwritten, m) || m == s.active())
+	})
 	gone := absentFrom(others, s.judge.kept())
 	for _, a := range gone {
 		s.judge.gone[a.name()] = true

@@ -77,6 +77,8 @@ func (s *scenario) run(c command) bool {
 	confirm = confirm && len(p.Discard) > 0 && len(c.discards) > 0
 	if confirm {
 		args = append(args, discardFlag, service)
+	}
+	if confirm = confirm && !p.Risk.nothing(); confirm {
 		s.writeOff(c.discards...)
 	}
 	var loss *statedLoss
@@ -102,6 +104,9 @@ func (s *scenario) run(c command) bool {
 		s.count("claim: the stated loss covers the real one")
 	case planned && p.Risk.nothing():
 		s.count(`claim: "At risk: nothing"`)
+	}
+	if done && !c.removes {
+		s.overwritten = append(s.overwritten, c.discards...)
 	}
 	if done && c.removes {
 		s.retire(c.discards)

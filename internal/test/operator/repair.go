@@ -53,6 +53,7 @@ func (s *scenario) repair() {
 	}
 	if s.within(10*time.Second, time.Second, s.healthy) {
 		s.count("repairs after which all replicas follow")
+		s.overwritten = nil
 	} else {
 		s.count("repairs after which a replica does not follow")
 		if on := s.console(s.holder()); on != nil {

@@ -40,8 +40,9 @@ type scenario struct {
 	acksRead      int
 	changed       time.Time // the last fault, repair or command
 	lastCommand   string
-	stopped       bool // by "service stop"
-	moveTried     bool // the other site may have taken the service since it last started
+	overwritten   []*machine // a command lets the product overwrite their replicas at any moment
+	stopped       bool       // by "service stop"
+	moveTried     bool       // the other site may have taken the service since it last started
 	dataDestroyed bool
 }
 

@@ -80,17 +80,17 @@ func (s *scenario) leaveStandbyBehind() []*machine {
 	if len(standbys) == 0 {
 		return nil
 	}
-	if len(s.membersAt(s.holder())) > len(standbys)+1 {
-		s.powerCut(standbys...)
-	} else { // without a witness, the second standby has to stay for its vote
-		s.powerCut(standbys[0])
-		next := s.spec
-		next.nodes = []string{s.active().name, standbys[0].name}
-		if s.serves(20*time.Second) && next.home == s.holder() {
-			s.apply(next, true)
-		}
+	if len(s.membersAt(s.holder())) == len(standbys)+1 { // without a witness, the other nodes have to stay for their votes
 		standbys = standbys[:1]
+		next := s.spec
+		if pair := []string{s.active().name, standbys[0].name}; next.home == s.holder() {
+			next.nodes = pair
+		} else {
+			next.remoteNodes = pair
+		}
+		s.apply(next, true)
 	}
+	s.powerCut(standbys...)
 	s.serves(20 * time.Second)
 	s.letRun(2 * time.Second)
 	return standbys
