@@ -80,7 +80,7 @@ func (s *assessment) compare(r *Replica, loss *Loss) (undecided []string) {
 	var best *Replica
 	var shared uint64
 	for _, k := range s.remaining {
-		if !k.Usable() {
+		if !k.Usable() || k.Released && !k.Active {
 			continue
 		}
 		seq, known := Shared(r, k)

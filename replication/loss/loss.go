@@ -36,6 +36,8 @@ type Replica struct {
 	// Preserved: a repair is in progress, but the state from before it can still be promoted.
 	// Origin, History and Position then describe that state.
 	Preserved bool `json:"preserved,omitempty"`
+	// Released: an operator has given up this data. It can be overwritten at any moment, so it is no evidence.
+	Released bool `json:"released,omitempty"`
 
 	Origin   string              `json:"origin,omitempty"`
 	History  replication.History `json:"history,omitempty"`

@@ -40,6 +40,8 @@ func TestAssess(t *testing.T) {
 		{"a holder that does not report is no evidence", at("a", 10, 1, 1), Replica{Node: "b", Holder: true, InSync: true}, on(Delete), Unknown,
 			"unknown: the only reachable consistent replica of db, on a; b is unreachable"},
 		{"an inconsistent replica is no evidence", at("a", 10, 1, 1), with(at("b", 10, 1, 1), inconsistent), on(Invalidate), Lost, "the only consistent replica of db, on a"},
+		{"a released replica is no evidence", at("a", 10, 1, 1), with(at("b", 10, 1, 1), func(r *Replica) { r.Released = true }), on(Delete), Lost,
+			"the only consistent replica of db, on a"},
 		{"a preserved state is evidence", at("a", 10, 1, 1), with(with(at("b", 10, 1, 1), inconsistent), func(r *Replica) { r.Preserved = true }), on(Delete), Nothing,
 			"nothing: the data of db is also on b"},
 		{"a repair that preserves the state", at("a", 10, 1, 1), Replica{Node: "b"}, Action{Kind: Invalidate, Nodes: []string{"a"}, Preserve: true}, Nothing,

@@ -13,7 +13,7 @@ func (s *Stream) Describe() loss.Replica {
 	defer s.mu.Unlock()
 	state := &s.disk.state
 	r := loss.Replica{Reachable: true, Consistent: !state.Inconsistent, Origin: state.Origin, Position: s.cfg.Journal.Last(),
-		JournalFrom: s.cfg.Journal.First(), Active: s.active.Leads()}
+		JournalFrom: s.cfg.Journal.First(), Active: s.active.Leads(), Released: s.copy.discardsLocked()}
 	if r.Active {
 		r.Position = s.log.positionLocked()
 	} else {

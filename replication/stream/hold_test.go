@@ -75,7 +75,12 @@ func TestAnOldActiveIsHeldWhenItsTailDoesNotFitIntoADivergentSet(t *testing.T) {
 	if st.Discard = &last; err != nil || journal.StoreState(disk.OS{}, a.dir, st) != nil {
 		t.Fatal("the release is not stored", err)
 	}
+	g.cutBetween(1, 2, true)
 	a.start()
+	if !a.s.Describe().Released {
+		t.Error("the released replica still counts as evidence")
+	}
+	g.cutBetween(1, 2, false)
 	g.dial(2, 1) // the active would wait some seconds
 	g.awaitInSync(1, 2)
 	g.sameTrees(1, 2)
