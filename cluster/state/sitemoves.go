@@ -48,8 +48,8 @@ func (s *State) NeverServed(v *Service) bool {
 	if !v.Lock.Ticket.Holds() || v.Lock.Holder.Node != 0 {
 		return false
 	}
-	for i := range s.Decisions {
-		if d := &s.Decisions[i]; d.ID == v.SiteMove.Decision {
+	for i := len(s.Decisions) - 1; i >= 0; i-- {
+		if d := &s.Decisions[i]; d.Service == v.Name && d.Values[valueFirstEpoch] != "" {
 			return d.Values[valueFirstEpoch] == fmt.Sprint(uint64(v.Lock.Epoch))
 		}
 	}

@@ -13,7 +13,7 @@
 //   - A person has declared the other site off. Its nodes come back in new runs. A new run serves
 //     only when a party confirms it that would know of the takeover.
 //
-// docs/protocol.md names the rules, T1 to T14, and has the whole argument.
+// docs/protocol.md names the rules, T1 to T16, and has the whole argument.
 //
 // Callers hand an answer only to the run that asked. They acknowledge for a site only what its log
 // has accepted, and answer for an arbiter only when its Kept is durable.

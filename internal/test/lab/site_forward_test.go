@@ -26,7 +26,7 @@ const slowLink = 300 * time.Millisecond
 // moveSteps are the steps of a planned move from a to c. Each begins when a node reports a text.
 var moveSteps = []struct{ name, host, reports string }{
 	{"stopping", nodeA, `"state":"moving"`},
-	{"released", nodeA, `"state":"away"`},
+	{"released", nodeA, `"name":"db","state":"away"`},
 	{"taken", lyon, `"state":"unconfirmed"`},
 	{"granted", lyon, `"last_active":"c"`},
 }
@@ -75,6 +75,9 @@ func (o *office) losesDuringAMove(victim, step, host, reports string) {
 			o.Errorf("every write is on a running node, and the remedy can lose data: %s", r.Line())
 		}
 	}
+	if needed := victim != nodeA && (step == "released" || step == "taken"); needed && len(remedies) == 0 {
+		o.Log("the fault came too late for this step: the service started without a command")
+	}
 	o.hasFiles(active, kept...)
 	o.cutsLine(false)
 	o.switchesOn(off...)
@@ -94,7 +97,7 @@ func TestASiteThatAnswersButCannotServePassesTheServiceOn(t *testing.T) {
 	o.switchesOff(nodeA)
 	o.switchesOn(nodeB)
 	o.sees(nodeB, "hanode status", "quorum 2/3", siteWait)
-	o.tells(lyon, "hanode site switchover db", api.ExitRefused, "--accept-loss")
+	o.sees(lyon, "hanode site switchover db", "--to lyon --accept-loss", siteWait)
 	o.tells(nodeB, "hanode site switchover db --accept-loss --plan", api.ExitDone, "acknowledged after")
 	o.goesForwardBy("hanode site switchover db --to lyon --accept-loss", nodeA)
 	o.servedAt(lyon, "missed")
@@ -243,4 +246,34 @@ func (o *office) returnsToA() {
 	}
 	o.types(nodeA, "hanode service clear db --yes; hanode wait db --for protected")
 	o.followed()
+}
+
+// TestTheHoldingSiteIsManualWhileTheOtherCouldNotTakeOver lets the replica fall beyond max_loss, and then isolates paris.
+func TestTheHoldingSiteIsManualWhileTheOtherCouldNotTakeOver(t *testing.T) {
+	onlyForTroubles(t)
+	o := twoOffices(t)
+	o.linksAndShares()
+	const arbiter = "z"
+	_, err := o.world.Add(o.ctx, world.Spec{Name: arbiter, Nics: []world.Nic{{Link: 1, Prefix: "10.0.0.19/24", MAC: "02:00:00:00:00:19"}}})
+	must(t, err)
+	o.furnish(arbiter)
+	must(t, copyFile(o.at(nodeA, "/root/bin/witness"), o.at(arbiter, "/root/witness")))
+	token := regexp.MustCompile(`"token":\s*"([^"]+)"`).FindStringSubmatch(o.types(arbiter, "./witness arbiter add shop --advertise 10.0.0.19 --start --json"))
+	o.sees(nodeA, "hanode site arbiter join --token "+token[1]+" && echo joined-$?", "joined-0", siteWait)
+	o.types(nodeA, changedSpec(`/^service "db"/a site_failover = "automatic"\nmax_loss = "6s"\nsite_timeout = "10s"`))
+	o.types(nodeA, changedSpec(`/max_lag/a max_rate = "64KiB"`))
+	mode := func(want string) {
+		t.Helper()
+		o.until("the mode is "+want, siteWait, func() bool { s := o.sites(nodeA).Services; return len(s) == 1 && s[0].Failover == want })
+	}
+	mode("automatic")
+	o.types(nodeA, "head -c 3000000 /dev/urandom > /srv/db/burst")
+	mode("manual")
+	o.sees(nodeA, "hanode alarm list --json", "could lose more than max_loss", siteWait)
+
+	o.cutsLine(true)
+	o.sees(nodeA, "hanode alarm list", "site-silent", siteWait) // later than site_timeout
+	o.writes(nodeA, "isolated")
+	o.cutsLine(false)
+	mode("automatic")
 }
