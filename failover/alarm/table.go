@@ -208,7 +208,7 @@ var (
 		"to continue from the data at {site}: hanode site switchover {object} --to {site} --accept-loss. To continue from the restored data, run on each node at {site}: hanode volume resync {object} --discard {object}")
 	SiteManual = declare(Kind{Code: "site-manual", Severity: Warn, Ends: WithService,
 		Text:   "{object} would not move to its other site by itself: {why}",
-		Remedy: "both sites and the arbiter have to hear each other: hanode site status"})
+		Remedy: "both sites and the arbiter must reach each other, and the other site must be able to take over: hanode site status"})
 	SiteSpec = declare(Kind{Code: "site-spec", Severity: Warn,
 		Text:   "a service of {object} cannot be copied to this site: {why}",
 		Remedy: "change the spec there or here; it is tried again by itself"})
