@@ -83,7 +83,7 @@ func (c *contents) start(wg *sync.WaitGroup, cancel func(error)) {
 			for {
 				select {
 				case a := <-w:
-					if err := c.take(a); err != nil {
+					if err := c.takeBatch(a, w); err != nil {
 						cancel(err)
 					}
 				case <-c.quit:
@@ -367,6 +367,30 @@ func (c *contents) answer(m message) error {
 	}
 }
 
+// takeBatch takes an answer and those that are waiting behind it. A snapshot then saves all that
+// they overwrite with one sync.
+func (c *contents) takeBatch(first answer, waiting chan answer) error {
+	batch := []answer{first}
+	for range len(waiting) {
+		batch = append(batch, <-waiting)
+	}
+	var ops []replication.Op
+	for _, a := range batch {
+		if (a.kind == mData || a.kind == mZero) && !a.r.fresh && c.differs == nil {
+			ops = append(ops, a.operation())
+		}
+	}
+	if err := c.t.t.Prepare(ops...); err != nil {
+		return err
+	}
+	for _, a := range batch {
+		if err := c.take(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c *contents) take(a answer) error {
 	if c.t.ctx.Err() != nil {
 		return nil
@@ -395,13 +419,18 @@ func (c *contents) take(a answer) error {
 // put writes what differs.
 func (c *contents) put(a answer) error {
 	a.r.changed.Store(true)
+	c.written.Add(int64(len(a.data)))
+	return c.t.apply(a.operation())
+}
+
+// operation is the change that an answer of kind mData or mZero asks for.
+func (a *answer) operation() replication.Op {
 	if a.kind == mData {
-		c.written.Add(int64(len(a.data)))
-		return c.t.apply(replication.Op{Kind: replication.Write, ID: a.r.id, Off: a.off, Data: a.data, Time: a.r.mtime})
+		return replication.Op{Kind: replication.Write, ID: a.r.id, Off: a.off, Data: a.data, Time: a.r.mtime}
 	}
 	mode := uint32(unix.FALLOC_FL_KEEP_SIZE | unix.FALLOC_FL_ZERO_RANGE)
 	if a.flags&fHole != 0 {
 		mode = unix.FALLOC_FL_KEEP_SIZE | unix.FALLOC_FL_PUNCH_HOLE
 	}
-	return c.t.apply(replication.Op{Kind: replication.Fallocate, ID: a.r.id, Flags: mode, Off: a.off, Len: a.len, Time: a.r.mtime})
+	return replication.Op{Kind: replication.Fallocate, ID: a.r.id, Flags: mode, Off: a.off, Len: a.len, Time: a.r.mtime}
 }

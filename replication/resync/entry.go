@@ -1,7 +1,6 @@
 package resync
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -30,7 +29,7 @@ func (t *target) entry(dir FileID, i *tree.Item) error {
 		return err
 	}
 	created, placed := false, false
-	if err != nil || here.ID != i.ID || !alike(&here, i) {
+	if err != nil || here.ID != i.ID || !here.SameKind(i) {
 		if here, created, err = t.replace(dir, i, here.ID); err != nil {
 			return err
 		}
@@ -45,12 +44,6 @@ func (t *target) entry(dir FileID, i *tree.Item) error {
 	return t.visit(i, &here, created)
 }
 
-// alike says whether two inodes of one id can be one: what never changes of an inode is equal.
-func alike(a, b *tree.Item) bool {
-	dev := a.Type == unix.S_IFCHR || a.Type == unix.S_IFBLK
-	return a.Type == b.Type && a.Target == b.Target && (!dev || a.Stat.Rdev == b.Stat.Rdev)
-}
-
 // replace puts the inode where something else, or nothing, is.
 func (t *target) replace(dir FileID, i *tree.Item, was FileID) (here tree.Item, created bool, err error) {
 	if was != 0 {
@@ -60,7 +53,7 @@ func (t *target) replace(dir FileID, i *tree.Item, was FileID) (here tree.Item, 
 		return here, false, err
 	}
 	here, err = t.t.Inode(i.ID)
-	if err == nil && !alike(&here, i) {
+	if err == nil && !here.SameKind(i) {
 		if err := t.t.Discard(i.ID); err != nil {
 			return here, false, err
 		}
@@ -77,19 +70,9 @@ func (t *target) replace(dir FileID, i *tree.Item, was FileID) (here tree.Item, 
 			return here, false, err
 		}
 		t.created++
-		return *i, true, t.apply(creation(i, dir))
+		return *i, true, t.apply(i.Creation(dir))
 	}
 	return here, false, err
-}
-
-// creation makes the inode as it is on the source.
-func creation(i *tree.Item, dir FileID) replication.Op {
-	s := &i.Stat
-	op := replication.Op{Kind: replication.Create, ID: i.ID, Parent: dir, Name: i.Name, Mode: s.Mode, UID: s.UID, GID: s.GID, Rdev: s.Rdev, Data: i.Xattrs, Time: s.Mtime}
-	if i.Type == unix.S_IFLNK {
-		op.Data = []byte(i.Target)
-	}
-	return op
 }
 
 // visit brings an inode to the source's state. here is what it is; of one that was created only size and access time differ.
@@ -109,14 +92,20 @@ func (t *target) visit(i, here *tree.Item, created bool) error {
 		t.content.add(i, nil)
 		return nil
 	case i.Type == unix.S_IFREG && !created && max(i.Stat.Size, here.Stat.Size) > 0 && (t.opt.Full || !equal || here.Stat.Size != i.Stat.Size):
-		t.content.add(i, here)
-		return nil
+		return t.compareLater(i, here)
 	case !equal:
 		if err := t.times(i); err != nil {
 			return err
 		}
 	}
 	return t.change(i.ID, i.Stat.Ctime)
+}
+
+// compareLater queues an existing file. If it will shrink, a snapshot saves its end now, so that
+// many files share one sync.
+func (t *target) compareLater(i, here *tree.Item) error {
+	t.content.add(i, here)
+	return t.t.Prepare(replication.Op{Kind: replication.SetAttr, ID: i.ID, Valid: replication.ValidSize, Len: i.Stat.Size})
 }
 
 // change gives an inode the source's change time, when all else is done to it.
@@ -133,60 +122,17 @@ func (t *target) times(i *tree.Item) error {
 
 // attributes sets mode, owner and extended attributes, where they differ.
 func (t *target) attributes(i, here *tree.Item) error {
-	changed := false
-	if i.Stat.Mode != here.Stat.Mode && i.Type != unix.S_IFLNK || i.Stat.UID != here.Stat.UID || i.Stat.GID != here.Stat.GID {
-		changed = true
-		op := replication.Op{Kind: replication.SetAttr, ID: i.ID, Valid: replication.ValidUID | replication.ValidGID, Mode: i.Stat.Mode, UID: i.Stat.UID, GID: i.Stat.GID, Time: i.Stat.Mtime}
-		if i.Type != unix.S_IFLNK {
-			op.Valid |= replication.ValidMode
-		}
-		if err := t.apply(op); err != nil {
-			return err
-		}
-		now, err := t.t.Inode(i.ID) // a mode sets the mask of an access list, an owner takes capabilities away
-		if err != nil {
-			return err
-		}
-		here = &now
-	}
-	if !bytes.Equal(i.Xattrs, here.Xattrs) {
-		c, err := t.xattrs(i, here)
-		if err != nil {
-			return err
-		}
-		changed = changed || c
-	}
+	changed, err := t.t.MatchAttributes(i, here)
 	if changed {
 		t.changed++
 	}
-	return nil
+	return err
 }
 
 func row(b []byte) map[string]string {
 	m := map[string]string{}
 	_ = replication.EachXattr(b, func(name string, value []byte) error { m[name] = string(value); return nil }) // it was checked when it was read
 	return m
-}
-
-func (t *target) xattrs(i, here *tree.Item) (changed bool, err error) {
-	want, have := row(i.Xattrs), row(here.Xattrs)
-	for name := range have {
-		if _, ok := want[name]; !ok {
-			changed = true
-			if err := t.apply(replication.Op{Kind: replication.DelXattr, ID: i.ID, Name: name, Time: i.Stat.Mtime}); err != nil {
-				return true, err
-			}
-		}
-	}
-	for name, v := range want {
-		if h, ok := have[name]; !ok || h != v {
-			changed = true
-			if err := t.apply(replication.Op{Kind: replication.SetXattr, ID: i.ID, Name: name, Data: []byte(v), Time: i.Stat.Mtime}); err != nil {
-				return true, err
-			}
-		}
-	}
-	return changed, nil
 }
 
 // finish takes away what the directory has and the source's has not, and gives it its attributes and times.
@@ -283,7 +229,7 @@ func (t *target) visitByID(i *tree.Item) error {
 	}
 	t.byID++
 	here, err := t.t.Inode(i.ID)
-	if err == nil && !alike(&here, i) {
+	if err == nil && !here.SameKind(i) {
 		if err := t.t.Discard(i.ID); err != nil {
 			return err
 		}
@@ -294,7 +240,7 @@ func (t *target) visitByID(i *tree.Item) error {
 	}
 	created := err != nil
 	if created {
-		op := creation(i, 0)
+		op := i.Creation(0)
 		op.Volume = t.opt.Volume
 		t.created++
 		if err := t.t.MakeParked(&op); err != nil {

@@ -57,7 +57,7 @@ func (t *target) remake(i *tree.Item) error {
 		return err
 	}
 	t.opt.Tail.inodes[i.ID].add(0, math.MaxInt64)
-	op := creation(i, 0)
+	op := i.Creation(0)
 	op.Volume = t.opt.Volume
 	t.created++
 	return t.t.MakeParked(&op)
@@ -116,8 +116,7 @@ func (t *target) restoreInode(i *tree.Item) error {
 	}
 	if n := t.opt.Tail.inodes[i.ID]; i.Type == unix.S_IFREG && len(n.spans) > 0 {
 		n.merge()
-		t.content.add(i, &here)
-		return nil
+		return t.compareLater(i, &here)
 	}
 	return t.change(i.ID, i.Stat.Ctime)
 }

@@ -184,7 +184,7 @@ func inodesDiffer(a, b *tree.Item) string {
 	note(a.Type != b.Type, "kind")
 	note(x.Mode&0o7777 != y.Mode&0o7777, "mode")
 	note(x.UID != y.UID || x.GID != y.GID, "owner")
-	note(!alike(a, b), "target or device")
+	note(!a.SameKind(b), "target or device")
 	note(x.Mtime != y.Mtime, "mtime")
 	note(a.Type == unix.S_IFREG && x.Size != y.Size, "size")
 	note(a.Type != unix.S_IFDIR && x.Nlink != y.Nlink, "link count")

@@ -25,6 +25,11 @@ type Applied struct {
 func (t *Tree) Apply(op *replication.Op) (Applied, error) {
 	var a Applied
 	var err error
+	if s := t.snapshot.Load(); s != nil {
+		if err := t.protect(s, op); err != nil {
+			return a, err
+		}
+	}
 	switch op.Kind {
 	case replication.Write:
 		err = t.write(op)

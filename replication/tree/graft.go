@@ -327,6 +327,9 @@ func (t *Tree) Discard(id FileID) error {
 		}
 		fd, err := t.fd(n, pathFd)
 		if err == nil {
+			err = t.retain(id)
+		}
+		if err == nil && t.index.has(id) {
 			err = unix.Removexattr(procPath(fd), idXattr) // its names, if it has more, are entries without an id now: the walk takes them away
 		}
 		if err != nil {

@@ -165,6 +165,11 @@ func (t *Tree) removeAll(dirfd int, name string) error {
 			return err
 		}
 	}
+	if flags == 0 && st.Nlink == 1 {
+		if err := t.retain(id); err != nil {
+			return err
+		}
+	}
 	if err := unix.Unlinkat(dirfd, name, flags); err != nil {
 		return err
 	}

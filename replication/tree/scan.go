@@ -66,6 +66,9 @@ func (t *Tree) scanLimbo() error {
 		return fmt.Errorf("list %s: %w", filepath.Join(t.dir, limboName), err)
 	}
 	for _, name := range names {
+		if name == snapshotName {
+			continue
+		}
 		id, err := idAt(t.limbofd, name)
 		if err != nil {
 			return fmt.Errorf("read the file id of %s: %w", filepath.Join(t.dir, limboName, name), err)

@@ -77,6 +77,8 @@ type Tree struct {
 	room   room
 	strays []stray // entries without an id, found by the scan; guarded by ns
 
+	snapshot atomic.Pointer[snapshot] // nil except during a repair
+
 	next     atomic.Uint64 // the highest id known
 	kept     bool          // no directory was read: the run before had left its index
 	warnings []string
@@ -230,6 +232,7 @@ func (t *Tree) Close() error {
 	if t.rootfd >= 0 && t.limbofd >= 0 {
 		err = t.FlushTimes()
 	}
+	t.snapshot.Swap(nil).close()
 	t.cache.closeAll()
 	for _, fd := range []*int{&t.rootfd, &t.limbofd} {
 		if *fd >= 0 {
