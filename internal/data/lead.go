@@ -22,6 +22,9 @@ func (v *Copy) Lead(ctx context.Context, e cluster.Epoch, current func() bool) (
 // stepsOf words a promotion for the time line of the move.
 func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
 	step := func(what, detail string) { out = append(out, state.Step{What: what, Detail: detail}) }
+	if led.RolledBack {
+		step("incomplete resync rolled back to the last consistent state", "")
+	}
 	if volumes {
 		step(fmt.Sprintf("volumes writable (%d operations of the journal's tail applied)", led.Applied), fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
 	}

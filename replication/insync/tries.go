@@ -64,6 +64,9 @@ func (t *Tries) CarriedOut() {
 	}
 }
 
+// Resume ends the rest: the cause of the last failure has been dealt with.
+func (t *Tries) Resume() { t.until = 0 }
+
 // Begun: the copy follows without a comparison.
 func (t *Tries) Begun() { t.compared, t.until, t.why = 0, 0, "" }
 

@@ -40,15 +40,26 @@ type State struct {
 	Epoch        cluster.Epoch       `json:"epoch"`
 	Gen          cluster.Generation  `json:"gen"`
 	History      replication.History `json:"history"`
-	Inconsistent bool                `json:"inconsistent"`      // a resync has begun and not ended: the tree is nothing that ever was
-	Why          string              `json:"why,omitempty"`     // it is inconsistent
-	Alone        *insync.Flag        `json:"alone,omitempty"`   // the active acknowledges by itself
-	Clean        bool                `json:"clean"`             // the last run ended in good order: everything is durable
-	Whole        bool                `json:"whole,omitempty"`   // ... and the files hold every operation of the journal: nobody needs it any more
-	Boot         string              `json:"boot"`              // of the host, as of the last run
-	NextID       replication.FileID  `json:"next_id"`           // ids below may have been given
-	Origin       string              `json:"origin,omitempty"`  // random name of these data, given by their first active
-	Discard      *cluster.Position   `json:"discard,omitempty"` // an operator has given up the data, as long as the journal ends here
+	Inconsistent bool                `json:"inconsistent"`        // a resync has begun and not ended: the tree is nothing that ever was
+	Why          string              `json:"why,omitempty"`       // it is inconsistent
+	Alone        *insync.Flag        `json:"alone,omitempty"`     // the active acknowledges by itself
+	Clean        bool                `json:"clean"`               // the last run ended in good order: everything is durable
+	Whole        bool                `json:"whole,omitempty"`     // ... and the files hold every operation of the journal: nobody needs it any more
+	Boot         string              `json:"boot"`                // of the host, as of the last run
+	NextID       replication.FileID  `json:"next_id"`             // ids below may have been given
+	Origin       string              `json:"origin,omitempty"`    // random name of these data, given by their first active
+	Discard      *cluster.Position   `json:"discard,omitempty"`   // an operator has given up the data, as long as the journal ends here
+	Preserved    *Preserved          `json:"preserved,omitempty"` // only while it is inconsistent
+}
+
+// Preserved is the last consistent state of a replica that is being repaired. The trees have a
+// snapshot of it, and a promotion rolls back to it. A version that does not know this field drops
+// it when it starts, before it changes the trees.
+type Preserved struct {
+	Pos     cluster.Position    `json:"pos"`
+	Shared  uint64              `json:"shared"` // the source has it up to here; the rest was saved as a divergent set, or discarded
+	History replication.History `json:"history"`
+	Origin  string              `json:"origin,omitempty"`
 }
 
 // ErrNoState is the error of LoadState and CheckHeader when there is no such file.

@@ -149,7 +149,8 @@ func setsAside(dir string) int {
 	return len(slices.DeleteFunc(es, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), ".") }))
 }
 
-// distrust marks this copy as one whose every byte has to be compared. The process has to end after it.
+// distrust marks this copy as one whose every byte has to be compared, like one whose host has lost
+// power: it stays promotable. The process has to end after it.
 func (w *works) distrust(why string) error {
 	if w.tenure.Load() != nil {
 		return errors.New("this copy is the active's: it is the one that others are compared with")
@@ -166,6 +167,6 @@ func (w *works) distrust(why string) error {
 	if err != nil {
 		return err
 	}
-	st.Inconsistent, st.Why, st.Clean = true, why, false
+	st.Clean, st.Boot = false, ""
 	return journal.StoreState(disk.OS{}, dir, st)
 }

@@ -111,6 +111,7 @@ func (b *both) AddConn(p cluster.MemberNo, c net.Conn, ch link.Channel) {
 func (b *both) Status() Status {
 	st, m := b.works.Status(), b.regions.Status()
 	st.Regions = m.Regions
+	st.Promotable = st.Promotable && m.Inconsistent == ""
 	if st.Inconsistent == "" {
 		st.Inconsistent = m.Inconsistent
 	}

@@ -107,6 +107,12 @@ func (w *crashWorld) callHost(n *crashNode) {
 // take moves the service to a node of this site, in the next term.
 func (w *crashWorld) take(n *crashNode) {
 	w.t.Helper()
+	w.takeTicket(n)
+	w.promote(n, false)
+}
+
+// takeTicket is take without the promotion.
+func (w *crashWorld) takeTicket(n *crashNode) {
 	old := w.site.other
 	old.mu.Lock()
 	term := uint64(old.svc.Epoch)>>40 + 1
@@ -119,7 +125,6 @@ func (w *crashWorld) take(n *crashNode) {
 	w.svc.Grant(&w.grp, lock.Grant{To: lock.Holder{Node: n.no, Inc: 1}, TTL: time.Second, Promises: []lock.Promise{{Node: 1, Inc: 1}, {Node: 2, Inc: 1}}}) // notes its boot
 	w.svc.Epoch, w.svc.Gen = cluster.Epoch(term<<40), cluster.Generation(term<<40)
 	w.mu.Unlock()
-	w.promote(n, false)
 }
 
 // handOver is a planned move from this site's active to a node of the other site.

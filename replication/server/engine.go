@@ -113,6 +113,11 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		}
 		volumes = append(volumes, stream.Volume{Name: v.Name, Mode: mode, Tree: t})
 	}
+	warnings, err := w.resumeSnapshots(&st)
+	if err != nil {
+		return ready, err
+	}
+	ready.Warnings = append(ready.Warnings, warnings...)
 	st.Whole = false
 	if err := w.store(st); err != nil { // before anything is changed: this boot, and not ended in good order
 		return ready, err
@@ -155,7 +160,7 @@ func (w *works) config(st journal.State, volumes []stream.Volume) stream.Config 
 	return stream.Config{
 		Self: s.Self, Cluster: s.Cluster, Service: s.Service, Volumes: volumes, AloneDisk: s.AloneDisk, Journal: w.journal,
 		State: st, Store: w.store, Serves: func() bool { return w.gate() == nil }, Dirty: w.dirty, Now: boottime, Rest: rest, Log: w.h.log, Resync: &w.copying, Compare: w.copying.compare, SetAside: w.setAside, Explain: w.worded,
-		Undo: w.copying.undo, Room: w.roomForSites,
+		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees),
 		Events: stream.Events{
 			CaughtUp: func(r cluster.Run, e cluster.Epoch, g cluster.Generation) {
 				w.h.event(message{Kind: kindCaughtUp, Caught: &cluster.CaughtUp{Run: r, Epoch: e, Gen: g}})
@@ -324,7 +329,9 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 		return Led{}, fmt.Errorf("epoch %d was granted meanwhile", now.Epoch)
 	}
 	led := Led{Pos: pos, TookUs: time.Since(began).Microseconds()}
-	if pos.Seq > before.Applied {
+	if before.Preserved != nil && pos.Seq <= before.Preserved.Seq+1 { // the promotion adds a Mark
+		led.RolledBack = true
+	} else if pos.Seq > before.Applied {
 		led.Applied = pos.Seq - before.Applied
 	}
 	return led, nil
@@ -431,6 +438,9 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 		return nil, w.distrust(o.Volume)
 	case OrderDescribe:
 		return w.describe()
+	case OrderAllowUnpreserved:
+		w.stream.AllowUnpreserved()
+		return nil, nil
 	case OrderHandTo:
 		return w.handTo(ctx, o)
 	case OrderVerify:

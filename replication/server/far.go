@@ -115,7 +115,7 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 		how := fmt.Sprintf("is %v old (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
 		switch {
 		case r.State == insync.Resync.String():
-			how = fmt.Sprintf("has been catching up or being compared for %v, and cannot be used before that has ended", span(r.LagMs))
+			how = fmt.Sprintf("has been catching up or being compared for %v; until that ends, a failover gets at best its state from before", span(r.LagMs))
 		case !r.Connected:
 			how = fmt.Sprintf("has not been connected for %v (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
 		}

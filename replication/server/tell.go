@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -74,6 +75,9 @@ func news(a, b cluster.Copy) bool {
 // replicas are the copies as they are told: this one, and on the active each follower.
 func (w *works) replicas(st *stream.Status) []cluster.Copy {
 	own := cluster.Copy{Member: w.start.Self.Member, Pos: st.Position, Durable: st.Durable, Good: !st.Inconsistent, Connected: true, State: "standby", Failed: st.Failed, Why: st.Apart}
+	if st.Promotable && (st.Preserved != nil || st.Reach != nil) {
+		own.Failed = "" // the core grants nothing to a failed replica, and this one has only failed to follow
+	}
 	if st.Leads {
 		own.State = "active"
 	} else if st.Source != 0 {
@@ -128,8 +132,12 @@ func (w *works) Status() Status {
 	out := Status{Role: "standby", Epoch: st.Position.Epoch, Pos: st.Position, Durable: st.Durable, Applied: st.Applied, Failed: st.Failed, Alone: st.Alone, Suspended: w.suspended.Load(),
 		SentBytes: st.Sent, WireBytes: st.Wire,
 		BehindMs: st.Behind.Milliseconds(), HeldBackMs: st.HeldBack.Milliseconds()}
-	if d := w.disk.longest(); out.Failed == "" && d >= diskHung {
-		out.Failed = w.unanswered(d)
+	out.Promotable, out.Preserved, out.Unverified, out.RollbackSteps = st.Promotable, st.Preserved, st.Unverified, st.RollbackSteps
+	if st.NoSpace {
+		out.RepairWaits = w.room()
+	}
+	if d := w.disk.longest(); d >= diskHung {
+		out.Failed, out.Promotable = cmp.Or(out.Failed, w.unanswered(d)), false
 	}
 	switch {
 	case w.fenced.Load():

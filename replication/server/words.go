@@ -47,12 +47,13 @@ type Ready struct {
 
 // Led is the answer to Lead.
 type Led struct {
-	Spent   bool             `json:"spent,omitempty"` // with an error: nothing leads in this tenure any more, and only a new Grant helps
-	Pos     cluster.Position `json:"pos"`
-	Applied uint64           `json:"applied"` // operations of the journal's tail
-	TookUs  int64            `json:"took_us"`
-	Regions []memory.Region  `json:"regions,omitempty"`
-	Left    []string         `json:"left,omitempty"` // images that were newer than the files, and are not used
+	Spent      bool             `json:"spent,omitempty"` // with an error: nothing leads in this tenure any more, and only a new Grant helps
+	Pos        cluster.Position `json:"pos"`
+	Applied    uint64           `json:"applied"`               // operations of the journal's tail
+	RolledBack bool             `json:"rolled_back,omitempty"` // an incomplete repair was undone first
+	TookUs     int64            `json:"took_us"`
+	Regions    []memory.Region  `json:"regions,omitempty"`
+	Left       []string         `json:"left,omitempty"` // images that were newer than the files, and are not used
 }
 
 // Said is what an application tells about itself.
@@ -128,6 +129,13 @@ type Status struct {
 	Handshakes   uint64           `json:"handshakes"`
 	Refused      uint64           `json:"refused"` // connections
 	HeapBytes    uint64           `json:"heap_bytes"`
+
+	// During a repair, Pos and Inconsistent describe the repair, and Own.AgeMs the preserved state.
+	Promotable    bool              `json:"promotable"`               // a promotion would succeed, even if Failed or Inconsistent is set
+	Preserved     *cluster.Position `json:"preserved,omitempty"`      // the last consistent state, to which a promotion would roll back
+	RepairWaits   string            `json:"repair_waits,omitempty"`   // the repair has no space to preserve that state, and how much is free
+	Unverified    bool              `json:"unverified,omitempty"`     // all content has to be compared before it follows
+	RollbackSteps uint64            `json:"rollback_steps,omitempty"` // grows while a promotion rolls back
 }
 
 // Aside is a set of operations that were set aside from this copy.

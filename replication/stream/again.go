@@ -64,6 +64,7 @@ func (s *standbyCopy) noteNoRoom(err error) bool {
 	why := s.worded(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.noteRepairErrorLocked(err)
 	if s.disk.state.Inconsistent {
 		s.tries.NotCompared(s.cfg.Now(), 0, why)
 	} else {
@@ -88,6 +89,7 @@ func (s *standbyCopy) noteNotCompared(began cluster.Instant, err error) {
 	why := s.worded(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.noteRepairErrorLocked(err)
 	var no errRefused
 	if errors.As(err, &no) {
 		return // the next session goes on in another way, or the source is told why not
@@ -102,6 +104,7 @@ func (s *standbyCopy) noteNotCompared(began cluster.Instant, err error) {
 // noteNotCarriedOutLocked notes that an operation of the journal could not be done, and says when to try again.
 func (s *standbyCopy) noteNotCarriedOutLocked(err error, why string, comparing bool) time.Duration {
 	if comparing {
+		s.noteRepairErrorLocked(err)
 		s.tries.NotCompared(s.cfg.Now(), 0, why)
 		return time.Second
 	}

@@ -25,7 +25,7 @@ type missingID struct {
 
 // runApplier carries out on the standby's trees what its journal holds.
 func (s *standbyCopy) runApplier(ctx context.Context) {
-	a := applier{s: s, buf: make([]byte, 0, applyChunk)}
+	a := applier{s: s}
 	defer a.close()
 	for {
 		from, ok := a.next(ctx)
@@ -122,7 +122,16 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 		}
 		a.at = from
 	}
+	s.mu.Lock()
+	preserved := s.disk.state.Preserved != nil
+	s.mu.Unlock()
+	if size := chunkSize(preserved); cap(a.buf) != size {
+		a.buf = make([]byte, 0, size)
+	}
 	b, err := a.r.Next(a.buf)
+	if err == nil && preserved {
+		err = s.prepareChunk(b)
+	}
 	if errors.Is(err, journal.ErrGone) {
 		a.close()
 		return from - 1, nil // what is beyond was cut, or the journal begun anew: read again from where the trees are
@@ -158,6 +167,13 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 		}
 	}
 	return end, nil
+}
+
+func chunkSize(preserved bool) int {
+	if preserved {
+		return preservedChunk
+	}
+	return applyChunk
 }
 
 func (s *standbyCopy) applyOne(op *replication.Op) error {

@@ -112,6 +112,7 @@ type Config struct {
 	Rest             func(time.Duration)         // sleeps for a moment; nil: in the kernel
 	Resync           Resyncer                    // nil: a copy that needs one is refused
 	Undo             Undoer                      // nil: every resync walks
+	Snapshots        Snapshots                   // nil: a replica cannot be promoted during a repair
 	Room             func() int64                // bytes that the journal may keep for another site, beyond its size; nil: none
 	Compare          Comparer                    // nil: a follower that wants to verify its copy is refused
 	SetAside         func(from, to uint64) error // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from

@@ -59,6 +59,9 @@ type sourceWalks struct {
 	verifying bool
 	again     chan start
 	undo      *undoing // nil: the resync walks
+
+	ownOrigin string             // of this replica's data before the session
+	interrupt context.CancelFunc // ends the taking of a snapshot; may be nil
 }
 
 // errRefused ends a session, which may be tried again soon if later is set.
@@ -240,6 +243,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	s.mu.Lock()
 	last, inconsistent := s.cfg.Journal.Last(), s.disk.state.Inconsistent || s.tries.GivenUp()
 	began := s.cfg.Now()
+	src.ownOrigin = s.disk.state.Origin
 	s.mu.Unlock()
 	if err != nil {
 		return err
@@ -258,7 +262,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 		if st.Undo {
 			err = s.beginUndo(ctx, src, h.epoch, st, last.Seq)
 		} else {
-			err = s.beginResync(st, last.Seq)
+			err = s.beginResync(ctx, src, st, last.Seq)
 		}
 	default:
 		err = fmt.Errorf("%w: plan %d", errFrame, st.Plan)
@@ -278,6 +282,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	src.have.whole, src.since = st.Plan != insync.PlanResync, s.lately()
 	if src.have.whole {
 		s.tries.Begun()
+		s.preserving = preservation{}
 	} else {
 		src.resyncing = true
 		src.mux = newChannel(src.wire)

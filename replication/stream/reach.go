@@ -64,7 +64,9 @@ func (s *standbyCopy) reachLocked() *Reach {
 		r.Bytes = uint64(float64(r.Bytes) * float64(lacks) / float64(r.Lacks))
 		r.Lacks = lacks
 	}
-	if s.disk.state.Inconsistent {
+	if p := s.disk.state.Preserved; p != nil { // At has not advanced since the repair began
+		r.Lacks = r.Last - min(r.Last, p.Shared)
+	} else if s.disk.state.Inconsistent {
 		r.At = 0
 	}
 	return &r

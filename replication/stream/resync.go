@@ -25,12 +25,7 @@ func (s *standbyCopy) rewind(fork, last uint64) error {
 	s.mu.Lock()
 	may := s.trees.touched
 	s.mu.Unlock()
-	defer func() {
-		s.mu.Lock()
-		s.trees.paused = s.disk.state.Inconsistent
-		s.toApply.Broadcast()
-		s.mu.Unlock()
-	}()
+	defer s.resumeApplier()
 	if may > fork {
 		return errRefused{fmt.Sprintf("operations up to %d may have been applied: this copy needs a resync", may), true}
 	}
@@ -47,9 +42,13 @@ func (s *standbyCopy) rewind(fork, last uint64) error {
 }
 
 // beginResync marks the copy inconsistent, sets aside what nobody else has, and begins the journal anew.
-func (s *standbyCopy) beginResync(st start, last uint64) error {
+func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, last uint64) error {
 	if s.cfg.Resync == nil {
 		return errRefused{"this copy needs a resync, which is not configured", true}
+	}
+	preserved, err := s.takeSnapshot(ctx, src, st)
+	if err != nil {
+		return err
 	}
 	s.pauseApplier()
 	s.mu.Lock()
@@ -61,20 +60,17 @@ func (s *standbyCopy) beginResync(st start, last uint64) error {
 			from = st.Common + 1 // the set says how many of them the journal no longer has
 		}
 		if err := s.cfg.SetAside(from, last); err != nil {
-			s.mu.Lock()
-			s.trees.paused = s.disk.state.Inconsistent
-			s.toApply.Broadcast()
-			s.mu.Unlock()
+			s.abandonRepair()
 			return fmt.Errorf("set aside operations %d to %d, which nobody else has: %w", from, last, err)
 		}
 	}
-	return s.restartAt(st, func() error { return s.disk.resetJournal(st.Fork) })
+	return s.restartAt(st, preserved, func() error { return s.disk.resetJournal(st.Fork) })
 }
 
 // restartAt marks the copy inconsistent and has the redo begin after st.Fork. shorten makes the
-// journal end there. The applier is paused.
-func (s *standbyCopy) restartAt(st start, shorten func() error) error {
-	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why = true, "a resync has begun" }); err != nil {
+// journal end there. preserved is the result of takeSnapshot. The applier is paused.
+func (s *standbyCopy) restartAt(st start, preserved *journal.Preserved, shorten func() error) error {
+	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved = true, "a resync has begun", preserved }); err != nil {
 		return err
 	}
 	for _, v := range s.cfg.Volumes {
@@ -163,10 +159,12 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 		s.whole.fail(err)
 		return err
 	}
-	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why = false, "" }); err != nil {
+	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved = false, "", nil }); err != nil {
 		return err
 	}
+	s.dropUnrecordedSnapshot()
 	s.mu.Lock()
+	s.preserving = preservation{}
 	s.dirty, s.undoing, s.trees.touched = false, nil, at
 	s.trees.paused, s.trees.settled, s.trees.settleAt = false, true, at
 	src.have.whole, src.resyncing = true, false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -34,8 +35,13 @@ type standbyCopy struct {
 	detour   detour
 	apart    string // why it does not follow the active: see hold.go
 	undoing  *undoing
-	news     sync.Cond // facts or role have changed, or the applier has come on
-	toApply  sync.Cond // the journal has grown, or the applier may go on
+
+	preserving    preservation
+	rollingBack   bool
+	rollbackSteps atomic.Uint64 // not guarded by mu
+
+	news    sync.Cond // facts or role have changed, or the applier has come on
+	toApply sync.Cond // the journal has grown, or the applier may go on
 }
 
 // treeProgress is how far the trees are.
@@ -77,6 +83,9 @@ func (s *standbyCopy) endFollowingLocked() {
 	s.news.Broadcast()
 	if s.source != nil {
 		s.source.conn.Close()
+		if s.source.interrupt != nil {
+			s.source.interrupt()
+		}
 	}
 }
 

@@ -42,6 +42,12 @@ type Status struct {
 	Failed       string           `json:"failed,omitempty"`
 	Apart        string           `json:"apart,omitempty"` // why this copy does not follow the other site
 	Reach        *Reach           `json:"reach,omitempty"` // of a copy at another site: how old it is
+
+	Promotable    bool              `json:"promotable"`
+	Preserved     *cluster.Position `json:"preserved,omitempty"`      // during a repair: where a promotion would begin
+	NoSpace       bool              `json:"no_space,omitempty"`       // the repair waits for space, in order to stay promotable
+	Unverified    bool              `json:"unverified,omitempty"`     // all content has to be compared before it follows
+	RollbackSteps uint64            `json:"rollback_steps,omitempty"` // grows while a promotion rolls back
 }
 
 // Over says whether this run of the copy is over, because its disk has failed or its tenure has ended: only a new one begins anew.
@@ -70,7 +76,12 @@ func (s *Stream) Status() Status {
 	if s.copy.source != nil {
 		st.Source = s.copy.source.run.Member
 	}
+	st.Promotable, st.RollbackSteps = s.copy.promotableLocked(), s.copy.rollbackSteps.Load()
+	if p := s.disk.state.Preserved; p != nil {
+		st.Preserved = &p.Pos
+	}
 	if !st.Leads {
+		st.NoSpace, st.Unverified = s.copy.preserving.noSpace && !s.copy.mayGiveUpLocked(), s.copy.dirty
 		st.Apart = s.copy.apart
 		st.Behind, st.HeldBack, st.Reach = s.copy.behindLocked(), s.copy.heldBack, s.copy.reachLocked()
 		return st

@@ -164,7 +164,10 @@ func (s *Stream) SetFacts(f insync.Facts) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.copy.setFactsLocked(&f)
+	wasAway := s.away != nil
+	if s.copy.setFactsLocked(&f); wasAway && s.away == nil {
+		s.copy.tries.Begun() // a failure to follow the other site must not count against a promotion
+	}
 	s.performLocked(s.active.SetFacts(s.cfg.Now(), f))
 	s.followers.noteSpareLocked()
 	s.log.wakeLocked()

@@ -14,16 +14,20 @@ import (
 )
 
 // Lead makes this copy the active's in the epoch that the facts name: the tail of the journal is applied, epoch and generation are made durable,
-// ids are given from a new base, and Submit works. It returns the position of the last operation.
+// ids are given from a new base, and Submit works. It returns the position of the last operation. A replica in repair first rolls
+// back to its last consistent state.
 func (s *Stream) Lead(ctx context.Context, epoch cluster.Epoch) (cluster.Position, error) {
 	s.mu.Lock()
-	if err := s.active.MayLead(epoch, s.disk.state.Epoch, !s.disk.state.Inconsistent); err != nil || s.failed != nil {
+	if err := s.active.MayLead(epoch, s.disk.state.Epoch, !s.disk.state.Inconsistent || s.disk.state.Preserved != nil); err != nil || s.failed != nil {
 		s.mu.Unlock()
 		return cluster.Position{}, errors.Join(err, s.failed)
 	}
 	s.copy.endFollowingLocked()
 	s.mu.Unlock()
-	err := s.copy.applyAccepted(ctx)
+	err := s.copy.rollBackForPromotion(ctx)
+	if err == nil {
+		err = s.copy.applyAccepted(ctx)
+	}
 	if err == nil {
 		err = s.ready(epoch)
 	}

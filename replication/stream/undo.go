@@ -59,6 +59,9 @@ func resyncAfter(h replication.History, at uint64) start {
 func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.Epoch, st start, last uint64) error {
 	fork := st.Fork.Seq
 	s.mu.Lock()
+	if s.preserving.noSpace && s.mayGiveUpLocked() {
+		s.undoing = nil // beginResync gives the snapshot up
+	}
 	if u := s.undoing; u != nil && fork == last {
 		u.relay, src.undo = src.relay, u
 	}
@@ -67,7 +70,7 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 	case src.undo != nil:
 		return nil
 	case src.full || s.cfg.Undo == nil || fork > last:
-		return s.beginResync(st, last)
+		return s.beginResync(ctx, src, st, last)
 	}
 	if err := s.awaitApplied(ctx, last, func() bool { return s.trees.settled }, func() bool { return !s.trees.paused }); err != nil {
 		return err
@@ -75,15 +78,20 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 	fetch, empty, err := s.cfg.Undo(fork+1, last)
 	if err != nil {
 		s.cfg.Log.Warn("the tail of this copy cannot be undone: the trees are compared", "why", err)
-		return s.beginResync(st, last)
+		return s.beginResync(ctx, src, st, last)
 	}
+	preserved, err := s.takeSnapshot(ctx, src, st)
+	if err != nil {
+		return err
+	}
+	s.pauseApplier()
 	if !empty {
 		if err := s.cfg.SetAside(fork+1, last); err != nil {
+			s.abandonRepair()
 			return fmt.Errorf("set aside operations %d to %d, which nobody else has: %w", fork+1, last, err)
 		}
 	}
-	s.pauseApplier()
-	if err := s.restartAt(st, func() error { return s.disk.cutJournal(fork) }); err != nil {
+	if err := s.restartAt(st, preserved, func() error { return s.disk.cutJournal(fork) }); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -1,0 +1,33 @@
+package stream
+
+import (
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/journal"
+)
+
+// A repair from an older active, as after "hanode force", would destroy the preserved state.
+func TestAReplicaInRepairIsHeldAgainstAnOlderActive(t *testing.T) {
+	first := replication.History{{Epoch: 1, Gen: 1, First: 1}}
+	activeFrom := func(seq uint64) *hello {
+		return &hello{Leads: true, Epoch: 2, Gen: 1, Origin: "o", Last: 200, History: first.Add(cluster.Position{Epoch: 2, Gen: 1, Seq: seq})}
+	}
+	p := journal.Preserved{Pos: first.Last(100), Shared: 100, History: first, Origin: "o"}
+	s := &standbyCopy{copyRun: &copyRun{}}
+	s.disk.state = journal.State{Inconsistent: true, Preserved: &p}
+	held := func(active *hello) bool { return s.whyHeldLocked(active.asReplica("active"), 2) != "" }
+	older := activeFrom(51)
+	if held(activeFrom(150)) || !held(older) {
+		t.Fatal("it must follow an active that has its preserved state, and no other")
+	}
+	if s.disk.state.Discard = &p.Pos; held(older) {
+		t.Error("it is held although the operator has released it")
+	}
+	st := resyncAfter(older.History, older.Last)
+	st.Origin = "o"
+	if s.disk.state.Discard, s.disk.state.Preserved = nil, sharedWith(p, st); held(older) {
+		t.Error("it is held for operations that it has already saved or discarded")
+	}
+}
