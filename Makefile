@@ -119,6 +119,12 @@ test-crash:
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(MAKE) test-crash-memory
 
+# The source is lost at LOSSES random moments of a resync, and of an undo, amid kills and power cuts of the replica (as root); SEED=N is the first seed
+.PHONY: test-repair
+test-repair:
+	$(GO) test ./replication/server -run LostDuringARepair -count=1 -v -timeout 0 -repair-losses=$(or $(LOSSES),50) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/resync -run Rollback -count=1 -timeout 0 -seeds 400
+
 # Plants each known bug, or those in MUTATIONS (with commas), and expects a test to fail (as root)
 .PHONY: test-mutations
 test-mutations:

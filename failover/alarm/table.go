@@ -176,6 +176,9 @@ var (
 	WriteFailed = alike(DiskFailed,
 		"the data of {object} cannot be written here: {why}",
 		"look at the disk of this node")
+	ResyncNoSpace = declare(Kind{Code: "resync-no-space", Severity: Crit, Ends: WithCopy,
+		Text:   "the resync of {object} has no disk space to keep this replica promotable, and has stopped: {space}. The replica keeps its last consistent state, which gets older",
+		Remedy: "free space on that disk; the resync then continues. Or give up the old state and copy everything again: hanode volume replace {object}/{volume} --node {node}"})
 	DiskSlow = declare(Kind{Code: "disk-slow", Severity: Warn, Ends: WithCopy,
 		Text:   "{what}",
 		Remedy: "hanode volume status {object}"})

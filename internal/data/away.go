@@ -128,6 +128,10 @@ type Standing struct {
 	LacksBytes int64            `json:"lacks_bytes"`
 	Aside      []server.Aside   `json:"aside,omitempty"`
 	Resync     *cluster.Resync  `json:"resync,omitempty"` // the progress of a first copy or resync
+
+	// InRepair: a resync or undo is incomplete. Unless WhyNot is set, a promotion rolls back to the
+	// last consistent state, which Pos, Age and LacksOps describe.
+	InRepair bool `json:"in_repair,omitempty"`
 }
 
 // standingWait bounds the wait for the volume server's word.
@@ -155,10 +159,16 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	s := Standing{WhyNot: cmp.Or(st.Failed, st.Inconsistent), Pos: st.Pos, Following: own.State == "following", Unreached: cmp.Or(unreached, own.Why),
 		AgeKnown: own.Remote && own.AgeMs >= 0, LacksOps: own.LagOps, LacksBytes: own.LagBytes, Aside: st.Aside, Resync: own.Resync}
 	s.Fed = s.Following || own.State == "resync"
+	if st.Promotable { // it may have failed to follow, but it can serve
+		s.WhyNot, s.Unreached = "", cmp.Or(st.Failed, s.Unreached)
+	}
+	if s.InRepair = st.Inconsistent != ""; st.Preserved != nil {
+		s.Pos, s.Following = *st.Preserved, false
+	}
 	if s.AgeKnown {
 		s.Age = time.Duration(own.AgeMs+1)*time.Millisecond + time.Since(asked) // rounded up
 	}
-	if st.Pos.Seq == 0 {
+	if s.Pos.Seq == 0 {
 		s.WhyNot = cmp.Or(s.WhyNot, "it has not received the data yet")
 	}
 	return s

@@ -159,6 +159,7 @@ func (v *Copy) Run(ctx context.Context) {
 	var beside sync.WaitGroup
 	beside.Go(func() { v.scrub(ctx) })
 	beside.Go(func() { v.watchSource(ctx) })
+	beside.Go(func() { v.watchRepairSpace(ctx) })
 	defer beside.Wait()
 	defer func() {
 		if err := v.unmount(context.Background()); err != nil {
@@ -389,8 +390,10 @@ func (v *Copy) Unopened() string {
 	return "its data cannot be opened: " + v.why
 }
 
-// leadWait bounds the promotion: the tail of the journal is applied, which is what a standby had not applied yet.
+// leadWait bounds how long a promotion may make no progress. It applies the tail of the journal, or rolls an incomplete repair back.
 const leadWait = 2 * time.Minute
+
+var errStalled = fmt.Errorf("the promotion has made no progress for %v", leadWait)
 
 // startsFor is for how long a grant, or an order, waits for a volume server whose start fails again and again: another node may have a copy that can be opened.
 const startsFor = 3 * time.Second
@@ -407,8 +410,9 @@ func (v *Copy) hopeless(began time.Time) string {
 func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool) (server.Led, error) {
 	ctx, cancel := context.WithTimeout(ctx, leadWait)
 	defer cancel()
-	promotion, end := context.WithTimeout(context.WithoutCancel(ctx), leadWait)
-	defer end()
+	promotion, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer end(nil)
+	stall := stallTimer{limit: leadWait}
 	began, hopeless := time.Now(), ""
 	go func() { // a tenure that is over needs no promotion, and hope ends with time alone
 		t := time.NewTicker(20 * time.Millisecond)
@@ -420,9 +424,12 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 			case <-t.C:
 				if !current() {
 					cancel()
-					end()
+					end(nil)
 				}
 				v.mu.Lock()
+				if stall.stalled(time.Now(), &v.last) {
+					end(errStalled)
+				}
 				if v.hopeless(began) != "" {
 					v.changed()
 				}
@@ -448,6 +455,9 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 		return server.Led{}, errors.New(hopeless)
 	}
 	led, err := srv.Lead(promotion, e)
+	if err != nil && context.Cause(promotion) == errStalled {
+		err = errStalled
+	}
 	if err != nil && !errors.Is(err, server.ErrGone) { // of one that has ended, over tells
 		v.mu.Lock()
 		grant := v.grant

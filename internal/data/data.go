@@ -24,6 +24,7 @@ import (
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -35,6 +36,9 @@ type World struct {
 	Raise  func(k *alarm.Kind, object string, words ...any)
 	Clear  func(k *alarm.Kind, object string)
 	Sites  Sites // nil: this node knows no other site
+
+	// Inventory asks all replicas of a service for their state; nil: nothing is known of them.
+	Inventory func(ctx context.Context, service string) loss.Inventory
 
 	// IsStopped says whether an operator has stopped a service.
 	IsStopped func(cluster.ServiceNo) bool

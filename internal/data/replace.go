@@ -140,9 +140,9 @@ func (v *Copy) begun(ctx context.Context, old *server.Server) error {
 			st, err := srv.Status(ctx)
 			switch {
 			case err != nil:
-			case st.Failed != "":
+			case st.Failed != "" && (st.Inconsistent != "" || st.RepairWaits != ""):
 				return fmt.Errorf("the comparison has ended early, and is tried again by itself: %s", st.Failed)
-			case st.Inconsistent == "" && st.Pos.Seq > 0:
+			case st.Inconsistent == "" && !st.Unverified && st.Pos.Seq > 0:
 				return nil
 			case st.Own.Resync == nil:
 				since, why = time.Time{}, "the active has not come for it yet"

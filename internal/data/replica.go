@@ -30,7 +30,7 @@ func (v *Copy) Replica(ctx context.Context) loss.Replica {
 	if err != nil {
 		return loss.Replica{Why: "its volume server does not answer"}
 	}
-	if st.Failed != "" {
+	if st.Failed != "" && !st.Promotable {
 		return loss.Replica{Why: st.Failed}
 	}
 	// Memory regions have a position but no history.

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/netid/conns"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/memory/region"
 )
 
@@ -80,7 +81,8 @@ func (n *Node) world() service.World {
 
 // data is what the copies on this node need of it.
 func (n *Node) data() *data.World {
-	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites, IsStopped: n.isStopped}
+	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites, IsStopped: n.isStopped,
+		Inventory: func(ctx context.Context, service string) loss.Inventory { return n.operator.Inventory(ctx, service) }}
 }
 
 // isStopped says whether a service is stopped by order of an operator.

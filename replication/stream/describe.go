@@ -19,8 +19,12 @@ func (s *Stream) Describe() loss.Replica {
 	} else {
 		r.Following = s.copy.source != nil && s.copy.source.begun && !s.copy.source.over
 	}
+	history := state.History
+	if p := state.Preserved; p != nil {
+		r.Preserved, r.Origin, r.Position, r.JournalFrom, history = true, p.Origin, p.Pos, p.Pos.Seq+1, p.History
+	}
 	r.HasData = r.Position.Seq > 0
-	r.History = slices.Clone(state.History.Cut(r.Position.Seq))
+	r.History = slices.Clone(history.Cut(r.Position.Seq))
 	r.NoHistory = r.HasData && r.History.Last(r.Position.Seq) != r.Position // a new turn is still being stored
 	return r
 }

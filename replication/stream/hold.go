@@ -41,11 +41,19 @@ func held(because string) string {
 // discardsLocked reports whether an operator has given up the data that this replica has now.
 func (s *standbyCopy) discardsLocked() bool {
 	d := s.disk.state.Discard
+	if p := s.disk.state.Preserved; p != nil {
+		return d != nil && *d == p.Pos
+	}
 	return d != nil && *d == s.cfg.Journal.Last()
 }
 
 // ownReplicaLocked describes this replica to the loss rule.
 func (s *standbyCopy) ownReplicaLocked() loss.Replica {
+	if p := s.disk.state.Preserved; p != nil { // the journal is the source's, so none of this could be saved
+		r := (&hello{Origin: p.Origin, History: p.History.Cut(p.Shared), Last: p.Shared}).asReplica("replica")
+		r.JournalFrom = p.Shared + 1
+		return r
+	}
 	last := s.cfg.Journal.Last().Seq
 	r := (&hello{Origin: s.disk.state.Origin, History: s.disk.state.History.Cut(last), Last: last}).asReplica("replica")
 	r.JournalFrom = s.cfg.Journal.First()
@@ -54,7 +62,7 @@ func (s *standbyCopy) ownReplicaLocked() loss.Replica {
 
 // whyHeldLocked is why following a source would destroy data; "": it would not.
 func (s *standbyCopy) whyHeldLocked(source loss.Replica, forced cluster.Epoch) string {
-	if s.disk.state.Inconsistent || s.discardsLocked() {
+	if s.disk.state.Inconsistent && s.disk.state.Preserved == nil || s.discardsLocked() {
 		return ""
 	}
 	a := loss.Follow(s.cfg.Service, s.ownReplicaLocked(), source, forced)

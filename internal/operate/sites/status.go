@@ -141,7 +141,7 @@ func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.Si
 	if st.AgeKnown {
 		out.AgeMs = api.Ms(st.Age)
 	}
-	out.State = copyState(st.WhyNot != "" || st.Resync != nil, st.Following, out.AgeMs)
+	out.State = copyState(st.WhyNot != "" || st.InRepair || st.Resync != nil, st.Following, out.AgeMs)
 	if p := st.Resync; p != nil && p.TotalBytes > 0 {
 		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, EtaMs: desk.UnknownTime}
 		if p.Left > 0 {
