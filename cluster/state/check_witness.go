@@ -1,0 +1,41 @@
+package state
+
+import (
+	"fmt"
+	"reflect"
+
+	"github.com/hanode/hanode/cluster/ticket"
+)
+
+// FromWitness returns nil if a member may accept the command from the witness with the given name.
+//
+// This is an allow-list: a new command is refused until it is added here. A witness proposes its
+// own admission, certificate and events. It also forwards automatic commands, both those of a node
+// that cannot reach the leader and those that it began as the leader. Operator commands and
+// statements about another site must come from a node.
+func FromWitness(c *Command, name string) error {
+	rest := *c // a message can set several commands, and each one must be allowed
+	rest.At, rest.Who, rest.Reason = 0, "", ""
+	rest.Unknown = nil // Check refuses a command that this version does not know
+	rest.Join, rest.Event, rest.Decision, rest.Nop = nil, nil, nil, nil
+
+	// The lock validates these against epochs and promises, whoever delivers them.
+	rest.Grant, rest.Bump, rest.Degrade, rest.InSync = nil, nil, nil, nil
+	rest.Sticky, rest.Confirm, rest.Settle, rest.Vacate = nil, nil, nil, nil
+
+	if m := c.MemberSet; m != nil && reflect.DeepEqual(*m, MemberSet{Name: name, Serial: m.Serial, CertEnd: m.CertEnd}) {
+		rest.MemberSet = nil
+	}
+	// The failover limit holds a service, and on_failure = "stop" stops it.
+	if d := c.Desired; d != nil && c.Who == "policy" && (d.Want == "hold" || d.Want == "stop") {
+		rest.Desired = nil
+	}
+	// These only cancel a move or a takeover, and leave the ticket where it is.
+	if t := c.Ticket; t != nil && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon) {
+		rest.Ticket = nil
+	}
+	if reflect.ValueOf(rest).IsZero() {
+		return nil
+	}
+	return fmt.Errorf("this command is not accepted from or through the witness %s: run it on a node that reaches the leader", name)
+}
