@@ -113,6 +113,7 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte) (*htt
 	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
+		req.Header.Set(headerParts, "1")
 	}
 	if c.user != "" {
 		req.Header.Set(headerUser, c.user)
@@ -172,6 +173,7 @@ func (c *Client) stream(ctx context.Context, path string, req any, each func(fra
 	defer resp.Body.Close()
 	sc := bufio.NewScanner(resp.Body)
 	sc.Buffer(make([]byte, 0, 4096), MaxLine+1)
+	var parts []byte
 	for sc.Scan() {
 		var f frame
 		if err := json.Unmarshal(sc.Bytes(), &f); err != nil {
@@ -182,6 +184,11 @@ func (c *Client) stream(ctx context.Context, path string, req any, each func(fra
 			return nil, f.Error
 		case f.Result != nil:
 			return f.Result, nil
+		case f.End:
+			return parts, nil
+		case f.Part != nil:
+			parts = append(parts, f.Part...)
+			continue
 		}
 		if err := each(f); err != nil {
 			return nil, err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -53,7 +54,14 @@ type frame struct {
 	Event  *Event          `json:"event,omitempty"`
 	Result json.RawMessage `json:"result,omitempty"`
 	Error  *Error          `json:"error,omitempty"`
+
+	// A result that is too long for one line is sent in parts. End follows the last one.
+	Part []byte `json:"part,omitempty"`
+	End  bool   `json:"end,omitempty"`
 }
+
+// headerParts is set by a client that can join the parts of a result.
+const headerParts = "Hanode-Result-Parts"
 
 // notKnownHere ends what is said of a request that the daemon does not know: an older one, say.
 const notKnownHere = " is not known here"
@@ -207,7 +215,7 @@ func post[R any](mux *http.ServeMux, path string, answer func(context.Context, *
 		}
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
-		st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel}
+		st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel, parts: r.Header.Get(headerParts) != ""}
 		w.Header().Set("Content-Type", "application/x-ndjson")
 		st.end(answer(ctx, req, st))
 	})
@@ -282,6 +290,7 @@ type stream struct {
 	rc     *http.ResponseController
 	cancel context.CancelFunc
 	err    error
+	parts  bool // the client can join the parts of a result
 }
 
 func (s *stream) step(st Step) { _ = s.line(frame{Step: &st}) }
@@ -312,12 +321,26 @@ func (s *stream) end(v any, err error) {
 	if err == nil {
 		var b []byte
 		if b, err = json.Marshal(v); err == nil {
-			if err = s.line(frame{Result: b}); err == nil {
+			if err = s.result(b); err == nil {
 				return
 			}
 		}
 	}
 	_ = s.line(frame{Error: withExit(AsError(err))})
+}
+
+// result sends the result of a request, in several lines if necessary.
+func (s *stream) result(b []byte) error {
+	const partSize = MaxLine / 2 // leaves room for base64
+	if !s.parts || len(b) <= partSize {
+		return s.line(frame{Result: b})
+	}
+	for part := range slices.Chunk(b, partSize) {
+		if err := s.line(frame{Part: part}); err != nil {
+			return err
+		}
+	}
+	return s.line(frame{End: true})
 }
 
 // archive streams a file. An error on the way cuts the stream, so that the client does not take half of it for the whole.
