@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -29,6 +30,7 @@ type Copy struct {
 	dialing sync.WaitGroup
 
 	keeping sync.Mutex
+	opening atomic.Uint64 // changes while a volume server makes progress in its start
 
 	mu     sync.Mutex
 	server *server.Server       // nil: none that has opened its copy
@@ -265,7 +267,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	if start.Memory, err = v.memory(&k); err != nil {
 		return nil, err
 	}
-	srv, ready, err := v.Launch(ctx, server.Config{Group: v.Group, Page: v.Page, Log: v.Log, Start: start, Events: v.events()})
+	srv, ready, err := v.Launch(ctx, server.Config{Group: v.Group, Page: v.Page, Log: v.Log, Start: start, Events: v.events(), Opening: &v.opening})
 	if err != nil {
 		return nil, err
 	}
@@ -408,7 +410,7 @@ func (v *Copy) hopeless(began time.Time) string {
 
 // promote makes the volumes writable in an epoch. ctx ends the wait for a volume server; a promotion that has begun ends with its tenure alone, of which current tells.
 func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool) (server.Led, error) {
-	ctx, cancel := context.WithTimeout(ctx, leadWait)
+	ctx, cancel := server.UntilStalled(ctx, leadWait, v.opening.Load)
 	defer cancel()
 	promotion, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)

@@ -68,7 +68,7 @@ func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeS
 	run, halt := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(run) }()
-	limit, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	limit, cancel := UntilStalled(ctx, 10*time.Minute, func() uint64 { return w.Status().Applied })
 	err = w.CatchUp(limit)
 	cancel()
 	halt()

@@ -201,7 +201,10 @@ func (h *host) answer(q, a message, err error) {
 	if err != nil {
 		a.Err = err.Error()
 	}
-	if err := h.wire.send(a); err != nil {
+	if err = h.wire.send(a); err != nil { // it may be too large, and the daemon is waiting
+		err = h.wire.send(message{Kind: kindAnswer, Seq: q.Seq, Err: fmt.Sprintf("the volume server cannot send its answer: %v", err)})
+	}
+	if err != nil {
 		h.log.Debug("answer", "to", q.Kind, "err", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,8 +44,10 @@ type Config struct {
 	Log    *slog.Logger
 	Start  Start
 	Events Events
-	// Ready bounds the wait for the copy to be opened: the journal is read and every inode is looked at.
+	// Ready is how long the server may make no progress while it opens the replica; 0: ten minutes.
 	Ready time.Duration
+	// Opening, if set, changes its value while the server makes progress in opening the replica.
+	Opening *atomic.Uint64
 }
 
 // Server is the daemon's end of a volume server. Its methods may be called by any goroutine.
@@ -148,7 +151,7 @@ func (s *Server) begin(ctx context.Context) (Ready, error) {
 	if limit == 0 {
 		limit = 10 * time.Minute
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := UntilStalled(ctx, limit, s.startProgress)
 	defer cancel()
 	a, err := s.ask(ctx, message{Kind: kindStart, Start: &s.cfg.Start})
 	if err != nil {
@@ -339,7 +342,7 @@ func (s *Server) ask(ctx context.Context, m message) (message, error) {
 		}
 		return a, nil
 	case <-ctx.Done():
-		return message{}, fmt.Errorf("the volume server of %s has not answered to %s: %w", s.cfg.Start.Service, m.Kind, ctx.Err())
+		return message{}, fmt.Errorf("the volume server of %s has not answered to %s: %w", s.cfg.Start.Service, m.Kind, context.Cause(ctx))
 	}
 }
 
@@ -356,6 +359,8 @@ func (s *Server) SetFacts(f cluster.Facts) {
 
 // Lead is the promotion: the tail is applied, the epoch is durable, the volumes are writable. It waits for facts that name the epoch.
 func (s *Server) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
+	ctx, cancel := s.whileApplying(ctx)
+	defer cancel()
 	a, err := s.ask(ctx, message{Kind: kindLead, Epoch: e})
 	if a.Led == nil {
 		return Led{}, err
