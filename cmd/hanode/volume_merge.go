@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,11 +34,12 @@ func divergentMergeCmd(e *env) *cobra.Command {
 			return runVolume(ctx, e, api.VolumeMerge, args[0], askAlways, o)
 		}),
 	}
-	o.register(cmd, 24*time.Hour)
+	o.register(cmd, noTimeout)
 	f := cmd.Flags()
 	f.StringVar(&o.node, "node", "", "which node has the set; it is looked for")
 	f.StringVar(&o.merge.Policy, "policy", "", "settle collisions: newer, ours, theirs or both")
 	f.BoolVar(&o.merge.Databases, "databases", false, "merge files of databases too")
+	f.BoolVar(&o.merge.ListAll, "all", false, "list every change instead of the first 1000")
 	byHand["ours"] = f.StringArray("ours", nil, "leave this `file` as it is")
 	byHand["theirs"] = f.StringArray("theirs", nil, "take the set's version of this `file`")
 	byHand["both"] = f.StringArray("both", nil, "put the set's version beside this `file`")

@@ -5,6 +5,8 @@ type MergeChoices struct {
 	Policy    string            `json:"policy"`    // newer, ours, theirs, both; "": they stay open
 	Files     map[string]string `json:"files"`     // ours, theirs or both, by path in the volume
 	Databases bool              `json:"databases"` // their files are merged like all others
+
+	ListAll bool `json:"list_all,omitempty"` // the answer lists every change
 }
 
 // Merged is what a merge did with a set, or would do.

@@ -50,6 +50,7 @@ type VolumeRequest struct {
 
 	Merge *MergeChoices `json:"merge,omitempty"`
 	From  int64         `json:"from,omitempty"` // divergent-read: the byte of the part File
+	Page  *SetPage      `json:"page,omitempty"` // divergent, divergent-diff; nil: all files in one answer
 }
 
 // VolumeAnswer is what came of it.
@@ -73,6 +74,8 @@ type VolumeAnswer struct {
 	Verified List[VerifiedCopy] `json:"verified"`
 	Merged   *Merged            `json:"merged,omitempty"`
 	Piece    *SetPiece          `json:"piece,omitempty"`
+
+	UnknownNodes []string `json:"unknown_nodes,omitempty"` // divergent: nodes whose sets could not be read
 }
 
 // AsideSet holds operations that one copy had and nobody else, and the files that they touched as they were then.
@@ -88,6 +91,12 @@ type AsideSet struct {
 	KeptBytes    int64           `json:"kept_bytes"`
 	Omitted      int             `json:"omitted"` // files whose content was not kept
 	Files        List[AsideFile] `json:"files"`
+
+	FileCount  int   `json:"file_count"`
+	NextCursor int64 `json:"next_cursor,omitempty"` // Files is incomplete: see SetPage
+	// LostOperations counts operations after the fork that the journal no longer had. They are not
+	// part of Operations. It is null if the node runs a version that does not report them.
+	LostOperations *uint64 `json:"lost_operations"`
 }
 
 // AsideFile is one file of a set.
@@ -216,5 +225,10 @@ func (c *Client) Volume(ctx context.Context, r VolumeRequest, p Progress) (*Volu
 			return a, err
 		}
 	}
-	return send[VolumeAnswer](ctx, c, pathVolume, r, p)
+	a, err := send[VolumeAnswer](ctx, c, pathVolume, r, p)
+	if r.Page != nil && r.Page.Cursor == 0 && err != nil && AsError(err).Code == CodeUsage { // an older daemon refuses the key
+		r.Page = nil
+		return send[VolumeAnswer](ctx, c, pathVolume, r, p)
+	}
+	return a, err
 }

@@ -16,16 +16,21 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 		return
 	}
 	if a.Action != api.VolumeDiff {
-		cols := []column{{"NODE", 6}, {"SET", 24}, {"MADE", 8}, {"OPERATIONS", 10}, {"FILES", 5}, {"KEPT", 0}}
+		cols := []column{{"NODE", 6}, {"SET", 24}, {"MADE", 8}, {"OPERATIONS", 10}, {"LOST", 4}, {"FILES", 5}, {"KEPT", 0}}
 		var rows [][]cell
 		for _, s := range a.Sets {
 			kept := size(s.KeptBytes)
 			if s.Omitted > 0 {
 				kept += fmt.Sprintf(", without %s", count(int64(s.Omitted), "file"))
 			}
-			rows = append(rows, []cell{c(clean(s.Node)), c(clean(s.Set)), c(o.clock(s.Made.Time, toSecond)), c(fmt.Sprint(s.Operations)), c(fmt.Sprint(len(s.Files))), c(kept)})
+			lost := "unknown"
+			if s.LostOperations != nil {
+				lost = fmt.Sprint(*s.LostOperations)
+			}
+			rows = append(rows, []cell{c(clean(s.Node)), c(clean(s.Set)), c(o.clock(s.Made.Time, toSecond)), c(fmt.Sprint(s.Operations)), c(lost), c(fmt.Sprint(s.CountFiles())), c(kept)})
 		}
 		table(w, o, cols, rows)
+		lostOperations(w, a.Sets, o)
 		return
 	}
 	for _, s := range a.Sets {
@@ -40,5 +45,16 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 			rows = append(rows, []cell{c(clean(name)), c(clean(f.Kind)), c(f.Mode), c(size(f.SizeBytes)), c(clean(f.Now))})
 		}
 		table(w, o, cols, rows)
+	}
+	lostOperations(w, a.Sets, o)
+}
+
+// lostOperations warns of each set that does not reach back to the fork.
+func lostOperations(w io.Writer, sets []api.AsideSet, o Options) {
+	for _, s := range sets {
+		if n := s.LostOperations; n != nil && *n > 0 {
+			wrap(w, o, "warning: ", fmt.Sprintf("Set %s is missing %s that the journal no longer had. Files that only those changed were not saved.",
+				clean(s.Set), count(int64(*n), "earlier operation")))
+		}
 	}
 }

@@ -14,8 +14,8 @@ func TestWhatWasSetAsideIsDrawnForPeople(t *testing.T) {
 		{Volume: "data", ID: "2b", Kind: "not here", Mode: "0000", Now: "gone, as it was"}}}
 	for action, want := range map[string]string{
 		api.VolumeDivergent: `
-NODE  SET    MADE      OPERATIONS  FILES  KEPT
-a     7-1-x  03:07:21  3           2      4.0 KiB, without 1 file
+NODE  SET    MADE      OPERATIONS  LOST     FILES  KEPT
+a     7-1-x  03:07:21  3           unknown  2      4.0 KiB, without 1 file
 `, api.VolumeDiff: `
 7-1-x on a  03:07:21  3 operations
 FILE           KIND      MODE  SIZE     IN THE VOLUME NOW
@@ -26,6 +26,18 @@ data:d/ledger  file      0640  4.0 KiB  content differs: 4096 bytes then, 12 now
 		Volume(&b, &api.VolumeAnswer{Action: action, Service: "db", Sets: []api.AsideSet{set}}, opts())
 		if got := "\n" + b.String(); got != want {
 			t.Errorf("%s:%s\nwant:%s", action, got, want)
+		}
+	}
+}
+
+func TestLostOperationsAreShownSeparately(t *testing.T) {
+	lost := uint64(73)
+	set := api.AsideSet{Set: "7-1-x", Node: "a", Made: ago(41 * time.Second), Operations: 4, LostOperations: &lost, FileCount: 9}
+	for action, want := range map[string]string{api.VolumeDivergent: "03:07:21 4 73 9 ", api.VolumeDiff: "03:07:21 4 operations"} {
+		var b strings.Builder
+		Volume(&b, &api.VolumeAnswer{Action: action, Sets: []api.AsideSet{set}}, opts())
+		if got := strings.Join(strings.Fields(b.String()), " "); !strings.Contains(got, want) || !strings.Contains(got, "is missing 73 earlier operations") {
+			t.Errorf("%s:\n%s", action, &b)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func merged(w io.Writer, m *api.Merged, o Options) {
 		}
 	}
 	if m.More > 0 {
-		fmt.Fprintf(w, "and %d more\n", m.More)
+		fmt.Fprintf(w, "and %d more (--all lists them)\n", m.More)
 	}
 	for _, path := range m.Beside {
 		fmt.Fprintf(w, "their version is %s\n", clean(path))

@@ -1,7 +1,6 @@
 package resync
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,7 +13,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -137,13 +135,16 @@ func setAside(ctx context.Context, opt AsideOptions) (Set, error) {
 	if err := a.records(ctx); err != nil {
 		return Set{}, err
 	}
-	sets, err := Sets(opt.Dir)
+	sets, err := Summaries(opt.Dir)
 	if err != nil {
 		return Set{}, err
 	}
 	for _, s := range sets {
 		if s.From == a.set.From && s.To == a.set.To {
-			return s, os.RemoveAll(a.dir)
+			if err := os.RemoveAll(a.dir); err != nil {
+				return Set{}, err
+			}
+			return ReadSet(opt.Dir, s.Name)
 		}
 	}
 	a.noteFork()
@@ -361,7 +362,7 @@ func copySparse(ctx context.Context, dst *os.File, src seeker, size int64) (copi
 	if err := dst.Truncate(size); err != nil {
 		return 0, err
 	}
-	b := make([]byte, 1<<20)
+	b := make([]byte, min(size, 1<<20))
 	for off := int64(0); off < size; {
 		if err := ctx.Err(); err != nil {
 			return copied, err
@@ -450,49 +451,4 @@ func (a *aside) finish() error {
 		return err
 	}
 	return smallfile.SyncDir(filepath.Dir(a.opt.Dir))
-}
-
-// Sets are the sets in a directory, oldest first. A set whose listing is damaged is an error: nothing of it is left out silently.
-func Sets(dir string) ([]Set, error) {
-	es, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	var out []Set
-	for _, e := range es {
-		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") {
-			continue
-		}
-		s, err := ReadSet(dir, e.Name())
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, s)
-	}
-	slices.SortFunc(out, func(x, y Set) int { return x.Made.Compare(y.Made) })
-	return out, nil
-}
-
-// ReadSet reads the listing of one set.
-func ReadSet(dir, name string) (s Set, err error) {
-	if name == "" || name != filepath.Base(name) || strings.HasPrefix(name, ".") {
-		return s, fmt.Errorf("%q is not the name of a set: `hanode volume divergent list` shows them", name)
-	}
-	file := filepath.Join(dir, name, listingName)
-	b, err := os.ReadFile(file)
-	if errors.Is(err, os.ErrNotExist) {
-		return s, fmt.Errorf("there is no set %q in %s: `hanode volume divergent list` shows them", name, dir)
-	} else if err != nil {
-		return s, err
-	}
-	head, text, _ := bytes.Cut(b, []byte("\n"))
-	if string(head) != fmt.Sprintf("%s%08x", listingHead, crc32.Checksum(text, castagnoli)) {
-		return s, fmt.Errorf("%s is damaged: its checksum is wrong. Its `%s` and `files` may be whole; look at them by hand", file, recordsName)
-	}
-	if err := json.Unmarshal(text, &s); err != nil {
-		return s, fmt.Errorf("%s: %w", file, err)
-	}
-	return s, nil
 }

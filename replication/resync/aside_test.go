@@ -85,7 +85,8 @@ func TestWhatNobodyElseHasIsKeptListedComparedRestoredAndDiscarded(t *testing.T)
 	}
 	// The tree is rolled back.
 	do(t, tr, replication.Op{Kind: replication.SetAttr, ID: 3, Valid: replication.ValidSize, Len: 16}, replication.Op{Kind: replication.Unlink, ID: 4, Parent: 2, Name: "renamed"})
-	cs, err := Diff(context.Background(), opt.Dir, s.Name, opt.Trees)
+	page, err := Diff(context.Background(), opt.Dir, s.Name, 0, opt.Trees)
+	cs := page.Files
 	must(t, err)
 	for _, c := range cs {
 		want := map[FileID]string{3: "content differs: 25 bytes then, 16 now", 4: "gone", 5: "gone, as it was", 6: "equal"}[c.ID]

@@ -28,23 +28,33 @@ func (f *AsideFile) content(dir, set string) string {
 	return filepath.Join(dir, set, "files", fmt.Sprint(f.Number), fmt.Sprintf("%016x", uint64(f.ID)))
 }
 
-// Diff compares a set with the trees as they are now.
-func Diff(ctx context.Context, dir, set string, trees []*Tree) ([]Compared, error) {
-	s, err := ReadSet(dir, set)
+// DiffPage is one page of a comparison.
+type DiffPage struct {
+	Files []Compared `json:"files"`
+	Next  int64      `json:"next"` // cursor of the next page; 0 after the last one
+}
+
+// Diff compares one page of a set with the trees as they are now. Cursor 0 is the first page.
+func Diff(ctx context.Context, dir, set string, cursor int64, trees []*Tree) (page DiffPage, err error) {
+	s, err := Summarize(dir, set)
 	if err != nil {
-		return nil, err
+		return page, err
 	}
-	var out []Compared
-	for _, f := range s.Files {
+	files, next, err := s.Page(cursor)
+	if err != nil {
+		return page, err
+	}
+	for _, f := range files {
 		c := Compared{AsideFile: f}
 		if int(f.Number) > len(trees) || f.Number == 0 {
 			c.Now = "its volume is no more"
 		} else if c.Now, c.First, err = compare(ctx, &f, f.content(dir, set), trees[f.Number-1]); err != nil {
-			return nil, fmt.Errorf("compare file id %x of %s: %w", uint64(f.ID), set, err)
+			return page, fmt.Errorf("compare file id %x of %s: %w", uint64(f.ID), set, err)
 		}
-		out = append(out, c)
+		page.Files = append(page.Files, c)
 	}
-	return out, nil
+	page.Next = next
+	return page, nil
 }
 
 func compare(ctx context.Context, f *AsideFile, kept string, t *Tree) (now string, first int64, err error) {
@@ -100,7 +110,7 @@ func nextData(f seeker, off, size int64) int64 {
 
 // firstDifference compares two files as if they went on with zeros; -1: they are equal.
 func firstDifference(ctx context.Context, a, b seeker, size int64) (int64, error) {
-	x, y := make([]byte, 1<<20), make([]byte, 1<<20)
+	x, y := make([]byte, min(size, 1<<20)), make([]byte, min(size, 1<<20))
 	for off := int64(0); off < size; {
 		if err := ctx.Err(); err != nil {
 			return 0, err
@@ -141,17 +151,19 @@ type Restored struct {
 // replicated like any file, or elsewhere.
 // which is one of the file's paths, as "VOLUME:PATH" or PATH, or its id in hexadecimal.
 func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err error) {
-	s, err := ReadSet(dir, set)
+	s, err := Summarize(dir, set)
 	if err != nil {
 		return r, err
 	}
 	var found []AsideFile
-	for _, f := range s.Files {
+	err = s.eachFile(func(f AsideFile) {
 		if fmt.Sprintf("%x", uint64(f.ID)) == which || slices.Contains(f.Paths, which) || slices.ContainsFunc(f.Paths, func(p string) bool { return f.Volume+":"+p == which }) {
 			found = append(found, f)
 		}
-	}
+	})
 	switch {
+	case err != nil:
+		return r, err
 	case len(found) == 0:
 		return r, fmt.Errorf("%s has no file %q: `hanode volume divergent diff` shows what it has", set, which)
 	case len(found) > 1:
@@ -209,9 +221,11 @@ func fill(ctx context.Context, dst, src *os.File, f *AsideFile) error {
 
 // Discard removes a set for good: the operator has taken from it what was wanted.
 func Discard(dir, set string) error {
-	if _, err := ReadSet(dir, set); err != nil {
+	s, err := Summarize(dir, set)
+	if err != nil {
 		return err
 	}
+	defer summaries.Delete(s.listing)
 	away := filepath.Join(dir, asideTmp+"-discarded")
 	if err := os.RemoveAll(away); err != nil {
 		return err

@@ -37,7 +37,7 @@ func (a *asides) list(dir string) (out []Aside) {
 		x, known := a.all[e.Name()]
 		if !known {
 			x.Set = e.Name()
-			if s, err := resync.ReadSet(dir, e.Name()); err == nil { // a damaged one is told without its numbers
+			if s, err := resync.Summarize(dir, e.Name()); err == nil { // a damaged one is told without its numbers
 				x.To, x.Operations, x.Bytes = s.To, int64(s.Operations), s.Kept
 				x.SpanMs, x.Lost = s.Span.Milliseconds(), s.Lost
 			}
@@ -69,9 +69,11 @@ type divergentOrder struct {
 	Set  string `json:"set"`
 	File string `json:"file"`
 	To   string `json:"to"`
+
+	Cursor int64 `json:"cursor"` // of the page that is compared
 }
 
-// divergent lists, compares, restores and discards what was set aside.
+// divergent compares, restores and discards what was set aside.
 func (w *works) divergent(ctx context.Context, o Order) (json.RawMessage, error) {
 	var d divergentOrder
 	if len(o.Args) > 0 {
@@ -82,10 +84,8 @@ func (w *works) divergent(ctx context.Context, o Order) (json.RawMessage, error)
 	var v any
 	var err error
 	switch o.What {
-	case "divergent":
-		v, err = resync.Sets(w.asideDir())
 	case "divergent-diff":
-		v, err = resync.Diff(ctx, w.asideDir(), d.Set, w.trees)
+		v, err = resync.Diff(ctx, w.asideDir(), d.Set, d.Cursor, w.trees)
 	case "divergent-restore":
 		if !filepath.IsAbs(d.To) {
 			return nil, fmt.Errorf("%q is not a whole path to write to", d.To)

@@ -17,18 +17,27 @@ import (
 	"github.com/hanode/hanode/replication/server"
 )
 
-// askSets bounds how long one node waits for another one's listings.
+// askSets bounds the wait for another node's totals, or for one page of files.
 const askSets = 10 * time.Second
 
 // divergentAnywhere lists what was set aside on all nodes, or has the node that holds a set carry an order out.
 func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress) (*api.VolumeAnswer, error) {
+	if r.Action == api.VolumeDivergent && r.Page == nil {
+		return api.CollectSets(ctx, *r, api.MaxLine, func(ctx context.Context, q api.VolumeRequest) (*api.VolumeAnswer, error) {
+			return b.divergentAnywhere(ctx, &q, d, p)
+		})
+	}
+	keepers := b.keepersOf(d)
+	if r.Page != nil && r.Page.Cursor != 0 {
+		return b.nextPage(ctx, *r, keepers, p)
+	}
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
 	name := r.Service + "/" + cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
-	keepers := b.keepersOf(d)
-	answers, errs := b.askKeepers(ctx, keepers, api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Volume: r.Volume})
+	answers, errs := b.askKeepers(ctx, keepers, api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Volume: r.Volume, Page: &api.SetPage{}})
 	for i, k := range keepers {
 		if errs[i] != nil {
-			out.Text = append(out.Text, fmt.Sprintf("what was set aside on %s is not known: %v", k.node, errs[i]))
+			out.Text = append(out.Text, fmt.Sprintf("the divergent sets on %s are unknown: %v", k.node, errs[i]))
+			out.UnknownNodes = append(out.UnknownNodes, k.node)
 			continue
 		}
 		out.Sets = append(out.Sets, answers[i].Sets...)
@@ -52,15 +61,46 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 			return b.Volume(ctx, q, p)
 		}
 	}
-	return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("there is no set %q of %s", r.Set, r.Service), Why: strings.Join(out.Text, "; "), Do: "hanode volume divergent list " + name}
+	if len(out.UnknownNodes) > 0 {
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("set %q of %s is on none of the nodes that answered", r.Set, r.Service), Why: strings.Join(out.Text, "; "),
+			Do: "run the command on the node that has the set, or try again when that node is reachable"}
+	}
+	return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("there is no set %q of %s", r.Set, r.Service), Do: "hanode volume divergent list " + name}
+}
+
+// nextPage forwards the request for a further page to the node that has the set.
+func (b *Orders) nextPage(ctx context.Context, r api.VolumeRequest, keepers []keeper, p api.Progress) (*api.VolumeAnswer, error) {
+	at := slices.IndexFunc(keepers, func(k keeper) bool { return k.node == r.Page.Node })
+	switch {
+	case at < 0:
+		return nil, api.Errorf(api.CodeNotFound, "%q has no replica of %s", r.Page.Node, r.Service)
+	case r.Action != api.VolumeDivergent: // a comparison takes as long as its files are large
+		r.Node = r.Page.Node
+		return b.Volume(ctx, r, p)
+	}
+	answers, errs := b.askKeepers(ctx, keepers[at:at+1], r)
+	if errs[0] != nil {
+		return nil, api.Errorf(api.CodeFailed, "read the files of set %s on %s: %v", r.Set, r.Page.Node, errs[0])
+	}
+	return answers[0], nil
 }
 
 // divergentHere is about what was set aside from this node's copy.
 func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *report.Data, s desk.Service, out *api.VolumeAnswer) error {
+	if r.Action == api.VolumeDiff && r.Page == nil {
+		all, err := api.CollectSets(ctx, *r, api.MaxLine, func(ctx context.Context, q api.VolumeRequest) (*api.VolumeAnswer, error) {
+			page := *out
+			return &page, b.divergentHere(ctx, &q, d, s, &page)
+		})
+		if err == nil {
+			*out = *all
+		}
+		return err
+	}
 	name := r.Service + "/" + cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
 	set := fmt.Sprintf("set %s on %s", r.Set, d.Self)
 	ask := func(what string, v any) error {
-		args, err := json.Marshal(map[string]string{"set": r.Set, "file": r.File, "to": r.Dir})
+		args, err := json.Marshal(map[string]any{"set": r.Set, "file": r.File, "to": r.Dir, "cursor": cmp.Or(r.Page, &api.SetPage{}).Cursor})
 		if err != nil {
 			return err
 		}
@@ -70,26 +110,22 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 		}
 		return json.Unmarshal(got, v)
 	}
-	var have []resync.Set
-	if err := ask(api.VolumeDivergent, &have); err != nil {
+	have, err := summaryOf(r, d)
+	if err != nil {
 		return err
-	}
-	at := slices.IndexFunc(have, func(s resync.Set) bool { return s.Name == r.Set })
-	if at < 0 {
-		return api.Errorf(api.CodeNotFound, "there is no %s: hanode volume divergent list %s", set, name)
 	}
 	restore := fmt.Sprintf("hanode volume divergent restore %s %s FILE --to DIR", name, r.Set)
 	switch r.Action {
 	case api.VolumeDiff:
-		var files []resync.Compared
-		if err := ask(r.Action, &files); err != nil {
+		var page resync.DiffPage
+		if err := ask(r.Action, &page); err != nil {
 			return err
 		}
-		one := setOf(&have[at], d.Self)
-		one.Files = nil
-		for i := range files {
-			f := fileOf(&files[i].AsideFile)
-			f.Now, f.FirstDifference = files[i].Now, files[i].First
+		one := setOf(have, d.Self)
+		one.NextCursor = page.Next
+		for _, c := range page.Files {
+			f := fileOf(&c.AsideFile)
+			f.Now, f.FirstDifference = c.Now, c.First
 			one.Files = append(one.Files, f)
 		}
 		out.Sets, out.Next = append(out.Sets, one), append(out.Next, restore)
@@ -109,7 +145,7 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 		out.Text = append(out.Text, fmt.Sprintf("%s of %s was written to %s there", r.File, set, done.To))
 		out.Next = append(out.Next, "look at it, copy what is wanted into the volume where it is active, and: hanode volume divergent discard "+name+" "+r.Set)
 	case api.VolumeDiscard:
-		what := fmt.Sprintf("%s, with %s and %s,", set, api.Counted(int64(have[at].Operations), "operation"), api.Counted(int64(len(have[at].Files)), "file"))
+		what := fmt.Sprintf("%s, with %s and %s,", set, api.Counted(int64(have.Operations), "operation"), api.Counted(int64(have.FileCount), "file"))
 		if r.Plan {
 			out.Text = append(out.Text, what+" is removed for good")
 			return nil
@@ -124,13 +160,11 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 	return nil
 }
 
-func setOf(s *resync.Set, node string) api.AsideSet {
-	out := api.AsideSet{Set: s.Name, Node: node, Made: api.At(s.Made), Why: s.Why, From: report.PositionOf(s.From), To: report.PositionOf(s.To), Operations: int64(s.Operations), RecordsBytes: s.Records, KeptBytes: s.Kept,
-		Omitted: s.Omitted}
-	for i := range s.Files {
-		out.Files = append(out.Files, fileOf(&s.Files[i]))
-	}
-	return out
+// setOf returns the totals of a set, with the cursor of its first file.
+func setOf(s *resync.Summary, node string) api.AsideSet {
+	lost := s.Lost
+	return api.AsideSet{Set: s.Name, Node: node, Made: api.At(s.Made), Why: s.Why, From: report.PositionOf(s.From), To: report.PositionOf(s.To), Operations: int64(s.Operations), RecordsBytes: s.Records, KeptBytes: s.Kept,
+		Omitted: s.Omitted, FileCount: s.FileCount, NextCursor: s.First, LostOperations: &lost}
 }
 
 func fileOf(f *resync.AsideFile) api.AsideFile {

@@ -82,7 +82,7 @@ func (b *Orders) AnswerOtherSites(s *site.Sites) {
 	})
 }
 
-// readSets lists the sets of this node, or reads a piece of one. It needs no volume server.
+// readSets lists the sets of this node or one page of a set's files, or reads a piece of a set. It needs no volume server.
 func readSets(q *api.VolumeRequest, d *report.Data) (*api.VolumeAnswer, error) {
 	out := &api.VolumeAnswer{Action: q.Action, Service: q.Service, InSync: d.InSync, Active: d.Active, Plan: q.Plan}
 	if q.Action == api.VolumeRead {
@@ -93,9 +93,38 @@ func readSets(q *api.VolumeRequest, d *report.Data) (*api.VolumeAnswer, error) {
 		out.Piece = &api.SetPiece{Data: data, At: at, Size: size}
 		return out, err
 	}
-	sets, err := resync.Sets(asideDir(d))
-	for i := range sets {
-		out.Sets = append(out.Sets, setOf(&sets[i], d.Self))
+	if q.Page == nil {
+		return api.CollectSets(context.Background(), *q, api.MaxLine, func(_ context.Context, q api.VolumeRequest) (*api.VolumeAnswer, error) { return readSets(&q, d) })
 	}
-	return out, err
+	if q.Page.Cursor == 0 {
+		sets, err := resync.Summaries(asideDir(d))
+		for _, s := range sets {
+			out.Sets = append(out.Sets, setOf(s, d.Self))
+		}
+		return out, err
+	}
+	s, err := summaryOf(q, d)
+	if err != nil {
+		return nil, err
+	}
+	files, next, err := s.Page(q.Page.Cursor)
+	if err != nil {
+		return nil, err
+	}
+	page := setOf(s, d.Self)
+	for i := range files {
+		page.Files = append(page.Files, fileOf(&files[i]))
+	}
+	page.NextCursor = next
+	out.Sets = append(out.Sets, page)
+	return out, nil
+}
+
+// summaryOf describes the set on this node that a request names.
+func summaryOf(r *api.VolumeRequest, d *report.Data) (*resync.Summary, error) {
+	s, err := resync.Summarize(asideDir(d), r.Set)
+	if errors.Is(err, resync.ErrNoSet) {
+		return nil, api.Errorf(api.CodeNotFound, "there is no set %s on %s: hanode volume divergent list %s", r.Set, d.Self, r.Service)
+	}
+	return s, err
 }

@@ -140,7 +140,7 @@ func (b *Orders) mergeHere(ctx context.Context, r *api.VolumeRequest, d *report.
 	do := func() error {
 		res, err := bring.Merge(ctx, opt)
 		if err == nil {
-			tellMerge(out, &res, &opt, name)
+			tellMerge(out, &res, &opt, name, choices.ListAll)
 		}
 		return err
 	}
@@ -179,7 +179,7 @@ func (b *Orders) findFork(d *report.Data, set *bring.Set) error {
 const clocksApart = time.Second
 
 // tellMerge puts the result of a merge into words.
-func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, volume string) {
+func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, volume string, listAll bool) {
 	say := func(format string, args ...any) { out.Text = append(out.Text, fmt.Sprintf(format, args...)) }
 	words := volume + " " + opt.Set.Name
 	count, databases := map[merge.Verdict]int{}, 0
@@ -188,7 +188,7 @@ func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, vol
 			databases++
 		}
 	}
-	out.Merged = listChanges(res)
+	out.Merged = listChanges(res, listAll)
 	out.Merged.Open = count[merge.Open]
 	switch {
 	case res.Before:
@@ -217,8 +217,8 @@ func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, vol
 	}
 }
 
-// listChanges lists as many changes as fit into an answer, those that need a person first.
-func listChanges(res *bring.Result) *api.Merged {
+// listChanges lists the changes, those that need a person first. Unless all is set, it lists only the first ones.
+func listChanges(res *bring.Result, all bool) *api.Merged {
 	rank := func(c *merge.Change) int {
 		return slices.Index([]bool{c.Verdict == merge.Open, c.Collision != "", true}, true)
 	}
@@ -233,7 +233,7 @@ func listChanges(res *bring.Result) *api.Merged {
 	out, room := &api.Merged{}, mergePathSum
 	for _, c := range res.Changes {
 		paths := c.Paths[:min(len(c.Paths), 16)]
-		if room -= len(strings.Join(paths, "")); room < 0 || len(out.Changes) == mergeListed {
+		if room -= len(strings.Join(paths, "")); !all && (room < 0 || len(out.Changes) == mergeListed) {
 			break
 		}
 		out.Changes = append(out.Changes, api.MergedChange{Paths: paths, Did: c.Did, Operations: c.Operations, Collision: c.Collision,
@@ -241,7 +241,7 @@ func listChanges(res *bring.Result) *api.Merged {
 	}
 	out.More = len(res.Changes) - len(out.Changes)
 	for _, path := range res.Beside {
-		if room -= len(path); room >= 0 {
+		if room -= len(path); all || room >= 0 {
 			out.Beside = append(out.Beside, path)
 		}
 	}

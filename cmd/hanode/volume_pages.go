@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// noTimeout is the default --timeout of the volume commands, whose work grows with the data.
+const noTimeout time.Duration = 0
+
+// withOptionalTimeout is context.WithTimeout, except that noTimeout sets no deadline.
+func withOptionalTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if d == noTimeout {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, d)
+}
+
+// askVolume sends a volume request. For divergent list and diff it collects the pages that the output needs.
+func askVolume(ctx context.Context, e *env, b api.Backend, r api.VolumeRequest) (*api.VolumeAnswer, error) {
+	ask := func(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
+		return b.Volume(ctx, r, e.Progress())
+	}
+	switch {
+	case r.Action == api.VolumeDiff, r.Action == api.VolumeDivergent && e.JSON:
+		return api.CollectSets(ctx, r, 0, ask)
+	case r.Action == api.VolumeDivergent:
+		r.Page = &api.SetPage{} // the table shows only totals
+	}
+	return ask(ctx, r)
+}
+
+// incompleteList returns an error if the divergent sets of some nodes are missing from the answer.
+func incompleteList(a *api.VolumeAnswer) error {
+	if len(a.UnknownNodes) == 0 {
+		return nil
+	}
+	return &api.Error{Code: api.CodeFailed, What: "the list is incomplete", Why: "the divergent sets on " + strings.Join(a.UnknownNodes, ", ") + " could not be read",
+		Do: "check those nodes with hanode status, or list one node with --node"}
+}
