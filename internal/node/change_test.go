@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/stall"
 )
 
 // oneProcess is a spec with one process, which tells a file what becomes of it, and a lease that a busy machine keeps.
@@ -51,8 +52,29 @@ func epochOf(n *Node) (e cluster.Epoch) {
 	return e
 }
 
+// watchLoop fails the test if the node's loop, which renews the leases, is blocked for long enough to
+// end a lease of profile fast. The tests themselves use a long lease, which a busy machine keeps.
+func watchLoop(t *testing.T, n *Node) {
+	const bound = 150 * time.Millisecond
+	machine, done := stall.Start(t, stall.Options{}), make(chan struct{})
+	t.Cleanup(func() { <-done })
+	go func() {
+		defer close(done)
+		for tick := time.Tick(10 * time.Millisecond); t.Context().Err() == nil; <-tick {
+			asked := time.Now()
+			if n.m.On(func(*decide.Core) {}) != nil {
+				return // the daemon has stopped
+			}
+			if took := machine.Since(asked); took > bound {
+				t.Errorf("the loop was blocked for %v, not counting stalls of the machine", took)
+			}
+		}
+	}()
+}
+
 func TestAProcessHasItsWholeStopTimeoutWhenItsSpecChangesAndWhenTheDaemonEnds(t *testing.T) {
 	tr, _ := newAlone(t)
+	watchLoop(t, tr.a)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 	defer cancel()
 	file := filepath.Join(t.TempDir(), "said")
@@ -126,6 +148,7 @@ func TestFiveChangesOfAServiceWithAVolumeAreNoFailovers(t *testing.T) {
 		}
 	})
 	tr, _ := newAlone(t)
+	watchLoop(t, tr.a)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 	defer cancel()
 	spec := func(word, journal string) string {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/stall"
 	"github.com/hanode/hanode/netid/gate"
 )
 
@@ -61,6 +62,7 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 				t.Fatalf("a client heard of it by itself: %v", err)
 			case <-time.After(300 * time.Millisecond):
 			}
+			machine := stall.Start(t, stall.Options{})
 			began := time.Now()
 			told := -1
 			ctx, cancel := context.WithCancel(t.Context())
@@ -78,6 +80,9 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 				case <-late:
 					t.Fatal("a client has heard nothing within 3 s")
 				}
+			}
+			if took := machine.Since(began); took > rounds[len(rounds)-1]+100*time.Millisecond { // a short stall can cost a round
+				t.Errorf("the last client heard after %v, not counting stalls of the machine", took)
 			}
 			t.Logf("all have heard after %v", time.Since(began))
 			cancel()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/stall"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/memory/wire"
@@ -171,12 +172,13 @@ func TestWhatTheLogSaysIsTakenWithoutWaitingForApplications(t *testing.T) {
 		}
 	}
 	within(t, "all of them wait for the standby", func() bool { return a.Status().Pending == n })
+	machine := stall.Start(t, stall.Options{})
 	begun := time.Now()
 	l.gen++
 	l.inSync = cluster.SetOf(a.no)
 	l.tell(a)
 	a.GoAlone()
-	if took := time.Since(begun); took > 800*time.Millisecond { // an answer that nobody reads is given up after a second
+	if took := machine.Since(begun); took > 50*time.Millisecond { // the time that a Fence has
 		t.Errorf("a Degrade took %v: a Fence would have waited behind it", took)
 	}
 }
