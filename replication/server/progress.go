@@ -54,22 +54,28 @@ func workOf(pid int) (work uint64) {
 	return work
 }
 
-// startProgress measures the work of a server that is opening its replica, and publishes it.
-func (s *Server) startProgress() uint64 {
+// work is workOf the server's process.
+func (s *Server) work() uint64 {
 	if s.child == nil {
 		return 0
 	}
-	work := workOf(s.child.Pid)
+	return workOf(s.child.Pid)
+}
+
+// startProgress measures the work of a server that is opening its replica, and publishes it.
+func (s *Server) startProgress() uint64 {
+	work := s.work()
 	if s.cfg.Opening != nil {
 		s.cfg.Opening.Store(work)
 	}
 	return work
 }
 
-// promotionStall is how long a promotion may go without applying an operation.
+// promotionStall is how long a promotion may go without progress.
 const promotionStall = 2 * time.Minute
 
-// whileApplying returns a context that ends when the server stops applying its journal.
+// whileApplying returns a context that ends when the server neither applies operations nor does
+// other work, such as rolling back an incomplete resync.
 func (s *Server) whileApplying(ctx context.Context) (context.Context, context.CancelFunc) {
 	var applied uint64
 	return UntilStalled(ctx, promotionStall, func() uint64 {
@@ -78,6 +84,6 @@ func (s *Server) whileApplying(ctx context.Context) (context.Context, context.Ca
 		if st, err := s.Status(ctx); err == nil {
 			applied = st.Applied
 		}
-		return applied
+		return applied + s.work()
 	})
 }
