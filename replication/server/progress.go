@@ -7,6 +7,8 @@ import (
 	"os"
 	"strconv"
 	"time"
+
+	"github.com/hanode/hanode/failover/supervise/launch"
 )
 
 // UntilStalled returns a context that ends when the value of progress has not changed for limit.
@@ -33,9 +35,8 @@ func UntilStalled(ctx context.Context, limit time.Duration, progress func() uint
 	return ctx, func() { cancel(nil) }
 }
 
-// workOf returns a number that grows while a process works: its bytes of disk I/O plus its whole
-// seconds of CPU time. A process that only waits, for example for a hung disk, adds neither.
-func workOf(pid int) (work uint64) {
+// usage returns the bytes of disk I/O and the clock ticks of CPU time of a process.
+func usage(pid int) (ioBytes, ticks uint64) {
 	number := func(b []byte) uint64 {
 		n, _ := strconv.ParseUint(string(b), 10, 64) // what cannot be read counts as no work
 		return n
@@ -43,32 +44,51 @@ func workOf(pid int) (work uint64) {
 	counters, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	for line := range bytes.Lines(counters) {
 		if f := bytes.Fields(line); len(f) == 2 && (string(f[0]) == "read_bytes:" || string(f[0]) == "write_bytes:") {
-			work += number(f[1])
+			ioBytes += number(f[1])
 		}
 	}
-	const utime, stime, ticksPerSecond = 11, 12, 100 // fields after the process name; see proc_pid_stat(5)
+	const utime, stime = 11, 12 // fields after the process name; see proc_pid_stat(5)
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if f := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(f) > stime {
-		work += (number(f[utime]) + number(f[stime])) / ticksPerSecond
+		ticks = number(f[utime]) + number(f[stime])
 	}
-	return work
+	return ioBytes, ticks
 }
 
-// work is workOf the server's process.
-func (s *Server) work() uint64 {
-	if s.child == nil {
+// busyTicks is the CPU time, in hundredths of a second, above which a second counts as work. The
+// timers of an idle server use less.
+const busyTicks = 5
+
+// workMeter counts the seconds in which a process worked. A process that only waits, for example
+// for a hung disk, does not work.
+type workMeter struct {
+	ioBytes, ticks uint64 // at the last sample
+	busy           uint64
+}
+
+// sample is called once a second, and returns the count.
+func (m *workMeter) sample(p *launch.Running) uint64 {
+	if p == nil {
 		return 0
 	}
-	return workOf(s.child.Pid)
+	ioBytes, ticks := usage(p.Pid)
+	if ioBytes > m.ioBytes || ticks > m.ticks+busyTicks {
+		m.busy++
+	}
+	m.ioBytes, m.ticks = ioBytes, ticks
+	return m.busy
 }
 
-// startProgress measures the work of a server that is opening its replica, and publishes it.
-func (s *Server) startProgress() uint64 {
-	work := s.work()
-	if s.cfg.Opening != nil {
-		s.cfg.Opening.Store(work)
-	}
-	return work
+// whileOpening returns a context that ends when the server has not worked for limit.
+func (s *Server) whileOpening(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	var work workMeter
+	return UntilStalled(ctx, limit, func() uint64 {
+		busy := work.sample(s.child)
+		if s.cfg.Opening != nil {
+			s.cfg.Opening.Store(busy)
+		}
+		return busy
+	})
 }
 
 // promotionStall is how long a promotion may go without progress.
@@ -78,12 +98,13 @@ const promotionStall = 2 * time.Minute
 // other work, such as rolling back an incomplete resync.
 func (s *Server) whileApplying(ctx context.Context) (context.Context, context.CancelFunc) {
 	var applied uint64
+	var work workMeter
 	return UntilStalled(ctx, promotionStall, func() uint64 {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if st, err := s.Status(ctx); err == nil {
 			applied = st.Applied
 		}
-		return applied + s.work()
+		return applied + work.sample(s.child)
 	})
 }

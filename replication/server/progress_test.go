@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"os"
 	"os/exec"
 	"strings"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/supervise/launch"
 )
 
 // slowEngine is an engine whose promotion applies one operation a minute, and whose orders have huge answers.
@@ -83,20 +83,19 @@ func TestAnOversizedAnswerIsAnErrorAndNotATimeout(t *testing.T) {
 	})
 }
 
-func TestOnlyAWorkingProcessMakesProgress(t *testing.T) {
-	start := func(script string) int {
+func TestAStartEndsOnlyIfTheProcessDoesNotWork(t *testing.T) {
+	opening := func(script string, limit time.Duration) (context.Context, *atomic.Uint64) {
 		cmd := exec.Command("sh", "-c", script)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { cmd.Process.Signal(os.Kill); cmd.Wait() })
-		return cmd.Process.Pid
+		s := &Server{child: &launch.Running{Pid: cmd.Process.Pid}, cfg: Config{Opening: new(atomic.Uint64)}}
+		ctx, cancel := s.whileOpening(t.Context(), limit)
+		t.Cleanup(func() { cancel(); cmd.Process.Kill(); cmd.Wait() })
+		return ctx, s.cfg.Opening
 	}
-	idle, busy := start("exec sleep 600"), start("while :; do :; done")
-	within(t, "the busy process makes progress", func() bool { return workOf(busy) > 0 })
-	idleWork, busyWork := workOf(idle), workOf(busy)
-	within(t, "it makes more progress", func() bool { return workOf(busy) > busyWork })
-	if now := workOf(idle); now != idleWork {
-		t.Errorf("the work of the idle process went from %d to %d", idleWork, now)
-	}
+	idle, _ := opening("exec sleep 600", time.Second)
+	_, progress := opening("while :; do :; done", time.Minute)
+	within(t, "the start of the idle process is given up", func() bool { return idle.Err() != nil })
+	within(t, "the busy process makes progress", func() bool { return progress.Load() >= 2 })
 }

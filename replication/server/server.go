@@ -151,7 +151,7 @@ func (s *Server) begin(ctx context.Context) (Ready, error) {
 	if limit == 0 {
 		limit = 10 * time.Minute
 	}
-	ctx, cancel := UntilStalled(ctx, limit, s.startProgress)
+	ctx, cancel := s.whileOpening(ctx, limit)
 	defer cancel()
 	a, err := s.ask(ctx, message{Kind: kindStart, Start: &s.cfg.Start})
 	if err != nil {
