@@ -34,7 +34,7 @@ func divergentMergeCmd(e *env) *cobra.Command {
 			return runVolume(ctx, e, api.VolumeMerge, args[0], askAlways, o)
 		}),
 	}
-	o.register(cmd, noTimeout)
+	o.register(cmd, 0)
 	f := cmd.Flags()
 	f.StringVar(&o.node, "node", "", "which node has the set; it is looked for")
 	f.StringVar(&o.merge.Policy, "policy", "", "settle collisions: newer, ours, theirs or both")

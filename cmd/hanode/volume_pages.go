@@ -3,21 +3,9 @@ package main
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
 )
-
-// noTimeout is the default --timeout of the volume commands, whose work grows with the data.
-const noTimeout time.Duration = 0
-
-// withOptionalTimeout is context.WithTimeout, except that noTimeout sets no deadline.
-func withOptionalTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if d == noTimeout {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeout(ctx, d)
-}
 
 // askVolume sends a volume request. For divergent list and diff it collects the pages that the output needs.
 func askVolume(ctx context.Context, e *env, b api.Backend, r api.VolumeRequest) (*api.VolumeAnswer, error) {
