@@ -201,7 +201,8 @@ func volumeBlock() *Block {
 					return path.Join(path.Dir(p), ".hanode-"+path.Base(p))
 				},
 				field: at(func(v *V) any { return &v.Backing })},
-			{Name: "mode", Type: Word, Default: "sync", Values: modes, Class: NextGrant, Doc: "what is on the standby when a write is acknowledged",
+			{Name: "mode", Type: Word, Default: "sync", Values: modes, Class: NextGrant,
+				Doc:   "what is on the standby when a write is acknowledged. fsync always reaches the volume. sync and syncfs need Linux 6.18 and a loop device; otherwise they do not wait for the standby, and hanode volume status says so",
 				field: at(func(v *V) any { return &v.Mode })},
 			{Name: "max_lag", Type: Duration, Default: 30 * time.Second, Min: ms, Max: 30 * day, Class: Live, Only: &Cond{"mode", []string{"async"}},
 				Doc:   "how far the standby may be behind: there is an alarm beyond it, and writers are slowed before, to half of what the standby takes",

@@ -191,6 +191,11 @@ type VolumeOne struct {
 	RateBytes      int64      `json:"rate_bytes"`      // written each second, of the last 10 s
 	RateOperations int64      `json:"rate_operations"` // changes each second, of the last 10 s
 	SetAside       int        `json:"set_aside"`
+
+	// Syncfs says whether sync(2) and syncfs(2) reach the volume, and NoSyncfs why not. A node of an
+	// older version sends neither, and the calls do not reach its volumes.
+	Syncfs   bool   `json:"syncfs"`
+	NoSyncfs string `json:"no_syncfs,omitempty"`
 }
 
 // Took is how many took so long: at least half of BelowUs, and less than it. 0: longer than all others.

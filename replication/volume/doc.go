@@ -39,6 +39,11 @@
 // At promotion the role changes first, and then the cached pages of what is open go; nothing else was kept. At the end of a tenure every request gets EIO,
 // umount2(MNT_FORCE) aborts the connection, and holders are found by the mount's id in /proc/PID/fdinfo, the device in maps, and cwd.
 //
+// # syncfs
+//
+// sync(2) and syncfs(2) are handled like fsync where the kernel passes them on (syncfs.go). A sync of the whole machine then waits for this server,
+// so the server must never call it, and it aborts the connection before it unmounts.
+//
 // # The process that serves a volume must not use it
 //
 // A process that uses its own mount can deadlock the Go runtime. Tests re-execute themselves for the client's side.

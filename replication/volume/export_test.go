@@ -6,3 +6,8 @@ func (v *FS) SeenOnStandby() int {
 	defer v.seen.mu.Unlock()
 	return len(v.seen.m)
 }
+
+var (
+	FuseblkHasSyncfs    = fuseblkHasSyncfs
+	OfferedCapabilities = offeredCapabilities
+)

@@ -54,16 +54,12 @@ type Config struct {
 	Kernel func(fs fuse.RawFileSystem, mount string, o *fuse.MountOptions) (Kernel, error)
 }
 
-// Kernel is what a file system needs of the side that sends it requests: a *fuse.Server.
+// Kernel is what a file system needs of the side that sends it requests: a *device or a *fuse.Server.
 type Kernel interface {
 	Serve()
 	Unmount() error
 	KernelSettings() *fuse.InitIn
 	InodeNotify(node uint64, off, length int64) fuse.Status
-}
-
-func fuseServer(fs fuse.RawFileSystem, mount string, o *fuse.MountOptions) (Kernel, error) {
-	return fuse.NewServer(fs, mount, o)
 }
 
 // check returns all that is wrong with the configuration.
@@ -107,6 +103,7 @@ type FS struct {
 	stats              Stats
 	crowded            atomic.Int64 // the second in which an open was last refused
 	server             Kernel
+	noSyncfs           string // why syncfs does not reach the volume
 	place              place
 	serveOnce          sync.Once
 	served             chan struct{}
@@ -126,9 +123,6 @@ func New(cfg Config) (*FS, error) {
 	if cfg.MaxHandles == 0 {
 		cfg.MaxHandles = 1 << 20
 	}
-	if cfg.Kernel == nil {
-		cfg.Kernel = fuseServer
-	}
 	if err := preparePoint(cfg.Mount); err != nil {
 		return nil, err
 	}
@@ -136,7 +130,7 @@ func New(cfg Config) (*FS, error) {
 		served: make(chan struct{})}
 	v.role.Store(&role{Role: Standby})
 	var err error
-	if v.server, err = cfg.Kernel(v, cfg.Mount, v.options()); err != nil {
+	if v.server, err = v.mount(v.options()); err != nil {
 		return nil, fmt.Errorf("mount %s on %s: %w", cfg.Volume, cfg.Mount, err)
 	}
 	v.settle()
@@ -155,7 +149,11 @@ const readAheadKiB = "1024"
 func (v *FS) readAhead() {
 	m, err := mountOf(v.cfg.Mount)
 	if err == nil && m != nil {
-		err = os.WriteFile("/sys/class/bdi/"+m.dev+"/read_ahead_kb", []byte(readAheadKiB), 0)
+		name := m.dev
+		if !strings.HasPrefix(name, "0:") { // the plain number belongs to the loop device
+			name += "-fuseblk"
+		}
+		err = os.WriteFile("/sys/class/bdi/"+name+"/read_ahead_kb", []byte(readAheadKiB), 0)
 	}
 	if err != nil {
 		v.logger.Debug("files are read ahead by little", "err", err)
@@ -221,7 +219,7 @@ func (v *FS) Serve() {
 	<-v.served
 }
 
-// Close unmounts an idle volume. It fails while somebody uses it; see Abort.
+// Close unmounts an idle volume. It fails while somebody uses it, and the caller must then call Abort.
 func (v *FS) Close() error {
 	v.place.leave(v.cfg.Mount)
 	if err := v.server.Unmount(); err != nil {

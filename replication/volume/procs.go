@@ -18,7 +18,7 @@ func Processors(mounts, others int) {
 // takes away what idle ones keep.
 const busyMounts = 3
 
-func processors(cpus, mounts int) int {
-	readers := min(max(cpus, 2), 16) + 1
-	return cpus + min(mounts, busyMounts)*readers + 1
-}
+func processors(cpus, mounts int) int { return cpus + min(mounts, busyMounts)*readers(cpus) + 1 }
+
+// readers is how many goroutines of one mount may wait for a request.
+func readers(cpus int) int { return min(max(cpus, 2), 16) + 1 }

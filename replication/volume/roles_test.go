@@ -274,14 +274,14 @@ func TestWhatCannotBeMountedIsRefusedWithTheRemedy(t *testing.T) {
 	}
 }
 
-// fsync of a file and of a directory, msync and O_DSYNC reach the log; syncfs does not, because the kernel does not pass it on (docs/replication.md).
+// fsync of a file and of a directory, msync and O_DSYNC reach the log; syncfs does where the volume says so.
 func TestWhatMakesThingsDurableReachesTheLog(t *testing.T) {
 	m := mount(t, accept(), volume.Active)
 	sh(t, m.dir, "echo x >$D/f")
 	for _, c := range []struct {
 		script string
 		reach  bool
-	}{{"sync $D/f", true}, {"sync $D", true}, {"sync -d $D/f", true}, {"dd if=/dev/zero of=$D/f oflag=dsync bs=4k count=1 2>/dev/null", true}, {"sync -f $D/f", false}} {
+	}{{"sync $D/f", true}, {"sync $D", true}, {"sync -d $D/f", true}, {"dd if=/dev/zero of=$D/f oflag=dsync bs=4k count=1 2>/dev/null", true}, {"sync -f $D/f", m.NoSyncfs() == ""}} {
 		before := m.Stats().Syncs.Load()
 		sh(t, m.dir, c.script)
 		if got := m.Stats().Syncs.Load() > before; got != c.reach {

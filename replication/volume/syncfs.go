@@ -1,0 +1,160 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// The kernel passes sync(2) and syncfs(2) only to FUSE servers that it trusts:
+//
+//   - From Linux 6.18 on, to the server of a fuseblk mount. That needs a block device, so the volume
+//     gets an empty loop device.
+//   - To a server that accepts FUSE_HAS_SYNCFS, which kernels after 7.3 offer to privileged servers.
+//
+// Elsewhere the volume is a plain FUSE mount, and both calls return without reaching it.
+const capSyncfs = 1 << 43
+
+// NoSyncfs returns why sync(2) and syncfs(2) do not reach the volume, or "" if they do.
+func (v *FS) NoSyncfs() string { return v.noSyncfs }
+
+// mount mounts the volume in a way that receives syncfs, or else as a plain FUSE mount.
+func (v *FS) mount(o *fuse.MountOptions) (Kernel, error) {
+	if v.cfg.Kernel != nil {
+		v.noSyncfs = "the volume is not mounted through FUSE"
+		return v.cfg.Kernel(v, v.cfg.Mount, o)
+	}
+	d, err := v.mountWithSyncfs(*o)
+	if err == nil {
+		return d, nil
+	}
+	v.noSyncfs = err.Error()
+	v.logger.Info("sync and syncfs do not reach this volume; fsync does", "why", err)
+	return fuse.NewServer(v, v.cfg.Mount, o)
+}
+
+func (v *FS) mountWithSyncfs(o fuse.MountOptions) (*device, error) {
+	if offeredCapabilities()&capSyncfs != 0 {
+		o.ExtraCapabilities |= capSyncfs
+		return v.mountDevice("fuse", o.FsName, &o)
+	}
+	var host unix.Utsname
+	if err := unix.Uname(&host); err != nil {
+		return nil, err
+	}
+	if release := unix.ByteSliceToString(host.Release[:]); !fuseblkHasSyncfs(release) {
+		return nil, fmt.Errorf("this needs Linux 6.18 or later, and the node runs %s", release)
+	}
+	loop, err := attachLoop()
+	if err != nil {
+		return nil, fmt.Errorf("no loop device is available: %w", err)
+	}
+	defer loop.Close()
+	return v.mountDevice("fuseblk", loop.Name(), &o, "blksize=4096")
+}
+
+func fuseblkHasSyncfs(release string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	return err == nil && (major > 6 || major == 6 && minor >= 18)
+}
+
+func (v *FS) mountDevice(fsType, source string, o *fuse.MountOptions, more ...string) (*device, error) {
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open /dev/fuse: %w", err)
+	}
+	options := append(connectionOptions(fd), "allow_other", "max_read="+strconv.Itoa(o.MaxWrite))
+	options = append(append(options, o.Options...), more...)
+	if err := unix.Mount(source, v.cfg.Mount, fsType+"."+o.Name, o.DirectMountFlags, strings.Join(options, ",")); err != nil {
+		unix.Close(fd)
+		return nil, fmt.Errorf("a %s mount is not possible: %w", fsType, err)
+	}
+	d, err := newDevice(fd, v, o)
+	if err != nil {
+		unix.Close(fd)
+		return nil, errors.Join(err, unix.Unmount(v.cfg.Mount, unix.MNT_DETACH))
+	}
+	return d, nil
+}
+
+// connectionOptions are the mount options that every FUSE mount needs.
+func connectionOptions(fd int) []string {
+	return []string{"fd=" + strconv.Itoa(fd), "rootmode=40000", "user_id=" + strconv.Itoa(os.Geteuid()), "group_id=" + strconv.Itoa(os.Getegid())}
+}
+
+// offeredCapabilities returns the FUSE capabilities that the kernel offers this process, or 0 if they
+// are unknown. It reads the INIT request of a file system that is never mounted.
+var offeredCapabilities = sync.OnceValue(func() uint64 {
+	fs, err := unix.Fsopen("fuse", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return 0
+	}
+	defer unix.Close(fs)
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return 0
+	}
+	defer unix.Close(fd)
+	for _, option := range connectionOptions(fd) {
+		if key, value, _ := strings.Cut(option, "="); unix.FsconfigSetString(fs, key, value) != nil {
+			return 0
+		}
+	}
+	if unix.FsconfigCreate(fs) != nil {
+		return 0
+	}
+	buf := make([]byte, 64<<10)
+	n, err := readRequest(fd, buf)
+	if err != nil {
+		return 0
+	}
+	in := initOf(buf[:n])
+	return in.Flags64()
+})
+
+// attachLoop returns a loop device with an empty file behind it. The kernel detaches the device when
+// the returned file is closed and nothing is mounted from it, so a killed server leaks none.
+func attachLoop() (*os.File, error) {
+	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer control.Close()
+	empty, err := unix.MemfdCreate("hanode-volume", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	defer unix.Close(empty)
+	// Another process can take the free device first, for example when all volume servers start at once.
+	const attempts = 1000
+	for range attempts {
+		var loop *os.File
+		if loop, err = openFreeLoop(control); err != nil {
+			return nil, err
+		}
+		err = unix.IoctlLoopConfigure(int(loop.Fd()), &unix.LoopConfig{Fd: uint32(empty), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}})
+		if err == nil {
+			return loop, nil
+		}
+		loop.Close()
+		if err != unix.EBUSY {
+			break
+		}
+	}
+	return nil, os.NewSyscallError("LOOP_CONFIGURE", err)
+}
+
+func openFreeLoop(control *os.File) (*os.File, error) {
+	n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
+	if err != nil {
+		return nil, os.NewSyscallError("LOOP_CTL_GET_FREE", err)
+	}
+	return os.OpenFile("/dev/loop"+strconv.Itoa(n), os.O_RDWR, 0)
+}
