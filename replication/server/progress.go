@@ -90,21 +90,3 @@ func (s *Server) whileOpening(ctx context.Context, limit time.Duration) (context
 		return busy
 	})
 }
-
-// promotionStall is how long a promotion may go without progress.
-const promotionStall = 2 * time.Minute
-
-// whileApplying returns a context that ends when the server neither applies operations nor does
-// other work, such as rolling back an incomplete resync.
-func (s *Server) whileApplying(ctx context.Context) (context.Context, context.CancelFunc) {
-	var applied uint64
-	var work workMeter
-	return UntilStalled(ctx, promotionStall, func() uint64 {
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		if st, err := s.Status(ctx); err == nil {
-			applied = st.Applied
-		}
-		return applied + work.sample(s.child)
-	})
-}

@@ -12,33 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 )
 
-// slowEngine is an engine whose promotion applies one operation a minute, and whose orders have huge answers.
-type slowEngine struct {
-	twin
-	operations uint64 // that the promotion needs
-	hangsAt    uint64
-	applied    atomic.Uint64
-}
+// wordyEngine is an engine whose orders have huge answers.
+type wordyEngine struct{ twin }
 
-func (e *slowEngine) Lead(ctx context.Context, _ cluster.Epoch) (Led, error) {
-	for e.applied.Load() < e.operations {
-		select {
-		case <-ctx.Done():
-			return Led{}, ctx.Err()
-		case <-time.After(time.Minute):
-			e.applied.Store(min(e.applied.Load()+1, e.hangsAt))
-		}
-	}
-	return Led{Applied: e.operations}, nil
-}
-
-func (e *slowEngine) Status() Status { return Status{Applied: e.applied.Load()} }
-
-func (e *slowEngine) Order(context.Context, Order) (json.RawMessage, error) {
+func (e *wordyEngine) Order(context.Context, Order) (json.RawMessage, error) {
 	return json.Marshal(strings.Repeat("x", maxMessage))
 }
 
@@ -60,24 +40,22 @@ func serveEngine(t *testing.T, e engine) *Server {
 	return s
 }
 
-func TestAPromotionIsBoundedByProgress(t *testing.T) {
+func TestWorkMayTakeAsLongAsItMakesProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if _, err := serveEngine(t, &slowEngine{operations: 10, hangsAt: 10}).Lead(t.Context(), 1); err != nil {
-			t.Errorf("a slow promotion: %v", err)
-		}
+		const works, limit = 10 * time.Minute, 2 * time.Minute
 		began := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		ctx, cancel := UntilStalled(t.Context(), limit, func() uint64 { return uint64(min(time.Since(began), works) / time.Minute) })
 		defer cancel()
-		_, err := serveEngine(t, &slowEngine{operations: 10, hangsAt: 3}).Lead(ctx, 1)
-		if stalled := time.Since(began) - 3*time.Minute; !errors.Is(err, context.DeadlineExceeded) || stalled < promotionStall || stalled > promotionStall+2*time.Second {
-			t.Errorf("a promotion that hangs ends after %v with %v", stalled, err)
+		<-ctx.Done()
+		if took := time.Since(began); took != works+limit || !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+			t.Errorf("it ends after %v with %v", took, context.Cause(ctx))
 		}
 	})
 }
 
 func TestAnOversizedAnswerIsAnErrorAndNotATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if _, err := serveEngine(t, new(slowEngine)).Order(soon(t), Order{}); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		if _, err := serveEngine(t, new(wordyEngine)).Order(soon(t), Order{}); err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the order ends with %v", err)
 		}
 	})

@@ -359,8 +359,6 @@ func (s *Server) SetFacts(f cluster.Facts) {
 
 // Lead is the promotion: the tail is applied, the epoch is durable, the volumes are writable. It waits for facts that name the epoch.
 func (s *Server) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
-	ctx, cancel := s.whileApplying(ctx)
-	defer cancel()
 	a, err := s.ask(ctx, message{Kind: kindLead, Epoch: e})
 	if a.Led == nil {
 		return Led{}, err
