@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -57,7 +57,7 @@ func divergentOrderCmd(e *env, action, use string, ask asking, words int, short 
 			return runVolume(ctx, e, action, args[0], ask, o)
 		}),
 	}
-	o.register(cmd, 10*time.Minute)
+	o.register(cmd, 0)
 	cmd.Flags().StringVar(&o.node, "node", "", "on which node; every one")
 	if action == api.VolumeRestore {
 		cmd.Flags().StringVar(&o.dir, "to", "", "the directory, or the path of a new file")
@@ -103,11 +103,11 @@ func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobr
 		ValidArgsFunction: e.completeServices,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runVolume(ctx, e, action, args[0], ask, o) }),
 	}
-	timeout, whose := 10*time.Minute, "whose copy; the node that is asked"
+	whose := "whose copy; the node that is asked"
 	if action == api.VolumeVerify {
-		timeout, whose = 24*time.Hour, "whose copy; every one beside the active's"
+		whose = "whose copy; every one beside the active's"
 	}
-	o.register(cmd, timeout)
+	o.register(cmd, 0)
 	cmd.Flags().StringVar(&o.node, "node", "", whose)
 	if action == api.VolumeResync || action == api.VolumeReplace {
 		o.registerDiscard(cmd)
@@ -132,12 +132,12 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 	}
 	b, hangUp := e.daemon()
 	defer hangUp()
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.timeout, noTimeout)) // the work grows with the data
 	defer cancel()
 	r := api.VolumeRequest{Order: o.order(), Action: action, Service: service, Volume: volume, Node: o.node, Dir: o.dir, Backing: o.backing, Set: o.set, File: o.file, Merge: o.merge}
 	r.Plan = action != api.VolumeDivergent && action != api.VolumeDiff // those only look
 	o.plan = o.plan || !r.Plan
-	a, err := b.Volume(ctx, r, e.Progress()) // refused before anybody is asked
+	a, err := askVolume(ctx, e, b, r) // refused before anybody is asked
 	if err != nil {
 		return err
 	}
@@ -170,5 +170,5 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 			return api.Errorf(api.CodeFailed, "the copy of %s/%s on %s is not what the active has", service, c.Volume, c.Member)
 		}
 	}
-	return nil
+	return incompleteList(a)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/internal/disks"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/server"
 )
 
 // Release lets a held replica follow the active although that destroys data. The permission covers
@@ -35,7 +36,7 @@ func (v *Copy) Release(ctx context.Context, at cluster.Position) error {
 	}); err != nil {
 		return fmt.Errorf("release the replica: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, orderedFor)
+	ctx, cancel := server.UntilStalled(ctx, orderedFor, v.opening.Load)
 	defer cancel()
 	return v.opened(ctx)
 }

@@ -68,7 +68,7 @@ func fullDisk(st *server.Status) string {
 	return ""
 }
 
-// orderedFor is how long an order about a copy waits for what it has ordered to begin. A source that was refused comes again within 10 s.
+// orderedFor is how long an order about a copy waits for what it has ordered to begin, not counting the start of a volume server. A source that was refused comes again within 10 s.
 const orderedFor = 25 * time.Second
 
 // settledFor is how long a comparison has to be under way to count as begun: one for which there is no room ends within that, as a rule.
@@ -89,7 +89,7 @@ func (v *Copy) opened(ctx context.Context) error {
 
 // CompareAnew marks this copy, so that all of it is compared, starts the server anew, and waits until the comparison has begun.
 func (v *Copy) CompareAnew(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, orderedFor)
+	ctx, cancel := server.UntilStalled(ctx, orderedFor, v.opening.Load)
 	defer cancel()
 	if err := v.opened(ctx); err != nil {
 		return fmt.Errorf("there is no volume server here now: %w", err)
@@ -214,7 +214,7 @@ func (v *Copy) Replace(ctx context.Context, here []string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, orderedFor)
+	ctx, cancel := server.UntilStalled(ctx, orderedFor, v.opening.Load)
 	defer cancel()
 	if err := v.opened(ctx); err != nil {
 		return fmt.Errorf("the copy is not made anew yet: %w", err)

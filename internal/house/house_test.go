@@ -129,6 +129,7 @@ var mayImport = map[string][]string{
 	"internal/test/browser":  {},
 	"internal/test/daemons":  {"contrib/routes"},
 	"internal/test/nstest":   {},
+	"internal/test/stall":    {},
 	"internal/test/machine":  {"internal/cgroup", "internal/test/nstest"},
 	"internal/test/model":    {},
 	"internal/test/mutation": {},

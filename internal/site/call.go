@@ -28,8 +28,9 @@ type Caller struct {
 type Handler func(ctx context.Context, from Caller, request json.RawMessage) (any, error)
 
 const (
-	maxCalls    = 512              // of one connection at a time; more are refused
-	defaultCall = 30 * time.Second // bounds a call whose ctx has no deadline
+	maxCalls    = 512                // of one connection at a time; more are refused
+	defaultCall = 30 * time.Second   // bounds a call whose ctx has no deadline
+	maxAnswer   = maxMessage - 1<<10 // leaves room for the envelope
 )
 
 // Handle names who answers one kind of question.
@@ -93,6 +94,9 @@ func (h *Host) answerCall(ctx context.Context, from Caller, q *question) answer 
 	out, err := handle(ctx, from, q.Body)
 	if err == nil {
 		a.Body, err = json.Marshal(out)
+	}
+	if len(a.Body) > maxAnswer { // sending it would close the connection, which other calls share
+		a.Body, err = nil, fmt.Errorf("the answer to %q has %d bytes; the limit between sites is %d", q.Kind, len(a.Body), maxAnswer)
 	}
 	if r := (*Refused)(nil); errors.As(err, &r) {
 		a.Error, a.Do = r.Why, r.Do

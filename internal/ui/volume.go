@@ -66,6 +66,9 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 				fmt.Fprintf(w, "  %s/s in %s/s  acknowledged in %.0f us (p99 %.0f us)", size(v.RateBytes), count(v.RateOperations, "operation"), v.AckP50Us, v.AckP99Us)
 			}
 			fmt.Fprintln(w)
+			if v.NoSyncfs != "" {
+				wrap(w, o, label(""), "sync and syncfs do not reach this volume, only fsync does: "+clean(v.NoSyncfs))
+			}
 			if v.SetAside > 0 {
 				fmt.Fprintf(w, "%s%s set aside\n", label(""), count(int64(v.SetAside), "set"))
 			}

@@ -99,6 +99,8 @@ type Volume struct {
 	Syncs       Times   `json:"syncs"` // of fsync and other durability points
 	GateRefused uint64  `json:"gate_refused"`
 	Divergent   int     `json:"divergent"` // sets of operations that were set aside
+
+	NoSyncfs string `json:"no_syncfs,omitempty"` // why sync and syncfs do not reach the volume
 }
 
 // Status is everything that a volume server shows.
