@@ -103,8 +103,8 @@ func (b *Orders) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []strin
 		both = slices.Insert(both, 0, slices.DeleteFunc(slices.Clone(d.InSync), func(node string) bool { return !leaves(node) })...)
 		then := fmt.Sprintf("When hanode volume status %s shows %s in sync, apply this file again", is.Name, is.Nodes[0])
 		if slices.ContainsFunc(is.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }) { // no standby is ever in sync
-			then = fmt.Sprintf("When hanode volume status %s shows that %s has caught up, stop hanode on %s, run hanode force %[1]s --to %[2]s --accept-loss --i-have-verified-off %[3]s, "+
-				"and apply this file again", is.Name, is.Nodes[0], both[0])
+			then = fmt.Sprintf("When hanode volume status %s shows that %s has caught up, run hanode service stop %[1]s and stop hanode on %[3]s. "+
+				"Then run hanode service start %[1]s and hanode force %[1]s --to %[2]s --accept-loss --i-have-verified-off %[3]s, and apply this file again", is.Name, is.Nodes[0], both[0])
 		}
 		return api.Refusal("apply refused",
 			fmt.Sprintf("service %s would have no in-sync replica: the new nodes do not include %s", is.Name, strings.Join(d.InSync, " or ")),

@@ -25,7 +25,8 @@ func TestRemediesForAnAsyncReplica(t *testing.T) {
 	const toB = "hanode force db --to b --accept-loss --i-have-verified-off a"
 	onlyB := o.dbFile(nodeB, `"b"`, asyncVolume)
 	o.tells(nodeB, onlyB, api.ExitRefused, toB)
-	o.types(nodeA, "systemctl stop hanode")
+	o.types(nodeA, "hanode service stop db --yes && systemctl stop hanode")
+	o.sees(nodeB, "hanode service start db --timeout 1s > /dev/null 2>&1; hanode status", "DOWN", siteWait) // it cannot start before the force
 	o.sees(nodeB, toB+" --yes && echo forced-$?", "forced-0", siteWait)
 	o.activeWith(nodeB, "first")
 	o.risks(nodeB, onlyB, api.RiskNothing, "the current data of db is on b")
