@@ -47,7 +47,26 @@ func (b *Desk) Inventory(ctx context.Context, service string) loss.Inventory {
 	return inv
 }
 
-// Inventories is Inventory for several services. The result has the order of services.
+// settledInventory is Inventory, but gives a service that is being started at this site a few seconds
+// to do so. Until its first promotion no replica has a position, and the rule could prove nothing.
+func (b *Desk) settledInventory(ctx context.Context, service string) loss.Inventory {
+	for deadline := time.Now().Add(PassesWithin); ; {
+		inv, t := b.Inventory(ctx, service), b.TenantOf(service)
+		starting := !t.Stopped && (t.Here || t.Heard) && len(inv.Replicas) > 0 &&
+			!slices.ContainsFunc(inv.Replicas, func(r loss.Replica) bool { return r.Active })
+		if !starting || time.Now().After(deadline) {
+			return inv
+		}
+		select {
+		case <-ctx.Done():
+			return inv
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// Inventories is Inventory for the services that a command affects. It waits briefly for one that
+// is being started. The result has the order of services.
 func (b *Desk) Inventories(ctx context.Context, services []string) []loss.Inventory {
 	out := make([]loss.Inventory, len(services))
 	slots := make(chan struct{}, inventoriesAtOnce)
@@ -55,7 +74,7 @@ func (b *Desk) Inventories(ctx context.Context, services []string) []loss.Invent
 	for i, service := range services {
 		slots <- struct{}{}
 		all.Go(func() {
-			out[i] = b.Inventory(ctx, service)
+			out[i] = b.settledInventory(ctx, service)
 			<-slots
 		})
 	}

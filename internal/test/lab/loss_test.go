@@ -49,7 +49,7 @@ func (o *office) risks(host, command, verdict, words string, discard ...string) 
 // activeWith waits until db is writable on a host, and checks that it has the files that writes made.
 func (o *office) activeWith(host string, files ...string) {
 	o.Helper()
-	o.sees(host, "touch /srv/db/probe && echo writable-$?", "writable-0", siteWait)
+	o.sees(host, "grep -q ' /srv/db ' /proc/mounts && touch /srv/db/probe && echo writable-$?", "writable-0", siteWait)
 	for _, name := range files {
 		o.tells(host, "cat /srv/db/"+name, 0, name)
 	}
