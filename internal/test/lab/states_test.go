@@ -243,8 +243,9 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 		known[s] = true
 	}
 	for _, w := range rows {
-		// The way out of site-silent takes two sites: TestThePageAboutTwoSites goes it.
-		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && w.state != "reason site-silent" {
+		// These reasons need two sites: see TestThePageAboutTwoSites and site_status_test.go.
+		twoSites := strings.HasPrefix(w.state, "reason site-") || strings.HasPrefix(w.state, "reason remote-")
+		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && !twoSites {
 			t.Errorf("the table has %q, and nobody has tried the way out", w.state)
 		}
 		known[w.state] = true
