@@ -1,15 +1,22 @@
 package ui
 
-import "github.com/hanode/hanode/internal/api"
+import (
+	"slices"
+
+	"github.com/hanode/hanode/internal/api"
+)
 
 // NextFor is the command that an operator would want after seeing s: what the daemon says, or what the state suggests.
 func NextFor(s *api.Status) []string {
 	if len(s.Next) > 0 {
 		return s.Next
 	}
-	switch {
+	switch down := slices.IndexFunc(s.Services, func(v api.Service) bool { return v.Remedy != nil }); {
 	case s.Source == api.SourceLastKnown:
 		return []string{"systemctl start hanode", "journalctl -u hanode -n 50"}
+	case down >= 0 && s.Cluster.Quorum:
+		r := s.Services[down].Remedy
+		return []string{r.Line() + " --plan     on " + r.Node}
 	case !s.Cluster.Quorum:
 		return []string{"systemctl status hanode     on the members that are awaited"}
 	}
