@@ -102,6 +102,9 @@ func (s *script) step(root string) {
 	case k == 1:
 		from := name
 		name = pick()
+		if name == from { // that would be no operation
+			name = "x/renamed"
+		}
 		noErr(s.t, os.MkdirAll(filepath.Dir(root+name), 0o700))
 		noErr(s.t, os.Rename(root+from, root+name))
 		delete(s.files, from)
@@ -281,9 +284,10 @@ func (g *repairRig) failOver(interrupt bool) (rolledBack bool) {
 func TestTheSourceIsLostDuringARepair(t *testing.T) {
 	first := cmp.Or(*crashSeed, 1)
 	for _, kind := range []string{"resync", "undo"} {
-		rollbacks := 0
+		runs, rollbacks := 0, 0
 		for seed := first; seed < first+uint64(*repairLosses); seed++ {
 			t.Run(fmt.Sprintf("%s/%d", kind, seed), func(t *testing.T) {
+				runs++
 				g := newRepairRig(t, seed, kind == "undo")
 				if kind == "resync" {
 					g.orderResync()
@@ -302,8 +306,8 @@ func TestTheSourceIsLostDuringARepair(t *testing.T) {
 				}
 			})
 		}
-		t.Logf("%s: %d of %d promotions rolled back", kind, rollbacks, *repairLosses)
-		if rollbacks == 0 && *repairLosses >= 10 {
+		t.Logf("%s: %d of %d promotions rolled back", kind, rollbacks, runs)
+		if rollbacks == 0 && runs >= 10 {
 			t.Error("every repair was complete before its source was lost: the test shows nothing")
 		}
 	}
