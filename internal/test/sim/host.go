@@ -323,7 +323,7 @@ func (h *host) carry(acts []decide.Action) {
 		if !h.up {
 			return
 		}
-		if w.buggify && w.meddle(h, a) || w.holdUp(h, a) || w.stumbles(h) {
+		if w.buggify && w.meddle(h, a) || w.holdUp(h, a) || w.stumbles(h) || i > 0 && w.splitsBump(h, acts[i-1]) {
 			if !h.up {
 				return
 			}

@@ -216,6 +216,15 @@ func (w *world) stumbles(h *host) bool {
 	return true
 }
 
+// splitsBump pauses a daemon after it has written a Bump to the page, so that the volume server reads the new epoch before it is told of it.
+func (w *world) splitsBump(h *host, done decide.Action) bool {
+	if _, ok := done.(decide.Bumped); !ok || w.o.Machines == nil || w.healed || !w.chance(3) {
+		return false
+	}
+	h.pause(30 * time.Millisecond) // longer than the time between two writes
+	return true
+}
+
 // holdUp stops a daemon between its decision to extend a lease and the writing of the deadline, until the earlier one has just passed.
 func (w *world) holdUp(h *host, a decide.Action) bool {
 	e, ok := a.(decide.Extend)
