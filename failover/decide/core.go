@@ -348,8 +348,15 @@ func (c *Core) Restore(now cluster.Instant, st *state.State) []Action {
 	for _, v := range c.svcs {
 		v.sites.Permit = ticket.Permit{} // the arbiter may be another one by now
 	}
+	joined := c.joined
 	c.st = st
 	c.refresh()
+	switch { // the snapshot replaces commands that would have announced these
+	case c.joined && !joined:
+		c.do(Joined{})
+	case c.joined:
+		c.do(SpecChanged{})
+	}
 	for _, v := range c.svcs {
 		c.follow(v)
 	}
