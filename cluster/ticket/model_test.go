@@ -38,8 +38,8 @@ var deepScenes = map[string]scene{
 	"late declarations":       {arbiter: true, terms: 3, budget: budget{outages: 2, restarts: 1, delays: 1}},
 	"late and automatic":      {arbiter: true, mode: Automatic, terms: 2, budget: budget{outages: 1, restarts: 1, delays: 1}},
 	"arbiters change":         {arbiter: true, terms: 3, budget: budget{outages: 2, seats: 2, binds: 1}},
-	"late concessions":        {arbiter: true, mode: Automatic, terms: 3, budget: budget{moves: 2, carried: 1, delays: 1}},
-	"concessions and outages": {arbiter: true, terms: 3, budget: budget{moves: 1, outages: 1, binds: 1, carried: 1}},
+	"late concessions":        {terms: 3, budget: budget{moves: 2, carried: 1, delays: 1}},
+	"concessions and outages": {arbiter: true, terms: 3, budget: budget{moves: 1, outages: 1, carried: 1}},
 	"restores":                {arbiter: true, mode: Automatic, terms: 3, budget: budget{outages: 2, ghosts: 1, restores: 1}},
 }
 

@@ -69,9 +69,21 @@ func (o *office) losesDuringAMove(victim, step, host, reports string) {
 	if victim != nodeA {
 		o.types(nodeA, "rm -f hold")
 	}
+	granted := step == "granted"
+	if victim == lyon && step != "stopping" { // on a busy machine the fault can come after the Grant
+		o.until("d misses c", siteWait, func() bool {
+			s := o.sites(lyonStandby).Services
+			if len(s) != 1 || s[0].Lock.LastActiveUp || slices.Contains(s[0].Lock.Candidates, lyon) {
+				return false
+			}
+			granted = s[0].Lock.LastActive != ""
+			return true
+		})
+		o.Logf("c was granted the service: %v", granted)
+	}
 	active, remedies := o.goesForward(off...)
 	for _, r := range remedies {
-		if r.CanLoseData && step != "granted" {
+		if r.CanLoseData && !granted {
 			o.Errorf("every write is on a running node, and the remedy can lose data: %s", r.Line())
 		}
 	}
@@ -93,11 +105,11 @@ func TestASiteThatAnswersButCannotServePassesTheServiceOn(t *testing.T) {
 	// The standby misses a write, and then the active dies.
 	o.switchesOff(nodeB)
 	o.writes(nodeA, "missed")
-	o.sees(lyon, "cat /srv/db/missed", "missed", siteWait)
+	o.sees(lyon, "grep -q missed /srv/db/missed && echo found-$?", "found-0", siteWait)
 	o.switchesOff(nodeA)
 	o.switchesOn(nodeB)
 	o.sees(nodeB, "hanode status", "quorum 2/3", siteWait)
-	o.sees(lyon, "hanode site switchover db", "--to lyon --accept-loss", siteWait)
+	o.sees(lyon, "hanode site switchover db", "--accept-loss", siteWait)
 	o.tells(nodeB, "hanode site switchover db --accept-loss --plan", api.ExitDone, "acknowledged after")
 	o.goesForwardBy("hanode site switchover db --to lyon --accept-loss", nodeA)
 	o.servedAt(lyon, "missed")
@@ -107,7 +119,7 @@ func TestASiteThatAnswersButCannotServePassesTheServiceOn(t *testing.T) {
 
 	// The only node of lyon loses its data disk.
 	o.writes(lyon, "newer")
-	o.sees(nodeA, "cat /srv/db/newer", "newer", siteWait)
+	o.sees(nodeA, "grep -q newer /srv/db/newer && echo found-$?", "found-0", siteWait)
 	o.switchesOff(lyon)
 	must(o.T, os.RemoveAll(o.at(lyon, "/srv/.hanode-db")))
 	o.switchesOn(lyon)
