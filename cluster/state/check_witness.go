@@ -1,10 +1,11 @@
 package state
 
 import (
+	"bytes"
 	"fmt"
-	"reflect"
 
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/pbwire"
 )
 
 // FromWitness returns nil if a member may accept the command from the witness with the given name.
@@ -23,7 +24,7 @@ func FromWitness(c *Command, name string) error {
 	rest.Grant, rest.Bump, rest.Degrade, rest.InSync = nil, nil, nil, nil
 	rest.Sticky, rest.Confirm, rest.Settle, rest.Vacate = nil, nil, nil, nil
 
-	if m := c.MemberSet; m != nil && reflect.DeepEqual(*m, MemberSet{Name: name, Serial: m.Serial, CertEnd: m.CertEnd}) {
+	if m := c.MemberSet; m != nil && bytes.Equal(pbwire.Marshal(m), pbwire.Marshal(&MemberSet{Name: name, Serial: m.Serial, CertEnd: m.CertEnd})) {
 		rest.MemberSet = nil
 	}
 	// The failover limit holds a service, and on_failure = "stop" stops it.
@@ -34,7 +35,7 @@ func FromWitness(c *Command, name string) error {
 	if t := c.Ticket; t != nil && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon) {
 		rest.Ticket = nil
 	}
-	if reflect.ValueOf(rest).IsZero() {
+	if len(rest.Encode()) == 0 {
 		return nil
 	}
 	return fmt.Errorf("this command is not accepted from or through the witness %s: run it on a node that reaches the leader", name)
