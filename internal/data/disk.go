@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/replication/tree"
 )
 
 // roomToGoOn is the least that a standby must have free on the disk of each volume: a disk that would be full in a moment is none to take over with.
@@ -45,6 +47,7 @@ func unfitDisk(backing string) string {
 	switch free := int64(fs.Bavail) * fs.Bsize; {
 	case fs.Flags&unix.ST_RDONLY != 0:
 		return fmt.Sprintf("the file system of %s is read-only", backing)
+	case tree.HasSnapshot(backing): // a repair may have filled the disk, and a promotion frees that space
 	case free < roomToGoOn:
 		return fmt.Sprintf("the disk of %s is full: %d MiB are free", backing, free>>20)
 	case fs.Files != 0 && fs.Ffree == 0:

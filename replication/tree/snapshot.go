@@ -51,6 +51,12 @@ type oldFile struct {
 
 func (t *Tree) snapshotPath() string { return filepath.Join(t.dir, limboName, snapshotName) }
 
+// HasSnapshot reports whether the backing directory dir contains a snapshot.
+func HasSnapshot(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, limboName, snapshotName))
+	return err == nil
+}
+
 func retainedName(id FileID) string { return fmt.Sprintf("%016x", uint64(id)) }
 
 // TakeSnapshot makes the tree durable and preserves its current state until DropSnapshot. The tree
