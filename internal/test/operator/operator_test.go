@@ -56,6 +56,14 @@ func TestRandomOperator(t *testing.T) {
 	runAndJudge(t, cfg)
 }
 
+// TestFixedSeeds is the short version. Most of its seeds begin with a situation that has once destroyed or stranded data.
+func TestFixedSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes two minutes")
+	}
+	runAndJudge(t, Config{Seeds: []uint64{60, 6, 2, 3, 1, 7, 8, 37}, Episodes: 1, Parallel: 4})
+}
+
 func programs(t *testing.T) string {
 	if dir := setting("PROGRAMS", ""); dir != "" {
 		return must(filepath.Abs(dir))
