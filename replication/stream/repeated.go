@@ -1,0 +1,59 @@
+package stream
+
+import (
+	"hash/crc32"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/insync"
+)
+
+// A site that was restored from a snapshot can serve before the other site notices: the arbiter
+// confirms it, or an operator claims the service. It then uses positions a second time, and two
+// histories agree although their records differ. So the source sends a checksum of the last record
+// that the histories share, and a replica that has another record there is held (hold.go).
+// This needs that record in both journals. Older versions send no checksum.
+
+// repeatedTurn remembers a mismatch, so that the replica is held from the next hello on.
+type repeatedTurn struct {
+	epoch cluster.Epoch // of the source
+	why   string
+}
+
+// shared is the last sequence that the source takes for common to both replicas.
+func (st *start) shared() uint64 {
+	if st.Plan == insync.PlanResync {
+		return st.Common
+	}
+	return st.Fork.Seq
+}
+
+// recordSum is a checksum of one record of the journal, or 0 if it cannot be read.
+func (c *Config) recordSum(seq uint64) uint32 {
+	r, err := c.Journal.Read(seq)
+	if err != nil {
+		return 0
+	}
+	defer r.Close()
+	record, err := r.Next(nil)
+	if err != nil {
+		return 0
+	}
+	return crc32.ChecksumIEEE(record)
+}
+
+// checkSharedRecord refuses a source whose history only appears to contain this replica's records.
+func (s *standbyCopy) checkSharedRecord(epoch cluster.Epoch, st *start) error {
+	if st.SharedSum == 0 {
+		return nil
+	}
+	own := s.cfg.recordSum(st.shared())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if own == 0 || own == st.SharedSum || s.disk.state.Inconsistent || s.discardsLocked() {
+		return nil
+	}
+	s.apart = held("it has other writes than the active at the same positions, as after a site was restored from a snapshot")
+	s.repeated = repeatedTurn{epoch, s.apart}
+	s.cfg.Log.Warn("this replica does not follow the active", "why", s.apart)
+	return errRefused{s.apart, true}
+}
