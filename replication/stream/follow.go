@@ -251,6 +251,9 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	if st.Plan != insync.PlanResync && inconsistent || st.Plan == insync.PlanTail && st.Fork.Seq != last.Seq || st.Plan == insync.PlanRewind && st.Fork.Seq > last.Seq {
 		return fmt.Errorf("%w: plan %v at %d for a copy that ends at %d", errFrame, st.Plan, st.Fork.Seq, last.Seq)
 	}
+	if err := s.checkSharedRecord(h.epoch, &st); err != nil {
+		return err
+	}
 	if err := s.disk.store(func(x *journal.State) { x.Epoch, x.Clean, x.Origin = max(x.Epoch, h.epoch), false, st.Origin }); err != nil {
 		return err
 	}

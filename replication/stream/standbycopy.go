@@ -34,6 +34,7 @@ type standbyCopy struct {
 	calls    dialing       // of the other site
 	detour   detour
 	apart    string // why it does not follow the active: see hold.go
+	repeated repeatedTurn
 	undoing  *undoing
 
 	preserving    preservation

@@ -169,6 +169,8 @@ type start struct {
 	Again   bool                `json:"again,omitempty"`  // a further walk of the same resync
 	Undo    bool                `json:"undo,omitempty"`   // resync: Fork is where the copies parted, so no walk is needed
 	Origin  string              `json:"origin,omitempty"` // which the copy takes on
+
+	SharedSum uint32 `json:"shared_sum,omitempty"` // see repeated.go; 0: unknown
 }
 
 // refusal is why a session ends.

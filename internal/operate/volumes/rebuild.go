@@ -37,7 +37,28 @@ func (b *Orders) examine(ctx context.Context, r *api.VolumeRequest, copies desk.
 	if site := b.Cfg.Sites.RolledBack(r.Service); site != "" {
 		x.whyHeld = "the replica is kept unchanged because " + site + " was restored from a snapshot"
 	}
+	if x.whyHeld != "" {
+		x.distrustSource(b.Cfg.Sites.RolledBack(r.Service))
+	}
 	return x
+}
+
+// distrustSource handles a held replica whose data the histories claim to be safe on its source. A site
+// that was restored from a snapshot can use positions twice, so the source's side then counts as unrelated.
+func (x *rebuild) distrustSource(rolledBack string) {
+	suspect := func(k *loss.Replica) bool { return k.Node != x.Self && (k.Active || k.InSync || k.Site == rolledBack) }
+	act := loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}
+	if x.active != nil {
+		act.Kind, act.Source, act.SaveDivergent = loss.Overwrite, x.active.Node, true
+	}
+	if !slices.ContainsFunc(loss.Assess(x.inv, act).Proof, func(node string) bool { return suspect(x.inv.Find(node)) }) {
+		return
+	}
+	for i := range x.inv.Replicas {
+		if k := &x.inv.Replicas[i]; suspect(k) {
+			k.Origin = "not " + x.own.Origin
+		}
+	}
 }
 
 func (x *rebuild) discards() bool { return slices.Contains(x.r.Discard, x.r.Service) }
