@@ -25,12 +25,14 @@ func TestAStandbySaysWhatIsWrongWithTheDiskOfItsCopy(t *testing.T) {
 	look()
 	err = errors.Join(err, os.WriteFile(filepath.Join(disk, "other"), make([]byte, 30<<20), 0o600))
 	look()
+	err = errors.Join(err, os.MkdirAll(filepath.Join(disk, "limbo", "preserved"), 0o700)) // a rollback frees space
+	look()
 	err = errors.Join(err, os.Remove(filepath.Join(disk, "other")), unix.Mount("", disk, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
 	look()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, want := range []string{"is not there", "", "is full", "is read-only"} {
+	for i, want := range []string{"is not there", "", "is full", "", "is read-only"} {
 		if want == "" && said[i] != "" || !strings.Contains(said[i], want) {
 			t.Errorf("look %d: %q, want %q", i, said[i], want)
 		}
