@@ -70,10 +70,10 @@ func (o *office) losesDuringAMove(victim, step, host, reports string) {
 		o.types(nodeA, "rm -f hold")
 	}
 	granted := step == "granted"
-	if victim == lyon && step != "stopping" { // on a busy machine the fault can come after the Grant
+	if victim == lyon && step != "stopping" && !granted { // on a busy machine the fault can come after the Grant
 		o.until("d misses c", siteWait, func() bool {
 			s := o.sites(lyonStandby).Services
-			if len(s) != 1 || s[0].Lock.LastActiveUp || slices.Contains(s[0].Lock.Candidates, lyon) {
+			if len(s) != 1 || s[0].Lock.LastActive == lyon && s[0].Lock.LastActiveUp || slices.Contains(s[0].Lock.Candidates, lyon) {
 				return false
 			}
 			granted = s[0].Lock.LastActive != ""
