@@ -39,6 +39,13 @@ func (d *Dir) OrderRecover(off []string, who, reason string) (string, error) {
 	return o.ClusterID, writeJSON(filepath.Join(d.Path, recoverFile), o)
 }
 
+// StoredState is the state that a recover would begin with: that of the whole log on this member's disk.
+func (m *Member) StoredState() (*state.State, error) {
+	f := &forkMachine{st: new(state.State)}
+	err := m.group.Replay(f)
+	return f.st, errors.Join(err, f.err)
+}
+
 // FinishRecover carries out an order to fork, if there is one. It may be interrupted at any point and is then finished at the next start: the log first, then the
 // identity, last the order is taken away.
 func FinishRecover(path string) (done bool, err error) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/operate/desk"
@@ -25,14 +27,23 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	var others, missing []string
 	var age time.Duration
 	var services, withData []string
-	now := b.Member.Now()
-	err := b.Member.On(func(c *decide.Core) {
-		st := c.State()
-		self := st.Member(c.Self())
-		if self == nil || r.Keep != self.Name || r.Via != "" {
-			refusal = api.Refusal(what, "it can only keep the node on which it is ordered, which is "+b.Self, "run it on "+r.Keep+", with --keep "+r.Keep)
-			return
-		}
+	if r.Keep != b.Self || r.Via != "" {
+		return nil, api.Refusal(what, "it can only keep the node on which it is ordered, which is "+b.Self, "run it on "+r.Keep+", with --keep "+r.Keep)
+	}
+	st, err := b.Member.StoredState() // a daemon that has started without a quorum has not applied its log
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "the log of %s cannot be read: %v", b.Self, err)
+	}
+	self := st.MemberByName(b.Self)
+	if self == nil || self.Removed {
+		return nil, api.Refusal(what, "the log on "+b.Self+" does not list it as a member", "run it on another node, or use hanode restore")
+	}
+	linked := func(m *state.Member) bool {
+		return slices.ContainsFunc(b.Member.Mesh().Links(), func(l link.LinkState) bool { return l.Peer == m.ID && l.Up })
+	}
+	now, joined := b.Member.Now(), false
+	err = b.Member.On(func(c *decide.Core) {
+		joined = c.Joined()
 		lost := c.QuorumLost(now)
 		heard, total, needed, ok := c.Quorum()
 		switch {
@@ -47,11 +58,11 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		}
 		for i := range st.Members {
 			m := &st.Members[i]
-			if m.Removed || m.No == c.Self() {
+			if m.Removed || m.No == self.No {
 				continue
 			}
 			others = append(others, m.Name)
-			if c.Alive(m.No) {
+			if c.Alive(m.No) || !joined && linked(m) {
 				refusal = api.Refusal(what, m.Name+" is heard: it is not off", "switch it off, or repair the members that are needed for a quorum")
 				return
 			}
@@ -80,7 +91,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 			}
 			if s.Lock.Data {
 				withData = append(withData, s.Name)
-				held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(c.Self())]
+				held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(self.No)]
 			}
 			services = append(services, s.Name+" ("+held+")")
 		}
@@ -96,7 +107,15 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 			age.Round(time.Second), strings.Join(services, ", "))},
 		Steps: []api.Step{{N: 1, Of: 3, Text: "end this daemon's tenure"}, {N: 2, Of: 3, Text: "make a new cluster of " + r.Keep + " alone, all epochs raised by 2^32"},
 			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " join anew, as new members"}}}
-	b.addReplicas(ctx, plan, withData)
+	var risk api.Risk
+	if joined {
+		risk, plan.Warnings = b.examineReplicas(ctx, withData)
+	} else if len(withData) > 0 { // no volume server runs
+		risk, plan.Warnings = unexaminedRisk(st, b.Self, "first stop hanode on "+b.Self+", and run this at the other site")
+	}
+	if !risk.None() { // the end of the log is at risk in any case
+		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
+	}
 	if r.Plan {
 		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 	}
@@ -108,7 +127,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		return nil, api.Errorf(api.CodeFailed, "make the order durable: %v", err)
 	}
 	out := &api.Outcome{To: r.Keep, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
-		Text: fmt.Sprintf("the daemon starts anew as the only member of cluster %s", id), Next: b.rejoin(others)}
+		Text: fmt.Sprintf("the daemon starts anew as the only member of cluster %s", id), Next: rejoin(st, others)}
 	if len(plan.Warnings) > 0 {
 		out.Text += ". At risk: " + plan.Risk.Text
 	}
@@ -116,42 +135,38 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	return out, nil
 }
 
-// addReplicas adds the loss rule's answer to the plan of a recover, and names every newer replica.
+// examineReplicas asks the loss rule about a recover, and names every newer replica.
 // No other member is reachable, so such a replica is at the other site.
-func (b *Orders) addReplicas(ctx context.Context, plan *api.Plan, services []string) {
+func (b *Orders) examineReplicas(ctx context.Context, services []string) (_ api.Risk, notes []string) {
 	var answers []loss.Answer
 	for _, inv := range b.Inventories(ctx, services) {
 		p := desk.PromotionOf(inv, b.Self)
 		answers = append(answers, p.Answer)
 		if p.Newer != nil {
-			plan.Warnings = append(plan.Warnings, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: hanode site failover %s --i-have-verified-off=%s",
+			notes = append(notes, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: hanode site failover %s --i-have-verified-off=%s",
 				b.Self, p.Newer.Node, inv.Service, b.Cfg.Sites.Own())))
 		}
 	}
-	if risk := desk.RiskOf(answers...); risk.Verdict != api.RiskNothing { // the end of the log is at risk in any case
-		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
-	}
+	return desk.RiskOf(answers...), notes
 }
 
 // rejoin is how each old member comes back: its state directory is put aside, never used again; its data stay where they are and are compared.
-func (b *Orders) rejoin(others []string) []string {
+func rejoin(st *state.State, others []string) []string {
 	next := []string{"hanode status"}
-	_ = b.Member.On(func(c *decide.Core) {
-		for _, name := range others {
-			m := c.State().MemberByName(name)
-			if m == nil {
-				continue
-			}
-			role, dir, join := "node", "/var/lib/hanode", "hanode join"
-			if m.Role == cluster.RoleWitness {
-				role, dir, join = "witness", "/var/lib/hanode-witness", "hanode-witness join"
-			}
-			line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s --advertise %s", role, name, dir, dir, join, name, m.Addrs[0])
-			for _, l := range m.Addrs[1:] {
-				line += " --link " + l
-			}
-			next = append(next, line)
+	for _, name := range others {
+		m := st.MemberByName(name)
+		if m == nil {
+			continue
 		}
-	})
+		role, dir, join := "node", "/var/lib/hanode", "hanode join"
+		if m.Role == cluster.RoleWitness {
+			role, dir, join = "witness", "/var/lib/hanode-witness", "hanode-witness join"
+		}
+		line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s --advertise %s", role, name, dir, dir, join, name, m.Addrs[0])
+		for _, l := range m.Addrs[1:] {
+			line += " --link " + l
+		}
+		next = append(next, line)
+	}
 	return next
 }

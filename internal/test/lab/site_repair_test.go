@@ -10,8 +10,8 @@ import (
 
 var parisHosts = []string{nodeA, nodeB, witnessHost}
 
-// runsRemedy runs the first command in a text that begins with the given words, as an operator would copy it.
-func (o *office) runsRemedy(host, text, words string) {
+// runsNamedCommand runs the first command in a text that begins with the given words, as an operator would copy it.
+func (o *office) runsNamedCommand(host, text, words string) {
 	o.Helper()
 	command := regexp.MustCompile(regexp.QuoteMeta(words) + `( --(to|node|discard) \w+| --accept-loss| --i-have-verified-off=\w+)*`).FindString(strings.Join(strings.Fields(text), " "))
 	if command == "" {
@@ -60,7 +60,7 @@ func TestASiteThatWasRolledBackWaitsForTheOperator(t *testing.T) {
 	o := twoOffices(t)
 	o.linksAndShares()
 
-	o.runsRemedy(lyon, o.rollsParisBack("kept"), "hanode site switchover db")
+	o.runsNamedCommand(lyon, o.rollsParisBack("kept"), "hanode site switchover db")
 	o.servedAt(lyon, "first", "kept")
 	o.followed()
 	o.types(nodeA, "hanode site failback db")
@@ -71,7 +71,7 @@ func TestASiteThatWasRolledBackWaitsForTheOperator(t *testing.T) {
 	o.tells(lyon, "hanode volume resync db --yes", 3, "--discard db")
 	o.tells(lyon, "hanode volume replace db --yes", 3, "restored from a snapshot")
 	o.tells(lyon, "hanode volume resync db --discard db", 2, "--yes")
-	o.runsRemedy(lyon, status, "hanode volume resync db")
+	o.runsNamedCommand(lyon, status, "hanode volume resync db")
 	o.servedAt(nodeA, "kept")
 	o.writes(o.dbActive(), "later")
 	o.sees(lyon, "cat /srv/db/later 2> /dev/null", "later", siteWait)
@@ -125,7 +125,7 @@ func TestForceNamesAndSparesTheNewerReplicaAtTheOtherSite(t *testing.T) {
 	o.sharesWithSmallJournal()
 
 	lost, stale := o.leavesStandbyBehind("order-4711")
-	o.runsRemedy(stale, o.sees(stale, "hanode force db --plan --to "+stale, "on c at lyon", siteWait), "hanode site switchover db")
+	o.runsNamedCommand(stale, o.sees(stale, "hanode force db --plan --to "+stale, "on c at lyon", siteWait), "hanode site switchover db")
 	o.servedAt(lyon, "order-4711")
 	o.switchesOn(lost)
 	o.followed()
@@ -169,7 +169,7 @@ func TestTheLastReplicaAtTheOtherSiteIsNotGivenUp(t *testing.T) {
 			t.Fatalf("%s of the last replica: status %d: %s", command, exit, refusal)
 		}
 	}
-	o.runsRemedy(lyon, refusal, "hanode site switchover db")
+	o.runsNamedCommand(lyon, refusal, "hanode site switchover db")
 	o.servedAt(lyon, "first")
 	for _, h := range []string{nodeA, nodeB} {
 		o.types(h, "hanode volume replace db --yes")
@@ -185,12 +185,31 @@ func TestRecoverAndRestoreNameTheNewerReplicaAtTheOtherSite(t *testing.T) {
 	o.tells(nodeA, "hanode restore --plan --name a --advertise 10.0.0.11 shop.backup", 0, "hanode site failover db --i-have-verified-off=paris")
 
 	lost, stale := o.leavesStandbyBehind("order-4711")
+	o.sees(stale, "hanode force db --plan --to "+stale, "on c at lyon", siteWait)
 	o.switchesOff(witnessHost)
 	recoverPlan := "sleep 2; hanode recover --plan --keep " + stale + " --i-have-verified-off=" + lost + ",w"
 	plan := o.sees(stale, recoverPlan, "on c at lyon", 2*siteWait)
 	o.Log(plan)
 	o.types(stale, "systemctl stop hanode")
 	o.sees(lyon, "hanode site failover db --plan", "At risk", siteWait)
-	o.runsRemedy(lyon, plan, "hanode site failover db")
+	o.runsNamedCommand(lyon, plan, "hanode site failover db")
 	o.servedAt(lyon, "order-4711")
+}
+
+// After a power cut only b returns. Its daemon never reaches a quorum, and so does not apply its log.
+func TestASiteIsRecoveredFromANodeThatStartedWithoutAQuorum(t *testing.T) {
+	onlyForTroubles(t)
+	o := twoOffices(t)
+	o.linksAndShares()
+	o.switchesOff(parisHosts...)
+	o.switchesOn(nodeB)
+	command := "hanode recover --keep b --i-have-verified-off=a,w"
+	o.Log(o.sees(nodeB, "sleep 2; "+command+" --plan", "on c at lyon", 2*siteWait))
+	o.tells(nodeB, "hanode recover --keep b --i-have-verified-off=a --yes", 3, "w is off")
+	o.tells(nodeB, command+" --yes", 0, "--name a")
+	o.sees(nodeB, "hanode status", "quorum 1/1", siteWait)
+	o.types(lyon, "hanode site remove paris")
+	o.types(nodeB, "hanode site invite lyon")
+	o.types(lyon, "hanode site join --token TOKEN")
+	o.servedAt(nodeB, "first")
 }
