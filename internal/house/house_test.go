@@ -100,7 +100,7 @@ var mayImport = map[string][]string{
 
 	"internal/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/member", "internal/pki", "internal/operate"},
 	"internal/operate/desk":     {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/data", "internal/member", "internal/site", "internal/smallfile", "internal/tickets"},
-	"internal/operate/report":   {"cluster", "failover", "replication/server", "internal/api", "internal/member", "internal/operate/desk"},
+	"internal/operate/report":   {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/member", "internal/operate/desk"},
 	"internal/operate/services": {"cluster", "failover", "replication/loss", "internal/api", "internal/member", "internal/operate/desk", "internal/operate/report"},
 	"internal/operate/members":  {"cluster", "failover", "replication/loss", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report", "internal/operate/services"},
 	"internal/operate/upkeep":   {"cluster", "failover", "replication/loss", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report"},
