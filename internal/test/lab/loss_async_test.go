@@ -16,7 +16,7 @@ func TestRemediesForAnAsyncReplica(t *testing.T) {
 	o := openOffice(t, t.Context(), programs(t))
 	o.types(nodeA, initParis)
 	o.opens("Joining without ssh").rest()
-	o.sees(nodeA, "hanode status", "quorum 3/3", siteWait)
+	o.sees(nodeA, "hanode leave --plan", "At risk", siteWait) // refused until the votes of b and w have settled
 	o.types(nodeA, o.dbFile(nodeA, `"a", "b"`, asyncVolume))
 	o.activeWith(nodeA)
 	o.writes(nodeA, "first")

@@ -74,6 +74,7 @@ func TestCommandsKeepTheLastCompleteReplica(t *testing.T) {
 	o.types(nodeA, o.dbFile(nodeA, `"a"`, plainVolume))
 	o.activeWith(nodeA)
 	o.writes(nodeA, "first")
+	o.sees(nodeA, "hanode leave --force --plan", "At risk", siteWait) // refused until the votes of b and w have settled
 
 	o.exchangesAllNodes()
 	o.refusesToDropTheNewestReplica()
