@@ -31,8 +31,9 @@ func FromWitness(c *Command, name string) error {
 	if d := c.Desired; d != nil && c.Who == "policy" && (d.Want == "hold" || d.Want == "stop") {
 		rest.Desired = nil
 	}
-	// These only cancel a move or a takeover, and leave the ticket where it is.
-	if t := c.Ticket; t != nil && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon) {
+	// These only cancel a move, a takeover or automatic mode, and leave the ticket where it is. An active
+	// that cannot send Disarm stops when it loses the arbiter.
+	if t := c.Ticket; t != nil && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon || t.Op == ticket.Disarm) {
 		rest.Ticket = nil
 	}
 	if len(rest.Encode()) == 0 {

@@ -19,9 +19,9 @@ var (
 	nodeCommands = strings.Fields(`Init MemberAdd MemberSet MemberRemove TokenCreate SpecApply Desired Pin AckAlarm Force Level
 		CheckPause Approval KeyChange OperatorSet GuestSet Avoid Appointment Ticket ArbiterSet Fork`)
 
-	witnessTicketOps = strings.Fields("TakeBack Abandon")
+	witnessTicketOps = strings.Fields("TakeBack Abandon Disarm")
 	nodeTicketOps    = strings.Fields(`Nothing Hear HearHolder Acknowledge SiteAcked SiteLacks ArbiterAcked Inherit
-		Vouch Give Release Seize Declare Outbid Bind Arm Disarm SetArbiter Retire`)
+		Vouch Give Release Seize Declare Outbid Bind Arm SetArbiter Retire`)
 )
 
 func checkListed(t *testing.T, name string, c *Command, allowed, refused []string) {

@@ -30,6 +30,7 @@ var scenes = map[string]scene{
 	"a deletion":               {terms: 2, budget: budget{outages: 2, removals: 1}},
 	"a broken link":            {terms: 3, budget: budget{moves: 2, outages: 1, carried: 1}},
 	"a broken link, automatic": {arbiter: true, mode: Automatic, terms: 3, budget: budget{moves: 1, carried: 1}},
+	"two concessions":          {arbiter: true, terms: 4, budget: budget{moves: 1, carried: 2}},
 	"a restore":                {arbiter: true, terms: 1, budget: budget{outages: 1, binds: 1, ghosts: 1, restores: 1}},
 }
 
@@ -66,6 +67,8 @@ var plants = map[string]string{
 	"deletion-ends-ticket":      "a deletion",
 	"conceded-before-release":   "a broken link",
 	"any-term-is-conceded":      "a broken link",
+	"release-used-twice":        "a broken link",
+	"conceded-before-shut":      "two concessions",
 	"restore-trusts-backup":     "a restore",
 }
 

@@ -42,13 +42,14 @@ type modelSite struct {
 	gates        cluster.Instant
 	off, lagging bool
 	holdsLock    bool
-	lacks        uint64 // as in Agent
-	conceded     uint64 // what a person has read at the other site since this one started
+	lacks        uint64     // as in Agent
+	conceded     Concession // what a person has read at the other site
 	kept
 }
 
 // kept is what a site has beside its record, also while it is off.
 type kept struct {
+	served  bool // since the ticket arrived; noted only in scenes with concessions
 	gone    bool // it was declared off for good
 	alone   bool // its spec names no other site
 	dropped bool // its spec has no such service
@@ -106,6 +107,7 @@ func (m *model) settle(w *world) {
 		if s.holdsLock = s.holdsLock || granted; granted || !s.lagging {
 			s.view = s.log
 		}
+		s.served = m.carried > 0 && s.log.Holds() && (s.served || granted)
 		a := s.agent()
 		a.Follow(&s.view)
 		if s.holdsLock && a.Deadline(&s.view) > present {
@@ -306,7 +308,7 @@ func (m *model) faults(w world, side uint8) {
 	}
 	may("goes off", !s.off && w.left.outages > 0, func(w *world, s *modelSite) {
 		w.left.outages--
-		*s = modelSite{log: s.log, kept: s.kept, off: true}
+		*s = modelSite{log: s.log, kept: s.kept, off: true, conceded: s.usedConcession()}
 		if w.held.side == side && w.held.stage == asked {
 			w.held.orphan = true
 		} else if w.held.side == side && w.held.stage == answered {

@@ -4,7 +4,7 @@
 // Each node runs an Agent, which asks the other parties and turns their answers into Commands.
 // All three are pure: no clock, socket, goroutine or random number.
 //
-// A site begins to serve in one of three ways, and each excludes the other site:
+// A site begins to serve in one of four ways, and each excludes the other site:
 //
 //   - The other site's log has acknowledged the new term, after everything there was shut.
 //   - The arbiter has voted, after the time that it gave the holder had run out. A holder that needs
@@ -12,6 +12,7 @@
 //     a takeover.
 //   - A person has declared the other site off. Its nodes come back in new runs. A new run serves
 //     only when a party confirms it that would know of the takeover.
+//   - A person has carried a Concession of the other site across a broken link.
 //
 // docs/protocol.md names the rules, T1 to T16, and has the whole argument.
 //
@@ -118,23 +119,6 @@ func (r Record) NextTerm() uint64 {
 		return r.Term + 1
 	}
 	return r.Term + 2
-}
-
-// Conceded is the term of the other site before which this site cannot serve again without that site
-// or a declaration; 0: there is none. A person may carry it across a broken link (T16).
-func (r Record) Conceded() uint64 {
-	switch {
-	case r.Phase == Released:
-		return r.Term + 1
-	case r.Phase == Away && r.Mode == Manual && r.Heir == "":
-		return r.Term
-	}
-	return 0
-}
-
-// MayUse says whether this site may declare on the strength of a term that the other site has conceded (T16).
-func (r Record) MayUse(conceded uint64) bool {
-	return conceded != 0 && (r.Phase == Away && r.Term+1 == conceded || r.Phase == Here && r.Term == conceded && r.Mode == Manual)
 }
 
 func (r Record) ownTerm(term uint64) bool { return term%2 == r.NextTerm()%2 }

@@ -86,7 +86,7 @@ func (s siteOrder) command(e *env) *cobra.Command {
 		cmd.Flags().StringVar(&req.To, "to", "", "the site that is to serve; by default the one that does not")
 	}
 	if s.verb == "claim" {
-		cmd.Flags().Uint64Var(&req.ConcededTerm, "conceded-term", 0, "the term that hanode site status at the other site has just shown, while only the WAN link is down")
+		cmd.Flags().StringVar(&req.ConcededTerm, "conceded-term", "", "the code that hanode site status at the other site has just shown, while only the WAN link is down")
 	} else {
 		cmd.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "move the service although the replica may lack acknowledged writes")
 	}
@@ -105,8 +105,8 @@ func (s siteOrder) order(e *env, flags orderFlags, req *api.SiteMoveRequest) ord
 	if req.AcceptLoss {
 		o.command, o.asking = o.command+" --accept-loss", askAlways
 	}
-	if req.ConcededTerm != 0 {
-		o.command += fmt.Sprintf(" --conceded-term=%d", req.ConcededTerm)
+	if req.ConcededTerm != "" {
+		o.command += " --conceded-term=" + req.ConcededTerm
 	}
 	if !s.declares {
 		return o

@@ -38,7 +38,7 @@ type SiteMoveRequest struct {
 	// AcceptLoss lets a service move to a replica that is not known to have every acknowledged write.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// ConcededTerm is SiteLock.ConcededTerm of the other site, as the operator has just read it there. For a claim.
-	ConcededTerm uint64 `json:"conceded_term,omitempty"`
+	ConcededTerm string `json:"conceded_term,omitempty"`
 }
 
 // States of a service that has two sites, as one of them sees it.

@@ -11,7 +11,8 @@ type SiteLock struct {
 	Sticky       bool         `json:"sticky"`       // that node may be serving without the witness
 	NeverServed  bool         `json:"never_served"` // no node was granted the service since it came to this site
 	Release      *SiteRelease `json:"release,omitempty"`
-	ConcededTerm uint64       `json:"conceded_term"` // for site claim at the other site; 0: none
+	Released     bool         `json:"released"`      // this site has released the service, and has heard of no later term
+	ConcededTerm string       `json:"conceded_term"` // the code for site claim at the other site; "": none
 	PeerHeardMs  Millis       `json:"peer_heard_ms"` // since the other site last answered this node; -1: never
 }
 

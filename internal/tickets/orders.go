@@ -24,8 +24,8 @@ type Basis struct {
 	Released   *ticket.Word // what Release has returned at the other site
 	SiteOff    bool         // a person has declared all nodes of the other site off
 	ArbiterOff bool         // and the arbiter
-	// Conceded is a term of this site that the other site showed a person as conceded (T16); 0: none.
-	Conceded uint64
+	// Conceded is what the other site showed a person (T16), if anything.
+	Conceded ticket.Concession
 }
 
 var errChanged = refuse(seeStatus+", and give the order again", "the ticket changed while the order was carried out")
@@ -156,7 +156,7 @@ func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint6
 		return 0, v.wrongPhase()
 	case v.active != "":
 		return 0, refuse("start it, or take it out: hanode member remove "+v.active, "%s served %s last at this site, and has not said that it has stopped", v.active, v.name)
-	case (b.SiteOff || b.Conceded != 0) && b.Released == nil:
+	case (b.SiteOff || b.Conceded.Term != 0) && b.Released == nil:
 		return k.declare(ctx, o, v, k.runOf(node), b)
 	case b.Released == nil:
 		a, err := k.askOne(ctx, v, ticket.News)
@@ -207,7 +207,7 @@ func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
 		return 0, v.wrongPhase()
 	case v.waits() == "" && v.Mode != ticket.Disarming:
 		return 0, refuse("look at hanode status", "this site may serve %s already", v.name)
-	case !b.SiteOff && b.Conceded == 0:
+	case !b.SiteOff && b.Conceded.Term == 0:
 		return 0, v.mustDeclare()
 	}
 	return k.declare(ctx, o, v, ticket.Run{}, b)
@@ -242,9 +242,9 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 
 // declare begins a term on a person's word that the other site is off (T7), or has conceded the term (T16).
 func (k *Keeper) declare(ctx context.Context, o Order, v *view, node ticket.Run, b Basis) (uint64, error) {
-	if !b.SiteOff && !v.MayUse(b.Conceded) {
-		return 0, refuse("run hanode site status at "+v.Other+" again, and use the command that it shows",
-			"term %d does not match the ticket of %s at this site (term %d, %s)", b.Conceded, v.name, v.Term, v.Phase)
+	if !b.SiteOff && !v.MayUse(b.Conceded, v.unused) {
+		return 0, refuse("run hanode site status at "+v.Other+" again. If it shows the same code, restore the WAN link, or switch that site off and use --i-have-verified-off",
+			"the code for term %d is outdated or has been used: %s is in term %d (%s) at this site", b.Conceded.Term, v.name, v.Term, v.Phase)
 	}
 	if v.Arbiter != "" {
 		if err := k.declaredVote(ctx, v, b.ArbiterOff); err != nil {

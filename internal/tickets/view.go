@@ -25,6 +25,7 @@ type view struct {
 	arbiter string // the id of the arbiter that this site has joined
 	unable  string // why this node would not take over automatically
 	epoch   cluster.Epoch
+	unused  bool   // no node was granted the service since the ticket arrived
 	resting string // "stopped", "paused", "held", or ""
 }
 
@@ -44,7 +45,7 @@ func (k *Keeper) look(service string) (*view, error) {
 		s := st.ServiceByName(service)
 		v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
 			spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
-		v.unable, v.epoch = c.WhyNoTakeover(service), s.Lock.Epoch
+		v.unable, v.epoch, v.unused = c.WhyNoTakeover(service), s.Lock.Epoch, st.NeverServed(s)
 		if n := s.Lock.Holder.Node; n != 0 {
 			v.active = st.MemberName(n)
 		}

@@ -81,7 +81,10 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 	st, l := c.State(), &v.Lock
 	_, _, _, quorum := c.Quorum()
 	out := &api.SiteLock{Quorum: quorum && c.Joined(), Resting: v.Stopped || l.Held, Sticky: l.Sticky, NeverServed: st.NeverServed(v),
-		ConcededTerm: l.Ticket.Conceded(), PeerHeardMs: UnknownTime}
+		Released: l.Ticket.Phase == ticket.Released, PeerHeardMs: UnknownTime}
+	if out.Quorum { // the log of an isolated node may be outdated
+		out.ConcededTerm = l.Ticket.Conceded(ticket.Run(l.Holder)).Code(v.Name)
+	}
 	up := func(n cluster.MemberNo) bool { return n == c.Self() || c.Alive(n) }
 	if n := l.Holder.Node; n != 0 && st.Member(n) != nil && !st.Member(n).Removed {
 		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)
@@ -139,8 +142,8 @@ func (b *Desk) SharedNow() []Shared {
 		if !heard.IsZero() {
 			s.Lock.PeerHeardMs = api.Ms(time.Since(heard))
 		}
-		if l := s.Lock; l.Quorum && l.Release != nil && l.ConcededTerm == l.Release.Term+1 && time.Since(heard) > SilentAfter {
-			s.Notes = append(s.Notes, fmt.Sprintf("if %s is running, does not serve it, and only the WAN link is down, run there: hanode site claim %s --conceded-term=%d", s.Peer, s.Name, s.Lock.ConcededTerm))
+		if l := s.Lock; l.ConcededTerm != "" && l.Release != nil && (l.Released && s.Term == l.Release.Term || !l.Released && s.Term == l.Release.Term+1) && time.Since(heard) > SilentAfter {
+			s.Notes = append(s.Notes, fmt.Sprintf("if %s is running, does not serve it, and only the WAN link is down, run there: hanode site claim %s --conceded-term=%s", s.Peer, s.Name, s.Lock.ConcededTerm))
 		}
 	}
 	return all

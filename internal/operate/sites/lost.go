@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/tickets"
@@ -36,6 +37,8 @@ type declaration struct {
 	p     api.Progress
 	all   survey
 	began time.Time // before the survey: an age that counts from here is never too small
+
+	conceded ticket.Concession
 }
 
 func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress, do func(*declaration, context.Context) (*api.Outcome, error)) (*api.Outcome, error) {
@@ -52,13 +55,18 @@ func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveReques
 			return nil, api.Errorf(api.CodeNotFound, "--i-have-verified-off names %s, and the other site of %s is %s", name, list[0].Name, list[0].Peer)
 		}
 	}
-	if r.ConcededTerm != 0 && (r.All || verb != "claim") {
+	if r.ConcededTerm != "" && (r.All || verb != "claim") {
 		return nil, api.Errorf(api.CodeUsage, "--conceded-term applies to site claim of one service")
+	}
+	conceded, ok := ticket.ParseConcession(r.Service, r.ConcededTerm)
+	if r.ConcededTerm != "" && !ok {
+		return nil, api.Refusal("site claim of "+r.Service+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
+			fmt.Sprintf("run hanode site status at %s, and copy the command that it shows for %s", list[0].Peer, r.Service))
 	}
 	began := time.Now()
 	all := b.survey(ctx)
 	return eachShared(list, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
-		return do(&declaration{Orders: b, what: "site " + verb + " of " + s.Name, r: &r, s: s, p: p, all: all, began: began}, ctx)
+		return do(&declaration{Orders: b, what: "site " + verb + " of " + s.Name, r: &r, s: s, p: p, all: all, began: began, conceded: conceded}, ctx)
 	})
 }
 
@@ -67,7 +75,7 @@ func (d *declaration) silentParties() (parties []string) {
 	if len(d.all.nodesAt(d.s.Peer)) > 0 {
 		return nil
 	}
-	if d.r.ConcededTerm == 0 {
+	if d.r.ConcededTerm == "" {
 		parties = append(parties, d.s.Peer)
 	}
 	if heard := d.Cfg.Tickets.Standing(d.s.Name).ArbiterHeard; d.s.Arbitrated && (heard < 0 || heard > desk.SilentAfter) {
@@ -91,8 +99,8 @@ func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis,
 				fmt.Sprintf("switch its nodes off and run the command again, or run hanode site switchover %s on a node that reaches it", d.s.Name))
 		}
 	}
-	declares := off || d.r.ConcededTerm != 0
-	return tickets.Basis{SiteOff: off, ArbiterOff: declares && slices.Contains(d.r.VerifiedOff, arbiterParty), Conceded: d.r.ConcededTerm}, nil
+	declares := off || d.r.ConcededTerm != ""
+	return tickets.Basis{SiteOff: off, ArbiterOff: declares && slices.Contains(d.r.VerifiedOff, arbiterParty), Conceded: d.conceded}, nil
 }
 
 // lastHeard says when this site last heard the other one.
@@ -173,8 +181,8 @@ func seenCopies(copies []api.SiteCopy) state.Seen {
 
 func (d *declaration) ticketOrder(kind, from, to string, plan *api.Plan) tickets.Order {
 	why := d.r.Who + " ordered it while neither site held it"
-	if d.r.ConcededTerm != 0 {
-		why = fmt.Sprintf("%s reported that %s had conceded term %d", d.r.Who, d.s.Peer, d.r.ConcededTerm)
+	if d.r.ConcededTerm != "" {
+		why = fmt.Sprintf("%s reported that %s had conceded term %s", d.r.Who, d.s.Peer, d.r.ConcededTerm)
 	} else if len(plan.VerifiedOff) > 0 {
 		why = fmt.Sprintf("%s declared %s off", d.r.Who, strings.Join(plan.VerifiedOff, " and the "))
 	}
@@ -185,7 +193,7 @@ func (d *declaration) ticketOrder(kind, from, to string, plan *api.Plan) tickets
 func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	s := d.s
 	switch answer := d.all.nodesAt(s.Peer); {
-	case s.State == api.SiteAway && d.r.ConcededTerm != 0 && len(answer) == 0: // the release has not arrived
+	case s.State == api.SiteAway && d.r.ConcededTerm != "" && len(answer) == 0: // the release has not arrived
 		return d.failover(ctx)
 	case s.State == api.SiteAway && !d.r.All:
 		return nil, api.Refusal(d.what+" refused", s.Peer+" holds it", "if "+s.Peer+" is lost: hanode site failover "+s.Name+" --plan")
@@ -198,7 +206,7 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: desk.UnknownTime, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
 		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("nothing is lost unless %s has served %s meanwhile; then the writes of one site are set aside when the two meet", s.Peer, s.Name)},
 		Steps: numbered([]api.Step{{Text: "start " + s.Name + " without the word of " + s.Peer, Who: []string{d.Self}}})}
-	if d.r.ConcededTerm != 0 {
+	if d.r.ConcededTerm != "" {
 		plan.Risk = noLoss
 	}
 	if d.r.Plan {

@@ -55,7 +55,7 @@ func (s survey) willServe(service string, l *api.SiteLock) bool {
 // Among equal replicas it completes the move.
 func (s survey) takeUnheld(sv *desk.Shared) *api.Remedy {
 	target, source := sv.Other, sv.Peer
-	if sv.Lock != nil && sv.Lock.ConcededTerm > sv.Term { // this site has released it
+	if sv.Lock != nil && sv.Lock.Released {
 		target, source = source, target
 	}
 	k := s.best(sv, append(s.usableAt(target, sv.Name), s.usableAt(source, sv.Name)...))

@@ -50,7 +50,7 @@ func TestBothSitesNameTheSameWayForward(t *testing.T) {
 	const lossy = "a# hanode site switchover db --to paris --accept-loss (can lose)"
 	served := func(x *downService) { x.lyon.Lock.NeverServed, x.lyon.Lock.LastActive = false, "c" }
 	unheld := func(x *downService) {
-		x.paris.Term, x.paris.Lock.ConcededTerm = 0, 1
+		x.paris.Term, x.paris.Lock.Released = 0, true
 		x.lyon = api.SiteService{Name: "db", State: api.SiteAway, Holder: "paris", Other: "lyon", Lock: &api.SiteLock{Quorum: true}}
 	}
 	for _, c := range []struct {

@@ -191,7 +191,7 @@ func (o *office) hasFiles(active string, files ...string) {
 	}
 }
 
-var concededRE = regexp.MustCompile(`hanode site claim db --conceded-term=\d+`)
+var concededRE = regexp.MustCompile(`hanode site claim db --conceded-term=\d+-[0-9a-f]+`)
 
 // goesForward runs what the product names until db is active, and returns its node and the remedies.
 // It skips a remedy that needs a running site or node to be off.
