@@ -3,8 +3,6 @@ package ticket
 import (
 	"fmt"
 	"hash/crc32"
-	"strconv"
-	"strings"
 )
 
 // Concession is a site's statement that it does not serve before a term of the other site has ended.
@@ -51,8 +49,8 @@ func (c Concession) Code(service string) string {
 
 // ParseConcession reads a Code. ok is false if the code is mistyped or belongs to another service.
 func ParseConcession(service, code string) (c Concession, ok bool) {
-	number, _, _ := strings.Cut(code, "-")
-	term, err := strconv.ParseUint(number, 10, 64)
+	var term uint64
+	_, err := fmt.Sscanf(code, "%d-", &term)
 	for _, c := range []Concession{{term, false}, {term, true}} {
 		if err == nil && c.Code(service) == code {
 			return c, true
