@@ -30,7 +30,7 @@ func applyCmd(e *env) *cobra.Command {
 		Long: `Replaces the spec. Every node concerned checks it first (commands, users, interfaces, networks, paths); a service
 that does not change is not touched. A file without a service that exists is refused (exit status 3) unless --remove
 names it. With --base N it is refused if the spec is not version N any more. Exit status 2: the file is not valid.
-A change of nodes, remote or volumes that drops data which no remaining replica has is refused unless --discard names
+A change of nodes or remote that drops data which no remaining replica has is refused unless --discard names
 the service. FILE may be a folder: its files *.hcl are one spec, in the order of their names.`,
 		Example: "  hanode spec show > ha.hcl\n  hanode apply --plan ha.hcl\n  hanode apply --base 14 --reason 'slower check' ha.hcl",
 		Args:    cli.Args("FILE"),

@@ -116,7 +116,7 @@ func (b *Orders) ArbiterRemove(ctx context.Context, r api.SiteRequest, _ api.Pro
 }
 
 func (b *Orders) arbiterPlan(verb, text string) *api.Outcome {
-	return &api.Outcome{Plan: b.Based(&api.Plan{Order: "site arbiter " + verb, Steps: []api.Step{{N: 1, Of: 1, Text: "record that " + text}}, Risk: api.Risk{Text: "nothing"}})}
+	return &api.Outcome{Plan: b.Based(&api.Plan{Order: "site arbiter " + verb, Steps: []api.Step{{N: 1, Of: 1, Text: "record that " + text}}, Risk: api.NoReplicaAffected})}
 }
 
 func (b *Orders) orderArbiter(ctx context.Context, o api.Order, a state.Arbiter, text, next string) (*api.Outcome, error) {

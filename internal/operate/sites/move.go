@@ -84,7 +84,7 @@ func (m *siteMove) what() string { return "site " + m.verb + " of " + m.s.Name }
 func alreadyAt(s *desk.Shared, plan bool) *api.Outcome {
 	text := fmt.Sprintf("%s is at %s already", s.Name, s.Holder)
 	if plan {
-		return &api.Outcome{Service: s.Name, Plan: &api.Plan{Order: text, Risk: api.Risk{Text: "nothing"}}}
+		return &api.Outcome{Service: s.Name, Plan: &api.Plan{Order: text, Risk: api.NoReplicaAffected}}
 	}
 	return &api.Outcome{Service: s.Name, Text: text, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime}
 }

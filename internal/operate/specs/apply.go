@@ -84,8 +84,11 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	for _, w := range warnings {
 		plan.Warnings = append(plan.Warnings, warningLine(w))
 	}
-	// The replicas are examined last, so that the answer is fresh. --remove names a service as --discard does.
-	named := api.Order{Plan: r.Plan, Discard: slices.Concat(r.Discard, r.Remove)}
+	// The replicas are examined last, so that the answer is fresh. Deleting a service or its volume blocks
+	// leaves the files on every disk, and needs no --discard.
+	released := releasedServices(in.spec, next)
+	retired := slices.Concat(r.Remove, released)
+	named := api.Order{Plan: r.Plan, Discard: slices.Concat(r.Discard, retired)}
 	guard, err := b.guardReplicas(ctx, &in, next, named)
 	if err := cmp.Or(err, guard.Check(named)); err != nil {
 		return nil, err
@@ -93,7 +96,10 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if r.Plan {
 		plan.Warnings = append(plan.Warnings, siteWarnings...)
 		guard.Fill(plan, named)
-		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(r.Remove, service) })
+		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
+		for _, service := range released {
+			plan.Warnings = append(plan.Warnings, service+" loses its volumes. The files stay on disk until hanode volume release turns them into plain directories")
+		}
 		return &api.Outcome{Plan: b.Based(plan), Spec: version}, nil
 	}
 	if len(changes) == 0 && version > 0 && in.source == r.Text {

@@ -37,7 +37,6 @@ func (b *Orders) guardReplicas(ctx context.Context, in *inForce, next *cluster.S
 		case len(dropped) == 0:
 			continue
 		case is != nil && losesVolumes(was, is):
-			g.Remedies = append(g.Remedies, fmt.Sprintf("keep the volume blocks of %s, or the service loses access to its files (they stay on disk for hanode volume release)", is.Name))
 			g.Answers = append(g.Answers, loss.Assess(inv, loss.Action{Kind: loss.Remove, Nodes: dropped}))
 			continue
 		case is != nil && !slices.Contains(o.Discard, is.Name):
@@ -66,6 +65,19 @@ func dropsReplicas(was, is *cluster.ServiceSpec) bool {
 
 func losesVolumes(was, is *cluster.ServiceSpec) bool {
 	return len(was.Volumes) > 0 && len(is.Volumes) == 0
+}
+
+// releasedServices names the services that stay in the spec without their volumes.
+func releasedServices(now, next *cluster.Spec) (services []string) {
+	if now == nil {
+		return nil
+	}
+	for i := range now.Services {
+		if was, is := &now.Services[i], next.Service(now.Services[i].Name); is != nil && losesVolumes(was, is) {
+			services = append(services, is.Name)
+		}
+	}
+	return services
 }
 
 // droppedReplicas names the nodes whose replicas no longer belong to the service after the change.

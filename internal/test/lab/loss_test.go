@@ -118,7 +118,7 @@ func (o *office) refusesToDropTheNewestReplica() {
 	o.tells(nodeA, "hanode member remove b --yes --discard web", api.ExitRefused, "--discard db")
 	o.tells(nodeA, "hanode token create --replace b", api.ExitRefused, "hanode member replace b --discard db")
 	o.tells(nodeA, o.dbFile(nodeA, `"a"`, plainVolume), api.ExitRefused, "would have no in-sync replica")
-	o.tells(nodeA, o.dbFile(nodeA, `"b", "a"`), api.ExitRefused, "keep the volume blocks of db")
+	o.tells(nodeA, o.dbFile(nodeA, `"b", "a"`)+" --plan", api.ExitDone, "db loses its volumes")
 	o.tells(nodeA, "hanode apply db.hcl --discard db", api.ExitUsage, "--yes")
 	o.types(nodeA, "hanode member replace b --discard db --yes")
 	o.tells(witnessHost, "./bin/hanode join --data /root/new --name b --advertise 10.0.0.13:7500 --token "+o.token, api.ExitRefused, "the only in-sync replica of db")
