@@ -242,7 +242,7 @@ type SetAside struct {
 	Epoch        uint64 `json:"epoch"` // in which the last of the operations was done
 	Operations   int64  `json:"operations"`
 	Bytes        int64  `json:"bytes"`
-	Acknowledged bool   `json:"acknowledged"` // some may have been: the volume is async, or the service was moved by force
+	Acknowledged bool   `json:"acknowledged"` // some may have been: the volume is async, or no lossless failover is on record
 	Do           string `json:"do"`           // the command that shows it; "" when there is none
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
@@ -22,12 +23,28 @@ func (b *Reporter) setAside(d *Data, sets []server.Aside) (out api.List[api.SetA
 	async := slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
 	_ = b.Member.On(func(c *decide.Core) {
 		for _, x := range sets {
-			move := leftBehind(c.State(), d.Spec.Name, d.Self, x.To.Epoch)
-			out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes, Acknowledged: async || move != nil && move.Kind == "force",
+			out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes, Acknowledged: async || !endedWithoutLoss(c.State(), d.Spec.Name, x.To.Epoch),
 				Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name})
 		}
 	})
 	return out
+}
+
+// endedWithoutLoss reports whether the log proves that an epoch was followed by a grant to an in-sync
+// replica. A forced grant is no such proof. Neither is a leap of the epoch, which marks a recovery or a
+// term of the other site.
+func endedWithoutLoss(s *state.State, service string, e cluster.Epoch) bool {
+	reachesBack := false // old decisions are dropped, so the first later grant on record may not be the next one
+	for i := range s.Decisions {
+		d := &s.Decisions[i]
+		if d.Service != service || d.EpochTo <= d.EpochFrom {
+			continue
+		}
+		if reachesBack = reachesBack || d.EpochFrom <= e; d.EpochTo > e {
+			return reachesBack && d.Kind != "force" && d.EpochTo-e < lock.ForkEpochs
+		}
+	}
+	return false
 }
 
 // leftBehind is the move of a service away from a member after which nobody had any more what that member alone had done in an epoch.

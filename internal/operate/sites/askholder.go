@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -41,6 +42,12 @@ type askedMove struct {
 }
 
 func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
+	if m.r.AcceptLoss {
+		if old := m.survey(ctx).withoutAcceptLoss(m.s); len(old) > 0 {
+			return nil, api.Refusal(m.what()+" refused", fmt.Sprintf("%s at %s runs an older version, which has no --accept-loss", strings.Join(old, " and "), m.s.Holder),
+				fmt.Sprintf("upgrade hanode there and repeat the command. Or stop hanode on all nodes of %s, then: hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
 	desk.TellStep(m.p, "asking %s to hand %s over", m.s.Holder, m.s.Name)
 	id := rand.Text()
@@ -62,6 +69,16 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 		far.Out.Decision = m.LastSiteMove(m.s.Name)
 	}
 	return far.Out, nil
+}
+
+// withoutAcceptLoss names the nodes of the other site that would ignore AcceptLoss. They report no lock.
+func (s survey) withoutAcceptLoss(sv *desk.Shared) (nodes []string) {
+	for _, node := range s.nodesAt(sv.Peer) {
+		if view := s.serviceOf(node, sv.Name); view.Name != "" && view.Lock == nil {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
 }
 
 // relaySteps shows the steps of the move at the holder. A holder of an older version reports none.

@@ -10,8 +10,10 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/disks"
+	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/operate/report"
 )
@@ -100,10 +102,25 @@ func (b *Orders) orderAt(ctx context.Context, r api.VolumeRequest, p api.Progres
 func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
 	c, err := b.Peer(node)
 	if err != nil {
+		if site := b.siteOfGuest(node); site != "" {
+			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", node+" is a node of the site "+site, "run the command on "+node)
+		}
 		return nil, api.Errorf(api.CodeUnreachable, "%v", err)
 	}
 	defer c.Close()
 	return c.Volume(ctx, r, p)
+}
+
+// siteOfGuest returns the site of a remote node, or "" if there is no remote node of that name.
+func (b *Orders) siteOfGuest(node string) string {
+	return member.Ask(b.Member, func(c *decide.Core) string {
+		for _, g := range c.State().Guests {
+			if g.Name == node {
+				return g.Site
+			}
+		}
+		return ""
+	})
 }
 
 func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *report.Data, out *api.VolumeAnswer) {
@@ -217,6 +234,9 @@ func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *repor
 	name := r.Service
 	what := fmt.Sprintf("volume %s of %s on %s refused", r.Action, name, d.Self)
 	if d.Active == d.Self && s.IsActive() {
+		if !s.Copies().Leads() {
+			return desk.Refused(what, d.Self+" holds the service, but its volume is not available", "start the service from another replica first; hanode status names the command")
+		}
 		return desk.Refused(what, d.Self+" has the copy that counts", "name the other node: --node "+otherNode(d))
 	}
 	if r.Action == api.VolumeResync || r.Action == api.VolumeReplace {
