@@ -7,7 +7,21 @@ type Turn struct {
 	Epoch cluster.Epoch      `json:"epoch"`
 	Gen   cluster.Generation `json:"gen"`
 	First uint64             `json:"first"`
+	ID    TurnID             `json:"id,omitempty"`
 }
+
+// TurnID is a random number that the active chooses when it begins a turn. It tells two turns apart
+// when a site that was restored from a snapshot uses an epoch and generation a second time.
+// 0 means unknown: older versions choose none, and drop it from the histories that they store.
+type TurnID uint32
+
+// same reports whether two histories describe the same turn. An unknown identifier matches any other.
+func (t Turn) same(u Turn) bool {
+	return t.Epoch == u.Epoch && t.Gen == u.Gen && t.First == u.First && (t.ID == u.ID || t.ID == 0 || u.ID == 0)
+}
+
+// MarkOf returns the operation that begins a turn and carries its identifier to the replicas.
+func MarkOf(id TurnID) *Op { return &Op{Kind: Mark, Volume: 1, Off: int64(id)} }
 
 // History is what a copy knows of how its stream came about, oldest turn first; epochs, generations and first sequences never
 // fall. It is what DRBD keeps as its history of UUIDs, with sequences in it as in Kafka's leader epochs (KIP-101).
@@ -21,11 +35,33 @@ const mostTurns = 1000
 func (h History) newest() History { return h[max(0, len(h)-mostTurns):] }
 
 // Add notes that the record at p is the first of a new epoch or generation; of a known one it changes nothing.
-func (h History) Add(p cluster.Position) History {
+func (h History) Add(p cluster.Position) History { return h.Begin(p, 0) }
+
+// Begin is Add for a turn whose identifier is known.
+func (h History) Begin(p cluster.Position, id TurnID) History {
 	if n := len(h); n > 0 && h[n-1].Epoch == p.Epoch && h[n-1].Gen == p.Gen {
 		return h
 	}
-	return append(h[:len(h):len(h)], Turn{p.Epoch, p.Gen, p.Seq}).newest()
+	return append(h[:len(h):len(h)], Turn{p.Epoch, p.Gen, p.Seq, id}).newest()
+}
+
+// AddRecords adds the turns that begin in a series of records.
+func (h History) AddRecords(b []byte) History {
+	for len(b) > 0 {
+		head, err := ParseHead(b)
+		if err != nil || head.Len > len(b) {
+			return h
+		}
+		if head.Kind != Mark {
+			h = h.Add(head.Pos)
+		} else {
+			var op Op
+			Parse(b, &op) // a damaged record leaves the identifier unknown
+			h = h.Begin(head.Pos, TurnID(op.Off))
+		}
+		b = b[head.Len:]
+	}
+	return h
 }
 
 // Cut drops what begins after seq.
@@ -60,7 +96,7 @@ func (h History) end(i int, last uint64) uint64 {
 func Fork(a History, aLast uint64, b History, bLast uint64) (seq uint64, ok bool) {
 	for i := len(a) - 1; i >= 0; i-- {
 		for j := len(b) - 1; j >= 0; j-- {
-			if a[i].Epoch == b[j].Epoch && a[i].Gen == b[j].Gen && a[i].First == b[j].First {
+			if a[i].same(b[j]) {
 				return min(a.end(i, aLast), b.end(j, bLast)), true
 			}
 		}

@@ -41,7 +41,7 @@ const (
 	SetXattr  Kind = 9  // Name = Data on ID
 	DelXattr  Kind = 10 // Name goes from ID
 	Forget    Kind = 11 // ID, unlinked and no longer open on the active, goes
-	Mark      Kind = 12 // no effect on the tree: the first record of a new epoch or generation
+	Mark      Kind = 12 // no effect on the tree: the first record of a new epoch or generation; Off: its TurnID
 )
 
 var kindText = [...]string{Create: "create", Link: "link", Unlink: "unlink", Rmdir: "rmdir", Rename: "rename", Write: "write",

@@ -74,7 +74,8 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestForkIsTheLastCommonRecord(t *testing.T) {
-	common := History{{1, 1, 1}, {2, 3, 10}}
+	common := History{{1, 1, 1, 0}, {2, 3, 10, 0}}
+	third := func(id TurnID) History { return common.Begin(cluster.Position{Epoch: 3, Gen: 4, Seq: 21}, id) }
 	for _, c := range []struct {
 		what         string
 		a, b         History
@@ -86,7 +87,11 @@ func TestForkIsTheLastCommonRecord(t *testing.T) {
 		{"the other took over at 20; this one went on to 25 in its old turn", common.Add(cluster.Position{Epoch: 3, Gen: 4, Seq: 21}), common, 40, 25, 20, true},
 		{"both went on", common.Add(cluster.Position{Epoch: 3, Gen: 4, Seq: 21}), common.Add(cluster.Position{Epoch: 2, Gen: 4, Seq: 15}), 40, 25, 14, true},
 		{"one was away for two turns", common.Add(cluster.Position{Epoch: 3, Gen: 4, Seq: 21}), common[:1], 40, 9, 9, true},
-		{"nothing in common", common, History{{1, 1, 2}}, 40, 9, 0, false},
+		{"the same identifier", third(7), third(7), 40, 25, 25, true},
+		{"a restored site has repeated a turn", third(7), third(8), 40, 25, 20, true},
+		{"an older version has dropped the identifier", third(7), third(0), 40, 25, 25, true},
+		{"an older version is the source", third(0), third(7), 40, 25, 25, true},
+		{"nothing in common", common, History{{1, 1, 2, 0}}, 40, 9, 0, false},
 		{"an empty copy", common, nil, 40, 0, 0, false},
 	} {
 		for range 2 {
@@ -99,7 +104,7 @@ func TestForkIsTheLastCommonRecord(t *testing.T) {
 }
 
 func TestCutTakesTurnsBack(t *testing.T) {
-	h := History{{1, 1, 1}, {2, 3, 10}, {3, 4, 21}}
+	h := History{{1, 1, 1, 0}, {2, 3, 10, 0}, {3, 4, 21, 0}}
 	if got := h.Cut(20); len(got) != 2 || got.Last(20) != (cluster.Position{Epoch: 2, Gen: 3, Seq: 20}) {
 		t.Errorf("cut at 20: %v", got)
 	}
