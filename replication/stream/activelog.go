@@ -198,12 +198,13 @@ func (l *activeLog) turnLocked(epoch cluster.Epoch, gen cluster.Generation) {
 	}
 	l.turning = true
 	l.epoch, l.gen = epoch, gen
-	l.markLocked()
+	id := newTurnID()
+	l.markLocked(id)
 	first := l.last
 	l.chores.Add(func() {
 		if l.disk.store(func(st *journal.State) {
 			st.Epoch, st.Gen = epoch, gen
-			st.History = st.History.Add(cluster.Position{Epoch: epoch, Gen: gen, Seq: first})
+			st.History = st.History.Begin(cluster.Position{Epoch: epoch, Gen: gen, Seq: first}, id)
 		}) != nil {
 			return
 		}
@@ -219,8 +220,8 @@ func (l *activeLog) turnLocked(epoch cluster.Epoch, gen cluster.Generation) {
 }
 
 // markLocked appends the record that begins an epoch or generation.
-func (l *activeLog) markLocked() {
-	seq, err := l.appendLocked(&replication.Op{Kind: replication.Mark, Volume: 1})
+func (l *activeLog) markLocked(id replication.TurnID) {
+	seq, err := l.appendLocked(replication.MarkOf(id))
 	if err == nil {
 		l.applied.done(seq)
 	}

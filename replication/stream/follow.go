@@ -335,7 +335,7 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 	if store || turned {
 		if err := s.disk.store(func(x *journal.State) {
 			x.Epoch, x.Gen = max(x.Epoch, h.epoch), h.gen
-			x.History = turnsOf(x.History, b)
+			x.History = x.History.Cut(h.seq - 1).AddRecords(b) // a failed append may have left a turn without records
 		}); err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ func whyApart(active, guest *hello) string {
 	case insync.Unrelated(active.Origin, guest.Origin, guest.Last):
 		return held("its data did not come from the data of the active")
 	case loss.RolledBack(guest.asReplica("replica"), active.asReplica("active")):
-		return held("its data is newer than the data of the active, whose site appears to have been restored from a snapshot")
+		return held("it has writes that the active lacks, and one of the two sites appears to have been restored from a snapshot")
 	}
 	return ""
 }

@@ -1,17 +1,29 @@
 package stream
 
 import (
+	"crypto/rand"
+	"encoding/binary"
 	"hash/crc32"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 )
 
 // A site that was restored from a snapshot can serve before the other site notices: the arbiter
-// confirms it, or an operator claims the service. It then uses positions a second time, and two
-// histories agree although their records differ. So the source sends a checksum of the last record
-// that the histories share, and a replica that has another record there is held (hold.go).
-// This needs that record in both journals. Older versions send no checksum.
+// confirms it, or an operator claims the service. It then uses positions a second time. An active
+// that has restarted begins a new turn, whose random identifier tells the histories apart.
+//
+// A snapshot that includes memory resumes the old turn, identifier included. For that case the source
+// sends a checksum of the last record that the histories share, and a replica that has another record
+// there is held (hold.go). This needs that record in both journals. Older versions send no checksum.
+
+// newTurnID returns a random identifier that is not 0.
+func newTurnID() replication.TurnID {
+	var b [4]byte
+	rand.Read(b[:])
+	return replication.TurnID(max(1, binary.LittleEndian.Uint32(b[:])))
+}
 
 // repeatedTurn remembers a mismatch, so that the replica is held from the next hello on.
 type repeatedTurn struct {

@@ -55,10 +55,11 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	for _, v := range s.cfg.Volumes {
 		v.Tree.SetIDBase(base)
 	}
+	id := newTurnID()
 	err := s.disk.store(func(st *journal.State) {
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
 		st.Origin = cmp.Or(st.Origin, rand.Text())
-		st.History = st.History.Add(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1})
+		st.History = st.History.Begin(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1}, id)
 	})
 	if err != nil {
 		return err
@@ -74,7 +75,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	s.followers.beginLocked(last)
 	s.active.Durable(s.cfg.Journal.Durable())
 	s.performLocked(s.active.Lead(last))
-	s.log.markLocked()
+	s.log.markLocked(id)
 	if f.Epoch != epoch || f.Gen != gen { // it went on while the state was stored
 		s.log.turnLocked(f.Epoch, f.Gen)
 	}

@@ -253,16 +253,3 @@ func records(b []byte, first uint64, volumes int, after cluster.Position) (last 
 	}
 	return last, turned, nil
 }
-
-// turnsOf adds to a history the turns that the records begin.
-func turnsOf(h replication.History, b []byte) replication.History {
-	for len(b) > 0 {
-		x, err := replication.ParseHead(b)
-		if err != nil {
-			return h
-		}
-		h = h.Add(x.Pos)
-		b = b[x.Len:]
-	}
-	return h
-}
