@@ -375,7 +375,8 @@ func (v *View) coldWait(s *Service) time.Duration {
 		return 0
 	}
 	rep := s.Reports[m.No]
-	comingUp := m.Inc != s.Lock.Holder.Inc && !v.Silent(m.No) && !rep.Ready && !rep.Unhealthy
+	connecting := m.Deaf || m.Own >= v.Timing.Kick // it started first, and its links are not all up yet
+	comingUp := m.Inc != s.Lock.Holder.Inc && !v.Silent(m.No) && (!rep.Ready || connecting) && !rep.Unhealthy
 	if m.Age != Never && !comingUp {
 		return 0
 	}

@@ -126,6 +126,12 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			s.Lock.Data = true
 			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
 		}, a, "return", false, cluster.SetOf(a, b, w), "a is active again"},
+		{"(m) also if it is ready before its links are up", w, func(v *View, s *Service) {
+			v.Up = 2 * time.Second
+			v.Member(a).Inc, v.Group.Admitted[a].Inc, v.Member(a).Deaf = 2, 2, true
+			v.Member(b).Inc, v.Group.Admitted[b].Inc = 2, 2
+			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
+		}, 0, "", false, 0, "b waits up to 3s for a"},
 		{"(o) while voters change all of them are asked", b, func(v *View, s *Service) {
 			v.silent(a)
 			v.Group.Sets = append(v.Group.Sets, lock.VoterSet{C: 2, Set: cluster.SetOf(a, b, w, 4)})
