@@ -88,7 +88,7 @@ func (h *Host) Heard(id cluster.NodeID) time.Time {
 
 // Run answers guests until ctx ends. Without guests it waits for a connection, and does nothing.
 func (h *Host) Run(ctx context.Context) error {
-	l := h.m.Mesh().Listener(link.Site, h.m.IsGuest)
+	l := h.m.Mesh().Listener(link.Site, h.mayCall)
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -112,11 +112,20 @@ func (h *Host) Run(ctx context.Context) error {
 	}
 }
 
+// mayCall accepts guests. A guest takes a refusal for the end of the link, so a node that has not
+// applied its log yet accepts every guest certificate, and serve tells the caller to wait.
+func (h *Host) mayCall(p link.Peer) bool {
+	return p.Role == cluster.RoleGuest && !member.Ask(h.m, (*decide.Core).Joined) || h.m.IsGuest(p)
+}
+
 // serve talks to one guest.
 func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link.Peer) error {
 	var q question
 	if err := receive(c, &q); err != nil {
 		return err
+	}
+	if !h.m.IsGuest(p) {
+		return send(c, answer{Error: "the node has started, and is waiting for the quorum of its site"})
 	}
 	if err := h.admit(ctx, p, &q); err != nil {
 		return errors.Join(err, send(c, answer{Error: err.Error(), Admitted: h.runToSkip(p, &q)}))
