@@ -37,7 +37,12 @@ func (s survey) wayForward(sv *desk.Shared) *api.Remedy {
 	case mayMove && lossless:
 		return remedyOn(remote, len(sv.Spec.Memories) > 0, "site", "switchover", sv.Name, "--to", sv.Other)
 	case mayMove:
-		return remedyOn(remote, true, "site", "switchover", sv.Name, "--to", sv.Other, "--accept-loss")
+		r := remedyOn(remote, true, "site", "switchover", sv.Name, "--to", sv.Other, "--accept-loss")
+		knowsFlag := func(node string) bool { return s.serviceOf(node, sv.Name).Lock != nil }
+		if i := slices.IndexFunc(s.nodesAt(sv.Holder), knowsFlag); i >= 0 && !knowsFlag(remote.Node) { // it runs an older version
+			r.Node, r.Site = s.nodesAt(sv.Holder)[i], sv.Holder
+		}
+		return r
 	}
 	return nil
 }

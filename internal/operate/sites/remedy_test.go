@@ -111,3 +111,11 @@ func TestASiteIsHeardByAnyNodeInEitherDirection(t *testing.T) {
 		}
 	}
 }
+
+func TestAcceptLossIsNamedOnANodeThatKnowsTheFlag(t *testing.T) {
+	x := newDownService()
+	x.lyon.Lock.NeverServed, x.lyon.Lock.LastActive, x.paris.Lock = false, "c", nil
+	if got, want := x.remedyAt("lyon"), "d# hanode site switchover db --to paris --accept-loss (can lose)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -116,6 +116,8 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	if !risk.None() { // the end of the log is at risk in any case
 		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
 	}
+	atRisk, relink := len(plan.Warnings) > 0, relinkNotes(st)
+	plan.Warnings = append(plan.Warnings, relink...)
 	if r.Plan {
 		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 	}
@@ -128,11 +130,24 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	}
 	out := &api.Outcome{To: r.Keep, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
 		Text: fmt.Sprintf("the daemon starts anew as the only member of cluster %s", id), Next: rejoin(st, others)}
-	if len(plan.Warnings) > 0 {
+	if atRisk {
 		out.Text += ". At risk: " + plan.Risk.Text
 	}
+	out.Text = strings.Join(append([]string{out.Text}, relink...), ". Note: ")
 	b.Cfg.End(true)
 	return out, nil
+}
+
+// relinkNotes tell the operator to restore each link, because another site does not know the new cluster.
+func relinkNotes(st *state.State) (notes []string) {
+	for _, g := range st.Guests {
+		note := fmt.Sprintf("recover breaks the link with %s, and shared services stay down until it is restored. "+
+			"Afterwards, run hanode site remove at both sites, then hanode site invite %[1]s here and hanode site join there", g.Site)
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	return notes
 }
 
 // examineReplicas asks the loss rule about a recover, and names every newer replica.
