@@ -241,8 +241,9 @@ func (p *pair) alive() {
 		at[0], at[1] = at[1], at[0]
 	}
 	here, away := at[0].Lock.Ticket, at[1].Lock.Ticket
+	mayTakeOver := at[1].SiteMove.SeizedAt == 0 // once a day, and a run is shorter (T15)
 	if here.Phase != ticket.Here || away.Phase != ticket.Away || here.Word() != away.Word() || at[1].Lock.Holder.Node != 0 ||
-		here.Word().Automatic != (p.automatic && !at[0].Stopped) {
+		here.Word().Automatic != (p.automatic && !at[0].Stopped && mayTakeOver) {
 		p.third.fail("liveness: the sites have not settled: %+v and %+v; the arbiter has %+v", here, away, p.arbiter.register)
 	}
 }
