@@ -20,7 +20,7 @@ func FromWitness(c *Command, name string) error {
 	rest.Unknown = nil // Check refuses a command that this version does not know
 	rest.Join, rest.Event, rest.Decision, rest.Nop = nil, nil, nil, nil
 
-	// The lock validates these against epochs and promises, whoever delivers them.
+	// The lock validates these against epochs and promises, regardless of the sender.
 	rest.Grant, rest.Bump, rest.Degrade, rest.InSync = nil, nil, nil, nil
 	rest.Sticky, rest.Confirm, rest.Settle, rest.Vacate = nil, nil, nil, nil
 

@@ -23,7 +23,7 @@ func volumeCmd(e *env) *cobra.Command {
 			"Compares every byte of a copy that is not in sync with the active's. Only what differs crosses the network. "+
 				"With --discard it releases a replica that refuses to follow because it has writes that exist nowhere else."),
 		volumeOrderCmd(e, api.VolumeReplace, askAlways, "make a lost copy anew",
-			"After a lost disk: lets the backing directories that are missing on the node be made anew; they are filled from the active. Refused while the log calls this copy in sync. "+
+			"After a lost disk: recreates the missing backing directories on the node, and fills them from the active. Refused while the log calls this copy in sync. "+
 				"An existing replica is deleted only if a reachable replica has all its data, or with --discard."),
 		volumeOrderCmd(e, api.VolumeDisconnect, askAlways, "keep a copy away from the active",
 			"The copy on the node follows no more, until \"hanode volume connect\". The service goes on, degraded."),

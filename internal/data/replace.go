@@ -217,7 +217,7 @@ func (v *Copy) Replace(ctx context.Context, here []string) error {
 	ctx, cancel := server.UntilStalled(ctx, orderedFor, v.opening.Load)
 	defer cancel()
 	if err := v.opened(ctx); err != nil {
-		return fmt.Errorf("the copy is not made anew yet: %w", err)
+		return fmt.Errorf("the replica has not been rebuilt yet: %w", err)
 	}
 	if len(here) == 0 {
 		return nil // an active may come later

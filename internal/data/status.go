@@ -27,7 +27,7 @@ func (v *Copy) poll(ctx context.Context, srv *server.Server) {
 	v.watchAlarms(&st)
 }
 
-// Refresh asks the volume server anew, so that what is shown is what is now.
+// Refresh queries the volume server again, so that the status is current.
 func (v *Copy) Refresh(ctx context.Context) {
 	v.mu.Lock()
 	srv := v.server

@@ -61,7 +61,7 @@ func (m *siteMove) chooseHeir(ctx context.Context) (*heir, error) {
 		if usable, _ := all.taker(m.s, true); usable != nil && m.r.AcceptLoss && !all.catchingUp(m.s) && (m.r.Plan || time.Since(began) > takerWithin/2) {
 			return m.unfedHeir(all, asked, "")
 		}
-		err := api.Refusal(m.what()+" refused", fmt.Sprintf("no node at %s can take it: %s", m.s.Peer, whyNot), "mend that, or wait until hanode site status shows that a copy follows")
+		err := api.Refusal(m.what()+" refused", fmt.Sprintf("no node at %s can take it: %s", m.s.Peer, whyNot), "fix the cause, or wait until hanode site status shows that a replica follows")
 		return nil, desk.Passing(err, whyNot, within)
 	})
 }

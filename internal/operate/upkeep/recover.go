@@ -129,7 +129,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		return nil, api.Errorf(api.CodeFailed, "make the order durable: %v", err)
 	}
 	out := &api.Outcome{To: r.Keep, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
-		Text: fmt.Sprintf("the daemon starts anew as the only member of cluster %s", id), Next: rejoin(st, others)}
+		Text: fmt.Sprintf("the daemon restarts as the only member of cluster %s", id), Next: rejoin(st, others)}
 	if atRisk {
 		out.Text += ". At risk: " + plan.Risk.Text
 	}
