@@ -3,7 +3,7 @@
 //
 // A machine is a container of systemd-nspawn. Its disk is an overlay over a root that mmdebstrap made once, and which lies in
 // the user's cache folder. The test is skipped, with a sentence, unless HANODE_MACHINES is set, and where it is not root
-// or these programs are missing.
+// or these programs are missing. HANODE_SUITE selects the Debian suite: bookworm (systemd 252, the default) or trixie (systemd 257).
 //
 // Everything of a machine ends with the test, even if that is killed: its processes are in one pid namespace, which dies with
 // its parent, and its mounts are in a mount namespace of their own. The machine that the test runs on has no new mount, name
@@ -63,11 +63,17 @@ func Start(t testing.TB, names ...string) []*Machine {
 // its own in the cache.
 func StartWith(t testing.TB, more []string, names ...string) []*Machine {
 	t.Helper()
+	return StartOn(t, Suite(), more, names...)
+}
+
+// StartOn is StartWith for a test that needs one particular Debian suite.
+func StartOn(t testing.TB, suite string, more []string, names ...string) []*Machine {
+	t.Helper()
 	if os.Getenv("HANODE_MACHINES") == "" {
 		t.Skip("downloads Debian and boots it in containers: make test-machines")
 	}
 	nstest.NeedRoot(t)
-	base := root(t, more)
+	base := root(t, suite, more)
 	sw := nstest.Switch(t)
 	key := newKey(t)
 	var ms []*Machine

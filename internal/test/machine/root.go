@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -26,19 +27,51 @@ var packages = []string{"systemd", "systemd-sysv", "dbus", "iproute2", "nftables
 // they take the highest real-time priority of the host.
 const noCorosync = `rm -f "$1"/etc/systemd/system/*.wants/corosync* "$1"/etc/systemd/system/*.wants/pacemaker*`
 
-const suite = "bookworm"
+// The Debian suites that the tests know.
+const (
+	Bookworm = "bookworm" // Debian 12, systemd 252
+	Trixie   = "trixie"   // Debian 13, systemd 257
+)
+
+// Suite is the Debian suite of Start and StartWith: HANODE_SUITE, or Bookworm.
+func Suite() string { return cmp.Or(os.Getenv("HANODE_SUITE"), Bookworm) }
+
+// addPackages copies the root $1 to $2 and installs the remaining arguments there. That takes far less time than a new root.
+const addPackages = `set -e
+base=$1 root=$2; shift 2
+cp -a --reflink=auto "$base" "$root"
+mount -t proc proc "$root/proc"
+printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"; chmod 755 "$root/usr/sbin/policy-rc.d"
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 TMPDIR=/tmp
+chroot "$root" apt-get -qq -o Acquire::Languages=none update
+chroot "$root" apt-get -qq --no-install-recommends install "$@"
+chroot "$root" apt-get clean
+rm -rf "$root/usr/sbin/policy-rc.d" "$root"/var/lib/apt/lists/*_*
+set -- "$root"
+` + noCorosync
 
 // root returns the directory with the machines' packages, which is made when it is not in the cache.
-func root(t testing.TB, more []string) string {
+func root(t testing.TB, suite string, more []string) string {
 	t.Helper()
 	for _, program := range []string{"systemd-nspawn", "mmdebstrap", "unshare", "nsenter", "mkfs.ext4"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("needs %s (Debian: apt install systemd-container mmdebstrap util-linux e2fsprogs)", program)
 		}
 	}
-	all := slices.Concat(packages, more)
-	slices.Sort(all)
-	list := strings.Join(slices.Compact(all), ",")
+	base := cached(t, suite, packages, func(dir string) []string {
+		return []string{"mmdebstrap", "--quiet", "--variant=minbase", "--include=" + strings.Join(packages, ","), "--dpkgopt=force-unsafe-io",
+			"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
+			`--customize-hook=rm -f "$1"/etc/ssh/ssh_host_*`, suite, dir}
+	})
+	return cached(t, suite, slices.Concat(packages, more), func(dir string) []string {
+		return append([]string{"sh", "-c", addPackages, "sh", base, dir}, more...)
+	})
+}
+
+// cached returns the root with these packages. If the cache lacks it, the command that build returns creates it.
+func cached(t testing.TB, suite string, packages []string, build func(dir string) []string) string {
+	t.Helper()
+	list := strings.Join(slices.Compact(slices.Sorted(slices.Values(packages))), ",")
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = os.TempDir()
@@ -65,12 +98,10 @@ func root(t testing.TB, more []string) string {
 	}
 	// The scripts of packages look for running daemons, and mmdebstrap mounts parts of /dev. In
 	// namespaces they find no process of the host, and no mount is left for RemoveAll to enter.
-	out, err := exec.Command("unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
-		"mmdebstrap", "--quiet", "--variant=minbase", "--include="+list, "--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*",
-		"--dpkgopt=path-exclude=/usr/share/locale/*", `--customize-hook=rm -f "$1"/etc/ssh/ssh_host_*`, "--customize-hook="+noCorosync, suite, half).CombinedOutput()
-	if err != nil {
+	isolated := []string{"--mount", "--ipc", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"}
+	if out, err := exec.Command("unshare", append(isolated, build(half)...)...).CombinedOutput(); err != nil {
 		os.RemoveAll(half)
-		t.Fatalf("make a machine from Debian's package archive: mmdebstrap: %v\n%s", err, out)
+		t.Fatalf("build a Debian %s root with %s: %v\n%s", suite, list, err, out)
 	}
 	if err := os.Rename(half, dir); err != nil {
 		t.Fatal(err)
