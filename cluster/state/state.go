@@ -20,9 +20,10 @@ import (
 // FeatureLevel is the newest level of commands that this version can apply. From countsFiles on Service.Files counts: what an older version has not kept, a member
 // that begins with its snapshot cannot know, and one that has applied the whole log would.
 const (
-	FeatureLevel = 4
-	countsFiles  = 3
-	KnowsGuests  = 4 // guests of other sites
+	FeatureLevel  = 5
+	countsFiles   = 3
+	KnowsGuests   = cluster.LevelSites    // guests of other sites
+	KnowsMachines = cluster.LevelMachines // see cluster.LevelMachines
 )
 
 // Bounds of what the state keeps for people to read.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/netid/name"
@@ -59,11 +58,9 @@ func namesOn(s *cluster.Spec, node string) map[string][]name.Record {
 // tooNewForCluster refuses what a member of an older version would ignore.
 func (b *Orders) tooNewForCluster(next *cluster.Spec) (out []spec.Problem) {
 	level := member.Ask(b.Member, func(c *decide.Core) uint64 { return c.State().FeatureLevel })
-	for _, sv := range next.Services {
-		if level < state.KnowsGuests && sv.UsesSites() {
-			out = append(out, spec.Problem{Service: sv.Name, Remedy: "when all members run this version: hanode upgrade finish",
-				What: fmt.Sprintf("dns blocks and sites need feature level %d, and the cluster has %d", state.KnowsGuests, level)})
-		}
+	for _, need := range next.NeedsLevel(level) {
+		out = append(out, spec.Problem{Service: need.Service, Remedy: "when all members run this version: hanode upgrade finish",
+			What: fmt.Sprintf("%s need feature level %d, and the cluster has %d", need.What, need.Level, level)})
 	}
 	return out
 }

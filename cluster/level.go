@@ -1,0 +1,36 @@
+package cluster
+
+// Feature levels that a spec can need. A member of an older version decodes the compiled spec without the keys that it does not know,
+// so a spec may use a key only when the cluster's level guarantees that every member knows it.
+const (
+	LevelSites    = 4 // second sites and DNS names
+	LevelMachines = 5 // accounts for hooks and checks, explicit MAC addresses, addresses behind NAT
+)
+
+// LevelNeed is a part of a spec that needs a newer feature level.
+type LevelNeed struct {
+	Service string // "": the cluster
+	What    string // a plural noun phrase, such as "dns blocks and sites"
+	Level   uint64
+}
+
+// NeedsLevel lists the parts of the spec that a cluster of the given feature level cannot use.
+func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
+	var out []LevelNeed
+	for i := range s.Services {
+		out = append(out, s.Services[i].NeedsLevel(have)...)
+	}
+	return out
+}
+
+// NeedsLevel lists the parts of the service that a cluster of the given feature level cannot use.
+func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
+	var out []LevelNeed
+	need := func(level uint64, what string, used bool) {
+		if used && have < level {
+			out = append(out, LevelNeed{Service: s.Name, What: what, Level: level})
+		}
+	}
+	need(LevelSites, "dns blocks and sites", s.UsesSites())
+	return out
+}
