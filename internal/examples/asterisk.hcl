@@ -3,11 +3,14 @@
 # On each node, with the same files in /etc/asterisk:
 #     apt install -y asterisk
 #     systemctl disable --now asterisk
+#     sed -i '/^\[options\]/a lockmode = flock' /etc/asterisk/asterisk.conf
 # On the others, which get the files of the first node:
 #     rm -r /var/lib/asterisk /var/spool/asterisk
 # On the first node:
 #     hanode volume adopt asterisk/state --from /var/lib/asterisk
 #     hanode volume adopt asterisk/spool --from /var/spool/asterisk
+#
+# With the default lockmode, a lock file left by a failed node would keep a mailbox locked after the failover.
 
 service "asterisk" {
   nodes = ["a", "b"]

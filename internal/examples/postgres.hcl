@@ -20,8 +20,14 @@ service "db" {
     mode = "sync-on-fsync"
   }
 
+  # After a failover, postmaster.pid holds a PID of the other node. Remove it, unless that process runs in this directory.
+  hook "stale-pid" {
+    at   = "before-start"
+    exec = ["/bin/sh", "-c", "[ \"/proc/$(head -n 1 \"$0/postmaster.pid\")/cwd\" -ef \"$0\" ] || rm -f \"$0/postmaster.pid\"", "/var/lib/postgresql/15/main"]
+  }
+
   process "postgres" {
-    start         = ["/usr/lib/postgresql/15/bin/postgres", "-D", "/etc/postgresql/15/main", "-h", "*"]
+    start         = ["/usr/lib/postgresql/15/bin/postgres", "-D", "/etc/postgresql/15/main", "-h", "*", "-c", "recovery_init_sync_method=syncfs"]
     user          = "postgres"
     stop_signal   = "INT"
     stop_timeout  = "60s"

@@ -45,11 +45,14 @@ var servedExamples = []served{
 	{name: "nfs", pkg: "nfs-ganesha-vfs", client: "libnfs-utils",
 		write: "nfs-cp /etc/hostname 'nfs://10.0.0.57/files/f?version=4'", read: "nfs-cat 'nfs://10.0.0.57/files/f?version=4'", says: "w\n"},
 	{name: "dns", pkg: "bind9", client: "bind9-dnsutils", read: "dig +short +time=1 @10.0.0.58 ns.example.org", says: "10.0.0.58"},
-	{name: "asterisk", pkg: "asterisk", order: "asterisk -rx 'database put kept colour green'; cd /var/lib/asterisk; until grep -q green astdb.sqlite3 && [ ! -e astdb.sqlite3-journal ]; do sleep 0.1; done", kept: "asterisk -rx 'database get kept colour'", says: "green"},
+	{name: "asterisk", pkg: "asterisk", order: "grep -x 'lockmode = flock' /etc/asterisk/asterisk.conf || exit; asterisk -rx 'database put kept colour green'; cd /var/lib/asterisk; until grep -q green astdb.sqlite3 && [ ! -e astdb.sqlite3-journal ]; do sleep 0.1; done", kept: "asterisk -rx 'database get kept colour'", says: "green"},
 }
 
 func TestEveryExampleIsServedByATest(t *testing.T) {
 	for _, e := range examples.All() {
+		if e.Name == "podman" {
+			continue // it needs systemd: see TestAPodmanContainerIsAFencedProcess in internal/test/machine
+		}
 		if !slices.ContainsFunc(servedExamples, func(s served) bool { return s.name == e.Name }) {
 			t.Errorf("nobody serves the example %s", e.Name)
 		}
