@@ -388,6 +388,9 @@ func unready(st *api.Status) ssh.Trouble {
 		if s.State == api.StateActive && why == api.ReasonApprovalNeeded {
 			continue // a planned move asks nobody
 		}
+		if s.State == api.StateActive && s.StandbyState == "ready" && why == api.ReasonFenceUnverified {
+			continue // a planned move stops the service gracefully, and a node without cgroup v2 must remain upgradable
+		}
 		do := "hanode explain " + s.Name
 		if len(s.Nodes) == 1 {
 			do = "it has one node only: give it another one, or stop it meanwhile: hanode service stop " + s.Name

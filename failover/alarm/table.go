@@ -154,6 +154,9 @@ var (
 	NoGuard = declare(Kind{Code: "no-guard", Severity: Warn, Stays: true, Ends: WithService,
 		Text:   "the processes of {object} cannot be frozen or killed by the guard: there is no cgroup v2 here",
 		Remedy: "mount cgroup2, or give hanode.service Delegate=yes"})
+	FenceUnverified = declare(Kind{Code: "fence-unverified", Severity: Crit, Ends: WithService,
+		Text:   "{node} may be unable to fence {object}, so it could run on two nodes after a failover: {why}",
+		Remedy: "fix the cause on {node}; see docs/fencing.md"})
 	Processes = declare(Kind{Code: "processes", Severity: Crit, Ends: WithService,
 		Text:   "{error}",
 		Remedy: "look at the processes of the service on this node"})

@@ -443,6 +443,7 @@ func (c *Core) onHealth(h Health) {
 		return
 	}
 	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready, h.Unhealthy, h.Leave
+	v.report.FenceDoubt = h.FenceDoubt
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return
 	}

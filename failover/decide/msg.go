@@ -64,6 +64,8 @@ type Report struct {
 	DurSeq   uint64             `pb:"9"`
 
 	NoTicket bool `pb:"10"` // its time from the arbiter has run out
+
+	FenceDoubt bool `pb:"11"` // it cannot be sure to fence the service
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.
@@ -373,6 +375,8 @@ type Health struct {
 	GaveUp    string // not empty: restarts are used up, or a check has failed for good, and how
 	Then      string // what on_failure says is to follow: failover, stop, ignore
 	Leave     string // not empty: it runs here and should go to a node that is ready for it, and why
+
+	FenceDoubt bool // this node cannot be sure to fence it
 }
 
 // Order is an operator's order to move a service that this member holds.

@@ -94,7 +94,7 @@ func TestFramesHaveRoomForTheEpochsOfLateTerms(t *testing.T) {
 	epoch := ticket.InTerm(cluster.Epoch(1), 500)
 	frames := []Frame{&Ack{Inc: 1000, VoterInc: 1000, Sent: 1 << 60, VoterSets: 100,
 		Leases: slices.Repeat([]Lease{{Service: 1000, Epoch: epoch, TTL: 10 * time.Second, Refused: true, Highest: epoch}}, leaseRoom)}}
-	plain := Report{Service: 1000, Epoch: epoch, Ready: true, Unhealthy: true, Serving: true, NoTicket: true}
+	plain := Report{Service: 1000, Epoch: epoch, Ready: true, Unhealthy: true, Serving: true, NoTicket: true, FenceDoubt: true}
 	durable := plain
 	durable.Durable, durable.DurEpoch, durable.DurGen, durable.DurSeq = true, epoch, cluster.Generation(epoch), 1<<50
 	for _, r := range []Report{plain, durable} {

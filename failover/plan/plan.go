@@ -38,6 +38,8 @@ type Report struct {
 	Serving   bool // holds Epoch and has not ended its tenure
 	NoTicket  bool // its time from the arbiter has run out
 	Epoch     cluster.Epoch
+
+	FenceDoubt bool // it cannot be sure to fence the service
 }
 
 // Service is everything that is known of one service.

@@ -23,6 +23,9 @@ func (s *Runner) noteFall(cause string) {
 
 // Tend looks at what has become of the service: whether it is up again, has used up its time to start, or has proved that it runs.
 func (s *Runner) Tend(now cluster.Instant) {
+	if s.Needs.takeDoubtsChanged() {
+		s.TellHealth()
+	}
 	if s.moving.Load() || s.halted.Load() {
 		return
 	}
@@ -163,6 +166,7 @@ func (s *Runner) TellHealth() {
 	default:
 		h.Unhealthy = h.Unhealthy || s.Needs.ForTakeover(now) != ""
 	}
+	h.FenceDoubt = !s.RunsEverywhere() && len(s.Needs.Doubts()) > 0
 	h.Ready = s.health.up && !h.Unhealthy && (!active || s.readyAt != 0)
 	s.mu.Unlock()
 	s.w.Step(h)

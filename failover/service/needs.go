@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -32,6 +33,9 @@ type Needs struct {
 	taken   string          // which of the ports that it needs another program has here
 	full    string          // the disk of a volume that is active here
 	fullAt  cluster.Instant // since when
+
+	doubts        map[string]Doubt // by source; see doubts.go
+	doubtsChanged bool             // the core has not been told yet
 }
 
 // SetMissing takes note of a look at programs, users, directories and disks that has ended now. missing: what is not as it must be; "": nothing.
@@ -91,7 +95,7 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 	case d.looked != 0 && now.Sub(d.looked) >= lookStale:
 		return fmt.Sprintf("its programs, users and directories could not be looked at for %s: a file system or a directory service hangs", now.Sub(d.looked).Round(time.Second))
 	}
-	return d.cut
+	return cmp.Or(d.cut, d.doubtForTakeover())
 }
 
 // CutOff is why clients do not reach the service that is active here, if it has lasted; all: at none of its addresses.

@@ -80,6 +80,7 @@ func (s *Runner) Extend(a decide.Extend) {
 			s.gateFailed(err)
 		} else if s.gateBad.Swap(false) {
 			s.w.Clear(alarm.Gate, s.Name)
+			s.Needs.ClearDoubt(gateDeadline)
 		}
 	}
 	// The first extension may have come before the service was made here, as when a new spec is granted at once: then this one opens.
@@ -156,10 +157,15 @@ func (s *Runner) OrderRestart(a decide.Restart) { s.orderOnLoop(orderRestart{a.W
 // OrderStandby has started what runs on a standby, too.
 func (s *Runner) OrderStandby() { s.orderOnLoop(orderStandby{}) }
 
+// gateDeadline is the source of the doubt that gateFailed sets.
+const gateDeadline = "gate deadline"
+
 // gateFailed is for a kernel that does not take the deadline any more: the gate shuts by itself at the last one.
 func (s *Runner) gateFailed(err error) {
 	s.gateBad.Store(true)
 	s.w.Raise(alarm.Gate, s.Name, err)
+	// Only the next tenure can show that the gate works again, so the node must stay able to take one.
+	s.Needs.SetDoubt(gateDeadline, Doubt{Why: "the packet gate rejected a deadline: " + err.Error(), StaysReady: true, HasAlarm: true})
 	s.w.Log.Error("gate", "service", s.Name, "err", err)
 }
 

@@ -22,6 +22,8 @@ const (
 	ReasonHeld           = "held"
 	ReasonSiteSilent     = "site-silent" // it is away, and its site does not say that it holds it
 	ReasonOneVote        = "one-vote"    // the votes have not gone from 1 to 3 yet: any loss stops all
+
+	ReasonFenceUnverified = "fence-unverified" // a node cannot be sure to fence it: after a failover it may run on two nodes
 )
 
 // States of a service.

@@ -31,6 +31,11 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 	for i := range st.Services {
 		sv := &st.Services[i]
 		s := n.byName(sv.Name)
+		if s != nil && !s.RunsEverywhere() {
+			if why, remedy := service.JoinDoubts(slices.DeleteFunc(s.Needs.Doubts(), func(d service.Doubt) bool { return d.HasAlarm })); why != "" {
+				look.raise(alarm.FenceUnverified.Do(remedy), sv.Name, self, why)
+			}
+		}
 		if sv.State == api.StateStopped || sv.State == api.StateStopping {
 			continue
 		}
@@ -51,7 +56,7 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 			look.raise(alarm.NotReady, sv.Name, self, why)
 		}
 	}
-	look.clearOthers(alarm.Down, alarm.Unreachable, alarm.NotReady)
+	look.clearOthers(alarm.Down, alarm.Unreachable, alarm.NotReady, alarm.FenceUnverified)
 	for _, a := range n.standing() {
 		if n.isOver(a, st) {
 			n.end(a.Code, a.Object)

@@ -415,6 +415,8 @@ func reasonText(r string, v *api.Service) string {
 		return "site-degraded: it is not protected at " + v.Site
 	case api.ReasonSiteDown:
 		return "site-down: no site serves it"
+	case api.ReasonFenceUnverified:
+		return "fence-unverified: after a failover, the service may run on two nodes"
 	case api.ReasonOneVote:
 		return "one-vote: the loss of any member stops all, until a second node and a witness have joined"
 	}

@@ -304,6 +304,12 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	case out.StandbyState == "down" && o.Protected:
 		out.Note = "the standby on " + out.Standby + " is not ready: a failover would wait for its start"
 	}
+	if nodes := view.FenceDoubts(f); nodes != "" && out.State != api.StateStopped && out.Protection != api.Down {
+		out.Protection, out.ProtectionReasons = api.Degraded, append(out.ProtectionReasons, api.ReasonFenceUnverified)
+		if out.State == api.StateActive {
+			out.Note = cmp.Or(out.Note, "Fencing is not verified on "+nodes+". The alarms give the cause and the remedy.")
+		}
+	}
 	return out
 }
 

@@ -64,6 +64,8 @@ func (p *product) env(host string) []string {
 	}
 	if g := p.bed.world.Host(host).Cgroup(); g != "" {
 		env = append(env, "HANODE_CGROUP="+g)
+	} else {
+		env = append(env, "HANODE_ACCEPT_NO_GUARD=1") // an unprivileged lab has no cgroups
 	}
 	if p.slowDisks {
 		env = append(env, "HANODE_FAULT_DISK="+p.slowDisk(host))
