@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -39,8 +38,8 @@ With --diagnose no spec is written: it tells what is wrong in the set-up as it i
 Exit status 1: something is not carried; with --diagnose, something is wrong.`,
 		Example: "  hanode import keepalived lb1.conf lb2.conf > web.hcl\n  hanode import keepalived --diagnose lb1.conf lb2.conf\n  hanode import keepalived --nodes lb1=main,lb2=backup keepalived.conf",
 		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 || len(args) > 16 {
-				return fmt.Errorf("want the keepalived.conf of each node, 1 to 16 FILEs, got %d", len(args))
+			if len(args) == 0 || len(args) > convert.MaxNodes {
+				return fmt.Errorf("want the keepalived.conf of each node, 1 to %d FILEs, got %d", convert.MaxNodes, len(args))
 			}
 			return nil
 		},
@@ -136,16 +135,16 @@ func (e *env) tellLines(told []toldLine) {
 		title string
 	}{{convert.Carried, "carried"}, {convert.Otherwise, "carried otherwise"}, {convert.NotNeeded, "not needed"}, {convert.Missing, "not carried"}} {
 		var hows []string
-		lines := map[string][]string{}
+		lines, seen := map[string][]string{}, map[[2]string]bool{}
 		for _, t := range told {
 			if t.Kind != string(k.kind) {
 				continue
 			}
-			if _, seen := lines[t.How]; !seen {
+			if lines[t.How] == nil {
 				hows = append(hows, t.How)
 			}
-			if l := fmt.Sprintf("  %s:%d  %s", t.File, t.Line, t.What); !slices.Contains(lines[t.How], l) {
-				lines[t.How] = append(lines[t.How], l)
+			if l := fmt.Sprintf("  %s:%d  %s", t.File, t.Line, t.What); !seen[[2]string{t.How, l}] {
+				lines[t.How], seen[[2]string{t.How, l}] = append(lines[t.How], l), true
 			}
 		}
 		if len(hows) > 0 {
@@ -169,6 +168,7 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 	var sources []keepalived.Source
 	var trees []*keepalived.File
 	var ids []string
+	isID := map[string]bool{}
 	for _, file := range files {
 		text, err := e.readFile(file)
 		if err != nil {
@@ -178,8 +178,8 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 		tree := keepalived.Read(src, keepalived.Options{Open: openBeside(file)})
 		sources, trees = append(sources, src), append(trees, tree)
 		for _, id := range tree.IDs {
-			if !slices.Contains(ids, id) {
-				ids = append(ids, id)
+			if !isID[id] {
+				ids, isID[id] = append(ids, id), true
 			}
 		}
 	}
@@ -187,6 +187,10 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 		if names = convert.Names(files, trees); len(files) == 1 && len(ids) > 1 {
 			names = ids
 		}
+	}
+	if len(names) > convert.MaxNodes {
+		return nil, &api.Error{Code: api.CodeUsage, What: fmt.Sprintf("%d nodes are named in --nodes or in the @ conditions of %s, and one import handles at most %d", len(names), files[0], convert.MaxNodes),
+			Do: "select the nodes of one cluster with --nodes NAME=ID,..."}
 	}
 	if len(names) < len(files) {
 		return nil, api.Errorf(api.CodeUsage, "%d files, but %d names in --nodes: name each node once, in the order of the files", len(files), len(names))
@@ -198,7 +202,7 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 		if !has {
 			id = name
 		}
-		known = known || slices.Contains(ids, id)
+		known = known || isID[id]
 		n := convert.Node{Name: strings.ToLower(name)}
 		switch {
 		case k < len(files):
@@ -209,7 +213,7 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 		nodes = append(nodes, n)
 	}
 	if !known {
-		return nil, &api.Error{Code: api.CodeUsage, What: "the conditions in " + files[0] + " are for " + strings.Join(ids, ", ") + ", and no node is called so",
+		return nil, &api.Error{Code: api.CodeUsage, What: "the conditions in " + files[0] + " are for " + strings.Join(ids[:min(len(ids), convert.MaxNodes)], ", ") + ", and no node is called so",
 			Do: "say which node is which: --nodes " + names[0] + "=" + ids[0] + ",…"}
 	}
 	if len(nodes) == 1 {

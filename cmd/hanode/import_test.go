@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -142,5 +144,41 @@ func TestWhoCanChangeAProgramIsSeen(t *testing.T) {
 	}
 	if who := changeable("/no/such/program"); who != "" {
 		t.Errorf("a program that is not here: %s", who)
+	}
+}
+
+// allocated is the number of bytes that f allocates.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestImportLimitsApplyBeforeTheInputIsRead(t *testing.T) {
+	w := newWorld(t)
+	f := w.keepalivedFiles("many/keepalived.conf", shopConf+"include *.inc\n", "huge/keepalived.conf", shopConf+"include *.inc\n")
+	sparse := func(name string, size int64) {
+		if err := os.Truncate(w.keepalivedFiles(name, "")[0], size); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for n := range 200 {
+		sparse(fmt.Sprintf("many/%d.inc", n), 1<<20)
+	}
+	sparse("huge/1.inc", 1<<30)
+	var conditions strings.Builder
+	for n := range 1000 {
+		fmt.Fprintf(&conditions, "@n%d instance x\n", n)
+	}
+	f = append(f, w.keepalivedFiles("conditions.conf", shopConf+conditions.String())...)
+	for k, c := range []struct {
+		status    int
+		out, said string
+	}{{1, "shop", "bytes in total"}, {1, "shop", "1.inc is larger than"}, {2, "", "1000 nodes are named"}} {
+		if n := allocated(func() { w.want(c.status, c.out, c.said, "import", "keepalived", f[k]) }); n > 100<<20 {
+			t.Errorf("%s: %d MiB were allocated", f[k], n>>20)
+		}
 	}
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/hanode/hanode/internal/import/keepalived"
 )
 
+// MaxNodes is the number of nodes in one import. The configuration is read once for each of them.
+const MaxNodes = 16
+
 // Node is one machine of the set-up.
 type Node struct {
 	Name string

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,20 +25,20 @@ func setup(t *testing.T, dir string) []Node {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%s: %v", dir, err)
 	}
-	open := func(from, pattern string) (out []keepalived.Source, err error) {
-		names, _ := filepath.Glob(filepath.Join(dir, filepath.Dir(from), pattern))
-		for _, name := range names {
-			b, err := os.ReadFile(name)
-			if err != nil {
-				return nil, err
+	open := func(from, pattern string) iter.Seq2[keepalived.Source, error] {
+		return func(yield func(keepalived.Source, error) bool) {
+			names, _ := filepath.Glob(filepath.Join(dir, filepath.Dir(from), pattern))
+			if len(names) == 0 {
+				yield(keepalived.Source{}, errors.New("there is no such file"))
 			}
-			rel, _ := filepath.Rel(dir, name)
-			out = append(out, keepalived.Source{Name: rel, Text: b})
+			for _, name := range names {
+				b, err := os.ReadFile(name)
+				rel, _ := filepath.Rel(dir, name)
+				if !yield(keepalived.Source{Name: rel, Text: b}, err) {
+					return
+				}
+			}
 		}
-		if len(out) == 0 {
-			return nil, errors.New("there is no such file")
-		}
-		return out, nil
 	}
 	read := func(file, id string) *keepalived.File {
 		b, err := os.ReadFile(file)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -28,9 +27,11 @@ type reader struct {
 	lines       []line
 	problems    []Problem
 	ids         []string
+	knownIDs    map[string]bool
 	definitions map[string]*definition
 	begun       *definition // whose next line is the next line of the file
 	size, files int
+	raw         int // bytes of all files, with comments
 	full        bool
 }
 
@@ -53,11 +54,16 @@ func (r *reader) spend(at Place, text string) bool {
 }
 
 func (r *reader) file(src Source, depth int) {
+	r.raw += len(src.Text)
 	for i, raw := range r.linesOf(src) {
 		if r.full {
 			return
 		}
 		text, more := uncomment(raw)
+		if len(text) > MaxLine {
+			r.lose(Place{src.Name, i + 1}, "split or shorten it", "this line is longer than %d bytes and is not read", MaxLine)
+			continue
+		}
 		if strings.Contains(text, "\u00a0") {
 			r.say(Place{src.Name, i + 1}, "write ordinary spaces", "there are no-break spaces in this line, which keepalived takes for letters")
 			text = strings.Trim(strings.ReplaceAll(text, "\u00a0", " "), " \t")
@@ -154,8 +160,8 @@ func (r *reader) take(at Place, text string, more bool, depth int) {
 func (r *reader) condition(text string) (rest string, applies bool) {
 	id, not := strings.CutPrefix(text[1:], "^")
 	id, rest, _ = strings.Cut(strings.ReplaceAll(id, "\t", " "), " ")
-	if id != "" && !slices.Contains(r.ids, id) {
-		r.ids = append(r.ids, id)
+	if id != "" && !r.knownIDs[id] {
+		r.ids, r.knownIDs[id] = append(r.ids, id), true
 	}
 	rest = strings.TrimLeft(text[len(text)-len(rest):], " \t")
 	return rest, rest != "" && (id == r.ID) != not
@@ -174,7 +180,7 @@ func (r *reader) fill(at Place, text string) (next string, further []string) {
 			}
 			return text[from+m[2*n] : from+m[2*n+1]]
 		}
-		before, after := text[:from+m[0]], part(4)+text[from+m[1]:]
+		before, after := text[:from+m[0]], text[from+m[1]-len(part(4)):]
 		if d := r.definitions[part(1)+part(3)]; d != nil && (!d.several || after == "") {
 			if len(d.lines) == 0 {
 				return before + after, nil
@@ -254,11 +260,10 @@ func (r *reader) repeat(at Place, text string, depth int) {
 			values = append(values, []string{v})
 		}
 	}
+	list := strings.Split(names, ",")
 	for _, v := range values {
-		for i, name := range strings.Split(names, ",") {
-			if i < len(v) {
-				r.definitions[strings.TrimSpace(name)] = &definition{lines: []string{strings.TrimSpace(v[i])}}
-			}
+		for i, name := range list[:min(len(list), len(v))] {
+			r.definitions[strings.TrimSpace(name)] = &definition{lines: []string{strings.TrimSpace(v[i])}}
 		}
 		if r.take(at, rest, false, depth+1); r.full {
 			return
@@ -313,16 +318,38 @@ func (r *reader) include(at Place, text string, depth int) {
 		r.lose(at, "", "%s is not read", w[1])
 		return
 	}
-	sources, err := r.Open(at.File, w[1])
-	if err != nil {
-		r.lose(at, "copy it beside this file, in the same place below it", "%s is not read: %v", w[1], err)
+	// A pattern that matches nothing counts as a file too, because each search reads a directory.
+	if !r.mayInclude(at, w[1]) {
 		return
 	}
-	for _, s := range sources {
-		if r.files++; r.files > MaxFiles {
-			r.lose(at, "", "more than %d files are included: %s is not read", MaxFiles, s.Name)
+	r.files++
+	first := true
+	for s, err := range r.Open(at.File, w[1]) {
+		if err != nil {
+			r.lose(at, "copy it to the same relative path next to this file", "%s is not read: %v", w[1], err)
 			return
 		}
-		r.file(s, depth+1)
+		if !first {
+			if !r.mayInclude(at, s.Name) {
+				return
+			}
+			r.files++
+		}
+		if first = false; r.raw+len(s.Text) > MaxText {
+			r.full = true
+			r.lose(at, "include fewer or smaller files", "the included files have more than %d bytes in total: %s and the rest of the configuration are not read", MaxText, s.Name)
+			return
+		}
+		if r.file(s, depth+1); r.full {
+			return
+		}
 	}
+}
+
+// mayInclude reports whether the limit on included files allows another one.
+func (r *reader) mayInclude(at Place, name string) bool {
+	if r.files >= MaxFiles {
+		r.lose(at, "merge some of the files", "more than %d files are included: %s and later files are not read", MaxFiles, name)
+	}
+	return r.files < MaxFiles
 }

@@ -11,11 +11,7 @@ func FuzzRead(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		depth := 0
-		open := func(string, string) ([]Source, error) {
-			depth++
-			return []Source{{"i", []byte(text)}}, nil
-		}
+		open := lazily(func(string, string) ([]Source, error) { return []Source{{"i", []byte(text)}}, nil })
 		file := Read(Source{"a", []byte(text)}, Options{ID: "a", Open: open})
 		last := strings.Count(text, "\n") + strings.Count(text, "\r") + 1
 		for _, p := range file.Problems {

@@ -121,7 +121,7 @@ func TestFilesOfOtherSystemsAreReadAsTheyWereMeant(t *testing.T) {
 }
 
 func TestIncludedFilesStandInTheirPlace(t *testing.T) {
-	open := func(from, pattern string) ([]Source, error) {
+	open := lazily(func(from, pattern string) ([]Source, error) {
 		switch pattern {
 		case "conf.d/*.conf":
 			return []Source{{"conf.d/1.conf", []byte("b {\ninclude more")}, {"conf.d/2.conf", []byte("}\n$X=9\nc")}}, nil
@@ -131,7 +131,7 @@ func TestIncludedFilesStandInTheirPlace(t *testing.T) {
 			return []Source{{"self", []byte("x\ninclude self\ninclude self")}}, nil
 		}
 		return nil, errors.New("there is none")
-	}
+	})
 	if got, said := read("a\nincludea conf.d/*.conf\ne$X", Options{Open: open}); got != "a b[d] c e9" || len(said) > 0 {
 		t.Errorf("%q, %q", got, said)
 	}

@@ -12,7 +12,7 @@ import (
 func (r *reader) linesOf(src Source) []string {
 	b, first := src.Text, Place{src.Name, 1}
 	if len(b) > MaxFile {
-		r.lose(first, "", "the file has %d bytes: at most %d are read", len(b), MaxFile)
+		r.lose(first, "", "the file is larger than %d bytes and is not read", MaxFile)
 		return nil
 	}
 	text, wide := fromUTF16(b)

@@ -8,17 +8,18 @@ package keepalived
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 )
 
 const (
-	MaxFile     = 1 << 20 // bytes of one file
-	MaxText     = 4 << 20 // bytes of all lines, after definitions and sequences have been filled in
-	MaxLine     = 16 << 10
-	MaxDepth    = 16  // blocks within blocks
-	MaxIncludes = 16  // files that include each other
-	MaxFiles    = 256 // files that one file includes, with what they include
+	MaxFile     = 1 << 20  // bytes of one file
+	MaxText     = 4 << 20  // bytes of all lines, after definitions and sequences have been filled in
+	MaxLine     = 16 << 10 // bytes of one line without its comment
+	MaxDepth    = 16       // blocks within blocks
+	MaxIncludes = 16       // files that include each other
+	MaxFiles    = 256      // files that one file includes, with what they include
 	maxProblems = 100
 )
 
@@ -32,8 +33,9 @@ type Source struct {
 type Options struct {
 	// ID is what conditions (@ID) are compared with: by default keepalived takes the first part of the host's name.
 	ID string
-	// Open returns the files that the file named from includes by a pattern: a path, which may have * and ?.
-	Open func(from, pattern string) ([]Source, error)
+	// Open yields the files that the file named from includes by a pattern: a path, which may have * and ?.
+	// It must read each file only when it yields it, because the reader stops at a limit.
+	Open func(from, pattern string) iter.Seq2[Source, error]
 }
 
 // Place is where something stands.
@@ -94,7 +96,7 @@ func (s *Statement) String() string { return s.text }
 
 // Read reads a file.
 func Read(src Source, o Options) *File {
-	r := &reader{Options: o, top: src.Name, definitions: map[string]*definition{}}
+	r := &reader{Options: o, top: src.Name, definitions: map[string]*definition{}, knownIDs: map[string]bool{}}
 	r.file(src, 0)
 	b := &builder{}
 	for _, l := range r.lines {
@@ -124,9 +126,9 @@ func (b *builder) say(at Place, do, format string, args ...any) {
 	b.problems = note(b.problems, Problem{At: at, What: fmt.Sprintf(format, args...), Do: do})
 }
 
-// note adds a problem, as long as somebody may read them all.
+// note adds a problem, up to a limit. Lost lines have a higher limit, so that minor problems cannot hide them.
 func note(to []Problem, p Problem) []Problem {
-	if len(to) >= maxProblems {
+	if len(to) >= 2*maxProblems || len(to) >= maxProblems && !p.Lost {
 		return to
 	}
 	return append(to, p)
