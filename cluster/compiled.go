@@ -69,6 +69,16 @@ type ServiceSpec struct {
 // not matter: one that has returned is held by every in-sync member.
 func (s *ServiceSpec) HasData() bool { return len(s.Volumes) > 0 || len(s.Memories) > 0 }
 
+// Process returns the named process, or nil.
+func (s *ServiceSpec) Process(name string) *ProcessSpec {
+	for i := range s.Processes {
+		if s.Processes[i].Name == name {
+			return &s.Processes[i]
+		}
+	}
+	return nil
+}
+
 // Hot says that the service's processes run on the standby too and are promoted in place.
 func (s *ServiceSpec) Hot() bool {
 	for i := range s.Processes {
@@ -149,6 +159,9 @@ type ProcessSpec struct {
 	Promote      []string          `json:"promote,omitempty"`
 	User         string            `json:"user,omitempty"`
 	Group        string            `json:"group,omitempty"`
+	Groups       []string          `json:"groups,omitempty"` // in addition to those of User
+	Umask        string            `json:"umask,omitempty"`  // four octal digits; "": 0022
+	NoNewPrivs   bool              `json:"no_new_privileges,omitempty"`
 	Dir          string            `json:"dir"`
 	Env          map[string]string `json:"env,omitempty"`
 	EnvFile      string            `json:"environment_file,omitempty"` // read at each start; Env wins
@@ -156,6 +169,12 @@ type ProcessSpec struct {
 	Capabilities []string          `json:"capabilities,omitempty"` // names as in Capabilities
 	MemoryMax    int64             `json:"memory_max"`
 	FilesMax     int               `json:"files_max"`
+}
+
+// Account is the user and group that a hook, an exec check or an alert program runs as. The zero value is the daemon's own account.
+type Account struct {
+	User  string `json:"user,omitempty"`
+	Group string `json:"group,omitempty"` // "": the user's primary group
 }
 
 // CheckSpec is a check block. Exactly one kind is set; Target or Argv goes with it.
@@ -170,6 +189,7 @@ type CheckSpec struct {
 	For       time.Duration `json:"for,omitempty"`
 	From      []string      `json:"from"`
 	OnFailure *OnFailure    `json:"on_failure,omitempty"`
+	Account                 // exec
 }
 
 // OnFailure says what happens when a process exits or a check fails.
@@ -187,6 +207,9 @@ type HookSpec struct {
 	At      string        `json:"at"` // before-start, after-start, before-stop, ...
 	Exec    []string      `json:"exec"`
 	Timeout time.Duration `json:"timeout"`
+	Account
+	Process string `json:"process,omitempty"` // runs with the account, environment and directory of this process
+	MayFail bool   `json:"may_fail,omitempty"`
 }
 
 // AlertSpec is an alert block.
@@ -197,6 +220,7 @@ type AlertSpec struct {
 	Argv     []string      `json:"argv,omitempty"`
 	Severity string        `json:"severity"` // info, warn, crit
 	Repeat   time.Duration `json:"repeat"`
+	Account                // exec
 }
 
 // Service returns the named service, or nil.

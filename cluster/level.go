@@ -20,6 +20,9 @@ func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
 	for i := range s.Services {
 		out = append(out, s.Services[i].NeedsLevel(have)...)
 	}
+	if have < LevelMachines && alertsHaveAccounts(s.Alerts) {
+		out = append(out, LevelNeed{What: alertAccountKeys, Level: LevelMachines})
+	}
 	return out
 }
 
@@ -32,5 +35,8 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 		}
 	}
 	need(LevelSites, "dns blocks and sites", s.UsesSites())
+	for _, keys := range s.privilegeKeys() {
+		need(LevelMachines, keys, true)
+	}
 	return out
 }

@@ -44,6 +44,12 @@ func processBlock() *Block {
 				field: at(func(p *P) any { return &p.User })},
 			{Name: "group", Type: String, NotWith: agents, Class: NeedsStop, Example: `"postgres"`, Doc: "by default the user's", syntax: userSyntax,
 				field: at(func(p *P) any { return &p.Group })},
+			{Name: "groups", Type: List, NotWith: agents, Class: NeedsStop, Example: `["ssl-cert"]`, Doc: "supplementary groups, in addition to those of its user in /etc/group", syntax: userSyntax,
+				field: at(func(p *P) any { return &p.Groups })},
+			{Name: "umask", Type: String, NotWith: agents, Class: NeedsStop, Example: `"0077"`, Doc: "its file mode creation mask, in octal; by default 0022", syntax: umaskSyntax,
+				field: at(func(p *P) any { return &p.Umask })},
+			{Name: "no_new_privileges", Type: Bool, NotWith: agents, Class: NeedsStop, Example: "true", Doc: "it cannot gain privileges through set-user-ID programs or file capabilities",
+				field: at(func(p *P) any { return &p.NoNewPrivs })},
 			{Name: "dir", Type: String, Default: "/", NotWith: agents, Class: NeedsStop, Example: `"/srv/app"`, Doc: "its working directory", syntax: pathSyntax,
 				field: at(func(p *P) any { return &p.Dir })},
 			{Name: "env", Type: Map, NotWith: agents, Class: NeedsStop, Example: `{ LANG = "C" }`, Doc: "added to its environment", syntax: textSyntax,
@@ -108,7 +114,18 @@ func checkBlock() *Block {
 			},
 		}},
 	}
+	b.Keys = append(b.Keys, accountKeys(&Cond{"exec", nil}, func(c *C) *cluster.Account { return &c.Account })...)
 	return listed(b, func(s *cluster.ServiceSpec) *[]C { return &s.Checks }, func(c *C) *string { return &c.Name })
+}
+
+// accountKeys are user and group of a block that runs a short program.
+func accountKeys[B any](only *Cond, of func(*B) *cluster.Account) []Key {
+	return []Key{
+		{Name: "user", Type: String, Only: only, Class: Live, Example: `"nobody"`, Doc: "the user that the program runs as; by default root", syntax: userSyntax,
+			field: at(func(b *B) any { return &of(b).User })},
+		{Name: "group", Type: String, Only: only, Class: Live, Example: `"nogroup"`, Doc: "the group that the program runs as; by default the user's", syntax: userSyntax,
+			field: at(func(b *B) any { return &of(b).Group })},
+	}
 }
 
 // backoffMax is where the doubling of on_failure's backoff ends.
@@ -142,14 +159,19 @@ func hookBlock() *Block {
 	}
 	return listed(&Block{
 		Name: "hook", Label: NameLabel, Class: Live, order: true, Doc: "a program that is run at a moment of the service's life",
-		Keys: []Key{
+		Keys: append([]Key{
 			{Name: "at", Type: Word, Required: true, Values: moments, Class: Live, Example: `"after-start"`, Doc: "when it is run",
 				field: at(func(h *H) any { return &h.At })},
 			{Name: "exec", Type: Argv, Required: true, Class: Live, Example: `["/usr/local/bin/hook"]`, Doc: "the program and its arguments",
 				field: at(func(h *H) any { return &h.Exec })},
 			{Name: "timeout", Type: Duration, Default: 10 * time.Second, Min: ms, Max: hour, Class: Live, Doc: "how long it may take",
 				field: at(func(h *H) any { return &h.Timeout })},
-		},
+			{Name: "may_fail", Type: Bool, Class: Live, Example: "true", Doc: "a failure or timeout is only logged: it raises no alarm and does not prevent the start",
+				field: at(func(h *H) any { return &h.MayFail })},
+			{Name: "process", Type: String, Class: Live, Example: `"app"`, syntax: nameSyntax,
+				Doc:   "run with the account, privileges, environment, umask and directory of this process, after creating its runtime_directory. If the hook has its own user, the account and privileges of the process do not apply",
+				field: at(func(h *H) any { return &h.Process })},
+		}, accountKeys(nil, func(h *H) *cluster.Account { return &h.Account })...),
 	}, func(s *cluster.ServiceSpec) *[]H { return &s.Hooks }, func(h *H) *string { return &h.Name })
 }
 
@@ -159,7 +181,7 @@ func alertBlock[P any](slice func(*P) *[]cluster.AlertSpec) *Block {
 	return listed(&Block{
 		Name: "alert", Label: NameLabel, Class: Live, Doc: "whom to tell of alarms",
 		kind: func(v any) *string { return &v.(*A).Kind },
-		Keys: []Key{
+		Keys: append([]Key{
 			{Name: "exec", Kind: true, Type: Argv, Class: Live, Example: `["/usr/local/bin/page"]`, Doc: "a program that is run",
 				field: at(func(a *A) any { return &a.Argv })},
 			{Name: "mail", Kind: true, Type: String, Class: Live, Example: `"oncall@example.org"`, Doc: "an address", syntax: mailSyntax, field: target},
@@ -169,6 +191,6 @@ func alertBlock[P any](slice func(*P) *[]cluster.AlertSpec) *Block {
 				field: at(func(a *A) any { return &a.Severity })},
 			{Name: "repeat", Type: Duration, Default: time.Hour, Min: 1000 * ms, Max: 30 * day, Class: Live, Doc: "until it is acknowledged",
 				field: at(func(a *A) any { return &a.Repeat })},
-		},
+		}, accountKeys(&Cond{"exec", nil}, func(a *A) *cluster.Account { return &a.Account })...),
 	}, slice, func(a *A) *string { return &a.Name })
 }

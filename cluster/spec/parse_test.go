@@ -133,9 +133,13 @@ func TestEveryFieldOfTheCompiledSpecIsInTheTable(t *testing.T) {
 			return
 		}
 		rv := reflect.ValueOf(v).Elem()
-		for i := range rv.NumField() {
-			field, tag := rv.Field(i).Addr().Interface(), rv.Type().Field(i).Tag.Get("json")
-			name := rv.Type().String() + "." + strings.Split(tag, ",")[0]
+		for _, f := range reflect.VisibleFields(rv.Type()) {
+			owner := rv.Type()
+			if len(f.Index) > 1 {
+				owner = owner.Field(f.Index[0]).Type // embedded
+			}
+			field := rv.FieldByIndex(f.Index).Addr().Interface()
+			name := owner.String() + "." + strings.Split(f.Tag.Get("json"), ",")[0]
 			for k := range b.Keys {
 				if b.Keys[k].field(v) == field {
 					reached[name] = true
@@ -147,15 +151,15 @@ func TestEveryFieldOfTheCompiledSpecIsInTheTable(t *testing.T) {
 			if b.label != nil && (strings.HasSuffix(name, ".name") || strings.HasSuffix(name, ".site")) {
 				reached[name] = true
 			}
-			switch rv.Field(i).Kind() { // blocks
+			switch f.Type.Kind() { // blocks
 			case reflect.Slice:
-				if rv.Field(i).Type().Elem().Kind() == reflect.Struct {
+				if f.Type.Elem().Kind() == reflect.Struct {
 					reached[name] = true
 				}
 			case reflect.Struct, reflect.Pointer:
 				reached[name] = true
 			case reflect.Map:
-				if rv.Field(i).Type().Elem().Kind() == reflect.Struct {
+				if f.Type.Elem().Kind() == reflect.Struct {
 					reached[name] = true
 				}
 			}

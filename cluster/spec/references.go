@@ -34,6 +34,7 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.nodes(sv)
 		d.run(sv)
 		d.checks(sv)
+		d.hooks(sv)
 		d.regions(sv)
 		d.siteFailover(sv)
 		if len(sv.Remotes) > 0 && len(sv.Volumes) == 0 && sv.Run != "everywhere" {
@@ -205,6 +206,20 @@ func (d *decoder) checks(sv *cluster.ServiceSpec) {
 		}
 		if contains(c.From, "witness") && loopback(c.Target) {
 			d.refer(sv, "/check/"+c.Name+"/"+c.Kind, "seen from the witness this address is the witness itself", "write an address at which the witness can reach the service, or remove witness from from")
+		}
+	}
+}
+
+// hooks checks the process whose settings a hook uses.
+func (d *decoder) hooks(sv *cluster.ServiceSpec) {
+	for _, h := range sv.Hooks {
+		path := "/hook/" + h.Name + "/process"
+		switch p := sv.Process(h.Process); {
+		case h.Process == "":
+		case p == nil:
+			d.refer(sv, path, fmt.Sprintf("there is no process %q", h.Process), "name a process of this service, or remove the key")
+		case p.Systemd != "" || p.OCF != "":
+			d.refer(sv, path, fmt.Sprintf("process %q has no user or environment in the spec, because it has no start key", h.Process), "give the hook a user instead, or add the command to the unit")
 		}
 	}
 }

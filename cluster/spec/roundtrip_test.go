@@ -207,6 +207,13 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 			c.Target = sv.Processes[0].Name
 		}
 	}
+	for i := range sv.Hooks {
+		if h := &sv.Hooks[i]; h.Process != "" && len(sv.Processes) > 0 && sv.Processes[0].Start != nil {
+			h.Process = sv.Processes[0].Name
+		} else {
+			h.Process = ""
+		}
+	}
 	sv.Requires, sv.Apart = nil, nil
 	if sv.Run == "everywhere" {
 		sv.VIPs, sv.Volumes, sv.Remotes, sv.Memories = nil, nil, nil, nil

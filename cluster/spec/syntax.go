@@ -52,6 +52,14 @@ func userSyntax(s string) (string, *wrong) {
 	return "", &wrong{fmt.Sprintf("%q is not the name of a user or group", short(s)), "write the name, not the number, without spaces"}
 }
 
+// umaskSyntax accepts three or four octal digits. The canonical form has four.
+func umaskSyntax(s string) (string, *wrong) {
+	if n, err := strconv.ParseUint(s, 8, 32); err == nil && n <= 0o777 && (len(s) == 3 || len(s) == 4) {
+		return fmt.Sprintf("%04o", n), nil
+	}
+	return "", &wrong{fmt.Sprintf("%q is not a umask", short(s)), `write three or four octal digits, such as "0077"`}
+}
+
 func interfaceSyntax(s string) (string, *wrong) {
 	if interfaceRE.MatchString(s) && s != "." && s != ".." {
 		return s, nil

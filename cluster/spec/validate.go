@@ -60,7 +60,7 @@ func Validate(s *cluster.Spec, env NodeEnv) []Problem {
 				c.process(&sv.Processes[j], sv.Volumes)
 			}
 			for _, h := range sv.Hooks {
-				c.executable("hook "+quote(h.Name)+" exec", h.Exec, "")
+				c.program("hook "+quote(h.Name), h.Exec, h.Account)
 			}
 		}
 		for j := range sv.Checks {
@@ -127,7 +127,7 @@ func (c *inspection) process(p *cluster.ProcessSpec, volumes []cluster.VolumeSpe
 	case p.OCF != "":
 		c.agent(where+" ocf", p.OCF)
 	default:
-		if !c.account(where, p) {
+		if !c.account(where, p.User, p.Group, p.Groups...) {
 			return // whether it may execute anything cannot be asked
 		}
 		c.executable(where+" start", p.Start, p.User)
@@ -141,18 +141,32 @@ func (c *inspection) process(p *cluster.ProcessSpec, volumes []cluster.VolumeSpe
 	c.executable(where+" promote", p.Promote, p.User)
 }
 
-// account checks user and group.
-func (c *inspection) account(where string, p *cluster.ProcessSpec) bool {
+// program checks the account and the executable of a hook, an exec check or an alert.
+func (c *inspection) program(where string, argv []string, as cluster.Account) {
+	if c.account(where, as.User, as.Group) {
+		c.executable(where+" exec", argv, as.User)
+	}
+}
+
+// account checks that a user, a group and supplementary groups exist.
+func (c *inspection) account(where, user, group string, groups ...string) bool {
 	good := true
-	if c.env.LookupUser != nil && p.User != "" {
-		if _, _, err := c.env.LookupUser(p.User); err != nil {
-			c.say(where+" user", fmt.Sprintf("there is no user %s: %v", p.User, err), "make the user there, with the same numbers as on the other nodes (`useradd -u UID`)")
+	if c.env.LookupUser != nil && user != "" {
+		if _, _, err := c.env.LookupUser(user); err != nil {
+			c.say(where+" user", fmt.Sprintf("there is no user %s: %v", user, err), "make the user there, with the same numbers as on the other nodes (`useradd -u UID`)")
 			good = false
 		}
 	}
-	if c.env.LookupGroup != nil && p.Group != "" {
-		if _, err := c.env.LookupGroup(p.Group); err != nil {
-			c.say(where+" group", fmt.Sprintf("there is no group %s: %v", p.Group, err), "make the group there, with the same number as on the other nodes (`groupadd -g GID`)")
+	key := " group"
+	for i, g := range append([]string{group}, groups...) {
+		if i > 0 {
+			key = " groups"
+		}
+		if c.env.LookupGroup == nil || g == "" {
+			continue
+		}
+		if _, err := c.env.LookupGroup(g); err != nil {
+			c.say(where+key, fmt.Sprintf("there is no group %s: %v", g, err), "make the group there, with the same number as on the other nodes (`groupadd -g GID`)")
 			good = false
 		}
 	}
@@ -185,7 +199,7 @@ func (c *inspection) check(k *cluster.CheckSpec) {
 	where := "check " + quote(k.Name) + " " + k.Kind
 	switch k.Kind {
 	case "exec":
-		c.executable(where, k.Argv, "")
+		c.program("check "+quote(k.Name), k.Argv, k.Account)
 	case "systemd":
 		c.unit(where, k.Target)
 	case "ocf":
@@ -196,7 +210,7 @@ func (c *inspection) check(k *cluster.CheckSpec) {
 func (c *inspection) alerts(list []cluster.AlertSpec) {
 	for _, a := range list {
 		if a.Kind == "exec" {
-			c.executable("alert "+quote(a.Name)+" exec", a.Argv, "")
+			c.program("alert "+quote(a.Name), a.Argv, a.Account)
 		}
 	}
 }

@@ -23,6 +23,9 @@ type place struct {
 // runExec succeeds if the program exits with 0. At the end of ctx it is killed with everything that it started.
 func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, error) {
 	p := launch.Program{Argv: spec.Argv, Env: append(d.Env[:len(d.Env):len(d.Env)], "HANODE_CHECK="+spec.Name, "HANODE_ROLE="+d.Role())}
+	if spec.Account != (cluster.Account{}) {
+		p.User, p.Group, p.Env = spec.User, spec.Group, append(launch.BaseEnv(spec.User, spec.Group), p.Env...)
+	}
 	if d.Group != nil && d.place == nil {
 		// A run on demand has a group of its own, so that it and one by the clock do not kill each other.
 		g, err := groupOf(d, fmt.Sprintf("%s.%d", spec.Name, d.Now()))

@@ -56,8 +56,8 @@ type Config struct {
 	Cluster, Node string // names, for the message
 	Now           func() cluster.Instant
 	Log           *slog.Logger // nil: none
-	// Exec runs a program with env added to a plain environment and input as its stdin until it ends or ctx does.
-	Exec func(ctx context.Context, argv, env []string, input []byte) error
+	// Exec runs a program as the given account, with env added to a plain environment and input as its stdin until it ends or ctx does.
+	Exec func(ctx context.Context, as cluster.Account, argv, env []string, input []byte) error
 	// Broken is told when an alert was given up for now (err), and when it works again or was removed (nil). Optional.
 	Broken func(alert string, err error)
 }

@@ -50,7 +50,7 @@ func newOffice(exec func(context.Context, []string) error) *office {
 	o := &office{t0: time.Now(), exec: exec}
 	o.Notifier = New(Config{
 		Now: func() cluster.Instant { return cluster.Instant(time.Since(o.t0)) + 1 },
-		Exec: func(ctx context.Context, argv, env []string, _ []byte) error {
+		Exec: func(ctx context.Context, _ cluster.Account, argv, env []string, _ []byte) error {
 			err := o.exec(ctx, env)
 			o.note(fmt.Sprint(argv[0], " ", strings.TrimPrefix(env[0], "HANODE_ALARM_STATE="), " ", err))
 			return err
@@ -133,7 +133,7 @@ func TestAHangingProgramIsEndedAndHoldsUpNobodyElse(t *testing.T) {
 		hang := page("/hang")
 		hang.Name = "hang"
 		o.SetSpec(specOf(hang, page("/page")))
-		o.cfg.Exec = func(ctx context.Context, argv, _ []string, _ []byte) error {
+		o.cfg.Exec = func(ctx context.Context, _ cluster.Account, argv, _ []string, _ []byte) error {
 			var err error
 			if argv[0] == "/hang" {
 				<-ctx.Done()
@@ -184,8 +184,8 @@ func TestAProgramReadsTheAlarmFromStdinAndEnvironment(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "out")
 	told := make(chan error, 10)
-	n := New(Config{Cluster: "shop", Node: "a", Now: rt.Now, Exec: func(ctx context.Context, argv, env []string, input []byte) error {
-		err := launch.Do(ctx, argv, env, input)
+	n := New(Config{Cluster: "shop", Node: "a", Now: rt.Now, Exec: func(ctx context.Context, as cluster.Account, argv, env []string, input []byte) error {
+		err := launch.Do(ctx, as, argv, env, input)
 		told <- err
 		return err
 	}})

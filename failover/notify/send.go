@@ -30,7 +30,7 @@ func (n *Notifier) tell(ctx context.Context, j *Job) error {
 	case "mail":
 		return send(ctx, mailServer, j.Spec.Target, &m)
 	}
-	return n.cfg.Exec(ctx, j.Spec.Argv, m.env(), m.json())
+	return n.cfg.Exec(ctx, j.Spec.Account, j.Spec.Argv, m.env(), m.json())
 }
 
 // hooks follows a redirect only if the alarm goes along: after 301 to 303 the next request would be a GET without it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/supervise"
 )
 
 // Hooks are programs of the operator at moments of the service's life. They run on the service's own goroutine, one after the other in file order, and
@@ -34,14 +35,14 @@ func (s *Runner) presentMove(ctx context.Context, e cluster.Epoch) *Move {
 // runHooks runs the hooks of one moment. The error is that of the first one that failed.
 func (s *Runner) runHooks(ctx context.Context, at string, m *Move) error {
 	var errs []error
-	hooks := s.Spec().Hooks
-	for i := range hooks {
-		h := &hooks[i]
+	sv := s.Spec()
+	for i := range sv.Hooks {
+		h := &sv.Hooks[i]
 		if h.At != at {
 			continue
 		}
 		began := s.w.Now()
-		err := s.runOneHook(ctx, h, m)
+		err := s.runOneHook(ctx, sv, h, m)
 		took := s.w.Now().Sub(began)
 		object := s.Name + "/" + h.Name
 		if err == nil {
@@ -51,6 +52,12 @@ func (s *Runner) runHooks(ctx context.Context, at string, m *Move) error {
 			continue
 		}
 		err = fmt.Errorf("hook %s (%s): %w", h.Name, at, err)
+		if h.MayFail {
+			s.AddStep(err.Error(), "ignored because of may_fail")
+			s.w.Log.Warn("a hook with may_fail has failed", "service", s.Name, "err", err)
+			s.w.Clear(alarm.HookFailed, object)
+			continue
+		}
 		s.AddStep(err.Error(), "")
 		s.w.Raise(alarm.HookFailed, object, err, s.w.Node)
 		errs = append(errs, err)
@@ -58,7 +65,7 @@ func (s *Runner) runHooks(ctx context.Context, at string, m *Move) error {
 	return errors.Join(errs...)
 }
 
-func (s *Runner) runOneHook(ctx context.Context, h *cluster.HookSpec, m *Move) error {
+func (s *Runner) runOneHook(ctx context.Context, sv *cluster.ServiceSpec, h *cluster.HookSpec, m *Move) error {
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	env := []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node, "HANODE_HOOK=" + h.Name, "HANODE_AT=" + h.At,
@@ -69,7 +76,11 @@ func (s *Runner) runOneHook(ctx context.Context, h *cluster.HookSpec, m *Move) e
 	if h.OfSiteMove() {
 		env = append(env, s.arrival...)
 	}
-	err := s.w.run(ctx, h.Exec, env)
+	p, err := supervise.HookProgram(sv, h, env)
+	if err != nil {
+		return err
+	}
+	err = s.w.run(ctx, p)
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("not done within %v", h.Timeout)
 	}

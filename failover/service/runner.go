@@ -49,7 +49,7 @@ type World struct {
 	Raise  func(k *alarm.Kind, object string, words ...any)
 	Clear  func(k *alarm.Kind, object string)
 
-	run func(ctx context.Context, argv, env []string) error // runs the program of a hook; nil: launch.Do
+	run func(context.Context, launch.Program) error // runs the program of a hook; nil: launch.Succeed
 }
 
 // Runner runs one service on this node. One goroutine carries out the orders of the core, one after the other. The parts of it are split by who writes them.
@@ -123,7 +123,7 @@ type Config struct {
 func New(c Config) (*Runner, error) {
 	s := &Runner{No: c.No, Name: c.Spec.Name, Addresses: addressesOf(&c.Spec), Group: c.Group, w: c.World}
 	if s.w.run == nil {
-		s.w.run = func(ctx context.Context, argv, env []string) error { return launch.Do(ctx, argv, env, nil) }
+		s.w.run = launch.Succeed
 	}
 	s.orders, s.rechecks = make(chan any, 64), make(chan struct{}, 1)
 	s.shut, s.ended = make(chan struct{}), make(chan struct{})

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise"
+	"github.com/hanode/hanode/failover/supervise/launch"
 )
 
 func TestAProcessKilledAtTheEndOfATenureDoesNotMakeTheStandbyUnwell(t *testing.T) {
@@ -99,8 +100,8 @@ func TestHooksChangeWhileTheyRun(t *testing.T) {
 		return cluster.HookSpec{Name: name, At: "before-stop", Exec: []string{name}, Timeout: time.Minute}
 	}
 	s.w = World{Now: func() cluster.Instant { return 1 }, Log: slog.New(slog.DiscardHandler), Clear: func(*alarm.Kind, string) {},
-		run: func(_ context.Context, argv, _ []string) error {
-			ran = append(ran, argv[0])
+		run: func(_ context.Context, p launch.Program) error {
+			ran = append(ran, p.Argv[0])
 			s.setSpec(cluster.ServiceSpec{Hooks: []cluster.HookSpec{hook("new")}})
 			return nil
 		}}
@@ -150,7 +151,7 @@ func TestARestartBeginsOnlyWhatBelongsOnAStandby(t *testing.T) {
 		p, hooks := new(started), 0
 		s := &Runner{No: 1, Name: "web", procs: p, w: World{Now: func() cluster.Instant { return 1 }, Step: func(decide.Event) {}, Log: slog.New(slog.DiscardHandler),
 			OnLoop: func(func()) {}, Clear: func(*alarm.Kind, string) {}, IsStopped: func(cluster.ServiceNo) bool { return x.stopped },
-			run: func(context.Context, []string, []string) error { hooks++; return nil }}}
+			run: func(context.Context, launch.Program) error { hooks++; return nil }}}
 		s.terms.Store(&cluster.ServiceSpec{Processes: x.procs, Hooks: []cluster.HookSpec{{Name: "mount", At: "before-start", Exec: []string{"mount"}, Timeout: time.Minute}}})
 		s.restartProcesses(t.Context(), orderRestart{"an operator has cleared it", true})
 		if len(p.roles) != x.starts || hooks != x.hooks {

@@ -48,8 +48,8 @@ func Check(spec *cluster.ProcessSpec, group *cgroup.Group) error {
 	if spec.FilesMax < 0 || spec.MemoryMax < 0 {
 		bad("files_max and memory_max cannot be negative")
 	}
-	if spec.User != "" || spec.Group != "" {
-		if _, err := launch.Lookup(spec.User, spec.Group); err != nil {
+	if spec.User != "" || spec.Group != "" || len(spec.Groups) > 0 {
+		if _, err := launch.Lookup(spec.User, spec.Group, spec.Groups...); err != nil {
 			bad("%w", err)
 		} else if id, _ := launch.Lookup(spec.User, spec.Group); os.Geteuid() != 0 && int(id.UID) != os.Geteuid() {
 			bad("user = %q: the daemon is not root and cannot become another user", spec.User)

@@ -12,29 +12,70 @@ import (
 )
 
 // furnish makes what a program finds on the machine when it starts, as units of systemd have it: its environment file, and its directory below /run.
-func (p *proc) furnish() error {
-	p.fileEnv = nil
-	if p.spec.EnvFile != "" {
-		b, err := os.ReadFile(p.spec.EnvFile)
+func (p *proc) furnish() (err error) {
+	p.fileEnv, err = furnish(&p.spec)
+	return err
+}
+
+// furnish creates the runtime directory of a process and returns the variables of its environment file.
+func furnish(spec *cluster.ProcessSpec) (fileEnv []string, err error) {
+	if spec.EnvFile != "" {
+		b, err := os.ReadFile(spec.EnvFile)
 		if err != nil {
-			return fmt.Errorf("environment_file: %w", err)
+			return nil, fmt.Errorf("environment_file: %w", err)
 		}
-		p.fileEnv = environmentOf(string(b))
+		fileEnv = environmentOf(string(b))
 	}
-	if p.spec.RuntimeDir == "" {
-		return nil
+	if spec.RuntimeDir == "" {
+		return fileEnv, nil
 	}
-	id, err := launch.Lookup(p.spec.User, p.spec.Group)
+	id, err := launch.Lookup(spec.User, spec.Group)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := os.MkdirAll(p.spec.RuntimeDir, 0o755); err != nil {
-		return fmt.Errorf("runtime_directory: %w", err)
+	if err := os.MkdirAll(spec.RuntimeDir, 0o755); err != nil {
+		return nil, fmt.Errorf("runtime_directory: %w", err)
 	}
-	if err := os.Lchown(p.spec.RuntimeDir, int(id.UID), int(id.GID)); err != nil {
-		return fmt.Errorf("runtime_directory %s: %w", filepath.Clean(p.spec.RuntimeDir), err)
+	if err := os.Lchown(spec.RuntimeDir, int(id.UID), int(id.GID)); err != nil {
+		return nil, fmt.Errorf("runtime_directory %s: %w", filepath.Clean(spec.RuntimeDir), err)
 	}
-	return nil
+	return fileEnv, nil
+}
+
+// programOf is a command with the settings of a process. The process's env is applied after the given variables.
+func programOf(spec *cluster.ProcessSpec, argv []string, env ...[]string) launch.Program {
+	all := slices.Concat(launch.BaseEnv(spec.User, spec.Group), slices.Concat(env...))
+	for k, v := range spec.Env {
+		all = append(all, k+"="+v)
+	}
+	return launch.Program{
+		Argv: argv, Env: lastOfEach(all), Dir: spec.Dir, User: spec.User, Group: spec.Group, Groups: spec.Groups,
+		Umask: spec.Umask, NoNewPrivs: spec.NoNewPrivs, FilesMax: spec.FilesMax, Caps: capNumbers(spec.Capabilities),
+	}
+}
+
+// HookProgram is what to start for a hook of sv, with env added to its environment. If the hook names a process, HookProgram
+// reads that process's environment file and creates its runtime directory.
+func HookProgram(sv *cluster.ServiceSpec, h *cluster.HookSpec, env []string) (launch.Program, error) {
+	var spec cluster.ProcessSpec
+	if h.Process != "" {
+		p := sv.Process(h.Process)
+		if p == nil {
+			return launch.Program{}, fmt.Errorf("there is no process %q", h.Process)
+		}
+		spec = *p
+	}
+	fileEnv, err := furnish(&spec)
+	if err != nil {
+		return launch.Program{}, err
+	}
+	if h.User != "" {
+		spec.User, spec.Group, spec.Groups, spec.Capabilities, spec.NoNewPrivs = h.User, "", nil, nil, false
+	}
+	if h.Group != "" {
+		spec.Group = h.Group
+	}
+	return programOf(&spec, h.Exec, fileEnv, env), nil
 }
 
 // environmentOf reads NAME=value lines. A value may stand in quotes.

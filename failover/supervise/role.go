@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -141,20 +140,14 @@ func (p *proc) command(what string, argv []string, timeout time.Duration, then f
 
 // program is what every start of this process has in common.
 func (p *proc) program(argv []string) launch.Program {
-	env := slices.Concat(launch.BaseEnv(p.spec.User, p.spec.Group), p.fileEnv, p.s.cfg.Env)
-	env = append(env,
-		"HANODE_SERVICE="+p.s.cfg.Service,
-		"HANODE_PROCESS="+p.spec.Name,
-		"HANODE_ROLE="+p.role,
-		"HANODE_EPOCH="+strconv.FormatUint(uint64(p.epoch), 10),
-	)
-	for k, v := range p.spec.Env {
-		env = append(env, k+"="+v)
-	}
-	return launch.Program{
-		Argv: argv, Env: lastOfEach(env), Dir: p.spec.Dir,
-		User: p.spec.User, Group: p.spec.Group, FilesMax: p.spec.FilesMax, Caps: capNumbers(p.spec.Capabilities), Cgroup: p.group,
-	}
+	prog := programOf(&p.spec, argv, p.fileEnv, p.s.cfg.Env, []string{
+		"HANODE_SERVICE=" + p.s.cfg.Service,
+		"HANODE_PROCESS=" + p.spec.Name,
+		"HANODE_ROLE=" + p.role,
+		"HANODE_EPOCH=" + strconv.FormatUint(uint64(p.epoch), 10),
+	})
+	prog.Cgroup = p.group
+	return prog
 }
 
 // launch starts the program itself.

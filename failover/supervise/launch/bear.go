@@ -9,23 +9,25 @@ import (
 
 // birth is what a new process needs between fork and exec. There it may neither allocate nor grow its stack: everything was made before.
 type birth struct {
-	clone   cloneArgs
-	files   []int32 // descriptors that become 0, 1, 2, ...; all of them are above these
-	own     int     // from this number on they are closed at the exec
-	status  int32   // number of the one that errors are written to
-	limited bool
-	limit   syscall.Rlimit // of open files
-	calm    int32          // sched_param of an ordinary program: priority 0
-	cred    bool
-	keep    bool // its groups may stay if they cannot be set
-	groups  []uint32
-	uid     uint32
-	gid     uint32
-	dir     *byte
-	paths   []*byte // where the program may be
-	argv    []*byte // ends with nil
-	env     []*byte
-	message [8]byte
+	clone      cloneArgs
+	files      []int32 // descriptors that become 0, 1, 2, ...; all of them are above these
+	own        int     // from this number on they are closed at the exec
+	status     int32   // number of the one that errors are written to
+	limited    bool
+	limit      syscall.Rlimit // of open files
+	calm       int32          // sched_param of an ordinary program: priority 0
+	umask      uintptr
+	noNewPrivs bool
+	cred       bool
+	keep       bool // its groups may stay if they cannot be set
+	groups     []uint32
+	uid        uint32
+	gid        uint32
+	dir        *byte
+	paths      []*byte // where the program may be
+	argv       []*byte // ends with nil
+	env        []*byte
+	message    [8]byte
 }
 
 // cloneArgs is struct clone_args of clone3(2).
@@ -45,6 +47,7 @@ const (
 	stepDir
 	stepCalm
 	stepExec
+	stepNoNewPrivs
 )
 
 // bear makes a process and returns its id. The child never returns: it becomes the program, or tells why not and ends with 127. Unlike os.StartProcess it shares no
@@ -77,6 +80,13 @@ func bear(b *birth) (int, syscall.Errno) {
 	if b.limited {
 		step = stepLimit
 		if _, _, e = syscall.RawSyscall6(unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, uintptr(unsafe.Pointer(&b.limit)), 0, 0, 0); e != 0 {
+			goto fail
+		}
+	}
+	syscall.RawSyscall6(unix.SYS_UMASK, b.umask, 0, 0, 0, 0, 0)
+	if b.noNewPrivs {
+		step = stepNoNewPrivs
+		if _, _, e = syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0, 0); e != 0 {
 			goto fail
 		}
 	}

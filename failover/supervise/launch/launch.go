@@ -24,6 +24,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -51,6 +52,10 @@ type Program struct {
 	FilesMax int      // RLIMIT_NOFILE; 0: the system's
 	Caps     []int    // capabilities that User keeps
 
+	Groups     []string // supplementary groups, in addition to those of User
+	Umask      string   // octal; "": 0022
+	NoNewPrivs bool     // PR_SET_NO_NEW_PRIVS
+
 	Cgroup    *cgroup.Group // may be nil
 	Again     bool          // programs ran in Cgroup before, and nobody else kills there
 	MemoryMax int64         // memory.max of Cgroup in bytes; 0: none
@@ -71,15 +76,17 @@ type Running struct {
 
 // step is what the exec step is told.
 type step struct {
-	Dir      string   `json:"dir"`
-	Cred     bool     `json:"cred,omitempty"`
-	UID      uint32   `json:"uid,omitempty"`
-	GID      uint32   `json:"gid,omitempty"`
-	Groups   []uint32 `json:"groups,omitempty"`
-	FilesMax int      `json:"files,omitempty"`
-	Caps     []int    `json:"caps,omitempty"`
-	Join     int      `json:"join,omitempty"` // descriptor of cgroup.procs; 0: none
-	Status   int      `json:"status"`         // descriptor for errors
+	Dir        string   `json:"dir"`
+	Cred       bool     `json:"cred,omitempty"`
+	UID        uint32   `json:"uid,omitempty"`
+	GID        uint32   `json:"gid,omitempty"`
+	Groups     []uint32 `json:"groups,omitempty"`
+	FilesMax   int      `json:"files,omitempty"`
+	Caps       []int    `json:"caps,omitempty"`
+	Umask      int      `json:"umask"`
+	NoNewPrivs bool     `json:"nnp,omitempty"`
+	Join       int      `json:"join,omitempty"` // descriptor of cgroup.procs; 0: none
+	Status     int      `json:"status"`         // descriptor for errors
 }
 
 // Start starts p and returns as soon as the exec step runs: within a millisecond, as a rule. Exec says when the program
@@ -88,12 +95,19 @@ func Start(p Program) (*Running, error) {
 	if len(p.Argv) == 0 || p.Argv[0] == "" {
 		return nil, errors.New("nothing to start: the argument list is empty")
 	}
-	st := step{Dir: p.Dir, FilesMax: p.FilesMax, Caps: p.Caps, Status: 3 + len(p.Files)}
+	st := step{Dir: p.Dir, FilesMax: p.FilesMax, Caps: p.Caps, Umask: 0o022, NoNewPrivs: p.NoNewPrivs, Status: 3 + len(p.Files)}
 	if st.Dir == "" {
 		st.Dir = "/"
 	}
-	if p.User != "" || p.Group != "" {
-		cred, err := lookup(p.User, p.Group)
+	if p.Umask != "" {
+		mask, err := strconv.ParseUint(p.Umask, 8, 9)
+		if err != nil {
+			return nil, fmt.Errorf("umask %q is not an octal number of at most 0777", p.Umask)
+		}
+		st.Umask = int(mask)
+	}
+	if p.User != "" || p.Group != "" || len(p.Groups) > 0 {
+		cred, err := lookup(p.User, p.Group, p.Groups)
 		if err != nil {
 			return nil, err
 		}
@@ -274,7 +288,12 @@ func become(st step, argv []string) error {
 	if err := rt.Reset(); err != nil {
 		return err
 	}
-	unix.Umask(0o022)
+	unix.Umask(st.Umask)
+	if st.NoNewPrivs {
+		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+			return fmt.Errorf("no_new_privileges: %w", err)
+		}
+	}
 	if st.FilesMax > 0 {
 		lim := syscall.Rlimit{Cur: uint64(st.FilesMax), Max: uint64(st.FilesMax)}
 		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &lim); err != nil {

@@ -274,7 +274,6 @@ func startAgain(p Program, why error) (*Running, error) {
 func runNursery() error {
 	const socket = 3
 	unix.CloseOnExec(socket)
-	unix.Umask(0o022)
 	// A Go program raises its limit of open files. An exec lowers it again for the next program, one that fails as well, and what is born here gets it.
 	_ = syscall.Exec("/", []string{"/"}, nil)
 	if err := unix.CloseRange(1<<30, 1<<30, 0); err != nil {
@@ -377,7 +376,7 @@ func obey(text string, fds []int) born {
 	if o.Args < 1 || o.Args > len(words) || len(fds) < 4 {
 		return born{Seq: o.Seq, Errno: syscall.EBADMSG}
 	}
-	b := &birth{status: int32(o.Status), own: o.Status, cred: o.Cred, groups: o.Groups, uid: o.UID, gid: o.GID}
+	b := &birth{status: int32(o.Status), own: o.Status, cred: o.Cred, groups: o.Groups, uid: o.UID, gid: o.GID, umask: uintptr(o.Umask), noNewPrivs: o.NoNewPrivs}
 	b.clone.flags = unix.CLONE_PARENT | unix.CLONE_CLEAR_SIGHAND
 	if o.Cgroup {
 		b.clone.flags |= unix.CLONE_INTO_CGROUP
@@ -432,6 +431,8 @@ func whyNot(b []byte, p *Program) error {
 		return fmt.Errorf("become the group of user %s: %w", p.User, e)
 	case stepUser:
 		return fmt.Errorf("become user %s: %w", p.User, e)
+	case stepNoNewPrivs:
+		return fmt.Errorf("no_new_privileges: %w", e)
 	case stepDir:
 		return fmt.Errorf("dir: %w", &os.PathError{Op: "chdir", Path: p.Dir, Err: e})
 	case stepExec:

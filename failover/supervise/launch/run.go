@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/cgroup"
 	"github.com/hanode/hanode/internal/drain"
 )
@@ -43,8 +44,13 @@ func Line(said []byte, most int) string {
 const lineKept = 256
 
 // Do runs a program of the operator in a plain environment to its end, or kills it at the end of ctx. A status other than 0 is an error, which says what the program has said.
-func Do(ctx context.Context, argv, env []string, input []byte) error {
-	r, err := Run(ctx, Program{Argv: argv, Env: append(BaseEnv("", ""), env...), Input: input})
+func Do(ctx context.Context, as cluster.Account, argv, env []string, input []byte) error {
+	return Succeed(ctx, Program{Argv: argv, Env: append(BaseEnv(as.User, as.Group), env...), User: as.User, Group: as.Group, Input: input})
+}
+
+// Succeed is Run, but an exit status other than 0 is an error that includes the first line of the output.
+func Succeed(ctx context.Context, p Program) error {
+	r, err := Run(ctx, p)
 	if err == nil && r.Code != 0 {
 		err = fmt.Errorf("exit status %d: %s", r.Code, Line(r.Output, lineKept))
 	}

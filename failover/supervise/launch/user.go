@@ -18,20 +18,20 @@ type Identity struct {
 }
 
 // lookup finds user and group; nil if the result is what we are already.
-func lookup(name, group string) (*Identity, error) {
-	id, err := Lookup(name, group)
+func lookup(name, group string, groups []string) (*Identity, error) {
+	id, err := Lookup(name, group, groups...)
 	if err != nil {
 		return nil, err
 	}
-	if int(id.UID) == os.Geteuid() && os.Geteuid() != 0 && group == "" {
+	if int(id.UID) == os.Geteuid() && os.Geteuid() != 0 && group == "" && len(groups) == 0 {
 		return nil, nil // not root: no change is wanted, and setgroups would be refused
 	}
 	return id, nil
 }
 
 // Lookup reads /etc/passwd and /etc/group at each call, so that a changed file counts at the next start. Names may be
-// numbers.
-func Lookup(name, group string) (*Identity, error) {
+// numbers. groups are supplementary groups, in addition to those of the user.
+func Lookup(name, group string, groups ...string) (*Identity, error) {
 	id := &Identity{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
 	if name != "" {
 		u, err := findUser(name)
@@ -59,18 +59,32 @@ func Lookup(name, group string) (*Identity, error) {
 		}
 	}
 	if group != "" {
-		gid := group
-		if g, err := user.LookupGroup(group); err == nil {
-			gid = g.Gid
-		}
-		n, err := strconv.ParseUint(gid, 10, 32)
+		gid, err := findGroup(group)
 		if err != nil {
-			return nil, fmt.Errorf("group %q is not in /etc/group of this host: create it there", group)
+			return nil, err
 		}
-		id.GID = uint32(n)
-		id.Groups = append(id.Groups, id.GID)
+		id.GID, id.Groups = gid, append(id.Groups, gid)
+	}
+	for _, g := range groups {
+		gid, err := findGroup(g)
+		if err != nil {
+			return nil, err
+		}
+		id.Groups = append(id.Groups, gid)
 	}
 	return id, nil
+}
+
+func findGroup(name string) (uint32, error) {
+	gid := name
+	if g, err := user.LookupGroup(name); err == nil {
+		gid = g.Gid
+	}
+	n, err := strconv.ParseUint(gid, 10, 32)
+	if err != nil {
+		return 0, fmt.Errorf("group %q is not in /etc/group of this host: create it there", name)
+	}
+	return uint32(n), nil
 }
 
 func findUser(name string) (*user.User, error) {

@@ -128,12 +128,13 @@ type inForce struct {
 	members []spec.Member // that it may name
 	site    string
 	arbiter bool
+	level   uint64 // the cluster's feature level
 	shared  []desk.Shared
 }
 
 func (b *Orders) inForce() inForce {
 	return member.Ask(b.Member, func(c *decide.Core) inForce {
-		in := inForce{spec: c.State().Compiled(), version: c.State().Spec.N, source: string(c.State().Spec.Source)}
+		in := inForce{spec: c.State().Compiled(), version: c.State().Spec.N, source: string(c.State().Spec.Source), level: c.State().FeatureLevel}
 		in.site, in.shared, in.arbiter = member.SiteOf(c.State()), desk.SharedOf(c), c.State().Arbiter != nil
 		for i := range c.State().Members {
 			m := &c.State().Members[i]

@@ -253,6 +253,11 @@ func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
 	if len(ds) > 0 {
 		return nil, fmt.Errorf("it does not fit into the spec of %s: %s: %s", in.site, ds[0].Where, ds[0].What)
 	}
+	// This node understands the text, but older nodes of this site would ignore parts of the compiled spec. A linked site has at least LevelSites.
+	if needs := next.NeedsLevel(max(in.level, cluster.LevelSites)); len(needs) > 0 {
+		return nil, fmt.Errorf("service %s: %s need feature level %d, and site %s has %d. Upgrade its members, then run hanode upgrade finish there",
+			needs[0].Service, needs[0].What, needs[0].Level, in.site, in.level)
+	}
 	return next, nil
 }
 

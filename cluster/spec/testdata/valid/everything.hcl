@@ -119,6 +119,9 @@ service "db" {
     promote           = ["/usr/bin/app", "--promote"]
     user              = "app"
     group             = "www-data"
+    groups            = ["ssl-cert"]
+    umask             = "0027"
+    no_new_privileges = true
     dir               = "/srv"
     env               = { LANG = "C", "PORT" = "80" }
     environment_file  = "/etc/default/app"
@@ -157,7 +160,13 @@ service "db" {
   check "smtp" { smtp = "127.0.0.1:25" }
   check "rpc" { rpc = "127.0.0.1:111" }
   check "ping" { ping = "10.0.0.1" }
-  check "exec" { exec = ["/usr/local/bin/check", "-v"] }
+
+  check "exec" {
+    exec  = ["/usr/local/bin/check", "-v"]
+    user  = "app"
+    group = "www-data"
+  }
+
   check "systemd" { systemd = "app.service" }
   check "ocf" { ocf = "heartbeat:pgsql" }
   check "heartbeat" { heartbeat = "app" }
@@ -175,10 +184,21 @@ service "db" {
     timeout = "3s"
   }
 
+  hook "migrate" {
+    at       = "before-start"
+    exec     = ["/usr/bin/app", "--migrate"]
+    process  = "app"
+    user     = "app"
+    group    = "www-data"
+    may_fail = true
+  }
+
   alert "page" {
     exec     = ["/usr/local/bin/page"]
     severity = "crit"
     repeat   = "10m"
+    user     = "app"
+    group    = "www-data"
   }
 
   alert "mail" { mail = "oncall@example.org" }
