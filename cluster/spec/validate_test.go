@@ -52,8 +52,10 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		spoil func(*NodeEnv)
 		want  []string // service|where|part of what
 	}{
-		"user":      {func(e *NodeEnv) { e.LookupUser = func(string) (uint32, uint32, error) { return 0, 0, no } }, []string{`db|process "app" user|there is no user app: no such thing`}},
-		"group":     {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|there is no group www-data`}},
+		"user": {func(e *NodeEnv) { e.LookupUser = func(string) (uint32, uint32, error) { return 0, 0, no } }, []string{`db|process "app" user|there is no user app: no such thing`,
+			`db|hook "migrate" user|there is no user app`, `db|check "exec" user|there is no user app`, `db|alert "page" user|there is no user app`}},
+		"group": {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|there is no group www-data`,
+			`db|process "app" groups|there is no group ssl-cert`, `db|hook "migrate" group|www-data`, `db|check "exec" group|www-data`, `db|alert "page" group|www-data`}},
 		"unit":      {func(e *NodeEnv) { e.Unit = func(string) error { return no } }, []string{`proxy|process "nginx" systemd|nginx.service`, `db|check "systemd" systemd|app.service`}},
 		"agent":     {func(e *NodeEnv) { e.Agent = func(string, string) error { return no } }, []string{`db|process "agent" ocf|heartbeat:pgsql`, `db|check "ocf" ocf|heartbeat:pgsql`}},
 		"directory": {func(e *NodeEnv) { e.Directory = func(string, string) error { return no } }, []string{`db|process "app" dir|app cannot work in /srv`}},
@@ -74,7 +76,7 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		}, []string{`db|vip "2001:db8::50/64"|more than one interface has an address in 2001:db8::/64: eth0, eth1`}},
 		"executables": {func(e *NodeEnv) { e.Executable = func(string, string) error { return no } }, []string{
 			`db|hook "tell" exec|/usr/local/bin/tell cannot be executed by root`, `db|process "app" start|/usr/bin/app cannot be executed by app`, `db|process "app" stop|by app`,
-			`db|process "app" promote|by app`, `db|check "exec" exec|/usr/local/bin/check`, `db|alert "page" exec|/usr/local/bin/page`}},
+			`db|process "app" promote|by app`, `db|hook "migrate" exec|by app`, `db|check "exec" exec|/usr/local/bin/check`, `db|alert "page" exec|/usr/local/bin/page`}},
 	} {
 		env := goodNode("a")
 		c.spoil(&env)
