@@ -28,10 +28,17 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 	op := ops.Get().(*replication.Op)
 	defer ops.Put(op)
 	*op = replication.Op{Kind: replication.Write, ID: n.id, Off: int64(in.Offset), Data: data}
-	if in.WriteFlags&fuse.WRITE_CACHE != 0 { // nobody writes through the kernel's cache but mappings
+	if in.WriteFlags&fuse.WRITE_CACHE != 0 { // the kernel writes back only what was stored through mappings
 		op.Flags = replication.FlagMapped
 	}
-	_, err := v.commitData(n, op)
+	var err error
+	if fromCache(h, in) {
+		v.slow(op)
+		_, err = v.commitInTurn(n, op)
+	} else {
+		v.flushMapped(h, op.Off, int64(len(data)))
+		_, err = v.commitData(n, op)
+	}
 	op.Data = nil
 	if err != nil {
 		return 0, gone(err)
@@ -49,9 +56,6 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 // commitData takes an operation on the content of n through gate, log and tree, and what it made old out of the kernel's cache.
 func (v *FS) commitData(n *node, op *replication.Op) (tree.Applied, error) {
 	v.slow(op)
-	if op.Flags&replication.FlagMapped != 0 && op.Kind == replication.Write { // it comes out of the cache
-		return v.commitInTurn(n, op)
-	}
 	end := op.Off + max(op.Len, int64(len(op.Data)))
 	grows := v.beginGrowth(n)
 	a, err := v.commitInTurn(n, op)

@@ -23,6 +23,7 @@
 // # How a file is opened
 //
 // Readers go through the kernel's cache, or past it while somebody can write the file. What a write makes old in that cache the server takes out (see pages.go).
+// Before Linux 6.6, descriptors that are open for reading and writing use the cache too, so that they can be mapped. That weakens D3 (see cached.go).
 // FUSE passthrough is not used: it lets a writer map the backing file past the server.
 //
 // # What the kernel is told

@@ -49,7 +49,9 @@ type Config struct {
 	Slow func(bytes int)
 	// MaxHandles is how many files clients may have open, of all processes together: one more is refused with ENFILE. 0: a million, which cost this process half a GiB.
 	MaxHandles int
-	Logger     *slog.Logger
+	// CachedWriters makes the volume behave as on a kernel before 6.6, whatever the kernel offers. It is for tests.
+	CachedWriters bool
+	Logger        *slog.Logger
 	// Kernel mounts the file system. nil: FUSE does.
 	Kernel func(fs fuse.RawFileSystem, mount string, o *fuse.MountOptions) (Kernel, error)
 }
@@ -135,10 +137,7 @@ func New(cfg Config) (*FS, error) {
 	}
 	v.settle()
 	v.readAhead()
-	v.directMaps = v.server.KernelSettings().Flags64()&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
-	if !v.directMaps {
-		v.logger.Warn("this kernel lets no program map a file of the volume shared that it has open for writing, as SQLite's WAL and LMDB do", "remedy", "Linux 6.6 or later")
-	}
+	v.directMaps = v.server.KernelSettings().Flags64()&v.directMapsWanted() != 0
 	return v, nil
 }
 
@@ -190,7 +189,7 @@ func (v *FS) options() *fuse.MountOptions {
 		Logger:                   log.New(lines{v.logger}, "", 0),
 		PanicHandler:             v.panicked,
 		ExtraCapabilities: fuse.CAP_EXPORT_SUPPORT | fuse.CAP_DONT_MASK | fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_ASYNC_DIO | fuse.CAP_READDIRPLUS_AUTO |
-			fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_DIRECT_IO_ALLOW_MMAP,
+			fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | v.directMapsWanted(),
 	}
 }
 

@@ -147,6 +147,7 @@ func mountWith(t *testing.T, base string, maxOpen int, log volume.Log, role volu
 			}
 			return nil
 		}}
+	cfg.CachedWriters = strings.HasPrefix(t.Name(), "TestWithCachedWriters")
 	for _, c := range change {
 		c(&cfg)
 	}

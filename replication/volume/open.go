@@ -74,10 +74,13 @@ func (v *FS) newHandle(n *node, flags uint32, out *fuse.OpenOut) fuse.Status {
 		v.seen.add(n.id)
 	}
 	n.mu.Lock()
-	open := v.openFlags(n, h.write, role.Role == Active)
+	open := v.openFlags(n, flags&syscall.O_ACCMODE, role.Role == Active)
 	n.opens++
-	if h.cached = open&fuse.FOPEN_KEEP_CACHE != 0; h.cached {
+	if h.cached = open&fuse.FOPEN_DIRECT_IO == 0; h.cached {
 		n.pages.cached++
+	}
+	if h.cached && h.write {
+		n.pages.openWriter()
 	}
 	if h.write {
 		n.writers++
@@ -106,14 +109,14 @@ func (v *FS) mayOpen() fuse.Status {
 const closeWait = 200 * time.Microsecond
 
 // openFlags says how the kernel is to treat a new handle. Whatever can write goes past the kernel's cache, see the package comment, and so do readers beside it. n.mu is held.
-func (v *FS) openFlags(n *node, write, active bool) uint32 {
+func (v *FS) openFlags(n *node, access uint32, active bool) uint32 {
 	switch {
-	case write:
+	case active && !v.directMaps:
+		return cachedOpenFlags(access)
+	case access != syscall.O_RDONLY:
 		return fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	case !active:
 		return fuse.FOPEN_DIRECT_IO
-	case !v.directMaps:
-		return fuse.FOPEN_KEEP_CACHE // it could not be mapped otherwise
 	}
 	if n.writers > 0 {
 		n.awaitWriters(closeWait)
@@ -192,6 +195,9 @@ func (v *FS) drop(fh uint64) {
 	n.opens--
 	if h.cached {
 		n.pages.cached--
+	}
+	if h.cached && h.write {
+		n.pages.writers.Add(-1)
 	}
 	if h.write {
 		n.writers--

@@ -16,11 +16,12 @@ import (
 // A page that holds the end of the file has zeros behind it. Nobody may learn the new size while such a page is there: the answers that tell a size
 // give the old one until the pages have gone.
 type pages struct {
-	state  atomic.Uint32
-	looked int   // writes since the state was unknown; under node.mu, as all below
-	cached int   // handles that read through the cache
-	growth int   // writes between their application and the end of their pages
-	shown  int64 // the size that may be told while growth > 0
+	state   atomic.Uint32
+	writers atomic.Int32 // handles that write through the cache, see cached.go
+	looked  int          // writes since the state was unknown; under node.mu, as all below
+	cached  int          // handles that read through the cache
+	growth  int          // writes between their application and the end of their pages
+	shown   int64        // the size that may be told while growth > 0
 }
 
 // What may be in the cache.
