@@ -61,6 +61,7 @@ type answer struct {
 	Deadline cluster.Instant // of a renewal that is about to be made
 	Stats    map[string]uint64
 	VIPs     []netip.Addr
+	Doubt    string
 }
 
 // runChild obeys orders until its input ends.
@@ -105,7 +106,7 @@ func runChild(in io.Reader, out io.Writer) error {
 		case "strangers":
 			a.VIPs, err = g.ForgetStrangers()
 		case "stats":
-			a.Stats = g.Stats()
+			a.Stats, a.Form, a.Doubt = g.Stats(), g.Form(), g.Doubt()
 		case "shutdown":
 			err = g.Shutdown()
 		case "remove":
@@ -205,6 +206,7 @@ func (c *child) do(o order) answer {
 
 func (c *child) open(form Form) {
 	c.t.Helper()
+	needsForm(c.t, form)
 	if a := c.do(order{Do: "open", Config: childConfig{Form: form, Name: "test"}}); form != Auto && a.Form != form {
 		c.t.Fatalf("form %s was asked for, %s was armed", form, a.Form)
 	}

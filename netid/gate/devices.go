@@ -18,6 +18,9 @@ type device struct {
 	framing framing
 }
 
+// loopback has index 1 in every network namespace.
+var loopback = device{index: 1, name: "lo", framing: ethernet}
+
 func deviceOf(l nlmsg.Link) device {
 	d := device{index: l.Index, name: l.Name, framing: bare}
 	switch l.Type {

@@ -24,6 +24,13 @@
 // Form "auto" takes the first one that passes its test here. Where none does, Open returns an error with the reason of
 // each: the node refuses to arm.
 //
+// # Read-back
+//
+// Run reads the gate back twice a second. In each direction of each interface, the program for that direction must run
+// before every foreign program (bpf.go). The nftables tables must be the ones that were installed, with all rules and
+// addresses (nftcheck.go). Run repairs what differs. Where an eBPF form cannot be repaired, as on an interface with an
+// ingress qdisc, the nftables form is added until it can (fallback.go). If that fails too, Doubt says why.
+//
 // # Why it is correct
 //
 // The deadline is absolute and the kernel compares it with its own clock for each packet: nobody has to run for the gate
@@ -44,7 +51,7 @@
 //
 // # Limits
 //
-// Not seen by it: what a program that was attached later in front of it lets pass or redirects; an address that is
+// Not seen by it: what a program that was attached in front of it lets pass or redirects until the next read-back; an address that is
 // translated (DNAT) to the VIP on this very host (form nft does see that); AF_XDP; packet sockets with
 // PACKET_QDISC_BYPASS, or in form nft any claim by ARP that a packet socket sends; more than three VLAN tags in one frame;
 // the time between the birth of an interface and its event (a few ms; none for nft); a paused virtual machine. Whoever

@@ -1,16 +1,18 @@
 package gate
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
@@ -38,29 +40,27 @@ type Config struct {
 // caller and is refused.
 const MaxAhead = 2 * time.Minute
 
-// lookEvery is the time between two comparisons of the kernel's state with the wanted one.
-const lookEvery = 500 * time.Millisecond
-
 // enforcer is one form of the gate in the kernel. Slot 0 is never open.
 type enforcer interface {
-	put(a netip.Addr, slot uint32) error                 // declares a, or moves it to another slot
-	forget(a netip.Addr) error                           // a is none of ours any more
-	refresh(slot uint32, deadline cluster.Instant) error // 0, or one in the past: shut now
-	cover(devs []device) (repaired int, err error)       // attaches wherever that is missing among devs
-	owns(h hook) bool                                    // h is of this incarnation
-	stats(into map[string]uint64) error                  // adds counters
-	close()                                              // lets go of descriptors; the kernel's state stays
+	put(a netip.Addr, slot uint32) error                     // declares a, or moves it to another slot
+	forget(a netip.Addr) error                               // a is none of ours any more
+	refresh(slot uint32, deadline cluster.Instant) error     // 0, or one in the past: shut now
+	cover(devs []device, all bool) (repaired int, err error) // reads the gate back on devs and repairs it; all: devs are all interfaces
+	form() Form                                              // the weakest form in use
+	owns(h hook) bool                                        // h is of this incarnation
+	stats(into map[string]uint64) error                      // adds counters
+	close()                                                  // lets go of descriptors; the kernel's state stays
 }
 
 // Gate is the kernel's gate of one node. Its methods may be called from any goroutine.
 type Gate struct {
-	form  Form
 	tag   string
 	table string
 	log   *slog.Logger
 	base  map[string]uint64 // what the tests of Open left in the counters
 
 	kernel enforcer
+	doubt  atomic.Pointer[string] // why the last read-back failed; nil if it succeeded
 
 	presence int             // descriptor of the socket that says that this daemon lives
 	heir     map[string]bool // tags of other gates: whether they were abandoned when this one was opened
@@ -68,7 +68,6 @@ type Gate struct {
 	// Locked in this order. Only mu is on the way of Refresh, and nothing slow is done under it.
 
 	attach sync.Mutex // held while interfaces are attached or counters read
-	bare   uint64     // 1: something could not be attached at the last look
 	mended uint64     // attachments that were missing
 
 	change sync.Mutex // held while the set of addresses changes
@@ -138,7 +137,7 @@ func Open(cfg Config) (_ *Gate, err error) {
 	if err := g.arm(forms, handle, known, devs); err != nil {
 		return nil, err
 	}
-	if err := g.removeAll(g.kernel.owns, g.form == NFT); err != nil {
+	if err := g.removeAll(g.kernel.owns, g.Form() == NFT); err != nil {
 		g.kernel.close()
 		return nil, fmt.Errorf("remove the gate of a former start: %w", err)
 	}
@@ -147,7 +146,7 @@ func Open(cfg Config) (_ *Gate, err error) {
 		return nil, err
 	}
 	g.heir = nil
-	g.log.Info("gate armed, everything shut", "form", g.form, "interfaces", len(devs), "known", len(known))
+	g.log.Info("gate armed, everything shut", "form", g.Form(), "interfaces", len(devs), "known", len(known))
 	return g, nil
 }
 
@@ -169,11 +168,13 @@ func (g *Gate) arm(forms []Form, handle uint32, known []netip.Addr, devs []devic
 		kernel, err := g.build(form, handle, known)
 		if err == nil {
 			if err = g.try(kernel, form, devs, len(known) > 0); err == nil {
-				g.kernel, g.form = kernel, form
+				g.kernel = kernel
 				return nil
 			}
 		}
-		g.log.Warn("a form of the gate does not work here", "form", form, "err", err)
+		if !errors.Is(err, errNoTCX) {
+			g.log.Warn("a form of the gate does not work here", "form", form, "err", oneLine(err))
+		}
 		errs = append(errs, fmt.Errorf("form %s: %w", form, err))
 	}
 	return errors.Join(errs...)
@@ -181,7 +182,16 @@ func (g *Gate) arm(forms []Form, handle uint32, known []netip.Addr, devs []devic
 
 func (g *Gate) build(form Form, handle uint32, known []netip.Addr) (enforcer, error) {
 	if form == NFT {
-		return newNFTGate(g.table, known)
+		vips := make(map[netip.Addr]uint32)
+		for _, a := range known {
+			vips[a] = 0
+		}
+		return newNFTGate(g.table, vips)
+	}
+	if form == TCX {
+		if _, err := tcxHooks(loopback, ingress); errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) {
+			return nil, errNoTCX
+		}
 	}
 	b, err := newBPFGate(form, g.tag, handle)
 	if errors.Is(err, unix.EPERM) && liftMemlock() == nil {
@@ -190,13 +200,27 @@ func (g *Gate) build(form Form, handle uint32, known []netip.Addr) (enforcer, er
 	if err != nil {
 		return nil, err
 	}
+	f := newFallback(b, g.table, g.log)
 	for _, a := range known {
-		if err := b.put(a, 0); err != nil {
-			b.close()
+		if err := f.put(a, 0); err != nil {
+			f.close()
 			return nil, err
 		}
 	}
-	return b, nil
+	return f, nil
+}
+
+// errNoTCX is the normal case on older kernels, and is not logged.
+var errNoTCX = errors.New("this kernel has no tcx hooks (Linux 6.6)")
+
+// oneLine formats joined errors for a log line or an alarm.
+func oneLine(err error) string {
+	const most = 3
+	lines := strings.Split(err.Error(), "\n")
+	if len(lines) > most {
+		lines = append(lines[:most], fmt.Sprintf("and %d more", len(lines)-most))
+	}
+	return strings.Join(lines, "; ")
 }
 
 // liftMemlock: before kernel 5.11 the memory of maps counts against RLIMIT_MEMLOCK.
@@ -216,76 +240,23 @@ func (g *Gate) try(kernel enforcer, form Form, devs []device, known bool) (err e
 		}
 		kernel.close()
 	}()
-	if err := selfTest(kernel); err != nil {
-		return err
+	if f, ok := kernel.(*fallback); ok { // form nft is tested live only
+		if err := selfTest(f.bpf); err != nil {
+			return err
+		}
+		// A form that does not even attach to lo does not work on this kernel.
+		if _, err := f.bpf.coverOne(loopback); err != nil {
+			return fmt.Errorf("attach the gate to lo: %w", err)
+		}
 	}
-	if _, err := kernel.cover(devs); err != nil {
+	if _, err := kernel.cover(devs, true); err != nil {
 		return err
 	}
 	return liveTest(kernel, g.log)
 }
 
-// Form is the form that was armed.
-func (g *Gate) Form() Form { return g.form }
-
-// Run attaches the gate to every interface that appears, and puts back what somebody took away, until ctx ends. It
-// returns an error only if the kernel does not tell of interfaces (any more).
-func (g *Gate) Run(ctx context.Context) error {
-	events, err := openLinkEvents()
-	if err != nil {
-		return err
-	}
-	defer events.sock.Close()
-	stop := context.AfterFunc(ctx, func() { events.sock.Close() })
-	defer stop()
-	g.lookAtAll()
-	looked := time.Now()
-	for ctx.Err() == nil {
-		devs, ok, err := events.next(looked.Add(lookEvery))
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil:
-			return err
-		case !ok:
-			g.lookAtAll()
-			looked = time.Now()
-		case len(devs) > 0:
-			g.look(devs, false)
-		}
-	}
-	return nil
-}
-
-// lookAtAll compares every interface with what is wanted.
-func (g *Gate) lookAtAll() {
-	devs, err := listDevices()
-	if err != nil {
-		g.log.Error("cannot see the interfaces; a new one may not be gated", "err", err)
-		return
-	}
-	g.look(devs, true)
-}
-
-func (g *Gate) look(devs []device, all bool) {
-	g.attach.Lock()
-	defer g.attach.Unlock()
-	if g.stopped() || g.form == NFT && !all { // the tables cover every interface
-		return
-	}
-	mended, err := g.kernel.cover(devs)
-	g.mended += uint64(mended)
-	switch {
-	case err != nil:
-		g.bare = 1
-		g.log.Error("the gate does not cover everything: an address of a service may be reachable after its lease", "err", err)
-	case all:
-		g.bare = 0
-	}
-	if mended > 0 && all {
-		g.log.Warn("somebody had removed the gate, or an interface was new; it is attached again", "places", mended)
-	}
-}
+// Form is the form that was armed. It is NFT while nftables covers an interface on which the eBPF programs cannot run.
+func (g *Gate) Form() Form { return g.kernel.form() }
 
 func (g *Gate) stopped() bool {
 	g.mu.Lock()
@@ -443,7 +414,10 @@ func (g *Gate) Stats() map[string]uint64 {
 	out := make(map[string]uint64)
 	g.attach.Lock()
 	defer g.attach.Unlock()
-	out["mended"], out["uncovered"] = g.mended, g.bare
+	out["mended"], out["uncovered"] = g.mended, 0
+	if g.Doubt() != "" {
+		out["uncovered"] = 1
+	}
 	if g.stopped() {
 		return out
 	}

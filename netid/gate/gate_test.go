@@ -21,10 +21,24 @@ import (
 
 var forms = []Form{TCX, Clsact, NFT}
 
+// hasTCX is false before Linux 6.6.
+func hasTCX() bool {
+	_, err := tcxHooks(loopback, ingress)
+	return err == nil
+}
+
+func needsForm(t testing.TB, form Form) {
+	t.Helper()
+	if needsRoot(t); form == TCX && !hasTCX() {
+		t.Skip(errNoTCX)
+	}
+}
+
 func eachForm(t *testing.T, f func(*testing.T, Form)) {
 	t.Parallel()
 	for _, form := range forms {
 		t.Run(string(form), func(t *testing.T) {
+			needsForm(t, form)
 			t.Parallel()
 			f(t, form)
 		})
@@ -419,13 +433,16 @@ func TestOperatorsCanListTheRuleset(t *testing.T) {
 }
 
 func TestTwoGatesInOneNamespaceDoNotDisturbEachOther(t *testing.T) {
-	t.Parallel()
+	eachForm(t, twoGates)
+}
+
+func twoGates(t *testing.T, form Form) {
 	w := newWorld(t)
 	a, b := startChild(t, w.node), startChild(t, w.node)
-	a.open(TCX)
+	a.open(form)
 	a.vips(1, vip4)
 	a.lease(1, time.Minute)
-	b.do(order{Do: "open", Config: childConfig{Form: TCX, Name: "another"}})
+	b.do(order{Do: "open", Config: childConfig{Form: form, Name: "another"}})
 	b.vips(1, vip6)
 	if !w.client.reaches(t, vip4) {
 		t.Error("another gate's start shut this one")
@@ -483,6 +500,9 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 
 func TestRefreshDoesNotAllocate(t *testing.T) {
 	for _, form := range forms {
+		if form == TCX && !hasTCX() {
+			continue
+		}
 		s := newSpace(t)
 		s.up(t, "lo")
 		s.must(t, "measure", func() error {

@@ -3,14 +3,11 @@ package gate
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-
-	"github.com/hanode/hanode/cluster"
 )
 
 // hook is a place where a program is attached.
@@ -91,20 +88,42 @@ const firstFilter = 1
 // attachClsact attaches prog as a direct-action filter (tc-bpf(8)), which outlives the process, and makes the clsact
 // qdisc where it is missing.
 func attachClsact(tag string, handle uint32, dev device, dir direction, prog *ebpf.Program) error {
-	err := netlink.QdiscAdd(clsact(dev))
-	if err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("add a clsact qdisc: %w", err)
+	if err := ensureClsact(dev); err != nil {
+		return err
 	}
-	err = netlink.FilterReplace(&netlink.BpfFilter{
+	err := netlink.FilterReplace(&netlink.BpfFilter{
 		FilterAttrs: netlink.FilterAttrs{
 			LinkIndex: dev.index, Parent: clsactParent(dir), Handle: handle, Priority: firstFilter, Protocol: unix.ETH_P_ALL,
 		},
 		Fd: prog.FD(), Name: tag, DirectAction: true,
 	})
+	if errors.Is(err, unix.EINVAL) {
+		return fmt.Errorf("priority %d is used by a tc filter of another kind or protocol: %w", firstFilter, err)
+	}
 	if err != nil {
 		return fmt.Errorf("add a filter of priority %d: %w", firstFilter, err)
 	}
 	return nil
+}
+
+// ensureClsact adds the clsact qdisc where it is missing. An ingress qdisc occupies the same place and
+// accepts filters for both directions, but runs them only on incoming packets.
+func ensureClsact(dev device) error {
+	err := netlink.QdiscAdd(clsact(dev))
+	if err == nil {
+		return nil
+	}
+	qdiscs, listErr := netlink.QdiscList(linkOf(dev))
+	for _, q := range qdiscs {
+		switch {
+		case q.Attrs().Parent != netlink.HANDLE_CLSACT:
+		case q.Type() == "clsact":
+			return nil
+		default:
+			return fmt.Errorf("it has an %s qdisc, which cannot filter outgoing packets", q.Type())
+		}
+	}
+	return fmt.Errorf("add a clsact qdisc: %w", errors.Join(err, listErr))
 }
 
 // detach takes a hook away. What is gone already is no error.
@@ -139,122 +158,4 @@ func dropEmptyClsact(dev device) error {
 		return fmt.Errorf("remove the clsact qdisc from %s: %w", dev.name, err)
 	}
 	return nil
-}
-
-// bpfGate is the gate in the forms tcx and clsact: maps, programs and where they are attached.
-type bpfGate struct {
-	*maps
-	progs  *programs
-	ids    map[ebpf.ProgramID]bool
-	form   Form
-	tag    string
-	handle uint32 // clsact: the filters'
-}
-
-func newBPFGate(form Form, tag string, handle uint32) (_ *bpfGate, err error) {
-	b := &bpfGate{form: form, tag: tag, handle: handle}
-	defer func() {
-		if err != nil {
-			b.close()
-		}
-	}()
-	if b.maps, err = newMaps(tag); err != nil {
-		return nil, err
-	}
-	if b.maps.offset, err = measuredOffset(); err != nil {
-		return nil, err
-	}
-	if b.progs, err = loadPrograms(tag, b.maps); err != nil {
-		return nil, err
-	}
-	if b.ids, err = b.progs.ids(); err != nil {
-		return nil, err
-	}
-	return b, nil
-}
-
-func measuredOffset() (time.Duration, error) {
-	clock, err := newKernelClock()
-	if err != nil {
-		return 0, err
-	}
-	defer clock.close()
-	return clockOffset(clock.read)
-}
-
-// cover attaches the programs wherever they are missing among devs and returns on how many interfaces that was so. An
-// interface that went away meanwhile is none.
-func (b *bpfGate) cover(devs []device) (attached int, err error) {
-	var errs []error
-	for _, dev := range devs {
-		n, err := b.coverOne(dev)
-		if err != nil && !gone(err) {
-			errs = append(errs, fmt.Errorf("attach the gate to interface %s (%d): %w", dev.name, dev.index, err))
-		}
-		attached += n
-	}
-	return attached, errors.Join(errs...)
-}
-
-func (b *bpfGate) coverOne(dev device) (int, error) {
-	attached := 0
-	for _, dir := range []direction{ingress, egress} {
-		there, err := b.attached(dev, dir)
-		if err != nil {
-			return 0, err
-		}
-		if there {
-			continue
-		}
-		if b.form == TCX {
-			err = attachTCX(dev, dir, b.progs[dir][dev.framing])
-			if errors.Is(err, unix.EEXIST) {
-				err = nil // attached between question and answer
-			}
-		} else {
-			err = attachClsact(b.tag, b.handle, dev, dir, b.progs[dir][dev.framing])
-		}
-		if err != nil {
-			return 0, err
-		}
-		attached = 1
-	}
-	return attached, nil
-}
-
-// attached says whether a program of ours is at the hook.
-func (b *bpfGate) attached(dev device, dir direction) (bool, error) {
-	list := tcxHooks
-	if b.form == Clsact {
-		list = clsactHooks
-	}
-	hooks, err := list(dev, dir)
-	if err != nil {
-		if b.form == Clsact && errors.Is(err, unix.EINVAL) {
-			return false, nil // no clsact qdisc yet
-		}
-		return false, err
-	}
-	for _, h := range hooks {
-		if b.ids[h.prog] {
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
-func (b *bpfGate) refresh(slot uint32, deadline cluster.Instant) error {
-	b.setDeadline(slot, deadline)
-	return nil
-}
-
-func (b *bpfGate) owns(h hook) bool { return h.form == b.form && b.ids[h.prog] }
-
-func (b *bpfGate) close() {
-	if b.progs != nil {
-		b.progs.close()
-	}
-	if b.maps != nil {
-		b.maps.close()
-	}
 }

@@ -43,12 +43,18 @@ const (
 type nftGate struct {
 	table string
 
-	mu   sync.Mutex // held over every change of the tables but the hot ones
-	vips map[netip.Addr]uint32
+	mu        sync.Mutex // held over every change of the tables but the hot ones
+	vips      map[netip.Addr]uint32
+	reader    *nlmsg.Socket // for the read-back
+	installed string        // the fingerprint of the tables after install
+	repairs   repairs
+	repaired  int // since the last cover
+	retired   bool
 
 	hot   sync.Mutex
 	sock  *nlmsg.Socket
 	slots map[uint32]*batches
+	until map[uint32]cluster.Instant // the last deadline of each slot
 	slack time.Duration
 }
 
@@ -59,16 +65,21 @@ func nftFamilies() []nftables.TableFamily {
 	return []nftables.TableFamily{nftables.TableFamilyINet, nftables.TableFamilyARP}
 }
 
-func newNFTGate(table string, vips []netip.Addr) (*nftGate, error) {
-	n := &nftGate{table: table, vips: make(map[netip.Addr]uint32), slots: make(map[uint32]*batches), slack: nftSlack}
-	for _, a := range vips {
-		n.vips[a] = 0
-	}
-	sock, err := nlmsg.Open(unix.NETLINK_NETFILTER)
-	if err != nil {
+// newNFTGate installs the tables with all of vips shut. It keeps the map.
+func newNFTGate(table string, vips map[netip.Addr]uint32) (_ *nftGate, err error) {
+	n := &nftGate{table: table, vips: vips, slots: make(map[uint32]*batches), until: make(map[uint32]cluster.Instant), slack: nftSlack}
+	if n.sock, err = nlmsg.Open(unix.NETLINK_NETFILTER); err != nil {
 		return nil, err
 	}
-	n.sock = sock
+	if n.reader, err = nlmsg.Open(unix.NETLINK_NETFILTER); err != nil {
+		n.sock.Close()
+		return nil, err
+	}
+	for _, slot := range vips {
+		if slot != 0 && n.slots[slot] == nil {
+			n.rebuild(slot)
+		}
+	}
 	if err := n.install(); err != nil {
 		n.close()
 		return nil, err
@@ -78,7 +89,7 @@ func newNFTGate(table string, vips []netip.Addr) (*nftGate, error) {
 
 // install makes both tables anew, with every address and all shut, in one transaction: a table of the same name is at no
 // moment absent. Callers hold mu.
-func (n *nftGate) install() error {
+func (n *nftGate) install() (err error) {
 	conn := new(nftables.Conn)
 	for _, family := range nftFamilies() {
 		t := conn.AddTable(&nftables.Table{Name: n.table, Family: family})
@@ -101,7 +112,8 @@ func (n *nftGate) install() error {
 	if err := conn.Flush(); err != nil {
 		return fmt.Errorf("install the nftables tables %s: %w", n.table, err)
 	}
-	return nil
+	n.installed, err = n.fingerprint()
+	return err
 }
 
 // nftSets are the sets of one table; the ARP table knows IPv4 only.
@@ -302,7 +314,7 @@ func (n *nftGate) forget(a netip.Addr) error {
 func (n *nftGate) refresh(slot uint32, deadline cluster.Instant) error {
 	err := n.tryRefresh(slot, deadline)
 	if errors.Is(err, unix.ENOENT) { // somebody flushed the ruleset: not waiting for Run's next look
-		if _, err := n.cover(nil); err != nil {
+		if err := n.restore(); err != nil {
 			return err
 		}
 		err = n.tryRefresh(slot, deadline)
@@ -316,6 +328,12 @@ func (n *nftGate) refresh(slot uint32, deadline cluster.Instant) error {
 func (n *nftGate) tryRefresh(slot uint32, deadline cluster.Instant) error {
 	n.hot.Lock()
 	defer n.hot.Unlock()
+	n.until[slot] = deadline
+	return n.send(slot, deadline)
+}
+
+// send gives the kernel the deadline of a slot. Callers hold hot.
+func (n *nftGate) send(slot uint32, deadline cluster.Instant) error {
 	b := n.slots[slot]
 	if b == nil {
 		return nil // no addresses yet
@@ -338,33 +356,6 @@ func (n *nftGate) tryRefresh(slot uint32, deadline cluster.Instant) error {
 		n.slack = min(nftMaxSlack, max(2*n.slack, took+2*nftTick))
 	}
 	return sendBatch(n.sock, &b.shut)
-}
-
-// cover makes the tables again if somebody removed them, shut. There is nothing to do for single interfaces.
-func (n *nftGate) cover([]device) (repaired int, err error) {
-	tables, err := nftTables(n.own)
-	if err != nil {
-		return 0, err
-	}
-	if len(tables) == len(nftFamilies()) {
-		whole := true
-		for _, t := range tables {
-			rules, err := nftRules(t)
-			if err != nil {
-				return 0, err
-			}
-			whole = whole && len(rules) > 0
-		}
-		if whole {
-			return 0, nil
-		}
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if err := n.install(); err != nil {
-		return 0, err
-	}
-	return 1, nil
 }
 
 func (n *nftGate) own(name string) bool { return name == n.table }
@@ -429,7 +420,12 @@ func (n *nftGate) stats(into map[string]uint64) error {
 // owns: this form has no hooks of its own on interfaces.
 func (n *nftGate) owns(hook) bool { return false }
 
-func (n *nftGate) close() { n.sock.Close() }
+func (n *nftGate) form() Form { return NFT }
+
+func (n *nftGate) close() {
+	n.sock.Close()
+	n.reader.Close()
+}
 
 // nftAddresses lists the addresses that a former incarnation's tables know.
 func nftAddresses(t *nftables.Table) ([]netip.Addr, error) {

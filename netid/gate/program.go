@@ -283,21 +283,20 @@ func (p *programs) close() {
 	}
 }
 
-// ids of the four, to tell them from a former incarnation's.
-func (p *programs) ids() (map[ebpf.ProgramID]bool, error) {
-	out := make(map[ebpf.ProgramID]bool)
-	for _, byFraming := range p {
-		for _, prog := range byFraming {
+// identify adds the kernel's ids of the four programs to ids.
+func (p *programs) identify(copyNo int, ids map[ebpf.ProgramID]identity) error {
+	for dir, byFraming := range p {
+		for fr, prog := range byFraming {
 			info, err := prog.Info()
 			if err != nil {
-				return nil, fmt.Errorf("ask for a program's number: %w", err)
+				return fmt.Errorf("ask for a program's number: %w", err)
 			}
 			id, ok := info.ID()
 			if !ok {
-				return nil, fmt.Errorf("the kernel numbers no programs (needs 4.13)")
+				return fmt.Errorf("the kernel numbers no programs (needs 4.13)")
 			}
-			out[id] = true
+			ids[id] = identity{direction(dir), framing(fr), copyNo}
 		}
 	}
-	return out, nil
+	return nil
 }

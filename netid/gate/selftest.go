@@ -51,11 +51,7 @@ func specimens(v4, v6 netip.Addr) []specimen {
 }
 
 // selfTest runs the programs on specimens: shut, open, and past a deadline.
-func selfTest(kernel enforcer) error {
-	b, ok := kernel.(*bpfGate)
-	if !ok {
-		return nil // form nft is tested live only
-	}
+func selfTest(b *bpfGate) error {
 	v4, v6 := netip.MustParseAddr("192.0.2.77"), netip.MustParseAddr("2001:db8::77") // documentation: RFC 5737, RFC 3849
 	for _, a := range []netip.Addr{v4, v6} {
 		if err := b.maps.put(a, testSlot); err != nil {
@@ -75,7 +71,7 @@ func selfTest(kernel enforcer) error {
 		b.setDeadline(testSlot, step.deadline)
 		for _, s := range specimens(v4, v6) {
 			for _, fr := range []framing{ethernet, bare} {
-				got, err := b.progs[s.dir][fr].Run(&ebpf.RunOptions{Data: s.data})
+				got, err := b.copies[0][s.dir][fr].Run(&ebpf.RunOptions{Data: s.data})
 				if err != nil {
 					return fmt.Errorf("test the program: %w", err)
 				}
