@@ -38,5 +38,6 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	for _, keys := range s.privilegeKeys() {
 		need(LevelMachines, keys, true)
 	}
+	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
 	return out
 }

@@ -47,6 +47,7 @@ func (d *decoder) references(s *cluster.Spec) {
 	d.apartness(s)
 	d.sites(s)
 	d.vips(s)
+	d.macs(s)
 	d.domains(s)
 	d.paths(s)
 	d.bounds(s)

@@ -30,6 +30,8 @@ type RestoredService struct {
 	Epoch  cluster.Epoch      `pb:"2"`
 	Gen    cluster.Generation `pb:"3"`
 	Ticket ticket.Record      `pb:"4"`
+	MAC    string             `pb:"5"` // see Service
+	VRID   uint32             `pb:"6"`
 }
 
 // forkEpochs is by how much epochs grow when a cluster is forked or made anew (protocol, situation e').
@@ -41,7 +43,8 @@ func (s *State) Restore() *Restored {
 	r.Was = append(slices.Clone(s.Was), s.ClusterID)
 	for _, list := range [][]Service{s.Services, s.Gone} {
 		for i := range list {
-			r.Services = append(r.Services, RestoredService{Name: list[i].Name, Epoch: list[i].Lock.Epoch, Gen: list[i].Lock.Gen, Ticket: list[i].Lock.Ticket})
+			r.Services = append(r.Services, RestoredService{Name: list[i].Name, Epoch: list[i].Lock.Epoch, Gen: list[i].Lock.Gen, Ticket: list[i].Lock.Ticket,
+				MAC: list[i].MAC, VRID: uint32(list[i].vrid())})
 		}
 	}
 	return r
@@ -93,7 +96,7 @@ func (s *State) restored(r *Restored) Outcome {
 	}
 	for _, old := range r.Services {
 		v := Service{Name: old.Name, Lock: lock.Service{Epoch: old.Epoch + forkEpochs, Gen: old.Gen + 1}, Stopped: true, StoppedBy: fmt.Sprintf("restore of cluster %.8s", r.From)}
-		v.Lock.Ticket = old.Ticket
+		v.Lock.Ticket, v.MAC, v.VRID = old.Ticket, old.MAC, old.VRID
 		v.Lock.Ticket.Recover()
 		s.LastService++
 		v.No = cluster.ServiceNo(s.LastService)

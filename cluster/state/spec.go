@@ -59,6 +59,11 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 		if created || before.Service(one.Name).OtherSite() != one.OtherSite() {
 			v.Lock.Ticket.Reconsider()
 		}
+		if created {
+			s.assignMAC(v, nil, one)
+		} else {
+			s.assignMAC(v, before.Service(one.Name), one)
+		}
 		s.beginTicket(v, one, created, slices.Contains(a.Away, one.Name))
 	}
 	s.refreshEligible()

@@ -111,6 +111,8 @@ type Service struct {
 	Avoids      []Avoid           `pb:"23"` // nodes that it is to be kept off
 	Appointment *Appointment      `pb:"24"` // a switchover at a time
 	SiteMove    SiteMove          `pb:"25" json:",omitzero"`
+	MAC         string            `pb:"30" json:",omitempty"` // what mac = "virtual" stands for; "": a VRRP address (see MACOf)
+	VRID        uint32            `pb:"31" json:",omitempty"` // the last byte of that VRRP address after a restore, which renumbers services
 	Unknown     []byte            `pb:"unknown"`
 }
 

@@ -49,6 +49,7 @@ type wanted struct {
 	no     cluster.ServiceNo
 	spec   cluster.ServiceSpec
 	paused []state.CheckPause
+	macs   []cluster.MAC // of spec.VIPs
 }
 
 // wantedHere are the services that this node is to have, and whether the log has admitted this run.
@@ -64,7 +65,7 @@ func (n *Node) wantedHere() (want []wanted, joined bool) {
 		for i := range st.Services {
 			s := &st.Services[i]
 			if spec := out.spec.Service(s.Name); spec != nil && (s.Lock.Eligible.Has(c.Self()) || c.Holds(s.No)) {
-				out.want = append(out.want, wanted{s.No, *spec, s.Paused})
+				out.want = append(out.want, wanted{s.No, *spec, s.Paused, s.MACs(spec)})
 			}
 		}
 		return out
@@ -120,8 +121,8 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	}
 	var known []vip.Address
 	for _, w := range want {
-		for _, v := range w.spec.VIPs {
-			known = append(known, vip.Address{Service: w.no, Prefix: v.Prefix, Interface: v.Interface, VirtualMAC: v.MAC == "virtual"})
+		for i, v := range w.spec.VIPs {
+			known = append(known, vip.Address{Service: w.no, Prefix: v.Prefix, Interface: v.Interface, MAC: w.macs[i]})
 		}
 	}
 	var pending *vip.Pending // concerns the services whose addresses these are, and nobody else: see needs

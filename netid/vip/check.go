@@ -105,13 +105,13 @@ func checkHere(snap *snapshot, a Address) (*link, error) {
 		return nil, fmt.Errorf("VIP %v fits to the interfaces %s: name one with interface =", a.Prefix, strings.Join(fits, ", "))
 	case !l.Admin:
 		return nil, fmt.Errorf("VIP %v: interface %s is down: set it up, or name another with interface =", a.Prefix, l.Name)
-	case l.MAC == nil && a.VirtualMAC:
+	case l.MAC == nil && a.virtual():
 		return nil, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot carry a virtual MAC; use mac = \"own\"", a.Prefix, l.Name)
 	case l.MAC == nil || l.Name == "lo":
 		return nil, nil
 	}
 	err = settable(l.Name, carrierSysctls[:])
-	if a.VirtualMAC { // the interface that is made for it begins with these
+	if a.virtual() { // the interface that is made for it begins with these
 		err = errors.Join(err, settable("default", slices.Concat(carrierSysctls[:], vmacSysctls[:])))
 	}
 	if err != nil {

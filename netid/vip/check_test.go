@@ -30,7 +30,7 @@ func TestCheckSaysWhatIsWrongWithAVIPOnThisNode(t *testing.T) {
 		return Address{Service: svc, Prefix: netip.MustParsePrefix(prefix), Interface: iface}
 	}
 	vmacOnLo := a("192.168.7.9/24", "")
-	vmacOnLo.VirtualMAC = true
+	vmacOnLo.MAC = testMAC
 	for _, c := range []struct {
 		name string
 		vip  Address
@@ -68,11 +68,11 @@ func TestCheckSaysWhatIsWrongWithAVIPOnThisNode(t *testing.T) {
 func TestAListThatContradictsItselfIsRefused(t *testing.T) {
 	other := vip4()
 	other.Service = 2
-	one, two := vip4(), Address{Service: vip4().Service + 255, Prefix: netip.MustParsePrefix("10.0.0.51/24"), VirtualMAC: true}
-	one.VirtualMAC = true
+	one, two := vip4(), Address{Service: vip4().Service + 255, Prefix: netip.MustParsePrefix("10.0.0.51/24"), MAC: testMAC}
+	one.MAC = testMAC
 	for want, addrs := range map[string][]Address{
-		"twice":               {vip4(), other},
-		"same virtual MAC id": {one, two},
+		"twice":            {vip4(), other},
+		"same virtual MAC": {one, two},
 	} {
 		if err := validate(addrs); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("validate: %v, want %q", err, want)
@@ -117,7 +117,7 @@ func TestAnInterfaceThatIsReplacedGetsItsVIPAgain(t *testing.T) {
 	nstest.Link(t, ns, "eth0", nstest.HostMAC(0), sw, "p0", "")
 	vip := vip4()
 	vip.Interface = "eth0"
-	vmac := Address{Service: svc, Prefix: netip.MustParsePrefix("10.0.0.51/24"), Interface: "eth0", VirtualMAC: true}
+	vmac := Address{Service: svc, Prefix: netip.MustParsePrefix("10.0.0.51/24"), Interface: "eth0", MAC: testMAC}
 	a := keep(t, ns, Config{}, vip, vmac).run()
 	a.claim()
 	if err := ns.Netlink().LinkDel(ns.LinkByName("eth0")); err != nil {
@@ -127,7 +127,7 @@ func TestAnInterfaceThatIsReplacedGetsItsVIPAgain(t *testing.T) {
 	nstest.Link(t, ns, "eth0", nstest.HostMAC(1), sw, "p0", "")
 	until(t, "the VIPs are back", func() bool {
 		return has(t, ns, "eth0", "10.0.0.50/24") &&
-			has(t, ns, vmacName(ns.LinkByName("eth0").Attrs().Index, vmac.vmacID(), true), "10.0.0.51/24")
+			has(t, ns, vmacName(ns.LinkByName("eth0").Attrs().Index, vmac.MAC), "10.0.0.51/24")
 	})
 }
 
@@ -154,7 +154,7 @@ func TestHundredsOfAddressesAreAskedForAtTheSameTime(t *testing.T) {
 func TestAVIPIsRefusedWhereTheKernelsSettingsMayOnlyBeRead(t *testing.T) {
 	_, ns := lan(t, 1)
 	virtual := vip4()
-	virtual.VirtualMAC = true
+	virtual.MAC = testMAC
 	check := func(a Address) (out error) {
 		ns[0].MustDo(func() error { // its thread ends with it, and the mounts too
 			if err := errors.Join(unix.Unshare(unix.CLONE_NEWNS), unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""), unix.Mount("/proc/sys", "/proc/sys", "", unix.MS_BIND, ""),

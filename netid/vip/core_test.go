@@ -207,12 +207,4 @@ func TestTheSameTroubleIsToldOnceInAWhile(t *testing.T) {
 	}
 }
 
-func TestTheVirtualMACIDIsTheSameOnEveryNodeAndNeverZero(t *testing.T) {
-	seen := map[byte]bool{}
-	for n := range 255 {
-		seen[Address{Service: cluster.ServiceNo(n + 1)}.vmacID()] = true
-	}
-	if len(seen) != 255 || seen[0] {
-		t.Errorf("255 services have %d ids, 0 among them: %v", len(seen), seen[0])
-	}
-}
+var testMAC = cluster.DeriveMAC("a cluster", "a service")

@@ -29,7 +29,7 @@ func TestAVirtualMACMovesWithItsVIPAndTheNeighbourKeepsItsEntry(t *testing.T) {
 		vip           Address
 	}{{"IPv4", "10.0.0.50", "00:00:5e:00:01:01", vip4()}, {"IPv6", "fd00::50", "00:00:5e:00:02:01", vip6()}} {
 		t.Run(v.name, func(t *testing.T) {
-			v.vip.VirtualMAC = true
+			v.vip.MAC = cluster.VRRPMAC(1, v.vip.Prefix.Addr().Is4())
 			sw, ns := lan(t, 3)
 			client := ns[2]
 			a, b := keep(t, ns[0], Config{}, v.vip), keep(t, ns[1], Config{}, v.vip)
@@ -47,7 +47,7 @@ func TestAVirtualMACMovesWithItsVIPAndTheNeighbourKeepsItsEntry(t *testing.T) {
 				}
 				began := time.Now()
 				from.drop()
-				name := vmacName(from.LinkByName("eth0").Attrs().Index, 1, v.vip.Prefix.Addr().Is4())
+				name := vmacName(from.LinkByName("eth0").Attrs().Index, v.vip.MAC)
 				if from.LinkByName(name).Attrs().Flags&net.FlagUp != 0 {
 					t.Fatalf("move %d: %s is up after Drop and may send with the virtual MAC", i, name)
 				}
@@ -88,7 +88,7 @@ func learned(t *testing.T, sw *nstest.NS, mac string) string {
 func TestCleanRemovesWhatACrashLeftBehindAndNothingElse(t *testing.T) {
 	_, ns := lan(t, 1)
 	dir := t.TempDir()
-	vmac := Address{Service: 2, Prefix: netip.MustParsePrefix("10.0.0.51/24"), VirtualMAC: true}
+	vmac := Address{Service: 2, Prefix: netip.MustParsePrefix("10.0.0.51/24"), MAC: testMAC}
 	crashed := keep(t, ns[0], Config{StateDir: dir}, vip4(), vip6(), vmac)
 	crashed.claim()
 	if _, err := crashed.k.Claim(2); err != nil {
@@ -116,7 +116,7 @@ func TestCleanRemovesWhatACrashLeftBehindAndNothingElse(t *testing.T) {
 			t.Errorf("%s is gone although it is not ours", p)
 		}
 	}
-	name := vmacName(ns[0].LinkByName("eth0").Attrs().Index, vmac.vmacID(), true)
+	name := vmacName(ns[0].LinkByName("eth0").Attrs().Index, vmac.MAC)
 	if has(t, ns[0], name, "10.0.0.51/24") || ns[0].LinkByName(name).Attrs().Flags&net.FlagUp != 0 {
 		t.Errorf("%s is up or has its address still", name)
 	}

@@ -142,7 +142,7 @@ func (k *Keeper) find(snap *snapshot, a Address, before *slot, ours isOurs) (pla
 		parent = snap.byIndex(before.at.parent)
 	}
 	target := parent
-	if a.VirtualMAC {
+	if a.virtual() {
 		if parent.MAC == nil {
 			return place{}, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot carry a virtual MAC; use mac = \"own\"", a.Prefix, parent.Name)
 		}
@@ -153,7 +153,7 @@ func (k *Keeper) find(snap *snapshot, a Address, before *slot, ours isOurs) (pla
 	_, routed := snap.networkOf(parent.Index, a.Prefix.Addr(), ours)
 	return place{
 		index: target.Index, name: target.Name, mac: string(target.MAC), parent: parent.Index, parentName: parent.Name,
-		virtual: a.VirtualMAC, noPrefixRoute: routed,
+		virtual: a.virtual(), noPrefixRoute: routed,
 	}, nil
 }
 

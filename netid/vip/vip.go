@@ -53,14 +53,13 @@ const maxKnown = cluster.MaxNodeVIPs
 
 // Address is one VIP of a service.
 type Address struct {
-	Service    cluster.ServiceNo
-	Prefix     netip.Prefix // the address itself with its network's length
-	Interface  string       // "": the one that has an address in a network that contains the VIP
-	VirtualMAC bool         // the MAC moves with the VIP, 00:00:5e:00:01:<id> (IPv6: 00:00:5e:00:02:<id>)
+	Service   cluster.ServiceNo
+	Prefix    netip.Prefix // the address itself with its network's length
+	Interface string       // "": the one that has an address in a network that contains the VIP
+	MAC       cluster.MAC  // the virtual MAC that moves with the VIP; zero: the interface's own
 }
 
-// vmacID is made from the service's number, and so the same on every node.
-func (a Address) vmacID() byte { return byte((uint32(a.Service)+254)%255) + 1 }
+func (a Address) virtual() bool { return !a.MAC.IsZero() }
 
 // Config is what New needs.
 type Config struct {
@@ -101,8 +100,7 @@ func validate(addrs []Address) error {
 	seen := map[netip.Addr]cluster.ServiceNo{}
 	type vmac struct {
 		iface string
-		id    byte
-		v4    bool
+		mac   cluster.MAC
 	}
 	macs := map[vmac]cluster.ServiceNo{}
 	for _, a := range addrs {
@@ -115,11 +113,11 @@ func validate(addrs []Address) error {
 			errs = append(errs, fmt.Errorf("VIP %v is in the spec twice (services %d and %d): remove one", a.Prefix, other, a.Service))
 		}
 		seen[ip] = a.Service
-		if a.VirtualMAC {
-			key := vmac{a.Interface, a.vmacID(), ip.Is4()}
+		if a.virtual() {
+			key := vmac{a.Interface, a.MAC}
 			if other, ok := macs[key]; ok && other != a.Service {
-				errs = append(errs, fmt.Errorf("VIP %v: services %d and %d have the same virtual MAC id %d and may run on different nodes: let one of them keep mac = \"own\"",
-					a.Prefix, other, a.Service, a.vmacID()))
+				errs = append(errs, fmt.Errorf("VIP %v: services %d and %d have the same virtual MAC %v and may run on different nodes: set another address with mac = in one of them",
+					a.Prefix, other, a.Service, a.MAC))
 			}
 			macs[key] = a.Service
 		}

@@ -2,11 +2,14 @@ package vip
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 // vmacAlias marks the interfaces that we made; `ip link show` prints it.
@@ -15,29 +18,22 @@ const (
 	macvlanKind = "macvlan"
 )
 
-// virtualMAC is the MAC of an id, in the ranges that RFC 9568 section 7.3 gives to virtual routers. A VRRP router with
-// the same id in the same network would have the same MAC: choose ids that differ.
-func virtualMAC(id byte, v4 bool) net.HardwareAddr {
-	if v4 {
-		return net.HardwareAddr{0, 0, 0x5e, 0, 1, id}
+// vmacName is the name of the interface with a virtual MAC on a parent. It begins with "hv" and has at most 15 characters.
+func vmacName(parent int, mac cluster.MAC) string {
+	switch mac {
+	case cluster.VRRPMAC(mac[5], true):
+		return fmt.Sprintf("hv4-%02x.%d", mac[5], parent)
+	case cluster.VRRPMAC(mac[5], false):
+		return fmt.Sprintf("hv6-%02x.%d", mac[5], parent)
 	}
-	return net.HardwareAddr{0, 0, 0x5e, 0, 2, id}
-}
-
-// vmacName is the name of the interface with the virtual MAC on a parent.
-func vmacName(parent int, id byte, v4 bool) string {
-	family := 6
-	if v4 {
-		family = 4
-	}
-	return fmt.Sprintf("hv%d-%02x.%d", family, id, parent)
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %v", parent, mac))
+	return fmt.Sprintf("hv-%x", sum[:6])
 }
 
 // vmacLink returns the interface of a's virtual MAC on the parent, and makes it, down and without address, when it is
 // not there.
 func (k *Keeper) vmacLink(snap *snapshot, parent *link, a Address) (*link, error) {
-	v4 := a.Prefix.Addr().Is4()
-	mac, name := virtualMAC(a.vmacID(), v4), vmacName(parent.Index, a.vmacID(), v4)
+	mac, name := net.HardwareAddr(a.MAC[:]), vmacName(parent.Index, a.MAC)
 	if l := snap.byName(name); l != nil {
 		same := l.Kind == macvlanKind && l.Parent == parent.Index && bytes.Equal(l.MAC, mac)
 		if same && l.Alias == vmacAlias {

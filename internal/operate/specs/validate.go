@@ -26,6 +26,9 @@ func (b *Orders) validateEverywhere(ctx context.Context, next *cluster.Spec, com
 	if out = b.tooNewForCluster(next); out != nil {
 		return out, nil
 	}
+	if out = member.Ask(b.Member, func(c *decide.Core) []spec.Problem { return sharedMACs(c.State(), next) }); out != nil {
+		return out, nil
+	}
 	var facts []spec.Facts
 	for _, name := range nodesOf(next, services) {
 		if b.isAwaited(name) {
@@ -115,13 +118,14 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	crowded := append(crowd(next, b.Self), b.tooManyForOlder(next)...) // who asks may be the older one
 	next.Services = slices.DeleteFunc(next.Services, func(s cluster.ServiceSpec) bool { return !slices.Contains(r.Services, s.Name) })
 	var now *cluster.Spec
-	if err := b.Member.On(func(c *decide.Core) { now = c.State().Compiled() }); err != nil {
+	var macs map[netip.Prefix]cluster.MAC
+	if err := b.Member.On(func(c *decide.Core) { now, macs = c.State().Compiled(), macsAfter(c.State(), next) }); err != nil {
 		return nil, err
 	}
 	env := b.environment()
 	out := &api.Validation{Node: env.Name}
 	found := spec.Validate(next, env)
-	for _, p := range slices.Concat(crowded, found, b.unfit(next, env.Name), freshAddresses(next, now, env.Name, found), freshNames(ctx, next, now, env.Name)) {
+	for _, p := range slices.Concat(crowded, found, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
 		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}
 	f := spec.Gather(next, env)
@@ -136,7 +140,7 @@ func (b *Orders) environment() spec.NodeEnv {
 }
 
 // freshAddresses asks the machine and the network about the addresses that the spec in force does not have, and that have not been found wrong already.
-func freshAddresses(next, now *cluster.Spec, self string, found []spec.Problem) []spec.Problem {
+func freshAddresses(next, now *cluster.Spec, macs map[netip.Prefix]cluster.MAC, self string, found []spec.Problem) []spec.Problem {
 	var fresh []vip.Address
 	var of []spec.Problem // where each of them stands
 	had := owners(now)
@@ -150,7 +154,7 @@ func freshAddresses(next, now *cluster.Spec, self string, found []spec.Problem) 
 			told := slices.ContainsFunc(found, func(p spec.Problem) bool { return p.Service == at.Service && p.Where == at.Where })
 			if !told && had[v.Prefix.Addr()] == "" {
 				of = append(of, at)
-				fresh = append(fresh, vip.Address{Service: cluster.ServiceNo(i + 1), Prefix: v.Prefix, Interface: v.Interface, VirtualMAC: v.MAC == "virtual"})
+				fresh = append(fresh, vip.Address{Service: cluster.ServiceNo(i + 1), Prefix: v.Prefix, Interface: v.Interface, MAC: macs[v.Prefix]})
 			}
 		}
 	}
