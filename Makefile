@@ -136,6 +136,14 @@ test-machines: bin/$(RELEASE)/hanode
 	HANODE_MACHINES=1 $(GO) test ./internal/test/machine -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/test/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
+# Power cuts, reboots and failing disks on three qemu machines with Debian 12's kernel (as root; see docs/testing.md). SCENARIOS=pause,disk CUTS=20
+UPGRADE_FROM ?= 34251dde
+.PHONY: test-vms
+test-vms: packages
+	$(MAKE) RELEASE=$(UPGRADE_FROM) bin/$(UPGRADE_FROM)/hanode
+	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_SCENARIOS=$(SCENARIOS) HANODE_VMS_CUTS=$(CUTS) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath $(or $(OUT),bin/vms)) \
+	  HANODE_RELEASED=$(abspath bin/$(UPGRADE_FROM)) $(GO) test ./internal/test/vm -count=1 -timeout 0 -v
+
 # Each of hanode spec example, or those in EXAMPLES, with Debian's packages of its program (as root); HANODE_DEBS=DIR keeps them
 test-examples:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \

@@ -131,6 +131,7 @@ var mayImport = map[string][]string{
 	"internal/test/nstest":   {},
 	"internal/test/stall":    {},
 	"internal/test/machine":  {"internal/cgroup", "internal/test/nstest"},
+	"internal/test/vm":       {"internal/test/nstest"},
 	"internal/test/model":    {},
 	"internal/test/mutation": {},
 	"internal/test/faultfs":  {"replication/journal/disk"},
