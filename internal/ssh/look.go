@@ -15,7 +15,8 @@ const lookScript = `
 say() { printf 'hanode: %s=%s\n' "$1" "$2"; }
 say arch "$(uname -m)"; say host "$(uname -n)"; say now "$(date +%s.%N)"; say connection "$CONNECTION"
 [ ! -d /run/systemd/system ] || say systemd yes
-for p in dpkg rpm; do ! command -v $p >/dev/null || say packages $p; done
+# Either program can be installed on the other's distribution. The one that counts is the one that knows the system's packages.
+if dpkg-query -W dpkg >/dev/null 2>&1; then say packages dpkg; elif rpm -q rpm >/dev/null 2>&1; then say packages rpm; fi
 for d in /usr/bin /var/lib; do
   say disk "$d $(df -Pk $d | awk 'NR == 2 { print $4, $1 }')"; say inodes "$d $(df -Pi $d | awk 'NR == 2 { print $2 + 0 ? $4 : -1 }')"; [ -w $d ] || say readonly $d
 done
@@ -103,7 +104,7 @@ func (m Machine) Look(ctx context.Context, port uint16, others []netip.AddrPort)
 	return read(out, asked, told)
 }
 
-// read makes facts of what the script printed. What a login printed before is left out.
+// read makes facts of what the script printed.
 func read(out string, asked, told time.Time) (*Facts, error) {
 	f := &Facts{Disks: map[string]Disk{}, Programs: map[string]Program{}, Answered: map[netip.AddrPort]bool{}}
 	whole := false

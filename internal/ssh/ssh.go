@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -40,9 +41,13 @@ type Script struct {
 	Each func(string) // told each line of stdout at once; nil: nobody
 }
 
-// preamble makes each machine say the same, in the same language.
+// preamble makes each machine say the same, in the same language, and marks where the script's own output begins.
 const preamble = `PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C; export PATH LC_ALL; umask 022
+echo ` + begun + `
 `
+
+// begun separates what a login prints, with or without a final newline, from the output of the script.
+const begun = "hanode-script-begins"
 
 // bootstrap is all that the login shell of the other machine sees, and the process list: it reads the script, as root. A shell reads ahead, dd does not: what
 // follows on stdin is the script's.
@@ -70,12 +75,16 @@ type Failure struct {
 	Machine Machine
 	Status  int    // of the script; Unreached: ssh did not get that far
 	Said    string // its last words on stderr
+	Login   string // what the login printed on stdout, if the script never began
 }
 
 // Unreached is the status with which ssh ends when it fails itself.
 const Unreached = 255
 
 func (f *Failure) Error() string {
+	if f.Said == "" && f.Login != "" {
+		return fmt.Sprintf("the login to %s runs no commands, and says: %s", f.Machine, f.Login)
+	}
 	if f.Said == "" {
 		return fmt.Sprintf("ended with status %d on %s", f.Status, f.Machine)
 	}
@@ -121,18 +130,32 @@ func (m Machine) Run(ctx context.Context, s Script) (string, error) {
 	case ctx.Err() != nil:
 		return out.all.String(), ctx.Err()
 	case errors.As(err, &exit):
-		return out.all.String(), &Failure{Machine: m, Status: exit.ExitCode(), Said: said.String()}
+		login := out.login()
+		return out.all.String(), &Failure{Machine: m, Status: exit.ExitCode(), Said: said.String(), Login: login}
+	case err == nil && !out.begun:
+		return "", &Failure{Machine: m, Said: said.String(), Login: out.login()}
 	case errors.Is(err, exec.ErrNotFound):
 		return "", &Failure{Machine: m, Status: Unreached, Said: "there is no program ssh on this machine"}
 	}
 	return out.all.String(), err
 }
 
-// lines keeps what is written, and tells each whole line.
+// lines keeps what a script writes, without the output of the login before it, and reports each whole line.
 type lines struct {
-	all  bytes.Buffer
-	told int
-	each func(string)
+	all   bytes.Buffer
+	begun bool
+	told  int
+	each  func(string)
+}
+
+// login removes and returns the end of what was printed, if the script never began.
+func (l *lines) login() string {
+	if l.begun {
+		return ""
+	}
+	var t tail
+	_, _ = l.all.WriteTo(&t)
+	return t.String()
 }
 
 func (l *lines) Write(b []byte) (int, error) {
@@ -141,13 +164,20 @@ func (l *lines) Write(b []byte) (int, error) {
 		return 0, errors.New("the other machine prints without end")
 	}
 	l.all.Write(b)
+	if !l.begun {
+		at := bytes.Index(l.all.Bytes(), []byte(begun+"\n"))
+		if l.begun = at >= 0; !l.begun {
+			return len(b), nil
+		}
+		l.all.Next(at + len(begun) + 1)
+	}
 	for l.each != nil {
-		line, _, whole := strings.Cut(string(l.all.Bytes()[l.told:]), "\n")
+		line, _, whole := bytes.Cut(l.all.Bytes()[l.told:], []byte("\n"))
 		if !whole {
 			break
 		}
 		l.told += len(line) + 1
-		l.each(line)
+		l.each(string(line))
 	}
 	return len(b), nil
 }
@@ -201,11 +231,20 @@ func Explain(err error) Trouble {
 		return Trouble{Text: "its user is not root, and sudo says: " + last(f.Said), Do: "name root: root@" + host + ", or let that user run sudo without a password for now"}
 	case has("no program ssh"):
 		return Trouble{Text: f.Said, Do: "apt install openssh-client"}
+	case f.Login != "" && f.Said == "" && f.Status != Unreached:
+		user := "USER"
+		if m := otherUser.FindStringSubmatch(f.Login); m != nil {
+			user = m[1]
+		}
+		return Trouble{Text: "its login runs no commands, and says: " + last(f.Login), Do: "name a user who may run sudo without a password: --ssh " + Word(user+"@"+host)}
 	case f.Status == Unreached:
 		return Trouble{Text: "ssh does not reach it: " + last(f.Said), Do: by + " true     until that works"}
 	}
 	return Trouble{Text: f.Error()}
 }
+
+// otherUser finds the user that cloud-init names when it turns root away.
+var otherUser = regexp.MustCompile(`login as the user "([\w.-]+)"`)
 
 func last(s string) string {
 	return s[strings.LastIndexByte(s, '\n')+1:]
