@@ -13,6 +13,8 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 
@@ -98,7 +100,17 @@ func doors(e *env, named string) []string {
 	return out
 }
 
+// The unit allows the console 64 tasks and 128 MiB. Go would start threads in proportion to the machine's processors, and let its heap double.
+const (
+	webProcessors = 4
+	webHeap       = 80 << 20
+)
+
 func runWeb(ctx context.Context, e *env, o webOptions) error {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), webProcessors)))
+	if e.Getenv("GOMEMLIMIT") == "" {
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(webHeap))
+	}
 	clusters, hangUp, err := e.shown(o.passes)
 	if err != nil {
 		return err
@@ -259,7 +271,7 @@ func (o *webOptions) listener() (net.Listener, string, error) {
 	if o.cert == "" {
 		return ln, "http://" + ln.Addr().String(), nil
 	}
-	pair, err := tls.LoadX509KeyPair(o.cert, o.key)
+	certificate, err := web.LoadCertificate(o.cert, o.key)
 	if err != nil {
 		ln.Close()
 		return nil, "", api.Errorf(api.CodeUsage, "--cert, --key: %w", err)
@@ -269,5 +281,5 @@ func (o *webOptions) listener() (net.Listener, string, error) {
 		_, port, _ := net.SplitHostPort(name)
 		name = net.JoinHostPort(o.hosts[0], port)
 	}
-	return tls.NewListener(ln, &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}), "https://" + name, nil
+	return tls.NewListener(ln, &tls.Config{GetCertificate: certificate.Get, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}), "https://" + name, nil
 }

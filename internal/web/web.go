@@ -123,6 +123,7 @@ func (s *Server) Handler() http.Handler {
 	outer.HandleFunc("GET /static/{name}", s.static)
 	outer.HandleFunc("GET /login", s.showLogin)
 	outer.HandleFunc("POST /login", s.login)
+	outer.HandleFunc("GET /login/done", s.loggedIn)
 	outer.HandleFunc("POST /logout", s.logout)
 	outer.HandleFunc("GET /live", s.known(s.live))
 	outer.HandleFunc("/", s.known(s.pages.ServeHTTP))
@@ -188,7 +189,17 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	setSession(w, id)
-	http.Redirect(w, r, "/", http.StatusSeeOther)
+	http.Redirect(w, r, "/login/done", http.StatusSeeOther)
+}
+
+// loggedIn checks that the browser has kept the cookie of the login.
+func (s *Server) loggedIn(w http.ResponseWriter, r *http.Request) {
+	if v, _ := s.sessions.visited(r); v != nil {
+		http.Redirect(w, r, "/", http.StatusSeeOther)
+		return
+	}
+	s.bare(w, http.StatusUnauthorized, "login", loginPage{Command: loginCommand,
+		Wrong: "The browser did not keep the login cookie. Safari accepts it only over HTTPS. Allow cookies, use Firefox or Chrome, or start the console with --cert and --key."})
 }
 
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
