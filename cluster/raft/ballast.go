@@ -38,7 +38,7 @@ func (b *ballast) fill(again bool) error {
 	}
 	if again {
 		var st unix.Statfs_t
-		if err := unix.Statfs(filepath.Dir(b.path), &st); err != nil || int64(st.Bavail)*st.Bsize < 5*b.size {
+		if err := unix.Statfs(filepath.Dir(b.path), &st); err != nil || int64(st.Bavail)*int64(st.Bsize) < 5*b.size {
 			return nil
 		}
 	}

@@ -348,11 +348,16 @@ class App:
             return False
         if self._page is None:
             return True
+        barrier = threading.Lock()  # an unlock followed by a lock keeps the three reads in order on arm64
         for _ in range(100):
-            n = self._page[16:24]
+            with barrier:
+                n = self._page[16:24]
             at = 64 + 64 * (n[0] & 1)
-            (deadline,), (state,) = struct.unpack_from("<q", self._page, at + 8), struct.unpack_from("<I", self._page, at + 32)
-            if self._page[16:24] == n:
+            with barrier:
+                (deadline,), (state,) = struct.unpack_from("<q", self._page, at + 8), struct.unpack_from("<I", self._page, at + 32)
+            with barrier:
+                again = self._page[16:24]
+            if again == n:
                 return state == ACTIVE and time.clock_gettime_ns(time.CLOCK_BOOTTIME) < deadline
         return False
 

@@ -19,7 +19,8 @@ func mapFD(fd int, size uint64) ([]byte, error) {
 	var at unsafe.Pointer
 	flags := unix.MAP_SHARED
 	if size >= huge {
-		end := (uintptr(size) + page - 1) / page * page
+		unit := uintptr(os.Getpagesize()) // up to 64 KiB on arm64, and munmap takes whole ones
+		end := (uintptr(size) + unit - 1) / unit * unit
 		room, err := unix.MmapPtr(-1, 0, nil, end+huge, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
 		if err != nil {
 			return nil, err
