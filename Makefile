@@ -1,6 +1,6 @@
 # make demo    two nodes, a witness and a client in network namespaces on this machine: a service survives ten faults
 # make install  binaries, units, manual pages, completion and the libraries for C and Python below DESTDIR; starts nothing
-# make packages deb and rpm of a node and of a witness, in dist/
+# make packages deb and rpm of a node and of a witness, in dist/; ARCH=arm64 or ARCH=amd64 for the other architecture
 # make test    all tests; as root everything, as an ordinary user what user namespaces allow
 # make check   format, go vet, staticcheck, the rules of the house and what the documents name: a part of make test
 GO      ?= go
@@ -48,18 +48,36 @@ bin/$(RELEASE)/hanode:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && git archive $(RELEASE) | tar -x -C $$d && \
 	  $(GO) build -C $$d -trimpath -ldflags '-s -w -X main.version=$(RELEASE)' -o $(abspath $(@D)) ./cmd/...
 
+# install and packages can build for another architecture. Manual pages and completion are then written by a second, native program.
+ARCH     ?= $(or $(GOARCH),$(shell $(GO) env GOARCH))
+HOSTARCH := $(shell $(GO) env GOHOSTARCH)
+ifeq ($(ARCH),$(HOSTARCH))
+BUILT  = bin
+NATIVE = bin
+else
+BUILT  = bin/linux-$(ARCH)
+NATIVE = bin/linux-$(HOSTARCH)
+ifeq ($(origin CC),default)
+CC = $(patsubst amd64,x86_64,$(patsubst arm64,aarch64,$(ARCH)))-linux-gnu-gcc
+endif
+endif
+bin/linux-%/hanode: $(SRC) bin/.version
+	GOARCH=$* $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $@ ./cmd/hanode
+bin/linux-%/witness: $(SRC) bin/.version
+	GOARCH=$* $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $@ ./cmd/witness
+
 # Nothing is started, stopped or enabled: on a node that would be an outage. DESTDIR is where a package is put together.
 PREFIX   ?= /usr
 UNITDIR  ?= $(PREFIX)/lib/systemd/system
 MANDIR   ?= $(PREFIX)/share/man/man8
-install: build
+install: $(BUILT)/hanode $(BUILT)/witness $(NATIVE)/hanode
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(UNITDIR) $(DESTDIR)$(MANDIR) $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/hanode
-	install -m 755 bin/hanode $(DESTDIR)$(PREFIX)/bin/hanode
-	install -m 755 bin/witness $(DESTDIR)$(PREFIX)/bin/hanode-witness
+	install -m 755 $(BUILT)/hanode $(DESTDIR)$(PREFIX)/bin/hanode
+	install -m 755 $(BUILT)/witness $(DESTDIR)$(PREFIX)/bin/hanode-witness
 	install -m 644 contrib/systemd/hanode.service contrib/systemd/hanode-witness.service contrib/systemd/hanode-web.service $(DESTDIR)$(UNITDIR)
-	./bin/hanode man $(DESTDIR)$(MANDIR)
-	./bin/hanode completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/hanode
-	./bin/hanode spec schema > $(DESTDIR)$(PREFIX)/share/hanode/spec.schema.json
+	$(NATIVE)/hanode man $(DESTDIR)$(MANDIR)
+	$(NATIVE)/hanode completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/hanode
+	$(NATIVE)/hanode spec schema > $(DESTDIR)$(PREFIX)/share/hanode/spec.schema.json
 	install -m 644 docs/monitoring/* $(DESTDIR)$(PREFIX)/share/hanode
 	install -d $(DESTDIR)$(PREFIX)/share/doc/hanode/decisions
 	install -m 644 docs/*.md $(DESTDIR)$(PREFIX)/share/doc/hanode
@@ -69,29 +87,40 @@ install: build
 # What applications with replicated memory are built with (docs/memory.md). PYTHONDIR is where Debian's python3 looks; others: make install-libraries PYTHONDIR=$$(python3 -c 'import site; print(site.getsitepackages()[0])')
 PYTHONDIR ?= $(PREFIX)/lib/python3/dist-packages
 install-libraries:
-	install -d $(DESTDIR)$(PYTHONDIR) $(DESTDIR)$(PREFIX)/share/hanode/python
+	install -d $(DESTDIR)$(PYTHONDIR) $(DESTDIR)$(PREFIX)/share/hanode/python $(DESTDIR)$(PREFIX)/share/hanode/c
+	install -m 644 contrib/c/Makefile contrib/c/hanode_memory.[ch] $(DESTDIR)$(PREFIX)/share/hanode/c/
 	install -m 644 contrib/python/hanode_memory.py $(DESTDIR)$(PYTHONDIR)/
 	install -m 644 contrib/python/hanode_memory.py contrib/python/pyproject.toml $(DESTDIR)$(PREFIX)/share/hanode/python/
-	@if command -v $(CC) >/dev/null; then $(MAKE) -C contrib/c install PREFIX=$(PREFIX) DESTDIR=$(if $(DESTDIR),$(abspath $(DESTDIR))); \
+	@if command -v $(CC) >/dev/null; then d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && cp contrib/c/Makefile contrib/c/hanode_memory.[ch] $$d && \
+	  $(MAKE) -C $$d install CC='$(CC)' PREFIX=$(PREFIX) DESTDIR=$(if $(DESTDIR),$(abspath $(DESTDIR))); \
 	else echo 'There is no C compiler ($(CC)): the library for C was left out, all else is installed'; fi
 
 man: bin/hanode
 	install -d bin/man
 	./bin/hanode man bin/man
 
-NFPM    ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.44.2
-ARCH    ?= $(shell $(GO) env GOARCH)
-packages: build
-	rm -rf dist/stage && install -d dist
-	$(MAKE) install DESTDIR=dist/stage
-	install -d dist/stage/witness-man
-	for f in dist/stage$(MANDIR)/hanode-witness*.8; do cp $$f dist/stage/witness-man/$$(basename $$f)w; done
-	install -d dist/stage/witness-doc
-	GO='$(GO)' contrib/packages/copyright ./cmd/hanode > dist/stage$(PREFIX)/share/doc/hanode/copyright
-	GO='$(GO)' contrib/packages/copyright ./cmd/witness > dist/stage/witness-doc/copyright
-	v=$$(contrib/packages/version '$(VERSION)') && for p in hanode hanode-witness; do for f in deb rpm; do \
-	  STAGE=dist/stage ARCH=$(ARCH) VERSION=$$v $(NFPM) package -f contrib/packages/$$p.yaml -p $$f -t dist || exit 1; done; done
-	rm -rf dist/stage
+NFPM  ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.44.2
+DIST  ?= dist
+STAGE  = $(abspath $(DIST))/stage
+packages:
+	@case '$(ARCH)' in amd64 | arm64) ;; *) echo 'Packages are built for ARCH=amd64 or ARCH=arm64, not for $(ARCH).' >&2; exit 1 ;; esac
+	@command -v $(CC) >/dev/null || { echo 'The package contains a C library, and $(CC) is not installed. On Debian: apt install $(if $(filter $(ARCH),$(HOSTARCH)),build-essential,crossbuild-essential-$(ARCH))' >&2; exit 1; }
+	rm -rf $(STAGE) && install -d $(STAGE)/witness-man $(STAGE)/witness-doc
+	$(MAKE) install DESTDIR=$(STAGE)
+	for f in $(STAGE)$(MANDIR)/hanode-witness*.8; do cp $$f $(STAGE)/witness-man/$$(basename $$f)w; done
+	GO='$(GO)' GOARCH=$(ARCH) contrib/packages/copyright ./cmd/hanode > $(STAGE)$(PREFIX)/share/doc/hanode/copyright
+	GO='$(GO)' GOARCH=$(ARCH) contrib/packages/copyright ./cmd/witness > $(STAGE)/witness-doc/copyright
+	for p in hanode hanode-witness; do for s in postinstall preremove; do sed "s/^package=.*/package=$$p/" contrib/packages/$$s > $(STAGE)/$$p.$$s; done; done
+	v=$$(contrib/packages/version '$(VERSION)') && cd $(STAGE) && \
+	  glibc=$$(grep -ao 'GLIBC_[0-9.]*' .$(PREFIX)/lib/libhanode_memory.so | cut -d_ -f2 | sort -V | tail -n 1) && \
+	  for p in hanode hanode-witness; do for f in deb rpm; do \
+	  STAGE=. ARCH=$(ARCH) GLIBC=$${glibc:-2.17} VERSION=$$v GOARCH=$(HOSTARCH) $(NFPM) package -f $(CURDIR)/contrib/packages/$$p.yaml -p $$f -t .. || exit 1; done; done
+	rm -rf $(STAGE)
+
+# Builds the packages of both architectures and inspects them (needs crossbuild-essential for the other one, qemu-user and rpm)
+.PHONY: test-packages
+test-packages:
+	HANODE_PACKAGES=1 $(GO) test ./internal/cli -run TestPackagesOfBothArchitectures -count=1 -timeout 1h -v
 
 demo: build
 	./bin/hanode demo --report demo-report.json

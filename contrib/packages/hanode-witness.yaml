@@ -10,6 +10,13 @@ description: |
   the witness of hanode clusters
   It votes, carries no data, and serves any number of clusters.
 license: Apache-2.0
+overrides:
+  deb:
+    depends: [passwd]
+    recommends: [systemd, iproute2]
+  rpm:
+    depends: [shadow-utils]
+    recommends: [systemd, iproute]
 contents:
   - src: ${STAGE}/usr/bin/hanode-witness
     dst: /usr/bin/hanode-witness
@@ -25,5 +32,5 @@ contents:
     dst: /usr/share/doc/hanode-witness/copyright
     expand: true
 scripts:
-  postinstall: contrib/packages/postinstall
-  preremove: contrib/packages/preremove
+  postinstall: hanode-witness.postinstall
+  preremove: hanode-witness.preremove

@@ -7,9 +7,20 @@ version_schema: none
 section: admin
 maintainer: The hanode authors
 description: |
-  keeps services running on two nodes and a witness
-  Never two actives, and nobody has to sort out a split brain by hand.
+  high-availability cluster manager
+  Fails over a service with its virtual IP, files and memory, and prevents
+  split brain without power fencing.
 license: Apache-2.0
+# The program is static. Only the C library for replicated memory needs the glibc that it was built with, so that is no hard dependency.
+overrides:
+  deb:
+    depends: [passwd]
+    recommends: ["libc6 (>= ${GLIBC})", systemd, iproute2]
+    suggests: [openssh-client, hanode-witness]
+  rpm:
+    depends: [shadow-utils]
+    recommends: ["glibc >= ${GLIBC}", systemd, iproute]
+    suggests: [openssh-clients]
 contents:
   - src: ${STAGE}/usr/bin/hanode
     dst: /usr/bin/hanode
@@ -41,9 +52,23 @@ contents:
   - src: ${STAGE}/usr/lib/libhanode_memory.a
     dst: /usr/lib/libhanode_memory.a
     expand: true
+    packager: deb
+  - src: ${STAGE}/usr/lib/libhanode_memory.a
+    dst: /usr/lib64/libhanode_memory.a
+    expand: true
+    packager: rpm
+  - {src: ../lib64/libhanode_memory.a, dst: /usr/lib/libhanode_memory.a, type: symlink, packager: rpm}
   - src: ${STAGE}/usr/lib/libhanode_memory.so.1.0
     dst: /usr/lib/libhanode_memory.so.1.0
     expand: true
+    packager: deb
+  - src: ${STAGE}/usr/lib/libhanode_memory.so.1.0
+    dst: /usr/lib64/libhanode_memory.so.1.0
+    expand: true
+    packager: rpm
+  - {src: ../lib64/libhanode_memory.so.1.0, dst: /usr/lib/libhanode_memory.so.1.0, type: symlink, packager: rpm}
+  - {src: libhanode_memory.so.1.0, dst: /usr/lib64/libhanode_memory.so.1, type: symlink, packager: rpm}
+  - {src: libhanode_memory.so.1, dst: /usr/lib64/libhanode_memory.so, type: symlink, packager: rpm}
   - src: libhanode_memory.so.1.0
     dst: /usr/lib/libhanode_memory.so.1
     type: symlink
@@ -58,5 +83,5 @@ contents:
     expand: true
     packager: deb
 scripts:
-  postinstall: contrib/packages/postinstall
-  preremove: contrib/packages/preremove
+  postinstall: hanode.postinstall
+  preremove: hanode.preremove

@@ -8,21 +8,31 @@ import (
 	"testing"
 )
 
-// A package that starts or stops a daemon moves services at a moment that nobody chose.
+// A package that starts or stops a daemon moves services at a moment that nobody chose. A removal only disables the units.
 func TestPackagesTouchNoDaemon(t *testing.T) {
-	for _, name := range []string{"postinstall", "preremove"} {
-		b, err := os.ReadFile("../../contrib/packages/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, l := range strings.Split(string(b), "\n") {
-			if strings.HasPrefix(strings.TrimSpace(l), "#") {
-				continue
+	for script, disables := range map[string]bool{
+		"postinstall configure": false, "postinstall 1": false, "postinstall 2": false,
+		"preremove upgrade": false, "preremove failed-upgrade": false, "preremove 1": false, "preremove remove": true, "preremove 0": true,
+	} {
+		bin := t.TempDir()
+		for _, program := range []string{"systemctl", "getent", "groupadd", "useradd", "ldconfig"} {
+			if err := os.WriteFile(filepath.Join(bin, program), []byte("#!/bin/sh\necho "+program+` "$@" >>`+bin+"/calls\n"), 0o755); err != nil {
+				t.Fatal(err)
 			}
-			for _, word := range []string{"start", "stop", "kill", "enable", "deb-systemd-invoke", "try-restart", "rm "} {
-				if strings.Contains(l, word) {
-					t.Errorf("%s: %q", name, l)
-				}
+		}
+		cmd := exec.Command("/bin/sh", strings.Fields("../../contrib/packages/"+script)...)
+		cmd.Env = []string{"PATH=" + bin} // any other program fails the script
+		if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "not found") {
+			t.Errorf("%s: %v: %s", script, err, out)
+		}
+		b, _ := os.ReadFile(bin + "/calls")
+		calls := string(b)
+		if strings.Contains(calls, "disable hanode.service hanode-web.service") != disables {
+			t.Errorf("%s: disables the units: want %v\n%s", script, disables, calls)
+		}
+		for _, word := range []string{"start", "stop", "kill", " enable", "--now"} {
+			if strings.Contains(calls, word) {
+				t.Errorf("%s:\n%s", script, calls)
 			}
 		}
 	}
@@ -39,6 +49,7 @@ func TestVersionsOfPackagesSort(t *testing.T) {
 	}
 	for described, want := range map[string]string{
 		"v0.2.0": "0.2.0", "v0.2.0-3-g5eec390": "0.2.0+3.g5eec390", "v0.2.0-3-g5eec390-dirty": "0.2.0+3.g5eec390.dirty", "v0.3.0-rc1": "0.3.0~rc1",
+		"v0.3.0-rc1-3-g5eec390": "0.3.0~rc1+3.g5eec390",
 	} {
 		if got := version(described); got != want {
 			t.Errorf("%s is %s, want %s", described, got, want)
@@ -46,6 +57,25 @@ func TestVersionsOfPackagesSort(t *testing.T) {
 	}
 	if got := version("d737c06"); !strings.HasPrefix(got, "0.0~git") || !strings.HasSuffix(got, ".d737c06") {
 		t.Errorf("a commit without a tag is %s", got)
+	}
+}
+
+func TestCommitsOfOneDaySortInTheirOrder(t *testing.T) {
+	script, err := filepath.Abs("../../contrib/packages/version")
+	if _, missing := exec.LookPath("dpkg"); err != nil || missing != nil {
+		t.Skip("needs dpkg")
+	}
+	repository := t.TempDir()
+	earlier := "0.0~git20261226.34251dde" // a released version
+	for _, commit := range []struct{ at, hash string }{{"00:00:01", "fffffff"}, {"00:00:01", "9999999"}, {"09:00:00", "1111111"}} {
+		cmd := exec.Command("sh", "-ec", `git init -q; git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m next; "$0" "$1"`, script, commit.hash)
+		cmd.Dir, cmd.Env = repository, []string{"PATH=" + os.Getenv("PATH"), "GIT_COMMITTER_DATE=2026-12-26T" + commit.at + "Z"}
+		out, err := cmd.Output()
+		later := strings.TrimSpace(string(out))
+		if err != nil || exec.Command("dpkg", "--compare-versions", earlier, "lt", later).Run() != nil {
+			t.Errorf("%q does not sort after %q (%v)", later, earlier, err)
+		}
+		earlier = later
 	}
 }
 
