@@ -216,6 +216,7 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		r.Output, err = heartbeat(spec, d)
 	case "systemd":
 		r.Output, err = unit.IsActive(ctx, spec.Target)
+		r.Starved = errors.Is(err, unit.ErrNoAnswer)
 	default:
 		err = Check(*spec)
 	}

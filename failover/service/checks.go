@@ -57,6 +57,9 @@ func (s *Runner) judgeChecks(news string) {
 	}
 	s.mu.Unlock()
 	active := s.serving()
+	if s.noteExcused(failed && judging && active && !ill && s.unitsExcuse(all)) {
+		return
+	}
 	switch {
 	case ready && active:
 		s.noteReady(news)

@@ -23,6 +23,9 @@ func (s *Runner) noteFall(cause string) {
 
 // Tend looks at what has become of the service: whether it is up again, has used up its time to start, or has proved that it runs.
 func (s *Runner) Tend(now cluster.Instant) {
+	if s.tendUnits() {
+		s.TellHealth()
+	}
 	if s.Needs.takeDoubtsChanged() {
 		s.TellHealth()
 	}
@@ -115,6 +118,9 @@ type healthState struct {
 	byCheck   bool
 	gaveUp    string
 	then      string
+
+	interrupted bool // systemd is restarting one of its units at somebody else's request
+	excused     bool // its checks fail during or after such a restart
 }
 
 // noteUp notes that the processes of the present role run.
@@ -167,7 +173,7 @@ func (s *Runner) TellHealth() {
 		h.Unhealthy = h.Unhealthy || s.Needs.ForTakeover(now) != ""
 	}
 	h.FenceDoubt = !s.RunsEverywhere() && len(s.Needs.Doubts()) > 0
-	h.Ready = s.health.up && !h.Unhealthy && (!active || s.readyAt != 0)
+	h.Ready = s.health.up && !h.Unhealthy && !s.isRestarting() && (!active || s.readyAt != 0)
 	s.mu.Unlock()
 	s.w.Step(h)
 }

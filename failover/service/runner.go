@@ -145,6 +145,7 @@ func New(c Config) (*Runner, error) {
 		s.reports.by.Store(sup)
 	}
 	s.procs = newCrew(c.Supervisor)
+	s.tendUnits() // before the first report of its health
 	s.orders <- orderStandby{}
 	return s, nil
 }

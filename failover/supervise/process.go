@@ -36,6 +36,8 @@ type proc struct {
 	quit  chan struct{}  // closed when the loop has returned
 	wg    sync.WaitGroup // goroutines that post to the inbox
 
+	endKeep context.CancelFunc // of keepUnit; nil: it does not run
+
 	mu   sync.Mutex
 	view ProcessState
 
@@ -97,7 +99,7 @@ func newProc(s *Supervisor, spec cluster.ProcessSpec) *proc {
 
 func (p *proc) prepare() error {
 	if p.unit != nil {
-		p.wg.Go(p.evictUnit)
+		p.keepUnit()
 		return nil // its slice is there, and systemd's
 	}
 	g, err := p.s.cfg.Group.Sub(p.spec.Name)
@@ -110,6 +112,9 @@ func (p *proc) prepare() error {
 
 // release is called after the loop has ended.
 func (p *proc) release() error {
+	if p.endKeep != nil {
+		p.endKeep()
+	}
 	p.wg.Wait()
 	if p.group == nil || p.unit != nil {
 		return nil

@@ -97,6 +97,8 @@ type ProcessState struct {
 	Restarts int // within the window of on_failure
 	Since    cluster.Instant
 	Status   string // last STATUS= of sd_notify, or why it failed
+
+	Interrupted bool // systemd is restarting or stopping its unit at somebody else's request
 }
 
 // New checks the specs and prepares; it starts nothing. Its error names every spec that this node cannot run.

@@ -1,10 +1,12 @@
 package supervise
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,7 +58,8 @@ func (s *Supervisor) takeUnits() error {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), takeTime)
 		defer cancel()
-		u, err := unit.Take(ctx, unit.Claim{Unit: p.spec.Systemd, Service: s.cfg.Service, Slice: s.cfg.Group.SliceName(p.spec.Name), Self: self})
+		u, err := unit.Take(ctx, unit.Claim{Unit: p.spec.Systemd, Service: s.cfg.Service, Slice: s.cfg.Group.SliceName(p.spec.Name), Self: self},
+			unit.Limits{Start: p.startTimeout(), Stop: p.stopTimeout()})
 		if err != nil {
 			return fmt.Errorf("process %s: %w", p.spec.Name, err)
 		}
@@ -115,9 +118,7 @@ func (p *proc) launchUnit() (*run, error) {
 
 // followUnit is the life of a run, beside the actor.
 func (p *proc) followUnit(r *run, end func()) {
-	ctx, cancel := context.WithTimeoutCause(context.Background(), p.startTimeout(), fmt.Errorf("start_timeout = %v", p.startTimeout()))
-	err := r.unit.Start(ctx)
-	cancel()
+	err := r.unit.Start()
 	end()
 	pid, at := r.unit.Main(), rt.Now()
 	p.post(func() {
@@ -130,14 +131,8 @@ func (p *proc) followUnit(r *run, end func()) {
 		p.launched(r, nil, at)
 	})
 	over := unit.End{Code: -1}
-	if err == nil {
-		over = r.unit.Wait(func(pid int) {
-			p.post(func() {
-				r.Pid = pid
-				p.s.log.Info("somebody has restarted a unit", "process", p.spec.Name, "unit", p.unit.Unit)
-				p.show(func(v *ProcessState) { v.PID, v.Since = pid, rt.Now() })
-			})
-		})
+	if err == nil || errors.Is(err, unit.ErrForbidden) {
+		over = r.unit.Wait(func() { p.post(p.unitInterrupted) }, func(pid int) { p.post(func() { p.unitResumed(r, pid) }) })
 	}
 	ended, id := rt.Now(), r.unit.Run()
 	p.wg.Go(func() { // while its end is dealt with
@@ -147,9 +142,30 @@ func (p *proc) followUnit(r *run, end func()) {
 		}
 	})
 	p.post(func() {
-		r.hint = over.Hint
+		r.hint, r.failed = over.Hint, cmp.Or(r.failed, over.Reason)
+		p.show(func(v *ProcessState) { v.Interrupted = false })
 		p.exited(r, over.Code, over.Signal, nil, ended)
 	})
+}
+
+// unitInterrupted notes that systemd is restarting or stopping the unit at somebody else's request.
+func (p *proc) unitInterrupted() {
+	if p.want {
+		p.show(func(v *ProcessState) {
+			v.State, v.PID, v.Since, v.Status, v.Interrupted = "restarting", 0, rt.Now(), "waiting for a systemd job that hanode did not request", true
+		})
+	}
+}
+
+// unitResumed notes that the unit has a new main process.
+func (p *proc) unitResumed(r *run, pid int) {
+	r.Pid = pid
+	if p.want {
+		p.s.log.Info("somebody has restarted a unit", "process", p.spec.Name, "unit", p.unit.Unit)
+		p.show(func(v *ProcessState) {
+			v.State, v.PID, v.Since, v.Status, v.Interrupted = "running", pid, rt.Now(), "", false
+		})
+	}
 }
 
 func (p *proc) startTimeout() time.Duration {
@@ -190,11 +206,28 @@ func (p *proc) killLeft() error {
 	return p.group.Kill()
 }
 
-// evictUnit ends what somebody else has started of the unit: beside the active of another node, say.
-func (p *proc) evictUnit() {
-	ctx, cancel := context.WithTimeout(context.Background(), p.stopTimeout())
-	defer cancel()
-	if err := p.unit.Evict(ctx); err != nil {
-		p.s.log.Warn("a unit runs that hanode has not started, and does not stop", "process", p.spec.Name, "error", err)
+// keepUnit verifies and repairs the fence of the unit for as long as the supervisor runs.
+func (p *proc) keepUnit() {
+	ctx, cancel := context.WithCancel(context.Background())
+	p.endKeep = cancel
+	p.wg.Go(func() { p.unit.Keep(ctx, p.s.log.With("process", p.spec.Name)) })
+}
+
+// UnitFaults returns the last verification result of each unit by its name. It does not block.
+func (s *Supervisor) UnitFaults() map[string]unit.Fault {
+	if s.units == nil {
+		return nil
 	}
+	out := map[string]unit.Fault{}
+	for _, p := range s.procs {
+		if p.unit != nil {
+			out[p.unit.Unit] = p.unit.Fault()
+		}
+	}
+	return out
+}
+
+// Excuses reports whether somebody else's restart or reload of a unit explains why a check has been failing since lastOK. It may ask systemd.
+func (s *Supervisor) Excuses(lastOK cluster.Instant) bool {
+	return slices.ContainsFunc(s.procs, func(p *proc) bool { return p.unit != nil && p.unit.Excuses(lastOK) })
 }

@@ -5,49 +5,76 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
-	"sync"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/dbus"
+	godbus "github.com/godbus/dbus/v5"
 )
 
-// answerTime bounds how long process 1 may take to answer. One that hangs must not hold up whoever ends processes.
-const answerTime = 5 * time.Second
+// Tests replace these.
+var (
+	socket  = "/run/systemd/private"
+	connect = dbus.NewSystemdConnectionContext
+	// answerTime bounds one request to process 1. If it hangs, it must not hold up whoever ends processes.
+	answerTime = 5 * time.Second
+)
 
-const socket = "/run/systemd/private"
+// ErrNoAnswer reports that process 1 is busy, hangs or is executing itself again. It says nothing about a unit.
+var ErrNoAnswer = errors.New("systemd (process 1) does not answer")
+
+// seen is set once the socket has been found. It is absent for a moment during systemctl daemon-reexec.
+var seen atomic.Bool
 
 // Usable says why units cannot be run here; nil: they can.
 func Usable() error {
+	if seen.Load() {
+		return nil
+	}
 	switch _, err := os.Stat(socket); {
 	case err != nil:
 		return errors.New("this machine is not run by systemd")
 	case os.Geteuid() != 0:
 		return errors.New("the daemon is not root, and systemd takes no orders from it")
 	}
+	seen.Store(true)
 	return nil
 }
 
+// lock is a mutex that a caller can stop waiting for.
+type lock chan struct{}
+
+func newLock() lock { return make(lock, 1) }
+
+func (l lock) acquire(ctx context.Context) error {
+	select {
+	case l <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (l lock) release() { <-l }
+
 // systemd is the connection to process 1, which all units share. It needs no message bus.
-var systemd bus
+var systemd = bus{mu: newLock()}
 
 type bus struct {
-	mu   sync.Mutex
+	mu   lock
 	conn *dbus.Conn
 	end  context.CancelFunc // of conn
 }
 
 // get returns the connection, a new one if the last one has broken.
 func (b *bus) get(ctx context.Context) (*dbus.Conn, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	if err := b.mu.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer b.mu.release()
 	if b.conn != nil && b.conn.Connected() {
 		return b.conn, nil
-	}
-	if err := Usable(); err != nil {
-		return nil, err
 	}
 	// The context lives as long as the connection, and ends it where process 1 does not answer.
 	life, end := context.WithCancel(context.Background())
@@ -55,16 +82,16 @@ func (b *bus) get(ctx context.Context) (*dbus.Conn, error) {
 		conn *dbus.Conn
 		err  error
 	}
-	made := make(chan result, 1)
+	made, dial := make(chan result, 1), connect
 	go func() {
-		c, err := dbus.NewSystemdConnectionContext(life)
+		c, err := dial(life)
 		made <- result{c, err}
 	}()
 	select {
 	case r := <-made:
 		if r.err != nil {
 			end()
-			return nil, fmt.Errorf("connect to systemd: %w", r.err)
+			return nil, r.err
 		}
 		if b.end != nil {
 			b.end()
@@ -73,7 +100,7 @@ func (b *bus) get(ctx context.Context) (*dbus.Conn, error) {
 		return r.conn, nil
 	case <-ctx.Done():
 		end()
-		return nil, fmt.Errorf("systemd (process 1) does not answer: %w", ctx.Err())
+		return nil, ctx.Err()
 	}
 }
 
@@ -82,26 +109,92 @@ func ask[T any](ctx context.Context, f func(context.Context, *dbus.Conn) (T, err
 	return askFor(ctx, answerTime, f)
 }
 
-func askFor[T any](ctx context.Context, limit time.Duration, f func(context.Context, *dbus.Conn) (T, error)) (T, error) {
+// askFor repeats the call if the connection breaks, as it does at each daemon-reexec. The call must therefore be idempotent.
+// The error is either systemd's own or ErrNoAnswer.
+func askFor[T any](ctx context.Context, limit time.Duration, f func(context.Context, *dbus.Conn) (T, error)) (out T, err error) {
+	if err := Usable(); err != nil {
+		return out, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	conn, err := systemd.get(ctx)
-	if err != nil {
-		var none T
-		return none, err
+	for pace := new(backoff); ; {
+		var conn *dbus.Conn
+		if conn, err = systemd.get(ctx); err == nil {
+			if out, err = f(ctx, conn); err == nil || errors.As(err, new(godbus.Error)) {
+				return out, err
+			}
+		}
+		if !pace.wait(ctx) {
+			return out, fmt.Errorf("%w: %w", ErrNoAnswer, err)
+		}
 	}
-	out, err := f(ctx, conn)
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("systemd (process 1) does not answer: %w", err)
-	}
-	return out, err
 }
 
-// job has systemd do something, and returns its result as it comes.
-func job(ctx context.Context, order func(context.Context, *dbus.Conn, chan<- string) (int, error)) (<-chan string, error) {
-	done := make(chan string, 1)
-	_, err := ask(ctx, func(ctx context.Context, c *dbus.Conn) (int, error) { return order(ctx, c, done) })
-	return done, err
+// patiently repeats a request until systemd answers it or ctx ends.
+func patiently[T any](ctx context.Context, request func() (T, error)) (T, error) {
+	for {
+		if out, err := request(); !errors.Is(err, ErrNoAnswer) || ctx.Err() != nil {
+			return out, err
+		}
+	}
+}
+
+// backoff paces a polling loop: 20 ms at first, 250 ms in the end.
+type backoff struct{ delay time.Duration }
+
+// wait returns false if ctx has ended.
+func (b *backoff) wait(ctx context.Context) bool {
+	b.delay = min(max(b.delay*3/2, 20*time.Millisecond), 250*time.Millisecond)
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(b.delay):
+		return ctx.Err() == nil
+	}
+}
+
+// job is a job that systemd has accepted.
+type job struct {
+	unit string
+	id   uint32
+	done chan string // its result, unless the connection breaks first
+}
+
+func startJob(ctx context.Context, name string) (job, error) {
+	return patiently(ctx, func() (job, error) { return queue(ctx, name, "replace", (*dbus.Conn).StartUnitContext) })
+}
+
+// stopJob ignores the ordering of units. At shutdown the unit's stop job is already queued behind that of the daemon, and must now run first.
+func stopJob(ctx context.Context, name string) (job, error) {
+	return queue(ctx, name, "ignore-dependencies", (*dbus.Conn).StopUnitContext)
+}
+
+func queue(ctx context.Context, name, mode string, call func(*dbus.Conn, context.Context, string, string, chan<- string) (int, error)) (job, error) {
+	return ask(ctx, func(ctx context.Context, c *dbus.Conn) (job, error) {
+		done := make(chan string, 1)
+		id, err := call(c, ctx, name, mode, done)
+		return job{name, uint32(id), done}, err
+	})
+}
+
+// jobPoll is how often a unit is read while its job runs.
+const jobPoll = 250 * time.Millisecond
+
+// await waits for the end of the job, or until giveUp (which may be nil) returns true. It returns the unit's state and the job's result, which is "" if unknown.
+// The signal that announces the end is lost if systemd executes itself again, so the unit is also polled.
+func (j job) await(ctx context.Context, giveUp func(State) bool) (s State, result string, err error) {
+	for {
+		select {
+		case result = <-j.done:
+		case <-time.After(jobPoll):
+		case <-ctx.Done():
+			return s, "", context.Cause(ctx)
+		}
+		s, err = patiently(ctx, func() (State, error) { return Look(ctx, j.unit) })
+		if err != nil || result != "" || s.Job != j.id || giveUp != nil && giveUp(s) {
+			return s, result, err
+		}
+	}
 }
 
 // oldest is the first version of systemd that asks before it starts a unit (ExecCondition=).
@@ -109,7 +202,23 @@ const oldest = 243
 
 // newEnough says whether systemd can be kept from starting a unit.
 func newEnough(ctx context.Context) error {
-	version, err := ask(ctx, func(_ context.Context, c *dbus.Conn) (string, error) { return c.GetManagerProperty("Version") })
+	version, err := ask(ctx, func(ctx context.Context, c *dbus.Conn) (string, error) {
+		type answer struct {
+			version string
+			err     error
+		}
+		got := make(chan answer, 1)
+		go func() { // this call takes no context
+			v, err := c.GetManagerProperty("Version")
+			got <- answer{v, err}
+		}()
+		select {
+		case a := <-got:
+			return a.version, a.err
+		case <-ctx.Done():
+			return "", ctx.Err()
+		}
+	})
 	if err != nil {
 		return fmt.Errorf("ask systemd for its version: %w", err)
 	}
@@ -118,55 +227,4 @@ func newEnough(ctx context.Context) error {
 		return fmt.Errorf("systemd %d cannot be kept from starting it on a standby: that needs version %d", n, oldest)
 	}
 	return nil
-}
-
-// State is what systemd says of a unit.
-type State struct {
-	Load    string // loaded, not-found, masked, ...
-	Active  string // active, reloading, inactive, failed, activating, deactivating
-	Sub     string
-	File    string // enabled, disabled, static, ...
-	Kind    string // the Type of a service
-	PAM     string // PAMName
-	Remains bool   // RemainAfterExit
-	Result  string // of its last run: success, exit-code, signal, ...
-	Job     bool   // one is in line or under way
-	Main    int    // pid; 0: none
-	Code    int    // exit status of the last main process
-	Signal  syscall.Signal
-	Run     string   // its invocation, in hexadecimal
-	Group   string   // its cgroup, while it has one
-	Starts  []string // sockets, timers and paths that start it
-	Wanted  []string // units that start it along with themselves
-}
-
-// Look asks for the state of a unit.
-func Look(ctx context.Context, name string) (State, error) {
-	p, err := ask(ctx, func(ctx context.Context, c *dbus.Conn) (map[string]any, error) {
-		return c.GetAllPropertiesContext(ctx, name)
-	})
-	if err != nil {
-		return State{}, fmt.Errorf("ask systemd about %s: %w", name, err)
-	}
-	s := State{Load: as[string](p, "LoadState"), Active: as[string](p, "ActiveState"), Sub: as[string](p, "SubState"), File: as[string](p, "UnitFileState"), Kind: as[string](p, "Type"),
-		Remains: as[bool](p, "RemainAfterExit"), Result: as[string](p, "Result"), Main: int(as[uint32](p, "MainPID")), Run: fmt.Sprintf("%x", as[[]byte](p, "InvocationID")),
-		PAM: as[string](p, "PAMName"), Group: as[string](p, "ControlGroup"), Starts: as[[]string](p, "TriggeredBy")}
-	s.Wanted = slices.Concat(as[[]string](p, "WantedBy"), as[[]string](p, "RequiredBy"), as[[]string](p, "BoundBy"))
-	if j := as[[]any](p, "Job"); len(j) > 0 {
-		id, _ := j[0].(uint32)
-		s.Job = id != 0
-	}
-	const exited = 1 // CLD_EXITED of waitid(2); others were ended by a signal
-	if status := int(as[int32](p, "ExecMainStatus")); as[int32](p, "ExecMainCode") == exited {
-		s.Code = status
-	} else if status != 0 {
-		s.Code, s.Signal = -1, syscall.Signal(status)
-	}
-	return s, nil
-}
-
-// as is a property of this type, or none.
-func as[T any](p map[string]any, key string) T {
-	v, _ := p[key].(T)
-	return v
 }

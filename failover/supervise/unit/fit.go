@@ -1,6 +1,7 @@
 package unit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,14 +14,20 @@ func Exists(name string) error {
 	if err := Usable(); err != nil {
 		return err
 	}
-	s, err := Look(context.Background(), name)
+	load, err := property[string](context.Background(), name, "LoadState")
 	switch {
 	case err != nil:
 		return err
-	case s.Load != "loaded":
-		return errors.New(s.Load)
+	case load != "loaded":
+		return errors.New(load)
 	}
 	return nil
+}
+
+// PrimaryName resolves an alias, such as mysql.service for mariadb.service. It returns name itself if systemd does not know better.
+func PrimaryName(ctx context.Context, name string) string {
+	id, _ := property[string](ctx, name, "Id")
+	return cmp.Or(id, name)
 }
 
 // Obstacle is a reason why a unit cannot be a process of a service, and what to do about it.
@@ -39,11 +46,19 @@ func Obstacles(name string) (out []Obstacle) {
 		say("look at `systemctl status` there", "%v", err)
 		return out
 	}
+	if !strings.HasSuffix(name, ".service") {
+		say("name the service unit that runs the program", "%s is not a service unit, so hanode cannot fence it", name)
+		return out
+	}
+	disable := "systemctl disable " + strings.TrimSuffix(s.ID, ".service")
+	if s.ID != name {
+		disable += fmt.Sprintf(", and write systemd = %q, because disabling a unit can remove its alias", s.ID)
+	}
 	// A unit that a generator ties to another one is "enabled-runtime" for good, as is
 	// postgresql@15-main. Whether it starts at boot depends on that other unit.
 	byTarget := slices.ContainsFunc(s.Wanted, isTarget)
 	if s.File == "enabled" || s.File == "generated" && byTarget {
-		say("systemctl disable "+strings.TrimSuffix(name, ".service"), "%s is enabled: systemd starts it at boot, on each node", name)
+		say(disable, "%s is enabled: systemd starts it at boot, on each node", name)
 	}
 	for _, other := range slices.Concat(s.Starts, slices.DeleteFunc(s.Wanted, isTarget)) {
 		if o, err := Look(context.Background(), other); err == nil && o.File == "enabled" {
@@ -60,17 +75,3 @@ func Obstacles(name string) (out []Obstacle) {
 }
 
 func isTarget(unit string) bool { return strings.HasSuffix(unit, ".target") }
-
-// IsActive is the check of a unit: it succeeds while that is active, and neither failed nor reloading.
-func IsActive(ctx context.Context, name string) (string, error) {
-	s, err := Look(ctx, name)
-	switch {
-	case err != nil:
-		return "", err
-	case s.Load != "loaded":
-		return "", fmt.Errorf("%s is %s", name, s.Load)
-	case s.Active != "active":
-		return "", fmt.Errorf("%s is %s (%s)", name, s.Active, s.Sub)
-	}
-	return fmt.Sprintf("%s is active (%s)", name, s.Sub), nil
-}

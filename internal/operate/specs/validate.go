@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/decide"
+	systemd "github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/netid/vip"
@@ -116,6 +117,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 		return nil, api.Errorf(api.CodeUsage, "the spec to look at cannot be read: %v", err)
 	}
 	crowded := append(crowd(next, b.Self), b.tooManyForOlder(next)...) // who asks may be the older one
+	all := slices.Clone(next.Services)
 	next.Services = slices.DeleteFunc(next.Services, func(s cluster.ServiceSpec) bool { return !slices.Contains(r.Services, s.Name) })
 	var now *cluster.Spec
 	var macs map[netip.Prefix]cluster.MAC
@@ -124,7 +126,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	}
 	env := b.environment()
 	out := &api.Validation{Node: env.Name}
-	found := spec.Validate(next, env)
+	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	for _, p := range slices.Concat(crowded, found, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
 		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}

@@ -207,7 +207,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		const last = "/etc/systemd/system/nginx.service.d/zzzzz.conf"
 		a.Write(last, "[Service]\nSlice=system.slice\n", 0o644)
 		a.Sh("systemctl daemon-reload; systemctl stop nginx; systemctl daemon-reload")
-		a.Await(time.Minute, "journalctl -u nginx -o cat | grep -q 'could not fence this unit'")
+		a.Await(time.Minute, "journalctl -u hanode -o cat | grep -q 'it was not started: a later drop-in moves nginx.service to system.slice'")
 		a.Sh("! pgrep -x nginx")
 		b.Await(time.Minute, "systemctl is-active nginx")
 		a.Sh("rm " + last + "; systemctl daemon-reload; ! systemctl is-active nginx")

@@ -1,0 +1,258 @@
+package unit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/dbus"
+)
+
+// Fault is a reason why a unit cannot be fenced on this node. The zero value means that there is none.
+type Fault struct{ Why, Remedy string }
+
+func (f Fault) Error() string { return f.Why + ". To fix it: " + f.Remedy }
+
+// Fault returns the result of the last verification.
+func (u *Unit) Fault() Fault {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.fault
+}
+
+// owner returns the service and the slice that a loaded drop-in of hanode names, or empty strings.
+func (s State) owner() (service, slice string) {
+	for _, argv := range s.Conditions {
+		if i := slices.Index(argv, Condition); i >= 0 && len(argv) == i+4 {
+			return argv[i+2], argv[i+3]
+		}
+	}
+	return "", ""
+}
+
+func (s State) runsIn(slice string) bool { return strings.Contains(s.Group, "/"+slice+"/") }
+
+// isOutside reports whether the unit has a cgroup that no guard would kill.
+func (u *Unit) isOutside(s State) bool {
+	_, slice := s.owner() // another service's, if two of them name the unit
+	return s.Group != "" && !s.runsIn(u.Slice) && !s.runsIn(slice)
+}
+
+// lacksDropIn reports whether systemd has not loaded the current drop-in.
+func (u *Unit) lacksDropIn(s State) bool {
+	_, slice := s.owner()
+	return s.Load == "loaded" && (!slices.Contains(s.DropIns, dropInOf(u.Unit)) || slice != "" && slice != u.Slice)
+}
+
+// judge compares what systemd says with what the fence relies on. repairErr is the error of the last repair.
+func (u *Unit) judge(s State, repairErr error) Fault {
+	service, slice := s.owner()
+	override := func(key string) string {
+		return fmt.Sprintf("remove %s= from the drop-in that follows %s in systemctl cat %s, then run systemctl daemon-reload", key, dropIn, u.Unit)
+	}
+	switch {
+	case u.lacksDropIn(s) && repairErr != nil:
+		return Fault{fmt.Sprintf("systemd has not loaded hanode's drop-in for %s (%s)", u.Unit, strings.ReplaceAll(repairErr.Error(), "\n", "; ")),
+			"fix the cause of that error; hanode keeps retrying"}
+	case slice != "" && slice != u.Slice:
+		return Fault{fmt.Sprintf("systemd runs %s for another process, of service %s", s.ID, service), "name each unit only once in the spec, including its aliases"}
+	case u.lacksDropIn(s):
+		return Fault{fmt.Sprintf("systemd has not loaded hanode's drop-in for %s", u.Unit),
+			fmt.Sprintf("hanode restores it automatically; if this lasts, remove any other %s that systemctl cat %s shows, then run systemctl daemon-reload", dropIn, u.Unit)}
+	case s.Load == "loaded" && s.Slice != u.Slice:
+		return Fault{fmt.Sprintf("a later drop-in moves %s to %s, where hanode cannot fence it", u.Unit, s.Slice), override("Slice")}
+	case s.Load == "loaded" && slice == "":
+		return Fault{fmt.Sprintf("a later drop-in clears ExecCondition= of %s, so it could be started on a standby", u.Unit), override("ExecCondition")}
+	case u.isOutside(s):
+		return Fault{fmt.Sprintf("%s runs in the cgroup %s, where hanode cannot fence it", u.Unit, s.Group), "hanode stops it automatically; if this lasts, see systemctl status " + u.Unit}
+	}
+	return Fault{} // a unit that is masked or missing cannot start, which Exists reports
+}
+
+// verify reads the unit back from systemd and updates its Fault. Without an answer the Fault stays, because a systemd that hangs changes nothing.
+func (u *Unit) verify(ctx context.Context) (State, error) {
+	s, err := Look(ctx, u.Unit)
+	if err == nil {
+		u.noteState(s)
+	}
+	return s, err
+}
+
+func (u *Unit) noteState(s State) Fault {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.fault = u.judge(s, u.repairErr)
+	return u.fault
+}
+
+// reloadAgain is how often systemd is reloaded for a drop-in that it ignores although the file is correct.
+const reloadAgain = time.Minute
+
+// repair restores the files of the unit, which systemctl revert removes, and has systemd load them.
+func (u *Unit) repair(ctx context.Context, s State, late bool) error {
+	if err := config.mu.acquire(ctx); err != nil {
+		return err
+	}
+	defer config.mu.release()
+	var err error
+	if _, slice := s.owner(); slice == "" || slice == u.Slice { // otherwise the file is another service's, or Tell has just replaced it
+		err = u.write(late)
+		if err == nil && u.lacksDropIn(s) && time.Since(config.reloaded) >= reloadAgain {
+			err = oweReload()
+		}
+	}
+	err = errors.Join(err, reloadIfOwed(ctx))
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.repairErr = err
+	return err
+}
+
+// ensureFenced returns nil if the unit may be started: its settings are in force, and nothing of it runs outside the slice.
+func (u *Unit) ensureFenced(ctx context.Context) error {
+	look := func() (State, error) { return Look(ctx, u.Unit) }
+	s, err := patiently(ctx, look)
+	if err == nil && u.lacksDropIn(s) {
+		u.noteState(s)
+		late, _ := startsAfterDaemon(ctx, u.Unit) // Keep corrects a wrong guess
+		_ = u.repair(ctx, s, late)                // the Fault includes the error
+		s, err = patiently(ctx, look)
+	}
+	if err == nil && u.isOutside(s) {
+		u.noteState(s)
+		if err = u.evict(ctx); err == nil {
+			s, err = patiently(ctx, look)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if f := u.noteState(s); f != (Fault{}) {
+		return fmt.Errorf("it was not started: %w", f)
+	}
+	return nil
+}
+
+// evict stops the unit if it runs outside our slice, for example because it was started before it was ours. What is left after the stop limit is killed.
+func (u *Unit) evict(ctx context.Context) error {
+	if err := u.evicting.acquire(ctx); err != nil {
+		return err
+	}
+	defer u.evicting.release()
+	if s, err := Look(ctx, u.Unit); err != nil || !u.isOutside(s) {
+		return err
+	}
+	stopping, cancel := context.WithTimeout(ctx, u.limits.Stop)
+	defer cancel()
+	_ = u.Stop(stopping) // what counts is whether anything is left
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return u.killOutside(ctx)
+}
+
+// killOutside kills the processes of the unit if they are outside our slice, and waits until systemd has removed their cgroup.
+func (u *Unit) killOutside(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	for pace := new(backoff); ; {
+		if s, err := Look(ctx, u.Unit); err != nil || !u.isOutside(s) {
+			return err
+		}
+		_, err := ask(ctx, func(ctx context.Context, c *dbus.Conn) (struct{}, error) {
+			return struct{}{}, c.KillUnitWithTarget(ctx, u.Unit, dbus.All, int32(syscall.SIGKILL))
+		})
+		if !pace.wait(ctx) {
+			return errors.Join(fmt.Errorf("%s still runs outside %s after SIGKILL", u.Unit, u.Slice), err)
+		}
+	}
+}
+
+// expel ends a run that has begun outside our slice on the active node, and returns the reason. The run is killed at once when the service has to stop here.
+func (u *Unit) expel(s State) error {
+	u.noteState(s)
+	err := u.evict(u.permission())
+	if err != nil {
+		err = u.killOutside(context.Background())
+	}
+	return errors.Join(fmt.Errorf("hanode stopped it because systemd had started it in the cgroup %s, where it cannot be fenced", s.Group), err)
+}
+
+// Tests shorten these.
+var (
+	verifyEvery = 5 * time.Second
+	verifySoon  = time.Second // while there is a Fault
+)
+
+// orderEvery is how often the ordering of a unit is examined although its own After= has not changed.
+const orderEvery = time.Minute
+
+// Keep verifies the unit until ctx ends. It restores the drop-in, repeats a reload that is owed, and stops the unit if it runs outside the slice.
+func (u *Unit) Keep(ctx context.Context, log *slog.Logger) {
+	k := keeper{Unit: u, log: log.With("unit", u.Unit)}
+	k.late, _ = u.written()
+	for {
+		k.round(ctx)
+		pause := verifyEvery
+		if u.Fault() != (Fault{}) {
+			pause = verifySoon
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+type keeper struct {
+	*Unit
+	log     *slog.Logger
+	late    bool      // the result of startsAfterDaemon
+	after   []string  // the unit's After= at that time
+	ordered time.Time // that time
+	logged  Fault
+}
+
+func (k *keeper) round(ctx context.Context) {
+	s, err := k.verify(ctx)
+	if err != nil {
+		return
+	}
+	k.logFault()
+	defer k.logFault()
+	if slices.Sort(s.After); !slices.Equal(s.After, k.after) || time.Since(k.ordered) >= orderEvery {
+		if late, err := startsAfterDaemon(ctx, k.Claim.Unit); err == nil {
+			k.late, k.after, k.ordered = late, s.After, time.Now()
+		}
+	}
+	if k.isOutside(s) {
+		defer func() { // after the repair, so that nothing can start it there again
+			if err := k.evict(ctx); err != nil && ctx.Err() == nil {
+				k.log.Warn("a unit runs outside its slice and could not be stopped", "error", err)
+			}
+			_, _ = k.verify(ctx)
+		}()
+	}
+	if late, ok := k.written(); !ok || late != k.late || k.lacksDropIn(s) || reloadIsOwed() {
+		_ = k.repair(ctx, s, k.late) // the Fault includes the error
+		_, _ = k.verify(ctx)
+	}
+}
+
+func (k *keeper) logFault() {
+	switch f := k.Fault(); {
+	case f == k.logged:
+	case f == Fault{}:
+		k.logged = f
+		k.log.Info("the fence of a unit is in force again")
+	default:
+		k.logged = f
+		k.log.Warn("the fence of a unit is not in force", "why", f.Why)
+	}
+}
