@@ -159,10 +159,11 @@ test-repair:
 test-mutations:
 	HANODE_MUTATIONS=$(or $(MUTATIONS),all) $(GO) test ./internal/test/mutation -count=1 -timeout 3h -v
 
-# On Debian machines with a real systemd: units, the first hour, an upgrade from RELEASE, keepalived's set-ups (as root; needs systemd-container and mmdebstrap)
+# On Debian machines with a real systemd: units (on systemd 252 and 257), the first hour, an upgrade from RELEASE, keepalived's set-ups (as root; needs systemd-container and mmdebstrap)
 .PHONY: test-machines test-examples bench-units
 test-machines: bin/$(RELEASE)/hanode
 	HANODE_MACHINES=1 $(GO) test ./internal/test/machine -count=1 -timeout 1h -v
+	HANODE_MACHINES=1 HANODE_SUITE=trixie $(GO) test ./internal/test/machine -run 'Systemd' -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/test/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
 # Power cuts, reboots and failing disks on three qemu machines with Debian 12's kernel (as root; see docs/testing.md). SCENARIOS=pause,disk CUTS=20
