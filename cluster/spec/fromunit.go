@@ -1,299 +1,403 @@
 package spec
 
 import (
+	"cmp"
 	"fmt"
-	"regexp"
+	"maps"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/hanode/hanode/cluster"
 )
 
-// unitText is what a unit of systemd says, by section and key; a key may stand there several times.
-type unitText map[string][]string
-
-// readUnit reads a unit and, after it, its drop-ins (systemd.syntax(7)). name fills in its specifiers. The parser of coreos/go-systemd knows no drop-ins, refuses lines of
-// over 2 KiB, takes comments between continued lines for a part of the value, and lets a comment that ends with a backslash swallow the next line.
-func readUnit(name string, texts []string) unitText {
-	stem := strings.TrimSuffix(name, ".service")
-	prefix, instance, _ := strings.Cut(stem, "@")
-	fill := strings.NewReplacer("%%", "%", "%i", instance, "%I", strings.ReplaceAll(instance, "-", "/"), "%n", stem+".service", "%N", stem, "%p", prefix,
-		"%t", "/run", "%S", "/var/lib", "%C", "/var/cache", "%L", "/var/log", "%E", "/etc")
-	out := unitText{}
-	for _, text := range texts {
-		section := ""
-		lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
-		for i := 0; i < len(lines); i++ {
-			l := strings.TrimSpace(lines[i])
-			if l == "" || l[0] == '#' || l[0] == ';' {
-				continue
-			}
-			for strings.HasSuffix(l, `\`) && i+1 < len(lines) {
-				i++
-				if next := strings.TrimSpace(lines[i]); next == "" || next[0] != '#' && next[0] != ';' {
-					l = strings.TrimSuffix(l, `\`) + " " + next
-				}
-			}
-			if l[0] == '[' {
-				section = strings.Trim(l, "[]")
-				continue
-			}
-			key, value, _ := strings.Cut(l, "=")
-			key, value = section+"."+strings.TrimSpace(key), fill.Replace(strings.TrimSpace(value))
-			if value == "" {
-				delete(out, key) // begins the list anew
-				continue
-			}
-			out[key] = append(out[key], value)
-		}
-	}
-	return out
+// UnitHost is what ConvertUnit may ask about the machine. A nil function finds nothing.
+type UnitHost struct {
+	ReadFile     func(path string) ([]byte, error) // of at most MaxUnitBytes
+	IsProgram    func(path string) bool
+	PrimaryGroup func(user string) string // "": the user does not exist
 }
 
-// last is the value that counts of a key that can be given once.
-func (u unitText) last(key string) string {
-	if all := u["Service."+key]; len(all) > 0 {
-		return all[len(all)-1]
-	}
-	return ""
+// UnitResult says what becomes of a directive when hanode starts the program without systemd.
+type UnitResult string
+
+const (
+	UnitHarmless     UnitResult = "harmless"      // it has no effect on the program, or a later line cancels it
+	UnitCarried      UnitResult = "carried"       // the spec has the same meaning
+	UnitDiffers      UnitResult = "differs"       // it is lost or changed, without granting access to anything
+	UnitNeedsSystemd UnitResult = "needs-systemd" // the program could have more rights, or would not start
+)
+
+var unitResults = []UnitResult{"", UnitHarmless, UnitCarried, UnitDiffers, UnitNeedsSystemd} // in order of severity
+
+// UnitDirective is one line of a unit and what becomes of it.
+type UnitDirective struct {
+	File    string     `json:"file"`
+	Line    int        `json:"line"`
+	Section string     `json:"section"`
+	Name    string     `json:"name"`
+	Result  UnitResult `json:"result"`
+	Notes   []string   `json:"notes,omitempty"`
 }
 
-// unitWords takes a line apart as systemd does: at spaces, with quotes and backslashes.
-func unitWords(line string) (out []string) {
-	var word strings.Builder
-	inWord, quoted := false, rune(0)
-	r := []rune(line)
-	for i := 0; i < len(r); i++ {
-		switch c := r[i]; {
-		case c == '\\' && i+1 < len(r):
-			i++
-			word.WriteString(map[rune]string{'n': "\n", 't': "\t", 's': " "}[r[i]])
-			if !strings.ContainsRune("nts", r[i]) {
-				word.WriteRune(r[i])
-			}
-			inWord = true
-		case quoted != 0 && c == quoted:
-			quoted = 0
-		case quoted == 0 && (c == '"' || c == '\''):
-			quoted, inWord = c, true
-		case quoted == 0 && (c == ' ' || c == '\t'):
-			if inWord {
-				out = append(out, word.String())
-				word.Reset()
-			}
-			inWord = false
-		default:
-			word.WriteRune(c)
-			inWord = true
-		}
-	}
-	if inWord {
-		out = append(out, word.String())
-	}
-	return out
+// UnitConversion is a systemd unit as a service block.
+type UnitConversion struct {
+	// Text is the block to apply. It never gives the program more rights than the unit does: with NeedsSystemd, its process is the unit itself.
+	Text string
+	// Direct is the block that starts the program without systemd. With NeedsSystemd it lacks restrictions of the unit, and it is
+	// empty if no valid block can be written.
+	Direct       string
+	NeedsSystemd bool
+	Directives   []UnitDirective
 }
 
-var braced = regexp.MustCompile(`\$\{(\w+)\}`)
+// converter holds the state of one conversion.
+type converter struct {
+	name       string
+	host       UnitHost
+	specifiers specifiers
+	all        []*assignment
+	service    map[string][]*assignment // those of [Service] that are in effect, by directive
+	results    map[*assignment]*UnitDirective
 
-// unitArgs is a command line of a unit as an argv, with the variables that are known in their places.
-func unitArgs(line string, env map[string]string) []string {
-	program := strings.TrimLeft(line, "-@:+!")
-	words := unitWords(program)
-	if strings.Contains(line[:len(line)-len(program)], "@") && len(words) > 1 {
-		words = slices.Delete(words, 1, 2) // the name under which it is to appear
+	process   cluster.ProcessSpec
+	hookList  []cluster.HookSpec
+	hookFrom  []string          // the directive of each hook
+	variables map[string]string // for command lines
+	rootHooks bool              // PermissionsStartOnly=
+	state     []string          // StateDirectory=
+	capped    []*assignment     // timeouts that exceed the spec's limit
+	expanded  int               // bytes that specifiers and variables have produced
+}
+
+func newConverter(name string, files []UnitFile, host UnitHost) (*converter, error) {
+	all, err := readUnit(files)
+	if err != nil {
+		return nil, err
 	}
-	var out []string
-	for _, w := range words {
-		if name, alone := strings.CutPrefix(w, "$"); alone && envRE.MatchString(name) {
-			out = append(out, strings.Fields(env[name])...)
-			continue
+	label := strings.Trim(notName.ReplaceAllString(strings.ToLower(strings.TrimSuffix(name, ".service")), "-"), "-")
+	label = cmp.Or(strings.Trim(label[:min(len(label), 32)], "-"), "app")
+	c := &converter{name: name, host: host, specifiers: specifiersOf(name), all: all, results: map[*assignment]*UnitDirective{},
+		process: cluster.ProcessSpec{Name: label, Env: map[string]string{}}, variables: map[string]string{}}
+	for _, a := range all {
+		c.results[a] = &UnitDirective{File: a.file, Line: a.line, Section: a.section, Name: a.key}
+	}
+	c.dropOverridden()
+	return c, nil
+}
+
+// ConvertUnit writes the service block for a systemd unit. files are the unit and then its drop-ins, in the order in which they apply.
+func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion, error) {
+	if prefix, template := strings.CutSuffix(name, "@.service"); template {
+		return nil, fmt.Errorf("%s is a template. Name an instance, such as %s@main", name, prefix)
+	}
+	c, err := newConverter(name, files, host)
+	if err != nil {
+		return nil, err
+	}
+	c.account()
+	c.timeouts()
+	c.limits()
+	c.directories()
+	c.environment()
+	c.start()
+	c.stop()
+	c.hooks()
+	if c.process.Start == nil {
+		return nil, fmt.Errorf("%s starts no program: it has no ExecStart in its [Service] section", name)
+	}
+	for _, a := range c.all {
+		if c.results[a].Result == "" {
+			result, why := classify(a)
+			c.record(a, result, why)
 		}
-		out = append(out, braced.ReplaceAllStringFunc(w, func(v string) string { return env[v[2:len(v)-1]] }))
 	}
-	return out
+	blocks := c.directBlocks()
+	if why := c.unwritable(blocks); why != "" {
+		blocks = ""
+		c.record(c.service["ExecStart"][0], UnitNeedsSystemd, why)
+	}
+	out := &UnitConversion{}
+	for _, a := range c.all {
+		out.Directives = append(out.Directives, *c.results[a])
+		out.NeedsSystemd = out.NeedsSystemd || c.results[a].Result == UnitNeedsSystemd
+	}
+	if blocks != "" {
+		out.Direct = c.directText(blocks)
+	}
+	if out.Text = out.Direct; out.NeedsSystemd {
+		out.Text = c.systemdText(blocks)
+	}
+	if len(out.Text) > maxSource {
+		return nil, fmt.Errorf("%s converts to more than %s, the size limit of a spec", name, formatSize(maxSource))
+	}
+	return out, nil
+}
+
+// FromUnit returns the Text of ConvertUnit. texts are the unit and its drop-ins, and file reads its environment files.
+func FromUnit(name string, texts []string, file func(path string) ([]byte, error)) (string, error) {
+	c, err := ConvertUnit(name, unitFiles(name, texts), UnitHost{ReadFile: file})
+	if err != nil {
+		return "", err
+	}
+	return c.Text, nil
 }
 
 // UnitProgram is the program that a unit starts, with its arguments. texts are the unit and its drop-ins.
 func UnitProgram(name string, texts []string) []string {
-	return unitArgs(readUnit(name, texts).last("ExecStart"), nil)
+	c, err := newConverter(name, unitFiles(name, texts), UnitHost{})
+	if err != nil {
+		return nil
+	}
+	all := c.commands("ExecStart")
+	if len(all) == 0 {
+		return nil
+	}
+	return all[len(all)-1].argv
 }
 
-// unitTime reads a time span of systemd.time(7): "90", "1min 30s", "infinity".
-func unitTime(s string) (time.Duration, bool) {
-	if s == "" || s == "infinity" || s == "0" {
-		return 0, false
+func unitFiles(name string, texts []string) (out []UnitFile) {
+	for _, t := range texts {
+		out = append(out, UnitFile{name, t})
 	}
-	if n, err := strconv.Atoi(s); err == nil {
-		return time.Duration(n) * time.Second, true
-	}
-	s = strings.NewReplacer(" ", "", "minutes", "m", "minute", "m", "min", "m", "seconds", "s", "second", "s", "sec", "s", "hours", "h", "hour", "h", "hr", "h").Replace(s)
-	d, err := time.ParseDuration(s)
-	return d, err == nil
+	return out
 }
 
-// FromUnit writes the service block that does what a unit of systemd does. texts are the unit and its drop-ins; file reads what it names as its environment. What
-// cannot be carried over, and what the operator has to do, stands in it as comments.
-func FromUnit(name string, texts []string, file func(path string) ([]byte, error)) (string, error) {
-	u := readUnit(name, texts)
-	if len(u["Service.ExecStart"]) == 0 {
-		return "", fmt.Errorf("%s starts no program: it has no ExecStart", name)
+// record notes a result for an assignment. The most severe result counts.
+func (c *converter) record(a *assignment, result UnitResult, note string) {
+	d := c.results[a]
+	if slices.Index(unitResults, result) > slices.Index(unitResults, d.Result) {
+		d.Result = result
 	}
-	stem := strings.TrimSuffix(name, ".service")
-	label := strings.Trim(regexp.MustCompile(`[^a-z0-9-]+`).ReplaceAllString(strings.ToLower(stem), "-"), "-")
-	label = strings.Trim(label[:min(len(label), 32)], "-")
-	var b strings.Builder
-	p := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	p("# from %s. On each node, so that it runs once only: systemctl disable --now %s", name, stem)
-	p("# Or have systemd run it, instead of all keys of the process: systemd = %s", quote(name))
-	p("service %s {\nnodes = [\"a\", \"b\"] # your nodes\n", quote(label))
-	p("# vip \"10.0.0.50/24\" {} # the address of its clients")
-	for _, d := range strings.Fields(strings.Join(u["Service.StateDirectory"], " ")) {
-		p("# volume \"data\" { path = %s } # its files, on both nodes: hanode spec keys volume", quote("/var/lib/"+d))
+	const maxNotes = 4
+	if note != "" && !contains(d.Notes, note) && (len(d.Notes) < maxNotes || result == UnitNeedsSystemd && len(d.Notes) < 2*maxNotes) {
+		d.Notes = append(d.Notes, note)
 	}
-	env, envFile := u.environment(file, p)
-	u.hooks(env, p)
-	u.process(label, env, envFile, p)
-	p("}")
-	return string(Format([]byte(b.String()))), nil
 }
 
-// environment is that of the unit and its files. A file that no command line needs stays one: it is the key environment_file.
-func (u unitText) environment(file func(string) ([]byte, error), p func(string, ...any)) (env map[string]string, kept string) {
-	env = map[string]string{}
-	note := func(assignment string) {
-		if k, v, ok := strings.Cut(assignment, "="); ok && envRE.MatchString(k) && !strings.HasPrefix(k, "HANODE_") {
-			env[k] = v
-		}
+// last returns the assignment that decides a single-valued directive, or nil, and marks the directive as carried.
+func (c *converter) last(key string) *assignment {
+	all := c.service[key]
+	if len(all) == 0 {
+		return nil
 	}
-	for _, l := range u["Service.Environment"] {
-		for _, w := range unitWords(l) {
-			note(w)
-		}
+	for _, a := range all[:len(all)-1] {
+		c.record(a, UnitHarmless, "")
 	}
-	commands := strings.Join(slices.Concat(u["Service.ExecStart"], u["Service.ExecStartPre"], u["Service.ExecStop"]), " ")
-	if files := u["Service.EnvironmentFile"]; len(files) == 1 && !strings.Contains(strings.ReplaceAll(commands, "$MAINPID", ""), "$") {
-		kept = strings.TrimPrefix(files[0], "-")
-		if _, err := file(kept); err == nil {
-			return env, kept
-		}
-	}
-	for _, f := range u["Service.EnvironmentFile"] {
-		text, err := file(strings.TrimPrefix(f, "-"))
-		if err != nil {
-			continue
-		}
-		for _, l := range strings.Split(string(text), "\n") {
-			if l = strings.TrimSpace(l); l != "" && l[0] != '#' && l[0] != ';' {
-				k, v, _ := strings.Cut(l, "=")
-				note(strings.TrimSpace(k) + "=" + strings.Join(unitWords(v), " "))
-			}
-		}
-		p("# env has what stood in %s: change it here from now on", strings.TrimPrefix(f, "-"))
-	}
-	return env, ""
+	c.record(all[len(all)-1], UnitCarried, "")
+	return all[len(all)-1]
 }
 
-// hooks do what a unit has done before its program: its directories below /run, and ExecStartPre.
-func (u unitText) hooks(env map[string]string, p func(string, ...any)) {
-	hook := func(name string, argv []string) {
-		p("\nhook %s {\nat = \"before-start\"\nexec = %s\n}", quote(name), quoteList(argv))
-	}
-	user := u.last("User")
-	for i, d := range strings.Fields(strings.Join(u["Service.RuntimeDirectory"], " ")) {
-		if "/run/"+d == u.runtimeDirectory() {
-			continue
-		}
-		argv := []string{"/usr/bin/install", "-d", "-m", orWord(u.last("RuntimeDirectoryMode"), "0755")}
-		if user != "" {
-			argv = append(argv, "-o", user, "-g", orWord(u.last("Group"), user))
-		}
-		hook(fmt.Sprintf("run-%d", i+1), append(argv, "/run/"+d))
-	}
-	for i, l := range u["Service.ExecStartPre"] {
-		if argv := unitArgs(l, env); len(argv) > 0 {
-			hook(fmt.Sprintf("pre-%d", i+1), argv)
+const invalidValue = "the value is not valid, and is ignored"
+
+// each passes the values of a directive to set, in order. A value that set rejects gets the given result.
+func (c *converter) each(key string, rejected UnitResult, set func(string) bool) {
+	for _, a := range c.service[key] {
+		if c.record(a, UnitCarried, ""); !set(a.value) {
+			c.record(a, rejected, invalidValue)
 		}
 	}
 }
 
-// runtimeDirectory is what the key of this name does: one directory, of the usual mode.
-func (u unitText) runtimeDirectory() string {
-	all := strings.Fields(strings.Join(u["Service.RuntimeDirectory"], " "))
-	if len(all) != 1 || !contains([]string{"", "755", "0755"}, u.last("RuntimeDirectoryMode")) {
-		return ""
-	}
-	if _, wrong := runSyntax("/run/" + all[0]); wrong != nil {
-		return ""
-	}
-	return "/run/" + all[0]
+func (c *converter) flag(key string, to *bool) {
+	c.each(key, UnitNeedsSystemd, func(s string) bool {
+		v, ok := unitBool(s)
+		if ok {
+			*to = v
+		}
+		return ok
+	})
 }
 
-func orWord(s, otherwise string) string {
-	if s == "" {
-		return otherwise
+// expand replaces the specifiers in a part of an assignment.
+func (c *converter) expand(a *assignment, s string) string {
+	s, err := c.specifiers.expand(s)
+	if c.expanded += len(s); c.expanded > MaxUnitBytes {
+		s, err = "", errExpansion
+	}
+	if err != nil {
+		c.record(a, UnitNeedsSystemd, err.Error())
 	}
 	return s
 }
 
-// process is the program itself.
-func (u unitText) process(label string, env map[string]string, envFile string, p func(string, ...any)) {
-	argv := unitArgs(u.last("ExecStart"), env)
-	p("")
-	switch u.last("Type") {
-	case "forking":
-		for i := range argv {
-			argv[i] = strings.ReplaceAll(argv[i], "daemon on;", "daemon off;") // nginx
+// words returns the items of a list directive, and marks it as carried.
+func (c *converter) words(a *assignment, cEscapes bool) (out []string) {
+	c.record(a, UnitCarried, "")
+	words, err := splitWords(a.value, cEscapes)
+	if err != nil {
+		c.record(a, UnitNeedsSystemd, err.Error())
+	}
+	if len(words) > maxUnitDirectives {
+		c.record(a, UnitNeedsSystemd, errExpansion.Error())
+		return nil
+	}
+	for _, w := range words {
+		if w.badEscape {
+			c.record(a, UnitNeedsSystemd, "it has an unknown backslash sequence")
 		}
-		if !slices.ContainsFunc(argv, func(a string) bool { return strings.Contains(a, "daemon off") }) {
-			p("# The unit lets this program go into the background, and hanode wants it in the foreground: find its option (-f, -D, --foreground, --nodaemon).")
+		out = append(out, c.expand(a, w.text))
+	}
+	return out
+}
+
+func (c *converter) addHook(h cluster.HookSpec, from *assignment) {
+	c.hookList, c.hookFrom = append(c.hookList, h), append(c.hookFrom, from.key)
+}
+
+// unwritable says why the blocks are not a valid spec with the intended strings, or returns "".
+func (c *converter) unwritable(blocks string) string {
+	p := &c.process
+	all := slices.Concat(p.Start, p.Stop, slices.Collect(maps.Values(p.Env)), []string{p.Dir, p.EnvFile})
+	for _, h := range c.hookList {
+		all = append(all, h.Exec...)
+	}
+	if slices.ContainsFunc(all, func(s string) bool { return !utf8.ValidString(s) || !norm.NFC.IsNormalString(s) }) {
+		return "an argument or variable is not UTF-8 in normal form C, which a spec requires"
+	}
+	if _, wrong := Parse(c.name, []byte("service \"s\" {\nnodes = [\"a\"]\n"+blocks+"}\n")); len(wrong) > 0 {
+		return "the converted service would not be valid: " + wrong[0].What
+	}
+	return ""
+}
+
+// directBlocks writes the hooks and the process that run the program without systemd.
+func (c *converter) directBlocks() string {
+	var b strings.Builder
+	for i := range c.hookList {
+		fmt.Fprintf(&b, "\n# %s=\n", c.hookFrom[i])
+		writeBlock(&b, hookBlock(), &c.hookList[i])
+	}
+	b.WriteString("\n")
+	writeBlock(&b, processBlock(), &c.process)
+	return b.String()
+}
+
+// writeBlock writes the keys of v that are set.
+func writeBlock(b *strings.Builder, block *Block, v any) {
+	fmt.Fprintf(b, "%s %s {\n", block.Name, quote(block.label(v)))
+	for i := range block.Keys {
+		k := &block.Keys[i]
+		if env, ok := k.field(v).(*map[string]string); ok && len(*env) > 0 {
+			b.WriteString(k.Name + " = {\n")
+			for _, name := range sortedKeys(*env) {
+				fmt.Fprintf(b, "%s = %s\n", name, quote((*env)[name]))
+			}
+			b.WriteString("}\n")
+		} else if !equalsDefault(&Key{}, k.field(v)) {
+			fmt.Fprintf(b, "%s = %s\n", k.Name, literalOf(k, k.field(v)))
 		}
-	case "oneshot":
-		p("# This program does its work and ends; a process stays. If that is all that it does, write a hook instead: hanode spec keys hook")
 	}
-	for _, key := range []string{"ExecStartPost", "ExecStopPost", "ExecReload", "LimitCORE", "LimitMEMLOCK", "LimitNPROC", "MemoryMax", "CPUQuota", "PrivateTmp", "ProtectSystem", "StateDirectoryMode"} {
-		if v := u.last(key); v != "" && !contains([]string{"no", "false"}, v) {
-			p("# Without a twin here: %s=%s", key, v)
+	b.WriteString("}\n")
+}
+
+// comment writes one comment line. Text from the unit can neither end the line nor control a terminal.
+func comment(b *strings.Builder, format string, args ...any) {
+	b.WriteString(strings.TrimRight("# "+strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, fmt.Sprintf(format, args...)), " ") + "\n")
+}
+
+// report lists the assignments that have a result. Those with the same notes share an entry.
+func (c *converter) report(b *strings.Builder, title string, result UnitResult) {
+	var notes []string
+	lines := map[string][]*assignment{}
+	for _, a := range c.all {
+		if d := c.results[a]; d.Result == result {
+			note := strings.Join(d.Notes, "; ")
+			if lines[note] == nil {
+				notes = append(notes, note)
+			}
+			lines[note] = append(lines[note], a)
 		}
 	}
-	p("process %s {\nstart = %s", quote(label), quoteList(argv))
-	for _, k := range [][2]string{{"User", "user"}, {"Group", "group"}, {"WorkingDirectory", "dir"}} {
-		if v := u.last(k[0]); v != "" && v[0] != '-' && v[0] != '~' {
-			p("%s = %s", k[1], quote(v))
+	if notes != nil {
+		comment(b, "")
+		comment(b, "%s", title)
+	}
+	for _, note := range notes {
+		for _, a := range lines[note] {
+			value := []rune(a.value)
+			if strings.HasPrefix(a.key, "SetCredential") || a.key == "Environment" {
+				value = []rune("...") // it may hold a secret
+			} else if len(value) > 100 {
+				value = append(value[:100], []rune("...")...)
+			}
+			comment(b, "  %s", strings.TrimPrefix(a.key+"="+string(value), "="))
+		}
+		comment(b, "    -> %s.", note)
+	}
+}
+
+// summary lists the names of the directives that have a result.
+func (c *converter) summary(b *strings.Builder, title string, result UnitResult) {
+	var names []string
+	for _, a := range c.all {
+		if c.results[a].Result == result && a.key != "" && !contains(names, a.key) {
+			names = append(names, a.key)
 		}
 	}
-	if kind := u.last("Type"); kind == "notify" || kind == "notify-reload" {
-		p("ready = \"notify\"")
+	if names != nil {
+		comment(b, "%s: %s", title, strings.Join(names, ", "))
 	}
-	if s := strings.TrimPrefix(u.last("KillSignal"), "SIG"); s != "" && contains(signals, s) {
-		p("stop_signal = %s", quote(s))
+}
+
+func (c *converter) findings(b *strings.Builder) {
+	c.summary(b, "Carried", UnitCarried)
+	c.summary(b, "Not needed", UnitHarmless)
+	c.report(b, "LOST without systemd:", UnitNeedsSystemd)
+	c.report(b, "Different without systemd:", UnitDiffers)
+}
+
+func (c *converter) header(b *strings.Builder) {
+	comment(b, "Converted from %s. So that only hanode starts it, run on each node: systemctl disable --now %s", c.name, strings.TrimSuffix(c.name, ".service"))
+}
+
+func (c *converter) serviceBlock(b *strings.Builder, blocks string) {
+	fmt.Fprintf(b, "service %s {\nnodes = [\"a\", \"b\"] # your nodes\n\n", quote(c.process.Name))
+	comment(b, `vip "10.0.0.50/24" {} # the address that clients use`)
+	for _, dir := range c.state {
+		comment(b, `volume "data" { path = %s } # replicates its files: hanode spec keys volume`, quote(dir))
 	}
-	if d, ok := unitTime(orWord(u.last("TimeoutStopSec"), u.last("TimeoutSec"))); ok {
-		p("stop_timeout = %s", quote(formatDuration(d)))
+	b.WriteString(blocks + "}\n")
+}
+
+func (c *converter) directText(blocks string) string {
+	var b strings.Builder
+	c.header(&b)
+	comment(&b, "To keep every setting of the unit, replace the hooks and the process with: process %s { systemd = %s }", quote(c.process.Name), quote(c.name))
+	comment(&b, "")
+	c.findings(&b)
+	c.serviceBlock(&b, blocks)
+	return string(Format([]byte(b.String())))
+}
+
+// systemdText has systemd run the unit. The direct form follows as a comment, for an administrator who accepts what it loses.
+func (c *converter) systemdText(direct string) string {
+	var b, process strings.Builder
+	c.header(&b)
+	comment(&b, "systemd runs this process, because some settings of the unit cannot be written in a spec. They are listed below.")
+	for _, a := range slices.Compact(c.capped) {
+		comment(&b, "%s=%s is limited: %s.", a.key, a.value, strings.Join(c.results[a].Notes, "; "))
 	}
-	if d, ok := unitTime(orWord(u.last("TimeoutStartSec"), u.last("TimeoutSec"))); ok {
-		p("start_timeout = %s", quote(formatDuration(d)))
-	}
-	if n, err := strconv.Atoi(strings.Split(u.last("LimitNOFILE"), ":")[0]); err == nil {
-		p("files_max = %d", n)
-	}
-	if stop := u.last("ExecStop"); stop != "" && !strings.Contains(stop, "MAINPID") {
-		p("stop = %s", quoteList(unitArgs(stop, env)))
-	}
-	if caps := strings.Fields(strings.Join(u["Service.AmbientCapabilities"], " ")); len(caps) > 0 && u.last("User") != "" {
-		p("capabilities = %s", quoteList(caps))
-	}
-	if d := u.runtimeDirectory(); d != "" {
-		p("runtime_directory = %s", quote(d))
-	}
-	if envFile != "" {
-		p("environment_file = %s", quote(envFile))
-	}
-	if len(env) > 0 {
-		p("env = {")
-		for _, k := range sortedKeys(env) {
-			p("%s = %s", k, quote(env[k]))
+	writeBlock(&process, processBlock(), &cluster.ProcessSpec{Name: c.process.Name, Systemd: c.name, StartTimeout: c.process.StartTimeout, StopTimeout: c.process.StopTimeout})
+	c.serviceBlock(&b, "\n"+process.String())
+	b.WriteString("\n")
+	comment(&b, "The rest of this file applies only if you run the program without systemd.")
+	comment(&b, "")
+	c.findings(&b)
+	if direct != "" {
+		comment(&b, "")
+		comment(&b, "If you accept that the program loses these settings and may have more rights, replace the process above with:")
+		for line := range strings.Lines(string(Format([]byte(direct)))) {
+			comment(&b, "%s", line)
 		}
-		p("}")
 	}
-	p("}")
+	return string(Format([]byte(b.String())))
 }

@@ -1,76 +1,197 @@
 package spec
 
 import (
-	"errors"
+	"fmt"
+	"io/fs"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
-const redisUnit = `[Unit]
-Description=Advanced key-value store
-[Service]
-Type=notify
-ExecStart=/usr/bin/redis-server /etc/redis/redis.conf --supervised systemd \
-  --daemonize no
-PIDFile=/run/redis/redis-server.pid
-TimeoutStopSec=0
-Restart=always
-User=redis
-Group=redis
-RuntimeDirectory=redis
-RuntimeDirectoryMode=2755
-Environment=LANG=C "GREETING=a ${b} c"
-LimitNOFILE=65535
-[Install]
-WantedBy=multi-user.target
-`
+var testHost = UnitHost{
+	ReadFile: func(path string) ([]byte, error) {
+		text, ok := map[string]string{
+			"/etc/default/app": "# options\nOPTS=\"-v --port 80\"\nNAME=one\n",
+			"/etc/default/odd": "export A=1\nB='two\nlines'\nC=a\\\nb  c  \r\nD=\"\\$x \\y\"\nE=it's\n; F=1\nNAME=two",
+			"/etc/default/big": "BIG=" + strings.Repeat("x", 100_000),
+		}[path]
+		if path == "/etc/secret" {
+			return nil, fs.ErrPermission
+		} else if !ok {
+			return nil, fs.ErrNotExist
+		}
+		return []byte(text), nil
+	},
+	IsProgram:    func(path string) bool { return path == "/usr/bin/app" },
+	PrimaryGroup: func(user string) string { return map[string]string{"nobody": "nogroup"}[user] },
+}
 
-func TestAUnitOfSystemdBecomesAServiceThatIsValid(t *testing.T) {
-	text, err := FromUnit("redis-server.service", []string{redisUnit, "[Service]\nTimeoutStartSec=1min 30s\nKillSignal=SIGINT\n"}, nil)
+// converted converts a unit whose [Service] section has these lines, and compiles the result.
+func converted(t *testing.T, lines string, dropIns ...string) (*UnitConversion, cluster.ServiceSpec) {
+	t.Helper()
+	c, err := ConvertUnit(`my-app@a-b\x20c.service`, unitFiles("unit", append([]string{"[Service]\n" + lines}, dropIns...)), testHost)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("%s: %v", lines, err)
 	}
-	s, ds := Parse("redis.hcl", []byte(text))
-	if len(ds) > 0 {
-		t.Fatalf("%v\n%s", ds, text)
+	return c, mustParse(t, c.Text).Services[0]
+}
+
+func TestAUnitKeepsItsAccountEnvironmentAndLimits(t *testing.T) {
+	c, sv := converted(t, `Type=notify
+ExecStartPre=-/bin/rm /run/app/lock
+ExecStartPre=+/bin/chown app /srv/app
+ExecStart=/usr/bin/app \
+# a comment between continued lines \
+  --daemonize no
+ExecStartPost=/usr/bin/app warm
+ExecStopPost=/usr/bin/app clean
+ExecStop=/bin/kill -s SIGINT $MAINPID
+User=app
+Group=app
+SupplementaryGroups=adm
+SupplementaryGroups=ssl-cert
+UMask=7
+NoNewPrivileges=on
+AmbientCapabilities=CAP_NET_BIND_SERVICE
+WorkingDirectory=/srv/app/
+RuntimeDirectory=app
+LogsDirectory=app
+LogsDirectoryMode=750
+Environment=LANG=C "GREETING=a ${b} c" NAME=overridden
+EnvironmentFile=/etc/default/app
+LimitNOFILE=65535
+MemoryMax=2G
+TimeoutStopSec=5
+`, "[Service]\nTimeoutSec=1min 30.5s\nTimeoutStopSec=infinity\n")
+	want := cluster.ProcessSpec{Name: "my-app-a-b-x20c", Start: []string{"/usr/bin/app", "--daemonize", "no"}, StopSignal: "INT", StopTimeout: 24 * time.Hour,
+		StartTimeout: 90500 * time.Millisecond, Ready: "notify", Standby: "cold", User: "app", Group: "app", Groups: []string{"adm", "ssl-cert"}, Umask: "0007", NoNewPrivs: true,
+		Dir: "/srv/app", EnvFile: "/etc/default/app", RuntimeDir: "/run/app", Capabilities: []string{"CAP_NET_BIND_SERVICE"}, MemoryMax: 2 << 30, FilesMax: 65535,
+		Env: map[string]string{"LANG": "C", "GREETING": "a ${b} c", "RUNTIME_DIRECTORY": "/run/app", "LOGS_DIRECTORY": "/var/log/app"}}
+	if !reflect.DeepEqual(sv.Processes[0], want) {
+		t.Errorf("got  %+v\nwant %+v", sv.Processes[0], want)
 	}
-	sv := s.Services[0]
-	p := sv.Processes[0]
-	if sv.Name != "redis-server" || p.User != "redis" || p.Group != "redis" || p.Ready != "notify" || p.FilesMax != 65535 || p.StopSignal != "INT" || p.StartTimeout != 90*time.Second ||
-		p.Env["GREETING"] != "a ${b} c" || !reflect.DeepEqual(p.Start, strings.Fields("/usr/bin/redis-server /etc/redis/redis.conf --supervised systemd --daemonize no")) {
-		t.Errorf("%+v", p)
+	var hooks []string
+	for _, h := range sv.Hooks {
+		hooks = append(hooks, fmt.Sprintf("%s %v user=%s process=%v may_fail=%v", h.At, h.Exec, h.User, h.Process != "", h.MayFail))
 	}
-	if len(sv.Hooks) != 1 || sv.Hooks[0].At != "before-start" || strings.Join(sv.Hooks[0].Exec, " ") != "/usr/bin/install -d -m 2755 -o redis -g redis /run/redis" {
-		t.Errorf("%+v", sv.Hooks)
+	if !slices.Equal(hooks, []string{
+		"before-start [/usr/bin/install -d -m 0750 -o app -g app /var/log/app] user= process=false may_fail=false",
+		"before-start [/bin/rm /run/app/lock] user= process=true may_fail=true",
+		"before-start [/bin/chown app /srv/app] user=root process=true may_fail=false",
+		"after-start [/usr/bin/app warm] user= process=true may_fail=false",
+		"after-stop [/usr/bin/app clean] user= process=true may_fail=false",
+	}) {
+		t.Errorf("hooks:\n%s", strings.Join(hooks, "\n"))
 	}
-	if !strings.Contains(text, "systemctl disable --now redis-server") {
-		t.Error(text)
+	if !strings.Contains(c.Text, "TimeoutStopSec=infinity\n#     -> stop_timeout is at most 24h") {
+		t.Errorf("the limit of the timeout is not reported:\n%s", c.Text)
 	}
 }
 
-func TestWhatAUnitDoesAndAProcessDoesNotIsSaid(t *testing.T) {
-	files := func(path string) ([]byte, error) {
-		if path != "/etc/default/app" {
-			return nil, errors.New("no such file")
-		}
-		return []byte("# options\nOPTS=\"-v --port 80\"\nNAME=one\n"), nil
-	}
-	for unit, want := range map[string]string{
-		"[Service]\nType=forking\nExecStart=/usr/sbin/nginx -g 'daemon on; master_process on;'":                                 `start = ["/usr/sbin/nginx", "-g", "daemon off; master_process on;"]`,
-		"[Service]\nType=forking\nExecStart=/usr/sbin/smbd":                                                                     "wants it in the foreground",
-		"[Service]\nExecStart=@/usr/bin/app app-name $OPTS ${NAME}-%i\nEnvironmentFile=-/etc/default/app\nEnvironmentFile=-/no": `start = ["/usr/bin/app", "-v", "--port", "80", "one-x"]`,
-		"[Service]\nExecStart=/bin/old\nExecStart=\nExecStart=/bin/new\nUser=app\nAmbientCapabilities=CAP_NET_BIND_SERVICE":     `capabilities = ["CAP_NET_BIND_SERVICE"]`,
-		"[Service]\nExecStart=/usr/bin/app\nEnvironmentFile=-/etc/default/app\nRuntimeDirectory=app\nPrivateTmp=yes":            `environment_file  = "/etc/default/app"`,
-		"[Service]\nExecStart=/usr/bin/app\nRuntimeDirectory=app\nProtectSystem=full":                                           "Without a twin here: ProtectSystem=full",
+func TestCommandLinesAreReadAsSystemdReadsThem(t *testing.T) {
+	for lines, want := range map[string][]string{
+		`ExecStart=app "a b" 'c"d' \x41\s\t \q \; ";" ""`:                                   {"a b", `c"d`, "A \t", `\q`, ";", ";", ""},
+		`ExecStart=/usr/bin/app %i %I %p %j %t 100%% $$HOME ${A:-b}`:                        {`a-b\x20c`, "a/b c", "my-app", "app", "/run", "100%", "$HOME", "${A:-b}"},
+		"Environment=\"T='a b' c\" E=\nExecStart=/usr/bin/app $T ${T} $E ${E} x$T $UNSET":   {"a b", "c", "'a b' c", "", "x$T"},
+		"Environment=A=1\nExecStart=:/usr/bin/app $A ${A}":                                  {"$A", "${A}"},
+		"Environment=A=1\nEnvironment=\nExecStart=/usr/bin/app $A":                          {},
+		"ExecStart=@/usr/bin/app name $OPTS ${NAME}\nEnvironmentFile=-/etc/default/app":     {"-v", "--port", "80", "one"},
+		"ExecStart=/bin/old\nExecStart=\nExecStart=/usr/bin/app new":                        {"new"},
+		"ExecStart=/usr/bin/app a\\\\\nUMask=0077":                                          {`a\`},
+		"ExecStart=/usr/bin/app a \\\r\n b\r\n":                                             {"a", "b"},
+		"Type=forking\nExecStart=/usr/bin/app -g 'daemon on; master_process on;'":           {"-g", "daemon off; master_process on;"},
+		"EnvironmentFile=/etc/default/odd\nExecStart=app ${A} ${B} ${C} ${D} ${E} ${F} end": {"", "two\nlines", "ab  c", `$x \y`, "it's", "", "end"},
 	} {
-		text, err := FromUnit("app@x.service", []string{unit}, files)
-		if _, ds := Parse("x.hcl", []byte(text)); err != nil || len(ds) > 0 || !strings.Contains(text, want) || strings.Contains(text, "/bin/old") {
-			t.Errorf("%v, %v: it lacks %q\n%s", err, ds, want, text)
+		c, sv := converted(t, lines)
+		if got := sv.Processes[0].Start; !slices.Equal(got, append([]string{"/usr/bin/app"}, want...)) {
+			t.Errorf("%s\ngot %q, want the arguments %q\n%s", lines, got, want, c.Text)
 		}
 	}
-	if _, err := FromUnit("x.service", []string{"[Unit]\nDescription=x\n"}, nil); err == nil {
-		t.Error("a unit without a program became a service")
+	if _, sv := converted(t, "ExecStartPre=/bin/a ; -/bin/b\nExecStart=app\nUser=app\nPermissionsStartOnly=yes"); len(sv.Hooks) != 2 || sv.Hooks[0].MayFail || !sv.Hooks[1].MayFail || sv.Hooks[1].User != "root" {
+		t.Errorf("two commands in one line: %+v", sv.Hooks)
 	}
+	if _, sv := converted(t, "EnvironmentFile=/etc/default/app\nEnvironmentFile=/etc/default/odd\nExecStart=app"); sv.Processes[0].Env["NAME"] != "two" || sv.Processes[0].EnvFile != "" {
+		t.Errorf("the later environment file must win: %+v", sv.Processes[0])
+	}
+}
+
+func TestAUnitThatWouldGainRightsOrNotStartIsLeftToSystemd(t *testing.T) {
+	for _, lines := range []string{
+		"DynamicUser=yes", "ProtectSystem=full", "CapabilityBoundingSet=", "CapabilityBoundingSet=CAP_CHOWN\nCapabilityBoundingSet=", "PrivateTmp=yes\nPrivateTmp=", "PrivateTmp=no\nPrivateTmp=yes",
+		"RootDirectory=/jail", "SandboxOfTheFuture=yes", "user=app", "UnsetEnvironment=SECRET", "User=1000", "User=%H", "User=app\nGroup=other", "User=nobody\nGroup=nobody", "SupplementaryGroups=4",
+		"UMask=0077\nUMask=u=rwx", "NoNewPrivileges=yes\nNoNewPrivileges=", "User=app\nAmbientCapabilities=CAP_CHOWN\nAmbientCapabilities=~CAP_CHOWN",
+		"User=app\nNoNewPrivileges=yes\nExecStartPre=!/bin/true", "User=app\nStateDirectory=app app/sub", "User=app\nStateDirectory=../../etc", "RuntimeDirectory=a\nRuntimeDirectoryMode=rwx",
+		"User=app\nExecStart=\nExecStart=+/usr/bin/app", "Type=forking", "WorkingDirectory=~", "EnvironmentFile=/etc/secret", "EnvironmentFile=-/etc/secret", "EnvironmentFile=-/etc/*.env",
+		"ExecStartPost=/bin/kill -0 $MAINPID", "ExecStartPre=missing", "ExecStartPre=|/bin/true", "ExecStartPre=/bin/echo 'open", `ExecStartPre=/bin/echo \xff`, `ExecStartPre="/opt/my app/run"`,
+		"Environment=HOST=%H", "EnvironmentFile=/etc/default/big\nExecStartPre=/bin/echo" + strings.Repeat(" $BIG", 10_000),
+	} {
+		c, sv := converted(t, "ExecStart=/usr/bin/app\n"+lines)
+		if p := sv.Processes[0]; !c.NeedsSystemd || p.Systemd == "" || p.Start != nil || sv.Hooks != nil || !strings.Contains(c.Text, "LOST") {
+			t.Errorf("%s is not left to systemd:\n%s", short(lines), c.Text)
+		}
+	}
+	for _, lines := range []string{"DynamicUser=yes", "User=1000", "User=%H"} {
+		if c, _ := converted(t, "ExecStart=app\n"+lines); mustParse(t, c.Direct).Services[0].Processes[0].User != "nobody" {
+			t.Errorf("with %s, the form without systemd runs as root:\n%s", lines, c.Direct)
+		}
+	}
+	for _, lines := range []string{"PrivateTmp=yes\nPrivateTmp=no", "SystemCallFilter=@system-service\nSystemCallFilter=", "User=nobody\nGroup=nogroup", "X-Vendor=1", "User=app\nExecStartPre=!!/bin/true"} {
+		if c, sv := converted(t, "ExecStart=app\n"+lines); c.NeedsSystemd || len(sv.Hooks) > 0 && sv.Hooks[0].User != "" {
+			t.Errorf("%s needs neither systemd nor root:\n%s", lines, c.Text)
+		}
+	}
+}
+
+func TestEveryOtherLineOfAUnitIsReported(t *testing.T) {
+	reported := []string{"Nice=5", "LimitNOFILE=infinity", "MemoryMax=50%", "KillSignal=SIGRTMIN+3", "TimeoutStartSec=soon", "ExecReload=/bin/true", "ExecStop=/usr/bin/app stop", "no equals sign",
+		"ExecCondition=/bin/true", "Type=oneshot", "[Unit]\nRequires=db.service", "[Unit]\nConditionPathExists=/etc/app", "[Install]\nRequiredBy=x.target", "[service]\nUser=app", "EnvironmentFile=-/no"}
+	for _, lines := range reported {
+		c, _ := converted(t, "ExecStart=app\n"+lines)
+		last := c.Directives[len(c.Directives)-1]
+		if line := lines[strings.LastIndex(lines, "\n")+1:]; last.Result != UnitDiffers || !strings.Contains(c.Text, "#   "+line+"\n#     -> ") {
+			t.Errorf("%s is %s:\n%s", line, last.Result, c.Text)
+		}
+	}
+	c, _ := converted(t, "ExecStart=app\nSetCredential=key:hunter2\nNice=\x1b[2J")
+	if strings.Contains(c.Text, "hunter2") || strings.Contains(c.Text, "\x1b") {
+		t.Errorf("the report shows a secret or a control character:\n%q", c.Text)
+	}
+}
+
+func TestAUnitThatCannotBeReadIsRefusedWithItsCause(t *testing.T) {
+	const good = "[Service]\nExecStart=/bin/true\n"
+	for text, want := range map[string]string{
+		"[Unit]\nDescription=x\n":                  "has no ExecStart",
+		good + "ExecStart=\n":                      "has no ExecStart",
+		good + "[Install\n":                        "unit:3",
+		"\xff\xfe[\x00S\x00":                       "UTF-16",
+		good + "Description=\xe9\n":                "unit:3 is not valid UTF-8",
+		good + strings.Repeat("#", MaxUnitBytes):   "larger than 1MiB",
+		good + strings.Repeat("Nice=1\n", 100_000): "more than 2000 directives",
+	} {
+		if _, err := ConvertUnit("x.service", unitFiles("unit", []string{text}), testHost); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", short(text), err, want)
+		}
+	}
+	if _, err := FromUnit("x@.service", []string{good}, nil); err == nil || !strings.Contains(err.Error(), "template") {
+		t.Errorf("a template without an instance: %v", err)
+	}
+	plain, _ := FromUnit("x.service", []string{good}, nil)
+	if saved, err := FromUnit("x.service", []string{"\ufeff[Service]\r\n\tExecStart = /bin/true \r\n"}, nil); err != nil || saved != plain {
+		t.Errorf("a BOM, CRLF and blanks change the result: %v\n%s", err, saved)
+	}
+}
+
+func FuzzConvertUnit(f *testing.F) {
+	f.Add("User=app\nExecStart=-@app x $OPTS ; b\nEnvironmentFile=/etc/default/odd\nRuntimeDirectory=a b\nTimeoutSec=1y\n")
+	f.Fuzz(func(t *testing.T, lines string) {
+		c, err := ConvertUnit("a@b.service", unitFiles("unit", []string{"[Service]\n" + lines}), testHost)
+		if err == nil {
+			mustParse(t, c.Text)
+		}
+	})
 }

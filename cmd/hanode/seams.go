@@ -36,7 +36,7 @@ type seams struct {
 	specSchema func() []byte
 	specHelp   func(block string) string
 	// specFromUnit writes a service block from a unit of systemd on this machine.
-	specFromUnit func(unit string) (string, error)
+	specFromUnit func(unit string) (*spec.UnitConversion, error)
 
 	// demo takes the arguments after "demo"; results on stdout, progress on stderr.
 	demo func(ctx context.Context, args []string, stdout, stderr io.Writer) error
@@ -61,7 +61,7 @@ type seams struct {
 
 func wire() seams {
 	return seams{
-		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.FromUnit, demo: runDemo, trySpec: runTrial, rehearse: lab.Rehearse,
+		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: lab.Rehearse,
 		execChild:    func(args []string) int { return status(supervise.ExecChild(args)) },
 		guard:        func([]string) int { return status(guard.Main()) },
 		volumeServer: server.Main,

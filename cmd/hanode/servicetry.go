@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/operate/specs"
 	"github.com/hanode/hanode/internal/test/lab"
 )
 
@@ -45,7 +46,7 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 	if err != nil {
 		return err
 	}
-	r, err := e.rehearse(ctx, lab.Trial{Text: []byte(now.Text), FromUnit: e.specFromUnit}, service, st.Node)
+	r, err := e.rehearse(ctx, lab.Trial{Text: []byte(now.Text), FromUnit: specs.FromUnit}, service, st.Node)
 	if err != nil {
 		return &api.Error{Code: api.CodeFailed, What: service + " could not be rehearsed", Why: err.Error()}
 	}

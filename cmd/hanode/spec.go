@@ -257,31 +257,6 @@ func specHelpCmd(e *env) *cobra.Command {
 	}
 }
 
-func specFromUnitCmd(e *env) *cobra.Command {
-	return &cobra.Command{
-		Use:   "from-unit UNIT",
-		Short: "write a service block that does what a systemd unit of this machine does",
-		Long: `Writes a service block from a systemd unit of this machine and its drop-ins: program, user, environment, time-outs, the
-directories that it needs below /run. What cannot be carried over, and what is left to you, stands in it as comments.
-Nothing is changed, and no daemon is asked.`,
-		Example: "  hanode spec from-unit redis-server > redis.hcl",
-		Args:    cli.Args("UNIT"),
-		RunE: cli.Run(func(_ context.Context, args []string) error {
-			if e.specFromUnit == nil {
-				return unwired("read units")
-			}
-			text, err := e.specFromUnit(args[0])
-			if err != nil {
-				return err
-			}
-			return e.Print(map[string]any{"unit": args[0], "text": text}, func(w io.Writer) {
-				io.WriteString(w, text)
-				e.Next("write it to a file, fill in nodes and address, then hanode apply --plan FILE")
-			})
-		}),
-	}
-}
-
 func unwired(what string) error {
 	return api.Errorf(api.CodeFailed, "this build cannot %s", what)
 }

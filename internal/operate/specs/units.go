@@ -3,7 +3,6 @@ package specs
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,7 +21,7 @@ type machine struct {
 	run   string   // the cgroups of what systemd runs
 }
 
-var thisMachine = machine{units: []string{"/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}, run: "/sys/fs/cgroup/system.slice"}
+var thisMachine = machine{units: unitPath, run: "/sys/fs/cgroup/system.slice"}
 
 // unit is a service of systemd that is enabled or runs.
 type unit struct {
@@ -119,52 +118,4 @@ func (m machine) besideSystemd(s *cluster.Spec, self string) []api.Obstacle {
 		}
 	}
 	return out
-}
-
-// text is a unit and its drop-ins, in the order in which they count.
-func (m machine) text(name string) ([]string, error) {
-	names := []string{name}
-	if at := strings.IndexByte(name, '@'); at >= 0 {
-		names = append(names, name[:at+1]+".service")
-	}
-	var out []string
-	for _, n := range names {
-		for _, dir := range m.units {
-			if b, err := os.ReadFile(filepath.Join(dir, n)); err == nil && len(out) == 0 {
-				out = append(out, string(b))
-			}
-		}
-	}
-	if len(out) == 0 {
-		return nil, api.Errorf(api.CodeNotFound, "there is no unit %s on this machine: systemctl list-unit-files --type service", name)
-	}
-	dropIns := map[string]string{} // one of a name in an earlier directory hides later ones
-	for _, n := range names {
-		for _, dir := range m.units {
-			files, _ := filepath.Glob(filepath.Join(dir, n+".d", "*.conf"))
-			for _, f := range files {
-				if dropIns[filepath.Base(f)] == "" {
-					dropIns[filepath.Base(f)] = f
-				}
-			}
-		}
-	}
-	for _, base := range slices.Sorted(maps.Keys(dropIns)) {
-		if b, err := os.ReadFile(dropIns[base]); err == nil {
-			out = append(out, string(b))
-		}
-	}
-	return out, nil
-}
-
-// FromUnit writes the service block that does what a unit of systemd on this machine does.
-func FromUnit(name string) (string, error) {
-	if !strings.HasSuffix(name, ".service") {
-		name += ".service"
-	}
-	texts, err := thisMachine.text(name)
-	if err != nil {
-		return "", err
-	}
-	return spec.FromUnit(name, texts, os.ReadFile)
 }

@@ -56,11 +56,16 @@ func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
 			return fmt.Sprintf("check %s is of a kind that this version cannot run", c.Name)
 		case len(c.Argv) > 0 && !has(c.Argv[0]):
 			return c.Argv[0] + " is not on this machine"
+		case c.User != "" && !knows(c.User):
+			return "this machine has no user " + c.User
 		}
 	}
 	for _, h := range sv.Hooks {
 		if len(h.Exec) > 0 && !has(h.Exec[0]) {
 			return h.Exec[0] + " is not on this machine"
+		}
+		if h.User != "" && !knows(h.User) {
+			return "this machine has no user " + h.User
 		}
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclwrite"
+	"github.com/zclconf/go-cty/cty"
 
 	"github.com/hanode/hanode/cluster/spec"
 )
@@ -33,7 +34,7 @@ func (c Trial) withoutSystemd() (text []byte, notes []string) {
 				notes = append(notes, fmt.Sprintf("%s: %v", sv.Name, err))
 				continue
 			}
-			notes = append(notes, fmt.Sprintf("%s: %s runs without systemd here, as hanode spec from-unit prints it; a program that goes into the background counts as ended", sv.Name, p.Systemd))
+			notes = append(notes, fmt.Sprintf("%s: %s runs without systemd and its sandboxing here (see hanode spec from-unit); a program that goes into the background counts as ended", sv.Name, p.Systemd))
 		}
 		for _, check := range sv.Checks {
 			if b := body.FirstMatchingBlock("check", []string{check.Name}); b != nil && check.Kind == "systemd" {
@@ -65,6 +66,9 @@ func (c Trial) inlineUnit(service *hclwrite.Body, process, unit string, n int) e
 	for i, b := range f.Body().Blocks()[0].Body().Blocks() {
 		if b.Type() == "hook" {
 			b.SetLabels([]string{fmt.Sprintf("unit-%d-%d", n+1, i+1)})
+			if b.Body().GetAttribute("process") != nil {
+				b.Body().SetAttributeValue("process", cty.StringVal(process))
+			}
 			service.AppendBlock(b)
 			continue
 		}
