@@ -50,6 +50,12 @@ var (
 	DuplicateAddress = declare(Kind{Code: "duplicate-address", Severity: Crit, Lasts: time.Minute,
 		Text:   "{what}",
 		Remedy: "find the machine with this MAC and take the address away from it"})
+	MACConflict = declare(Kind{Code: "mac-conflict", Severity: Crit, Lasts: 3 * time.Minute, // another cluster announces once a minute
+		Text:   "{what}",
+		Remedy: "set mac = \"{free}\" in the vip blocks of {object} and run hanode apply, or change the MAC of the other machine"})
+	AddressMissing = declare(Kind{Code: "address-missing", Severity: Crit, Ends: WithMember,
+		Text:   "{object} listens on {addresses}, which is on none of its interfaces, so no other member can reach it",
+		Remedy: "restore the address; if the cluster has moved to new addresses, see hanode member readdress --help"})
 	MoreAlarms = declare(Kind{Code: "more-alarms", Severity: Warn, Worst: Crit,
 		Text:   "{count} more alarms stand on {object} than are listed: {codes}",
 		Remedy: "mend what is listed: the next ones come up by themselves; the log of that daemon has them all"})

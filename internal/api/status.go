@@ -212,7 +212,8 @@ type LastMove struct {
 type Identity struct {
 	Address   string `json:"address"`
 	Interface string `json:"interface"`
-	State     string `json:"state"` // announced, held back, absent
+	State     string `json:"state"`         // announced, held back, absent
+	MAC       string `json:"mac,omitempty"` // the virtual MAC that moves with it
 }
 
 // Volume is a replicated tree.

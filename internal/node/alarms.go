@@ -196,6 +196,12 @@ func (n *Node) onVIP(e vip.Event) {
 			return // the next active has it already, and here it is on its way out, behind a shut gate
 		}
 		n.raise(alarm.DuplicateAddress, e.Prefix.Addr().String(), e)
+	case vip.MACConflict:
+		if s := n.byNo(e.Service); s != nil && s.IsActive() {
+			name := s.LatestSpec().Name
+			// The remedy offers an address that differs from the one in conflict, even if the other cluster was restored from this one's backup.
+			n.raise(alarm.MACConflict, name, e, cluster.DeriveMAC(n.dir.Identity.ClusterID+e.MAC.String(), name))
+		}
 	default:
 		n.log.Warn(e.String(), "interface", e.Interface, "address", e.Prefix.String())
 	}

@@ -208,6 +208,7 @@ func details(w io.Writer, s *api.Status, o Options) {
 func beside(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	operator(w, s, v, o)
 	later(w, v, o)
+	virtualMACs(w, v, o)
 	volumes(w, v, o)
 	regions(w, v, o)
 	why(w, v, o)

@@ -107,6 +107,8 @@ func checkHere(snap *snapshot, a Address) (*link, error) {
 		return nil, fmt.Errorf("VIP %v: interface %s is down: set it up, or name another with interface =", a.Prefix, l.Name)
 	case l.MAC == nil && a.virtual():
 		return nil, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot carry a virtual MAC; use mac = \"own\"", a.Prefix, l.Name)
+	case a.virtual() && bytes.Equal(l.MAC, a.MAC[:]):
+		return nil, fmt.Errorf("VIP %v: %v is the MAC of %s itself and cannot move to another node; choose another address, or use mac = \"virtual\"", a.Prefix, a.MAC, l.Name)
 	case l.MAC == nil || l.Name == "lo":
 		return nil, nil
 	}

@@ -20,6 +20,8 @@ const (
 	LinkUp    Kind = "link-up"   // an interface with a VIP that this node holds came up; it was announced again
 	LinkDown  Kind = "link-down" // such an interface went down
 	Failing   Kind = "failing"   // the kernel refuses what is wanted; Err says why; it is tried again at each tick
+
+	MACConflict Kind = "mac-conflict" // another machine uses the virtual MAC of a VIP that this node holds
 )
 
 // Event is something that the operator should see.
@@ -28,7 +30,9 @@ type Event struct {
 	Service   cluster.ServiceNo // 0: an address that is not in the spec any more
 	Prefix    netip.Prefix
 	Interface string
-	MAC       net.HardwareAddr // Duplicate: who claims it
+	MAC       net.HardwareAddr // Duplicate: who claims it. MACConflict: the virtual MAC
+	Other     netip.Addr       // MACConflict: an address of the other machine
+	VRRP      bool             // MACConflict: the other machine is a VRRP router
 	Err       error            // Failing
 }
 
@@ -38,6 +42,12 @@ func (e Event) String() string {
 	case Duplicate:
 		return fmt.Sprintf("VIP %v is claimed by %v on %s too: find that machine and take the address from it; until then clients may reach either",
 			e.Prefix.Addr(), e.MAC, e.Interface)
+	case MACConflict:
+		who := "the machine with the address"
+		if e.VRRP {
+			who = "the VRRP router"
+		}
+		return fmt.Sprintf("the virtual MAC %v of VIP %v is also used by %s %v on %s, so clients lose traffic to both", e.MAC, e.Prefix.Addr(), who, e.Other, e.Interface)
 	case Added:
 		return fmt.Sprintf("VIP %v added to %s and announced", e.Prefix, e.Interface)
 	case Restored:

@@ -36,6 +36,7 @@ type Keeper struct {
 	route   *nlmsg.Socket
 	slots   []*slot
 	ours    map[netip.Addr]cluster.ServiceNo // the VIPs that we know, for those whose mark the kernel did not keep
+	retired map[netip.Addr]time.Time         // VIPs that recently left the spec, and when
 	tenures map[cluster.ServiceNo]*tenure
 	state   map[int]link // by index, as last listed
 	gen     uint64       // changes with each Claim, Drop and SetKnown
@@ -69,6 +70,7 @@ func New(cfg Config) (*Keeper, error) {
 		cfg: cfg, log: cfg.Log, ns: ns,
 		wires:   map[wireKey]*wire{},
 		tenures: map[cluster.ServiceNo]*tenure{},
+		retired: map[netip.Addr]time.Time{},
 		poke:    make(chan struct{}, 1),
 		claims:  make(chan claim, 64),
 		limiter: seldom{},

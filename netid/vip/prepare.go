@@ -23,6 +23,7 @@ type slot struct {
 	frames          [][]byte
 	probe           []byte
 	wire            *wire // nil on an interface that is not Ethernet
+	macWatch        *wire // nil without a virtual MAC
 	incomplete      bool  // something beside the address itself could not be made; tried again
 	unset           error // what that was
 }
@@ -199,7 +200,9 @@ func (k *Keeper) buildFrames(s *slot) (err error) {
 	if err != nil {
 		return err
 	}
-	s.wire, err = k.wireFor(s.at, ip.Is6())
+	if s.wire, err = k.wireFor(s.at, ip.Is6()); err == nil && s.at.virtual {
+		s.macWatch, err = k.watchMAC(s.at)
+	}
 	return err
 }
 
@@ -212,7 +215,7 @@ func probeFrame(mac net.HardwareAddr, ip netip.Addr) ([]byte, error) {
 
 // wireFor returns the open socket of an interface, or opens it.
 func (k *Keeper) wireFor(at place, v6 bool) (*wire, error) {
-	key := wireKey{at.index, v6}
+	key := wireKey{index: at.index, v6: v6}
 	if w := k.wires[key]; w != nil {
 		return w, nil
 	}
@@ -254,6 +257,7 @@ func (k *Keeper) swap(slots []*slot, ours map[netip.Addr]cluster.ServiceNo, link
 	if !slices.EqualFunc(k.slots, slots, func(a, b *slot) bool { return a.Address == b.Address }) {
 		k.gen++
 	}
+	k.retire(func(ip netip.Addr) bool { _, ok := ours[ip]; return ok })
 	k.slots, k.ours, k.state = slots, ours, state
 	for svc := range again {
 		k.announceAgain(svc)
@@ -265,7 +269,7 @@ func (k *Keeper) closeWires() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for key, w := range k.wires {
-		if !slices.ContainsFunc(k.slots, func(s *slot) bool { return s.wire == w }) {
+		if !slices.ContainsFunc(k.slots, func(s *slot) bool { return s.wire == w || s.macWatch == w }) {
 			w.close()
 			delete(k.wires, key)
 		}

@@ -209,6 +209,10 @@ func (k *Keeper) announceDue(now time.Time) {
 // is told, and the VIP announced again (RFC 5227 section 2.4, way c), but not given up: who is active is decided by the
 // lease, and a host that a forger can make give up would be worse.
 func (k *Keeper) hear(c claim) {
+	if c.conflict {
+		k.hearConflict(c)
+		return
+	}
 	now := time.Now()
 	vip := c.ip.String()
 	k.mu.Lock()

@@ -25,11 +25,15 @@ type wire struct {
 	to   unix.SockaddrLinklayer
 	name string // of the interface
 	v6   bool
+
+	parse     func(frame []byte) (claim, bool)
+	conflicts bool // it listens for other users of a virtual MAC: see conflict.go
 }
 
 type wireKey struct {
-	index int
-	v6    bool
+	index     int
+	v6        bool
+	conflicts bool
 }
 
 // claim is somebody's word that it has an address.
@@ -37,18 +41,34 @@ type claim struct {
 	ip    netip.Addr
 	mac   net.HardwareAddr
 	iface string
+
+	conflict bool // it came from the virtual MAC of iface
+	vrrp     bool // it is a VRRP advertisement, and ip is its sender
 }
 
 // openWire opens a socket in the network namespace of the calling thread. It takes about 10 ms.
 func openWire(l *link, v6 bool, watch []netip.Addr) (*wire, error) {
-	proto := arp.EtherType
+	proto, parse := arp.EtherType, arp.Claim
 	if v6 {
-		proto = ndp.EtherType
+		proto, parse = ndp.EtherType, ndp.Claim
 	}
 	filter, err := assemble(v6, watch)
 	if err != nil {
 		return nil, err
 	}
+	w, err := openPacketSocket(l, proto, filter)
+	if err != nil {
+		return nil, err
+	}
+	w.v6 = v6
+	w.parse = func(frame []byte) (c claim, ok bool) {
+		c.ip, c.mac, ok = parse(frame)
+		return c, ok
+	}
+	return w, nil
+}
+
+func openPacketSocket(l *link, proto int, filter []bpf.RawInstruction) (*wire, error) {
 	ifi := &net.Interface{Index: l.Index, Name: l.Name, HardwareAddr: l.MAC}
 	conn, err := packet.Listen(ifi, packet.Raw, proto, &packet.Config{Filter: filter})
 	if err != nil {
@@ -59,7 +79,7 @@ func openWire(l *link, v6 bool, watch []netip.Addr) (*wire, error) {
 		conn.Close()
 		return nil, fmt.Errorf("open a packet socket on %s: %w", l.Name, err)
 	}
-	w := &wire{conn: conn, raw: raw, name: l.Name, v6: v6}
+	w := &wire{conn: conn, raw: raw, name: l.Name}
 	w.to = unix.SockaddrLinklayer{Ifindex: l.Index, Protocol: uint16(proto>>8 | proto&0xff<<8), Halen: 6}
 	return w, nil
 }
@@ -77,6 +97,9 @@ func assemble(v6 bool, watch []netip.Addr) ([]bpf.RawInstruction, error) {
 }
 
 func (w *wire) watch(addrs []netip.Addr) error {
+	if w.conflicts {
+		return nil
+	}
 	filter, err := assemble(w.v6, addrs)
 	if err == nil {
 		err = w.conn.SetBPF(filter)
@@ -116,12 +139,9 @@ func (w *wire) read(buf []byte) (claim, error) {
 		if err != nil {
 			return claim{}, err
 		}
-		parse := arp.Claim
-		if w.v6 {
-			parse = ndp.Claim
-		}
-		if ip, mac, ok := parse(buf[:n]); ok {
-			return claim{ip, mac, w.name}, nil
+		if c, ok := w.parse(buf[:n]); ok {
+			c.iface, c.conflict = w.name, w.conflicts
+			return c, nil
 		}
 	}
 }

@@ -288,7 +288,11 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	b.operator(&out, s)
 	later(&out, s)
 	for _, v := range f.Spec.VIPs {
-		out.Identity = append(out.Identity, api.Identity{Address: v.Prefix.String(), Interface: v.Interface, State: map[bool]string{true: "announced", false: "absent"}[alive]})
+		id := api.Identity{Address: v.Prefix.String(), Interface: v.Interface, State: map[bool]string{true: "announced", false: "absent"}[alive]}
+		if mac := s.MACOf(&v); !mac.IsZero() {
+			id.MAC = mac.String()
+		}
+		out.Identity = append(out.Identity, id)
 	}
 	if d := b.Cfg.Moves.Last(c.State(), s); d != nil {
 		out.LastMove = &api.LastMove{Decision: desk.DecisionID(d.ID), Kind: d.Kind, From: d.From, To: d.To, At: desk.Stamp(d.At), OutageMs: desk.MillisOr(d.OutageMs), ReadyMs: desk.MillisOr(d.ReadyMs), ReadyBy: s.Name, Reason: d.Sentence}
