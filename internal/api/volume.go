@@ -196,6 +196,8 @@ type VolumeOne struct {
 	// older version sends neither, and the calls do not reach its volumes.
 	Syncfs   bool   `json:"syncfs"`
 	NoSyncfs string `json:"no_syncfs,omitempty"`
+	// CachedWriters says that files opened for reading and writing use the page cache, as they must before Linux 6.6 to be mapped.
+	CachedWriters bool `json:"cached_writers,omitempty"`
 }
 
 // Took is how many took so long: at least half of BelowUs, and less than it. 0: longer than all others.

@@ -69,6 +69,9 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 			if v.NoSyncfs != "" {
 				wrap(w, o, label(""), "sync and syncfs do not reach this volume, only fsync does: "+clean(v.NoSyncfs))
 			}
+			if v.CachedWriters {
+				wrap(w, o, label(""), "files opened for reading and writing use the page cache on this kernel: local readers can see a write before it is acknowledged")
+			}
 			if v.SetAside > 0 {
 				fmt.Fprintf(w, "%s%s set aside\n", label(""), count(int64(v.SetAside), "set"))
 			}

@@ -217,7 +217,7 @@ func (w *works) mount() error {
 		}
 		fs, err := volume.New(volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
 			Log: &log{w.stream.Log(uint8(i + 1)), w}, Slow: slow, Gate: w.gate, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
-			Kernel: w.h.kernel})
+			Kernel: w.h.kernel, CachedWriters: w.start.CachedWriters})
 		if err != nil {
 			return err
 		}

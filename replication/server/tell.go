@@ -175,7 +175,7 @@ func (w *works) Status() Status {
 		x.Ops, x.WriteBytes, x.GateRefused = n.Changes.Load()+n.Writes.Load(), n.WriteBytes.Load(), n.Gate.Load()
 		x.AckP50Us, x.AckP99Us = float64(n.Ack.Quantile(0.5))/1e3, float64(n.Ack.Quantile(0.99))/1e3
 		x.Acks, x.Syncs = timesOf(&n.Ack), timesOf(&n.Sync)
-		x.Divergent, x.NoSyncfs = setsAside(v.Backing), fs.NoSyncfs()
+		x.Divergent, x.NoSyncfs, x.CachedWriters = setsAside(v.Backing), fs.NoSyncfs(), fs.CachedWriters()
 		out.Volumes = append(out.Volumes, x)
 	}
 	return out

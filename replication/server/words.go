@@ -24,6 +24,8 @@ type Start struct {
 	Volumes   []cluster.VolumeSpec `json:"volumes"`
 	Memory    *Memory              `json:"memory,omitempty"` // nil: the service has no regions
 	Facts     cluster.Facts        `json:"facts"`
+
+	CachedWriters bool `json:"cached_writers,omitempty"` // for tests, see volume.Config
 }
 
 // Memory says where the regions of a service are kept and who may use them.
@@ -100,7 +102,8 @@ type Volume struct {
 	GateRefused uint64  `json:"gate_refused"`
 	Divergent   int     `json:"divergent"` // sets of operations that were set aside
 
-	NoSyncfs string `json:"no_syncfs,omitempty"` // why sync and syncfs do not reach the volume
+	NoSyncfs      string `json:"no_syncfs,omitempty"`      // why sync and syncfs do not reach the volume
+	CachedWriters bool   `json:"cached_writers,omitempty"` // see volume.FS.CachedWriters
 }
 
 // Status is everything that a volume server shows.
