@@ -174,6 +174,12 @@ test-vms: packages
 	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_SCENARIOS=$(SCENARIOS) HANODE_VMS_CUTS=$(CUTS) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath $(or $(OUT),bin/vms)) \
 	  HANODE_RELEASED=$(abspath bin/$(UPGRADE_FROM)) $(GO) test ./internal/test/vm -count=1 -timeout 0 -v
 
+# The kernel-dependent tests and one node on Debian's stock kernels, in one qemu machine at a time (needs what test-vms needs, lmdb-utils and tdb-tools)
+KERNELS ?= 5.10,6.1,6.12
+.PHONY: test-kernels
+test-kernels:
+	CGO_ENABLED=0 HANODE_VMS=$(or $(ACCEL),1) HANODE_KERNELS=$(KERNELS) $(GO) test ./internal/test/vm -run TestKernels -count=1 -timeout 0 -v
+
 # Each of hanode spec example, or those in EXAMPLES, with Debian's packages of its program (as root); HANODE_DEBS=DIR keeps them
 test-examples:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \

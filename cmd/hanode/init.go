@@ -51,6 +51,10 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
+	warnings, err := e.checkMachine(ctx)
+	if err != nil {
+		return err
+	}
 	res, err := e.initNode(ctx, o.InitOptions, e.Progress())
 	if err != nil {
 		return err
@@ -59,7 +63,7 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 	if err != nil {
 		return err
 	}
-	res.Unit = unit
+	res.Unit, res.Warnings = unit, warnings
 	if len(res.Next) == 0 {
 		res.Next = append(next, "hanode node add b --ssh root@ADDRESS", "hanode node add w --ssh root@ADDRESS --witness",
 			"hanode token create     where ssh does not lead: hanode join takes it there")
@@ -67,6 +71,7 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 	return e.Print(res, func(w io.Writer) {
 		fmt.Fprintf(w, "cluster %s (%s) made; this machine is its node %s\n", res.Cluster, res.ClusterID, res.Name)
 		e.Say("state in %s; members reach it at %s, tcp and udp: open that port between them", res.DataDir, res.Advertise)
+		e.sayWarnings(warnings)
 		e.Next(res.Next...)
 	})
 }

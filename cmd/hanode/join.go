@@ -47,6 +47,10 @@ func runJoin(ctx context.Context, e *env, o joinOptions) error {
 	o.Role = "node"
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
+	warnings, err := e.checkMachine(ctx)
+	if err != nil {
+		return err
+	}
 	res, err := e.joinNode(ctx, o.JoinOptions, e.Progress())
 	if err != nil {
 		return err
@@ -55,7 +59,7 @@ func runJoin(ctx context.Context, e *env, o joinOptions) error {
 	if err != nil {
 		return err
 	}
-	res.Unit = unit
+	res.Unit, res.Warnings = unit, warnings
 	if len(res.Next) == 0 {
 		res.Next = append(next, "hanode status")
 	}
@@ -68,6 +72,7 @@ func runJoin(ctx context.Context, e *env, o joinOptions) error {
 		if !res.Vote {
 			e.Say("it has no vote yet, and gets one by itself: when it has caught up, or, in a new cluster, when there are three")
 		}
+		e.sayWarnings(warnings)
 		e.Next(res.Next...)
 	})
 }

@@ -25,7 +25,7 @@ import (
 )
 
 func nodeCmd(e *env) *cobra.Command {
-	return cli.Group("node", "make other machines members, from here", nodeAddCmd(e))
+	return cli.Group("node", "add other machines as members, or check this one", nodeAddCmd(e), nodeCheckCmd(e))
 }
 
 type nodeAddOptions struct {
@@ -106,7 +106,8 @@ func runNodeAdd(ctx context.Context, e *env, o nodeAddOptions) error {
 	for _, w := range n.warnings {
 		e.Say("note: %s", w)
 	}
-	if err := n.join(ctx, b, step); err != nil {
+	warn := func(text string) { step("note: " + text) }
+	if err := n.join(ctx, b, step, warn); err != nil {
 		return err
 	}
 	return n.proves(ctx, e, b, step)
@@ -275,8 +276,8 @@ func listed(addrs []netip.AddrPort) string {
 }
 
 // join has the cluster take the machine in, and starts it there.
-func (n *newcomer) join(ctx context.Context, b api.Backend, step func(string)) error {
-	j := ssh.Joining{Unit: ssh.Unit(n.place.Role), Joined: n.facts.Joined(n.place) != nil}
+func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(string)) error {
+	j := ssh.Joining{Warn: warn, Unit: ssh.Unit(n.place.Role), Joined: n.facts.Joined(n.place) != nil}
 	j.UnitText = nodeService(dataDir).Text()
 	if n.witness {
 		j.UnitText = witness.Service(witness.Program, witness.DataDir).Text()

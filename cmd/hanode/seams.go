@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/guard"
 	"github.com/hanode/hanode/internal/node"
 	"github.com/hanode/hanode/internal/operate/specs"
+	"github.com/hanode/hanode/internal/platform"
 	"github.com/hanode/hanode/internal/test/lab"
 	"github.com/hanode/hanode/internal/witness"
 	"github.com/hanode/hanode/replication/server"
@@ -26,6 +27,8 @@ type seams struct {
 	joinNode    func(context.Context, api.JoinOptions, api.Progress) (*api.JoinResult, error)
 	runNode     func(context.Context, api.RunOptions) error
 	restoreNode func(context.Context, api.RestoreOptions, api.Progress) (*api.RestoreResult, error)
+	// probe tests the features of this machine.
+	probe func(context.Context) []api.Feature
 	// wipe waits until the daemon of this data directory has ended, and empties it.
 	wipe func(ctx context.Context, dataDir string) error
 
@@ -62,6 +65,7 @@ type seams struct {
 func wire() seams {
 	return seams{
 		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: lab.Rehearse,
+		probe:        platform.Probe,
 		execChild:    func(args []string) int { return status(supervise.ExecChild(args)) },
 		guard:        func([]string) int { return status(guard.Main()) },
 		volumeServer: server.Main,

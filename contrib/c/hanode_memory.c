@@ -720,8 +720,10 @@ hanode_region *hanode_open(hanode_app *a, const char *name, uint64_t size, uint3
 				r->track = HANODE_TRACK_KERNEL;
 			else if (r->track)
 				st = fail(a, HANODE_BROKEN, "the kernel cannot track changes (needs Linux 6.7 and userfaultfd): declare ranges, or compare");
-			else
+			else {
+				fprintf(stderr, "hanode: region %s: the kernel cannot track writes (needs Linux 6.7 and userfaultfd); the region is compared with a copy, which needs twice the memory\n", name);
 				r->track = HANODE_TRACK_COMPARE;
+			}
 		}
 		if (r->track == HANODE_TRACK_COMPARE && !(r->shadow = calloc(1, r->mapped)))
 			st = fail(a, HANODE_BROKEN, "no memory for the copy of the last checkpoint");

@@ -25,6 +25,7 @@ import contextlib
 import ctypes
 import fcntl
 import functools
+import logging
 import mmap
 import os
 import select
@@ -470,6 +471,8 @@ class Region:
             except OSError as e:
                 if tracking == KERNEL:
                     raise Error(BROKEN, f"region {name}: the kernel cannot track changes (needs Linux 6.7 and userfaultfd): {e}; declare ranges, or compare") from e
+                logging.getLogger(__name__).warning("hanode: region %s: the kernel cannot track writes (needs Linux 6.7 and userfaultfd): %s; "
+                                                    "the region is compared with a copy, which needs twice the memory", name, e)
                 self._tracking = COMPARE
         self._clean()
         if self._mode == _TIMED:
@@ -761,7 +764,7 @@ class _Kernel:
         self._base, size = ctypes.addressof(mem.obj), len(mem)
         if os.uname().machine != "x86_64" or mmap.PAGESIZE != BLOCK:
             raise OSError("not for this machine")
-        self._uffd = _libc.syscall(323, os.O_CLOEXEC | os.O_NONBLOCK | 1)  # userfaultfd
+        self._uffd = _libc.syscall(323 if os.uname().machine == "x86_64" else 282, os.O_CLOEXEC | os.O_NONBLOCK | 1)  # userfaultfd; 282 on arm64
         if self._uffd < 0:
             raise OSError(ctypes.get_errno(), "userfaultfd")
         self._pagemap = -1

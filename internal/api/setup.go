@@ -26,6 +26,7 @@ type InitResult struct {
 	DataDir     string       `json:"data_dir"`
 	Unit        string       `json:"unit"` // the unit file that was written; ""
 	Next        List[string] `json:"next"`
+	Warnings    []string     `json:"warnings,omitempty"` // features that this machine lacks
 }
 
 // JoinOptions makes this machine a member of a cluster.
@@ -53,6 +54,7 @@ type JoinResult struct {
 	Decision  string       `json:"decision"`
 	Unit      string       `json:"unit"`
 	Next      List[string] `json:"next"`
+	Warnings  []string     `json:"warnings,omitempty"` // features that this machine lacks
 }
 
 // RunOptions starts a daemon.

@@ -92,6 +92,7 @@ var mayImport = map[string][]string{
 	"internal/guard":     {"cluster", "internal/cgroup", "internal/page", "internal/rt"},
 	"internal/api":       {"internal/smallfile"},
 	"internal/disks":     {"cluster", "internal/smallfile", "replication"},
+	"internal/platform":  {"cluster", "failover/supervise/unit", "netid/gate", "replication/memory/region", "replication/volume", "internal/api", "internal/cgroup"},
 	"internal/ui":        {"internal/api"},
 	"internal/cli":       {"internal/api", "internal/ui"},
 	"internal/web":       {"internal/api", "internal/ui"},
@@ -106,7 +107,7 @@ var mayImport = map[string][]string{
 	"internal/operate/upkeep":   {"cluster", "failover", "replication/loss", "internal/api", "internal/member", "internal/pki", "internal/operate/desk", "internal/operate/report"},
 	"internal/operate/volumes": {"cluster", "failover/decide", "replication", "internal/api", "internal/boottime", "internal/disks", "internal/member", "internal/site",
 		"internal/operate/desk", "internal/operate/report"},
-	"internal/operate/specs": {"cluster", "failover", "netid", "replication/loss", "internal/api", "internal/disks", "internal/member", "internal/site",
+	"internal/operate/specs": {"cluster", "failover", "netid", "replication/loss", "internal/api", "internal/disks", "internal/member", "internal/platform", "internal/site",
 		"internal/operate/desk", "internal/operate/report", "internal/operate/services", "internal/operate/volumes"},
 	"internal/operate/sites": {"cluster", "failover/decide", "replication/loss", "replication/server", "internal/api", "internal/arbiter", "internal/member", "internal/pki", "internal/site", "internal/tickets",
 		"internal/operate/desk", "internal/operate/report", "internal/operate/services", "internal/operate/specs"},
@@ -117,7 +118,7 @@ var mayImport = map[string][]string{
 	"internal/data":     {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/boottime", "internal/cgroup", "internal/disks", "internal/member", "internal/mounts"},
 	"internal/dispatch": {"cluster", "failover/decide", "failover/service", "internal/data"},
 	"internal/node": {"cluster", "failover", "netid", "replication", "internal/api", "internal/cgroup", "internal/data", "internal/dispatch", "internal/guard", "internal/member", "internal/operate",
-		"internal/rt", "internal/site", "internal/tickets", "internal/arbiter"},
+		"internal/platform", "internal/rt", "internal/site", "internal/tickets", "internal/arbiter"},
 	"internal/examples": {},
 	"internal/house":    {},
 	"internal/ssh":      {},
@@ -142,7 +143,7 @@ var mayImport = map[string][]string{
 	"internal/test/volbench": {"cluster", "internal/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/guard", "internal/import", "internal/member", "internal/node", "internal/operate/specs", "internal/pki", "internal/smallfile",
-		"internal/ssh", "internal/ui", "internal/web", "internal/witness", "internal/test/lab"}, // the last for hanode demo
+		"internal/platform", "internal/ssh", "internal/ui", "internal/web", "internal/witness", "internal/test/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/cli", "internal/witness"},
 }
 

@@ -255,7 +255,7 @@ func (h *health) measure() gossip.Health {
 			out.Lateness = late
 		}
 	}
-	out.Realtime, out.EBPF = m.cfg.Realtime, m.cfg.EBPF
+	out.Realtime, out.EBPF = m.cfg.Realtime, m.cfg.EBPF != nil && m.cfg.EBPF()
 	out.FreeDisk, out.FreeRatio = freeDisk(m.cfg.Dir.Path)
 	for _, l := range m.mesh.Links() {
 		if l.Up {

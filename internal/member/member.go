@@ -74,7 +74,8 @@ type Config struct {
 	// Lateness counts how late the loop's timer rings; nil: it is not counted.
 	Lateness Lateness
 	// Realtime and EBPF say what this machine gave: real-time scheduling, and the quickest gate.
-	Realtime, EBPF bool
+	Realtime bool
+	EBPF     func() bool // nil on a witness
 	// OnLate is told, on the loop, that it was late by more than a fifth of a lease; it must return at once. nil: nobody is.
 	OnLate func(late, ttl time.Duration)
 	// OnRenewed is told how long each answer to a renewal took, on the goroutines that read the sockets; nil: nobody is.

@@ -157,7 +157,7 @@ func New(cfg Config) (_ *Node, err error) {
 		n.log.Info("the kernel may end this process when memory is short", "err", n.rt.OOM)
 	}
 	if n.m, err = member.New(member.Config{Dir: n.dir, Local: n, Version: cfg.Version, Log: n.log, OnAlarm: n.onRaftAlarm, Slow: member.FaultDisk(n.log), Lateness: n.late, OnRenewed: func(d time.Duration) { n.metrics.renew.Observe(d.Seconds()) },
-		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: n.gate.Form() == gate.TCX || n.gate.Form() == gate.Clsact}); err != nil {
+		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: func() bool { return n.gate.Form() != gate.NFT }}); err != nil {
 		return nil, err
 	}
 	n.openSites()

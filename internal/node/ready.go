@@ -38,7 +38,7 @@ func (n *Node) lookAt(s *hosted) {
 		}
 		return executable(path, user)
 	}
-	var found []string
+	found := unsupported(&sv)
 	for _, p := range spec.Validate(&cluster.Spec{Services: []cluster.ServiceSpec{sv}}, env) {
 		found = append(found, p.Where+": "+p.What)
 	}
@@ -93,6 +93,7 @@ func (n *Node) tendServices(ctx context.Context) error {
 			if n.lookAtNetwork(s) {
 				s.TellHealth()
 			}
+			lookAtGate(s, n.gate.Doubt())
 			given[s] = n.tellGuard(s, before[s])
 			s.Tend(n.m.Now())
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -52,8 +53,8 @@ const joinScript = bringScript + `
 unit=$1 text=$2 joined=$3; shift 3
 if [ -z "$joined" ]; then
   say step 'asking the cluster to take it in'
-  printf %s "$secret" | "$run" join --json --token - "$@" >/dev/null
-  say joined yes
+  result=$(printf %s "$secret" | "$run" join --json --token - "$@")
+  say joined "$result"
 fi
 [ -z "$kind" ] || say step 'installing'
 settle
@@ -71,7 +72,8 @@ type Joining struct {
 	Unit, UnitText string
 	Joined         bool // the cluster has it already: only what was left undone is done
 	Token          string
-	Args           []string // of join, without the token
+	Args           []string     // of join, without the token
+	Warn           func(string) // gets each feature that join found missing there; may be nil
 }
 
 // Join makes the machine a member and starts its daemon. took says whether the cluster has taken it in: if not, nothing was changed there.
@@ -84,6 +86,12 @@ func (m Machine) Join(ctx context.Context, c Cargo, j Joining, step func(string)
 		switch key {
 		case "joined":
 			took = true
+			var result struct{ Warnings []string }
+			if json.Unmarshal([]byte(value), &result) == nil && j.Warn != nil {
+				for _, w := range result.Warnings {
+					j.Warn(w)
+				}
+			}
 		case "step":
 			step(value)
 		}

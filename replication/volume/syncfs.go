@@ -44,6 +44,17 @@ func (v *FS) mountWithSyncfs(o fuse.MountOptions) (*device, error) {
 		o.ExtraCapabilities |= capSyncfs
 		return v.mountDevice("fuse", o.FsName, &o)
 	}
+	loop, err := syncfsLoop()
+	if err != nil {
+		return nil, err
+	}
+	defer loop.Close()
+	return v.mountDevice("fuseblk", loop.Name(), &o, "blksize=4096")
+}
+
+// syncfsLoop returns the device for a fuseblk mount that receives syncfs. This is the one feature that
+// is recognized by the kernel's version, because nothing announces it.
+func syncfsLoop() (*os.File, error) {
 	var host unix.Utsname
 	if err := unix.Uname(&host); err != nil {
 		return nil, err
@@ -55,8 +66,7 @@ func (v *FS) mountWithSyncfs(o fuse.MountOptions) (*device, error) {
 	if err != nil {
 		return nil, fmt.Errorf("no loop device is available: %w", err)
 	}
-	defer loop.Close()
-	return v.mountDevice("fuseblk", loop.Name(), &o, "blksize=4096")
+	return loop, nil
 }
 
 func fuseblkHasSyncfs(release string) bool {

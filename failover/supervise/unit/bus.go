@@ -197,11 +197,20 @@ func (j job) await(ctx context.Context, giveUp func(State) bool) (s State, resul
 	}
 }
 
-// oldest is the first version of systemd that asks before it starts a unit (ExecCondition=).
-const oldest = 243
+// Oldest is the first version of systemd that asks before it starts a unit (ExecCondition=).
+const Oldest = 243
 
 // newEnough says whether systemd can be kept from starting a unit.
 func newEnough(ctx context.Context) error {
+	n, err := Version(ctx)
+	if n != 0 && n < Oldest {
+		return fmt.Errorf("systemd %d cannot be kept from starting it on a standby: that needs version %d", n, Oldest)
+	}
+	return err
+}
+
+// Version returns the major version of the running systemd, or 0 if its version does not begin with a number.
+func Version(ctx context.Context) (int, error) {
 	version, err := ask(ctx, func(ctx context.Context, c *dbus.Conn) (string, error) {
 		type answer struct {
 			version string
@@ -220,11 +229,9 @@ func newEnough(ctx context.Context) error {
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("ask systemd for its version: %w", err)
+		return 0, fmt.Errorf("ask systemd for its version: %w", err)
 	}
 	var n int
-	if _, err := fmt.Sscanf(strings.Trim(version, `"v`), "%d", &n); err == nil && n < oldest {
-		return fmt.Errorf("systemd %d cannot be kept from starting it on a standby: that needs version %d", n, oldest)
-	}
-	return nil
+	_, _ = fmt.Sscanf(strings.Trim(version, `"v`), "%d", &n)
+	return n, nil
 }

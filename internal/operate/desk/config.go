@@ -33,6 +33,8 @@ type Config struct {
 	Sites    *site.Sites
 	Tickets  *tickets.Keeper
 
+	NoCgroups string // why the daemon cannot use cgroups; "" if it can
+
 	Move   func(context.Context, *decide.Order) (decide.OrderDone, error) // gives a planned move to the core, and waits for what comes of it
 	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again
 	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet

@@ -132,6 +132,8 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	}
 	f := spec.Gather(next, env)
 	out.Users, out.Files, out.Warnings = f.Users, f.Files, thisMachine.besideSystemd(next, env.Name)
+	problems, warnings := platformGaps(ctx, next, now, env.Name, b.Cfg.NoCgroups)
+	out.Problems, out.Warnings = append(out.Problems, problems...), append(out.Warnings, warnings...)
 	return out, nil
 }
 

@@ -76,7 +76,7 @@ func (a *App) Open(name string, opt Options) (*Region, error) {
 		return nil, err
 	}
 	var err error
-	if r.track, err = newTracker(opt.Tracking, r.mem); err == nil {
+	if r.track, err = newTracker(name, opt.Tracking, r.mem); err == nil {
 		err = r.track.clean(r.size)
 	}
 	if err != nil {

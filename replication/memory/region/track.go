@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"unsafe"
 
@@ -24,7 +25,7 @@ type tracker interface {
 // 14 to 30 µs each in some virtual machines.
 const soSmall = 64 << 10
 
-func newTracker(t Tracking, mem []byte) (tracker, error) {
+func newTracker(name string, t Tracking, mem []byte) (tracker, error) {
 	switch t {
 	case Declared:
 		return &declared{bits: make([]uint64, (len(mem)/image.Block+63)/64)}, nil
@@ -42,7 +43,22 @@ func newTracker(t Tracking, mem []byte) (tracker, error) {
 	if t == Kernel {
 		return nil, fmt.Errorf("the kernel cannot track changes (needs Linux 6.7 and userfaultfd): %w; declare ranges, or compare", err)
 	}
+	slog.Warn("hanode: the kernel cannot track writes (needs Linux 6.7 and userfaultfd); the region is compared with a copy, which needs twice the memory", "region", name, "err", err)
 	return &comparer{mem: mem}, nil
+}
+
+// KernelTracking returns why the kernel cannot track writes to a region of this process, or nil.
+func KernelTracking() error {
+	mem, err := unix.Mmap(-1, 0, image.Block, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return err
+	}
+	defer unix.Munmap(mem)
+	k, err := newKernel(mem)
+	if err == nil {
+		k.close()
+	}
+	return err
 }
 
 // declared believes the application.

@@ -1,0 +1,197 @@
+// Package platform finds out what this machine's kernel and systemd can do for hanode, and what follows
+// for the operator where they cannot. It tests features instead of comparing versions, because
+// distributions backport them. Each test belongs to the package that uses the feature.
+//
+// The daemon does not rely on these results for safety: it tests its gate and its cgroup at every start.
+package platform
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/failover/supervise/unit"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/netid/gate"
+	"github.com/hanode/hanode/replication/memory/region"
+	"github.com/hanode/hanode/replication/volume"
+)
+
+// Names of the features, as `hanode node check` shows them.
+const (
+	Kernel     = "kernel"
+	Gate       = "packet-gate"
+	Cgroups    = "cgroup-v2"
+	CgroupKill = "cgroup-kill"
+	Systemd    = "systemd"
+	FUSE       = "fuse"
+	Mappings   = "shared-mappings"
+	Syncfs     = "syncfs"
+	Tracking   = "write-tracking"
+)
+
+// Probe tests every feature. It leaves nothing behind, and may run next to a daemon.
+func Probe(ctx context.Context) []api.Feature {
+	features := []api.Feature{kernel(), gateOf(gate.Try(gate.Auto))}
+	features = append(features, cgroups()...)
+	features = append(features, systemd(ctx))
+	switch err := volume.Mountable(); {
+	case err == nil:
+		features = append(features, fuse(), mappings(), syncfs())
+	case errors.Is(err, os.ErrPermission) && os.Geteuid() != 0:
+		features = append(features, unknown(FUSE, err))
+	default:
+		features = append(features, fuse())
+	}
+	return append(features, tracking())
+}
+
+func ok(name, found string) api.Feature {
+	return api.Feature{Name: name, State: api.FeatureOK, Found: found}
+}
+
+func unknown(name string, why error) api.Feature {
+	f := api.Feature{Name: name, State: api.FeatureUnknown, Found: "not tested: " + why.Error()}
+	if os.Geteuid() != 0 {
+		f.Do = "run hanode node check as root"
+	}
+	return f
+}
+
+func kernel() api.Feature {
+	var host unix.Utsname
+	if err := unix.Uname(&host); err != nil {
+		return unknown(Kernel, err)
+	}
+	return ok(Kernel, fmt.Sprintf("Linux %s on %s, pages of %d KiB", unix.ByteSliceToString(host.Release[:]), unix.ByteSliceToString(host.Machine[:]), os.Getpagesize()>>10))
+}
+
+func gateOf(form gate.Form, err error) api.Feature {
+	switch {
+	case errors.Is(err, gate.ErrNotTried):
+		return unknown(Gate, err)
+	case err != nil:
+		_, reasons, _ := strings.Cut(err.Error(), "\n") // one line for each form
+		return api.Feature{Name: Gate, State: api.FeatureMissing, Required: true, Found: "neither eBPF nor nftables works (" + strings.ReplaceAll(reasons, "\n", "; ") + ")",
+			Effect: "The kernel cannot block a virtual IP when its lease ends, so the daemon would not start.",
+			Do:     "use Linux 5.8 or later with the modules sch_ingress and cls_bpf, or load the module nf_tables"}
+	case form == gate.NFT:
+		return api.Feature{Name: Gate, State: api.FeatureLimited, Found: "only nftables works",
+			Effect: "Profile fastest is not available, and a flush of the ruleset opens the gate for up to half a second.",
+			Do:     "use Linux 5.8 or later, and allow eBPF"}
+	}
+	return ok(Gate, "eBPF on "+string(form))
+}
+
+func cgroups() []api.Feature {
+	missing := func(why string) []api.Feature {
+		if os.Geteuid() != 0 { // the daemon may get a delegated cgroup that this shell lacks
+			return []api.Feature{unknown(Cgroups, errors.New(NoCgroups(why).Found))}
+		}
+		return []api.Feature{NoCgroups(why)}
+	}
+	root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprintf("probe-%d", os.Getpid())})
+	if err != nil {
+		return missing(err.Error())
+	}
+	defer root.Close()
+	report := root.Report()
+	if report.NotCovered != "" {
+		return missing(report.NotCovered)
+	}
+	if self, err := root.Self(); err == nil {
+		defer self.Remove()
+	}
+	kill := ok(CgroupKill, "available")
+	if _, err := os.Stat(filepath.Join(report.Path, "cgroup.kill")); err != nil {
+		kill = api.Feature{Name: CgroupKill, State: api.FeatureLimited, Found: "the kernel has no cgroup.kill",
+			Effect: "The processes of a fenced service are frozen together and then killed one by one.", Do: "use Linux 5.14 or later"}
+	}
+	return []api.Feature{ok(Cgroups, "available, with the freezer"), kill}
+}
+
+// NoCgroups describes a machine on which no cgroup can be used. notCovered is that of the cgroup.Report.
+func NoCgroups(notCovered string) api.Feature {
+	if end := strings.LastIndex(notCovered, "): "); end >= 0 {
+		notCovered = notCovered[:end+1] // the reason, without the consequence
+	}
+	return api.Feature{Name: Cgroups, State: api.FeatureMissing, Found: notCovered,
+		Effect: "If the daemon hangs, nothing kills the processes of a service when its lease ends. Services with processes are never shown as protected.",
+		Do:     "use Linux 5.7 or later with cgroup v2; in a container, delegate a writable cgroup"}
+}
+
+func systemd(ctx context.Context) api.Feature {
+	if err := unit.Usable(); err != nil {
+		if os.Geteuid() != 0 {
+			return unknown(Systemd, err)
+		}
+		return api.Feature{Name: Systemd, State: api.FeatureMissing, Found: err.Error(), Effect: noUnits}
+	}
+	return systemdOf(unit.Version(ctx))
+}
+
+const noUnits = "Services cannot run systemd units here. Processes with a start command work."
+
+func systemdOf(version int, err error) api.Feature {
+	switch {
+	case err != nil:
+		return unknown(Systemd, err)
+	case version == 0:
+		return unknown(Systemd, errors.New("its version is not a number"))
+	case version < unit.Oldest:
+		return api.Feature{Name: Systemd, State: api.FeatureMissing, Found: fmt.Sprintf("systemd %d cannot be kept from starting a unit on a standby", version),
+			Effect: noUnits, Do: fmt.Sprintf("use systemd %d or later", unit.Oldest)}
+	}
+	return ok(Systemd, fmt.Sprintf("version %d", version))
+}
+
+func fuse() api.Feature {
+	if err := volume.Mountable(); err != nil {
+		return api.Feature{Name: FUSE, State: api.FeatureMissing, Found: err.Error(), Effect: "Services with volumes cannot run here.",
+			Do: "modprobe fuse; in a container, pass the device /dev/fuse"}
+	}
+	return ok(FUSE, "available")
+}
+
+func mappings() api.Feature { return mappingsOf(volume.DirectMappings()) }
+
+func mappingsOf(direct, known bool) api.Feature {
+	switch {
+	case !known:
+		return unknown(Mappings, errors.New("the kernel's FUSE capabilities cannot be read"))
+	case direct:
+		return ok(Mappings, "available, with direct I/O")
+	}
+	return api.Feature{Name: Mappings, State: api.FeatureLimited, Found: "files opened for reading and writing use the page cache on this kernel",
+		Effect: "Shared mappings work and acknowledged writes are safe. A local reader can see a write before it is acknowledged, and a failover can keep part of an unacknowledged write.",
+		Do:     "use Linux 6.6 or later if an application depends on that"}
+}
+
+func syncfs() api.Feature {
+	switch err := volume.Syncfs(); {
+	case err == nil:
+		return ok(Syncfs, "reaches volumes")
+	case os.Geteuid() != 0:
+		return unknown(Syncfs, err)
+	default:
+		return api.Feature{Name: Syncfs, State: api.FeatureLimited, Found: "sync and syncfs do not reach volumes: " + err.Error(),
+			Effect: "Only fsync, fdatasync and msync make writes to a volume durable."}
+	}
+}
+
+func tracking() api.Feature { return trackingOf(region.KernelTracking()) }
+
+func trackingOf(err error) api.Feature {
+	if err != nil {
+		return api.Feature{Name: Tracking, State: api.FeatureLimited, Found: "the kernel cannot track writes to memory (" + err.Error() + ")",
+			Effect: "Memory regions are compared with a copy at each checkpoint, which needs twice the memory. An application that demands kernel tracking cannot open them.",
+			Do:     "use Linux 6.7 or later with pages of 4 KiB, or let the application declare what it writes"}
+	}
+	return ok(Tracking, "available")
+}
