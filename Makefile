@@ -69,12 +69,14 @@ bin/linux-%/witness: $(SRC) bin/.version
 # Nothing is started, stopped or enabled: on a node that would be an outage. DESTDIR is where a package is put together.
 PREFIX   ?= /usr
 UNITDIR  ?= $(PREFIX)/lib/systemd/system
+SYSCONFDIR ?= /etc
 MANDIR   ?= $(PREFIX)/share/man/man8
 install: $(BUILT)/hanode $(BUILT)/witness $(NATIVE)/hanode
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(UNITDIR) $(DESTDIR)$(MANDIR) $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/hanode
 	install -m 755 $(BUILT)/hanode $(DESTDIR)$(PREFIX)/bin/hanode
 	install -m 755 $(BUILT)/witness $(DESTDIR)$(PREFIX)/bin/hanode-witness
 	install -m 644 contrib/systemd/hanode.service contrib/systemd/hanode-witness.service contrib/systemd/hanode-web.service $(DESTDIR)$(UNITDIR)
+	install -D -m 644 contrib/needrestart/hanode.conf $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d/hanode.conf
 	$(NATIVE)/hanode man $(DESTDIR)$(MANDIR)
 	$(NATIVE)/hanode completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/hanode
 	$(NATIVE)/hanode spec schema > $(DESTDIR)$(PREFIX)/share/hanode/spec.schema.json

@@ -23,6 +23,7 @@ type Health struct {
 	Wall      int64  // the member's wall clock when it said so, in ms; 0: not said
 	Realtime  bool   // it runs under real-time scheduling
 	EBPF      bool   // its gate is the eBPF program
+	OldCode   bool   // its executable has been replaced since it started
 }
 
 // The frame: format (1), then fields of tag (1), length (1), value. Unknown tags are skipped: fields are only added.
@@ -42,9 +43,10 @@ const (
 	tagRealtime  = 11
 	tagEBPF      = 12
 	tagLasting   = 13
+	tagOldCode   = 14
 )
 
-// Encode returns at most 341 bytes: texts that are too long are cut.
+// Encode returns at most 343 bytes: texts that are too long are cut.
 func (h Health) Encode() []byte {
 	b := []byte{healthFormat}
 	number := func(tag byte, v uint64) {
@@ -74,6 +76,9 @@ func (h Health) Encode() []byte {
 	}
 	if h.EBPF {
 		b = append(b, tagEBPF, 0)
+	}
+	if h.OldCode {
+		b = append(b, tagOldCode, 0)
 	}
 	if h.Lasting {
 		b = append(b, tagLasting, 0)
@@ -140,6 +145,8 @@ func (h *Health) set(tag byte, v []byte) bool {
 		h.Realtime = true
 	case tagEBPF:
 		h.EBPF = true
+	case tagOldCode:
+		h.OldCode = true
 	case tagLasting:
 		h.Lasting = true
 	case tagWall:

@@ -89,7 +89,7 @@ func checkBlock() *Block {
 			kind("ping", `"10.0.0.1"`, "the address answers an echo request", hostSyntax),
 			{Name: "exec", Kind: true, Type: Argv, Class: Live, Example: `["/usr/local/bin/check-app"]`, Doc: "a program that exits with 0",
 				field: at(func(c *C) any { return &c.Argv })},
-			kind("systemd", `"app.service"`, "the systemd unit is active, and not just reloading", unitSyntax),
+			kind("systemd", `"app.service"`, "the systemd unit is active or reloading", unitSyntax),
 			kind("ocf", `"heartbeat:pgsql"`, "the OCF agent's monitor succeeds", ocfSyntax),
 			kind("heartbeat", `"app"`, "the process of this name reports that it is well, at least every timeout", nameSyntax),
 			{Name: "every", Type: Duration, Default: time.Second, Min: 10 * ms, Max: day, Class: Live, Doc: "between two runs",

@@ -277,7 +277,7 @@ func listed(addrs []netip.AddrPort) string {
 
 // join has the cluster take the machine in, and starts it there.
 func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(string)) error {
-	j := ssh.Joining{Warn: warn, Unit: ssh.Unit(n.place.Role), Joined: n.facts.Joined(n.place) != nil}
+	j := ssh.Joining{Warn: warn, Unit: ssh.Unit(n.place.Role), Needrestart: cli.NeedrestartRule, Joined: n.facts.Joined(n.place) != nil}
 	j.UnitText = nodeService(dataDir).Text()
 	if n.witness {
 		j.UnitText = witness.Service(witness.Program, witness.DataDir).Text()

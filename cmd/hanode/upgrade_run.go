@@ -294,7 +294,7 @@ func (r *rollout) upgrade(ctx context.Context, m *upgrading) error {
 	if program.Version == r.version {
 		cargo = ssh.Cargo{} // somebody has installed it
 	}
-	if err := m.machine.Replace(ctx, cargo, program.Path, ssh.Unit(m.role), func(text string) { r.tell(m.name, text) }); err != nil {
+	if err := m.machine.Replace(ctx, cargo, program.Path, ssh.Unit(m.role), cli.NeedrestartRule, func(text string) { r.tell(m.name, text) }); err != nil {
 		return r.stopped(m, told(err).Text)
 	}
 	if err := r.ready(ctx, m.name, r.version); err != nil {

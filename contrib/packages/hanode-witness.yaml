@@ -31,6 +31,11 @@ contents:
   - src: ${STAGE}/witness-doc/copyright
     dst: /usr/share/doc/hanode-witness/copyright
     expand: true
+  # Not a conffile: init and join may have written it, and dpkg would then ask a question.
+  - src: contrib/needrestart/hanode.conf
+    dst: /etc/needrestart/conf.d/hanode-witness.conf
+    file_info:
+      mode: 0644
 scripts:
   postinstall: hanode-witness.postinstall
   preremove: hanode-witness.preremove

@@ -82,6 +82,11 @@ contents:
     dst: /usr/lib/python3/dist-packages/hanode_memory.py
     expand: true
     packager: deb
+  # Not a conffile: init and join may have written it, and dpkg would then ask a question.
+  - src: contrib/needrestart/hanode.conf
+    dst: /etc/needrestart/conf.d/hanode.conf
+    file_info:
+      mode: 0644
 scripts:
   postinstall: hanode.postinstall
   preremove: hanode.preremove

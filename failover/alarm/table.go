@@ -81,6 +81,9 @@ var (
 	Unwell = declare(Kind{Code: "unwell", Severity: Warn, Ends: WithMember,
 		Text:   "{object} says of itself: {note}",
 		Remedy: "hanode status, on {object}"})
+	OldDaemon = declare(Kind{Code: "old-daemon", Severity: Info, Ends: WithMember,
+		Text:   "the daemon on {object} still runs old code: its executable was replaced after it started",
+		Remedy: "hanode upgrade status shows the order; when it is the turn of {object}, run there: systemctl restart {unit}"})
 	CertExpires = declare(Kind{Code: "cert-expires", Severity: Info, Worst: Crit, Ends: WithMember,
 		Text:   "the certificate of {object} {state}",
 		Remedy: "it is renewed as soon as {object} is up and hears a node: hanode cert status; its own log says what keeps it"})
@@ -166,6 +169,9 @@ var (
 	Processes = declare(Kind{Code: "processes", Severity: Crit, Ends: WithService,
 		Text:   "{error}",
 		Remedy: "look at the processes of the service on this node"})
+	OldCode = declare(Kind{Code: "old-code", Severity: Info, Ends: WithService,
+		Text:   "{object} still runs old code on {node}: {file} was replaced after it started",
+		Remedy: "{command}"})
 	Checks = declare(Kind{Code: "checks", Severity: Warn, Ends: WithService,
 		Text:   "the checks do not run: {error}",
 		Remedy: "mend the checks in the spec"})

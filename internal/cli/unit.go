@@ -79,7 +79,11 @@ func quoted(args []string) []string {
 
 // Install writes the unit below root ("" is the real one) and returns its path. A unit that is there already is not
 // touched unless it is the same. Where a package has the same unit, that one serves, and its later versions take effect.
+// It also writes the rule for needrestart.
 func (u Unit) Install(root string) (string, error) {
+	if err := u.exemptFromNeedrestart(root); err != nil {
+		return "", err
+	}
 	packaged := filepath.Join(root, packagedDir, u.Name+".service")
 	if b, err := os.ReadFile(packaged); err == nil && string(b) == u.Text() {
 		if _, err := os.Stat(filepath.Join(root, unitDir, u.Name+".service")); os.IsNotExist(err) {

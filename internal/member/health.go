@@ -62,6 +62,7 @@ type health struct {
 	clocks map[cluster.NodeID]*clock
 	own    gossip.Health
 	at     time.Time
+	exe    executable
 }
 
 // clock estimates the difference of two wall clocks. What is told arrives late, never early, so the smallest of the last few is
@@ -256,6 +257,8 @@ func (h *health) measure() gossip.Health {
 		}
 	}
 	out.Realtime, out.EBPF = m.cfg.Realtime, m.cfg.EBPF != nil && m.cfg.EBPF()
+	exe, _ := os.Readlink("/proc/self/exe")
+	out.OldCode = h.exe.isOld(exe, time.Now())
 	out.FreeDisk, out.FreeRatio = freeDisk(m.cfg.Dir.Path)
 	for _, l := range m.mesh.Links() {
 		if l.Up {

@@ -77,6 +77,7 @@ func (n *Node) judge(name string, h member.Health) {
 	off := h.ClockOffset.Abs()
 	n.bound(alarm.Clock, name, off > clockOff, off < clockOff/2, n.dir.Identity.Name, h.ClockOffset.Round(time.Millisecond))
 	n.keeps(name, h)
+	n.judgeOldDaemon(name, h)
 	n.bound(alarm.Unwell, name, h.Degraded, !h.Degraded, h.Note)
 }
 

@@ -46,11 +46,15 @@ settle() {
   esac
   [ -z "$work" ] || rm -rf "$work"; work=
 }
+exempt() { # from needrestart
+  rule=/etc/needrestart/conf.d/$1.conf
+  [ -z "$2" ] || [ -e "$rule" ] || { mkdir -p "${rule%/*}"; printf %s "$2" > "$rule"; }
+}
 `
 
 // joinScript makes a member: first the cluster takes it in, which proves the ports, and only then anything is installed.
 const joinScript = bringScript + `
-unit=$1 text=$2 joined=$3; shift 3
+unit=$1 text=$2 joined=$3 needrestart=$4; shift 4
 if [ -z "$joined" ]; then
   say step 'asking the cluster to take it in'
   result=$(printf %s "$secret" | "$run" join --json --token - "$@")
@@ -61,6 +65,7 @@ settle
 if ! [ -e /etc/systemd/system/$unit.service ] && ! [ -e /usr/lib/systemd/system/$unit.service ] && ! [ -e /lib/systemd/system/$unit.service ]; then
   printf %s "$text" > /etc/systemd/system/$unit.service
 fi
+exempt $unit "$needrestart"
 say step 'starting its daemon'
 systemctl daemon-reload
 systemctl enable $unit </dev/null 2>/dev/null
@@ -70,7 +75,8 @@ say end yes`
 // Joining is how a machine becomes a member.
 type Joining struct {
 	Unit, UnitText string
-	Joined         bool // the cluster has it already: only what was left undone is done
+	Needrestart    string // the rule that keeps needrestart from restarting the daemon
+	Joined         bool   // the cluster has it already: only what was left undone is done
 	Token          string
 	Args           []string     // of join, without the token
 	Warn           func(string) // gets each feature that join found missing there; may be nil
@@ -82,7 +88,7 @@ func (m Machine) Join(ctx context.Context, c Cargo, j Joining, step func(string)
 	if j.Joined {
 		joined, took = "yes", true
 	}
-	err = m.bring(ctx, c, "/usr/bin/"+j.Unit, joinScript, j.Token, append([]string{j.Unit, j.UnitText, joined}, j.Args...), func(key, value string) {
+	err = m.bring(ctx, c, "/usr/bin/"+j.Unit, joinScript, j.Token, append([]string{j.Unit, j.UnitText, joined, j.Needrestart}, j.Args...), func(key, value string) {
 		switch key {
 		case "joined":
 			took = true
@@ -108,14 +114,15 @@ if [ "$kind" ]; then
   [ -e "$old" ] || ln "$dest" "$old" 2>/dev/null || cp -p "$dest" "$old"
   settle
 fi
+exempt $unit "$2"
 say step 'restarting its daemon'
 systemctl daemon-reload
 systemctl restart $unit </dev/null
 say end yes`
 
-// Replace installs another version of a member's program and restarts its daemon.
-func (m Machine) Replace(ctx context.Context, c Cargo, dest, unit string, step func(string)) error {
-	return m.bring(ctx, c, dest, replaceScript, "", []string{unit}, func(key, value string) {
+// Replace installs another version of a member's program and restarts its daemon. It adds the rule for needrestart if that is missing.
+func (m Machine) Replace(ctx context.Context, c Cargo, dest, unit, needrestart string, step func(string)) error {
+	return m.bring(ctx, c, dest, replaceScript, "", []string{unit, needrestart}, func(key, value string) {
 		if key == "step" {
 			step(value)
 		}
