@@ -32,7 +32,8 @@ contents:
     dst: /usr/share/doc/hanode-witness/copyright
     expand: true
   # Not a conffile: init and join may have written it, and dpkg would then ask a question.
-  - src: contrib/needrestart/hanode.conf
+  - src: ${STAGE}/etc/needrestart/conf.d/hanode.conf
+    expand: true
     dst: /etc/needrestart/conf.d/hanode-witness.conf
     file_info:
       mode: 0644

@@ -83,7 +83,8 @@ contents:
     expand: true
     packager: deb
   # Not a conffile: init and join may have written it, and dpkg would then ask a question.
-  - src: contrib/needrestart/hanode.conf
+  - src: ${STAGE}/etc/needrestart/conf.d/hanode.conf
+    expand: true
     dst: /etc/needrestart/conf.d/hanode.conf
     file_info:
       mode: 0644
