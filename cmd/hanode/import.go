@@ -20,8 +20,9 @@ func importCmd(e *env) *cobra.Command {
 }
 
 type importOptions struct {
-	nodes    []string
-	diagnose bool
+	nodes      []string
+	diagnose   bool
+	scriptUser string
 }
 
 func importKeepalivedCmd(e *env) *cobra.Command {
@@ -32,6 +33,9 @@ func importKeepalivedCmd(e *env) *cobra.Command {
 		Long: `Writes the spec that does what a set-up of keepalived does, and tells of each line what became of it: carried, carried
 otherwise and why, not needed, or not carried. Give the keepalived.conf of every node: who is preferred stands in both.
 One file with conditions (@name) is read for each node. Nothing is changed, and no daemon is asked.
+
+Run it on one of the nodes. It reads the check and notify scripts there, or copies next to the files, and reports those that
+behave differently under hanode. It never runs them.
 
 With --diagnose no spec is written: it tells what is wrong in the set-up as it is.
 
@@ -47,6 +51,7 @@ Exit status 1: something is not carried; with --diagnose, something is wrong.`,
 	}
 	cmd.Flags().StringSliceVar(&o.nodes, "nodes", nil, "names of the nodes in the order of the files, as they join; NAME=ID where a file has conditions for @ID")
 	cmd.Flags().BoolVar(&o.diagnose, "diagnose", false, "only say what is wrong in the set-up as it is")
+	cmd.Flags().StringVar(&o.scriptUser, "script-user", "", "user of the scripts for which the files name none (default: keepalived_script if this machine has that user, else root)")
 	return cmd
 }
 
@@ -69,7 +74,8 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 		names = append(names, n.Name)
 	}
 	var wrong []api.Diagnostic
-	for _, f := range convert.Diagnose(nodes, convert.Machine{Changeable: changeable}) {
+	machine := importMachine(o.scriptUser)
+	for _, f := range convert.Diagnose(nodes, machine) {
 		d := api.Diagnostic{File: f.At.File, Line: f.At.Line, Column: 1, Severity: "error", Text: f.What, Do: f.Do}
 		if f.Warning {
 			d.Severity = "warning"
@@ -79,7 +85,7 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 	if o.diagnose {
 		return e.diagnosed(files, names, wrong)
 	}
-	r := convert.Keepalived(nodes)
+	r := convert.Keepalived(nodes, machine)
 	if r.Spec == "" {
 		return &api.Error{Code: api.CodeInvalid, What: strings.Join(files, ", ") + ": there is no vrrp_instance", Do: "name the keepalived.conf of each node", Problems: wrong}
 	}

@@ -7,9 +7,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/import/convert"
 )
 
 const (
@@ -45,7 +48,7 @@ func (w *world) keepalivedFiles(files ...string) (out []string) {
 func TestTheFilesOfBothNodesBecomeASpec(t *testing.T) {
 	w := newWorld(t)
 	f := w.keepalivedFiles("lb1.conf", shopConf, "lb2.conf", strings.NewReplacer("MASTER", "BACKUP", "150", "100").Replace(shopConf))
-	r := w.want(0, `nodes    = ["lb1", "lb2"]`, "lb1.conf:7  192.0.2.7/24: vip \"192.0.2.7/24\"", "import", "keepalived", f[0], f[1])
+	r := w.want(0, `nodes    = ["lb1", "lb2"]`, "lb2.conf:7  192.0.2.7/24\n      vip \"192.0.2.7/24\"", "import", "keepalived", f[0], f[1])
 	if _, wrong := spec.Parse("", []byte(r.out)); len(wrong) > 0 {
 		t.Errorf("%v\n%s", wrong, r.out)
 	}
@@ -179,6 +182,59 @@ func TestImportLimitsApplyBeforeTheInputIsRead(t *testing.T) {
 	}{{1, "shop", "bytes in total"}, {1, "shop", "1.inc is larger than"}, {2, "", "1000 nodes are named"}} {
 		if n := allocated(func() { w.want(c.status, c.out, c.said, "import", "keepalived", f[k]) }); n > 100<<20 {
 			t.Errorf("%s: %d MiB were allocated", f[k], n>>20)
+		}
+	}
+}
+
+// Processor time, unlike elapsed time, does not depend on the load of the machine. A quadratic report takes about 200 times as long.
+func TestTheReportOfAnImportTakesLinearTime(t *testing.T) {
+	w := newWorld(t)
+	used := func() time.Duration {
+		var u syscall.Rusage
+		syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	}
+	cost := func(lines int) time.Duration {
+		f := w.keepalivedFiles("k.conf", fmt.Sprintf("%s~SEQ(N, %d) unknown$N\n", shopConf, lines))
+		runtime.GC()
+		before := used()
+		if r := w.run("import", "keepalived", f[0]); !strings.Contains(r.errOut, fmt.Sprint("unknown", lines)) {
+			t.Fatalf("exit %d, and line %d is not reported", r.status, lines)
+		}
+		return used() - before
+	}
+	if small, large := cost(2000), cost(32000); large > 50*small {
+		t.Errorf("16 times the lines took %v instead of %v", large, small)
+	}
+}
+
+func TestImportFindsScriptsAndReadsThemWithinLimits(t *testing.T) {
+	w := newWorld(t)
+	const stops = "#!/bin/sh\nmysql -psecret -e 'select 1' || killall keepalived\n"
+	f := w.keepalivedFiles("node/scripts/a.sh", stops, "node/b.sh", stops, "installed.sh", stops, "large.sh", stops+strings.Repeat("#", convert.MaxScript), "plain.sh", stops)
+	for _, name := range f[2:4] {
+		if err := os.Chmod(name, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pipe := filepath.Join(w.dir, "pipe")
+	if err := syscall.Mkfifo(pipe, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		path   string
+		status int
+		said   string
+	}{
+		{"/etc/keepalived/scripts/a.sh", 1, "killall at " + f[0] + ":2"}, {"/opt/no-such-directory/b.sh", 1, "killall at " + f[1] + ":2"}, {f[2], 1, "killall at " + f[2] + ":2"},
+		{f[3], 0, "was not examined: it is larger than"}, {f[4], 1, "is not executable"}, {pipe, 0, "was not examined"}, {"/bin/true", 0, `check "c"`},
+	} {
+		conf := w.keepalivedFiles("node/keepalived.conf", "vrrp_script c {\nscript "+c.path+"\n}\n"+strings.Replace(shopConf, "state MASTER", "track_script { c }", 1))[0]
+		if r := w.want(c.status, "shop", c.said, "import", "keepalived", "--script-user", "nobody", conf); strings.Contains(r.errOut, "secret") || strings.Contains(r.out, `"root"`) {
+			t.Errorf("%s: the report quotes the script, or it runs as root:\n%s%s", c.path, r.out, r.errOut)
+		}
+		if c.status == 1 {
+			w.want(1, c.said, "", "import", "keepalived", "--diagnose", conf)
 		}
 	}
 }

@@ -5,26 +5,20 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 )
 
-// Machine is what is asked about the machine itself.
-type Machine struct {
-	// Changeable says who beside root can change a program, as in "everybody may write /opt/check"; "": nobody, or it is not on this machine.
-	Changeable func(path string) string
-}
-
 // doctor collects what is wrong.
 type doctor struct {
-	Machine
 	found []Finding
 }
 
 func (d *doctor) say(at place, warning bool, do, format string, args ...any) {
-	f := Finding{At: at, Warning: warning, What: fmt.Sprintf(format, args...), Do: do}
-	if len(d.found) < maxFindings && !slices.Contains(d.found, f) {
+	if len(d.found) == maxFindings {
+		return
+	}
+	if f := (Finding{At: at, Warning: warning, What: fmt.Sprintf(format, args...), Do: do}); !slices.Contains(d.found, f) {
 		d.found = append(d.found, f)
 	}
 }
@@ -39,13 +33,9 @@ const (
 
 // Diagnose says what is wrong in a set-up of keepalived as it is, by keepalived.conf(5): first what is broken, then what is risky.
 func Diagnose(in []Node, m Machine) []Finding {
-	d := &doctor{Machine: m}
-	var nodes []*node
-	for _, n := range in {
-		nodes = append(nodes, model(n))
-	}
+	d, nodes := &doctor{}, models(in, m)
 	for _, n := range nodes {
-		for _, f := range n.unknown {
+		for _, f := range n.findings {
 			d.say(f.At, f.Warning, f.Do, "%s", f.What)
 		}
 		for _, i := range n.instances {
@@ -69,19 +59,23 @@ func Diagnose(in []Node, m Machine) []Finding {
 // instance looks at one instance alone.
 func (d *doctor) instance(i *instance) {
 	if i.id < 1 || i.id > 255 {
-		d.say(i.idAt, broken, "write virtual_router_id with a number from 1 to 255, the same on every node", "%s has no valid virtual_router_id: keepalived does not run it", i.name)
+		d.say(i.lineOf("virtual_router_id"), broken, "write virtual_router_id with a number from 1 to 255, the same on every node", "%s has no valid virtual_router_id: keepalived does not run it", i.name)
 	}
-	if i.priority < 1 || i.priority > 255 {
-		d.say(i.priorityAt, broken, "write a number from 1 to 254", "priority %d is none: keepalived takes 100", i.priority)
+	if i.dev == "" && len(i.peers) == 0 {
+		d.say(i.at, broken, "write interface NAME", "%s has no interface: keepalived does not run it", i.name)
 	}
-	if i.stays != nil && i.master {
-		d.say(i.stays.At, broken, "write state BACKUP on every node; the priorities decide who is first", "nopreempt does not work with state MASTER: this node takes %s back as soon as it returns", i.name)
+	stays, delay := i.stays(), i.lines["preempt_delay"]
+	if stays != nil && i.priority == 255 {
+		d.say(stays.At, broken, "use priority 254 or less", "nopreempt does not work with priority 255")
 	}
-	if i.delay != nil && i.master {
-		d.say(i.delay.At, broken, "write state BACKUP on every node", "preempt_delay does not work with state MASTER")
+	if stays != nil && i.master {
+		d.say(stays.At, broken, "write state BACKUP on every node; the priorities decide who is first", "nopreempt does not work with state MASTER: this node takes %s back as soon as it returns", i.name)
 	}
-	if i.delay != nil && i.stays != nil && !i.master {
-		d.say(i.delay.At, risky, "keep one of the two", "preempt_delay does nothing beside nopreempt")
+	if delay != nil && i.master {
+		d.say(delay.At, broken, "write state BACKUP on every node", "preempt_delay does not work with state MASTER")
+	}
+	if delay != nil && stays != nil && !i.master {
+		d.say(delay.At, risky, "keep one of the two", "preempt_delay does nothing beside nopreempt")
 	}
 	if len(i.addresses) == 0 && len(i.notifies) == 0 {
 		d.say(i.at, broken, "write virtual_ipaddress { ADDRESS/LENGTH }", "%s has no address and runs no program: nothing moves", i.name)
@@ -105,78 +99,33 @@ func (d *doctor) sameID(n *node) {
 		v6 := len(i.addresses) > 0 && i.addresses[0].prefix.Addr().Is6()
 		key := fmt.Sprint(i.id, i.dev, v6, len(i.peers) > 0)
 		if o := first[key]; o != nil && i.id != 0 {
-			d.say(i.idAt, broken, "give each instance a number of its own", "%s and %s have the same virtual_router_id %d on %s", o.name, i.name, i.id, i.dev)
+			d.say(i.lineOf("virtual_router_id"), broken, "give each instance a number of its own", "%s and %s have the same virtual_router_id %d on %s", o.name, i.name, i.id, i.dev)
 		} else {
 			first[key] = i
 		}
 	}
 }
 
-// programs looks at the scripts of a node.
+// programs reports what was found in the scripts of a node.
 func (d *doctor) programs(n *node) {
-	used := map[string]bool{}
-	look := func(kind string, all []track) {
-		for _, t := range all {
-			used[kind+t.name] = true
-			if n.scripts[kind+t.name] == nil {
-				d.say(t.at, broken, "define it, or correct the name", "%s is tracked, and no such script is defined: keepalived watches nothing", t.name)
-			}
+	for _, key := range slices.Sorted(maps.Keys(n.tracked)) {
+		if t := n.tracked[key]; !t.used {
+			d.say(t.block.At, broken, "name it in track_"+strings.Fields(key)[0]+" of the instance", "the check %s is never run: no instance tracks it", t.block.Arg(1))
 		}
 	}
-	run := func(at place, s *statement, check bool) {
-		text, argv, rest := s.Command()
-		switch {
-		case len(argv) == 0:
-			return
-		case check && len(rest) > 0:
-			d.say(at, broken, fmt.Sprintf("write it in quotes: %s \"%s\"", s.Name(), strings.Join(s.Words[1:], " ")), "%s is run without its arguments, because they stand outside of quotes", argv[0])
-		case forShell(argv) && !strings.HasPrefix(text, "<"):
-			d.say(at, broken, `write it into a file with #!/bin/sh, and name that`, "keepalived runs no shell: %s gets %s as arguments", argv[0], printable(strings.Join(argv[1:], " ")))
-		case !strings.Contains(argv[0], "/"):
-			d.say(at, risky, "write its whole path", "%s has no path: keepalived takes the first one that it finds", argv[0])
+	for _, c := range n.commands {
+		for _, f := range c.findings {
+			d.say(f.At, f.Warning, f.Do, "%s", f.What)
 		}
-		program := argv[0]
-		if slices.Contains([]string{"sh", "bash", "dash", "python", "python3", "perl"}, path.Base(program)) && len(argv) > 1 && strings.HasPrefix(argv[1], "/") {
-			program = argv[1]
-		}
-		if d.Changeable != nil && strings.HasPrefix(program, "/") {
-			if who := d.Changeable(program); who != "" {
-				d.say(at, broken, "chown root and chmod go-w, the directories above it too", "%s, and keepalived runs it as root: whoever can change it owns this machine", who)
-			}
+		if name := c.line.Name(); c.role != nil && (name == "notify" || name == "notify_backup") {
+			d.say(c.line.At, risky, "make the database start as a replica", "%s sets a replication role (%v). After a crash, the database accepts writes as a second master until keepalived has started and run it", name, c.role)
 		}
 	}
-	var all []*watched
 	for _, i := range n.instances {
-		all = append(all, &i.watched)
-	}
-	for _, g := range n.groups {
-		all = append(all, &g.watched)
-	}
-	for _, w := range all {
-		look("", w.scripts)
-		look("process ", w.processes)
-		for _, e := range w.notifies {
-			run(e.at, e.line, false)
-		}
-	}
-	for _, g := range n.groups {
-		for _, m := range g.members {
-			if !slices.ContainsFunc(n.instances, func(i *instance) bool { return i.name == m }) {
-				d.say(g.at, broken, "correct the name", "the group %s names %s, and there is no such instance", g.name, m)
+		for _, t := range i.tracks {
+			if t.isPreference() {
+				d.say(t.line.At, risky, "remove the weight if a failure should release the addresses", "the check %s is a preference rather than a health check: it only tests for a file, and a node on which it fails can keep the addresses", t.name())
 			}
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(n.scripts)) {
-		s := n.scripts[key]
-		switch {
-		case s.command == nil:
-			d.say(s.at, broken, "name its program", "%s names no program", s.name)
-			continue
-		case !used[key]:
-			d.say(s.at, broken, "name it in track_script of the instance", "the check %s is never run: no instance tracks it", s.name)
-		}
-		if !s.process {
-			run(s.command.At, s.command, true)
 		}
 	}
 }
@@ -195,17 +144,20 @@ func (d *doctor) unit(u *unit, nodes []*node) {
 		}
 		have = append(have, u.per[k][0])
 	}
+	if len(have) == 0 {
+		return
+	}
 	for n, i := range have[1:] {
 		d.pair(have[0], i, n == 0)
 	}
 	if !u.group {
-		d.weights(u, have, nodes[order[0]])
+		d.weights(u, have)
 		return
 	}
 	for _, k := range order[1:] {
 		for at, i := range u.per[k] {
 			if at > 0 && at < len(u.per[order[0]]) && (i.priority > u.per[order[0]][at].priority) != (u.per[k][0].priority > u.per[order[0]][0].priority) {
-				d.say(i.priorityAt, broken, "give one node the higher priority in all instances of the group", "in the group %s one node is preferred for %s and the other one for %s: they take it from each other for ever", u.name, u.per[k][0].name, i.name)
+				d.say(i.lineOf("priority"), broken, "give one node the higher priority in all instances of the group", "in the group %s one node is preferred for %s and the other one for %s: they take it from each other for ever", u.name, u.per[k][0].name, i.name)
 			}
 		}
 	}
@@ -218,7 +170,7 @@ func (d *doctor) pair(a, b *instance, next bool) {
 		d.say(at, broken, "write the same on every node", "%s of %s differs: %v and %v (%s). So %s", what, b.name, x, y, printable(a.at.String()), both)
 	}
 	if a.id != b.id {
-		differ(b.idAt, "virtual_router_id", b.id, a.id)
+		differ(b.lineOf("virtual_router_id"), "virtual_router_id", b.id, a.id)
 	}
 	if a.secret != b.secret {
 		d.say(b.at, broken, "write the same on every node", "authentication of %s differs from that in %s: %s", b.name, a.at, both)
@@ -236,54 +188,44 @@ func (d *doctor) pair(a, b *instance, next bool) {
 	}
 	switch {
 	case a.priority == b.priority && a.master && b.master:
-		d.say(b.priorityAt, broken, "write state BACKUP and a lower priority on one of them", "both nodes are MASTER with priority %d: nothing but their own addresses says who has %s", b.priority, b.name)
-	case a.priority == b.priority && a.stays == nil:
-		d.say(b.priorityAt, risky, "give one of them a higher priority", "both nodes have priority %d: nothing but their own addresses says who has %s", b.priority, b.name)
+		d.say(b.lineOf("priority"), broken, "write state BACKUP and a lower priority on one of them", "both nodes are MASTER with priority %d: nothing but their own addresses says who has %s", b.priority, b.name)
+	case a.priority == b.priority && a.stays() == nil:
+		d.say(b.lineOf("priority"), risky, "give one of them a higher priority", "both nodes have priority %d: nothing but their own addresses says who has %s", b.priority, b.name)
 	case a.master && b.master && next:
-		d.say(b.stateAt, risky, "write state BACKUP on one of them", "both nodes begin as MASTER: each time that this one starts, both have the addresses for a moment")
+		d.say(b.lineOf("state"), risky, "write state BACKUP on one of them", "both nodes begin as MASTER: each time that this one starts, both have the addresses for a moment")
 	}
 	d.addresses(a, b)
 }
 
 func (d *doctor) addresses(a, b *instance) {
-	find := func(in *instance, ip netip.Addr) *address {
-		for k := range in.addresses {
-			if in.addresses[k].prefix.Addr() == ip {
-				return &in.addresses[k]
-			}
-		}
-		return nil
-	}
 	for _, x := range []struct{ from, to *instance }{{a, b}, {b, a}} {
+		others := map[netip.Addr]*address{}
+		for k := range x.to.addresses {
+			others[x.to.addresses[k].prefix.Addr()] = &x.to.addresses[k]
+		}
 		for _, v := range x.from.addresses {
-			o := find(x.to, v.prefix.Addr())
+			o := others[v.prefix.Addr()]
 			switch {
 			case o == nil:
-				d.say(v.at, broken, "write the same addresses on every node", "%s is missing in %s (%s): after a failover nobody has it", v.prefix.Addr(), x.to.name, x.to.at)
+				d.say(v.line.At, broken, "write the same addresses on every node", "%s is missing in %s (%s): after a failover nobody has it", v.prefix.Addr(), x.to.name, x.to.at)
 			case x.from == b && o.prefix.Bits() != v.prefix.Bits():
-				d.say(v.at, broken, "write the same length on every node", "the network of %s is /%d here and /%d in %s: after a failover other hosts are out of reach", v.prefix.Addr(), v.prefix.Bits(), o.prefix.Bits(), printable(o.at.String()))
+				d.say(v.line.At, broken, "write the same length on every node", "the network of %s is /%d here and /%d in %s: after a failover other hosts are out of reach", v.prefix.Addr(), v.prefix.Bits(), o.prefix.Bits(), printable(o.line.At.String()))
 			case x.from == b && o.plain != v.plain:
-				d.say(v.at, risky, "write it in the same block on every node", "%s is in virtual_ipaddress on one node and in virtual_ipaddress_excluded on the other one", v.prefix.Addr())
+				d.say(v.line.At, risky, "write it in the same block on every node", "%s is in virtual_ipaddress on one node and in virtual_ipaddress_excluded on the other one", v.prefix.Addr())
 			}
 		}
 	}
 }
 
 // weights finds out whether a check that fails on the preferred node moves the addresses at all.
-func (d *doctor) weights(u *unit, have []*instance, n *node) {
+func (d *doctor) weights(u *unit, have []*instance) {
 	if len(have) < 2 {
 		return
 	}
-	weight := func(t track, n *node) int {
-		if c := n.scripts[t.name]; !t.weighted && c != nil {
-			return c.weight
-		}
-		return t.weight
-	}
 	well := func(i *instance) int {
 		p := i.priority
-		for _, t := range i.scripts {
-			p += max(0, weight(t, n))
+		for _, t := range i.tracks {
+			p += max(0, t.weight)
 		}
 		return min(p, 254)
 	}
@@ -294,19 +236,17 @@ func (d *doctor) weights(u *unit, have []*instance, n *node) {
 		}
 	}
 	top, second := well(best), well(next)
-	for _, t := range best.scripts {
-		w := weight(t, n)
-		if w == 0 || t.reverse || n.scripts[t.name] == nil {
+	for _, t := range best.tracks {
+		w := t.weight
+		if w == 0 || t.reverse {
 			continue
 		}
 		ill := top - max(w, -w)
 		switch {
-		case best.priority == 255:
-			d.say(t.at, broken, "give it priority 254 or less", "the check %s cannot move %s: priority 255 is never reduced", t.name, u.name)
 		case ill >= second:
-			d.say(t.at, broken, fmt.Sprintf("write weight %d, or none at all", -(best.priority-next.priority+10)), "the check %s cannot move %s: when it fails, this node has priority %d, and the next one has %d", t.name, u.name, ill, second)
-		case next.stays != nil:
-			d.say(t.at, broken, "write no weight: then the node gives the addresses up when the check fails", "the check %s cannot move %s: it lowers the priority, and with nopreempt the other node does not mind", t.name, u.name)
+			d.say(t.line.At, broken, fmt.Sprintf("write weight %d, or none at all", -(best.priority-next.priority+10)), "the check %s cannot move %s: when it fails, this node has priority %d, and the next one has %d", t.name(), u.name, ill, second)
+		case next.stays() != nil:
+			d.say(t.line.At, broken, "write no weight: then the node gives the addresses up when the check fails", "the check %s cannot move %s: it lowers the priority, and with nopreempt the other node does not mind", t.name(), u.name)
 		}
 	}
 }

@@ -1,7 +1,8 @@
 // Package convert writes the spec that does what a set-up of keepalived does, and says of each line what became of it:
 // carried, carried otherwise and why, not needed here, or not carried. Diagnose says what is wrong in that set-up as it is.
 //
-// It is pure: the files are read by package keepalived, and what only the machine knows of a program comes from Machine.
+// It is pure: the files are read by package keepalived, and scripts and users come from Machine. No script gets a higher
+// privilege than keepalived gave it, and a line that keepalived ignores has no effect on the spec.
 // A block that the language of the spec does not take is never written: each one is parsed before it is added, and is told
 // with the parser's own words instead.
 package convert

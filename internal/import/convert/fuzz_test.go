@@ -37,7 +37,7 @@ func converts(t *testing.T, a, b string) {
 	t.Helper()
 	nodes := []Node{{"a", keepalived.Read(keepalived.Source{Name: "a.conf", Text: []byte(a)}, keepalived.Options{ID: "a"})},
 		{"b", keepalived.Read(keepalived.Source{Name: "b\n.conf", Text: []byte(b)}, keepalived.Options{ID: "b"})}, {Name: "c"}}
-	r := Keepalived(nodes)
+	r := Keepalived(nodes, Machine{})
 	if _, wrong := spec.Parse("", []byte(r.Spec)); len(wrong) > 0 {
 		t.Errorf("%v\n%s", wrong, r.Spec)
 	}

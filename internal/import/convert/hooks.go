@@ -6,60 +6,31 @@ import (
 	"strings"
 )
 
-// hooks writes a hook for each notify script. Where the nodes name other programs for the same event, it runs that of its node.
-func (s *service) hooks(u *unit) {
-	type event struct {
-		name string
-		nth  int // a sync group may have several
-	}
-	var events []event
-	lines := map[event][]*notify{}
-	for _, k := range u.order(s.nodes) {
-		count := map[string]int{}
-		var all []notify
-		for _, w := range u.watched(k) {
-			all = append(all, w.notifies...)
-		}
-		for _, n := range all {
-			e := event{n.event, count[n.event]}
-			if count[n.event]++; lines[e] == nil {
-				events, lines[e] = append(events, e), make([]*notify, len(s.nodes))
-			}
-			lines[e][k] = &n
-		}
-	}
-	leaves := "" // the event that is taken for a service that leaves its node
-	for _, name := range []string{"notify_stop", "notify_fault", "notify_backup"} {
-		if lines[event{name, 0}] != nil {
-			leaves = name
-		}
-	}
-	written := map[string]string{} // commands, by when and what they run
-	for _, e := range events {
-		switch e.name {
-		case "notify_master":
-			s.hook(u, lines[e], s.begins(), nil, written)
-		case "notify":
-			s.hook(u, lines[e], s.begins(), u.about("MASTER", s.nodes), written)
-			s.hook(u, lines[e], "after-stop", u.about("BACKUP", s.nodes), written)
-		case leaves:
-			s.hook(u, lines[e], "after-stop", nil, written)
-		default:
-			s.spare(lines[e], lines[event{leaves, 0}], leaves)
-		}
-	}
-}
+const notAtStart = "keepalived also ran it whenever a node started as backup. hanode runs nothing on a node that starts or returns as a standby"
 
-// spare tells of scripts for events that are one and the same here: the service has left the node.
-func (s *service) spare(lines, taken []*notify, as string) {
-	for k, n := range lines {
-		switch {
-		case n == nil:
-		case taken[k] != nil && slices.Equal(n.line.Words[1:], taken[k].line.Words[1:]):
-			s.tell(n.at, Carried, n.line.String(), "the hook of "+as)
-		default:
-			s.tell(n.at, Missing, n.line.String(), "that a service leaves a node is one event here, and its hook runs what "+as+" names: let that program do this, too, if it is needed then")
+// hooks writes a hook for each notify script: first those of each instance, then those of the sync group.
+func (s *service) hooks(u *unit) {
+	var names []string
+	slots := map[string][]*watched{} // the same instance or group, by node
+	for _, k := range s.order {
+		for _, w := range u.watched(k) {
+			name := fmt.Sprint(w.group, w.name)
+			if !u.group || w.group {
+				name = "" // its name may differ between the nodes
+			}
+			if slots[name] == nil {
+				names, slots[name] = append(names, name), make([]*watched, len(s.nodes))
+			}
+			slots[name][k] = w
 		}
+	}
+	written := map[string]string{} // names of hooks, by when and what they run
+	for _, name := range names {
+		ws := slots[name]
+		s.hook(ws, s.begins(), "", written, "notify_master")
+		s.hook(ws, s.begins(), "MASTER", written, "notify")
+		s.hook(ws, "after-stop", "", written, "notify_backup", "notify_fault", "notify_stop")
+		s.hook(ws, "after-stop", "BACKUP", written, "notify")
 	}
 }
 
@@ -71,82 +42,101 @@ func (s *service) begins() string {
 	return "after-announce"
 }
 
-// about is what keepalived tells a notify script: of what, by which name, the state and the priority.
-func (u *unit) about(state string, nodes []*node) []string {
-	_, first := u.first(nodes)
-	kind := "INSTANCE"
-	if u.group {
-		kind = "GROUP"
+// pick is the script of the first of the events that the block has. It reports the others.
+func (s *service) pick(w *watched, events []string) (taken *command) {
+	for _, event := range events {
+		switch c := w.notify(event); {
+		case c == nil:
+		case c.refused != "":
+			s.tell(c.line.At, Missing, c.label(), c.refused)
+		case taken == nil:
+			taken = c
+		case slices.Equal(c.argv, taken.argv) && c.user == taken.user && c.group == taken.group:
+			s.tell(c.line.At, Otherwise, c.label(), "the hook of "+taken.line.Name()+" runs the same command, but only on the node that was active")
+		default:
+			s.tell(c.line.At, Otherwise, c.label(), "this script is not run. hanode has one event for a service that leaves a node, whatever the reason, and runs the script of "+
+				taken.line.Name()+" for it. Add to that script what must also happen after a failure or shutdown")
+		}
 	}
-	return []string{kind, u.name, state, fmt.Sprint(first[0].priority)}
+	return taken
 }
 
-// hook writes the hook for an event. lines are by node; more are further arguments.
-func (s *service) hook(u *unit, lines []*notify, at string, more []string, written map[string]string) {
-	runs, how := make([][]string, len(lines)), ""
-	var first *notify
-	for _, k := range u.order(s.nodes) {
-		n := lines[k]
-		if n == nil {
+// hook writes the hook for the first of the events. ws are by node. state is what a generic notify script is told.
+func (s *service) hook(ws []*watched, at, state string, written map[string]string, events ...string) {
+	var all []*command
+	runs, priority := make([]run, len(ws)), -1
+	for _, k := range s.order {
+		if ws[k] == nil {
 			continue
 		}
-		text, argv, user := n.line.Command()
-		if len(user) == 0 {
-			user = s.nodes[k].user
+		kind := "GROUP"
+		if !ws[k].group {
+			if kind = "INSTANCE"; priority < 0 {
+				priority = s.nodes[k].byName[ws[k].name].priority
+			}
 		}
-		if len(argv) == 0 {
-			s.tell(n.at, Missing, n.line.String(), "it names no program")
-			continue
-		}
-		if len(more) > 0 {
-			text, argv = text+" "+strings.Join(more, " "), append(slices.Clone(argv), more...)
-		}
-		if runs[k], how = program(text, argv, user); first == nil {
-			first = n
+		if c := s.pick(ws[k], events); c != nil {
+			var more []string
+			if state != "" {
+				more = []string{kind, ws[k].name, state, fmt.Sprint(max(priority, 0))}
+			}
+			runs[k], all = c.run(more), append(all, c)
 		}
 	}
-	if first == nil || s.full(first.at, first.line.String()) {
+	if len(all) == 0 {
 		return
 	}
-	run, differ := s.together(runs)
-	if differ {
-		how = ", with the program that each node has for it"
-	}
-	if at == "after-stop" {
-		how += ". A node that is dead or cut off runs nothing: what must not run on two nodes belongs into a process"
-	} else {
-		how += ": the service waits for it, a minute at most"
-	}
-	if unit := starts(first); unit != "" {
-		how += ". Better a process, which ends with its node's turn: hanode spec from-unit " + unit
-	}
-	id := at + "\x00" + strings.Join(run, "\x00")
-	name := written[id]
-	fresh := name == ""
-	if fresh {
-		name = s.label("hook", strings.ReplaceAll(first.event, "_", "-")+map[bool]string{true: "-stop"}[first.event == "notify" && at == "after-stop"])
-		if !s.add(first.at, Otherwise, first.line.String(), "hook "+quote(name)+" (at = "+quote(at)+")"+how, fmt.Sprintf("hook %s {\nat = %s\nexec = %s\ntimeout = \"1m\"\n}", quote(name), quote(at), quoteList(run))) {
-			return
+	r, differ := s.together(runs)
+	first := all[0]
+	id := at + "\n" + r.keys()
+	name, repeated := written[id]
+	if !repeated {
+		if name = strings.ReplaceAll(first.line.Name(), "_", "-"); state == "BACKUP" {
+			name += "-stop"
 		}
-		written[id] = name
+		name = s.label("hook", name)
 	}
-	for _, n := range lines {
-		if n != nil && (n != first || !fresh) {
-			s.tell(n.at, Carried, n.line.String(), "hook "+quote(name))
+	how := "hook " + quote(name) + " (at = " + quote(at) + ")"
+	if differ {
+		how += perNode
+	}
+	how += ". Unlike keepalived, hanode waits for it, and kills it after a minute"
+	if at == "after-stop" {
+		how += ". It does not run on a node that has crashed, so make anything that must not run on two nodes a process of the service"
+	} else if s.vips == 0 {
+		how += ". The service has no vip: hanode cannot fence an address that this script moves"
+	}
+	if repeated {
+		how += ". Another instance names the same command, and it runs only once"
+	} else if s.full(first.line.At, first.label()) || !s.add(first.line.At, Otherwise, first.label(), how, fmt.Sprintf("hook %s {\nat = %s\n%s\ntimeout = \"1m\"\n}", quote(name), quote(at), r.keys())) {
+		for _, c := range all[1:] {
+			s.tell(c.line.At, Missing, c.label(), "its hook could not be written")
+		}
+		return
+	}
+	written[id] = name
+	for _, c := range all {
+		s.tell(c.line.At, Otherwise, c.label(), how)
+		s.remarks(c)
+		if at == "after-stop" {
+			s.leaving(c)
 		}
 	}
 }
 
-// starts is the unit that a notify script starts or stops through systemd; "": none.
-func starts(n *notify) string {
-	_, argv, _ := n.line.Command()
-	at := slices.IndexFunc(argv, func(a string) bool { return a == "start" || a == "stop" || a == "restart" })
-	switch {
-	case at < 1:
-	case strings.HasSuffix(argv[0], "systemctl") && at+1 < len(argv):
-		return argv[at+1]
-	case strings.HasSuffix(argv[0], "service") && at == 2:
-		return argv[1]
+// leaving reports the events for which keepalived and hanode do not both run an after-stop script.
+func (s *service) leaving(c *command) {
+	say := func(kind Kind, how string) { s.tell(c.line.At, kind, c.label(), how) }
+	switch event := c.line.Name(); {
+	case event == "notify_fault" || event == "notify_stop":
+		say(Otherwise, "it runs whenever the service leaves a node, also at a planned switchover, and never on a standby")
+		return
+	case event == "notify":
+		say(Otherwise, "it is told MASTER or BACKUP, never FAULT or STOP, and its last argument is the same on all nodes")
 	}
-	return ""
+	if c.role != nil {
+		say(Missing, fmt.Sprintf("it sets a replication role (%v). %s, so a node that crashed as master returns as a second master. Set the replica role at boot, in the database's configuration or a systemd unit", c.role, notAtStart))
+	} else {
+		say(Otherwise, notAtStart+". If the script prepares a standby, also run it at boot")
+	}
 }

@@ -11,66 +11,138 @@ import (
 var places = map[string]string{"killall": "/usr/bin/killall", "pgrep": "/usr/bin/pgrep", "systemctl": "/usr/bin/systemctl", "curl": "/usr/bin/curl", "ping": "/usr/bin/ping", "test": "/usr/bin/test",
 	"[": "/usr/bin/[", "sh": "/bin/sh", "bash": "/bin/bash", "grep": "/usr/bin/grep", "true": "/usr/bin/true", "ip": "/usr/sbin/ip", "service": "/usr/sbin/service", "python3": "/usr/bin/python3"}
 
-var shellWord = regexp.MustCompile("^(\\||\\|\\||&|&&|;|[0-9&]?[<>].*)$|;$|\\$\\(|`")
+var (
+	shellWord = regexp.MustCompile("^(\\||\\|\\||\\|&|&|&&|;|[0-9&]?[<>].*)$|;$|\\$\\(|`")
+	bashOnly  = regexp.MustCompile(`&>|\|&|>& ?[^0-9 -]|\[\[|<<<|[<>]\(|/dev/(tcp|udp)/|\$'| == |(^|[ ;])source `)
+	devTCP    = regexp.MustCompile(`^<? */dev/tcp/([^/ ]+)/([0-9]+)$`)
+	plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:=@%+,-]+$`)
+)
 
 // forShell says whether a command was written for a shell, which keepalived does not run.
 func forShell(argv []string) bool {
-	if len(argv) == 0 || slices.Contains([]string{"sh", "bash", "dash"}, path.Base(argv[0])) {
+	if len(argv) == 0 || slices.Contains(shells, path.Base(argv[0])) && slices.Contains(argv, "-c") {
 		return false
 	}
 	return slices.ContainsFunc(argv, shellWord.MatchString)
 }
 
-// program is a command as the spec wants it, run as its user. how says what is other than before.
-func program(text string, argv, user []string) (out []string, how string) {
-	switch {
-	case len(argv) == 0:
-		return nil, ""
-	case forShell(argv):
-		out, how = []string{"/bin/sh", "-c", text}, ", by a shell, for which it was written"
-	default:
-		out = slices.Clone(argv)
-		if !strings.Contains(argv[0], "/") {
-			if out[0] = places[argv[0]]; out[0] == "" {
-				out = append([]string{"/usr/bin/env"}, argv...)
-			}
-		}
+// shellFor is the shell that understands a command. dash reads "x &>/dev/null" as "x &", which always succeeds.
+func shellFor(text string) string {
+	if bashOnly.MatchString(text) {
+		return "/bin/bash"
 	}
-	if len(user) > 0 && user[0] != "root" {
-		as := []string{"/usr/sbin/runuser", "-u", user[0]}
-		if len(user) > 1 {
-			as = append(as, "-g", user[1])
-		}
-		out = append(append(as, "--"), out...)
-	}
-	return out, how
+	return "/bin/sh"
 }
 
-var devTCP = regexp.MustCompile(`^<? */dev/tcp/([^/ ]+)/([0-9]+)$`)
-
-// together is one command for all nodes: what they have in common, or each one's own, chosen by the node on which it runs. A node whose file nobody gave
-// has what the others have.
-func (w *writer) together(runs [][]string) (run []string, differ bool) {
-	for k, r := range runs {
-		if run == nil {
-			run = r
-		}
-		differ = differ || w.nodes[k].known && !slices.Equal(r, run)
+// exec is the command as the spec takes it, with further arguments.
+func (c *command) exec(more []string) []string {
+	if c.check != "" {
+		more = c.rest // meant as its arguments, although keepalived drops what follows the quotes
 	}
-	differ = differ || slices.ContainsFunc(runs, func(r []string) bool { return r == nil }) && slices.IndexFunc(w.nodes, func(n *node) bool { return !n.known }) < 0
-	if !differ {
-		return run, false
+	argv := slices.Concat(c.argv, more)
+	switch {
+	case forShell(c.argv):
+		return []string{shellFor(c.text), "-c", strings.TrimSpace(c.text + " " + shellQuoted(more))}
+	case forShell(argv) && c.check != "":
+		text := strings.Join(argv, " ")
+		return []string{shellFor(text), "-c", text}
+	case c.bySh:
+		return append([]string{"/bin/sh"}, argv...)
+	case places[argv[0]] != "":
+		argv[0] = places[argv[0]]
+	case !strings.HasPrefix(argv[0], "/"):
+		return append([]string{"/usr/bin/env"}, argv...)
+	}
+	return argv
+}
+
+// run is what one node runs for a check or hook.
+type run struct {
+	argv        []string // nil: nothing
+	user, group string
+}
+
+func (c *command) run(more []string) run {
+	r := run{c.exec(more), c.user, c.group}
+	if c.onlyGroup != "" {
+		r.group = c.onlyGroup
+		return r.viaRunuser()
+	}
+	return r
+}
+
+// viaRunuser is the same run, started by root. With -g, runuser sets no supplementary groups.
+func (r run) viaRunuser() run {
+	if r.argv == nil || r.group == "" && (r.user == "root" || r.user == "") {
+		return r
+	}
+	as := []string{"/usr/sbin/runuser", "-u", r.user}
+	if r.group != "" {
+		as = append(as, "-g", r.group)
+	}
+	return run{argv: slices.Concat(as, []string{"--"}, r.argv), user: "root"}
+}
+
+// keys are the lines of the spec. A check has a PATH only if it names its user, so root is named too.
+func (r run) keys() string {
+	text := "exec = " + quoteList(r.argv)
+	if r.user != "" {
+		text += "\nuser = " + quote(r.user)
+	}
+	if r.group != "" {
+		text += "\ngroup = " + quote(r.group)
+	}
+	return text
+}
+
+// together is one command for all nodes of the service. If they differ, it selects that of the node on which it runs.
+// A node whose file nobody gave runs what the most preferred node runs.
+func (s *service) together(runs []run) (all run, differ bool) {
+	for _, k := range s.order {
+		if all.argv == nil {
+			all = runs[k]
+		}
+	}
+	oneAccount := true
+	for _, k := range s.order {
+		if !s.nodes[k].known {
+			runs[k] = all
+		}
+		oneAccount = oneAccount && (runs[k].argv == nil || runs[k].user == all.user && runs[k].group == all.group)
+		differ = differ || !slices.Equal(runs[k].argv, all.argv)
+	}
+	if !differ && oneAccount {
+		return all, false
+	}
+	if !oneAccount {
+		all.user, all.group = "root", ""
 	}
 	script := `case "$HANODE_NODE" in`
 	for k, r := range runs {
-		if r != nil {
-			script += " " + w.nodes[k].name + ") exec " + shellQuoted(r) + ";;"
+		if !oneAccount {
+			r = r.viaRunuser()
+		}
+		if r.argv != nil {
+			script += " " + shellQuoted([]string{s.nodes[k].name}) + ") exec " + shellQuoted(r.argv) + ";;"
 		}
 	}
-	return []string{"/bin/sh", "-c", script + " esac"}, true
+	all.argv = []string{"/bin/sh", "-c", script + " esac"}
+	return all, true
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:=@%+,-]+$`)
+// perNode is added to a report if together found a difference.
+const perNode = ". The nodes' files differ, so it runs on each node only what that node's file says"
+
+// remarks reports what was found in a command.
+func (s *service) remarks(c *command) {
+	if c.from != nil {
+		s.usedUsers[c.from] = true
+		s.tell(c.from.At, Carried, c.from.String(), "the user of each check and hook that names no other")
+	}
+	for _, r := range c.remarks {
+		s.tell(c.line.At, r.kind, c.label(), r.text)
+	}
+}
 
 func shellQuoted(argv []string) string {
 	out := make([]string, len(argv))

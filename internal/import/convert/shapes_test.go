@@ -91,7 +91,7 @@ func TestEachSetUpBecomesItsSpecAndIsToldWhatIsWrong(t *testing.T) {
 	for _, dir := range dirs {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			nodes := setup(t, dir)
-			r := Keepalived(nodes)
+			r := Keepalived(nodes, Machine{Changeable: others})
 			s, wrong := spec.Parse("want.hcl", []byte(r.Spec))
 			if len(wrong) > 0 {
 				t.Fatalf("the spec is not valid: %v\n%s", wrong, r.Spec)
@@ -139,7 +139,7 @@ func TestAVeryLargeSetUpIsConvertedQuickly(t *testing.T) {
 	} {
 		began := time.Now()
 		nodes := []Node{{"a", keepalived.Read(keepalived.Source{Name: "a", Text: []byte(text)}, keepalived.Options{})}, {"b", keepalived.Read(keepalived.Source{Name: "b", Text: []byte(text)}, keepalived.Options{})}}
-		r := Keepalived(nodes)
+		r := Keepalived(nodes, Machine{})
 		Diagnose(nodes, Machine{})
 		if _, wrong := spec.Parse("", []byte(r.Spec)); len(wrong) > 0 {
 			t.Errorf("%s: %v", name, wrong[0])

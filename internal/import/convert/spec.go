@@ -3,8 +3,10 @@ package convert
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"regexp"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2/hclwrite"
@@ -26,16 +28,23 @@ type writer struct {
 	text      strings.Builder
 	told      []Told
 	services  []string
-	addresses map[string]bool // of all services: an address is in one of them
+	addresses map[netip.Addr]bool          // of all services: an address is in one of them
+	macs      map[string]map[string]string // the service that has a MAC address, by that address and the interface
+	mailed    map[*node]bool
+	usedUsers map[*statement]bool
+	badMail   map[string]bool
 }
 
 // service is one that is being written.
 type service struct {
 	*writer
-	name string
-	body strings.Builder
-	used map[string]bool // names of its blocks
-	vips int
+	name    string
+	body    strings.Builder
+	used    map[string]bool // names of its blocks
+	order   []int           // its nodes, from the preferred one on
+	devices map[string]bool // the interfaces that its addresses name
+	follows string          // the service whose further addresses it has
+	vips    int
 }
 
 var notInName = regexp.MustCompile(`[^a-z0-9-]+`)
@@ -46,11 +55,15 @@ func nameFor(s, otherwise string, used func(string) bool) string {
 	if s = strings.Trim(s[:min(len(s), 26)], "-"); s == "" {
 		s = otherwise
 	}
-	name := s
-	for i := 2; used(name); i++ {
-		name = fmt.Sprintf("%s-%d", s, i)
+	if !used(s) {
+		return s
 	}
-	return name
+	numbered := func(i int) string { return fmt.Sprintf("%s-%d", s, i+2) }
+	limit := 1
+	for used(numbered(limit)) {
+		limit *= 2
+	}
+	return numbered(sort.Search(limit, func(i int) bool { return !used(numbered(i)) }))
 }
 
 func quote(s string) string { return string(hclwrite.TokensForValue(cty.StringVal(s)).Bytes()) }
@@ -70,12 +83,14 @@ func (w *writer) tell(at place, kind Kind, what, how string) {
 // maxSpec is what is written at most: somewhat less than a spec may have, for it is laid out afterwards.
 const maxSpec = 160 << 10
 
+const specFull = "the spec would exceed its size limit. Move this to another cluster"
+
 // full says, and tells, that the spec cannot take another block.
 func (s *service) full(at place, what string) bool {
 	if s.text.Len()+s.body.Len() < maxSpec {
 		return false
 	}
-	s.tell(at, Missing, what, "the spec would be longer than it may be: give it to another cluster")
+	s.tell(at, Missing, what, specFull)
 	return true
 }
 
@@ -100,7 +115,7 @@ func (s *service) label(kind, name string) string {
 func (w *writer) begin(name string) *service {
 	name = nameFor(name, "service", func(n string) bool { return slices.Contains(w.services, n) })
 	w.services = append(w.services, name)
-	return &service{writer: w, name: name, used: map[string]bool{}}
+	return &service{writer: w, name: name, used: map[string]bool{}, devices: map[string]bool{}}
 }
 
 // end puts the service into the spec. head are its keys.
@@ -109,17 +124,16 @@ func (s *service) end(comment, head string) {
 }
 
 // Keepalived writes the spec for the nodes of a set-up of keepalived, in the order of their names.
-func Keepalived(in []Node) *Result {
-	w := &writer{addresses: map[string]bool{}}
-	for _, n := range in {
-		w.nodes = append(w.nodes, model(n))
-	}
+func Keepalived(in []Node, m Machine) *Result {
+	w := &writer{nodes: models(in, m), addresses: map[netip.Addr]bool{}, macs: map[string]map[string]string{}, mailed: map[*node]bool{}, usedUsers: map[*statement]bool{}, badMail: map[string]bool{}}
 	for _, n := range w.nodes {
 		w.told = append(w.told, n.told...)
 	}
 	for _, u := range units(w.nodes) {
 		if len(w.services) >= cluster.MaxServices-1 || w.text.Len() >= maxSpec {
-			w.tell(u.all()[0].at, Missing, "vrrp_instance "+u.name, tooMany)
+			for _, i := range u.all() {
+				w.tell(i.at, Missing, "vrrp_instance "+i.name, tooMany+" and a spec has a size limit")
+			}
 			continue
 		}
 		w.unit(u)
@@ -155,66 +169,80 @@ func (w *writer) names(order []int) (out []string) {
 func (w *writer) unit(u *unit) {
 	k, first := u.first(w.nodes)
 	s := w.begin(u.name)
-	what := "vrrp_instance " + u.name
-	if u.group {
-		what = "vrrp_sync_group " + u.name
-		w.tell(u.groups[k].at, Carried, what, "service "+quote(s.name)+", with all that its instances have")
+	s.order = u.order(w.nodes)
+	what, at := "vrrp_instance "+u.name, first[0].at
+	if u.groups[k] != nil {
+		what, at = "vrrp_sync_group "+u.name, u.groups[k].at
+	}
+	// A node whose file lacks the instance never had its addresses. It is kept only if there would be no standby without it.
+	if have := slices.DeleteFunc(slices.Clone(s.order), func(k int) bool { return w.nodes[k].known && len(u.per[k]) == 0 }); len(have) > 1 {
+		s.order = have
+	} else if len(s.order) > 1 {
+		w.tell(at, Otherwise, what, "only one node's file has it, but the service can fail over to the other nodes")
+	}
+	for _, g := range u.groups {
+		if g != nil {
+			w.tell(g.at, Carried, "vrrp_sync_group "+g.name, "service "+quote(s.name)+", with everything that its instances have")
+		}
 	}
 	for _, i := range u.all() {
 		w.tell(i.at, Carried, "vrrp_instance "+i.name, "service "+quote(s.name))
 	}
-	order := u.order(w.nodes)
-	head := "nodes = " + quoteList(w.names(order)) + "\n" + s.failback(u, order)
-	s.vipsOf(u, first)
+	head := "nodes = " + quoteList(w.names(s.order)) + "\n" + s.failback(u)
+	rest := s.fill(s.addressesOf(u))
 	s.checks(u)
 	s.hooks(u)
-	s.alerts(u, k)
-	at := first[0].at
-	if u.group {
-		at = u.groups[k].at
-	}
+	s.alerts(u)
 	s.end(what+", "+at.String(), head)
+	s.overflow(rest)
+	for _, i := range u.all() {
+		s.network(i)
+	}
 }
 
-// failback says who is preferred, and whether the service returns to it.
-func (s *service) failback(u *unit, order []int) string {
-	list := "nodes = " + quoteList(s.names(order)) + ", from the preferred one on"
+// failback reports which node is preferred, and returns the keys that say whether the service moves back to it.
+func (s *service) failback(u *unit) (keys string) {
+	preferred := u.per[s.order[0]]
+	if len(preferred) == 0 { // nobody gave its file
+		preferred = u.all()
+	}
+	best := preferred[0]
+	tied := len(s.order) > 1 && len(u.per[s.order[0]]) > 0 && len(u.per[s.order[1]]) > 0 && u.per[s.order[1]][0].priority == best.priority
+	stays := slices.ContainsFunc(preferred, func(i *instance) bool { return i.stays() != nil })
+	delay := best.lines["preempt_delay"]
+	var result string
+	switch {
+	case stays:
+		result = `failback = "manual" (the default), because the preferred node has nopreempt`
+	case tied:
+		result = `failback = "manual" (the default), because the first two nodes have the same priority`
+		s.tell(best.at, Otherwise, "preemption", result)
+	case delay != nil:
+		keys = "failback = \"automatic\"\nfailback_after = " + duration(seconds(delay)) + "\n"
+		result = `failback = "automatic" with failback_after = ` + duration(seconds(delay)) + ", as the preferred node says"
+	default:
+		keys = "failback = \"automatic\"\n"
+		result = `failback = "automatic": the service returns to the preferred node when that node has been healthy for 10 minutes rather than at once. Set failback_after to change this`
+		s.tell(best.at, Otherwise, "preemption", result)
+	}
 	for _, i := range u.all() {
-		if i.stateAt != i.at {
-			state := "BACKUP"
-			if i.master {
-				state = "MASTER"
+		for _, keyword := range []string{"state", "priority", "preempt", "preempt_delay"} {
+			l := i.lines[keyword]
+			if l == nil {
+				continue
 			}
-			s.tell(i.stateAt, Otherwise, "state "+state, list)
-		}
-		if i.priorityAt != i.at {
-			s.tell(i.priorityAt, Otherwise, fmt.Sprintf("priority %d", i.priority), list)
-		}
-	}
-	stays := false
-	var delay *statement
-	for _, i := range u.all() {
-		if i.stays != nil {
-			s.tell(i.stays.At, Carried, "nopreempt", `failback = "manual", as by default`)
-		}
-		if i.delay != nil && delay == nil {
-			delay = i.delay
+			kind, how := Otherwise, result
+			inForce := l == i.stays() && stays || l == delay && keys != ""
+			switch {
+			case keyword == "state" || keyword == "priority":
+				how = "nodes = " + quoteList(s.names(s.order)) + ", in order of preference"
+			case inForce && (i.master || i.priority == 255):
+				how += ". keepalived ignored this line because of state MASTER or priority 255, and took the addresses back at once"
+			case inForce:
+				kind = Carried
+			}
+			s.tell(l.At, kind, l.String(), how)
 		}
 	}
-	if best := u.per[order[0]]; len(best) > 0 {
-		stays = best[0].stays != nil || len(order) > 1 && len(u.per[order[1]]) > 0 && u.per[order[1]][0].priority == best[0].priority
-	} else {
-		stays = slices.ContainsFunc(u.all(), func(i *instance) bool { return i.stays != nil })
-	}
-	if stays {
-		return ""
-	}
-	at := u.all()[0].at
-	if delay != nil {
-		after := number(strings.Split(delay.Arg(1), ".")[0], 0)
-		s.tell(delay.At, Carried, delay.String(), fmt.Sprintf(`failback = "automatic", failback_after = "%ds"`, after))
-		return fmt.Sprintf("failback = \"automatic\"\nfailback_after = \"%ds\"\n", min(max(after, 0), 1000))
-	}
-	s.tell(at, Otherwise, "the preferred node takes over again (preempt)", `failback = "automatic": when that node has been well for 10 minutes, and not at once, because each return is a short outage`)
-	return "failback = \"automatic\"\n"
+	return keys
 }

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 )
 
@@ -13,40 +14,47 @@ type unit struct {
 	groups []*group      // by node
 }
 
-// units finds out which instances of the files belong together: by name, else by router id and an address.
+// units finds out which instances of the files belong together: by router id and an address, as VRRP does, else by name.
 func units(nodes []*node) (out []*unit) {
+	type nameKey struct {
+		name  string
+		group bool
+	}
+	type addressKey struct {
+		id int
+		ip netip.Addr
+	}
+	byName, byAddress := map[nameKey]*unit{}, map[addressKey]*unit{}
 	for k, n := range nodes {
-		inGroup := map[string]*group{}
-		for _, g := range n.groups {
-			for _, m := range g.members {
-				inGroup[m] = g
-			}
-		}
+		groupOf, ofGroup := n.groupOf(), map[*group]*unit{}
 		for _, i := range n.instances {
-			name, g := i.name, inGroup[i.name]
+			g, key := groupOf[i.name], nameKey{name: i.name}
 			if g != nil {
-				name = g.name
+				key = nameKey{g.name, true}
 			}
-			at := slices.IndexFunc(out, func(u *unit) bool { return u.name == name && u.group == (g != nil) })
-			if at < 0 {
-				at = slices.IndexFunc(out, func(u *unit) bool { return len(u.per[k]) == 0 && u.sameAs(i) })
+			free := func(u *unit) bool { return u != nil && len(u.per[k]) == 0 }
+			u := ofGroup[g]
+			for _, a := range i.addresses {
+				if o := byAddress[addressKey{i.id, a.prefix.Addr()}]; u == nil && free(o) {
+					u = o
+				}
 			}
-			if at < 0 {
-				out, at = append(out, &unit{name: name, group: g != nil, per: make([][]*instance, len(nodes)), groups: make([]*group, len(nodes))}), len(out)
+			if u == nil && free(byName[key]) {
+				u = byName[key]
 			}
-			out[at].per[k], out[at].groups[k] = append(out[at].per[k], i), g
+			if u == nil {
+				u = &unit{name: key.name, group: key.group, per: make([][]*instance, len(nodes)), groups: make([]*group, len(nodes))}
+				out, byName[key] = append(out, u), u
+			}
+			if u.per[k], u.groups[k] = append(u.per[k], i), g; g != nil {
+				ofGroup[g], u.group = u, true
+			}
+			for _, a := range i.addresses {
+				byAddress[addressKey{i.id, a.prefix.Addr()}] = u
+			}
 		}
 	}
 	return out
-}
-
-// sameAs says whether an instance of another name has the router id and an address of this one.
-func (u *unit) sameAs(i *instance) bool {
-	return slices.ContainsFunc(u.all(), func(o *instance) bool {
-		return o.id == i.id && slices.ContainsFunc(o.addresses, func(a address) bool {
-			return slices.ContainsFunc(i.addresses, func(b address) bool { return a.prefix.Addr() == b.prefix.Addr() })
-		})
-	})
 }
 
 func (u *unit) all() []*instance { return slices.Concat(u.per...) }

@@ -153,7 +153,28 @@ func (r *reader) take(at Place, text string, more bool, depth int) {
 		r.include(at, text, depth)
 		return
 	}
-	r.lines = append(r.lines, line{at, text})
+	r.lines = append(r.lines, line{at, r.withoutPlaceholders(at, text)})
+}
+
+var placeholderRE = regexp.MustCompile(`"[^"]*"|\{\{[^{}]*\}\}|\{%[^{}]*%\}|\$\{[^{}]*\}`)
+
+// withoutPlaceholders reports the variables of a template, and replaces them so that their braces open no block.
+func (r *reader) withoutPlaceholders(at Place, text string) string {
+	if !strings.Contains(text, "}") {
+		return text
+	}
+	found := false
+	text = placeholderRE.ReplaceAllStringFunc(text, func(s string) string {
+		if s[0] == '"' {
+			return s
+		}
+		found = true
+		return "?"
+	})
+	if found {
+		r.lose(at, "import the file as it is installed on the node", "this line has a template variable that was not filled in")
+	}
+	return text
 }
 
 // condition takes "@name " or "@^name " off a line, and says whether the line counts.

@@ -86,6 +86,7 @@ func TestWhatCannotBeReadIsNamedWithItsLineAndTheRestIsRead(t *testing.T) {
 		{"include x.conf\na", "a", "1: x.conf is not read"},
 		{"include\ninclude a b", "include", "2: include has 2 values"},
 		{deep, strings.Repeat("a[", MaxDepth) + "a" + strings.Repeat("]", MaxDepth) + " z", fmt.Sprintf("%d: blocks lie more than %d deep: what is deeper is not read", MaxDepth+1, MaxDepth)},
+		{"a {{ x }} {\nb ${Y:-1} \"${Z}\"\n}", "a|?[b|?|${Z}]", "1: this line has a template variable that was not filled in; 2: this line has a template variable that was not filled in"},
 		{"a\x00b", "", "1: this is no text file"},
 		{"a\u00a0b\n# \u00a0", "a|b", "1: there are no-break spaces in this line, which keepalived takes for letters"},
 	} {

@@ -56,6 +56,7 @@ type Problem struct {
 
 // File is what a file and all that it includes say.
 type File struct {
+	Name       string // of the first file
 	Statements []*Statement
 	Problems   []Problem
 	IDs        []string // the names in its conditions, in their order
@@ -103,7 +104,7 @@ func Read(src Source, o Options) *File {
 		b.line(l)
 	}
 	b.end()
-	f := &File{Statements: b.top, Problems: append(r.problems, b.problems...), IDs: r.ids}
+	f := &File{Name: src.Name, Statements: b.top, Problems: append(r.problems, b.problems...), IDs: r.ids}
 	slices.SortStableFunc(f.Problems, func(a, b Problem) int {
 		if a.At.File == b.At.File {
 			return a.At.Line - b.At.Line

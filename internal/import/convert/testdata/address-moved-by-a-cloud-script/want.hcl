@@ -6,6 +6,7 @@ service "pbx" {
   # pbx1.conf:1
   check "pbx" {
     exec     = ["/usr/sbin/asterisk", "-rx", "core show uptime"]
+    user     = "root"
     every    = "5s"
     timeout  = "5s"
     failures = 3
@@ -16,6 +17,7 @@ service "pbx" {
   hook "notify-master" {
     at      = "after-start"
     exec    = ["/usr/local/bin/take-address", "203.0.113.100"]
+    user    = "root"
     timeout = "1m"
   }
 }

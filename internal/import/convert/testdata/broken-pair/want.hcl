@@ -15,6 +15,7 @@ service "vi-1" {
   # p.conf:1
   check "check" {
     exec     = ["/srv/open/check.sh"]
+    user     = "root"
     every    = "2s"
     timeout  = "2s"
     failures = 1

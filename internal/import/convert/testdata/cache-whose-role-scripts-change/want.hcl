@@ -11,6 +11,7 @@ service "cache" {
   # one.conf:1
   check "cache-answers" {
     exec     = ["/etc/keepalived/cache.sh"]
+    user     = "root"
     every    = "1s"
     timeout  = "1s"
     failures = 1
@@ -21,6 +22,7 @@ service "cache" {
   hook "notify-master" {
     at      = "after-announce"
     exec    = ["/bin/sh", "-c", "case \"$HANODE_NODE\" in one) exec /etc/keepalived/role.sh master 192.0.2.72 6379;; two) exec /etc/keepalived/role.sh master 192.0.2.71 6379;; esac"]
+    user    = "root"
     timeout = "1m"
   }
 
@@ -28,6 +30,7 @@ service "cache" {
   hook "notify-backup" {
     at      = "after-stop"
     exec    = ["/bin/sh", "-c", "case \"$HANODE_NODE\" in one) exec /etc/keepalived/role.sh replica 192.0.2.72 6379;; two) exec /etc/keepalived/role.sh replica 192.0.2.71 6379;; esac"]
+    user    = "root"
     timeout = "1m"
   }
 }

@@ -12,6 +12,7 @@ service "vi-1" {
   # web1.conf:1
   check "chk-http" {
     exec     = ["/bin/sh", "-c", "pidof nginx || exit 1"]
+    user     = "root"
     every    = "2s"
     timeout  = "2s"
     failures = 2

@@ -10,6 +10,7 @@ service "db" {
   # db1.conf:4
   check "ask-db" {
     exec     = ["/usr/bin/python3", "/etc/keepalived/ask_db.py", "--socket", "/run/mysqld/mysqld.sock"]
+    user     = "root"
     every    = "10s"
     timeout  = "5s"
     failures = 1
@@ -20,6 +21,7 @@ service "db" {
   hook "notify" {
     at      = "after-announce"
     exec    = ["/etc/keepalived/tell.py", "INSTANCE", "DB", "MASTER", "100"]
+    user    = "root"
     timeout = "1m"
   }
 
@@ -27,6 +29,7 @@ service "db" {
   hook "notify-stop" {
     at      = "after-stop"
     exec    = ["/etc/keepalived/tell.py", "INSTANCE", "DB", "BACKUP", "100"]
+    user    = "root"
     timeout = "1m"
   }
 }

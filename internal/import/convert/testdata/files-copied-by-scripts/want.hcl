@@ -12,6 +12,7 @@ service "registry" {
   hook "notify-master" {
     at      = "after-announce"
     exec    = ["/usr/bin/systemctl", "start", "push-files"]
+    user    = "root"
     timeout = "1m"
   }
 
@@ -19,6 +20,7 @@ service "registry" {
   hook "notify-backup" {
     at      = "after-stop"
     exec    = ["/usr/bin/systemctl", "stop", "push-files"]
+    user    = "root"
     timeout = "1m"
   }
 }

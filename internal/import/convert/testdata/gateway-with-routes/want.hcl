@@ -6,7 +6,7 @@ service "gateway" {
   # gw1.conf:22
   vip "10.1.0.1/16" {
     interface = "eth1"
-    mac       = "virtual"
+    mac       = "00:00:5e:00:01:0b"
   }
 
   # gw1.conf:35
@@ -35,6 +35,7 @@ service "gateway" {
   hook "notify-master" {
     at      = "after-announce"
     exec    = ["/etc/keepalived/nat.sh", "on"]
+    user    = "root"
     timeout = "1m"
   }
 

@@ -7,6 +7,7 @@ service "card" {
   hook "notify-master" {
     at      = "after-start"
     exec    = ["/bin/sh", "-c", "/opt/card/attach.sh; logger attached"]
+    user    = "root"
     timeout = "1m"
   }
 
@@ -14,6 +15,7 @@ service "card" {
   hook "notify-backup" {
     at      = "after-stop"
     exec    = ["/opt/card/detach.sh"]
+    user    = "root"
     timeout = "1m"
   }
 }

@@ -22,7 +22,7 @@ service "site" {
   check "web" {
     exec     = ["/usr/bin/pgrep", "-x", "nginx"]
     every    = "1s"
-    timeout  = "1s"
+    timeout  = "5s"
     failures = 1
     from     = ["active", "standby"]
   }

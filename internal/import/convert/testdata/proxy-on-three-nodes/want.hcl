@@ -10,7 +10,8 @@ service "front" {
 
   # n1.conf:7
   check "proxy-lives" {
-    exec     = ["/usr/sbin/runuser", "-u", "nobody", "--", "/usr/bin/pgrep", "-x", "haproxy"]
+    exec     = ["/usr/bin/pgrep", "-x", "haproxy"]
+    user     = "nobody"
     every    = "2s"
     timeout  = "2s"
     failures = 1

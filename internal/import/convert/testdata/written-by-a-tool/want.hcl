@@ -10,6 +10,7 @@ service "cloud-internal-vip-51" {
   # ctl2.conf:2
   check "check-alive" {
     exec     = ["/check_alive.sh"]
+    user     = "root"
     every    = "2s"
     timeout  = "2s"
     failures = 2
