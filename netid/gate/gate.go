@@ -59,8 +59,9 @@ type Gate struct {
 	log   *slog.Logger
 	base  map[string]uint64 // what the tests of Open left in the counters
 
-	kernel enforcer
-	doubt  atomic.Pointer[string] // why the last read-back failed; nil if it succeeded
+	kernel  enforcer
+	doubt   atomic.Pointer[string] // why the last read-back failed; nil if it succeeded
+	looking atomic.Int64           // when the read-back that is under way began; 0 if none is
 
 	presence int             // descriptor of the socket that says that this daemon lives
 	heir     map[string]bool // tags of other gates: whether they were abandoned when this one was opened

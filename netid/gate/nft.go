@@ -65,9 +65,23 @@ func nftFamilies() []nftables.TableFamily {
 	return []nftables.TableFamily{nftables.TableFamilyINet, nftables.TableFamilyARP}
 }
 
+// nftConn returns a connection whose calls end. The library waits for one answer for each message, and
+// the kernel sends only one when it rejects a transaction as a whole.
+func nftConn() *nftables.Conn {
+	conn, _ := nftables.New(nftables.WithSockOptions(limitWait)) // only a lasting connection can fail here
+	return conn
+}
+
+func limitWait[C interface{ SetReadDeadline(time.Time) error }](socket C) error {
+	return socket.SetReadDeadline(time.Now().Add(30 * time.Second))
+}
+
 // newNFTGate installs the tables with all of vips shut. It keeps the map.
 func newNFTGate(table string, vips map[netip.Addr]uint32) (_ *nftGate, err error) {
 	n := &nftGate{table: table, vips: vips, slots: make(map[uint32]*batches), until: make(map[uint32]cluster.Instant), slack: nftSlack}
+	if _, err := nftTables(n.own); err != nil { // fails at once on a kernel without nf_tables
+		return nil, err
+	}
 	if n.sock, err = nlmsg.Open(unix.NETLINK_NETFILTER); err != nil {
 		return nil, err
 	}
@@ -90,7 +104,7 @@ func newNFTGate(table string, vips map[netip.Addr]uint32) (_ *nftGate, err error
 // install makes both tables anew, with every address and all shut, in one transaction: a table of the same name is at no
 // moment absent. Callers hold mu.
 func (n *nftGate) install() (err error) {
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	for _, family := range nftFamilies() {
 		t := conn.AddTable(&nftables.Table{Name: n.table, Family: family})
 		conn.DelTable(t)
@@ -228,7 +242,7 @@ func dropRule(conn *nftables.Conn, chain *nftables.Chain, counter int, when []ex
 
 // change carries out one transaction on the known addresses of both tables.
 func (n *nftGate) change(a netip.Addr, add bool) error {
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	do := conn.SetDeleteElements
 	if add {
 		do = conn.SetAddElements
@@ -362,7 +376,7 @@ func (n *nftGate) own(name string) bool { return name == n.table }
 
 // nftTables lists the tables whose name is wanted.
 func nftTables(wanted func(name string) bool) ([]*nftables.Table, error) {
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	var out []*nftables.Table
 	for _, family := range nftFamilies() {
 		tables, err := conn.ListTablesOfFamily(family)
@@ -379,7 +393,7 @@ func nftTables(wanted func(name string) bool) ([]*nftables.Table, error) {
 }
 
 func nftRules(t *nftables.Table) ([]*nftables.Rule, error) {
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	names := []string{"out"}
 	if t.Family == nftables.TableFamilyINet {
 		names = append(names, "in", "translated-in", "translated-out")
@@ -429,7 +443,7 @@ func (n *nftGate) close() {
 
 // nftAddresses lists the addresses that a former incarnation's tables know.
 func nftAddresses(t *nftables.Table) ([]netip.Addr, error) {
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	var out []netip.Addr
 	sets, err := conn.GetSets(t)
 	if err != nil {
@@ -454,7 +468,7 @@ func nftAddresses(t *nftables.Table) ([]netip.Addr, error) {
 
 // nftShut empties the sets of open addresses.
 func nftShut(t *nftables.Table) error {
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	for _, s := range nftSets(t) {
 		if s.HasTimeout {
 			conn.FlushSet(s)
@@ -471,7 +485,7 @@ func nftRemove(tables []*nftables.Table) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	conn := new(nftables.Conn)
+	conn := nftConn()
 	for _, t := range tables {
 		conn.DelTable(t)
 	}

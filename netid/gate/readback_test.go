@@ -266,3 +266,19 @@ func TestAnUndisturbedGateIsNeverRepairedAndLogsNoWarning(t *testing.T) {
 		})
 	}
 }
+
+func TestAReadBackThatHangsIsADoubt(t *testing.T) {
+	g := &Gate{ended: true}
+	g.attach.Lock()
+	done := make(chan struct{})
+	go func() { defer close(done); g.lookAtAll() }()
+	eventually(t, patience, "the read-back begins", func() bool { return g.looking.Load() != 0 })
+	g.looking.Add(-int64(lookHangs + time.Second))
+	if g.Doubt() == "" {
+		t.Error("a read-back that hangs is no doubt")
+	}
+	g.attach.Unlock()
+	if <-done; g.Doubt() != "" {
+		t.Errorf("after the read-back: %s", g.Doubt())
+	}
+}

@@ -12,6 +12,9 @@ import (
 // lookEvery is the time between two comparisons of the kernel's state with the wanted one.
 const lookEvery = 500 * time.Millisecond
 
+// lookHangs is how long a read-back may take before the last result is no longer trusted.
+const lookHangs = 10 * time.Second
+
 // Run attaches the gate to every interface that appears, and puts back what somebody took away, until ctx ends. It
 // returns an error only if the kernel does not tell of interfaces (any more).
 func (g *Gate) Run(ctx context.Context) error {
@@ -47,6 +50,9 @@ func (g *Gate) Doubt() string {
 	if why := g.doubt.Load(); why != nil {
 		return *why
 	}
+	if since := cluster.Instant(g.looking.Load()); since != 0 && boottime.Now().Sub(since) > lookHangs {
+		return fmt.Sprintf("the kernel has not answered the read-back for more than %v", lookHangs)
+	}
 	return ""
 }
 
@@ -65,6 +71,8 @@ func (g *Gate) setDoubt(err error) {
 
 // lookAtAll compares every interface with what is wanted.
 func (g *Gate) lookAtAll() {
+	g.looking.Store(int64(boottime.Now()))
+	defer g.looking.Store(0)
 	devs, err := listDevices()
 	if err != nil {
 		g.setDoubt(fmt.Errorf("the interfaces cannot be listed: %w", err))
