@@ -20,6 +20,7 @@ import (
 const (
 	slowStream = 200 * time.Millisecond // alarm
 	lostStream = 2 * time.Second        // Degrade
+	calmStream = 5 * time.Second        // without a slow operation, until the alarm ends
 )
 
 // Facts is what the log says of a service's data, for its volume server and for whoever starts it.
@@ -107,8 +108,9 @@ type data struct {
 	entering  cluster.MemberSet // an InSync of it is on its way
 	degrading bool
 	retry     cluster.Instant
-	alone     cluster.Generation // under which the active goes on alone
-	slow      cluster.MemberSet  // about which an alarm stands
+	alone     cluster.Generation                      // under which the active goes on alone
+	slow      cluster.MemberSet                       // about which an alarm stands
+	slowAt    [cluster.MaxMembers + 1]cluster.Instant // when each follower was last slow
 	failed    string
 }
 
@@ -282,9 +284,7 @@ func (c *Core) tendData(v *service) {
 		r := d.replicas[n]
 		c.slowAlarm(v, n, r.waiting(c.now))
 	}
-	for _, n := range (d.slow &^ (l.InSync | d.waits)).List() {
-		c.slowAlarm(v, n, 0)
-	}
+	c.endSlowAlarms(v, d.slow&^(l.InSync|d.waits))
 	if out == 0 {
 		return
 	}
@@ -325,15 +325,26 @@ func (c *Core) goAlone(v *service, l *lock.Service) {
 // slowAlarm tells of a follower that keeps operations waiting.
 func (c *Core) slowAlarm(v *service, n cluster.MemberNo, wait time.Duration) {
 	d := &v.data
-	object := c.name(v) + " on " + c.st.MemberName(n)
-	switch slow := wait >= slowStream; {
-	case slow && !d.slow.Has(n):
-		d.slow = d.slow.With(n)
-		c.raise(alarm.StandbySlow, object, c.name(v), c.st.MemberName(n), lostStream)
-	case !slow && d.slow.Has(n):
-		d.slow = d.slow.Without(n)
-		c.clear(alarm.StandbySlow, object)
+	switch {
+	case wait >= slowStream:
+		if d.slowAt[n] = c.now; !d.slow.Has(n) {
+			d.slow = d.slow.With(n)
+			c.raise(alarm.StandbySlow, c.slowObject(v, n), c.name(v), c.st.MemberName(n), lostStream)
+		}
+	case d.slow.Has(n) && c.now.Sub(d.slowAt[n]) >= calmStream:
+		c.endSlowAlarms(v, cluster.SetOf(n))
 	}
+}
+
+func (c *Core) endSlowAlarms(v *service, followers cluster.MemberSet) {
+	for _, n := range followers.List() {
+		v.data.slow = v.data.slow.Without(n)
+		c.clear(alarm.StandbySlow, c.slowObject(v, n))
+	}
+}
+
+func (c *Core) slowObject(v *service, n cluster.MemberNo) string {
+	return c.name(v) + " on " + c.st.MemberName(n)
 }
 
 func (c *Core) degrade(v *service, l *lock.Service, out cluster.MemberSet, why string) {

@@ -284,6 +284,7 @@ func (c *Core) tend(v *service) {
 		c.sendRelease(v)
 	}
 	if v.holder.Phase != lease.Serving {
+		c.endSlowAlarms(v, v.data.slow)
 		return
 	}
 	c.tendOrder(v)

@@ -16,6 +16,7 @@ import (
 const (
 	diskTick = 100 * time.Millisecond
 	diskSlow = 200 * time.Millisecond // an alarm
+	diskCalm = 5 * time.Second        // without a slow call, until the alarm ends
 	diskHung = 2 * time.Second        // the service is given to a standby that holds everything, if there is one
 )
 
@@ -101,11 +102,28 @@ func (w *works) unanswered(d time.Duration) string {
 	return fmt.Sprintf("the disk of %s has not answered for %v", strings.Join(dirs, " or "), d)
 }
 
+// slowness is the state of the alarm disk-slow: the time that is left until it ends.
+type slowness time.Duration
+
+func (s slowness) active() bool { return s > 0 }
+
+// tick takes the age of the oldest call once per diskTick, and reports whether the alarm has begun or ended.
+func (s *slowness) tick(oldest time.Duration) (changed bool) {
+	was := s.active()
+	if oldest >= diskSlow {
+		*s = slowness(diskCalm)
+	} else if was {
+		*s -= slowness(diskTick)
+	}
+	return s.active() != was
+}
+
 // watchDisk tells the daemon of a disk that is slow, or hangs. It asks nobody who could be waiting for that disk.
 func (w *works) watchDisk(ctx context.Context) {
 	t := time.NewTicker(diskTick)
 	defer t.Stop()
-	slow, next := false, diskHung
+	var slow slowness
+	next := diskHung
 	for {
 		select {
 		case <-ctx.Done():
@@ -114,10 +132,9 @@ func (w *works) watchDisk(ctx context.Context) {
 		}
 		w.disk.tick.Add(1)
 		d := w.disk.longest()
-		if is := d >= diskSlow; is != slow {
-			slow = is
+		if slow.tick(d) {
 			text := ""
-			if slow {
+			if slow.active() {
 				text = w.unanswered(d)
 			}
 			w.h.event(message{Kind: kindAlarm, Err: "disk-slow", Text: text})

@@ -65,6 +65,24 @@ func TestACallOnALargeFileHasLongerAndNotForEver(t *testing.T) {
 	}
 }
 
+func TestADiskThatIsSlowRepeatedlyRaisesOneAlarm(t *testing.T) {
+	var s slowness
+	changes := 0
+	for i := range 100 {
+		if s.tick(time.Duration(i%4) * diskTick) {
+			changes++
+		}
+	}
+	if changes != 1 || !s.active() {
+		t.Fatalf("the alarm changed %d times, and is active: %v", changes, s.active())
+	}
+	for calm := diskTick; calm <= 2*diskCalm; calm += diskTick {
+		if changed := s.tick(0); changed != (calm == diskCalm) || s.active() != (calm < diskCalm) {
+			t.Fatalf("%v after the last slow call: changed %v, active %v", calm, changed, s.active())
+		}
+	}
+}
+
 // freezable mounts a file system of its own. freeze makes every change of it wait until the test ends.
 func freezable(t *testing.T) (dir string, freeze func()) {
 	dir, image := t.TempDir(), t.TempDir()+"/image"
