@@ -133,6 +133,7 @@ func (c *Core) tellFacts(v *service) {
 		d.waits, d.entering = 0, 0
 	}
 	d.waits &^= l.InSync
+	d.entering &^= l.InSync
 	f := Facts{Service: v.no, Self: c.me().Run(), HasData: l.Data, Files: s.Files, Facts: cluster.Facts{Epoch: l.Epoch, Gen: l.Gen, Holder: holder, InSync: l.InSync, Sticky: l.Sticky,
 		Alone: d.alone, Forced: l.Forced, Peers: c.copies(v, l.Eligible)}}
 	f.Grant = l.Epoch
@@ -397,7 +398,12 @@ func (c *Core) onCaughtUp(e CaughtUp) {
 	dec := &state.Decision{Kind: "in-sync", Service: c.name(v), From: me, To: me, EpochFrom: e.Epoch, EpochTo: e.Epoch, OrderedBy: "policy", Outcome: "done", Seen: c.seen(v),
 		Sentence: fmt.Sprintf("%s holds every acknowledged write again and can take over", name)}
 	c.propose(&state.Command{InSync: &state.InSync{Service: v.no, InSync: lock.InSync{Epoch: e.Epoch, Gen: e.Gen, Node: lock.Holder{Node: e.Member, Inc: e.Inc}}}, Decision: dec},
-		func(_ *Core, _ state.Outcome, _ error) { d.entering = d.entering.Without(e.Member) })
+		func(_ *Core, o state.Outcome, err error) {
+			// The leader's reply can arrive before this member has applied the command. After a success, tellFacts ends the wait.
+			if err != nil || o.Err() != nil {
+				d.entering = d.entering.Without(e.Member)
+			}
+		})
 }
 
 func (c *Core) onHigherEpoch(e HigherEpoch) {

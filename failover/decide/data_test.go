@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"errors"
 	"reflect"
 	"slices"
 	"testing"
@@ -252,6 +253,22 @@ func TestInSyncIsProposedOnlyForWhatTheLogSaysNow(t *testing.T) {
 	}
 	if proposed(CaughtUp{Service: 1, CaughtUp: cluster.CaughtUp{Run: cluster.Run{Member: b, Inc: 1}, Epoch: 1, Gen: gen}}) {
 		t.Error("proposed twice")
+	}
+}
+
+// A node that is not the leader learns the outcome of a proposal before its own log applies it.
+func TestInSyncIsProposedAgainOnlyAfterAFailure(t *testing.T) {
+	k := dataBench(t)
+	k.apply(&state.Command{Degrade: &state.Degrade{Service: 1, Degrade: lock.Degrade{Epoch: 1, Gen: k.lock().Gen, Out: cluster.SetOf(b)}}})
+	caughtUp := CaughtUp{Service: 1, CaughtUp: cluster.CaughtUp{Run: cluster.Run{Member: b, Inc: 1}, Epoch: 1, Gen: k.lock().Gen}}
+	k.step(Proposed{ID: find[Propose](k.step(caughtUp)).ID, Err: errors.New("no leader")})
+	second := find[Propose](k.step(caughtUp))
+	if second == nil {
+		t.Fatal("a proposal that failed is not repeated")
+	}
+	k.step(Proposed{ID: second.ID, Outcome: state.Outcome{Result: lock.Accepted}})
+	if find[Propose](k.step(caughtUp)) != nil {
+		t.Error("a proposal that was accepted is repeated, which logs its event twice")
 	}
 }
 
