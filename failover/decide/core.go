@@ -73,6 +73,8 @@ type Core struct {
 	turnOf    int             // the service whose report came last in its turn, see parts
 	followed  bool            // beats go out with the answers to renewals, see withRenewal
 
+	shuttingDown bool // the daemon is handing its services over before it exits
+
 	proposals map[uint64]func(*Core, state.Outcome, error)
 	lastProp  uint64
 	out       []Action

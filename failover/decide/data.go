@@ -257,7 +257,7 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 		return fmt.Sprintf("%s cannot hold more: %s", name, r.Failed)
 	case own >= beats && (wait > 0 || own >= lostStream):
 		return fmt.Sprintf("%s was not heard by %s for %s, and its copy has not answered", name, c.st.MemberName(c.self), min(own, time.Hour).Round(time.Millisecond))
-	case wait >= lostStream:
+	case wait >= c.streamLimit():
 		return fmt.Sprintf("the copy on %s has not answered for %s", name, wait.Round(time.Millisecond))
 	}
 	return ""
@@ -330,7 +330,7 @@ func (c *Core) slowAlarm(v *service, n cluster.MemberNo, wait time.Duration) {
 	case wait >= slowStream:
 		if d.slowAt[n] = c.now; !d.slow.Has(n) {
 			d.slow = d.slow.With(n)
-			c.raise(alarm.StandbySlow, c.slowObject(v, n), c.name(v), c.st.MemberName(n), lostStream)
+			c.raise(alarm.StandbySlow, c.slowObject(v, n), c.name(v), c.st.MemberName(n), c.streamLimit())
 		}
 	case d.slow.Has(n) && c.now.Sub(d.slowAt[n]) >= calmStream:
 		c.endSlowAlarms(v, cluster.SetOf(n))

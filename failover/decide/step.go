@@ -69,6 +69,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onHigherEpoch(e)
 	case DiskFailed:
 		c.onDiskFailed(e)
+	case ShuttingDown:
+		c.shuttingDown = true
 	case Draining:
 		c.onDraining(e)
 	case SiteReplica:

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,24 +22,50 @@ const followTime = time.Second
 func (n *Node) handOver() {
 	stops := n.stopsWithin()
 	within := handOverTime + stops
-	if len(n.lastCopies()) > 0 {
-		within += syncTime
+	if slices.ContainsFunc(n.list(), func(s *hosted) bool { return s.vol != nil && s.IsActive() }) {
+		within += syncTime // a standby can also fall behind during the handover
 	}
+	n.m.Step(decide.ShuttingDown{})
 	member.Stopping(within + stops + service.DrainWait)
 	ctx, cancel := context.WithTimeout(n.ctx, within)
 	defer cancel()
-	for until := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+	var wait departure
+	for ; ; time.Sleep(50 * time.Millisecond) {
 		moved, left := n.giveAll(ctx)
-		if moved || n.stay(left) {
-			until = time.Now().Add(followTime)
-		}
-		if len(left) == 0 || ctx.Err() != nil || time.Now().After(until) {
+		if len(left) == 0 || ctx.Err() != nil || wait.over(time.Now(), n.stay(left) || moved, n.standbyMayRejoin(left)) {
 			for name, why := range left {
 				n.log.Warn("the service ends with this daemon", "service", name, "why", why)
 			}
 			return
 		}
 	}
+}
+
+// rejoinTime is how long a reachable standby may take to reconnect after it was dropped from the in-sync set.
+const rejoinTime = 10 * time.Second
+
+// departure decides when a daemon stops waiting for other nodes to take its remaining services.
+type departure struct {
+	progressAt time.Time // when a service last moved, or a replica was last seen catching up
+	behindAt   time.Time // since when a reachable standby has been behind without progress
+}
+
+// over is called after each attempt that has left services here. It reports whether the daemon should exit without them.
+func (d *departure) over(now time.Time, progress, mayRejoin bool) bool {
+	if progress {
+		d.progressAt, d.behindAt = now, time.Time{}
+		return false
+	}
+	if mayRejoin {
+		if d.behindAt.IsZero() {
+			d.behindAt = now
+		}
+		return now.Sub(d.behindAt) > rejoinTime
+	}
+	if !d.behindAt.IsZero() { // the standby may have rejoined since this attempt
+		d.progressAt, d.behindAt = now, time.Time{}
+	}
+	return now.Sub(d.progressAt) > followTime
 }
 
 // giveAll tries to give away all services that are active here, all at once. It says whether any went, and why the others did not.

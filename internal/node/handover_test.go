@@ -51,3 +51,26 @@ func TestADaemonThatEndsHandsOverWhatRequiresOneAnother(t *testing.T) {
 		_, _ = tr.a.operator.Service(ctx, api.ServiceRequest{Service: "web", Action: api.ActionStop}, nil)
 	})
 }
+
+func TestADaemonWaitsForAStandbyThatWasJustDropped(t *testing.T) {
+	type attempt struct {
+		at                        time.Duration
+		progress, mayRejoin, over bool
+	}
+	const s = time.Second
+	for name, attempts := range map[string][]attempt{
+		"no standby":               {{at: 0, over: true}},
+		"it never reconnects":      {{at: 0, mayRejoin: true}, {at: 9 * s, mayRejoin: true}, {at: 11 * s, mayRejoin: true, over: true}},
+		"it becomes unreachable":   {{at: 0, mayRejoin: true}, {at: 2 * s}, {at: 4 * s, over: true}},
+		"dropped after a long try": {{at: 0, progress: true}, {at: 30 * s, mayRejoin: true}, {at: 35 * s, mayRejoin: true}},
+		"it is dropped again":      {{at: 0, mayRejoin: true}, {at: 9 * s, progress: true, mayRejoin: true}, {at: 20 * s, mayRejoin: true}},
+	} {
+		var d departure
+		began := time.Now()
+		for _, a := range attempts {
+			if got := d.over(began.Add(a.at), a.progress, a.mayRejoin); got != a.over {
+				t.Errorf("%s: after %v the daemon exits: %v", name, a.at, got)
+			}
+		}
+	}
+}

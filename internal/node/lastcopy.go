@@ -1,9 +1,12 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/member"
 )
 
 // syncTime is how long the end of the daemon waits for another copy that is catching up, while its services go on here: a reboot in the middle of a resync
@@ -34,4 +37,12 @@ func (n *Node) stay(left map[string]error) (yes bool) {
 		n.raise(alarm.LastCopy, service, n.dir.Identity.Name, syncTime, copy)
 	}
 	return yes
+}
+
+// standbyMayRejoin reports whether one of the remaining services has a standby that is reachable but not in sync.
+func (n *Node) standbyMayRejoin(left map[string]error) bool {
+	services := n.list()
+	return member.Ask(n.m, func(c *decide.Core) bool {
+		return slices.ContainsFunc(services, func(s *hosted) bool { return left[s.Name] != nil && c.StandbyMayRejoin(s.No) })
+	})
 }
