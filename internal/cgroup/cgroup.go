@@ -432,6 +432,11 @@ func (g *Group) wait(ctx context.Context, what string, done func(populated, froz
 	}
 	begin := time.Now()
 	for slice := 100 * time.Microsecond; ; slice = min(2*slice, 16*time.Millisecond) {
+		if events != nil { // POLLPRI stays set until this descriptor is read, and is set after the open
+			if _, err := unix.Pread(int(events.Fd()), make([]byte, 128), 0); err != nil {
+				events = nil
+			}
+		}
 		populated, frozen, err := g.State()
 		if err != nil {
 			return err
