@@ -223,6 +223,12 @@ type AlertSpec struct {
 	Account                // exec
 }
 
+// ExcludesVote reports whether the block of a node says vote = false.
+func (s *Spec) ExcludesVote(node string) bool {
+	n, ok := s.Nodes[node]
+	return ok && !n.Vote
+}
+
 // Service returns the named service, or nil.
 func (s *Spec) Service(name string) *ServiceSpec {
 	for i := range s.Services {

@@ -353,6 +353,8 @@ func (c *converter) findings(b *strings.Builder) {
 	c.summary(b, "Not needed", UnitHarmless)
 	c.report(b, "LOST without systemd:", UnitNeedsSystemd)
 	c.report(b, "Different without systemd:", UnitDiffers)
+	comment(b, "")
+	comment(b, "Without systemd, only the main process gets the stop signal, and the program inherits the daemon's LimitRTPRIO and LimitMEMLOCK.")
 }
 
 func (c *converter) header(b *strings.Builder) {

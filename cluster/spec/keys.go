@@ -77,7 +77,7 @@ func memberBlock(name string, of func(*cluster.Spec) *map[string]cluster.NodeSpe
 		label: func(v any) string { return v.(*member).name },
 		name:  func(v any, l string) { v.(*member).name = l },
 		Keys: []Key{
-			{Name: "site", Type: String, Default: "default", Class: Live, Doc: "members of one site share its fate", Example: `"paris"`,
+			{Name: "site", Type: String, Default: "default", Class: Live, Doc: "accepted for older specs. A member gets its site from --site of init or join", Example: `"paris"`,
 				syntax: siteSyntax,
 				field:  at(func(n *member) any { return &n.Site })},
 		},
@@ -86,7 +86,7 @@ func memberBlock(name string, of func(*cluster.Spec) *map[string]cluster.NodeSpe
 		b.Keys = append(b.Keys,
 			Key{Name: "capacity", Type: Int, Default: 100, Max: 1_000_000, Unit: "% units of load", Class: Live, Doc: "how much load the node carries",
 				field: at(func(n *member) any { return &n.Capacity })},
-			Key{Name: "vote", Type: Bool, Default: true, Class: Live, Doc: "whether the node is one of the voters",
+			Key{Name: "vote", Type: Bool, Default: true, Class: Live, Doc: "false: the node gets no vote, and gives up the one it has. It still runs services. At least three other members must be able to vote; if fewer remain later, the node votes again",
 				field: at(func(n *member) any { return &n.Vote })})
 	}
 	return b
@@ -216,7 +216,7 @@ func volumeBlock() *Block {
 				Doc:   "how often every copy is compared with the active's by itself; 0s: never",
 				field: at(func(v *V) any { return &v.Scrub })},
 			{Name: "passthrough", Type: Bool, Class: Live, Example: "true",
-				Doc:   "accepted, without effect: every read goes through the kernel's cache of the volume",
+				Doc:   "accepted for older specs. Every read goes through the kernel's cache of the volume",
 				field: at(func(v *V) any { return &v.Passthrough })},
 			{Name: "compress", Type: Bool, Class: Live, Example: "true",
 				Doc:   "compress what goes to the other nodes, for a link that is slow or is paid by the byte; all volumes of a service share one stream, which is compressed if any of them asks for it",

@@ -51,6 +51,8 @@ func (d *decoder) find(p Problem) (hcl.Range, bool) {
 	root := "/cluster"
 	if p.Service != "" {
 		root = "/service/" + p.Service
+	} else if len(words) > 1 && (words[0] == "node" || words[0] == "witness" || words[0] == "alert") {
+		root = "" // a block next to the cluster block
 	}
 	for n := len(words); n >= 0; n-- {
 		path := strings.Join(append([]string{root}, words[:n]...), "/")

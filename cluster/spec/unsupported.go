@@ -25,6 +25,10 @@ func NotYet() []Limit {
 	for _, kind := range []string{"mysql", "rpc", "ocf"} {
 		l = append(l, Limit{Block: "check", Key: kind, Why: "use tcp, or exec with a program that asks it"})
 	}
+	for _, block := range []string{"node", "witness"} {
+		l = append(l, Limit{Block: block, Key: "site", Idle: true, Why: "leave it out: a member gets its site from --site of init or join"})
+	}
+	l = append(l, Limit{Block: "volume", Key: "passthrough", Idle: true, Why: "leave it out: every read goes through the kernel's cache of the volume"})
 	return append(l, Limit{Block: "check", Key: "from", Value: "witness", Idle: true, Why: `write from = ["active"] or ["active", "standby"]: no witness runs checks yet, so nobody would`})
 }
 
@@ -74,7 +78,11 @@ func Unsupported(s *cluster.Spec, limits []Limit) []Problem {
 			}
 			text := literalOf(k, k.field(v))
 			if l.Value == "" || text == l.Value || text == quote(l.Value) || k.Type == List && strings.Contains(text, quote(l.Value)) {
-				out = append(out, Problem{Service: service, Where: where + " " + k.Name, What: fmt.Sprintf("this version cannot run %s = %s", k.Name, short(text)), Remedy: l.Why})
+				what := fmt.Sprintf("this version cannot run %s = %s", k.Name, short(text))
+				if l.Idle && l.Value == "" {
+					what = fmt.Sprintf("%s = %s has no effect", k.Name, short(text))
+				}
+				out = append(out, Problem{Service: service, Where: where + " " + k.Name, What: what, Remedy: l.Why})
 			}
 		}
 	})
@@ -89,6 +97,8 @@ func (b *Block) notYet(k *Key) string {
 		return ""
 	case NotYet()[i].Value != "":
 		return NotYet()[i].Value + ": not in this version"
+	case NotYet()[i].Idle:
+		return "no effect; apply warns"
 	}
 	return "not in this version"
 }

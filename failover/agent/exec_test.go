@@ -304,3 +304,14 @@ func TestACheckThatFoundNoProcessorSaysSo(t *testing.T) {
 		t.Errorf("one that sleeps: %+v", r)
 	}
 }
+
+func TestACheckRunsAsItsUser(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	c := script(time.Minute, "echo $(id -un) $(id -g) $USER")
+	c.User, c.Group = "nobody", "4343"
+	wantResult(t, Once(t.Context(), c, Deps{}), true, "nobody 4343 nobody")
+	c.User = "no-such-user"
+	wantResult(t, Once(t.Context(), c, Deps{}), false, "no-such-user")
+}

@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -80,6 +81,28 @@ func Fastest(members []Fitness) (profile, why string) {
 		profile, why = name, strings.Join(against, "; ")
 	}
 	return profile, why // the slowest there is
+}
+
+// ProfileRemedy says which timings all members can keep, for an administrator whose profile or lease was refused.
+func ProfileRemedy(members []Fitness) string {
+	fits := func(t cluster.Timing, err error) bool {
+		return err == nil && !slices.ContainsFunc(members, func(f Fitness) bool { return Unfit(t, f) != "" })
+	}
+	best, _ := Fastest(members)
+	t, err := cluster.Profile(best)
+	if fits(t, err) {
+		return "choose profile " + best + " without a lease of your own, which all members can keep, or auto"
+	}
+	// best is the slowest profile, and even its lease is too short. Twice the minimum leaves room for the next measurement.
+	var lateness time.Duration
+	for _, f := range members {
+		lateness = max(lateness, f.Lateness)
+	}
+	lease := min((2*latenessPart*lateness).Truncate(time.Second)+time.Second, time.Minute)
+	if err == nil && fits(t.WithLease(lease)) {
+		return fmt.Sprintf("set profile = %q and lease = \"%ds\", or reduce the load on that member", best, lease/time.Second)
+	}
+	return "no lease is long enough. Reduce the load on that member, or give it real-time scheduling"
 }
 
 // Fitness is that of every member, as it is known here; round trips are only known to this member.

@@ -76,3 +76,16 @@ func TestAutoIsSlowToGetFasterAndQuickerToGetSlower(t *testing.T) {
 		t.Fatalf("%s was chosen again", got)
 	}
 }
+
+func TestTheRemedyForARefusedProfileIsOneThatIsAccepted(t *testing.T) {
+	for lateness, want := range map[time.Duration]string{
+		time.Millisecond:       "choose profile normal without a lease",
+		321 * time.Millisecond: `set profile = "wan" and lease = "7s"`,
+		5 * time.Second:        `lease = "60s"`,
+		7 * time.Second:        "no lease is long enough",
+	} {
+		if got := ProfileRemedy([]Fitness{{Name: "a", Known: true, Lateness: lateness}}); !strings.Contains(got, want) {
+			t.Errorf("%v late: %q, want %q", lateness, got, want)
+		}
+	}
+}

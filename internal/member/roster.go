@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -131,7 +132,7 @@ func (m *Member) setPeers(peers []Peer) {
 const rosterEvery = 250 * time.Millisecond
 
 // keepRoster makes the Raft configuration follow the members, while this member leads: new ones are added without a vote, votes go
-// from one to three together, removed ones lose theirs.
+// from one to three together, and removed ones and nodes with vote = false lose theirs.
 func (m *Member) keepRoster(ctx context.Context) error {
 	t := rt.NewTicker(rosterEvery)
 	defer t.Stop()
@@ -146,13 +147,10 @@ func (m *Member) keepRoster(ctx context.Context) error {
 			continue
 		}
 		var members []state.Member
+		var votes voteView
 		settled, empty := false, false
 		if m.On(func(c *decide.Core) {
-			for _, p := range c.State().Members {
-				// A member that the log has not admitted yet extends no lease: it gets its vote when it does.
-				p.NoVote = p.NoVote || c.State().Group.Admission(p.No).Inc == 0
-				members = append(members, p)
-			}
+			members, votes = slices.Clone(c.State().Members), voteViewOf(c)
 			settled = len(c.State().Group.Sets) <= 1
 			empty = c.State().ClusterID == "" || len(c.State().Members) == 0
 		}) != nil {
@@ -164,25 +162,20 @@ func (m *Member) keepRoster(ctx context.Context) error {
 			}
 			continue
 		}
-		if err := m.roster(ctx, members, settled); err != nil && ctx.Err() == nil {
+		if err := m.roster(ctx, members, votes, settled); err != nil && ctx.Err() == nil {
 			m.log.Info("the votes do not follow the members yet", "err", err)
 		}
 	}
 }
 
-func (m *Member) roster(ctx context.Context, members []state.Member, settled bool) error {
+func (m *Member) roster(ctx context.Context, members []state.Member, votes voteView, settled bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	have := map[string]raft.Server{}
-	voters := 0
 	for _, s := range m.group.Servers() {
 		have[s.ID] = s
-		if s.Voter {
-			voters++
-		}
 	}
 	want := map[string]bool{}
-	var candidates []string
 	for i := range members {
 		p := &members[i]
 		if p.Removed {
@@ -195,9 +188,8 @@ func (m *Member) roster(ctx context.Context, members []state.Member, settled boo
 			_, err := m.group.AddNonvoter(ctx, id, m.group.ConfigIndex())
 			return err
 		}
-		if !s.Voter && !p.NoVote {
-			candidates = append(candidates, id)
-		}
+		// The state follows Raft's configuration with a delay, and the next change must be based on the current one.
+		settled = settled && s.Voter == votes.Voters.Has(p.No)
 	}
 	if !settled {
 		return nil
@@ -217,53 +209,7 @@ func (m *Member) roster(ctx context.Context, members []state.Member, settled boo
 			return err
 		}
 	}
-	return m.vote(ctx, voters, candidates)
-}
-
-// maxVoters is the most votes that a group has.
-const maxVoters = 7
-
-// votesDue is how many members get a vote next. The number of votes stays odd, so a single one is given
-// only where one was taken away before.
-func votesDue(voters, candidates int) int {
-	switch {
-	case voters%2 == 1 && candidates >= 2 && voters+2 <= maxVoters:
-		return 2
-	case voters%2 == 0 && candidates >= 1:
-		return 1
-	}
-	return 0
-}
-
-// HasItsVoters says that a group survives a loss and gives no more votes. A member without one, as a
-// fourth is, then waits for nothing.
-func HasItsVoters(st *state.State) bool {
-	voters, others := 0, 0
-	for i := range st.Members {
-		switch m := &st.Members[i]; {
-		case m.Removed:
-		case st.Group.IsVoter(m.No):
-			voters++
-		default:
-			others++
-		}
-	}
-	return voters >= 3 && votesDue(voters, others) == 0
-}
-
-func (m *Member) vote(ctx context.Context, voters int, candidates []string) error {
-	switch votesDue(voters, len(candidates)) {
-	case 2:
-		_, err := m.group.PromoteTogether(ctx, candidates[0], candidates[1], m.proposer.Ask)
-		return err
-	case 1:
-		if _, err := m.proposer.Ask(ctx, candidates[0]); err != nil {
-			return err
-		}
-		_, err := m.group.Promote(ctx, candidates[0], m.group.ConfigIndex())
-		return err
-	}
-	return nil
+	return m.changeVotes(ctx, votes)
 }
 
 // removedStays is how long a removed member goes on, so that the others can take its vote away.

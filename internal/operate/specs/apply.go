@@ -69,6 +69,12 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	}
 	problems, idle := notRun(next)
 	problems = append(problems, mixed(next)...)
+	if err := b.Member.On(func(c *decide.Core) {
+		refused, warned := checkVotes(c.State(), next)
+		problems, idle = append(problems, refused...), append(idle, warned...)
+	}); err != nil {
+		return nil, err
+	}
 	var warnings []spec.Problem
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
@@ -265,7 +271,7 @@ func notRun(s *cluster.Spec) (refused, idle []spec.Problem) {
 // warningLine is a warning in one line of a plan.
 func warningLine(w spec.Problem) string {
 	if w.Node == "" {
-		return fmt.Sprintf("%s: %s: %s", w.Service, w.What, w.Remedy)
+		return fmt.Sprintf("%s: %s: %s", cmp.Or(w.Service, w.Where), w.What, w.Remedy)
 	}
 	return fmt.Sprintf("%s, on %s: %s: %s", w.Service, w.Node, w.What, w.Remedy)
 }

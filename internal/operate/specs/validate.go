@@ -75,10 +75,9 @@ func (b *Orders) unkept(next, now *cluster.Spec) []spec.Problem {
 	}
 	var out []spec.Problem
 	members := b.Member.Fitness()
-	best, _ := member.Fastest(members)
 	for _, f := range members {
 		if why := member.Unfit(t, f); why != "" {
-			out = append(out, spec.Problem{Node: f.Name, Where: "profile", What: why, Remedy: "choose profile " + best + ", which all members can keep, or auto"})
+			out = append(out, spec.Problem{Node: f.Name, Where: "profile", What: why, Remedy: member.ProfileRemedy(members)})
 		}
 	}
 	return out

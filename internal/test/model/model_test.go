@@ -54,6 +54,14 @@ func votersAdded() config {
 	return c
 }
 
+// holderDemoted takes the vote of a node that may hold the service and stays a member, as vote = false does.
+func holderDemoted() config {
+	c := witnessReplaced()
+	c.name_ = "a node loses its vote"
+	c.sets = []lock.VoterSet{{Set: cluster.SetOf(1, 2, 3, 4)}, {Set: cluster.SetOf(2, 3, 4)}}
+	return c
+}
+
 func data() config {
 	c := base()
 	c.gens = 3
@@ -112,7 +120,7 @@ func TestNoOrderOfEventsBreaksARule(t *testing.T) {
 		in   func() config
 		most int
 	}{{base, 8_000_000}, {bumping, 800_000}, {outside, 800_000}, {sticking, 800_000}, {aStickyUnaware, 800_000}, {stickingAndBumping, 500_000}, {witnessReplaced, 400_000}, {aStale, 500_000},
-		{aPushed, 400_000}, {votersAdded, 800_000}, {data, 800_000}, {dataSticky, 500_000}, {dataBump, 800_000},
+		{aPushed, 400_000}, {votersAdded, 800_000}, {holderDemoted, 400_000}, {data, 800_000}, {dataSticky, 500_000}, {dataBump, 800_000},
 		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}} {
 		c := x.in()
 		t.Run(c.name_, func(t *testing.T) {
