@@ -32,6 +32,9 @@ const ArbiterTokenPrefix = "hna1-"
 // which: that is for the log of the member that issued it.
 var ErrBadToken = errors.New("the token is not accepted: make a new one with `hanode token create`")
 
+// ErrMiscopiedToken marks a text that is not a whole token. Its advice is for tokens of nodes and witnesses.
+var ErrMiscopiedToken = errors.New("copy the whole line that `hanode token create` printed")
+
 // Token lets one new member join: it names the cluster, where to find it, how to recognise it, and proves the permission.
 type Token struct {
 	ClusterID string
@@ -103,11 +106,11 @@ func ParseToken(text string) (Token, error) {
 		return Token{}, errors.New("this token is from an arbiter: give it to `hanode site arbiter join`")
 	}
 	if len(text) > maxTokenText || !strings.HasPrefix(text, tokenPrefix) {
-		return Token{}, fmt.Errorf("this is not a join token: it starts with %q; copy the whole line that `hanode token create` printed", tokenPrefix)
+		return Token{}, fmt.Errorf("this is not a join token: it starts with %q; %w", tokenPrefix, ErrMiscopiedToken)
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text[len(tokenPrefix):])
 	if err != nil || len(b) < 5 || crc32.ChecksumIEEE(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:]) {
-		return Token{}, errors.New("the join token is damaged: copy the whole line that `hanode token create` printed")
+		return Token{}, fmt.Errorf("the join token is damaged: %w", ErrMiscopiedToken)
 	}
 	r := reader{b: b[:len(b)-4]}
 	if v := r.byte(); v != tokenVersion {

@@ -3,6 +3,7 @@ package site
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -50,15 +51,27 @@ func (s *Sites) answerLinks() {
 	})
 }
 
-// Join makes this node a guest of the cluster that a token names, and returns the name of its site.
-func (s *Sites) Join(ctx context.Context, token string) (site string, err error) {
-	invite := "make one at the other site: hanode site invite " + s.Own()
+// readInvitation reads the token with which another site has invited the site called own.
+func readInvitation(token, own string) (pki.Token, error) {
+	invite := "make one at the other site: hanode site invite " + own
 	t, err := pki.ParseToken(token)
 	switch {
+	case errors.Is(err, pki.ErrMiscopiedToken):
+		return t, &Refused{"the site token is incomplete or damaged", "copy the whole line that hanode site invite printed, or " + invite}
 	case err != nil:
-		return "", &Refused{err.Error(), invite}
+		return t, &Refused{err.Error(), invite}
 	case t.Role != cluster.RoleGuest:
-		return "", &Refused{fmt.Sprintf("this token lets a %s join its cluster, and links no site", pki.RoleWord(t.Role)), invite}
+		return t, &Refused{fmt.Sprintf("this token lets a %s join its cluster, and links no site", pki.RoleWord(t.Role)), invite}
+	}
+	return t, nil
+}
+
+// Join makes this node a guest of the cluster that a token names, and returns the name of its site.
+func (s *Sites) Join(ctx context.Context, token string) (site string, err error) {
+	t, err := readInvitation(token, s.Own())
+	switch {
+	case err != nil:
+		return "", err
 	case t.ClusterID == s.m.Dir().Identity.ClusterID:
 		return "", &Refused{"this token is of the cluster that this node belongs to", "use it on a node of the other site"}
 	}
