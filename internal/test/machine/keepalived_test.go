@@ -116,11 +116,16 @@ func setUpServes(t *testing.T, all []*Machine, name string) {
 	a.Join()
 	for _, sv := range moving {
 		protected(sv)
-		c.Await(time.Minute, "hanode switchover "+sv.Name+" --to a --yes")
+		if len(sv.Requires) == 0 { // the others follow it
+			c.Await(time.Minute, "hanode switchover "+sv.Name+" --to a --yes")
+		}
 		servedBy(sv, "a")
 	}
 	for _, call := range calledOnB[name] {
 		b.Await(time.Minute, "grep -F '"+call+"' /run/called || { sort -u /run/called; exit 1; }")
+	}
+	if name == "more-addresses-than-a-service-takes" { // clients keep the MAC address of VRRP router 61
+		client.Sh("ip neighbour show 198.51.100.100 | grep 00:00:5e:00:01:3d")
 	}
 	if name == "proxy-on-three-nodes" { // under keepalived this check could never move the address
 		protected(moving[0])
