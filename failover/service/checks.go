@@ -24,6 +24,7 @@ func (s *Runner) onCheck(c agent.Status) {
 	}
 	s.checks[c.Name] = c
 	s.mu.Unlock()
+	s.Needs.noteStandbyCheck(c)
 	s.judgeChecks("check " + c.Name + " " + string(c.State))
 }
 
@@ -41,6 +42,7 @@ func (s *Runner) keepJudging(ctx context.Context) {
 // judgeChecks decides what the checks say of the service. They condemn only after it has been ready once in this tenure, or after the
 // processes' start_timeout.
 func (s *Runner) judgeChecks(news string) {
+	s.judgeStandbyChecks()
 	s.mu.Lock()
 	all := map[string]agent.Status{}
 	for k, v := range s.checks {
@@ -166,6 +168,7 @@ func (s *Runner) runChecks(ctx context.Context) {
 	}()
 	defer func() { <-changed }()
 	checks := s.Spec().Checks
+	s.resetStandbyChecks()
 	none := len(checks) == 0 && !s.RunsEverywhere()
 	if none {
 		<-ctx.Done()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/agent"
 )
 
 const (
@@ -36,6 +37,9 @@ type Needs struct {
 
 	doubts        map[string]Doubt // by source; see doubts.go
 	doubtsChanged bool             // the core has not been told yet
+
+	checks  map[string]agent.Status // by name
+	checked standbyVerdict
 }
 
 // SetMissing takes note of a look at programs, users, directories and disks that has ended now. missing: what is not as it must be; "": nothing.
@@ -92,6 +96,8 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 		return d.missing
 	case d.taken != "":
 		return d.taken
+	case d.checked.failed != "":
+		return d.checked.failed
 	case d.looked != 0 && now.Sub(d.looked) >= lookStale:
 		return fmt.Sprintf("its programs, users and directories could not be looked at for %s: a file system or a directory service hangs", now.Sub(d.looked).Round(time.Second))
 	}

@@ -1,0 +1,71 @@
+package service
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/supervise"
+)
+
+// A check with from = ["standby"] tests something that a takeover needs, such as a container image. The standby is
+// ready only while all such checks succeed. Checks that the active runs too do not count, because many of them succeed
+// only where the service runs.
+
+// standbyVerdict is the result of the checks that only a standby runs.
+type standbyVerdict struct {
+	failed  string // which checks have failed, with their output
+	pending bool   // a check has no result yet
+}
+
+// noteStandbyCheck keeps the latest status of a check. Unlike Runner.checks, this survives a reset of the service's
+// health, after which the agent reports nothing until a state changes.
+func (d *Needs) noteStandbyCheck(c agent.Status) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.checks == nil {
+		d.checks = map[string]agent.Status{}
+	}
+	d.checks[c.Name] = c
+}
+
+// resetStandbyChecks forgets all results, because the checks start again.
+func (s *Runner) resetStandbyChecks() {
+	s.Needs.mu.Lock()
+	s.Needs.checks = nil
+	s.Needs.mu.Unlock()
+	s.judgeStandbyChecks()
+}
+
+// judgeStandbyChecks updates the verdict, and reports a change to the core.
+func (s *Runner) judgeStandbyChecks() {
+	var v standbyVerdict
+	var failed []string
+	d := &s.Needs
+	d.mu.Lock()
+	for _, k := range s.Spec().Checks {
+		if s.RunsEverywhere() || !slices.Contains(k.From, supervise.Standby) || slices.Contains(k.From, supervise.Active) || s.checkPaused(k.Name) {
+			continue
+		}
+		switch c := d.checks[k.Name]; {
+		case c.State == agent.StateFailed, c.State == agent.StateFailing && c.LastOK == 0:
+			failed = append(failed, "check "+k.Name+" fails: "+c.Output)
+		case c.LastOK == 0:
+			v.pending = true
+		}
+	}
+	v.failed = strings.Join(failed, "; ")
+	changed := v != d.checked
+	d.checked = v
+	d.mu.Unlock()
+	if changed {
+		s.TellHealth()
+	}
+}
+
+// awaitsChecks reports whether a check of the standby has no result yet.
+func (d *Needs) awaitsChecks() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.checked.pending
+}

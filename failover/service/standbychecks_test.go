@@ -1,0 +1,47 @@
+package service
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/decide"
+)
+
+func TestAStandbyIsReadyOnlyWhileItsOwnChecksSucceed(t *testing.T) {
+	var health decide.Health
+	s := bare(t, new(started), func(e decide.Event) { health = e.(decide.Health) })
+	s.w.OnLoop = func(func()) {}
+	both := cluster.CheckSpec{Name: "master", From: []string{"active", "standby"}}
+	s.terms.Store(&cluster.ServiceSpec{Checks: []cluster.CheckSpec{{Name: "image", From: []string{"standby"}}, both}})
+	want := func(when string, ready, unhealthy bool) {
+		t.Helper()
+		if health.Ready != ready || health.Unhealthy != unhealthy {
+			t.Errorf("%s: %+v, want ready %v, unhealthy %v", when, health, ready, unhealthy)
+		}
+	}
+	s.resetStandbyChecks()
+	s.noteUp()
+	want("before the first result", false, false)
+	s.onCheck(agent.Status{Name: "image", State: agent.StateFailing, Output: "no such image"})
+	want("the check has never succeeded", false, true)
+	if why := s.Needs.ForTakeover(1); !strings.Contains(why, "check image fails: no such image") {
+		t.Errorf("the reason is %q", why)
+	}
+	s.onCheck(agent.Status{Name: "image", State: agent.StateOK, LastOK: 1})
+	want("the check succeeds", true, false)
+	s.onCheck(agent.Status{Name: "master", State: agent.StateFailed})
+	want("a check fails that the active runs too", true, false)
+	s.becomeStandby()
+	s.noteUp()
+	s.judgeChecks("")
+	want("the health of the service was reset", true, false)
+	s.onCheck(agent.Status{Name: "image", State: agent.StateFailing, LastOK: 1})
+	want("fewer failures than the spec allows", true, false)
+	s.onCheck(agent.Status{Name: "image", State: agent.StateFailed, LastOK: 1})
+	want("the check has failed", false, true)
+	s.terms.Store(&cluster.ServiceSpec{})
+	s.resetStandbyChecks()
+	want("the check was removed from the spec", true, false)
+}
