@@ -23,7 +23,7 @@ nfs-ganesha-vfs) units=nfs-ganesha ;;
 haproxy | asterisk) units=$p ;;
 esac
 if [ -d @LAB@/debs/$p ]; then
-  dpkg --force-depends --force-confnew -i @LAB@/debs/$p/*.deb
+  dpkg --force-depends --force-confnew -i @LAB@/debs/$p/*.deb || exit
 elif [ -e /var/lib/dpkg/info/${all##* }.list ]; then
   for s in $all; do
     grep -h '^/var/\|^/etc/' /var/lib/dpkg/info/$s.list | grep -v '\.' | xargs -r mkdir -p 2>/dev/null
