@@ -471,6 +471,9 @@ func (c *Core) granted(v *service, e cluster.Epoch, ttl, since time.Duration) {
 	}
 	v.order, v.drained, v.deadline, v.releasing, v.gaveUp, v.again = nil, 0, 0, nil, "", 0
 	v.report.Ready = false // that was the standby's word
+	if s := c.st.Service(v.no); s != nil {
+		v.restarts = s.Restarts // earlier requests to restart were meant for another tenure
+	}
 	v.lost = c.now.Add(-since)
 	if e <= v.voter.Closed {
 		// It was asked for its promise before it heard of its Grant, and gave it.
