@@ -77,13 +77,13 @@ func (m machine) busy() []unit {
 	return out
 }
 
-// sameProgram says whether two command lines start the same program. Of an interpreter the script counts too.
+// sameProgram says whether two command lines start the same program. For an interpreter or podman, the arguments count too.
 func sameProgram(a, b []string) bool {
 	if len(a) == 0 || len(b) == 0 || resolved(a[0]) != resolved(b[0]) {
 		return false
 	}
 	base := strings.TrimRight(filepath.Base(resolved(a[0])), "0123456789.")
-	if !slices.Contains([]string{"python", "perl", "ruby", "node", "java", "php", "sh", "bash", "dash", "env", "busybox"}, base) {
+	if !slices.Contains([]string{"python", "perl", "ruby", "node", "java", "php", "sh", "bash", "dash", "env", "busybox", "podman"}, base) {
 		return true
 	}
 	return slices.Equal(a[1:], b[1:])

@@ -49,3 +49,11 @@ func TestApplyWarnsOfAUnitOfSystemdWithTheSameProgram(t *testing.T) {
 		t.Errorf("it warns of %q, want %q", strings.Join(said, ", "), want)
 	}
 }
+
+// Debian enables several units that run podman for other purposes.
+func TestPodmanWithOtherArgumentsIsAnotherProgram(t *testing.T) {
+	run := []string{"/usr/bin/podman", "run", "--cgroups=disabled", "busybox"}
+	if sameProgram([]string{"/usr/bin/podman", "auto-update"}, run) || !sameProgram(run, run) {
+		t.Error("the arguments of podman must count")
+	}
+}
