@@ -374,6 +374,11 @@ func (p *proc) clear(r *run) {
 		ctx, cancel := context.WithTimeout(context.Background(), killWait)
 		defer cancel()
 		err := p.group.WaitEmpty(ctx)
+		if err == nil && p.unit == nil {
+			if err := p.group.RemoveNested(); err != nil {
+				p.s.log.Warn("cannot remove the cgroups that a process created", "process", p.spec.Name, "error", err)
+			}
+		}
 		r.closeIO()
 		p.post(func() { p.cleared(err) })
 	})
