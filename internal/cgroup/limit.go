@@ -43,6 +43,19 @@ func (g *Group) CanLimitMemory() error {
 	case !slices.Contains(g.root.report.Controllers, "memory"):
 		return fmt.Errorf("a memory limit needs the memory controller of cgroup v2, and %s has only %v: boot with systemd.unified_cgroup_hierarchy=1, or remove memory_max",
 			filepath.Dir(g.root.dir), g.root.report.Controllers)
+	case hasOwnProcesses(filepath.Dir(g.root.dir)):
+		return fmt.Errorf("cannot limit memory, because the daemon runs directly in the cgroup %s: with systemd 254 or later, set DelegateSubgroup=daemon in a drop-in for hanode.service "+
+			"and restart it; otherwise run the program as a systemd unit with MemoryMax=, or remove memory_max", filepath.Dir(g.root.dir))
 	}
 	return nil
+}
+
+// hasOwnProcesses reports whether processes keep a cgroup from enabling controllers for its children. The root cgroup,
+// which has no cgroup.type, is exempt from that rule.
+func hasOwnProcesses(dir string) bool {
+	if _, err := os.Stat(filepath.Join(dir, "cgroup.type")); err != nil {
+		return false
+	}
+	b, _ := readShort(filepath.Join(dir, "cgroup.procs"))
+	return len(b) > 0
 }
