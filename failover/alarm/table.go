@@ -255,4 +255,7 @@ var (
 	Disconnected = declare(Kind{Code: "disconnected", Severity: Warn, Ends: WithService,
 		Text:   "the copy of {object} here was disconnected by an operator",
 		Remedy: "hanode volume connect {object} --node {node}"})
+	DeadMount = declare(Kind{Code: "dead-mount", Severity: Warn, Ends: WithService,
+		Text:   "a container on {node} holds a disconnected mount of a volume of {object}, and cannot access its files: {holders}",
+		Remedy: "restart that container; to prevent this, run it as a process of {object}, or mount the parent directory with rslave propagation"})
 )

@@ -36,7 +36,7 @@ func Unmount(paths []string) error {
 	}
 	var errs []error
 	for _, m := range all {
-		if m.Type != "fuse.hanode" && m.Type != "fuseblk.hanode" || !slices.Contains(paths, m.Point) || !leadsTo(m.Point, m.ID) {
+		if !isVolume(m) || !slices.Contains(paths, m.Point) || !leadsTo(m.Point, m.ID) {
 			continue
 		}
 		if err := unix.Unmount(m.Point, unix.MNT_DETACH|unix.MNT_FORCE); err != nil && err != unix.EINVAL {

@@ -1,0 +1,60 @@
+package data
+
+import (
+	"bufio"
+	"os"
+	"os/exec"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/mounts"
+)
+
+func TestAMountThatOnlyAContainerStillHoldsIsDead(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: mounts file systems")
+	}
+	state, at := t.TempDir(), t.TempDir()
+	container := exec.Command("unshare", "--mount", "--propagation=private", "sh", "-c", "echo; read line")
+	find := func() (held []mounts.Foreign) {
+		t.Helper()
+		dead, err := NewDeadMounts(state).Find(map[string]string{at: "db"}) // each time as after a restart of the daemon
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range dead["db"] {
+			if m.PID == container.Process.Pid { // other tests create mount namespaces too
+				held = append(held, m)
+			}
+		}
+		return held
+	}
+	deadVolume(t, at)
+	in, _ := container.StdinPipe()
+	out, _ := container.StdoutPipe()
+	if err := container.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
+		t.Skipf("needs a mount namespace: %v", container.Wait())
+	}
+	if got := find(); len(got) != 0 {
+		t.Errorf("the volume is still mounted here, and reported as dead: %+v", got)
+	}
+	if err := unix.Unmount(at, unix.MNT_DETACH); err != nil {
+		t.Fatal(err)
+	}
+	deadVolume(t, at) // the next volume server mounts it again
+	for range 2 {
+		if got := find(); len(got) != 1 || got[0].Point != at || got[0].Process != "sh" {
+			t.Errorf("want the mount on %s held by sh, got %+v", at, got)
+		}
+	}
+	in.Close()
+	container.Wait()
+	if got := find(); len(got) != 0 {
+		t.Errorf("the container has exited: %+v", got)
+	}
+}
