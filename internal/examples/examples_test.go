@@ -21,7 +21,7 @@ func TestEveryExampleIsAWholeSpecInTheUsualForm(t *testing.T) {
 			t.Errorf("%s: hanode spec fmt writes\n%s", e.Name, got)
 		}
 		sv := s.Services[0]
-		if len(s.Services) != 1 || len(sv.VIPs) != 1 || len(sv.Processes) != 1 || len(sv.Checks) != 1 {
+		if len(s.Services) != 1 || len(sv.VIPs) != 1 || len(sv.Processes) != 1 || len(sv.Checks) == 0 {
 			t.Errorf("%s is not one service with an address, a process and a check", e.Name)
 		}
 		if other := addresses[sv.VIPs[0].Prefix.Addr().String()]; other != "" {

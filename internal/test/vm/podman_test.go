@@ -1,0 +1,78 @@
+package vm
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/internal/examples"
+)
+
+// TestPodmanWithCgroupControllers covers what machines in containers cannot: a cgroup v2 hierarchy with the memory and
+// pids controllers.
+func TestPodmanWithCgroupControllers(t *testing.T) {
+	if os.Getenv("HANODE_VMS") == "" {
+		t.Skip("boots a virtual machine: set HANODE_VMS=1")
+	}
+	program := filepath.Join(t.TempDir(), "hanode")
+	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "../../../cmd/hanode").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	m := One(t, Config{Packages: []string{"podman", "crun", "catatonit"}, Files: []string{program}})
+	m.Run(t, `mkdir -p image/bin; cp /bin/busybox image/bin; ln -s busybox image/bin/httpd
+		tar -C image -cf image.tar .; podman import -q image.tar docker.io/library/busybox:1.37
+		install /mnt/hanode /usr/bin/hanode
+		hanode init --name a --advertise `+m.Address+` --cluster test --start
+		mkdir -p /srv/site; echo hello > /srv/site/index.html
+		hanode volume adopt --yes site/files --from /srv/site`)
+	const group = "/sys/fs/cgroup/system.slice/hanode.service/hanode-a/site/run/container"
+	example := "cluster {\n  profile = \"wan\"\n  lease = \"20s\"\n}\n" + examples.Find("podman").For([]string{"a"}, nil)
+	example = strings.Replace(example, `http = "`, "timeout = \"30s\"\n    every = \"10s\"\n    http = \"", 1)
+	serves := func(condition string) {
+		t.Helper()
+		Await(t, patience, "the container to serve", func() error {
+			_, err := m.Try(patience, condition+"; busybox wget -qO- http://10.0.0.60:8081/ | grep hello; grep -r --include=cgroup.procs -x $(pgrep -ox httpd) "+group)
+			return err
+		})
+	}
+	apply := func(spec string) {
+		t.Helper()
+		m.Write(t, "site.hcl", spec)
+		m.Run(t, "hanode apply --yes site.hcl")
+	}
+
+	apply(example)
+	serves("true")
+
+	limited := strings.Replace(example, "    start = [", "    memory_max = \"256MiB\"\n    start = [", 1)
+	m.Write(t, "site.hcl", limited)
+	out, _ := m.Try(patience, "hanode apply --yes site.hcl 2>&1")
+	t.Log(out)
+	Await(t, patience, "hanode to report that it cannot limit memory", func() error {
+		_, err := m.Try(patience, "hanode alarm list --json | grep 'runs directly in the cgroup'")
+		return err
+	})
+	serves("true")
+
+	// This is what DelegateSubgroup=daemon does from systemd 254 on.
+	m.Run(t, "systemctl stop hanode; mkdir -p /etc/systemd/system/hanode.service.d")
+	m.Write(t, "/etc/systemd/system/hanode.service.d/subgroup.conf", `[Service]
+ExecStart=
+ExecStart=/bin/sh -ec 'cd /sys/fs/cgroup/system.slice/hanode.service; mkdir -p daemon; echo 0 >daemon/cgroup.procs; cd /; exec hanode run --data /var/lib/hanode'
+`)
+	m.Run(t, "systemctl daemon-reload; systemctl start hanode")
+	Await(t, patience, "apply", func() error {
+		_, err := m.Try(patience, "hanode apply --yes site.hcl; hanode service clear site || true")
+		return err
+	})
+	hasLimit := "grep -x 268435456 " + group + "/memory.max"
+	serves(hasLimit)
+
+	apply(strings.Replace(limited, "--cgroups=disabled", "--cgroups=split", 1))
+	split := hasLimit + "; grep memory " + group + "/cgroup.subtree_control; test $(ls -d " + group + "/libpod-payload-* | wc -l) = 1"
+	serves(split)
+	old := strings.TrimSpace(m.Run(t, "pgrep -ox httpd; echo 1 >"+group+"/cgroup.kill"))
+	serves(split + "; test ! -e /proc/" + old)
+}
