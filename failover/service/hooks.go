@@ -80,7 +80,16 @@ func (s *Runner) runOneHook(ctx context.Context, sv *cluster.ServiceSpec, h *clu
 	if err != nil {
 		return err
 	}
+	if p.Cgroup, err = s.groupOfHook(h); err != nil {
+		return err
+	} else if p.Cgroup != nil {
+		defer p.Cgroup.Close()
+		p.Lingers = true
+	}
 	err = s.w.run(ctx, p)
+	if err != nil && p.Lingers && !s.MayServe(s.w.Now()) {
+		return errors.New("the lease ended while it ran")
+	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("not done within %v", h.Timeout)
 	}

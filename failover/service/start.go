@@ -35,7 +35,9 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 		return // closed meanwhile: the order to close is next in line and takes the addresses away
 	}
 	hot := s.Spec().Hot()
-	if err := s.runHooks(ctx, "before-start", move); err != nil {
+	if err := s.runHooks(ctx, "before-start", move); !s.isCurrent(o.epoch) {
+		return
+	} else if err != nil {
 		s.noteFailure(err.Error(), s.Spec().OnFailure.Then)
 		s.RecordSteps()
 		return
@@ -204,6 +206,9 @@ func (s *Runner) unlessStopped(ctx context.Context, f func(context.Context) erro
 }
 
 func (s *Runner) demoteProcesses(ctx context.Context, e cluster.Epoch) error {
+	if err := s.killHookLeftovers(ctx); err != nil {
+		return err
+	}
 	s.becomeStandby()
 	if err := s.procs.Thaw(); err != nil {
 		return err

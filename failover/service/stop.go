@@ -152,7 +152,7 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 
 // freezeProcesses freezes the application, or kills it where it cannot be frozen in time.
 func (s *Runner) freezeProcesses(ctx context.Context) error {
-	if len(s.Spec().Processes) == 0 {
+	if len(s.Spec().Processes) == 0 && !s.hooksRan {
 		return nil
 	}
 	c, cancel := context.WithTimeout(ctx, freezeWait)

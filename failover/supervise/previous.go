@@ -39,17 +39,21 @@ func CleanPrevious(ctx context.Context, root *cgroup.Root, earlier ...string) er
 		errs = append(errs, g.Kill(), g.Thaw()) // all are hit before the first is waited for
 		groups = append(groups, g)
 	}
-	units := root.Slice()
-	if units != nil {
+	own := len(groups)
+	if units := root.Slice(); units != nil {
 		errs = append(errs, units.Kill(), units.Thaw())
 		groups = append(groups, units)
 	}
-	for _, g := range groups {
+	for _, scope := range root.EarlierScopes(earlier...) {
+		errs = append(errs, scope.Kill())
+		groups = append(groups, scope)
+	}
+	for i, g := range groups {
 		if err := g.WaitEmpty(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("what an earlier incarnation left cannot be killed; reboot this host if it stays: %w", err))
 			continue
 		}
-		if g != units { // systemd removes its own
+		if i < own { // systemd removes its slices and scopes
 			errs = append(errs, g.RemoveBelow())
 		}
 	}

@@ -8,13 +8,14 @@
 //	<own>/hanode-<node>/<service>/born/<process>   exec steps, for some milliseconds; killed with the service, never frozen
 //	<own>/hanode-<node>/<service>/run/<process>    programs; killed and frozen with the service
 //
-// It never moves a process (a child is born into its group by CLONE_INTO_CGROUP, and moves itself from born to run) and
-// never writes to a group that it did not make, except to pass a controller down.
+// A child is born into its group by CLONE_INTO_CGROUP, and moves itself from born to run. A Watcher follows the processes
+// that leave (adopt.go). Apart from that, the package never moves a process and never writes to a group that it did not
+// make, except to pass a controller down.
 //
 // # Why it is correct
 //
 // cgroup.kill kills every member, those that are being forked, frozen or in sessions of their own included, and a member
-// can only leave with write access to the hierarchy, which is root's. "populated 0" in cgroup.events then says that none
+// that leaves is followed by the Watcher. "populated 0" in cgroup.events then says that none
 // is left. A process that moves from born to run is under the service's cgroup.kill all the time; a kill of one process
 // hits born first and run second, so it cannot slip through between.
 //
@@ -69,6 +70,8 @@ type Root struct {
 	report Report
 	mount  *os.File // a mount of our own, kept open
 	kills  int      // how often our own group was killed, see the package comment
+
+	withoutKill bool // see Options
 }
 
 // Group is a set of processes.
@@ -289,7 +292,7 @@ func (g *Group) Freeze() error {
 	if g.dirs == nil {
 		return g.signal(unix.SIGSTOP)
 	}
-	return write(g.run, "cgroup.freeze", "1")
+	return g.withScopes(func(g *Group) error { return write(g.run, "cgroup.freeze", "1") })
 }
 
 // Thaw undoes Freeze.
@@ -300,45 +303,41 @@ func (g *Group) Thaw() error {
 	if g.run == g.root.dir {
 		return nil // the root itself is never frozen
 	}
-	return write(g.run, "cgroup.freeze", "0")
+	return g.withScopes(func(g *Group) error { return write(g.run, "cgroup.freeze", "0") })
 }
 
 // Kill sends SIGKILL to all processes of g and below, frozen ones included. It does not wait for their end: WaitEmpty
-// does. Linux before 5.14 has no cgroup.kill; there the processes are frozen, killed one by one and thawed.
+// does. Linux before 5.14 has no cgroup.kill; there a Killer does the work.
 func (g *Group) Kill() error {
 	g.killed = true
 	if g.dirs == nil {
 		return g.signal(unix.SIGKILL)
 	}
-	var errs []error
-	for _, dir := range g.dirs {
-		err := write(dir, "cgroup.kill", "1")
-		if errors.Is(err, fs.ErrNotExist) {
-			if _, statErr := os.Stat(filepath.Join(dir, "cgroup.procs")); statErr != nil {
-				continue // the group is gone, and with it everybody in it
+	return g.withScopes(func(g *Group) (errs error) {
+		for _, dir := range g.dirs {
+			if err := g.root.kill(dir); !isGone(err) { // a group that is gone has no members
+				errs = errors.Join(errs, err)
 			}
-			return g.killEach()
 		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+		return errs
+	})
 }
 
-func (g *Group) killEach() error {
-	if err := g.Freeze(); err != nil {
+func (r *Root) kill(dir string) error {
+	if !r.withoutKill {
+		if err := write(dir, "cgroup.kill", "1"); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	f, err := os.Open(dir)
+	if err != nil {
 		return err
 	}
-	for range 100 {
-		pids, err := g.Procs()
-		if err != nil || len(pids) == 0 {
-			break
-		}
-		for _, pid := range pids {
-			unix.Kill(pid, unix.SIGKILL)
-		}
-		time.Sleep(time.Millisecond)
+	defer f.Close()
+	if errno := new(Killer).Kill(int(f.Fd())); errno != 0 {
+		return fmt.Errorf("kill the members of %s: %w", dir, errno)
 	}
-	return g.Thaw()
+	return nil
 }
 
 // State says whether g or a group below it has a process that lives, and whether all of its programs are frozen.
@@ -346,24 +345,36 @@ func (g *Group) State() (populated, frozen bool, err error) {
 	if g.dirs == nil {
 		return g.listState()
 	}
-	for _, dir := range g.dirs {
-		p, _, err := eventsOf(dir)
+	frozen = true
+	err = g.withScopes(func(part *Group) error {
+		lives, err := livesIn(part.dirs)
 		if err != nil {
-			return false, false, err
+			return err
 		}
-		populated = populated || p
-	}
-	_, frozen, err = eventsOf(g.run)
-	return populated, frozen, err
+		_, still, err := eventsOf(part.run)
+		populated, frozen = populated || lives, frozen && (still || part != g && !lives)
+		return err
+	})
+	return populated, frozen && err == nil, err
 }
 
 // Lives says whether g or a group below it has a process that lives.
-func (g *Group) Lives() (bool, error) {
+func (g *Group) Lives() (lives bool, err error) {
 	if g.dirs == nil {
 		lives, _, err := g.listState()
 		return lives, err
 	}
-	for _, dir := range g.dirs {
+	err = g.withScopes(func(part *Group) (err error) {
+		if !lives {
+			lives, err = livesIn(part.dirs)
+		}
+		return err
+	})
+	return lives, err
+}
+
+func livesIn(dirs []string) (bool, error) {
+	for _, dir := range dirs {
 		if lives, _, err := eventsOf(dir); lives || err != nil {
 			return lives, err
 		}

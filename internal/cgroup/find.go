@@ -20,11 +20,21 @@ type Options struct {
 	Name      string // of the node: the root group is hanode-<name>
 	Parent    string // a cgroup2 directory to use instead of the one we run in; default $HANODE_CGROUP
 	Processes bool   // do not use cgroups even where there are some
+
+	WithoutKill bool // do not use cgroup.kill, as on Linux before 5.14; for tests
 }
 
 // Open finds or makes the node's root group. It falls back to lists of processes when no cgroup can be made, and says so
 // in the Report; an explicit Parent that cannot be used is an error.
 func Open(o Options) (*Root, error) {
+	r, err := open(o)
+	if err == nil {
+		r.withoutKill = o.WithoutKill
+	}
+	return r, err
+}
+
+func open(o Options) (*Root, error) {
 	if err := checkName("hanode-" + o.Name); err != nil {
 		return nil, err
 	}

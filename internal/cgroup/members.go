@@ -16,8 +16,12 @@ func (g *Group) Procs() ([]int, error) {
 	if g.dirs == nil {
 		return g.list()
 	}
+	return procsIn(g.allDirs())
+}
+
+func procsIn(dirs []string) ([]int, error) {
 	var pids []int
-	for _, dir := range g.dirs {
+	for _, dir := range dirs {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err != nil {
 				if errors.Is(err, fs.ErrNotExist) {
@@ -101,13 +105,18 @@ func (g *Group) Has(pid int) bool {
 				return true
 			}
 		}
+		for _, s := range g.scopes() {
+			if strings.Contains(path+"/", "/"+s.mark+"/") {
+				return true
+			}
+		}
 	}
 	return false
 }
 
 // Handles are what the guard needs to act on the group of a service when we cannot.
 type Handles struct {
-	Freeze, Kill *os.File // cgroup.freeze and cgroup.kill, for writing
+	Freeze, Kill *os.File // cgroup.freeze and cgroup.kill, for writing; without cgroup.kill, Kill is the directory, for a Killer
 	Life         *os.File // cgroup.events that says populated
 }
 
@@ -134,13 +143,15 @@ func (g *Group) Handles() (Handles, error) {
 		errs = append(errs, err)
 		return f
 	}
-	h := Handles{
-		Freeze: open(g.run, "cgroup.freeze", os.O_WRONLY), Kill: open(g.dirs[0], "cgroup.kill", os.O_WRONLY),
-		Life: open(g.dirs[0], "cgroup.events", os.O_RDONLY),
+	h := Handles{Freeze: open(g.run, "cgroup.freeze", os.O_WRONLY), Life: open(g.dirs[0], "cgroup.events", os.O_RDONLY)}
+	if _, err := os.Stat(filepath.Join(g.dirs[0], "cgroup.kill")); g.root.withoutKill || errors.Is(err, fs.ErrNotExist) {
+		h.Kill = open(g.dirs[0], ".", os.O_RDONLY)
+	} else {
+		h.Kill = open(g.dirs[0], "cgroup.kill", os.O_WRONLY)
 	}
 	if err := errors.Join(errs...); err != nil {
 		h.Close()
-		return Handles{}, fmt.Errorf("open the guard's files (cgroup.kill needs Linux 5.14): %w", err)
+		return Handles{}, fmt.Errorf("open the guard's files: %w", err)
 	}
 	return h, nil
 }
@@ -148,7 +159,7 @@ func (g *Group) Handles() (Handles, error) {
 // IDs are the numbers of the group and of all groups in it, by which the kernel names them; none where there are no cgroups.
 func (g *Group) IDs() map[uint64]bool {
 	out := map[uint64]bool{}
-	for _, dir := range g.dirs {
+	for _, dir := range g.allDirs() {
 		_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error { // a group may go meanwhile
 			if err != nil || !d.IsDir() {
 				return nil

@@ -15,6 +15,9 @@
 // frozen=1: a process that is blocked in a FUSE request never freezes. It kills again every 50 ms while the deadline is
 // past and somebody lives. What to do is decided by watch.step, which is pure.
 //
+// The daemon adds each scope that it adopts for a service as another group with the same page. If a process leaves its
+// cgroup while the daemon hangs or is gone, the guard kills it by its mark (hunt.go).
+//
 // The guard is in a session of its own and ignores SIGHUP, SIGINT and SIGTERM. When its socket closes, the daemon has
 // gone; it stays until every deadline has passed and has been enforced, and then exits.
 //

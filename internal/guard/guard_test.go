@@ -242,8 +242,9 @@ func TestARoundOfTheGuardAllocatesNothing(t *testing.T) {
 	}
 	defer null.Close()
 	fd := int(null.Fd())
+	k.services = make([]service, 4)
 	s := &k.services[3]
-	*s = service{used: true, no: 1, page: r, freeze: fd, kill: fd, life: fd, abort: fd}
+	*s = service{used: true, no: 1, page: r, freeze: fd, kill: fd, life: fd, abort: fd, netlink: make([][maxNetlinkN]byte, 1)}
 	s.lens[0] = copy(s.netlink[0][:], vip.DeleteMessage(4242, netip.MustParsePrefix("10.77.0.2/32")))
 	update, _ := encodeRequest(kindUpdate, 5, 1, nil)
 	buf := make([]byte, maxMessage)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 	"unsafe"
@@ -11,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/cgroup/lineage"
 	"github.com/hanode/hanode/internal/page"
 	"github.com/hanode/hanode/internal/rt"
 )
@@ -54,17 +57,25 @@ type service struct {
 	life    int
 	abort   int // -1: none
 	watch   watch
-	netlink [maxNetlink][maxNetlinkN]byte
+	netlink [][maxNetlinkN]byte // as many as it has ever had
 	lens    [maxNetlink]int
+	chase
 }
+
+// maxGroups is how many cgroups the guard watches: each service has its own and a slice, and there are the adopted scopes.
+const maxGroups = 2*cluster.MaxServices + cgroup.MaxScopes
 
 // keeper is the guard's whole state, made once. turn and what it calls allocate nothing.
 type keeper struct {
 	sock     int // -1: the daemon has gone
 	timer    int
 	netlink  int
-	services [cluster.MaxServices]service
+	services []service       // grows to maxGroups
 	alert    cluster.Instant // until when pages without a deadline are looked at often: the daemon has said that one changes
+
+	killer cgroup.Killer
+	hunter *lineage.Hunter // nil: the daemon has no tracker
+	prey   []uint64        // see hunt
 
 	in   [maxMessage]byte
 	out  [maxMessage]byte
@@ -129,6 +140,12 @@ func (k *keeper) act(now cluster.Instant) cluster.Instant {
 		snap := s.page.Load()
 		a, next := s.watch.step(now, snap)
 		k.do(s, a, now)
+		if s.due = k.mustHunt(s, a); s.due {
+			k.prey = append(k.prey, s.id)
+		}
+		if k.sock < 0 && s.id != 0 {
+			next = min(next, now.Add(killAgain))
+		}
 		if now >= k.alert {
 			next = max(next, s.watch.restful(now, snap))
 		}
@@ -139,6 +156,9 @@ func (k *keeper) act(now cluster.Instant) cluster.Instant {
 			wake = next
 		}
 	}
+	if k.hunt(now) && wake == 0 {
+		wake = now.Add(killAgain)
+	}
 	return wake
 }
 
@@ -146,7 +166,7 @@ func (k *keeper) act(now cluster.Instant) cluster.Instant {
 func (k *keeper) do(s *service, a action, now cluster.Instant) {
 	if a.kill {
 		if again := !a.first; !again || k.populated(s) {
-			k.tell(s, Killed, now, now.Sub(s.watch.deadline), writeOne(s.kill, '1'), again)
+			k.tell(s, Killed, now, now.Sub(s.watch.deadline), k.killGroup(s.kill), again)
 		}
 	}
 	if a.drop {
@@ -163,7 +183,7 @@ func (k *keeper) do(s *service, a action, now cluster.Instant) {
 		}
 	}
 	if a.abort && s.abort >= 0 && k.populated(s) {
-		k.tell(s, Aborted, now, now.Sub(s.watch.deadline)-abortAfter, writeOne(s.abort, '1'), false)
+		k.tell(s, Aborted, now, now.Sub(s.watch.deadline)-abortAfter, k.killGroup(s.abort), false)
 	}
 	if a.freeze {
 		late := now.Sub(s.watch.deadline.Add(-s.watch.ttl * freezePart / 100))
@@ -172,6 +192,15 @@ func (k *keeper) do(s *service, a action, now cluster.Instant) {
 	if a.thaw {
 		k.tell(s, Thawed, now, 0, writeOne(s.freeze, '0'), s.watch.killed)
 	}
+}
+
+// killGroup writes to a cgroup.kill or abort file. Linux before 5.14 has no cgroup.kill: there fd is the cgroup's directory.
+func (k *keeper) killGroup(fd int) unix.Errno {
+	errno := writeOne(fd, '1')
+	if errno == unix.EBADF || errno == unix.EISDIR {
+		return k.killer.Kill(fd)
+	}
+	return errno
 }
 
 // populated reads cgroup.events; a group that cannot be read has been removed and is empty.
@@ -225,7 +254,7 @@ func (k *keeper) sleep(wake cluster.Instant) {
 
 // tell reports to the daemon, or to stderr when there is none any more.
 func (k *keeper) tell(s *service, what Done, now cluster.Instant, late time.Duration, errno unix.Errno, quiet bool) {
-	if quiet && errno == 0 {
+	if quiet && (errno == 0 || errno == unix.ENODEV) { // ENODEV: systemd has removed a scope that became empty
 		return
 	}
 	if k.sock >= 0 {
@@ -325,6 +354,13 @@ func (k *keeper) handle(r request) unix.Errno {
 		}
 		k.remove(s)
 		return 0
+	case kindTracker:
+		return k.takeTracker()
+	case kindFollow:
+		if s == nil {
+			return unix.ENOENT
+		}
+		return k.follow(s)
 	case kindLook:
 		k.alert = rt.Now().Add(alertFor)
 		return 0 // the next turn looks
@@ -341,10 +377,14 @@ func (k *keeper) find(no uint32) *service {
 	return nil
 }
 
-// add is the one thing that allocates: some bytes for the mapping, once per service.
+// add allocates, once per service: some bytes for the mapping, and its place in the lists.
 func (k *keeper) add(r request) unix.Errno {
 	if k.nfds < 4 {
 		return unix.EINVAL
+	}
+	if len(k.services) < maxGroups && !slices.ContainsFunc(k.services, func(s service) bool { return !s.used }) {
+		k.services = append(k.services, service{})
+		k.prey = slices.Grow(k.prey, len(k.services))
 	}
 	for i := range k.services {
 		s := &k.services[i]
@@ -371,6 +411,9 @@ func (k *keeper) add(r request) unix.Errno {
 
 func (s *service) setNetlink(r request) unix.Errno {
 	clear(s.lens[:])
+	if len(s.netlink) < int(r.count) {
+		s.netlink = make([][maxNetlinkN]byte, r.count)
+	}
 	for i := range r.count {
 		m, ok := r.next()
 		if !ok {

@@ -23,6 +23,9 @@ const (
 	kindHello // the guard's first words: what the machine refused it
 	kindDone  // answer to a request
 	kindEvent // something was done
+
+	kindTracker // descriptors: lineage.Tracker.Files
+	kindFollow  // descriptor: the directory of the service's cgroup, which that tracker watches
 )
 
 const (
@@ -31,7 +34,7 @@ const (
 	maxMessage  = 8192
 	maxNetlink  = cluster.MaxAddresses // messages per service
 	maxNetlinkN = 256                  // bytes per message
-	maxFDs      = 5
+	maxFDs      = 8
 )
 
 var order = binary.NativeEndian
@@ -45,6 +48,7 @@ const (
 	Killed
 	Dropped // the addresses
 	Aborted // the FUSE connection
+	Hunted  // killed processes by their mark, because one had left the cgroup unnoticed by the daemon
 )
 
 func (d Done) String() string {
@@ -59,6 +63,8 @@ func (d Done) String() string {
 		return "dropped the addresses of"
 	case Aborted:
 		return "aborted the volume of"
+	case Hunted:
+		return "killed processes outside the cgroup of"
 	}
 	return fmt.Sprintf("did(%d)", int(d))
 }

@@ -234,10 +234,16 @@ type local struct {
 
 func startLocal(t *testing.T) *local {
 	t.Helper()
+	return startLocalWith(t, cgroup.Options{})
+}
+
+func startLocalWith(t *testing.T, o cgroup.Options) *local {
+	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: makes cgroups")
 	}
-	root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprintf("guard-%d-%d", os.Getpid(), rt.Now()%1e9)})
+	o.Name = fmt.Sprintf("guard-%d-%d", os.Getpid(), rt.Now()%1e9)
+	root, err := cgroup.Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}

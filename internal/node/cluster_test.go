@@ -100,7 +100,7 @@ func (tr *trio) data(name string) string { return filepath.Join(tr.dir, name) }
 // start runs a node until the test ends.
 func (tr *trio) start(name string) *Node {
 	tr.t.Helper()
-	n, err := New(Config{DataDir: tr.data(name), Socket: filepath.Join(tr.dir, name+".sock"), Version: "test", Log: testLog(name)})
+	n, err := New(Config{DataDir: tr.data(name), Socket: filepath.Join(tr.dir, name+".sock"), Version: "test", Log: testLog(name), NoTracker: os.Getenv(noTracker) != ""})
 	if err != nil {
 		tr.t.Fatal(err)
 	}

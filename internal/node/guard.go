@@ -88,6 +88,7 @@ func (n *Node) guardAdd(s *hosted) error {
 		n.raise(alarm.NoGuard, s.Name)
 		return nil
 	}
+	_ = n.whyUntracked() // loading the tracker does not count against the guard's time
 	ctx, cancel := context.WithTimeout(n.ctx, guardTime)
 	defer cancel()
 	g := guard.Service{No: s.No, Page: s.Page.File(), Group: s.Group, Addresses: n.vips.Deletions(s.No)}
@@ -100,11 +101,17 @@ func (n *Node) guardAdd(s *hosted) error {
 		defer h.Close()
 		g.FuseAbort = h.Kill
 	}
-	if err := n.guard.Load().Add(ctx, g); err != nil || s.Units == nil {
+	to := n.guard.Load()
+	if err := to.Add(ctx, g); err != nil {
 		return err
 	}
-	g.No, g.Group, g.Addresses = unitsOf(s.No), s.Units, nil
-	return n.guard.Load().Add(ctx, g)
+	if s.Units != nil {
+		g.No, g.Group, g.Addresses = unitsOf(s.No), s.Units, nil
+		if err := to.Add(ctx, g); err != nil {
+			return err
+		}
+	}
+	return n.follow(ctx, to, s)
 }
 
 // unitsOf is the number under which the guard knows what systemd runs of a service: it is outside the service's own cgroup.
@@ -121,6 +128,7 @@ func (n *Node) guardRemove(s *hosted) {
 	if !s.Group.Cgroups() {
 		return
 	}
+	n.unfollow(s)
 	ctx, cancel := context.WithTimeout(n.ctx, guardTime)
 	defer cancel()
 	if err := n.guard.Load().Remove(ctx, s.No); err != nil {

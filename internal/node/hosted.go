@@ -26,6 +26,8 @@ type hosted struct {
 	names sync.Map              // the name.State of each DNS name that is kept here
 	over  chan struct{}         // closed when its runner has ended, and everybody was told
 	ports atomic.Pointer[ports] // on which it listens where it is active; nil: nobody has said so
+
+	judgedSpec *cluster.ServiceSpec // at the last judgeEscapes
 }
 
 // roster is the services of this node. The goroutine that reconciles writes it, but for what is said of services that are down.

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,8 @@ type Config struct {
 	Log     *slog.Logger
 	// GateForm forces a form of the kernel's gate; empty: the best that works.
 	GateForm gate.Form
+	// NoTracker follows processes without eBPF, as on a kernel that lacks it; for tests.
+	NoTracker bool
 	// Output receives what the services' processes print; nil: the log.
 	Output func(service, process string, line []byte)
 }
@@ -86,6 +89,10 @@ type host struct {
 	gate  *gate.Gate
 	vips  *vip.Keeper
 	guard atomic.Pointer[guard.Guard]
+
+	escapes   escapes
+	trackOnce sync.Once
+	untracked error // see whyUntracked
 }
 
 // life is from when and until when the daemon runs. Run writes it.
@@ -170,6 +177,7 @@ func New(cfg Config) (_ *Node, err error) {
 const lateWindow = 5 * time.Minute
 
 func (n *Node) close() {
+	n.escapes.close()
 	if n.vips != nil {
 		n.vips.Close()
 	}
@@ -224,7 +232,7 @@ func (n *Node) Run(ctx context.Context) error {
 	g.Go(func() error { return member.Notify(ctx, n.cfg.Socket, n.m) })
 	for _, part := range []func(context.Context) error{
 		n.gate.Run, n.vips.Run, n.announcer, n.conns.Run, // addresses
-		n.reconcile, n.tendServices, n.lookAround, n.watchOldCode, n.watchDeadMounts, // services
+		n.reconcile, n.tendServices, n.lookAround, n.watchEscapes, n.watchOldCode, n.watchDeadMounts, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
 		n.watchHealth, n.examine, n.hurry, // this node itself
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites

@@ -58,6 +58,7 @@ type Program struct {
 
 	Cgroup    *cgroup.Group // may be nil
 	Again     bool          // programs ran in Cgroup before, and nobody else kills there
+	Lingers   bool          // Run leaves what the program has started in Cgroup alone, unless it kills the program
 	MemoryMax int64         // memory.max of Cgroup in bytes; 0: none
 
 	Input  []byte   // what it reads from its stdin; nil: /dev/null

@@ -113,7 +113,7 @@ func Run(ctx context.Context, p Program) (Result, error) {
 		e = <-ended
 		err = fmt.Errorf("%s was killed after %v: %w", p.Argv[0], time.Since(began).Round(time.Millisecond), context.Cause(ctx))
 	}
-	if p.Cgroup != nil && mayLive(p.Cgroup) {
+	if p.Cgroup != nil && !p.Lingers && mayLive(p.Cgroup) {
 		p.Cgroup.Kill() // what it left in the background is no part of a short command
 		gone, cancel := context.WithTimeout(context.Background(), goneLimit)
 		err = errors.Join(err, p.Cgroup.WaitEmpty(gone))
