@@ -169,6 +169,8 @@ type ProcessSpec struct {
 	Capabilities []string          `json:"capabilities,omitempty"` // names as in Capabilities
 	MemoryMax    int64             `json:"memory_max"`
 	FilesMax     int               `json:"files_max"`
+
+	AllowUnfenced bool `json:"allow_unfenced,omitempty"` // it may hand work to another daemon
 }
 
 // Account is the user and group that a hook, an exec check or an alert program runs as. The zero value is the daemon's own account.
@@ -210,6 +212,8 @@ type HookSpec struct {
 	Account
 	Process string `json:"process,omitempty"` // runs with the account, environment and directory of this process
 	MayFail bool   `json:"may_fail,omitempty"`
+
+	AllowUnfenced bool `json:"allow_unfenced,omitempty"` // it may hand work to another daemon
 }
 
 // AlertSpec is an alert block.

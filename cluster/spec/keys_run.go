@@ -64,6 +64,7 @@ func processBlock() *Block {
 				field: at(func(p *P) any { return &p.MemoryMax })},
 			{Name: "files_max", Type: Int, Max: 1 << 30, NotWith: []string{"systemd"}, Unit: "0: the system's", Class: NeedsStop, Example: "65536", Doc: "how many files it may have open",
 				field: at(func(p *P) any { return &p.FilesMax })},
+			allowUnfencedKey(func(p *P) any { return &p.AllowUnfenced }),
 		},
 	}
 	return listed(b, func(s *cluster.ServiceSpec) *[]P { return &s.Processes }, func(p *P) *string { return &p.Name })
@@ -116,6 +117,11 @@ func checkBlock() *Block {
 	}
 	b.Keys = append(b.Keys, accountKeys(&Cond{"exec", nil}, func(c *C) *cluster.Account { return &c.Account })...)
 	return listed(b, func(s *cluster.ServiceSpec) *[]C { return &s.Checks }, func(c *C) *string { return &c.Name })
+}
+
+func allowUnfencedKey[B any](of func(*B) any) Key {
+	return Key{Name: "allow_unfenced", Type: Bool, Class: Live, Example: "true", field: at(of),
+		Doc: "accept commands that start work outside the fence, such as docker run or systemctl start. That work may run on two nodes at once"}
 }
 
 // accountKeys are user and group of a block that runs a short program.
@@ -171,6 +177,7 @@ func hookBlock() *Block {
 			{Name: "process", Type: String, Class: Live, Example: `"app"`, syntax: nameSyntax,
 				Doc:   "run with the account, privileges, environment, umask and directory of this process, after creating its runtime_directory. If the hook has its own user, the account and privileges of the process do not apply",
 				field: at(func(h *H) any { return &h.Process })},
+			allowUnfencedKey(func(h *H) any { return &h.AllowUnfenced }),
 		}, accountKeys(nil, func(h *H) *cluster.Account { return &h.Account })...),
 	}, func(s *cluster.ServiceSpec) *[]H { return &s.Hooks }, func(h *H) *string { return &h.Name })
 }

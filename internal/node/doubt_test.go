@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ func (tr *trio) doubted() bool {
 		if err != nil {
 			tr.t.Fatal(err)
 		}
-		if sv := st.Service("db"); sv.Protection != api.Degraded || st.Cluster.Protection != api.Degraded || !slices.Contains(sv.ProtectionReasons, api.ReasonFenceUnverified) {
+		if sv := st.Service("db"); sv == nil || sv.Protection != api.Degraded || st.Cluster.Protection != api.Degraded || !slices.Contains(sv.ProtectionReasons, api.ReasonFenceUnverified) {
 			return false
 		}
 	}
@@ -83,4 +84,23 @@ func TestProcessesWithoutCgroupsAreADoubt(t *testing.T) {
 			t.Errorf("%+v: doubts %v, unready because %q", c, got, run.Needs.ForTakeover(1))
 		}
 	}
+}
+
+func TestHookThatStartsAUnitIsADoubtUntilAccepted(t *testing.T) {
+	tr := newTrio(t)
+	const text = `service "db" {
+  nodes = ["a", "b"]
+  hook "h" {
+    at   = "after-start"
+    exec = ["/bin/sh", "-c", "true || systemctl start app"]
+    %s
+  }
+}
+`
+	tr.applyText(fmt.Sprintf(text, ""))
+	eventually(t, "an alarm that names the command", func() bool {
+		return strings.Contains(tr.alarm(alarm.FenceUnverified.Code, "db").Text, "systemctl start") && tr.doubted()
+	})
+	tr.applyText(fmt.Sprintf(text, "allow_unfenced = true"))
+	tr.settled(t.Context())
 }

@@ -2,8 +2,12 @@ package node
 
 import (
 	"os"
+	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/operate/specs"
+	"github.com/hanode/hanode/internal/rt"
 )
 
 // acceptNoGuard is the environment variable with which a node without cgroup v2 counts as able to fence. Labs of unprivileged users set it.
@@ -17,4 +21,40 @@ func lookAtGuard(s *hosted) {
 		return
 	}
 	s.Needs.SetDoubt(source, service.Doubt{Why: "the node has no cgroup v2", StaysReady: true, HasAlarm: true})
+}
+
+// examined is when the commands of a service were last examined, for which spec, and whether that raised a doubt.
+type examined struct {
+	spec    *cluster.ServiceSpec
+	at      cluster.Instant
+	doubted bool
+}
+
+// examineEvery is how long a change to a script may go unnoticed.
+const examineEvery = time.Minute
+
+// lookAtCommands records a doubt while a process or hook starts work that cannot be fenced. apply refuses most of these, but the spec may predate that, and scripts change.
+func (n *Node) lookAtCommands(s *hosted) {
+	const source = "commands"
+	sv, last := s.Spec(), s.examined
+	if last.spec == sv && !last.doubted && rt.Now().Sub(last.at) < examineEvery {
+		return
+	}
+	volumes := append([]cluster.VolumeSpec(nil), sv.Volumes...)
+	for _, other := range n.list() {
+		volumes = append(volumes, other.Spec().Volumes...)
+	}
+	var doubts []service.Doubt
+	for _, u := range specs.FindUnfenced(sv, volumes, n.whyUntracked) {
+		if !u.Unread {
+			doubts = append(doubts, service.Doubt{Why: u.Where + ": " + u.What, Remedy: u.Remedy})
+		}
+	}
+	s.examined = examined{sv, rt.Now(), len(doubts) > 0}
+	if len(doubts) == 0 {
+		s.Needs.ClearDoubt(source)
+		return
+	}
+	why, remedy := service.JoinDoubts(doubts)
+	s.Needs.SetDoubt(source, service.Doubt{Why: why, Remedy: remedy, StaysReady: true})
 }

@@ -40,7 +40,7 @@ type escapes struct {
 
 const (
 	escapeSource = "escaped process" // of doubts
-	escapeRemedy = "set user = \"NAME\" in the process or hook instead of using su, runuser, sudo or systemd-run, and run podman with --cgroups=split"
+	escapeRemedy = "set user = \"NAME\" in the process or hook instead of using su, runuser, sudo or systemd-run, and run podman with --cgroups=disabled"
 
 	searchEvery = 3 * time.Second // without a tracker
 	scopeNos    = 1 << 30         // the guard's numbers of scopes begin here; see unitsOf
@@ -59,8 +59,7 @@ func (s *hosted) processGroups() map[cluster.ServiceNo]*cgroup.Group {
 func (n *Node) whyUntracked() error {
 	n.trackOnce.Do(func() {
 		if n.root.Report().Mode == "processes" {
-			n.untracked = errors.New("there is no cgroup v2")
-			return
+			return // there are no cgroups to leave; see lookAtGuard
 		}
 		e := &n.escapes
 		e.mu.Lock()

@@ -28,6 +28,7 @@ type hosted struct {
 	ports atomic.Pointer[ports] // on which it listens where it is active; nil: nobody has said so
 
 	judgedSpec *cluster.ServiceSpec // at the last judgeEscapes
+	examined   examined
 }
 
 // roster is the services of this node. The goroutine that reconciles writes it, but for what is said of services that are down.

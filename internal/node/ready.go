@@ -24,6 +24,7 @@ func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", ";
 // lookAt looks at what a service needs of this machine beside its network: programs, users, directories, and the disks of its volumes. It may take as long as a file system or a directory of users takes.
 func (n *Node) lookAt(s *hosted) {
 	lookAtGuard(s)
+	n.lookAtCommands(s)
 	sv := *s.Spec()
 	sv.Alerts = nil // nobody waits for them
 	env := specs.Environment(n.dir)

@@ -38,6 +38,8 @@ type Config struct {
 	Move   func(context.Context, *decide.Order) (decide.OrderDone, error) // gives a planned move to the core, and waits for what comes of it
 	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again
 	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet
+
+	Untracked func() error // why this node cannot follow processes that leave their cgroup; may be nil
 }
 
 // Services are what this node runs.

@@ -126,13 +126,17 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	env := b.environment()
 	out := &api.Validation{Node: env.Name}
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
-	for _, p := range slices.Concat(crowded, found, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
+	unfenced, doubtful := thisMachine.unfenced(all, next.Services, now, env.Name, b.whyUntracked)
+	for _, p := range slices.Concat(crowded, found, unfenced, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
 		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}
 	f := spec.Gather(next, env)
 	out.Users, out.Files, out.Warnings = f.Users, f.Files, thisMachine.besideSystemd(next, env.Name)
 	problems, warnings := platformGaps(ctx, next, now, env.Name, b.Cfg.NoCgroups)
 	out.Problems, out.Warnings = append(out.Problems, problems...), append(out.Warnings, warnings...)
+	for _, p := range doubtful {
+		out.Warnings = append(out.Warnings, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
+	}
 	return out, nil
 }
 

@@ -122,6 +122,7 @@ service "db" {
     groups            = ["ssl-cert"]
     umask             = "0027"
     no_new_privileges = true
+    allow_unfenced    = true
     dir               = "/srv"
     env               = { LANG = "C", "PORT" = "80" }
     environment_file  = "/etc/default/app"
@@ -191,6 +192,8 @@ service "db" {
     user     = "app"
     group    = "www-data"
     may_fail = true
+
+    allow_unfenced = true
   }
 
   alert "page" {
