@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -53,6 +54,12 @@ func (p *member) preferred() []*path {
 // greeting makes a connection of a TCP connection on a path.
 type greeting func(ctx context.Context, raw *net.TCPConn, q *path) (*Conn, error)
 
+// target is one address of a path.
+type target struct {
+	*path
+	addr netip.AddrPort
+}
+
 type attempt struct {
 	c   *Conn
 	err error
@@ -67,7 +74,12 @@ func (p *member) dial(ctx context.Context, ch Channel) (*Conn, error) {
 
 // dialBy connects on the best path; what follows on a TCP connection is done by greet.
 func (p *member) dialBy(ctx context.Context, ch Channel, greet greeting) (*Conn, error) {
-	paths := p.preferred()
+	var paths []target
+	for _, q := range p.preferred() {
+		for _, addr := range q.targets() {
+			paths = append(paths, target{q, addr})
+		}
+	}
 	if len(paths) == 0 {
 		return nil, fmt.Errorf("dial %s for %s: no address of it is known", p.name, ch)
 	}
@@ -117,17 +129,17 @@ func (p *member) dialBy(ctx context.Context, ch Channel, greet greeting) (*Conn,
 }
 
 // dialPath makes one attempt.
-func (p *member) dialPath(ctx context.Context, greet greeting, q *path) (_ *Conn, err error) {
+func (p *member) dialPath(ctx context.Context, greet greeting, q target) (_ *Conn, err error) {
 	e := p.m.e
 	ctx, cancel := context.WithTimeout(ctx, e.limits.HandshakeTimeout)
 	defer cancel()
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("%v from %v: %w", q.remote, q.local, err)
+			err = fmt.Errorf("%v from %v: %w", q.addr, q.local, err)
 		}
 	}()
 	d := net.Dialer{LocalAddr: p.m.dialFrom(q.own), KeepAliveConfig: keepAlive()}
-	nc, err := d.DialContext(ctx, "tcp", q.remote.String())
+	nc, err := d.DialContext(ctx, "tcp", q.addr.String())
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +149,7 @@ func (p *member) dialPath(ctx context.Context, greet greeting, q *path) (_ *Conn
 	}
 	defer e.untrack(raw)
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
-	c, err := greet(ctx, raw, q)
+	c, err := greet(ctx, raw, q.path)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}

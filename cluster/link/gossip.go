@@ -59,7 +59,7 @@ func (g GossipPort) Send(to cluster.NodeID, payload []byte) error {
 	b = append(b, payload...)
 	taken := false
 	for _, q := range paths {
-		if err := q.sender.send(b); err != nil {
+		if err := q.send(b); err != nil {
 			q.errorsN.Add(1)
 			g.m.e.count.sendErrors.Add(1)
 			continue

@@ -22,17 +22,20 @@ func (e *TryElsewhere) Error() string { return fmt.Sprintf("ask %v instead", e.A
 
 // JoinRequest is what a new member asks for.
 type JoinRequest struct {
-	Secret []byte // the token's
-	Name   string
-	Role   cluster.Role
-	ID     cluster.NodeID
-	Addrs  []netip.AddrPort // advertised, one per link; empty at the joiner: its endpoint's
-	CSR    []byte           // certificate signing request, DER
-	Clock  time.Time        // set by Join
-	Data   json.RawMessage  // the caller's
+	Secret    []byte // the token's
+	Name      string
+	Role      cluster.Role
+	ID        cluster.NodeID
+	Addrs     []netip.AddrPort // advertised, one per link; empty at the joiner: its endpoint's
+	ReachedAt []netip.AddrPort // as in Peer
+	CSR       []byte           // certificate signing request, DER
+	Clock     time.Time        // set by Join
+	Data      json.RawMessage  // the caller's
 
 	From netip.AddrPort // where it came from; set at the server
 }
+
+func (r *JoinRequest) peer() Peer { return Peer{Name: r.Name, Addrs: r.Addrs, ReachedAt: r.ReachedAt} }
 
 func (r *JoinRequest) check() error {
 	var errs []error
@@ -50,7 +53,7 @@ func (r *JoinRequest) check() error {
 			errs = append(errs, fmt.Errorf("address %v: others need an IP and port of this machine: give --advertise", a))
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, checkReachedAt(r.Addrs, r.ReachedAt))...)
 }
 
 // JoinAnswer is what makes it one.
@@ -77,6 +80,7 @@ type joinMessage struct {
 	Role       cluster.Role     `json:"role"`
 	ID         string           `json:"id"`
 	Addrs      []netip.AddrPort `json:"addrs"`
+	ReachedAt  []netip.AddrPort `json:"reached_at,omitempty"`
 	CSR        []byte           `json:"csr"`
 	Clock      time.Time        `json:"clock"`
 	Nonce      []byte           `json:"nonce"` // by which the joiner knows the server's probes
@@ -91,6 +95,9 @@ type joinReply struct {
 	Name  string           `json:"name,omitempty"`
 	Nonce []byte           `json:"nonce,omitempty"` // by which the server knows the joiner's probes
 	Addrs []netip.AddrPort `json:"addrs,omitempty"`
+
+	ReachedAt []netip.AddrPort `json:"reached_at,omitempty"`
+	KnowsNAT  bool             `json:"knows_nat,omitempty"` // an older server ignores the joiner's ReachedAt
 
 	Cert []byte          `json:"cert,omitempty"`
 	CAs  [][]byte        `json:"cas,omitempty"`
@@ -122,6 +129,6 @@ func (w *joinMessage) decode(from netip.AddrPort) (JoinRequest, error) {
 	if err != nil {
 		return JoinRequest{}, err
 	}
-	r := JoinRequest{Secret: w.Secret, Name: w.Name, Role: w.Role, ID: id, Addrs: w.Addrs, CSR: w.CSR, Clock: w.Clock, Data: w.Data, From: from}
+	r := JoinRequest{Secret: w.Secret, Name: w.Name, Role: w.Role, ID: id, Addrs: w.Addrs, ReachedAt: w.ReachedAt, CSR: w.CSR, Clock: w.Clock, Data: w.Data, From: from}
 	return r, r.check()
 }

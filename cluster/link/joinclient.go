@@ -75,7 +75,7 @@ func (e *Endpoint) joinAt(ctx context.Context, t JoinTarget, r JoinRequest, addr
 	var d net.Dialer
 	raw, err := d.DialContext(dctx, "tcp", addr.String())
 	if err != nil {
-		return a, nil, fmt.Errorf("%w: open tcp port %d towards the cluster, or make a token with other addresses", err, addr.Port())
+		return a, nil, fmt.Errorf("%w: open tcp port %d towards the cluster. If its nodes are behind NAT, run hanode member set NAME --reached-at PUBLIC-IP there, and make a new token", err, addr.Port())
 	}
 	defer raw.Close()
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
@@ -90,7 +90,7 @@ func (e *Endpoint) joinAt(ctx context.Context, t JoinTarget, r JoinRequest, addr
 	}
 	nonce := make([]byte, nonceLen)
 	rand.Read(nonce)
-	defer e.expectProbesAt(r.Addrs, nonce)()
+	defer e.expectProbesAt(r.peer().AllAddrs(), nonce)()
 	reply, err := e.joinTalk(ctx, c, raw, r, nonce)
 	if err != nil {
 		return a, reply.Elsewhere, brokenOff(err, addr)
@@ -111,7 +111,7 @@ func (e *Endpoint) joinTalk(ctx context.Context, c *tls.Conn, raw net.Conn, r Jo
 	raw.SetDeadline(time.Now().Add(2*joinTimeout + 3*e.limits.ProbeTimeout + e.limits.HandshakeTimeout))
 	err := writeMessage(c, joinMessage{
 		MinVersion: minVersion, MaxVersion: maxVersion, Secret: r.Secret, Name: r.Name, Role: r.Role, ID: r.ID.String(),
-		Addrs: r.Addrs, CSR: r.CSR, Clock: r.Clock, Nonce: nonce, Data: r.Data,
+		Addrs: r.Addrs, ReachedAt: r.ReachedAt, CSR: r.CSR, Clock: r.Clock, Nonce: nonce, Data: r.Data,
 	}, maxJoin)
 	if err != nil {
 		return joinReply{}, err
@@ -123,10 +123,13 @@ func (e *Endpoint) joinTalk(ctx context.Context, c *tls.Conn, raw net.Conn, r Jo
 	if len(probe.Nonce) != nonceLen || len(probe.Addrs) > MaxLinks {
 		return joinReply{}, errMalformed
 	}
+	if len(r.ReachedAt) > 0 && !probe.KnowsNAT {
+		return joinReply{}, errNoNAT
+	}
 	if r.Role == cluster.RoleGuest {
 		probe.Addrs = nil // it needs the one that it has just reached
 	}
-	failed := e.probeAll(ctx, r.Addrs, probe.Addrs, probe.Nonce, r.Name, probe.Name)
+	failed := e.probeAll(ctx, r.peer(), Peer{Name: probe.Name, Addrs: probe.Addrs, ReachedAt: probe.ReachedAt}, probe.Nonce)
 	if err := writeMessage(c, joinReport{failed}, maxJoin); err != nil {
 		return joinReply{}, err
 	}

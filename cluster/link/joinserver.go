@@ -129,17 +129,22 @@ func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *
 func (m *Mesh) joinProbes(ctx context.Context, c *tls.Conn, req JoinRequest, theirs []byte) error {
 	nonce := make([]byte, nonceLen)
 	rand.Read(nonce)
-	defer m.e.expectProbesAt(m.self.Addrs, nonce)()
-	if err := writeMessage(c, joinReply{Name: m.self.Name, Nonce: nonce, Addrs: m.self.Addrs}, maxJoin); err != nil {
+	self := m.Self()
+	defer m.e.expectProbesAt(self.AllAddrs(), nonce)()
+	if err := writeMessage(c, joinReply{Name: m.self.Name, Nonce: nonce, Addrs: self.Addrs, ReachedAt: self.ReachedAt, KnowsNAT: true}, maxJoin); err != nil {
 		return err
 	}
-	failed := m.e.probeAll(ctx, m.self.Addrs, req.Addrs, theirs, m.self.Name, req.Name)
+	failed := m.e.probeAll(ctx, self, req.peer(), theirs)
+	advice := ""
+	if len(failed) > 0 {
+		advice = natAdvice(&req)
+	}
 	var report joinReport
 	if err := readMessage(c, &report, maxJoin); err != nil {
 		return fmt.Errorf("%s told nothing of its tries: %w", req.Name, err)
 	}
 	if failed = append(failed, report.Failures[:min(len(report.Failures), maxReports)]...); len(failed) > 0 {
-		return fmt.Errorf("%d of the ports between %s and %s do not answer:\n%s", len(failed), m.self.Name, req.Name, strings.Join(failed, "\n"))
+		return fmt.Errorf("%d of the ports between %s and %s do not answer:\n%s%s", len(failed), m.self.Name, req.Name, strings.Join(failed, "\n"), advice)
 	}
 	return nil
 }

@@ -266,7 +266,7 @@ func (e *Endpoint) unknownKey(h *header, from netip.AddrPort, at cluster.Instant
 	}
 	for _, p := range *m.members.Load() {
 		for _, q := range *p.paths.Load() {
-			if q.remote != from {
+			if q.remote != from && q.public() != from {
 				continue
 			}
 			p.mu.Lock()

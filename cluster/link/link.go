@@ -69,6 +69,9 @@ type Peer struct {
 	Name  string
 	Role  cluster.Role
 	Addrs []netip.AddrPort // one per link path, at most 8
+
+	// ReachedAt has the public address for each of Addrs that is behind NAT. Other entries are invalid or missing. See nat.go.
+	ReachedAt []netip.AddrPort
 }
 
 // IsNode says whether a peer is a node of this cluster now. The links give the addresses of members only: one that was removed has its certificate still, and
@@ -241,13 +244,14 @@ type LinkState struct {
 	Name       string
 	Link       int
 	Local      netip.AddrPort
-	Remote     netip.AddrPort
-	Keyed      bool          // datagrams can be sent to the member
-	Up         bool          // both directions work
-	Damped     bool          // up, but not for long enough to be preferred
-	Heard      time.Duration // since the last frame came on this path; negative: never
-	RTT        time.Duration // smoothed; 0: not known
-	Sent       uint64        // frames, internal ones included
+	Remote     netip.AddrPort // where the member listens
+	Via        netip.AddrPort // where it is reached from here: Remote, or its public address
+	Keyed      bool           // datagrams can be sent to the member
+	Up         bool           // both directions work
+	Damped     bool           // up, but not for long enough to be preferred
+	Heard      time.Duration  // since the last frame came on this path; negative: never
+	RTT        time.Duration  // smoothed; 0: not known
+	Sent       uint64         // frames, internal ones included
 	Received   uint64
 	SendErrors uint64
 }

@@ -30,6 +30,7 @@ type member struct {
 
 	mu      sync.Mutex
 	addrs   []netip.AddrPort
+	public  []netip.AddrPort
 	run     RunID // admitted; zero: none yet
 	inc     cluster.Incarnation
 	ended   cluster.Instant // when the other side closed its last lease session; 0: it did not
@@ -44,40 +45,40 @@ type member struct {
 func newMember(m *Mesh, p Peer) *member {
 	n := &member{m: m, id: p.ID, name: p.Name, role: p.Role, conns: map[*Conn]struct{}{}, session: map[*Conn]struct{}{}, raws: map[*Raw]struct{}{}}
 	n.paths.Store(&[]*path{})
-	n.setAddrs(p.Addrs)
+	n.setAddrs(p.Addrs, p.ReachedAt)
 	return n
 }
 
 func (p *member) peer() Peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Peer{ID: p.id, Name: p.name, Role: p.role, Addrs: slices.Clone(p.addrs)}
+	return Peer{ID: p.id, Name: p.name, Role: p.role, Addrs: slices.Clone(p.addrs), ReachedAt: slices.Clone(p.public)}
 }
 
 // setAddrs makes the paths fit addrs; a path that stays keeps its state.
-func (p *member) setAddrs(addrs []netip.AddrPort) {
+func (p *member) setAddrs(addrs, public []netip.AddrPort) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if slices.Equal(addrs, p.addrs) {
+	if slices.Equal(addrs, p.addrs) && slices.Equal(public, p.public) {
 		return
 	}
-	p.addrs = addrs
+	p.addrs, p.public = addrs, slices.Clone(public)
 	var next []*path
 	for _, pair := range pairing(len(p.m.self.Addrs), len(addrs)) {
-		next = append(next, p.pathOrNew(pair[0], pair[1], addrs[pair[1]]))
+		next = append(next, p.pathOrNew(pair[0], pair[1], addrs[pair[1]], publicAt(public, int(pair[1]))))
 	}
 	p.paths.Store(&next)
 	p.keying.next = 0
 }
 
-func (p *member) pathOrNew(own, peers uint8, addr netip.AddrPort) *path {
+func (p *member) pathOrNew(own, peers uint8, addr, public netip.AddrPort) *path {
 	for _, q := range *p.paths.Load() {
-		if q.own == own && q.peers == peers && q.remote == addr {
+		if q.own == own && q.peers == peers && q.remote == addr && q.public() == public {
 			return q
 		}
 	}
 	s := p.m.localFor(own)
-	return &path{own: own, peers: peers, local: p.m.self.Addrs[own], remote: addr, sender: newSender(s, addr)}
+	return &path{own: own, peers: peers, local: p.m.self.Addrs[own], remote: addr, sender: newSender(s, addr), nat: p.m.newRoute(s, addr, public)}
 }
 
 // pathBy is the path that its other end calls b.
@@ -199,7 +200,7 @@ func (p *member) appendLinks(out []LinkState, now cluster.Instant) []LinkState {
 	keyed := p.tx.Load() != nil
 	for i, q := range *p.paths.Load() {
 		s := LinkState{
-			Peer: p.id, Name: p.name, Link: i, Local: q.local, Remote: q.remote, Keyed: keyed, Heard: -1,
+			Peer: p.id, Name: p.name, Link: i, Local: q.local, Remote: q.remote, Via: q.inUse(), Keyed: keyed, Heard: -1,
 			RTT: time.Duration(q.rtt.Load()), Sent: q.sentN.Load(), Received: q.receivedN.Load(), SendErrors: q.errorsN.Load(),
 		}
 		if at := q.heard.Load(); at != 0 {

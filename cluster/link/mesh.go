@@ -31,6 +31,8 @@ type Mesh struct {
 	beat    atomic.Int64 // time.Duration
 	removed atomic.Pointer[[]cluster.NodeID]
 
+	reachedAt atomic.Pointer[[]netip.AddrPort]
+
 	handOver atomic.Pointer[func(Raw) error]
 
 	mu        sync.Mutex
@@ -57,6 +59,7 @@ func (e *Endpoint) AddCluster(id ClusterIdentity) (*Mesh, error) {
 		m.self.Addrs = e.Addrs()
 	}
 	m.self.Addrs = slices.Clone(m.self.Addrs)
+	m.SetReachedAt(m.self.ReachedAt)
 	m.members.Store(&map[cluster.NodeID]*member{})
 	m.SetBeat(50 * time.Millisecond)
 	m.Renew(id.Certificate)
@@ -77,7 +80,11 @@ func (e *Endpoint) AddCluster(id ClusterIdentity) (*Mesh, error) {
 }
 
 // Self is this member as it presents itself.
-func (m *Mesh) Self() Peer { return m.self }
+func (m *Mesh) Self() Peer {
+	self := m.self
+	self.ReachedAt = *m.reachedAt.Load()
+	return self
+}
 
 // Run is this run's id.
 func (m *Mesh) RunID() RunID { return m.id.Run }
@@ -111,7 +118,7 @@ func (m *Mesh) SetPeers(peers []Peer) {
 		}
 		p.Addrs = slices.Clone(p.Addrs[:min(len(p.Addrs), MaxLinks)])
 		if have := old[p.ID]; have != nil && have.name == p.Name && have.role == p.Role {
-			have.setAddrs(p.Addrs)
+			have.setAddrs(p.Addrs, p.ReachedAt)
 			next[p.ID] = have
 			continue
 		}

@@ -22,25 +22,54 @@ type Outsider struct {
 // outsideTime bounds the connection to one address, with TLS.
 const outsideTime = 3 * time.Second
 
+// outsideStagger is the head start of an address over the next one (RFC 8305). Behind NAT, some of a member's addresses never answer.
+const outsideStagger = 300 * time.Millisecond
+
 // Dial connects to the first of the addresses at which a member takes the channel from this outsider. The member's listener of that channel decides
 // whom it allows.
 func (o Outsider) Dial(ctx context.Context, addrs []netip.AddrPort, ch Channel) (net.Conn, error) {
-	errs := []error{errors.New("no member answers")}
-	for _, addr := range addrs {
-		c, err := o.dialAt(ctx, addr, ch)
-		if err == nil {
-			return c, nil
+	type result struct {
+		conn net.Conn
+		addr netip.AddrPort
+		err  error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	results, running := make(chan result), 0
+	defer func() {
+		cancel()
+		for ; running > 0; running-- {
+			if r := <-results; r.err == nil {
+				r.conn.Close()
+			}
 		}
-		errs = append(errs, fmt.Errorf("%v: %w", addr, err))
-		var refused *RefusedError
-		if ctx.Err() != nil || errors.As(err, &refused) && refused.Code == codeNotAllowed { // the others would say the same
-			return nil, err
+	}()
+	errs := []error{errors.New("no member answers")}
+	for len(addrs)+running > 0 {
+		var next <-chan time.Time
+		if len(addrs) > 0 {
+			addr := addrs[0]
+			addrs, next = addrs[1:], time.After(outsideStagger)
+			running++
+			go func() {
+				c, err := o.dialAt(ctx, addr, ch)
+				results <- result{c, addr, err}
+			}()
+		}
+		select {
+		case <-next:
+		case r := <-results:
+			running--
+			var refused *RefusedError
+			if r.err == nil || ctx.Err() != nil || errors.As(r.err, &refused) && refused.Code == codeNotAllowed { // the others would say the same
+				return r.conn, r.err
+			}
+			errs = append(errs, fmt.Errorf("%v: %w", r.addr, r.err))
 		}
 	}
 	return nil, errors.Join(errs...)
 }
 
-func (o Outsider) dialAt(ctx context.Context, addr netip.AddrPort, ch Channel) (_ net.Conn, err error) {
+func (o Outsider) dialAt(ctx context.Context, addr netip.AddrPort, ch Channel) (conn net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, outsideTime)
 	defer cancel()
 	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr.String())
@@ -54,6 +83,7 @@ func (o Outsider) dialAt(ctx context.Context, addr netip.AddrPort, ch Channel) (
 		}
 		if err != nil {
 			raw.Close()
+			conn = nil
 		}
 	}()
 	c := tls.Client(raw, &tls.Config{

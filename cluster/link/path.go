@@ -19,7 +19,8 @@ const (
 type path struct {
 	own, peers    uint8 // indexes of the two addresses
 	local, remote netip.AddrPort
-	sender        *sender // under the member's sendMu
+	sender        *sender   // under the member's sendMu
+	nat           *natRoute // nil: the remote address has no public one
 
 	heard     atomic.Int64 // Instant of the last authentic arrival
 	confirmed atomic.Int64 // Instant at which the newest of our frames was sent that the other side says to have heard
@@ -132,10 +133,10 @@ func (p *member) judge(now cluster.Instant) {
 		}
 		switch {
 		case changed && up:
-			p.m.log.Info("link is up", "peer", p.name, "link", i, "local", q.local, "remote", q.remote, "rtt", time.Duration(q.rtt.Load()))
+			p.m.log.Info("link is up", "peer", p.name, "link", i, "local", q.local, "remote", q.inUse(), "rtt", time.Duration(q.rtt.Load()))
 		case changed:
 			p.m.e.count.linkDowns.Add(1)
-			p.m.log.Warn("link is down", "peer", p.name, "link", i, "local", q.local, "remote", q.remote,
+			p.m.log.Warn("link is down", "peer", p.name, "link", i, "local", q.local, "remote", q.inUse(),
 				"heard_ago", now.Sub(cluster.Instant(q.heard.Load())), "heard_there_ago", now.Sub(cluster.Instant(q.confirmed.Load())))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -121,38 +122,52 @@ func (e *Endpoint) probeConn(c net.Conn) {
 }
 
 // probeAll asks every address of a peer over TCP and UDP, link by link when both have the same number of links; otherwise
-// each address must answer to any of the own. It returns what did not answer. me and peer are names for the text.
-func (e *Endpoint) probeAll(ctx context.Context, own, peers []netip.AddrPort, nonce []byte, me, peer string) []string {
+// each address must answer to any of the own. It returns what did not answer.
+func (e *Endpoint) probeAll(ctx context.Context, me, peer Peer, nonce []byte) []string {
 	ctx, cancel := context.WithTimeout(ctx, e.limits.ProbeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	out := make([]string, 2*len(peers))
-	for j, to := range peers {
+	out := make([][]string, len(peer.Addrs))
+	for j, private := range peer.Addrs {
 		var from []*socket
-		for _, pair := range pairing(len(own), len(peers)) {
+		for _, pair := range pairing(len(me.Addrs), len(peer.Addrs)) {
 			if int(pair[1]) == j {
-				from = append(from, e.socketFor(int(pair[0]), len(own)))
+				from = append(from, e.socketFor(int(pair[0]), len(me.Addrs)))
 			}
 		}
+		link := Peer{Addrs: []netip.AddrPort{private}, ReachedAt: []netip.AddrPort{peer.PublicAddr(j)}}
+		wg.Go(func() { out[j] = e.probeAny(ctx, from, link.AllAddrs(), nonce, me.Name+" to "+peer.Name) })
+	}
+	wg.Wait()
+	return slices.Concat(out...)
+}
+
+// probeAny returns nothing as soon as one of the addresses has answered over TCP and UDP, and otherwise all failures.
+func (e *Endpoint) probeAny(ctx context.Context, from []*socket, addrs []netip.AddrPort, nonce []byte, route string) []string {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var wg sync.WaitGroup
+	failed := make([][]string, len(addrs))
+	for i, to := range addrs {
 		wg.Go(func() {
+			udp := make(chan error, 1)
+			go func() { udp <- e.probeUDP(ctx, from, to, nonce) }()
 			if err := e.probeTCP(ctx, from, to, nonce); err != nil {
-				out[2*j] = fmt.Sprintf("tcp from %s to %s at %v: %v", me, peer, to, err)
+				failed[i] = append(failed[i], fmt.Sprintf("tcp from %s at %v: %v", route, to, err))
 			}
-		})
-		wg.Go(func() {
-			if err := e.probeUDP(ctx, from, to, nonce); err != nil {
-				out[2*j+1] = fmt.Sprintf("udp from %s to %s at %v: %v", me, peer, to, err)
+			if err := <-udp; err != nil {
+				failed[i] = append(failed[i], fmt.Sprintf("udp from %s at %v: %v", route, to, err))
+			}
+			if failed[i] == nil {
+				cancel()
 			}
 		})
 	}
 	wg.Wait()
-	var failed []string
-	for _, s := range out {
-		if s != "" {
-			failed = append(failed, s)
-		}
+	if slices.ContainsFunc(failed, func(f []string) bool { return f == nil }) {
+		return nil
 	}
-	return failed
+	return slices.Concat(failed...)
 }
 
 func (e *Endpoint) socketFor(i, links int) *socket {

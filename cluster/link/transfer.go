@@ -40,7 +40,7 @@ func (p *member) send(kind byte, payload []byte) error {
 	for _, q := range *p.paths.Load() {
 		h := header{cluster: p.m.tag, seq: p.seq, sent: now, path: pathByte(q.own, q.peers), kind: kind}
 		h.echo, h.age = q.answer(now)
-		if err := q.sender.send(k.seal(p.buf[:], &h, payload)); err != nil {
+		if err := q.send(k.seal(p.buf[:], &h, payload)); err != nil {
 			q.errorsN.Add(1)
 			e.count.sendErrors.Add(1)
 			continue
@@ -90,6 +90,7 @@ func (e *Endpoint) leaseDatagram(b []byte, from netip.AddrPort, at cluster.Insta
 	p.heard.Store(int64(at))
 	i, q := p.pathBy(h.path)
 	if q != nil {
+		q.cameFrom(from)
 		q.arrived(&h, at)
 	}
 	if v == duplicate || h.kind == kindBeat || h.kind >= firstReserved {

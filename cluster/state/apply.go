@@ -190,7 +190,7 @@ func (s *State) memberSet(index uint64, c *Command) Outcome {
 		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member %s", c.MemberSet.Name)}
 	}
 	if len(c.MemberSet.Addrs) > 0 {
-		m.Addrs = c.MemberSet.Addrs
+		m.Addrs, m.ReachedAt = c.MemberSet.Addrs, c.MemberSet.ReachedAt
 	}
 	if c.MemberSet.Site != "" {
 		m.Site = c.MemberSet.Site

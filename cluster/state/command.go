@@ -86,6 +86,8 @@ type MemberSet struct {
 	Serial  string   `pb:"6"` // of its new certificate,
 	CertEnd int64    `pb:"7"` // which is valid until then
 	Renew   bool     `pb:"8"` // an operator wants its present certificate renewed now
+
+	ReachedAt []string `pb:"9"` // is set together with Addrs
 }
 
 // MemberRemove takes a member out for good.

@@ -44,6 +44,9 @@ const maxKeys = 2
 
 // Needs is the feature level that the cluster must have for a command to be proposed: a member of an older version would halt at it.
 func (c *Command) Needs() uint64 {
+	if c.MemberAdd != nil && len(c.MemberAdd.Member.ReachedAt) > 0 || c.MemberSet != nil && len(c.MemberSet.ReachedAt) > 0 {
+		return KnowsMachines
+	}
 	if c.GuestSet != nil || c.Avoid != nil || c.Appointment != nil || c.Ticket != nil || c.Vacate != nil || c.ArbiterSet != nil {
 		return KnowsGuests
 	}

@@ -86,6 +86,8 @@ type Member struct {
 	Level   uint64           `pb:"20"` // the newest feature level that its present run can apply; 0: 1
 	Asked   []byte           `pb:"21"` // SHA-256 of the token's hash and the public key that it joined with: the token is good for that key alone
 	Unknown []byte           `pb:"unknown"`
+
+	ReachedAt []string `pb:"30" json:",omitempty"` // behind NAT: the public address for each of Addrs; "" or missing: none
 }
 
 // ServerID is the member's name in the Raft configuration.

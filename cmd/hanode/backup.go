@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/ui"
+	"github.com/hanode/hanode/internal/witness"
 )
 
 type backupOptions struct {
@@ -77,6 +78,7 @@ data that a service needs are on this node.`,
 	fl.StringVar(&o.Name, "name", "", "name of this member")
 	fl.StringVar(&o.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (port 7400)")
 	fl.StringArrayVar(&o.Links, "link", nil, "a further address of this member, for one more path; may be repeated")
+	fl.StringArrayVar(&o.ReachedAt, "reached-at", nil, witness.ReachedAtHelp)
 	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
 	fl.StringVar(&o.DataDir, "data", dataDir, "state directory; it must be empty")
 	o.daemonSetup.flags(fl)

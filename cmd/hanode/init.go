@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/witness"
 )
 
 type initOptions struct {
@@ -34,6 +35,7 @@ spec. Members talk over one port, 7400 tcp and udp; open it between them. Withou
 	fl.StringVar(&o.Name, "name", "", "name of this member")
 	fl.StringVar(&o.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (port 7400)")
 	fl.StringArrayVar(&o.Links, "link", nil, "a further address of this member, for one more path; may be repeated")
+	fl.StringArrayVar(&o.ReachedAt, "reached-at", nil, witness.ReachedAtHelp)
 	fl.StringVar(&o.Cluster, "cluster", "hanode", "name of the cluster")
 	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
 	fl.StringVar(&o.DataDir, "data", dataDir, "state directory")

@@ -11,11 +11,12 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/ui"
+	"github.com/hanode/hanode/internal/witness"
 )
 
 func memberCmd(e *env) *cobra.Command {
 	return cli.Group("member", "list and change the members",
-		memberListCmd(e), memberSetCmd(e), memberReplaceCmd(e), memberRemoveCmd(e), drainCmd(e), undrainCmd(e))
+		memberListCmd(e), memberSetCmd(e), memberReaddressCmd(e), memberReplaceCmd(e), memberRemoveCmd(e), drainCmd(e), undrainCmd(e))
 }
 
 func memberListCmd(e *env) *cobra.Command {
@@ -75,10 +76,12 @@ func (o *memberOrder) registerRemoval(cmd *cobra.Command) {
 
 func memberSetCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "set", what: "change", timeout: time.Minute, which: api.Backend.MemberSet}
-	cmd := o.cmd(e, "change a member's address and links", "Changes where the others reach a member. Each new address is proved in both directions before it is taken.")
+	cmd := o.cmd(e, "change a member's address and links", `Changes where the others reach a member. It needs a quorum, and is refused if no working path to a running member
+would be left. If all members get new addresses at once, use "hanode member readdress".`)
 	cmd.Flags().StringVar(&o.req.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT")
 	cmd.Flags().StringArrayVar((*[]string)(&o.req.Links), "link", nil, "all its further addresses; may be repeated; an empty one means none")
-	cmd.MarkFlagsOneRequired("advertise", "link")
+	cmd.Flags().StringArrayVar(&o.req.ReachedAt, "reached-at", nil, witness.ReachedAtHelp+"; an empty one means none")
+	cmd.MarkFlagsOneRequired("advertise", "link", "reached-at")
 	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
 		o.req.SetLinks = cmd.Flags().Changed("link")
 		o.req.Links = slices.DeleteFunc(o.req.Links, func(l string) bool { return l == "" })

@@ -30,7 +30,7 @@ func nodeCmd(e *env) *cobra.Command {
 
 type nodeAddOptions struct {
 	name, ssh, advertise, site, pkg, reason string
-	links                                   []string
+	links, reachedAt                        []string
 	witness, replace, plan                  bool
 	timeout                                 time.Duration
 }
@@ -56,6 +56,7 @@ the installation.`,
 	fl.BoolVar(&o.witness, "witness", false, "it becomes the witness: it votes and carries no data")
 	fl.StringVar(&o.advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (default: the one in this node's network)")
 	fl.StringArrayVar(&o.links, "link", nil, "a further address of it, for one more path; may be repeated (default: one in each network of this node)")
+	fl.StringArrayVar(&o.reachedAt, "reached-at", nil, witness.ReachedAtHelp)
 	fl.StringVar(&o.site, "site", "", "label of its place; members of one site share its fate")
 	fl.StringVar(&o.pkg, "package", "", "install this deb or rpm there (default: the program of this node)")
 	fl.BoolVar(&o.replace, "replace", false, "it takes the place of the lost member of this name")
@@ -72,6 +73,7 @@ type newcomer struct {
 	machine  ssh.Machine
 	cargo    *ssh.Manifest
 	place    ssh.Place
+	at       member.Location // place.Addrs, with their public addresses
 	facts    *ssh.Facts
 	warnings []string
 }
@@ -139,6 +141,9 @@ func (n *newcomer) command() string {
 	for _, l := range n.links {
 		words = append(words, "--link", ssh.Word(l))
 	}
+	for _, a := range n.reachedAt {
+		words = append(words, "--reached-at", ssh.Word(a))
+	}
 	if n.witness {
 		words = append(words, "--witness")
 	}
@@ -168,13 +173,7 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 		n.place.Package = n.cargo.Kind
 	}
 	known := st.Member(n.name)
-	for _, m := range st.Members {
-		a, err := netip.ParseAddrPort(m.Advertise)
-		if err == nil && m.Name != n.name && m.State != api.MemberSilent {
-			n.place.Others = append(n.place.Others, a)
-		}
-	}
-	if n.facts, err = n.machine.Look(ctx, own[0].Port(), n.place.Others); err != nil {
+	if err := n.lookThere(ctx, st, own[0].Port()); err != nil {
 		return n.refused(ssh.Explain(err))
 	}
 	if n.advertise != "" {
@@ -182,7 +181,10 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 			return api.Errorf(api.CodeUsage, "%v", err)
 		}
 	} else if n.place.Addrs = n.facts.Facing(own); len(n.place.Addrs) == 0 {
-		troubles = append(troubles, ssh.Trouble{Text: "it has no address in the network of this node", Do: "name the one where the others reach it: --advertise IP"})
+		troubles = append(troubles, ssh.Trouble{Text: "it has no address in the network of this node", Do: "name the one where the others reach it: --advertise IP; behind NAT: --advertise PRIVATE-IP --reached-at PUBLIC-IP"})
+	}
+	if err := n.locate(); err != nil {
+		return api.Errorf(api.CodeUsage, "%v", err)
 	}
 	joined := n.facts.Joined(n.place)
 	if known != nil && joined == nil && !n.replace {
@@ -194,7 +196,7 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 	}
 	troubles = append(troubles, n.facts.Fits(n.place)...)
 	if joined == nil {
-		troubles = append(troubles, walled(ctx, n.place.Addrs)...)
+		troubles = append(troubles, n.unreached(ctx)...)
 	}
 	if off := max(n.facts.Clock, -n.facts.Clock) - n.facts.ClockError; off > 500*time.Millisecond {
 		n.warnings = append(n.warnings, fmt.Sprintf("the clock of %s is %v off: look at its time service. Leases do not need it", n.name, n.facts.Clock.Round(100*time.Millisecond)))
@@ -242,7 +244,7 @@ func walled(ctx context.Context, to []netip.AddrPort) []ssh.Trouble {
 }
 
 func (n *newcomer) planned() *api.Plan {
-	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + listed(n.place.Addrs), Risk: api.NoReplicaAffected, Warnings: n.warnings}
+	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + n.at.String(), Risk: api.NoReplicaAffected, Warnings: n.warnings}
 	add := func(text string) { p.Steps = append(p.Steps, api.Step{Text: text, Who: api.List[string]{n.ssh}}) }
 	if n.facts.Brings(n.place) {
 		add(fmt.Sprintf("bring %s %s (%d MiB)", ssh.Unit(n.place.Role), n.cargo.Version, n.cargo.Size>>20))
@@ -267,14 +269,6 @@ func replacementRisk(ctx context.Context, b api.Backend, name string) api.Risk {
 	return out.Plan.Risk
 }
 
-func listed(addrs []netip.AddrPort) string {
-	var out []string
-	for _, a := range addrs {
-		out = append(out, a.String())
-	}
-	return strings.Join(out, ", ")
-}
-
 // join has the cluster take the machine in, and starts it there.
 func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(string)) error {
 	j := ssh.Joining{Warn: warn, Unit: ssh.Unit(n.place.Role), Needrestart: cli.NeedrestartRule, Joined: n.facts.Joined(n.place) != nil}
@@ -291,10 +285,7 @@ func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(stri
 		if err != nil {
 			return err
 		}
-		j.Token, j.Args = tok.Token, []string{"--name", n.name, "--advertise", n.place.Addrs[0].String()}
-		for _, l := range n.place.Addrs[1:] {
-			j.Args = append(j.Args, "--link", l.String())
-		}
+		j.Token, j.Args = tok.Token, append([]string{"--name", n.name}, n.at.Flags()...)
 		if n.site != "" {
 			j.Args = append(j.Args, "--site="+n.site)
 		}

@@ -59,7 +59,7 @@ func (n *newcomer) proves(ctx context.Context, e *env, b api.Backend, step func(
 	}
 	out.Next = afterwards(st)
 	return e.Print(out, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is a %s of the cluster %s; its port answers, tcp and udp, in both directions (%s)\n", out.Name, out.Role, out.Cluster, listed(n.place.Addrs))
+		fmt.Fprintf(w, "%s is a %s of the cluster %s; its port answers, tcp and udp, in both directions (%s)\n", out.Name, out.Role, out.Cluster, n.at)
 		if !out.Vote {
 			e.Say("it gets its vote by itself: when it has caught up, or, in a new cluster, when there are three members")
 		}

@@ -242,7 +242,11 @@ func (r *rollout) newVersion(ctx context.Context, role string) (*ssh.Manifest, e
 
 // machineOf finds out how ssh is to reach a member: by its own word, else by the one for all, else at its address.
 func machineOf(words []string, m api.Member) (string, error) {
-	at, err := netip.ParseAddrPort(m.Advertise)
+	address := m.Advertise
+	if m.ReachedAt != "" && slices.ContainsFunc(m.Links, func(l api.Link) bool { return l.Address == m.ReachedAt }) {
+		address = m.ReachedAt // this node reaches it through NAT
+	}
+	at, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return "", fmt.Errorf("%s advertises %q: name its machine: %s=USER@MACHINE", m.Name, m.Advertise, m.Name)
 	}

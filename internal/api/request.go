@@ -176,6 +176,8 @@ type MemberRequest struct {
 	By        string       `json:"by"`         // replace: the member that takes its place; "": make a token for it
 	Force     bool         `json:"force"`      // remove, replace: although it cannot be asked; what it alone holds is lost
 	AllowDown bool         `json:"allow_down"` // drain: services that can go nowhere else are stopped
+
+	ReachedAt []string `json:"reached_at,omitempty"` // set: the public addresses of Advertise and Links, "" for none; empty: unchanged
 }
 
 // Leadership says who leads the group and since when.

@@ -10,6 +10,7 @@ type InitOptions struct {
 	Name      string
 	Advertise string // IP or IP:PORT; the port is 7400 if it is not given
 	Links     []string
+	ReachedAt []string // behind NAT: the public addresses of Advertise and Links
 	Cluster   string
 	Site      string
 	DataDir   string
@@ -35,6 +36,7 @@ type JoinOptions struct {
 	Name      string
 	Advertise string
 	Links     []string
+	ReachedAt []string // behind NAT: the public addresses of Advertise and Links
 	Site      string
 	DataDir   string
 	Role      string // node, witness

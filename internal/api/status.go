@@ -82,6 +82,8 @@ type Cluster struct {
 	SpecVersion  uint64 `json:"spec_version"`
 	FeatureLevel uint64 `json:"feature_level"`
 	Awaiting     string `json:"awaiting"` // without quorum: "w or b: 2 of 3 needed"; else ""
+
+	MissingAddresses []string `json:"missing_addresses,omitempty"` // without quorum: the node's own addresses, if none of them is on an interface
 }
 
 // Votes counts the voters.
@@ -106,6 +108,7 @@ type Member struct {
 	Operator      *OperatorState `json:"operator_state"` // drained, by whom and when; null when none
 	NodeID        string         `json:"node_id"`
 	Advertise     string         `json:"advertise"`
+	ReachedAt     string         `json:"reached_at,omitempty"` // the public address of Advertise behind NAT
 
 	Reaches map[string]List[Link] `json:"reaches,omitempty"` // of another node: its links to each member, as it sees them
 }

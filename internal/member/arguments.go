@@ -17,19 +17,48 @@ type Misuse struct{ Err error }
 func (m Misuse) Error() string { return m.Err.Error() }
 func (m Misuse) Unwrap() error { return m.Err }
 
-// arguments checks what a new member is told of itself, and returns where it is reached.
-func arguments(name, advertise string, links []string) ([]netip.AddrPort, error) {
-	addrs, err := Addresses(advertise, links)
+// arguments checks what a new member is told of itself, and returns where it is.
+func arguments(name, advertise string, links, reachedAt []string) (Location, error) {
+	l, err := ParseLocation(advertise, links, reachedAt)
 	if err := errors.Join(pki.CheckName(name), err); err != nil {
-		return nil, Misuse{Err: err}
+		return l, Misuse{Err: err}
 	}
+	if absent := l.Absent(); len(absent) > 0 {
+		flag := "--link"
+		if netip.MustParseAddrPort(l.Addrs[0]).Addr().String() == absent[0] {
+			flag = "--advertise"
+		}
+		return l, Misuse{Err: fmt.Errorf("%s: %s is no address of this machine, so the daemon cannot listen there: choose one of %s. If %[2]s is its public address behind NAT, add --reached-at %[2]s",
+			flag, absent[0], strings.Join(ownAddresses(), ", "))}
+	}
+	return l, nil
+}
+
+// Absent lists the IP addresses of l at which this machine cannot listen.
+func (l Location) Absent() (out []string) {
+	addrs, _ := parseAddrs(l.Addrs) // they were checked when they were stored
 	for _, a := range addrs {
 		if !ours(a.Addr()) {
-			return nil, Misuse{Err: fmt.Errorf("%s is no address of this machine, so that the daemon could not listen there: choose one of %s, or give the machine that address first",
-				a.Addr(), strings.Join(ownAddresses(), ", "))}
+			out = append(out, a.Addr().String())
 		}
 	}
-	return addrs, nil
+	return out
+}
+
+// parseAddress reads the value of a flag that takes IP or IP:PORT.
+func parseAddress(flag, s string, port uint16) (netip.AddrPort, error) {
+	ap, err := netip.ParseAddrPort(s)
+	if err != nil {
+		a, err := netip.ParseAddr(s)
+		if err != nil {
+			return ap, fmt.Errorf("%s %q: want the IP address, or IP:PORT, by which the other members reach this machine; host names are not supported", flag, s)
+		}
+		ap = netip.AddrPortFrom(a, port)
+	}
+	if a := ap.Addr(); a.IsUnspecified() || a.IsMulticast() || ap.Port() == 0 {
+		return ap, fmt.Errorf("%s %s: want an address of this machine that the other members can reach", flag, s)
+	}
+	return ap, nil
 }
 
 // ours says whether this machine can listen at an address; the kernel knows best (ip_nonlocal_bind, routes of type local).

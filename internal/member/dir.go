@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -28,7 +27,8 @@ type Identity struct {
 	Role      string   `json:"role"`
 	Site      string   `json:"site"`
 	NodeID    string   `json:"node_id"`
-	Advertise []string `json:"advertise"` // host:port, one for each link
+	Advertise []string `json:"advertise"`            // host:port, one for each link
+	ReachedAt []string `json:"reached_at,omitempty"` // see Location
 	First     bool     `json:"first,omitempty"`
 }
 
@@ -56,10 +56,14 @@ type Peer struct {
 	Name  string   `json:"name"`
 	Role  string   `json:"role"`
 	Addrs []string `json:"addrs"`
+	// ReachedAt is as in Location.
+	ReachedAt []string `json:"reached_at,omitempty"`
 	// Serial is that of its newest certificate, which is accepted though it has expired.
 	Serial string `json:"serial,omitempty"`
 	// Held is up to which entry of the log it has held everything that is committed: one whose log ends before that was set back, and gets no vote.
 	Held uint64 `json:"held,omitempty"`
+	// AsOf is the number of the newest decision in the log when this entry was written. Every change of an address is a decision.
+	AsOf uint64 `json:"as_of,omitempty"`
 }
 
 // Dir is an opened state directory, locked against a second daemon.
@@ -150,7 +154,7 @@ func (d *Dir) takeLock() error {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return fmt.Errorf("%s is in use by a running daemon: stop that one first, or choose another directory with --data", d.Path)
+			return fmt.Errorf("%s %w: stop that one first, or choose another directory with --data", d.Path, ErrDaemonRuns)
 		}
 		return fmt.Errorf("lock the state directory %s: %w", d.Path, err)
 	}
@@ -197,8 +201,18 @@ func joinAnew(path, name string) string {
 	return fmt.Sprintf("put %s aside and let this machine join as a new member; on another one: hanode member replace %s", path, name)
 }
 
-// ReadIdentity reads identity.json of a state directory that need not be opened.
+// ReadIdentity reads the identity of a state directory that need not be opened. The addresses are those of a pending move, if there is one.
 func ReadIdentity(path string, into *Identity) error {
+	if err := readIdentityFile(path, into); err != nil {
+		return err
+	}
+	moves, err := readMoves(path)
+	at := moved(moves, into.NodeID, into.Location())
+	into.Advertise, into.ReachedAt = at.Addrs, at.ReachedAt
+	return err
+}
+
+func readIdentityFile(path string, into *Identity) error {
 	b, err := os.ReadFile(filepath.Join(path, "identity.json"))
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s is not a state directory: make one with hanode init, or join a cluster with hanode join", path)
@@ -339,15 +353,15 @@ func (d *Dir) Peers() []Peer {
 }
 
 // SaveAddrs remembers where this member is to listen from its next start on.
-func (d *Dir) SaveAddrs(addrs []string) error {
+func (d *Dir) SaveAddrs(at Location) error {
 	var ident Identity
-	if err := ReadIdentity(d.Path, &ident); err != nil {
+	if err := readIdentityFile(d.Path, &ident); err != nil {
 		return err
 	}
-	if len(addrs) == 0 || slices.Equal(ident.Advertise, addrs) {
+	if len(at.Addrs) == 0 || ident.Location().Equal(at) {
 		return nil
 	}
-	ident.Advertise = addrs
+	ident.Advertise, ident.ReachedAt = at.Addrs, at.ReachedAt
 	return writeJSON(filepath.Join(d.Path, "identity.json"), ident)
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -38,7 +39,7 @@ type HostNode struct {
 func HostNodes(st *state.State) (nodes []HostNode) {
 	for i := range st.Members {
 		if m := &st.Members[i]; !m.Removed && m.Role == cluster.RoleNode {
-			nodes = append(nodes, HostNode{No: m.No, Name: m.Name, Addrs: m.Addrs})
+			nodes = append(nodes, HostNode{No: m.No, Name: m.Name, Addrs: LocationOf(m).FromOutside()})
 		}
 	}
 	return nodes
@@ -109,18 +110,25 @@ func (m *Member) IsGuest(p link.Peer) bool {
 	return p.Role == cluster.RoleGuest && m.guest(p.ID).Name == p.Name
 }
 
-// NodeAddrs are those at which nodes can be asked, this one's first.
-func (m *Member) NodeAddrs() []netip.AddrPort {
-	addrs, _ := m.ident.Addrs() // New has read them
-	return append(addrs, Ask(m, func(c *decide.Core) (more []netip.AddrPort) {
+// NodeAddrs are those at which nodes can be asked, this one's first. For a caller from outside, a node's public addresses come before its private ones.
+func (m *Member) NodeAddrs(outside bool) (all []netip.AddrPort) {
+	nodes := []Location{m.Location()}
+	_ = m.On(func(c *decide.Core) {
 		for i := range c.State().Members {
 			if p := &c.State().Members[i]; !p.Removed && p.Role == cluster.RoleNode && p.ID != m.id {
-				a, _ := parseAddrs(p.Addrs)
-				more = append(more, a...)
+				nodes = append(nodes, LocationOf(p))
 			}
 		}
-		return more
-	})...)
+	})
+	for _, n := range nodes {
+		addrs, public, _ := n.Parsed() // they were checked when they were stored
+		public = slices.DeleteFunc(public, func(a netip.AddrPort) bool { return !a.IsValid() })
+		if outside {
+			addrs, public = public, addrs
+		}
+		all = slices.Concat(all, addrs, public)
+	}
+	return all
 }
 
 func (m *Member) admitGuest(ctx context.Context, r link.JoinRequest) (link.JoinAnswer, error) {

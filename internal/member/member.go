@@ -115,6 +115,8 @@ type Member struct {
 	saving  sync.Mutex
 	unsaved atomic.Pointer[roster] // what the state directory does not remember yet
 	known   []Peer                 // what it does; under saving
+	asOf    uint64                 // of the peers that the state directory had at the start
+	moves   atomic.Pointer[[]Move] // pending: see readdress.go
 
 	malformed atomic.Uint64
 	leaving   bool                                 // this member was removed; only on the loop
@@ -154,12 +156,16 @@ func New(cfg Config) (*Member, error) {
 	}
 	m.startWall, m.startAt = m.cfg.Wall(), m.now()
 	m.identity.Store(cfg.Dir.PKI)
-	var err error
+	moves, err := readMoves(cfg.Dir.Path)
+	if err != nil {
+		return nil, err
+	}
+	m.moves.Store(&moves)
 	if m.id, err = m.ident.ID(); err != nil {
 		return nil, err
 	}
 	m.serverID = cluster.ServerID(m.ident.Name, m.id)
-	addrs, err := m.ident.Addrs()
+	addrs, public, err := m.ident.Location().Parsed()
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +183,7 @@ func New(cfg Config) (*Member, error) {
 		}
 		m.ownEP = true
 	}
-	if err := m.open(addrs, role); err != nil {
+	if err := m.open(link.Peer{ID: m.id, Name: m.ident.Name, Role: role, Addrs: addrs, ReachedAt: public}); err != nil {
 		if m.ownEP {
 			m.ep.Close()
 		}
@@ -189,10 +195,10 @@ func New(cfg Config) (*Member, error) {
 // SetLocal replaces Local; before Run.
 func (m *Member) SetLocal(l Local) { m.local = l }
 
-func (m *Member) open(addrs []netipAddr, role cluster.Role) error {
+func (m *Member) open(self link.Peer) error {
 	var err error
 	m.mesh, err = m.ep.AddCluster(link.ClusterIdentity{
-		ClusterID: m.ident.ClusterID, Self: link.Peer{ID: m.id, Name: m.ident.Name, Role: role, Addrs: addrs}, Incarnation: m.cfg.Dir.Inc,
+		ClusterID: m.ident.ClusterID, Self: self, Incarnation: m.cfg.Dir.Inc,
 		Certificate: m.identity.Load().TLS(),
 		Verify:      m.verify,
 		OnSecondRun: func(err error) { m.fatal(err) },
@@ -203,6 +209,9 @@ func (m *Member) open(addrs []netipAddr, role cluster.Role) error {
 	}
 	m.openFormer(m.mesh.Self())
 	m.known = m.cfg.Dir.Peers()
+	for _, p := range m.known {
+		m.asOf = max(m.asOf, p.AsOf)
+	}
 	m.setPeers(m.known)
 	dir := filepath.Join(m.cfg.Dir.Path, "raft")
 	if err := m.cfg.Dir.checkLog(); err != nil {
@@ -312,6 +321,7 @@ func (m *Member) Run(ctx context.Context) error {
 	})
 	g.Go(func() error { return m.serveRelay(gctx) })
 	g.Go(func() error { return m.keepRoster(gctx) })
+	g.Go(func() error { return m.settleMoves(gctx) })
 	g.Go(func() error { return m.keepPast(gctx) })
 	g.Go(func() error { return m.health.run(gctx) })
 	g.Go(func() error { return m.place.run(gctx) })

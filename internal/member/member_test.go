@@ -468,7 +468,7 @@ func TestAMemberListensWhereTheLogSaysFromItsNextStartOn(t *testing.T) {
 	for _, addrs := range [][]string{{old, other}, {other}, {third}} {
 		if addrs[0] == third { // its machine has moved: somebody has told it by hand
 			b.stop()
-			if err := (&Dir{Path: b.dir}).SaveAddrs(addrs); err != nil {
+			if err := (&Dir{Path: b.dir}).SaveAddrs(Location{Addrs: addrs}); err != nil {
 				t.Fatal(err)
 			}
 		}

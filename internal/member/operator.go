@@ -85,7 +85,7 @@ func (m *Member) MakePass(ctx context.Context, name, role, who string) (*Pass, e
 	_ = m.On(func(c *decide.Core) {
 		for i := range c.State().Members {
 			if n := &c.State().Members[i]; !n.Removed && n.Role == cluster.RoleNode {
-				p.Addrs = append(p.Addrs, n.Addrs...)
+				p.Addrs = append(p.Addrs, LocationOf(n).FromOutside()...)
 			}
 		}
 	})

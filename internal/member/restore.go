@@ -111,7 +111,7 @@ type RestoreOptions struct {
 // Restore makes a state directory for the first member of a cluster that takes over from a backup: its name, authority, spec, and everything that
 // only grows. It is another cluster with an id of its own, so that no old member can have part in it. It starts nothing.
 func Restore(o RestoreOptions) (*Identity, *state.Restored, error) {
-	addrs, err := arguments(o.Name, o.Advertise, o.Links)
+	at, err := arguments(o.Name, o.Advertise, o.Links, o.ReachedAt)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -147,7 +147,7 @@ func Restore(o RestoreOptions) (*Identity, *state.Restored, error) {
 	if err := pki.WriteSecret(filepath.Join(o.Dir, restoredFile), r.Encode()); err != nil {
 		return nil, nil, err
 	}
-	ident := Identity{ClusterID: clusterID, Cluster: b.Cluster, Name: o.Name, Role: pki.RoleWord(cluster.RoleNode), Site: o.Site, NodeID: node.String(), Advertise: addrStrings(addrs), First: true}
+	ident := Identity{ClusterID: clusterID, Cluster: b.Cluster, Name: o.Name, Role: pki.RoleWord(cluster.RoleNode), Site: o.Site, NodeID: node.String(), Advertise: at.Addrs, ReachedAt: at.ReachedAt, First: true}
 	if err := CreateDir(o.Dir, ident, id, ca, nil); err != nil {
 		return nil, nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto"
 	"crypto/rand"
 	"errors"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -18,8 +17,6 @@ import (
 	"github.com/hanode/hanode/internal/rt"
 )
 
-type netipAddr = netip.AddrPort
-
 type cryptoSigner = crypto.Signer
 
 func newGossipKey() []byte {
@@ -31,7 +28,11 @@ func newGossipKey() []byte {
 // roster is what the log says of the members: the others, and where this one is to listen.
 type roster struct {
 	peers []Peer
-	own   []string
+	own   Location
+}
+
+func peerOf(m *state.Member) Peer {
+	return Peer{ID: m.ID.String(), Name: m.Name, Role: pki.RoleWord(m.Role), Addrs: m.Addrs, ReachedAt: m.ReachedAt, Serial: m.Serial}
 }
 
 // membersChanged makes the links follow the members that the log names. Only on the loop.
@@ -45,7 +46,9 @@ func (m *Member) membersChanged() {
 			removed = append(removed, p.ID)
 		}
 		if !p.Removed && p.ID != m.id {
-			peers = append(peers, Peer{ID: p.ID.String(), Name: p.Name, Role: pki.RoleWord(p.Role), Addrs: p.Addrs, Serial: p.Serial})
+			peer := peerOf(p)
+			peer.AsOf = st.LastDecision
+			peers = append(peers, peer)
 		}
 	}
 	me := st.MemberByID(m.id)
@@ -62,10 +65,17 @@ func (m *Member) membersChanged() {
 	}
 	m.mesh.SetRemoved(removed)
 	m.tellFormer(removed)
+	if st.LastDecision < m.asOf && !m.core.Joined() {
+		// A start begins with a snapshot, which may name addresses that are gone. With those, no leader would ever confirm the rest of the log.
+		return
+	}
 	m.setPeers(append(m.parting(st), peers...))
 	save := &roster{peers: peers}
 	if m.core.Joined() { // else the log may yet change its mind
-		save.own = me.Addrs
+		save.own = LocationOf(me)
+		if _, public, err := moved(*m.moves.Load(), m.ident.NodeID, save.own).With(m.ident.Advertise).Parsed(); err == nil {
+			m.mesh.SetReachedAt(public)
+		}
 	}
 	m.unsaved.Store(save)
 	go m.savePeers()
@@ -102,7 +112,7 @@ func (m *Member) parting(st *state.State) (out []Peer) {
 			m.parted[p.No] = until
 		}
 		if m.now() < until {
-			out = append(out, Peer{ID: p.ID.String(), Name: p.Name, Role: pki.RoleWord(p.Role), Addrs: p.Addrs})
+			out = append(out, Peer{ID: p.ID.String(), Name: p.Name, Role: pki.RoleWord(p.Role), Addrs: p.Addrs, ReachedAt: p.ReachedAt})
 		}
 	}
 	return out
@@ -114,12 +124,12 @@ func (m *Member) setPeers(peers []Peer) {
 	for _, p := range peers {
 		id, err := cluster.ParseNodeID(p.ID)
 		role, err2 := pki.ParseRole(p.Role)
-		addrs, err3 := parseAddrs(p.Addrs)
+		addrs, public, err3 := moved(*m.moves.Load(), p.ID, p.location()).Parsed()
 		if err != nil || err2 != nil || err3 != nil {
 			m.log.Warn("a member's entry cannot be used", "member", p.Name, "err", err, "role", err2, "addrs", err3)
 			continue
 		}
-		out = append(out, link.Peer{ID: id, Name: p.Name, Role: role, Addrs: addrs})
+		out = append(out, link.Peer{ID: id, Name: p.Name, Role: role, Addrs: addrs, ReachedAt: public})
 		names[cluster.ServerID(p.Name, id)], serials[id] = id, p.Serial
 	}
 	m.peersMu.Lock()

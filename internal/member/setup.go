@@ -32,6 +32,7 @@ type InitOptions struct {
 	Site      string
 	Advertise string   // IP or IP:PORT
 	Links     []string // further addresses, IP or IP:PORT
+	ReachedAt []string // behind NAT: the public addresses of Advertise and Links
 }
 
 // Addresses reads an advertised address and the further links; a port that is not given is that of the first, or 7400.
@@ -43,16 +44,9 @@ func Addresses(advertise string, links []string) ([]netip.AddrPort, error) {
 		if i > 0 {
 			what = "--link"
 		}
-		ap, err := netip.ParseAddrPort(s)
+		ap, err := parseAddress(what, s, port)
 		if err != nil {
-			a, err := netip.ParseAddr(s)
-			if err != nil {
-				return nil, fmt.Errorf("%s %q: want the IP address, or IP:PORT, by which the other members reach this machine", what, s)
-			}
-			ap = netip.AddrPortFrom(a, port)
-		}
-		if a := ap.Addr(); a.IsUnspecified() || a.IsMulticast() || ap.Port() == 0 {
-			return nil, fmt.Errorf("%s %s: want an address of this machine that the other members can reach", what, s)
+			return nil, err
 		}
 		port = ap.Port()
 		out = append(out, ap)
@@ -62,7 +56,7 @@ func Addresses(advertise string, links []string) ([]netip.AddrPort, error) {
 
 // Init makes a new cluster's first member: its authority, identity and log. It starts nothing.
 func Init(o InitOptions) (*Identity, error) {
-	addrs, err := arguments(o.Name, o.Advertise, o.Links)
+	at, err := arguments(o.Name, o.Advertise, o.Links, o.ReachedAt)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +85,7 @@ func Init(o InitOptions) (*Identity, error) {
 		return nil, err
 	}
 	ident := Identity{ClusterID: clusterID, Cluster: o.Cluster, Name: o.Name, Role: pki.RoleWord(cluster.RoleNode), Site: o.Site, NodeID: node.String(),
-		Advertise: addrStrings(addrs), First: true}
+		Advertise: at.Addrs, ReachedAt: at.ReachedAt, First: true}
 	if err := CreateDir(o.Dir, ident, id, ca, nil); err != nil {
 		return nil, err
 	}
@@ -115,6 +109,7 @@ type JoinOptions struct {
 	Site      string
 	Advertise string
 	Links     []string
+	ReachedAt []string
 	Log       *slog.Logger
 	Endpoint  *link.Endpoint // of a witness that runs and has the port; nil: one for the time of the join
 }
@@ -130,14 +125,18 @@ type joinAdmitted struct {
 	CAKey   []byte `json:"ca_key,omitempty"` // for nodes, so that each of them can make tokens
 }
 
-// ReachedAt are the addresses of a member that joins with o.
-func ReachedAt(o JoinOptions) ([]netip.AddrPort, error) {
-	return arguments(o.Name, o.Advertise, o.Links)
+// ListensAt are the addresses of a member that joins with o.
+func ListensAt(o JoinOptions) ([]netip.AddrPort, error) {
+	at, err := arguments(o.Name, o.Advertise, o.Links, o.ReachedAt)
+	if err != nil {
+		return nil, err
+	}
+	return parseAddrs(at.Addrs)
 }
 
 // Join asks the cluster that the token names to take this machine in, and makes the state directory.
 func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
-	addrs, err := arguments(o.Name, o.Advertise, o.Links)
+	at, err := arguments(o.Name, o.Advertise, o.Links, o.ReachedAt)
 	if err != nil {
 		return nil, err
 	}
@@ -157,12 +156,16 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
+	addrs, public, err := at.Parsed()
+	if err != nil {
+		return nil, err
+	}
 	extra, _ := json.Marshal(joinExtra{Site: o.Site})
 	target := link.JoinTarget{ClusterID: t.ClusterID, Addrs: t.Addrs, VerifyServer: func(chain []*x509.Certificate) error {
 		_, err := t.VerifyServer(chain, time.Now())
 		return err
 	}}
-	request := link.JoinRequest{Secret: t.Secret[:], Name: o.Name, Role: o.Role, ID: node, Addrs: addrs, CSR: csr, Data: extra}
+	request := link.JoinRequest{Secret: t.Secret[:], Name: o.Name, Role: o.Role, ID: node, Addrs: addrs, ReachedAt: public, CSR: csr, Data: extra}
 	var a link.JoinAnswer
 	if o.Endpoint != nil {
 		a, err = o.Endpoint.Join(ctx, target, request)
@@ -172,10 +175,10 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("join as %s: %w", o.Name, err)
 	}
-	return finishJoin(o, sub, key, a, addrs)
+	return finishJoin(o, sub, key, a, at)
 }
 
-func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAnswer, addrs []netip.AddrPort) (*Identity, error) {
+func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAnswer, at Location) (*Identity, error) {
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("the certificate that the cluster made: %w", err)
@@ -202,7 +205,7 @@ func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAns
 			return nil, err
 		}
 	}
-	ident := Identity{ClusterID: sub.ClusterID, Cluster: ad.Cluster, Name: sub.Name, Role: pki.RoleWord(sub.Role), Site: o.Site, NodeID: sub.ID.String(), Advertise: addrStrings(addrs)}
+	ident := Identity{ClusterID: sub.ClusterID, Cluster: ad.Cluster, Name: sub.Name, Role: pki.RoleWord(sub.Role), Site: o.Site, NodeID: sub.ID.String(), Advertise: at.Addrs, ReachedAt: at.ReachedAt}
 	return &ident, CreateDir(o.Dir, ident, id, ca, ad.Peers)
 }
 
@@ -236,7 +239,7 @@ func (m *Member) found(ctx context.Context) error {
 	}
 	if !listed {
 		if err := commit(&state.Command{Who: "init", MemberAdd: &state.MemberAdd{Member: state.Member{ID: m.id, Name: m.ident.Name, Role: cluster.RoleNode,
-			Site: m.ident.Site, Addrs: addrs, Version: m.cfg.Version, Serial: pki.Serial(m.cfg.Dir.PKI.Cert), CertEnd: state.Millis(m.cfg.Dir.PKI.Cert.NotAfter)}}}); err != nil {
+			Site: m.ident.Site, Addrs: addrs, ReachedAt: m.ident.ReachedAt, Version: m.cfg.Version, Serial: pki.Serial(m.cfg.Dir.PKI.Cert), CertEnd: state.Millis(m.cfg.Dir.PKI.Cert.NotAfter)}}}); err != nil {
 			return err
 		}
 	}
@@ -287,7 +290,7 @@ func (m *Member) MakeToken(ctx context.Context, i Invitation) (pki.Token, uint64
 	if err := m.WaitJoined(ctx); err != nil {
 		return pki.Token{}, 0, err
 	}
-	addrs := m.NodeAddrs()
+	addrs := m.NodeAddrs(i.Role == cluster.RoleGuest)
 	if len(addrs) > 8 {
 		addrs = addrs[:8]
 	}
@@ -366,6 +369,9 @@ func (m *Member) authorize(ctx context.Context, r link.JoinRequest) error {
 					err = fmt.Errorf("both sites have a member named %s: replace one of the two under another name", r.Name)
 				}
 			}
+			if err == nil && len(r.ReachedAt) > 0 && st.FeatureLevel < state.KnowsMachines {
+				err = fmt.Errorf("--reached-at needs feature level %d, and the cluster has %d: upgrade all members, then run hanode upgrade finish", state.KnowsMachines, st.FeatureLevel)
+			}
 			if err == nil && !t.Used && t.Replace != "" {
 				err = mayReplace(c, t.Replace)
 			}
@@ -415,16 +421,16 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	}
 	if !known {
 		o, err := m.Commit(ctx, &state.Command{Who: "join", MemberAdd: &state.MemberAdd{TokenHash: h[:], Member: state.Member{ID: r.ID, Name: r.Name, Role: r.Role,
-			Site: extra.Site, Addrs: addrStrings(r.Addrs), Serial: pki.Serial(cert), CertEnd: state.Millis(cert.NotAfter), Asked: mark}}})
+			Site: extra.Site, Addrs: addrStrings(r.Addrs), ReachedAt: locationOfAddrs(r.Addrs, r.ReachedAt).ReachedAt, Serial: pki.Serial(cert), CertEnd: state.Millis(cert.NotAfter), Asked: mark}}})
 		if err := errors.Join(err, o.Err()); err != nil {
 			return link.JoinAnswer{}, err
 		}
 	}
-	ad := joinAdmitted{Cluster: m.ident.Cluster, Peers: []Peer{{ID: m.id.String(), Name: m.ident.Name, Role: m.ident.Role, Addrs: m.ident.Advertise, Serial: pki.Serial(m.identity.Load().Cert)}}}
+	ad := joinAdmitted{Cluster: m.ident.Cluster, Peers: []Peer{{ID: m.id.String(), Name: m.ident.Name, Role: m.ident.Role, Addrs: m.ident.Advertise, ReachedAt: m.Location().ReachedAt, Serial: pki.Serial(m.identity.Load().Cert)}}}
 	_ = m.On(func(c *decide.Core) {
 		for i := range c.State().Members {
 			if p := &c.State().Members[i]; !p.Removed && p.ID != m.id && p.ID != r.ID {
-				ad.Peers = append(ad.Peers, Peer{ID: p.ID.String(), Name: p.Name, Role: pki.RoleWord(p.Role), Addrs: p.Addrs, Serial: p.Serial})
+				ad.Peers = append(ad.Peers, peerOf(p))
 			}
 		}
 	})

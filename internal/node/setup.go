@@ -22,7 +22,7 @@ import (
 
 // Init makes the first member of a new cluster, for the command of that name.
 func Init(_ context.Context, o api.InitOptions, _ api.Progress) (*api.InitResult, error) {
-	id, err := member.Init(member.InitOptions{Dir: o.DataDir, Name: o.Name, Cluster: cmp.Or(o.Cluster, "hanode"), Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links})
+	id, err := member.Init(member.InitOptions{Dir: o.DataDir, Name: o.Name, Cluster: cmp.Or(o.Cluster, "hanode"), Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links, ReachedAt: o.ReachedAt})
 	if err != nil {
 		return nil, notMade(err)
 	}
@@ -40,7 +40,7 @@ func made(id *member.Identity, dir string) (*api.InitResult, error) {
 
 // Join makes this machine a node of an existing cluster.
 func Join(ctx context.Context, o api.JoinOptions, _ api.Progress) (*api.JoinResult, error) {
-	id, err := member.Join(ctx, member.JoinOptions{Dir: o.DataDir, Token: o.Token, Name: o.Name, Role: cluster.RoleNode, Site: o.Site, Advertise: o.Advertise, Links: o.Links})
+	id, err := member.Join(ctx, member.JoinOptions{Dir: o.DataDir, Token: o.Token, Name: o.Name, Role: cluster.RoleNode, Site: o.Site, Advertise: o.Advertise, Links: o.Links, ReachedAt: o.ReachedAt})
 	if err != nil {
 		return nil, notMade(err)
 	}
@@ -112,6 +112,7 @@ func Wipe(ctx context.Context, dataDir string) error {
 func (n *Node) saveStatus(ctx context.Context) error {
 	rt.Every(ctx, 2*time.Second, func() {
 		n.watchMembers()
+		n.watchOwnAddresses()
 		n.keepStatus(ctx)
 		if err := n.operator.SaveMoves(); err != nil {
 			n.log.Debug("the last moves are not kept", "err", err)
@@ -145,7 +146,7 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	if out.Risk, out.Warnings = upkeep.RestoreRisk(old, o.Name); o.Plan {
 		return out, nil
 	}
-	id, from, err := member.Restore(member.RestoreOptions{File: o.File, InitOptions: member.InitOptions{Dir: o.DataDir, Name: o.Name, Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links}})
+	id, from, err := member.Restore(member.RestoreOptions{File: o.File, InitOptions: member.InitOptions{Dir: o.DataDir, Name: o.Name, Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links, ReachedAt: o.ReachedAt}})
 	if err != nil {
 		return nil, notMade(err)
 	}

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 
 // openSites makes what links this node with other sites. The operator's side is made after it.
 func (n *Node) openSites() {
-	n.sites = site.New(n.m, site.Config{Dir: filepath.Join(n.dir.Path, "sites"), Version: n.cfg.Version, Log: n.log, Now: time.Now})
+	n.sites = site.New(n.m, site.Config{Dir: sitesDir(n.dir), Version: n.cfg.Version, Log: n.log, Now: time.Now})
 	n.tickets = tickets.New(tickets.Config{Member: n.m, Sites: n.sites, Log: n.log,
 		Arbiter: arbiter.NewClient(func() *state.Arbiter {
 			return member.Ask(n.m, func(c *decide.Core) *state.Arbiter { return c.State().Arbiter })

@@ -34,8 +34,10 @@ type Config struct {
 	Log     *slog.Logger
 	Now     func() time.Time // the wall clock, by which certificates are renewed
 
-	changed func()                   // there is news from the host
-	applied *atomic.Pointer[logMark] // the newest entry of the own site's log
+	changed   func()                           // there is news from the host
+	applied   *atomic.Pointer[logMark]         // the newest entry of the own site's log
+	own       func() []string                  // where this node is reached
+	callsFrom func(site, node string) []string // Host.toldBy
 }
 
 // ident is what a guest remembers of itself.
@@ -67,6 +69,8 @@ type Guest struct {
 	why   string               // why the last connection failed
 	out   bool                 // the host says that it is no guest
 	news  chan struct{}        // told has changed
+
+	worked map[string]string // by the host's node: the address of the last connection
 
 	rollback  rollback
 	distrusts map[string][]string // Told.RolledBack, by the host's node
@@ -175,7 +179,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 // keepLine stays connected to one node of the host.
 func (g *Guest) keepLine(ctx context.Context, node string) {
 	for wait := time.Duration(0); pause(ctx, wait); wait = aliveEvery {
-		addrs := g.lastTold().addrsOf(node)
+		addrs := g.addrsOf(node)
 		if len(addrs) == 0 { // it has left, and may be replaced under its name
 			continue
 		}
@@ -194,30 +198,20 @@ func (g *Guest) keepLine(ctx context.Context, node string) {
 	}
 }
 
-func (t *Told) addrsOf(node string) (addrs []netip.AddrPort) {
-	for _, n := range t.Nodes {
-		for _, a := range n.Addrs {
-			if ap, err := netip.ParseAddrPort(a); err == nil && n.Name == node {
-				addrs = append(addrs, ap)
-			}
-		}
-	}
-	return addrs
-}
-
 // listen is one connection to a node of the host. It returns why that ended.
 func (g *Guest) listen(ctx context.Context, node string, addrs []netip.AddrPort) error {
 	c, err := g.dial(ctx, addrs)
 	if err != nil {
 		return err
 	}
+	g.connectedAt(node, c.RemoteAddr())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(ctx, func() { c.Close() })
 	l := &hostLine{over: ctx.Done(), out: make(chan question), waiting: map[uint64]chan answer{}}
 	go func() {
 		defer cancel()
-		l.speak(c, question{Inc: g.run(), Version: g.cfg.Version, Level: state.FeatureLevel, Log: g.ownLog()})
+		l.speak(c, question{Inc: g.run(), Version: g.cfg.Version, Level: state.FeatureLevel, Log: g.ownLog(), Addrs: g.ownAddrs()})
 	}()
 	for {
 		var a answer

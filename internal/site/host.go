@@ -35,6 +35,7 @@ type Host struct {
 	source   uint64                       // the spec version that texts is of
 	texts    map[string]string            // blocks by service
 	heard    map[cluster.NodeID]time.Time // when each guest last said something here
+	addrs    map[guestName][]string       // where each guest says that it is reached
 }
 
 // NewHost makes the host's side of a node. It starts nothing.
@@ -139,6 +140,7 @@ func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link
 	if from.Node == "" {
 		return nil
 	}
+	h.noteAddrs(from, q.Addrs)
 	over := make(chan struct{})
 	wg.Go(func() {
 		defer close(over)

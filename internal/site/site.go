@@ -74,7 +74,8 @@ type question struct {
 	Inc     cluster.Incarnation `json:"inc,omitempty"`
 	Version string              `json:"version,omitempty"`
 	Level   uint64              `json:"level,omitempty"`
-	Log     logMark             `json:"log,omitzero"` // the newest entry of its own site's log
+	Log     logMark             `json:"log,omitzero"`    // the newest entry of its own site's log
+	Addrs   []string            `json:"addrs,omitempty"` // where the guest itself is reached: see addresses.go
 
 	ID     uint64          `json:"id,omitempty"` // of a call
 	Kind   string          `json:"kind,omitempty"`

@@ -67,6 +67,7 @@ func (s *Sites) Run(ctx context.Context) error {
 func (s *Sites) begin(dir string) error {
 	cfg := s.cfg
 	cfg.Dir, cfg.changed, cfg.applied = dir, s.changed.wake, &s.applied
+	cfg.own, cfg.callsFrom = func() []string { return s.m.Location().FromOutside() }, s.toldBy
 	g, err := Open(cfg)
 	if err != nil {
 		return err
@@ -113,7 +114,7 @@ func (s *Sites) Source(service string) (cluster.Source, bool) {
 			if c.Service == service && !slices.Contains(now.RolledBack, service) {
 				from := cluster.Source{Cluster: v.id.ClusterID, Site: v.id.Site, PKI: v.cfg.Dir, No: c.No, Self: t.Self, Facts: c.Facts}
 				if i := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.No == c.Facts.Holder.Member }); i >= 0 {
-					from.Addrs = t.Nodes[i].Addrs
+					from.Addrs = v.workedFirst(t.Nodes[i].Name, t.Nodes[i].Addrs)
 				}
 				return from, true
 			}

@@ -90,7 +90,7 @@ func (f *Facts) Fits(p Place) []Trouble {
 	}
 	for _, a := range p.Addrs {
 		if !slices.ContainsFunc(f.Addresses, func(h netip.Prefix) bool { return h.Addr() == a.Addr() }) {
-			say("--advertise one of "+f.addresses(), "it has no address %v", a.Addr())
+			say("--advertise one of "+f.addresses()+"; behind NAT, add --reached-at "+a.Addr().String(), "it has no address %v", a.Addr())
 		}
 	}
 	for _, o := range p.Others {

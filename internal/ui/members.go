@@ -36,6 +36,9 @@ func Members(w io.Writer, members []api.Member, self string, o Options) {
 	}
 	table(w, o, cols, rows)
 	for _, m := range members {
+		if m.ReachedAt != "" {
+			wrap(w, o, "  "+clean(m.Name)+"  ", "is behind NAT, and is reached at "+clean(m.ReachedAt))
+		}
 		if m.Operator != nil {
 			wrap(w, o, "  "+clean(m.Name)+"  ", m.Operator.State+" "+operatorText(m.Operator, o.Now, o)+"; hanode member undrain "+m.Name+" ends it")
 		}

@@ -19,3 +19,12 @@ func virtualMACs(w io.Writer, v *api.Service, o Options) {
 		wrap(w, o, label("mac"), strings.Join(all, ", "))
 	}
 }
+
+// missingAddresses explains that no member can reach this node, and reports whether that is so.
+func missingAddresses(w io.Writer, s *api.Status, o Options) bool {
+	missing := s.Cluster.MissingAddresses
+	if len(missing) > 0 {
+		wrap(w, o, "", clean(s.Node+" listens on "+strings.Join(missing, ", ")+", which is on none of its interfaces. It cannot reach the other members, and does not know their state."))
+	}
+	return len(missing) > 0
+}

@@ -17,6 +17,8 @@ func NextFor(s *api.Status) []string {
 	case down >= 0 && s.Cluster.Quorum:
 		r := s.Services[down].Remedy
 		return []string{r.Line() + " --plan     on " + r.Node}
+	case len(s.Cluster.MissingAddresses) > 0:
+		return []string{"ip address", "hanode member readdress --help     if the cluster has moved to new addresses"}
 	case !s.Cluster.Quorum:
 		return []string{"systemctl status hanode     on the members that are awaited"}
 	}

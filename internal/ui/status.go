@@ -63,6 +63,10 @@ func quorumText(cl *api.Cluster) cell {
 		return c(fmt.Sprintf("quorum %d/%d (leader %s)", cl.Votes.Heard, cl.Votes.Total, cl.Leader))
 	case cl.Quorum:
 		return c(fmt.Sprintf("quorum %d/%d (no leader yet)", cl.Votes.Heard, cl.Votes.Total))
+	case len(cl.MissingAddresses) > 0:
+		return cell{"ADDRESS MISSING", red}
+	case cl.Votes.Total == 0:
+		return cell{"NO QUORUM", red}
 	}
 	return cell{fmt.Sprintf("NO QUORUM %d/%d", cl.Votes.Heard, cl.Votes.Total), red}
 }
@@ -77,7 +81,7 @@ func headNotes(w io.Writer, s *api.Status, o Options) {
 	if s.Source == api.SourceLocal && cl.Quorum {
 		fmt.Fprintf(w, "only what %s knows by itself (--local)\n", s.Node)
 	}
-	if !cl.Quorum && !stale {
+	if !cl.Quorum && !stale && !missingAddresses(w, s, o) {
 		wrap(w, o, "waiting for ", Awaited(s))
 	}
 	if cl.Quorum && !stale && cl.Votes.Total > 0 && cl.Votes.Total < 3 {

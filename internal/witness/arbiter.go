@@ -70,7 +70,7 @@ func addArbiter(name string, o arbiterOptions) (*api.Token, error) {
 	if o.ttl < time.Second || o.ttl > 24*time.Hour {
 		return nil, api.Errorf(api.CodeUsage, "--ttl %v: choose 1s to 24h", o.ttl)
 	}
-	addrs, err := member.ReachedAt(member.JoinOptions{Name: name, Advertise: o.advertise})
+	addrs, err := member.ListensAt(member.JoinOptions{Name: name, Advertise: o.advertise})
 	if err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	}

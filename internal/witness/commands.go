@@ -49,7 +49,7 @@ func Whole(e *cli.Env, f Funcs) *cobra.Command {
 
 // Commands returns the commands; name is what stands before them on the command line ("hanode witness").
 func Commands(e *cli.Env, f Funcs, name string) []*cobra.Command {
-	return []*cobra.Command{joinCmd(e, f, name), runCmd(e, f), statusCmd(e, f, name), listCmd(e, f), leaveCmd(e, f, name), arbiterCmd(e, name)}
+	return []*cobra.Command{joinCmd(e, f, name), runCmd(e, f), statusCmd(e, f, name), listCmd(e, f), leaveCmd(e, f, name), readdressCmd(e, name), arbiterCmd(e, name)}
 }
 
 func socketFlag(cmd *cobra.Command, e *cli.Env, socket *string) {
@@ -85,6 +85,9 @@ The witness votes and carries no data. Port 7400, tcp and udp, must answer in bo
 	return cmd
 }
 
+// ReachedAtHelp describes the flag --reached-at of a member.
+const ReachedAtHelp = "behind NAT: the public IP or IP:PORT of --advertise; repeat it for each --link"
+
 // JoinFlags are the flags of join, of a witness and of a node alike.
 func JoinFlags(cmd *cobra.Command, o *api.JoinOptions, dataDir string) {
 	fl := cmd.Flags()
@@ -92,6 +95,7 @@ func JoinFlags(cmd *cobra.Command, o *api.JoinOptions, dataDir string) {
 	fl.StringVar(&o.Name, "name", "", "name of this member")
 	fl.StringVar(&o.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (port 7400)")
 	fl.StringArrayVar(&o.Links, "link", nil, "a further address of this member, for one more path; may be repeated")
+	fl.StringArrayVar(&o.ReachedAt, "reached-at", nil, ReachedAtHelp)
 	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
 	fl.StringVar(&o.DataDir, "data", dataDir, "state directory")
 	for _, n := range []string{"token", "name", "advertise"} {

@@ -31,6 +31,7 @@ type wish struct {
 	Site      string   `json:"site"`
 	Advertise string   `json:"advertise"`
 	Links     []string `json:"links"`
+	ReachedAt []string `json:"reached_at,omitempty"`
 }
 
 type invitation struct {
@@ -44,7 +45,7 @@ func askToJoin(ctx context.Context, c net.Conn, o member.JoinOptions) (*member.I
 	defer stop()
 	_ = c.SetDeadline(time.Now().Add(joinTime))
 	var got invitation
-	err := json.NewEncoder(c).Encode(wish{o.Token, o.Name, o.Site, o.Advertise, o.Links})
+	err := json.NewEncoder(c).Encode(wish{o.Token, o.Name, o.Site, o.Advertise, o.Links, o.ReachedAt})
 	if err == nil {
 		err = json.NewDecoder(io.LimitReader(c, maxJoin)).Decode(&got)
 	}
@@ -103,8 +104,8 @@ func (w *Witness) answer(ctx context.Context, c net.Conn) {
 }
 
 func (w *Witness) join(ctx context.Context, want wish) (*member.Identity, error) {
-	o := member.JoinOptions{Token: want.Token, Name: want.Name, Site: want.Site, Advertise: want.Advertise, Links: want.Links, Log: w.log, Endpoint: w.ep}
-	addrs, err := member.ReachedAt(o)
+	o := member.JoinOptions{Token: want.Token, Name: want.Name, Site: want.Site, Advertise: want.Advertise, Links: want.Links, ReachedAt: want.ReachedAt, Log: w.log, Endpoint: w.ep}
+	addrs, err := member.ListensAt(o)
 	if err != nil {
 		return nil, err
 	}

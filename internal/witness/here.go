@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -26,7 +27,7 @@ func Here() Funcs {
 }
 
 func join(ctx context.Context, o api.JoinOptions, _ api.Progress) (*api.JoinResult, error) {
-	id, err := Join(ctx, o.DataDir, member.JoinOptions{Token: o.Token, Name: o.Name, Role: cluster.RoleWitness, Site: o.Site, Advertise: o.Advertise, Links: o.Links})
+	id, err := Join(ctx, o.DataDir, member.JoinOptions{Token: o.Token, Name: o.Name, Role: cluster.RoleWitness, Site: o.Site, Advertise: o.Advertise, Links: o.Links, ReachedAt: o.ReachedAt})
 	switch {
 	case errors.As(err, new(member.Misuse)):
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
@@ -89,6 +90,9 @@ func live(w *Witness, o api.RunOptions) *api.WitnessStatus {
 		}
 		if s.Member != nil {
 			_ = s.Member.On(func(k *decide.Core) { describe(&c, k) })
+			if absent := s.Member.Unreachable(); len(absent) > 0 {
+				c.Note = "this witness listens on " + strings.Join(absent, ", ") + ", which is on none of its interfaces: restore the address, or see " + Program + " readdress --help"
+			}
 		}
 		out.Clusters = append(out.Clusters, c)
 	}

@@ -20,26 +20,6 @@ import (
 	"github.com/hanode/hanode/internal/pki"
 )
 
-func (b *Orders) MemberSet(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.KnownMember(r.Name); err != nil {
-		return nil, err
-	}
-	set := &state.MemberSet{Name: r.Name}
-	if r.Advertise != "" {
-		addrs, err := member.Addresses(r.Advertise, r.Links)
-		if err != nil {
-			return nil, api.Errorf(api.CodeUsage, "%v", err)
-		}
-		for _, a := range addrs {
-			set.Addrs = append(set.Addrs, a.String())
-		}
-		if _, err := desk.Persist(ctx, p, func() (any, error) { return nil, b.reachable(r.Name, addrs) }); err != nil {
-			return nil, desk.RefusalOf(err)
-		}
-	}
-	return b.CommitOne(ctx, r.Order, "member-set", "the addresses of "+r.Name+" were changed", r.Name+" is changed; its daemon listens there from its next start on", &state.Command{MemberSet: set})
-}
-
 // reachable refuses addresses with which no path to a running member would be left: the others send there from now on, the member listens there only after its next start.
 func (b *Orders) reachable(name string, addrs []netip.AddrPort) error {
 	var was []string

@@ -26,6 +26,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
+	b.withoutQuorum(&st.Cluster)
 	if q.Local || !st.Cluster.Quorum {
 		st.Source = api.SourceLocal
 	}
@@ -169,7 +170,7 @@ func (b *Reporter) MemberStatus(c *decide.Core, m *state.Member) api.Member {
 	out := api.Member{Name: m.Name, Role: m.Role.String(), Site: m.Site, State: api.MemberUp, Vote: c.State().Group.IsVoter(m.No), Leader: c.Leader() == m.No,
 		Version: m.Version, NodeID: m.ID.String()}
 	if len(m.Addrs) > 0 {
-		out.Advertise = m.Addrs[0]
+		out.Advertise, out.ReachedAt = m.Addrs[0], member.LocationOf(m).PublicOf(m.Addrs[0])
 	}
 	age := c.Age(m.No)
 	out.HeardMs = api.Ms(age)
@@ -390,7 +391,7 @@ func (b *Reporter) links(st *api.Status) {
 				if l.Up {
 					state = "up"
 				}
-				st.Members[i].Links = append(st.Members[i].Links, api.Link{Address: l.Remote.String(), From: l.Local.String(), RTTMs: api.Ms(l.RTT), State: state})
+				st.Members[i].Links = append(st.Members[i].Links, api.Link{Address: l.Via.String(), From: l.Local.String(), RTTMs: api.Ms(l.RTT), State: state})
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -177,10 +178,7 @@ func rejoin(st *state.State, others []string) []string {
 		if m.Role == cluster.RoleWitness {
 			role, dir, join = "witness", "/var/lib/hanode-witness", "hanode-witness join"
 		}
-		line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s --advertise %s", role, name, dir, dir, join, name, m.Addrs[0])
-		for _, l := range m.Addrs[1:] {
-			line += " --link " + l
-		}
+		line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s %s", role, name, dir, dir, join, name, strings.Join(member.LocationOf(m).Flags(), " "))
 		next = append(next, line)
 	}
 	return next

@@ -1,0 +1,26 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/node"
+	"github.com/hanode/hanode/internal/witness"
+)
+
+func memberReaddressCmd(e *env) *cobra.Command {
+	var data, site string
+	cmd := witness.Readdressing{
+		Unit: "hanode",
+		Dir:  func() (string, error) { return data, nil },
+		Write: func(d *member.Dir, to map[string]member.Location) ([]member.Move, error) {
+			if site != "" {
+				return node.ReaddressSite(d, site, to)
+			}
+			return d.Readdress(to)
+		},
+	}.Command(e.Env, "hanode member")
+	cmd.Flags().StringVar(&data, "data", dataDir, "state directory")
+	cmd.Flags().StringVar(&site, "site", "", "the names are nodes of this other site; needed only if both sites have moved")
+	return cmd
+}
