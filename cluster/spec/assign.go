@@ -178,7 +178,7 @@ func (d *decoder) assignMap(k *Key, field *map[string]string, l literal, where s
 
 // check applies k's allowed words and syntax to a string.
 func (d *decoder) check(k *Key, l literal, where string) (string, bool) {
-	if len(k.Values) > 0 && k.Type != String && !contains(k.Values, l.s) { // the Values of a String are keywords that its syntax accepts too
+	if len(k.Values) > 0 && !k.open() && !contains(k.Values, l.s) {
 		remedy := "allowed: " + strings.Join(k.Values, ", ")
 		if k.Type == Count {
 			remedy += ", or a number without quotes"

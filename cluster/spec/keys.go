@@ -174,7 +174,7 @@ func vipBlock() *Block {
 			{Name: "interface", Type: String, Class: NeedsStop, Example: `"eth0"`, syntax: interfaceSyntax,
 				Doc:   "where the address is put; by default the interface in that network, per node; lo for an address that a routing daemon announces",
 				field: at(func(v *V) any { return &v.Interface })},
-			{Name: "mac", Type: String, Default: "own", Values: macWords, Class: NeedsStop, syntax: macSyntax,
+			{Name: "mac", Type: Word, Default: "own", Values: macWords, Class: NeedsStop, syntax: macSyntax,
 				Doc:   "own: the node's MAC; virtual: a generated MAC that moves with the VIP; or a unicast address such as 00:00:5e:00:01:33, which moves too",
 				field: at(func(v *V) any { return &v.MAC })},
 			{Name: "announce", Type: Word, Default: "start", Values: []string{"start", "ready"}, Class: NeedsStop, Doc: "when the address is announced; ready: after the checks",

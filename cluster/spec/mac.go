@@ -9,6 +9,9 @@ import (
 
 var macWords = []string{cluster.OwnMAC, cluster.VirtualMAC}
 
+// open reports whether a Word key takes more than its Values: whatever its syntax accepts.
+func (k *Key) open() bool { return k.Type == Word && k.syntax != nil }
+
 // macSyntax accepts a keyword or a unicast Ethernet address.
 func macSyntax(s string) (string, *wrong) {
 	if contains(macWords, s) {

@@ -192,7 +192,7 @@ func TestTheTableIsWellFormed(t *testing.T) {
 		if k.Doc == "" || k.Class == "" || k.field == nil || k.Type == "" {
 			t.Errorf("%s: doc, class, field and type must be there", where)
 		}
-		if (k.Type == Word) != (len(k.Values) > 0) && k.Type != Count && k.Type != List && k.Type != String {
+		if (k.Type == Word) != (len(k.Values) > 0) && k.Type != Count && k.Type != List {
 			t.Errorf("%s: words and only words have values", where)
 		}
 		if k.Default == nil && k.Example == "" && k.Type != Word {

@@ -68,6 +68,10 @@ func (k *Key) schema() object {
 	switch k.Type {
 	case Word:
 		s["type"], s["enum"] = "string", k.Values
+		if k.open() {
+			s["examples"] = k.Values
+			delete(s, "enum")
+		}
 	case Count:
 		s["anyOf"] = []any{object{"type": "string", "enum": k.Values}, object{"type": "integer", "minimum": k.Min, "maximum": k.Max}}
 	case String:
