@@ -187,6 +187,12 @@ test-examples:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/test/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
 
+# The converters on other people's files: Debian's units are judged by systemd-analyze, and three of them are run (as root); HANODE_DEBS=DIR keeps the packages
+.PHONY: test-converters
+test-converters:
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/operate/specs ./cmd/hanode ./internal/test/lab -run '^TestCorpus' -count=1 -timeout 1h -v
+
 # Two sites in rare troubles, with the real programs (as root); and DAYS of them in the simulator
 .PHONY: test-sites sim-sites
 test-sites:
