@@ -95,6 +95,9 @@ func Take(ctx context.Context, c Claim, limits Limits) (*Unit, error) {
 		return nil, fmt.Errorf("unit %s: %w", c.Unit, err)
 	}
 	u := &Unit{Claim: c, Group: g, limits: limits, evicting: newLock()}
+	if g.Cgroups() {
+		u.guarded = directoryAt(filepath.Dir(g.Path()))
+	}
 	if err := u.Forbid(); err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ type Unit struct {
 	Group *cgroup.Group // of its slice
 
 	limits   Limits
+	guarded  directory // the cgroup of the service's slice, which the guard has open
 	evicting lock
 	main     atomic.Int64 // the process that it stands and falls with; 0: none is known
 	run      string       // which of its runs

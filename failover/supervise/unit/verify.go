@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -49,6 +50,26 @@ func (u *Unit) lacksDropIn(s State) bool {
 	return s.Load == "loaded" && (!slices.Contains(s.DropIns, dropInOf(u.Unit)) || slice != "" && slice != u.Slice)
 }
 
+// directory is a directory as it was at one moment.
+type directory struct {
+	path string
+	was  os.FileInfo // nil: unknown
+}
+
+func directoryAt(path string) directory {
+	st, _ := os.Stat(path)
+	return directory{path, st}
+}
+
+// isGone reports whether the directory has been removed since, even if there is a new one at its path.
+func (d directory) isGone() bool {
+	if d.was == nil {
+		return false
+	}
+	st, err := os.Stat(d.path)
+	return errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(st, d.was)
+}
+
 // judge compares what systemd says with what the fence relies on. repairErr is the error of the last repair.
 func (u *Unit) judge(s State, repairErr error) Fault {
 	service, slice := s.owner()
@@ -56,6 +77,8 @@ func (u *Unit) judge(s State, repairErr error) Fault {
 		return fmt.Sprintf("remove %s= from the drop-in that follows %s in systemctl cat %s, then run systemctl daemon-reload", key, dropIn, u.Unit)
 	}
 	switch {
+	case u.guarded.isGone():
+		return Fault{fmt.Sprintf("the slice of %s was stopped, so the guard no longer has its cgroup", u.Unit), "systemctl restart hanode"}
 	case u.lacksDropIn(s) && repairErr != nil:
 		return Fault{fmt.Sprintf("systemd has not loaded hanode's drop-in for %s (%s)", u.Unit, strings.ReplaceAll(repairErr.Error(), "\n", "; ")),
 			"fix the cause of that error; hanode keeps retrying"}
@@ -115,6 +138,10 @@ func (u *Unit) repair(ctx context.Context, s State, late bool) error {
 
 // ensureFenced returns nil if the unit may be started: its settings are in force, and nothing of it runs outside the slice.
 func (u *Unit) ensureFenced(ctx context.Context) error {
+	if err := u.evicting.acquire(ctx); err != nil { // wait for stopIfUnwanted
+		return err
+	}
+	u.evicting.release()
 	look := func() (State, error) { return Look(ctx, u.Unit) }
 	s, err := patiently(ctx, look)
 	if err == nil && u.lacksDropIn(s) {
@@ -156,6 +183,29 @@ func (u *Unit) evict(ctx context.Context) error {
 	return u.killOutside(ctx)
 }
 
+// stopIfUnwanted stops a unit that runs in our slice although it is forbidden and nobody waits for it. That happens on a standby whose ExecCondition= was cleared.
+func (u *Unit) stopIfUnwanted(ctx context.Context, s State) error {
+	if !s.running() || !s.runsIn(u.Slice) {
+		return nil
+	}
+	if err := u.evicting.acquire(ctx); err != nil {
+		return err
+	}
+	defer u.evicting.release()
+	u.mu.Lock()
+	unwanted := u.allowed.Err() != nil && !u.watched
+	u.mu.Unlock()
+	if !unwanted {
+		return nil
+	}
+	stopping, cancel := context.WithTimeout(ctx, u.limits.Stop)
+	defer cancel()
+	if err := u.Stop(stopping); err != nil {
+		return errors.Join(err, u.Group.Kill())
+	}
+	return nil
+}
+
 // killOutside kills the processes of the unit if they are outside our slice, and waits until systemd has removed their cgroup.
 func (u *Unit) killOutside(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
@@ -192,7 +242,7 @@ var (
 // orderEvery is how often the ordering of a unit is examined although its own After= has not changed.
 const orderEvery = time.Minute
 
-// Keep verifies the unit until ctx ends. It restores the drop-in, repeats a reload that is owed, and stops the unit if it runs outside the slice.
+// Keep verifies the unit until ctx ends. It restores the drop-in, repeats a reload that is owed, and stops the unit if it runs outside the slice or without permission.
 func (u *Unit) Keep(ctx context.Context, log *slog.Logger) {
 	k := keeper{Unit: u, log: log.With("unit", u.Unit)}
 	k.late, _ = u.written()
@@ -230,6 +280,9 @@ func (k *keeper) round(ctx context.Context) {
 		if late, err := startsAfterDaemon(ctx, k.Claim.Unit); err == nil {
 			k.late, k.after, k.ordered = late, s.After, time.Now()
 		}
+	}
+	if err := k.stopIfUnwanted(ctx, s); err != nil && ctx.Err() == nil {
+		k.log.Warn("a unit that must not run here did not stop, and was killed", "error", err)
 	}
 	if k.isOutside(s) {
 		defer func() { // after the repair, so that nothing can start it there again

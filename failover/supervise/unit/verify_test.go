@@ -124,6 +124,22 @@ func TestKeepReportsAnOverrideAndNeitherReloadsNorStops(t *testing.T) {
 	eventually(t, "the fault is gone", func() bool { return u.Fault() == Fault{} })
 }
 
+func TestKeepStopsAUnitThatRunsOnAStandby(t *testing.T) {
+	p, u := ready(t)
+	must(t, u.Forbid())
+	p.do(func() { p.laterCondition = true; p.start(); p.finish() })
+	keep(t, u)
+	p.until("it is stopped", func() bool { return p.main == nil })
+}
+
+func TestAUnitIsNotStartedInASliceThatTheGuardHasLost(t *testing.T) {
+	_, u := ready(t)
+	slice := t.TempDir()
+	u.guarded = directoryAt(slice)
+	must(t, errors.Join(os.Rename(slice, slice+".old"), os.Mkdir(slice, 0o755)))
+	wantError(t, u.Start(), "systemctl restart hanode")
+}
+
 func TestTheDropInClosesNoOrderingCycle(t *testing.T) {
 	for name, c := range map[string]struct {
 		after  map[string][]string

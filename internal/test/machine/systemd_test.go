@@ -115,6 +115,8 @@ func TestSystemdAsItBehaves(t *testing.T) {
 			b.Write(override, "[Service]\nExecCondition=\n", 0o644)
 			b.Sh("systemctl daemon-reload")
 			unprotected("clears ExecCondition=")
+			b.Sh("systemctl start slow")
+			b.Await(time.Minute, "! systemctl is-active slow")
 			b.Sh("rm " + override + "; systemctl daemon-reload")
 			protectedOn(a)
 			a.Write(override, "[Service]\nSlice=system.slice\n", 0o644)
@@ -122,6 +124,12 @@ func TestSystemdAsItBehaves(t *testing.T) {
 			unprotected("to system.slice")
 			a.Sh("rm " + override + "; systemctl daemon-reload")
 		})
+	})
+	step("a standby whose slice was stopped is not ready until its daemon is restarted", func(t *testing.T) {
+		b.Sh("systemd-run --property Conflicts=hanode-b-db.slice true")
+		unprotected("the guard no longer has its cgroup")
+		b.Sh("systemctl restart hanode")
+		protectedOn(a)
 	})
 	step("a slow restart is left alone, even across daemon-reexec", func(t *testing.T) {
 		expectEvents(t, "stopped begun", func() {
