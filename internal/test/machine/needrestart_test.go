@@ -54,15 +54,15 @@ func TestAnUpgradeUnderSystemdRestartsNothingAndIsReported(t *testing.T) {
 		t.Error("needrestart restarts nothing at all")
 	}
 
-	const alarms = "hanode alarm list | tr -s ' \\n' ' '"
+	const alarms = "hanode alarm list | tr -s ' \\n' ' ' | tee /run/alarms; "
 	for _, text := range []string{"plain still runs old code on a: /usr/bin/app was", "web still runs old code on a: /usr/lib/.*/libssl.so.3 was", "hanode service restart web",
 		"the daemon on a still runs old code", "systemctl restart hanode-witness"} {
-		b.Await(time.Minute, alarms+" | grep -q '"+text+"' || ! hanode alarm list")
+		b.Await(time.Minute, alarms+"grep -q '"+text+"' /run/alarms")
 	}
 	if out := b.Sh("hanode status"); !strings.Contains(out, "PROTECTED") {
 		t.Errorf("old code changes the status:\n%s", out)
 	}
 	a.Sh("hanode service restart plain --yes; hanode switchover web")
 	w.Sh("systemctl restart hanode-witness")
-	b.Await(time.Minute, alarms+" >/run/alarms; cat /run/alarms; grep -q 'daemon on a' /run/alarms && ! grep -qE 'old-code|hanode-witness' /run/alarms")
+	b.Await(time.Minute, alarms+"grep -q 'daemon on a' /run/alarms && ! grep -qE 'old-code|hanode-witness' /run/alarms")
 }
