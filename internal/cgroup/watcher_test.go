@@ -98,6 +98,9 @@ func testTracker(t *testing.T) *lineage.Tracker {
 	if _, err := os.Stat("/sys/kernel/btf/vmlinux"); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root and a kernel with BTF")
 	}
+	if _, err := os.Stat(filepath.Join(testRoot(t, false).Path(), "cgroup.kill")); err != nil {
+		t.Skip("needs Linux 5.14")
+	}
 	tracker, err := lineage.Open()
 	if err != nil {
 		t.Fatal(err)

@@ -56,6 +56,9 @@ func TestGuardKillsAProcessThatLeftUnnoticed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := startLocal(t)
+			if _, err := os.Stat(l.group.Path() + "/cgroup.kill"); err != nil {
+				t.Skip("needs Linux 5.14")
+			}
 			l.add(t)
 			root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprintf("outside-%d", os.Getpid())})
 			if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/cgroup/lineage"
 	"github.com/hanode/hanode/netid/gate"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/volume"
@@ -29,6 +30,7 @@ const (
 	Gate       = "packet-gate"
 	Cgroups    = "cgroup-v2"
 	CgroupKill = "cgroup-kill"
+	Lineage    = "process-tracking"
 	Systemd    = "systemd"
 	FUSE       = "fuse"
 	Mappings   = "shared-mappings"
@@ -113,7 +115,17 @@ func cgroups() []api.Feature {
 		kill = api.Feature{Name: CgroupKill, State: api.FeatureLimited, Found: "the kernel has no cgroup.kill",
 			Effect: "The processes of a fenced service are frozen together and then killed one by one.", Do: "use Linux 5.14 or later"}
 	}
-	return []api.Feature{ok(Cgroups, "available, with the freezer"), kill}
+	return []api.Feature{ok(Cgroups, "available, with the freezer"), kill, processTracking()}
+}
+
+func processTracking() api.Feature {
+	tracker, err := lineage.Open()
+	if err != nil {
+		return api.Feature{Name: Lineage, State: api.FeatureLimited, Found: err.Error(),
+			Effect: "A program that leaves its cgroup, as with su - or systemd-run --scope, cannot be fenced reliably, so apply refuses it.", Do: "set user = in the spec, or use Linux 5.14 or later"}
+	}
+	tracker.Close()
+	return ok(Lineage, "eBPF follows processes that leave their cgroup")
 }
 
 // NoCgroups describes a machine on which no cgroup can be used. notCovered is that of the cgroup.Report.

@@ -6,7 +6,7 @@
 // applies to another process with a reused pid. The programs also count how often a marked process has changed its
 // cgroup, so nobody has to scan /proc while nothing moves.
 //
-// The package needs Linux 5.15 with BTF, and CAP_BPF with CAP_PERFMON. It reads no kernel structure.
+// The package needs Linux 5.14 with BTF, and CAP_BPF with CAP_PERFMON. It reads no kernel structure.
 package lineage
 
 import (
@@ -94,7 +94,7 @@ func explain(err error) error {
 	if errors.Is(err, unix.EPERM) {
 		return errors.New("eBPF tracing is not permitted (it needs CAP_BPF and CAP_PERFMON)")
 	}
-	return fmt.Errorf("eBPF tracing is not available (it needs Linux 5.15 with BTF): %w", err)
+	return fmt.Errorf("eBPF tracing is not available (it needs Linux 5.14 with BTF): %w", err)
 }
 
 // Close detaches the programs, unless another process holds the Files.
