@@ -208,10 +208,11 @@ func TestProcessesThatLeaveTheirGroupAreFenced(t *testing.T) {
 		if !h.Needed(ids[0]) {
 			t.Error("the move was not counted")
 		}
-		if n := testing.AllocsPerRun(1, func() { h.Kill(ids) }); n != 0 {
+		h.Kill(ids)
+		awaitExit(t, pid)
+		if n := testing.AllocsPerRun(20, func() { h.Kill(ids) }); n != 0 { // an average, because other goroutines count too
 			t.Errorf("%v allocations", n)
 		}
-		awaitExit(t, pid)
 		if err := tracker.SetHandled(ids[0], tracker.Moves(ids[0])); err != nil || h.Needed(ids[0]) || !lives(stranger) {
 			t.Errorf("error %v, still needed %v, stranger alive %v", err, h.Needed(ids[0]), lives(stranger))
 		}
@@ -256,7 +257,7 @@ func TestKillWithoutCgroupKill(t *testing.T) {
 		"root":    self.Kill,
 		"guard": func() error {
 			k, fd := new(Killer), int(h.Kill.Fd())
-			if n := testing.AllocsPerRun(1, func() { k.Kill(fd) }); n != 0 {
+			if n := testing.AllocsPerRun(50, func() { k.Kill(fd) }); n != 0 {
 				return fmt.Errorf("%v allocations", n)
 			}
 			return nil

@@ -21,7 +21,7 @@ import (
 // this file passes the adopted scopes on to the guard, and reports a doubt where following is not possible.
 type escapes struct {
 	mu      sync.Mutex
-	watcher *cgroup.Watcher    // nil until the first service needs it
+	watcher *cgroup.Watcher    // set by whyUntracked; nil without cgroups
 	tracker *lineage.Tracker   // nil if untracked is set
 	owners  map[uint64]*hosted // by the id of each watched group
 
@@ -96,7 +96,6 @@ func (n *Node) noteEscape(x cgroup.Escape) {
 
 // follow starts following the processes of a service that g has just been given.
 func (n *Node) follow(ctx context.Context, g *guard.Guard, s *hosted) error {
-	_ = n.whyUntracked() // opens the watcher
 	e := &n.escapes
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -160,6 +159,7 @@ func (e *escapes) close() {
 
 // watchEscapes costs one system call per round while no process has left its cgroup.
 func (n *Node) watchEscapes(ctx context.Context) error {
+	_ = n.whyUntracked() // loads the tracker while the node waits to be admitted
 	rt.Every(ctx, tendEvery, func() {
 		e := &n.escapes
 		e.mu.Lock()

@@ -88,7 +88,7 @@ func (n *Node) guardAdd(s *hosted) error {
 		n.raise(alarm.NoGuard, s.Name)
 		return nil
 	}
-	_ = n.whyUntracked() // loading the tracker does not count against the guard's time
+	_ = n.whyUntracked() // waits for the watcher, which must not count against the guard's time
 	ctx, cancel := context.WithTimeout(n.ctx, guardTime)
 	defer cancel()
 	g := guard.Service{No: s.No, Page: s.Page.File(), Group: s.Group, Addresses: n.vips.Deletions(s.No)}
