@@ -95,6 +95,10 @@ func setUpServes(t *testing.T, all []*Machine, name string) {
 		}
 		c.Await(time.Minute, "echo '# no service' >/root/none.hcl; "+line)
 	}()
+	if name == "files-copied-by-scripts" { // its hook starts a unit, which hanode cannot fence
+		a.Await(time.Minute, "hanode alarm list | grep fence-unverified")
+		a.Sh(`sed -i '/"start", "push-files"/a allow_unfenced = true' /root/it.hcl; hanode apply /root/it.hcl`)
+	}
 	moving := slices.DeleteFunc(slices.Clone(s.Services), func(sv cluster.ServiceSpec) bool { return sv.Run == "everywhere" })
 	servedBy := func(sv cluster.ServiceSpec, node string) {
 		t.Helper()
