@@ -102,8 +102,8 @@ func TestNoWayToStartAProgramRunsOnBothNodes(t *testing.T) {
 systemd-run --unit=stranger sh -c 'mkdir -p /sys/fs/cgroup/shared; echo 0 >/sys/fs/cgroup/shared/cgroup.procs; exec sleep 100002'`)
 	}
 	Join(t, ms)
-	const noWorker = "! pgrep -a -x worker"
-	step := func(name string, f func(*testing.T)) { // each begins where the last one ended
+	const noWorker = "! pgrep -af '^/bin/sh /usr/bin/worker'" // a zombie has no command line
+	step := func(name string, f func(*testing.T)) {           // each begins where the last one ended
 		if !t.Run(name, func(t *testing.T) { ReportTo(t, ms); f(t) }) {
 			t.FailNow()
 		}
