@@ -80,3 +80,14 @@ func TestOnlyAVRRPRouterWithOurMACIsReportedAndFailoversAreNot(t *testing.T) {
 		t.Errorf("the standby reported: %v", e)
 	}
 }
+
+func TestOurInterfacesAreKnownByName(t *testing.T) {
+	for _, mac := range []cluster.MAC{testMAC, cluster.VRRPMAC(1, true), cluster.VRRPMAC(255, false)} {
+		if name := vmacName(12345678, mac); !IsVirtualMACInterface(name) || len(name) > 15 {
+			t.Errorf("the interface of %v is called %s", mac, name)
+		}
+	}
+	if IsVirtualMACInterface("hv0") {
+		t.Error("hv0 is taken for ours")
+	}
+}

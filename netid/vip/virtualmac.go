@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 
 	"github.com/vishvananda/netlink"
 
@@ -29,6 +30,11 @@ func vmacName(parent int, mac cluster.MAC) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %v", parent, mac))
 	return fmt.Sprintf("hv-%x", sum[:6])
 }
+
+var vmacNames = regexp.MustCompile(`^hv([46]-[0-9a-f]{2}\.[0-9]+|-[0-9a-f]{12})$`)
+
+// IsVirtualMACInterface reports whether this is the name of an interface that carries one of our virtual MACs.
+func IsVirtualMACInterface(name string) bool { return vmacNames.MatchString(name) }
 
 // vmacLink returns the interface of a's virtual MAC on the parent, and makes it, down and without address, when it is
 // not there.

@@ -18,6 +18,7 @@ import (
 	systemd "github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/disks"
 	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/netid/vip"
 )
 
 // Environment is this machine as the spec asks about it, but for what may be mounted on it.
@@ -86,6 +87,9 @@ func interfaces() ([]spec.Interface, error) {
 	}
 	var out []spec.Interface
 	for _, i := range ifs {
+		if vip.IsVirtualMACInterface(i.Name) {
+			continue // it has only VIPs, and no other VIP can go there
+		}
 		one := spec.Interface{Name: i.Name}
 		addrs, err := i.Addrs()
 		if err != nil {
