@@ -97,7 +97,12 @@ func singleNode(t *testing.T, m *Machine, version string) {
 			test ! -e /var/lib/hanode/identity.json`, "cannot run hanode safely", "status 3")
 	}
 	contains("/mnt/hanode node check", expectedFeatures[version]...)
+	// On an emulated CPU of a busy host, a real-time daemon starves everything else, and the Raft log's disk misses its deadlines.
+	m.Run(t, `mkdir -p /var/lib/hanode /etc/systemd/system/hanode.service.d
+		mount -t tmpfs -o mode=700 tmpfs /var/lib/hanode
+		printf '[Service]\nRestrictRealtime=yes\n' > /etc/systemd/system/hanode.service.d/test.conf`)
 	contains("/mnt/hanode init --name a --advertise 10.0.0.11 --start", "note: syncfs:")
+	defer m.Run(t, "systemctl stop hanode")
 	m.Write(t, "db.hcl", singleNodeSpec)
 	Await(t, patience, "the daemon", func() error { _, err := m.Try(time.Minute, "hanode apply --plan db.hcl"); return err })
 	if out := m.Run(t, "hanode apply --yes db.hcl"); strings.Contains(out, "page cache") != old {
@@ -121,7 +126,6 @@ func singleNode(t *testing.T, m *Machine, version string) {
 			return err
 		})
 	}
-	m.Run(t, "systemctl stop hanode")
 }
 
 // withLibraries returns the paths of programs of this machine and of their shared libraries, except the C library.
