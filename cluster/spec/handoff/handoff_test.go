@@ -90,6 +90,7 @@ func TestCommandsAreClassified(t *testing.T) {
 		`runuser -u postgres -- pg_ctlcluster 15 main start`:     "",
 		`/etc/init.d/lsb status; service app status`:             "",
 		`SYSTEMCTL_SKIP_REDIRECT=1 /etc/init.d/lsb start`:        "",
+		`eval "x=\${$(pick)}"`:                                   "",
 		`sudo -u app setsid server -i`:                           "",
 	} {
 		if got := summary(Find(Command{Argv: []string{"/bin/sh", "-c", line}}, readScript)); got != want {

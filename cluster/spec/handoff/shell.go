@@ -59,6 +59,9 @@ func (r shallow) Read(p []byte) (int, error) {
 func (f *frame) evaluate(text string, isFile bool) {
 	f.steps += len(text) / 16
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(shallow{strings.NewReader(strings.ToValidUTF8(text, "?"))}, "")
+	if err != nil && !isFile && strings.Contains(text, unknown) {
+		return // code that is put together at run time
+	}
 	if err != nil {
 		what := "a shell command"
 		if isFile {
