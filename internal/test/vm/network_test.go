@@ -90,6 +90,8 @@ func firewallReloads(t *testing.T, c *cluster) {
 			t.Fatalf("%q moved the database: %+v", command, db)
 		}
 	}
+	active.Run(t, "ufw disable")
+	standby.Run(t, "ufw disable")
 }
 
 // checkGate sends pings from a standby, first with the virtual IP as their source and then with its own address.
