@@ -26,7 +26,7 @@ func (n *Node) startGuard() error {
 		for {
 			select {
 			case <-n.ctx.Done():
-				ctx, cancel := context.WithTimeout(context.Background(), guardTime)
+				ctx, cancel := context.WithTimeout(context.Background(), guardTime+time.Duration(n.lease.Load()))
 				defer cancel()
 				return n.guard.Load().Close(ctx)
 			case <-n.guard.Load().Done():

@@ -26,6 +26,7 @@ func (n *Node) handOver() {
 		within += syncTime // a standby can also fall behind during the handover
 	}
 	n.m.Step(decide.ShuttingDown{})
+	n.lease.Store(int64(member.Ask(n.m, func(c *decide.Core) time.Duration { return c.State().Timing().TTL })))
 	member.Stopping(within + stops + service.DrainWait)
 	ctx, cancel := context.WithTimeout(n.ctx, within)
 	defer cancel()

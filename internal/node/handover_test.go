@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -73,4 +74,24 @@ func TestADaemonWaitsForAStandbyThatWasJustDropped(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The guard exits only when the last deadline has passed, which can be a whole lease after the daemon has stopped.
+func TestADaemonWithALongLeaseExitsWithoutAnError(t *testing.T) {
+	tr, _ := newAlone(t)
+	tr.apply(t.Context(), `cluster {
+  profile = "wan"
+  lease   = "4s"
+}
+
+service "db" {
+  nodes = ["a"]
+
+  process "sleep" {
+    start = ["/bin/sleep", "1000"]
+  }
+}
+`)
+	eventually(t, "it is active", func() bool { return slices.ContainsFunc(tr.a.list(), (*hosted).IsActive) })
+	// The cleanup stops the daemon and checks its result.
 }

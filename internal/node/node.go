@@ -89,6 +89,7 @@ type host struct {
 	gate  *gate.Gate
 	vips  *vip.Keeper
 	guard atomic.Pointer[guard.Guard]
+	lease atomic.Int64 // the TTL when the shutdown began: the guard may need that long to exit
 
 	escapes   escapes
 	trackOnce sync.Once
