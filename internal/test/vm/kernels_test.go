@@ -12,7 +12,8 @@ import (
 )
 
 // kernelSuites are the tests whose result depends on the kernel. The selection leaves out those that
-// measure time, because an emulated machine cannot keep their bounds.
+// measure time, because an emulated machine cannot keep their bounds, and the one with very
+// large directories, which takes it many minutes.
 var kernelSuites = []struct{ pkg, run string }{
 	{"netid/gate", "TestTheVIPIsShutUntil|TestNftablesCovers|TestTheGateGetsAhead|TestTheProgramOfTheOther|TestChangedTables|TestAnUndisturbed"},
 	{"replication/volume", "TestDatabases|TestAFenced|TestAnOpenDuring|TestAWriteIntoADirty|TestAVolumeBehaves|TestRandomOperations|TestStoresThrough|TestNothingIsSeen|" +
@@ -47,7 +48,7 @@ func TestKernels(t *testing.T) {
 			for _, s := range kernelSuites {
 				name := filepath.Base(s.pkg)
 				t.Run(name, func(t *testing.T) {
-					out, err := m.Try(20*time.Minute, "PATH=$PATH:/mnt LD_LIBRARY_PATH=/mnt /mnt/"+name+".test -test.v -test.parallel 2 -test.run '"+s.run+"'")
+					out, err := m.Try(20*time.Minute, "PATH=$PATH:/mnt LD_LIBRARY_PATH=/mnt /mnt/"+name+".test -test.v -test.parallel 2 -test.skip TestAVolumeBehaves/dirs -test.run '"+s.run+"'")
 					must(t, err)
 					if !strings.Contains(out, "--- PASS") {
 						t.Fatalf("no test has run:\n%s", out)
