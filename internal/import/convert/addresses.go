@@ -223,7 +223,7 @@ func (s *service) vip(lines []placed) {
 		keys = append(keys, "mac = "+quote(mac))
 	}
 	if s.follows != "" {
-		differences = append(differences, fmt.Sprintf("A service has at most %d addresses, so it is in service %s, which follows %s to each node shortly after it", cluster.MaxAddresses, quote(s.name), quote(s.follows)))
+		differences = append(differences, fmt.Sprintf("A service has at most %d addresses, so it is in service %s, which follows %s to each node shortly after it. Status shows such a service as degraded (no-standby)", cluster.MaxAddresses, quote(s.name), quote(s.follows)))
 	}
 	for _, k := range s.order {
 		if s.nodes[k].known && !slices.ContainsFunc(lines, func(p placed) bool { return p.node == k }) {

@@ -107,7 +107,11 @@ func setUpServes(t *testing.T, all []*Machine, name string) {
 			client.Await(time.Minute, `timeout 1 bash -c 'exec 3<>/dev/tcp/`+vip.Prefix.Addr().String()+`/80; echo GET / >&3; cat <&3' | grep -x `+node)
 		}
 	}
-	protected := func(sv cluster.ServiceSpec) { c.Sh("hanode wait " + sv.Name + " --for protected --timeout 90s") }
+	protected := func(sv cluster.ServiceSpec) {
+		if len(sv.Requires) == 0 { // a service that follows another one has no standby of its own
+			c.Sh("hanode wait " + sv.Name + " --for protected --timeout 90s")
+		}
+	}
 	for _, sv := range moving {
 		protected(sv)
 		servedBy(sv, sv.Nodes[0])
