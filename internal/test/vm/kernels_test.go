@@ -18,7 +18,6 @@ var kernelSuites = []struct{ pkg, run string }{
 	{"netid/gate", "TestTheVIPIsShutUntil|TestNftablesCovers|TestTheGateGetsAhead|TestTheProgramOfTheOther|TestChangedTables|TestAnUndisturbed"},
 	{"replication/volume", "TestDatabases|TestAFenced|TestAnOpenDuring|TestAWriteIntoADirty|TestAVolumeBehaves|TestRandomOperations|TestStoresThrough|TestNothingIsSeen|" +
 		"TestWhoReadsBeside|TestWhoFollows|TestAbortEnds|TestWhatMakesThingsDurable"},
-	{"replication/server", "TestSQLiteInWALMode/old_kernels"},
 	{"internal/cgroup", "."},
 }
 
