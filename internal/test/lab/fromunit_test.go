@@ -12,7 +12,7 @@ var convertedUnits = []struct {
 	unit, pkg, prepare, ask, says string
 }{
 	// ExecStartPre= needs RuntimeDirectory=.
-	{"ssh", "openssh-server", "echo 'SSHD_OPTS=\"-p 2222\"' > /etc/default/ssh; rm -rf /run/sshd", "timeout 2 head -1 < /dev/tcp/127.0.0.1/2222", "SSH-2.0"},
+	{"ssh", "openssh-server", "id sshd || useradd --system sshd; echo 'SSHD_OPTS=\"-p 2222\"' > /etc/default/ssh; rm -rf /run/sshd", "timeout 2 head -1 < /dev/tcp/127.0.0.1/2222", "SSH-2.0"},
 	// An ExecStartPre= with the prefix - fails, because its directory is a file.
 	{"vsftpd", "vsftpd", "rm -rf /run/vsftpd; touch /run/vsftpd", "timeout 2 head -1 < /dev/tcp/127.0.0.1/21", "vsFTPd"},
 	// User= and variables from EnvironmentFile=; a drop-in adds a hook, a group and a umask.
