@@ -75,7 +75,7 @@ var (
 	liveFile        = regexp.MustCompile(`\.(pid|sock|socket)\b|^/(proc|sys|dev)/`)
 	bashSyntax      = regexp.MustCompile(`^(&>|\[\[$|<<<|</dev/(tcp|udp)/|/dev/(tcp|udp)/)`)
 	setsRole        = regexp.MustCompile(`(?i)\b(slaveof|replicaof|read_only|change\s+master|change\s+replication|(start|stop)\s+(slave|replica)|pg_rewind|pg_promote|drbdadm)\b`)
-	runsOther       = regexp.MustCompile("\\b(system|popen|Popen|call|check_call|check_output|getoutput|getstatusoutput|run|exec\\w*|spawn\\w*)\\b")
+	runsOther       = regexp.MustCompile(`\b(system|popen|Popen|call|check_call|check_output|getoutput|getstatusoutput|run|exec\w*|spawn\w*)\b`)
 	literal         = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
 )
 
