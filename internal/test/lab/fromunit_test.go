@@ -13,8 +13,8 @@ var convertedUnits = []struct {
 }{
 	// ExecStartPre= needs RuntimeDirectory=.
 	{"ssh", "openssh-server", "id sshd || useradd --system sshd; echo 'SSHD_OPTS=\"-p 2222\"' > /etc/default/ssh; rm -rf /run/sshd", "timeout 2 head -1 < /dev/tcp/127.0.0.1/2222", "SSH-2.0"},
-	// An ExecStartPre= with the prefix - fails, because its directory is a file.
-	{"vsftpd", "vsftpd", "rm -rf /run/vsftpd; touch /run/vsftpd", "timeout 2 head -1 < /dev/tcp/127.0.0.1/21", "vsFTPd"},
+	// An ExecStartPre= with the prefix - fails, because its directory is a file. vsftpd must start anyway, and reports the missing directory to its client.
+	{"vsftpd", "vsftpd", "rm -rf /run/vsftpd; touch /run/vsftpd", "timeout 2 head -1 < /dev/tcp/127.0.0.1/21", "vsftpd: not found: directory"},
 	// User= and variables from EnvironmentFile=; a drop-in adds a hook, a group and a umask.
 	{"beanstalkd", "beanstalkd", `mkdir -p /etc/systemd/system/beanstalkd.service.d
 printf '[Service]\nUMask=0027\nSupplementaryGroups=adm\nRuntimeDirectory=bs\nExecStartPre=/bin/touch /run/bs/pre\n' > /etc/systemd/system/beanstalkd.service.d/test.conf`,
