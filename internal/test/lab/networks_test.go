@@ -167,3 +167,44 @@ func TestAClusterWithASecondSiteMovesToNewAddresses(t *testing.T) {
 	o.types(nodeA, "hanode wait db --for protected && hanode site switchover db --to lyon")
 	o.servedAt(lyon, "first", "second")
 }
+
+// The router stands in for another cluster: it takes the service's MAC and sends an ARP request with it.
+func TestNodeAddThroughNATAndAConflictOfVirtualMACs(t *testing.T) {
+	if _, err := exec.LookPath("nft"); err != nil {
+		t.Skip("needs nft")
+	}
+	o := sshOffice(t, 6*time.Minute)
+	witnessNet, err := o.world.AddLink(o.ctx)
+	must(t, err)
+	must(t, o.world.Host(witnessHost).RemoveNic(o.ctx, 0))
+	must(t, o.world.Host(witnessHost).AddNic(o.ctx, world.Nic{Link: witnessNet, Prefix: "192.168.7.2/24", MAC: "02:00:00:00:00:13"}))
+	o.behindNAT("r", witnessNet, 0, "192.168.7.1", map[int]string{13: "192.168.7.2"})
+	o.types(witnessHost, "ip route replace default via 192.168.7.1")
+	o.types(nodeA, "ip addr add 203.0.113.11/24 dev eth0")
+	key, err := os.ReadFile(o.at(nodeA, "/root/.ssh/id_ed25519.pub"))
+	must(t, err)
+	must(t, os.WriteFile(o.at(witnessHost, "/root/.ssh/authorized_keys"), key, 0o600))
+	o.types(nodeA, "ssh -o StrictHostKeyChecking=accept-new root@203.0.113.13 true")
+
+	o.types(nodeA, "./bin/hanode init --name a --advertise 203.0.113.11 --start")
+	o.sees(nodeA, "hanode status", "quorum 1/1", siteWait)
+	add := "hanode node add w --ssh root@203.0.113.13 --witness"
+	o.tells(nodeA, add, 3, "--reached-at PUBLIC-IP")
+	o.types(nodeA, add+" --advertise 192.168.7.2 --reached-at 203.0.113.13")
+	o.reaches(nodeA, witnessHost, "203.0.113.13:7400")
+
+	o.types(nodeA, `printf 'cluster { profile = "wan" }\nservice "ip" {\n nodes = ["a"]\n vip "203.0.113.50/24" { mac = "virtual" }\n}\n' > ip.hcl && hanode apply ip.hcl --yes && hanode wait ip --for active`)
+	var st api.Status
+	out, _ := o.sh(nodeA, "hanode status --json")
+	must(t, json.Unmarshal([]byte(out), &st))
+	mac := st.Service("ip").Identity[0].MAC
+	o.sees(nodeA, "ip -o link show up type macvlan", mac+" brd", siteWait)
+	o.sees(nodeA, "hanode status", mac+" for 203.0.113.50/24", siteWait)
+	// The active VIP's macvlan is no second interface in the network.
+	o.types(nodeA, `printf 'service "more" {\n nodes = ["a"]\n vip "203.0.113.51/24" {}\n}\n' >> ip.hcl && hanode apply ip.hcl --yes`)
+	o.types("r", "ip link add other link eth0 address "+mac+" up type macvlan && ip addr add 198.51.100.60/24 dev other && echo > /dev/udp/198.51.100.61/9")
+	out = o.sees(nodeA, "hanode status", "mac-conflict", siteWait)
+	if !strings.Contains(out, "198.51.100.60") || !strings.Contains(strings.Join(strings.Fields(out), " "), `set mac = "`) {
+		t.Errorf("the alarm does not name the other machine and the remedy:\n%s", out)
+	}
+}
