@@ -32,7 +32,7 @@ const appendScript = "#!/bin/sh\necho \"$QUERY_STRING\" >>/www/ledger && printf 
 
 // nestedOptions let podman create a cgroup for a container inside a test machine. The machine may have no pids
 // controller, and may not raise the limit that crun needs for its device filter.
-var nestedOptions = []string{"--privileged", "--pids-limit=-1"}
+var nestedOptions = []string{"--privileged", "--pids-limit=0"}
 
 // podmanLab is a cluster that runs the podman example, with a client that writes to it.
 type podmanLab struct {
