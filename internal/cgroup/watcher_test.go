@@ -208,9 +208,9 @@ func TestProcessesThatLeaveTheirGroupAreFenced(t *testing.T) {
 		if !h.Needed(ids[0]) {
 			t.Error("the move was not counted")
 		}
-		h.Kill(ids)
+		h.Kill(ids, func() {})
 		awaitExit(t, pid)
-		if n := testing.AllocsPerRun(20, func() { h.Kill(ids) }); n != 0 { // an average, because other goroutines count too
+		if n := testing.AllocsPerRun(20, func() { h.Kill(ids, func() {}) }); n != 0 { // an average, because other goroutines count too
 			t.Errorf("%v allocations", n)
 		}
 		if err := tracker.SetHandled(ids[0], tracker.Moves(ids[0])); err != nil || h.Needed(ids[0]) || !lives(stranger) {

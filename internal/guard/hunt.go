@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/cgroup"
 	"github.com/hanode/hanode/internal/cgroup/lineage"
+	"github.com/hanode/hanode/internal/rt"
 )
 
 // UseTracker gives the guard its own reference to the tracker, which then outlives the daemon. Call it once, before Follow.
@@ -37,10 +38,11 @@ func (g *Guard) Follow(ctx context.Context, no cluster.ServiceNo, group *cgroup.
 
 // chase is the state of the hunt for one service's processes.
 type chase struct {
-	id    uint64          // of its cgroup; 0: it is not followed
-	due   bool            // in this round
-	since cluster.Instant // when the current hunt first found a process; 0: none was found
-	clean bool            // no process was found since the deadline; only a renewal can bring new ones
+	id     uint64          // of its cgroup; 0: it is not followed
+	wanted bool            // for the next scan
+	due    bool            // in the current scan
+	since  cluster.Instant // when the current hunt first found a process; 0: none was found
+	clean  bool            // no process was found since the deadline; only a renewal can bring new ones
 }
 
 func (k *keeper) takeTracker() unix.Errno {
@@ -70,13 +72,26 @@ func (k *keeper) mustHunt(s *service, a action) bool {
 	return s.id != 0 && (a.kill && !s.clean || k.sock < 0) && k.hunter.Needed(s.id)
 }
 
-// hunt kills the processes of the services in prey. It comes after all other actions of a round, because it reads /proc.
+// enforceIfDue keeps a long scan from delaying a freeze or a kill.
+func (k *keeper) enforceIfDue() {
+	if now := rt.Now(); k.wake != 0 && now >= k.wake {
+		k.wake = k.enforce(now)
+	}
+}
+
+// hunt kills the processes of the wanted services. It comes after all other actions of a round, because it reads /proc.
 // It reports whether another round is needed.
 func (k *keeper) hunt(now cluster.Instant) (again bool) {
+	for i := range k.services {
+		s := &k.services[i]
+		if s.due, s.wanted = s.wanted, false; s.due {
+			k.prey = append(k.prey, s.id)
+		}
+	}
 	if len(k.prey) == 0 {
 		return false
 	}
-	found := k.hunter.Kill(k.prey)
+	found := k.hunter.Kill(k.prey, k.enforceIfDue)
 	k.prey = k.prey[:0]
 	for i := range k.services {
 		s := &k.services[i]
@@ -85,7 +100,7 @@ func (k *keeper) hunt(now cluster.Instant) (again bool) {
 		case !found:
 			s.since, s.clean = 0, true
 		case s.since == 0:
-			s.since, again = now, true
+			s.since, s.clean, again = now, false, true
 			var late time.Duration
 			if s.watch.killed {
 				late = now.Sub(s.watch.deadline)

@@ -90,3 +90,54 @@ func TestGuardKillsAProcessThatLeftUnnoticed(t *testing.T) {
 		})
 	}
 }
+
+// A scan of /proc takes longer than the safety margin on a host with many processes.
+func TestGuardEnforcesADeadlineThatPassesDuringAScan(t *testing.T) {
+	tracker, err := lineage.Open()
+	if err != nil {
+		t.Skip(err)
+	}
+	defer tracker.Close()
+	files, err := tracker.Files()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var fds []int
+	for _, f := range files {
+		defer f.Close()
+		fds = append(fds, int(f.Fd()))
+	}
+	const id = 1 << 60 // no process has this mark
+	if err := tracker.SetHandled(id, 1); err != nil {
+		t.Fatal(err)
+	}
+	p, err := page.Create("x")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	r, err := page.OpenFD(int(p.File().Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	kill, err := os.Create(t.TempDir() + "/cgroup.kill")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kill.Close()
+	k := &keeper{sock: -1, hunter: lineage.NewHunter(fds), services: []service{
+		{used: true, no: 1, page: r, freeze: -1, kill: int(kill.Fd()), life: -1, abort: -1, chase: chase{id: id}},
+	}}
+	now := rt.Now()
+	p.SetTTL(testTTL)
+	p.Set(1, now+1, page.Active) // after the round has begun, and before its scan
+	k.act(now)
+	if written, _ := os.ReadFile(kill.Name()); len(written) == 0 {
+		t.Error("the kill waited for the end of the scan")
+	}
+	k.services[0].watch, k.prey = watch{}, make([]uint64, 0, 1)
+	p.Set(1, 0, page.Standby)
+	if n := testing.AllocsPerRun(5, func() { k.act(rt.Now()) }); n != 0 {
+		t.Errorf("%v allocations in a round with a scan", n)
+	}
+}

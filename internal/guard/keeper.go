@@ -76,6 +76,7 @@ type keeper struct {
 	killer cgroup.Killer
 	hunter *lineage.Hunter // nil: the daemon has no tracker
 	prey   []uint64        // see hunt
+	wake   cluster.Instant // when enforce is due again; 0: never
 
 	in   [maxMessage]byte
 	out  [maxMessage]byte
@@ -128,6 +129,20 @@ func (k *keeper) turn() bool {
 
 // act steps every service and returns when to do so again; 0: never.
 func (k *keeper) act(now cluster.Instant) cluster.Instant {
+	k.wake = k.enforce(now)
+	if k.hunt(now) && k.wake == 0 {
+		k.wake = now.Add(killAgain)
+	}
+	for i := range k.services {
+		if k.services[i].wanted { // its deadline passed during the hunt
+			return now
+		}
+	}
+	return k.wake
+}
+
+// enforce is act without the hunt.
+func (k *keeper) enforce(now cluster.Instant) cluster.Instant {
 	wake := now.Add(idleLook)
 	if k.sock < 0 {
 		wake = 0
@@ -140,9 +155,7 @@ func (k *keeper) act(now cluster.Instant) cluster.Instant {
 		snap := s.page.Load()
 		a, next := s.watch.step(now, snap)
 		k.do(s, a, now)
-		if s.due = k.mustHunt(s, a); s.due {
-			k.prey = append(k.prey, s.id)
-		}
+		s.wanted = k.mustHunt(s, a) || s.wanted
 		if k.sock < 0 && s.id != 0 {
 			next = min(next, now.Add(killAgain))
 		}
@@ -155,9 +168,6 @@ func (k *keeper) act(now cluster.Instant) cluster.Instant {
 		if wake == 0 || next < wake {
 			wake = next
 		}
-	}
-	if k.hunt(now) && wake == 0 {
-		wake = now.Add(killAgain)
 	}
 	return wake
 }

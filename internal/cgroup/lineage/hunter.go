@@ -26,7 +26,8 @@ func (h *Hunter) Needed(id uint64) bool { return counter(h.moves, id) != counter
 
 // Kill sends SIGKILL to every process whose mark names one of the cgroups. It scans twice, because a process can fork and exit
 // between the listing and the signal. It reports whether it found a process that had not exited.
-func (h *Hunter) Kill(ids []uint64) (found bool) {
+// A scan can take longer than a lease, so Kill calls between before it examines each process.
+func (h *Hunter) Kill(ids []uint64, between func()) (found bool) {
 	for range 2 {
 		proc := rawdir.Open(unix.AT_FDCWD, "/proc", unix.O_DIRECTORY)
 		if proc < 0 {
@@ -34,6 +35,7 @@ func (h *Hunter) Kill(ids []uint64) (found bool) {
 		}
 		for entries := rawdir.Read(proc, h.dir[:]); entries.Next(); {
 			if pid := rawdir.Number(entries.Name); pid > 0 {
+				between()
 				found = h.killIfMarked(pid, ids) || found
 			}
 		}
