@@ -1,16 +1,20 @@
 package service
 
 import (
+	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/supervise"
 )
 
 // A check with from = ["standby"] tests something that a takeover needs, such as a container image. The standby is
 // ready only while all such checks succeed. Checks that the active runs too do not count, because many of them succeed
-// only where the service runs.
+// only where the service runs. Checks of the service's own VIPs do not count either: they fail when the active does, and
+// would then prevent the failover.
 
 // standbyVerdict is the result of the checks that only a standby runs.
 type standbyVerdict struct {
@@ -43,8 +47,9 @@ func (s *Runner) judgeStandbyChecks() {
 	var failed []string
 	d := &s.Needs
 	d.mu.Lock()
-	for _, k := range s.Spec().Checks {
-		if s.RunsEverywhere() || !slices.Contains(k.From, supervise.Standby) || slices.Contains(k.From, supervise.Active) || s.checkPaused(k.Name) {
+	spec := s.Spec()
+	for _, k := range spec.Checks {
+		if s.RunsEverywhere() || !slices.Contains(k.From, supervise.Standby) || slices.Contains(k.From, supervise.Active) || s.checkPaused(k.Name) || namesVIP(&k, spec.VIPs) {
 			continue
 		}
 		switch c := d.checks[k.Name]; {
@@ -61,6 +66,19 @@ func (s *Runner) judgeStandbyChecks() {
 	if changed {
 		s.TellHealth()
 	}
+}
+
+// addressLike matches the parts of a text that may be IPv4 or IPv6 addresses.
+var addressLike = regexp.MustCompile(`[0-9]+(\.[0-9]+){3}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:]*`)
+
+// namesVIP reports whether the target or the command of a check contains one of the addresses.
+func namesVIP(k *cluster.CheckSpec, vips []cluster.VIPSpec) bool {
+	for _, word := range addressLike.FindAllString(k.Target+" "+strings.Join(k.Argv, " "), -1) {
+		if a, err := netip.ParseAddr(word); err == nil && slices.ContainsFunc(vips, func(v cluster.VIPSpec) bool { return v.Prefix.Addr() == a }) {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitsChecks reports whether a check of the standby has no result yet.

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -44,4 +45,30 @@ func TestAStandbyIsReadyOnlyWhileItsOwnChecksSucceed(t *testing.T) {
 	s.terms.Store(&cluster.ServiceSpec{})
 	s.resetStandbyChecks()
 	want("the check was removed from the spec", true, false)
+}
+
+// Such a check fails exactly when the active does, and a failed service moves only to a healthy standby.
+func TestAStandbyCheckOfTheServiceVIPDoesNotBlockAFailover(t *testing.T) {
+	vips := []cluster.VIPSpec{{Prefix: netip.MustParsePrefix("10.0.0.5/24")}, {Prefix: netip.MustParsePrefix("fd00::5/64")}}
+	for _, c := range []struct {
+		check  cluster.CheckSpec
+		counts bool
+	}{
+		{cluster.CheckSpec{Target: "10.0.0.5:5432"}, false},
+		{cluster.CheckSpec{Target: "http://[fd00:0::5]:8080/health"}, false},
+		{cluster.CheckSpec{Argv: []string{"/bin/sh", "-c", "pg_isready --host=10.0.0.5"}}, false},
+		{cluster.CheckSpec{Argv: []string{"/bin/ping", "fd00::5"}}, false},
+		{cluster.CheckSpec{Target: "10.0.0.50:5432"}, true},
+		{cluster.CheckSpec{Target: "[fd00::5:1]:80"}, true},
+	} {
+		var health decide.Health
+		s := bare(t, new(started), func(e decide.Event) { health = e.(decide.Health) })
+		c.check.Name, c.check.From = "probe", []string{"standby"}
+		s.terms.Store(&cluster.ServiceSpec{VIPs: vips, Checks: []cluster.CheckSpec{c.check}})
+		s.noteUp()
+		s.onCheck(agent.Status{Name: "probe", State: agent.StateFailed, LastOK: 1})
+		if health.Unhealthy != c.counts || health.Ready == c.counts {
+			t.Errorf("%s %v: %+v", c.check.Target, c.check.Argv, health)
+		}
+	}
 }
