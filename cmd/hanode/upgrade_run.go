@@ -392,7 +392,8 @@ func unready(st *api.Status) ssh.Trouble {
 		if s.State == api.StateActive && why == api.ReasonApprovalNeeded {
 			continue // a planned move asks nobody
 		}
-		if s.State == api.StateActive && s.StandbyState == "ready" && why == api.ReasonFenceUnverified {
+		if s.State == api.StateActive && s.StandbyState == "ready" &&
+			(why == api.ReasonFenceUnverified || why == api.ReasonApprovalNeeded+", "+api.ReasonFenceUnverified) {
 			continue // a planned move stops the service gracefully, and a node without cgroup v2 must remain upgradable
 		}
 		do := "hanode explain " + s.Name

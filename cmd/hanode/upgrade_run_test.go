@@ -21,3 +21,23 @@ func TestAMemberWithoutAVoteHoldsUpAnUpgradeOnlyWhereItsVoteIsNeeded(t *testing.
 		t.Errorf("three voters: %q", got)
 	}
 }
+
+func TestReasonsThatDoNotConcernASwitchoverDoNotStopAnUpgrade(t *testing.T) {
+	for _, c := range []struct {
+		standby string
+		reasons []string
+		ready   bool
+	}{
+		{"ready", []string{api.ReasonApprovalNeeded}, true},
+		{"ready", []string{api.ReasonFenceUnverified}, true},
+		{"ready", []string{api.ReasonApprovalNeeded, api.ReasonFenceUnverified}, true},
+		{"down", []string{api.ReasonApprovalNeeded, api.ReasonFenceUnverified}, false},
+		{"ready", []string{api.ReasonWitnessLost, api.ReasonFenceUnverified}, false},
+	} {
+		st := &api.Status{Services: api.List[api.Service]{{Name: "web", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: c.reasons, StandbyState: c.standby}}}
+		st.Cluster.Quorum = true
+		if got := unready(st).Text; (got == "") != c.ready {
+			t.Errorf("standby %s, reasons %v: %q", c.standby, c.reasons, got)
+		}
+	}
+}
