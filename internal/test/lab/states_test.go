@@ -102,6 +102,18 @@ var ways = map[string]func(*lost){
 		l.in(nodeA, "approval-needed")
 		l.out(0, nodeA, "FILE", "web.hcl")
 	},
+	"reason fence-unverified": func(l *lost) {
+		l.applies("unfenced.hcl", func(s string) string {
+			return strings.Replace(s, `nodes = ["a", "b"]`, `nodes = ["a", "b"]
+  hook "mailer" {
+    at   = "after-start"
+    exec = ["/bin/sh", "-c", "systemctl start mailer || true"]
+  }`, 1)
+		})
+		l.in(nodeA, "fence-unverified")
+		l.sees(nodeA, l.commands[0], "systemctl start", 30*time.Second)
+		l.out(1, nodeA, "FILE", "web.hcl")
+	},
 	"reason paused": func(l *lost) {
 		l.types(nodeA, "hanode pause web --for 30m")
 		l.in(nodeA, "hanode resume web")
