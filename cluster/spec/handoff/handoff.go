@@ -1,8 +1,9 @@
 // Package handoff finds commands that start a service's work outside its cgroup.
 //
-// It follows a command line through wrappers such as env and sudo, through sh -c strings and into shell scripts. It
-// evaluates literal variables, positional parameters, functions and case statements, and assumes that every other branch
-// is taken. It runs nothing, and it cannot see into compiled programs or other languages. The caller reads the files.
+// It follows a command line through wrappers such as env and sudo, through sh -c strings, here-documents and pipes, and
+// into shell scripts. It evaluates literal variables, positional parameters, functions and case statements, and assumes
+// that every other branch is taken. Scripts in other languages are only searched as text. It runs nothing, and it cannot see
+// into compiled programs. The caller reads the files.
 package handoff
 
 import (
@@ -21,6 +22,8 @@ const (
 	Daemon Kind = iota + 1
 	// Leaves: a descendant of the service moves to another cgroup. A node that tracks descendants fences it.
 	Leaves
+	// Suspected: a text search found a command of the kind Daemon in a script of another language. It may never run.
+	Suspected
 	// Unread: a script could not be examined.
 	Unread
 )
@@ -29,7 +32,7 @@ const (
 type Finding struct {
 	Kind    Kind
 	Command string // such as "docker run"; with Unread, the reason
-	To      string // with Daemon: who starts the work
+	To      string // with Daemon and Suspected: who starts the work
 	Remedy  string
 	File    string // the script that contains the command, or "" for the command line
 	Line    int
@@ -87,7 +90,7 @@ type search struct {
 
 func (f *frame) report(x Finding) {
 	x.File, x.Line = f.file, f.line
-	if f.counts[x.Kind] < maxFindings && !slices.ContainsFunc(f.found, func(have Finding) bool { return have.Command == x.Command }) {
+	if f.counts[x.Kind] < maxFindings && !slices.ContainsFunc(f.found, func(have Finding) bool { return have.Kind == x.Kind && have.Command == x.Command }) {
 		f.counts[x.Kind]++
 		f.found = append(f.found, x)
 	}
@@ -96,7 +99,7 @@ func (f *frame) report(x Finding) {
 // child is the frame of a program that f starts.
 func (f *frame) child() *frame {
 	f.steps += len(f.vars)
-	return &frame{search: f.search, vars: maps.Clone(f.vars), root: f.root, byInit: f.byInit, file: f.file, line: f.line}
+	return &frame{search: f.search, vars: maps.Clone(f.vars), root: f.root, byInit: f.byInit, stdin: f.stdin, file: f.file, line: f.line}
 }
 
 // run examines one command.
@@ -114,6 +117,9 @@ func (f *frame) run(argv []string) {
 	case f.unwrap(name, args), knownPrograms[name]:
 	case isShell(name):
 		f.runShell(args)
+	case isInterpreter(name):
+		f.runInterpreter(args)
+		f.runFile(argv[0], args, false) // it may be a script of that name
 	default:
 		f.runFile(argv[0], args, false)
 	}
@@ -127,6 +133,8 @@ func isShell(name string) bool {
 func (f *frame) runShell(args []string) {
 	opts, rest := parseOptions(args, "-o", "-O", "--rcfile", "--init-file")
 	switch {
+	case !opts.has("-c") && (len(rest) == 0 || opts.has("-s")):
+		f.runInput(rest)
 	case len(rest) == 0:
 	case opts.has("-c"):
 		c := f.child()
@@ -134,12 +142,14 @@ func (f *frame) runShell(args []string) {
 			c.args = []string{"sh"}
 		}
 		c.evaluate(rest[0], false)
+	case rest[0] == "/dev/stdin":
+		f.runInput(rest[1:])
 	default:
 		f.runFile(rest[0], rest[1:], true)
 	}
 }
 
-// runFile examines a program if it is a shell script. byShell: a shell was given the file, so it needs no #! line.
+// runFile examines a program if it is a script. byShell: a shell was given the file, so it needs no #! line.
 func (f *frame) runFile(name string, args []string, byShell bool) {
 	text, file := f.load(name, byShell)
 	if text == "" {
@@ -149,10 +159,12 @@ func (f *frame) runFile(name string, args []string, byShell bool) {
 		f.report(Finding{Kind: Daemon, Command: file + " " + args[0], To: "systemd", Remedy: useUnit})
 		return
 	}
-	if byShell || IsScript(text) {
+	if byShell || isShellScript(text) {
 		c := f.child()
 		c.file, c.args, c.byInit = file, append([]string{file}, args...), false
 		c.evaluate(text, true)
+	} else if _, classified := starters[path.Base(name)]; !classified {
+		f.searchText(text, file)
 	}
 }
 
@@ -176,8 +188,10 @@ func (f *frame) load(name string, sourced bool) (text, file string) {
 	return "", ""
 }
 
-// IsScript reports whether a file that begins like this is a shell script.
-func IsScript(text string) bool {
+// IsScript reports whether a file that begins like this is a script in any language.
+func IsScript(text string) bool { return strings.HasPrefix(strings.TrimPrefix(text, "\ufeff"), "#!") }
+
+func isShellScript(text string) bool {
 	line, _, _ := strings.Cut(strings.TrimPrefix(text, "\ufeff"), "\n")
 	rest, ok := strings.CutPrefix(line, "#!")
 	return ok && slices.ContainsFunc(strings.Fields(rest), func(word string) bool { return isShell(path.Base(word)) || path.Base(word) == "init-d-script" })

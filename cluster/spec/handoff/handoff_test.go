@@ -27,6 +27,8 @@ esac
 	"/opt/app/lib.sh":    "boot() {\n  virsh -c qemu:///system start \"$1\"\n}\n",
 	"/opt/app/windows":   "\ufeff#!/bin/sh\r\n\tdocker start -a app\r\n",
 	"/opt/app/python":    "#!/usr/bin/python3\nat = 1\n",
+	"/opt/app/perl":      "#!/usr/bin/perl\n# system('docker run x');\nprint 'at now';\nsystem(\"systemctl\", \"start\", \"app\"); system('if (');\n",
+	"/opt/app/bus.py":    "import dbus\nmanager.StartUnit('app.service', 'replace')\n",
 	"/opt/app/loop":      "#!/bin/sh\nf() { f; }\nf\n/opt/app/ctl c\n",
 	"/opt/app/broken":    "#!/bin/sh\nif then (\n",
 	"/etc/init.d/lsb":    "#!/bin/sh\n. /lib/lsb/init-functions\n",
@@ -38,7 +40,7 @@ func readScript(name string, _ bool) (string, string, error) { return scripts[na
 func summary(all []Finding) string {
 	var out []string
 	for _, x := range all {
-		out = append(out, map[Kind]string{Daemon: "daemon ", Leaves: "leaves ", Unread: "unread "}[x.Kind]+x.Command)
+		out = append(out, map[Kind]string{Daemon: "daemon ", Leaves: "leaves ", Suspected: "suspected ", Unread: "unread "}[x.Kind]+x.Command)
 	}
 	return strings.Join(out, ", ")
 }
@@ -91,6 +93,27 @@ func TestCommandsAreClassified(t *testing.T) {
 		`/etc/init.d/lsb status; service app status`:             "",
 		`SYSTEMCTL_SKIP_REDIRECT=1 /etc/init.d/lsb start`:        "",
 		`eval "x=\${$(pick)}"`:                                   "",
+		"su - root <<EOF\nsystemctl start app\nEOF":              "leaves su, daemon systemctl start",
+		"D=docker; sudo -s <<-END\n\t$D run x\n\tEND":            "daemon docker run",
+		"cat <<'E' | tee log | bash -s start\nservice app $1\nE": "daemon service start",
+		"ssh localhost <<E\nserver\nE":                           "daemon ssh localhost",
+		"cat >notes <<E\nsystemctl start app\nE\nsh":             "",
+		"su app -c sqlplus <<E\nat now\nE":                       "leaves su",
+		"cat <<E\n$(docker run x)\nE":                            "daemon docker run",
+		`echo "systemctl start app" | su app`:                    "leaves su, daemon systemctl start",
+		`{ echo cd; printf '%s\n' id "at now"; } | sh`:           "daemon at",
+		`bash <<<"docker run x"`:                                 "daemon docker run",
+		`sh </opt/app/windows`:                                   "daemon docker start",
+		`cat /opt/app/windows | sh`:                              "daemon docker start",
+		`echo "docker run x" | logger; grep x </opt/app/windows`: "",
+		`trap 'systemctl restart app' HUP`:                       "daemon systemctl restart",
+		`busctl call a /b c.Manager StartUnit ss app replace`:    "daemon busctl StartUnit",
+		`dbus-send --system /b c.Manager.RestartUnit string:a`:   "daemon dbus-send RestartUnit",
+		`gdbus call -m org.freedesktop.systemd1.Unit.Start x`:    "daemon gdbus systemd1.Unit.Start",
+		`busctl call a /b c.Manager TryRestartUnit ss app fail`:  "",
+		`/opt/app/perl`:                                          "suspected systemctl start",
+		`python3 -u /opt/app/bus.py`:                             "suspected StartUnit",
+		`perl -e 'system("docker run x")'`:                       "suspected docker run",
 		`sudo -u app setsid server -i`:                           "",
 	} {
 		if got := summary(Find(Command{Argv: []string{"/bin/sh", "-c", line}}, readScript)); got != want {

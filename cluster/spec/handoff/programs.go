@@ -43,6 +43,7 @@ var (
 		"incus":              {"Incus", usePodman, []string{"start", "launch", "restart"}, []string{"--project"}},
 		"snap":               {"systemd", useUnit, startVerbs, nil},
 		"supervisorctl":      {"supervisord", useDirect, startVerbs, []string{"-c", "--configuration", "-s", "--serverurl", "-u", "-p"}},
+		"sv":                 {"runit", useDirect, []string{"start", "restart", "up", "once"}, []string{"-w"}},
 		"monit":              {"monit", useDirect, startVerbs, []string{"-c", "-g"}},
 		"pm2":                {"the pm2 daemon", "use pm2-runtime, or " + useDirect, startVerbs, nil},
 		"run0":               {"systemd", useUserKey, nil, nil},
@@ -88,6 +89,10 @@ func (f *frame) classify(name string, args []string) (Finding, bool) {
 		if len(rest) > 1 && isStart(rest[1]) {
 			return daemon(name+" "+rest[1], "systemd", useUnit)
 		}
+	case "busctl", "dbus-send", "gdbus", "qdbus":
+		if method := startMethod.FindString(strings.Join(args, " ")); method != "" {
+			return daemon(name+" "+method, "systemd", useUnit)
+		}
 	case "at", "batch":
 		if !opts.has("-l", "-r", "-d", "-c", "-V") {
 			return daemon(name, "atd", useDirect)
@@ -101,7 +106,7 @@ func (f *frame) classify(name string, args []string) (Finding, bool) {
 		}
 	case "ssh":
 		_, rest = parseOptions(args, strings.Fields("-B -b -c -D -E -e -F -I -i -J -L -l -m -O -o -P -p -Q -R -S -W -w")...)
-		if len(rest) > 1 && isLocalHost(rest[0]) && !opts.has("-N") {
+		if (len(rest) > 1 || len(rest) == 1 && f.stdin != "") && isLocalHost(rest[0]) && !opts.has("-N") {
 			return daemon("ssh localhost", "sshd", useUserKey)
 		}
 	case "podman", "podman-compose":

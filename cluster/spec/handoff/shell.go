@@ -28,6 +28,7 @@ type frame struct {
 	args      []string // $0, $1, ...; nil: not known
 	root      bool
 	byInit    bool
+	stdin     string // the standard input of the current command, as far as it is known
 
 	file    string // where the current command is
 	line    int
@@ -91,6 +92,20 @@ func (f *frame) walk(from syntax.Node) {
 				f.functions[n.Name.Value] = function{n.Body, f.file, f.counted}
 			}
 			return false
+		case *syntax.Stmt:
+			if text, ok := f.redirectedInput(n); ok && n.Cmd != nil {
+				for _, r := range n.Redirs {
+					f.walk(r) // command substitutions
+				}
+				f.withInput(text, n.Cmd)
+				return false
+			}
+		case *syntax.BinaryCmd:
+			if n.Op == syntax.Pipe || n.Op == syntax.PipeAll {
+				f.walk(n.X)
+				f.withInput(f.output(n.X), n.Y)
+				return false
+			}
 		case *syntax.Assign:
 			f.assign(n)
 		case *syntax.WordIter:
@@ -192,6 +207,10 @@ func (f *frame) call(c *syntax.CallExpr) {
 		}
 	case "eval":
 		f.evaluate(clip(strings.Join(argv[1:], " ")), false)
+	case "trap":
+		if len(argv) > 2 {
+			f.evaluate(argv[1], false)
+		}
 	case ".", "source":
 		if len(argv) > 1 {
 			f.source(argv[1])

@@ -22,6 +22,11 @@ var wrappers = map[string]wrapper{
 	"chrt":        {operands: 1},
 	"taskset":     {operands: 1},
 	"gosu":        {operands: 1},
+	"su-exec":     {operands: 1},
+	"setuidgid":   {operands: 1},
+	"chpst":       {valued: []string{"-u", "-U", "-e", "-n", "-o", "-m"}},
+	"nsenter":     {valued: []string{"-t", "--target"}},
+	"prlimit":     {},
 	"flock":       {valued: []string{"-w", "--timeout", "-E"}, operands: 1},
 	"cgexec":      {valued: []string{"-g"}},
 	"systemd-cat": {valued: []string{"-t", "-p"}},
@@ -56,6 +61,9 @@ func (f *frame) unwrap(name string, args []string) bool {
 		}
 	case "sudo", "doas":
 		c.root = !switches || user == "root"
+		if len(rest) == 0 && opts.has("-i", "--login", "-s", "--shell") {
+			rest = []string{"sh"}
+		}
 	case "su", "runuser":
 		if !switches { // the options may follow the user
 			user = "root"

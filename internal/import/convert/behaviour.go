@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/hanode/hanode/cluster/spec/handoff"
 )
 
 // sighting is where a script does something. It names programs only, because the rest of a line may hold a password.
@@ -75,8 +77,6 @@ var (
 	liveFile        = regexp.MustCompile(`\.(pid|sock|socket)\b|^/(proc|sys|dev)/`)
 	bashSyntax      = regexp.MustCompile(`^(&>|\[\[$|<<<|</dev/(tcp|udp)/|/dev/(tcp|udp)/)`)
 	setsRole        = regexp.MustCompile(`(?i)\b(slaveof|replicaof|read_only|change\s+master|change\s+replication|(start|stop)\s+(slave|replica)|pg_rewind|pg_promote|drbdadm)\b`)
-	runsOther       = regexp.MustCompile(`\b(system|popen|Popen|call|check_call|check_output|getoutput|getstatusoutput|run|exec\w*|spawn\w*)\b`)
-	literal         = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
 )
 
 // maxCalls is the number of scripts that are followed from one script.
@@ -110,13 +110,7 @@ func readScript(file, text string) *behaviour {
 			continue
 		}
 		r.roleIn(n+1, line)
-		if runsOther.MatchString(line) { // as in os.system("...") and subprocess.run(["...", "..."])
-			var words []string
-			for _, m := range literal.FindAllStringSubmatch(line, -1) {
-				words = append(words, m[1]+m[2])
-			}
-			r.nested(n+1, strings.Join(words, " "), 0)
-		}
+		r.nested(n+1, handoff.EmbeddedCommand(line), 0)
 	}
 	return r.behaviour
 }
