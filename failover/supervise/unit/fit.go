@@ -68,10 +68,25 @@ func Obstacles(name string) (out []Obstacle) {
 	if s.PAM != "" {
 		say("systemctl edit "+name+", and set PAMName= to nothing", "%s opens a login session (PAMName=%s): its processes would leave the cgroup that is killed at the end of a lease", name, s.PAM)
 	}
-	if s.Kind == "oneshot" || s.Remains {
-		say("name the unit that runs the program (postgresql@15-main.service instead of postgresql.service), or write a hook", "%s stays active without a process (Type=%s): what it has done could not be ended with a lease", name, s.Kind)
+	return append(out, s.outlivesProcess(name)...)
+}
+
+// outlivesProcess reports a unit that stays active when its program has exited.
+func (s State) outlivesProcess(name string) []Obstacle {
+	switch {
+	case s.Kind == "oneshot":
+		return []Obstacle{{name + " stays active without a process (Type=oneshot): what it has done could not be ended with a lease",
+			"name the unit that runs the program (postgresql@15-main.service instead of postgresql.service), or write a hook"}}
+	case !s.Remains:
+		return nil
 	}
-	return out
+	what := name + " has RemainAfterExit=yes, so systemd reports it as active even after its program has exited"
+	remedy := "run systemctl edit " + name + " on each node, and set RemainAfterExit=no in [Service]"
+	if s.Kind == "forking" { // as generated from an init script without a pidfile: header
+		// systemd looks for the main process in the unit's cgroup. It accepts one elsewhere only from a PID file that root owns.
+		remedy += ", with PIDFile= naming the daemon's PID file, or GuessMainPID=yes if it has none. If its script starts the daemon with su, use runuser -u instead, which keeps the daemon in the unit"
+	}
+	return []Obstacle{{what, remedy}}
 }
 
 func isTarget(unit string) bool { return strings.HasSuffix(unit, ".target") }
