@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -129,15 +130,17 @@ type Check struct {
 
 // Checks tells what is known of the checks that run here, and which are paused.
 func (s *Runner) Checks() []Check {
+	known := s.lastStandbyChecks()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	maps.Copy(known, s.checks)
 	var out []Check
 	for _, c := range s.Spec().Checks {
 		if s.checkPaused(c.Name) {
 			out = append(out, Check{agent.Status{Name: c.Name}, true})
 		}
 	}
-	for _, c := range s.checks {
+	for _, c := range known {
 		if !s.checkPaused(c.Name) {
 			out = append(out, Check{c, false})
 		}

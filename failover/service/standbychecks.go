@@ -33,6 +33,19 @@ func (d *Needs) noteStandbyCheck(c agent.Status) {
 	d.checks[c.Name] = c
 }
 
+// lastStandbyChecks returns the latest status of the checks that this node runs as a standby. It is empty on the active.
+func (s *Runner) lastStandbyChecks() map[string]agent.Status {
+	out := map[string]agent.Status{}
+	s.Needs.mu.Lock()
+	defer s.Needs.mu.Unlock()
+	for _, k := range s.Spec().Checks {
+		if c, ok := s.Needs.checks[k.Name]; ok && !s.serving() && slices.Contains(k.From, supervise.Standby) {
+			out[k.Name] = c
+		}
+	}
+	return out
+}
+
 // resetStandbyChecks forgets all results, because the checks start again.
 func (s *Runner) resetStandbyChecks() {
 	s.Needs.mu.Lock()

@@ -38,6 +38,9 @@ func TestAStandbyIsReadyOnlyWhileItsOwnChecksSucceed(t *testing.T) {
 	s.noteUp()
 	s.judgeChecks("")
 	want("the health of the service was reset", true, false)
+	if got := s.Checks(); len(got) != 2 || got[1].Name != "master" || got[1].State != agent.StateFailed {
+		t.Errorf("after the reset, status shows the checks %+v", got)
+	}
 	s.onCheck(agent.Status{Name: "image", State: agent.StateFailing, LastOK: 1})
 	want("fewer failures than the spec allows", true, false)
 	s.onCheck(agent.Status{Name: "image", State: agent.StateFailed, LastOK: 1})
