@@ -192,6 +192,8 @@ type CheckSpec struct {
 	From      []string      `json:"from"`
 	OnFailure *OnFailure    `json:"on_failure,omitempty"`
 	Account                 // exec
+
+	AllowUnfenced bool `json:"allow_unfenced,omitempty"` // exec: it may hand work to another daemon
 }
 
 // OnFailure says what happens when a process exits or a check fails.

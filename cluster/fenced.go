@@ -6,5 +6,7 @@ import "slices"
 func (h *HookSpec) IsFenced() bool { return h.At != "before-stop" && h.At != "after-stop" }
 
 func (s *ServiceSpec) allowsUnfenced() bool {
-	return slices.ContainsFunc(s.Processes, func(p ProcessSpec) bool { return p.AllowUnfenced }) || slices.ContainsFunc(s.Hooks, func(h HookSpec) bool { return h.AllowUnfenced })
+	return slices.ContainsFunc(s.Processes, func(p ProcessSpec) bool { return p.AllowUnfenced }) ||
+		slices.ContainsFunc(s.Checks, func(c CheckSpec) bool { return c.AllowUnfenced }) ||
+		slices.ContainsFunc(s.Hooks, func(h HookSpec) bool { return h.AllowUnfenced })
 }

@@ -115,6 +115,9 @@ func checkBlock() *Block {
 			},
 		}},
 	}
+	allow := allowUnfencedKey(func(c *C) any { return &c.AllowUnfenced })
+	allow.Only = &Cond{"exec", nil}
+	b.Keys = append(b.Keys, allow)
 	b.Keys = append(b.Keys, accountKeys(&Cond{"exec", nil}, func(c *C) *cluster.Account { return &c.Account })...)
 	return listed(b, func(s *cluster.ServiceSpec) *[]C { return &s.Checks }, func(c *C) *string { return &c.Name })
 }

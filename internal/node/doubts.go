@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/operate/specs"
 	"github.com/hanode/hanode/internal/rt"
@@ -33,20 +34,28 @@ type examined struct {
 // examineEvery is how long a change to a script may go unnoticed.
 const examineEvery = time.Minute
 
-// lookAtCommands records a doubt while a process or hook starts work that cannot be fenced. apply refuses most of these, but the spec may predate that, and scripts change.
+// lookAtCommands records a doubt while a process, hook or check starts work that cannot be fenced. apply refuses most of these, but the spec may predate that, and scripts change.
 func (n *Node) lookAtCommands(s *hosted) {
 	const source = "commands"
 	sv, last := s.Spec(), s.examined
+	if len(sv.Processes)+len(sv.Hooks)+len(sv.Checks) == 0 {
+		s.Needs.ClearDoubt(source)
+		return
+	}
 	if last.spec == sv && !last.doubted && rt.Now().Sub(last.at) < examineEvery {
 		return
 	}
-	volumes := append([]cluster.VolumeSpec(nil), sv.Volumes...)
-	for _, other := range n.list() {
-		volumes = append(volumes, other.Spec().Volumes...)
+	host := specs.Host{Node: n.dir.Identity.Name, Untracked: n.whyUntracked}
+	if err := n.m.On(func(c *decide.Core) {
+		if host.Level = c.State().FeatureLevel; c.State().Compiled() != nil {
+			host.Services = c.State().Compiled().Services
+		}
+	}); err != nil {
+		return // the daemon is stopping
 	}
 	var doubts []service.Doubt
-	for _, u := range specs.FindUnfenced(sv, volumes, n.whyUntracked) {
-		if !u.Unread {
+	for _, u := range specs.FindUnfenced(sv, host) {
+		if !u.Uncertain {
 			doubts = append(doubts, service.Doubt{Why: u.Where + ": " + u.What, Remedy: u.Remedy})
 		}
 	}

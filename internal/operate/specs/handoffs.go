@@ -16,30 +16,66 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 )
 
-// Unfenced is a command of a service that starts work which this node cannot fence, or a script that could not be examined.
+// Unfenced is a command or dependency of a service that starts work which this node cannot fence, or a script that could not be examined.
 type Unfenced struct {
 	spec.Problem
-	Unread bool // nothing is known against it
+	Uncertain bool // a script was not read, or only searched as text: apply warns, and the service can be protected
 
 	command string
-	inHook  bool
+	inHook  bool // or in a check
 }
 
-// FindUnfenced examines the processes and hooks of a service. volumes are those of this node: their scripts are not read, because that could wait for a standby.
-// untracked says why this node cannot follow processes that leave their cgroup, or returns nil.
-func FindUnfenced(sv *cluster.ServiceSpec, volumes []cluster.VolumeSpec, untracked func() error) []Unfenced {
-	return thisMachine.findUnfenced(sv, volumes, untracked)
+// Host is what the search for unfenced work needs to know about this node.
+type Host struct {
+	Node      string
+	Services  []cluster.ServiceSpec // of the whole spec
+	Level     uint64                // the feature level of the cluster
+	Untracked func() error          // says why this node cannot follow processes that leave their cgroup, or returns nil
 }
 
-func (m machine) findUnfenced(sv *cluster.ServiceSpec, volumes []cluster.VolumeSpec, untracked func() error) (out []Unfenced) {
+// scripts does not read scripts on volumes, because that could wait for a standby.
+func (h Host) scripts(sv *cluster.ServiceSpec) handoff.Scripts {
+	volumes := slices.Clone(sv.Volumes)
+	for i := range h.Services {
+		volumes = append(volumes, h.Services[i].Volumes...)
+	}
+	return scriptReader(volumes)
+}
+
+// units are those that hanode runs on this node.
+func (h Host) units() (out []string) {
+	for i := range h.Services {
+		for _, p := range h.Services[i].Processes {
+			if p.Systemd != "" && slices.Contains(h.Services[i].Nodes, h.Node) {
+				out = append(out, p.Systemd)
+			}
+		}
+	}
+	return out
+}
+
+// orAccept is the end of each remedy.
+func (h Host) orAccept() string {
+	const accept = "; if it is safe for this work to run on two nodes at once, set allow_unfenced = true"
+	if h.Level < cluster.LevelMachines {
+		return accept + " (available after hanode upgrade finish; a rolling upgrade can continue despite this finding)"
+	}
+	return accept
+}
+
+// FindUnfenced examines the processes, hooks and checks of a service.
+func FindUnfenced(sv *cluster.ServiceSpec, h Host) []Unfenced { return thisMachine.findUnfenced(sv, h) }
+
+func (m machine) findUnfenced(sv *cluster.ServiceSpec, h Host) (out []Unfenced) {
 	if sv.Run == "everywhere" { // it has no lease to enforce
 		return nil
 	}
+	scripts := h.scripts(sv)
 	examine := func(where string, c handoff.Command) {
-		for _, f := range handoff.Find(c, scriptReader(volumes)) {
-			if f.Kind != handoff.Leaves || untracked() != nil {
-				what, remedy := describeHandoff(f, untracked)
-				out = append(out, Unfenced{spec.Problem{Service: sv.Name, Where: where, What: what, Remedy: remedy}, f.Kind == handoff.Unread, f.Command, c.Hook})
+		for _, f := range handoff.Find(c, scripts) {
+			if f.Kind != handoff.Leaves || h.Untracked() != nil {
+				what, remedy := h.describe(f)
+				out = append(out, Unfenced{spec.Problem{Service: sv.Name, Where: where, What: what, Remedy: remedy}, f.Kind == handoff.Unread || f.Kind == handoff.Suspected, f.Command, c.Hook})
 			}
 		}
 	}
@@ -48,38 +84,79 @@ func (m machine) findUnfenced(sv *cluster.ServiceSpec, volumes []cluster.VolumeS
 		switch {
 		case p.AllowUnfenced:
 		case p.Systemd != "":
-			texts, _ := m.text(p.Systemd) // Validate reports a missing unit
-			for _, argv := range spec.UnitStartCommands(p.Systemd, texts) {
-				examine(where+"systemd", handoff.Command{Argv: argv, ByInit: true})
+			for _, c := range m.startCommands(p.Systemd) {
+				examine(where+"systemd", c)
+			}
+			for _, d := range m.unfencedDependencies(p.Systemd, h.units()) {
+				what, remedy := d.describe()
+				out = append(out, Unfenced{Problem: spec.Problem{Service: sv.Name, Where: where + "systemd", What: what, Remedy: remedy + h.orAccept()}, command: d.Unit})
 			}
 		default:
 			examine(where+"start", handoff.Command{Argv: p.Start, Env: p.Env, Unprivileged: isUnprivileged(p.User)})
 			examine(where+"promote", handoff.Command{Argv: p.Promote, Env: p.Env, Unprivileged: isUnprivileged(p.User)})
 		}
 	}
-	for _, h := range sv.Hooks {
-		if h.IsFenced() && !h.AllowUnfenced {
-			examine(fmt.Sprintf("hook %q exec", h.Name), handoff.Command{Argv: h.Exec, Hook: true, Unprivileged: isUnprivileged(h.User)})
+	for _, k := range sv.Hooks {
+		if k.IsFenced() && !k.AllowUnfenced {
+			examine(fmt.Sprintf("hook %q exec", k.Name), handoff.Command{Argv: k.Exec, Hook: true, Unprivileged: isUnprivileged(k.User)})
 		}
+	}
+	for _, c := range sv.Checks {
+		if !c.AllowUnfenced {
+			examine(fmt.Sprintf("check %q exec", c.Name), handoff.Command{Argv: c.Argv, Hook: true, Unprivileged: isUnprivileged(c.User)})
+		}
+	}
+	return out
+}
+
+func (m machine) startCommands(unit string) (out []handoff.Command) {
+	texts, _ := m.text(unit) // Validate reports a missing unit
+	for _, argv := range spec.UnitStartCommands(unit, texts) {
+		out = append(out, handoff.Command{Argv: argv, ByInit: true})
 	}
 	return out
 }
 
 func isUnprivileged(user string) bool { return user != "" && user != "root" }
 
-func describeHandoff(f handoff.Finding, untracked func() error) (what, remedy string) {
-	const accept = "; if it is safe for this work to run on two nodes at once, set allow_unfenced = true"
-	command := "`" + f.Command + "`"
-	if f.File != "" {
-		command += fmt.Sprintf(" (%s, line %d)", f.File, f.Line)
+func quoteCommand(f handoff.Finding) string {
+	if f.File == "" {
+		return "`" + f.Command + "`"
 	}
+	return fmt.Sprintf("`%s` (%s, line %d)", f.Command, f.File, f.Line)
+}
+
+func (h Host) describe(f handoff.Finding) (what, remedy string) {
+	command, remedy := quoteCommand(f), f.Remedy+h.orAccept()
 	switch f.Kind {
 	case handoff.Daemon:
-		return fmt.Sprintf("%s hands the work to %s, outside the service's cgroup, where hanode cannot fence it", command, f.To), f.Remedy + accept
+		return fmt.Sprintf("%s hands the work to %s, outside the service's cgroup, where hanode cannot fence it", command, f.To), remedy
+	case handoff.Suspected:
+		return fmt.Sprintf("a script appears to run %s, which hands the work to %s, where hanode cannot fence it. No alarm will report this", command, f.To), remedy
 	case handoff.Leaves:
-		return fmt.Sprintf("%s leaves the service's cgroup, and this node cannot follow it because %v", command, untracked()), f.Remedy + accept
+		return fmt.Sprintf("%s leaves the service's cgroup, and this node cannot follow it because %v", command, h.Untracked()), remedy
 	}
 	return "hanode could not check whether it starts work outside the service's cgroup: " + f.Command, "compare it with the table in docs/fencing.md"
+}
+
+// alreadyEscaped refuses to take over a running unit whose processes may have left its cgroup. They carry no mark, so hanode would never stop them.
+// inForce are the units that hanode already runs.
+func (m machine) alreadyEscaped(sv *cluster.ServiceSpec, h Host, inForce []string) (out []spec.Problem) {
+	for _, p := range sv.Processes {
+		if p.Systemd == "" || p.AllowUnfenced || sv.Run == "everywhere" || slices.Contains(inForce, p.Systemd) || !m.runsUnmanaged(p.Systemd) {
+			continue
+		}
+		var found []handoff.Finding
+		for _, c := range m.startCommands(p.Systemd) {
+			found = append(found, handoff.Find(c, h.scripts(sv))...)
+		}
+		if i := slices.IndexFunc(found, func(f handoff.Finding) bool { return f.Kind == handoff.Leaves }); i >= 0 {
+			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("process %q systemd", p.Name),
+				What:   fmt.Sprintf("%s is already running, and %s moves processes out of its cgroup. hanode cannot fence those that it did not start", p.Systemd, quoteCommand(found[i])),
+				Remedy: fmt.Sprintf("run systemctl stop %s on %s, end its remaining processes (systemd-cgls shows them, usually in user.slice), and apply again", p.Systemd, h.Node)})
+		}
+	}
+	return out
 }
 
 // scriptReader reads scripts of this machine, except those on volumes.
@@ -119,26 +196,27 @@ func scriptReader(volumes []cluster.VolumeSpec) handoff.Scripts {
 }
 
 // unfenced sorts what this node could not fence into refusals and warnings. Only a process is refused, and only for a command that the spec in force lacks.
-// all are the services of the new spec, and changed those to examine.
-func (m machine) unfenced(all, changed []cluster.ServiceSpec, now *cluster.Spec, node string, untracked func() error) (refused, warned []spec.Problem) {
-	var volumes []cluster.VolumeSpec
-	for i := range all {
-		volumes = append(volumes, all[i].Volumes...)
+// h has the services of the new spec, and changed are those to examine.
+func (m machine) unfenced(changed []cluster.ServiceSpec, now *cluster.Spec, h Host) (refused, warned []spec.Problem) {
+	before := h
+	if before.Services = nil; now != nil {
+		before.Services = now.Services
 	}
 	for i := range changed {
 		sv := &changed[i]
-		if !slices.Contains(sv.Nodes, node) {
+		if !slices.Contains(sv.Nodes, h.Node) {
 			continue
 		}
-		found := m.findUnfenced(sv, volumes, untracked)
+		refused = append(refused, m.alreadyEscaped(sv, h, before.units())...)
+		found := m.findUnfenced(sv, h)
 		var old []Unfenced
 		if len(found) > 0 && now != nil && now.Service(sv.Name) != nil {
-			old = m.findUnfenced(now.Service(sv.Name), volumes, untracked)
+			old = m.findUnfenced(now.Service(sv.Name), before)
 		}
 		for _, u := range found {
 			inForce := slices.ContainsFunc(old, func(o Unfenced) bool { return o.Where == u.Where && o.command == u.command })
 			switch {
-			case u.Unread:
+			case u.Uncertain:
 				warned = append(warned, u.Problem)
 			case u.inHook || inForce:
 				u.What += ". The service will not be shown as PROTECTED"

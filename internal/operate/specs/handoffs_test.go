@@ -19,6 +19,7 @@ func TestWorkOutsideTheCgroupIsRefusedOrAnnounced(t *testing.T) {
 	for name, text := range map[string]string{
 		"box.service": "[Service]\nExecStartPre=-/usr/bin/docker rm -f box\nExecStart=" + dir + "/start.sh\nExecStop=/usr/bin/systemctl start other\n",
 		"start.sh":    "#!/bin/sh\n\nexec docker run app\n",
+		"start.pl":    "#!/usr/bin/perl\nsystem('systemctl', 'start', 'app');\n",
 		"huge.sh":     "#!/bin/sh\n" + strings.Repeat("#", handoff.MaxScript),
 		"binary":      "\x7fELF\ndocker run app\n" + strings.Repeat("\x00", handoff.MaxScript),
 	} {
@@ -36,6 +37,9 @@ func TestWorkOutsideTheCgroupIsRefusedOrAnnounced(t *testing.T) {
 	start := func(argv ...string) cluster.ServiceSpec { return process(cluster.ProcessSpec{Start: argv}) }
 	hook := func(at string, allow bool) cluster.ServiceSpec {
 		return cluster.ServiceSpec{Hooks: []cluster.HookSpec{{Name: "h", At: at, Exec: []string{"/bin/systemctl", "start", "app"}, AllowUnfenced: allow}}}
+	}
+	check := func(allow bool) cluster.ServiceSpec {
+		return cluster.ServiceSpec{Checks: []cluster.CheckSpec{{Name: "c", Kind: "exec", Argv: []string{"sh", "-c", "pidof app || systemctl start app"}, AllowUnfenced: allow}}}
 	}
 	docker := start("/usr/bin/docker", "run", "app")
 	everywhere, onVolume := docker, start(dir+"/start.sh")
@@ -58,18 +62,32 @@ func TestWorkOutsideTheCgroupIsRefusedOrAnnounced(t *testing.T) {
 		"a pipe":                 {service: start("/bin/sh", dir+"/fifo")},
 		"su":                     {service: start("/bin/su", "-", "app", "-c", "true")},
 		"su on an old kernel":    {service: start("/bin/su", "-", "app", "-c", "true"), untracked: errors.New("old"), refused: "user ="},
+		"a Perl script":          {service: start(dir + "/start.pl"), warned: "start.pl, line 2"},
+		"a check":                {service: check(false), warned: "not be shown as PROTECTED"},
+		"a check, accepted":      {service: check(true)},
 		"a hook":                 {service: hook("after-start", false), warned: "systemd = "},
 		"a hook, accepted":       {service: hook("after-start", true)},
 		"a hook after the lease": {service: hook("after-stop", false)},
 	} {
 		c.service.Name, c.service.Nodes, c.inForce.Name = "db", []string{"a"}, "db"
 		next := []cluster.ServiceSpec{c.service}
-		refused, warned := machine{units: []string{dir}}.unfenced(next, next, &cluster.Spec{Services: []cluster.ServiceSpec{c.inForce}}, "a", func() error { return c.untracked })
+		refused, warned := machine{units: []string{dir}}.unfenced(next, &cluster.Spec{Services: []cluster.ServiceSpec{c.inForce}},
+			Host{Node: "a", Services: next, Level: cluster.LevelMachines, Untracked: func() error { return c.untracked }})
 		says := func(got []spec.Problem, want string) bool {
 			return len(got) == 0 && want == "" || len(got) == 1 && want != "" && strings.Contains(got[0].String(), want)
 		}
 		if !says(refused, c.refused) || !says(warned, c.warned) {
 			t.Errorf("%s: refused %v, warned %v", name, refused, warned)
+		}
+	}
+}
+
+func TestRemedyDuringAnUpgradeSaysWhenAllowUnfencedIsAvailable(t *testing.T) {
+	sv := &cluster.ServiceSpec{Hooks: []cluster.HookSpec{{At: "after-start", Exec: []string{"systemctl", "start", "app"}}}}
+	for level, want := range map[uint64]bool{cluster.LevelSites: true, cluster.LevelMachines: false} {
+		found := machine{}.findUnfenced(sv, Host{Level: level})
+		if len(found) != 1 || strings.Contains(found[0].Remedy, "after hanode upgrade finish; a rolling upgrade can continue") != want {
+			t.Errorf("level %d: %+v", level, found)
 		}
 	}
 }

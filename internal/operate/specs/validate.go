@@ -120,13 +120,16 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	next.Services = slices.DeleteFunc(next.Services, func(s cluster.ServiceSpec) bool { return !slices.Contains(r.Services, s.Name) })
 	var now *cluster.Spec
 	var macs map[netip.Prefix]cluster.MAC
-	if err := b.Member.On(func(c *decide.Core) { now, macs = c.State().Compiled(), macsAfter(c.State(), next) }); err != nil {
+	var level uint64
+	if err := b.Member.On(func(c *decide.Core) {
+		now, macs, level = c.State().Compiled(), macsAfter(c.State(), next), c.State().FeatureLevel
+	}); err != nil {
 		return nil, err
 	}
 	env := b.environment()
 	out := &api.Validation{Node: env.Name}
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
-	unfenced, doubtful := thisMachine.unfenced(all, next.Services, now, env.Name, b.whyUntracked)
+	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
 	for _, p := range slices.Concat(crowded, found, unfenced, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
 		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}

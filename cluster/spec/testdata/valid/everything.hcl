@@ -166,6 +166,8 @@ service "db" {
     exec  = ["/usr/local/bin/check", "-v"]
     user  = "app"
     group = "www-data"
+
+    allow_unfenced = true
   }
 
   check "systemd" { systemd = "app.service" }
