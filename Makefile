@@ -137,9 +137,10 @@ vet:
 	@test -z "$$(gofmt -l cmd cluster failover netid replication internal)" || { gofmt -l cmd cluster failover netid replication internal; echo 'not formatted: run gofmt -w on these'; exit 1; }
 
 # One package at a time: many measure time. What go test would vet again is vetted by make check.
+# The result cache is off: tests depend on programs and kernel state that it cannot see, and it would examine each file that a daemon has opened.
 test:
 	$(MAKE) -j 2 check build
-	$(GO) test -p 1 -vet=off -timeout 45m ./...
+	$(GO) test -p 1 -count=1 -vet=off -timeout 45m ./...
 
 # random kills of applications, servers of regions and nodes; KILLS=10000 SEED=1
 test-crash-memory:
