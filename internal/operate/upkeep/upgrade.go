@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/operate/report"
 )
@@ -100,8 +101,32 @@ func (b *Orders) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.
 		}
 		return &api.Outcome{Text: fmt.Sprintf("the cluster has feature level %d already", st.Level), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode status"}}, nil
 	}
-	return b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("the upgrade was finished by %s: feature level %d to %d, and no way back to an older version", r.Who, st.Level, st.Known),
-		fmt.Sprintf("the cluster has feature level %d", st.Known), &state.Command{Level: &state.Level{Level: st.Known}})
+	votes := member.Ask(b.Member, func(c *decide.Core) []string { return votesAtLevel(c.State(), st.Known) })
+	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("the upgrade was finished by %s: feature level %d to %d, and no way back to an older version", r.Who, st.Level, st.Known),
+		strings.Join(append([]string{fmt.Sprintf("the cluster has feature level %d", st.Known)}, votes...), ". "), &state.Command{Level: &state.Level{Level: st.Known}})
+	if err == nil && out.Plan != nil {
+		out.Plan.Warnings = append(out.Plan.Warnings, votes...)
+	}
+	return out, err
+}
+
+// votesAtLevel says, for each node with vote = false in the spec in force, what changes when the feature level is raised to level.
+func votesAtLevel(st *state.State, level uint64) (notes []string) {
+	if st.FeatureLevel >= state.KnowsMachines || level < state.KnowsMachines {
+		return nil
+	}
+	roles := st.VoteRoles(st.Compiled())
+	for _, no := range roles.Excluded.List() {
+		effect := "%[1]s will not be given a vote"
+		switch {
+		case roles.Allowed().Len() < state.MinVoters:
+			effect = "it is ignored until three other members may vote, and then %[1]s has no vote"
+		case roles.Voters.Has(no):
+			effect = "%[1]s loses its vote as soon as the other voters are reachable"
+		}
+		notes = append(notes, fmt.Sprintf("The spec has vote = false for %[1]s, which applies from this feature level on: "+effect, st.MemberName(no)))
+	}
+	return notes
 }
 
 // versionsOf says what each member that is to be upgraded runs.
