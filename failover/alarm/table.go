@@ -131,7 +131,7 @@ var (
 		Remedy: "{orders}"})
 	Unreachable = declare(Kind{Code: "unreachable", Severity: Crit, Ends: WithService,
 		Text:   "clients do not reach {object} on {node}: {why}",
-		Remedy: "look at the cable, the switch and the interface: when they are well, this is over by itself"})
+		Remedy: "check the cable, the switch and the interface; if the node has moved to another network, change the VIP in the spec"})
 	NotReady = declare(Kind{Code: "not-ready", Severity: Warn, Ends: WithService,
 		Text:   "{node} could not run {object}: {why}",
 		Remedy: "mend that on {node}: it is looked at again by itself"})

@@ -205,7 +205,8 @@ type Outcome struct {
 	OutageMs  Millis           `json:"outage_ms"` // -1: not measured
 	ReadyMs   Millis           `json:"ready_ms"`
 	TookMs    Millis           `json:"took_ms"`
-	Lost      *Risk            `json:"lost,omitempty"` // of a site failover: at most so much
+	NoVIP     bool             `json:"no_vip,omitempty"` // the service has no VIP, so OutageMs ends when the new node took over
+	Lost      *Risk            `json:"lost,omitempty"`   // of a site failover: at most so much
 	Plan      *Plan            `json:"plan"`
 	Token     *Token           `json:"token"`
 	Spec      uint64           `json:"spec_version"`

@@ -18,7 +18,11 @@ func Outcome(w io.Writer, out *api.Outcome, o Options) {
 		text += " (" + out.Decision + ")"
 	}
 	if out.To != "" && out.OutageMs > 0 { // what was measured is at least 1 ms
-		text += fmt.Sprintf("; VIP answered after %s", span(out.OutageMs.D()))
+		what := "VIP answered"
+		if out.NoVIP {
+			what = "took over"
+		}
+		text += fmt.Sprintf("; %s after %s", what, span(out.OutageMs.D()))
 		if out.ReadyMs >= 0 {
 			text += ", ready after " + span(out.ReadyMs.D())
 		}

@@ -119,6 +119,9 @@ func (b *Orders) moved(ctx context.Context, service, to string, before cluster.E
 			if s == nil || s.Lock.Epoch <= before {
 				return
 			}
+			if sv := c.State().Compiled().Service(service); sv != nil {
+				out.NoVIP = len(sv.VIPs) == 0
+			}
 			if dec := c.State().Decision(s.LastMove); dec != nil {
 				one := *dec
 				last = &one

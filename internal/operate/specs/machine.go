@@ -3,6 +3,7 @@ package specs
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -36,8 +37,14 @@ func startable(name string) []spec.Problem {
 	return out
 }
 
+// errUnknownName replaces the errors of os/user, which repeat the name.
+var errUnknownName = errors.New("the name is unknown on this node")
+
 func lookupUser(name string) (uid, gid uint32, err error) {
 	u, err := user.Lookup(name)
+	if errors.As(err, new(user.UnknownUserError)) {
+		return 0, 0, errUnknownName
+	}
 	if err != nil {
 		return 0, 0, err
 	}
@@ -51,6 +58,9 @@ func lookupUser(name string) (uid, gid uint32, err error) {
 
 func lookupGroup(name string) (uint32, error) {
 	g, err := user.LookupGroup(name)
+	if errors.As(err, new(user.UnknownGroupError)) {
+		return 0, errUnknownName
+	}
 	if err != nil {
 		return 0, err
 	}
