@@ -84,6 +84,7 @@ type Cluster struct {
 	Awaiting     string `json:"awaiting"` // without quorum: "w or b: 2 of 3 needed"; else ""
 
 	MissingAddresses []string `json:"missing_addresses,omitempty"` // without quorum: the node's own addresses, if none of them is on an interface
+	NotAdmitted      string   `json:"not_admitted,omitempty"`      // with quorum: why the cluster has not admitted this node since its daemon started
 }
 
 // Votes counts the voters.

@@ -2,6 +2,7 @@ package member
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -320,7 +321,7 @@ func (m *Member) WaitJoined(ctx context.Context) error {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
-			return errors.New("this member is not admitted to the group yet: it needs a quorum; see hanode status")
+			return errors.New("this member is not admitted to the group yet: it must reach the leader of a quorum; hanode status gives the cause")
 		}
 	}
 }
@@ -403,9 +404,6 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	if err := json.Unmarshal(r.Data, &extra); err != nil {
 		return link.JoinAnswer{}, fmt.Errorf("the joiner's description: %w", err)
 	}
-	if extra.Site == "" {
-		extra.Site = "default"
-	}
 	h := pki.HashSecret(r.Secret)
 	mark, err := asked(&r)
 	if err != nil {
@@ -415,13 +413,16 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	_ = m.On(func(c *decide.Core) {
 		p := c.State().MemberByID(r.ID)
 		known, other = p != nil, p != nil && (p.Removed || !bytes.Equal(p.Asked, mark))
+		if all := c.State().Members; extra.Site == "" && len(all) > 0 {
+			extra.Site = all[0].Site // a cluster is one site, which its founder names
+		}
 	})
 	if other { // since it was authorized
 		return link.JoinAnswer{}, link.ErrBadToken
 	}
 	if !known {
 		o, err := m.Commit(ctx, &state.Command{Who: "join", MemberAdd: &state.MemberAdd{TokenHash: h[:], Member: state.Member{ID: r.ID, Name: r.Name, Role: r.Role,
-			Site: extra.Site, Addrs: addrStrings(r.Addrs), ReachedAt: locationOfAddrs(r.Addrs, r.ReachedAt).ReachedAt, Serial: pki.Serial(cert), CertEnd: state.Millis(cert.NotAfter), Asked: mark}}})
+			Site: cmp.Or(extra.Site, "default"), Addrs: addrStrings(r.Addrs), ReachedAt: locationOfAddrs(r.Addrs, r.ReachedAt).ReachedAt, Serial: pki.Serial(cert), CertEnd: state.Millis(cert.NotAfter), Asked: mark}}})
 		if err := errors.Join(err, o.Err()); err != nil {
 			return link.JoinAnswer{}, err
 		}

@@ -128,7 +128,9 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 	}
 	self := n.dir.Identity.Name
 	f.gauge(nodeInfo, 1, n.cfg.Version, self, st.Cluster.Name, st.Cluster.Profile)
-	f.gauge(leaseLength, st.Cluster.LeaseMs.D().Seconds())
+	if st.Cluster.LeaseMs >= 0 { // unknown until the log has been read
+		f.gauge(leaseLength, st.Cluster.LeaseMs.D().Seconds())
+	}
 	f.gauge(quorumNow, yes(st.Cluster.Quorum))
 	for _, m := range st.Members {
 		f.gauge(memberUp, yes(m.Name == self || m.State != api.MemberSilent && m.State != api.MemberDown), m.Name, m.Role)

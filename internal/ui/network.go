@@ -28,3 +28,8 @@ func missingAddresses(w io.Writer, s *api.Status, o Options) bool {
 	}
 	return len(missing) > 0
 }
+
+// notAdmitted says that the node refuses commands although it sees a quorum, and why.
+func notAdmitted(s *api.Status) string {
+	return clean(s.Node + " is not admitted to the cluster, and refuses commands. " + s.Cluster.NotAdmitted)
+}

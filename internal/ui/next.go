@@ -14,6 +14,8 @@ func NextFor(s *api.Status) []string {
 	switch down := slices.IndexFunc(s.Services, func(v api.Service) bool { return v.Remedy != nil }); {
 	case s.Source == api.SourceLastKnown:
 		return []string{"systemctl start hanode", "journalctl -u hanode -n 50"}
+	case s.Cluster.NotAdmitted != "":
+		return []string{"hanode member list", "journalctl -u hanode -n 50"}
 	case down >= 0 && s.Cluster.Quorum:
 		r := s.Services[down].Remedy
 		return []string{r.Line() + " --plan     on " + r.Node}

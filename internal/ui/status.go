@@ -59,6 +59,8 @@ func statusHead(w io.Writer, s *api.Status, o Options) {
 
 func quorumText(cl *api.Cluster) cell {
 	switch {
+	case cl.Quorum && cl.NotAdmitted != "":
+		return cell{fmt.Sprintf("NOT ADMITTED, quorum %d/%d", cl.Votes.Heard, cl.Votes.Total), red}
 	case cl.Quorum && cl.Leader != "":
 		return c(fmt.Sprintf("quorum %d/%d (leader %s)", cl.Votes.Heard, cl.Votes.Total, cl.Leader))
 	case cl.Quorum:
@@ -72,6 +74,9 @@ func quorumText(cl *api.Cluster) cell {
 }
 
 func profileText(cl *api.Cluster) string {
+	if cl.Profile == "" {
+		return "profile unknown"
+	}
 	return fmt.Sprintf("profile %s, lease %s", cl.Profile, span(cl.LeaseMs.D()))
 }
 
@@ -83,6 +88,9 @@ func headNotes(w io.Writer, s *api.Status, o Options) {
 	}
 	if !cl.Quorum && !stale && !missingAddresses(w, s, o) {
 		wrap(w, o, "waiting for ", Awaited(s))
+	}
+	if cl.Quorum && cl.NotAdmitted != "" {
+		wrap(w, o, "", notAdmitted(s)+" What it shows may be out of date.")
 	}
 	if cl.Quorum && !stale && cl.Votes.Total > 0 && cl.Votes.Total < 3 {
 		wrap(w, o, "", "Any loss stops all, until "+thirdVote(s.Members))

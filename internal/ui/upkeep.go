@@ -107,6 +107,9 @@ func Nagios(s *api.Status) (string, int) {
 	case !s.Cluster.Quorum:
 		word, code = "CRITICAL", 2
 		said = append([]string{"no quorum, waiting for " + Awaited(s)}, said...)
+	case s.Cluster.NotAdmitted != "":
+		word, code = "CRITICAL", 2
+		said = append([]string{notAdmitted(s)}, said...)
 	}
 	if len(said) == 0 {
 		said = []string{fmt.Sprintf("every service survives the next failure (%d of %d active)", serving, len(s.Services))}

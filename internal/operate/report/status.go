@@ -41,6 +41,9 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 		b.ofThisNode(&st.Services[i])
 	}
 	b.alarms(st)
+	if st.Cluster.NotAdmitted != "" {
+		st.Cluster.NotAdmitted = whyNotAdmitted(st)
+	}
 	if !q.Local {
 		b.addOtherNodes(ctx, st)
 	}
@@ -135,7 +138,9 @@ func (b *Reporter) status(c *decide.Core, out *api.Status) {
 		}
 	}
 	if !ok {
-		out.Cluster.Awaiting = Awaiting(c, needed, total)
+		out.Cluster.Protection, out.Cluster.Awaiting = api.Degraded, Awaiting(c, needed, total)
+	} else if !c.Joined() {
+		out.Cluster.Protection, out.Cluster.NotAdmitted = api.Degraded, notAdmitted
 	}
 	for i := range s.Services {
 		sv := b.ServiceStatus(c, view, &s.Services[i])
