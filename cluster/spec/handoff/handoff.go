@@ -110,6 +110,10 @@ func (f *frame) run(argv []string) {
 	f.depth++
 	defer func() { f.depth-- }()
 	name, args := path.Base(argv[0]), argv[1:]
+	if f.isOwnScript(argv[0]) {
+		f.runFile(argv[0], args, false)
+		return
+	}
 	if x, ok := f.classify(name, args); ok {
 		f.report(x)
 	}
@@ -123,6 +127,16 @@ func (f *frame) run(argv []string) {
 	default:
 		f.runFile(argv[0], args, false)
 	}
+}
+
+// isOwnScript reports whether a program is a shell script outside the system's directories. Its name then says nothing about what it does.
+func (f *frame) isOwnScript(program string) bool {
+	if !path.IsAbs(program) || strings.Contains(program, unknown) || slices.Contains([]string{"/bin", "/sbin", "/usr/bin", "/usr/sbin"}, path.Dir(program)) {
+		return false
+	}
+	f.steps += 50 // a look at the file system
+	text, _, _ := f.read(program, false)
+	return isShellScript(text)
 }
 
 func isShell(name string) bool {

@@ -29,6 +29,8 @@ esac
 	"/opt/app/python":    "#!/usr/bin/python3\nat = 1\n",
 	"/opt/app/perl":      "#!/usr/bin/perl\n# system('docker run x');\nprint 'at now';\nsystem(\"systemctl\", \"start\", \"app\"); system('if (');\n",
 	"/opt/app/bus.py":    "import dbus\nmanager.StartUnit('app.service', 'replace')\n",
+	"/opt/app/batch":     "#!/bin/sh\nsleep 1\n",
+	"/opt/app/flock":     "#!/bin/sh\nsystemctl start app\n",
 	"/opt/app/loop":      "#!/bin/sh\nf() { f; }\nf\n/opt/app/ctl c\n",
 	"/opt/app/broken":    "#!/bin/sh\nif then (\n",
 	"/etc/init.d/lsb":    "#!/bin/sh\n. /lib/lsb/init-functions\n",
@@ -114,6 +116,7 @@ func TestCommandsAreClassified(t *testing.T) {
 		`/opt/app/perl`:                                          "suspected systemctl start",
 		`python3 -u /opt/app/bus.py`:                             "suspected StartUnit",
 		`perl -e 'system("docker run x")'`:                       "suspected docker run",
+		`/opt/app/batch; /opt/app/flock`:                         "daemon systemctl start",
 		`sudo -u app setsid server -i`:                           "",
 	} {
 		if got := summary(Find(Command{Argv: []string{"/bin/sh", "-c", line}}, readScript)); got != want {
