@@ -1,7 +1,6 @@
 package vm
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -13,8 +12,8 @@ import (
 // TestPodmanWithCgroupControllers covers what machines in containers cannot: a cgroup v2 hierarchy with the memory and
 // pids controllers.
 func TestPodmanWithCgroupControllers(t *testing.T) {
-	if os.Getenv("HANODE_VMS") == "" {
-		t.Skip("boots a virtual machine: set HANODE_VMS=1")
+	if !selected(t, "podman") {
+		t.Skip("not selected")
 	}
 	program := filepath.Join(t.TempDir(), "hanode")
 	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "../../../cmd/hanode").CombinedOutput(); err != nil {
