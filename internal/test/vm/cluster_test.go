@@ -25,9 +25,10 @@ const patience = 4 * time.Minute
 // cluster is the README's cluster: the nodes a and b, the witness w, and a client outside.
 type cluster struct {
 	*Network
-	a, b, w *Machine
-	client  *client
-	web, db string // the README's service blocks
+	a, b, w  *Machine
+	client   *client
+	web, db  string // the README's service blocks
+	removals string // options of the next apply, which deletes the additional services of the previous one
 }
 
 // bootCluster boots the machines, with the packages of $HANODE_PACKAGES and the given files in /mnt.
@@ -88,7 +89,11 @@ func (c *cluster) apply(t *testing.T, services ...string) {
 	t.Helper()
 	lease := cmp.Or(os.Getenv("HANODE_VMS_LEASE"), "8s")
 	c.a.Write(t, "shop.hcl", fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n%s%s", lease, c.db, strings.Join(services, "")))
-	c.a.Run(t, "hanode apply --yes shop.hcl")
+	c.a.Run(t, "hanode apply --yes shop.hcl"+c.removals)
+	c.removals = ""
+	for _, block := range services {
+		c.removals += " --remove " + strings.Split(block, `"`)[1]
+	}
 	c.awaitProtected(t)
 }
 
