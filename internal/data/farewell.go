@@ -3,7 +3,6 @@ package data
 import (
 	"errors"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -25,7 +24,7 @@ func Farewell(stateDir string, log *slog.Logger) {
 			paths = append(paths, p.Path)
 		}
 		slices.Sort(paths)
-		dead := slices.DeleteFunc(slices.Clone(paths), func(p string) bool { _, err := os.Stat(p); return !errors.Is(err, unix.ENOTCONN) })
+		dead := slices.DeleteFunc(slices.Clone(paths), func(p string) bool { return !isDisconnected(p) })
 		if err := Unmount(dead); err != nil && log != nil { // of a volume server that was killed at the end; a living one may be another member's
 			log.Warn("a dead mount stays", "err", err)
 		}
@@ -35,4 +34,11 @@ func Farewell(stateDir string, log *slog.Logger) {
 			}
 		}
 	}
+}
+
+// isDisconnected reports whether the server of the FUSE mount at path has exited. Unlike stat, statfs is never answered from the
+// kernel's cache. It fails with ECONNABORTED if the server exits during the call.
+func isDisconnected(path string) bool {
+	err := unix.Statfs(path, new(unix.Statfs_t))
+	return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
 }
