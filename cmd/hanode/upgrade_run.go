@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/member"
@@ -281,6 +282,10 @@ func (r *rollout) planned(st *api.Status) *api.Plan {
 	}
 	if len(p.Steps) == 0 {
 		p.Warnings = []string{"every member runs " + r.version + " already"}
+	}
+	if len(p.Steps) > len(r.steps) && st.Cluster.FeatureLevel < cluster.LevelMachines {
+		p.Warnings = append(p.Warnings, "the old version does not stop processes that were started through su - or runuser -l, so a move can leave them running on both nodes. "+
+			"If a service is started that way, see \"Upgrading from a version without tracking\" in docs/fencing.md first")
 	}
 	return p
 }

@@ -17,7 +17,7 @@ import (
 var (
 	socket  = "/run/systemd/private"
 	connect = dbus.NewSystemdConnectionContext
-	// answerTime bounds one request to process 1. If it hangs, it must not hold up whoever ends processes.
+	// answerTime bounds one request to process 1. If it hangs, it must not delay the stop of a service.
 	answerTime = 5 * time.Second
 )
 

@@ -109,7 +109,7 @@ func (u *Unit) outcome(down func()) (end End, again bool) {
 		default:
 			end = End{Code: s.Code, Signal: s.Signal}
 			if ordered || s.Result == "success" {
-				end.Hint = fmt.Sprintf("if somebody has stopped it (systemctl stop %s): hanode service stop %s does it for good", strings.TrimSuffix(u.Unit, ".service"), u.Service)
+				end.Hint = fmt.Sprintf("if somebody has stopped it (systemctl stop %s): hanode service stop %s keeps it stopped", strings.TrimSuffix(u.Unit, ".service"), u.Service)
 			}
 			return end, false
 		}

@@ -290,7 +290,7 @@ func (n *node) examineOwners(c *command) {
 			c.refused = who + ", so enable_script_security keeps keepalived from running it as root. Make it writable only by root and import again"
 			c.find(broken, "chown root and chmod go-w, the directories above it too", "is not run, because of enable_script_security: %s", who)
 		default:
-			c.find(broken, "chown root and chmod go-w, the directories above it too", "runs as root, but %s: whoever can change it controls this machine", who)
+			c.find(broken, "chown root and chmod go-w, the directories above it too", "runs as root, but %s: anyone who can change it controls this machine", who)
 		}
 		return
 	}

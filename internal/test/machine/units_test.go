@@ -136,7 +136,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		during(t, func() { a.Sh("systemctl restart nginx") })
 		a.Sh("systemctl stop nginx")
 		a.Await(time.Minute, "systemctl is-active nginx")
-		a.Await(time.Minute, "journalctl -u hanode | grep -q 'hanode service stop web does it for good'")
+		a.Await(time.Minute, "journalctl -u hanode | grep -q 'hanode service stop web keeps it stopped'")
 		protected(t, a)
 	})
 	step("at the end of a lease it is dead, though both the daemon and process 1 hang", func(t *testing.T) {
