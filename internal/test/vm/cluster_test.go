@@ -110,6 +110,7 @@ func (c *cluster) with(t *testing.T, services ...string) {
 
 // status is the part of `hanode status --json` that the scenarios read.
 type status struct {
+	Source   string
 	Cluster  struct{ Protection string }
 	Members  []struct{ Name, Version string }
 	Services []service
@@ -135,6 +136,10 @@ func statusOn(m *Machine) (s status, err error) {
 	out, err := m.Try(patience, "hanode status --json 2>/dev/null || true")
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &s)
+	}
+	if err == nil && s.Source == "last-known" { // a file from before the power cut, which may still say "protected"
+		err = fmt.Errorf("the daemon on %s does not answer yet", m.Name)
+		time.Sleep(2 * time.Second) // leave the emulated CPU to the cluster
 	}
 	return s, err
 }
