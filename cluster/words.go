@@ -140,7 +140,7 @@ type Role uint8
 const (
 	RoleNode    Role = 1 // carries services and, by default, has a vote
 	RoleWitness Role = 2 // votes, carries no data
-	RoleGuest   Role = 4 // a node of another site: follows the log and holds copies, has no vote and serves nothing. 3 is internal/pki's
+	RoleGuest   Role = 4 // a node of another site: follows the log and holds copies, has no vote and serves nothing. 3 is internal/base/pki's
 )
 
 func (r Role) String() string {
@@ -151,7 +151,7 @@ func (r Role) String() string {
 		return "witness"
 	case RoleGuest:
 		return "guest"
-	case 3: // no member's: internal/pki, RoleOperator
+	case 3: // no member's: internal/base/pki, RoleOperator
 		return "operator"
 	}
 	return fmt.Sprintf("role(%d)", uint8(r))

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // tick is how often gaps are filled and paths are judged at most; with slow beats it is done less often, see maintain.

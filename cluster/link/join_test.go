@@ -14,7 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // office is the side of a cluster that lets members in: one token, as the replicated log would keep it.

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/hanode/hanode/cluster/lock"
-	"github.com/hanode/hanode/internal/pbwire"
+	"github.com/hanode/hanode/internal/base/pbwire"
 )
 
 // Check says whether a leader may take the bytes of a command into the log. A member that meets a command there which it does not know must halt, and meets it

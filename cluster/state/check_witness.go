@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hanode/hanode/cluster/ticket"
-	"github.com/hanode/hanode/internal/pbwire"
+	"github.com/hanode/hanode/internal/base/pbwire"
 )
 
 // FromWitness returns nil if a member may accept the command from the witness with the given name.

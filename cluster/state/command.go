@@ -6,7 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
-	"github.com/hanode/hanode/internal/pbwire"
+	"github.com/hanode/hanode/internal/base/pbwire"
 )
 
 // MaxCommand bounds an encoded command.

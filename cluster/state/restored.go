@@ -7,7 +7,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/ticket"
-	"github.com/hanode/hanode/internal/pbwire"
+	"github.com/hanode/hanode/internal/base/pbwire"
 )
 
 // Restored is what a cluster that is made anew takes over from the backup of another one. Nothing that grows there goes back here: fork count,

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
-	"github.com/hanode/hanode/internal/pbwire"
+	"github.com/hanode/hanode/internal/base/pbwire"
 )
 
 // FeatureLevel is the newest level of commands that this version can apply. From countsFiles on Service.Files counts: what an older version has not kept, a member

@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/pki"
 	"github.com/hanode/hanode/internal/ssh"
 	"github.com/hanode/hanode/internal/ui"
 	"github.com/hanode/hanode/internal/witness"

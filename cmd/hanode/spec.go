@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/smallfile"
 	"github.com/hanode/hanode/internal/ui"
 )
 

@@ -508,7 +508,7 @@ int hanode_wait_active(hanode_app *a, int timeout_ms) {
 	}
 }
 
-/* The page: two slots, a counter says which one counts; see internal/page. */
+/* The page: two slots, a counter says which one counts; see internal/base/page. */
 int hanode_may_act(const hanode_app *a) {
 	if (a->role != HANODE_ACTIVE)
 		return 0;

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // checksGroup is the cgroup of the exec checks within the service's. No process of a spec can have this name.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 func script(timeout time.Duration, text string) cluster.CheckSpec {

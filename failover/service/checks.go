@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/supervise"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // onCheck takes a check's change of state.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // ending is how the service has ended here. The goroutine that ends it writes it before it closes shut, and the runner before it closes ended.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // A hook that runs while the service is active here runs in the service's cgroup, so whatever it leaves in the background is fenced with the service.

@@ -19,8 +19,8 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // World is what a service needs of its node.

@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // stopProcesses stops the processes in good order; one that hangs is killed after its stop_timeout (failover/supervise). Until they are started again, checks that fail say nothing.

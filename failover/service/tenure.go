@@ -7,7 +7,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // tenure is what the core has said of a service here. The loop writes it, at once, so that an order of a tenure that is over does not begin anything.

@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/unit"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // Check says whether this node can run a process of the spec: kind and words known, program, user, group and directory

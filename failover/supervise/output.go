@@ -9,8 +9,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/internal/drain"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/drain"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // maxLine bounds a line of output; longer ones are handed on in pieces.

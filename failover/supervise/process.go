@@ -15,8 +15,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/unit"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 const (

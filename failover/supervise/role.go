@@ -15,7 +15,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // signalsEnv asks for role signals, in the env of a spec or as a message of sd_notify.

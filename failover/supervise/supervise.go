@@ -22,7 +22,7 @@
 //	HANODE_SERVICE, HANODE_PROCESS   names
 //	HANODE_ROLE                      active or standby
 //	HANODE_EPOCH                     the epoch that it was started in
-//	HANODE_PAGE_FD                   descriptor of the deadline page (internal/page), where role and deadline are always current
+//	HANODE_PAGE_FD                   descriptor of the deadline page (internal/base/page), where role and deadline are always current
 //	NOTIFY_SOCKET                    with ready = "notify" and for hot processes: sd_notify(3)
 //
 // Later, for processes with standby = "hot": by the page; by promote = [argv]; and by SIGUSR1 (promoted) and SIGUSR2
@@ -49,8 +49,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/unit"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // Roles of a service on a node.

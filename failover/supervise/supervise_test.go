@@ -12,9 +12,9 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 func TestProcessesStartInOrderAndStopInReverse(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // allTurns takes every turn, so that whatever is to start has to wait, and returns what gives them back.

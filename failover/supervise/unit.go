@@ -13,8 +13,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/unit"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // A process that is a unit of systemd goes through the same states as a program of ours. Package unit starts, stops and watches it; its slice is what is frozen and killed.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hanode/hanode/internal/smallfile"
+	"github.com/hanode/hanode/internal/base/smallfile"
 )
 
 // LastStatusFile is where the daemon leaves its newest Status, for `hanode status` to read when the daemon is dead. It

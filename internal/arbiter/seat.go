@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/ticket"
-	"github.com/hanode/hanode/internal/pki"
-	"github.com/hanode/hanode/internal/smallfile"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/smallfile"
 )
 
 // Seat is what may be shown of the arbiter of one pair of sites.

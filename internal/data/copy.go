@@ -15,7 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/disks"
 	"github.com/hanode/hanode/replication/server"
 )

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/hanode/hanode/internal/mounts"
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 // DeadMounts finds mounts of volumes that containers still hold after the volume server has exited. Every access to

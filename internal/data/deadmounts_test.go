@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/mounts"
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 func TestAMountThatOnlyAContainerStillHoldsIsDead(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/disks"
-	"github.com/hanode/hanode/internal/mounts"
 )
 
 // leadsTo says whether a path leads to the mount of that number, and not to what somebody has mounted over it: unmounting takes the uppermost. What serves the

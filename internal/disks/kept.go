@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/smallfile"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/replication/memory/store"
 )
 

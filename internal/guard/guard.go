@@ -49,7 +49,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // Subcommand is the hidden subcommand of our binary that is the guard: cmd/hanode calls Main for it.

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/cgroup/lineage"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // UseTracker gives the guard its own reference to the tracker, which then outlives the daemon. Call it once, before Follow.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/cgroup/lineage"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // sleeperVia starts a program in the first group, moves it to the last one, and returns when it is there.

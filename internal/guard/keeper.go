@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/cgroup/lineage"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // socketFD is where the guard finds its end of the socket pair.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/test/stall"
 )
 

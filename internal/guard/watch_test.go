@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 const ms = time.Millisecond

@@ -19,9 +19,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/netid/vip"
 )
 

@@ -15,7 +15,7 @@ import (
 
 // rooms are the packages whose constants docs/limits.md names.
 var rooms = map[string]string{"cluster": "cluster", "spec": "cluster/spec", "member": "internal/member", "store": "replication/memory/store", "api": "internal/api",
-	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "supervise": "failover/supervise", "logpipe": "internal/logpipe",
+	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "supervise": "failover/supervise", "logpipe": "internal/base/logpipe",
 	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/import/keepalived", "convert": "internal/import/convert",
 	"arbiter": "internal/arbiter", "operate": "internal/operate", "web": "internal/web"}
 

@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // Both name and id of a member stand in the certificate that it shows to whoever connects.

@@ -15,8 +15,8 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/pki"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // A member renews its certificate by itself when two thirds of its life are over, or when an operator wants it. A node that holds the authority

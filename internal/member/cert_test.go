@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 const day = 24 * time.Hour

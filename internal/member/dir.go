@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // dirVersion is the format of a state directory. It is checked before anything in it is opened.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // A cluster that was forked to one member because its majority was lost may have that majority back: the power returns, and the old members find each other. They look for

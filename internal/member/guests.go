@@ -15,7 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // A guest is a node of another site (state.Guest). It is no member, and the links do not know it: it comes with a certificate, as a remote operator does, and asks what concerns it

@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // loop owns the core: whoever holds its lock is on the loop. Events, commands and answers reach it as functions, in their order; a frame is given to the

@@ -30,8 +30,8 @@ import (
 	"github.com/hanode/hanode/cluster/raft"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/boottime"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // Local is the machine's side of the services. Do is called on the loop, in order, and must return at once.

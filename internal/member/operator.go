@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // Pass is what a remote operator keeps in a file: a certificate with its key, and where the nodes are. Whoever has it is that operator.

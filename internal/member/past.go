@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // Each member remembers how far the logs of the others have come, so that one whose disk or machine was set back is known when it returns, also to members that are

@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/placement"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // placeEvery is how often the leader asks itself whether another member should lead.

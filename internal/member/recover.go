@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // recoverFile holds the order to fork the cluster to this member until it is carried out; recoverDir the new cluster's identity until it is in force.

@@ -13,8 +13,8 @@ import (
 	"github.com/hanode/hanode/cluster/raft"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/pki"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 type cryptoSigner = crypto.Signer

@@ -19,7 +19,7 @@ import (
 	"github.com/hanode/hanode/cluster/raft"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // DefaultPort is the one port between members, tcp and udp.

@@ -9,7 +9,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // Notify keeps systemd informed (sd_notify(3)) until ctx ends, where it asks for that: ready when the log is open and the socket answers ("": there is none);

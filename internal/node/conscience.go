@@ -9,8 +9,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // A node that is late accuses itself, before the others have to notice. Once late by more than half a lease, it came near to losing its services without

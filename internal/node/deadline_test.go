@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // Whoever looked between the two deadlines has told its callers that it is over.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/data"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // maxDeadMounts is how many dead mounts one alarm names.

@@ -12,7 +12,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // doubted reports whether both nodes show db as degraded because of its fence.

@@ -7,8 +7,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/operate/specs"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // acceptNoGuard is the environment variable with which a node without cgroup v2 counts as able to fence. Labs of unprivileged users set it.

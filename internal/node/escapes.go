@@ -11,10 +11,10 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/service"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/guard"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // escapes follows the processes that leave the cgroup of their service. The cgroup.Watcher brings them under control for this daemon;

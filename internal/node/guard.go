@@ -7,8 +7,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/guard"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // guardTime bounds one request to the guard.

@@ -12,8 +12,8 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // healthEvery is how often the members' health is looked at for alarms.

@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/notify"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 func TestAPathThatNeverWasIsMissedByNobodyAndOneThatWentIs(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/notify"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 func TestAlarmsAboutAMemberEndWithItsRemoval(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/dispatch"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // Do carries out what the core answers for this machine. It runs on the loop: what must be at once, the deadline page and the gate, is

@@ -8,8 +8,8 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise/oldcode"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 const (

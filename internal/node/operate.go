@@ -10,9 +10,9 @@ import (
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/operate"
 	"github.com/hanode/hanode/internal/operate/desk"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // What the operator's side (internal/operate) is given of this node.

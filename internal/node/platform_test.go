@@ -10,9 +10,9 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/service"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 func hostedWith(t *testing.T, sv cluster.ServiceSpec) *hosted {

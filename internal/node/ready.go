@@ -9,8 +9,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/operate/specs"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // A standby is ready when its node has looked at everything that a takeover needs, a moment ago. The active is told here when its clients' network is lost.

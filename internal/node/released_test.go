@@ -20,8 +20,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/pki"
 )
 
 // What the released version left behind when its machine lost its power: see testdata/released.sh, which made it.

@@ -12,12 +12,12 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/data"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/operate/upkeep"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // Init makes the first member of a new cluster, for the command of that name.

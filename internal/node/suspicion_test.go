@@ -7,8 +7,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/gossip"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 func TestANodeSuspectsItselfBeforeItsLeasesEnd(t *testing.T) {

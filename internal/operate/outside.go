@@ -14,8 +14,8 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/pki"
 )
 
 // What load balancers and monitoring ask from outside: read-only, without a login, only where --health says so.

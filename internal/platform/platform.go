@@ -17,8 +17,8 @@ import (
 
 	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
 	"github.com/hanode/hanode/netid/gate"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/volume"

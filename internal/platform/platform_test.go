@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/netid/gate"
 )
 

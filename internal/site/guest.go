@@ -22,9 +22,9 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/pki"
-	"github.com/hanode/hanode/internal/smallfile"
 )
 
 // Config is what a guest gets from the node that it is.

@@ -15,8 +15,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/pki"
 )
 
 // A person makes one node a guest. Each guest then invites those nodes of its host that are no

@@ -27,9 +27,9 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/arbiter"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/pki"
-	"github.com/hanode/hanode/internal/rt"
 )
 
 // ballast is what each cluster's log keeps free on a witness, which may be a small machine.

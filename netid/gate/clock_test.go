@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 func TestTheOffsetOfTheKernelsClockIsNeverTooLarge(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // Form is how the kernel is told; see the package comment.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // lookEvery is the time between two comparisons of the kernel's state with the wanted one.

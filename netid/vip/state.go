@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hanode/hanode/internal/smallfile"
+	"github.com/hanode/hanode/internal/base/smallfile"
 )
 
 // The list of our addresses, for kernels that do not keep their mark: a header line with format version and checksum

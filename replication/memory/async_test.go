@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
 )

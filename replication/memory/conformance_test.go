@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/memory/store"

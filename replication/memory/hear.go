@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication/memory/socket"
 	"github.com/hanode/hanode/replication/memory/wire"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory/wire"
 )

@@ -14,7 +14,7 @@ import (
 	"unsafe"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory/image"
 	"github.com/hanode/hanode/replication/memory/socket"

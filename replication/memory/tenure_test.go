@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/replication/memory/region"
 )
 

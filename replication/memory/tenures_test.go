@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/smallfile"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/tree"

@@ -17,8 +17,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // twin is a data path without data: it remembers what it was told.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/lock"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // connect gives both an end of a connection, as their daemons do. It leads through this process: what a killed process has handed to its kernel would arrive

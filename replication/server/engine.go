@@ -14,7 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 var errGate = fmt.Errorf("the lease of this node is over: %w", syscall.EIO)

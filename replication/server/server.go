@@ -18,7 +18,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // Subcommand is the hidden subcommand of our binary that is the volume server: cmd/hanode calls Main for it.

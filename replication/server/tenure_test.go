@@ -19,7 +19,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/replication/memory/region"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/mounts"
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 // holder is a process that uses an inode.

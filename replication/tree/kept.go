@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // The index is written beside the tree by Keep, before a tree is closed, and the next Open takes it instead of reading every directory. Why it is right:

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/mounts"
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 // preparePoint makes sure that the mount point is an empty directory that nothing is mounted on, and makes it immutable, so that nothing can be

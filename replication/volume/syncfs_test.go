@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/mounts"
+	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/replication/tree"
 	"github.com/hanode/hanode/replication/volume"
 	"github.com/hanode/hanode/replication/volume/voltest"

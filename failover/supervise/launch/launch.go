@@ -31,8 +31,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // Subcommand is the hidden subcommand of our binary that is the exec step: cmd/hanode calls Child with the arguments

@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // A nursery is a process of ours that stays and starts programs for the daemon. The exec step costs 10 ms of a processor each time, because it begins as the whole
@@ -120,7 +120,7 @@ func openNursery() (*nursery, error) {
 	}
 	n := &nursery{conn: conn.(*net.UnixConn), gone: make(chan struct{}), waiting: map[uint32]chan born{}}
 	_ = n.conn.SetWriteBuffer(4 * maxOrder)
-	// Through the exec step, which takes off what the daemon has. It stays in the daemon's own cgroup, as whoever bears into others must (see internal/cgroup).
+	// Through the exec step, which takes off what the daemon has. It stays in the daemon's own cgroup, as whoever bears into others must (see internal/base/cgroup).
 	r, err := Start(Program{Argv: []string{self, Subcommand, stay}, Env: []string{"PATH=" + DefaultPath}, Stderr: os.Stderr, Files: []*os.File{theirs}})
 	if err == nil {
 		err = r.Exec(execLimit)

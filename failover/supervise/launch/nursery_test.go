@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // nursed gives this process a nursery for the time of a test.
@@ -296,7 +296,7 @@ func TestAStartByTheNurseryCostsAFractionOfTheExecStep(t *testing.T) {
 	}
 }
 
-// The kernel kills at birth what is born where others were killed before (see internal/cgroup).
+// The kernel kills at birth what is born where others were killed before (see internal/base/cgroup).
 func TestAProgramSurvivesItsBirthWhereOthersWereKilled(t *testing.T) {
 	g := group(t)
 	n := nursed(t)

@@ -15,15 +15,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
-	"github.com/hanode/hanode/internal/drain"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/drain"
 )
 
 // Result is what a short command left.
 type Result struct {
 	Output []byte // the first bytes of stdout and stderr together
 	Code   int    // exit status; -1: ended by a signal
-	Unborn bool   // killed before its first instruction: it was frozen, or was born where others had been killed (see internal/cgroup)
+	Unborn bool   // killed before its first instruction: it was frozen, or was born where others had been killed (see internal/base/cgroup)
 	Took   time.Duration
 	Waited time.Duration // if it was killed: how long one of its processes had been ready to run and found no processor
 }

@@ -5,8 +5,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/hanode/hanode/internal/page"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // Condition is the argument of the exec step with which systemd asks it whether a unit may start.

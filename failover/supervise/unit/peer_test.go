@@ -21,7 +21,7 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 	godbus "github.com/godbus/dbus/v5"
 
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 var claim = Claim{Unit: "db.service", Service: "db", Slice: "hanode-a-db-db.slice", Self: "/usr/bin/hanode"}

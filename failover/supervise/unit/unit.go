@@ -2,7 +2,7 @@
 //
 // # Why it is correct
 //
-// Systemd starts and stops the unit, and is trusted with neither the end of it nor with its absence. The unit runs in a slice that is ours (see internal/cgroup): the guard holds
+// Systemd starts and stops the unit, and is trusted with neither the end of it nor with its absence. The unit runs in a slice that is ours (see internal/base/cgroup): the guard holds
 // the slice's cgroup.kill before the first lease, and what it kills is dead whether process 1 runs or hangs. Nobody but us brings the unit back: its Restart= is off, and before
 // each start, whoever wants it, systemd asks MayStart, which looks at the deadline page. A start that was allowed in the last moment of a lease is killed by the guard, which
 // kills again for as long as somebody lives there.
@@ -29,7 +29,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // Limits are the start_timeout and stop_timeout of a process.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // async runs f in the background. The result waits for it.

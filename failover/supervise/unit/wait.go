@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/rt"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // End is how a unit has ended.

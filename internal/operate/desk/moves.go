@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/smallfile"
+	"github.com/hanode/hanode/internal/base/smallfile"
 )
 
 // Moves remembers the last move of each service. The log keeps some hundred decisions of the whole cluster: many orders about one service would hide why another one

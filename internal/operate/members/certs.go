@@ -9,8 +9,8 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/operate/desk"
-	"github.com/hanode/hanode/internal/pki"
 )
 
 // CertStatus says what the log knows of the members' certificates.

@@ -15,9 +15,9 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
-	"github.com/hanode/hanode/internal/pki"
 )
 
 // reachable refuses addresses with which no path to a running member would be left: the others send there from now on, the member listens there only after its next start.

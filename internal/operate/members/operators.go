@@ -11,9 +11,9 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
-	"github.com/hanode/hanode/internal/pki"
 )
 
 // OperatorRole is what the log lets a remote operator do now; "": nothing.

@@ -13,9 +13,9 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/member"
 	"github.com/hanode/hanode/internal/operate/desk"
-	"github.com/hanode/hanode/internal/pki"
 	"github.com/hanode/hanode/internal/site"
 	"github.com/hanode/hanode/internal/tickets"
 )

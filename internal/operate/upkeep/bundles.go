@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 // maxBundled is how many of the newest decisions a bundle shows in words; state.pb holds all that are kept.

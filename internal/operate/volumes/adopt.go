@@ -14,7 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/disks"
 	"github.com/hanode/hanode/internal/operate/desk"
 	"github.com/hanode/hanode/internal/operate/report"

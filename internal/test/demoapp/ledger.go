@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // LedgerCommand and ClerkCommand are the words behind which LedgerMain and ClerkMain are reached.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/hanode/hanode/internal/page"
+	"github.com/hanode/hanode/internal/base/page"
 )
 
 // PageVariable names the environment variable with the descriptor of the service's deadline page.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/internal/pki"
+	"github.com/hanode/hanode/internal/base/pki"
 )
 
 func onlyForTroubles(t *testing.T) {

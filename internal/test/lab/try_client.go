@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // knockCommand is the client of a trial. It knows nothing of the protocols that it meets: who accepts a connection answers.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/internal/cgroup"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/test/nstest"
 )
 

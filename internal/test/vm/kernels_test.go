@@ -18,7 +18,7 @@ var kernelSuites = []struct{ pkg, run string }{
 	{"netid/gate", "TestTheVIPIsShutUntil|TestNftablesCovers|TestTheGateGetsAhead|TestTheProgramOfTheOther|TestChangedTables|TestAnUndisturbed"},
 	{"replication/volume", "TestDatabases|TestAFenced|TestAnOpenDuring|TestAWriteIntoADirty|TestAVolumeBehaves|TestRandomOperations|TestStoresThrough|TestNothingIsSeen|" +
 		"TestWhoReadsBeside|TestWhoFollows|TestAbortEnds|TestWhatMakesThingsDurable"},
-	{"internal/cgroup", "."},
+	{"internal/base/cgroup", "."},
 }
 
 // TestKernels runs those tests on each of Debian's kernels, in one machine at a time. HANODE_KERNELS lists the versions.

@@ -24,7 +24,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // LoadCommand is the word behind which LoadMain is reached.

@@ -16,7 +16,7 @@ import (
 	"fmt"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/boottime"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // Why says how an attempt ended.

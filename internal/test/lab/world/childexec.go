@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hanode/hanode/internal/drain"
+	"github.com/hanode/hanode/internal/base/drain"
 )
 
 // Cmd is a command to be run within a host.

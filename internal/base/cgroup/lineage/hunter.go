@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup/rawdir"
+	"github.com/hanode/hanode/internal/base/cgroup/rawdir"
 )
 
 // Hunter kills processes by their mark. The guard uses it for processes that left their cgroup while the daemon was not looking.

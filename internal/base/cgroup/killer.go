@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup/rawdir"
+	"github.com/hanode/hanode/internal/base/cgroup/rawdir"
 )
 
 // killDepth is how many levels of cgroups a Killer visits.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/mounts"
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 // Options say where the groups of a node shall be.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
 )
 
 // Watcher finds the processes that have left the watched groups, and brings them under their group's control again (see adopt.go).

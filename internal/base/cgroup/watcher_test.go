@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/cgroup/lineage"
 )
 
 // escapeWorld is a watched service with two processes, and a place outside it.
