@@ -192,7 +192,7 @@ test-examples:
 .PHONY: test-converters
 test-converters:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
-	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/operate/specs ./cmd/hanode ./internal/test/lab -run '^TestCorpus' -count=1 -timeout 1h -v
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/test/lab -run '^TestCorpus' -count=1 -timeout 1h -v
 
 # Two sites in rare troubles, with the real programs (as root); and DAYS of them in the simulator
 .PHONY: test-sites sim-sites

@@ -102,7 +102,7 @@ func readProduct(t *testing.T) productUse {
 		GoFiles, Deps           []string
 	}
 	vocabulary := reflect.TypeFor[cluster.Spec]().PkgPath()
-	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles,Deps", "../../internal/node")
+	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles,Deps", "../../internal/daemon/node")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {

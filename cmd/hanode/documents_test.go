@@ -14,7 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/witness"
+	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
 var (

@@ -17,8 +17,8 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/ui"
-	"github.com/hanode/hanode/internal/witness"
 )
 
 // world is one machine with a fake daemon; in is what a person types.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/ui"
-	"github.com/hanode/hanode/internal/witness"
 )
 
 func memberCmd(e *env) *cobra.Command {

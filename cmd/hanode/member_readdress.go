@@ -3,9 +3,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/hanode/hanode/internal/member"
-	"github.com/hanode/hanode/internal/node"
-	"github.com/hanode/hanode/internal/witness"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/node"
+	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
 func memberReaddressCmd(e *env) *cobra.Command {

@@ -18,10 +18,10 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/ssh"
 	"github.com/hanode/hanode/internal/ui"
-	"github.com/hanode/hanode/internal/witness"
 )
 
 func nodeCmd(e *env) *cobra.Command {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/ssh"
 )
 

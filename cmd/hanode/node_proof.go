@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/ssh"
-	"github.com/hanode/hanode/internal/witness"
 )
 
 // added is the result of node add.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/ui"
 )
 

@@ -63,7 +63,7 @@ func promises(t *testing.T) []string {
 	jsonOf(reflect.TypeFor[api.Error](), add)
 	jsonOf(reflect.TypeFor[api.Event](), add)
 	inSources(t, "../../internal/api", regexp.MustCompile(`path\w+ *= "(/v1/[^"]*)"`), func(m []string) { add("http %s", m[1]) })
-	for _, dir := range []string{"../../internal/node", "../../internal/witness"} {
+	for _, dir := range []string{"../../internal/daemon/node", "../../internal/daemon/witness"} {
 		labels := map[string]string{}
 		inSources(t, dir, regexp.MustCompile(`(\w+) += (\[\]string\{"[^}]*\})`), func(m []string) { labels[m[1]] = m[2] })
 		inSources(t, dir, regexp.MustCompile(`NewDesc\("(\w+)", "[^"]*", (\w+|\[\]string\{[^}]*\}), nil\)`), func(m []string) {
@@ -74,7 +74,7 @@ func promises(t *testing.T) []string {
 		})
 		inSources(t, dir, regexp.MustCompile(`Name: "(hanode_\w+)"`), func(m []string) { add("metric %s", m[1]) })
 	}
-	for _, dir := range []string{".", "../../internal/node", "../../failover/supervise", "../../failover/agent", "../../failover/notify", "../../failover/service", "../../replication/memory/region"} {
+	for _, dir := range []string{".", "../../internal/daemon/node", "../../failover/supervise", "../../failover/agent", "../../failover/notify", "../../failover/service", "../../replication/memory/region"} {
 		inSources(t, dir, regexp.MustCompile(`"(HANODE_[A-Z_]+)`), func(m []string) { add("variable %s", m[1]) })
 	}
 	return slices.Sorted(func(yield func(string) bool) {

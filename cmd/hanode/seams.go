@@ -11,12 +11,12 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/guard"
-	"github.com/hanode/hanode/internal/node"
-	"github.com/hanode/hanode/internal/operate/specs"
-	"github.com/hanode/hanode/internal/platform"
+	"github.com/hanode/hanode/internal/daemon/guard"
+	"github.com/hanode/hanode/internal/daemon/node"
+	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/platform"
+	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/test/lab"
-	"github.com/hanode/hanode/internal/witness"
 	"github.com/hanode/hanode/replication/server"
 )
 

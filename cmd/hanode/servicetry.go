@@ -9,7 +9,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/test/lab"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/ssh"
 	"github.com/hanode/hanode/internal/ui"
 )

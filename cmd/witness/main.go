@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/witness"
+	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
 var version string // set by the linker

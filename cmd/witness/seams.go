@@ -1,7 +1,7 @@
 package main
 
 import (
-	"github.com/hanode/hanode/internal/witness"
+	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
 // funcs wires what the commands do.

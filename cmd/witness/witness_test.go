@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/witness"
+	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
 func call(t *testing.T, f witness.Funcs, in string, args ...string) (status int, out, errOut string) {
@@ -94,7 +94,7 @@ func TestTheWitnessStaysLean(t *testing.T) {
 	if err != nil {
 		t.Skipf("needs the go command: %v", err)
 	}
-	for _, never := range []string{"hashicorp/hcl", "zclconf", "vishvananda", "google/nftables", "cilium/ebpf", "mdlayher/", "hanode/hanode/internal/node", "hanode/hanode/netid", "hanode/hanode/replication"} {
+	for _, never := range []string{"hashicorp/hcl", "zclconf", "vishvananda", "google/nftables", "cilium/ebpf", "mdlayher/", "hanode/hanode/internal/daemon/node", "hanode/hanode/netid", "hanode/hanode/replication"} {
 		if strings.Contains(string(out), never) {
 			t.Errorf("hanode-witness is linked with %s", never)
 		}

@@ -1,7 +1,7 @@
 // Package alarm declares the alarms: all that hanode ever calls somebody for is in one table (table.go), with its code, severity, text and remedy, and with what ends it.
 //
 // It never raises an alarm, keeps none, and knows no clock. Whoever sees a cause raises the Kind that is declared for it, with the object that it is about and the
-// words that its text leaves open; the daemon keeps what stands (internal/node) and tells people (failover/notify).
+// words that its text leaves open; the daemon keeps what stands (internal/daemon/node) and tells people (failover/notify).
 //
 // # How texts are filled
 //

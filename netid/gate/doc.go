@@ -19,7 +19,7 @@
 //   - nft: nftables sets with timeouts, in the families inet and arp, which have no interface to follow. Time-outs are
 //     relative and counted in jiffies, which stand still in suspend; a daemon stopped between reading the clock and
 //     the system call opens the set late, for as long as it takes it to read the clock again and shut. Therefore a node
-//     with this form does not keep profile fastest (internal/member).
+//     with this form does not keep profile fastest (internal/daemon/member).
 //
 // Form "auto" takes the first one that passes its test here. Where none does, Open returns an error with the reason of
 // each: the node refuses to arm.

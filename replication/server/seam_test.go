@@ -371,7 +371,7 @@ func runSeam(t *testing.T, seed uint64, ca string, ids [2]cluster.NodeID, pki [2
 	return res, s
 }
 
-// The daemon's code between the core and the data runs on two nodes while a seed injects faults: internal/dispatch,
+// The daemon's code between the core and the data runs on two nodes while a seed injects faults: internal/daemon/dispatch,
 // service.Runner, data.Copy, the deadline page, and the volume server with its journal, stream and files. With even
 // seeds the service also has a sync region, served by the memory server. The witness, Raft, the network and the kernel's
 // gate are simulated (internal/test/sim). Processes are goroutines, and sockets are queues.

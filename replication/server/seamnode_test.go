@@ -18,9 +18,9 @@ import (
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/base/page"
-	"github.com/hanode/hanode/internal/data"
-	"github.com/hanode/hanode/internal/dispatch"
-	"github.com/hanode/hanode/internal/member"
+	"github.com/hanode/hanode/internal/daemon/data"
+	"github.com/hanode/hanode/internal/daemon/dispatch"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/test/sim"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/server"
@@ -43,7 +43,7 @@ type seamNode struct {
 	broken, hangs atomic.Int64 // until when its disk fails what is written to journal and state, and lets syncs of the journal hang
 }
 
-// seamRun is one run of a node's daemon. Like internal/node, it only creates the product's Runner and Copy and
+// seamRun is one run of a node's daemon. Like internal/daemon/node, it only creates the product's Runner and Copy and
 // connects them with the core. The simulator's goroutine is its loop.
 type seamRun struct {
 	n         *seamNode

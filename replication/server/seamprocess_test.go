@@ -16,7 +16,7 @@ import (
 	"github.com/hanode/hanode/replication/volume"
 )
 
-// The seam test imports internal/data, which imports this package, so it is in package server_test.
+// The seam test imports internal/daemon/data, which imports this package, so it is in package server_test.
 // This file gives it a volume server without a process.
 
 var (

@@ -25,7 +25,7 @@ const (
 	maxAddrs     = 16
 )
 
-// ArbiterTokenPrefix begins the token of an arbiter, which internal/arbiter reads.
+// ArbiterTokenPrefix begins the token of an arbiter, which internal/daemon/arbiter reads.
 const ArbiterTokenPrefix = "hna1-"
 
 // ErrBadToken is the answer to a token that is unknown, used up, expired, or bound to another name or role. It does not say

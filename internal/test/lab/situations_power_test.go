@@ -74,7 +74,7 @@ func (p *play) incarnations() map[string]uint64 {
 	return out
 }
 
-// clocks is row k, as far as one kernel can show it: a jump of the wall clock is in internal/member's tests, because setting it would hit the whole machine.
+// clocks is row k, as far as one kernel can show it: a jump of the wall clock is in internal/daemon/member's tests, because setting it would hit the whole machine.
 func clocks() []situation {
 	const unshare, offset = "/usr/bin/unshare", "1000000"
 	s := situation{name: "k: the clock of one node is eleven days ahead of the kernel's", moves: false, play: func(p *play) {

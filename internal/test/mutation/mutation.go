@@ -4,9 +4,9 @@
 // command, so the working tree is never changed:
 //
 //	# What the bug is.
-//	test ./internal/tickets TestTheArbiterRefusesATakeover
+//	test ./internal/daemon/tickets TestTheArbiterRefusesATakeover
 //	want two sites are active
-//	file internal/tickets/takeover.go
+//	file internal/daemon/tickets/takeover.go
 //	-	if !vote.Yes {
 //	+	if false {
 //

@@ -194,7 +194,7 @@ func (w *world) added(o state.Outcome, c *state.MemberAdd) {
 	}
 }
 
-// roster makes the Raft configuration follow the members, as internal/member does.
+// roster makes the Raft configuration follow the members, as internal/daemon/member does.
 func (w *world) roster() {
 	w.after(300*time.Millisecond, w.roster)
 	h := w.leader()

@@ -5,7 +5,7 @@
 // one open gate per service, no Release before everything is shut, nothing served before an acknowledgement, the agreed state the same everywhere. In the
 // second everything heals, and within a bound every service that is to run must have exactly one active.
 //
-// It is deterministic: the same seed and options give the same events and the same hash. It uses no clock and no socket. Code that blocks (internal/tickets)
+// It is deterministic: the same seed and options give the same events and the same hash. It uses no clock and no socket. Code that blocks (internal/daemon/tickets)
 // runs in coroutines, one at a time. Many runs go on in parallel. It models the contract of Raft (one log, terms, lost leaderships, unknown outcomes), not an implementation of it. It is used by
 // tests only.
 package sim

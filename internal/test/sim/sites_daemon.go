@@ -12,7 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/tickets"
+	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
 // daemon is one run of a node of two sites. It is the tickets.Env of the product's Keeper.

@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
-	"github.com/hanode/hanode/internal/tickets"
+	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
 // commandWithin is how long an operator waits for a command.

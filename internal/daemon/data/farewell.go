@@ -1,0 +1,44 @@
+package data
+
+import (
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/daemon/disks"
+)
+
+// Farewell takes away what protected the mount points of volumes, when the cluster has let the member of this state directory go. Their files stay.
+func Farewell(stateDir string, log *slog.Logger) {
+	files, _ := filepath.Glob(filepath.Join(notes(stateDir), "*.json"))
+	for _, f := range files {
+		k, err := disks.Read(f)
+		if err != nil {
+			continue
+		}
+		paths := slices.Clone(k.Mounts)
+		for _, p := range k.Had {
+			paths = append(paths, p.Path)
+		}
+		slices.Sort(paths)
+		dead := slices.DeleteFunc(slices.Clone(paths), func(p string) bool { return !isDisconnected(p) })
+		if err := Unmount(dead); err != nil && log != nil { // of a volume server that was killed at the end; a living one may be another member's
+			log.Warn("a dead mount stays", "err", err)
+		}
+		for _, p := range slices.Compact(paths) {
+			if err := disks.LetGo(p); err != nil && log != nil {
+				log.Warn("a mount point stays immutable", "path", p, "do", "chattr -i "+p, "err", err)
+			}
+		}
+	}
+}
+
+// isDisconnected reports whether the server of the FUSE mount at path has exited. Unlike stat, statfs is never answered from the
+// kernel's cache. It fails with ECONNABORTED if the server exits during the call.
+func isDisconnected(path string) bool {
+	err := unix.Statfs(path, new(unix.Statfs_t))
+	return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
+}

@@ -1,0 +1,183 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/notify"
+	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+)
+
+// downLasts is how long a service may be without an active before somebody is called: most failures are over by then.
+const downLasts = 3 * time.Second
+
+// moreOf is the command that shows what a service has printed.
+func moreOf(service string) string { return "journalctl -u hanode -g service=" + service }
+
+// watchServices raises and ends the alarms of services, from a status of this node.
+func (n *Node) watchServices(ctx context.Context, st *api.Status) {
+	self := n.dir.Identity.Name
+	look := n.look()
+	for i := range st.Services {
+		sv := &st.Services[i]
+		s := n.byName(sv.Name)
+		if s != nil && !s.RunsEverywhere() {
+			if why, remedy := service.JoinDoubts(slices.DeleteFunc(s.Needs.Doubts(), func(d service.Doubt) bool { return d.HasAlarm })); why != "" {
+				look.raise(alarm.FenceUnverified.Do(remedy), sv.Name, self, why)
+			}
+		}
+		if sv.State == api.StateStopped || sv.State == api.StateStopping {
+			continue
+		}
+		cut := ""
+		if s != nil && s.IsActive() {
+			cut, _ = s.Needs.CutOff(n.m.Now())
+		}
+		if cut != "" {
+			look.raise(alarm.Unreachable, sv.Name, self, cut)
+		}
+		if n.downFor(sv, self) >= downLasts && cut == "" {
+			n.callDown(ctx, sv, look)
+		}
+		if s == nil || s.RunsEverywhere() {
+			continue
+		}
+		if why := s.Needs.ForTakeover(n.m.Now()); why != "" && !s.IsActive() {
+			look.raise(alarm.NotReady, sv.Name, self, why)
+		}
+	}
+	look.clearOthers(alarm.Down, alarm.Unreachable, alarm.NotReady, alarm.FenceUnverified)
+	for _, a := range n.standing() {
+		if n.isOver(a, st) {
+			n.end(a.Code, a.Object)
+		}
+	}
+}
+
+// isOver says whether the cause of an alarm is gone without anybody having noticed.
+func (n *Node) isOver(a notify.Standing, st *api.Status) bool {
+	if !a.Ends.OfService() {
+		return false
+	}
+	name, hook, _ := strings.Cut(a.Object, "/")
+	name, _, _ = strings.Cut(name, " ")
+	if st.Service(name) == nil {
+		return true
+	}
+	s := n.byName(name)
+	return a.Code == alarm.HookFailed.Code && s != nil && !slices.ContainsFunc(s.Spec().Hooks, func(h cluster.HookSpec) bool { return h.Name == hook })
+}
+
+// callDown raises the alarm that a service is down.
+func (n *Node) callDown(ctx context.Context, sv *api.Service, look look) {
+	if !n.alerts.Stands(alarm.Down.Code, sv.Name) && sv.IfActiveFails != service.FailsEverywhere { // the log has its moves
+		n.recordDown(ctx, sv)
+	}
+	text, remedy := downText(sv, n.awaits(sv.Name))
+	look.raise(alarm.Down, sv.Name, text, remedy)
+}
+
+// toldAgain is how often the log is told at most that a service is down.
+const toldAgain = 10 * time.Minute
+
+// recordDown tells the log, for events and explain, that a service does not run on this node, its active.
+func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
+	n.mu.Lock()
+	last, told := n.downTold[sv.Name]
+	due := sv.Active != "" && (!told || n.m.Now().Sub(last) >= toldAgain)
+	if due {
+		n.downTold[sv.Name] = n.m.Now()
+	}
+	n.mu.Unlock()
+	if !due {
+		return
+	}
+	d := &state.Decision{Kind: "down", Service: sv.Name, From: sv.Active, To: sv.Active, EpochFrom: cluster.Epoch(sv.Epoch), EpochTo: cluster.Epoch(sv.Epoch), OrderedBy: "policy",
+		Outcome: "failed", Sentence: fmt.Sprintf("%s does not run on %s, and nobody else can take it: %s", sv.Name, sv.Active, sv.Note)}
+	n.run.Go(func() error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		if _, err := n.m.Commit(ctx, &state.Command{Who: "policy", Decision: d, Event: &state.Event{Kind: "down", Object: sv.Name, Severity: "crit", Text: d.Sentence}}); err != nil {
+			n.log.Debug("the log was not told that a service is down", "service", sv.Name, "err", err)
+		}
+		return nil
+	})
+}
+
+// unmadeWhy is why a service that this node holds could not be made here.
+func (n *Node) unmadeWhy(name string) string {
+	no := member.Ask(n.m, func(c *decide.Core) cluster.ServiceNo {
+		if s := c.State().ServiceByName(name); s != nil {
+			return s.No
+		}
+		return 0
+	})
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err := n.unmade[no]; err != nil {
+		return oneLine(err)
+	}
+	return ""
+}
+
+// downFor is for how long a service has been down. Its active speaks of it, if it has one that lasts; else all who see it.
+func (n *Node) downFor(sv *api.Service, self string) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if sv.Protection != api.Down || sv.Active != "" && sv.Active != self && sv.IfActiveFails != service.FailsEverywhere {
+		delete(n.down, sv.Name)
+		return 0
+	}
+	if n.down[sv.Name] == 0 {
+		n.down[sv.Name] = n.m.Now()
+	}
+	return n.m.Now().Sub(n.down[sv.Name])
+}
+
+// awaits is the order of a person without which nobody takes over a service that is down; "": it waits for none.
+func (n *Node) awaits(service string) (order string) {
+	return member.Ask(n.m, func(c *decide.Core) string {
+		s := c.State().ServiceByName(service)
+		if s == nil {
+			return ""
+		}
+		look, _ := c.Look(c.View(n.m.Now(), time.Now().UnixMilli()), s.No)
+		return look.Awaits
+	})
+}
+
+// downText says that a service is down, and what to do. Whoever is woken by it learns first whether the cluster waits for his word, for then nothing
+// happens until he gives it.
+func downText(sv *api.Service, awaits string) (text, remedy string) {
+	why := cmp.Or(sv.Note, "no cause is known")
+	if sv.IfActiveFails == service.FailsEverywhere {
+		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; when it is mended: hanode service clear %[1]s", sv.Name)
+	}
+	waits := ""
+	if awaits != "" {
+		waits = " and waits for a person's word"
+		why, _, _ = strings.Cut(why, ": hanode ") // the order stands in the remedy
+	}
+	if sv.Remedy != nil && awaits == "" {
+		return fmt.Sprintf("%s is down: %s", sv.Name, why), sv.Remedy.Sentence()
+	}
+	if sv.Active == "" {
+		return fmt.Sprintf("%s is down%s, nobody serves it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
+	}
+	text = fmt.Sprintf("%s is down%s, it does not run on %s: %s", sv.Name, waits, sv.Active, why)
+	mend := fmt.Sprintf("on %s: %s; when it is mended: hanode service restart %s", sv.Active, moreOf(sv.Name), sv.Name)
+	if awaits != "" {
+		return text, fmt.Sprintf("another node can take it: %s. Or mend it, %s", awaits, mend)
+	}
+	return text, mend
+}

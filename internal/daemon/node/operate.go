@@ -1,0 +1,112 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/operate"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// What the operator's side (internal/daemon/operate) is given of this node.
+
+func (n *Node) newOperator() *operate.Backend {
+	return operate.New(desk.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Tickets: n.tickets,
+		NoCgroups: n.root.Report().NotCovered,
+		Untracked: n.whyUntracked,
+		Move: func(ctx context.Context, o *decide.Order) (decide.OrderDone, error) {
+			return n.orders.give(ctx, n.m, o)
+		},
+		End: func(anew bool) {
+			n.again.Store(anew)
+			n.stop()
+		}})
+}
+
+func (n *Node) serveOperator(ctx context.Context) error {
+	return n.operator.Serve(ctx, n.cfg.Socket, n.cfg.Group, n.metrics.handler())
+}
+
+func (n *Node) keepAppointments(ctx context.Context) error {
+	n.operator.KeepAppointments(ctx)
+	return nil
+}
+
+func (n *Node) serveHealth(ctx context.Context) error {
+	return n.operator.ServeHealth(ctx, n.cfg.Health, n.metrics.handler())
+}
+
+// running is the services of this node as the operator's side sees them.
+type running struct{ n *Node }
+
+func (r running) Unmade(service string) string { return r.n.unmadeWhy(service) }
+func (r running) Retry()                       { r.n.specChanged() }
+
+func (r running) BeingMade(service string) bool {
+	r.n.mu.Lock()
+	defer r.n.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.n.ending)), func(s *hosted) bool { return s.Name == service })
+}
+
+func (r running) Serves(v *cluster.VolumeSpec) bool {
+	return slices.ContainsFunc(r.n.list(), func(s *hosted) bool {
+		return slices.ContainsFunc(s.Spec().Volumes, func(have cluster.VolumeSpec) bool { return have.Path == v.Path && have.Backing == v.Backing })
+	})
+}
+
+func (r running) Service(name string) desk.Service {
+	if s := r.n.byName(name); s != nil {
+		return s
+	}
+	return nil
+}
+
+// Describe adds what only this node knows.
+func (s *hosted) Describe(out *api.Service, self string) {
+	for _, p := range s.Processes() {
+		out.Processes = append(out.Processes, api.Process{Name: p.Name, State: p.State, PID: p.PID, Restarts: p.Restarts})
+	}
+	out.Checks = append(out.Checks, checksOf(s, self)...)
+	out.Names = namesOf(s)
+	down := s.WhyDown()
+	if down == "" && s.vol != nil {
+		down = s.vol.Unopened()
+	}
+	out.Note = noteHere(out, self, down)
+	if out.Active == self && out.State != api.StateStopping {
+		out.Listens = s.listens()
+	}
+}
+
+// noteHere adds why a service does not serve on this node, self, if that is its active and nothing else is said of it; down: why; "": it does. Of one that is starting the
+// cluster knows only who has it: what keeps it from that says more.
+func noteHere(out *api.Service, self, down string) string {
+	switch {
+	case out.Active != self || out.State == api.StateStopping:
+		return out.Note
+	case out.State == api.StateStarting && down != "":
+		return down
+	}
+	return cmp.Or(out.Note, down)
+}
+
+// WhyUnready says what this node lacks to take the service over.
+func (s *hosted) WhyUnready() string { return s.Needs.ForTakeover(rt.Now()) }
+
+// CheckWith gives a check what those of this service run with.
+func (s *hosted) CheckWith(d *agent.Deps) { d.Group, d.Heard = s.Group, s.Heartbeats() }
+
+// Copies are its data as the operator's side sees them.
+func (s *hosted) Copies() desk.Copies {
+	if s.vol == nil {
+		return nil
+	}
+	return s.vol
+}

@@ -1,0 +1,168 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/netid/conns"
+)
+
+// A program that starts only at a takeover needs its ports then. On which ones it listens its active sees, and tells in its status; the standby asks it, and looks
+// whether another program has them.
+
+// portsKnown is for how long the word of an active on the ports of a service is taken for good.
+const portsKnown = time.Minute
+
+// ports are those on which a service listens where it is active.
+type ports struct {
+	listens []conns.Listener
+	at      cluster.Instant // when that was known last
+	epoch   uint64          // of the tenure in which
+}
+
+// cold says whether the processes of a service run on its active alone, and can be told from those of others.
+func (s *hosted) cold() bool {
+	return len(s.Spec().Processes) > 0 && !s.Spec().Hot() && !s.RunsEverywhere() && s.Group.Cgroups()
+}
+
+// lookAtPorts looks who listens on this machine, and says whether somebody does on a port that a service needs.
+func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
+	all := slices.DeleteFunc(n.list(), func(s *hosted) bool {
+		if s.cold() {
+			return false
+		}
+		s.Needs.SetTaken("") // it may have been another one
+		return true
+	})
+	if len(all) == 0 {
+		return false
+	}
+	found, err := conns.Listeners()
+	if err != nil {
+		n.log.Debug("nobody sees whether the ports of services are free", "err", err)
+		return false
+	}
+	unsure, served := map[string][]*hosted{}, n.servedElsewhere() // by the node that knows
+	for _, s := range all {
+		own := s.CgroupIDs()
+		var mine, others []conns.Listener
+		for _, l := range found {
+			switch {
+			case own[l.Cgroup]:
+				mine = append(mine, l)
+			case l.Cgroup != 0:
+				others = append(others, l)
+			}
+		}
+		was := s.knownPorts()
+		if s.IsActive() {
+			s.Needs.SetTaken("")
+			if l := lasting(mine, s.Spec()); len(l) > 0 { // it may only just start
+				was = ports{l, n.m.Now(), uint64(s.Epoch())}
+				s.ports.Store(&was)
+			}
+		} else {
+			why := taken(was.listens, others)
+			s.Needs.SetTaken(why)
+			clash = clash || why != ""
+		}
+		if by, ok := served[s.No]; ok && (was.epoch != by.epoch || n.m.Now().Sub(was.at) >= portsKnown) {
+			unsure[by.node] = append(unsure[by.node], s)
+		}
+	}
+	for node, those := range unsure {
+		st := n.operator.StatusOf(ctx, node)
+		for _, s := range those {
+			if st == nil || st.Service(s.Name) == nil || st.Service(s.Name).Active != node {
+				continue
+			}
+			sv := st.Service(s.Name)
+			p := ports{at: n.m.Now(), epoch: sv.Epoch}
+			for _, text := range sv.Listens {
+				if l, err := conns.ParseListener(text); err == nil {
+					p.listens = append(p.listens, l)
+				}
+			}
+			if len(p.listens) == 0 && time.Since(sv.Since.Time) < portsKnown {
+				continue // it has not looked yet
+			}
+			s.ports.Store(&p)
+		}
+	}
+	return clash
+}
+
+// tenant is another node on which a service is ready, with its epoch.
+type tenant struct {
+	node  string
+	epoch uint64
+}
+
+// servedElsewhere are the services that are ready on other nodes. One look for all of them keeps the loop free for leases.
+func (n *Node) servedElsewhere() map[cluster.ServiceNo]tenant {
+	return member.Ask(n.m, func(c *decide.Core) map[cluster.ServiceNo]tenant {
+		out := map[cluster.ServiceNo]tenant{}
+		view := c.View(n.m.Now(), time.Now().UnixMilli())
+		for i := range c.State().Services {
+			s := &c.State().Services[i]
+			holder := s.Lock.Holder.Node
+			if holder == c.Self() {
+				continue
+			}
+			if look, ok := c.Look(view, s.No); ok && look.Facts.Reports[holder].Serving && look.Facts.Reports[holder].Ready {
+				out[s.No] = tenant{c.State().MemberName(holder), uint64(s.Lock.Epoch)}
+			}
+		}
+		return out
+	})
+}
+
+// lasting leaves out ports that a program got from the kernel: elsewhere it gets another one. One that a check asks was chosen.
+func lasting(all []conns.Listener, spec *cluster.ServiceSpec) (out []conns.Listener) {
+	from, to := 32768, 60999
+	if b, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {
+		_, _ = fmt.Sscan(string(b), &from, &to)
+	}
+	for _, l := range all {
+		named := slices.ContainsFunc(spec.Checks, func(c cluster.CheckSpec) bool {
+			return strings.Contains(c.Target+"/", ":"+strconv.Itoa(int(l.Port))+"/")
+		})
+		if port := int(l.Port); named || port < from || port > to {
+			out = append(out, l)
+		}
+	}
+	return out
+}
+
+// taken says which of the ports that a service needs other programs have here; "": none.
+func taken(need, others []conns.Listener) string {
+	for _, l := range need {
+		if slices.ContainsFunc(others, l.Clashes) {
+			return fmt.Sprintf("another program listens on its port %d (ss -tlnp sport = :%d)", l.Port, l.Port)
+		}
+	}
+	return ""
+}
+
+func (s *hosted) knownPorts() ports {
+	if p := s.ports.Load(); p != nil {
+		return *p
+	}
+	return ports{}
+}
+
+// listens is what the status of the active tells of a service.
+func (s *hosted) listens() (out []string) {
+	for _, l := range s.knownPorts().listens {
+		out = append(out, l.String())
+	}
+	return out
+}

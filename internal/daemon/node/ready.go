@@ -1,0 +1,132 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/operate/specs"
+)
+
+// A standby is ready when its node has looked at everything that a takeover needs, a moment ago. The active is told here when its clients' network is lost.
+
+// tendEvery is how often the network is looked at, and whether what was started has become ready.
+const tendEvery = 500 * time.Millisecond
+
+// oneLine is a joined error as part of a sentence.
+func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
+
+// lookAt looks at what a service needs of this machine beside its network: programs, users, directories, and the disks of its volumes. It may take as long as a file system or a directory of users takes.
+func (n *Node) lookAt(s *hosted) {
+	lookAtGuard(s)
+	n.lookAtCommands(s)
+	sv := *s.Spec()
+	sv.Alerts = nil // nobody waits for them
+	env := specs.Environment(n.dir)
+	executable := env.Executable
+	env.Interfaces, env.File = nil, nil
+	env.Startable = nil // a unit that systemd starts at boot as well is stopped then
+	env.Executable = func(path, user string) error {
+		for _, o := range n.list() {
+			if inVolume(path, o.Spec()) {
+				return nil // known only where it is mounted
+			}
+		}
+		return executable(path, user)
+	}
+	found := unsupported(&sv)
+	for _, p := range spec.Validate(&cluster.Spec{Services: []cluster.ServiceSpec{sv}}, env) {
+		found = append(found, p.Where+": "+p.What)
+	}
+	if s.vol != nil {
+		if why := s.vol.Unkeepable(); why != "" {
+			found = append(found, why)
+		}
+	}
+	s.Needs.SetMissing(rt.Now(), strings.Join(found, "; "))
+}
+
+func inVolume(path string, sv *cluster.ServiceSpec) bool {
+	return slices.ContainsFunc(sv.Volumes, func(v cluster.VolumeSpec) bool { return strings.HasPrefix(path, v.Path+"/") })
+}
+
+// lookAround does so for all services, again and again.
+func (n *Node) lookAround(ctx context.Context) error {
+	t := rt.NewTicker(tendEvery)
+	defer t.Stop()
+	ports, every := rt.Now(), service.LookAgain
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.lookNow:
+		case <-t.C:
+			t.Next()
+		}
+		if rt.Now().Sub(ports) >= every {
+			every = service.LookAgain
+			if n.lookAtPorts(ctx) {
+				every = service.LookSoon
+			}
+			ports = rt.Now()
+		}
+		for _, s := range n.list() {
+			if s.Needs.IsDue(rt.Now()) {
+				n.lookAt(s)
+				s.TellHealth()
+			}
+		}
+	}
+}
+
+// tendServices looks at the network of each service and at what has become of it here.
+func (n *Node) tendServices(ctx context.Context) error {
+	given := map[*hosted][][]byte{} // to the guard
+	rt.Every(ctx, tendEvery, func() {
+		before := given
+		given = map[*hosted][][]byte{}
+		for _, s := range n.list() {
+			if n.lookAtNetwork(s) {
+				s.TellHealth()
+			}
+			lookAtGate(s, n.gate.Doubt())
+			given[s] = n.tellGuard(s, before[s])
+			s.Tend(n.m.Now())
+		}
+	})
+	return nil
+}
+
+// lookAtNetwork asks whether clients reach a service here, or would, and says whether anything is to be told.
+func (n *Node) lookAtNetwork(s *hosted) bool {
+	all, err := n.vips.Reach(s.No)
+	why := ""
+	if err != nil {
+		why = oneLine(err)
+	}
+	return s.Needs.SetNetwork(n.m.Now(), all, why)
+}
+
+// tellGuard gives the guard what it takes to remove the addresses of a service: the interface of one may have come, or be another one.
+func (n *Node) tellGuard(s *hosted, given [][]byte) [][]byte {
+	del := n.vips.Deletions(s.No)
+	g := n.guard.Load()
+	if g == nil || !s.Group.Cgroups() || given != nil && slices.EqualFunc(del, given, slices.Equal[[]byte]) {
+		return del
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, guardTime)
+	defer cancel()
+	if err := g.SetAddresses(ctx, s.No, del); err != nil {
+		n.log.Debug("guard", "service", s.Name, "err", err)
+		return nil
+	}
+	return del
+}
+
+// applyAgain is after what time it is tried once more to make what could not be made.
+const applyAgain = 5 * time.Second

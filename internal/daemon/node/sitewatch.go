@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/specs"
+)
+
+// revertedLasts is how long the alarm about a replaced spec change stays active.
+const revertedLasts = 24 * time.Hour
+
+// compareSites surveys both sites periodically and raises the alarms about their differences.
+// Without another site it sleeps until the log changes.
+func (n *Node) compareSites(ctx context.Context) error {
+	for {
+		changed, again := n.sites.Changed(), (<-chan time.Time)(nil)
+		if len(n.sites.Visits()) == 0 {
+			n.look().clearOthers(alarm.SiteDiffers, alarm.SiteClock, alarm.SpecReverted)
+		} else {
+			changed, again = nil, time.After(2*time.Second)
+			if st := n.operator.WatchSites(ctx); st != nil {
+				n.raiseDifferences(st)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+func (n *Node) raiseDifferences(st *api.SiteStatus) {
+	look := n.look()
+	for _, s := range st.Services {
+		if len(s.Differences) > 0 {
+			look.raise(alarm.SiteDiffers, s.Name, strings.Join(s.Differences, "; "))
+		} else if len(s.NotCompared) > 0 {
+			look.found[[2]string{alarm.SiteDiffers.Code, s.Name}] = true // an unreachable site does not end the alarm
+		}
+	}
+	for _, l := range st.Links {
+		if l.Clock != nil && l.Clock.Significant() {
+			look.raise(alarm.SiteClock, l.Site, fmt.Sprintf("%s is %s %s", l.Guest, l.Clock.Text(), st.Node))
+		}
+	}
+	for _, e := range member.Ask(n.m, revertedChanges) {
+		look.raise(alarm.SpecReverted, e.Object, e.Text)
+	}
+	look.clearOthers(alarm.SiteDiffers, alarm.SiteClock, alarm.SpecReverted)
+}
+
+// revertedChanges are the recent events about replaced spec changes, the newest for each service.
+func revertedChanges(c *decide.Core) map[string]state.Event {
+	found := map[string]state.Event{}
+	for _, e := range c.State().Events {
+		if e.Kind == specs.EventReverted && time.Since(time.UnixMilli(e.At)) < revertedLasts && c.State().ServiceByName(e.Object) != nil {
+			found[e.Object] = e
+		}
+	}
+	return found
+}

@@ -1,0 +1,189 @@
+package desk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+)
+
+// Desk is what all subjects share: it reads the state, and has commands committed.
+type Desk struct {
+	Cfg    Config
+	Member *member.Member
+	Dir    *member.Dir
+	Log    *slog.Logger
+	Self   string // this node's name
+
+	warm warmClients
+}
+
+// New starts nothing.
+func New(cfg Config) *Desk {
+	return &Desk{Cfg: cfg, Member: cfg.Member, Dir: cfg.Dir, Log: cfg.Log, Self: cfg.Dir.Identity.Name}
+}
+
+// CommitOne has a command about a member committed with its decision. Its plan says that no replica is affected:
+// a command that affects one makes its own plan, with a Guard.
+func (b *Desk) CommitOne(ctx context.Context, o api.Order, kind, sentence, text string, cmd *state.Command) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, o); err != nil {
+		return nil, err
+	}
+	if o.Plan {
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: sentence, Steps: []api.Step{{N: 1, Of: 1, Text: sentence}}, Risk: api.NoReplicaAffected})}, nil
+	}
+	cmd.Decision = &state.Decision{Kind: kind, OrderedBy: o.Who, Reason: o.Reason, Outcome: "done", Sentence: sentence}
+	out, err := b.Commit(ctx, b.Signed(o, cmd))
+	if err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Decision: DecisionID(out.Decision), Text: text, Next: []string{"hanode status"}}, nil
+}
+
+// KnownMember refuses a name that no member bears.
+func (b *Desk) KnownMember(name string) error {
+	if !member.Ask(b.Member, func(c *decide.Core) bool { return c.State().MemberByName(name) != nil }) {
+		return NoMember(name)
+	}
+	return nil
+}
+
+func (b *Desk) Signed(o api.Order, cmd *state.Command) *state.Command {
+	cmd.Who, cmd.Reason = o.Who, o.Reason
+	return cmd
+}
+
+func NoService(name string) error {
+	return api.Errorf(api.CodeNotFound, "there is no service %s: hanode status lists them", name)
+}
+
+// base numbers the state that a plan rests on: it grows with everything that happens to members, services and spec, and with nothing else.
+func (b *Desk) base() uint64 {
+	return member.Ask(b.Member, func(c *decide.Core) uint64 { return c.State().LastEvent + 1 })
+}
+
+func (b *Desk) Based(p *api.Plan) *api.Plan {
+	p.Base = b.base()
+	return p
+}
+
+// catchUp is how long an order waits on a node that has just started.
+const catchUp = 5 * time.Second
+
+// CheckBase refuses an order whose plan rests on a state that is no longer the present one. A daemon that has just started does not know the present one yet, and would refuse, say, a
+// spec because its nodes have not joined: it waits until the log has admitted it.
+func (b *Desk) CheckBase(ctx context.Context, o api.Order) error {
+	wait, cancel := context.WithTimeout(ctx, catchUp)
+	defer cancel()
+	if err := b.Member.WaitJoined(wait); err != nil {
+		return cmp.Or(b.NoQuorum(), error(&api.Error{Code: api.CodeNoQuorum, What: "order refused", Why: err.Error(), Do: "hanode status; or give the order on another node"}))
+	}
+	if now := b.base(); o.Base != 0 && o.Base != now && !o.Plan {
+		return &api.Error{Code: api.CodeMoved, What: "order refused", Why: fmt.Sprintf("it rests on the state %d, and by now it is %d", o.Base, now), Do: "look at the plan again: --plan"}
+	}
+	return nil
+}
+
+func NoMember(name string) error {
+	return api.Errorf(api.CodeNotFound, "there is no member %s: hanode member list", name)
+}
+
+func MillisOr(ms int64) api.Millis {
+	if ms == 0 {
+		return api.Ms(-time.Millisecond)
+	}
+	return api.Ms(time.Duration(ms) * time.Millisecond)
+}
+
+// Stamp is a time of the log, in milliseconds; 0: none.
+func Stamp(ms int64) api.Time {
+	if ms == 0 {
+		return api.Time{}
+	}
+	return api.At(time.UnixMilli(ms))
+}
+
+// DecisionID is how a decision is called.
+func DecisionID(id uint64) string { return "D-" + strconv.FormatUint(id, 10) }
+
+// Commit has a command committed and turns what went wrong into words for the operator.
+func (b *Desk) Commit(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
+	o, err := b.Member.Commit(ctx, cmd)
+	switch {
+	case err != nil && errors.Is(err, context.DeadlineExceeded):
+		if e := b.NoQuorum(); e != nil {
+			return o, e
+		}
+		return o, api.Errorf(api.CodeNoQuorum, "no leader took the order: %v", err)
+	case err != nil:
+		return o, api.Errorf(api.CodeNoQuorum, "%v", err)
+	case o.Err() != nil:
+		return o, api.Refusal("refused", o.Err().Error(), "hanode status")
+	}
+	// Whoever gave an order here sees it done here.
+	wait, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	b.Cfg.News.Wait(wait, func() bool { return b.Cfg.News.Reached(o.Index) })
+	return o, nil
+}
+
+// NoQuorum says why no order can be recorded, and what leads out; nil: a majority is heard.
+func (b *Desk) NoQuorum() error {
+	var heard, total, needed int
+	ok := true
+	var silent []string
+	if err := b.Member.On(func(c *decide.Core) {
+		heard, total, needed, ok = c.Quorum()
+		for i := range c.State().Members {
+			if m := &c.State().Members[i]; !m.Removed && m.No != c.Self() && !c.Alive(m.No) {
+				silent = append(silent, m.Name)
+			}
+		}
+	}); err != nil || ok {
+		return nil
+	}
+	who := strings.Join(silent, " and ")
+	return &api.Error{Code: api.CodeNoQuorum, What: "no order can be recorded: there is no quorum", Why: fmt.Sprintf("%d of %d votes are heard and %d are needed: %s cannot be reached", heard, total, needed, who),
+		Do: fmt.Sprintf("start %s again; what is gone for good is left behind by: hanode recover --keep %s", who, b.Self)}
+}
+
+// Refused is a refusal for safety.
+func Refused(what, why, do string) error {
+	return &api.Error{Code: api.CodeRefused, What: what, Why: why, Do: do}
+}
+
+// RefusalOf words a refusal of the plan for the operator, and leaves any other error as it is.
+func RefusalOf(err error) error {
+	if r := (*plan.Refusal)(nil); errors.As(err, &r) {
+		return api.Refusal(r.What, r.Why, r.Do)
+	}
+	return err
+}
+
+// DefaultPause is how long a pause lasts that nobody ends.
+const DefaultPause = time.Hour
+
+// NotYet says of an order that was given, and is not carried out yet, how it is called.
+func NotYet(err error, decision string) error {
+	var e *api.Error
+	if errors.As(err, &e) {
+		e.Decision = decision
+	}
+	return err
+}
+
+func TellStep(p api.Progress, format string, args ...any) {
+	if p != nil {
+		p(api.Step{Text: fmt.Sprintf(format, args...)})
+	}
+}

@@ -1,0 +1,108 @@
+package members
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// CertStatus says what the log knows of the members' certificates.
+func (b *Orders) CertStatus(context.Context) (*api.CertStatus, error) {
+	now, _ := b.Member.AgreedTime()
+	ca := b.Dir.PKI.CAs[0]
+	out := &api.CertStatus{AuthorityTo: api.At(ca.NotAfter), Fingerprint: pki.FingerprintOf(ca).String()}
+	err := b.Member.On(func(c *decide.Core) {
+		for i := range c.State().Members {
+			if m := &c.State().Members[i]; !m.Removed {
+				one := certOf(m, now)
+				out.Members = append(out.Members, one)
+				if one.State == "due" || one.State == "expired" { // of itself it happens where the member runs
+					out.Next = []string{"hanode cert renew"}
+				}
+			}
+		}
+	})
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	return out, nil
+}
+
+func certOf(m *state.Member, now time.Time) api.Cert {
+	out := api.Cert{Member: m.Name, Role: m.Role.String(), State: "unknown", Serial: m.Serial}
+	if m.CertEnd == 0 {
+		return out // it tells within seconds of its start
+	}
+	end := time.UnixMilli(m.CertEnd)
+	renews := end.Add(-pki.MemberLife / 3)
+	out.Until, out.Renews, out.LeftMs = api.At(end), api.At(renews), api.Ms(end.Sub(now))
+	switch {
+	case !now.Before(end):
+		out.State = "expired"
+	case !now.Before(renews), m.Renew == m.Serial:
+		out.State = "due"
+	default:
+		out.State = "ok"
+	}
+	return out
+}
+
+// CertRenew writes the wish into the log: each member follows it, a witness too, and one that is away when it is back.
+func (b *Orders) CertRenew(ctx context.Context, r api.CertRequest, p api.Progress) (*api.Outcome, error) {
+	var names []string
+	serials := map[string]string{}
+	_ = b.Member.On(func(c *decide.Core) {
+		for i := range c.State().Members {
+			if m := &c.State().Members[i]; !m.Removed && (r.Member == "" || r.Member == m.Name) {
+				names = append(names, m.Name)
+				serials[m.Name] = m.Serial
+			}
+		}
+	})
+	if len(names) == 0 {
+		return nil, desk.NoMember(r.Member)
+	}
+	began := time.Now()
+	var out *api.Outcome
+	for _, name := range names {
+		var err error
+		out, err = b.CommitOne(ctx, r.Order, "cert-renew", fmt.Sprintf("%s wants the certificate of %s renewed", r.Who, strings.Join(names, ", ")), "", &state.Command{MemberSet: &state.MemberSet{Name: name, Renew: true}})
+		if err != nil || r.Plan {
+			return out, err
+		}
+		r.Base = 0 // what was planned is under way
+	}
+	waiting := func() (away, late []string) {
+		_ = b.Member.On(func(c *decide.Core) {
+			for _, name := range names {
+				m := c.State().MemberByName(name)
+				switch {
+				case m == nil || m.Serial != serials[name]:
+				case m.No != c.Self() && !c.Alive(m.No):
+					away = append(away, name)
+				default:
+					late = append(late, name)
+				}
+			}
+		})
+		return away, late
+	}
+	b.Cfg.News.Wait(ctx, func() bool { _, late := waiting(); return len(late) == 0 })
+	away, late := waiting()
+	if len(late) > 0 {
+		return nil, &api.Error{Code: api.CodeTimeout, What: "not renewed yet: " + strings.Join(late, ", "), Why: "a member looks every ten seconds, and says in its log what keeps it", Do: "hanode cert status"}
+	}
+	out.Text = fmt.Sprintf("renewed: %d of %d certificates; connections and leases were not touched", len(names)-len(away), len(names))
+	if len(away) > 0 {
+		out.Text += "; " + strings.Join(away, ", ") + " will when heard again"
+	}
+	out.TookMs, out.OutageMs, out.ReadyMs, out.Next = api.Ms(time.Since(began)), api.Ms(-time.Millisecond), api.Ms(-time.Millisecond), []string{"hanode cert status"}
+	return out, nil
+}

@@ -1,0 +1,167 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/services"
+)
+
+// Undrain lets a member carry services again.
+func (b *Orders) Undrain(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.KnownMember(r.Name); err != nil {
+		return nil, err
+	}
+	return b.CommitOne(ctx, r.Order, "undrain", r.Name+" may carry services again, ordered by "+r.Who, r.Name+" may carry services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
+}
+
+// Drain moves every service off a member, and returns when none is active there.
+func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
+	leaving, err := b.leaving(ctx, r.Name, p)
+	if err != nil {
+		return nil, err
+	}
+	stuck := stuck(leaving)
+	if len(stuck) > 0 && !r.AllowDown && !r.Plan {
+		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+strings.Join(stuck, ", "), "hanode status; or let it stop there: hanode member drain --allow-down "+r.Name)
+	}
+	if r.Plan {
+		if err := b.CheckBase(ctx, r.Order); err != nil {
+			return nil, err
+		}
+		plan := drainPlan(r, leaving)
+		var moves []desk.Move
+		for _, l := range leaving {
+			if l.to != "" {
+				moves = append(moves, desk.Move{Service: l.service, From: r.Name, To: l.to})
+			}
+		}
+		plan.Risk, plan.Warnings = b.MoveRisk(ctx, moves...), append(plan.Warnings, b.StopWarnings(ctx, stuck...)...)
+		return &api.Outcome{Plan: b.Based(plan)}, nil
+	}
+	out, err := b.CommitOne(ctx, r.Order, "drain", r.Name+" is drained, ordered by "+r.Who, r.Name+" carries no service, and takes none until hanode member undrain "+r.Name,
+		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
+	if err != nil {
+		return out, err
+	}
+	for _, name := range stuck {
+		if _, err := b.services.Desire(ctx, api.Order{Who: r.Who, Reason: r.Reason, Via: r.Via}, name, "stop", 0); err != nil {
+			return nil, err
+		}
+	}
+	within := b.Patience("")
+	for _, l := range leaving {
+		within = max(within, b.Patience(l.service))
+	}
+	err = b.Until(ctx, within, p, func(st *api.Status) (bool, string) {
+		m := st.Member(r.Name)
+		if m == nil || m.State == api.MemberSilent || m.State == api.MemberDrained {
+			return true, ""
+		}
+		var left []string
+		for i := range st.Services {
+			if st.Services[i].Active == r.Name {
+				left = append(left, st.Services[i].Name)
+			}
+		}
+		return false, strings.Join(left, ", ") + " is still active on " + r.Name
+	})
+	return out, desk.NotYet(err, out.Decision)
+}
+
+// leaver is a service that is active on a member which shall carry none; to is "" if no other node can take it now.
+type leaver struct{ service, to string }
+
+func stuck(l []leaver) []string {
+	var out []string
+	for _, s := range l {
+		if s.to == "" {
+			out = append(out, s.service)
+		}
+	}
+	return out
+}
+
+// drainPlan lists the steps of a drain. The caller sets the risk.
+func drainPlan(r api.MemberRequest, l []leaver) *api.Plan {
+	p := &api.Plan{Order: "drain of " + r.Name}
+	for _, s := range l {
+		switch {
+		case s.to != "":
+			p.Steps = append(p.Steps, api.Step{Text: "move " + s.service + " to " + s.to, Who: []string{r.Name, s.to}, TookMs: api.Ms(services.MoveOutage)})
+			if p.OutageMs == 0 {
+				p.OutageMs = api.Ms(services.MoveOutage)
+			}
+		case r.AllowDown:
+			p.Steps = append(p.Steps, api.Step{Text: "stop " + s.service + ", which no other node can take", Who: []string{r.Name}})
+			p.OutageMs = api.Ms(-time.Millisecond)
+		default:
+			p.Warnings = append(p.Warnings, "no other node can take "+s.service+" now: the drain will be refused, unless --allow-down lets "+s.service+" stop")
+		}
+	}
+	p.Steps = append(p.Steps, api.Step{Text: "keep services off " + r.Name + " until undrain", Who: []string{r.Name}})
+	for i := range p.Steps {
+		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
+	}
+	return p
+}
+
+// leaving names the services that are active on a node, and who would take each of them. A node that has just been started has a moment to say that it can.
+func (b *Orders) leaving(ctx context.Context, name string, p api.Progress) ([]leaver, error) {
+	out, err := desk.Persist(ctx, p, func() ([]leaver, error) { return b.leavingNow(name) })
+	if errors.As(err, new(*plan.Refusal)) {
+		err = nil // it has not
+	}
+	return out, err
+}
+
+// leavingNow answers with the refusal beside what leaves where that may be another one in a moment.
+func (b *Orders) leavingNow(name string) ([]leaver, error) {
+	var out []leaver
+	var m *state.Member
+	var soon *plan.Refusal
+	err := b.Member.On(func(c *decide.Core) {
+		if m = c.State().MemberByName(name); m == nil {
+			return
+		}
+		view := c.View(b.Member.Now(), time.Now().UnixMilli())
+		view.Self = m.No
+		for i := range c.State().Services {
+			s := &c.State().Services[i]
+			if s.Lock.Holder.Node != m.No || s.Stopped {
+				continue
+			}
+			look, ok := c.Look(view, s.No)
+			if !ok || look.Facts.Spec == nil {
+				continue
+			}
+			one := leaver{service: s.Name}
+			switch to, refusal := view.Switchover(look.Facts, ""); {
+			case refusal == nil && to != nil:
+				one.to = to.Name
+			case refusal != nil && refusal.Soon:
+				soon = refusal
+			}
+			out = append(out, one)
+		}
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case m == nil:
+		return nil, desk.NoMember(name)
+	case m.Role == cluster.RoleWitness:
+		return nil, &api.Error{Code: api.CodeUsage, What: name + " is a witness", Why: "it carries no service that could be moved off", Do: "to give the cluster another one: hanode member replace " + name}
+	case soon != nil:
+		return out, soon
+	}
+	return out, nil
+}

@@ -1,0 +1,240 @@
+package members
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// reachable refuses addresses with which no path to a running member would be left: the others send there from now on, the member listens there only after its next start.
+func (b *Orders) reachable(name string, addrs []netip.AddrPort) error {
+	var was []string
+	left := map[cluster.NodeID]bool{} // by the member at the other end: does a path that works now stay one?
+	var keep netip.AddrPort
+	fresh := false // not all paths are up yet
+	_ = b.Member.On(func(c *decide.Core) {
+		fresh = slices.ContainsFunc(c.View(b.Member.Now(), time.Now().UnixMilli()).Members, func(m plan.Member) bool { return m.Fresh })
+		m := c.State().MemberByName(name)
+		if m == nil {
+			return
+		}
+		was = m.Addrs
+		for _, l := range b.Member.Mesh().Links() {
+			here, there, others := l.Remote, l.Local.String(), addrTexts(b.Member.Mesh().Self().Addrs)
+			if o := c.State().MemberByID(l.Peer); m.No == c.Self() && o != nil {
+				here, there, others = l.Local, l.Remote.String(), o.Addrs
+			} else if l.Peer != m.ID {
+				continue
+			}
+			if !l.Up {
+				continue
+			}
+			if !keep.IsValid() {
+				keep = here
+			}
+			i := slices.Index(addrs, here)
+			// Members with as many addresses as each other talk first to first, second to second.
+			left[l.Peer] = left[l.Peer] || i >= 0 && (len(addrs) != len(others) || i == slices.Index(others, there))
+		}
+	})
+	if !slices.Contains(slices.Collect(maps.Values(left)), false) {
+		return nil
+	}
+	next := addrTexts(addrs)
+	if i := slices.Index(was, keep.String()); len(next) > 1 && i >= 0 && i < len(next) {
+		next[i] = keep.String()
+	} else {
+		next = append([]string{keep.String()}, next...)
+	}
+	return &plan.Refusal{Soon: fresh, What: "change of " + name + " refused", Why: fmt.Sprintf("no path to it would be left: it runs, and listens on %s", keep),
+		Do: fmt.Sprintf("keep that one until it was started again: hanode member set %s --advertise %s, restart hanode on %s, then this command again", name, strings.Join(next, " --link "), name)}
+}
+
+func addrTexts(in []netip.AddrPort) (out []string) {
+	for _, a := range in {
+		out = append(out, a.String())
+	}
+	return out
+}
+
+// canLose refuses to take a voter away when those that remain and are heard would be no majority, or while it serves something. first: its services go before it does.
+func (b *Orders) canLose(what, name string, first bool) error {
+	if err := b.NoQuorum(); err != nil {
+		return err
+	}
+	var why, do string
+	known := false
+	_ = b.Member.On(func(c *decide.Core) {
+		m := c.State().MemberByName(name)
+		if known = m != nil; !known {
+			return
+		}
+		if !first && servesHere(c, name) {
+			why, do = name+" has active services", "hanode status; move its services away first: hanode member drain "+name
+			if m.No != c.Self() && !c.Alive(m.No) {
+				do = "wait for the failover. If none follows, hanode status names the command that starts them on another node"
+			}
+			return
+		}
+		var alive cluster.MemberSet
+		rest := c.State().Group.Voters().Without(m.No)
+		for _, n := range rest.List() {
+			if n == c.Self() || c.Alive(n) {
+				alive = alive.With(n)
+			}
+		}
+		if !c.State().Group.Majority(alive) || alive.Len() < rest.Majority() {
+			why, do = "the others that are heard are no majority of the voters", "hanode status; start the members that are silent first"
+		}
+	})
+	if !known {
+		return desk.NoMember(name)
+	}
+	if why != "" {
+		return api.Refusal(what+" of "+name+" refused", why, do)
+	}
+	return nil
+}
+
+func (b *Orders) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.canLose("removal", r.Name, false); err != nil {
+		return nil, err
+	}
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	removal := b.assessRemoval(ctx, "removal", r.Name)
+	if err := removal.Check(r.Order); err != nil {
+		return nil, err
+	}
+	warnings := append(removal.warnings, b.stillNamed(r.Name)...)
+	if r.Plan {
+		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
+		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
+	}
+	return b.CommitOne(ctx, r.Order, "member-remove", r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
+		strings.Join(append([]string{r.Name + " is removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
+}
+
+// MemberReplace makes a token with which a new member takes the place of one that is gone.
+func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.canLose("replacement", r.Name, false); err != nil {
+		return nil, err
+	}
+	role := ""
+	_ = b.Member.On(func(c *decide.Core) {
+		if m := c.State().MemberByName(r.Name); m != nil {
+			role = m.Role.String()
+		}
+	})
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	removal := b.assessRemoval(ctx, "replacement", r.Name)
+	if err := removal.Check(r.Order); err != nil {
+		return nil, err
+	}
+	if r.Plan {
+		plan := &api.Plan{Order: "replacement of " + r.Name, Warnings: removal.warnings, Steps: []api.Step{
+			{N: 1, Of: 3, Text: "make a token for the new " + role, Who: []string{b.Self}},
+			{N: 2, Of: 3, Text: "let it join with the token, by your hand"},
+			{N: 3, Of: 3, Text: "take the vote of the old " + r.Name + " away"}}}
+		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
+	}
+	r.Reason = strings.TrimPrefix(r.Reason+removal.Discarded(), "; ")
+	t, err := b.makeToken(ctx, api.TokenRequest{Order: r.Order, Role: role, Replace: r.Name})
+	if err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Token: t, Text: "join the new " + role + " with this token; it takes the place of " + r.Name, Decision: t.Decision}, nil
+}
+
+// Leave takes this node out of the cluster when other nodes have its services. With force, those stop that nobody can take.
+func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) (*api.Outcome, error) {
+	name := b.Self
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	if err := b.canLose("removal", name, true); err != nil {
+		return nil, err
+	}
+	leaving, err := b.leaving(ctx, name, p)
+	if err != nil {
+		return nil, err
+	}
+	if left := stuck(leaving); len(left) > 0 && !r.Force {
+		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+strings.Join(left, ", "), "hanode status; or let it stop: hanode leave --force")
+	}
+	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
+	removal := b.assessRemoval(ctx, "removal", name)
+	if err := removal.Check(r.Order); err != nil {
+		return nil, err
+	}
+	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" leaves the cluster"), Plan: r.Plan, Discard: r.Discard},
+		Name: name, AllowDown: r.Force}
+	if r.Plan {
+		plan := drainPlan(of, leaving)
+		plan.Warnings = slices.Concat(plan.Warnings, removal.warnings, b.stillNamed(name))
+		removal.Fill(plan, r.Order)
+		plan.Order = "removal of " + name
+		plan.Steps[len(plan.Steps)-1].Text = "take " + name + " out of the cluster, and end its daemon"
+		return &api.Outcome{Plan: b.Based(plan)}, nil
+	}
+	if len(leaving) > 0 {
+		_, err = b.Drain(ctx, of, p)
+	}
+	var out *api.Outcome
+	if err == nil {
+		out, err = b.MemberRemove(ctx, of, p)
+	}
+	if err != nil {
+		if len(leaving) > 0 {
+			_, _ = b.Undrain(context.WithoutCancel(ctx), of, nil) // it stays, and may have services again
+		}
+		return nil, err
+	}
+	b.Cfg.End(false)
+	return out, nil
+}
+
+// TokenCreate makes a token with which one machine can join. The use of a token that replaces a member removes that member.
+func (b *Orders) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
+	if r.Replace != "" {
+		removal := b.assessRemoval(ctx, "replacement", r.Replace)
+		removal.Command = "hanode member replace " + r.Replace
+		if err := removal.Check(api.Order{Discard: r.Discard}); err != nil {
+			return nil, err
+		}
+	}
+	return b.makeToken(ctx, r)
+}
+
+func (b *Orders) makeToken(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
+	role, err := pki.ParseRole(r.Role)
+	if err != nil {
+		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	}
+	ttl := r.TTLMs.D()
+	if ttl == 0 {
+		ttl = 10 * time.Minute
+	}
+	t, decision, err := b.Member.MakeToken(ctx, member.Invitation{Role: role, Name: r.Replace, Replace: r.Replace, TTL: ttl, Who: r.Who, Reason: r.Reason})
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	return &api.Token{Token: t.String(), Role: r.Role, Expires: api.At(t.Expires), Replace: r.Replace, Decision: desk.DecisionID(decision)}, nil
+}

@@ -1,0 +1,66 @@
+package members
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// OperatorRole is what the log lets a remote operator do now; "": nothing.
+func (b *Orders) OperatorRole(id cluster.NodeID) string {
+	now, _ := b.Member.AgreedTime()
+	return member.Ask(b.Member, func(c *decide.Core) string { return roleAt(c.State().OperatorByID(id), now) })
+}
+
+// roleAt ends a pass with its time. The links do not: they also take a certificate that was valid when the log last changed, which may be long ago.
+func roleAt(o *state.Operator, now time.Time) string {
+	if o == nil || now.UnixMilli() >= o.Until {
+		return ""
+	}
+	return o.Role
+}
+
+// Operators lists who may ask from elsewhere.
+func (b *Orders) Operators(context.Context) ([]api.RemoteOperator, error) {
+	var out []api.RemoteOperator
+	err := b.Member.On(func(c *decide.Core) {
+		for _, o := range c.State().Operators {
+			out = append(out, api.RemoteOperator{Name: o.Name, Role: o.Role, Until: desk.Stamp(o.Until), By: o.Who})
+		}
+	})
+	return out, err
+}
+
+// OperatorCreate makes a pass.
+func (b *Orders) OperatorCreate(ctx context.Context, r api.OperatorRequest, p api.Progress) (*api.Pass, error) {
+	if !slices.Contains(api.RemoteRoles, r.Role) {
+		return nil, api.Errorf(api.CodeUsage, "role %q: choose one of %s", r.Role, strings.Join(api.RemoteRoles, ", "))
+	}
+	if err := pki.CheckName(r.Name); err != nil {
+		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	}
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	pass, err := desk.Persist(ctx, p, func() (*member.Pass, error) { return b.Member.MakePass(ctx, r.Name, r.Role, r.Who) })
+	if err != nil {
+		return nil, api.Refusal("no pass for "+r.Name, err.Error(), "hanode status")
+	}
+	return &api.Pass{Name: r.Name, Role: r.Role, Until: api.At(pass.Until), File: string(pass.Encode())}, nil
+}
+
+// OperatorRemove takes a pass back: it is refused from the next request on.
+func (b *Orders) OperatorRemove(ctx context.Context, r api.OperatorRequest, _ api.Progress) (*api.Outcome, error) {
+	text := r.Name + " may not operate from elsewhere any more"
+	return b.CommitOne(ctx, r.Order, "operator", fmt.Sprintf("%s, ordered by %s", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
+}

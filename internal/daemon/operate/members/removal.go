@@ -1,0 +1,83 @@
+package members
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// removal is what taking a member out of the cluster means for the data of its services.
+type removal struct {
+	desk.Guard
+	warnings []string
+}
+
+// assessRemoval asks the loss rule about every service that has a replica on a member.
+func (b *Orders) assessRemoval(ctx context.Context, what, name string) removal {
+	r := removal{Guard: desk.Guard{What: what + " of " + name}}
+	services := b.ServicesWithReplica(func(k loss.Replica) bool { return k.Node == name })
+	for _, inv := range b.Inventories(ctx, services) {
+		answer := r.Assess(inv, loss.Action{Kind: loss.Remove, Nodes: []string{name}})
+		if warning := b.stranded(&inv, answer, name); warning != "" {
+			r.warnings = append(r.warnings, warning)
+		}
+	}
+	return r
+}
+
+// stranded warns when the member is the only in-sync replica of a service. The cluster never starts
+// a service on any other replica without an operator, even if that one has the same data.
+func (b *Orders) stranded(inv *loss.Inventory, answer loss.Answer, name string) string {
+	d, err := b.DataOf(inv.Service)
+	if err != nil || !slices.Equal(d.InSync, []string{name}) {
+		return ""
+	}
+	do := "hanode status names the command that starts it"
+	if i := slices.IndexFunc(answer.Proof, func(node string) bool { return slices.Contains(d.Spec.Nodes, node) }); i >= 0 {
+		do = fmt.Sprintf("once %s is off, run hanode service start %s, then hanode force %[2]s --to %s --accept-loss --i-have-verified-off %[1]s",
+			name, inv.Service, answer.Proof[i])
+	}
+	return fmt.Sprintf("%s is the only in-sync replica of %s, so %[2]s will not start automatically; %s", name, inv.Service, do)
+}
+
+// stillNamed warns when the spec names a member that is removed: apply refuses such a spec.
+func (b *Orders) stillNamed(name string) (warnings []string) {
+	places := member.Ask(b.Member, func(c *decide.Core) (places []string) {
+		spec := c.State().Compiled()
+		if spec == nil {
+			return nil
+		}
+		for i := range spec.Services {
+			if slices.Contains(spec.Services[i].Nodes, name) {
+				places = append(places, "service "+spec.Services[i].Name)
+			}
+		}
+		if _, ok := spec.Nodes[name]; ok {
+			places = append(places, "a node block")
+		}
+		return places
+	})
+	if len(places) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the spec still names %s (%s), and apply refuses it until you remove that name or a new %[1]s joins: hanode spec edit",
+		name, strings.Join(places, ", "))}
+}
+
+// servesHere reports whether a member is the active of a service that is to run at this site.
+// The last active of a service that has moved to the other site may be removed: that ends its tenure.
+func servesHere(c *decide.Core, name string) bool {
+	st := c.State()
+	for i := range st.Services {
+		if s := &st.Services[i]; st.MemberName(s.Lock.Holder.Node) == name && s.Lock.Holder.Node != 0 && !s.Stopped && !s.Lock.Ticket.Elsewhere() {
+			return true
+		}
+	}
+	return false
+}

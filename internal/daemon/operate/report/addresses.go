@@ -1,0 +1,71 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// withoutQuorum adds what this node can say about a missing quorum without the cluster's state. After a restart that state is empty
+// until a leader confirms the log.
+func (b *Reporter) withoutQuorum(cl *api.Cluster) {
+	if cl.Quorum {
+		return
+	}
+	cl.MissingAddresses = b.Member.Unreachable()
+	if cl.Votes.Total > 0 {
+		return
+	}
+	cl.Profile, cl.LeaseMs = "", desk.UnknownTime // the empty state has only the defaults
+	if self := b.Member.Dir().Identity; cl.Name == "" {
+		cl.Name = self.Cluster
+	}
+	up, listed := map[string]bool{}, map[string]bool{}
+	links := b.Member.Mesh().Links()
+	for _, l := range links {
+		up[l.Name] = up[l.Name] || l.Up
+	}
+	var unreachable []string
+	for _, l := range links {
+		if !up[l.Name] && !listed[l.Name] {
+			unreachable, listed[l.Name] = append(unreachable, l.Name+" at "+l.Via.String()), true
+		}
+	}
+	if cl.Awaiting = "a leader"; len(unreachable) > 0 {
+		slices.Sort(unreachable)
+		cl.Awaiting = strings.Join(unreachable, " or ")
+	}
+	cl.Awaiting += ": the members and services are listed once a majority has started"
+}
+
+// notAdmitted is the cause when no better one is known.
+const notAdmitted = "The leader has not confirmed its start yet."
+
+// whyNotAdmitted explains why a node that receives heartbeats from a majority is not admitted. st has the node's own links and alarms.
+func whyNotAdmitted(st *api.Status) string {
+	if slices.ContainsFunc(st.Alarms, func(a api.Alarm) bool { return a.Code == alarm.NotAdmitted.Code }) {
+		return "The cluster has refused it. See the alarm " + alarm.NotAdmitted.Code + "."
+	}
+	var unreachable []string
+	for _, m := range st.Members {
+		up := slices.ContainsFunc(m.Links, func(l api.Link) bool { return l.State == "up" })
+		if m.Vote && m.State != api.MemberSilent && len(m.Links) > 0 && !up {
+			unreachable = append(unreachable, m.Name+" at "+m.Links[0].Address)
+		}
+	}
+	leader := st.Member(st.Cluster.Leader)
+	switch {
+	case len(unreachable) > 0:
+		return fmt.Sprintf("It receives heartbeats from, but cannot reach, %s. Check the firewall and the address. Behind NAT, readdress needs --reached-at for each member.",
+			strings.Join(unreachable, " and "))
+	case leader == nil:
+		return "It knows no leader yet. If this lasts, check that the members can open tcp connections to each other."
+	case len(leader.Links) > 0:
+		return fmt.Sprintf("%s If this lasts, check that %s can open a tcp connection to %s at %s.", notAdmitted, st.Node, leader.Name, leader.Links[0].Address)
+	}
+	return notAdmitted
+}

@@ -1,0 +1,79 @@
+package report
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// Events calls yield for each event that the log keeps, and then for new ones.
+func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.Event) error) error {
+	var after uint64
+	first := true
+	for {
+		var batch []state.Event
+		_ = b.Member.On(func(c *decide.Core) {
+			for _, e := range c.State().Events {
+				if e.ID > after {
+					batch = append(batch, e)
+				}
+			}
+		})
+		if first && q.Limit > 0 && len(batch) > q.Limit {
+			batch = batch[len(batch)-q.Limit:]
+		}
+		first = false
+		for _, e := range batch {
+			after = e.ID
+			at := time.UnixMilli(e.At)
+			if !q.Since.IsZero() && at.Before(q.Since.Time) || !q.Until.IsZero() && at.After(q.Until.Time) || q.Service != "" && q.Service != e.Object {
+				continue
+			}
+			ev := api.Event{Seq: e.ID, At: desk.Stamp(e.At), Severity: e.Severity, Kind: e.Kind, Service: e.Object, Text: e.Text}
+			if e.Decision != 0 {
+				ev.Decision = desk.DecisionID(e.Decision)
+			}
+			if err := yield(ev); err != nil {
+				return err
+			}
+		}
+		if !q.Follow || !q.Until.IsZero() && time.Now().After(q.Until.Time) {
+			return nil
+		}
+		if !b.Cfg.News.Wait(ctx, func() bool {
+			return member.Ask(b.Member, func(c *decide.Core) bool { return c.State().LastEvent > after })
+		}) {
+			return nil
+		}
+	}
+}
+
+// Decisions are the newest n, or all that the log keeps.
+func (b *Reporter) Decisions(_ context.Context, n int) ([]api.Decision, error) {
+	if n <= 0 {
+		n = math.MaxInt
+	}
+	var out []api.Decision
+	for _, d := range b.Newest(n) {
+		out = append(out, *d)
+	}
+	return out, nil
+}
+
+// Newest are up to n decisions in words, the newest last.
+func (b *Reporter) Newest(n int) []*api.Decision {
+	var out []*api.Decision
+	_ = b.Member.On(func(c *decide.Core) {
+		all := c.State().Decisions
+		for i := max(0, len(all)-n); i < len(all); i++ {
+			out = append(out, b.decision(c.State(), &all[i]))
+		}
+	})
+	return out
+}

@@ -1,0 +1,157 @@
+package services
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// Force gives a service to a node although the group may not: because the witness was lost and the active may be going on alone, or is
+// off. If the old active still runs, two serve: that is the operator's risk, who has typed that it is off.
+func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.HeldHere("force", r.Service); err != nil {
+		return nil, err
+	}
+	what := fmt.Sprintf("force of %s to %s refused", r.Service, r.To)
+	var cmd *state.ForceGrant
+	var refusal error
+	var old string // "": no node holds the service
+	var risk api.Risk
+	_ = b.Member.On(func(c *decide.Core) {
+		s, to := c.State().ServiceByName(r.Service), c.State().MemberByName(r.To)
+		switch {
+		case s == nil || to == nil:
+			refusal = api.Errorf(api.CodeUsage, "there is no service %s or no node %s: hanode status", r.Service, r.To)
+			return
+		case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
+			refusal = api.Refusal(what, c.State().MemberName(s.Lock.Holder.Node)+", the active, is heard: nothing has to be forced", "hanode switchover "+r.Service+" --to "+r.To)
+			return
+		case s.Lock.Holder.Node == to.No && b.serves(c, s):
+			refusal = api.Refusal(what, r.To+" serves it already: nothing has to be forced", "hanode status")
+			return
+		case to.No != c.Self() && !c.Alive(to.No):
+			refusal = api.Refusal(what, r.To+" is not heard: it could not serve, and no other copy would count any more", "start "+r.To+", or name a node that is up: hanode status")
+			return
+		}
+		if s.Lock.Holder.Node != 0 {
+			old = c.State().MemberName(s.Lock.Holder.Node)
+		}
+		cmd = &state.ForceGrant{Service: s.No, Loses: r.Loses.Text}
+		cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: c.State().Group.Admission(to.No).Inc}, TTL: c.State().Timing().TTL}
+		cmd.Off = old == "" || old == r.To || slices.Contains(r.VerifiedOff, old) // nobody but the target has the lease: it may take up what it has refused
+		risk = forceRisk(c.State(), s, to.No, time.Now())
+	})
+	if refusal != nil {
+		return nil, refusal
+	}
+	plan := forcePlan(&r, old, risk, b.Inventory(ctx, r.Service))
+	if r.Plan {
+		return &api.Outcome{Service: r.Service, Plan: plan}, nil
+	}
+	if cmd.Off && !r.AcceptLoss {
+		return nil, api.Refusal(what, "nobody has said that the loss is accepted", "hanode force "+r.Service+" --to "+r.To+" --accept-loss")
+	}
+	if !cmd.Off {
+		return nil, api.Refusal(what, "nobody has said that "+old+" is off", "make sure that it is, then say so when you are asked, or with --accept-loss and the names of what is off")
+	}
+	lost, sentence := "what only "+old+" has", fmt.Sprintf("%s was given to %s by force: %s says that %s is off", r.Service, r.To, r.Who, old)
+	if old == r.To || old == "" {
+		lost, sentence = "what is missing on "+r.To, fmt.Sprintf("%s serves %s with what it has: %s gives up what is missing there", r.To, r.Service, r.Who)
+	}
+	if plan.Risk.Verdict == api.RiskLost {
+		lost += "; " + plan.Risk.Text
+	}
+	out, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{Force: cmd, Decision: &state.Decision{Kind: "force", Service: r.Service, From: old, To: r.To, EpochFrom: cmd.Epoch,
+		OrderedBy: r.Who, Reason: r.Reason, Lost: lost, Sentence: sentence}}))
+	if err != nil {
+		return nil, err
+	}
+	text, next := fmt.Sprintf("%s is granted to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
+	if !plan.Risk.None() {
+		text += ". Other replicas save the writes that " + r.To + " lacks as a divergent set, or stay unchanged and raise an alarm if they cannot"
+		next = append(next, "hanode volume divergent list "+r.Service)
+	}
+	return &api.Outcome{Service: r.Service, From: old, To: r.To, Epoch: uint64(out.Epoch), Decision: desk.DecisionID(out.Decision), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
+		Text: text, Next: next}, nil
+}
+
+// forcePlan states what a forced grant loses, and names a newer replica. old is the node that holds the
+// service, if any. logged is what the log alone can say.
+func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Inventory) *api.Plan {
+	plan := &api.Plan{Order: fmt.Sprintf("force of %s to %s", r.Service, r.To), Steps: []api.Step{{N: 1, Of: 1, Text: "have " + r.To + " serve " + r.Service + " with what it has"}}}
+	var notes []string
+	if old == r.To {
+		logged = api.Risk{Unknown: true}
+		notes = append(notes, "what is missing on "+r.To+" is given up")
+	} else if old != "" {
+		plan.Order, plan.VerifiedOff = fmt.Sprintf("force of %s, %s to %s", r.Service, old, r.To), []string{old}
+		plan.Steps[0].Text = "grant " + r.Service + " to " + r.To + " without the word of " + old
+		notes = append(notes, "if "+old+" still runs, two nodes serve")
+	}
+	plan.Risk = logged
+	p := desk.PromotionOf(inv, r.To)
+	// If no other replica has more, the writes that the log fears for may be gone already.
+	if len(inv.Replicas) > 0 && (!p.Safe() || logged.None()) {
+		plan.Risk = desk.RiskOf(p.Answer)
+		plan.Risk.AgeMs, plan.Risk.Unknown = logged.AgeMs, plan.Risk.Unknown || logged.Unknown
+		notes = slices.Insert(notes, 0, plan.Risk.Text)
+		if off := inv.Find(old); p.Verdict == loss.Lost && off != nil && !off.Reachable {
+			notes = slices.Insert(notes, 1, old+" is unreachable and may have more")
+		}
+		if logged.AgeMs > 0 {
+			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %v", r.To, logged.AgeMs.D().Round(time.Second)))
+		}
+	}
+	plan.Risk.Text = strings.Join(notes, "; ")
+	if k := p.Newer; k != nil {
+		instead := fmt.Sprintf("hanode site switchover %s --to %s --accept-loss", r.Service, k.Site)
+		if k.Site == p.Target.Site {
+			if instead = fmt.Sprintf("hanode force %s --to %s --accept-loss", r.Service, k.Node); old != "" && old != k.Node {
+				instead += " --i-have-verified-off " + old
+			}
+		}
+		plan.Warnings = append(plan.Warnings, p.NewerNote("run this instead: "+instead))
+	}
+	return plan
+}
+
+// serves says whether the active does what it should.
+func (b *Orders) serves(c *decide.Core, s *state.Service) bool {
+	look, _ := c.Look(c.View(b.Member.Now(), time.Now().UnixMilli()), s.No)
+	if look.Facts == nil {
+		return false
+	}
+	r := look.Facts.Reports[s.Lock.Holder.Node]
+	return r.Serving && !r.Unhealthy
+}
+
+// forceRisk says what a forced grant may lose. How much that is only the old active could say, and it cannot be asked: the log knows no more than since when
+// the target need not hold everything. One that was rebooted since may have lost what was not synced. While the active goes on without the witness even a target in sync
+// proves nothing, because it may have gone on alone.
+func forceRisk(st *state.State, s *state.Service, to cluster.MemberNo, now time.Time) (r api.Risk) {
+	if may := s.Lock.MayHold(&st.Group, lock.Holder{Node: to, Inc: st.Group.Admission(to).Inc}); !s.Lock.Data || may == lock.Accepted && !s.Lock.Sticky {
+		return r
+	}
+	r.Unknown = true
+	for i := len(st.Decisions) - 1; i >= 0; i-- {
+		d := &st.Decisions[i]
+		if d.Service != s.Name {
+			continue
+		}
+		if d.Kind == "in-sync" {
+			break
+		}
+		r.AgeMs = api.Ms(now.Sub(time.UnixMilli(d.At)))
+	}
+	return r
+}

@@ -1,0 +1,222 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// What an operator wants of a service at a time, or for a time.
+
+// farthest is how far ahead a switchover can be arranged.
+const farthest = 366 * 24 * time.Hour
+
+// later carries out the actions of a ServiceRequest that are about another time than now.
+func (b *Orders) later(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	m := b.moving(r.Service, "")
+	switch {
+	case m.No == 0:
+		return nil, desk.NoService(r.Service)
+	case m.Everywhere:
+		return nil, api.Errorf(api.CodeUsage, "%s runs everywhere: change its nodes with hanode spec edit", r.Service)
+	case r.Node != "" && !slices.Contains(m.Nodes, r.Node):
+		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s: choose one of %s", r.Node, r.Service, strings.Join(m.Nodes, ", "))
+	}
+	switch r.Action {
+	case api.ActionAvoid:
+		return b.avoid(ctx, r, m, p)
+	case api.ActionAllow:
+		return b.done(ctx, r, nil, r.Service+" may run on each of its nodes", &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Who: r.Who, Clear: true}})
+	case api.ActionMoveAt:
+		return b.arrange(ctx, r, m)
+	}
+	a := b.arranged(r.Service)
+	if a == nil {
+		return nil, api.Errorf(api.CodeNotFound, "no switchover of %s is arranged: hanode status", r.Service)
+	}
+	return b.done(ctx, r, nil, "the switchover of "+r.Service+" at "+clockTime(a.At)+" is cancelled", &state.Command{Appointment: &state.Appointment{Service: r.Service, At: a.At}})
+}
+
+func clockTime(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04") }
+
+func (b *Orders) arranged(service string) *state.Appointment {
+	return member.Ask(b.Member, func(c *decide.Core) *state.Appointment {
+		if s := c.State().ServiceByName(service); s != nil {
+			return s.Appointment
+		}
+		return nil
+	})
+}
+
+// done shows the plan, or has the command committed.
+func (b *Orders) done(ctx context.Context, r api.ServiceRequest, steps *api.Plan, text string, cmd *state.Command) (*api.Outcome, error) {
+	if r.Plan {
+		if steps == nil {
+			steps = &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
+		}
+		steps.Order, steps.Risk = r.Action+" "+r.Service, cmp.Or(steps.Risk, api.NoReplicaAffected)
+		return &api.Outcome{Service: r.Service, Plan: b.Based(steps)}, nil
+	}
+	if _, err := b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Service: r.Service, Text: text, Next: []string{"hanode status"}, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
+}
+
+// avoid keeps a service off a node, and returns when it is not active there.
+func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p api.Progress) (*api.Outcome, error) {
+	left := member.Ask(b.Member, func(c *decide.Core) (out []string) {
+		s := c.State().ServiceByName(r.Service)
+		off := c.State().Avoids(s, time.Now().UnixMilli())
+		for _, n := range m.Nodes {
+			if o := c.State().MemberByName(n); n != r.Node && o != nil && !off.Has(o.No) {
+				out = append(out, n)
+			}
+		}
+		return out
+	})
+	there := m.Holder != nil && m.Holder.Name == r.Node && !m.Stopped
+	switch {
+	case r.Node == "":
+		return nil, api.Errorf(api.CodeUsage, "say which node %s shall avoid: --node NODE", r.Service)
+	case len(left) == 0:
+		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "no node would be left for it", "to stop it: hanode service stop "+r.Service)
+	case there && m.refusal != nil:
+		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active there, and "+m.refusal.Why, m.refusal.Do)
+	}
+	until, text := int64(0), r.Service+" is kept off "+r.Node
+	if r.ForMs > 0 {
+		until = time.Now().Add(r.ForMs.D()).UnixMilli()
+		text += " until " + clockTime(until)
+	}
+	steps := &api.Plan{}
+	if there {
+		steps.Steps = []api.Step{{N: 1, Of: 2, Text: "move " + r.Service + " to " + m.to.Name, Who: []string{r.Node, m.to.Name}, TookMs: api.Ms(MoveOutage)}}
+		steps.OutageMs = api.Ms(MoveOutage)
+		if r.Plan {
+			steps.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: r.Node, To: m.to.Name})
+		}
+	}
+	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: text})
+	if len(left) == 1 {
+		steps.Warnings = []string{"only " + left[0] + " is left for " + r.Service + ": if it fails meanwhile, nobody takes over"}
+	}
+	out, err := b.done(ctx, r, steps, text, &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Until: until, Who: r.Who}})
+	if err != nil || r.Plan || !there {
+		return out, err
+	}
+	return out, b.UntilService(ctx, r.Service, p, func(s *api.Service) bool { return s.Active != "" && s.Active != r.Node })
+}
+
+// arrange notes a switchover for a time. It goes to a node by name, so that a move in between does not turn it round.
+func (b *Orders) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*api.Outcome, error) {
+	to, ahead := r.Node, time.Until(r.At.Time)
+	for _, n := range m.Nodes {
+		if to == "" && m.to != nil {
+			to = m.to.Name
+		} else if to == "" && m.Holder != nil && n != m.Holder.Name {
+			to = n
+		}
+	}
+	switch {
+	case ahead <= 0 || ahead > farthest:
+		return nil, api.Errorf(api.CodeUsage, "%s is not within the next year: choose another time", r.At.Format("2006-01-02 15:04"))
+	case to == "":
+		return nil, api.Refusal("switchover refused", r.Service+" has no other node", "hanode status")
+	case m.Holder != nil && m.Holder.Name == to:
+		return nil, api.Refusal("switchover of "+r.Service+" to "+to+" refused", to+" is the active already", "name the node that shall be active then: --to NODE")
+	}
+	at := r.At.UnixMilli()
+	text := fmt.Sprintf("%s is switched over to %s at %s", r.Service, to, clockTime(at))
+	return b.done(ctx, r, &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}, OutageMs: api.Ms(MoveOutage)}, text,
+		&state.Command{Appointment: &state.Appointment{Service: r.Service, At: at, To: to, Who: r.Who, Reason: r.Reason}})
+}
+
+// KeepAppointments carries out switchovers that were arranged for a time, until ctx ends: those of services that are active here. While none is arranged it sleeps.
+func (b *Orders) KeepAppointments(ctx context.Context) {
+	for ctx.Err() == nil {
+		var all []state.Appointment
+		b.Cfg.News.Wait(ctx, func() bool {
+			all = b.appointments()
+			return len(all) > 0
+		})
+		for _, a := range all {
+			b.keep(ctx, a)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// appointments are those that nobody has kept or missed yet.
+func (b *Orders) appointments() []state.Appointment {
+	return member.Ask(b.Member, func(c *decide.Core) (out []state.Appointment) {
+		for i := range c.State().Services {
+			if a := c.State().Services[i].Appointment; a != nil && a.Missed == "" {
+				out = append(out, *a)
+			}
+		}
+		return out
+	})
+}
+
+func (b *Orders) keep(ctx context.Context, a state.Appointment) {
+	m := b.moving(a.Service, a.To)
+	active := ""
+	if m.Heard && m.Holder != nil {
+		active = m.Holder.Name
+	}
+	if m.No == 0 || active != "" && !m.Here {
+		return // it is the active's business; of one that nobody has, everybody says what became of it, and the first word counts
+	}
+	end := func(missed string) {
+		_, err := b.Commit(ctx, &state.Command{Who: "policy", Appointment: &state.Appointment{Service: a.Service, At: a.At, Missed: missed}})
+		if e := (*api.Error)(nil); errors.As(err, &e) && e.Code != api.CodeRefused { // refused: another node has noted it
+			b.Log.Warn("what became of an arranged switchover is not noted yet", "service", a.Service, "err", err)
+		}
+	}
+	late := time.Since(time.UnixMilli(a.At))
+	switch plan.ArrangedSwitchover(late, active, a.To) {
+	case plan.ArrangedDone:
+		end("")
+	case plan.ArrangedGone:
+		why := "nobody was there to do it in time"
+		if m.refusal != nil {
+			why = m.refusal.Why
+		}
+		end(why)
+	case plan.ArrangedNow:
+		if m.refusal != nil {
+			return // it may be taken in a moment
+		}
+		reason := "arranged for " + clockTime(a.At)
+		if a.Reason != "" {
+			reason += ": " + a.Reason
+		}
+		if _, err := b.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: a.Who, Reason: reason}, Service: a.Service, To: a.To}, nil); err != nil && ctx.Err() == nil {
+			var refused *api.Error
+			if errors.As(err, &refused) && refused.Code == api.CodeRefused {
+				return
+			}
+			end(err.Error())
+			return
+		}
+		end("")
+	}
+}

@@ -1,0 +1,257 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// moving is what a planned move begins with, as this node sees it.
+type moving struct {
+	desk.Tenant
+	epoch   cluster.Epoch
+	leads   string
+	to      *plan.Member
+	refusal *plan.Refusal
+}
+
+func (b *Orders) moving(service, to string) moving {
+	return member.Ask(b.Member, func(c *decide.Core) moving {
+		m := moving{Tenant: desk.TenantOf(c, service), leads: c.State().MemberName(c.Leader())}
+		s := c.State().ServiceByName(service)
+		if s == nil {
+			return m
+		}
+		m.epoch = s.Lock.Epoch
+		view := c.View(b.Member.Now(), time.Now().UnixMilli())
+		view.Self = s.Lock.Holder.Node
+		if l, ok := c.Look(view, s.No); ok {
+			m.to, m.refusal = view.Switchover(l.Facts, to)
+		}
+		return m
+	})
+}
+
+// move is a planned move: it is carried out by the active, which alone judges it if it can be asked.
+func (b *Orders) move(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere(kind, r.Service)); err != nil {
+		return nil, err
+	}
+	out, err := desk.Persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
+	return out, moveError(err, r.Service)
+}
+
+func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	began := time.Now()
+	m := b.moving(r.Service, r.To)
+	switch {
+	case m.No == 0:
+		return nil, desk.NoService(r.Service)
+	case r.To != "" && !slices.Contains(m.Nodes, r.To):
+		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s: choose one of %s", r.To, r.Service, strings.Join(m.Nodes, ", "))
+	case m.Heard && !m.Here && !r.Plan && r.Via == "":
+		return b.passOn(ctx, m.Holder, kind, r, p)
+	case m.refusal != nil:
+		return nil, m.refusal
+	case m.Holder == nil || m.to == nil:
+		return nil, api.Refusal(kind+" of "+r.Service+" refused", "nobody is active", "hanode explain "+r.Service)
+	case r.Plan:
+		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads)
+		plan.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
+		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
+	case !m.Here && r.Via != "":
+		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s: hanode status", r.Service, b.Self)
+	case !m.Here:
+		return b.passOn(ctx, m.Holder, kind, r, p)
+	}
+	if p != nil {
+		p(api.Step{N: 1, Of: 2, Text: "making " + r.Service + " ready to move from " + m.Holder.Name + " to " + m.to.Name})
+	}
+	d, err := b.Cfg.Move(ctx, &decide.Order{Service: m.No, To: m.to.Name, What: kind, By: r.Who, Reason: r.Reason})
+	if err != nil {
+		return nil, err
+	}
+	return b.moved(ctx, r.Service, m.to.Name, m.epoch, d, began, p)
+}
+
+func moveError(err error, service string) error {
+	switch {
+	case err == nil, errors.As(err, new(*api.Error)), errors.As(err, new(*plan.Refusal)):
+		return desk.RefusalOf(err)
+	case errors.Is(err, context.DeadlineExceeded):
+		return api.Errorf(api.CodeTimeout, "the move of %s is not done yet; what has become of it: hanode explain %s", service, service)
+	}
+	return api.Errorf(api.CodeFailed, "%v; see hanode explain %s", err, service)
+}
+
+// MoveOutage is how long clients wait in a planned move of a hot service, as docs/benchmarks.md shows.
+const MoveOutage = 30 * time.Millisecond
+
+func movePlan(kind, service, from, to, leader string) *api.Plan {
+	return &api.Plan{Order: fmt.Sprintf("%s of %s, %s to %s", kind, service, from, to), Steps: []api.Step{
+		{N: 1, Of: 4, Text: "check that " + to + " can take it", Who: []string{from}}, {N: 2, Of: 4, Text: "shut " + service + " on " + from, Who: []string{from}},
+		{N: 3, Of: 4, Text: "grant it to " + to, Who: []string{leader}}, {N: 4, Of: 4, Text: "open it on " + to, Who: []string{to}}},
+		ExpectedMs: api.Ms(MoveOutage), OutageMs: api.Ms(MoveOutage)}
+}
+
+// timeLine is how long a move that is done waits for its times to be in the log.
+const timeLine = 2 * time.Second
+
+// moved waits until the service is served by the node that it was given to (to; "": any), and its time line is in the log. One that ended elsewhere, or runs nowhere, is an error.
+func (b *Orders) moved(ctx context.Context, service, to string, before cluster.Epoch, d decide.OrderDone, began time.Time, p api.Progress) (*api.Outcome, error) {
+	out := &api.Outcome{Service: service, Epoch: uint64(d.Epoch), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}
+	var last *state.Decision
+	told := func() (yes bool) {
+		_ = b.Member.On(func(c *decide.Core) {
+			s := c.State().ServiceByName(service)
+			if s == nil || s.Lock.Epoch <= before {
+				return
+			}
+			if sv := c.State().Compiled().Service(service); sv != nil {
+				out.NoVIP = len(sv.VIPs) == 0
+			}
+			if dec := c.State().Decision(s.LastMove); dec != nil {
+				one := *dec
+				last = &one
+				out.Decision, out.From, out.To, out.Epoch = desk.DecisionID(dec.ID), dec.From, dec.To, uint64(dec.EpochTo)
+				out.OutageMs, out.ReadyMs = desk.MillisOr(dec.OutageMs), desk.MillisOr(dec.ReadyMs)
+				yes = dec.OutageMs != 0 || dec.Outcome != ""
+			}
+		})
+		return yes
+	}
+	wait, cancel := context.WithTimeout(ctx, timeLine)
+	defer cancel()
+	b.Cfg.News.Wait(wait, told)
+	ended, err := b.Settled(ctx, service, startsWhile, p)
+	if err != nil {
+		return nil, desk.NotYet(err, out.Decision)
+	}
+	told()
+	out.TookMs = api.Ms(time.Since(began))
+	out.Next = []string{"hanode explain " + service}
+	switch to = cmp.Or(to, ended.Active); {
+	case ended.Active == to && ended.State == api.StateStarting:
+		out.Text = fmt.Sprintf("%s is on %s, epoch %d, and is not ready yet", service, out.To, out.Epoch)
+		out.Next = []string{"hanode wait " + service + " --for active"}
+	case ended.Active != to || ended.State != api.StateActive:
+		return nil, endedOtherwise(service, to, ended, last)
+	default:
+		out.Text = fmt.Sprintf("%s is active on %s, epoch %d", service, out.To, out.Epoch)
+	}
+	return out, nil
+}
+
+// endedOtherwise says of a move that was carried out why the service is not where it was to go.
+func endedOtherwise(service, to string, now *api.Service, last *state.Decision) error {
+	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s does not run on %s", service, to), Why: now.Note, Do: "hanode explain " + service}
+	if now.Active != "" && now.Active != to {
+		e.What = fmt.Sprintf("%s could not run on %s, and is on %s now", service, to, now.Active)
+	}
+	if last != nil && last.To != to {
+		e.Why, e.Decision = last.Sentence, desk.DecisionID(last.ID)
+	}
+	return e
+}
+
+// startsWhile is how long a move waits for a service that is only starting: some take minutes, and it has moved.
+const startsWhile = 300 * time.Millisecond
+
+// Settled waits until a service runs, or has failed and stays so, or has been starting for a time; 0: for as long as it takes.
+func (b *Orders) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
+	var out *api.Service
+	w := settling{vacancy: vacantLasts, starting: starting}
+	_ = b.Member.On(func(c *decide.Core) {
+		w.vacancy += 2 * c.State().Timing().TTL
+		s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
+		if s != nil && spec != nil && s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != c.Self() && !c.Alive(s.Lock.Holder.Node) {
+			w.vacancy += spec.ColdStartWait // the group waits for it
+		}
+	})
+	err := b.UntilService(ctx, service, p, func(s *api.Service) bool {
+		out = s
+		return w.over(s, time.Now())
+	})
+	if err == nil && out == nil {
+		return nil, desk.NoService(service) // it was deleted meanwhile
+	}
+	if err == nil && out.State == api.StateFailed && out.Note == "" { // its active knows why, and may be another node
+		if st, e := b.Status(ctx, api.StatusQuery{}); e == nil && st.Service(service) != nil {
+			out = st.Service(service)
+		}
+	}
+	return out, err
+}
+
+// passOn asks the active to carry an order out.
+func (b *Orders) passOn(ctx context.Context, m *state.Member, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	c := b.Forward(m)
+	defer c.Close()
+	switch kind {
+	case "failover":
+		return c.Failover(ctx, r, p)
+	case "failback":
+		return c.Failback(ctx, r, p)
+	}
+	return c.Switchover(ctx, r, p)
+}
+
+func (b *Orders) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	return b.move(ctx, "switchover", r, p)
+}
+
+// Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
+func (b *Orders) Failover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere("failover", r.Service)); err != nil {
+		return nil, err
+	}
+	if out, lost, err := b.failoverLost(ctx, r, p); err != nil || lost {
+		return out, err
+	}
+	return b.move(ctx, "failover", r, p)
+}
+
+// Failback returns a service, or all, to the first node of its list.
+func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	type home struct{ service, node string }
+	homes := member.Ask(b.Member, func(c *decide.Core) (out []home) {
+		for i := range c.State().Services {
+			s := &c.State().Services[i]
+			sp := c.State().Compiled().Service(s.Name)
+			if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && s.Lock.Ticket.Elsewhere() {
+				continue
+			}
+			if !r.All || c.State().MemberName(s.Lock.Holder.Node) != sp.Nodes[0] {
+				out = append(out, home{s.Name, sp.Nodes[0]})
+			}
+		}
+		return out
+	})
+	if len(homes) == 0 && !r.All {
+		return nil, desk.NoService(r.Service)
+	}
+	out := &api.Outcome{Text: "every service is on its preferred node"}
+	for _, h := range homes {
+		one := r
+		one.Service, one.All, one.To = h.service, false, h.node
+		o, err := b.move(ctx, "failback", one, p)
+		if err != nil {
+			return nil, err
+		}
+		o.Decisions = append(out.Decisions, o.Decision)
+		out = o
+	}
+	return out, nil
+}

@@ -1,0 +1,44 @@
+package services
+
+import (
+	"context"
+	"time"
+
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+func (b *Orders) Pause(ctx context.Context, r api.PauseRequest, _ api.Progress) (*api.Outcome, error) {
+	d := r.ForMs.D()
+	if d <= 0 {
+		d = desk.DefaultPause
+	}
+	return b.each(ctx, r, "pause", time.Now().Add(d).UnixMilli())
+}
+
+func (b *Orders) Resume(ctx context.Context, r api.PauseRequest, _ api.Progress) (*api.Outcome, error) {
+	return b.each(ctx, r, "resume", 0)
+}
+
+func (b *Orders) each(ctx context.Context, r api.PauseRequest, want string, until int64) (*api.Outcome, error) {
+	names := []string{r.Service}
+	if r.All {
+		names = nil
+		_ = b.Member.On(func(c *decide.Core) {
+			for i := range c.State().Services {
+				names = append(names, c.State().Services[i].Name)
+			}
+		})
+	}
+	out := &api.Outcome{Text: "there is no service"}
+	for _, name := range names {
+		o, err := b.Desire(ctx, r.Order, name, want, until)
+		if err != nil {
+			return nil, err
+		}
+		o.Decisions = append(out.Decisions, o.Decision)
+		out = o
+	}
+	return out, nil
+}

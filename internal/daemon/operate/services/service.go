@@ -1,0 +1,212 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// Service starts, stops, restarts or clears a service, and returns when that is done.
+func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	switch r.Action {
+	case api.ActionAvoid, api.ActionAllow, api.ActionMoveAt, api.ActionMoveCancel:
+		return b.later(ctx, r, p)
+	}
+	want := map[string]string{api.ActionStart: "run", api.ActionStop: "stop", api.ActionRestart: "restart", api.ActionClear: "clear"}[r.Action]
+	if err := b.HeldHere(r.Action, r.Service); err != nil {
+		if r.Action == api.ActionClear || r.Action == api.ActionStart && b.TenantOf(r.Service).Stopped {
+			return b.Desire(ctx, r.Order, r.Service, want, 0) // so that it can come back
+		}
+		return nil, err
+	}
+	if r.Action == api.ActionRestart && !r.Plan {
+		return b.restart(ctx, r, p)
+	}
+	out, err := b.Desire(ctx, r.Order, r.Service, want, 0)
+	if err != nil || r.Plan {
+		return out, err
+	}
+	switch r.Action {
+	case api.ActionStop:
+		err = b.stopped(ctx, r.Service, out.Decision, p)
+		out.Text, out.Next = r.Service+" is stopped on all nodes", []string{"hanode service start " + r.Service}
+	case api.ActionStart:
+		var now *api.Service
+		if now, err = b.Settled(ctx, r.Service, 0, p); err == nil {
+			out.Text, out.To = fmt.Sprintf("%s is active on %s", r.Service, now.Active), now.Active
+			err = notRunning(now, "start")
+		}
+	default:
+		out.Text = r.Service + " is no longer held; its failures are forgotten"
+	}
+	return out, desk.NotYet(err, out.Decision)
+}
+
+// restart is carried out by the active, which alone knows when its processes run again.
+func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	switch t := b.TenantOf(r.Service); {
+	case t.No == 0:
+		return nil, desk.NoService(r.Service)
+	case t.Everywhere:
+		return b.restartEverywhere(ctx, r, p)
+	case t.Stopped || !t.Heard:
+		return nil, api.Refusal("restart of "+r.Service+" refused", "nobody is active, or the active is not heard", "hanode explain "+r.Service)
+	case !t.Here && r.Via == "":
+		c := b.Forward(t.Holder)
+		defer c.Close()
+		return c.Service(ctx, r, p)
+	}
+	s, err := desk.Persist(ctx, p, func() (desk.Service, error) {
+		if b.Cfg.Services.BeingMade(r.Service) {
+			return nil, decide.ErrMadeAnew
+		}
+		return b.Cfg.Services.Service(r.Service), nil
+	})
+	if s == nil {
+		b.Cfg.Services.Retry() // it is tried at once
+		return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " cannot run on " + b.Self, Why: cmp.Or(b.Cfg.Services.Unmade(r.Service), cmp.Or(err, decide.ErrMadeAnew).Error()),
+			Do: "mend that; it is tried again by itself: hanode status"}
+	}
+	before := s.RestartsDone()
+	out, err := b.Desire(ctx, r.Order, r.Service, "restart", 0)
+	if err != nil {
+		return nil, err
+	}
+	self := b.Self
+	err = b.UntilService(ctx, r.Service, p, func(st *api.Service) bool { return s.RestartsDone() > before || st.Active != self })
+	var now *api.Service
+	if err == nil {
+		now, err = b.Settled(ctx, r.Service, 0, p)
+	}
+	out.Text, out.To = fmt.Sprintf("the processes of %s were restarted on %s", r.Service, self), self
+	if err == nil {
+		err = notRunning(now, "restart")
+	}
+	return out, desk.NotYet(err, out.Decision)
+}
+
+// notRunning is the error of an order after which the service does not run.
+func notRunning(now *api.Service, order string) error {
+	if now.State == api.StateActive {
+		return nil
+	}
+	return &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s does not run after the %s: it is %s", now.Name, order, now.State), Why: now.Note, Do: "hanode explain " + now.Name}
+}
+
+// stopped waits for the end of a service that a decision has ordered to stop. An active that cannot stop it says so in the log, goes on, and tries again.
+func (b *Orders) stopped(ctx context.Context, service, ordered string, p api.Progress) error {
+	var kept *state.Decision
+	err := b.UntilService(ctx, service, p, func(s *api.Service) bool {
+		kept = b.restored(service, "stop", ordered)
+		return s.State == api.StateStopped || kept != nil
+	})
+	if err != nil || kept == nil {
+		return err
+	}
+	return &api.Error{Code: api.CodeFailed, What: service + " could not be stopped yet", Why: kept.Sentence,
+		Do: fmt.Sprintf("mend that on %s: it is tried again by itself; or let it run: hanode service start %s", kept.From, service)}
+}
+
+// restored is the decision by which a planned move of a service was given up since another decision; nil: there is none.
+func (b *Orders) restored(service, kind, since string) (out *state.Decision) {
+	after, err := strconv.ParseUint(strings.TrimPrefix(since, "D-"), 10, 64)
+	if err != nil {
+		return nil
+	}
+	_ = b.Member.On(func(c *decide.Core) {
+		all := c.State().Decisions
+		for i := len(all) - 1; i >= 0 && all[i].ID > after; i-- {
+			if d := &all[i]; d.Service == service && d.Kind == kind && d.Outcome == "restored" {
+				one := *d
+				out = &one
+				return
+			}
+		}
+	})
+	return out
+}
+
+// restartEverywhere restarts the processes node by node: the next one begins when the one before is well again.
+func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	self := b.Self
+	if s := b.Cfg.Services.Service(r.Service); s != nil {
+		before := s.RestartsDone()
+		if p != nil {
+			p(api.Step{Text: "restarting " + r.Service + " on " + self, State: "running"})
+		}
+		s.OrderRestart(decide.Restart{Why: "ordered by " + r.Who, Ordered: true})
+		if err := b.Until(ctx, b.Patience(r.Service), nil, func(*api.Status) (bool, string) {
+			return s.RestartsDone() > before && s.IsSettled(), r.Service + " is not well on " + self + " yet"
+		}); err != nil {
+			return nil, err
+		}
+		if why := s.WhyUnwell(); why != "" {
+			return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " does not run on " + self + " after the restart: the other nodes were left alone", Why: why, Do: "hanode status"}
+		}
+	}
+	if r.Via != "" {
+		return &api.Outcome{Service: r.Service, To: self, Text: "restarted on " + self}, nil
+	}
+	for _, m := range b.OtherNodes() {
+		cl := b.Forward(&m)
+		_, err := cl.Service(ctx, r, p)
+		cl.Close()
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", fmt.Sprintf("%s was restarted node by node, ordered by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one after the other", &state.Command{})
+}
+
+// desirePlan is what stop, restart and the like do with a service that is served by on, if by anybody.
+func desirePlan(want, service string, on []string) *api.Plan {
+	p := &api.Plan{Order: want + " " + service, Steps: []api.Step{{N: 1, Of: 1, Text: want + " " + service, Who: on}}, Risk: api.NoReplicaAffected}
+	if len(on) > 0 && (want == "stop" || want == "restart") {
+		p.OutageMs = api.Ms(-time.Millisecond)
+	}
+	return p
+}
+
+func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error) {
+	if want == "" {
+		return nil, api.Errorf(api.CodeUsage, "service %s: choose start, stop, restart or clear", service)
+	}
+	if err := b.CheckBase(ctx, o); err != nil {
+		return nil, err
+	}
+	t := b.TenantOf(service)
+	if t.No == 0 {
+		return nil, desk.NoService(service)
+	}
+	var on []string // who serves it
+	switch {
+	case t.Stopped:
+	case t.Everywhere:
+		on = t.Nodes
+	case t.Holder != nil:
+		on = []string{t.Name()}
+	}
+	if o.Plan {
+		plan := desirePlan(want, service, on)
+		if want == "stop" {
+			plan.Warnings = b.StopWarnings(ctx, service)
+		}
+		return &api.Outcome{Service: service, Plan: b.Based(plan)}, nil
+	}
+	cmd := b.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
+		Decision: &state.Decision{Kind: want, Service: service, From: t.Name(), OrderedBy: o.Who, Reason: o.Reason, Outcome: "done",
+			Sentence: fmt.Sprintf("%s: %s, ordered by %s", service, want, o.Who)}})
+	out, err := b.Commit(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Service: service, Decision: desk.DecisionID(out.Decision), Text: fmt.Sprintf("%s: %s is ordered", service, want), Next: []string{"hanode status"}}, nil
+}

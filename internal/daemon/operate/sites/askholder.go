@@ -1,0 +1,143 @@
+package sites
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/site"
+)
+
+// A planned move that is requested at the site without the ticket runs at the holder. It has no time
+// limit. The requesting node fetches its steps, and the holder stops waiting for the replica when
+// nobody fetches them any more.
+const (
+	callMove      = "site-move"
+	callMoveSteps = "site-move-steps"
+
+	stepsEvery     = time.Second
+	abandonedAfter = 15 * time.Second
+	unlimitedCall  = 365 * 24 * time.Hour // a call between sites must have a deadline
+)
+
+// farMove passes an order on to the site that holds the service.
+type farMove struct {
+	Verb    string
+	Request api.SiteMoveRequest
+	ID      string // for callMoveSteps; "": the caller does not fetch steps, and has set a deadline
+}
+
+// askedMove is a move that the other site has requested.
+type askedMove struct {
+	abandoned *time.Timer
+
+	mu    sync.Mutex
+	steps []api.Step
+}
+
+func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
+	if m.r.AcceptLoss {
+		if old := m.survey(ctx).withoutAcceptLoss(m.s); len(old) > 0 {
+			return nil, api.Refusal(m.what()+" refused", fmt.Sprintf("%s at %s runs an older version, which has no --accept-loss", strings.Join(old, " and "), m.s.Holder),
+				fmt.Sprintf("upgrade hanode there and repeat the command. Or stop hanode on all nodes of %s, then: hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
+	desk.TellStep(m.p, "asking %s to hand %s over", m.s.Holder, m.s.Name)
+	id := rand.Text()
+	var relaying sync.WaitGroup
+	relaying.Go(func() { m.relaySteps(ctx, id) })
+	var far farOutcome
+	err := m.CallOne(ctx, m.s.Holder, callMove, farMove{m.verb, m.r, id}, &far)
+	cancel()
+	relaying.Wait()
+	switch {
+	case errors.Is(err, site.ErrUnreached):
+		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " is not done", Why: m.s.Holder + " holds it, and does not answer",
+			Do: fmt.Sprintf("hanode site status; if %s is lost: hanode site failover %s --plan", m.s.Holder, m.s.Name)}
+	case err != nil:
+		return nil, siteRefusal(m.what(), err)
+	case far.Err != nil:
+		return nil, far.Err
+	case far.Out.Decision != "":
+		far.Out.Decision = m.LastSiteMove(m.s.Name)
+	}
+	return far.Out, nil
+}
+
+// withoutAcceptLoss names the nodes of the other site that would ignore AcceptLoss. They report no lock.
+func (s survey) withoutAcceptLoss(sv *desk.Shared) (nodes []string) {
+	for _, node := range s.nodesAt(sv.Peer) {
+		if view := s.serviceOf(node, sv.Name); view.Name != "" && view.Lock == nil {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// relaySteps shows the steps of the move at the holder. A holder of an older version reports none.
+func (m *siteMove) relaySteps(ctx context.Context, id string) {
+	tick := time.NewTicker(stepsEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		var steps []api.Step
+		asking, cancel := context.WithTimeout(ctx, desk.SilentAfter)
+		_ = m.Cfg.Sites.Call(asking, m.s.Holder, "", callMoveSteps, id, &steps)
+		cancel()
+		for _, s := range steps {
+			m.p(s)
+		}
+	}
+}
+
+// moveFor answers askHolder.
+func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farOutcome, error) {
+	s, err := b.sharedWith(from, q.Request.Service)
+	if err != nil {
+		return farOutcome{}, err
+	}
+	if s.State == api.SiteAway {
+		return farOutcome{}, &site.Refused{Why: "neither site holds it", Do: "hanode status names the command that starts it"}
+	}
+	m := siteMove{Orders: b, verb: q.Verb, r: q.Request, s: s}
+	m.r.Who, m.r.Via = m.r.Who+" at "+from.Site, ""
+	if q.ID != "" {
+		var cancel func()
+		ctx, cancel = context.WithCancel(ctx)
+		asked := &askedMove{abandoned: time.AfterFunc(abandonedAfter, cancel)}
+		b.asked.Store(q.ID, asked)
+		defer func() { b.asked.Delete(q.ID); asked.abandoned.Stop(); cancel() }()
+		m.p = func(s api.Step) {
+			asked.mu.Lock()
+			defer asked.mu.Unlock()
+			asked.steps = append(asked.steps, s)
+		}
+	}
+	return farOutcomeOf(m.route(ctx))
+}
+
+// stepsFor answers relaySteps with the steps since its last call.
+func (b *Orders) stepsFor(_ context.Context, _ site.Caller, id string) ([]api.Step, error) {
+	found, ok := b.asked.Load(id)
+	if !ok {
+		return nil, errors.New("this node does not run that move")
+	}
+	asked := found.(*askedMove)
+	asked.abandoned.Reset(abandonedAfter)
+	asked.mu.Lock()
+	defer asked.mu.Unlock()
+	steps := asked.steps
+	asked.steps = nil
+	return steps, nil
+}

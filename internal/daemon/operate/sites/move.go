@@ -1,0 +1,372 @@
+package sites
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/tickets"
+)
+
+// The active node carries a planned move between sites out:
+//
+//  1. It chooses the node of the other site, and waits until the copies there are near.
+//  2. It gives the ticket up. The service stops, and the copy becomes durable to the last operation.
+//  3. It releases the ticket. Until here any error brings the service back.
+//  4. The chosen node takes the ticket, and starts the service.
+//
+// No step has a fixed time limit: each waits while the replica advances. Any node of the holding site
+// can move a service that does not run. The replicas are compared then, because nothing feeds them.
+const (
+	callExpect = "site-expect"
+	callTake   = "site-take"
+
+	nearEnough  = 500 * time.Millisecond // what a copy lacks beyond this would lengthen the outage
+	takerWithin = 15 * time.Second       // a site that has just started, or given the service up, needs a moment
+)
+
+// SiteSwitchover moves services to their other site without loss.
+func (b *Orders) SiteSwitchover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+	if r.All && r.To == "" {
+		return nil, api.Errorf(api.CodeUsage, "site switchover --all: name the site with --to")
+	}
+	return b.moveShared(ctx, "switchover", r, p)
+}
+
+// SiteFailback moves services to their first site without loss.
+func (b *Orders) SiteFailback(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+	return b.moveShared(ctx, "failback", r, p)
+}
+
+func (b *Orders) moveShared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+	all, err := b.sharedFor(ctx, &r)
+	if err != nil {
+		return nil, err
+	}
+	out, err := eachShared(all, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
+		m := siteMove{Orders: b, verb: verb, r: r, s: s, p: p}
+		m.r.Service, m.r.All, m.r.Base, m.r.To = s.Name, false, 0, cmp.Or(r.To, s.Other)
+		if verb == "failback" {
+			m.r.To = s.Home
+		}
+		return m.route(ctx)
+	})
+	if err == nil && out.Plan != nil {
+		b.Based(out.Plan)
+	}
+	return out, err
+}
+
+// siteMove is the planned move of one service.
+type siteMove struct {
+	*Orders
+	verb string
+	r    api.SiteMoveRequest
+	s    *desk.Shared
+	p    api.Progress
+}
+
+func (m *siteMove) what() string { return "site " + m.verb + " of " + m.s.Name }
+
+// alreadyAt answers an order that has nothing left to do.
+func alreadyAt(s *desk.Shared, plan bool) *api.Outcome {
+	text := fmt.Sprintf("%s is at %s already", s.Name, s.Holder)
+	if plan {
+		return &api.Outcome{Service: s.Name, Plan: &api.Plan{Order: text, Risk: api.NoReplicaAffected}}
+	}
+	return &api.Outcome{Service: s.Name, Text: text, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime}
+}
+
+// route brings the order to the active node.
+func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
+	switch s := m.s; {
+	case s.State == api.SiteMoving:
+		return nil, api.Refusal(m.what()+" refused", "it is on its way to "+s.Peer+" already", "hanode site status")
+	case s.State == api.SiteUnconfirmed && !m.r.AcceptLoss: // the other site confirms the new term in any case (T3)
+		return nil, api.Refusal(m.what()+" refused", s.Notes[0], "hanode site status")
+	case s.Holder == m.r.To:
+		return alreadyAt(s, m.r.Plan), nil
+	case s.State == api.SiteAway:
+		return m.askHolder(ctx)
+	case s.Active == "" || s.Active == m.Self:
+		return m.run(ctx)
+	case m.r.Via != "":
+		return nil, api.Refusal(m.what()+" refused", "it has just moved to "+s.Active, "give the order again")
+	}
+	c, err := m.Desk.Peer(m.s.Active)
+	if err != nil {
+		return nil, siteRefusal(m.what(), err)
+	}
+	defer c.Close()
+	if m.verb == "failback" {
+		return c.SiteFailback(ctx, m.r, m.p)
+	}
+	return c.SiteSwitchover(ctx, m.r, m.p)
+}
+
+// expect tells the holder whether this site runs the same block of a service.
+func (b *Orders) expect(ctx context.Context, from site.Caller, k site.Block) (any, error) {
+	if _, err := b.sharedWith(from, k.Service); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, desk.PassesWithin)
+	defer cancel()
+	if !b.Cfg.News.Wait(ctx, func() bool { return specs.BlockOf(b.specText(), k.Service) == k.Text }) {
+		return nil, &site.Refused{Why: b.Cfg.Sites.Own() + " has not copied the newest spec of the service", Do: "hanode alarm list, on " + b.Self}
+	}
+	return nil, nil
+}
+
+func (b *Orders) specText() string {
+	return string(member.Ask(b.Member, func(c *decide.Core) []byte { return c.State().Spec.Source }))
+}
+
+func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
+	began := time.Now()
+	heir, err := m.chooseHeir(ctx)
+	if err == nil && !m.r.Plan && heir.fed {
+		var waited bool
+		if waited, err = m.awaitNeighbours(ctx, heir.Node, began); err == nil && waited {
+			heir, err = m.chooseHeir(ctx) // the preferred node may be ready now
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	block, asked := specs.BlockOf(m.specText(), m.s.Name), time.Now()
+	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callExpect, site.Block{Service: m.s.Name, Text: block}, nil); err != nil {
+		return nil, siteRefusal(m.what(), err)
+	}
+	trip := time.Since(asked)
+	if err := m.checkSetup(ctx, m.what(), m.s, heir.Node, m.p); err != nil {
+		return nil, err
+	}
+	if m.r.Plan {
+		return &api.Outcome{Service: m.s.Name, Plan: m.plan(heir, trip)}, nil
+	}
+	if _, busy := m.handing.LoadOrStore(m.s.Name, true); busy {
+		return nil, api.Refusal(m.what()+" refused", "another order is moving it", "hanode site status")
+	}
+	defer m.handing.Delete(m.s.Name)
+	complete, err := m.bringNear(ctx, heir)
+	if err != nil {
+		return nil, err
+	}
+	// From here on the move ends one way or the other, also if the operator hangs up.
+	stopping, stopped := m.watchHandOver(context.WithoutCancel(ctx), heir.Node)
+	take, lost, err := m.release(stopping, heir.Node, complete)
+	if stopped(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
+	defer cancel()
+	take.Elapsed += trip / 2
+	desk.TellStep(m.p, "%s is released; %s starts it on %s", m.s.Name, m.s.Peer, heir.Node)
+	var far farOutcome
+	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callTake, take, &far); err != nil {
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is released to %s, which has not confirmed it", m.s.Name, m.s.Peer), Why: err.Error(),
+			Do: fmt.Sprintf("%s starts it when it hears of the release. If the service stays down, hanode status names the command that starts it", m.s.Peer)}
+	}
+	if far.Err != nil {
+		return nil, far.Err
+	}
+	far.Out.Decision, far.Out.TookMs = m.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
+	if !lost.None() {
+		far.Out.Lost, far.Out.Text = &lost, far.Out.Text+". Potential data loss: "+lost.Text
+	}
+	return far.Out, nil
+}
+
+// handed is what the heir has of a service that has stopped.
+type handed struct {
+	last cluster.Position // the service's last operation, if the heir has it
+	risk api.Risk         // what the volumes may lose
+}
+
+// bringNear waits until the heir's copy lacks little. After the service has stopped, complete
+// says what that copy has, or why the service must not move to it.
+func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(context.Context) (handed, error), err error) {
+	if !heir.fed {
+		return func(ctx context.Context) (handed, error) { return m.compareAgain(ctx, heir.Node) }, nil
+	}
+	run := m.Cfg.Services.Service(m.s.Name)
+	if run == nil || run.Copies() == nil {
+		return nil, api.Refusal(m.what()+" refused", "the service is being restarted for a new spec", "run the command again")
+	}
+	desk.TellStep(m.p, "waiting until the copy of %s on %s is near", m.s.Name, heir.Node)
+	for {
+		turn, cancel := context.WithTimeout(ctx, takerWithin)
+		err := run.Copies().Near(turn, heir.Node, nearEnough)
+		cancel()
+		if err == nil {
+			break
+		}
+		// The wait goes on only while the copy gains.
+		k := survey{m.Self: m.ownView(ctx)}.copyOf(m.Self, m.s.Name, heir.Node)
+		if k == nil || k.LineRate <= k.WriteRate || ctx.Err() != nil {
+			do := "give the order again when hanode site status shows that the copy follows"
+			if k != nil && k.State == "behind" && k.LineRate < k.WriteRate {
+				do = "give the order again when less is written, or give the copy more of the line (max_rate, compress)"
+			}
+			return nil, api.Refusal(m.what()+" refused", err.Error(), do)
+		}
+		desk.TellStep(m.p, "%v", err)
+	}
+	done := run.Copies().HandTo(heir.Node)
+	return func(context.Context) (handed, error) {
+		last, err := done()
+		return handed{last: last, risk: noLoss}, err
+	}, nil
+}
+
+// watchHandOver reports the progress of the last writes. The context ends when nothing has advanced
+// for twice as long as the service may take to stop.
+func (m *siteMove) watchHandOver(ctx context.Context, heir string) (_ context.Context, stop func()) {
+	patience := 2 * m.Patience(m.s.Name)
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		look := time.NewTicker(2 * time.Second)
+		defer look.Stop()
+		for advanced, told := time.Now(), int64(0); time.Since(advanced) < patience; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-look.C:
+			}
+			if run := m.Cfg.Services.Service(m.s.Name); run != nil && run.Copies() != nil {
+				if left, running := run.Copies().HandOverLeft(); running && left != told {
+					advanced, told = time.Now(), left
+					desk.TellStep(m.p, "%s is stopped; sending its last writes to %s, %d KiB left", m.s.Name, heir, (left+1023)>>10)
+				}
+			}
+		}
+	})
+	return ctx, func() { cancel(); watching.Wait() }
+}
+
+// released is what the heir needs to take a service.
+type released struct {
+	Word     ticket.Word
+	Decision state.Decision
+	Elapsed  time.Duration // on the decision's time line
+}
+
+// release stops the service and releases its ticket. After an error this site keeps the service.
+func (m *siteMove) release(ctx context.Context, heir string, complete func(context.Context) (handed, error)) (_ *released, lost api.Risk, _ error) {
+	s, began := m.s, time.Now()
+	desk.TellStep(m.p, "stopping %s at %s", s.Name, s.Holder)
+	o := tickets.Order{Service: s.Name, Who: m.r.Who, Reason: m.r.Reason}
+	if err := m.Cfg.Tickets.Give(ctx, o); err != nil {
+		_, _ = complete(ctx) // ends the hand-over
+		return nil, lost, siteRefusal(m.what(), err)
+	}
+	has, err := complete(ctx)
+	d := state.Decision{Kind: "site-" + m.verb, Service: s.Name, From: s.Holder, To: s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason, Outcome: "done", Lost: has.risk.Text,
+		Sentence: fmt.Sprintf("%s moved %s from %s to %s, where %s had its last write", m.r.Who, s.Name, s.Holder, s.Peer, heir),
+		Steps:    []state.Step{{What: "stop begun", Who: m.Self}, {Us: time.Since(began).Microseconds(), What: "everything shut", Who: m.Self}}}
+	o.Decision = &d
+	var word ticket.Word
+	if err == nil {
+		if has.risk.None() {
+			d.NoteRelease(s.Term, has.last)
+		} else {
+			d.Sentence = fmt.Sprintf("%s moved %s from %s to %s, and accepted that %s may lack acknowledged writes", m.r.Who, s.Name, s.Holder, s.Peer, heir)
+			d.Values = possibleLossValue(has.risk)
+		}
+		word, err = m.Cfg.Tickets.Release(ctx, o, heir)
+	}
+	if err == nil {
+		d.Steps = append(d.Steps, state.Step{Us: time.Since(began).Microseconds(), What: "released to " + s.Peer, Who: m.Self})
+		return &released{Word: word, Decision: d, Elapsed: time.Since(began)}, withRegions(has.risk, s.Spec), nil
+	}
+	d.Outcome, d.Lost, d.Values = "restored", "nothing", nil
+	d.Sentence = fmt.Sprintf("%s stays at %s, although %s ordered it to %s: %v", s.Name, s.Holder, m.r.Who, s.Peer, err)
+	if back := m.Cfg.Tickets.TakeBack(ctx, o); back != nil {
+		return nil, lost, &api.Error{Code: api.CodeFailed, What: m.what() + " failed half-way", Why: fmt.Sprintf("%v; then: %v", err, back),
+			Do: "one of the sites should start it within a minute. If the service stays down, hanode status names the command that starts it"}
+	}
+	return nil, lost, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: err.Error(), Do: "hanode site status; then give the order again"}
+}
+
+// takeReleased starts a service that the other site has released to this node.
+func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released) (farOutcome, error) {
+	zero, d := time.Now().Add(-q.Elapsed), q.Decision
+	s, err := b.sharedWith(from, d.Service)
+	if err != nil {
+		return farOutcome{}, err
+	}
+	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), What: "taken by " + d.To, Who: b.Self})
+	o := tickets.Order{Service: s.Name, Who: d.OrderedBy, Reason: d.Reason, Decision: &d}
+	if _, err := b.Cfg.Tickets.Take(ctx, o, b.Self, tickets.Basis{Released: &q.Word}); err != nil {
+		return farOutcome{}, err
+	}
+	return farOutcomeOf(b.arrived(ctx, &d, zero, nil))
+}
+
+// arrived waits until a service that this site has taken runs.
+func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
+	desk.TellStep(p, "starting %s at %s", d.Service, d.To)
+	now, err := b.services.Settled(ctx, d.Service, 0, nil)
+	if err != nil {
+		return nil, err
+	}
+	if now.State != api.StateActive {
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is at %s now, and does not run there", d.Service, d.To), Why: now.Note,
+			Do: fmt.Sprintf("on %s: hanode explain %s; to move it away: hanode site switchover %[2]s", b.Self, d.Service)}
+	}
+	took := api.Ms(time.Since(zero))
+	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch, OutageMs: desk.UnknownTime, ReadyMs: took, TookMs: took, Decision: b.LastSiteMove(d.Service),
+		Text: fmt.Sprintf("%s is active on %s at %s, ready after %v", d.Service, now.Active, d.To, took.D().Round(time.Millisecond)),
+		Next: []string{"hanode site status", "hanode explain " + d.Service}}, nil
+}
+
+// siteMoveWork is what the two sites need for a hot service, beside the round trips.
+const siteMoveWork = 200 * time.Millisecond
+
+func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
+	s, here, there := m.s, []string{m.Self}, []string{heir.Node}
+	release := api.Step{Text: "release it; before this, an error brings it back", Who: here, TookMs: api.Ms(trip)}
+	start := api.Step{Text: "start " + s.Name + " with the addresses of " + s.Peer, Who: there}
+	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", m.what(), s.Holder, s.Peer), ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime,
+		Risk: withRegions(heir.risk, s.Spec), Warnings: heir.warnings}
+	if heir.Why != "" {
+		p.Warnings = append(p.Warnings, heir.Why)
+	}
+	if !heir.fed {
+		p.Steps = numbered([]api.Step{{Text: "make sure that " + s.Name + " is stopped at " + s.Holder, Who: here}, release, start})
+		return p
+	}
+	send := api.Step{Text: fmt.Sprintf("send the %d KiB that the copy lacks", (heir.LagBytes+1023)>>10), Who: here}
+	last := api.Step{Text: "make the last write durable at " + s.Peer, Who: there}
+	behind, gain := heir.AgeMs < 0 || heir.AgeMs.D() > desk.SilentAfter, heir.LineRate-heir.WriteRate
+	if behind && gain > 0 {
+		send.TookMs = api.Ms(time.Duration(heir.LagBytes/gain) * time.Second)
+	}
+	if slices.ContainsFunc(s.Spec.Processes, func(p cluster.ProcessSpec) bool { return p.Standby != "hot" }) {
+		p.Warnings = append(p.Warnings, "the duration is unknown. It depends on how long the programs of "+s.Name+
+			" take to stop and start, and on how much they write when they stop. Run a checkpoint in a database first")
+	} else {
+		last.TookMs, start.TookMs, p.OutageMs = api.Ms(trip), api.Ms(siteMoveWork), api.Ms(siteMoveWork+2*trip)
+		if !behind || gain > 0 {
+			p.ExpectedMs = send.TookMs + p.OutageMs
+		}
+	}
+	p.Steps = numbered([]api.Step{send, {Text: "stop " + s.Name + " gracefully", Who: here}, last, release, start})
+	return p
+}
+
+const regionsStay = "memory regions do not go to the other site: there the service starts from its files"

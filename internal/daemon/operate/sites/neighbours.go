@@ -1,0 +1,71 @@
+package sites
+
+import (
+	"context"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+const (
+	neighbourStalls = 5 * time.Second // a copy that nobody feeds for so long is left behind by a move
+	// neighbourWaitLimit fails nothing: afterwards the service moves, and arrives without a standby.
+	neighbourWaitLimit = 5 * time.Minute
+	neighbourLook      = 100 * time.Millisecond
+)
+
+// awaitNeighbours holds a planned move while a further copy at the other site catches up. The move
+// would break that copy's undo off. Its trees would then be compared as a whole, and the service
+// would be unprotected for as long.
+func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered time.Time) (waited bool, _ error) {
+	var w neighbourWait
+	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < neighbourWaitLimit; waited = true {
+		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
+			return waited, api.Refusal(m.what()+" refused", "it has left "+m.s.Active+" while the order waited", "give the order again")
+		}
+		node := w.awaited(m.survey(ctx), m.s, heir, time.Now())
+		if node == "" {
+			break
+		}
+		if !waited {
+			desk.TellStep(m.p, "waiting for the copy on %s, so that %s arrives with a standby", node, m.s.Name)
+		}
+		select {
+		case <-time.After(neighbourLook):
+		case <-ctx.Done():
+			return waited, api.Refusal(m.what()+" is not done", "the copy on "+node+" is still catching up", "give the order again")
+		}
+	}
+	return waited, nil
+}
+
+// neighbourWait judges, look by look, whether such a copy is worth waiting for. It has no clock.
+type neighbourWait struct {
+	gained time.Time // when there was last a reason to hope; at first, the first look
+}
+
+// awaited takes a look, and names a node to wait for; "": there is none, or none that gains.
+func (w *neighbourWait) awaited(all survey, sv *desk.Shared, heir string, now time.Time) (node string) {
+	if sv.Active == "" { // nobody feeds any copy
+		return ""
+	}
+	gains := w.gained.IsZero()
+	for _, k := range all.spares(sv) {
+		seen := all.copyOf(sv.Active, sv.Name, k.Node)
+		switch {
+		case k.Node == heir: // the others get their data from it, so their turn may not have come
+			gains = gains || k.State == "behind" && k.LineRate > k.WriteRate
+		case all[k.Node] == nil:
+		case k.State == "resync" || seen == nil || seen.State == "resync" || seen.State == "away":
+			node, gains = k.Node, gains || k.Fed
+		}
+	}
+	if gains {
+		w.gained = now
+	}
+	if now.Sub(w.gained) >= neighbourStalls {
+		return ""
+	}
+	return node
+}

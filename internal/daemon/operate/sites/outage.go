@@ -1,0 +1,136 @@
+package sites
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// peerFacts is what this node knows about the other parties of a service, in addition to the survey.
+type peerFacts struct {
+	arbiterSilent bool // the sites have an arbiter and it does not answer, so a declaration has to name it too
+	rolledBack    bool // the holding site was restored from a snapshot, and the other site will not confirm it
+}
+
+func (b *Orders) peerFactsOf(sv *desk.Shared) peerFacts {
+	visit := b.Cfg.Sites.Visit(sv.Peer)
+	f := peerFacts{rolledBack: slices.Contains(visit.RolledBack, sv.Name) || slices.Contains(visit.Distrusts, sv.Name)}
+	if sv.Arbitrated {
+		heard := b.Cfg.Tickets.Standing(sv.Name).ArbiterHeard
+		f.arbiterSilent = heard < 0 || heard > desk.SilentAfter
+	}
+	return f
+}
+
+// remedy is the command that starts a service, from the replicas of both sites; nil: it runs, it will
+// start automatically, or no reachable node has usable data. v is its outlook.
+func (s survey) remedy(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+	silent := len(s.nodesAt(sv.Peer)) == 0
+	by, ago := s.lastHeard(sv.Peer)
+	switch {
+	case silent && by != "" && ago < desk.SilentAfter:
+		return nil
+	case silent && sv.State == api.SiteAway:
+		return s.failoverRemedy(sv, v, f, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
+	case v.Unheld:
+	case v.Serving == nil || v.Serving.Protection != api.Down:
+		return nil
+	case !v.Serving.Quorum:
+		return s.withoutQuorum(sv, v, f)
+	case s.serviceOf(v.Serving.Node, sv.Name).State == api.SiteUnconfirmed:
+		return s.whileUnconfirmed(sv, v, f)
+	case v.Serving.Unblock != nil:
+		return v.Serving.Unblock
+	}
+	return s.withWarnings(sv, s.wayForward(sv))
+}
+
+// withWarnings adds to a remedy which nodes have to be off, and names a newer replica that it cannot use.
+func (s survey) withWarnings(sv *desk.Shared, r *api.Remedy) *api.Remedy {
+	if r == nil {
+		return nil
+	}
+	if len(r.VerifyOff) > 0 {
+		r.Text = fmt.Sprintf("Make sure that %s is powered off. %s", strings.Join(r.VerifyOff, " and "), r.Text)
+	}
+	used := s.copyOf(r.Node, sv.Name, r.Node)
+	for _, k := range s.spares(sv) {
+		if used != nil && r.CanLoseData && k.Site != r.Site && k.State != "resync" && positionOf(&k).Compare(positionOf(used)) > 0 {
+			r.Text += fmt.Sprintf(" The replica on %s at %s is newer, but cannot take over now: see hanode site status.", k.Node, k.Site)
+			break
+		}
+	}
+	return r
+}
+
+// whileUnconfirmed is the remedy for a holding site that waits for the other site's confirmation.
+func (s survey) whileUnconfirmed(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+	if !s.hasQuorum(sv.Other) {
+		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, f)
+		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has served it meanwhile, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
+		return r
+	}
+	heir, _ := s.taker(sv, true)
+	if !f.rolledBack || heir == nil {
+		return nil
+	}
+	r := remedyOn(heir, true, "site", "switchover", sv.Name, "--to", sv.Other, "--accept-loss")
+	r.Text = sv.Holder + " was restored to an earlier state. " + r.Text
+	return r
+}
+
+// hasQuorum says whether a node of a site has answered and has not been without quorum for long.
+func (s survey) hasQuorum(site string) bool {
+	return slices.ContainsFunc(s.nodesAt(site), func(node string) bool { return s[node].NoQuorumMs.D() < desk.SilentAfter })
+}
+
+// failoverRemedy takes a service from its holder. It is nil while an automatic takeover is expected.
+func (s survey) failoverRemedy(sv *desk.Shared, v *api.SiteService, f peerFacts, first string) *api.Remedy {
+	heir, _ := s.taker(sv, true)
+	if heir == nil || v.Failover == "automatic" && v.NotAutomatic == "" {
+		return nil
+	}
+	r := declare("failover", sv, heir.Node, sv.Other, sv.Holder, f)
+	r.Text = fmt.Sprintf("%s Then start %s from the replica on %s. The newest writes may be lost: add --plan to see how many.", first, sv.Name, heir.Node)
+	return r
+}
+
+// withoutQuorum chooses between the replicas of a holding site that has lost its quorum and those of the other site.
+func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+	fed := slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool { return k.State == "follows" })
+	if fed || s.hasQuorum(sv.Holder) { // the nodes that answer are a minority, or the quorum was lost only now
+		return nil
+	}
+	var local *api.SiteCopy
+	for _, node := range s.nodesAt(sv.Holder) {
+		k := s.copyOf(node, sv.Name, node)
+		if k != nil && k.State != "resync" && k.State != "unknown" && (local == nil || positionOf(k).Compare(positionOf(local)) > 0) {
+			local = k
+		}
+	}
+	if heir, _ := s.taker(sv, true); heir != nil && (local == nil || positionOf(heir).Compare(positionOf(local)) >= 0) {
+		return s.failoverRemedy(sv, v, f, fmt.Sprintf("If the quorum at %s cannot be restored, power off all its nodes.", sv.Holder))
+	}
+	if local == nil {
+		return nil
+	}
+	if there := s.serviceOf(local.Node, sv.Name).Serving; there != nil && there.Recover != nil {
+		r := *there.Recover
+		r.Text += fmt.Sprintf(" No reachable replica at %s is as new as that on %s.", sv.Other, local.Node)
+		return &r
+	}
+	return nil
+}
+
+// declare is a site command that is run on node at site, and declares the site off as powered off.
+func declare(verb string, sv *desk.Shared, node, site, off string, f peerFacts) *api.Remedy {
+	parties := []string{off}
+	if f.arbiterSilent {
+		parties = append(parties, arbiterParty)
+	}
+	return &api.Remedy{Command: []string{"hanode", "site", verb, sv.Name, "--i-have-verified-off=" + strings.Join(parties, ",")},
+		Node: node, Site: site, CanLoseData: true, VerifyOff: parties}
+}

@@ -1,0 +1,62 @@
+package sites
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// mayForget refuses to forget a node that is not linked, or the last linked node of a site: a site
+// without linked nodes is no longer linked at all.
+func (b *Orders) mayForget(what, site, node string) error {
+	guests := b.Cfg.Sites.GuestsFrom(site)
+	switch {
+	case !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == node }):
+		return api.Errorf(api.CodeNotFound, "%s has no node %s: hanode site status", site, node)
+	case len(guests) == 1:
+		return api.Refusal(what+" refused", fmt.Sprintf("%s is the only linked node of %s, so forgetting it would end the link", node, site),
+			fmt.Sprintf("if %s was rebuilt or lost, run hanode site remove %s, and link the sites again with hanode site invite %[2]s", node, site))
+	}
+	return nil
+}
+
+// assessRemoval asks the loss rule about the replicas that "site remove" cuts off.
+//
+// reversible are the answers for services of which the other site is, or may be, the holder, when
+// only the link ends. That gives nothing up: both sites keep their replicas and the ticket, and
+// continue when they are linked again. The plan shows these answers, but they need no --discard.
+func (b *Orders) assessRemoval(ctx context.Context, what string, r *api.SiteRequest) (g desk.Guard, reversible []loss.Answer) {
+	g.What = what
+	shared := slices.DeleteFunc(b.SharedNow(), func(s desk.Shared) bool { return s.Peer != r.Site })
+	var services []string
+	for i := range shared {
+		services = append(services, shared[i].Name)
+	}
+	for i, inv := range b.Inventories(ctx, services) {
+		s, action := &shared[i], loss.Action{Kind: loss.Remove, Nodes: []string{r.Name}}
+		if r.Name == "" {
+			if len(inv.NodesAt(r.Site)) == 0 { // the ticket has outlived the remote block or the link, and so may the replicas
+				inv.Replicas = append(inv.Replicas, loss.Replica{Site: r.Site, Node: r.Site})
+			}
+			action.Nodes = inv.NodesAt(r.Site)
+		}
+		answer := loss.Assess(inv, action)
+		switch here := s.State == api.SiteHere; {
+		case inv.Find(action.Nodes[0]) == nil:
+		case here || r.Name != "" || answer.Safe():
+			g.Assess(inv, action)
+		case !r.GoneForGood:
+			reversible = append(reversible, answer)
+		case s.State == api.SiteAway:
+			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "take the service over first: hanode site failover "+s.Name)
+		default:
+			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "confirm first that this site holds the service: hanode site claim "+s.Name)
+		}
+	}
+	return g, reversible
+}

@@ -1,0 +1,167 @@
+package sites
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/site"
+)
+
+// sharedFor are the services that an order names.
+func (b *Orders) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]desk.Shared, error) {
+	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.NoQuorum()); err != nil {
+		return nil, err
+	}
+	all := b.SharedNow()
+	if !r.All {
+		all = slices.DeleteFunc(all, func(s desk.Shared) bool { return s.Name != r.Service })
+	}
+	switch {
+	case r.All == (r.Service != ""):
+		return nil, api.Errorf(api.CodeUsage, "name one service, or all")
+	case !r.All && b.TenantOf(r.Service).No == 0:
+		return nil, desk.NoService(r.Service)
+	case len(all) == 0 && r.All:
+		return nil, api.Errorf(api.CodeNotFound, "no service has a second site: a remote block gives it one")
+	case len(all) == 0:
+		return nil, api.Errorf(api.CodeNotFound, "%s has no second site: a remote block gives it one", r.Service)
+	}
+	first := all[0]
+	if all = slices.DeleteFunc(all, func(s desk.Shared) bool { return r.To != "" && r.To != s.Holder && r.To != s.Other }); len(all) == 0 {
+		return nil, api.Errorf(api.CodeNotFound, "%s is no site of %s: choose %s or %s", r.To, first.Name, first.Holder, first.Other)
+	}
+	return all, nil
+}
+
+// eachShared carries an order out for several services at the same time, and joins the outcomes.
+// The failure of one does not hold the others up.
+func eachShared(all []desk.Shared, p api.Progress, do func(*desk.Shared, api.Progress) (*api.Outcome, error)) (*api.Outcome, error) {
+	p = timed(p)
+	if len(all) == 1 {
+		return do(&all[0], p)
+	}
+	outs, errs := make([]*api.Outcome, len(all)), make([]error, len(all))
+	var telling sync.Mutex
+	var doing sync.WaitGroup
+	for i := range all {
+		doing.Go(func() {
+			outs[i], errs[i] = do(&all[i], func(s api.Step) {
+				telling.Lock()
+				defer telling.Unlock()
+				p(s)
+			})
+		})
+	}
+	doing.Wait()
+	sum := &api.Outcome{OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime}
+	for i, o := range outs {
+		if errs[i] == nil {
+			addOutcome(sum, o)
+		}
+	}
+	if first := cmp.Or(errs...); first != nil {
+		return nil, &api.Error{Code: apiError(first).Code, What: strings.TrimSpace(errors.Join(errs...).Error() + "\n" + sum.Text), Do: "hanode site status"}
+	}
+	return sum, nil
+}
+
+func addOutcome(sum, o *api.Outcome) {
+	switch p := sum.Plan; {
+	case o.Plan == nil:
+		sum.Text, sum.TookMs = strings.TrimPrefix(sum.Text+". "+o.Text, ". "), max(sum.TookMs, o.TookMs)
+		if o.Decision != "" {
+			sum.Decisions = append(sum.Decisions, o.Decision)
+		}
+		if o.Lost != nil {
+			lost := worseRisk(*cmp.Or(sum.Lost, new(api.Risk)), *o.Lost)
+			sum.Lost = &lost
+		}
+	case p == nil:
+		sum.Plan = o.Plan
+	default:
+		p.Order, p.Risk = p.Order+"; "+o.Plan.Order, worseRisk(p.Risk, o.Plan.Risk)
+		p.Steps, p.Warnings = numbered(append(p.Steps, o.Plan.Steps...)), append(p.Warnings, o.Plan.Warnings...)
+		p.VerifiedOff = slices.Compact(slices.Sorted(slices.Values(append(p.VerifiedOff, o.Plan.VerifiedOff...))))
+		p.ExpectedMs, p.OutageMs = longerTime(p.ExpectedMs, o.Plan.ExpectedMs), longerTime(p.OutageMs, o.Plan.OutageMs)
+	}
+}
+
+// longerTime is the longer of two times. A time that is not known is longer than any.
+func longerTime(a, b api.Millis) api.Millis {
+	if a < 0 || b < 0 {
+		return desk.UnknownTime
+	}
+	return max(a, b)
+}
+
+// worseRisk covers two risks.
+func worseRisk(a, b api.Risk) api.Risk {
+	if longerTime(a.AgeMs, b.AgeMs) == b.AgeMs {
+		a, b = b, a
+	}
+	a.Bytes, a.Operations, a.Unknown = a.Bytes+b.Bytes, a.Operations+b.Operations, a.Unknown || b.Unknown
+	return a
+}
+
+func numbered(steps []api.Step) []api.Step {
+	for i := range steps {
+		steps[i].N, steps[i].Of = i+1, len(steps)
+	}
+	return steps
+}
+
+// timed gives each step its time since now.
+func timed(p api.Progress) api.Progress {
+	began := time.Now()
+	return func(s api.Step) {
+		if s.AtMs = api.Ms(time.Since(began)); p != nil {
+			p(s)
+		}
+	}
+}
+
+// apiError is an error as an operator gets it; nil stays nil.
+func apiError(err error) (e *api.Error) {
+	if err != nil && !errors.As(err, &e) {
+		e = &api.Error{Code: api.CodeFailed, What: err.Error()}
+	}
+	return e
+}
+
+// farOutcome is the end of an order that the other site has carried out.
+type farOutcome struct {
+	Out *api.Outcome
+	Err *api.Error
+}
+
+func farOutcomeOf(out *api.Outcome, err error) (farOutcome, error) {
+	return farOutcome{out, apiError(err)}, nil
+}
+
+// AnswerOtherSites registers what the nodes of other sites may ask this one.
+func (b *Orders) AnswerOtherSites(s *site.Sites) {
+	site.Answer(s, desk.CallName, func(context.Context, site.Caller, any) (string, error) { return b.Self, b.NoQuorum() })
+	b.answerAboutArbiter(s)
+	b.SurveySitesWith(b.bothSites)
+	site.Answer(s, callStatus, b.viewFor)
+	site.Answer(s, callExpect, b.expect)
+	site.Answer(s, callTake, b.takeReleased)
+	site.Answer(s, callMove, b.moveFor)
+	site.Answer(s, callMoveSteps, b.stepsFor)
+}
+
+// sharedWith is a service that this site shares with the one that calls.
+func (b *Orders) sharedWith(from site.Caller, service string) (*desk.Shared, error) {
+	if s := desk.SharedNamed(b.SharedNow(), service); s != nil && s.Peer == from.Site {
+		return s, nil
+	}
+	return nil, &site.Refused{Why: fmt.Sprintf("%s shares no service %s with %s", b.Cfg.Sites.Own(), service, from.Site), Do: "hanode site status"}
+}

@@ -1,0 +1,438 @@
+package sites
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/server"
+)
+
+// nodesAt names the nodes of a site that have answered.
+func (s survey) nodesAt(site string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(node string) bool { return s[node].Site != site })
+}
+
+// copyOf is what one node, by, says of a service's copy on a node; nil: nothing.
+func (s survey) copyOf(by, service, node string) *api.SiteCopy {
+	if view := s[by]; view != nil {
+		for i := range view.Copies {
+			if k := &view.Copies[i]; k.Service == service && k.Node == node {
+				return k
+			}
+		}
+	}
+	return nil
+}
+
+// serviceOf is what a node says of a service; it is empty if the node says nothing.
+func (s survey) serviceOf(node, name string) api.SiteService {
+	if view := s[node]; view != nil {
+		for _, sv := range view.Services {
+			if sv.Name == name {
+				return sv
+			}
+		}
+	}
+	return api.SiteService{}
+}
+
+// ownView is what this node knows without asking anybody.
+func (b *Orders) ownView(ctx context.Context) *api.SiteStatus {
+	return b.ownViewWith(ctx, api.SiteQuery{})
+}
+
+// askAtOnce bounds how many volume servers a view asks at the same time.
+const askAtOnce = 16
+
+func (b *Orders) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStatus {
+	out := &api.SiteStatus{At: api.At(time.Now()), Node: b.Self, Site: b.Cfg.Sites.Own()}
+	guests := member.Ask(b.Member, func(c *decide.Core) []state.Guest { return slices.Clone(c.State().Guests) })
+	out.Links = b.siteLinks(guests)
+	shared := b.SharedNow()
+	if len(shared) == 0 {
+		return out
+	}
+	out.NoQuorumMs = api.Ms(member.Ask(b.Member, func(c *decide.Core) time.Duration { return c.QuorumLost(b.Member.Now()) }))
+	var own []*cluster.ServiceSpec
+	var asking sync.WaitGroup
+	copies, slots := make([][]api.SiteCopy, len(shared)), make(chan struct{}, askAtOnce)
+	for i := range shared {
+		if s := &shared[i]; slices.Contains(s.Spec.Nodes, b.Self) {
+			own = append(own, s.Spec)
+			slots <- struct{}{}
+			asking.Go(func() {
+				copies[i] = append([]api.SiteCopy{b.ownCopy(ctx, s, out.Site)}, b.fedCopies(ctx, s, guests)...)
+				<-slots
+			})
+		}
+	}
+	setups, serving := b.ownSetup(ctx, own, q.Fresh), b.ServingHere()
+	for _, s := range shared {
+		v, t := s.SiteService, b.Cfg.Tickets.Standing(s.Name)
+		v.Setup, v.Serving, v.NotAutomatic = setups[s.Spec], serving[s.Name], cmp.Or(t.NoTakeover, t.NotAutomatic)
+		if v.Serving != nil && v.Serving.Protection == api.Down {
+			v.Serving.Note = cmp.Or(t.Waits, v.Serving.Note)
+		}
+		out.Services = append(out.Services, v)
+	}
+	asking.Wait()
+	out.Copies = slices.Concat(copies...)
+	return out
+}
+
+// siteLinks are this node's connections with the nodes of other sites.
+func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
+	for _, g := range guests {
+		v := b.Cfg.Sites.Visit(g.Site)
+		l := api.SiteLink{Site: g.Site, Cluster: v.Cluster, Guest: g.Name, State: "silent", HeardMs: desk.UnknownTime, Version: g.Version}
+		if at := b.Cfg.Sites.Heard(g.ID); !at.IsZero() {
+			l.HeardMs = api.Ms(time.Since(at))
+		}
+		calls, answers := l.HeardMs >= 0 && l.HeardMs.D() < desk.SilentAfter, slices.Contains(v.Connected, g.Name)
+		switch {
+		case v.Out:
+			l.State, l.Why = "removed", fmt.Sprintf("%s has ended the link: hanode site remove %[1]s", g.Site)
+		case calls && answers:
+			l.State = "connected"
+		case calls:
+			l.State, l.Why = "one-way", strings.TrimSuffix(fmt.Sprintf("%s does not reach %s: %s", b.Self, g.Name, v.Why), ": ")
+		case g.Inc == 0:
+			l.State = "new"
+		default:
+			l.Why = b.whySilent(&v, g.Name)
+		}
+		l.Clock = b.links.clockOf(g.Name)
+		links = append(links, l)
+	}
+	for _, v := range b.Cfg.Sites.Visits() {
+		for _, n := range v.Told.Nodes {
+			if !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == n.Name }) {
+				links = append(links, api.SiteLink{Site: v.Site, Cluster: v.Cluster, Guest: n.Name, State: "new", HeardMs: desk.UnknownTime, Why: n.Name + " has not reached this site yet"})
+			}
+		}
+	}
+	return links
+}
+
+// ownCopy is this node's copy of a service, and whether this node could take the service.
+func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.SiteCopy {
+	out := copyOn(s, own, b.Self)
+	run := b.Cfg.Services.Service(s.Name)
+	if run == nil || run.Copies() == nil {
+		out.Unable = cmp.Or(b.Cfg.Services.Unmade(s.Name), "the service is not set up there yet")
+		return out
+	}
+	st := run.Copies().Standing(ctx)
+	out.Position = api.Position{Epoch: uint64(st.Pos.Epoch), Generation: uint64(st.Pos.Gen), Sequence: st.Pos.Seq}
+	out.LagOps, out.LagBytes, out.Why, out.Fed = st.LacksOps, st.LacksBytes, st.Unreached, st.Fed
+	out.Unable = cmp.Or(s.Barred, run.WhyUnready(), st.WhyNot)
+	if st.AgeKnown {
+		out.AgeMs = api.Ms(st.Age)
+	}
+	out.State = copyState(st.WhyNot != "" || st.InRepair || st.Resync != nil, st.Following, out.AgeMs)
+	if p := st.Resync; p != nil && p.TotalBytes > 0 {
+		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, EtaMs: desk.UnknownTime}
+		if p.Left > 0 {
+			out.Progress.EtaMs = api.Ms(p.Left)
+		}
+	}
+	for _, a := range st.Aside {
+		out.SetAside = append(out.SetAside, api.SiteAside{Service: s.Name, Site: own, Node: b.Self, Set: a.Set, Epoch: uint64(a.To.Epoch),
+			Operations: a.Operations, LostOperations: int64(a.Lost), Bytes: a.Bytes, SpanMs: api.Ms(time.Duration(a.SpanMs) * time.Millisecond)})
+	}
+	return out
+}
+
+// fedCopies are the other site's copies as this node sees them, if it is the active.
+func (b *Orders) fedCopies(ctx context.Context, s *desk.Shared, guests []state.Guest) (copies []api.SiteCopy) {
+	run := b.Cfg.Services.Service(s.Name)
+	if run == nil || run.Copies() == nil || !run.IsActive() {
+		return nil
+	}
+	run.Copies().Refresh(ctx)
+	st, _, _ := run.Copies().Status()
+	for _, r := range st.Remotes {
+		if i := slices.IndexFunc(guests, func(g state.Guest) bool { return g.No == r.Member }); i >= 0 {
+			k := copyOn(s, s.Peer, guests[i].Name)
+			k.AgeMs, k.LagBytes, k.LagOps = api.Ms(time.Duration(r.AgeMs)*time.Millisecond), r.LagBytes, r.LagOps
+			k.State, k.Why = copyState(r.Resync != nil || r.State == "resync", r.Connected, k.AgeMs), r.Why
+			k.WriteRate, k.LineRate = r.WriteRate, r.LineRate
+			if r.LagMs > nearEnough.Milliseconds() {
+				k.Why = strings.TrimPrefix(k.Why+server.SlowLine(&r), "; ")
+			}
+			copies = append(copies, k)
+		}
+	}
+	return copies
+}
+
+// followsWithin is the largest age of a replica that follows. Some operations are always in flight.
+const followsWithin = 2 * time.Second
+
+// copyState goes by the age alone. A replica that has not been told what it lacks, or whose source
+// has died, counts 0 missing operations.
+func copyState(partial, connected bool, age api.Millis) string {
+	switch {
+	case partial:
+		return "resync"
+	case !connected:
+		return "away"
+	case age < 0 || age.D() > followsWithin:
+		return "behind"
+	}
+	return "follows"
+}
+
+// copyOn is a copy of which nothing is known yet.
+func copyOn(s *desk.Shared, site, node string) api.SiteCopy {
+	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: desk.UnknownTime, MaxLagMs: api.Ms(s.Remote.MaxLag)}
+	for _, v := range s.Spec.Volumes {
+		k.Paths = append(k.Paths, v.Path)
+	}
+	return k
+}
+
+// spares are the copies at the site that does not hold a service. A copy knows its age best, and
+// the active knows best what it lacks.
+func (s survey) spares(sv *desk.Shared) (copies []api.SiteCopy) {
+	active := s.activeOf(sv)
+	for _, node := range sv.SpareNodes {
+		k, own, fed := copyOn(sv, sv.Other, node), s.copyOf(node, sv.Name, node), s.copyOf(active, sv.Name, node)
+		k = *cmp.Or(own, fed, &k)
+		if fed != nil && fed.State != "away" {
+			k.LagBytes, k.LagOps, k.WriteRate, k.LineRate, k.Why = fed.LagBytes, fed.LagOps, fed.WriteRate, fed.LineRate, cmp.Or(fed.Why, k.Why)
+			if k.State == "follows" {
+				k.State = fed.State
+			}
+		}
+		if k.State == "follows" && k.AgeMs < 0 { // as older versions report it
+			k.State = "behind"
+		}
+		k.LagKnown = k.AgeMs >= 0 && (k.State == "follows" || k.State == "behind" && k.LagOps > 0)
+		if s[node] == nil {
+			k.Unable, k.Silent = "it does not answer", true
+		} else if own == nil {
+			k.Unable = "its spec does not give it the service yet"
+		}
+		copies = append(copies, k)
+	}
+	return copies
+}
+
+// activeOf is the node that serves, at whichever site; "": none is known.
+func (s survey) activeOf(sv *desk.Shared) string {
+	active := sv.Active
+	for _, node := range s.nodesAt(sv.Holder) {
+		active = cmp.Or(active, s.serviceOf(node, sv.Name).Active)
+	}
+	return active
+}
+
+// servingOf is the best report from the site that holds a service: that of the active, or else that of a
+// node with quorum. It is nil if no node there has reported.
+func (s survey) servingOf(sv *desk.Shared) (best *api.Serving) {
+	active := s.activeOf(sv)
+	for _, node := range s.nodesAt(sv.Holder) {
+		r := s.serviceOf(node, sv.Name).Serving
+		if r != nil && (best == nil || r.Quorum && (!best.Quorum || node == active)) {
+			best = r
+		}
+	}
+	return best
+}
+
+// SiteStatus tells which site holds each service, and how the copies and the links are.
+func (b *Orders) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus, error) {
+	if q.Replica != "" {
+		return b.ReplicaView(ctx, q.Replica)
+	}
+	if q.Local {
+		return b.ownViewWith(ctx, q), nil
+	}
+	return b.bothSites(ctx), nil
+}
+
+func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
+	began := time.Now()
+	all := b.survey(ctx)
+	all.addAge(time.Since(began))
+	own := all[b.Self]
+	out := &api.SiteStatus{At: own.At, Node: b.Self, Site: own.Site, Links: own.Links, SetAside: all.setAside()}
+	for i := range out.Links {
+		out.Links[i].Clock = b.links.clockOf(out.Links[i].Guest) // the survey has just measured it
+	}
+	for _, s := range b.SharedNow() {
+		out.Copies = append(out.Copies, all.spares(&s)...)
+		v := all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard))
+		v.Remedy = all.remedy(&s, &v, b.peerFactsOf(&s))
+		out.Services = append(out.Services, v)
+		if next := all.nextFor(&s); next != "" {
+			out.Next = append(out.Next, next)
+		}
+	}
+	if len(out.SetAside) > 0 {
+		out.Next = append(out.Next, "hanode volume divergent list "+out.SetAside[0].Service)
+	}
+	if len(out.Links) == 0 {
+		out.Next = append(out.Next, "hanode site invite SITE")
+	}
+	return out
+}
+
+// addAge adds the duration of the survey to every age, so that none is understated when it is shown.
+func (s survey) addAge(took time.Duration) {
+	for _, view := range s {
+		for i := range view.Copies {
+			if k := &view.Copies[i]; k.AgeMs >= 0 {
+				k.AgeMs += api.Ms(took)
+			}
+		}
+	}
+}
+
+func (s survey) setAside() (sets []api.SiteAside) {
+	for _, node := range slices.Sorted(maps.Keys(s)) {
+		for _, k := range s[node].Copies {
+			sets = append(sets, k.SetAside...)
+		}
+	}
+	return sets
+}
+
+// outlook says what the loss of the holding site would mean for a service. peerSilent is the time since the other site was last heard.
+func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteService {
+	out := sv.SiteService
+	out.Active, out.Serving, out.Unheld = s.activeOf(sv), s.servingOf(sv), s.unheld(sv)
+	differences, notCompared := s.compareSetup(sv)
+	for _, d := range differences {
+		out.Differences = append(out.Differences, d.What)
+	}
+	out.NotCompared = notCompared
+	heir, _ := s.taker(sv, true)
+	if heir != nil {
+		out.LossMs = heir.AgeMs
+		out.NotAutomatic = cmp.Or(s.serviceOf(heir.Node, sv.Name).NotAutomatic, s.serviceOf(out.Active, sv.Name).NotAutomatic)
+	}
+	lag := out.LossMs.D()
+	if len(s.nodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
+		lag -= min(lag, peerSilent)
+	}
+	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Name, sv.Other); {
+	case len(s.nodesAt(sv.Other)) == 0:
+		out.IfLost = "not known: " + sv.Other + " does not answer"
+	case heir == nil:
+		out.IfLost = "DOWN, because no node at " + sv.Other + " can take it"
+	case sv.Failover != "automatic" || out.NotAutomatic != "":
+		out.IfLost = order
+	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
+		out.IfLost = fmt.Sprintf("more than max_loss = %v could be lost, so it is %s", sv.Spec.MaxLoss, order)
+	default:
+		out.IfLost = fmt.Sprintf("after %v %s takes over by itself", sv.Spec.TicketTime(), sv.Other)
+	}
+	if out.NotAutomatic != "" && !slices.Contains(out.Notes, out.NotAutomatic) {
+		out.Notes = append(out.Notes, out.NotAutomatic)
+	}
+	if len(s.nodesAt(sv.Holder)) == 0 {
+		out.Notes = append(out.Notes, sv.Holder+" does not answer: the site or the line is down")
+	}
+	if out.Unheld {
+		out.Notes = append(out.Notes, "neither site holds it; during a move that lasts a moment")
+	}
+	if len(sv.Spec.Memories) > 0 {
+		out.Notes = append(out.Notes, regionsStay)
+	}
+	return out
+}
+
+// catchingUp says that a copy which the active feeds is on its way to be whole.
+func (s survey) catchingUp(sv *desk.Shared) bool {
+	return slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool {
+		fed := s.copyOf(sv.Active, sv.Name, k.Node)
+		return fed != nil && fed.State != "away" && (fed.State == "resync" || k.State == "resync")
+	})
+}
+
+// unheld says that each site takes the other one for the holder.
+func (s survey) unheld(sv *desk.Shared) bool {
+	there := s.nodesAt(sv.Peer)
+	return sv.State == api.SiteAway && len(there) > 0 && !slices.ContainsFunc(there, func(node string) bool { return s.serviceOf(node, sv.Name).State != api.SiteAway })
+}
+
+// hasAll says that a node's copy equals the newest copy in sync. Each of those has to answer.
+func (s survey) hasAll(sv *desk.Shared, node string) bool {
+	var all []cluster.Position
+	for _, name := range sv.InSync {
+		here := s.copyOf(name, sv.Name, name)
+		if here == nil || here.Position.Sequence == 0 {
+			return false
+		}
+		all = append(all, positionOf(here))
+	}
+	there := s.copyOf(node, sv.Name, node)
+	return there != nil && len(all) > 0 && positionOf(there) == slices.MaxFunc(all, cluster.Position.Compare)
+}
+
+func (s survey) nextFor(sv *desk.Shared) string {
+	heir, _ := s.taker(sv, false)
+	switch silent := len(s.nodesAt(sv.Peer)) == 0; {
+	case silent && sv.State == api.SiteAway, s.unheld(sv):
+		return "hanode site failover " + sv.Name + " --plan"
+	case silent && sv.State == api.SiteUnconfirmed:
+		return "hanode site claim " + sv.Name + " --plan"
+	case silent && sv.Remote.Site == "":
+		return "hanode site remove " + sv.Peer + " --plan"
+	case !silent && heir != nil && sv.Holder != sv.Home && s.activeOf(sv) != "":
+		return "hanode site failback " + sv.Name + " --plan"
+	}
+	return ""
+}
+
+// taker chooses the copy whose node takes a service from its holder, or says why none can.
+// With newest it is the copy that lacks least. Otherwise it is the first one that follows.
+func (s survey) taker(sv *desk.Shared, newest bool) (heir *api.SiteCopy, whyNot string) {
+	var whys []string
+	for _, k := range s.spares(sv) {
+		switch fed := s.copyOf(sv.Active, sv.Name, k.Node); {
+		case k.Unable != "":
+			whys = append(whys, k.Node+": "+k.Unable)
+		case !newest && sv.Active != "" && k.State == "away":
+			whys = append(whys, k.Node+": "+cmp.Or(k.Why, "its copy does not follow"))
+		case !newest && fed != nil && (fed.State == "away" || fed.State == "resync"):
+			whys = append(whys, k.Node+": "+cmp.Or(fed.Why, "its copy is still catching up"))
+		case heir == nil || newest && positionOf(&k).Compare(positionOf(heir)) > 0:
+			heir = &k
+		}
+	}
+	return heir, cmp.Or(strings.Join(whys, "; "), "none of its nodes is linked")
+}
+
+func positionOf(k *api.SiteCopy) cluster.Position {
+	return cluster.Position{Epoch: cluster.Epoch(k.Position.Epoch), Gen: cluster.Generation(k.Position.Generation), Seq: k.Position.Sequence}
+}
+
+// TellSiteAside adds to a site failover what the lost site has set aside since it returned.
+func (b *Orders) TellSiteAside(ctx context.Context, d *api.Decision) {
+	if d == nil || d.Kind != "site-failover" {
+		return
+	}
+	for _, a := range b.survey(ctx).setAside() {
+		if a.Service == d.Service && a.Site == d.From {
+			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s at %s: %s", d.SetAside, a.Node, a.Site, api.Counted(a.Operations, "operation")), "; ")
+			if a.LostOperations > 0 {
+				d.SetAside += fmt.Sprintf(" kept, %d lost", a.LostOperations)
+			}
+		}
+	}
+}

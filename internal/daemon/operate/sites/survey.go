@@ -1,0 +1,125 @@
+package sites
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/site"
+)
+
+const (
+	callStatus = desk.CallStatus
+
+	surveyTime    = 1500 * time.Millisecond // bounds the wait for a node that shows no sign of life
+	surveyAtMost  = 8 * time.Second         // bounds the wait for a node behind a saturated WAN link
+	surveyRecheck = 100 * time.Millisecond
+)
+
+// survey is what the nodes of this site and of the linked ones say of themselves, by their names.
+// A node that did not answer in time is missing.
+type survey map[string]*api.SiteStatus
+
+func (b *Orders) survey(ctx context.Context) survey { return b.surveyWith(ctx, api.SiteQuery{}) }
+
+func (b *Orders) surveyWith(ctx context.Context, q api.SiteQuery) survey {
+	all := survey{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, v := range b.Cfg.Sites.Visits() {
+		if time.Since(v.Heard) > desk.SilentAfter {
+			continue
+		}
+		for _, node := range v.Connected {
+			asking.Go(func() {
+				if view := b.askFar(ctx, v.Site, node, q); view != nil {
+					mu.Lock()
+					defer mu.Unlock()
+					all[node] = view
+				}
+			})
+		}
+	}
+	near := b.surveyHereWith(ctx, q)
+	asking.Wait()
+	maps.Copy(all, near)
+	return all
+}
+
+// askFar asks one node of another site for its view; nil: it did not answer.
+func (b *Orders) askFar(ctx context.Context, other, node string, q api.SiteQuery) *api.SiteStatus {
+	ctx, cancel := context.WithTimeout(ctx, surveyAtMost)
+	defer cancel()
+	guest := member.Ask(b.Member, func(c *decide.Core) (g state.Guest) {
+		if i := slices.IndexFunc(c.State().Guests, func(g state.Guest) bool { return g.Name == node }); i >= 0 {
+			g = c.State().Guests[i]
+		}
+		return g
+	})
+	view, sent, done := new(api.SiteStatus), time.Now(), make(chan error, 1)
+	go func() { done <- b.Cfg.Sites.Call(ctx, other, node, callStatus, q, view) }()
+	recheck := time.NewTicker(surveyRecheck)
+	defer recheck.Stop()
+	for {
+		select {
+		case err := <-done:
+			if err != nil {
+				return nil
+			}
+			b.links.measured(other, node, sent, time.Now(), view.At.Time)
+			return view
+		case now := <-recheck.C:
+			if !stillAwaited(now.Sub(sent), now.Sub(b.Cfg.Sites.Heard(guest.ID)), b.links.roundTrip(node)) {
+				return nil
+			}
+		}
+	}
+}
+
+// stillAwaited says whether to keep waiting for a node of the other site. A node whose heartbeats
+// still arrive is only slow: its answer is queued on the WAN link.
+func stillAwaited(waited, sinceHeard, lastRoundTrip time.Duration) bool {
+	if waited-sinceHeard > inFlight {
+		return sinceHeard < desk.SilentAfter
+	}
+	return waited < max(surveyTime, min(2*lastRoundTrip, desk.SilentAfter))
+}
+
+// surveyHere asks the nodes of this site only.
+func (b *Orders) surveyHere(ctx context.Context) survey {
+	return b.surveyHereWith(ctx, api.SiteQuery{})
+}
+
+func (b *Orders) surveyHereWith(ctx context.Context, q api.SiteQuery) survey {
+	own, all := b.ownViewWith(ctx, q), survey{}
+	if len(own.Services) > 0 {
+		all = desk.AskNodes(ctx, b.Desk, surveyTime, b.OtherNames(), func(ctx context.Context, c *api.Client) (*api.SiteStatus, error) {
+			return c.SiteStatus(ctx, api.SiteQuery{Local: true, Fresh: q.Fresh})
+		})
+	}
+	all[b.Self] = own
+	return all
+}
+
+// viewFor is the part of this node's view that concerns the site that asks.
+func (b *Orders) viewFor(ctx context.Context, from site.Caller, q api.SiteQuery) (*api.SiteStatus, error) {
+	if q.Replica != "" {
+		if s := desk.SharedNamed(b.SharedNow(), q.Replica); s != nil && s.Peer == from.Site {
+			return b.ReplicaView(ctx, q.Replica)
+		}
+	}
+	view := b.ownViewWith(ctx, q)
+	view.Links = nil
+	view.Services = slices.DeleteFunc(view.Services, func(s api.SiteService) bool { return s.Holder != from.Site && s.Other != from.Site })
+	view.Copies = slices.DeleteFunc(view.Copies, func(k api.SiteCopy) bool {
+		return !slices.ContainsFunc(view.Services, func(s api.SiteService) bool { return s.Name == k.Service })
+	})
+	return view, nil
+}

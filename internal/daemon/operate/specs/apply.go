@@ -1,0 +1,301 @@
+package specs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// Apply validates and then commits. An unchanged service is not touched.
+func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	b.AwaitParted(ctx, func(s desk.Shared) bool { return slices.Contains(r.Remove, s.Name) })
+	in := b.inForce()
+	now, version := in.spec, in.version
+	if r.SpecVersion != 0 && r.SpecVersion != version {
+		return nil, api.Errorf(api.CodeMoved, "apply refused: the spec in force is version %d, this change is based on %d: hanode spec show, then apply again", version, r.SpecVersion)
+	}
+	file := r.File
+	if file == "" {
+		file = "spec.hcl"
+	}
+	r.Text = in.withAway(&r)
+	next, ds := in.parse(file, r.Text)
+	if len(ds) > 0 {
+		return nil, invalid(ds)
+	}
+	changes := spec.Diff(now, next)
+	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
+		return nil, err
+	}
+	changed, same := touched(next, changes)
+	plan := &api.Plan{Order: fmt.Sprintf("apply %s", file), SpecVersion: version, Unchanged: same}
+	for _, c := range changes {
+		d, warning := deltaOf(c, r.Remove)
+		if d.Class == string(spec.Refused) {
+			return nil, refusedChange(c)
+		}
+		plan.Changes = append(plan.Changes, d)
+		if warning != "" {
+			plan.Warnings = append(plan.Warnings, warning)
+		}
+	}
+	if err := sameVolumes(now, next); err != nil {
+		return nil, err
+	}
+	if err := b.addressesFree(ctx, now, next, file); err != nil {
+		return nil, err
+	}
+	siteWarnings, err := b.checkNewSites(ctx, &in, next)
+	if err != nil {
+		return nil, err
+	}
+	compiled, err := next.Encode()
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	problems, idle := notRun(next)
+	problems = append(problems, mixed(next)...)
+	if err := b.Member.On(func(c *decide.Core) {
+		refused, warned := checkVotes(c.State(), next)
+		problems, idle = append(problems, refused...), append(idle, warned...)
+	}); err != nil {
+		return nil, err
+	}
+	var warnings []spec.Problem
+	if len(problems) == 0 {
+		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
+		problems, warnings = append(b.unkept(next, now), problems...), append(idle, warnings...)
+	}
+	if len(problems) == 0 {
+		there := b.checkThere(ctx, next, r.Text, changed, p)
+		problems, warnings = there.Problems, append(warnings, there.Warnings...)
+	}
+	if len(problems) > 0 {
+		return nil, unusable(file, r.Text, problems)
+	}
+	for _, w := range warnings {
+		plan.Warnings = append(plan.Warnings, warningLine(w))
+	}
+	// The replicas are examined last, so that the answer is fresh. Deleting a service or its volume blocks
+	// leaves the files on every disk, and needs no --discard.
+	released := releasedServices(in.spec, next)
+	retired := slices.Concat(r.Remove, released)
+	named := api.Order{Plan: r.Plan, Discard: slices.Concat(r.Discard, retired)}
+	guard, err := b.guardReplicas(ctx, &in, next, named)
+	if err := cmp.Or(err, guard.Check(named)); err != nil {
+		return nil, err
+	}
+	if r.Plan {
+		plan.Warnings = append(plan.Warnings, siteWarnings...)
+		guard.Fill(plan, named)
+		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
+		for _, service := range released {
+			plan.Warnings = append(plan.Warnings, service+" loses its volumes. The files stay on disk until hanode volume release turns them into plain directories")
+		}
+		return &api.Outcome{Plan: b.Based(plan), Spec: version}, nil
+	}
+	if len(changes) == 0 && version > 0 && in.source == r.Text {
+		return &api.Outcome{Text: fmt.Sprintf("nothing changes: spec version %d is in force", version), Spec: version, Next: []string{"hanode status"}}, nil
+	}
+	in.shared = member.Ask(b.Member, desk.SharedOf) // a service may have left during the checks
+	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
+		return nil, err
+	}
+	if err := b.stopRemoved(ctx, next, r, p); err != nil {
+		return nil, err
+	}
+	o, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
+		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
+	if err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in force", o.Version)}, siteWarnings...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
+}
+
+// inForce is what a new spec is compared with.
+type inForce struct {
+	spec    *cluster.Spec
+	version uint64
+	source  string
+	members []spec.Member // that it may name
+	site    string
+	arbiter bool
+	level   uint64 // the cluster's feature level
+	shared  []desk.Shared
+}
+
+func (b *Orders) inForce() inForce {
+	return member.Ask(b.Member, func(c *decide.Core) inForce {
+		in := inForce{spec: c.State().Compiled(), version: c.State().Spec.N, source: string(c.State().Spec.Source), level: c.State().FeatureLevel}
+		in.site, in.shared, in.arbiter = member.SiteOf(c.State()), desk.SharedOf(c), c.State().Arbiter != nil
+		for i := range c.State().Members {
+			m := &c.State().Members[i]
+			if m.Removed {
+				continue
+			}
+			sm := spec.Member{Name: m.Name, Role: m.Role, Site: m.Site}
+			for _, a := range m.Addrs {
+				if ap, err := netip.ParseAddrPort(a); err == nil {
+					sm.Addresses = append(sm.Addresses, ap.Addr())
+				}
+			}
+			in.members = append(in.members, sm)
+		}
+		for _, g := range c.State().Guests {
+			in.members = append(in.members, spec.Member{Name: g.Name, Role: cluster.RoleGuest, Site: g.Site})
+		}
+		in.members = append(in.members, unlinked(c.State(), in.shared)...)
+		in.members = append(in.members, awaited(in.spec, c.State().Was, in.members)...)
+		return in
+	})
+}
+
+// stopRemoved stops what is to be deleted, in good order and before it is: a service that is deleted while it runs ends with its lease, and what
+// takes its address or name meanwhile must wait for that.
+func (b *Orders) stopRemoved(ctx context.Context, next *cluster.Spec, r api.ApplyRequest, p api.Progress) error {
+	for _, name := range r.Remove {
+		if b.TenantOf(name).No == 0 || b.HeldHere("stop", name) != nil || next.Service(name) != nil {
+			continue
+		}
+		if _, err := b.services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "it is deleted from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addressesFree refuses an address that goes from one service to another while the first one is served. Each node follows when its log does, and one that is behind would answer
+// at the address beside the new owner. A service that is to be deleted is stopped before (stopRemoved).
+func (b *Orders) addressesFree(ctx context.Context, now, next *cluster.Spec, file string) error {
+	moved := movedAddresses(now, next)
+	if len(moved) == 0 {
+		return nil
+	}
+	st, err := b.Status(ctx, api.StatusQuery{Local: true})
+	if err != nil {
+		return err
+	}
+	for _, m := range moved {
+		if s := st.Service(m.from); s != nil && s.State != api.StateStopped {
+			return api.Refusal("apply refused", fmt.Sprintf("%s goes from %s to %s while %s is served: for a moment both could answer there", m.addr, m.from, m.to, m.from),
+				fmt.Sprintf("stop it for the change: hanode service stop %s ; hanode apply %s ; hanode service start %s", m.from, file, m.from))
+		}
+	}
+	return nil
+}
+
+// touched parts the services of a spec into those that changes concern and the others.
+func touched(s *cluster.Spec, changes []spec.Change) (yes, no []string) {
+	for i := range s.Services {
+		if name := s.Services[i].Name; spec.Touched(changes, name) {
+			yes = append(yes, name)
+		} else {
+			no = append(no, name)
+		}
+	}
+	return yes, no
+}
+
+func refusedChange(c spec.Change) error {
+	if c.Key == "service" {
+		return api.Refusal("apply refused", fmt.Sprintf("the file is without service %s, which exists", c.Service), "name it to delete it: hanode apply --remove "+c.Service+" FILE")
+	}
+	return api.Refusal("apply refused", fmt.Sprintf("service %s: %s cannot be changed from %s to %s while the service exists", c.Service, c.Key, c.Old, c.New),
+		"remove the service first: hanode apply --remove "+c.Service+" FILE")
+}
+
+func invalid(ds spec.Diagnostics) error {
+	e := api.Errorf(api.CodeInvalid, "the spec is not valid")
+	e.Problems = diagnostics(ds)
+	return e
+}
+
+// sourceWidth is how much of a line of the file fits on a screen, beside its number.
+const sourceWidth = 70
+
+// diagnostics are faults of a spec as operators see them.
+func diagnostics(ds []spec.Diagnostic) []api.Diagnostic {
+	var out []api.Diagnostic
+	for _, d := range ds {
+		one := api.Diagnostic{File: d.File, Line: d.Line, Column: d.Column, Severity: "error", Text: d.What, Do: d.Remedy}
+		one.Source, one.Mark = d.Marked(sourceWidth)
+		out = append(out, one)
+	}
+	return out
+}
+
+// unusable shows what stands in the way of running a spec, each at its line of the text.
+func unusable(file, text string, ps []spec.Problem) error {
+	e := api.Errorf(api.CodeInvalid, "the spec cannot be run")
+	e.Problems = placed(file, text, ps, "error")
+	return e
+}
+
+// placed shows each problem at its line of the text.
+func placed(file, text string, ps []spec.Problem, severity string) []api.Diagnostic {
+	ds := spec.Place(file, []byte(text), ps)
+	out := diagnostics(ds)
+	for i := range ds {
+		out[i].Node, out[i].Text, out[i].Severity = ps[i].Node, ds[i].Where+": "+ds[i].What, severity
+	}
+	return out
+}
+
+// notRun is what this version cannot run of a spec. Idle is what the spec can do without: a warning.
+func notRun(s *cluster.Spec) (refused, idle []spec.Problem) {
+	var needed, spared []spec.Limit
+	for _, l := range spec.NotYet() {
+		if l.Idle {
+			spared = append(spared, l)
+		} else {
+			needed = append(needed, l)
+		}
+	}
+	return spec.Unsupported(s, needed), spec.Unsupported(s, spared)
+}
+
+// warningLine is a warning in one line of a plan.
+func warningLine(w spec.Problem) string {
+	if w.Node == "" {
+		return fmt.Sprintf("%s: %s: %s", cmp.Or(w.Service, w.Where), w.What, w.Remedy)
+	}
+	return fmt.Sprintf("%s, on %s: %s: %s", w.Service, w.Node, w.What, w.Remedy)
+}
+
+// CheckText says what can be said of a spec without asking any member: what is wrong with it, and, as warnings, what apply would refuse because this
+// version cannot run it.
+func CheckText(file string, text []byte) []api.Diagnostic {
+	s, ds := spec.Parse(file, text)
+	if len(ds) > 0 {
+		return diagnostics(ds)
+	}
+	refused, idle := notRun(s)
+	return placed(file, string(text), append(refused, idle...), "warning")
+}
+
+// deltaOf is a change of the spec as a plan shows it. remove: the services whose deletion is ordered.
+func deltaOf(c spec.Change, remove []string) (d api.SpecDelta, warning string) {
+	d = api.SpecDelta{Object: "service " + c.Service, Key: c.Key, From: c.Old, To: c.New, Class: string(c.Class)}
+	switch {
+	case c.Service == "":
+		d.Object, d.Key, _ = strings.Cut(c.Key, " ") // "cluster", "max_failovers"
+	case c.Key == "service" && c.Class == spec.Refused && slices.Contains(remove, c.Service):
+		d.Class = api.ClassNeedsStop
+		warning = c.Service + " is stopped for good and deleted from the spec; the files of its volumes stay"
+	}
+	return d, warning
+}

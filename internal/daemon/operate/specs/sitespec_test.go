@@ -1,0 +1,38 @@
+package specs
+
+import (
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/site"
+)
+
+func TestOnlyTheHoldersBlockReplacesAService(t *testing.T) {
+	const old, newer = `service "db" { priority = 1 }`, `service "db" { priority = 2 }`
+	for name, x := range map[string]struct {
+		state, peer         string
+		held, copied, taken bool
+	}{
+		"paris holds it":                 {api.SiteAway, "paris", true, true, false},
+		"neither holds it":               {api.SiteAway, "paris", false, false, false},
+		"paris has not heard of a move":  {api.SiteHere, "paris", true, false, false},
+		"it is shared with a third site": {api.SiteAway, "oslo", true, false, true},
+	} {
+		in := inForce{source: old, spec: &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db"}}}, shared: []desk.Shared{{SiteService: api.SiteService{Name: "db", State: x.state}, Peer: x.peer}}}
+		if text, _, taken := in.withBlocks("paris", []site.Block{{Service: "db", Text: newer, Held: x.held}}); (text == newer) != x.copied || (taken != nil) != x.taken {
+			t.Errorf("%s: %s, %v", name, text, taken)
+		}
+	}
+}
+
+func TestASiteThatWasBuiltAnewDeletesNoService(t *testing.T) {
+	in := inForce{source: `service "db" {}`, shared: []desk.Shared{{SiteService: api.SiteService{Name: "db", State: api.SiteAway}, Peer: "paris"}}}
+	if cmd, err := in.copyOf(&site.Told{Site: "paris"}); cmd != nil || err != nil {
+		t.Errorf("paris has never heard of db: %+v, %v", cmd, err)
+	}
+	if cmd, err := in.copyOf(&site.Told{Site: "paris", Unshared: []string{"db"}}); err != nil || cmd == nil || len(cmd.SpecApply.Remove) != 1 {
+		t.Errorf("paris has deleted db: %+v, %v", cmd, err)
+	}
+}

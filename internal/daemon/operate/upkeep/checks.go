@@ -1,0 +1,168 @@
+package upkeep
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/report"
+)
+
+// askTime bounds one node's answer to a question that is asked of all.
+const askTime = 3 * time.Second
+
+// Checks asks every node that is heard what its checks say.
+func (b *Orders) Checks(ctx context.Context) ([]api.CheckLine, error) {
+	var spec *cluster.Spec
+	pauses := map[string][]state.CheckPause{}
+	if err := b.Member.On(func(c *decide.Core) {
+		spec = c.State().Compiled()
+		for _, s := range c.State().Services {
+			pauses[s.Name] = slices.Clone(s.Paused)
+		}
+	}); err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	states := map[string][]api.Check{}
+	add := func(st *api.Status) {
+		for _, s := range st.Services {
+			for _, c := range s.Checks {
+				c.From = st.Node
+				states[s.Name+"/"+c.Name] = append(states[s.Name+"/"+c.Name], c)
+			}
+		}
+	}
+	own, err := b.Status(ctx, api.StatusQuery{Local: true})
+	if err != nil {
+		return nil, err
+	}
+	add(own)
+	names := b.OtherNames()
+	others := desk.AskNodesBy(ctx, b.WarmPeer, askTime, names, report.Knows)
+	for _, name := range names {
+		if st := others[name]; st != nil {
+			add(st)
+		}
+	}
+	var out []api.CheckLine
+	if spec == nil {
+		return nil, nil
+	}
+	for i := range spec.Services {
+		s := &spec.Services[i]
+		for _, k := range s.Checks {
+			line := api.CheckLine{Service: s.Name, Name: k.Name, Kind: k.Kind, EveryMs: api.Ms(k.Every), From: k.From, State: "unknown"}
+			for _, p := range pauses[s.Name] {
+				if p.Check == k.Name && p.Until > time.Now().UnixMilli() {
+					line.State, line.PausedUntil, line.PausedBy = "paused", desk.Stamp(p.Until), p.Who
+				}
+			}
+			seen := states[s.Name+"/"+k.Name]
+			for _, c := range seen {
+				l := line
+				l.Node, l.Output, l.TookMs = c.From, c.Output, c.TookMs
+				if l.State != "paused" {
+					l.State = c.State
+				}
+				out = append(out, l)
+			}
+			if len(seen) == 0 {
+				out = append(out, line)
+			}
+		}
+	}
+	return out, nil
+}
+
+// check finds a check of the spec in force.
+func (b *Orders) check(service, name string) (cluster.CheckSpec, error) {
+	var out cluster.CheckSpec
+	err := desk.NoService(service)
+	_ = b.Member.On(func(c *decide.Core) {
+		s := c.State().Compiled().Service(service)
+		if s == nil {
+			return
+		}
+		var names []string
+		for _, k := range s.Checks {
+			if names = append(names, k.Name); k.Name == name {
+				out, err = k, nil
+				return
+			}
+		}
+		err = api.Errorf(api.CodeNotFound, "%s has no check %s: choose one of %s", service, name, strings.Join(names, ", "))
+		if len(names) == 0 {
+			err = api.Errorf(api.CodeNotFound, "%s has no checks: hanode spec keys check", service)
+		}
+	})
+	return out, err
+}
+
+// Check runs a check where its service is active, or pauses it everywhere.
+func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) (*api.Outcome, error) {
+	k, err := b.check(r.Service, r.Check)
+	if err != nil {
+		return nil, err
+	}
+	name := r.Service + "/" + r.Check
+	if r.Action == api.CheckRun {
+		return b.runCheck(ctx, r, k, p)
+	}
+	cmd := &state.CheckPause{Service: r.Service, Check: r.Check, Who: r.Who}
+	kind, sentence, text := "check-resume", fmt.Sprintf("check %s is run again, ordered by %s", name, r.Who), "check "+name+" is run again"
+	switch r.Action {
+	case api.CheckPause:
+		d := r.ForMs.D()
+		if d <= 0 {
+			d = desk.DefaultPause
+		}
+		until := time.Now().Add(d)
+		cmd.Until = until.UnixMilli()
+		kind = "check-pause"
+		sentence = fmt.Sprintf("check %s is paused for %v by %s: it is not run, and condemns nothing", name, d, r.Who)
+		text = fmt.Sprintf("check %s is paused until %s, and then run again", name, until.UTC().Format(time.RFC3339))
+	case api.CheckResume:
+	default:
+		return nil, api.Errorf(api.CodeUsage, "check %s %q: choose run, pause or resume", name, r.Action)
+	}
+	out, err := b.CommitOne(ctx, r.Order, kind, sentence, text, &state.Command{CheckPause: cmd})
+	if err == nil && !r.Plan {
+		out.Service, out.Next = r.Service, []string{"hanode check list " + r.Service}
+	}
+	return out, err
+}
+
+func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.CheckSpec, p api.Progress) (*api.Outcome, error) {
+	t := b.TenantOf(r.Service)
+	switch {
+	case r.Plan:
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run it once where the service is active, outside its schedule"}}, Risk: api.NoReplicaAffected})}, nil
+	case t.Heard && !t.Here && !r.Local && r.Via == "":
+		cl := b.Forward(t.Holder)
+		defer cl.Close()
+		return cl.Check(ctx, r, p)
+	}
+	deps := agent.Deps{Log: b.Log, Now: b.Member.Now, Env: []string{"HANODE_SERVICE=" + r.Service, "HANODE_NODE=" + b.Self}}
+	if s := b.Cfg.Services.Service(r.Service); s != nil {
+		s.CheckWith(&deps)
+	}
+	k.Name += ".once" // the scheduled run of the same check has a cgroup of that name
+	res := agent.Once(ctx, k, deps)
+	verdict := "succeeds"
+	if !res.OK {
+		verdict = "fails"
+	}
+	text := fmt.Sprintf("check %s/%s %s on %s after %v: %s", r.Service, r.Check, verdict, b.Self, res.Took.Round(100*time.Microsecond), res.Output)
+	if !res.OK {
+		return nil, &api.Error{Code: api.CodeFailed, What: text, Why: "this run was outside its schedule: it counts for nothing", Do: "hanode check list " + r.Service}
+	}
+	return &api.Outcome{Service: r.Service, Text: text, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(res.Took), Next: []string{"hanode check list " + r.Service}}, nil
+}

@@ -1,0 +1,61 @@
+package upkeep
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// KeyRotate changes the key of gossip in three steps, each of which every member has followed before the next.
+func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	steps := []struct{ step, text string }{{state.KeyAdd, "every member can read the new key"}, {state.KeyUse, "every member writes with the new key"}, {state.KeyDrop, "nobody reads the old key any more"}}
+	if r.Plan {
+		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * member.KeysFollow), Risk: api.NoReplicaAffected}
+		for i, s := range steps {
+			pl.Steps = append(pl.Steps, api.Step{N: i + 1, Of: len(steps), Text: s.text})
+		}
+		return &api.Outcome{Plan: b.Based(pl)}, nil
+	}
+	var have []state.GossipKey
+	_ = b.Member.On(func(c *decide.Core) { have = slices.Clone(c.State().GossipKeys) })
+	if len(have) > 1 { // an earlier change was left half-way: what is in use stays
+		if _, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{KeyChange: &state.KeyChange{Step: state.KeyDrop, Key: have[0].Key}})); err != nil {
+			return nil, err
+		}
+	}
+	key := make([]byte, 32)
+	rand.Read(key)
+	began := time.Now()
+	var last state.Outcome
+	for i, s := range steps {
+		cmd := &state.Command{KeyChange: &state.KeyChange{Step: s.step, Key: key}}
+		if i == len(steps)-1 {
+			cmd.Decision = &state.Decision{Kind: "key", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: "gossip was given a new key by " + r.Who}
+		}
+		var err error
+		if last, err = b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
+			return nil, err
+		}
+		if i < len(steps)-1 {
+			if p != nil {
+				p(api.Step{N: i + 1, Of: len(steps), Text: s.text, AtMs: api.Ms(time.Since(began)), State: "waiting"})
+			}
+			select {
+			case <-time.After(member.KeysFollow):
+			case <-ctx.Done():
+				return nil, &api.Error{Code: api.CodeTimeout, What: "the change of keys is half done", Why: "it takes " + (2 * member.KeysFollow).String(), Do: "hanode key rotate takes it up again"}
+			}
+		}
+	}
+	return &api.Outcome{Decision: desk.DecisionID(last.Decision), Text: "gossip has a new key", OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(time.Since(began)), Next: []string{"hanode status"}}, nil
+}

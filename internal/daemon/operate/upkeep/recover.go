@@ -1,0 +1,185 @@
+package upkeep
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// quorumLostFor is how long a majority must not have been heard before the cluster may be forked: a network or a machine that comes back is the better way.
+const quorumLostFor = 60 * time.Second
+
+// Recover forks the cluster to this node. If another member lives, two clusters serve, and what one of them writes will be set aside: that is the operator's risk, who has
+// said that all others are off. What this node itself can see of that it checks.
+func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progress) (*api.Outcome, error) {
+	const what = "recover refused"
+	var refusal error
+	var others, missing []string
+	var age time.Duration
+	var services, withData []string
+	if r.Keep != b.Self || r.Via != "" {
+		return nil, api.Refusal(what, "it can only keep the node on which it is ordered, which is "+b.Self, "run it on "+r.Keep+", with --keep "+r.Keep)
+	}
+	st, err := b.Member.StoredState() // a daemon that has started without a quorum has not applied its log
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "the log of %s cannot be read: %v", b.Self, err)
+	}
+	self := st.MemberByName(b.Self)
+	if self == nil || self.Removed {
+		return nil, api.Refusal(what, "the log on "+b.Self+" does not list it as a member", "run it on another node, or use hanode restore")
+	}
+	linked := func(m *state.Member) bool {
+		return slices.ContainsFunc(b.Member.Mesh().Links(), func(l link.LinkState) bool { return l.Peer == m.ID && l.Up })
+	}
+	now, joined := b.Member.Now(), false
+	err = b.Member.On(func(c *decide.Core) {
+		joined = c.Joined()
+		lost := c.QuorumLost(now)
+		heard, total, needed, ok := c.Quorum()
+		switch {
+		case ok:
+			refusal = api.Refusal(what, fmt.Sprintf("there is a quorum (%d of %d are heard, %d needed): the group decides", heard, total, needed),
+				"hanode status; to move a service that is not in sync: hanode force SERVICE --to NODE")
+			return
+		case lost < quorumLostFor:
+			refusal = api.Refusal(what, fmt.Sprintf("the quorum is lost for only %v as seen from here; a member that returns within %v is the better way", lost.Round(time.Second), quorumLostFor),
+				fmt.Sprintf("wait %v, and try to bring the others back meanwhile", (quorumLostFor-lost).Round(time.Second)))
+			return
+		}
+		for i := range st.Members {
+			m := &st.Members[i]
+			if m.Removed || m.No == self.No {
+				continue
+			}
+			others = append(others, m.Name)
+			if c.Alive(m.No) || !joined && linked(m) {
+				refusal = api.Refusal(what, m.Name+" is heard: it is not off", "switch it off, or repair the members that are needed for a quorum")
+				return
+			}
+			if !slices.Contains(r.VerifiedOff, m.Name) {
+				missing = append(missing, m.Name)
+			}
+		}
+		for _, name := range r.VerifiedOff {
+			if !slices.Contains(others, name) {
+				refusal = api.Errorf(api.CodeUsage, "%s is no other member: the others are %s", name, strings.Join(others, ", "))
+				return
+			}
+		}
+		if st.LogTime != 0 {
+			age = time.Duration(time.Now().UnixMilli()-st.LogTime) * time.Millisecond
+		}
+		for i := range st.Services {
+			s := &st.Services[i]
+			if s.Lock.Ticket.Elsewhere() { // this site's replicas only follow
+				services = append(services, s.Name+" (held by site "+s.Lock.Ticket.Other+")")
+				continue
+			}
+			held := "held by no node"
+			if s.Lock.Holder.Node != 0 {
+				held = "last held by " + st.MemberName(s.Lock.Holder.Node)
+			}
+			if s.Lock.Data {
+				withData = append(withData, s.Name)
+				held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(self.No)]
+			}
+			services = append(services, s.Name+" ("+held+")")
+		}
+	})
+	if err == nil {
+		err = refusal
+	}
+	if err != nil {
+		return nil, err
+	}
+	plan := &api.Plan{Order: "recover: fork the cluster to " + r.Keep, VerifiedOff: others, OutageMs: api.Ms(-time.Millisecond),
+		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("the newest thing that this member knows is %v old; services: %s. What the others wrote since is set aside. If one of them still runs, two clusters serve",
+			age.Round(time.Second), strings.Join(services, ", "))},
+		Steps: []api.Step{{N: 1, Of: 3, Text: "end this daemon's tenure"}, {N: 2, Of: 3, Text: "make a new cluster of " + r.Keep + " alone, all epochs raised by 2^32"},
+			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " join anew, as new members"}}}
+	var risk api.Risk
+	if joined {
+		risk, plan.Warnings = b.examineReplicas(ctx, withData)
+	} else if len(withData) > 0 { // no volume server runs
+		risk, plan.Warnings = unexaminedRisk(st, b.Self, "first stop hanode on "+b.Self+", and run this at the other site")
+	}
+	if !risk.None() { // the end of the log is at risk in any case
+		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
+	}
+	atRisk, relink := len(plan.Warnings) > 0, relinkNotes(st)
+	plan.Warnings = append(plan.Warnings, relink...)
+	if r.Plan {
+		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
+	}
+	if len(missing) > 0 {
+		return nil, api.Refusal(what, "nobody has said that "+strings.Join(missing, ", ")+" is off", "make sure that it is, then: hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
+	}
+	id, err := b.Dir.OrderRecover(others, r.Who, r.Reason)
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "make the order durable: %v", err)
+	}
+	out := &api.Outcome{To: r.Keep, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
+		Text: fmt.Sprintf("the daemon restarts as the only member of cluster %s", id), Next: rejoin(st, others)}
+	if atRisk {
+		out.Text += ". At risk: " + plan.Risk.Text
+	}
+	out.Text = strings.Join(append([]string{out.Text}, relink...), ". Note: ")
+	b.Cfg.End(true)
+	return out, nil
+}
+
+// relinkNotes tell the operator to restore each link, because another site does not know the new cluster.
+func relinkNotes(st *state.State) (notes []string) {
+	for _, g := range st.Guests {
+		note := fmt.Sprintf("recover breaks the link with %s, and shared services stay down until it is restored. "+
+			"Afterwards, run hanode site remove at both sites, then hanode site invite %[1]s here and hanode site join there", g.Site)
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	return notes
+}
+
+// examineReplicas asks the loss rule about a recover, and names every newer replica.
+// No other member is reachable, so such a replica is at the other site.
+func (b *Orders) examineReplicas(ctx context.Context, services []string) (_ api.Risk, notes []string) {
+	var answers []loss.Answer
+	for _, inv := range b.Inventories(ctx, services) {
+		p := desk.PromotionOf(inv, b.Self)
+		answers = append(answers, p.Answer)
+		if p.Newer != nil {
+			notes = append(notes, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: hanode site failover %s --i-have-verified-off=%s",
+				b.Self, p.Newer.Node, inv.Service, b.Cfg.Sites.Own())))
+		}
+	}
+	return desk.RiskOf(answers...), notes
+}
+
+// rejoin is how each old member comes back: its state directory is put aside, never used again; its data stay where they are and are compared.
+func rejoin(st *state.State, others []string) []string {
+	next := []string{"hanode status"}
+	for _, name := range others {
+		m := st.MemberByName(name)
+		if m == nil {
+			continue
+		}
+		role, dir, join := "node", "/var/lib/hanode", "hanode join"
+		if m.Role == cluster.RoleWitness {
+			role, dir, join = "witness", "/var/lib/hanode-witness", "hanode-witness join"
+		}
+		line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s %s", role, name, dir, dir, join, name, strings.Join(member.LocationOf(m).Flags(), " "))
+		next = append(next, line)
+	}
+	return next
+}

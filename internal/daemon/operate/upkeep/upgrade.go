@@ -1,0 +1,157 @@
+package upkeep
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/report"
+)
+
+// UpgradeStatus says what runs where, in which order to go on, and whether the feature level can be raised.
+func (b *Orders) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) {
+	out := &api.UpgradeStatus{Known: state.FeatureLevel}
+	self := b.Cfg.Version
+	var idle, remote []string
+	err := b.Member.On(func(c *decide.Core) {
+		out.Level = max(1, c.State().FeatureLevel)
+		for _, g := range c.State().Guests {
+			if g.Version != "" && g.Version != self {
+				remote = append(remote, fmt.Sprintf("%s at %s runs %s", g.Name, g.Site, g.Version))
+			}
+		}
+		for i := range c.State().Members {
+			m := &c.State().Members[i]
+			if m.Removed {
+				continue
+			}
+			st := b.MemberStatus(c, m)
+			one := api.UpgradeMember{Name: m.Name, Role: m.Role.String(), State: st.State, Version: m.Version, Level: max(1, m.Level)}
+			out.Members = append(out.Members, one)
+			out.Known = min(out.Known, one.Level)
+			if !b.HoldsAny(c, m.No) {
+				idle = append(idle, m.Name)
+			}
+		}
+	})
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	active := func(name string) bool { return !slices.Contains(idle, name) }
+	out.Order = api.UpgradeOrder(out.Members, self, active)
+	var restart []string
+	waiting := b.waitingForRestart(ctx)
+	for i := range out.Members {
+		m := &out.Members[i]
+		if m.Installed = waiting[m.Name]; m.Installed != "" {
+			restart = append(restart, fmt.Sprintf("%s has %s installed and runs %s", m.Name, m.Installed, m.Version))
+		}
+	}
+	switch {
+	case len(restart) > 0:
+		out.Text = strings.Join(restart, "; ") + ": a daemon goes on as it is until it is restarted"
+		first := slices.IndexFunc(out.Members, func(m api.UpgradeMember) bool { return m.Installed != "" })
+		name := out.Members[first].Name
+		if i := slices.IndexFunc(idle, func(n string) bool { return waiting[n] != "" }); i >= 0 {
+			name = idle[i]
+		}
+		out.Next = []string{"hanode status; when it says PROTECTED, on " + name + ": systemctl restart hanode"}
+	case len(out.Order) > 0:
+		out.Text = fmt.Sprintf("%s; %s runs %s: upgrade one after the other, standby first", versionsOf(out), b.Self, self)
+		out.Next = []string{"hanode status, and the package on " + out.Order[0] + "; restart its daemon when status says PROTECTED"}
+		if active(out.Order[0]) {
+			out.Next = []string{"hanode member drain " + out.Order[0] + ", then its package, restart, hanode member undrain " + out.Order[0]}
+		}
+		out.Next = append(out.Next, "or all of them from here: hanode upgrade run --ssh")
+	case out.Known > out.Level:
+		out.Text = fmt.Sprintf("every member knows feature level %d, the cluster makes use of %d", out.Known, out.Level)
+		out.Next = []string{"hanode upgrade finish"}
+	default:
+		out.Text = "nothing is to be done: every member runs " + self
+		out.Next = []string{"hanode status"}
+		if len(remote) > 0 {
+			out.Text = "every member of this site runs " + self
+		}
+	}
+	if len(remote) > 0 {
+		out.Text += ". Another version runs at the other site: " + strings.Join(remote, ", ") + ". Run hanode upgrade status there"
+	}
+	return out, nil
+}
+
+// UpgradeFinish raises the feature level. After it no member can go back to an older version.
+func (b *Orders) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.Progress) (*api.Outcome, error) {
+	st, err := b.UpgradeStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if st.Known <= st.Level {
+		for _, m := range st.Members {
+			if m.Level < state.FeatureLevel {
+				return nil, api.Refusal("upgrade finish refused", fmt.Sprintf("%s runs %s, which knows feature level %d", m.Name, m.Version, m.Level), "upgrade it: hanode upgrade status")
+			}
+		}
+		return &api.Outcome{Text: fmt.Sprintf("the cluster has feature level %d already", st.Level), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode status"}}, nil
+	}
+	votes := member.Ask(b.Member, func(c *decide.Core) []string { return votesAtLevel(c.State(), st.Known) })
+	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("the upgrade was finished by %s: feature level %d to %d, and no way back to an older version", r.Who, st.Level, st.Known),
+		strings.Join(append([]string{fmt.Sprintf("the cluster has feature level %d", st.Known)}, votes...), ". "), &state.Command{Level: &state.Level{Level: st.Known}})
+	if err == nil && out.Plan != nil {
+		out.Plan.Warnings = append(out.Plan.Warnings, votes...)
+	}
+	return out, err
+}
+
+// votesAtLevel says, for each node with vote = false in the spec in force, what changes when the feature level is raised to level.
+func votesAtLevel(st *state.State, level uint64) (notes []string) {
+	if st.FeatureLevel >= state.KnowsMachines || level < state.KnowsMachines {
+		return nil
+	}
+	roles := st.VoteRoles(st.Compiled())
+	for _, no := range roles.Excluded.List() {
+		effect := "%[1]s will not be given a vote"
+		switch {
+		case roles.Allowed().Len() < state.MinVoters:
+			effect = "it is ignored until three other members may vote, and then %[1]s has no vote"
+		case roles.Voters.Has(no):
+			effect = "%[1]s loses its vote as soon as the other voters are reachable"
+		}
+		notes = append(notes, fmt.Sprintf("The spec has vote = false for %[1]s, which applies from this feature level on: "+effect, st.MemberName(no)))
+	}
+	return notes
+}
+
+// versionsOf says what each member that is to be upgraded runs.
+func versionsOf(u *api.UpgradeStatus) string {
+	var all []string
+	for _, name := range u.Order {
+		for _, m := range u.Members {
+			if m.Name == name {
+				all = append(all, name+" runs "+cmp.Or(m.Version, "a version that it has not told"))
+			}
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+// waitingForRestart names the nodes that are heard and have another version installed than they run, and that version.
+func (b *Orders) waitingForRestart(ctx context.Context) map[string]string {
+	out := map[string]string{}
+	if v := report.Installed(ctx); v != "" && v != b.Cfg.Version {
+		out[b.Self] = v
+	}
+	for name, v := range desk.AskNodes(ctx, b.Desk, 2*time.Second, b.OtherNames(), func(ctx context.Context, c *api.Client) (*api.Version, error) { return c.Version(ctx) }) {
+		if v.Installed != "" {
+			out[name] = v.Installed
+		}
+	}
+	return out
+}

@@ -1,0 +1,196 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/server"
+	"github.com/hanode/hanode/replication/tree"
+)
+
+// hasVolume refuses to adopt a directory as a volume that other nodes may have copies of already: they would not be copies of it. Its files can be copied into it.
+func hasVolume(r *api.VolumeRequest, d *report.Data, path string) error {
+	into := fmt.Sprintf("copy its files into the volume, from where they are replicated: on %s, cp -a %s/. %s/", cmp.Or(d.Active, "the node that is active"), r.Dir, path)
+	if filepath.Clean(r.Dir) == path {
+		into = "look into it where the service is active: it is the volume already"
+	}
+	if d.Stopped {
+		into = fmt.Sprintf("hanode service start %s; then %s", r.Service, into)
+	}
+	return desk.Refused("adopt of "+r.Dir+" refused", fmt.Sprintf("%s has the volume %s already, and a directory is adopted before the spec with it is applied", r.Service, r.Volume), into)
+}
+
+// adopt makes an existing directory the backing of a volume that is about to be in the spec: by a rename, nothing is copied.
+func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
+	if r.Dir == "" || r.Volume == "" {
+		return nil, api.Errorf(api.CodeUsage, "adopt wants SERVICE/VOLUME and --from DIR, the directory that becomes the volume and its mount point")
+	}
+	if !filepath.IsAbs(r.Dir) || r.Backing != "" && !filepath.IsAbs(r.Backing) {
+		return nil, api.Errorf(api.CodeUsage, "adopt wants whole paths: /...")
+	}
+	backing := cmp.Or(r.Backing, disks.Besides(r.Dir))
+	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
+	k, err := disks.Read(file)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	number := k.NextNumber(r.Volume)
+	if d, err := b.DataOf(r.Service); err == nil {
+		if i := slices.IndexFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }); i >= 0 {
+			v := &d.Spec.Volumes[i]
+			if d.Epoch > 0 || !d.Stopped {
+				return nil, hasVolume(&r, &d, v.Path)
+			}
+			number, backing = uint8(i+1), v.Backing
+		}
+	}
+	id, err := b.Cfg.DataID("")
+	if err != nil {
+		return nil, err
+	}
+	h := journal.Header{Cluster: id, Service: r.Service, Volume: r.Volume, Number: number}
+	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
+	var rep tree.AdoptReport
+	boot, _ := boottime.BootID()
+	adopt := func() error {
+		rep, err = tree.Adopt(tree.Adoption{From: r.Dir, Backing: backing, Plan: r.Plan, Header: func(dir string) error {
+			if number == 1 {
+				if err := journal.StoreState(disk.OS{}, dir, journal.State{Cluster: id, Clean: true, Whole: true, Boot: boot}); err != nil {
+					return err
+				}
+			}
+			return journal.WriteHeader(disk.OS{}, dir, h)
+		}})
+		if err != nil {
+			return desk.Refused("adopt of "+r.Dir+" refused", err.Error(), "mend that and order it again")
+		}
+		if r.Plan {
+			return nil
+		}
+		// The next one gets the next number, and this one can be given back.
+		if k.Had == nil {
+			k.Had = map[string]disks.Place{}
+		}
+		k.Had[r.Volume] = disks.Place{Path: r.Dir, Backing: backing, Number: number, Adopted: true}
+		return errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), disks.Write(file, k))
+	}
+	if r.Plan {
+		err = adopt()
+	} else {
+		err = b.ordered(ctx, &r, fmt.Sprintf("%s on %s becomes the volume %s/%s", r.Dir, b.Self, r.Service, r.Volume), out, adopt)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out.Text = append(out.Text, fmt.Sprintf("%s with %d files and %d directories becomes %s/tree; nothing is copied", r.Dir, rep.Files, rep.Dirs, backing))
+	for _, l := range rep.Leaving {
+		out.Text = append(out.Text, fmt.Sprintf("the link %s leads to %s, which is not replicated with it", l.Path, l.Target))
+		if l.Block != "" {
+			out.Text = append(out.Text, l.Block)
+		}
+	}
+	out.Next = append(out.Next, fmt.Sprintf("put  %s  into service %q, with %s first in its list, and hanode apply", volumeBlock(r.Volume, r.Dir, backing), r.Service, b.Self))
+	return out, nil
+}
+
+// volumeBlock is what the spec has to say of a volume that was adopted.
+func volumeBlock(name, path, backing string) string {
+	if backing == disks.Besides(path) {
+		return fmt.Sprintf("volume %q { path = %q }", name, path)
+	}
+	return fmt.Sprintf("volume %q { path = %q }, with a line  backing = %q  in it,", name, path, backing)
+}
+
+// releaseVolume gives the files of a volume that is in no spec any more back as a plain directory, where they were mounted or elsewhere on that disk.
+func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+	if r.Volume == "" {
+		return nil, api.Errorf(api.CodeUsage, "release wants SERVICE/VOLUME")
+	}
+	name, self := r.Service+"/"+r.Volume, b.Self
+	what := "release of " + name + " on " + self + " refused"
+	if d, err := b.DataOf(r.Service); err == nil && len(d.Spec.Volumes) > 0 {
+		return nil, desk.Refused(what, "the spec has it, or another volume of the service, which share a journal: they are in use",
+			fmt.Sprintf("hanode service stop %s, take its volume blocks out of the spec, hanode apply, and order it again", r.Service))
+	}
+	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
+	k, err := disks.Read(file)
+	at, ok := k.Had[r.Volume]
+	if err != nil || !ok {
+		return nil, desk.Refused(what, self+" never had this volume, or has given it back", "name a node that had it: --node NAME")
+	}
+	to := at.GoesTo(r.Dir)
+	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
+	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; nothing is copied, and other nodes keep theirs", name, self, to))
+	if r.Plan {
+		return out, nil
+	}
+	left := false
+	err = b.ordered(ctx, &r, out.Text[0], out, func() (err error) {
+		left, err = b.giveBack(ctx, file, &r, at, p)
+		return err
+	})
+	if e := (*api.Error)(nil); errors.As(err, &e) {
+		return nil, err
+	}
+	if _, soon := desk.Passes(err); soon {
+		return nil, desk.Refused(what, err.Error(), "order it again when it has ended")
+	}
+	if err != nil {
+		return nil, desk.Refused(what, err.Error(), "mend that and order it again")
+	}
+	if left {
+		out.Text = append(out.Text, "what was set aside from this copy stays in "+filepath.Join(at.Backing, "divergent"))
+	}
+	out.Next = append(out.Next, "ls "+to)
+	return out, nil
+}
+
+// serverEnds bounds the wait for a volume server, which makes everything durable before it ends.
+const serverEnds = 30 * time.Second
+
+// giveBack waits for the end of the server that had the volume: an apply that takes the volume out does not.
+func (b *Orders) giveBack(ctx context.Context, file string, r *api.VolumeRequest, at disks.Place, p api.Progress) (left bool, err error) {
+	to := at.GoesTo(r.Dir)
+	return desk.Persist(ctx, p, func() (bool, error) {
+		left, err := disks.GiveBack(file, r.Volume, to, func(had map[string]disks.Place) error {
+			data, err := b.Cfg.DataID(at.Backing)
+			if err == nil {
+				err = b.finish(ctx, data, r.Service, had)
+			}
+			if err == nil || errors.Is(err, unix.EWOULDBLOCK) {
+				return err
+			}
+			return desk.Refused("release of "+r.Service+"/"+r.Volume+" on "+b.Self+" refused", err.Error(),
+				"put the volume into the spec again, wait until this copy is in sync, stop the service, and take it out")
+		})
+		if errors.Is(err, unix.EWOULDBLOCK) || to == at.Path && errors.Is(err, unix.EBUSY) { // what is mounted elsewhere is not the volume
+			err = desk.Passing(err, "the volume server, which is just ending", serverEnds)
+		}
+		return left, err
+	})
+}
+
+// finish brings the files to where the journal of their service ends. After the first volume of a service was given back there is no journal any more, nor a need.
+func (b *Orders) finish(ctx context.Context, data, service string, had map[string]disks.Place) error {
+	all, err := disks.InPlaces(had)
+	if err != nil || all[0].Name == "" {
+		return err
+	}
+	return server.Finish(ctx, data, service, all, b.Log)
+}

@@ -1,0 +1,249 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/merge"
+	"github.com/hanode/hanode/replication/merge/bring"
+	"github.com/hanode/hanode/replication/resync"
+)
+
+const (
+	askPiece     = time.Minute // how long a piece of a set may take
+	mergeListed  = 1000        // changes that an answer lists
+	mergePathSum = 64 << 10    // bytes of their paths
+)
+
+// mergeSet brings a set back into a volume. The active does that, wherever the set lies.
+func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress) (*api.VolumeAnswer, error) {
+	if err := b.HeldHere("volume divergent merge", r.Service); err != nil {
+		return nil, err
+	}
+	what := fmt.Sprintf("merge of set %s into %s refused", r.Set, r.Service)
+	switch s := b.Cfg.Services.Service(r.Service); {
+	case r.Volume == "" && len(d.Spec.Volumes) > 1:
+		return nil, api.Errorf(api.CodeUsage, "%s has several volumes, and each is merged by itself: name one, as %s/%s", r.Service, r.Service, d.Spec.Volumes[0].Name)
+	case d.Active != "" && d.Active != d.Self && r.Via == "":
+		return b.orderOn(ctx, d.Active, *r, p)
+	case d.Active != d.Self || s == nil || !s.IsActive():
+		return nil, desk.Refused(what, r.Service+" is not active here, and only the active can write to its volume", "order it again where and when `hanode status` shows it active")
+	}
+	lock, err := lockDir(asideDir(d))
+	if errors.Is(err, unix.EWOULDBLOCK) {
+		return nil, desk.Refused(what, "another merge into "+r.Service+" is under way", "order it again when that has ended")
+	} else if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%s: %v", what, err)
+	}
+	defer lock.Close()
+	cache := filepath.Join(asideDir(d), ".fetched")
+	fetch, err := b.findSet(ctx, r, d, cache)
+	if err != nil {
+		return nil, err
+	}
+	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
+	switch err = b.mergeHere(ctx, r, d, fetch, out); {
+	case errors.As(err, new(bring.ChoiceError)):
+		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	case errors.As(err, new(*api.Error)):
+		return nil, err
+	case err != nil:
+		return nil, &api.Error{Code: api.CodeFailed, What: "the merge of set " + r.Set + " has not come to its end", Why: err.Error(),
+			Do: "see to that, and order it again: it goes on where it stopped"}
+	case !r.Plan:
+		err = os.RemoveAll(cache)
+	}
+	return out, err
+}
+
+// lockDir makes a directory if need be, and keeps others from locking it until Close.
+func lockDir(dir string) (*os.File, error) {
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return nil, err
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// findSet looks for the node that has a set, at any site.
+func (b *Orders) findSet(ctx context.Context, r *api.VolumeRequest, d *report.Data, cache string) (bring.Fetch, error) {
+	q := api.VolumeRequest{Order: r.Order, Action: api.VolumeRead, Service: r.Service, Set: r.Set, File: resync.ListingPart}
+	keepers := slices.DeleteFunc(b.keepersOf(d), func(k keeper) bool { return r.Node != "" && r.Node != k.node })
+	_, errs := b.askKeepers(ctx, keepers, q)
+	at := slices.Index(errs, nil)
+	if at < 0 {
+		var why []string
+		for i, err := range errs {
+			why = append(why, fmt.Sprintf("%s: %v", keepers[i].node, err))
+		}
+		return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("there is no set %q of %s", r.Set, r.Service), Why: strings.Join(why, "; "),
+			Do: "hanode volume divergent list " + r.Service}
+	}
+	if keepers[at].node == d.Self {
+		return func(part string) (string, error) { return resync.PartPath(asideDir(d), r.Set, part) }, nil
+	}
+	return bring.FetchInto(cache, r.Set, func(part string, from int64) ([]byte, int64, int64, error) {
+		ctx, cancel := context.WithTimeout(ctx, askPiece)
+		defer cancel()
+		q.File, q.From = part, from
+		a, err := b.askKeeper(ctx, keepers[at], q)
+		if err != nil || a.Piece == nil {
+			return nil, 0, 0, fmt.Errorf("%s does not send it: %v", keepers[at].node, err)
+		}
+		return a.Piece.Data, a.Piece.At, a.Piece.Size, nil
+	}), nil
+}
+
+func (b *Orders) mergeHere(ctx context.Context, r *api.VolumeRequest, d *report.Data, fetch bring.Fetch, out *api.VolumeAnswer) (err error) {
+	number := max(0, slices.IndexFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }))
+	name, choices := r.Service+"/"+d.Spec.Volumes[number].Name, cmp.Or(r.Merge, &api.MergeChoices{})
+	opt := bring.Options{Plan: r.Plan, Choices: merge.Choices{Policy: merge.Verdict(choices.Policy), Databases: choices.Databases, ByPath: map[string]merge.Verdict{}}}
+	for path, v := range choices.Files {
+		opt.Choices.ByPath[strings.TrimPrefix(filepath.Clean(path), d.Spec.Volumes[number].Path+"/")] = merge.Verdict(v)
+	}
+	if opt.Set, err = bring.OpenSet(fetch, uint8(number+1)); err != nil {
+		return err
+	}
+	defer opt.Set.Close()
+	if err := b.findFork(d, opt.Set); err != nil {
+		return err
+	}
+	if opt.Root, err = bring.OpenMount(d.Spec.Volumes[number].Path); err != nil {
+		return err
+	}
+	defer unix.Close(opt.Root)
+	do := func() error {
+		res, err := bring.Merge(ctx, opt)
+		if err == nil {
+			tellMerge(out, &res, &opt, name, choices.ListAll)
+		}
+		return err
+	}
+	if r.Plan {
+		return do()
+	}
+	return b.ordered(ctx, r, fmt.Sprintf("set %s is merged into %s", r.Set, name), out, do)
+}
+
+// findFork tells a set where this copy's history parted from it. A set that does not know the time
+// of that gets the time of the grant with which our side began.
+func (b *Orders) findFork(d *report.Data, set *bring.Set) error {
+	backing := d.Spec.Volumes[0].Backing
+	data, err := b.Cfg.DataID(backing)
+	if err != nil {
+		return err
+	}
+	st, err := journal.LoadState(disk.OS{}, backing, data)
+	if err != nil {
+		return err
+	}
+	if turn, found := set.Fork(st.History); found && set.Theirs.Quiet == 0 {
+		set.Theirs.Quiet = member.Ask(b.Member, func(c *decide.Core) int64 {
+			for _, x := range c.State().Decisions {
+				if x.Service == d.Spec.Name && x.EpochTo == turn.Epoch && x.EpochFrom < x.EpochTo {
+					return time.UnixMilli(x.At).Add(-clocksApart).UnixNano()
+				}
+			}
+			return 0
+		})
+	}
+	return nil
+}
+
+// clocksApart is how far the clock of the active may be behind that of the leader.
+const clocksApart = time.Second
+
+// tellMerge puts the result of a merge into words.
+func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, volume string, listAll bool) {
+	say := func(format string, args ...any) { out.Text = append(out.Text, fmt.Sprintf(format, args...)) }
+	words := volume + " " + opt.Set.Name
+	count, databases := map[merge.Verdict]int{}, 0
+	for _, c := range res.Changes {
+		if count[c.Verdict]++; c.Database {
+			databases++
+		}
+	}
+	out.Merged = listChanges(res, listAll)
+	out.Merged.Open = count[merge.Open]
+	switch {
+	case res.Before:
+		say("nothing to do: all of set %s was merged into %s before", opt.Set.Name, volume)
+	case res.Unfinished > 0 && opt.Plan:
+		say("an interrupted merge of this set is finished (%s); what is left then is merged by the choices of this order", api.Counted(int64(res.Unfinished), "step"))
+	default:
+		say("%s: %d merged, %d settled by choice, %d there already, %d open", api.Counted(int64(len(res.Changes)+res.Settled), "change"), count[merge.Clean],
+			count[merge.KeepOurs]+count[merge.TakeTheirs]+count[merge.KeepBoth], count[merge.Same]+res.Settled, count[merge.Open])
+	}
+	warn := func(text string) { out.Merged.Warnings = append(out.Merged.Warnings, text) }
+	if t := opt.Set.Theirs; t.Partial {
+		warn("The set does not reach back to the fork. Every file that both sides have counts as a collision, and what was changed only before the set is not in it.")
+	} else if t.Quiet == 0 {
+		warn("The time of the fork is not known. Every file that both sides have counts as a collision.")
+	}
+	if databases > 0 {
+		warn(fmt.Sprintf("Files of a database are in %s. A database is damaged if some of its files come from each side, or change while it runs. "+
+			"They are left out unless you name them or give --databases.", api.Counted(int64(databases), "change")))
+	}
+	switch {
+	case count[merge.Open] > 0:
+		out.Next = append(out.Next, "hanode volume divergent merge "+words+" --policy newer|ours|theirs|both", "or for one file: --ours FILE, --theirs FILE, --both FILE")
+	case !opt.Plan:
+		out.Next = append(out.Next, "hanode volume divergent discard "+words)
+	}
+}
+
+// listChanges lists the changes, those that need a person first. Unless all is set, it lists only the first ones.
+func listChanges(res *bring.Result, all bool) *api.Merged {
+	rank := func(c *merge.Change) int {
+		return slices.Index([]bool{c.Verdict == merge.Open, c.Collision != "", true}, true)
+	}
+	version := func(v merge.Version) api.FileVersion {
+		out := api.FileVersion{Gone: v.Gone, SizeBytes: v.Size}
+		if v.Time != 0 {
+			out.Changed = api.At(replication.Clock(v.Time))
+		}
+		return out
+	}
+	slices.SortStableFunc(res.Changes, func(x, y *merge.Change) int { return rank(x) - rank(y) })
+	out, room := &api.Merged{}, mergePathSum
+	for _, c := range res.Changes {
+		paths := c.Paths[:min(len(c.Paths), 16)]
+		if room -= len(strings.Join(paths, "")); !all && (room < 0 || len(out.Changes) == mergeListed) {
+			break
+		}
+		out.Changes = append(out.Changes, api.MergedChange{Paths: paths, Did: c.Did, Operations: c.Operations, Collision: c.Collision,
+			Database: c.Database, Verdict: string(c.Verdict), Ours: version(c.Ours), Theirs: version(c.Theirs)})
+	}
+	out.More = len(res.Changes) - len(out.Changes)
+	for _, path := range res.Beside {
+		if room -= len(path); all || room >= 0 {
+			out.Beside = append(out.Beside, path)
+		}
+	}
+	return out
+}

@@ -1,0 +1,143 @@
+package volumes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// rebuild is a "volume resync" or "volume replace" of this node's replica, with the evidence for it.
+type rebuild struct {
+	*Orders
+	r       *api.VolumeRequest
+	what    string // as in "volume resync of db on b"
+	inv     loss.Inventory
+	own     loss.Replica
+	active  *loss.Replica // nil: no reachable replica accepts writes
+	whyHeld string        // why this replica refuses to follow; "": it does not
+}
+
+func (b *Orders) examine(ctx context.Context, r *api.VolumeRequest, copies desk.Copies) *rebuild {
+	x := &rebuild{Orders: b, r: r, what: fmt.Sprintf("volume %s of %s on %s", r.Action, r.Service, b.Self), inv: b.Inventory(ctx, r.Service)}
+	for i := range x.inv.Replicas {
+		if k := &x.inv.Replicas[i]; k.Node == b.Self {
+			x.own = *k
+		} else if k.Active && k.Usable() {
+			x.active = k
+		}
+	}
+	copies.Refresh(ctx)
+	if st, _, why := copies.Status(); why == "" {
+		x.whyHeld = st.Own.Why
+	}
+	if site := b.Cfg.Sites.RolledBack(r.Service); site != "" {
+		x.whyHeld = "the replica is kept unchanged because " + site + " was restored from a snapshot"
+	}
+	if x.whyHeld != "" {
+		x.distrustSource(b.Cfg.Sites.RolledBack(r.Service))
+	}
+	return x
+}
+
+// distrustSource handles a held replica whose data the histories claim to be safe on its source. A site
+// that was restored from a snapshot can use positions twice, so the source's side then counts as unrelated.
+func (x *rebuild) distrustSource(rolledBack string) {
+	suspect := func(k *loss.Replica) bool { return k.Node != x.Self && (k.Active || k.InSync || k.Site == rolledBack) }
+	act := loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}
+	if x.active != nil {
+		act.Kind, act.Source, act.SaveDivergent = loss.Overwrite, x.active.Node, true
+	}
+	if !slices.ContainsFunc(loss.Assess(x.inv, act).Proof, func(node string) bool { return suspect(x.inv.Find(node)) }) {
+		return
+	}
+	for i := range x.inv.Replicas {
+		if k := &x.inv.Replicas[i]; suspect(k) {
+			k.Origin = "not " + x.own.Origin
+		}
+	}
+}
+
+func (x *rebuild) discards() bool { return slices.Contains(x.r.Discard, x.r.Service) }
+
+// resync decides what "volume resync" does. A replica with data to discard is released rather than marked.
+func (x *rebuild) resync(ctx context.Context, copies desk.Copies, out *api.VolumeAnswer) (do func() error, _ error) {
+	act := loss.Action{Kind: loss.Invalidate, Nodes: []string{x.Self}}
+	if x.active != nil {
+		act.Kind, act.Source, act.SaveDivergent = loss.Overwrite, x.active.Node, true
+	}
+	answer := loss.Assess(x.inv, act)
+	if x.whyHeld == "" && (answer.Safe() || !x.discards() || !x.own.Reachable) {
+		out.Text = append(out.Text, "the copy on "+x.Self+" is compared with the active's from end to end; only what differs crosses")
+		return func() error { return copies.CompareAnew(ctx) }, x.check(answer, true, out)
+	}
+	out.Text = append(out.Text, "the replica on "+x.Self+" is released, and is overwritten with the data of the active as soon as it connects")
+	if err := x.check(answer, false, out); err != nil {
+		return nil, err
+	}
+	if !x.discards() {
+		if err := x.refuse(out, x.whyHeld, x.advice()+". To overwrite this replica instead, repeat the command with --discard "+x.r.Service); err != nil {
+			return nil, err
+		}
+	}
+	return func() error {
+		if x.own.Reachable { // a damaged replica needs "volume replace" afterwards
+			if err := copies.Release(ctx, x.own.Position); err != nil {
+				return err
+			}
+		}
+		return x.Cfg.Sites.AcceptRollback(x.r.Service)
+	}, nil
+}
+
+// mayDelete decides whether "volume replace" may delete this replica.
+func (x *rebuild) mayDelete(out *api.VolumeAnswer) error {
+	if x.Cfg.Sites.RolledBack(x.r.Service) != "" {
+		return desk.Refused(x.what+" refused", x.whyHeld, fmt.Sprintf("%s. To overwrite this replica instead: hanode volume resync %s --node %s --discard %[2]s", x.advice(), x.r.Service, x.Self))
+	}
+	return x.check(loss.Assess(x.inv, loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}), true, out)
+}
+
+// check states the rule's answer, and refuses what would lose data that the command does not name.
+// needsActive also refuses to give up a usable replica while no active can rebuild it.
+func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAnswer) error {
+	guard := desk.Guard{What: x.what, Remedy: x.advice(), Answers: []loss.Answer{answer}}
+	plan := guard.Fill(new(api.Plan), x.r.Order)
+	out.Risk, out.Discard, out.Warnings = &plan.Risk, plan.Discard, plan.Warnings
+	out.Text[0] += guard.Discarded()
+	if err := guard.Check(x.r.Order); err != nil {
+		return err
+	}
+	if needsActive && x.active == nil && x.own.Usable() && !x.discards() {
+		return x.refuse(out, "no reachable node serves "+x.r.Service+", so this replica would not be rebuilt", x.advice())
+	}
+	return nil
+}
+
+// refuse refuses a command that --discard would permit. A plan only says so.
+func (x *rebuild) refuse(out *api.VolumeAnswer, why, do string) error {
+	if !x.r.Plan {
+		return desk.Refused(x.what+" refused", why, do)
+	}
+	if len(out.Discard) == 0 {
+		out.Discard, out.Warnings = []string{x.r.Service}, []string{"this command will be refused, because " + why + ": " + do}
+	}
+	return nil
+}
+
+// advice is the way forward that keeps this replica's data.
+func (x *rebuild) advice() string {
+	service := x.r.Service
+	otherSiteAnswers := slices.ContainsFunc(x.inv.Replicas, func(k loss.Replica) bool { return k.Site != x.own.Site && (k.Reachable || k.Why != "") })
+	switch newest := x.inv.Newest(); {
+	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
+	case x.HeldHere("", service) != nil && otherSiteAnswers:
+		return fmt.Sprintf("to continue from this replica: hanode site switchover %s --to %s --accept-loss", service, x.own.Site)
+	case x.active != nil && x.active.Site == x.own.Site:
+		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
+	}
+	return "repeat the command when " + service + " runs on a reachable node (hanode status says how to start it)"
+}

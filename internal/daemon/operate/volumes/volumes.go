@@ -1,0 +1,311 @@
+package volumes
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/report"
+)
+
+// Volume looks at a service's volumes, or orders something about them.
+func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+	if (r.Action == api.VolumeAdopt || r.Action == api.VolumeRelease) && r.Node != "" && r.Node != b.Self && r.Via == "" {
+		return b.orderAt(ctx, r, p)
+	}
+	switch r.Action {
+	case api.VolumeAdopt:
+		return b.adopt(ctx, r)
+	case api.VolumeRelease:
+		return b.releaseVolume(ctx, r, p)
+	}
+	d, err := b.DataOf(r.Service)
+	if err != nil {
+		return nil, err
+	}
+	if err := concerns(&r, &d); err != nil {
+		return nil, err
+	}
+	if r.Volume != "" && !slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }) {
+		return nil, api.Errorf(api.CodeNotFound, "service %s has no volume %s", r.Service, r.Volume)
+	}
+	switch {
+	case r.Action == api.VolumeMerge:
+		return b.mergeSet(ctx, &r, &d, p)
+	case r.Action == api.VolumeRead && r.Via == "":
+		return nil, api.Denied("only nodes read the parts of a set", "use hanode volume divergent restore")
+	case r.Action == api.VolumeRead || r.Action == api.VolumeDivergent && r.Node == d.Self:
+		return readSets(&r, &d)
+	case strings.HasPrefix(r.Action, api.VolumeDivergent) && r.Node == "":
+		return b.divergentAnywhere(ctx, &r, &d, p)
+	}
+	if r.Action != api.VolumeStatus && r.Node != "" && r.Node != d.Self && r.Via == "" {
+		return b.orderAt(ctx, r, p)
+	}
+	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
+	switch r.Action {
+	case api.VolumeStatus:
+		if b.HeldHere("", r.Service) != nil {
+			out.Text = append(out.Text, "another site holds "+r.Service+", so no copy here counts as in sync: hanode site status")
+		}
+		b.volumeStatus(ctx, &r, &d, out)
+		return out, nil
+	case api.VolumeVerify:
+		if err := b.HeldHere("volume verify", r.Service); err != nil {
+			return nil, err
+		}
+		return out, b.verifyVolumes(ctx, &r, &d, p, out)
+	}
+	s := b.Cfg.Services.Service(r.Service)
+	if s == nil || s.Copies() == nil {
+		return nil, api.Errorf(api.CodeFailed, "%s is no node of %s", d.Self, r.Service)
+	}
+	if strings.HasPrefix(r.Action, api.VolumeDivergent) {
+		return out, b.divergentHere(ctx, &r, &d, s, out)
+	}
+	_, err = desk.Persist(ctx, p, func() (any, error) {
+		if d, err = b.DataOf(r.Service); err != nil {
+			return nil, err
+		}
+		return nil, b.volumeOrder(ctx, &r, &d, s, out)
+	})
+	return out, err
+}
+
+// concerns refuses what makes no sense for the data of the service. Regions have copies that are shown and kept away like those of volumes; a copy that lacks something gets
+// all of them anew by itself.
+func concerns(r *api.VolumeRequest, d *report.Data) error {
+	switch copies := r.Action == api.VolumeStatus || r.Action == api.VolumeDisconnect || r.Action == api.VolumeConnect; {
+	case len(d.Spec.Volumes) > 0 || copies && len(d.Spec.Memories) > 0:
+		return nil
+	case len(d.Spec.Memories) > 0:
+		return api.Errorf(api.CodeNotFound, "service %s has regions and no volumes: there are hanode volume status, disconnect and connect for their copies", r.Service)
+	}
+	return api.Errorf(api.CodeNotFound, "service %s has no volumes", r.Service)
+}
+
+// orderAt has another node carry an order out.
+func (b *Orders) orderAt(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+	return b.orderOn(ctx, r.Node, r, p)
+}
+
+func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+	c, err := b.Peer(node)
+	if err != nil {
+		if site := b.siteOfGuest(node); site != "" {
+			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", node+" is a node of the site "+site, "run the command on "+node)
+		}
+		return nil, api.Errorf(api.CodeUnreachable, "%v", err)
+	}
+	defer c.Close()
+	return c.Volume(ctx, r, p)
+}
+
+// siteOfGuest returns the site of a remote node, or "" if there is no remote node of that name.
+func (b *Orders) siteOfGuest(node string) string {
+	return member.Ask(b.Member, func(c *decide.Core) string {
+		for _, g := range c.State().Guests {
+			if g.Name == node {
+				return g.Site
+			}
+		}
+		return ""
+	})
+}
+
+func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *report.Data, out *api.VolumeAnswer) {
+	if s := b.Cfg.Services.Service(r.Service); s != nil && s.Copies() != nil {
+		s.Copies().Refresh(ctx)
+		out.Nodes = append(out.Nodes, b.volumeNode(d, s.Copies()))
+	}
+	q := *r
+	q.Local = true
+	var others []string
+	if !r.Local {
+		others = slices.DeleteFunc(slices.Clone(d.Spec.Nodes), func(name string) bool { return name == d.Self })
+	}
+	answers := desk.AskNodes(ctx, b.Desk, report.AskCopies, others, func(ctx context.Context, c *api.Client) (*api.VolumeAnswer, error) { return c.Volume(ctx, q, nil) })
+	for _, name := range others {
+		one := api.VolumeNode{Node: name, State: "unknown", Why: "it is not reached"}
+		if a := answers[name]; a != nil && len(a.Nodes) == 1 {
+			one = a.Nodes[0]
+		}
+		out.Nodes = append(out.Nodes, one)
+	}
+	slices.SortFunc(out.Nodes, func(x, y api.VolumeNode) int {
+		return slices.Index(d.Spec.Nodes, x.Node) - slices.Index(d.Spec.Nodes, y.Node)
+	})
+	// What the active sees of a follower stands with the follower.
+	for i := range out.Nodes {
+		n := &out.Nodes[i]
+		if slices.Contains(d.InSync, n.Node) {
+			n.State = "all"
+		}
+	}
+}
+
+func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
+	st, age, why := v.Status()
+	if why != "" { // what a server said that is no more
+		st.Role, st.Own.Resync, st.Replicas = "", nil, nil
+	}
+	if st.Role == "active" && d.Active != "" && d.Active != d.Self { // it was asked before the service moved
+		st.Role = ""
+	}
+	n := api.VolumeNode{Node: d.Self, Role: st.Role, State: "unknown", Why: why, Position: report.PositionOf(st.Pos), Durable: st.Durable, Applied: st.Applied, Suspended: st.Suspended, Alone: st.Alone,
+		SentBytes: st.SentBytes, WireBytes: st.WireBytes,
+		BehindMs: api.Ms(time.Duration(st.BehindMs) * time.Millisecond), HeldBackMs: api.Ms(time.Duration(st.HeldBackMs) * time.Millisecond)}
+	if v.Late() && why == "" {
+		n.Why = "its volume server has not answered for " + age.Round(100*time.Millisecond).String()
+	}
+	if st.Inconsistent != "" {
+		n.Why = st.Inconsistent
+	}
+	if st.Failed != "" && why == "" {
+		n.Why = strings.TrimPrefix(n.Why+": "+st.Failed, ": ")
+	}
+	n.Copy = b.CopyOf(d, &st, d.Self)
+	n.State, n.Copy.Why = n.Copy.State, "" // it stands in n.Why
+	if n.State == "unknown" && st.Role == "standby" {
+		n.State = "behind"
+	}
+	for _, r := range st.Replicas {
+		n.LagBytes, n.LagOperations = max(n.LagBytes, r.LagBytes), max(n.LagOperations, r.LagOps)
+		n.WaitingMs = max(n.WaitingMs, api.Ms(time.Duration(r.WaitingMs)*time.Millisecond))
+	}
+	for i, x := range st.Volumes {
+		n.Volumes = append(n.Volumes, api.VolumeOne{Name: x.Name, Path: x.Path, Backing: x.Backing, Mode: x.Mode, Mounted: x.Mounted, Files: x.Files, FreeBytes: x.FreeBytes, FreeInodes: x.FreeInodes, Operations: x.Ops,
+			WriteBytes: x.WriteBytes, AckP50Us: x.AckP50Us, AckP99Us: x.AckP99Us, SetAside: x.Divergent, AckTimes: report.TookOf(x.Acks), Syncfs: x.NoSyncfs == "", NoSyncfs: x.NoSyncfs,
+			CachedWriters: x.CachedWriters})
+		n.Volumes[i].RateBytes, n.Volumes[i].RateOperations = v.Rate(i)
+	}
+	for _, x := range st.Regions {
+		one := api.RegionOne{Name: x.Name, Mode: x.Mode, Checkpoint: x.Number, SizeBytes: x.Size, Records: x.Records, AgeMs: -1}
+		if x.Number > 0 {
+			one.AgeMs = api.Ms(time.Duration(x.AgeMs) * time.Millisecond)
+		}
+		n.Regions = append(n.Regions, one)
+	}
+	return n
+}
+
+// recordWait bounds how long an order on a copy waits for its place in the log.
+const recordWait = 10 * time.Second
+
+// ordered carries an order on this node's copy out: first it is in the log, with who gave it and why, and then it is done. That it did not succeed is added.
+func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string, out *api.VolumeAnswer, do func() error) error {
+	record := func(id uint64, severity, text, outcome string) (state.Outcome, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordWait)
+		defer cancel()
+		d := &state.Decision{ID: id, Outcome: outcome}
+		if id == 0 {
+			d.Kind, d.Service, d.To, d.OrderedBy, d.Reason, d.Sentence = "volume-"+r.Action, r.Service, b.Self, r.Who, r.Reason, text
+		}
+		return b.Commit(ctx, b.Signed(r.Order, &state.Command{Event: &state.Event{Kind: "volume-" + r.Action, Object: r.Service, Severity: severity, Text: text}, Decision: d}))
+	}
+	by := ", ordered by " + r.Who
+	if r.Reason != "" {
+		by += ": " + r.Reason
+	}
+	o, err := record(0, "info", what+by, "done")
+	if err != nil {
+		return err
+	}
+	out.Decision = desk.DecisionID(o.Decision)
+	if err := do(); err != nil {
+		if _, e := record(o.Decision, "warn", fmt.Sprintf("%s: this was not done: %v", what, err), "failed"); e != nil {
+			b.Log.Warn("an order that was not done stands in the log as done", "decision", out.Decision, "err", e)
+		}
+		return err
+	}
+	return nil
+}
+
+func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *report.Data, s desk.Service, out *api.VolumeAnswer) error {
+	name := r.Service
+	what := fmt.Sprintf("volume %s of %s on %s refused", r.Action, name, d.Self)
+	if d.Active == d.Self && s.IsActive() {
+		if !s.Copies().Leads() {
+			return desk.Refused(what, d.Self+" holds the service, but its volume is not available", "start the service from another replica first; hanode status names the command")
+		}
+		return desk.Refused(what, d.Self+" has the copy that counts", "name the other node: --node "+otherNode(d))
+	}
+	if r.Action == api.VolumeResync || r.Action == api.VolumeReplace {
+		k, _ := disks.Read(filepath.Join(b.Dir.Path, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
+		if err := spared(d, what, k.Off); err != nil {
+			return err
+		}
+	}
+	var do func() error
+	switch r.Action {
+	case api.VolumeResync:
+		var err error
+		if do, err = b.examine(ctx, r, s.Copies()).resync(ctx, s.Copies(), out); err != nil {
+			return err
+		}
+	case api.VolumeReplace:
+		here := s.Copies().Present()
+		if len(here) == 0 {
+			out.Text = append(out.Text, "the backing directories that are missing on "+d.Self+" are made anew and filled from the active")
+			risk := desk.RiskOf()
+			out.Risk = &risk
+		} else {
+			out.Text = append(out.Text, "the copy on "+d.Self+" is deleted ("+strings.Join(here, ", ")+"), and made anew from the active's")
+			if err := b.examine(ctx, r, s.Copies()).mayDelete(out); err != nil {
+				return err
+			}
+		}
+		do = func() error { return s.Copies().Replace(ctx, here) }
+	case api.VolumeDisconnect, api.VolumeConnect:
+		off := r.Action == api.VolumeDisconnect
+		if off {
+			out.Text = append(out.Text, "the copy on "+d.Self+" follows no more, and "+name+" is degraded until hanode volume connect "+name+" --node "+d.Self)
+		} else {
+			out.Text = append(out.Text, "the copy on "+d.Self+" follows again")
+		}
+		do = func() error { return s.Copies().Disconnect(off) }
+	default:
+		return api.Errorf(api.CodeUsage, "a volume cannot be told to %q", r.Action)
+	}
+	if r.Plan {
+		return nil
+	}
+	return b.ordered(ctx, r, out.Text[0], out, do)
+}
+
+// uncounted bounds the wait until the log says that a copy that was disconnected does not count any more: the active asks for it when it misses the copy.
+const uncounted = 30 * time.Second
+
+// spared refuses an order that would take a copy which counts. One that was disconnected (off) soon does not: `hanode volume disconnect` and `hanode volume resync` are two lines
+// of one script.
+func spared(d *report.Data, what string, off bool) error {
+	if !d.SelfIn {
+		return nil
+	}
+	err := desk.Refused(what, "this copy is in sync, and would be missing for the next failure",
+		"stop the node's copy first (hanode volume disconnect "+d.Spec.Name+" --node "+d.Self+"), and order it again")
+	if off {
+		return desk.Passing(err, "the active to go on without the copy on "+d.Self, uncounted)
+	}
+	return err
+}
+
+// otherNode names a node of the service beside this one.
+func otherNode(d *report.Data) string {
+	for _, n := range d.Spec.Nodes {
+		if n != d.Self {
+			return n
+		}
+	}
+	return "NAME"
+}

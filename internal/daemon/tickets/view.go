@@ -1,0 +1,166 @@
+package tickets
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/site"
+)
+
+// view is what this node knows of one ticket at one moment.
+type view struct {
+	ticket.Record
+	name    string
+	now     cluster.Instant
+	agent   ticket.Agent
+	spec    *cluster.ServiceSpec
+	move    state.SiteMove
+	self    string // this node's name
+	active  string // the node that holds the lock; "": everything is shut
+	arbiter string // the id of the arbiter that this site has joined
+	unable  string // why this node would not take over automatically
+	epoch   cluster.Epoch
+	unused  bool   // no node was granted the service since the ticket arrived
+	resting string // "stopped", "paused", "held", or ""
+}
+
+func refuse(do, why string, words ...any) error {
+	return &site.Refused{Why: fmt.Sprintf(why, words...), Do: do}
+}
+
+const seeStatus = "look at hanode site status"
+
+func (k *Keeper) look(service string) (*view, error) {
+	v := read(k, func(c *decide.Core) *view {
+		agent, ok := c.Agent(service)
+		if !ok {
+			return nil
+		}
+		st := c.State()
+		s := st.ServiceByName(service)
+		v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
+			spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
+		v.unable, v.epoch, v.unused = c.WhyNoTakeover(service), s.Lock.Epoch, st.NeverServed(s)
+		if n := s.Lock.Holder.Node; n != 0 {
+			v.active = st.MemberName(n)
+		}
+		switch {
+		case s.Stopped:
+			v.resting = "stopped"
+		case s.Lock.Held:
+			v.resting = "held"
+		case s.PausedUntil > k.env.Wall().UnixMilli():
+			v.resting = "paused"
+		}
+		return v
+	})
+	if v == nil {
+		return nil, refuse("look at hanode status", "%s is no service of two sites, or this node has not reached its cluster yet", service)
+	}
+	return v, nil
+}
+
+// await returns the first view for which done is true.
+func (k *Keeper) await(ctx context.Context, service string, done func(*view) bool) (*view, error) {
+	for {
+		changed := k.env.Changed()
+		v, err := k.look(service)
+		if err != nil || done(v) {
+			return v, err
+		}
+		if err := k.env.Wait(ctx, changed); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// Standing is how a ticket stands, for people. A sentence is "" where it does not apply.
+type Standing struct {
+	Waits        string        // why this node may not serve although its site holds the ticket
+	NotAutomatic string        // why the ticket is manual although the spec says automatic
+	NoTakeover   string        // why this site does not take over from a holder whose time has run out
+	ArbiterHeard time.Duration // since the arbiter answered this node; -1: it has not
+	HolderSilent time.Duration // since the arbiter heard the holder; -1: not known
+}
+
+// Standing tells of one service. It must not be called on the member's loop.
+func (k *Keeper) Standing(service string) Standing {
+	s := Standing{ArbiterHeard: -1, HolderSilent: -1}
+	v, err := k.look(service)
+	if err != nil {
+		return s
+	}
+	s.Waits, s.NotAutomatic = v.waits(), v.notAutomatic()
+	heard := v.agent.Arbiter
+	if heard.At != 0 {
+		s.ArbiterHeard = v.now.Sub(heard.At)
+	}
+	if heard.Lately(v.now) {
+		s.HolderSilent = heard.Silent
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if t := k.takeovers[service]; t != nil && v.due() {
+		s.NoTakeover = t.whyNot
+	} else if v.Phase == ticket.Away && v.Mode == ticket.Automatic && v.now.Sub(max(v.agent.Site.At, v.agent.Started)) > v.spec.TicketTime() {
+		s.NoTakeover = v.noVote()
+	}
+	return s
+}
+
+func (v *view) waits() string {
+	claim := fmt.Sprintf("if %s is off: hanode site claim %s", v.Other, v.name)
+	switch {
+	case v.Phase != ticket.Here:
+	case !v.Allows(v.agent.Self.Node) && v.agent.Site.Lately(v.now):
+		return fmt.Sprintf("%s answers, and has not confirmed that %s is shut there: it may lack its majority, or the node that served last; look at hanode status there", v.Other, v.name)
+	case !v.Allows(v.agent.Self.Node):
+		return fmt.Sprintf("%s may have taken %s over while this site was off, and nobody has said otherwise; %s", v.Other, v.name, claim)
+	case v.now >= v.agent.Deadline(&v.Record):
+		return fmt.Sprintf("the arbiter has given no time within site_timeout, so %s may have taken %s over; %s", v.Other, v.name, claim)
+	}
+	return ""
+}
+
+func (v *view) notAutomatic() string {
+	unable, recovering := v.agent.OtherSiteUnable(v.now)
+	switch {
+	case v.spec.SiteFailover != "automatic":
+		return ""
+	case v.arbiter == "":
+		return "this site has joined no arbiter"
+	case v.resting != "":
+		return "the service is " + v.resting
+	case v.Arbiter != v.arbiter || v.Seat != ticket.Agreed:
+		return "the two sites have not agreed on one arbiter yet"
+	case !v.agent.Arbiter.Lately(v.now):
+		return "the arbiter does not answer " + v.self
+	case v.Mode == ticket.Automatic:
+		return ""
+	case !v.agent.Site.Lately(v.now):
+		return v.Other + " does not answer"
+	case v.Holds() && unable != "":
+		return v.Other + " could not take over: " + unable
+	case v.Holds() && recovering:
+		return fmt.Sprintf("%s can take over again; automatic mode resumes when that has lasted %v", v.Other, ticket.AbleAgainAfter)
+	case v.unable != "":
+		return "this site could not take over: " + v.unable
+	}
+	return "no active node has heard both the arbiter and the other site for some seconds yet"
+}
+
+// noVote says why the arbiter gives no vote against a holder that this node does not hear.
+func (v *view) noVote() string {
+	switch heard := v.agent.Arbiter; {
+	case !heard.Lately(v.now):
+		return "the arbiter does not answer either"
+	case heard.Silent < 0:
+		return fmt.Sprintf("the arbiter has not heard %s since its own start", v.Other)
+	}
+	return ""
+}

@@ -1,0 +1,135 @@
+package witness
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/daemon/arbiter"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/ui"
+)
+
+func arbiterCmd(e *cli.Env, name string) *cobra.Command {
+	return cli.Group("arbiter", "be the third party of two sites", arbiterAddCmd(e, name), arbiterRemoveCmd(e))
+}
+
+type arbiterOptions struct {
+	advertise, reachedAt, dataDir string
+	ttl                           time.Duration
+	start                         bool
+}
+
+func arbiterAddCmd(e *cli.Env, name string) *cobra.Command {
+	var o arbiterOptions
+	cmd := &cobra.Command{
+		Use:   "add NAME --advertise IP[:PORT]",
+		Short: "make this machine the arbiter of one more pair of sites",
+		Long: `Makes this machine the arbiter of one more pair of sites, and prints the token for "hanode site arbiter join".
+The token works once; it alone stands on stdout. The machine must be at a third place. All nodes of both sites call
+it on tcp port 7400. A running witness takes the new arbiter up by itself.`,
+		Args: cli.Args("NAME"),
+		RunE: cli.Run(func(_ context.Context, args []string) error {
+			t, err := addArbiter(args[0], o)
+			if err != nil {
+				return err
+			}
+			if !o.start {
+				t.Next = []string{name + " run --data " + o.dataDir + "     unless it runs already"}
+			}
+			t.Next = append(t.Next, "hanode site arbiter join --token TOKEN     on one node of either site")
+			err = e.Print(t, func(w io.Writer) {
+				fmt.Fprintln(w, t.Token)
+				e.Say("for one pair of sites, until %s", e.Screen().Clock(t.Expires.Time))
+				e.Next(t.Next...)
+			})
+			if err == nil && o.start {
+				_, err = Service(name, o.dataDir).Start()
+			}
+			return err
+		}),
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&o.advertise, "advertise", "", "address of this machine on which it listens, IP or IP:PORT (port 7400)")
+	fl.StringVar(&o.reachedAt, "reached-at", "", "HOST:PORT that the nodes call, if that is another one, as behind NAT")
+	fl.StringVar(&o.dataDir, "data", DataDir, "state directory")
+	fl.DurationVar(&o.ttl, "ttl", time.Hour, "how long the token can be used")
+	fl.BoolVar(&o.start, "start", false, "install this program and its unit where they are missing, and start it, now and at each boot")
+	_ = cmd.MarkFlagRequired("advertise") // the flag was defined above
+	return cmd
+}
+
+func addArbiter(name string, o arbiterOptions) (*api.Token, error) {
+	if o.ttl < time.Second || o.ttl > 24*time.Hour {
+		return nil, api.Errorf(api.CodeUsage, "--ttl %v: choose 1s to 24h", o.ttl)
+	}
+	addrs, err := member.ListensAt(member.JoinOptions{Name: name, Advertise: o.advertise})
+	if err != nil {
+		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	}
+	called := cmp.Or(o.reachedAt, addrs[0].String())
+	if u, err := url.Parse("//" + called); err != nil || u.Host != called || u.Hostname() == "" || u.Port() == "" {
+		return nil, api.Errorf(api.CodeUsage, "--reached-at %s: give a host and a port, as 192.0.2.9:7400", called)
+	}
+	seat := arbiter.Seat{Name: name, Listen: addrs[0], Expires: time.Now().Add(o.ttl)}
+	token, err := arbiter.Add(o.dataDir, seat, called)
+	if err != nil {
+		return nil, api.Errorf(api.CodeRefused, "%v", err)
+	}
+	return &api.Token{Token: token, Role: "arbiter", Expires: api.At(seat.Expires)}, nil
+}
+
+func arbiterRemoveCmd(e *cli.Env) *cobra.Command {
+	var dataDir string
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "delete an arbiter with its votes",
+		Long: `Deletes an arbiter with its votes. For sites that still use it, that is the loss of the third place: first run
+"hanode site arbiter remove" there, or let them join another one.`,
+		Args: cli.Args("NAME"),
+		RunE: cli.Run(func(_ context.Context, args []string) error {
+			if err := e.MustAgree(yes, "delete the arbiter "+args[0]); err != nil {
+				return err
+			}
+			if err := arbiter.Remove(dataDir, args[0]); err != nil {
+				return api.Errorf(api.CodeRefused, "%v", err)
+			}
+			out := &api.Outcome{Text: "the arbiter " + args[0] + " is deleted"}
+			return e.Print(out, func(w io.Writer) { ui.Outcome(w, out, e.Screen()) })
+		}),
+	}
+	cmd.Flags().StringVar(&dataDir, "data", DataDir, "state directory")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	return cmd
+}
+
+// describeArbiters adds the seats to a status; w is nil when no witness runs.
+func describeArbiters(out *api.WitnessStatus, seats []arbiter.Seat, w *Witness) {
+	for _, s := range seats {
+		a := api.WitnessArbiter{Name: s.Name, ID: s.ID, State: "up", Sites: s.Sites, HeardMs: api.Ms(s.Heard)}
+		switch {
+		case s.Err != nil:
+			a.State, a.Note = "failed", s.Err.Error()
+		case w == nil:
+			a.State = "stopped"
+		case !w.listensOn(s.Listen):
+			a.State, a.Note = "failed", fmt.Sprintf("the witness does not listen on %v yet: systemctl restart hanode-witness", s.Listen)
+		case len(s.Sites) > 0:
+		case time.Now().After(s.Expires):
+			a.State, a.Note = "expired", "its token was not used: remove it, and add it again"
+		default:
+			a.State = "invited"
+		}
+		if out.Arbiters = append(out.Arbiters, a); s.Err == nil {
+			out.Listen = cmp.Or(out.Listen, s.Listen.String())
+		}
+	}
+}
