@@ -25,7 +25,7 @@ $(AXE):
 	npm install --no-audit --no-fund --ignore-scripts --prefix $(AXE_CACHE) axe-core@$(AXE_VERSION)
 shots: $(AXE)
 	mkdir -p $(SHOTS)
-	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/test/browser ./internal/web ./internal/test/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
+	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/test/browser ./internal/admin/web ./internal/test/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
 
 # the console's first screen, its load and the daemon's, and how soon a page turns grey, with the targets (as root; needs Chromium)
 bench-console:
@@ -122,7 +122,7 @@ packages:
 # Builds the packages of both architectures and inspects them (needs crossbuild-essential for the other one, qemu-user and rpm)
 .PHONY: test-packages
 test-packages:
-	HANODE_PACKAGES=1 $(GO) test ./internal/cli -run TestPackagesOfBothArchitectures -count=1 -timeout 1h -v
+	HANODE_PACKAGES=1 $(GO) test ./internal/admin/cli -run TestPackagesOfBothArchitectures -count=1 -timeout 1h -v
 
 demo: build
 	./bin/hanode demo --report demo-report.json

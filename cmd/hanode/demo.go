@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/admin/cli"
 )
 
 func demoCmd(e *env) *cobra.Command {

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/daemon/witness"
 )
 

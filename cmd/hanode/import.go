@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/import/convert"
-	"github.com/hanode/hanode/internal/import/keepalived"
-	"github.com/hanode/hanode/internal/ui"
 )
 
 func importCmd(e *env) *cobra.Command {

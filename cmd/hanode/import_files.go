@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/hanode/hanode/internal/import/keepalived"
+	"github.com/hanode/hanode/internal/admin/import/keepalived"
 )
 
 // openBeside opens what a configuration file includes. Only the file's own directory is looked at, and what lies below it: the file may come from another

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/hanode/hanode/internal/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/convert"
 )
 
 // importMachine answers the converter's questions about this machine. Each answer is looked up once.

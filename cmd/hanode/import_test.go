@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/internal/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/convert"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
     }
 }
 `
-	shapesDir = "../../internal/import/convert/testdata/"
+	shapesDir = "../../internal/admin/import/convert/testdata/"
 )
 
 // keepalivedFiles writes files into the directory of the test and returns their paths.

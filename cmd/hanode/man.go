@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 )
 
 // manCmd writes the manual pages; it is for packaging, and hidden.

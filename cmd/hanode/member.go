@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/daemon/witness"
-	"github.com/hanode/hanode/internal/ui"
 )
 
 func memberCmd(e *env) *cobra.Command {

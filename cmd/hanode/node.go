@@ -15,13 +15,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/ssh"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/witness"
-	"github.com/hanode/hanode/internal/ssh"
-	"github.com/hanode/hanode/internal/ui"
 )
 
 func nodeCmd(e *env) *cobra.Command {

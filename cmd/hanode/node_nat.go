@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/ssh"
 )
 
 // lookThere examines the machine. It has to reach each running member at one address: the private one or, behind NAT, the public one.

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/witness"
-	"github.com/hanode/hanode/internal/ssh"
 )
 
 // added is the result of node add.

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 )
 
 func serviceAddCmd(e *env) *cobra.Command {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 )
 
 func serviceAvoidCmd(e *env) *cobra.Command {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/test/lab"
 )

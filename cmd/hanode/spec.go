@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/smallfile"
-	"github.com/hanode/hanode/internal/cli"
-	"github.com/hanode/hanode/internal/ui"
 )
 
 func specCmd(e *env) *cobra.Command {

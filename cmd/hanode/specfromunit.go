@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/admin/cli"
 )
 
 func specFromUnitCmd(e *env) *cobra.Command {

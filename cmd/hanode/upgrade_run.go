@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/ssh"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/ssh"
-	"github.com/hanode/hanode/internal/ui"
 )
 
 type upgradeOptions struct {

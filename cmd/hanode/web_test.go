@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hanode/hanode/internal/web"
+	"github.com/hanode/hanode/internal/admin/web"
 )
 
 func TestTheConsoleListensOnlyWhereNobodyCanReadAlong(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/hanode/hanode/internal/cli"
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/daemon/witness"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
-	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/daemon/witness"
 )
 

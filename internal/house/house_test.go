@@ -93,11 +93,11 @@ var mayImport = map[string][]string{
 	"internal/api":             {"internal/base/smallfile"},
 	"internal/daemon/disks":    {"cluster", "internal/base/smallfile", "replication"},
 	"internal/daemon/platform": {"cluster", "failover/supervise/unit", "netid/gate", "replication/memory/region", "replication/volume", "internal/api", "internal/base/cgroup"},
-	"internal/ui":              {"internal/api"},
-	"internal/cli":             {"internal/api", "internal/ui"},
-	"internal/web":             {"internal/api", "internal/ui"},
+	"internal/admin/ui":        {"internal/api"},
+	"internal/admin/cli":       {"internal/api", "internal/admin/ui"},
+	"internal/admin/web":       {"internal/api", "internal/admin/ui"},
 	"internal/daemon/member":   {"cluster", "failover/decide", "internal/base/boottime", "internal/base/pki", "internal/base/rt"},
-	"internal/daemon/witness":  {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/cli", "internal/base/logpipe", "internal/daemon/member", "internal/base/pki", "internal/base/rt", "internal/ui"},
+	"internal/daemon/witness":  {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/admin/cli", "internal/base/logpipe", "internal/daemon/member", "internal/base/pki", "internal/base/rt", "internal/admin/ui"},
 
 	"internal/daemon/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate"},
 	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
@@ -119,10 +119,10 @@ var mayImport = map[string][]string{
 	"internal/daemon/dispatch": {"cluster", "failover/decide", "failover/service", "internal/daemon/data"},
 	"internal/daemon/node": {"cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data", "internal/daemon/dispatch", "internal/daemon/guard", "internal/daemon/member", "internal/daemon/operate",
 		"internal/daemon/platform", "internal/base/rt", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/arbiter"},
-	"internal/examples": {},
-	"internal/house":    {},
-	"internal/ssh":      {},
-	"internal/import":   {"cluster"},
+	"internal/admin/examples": {},
+	"internal/house":          {},
+	"internal/admin/ssh":      {},
+	"internal/admin/import":   {"cluster"},
 
 	"contrib/routes": {},
 
@@ -142,9 +142,9 @@ var mayImport = map[string][]string{
 	"internal/test/operator": {"internal/test/lab/world"}, // its judge shares no code with the product
 	"internal/test/volbench": {"cluster", "internal/base/boottime", "replication"},
 
-	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/cli", "internal/examples", "internal/daemon/guard", "internal/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
-		"internal/daemon/platform", "internal/ssh", "internal/ui", "internal/web", "internal/daemon/witness", "internal/test/lab"}, // the last for hanode demo
-	"cmd/witness": {"internal/cli", "internal/daemon/witness"},
+	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
+		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/test/lab"}, // the last for hanode demo
+	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 }
 
 // room is the longest listed prefix of a package.

@@ -16,8 +16,8 @@ import (
 // rooms are the packages whose constants docs/limits.md names.
 var rooms = map[string]string{"cluster": "cluster", "spec": "cluster/spec", "member": "internal/daemon/member", "store": "replication/memory/store", "api": "internal/api",
 	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "supervise": "failover/supervise", "logpipe": "internal/base/logpipe",
-	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/import/keepalived", "convert": "internal/import/convert",
-	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/web"}
+	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/admin/import/keepalived", "convert": "internal/admin/import/convert",
+	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web"}
 
 func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/limits.md")

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/cli"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/ui"
 )
 
 func arbiterCmd(e *cli.Env, name string) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/internal/examples"
+	"github.com/hanode/hanode/internal/admin/examples"
 	"github.com/hanode/hanode/internal/test/lab/world"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/internal/examples"
+	"github.com/hanode/hanode/internal/admin/examples"
 	"github.com/hanode/hanode/internal/test/nstest"
 )
 

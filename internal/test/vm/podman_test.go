@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hanode/hanode/internal/examples"
+	"github.com/hanode/hanode/internal/admin/examples"
 )
 
 // TestPodmanWithCgroupControllers covers what machines in containers cannot: a cgroup v2 hierarchy with the memory and

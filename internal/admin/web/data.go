@@ -1,0 +1,75 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/hanode/hanode/internal/admin/ui"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// dataPage lists every service with data, and shows one in full: asking for that costs each node.
+type dataPage struct {
+	All     []*api.Service
+	Service *api.Service
+	Copies  []copyView
+	Failed  *api.Error
+	Plots   *plotGroup
+}
+
+type copyView struct {
+	api.VolumeNode
+	Word    ui.Word
+	Buttons []button
+}
+
+func (s *Server) data(w http.ResponseWriter, r *http.Request) {
+	v := s.view(w, r, "data")
+	if v == nil {
+		return
+	}
+	v.Title = "Data · " + v.Name
+	var p dataPage
+	if st := v.Sight.Status; st != nil {
+		p.All = slices.DeleteFunc(worstFirst(st), func(sv *api.Service) bool { return len(sv.Volumes)+len(sv.Regions) == 0 })
+	}
+	if len(p.All) > 0 {
+		sv := p.All[max(0, slices.IndexFunc(p.All, func(sv *api.Service) bool { return sv.Name == r.URL.Query().Get("service") }))]
+		a, err := ask(r.Context(), v.feed, "volumes of "+sv.Name, slowly/2, func(ctx context.Context, b api.Backend) (*api.VolumeAnswer, error) {
+			return b.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: sv.Name}, nil)
+		})
+		p.Service, p.Failed, p.Plots = sv, api.AsError(err), v.plots(sv.Name, lagBytes, ackWait)
+		if err == nil {
+			v.Facts = a
+			for _, n := range a.Nodes {
+				p.Copies = append(p.Copies, v.copyView(sv, n))
+			}
+		}
+	}
+	s.show(w, http.StatusOK, v, "data", p)
+}
+
+func (v *view) copyView(sv *api.Service, n api.VolumeNode) copyView {
+	if len(sv.Volumes) > 0 { // the status is newer
+		for _, c := range sv.Volumes[0].Copies {
+			if c.Member == n.Node {
+				n.State, n.Copy = c.State, c
+			}
+		}
+	}
+	out := copyView{VolumeNode: n, Word: ui.Word{Text: n.State, Tone: "warn"}}
+	orders := []string{"connect", "disconnect", "resync", "replace"}
+	if n.State == "all" {
+		out.Word.Text, orders = "in sync", []string{"verify", "disconnect"}
+		if n.Why == "" {
+			out.Word.Tone = "good"
+		}
+	}
+	for _, name := range orders {
+		if n.Node != sv.Active && (len(sv.Volumes) > 0 || name == "connect" || name == "disconnect") {
+			out.Buttons = append(out.Buttons, v.button(name, "service", sv.Name, "node", n.Node))
+		}
+	}
+	return out
+}

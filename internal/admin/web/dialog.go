@@ -1,0 +1,419 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/internal/admin/ui"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// button is an order on a page. Whoever may not give it sees why.
+type button struct {
+	Verb  string
+	About string // what it is about, for those who hear the page
+	Href  string // of its dialog
+	Why   string // it cannot be pressed; "": it can
+	Loses bool
+	Key   string
+}
+
+// Named is the button with its subject in sight, for where several alike stand together.
+func (b button) Named() button {
+	b.Verb, b.About = words(b.Verb, b.About), ""
+	return b
+}
+
+// orderKeys are the capital letters that open a dialog.
+var orderKeys = map[string]string{"switchover": "S", "failback": "B", "pause": "P", "drain": "D", "restart": "R", "clear": "C", "ack": "A"}
+
+// button makes one; args are the fields of its form and their values.
+func (v *view) button(name string, args ...string) button {
+	d := deeds[name]
+	q := url.Values{"do": {name}}
+	for i := 0; i+1 < len(args); i += 2 {
+		if args[i+1] != "" {
+			q.Set(args[i], args[i+1])
+		}
+	}
+	d.Marks &^= typed // the dialog has room to say that a newer login is needed
+	return button{Verb: d.Verb, About: about(q), Href: v.dialogOf(q), Why: v.mayNot(d), Loses: d.is(loses), Key: orderKeys[name]}
+}
+
+// Button is button for templates.
+func (v *view) Button(name string, args ...string) button { return v.button(name, args...) }
+
+func (v *view) dialogOf(form url.Values) string {
+	return "/c/" + url.PathEscape(v.Key) + "/order?" + form.Encode()
+}
+
+// subject is the one name that an order is about.
+func subject(form url.Values) string {
+	return cmp.Or(form.Get("service"), form.Get("member"), form.Get("site"), form.Get("code"), form.Get("back"))
+}
+
+// about is the subject with what narrows it: "db/sql", "db on b".
+func about(form url.Values) string {
+	text := subject(form)
+	if part := cmp.Or(form.Get("check"), form.Get("set")); part != "" {
+		text += "/" + part
+	}
+	if node := form.Get("node"); node != "" {
+		text += " on " + node
+	}
+	return text
+}
+
+// titleOf names an order: "Drain b", "Avoid a node: db on b".
+func titleOf(d deed, form url.Values) string {
+	if what := about(form); (strings.Count(d.Verb, " ") > 1 || strings.HasPrefix(d.Shell, "site ")) && what != "" && !form.Has("back") {
+		return d.Verb + ": " + what
+	}
+	return words(d.Verb, about(form))
+}
+
+// mayNot is why the visitor cannot give an order now; "": it can be given.
+func (v *view) mayNot(d deed) string {
+	needs := "operate"
+	if d.is(admin) {
+		needs = "admin"
+	}
+	switch {
+	case v.Why != "":
+		return v.Why
+	case slices.Index(api.RemoteRoles, v.role) < slices.Index(api.RemoteRoles, needs):
+		return fmt.Sprintf("%s has the role %s, and this needs %s", v.user(), v.role, needs)
+	case d.is(typed) && !v.fresh:
+		return "this needs a login that is not older than " + ui.Span(freshFor) + ": " + loginCommand
+	}
+	return ""
+}
+
+// freshFor is how long a login suffices for orders that take something away for good.
+const freshFor = 5 * time.Minute
+
+func (v *view) user() string {
+	if v.feed.User != "" {
+		return v.feed.User
+	}
+	return v.Visitor.User
+}
+
+// MayNot is why the visitor can order nothing here, for a page to say it once.
+func (v *view) MayNot() string { return v.mayNot(deed{}) }
+
+// askPage is the dialog before an order.
+type askPage struct {
+	Title, Verb string
+	Loses       bool
+	Hidden      url.Values
+	Choices     []choice // what the person may still decide
+	Type        []string // what has to be typed
+	Command     string
+	Plan        []ui.Piece
+	Gap, Risk   string // in large letters: how long clients would wait, and what may be lost
+	Refused     *api.Error
+	Diffs       []titledDiff
+	Newer       uint64 // the version of the spec that somebody else has applied meanwhile
+}
+
+// choice is a list to choose from or, without Values, a point in time.
+type choice struct {
+	Name, Label, Chosen string
+	Values              []string
+}
+
+// deedOf finds the order of a form, and the fields that it takes.
+func deedOf(sent url.Values) (d deed, form url.Values, ok bool) {
+	d, ok = deeds[sent.Get("do")]
+	if form = d.fields(sent); form.Has("remove") {
+		d.Marks |= loses | typed
+	}
+	return d, form, ok
+}
+
+// toType is what a person types before one of the worst orders, as in a terminal.
+func (v *view) toType(d deed, form url.Values) []string {
+	switch {
+	case !d.is(typed):
+		return nil
+	case form.Has("remove"):
+		return form["remove"]
+	}
+	out := []string{cmp.Or(subject(form), v.Name)}
+	for _, name := range form["off"] {
+		out = append(out, name+" is off")
+	}
+	return out
+}
+
+// askOrder shows what an order would do. It changes nothing.
+func (s *Server) askOrder(w http.ResponseWriter, r *http.Request) {
+	if q := r.URL.Query(); q.Get("do") != "apply" { // a link must not bring a spec with it
+		s.plan(w, r, q)
+		return
+	}
+	s.missing(w, r, "There is no such order.")
+}
+
+// planTime bounds the wait for a plan: that of a spec asks every node.
+const planTime = 30 * time.Second
+
+// plan shows the dialog of an order with its plan.
+func (s *Server) plan(w http.ResponseWriter, r *http.Request, sent url.Values) {
+	v := s.view(w, r, "now")
+	if v == nil {
+		return
+	}
+	d, form, ok := deedOf(sent)
+	if !ok {
+		s.missing(w, r, "There is no such order.")
+		return
+	}
+	form.Del("off") // the plan says who has to be off
+	p := askPage{Verb: words(d.Verb, form.Get("back")), Loses: d.is(loses), Choices: v.choices(d, form), Hidden: form}
+	ctx, cancel := context.WithTimeout(r.Context(), planTime)
+	defer cancel()
+	if why := v.mayNot(d); why != "" {
+		p.Refused = &api.Error{What: why}
+	} else if !d.is(unplanned) {
+		form.Set("seen", decimal(v.feed.lastEvent()))
+		p.take(d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(v.user(), v.role), order: api.Order{Plan: true}, progress: func(api.Step) {}}, s.cfg.Zone))
+		if form.Has("version") {
+			p.compareSpecs(ctx, v.feed, form)
+		}
+	}
+	p.Title, p.Type, p.Command = titleOf(d, form), v.toType(d, form), v.feed.Command+" "+d.command(form)
+	for _, c := range p.Choices {
+		p.Hidden.Del(c.Name)
+	}
+	v.still()
+	v.Title = p.Title + " · " + v.Name
+	s.show(w, http.StatusOK, v, "ask", p)
+}
+
+// take puts the cluster's plan, or its refusal, into the dialog.
+func (p *askPage) take(out *result, err error) {
+	switch {
+	case err != nil:
+		p.Refused = api.AsError(err)
+		p.Plan = problems(p.Refused.Problems)
+		return
+	case out.Pieces != nil:
+		p.Plan = out.Pieces
+		return
+	case out.Plan == nil: // there is nothing to do: "b leads already"
+		p.Refused = &api.Error{What: out.Text}
+		return
+	}
+	plan := out.Plan
+	if plan.Base != 0 { // the cluster guards this order itself
+		p.Hidden.Set("base", decimal(plan.Base))
+		p.Hidden.Del("seen")
+	}
+	p.Hidden["off"] = plan.VerifiedOff
+	if risk, err := json.Marshal(plan.Risk); err == nil {
+		p.Hidden.Set("risk", string(risk))
+	}
+	if plan.OutageMs > 0 {
+		p.Gap = "~" + ui.Span(plan.OutageMs.D())
+	}
+	for _, piece := range pieces(func(w io.Writer, o ui.Options) { ui.Plan(w, plan, "", o) }) {
+		if t := piece.Table; t != nil && t.Head[0] == "STEP" {
+			for i, step := range plan.Steps {
+				t.Rows[i][1].Text = ui.Clean(step.Text) // a terminal cuts it short
+			}
+			if !slices.ContainsFunc(plan.Steps, func(s api.Step) bool { return s.TookMs > 0 }) { // no column of dashes
+				t.Head = t.Head[:3]
+				for i := range t.Rows {
+					t.Rows[i] = t.Rows[i][:3]
+				}
+			}
+		}
+		if piece.Label == "At risk:" && !plan.Risk.None() {
+			p.Risk = piece.Text
+			continue
+		}
+		p.Plan = append(p.Plan, piece)
+	}
+}
+
+// problems words the faults of a spec, without the lines of source that need a terminal's columns.
+func problems(all []api.Diagnostic) []ui.Piece {
+	all = slices.Clone(all)
+	for i := range all {
+		all[i].Source = ""
+	}
+	return pieces(func(w io.Writer, o ui.Options) { ui.Problems(w, all, o) })
+}
+
+// choices are what a person may decide in the dialog: where, when, and how long. The form gets
+// their defaults.
+func (v *view) choices(d deed, form url.Values) (out []choice) {
+	offer := func(name, label, usual string, values []string) {
+		if !strings.Contains(d.Shell, "{"+name+"}") {
+			return
+		}
+		if !form.Has(name) || values != nil && !slices.Contains(values, form.Get(name)) {
+			form.Set(name, usual)
+		}
+		out = append(out, choice{name, label, form.Get(name), values})
+	}
+	if st := v.Sight.Status; st != nil && st.Service(form.Get("service")) != nil {
+		sv := st.Service(form.Get("service"))
+		others := slices.DeleteFunc(slices.Clone(sv.Nodes), func(n string) bool { return n == sv.Active })
+		switch {
+		case len(others) == 0:
+		case form.Get("do") == "avoid":
+			offer("node", "Node", others[0], sv.Nodes)
+		case form.Get("do") == "force":
+			heard := slices.IndexFunc(sv.Nodes, func(n string) bool { return st.Member(n) != nil && st.Member(n).State == api.MemberUp })
+			offer("to", "To", sv.Nodes[max(0, heard)], sv.Nodes)
+		case len(others) > 1:
+			offer("to", "To", cmp.Or(sv.Standby, others[0]), others)
+		}
+	}
+	soon := time.Now().In(v.opts.Zone).Add(2 * time.Hour).Truncate(time.Hour)
+	offer("at", "At ("+soon.Format("MST")+")", soon.Format(formTime), nil)
+	offer("for", "For", "1h", []string{"15m", "1h", "4h", "24h"})
+	return out
+}
+
+// refusal is why the console does not pass an order on; nil: it does.
+func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
+	if why := v.mayNot(d); why != "" {
+		return api.Denied(why, "")
+	}
+	for i, want := range v.toType(d, form) {
+		if got := sent["typed"]; i >= len(got) || strings.TrimSpace(got[i]) != want {
+			return api.Refusal("nothing was done", fmt.Sprintf("%q was to be typed, and was not", want), "")
+		}
+	}
+	// Plans of force and of volumes name no state for the cluster to compare.
+	if sent.Has("seen") && number(sent.Get("seen")) != v.feed.lastEvent() {
+		return v.worldMoved()
+	}
+	return nil
+}
+
+// worldMoved words the refusal of a plan that is overtaken, with the newest event.
+func (v *view) worldMoved() *api.Error {
+	e := api.Refusal("nothing was done", "something has happened in "+v.Name+" since this plan was made", "")
+	if events, _ := v.feed.newest(1, func(*api.Event) bool { return true }); len(events) > 0 {
+		e.Why += ". The newest event: " + events[0].Text
+	}
+	return e
+}
+
+// giveOrder gives it, on the state that the person has seen.
+func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
+	v := s.view(w, r, "now")
+	if v == nil || !wholeForm(w, r) {
+		return
+	}
+	d, form, ok := deedOf(r.PostForm)
+	if !ok {
+		s.missing(w, r, "There is no such order.")
+		return
+	}
+	o := api.Order{Reason: r.PostForm.Get("reason"), Base: number(r.PostForm.Get("base"))}
+	one := running{Title: titleOf(d, form), Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.command(form)}
+	if !form.Has("text") { // the editor is still open behind the dialog
+		one.Again = v.dialogOf(form)
+	}
+	audit := s.cfg.Log.With("who", one.Who, "cluster", v.Name, "command", one.Command, "reason", one.Reason)
+	if one.Failed = v.refusal(d, form, r.PostForm); one.Failed == nil {
+		no, err := v.feed.orders.give(one, func(ctx context.Context, p api.Progress) (*result, error) {
+			defer v.feed.forget()
+			return d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(one.Who, v.role), order: o, progress: p}, s.cfg.Zone)
+		}, func(r running) {
+			took := r.Ended.Sub(r.Began).Round(time.Millisecond).String()
+			if r.Failed != nil {
+				audit.Warn("order not carried out", "took", took, "why", r.Failed.Error())
+				return
+			}
+			audit.Info("order carried out", "took", took, "decision", r.Outcome.Decision)
+		})
+		if one.Failed = api.AsError(err); err == nil {
+			http.Redirect(w, r, "/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
+			return
+		}
+	}
+	audit.Warn("order refused", "why", one.Failed.Error())
+	one.Ended = time.Now()
+	s.show(w, http.StatusForbidden, v, "order", orderPage{running: &one})
+}
+
+// wholeForm reads a form, or tells the browser that it cannot be read.
+func wholeForm(w http.ResponseWriter, r *http.Request) bool {
+	err := r.ParseForm()
+	if err != nil {
+		http.Error(w, "This form did not arrive whole, or is larger than "+ui.Size(maxForm)+".", http.StatusBadRequest)
+	}
+	return err == nil
+}
+
+type orderPage struct {
+	*running
+	Lines   []string // its steps
+	End     []ui.Piece
+	For     string
+	Picture *picture
+	Back    button // takes a spec back
+}
+
+// order shows an order that was given: its steps as they happen, and its end.
+func (s *Server) order(w http.ResponseWriter, r *http.Request) {
+	v := s.view(w, r, "now")
+	if v == nil {
+		return
+	}
+	one := v.feed.orders.find(int(number(r.PathValue("no"))))
+	if one == nil {
+		s.missing(w, r, "This console does not remember that order. The log does.")
+		return
+	}
+	v.Title = one.Title + " · " + v.Name
+	p := orderPage{running: one, For: ui.Span(time.Since(one.Began).Truncate(100 * time.Millisecond))}
+	for _, st := range one.Steps {
+		p.Lines = append(p.Lines, strings.TrimSpace(ui.Step(st, ui.Options{})))
+	}
+	switch out := one.Outcome; {
+	case one.Failed != nil && one.Failed.Code == api.CodeMoved && strings.HasSuffix(one.Failed.Do, "--plan"):
+		one.Failed = v.worldMoved()
+	case one.Failed != nil:
+		p.End = problems(one.Failed.Problems)
+	case out == nil:
+	case out.Pieces != nil:
+		p.End = out.Pieces
+	default:
+		p.End = append(pieces(func(w io.Writer, o ui.Options) { ui.Outcome(w, out.Outcome, o) }), problems(out.Problems)...)
+		if out.To != "" {
+			p.Picture = v.pictureOf(r.Context(), out.Decision)
+		}
+		if out.Spec > 1 && out.Decision != "" {
+			p.Back = v.revertButton(out.Spec-1, out.Spec)
+		}
+	}
+	s.show(w, http.StatusOK, v, "order", p)
+}
+
+// number is a number that a browser has sent; 0 where it is none.
+func number(s string) uint64 {
+	n, err := strconv.ParseUint(s, 10, 63)
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
+func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
