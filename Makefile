@@ -25,11 +25,11 @@ $(AXE):
 	npm install --no-audit --no-fund --ignore-scripts --prefix $(AXE_CACHE) axe-core@$(AXE_VERSION)
 shots: $(AXE)
 	mkdir -p $(SHOTS)
-	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/test/browser ./internal/admin/web ./internal/test/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
+	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/test/browser ./internal/admin/web ./internal/sandbox/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
 
 # the console's first screen, its load and the daemon's, and how soon a page turns grey, with the targets (as root; needs Chromium)
 bench-console:
-	HANODE_CONSOLE=$(or $(DURATION),60s) $(GO) test ./internal/test/lab -run '^TestMeasureConsole$$' -count=1 -timeout 1h -v
+	HANODE_CONSOLE=$(or $(DURATION),60s) $(GO) test ./internal/sandbox/lab -run '^TestMeasureConsole$$' -count=1 -timeout 1h -v
 
 # The version is part of the programs: another one is another build.
 bin/.version: FORCE
@@ -167,7 +167,7 @@ test-mutations:
 test-machines: bin/$(RELEASE)/hanode
 	HANODE_MACHINES=1 $(GO) test ./internal/test/machine -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_SUITE=trixie $(GO) test ./internal/test/machine -run 'Systemd' -count=1 -timeout 1h -v
-	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/test/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
+	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/sandbox/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
 # Power cuts, reboots and failing disks on three qemu machines with Debian 12's kernel (as root; see docs/testing.md). SCENARIOS=pause,disk CUTS=20
 UPGRADE_FROM ?= 34251dde
@@ -186,18 +186,18 @@ test-kernels:
 # Each of hanode spec example, or those in EXAMPLES, with Debian's packages of its program (as root); HANODE_DEBS=DIR keeps them
 test-examples:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
-	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/test/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/sandbox/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
 
 # The converters on other people's files: Debian's units are judged by systemd-analyze, and three of them are run (as root); HANODE_DEBS=DIR keeps the packages
 .PHONY: test-converters
 test-converters:
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
-	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/test/lab -run '^TestCorpus' -count=1 -timeout 1h -v
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/sandbox/lab -run '^TestCorpus' -count=1 -timeout 1h -v
 
 # Two sites in rare troubles, with the real programs (as root); and DAYS of them in the simulator
 .PHONY: test-sites sim-sites
 test-sites:
-	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/test/lab -run 'Site|AsyncReplica|IsGivenUpOnly' -count=1 -timeout 1h -v
+	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/sandbox/lab -run 'Site|AsyncReplica|IsGivenUpOnly' -count=1 -timeout 1h -v
 sim-sites:
 	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/test/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
 

@@ -16,7 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/platform"
 	"github.com/hanode/hanode/internal/daemon/witness"
-	"github.com/hanode/hanode/internal/test/lab"
+	"github.com/hanode/hanode/internal/sandbox/lab"
 	"github.com/hanode/hanode/replication/server"
 )
 

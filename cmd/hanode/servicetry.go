@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
-	"github.com/hanode/hanode/internal/test/lab"
+	"github.com/hanode/hanode/internal/sandbox/lab"
 )
 
 func serviceTryCmd(e *env) *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/test/lab"
+	"github.com/hanode/hanode/internal/sandbox/lab"
 )
 
 func TestASpecIsTriedOnlyIfItIsValid(t *testing.T) {

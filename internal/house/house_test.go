@@ -126,24 +126,24 @@ var mayImport = map[string][]string{
 
 	"contrib/routes": {},
 
-	"internal/test/beside":   {},
-	"internal/test/browser":  {},
-	"internal/test/daemons":  {"contrib/routes"},
-	"internal/test/nstest":   {},
-	"internal/test/stall":    {},
-	"internal/test/machine":  {"internal/base/cgroup", "internal/test/nstest"},
-	"internal/test/vm":       {"internal/test/nstest"},
-	"internal/test/model":    {},
-	"internal/test/mutation": {},
-	"internal/test/faultfs":  {"replication/journal/disk"},
-	"internal/test/sim":      {"cluster", "failover/decide", "internal/daemon/tickets"},
-	"internal/test/demoapp":  {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
-	"internal/test/lab":      {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/test/daemons", "internal/test/demoapp", "replication/memory/examples"},
-	"internal/test/operator": {"internal/test/lab/world"}, // its judge shares no code with the product
-	"internal/test/volbench": {"cluster", "internal/base/boottime", "replication"},
+	"internal/test/beside":     {},
+	"internal/test/browser":    {},
+	"internal/sandbox/daemons": {"contrib/routes"},
+	"internal/test/nstest":     {},
+	"internal/test/stall":      {},
+	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
+	"internal/test/vm":         {"internal/test/nstest"},
+	"internal/test/model":      {},
+	"internal/test/mutation":   {},
+	"internal/test/faultfs":    {"replication/journal/disk"},
+	"internal/test/sim":        {"cluster", "failover/decide", "internal/daemon/tickets"},
+	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
+	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
+	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product
+	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
-		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/test/lab"}, // the last for hanode demo
+		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/test/daemons"
+	"github.com/hanode/hanode/internal/sandbox/daemons"
 	"github.com/hanode/hanode/internal/test/nstest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hanode/hanode/internal/test/lab/world"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hanode/hanode/internal/test/lab/world"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
 
 const (

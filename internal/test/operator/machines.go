@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/test/lab/world"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
 
 // dataDisk is small, so that a journal cannot keep much for a remote replica that is away.

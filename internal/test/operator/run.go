@@ -25,7 +25,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hanode/hanode/internal/test/lab/world"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
 
 // Config describes a run.

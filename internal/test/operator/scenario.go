@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hanode/hanode/internal/test/lab/world"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
 
 // patience is the deadline for everything that the product has promised. It is generous because the machine may be busy.
