@@ -130,7 +130,7 @@ demo: build
 # What reads the code and the documents and runs none of it, but for the rules of the house.
 check: vet
 	$(GO) tool staticcheck ./...
-	$(GO) test ./internal/house
+	$(GO) test ./internal/test/rules
 
 vet:
 	$(GO) vet ./...

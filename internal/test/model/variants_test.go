@@ -14,7 +14,7 @@ import (
 
 // Rules that are not broken here, and why:
 //
-//   - VerifyLeader as lease, the wall clock in a lease: the product has no such way; internal/house refuses the imports, and a lease needs acknowledgements
+//   - VerifyLeader as lease, the wall clock in a lease: the product has no such way; internal/test/rules refuses the imports, and a lease needs acknowledgements
 //     ("a Grant taken for a lease").
 //   - no re-check of the clock after the gate was refreshed: the gate's own code, tested with it. Here a gate is closed by its deadline.
 //   - a missing fsync of the epoch header: a member that was restarted applies the log up to its Join before it accepts anything, which here stands for the same.

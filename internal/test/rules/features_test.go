@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"os"
@@ -16,7 +16,7 @@ func TestEveryFeatureNamesATestThatExists(t *testing.T) {
 	}
 	var all strings.Builder
 	for _, dir := range []string{"cluster", "cmd", "failover", "internal", "netid", "replication"} {
-		err := filepath.WalkDir("../../"+dir, func(path string, d os.DirEntry, err error) error {
+		err := filepath.WalkDir("../../../"+dir, func(path string, d os.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, "_test.go") {
 				return err
 			}

@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"encoding/json"
@@ -26,7 +26,7 @@ type pkg struct {
 func packages(t *testing.T) []pkg {
 	t.Helper()
 	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,Imports,GoFiles", "./...")
-	cmd.Dir = "../.."
+	cmd.Dir = "../../.."
 	cmd.Stderr = os.Stderr
 	b, err := cmd.Output()
 	if err != nil {
@@ -120,7 +120,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/node": {"cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data", "internal/daemon/dispatch", "internal/daemon/guard", "internal/daemon/member", "internal/daemon/operate",
 		"internal/daemon/platform", "internal/base/rt", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/arbiter"},
 	"internal/admin/examples": {},
-	"internal/house":          {},
+	"internal/test/rules":     {},
 	"internal/admin/ssh":      {},
 	"internal/admin/import":   {"cluster"},
 
@@ -235,7 +235,7 @@ func TestEveryPackageSaysWhatItIsFor(t *testing.T) {
 
 func TestTheVersionsThatMustNotMoveAreThePinnedOnes(t *testing.T) {
 	cmd := exec.Command("go", "list", "-m", "-f", "{{.Path}} {{.Version}}", "all")
-	cmd.Dir = "../.."
+	cmd.Dir = "../../.."
 	b, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)

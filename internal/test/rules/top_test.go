@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"os/exec"
@@ -9,7 +9,7 @@ import (
 
 // A newcomer sees the top of the tree first: what stands there is agreed on.
 func TestNothingStrangeStandsAtTheTop(t *testing.T) {
-	out, err := exec.Command("git", "-C", "../..", "ls-tree", "--name-only", "HEAD").Output()
+	out, err := exec.Command("git", "-C", "../../..", "ls-tree", "--name-only", "HEAD").Output()
 	if err != nil {
 		t.Skip("not a clone: ", err)
 	}

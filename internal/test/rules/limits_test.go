@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"fmt"
@@ -20,7 +20,7 @@ var rooms = map[string]string{"cluster": "cluster", "spec": "cluster/spec", "mem
 	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web"}
 
 func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/limits.md")
+	doc, err := os.ReadFile("../../../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
 
 // constantOf finds a constant of numbers alone; -1: there is none.
 func constantOf(t *testing.T, dir, name string) int64 {
-	files, err := filepath.Glob("../../" + dir + "/*.go")
+	files, err := filepath.Glob("../../../" + dir + "/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"os"
@@ -10,7 +10,7 @@ import (
 
 // Every figure that the rules, the dashboard and the runbook name is one that the daemon tells.
 func TestEveryFigureThatTheDocumentsNameIsTold(t *testing.T) {
-	sources, err := filepath.Glob("../node/metrics*.go")
+	sources, err := filepath.Glob("../../daemon/node/metrics*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestEveryFigureThatTheDocumentsNameIsTold(t *testing.T) {
 	}
 	named := 0
 	for _, f := range []string{"monitoring/alerts.yaml", "monitoring/grafana.json", "operations.md"} {
-		b, err := os.ReadFile("../../docs/" + f)
+		b, err := os.ReadFile("../../../docs/" + f)
 		if err != nil {
 			t.Fatal(err)
 		}

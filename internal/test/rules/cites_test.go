@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"maps"
@@ -15,13 +15,13 @@ import (
 func text(t *testing.T) map[string]string {
 	t.Helper()
 	cmd := exec.Command("git", "ls-files", "--cached", "--others", "--exclude-standard")
-	cmd.Dir = "../.."
+	cmd.Dir = "../../.."
 	names, err := cmd.Output()
 	if err != nil { // an unpacked archive: all that is there
 		names = nil
-		err = filepath.WalkDir("../..", func(path string, d os.DirEntry, err error) error {
+		err = filepath.WalkDir("../../..", func(path string, d os.DirEntry, err error) error {
 			if err == nil && !d.IsDir() {
-				names = append(names, strings.TrimPrefix(path, "../../")+"\n"...)
+				names = append(names, strings.TrimPrefix(path, "../../../")+"\n"...)
 			}
 			return err
 		})
@@ -34,7 +34,7 @@ func text(t *testing.T) map[string]string {
 		if !slices.Contains([]string{".go", ".md", ".c", ".h", ".py", ".sh", ".yaml"}, filepath.Ext(name)) && name != "Makefile" {
 			continue
 		}
-		if b, err := os.ReadFile("../../" + name); err == nil { // one that was deleted is still in the index
+		if b, err := os.ReadFile("../../../" + name); err == nil { // one that was deleted is still in the index
 			all[name] = string(b)
 		}
 	}
@@ -57,7 +57,7 @@ func TestEveryRuleThatIsCitedIsDefined(t *testing.T) {
 	rule := regexp.MustCompile(`\b[DGHITV]\d{1,2}\b`)
 	number := regexp.MustCompile(`(?i)(docs/\w+\.md|protocol)(, | )\(?sections? \d`)
 	for name, s := range all {
-		if name == "internal/house/cites_test.go" {
+		if name == "internal/test/rules/cites_test.go" {
 			continue
 		}
 		for i, line := range strings.Split(s, "\n") {
@@ -83,7 +83,7 @@ func TestEveryLinkOfThePagesLeadsSomewhere(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#\s]*)(#[^)\s]*)?\)`)
 	for name, s := range all {
 		for _, p := range page.FindAllString(s, -1) {
-			if _, err := os.Stat("../../" + p); err != nil {
+			if _, err := os.Stat("../../../" + p); err != nil {
 				t.Errorf("%s names %s, which is not there", name, p)
 			}
 		}
@@ -97,7 +97,7 @@ func TestEveryLinkOfThePagesLeadsSomewhere(t *testing.T) {
 			} else if m[1] != "" {
 				to = filepath.Join(filepath.Dir(name), m[1])
 			}
-			if _, err := os.Stat("../../" + to); err != nil {
+			if _, err := os.Stat("../../../" + to); err != nil {
 				t.Errorf("%s links to %s, which is not there", name, to)
 			} else if m[2] != "" && !slices.Contains(anchors(all[to]), m[2]) {
 				t.Errorf("%s links to %s%s, and there is no such heading", name, to, m[2])

@@ -1,4 +1,4 @@
-package house
+package rules
 
 import (
 	"go/ast"
@@ -15,7 +15,7 @@ import (
 )
 
 func TestTheManualListsTheAlarmsThatThereAre(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/operations.md")
+	doc, err := os.ReadFile("../../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func kindOf(e ast.Expr) string {
 // declaredAlarms are the alarms by the names of their variables: those stand in the table in the order in which they are declared.
 func declaredAlarms(t *testing.T) map[string]*alarm.Kind {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), "../../failover/alarm/table.go", nil, parser.SkipObjectResolution)
+	file, err := parser.ParseFile(token.NewFileSet(), "../../../failover/alarm/table.go", nil, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)
 	}
