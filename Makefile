@@ -81,12 +81,10 @@ install: $(BUILT)/hanode $(BUILT)/witness $(NATIVE)/hanode
 	$(NATIVE)/hanode completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/hanode
 	$(NATIVE)/hanode spec schema > $(DESTDIR)$(PREFIX)/share/hanode/spec.schema.json
 	install -m 644 docs/monitoring/* $(DESTDIR)$(PREFIX)/share/hanode
-	install -d $(DESTDIR)$(PREFIX)/share/doc/hanode/decisions
-	install -m 644 docs/*.md $(DESTDIR)$(PREFIX)/share/doc/hanode
-	install -m 644 docs/decisions/*.md $(DESTDIR)$(PREFIX)/share/doc/hanode/decisions
+	for f in README.md $$(find docs -name '*.md' -o -name '*.png' -o -name '*.svg'); do install -D -m 644 $$f $(DESTDIR)$(PREFIX)/share/doc/hanode/$$f || exit 1; done
 	$(MAKE) install-libraries
 
-# What applications with replicated memory are built with (docs/memory.md). PYTHONDIR is where Debian's python3 looks; others: make install-libraries PYTHONDIR=$$(python3 -c 'import site; print(site.getsitepackages()[0])')
+# What applications with replicated memory are built with (docs/guides/replicated-memory.md). PYTHONDIR is where Debian's python3 looks; others: make install-libraries PYTHONDIR=$$(python3 -c 'import site; print(site.getsitepackages()[0])')
 PYTHONDIR ?= $(PREFIX)/lib/python3/dist-packages
 install-libraries:
 	install -d $(DESTDIR)$(PYTHONDIR) $(DESTDIR)$(PREFIX)/share/hanode/python $(DESTDIR)$(PREFIX)/share/hanode/c
@@ -169,7 +167,7 @@ test-machines: bin/$(RELEASE)/hanode
 	HANODE_MACHINES=1 HANODE_SUITE=trixie $(GO) test ./internal/test/machine -run 'Systemd' -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/sandbox/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
-# Power cuts, reboots and failing disks on three qemu machines with Debian 12's kernel (as root; see docs/testing.md). SCENARIOS=pause,disk CUTS=20
+# Power cuts, reboots and failing disks on three qemu machines with Debian 12's kernel (as root; see docs/internals/testing.md). SCENARIOS=pause,disk CUTS=20
 UPGRADE_FROM ?= 34251dde
 .PHONY: test-vms
 test-vms: packages

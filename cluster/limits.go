@@ -1,7 +1,7 @@
 package cluster
 
 // What a cluster carries. Each limit is one number that every part keeps to: a spec that goes beyond one is refused before anything is done, by `spec check`
-// and by `apply`. docs/limits.md lists all of them.
+// and by `apply`. docs/reference/limits.md lists all of them.
 const (
 	MaxServices  = 512  // in one cluster, all of which one node may run
 	MaxAddresses = 16   // of one service

@@ -2,7 +2,7 @@
 // copies find out where they parted. It is pure: no I/O, no clock, no goroutine.
 //
 // A record is the same bytes in the journal of the active, on the wire and in the journal of the standby, so that a standby
-// appends what it received. See "Operations and positions" in docs/replication.md.
+// appends what it received. See "Operations and positions" in docs/internals/replication.md.
 package replication
 
 import (

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-const keysPage = "../../docs/spec-keys.md"
+const keysPage = "../../docs/reference/spec-keys.md"
 
 // The manual's page of keys is what `hanode spec keys` prints, as tables.
 func TestTheManualHasEveryKeyOfTheSpec(t *testing.T) {
@@ -23,7 +23,7 @@ func TestTheManualHasEveryKeyOfTheSpec(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(have) != want {
-		t.Errorf("docs/spec-keys.md is not what hanode spec keys prints: go test ./cluster/spec -run EveryKey -remake writes it")
+		t.Errorf("docs/reference/spec-keys.md is not what hanode spec keys prints: go test ./cluster/spec -run EveryKey -remake writes it")
 	}
 }
 

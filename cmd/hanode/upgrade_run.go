@@ -285,7 +285,7 @@ func (r *rollout) planned(st *api.Status) *api.Plan {
 	}
 	if len(p.Steps) > len(r.steps) && st.Cluster.FeatureLevel < cluster.LevelMachines {
 		p.Warnings = append(p.Warnings, "the old version does not stop processes that were started through su - or runuser -l, so a move can leave them running on both nodes. "+
-			"If a service is started that way, see \"Upgrading from a version without tracking\" in docs/fencing.md first")
+			"If a service is started that way, see \"Upgrading from a version without tracking\" in docs/concepts/fencing.md first")
 	}
 	return p
 }

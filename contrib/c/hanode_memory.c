@@ -1,4 +1,4 @@
-/* See hanode_memory.h, and docs/memory.md for the protocol. */
+/* See hanode_memory.h, and docs/guides/replicated-memory.md for the protocol. */
 #define _GNU_SOURCE
 #include "hanode_memory.h"
 

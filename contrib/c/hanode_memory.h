@@ -14,7 +14,7 @@
  * a whole, or not at all. A region that is written without them has no checkpoint by itself, and the daemon raises an alarm.
  *
  * Needs Linux and POSIX threads (-pthread before glibc 2.34), nothing else. Any thread may call; one is served at a time. Write to a region only while you are active, and if there
- * are several threads, between hanode_begin and hanode_end. Keep no pointers in a region. What a child of fork writes is in no checkpoint. docs/memory.md describes the protocol.
+ * are several threads, between hanode_begin and hanode_end. Keep no pointers in a region. What a child of fork writes is in no checkpoint. docs/guides/replicated-memory.md describes the protocol.
  */
 #ifndef HANODE_MEMORY_H
 #define HANODE_MEMORY_H

@@ -17,7 +17,7 @@ and is in one image as a whole, or not at all. A region that is written without 
 
 Standard library only, Linux only. Any thread may call; one is served at a time. Write to a region only while active, and if there are several threads, within update.
 A signal handler may come in the middle of a change: let it set a flag, and call outside of it. What a child of os.fork writes is in no checkpoint.
-docs/memory.md describes the protocol.
+docs/guides/replicated-memory.md describes the protocol.
 """
 
 import array

@@ -165,7 +165,7 @@ var (
 		Remedy: "mount cgroup2, or give hanode.service Delegate=yes"})
 	FenceUnverified = declare(Kind{Code: "fence-unverified", Severity: Crit, Ends: WithService,
 		Text:   "{node} may be unable to fence {object}, so it could run on two nodes after a failover: {why}",
-		Remedy: "fix the cause on {node}; see docs/fencing.md"})
+		Remedy: "fix the cause on {node}; see docs/concepts/fencing.md"})
 	Processes = declare(Kind{Code: "processes", Severity: Crit, Ends: WithService,
 		Text:   "{error}",
 		Remedy: "look at the processes of the service on this node"})
@@ -241,7 +241,7 @@ var (
 		Remedy: "if the change is still wanted, apply it again at the site that holds {object}: hanode spec edit"})
 	CheckpointLate = declare(Kind{Code: "checkpoint-late", Severity: Warn, Ends: WithCopy,
 		Text:   "{what}",
-		Remedy: "look whether that process hangs, and whether it says when it changes the region: hanode_begin and hanode_end in C, update in Python (docs/memory.md)"})
+		Remedy: "look whether that process hangs, and whether it says when it changes the region: hanode_begin and hanode_end in C, update in Python (docs/guides/replicated-memory.md)"})
 	ReplicaHeld = declare(Kind{Code: "replica-held", Severity: Crit, Ends: WithCopy,
 		Text:   "{node} does not replicate {object}: {why}",
 		Remedy: "see what only this replica has, and how to keep it: hanode volume resync {object} --node {node} --plan. To overwrite it: hanode volume resync {object} --node {node} --discard {object}"})

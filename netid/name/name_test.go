@@ -227,7 +227,7 @@ func TestKeyFilesAreReadAsPeopleSaveThem(t *testing.T) {
 }
 
 func TestTheManualsKeyAndPolicyAreTheTestedOnes(t *testing.T) {
-	if page, err := os.ReadFile("../../docs/names-and-routes.md"); !strings.Contains(string(page), daemons.Policy) {
+	if page, err := os.ReadFile("../../docs/guides/dns-and-routing.md"); !strings.Contains(string(page), daemons.Policy) {
 		t.Error("the manual has another update-policy", err)
 	}
 	if why := daemons.Missing("/usr/sbin/tsig-keygen"); why != "" {

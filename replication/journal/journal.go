@@ -1,4 +1,4 @@
-// Package journal is the durable, ordered log of the records of one service (docs/replication.md): the bytes that the active
+// Package journal is the durable, ordered log of the records of one service (docs/internals/replication.md): the bytes that the active
 // sends are the bytes in its own journal and in the standby's. The package does not interpret an operation.
 //
 // What callers may rely on:

@@ -126,9 +126,9 @@ func TestTheCountersCountOnOnTheOtherNode(t *testing.T) {
 	}
 }
 
-// wholePrograms are those of docs/memory.md, built with its lines from what make install-libraries brings.
+// wholePrograms are those of docs/guides/replicated-memory.md, built with its lines from what make install-libraries brings.
 func wholePrograms(t *testing.T) map[string][]string {
-	doc, err := os.ReadFile("../../docs/memory.md")
+	doc, err := os.ReadFile("../../docs/guides/replicated-memory.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,12 +137,12 @@ func wholePrograms(t *testing.T) map[string][]string {
 	block := func(language string) string {
 		_, b, found := strings.Cut(text, "```"+language+"\n")
 		if !found {
-			t.Fatalf("docs/memory.md has no whole program in %s", language)
+			t.Fatalf("docs/guides/replicated-memory.md has no whole program in %s", language)
 		}
 		b, _, _ = strings.Cut(b, "```")
 		return b
 	}
-	if _, wrong := spec.Parse("docs/memory.md", []byte(block("hcl"))); len(wrong) > 0 {
+	if _, wrong := spec.Parse("docs/guides/replicated-memory.md", []byte(block("hcl"))); len(wrong) > 0 {
 		t.Error(wrong)
 	}
 	root, dir := t.TempDir(), t.TempDir()

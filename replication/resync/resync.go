@@ -1,4 +1,4 @@
-// Package resync makes the tree of a follower equal to that of a running source (docs/replication.md), compares two trees without changing
+// Package resync makes the tree of a follower equal to that of a running source (docs/internals/replication.md), compares two trees without changing
 // them (Verify), and keeps what a copy has that nobody else will have (SetAside).
 //
 // # Why the result is right although the source changes meanwhile

@@ -7,7 +7,7 @@
 #     mkdir -p /srv/site && echo hello > /srv/site/index.html
 #     hanode volume adopt site/files --from /srv/site
 #
-# Keep podman's options when you use another image. docs/containers.md explains them.
+# Keep podman's options when you use another image. docs/guides/containers.md explains them.
 
 service "site" {
   nodes = ["a", "b"]

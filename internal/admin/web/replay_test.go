@@ -16,7 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/test/browser"
 )
 
-// replay is a cluster as it answered at one moment of docs/screens.md; see the lab's test of that document.
+// replay is a cluster as it answered at one moment of docs/troubleshooting/reading-status.md; see the lab's test of that document.
 type replay struct {
 	*apitest.Fake
 	status  *api.Status

@@ -24,7 +24,7 @@ func TestTwoSitesHaveAnArbiterAndTellTheirClients(t *testing.T) {
 
 // typeArbiterPage goes through the page twice. The second time the witness runs already.
 func typeArbiterPage(t *testing.T, w *siteWorld) {
-	page, err := os.ReadFile("../../../docs/arbiter.md")
+	page, err := os.ReadFile("../../../docs/guides/arbiter.md")
 	must(t, err)
 	refused := func(says string, args ...string) {
 		t.Helper()

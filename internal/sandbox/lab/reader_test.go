@@ -9,7 +9,7 @@ import (
 )
 
 // documents are those whose blocks are typed as they stand. What else is in docs/ has no commands for machines, or tests of its own.
-var documents = []string{"../../../README.md", "../../../docs/operations.md", "../../../docs/recipes.md", "../../../docs/sites.md", "../../../docs/console.md", "../../../docs/networks.md"}
+var documents = []string{"../../../README.md", "../../../docs/operations.md", "../../../docs/guides/recipes.md", "../../../docs/guides/sites.md", "../../../docs/guides/console.md", "../../../docs/guides/networks.md"}
 
 // reader is somebody who has a page open and does what it says, in its order and as it stands.
 type reader struct {

@@ -17,10 +17,10 @@ import (
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 )
 
-var updateScreens = flag.Bool("update-screens", false, "write the screens of docs/screens.md and testdata/screens.md as they are printed now")
+var updateScreens = flag.Bool("update-screens", false, "write the screens of docs/troubleshooting/reading-status.md and testdata/screens.md as they are printed now")
 
 // screensFiles have the screens after each fault: the manual those that a reader needs first, the other file the rest.
-var screensFiles = []string{"../../../docs/screens.md", "testdata/screens.md"}
+var screensFiles = []string{"../../../docs/troubleshooting/reading-status.md", "testdata/screens.md"}
 
 // consoleScreens has the same moments as JSON, from which the tests of the console make its pages.
 const consoleScreens = "../../web/testdata/screens"
@@ -43,7 +43,7 @@ func (p *play) factsOf(host string) []byte {
 }
 
 // TestTheScreensOfTheDocumentAreThosePrinted lets every fault of the demonstration happen and, before it is healed, types on a node that is well what somebody
-// types who was paged. What is printed must be what docs/screens.md and testdata/screens.md show, but for the numbers, and must say what the clients and the events say.
+// types who was paged. What is printed must be what docs/troubleshooting/reading-status.md and testdata/screens.md show, but for the numbers, and must say what the clients and the events say.
 func TestTheScreensOfTheDocumentAreThosePrinted(t *testing.T) {
 	alongside(t)
 	s := &stage{t: t, dir: programs(t)}

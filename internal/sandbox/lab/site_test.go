@@ -20,7 +20,7 @@ const (
 	far  = 50 * time.Millisecond
 )
 
-// TestThePageAboutTwoSites types docs/sites.md from its first line to its last.
+// TestThePageAboutTwoSites types docs/guides/sites.md from its first line to its last.
 func TestThePageAboutTwoSites(t *testing.T) {
 	o := twoOffices(t)
 	o.linkRefusals()

@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-// TestOrdersBetweenSitesInTrouble gives the orders of docs/sites.md when something is wrong.
+// TestOrdersBetweenSitesInTrouble gives the orders of docs/guides/sites.md when something is wrong.
 func TestOrdersBetweenSitesInTrouble(t *testing.T) {
 	onlyForTroubles(t)
 	for name, troubles := range map[string][]func(*office){

@@ -65,7 +65,7 @@ func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
 	s.refused(old, 2, "does not change", strings.Fields(merge+"--ours nothing")...)
 	s.refused(old, 2, "choose one", strings.Fields(merge+"--ours notes --both notes")...)
 	s.refused(old, 2, "Files of a database", strings.Fields(merge)...) // nobody has said yes
-	for _, step := range readPage(t, "../../../docs/divergent.md", "Merging a set").steps() {
+	for _, step := range readPage(t, "../../../docs/troubleshooting/divergent-writes.md", "Merging a set").steps() {
 		switch {
 		case strings.Contains(step.line, "--policy"):
 			inVolume(now, "test -e old")

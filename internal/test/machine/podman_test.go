@@ -351,7 +351,7 @@ func TestAPodmanContainerIsAFencedProcess(t *testing.T) {
 	})
 }
 
-// siteQuadlet is the Quadlet file of docs/containers.md.
+// siteQuadlet is the Quadlet file of docs/guides/containers.md.
 const siteQuadlet = `[Container]
 ContainerName=site
 Image=docker.io/library/busybox:1.37

@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// rooms are the packages whose constants docs/limits.md names.
+// rooms are the packages whose constants docs/reference/limits.md names.
 var rooms = map[string]string{"cluster": "cluster", "spec": "cluster/spec", "member": "internal/daemon/member", "store": "replication/memory/store", "api": "internal/api",
 	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "supervise": "failover/supervise", "logpipe": "internal/base/logpipe",
 	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/admin/import/keepalived", "convert": "internal/admin/import/convert",
 	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web"}
 
 func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/limits.md")
+	doc, err := os.ReadFile("../../../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 // Package vm boots qemu virtual machines with a stock Debian kernel and systemd, for the tests that namespaces cannot
 // run: power cuts, paused machines, failing disks, reboots and old kernels. The machines use a network namespace of
-// their own. Tests are skipped unless HANODE_VMS is set. See docs/testing.md.
+// their own. Tests are skipped unless HANODE_VMS is set. See docs/internals/testing.md.
 package vm
 
 import (

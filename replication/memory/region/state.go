@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// A state that Save has written begins with this mark and its length, in every language (docs/memory.md).
+// A state that Save has written begins with this mark and its length, in every language (docs/guides/replicated-memory.md).
 const (
 	stateMark = "hanode\x00\x01"
 	stateHead = len(stateMark) + 8

@@ -8,9 +8,9 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-// docs/screens.md has what the log of a real cluster says; a lab compares it. Whatever is told there has a kind.
+// docs/troubleshooting/reading-status.md has what the log of a real cluster says; a lab compares it. Whatever is told there has a kind.
 func TestEveryMomentOfTheManualHasItsKind(t *testing.T) {
-	doc, err := os.ReadFile("../../../../docs/screens.md")
+	doc, err := os.ReadFile("../../../../docs/troubleshooting/reading-status.md")
 	if err != nil {
 		t.Fatal(err)
 	}

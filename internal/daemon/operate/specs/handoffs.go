@@ -136,7 +136,7 @@ func (h Host) describe(f handoff.Finding) (what, remedy string) {
 	case handoff.Leaves:
 		return fmt.Sprintf("%s leaves the service's cgroup, and this node cannot follow it because %v", command, h.Untracked()), remedy
 	}
-	return "hanode could not check whether it starts work outside the service's cgroup: " + f.Command, "compare it with the table in docs/fencing.md"
+	return "hanode could not check whether it starts work outside the service's cgroup: " + f.Command, "compare it with the table in docs/concepts/fencing.md"
 }
 
 // alreadyEscaped refuses to take over a running unit whose processes may have left its cgroup. They carry no mark, so hanode would never stop them.
