@@ -11,8 +11,11 @@ import (
 	"testing"
 )
 
-// text is every file of the tree that people read: code, pages, the Makefile and what is packed.
-func text(t *testing.T) map[string]string {
+// root is the top of the source tree.
+const root = "../../../"
+
+// trackedFiles lists the files of the source tree, relative to root.
+func trackedFiles(t *testing.T) []string {
 	t.Helper()
 	cmd := exec.Command("git", "ls-files", "--cached", "--others", "--exclude-standard")
 	cmd.Dir = "../../.."
@@ -29,8 +32,14 @@ func text(t *testing.T) map[string]string {
 			t.Fatal(err)
 		}
 	}
+	return strings.Fields(string(names))
+}
+
+// text is every file of the tree that people read: code, pages, the Makefile and what is packed.
+func text(t *testing.T) map[string]string {
+	t.Helper()
 	all := map[string]string{}
-	for _, name := range strings.Fields(string(names)) {
+	for _, name := range trackedFiles(t) {
 		if !slices.Contains([]string{".go", ".md", ".c", ".h", ".py", ".sh", ".yaml"}, filepath.Ext(name)) && name != "Makefile" {
 			continue
 		}
