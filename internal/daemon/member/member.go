@@ -250,7 +250,7 @@ func encodeResult(v any) ([]byte, error) {
 	case error:
 		return nil, v
 	}
-	return nil, fmt.Errorf("a result of type %T", v)
+	return nil, fmt.Errorf("cannot encode a result of type %T", v)
 }
 
 // now is CLOCK_BOOTTIME.
@@ -348,6 +348,11 @@ func (m *Member) Run(ctx context.Context) error {
 	if errors.Is(err, context.Canceled) {
 		err = nil
 	}
+	if err == nil {
+		m.finishSaving(finalSaveTimeout)
+	} else {
+		m.finishSaving(finalSaveTimeoutFailed)
+	}
 	return err
 }
 
@@ -412,7 +417,7 @@ func (m *Member) transfer(serverID string) {
 	ctx, cancel := context.WithTimeout(m.ctx, 2*time.Second)
 	defer cancel()
 	if err := m.group.TransferTo(ctx, serverID); err != nil {
-		m.log.Warn("the lead was not handed over", "to", serverID, "err", err)
+		m.log.Warn("cannot transfer Raft leadership", "to", serverID, "err", err)
 	}
 }
 
@@ -424,7 +429,7 @@ func (m *Member) onState(s raft.State) {
 			err := m.group.Barrier(ctx)
 			cancel()
 			if err != nil {
-				m.log.Info("leads, but could not catch up", "err", err)
+				m.log.Info("elected leader, but cannot catch up with the log", "err", err)
 			}
 		}
 		now := m.group.State()
@@ -508,7 +513,7 @@ func (m *Member) dial(ctx context.Context, serverID string, ch link.Channel) (ne
 	id, ok := m.byName[serverID]
 	m.peersMu.Unlock()
 	if !ok {
-		return nil, fmt.Errorf("%s is not known here yet", serverID)
+		return nil, fmt.Errorf("the address of %s is not known yet", serverID)
 	}
 	return m.mesh.Dial(ctx, id, ch)
 }
@@ -552,7 +557,7 @@ func mayPropose(c net.Conn) func([]byte) error {
 		cmd, err := state.Decode(b)
 		switch {
 		case !ok:
-			return errors.New("nobody is known at the other end")
+			return errors.New("the peer is not authenticated")
 		case err != nil || p.Role != cluster.RoleWitness:
 			return err
 		}

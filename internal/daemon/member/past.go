@@ -16,8 +16,11 @@ import (
 // pastEvery is how often that is written.
 const pastEvery = 10 * time.Second
 
-// pastEnd is how long the end of the daemon waits for the last of it: the disk may be what ends it.
-const pastEnd = time.Second
+// Limits on how long a stopping member waits for its last write. After a failure the limit is short, because the disk may be the cause.
+const (
+	finalSaveTimeout       = 10 * time.Second
+	finalSaveTimeoutFailed = time.Second
+)
 
 func (m *Member) keepPast(ctx context.Context) error {
 	t := rt.NewTicker(pastEvery)
@@ -25,12 +28,6 @@ func (m *Member) keepPast(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			done := make(chan struct{})
-			go func() { defer close(done); m.savePast() }()
-			select {
-			case <-done:
-			case <-time.After(pastEnd):
-			}
 			return nil
 		case <-t.C:
 			t.Next()
@@ -39,16 +36,40 @@ func (m *Member) keepPast(ctx context.Context) error {
 	}
 }
 
+// finishSaving completes the background writes to the state directory and prevents further ones.
+// The loop must have stopped, so that the roster cannot change again.
+func (m *Member) finishSaving(timeout time.Duration) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		m.savePeers()
+		m.saving.Lock()
+		defer m.saving.Unlock()
+		m.writePast()
+		m.known = nil
+	}()
+	select {
+	case <-done:
+	case <-time.After(timeout):
+		m.log.Warn("stopping before the member list is saved, because the disk does not respond", "timeout", timeout)
+	}
+}
+
 func (m *Member) savePast() {
 	if !m.saving.TryLock() {
 		return // whoever writes now writes this as well, or hangs
 	}
 	defer m.saving.Unlock()
+	m.writePast()
+}
+
+// writePast requires m.saving.
+func (m *Member) writePast() {
 	if len(m.known) == 0 {
 		return
 	}
 	if err := m.writePeers(); err != nil {
-		m.log.Warn("remember how far the others' logs are", "err", err)
+		m.log.Warn("cannot save the log positions of the other members", "err", err)
 	}
 }
 
@@ -78,7 +99,7 @@ func heldBy(peers []Peer) raft.Marks {
 func (m *Member) logFailed(err error) {
 	if errors.As(err, new(raft.ErrSetBack)) {
 		if e := m.cfg.Dir.markSetBack(err); e != nil {
-			m.log.Warn("remember that this member was set back", "err", e)
+			m.log.Warn("cannot record that this member's log was rolled back", "err", e)
 		}
 		if why := m.cfg.Dir.wasSetBack(); why != nil {
 			err = why

@@ -92,7 +92,7 @@ func (m *Member) savePeers() {
 	}
 	m.known = save.peers
 	if err := errors.Join(m.writePeers(), m.cfg.Dir.SaveAddrs(save.own)); err != nil {
-		m.log.Warn("remember the members for the next start", "err", err)
+		m.log.Warn("cannot save the member list", "err", err)
 	}
 }
 
@@ -126,7 +126,7 @@ func (m *Member) setPeers(peers []Peer) {
 		role, err2 := pki.ParseRole(p.Role)
 		addrs, public, err3 := moved(*m.moves.Load(), p.ID, p.location()).Parsed()
 		if err != nil || err2 != nil || err3 != nil {
-			m.log.Warn("a member's entry cannot be used", "member", p.Name, "err", err, "role", err2, "addrs", err3)
+			m.log.Warn("ignoring an invalid member entry", "member", p.Name, "err", err, "role", err2, "addrs", err3)
 			continue
 		}
 		out = append(out, link.Peer{ID: id, Name: p.Name, Role: role, Addrs: addrs, ReachedAt: public})
@@ -168,12 +168,12 @@ func (m *Member) keepRoster(ctx context.Context) error {
 		}
 		if empty {
 			if err := m.found(ctx); err != nil {
-				m.log.Warn("found the cluster", "err", err)
+				m.log.Warn("cannot initialize the cluster", "err", err)
 			}
 			continue
 		}
 		if err := m.roster(ctx, members, votes, settled); err != nil && ctx.Err() == nil {
-			m.log.Info("the votes do not follow the members yet", "err", err)
+			m.log.Info("cannot update the Raft voters yet", "err", err)
 		}
 	}
 }
@@ -246,7 +246,7 @@ func (m *Member) leaveSoon() {
 // perhaps forked the cluster and serves what this one would serve.
 func (m *Member) expelled() error {
 	if err := m.cfg.Dir.markRemoved(); err != nil {
-		m.log.Warn("remember that this member was removed", "err", err)
+		m.log.Warn("cannot record that this member was removed", "err", err)
 	}
 	return m.cfg.Dir.removed()
 }
