@@ -189,6 +189,60 @@ func TestImportsPointDownOnly(t *testing.T) {
 	}
 }
 
+func TestShippedProgramsLinkNoTestCode(t *testing.T) {
+	cmd := exec.Command("go", "list", "-deps", "./cmd/hanode", "./cmd/witness")
+	cmd.Dir = root
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	linked := strings.Fields(string(out))
+	if !slices.Contains(linked, module+"failover/decide") {
+		t.Fatalf("go list returned only %v", linked)
+	}
+	for _, p := range linked {
+		if within(p, module+"internal/test") || strings.HasPrefix(p, module) && strings.HasSuffix(p, "test") {
+			t.Errorf("a shipped program links %s", p)
+		}
+	}
+}
+
+// The folders of internal/ are layers. base is below everything, and the daemon does not depend on the administrator's tools.
+func TestInternalFoldersAreLayers(t *testing.T) {
+	allowed := map[string][]string{
+		"base":    {"base"},
+		"api":     {"base", "api"},
+		"admin":   {"base", "api", "admin"},
+		"daemon":  {"base", "api", "daemon"},
+		"sandbox": {"base", "api", "sandbox"},
+		"test":    {"base", "api", "admin", "daemon", "sandbox", "test"},
+		"":        {"base"}, // cluster, failover, netid, replication
+	}
+	layer := func(path string) string {
+		rest, _ := strings.CutPrefix(path, "internal/")
+		if rest == path {
+			return ""
+		}
+		name, _, _ := strings.Cut(rest, "/")
+		return name
+	}
+	for _, p := range packages(t) {
+		may, known := allowed[layer(p.ImportPath)]
+		if !known {
+			t.Errorf("%s is in no layer of internal/: see docs/architecture.md", p.ImportPath)
+		}
+		// The witness package also contains the commands that both programs share.
+		if !known || within(p.ImportPath, "cmd") || p.ImportPath == "internal/daemon/witness" {
+			continue
+		}
+		for _, i := range p.Imports {
+			if room(i) != "" && layer(i) != "" && !slices.Contains(may, layer(i)) {
+				t.Errorf("%s imports %s, which is in a higher layer", p.ImportPath, i)
+			}
+		}
+	}
+}
+
 // The deciding cores import nothing by which they could act or tell the time.
 func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
