@@ -13,14 +13,15 @@ import (
 )
 
 func alarmCmd(e *env) *cobra.Command {
-	return cli.Group("alarm", "list and acknowledge alarms", alarmListCmd(e), alarmAckCmd(e))
+	return cli.Group("alarm", "List and acknowledge alarms", alarmListCmd(e), alarmAckCmd(e))
 }
 
 func alarmListCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list",
-		Short: "list the alarms, the acknowledged ones too",
-		Args:  cli.Args(),
+		Use:     "list",
+		Short:   "List active alarms, including acknowledged ones",
+		Example: "  hanode alarm list",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			l, err := ask(ctx, e, api.Backend.Alarms)
 			if err != nil {
@@ -36,31 +37,38 @@ func alarmAckCmd(e *env) *cobra.Command {
 	var object string
 	cmd := &cobra.Command{
 		Use:   "ack CODE",
-		Short: "acknowledge an alarm: it stays until its cause is gone, but nags nobody",
-		Args:  cli.Args("CODE"),
+		Short: "Acknowledge an alarm",
+		Long: `Acknowledges an alarm. The alarm remains active until its cause is fixed, but no longer asks for
+attention.`,
+		Example: "  hanode alarm ack node-silent --object b --reason 'waiting for a new disk'",
+		Args:    cli.Args("CODE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return e.carryOut(ctx, order{flags: o, command: "hanode alarm ack " + args[0], next: []string{"hanode status"},
 				do: send(e, api.Backend.AckAlarm, &api.AckRequest{Code: args[0], Object: object})})
 		}),
 	}
 	o.register(cmd, time.Minute)
-	cmd.Flags().StringVar(&object, "object", "", "only of this service, member or link")
+	cmd.Flags().StringVar(&object, "object", "", "acknowledge the alarm only for this service, member or link")
 	return cmd
 }
 
 func alertCmd(e *env) *cobra.Command {
-	return cli.Group("alert", "try the alerts", alertTestCmd(e))
+	return cli.Group("alert", "Test the delivery of alarm notifications", alertTestCmd(e))
 }
 
 func alertTestCmd(e *env) *cobra.Command {
 	var o orderFlags
 	cmd := &cobra.Command{
 		Use:   "test [ALERT]",
-		Short: "tell a trial alarm to an alert of the spec, or to all, from this node",
-		Long: `Tells a trial alarm (code "test", severity info), and that it is over, to one alert of the spec or to all, whatever
-their severity, and waits for what comes of it. A service's own alert is named SERVICE/ALERT. Every node tells what it
-sees itself: test on each. Exit status 1: an alert told nobody.`,
-		Args: atMostOne("ALERT"),
+		Short: "Send a test notification from this node",
+		Long: `Sends a test alarm (code "test", severity info) and its resolution to one alert block of the spec,
+or to all of them, regardless of their severity filter. The command waits for the result. To select
+an alert of a service, name it as SERVICE/ALERT.
+
+Each node sends its own notifications, so run the test on every node. The exit status is 1 if a
+notification was not delivered.`,
+		Example: "  hanode alert test\n  hanode alert test db/mail",
+		Args:    atMostOne("ALERT"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return e.carryOut(ctx, order{flags: o, command: "hanode alert test " + optional(args), next: []string{"hanode alarm list"},
 				do: send(e, api.Backend.AlertTest, &api.AlertRequest{Name: optional(args)})})

@@ -19,25 +19,28 @@ type applyOptions struct {
 func (o *applyOptions) registerAll(cmd *cobra.Command) {
 	o.register(cmd, 2*time.Minute)
 	o.registerDiscard(cmd)
-	cmd.Flags().StringArrayVar(&o.remove, "remove", nil, "a service that shall disappear; may be repeated")
+	cmd.Flags().StringArrayVar(&o.remove, "remove", nil, "allow this `SERVICE` to be removed from the spec (repeatable)")
 }
 
 func applyCmd(e *env) *cobra.Command {
 	var o applyOptions
 	cmd := &cobra.Command{
 		Use:   "apply FILE",
-		Short: "replace the spec, after every node concerned has checked it",
-		Long: `Replaces the spec. Every node concerned checks it first (commands, users, interfaces, networks, paths); a service
-that does not change is not touched. A file without a service that exists is refused (exit status 3) unless --remove
-names it. With --base N it is refused if the spec is not version N any more. Exit status 2: the file is not valid.
-A change of nodes or remote that drops data which no remaining replica has is refused unless --discard names
-the service. FILE may be a folder: its files *.hcl are one spec, in the order of their names.`,
+		Short: "Apply a spec, the file that defines your services",
+		Long: `Replaces the cluster's spec with FILE. Every affected node first validates its commands, users,
+interfaces, networks and paths. Services that do not change keep running. FILE can also be a
+directory, whose *.hcl files are combined in name order.
+
+The command is refused (exit status 3) if the file omits an existing service that --remove does not
+name, or if --base is given and the current spec has another version. A change to nodes or remote
+that would drop data that no remaining replica has is refused unless --discard names the service.
+The exit status is 2 if the file is invalid.`,
 		Example: "  hanode spec show > ha.hcl\n  hanode apply --plan ha.hcl\n  hanode apply --base 14 --reason 'slower check' ha.hcl",
 		Args:    cli.Args("FILE"),
 		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runApply(ctx, e, args[0], o) }),
 	}
 	o.registerAll(cmd)
-	cmd.Flags().Uint64Var(&o.base, "base", 0, "the version of the spec that the file was made from")
+	cmd.Flags().Uint64Var(&o.base, "base", 0, "refuse unless the current spec has this `VERSION`")
 	return cmd
 }
 

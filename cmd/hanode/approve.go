@@ -10,16 +10,16 @@ import (
 )
 
 func approveCmd(e *env) *cobra.Command {
-	return wordCmd(e, "approve", true, "agree to the failover of a service whose active is lost",
-		`Agrees to the failover of a service whose active is lost or unwell, where the spec names approvers (or says
-failover = "manual"). The word counts for this loss only. It makes nobody active who may not be: only a member in sync
-takes over.`)
+	return wordCmd(e, "approve", true, "Approve a pending failover",
+		`Approves the failover of a service whose active node is unreachable or unhealthy. Approval is
+required if the spec names approvers or sets failover = "manual". It applies to the current failure
+only, and only a node that is in sync can be promoted.`)
 }
 
 func declineCmd(e *env) *cobra.Command {
-	return wordCmd(e, "decline", false, "refuse the failover of a service: it waits for its active",
-		`Refuses the failover of a service whose active is lost or unwell: it stays down until that returns, or until an
-approver changes his mind ("hanode approve").`)
+	return wordCmd(e, "decline", false, "Decline a pending failover",
+		`Declines the failover of a service whose active node is unreachable or unhealthy. The service stays
+down until that node recovers or an approver runs "hanode approve".`)
 }
 
 func wordCmd(e *env, verb string, yes bool, short, long string) *cobra.Command {
@@ -28,6 +28,7 @@ func wordCmd(e *env, verb string, yes bool, short, long string) *cobra.Command {
 		Use:               verb + " SERVICE",
 		Short:             short,
 		Long:              long,
+		Example:           "  hanode " + verb + " db",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

@@ -15,15 +15,17 @@ import (
 )
 
 func siteArbiterCmd(e *env) *cobra.Command {
-	return cli.Group("arbiter", "the third party that lets a site take over by itself", arbiterStatusCmd(e), arbiterJoinCmd(e), arbiterRemoveCmd(e))
+	return cli.Group("arbiter", "Manage the arbiter, which enables automatic failover between sites", arbiterStatusCmd(e), arbiterJoinCmd(e), arbiterRemoveCmd(e))
 }
 
 func arbiterStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "ask the arbiter from each site",
-		Long:  "Has one node of each site ask its arbiter now. Exit status 4: they do not all reach the same one.",
-		Args:  cli.Args(),
+		Short: "Check that each site can reach the arbiter",
+		Long: `Contacts the arbiter from one node of each site. The exit status is 4 unless all sites reach the
+same arbiter.`,
+		Example: "  hanode site arbiter status",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			b, hangUp := e.daemon()
 			defer hangUp()
@@ -46,11 +48,15 @@ func arbiterJoinCmd(e *env) *cobra.Command {
 	var join api.JoinOptions
 	cmd := &cobra.Command{
 		Use:   "join [--token TOKEN]",
-		Short: "give the linked sites an arbiter, or another one",
-		Long: `Gives this site, and those linked with it, the arbiter that printed the token ("hanode-witness arbiter add", at a
-third place). It replaces the one that they have. Run it once, on any node, while the sites hear each other.
-Without a token it tells the other sites of this site's arbiter, as a site needs that was built anew.`,
-		Args: cli.Args(),
+		Short: "Connect the linked sites to an arbiter",
+		Long: `Connects this site and its linked sites to an arbiter, replacing the current one. To get the token,
+run "hanode-witness arbiter add" on a machine at a third location. Run this command once, on any
+node, while the sites can reach each other.
+
+Without a token, the command sends this site's arbiter to the other sites. Use this after a site has
+been rebuilt.`,
+		Example: "  hanode site arbiter join --token TOKEN",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			if err := witness.ReadToken(e.Env, &join); err != nil {
 				return err
@@ -65,16 +71,17 @@ Without a token it tells the other sites of this site's arbiter, as a site needs
 	}
 	o.register(cmd, time.Minute)
 	o.registerBase(cmd)
-	cmd.Flags().StringVar(&join.Token, "token", "", `the token; "-" reads it from stdin, where no process list shows it`)
+	cmd.Flags().StringVar(&join.Token, "token", "", "join token; \"-\" reads it from stdin, which keeps it out of the process list")
 	return cmd
 }
 
 func arbiterRemoveCmd(e *env) *cobra.Command {
 	var o orderFlags
 	cmd := &cobra.Command{
-		Use:   "remove",
-		Short: "let the linked sites go on without an arbiter",
-		Args:  cli.Args(),
+		Use:     "remove",
+		Short:   "Disconnect the linked sites from their arbiter",
+		Example: "  hanode site arbiter remove",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			b, hangUp := e.daemon()
 			defer hangUp()

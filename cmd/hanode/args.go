@@ -25,7 +25,7 @@ func optional(args []string) string {
 func serviceOrAll(all *bool) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) > 1 || (len(args) == 1) == *all {
-			return errors.New("want one SERVICE, or --all")
+			return errors.New("specify either one SERVICE or --all")
 		}
 		return nil
 	}
@@ -34,7 +34,7 @@ func serviceOrAll(all *bool) cobra.PositionalArgs {
 func atMostOne(name string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) > 1 {
-			return fmt.Errorf("want at most one %s, got %d arguments", name, len(args))
+			return fmt.Errorf("expected at most one %s, got %d arguments", name, len(args))
 		}
 		return nil
 	}
@@ -46,7 +46,7 @@ func (e *env) readFile(path string) ([]byte, error) {
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "name a file that exists, or - for stdin"}
+			return nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "specify an existing file, or - for stdin"}
 		}
 		defer f.Close()
 		in = f
@@ -54,7 +54,7 @@ func (e *env) readFile(path string) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(in, api.MaxRequest+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read %s: %w", path, err)
+		return nil, fmt.Errorf("cannot read %s: %w", path, err)
 	case len(b) > api.MaxRequest:
 		return nil, api.Errorf(api.CodeUsage, "%s is larger than %d bytes", path, api.MaxRequest)
 	}

@@ -24,16 +24,18 @@ func backupCmd(e *env) *cobra.Command {
 	var o backupOptions
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "write the cluster's state, spec and authority into one file",
-		Long: `Writes what a cluster is made anew from into one gzipped tar: the agreed state, the spec as it was written, and the
-key of the cluster's authority. Whoever has that key can join: keep the file as you keep root's password. It holds no
-data of services. One from any node is as good as another.`,
+		Short: "Back up the cluster's state, spec and CA",
+		Long: `Writes everything needed to recreate the cluster to a gzipped tar file: the replicated state, the
+spec and the private key of the cluster's certificate authority (CA). The backup does not contain
+service data. You can take it on any node.
+
+Anyone who has the CA key can join the cluster, so protect the file like the root password.`,
 		Example: "  hanode backup -o /root/shop.hanode-backup",
 		Args:    cli.Args(),
 		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runBackup(ctx, e, o) }),
 	}
-	cmd.Flags().StringVarP(&o.out, "output", "o", "", "the file; - is stdout (default hanode-backup-TIME.tar.gz)")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "give up after this time")
+	cmd.Flags().StringVarP(&o.out, "output", "o", "", "output `FILE`, or - for stdout (default hanode-backup-TIME.tar.gz)")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "maximum time to wait")
 	return cmd
 }
 
@@ -46,8 +48,8 @@ func runBackup(ctx context.Context, e *env, o backupOptions) error {
 		o.out = "hanode-backup-" + e.Now().UTC().Format("20060102-150405") + ".tar.gz"
 	}
 	return e.writeNew(o.out, func(w io.Writer) error { return b.Backup(ctx, w) }, func() {
-		e.Say("it holds the key of the cluster's authority: keep it secret, and away from the cluster's machines")
-		e.Next("hanode restore --help     says what it is good for")
+		e.Say("the backup contains the cluster's CA key: keep it secret and store it outside the cluster")
+		e.Next("hanode restore --help     explains how to use the backup")
 	})
 }
 
@@ -62,29 +64,32 @@ func restoreCmd(e *env) *cobra.Command {
 	var o restoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore --name NAME --advertise IP[:PORT] FILE",
-		Short: "make the cluster anew from a backup, with this machine as its first node",
-		Long: `Makes the cluster anew from a backup, with this machine as its first node, into an empty state directory. It is for
-the case that every member is gone for good; while one lives, join it, or use "hanode recover".
+		Short: "Recreate a cluster from a backup",
+		Long: `Recreates a cluster from a backup, with this machine as its first node. The state directory must be
+empty. Use this command only if every member is permanently lost. If a member survives, join it or
+use "hanode recover".
 
-The new cluster has the old name, authority and spec, and an id of its own, so that no old member can have part in it.
-Nothing goes back: epochs go on far above those of the backup, decisions and spec versions count on. Members are joined
-anew. Services are stopped until "hanode service start": first make sure that the old members are off, and that the
-data that a service needs are on this node.`,
+The new cluster keeps the old name, CA and spec, but gets a new ID so that old members cannot
+rejoin. Epochs continue far above those in the backup, and decision numbers and spec versions
+continue from the backup. You must join the other members again.
+
+Services stay stopped until you run "hanode service start". Before you do, make sure that the old
+members are powered off and that the service's data is on this node.`,
 		Example: "  hanode restore --name a --advertise 10.0.0.11 --unit /root/shop.hanode-backup",
 		Args:    cli.Args("FILE"),
 		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runRestore(ctx, e, args[0], o) }),
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.Name, "name", "", "name of this member")
-	fl.StringVar(&o.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (port 7400)")
-	fl.StringArrayVar(&o.Links, "link", nil, "a further address of this member, for one more path; may be repeated")
+	fl.StringVar(&o.Advertise, "advertise", "", "address at which other members reach this one, as IP or IP:PORT (default port 7400)")
+	fl.StringArrayVar(&o.Links, "link", nil, "additional address for a redundant network path (repeatable)")
 	fl.StringArrayVar(&o.ReachedAt, "reached-at", nil, witness.ReachedAtHelp)
-	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
-	fl.StringVar(&o.DataDir, "data", dataDir, "state directory; it must be empty")
+	fl.StringVar(&o.Site, "site", "", "location label; members with the same label are assumed to fail together")
+	fl.StringVar(&o.DataDir, "data", dataDir, "state directory (must be empty)")
 	o.daemonSetup.flags(fl)
-	fl.BoolVar(&o.Plan, "plan", false, "only show what is at risk")
-	fl.BoolVar(&o.yes, "yes", false, "do not ask: all old members are off")
-	fl.DurationVar(&o.timeout, "timeout", time.Minute, "give up after this time")
+	fl.BoolVar(&o.Plan, "plan", false, "show what is at risk without making changes")
+	fl.BoolVar(&o.yes, "yes", false, "confirm that all old members are powered off, without prompting")
+	fl.DurationVar(&o.timeout, "timeout", time.Minute, "maximum time to wait")
 	for _, n := range []string{"name", "advertise"} {
 		_ = cmd.MarkFlagRequired(n) // the flag was defined above
 	}
@@ -108,7 +113,7 @@ func runRestore(ctx context.Context, e *env, file string, o restoreOptions) erro
 	if !e.JSON {
 		ui.Risk(e.Stderr, plan.Risk, plan.Warnings, e.Side())
 	}
-	if err := e.MustAgree(o.yes, "make the cluster anew: every old member is off, and stays off"); err != nil {
+	if err := e.MustAgree(o.yes, "recreate the cluster (all old members must stay powered off)"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
@@ -124,12 +129,12 @@ func runRestore(ctx context.Context, e *env, file string, o restoreOptions) erro
 	res.Unit = unit
 	res.Next = append(next, "hanode token create", "hanode join --token TOKEN --name b --advertise IP     on the second node, with an empty state directory")
 	if len(res.Stopped) > 0 {
-		res.Next = append(res.Next, "hanode service start "+res.Stopped[0]+"     when its old active is off for certain")
+		res.Next = append(res.Next, "hanode service start "+res.Stopped[0]+"     after you verify that its old active node is powered off")
 	}
 	return e.Print(res, func(w io.Writer) {
-		fmt.Fprintf(w, "cluster %s made anew (%s) with spec version %d; this machine is its node %s\n", res.Cluster, res.ClusterID, res.SpecVersion, res.Name)
+		fmt.Fprintf(w, "restored cluster %s (%s) with spec version %d; this machine is node %s\n", res.Cluster, res.ClusterID, res.SpecVersion, res.Name)
 		if len(res.Stopped) > 0 {
-			e.Say("stopped until you start them: %s", strings.Join(res.Stopped, ", "))
+			e.Say("these services stay stopped until you start them: %s", strings.Join(res.Stopped, ", "))
 		}
 		e.Next(res.Next...)
 	})

@@ -13,16 +13,17 @@ import (
 )
 
 func certCmd(e *env) *cobra.Command {
-	return cli.Group("cert", "the certificates by which members know each other", certStatusCmd(e), certRenewCmd(e))
+	return cli.Group("cert", "Show and renew member certificates", certStatusCmd(e), certRenewCmd(e))
 }
 
 func certStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "show until when each member's certificate is valid",
-		Long: `Shows until when each member's certificate is valid, and when it is renewed. Members renew theirs by themselves when
-two thirds of the 90 days are over; the alarm cert-expires says when that has not worked.`,
-		Args: cli.Args(),
+		Short: "Show when member certificates expire",
+		Long: `Shows when each member's certificate expires and when it will be renewed. Certificates are valid for
+90 days and are renewed automatically after 60. The cert-expires alarm is raised if renewal fails.`,
+		Example: "  hanode cert status",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			st, err := ask(ctx, e, api.Backend.CertStatus)
 			if err != nil {
@@ -40,9 +41,11 @@ func certRenewCmd(e *env) *cobra.Command {
 	var o orderFlags
 	cmd := &cobra.Command{
 		Use:   "renew [MEMBER]",
-		Short: "renew a member's certificate, or all, before their time",
-		Long: `Has a member, or all, make a new key and get a new certificate now: after a key may have been read by others, or to
-see that it works. Nothing is interrupted. A member that is away follows when it is back.`,
+		Short: "Renew member certificates now",
+		Long: `Generates a new key and certificate for one member, or for all members. Use it if a key may have
+been compromised, or to test renewal. Services are not interrupted. An unreachable member renews its
+certificate when it returns.`,
+		Example:           "  hanode cert renew\n  hanode cert renew b",
 		Args:              atMostOne("MEMBER"),
 		ValidArgsFunction: e.completeMembers,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runCertRenew(ctx, e, o, optional(args)) }),
@@ -62,20 +65,22 @@ func runCertRenew(ctx context.Context, e *env, o orderFlags, name string) error 
 }
 
 func keyCmd(e *env) *cobra.Command {
-	return cli.Group("key", "change the key of gossip", keyRotateCmd(e))
+	return cli.Group("key", "Rotate the gossip encryption key", keyRotateCmd(e))
 }
 
 func keyRotateCmd(e *env) *cobra.Command {
 	var o orderFlags
 	cmd := &cobra.Command{
 		Use:   "rotate",
-		Short: "give gossip a new key, in three steps that every member follows",
-		Long: `Gives gossip a new key: all members learn it, all use it, all forget the old one; it takes some ten seconds and
-disturbs nothing. A member that is away learns the new key from the log when it is back. One that was left half-way is
-taken up again. Certificates are another matter: hanode cert.`,
-		Args: cli.Args(),
+		Short: "Replace the gossip encryption key on all members",
+		Long: `Rotates the gossip encryption key in three steps: all members install the new key, switch to it, and
+delete the old one. This takes about ten seconds and does not interrupt services. An unreachable
+member reads the new key from the cluster log when it returns. If an earlier rotation was
+interrupted, the command resumes it. To renew certificates, use "hanode cert renew".`,
+		Example: "  hanode key rotate",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: "give gossip a new key", command: "hanode key rotate", next: []string{"hanode status"},
+			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: "rotate the gossip encryption key", command: "hanode key rotate", next: []string{"hanode status"},
 				do: send(e, api.Backend.KeyRotate, &api.KeyRequest{})})
 		}),
 	}

@@ -16,18 +16,21 @@ import (
 )
 
 func checkCmd(e *env) *cobra.Command {
-	return cli.Group("check", "list, run and pause the checks of services", checkListCmd(e),
-		checkOrderCmd(e, api.CheckRun, askNever, "run a check now, where its service is active",
-			"Runs a check once, now, where its service is active. The run counts for nothing. Exit status 1: it failed."),
-		checkOrderCmd(e, api.CheckPause, askIfThere, "do not run a check for a while; it condemns nothing",
-			"Pauses one check; the others go on. It is not run anywhere and condemns nothing until \"hanode check resume\" or the time of --for is over."),
-		checkOrderCmd(e, api.CheckResume, askNever, "run a paused check again", "Ends the pause of a check: it starts anew."))
+	return cli.Group("check", "List, run and pause health checks", checkListCmd(e),
+		checkOrderCmd(e, api.CheckRun, askNever, "Run a health check now",
+			`Runs a check once on the service's active node. The result does not count toward the failure
+threshold. The exit status is 1 if the check fails.`),
+		checkOrderCmd(e, api.CheckPause, askIfThere, "Pause a health check",
+			`Pauses one check on all nodes until you run "hanode check resume" or the time given by --for has
+passed. A paused check cannot mark the service as failed. Other checks keep running.`),
+		checkOrderCmd(e, api.CheckResume, askNever, "Resume a paused health check", `Resumes a paused check and resets its state.`))
 }
 
 func checkListCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "list [SERVICE]",
-		Short:             "list the checks with what they say on each node",
+		Short:             "List health checks and their results on each node",
+		Example:           "  hanode check list\n  hanode check list db",
 		Args:              atMostOne("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -62,7 +65,7 @@ func checkOrderCmd(e *env, action string, ask asking, short, long string) *cobra
 	o.register(cmd, time.Minute)
 	o.registerBase(cmd)
 	if action == api.CheckPause {
-		cmd.Flags().DurationVar(&o.lasts, "for", time.Hour, "when the pause ends by itself")
+		cmd.Flags().DurationVar(&o.lasts, "for", time.Hour, "duration of the pause")
 	}
 	return cmd
 }
@@ -70,7 +73,7 @@ func checkOrderCmd(e *env, action string, ask asking, short, long string) *cobra
 func runCheck(ctx context.Context, e *env, action, name string, ask asking, o checkOptions) error {
 	service, check, ok := strings.Cut(name, "/")
 	if !ok || service == "" || check == "" {
-		return &api.Error{Code: api.CodeUsage, What: fmt.Sprintf("%q names no check", name), Why: "want SERVICE/CHECK, such as db/sql", Do: "hanode check list"}
+		return &api.Error{Code: api.CodeUsage, What: fmt.Sprintf("invalid check name %q", name), Why: "expected SERVICE/CHECK, such as db/sql", Do: "hanode check list"}
 	}
 	return e.carryOut(ctx, order{flags: o.orderFlags, asking: ask, what: action + " check " + name, command: "hanode check " + action + " " + name, next: []string{"hanode check list " + service},
 		do: send(e, api.Backend.Check, &api.CheckRequest{Service: service, Check: check, Action: action, ForMs: api.Ms(o.lasts)})})

@@ -19,22 +19,24 @@ type bundleOptions struct {
 }
 
 func debugCmd(e *env) *cobra.Command {
-	return cli.Group("debug", "collect what those need who look for a fault", bundleCmd(e))
+	return cli.Group("debug", "Collect diagnostics for a bug report", bundleCmd(e))
 }
 
 func bundleCmd(e *env) *cobra.Command {
 	var o bundleOptions
 	cmd := &cobra.Command{
 		Use:   "bundle",
-		Short: "write state, decisions, events, logs and stacks into one file",
-		Long: `Writes state, decisions, events, logs and stacks into one gzipped tar. It holds no key and no token, but names and
-addresses. If the daemon does not answer it holds what is known without it.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runBundle(ctx, e, o) }),
+		Short: "Write state, decisions, events, logs and stack traces to a file",
+		Long: `Writes state, decisions, events, logs and stack traces to a gzipped tar file. The bundle contains
+names and addresses, but no keys or tokens. If the daemon is not responding, the bundle contains
+only the information that is available without it.`,
+		Example: "  hanode debug bundle -o /tmp/hanode-debug.tar.gz",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runBundle(ctx, e, o) }),
 	}
-	cmd.Flags().StringVarP(&o.out, "output", "o", "", "the file; - is stdout (default hanode-debug-TIME.tar.gz)")
-	cmd.Flags().StringVar(&o.data, "data", dataDir, "state directory, if the daemon does not answer")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "give up after this time")
+	cmd.Flags().StringVarP(&o.out, "output", "o", "", "output `FILE`, or - for stdout (default hanode-debug-TIME.tar.gz)")
+	cmd.Flags().StringVar(&o.data, "data", dataDir, "state directory to read if the daemon is not responding")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "maximum time to wait")
 	return cmd
 }
 
@@ -46,7 +48,7 @@ func runBundle(ctx context.Context, e *env, o bundleOptions) error {
 		o.out = name + ".tar.gz"
 	}
 	return e.writeNew(o.out, func(w io.Writer) error { return e.writeBundle(ctx, w, name, o) }, func() {
-		e.Next("tar -tzf " + o.out + "     to see what is in it before you give it away")
+		e.Next("tar -tzf " + o.out + "     to review the contents before you share them")
 	})
 }
 
@@ -58,7 +60,7 @@ func (e *env) writeBundle(ctx context.Context, w io.Writer, name string, o bundl
 	if err == nil || api.ExitStatus(err) != api.ExitUnreachable {
 		return err
 	}
-	e.Say("hanode does not answer (%v): the bundle holds what is known without it", err)
+	e.Say("the daemon is not responding (%v), so the bundle is incomplete", err)
 	out := api.NewBundle(w, name, e.Now())
 	parts := []error{out.AddJSON("version.json", e.Version), out.AddJSON("why.json", api.AsError(err))}
 	if s, serr := api.LoadLastStatus(o.data, e.Now()); serr == nil {

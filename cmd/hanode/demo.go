@@ -10,8 +10,11 @@ import (
 
 func demoCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:                "demo [ARGUMENTS]",
-		Short:              "show a failover on this machine alone: two nodes and a witness in network namespaces",
+		Use:   "demo [ARGUMENTS]",
+		Short: "Run a failover demo on this machine",
+		Long: `Builds two nodes and a witness in network namespaces on this machine, injects faults and measures
+each failover. Run "hanode demo --help" for the options.`,
+		Example:            "  hanode demo",
 		DisableFlagParsing: true,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return e.demo(ctx, args, e.Stdout, e.Stderr)

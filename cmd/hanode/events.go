@@ -23,18 +23,18 @@ func eventsCmd(e *env) *cobra.Command {
 	var o eventsOptions
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "print what happened, and with -f what happens",
-		Long: `Prints what happened, and with -f what happens. --since takes a duration before now or a time; --until takes a
-duration from now (it follows until then) or a time. With --json each event is one object on its own line.`,
+		Short: "Show or follow the event log",
+		Long: `Shows past events, and with --follow also new events as they occur. If --until is in the future, the
+command follows events until then. With --json, each event is one object on a separate line.`,
 		Example: "  hanode events --since 24h\n  hanode events -f --until 30s",
 		Args:    cli.Args(),
 		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runEvents(ctx, e, o) }),
 	}
-	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "go on with what happens")
-	cmd.Flags().StringVar(&o.since, "since", "", "duration before now, or RFC 3339 time")
-	cmd.Flags().StringVar(&o.until, "until", "", "duration from now, or RFC 3339 time")
-	cmd.Flags().IntVarP(&o.limit, "lines", "n", 0, "only the newest so many of the past")
-	cmd.Flags().StringVar(&o.service, "service", "", "only of this service")
+	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep printing new events")
+	cmd.Flags().StringVar(&o.since, "since", "", "show events since this duration ago or RFC 3339 time")
+	cmd.Flags().StringVar(&o.until, "until", "", "show events until this duration from now or RFC 3339 time")
+	cmd.Flags().IntVarP(&o.limit, "lines", "n", 0, "show only the last `N` past events")
+	cmd.Flags().StringVar(&o.service, "service", "", "show only the events of this service")
 	_ = cmd.RegisterFlagCompletionFunc("service", e.completeServices) // the flag was defined above
 	return cmd
 }
@@ -42,7 +42,7 @@ duration from now (it follows until then) or a time. With --json each event is o
 func runEvents(ctx context.Context, e *env, o eventsOptions) error {
 	q := api.EventQuery{Follow: o.follow, Limit: o.limit, Service: o.service}
 	if o.limit < 0 {
-		return api.Errorf(api.CodeUsage, "--lines %d: choose 0 for all, or more", o.limit)
+		return api.Errorf(api.CodeUsage, "invalid --lines %d: use a positive number, or 0 for all events", o.limit)
 	}
 	now := e.Now()
 	var err error

@@ -18,9 +18,13 @@ func explainCmd(e *env) *cobra.Command {
 	var data string
 	cmd := &cobra.Command{
 		Use:   "explain [SERVICE | DECISION | ALARM]",
-		Short: "say why something happened, or why nothing did",
-		Long: `Says why something happened: time line, what was known, what was lost, and why not otherwise. With a service's
-name it is about its newest decision, or about why nothing happened; with an alarm's code about that alarm. Without the daemon it answers from the newest decisions that this one left, with exit status 4.`,
+		Short: "Explain a decision, a service's state or an alarm",
+		Long: `Explains a decision: its timeline, what the cluster knew, any data loss, and why the alternatives
+were rejected. Given a service, it explains the latest decision, or why no action was taken. Given
+an alarm code, it explains that alarm.
+
+If the daemon is not responding, the command uses the most recent decisions saved on this node and
+exits with status 4.`,
 		Example:           "  hanode explain db\n  hanode explain D-231",
 		Args:              atMostOne("SERVICE, DECISION or ALARM"),
 		ValidArgsFunction: e.completeServices,
@@ -28,8 +32,8 @@ name it is about its newest decision, or about why nothing happened; with an ala
 			return runExplain(ctx, e, optional(args), data, timeout)
 		}),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", readTimeout, "give up after this time")
-	cmd.Flags().StringVar(&data, "data", dataDir, "state directory, for the newest decisions that are known")
+	cmd.Flags().DurationVar(&timeout, "timeout", readTimeout, "maximum time to wait")
+	cmd.Flags().StringVar(&data, "data", dataDir, "state directory to read if the daemon is not responding")
 	return cmd
 }
 
@@ -59,7 +63,7 @@ func explainLast(ctx context.Context, e *env, target, data string, cause error) 
 	}
 	x.Next = []string{"hanode status", "systemctl start hanode"}
 	if !e.JSON {
-		ui.Error(e.Stderr, &api.Error{What: said.What, Why: said.Why, Do: "what follows is the last that is known here; ask another node for newer decisions"}, e.Side())
+		ui.Error(e.Stderr, &api.Error{What: said.What, Why: said.Why, Do: "run this command on another node for newer decisions; the output below is the last known state"}, e.Side())
 	}
 	if err := e.Print(x, func(w io.Writer) { ui.Explain(w, x, e.Screen()) }); err != nil {
 		return err

@@ -23,11 +23,14 @@ func forceCmd(e *env) *cobra.Command {
 	var o forceOptions
 	cmd := &cobra.Command{
 		Use:   "force SERVICE --to NODE --accept-loss",
-		Short: "make a node active that is not in sync: acknowledged writes may be lost",
-		Long: `Makes a node active although it does not hold everything that was acknowledged. The age of its copy and the
-bytes and operations at risk are shown first; a person types the service's name, a script says --yes. What the old active
-holds beyond is put aside when it returns, never merged by itself.
-If the old active cannot be asked, you must have verified that it is switched off: if it still runs, two members serve.`,
+		Short: "Promote a node that is not in sync (can lose data)",
+		Long: `Promotes a node even though it may be missing acknowledged writes. The command first shows the
+replication lag and the bytes and operations at risk. To confirm, type the service's name, or use
+--yes in a script. When the old active node returns, its extra writes are saved as divergent writes.
+They are never merged automatically.
+
+If the old active node is unreachable, you must verify that it is powered off. If it is still
+running, the result is split brain.`,
 		Example:           "  hanode force db --to b --plan\n  hanode force db --to b --accept-loss --i-have-verified-off a",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
@@ -36,8 +39,8 @@ If the old active cannot be asked, you must have verified that it is switched of
 	o.register(cmd, moveTimeout)
 	o.registerBase(cmd)
 	toFlag(cmd, e, &o.to)
-	cmd.Flags().BoolVar(&o.acceptLoss, "accept-loss", false, "what --plan shows may be lost")
-	cmd.Flags().StringSliceVar(&o.verifiedOff, "i-have-verified-off", nil, "members that you have seen to be switched off")
+	cmd.Flags().BoolVar(&o.acceptLoss, "accept-loss", false, "accept the potential data loss that --plan shows")
+	cmd.Flags().StringSliceVar(&o.verifiedOff, "i-have-verified-off", nil, "members that you have verified to be powered off")
 	_ = cmd.MarkFlagRequired("to") // the flag was defined above
 	return cmd
 }
@@ -45,7 +48,7 @@ If the old active cannot be asked, you must have verified that it is switched of
 func runForce(ctx context.Context, e *env, service string, o forceOptions) error {
 	req := &api.ForceRequest{Service: service, To: o.to, AcceptLoss: o.acceptLoss, VerifiedOff: o.verifiedOff}
 	command := "hanode force " + service + " --to " + o.to + " --accept-loss"
-	ord := order{flags: o.orderFlags, asking: askTheWords, what: "let " + o.to + " be active for " + service + " although it is not in sync",
+	ord := order{flags: o.orderFlags, asking: askTheWords, what: "promote " + o.to + " for " + service + " even though it is not in sync",
 		command: command, next: []string{"hanode explain " + service},
 		do:     send(e, api.Backend.Force, req),
 		accept: func(p *api.Plan) { req.Loses = p.Risk },
@@ -64,7 +67,7 @@ func runForce(ctx context.Context, e *env, service string, o forceOptions) error
 		ui.Plan(e.Stderr, p, "", e.Side())
 	}
 	if !o.acceptLoss {
-		return api.Refusal("force refused", "it may lose: "+strings.TrimSuffix(ui.RiskText(p.Risk), "."), command+"   if that is worth it")
+		return api.Refusal("force refused", "potential data loss: "+strings.TrimSuffix(ui.RiskText(p.Risk), "."), command+"   if you accept the loss")
 	}
 	req.Loses = p.Risk
 	return e.carryOut(ctx, ord)
@@ -80,26 +83,30 @@ func recoverCmd(e *env) *cobra.Command {
 	var o recoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover --keep NODE --i-have-verified-off=a,w",
-		Short: "the majority is lost for good: make a new cluster of this node alone",
-		Long: `Makes a new cluster of this node alone, when the others are lost for good. It is refused while a majority is heard, for
-60 seconds after it was lost, and while any other member is heard. What only the others had is not in the new cluster.
-If one of them still runs, two clusters serve, and what one of them writes will be set aside: switch them off first.
-A person types the node's name and that each other member is off; a script names them and says --yes.
-The old members are refused from then on. They join anew, as new members; the command prints how.`,
+		Short: "Rebuild the cluster from this node after a permanent loss of quorum",
+		Long: `Creates a new cluster from this node alone after the other members are permanently lost. Changes
+that only the other members had are not in the new cluster. The command is refused while there is a
+quorum, for 60 seconds after quorum is lost, and while any other member is reachable.
+
+Power off the other members first. If one is still running, the result is split brain, and the
+writes of one side will be saved as divergent writes. To confirm, type this node's name and state
+that each other member is off. In a script, use --i-have-verified-off and --yes.
+
+The new cluster rejects the old members. The command prints how to join them again as new members.`,
 		Example: "  hanode recover --keep b --i-have-verified-off=a,w --plan\n  hanode recover --keep b --i-have-verified-off=a,w",
 		Args:    cli.Args(),
 		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runRecover(ctx, e, o) }),
 	}
 	o.register(cmd, moveTimeout)
-	cmd.Flags().StringVar(&o.keep, "keep", "", "this node")
-	cmd.Flags().StringSliceVar(&o.verifiedOff, "i-have-verified-off", nil, "the other members, which you have seen to be switched off")
+	cmd.Flags().StringVar(&o.keep, "keep", "", "name of this node, the only member to keep")
+	cmd.Flags().StringSliceVar(&o.verifiedOff, "i-have-verified-off", nil, "the other members, which you have verified to be powered off")
 	_ = cmd.MarkFlagRequired("keep") // the flag was defined above
 	return cmd
 }
 
 func runRecover(ctx context.Context, e *env, o recoverOptions) error {
 	req := &api.RecoverRequest{Keep: o.keep, VerifiedOff: o.verifiedOff}
-	return e.carryOut(ctx, order{flags: o.orderFlags, asking: askTheWords, what: "make a new cluster of " + o.keep + " alone",
+	return e.carryOut(ctx, order{flags: o.orderFlags, asking: askTheWords, what: "create a new cluster from " + o.keep + " alone",
 		command: "hanode recover --keep " + o.keep,
 		do:      send(e, api.Backend.Recover, req),
 		words: func(p *api.Plan) []string {

@@ -16,7 +16,7 @@ import (
 )
 
 func importCmd(e *env) *cobra.Command {
-	return cli.Group("import", "write a spec from the configuration of another program", importKeepalivedCmd(e))
+	return cli.Group("import", "Convert a keepalived configuration to a spec", importKeepalivedCmd(e))
 }
 
 type importOptions struct {
@@ -29,29 +29,30 @@ func importKeepalivedCmd(e *env) *cobra.Command {
 	var o importOptions
 	cmd := &cobra.Command{
 		Use:   "keepalived FILE...",
-		Short: "write the spec that does what keepalived does, or say what is wrong with it now",
-		Long: `Writes the spec that does what a set-up of keepalived does, and tells of each line what became of it: carried, carried
-otherwise and why, not needed, or not carried. Give the keepalived.conf of every node: who is preferred stands in both.
-One file with conditions (@name) is read for each node. Nothing is changed, and no daemon is asked.
+		Short: "Convert or diagnose a keepalived configuration",
+		Long: `Prints a spec that is equivalent to a keepalived setup, and reports whether each line was converted,
+converted with changes, not needed or not converted. Provide the keepalived.conf of every node,
+because the preferred node depends on all of them. A single file with @name conditions is read once
+for each node. The command changes nothing and does not need the daemon.
 
-Run it on one of the nodes. It reads the check and notify scripts there, or copies next to the files, and reports those that
-behave differently under hanode. It never runs them.
+Run it on one of the nodes. It reads the check and notify scripts from their installed paths or from
+the directory of the configuration files, and reports those that behave differently under hanode. It
+never runs them.
 
-With --diagnose no spec is written: it tells what is wrong in the set-up as it is.
-
-Exit status 1: something is not carried; with --diagnose, something is wrong.`,
+With --diagnose, the command only reports problems in the existing setup. The exit status is 1 if a
+line was not converted or if --diagnose found a problem.`,
 		Example: "  hanode import keepalived lb1.conf lb2.conf > web.hcl\n  hanode import keepalived --diagnose lb1.conf lb2.conf\n  hanode import keepalived --nodes lb1=main,lb2=backup keepalived.conf",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > convert.MaxNodes {
-				return fmt.Errorf("want the keepalived.conf of each node, 1 to %d FILEs, got %d", convert.MaxNodes, len(args))
+				return fmt.Errorf("expected the keepalived.conf of each node (1 to %d files), got %d", convert.MaxNodes, len(args))
 			}
 			return nil
 		},
 		RunE: cli.Run(func(_ context.Context, args []string) error { return runImportKeepalived(e, args, o) }),
 	}
-	cmd.Flags().StringSliceVar(&o.nodes, "nodes", nil, "names of the nodes in the order of the files, as they join; NAME=ID where a file has conditions for @ID")
-	cmd.Flags().BoolVar(&o.diagnose, "diagnose", false, "only say what is wrong in the set-up as it is")
-	cmd.Flags().StringVar(&o.scriptUser, "script-user", "", "user of the scripts for which the files name none (default: keepalived_script if this machine has that user, else root)")
+	cmd.Flags().StringSliceVar(&o.nodes, "nodes", nil, "node names, in the order of the files; use NAME=ID if a file has @ID conditions")
+	cmd.Flags().BoolVar(&o.diagnose, "diagnose", false, "only report problems in the existing setup")
+	cmd.Flags().StringVar(&o.scriptUser, "script-user", "", "user for scripts that have none configured (default: keepalived_script if that user exists, otherwise root)")
 	return cmd
 }
 
@@ -87,7 +88,7 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 	}
 	r := convert.Keepalived(nodes, machine)
 	if r.Spec == "" {
-		return &api.Error{Code: api.CodeInvalid, What: strings.Join(files, ", ") + ": there is no vrrp_instance", Do: "name the keepalived.conf of each node", Problems: wrong}
+		return &api.Error{Code: api.CodeInvalid, What: strings.Join(files, ", ") + ": no vrrp_instance found", Do: "specify the keepalived.conf of each node", Problems: wrong}
 	}
 	told, lost := []toldLine{}, 0
 	for _, t := range r.Told {
@@ -98,17 +99,17 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 	}
 	err = e.Print(map[string]any{"nodes": names, "text": r.Spec, "told": told, "problems": api.List[api.Diagnostic](wrong)}, func(w io.Writer) {
 		if len(wrong) > 0 {
-			e.Say("wrong in the set-up as it is:")
+			e.Say("problems in the existing setup:")
 			ui.Problems(e.Stderr, wrong, e.Side())
 			e.Say("")
 		}
 		e.tellLines(told)
 		io.WriteString(w, r.Spec)
 		if len(nodes) > len(files) && nodes[1].File == nil {
-			e.Say("the other node is called %s here, and nothing is known of it: name its keepalived.conf, too", nodes[1].Name)
+			e.Say("the second node was named %s, but its settings are unknown: specify its keepalived.conf as well", nodes[1].Name)
 		}
-		e.Say("the nodes are called %s: --nodes gives them the names by which they join", strings.Join(names, ", "))
-		e.Next("write it to a file, then hanode apply --plan FILE", "on each node, before it is applied: systemctl disable --now keepalived")
+		e.Say("the spec uses the node names %s; use --nodes if the cluster members have other names", strings.Join(names, ", "))
+		e.Next("save the spec to a file, then run hanode apply --plan FILE", "on each node, before you apply the spec: systemctl disable --now keepalived")
 	})
 	if err == nil && lost > 0 {
 		return &cli.Quiet{Status: api.ExitFailed}
@@ -121,10 +122,10 @@ func (e *env) diagnosed(files, names []string, wrong []api.Diagnostic) error {
 	err := e.Print(map[string]any{"nodes": names, "problems": api.List[api.Diagnostic](wrong)}, func(w io.Writer) {
 		ui.Problems(w, wrong, e.Screen())
 		if len(wrong) == 0 {
-			fmt.Fprintln(w, "nothing is wrong, as far as the files say")
+			fmt.Fprintln(w, "no problems found in the configuration files")
 		}
 		if len(files) == 1 && len(names) == 2 {
-			e.Say("most of what goes wrong is a difference between the nodes: name the other node's file, too")
+			e.Say("most problems come from differences between nodes, so specify the other node's file as well")
 		}
 		e.Next("hanode import keepalived " + strings.Join(files, " "))
 	})
@@ -139,7 +140,7 @@ func (e *env) tellLines(told []toldLine) {
 	for _, k := range []struct {
 		kind  convert.Kind
 		title string
-	}{{convert.Carried, "carried"}, {convert.Otherwise, "carried otherwise"}, {convert.NotNeeded, "not needed"}, {convert.Missing, "not carried"}} {
+	}{{convert.Carried, "converted"}, {convert.Otherwise, "converted with changes"}, {convert.NotNeeded, "not needed"}, {convert.Missing, "not converted"}} {
 		var hows []string
 		lines, seen := map[string][]string{}, map[[2]string]bool{}
 		for _, t := range told {
@@ -199,7 +200,7 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 			Do: "select the nodes of one cluster with --nodes NAME=ID,..."}
 	}
 	if len(names) < len(files) {
-		return nil, api.Errorf(api.CodeUsage, "%d files, but %d names in --nodes: name each node once, in the order of the files", len(files), len(names))
+		return nil, api.Errorf(api.CodeUsage, "got %d files but %d names in --nodes: name each node once, in the order of the files", len(files), len(names))
 	}
 	var nodes []convert.Node
 	known := len(ids) == 0
@@ -219,8 +220,8 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 		nodes = append(nodes, n)
 	}
 	if !known {
-		return nil, &api.Error{Code: api.CodeUsage, What: "the conditions in " + files[0] + " are for " + strings.Join(ids[:min(len(ids), convert.MaxNodes)], ", ") + ", and no node is called so",
-			Do: "say which node is which: --nodes " + names[0] + "=" + ids[0] + ",…"}
+		return nil, &api.Error{Code: api.CodeUsage, What: "the conditions in " + files[0] + " are for " + strings.Join(ids[:min(len(ids), convert.MaxNodes)], ", ") + ", but no node has such a name",
+			Do: "map node names to conditions: --nodes " + names[0] + "=" + ids[0] + ",…"}
 	}
 	if len(nodes) == 1 {
 		other := "b"

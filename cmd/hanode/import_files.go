@@ -38,7 +38,7 @@ func eachIncluded(dir, from, pattern string, take func(keepalived.Source) bool) 
 			rel, inside = strings.CutPrefix(pattern, "/etc/keepalived/")
 		}
 		if !inside {
-			return fmt.Errorf("it lies outside of %s", dir)
+			return fmt.Errorf("the path is outside %s", dir)
 		}
 		pattern = rel
 	} else if below, err := filepath.Rel(dir, filepath.Dir(from)); err == nil {
@@ -73,7 +73,7 @@ func eachIncluded(dir, from, pattern string, take func(keepalived.Source) bool) 
 		}
 	}
 	if !found {
-		return fmt.Errorf("there is no such file in %s", dir)
+		return fmt.Errorf("no matching file in %s", dir)
 	}
 	return nil
 }
@@ -110,11 +110,11 @@ func changeable(path string) string {
 		case !ok:
 			return ""
 		case sys.Uid != 0:
-			return fmt.Sprintf("%s belongs to user %d on this machine", p, sys.Uid)
+			return fmt.Sprintf("%s is owned by user %d on this machine", p, sys.Uid)
 		case !sticky && st.Mode().Perm()&0o002 != 0:
-			return fmt.Sprintf("every user of this machine may write %s", p)
+			return fmt.Sprintf("%s is world-writable on this machine", p)
 		case !sticky && sys.Gid != 0 && st.Mode().Perm()&0o020 != 0:
-			return fmt.Sprintf("group %d of this machine may write %s", sys.Gid, p)
+			return fmt.Sprintf("group %d on this machine can write to %s", sys.Gid, p)
 		}
 		if p == "/" || p == "." {
 			return ""

@@ -24,23 +24,24 @@ func initCmd(e *env) *cobra.Command {
 	var o initOptions
 	cmd := &cobra.Command{
 		Use:   "init --name NAME --advertise IP[:PORT]",
-		Short: "make a new cluster with this machine as its first node",
-		Long: `Makes a new cluster with this machine as its first node: the cluster's own CA, the node's identity and an empty
-spec. Members talk over one port, 7400 tcp and udp; open it between them. Without --start nothing runs yet afterwards.`,
-		Example: "  hanode init --name a --advertise 10.0.0.11 --link 10.1.0.11 --cluster shop --unit",
+		Short: "Create a cluster with this machine as its first node",
+		Long: `Creates a cluster with this machine as its first node, including a certificate authority (CA), the
+node's identity and an empty spec. Members communicate on TCP and UDP port 7400, which must be open
+between them. The daemon is started only if you add --start.`,
+		Example: "  hanode init --name a --advertise 10.0.0.11 --start\n  hanode init --name a --advertise 10.0.0.11 --link 10.1.0.11 --cluster shop --unit",
 		Args:    cli.Args(),
 		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runInit(ctx, e, o) }),
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.Name, "name", "", "name of this member")
-	fl.StringVar(&o.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (port 7400)")
-	fl.StringArrayVar(&o.Links, "link", nil, "a further address of this member, for one more path; may be repeated")
+	fl.StringVar(&o.Advertise, "advertise", "", "address at which other members reach this one, as IP or IP:PORT (default port 7400)")
+	fl.StringArrayVar(&o.Links, "link", nil, "additional address for a redundant network path (repeatable)")
 	fl.StringArrayVar(&o.ReachedAt, "reached-at", nil, witness.ReachedAtHelp)
 	fl.StringVar(&o.Cluster, "cluster", "hanode", "name of the cluster")
-	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
+	fl.StringVar(&o.Site, "site", "", "location label; members with the same label are assumed to fail together")
 	fl.StringVar(&o.DataDir, "data", dataDir, "state directory")
 	o.daemonSetup.flags(fl)
-	fl.DurationVar(&o.timeout, "timeout", time.Minute, "give up after this time")
+	fl.DurationVar(&o.timeout, "timeout", time.Minute, "maximum time to wait")
 	for _, n := range []string{"name", "advertise"} {
 		_ = cmd.MarkFlagRequired(n) // the flag was defined above
 	}
@@ -49,7 +50,7 @@ spec. Members talk over one port, 7400 tcp and udp; open it between them. Withou
 
 func runInit(ctx context.Context, e *env, o initOptions) error {
 	if e.initNode == nil {
-		return unwired("make a cluster")
+		return unwired("create a cluster")
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
@@ -68,11 +69,11 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 	res.Unit, res.Warnings = unit, warnings
 	if len(res.Next) == 0 {
 		res.Next = append(next, "hanode node add b --ssh root@ADDRESS", "hanode node add w --ssh root@ADDRESS --witness",
-			"hanode token create     where ssh does not lead: hanode join takes it there")
+			"hanode token create     without SSH: use the token with hanode join on the new node")
 	}
 	return e.Print(res, func(w io.Writer) {
-		fmt.Fprintf(w, "cluster %s (%s) made; this machine is its node %s\n", res.Cluster, res.ClusterID, res.Name)
-		e.Say("state in %s; members reach it at %s, tcp and udp: open that port between them", res.DataDir, res.Advertise)
+		fmt.Fprintf(w, "created cluster %s (%s); this machine is node %s\n", res.Cluster, res.ClusterID, res.Name)
+		e.Say("state is stored in %s; other members must be able to reach %s over TCP and UDP", res.DataDir, res.Advertise)
 		e.sayWarnings(warnings)
 		e.Next(res.Next...)
 	})
@@ -82,8 +83,8 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 type daemonSetup struct{ unit, start bool }
 
 func (d *daemonSetup) flags(fl *pflag.FlagSet) {
-	fl.BoolVar(&d.unit, "unit", false, "write and name the systemd unit")
-	fl.BoolVar(&d.start, "start", false, "install this program and its unit where they are missing, and start it, now and at each boot")
+	fl.BoolVar(&d.unit, "unit", false, "install the systemd unit without starting it")
+	fl.BoolVar(&d.start, "start", false, "install the binary and systemd unit if needed, then enable and start the daemon")
 }
 
 // install returns what is left to be typed, and the path of the unit.

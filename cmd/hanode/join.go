@@ -23,17 +23,21 @@ func joinCmd(e *env) *cobra.Command {
 	var o joinOptions
 	cmd := &cobra.Command{
 		Use:   "join --token TOKEN --name NAME --advertise IP[:PORT]",
-		Short: "make this machine a node of a cluster",
-		Long: `Makes this machine a node of a cluster. The token comes from "hanode token create" and works once. Votes go from 1
-to 3 together when the third voter is there and has caught up; until then "hanode status" says that any loss stops all.
-Refused (exit status 3): a wrong CA, a taken name, a used or expired token, a clock or version that cannot work, a port
-that does not answer in both directions.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runJoin(ctx, e, o) }),
+		Short: "Join this machine to a cluster as a node",
+		Long: `Joins this machine to a cluster as a node, using a single-use token from "hanode token create". A
+new cluster has one voter until its third member has joined and caught up. Until then, it cannot
+tolerate the loss of a member.
+
+The command is refused (exit status 3) if the CA does not match, the name is taken, the token is
+used or expired, the clock or version is incompatible, or the port is not reachable in both
+directions.`,
+		Example: "  hanode join --token TOKEN --name b --advertise 10.0.0.12 --start",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runJoin(ctx, e, o) }),
 	}
 	witness.JoinFlags(cmd, &o.JoinOptions, dataDir)
 	o.daemonSetup.flags(cmd.Flags())
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "give up after this time")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "maximum time to wait")
 	return cmd
 }
 
@@ -70,7 +74,7 @@ func runJoin(ctx context.Context, e *env, o joinOptions) error {
 		}
 		fmt.Fprintln(w)
 		if !res.Vote {
-			e.Say("it has no vote yet, and gets one by itself: when it has caught up, or, in a new cluster, when there are three")
+			e.Say("this node gets its vote automatically once it has caught up and the cluster has three members")
 		}
 		e.sayWarnings(warnings)
 		e.Next(res.Next...)

@@ -21,13 +21,15 @@ func leaderCmd(e *env) *cobra.Command {
 	var o leaderOptions
 	cmd := &cobra.Command{
 		Use:   "leader",
-		Short: "show who leads the group, or hand the leadership over",
-		Long:  "Shows who leads the group; with --to it hands the leadership over. No service is moved or disturbed by that.",
-		Args:  cli.Args(),
-		RunE:  cli.Run(func(ctx context.Context, _ []string) error { return runLeader(ctx, e, o) }),
+		Short: "Show or transfer Raft leadership",
+		Long: `Shows which member is the Raft leader. With --to, it transfers leadership to another member. This
+does not move or interrupt any service.`,
+		Example: "  hanode leader\n  hanode leader --to w",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runLeader(ctx, e, o) }),
 	}
 	o.register(cmd, 30*time.Second)
-	cmd.Flags().StringVar(&o.to, "to", "", "the member that shall lead")
+	cmd.Flags().StringVar(&o.to, "to", "", "transfer leadership to this `MEMBER`")
 	_ = cmd.RegisterFlagCompletionFunc("to", e.completeMembers) // the flag was defined above
 	return cmd
 }

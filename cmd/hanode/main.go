@@ -62,7 +62,7 @@ func run(ctx context.Context, e *env, args []string) int {
 }
 
 func commands(e *env) *cobra.Command {
-	root := cli.Group("hanode", "keeps services running on two nodes and a witness: never two actives, nothing acknowledged lost")
+	root := cli.Group("hanode", "High-availability cluster manager for Linux")
 	root.PersistentFlags().StringVar(&e.socket, "socket", firstOf(e.Getenv("HANODE_SOCKET"), api.DefaultSocket), "socket of the daemon ($HANODE_SOCKET)")
 	root.PersistentFlags().StringVar(&e.pass, "pass", e.Getenv("HANODE_PASS"), "operate from another machine, with this operator's pass ($HANODE_PASS)")
 	for _, g := range []struct {
@@ -88,7 +88,7 @@ func commands(e *env) *cobra.Command {
 }
 
 func witnessCmd(e *env) *cobra.Command {
-	return cli.Group("witness", "the witness: it votes and carries no data", witness.Commands(e.Env, e.witness, "hanode witness")...)
+	return cli.Group("witness", "Run and manage a witness, which votes but stores no service data", witness.Commands(e.Env, e.witness, "hanode witness")...)
 }
 
 func firstOf(values ...string) string {

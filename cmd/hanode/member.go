@@ -15,15 +15,16 @@ import (
 )
 
 func memberCmd(e *env) *cobra.Command {
-	return cli.Group("member", "list and change the members",
+	return cli.Group("member", "List, drain, replace and remove members (nodes and witnesses)",
 		memberListCmd(e), memberSetCmd(e), memberReaddressCmd(e), memberReplaceCmd(e), memberRemoveCmd(e), drainCmd(e), undrainCmd(e))
 }
 
 func memberListCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list",
-		Short: "list the members with their votes, addresses and links",
-		Args:  cli.Args(),
+		Use:     "list",
+		Short:   "List members with their votes, addresses and links",
+		Example: "  hanode member list",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			l, err := ask(ctx, e, api.Backend.Members)
 			if err != nil {
@@ -55,6 +56,7 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 		Use:               o.verb + " NAME",
 		Short:             short,
 		Long:              long,
+		Example:           "  hanode member " + o.verb + " b",
 		Args:              cli.Args("NAME"),
 		ValidArgsFunction: e.completeMembers,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -71,16 +73,18 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 // registerRemoval is for the commands that take a member's replicas out of the cluster.
 func (o *memberOrder) registerRemoval(cmd *cobra.Command) {
 	o.registerDiscard(cmd)
-	cmd.Flags().BoolVar(&o.req.Force, "force", false, "has no effect: an unreachable member needs no flag, and only --discard gives up data")
+	cmd.Flags().BoolVar(&o.req.Force, "force", false, "no effect; kept for compatibility (use --discard to give up data)")
 }
 
 func memberSetCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "set", what: "change", timeout: time.Minute, which: api.Backend.MemberSet}
-	cmd := o.cmd(e, "change a member's address and links", `Changes where the others reach a member. It needs a quorum, and is refused if no working path to a running member
-would be left. If all members get new addresses at once, use "hanode member readdress".`)
-	cmd.Flags().StringVar(&o.req.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT")
-	cmd.Flags().StringArrayVar((*[]string)(&o.req.Links), "link", nil, "all its further addresses; may be repeated; an empty one means none")
-	cmd.Flags().StringArrayVar(&o.req.ReachedAt, "reached-at", nil, witness.ReachedAtHelp+"; an empty one means none")
+	cmd := o.cmd(e, "Change a member's addresses", `Changes the addresses at which other members reach a member. This requires a quorum, and is refused
+if it would leave no working path to a running member. To change the addresses of all members at
+once, use "hanode member readdress".`)
+	cmd.Flags().StringVar(&o.req.Advertise, "advertise", "", "address at which other members reach it, as IP or IP:PORT")
+	cmd.Flags().StringArrayVar((*[]string)(&o.req.Links), "link", nil, "additional address (repeatable); replaces the current list, and an empty value clears it")
+	cmd.Flags().StringArrayVar(&o.req.ReachedAt, "reached-at", nil, witness.ReachedAtHelp+"; an empty value clears the list")
+	cmd.Example = "  hanode member set b --advertise 10.0.0.22 --link 10.1.0.22"
 	cmd.MarkFlagsOneRequired("advertise", "link", "reached-at")
 	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
 		o.req.SetLinks = cmd.Flags().Changed("link")
@@ -91,30 +95,36 @@ would be left. If all members get new addresses at once, use "hanode member read
 
 func memberReplaceCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "replace", what: "replace", timeout: 10 * time.Minute, asking: askAlways, which: api.Backend.MemberReplace}
-	cmd := o.cmd(e, "let a new member take the place of a lost one", `Lets a new member take the place of one whose disk is gone. With --by it is a member that has joined already;
-without, a token for the newcomer is printed, and the exchange happens when it has joined and caught up.
-Refused (exit status 3) while the old member has, or may have, data that no other replica has; see --discard.`)
-	cmd.Flags().StringVar(&o.req.By, "by", "", "the member that takes its place")
+	cmd := o.cmd(e, "Replace a lost member", `Replaces a member whose disk is lost. With --by, the replacement is a member that has already
+joined. Otherwise the command prints a join token, and the replacement takes effect once the new
+member has joined and caught up.
+
+The command is refused (exit status 3) if the old member may have data that no other replica has,
+unless --discard names the service.`)
+	cmd.Flags().StringVar(&o.req.By, "by", "", "existing `MEMBER` that replaces it")
 	o.registerRemoval(cmd)
 	return cmd
 }
 
 func memberRemoveCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "remove", what: "remove", timeout: 10 * time.Minute, asking: askAlways, which: api.Backend.MemberRemove}
-	cmd := o.cmd(e, "remove a member for good", `Removes a member for good: its certificate is revoked. Refused (exit status 3) while it is active for a service, or
-while it has, or may have, data that no other replica has. --discard names a service whose data may be given up.`)
+	cmd := o.cmd(e, "Remove a member permanently", `Removes a member permanently and revokes its certificate. The command is refused (exit status 3)
+while the member is active for a service. It is also refused if the member may have data that no
+other replica has, unless --discard names the service.`)
 	o.registerRemoval(cmd)
 	return cmd
 }
 
 func drainCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "drain", what: "move all services off", timeout: moveTimeout, asking: askIfThere, next: "hanode status", which: api.Backend.Drain}
-	cmd := o.cmd(e, "move all services off a node and keep it free, over reboots", `Moves all services off a node without loss, and lets none come back until "hanode member undrain". It survives reboots.`)
-	cmd.Flags().BoolVar(&o.req.AllowDown, "allow-down", false, "stop the services that can go nowhere else")
+	cmd := o.cmd(e, "Move all services off a node for maintenance", `Moves all services off a node without data loss. The node stays drained, even after a reboot, until
+you run "hanode node undrain".`)
+	cmd.Flags().BoolVar(&o.req.AllowDown, "allow-down", false, "stop services that cannot run on any other node")
 	return cmd
 }
 
 func undrainCmd(e *env) *cobra.Command {
-	o := &memberOrder{verb: "undrain", what: "let services return to", timeout: time.Minute, next: "hanode failback --all", which: api.Backend.Undrain}
-	return o.cmd(e, "let a drained node carry services again", "Lets a drained node carry services again. Nothing is moved to it by that alone.")
+	o := &memberOrder{verb: "undrain", what: "allow services to run on", timeout: time.Minute, next: "hanode failback --all", which: api.Backend.Undrain}
+	return o.cmd(e, "Allow a drained node to run services again", `Allows a drained node to run services again. The command does not move services back; use "hanode
+failback" for that.`)
 }

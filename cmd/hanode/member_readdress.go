@@ -21,6 +21,6 @@ func memberReaddressCmd(e *env) *cobra.Command {
 		},
 	}.Command(e.Env, "hanode member")
 	cmd.Flags().StringVar(&data, "data", dataDir, "state directory")
-	cmd.Flags().StringVar(&site, "site", "", "the names are nodes of this other site; needed only if both sites have moved")
+	cmd.Flags().StringVar(&site, "site", "", "treat the names as nodes of this remote `SITE`; needed only if both sites have moved")
 	return cmd
 }

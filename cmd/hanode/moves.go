@@ -38,7 +38,7 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 	if service != "" {
 		next = "hanode explain " + service
 	}
-	return e.carryOut(ctx, order{flags: o.orderFlags, asking: askIfThere, what: "order the " + what, command: command, next: []string{next},
+	return e.carryOut(ctx, order{flags: o.orderFlags, asking: askIfThere, what: "start the " + what, command: command, next: []string{next},
 		do: send(e, func(b api.Backend, ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 			return which(b)(ctx, r, p)
 		},
@@ -51,7 +51,7 @@ func moveFlags(cmd *cobra.Command, o *moveOptions) {
 }
 
 func toFlag(cmd *cobra.Command, e *env, to *string) {
-	cmd.Flags().StringVar(to, "to", "", "the node that shall be active (default: the standby)")
+	cmd.Flags().StringVar(to, "to", "", "`NODE` to promote (default: the standby)")
 	_ = cmd.RegisterFlagCompletionFunc("to", e.completeNodes) // the flag was defined above
 }
 
@@ -59,11 +59,15 @@ func failoverCmd(e *env) *cobra.Command {
 	var o moveOptions
 	cmd := &cobra.Command{
 		Use:   "failover SERVICE",
-		Short: "move a service off an active that is unwell, without loss",
-		Long: `Moves a service off an active that is unwell or lost. It never loses anything acknowledged: an active that can be asked gives
-the service up in good order; of one that is lost a member that is in sync takes over, once its lease has run out. It is also
-the word that a service with failover = "manual" waits for. Nothing is done to the active itself: why it is unwell says
-"hanode explain". If no member is in sync it is refused (exit status 3); "hanode force" is the way then.`,
+		Short: "Move a service off an unhealthy node",
+		Long: `Moves a service off an active node that is unhealthy or unreachable, without losing acknowledged
+writes. A reachable node stops the service gracefully. If the node is unreachable, a standby that is
+in sync is promoted once the lease has expired.
+
+This command also confirms a pending failover for a service with failover = "manual". It does not
+repair the old node. Run "hanode explain" to see why that node is unhealthy. If no standby is in
+sync, the command is refused (exit status 3); see "hanode force".`,
+		Example:           "  hanode failover db\n  hanode failover db --to b --yes",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -78,17 +82,18 @@ the word that a service with failover = "manual" waits for. Nothing is done to t
 func failbackCmd(e *env) *cobra.Command {
 	var o moveOptions
 	cmd := &cobra.Command{
-		Use:               "failback SERVICE | --all",
-		Short:             "move services back to their preferred node, without loss",
-		Long:              "Moves a service, or all, back to the first node of its list that can take it, as a switchover does.",
-		ValidArgsFunction: e.completeServices,
-		Args:              serviceOrAll(&o.all),
+		Use:   "failback SERVICE | --all",
+		Short: "Move services back to their preferred node",
+		Long: `Switches one service, or all services, over to the first available node in its node list. No data is
+lost.`,
+		Example: "  hanode failback db\n  hanode failback --all --wait-sync",
+		Args:    serviceOrAll(&o.all),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return runMove(ctx, e, "failback", optional(args), o, func(b api.Backend) mover { return b.Failback })
 		}),
 	}
 	moveFlags(cmd, &o)
-	cmd.Flags().BoolVar(&o.all, "all", false, "all services")
-	cmd.Flags().BoolVar(&o.waitSync, "wait-sync", false, "wait until the preferred node is in sync, instead of refusing")
+	cmd.Flags().BoolVar(&o.all, "all", false, "apply to all services")
+	cmd.Flags().BoolVar(&o.waitSync, "wait-sync", false, "wait for the preferred node to be in sync instead of refusing")
 	return cmd
 }

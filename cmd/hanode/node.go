@@ -25,7 +25,7 @@ import (
 )
 
 func nodeCmd(e *env) *cobra.Command {
-	return cli.Group("node", "add other machines as members, or check this one", nodeAddCmd(e), nodeCheckCmd(e))
+	return cli.Group("node", "Add, check, drain and remove nodes", nodeAddCmd(e), nodeCheckCmd(e))
 }
 
 type nodeAddOptions struct {
@@ -39,11 +39,13 @@ func nodeAddCmd(e *env) *cobra.Command {
 	var o nodeAddOptions
 	cmd := &cobra.Command{
 		Use:   "add NAME --ssh USER@MACHINE",
-		Short: "make another machine a member, by ssh",
-		Long: `Makes another machine a member, by ssh: it brings hanode there, joins, starts the daemon, and sees that all members reach each
-other. This is ordinary OpenSSH with your keys, agent and config; a user who is not root needs sudo there. Whatever stands in
-the way is said before anything is changed. If it breaks off, give the same command again: it goes on. Nothing stays there but
-the installation.`,
+		Short: "Add a node or witness to the cluster over SSH",
+		Long: `Adds another machine to the cluster. The command installs hanode there, joins the cluster, starts
+the daemon and verifies that all members can reach each other. It uses OpenSSH with your keys, agent
+and configuration. A user other than root needs sudo on that machine.
+
+All prerequisites are checked before anything is changed. If the command is interrupted, run it
+again to resume. It leaves no temporary files on the machine.`,
 		Example: "  hanode node add b --ssh root@10.0.0.12\n  hanode node add w --ssh root@10.0.0.13 --witness",
 		Args:    cli.Args("NAME"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -52,17 +54,17 @@ the installation.`,
 		}),
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&o.ssh, "ssh", "", "the machine, as you name it to ssh")
-	fl.BoolVar(&o.witness, "witness", false, "it becomes the witness: it votes and carries no data")
-	fl.StringVar(&o.advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (default: the one in this node's network)")
-	fl.StringArrayVar(&o.links, "link", nil, "a further address of it, for one more path; may be repeated (default: one in each network of this node)")
+	fl.StringVar(&o.ssh, "ssh", "", "SSH destination of the machine")
+	fl.BoolVar(&o.witness, "witness", false, "add the machine as a witness, which votes but stores no service data")
+	fl.StringVar(&o.advertise, "advertise", "", "address at which other members reach it, as IP or IP:PORT (default: its address in this node's network)")
+	fl.StringArrayVar(&o.links, "link", nil, "additional address for a redundant network path (repeatable; default: one in each of this node's networks)")
 	fl.StringArrayVar(&o.reachedAt, "reached-at", nil, witness.ReachedAtHelp)
-	fl.StringVar(&o.site, "site", "", "label of its place; members of one site share its fate")
-	fl.StringVar(&o.pkg, "package", "", "install this deb or rpm there (default: the program of this node)")
-	fl.BoolVar(&o.replace, "replace", false, "it takes the place of the lost member of this name")
-	fl.BoolVar(&o.plan, "plan", false, "only look, and show what would be done")
-	fl.StringVar(&o.reason, "reason", "", "why; it stands in the log")
-	fl.DurationVar(&o.timeout, "timeout", 5*time.Minute, "give up after this time")
+	fl.StringVar(&o.site, "site", "", "location label; members with the same label are assumed to fail together")
+	fl.StringVar(&o.pkg, "package", "", "install this deb or rpm package (default: this node's binary)")
+	fl.BoolVar(&o.replace, "replace", false, "replace the lost member that has the same name")
+	fl.BoolVar(&o.plan, "plan", false, "show the plan without making changes")
+	fl.StringVar(&o.reason, "reason", "", "reason to record in the log")
+	fl.DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum time to wait")
 	_ = cmd.MarkFlagRequired("ssh") // the flag was defined above
 	return cmd
 }
@@ -125,7 +127,7 @@ func decided(ctx context.Context, b api.Backend) (*api.Status, error) {
 		st, err = b.Status(ctx, api.StatusQuery{})
 		return err != nil || st.Cluster.Quorum && st.Member(st.Node) != nil
 	}); late != nil && err == nil {
-		return nil, &api.Error{Code: api.CodeNoQuorum, What: "nobody can join or be upgraded now", Why: "the cluster has no quorum: it waits for " + ui.Awaited(st), Do: "hanode status"}
+		return nil, &api.Error{Code: api.CodeNoQuorum, What: "cannot add or upgrade members", Why: "the cluster has no quorum and is waiting for " + ui.Awaited(st), Do: "hanode status"}
 	}
 	return st, err
 }
@@ -181,7 +183,7 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 			return api.Errorf(api.CodeUsage, "%v", err)
 		}
 	} else if n.place.Addrs = n.facts.Facing(own); len(n.place.Addrs) == 0 {
-		troubles = append(troubles, ssh.Trouble{Text: "it has no address in the network of this node", Do: "name the one where the others reach it: --advertise IP; behind NAT: --advertise PRIVATE-IP --reached-at PUBLIC-IP"})
+		troubles = append(troubles, ssh.Trouble{Text: "the machine has no address in this node's network", Do: "specify its address with --advertise IP; behind NAT, use --advertise PRIVATE-IP --reached-at PUBLIC-IP"})
 	}
 	if err := n.locate(); err != nil {
 		return api.Errorf(api.CodeUsage, "%v", err)
@@ -190,16 +192,16 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 	if known != nil && joined == nil && !n.replace {
 		do := "choose another name"
 		if known.State == api.MemberSilent {
-			do += "; or, if that member is gone for good, add --replace"
+			do += ", or add --replace if that member is permanently lost"
 		}
-		troubles = append(troubles, ssh.Trouble{Text: "a member named " + n.name + " exists, and it is another machine", Do: do})
+		troubles = append(troubles, ssh.Trouble{Text: "a member named " + n.name + " already exists on another machine", Do: do})
 	}
 	troubles = append(troubles, n.facts.Fits(n.place)...)
 	if joined == nil {
 		troubles = append(troubles, n.unreached(ctx)...)
 	}
 	if off := max(n.facts.Clock, -n.facts.Clock) - n.facts.ClockError; off > 500*time.Millisecond {
-		n.warnings = append(n.warnings, fmt.Sprintf("the clock of %s is %v off: look at its time service. Leases do not need it", n.name, n.facts.Clock.Round(100*time.Millisecond)))
+		n.warnings = append(n.warnings, fmt.Sprintf("the clock on %s is off by %v: check its time synchronization (leases are not affected)", n.name, n.facts.Clock.Round(100*time.Millisecond)))
 	}
 	if len(troubles) > 0 {
 		return n.refused(troubles...)
@@ -223,7 +225,7 @@ func ownAddresses(st *api.Status) ([]netip.AddrPort, error) {
 	}
 	m := st.Member(st.Node)
 	if m == nil {
-		return nil, fmt.Errorf("%s is not in the list of members yet", st.Node)
+		return nil, fmt.Errorf("%s is not in the member list yet", st.Node)
 	}
 	a, err := netip.ParseAddrPort(m.Advertise)
 	return []netip.AddrPort{a}, err
@@ -237,7 +239,7 @@ func walled(ctx context.Context, to []netip.AddrPort) []ssh.Trouble {
 		if err == nil {
 			c.Close()
 		} else if !errors.Is(err, syscall.ECONNREFUSED) {
-			out = append(out, ssh.Trouble{Text: fmt.Sprintf("this node does not reach %v: %v", a, errors.Unwrap(err)), Do: fmt.Sprintf("open port %d, tcp and udp, between all members", a.Port())})
+			out = append(out, ssh.Trouble{Text: fmt.Sprintf("this node cannot reach %v: %v", a, errors.Unwrap(err)), Do: fmt.Sprintf("open TCP and UDP port %d between all members", a.Port())})
 		}
 	}
 	return out
@@ -247,13 +249,13 @@ func (n *newcomer) planned() *api.Plan {
 	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + n.at.String(), Risk: api.NoReplicaAffected, Warnings: n.warnings}
 	add := func(text string) { p.Steps = append(p.Steps, api.Step{Text: text, Who: api.List[string]{n.ssh}}) }
 	if n.facts.Brings(n.place) {
-		add(fmt.Sprintf("bring %s %s (%d MiB)", ssh.Unit(n.place.Role), n.cargo.Version, n.cargo.Size>>20))
+		add(fmt.Sprintf("upload %s %s (%d MiB)", ssh.Unit(n.place.Role), n.cargo.Version, n.cargo.Size>>20))
 	}
 	if n.facts.Joined(n.place) == nil {
-		add("try the ports in both directions, and join")
+		add("test the ports in both directions and join the cluster")
 	}
-	add("install, and start its daemon")
-	add("see that all members reach it")
+	add("install and start the daemon")
+	add("verify that all members can reach it")
 	for i := range p.Steps {
 		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
 	}
@@ -293,7 +295,7 @@ func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(stri
 	cargo := ssh.Cargo{}
 	if n.facts.Brings(n.place) {
 		cargo = n.cargo.Cargo
-		step(fmt.Sprintf("bringing %s %s", j.Unit, n.cargo.Version))
+		step(fmt.Sprintf("uploading %s %s", j.Unit, n.cargo.Version))
 	}
 	took, err := n.machine.Join(ctx, cargo, j, step)
 	switch {
@@ -303,8 +305,8 @@ func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(stri
 		return n.refused(told(err))
 	}
 	t := told(err)
-	return &api.Error{Code: api.CodeFailed, What: n.name + " is a member now, and its daemon was not started", Why: t.Text,
-		Do: "mend it, and go on with " + n.command() + "; to take it back: hanode member remove " + n.name + ", and remove " + stateDir(n.place.Role) + " there"}
+	return &api.Error{Code: api.CodeFailed, What: n.name + " joined the cluster, but its daemon was not started", Why: t.Text,
+		Do: "fix the problem and run " + n.command() + "; to undo the join, run hanode member remove " + n.name + " and delete " + stateDir(n.place.Role) + " there"}
 }
 
 func stateDir(role string) string {

@@ -14,10 +14,12 @@ import (
 func nodeCheckCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check",
-		Short: "test what this machine's kernel and systemd support",
-		Long: `Tests the features of this machine's kernel and systemd that a node uses, and shows what follows where one is missing.
-It changes nothing and needs no daemon. Run it as root. Exit status 3: this machine cannot be a node.`,
-		Args: cli.Args(),
+		Short: "Check that this machine can run as a node",
+		Long: `Tests the kernel and systemd features that a node uses, and shows the consequences of any that are
+missing. The command changes nothing and does not need the daemon. Run it as root. The exit status
+is 3 if this machine cannot be a node.`,
+		Example: "  hanode node check",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			if e.probe == nil {
 				return unwired("test this machine")
@@ -64,6 +66,6 @@ func (e *env) sayWarnings(warnings []string) {
 		e.Say("note: %s", w)
 	}
 	if len(warnings) > 0 {
-		e.Say("hanode node check shows the remedies")
+		e.Say("run hanode node check to see how to fix this")
 	}
 }

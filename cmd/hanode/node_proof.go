@@ -32,9 +32,9 @@ type added struct {
 
 // proves waits until the newcomer is a member like the others: heard on every path, by every member, and with a vote if there can be one.
 func (n *newcomer) proves(ctx context.Context, e *env, b api.Backend, step func(string)) error {
-	step("waiting until all members reach it")
+	step("waiting until all members can reach the new member")
 	var st *api.Status
-	missing := "nobody has heard it"
+	missing := "no heartbeat has been received from it"
 	err := await(ctx, func() (done bool) {
 		now, err := b.Status(ctx, api.StatusQuery{})
 		if err != nil {
@@ -49,8 +49,8 @@ func (n *newcomer) proves(ctx context.Context, e *env, b api.Backend, step func(
 		err = await(ctx, func() bool { missing = n.unheard(ctx, st); return missing == "" })
 	}
 	if err != nil {
-		return &api.Error{Code: api.CodeTimeout, What: n.name + " is a member now, and not all is well with it", Why: missing,
-			Do: "open port " + fmt.Sprint(n.place.Addrs[0].Port()) + ", tcp and udp, between all members, and look at journalctl -u " + ssh.Unit(n.place.Role) + " there; then " + n.command()}
+		return &api.Error{Code: api.CodeTimeout, What: n.name + " joined the cluster, but is not healthy yet", Why: missing,
+			Do: "open TCP and UDP port " + fmt.Sprint(n.place.Addrs[0].Port()) + " between all members and check journalctl -u " + ssh.Unit(n.place.Role) + " on that machine; then run " + n.command()}
 	}
 	m := st.Member(n.name)
 	out := added{Name: n.name, Role: n.place.Role, Cluster: st.Cluster.Name, Advertise: m.Advertise, Version: m.Version, ClockOffsetMs: m.ClockOffsetMs, Vote: m.Vote, Warnings: n.warnings}
@@ -59,9 +59,9 @@ func (n *newcomer) proves(ctx context.Context, e *env, b api.Backend, step func(
 	}
 	out.Next = afterwards(st)
 	return e.Print(out, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is a %s of the cluster %s; its port answers, tcp and udp, in both directions (%s)\n", out.Name, out.Role, out.Cluster, n.at)
+		fmt.Fprintf(w, "%s is now a %s of cluster %s; TCP and UDP work in both directions (%s)\n", out.Name, out.Role, out.Cluster, n.at)
 		if !out.Vote {
-			e.Say("it gets its vote by itself: when it has caught up, or, in a new cluster, when there are three members")
+			e.Say("the new member gets its vote automatically once it has caught up and the cluster has three members")
 		}
 		e.Next(out.Next...)
 	})
@@ -72,7 +72,7 @@ func (n *newcomer) lacks(st *api.Status) string {
 	m := st.Member(n.name)
 	switch {
 	case m == nil || m.State == api.MemberSilent || m.Version == "":
-		return "nobody has heard it"
+		return "no heartbeat has been received from it"
 	case !m.Vote && len(st.Members) >= 3 && st.Cluster.Votes.Total != 2: // with two votes the next one comes with the next member
 		return "it has no vote yet"
 	}
@@ -82,7 +82,7 @@ func (n *newcomer) lacks(st *api.Status) string {
 func down(links []api.Link, from, to string) string {
 	for _, l := range links {
 		if l.State != "up" {
-			return fmt.Sprintf("%s and %s do not hear each other by %s", from, to, l.Address)
+			return fmt.Sprintf("%s and %s cannot reach each other via %s", from, to, l.Address)
 		}
 	}
 	return ""
@@ -103,7 +103,7 @@ func (n *newcomer) unheard(ctx context.Context, st *api.Status) string {
 		Clusters []api.WitnessCluster
 	}
 	if err := json.Unmarshal([]byte(out[max(0, strings.IndexByte(out, '{')):]), &said); err != nil {
-		return "its daemon does not answer there yet"
+		return "its daemon is not responding yet"
 	}
 	members := said.Members
 	for _, c := range said.Clusters {
@@ -119,7 +119,7 @@ func (n *newcomer) unheard(ctx context.Context, st *api.Status) string {
 			continue // nobody reaches that one
 		}
 		if m.State == api.MemberSilent {
-			return m.Name + " and " + n.name + " do not hear each other"
+			return m.Name + " and " + n.name + " cannot reach each other"
 		}
 		if missing := down(m.Links, n.name, m.Name); missing != "" {
 			return missing
@@ -202,7 +202,7 @@ func packageFor(ctx context.Context, unit, file string) (*ssh.Manifest, error) {
 	dir, base := filepath.Split(file)
 	other := filepath.Join(dir, unit+strings.TrimPrefix(base, m.Name))
 	if _, err := os.Stat(other); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s is the package %s, and this member needs %s", file, m.Name, unit), err)
+		return nil, errors.Join(fmt.Errorf("%s contains the package %s, but this member needs %s", file, m.Name, unit), err)
 	}
 	return packageFor(ctx, unit, other)
 }

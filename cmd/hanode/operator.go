@@ -20,7 +20,7 @@ import (
 )
 
 func operatorCmd(e *env) *cobra.Command {
-	return cli.Group("operator", "who may operate the cluster from another machine", operatorCreateCmd(e), operatorListCmd(e), operatorRemoveCmd(e))
+	return cli.Group("operator", "Manage credentials for remote administration", operatorCreateCmd(e), operatorListCmd(e), operatorRemoveCmd(e))
 }
 
 type operatorOptions struct {
@@ -33,24 +33,28 @@ func operatorCreateCmd(e *env) *cobra.Command {
 	var o operatorOptions
 	cmd := &cobra.Command{
 		Use:   "create NAME -o FILE",
-		Short: "make a pass with which somebody operates from another machine",
-		Long: `Makes a pass: a file with a certificate, good for 90 days, with which its owner runs these commands from another
-machine (hanode --pass FILE status, or HANODE_PASS=FILE). It reaches the nodes on port 7400, by mutual TLS. What is
-ordered stands in the log under its name. Nobody can operate from elsewhere until the first pass is made.
-Roles: read looks; operate moves, starts, stops, applies; admin may do everything, also what can lose data.`,
-		Args: cli.Args("NAME"),
-		RunE: cli.Run(func(ctx context.Context, args []string) error { return runOperatorCreate(ctx, e, o, args[0]) }),
+		Short: "Create a credential for remote administration",
+		Long: `Creates a credential file with a client certificate that is valid for 90 days. Its owner can run
+hanode commands from another machine, using --credential FILE or HANODE_CREDENTIAL. The connection
+uses mutual TLS on port 7400, and every change is logged under the operator's name. Remote
+administration is disabled until you create the first credential.
+
+The read role can only view the cluster. The operate role can also move, start and stop services and
+apply specs. The admin role can run every command, including those that can lose data.`,
+		Example: "  hanode operator create alice --role operate -o alice.credential",
+		Args:    cli.Args("NAME"),
+		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runOperatorCreate(ctx, e, o, args[0]) }),
 	}
 	o.register(cmd, 30*time.Second)
 	cmd.Flags().StringVar(&o.role, "role", "read", strings.Join(api.RemoteRoles, ", "))
-	cmd.Flags().StringVarP(&o.file, "output", "o", "", "the new file, readable by you only; move it to its owner by a way that nobody reads")
+	cmd.Flags().StringVarP(&o.file, "output", "o", "", "credential `FILE` to create with mode 0600; send it to its owner over a secure channel")
 	_ = cmd.MarkFlagRequired("output") // the flag was defined above
 	return cmd
 }
 
 func runOperatorCreate(ctx context.Context, e *env, o operatorOptions, name string) error {
 	if _, err := os.Lstat(o.file); !errors.Is(err, fs.ErrNotExist) {
-		return api.Errorf(api.CodeUsage, "%s exists: name a new file", o.file)
+		return api.Errorf(api.CodeUsage, "%s already exists: choose another file name", o.file)
 	}
 	b, hangUp := e.daemon()
 	defer hangUp()
@@ -68,18 +72,19 @@ func runOperatorCreate(ctx context.Context, e *env, o operatorOptions, name stri
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	p.File, p.Next = o.file, []string{"hanode --pass " + o.file + " status     on another machine"}
+	p.File, p.Next = o.file, []string{"hanode --credential " + o.file + " status     on another machine"}
 	return e.Print(p, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is the pass of %s (%s), until %s\n", o.file, name, o.role, p.Until.Format(time.DateOnly))
+		fmt.Fprintf(w, "wrote %s, the credential of %s (role %s), valid until %s\n", o.file, name, o.role, p.Until.Format(time.DateOnly))
 		e.Next(p.Next...)
 	})
 }
 
 func operatorListCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "list",
-		Short: "list who may operate from another machine",
-		Args:  cli.Args(),
+		Use:     "list",
+		Short:   "List operators and their roles",
+		Example: "  hanode operator list",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			l, err := ask(ctx, e, api.Backend.Operators)
 			if err != nil {
@@ -96,11 +101,12 @@ func operatorListCmd(e *env) *cobra.Command {
 func operatorRemoveCmd(e *env) *cobra.Command {
 	var o orderFlags
 	cmd := &cobra.Command{
-		Use:   "remove NAME",
-		Short: "take a pass back; it is refused from the next request on",
-		Args:  cli.Args("NAME"),
+		Use:     "remove NAME",
+		Short:   "Revoke an operator's credential immediately",
+		Example: "  hanode operator remove alice",
+		Args:    cli.Args("NAME"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: "take the pass of " + args[0] + " back", command: "hanode operator remove " + args[0], next: []string{"hanode operator list"},
+			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: "revoke the credential of " + args[0], command: "hanode operator remove " + args[0], next: []string{"hanode operator list"},
 				do: send(e, api.Backend.OperatorRemove, &api.OperatorRequest{Name: args[0]})})
 		}),
 	}

@@ -20,23 +20,24 @@ func pauseCmd(e *env) *cobra.Command {
 	var o pauseOptions
 	cmd := &cobra.Command{
 		Use:   "pause SERVICE | --all",
-		Short: "stop all automatic actions for a service, for a time",
-		Long: `Stops all automatic actions for a service: it is neither restarted nor moved. The service goes on, the gate still
-works, and the pause ends by itself; until then status and alarms remind of it.`,
+		Short: "Suspend automatic restarts and failover for a limited time",
+		Long: `Suspends all automatic actions for a service, so that it is neither restarted nor moved. The service
+keeps running, and fencing stays in effect. The pause is shown in the status and as an alarm until
+it expires or you run "hanode resume".`,
 		Example:           "  hanode pause db --for 30m --reason 'vacuum full'",
 		Args:              serviceOrAll(&o.all),
 		ValidArgsFunction: e.completeServices,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runPause(ctx, e, optional(args), o) }),
 	}
 	o.register(cmd, time.Minute)
-	cmd.Flags().BoolVar(&o.all, "all", false, "all services")
-	cmd.Flags().DurationVar(&o.time, "for", time.Hour, "how long")
+	cmd.Flags().BoolVar(&o.all, "all", false, "apply to all services")
+	cmd.Flags().DurationVar(&o.time, "for", time.Hour, "duration of the pause")
 	return cmd
 }
 
 func runPause(ctx context.Context, e *env, service string, o pauseOptions) error {
 	if o.time < time.Second || o.time > 7*24*time.Hour {
-		return api.Errorf(api.CodeUsage, "--for %v: choose 1s to 168h; a pause must not be forgotten", o.time)
+		return api.Errorf(api.CodeUsage, "invalid --for %v: a pause must last between 1s and 168h", o.time)
 	}
 	name := orAll(service, o.all)
 	return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode pause " + name + " --for " + o.time.String(), next: []string{"hanode resume " + name},
@@ -47,7 +48,8 @@ func resumeCmd(e *env) *cobra.Command {
 	var o pauseOptions
 	cmd := &cobra.Command{
 		Use:               "resume SERVICE | --all",
-		Short:             "end a pause",
+		Short:             "Resume automatic restarts and failover",
+		Example:           "  hanode resume db\n  hanode resume --all",
 		Args:              serviceOrAll(&o.all),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -56,7 +58,7 @@ func resumeCmd(e *env) *cobra.Command {
 		}),
 	}
 	o.register(cmd, time.Minute)
-	cmd.Flags().BoolVar(&o.all, "all", false, "all services")
+	cmd.Flags().BoolVar(&o.all, "all", false, "apply to all services")
 	return cmd
 }
 

@@ -19,17 +19,18 @@ func runCmd(e *env) *cobra.Command {
 	var o runOptions
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "run the node's daemon",
-		Long: `Runs the node's daemon until it is told to stop (SIGTERM): it hands its services over first. The log goes to
-stderr.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runRun(ctx, e, o) }),
+		Short: "Run the node daemon in the foreground",
+		Long: `Runs the node daemon in the foreground and logs to stderr. On SIGTERM, the daemon moves its services
+to other nodes before it exits.`,
+		Example: "  hanode run --metrics 127.0.0.1:9743",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runRun(ctx, e, o) }),
 	}
 	cmd.Flags().StringVar(&o.DataDir, "data", dataDir, "state directory")
-	cmd.Flags().StringVar(&o.Group, "group", api.DefaultGroup, "group of the operators")
-	cmd.Flags().StringVar(&o.Metrics, "metrics", "", "loopback address, as 127.0.0.1:9743, on which HTTP serves /metrics for Prometheus; the socket always does")
-	cmd.Flags().StringVar(&o.Health, "health", "", "address, as 127.0.0.1:9744, on which HTTP answers read-only: /service/NAME/active and /standby (200 or 503), /status, /metrics")
-	cmd.Flags().StringVar(&o.level, "log", "info", "debug, info, warn or error")
+	cmd.Flags().StringVar(&o.Group, "group", api.DefaultGroup, "group whose members may operate the cluster")
+	cmd.Flags().StringVar(&o.Metrics, "metrics", "", "loopback address for Prometheus metrics, such as 127.0.0.1:9743; /metrics is always available on the socket")
+	cmd.Flags().StringVar(&o.Health, "health", "", "address for the read-only HTTP health endpoints, such as 127.0.0.1:9744; serves /service/NAME/active and /service/NAME/standby (200 or 503), /status and /metrics")
+	cmd.Flags().StringVar(&o.level, "log", "info", "log level: debug, info, warn or error")
 	return cmd
 }
 

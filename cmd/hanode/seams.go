@@ -94,7 +94,7 @@ func formatSpec(file string, text []byte) ([]byte, []api.Diagnostic) {
 // runDemo is never reached with demoMain set; it keeps the command in the help.
 func runDemo(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if code := lab.Main(ctx, args, stdout, stderr); code != 0 {
-		return api.Errorf(api.CodeFailed, "the demo ended with status %d", code)
+		return api.Errorf(api.CodeFailed, "the demo exited with status %d", code)
 	}
 	return nil
 }

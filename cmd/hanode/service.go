@@ -10,15 +10,18 @@ import (
 )
 
 func serviceCmd(e *env) *cobra.Command {
-	return cli.Group("service", "add, start, stop, restart, clear a service, keep it off a node, or rehearse its start", serviceAddCmd(e), serviceAvoidCmd(e), serviceTryCmd(e),
-		serviceActionCmd(e, api.ActionStart, askNever, "start a service that was stopped",
-			"Starts a service that an operator had stopped, on the best node that is in sync."),
-		serviceActionCmd(e, api.ActionStop, askAlways, "stop a service on all nodes, until service start",
-			"Stops a service on all nodes. It stays stopped over reboots until \"hanode service start\"."),
-		serviceActionCmd(e, api.ActionRestart, askAlways, "restart a service's processes where they are",
-			"Restarts a service's processes on its active node; it is not moved, and no failover is counted."),
-		serviceActionCmd(e, api.ActionClear, askNever, "forget a service's failures, so that it is held or failed no more",
-			"Forgets a service's failures: the count of failovers and restarts begins anew, and a held or failed service is run again."))
+	return cli.Group("service", "Add, start, stop and restart services", serviceAddCmd(e), serviceAvoidCmd(e), serviceTryCmd(e),
+		serviceActionCmd(e, api.ActionStart, askNever, "Start a stopped service",
+			`Starts a service that an operator stopped, on the best node that is in sync.`),
+		serviceActionCmd(e, api.ActionStop, askAlways, "Stop a service on all nodes",
+			`Stops a service on all nodes. It stays stopped, even after a reboot, until you run "hanode service
+start".`),
+		serviceActionCmd(e, api.ActionRestart, askAlways, "Restart a service on its active node",
+			`Restarts a service's processes on its active node. The service is not moved, and the restart does
+not count toward the failover limit.`),
+		serviceActionCmd(e, api.ActionClear, askNever, "Reset a service's failure counters",
+			`Resets a service's failover and restart counters. A service in the held or failed state is started
+again.`))
 }
 
 func serviceActionCmd(e *env, action string, ask asking, short, long string) *cobra.Command {
@@ -27,6 +30,7 @@ func serviceActionCmd(e *env, action string, ask asking, short, long string) *co
 		Use:               action + " SERVICE",
 		Short:             short,
 		Long:              long,
+		Example:           "  hanode service " + action + " db",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

@@ -22,17 +22,18 @@ func serviceAddCmd(e *env) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "add NAME [-- PROGRAM ARGUMENTS...]",
-		Short: "add a service to the spec: its address, its program, and what must answer",
-		Long: `Adds a service to the spec and applies it, after every node concerned has checked it. It runs on all nodes that are in the
-cluster unless --node names some; the first one is the preferred one. Name a unit with --systemd, or a program that stays in the
-foreground. What else a service can have (volumes, hooks, alerts, more processes) is written with "hanode spec edit".`,
+		Short: "Add a service to the spec",
+		Long: `Adds a service to the spec and applies it after every affected node has validated it. The service
+can run on all nodes unless you select some with --node; the first one is preferred. Specify either
+a systemd unit with --systemd or a program that stays in the foreground. To add volumes, hooks,
+alerts or more processes, use "hanode spec edit".`,
 		Example: "  hanode service add web --vip 10.0.0.50/24 --port 80 --systemd nginx\n  hanode service add web --vip 10.0.0.50/24 --port 80 -- /usr/sbin/nginx -g 'daemon off;'",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || cmd.ArgsLenAtDash() == 0 {
-				return fmt.Errorf("want the NAME of the service")
+				return fmt.Errorf("missing service NAME")
 			}
 			if len(args) > 1 && cmd.ArgsLenAtDash() != 1 {
-				return fmt.Errorf("write -- between the name and the program: hanode service add %s -- %s", args[0], args[1])
+				return fmt.Errorf("put -- between the service name and the program: hanode service add %s -- %s", args[0], args[1])
 			}
 			return nil
 		},
@@ -43,12 +44,12 @@ foreground. What else a service can have (volumes, hooks, alerts, more processes
 	}
 	o.register(cmd, 2*time.Minute)
 	fl := cmd.Flags()
-	fl.StringArrayVar(&s.VIPs, "vip", nil, "an address that moves with it, with the length of its network; may be repeated")
-	fl.StringVar(&s.Device, "interface", "", "the interface of the addresses; by default the one whose network they are in")
-	fl.StringArrayVar(&s.Nodes, "node", nil, "a node on which it may run; may be repeated")
-	fl.StringVar(&s.User, "user", "", "whom the program runs as; by default root")
-	fl.StringVar(&s.Unit, "systemd", "", "the unit of systemd that runs it, in the place of a program")
-	fl.IntVar(&s.Port, "port", 0, "the service is well while somebody accepts connections on this port of its node")
+	fl.StringArrayVar(&s.VIPs, "vip", nil, "virtual IP with prefix length, such as 10.0.0.50/24 (repeatable)")
+	fl.StringVar(&s.Device, "interface", "", "interface for the virtual IPs (default: the interface in the same network)")
+	fl.StringArrayVar(&s.Nodes, "node", nil, "node that can run the service (repeatable)")
+	fl.StringVar(&s.User, "user", "", "user to run the program as (default: root)")
+	fl.StringVar(&s.Unit, "systemd", "", "systemd `UNIT` to run instead of a program")
+	fl.IntVar(&s.Port, "port", 0, "TCP port to check; the service is healthy while the port accepts connections")
 	return cmd
 }
 
@@ -57,10 +58,10 @@ var unitKind = regexp.MustCompile(`\.(service|socket|target|timer|path|mount|aut
 
 func runServiceAdd(ctx context.Context, e *env, s spec.NewService, o applyOptions) error {
 	if s.Port < 0 || s.Port > 65535 {
-		return api.Errorf(api.CodeUsage, "port %d: want 1 to 65535", s.Port)
+		return api.Errorf(api.CodeUsage, "invalid port %d: must be between 1 and 65535", s.Port)
 	}
 	if s.Unit != "" && (len(s.Command) > 0 || s.User != "") {
-		return api.Errorf(api.CodeUsage, "the unit %s names its program and user itself: leave them out, or --systemd", s.Unit)
+		return api.Errorf(api.CodeUsage, "--systemd cannot be combined with a program or --user, because the unit %s defines both", s.Unit)
 	}
 	if s.Unit != "" && !unitKind.MatchString(s.Unit) {
 		s.Unit += ".service"

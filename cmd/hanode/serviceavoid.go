@@ -19,15 +19,16 @@ func serviceAvoidCmd(e *env) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "avoid SERVICE --node NODE | --clear",
-		Short: "keep one service off a node, for a time",
-		Long: `Keeps one service off a node: it is moved away if it is there, and nothing brings it back, no failover either, until the time is
-over or somebody says --clear. Other services are not touched. Refused if no other node can take it.`,
+		Short: "Keep a service off a node",
+		Long: `Keeps one service off a node, and moves it if it is active there. The service does not return, even
+in a failover, until the time given by --for has passed or you use --clear. Other services are not
+affected. The command is refused if no other node can run the service.`,
 		Example:           "  hanode service avoid web --node a --for 2h\n  hanode service avoid web --clear",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			if node == "" && !clear || clear && during != 0 {
-				return api.Errorf(api.CodeUsage, "want --node NODE, with --for if it shall end by itself, or --clear")
+				return api.Errorf(api.CodeUsage, "specify either --node NODE (optionally with --for) or --clear")
 			}
 			return runServiceAvoid(ctx, e, args[0], node, during, clear, o)
 		}),
@@ -35,9 +36,9 @@ over or somebody says --clear. Other services are not touched. Refused if no oth
 	o.register(cmd, moveTimeout)
 	o.registerBase(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&node, "node", "", "the node that it shall not run on")
-	fl.DurationVar(&during, "for", 0, "how long; by default until --clear")
-	fl.BoolVar(&clear, "clear", false, "let it run on each of its nodes again, or on --node")
+	fl.StringVar(&node, "node", "", "`NODE` to avoid")
+	fl.DurationVar(&during, "for", 0, "how long to avoid the node (default: until --clear)")
+	fl.BoolVar(&clear, "clear", false, "allow the service on all its nodes again, or only on the one given by --node")
 	_ = cmd.RegisterFlagCompletionFunc("node", e.completeNodes) // the flag was defined above
 	return cmd
 }
@@ -51,7 +52,7 @@ func runServiceAvoid(ctx context.Context, e *env, service, node string, d time.D
 		command, next, action, ask = command+" --clear", "hanode status", api.ActionAllow, askNever
 	}
 	if d < 0 || d != 0 && d < time.Minute {
-		return api.Errorf(api.CodeUsage, "--for %v: choose at least 1m", d)
+		return api.Errorf(api.CodeUsage, "invalid --for %v: must be at least 1m", d)
 	}
 	if d > 0 {
 		command += " --for " + d.String()

@@ -16,11 +16,14 @@ import (
 func serviceTryCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "try SERVICE",
-		Short: "start a service on this node as a rehearsal, apart from everything, and see what it prints",
-		Long: `Starts a service on this node as it would be started after a failover, with its hooks, users, limits and checks, and prints what its
-programs print. Nobody notices: it has a network of its own, where its address is, and a copy of this machine's files, which is
-thrown away. The real service goes on where it is. Volumes begin empty, so that a database ends with the words that it has for
-that; its program, user and configuration were found then. It needs root. Exit status 0: it was ready.`,
+		Short: "Test-start a service in a sandbox on this node",
+		Long: `Starts a service on this node as it would start after a failover, with its hooks, users, limits and
+checks, and prints its output. The test runs in a private network with the service's addresses, on a
+temporary copy of this machine's files. The real service is not affected.
+
+Volumes start empty, so a database may exit with an error about missing data. That error still shows
+that its program, user and configuration were found. The command requires root. The exit status is 0
+if the service became ready.`,
 		Example:           "  hanode service try web",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
@@ -30,17 +33,17 @@ that; its program, user and configuration were found then. It needs root. Exit s
 
 func runServiceTry(ctx context.Context, e *env, service string) error {
 	if e.rehearse == nil {
-		return unwired("rehearse a service")
+		return unwired("test-start a service")
 	}
 	if e.pass != "" {
-		return api.Errorf(api.CodeUsage, "a rehearsal takes place on the node where it is ordered: log in there")
+		return api.Errorf(api.CodeUsage, "service try cannot run remotely: log in to the node and run it there")
 	}
 	st, err := ask(ctx, e, func(b api.Backend, ctx context.Context) (*api.Status, error) { return b.Status(ctx, api.StatusQuery{}) })
 	if err != nil {
 		return err
 	}
 	if st.Service(service) == nil {
-		return &api.Error{Code: api.CodeNotFound, What: "there is no service " + service, Do: "hanode status"}
+		return &api.Error{Code: api.CodeNotFound, What: "unknown service " + service, Do: "hanode status"}
 	}
 	now, err := e.spec(ctx, "")
 	if err != nil {
@@ -48,7 +51,7 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 	}
 	r, err := e.rehearse(ctx, lab.Trial{Text: []byte(now.Text), FromUnit: specs.FromUnit}, service, st.Node)
 	if err != nil {
-		return &api.Error{Code: api.CodeFailed, What: service + " could not be rehearsed", Why: err.Error()}
+		return &api.Error{Code: api.CodeFailed, What: service + " could not be tested", Why: err.Error()}
 	}
 	if err := e.Print(r, func(w io.Writer) {
 		for _, l := range r.Output {
@@ -63,5 +66,5 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 	}); err != nil || r.Ready {
 		return err
 	}
-	return &api.Error{Code: api.CodeFailed, What: service + " does not start on " + st.Node, Why: r.Why, Do: "mend that on " + st.Node + "; what it lacks there: hanode alarm list"}
+	return &api.Error{Code: api.CodeFailed, What: service + " failed to start on " + st.Node, Why: r.Why, Do: "fix the problem on " + st.Node + "; hanode alarm list shows missing prerequisites"}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func siteCmd(e *env) *cobra.Command {
-	cmd := cli.Group("site", "link another site, and move services between the two", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e), siteArbiterCmd(e))
+	cmd := cli.Group("site", "Link a second site and move services between sites", siteStatusCmd(e), siteInviteCmd(e), siteJoinCmd(e), siteRemoveCmd(e), siteArbiterCmd(e))
 	for _, s := range siteOrders {
 		cmd.AddCommand(s.command(e))
 	}
@@ -26,10 +26,12 @@ func siteCmd(e *env) *cobra.Command {
 func siteStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "show which site holds each service, and how old each copy is",
-		Long: `Shows which site holds each service, what happens if that site is lost, and each copy at the other site with its
-age. A copy has everything that was acknowledged up to so long ago. Both sites answer, also when the other one is gone.`,
-		Args: cli.Args(),
+		Short: "Show which site owns each service, and the replication lag",
+		Long: `Shows which site owns each service, what happens if that site is lost, and the replication lag of
+each remote replica. A replica has every acknowledged write that is older than its lag. The command
+works at either site, even if the other is unreachable.`,
+		Example: "  hanode site status",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			b, hangUp := e.daemon()
 			defer hangUp()
@@ -52,14 +54,15 @@ func siteInviteCmd(e *env) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "invite SITE",
-		Short: "make the token that links another site with this one",
-		Long: `Makes a token for "hanode site join" at the other site. SITE is the name that "hanode site status" shows there.
-The token works once; it alone stands on stdout. Linked sites trust each other: each runs the services that the other
-one shares with it.`,
-		Args: cli.Args("SITE"),
+		Short: "Create a token for linking another site",
+		Long: `Creates a single-use token for "hanode site join" and prints it on stdout. SITE is the name that
+"hanode site status" shows at the other site. Linked sites trust each other: each runs the services
+that the other shares with it.`,
+		Example: "  hanode site invite lyon",
+		Args:    cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			if ttl < time.Second || ttl > 24*time.Hour {
-				return api.Errorf(api.CodeUsage, "--ttl %v: choose 1s to 24h", ttl)
+				return api.Errorf(api.CodeUsage, "invalid --ttl %v: must be between 1s and 24h", ttl)
 			}
 			b, hangUp := e.daemon()
 			defer hangUp()
@@ -72,14 +75,14 @@ one shares with it.`,
 			t.Next = []string{"hanode site join --token " + t.Token + "     on a node at " + args[0]}
 			return e.Print(t, func(w io.Writer) {
 				fmt.Fprintln(w, t.Token)
-				e.Say("for %s, until %s (%s)", args[0], e.Screen().Clock(t.Expires.Time), t.Decision)
+				e.Say("token for site %s, valid until %s (%s)", args[0], e.Screen().Clock(t.Expires.Time), t.Decision)
 				e.Next(t.Next...)
 			})
 		}),
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 10*time.Minute, "how long it can be used")
-	cmd.Flags().StringVar(&o.reason, "reason", "", "why; it stands in the log")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 30*time.Second, "give up after this time")
+	cmd.Flags().DurationVar(&ttl, "ttl", 10*time.Minute, "how long the token is valid")
+	cmd.Flags().StringVar(&o.reason, "reason", "", "reason to record in the log")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 30*time.Second, "maximum time to wait")
 	return cmd
 }
 
@@ -88,10 +91,12 @@ func siteJoinCmd(e *env) *cobra.Command {
 	var join api.JoinOptions
 	cmd := &cobra.Command{
 		Use:   "join --token TOKEN",
-		Short: "link this site with the one that made the token",
-		Long: `Links this cluster with the one that the token comes from ("hanode site invite", there). Run it once: the other
-nodes of both sites follow by themselves. Each node has to reach tcp port 7400 of each node of the other site.`,
-		Args: cli.Args(),
+		Short: "Link this site to the site that issued a token",
+		Long: `Links this cluster to the one where "hanode site invite" created the token. Run it on one node; the
+other nodes of both sites connect automatically. Every node must be able to reach TCP port 7400 on
+every node of the other site.`,
+		Example: "  hanode site join --token TOKEN",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			if err := witness.ReadToken(e.Env, &join); err != nil {
 				return err
@@ -104,8 +109,8 @@ nodes of both sites follow by themselves. Each node has to reach tcp port 7400 o
 				}})
 		}),
 	}
-	cmd.Flags().StringVar(&join.Token, "token", "", `the token; "-" reads it from stdin, where no process list shows it`)
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "give up after this time")
+	cmd.Flags().StringVar(&join.Token, "token", "", "join token; \"-\" reads it from stdin, which keeps it out of the process list")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "maximum time to wait")
 	_ = cmd.MarkFlagRequired("token") // the flag was defined above
 	return cmd
 }
@@ -115,24 +120,27 @@ func siteRemoveCmd(e *env) *cobra.Command {
 	var req api.SiteRequest
 	cmd := &cobra.Command{
 		Use:   "remove SITE",
-		Short: "end the link with another site; no data go there any more",
-		Long: `Ends the link at both sites. A site that does not answer is not told, and keeps the services that it shared with
-this one. So they need hanode site claim after each start of this site, until the sites are linked again.
---gone-for-good ends that for services without a remote block. It is your word that the other site never runs again
-with what it has: a failover there would serve beside this site. A person types that; a script says --yes.`,
-		Example: "  hanode site remove lyon\n  hanode site remove lyon --gone-for-good",
+		Short: "Unlink another site and stop replicating to it",
+		Long: `Removes the link at both sites. An unreachable site is not notified and keeps the services that it
+shared with this one. Those services then need "hanode site claim" after every start of this site,
+until the sites are linked again.
+
+For services without a remote block, --permanently removes that requirement. With this flag you
+declare that the other site will never run again with its current state, because a failover there
+would cause split brain. Confirm by typing the requested text, or use --yes in a script.`,
+		Example: "  hanode site remove lyon\n  hanode site remove lyon --permanently",
 		Args:    cli.Args("SITE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			req.Site = args[0]
 			command := "hanode site remove " + req.Site
 			if req.Name != "" {
-				command += " --guest " + req.Name
+				command += " --remote " + req.Name
 			}
-			ord := order{flags: o, asking: askAlways, what: "end the link with " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
+			ord := order{flags: o, asking: askAlways, what: "remove the link to " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
 				do: send(e, api.Backend.SiteRemove, &req)}
 			if req.GoneForGood {
-				ord.asking, ord.command = askTheWords, command+" --gone-for-good"
-				ord.words = func(*api.Plan) []string { return []string{req.Site + " is gone for good"} }
+				ord.asking, ord.command = askTheWords, command+" --permanently"
+				ord.words = func(*api.Plan) []string { return []string{req.Site + " is permanently lost"} }
 			}
 			return e.carryOut(ctx, ord)
 		}),
@@ -140,7 +148,7 @@ with what it has: a failover there would serve beside this site. A person types 
 	o.register(cmd, siteMoveTimeout) // a person may have to look at the other site first
 	o.registerBase(cmd)
 	o.registerDiscard(cmd)
-	cmd.Flags().StringVar(&req.Name, "guest", "", "only forget this node, which has left that site or was replaced")
-	cmd.Flags().BoolVar(&req.GoneForGood, "gone-for-good", false, "the site never runs again with what it has; services without a remote block become this site's alone")
+	cmd.Flags().StringVar(&req.Name, "guest", "", "remove only this remote `NODE`, which has left the site or was replaced")
+	cmd.Flags().BoolVar(&req.GoneForGood, "gone-for-good", false, "declare the site permanently lost; this site becomes the only owner of services without a remote block")
 	return cmd
 }

@@ -31,34 +31,40 @@ type siteOrder struct {
 
 var siteOrders = []siteOrder{{
 	verb: "switchover", to: true, call: api.Backend.SiteSwitchover, what: "move %s to the other site",
-	short: "move a service to its other site; volumes lose nothing",
-	long: `Stops a service in good order, waits until the other site has its last write, and starts it there. An error before
-the hand-over brings the service back. Either site takes the order. Memory regions do not move.
+	short: "Move a service to its other site without losing volume data",
+	long: `Stops a service gracefully, waits until the other site has its last write, and starts it there. If
+an error occurs before the handover, the service restarts at the original site. You can run the
+command at either site. Memory regions are not transferred.
 
-If the site that holds the service answers but cannot serve it, --accept-loss moves the service to the newest replica
-at the other site. --plan states the potential data loss. No node has to be switched off.`,
+If the site that owns the service is reachable but cannot run it, --accept-loss moves the service to
+the most recent replica at the other site. Use --plan to see the potential data loss. No node needs
+to be powered off.`,
 	example: "  hanode site switchover db --to lyon --plan\n  hanode site switchover --all --to lyon\n  hanode site switchover db --to lyon --accept-loss",
 }, {
-	verb: "failback", call: api.Backend.SiteFailback, what: "move %s back to the first site",
-	short: "move a service back to its first site; volumes lose nothing",
-	long: `Makes a site switchover to the site whose nodes the service lists. It waits until the copy there has caught up.
-Either site takes the order.`,
+	verb: "failback", call: api.Backend.SiteFailback, what: "move %s back to the primary site",
+	short: "Move a service back to its primary site without losing volume data",
+	long: `Switches a service over to the site whose nodes it lists in the spec, once the replica there has
+caught up. You can run the command at either site.`,
 	example: "  hanode site failback db --plan\n  hanode site failback --all",
 }, {
-	verb: "failover", to: true, declares: true, call: api.Backend.SiteFailover, what: "take %s over",
-	short: "take a service over from a site that is off; the newest writes may be lost",
-	long: `Starts a service at this site, from the copy here. The possible loss is shown first. What only the other site had
-is set aside there when it returns. You must have verified that the other site is off: if it still runs, both sites
-serve until they hear each other. A person types that it is off; a script names it and says --yes.`,
+	verb: "failover", to: true, declares: true, call: api.Backend.SiteFailover, what: "take over %s",
+	short: "Take over a service from a failed site (can lose recent writes)",
+	long: `Starts a service at this site from the local replica, after showing the potential data loss. When
+the other site returns, any writes that only it has are saved as divergent writes.
+
+You must verify that the other site is powered off. If it is still running, both sites serve until
+they reconnect (split brain). Confirm by typing that the site is off, or use --i-have-verified-off
+and --yes in a script.`,
 	example: "  hanode site failover db --plan\n  hanode site failover db --i-have-verified-off=paris",
 }, {
-	verb: "claim", declares: true, call: api.Backend.SiteClaim, what: "serve %s here",
-	short: "serve again after this site was off, although the other site does not answer",
-	long: `A site that was off as a whole cannot know whether the other one has taken its services, and waits for its word.
-This order ends the wait. You must have verified that the other site is off, and that it has not taken the service.
+	verb: "claim", declares: true, call: api.Backend.SiteClaim, what: "run %s at this site",
+	short: "Resume a service after a site outage while the other site is unreachable",
+	long: `After a complete outage, a site cannot know whether the other site has taken over its services, so
+it waits for confirmation. This command overrides the wait. You must verify that the other site is
+powered off and has not taken over the service.
 
-If the other site is running and only the WAN link is down, hanode site status there may show a --conceded-term.
-With that flag the other site does not have to be off.`,
+If the other site is running and only the WAN link is down, "hanode site status" at that site may
+show a value for --conceded-term. With that flag, the other site does not need to be powered off.`,
 	example: "  hanode site claim db --plan\n  hanode site claim --all --i-have-verified-off=lyon",
 }}
 
@@ -67,11 +73,11 @@ func (s siteOrder) command(e *env) *cobra.Command {
 	var req api.SiteMoveRequest
 	cmd := &cobra.Command{
 		Use: s.verb + " SERVICE|--all", Short: s.short, Long: s.long, Example: s.example,
-		Args:              cobra.MaximumNArgs(1),
+		Args:              atMostOne("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			if req.All == (len(args) == 1) {
-				return api.Errorf(api.CodeUsage, "site %s: name one service, or say --all", s.verb)
+				return api.Errorf(api.CodeUsage, "site %s: specify either one SERVICE or --all", s.verb)
 			}
 			req.Service = strings.Join(args, "")
 			o.timeout = cmp.Or(o.timeout, noTimeout)
@@ -79,19 +85,19 @@ func (s siteOrder) command(e *env) *cobra.Command {
 		}),
 	}
 	o.register(cmd, 0)
-	cmd.Flags().Lookup("timeout").Usage = "give up after this time; by default the command waits while the move makes progress"
+	cmd.Flags().Lookup("timeout").Usage = "maximum time to wait (default: no limit while the move makes progress)"
 	o.registerBase(cmd)
-	cmd.Flags().BoolVar(&req.All, "all", false, "every service that has two sites")
+	cmd.Flags().BoolVar(&req.All, "all", false, "apply to all services that have a remote site")
 	if s.to {
-		cmd.Flags().StringVar(&req.To, "to", "", "the site that is to serve; by default the one that does not")
+		cmd.Flags().StringVar(&req.To, "to", "", "target `SITE` (default: the standby site)")
 	}
 	if s.verb == "claim" {
-		cmd.Flags().StringVar(&req.ConcededTerm, "conceded-term", "", "the code that hanode site status at the other site has just shown, while only the WAN link is down")
+		cmd.Flags().StringVar(&req.ConcededTerm, "conceded-term", "", "current `CODE` from hanode site status at the other site, if only the WAN link is down")
 	} else {
-		cmd.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "move the service although the replica may lack acknowledged writes")
+		cmd.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "move the service even if the replica may be missing acknowledged writes")
 	}
 	if s.declares {
-		cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site that you have seen to be off; add \"arbiter\" if that is off too")
+		cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site that you have verified to be powered off; add \"arbiter\" if the arbiter is also off")
 	}
 	return cmd
 }

@@ -18,16 +18,17 @@ import (
 )
 
 func specCmd(e *env) *cobra.Command {
-	return cli.Group("spec", "show, edit, take back, check, format, compare and describe the spec, or write one from an example or a systemd unit",
+	return cli.Group("spec", "Show, edit, validate and revert the spec",
 		specShowCmd(e), specEditCmd(e), specRevertCmd(e), specCheckCmd(e), specFmtCmd(e), specLogCmd(e), specDiffCmd(e), specSchemaCmd(e), specHelpCmd(e), specFromUnitCmd(e), specExampleCmd(e))
 }
 
 func specShowCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "show [VERSION]",
-		Short: "print the spec as it was applied",
-		Args:  atMostOne("VERSION"),
-		RunE:  cli.Run(func(ctx context.Context, args []string) error { return runSpecShow(ctx, e, optional(args)) }),
+		Use:     "show [VERSION]",
+		Short:   "Print the current spec or an earlier version",
+		Example: "  hanode spec show > ha.hcl\n  hanode spec show 14",
+		Args:    atMostOne("VERSION"),
+		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runSpecShow(ctx, e, optional(args)) }),
 	}
 }
 
@@ -49,7 +50,7 @@ func (e *env) spec(ctx context.Context, arg string) (*api.SpecText, error) {
 	if arg != "" {
 		var err error
 		if n, err = strconv.ParseUint(arg, 10, 64); err != nil || n == 0 {
-			return nil, api.Errorf(api.CodeUsage, "version %s: want a number, as hanode spec log prints it", arg)
+			return nil, api.Errorf(api.CodeUsage, "invalid version %s: expected a number from hanode spec log", arg)
 		}
 	}
 	b, hangUp := e.daemon()
@@ -72,11 +73,13 @@ func (e *env) presentSpec(ctx context.Context) (*api.SpecText, error) {
 func specCheckCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE",
-		Short: "check a file without any daemon: syntax, keys, values",
-		Long: `Checks a file without any daemon: syntax, keys, values. What only the nodes can know (commands, users, interfaces,
-paths) is checked by "hanode apply --plan FILE". Exit status 2: it is not valid.`,
-		Args: cli.Args("FILE"),
-		RunE: cli.Run(func(_ context.Context, args []string) error { return runSpecCheck(e, args[0]) }),
+		Short: "Validate a spec file offline",
+		Long: `Validates the syntax, keys and values of a spec file without contacting the daemon. To also check
+commands, users, interfaces and paths on the nodes, use "hanode apply --plan FILE". The exit status
+is 2 if the file is invalid.`,
+		Example: "  hanode spec check ha.hcl",
+		Args:    cli.Args("FILE"),
+		RunE:    cli.Run(func(_ context.Context, args []string) error { return runSpecCheck(e, args[0]) }),
 	}
 }
 
@@ -112,10 +115,11 @@ func invalid(ds []api.Diagnostic) bool {
 func specFmtCmd(e *env) *cobra.Command {
 	var write bool
 	cmd := &cobra.Command{
-		Use:   "fmt FILE",
-		Short: "print a file as it should look, or rewrite it",
-		Args:  cli.Args("FILE"),
-		RunE:  cli.Run(func(_ context.Context, args []string) error { return runSpecFmt(e, args[0], write) }),
+		Use:     "fmt FILE",
+		Short:   "Format a spec file",
+		Example: "  hanode spec fmt -w ha.hcl",
+		Args:    cli.Args("FILE"),
+		RunE:    cli.Run(func(_ context.Context, args []string) error { return runSpecFmt(e, args[0], write) }),
 	}
 	cmd.Flags().BoolVarP(&write, "write", "w", false, "rewrite the file instead of printing it")
 	return cmd
@@ -156,10 +160,11 @@ func runSpecFmt(e *env, file string, write bool) error {
 
 func specLogCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "log",
-		Short: "list the versions of the spec: when, by whom, what",
-		Args:  cli.Args(),
-		RunE:  cli.Run(func(ctx context.Context, _ []string) error { return runSpecLog(ctx, e) }),
+		Use:     "log",
+		Short:   "Show the history of the spec",
+		Example: "  hanode spec log",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runSpecLog(ctx, e) }),
 	}
 }
 
@@ -178,11 +183,12 @@ func runSpecLog(ctx context.Context, e *env) error {
 func specDiffCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "diff [VERSION | FILE]",
-		Short: "compare the present spec with an older version or with a file",
-		Long: `Compares the present spec with an older version (by default the one before it), or a file with the present spec.
-Exit status 0 whether they differ or not.`,
-		Args: atMostOne("VERSION or FILE"),
-		RunE: cli.Run(func(ctx context.Context, args []string) error { return runSpecDiff(ctx, e, optional(args)) }),
+		Short: "Compare the current spec with an earlier version or a file",
+		Long: `Compares the current spec with a file or with an earlier version, by default the previous one. The
+exit status is 0 whether or not they differ.`,
+		Example: "  hanode spec diff\n  hanode spec diff ha.hcl",
+		Args:    atMostOne("VERSION or FILE"),
+		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runSpecDiff(ctx, e, optional(args)) }),
 	}
 }
 
@@ -225,9 +231,10 @@ func runSpecDiff(ctx context.Context, e *env, arg string) error {
 
 func specSchemaCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "schema",
-		Short: "print the language of the spec as a JSON schema, for editors",
-		Args:  cli.Args(),
+		Use:     "schema",
+		Short:   "Print a JSON schema of the spec, for editors",
+		Example: "  hanode spec schema > hanode.schema.json",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(context.Context, []string) error {
 			if e.specSchema == nil {
 				return unwired("print the schema")
@@ -241,7 +248,7 @@ func specSchemaCmd(e *env) *cobra.Command {
 func specHelpCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "keys [BLOCK]",
-		Short:   "describe every key of the spec, or those of one block",
+		Short:   "Describe all spec keys, or the keys of one block",
 		Example: "  hanode spec keys check",
 		Args:    atMostOne("BLOCK"),
 		RunE: cli.Run(func(_ context.Context, args []string) error {
@@ -250,7 +257,7 @@ func specHelpCmd(e *env) *cobra.Command {
 			}
 			text := e.specHelp(optional(args))
 			if text == "" {
-				return &api.Error{Code: api.CodeNotFound, What: "the spec has no block " + optional(args), Do: "hanode spec keys lists all"}
+				return &api.Error{Code: api.CodeNotFound, What: "unknown spec block " + optional(args), Do: "hanode spec keys"}
 			}
 			return e.Print(map[string]any{"text": text}, func(w io.Writer) { io.WriteString(w, text) })
 		}),

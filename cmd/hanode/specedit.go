@@ -18,12 +18,16 @@ func specEditCmd(e *env) *cobra.Command {
 	var o applyOptions
 	cmd := &cobra.Command{
 		Use:   "edit",
-		Short: "change the spec in your editor, see the plan, and apply it",
-		Long: `Opens the spec in $VISUAL, $EDITOR, editor or vi. When the editor ends you see the plan and are asked. What is wrong with
-the text is shown, and the editor opens again if you want; your text is never lost: it is kept in a file that is named.
-If somebody else has changed the spec meanwhile it is refused. Nothing happens if the text did not change.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runSpecEdit(ctx, e, o) }),
+		Short: "Edit the spec and apply the changes",
+		Long: `Opens the spec in $VISUAL, $EDITOR, editor or vi. When the editor exits, the command shows the plan
+and asks for confirmation. If the spec is invalid, it shows the errors and offers to reopen the
+editor. Edits that are not applied are kept in a temporary file, whose name is printed.
+
+The change is refused if another operator has modified the spec in the meantime. Nothing is applied
+if you make no changes.`,
+		Example: "  hanode spec edit --reason 'add a health check'",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runSpecEdit(ctx, e, o) }),
 	}
 	o.registerAll(cmd)
 	return cmd
@@ -36,12 +40,12 @@ func runSpecEdit(ctx context.Context, e *env, o applyOptions) error {
 	}
 	f, err := os.CreateTemp("", "hanode-spec-*.hcl")
 	if err != nil {
-		return fmt.Errorf("a file for the editor: %w", err)
+		return fmt.Errorf("cannot create a temporary file for the editor: %w", err)
 	}
 	file := f.Name()
 	_, err = f.WriteString(now.Text)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("a file for the editor: %w", err)
+		return fmt.Errorf("cannot create a temporary file for the editor: %w", err)
 	}
 	o.base = now.Version
 	for {
@@ -56,14 +60,14 @@ func runSpecEdit(ctx context.Context, e *env, o applyOptions) error {
 			os.Remove(file)
 			return e.Print(map[string]any{"changed": false}, func(w io.Writer) { fmt.Fprintln(w, "the spec was not changed") })
 		}
-		err = e.apply(ctx, newSpec{specFile: &specFile{text: text}, file: file, what: "apply what you have written", command: "hanode apply", object: file}, o)
+		err = e.apply(ctx, newSpec{specFile: &specFile{text: text}, file: file, what: "apply your changes", command: "hanode apply", object: file}, o)
 		if err == nil && !o.plan {
 			return os.Remove(file)
 		}
 		if again, asked := e.editAgain(err); asked == nil && again {
 			continue
 		}
-		e.Say("your text is kept in %s", file)
+		e.Say("your changes are saved in %s", file)
 		return err
 	}
 }
@@ -75,7 +79,7 @@ func (e *env) editAgain(err error) (bool, error) {
 		return false, nil
 	}
 	e.Fail(err)
-	return e.Ask("Open it in the editor again?")
+	return e.Ask("Reopen the editor?")
 }
 
 // edit waits until a person's editor has ended.
@@ -90,7 +94,7 @@ func (e *env) edit(ctx context.Context, file string) error {
 		}
 	}
 	if line == "" {
-		return &api.Error{Code: api.CodeUsage, What: "there is no editor on this machine", Do: "set EDITOR, or: hanode spec show > ha.hcl, then hanode apply --plan ha.hcl"}
+		return &api.Error{Code: api.CodeUsage, What: "no editor found", Do: "set EDITOR, or save the spec with hanode spec show > ha.hcl, edit it and run hanode apply --plan ha.hcl"}
 	}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line+` "$1"`, "editor", file) // EDITOR is a command line, as git and crontab take it
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = e.Stdin, e.Stdout, e.Stderr
@@ -98,7 +102,7 @@ func (e *env) edit(ctx context.Context, file string) error {
 		cmd.Stdout = e.Stderr
 	}
 	if err := cmd.Run(); err != nil {
-		return &api.Error{Code: api.CodeFailed, What: "the editor " + line + " failed, and nothing was changed", Why: err.Error(), Do: "set EDITOR to one that works here"}
+		return &api.Error{Code: api.CodeFailed, What: "the editor " + line + " failed; the spec was not changed", Why: err.Error(), Do: "set EDITOR to a working editor"}
 	}
 	return nil
 }
@@ -107,15 +111,16 @@ func specRevertCmd(e *env) *cobra.Command {
 	var o applyOptions
 	cmd := &cobra.Command{
 		Use:   "revert VERSION",
-		Short: "make an older version of the spec the present one",
-		Long: `Applies the text of an older version, as "hanode spec log" lists them, after every node concerned has checked it.
-A service that has been added since disappears only if --remove names it. The version that is replaced stays in the log.`,
+		Short: "Revert to an earlier version of the spec",
+		Long: `Applies an earlier version from "hanode spec log" after every affected node has validated it. A
+service that was added since then is removed only if --remove names it. The replaced version stays
+in the history.`,
 		Example: "  hanode spec log\n  hanode spec revert 14 --plan",
 		Args:    cli.Args("VERSION"),
 		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runSpecRevert(ctx, e, args[0], o) }),
 	}
 	o.registerAll(cmd)
-	cmd.Flags().Uint64Var(&o.base, "base", 0, "the version of the spec that shall be replaced")
+	cmd.Flags().Uint64Var(&o.base, "base", 0, "refuse unless the current spec has this `VERSION`")
 	return cmd
 }
 
@@ -130,12 +135,12 @@ func runSpecRevert(ctx context.Context, e *env, version string, o applyOptions) 
 	}
 	if old.Text == now.Text {
 		return e.Print(map[string]any{"changed": false}, func(w io.Writer) {
-			fmt.Fprintf(w, "version %s and version %d, the present one, are the same\n", version, now.Version)
+			fmt.Fprintf(w, "version %s is identical to the current version %d\n", version, now.Version)
 		})
 	}
 	if o.base == 0 {
 		o.base = now.Version
 	}
-	o.reason = firstOf(o.reason, "back to version "+version)
-	return e.apply(ctx, newSpec{specFile: &specFile{text: []byte(old.Text)}, file: "version " + version, what: "go back to version " + version, command: "hanode spec revert", object: version}, o)
+	o.reason = firstOf(o.reason, "revert to version "+version)
+	return e.apply(ctx, newSpec{specFile: &specFile{text: []byte(old.Text)}, file: "version " + version, what: "revert to version " + version, command: "hanode spec revert", object: version}, o)
 }

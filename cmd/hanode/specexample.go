@@ -19,9 +19,10 @@ func specExampleCmd(e *env) *cobra.Command {
 	var nodes, vips []string
 	cmd := &cobra.Command{
 		Use:   "example [PROGRAM]",
-		Short: "print a whole service for a program as Debian installs it: " + exampleNames(),
-		Long: `Prints a whole service for a program as Debian installs it, and as remarks before it what has to be typed on which node first.
-Without a name it lists the programs. Nothing is changed, and no daemon is asked.`,
+		Short: "Print an example service: " + exampleNames(),
+		Long: `Prints a complete service definition for a program as packaged by Debian. Comments at the top list
+the preparation steps for each node. Without an argument, the command lists the available examples.
+It changes nothing and does not need the daemon.`,
 		Example: "  hanode spec example redis --node a --node b --vip 10.0.0.53/24 > redis.hcl",
 		Args:    atMostOne("PROGRAM"),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -32,8 +33,8 @@ Without a name it lists the programs. Nothing is changed, and no daemon is asked
 		},
 		RunE: cli.Run(func(_ context.Context, args []string) error { return runSpecExample(e, optional(args), nodes, vips) }),
 	}
-	cmd.Flags().StringArrayVar(&nodes, "node", nil, "a node on which it may run, the preferred one first; may be repeated (a and b)")
-	cmd.Flags().StringArrayVar(&vips, "vip", nil, "the address of its clients, with the length of its network; may be repeated")
+	cmd.Flags().StringArrayVar(&nodes, "node", nil, "node that can run the service, preferred node first (repeatable; default: a and b)")
+	cmd.Flags().StringArrayVar(&vips, "vip", nil, "virtual IP with prefix length, such as 10.0.0.50/24 (repeatable)")
 	return cmd
 }
 
@@ -60,16 +61,16 @@ func runSpecExample(e *env, name string, nodes, vips []string) error {
 	}
 	x := examples.Find(name)
 	if x == nil {
-		return &api.Error{Code: api.CodeNotFound, What: "there is no example for " + name + ", but for " + exampleNames(), Do: "hanode spec from-unit " + name + " writes a service from its systemd unit"}
+		return &api.Error{Code: api.CodeNotFound, What: "there is no example for " + name + "; the available examples are " + exampleNames(), Do: "hanode spec from-unit " + name + "     converts its systemd unit"}
 	}
 	for _, a := range vips {
 		if _, err := netip.ParsePrefix(a); err != nil {
-			return api.Errorf(api.CodeUsage, "--vip %s: want an address with the length of its network, as in 10.0.0.50/24", a)
+			return api.Errorf(api.CodeUsage, "invalid --vip %s: expected an address with a prefix length, such as 10.0.0.50/24", a)
 		}
 	}
 	x.Text = x.For(nodes, vips)
 	return e.Print(x, func(w io.Writer) {
 		io.WriteString(w, x.Text)
-		e.Next("type what its remarks say, then: hanode spec show > ha.hcl, hanode spec example " + name + " >> ha.hcl, hanode apply ha.hcl")
+		e.Next("follow the steps in the comments, then run: hanode spec show > ha.hcl, hanode spec example " + name + " >> ha.hcl, hanode apply ha.hcl")
 	})
 }

@@ -26,7 +26,7 @@ func (e *env) readSpec(path string) (*specFile, error) {
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "name a file, or a folder that you may read"}
+		return nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "specify a readable file or directory"}
 	}
 	var parts []spec.Part
 	size := 0
@@ -41,11 +41,11 @@ func (e *env) readSpec(path string) (*specFile, error) {
 		}
 		parts = append(parts, spec.Part{Name: name, Text: text})
 		if size += len(text); size > api.MaxRequest || len(parts) > mostFiles {
-			return nil, api.Errorf(api.CodeUsage, "the files *.hcl in %s are more than %d, or have more than %d bytes", path, mostFiles, api.MaxRequest)
+			return nil, api.Errorf(api.CodeUsage, "the *.hcl files in %s exceed the limit of %d files or %d bytes", path, mostFiles, api.MaxRequest)
 		}
 	}
 	if len(parts) == 0 {
-		return nil, &api.Error{Code: api.CodeUsage, What: path + " has no file whose name ends with .hcl", Do: "name a file, or the folder of your spec"}
+		return nil, &api.Error{Code: api.CodeUsage, What: path + " contains no .hcl files", Do: "specify a spec file or the directory that contains your spec"}
 	}
 	folder, err := spec.Join(parts)
 	if err != nil {

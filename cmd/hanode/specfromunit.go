@@ -13,10 +13,11 @@ import (
 func specFromUnitCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "from-unit UNIT",
-		Short: "write a service block that does what a systemd unit of this machine does",
-		Long: `Writes a service block from a systemd unit of this machine and its drop-ins. Comments list every directive as carried,
-not needed, or different. If the program would have more rights without systemd, the block lets systemd run the unit.
-Nothing is changed, and no daemon is asked.`,
+		Short: "Convert a systemd unit to a service block",
+		Long: `Prints a service block based on a local systemd unit and its drop-ins. Comments show whether each
+directive was converted, is not needed or behaves differently. If the program would have more
+privileges without systemd, the block lets systemd run the unit. The command changes nothing and
+does not need the daemon.`,
 		Example: "  hanode spec from-unit ssh > ssh.hcl",
 		Args:    cli.Args("UNIT"),
 		RunE:    cli.Run(func(_ context.Context, args []string) error { return runSpecFromUnit(e, args[0]) }),
@@ -45,6 +46,6 @@ func runSpecFromUnit(e *env, unit string) error {
 		case differences > 0:
 			e.Say("Directives that behave differently without systemd: %d. Read the comments before you apply the block.", differences)
 		}
-		e.Next("write it to a file, fill in nodes and address, then hanode apply --plan FILE")
+		e.Next("save the block to a file, fill in the nodes and address, then run hanode apply --plan FILE")
 	})
 }

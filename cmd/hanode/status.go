@@ -31,18 +31,24 @@ func statusCmd(e *env) *cobra.Command {
 	var o statusOptions
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "show members, services, and what happens if the active dies",
-		Long: `Shows members, services, and what happens if one more thing is lost. It works without quorum and without the
-daemon too: then it shows the last known state with its age, and what is awaited, with exit status 4.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runStatus(ctx, e, o) }),
+		Short: "Show the state of the cluster or of one service",
+		Long: `Shows the members, the services, and what would happen if an active node failed. Without a quorum or
+a running daemon, the command shows the last known state, its age and what the cluster is waiting
+for, and exits with status 4.
+
+With SERVICE, other services and their alarms are omitted, and the exit status is 1 if that service
+is not running. A degraded service counts as running; use --nagios to distinguish it from a
+protected one.`,
+		Example: "  hanode status\n  hanode status db --json\n  hanode status --watch",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runStatus(ctx, e, o) }),
 	}
-	cmd.Flags().BoolVar(&o.watch, "watch", false, "again and again, until interrupted")
-	cmd.Flags().BoolVar(&o.local, "local", false, "only what this node knows by itself")
-	cmd.Flags().BoolVar(&o.nagios, "nagios", false, "one line and the exit status for monitoring plug-ins: 0 OK, 1 WARNING, 2 CRITICAL")
-	cmd.Flags().DurationVar(&o.every, "every", time.Second, "with --watch: how often")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Second, "take the daemon for dead after this time")
-	cmd.Flags().StringVar(&o.data, "data", dataDir, "state directory, for the last known state")
+	cmd.Flags().BoolVar(&o.watch, "watch", false, "refresh until interrupted")
+	cmd.Flags().BoolVar(&o.local, "local", false, "show only what this node knows, without querying other members")
+	cmd.Flags().BoolVar(&o.nagios, "nagios", false, "print one line and exit like a Nagios plugin: 0 OK, 1 WARNING, 2 CRITICAL, 3 unknown service")
+	cmd.Flags().DurationVar(&o.every, "every", time.Second, "refresh interval for --watch")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Second, "consider the daemon unresponsive after this time")
+	cmd.Flags().StringVar(&o.data, "data", dataDir, "state directory to read if the daemon is not responding")
 	return cmd
 }
 
@@ -50,7 +56,7 @@ func runStatus(ctx context.Context, e *env, o statusOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
 	if o.nagios && o.watch {
-		return api.Errorf(api.CodeUsage, "--nagios and --watch: choose one")
+		return api.Errorf(api.CodeUsage, "--nagios and --watch cannot be used together")
 	}
 	if o.nagios {
 		return nagios(ctx, e, b, o)
@@ -59,7 +65,7 @@ func runStatus(ctx context.Context, e *env, o statusOptions) error {
 		return statusOnce(ctx, e, b, o)
 	}
 	if o.every < 100*time.Millisecond {
-		return api.Errorf(api.CodeUsage, "--every %v: choose at least 100ms", o.every)
+		return api.Errorf(api.CodeUsage, "invalid --every %v: must be at least 100ms", o.every)
 	}
 	for {
 		if e.Colour && !e.JSON {
@@ -117,7 +123,7 @@ func lastKnown(ctx context.Context, e *env, o statusOptions, cause error) error 
 	}
 	said := api.AsError(cause)
 	if code == api.CodeTimeout {
-		said = &api.Error{Code: api.CodeUnreachable, What: "hanode did not answer within " + o.timeout.String(), Why: "it hangs, or is very busy"}
+		said = &api.Error{Code: api.CodeUnreachable, What: "the daemon did not respond within " + o.timeout.String(), Why: "it is hung or overloaded"}
 	}
 	s.Next = ui.NextFor(s)
 	if !e.JSON {
@@ -133,9 +139,9 @@ func whyNoState(cause, err error, o statusOptions) error {
 	e := *api.AsError(cause)
 	e.Code = api.CodeUnreachable
 	if errors.Is(err, os.ErrNotExist) {
-		e.Why += fmt.Sprintf("; there is no last known state in %s", o.data)
+		e.Why += fmt.Sprintf("; no saved state was found in %s", o.data)
 		if _, statErr := os.Stat(o.data); errors.Is(statErr, os.ErrNotExist) {
-			e.Do = "hanode init or hanode join, if this machine is no member yet; else systemctl start hanode"
+			e.Do = "run hanode init or hanode join if this machine is not a member yet; otherwise run systemctl start hanode"
 		}
 		return &e
 	}

@@ -17,13 +17,15 @@ func switchoverCmd(e *env) *cobra.Command {
 	var cancel bool
 	cmd := &cobra.Command{
 		Use:   "switchover SERVICE",
-		Short: "move a service as planned, without loss, now or at a time",
-		Long: `Moves a service to another node as planned, without loss: writes are held, everything is confirmed by the
-target, then it serves. Refused (exit status 3) with the remedy if the target is not in sync, not reachable or unwell.
-An error before the new epoch is granted puts everything back.
+		Short: "Move a service to another node without data loss",
+		Long: `Moves a service to another node without data loss. Writes are paused until the target has confirmed
+all of them, and then the target is promoted. If the target is out of sync, unreachable or
+unhealthy, the command is refused (exit status 3) and prints a remedy. An error before the new epoch
+is granted rolls the switchover back.
 
-With --at the cluster does it at that time, whatever has become of this shell and daemon by then; status shows it. If the
-target cannot take the service within two minutes of that time it stays where it is, with an event and an alarm.`,
+With --at, the cluster schedules the switchover and shows it in the status. It takes place even if
+this shell or daemon has exited by then. If the target cannot take over within two minutes of that
+time, the service stays where it is, and the cluster logs an event and raises an alarm.`,
 		Example:           "  hanode switchover db --plan\n  hanode switchover db --yes --reason 'kernel upgrade of a'\n  hanode switchover db --at 02:00\n  hanode switchover db --cancel",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
@@ -36,15 +38,15 @@ target cannot take the service within two minutes of that time it stays where it
 	}
 	moveFlags(cmd, &o)
 	toFlag(cmd, e, &o.to)
-	cmd.Flags().StringVar(&at, "at", "", "when: 02:00 (the next time that it is that late), or '2026-12-31 02:00'")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "call off the one that is arranged")
+	cmd.Flags().StringVar(&at, "at", "", "schedule the switchover for this `TIME`: 02:00 (next occurrence) or '2026-12-31 02:00'")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the scheduled switchover")
 	return cmd
 }
 
 func runSwitchoverAt(ctx context.Context, e *env, service, at string, cancel bool, o moveOptions) error {
 	if cancel {
 		if at != "" || o.to != "" {
-			return api.Errorf(api.CodeUsage, "--cancel calls off what is arranged: leave --at and --to out")
+			return api.Errorf(api.CodeUsage, "--cancel cannot be combined with --at or --to")
 		}
 		return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode switchover " + service + " --cancel", next: []string{"hanode status"},
 			do: send(e, api.Backend.Service, &api.ServiceRequest{Service: service, Action: api.ActionMoveCancel})})
@@ -66,7 +68,7 @@ func clockTime(s string, now time.Time, zone *time.Location) (time.Time, error) 
 	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05", "2006-01-02 15:04", "2006-01-02T15:04:05", "2006-01-02T15:04"} {
 		if t, err := time.ParseInLocation(layout, s, zone); err == nil {
 			if !t.After(now) {
-				return t, api.Errorf(api.CodeUsage, "--at %s is over: choose a time to come", s)
+				return t, api.Errorf(api.CodeUsage, "invalid --at %s: the time is in the past", s)
 			}
 			return t, nil
 		}
@@ -81,5 +83,5 @@ func clockTime(s string, now time.Time, zone *time.Location) (time.Time, error) 
 			return out, nil
 		}
 	}
-	return time.Time{}, api.Errorf(api.CodeUsage, "--at %s: write 02:00, or '2026-12-31 02:00'", s)
+	return time.Time{}, api.Errorf(api.CodeUsage, "invalid --at %s: expected a time such as 02:00 or '2026-12-31 02:00'", s)
 }

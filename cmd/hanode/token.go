@@ -22,34 +22,36 @@ type tokenOptions struct {
 }
 
 func tokenCmd(e *env) *cobra.Command {
-	return cli.Group("token", "let a machine join", tokenCreateCmd(e))
+	return cli.Group("token", "Create join tokens", tokenCreateCmd(e))
 }
 
 func tokenCreateCmd(e *env) *cobra.Command {
 	var o tokenOptions
 	cmd := &cobra.Command{
 		Use:   "create",
-		Short: "make a token that lets one machine join, once",
-		Long: `Makes a token that lets one machine join, once and not for long. It carries the fingerprint of the cluster's CA,
-so that the newcomer knows whom it joins. The token alone stands on stdout; it is shown this once and kept as a hash.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runTokenCreate(ctx, e, o) }),
+		Short: "Create a single-use join token",
+		Long: `Creates a short-lived token that lets one machine join the cluster. The token includes the
+fingerprint of the cluster's CA, so the new member can verify the cluster. It is printed once, on
+stdout; the cluster stores only its hash.`,
+		Example: "  hanode token create\n  hanode token create --role witness --ttl 1h",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runTokenCreate(ctx, e, o) }),
 	}
-	cmd.Flags().StringVar(&o.role, "role", "node", "node or witness")
-	cmd.Flags().DurationVar(&o.ttl, "ttl", 10*time.Minute, "how long it can be used")
-	cmd.Flags().StringVar(&o.replace, "replace", "", "the member whose place the newcomer takes")
-	cmd.Flags().StringVar(&o.reason, "reason", "", "why; it stands in the log")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 30*time.Second, "give up after this time")
-	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask (it never does)")
+	cmd.Flags().StringVar(&o.role, "role", "node", "role of the new member: node or witness")
+	cmd.Flags().DurationVar(&o.ttl, "ttl", 10*time.Minute, "how long the token is valid")
+	cmd.Flags().StringVar(&o.replace, "replace", "", "lost `MEMBER` that the new member replaces")
+	cmd.Flags().StringVar(&o.reason, "reason", "", "reason to record in the log")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 30*time.Second, "maximum time to wait")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "no effect; this command never prompts")
 	return cmd
 }
 
 func runTokenCreate(ctx context.Context, e *env, o tokenOptions) error {
 	if o.role != "node" && o.role != "witness" {
-		return api.Errorf(api.CodeUsage, "--role %s: choose node or witness", o.role)
+		return api.Errorf(api.CodeUsage, "invalid --role %s: must be node or witness", o.role)
 	}
 	if o.ttl < time.Second || o.ttl > 24*time.Hour {
-		return api.Errorf(api.CodeUsage, "--ttl %v: choose 1s to 24h", o.ttl)
+		return api.Errorf(api.CodeUsage, "invalid --ttl %v: must be between 1s and 24h", o.ttl)
 	}
 	b, hangUp := e.daemon()
 	defer hangUp()
@@ -64,7 +66,7 @@ func runTokenCreate(ctx context.Context, e *env, o tokenOptions) error {
 	}
 	return e.Print(tok, func(w io.Writer) {
 		fmt.Fprintln(w, tok.Token)
-		e.Say("for one %s, until %s (%s)", tok.Role, e.Screen().Clock(tok.Expires.Time), tok.Decision)
+		e.Say("token for one %s, valid until %s (%s)", tok.Role, e.Screen().Clock(tok.Expires.Time), tok.Decision)
 		e.Next(tok.Next...)
 	})
 }

@@ -13,12 +13,14 @@ import (
 func tryCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "try FILE",
-		Short: "see your own spec fail over on this machine alone, in network namespaces",
-		Long: `Builds the nodes of a spec, a witness and a client in network namespaces of this machine, serves what the spec says there, lets
-a node die, moves each service as planned, and prints how long nobody answered. Programs are this machine's own and see
-copies of its files, volumes of up to 200 MiB among them. Where a program is absent or does not start, a stand-in answers on its port, and
-you are told. The machine itself, its network and its services are not touched, and nothing is left behind. It needs root.
-Exit status 0: every service was taken over.`,
+		Short: "Test the failover of a spec in a sandbox on this machine",
+		Long: `Builds the nodes of a spec, a witness and a client in network namespaces on this machine. The
+command starts the services, kills a node, switches each service over and reports the downtime.
+
+The programs installed on this machine run on a temporary copy of its files, including volumes of up
+to 200 MiB. If a program is missing or does not start, the command says so and runs a placeholder on
+its port. The machine's own network and services are not affected, and nothing is left behind. The
+command requires root. The exit status is 0 if every service failed over.`,
 		Example: "  hanode try web.hcl",
 		Args:    cli.Args("FILE"),
 		RunE:    cli.Run(func(ctx context.Context, args []string) error { return runTry(ctx, e, args[0]) }),
@@ -27,7 +29,7 @@ Exit status 0: every service was taken over.`,
 
 func runTry(ctx context.Context, e *env, file string) error {
 	if e.trySpec == nil || e.checkSpec == nil {
-		return unwired("try a spec")
+		return unwired("test a spec")
 	}
 	s, err := e.readSpec(file)
 	if err != nil {
@@ -44,7 +46,7 @@ func runTry(ctx context.Context, e *env, file string) error {
 	}
 	report, well, err := e.trySpec(ctx, s.text, out)
 	if err != nil {
-		return &api.Error{Code: api.CodeFailed, What: file + " could not be tried", Why: err.Error()}
+		return &api.Error{Code: api.CodeFailed, What: file + " could not be tested", Why: err.Error()}
 	}
 	if err := e.Print(report, func(io.Writer) {
 		if well {
@@ -53,5 +55,5 @@ func runTry(ctx context.Context, e *env, file string) error {
 	}); err != nil || well {
 		return err
 	}
-	return api.Errorf(api.CodeFailed, "not every service was taken over")
+	return api.Errorf(api.CodeFailed, "at least one service did not fail over")
 }

@@ -13,15 +13,16 @@ import (
 )
 
 func upgradeCmd(e *env) *cobra.Command {
-	return cli.Group("upgrade", "what runs where, and the end of an upgrade", upgradeStatusCmd(e), upgradeRunCmd(e), upgradeFinishCmd(e))
+	return cli.Group("upgrade", "Run a rolling upgrade of hanode", upgradeStatusCmd(e), upgradeRunCmd(e), upgradeFinishCmd(e))
 }
 
 func upgradeStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "status",
-		Short: "show what each member runs, and what to upgrade next",
-		Args:  cli.Args(),
-		RunE:  cli.Run(func(ctx context.Context, _ []string) error { return runUpgradeStatus(ctx, e) }),
+		Use:     "status",
+		Short:   "Show each member's version and which member to upgrade next",
+		Example: "  hanode upgrade status",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runUpgradeStatus(ctx, e) }),
 	}
 }
 
@@ -44,11 +45,13 @@ func upgradeFinishCmd(e *env) *cobra.Command {
 	var o orderFlags
 	cmd := &cobra.Command{
 		Use:   "finish",
-		Short: "let the cluster make use of what all members know now; no way back",
-		Long: `Raises the feature level to the newest one that every member knows. Until then the cluster does only what the old
-version can do, and a member can go back to it. Afterwards none can.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runUpgradeFinish(ctx, e, o) }),
+		Short: "Enable new features after an upgrade (irreversible)",
+		Long: `Raises the feature level to the highest one that every member supports. Until you run this command,
+the cluster uses only features of the old version and members can be downgraded. Afterward, they
+cannot.`,
+		Example: "  hanode upgrade finish",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runUpgradeFinish(ctx, e, o) }),
 	}
 	o.register(cmd, time.Minute)
 	o.registerBase(cmd)
@@ -58,7 +61,7 @@ version can do, and a member can go back to it. Afterwards none can.`,
 func runUpgradeFinish(ctx context.Context, e *env, o orderFlags) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
-	return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "finish the upgrade, after which no member can go back", command: "hanode upgrade finish", next: []string{"hanode status"},
+	return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "finish the upgrade (members cannot be downgraded afterward)", command: "hanode upgrade finish", next: []string{"hanode status"},
 		do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
 			return b.UpgradeFinish(ctx, api.UpgradeRequest{Order: ord}, p)
 		}})

@@ -33,12 +33,15 @@ func upgradeRunCmd(e *env) *cobra.Command {
 	var o upgradeOptions
 	cmd := &cobra.Command{
 		Use:   "run --ssh [USER@ADDRESS | MEMBER=USER@MACHINE]...",
-		Short: "bring a version to all members, one after the other, by ssh",
-		Long: `Brings a version to all members, one after the other, in the order that "hanode upgrade status" names: this program's, or that of
---package or --binary. Each service is handed over before its node is restarted, and the next member waits until every service
-is protected again. It stops at the first trouble and says what to do; the same command then goes on.
-Members are reached at the addresses that they advertise, by the user that you are: admin@ADDRESS names another user, NAME.example
-other machines (ADDRESS and NAME stand for each member's), b=admin@10.1.0.12 the machine of one.`,
+		Short: "Upgrade all members one at a time over SSH",
+		Long: `Upgrades all members to the version of this binary, or to the version given by --package or
+--binary. Members are upgraded one at a time, in the order of "hanode upgrade status". Services are
+moved off each node before it restarts, and the upgrade continues only when every service is
+protected again. The command stops at the first error and prints a remedy. Run it again to resume.
+
+By default, SSH connects to each member's advertised address as the current user. An argument such
+as admin@ADDRESS or NAME.example changes this for all members; ADDRESS and NAME are replaced with
+each member's values. An argument such as b=admin@10.1.0.12 applies to one member.`,
 		Example: "  hanode upgrade run --ssh\n  hanode upgrade run --ssh --package hanode_0.2.0_amd64.deb\n  hanode upgrade run --ssh admin@ADDRESS w=pi@10.0.0.13",
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.machines = args
@@ -46,12 +49,12 @@ other machines (ADDRESS and NAME stand for each member's), b=admin@10.1.0.12 the
 		}),
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&o.ssh, "ssh", false, "reach the members by ssh")
-	fl.StringVar(&o.pkg, "package", "", "the deb or rpm of the new version; that of the witness lies beside it")
-	fl.StringVar(&o.binary, "binary", "", "the program of the new version")
-	fl.BoolVar(&o.plan, "plan", false, "only look, and show what would be done")
-	fl.StringVar(&o.reason, "reason", "", "why; it stands in the log")
-	fl.DurationVar(&o.timeout, "timeout", time.Hour, "give up after this time, of which most is waiting for copies of data")
+	fl.BoolVar(&o.ssh, "ssh", false, "connect to the members over SSH")
+	fl.StringVar(&o.pkg, "package", "", "deb or rpm package to install; the witness package must be in the same directory")
+	fl.StringVar(&o.binary, "binary", "", "hanode binary to install")
+	fl.BoolVar(&o.plan, "plan", false, "show the plan without making changes")
+	fl.StringVar(&o.reason, "reason", "", "reason to record in the log")
+	fl.DurationVar(&o.timeout, "timeout", time.Hour, "maximum time for the whole upgrade, including waiting for replicas to catch up")
 	_ = cmd.MarkFlagRequired("ssh") // the flag was defined above
 	cmd.MarkFlagsMutuallyExclusive("package", "binary")
 	return cmd
@@ -101,7 +104,7 @@ func runUpgrade(ctx context.Context, e *env, o upgradeOptions) error {
 	r.tidy(ctx, st)
 	out := &api.Outcome{Text: "every member runs " + r.version, OutageMs: -1, ReadyMs: -1, TookMs: api.Ms(time.Since(r.began)), Next: api.List[string]{"hanode status"}}
 	if now, err := b.UpgradeStatus(ctx); err == nil && now.Known > now.Level {
-		out.Next = api.List[string]{"hanode upgrade finish     when you are sure: no member can go back then"}
+		out.Next = api.List[string]{"hanode upgrade finish     once you are sure that you will not downgrade"}
 	}
 	return e.Print(out, func(w io.Writer) {
 		ui.Outcome(w, out, e.Screen())
@@ -137,7 +140,7 @@ func (r *rollout) look(ctx context.Context, st *api.Status) error {
 		return api.Errorf(api.CodeUsage, "%v", err)
 	}
 	if r.version = node.Version; r.version == "" {
-		return api.Errorf(api.CodeUsage, "%s was built for %s: run this on a machine of that kind", node.File, node.Arch)
+		return api.Errorf(api.CodeUsage, "%s was built for %s: run this command on a machine with that architecture", node.File, node.Arch)
 	}
 	var found []api.Diagnostic
 	say := func(who string, t ssh.Trouble) {
@@ -221,7 +224,7 @@ func (r *rollout) lookAt(ctx context.Context, st *api.Status, m *upgrading) []ss
 	}
 	out := m.facts.Fits(m.place)
 	if !program.Running && len(out) == 0 {
-		out = append(out, ssh.Trouble{Text: "systemd does not run " + ssh.Unit(m.role) + " there", Do: "upgrade it by hand"})
+		out = append(out, ssh.Trouble{Text: "systemd is not running " + ssh.Unit(m.role) + " there", Do: "upgrade this member manually"})
 	}
 	return out
 }
@@ -249,7 +252,7 @@ func machineOf(words []string, m api.Member) (string, error) {
 	}
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
-		return "", fmt.Errorf("%s advertises %q: name its machine: %s=USER@MACHINE", m.Name, m.Advertise, m.Name)
+		return "", fmt.Errorf("%s advertises %q, which is not usable for SSH: specify %s=USER@MACHINE", m.Name, m.Advertise, m.Name)
 	}
 	to := "ADDRESS"
 	for _, w := range words {
@@ -275,7 +278,7 @@ func (r *rollout) planned(st *api.Status) *api.Plan {
 				p.OutageMs = api.Ms(30 * time.Millisecond)
 			}
 		}
-		p.Steps = append(p.Steps, api.Step{Text: "install, restart, and wait until all is protected", Who: api.List[string]{m.name}})
+		p.Steps = append(p.Steps, api.Step{Text: "install, restart and wait until all services are protected", Who: api.List[string]{m.name}})
 	}
 	for i := range p.Steps {
 		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
@@ -311,7 +314,7 @@ func (r *rollout) upgrade(ctx context.Context, m *upgrading) error {
 	}
 	if cargo.File != "" || program.Before {
 		if err := m.machine.Forget(ctx, program.Path); err != nil {
-			r.e.Say("note: %s.previous is left on %s: %v", program.Path, m.name, err)
+			r.e.Say("note: cannot remove %s.previous on %s: %v", program.Path, m.name, err)
 		}
 	}
 	return nil
@@ -340,8 +343,8 @@ func (r *rollout) tidy(ctx context.Context, st *api.Status) {
 // stopped is the end of a rollout at a member whose new version does not come up.
 func (r *rollout) stopped(m *upgrading, why string) error {
 	unit, path := ssh.Unit(m.role), m.facts.Programs[ssh.Unit(m.role)].Path
-	return &api.Error{Code: api.CodeFailed, What: m.name + " does not come back with " + r.version + "; the members after it were not touched", Why: why,
-		Do: "on " + m.name + ": journalctl -u " + unit + " -n 50. To take it back there: mv " + path + ".previous " + path + " && systemctl restart " + unit + ". To go on: " + r.command()}
+	return &api.Error{Code: api.CodeFailed, What: m.name + " did not restart with version " + r.version + "; the remaining members were not upgraded", Why: why,
+		Do: "on " + m.name + ": journalctl -u " + unit + " -n 50. To roll back that member: mv " + path + ".previous " + path + " && systemctl restart " + unit + ". To resume the upgrade: " + r.command()}
 }
 
 // ready waits until a member runs a version ("": any), and nothing stands in the way of the next restart.
@@ -351,9 +354,9 @@ func (r *rollout) ready(ctx context.Context, name, version string) error {
 	err := await(ctx, func() bool {
 		st, err := r.b.Status(ctx, api.StatusQuery{})
 		if err != nil {
-			t = ssh.Trouble{Text: "the daemon of this node does not answer: " + err.Error()}
+			t = ssh.Trouble{Text: "the local daemon is not responding: " + err.Error()}
 		} else if t = unready(st); t.Text == "" && version != "" && st.Member(name).Version != version {
-			t = ssh.Trouble{Text: name + " has not said that it runs " + version}
+			t = ssh.Trouble{Text: name + " has not yet reported version " + version}
 		}
 		if t.Text != "" && t.Text != last {
 			r.tell(name, "waiting: "+t.Text)
@@ -362,7 +365,7 @@ func (r *rollout) ready(ctx context.Context, name, version string) error {
 		return t.Text == ""
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &api.Error{Code: api.CodeTimeout, What: "the upgrade has stopped before the next restart", Why: t.Text, Do: strings.TrimPrefix(t.Do+"; then "+r.command(), "; then ")}
+		return &api.Error{Code: api.CodeTimeout, What: "the upgrade timed out before the next restart", Why: t.Text, Do: strings.TrimPrefix(t.Do+"; then "+r.command(), "; then ")}
 	}
 	return err
 }
@@ -383,7 +386,7 @@ func unready(st *api.Status) ssh.Trouble {
 		case m.State == api.MemberUp, m.State == api.MemberDrained:
 		case m.State == api.MemberJoining && voters >= 3: // an older daemon says so of a fourth member, which gets no vote
 		default:
-			return ssh.Trouble{Text: m.Name + " is " + m.State, Do: "get it back, or remove it: hanode member remove " + m.Name}
+			return ssh.Trouble{Text: m.Name + " is " + m.State, Do: "bring the member back online, or remove it: hanode member remove " + m.Name}
 		}
 	}
 	for _, s := range st.Services {
@@ -403,7 +406,7 @@ func unready(st *api.Status) ssh.Trouble {
 		}
 		do := "hanode explain " + s.Name
 		if len(s.Nodes) == 1 {
-			do = "it has one node only: give it another one, or stop it meanwhile: hanode service stop " + s.Name
+			do = "add a second node to the service, or stop it during the upgrade: hanode service stop " + s.Name
 		}
 		return ssh.Trouble{Text: s.Name + " would not survive the restart of a member: " + why, Do: do}
 	}
@@ -424,7 +427,7 @@ func (r *rollout) handOver(ctx context.Context, m *upgrading) error {
 		if s.Active != m.name || s.Run == "everywhere" {
 			continue
 		}
-		r.tell(m.name, "handing "+s.Name+" over")
+		r.tell(m.name, "moving "+s.Name+" to its standby")
 		var refused error
 		patience, cancel := context.WithTimeout(ctx, 30*time.Second)
 		late := await(patience, func() bool { // an order that comes a moment too early is refused, and has to be given again

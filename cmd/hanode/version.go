@@ -14,9 +14,10 @@ import (
 
 func versionCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "version",
-		Short: "print the version of this command, and of the daemon if it answers",
-		Args:  cli.Args(),
+		Use:     "version",
+		Short:   "Print the versions of this binary and of the daemon",
+		Example: "  hanode version",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			b, hangUp := e.daemon()
 			defer hangUp()
@@ -33,12 +34,12 @@ func versionCmd(e *env) *cobra.Command {
 			return e.Print(both, func(w io.Writer) {
 				fmt.Fprintln(w, cli.VersionLine("hanode", e.Version))
 				if daemon == nil {
-					e.Say("the daemon does not answer: %v", err)
+					e.Say("the daemon is not responding: %v", err)
 					return
 				}
 				fmt.Fprintln(w, cli.VersionLine("daemon", *daemon))
 				if daemon.Version != e.Version.Version {
-					e.Next("systemctl restart hanode     to run this version; on a degraded node that is an outage: hanode status first")
+					e.Next("systemctl restart hanode     to run this version; check hanode status first, because restarting a degraded node causes an outage")
 				}
 			})
 		}),

@@ -15,33 +15,41 @@ import (
 )
 
 func volumeCmd(e *env) *cobra.Command {
-	return cli.Group("volume", "look at the data of services, and order something about a copy",
+	return cli.Group("volume", "Inspect and repair replicated volumes",
 		volumeStatusCmd(e),
-		volumeOrderCmd(e, api.VolumeVerify, askNever, "compare copies with the active's, byte for byte, while the service runs",
-			"Compares every file of the other nodes' copies with the active's: content, metadata, extended attributes, link counts. Nothing is changed. Ends with status 1 if anything differs."),
-		volumeOrderCmd(e, api.VolumeResync, askIfThere, "compare a copy with the active's from end to end",
-			"Compares every byte of a copy that is not in sync with the active's. Only what differs crosses the network. "+
-				"With --discard it releases a replica that refuses to follow because it has writes that exist nowhere else."),
-		volumeOrderCmd(e, api.VolumeReplace, askAlways, "make a lost copy anew",
-			"After a lost disk: recreates the missing backing directories on the node, and fills them from the active. Refused while the log calls this copy in sync. "+
-				"An existing replica is deleted only if a reachable replica has all its data, or with --discard."),
-		volumeOrderCmd(e, api.VolumeDisconnect, askAlways, "keep a copy away from the active",
-			"The copy on the node follows no more, until \"hanode volume connect\". The service goes on, degraded."),
-		volumeOrderCmd(e, api.VolumeConnect, askNever, "let a copy follow again", "Ends \"hanode volume disconnect\"."),
-		volumeOrderCmd(e, api.VolumeAdopt, askAlways, "make an existing directory a volume, in place",
-			"Makes a directory with files the backing of a volume, by a rename: nothing is copied. Before the volume is in the spec, on the first node of its service, with nothing having a file of it open."),
-		volumeOrderCmd(e, api.VolumeRelease, askAlways, "give a volume's files back as a plain directory",
-			"After the volume was taken out of the spec: its files on the node become a plain directory again, where they were mounted, by a rename. Other nodes keep their copies."),
+		volumeOrderCmd(e, api.VolumeVerify, askNever, "Verify replicas against the active node while the service runs",
+			`Compares every file of each replica with the active node, including content, metadata, extended
+attributes and link counts. The command changes nothing. The exit status is 1 if there are
+differences.`),
+		volumeOrderCmd(e, api.VolumeResync, askIfThere, "Resynchronize a replica with a full comparison",
+			`Compares every byte of an out-of-sync replica with the active node and transfers only the
+differences. If the replica refuses to resynchronize because it has writes that exist nowhere else,
+--discard gives up those writes.`),
+		volumeOrderCmd(e, api.VolumeReplace, askAlways, "Recreate a replica after a disk failure",
+			`Recreates the missing backing directories on a node and fills them from the active node. The command
+is refused while the cluster records this replica as in sync. An existing replica is deleted only if
+a reachable replica has all its data, or if you use --discard.`),
+		volumeOrderCmd(e, api.VolumeDisconnect, askAlways, "Stop replicating to a node",
+			`Stops replicating to a node until you run "hanode volume connect". The service keeps running in a
+degraded state.`),
+		volumeOrderCmd(e, api.VolumeConnect, askNever, "Resume replicating to a node", `Reconnects a replica after "hanode volume disconnect".`),
+		volumeOrderCmd(e, api.VolumeAdopt, askAlways, "Convert an existing directory to a volume in place",
+			`Renames an existing directory so that it becomes the backing directory of a volume. No data is
+copied. Run the command on the service's first node before you add the volume to the spec. No
+process may have files open in the directory.`),
+		volumeOrderCmd(e, api.VolumeRelease, askAlways, "Convert a volume back to a plain directory",
+			`Renames a volume's backing directory to its former mount point on one node. Remove the volume from
+the spec first. Other nodes keep their replicas.`),
 		divergentCmd(e))
 }
 
 func divergentCmd(e *env) *cobra.Command {
-	return cli.Group("divergent", "what was set aside from a copy, because nobody else had it",
-		divergentOrderCmd(e, api.VolumeDivergent, "list SERVICE/VOLUME", askNever, 1, "list what was set aside, on all nodes"),
-		divergentOrderCmd(e, api.VolumeDiff, "diff SERVICE/VOLUME SET", askNever, 2, "compare a set with what the volume holds now"),
-		divergentOrderCmd(e, api.VolumeRestore, "restore SERVICE/VOLUME SET FILE", askNever, 3, "write a file of a set to a directory outside the volume, on the node that has the set"),
+	return cli.Group("divergent", "Inspect and recover divergent writes",
+		divergentOrderCmd(e, api.VolumeDivergent, "list SERVICE/VOLUME", askNever, 1, "List divergent sets on all nodes"),
+		divergentOrderCmd(e, api.VolumeDiff, "diff SERVICE/VOLUME SET", askNever, 2, "Compare a divergent set with the current volume"),
+		divergentOrderCmd(e, api.VolumeRestore, "restore SERVICE/VOLUME SET FILE", askNever, 3, "Extract a file from a divergent set to a directory on the same node"),
 		divergentMergeCmd(e),
-		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", askAlways, 2, "remove a set for good"))
+		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", askAlways, 2, "Delete a divergent set permanently"))
 }
 
 func divergentOrderCmd(e *env, action, use string, ask asking, words int, short string) *cobra.Command {
@@ -49,8 +57,8 @@ func divergentOrderCmd(e *env, action, use string, ask asking, words int, short 
 	cmd := &cobra.Command{
 		Use:               use,
 		Short:             short,
-		Example:           "  hanode volume divergent list db/data --node a",
-		Args:              cobra.ExactArgs(words),
+		Example:           "  hanode volume divergent " + strings.NewReplacer("SERVICE/VOLUME", "db/data", "FILE", "orders.csv --to /root/recovered").Replace(use) + " --node a",
+		Args:              cli.Args(strings.Fields(use)[1 : words+1]...),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.set, o.file = strings.Join(args[1:min(2, len(args))], ""), strings.Join(args[min(2, len(args)):], "")
@@ -58,17 +66,20 @@ func divergentOrderCmd(e *env, action, use string, ask asking, words int, short 
 		}),
 	}
 	o.register(cmd, 0)
-	cmd.Flags().StringVar(&o.node, "node", "", "on which node; every one")
+	cmd.Flags().StringVar(&o.node, "node", "", "`NODE` that has the set (default: all nodes)")
 	if action == api.VolumeRestore {
-		cmd.Flags().StringVar(&o.dir, "to", "", "the directory, or the path of a new file")
+		cmd.Flags().StringVar(&o.dir, "to", "", "destination directory or new file")
 	}
 	return cmd
 }
 
 func volumeStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:               "status SERVICE",
-		Short:             "show every copy of a service's data, with position, lag and latency",
+		Use:   "status SERVICE",
+		Short: "Show the position, lag and latency of each replica",
+		Long: `Shows the position, replication lag and latency of each replica. Without SERVICE, the command shows
+every service at this site that has volumes or memory regions.`,
+		Example:           "  hanode volume status\n  hanode volume status db",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -103,9 +114,9 @@ func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobr
 		ValidArgsFunction: e.completeServices,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runVolume(ctx, e, action, args[0], ask, o) }),
 	}
-	whose := "whose copy; the node that is asked"
+	whose := "`NODE` of the replica (default: the node that receives the command)"
 	if action == api.VolumeVerify {
-		whose = "whose copy; every one beside the active's"
+		whose = "`NODE` of the replica (default: all except the active node)"
 	}
 	o.register(cmd, 0)
 	cmd.Flags().StringVar(&o.node, "node", "", whose)
@@ -113,12 +124,12 @@ func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobr
 		o.registerDiscard(cmd)
 	}
 	if action == api.VolumeRelease {
-		cmd.Flags().StringVar(&o.dir, "to", "", "another directory on the same file system")
+		cmd.Flags().StringVar(&o.dir, "to", "", "destination directory on the same file system (default: the former mount point)")
 	}
 	if action == api.VolumeAdopt {
 		cmd.Example = "  hanode volume adopt db/data --from /var/lib/postgresql/15/main --plan"
-		cmd.Flags().StringVar(&o.dir, "from", "", "the directory that becomes the volume and its mount point")
-		cmd.Flags().StringVar(&o.backing, "backing", "", "where its bytes will live, on the same file system; beside it")
+		cmd.Flags().StringVar(&o.dir, "from", "", "existing directory, which becomes the volume's mount point")
+		cmd.Flags().StringVar(&o.backing, "backing", "", "backing directory on the same file system (default: next to the --from directory)")
 	}
 	return cmd
 }
@@ -163,11 +174,11 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 		return err
 	}
 	if a.Merged != nil && a.Merged.Open > 0 && !a.Plan {
-		return api.Errorf(api.CodeFailed, "set %s is merged except for %s", o.set, api.Counted(int64(a.Merged.Open), "collision"))
+		return api.Errorf(api.CodeFailed, "set %s was merged except for %s", o.set, api.Counted(int64(a.Merged.Open), "collision"))
 	}
 	for _, c := range a.Verified {
 		if len(c.Differences) > 0 {
-			return api.Errorf(api.CodeFailed, "the copy of %s/%s on %s is not what the active has", service, c.Volume, c.Member)
+			return api.Errorf(api.CodeFailed, "the replica of %s/%s on %s differs from the active node", service, c.Volume, c.Member)
 		}
 	}
 	return incompleteList(a)

@@ -14,10 +14,11 @@ func divergentMergeCmd(e *env) *cobra.Command {
 	byHand := map[string]*[]string{}
 	cmd := &cobra.Command{
 		Use:   "merge SERVICE/VOLUME SET",
-		Short: "bring a set back into the volume",
-		Long: "Repeats the operations of a set on the active's volume, where nobody has touched the same file since the fork. " +
-			"Every other change is a collision between ours (the volume now) and theirs (the set). " +
-			"The set stays, and the order may be repeated. Ends with status 1 if collisions stay open.",
+		Short: "Merge a divergent set into the volume",
+		Long: `Replays the operations of a divergent set on the active volume, for files that have not changed
+since the replicas diverged. Any other change is a collision between "ours" (the current volume) and
+"theirs" (the set). The set is kept, so you can repeat the command. The exit status is 1 if
+collisions remain unresolved.`,
 		Example:           "  hanode volume divergent merge db/data SET --plan\n  hanode volume divergent merge db/data SET --policy both --theirs notes",
 		Args:              cli.Args("SERVICE/VOLUME", "SET"),
 		ValidArgsFunction: e.completeServices,
@@ -25,7 +26,7 @@ func divergentMergeCmd(e *env) *cobra.Command {
 			for choice, paths := range byHand {
 				for _, path := range *paths {
 					if other := o.merge.Files[path]; other != "" && other != choice {
-						return api.Errorf(api.CodeUsage, "%q is named by --%s and by --%s: choose one", path, min(choice, other), max(choice, other))
+						return api.Errorf(api.CodeUsage, "%q was given to both --%s and --%s: choose one", path, min(choice, other), max(choice, other))
 					}
 					o.merge.Files[path] = choice
 				}
@@ -36,12 +37,12 @@ func divergentMergeCmd(e *env) *cobra.Command {
 	}
 	o.register(cmd, 0)
 	f := cmd.Flags()
-	f.StringVar(&o.node, "node", "", "which node has the set; it is looked for")
-	f.StringVar(&o.merge.Policy, "policy", "", "settle collisions: newer, ours, theirs or both")
-	f.BoolVar(&o.merge.Databases, "databases", false, "merge files of databases too")
+	f.StringVar(&o.node, "node", "", "`NODE` that has the set (default: search all nodes)")
+	f.StringVar(&o.merge.Policy, "policy", "", "how to resolve collisions: newer, ours, theirs or both")
+	f.BoolVar(&o.merge.Databases, "databases", false, "also merge database files")
 	f.BoolVar(&o.merge.ListAll, "all", false, "list every change instead of the first 1000")
-	byHand["ours"] = f.StringArray("ours", nil, "leave this `file` as it is")
-	byHand["theirs"] = f.StringArray("theirs", nil, "take the set's version of this `file`")
-	byHand["both"] = f.StringArray("both", nil, "put the set's version beside this `file`")
+	byHand["ours"] = f.StringArray("ours", nil, "keep the current version of this `FILE`")
+	byHand["theirs"] = f.StringArray("theirs", nil, "use the set's version of this `FILE`")
+	byHand["both"] = f.StringArray("both", nil, "keep both versions of this `FILE`")
 	return cmd
 }

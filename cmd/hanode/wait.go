@@ -24,27 +24,28 @@ func waitCmd(e *env) *cobra.Command {
 	var o waitOptions
 	cmd := &cobra.Command{
 		Use:   "wait SERVICE --for STATE",
-		Short: "wait until a service is active, in sync or protected",
-		Long: `Waits until a service has reached a state. Exit status 5: not within --timeout.
+		Short: "Wait until a service is active, in sync or protected",
+		Long: `Waits until a service reaches one of the following states, and reports the progress of any
+resynchronization. The exit status is 5 if --timeout expires first.
 
-  active             it runs at this site
-  locally-protected  it would survive the loss of its active node; in-sync means the same
-  remote-in-sync     a replica at the second site is within max_lag, and could take over
-  protected          locally-protected and, if the service has a second site, remote-in-sync`,
+  active             the service is running at this site
+  locally-protected  it would survive the loss of its active node (alias: in-sync)
+  remote-in-sync     a replica at the remote site is within max_lag and could take over
+  protected          it is locally-protected and, if it has a remote site, remote-in-sync`,
 		Example:           "  hanode wait db --for in-sync --timeout 10m && hanode failback db --yes\n  hanode wait db --for remote-in-sync --timeout 12h",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runWait(ctx, e, args[0], o) }),
 	}
 	cmd.Flags().StringVar(&o.goal, "for", api.WaitActive, strings.Join(api.WaitGoals, ", "))
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Minute, "give up after this time")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Minute, "maximum time to wait")
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions(api.WaitGoals, cobra.ShellCompDirectiveNoFileComp)) // defined above
 	return cmd
 }
 
 func runWait(ctx context.Context, e *env, service string, o waitOptions) error {
 	if !slices.Contains(api.WaitGoals, o.goal) {
-		return api.Errorf(api.CodeUsage, "--for %s: choose one of %s", o.goal, strings.Join(api.WaitGoals, ", "))
+		return api.Errorf(api.CodeUsage, "invalid --for %s: must be one of %s", o.goal, strings.Join(api.WaitGoals, ", "))
 	}
 	b, hangUp := e.daemon()
 	defer hangUp()
@@ -52,7 +53,7 @@ func runWait(ctx context.Context, e *env, service string, o waitOptions) error {
 	defer cancel()
 	out, err := b.Wait(ctx, api.WaitRequest{Service: service, For: o.goal}, e.Progress())
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &api.Error{Code: api.CodeTimeout, What: service + " is not " + o.goal + " after " + o.timeout.String(), Do: "hanode explain " + service}
+		return &api.Error{Code: api.CodeTimeout, What: service + " did not become " + o.goal + " within " + o.timeout.String(), Do: "hanode explain " + service}
 	}
 	if err != nil {
 		return err

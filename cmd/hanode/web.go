@@ -47,33 +47,36 @@ func webCmd(e *env) *cobra.Command {
 	var o webOptions
 	cmd := &cobra.Command{
 		Use:   "web",
-		Short: "show clusters in a browser",
-		Long: `Runs the console: pages in a browser that show what hanode status and explain show, and give the same orders.
-On your own machine, hanode web --open --pass FILE opens the browser, logged in; several passes show several clusters.
-On a node it asks the daemon's socket, and hanode web login prints an address that logs in once. It needs no
-privileges, and services do not notice whether it runs.`,
-		Example: "  hanode web --open --pass alice.pass\n  hanode web --listen 10.0.0.11:7443 --cert console.pem --key console.key --host console.example.org",
+		Short: "Run the web console",
+		Long: `Runs the web console, which offers the same views and operations as the command line. It needs no
+privileges, and services do not depend on it.
+
+On a workstation, use --open with --credential to open a browser that is already logged in. Repeat
+--credential to show several clusters. On a node, the console uses the daemon's socket, and "hanode
+web login" prints a single-use login URL.`,
+		Example: "  hanode web --open --credential alice.credential\n  hanode web --listen 10.0.0.11:7443 --cert console.pem --key console.key --host console.example.org",
 		Args:    cli.Args(),
 		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runWeb(ctx, e, o) }),
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.listen, "listen", "", "address and port ("+webListen+"; with --open a free one of this machine alone)")
-	f.BoolVar(&o.open, "open", false, "open the browser, logged in")
-	f.StringArrayVar(&o.passes, "pass", nil, "show the cluster of this operator's pass; again for each further one ($HANODE_PASS)")
-	f.StringArrayVar(&o.hosts, "host", nil, "a name by which browsers may ask for the console, beside its address")
-	f.StringVar(&o.cert, "cert", "", "certificate for HTTPS, which every address but those of this machine alone needs")
-	f.StringVar(&o.key, "key", "", "its key")
-	f.BoolVar(&o.readOnly, "read-only", false, "nobody can order anything")
-	cmd.PersistentFlags().StringVar(&o.door, "login-socket", "", "socket at which hanode web login asks")
+	f.StringVar(&o.listen, "listen", "", "address and port to listen on (default "+webListen+", or a free loopback address with --open)")
+	f.BoolVar(&o.open, "open", false, "open a browser that is already logged in")
+	f.StringArrayVar(&o.passes, "pass", nil, "show the cluster of this credential `FILE` (repeatable; $HANODE_CREDENTIAL)")
+	f.StringArrayVar(&o.hosts, "host", nil, "additional host name that browsers may use for the console (repeatable)")
+	f.StringVar(&o.cert, "cert", "", "TLS certificate file; required unless the console listens on a loopback address")
+	f.StringVar(&o.key, "key", "", "TLS private key file")
+	f.BoolVar(&o.readOnly, "read-only", false, "disable all operations that change the cluster")
+	cmd.PersistentFlags().StringVar(&o.door, "login-socket", "", "socket that hanode web login connects to")
 	cmd.AddCommand(webLoginCmd(e, &o))
 	return cmd
 }
 
 func webLoginCmd(e *env, o *webOptions) *cobra.Command {
 	return &cobra.Command{
-		Use:   "login",
-		Short: "print an address that logs in to the console of this machine once, within a minute",
-		Args:  cli.Args(),
+		Use:     "login",
+		Short:   "Print a single-use login URL that is valid for one minute",
+		Example: "  hanode web login",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			var first error
 			for _, door := range doors(e, o.door) {
@@ -130,12 +133,12 @@ func runWeb(ctx context.Context, e *env, o webOptions) error {
 	var door sync.WaitGroup
 	defer door.Wait()
 	defer stop()
-	me := web.Visitor{User: cmp.Or(clusters[0].User, userName()), Role: "admin", How: "This console runs on your own machine, as you"} // each cluster narrows the role
+	me := web.Visitor{User: cmp.Or(clusters[0].User, userName()), Role: "admin", How: "This console runs on your machine under your user account"} // each cluster narrows the role
 	d := web.Door{Path: ownDoor(e, o.door), URL: url, Mode: 0o600, Who: func(net.Conn) (web.Visitor, error) { return me, nil }}
 	if clusters[0].User == "" && !o.open { // a console for everybody who may operate this node
 		d.Mode, d.Who = 0o666, func(c net.Conn) (web.Visitor, error) {
 			name, role, err := api.SocketUser(c, api.DefaultGroup)
-			return web.Visitor{User: name, Role: role, How: "You asked for this login in a shell of the node"}, err
+			return web.Visitor{User: name, Role: role, How: "You requested this login from a shell on the node"}, err
 		}
 	}
 	serve, err := s.OpenDoor(d)
@@ -143,16 +146,16 @@ func runWeb(ctx context.Context, e *env, o webOptions) error {
 	case err == nil:
 		door.Go(func() { serve(ctx) })
 	case !o.open: // nobody could log in
-		return &api.Error{Code: api.CodeFailed, What: "the socket for logins cannot be made", Why: err.Error(), Do: "name one: --login-socket PATH"}
+		return &api.Error{Code: api.CodeFailed, What: "cannot create the login socket", Why: err.Error(), Do: "specify a path with --login-socket PATH"}
 	}
 	if o.open {
 		address := url + s.Code(me)
-		e.Say("The console is open at this address, which works once, within a minute. Ctrl-C ends it.\n%s", address)
+		e.Say("Log in to the console with this URL, which works once and expires in one minute. Press Ctrl-C to stop the console.\n%s", address)
 		if err := e.browse(address); err != nil {
-			e.Say("No browser was opened (%v): open the address yourself.", err)
+			e.Say("Cannot start a browser (%v). Open the URL manually.", err)
 		}
 	} else {
-		e.Say("The console listens on %s", url)
+		e.Say("The console is listening on %s", url)
 		e.Next("hanode web login")
 	}
 	_, _ = systemd.SdNotify(false, systemd.SdNotifyReady) // without systemd nobody waits for it
@@ -212,7 +215,7 @@ func (e *env) shown(passes []string) ([]web.Cluster, func(), error) {
 		p, err := member.ReadPass(file)
 		if err != nil {
 			hangUp()
-			return nil, nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "name the file that hanode operator create has written"}
+			return nil, nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "specify a file created by hanode operator create"}
 		}
 		b, done := dialRemote(file)
 		open = append(open, done)
@@ -225,7 +228,7 @@ func (e *env) shown(passes []string) ([]web.Cluster, func(), error) {
 		if keys[key]++; keys[key] > 1 {
 			key += fmt.Sprint("-", keys[key])
 		}
-		out = append(out, web.Cluster{Key: key, Name: p.Cluster, User: p.Name, Role: p.Role, Command: "hanode --pass " + file, As: speaker(b)})
+		out = append(out, web.Cluster{Key: key, Name: p.Cluster, User: p.Name, Role: p.Role, Command: "hanode --credential " + file, As: speaker(b)})
 	}
 	return out, hangUp, nil
 }
@@ -254,19 +257,19 @@ func (o *webOptions) listener() (net.Listener, string, error) {
 	}
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
-		return nil, "", api.Errorf(api.CodeUsage, "--listen %s: want an address and a port, as %s", addr, webListen)
+		return nil, "", api.Errorf(api.CodeUsage, "invalid --listen %s: expected an address and port, such as %s", addr, webListen)
 	}
 	ip := net.ParseIP(host)
 	switch {
 	case (o.cert == "") != (o.key == ""):
-		return nil, "", api.Errorf(api.CodeUsage, "--cert and --key belong together")
+		return nil, "", api.Errorf(api.CodeUsage, "--cert and --key must be used together")
 	case o.cert == "" && (ip == nil || !ip.IsLoopback()):
-		return nil, "", &api.Error{Code: api.CodeUsage, What: "the console does not listen on " + addr + " without HTTPS", Why: "others on the network could give orders in the name of whoever uses it",
-			Do: "add --cert and --key; or listen on " + webListen + " and reach it with: ssh -L 7443:" + webListen + " NODE"}
+		return nil, "", &api.Error{Code: api.CodeUsage, What: "refusing to listen on " + addr + " without HTTPS", Why: "anyone on the network could take over a user's session",
+			Do: "add --cert and --key, or listen on " + webListen + " and use a tunnel: ssh -L 7443:" + webListen + " NODE"}
 	}
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, "", &api.Error{Code: api.CodeFailed, What: err.Error(), Do: "choose another --listen"}
+		return nil, "", &api.Error{Code: api.CodeFailed, What: err.Error(), Do: "choose another address with --listen"}
 	}
 	if o.cert == "" {
 		return ln, "http://" + ln.Addr().String(), nil
@@ -274,7 +277,7 @@ func (o *webOptions) listener() (net.Listener, string, error) {
 	certificate, err := web.LoadCertificate(o.cert, o.key)
 	if err != nil {
 		ln.Close()
-		return nil, "", api.Errorf(api.CodeUsage, "--cert, --key: %w", err)
+		return nil, "", api.Errorf(api.CodeUsage, "cannot load --cert and --key: %w", err)
 	}
 	name := ln.Addr().String()
 	if len(o.hosts) > 0 {

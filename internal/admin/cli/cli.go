@@ -135,7 +135,7 @@ func (e *Env) Ask(question string) (bool, error) {
 
 // AskToType asks for exactly these words.
 func (e *Env) AskToType(words string) (bool, error) {
-	fmt.Fprintf(e.Stderr, "Type %q to go on: ", words)
+	fmt.Fprintf(e.Stderr, "Type %q to continue: ", words)
 	answer, err := e.line()
 	return answer == words, err
 }
@@ -151,7 +151,7 @@ func (e *Env) line() (string, error) {
 			continue
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
-			return "", fmt.Errorf("read the answer: %w", err)
+			return "", fmt.Errorf("cannot read the answer: %w", err)
 		}
 		if n == 1 || err != nil {
 			break
@@ -204,10 +204,10 @@ func Group(use, short string, sub ...*cobra.Command) *cobra.Command {
 func Args(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(names) == 0 && len(args) > 0 {
-			return fmt.Errorf("%s takes no arguments, and got %q", cmd.CommandPath(), args[0])
+			return fmt.Errorf("%s takes no arguments, but got %q", cmd.CommandPath(), args[0])
 		}
 		if len(args) != len(names) {
-			return fmt.Errorf("want %s, got %d arguments", strings.Join(names, " "), len(args))
+			return fmt.Errorf("expected %s, got %s", strings.Join(names, " "), api.Counted(int64(len(args)), "argument"))
 		}
 		return nil
 	}
@@ -233,7 +233,7 @@ func Execute(ctx context.Context, e *Env, root *cobra.Command, args []string) in
 	case !errors.As(err, &r):
 		err = &api.Error{Code: api.CodeUsage, What: err.Error(), Do: cmd.CommandPath() + " --help"}
 	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
-		err = &api.Error{Code: api.CodeFailed, What: "interrupted", Do: "an order that had been given may still be carried out: hanode events"}
+		err = &api.Error{Code: api.CodeFailed, What: "interrupted", Do: "an operation that was already submitted may still complete; check hanode events"}
 	}
 	e.Fail(err)
 	return api.ExitStatus(err)
@@ -276,7 +276,7 @@ func (e *Env) MustAgree(yes bool, what string) error {
 		return nil
 	}
 	if !e.Interactive {
-		return api.Errorf(api.CodeUsage, "nobody can be asked whether to %s: add --yes", what)
+		return api.Errorf(api.CodeUsage, "cannot ask whether to %s because there is no terminal: add --yes", what)
 	}
 	ok, err := e.Ask("Really " + what + "?")
 	if err != nil {
@@ -290,5 +290,5 @@ func (e *Env) MustAgree(yes bool, what string) error {
 
 // NotDone is how a command ends that a person did not agree to.
 func NotDone() error {
-	return &api.Error{Code: api.CodeRefused, What: "nothing was done", Why: "you did not agree"}
+	return &api.Error{Code: api.CodeRefused, What: "canceled; nothing was changed", Why: "the operation was not confirmed"}
 }

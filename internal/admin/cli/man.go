@@ -20,7 +20,7 @@ func ManPages(root *cobra.Command, dir, version string) ([]string, error) {
 		}
 		name := strings.ReplaceAll(c.CommandPath(), " ", "-") + ".8"
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(manPage(c, version)), 0o644); err != nil {
-			return fmt.Errorf("write the manual pages: %w", err)
+			return fmt.Errorf("cannot write the man pages: %w", err)
 		}
 		files = append(files, name)
 		for _, sub := range c.Commands() {
@@ -58,7 +58,7 @@ func manPage(c *cobra.Command, version string) string {
 		}
 	}
 	manFlags(p, ".SH OPTIONS", c.NonInheritedFlags())
-	manFlags(p, ".SH OPTIONS OF ALL COMMANDS", c.InheritedFlags())
+	manFlags(p, ".SH GLOBAL OPTIONS", c.InheritedFlags())
 	if c.Example != "" {
 		p(".SH EXAMPLES\n.nf\n%s\n.fi", roff(c.Example))
 	}

@@ -37,7 +37,7 @@ func (u Unit) exemptFromNeedrestart(root string) error {
 		err = os.WriteFile(path, []byte(NeedrestartRule), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("write the rule that keeps needrestart from restarting %s: %w", u.Name, err)
+		return fmt.Errorf("cannot write the needrestart exception for %s: %w", u.Name, err)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (u Unit) Start() (string, error) {
 	}
 	for _, args := range [][]string{{"daemon-reload"}, {"enable", "--now", u.Name}} {
 		if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
-			return path, &api.Error{Code: api.CodeFailed, What: u.Name + " was made, and its daemon does not start", Why: string(bytes.TrimSpace(out)), Do: "journalctl -u " + u.Name + " -n 50; then systemctl enable --now " + u.Name}
+			return path, &api.Error{Code: api.CodeFailed, What: u.Name + " was installed, but its daemon failed to start", Why: string(bytes.TrimSpace(out)), Do: "journalctl -u " + u.Name + " -n 50; then systemctl enable --now " + u.Name}
 		}
 	}
 	return path, nil
@@ -42,18 +42,18 @@ func settle(path string) error {
 	}
 	if there, err := os.Stat(path); err == nil {
 		if !os.SameFile(mine, there) && there.Size() != mine.Size() {
-			return &api.Error{Code: api.CodeRefused, What: "the daemon was not started", Why: path + " is another version than this program", Do: "install this one there, or use that one"}
+			return &api.Error{Code: api.CodeRefused, What: "the daemon was not started", Why: path + " is a different version from this binary", Do: "replace the installed binary with this one, or run the installed binary"}
 		}
 		return nil
 	}
 	next, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return fmt.Errorf("install %s: %w", path, err)
+		return fmt.Errorf("cannot install %s: %w", path, err)
 	}
 	defer os.Remove(next.Name())
 	_, err = io.Copy(next, self)
 	if err = errors.Join(err, next.Chmod(0o755), next.Sync(), next.Close()); err != nil {
-		return fmt.Errorf("install %s: %w", path, err)
+		return fmt.Errorf("cannot install %s: %w", path, err)
 	}
 	return os.Rename(next.Name(), path)
 }

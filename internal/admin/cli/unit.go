@@ -92,13 +92,13 @@ func (u Unit) Install(root string) (string, error) {
 	}
 	path := filepath.Join(root, unitDir, u.Name+".service")
 	if old, err := os.ReadFile(path); err == nil && string(old) != u.Text() {
-		return "", fmt.Errorf("%s exists and is different: move it away, or keep it and leave --unit out", path)
+		return "", fmt.Errorf("%s already exists with different content: remove it, or omit --unit to keep it", path)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return "", fmt.Errorf("write the unit: %w", err)
+		return "", fmt.Errorf("cannot write the systemd unit: %w", err)
 	}
 	if err := os.WriteFile(path, []byte(u.Text()), 0o644); err != nil {
-		return "", fmt.Errorf("write the unit: %w", err)
+		return "", fmt.Errorf("cannot write the systemd unit: %w", err)
 	}
 	return path, nil
 }

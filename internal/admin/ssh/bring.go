@@ -29,7 +29,7 @@ run=$dest
 if [ "$kind" ]; then
   work=$(mktemp -d "${dest%/*}/.hanode.XXXXXX"); chmod 755 "$work"; run=$work/${dest##*/}
   cat > "$work/cargo"
-  [ "$(sha256sum < "$work/cargo")" = "$sum  -" ] || { echo 'the copy did not arrive whole' >&2; exit 1; }
+  [ "$(sha256sum < "$work/cargo")" = "$sum  -" ] || { echo 'the uploaded file has the wrong checksum' >&2; exit 1; }
   case $kind in
   dpkg) dpkg-deb --fsys-tarfile "$work/cargo" | tar -xO ".$dest" > "$run" ;;
   rpm) rpm2cpio "$work/cargo" | cpio -i --quiet --to-stdout ".$dest" > "$run" ;;
@@ -56,7 +56,7 @@ exempt() { # from needrestart
 const joinScript = bringScript + `
 unit=$1 text=$2 joined=$3 needrestart=$4; shift 4
 if [ -z "$joined" ]; then
-  say step 'asking the cluster to take it in'
+  say step 'joining the cluster'
   result=$(printf %s "$secret" | "$run" join --json --token - "$@")
   say joined "$result"
 fi
@@ -66,7 +66,7 @@ if ! [ -e /etc/systemd/system/$unit.service ] && ! [ -e /usr/lib/systemd/system/
   printf %s "$text" > /etc/systemd/system/$unit.service
 fi
 exempt $unit "$needrestart"
-say step 'starting its daemon'
+say step 'starting the daemon'
 systemctl daemon-reload
 systemctl enable $unit </dev/null 2>/dev/null
 systemctl start $unit </dev/null
@@ -115,7 +115,7 @@ if [ "$kind" ]; then
   settle
 fi
 exempt $unit "$2"
-say step 'restarting its daemon'
+say step 'restarting the daemon'
 systemctl daemon-reload
 systemctl restart $unit </dev/null
 say end yes`
@@ -157,7 +157,7 @@ func (m Machine) bring(ctx context.Context, c Cargo, dest, script, secret string
 		}
 	}})
 	if err == nil && !strings.Contains(out, "hanode: end=yes") {
-		err = fmt.Errorf("the script on %s ended early", m)
+		err = fmt.Errorf("the script on %s exited prematurely", m)
 	}
 	return err
 }

@@ -45,11 +45,11 @@ func Read(ctx context.Context, file string) (*Manifest, error) {
 	}
 	out, err := exec.CommandContext(ctx, ask[0], ask[1:]...).Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s does not read %s: %w", ask[0], file, err)
+		return nil, fmt.Errorf("%s cannot read %s: %w", ask[0], file, err)
 	}
 	w := strings.Fields(string(out))
 	if len(w) != 3 || w[0] != Unit("node") && w[0] != Unit("witness") {
-		return nil, fmt.Errorf("%s is the package %q, and neither hanode nor hanode-witness", file, out)
+		return nil, fmt.Errorf("%s contains the package %q, not hanode or hanode-witness", file, out)
 	}
 	m.Name, m.Arch, m.Version = w[0], w[1], w[2]
 	if a := debian[m.Arch]; a != "" {
@@ -79,7 +79,7 @@ func (m *Manifest) packed(ctx context.Context) error {
 	}
 	program := filepath.Join(dir, m.Name)
 	if out, err := exec.CommandContext(ctx, "/bin/sh", "-c", unpack+` > "$3" && chmod 700 "$3"`, "sh", m.File, m.Name, program).CombinedOutput(); err != nil {
-		return fmt.Errorf("unpack %s: %w: %s", m.File, err, bytes.TrimSpace(out))
+		return fmt.Errorf("cannot unpack %s: %w: %s", m.File, err, bytes.TrimSpace(out))
 	}
 	m.Version = VersionOf(ctx, program)
 	return nil
@@ -89,7 +89,7 @@ func (m *Manifest) packed(ctx context.Context) error {
 func (m *Manifest) program(ctx context.Context, file string) error {
 	info, err := buildinfo.ReadFile(file)
 	if err != nil || !strings.HasPrefix(info.Path, "github.com/hanode/hanode/") {
-		return errors.Join(fmt.Errorf("%s is not hanode", file), err)
+		return errors.Join(fmt.Errorf("%s is not a hanode binary", file), err)
 	}
 	for _, s := range info.Settings {
 		if s.Key == "GOARCH" {

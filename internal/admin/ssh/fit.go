@@ -62,40 +62,40 @@ func (f *Facts) Fits(p Place) []Trouble {
 	}
 	unit, joined := Unit(p.Role), f.Joined(p)
 	if !f.Systemd {
-		say("start it under your own supervisor: "+unit+" join, then "+unit+" run (see Units in docs/operations.md)", "no systemd runs there")
+		say("use your own process supervisor: run "+unit+" join, then "+unit+" run (see docs/guides/systemd.md)", "the machine is not running systemd")
 	}
 	if !Runs(f.Arch, p.Arch) {
-		say("bring what was built for it: --package FILE", "it is %s, and the program that would be brought was built for %s", f.Arch, p.Arch)
+		say("provide a package for that architecture with --package FILE", "the machine's architecture is %s, but the binary was built for %s", f.Arch, p.Arch)
 	}
 	if p.Package != "" && f.Packages != p.Package {
-		say("bring the package of its distribution, or none", "it has no %s to install the package with", p.Package)
+		say("provide a package for the machine's distribution, or omit --package", "cannot install the package because the machine does not use %s", p.Package)
 	}
 	f.elsewhere(p, joined, say)
 	if joined == nil && p.Upgrade {
-		say("name the machine of "+p.Name+": "+p.Name+"=USER@MACHINE", "it is no member of this cluster")
+		say("specify the SSH destination of "+p.Name+": "+p.Name+"=USER@MACHINE", "the machine is not a member of this cluster")
 	}
 	if joined == nil && f.Remains != "" {
-		say("put it aside there: mv "+f.Remains+" "+f.Remains+".broken", "%s is what is left of a member that has lost its identity", f.Remains)
+		say("rename the directory on that machine: mv "+f.Remains+" "+f.Remains+".broken", "%s contains leftover state from a member whose identity file is missing", f.Remains)
 	}
 	f.room(p, say)
 	if off := max(f.Clock, -f.Clock) - f.ClockError; off > maxSkew {
-		say("timedatectl set-ntp true     there", "its clock is %v off: certificates are not valid there", f.Clock.Round(time.Second))
+		say("timedatectl set-ntp true     on that machine", "the machine's clock is off by %v, so it would reject the certificates", f.Clock.Round(time.Second))
 	}
 	if have := f.Programs[unit]; have.Owner != "" && have.Version != p.Version && p.Package == "" {
-		say("bring the same package: --package FILE", "%s %s is installed there as the package %s, and this node has %s", unit, known(have.Version), have.Owner, p.Version)
+		say("provide a package of this version with --package FILE", "%s %s is installed from the package %s, but this node runs %s", unit, known(have.Version), have.Owner, p.Version)
 	}
 	if len(f.Taken) > 0 && joined == nil && !f.Programs[unit].Running && len(p.Addrs) > 0 {
-		say(fmt.Sprintf("ss -lntup sport = :%d     there says which; end it, or choose another port: --advertise IP:PORT", p.Addrs[0].Port()),
-			"port %d (%s) is taken there by another program", p.Addrs[0].Port(), strings.Join(f.Taken, ", "))
+		say(fmt.Sprintf("ss -lntup sport = :%d     on that machine shows the program; stop it, or choose another port with --advertise IP:PORT", p.Addrs[0].Port()),
+			"port %d (%s) is already in use by another program", p.Addrs[0].Port(), strings.Join(f.Taken, ", "))
 	}
 	for _, a := range p.Addrs {
 		if !slices.ContainsFunc(f.Addresses, func(h netip.Prefix) bool { return h.Addr() == a.Addr() }) {
-			say("--advertise one of "+f.addresses()+"; behind NAT, add --reached-at "+a.Addr().String(), "it has no address %v", a.Addr())
+			say("set --advertise to one of "+f.addresses()+"; behind NAT, add --reached-at "+a.Addr().String(), "the machine does not have the address %v", a.Addr())
 		}
 	}
 	for _, o := range p.Others {
 		if !f.Answered[o] {
-			say(fmt.Sprintf("open port %d, tcp and udp, between all members", o.Port()), "it does not reach %v (tcp)", o)
+			say(fmt.Sprintf("open TCP and UDP port %d between all members", o.Port()), "the machine cannot reach %v over TCP", o)
 		}
 	}
 	return out
@@ -105,13 +105,13 @@ func (f *Facts) Fits(p Place) []Trouble {
 func (f *Facts) elsewhere(p Place, joined *Membership, say func(do, text string, args ...any)) {
 	if joined != nil {
 		if joined.Name != p.Name || joined.Role != p.Role {
-			say("name another machine, or take this one out first: "+Unit(joined.Role)+" leave there", "it is the %s %s of this cluster already", joined.Role, joined.Name)
+			say("choose another machine, or first run "+Unit(joined.Role)+" leave on that machine", "the machine is already %s %s of this cluster", joined.Role, joined.Name)
 		}
 		return
 	}
 	for _, m := range f.Members {
 		if m.Role != "witness" || p.Role != "witness" {
-			say("name another machine, or take it out of that cluster first: "+Unit(m.Role)+" leave there", "it is a member already: the %s %s of the cluster %s", m.Role, m.Name, m.Cluster)
+			say("choose another machine, or first run "+Unit(m.Role)+" leave on that machine", "the machine is already %s %s of cluster %s", m.Role, m.Name, m.Cluster)
 		}
 	}
 }
@@ -136,18 +136,18 @@ func (f *Facts) room(p Place, say func(do, text string, args ...any)) {
 		}
 		switch {
 		case d.ReadsOnly:
-			say("mount it for writing", "%s cannot be written there", dir)
+			say("remount the file system read-write", "%s is not writable", dir)
 		case d.Free < want:
-			say("make room there", "its disk is full: %d MiB are free in %s, and %d MiB are needed", d.Free>>20, dir, want>>20)
+			say("free up disk space on that machine", "not enough disk space: %d MiB free in %s, %d MiB needed", d.Free>>20, dir, want>>20)
 		case d.Inodes >= 0 && d.Inodes < fewInodes:
-			say("delete files there", "its disk has %d inodes left in %s", d.Inodes, dir)
+			say("delete unneeded files on that machine", "only %d inodes are free in %s", d.Inodes, dir)
 		}
 	}
 }
 
 func known(version string) string {
 	if version == "" {
-		return "(a version that it does not say)"
+		return "(unknown version)"
 	}
 	return version
 }

@@ -139,7 +139,7 @@ func read(out string, asked, told time.Time) (*Facts, error) {
 		case "disk":
 			n, err := strconv.ParseInt(w[1], 10, 64)
 			if err != nil {
-				return nil, fmt.Errorf("df says %q of %s", value, f.Host)
+				return nil, fmt.Errorf("unexpected df output %q on %s", value, f.Host)
 			}
 			disk.Free, disk.Device = n<<10, w[2]
 			f.Disks[w[0]] = disk
@@ -182,7 +182,7 @@ func read(out string, asked, told time.Time) (*Facts, error) {
 		}
 	}
 	if !whole {
-		return nil, fmt.Errorf("the script that looks at %s ended early", f.Host)
+		return nil, fmt.Errorf("the inspection script on %s exited prematurely", f.Host)
 	}
 	return f, nil
 }

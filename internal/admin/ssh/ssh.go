@@ -28,7 +28,7 @@ type Machine struct {
 // Check refuses what ssh would take for an option.
 func (m Machine) Check() error {
 	if strings.HasPrefix(m.To, "-") || strings.TrimSpace(m.To) != m.To || strings.ContainsAny(m.To, "\n\x00") || m.To == "" {
-		return fmt.Errorf("%q is no machine for ssh: want USER@ADDRESS, or a name of ~/.ssh/config", m.To)
+		return fmt.Errorf("invalid SSH destination %q: expected USER@ADDRESS or a host from ~/.ssh/config", m.To)
 	}
 	return nil
 }
@@ -40,6 +40,9 @@ type Script struct {
 	In   io.Reader    // its stdin; nil: empty
 	Each func(string) // told each line of stdout at once; nil: nobody
 }
+
+// noClient is the Said of a Failure whose ssh program could not be found.
+const noClient = "ssh is not installed on this machine"
 
 // preamble makes each machine say the same, in the same language, and marks where the script's own output begins.
 const preamble = `PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C; export PATH LC_ALL; umask 022
@@ -83,10 +86,10 @@ const Unreached = 255
 
 func (f *Failure) Error() string {
 	if f.Said == "" && f.Login != "" {
-		return fmt.Sprintf("the login to %s runs no commands, and says: %s", f.Machine, f.Login)
+		return fmt.Sprintf("the SSH account on %s cannot run commands: %s", f.Machine, f.Login)
 	}
 	if f.Said == "" {
-		return fmt.Sprintf("ended with status %d on %s", f.Status, f.Machine)
+		return fmt.Sprintf("exited with status %d on %s", f.Status, f.Machine)
 	}
 	return f.Said
 }
@@ -135,7 +138,7 @@ func (m Machine) Run(ctx context.Context, s Script) (string, error) {
 	case err == nil && !out.begun:
 		return "", &Failure{Machine: m, Said: said.String(), Login: out.login()}
 	case errors.Is(err, exec.ErrNotFound):
-		return "", &Failure{Machine: m, Status: Unreached, Said: "there is no program ssh on this machine"}
+		return "", &Failure{Machine: m, Status: Unreached, Said: noClient}
 	}
 	return out.all.String(), err
 }
@@ -161,7 +164,7 @@ func (l *lines) login() string {
 func (l *lines) Write(b []byte) (int, error) {
 	const most = 4 << 20 // more than any script of ours prints
 	if l.all.Len()+len(b) > most {
-		return 0, errors.New("the other machine prints without end")
+		return 0, errors.New("the remote command produced too much output")
 	}
 	l.all.Write(b)
 	if !l.begun {
@@ -221,24 +224,24 @@ func Explain(err error) Trouble {
 	by := "ssh " + Word(to)
 	switch {
 	case has("REMOTE HOST IDENTIFICATION HAS CHANGED"):
-		return Trouble{Text: "its host key is not the one that is known here: it was installed anew, or another machine answers",
-			Do: "find out which; if the key is right: ssh-keygen -R " + Word(host) + ", then " + by}
+		return Trouble{Text: "the host key has changed; the machine was reinstalled, or another machine has its address",
+			Do: "verify the new key; if it is correct, run ssh-keygen -R " + Word(host) + ", then " + by}
 	case has("Host key verification failed"):
-		return Trouble{Text: "its host key is not known here", Do: by + " true     shows the fingerprint: compare it, and say yes"}
+		return Trouble{Text: "the host key is unknown", Do: by + " true     shows the fingerprint; verify and accept it"}
 	case has("Permission denied"):
-		return Trouble{Text: "ssh asks for a password there: it takes no key of this user", Do: "ssh-copy-id " + Word(to) + "     (without a key of your own: ssh-keygen first)"}
+		return Trouble{Text: "SSH public key authentication failed", Do: "ssh-copy-id " + Word(to) + "     (run ssh-keygen first if you have no key)"}
 	case has("sudo:"):
-		return Trouble{Text: "its user is not root, and sudo says: " + last(f.Said), Do: "name root: root@" + host + ", or let that user run sudo without a password for now"}
-	case has("no program ssh"):
+		return Trouble{Text: "the SSH user is not root, and sudo failed: " + last(f.Said), Do: "connect as root@" + host + ", or temporarily allow that user to run sudo without a password"}
+	case f.Said == noClient:
 		return Trouble{Text: f.Said, Do: "apt install openssh-client"}
 	case f.Login != "" && f.Said == "" && f.Status != Unreached:
 		user := "USER"
 		if m := otherUser.FindStringSubmatch(f.Login); m != nil {
 			user = m[1]
 		}
-		return Trouble{Text: "its login runs no commands, and says: " + last(f.Login), Do: "name a user who may run sudo without a password: --ssh " + Word(user+"@"+host)}
+		return Trouble{Text: "the SSH account cannot run commands: " + last(f.Login), Do: "specify a user with passwordless sudo: --ssh " + Word(user+"@"+host)}
 	case f.Status == Unreached:
-		return Trouble{Text: "ssh does not reach it: " + last(f.Said), Do: by + " true     until that works"}
+		return Trouble{Text: "cannot connect over SSH: " + last(f.Said), Do: by + " true     to test the connection"}
 	}
 	return Trouble{Text: f.Error()}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func arbiterCmd(e *cli.Env, name string) *cobra.Command {
-	return cli.Group("arbiter", "be the third party of two sites", arbiterAddCmd(e, name), arbiterRemoveCmd(e))
+	return cli.Group("arbiter", "Act as the arbiter for pairs of sites", arbiterAddCmd(e, name), arbiterRemoveCmd(e, name))
 }
 
 type arbiterOptions struct {
@@ -31,23 +31,24 @@ func arbiterAddCmd(e *cli.Env, name string) *cobra.Command {
 	var o arbiterOptions
 	cmd := &cobra.Command{
 		Use:   "add NAME --advertise IP[:PORT]",
-		Short: "make this machine the arbiter of one more pair of sites",
-		Long: `Makes this machine the arbiter of one more pair of sites, and prints the token for "hanode site arbiter join".
-The token works once; it alone stands on stdout. The machine must be at a third place. All nodes of both sites call
-it on tcp port 7400. A running witness takes the new arbiter up by itself.`,
-		Args: cli.Args("NAME"),
+		Short: "Create an arbiter for a pair of sites",
+		Long: `Creates an arbiter for a pair of sites on this machine, and prints a single-use token for "hanode
+site arbiter join" on stdout. The machine must be at a third location, and all nodes of both sites
+must be able to reach it on TCP port 7400. A running witness starts the new arbiter automatically.`,
+		Example: "  " + name + " arbiter add paris-lyon --advertise 192.0.2.9 --start",
+		Args:    cli.Args("NAME"),
 		RunE: cli.Run(func(_ context.Context, args []string) error {
 			t, err := addArbiter(args[0], o)
 			if err != nil {
 				return err
 			}
 			if !o.start {
-				t.Next = []string{name + " run --data " + o.dataDir + "     unless it runs already"}
+				t.Next = []string{name + " run --data " + o.dataDir + "     unless it is already running"}
 			}
 			t.Next = append(t.Next, "hanode site arbiter join --token TOKEN     on one node of either site")
 			err = e.Print(t, func(w io.Writer) {
 				fmt.Fprintln(w, t.Token)
-				e.Say("for one pair of sites, until %s", e.Screen().Clock(t.Expires.Time))
+				e.Say("token for one pair of sites, valid until %s", e.Screen().Clock(t.Expires.Time))
 				e.Next(t.Next...)
 			})
 			if err == nil && o.start {
@@ -57,18 +58,18 @@ it on tcp port 7400. A running witness takes the new arbiter up by itself.`,
 		}),
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&o.advertise, "advertise", "", "address of this machine on which it listens, IP or IP:PORT (port 7400)")
-	fl.StringVar(&o.reachedAt, "reached-at", "", "HOST:PORT that the nodes call, if that is another one, as behind NAT")
+	fl.StringVar(&o.advertise, "advertise", "", "local address to listen on, as IP or IP:PORT (default port 7400)")
+	fl.StringVar(&o.reachedAt, "reached-at", "", "HOST:PORT that the nodes connect to, if it differs from --advertise (for example behind NAT)")
 	fl.StringVar(&o.dataDir, "data", DataDir, "state directory")
-	fl.DurationVar(&o.ttl, "ttl", time.Hour, "how long the token can be used")
-	fl.BoolVar(&o.start, "start", false, "install this program and its unit where they are missing, and start it, now and at each boot")
+	fl.DurationVar(&o.ttl, "ttl", time.Hour, "how long the token is valid")
+	fl.BoolVar(&o.start, "start", false, "install the binary and systemd unit if needed, then enable and start the daemon")
 	_ = cmd.MarkFlagRequired("advertise") // the flag was defined above
 	return cmd
 }
 
 func addArbiter(name string, o arbiterOptions) (*api.Token, error) {
 	if o.ttl < time.Second || o.ttl > 24*time.Hour {
-		return nil, api.Errorf(api.CodeUsage, "--ttl %v: choose 1s to 24h", o.ttl)
+		return nil, api.Errorf(api.CodeUsage, "invalid --ttl %v: must be between 1s and 24h", o.ttl)
 	}
 	addrs, err := member.ListensAt(member.JoinOptions{Name: name, Advertise: o.advertise})
 	if err != nil {
@@ -76,7 +77,7 @@ func addArbiter(name string, o arbiterOptions) (*api.Token, error) {
 	}
 	called := cmp.Or(o.reachedAt, addrs[0].String())
 	if u, err := url.Parse("//" + called); err != nil || u.Host != called || u.Hostname() == "" || u.Port() == "" {
-		return nil, api.Errorf(api.CodeUsage, "--reached-at %s: give a host and a port, as 192.0.2.9:7400", called)
+		return nil, api.Errorf(api.CodeUsage, "invalid --reached-at %s: expected a host and port, such as 192.0.2.9:7400", called)
 	}
 	seat := arbiter.Seat{Name: name, Listen: addrs[0], Expires: time.Now().Add(o.ttl)}
 	token, err := arbiter.Add(o.dataDir, seat, called)
@@ -86,15 +87,16 @@ func addArbiter(name string, o arbiterOptions) (*api.Token, error) {
 	return &api.Token{Token: token, Role: "arbiter", Expires: api.At(seat.Expires)}, nil
 }
 
-func arbiterRemoveCmd(e *cli.Env) *cobra.Command {
+func arbiterRemoveCmd(e *cli.Env, name string) *cobra.Command {
 	var dataDir string
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
-		Short: "delete an arbiter with its votes",
-		Long: `Deletes an arbiter with its votes. For sites that still use it, that is the loss of the third place: first run
-"hanode site arbiter remove" there, or let them join another one.`,
-		Args: cli.Args("NAME"),
+		Short: "Delete an arbiter and its votes",
+		Long: `Deletes an arbiter and its votes. Sites that still use it lose their tiebreaker, so first run
+"hanode site arbiter remove" at one of them, or connect them to another arbiter.`,
+		Example: "  " + name + " arbiter remove paris-lyon",
+		Args:    cli.Args("NAME"),
 		RunE: cli.Run(func(_ context.Context, args []string) error {
 			if err := e.MustAgree(yes, "delete the arbiter "+args[0]); err != nil {
 				return err
@@ -102,12 +104,12 @@ func arbiterRemoveCmd(e *cli.Env) *cobra.Command {
 			if err := arbiter.Remove(dataDir, args[0]); err != nil {
 				return api.Errorf(api.CodeRefused, "%v", err)
 			}
-			out := &api.Outcome{Text: "the arbiter " + args[0] + " is deleted"}
+			out := &api.Outcome{Text: "the arbiter " + args[0] + " was deleted"}
 			return e.Print(out, func(w io.Writer) { ui.Outcome(w, out, e.Screen()) })
 		}),
 	}
 	cmd.Flags().StringVar(&dataDir, "data", DataDir, "state directory")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -121,10 +123,10 @@ func describeArbiters(out *api.WitnessStatus, seats []arbiter.Seat, w *Witness) 
 		case w == nil:
 			a.State = "stopped"
 		case !w.listensOn(s.Listen):
-			a.State, a.Note = "failed", fmt.Sprintf("the witness does not listen on %v yet: systemctl restart hanode-witness", s.Listen)
+			a.State, a.Note = "failed", fmt.Sprintf("the witness is not listening on %v yet: run systemctl restart hanode-witness", s.Listen)
 		case len(s.Sites) > 0:
 		case time.Now().After(s.Expires):
-			a.State, a.Note = "expired", "its token was not used: remove it, and add it again"
+			a.State, a.Note = "expired", "the token expired unused: remove the arbiter and add it again"
 		default:
 			a.State = "invited"
 		}

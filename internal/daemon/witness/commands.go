@@ -49,7 +49,7 @@ func Whole(e *cli.Env, f Funcs) *cobra.Command {
 
 // Commands returns the commands; name is what stands before them on the command line ("hanode witness").
 func Commands(e *cli.Env, f Funcs, name string) []*cobra.Command {
-	return []*cobra.Command{joinCmd(e, f, name), runCmd(e, f), statusCmd(e, f, name), listCmd(e, f), leaveCmd(e, f, name), readdressCmd(e, name), arbiterCmd(e, name)}
+	return []*cobra.Command{joinCmd(e, f, name), runCmd(e, f, name), statusCmd(e, f, name), listCmd(e, f, name), leaveCmd(e, f, name), readdressCmd(e, name), arbiterCmd(e, name)}
 }
 
 func socketFlag(cmd *cobra.Command, e *cli.Env, socket *string) {
@@ -57,7 +57,7 @@ func socketFlag(cmd *cobra.Command, e *cli.Env, socket *string) {
 	if s := e.Getenv("HANODE_SOCKET"); s != "" {
 		def = s
 	}
-	cmd.Flags().StringVar(socket, "socket", def, "socket of the witness ($HANODE_SOCKET)")
+	cmd.Flags().StringVar(socket, "socket", def, "path of the witness's socket ($HANODE_SOCKET)")
 }
 
 type joinOptions struct {
@@ -71,32 +71,34 @@ func joinCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 	o := joinOptions{}
 	cmd := &cobra.Command{
 		Use:   "join --token TOKEN --name NAME --advertise IP[:PORT]",
-		Short: "make this machine the witness of a cluster",
-		Long: `Makes this machine the witness of a cluster, beside others that it may serve already. The token comes from
-"hanode token create --role witness" on a node, carries the fingerprint of the cluster's CA, and works once.
-The witness votes and carries no data. Port 7400, tcp and udp, must answer in both directions.`,
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runJoin(ctx, e, f, name, o) }),
+		Short: "Join this machine to a cluster as its witness",
+		Long: `Joins this machine to a cluster as its witness. A witness votes but stores no service data, and one
+machine can serve several clusters. To get the single-use token, run "hanode token create --role
+witness" on a node. The token includes the fingerprint of the cluster's CA. TCP and UDP port 7400
+must be reachable in both directions.`,
+		Example: "  " + name + " join --token TOKEN --name w --advertise 10.0.0.13 --start",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runJoin(ctx, e, f, name, o) }),
 	}
 	JoinFlags(cmd, &o.JoinOptions, DataDir)
-	cmd.Flags().BoolVar(&o.unit, "unit", false, "write and name the systemd unit")
-	cmd.Flags().BoolVar(&o.start, "start", false, "install this program and its unit where they are missing, and start it, now and at each boot")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "give up after this time")
+	cmd.Flags().BoolVar(&o.unit, "unit", false, "install the systemd unit without starting it")
+	cmd.Flags().BoolVar(&o.start, "start", false, "install the binary and systemd unit if needed, then enable and start the daemon")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "maximum time to wait")
 	return cmd
 }
 
 // ReachedAtHelp describes the flag --reached-at of a member.
-const ReachedAtHelp = "behind NAT: the public IP or IP:PORT of --advertise; repeat it for each --link"
+const ReachedAtHelp = "public IP or IP:PORT of --advertise when behind NAT; repeat for each --link"
 
 // JoinFlags are the flags of join, of a witness and of a node alike.
 func JoinFlags(cmd *cobra.Command, o *api.JoinOptions, dataDir string) {
 	fl := cmd.Flags()
-	fl.StringVar(&o.Token, "token", "", `the token; "-" reads it from stdin, where no process list shows it`)
+	fl.StringVar(&o.Token, "token", "", "join token; \"-\" reads it from stdin, which keeps it out of the process list")
 	fl.StringVar(&o.Name, "name", "", "name of this member")
-	fl.StringVar(&o.Advertise, "advertise", "", "address where the others reach it, IP or IP:PORT (port 7400)")
-	fl.StringArrayVar(&o.Links, "link", nil, "a further address of this member, for one more path; may be repeated")
+	fl.StringVar(&o.Advertise, "advertise", "", "address at which other members reach this one, as IP or IP:PORT (default port 7400)")
+	fl.StringArrayVar(&o.Links, "link", nil, "additional address for a redundant network path (repeatable)")
 	fl.StringArrayVar(&o.ReachedAt, "reached-at", nil, ReachedAtHelp)
-	fl.StringVar(&o.Site, "site", "", "label of its place; members of one site share its fate")
+	fl.StringVar(&o.Site, "site", "", "location label; members with the same label are assumed to fail together")
 	fl.StringVar(&o.DataDir, "data", dataDir, "state directory")
 	for _, n := range []string{"token", "name", "advertise"} {
 		_ = cmd.MarkFlagRequired(n) // the flag was defined above
@@ -110,7 +112,7 @@ func ReadToken(e *cli.Env, o *api.JoinOptions) error {
 	}
 	b, err := io.ReadAll(io.LimitReader(e.Stdin, 4096))
 	if err != nil {
-		return fmt.Errorf("read the token from stdin: %w", err)
+		return fmt.Errorf("cannot read the token from stdin: %w", err)
 	}
 	if o.Token = strings.TrimSpace(string(b)); o.Token == "" {
 		return api.Errorf(api.CodeUsage, "no token on stdin")
@@ -146,7 +148,7 @@ func runJoin(ctx context.Context, e *cli.Env, f Funcs, name string, o joinOption
 		res.Next = next
 	}
 	return e.Print(res, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is a witness of the cluster %s (%s)\n", res.Name, res.Cluster, res.DataDir)
+		fmt.Fprintf(w, "%s is now a witness of cluster %s (%s)\n", res.Name, res.Cluster, res.DataDir)
 		e.Next(res.Next...)
 	})
 }
@@ -157,14 +159,16 @@ func Service(name, data string) cli.Unit {
 	return cli.Unit{Name: "hanode-witness", Description: "hanode witness", Runtime: "hanode-witness", Exec: append(append([]string{"/usr/bin/" + words[0]}, words[1:]...), "run", "--data", data)}
 }
 
-func runCmd(e *cli.Env, f Funcs) *cobra.Command {
+func runCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 	var o api.RunOptions
 	var level string
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "run the witness",
-		Long:  "Runs the witness of all clusters in its state directory: one process, one port, until it is told to stop.",
-		Args:  cli.Args(),
+		Short: "Run the witness daemon in the foreground",
+		Long: `Runs the witness for all clusters in its state directory, in one process and on one port, until it
+receives SIGTERM.`,
+		Example: "  " + name + " run",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			log, flush, err := Logger(e.Stderr, level)
 			if err != nil {
@@ -176,8 +180,8 @@ func runCmd(e *cli.Env, f Funcs) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&o.DataDir, "data", DataDir, "state directory")
-	cmd.Flags().StringVar(&o.Group, "group", api.DefaultGroup, "group of the operators")
-	cmd.Flags().StringVar(&level, "log", "info", "debug, info, warn or error")
+	cmd.Flags().StringVar(&o.Group, "group", api.DefaultGroup, "group whose members may operate the cluster")
+	cmd.Flags().StringVar(&level, "log", "info", "log level: debug, info, warn or error")
 	socketFlag(cmd, e, &o.Socket)
 	return cmd
 }
@@ -187,7 +191,7 @@ func runCmd(e *cli.Env, f Funcs) *cobra.Command {
 func Logger(w io.Writer, level string) (log *slog.Logger, flush func(), err error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, nil, api.Errorf(api.CodeUsage, "--log %s: choose debug, info, warn or error", level)
+		return nil, nil, api.Errorf(api.CodeUsage, "invalid --log %s: must be debug, info, warn or error", level)
 	}
 	logpipe.KeepAlive()
 	p := logpipe.New(w)
@@ -205,9 +209,11 @@ func statusCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 	var o where
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "show the witness and the clusters that it serves",
-		Long:  "Shows the witness and the clusters that it serves. Exit status 4: it does not run, a cluster has no quorum, or\nan arbiter has failed.",
-		Args:  cli.Args(),
+		Short: "Show the state of the witness and its clusters",
+		Long: `Shows the state of the witness and of the clusters that it serves. The exit status is 4 if the
+witness is not running, a cluster has no quorum or an arbiter has failed.`,
+		Example: "  " + name + " status",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			s, err := askStatus(ctx, f, o)
 			if err != nil {
@@ -250,12 +256,13 @@ func nextFor(s *api.WitnessStatus, name string) []string {
 	return []string{"hanode status     on a node"}
 }
 
-func listCmd(e *cli.Env, f Funcs) *cobra.Command {
+func listCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 	var o where
 	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "list the clusters that the witness serves",
-		Args:  cli.Args(),
+		Use:     "list",
+		Short:   "List the clusters that this witness serves",
+		Example: "  " + name + " list",
+		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			s, err := askStatus(ctx, f, o)
 			if err != nil {
@@ -276,25 +283,26 @@ func leaveCmd(e *cli.Env, f Funcs, name string) *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "leave CLUSTER",
-		Short: "take the witness out of a cluster",
-		Long: `Takes the witness out of a cluster. Without a witness the cluster goes on, but survives no further failure by
-itself: give it another witness first ("hanode member replace").`,
-		Args: cli.Args("CLUSTER"),
+		Short: "Remove this witness from a cluster",
+		Long: `Removes this witness from a cluster. The cluster keeps running, but cannot recover automatically
+from another failure. Add a new witness first with "hanode member replace".`,
+		Example: "  " + name + " leave shop",
+		Args:    cli.Args("CLUSTER"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.Cluster = args[0]
 			return runLeave(ctx, e, f, name, o, yes, timeout)
 		}),
 	}
 	cmd.Flags().StringVar(&o.DataDir, "data", DataDir, "state directory")
-	cmd.Flags().BoolVar(&o.Wipe, "wipe", false, "remove its state of that cluster afterwards")
-	cmd.Flags().StringVar(&o.Reason, "reason", "", "why; it stands in the log")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "give up after this time")
+	cmd.Flags().BoolVar(&o.Wipe, "wipe", false, "delete the witness's state for that cluster")
+	cmd.Flags().StringVar(&o.Reason, "reason", "", "reason to record in the log")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
 	return cmd
 }
 
 func runLeave(ctx context.Context, e *cli.Env, f Funcs, name string, o api.WitnessLeave, yes bool, timeout time.Duration) error {
-	if err := e.MustAgree(yes, "take this witness out of "+o.Cluster); err != nil {
+	if err := e.MustAgree(yes, "remove this witness from "+o.Cluster); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -53,7 +53,7 @@ func askToJoin(ctx context.Context, c net.Conn, o member.JoinOptions) (*member.I
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		return nil, fmt.Errorf("the witness that runs here did not answer: %w: look at hanode-witness status, and join again with a new token", err)
+		return nil, fmt.Errorf("the running witness did not respond: %w; check hanode-witness status and join again with a new token", err)
 	case got.Misuse:
 		return nil, member.Misuse{Err: errors.New(got.Error)}
 	case got.Error != "" || got.Identity == nil:
@@ -68,13 +68,13 @@ func (w *Witness) openDoor(ctx context.Context) {
 	_ = os.Remove(path) // of a run before: its data directories are locked, so no other witness serves them
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		w.log.Warn("this witness joins further clusters only while it is stopped", "err", err)
+		w.log.Warn("cannot open the join socket; stop the witness before joining another cluster", "err", err)
 		return
 	}
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 	if err := os.Chmod(path, 0o600); err != nil {
-		w.log.Warn("the socket for joining", "err", err)
+		w.log.Warn("cannot set the permissions of the join socket", "err", err)
 	}
 	for {
 		c, err := l.Accept()
@@ -112,7 +112,7 @@ func (w *Witness) join(ctx context.Context, want wish) (*member.Identity, error)
 	mine := w.ep.Addrs()
 	for _, a := range addrs {
 		if !w.listensOn(a) {
-			return nil, member.Misuse{Err: fmt.Errorf("the witness that runs here listens on %v and not on %v: join with that address, or stop it for the join", mine, a)}
+			return nil, member.Misuse{Err: fmt.Errorf("the running witness listens on %v, not on %v: use its address, or stop the witness before joining", mine, a)}
 		}
 	}
 	return joinHere(ctx, w.dataDir, o)

@@ -54,12 +54,12 @@ func serve(ctx context.Context, w *Witness, o api.RunOptions) error {
 		return nil
 	}
 	if err := os.MkdirAll(filepath.Dir(o.Socket), 0o755); err != nil {
-		return fmt.Errorf("the directory of the socket: %w", err)
+		return fmt.Errorf("cannot create the socket directory: %w", err)
 	}
 	_ = os.Remove(o.Socket)
 	l, err := net.Listen("unix", o.Socket)
 	if err != nil {
-		return fmt.Errorf("the witness's socket: %w", err)
+		return fmt.Errorf("cannot listen on the witness socket: %w", err)
 	}
 	defer os.Remove(o.Socket)
 	if err := os.Chmod(o.Socket, 0o600); err != nil {
@@ -91,7 +91,7 @@ func live(w *Witness, o api.RunOptions) *api.WitnessStatus {
 		if s.Member != nil {
 			_ = s.Member.On(func(k *decide.Core) { describe(&c, k) })
 			if absent := s.Member.Unreachable(); len(absent) > 0 {
-				c.Note = "this witness listens on " + strings.Join(absent, ", ") + ", which is on none of its interfaces: restore the address, or see " + Program + " readdress --help"
+				c.Note = "this witness is configured for " + strings.Join(absent, ", ") + ", which is not assigned to any interface: restore the address, or see " + Program + " readdress --help"
 			}
 		}
 		out.Clusters = append(out.Clusters, c)
@@ -134,7 +134,7 @@ func status(ctx context.Context, socket, dataDir string) (*api.WitnessStatus, er
 			return out, nil
 		}
 		if ctx.Err() != nil {
-			return nil, &api.Error{Code: api.CodeUnreachable, What: "the witness does not answer", Why: "it runs, for its socket " + socket + " is open, and it hangs", Do: "journalctl -u hanode-witness -n 50; systemctl restart hanode-witness"}
+			return nil, &api.Error{Code: api.CodeUnreachable, What: "the witness is not responding", Why: "its socket " + socket + " is open, but the process appears to be hung", Do: "journalctl -u hanode-witness -n 50; systemctl restart hanode-witness"}
 		}
 	}
 	dirs, err := Dirs(dataDir)
@@ -168,7 +168,7 @@ func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcom
 		}
 		open, err := member.OpenDir(d)
 		if err != nil {
-			return nil, api.Refusal("leave refused", err.Error(), "stop the witness first; then: witness leave "+o.Cluster)
+			return nil, api.Refusal("leave refused", err.Error(), "stop the witness, then run hanode-witness leave "+o.Cluster)
 		}
 		open.Close()
 		to := d + ".left-" + time.Now().UTC().Format("20060102T150405")
@@ -180,7 +180,7 @@ func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcom
 		if err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
 		}
-		return &api.Outcome{Text: fmt.Sprintf("%s no longer votes in %s; tell the cluster: hanode member remove %s", id.Name, id.Cluster, id.Name), Next: []string{"hanode member remove " + id.Name}}, nil
+		return &api.Outcome{Text: fmt.Sprintf("%s no longer votes in %s; to complete the removal, run hanode member remove %s on a node", id.Name, id.Cluster, id.Name), Next: []string{"hanode member remove " + id.Name}}, nil
 	}
-	return nil, api.Errorf(api.CodeUsage, "this witness does not vote in a cluster %q: witness list", o.Cluster)
+	return nil, api.Errorf(api.CodeUsage, "this witness is not a member of cluster %q: see hanode-witness list", o.Cluster)
 }

@@ -36,13 +36,14 @@ func (r Readdressing) Command(e *cli.Env, name string) *cobra.Command {
 	var reachedAt []string
 	cmd := &cobra.Command{
 		Use:   "readdress NAME=IP[:PORT][,LINK...]...",
-		Short: "give several members new addresses at once, without a quorum",
-		Long: `Records new addresses for members in this machine's state directory. It is for a cluster that moves to another
-network, and needs no quorum. Stop the daemon, run it with the same arguments on every node and witness, and start
-the daemon. The cluster stores the addresses when a majority runs again. No data, vote or certificate is changed.
+		Short: "Change the addresses of several members without a quorum",
+		Long: `Records new member addresses in this machine's state directory. Use it when a cluster moves to
+another network; no quorum is needed. On every node and witness, stop the daemon, run this command
+with the same arguments, and start the daemon. The cluster stores the addresses once it has a quorum
+again. Data, votes and certificates are not changed.
 
-Name every member that moves. Further links of a member follow its address, separated by commas. The command can be
-repeated, also to correct a mistake or to return to the old addresses.`,
+Name every member whose address changes. List additional links after a member's address, separated
+by commas. You can repeat the command to correct a mistake or to return to the old addresses.`,
 		Example: "  " + name + " readdress a=10.5.0.11 b=10.5.0.12 w=10.5.0.13",
 		RunE: cli.Run(func(_ context.Context, args []string) error {
 			to, err := parseMoves(args, reachedAt)
@@ -52,13 +53,13 @@ repeated, also to correct a mistake or to return to the old addresses.`,
 			return r.run(e, to)
 		}),
 	}
-	cmd.Flags().StringArrayVar(&reachedAt, "reached-at", nil, "NAME=IP[:PORT][,...]: the public addresses of a member behind NAT; may be repeated")
+	cmd.Flags().StringArrayVar(&reachedAt, "reached-at", nil, "public addresses of a member behind NAT, as NAME=IP[:PORT][,...] (repeatable)")
 	return cmd
 }
 
 func parseMoves(args, reachedAt []string) (map[string]member.Location, error) {
 	if len(args) == 0 {
-		return nil, errors.New("name the members with their new addresses, as in a=10.5.0.11 b=10.5.0.12")
+		return nil, errors.New("specify the members and their new addresses, such as a=10.5.0.11 b=10.5.0.12")
 	}
 	private, err := byName(args)
 	if err != nil {
@@ -70,7 +71,7 @@ func parseMoves(args, reachedAt []string) (map[string]member.Location, error) {
 	}
 	for name := range public {
 		if private[name] == nil {
-			return nil, fmt.Errorf("--reached-at names %s, whose own address is missing: add %[1]s=IP", name)
+			return nil, fmt.Errorf("--reached-at names %s, but its private address is missing: add %[1]s=IP", name)
 		}
 	}
 	to := map[string]member.Location{}
@@ -88,9 +89,9 @@ func byName(args []string) (map[string][]string, error) {
 		name, addrs, ok := strings.Cut(arg, "=")
 		switch {
 		case !ok || name == "" || addrs == "":
-			return nil, fmt.Errorf("%q: want NAME=IP, as in a=10.5.0.11", arg)
+			return nil, fmt.Errorf("%q: expected NAME=IP, such as a=10.5.0.11", arg)
 		case out[name] != nil:
-			return nil, fmt.Errorf("%s is named twice: separate the addresses of one member by commas", name)
+			return nil, fmt.Errorf("%s is listed twice: separate a member's addresses with commas", name)
 		}
 		out[name] = strings.Split(addrs, ",")
 	}
@@ -107,7 +108,7 @@ func (r Readdressing) run(e *cli.Env, to map[string]member.Location) error {
 		out.Members, err = r.Write(d, to)
 		for _, m := range out.Members {
 			if absent := m.To.Absent(); m.Name == d.Identity.Name && len(absent) > 0 {
-				out.Warnings = append(out.Warnings, fmt.Sprintf("this machine does not have %s yet: %s cannot be reached there until it does", strings.Join(absent, ", "), m.Name))
+				out.Warnings = append(out.Warnings, fmt.Sprintf("%s is not assigned to this machine yet, so %s is unreachable at that address", strings.Join(absent, ", "), m.Name))
 			}
 			if len(m.From.ReachedAt) > 0 && len(m.To.ReachedAt) == 0 {
 				out.Warnings = append(out.Warnings, fmt.Sprintf("%s no longer has a public address: if it stays behind NAT, add --reached-at %[1]s=IP", m.Name))
@@ -142,7 +143,7 @@ func readdressCmd(e *cli.Env, name string) *cobra.Command {
 	var dataDir, cluster string
 	cmd := Readdressing{Unit: Program, Dir: func() (string, error) { return dirOf(dataDir, cluster) }, Write: (*member.Dir).Readdress}.Command(e, name)
 	cmd.Flags().StringVar(&dataDir, "data", DataDir, "state directory")
-	cmd.Flags().StringVar(&cluster, "cluster", "", "name or id of the cluster, if this witness serves several")
+	cmd.Flags().StringVar(&cluster, "cluster", "", "name or ID of the cluster, if this witness serves several")
 	return cmd
 }
 
@@ -168,7 +169,7 @@ func dirOf(dataDir, cluster string) (string, error) {
 	}
 	switch {
 	case len(served) == 0:
-		return "", api.Errorf(api.CodeUsage, "%s serves no cluster: name the witness's state directory with --data", dataDir)
+		return "", api.Errorf(api.CodeUsage, "no cluster found in %s: specify the witness's state directory with --data", dataDir)
 	case len(found) != 1:
 		return "", api.Errorf(api.CodeUsage, "choose one cluster with --cluster: this witness serves %s", strings.Join(served, ", "))
 	}

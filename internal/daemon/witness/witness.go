@@ -51,7 +51,7 @@ func joinHere(ctx context.Context, dataDir string, o member.JoinOptions) (*membe
 	}
 	o.Role, o.Dir = cluster.RoleWitness, filepath.Join(dataDir, t.ClusterID)
 	if err := os.MkdirAll(dataDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the data directory: %w", err)
+		return nil, fmt.Errorf("cannot create the state directory: %w", err)
 	}
 	return member.Join(ctx, o)
 }
@@ -89,7 +89,7 @@ func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
 	o := rt.Daemon()
 	o.GCPercent = 50 // small before quick: a witness has next to no garbage
 	if w.rt = rt.Enter(o); w.rt.Err() != nil {
-		log.Warn("this process is not as punctual as it should be", "err", w.rt.Err())
+		log.Warn("cannot apply all real-time settings; heartbeats may be delayed under load", "err", w.rt.Err())
 	}
 	dirs, err := Dirs(dataDir)
 	if err != nil {
@@ -100,18 +100,18 @@ func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
 		return nil, err
 	}
 	if len(dirs)+len(seats) == 0 {
-		return nil, fmt.Errorf("%s serves no cluster yet: join one with hanode-witness join --token TOKEN", dataDir)
+		return nil, fmt.Errorf("no cluster found in %s: join one with hanode-witness join --token TOKEN", dataDir)
 	}
 	var addrs []netip.AddrPort
 	for _, d := range dirs {
 		var id member.Identity
 		if err := member.ReadIdentity(d, &id); err != nil {
-			log.Error("a cluster is left out", "dir", d, "err", err)
+			log.Error("skipping a cluster with unreadable state", "dir", d, "err", err)
 			continue
 		}
 		a, err := id.Addrs()
 		if err != nil {
-			log.Error("a cluster is left out", "dir", d, "err", err)
+			log.Error("skipping a cluster with unreadable state", "dir", d, "err", err)
 			continue
 		}
 		for _, ap := range a {
@@ -122,7 +122,7 @@ func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
 	}
 	for _, s := range seats {
 		if s.Err != nil {
-			log.Error("an arbiter is left out", "err", s.Err)
+			log.Error("skipping an arbiter with unreadable state", "err", s.Err)
 		} else if !slices.Contains(addrs, s.Listen) {
 			addrs = append(addrs, s.Listen)
 		}
@@ -142,7 +142,7 @@ func Dirs(dataDir string) ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the witness's data directory: %w", err)
+		return nil, fmt.Errorf("cannot read the witness's state directory: %w", err)
 	}
 	var out []string
 	for _, e := range ents {
@@ -165,7 +165,7 @@ func (w *Witness) Run(ctx context.Context) error {
 	look := func() {
 		dirs, err := Dirs(w.dataDir)
 		if err != nil {
-			w.log.Error("witness", "err", err)
+			w.log.Error("cannot list the clusters", "err", err)
 		}
 		for _, d := range dirs {
 			w.take(g, gctx, d)
