@@ -39,6 +39,7 @@ type Problem struct {
 	Where   string `json:"where"`             // the block and key within the service, as in: check "sql" postgres
 	What    string `json:"what"`
 	Remedy  string `json:"remedy"`
+	InUse   bool   `json:"in_use,omitempty"` // another host answers for the virtual IP
 }
 
 // String is the problem in one line.

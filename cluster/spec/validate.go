@@ -313,7 +313,7 @@ func Gather(s *cluster.Spec, env NodeEnv) Facts {
 			}
 			digest, err := env.File(path)
 			if err != nil {
-				digest = "unreadable: " + err.Error()
+				digest = unreadableCode + err.Error()
 			}
 			f.Files[path] = digest
 		}
@@ -366,7 +366,7 @@ func Compare(s *cluster.Spec, facts []Facts) []Problem {
 				if first == "" {
 					first = v
 				}
-				differ = differ || v != first || strings.HasPrefix(v, "unreadable: ")
+				differ = differ || v != first || strings.HasPrefix(v, unreadableCode)
 				values = append(values, f.Node+" "+short(v))
 			}
 			if differ && !said[where+name] {
@@ -384,3 +384,6 @@ func Compare(s *cluster.Spec, facts []Facts) []Problem {
 	}
 	return out
 }
+
+// unreadableCode precedes the error that a node sends in place of a digest. Nodes of all releases read it, so it must not be reworded.
+const unreadableCode = "unreadable: " // released name

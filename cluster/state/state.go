@@ -191,6 +191,8 @@ type Step struct {
 	What   string `pb:"2"`
 	Who    string `pb:"3"`
 	Detail string `pb:"4"`
+
+	Kind StepKind `pb:"5"`
 }
 
 // Event is one thing that happened to the cluster.

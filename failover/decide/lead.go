@@ -173,7 +173,7 @@ func (c *Core) decide(view *plan.View, v *service) {
 		if r, ok := v.released[f.Lock.Epoch]; ok {
 			v.move.coord.Promises = []lock.Promise{{Node: f.Lock.Holder.Node, Inc: r.Inc}}
 			if shut := r.zero.Add(r.Since); shut > v.move.zero {
-				v.move.step(shut, "everything shut, lease released", c.st.MemberName(f.Lock.Holder.Node))
+				v.move.step(shut, state.StepReleased, "everything shut, lease released", c.st.MemberName(f.Lock.Holder.Node))
 			}
 		}
 	}
@@ -211,13 +211,13 @@ func (c *Core) missed(m *move, f *plan.Service) {
 		return
 	}
 	name, me := c.st.MemberName(n), c.st.MemberName(c.self)
-	m.step(m.zero, "last beat of "+name+" heard", me)
-	m.step(m.zero.Add(t.Kick), fmt.Sprintf("%d beats missed: %s is silent", t.Kick/t.Renew, name), me)
+	m.step(m.zero, state.StepLastSeen, "last beat of "+name+" heard", me)
+	m.step(m.zero.Add(t.Kick), state.StepUnreachable, fmt.Sprintf("%d beats missed: %s is silent", t.Kick/t.Renew, name), me)
 }
 
-func (m *move) step(now cluster.Instant, what, who string) {
+func (m *move) step(now cluster.Instant, kind state.StepKind, what, who string) {
 	if len(m.steps) < 16 {
-		m.steps = append(m.steps, state.Step{Us: now.Sub(m.zero).Microseconds(), What: what, Who: who})
+		m.steps = append(m.steps, state.Step{Us: now.Sub(m.zero).Microseconds(), Kind: kind, What: what, Who: who})
 	}
 }
 
@@ -258,7 +258,7 @@ func (c *Core) onPromise(from cluster.MemberNo, p *Promise) {
 		v.move.coord.Later(c.now, from, p.Epoch, p.In)
 		return
 	}
-	v.move.step(c.now, "promise not to renew the lease of "+c.st.MemberName(c.rec(v).Lock.Holder.Node), c.st.MemberName(from))
+	v.move.step(c.now, state.StepPromise, "promise not to renew the lease of "+c.st.MemberName(c.rec(v).Lock.Holder.Node), c.st.MemberName(from))
 	v.move.coord.Promise(lock.Promise{Node: from, Inc: p.Inc})
 	c.grant(v, v.move)
 }
@@ -281,9 +281,14 @@ func (c *Core) grant(v *service, m *move) {
 	}
 	m.prop = true
 	d := m.verdict
-	m.step(c.now, "promises suffice", c.st.MemberName(c.self))
+	m.step(c.now, state.StepQuorum, "promises suffice", c.st.MemberName(c.self))
 	dec := &state.Decision{Kind: d.Kind, Service: s.Name, From: c.st.MemberName(s.Lock.Holder.Node), To: c.st.MemberName(d.To.Node), EpochFrom: s.Lock.Epoch,
 		OrderedBy: d.By, Sentence: d.Sentence, WhyNot: d.WhyNot, Seen: c.seen(v), Steps: m.steps, Policy: c.policy(), Lost: lost}
+	cause := state.CauseOther
+	if d.GaveUp {
+		cause = state.CauseGaveUp
+	}
+	dec.NoteGrant(cause, c.timing.TTL)
 	if r, ok := v.released[s.Lock.Epoch]; ok {
 		dec.Reason = r.Reason
 	}
@@ -309,7 +314,7 @@ func (c *Core) tellGranted(v *service, m *move, g lock.Grant, o state.Outcome) {
 	c.sendAll(f)
 	c.onGranted(f)
 	if o.Decision != 0 {
-		step := state.Step{Us: c.now.Sub(m.zero).Microseconds(), What: fmt.Sprintf("grant of epoch %d to %s committed", o.Epoch, c.st.MemberName(g.To.Node)), Who: c.st.MemberName(c.self),
+		step := state.Step{Us: c.now.Sub(m.zero).Microseconds(), Kind: state.StepGrant, What: fmt.Sprintf("grant of epoch %d to %s committed", o.Epoch, c.st.MemberName(g.To.Node)), Who: c.st.MemberName(c.self),
 			Detail: fmt.Sprintf("log index %d", o.Index)}
 		c.tell(&state.Command{Decision: &state.Decision{ID: o.Decision, Steps: []state.Step{step}}})
 	}

@@ -161,8 +161,20 @@ func (v *View) justStarted(s *Service, to string) bool {
 	})
 }
 
+// Fate classifies an Outlook. The values are those of the API.
+type Fate string
+
+const (
+	FateNone     Fate = "none"
+	FateFailover Fate = "failover"
+	FateManual   Fate = "manual"
+	FateHeld     Fate = "held"
+	FateDown     Fate = "down"
+)
+
 // Outlook is what happens if the active dies now: protected, with who takes over, or not, and why.
 type Outlook struct {
+	Fate      Fate
 	Protected bool
 	Spent     bool     // a standby could take over, and would not: the next failover holds the service
 	Text      string   // "b takes over by itself", "DOWN until a returns"
@@ -177,7 +189,7 @@ func (v *View) Outlook(s *Service) Outlook {
 	name := v.name(h.Node)
 	var o Outlook
 	if s.Spec == nil || h.Node == 0 {
-		return Outlook{Text: "-", Reasons: []string{"no-standby"}}
+		return Outlook{Fate: FateNone, Text: "-", Reasons: []string{"no-standby"}}
 	}
 	var best *Member
 	bestRank := -1
@@ -214,21 +226,21 @@ func (v *View) Outlook(s *Service) Outlook {
 	}
 	switch {
 	case s.Lock.Held:
-		o.Text = "held: " + s.HeldWhy
+		o.Fate, o.Text = FateHeld, "held: "+s.HeldWhy
 	case best != nil && len(s.Spec.Approvers) > 0 && !s.Paused && s.Spec.Failover != "manual":
-		o.Text = best.Name + ", after approval"
+		o.Fate, o.Text = FateManual, best.Name+", after approval"
 		o.Reasons = append(o.Reasons, "approval-needed")
 	case best != nil && (s.Paused || s.Spec.Failover == "manual"):
-		o.Text = best.Name + ", by your order"
+		o.Fate, o.Text = FateManual, best.Name+", by your order"
 		if !s.Paused {
 			o.Reasons = append(o.Reasons, "approval-needed")
 		}
 	case best != nil && len(o.Reasons) == 0 && v.Spent(s):
-		o.Spent, o.Text, o.Reasons = true, fmt.Sprintf("held: %d automatic failovers of late", s.Moves), []string{"held"}
+		o.Fate, o.Spent, o.Text, o.Reasons = FateHeld, true, fmt.Sprintf("held: %d automatic failovers of late", s.Moves), []string{"held"}
 	case best != nil && len(o.Reasons) == 0:
-		o.Protected, o.Text = true, best.Name+" takes over by itself"
+		o.Fate, o.Protected, o.Text = FateFailover, true, best.Name+" takes over by itself"
 	default:
-		o.Text = "DOWN until " + name + " returns"
+		o.Fate, o.Text = FateDown, "DOWN until "+name+" returns"
 	}
 	return o
 }

@@ -93,6 +93,7 @@ type Verdict struct {
 	Ask       cluster.MemberSet // whose promises to collect
 	Kind      string            // start, failover, switchover, failback, drain, return
 	Automatic bool              // counts for the damping
+	GaveUp    bool              // the active node handed the service over on its own initiative
 	Hold      bool              // too many automatic failovers: hold the service
 	Sentence  string            // the reason, for people: why it moves, or why it does not
 	WhyNot    []string          // why not the other nodes
@@ -195,9 +196,6 @@ func (v *View) Decide(s *Service) Verdict {
 // Spent says that the service has failed over so often of late that the next time holds it.
 func (v *View) Spent(s *Service) bool { return v.Damping > 0 && s.Moves >= v.Damping }
 
-// GaveItUp stands in the reason of a move that the active itself began, before why it did so.
-const GaveItUp = " gave it up: "
-
 // tell words the reason.
 func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 	h := s.Lock.Holder
@@ -210,8 +208,9 @@ func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 		out.Kind = s.Kind
 		out.Sentence = fmt.Sprintf("%s took over from %s because %s ordered it", to.Name, v.name(h.Node), s.By)
 	case s.Released && s.Kind != "" && s.Kind != "stop" && to.No != h.Node:
-		out.Kind = s.Kind
-		out.Sentence = fmt.Sprintf("%s took over because %s%s%s", to.Name, v.name(h.Node), GaveItUp, orElse(s.Why, s.Kind))
+		// Nodes of older releases look for " gave it up: " to detect a service that fails on every node.
+		out.Kind, out.GaveUp = s.Kind, true
+		out.Sentence = fmt.Sprintf("%s took over because %s gave it up: %s", to.Name, v.name(h.Node), orElse(s.Why, s.Kind))
 	case s.Released && to.No != h.Node:
 		out.Kind = "failover"
 		out.Sentence = fmt.Sprintf("%s took over because %s, the active, had stopped serving: %s", to.Name, v.name(h.Node), orElse(s.Why, "its lease ran out"))

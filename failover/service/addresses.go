@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 )
 
 // AddressKeeper is what a service needs of netid. It is declared here so that the runner can be tested without the kernel.
@@ -32,7 +33,7 @@ func (s *Runner) claimAddresses(ctx context.Context, m *Move) error {
 	}
 	on, err := s.w.Addresses.Claim(s.No)
 	for p, dev := range on {
-		s.AddStep(fmt.Sprintf("%s on %s, announced", p.Addr(), dev), "")
+		s.AddStepOf(state.StepAddress, fmt.Sprintf("%s on %s, announced", p.Addr(), dev), "")
 	}
 	if err != nil {
 		s.noteFailure("the addresses could not be taken: "+err.Error(), "failover")

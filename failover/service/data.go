@@ -56,7 +56,7 @@ func (s *Runner) leadData(ctx context.Context, e cluster.Epoch) bool {
 		return false
 	}
 	for _, x := range steps {
-		s.AddStep(x.What, x.Detail)
+		s.AddStepOf(x.Kind, x.What, x.Detail)
 	}
 	return s.active.Load()
 }

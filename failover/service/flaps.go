@@ -2,11 +2,9 @@ package service
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/plan"
 )
 
 // Flapping is a service that fails on each node to which it goes. Each of them has it for a moment only, and none would call it down.
@@ -17,7 +15,8 @@ type Flapping struct {
 
 // Flaps says whether a service has been going from node to node for so long that its clients cannot rely on it. held is for how long its holder has it; ready:
 // that one says that it serves. All else is what the log tells, so that all nodes say the same. Times are those of the log's clock, in milliseconds.
-func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool) (Flapping, bool) {
+// gaveUp reports whether a decision is a move that the active node itself began.
+func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, gaveUp func(*state.Decision) bool) (Flapping, bool) {
 	if len(svc.Moves) == 0 || svc.Stopped { // none of late, or none since an operator has cleared it
 		return Flapping{}, false
 	}
@@ -46,15 +45,12 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool) (
 		}
 		f.moves++
 		since, until = d.At, d.At
-		if d.OrderedBy != "policy" || !strings.Contains(d.Sentence, plan.GaveItUp) {
+		if d.OrderedBy != "policy" || !gaveUp(d) {
 			break // an order begins anew, and a node that is lost says nothing of the service
 		}
 	}
 	return f, f.moves > 1 && served-since >= shakyLasts.Milliseconds()
 }
-
-// FailsEverywhere is what becomes of such a service if its active fails.
-const FailsEverywhere = "DOWN: it fails wherever it is started"
 
 func (f Flapping) String() string {
 	return fmt.Sprintf("it fails wherever it is started, %d times since it was served last: %s", f.moves, f.why)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/plan"
 )
 
 func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
@@ -38,15 +37,17 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 		svc := state.Service{Name: "web"}
 		for i, m := range x.moves {
 			svc.Since, svc.Moves = m.at, append(svc.Moves, m.at)
-			why := "b took over because a" + plan.GaveItUp + "no licence"
+			why, cause := "no licence", state.CauseGaveUp
 			if m.by == lost {
-				m.by, why = "policy", "b took over because a was heard by nobody"
+				m.by, why, cause = "policy", "a was unreachable", state.CauseOther
 			}
 			s.Decisions = append(s.Decisions,
 				state.Decision{Service: "web", At: m.at, ReadyMs: m.ready, OrderedBy: m.by, EpochFrom: cluster.Epoch(i), EpochTo: cluster.Epoch(i + 1), Sentence: why},
 				state.Decision{Service: "web", At: m.at, Kind: "in-sync", EpochFrom: cluster.Epoch(i + 1), EpochTo: cluster.Epoch(i + 1)})
+			s.Decisions[2*i].NoteGrant(cause, time.Second)
 		}
-		f, down := Flaps(s, &svc, x.held, x.ready)
+		gaveUp := func(d *state.Decision) bool { return d.Cause() == state.CauseGaveUp }
+		f, down := Flaps(s, &svc, x.held, x.ready, gaveUp)
 		if down != x.down {
 			t.Errorf("%s: down is %v (%+v)", x.name, down, f)
 		}
@@ -54,7 +55,7 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 			t.Errorf("%s: it does not say why: %s", x.name, f)
 		}
 		if svc.Moves = nil; x.down {
-			if _, down := Flaps(s, &svc, x.held, x.ready); down {
+			if _, down := Flaps(s, &svc, x.held, x.ready, gaveUp); down {
 				t.Errorf("%s: an operator has cleared it, and it is down still", x.name)
 			}
 		}

@@ -3,7 +3,6 @@ package service
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -181,7 +180,7 @@ func (s *Runner) TellHealth() {
 // lastWords is what a process said last, as the end of a sentence. Whoever was killed had no last words to say: his failover does not wait for them.
 func lastWords(e *supervise.Event) string {
 	wait := wordsWait
-	if strings.Contains(e.Reason, "SIGKILL") {
+	if e.Killed {
 		wait = 0
 	}
 	if text := e.Words.Last(wait); text != "" {

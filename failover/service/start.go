@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/supervise"
 )
 
@@ -55,7 +56,7 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	switch {
 	case len(s.Spec().Processes) == 0:
 	case hot:
-		s.AddStep("processes told that they are active", "")
+		s.AddStepOf(state.StepNotified, "processes told that they are active", "")
 	default:
 		s.AddStep("processes started", "")
 	}

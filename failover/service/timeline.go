@@ -29,13 +29,16 @@ func (s *Runner) beginTimeline(o orderOpen) {
 }
 
 // AddStep adds what has happened just now.
-func (s *Runner) AddStep(what, detail string) {
+func (s *Runner) AddStep(what, detail string) { s.AddStepOf(state.StepOther, what, detail) }
+
+// AddStepOf is AddStep for a step of a particular kind.
+func (s *Runner) AddStepOf(kind state.StepKind, what, detail string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := len(s.steps); n > 0 && s.steps[n-1].What == what && s.steps[n-1].Detail == detail {
 		return // what is tried again and again fails as before
 	}
-	s.steps = append(s.steps, state.Step{Us: s.w.Now().Sub(s.zero).Microseconds(), What: what, Who: s.w.Node, Detail: detail})
+	s.steps = append(s.steps, state.Step{Us: s.w.Now().Sub(s.zero).Microseconds(), Kind: kind, What: what, Who: s.w.Node, Detail: detail})
 }
 
 // noteReady notes that the service has become ready in this tenure, once.
@@ -48,7 +51,7 @@ func (s *Runner) noteReady(how string) {
 	s.readyAt = s.w.Now()
 	s.mu.Unlock()
 	s.TellHealth()
-	s.AddStep(how, "")
+	s.AddStepOf(state.StepReady, how, "")
 	if len(s.Spec().Hooks) > 0 || s.announcesLate() {
 		s.postOrder(orderReady{cluster.Epoch(s.epoch.Load())})
 	} else {

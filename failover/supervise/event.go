@@ -44,6 +44,7 @@ type Event struct {
 	At      cluster.Instant
 	Then    string // GaveUp: failover, stop or ignore
 	Reason  string
+	Killed  bool   // Exited, Restarting, GaveUp: the reason is that the process died of SIGKILL
 	Words   *Words // of the newest run; nil: there was none, or nobody reads them
 }
 

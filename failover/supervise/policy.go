@@ -22,6 +22,7 @@ type decision struct {
 	At      cluster.Instant // when to start again
 	Nth     int             // how many restarts there were within the window, this one included
 	Why     string
+	Killed  bool // see Event.Killed
 }
 
 // maxRestarts bounds what is remembered.

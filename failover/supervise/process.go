@@ -307,7 +307,7 @@ func (p *proc) exited(r *run, code int, sig syscall.Signal, err error, at cluste
 	case r.execErr != nil:
 		e.Reason = r.execErr.Error()
 	case e.Reason == "":
-		e.Reason = sentence(e.Code, e.Signal)
+		e.Reason, e.Killed = sentence(e.Code, e.Signal), e.Signal == syscall.SIGKILL
 		if r.hint != "" {
 			e.Reason += "; " + r.hint
 		} else if e.Code == 0 && p.want && p.leftBehind(r) {
@@ -331,12 +331,12 @@ func (p *proc) exited(r *run, code int, sig syscall.Signal, err error, at cluste
 		return
 	}
 	d := p.restarts.exited(at)
-	d.Why = e.Reason + "; " + d.Why
+	d.Why, d.Killed = e.Reason+"; "+d.Why, e.Killed
 	if !d.Restart {
 		p.giveUp(d)
 		return
 	}
-	p.emit(Event{Kind: Restarting, At: at, Reason: d.Why})
+	p.emit(Event{Kind: Restarting, At: at, Reason: d.Why, Killed: d.Killed})
 	p.show(func(v *ProcessState) { v.State, v.Restarts = "restarting", d.Nth })
 	p.restartAt = &d
 	p.timers.restart = p.after(d.At.Sub(rt.Now()), p.due)
@@ -360,7 +360,7 @@ func (p *proc) due() {
 func (p *proc) giveUp(d decision) {
 	p.restartAt, p.failed = nil, true
 	p.show(func(v *ProcessState) { v.State, v.PID, v.Status = "failed", 0, d.Why })
-	p.emit(Event{Kind: GaveUp, At: rt.Now(), Then: p.s.cfg.OnFailure.Then, Reason: d.Why})
+	p.emit(Event{Kind: GaveUp, At: rt.Now(), Then: p.s.cfg.OnFailure.Then, Reason: d.Why, Killed: d.Killed})
 	p.answer(&p.starting, errors.New(d.Why))
 }
 

@@ -1,6 +1,9 @@
 package api
 
-import ()
+import (
+	"cmp"
+	"time"
+)
 
 // Decision is one entry of the log that changed who serves, with what was known when it was taken.
 type Decision struct {
@@ -28,7 +31,11 @@ type Decision struct {
 	Extra     List[NamedText] `json:"extra"`
 
 	PossibleLossMs Millis `json:"possible_loss_ms,omitempty"` // of a site failover; -1: not known
+	LeaseMs        Millis `json:"lease_ms,omitempty"`         // of a grant: the length of the lease at that time
 }
+
+// Lease returns the length of the lease at the time of the decision, or 0 if it is unknown.
+func (d *Decision) Lease() time.Duration { return cmp.Or(d.LeaseMs.D(), legacyLease(d)) }
 
 // Moment is one line of a time line.
 type Moment struct {
@@ -144,7 +151,7 @@ type Risk struct {
 
 // NoReplicaAffected is the risk of a command that does not change, remove or promote any replica.
 // Every other command gets its risk from the state of the replicas.
-var NoReplicaAffected = Risk{Text: "nothing"}
+var NoReplicaAffected = Risk{Text: RiskNothing}
 
 // None says that nothing is at risk.
 func (r Risk) None() bool { return r.Bytes == 0 && r.Operations == 0 && !r.Unknown }
@@ -152,8 +159,8 @@ func (r Risk) None() bool { return r.Bytes == 0 && r.Operations == 0 && !r.Unkno
 // Classes of a change of the spec: when it takes effect.
 const (
 	ClassLive      = "live"
-	ClassNextGrant = "next grant"
-	ClassNeedsStop = "needs stop"
+	ClassNextGrant = "next grant" // released name
+	ClassNeedsStop = "needs stop" // released name
 	ClassRefused   = "refused"
 )
 

@@ -58,9 +58,10 @@ type SiteService struct {
 	Other    string       `json:"other"` // the site that does not hold it
 	Active   string       `json:"active"`
 	Term     uint64       `json:"term"`
-	Failover string       `json:"failover"`         // manual, automatic
-	LossMs   Millis       `json:"possible_loss_ms"` // if Holder were lost now; -1: not known
-	IfLost   string       `json:"if_lost"`          // what happens then
+	Failover string       `json:"failover"`          // manual, automatic
+	LossMs   Millis       `json:"possible_loss_ms"`  // if Holder were lost now; -1: not known
+	IfLost   string       `json:"if_lost"`           // what happens then, for people
+	Outlook  Outlook      `json:"outlook,omitempty"` // absent from older daemons: see EffectiveOutlook
 	Notes    List[string] `json:"notes"`
 
 	Serving      *Serving     `json:"serving,omitempty"`       // absent if no node of Holder has reported it

@@ -138,10 +138,11 @@ type Service struct {
 	Run               string           `json:"run"` // active, everywhere
 	Protection        string           `json:"protection"`
 	ProtectionReasons List[string]     `json:"protection_reasons"`
-	IfActiveFails     string           `json:"if_active_fails"` // see TakesOver and its like
-	Active            string           `json:"active"`          // "" when nobody
-	Standby           string           `json:"standby"`         // "" when none
-	StandbyState      string           `json:"standby_state"`   // in-sync, resync, behind, down, ""
+	IfActiveFails     string           `json:"if_active_fails"`   // for people; programs read Outlook
+	Outlook           Outlook          `json:"outlook,omitempty"` // absent from older daemons: see EffectiveOutlook
+	Active            string           `json:"active"`            // "" when nobody
+	Standby           string           `json:"standby"`           // "" when none
+	StandbyState      string           `json:"standby_state"`     // in-sync, resync, behind, down, ""
 	Nodes             List[string]     `json:"nodes"`
 	Site              string           `json:"site,omitempty"` // that holds it, if it has two
 	Epoch             uint64           `json:"epoch"`
@@ -315,6 +316,9 @@ func shortDuration(d time.Duration) string {
 		return fmt.Sprintf("%d s", d/time.Second)
 	}
 }
+
+// NoMember is the From or To of a decision where there is no such member.
+const NoMember = "nobody"
 
 // Service returns the named service, or nil.
 func (s *Status) Service(name string) *Service {

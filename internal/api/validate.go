@@ -32,7 +32,11 @@ type Obstacle struct {
 	Where   string `json:"where"`
 	What    string `json:"what"`
 	Remedy  string `json:"remedy"`
+	InUse   bool   `json:"in_use,omitempty"` // another host answers for the virtual IP
 }
+
+// AddressInUse reports whether the obstacle is a virtual IP that another host answers for.
+func (o Obstacle) AddressInUse() bool { return o.InUse || legacyAddressInUse(o.What) }
 
 const pathValidate = "/v1/members/validate"
 

@@ -31,23 +31,32 @@ type State struct {
 
 // Sentence words the state as it is at now, in now's time zone.
 func (s State) Sentence(now time.Time) string {
+	text, detail := s.Describe(now)
+	if detail == "" {
+		return text
+	}
+	return text + "; " + detail
+}
+
+// Describe returns the two parts of Sentence: the state of the name, and a detail that may be empty.
+func (s State) Describe(now time.Time) (text, detail string) {
 	clock := func(t time.Time) string {
 		if t = t.In(now.Location()); t.Format(time.DateOnly) != now.Format(time.DateOnly) {
 			return t.Format(time.DateTime)
 		}
 		return t.Format(time.TimeOnly)
 	}
-	text := fmt.Sprintf("%s is %s since %s", s.Name, addressList(s.Addresses), clock(s.Since))
+	text = fmt.Sprintf("%s is %s since %s", s.Name, addressList(s.Addresses), clock(s.Since))
 	if s.Since.IsZero() {
 		text = fmt.Sprintf("%s may not be %s", s.Name, addressList(s.Addresses))
 	}
 	switch {
 	case s.Problem != nil:
-		return text + "; " + s.Problem.What
+		return text, s.Problem.What
 	case s.CachedUntil.After(now):
-		return fmt.Sprintf("%s; caches may say %s until %s", text, addressList(s.Was), clock(s.CachedUntil))
+		return text, fmt.Sprintf("caches may say %s until %s", addressList(s.Was), clock(s.CachedUntil))
 	}
-	return text
+	return text, ""
 }
 
 // Keep points the name at the record's addresses until ctx ends, and reports after each attempt.

@@ -28,6 +28,18 @@ const (
 	probesOnce = 256                    // VIPs that one question asks for: their filter fits into any kernel's bounds
 )
 
+// AddressError is an error of Check that concerns one virtual IP.
+type AddressError struct {
+	Addr  netip.Addr
+	InUse bool // another host answers for it
+	Err   error
+}
+
+func (e *AddressError) Error() string { return e.Err.Error() }
+func (e *AddressError) Unwrap() error { return e.Err }
+
+func about(vip netip.Prefix, err error) error { return &AddressError{Addr: vip.Addr(), Err: err} }
+
 // Check says what is wrong with VIPs that are new in the spec, on this node and in the calling thread's network
 // namespace: nil, or an error for each trouble. It looks at the machine and asks the network (about 0.6 s).
 //
@@ -58,14 +70,14 @@ func Check(addrs []Address) []error {
 	for _, a := range addrs {
 		l, err := checkHere(&snap, a)
 		if err != nil {
-			errs = append(errs, err)
+			errs = append(errs, about(a.Prefix, err))
 		} else if l != nil {
 			ask = alsoAsk(ask, l, a.Prefix)
 		}
 	}
 	for _, q := range ask {
 		if err := q.open(&snap); err != nil {
-			return append(errs, err)
+			return append(errs, about(q.vips[0], err))
 		}
 	}
 	return append(errs, askAll(ask)...)
@@ -129,12 +141,13 @@ func askAll(ask []*question) []error {
 		wg.Go(func() {
 			used, err := q.ask()
 			if err != nil {
-				errs[i] = append(errs[i], fmt.Errorf("VIP %v: ask the network on %s whether it is in use: %w", q.vips[0], q.wire.name, err))
+				errs[i] = append(errs[i], about(q.vips[0], fmt.Errorf("VIP %v: ask the network on %s whether it is in use: %w", q.vips[0], q.wire.name, err)))
 			}
 			for _, vip := range q.vips {
 				if mac := used[vip.Addr()]; mac != nil {
-					errs[i] = append(errs[i], fmt.Errorf("VIP %v is in use already: %v answered for it on %s; choose another address or take it from that machine",
-						vip, mac, q.wire.name))
+					// Nodes of older releases recognize this error by the words "is in use already".
+					errs[i] = append(errs[i], &AddressError{Addr: vip.Addr(), InUse: true, Err: fmt.Errorf("VIP %v is in use already: %v answered for it on %s; choose another address or take it from that machine",
+						vip, mac, q.wire.name)})
 				}
 			}
 		})

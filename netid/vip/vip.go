@@ -105,19 +105,19 @@ func validate(addrs []Address) error {
 	macs := map[vmac]cluster.ServiceNo{}
 	for _, a := range addrs {
 		if err := validateOne(a); err != nil {
-			errs = append(errs, err)
+			errs = append(errs, about(a.Prefix, err))
 			continue
 		}
 		ip := a.Prefix.Addr()
 		if other, ok := seen[ip]; ok {
-			errs = append(errs, fmt.Errorf("VIP %v is in the spec twice (services %d and %d): remove one", a.Prefix, other, a.Service))
+			errs = append(errs, about(a.Prefix, fmt.Errorf("VIP %v is in the spec twice (services %d and %d): remove one", a.Prefix, other, a.Service)))
 		}
 		seen[ip] = a.Service
 		if a.virtual() {
 			key := vmac{a.Interface, a.MAC}
 			if other, ok := macs[key]; ok && other != a.Service {
-				errs = append(errs, fmt.Errorf("VIP %v: services %d and %d have the same virtual MAC %v and may run on different nodes: set another address with mac = in one of them",
-					a.Prefix, other, a.Service, a.MAC))
+				errs = append(errs, about(a.Prefix, fmt.Errorf("VIP %v: services %d and %d have the same virtual MAC %v and may run on different nodes: set another address with mac = in one of them",
+					a.Prefix, other, a.Service, a.MAC)))
 			}
 			macs[key] = a.Service
 		}

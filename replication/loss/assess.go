@@ -160,6 +160,9 @@ func (s *assessment) conclude() {
 			add(&a.SitesWithoutReplica, r.Site)
 		}
 	}
+	if a.Verdict == Nothing {
+		a.WhySafe = s.whyNothing()
+	}
 	a.Sentence = s.sentence()
 }
 

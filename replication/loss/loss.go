@@ -139,6 +139,8 @@ type Answer struct {
 
 	// Sentence is the text for "At risk". It has no final period.
 	Sentence string
+	// WhySafe is the reason within Sentence, if Verdict is Nothing.
+	WhySafe string
 }
 
 // Safe reports whether the action is proven to lose nothing.

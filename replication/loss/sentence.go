@@ -11,7 +11,7 @@ import (
 func (s *assessment) sentence() string {
 	a := &s.answer
 	if a.Verdict == Nothing {
-		return s.whyNothing()
+		return "nothing: " + a.WhySafe
 	}
 	var parts []string
 	for i := range a.Losses {
@@ -39,15 +39,15 @@ func (s *assessment) whyNothing() string {
 	a := &s.answer
 	switch {
 	case a.Saved > 0:
-		return fmt.Sprintf("nothing: %s of %s will be saved as divergent writes", count(a.Saved, "operation"), a.Service)
+		return fmt.Sprintf("%s of %s will be saved as divergent writes", count(a.Saved, "operation"), a.Service)
 	case len(a.Proof) == 0 && slices.ContainsFunc(s.affected, func(r *Replica) bool { return r.Reachable && r.HasData }):
-		return fmt.Sprintf("nothing: no usable state of %s is given up", a.Service)
+		return fmt.Sprintf("no usable state of %s is given up", a.Service)
 	case len(a.Proof) == 0:
-		return fmt.Sprintf("nothing: no data of %s is affected", a.Service)
+		return fmt.Sprintf("no data of %s is affected", a.Service)
 	case len(s.inferred) > 0:
-		return fmt.Sprintf("nothing: the current data of %s is on %s (%s could not be checked for divergent writes)", a.Service, list(a.Proof), list(a.Unexamined))
+		return fmt.Sprintf("the current data of %s is on %s (%s could not be checked for divergent writes)", a.Service, list(a.Proof), list(a.Unexamined))
 	}
-	return fmt.Sprintf("nothing: the data of %s is also on %s", a.Service, list(a.Proof))
+	return fmt.Sprintf("the data of %s is also on %s", a.Service, list(a.Proof))
 }
 
 func (s *assessment) describe(l *Loss) string {

@@ -311,7 +311,7 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	}
 	i, err := t.Inode(k.id)
 	if gone(err) {
-		f.Kind = "not here" // made and removed again by these operations, or not applied
+		f.Kind = kindAbsent // made and removed again by these operations, or not applied
 		return nil
 	}
 	if err != nil {

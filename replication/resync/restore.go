@@ -60,7 +60,7 @@ func Diff(ctx context.Context, dir, set string, cursor int64, trees []*Tree) (pa
 func compare(ctx context.Context, f *AsideFile, kept string, t *Tree) (now string, first int64, err error) {
 	i, err := t.Inode(f.ID)
 	switch {
-	case gone(err) && f.Kind == "not here":
+	case gone(err) && f.Kind == kindAbsent:
 		return "gone, as it was", 0, nil
 	case gone(err):
 		return "gone", 0, nil
@@ -238,3 +238,6 @@ func Discard(dir, set string) error {
 	}
 	return smallfile.SyncDir(dir)
 }
+
+// kindAbsent is the stored kind of a file that did not exist when its divergent set was saved.
+const kindAbsent = "not here" // released name

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -10,14 +11,21 @@ import (
 	"github.com/hanode/hanode/replication/resync"
 )
 
+// diskFullCode precedes the description of a full disk. It is part of the replication protocol, which sends the
+// failure of a replica as one string, so it must not be reworded.
+const diskFullCode = "full: " // released name
+
+// IsDiskFull reports whether the failure of a replica carries the code of a full disk.
+func IsDiskFull(failure string) bool { return strings.HasPrefix(failure, diskFullCode) }
+
 // worded is an error of this copy as people are told of it. One of a full disk says how full it is, and where.
 func (w *works) worded(err error) string {
 	var no *resync.NoRoom
 	switch {
 	case errors.As(err, &no):
-		return fmt.Sprintf("full: the active's files need %s more on %s, and %s are free%s", counted(no.Need, no.Of), w.start.Name, counted(no.Free, no.Of), w.fullest())
+		return diskFullCode + fmt.Sprintf("the active's files need %s more on %s, and %s are free%s", counted(no.Need, no.Of), w.start.Name, counted(no.Free, no.Of), w.fullest())
 	case journal.NoRoom(err):
-		return "full: " + w.room()
+		return diskFullCode + w.room()
 	}
 	return err.Error()
 }

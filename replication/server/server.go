@@ -256,7 +256,7 @@ func (s *Server) hangUp() {
 	s.queue = nil
 	for seq, w := range s.waiting {
 		delete(s.waiting, seq)
-		w <- message{Err: ErrGone.Error()}
+		w <- message{gone: true}
 	}
 	close(s.wake)
 }
@@ -334,7 +334,7 @@ func (s *Server) ask(ctx context.Context, m message) (message, error) {
 	}
 	select {
 	case a := <-got:
-		if a.Err == ErrGone.Error() {
+		if a.gone {
 			return a, ErrGone
 		}
 		if a.Err != "" {

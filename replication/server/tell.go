@@ -96,10 +96,10 @@ func (w *works) replicas(st *stream.Status) []cluster.Copy {
 		return !slices.ContainsFunc(st.Replicas, func(r stream.Replica) bool { return r.Member == m })
 	})
 	for _, r := range st.Replicas {
-		if r.Phase == "in sync" {
+		if r.Phase == insync.InSync.String() {
 			delete(w.wants, r.Member) // it is back before anybody has left it behind
 		}
-		x := cluster.Copy{Member: r.Member, Durable: r.Durable, Good: r.Phase == "in sync" || r.Phase == "at the tail" || r.Phase == "waiting for in-sync", Connected: r.Connected, State: r.Phase,
+		x := cluster.Copy{Member: r.Member, Durable: r.Durable, Good: r.Phase == insync.InSync.String() || r.Phase == insync.AtTail.String() || r.Phase == insync.Waiting.String(), Connected: r.Connected, State: r.Phase,
 			LagBytes: int64(r.LagBytes), LagOps: int64(r.Lag), Failed: w.wants[r.Member], Why: r.Why, WaitingMs: insync.WaitingMs(r.Stalled)}
 		if !x.Connected && x.Why == "" {
 			x.Why = w.h.conns.silence(r.Member)

@@ -25,6 +25,7 @@ type message struct {
 	Kind string `json:"kind"`
 	Seq  uint64 `json:"seq,omitempty"` // of a request, and of its answer; 0: an event
 	Err  string `json:"err,omitempty"` // of an answer
+	gone bool   // never sent: the volume server exited before it answered
 
 	Start   *Start            `json:"start,omitempty"`
 	Ready   *Ready            `json:"ready,omitempty"`

@@ -95,7 +95,7 @@ func decisionTitle(d *api.Decision) string {
 		t += " of " + clean(d.Service)
 	}
 	switch {
-	case d.From != "" && d.From != "nobody" && d.To != "":
+	case d.From != "" && d.From != api.NoMember && d.To != "":
 		t += fmt.Sprintf(", %s to %s", clean(d.From), clean(d.To))
 	case d.To != "":
 		t += " on " + clean(d.To)

@@ -39,13 +39,9 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 		}
 		wrap(w, o, "", line)
 	}
-	wrap(w, o, "At risk: ", strings.TrimSuffix(RiskText(p.Risk), ". nothing"))
+	wrap(w, o, "At risk: ", RiskText(p.Risk))
 	for _, m := range p.VerifiedOff {
-		both := "two members serve"
-		if strings.Contains(p.Order, "site ") {
-			both = "two sites may serve"
-		}
-		wrap(w, o, "Before: ", "make sure that "+m+" is switched off; if it still runs, "+both)
+		wrap(w, o, "Before: ", "make sure that "+m+" is powered off. If it is still running, this can cause split brain.")
 	}
 	for _, t := range p.Warnings {
 		wrap(w, o, "Note: ", t)
@@ -63,10 +59,10 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 // RiskText says what an order may lose.
 func RiskText(r api.Risk) string {
 	if r.Verdict != "" {
-		if why, ok := strings.CutPrefix(r.Text, "nothing: "); ok {
-			return "nothing, because " + clean(why) + "."
-		}
 		return clean(r.Text) + "."
+	}
+	if r.None() && r.Text == api.RiskNothing {
+		return "nothing"
 	}
 	if r.None() {
 		if r.Text != "" {

@@ -172,10 +172,10 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 		since = age(s.At.Sub(v.Since.Time))
 	}
 	fate := cell{text: orDash(v.IfActiveFails), style: amber}
-	switch {
-	case strings.HasPrefix(v.IfActiveFails, "DOWN"):
+	switch outlook := v.EffectiveOutlook(); {
+	case outlook.IsDown():
 		fate.style = red
-	case strings.HasSuffix(v.IfActiveFails, "by itself"):
+	case outlook == api.OutlookFailover:
 		fate.style = green
 	}
 	state := cell{v.State, stateStyle(v.State)}
@@ -254,7 +254,7 @@ func lastMove(w io.Writer, s *api.Status, v *api.Service, o Options) {
 }
 
 func wayOf(m *api.LastMove) string {
-	if m.From == "" || m.From == "nobody" {
+	if m.From == "" || m.From == api.NoMember {
 		return "on " + m.To
 	}
 	return m.From + " to " + m.To

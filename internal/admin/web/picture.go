@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -122,9 +121,6 @@ func draw(d *api.Decision, end float64) *picture {
 	return p
 }
 
-// leaseTold finds the length that a lease had when the decision was taken.
-var leaseTold = regexp.MustCompile(`lease (\d{1,9}) ms`)
-
 func tell(d *api.Decision) *story {
 	s := &story{d: d}
 	shut := -1.0
@@ -176,10 +172,8 @@ func tell(d *api.Decision) *story {
 		}
 		return strings.Compare(a, b)
 	})
-	for _, q := range d.WhyNot {
-		if m := leaseTold.FindStringSubmatch(q.Answer); m != nil && s.hasOld() {
-			s.lease = float64(number(m[1]))
-		}
+	if s.hasOld() {
+		s.lease = float64(d.Lease().Milliseconds())
 	}
 	if shut >= 0 || s.granted() < s.lease { // it was given back, and nobody waited for its end
 		s.lease = 0
@@ -311,37 +305,37 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 	clients := lane{Name: "clients"}
 	head(&clients, barHeight)
 	clients.Y = y
-	add := func(l *lane, class, text, title string, from, to, h float64) {
+	add := func(l *lane, class, text, short, title string, from, to, h float64) {
 		if to-from < 0.5 {
 			return
 		}
-		for text != "" && float64(len(text))*letter+8 > to-from { // what follows "for" or "by" may fit
-			_, text, _ = strings.Cut(strings.Replace(text, " by ", " for ", 1), " for ")
+		for text != "" && float64(len(text))*letter+8 > to-from {
+			text, short = short, ""
 		}
 		l.Bars = append(l.Bars, bar{X: round(from), W: round(to - from), Y: l.Y, H: h, Class: class, Text: text, Title: title})
 	}
 	g0, g1 := sc.x(s.gap[0]), sc.x(s.gap[1])
 	if s.hasOld() {
-		add(&clients, "served", "served by "+s.d.From, "clients are served by "+s.d.From, left, k.X0, barHeight)
-		add(&clients, "starting", "shutting for "+spanOf(s.gap[0]), s.d.From+" gives the service up, and clients may wait", k.X0, g0, barHeight)
+		add(&clients, "served", "served by "+s.d.From, s.d.From, "clients are served by "+s.d.From, left, k.X0, barHeight)
+		add(&clients, "starting", "shutting for "+spanOf(s.gap[0]), spanOf(s.gap[0]), s.d.From+" gives the service up, and clients may wait", k.X0, g0, barHeight)
 	} else {
 		g0 = left
 	}
-	gap := "no answer for " + s.gapText()
+	gap, short := "no answer for "+s.gapText(), s.gapText()
 	if !s.measured {
-		gap = "no answer"
+		gap, short = "no answer", ""
 		g1 = right
 	}
 	class := "gap"
 	if !s.measured && isSiteMove(s.d) && s.d.Kind != "site-failover" {
 		class, gap = "starting", s.d.To+" knows the rest"
 	}
-	add(&clients, class, gap, gap, g0, max(g1, g0+3), barHeight)
+	add(&clients, class, gap, short, gap, g0, max(g1, g0+3), barHeight)
 	if s.measured {
 		g1 = max(g1, g0+3)
 		ready := max(g1, sc.x(s.ready))
-		add(&clients, "starting", "not ready for "+spanOf(s.ready-s.gap[1]), "the address answers, and the application is not known to be ready", g1, ready, barHeight)
-		add(&clients, "served", "served by "+s.d.To, "clients are served by "+s.d.To, ready, right, barHeight)
+		add(&clients, "starting", "not ready for "+spanOf(s.ready-s.gap[1]), spanOf(s.ready-s.gap[1]), "the address answers, and the application is not known to be ready", g1, ready, barHeight)
+		add(&clients, "served", "served by "+s.d.To, s.d.To, "clients are served by "+s.d.To, ready, right, barHeight)
 	}
 	k.Lanes = append(k.Lanes, clients)
 	y += barHeight + 16
@@ -362,9 +356,9 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 					Points: fmt.Sprintf("%.1f,%.1f %.1f,%.1f %.1f,%.1f", k.X0, l.Y-9, to, l.Y+5, k.X0, l.Y+5)}
 				to = k.X0
 			}
-			add(&l, "active", "", who+" is active", left, max(to, left+1), 10)
+			add(&l, "active", "", "", who+" is active", left, max(to, left+1), 10)
 		case who == s.d.To:
-			add(&l, "active", "", who+" is active", sc.x(s.granted()), right, 10)
+			add(&l, "active", "", "", who+" is active", sc.x(s.granted()), right, 10)
 		}
 		for i := range l.Bars {
 			l.Bars[i].Y = l.Y - 5

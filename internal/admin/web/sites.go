@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/admin/ui"
@@ -90,9 +89,9 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	switch {
 	case v.Sight.Old:
 		out.Fate = ui.Word{Text: "not known here"}
-	case !heard || strings.HasPrefix(sv.IfLost, "DOWN"):
+	case !heard || sv.EffectiveOutlook().IsDown():
 		out.Fate.Tone = "bad"
-	case strings.HasSuffix(sv.IfLost, "by itself") && len(sv.Differences) == 0:
+	case sv.EffectiveOutlook() == api.OutlookFailover && len(sv.Differences) == 0:
 		out.Fate.Tone = "good"
 	}
 	for _, name := range siteOrders(sv, heard) {

@@ -86,7 +86,7 @@ func (f *Fake) move(ctx context.Context, kind, name, to string, o api.Order, los
 		d.Sentence = fmt.Sprintf("%s took over because %s ordered it", to, o.Who)
 		s.Active, s.Standby, s.Epoch = to, s.Active, s.Epoch+1
 		s.LastMove = &api.LastMove{Decision: d.ID, Kind: kind, From: d.From, To: to, At: d.At, OutageMs: ms(28), ReadyMs: ms(4100), ReadyBy: "postgres"}
-		s.IfActiveFails = api.TakesOver(s.Standby)
+		s.SetOutlook(api.OutlookFailover, api.TakesOver(s.Standby))
 		return &api.Outcome{Service: name, From: d.From, To: to, Epoch: s.Epoch, OutageMs: ms(28), ReadyMs: ms(4100), TookMs: ms(4130),
 			Text: fmt.Sprintf("%s is active on %s, epoch %d", name, to, s.Epoch), Next: []string{"hanode explain " + d.ID}}, nil
 	})

@@ -25,7 +25,7 @@ func Healthy() api.Status {
 				Links: []api.Link{link("10.2.0.13:7400", 4100*time.Microsecond)}, Advertise: "10.2.0.13:7400"},
 		},
 		Services: []api.Service{{
-			Name: "db", State: api.StateActive, Run: "active", Protection: api.Protected, IfActiveFails: api.TakesOver("b"),
+			Name: "db", State: api.StateActive, Run: "active", Protection: api.Protected, IfActiveFails: api.TakesOver("b"), Outlook: api.OutlookFailover,
 			Active: "a", Standby: "b", StandbyState: "in-sync", Nodes: []string{"a", "b"}, Epoch: 7, Since: api.At(Epoch0.Add(-50 * time.Hour)),
 			LeaseRemainingMs: ms(231), InSync: []string{"a", "b"}, Position: api.Position{Epoch: 7, Generation: 1, Sequence: 88120},
 			Identity: []api.Identity{{Address: "10.0.0.50/24", Interface: "ens3", State: "announced"}},

@@ -61,6 +61,7 @@ type Report struct {
 	Path        string   // directory of the root group; in mode "processes" the value of the mark
 	Controllers []string // that limits may use
 	NotCovered  string   // what a kill or freeze may miss, and why; empty: nothing
+	NoCgroups   string   // the reason alone: why no cgroup can be used
 }
 
 // Root is the group of one node; everything that the node starts is below it.

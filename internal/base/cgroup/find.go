@@ -155,8 +155,9 @@ func (r *Root) countKills() error {
 }
 
 func processes(name string, why error) *Root {
-	return &Root{mark: name, report: Report{Mode: "processes", Path: name,
-		NotCovered: "no cgroup can be used (" + why.Error() + "): a process that clears its environment and leaves its parent is neither frozen nor killed, " +
+	reason := "no cgroup can be used (" + why.Error() + ")"
+	return &Root{mark: name, report: Report{Mode: "processes", Path: name, NoCgroups: reason,
+		NotCovered: reason + ": a process that clears its environment and leaves its parent is neither frozen nor killed, " +
 			"and the guard cannot act without the daemon"}}
 }
 

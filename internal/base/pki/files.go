@@ -25,7 +25,7 @@ const (
 	nextKeyFile = "node.key.next" // of a certificate that is being replaced; see Replace
 	maxFile     = 256 << 10
 	maxCerts    = 8
-	pemKey      = "PRIVATE KEY"
+	pemKey      = "PRIVATE KEY" // released name
 	pemCert     = "CERTIFICATE"
 	secretsMode = 0o600
 )

@@ -21,22 +21,24 @@ func (v *Copy) Lead(ctx context.Context, e cluster.Epoch, current func() bool) (
 
 // stepsOf words a promotion for the time line of the move.
 func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
-	step := func(what, detail string) { out = append(out, state.Step{What: what, Detail: detail}) }
+	step := func(kind state.StepKind, what, detail string) {
+		out = append(out, state.Step{Kind: kind, What: what, Detail: detail})
+	}
 	if led.RolledBack {
-		step("incomplete resync rolled back to the last consistent state", "")
+		step(state.StepOther, "incomplete resync rolled back to the last consistent state", "")
 	}
 	if volumes {
-		step(fmt.Sprintf("volumes writable (%d operations of the journal's tail applied)", led.Applied), fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
+		step(state.StepData, fmt.Sprintf("volumes writable (%d operations of the journal's tail applied)", led.Applied), fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
 	}
 	for _, r := range led.Regions {
 		if r.Number == 0 {
-			step("region "+r.Name+" is empty", "no image of it was ever made, or none has outlived its hosts")
+			step(state.StepData, "region "+r.Name+" is empty", "no image of it was ever made, or none has outlived its hosts")
 			continue
 		}
-		step(fmt.Sprintf("region %s adopted, as of its last checkpoint %s ago", r.Name, ago(r.AgeMs)), fmt.Sprintf("image %d, %d KiB, %d records after it", r.Number, r.Size>>10, r.Records))
+		step(state.StepData, fmt.Sprintf("region %s adopted, as of its last checkpoint %s ago", r.Name, ago(r.AgeMs)), fmt.Sprintf("image %d, %d KiB, %d records after it", r.Number, r.Size>>10, r.Records))
 	}
 	for _, l := range led.Left {
-		step(l, "")
+		step(state.StepOther, l, "")
 	}
 	return out
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,7 +20,7 @@ import (
 
 // roomRemedy is what to do about a copy that says that its disk is full; "" if it says something else.
 func roomRemedy(why string) string {
-	if !strings.HasPrefix(why, "full: ") {
+	if !server.IsDiskFull(why) {
 		return ""
 	}
 	return "make room on that disk, or delete files in the volume: the copy follows by itself then"

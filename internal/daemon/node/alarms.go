@@ -132,7 +132,7 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 		}
 	}
 	d := cmd.Decision
-	if cmd.Grant != nil && d != nil && d.OrderedBy == "policy" && d.From != "nobody" && d.From != d.To && n.m.Now().Sub(n.begun) > settleTime {
+	if cmd.Grant != nil && d != nil && d.OrderedBy == "policy" && d.From != api.NoMember && d.From != d.To && n.m.Now().Sub(n.begun) > settleTime {
 		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, desk.DecisionID(o.Decision))
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/netid/conns"
 	"github.com/hanode/hanode/netid/gate"
@@ -58,7 +59,7 @@ func (n *Node) tellClients(s *service.Runner) {
 	}
 	n.run.Go(func() error {
 		err := n.conns.TellClients(n.ctx, known, s.Addresses, func(told int) {
-			s.AddStep(fmt.Sprintf("%d connections told", told), "their clients hear that they are gone")
+			s.AddStepOf(state.StepNotified, fmt.Sprintf("%d connections told", told), "their clients hear that they are gone")
 		})
 		if err != nil {
 			n.log.Warn("not every client was told that its connection is gone", "service", s.Name, "err", err)

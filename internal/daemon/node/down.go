@@ -80,7 +80,7 @@ func (n *Node) isOver(a notify.Standing, st *api.Status) bool {
 
 // callDown raises the alarm that a service is down.
 func (n *Node) callDown(ctx context.Context, sv *api.Service, look look) {
-	if !n.alerts.Stands(alarm.Down.Code, sv.Name) && sv.IfActiveFails != service.FailsEverywhere { // the log has its moves
+	if !n.alerts.Stands(alarm.Down.Code, sv.Name) && sv.Outlook != api.OutlookFailsEverywhere { // the log has its moves
 		n.recordDown(ctx, sv)
 	}
 	text, remedy := downText(sv, n.awaits(sv.Name))
@@ -134,7 +134,7 @@ func (n *Node) unmadeWhy(name string) string {
 func (n *Node) downFor(sv *api.Service, self string) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if sv.Protection != api.Down || sv.Active != "" && sv.Active != self && sv.IfActiveFails != service.FailsEverywhere {
+	if sv.Protection != api.Down || sv.Active != "" && sv.Active != self && sv.Outlook != api.OutlookFailsEverywhere {
 		delete(n.down, sv.Name)
 		return 0
 	}
@@ -160,13 +160,15 @@ func (n *Node) awaits(service string) (order string) {
 // happens until he gives it.
 func downText(sv *api.Service, awaits string) (text, remedy string) {
 	why := cmp.Or(sv.Note, "no cause is known")
-	if sv.IfActiveFails == service.FailsEverywhere {
+	if sv.Outlook == api.OutlookFailsEverywhere {
 		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; when it is mended: hanode service clear %[1]s", sv.Name)
 	}
 	waits := ""
 	if awaits != "" {
 		waits = " and waits for a person's word"
-		why, _, _ = strings.Cut(why, ": hanode ") // the order stands in the remedy
+		if sv.Active == "" {
+			why = "its active node was lost" // the note would repeat the command, which is the remedy
+		}
 	}
 	if sv.Remedy != nil && awaits == "" {
 		return fmt.Sprintf("%s is down: %s", sv.Name, why), sv.Remedy.Sentence()

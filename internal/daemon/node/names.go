@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"reflect"
-	"strings"
 	"sync"
 	"time"
 
@@ -63,10 +62,8 @@ func (n *Node) keepName(ctx context.Context, s *hosted, r name.Record) {
 	tell := func(told *bool, state name.State) {
 		if !*told && !toldDone {
 			*told = true
-			sentence := state.Sentence(time.Now())
-			n.log.Info(sentence, "service", s.Name)
-			what, detail, _ := strings.Cut(sentence, "; ")
-			s.AddStep(what, detail)
+			n.log.Info(state.Sentence(time.Now()), "service", s.Name)
+			s.AddStep(state.Describe(time.Now()))
 			s.RecordSteps()
 		}
 	}

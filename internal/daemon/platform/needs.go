@@ -34,7 +34,7 @@ func Obstacles(ctx context.Context, sv *cluster.ServiceSpec) []Gap {
 }
 
 // Limits returns the features with which a service runs here under weaker guarantees or at a higher
-// cost. noCgroups is the NotCovered of the daemon's cgroup.Report.
+// cost. noCgroups is the NoCgroups of the daemon's cgroup.Report.
 func Limits(sv *cluster.ServiceSpec, noCgroups string) []Gap {
 	var needs []need
 	if len(sv.Volumes) > 0 {

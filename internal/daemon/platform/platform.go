@@ -104,8 +104,8 @@ func cgroups() []api.Feature {
 	}
 	defer root.Close()
 	report := root.Report()
-	if report.NotCovered != "" {
-		return missing(report.NotCovered)
+	if report.NoCgroups != "" {
+		return missing(report.NoCgroups)
 	}
 	if self, err := root.Self(); err == nil {
 		defer self.Remove()
@@ -128,12 +128,9 @@ func processTracking() api.Feature {
 	return ok(Lineage, "eBPF follows processes that leave their cgroup")
 }
 
-// NoCgroups describes a machine on which no cgroup can be used. notCovered is that of the cgroup.Report.
-func NoCgroups(notCovered string) api.Feature {
-	if end := strings.LastIndex(notCovered, "): "); end >= 0 {
-		notCovered = notCovered[:end+1] // the reason, without the consequence
-	}
-	return api.Feature{Name: Cgroups, State: api.FeatureMissing, Found: notCovered,
+// NoCgroups describes a machine on which no cgroup can be used. why is the NoCgroups of the cgroup.Report.
+func NoCgroups(why string) api.Feature {
+	return api.Feature{Name: Cgroups, State: api.FeatureMissing, Found: why,
 		Effect: "If the daemon hangs, nothing kills the processes of a service when its lease ends. Services with processes are never shown as protected.",
 		Do:     "use Linux 5.7 or later with cgroup v2; in a container, delegate a writable cgroup"}
 }

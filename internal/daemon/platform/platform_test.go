@@ -59,7 +59,7 @@ func TestOnlyAMissingGateRefusesAMachine(t *testing.T) {
 		{mappingsOf(false, true), api.FeatureLimited, "before it is acknowledged", false},
 		{mappingsOf(false, false), api.FeatureUnknown, "not tested", false},
 		{trackingOf(errors.New("EINVAL")), api.FeatureLimited, "twice the memory", false},
-		{NoCgroups("no cgroup can be used (read-only): a process escapes"), api.FeatureMissing, "(read-only). If the daemon hangs", false},
+		{NoCgroups("no cgroup can be used (read-only)"), api.FeatureMissing, "(read-only). If the daemon hangs", false},
 	} {
 		if c.got.State != c.state || c.got.Required != c.required || !strings.Contains(c.got.Text(), c.text) {
 			t.Errorf("got %+v, want %s with %q", c.got, c.state, c.text)

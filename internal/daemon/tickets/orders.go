@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster/lock"
@@ -74,9 +73,6 @@ func (v *view) completed(d *state.Decision, c ticket.Command) *state.Decision {
 
 // LostWithRegions adds memory regions to a statement of what volumes lose.
 func LostWithRegions(volumes string) string {
-	if strings.HasPrefix(volumes, RegionsStay) {
-		return volumes
-	}
 	return RegionsStay + ". On volumes: " + volumes
 }
 

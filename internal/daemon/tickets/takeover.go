@@ -117,8 +117,8 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 	d.Lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
 	d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
 	d.Steps = []state.Step{
-		{What: "last beat of " + v.Other + " heard", Who: "arbiter"},
-		{Us: vote.Silent.Microseconds(), What: v.Other + " is silent", Who: "arbiter"},
+		{Kind: state.StepLastSeen, What: "last beat of " + v.Other + " heard", Who: "arbiter"},
+		{Us: vote.Silent.Microseconds(), Kind: state.StepUnreachable, What: v.Other + " is silent", Who: "arbiter"},
 	}
 	_, err = k.commit(ctx, Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v, ticket.Command{Op: ticket.Seize, Node: k.runOf(node)})
 	return err

@@ -15,7 +15,7 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	var safe, unsafe []string
 	for _, a := range answers {
 		if a.Safe() {
-			safe = append(safe, strings.TrimPrefix(a.Sentence, "nothing: "))
+			safe = append(safe, a.WhySafe)
 			continue
 		}
 		unsafe = append(unsafe, a.Sentence)
@@ -30,11 +30,11 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	case len(unsafe) > 0:
 		risk.Text = strings.Join(unsafe, "; ")
 	case len(safe) == 0:
-		risk.Text = "nothing: no replica is affected"
+		risk.Text = "nothing, because no replica is affected"
 	case len(safe) > mostListed:
-		risk.Text = fmt.Sprintf("nothing: the replicas of %d services were checked", len(safe))
+		risk.Text = fmt.Sprintf("nothing, because the replicas of %d services were checked", len(safe))
 	default:
-		risk.Text = "nothing: " + strings.Join(safe, "; ")
+		risk.Text = "nothing, because " + strings.Join(safe, "; ")
 	}
 	return risk
 }

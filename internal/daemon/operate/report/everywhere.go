@@ -30,19 +30,23 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 	b.operator(out, s)
 	switch {
 	case s.Stopped:
-		out.State, out.Protection, out.IfActiveFails = api.StateStopped, api.Protected, "-"
+		out.State, out.Protection = api.StateStopped, api.Protected
+		out.SetOutlook(api.OutlookNone, "-")
 		return
 	case len(well) == 0:
-		out.State, out.Protection, out.IfActiveFails = api.StateFailed, api.Down, notServed
+		out.State, out.Protection = api.StateFailed, api.Down
+		out.SetOutlook(api.OutlookDown, notServed)
 		if !reachable {
-			out.IfActiveFails = api.DownUntil(strings.Join(f.Spec.Nodes, " or "))
+			out.SetOutlook(api.OutlookDown, api.DownUntil(strings.Join(f.Spec.Nodes, " or ")))
 		}
 	case len(ill) == 0 && len(well) > 1:
-		out.State, out.Protection, out.IfActiveFails = api.StateActive, api.Protected, api.OthersGoOn
+		out.State, out.Protection = api.StateActive, api.Protected
+		out.SetOutlook(api.OutlookOthersContinue, api.OthersGoOn)
 	default:
-		out.State, out.Protection, out.IfActiveFails = api.StateActive, api.Degraded, api.OthersGoOn
+		out.State, out.Protection = api.StateActive, api.Degraded
+		out.SetOutlook(api.OutlookOthersContinue, api.OthersGoOn)
 		if len(well) == 1 {
-			out.IfActiveFails = api.DownUntil(well[0])
+			out.SetOutlook(api.OutlookDown, api.DownUntil(well[0]))
 		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)
 	}

@@ -172,9 +172,9 @@ func whyDegraded(st *api.Status, s *api.Service) string {
 // countsFrom says what the zero of a decision's time line is: see decide.zero.
 func countsFrom(d *state.Decision) string {
 	switch {
-	case slices.ContainsFunc(d.Steps, func(s state.Step) bool { return strings.HasPrefix(s.What, "last beat of ") }):
+	case slices.ContainsFunc(d.Steps, func(s state.Step) bool { return momentKind(s) == api.MomentHeard }):
 		return "after " + d.From + " was last heard"
-	case (d.Kind == "failover" || d.Kind == "return") && d.From != "nobody" && d.OrderedBy == "policy":
+	case (d.Kind == "failover" || d.Kind == "return") && d.From != api.NoMember && d.OrderedBy == "policy":
 		return "after " + d.From + " last served"
 	}
 	return "after the order"
@@ -183,7 +183,7 @@ func countsFrom(d *state.Decision) string {
 // decision is a decision as the contract shows it.
 func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 	out := &api.Decision{ID: desk.DecisionID(d.ID), At: desk.Stamp(d.At), Service: d.Service, Kind: d.Kind, From: d.From, To: d.To, EpochFrom: uint64(d.EpochFrom), EpochTo: uint64(d.EpochTo),
-		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: d.Sentence, Lost: d.Lost, Log: d.Index}
+		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: d.Sentence, Lost: d.Lost, Log: d.Index, LeaseMs: api.Ms(d.Lease())}
 	if ms, err := strconv.ParseInt(d.Values["possible_loss_ms"], 10, 64); err == nil {
 		out.PossibleLossMs = desk.MillisOr(ms)
 	}
@@ -191,7 +191,7 @@ func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 	steps := slices.Clone(d.Steps)
 	slices.SortStableFunc(steps, func(a, b state.Step) int { return cmp.Compare(a.Us, b.Us) }) // each member has added its own
 	for _, st := range steps {
-		out.TimeLine = append(out.TimeLine, api.Moment{Kind: momentKind(st.What), OffsetMs: api.Ms(time.Duration(st.Us) * time.Microsecond), What: st.What, Who: []string{st.Who}, Note: st.Detail})
+		out.TimeLine = append(out.TimeLine, api.Moment{Kind: momentKind(st), OffsetMs: api.Ms(time.Duration(st.Us) * time.Microsecond), What: st.What, Who: []string{st.Who}, Note: st.Detail})
 	}
 	names := map[string]bool{}
 	for _, row := range d.Seen {

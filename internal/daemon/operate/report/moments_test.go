@@ -1,35 +1,75 @@
 package report
 
 import (
-	"os"
-	"regexp"
 	"testing"
+	"time"
 
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 )
 
-// docs/troubleshooting/reading-status.md has what the log of a real cluster says; a lab compares it. Whatever is told there has a kind.
-func TestEveryMomentOfTheManualHasItsKind(t *testing.T) {
-	doc, err := os.ReadFile("../../../../docs/troubleshooting/reading-status.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := map[string]int{}
-	for _, m := range regexp.MustCompile(`(?m)^     +\d+   (\S.*?)  +[a-z](?:  .*)?$`).FindAllStringSubmatch(string(doc), -1) {
-		kind := momentKind(m[1])
-		if kind == "" {
-			t.Errorf("%q has no kind", m[1])
+func TestStepsAreClassifiedByKindAndOldStepsByText(t *testing.T) {
+	for _, c := range []struct {
+		kind      state.StepKind
+		old, want string
+	}{
+		{state.StepLastSeen, "last beat of a heard", api.MomentHeard},
+		{state.StepUnreachable, "3 beats missed: a is silent", api.MomentMissed},
+		{state.StepReleased, "everything shut, lease released", api.MomentShut},
+		{state.StepPromise, "promise not to renew the lease of a", api.MomentPromise},
+		{state.StepQuorum, "promises suffice", api.MomentQuorum},
+		{state.StepGrant, "grant of epoch 2 to b committed", api.MomentGrant},
+		{state.StepData, "volumes writable (3 operations of the journal's tail applied)", api.MomentData},
+		{state.StepData, "region heap is empty", api.MomentData},
+		{state.StepAddress, "10.0.0.50 on eth0, announced", api.MomentAddress},
+		{state.StepNotified, "processes told that they are active", api.MomentTold},
+		{state.StepNotified, "4 connections told", api.MomentTold},
+		{state.StepReady, "checks ok", api.MomentReady},
+		{state.StepReady, "processes run again", api.MomentReady},
+		{state.StepOther, "hook tell (after)", ""},
+	} {
+		if got := momentKind(state.Step{What: c.old}); got != c.want {
+			t.Errorf("stored step %q: kind %q, want %q", c.old, got, c.want)
 		}
-		seen[kind]++
-	}
-	for _, k := range []string{api.MomentHeard, api.MomentMissed, api.MomentShut, api.MomentPromise, api.MomentQuorum, api.MomentGrant, api.MomentAddress, api.MomentTold, api.MomentReady} {
-		if seen[k] == 0 {
-			t.Errorf("the manual shows no moment of the kind %s: was a sentence changed?", k)
+		if got := momentKind(state.Step{Kind: c.kind, What: "promises suffice"}); got != c.want {
+			t.Errorf("step of kind %s: %q, want %q whatever its text", c.kind, got, c.want)
 		}
 	}
-	for what, want := range map[string]string{"volumes writable (3 operations of the journal's tail applied)": api.MomentData, "checks ok": api.MomentReady, "processes run again": api.MomentReady, "hook tell (after)": "", "process web: exit status 1": ""} {
-		if got := momentKind(what); got != want {
-			t.Errorf("%s: %q, want %q", what, got, want)
+}
+
+func TestTheTimelineStartsAtTheLastHeartbeatInOldAndNewDecisions(t *testing.T) {
+	zero := func(steps ...state.Step) string {
+		return countsFrom(&state.Decision{Kind: "failover", From: "a", OrderedBy: "policy", Steps: steps})
+	}
+	typed, old := zero(state.Step{Kind: state.StepLastSeen, What: "any text"}), zero(state.Step{What: "last beat of a heard"})
+	if typed != old || typed == zero() {
+		t.Errorf("typed %q, old %q, without a heartbeat %q", typed, old, zero())
+	}
+}
+
+func TestTheCauseOfAMoveOverridesItsSentence(t *testing.T) {
+	const handedOver, lost = "b took over because a gave it up: no license", "b took over because a, the active, was heard by nobody for 750 ms"
+	for _, c := range []struct {
+		cause    state.Cause
+		sentence string
+		want     bool
+	}{{"", handedOver, true}, {"", lost, false}, {state.CauseGaveUp, lost, true}, {state.CauseOther, handedOver, false}} {
+		d := &state.Decision{Sentence: c.sentence}
+		if c.cause != "" {
+			d.NoteGrant(c.cause, time.Second)
+		}
+		if gaveUp(d) != c.want {
+			t.Errorf("cause %q, sentence %q: want %v", c.cause, c.sentence, c.want)
+		}
+	}
+}
+
+func TestEveryFateIsAnOutlookOfTheAPI(t *testing.T) {
+	for fate, want := range map[plan.Fate]api.Outlook{plan.FateNone: api.OutlookNone, plan.FateFailover: api.OutlookFailover, plan.FateManual: api.OutlookManual,
+		plan.FateHeld: api.OutlookHeld, plan.FateDown: api.OutlookDown} {
+		if api.Outlook(fate) != want {
+			t.Errorf("%q, want %q", fate, want)
 		}
 	}
 }

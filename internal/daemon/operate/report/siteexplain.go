@@ -51,7 +51,7 @@ func siteOfService(st *state.State, s *state.Service, out *api.Service) {
 	out.Site = member.SiteOf(st)
 	switch {
 	case t.Elsewhere():
-		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Degraded, IfActiveFails: "-"}
+		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Degraded, Outlook: api.OutlookNone, IfActiveFails: "-"}
 	case t.Phase == ticket.Leaving:
 		out.State, out.Note = api.StateMoving, "it is on its way to "+t.Other
 	case out.LastMove != nil:

@@ -255,41 +255,46 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	if o.Unable != 0 && f.Spec.Hot() {
 		out.Standby, out.StandbyState = c.State().MemberName(o.Unable), "down"
 	}
-	out.IfActiveFails, out.ProtectionReasons = o.Text, o.Reasons
+	out.SetOutlook(api.Outlook(o.Fate), o.Text)
+	out.ProtectionReasons = o.Reasons
 	if o.Spent {
-		out.IfActiveFails = api.HeldAfter(f.Moves, c.State().Compiled().FailoversWithin)
+		out.SetOutlook(api.OutlookHeld, api.HeldAfter(f.Moves, c.State().Compiled().FailoversWithin))
 	}
 	_, total, _, quorum := c.Quorum()
 	out.Protection = api.Degraded
 	switch {
 	case out.State == api.StateStopped:
-		out.Protection, out.ProtectionReasons, out.IfActiveFails = api.Protected, nil, "-"
+		out.Protection, out.ProtectionReasons = api.Protected, nil
+		out.SetOutlook(api.OutlookNone, "-")
 	case !alive && !quorum && out.State != api.StateHeld && missing(c) != "":
-		out.Protection, out.IfActiveFails = api.Down, api.DownUntil(missing(c))
+		out.Protection = api.Down
+		out.SetOutlook(api.OutlookDown, api.DownUntil(missing(c)))
 	case !alive:
 		out.Protection = api.Down
 		// The outlook assumes that the last active is lost. If it is up, or there is none, nobody has to return.
 		if (holder == nil || !view.Silent(h.Node)) && out.State != api.StateHeld && look.Awaits == "" && s.Lock.Epoch > 0 {
-			out.IfActiveFails = notServed
+			out.SetOutlook(api.OutlookDown, notServed)
 		}
 	case out.State == api.StateFailed:
-		out.Protection, out.IfActiveFails = api.Down, "DOWN: it does not run on "+out.Active
+		out.Protection = api.Down
+		out.SetOutlook(api.OutlookDown, "DOWN: it does not run on "+out.Active)
 	case total < 3:
 		if !witnessVotes(c.State()) { // none is lost that has never been there
 			out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonWitnessLost })
 		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonOneVote)
-		out.IfActiveFails = api.DownUntil(out.Active)
+		out.SetOutlook(api.OutlookDown, api.DownUntil(out.Active))
 	case o.Protected && quorum && out.StandbyState == "ready" && out.State == api.StateActive:
 		out.Protection = api.Protected
 	}
 	if out.Protection == api.Degraded && len(out.ProtectionReasons) == 0 && !o.Protected { // of a protected one that is not ready, the state and the note tell why
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)
 	}
-	flapping, down := service.Flaps(c.State(), s, f.Since, rep.Ready && rep.Serving)
+	flapping, down := service.Flaps(c.State(), s, f.Since, rep.Ready && rep.Serving, gaveUp)
 	// One that has gone as often as it may stays: its node speaks of it.
 	if down = down && !view.Spent(f) && out.State != api.StateHeld && out.State != api.StateStopping; down {
-		out.State, out.Protection, out.IfActiveFails = api.StateFailed, api.Down, service.FailsEverywhere
+		out.State, out.Protection = api.StateFailed, api.Down
+		out.SetOutlook(api.OutlookFailsEverywhere, "DOWN: it fails wherever it is started")
 	}
 	b.operator(&out, s)
 	later(&out, s)

@@ -153,10 +153,11 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	}
 	desk.TellStep(d.p, "possible loss of %s: %s", s.Name, plan.Risk.Text)
 	o := d.ticketOrder("site-failover", s.Peer, s.Other, plan)
+	o.Decision.Lost = risk.Text // the ticket keeper adds the memory regions
 	o.Decision.Values = possibleLossValue(risk)
 	o.Decision.Seen = []state.Seen{seenCopies(d.all.spares(s))}
 	if !heard.IsZero() && basis.SiteOff {
-		o.Decision.Steps = []state.Step{{What: "last beat of " + s.Peer + " heard", Who: d.Self}, {Us: time.Since(heard).Microseconds(), What: s.Peer + " declared off", Who: d.r.Who}}
+		o.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last beat of " + s.Peer + " heard", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared off", Who: d.r.Who}}
 	}
 	if _, err := d.Cfg.Tickets.Take(ctx, o, heir.Node, basis); err != nil {
 		return nil, siteRefusal(d.what, err)

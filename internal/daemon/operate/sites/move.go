@@ -277,7 +277,7 @@ func (m *siteMove) release(ctx context.Context, heir string, complete func(conte
 	has, err := complete(ctx)
 	d := state.Decision{Kind: "site-" + m.verb, Service: s.Name, From: s.Holder, To: s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason, Outcome: "done", Lost: has.risk.Text,
 		Sentence: fmt.Sprintf("%s moved %s from %s to %s, where %s had its last write", m.r.Who, s.Name, s.Holder, s.Peer, heir),
-		Steps:    []state.Step{{What: "stop begun", Who: m.Self}, {Us: time.Since(began).Microseconds(), What: "everything shut", Who: m.Self}}}
+		Steps:    []state.Step{{Kind: state.StepOther, What: "stop begun", Who: m.Self}, {Us: time.Since(began).Microseconds(), Kind: state.StepReleased, What: "everything shut", Who: m.Self}}}
 	o.Decision = &d
 	var word ticket.Word
 	if err == nil {
@@ -290,7 +290,7 @@ func (m *siteMove) release(ctx context.Context, heir string, complete func(conte
 		word, err = m.Cfg.Tickets.Release(ctx, o, heir)
 	}
 	if err == nil {
-		d.Steps = append(d.Steps, state.Step{Us: time.Since(began).Microseconds(), What: "released to " + s.Peer, Who: m.Self})
+		d.Steps = append(d.Steps, state.Step{Us: time.Since(began).Microseconds(), Kind: state.StepOther, What: "released to " + s.Peer, Who: m.Self})
 		return &released{Word: word, Decision: d, Elapsed: time.Since(began)}, withRegions(has.risk, s.Spec), nil
 	}
 	d.Outcome, d.Lost, d.Values = "restored", "nothing", nil
@@ -309,7 +309,7 @@ func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released)
 	if err != nil {
 		return farOutcome{}, err
 	}
-	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), What: "taken by " + d.To, Who: b.Self})
+	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), Kind: state.StepOther, What: "taken by " + d.To, Who: b.Self})
 	o := tickets.Order{Service: s.Name, Who: d.OrderedBy, Reason: d.Reason, Decision: &d}
 	if _, err := b.Cfg.Tickets.Take(ctx, o, b.Self, tickets.Basis{Released: &q.Word}); err != nil {
 		return farOutcome{}, err

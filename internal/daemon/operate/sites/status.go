@@ -331,15 +331,15 @@ func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteServi
 	}
 	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Name, sv.Other); {
 	case len(s.nodesAt(sv.Other)) == 0:
-		out.IfLost = "not known: " + sv.Other + " does not answer"
+		out.Outlook, out.IfLost = api.OutlookUnknown, "not known: "+sv.Other+" does not answer"
 	case heir == nil:
-		out.IfLost = "DOWN, because no node at " + sv.Other + " can take it"
+		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take it"
 	case sv.Failover != "automatic" || out.NotAutomatic != "":
-		out.IfLost = order
+		out.Outlook, out.IfLost = api.OutlookManual, order
 	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
-		out.IfLost = fmt.Sprintf("more than max_loss = %v could be lost, so it is %s", sv.Spec.MaxLoss, order)
+		out.Outlook, out.IfLost = api.OutlookManual, fmt.Sprintf("more than max_loss = %v could be lost, so it is %s", sv.Spec.MaxLoss, order)
 	default:
-		out.IfLost = fmt.Sprintf("after %v %s takes over by itself", sv.Spec.TicketTime(), sv.Other)
+		out.Outlook, out.IfLost = api.OutlookFailover, fmt.Sprintf("after %v %s takes over by itself", sv.Spec.TicketTime(), sv.Other)
 	}
 	if out.NotAutomatic != "" && !slices.Contains(out.Notes, out.NotAutomatic) {
 		out.Notes = append(out.Notes, out.NotAutomatic)

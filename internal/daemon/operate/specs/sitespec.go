@@ -211,7 +211,7 @@ func (b *Orders) checkBlocks(ctx context.Context, from site.Caller, blocks []sit
 	found, warnings := b.validateEverywhere(ctx, next, compiled, names, nil)
 	for _, f := range found {
 		// A node may be down. In a network that spans both sites, the holder answers at the address.
-		if f.Where == "node" || strings.Contains(f.What, "is in use already") {
+		if f.Where == "node" || f.InUse {
 			warnings = append(warnings, f)
 			continue
 		}

@@ -2,11 +2,11 @@ package specs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -45,7 +45,7 @@ func (b *Orders) validateEverywhere(ctx context.Context, next *cluster.Spec, com
 			continue
 		}
 		for _, o := range v.Problems {
-			out = append(out, spec.Problem{Node: v.Node, Service: o.Service, Where: o.Where, What: o.What, Remedy: o.Remedy})
+			out = append(out, spec.Problem{Node: v.Node, Service: o.Service, Where: o.Where, What: o.What, Remedy: o.Remedy, InUse: o.AddressInUse()})
 		}
 		for _, o := range v.Warnings {
 			warnings = append(warnings, spec.Problem{Node: v.Node, Service: o.Service, Where: o.Where, What: o.What, Remedy: o.Remedy})
@@ -131,7 +131,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
 	for _, p := range slices.Concat(crowded, found, unfenced, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
-		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
+		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy, InUse: p.InUse})
 	}
 	f := spec.Gather(next, env)
 	out.Users, out.Files, out.Warnings = f.Users, f.Files, thisMachine.besideSystemd(next, env.Name)
@@ -177,9 +177,11 @@ func freshAddresses(next, now *cluster.Spec, macs map[netip.Prefix]cluster.MAC, 
 			continue
 		}
 		p := spec.Problem{Node: self, Where: "vip", Remedy: "change the address or the interface"}
+		var about *vip.AddressError
 		for i, a := range fresh {
-			if strings.Contains(err.Error(), a.Prefix.Addr().String()) {
+			if errors.As(err, &about) && about.Addr == a.Prefix.Addr() {
 				p = of[i]
+				p.InUse = about.InUse
 			}
 		}
 		p.What = err.Error()

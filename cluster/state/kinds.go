@@ -1,0 +1,56 @@
+package state
+
+import (
+	"strconv"
+	"time"
+)
+
+// StepKind classifies a step of a decision's timeline. Except for StepOther, the values are those of the API.
+//
+// A step that an older release wrote, or that passed through its snapshot, has no kind.
+type StepKind string
+
+const (
+	StepLastSeen    StepKind = "heard"   // the last heartbeat of the old active node
+	StepUnreachable StepKind = "missed"  // it counts as unreachable
+	StepReleased    StepKind = "shut"    // it stopped the service itself
+	StepPromise     StepKind = "promise" // a voter will not renew its lease
+	StepQuorum      StepKind = "quorum"  // enough voters have promised
+	StepGrant       StepKind = "grant"   // the next epoch is committed
+	StepData        StepKind = "data"    // volumes or regions are available
+	StepAddress     StepKind = "address" // a virtual IP is announced
+	StepNotified    StepKind = "told"    // processes or clients were notified
+	StepReady       StepKind = "ready"   // the service is ready
+	StepOther       StepKind = "other"
+)
+
+// Cause classifies why a service was granted to a node.
+type Cause string
+
+const (
+	CauseGaveUp Cause = "gave-up" // the active node handed the service over on its own initiative
+	CauseOther  Cause = "other"
+)
+
+// Keys of Decision.Values, which older members store and pass on unchanged.
+const (
+	valueCause = "cause"
+	valueLease = "lease_ms"
+)
+
+// NoteGrant records the cause of a grant and the length of the lease at that time.
+func (d *Decision) NoteGrant(cause Cause, lease time.Duration) {
+	if d.Values == nil {
+		d.Values = map[string]string{}
+	}
+	d.Values[valueCause], d.Values[valueLease] = string(cause), strconv.FormatInt(lease.Milliseconds(), 10)
+}
+
+// Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
+func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }
+
+// Lease returns the length of the lease at the time of a grant, or 0 if it was not recorded.
+func (d *Decision) Lease() time.Duration {
+	ms, _ := strconv.ParseInt(d.Values[valueLease], 10, 64)
+	return time.Duration(ms) * time.Millisecond
+}

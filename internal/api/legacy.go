@@ -1,0 +1,83 @@
+package api
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This is the only file that matches the text of hanode's own messages. Releases 5eec390 and 34251dde wrote some facts
+// only as sentences, and those sentences remain in stored logs and in the answers of older daemons. Each function here
+// applies only where the typed value is absent. Do not reword the strings: they are what those releases wrote.
+
+// legacyOutlook classifies the if_active_fails or if_lost of a daemon that sends no outlook.
+func legacyOutlook(text string) Outlook {
+	switch {
+	case text == "", text == "-":
+		return OutlookNone
+	case text == "DOWN: it fails wherever it is started":
+		return OutlookFailsEverywhere
+	case strings.HasPrefix(text, "DOWN"):
+		return OutlookDown
+	case strings.HasSuffix(text, " takes over by itself"):
+		return OutlookFailover
+	case text == "the others go on":
+		return OutlookOthersContinue
+	case strings.HasPrefix(text, "held: "):
+		return OutlookHeld
+	case strings.HasSuffix(text, ", after approval"), strings.HasSuffix(text, ", by your order"), strings.Contains(text, `down until "hanode site failover `):
+		return OutlookManual
+	}
+	return OutlookUnknown
+}
+
+var legacyMoments = []struct{ prefix, suffix, kind string }{
+	{"last beat of ", " heard", MomentHeard},
+	{"", " is silent", MomentMissed},
+	{"everything shut", "", MomentShut},
+	{"promise not to renew the lease of ", "", MomentPromise},
+	{"promises suffice", "", MomentQuorum},
+	{"grant of epoch ", " committed", MomentGrant},
+	{"volumes writable", "", MomentData},
+	{"region ", "", MomentData},
+	{"", ", announced", MomentAddress},
+	{"processes told", "", MomentTold},
+	{"", " connections told", MomentTold},
+	{"processes run", "", MomentReady},
+	{"check", " ok", MomentReady},
+}
+
+// LegacyMomentKind classifies a step of a decision that was stored without a kind.
+func LegacyMomentKind(what string) string {
+	for _, k := range legacyMoments {
+		if strings.HasPrefix(what, k.prefix) && strings.HasSuffix(what, k.suffix) {
+			return k.kind
+		}
+	}
+	return ""
+}
+
+// LegacyGaveUp reports whether a decision that was stored without a cause is a move that the active node itself began.
+//
+// Older nodes apply this test to new decisions too, to detect a service that fails on every node. The sentence in
+// failover/plan therefore keeps the phrase.
+func LegacyGaveUp(sentence string) bool { return strings.Contains(sentence, " gave it up: ") }
+
+var legacyLeaseText = regexp.MustCompile(`lease (\d{1,9}) ms`)
+
+// legacyLease finds the length of the lease in a decision that has no lease_ms. It returns 0 if there is none.
+func legacyLease(d *Decision) time.Duration {
+	for _, q := range d.WhyNot {
+		if m := legacyLeaseText.FindStringSubmatch(q.Answer); m != nil {
+			ms, _ := strconv.Atoi(m[1])
+			return time.Duration(ms) * time.Millisecond
+		}
+	}
+	return 0
+}
+
+// legacyAddressInUse classifies an obstacle from a node that does not send in_use.
+//
+// Older nodes apply this test to the answers of new ones too, so the error in netid/vip keeps the phrase.
+func legacyAddressInUse(what string) bool { return strings.Contains(what, "is in use already") }
