@@ -23,7 +23,7 @@ func alarmListCmd(e *env) *cobra.Command {
 		Example: "  hanode alarm list",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			l, err := ask(ctx, e, api.Backend.Alarms)
+			l, err := ask(ctx, e, api.OpAlarms)
 			if err != nil {
 				return err
 			}
@@ -44,7 +44,7 @@ attention.`,
 		Args:    cli.Args("CODE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return e.carryOut(ctx, order{flags: o, command: "hanode alarm ack " + args[0], next: []string{"hanode status"},
-				do: send(e, api.Backend.AckAlarm, &api.AckRequest{Code: args[0], Object: object})})
+				do: send(e, api.OpAckAlarm, &api.AckRequest{Code: args[0], Object: object})})
 		}),
 	}
 	o.register(cmd, time.Minute)
@@ -71,7 +71,7 @@ notification was not delivered.`,
 		Args:    atMostOne("ALERT"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return e.carryOut(ctx, order{flags: o, command: "hanode alert test " + optional(args), next: []string{"hanode alarm list"},
-				do: send(e, api.Backend.AlertTest, &api.AlertRequest{Name: optional(args)})})
+				do: send(e, api.OpAlertTest, &api.AlertRequest{Name: optional(args)})})
 		}),
 	}
 	o.register(cmd, 2*time.Minute)

@@ -72,18 +72,14 @@ func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 	for _, r := range o.remove {
 		command += " --remove " + r
 	}
-	asking := askIfThere
-	if len(o.remove) > 0 {
-		asking = askAlways
-	}
-	return e.carryOut(ctx, order{flags: o.orderFlags, asking: asking, what: s.what, command: command + " " + s.object, next: []string{"hanode status"},
-		do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
+	return e.carryOut(ctx, order{flags: o.orderFlags, what: s.what, command: command + " " + s.object, next: []string{"hanode status"},
+		do: sendWith(api.OpApply, &req, func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
 			req.Order = ord
 			req.Order.Base = 0
 			if !ord.Plan && ord.Base != 0 && req.SpecVersion == 0 {
 				req.SpecVersion = ord.Base
 			}
-			out, err := b.Apply(ctx, req, p)
+			out, err := api.OpApply.Call(ctx, b, req, p)
 			if err != nil {
 				return nil, s.placeError(err)
 			}
@@ -96,5 +92,5 @@ func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 				}
 			}
 			return out, nil
-		}})
+		})})
 }

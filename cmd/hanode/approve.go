@@ -32,8 +32,8 @@ func wordCmd(e *env, verb string, yes bool, short, long string) *cobra.Command {
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: verb + " the failover of " + args[0], command: "hanode " + verb + " " + args[0],
-				next: []string{"hanode explain " + args[0]}, do: send(e, api.Backend.Approve, &api.ApproveRequest{Service: args[0], Yes: yes})})
+			return e.carryOut(ctx, order{flags: o, what: verb + " the failover of " + args[0], command: "hanode " + verb + " " + args[0],
+				next: []string{"hanode explain " + args[0]}, do: send(e, api.OpApprove, &api.ApproveRequest{Service: args[0], Yes: yes})})
 		}),
 	}
 	o.register(cmd, moveTimeout)

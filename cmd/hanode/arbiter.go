@@ -31,7 +31,7 @@ same arbiter.`,
 			defer hangUp()
 			ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 			defer cancel()
-			st, err := b.ArbiterStatus(ctx)
+			st, err := api.OpArbiterStatus.Get(ctx, b, api.None{})
 			if err == nil {
 				err = e.Print(st, func(w io.Writer) { ui.Arbiter(w, st, e.Screen()) })
 			}
@@ -61,12 +61,8 @@ been rebuilt.`,
 			if err := witness.ReadToken(e.Env, &join); err != nil {
 				return err
 			}
-			b, hangUp := e.daemon()
-			defer hangUp()
-			return e.carryOut(ctx, order{flags: o, asking: askNever, what: "join the arbiter", command: "hanode site arbiter join", next: []string{"hanode site arbiter status"},
-				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-					return b.ArbiterJoin(ctx, api.SiteRequest{Order: ord, Token: join.Token}, p)
-				}})
+			return e.carryOut(ctx, order{flags: o, what: "join the arbiter", command: "hanode site arbiter join", next: []string{"hanode site arbiter status"},
+				do: send(e, api.OpArbiterJoin, &api.SiteRequest{Token: join.Token})})
 		}),
 	}
 	o.register(cmd, time.Minute)
@@ -83,12 +79,8 @@ func arbiterRemoveCmd(e *env) *cobra.Command {
 		Example: "  hanode site arbiter remove",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			b, hangUp := e.daemon()
-			defer hangUp()
-			return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "remove the arbiter", command: "hanode site arbiter remove", next: []string{"hanode site status"},
-				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-					return b.ArbiterRemove(ctx, api.SiteRequest{Order: ord}, p)
-				}})
+			return e.carryOut(ctx, order{flags: o, what: "remove the arbiter", command: "hanode site arbiter remove", next: []string{"hanode site status"},
+				do: send(e, api.OpArbiterRemove, &api.SiteRequest{})})
 		}),
 	}
 	o.register(cmd, time.Minute)

@@ -47,7 +47,7 @@ func runBackup(ctx context.Context, e *env, o backupOptions) error {
 	if o.out == "" {
 		o.out = "hanode-backup-" + e.Now().UTC().Format("20060102-150405") + ".tar.gz"
 	}
-	return e.writeNew(o.out, func(w io.Writer) error { return b.Backup(ctx, w) }, func() {
+	return e.writeNew(o.out, func(w io.Writer) error { return api.OpBackup.Call(ctx, b, w) }, func() {
 		e.Say("the backup contains the cluster's CA key: keep it secret and store it outside the cluster")
 		e.Next("hanode restore --help     explains how to use the backup")
 	})

@@ -25,7 +25,7 @@ func certStatusCmd(e *env) *cobra.Command {
 		Example: "  hanode cert status",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			st, err := ask(ctx, e, api.Backend.CertStatus)
+			st, err := ask(ctx, e, api.OpCertStatus)
 			if err != nil {
 				return err
 			}
@@ -60,8 +60,8 @@ func runCertRenew(ctx context.Context, e *env, o orderFlags, name string) error 
 	if name != "" {
 		what, command = "renew the certificate of "+name, command+" "+name
 	}
-	return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: what, command: command, next: []string{"hanode cert status"},
-		do: send(e, api.Backend.CertRenew, &api.CertRequest{Member: name})})
+	return e.carryOut(ctx, order{flags: o, what: what, command: command, next: []string{"hanode cert status"},
+		do: send(e, api.OpCertRenew, &api.CertRequest{Member: name})})
 }
 
 func keyCmd(e *env) *cobra.Command {
@@ -80,8 +80,8 @@ interrupted, the command resumes it. To renew certificates, use "hanode cert ren
 		Example: "  hanode key rotate",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: "rotate the gossip encryption key", command: "hanode key rotate", next: []string{"hanode status"},
-				do: send(e, api.Backend.KeyRotate, &api.KeyRequest{})})
+			return e.carryOut(ctx, order{flags: o, what: "rotate the gossip encryption key", command: "hanode key rotate", next: []string{"hanode status"},
+				do: send(e, api.OpKeyRotate, &api.KeyRequest{})})
 		}),
 	}
 	o.register(cmd, 2*time.Minute)

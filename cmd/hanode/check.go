@@ -17,13 +17,13 @@ import (
 
 func checkCmd(e *env) *cobra.Command {
 	return cli.Group("check", "List, run and pause health checks", checkListCmd(e),
-		checkOrderCmd(e, api.CheckRun, askNever, "Run a health check now",
+		checkOrderCmd(e, api.CheckRun, "Run a health check now",
 			`Runs a check once on the service's active node. The result does not count toward the failure
 threshold. The exit status is 1 if the check fails.`),
-		checkOrderCmd(e, api.CheckPause, askIfThere, "Pause a health check",
+		checkOrderCmd(e, api.CheckPause, "Pause a health check",
 			`Pauses one check on all nodes until you run "hanode check resume" or the time given by --for has
 passed. A paused check cannot mark the service as failed. Other checks keep running.`),
-		checkOrderCmd(e, api.CheckResume, askNever, "Resume a paused health check", `Resumes a paused check and resets its state.`))
+		checkOrderCmd(e, api.CheckResume, "Resume a paused health check", `Resumes a paused check and resets its state.`))
 }
 
 func checkListCmd(e *env) *cobra.Command {
@@ -34,7 +34,7 @@ func checkListCmd(e *env) *cobra.Command {
 		Args:              atMostOne("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			l, err := ask(ctx, e, api.Backend.Checks)
+			l, err := ask(ctx, e, api.OpChecks)
 			if err != nil {
 				return err
 			}
@@ -51,7 +51,7 @@ type checkOptions struct {
 	lasts time.Duration
 }
 
-func checkOrderCmd(e *env, action string, ask asking, short, long string) *cobra.Command {
+func checkOrderCmd(e *env, action, short, long string) *cobra.Command {
 	var o checkOptions
 	cmd := &cobra.Command{
 		Use:               action + " SERVICE/CHECK",
@@ -60,7 +60,7 @@ func checkOrderCmd(e *env, action string, ask asking, short, long string) *cobra
 		Example:           "  hanode check " + action + " db/sql",
 		Args:              cli.Args("SERVICE/CHECK"),
 		ValidArgsFunction: e.completeChecks,
-		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runCheck(ctx, e, action, args[0], ask, o) }),
+		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runCheck(ctx, e, action, args[0], o) }),
 	}
 	o.register(cmd, time.Minute)
 	o.registerBase(cmd)
@@ -70,13 +70,13 @@ func checkOrderCmd(e *env, action string, ask asking, short, long string) *cobra
 	return cmd
 }
 
-func runCheck(ctx context.Context, e *env, action, name string, ask asking, o checkOptions) error {
+func runCheck(ctx context.Context, e *env, action, name string, o checkOptions) error {
 	service, check, ok := strings.Cut(name, "/")
 	if !ok || service == "" || check == "" {
 		return &api.Error{Code: api.CodeUsage, What: fmt.Sprintf("invalid check name %q", name), Why: "expected SERVICE/CHECK, such as db/sql", Do: "hanode check list"}
 	}
-	return e.carryOut(ctx, order{flags: o.orderFlags, asking: ask, what: action + " check " + name, command: "hanode check " + action + " " + name, next: []string{"hanode check list " + service},
-		do: send(e, api.Backend.Check, &api.CheckRequest{Service: service, Check: check, Action: action, ForMs: api.Ms(o.lasts)})})
+	return e.carryOut(ctx, order{flags: o.orderFlags, what: action + " check " + name, command: "hanode check " + action + " " + name, next: []string{"hanode check list " + service},
+		do: send(e, api.OpCheck, &api.CheckRequest{Service: service, Check: check, Action: action, ForMs: api.Ms(o.lasts)})})
 }
 
 // completeChecks asks the daemon for the names of checks, quickly or not at all.

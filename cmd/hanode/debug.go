@@ -56,7 +56,7 @@ func runBundle(ctx context.Context, e *env, o bundleOptions) error {
 func (e *env) writeBundle(ctx context.Context, w io.Writer, name string, o bundleOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
-	err := b.DebugBundle(ctx, w)
+	err := api.OpDebugBundle.Call(ctx, b, w)
 	if err == nil || api.ExitStatus(err) != api.ExitUnreachable {
 		return err
 	}

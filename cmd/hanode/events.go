@@ -58,7 +58,7 @@ func runEvents(ctx context.Context, e *env, o eventsOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
 	lines := ui.NewEventLines(e.Stdout, e.Screen())
-	err = b.Events(ctx, q, func(ev api.Event) error {
+	err = api.OpEvents.Call(ctx, b, q, func(ev api.Event) error {
 		if e.JSON {
 			return e.Object(ev)
 		}

@@ -42,7 +42,7 @@ func runExplain(ctx context.Context, e *env, target, data string, timeout time.D
 	defer hangUp()
 	ask, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	x, err := b.Explain(ask, target)
+	x, err := api.OpExplain.Get(ask, b, target)
 	if err != nil {
 		return explainLast(ctx, e, target, data, err)
 	}

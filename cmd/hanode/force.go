@@ -48,11 +48,11 @@ running, the result is split brain.`,
 func runForce(ctx context.Context, e *env, service string, o forceOptions) error {
 	req := &api.ForceRequest{Service: service, To: o.to, AcceptLoss: o.acceptLoss, VerifiedOff: o.verifiedOff}
 	command := "hanode force " + service + " --to " + o.to + " --accept-loss"
-	ord := order{flags: o.orderFlags, asking: askTheWords, what: "promote " + o.to + " for " + service + " even though it is not in sync",
+	ord := order{flags: o.orderFlags, what: "promote " + o.to + " for " + service + " even though it is not in sync",
 		command: command, next: []string{"hanode explain " + service},
-		do:     send(e, api.Backend.Force, req),
+		do:     send(e, api.OpForce, req),
 		accept: func(p *api.Plan) { req.Loses = p.Risk },
-		words:  func(p *api.Plan) []string { return append([]string{service}, declareOff(p, &req.VerifiedOff)...) }}
+		words:  func(p *api.Plan) []string { return declareOff(p, &req.VerifiedOff) }}
 	if o.plan || o.acceptLoss && !o.yes {
 		return e.carryOut(ctx, ord)
 	}
@@ -106,13 +106,13 @@ The new cluster rejects the old members. The command prints how to join them aga
 
 func runRecover(ctx context.Context, e *env, o recoverOptions) error {
 	req := &api.RecoverRequest{Keep: o.keep, VerifiedOff: o.verifiedOff}
-	return e.carryOut(ctx, order{flags: o.orderFlags, asking: askTheWords, what: "create a new cluster from " + o.keep + " alone",
+	return e.carryOut(ctx, order{flags: o.orderFlags, what: "create a new cluster from " + o.keep + " alone",
 		command: "hanode recover --keep " + o.keep,
-		do:      send(e, api.Backend.Recover, req),
+		do:      send(e, api.OpRecover, req),
 		words: func(p *api.Plan) []string {
-			words := []string{o.keep}
+			var words []string
 			for _, m := range p.VerifiedOff {
-				words = append(words, m+" is off")
+				words = append(words, api.OffPhrase(m))
 				if !slices.Contains(req.VerifiedOff, m) {
 					req.VerifiedOff = append(req.VerifiedOff, m)
 				}

@@ -37,9 +37,9 @@ does not move or interrupt any service.`,
 func runLeader(ctx context.Context, e *env, o leaderOptions) error {
 	if o.to != "" {
 		return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode leader --to " + o.to, next: []string{"hanode leader"},
-			do: send(e, api.Backend.TransferLeader, &api.LeaderRequest{To: o.to})})
+			do: send(e, api.OpTransferLeader, &api.LeaderRequest{To: o.to})})
 	}
-	l, err := ask(ctx, e, api.Backend.Leader)
+	l, err := ask(ctx, e, api.OpLeader)
 	if err != nil {
 		return err
 	}

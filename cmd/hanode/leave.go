@@ -43,10 +43,10 @@ refused if this node has data that no other replica has, unless --discard names 
 func runLeave(ctx context.Context, e *env, o leaveOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
-	err := e.carryOut(ctx, order{flags: o.orderFlags, asking: askAlways, what: "remove this node from the cluster", command: "hanode leave",
+	err := e.carryOut(ctx, order{flags: o.orderFlags, what: "remove this node from the cluster", command: "hanode leave",
 		next: []string{"systemctl disable --now hanode"},
-		do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-			out, err := b.Leave(ctx, api.LeaveRequest{Order: ord, Wipe: o.wipe, Force: o.force}, p)
+		do: sendWith(api.OpLeave, &api.LeaveRequest{}, func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
+			out, err := api.OpLeave.Call(ctx, b, api.LeaveRequest{Order: ord, Wipe: o.wipe, Force: o.force}, p)
 			if err != nil || ord.Plan || !o.wipe {
 				return out, err
 			}
@@ -56,6 +56,6 @@ func runLeave(ctx context.Context, e *env, o leaveOptions) error {
 			}
 			out.Text += "; " + o.data + " is empty"
 			return out, nil
-		}})
+		})})
 	return err
 }

@@ -26,12 +26,12 @@ func memberListCmd(e *env) *cobra.Command {
 		Example: "  hanode member list",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			l, err := ask(ctx, e, api.Backend.Members)
+			l, err := ask(ctx, e, api.OpMembers)
 			if err != nil {
 				return err
 			}
 			self := ""
-			if v, err := ask(ctx, e, api.Backend.Version); err == nil {
+			if v, err := ask(ctx, e, api.OpVersion); err == nil {
 				self = v.Node
 			}
 			return e.Print(map[string]any{"members": api.List[api.Member](l)}, func(w io.Writer) { ui.Members(w, l, self, e.Screen()) })
@@ -43,11 +43,10 @@ func memberListCmd(e *env) *cobra.Command {
 type memberOrder struct {
 	orderFlags
 	req     api.MemberRequest
-	asking  asking
 	verb    string // of the command
 	what    string // completes "Really ...?"
 	timeout time.Duration
-	which   func(api.Backend, context.Context, api.MemberRequest, api.Progress) (*api.Outcome, error)
+	which   api.Op[api.MemberRequest, *api.Outcome]
 	next    string
 }
 
@@ -61,7 +60,7 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 		ValidArgsFunction: e.completeMembers,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.req.Name = args[0]
-			return e.carryOut(ctx, order{flags: o.orderFlags, asking: o.asking, what: o.what + " " + args[0],
+			return e.carryOut(ctx, order{flags: o.orderFlags, what: o.what + " " + args[0],
 				command: "hanode member " + o.verb + " " + args[0], next: []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req)})
 		}),
 	}
@@ -77,7 +76,7 @@ func (o *memberOrder) registerRemoval(cmd *cobra.Command) {
 }
 
 func memberSetCmd(e *env) *cobra.Command {
-	o := &memberOrder{verb: "set", what: "change", timeout: time.Minute, which: api.Backend.MemberSet}
+	o := &memberOrder{verb: "set", what: "change", timeout: time.Minute, which: api.OpMemberSet}
 	cmd := o.cmd(e, "Change a member's addresses", `Changes the addresses at which other members reach a member. This requires a quorum, and is refused
 if it would leave no working path to a running member. To change the addresses of all members at
 once, use "hanode member readdress".`)
@@ -94,7 +93,7 @@ once, use "hanode member readdress".`)
 }
 
 func memberReplaceCmd(e *env) *cobra.Command {
-	o := &memberOrder{verb: "replace", what: "replace", timeout: 10 * time.Minute, asking: askAlways, which: api.Backend.MemberReplace}
+	o := &memberOrder{verb: "replace", what: "replace", timeout: 10 * time.Minute, which: api.OpMemberReplace}
 	cmd := o.cmd(e, "Replace a lost member", `Replaces a member whose disk is lost. With --by, the replacement is a member that has already
 joined. Otherwise the command prints a join token, and the replacement takes effect once the new
 member has joined and caught up.
@@ -107,7 +106,7 @@ unless --discard names the service.`)
 }
 
 func memberRemoveCmd(e *env) *cobra.Command {
-	o := &memberOrder{verb: "remove", what: "remove", timeout: 10 * time.Minute, asking: askAlways, which: api.Backend.MemberRemove}
+	o := &memberOrder{verb: "remove", what: "remove", timeout: 10 * time.Minute, which: api.OpMemberRemove}
 	cmd := o.cmd(e, "Remove a member permanently", `Removes a member permanently and revokes its certificate. The command is refused (exit status 3)
 while the member is active for a service. It is also refused if the member may have data that no
 other replica has, unless --discard names the service.`)
@@ -116,7 +115,7 @@ other replica has, unless --discard names the service.`)
 }
 
 func drainCmd(e *env) *cobra.Command {
-	o := &memberOrder{verb: "drain", what: "move all services off", timeout: moveTimeout, asking: askIfThere, next: "hanode status", which: api.Backend.Drain}
+	o := &memberOrder{verb: "drain", what: "move all services off", timeout: moveTimeout, next: "hanode status", which: api.OpDrain}
 	cmd := o.cmd(e, "Move all services off a node for maintenance", `Moves all services off a node without data loss. The node stays drained, even after a reboot, until
 you run "hanode node undrain".`)
 	cmd.Flags().BoolVar(&o.req.AllowDown, "allow-down", false, "stop services that cannot run on any other node")
@@ -124,7 +123,7 @@ you run "hanode node undrain".`)
 }
 
 func undrainCmd(e *env) *cobra.Command {
-	o := &memberOrder{verb: "undrain", what: "allow services to run on", timeout: time.Minute, next: "hanode failback --all", which: api.Backend.Undrain}
+	o := &memberOrder{verb: "undrain", what: "allow services to run on", timeout: time.Minute, next: "hanode failback --all", which: api.OpUndrain}
 	return o.cmd(e, "Allow a drained node to run services again", `Allows a drained node to run services again. The command does not move services back; use "hanode
 failback" for that.`)
 }

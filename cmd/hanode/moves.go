@@ -20,10 +20,8 @@ type moveOptions struct {
 	waitSync bool
 }
 
-type mover func(context.Context, api.MoveRequest, api.Progress) (*api.Outcome, error)
-
-// runMove is switchover, failover and failback alike; which says which method of the daemon it is.
-func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, which func(api.Backend) mover) error {
+// runMove is switchover, failover and failback alike; which says which operation it is.
+func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, which api.Op[api.MoveRequest, *api.Outcome]) error {
 	command, what := "hanode "+kind+" "+service, kind+" of "+service
 	if o.all {
 		command, what = "hanode "+kind+" --all", kind+" of all services"
@@ -38,11 +36,8 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 	if service != "" {
 		next = "hanode explain " + service
 	}
-	return e.carryOut(ctx, order{flags: o.orderFlags, asking: askIfThere, what: "start the " + what, command: command, next: []string{next},
-		do: send(e, func(b api.Backend, ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-			return which(b)(ctx, r, p)
-		},
-			&api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync})})
+	return e.carryOut(ctx, order{flags: o.orderFlags, what: "start the " + what, command: command, next: []string{next},
+		do: send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync})})
 }
 
 func moveFlags(cmd *cobra.Command, o *moveOptions) {
@@ -71,7 +66,7 @@ sync, the command is refused (exit status 3); see "hanode force".`,
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			return runMove(ctx, e, "failover", args[0], o, func(b api.Backend) mover { return b.Failover })
+			return runMove(ctx, e, "failover", args[0], o, api.OpFailover)
 		}),
 	}
 	moveFlags(cmd, &o)
@@ -89,7 +84,7 @@ lost.`,
 		Example: "  hanode failback db\n  hanode failback --all --wait-sync",
 		Args:    serviceOrAll(&o.all),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			return runMove(ctx, e, "failback", optional(args), o, func(b api.Backend) mover { return b.Failback })
+			return runMove(ctx, e, "failback", optional(args), o, api.OpFailback)
 		}),
 	}
 	moveFlags(cmd, &o)

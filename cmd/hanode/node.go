@@ -264,7 +264,7 @@ func (n *newcomer) planned() *api.Plan {
 
 // replacementRisk is what the removal of the old member of that name would lose.
 func replacementRisk(ctx context.Context, b api.Backend, name string) api.Risk {
-	out, err := b.MemberReplace(ctx, api.MemberRequest{Order: api.Order{Plan: true}, Name: name}, func(api.Step) {})
+	out, err := api.OpMemberReplace.Call(ctx, b, api.MemberRequest{Order: api.Order{Plan: true}, Name: name}, func(api.Step) {})
 	if err != nil || out.Plan == nil {
 		return api.Risk{Verdict: api.RiskUnknown, Unknown: true, Text: "unknown: see hanode member replace " + name + " --plan"}
 	}
@@ -283,7 +283,7 @@ func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(stri
 		if n.replace {
 			r.Replace = n.name
 		}
-		tok, err := b.TokenCreate(ctx, r)
+		tok, err := api.OpTokenCreate.Get(ctx, b, r)
 		if err != nil {
 			return err
 		}

@@ -60,7 +60,7 @@ func runOperatorCreate(ctx context.Context, e *env, o operatorOptions, name stri
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	p, err := b.OperatorCreate(ctx, api.OperatorRequest{Order: o.order(), Name: name, Role: o.role}, e.Progress())
+	p, err := api.OpOperatorCreate.Call(ctx, b, api.OperatorRequest{Order: o.order(), Name: name, Role: o.role}, e.Progress())
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func operatorListCmd(e *env) *cobra.Command {
 		Example: "  hanode operator list",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
-			l, err := ask(ctx, e, api.Backend.Operators)
+			l, err := ask(ctx, e, api.OpOperators)
 			if err != nil {
 				return err
 			}
@@ -106,8 +106,8 @@ func operatorRemoveCmd(e *env) *cobra.Command {
 		Example: "  hanode operator remove alice",
 		Args:    cli.Args("NAME"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			return e.carryOut(ctx, order{flags: o, asking: askIfThere, what: "revoke the credential of " + args[0], command: "hanode operator remove " + args[0], next: []string{"hanode operator list"},
-				do: send(e, api.Backend.OperatorRemove, &api.OperatorRequest{Name: args[0]})})
+			return e.carryOut(ctx, order{flags: o, what: "revoke the credential of " + args[0], command: "hanode operator remove " + args[0], next: []string{"hanode operator list"},
+				do: send(e, api.OpOperatorRemove, &api.OperatorRequest{Name: args[0]})})
 		}),
 	}
 	o.register(cmd, 30*time.Second)

@@ -47,46 +47,58 @@ func (f *orderFlags) order() api.Order {
 	return api.Order{Reason: f.reason, Base: f.base, Discard: f.discard}
 }
 
-// How an order is agreed to.
-type asking int
-
-const (
-	askNever    asking = iota // harmless, or undone by its opposite
-	askIfThere                // a person at a terminal sees the plan and is asked; a script is not
-	askAlways                 // something stops or is lost: a script must say --yes
-	askTheWords               // as askAlways, and the person types what is at stake
-)
-
 // order is one changing request.
 type order struct {
 	flags   orderFlags
-	asking  asking
-	what    string // completes "Really ...?"
-	command string // that carries the plan out; without --base
-	words   func(*api.Plan) []string
-	do      func(context.Context, api.Order, api.Progress) (*api.Outcome, error)
+	what    string                   // completes "Really ...?"
+	command string                   // that carries the plan out; without --base
+	words   func(*api.Plan) []string // what the user types in addition to the operation's phrases
+	do      request
 	accept  func(*api.Plan) // told which plan was agreed to
 	next    []string        // where the daemon says nothing
 }
 
-// send is the do of an order that is one request to the daemon.
-func send[R any, P interface {
+// request is an operation with its arguments.
+type request struct {
+	confirmation func(api.Order) api.Confirmation
+	call         func(context.Context, api.Order, api.Progress) (*api.Outcome, error)
+}
+
+// withOrder is a pointer to a request that embeds api.Order.
+type withOrder[R any] interface {
 	*R
 	Set(api.Order)
-}](e *env, to func(api.Backend, context.Context, R, api.Progress) (*api.Outcome, error), req P) func(context.Context, api.Order, api.Progress) (*api.Outcome, error) {
-	return func(ctx context.Context, o api.Order, p api.Progress) (*api.Outcome, error) {
+}
+
+// send makes a request that goes to the daemon as it is.
+func send[R any, P withOrder[R]](e *env, op api.Op[R, *api.Outcome], req P) request {
+	return sendWith(op, req, func(ctx context.Context, o api.Order, p api.Progress) (*api.Outcome, error) {
 		b, hangUp := e.daemon()
 		defer hangUp()
 		req.Set(o)
-		return to(b, ctx, *req, p)
-	}
+		return op.Call(ctx, b, *req, p)
+	})
+}
+
+// sendWith makes a request for a command that calls the operation itself.
+func sendWith[R any, P withOrder[R]](op api.Op[R, *api.Outcome], req P, call func(context.Context, api.Order, api.Progress) (*api.Outcome, error)) request {
+	return request{call: call, confirmation: func(o api.Order) api.Confirmation {
+		req.Set(o)
+		return op.Confirmation(*req)
+	}}
 }
 
 // readTimeout is for commands that change nothing.
 const readTimeout = 10 * time.Second
 
-// ask puts a question to the daemon.
-func ask[A any](ctx context.Context, e *env, what func(api.Backend, context.Context) (A, error)) (A, error) {
+// ask runs a read-only operation without parameters.
+func ask[R, A any](ctx context.Context, e *env, op api.Op[R, A]) (A, error) {
+	var none R
+	return askWith(ctx, e, func(b api.Backend, ctx context.Context) (A, error) { return op.Get(ctx, b, none) })
+}
+
+// askWith connects to the daemon for a read-only request.
+func askWith[A any](ctx context.Context, e *env, what func(api.Backend, context.Context) (A, error)) (A, error) {
 	b, hangUp := e.daemon()
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
@@ -102,11 +114,8 @@ func (e *env) carryOut(ctx context.Context, o order) error {
 		return e.showPlan(ctx, o)
 	}
 	req := o.flags.order()
-	if len(req.Discard) > 0 {
-		o.asking = max(o.asking, askAlways)
-	}
-	if o.asking != askNever && !o.flags.yes {
-		base, err := e.agree(ctx, o)
+	if c := o.do.confirmation(req); e.mustConfirm(c, o.flags.yes) {
+		base, err := e.agree(ctx, o, c)
 		if err != nil {
 			return err
 		}
@@ -115,7 +124,7 @@ func (e *env) carryOut(ctx context.Context, o order) error {
 		}
 	}
 	last, tell := "", e.Progress()
-	out, err := o.do(ctx, req, func(s api.Step) {
+	out, err := o.do.call(ctx, req, func(s api.Step) {
 		last = s.Text
 		tell(s)
 	})
@@ -156,7 +165,7 @@ func (e *env) showPlan(ctx context.Context, o order) error {
 func (e *env) plan(ctx context.Context, o order) (*api.Plan, error) {
 	req := o.flags.order()
 	req.Plan = true
-	out, err := o.do(ctx, req, func(api.Step) {})
+	out, err := o.do.call(ctx, req, func(api.Step) {})
 	if err != nil {
 		return nil, err
 	}
@@ -167,10 +176,7 @@ func (e *env) plan(ctx context.Context, o order) (*api.Plan, error) {
 }
 
 // agree lets a person see the plan and agree to it, and returns the state that it rests on.
-func (e *env) agree(ctx context.Context, o order) (uint64, error) {
-	if !e.Interactive && o.asking == askIfThere {
-		return 0, nil
-	}
+func (e *env) agree(ctx context.Context, o order, c api.Confirmation) (uint64, error) {
 	p, err := e.plan(ctx, o)
 	if !e.Interactive {
 		var wrong *api.Error
@@ -191,19 +197,32 @@ func (e *env) agree(ctx context.Context, o order) (uint64, error) {
 	if o.accept != nil {
 		o.accept(p)
 	}
-	if o.asking != askTheWords {
-		return p.Base, e.MustAgree(false, o.what)
+	if o.words != nil {
+		c.Phrases = append(slices.Clone(c.Phrases), o.words(p)...)
 	}
-	for _, words := range o.words(p) {
-		ok, err := e.AskToType(words)
+	return p.Base, e.confirm(c, o.what)
+}
+
+// mustConfirm reports whether a request needs a confirmation that --yes has not given.
+func (e *env) mustConfirm(c api.Confirmation, yes bool) bool {
+	return !yes && (c.Level >= api.ConfirmRequired || c.Level == api.ConfirmPrompt && e.Interactive)
+}
+
+// confirm asks the user to confirm what. Without a terminal it fails and asks for --yes.
+func (e *env) confirm(c api.Confirmation, what string) error {
+	if c.Level != api.ConfirmTyped || !e.Interactive {
+		return e.MustAgree(false, what)
+	}
+	for _, phrase := range c.Phrases {
+		ok, err := e.AskToType(phrase)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		if !ok {
-			return 0, cli.NotDone()
+			return cli.NotDone()
 		}
 	}
-	return p.Base, nil
+	return nil
 }
 
 // declareOff adds to the parties that a request names as off those that its plan needs beside them.
@@ -211,7 +230,7 @@ func (e *env) agree(ctx context.Context, o order) (uint64, error) {
 func declareOff(p *api.Plan, named *api.List[string]) (words []string) {
 	for _, party := range p.VerifiedOff {
 		if !slices.Contains(*named, party) {
-			words, *named = append(words, party+" is off"), append(*named, party)
+			words, *named = append(words, api.OffPhrase(party)), append(*named, party)
 		}
 	}
 	return words

@@ -41,7 +41,7 @@ func runPause(ctx context.Context, e *env, service string, o pauseOptions) error
 	}
 	name := orAll(service, o.all)
 	return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode pause " + name + " --for " + o.time.String(), next: []string{"hanode resume " + name},
-		do: send(e, api.Backend.Pause, &api.PauseRequest{Service: service, All: o.all, ForMs: api.Ms(o.time)})})
+		do: send(e, api.OpPause, &api.PauseRequest{Service: service, All: o.all, ForMs: api.Ms(o.time)})})
 }
 
 func resumeCmd(e *env) *cobra.Command {
@@ -54,7 +54,7 @@ func resumeCmd(e *env) *cobra.Command {
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode resume " + orAll(optional(args), o.all), next: []string{"hanode status"},
-				do: send(e, api.Backend.Resume, &api.PauseRequest{Service: optional(args), All: o.all})})
+				do: send(e, api.OpResume, &api.PauseRequest{Service: optional(args), All: o.all})})
 		}),
 	}
 	o.register(cmd, time.Minute)

@@ -52,17 +52,13 @@ func promises(t *testing.T) []string {
 	add := func(format string, args ...any) { out[fmt.Sprintf(format, args...)] = true }
 	commandLines(commands(newWorld(t).env(strings.NewReader(""), io.Discard, io.Discard)), add)
 	specKeys("", spec.Root(), add)
-	for m := range reflect.TypeFor[api.Backend]().Methods() {
-		for i := range m.Type.NumIn() {
-			jsonOf(m.Type.In(i), add)
-		}
-		for i := range m.Type.NumOut() {
-			jsonOf(m.Type.Out(i), add)
-		}
+	for _, op := range api.Operations() {
+		add("http %s", op.Path())
+		jsonOf(op.Request, add)
+		jsonOf(op.Response, add)
 	}
 	jsonOf(reflect.TypeFor[api.Error](), add)
 	jsonOf(reflect.TypeFor[api.Event](), add)
-	inSources(t, "../../internal/api", regexp.MustCompile(`path\w+ *= "(/v1/[^"]*)"`), func(m []string) { add("http %s", m[1]) })
 	for _, dir := range []string{"../../internal/daemon/node", "../../internal/daemon/witness"} {
 		labels := map[string]string{}
 		inSources(t, dir, regexp.MustCompile(`(\w+) += (\[\]string\{"[^}]*\})`), func(m []string) { labels[m[1]] = m[2] })

@@ -44,12 +44,12 @@ affected. The command is refused if no other node can run the service.`,
 }
 
 func runServiceAvoid(ctx context.Context, e *env, service, node string, d time.Duration, clear bool, o orderFlags) error {
-	command, next, action, ask := "hanode service avoid "+service, "hanode service avoid "+service+" --clear", api.ActionAvoid, askIfThere
+	command, next, action := "hanode service avoid "+service, "hanode service avoid "+service+" --clear", api.ActionAvoid
 	if node != "" {
 		command += " --node " + node
 	}
 	if clear {
-		command, next, action, ask = command+" --clear", "hanode status", api.ActionAllow, askNever
+		command, next, action = command+" --clear", "hanode status", api.ActionAllow
 	}
 	if d < 0 || d != 0 && d < time.Minute {
 		return api.Errorf(api.CodeUsage, "invalid --for %v: must be at least 1m", d)
@@ -57,6 +57,6 @@ func runServiceAvoid(ctx context.Context, e *env, service, node string, d time.D
 	if d > 0 {
 		command += " --for " + d.String()
 	}
-	return e.carryOut(ctx, order{flags: o, asking: ask, what: "keep " + service + " off " + node, command: command, next: []string{next},
-		do: send(e, api.Backend.Service, &api.ServiceRequest{Service: service, Action: action, Node: node, ForMs: api.Ms(d)})})
+	return e.carryOut(ctx, order{flags: o, what: "keep " + service + " off " + node, command: command, next: []string{next},
+		do: send(e, api.OpService, &api.ServiceRequest{Service: service, Action: action, Node: node, ForMs: api.Ms(d)})})
 }

@@ -38,7 +38,7 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 	if e.pass != "" {
 		return api.Errorf(api.CodeUsage, "service try cannot run remotely: log in to the node and run it there")
 	}
-	st, err := ask(ctx, e, func(b api.Backend, ctx context.Context) (*api.Status, error) { return b.Status(ctx, api.StatusQuery{}) })
+	st, err := ask(ctx, e, api.OpStatus)
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ works at either site, even if the other is unreachable.`,
 			defer hangUp()
 			ctx, cancel := context.WithTimeout(ctx, readTimeout)
 			defer cancel()
-			st, err := b.SiteStatus(ctx, api.SiteQuery{})
+			st, err := api.OpSiteStatus.Get(ctx, b, api.SiteQuery{})
 			if err != nil {
 				return err
 			}
@@ -68,7 +68,7 @@ that the other shares with it.`,
 			defer hangUp()
 			ctx, cancel := context.WithTimeout(ctx, o.timeout)
 			defer cancel()
-			t, err := b.SiteInvite(ctx, api.SiteRequest{Order: o.order(), Site: args[0], TTLMs: api.Ms(ttl)}, e.Progress())
+			t, err := api.OpSiteInvite.Call(ctx, b, api.SiteRequest{Order: o.order(), Site: args[0], TTLMs: api.Ms(ttl)}, e.Progress())
 			if err != nil {
 				return err
 			}
@@ -101,12 +101,8 @@ every node of the other site.`,
 			if err := witness.ReadToken(e.Env, &join); err != nil {
 				return err
 			}
-			b, hangUp := e.daemon()
-			defer hangUp()
-			return e.carryOut(ctx, order{flags: o, asking: askNever, what: "link the two sites", command: "hanode site join", next: []string{"hanode site status"},
-				do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-					return b.SiteJoin(ctx, api.SiteRequest{Order: ord, Token: join.Token}, p)
-				}})
+			return e.carryOut(ctx, order{flags: o, what: "link the two sites", command: "hanode site join", next: []string{"hanode site status"},
+				do: send(e, api.OpSiteJoin, &api.SiteRequest{Token: join.Token})})
 		}),
 	}
 	cmd.Flags().StringVar(&join.Token, "token", "", "join token; \"-\" reads it from stdin, which keeps it out of the process list")
@@ -136,11 +132,10 @@ would cause split brain. Confirm by typing the requested text, or use --yes in a
 			if req.Name != "" {
 				command += " --remote " + req.Name
 			}
-			ord := order{flags: o, asking: askAlways, what: "remove the link to " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
-				do: send(e, api.Backend.SiteRemove, &req)}
+			ord := order{flags: o, what: "remove the link to " + cmp.Or(req.Name, req.Site), command: command, next: []string{"hanode site status"},
+				do: send(e, api.OpSiteRemove, &req)}
 			if req.GoneForGood {
-				ord.asking, ord.command = askTheWords, command+" --permanently"
-				ord.words = func(*api.Plan) []string { return []string{req.Site + " is permanently lost"} }
+				ord.command = command + " --permanently"
 			}
 			return e.carryOut(ctx, ord)
 		}),

@@ -26,11 +26,11 @@ type siteOrder struct {
 	what                       string // completes "Really ...?"; %s is the service
 	to                         bool   // it takes --to
 	declares                   bool   // it rests on a person's word that a site is off
-	call                       func(api.Backend, context.Context, api.SiteMoveRequest, api.Progress) (*api.Outcome, error)
+	call                       api.Op[api.SiteMoveRequest, *api.Outcome]
 }
 
 var siteOrders = []siteOrder{{
-	verb: "switchover", to: true, call: api.Backend.SiteSwitchover, what: "move %s to the other site",
+	verb: "switchover", to: true, call: api.OpSiteSwitchover, what: "move %s to the other site",
 	short: "Move a service to its other site without losing volume data",
 	long: `Stops a service gracefully, waits until the other site has its last write, and starts it there. If
 an error occurs before the handover, the service restarts at the original site. You can run the
@@ -41,13 +41,13 @@ the most recent replica at the other site. Use --plan to see the potential data 
 to be powered off.`,
 	example: "  hanode site switchover db --to lyon --plan\n  hanode site switchover --all --to lyon\n  hanode site switchover db --to lyon --accept-loss",
 }, {
-	verb: "failback", call: api.Backend.SiteFailback, what: "move %s back to the primary site",
+	verb: "failback", call: api.OpSiteFailback, what: "move %s back to the primary site",
 	short: "Move a service back to its primary site without losing volume data",
 	long: `Switches a service over to the site whose nodes it lists in the spec, once the replica there has
 caught up. You can run the command at either site.`,
 	example: "  hanode site failback db --plan\n  hanode site failback --all",
 }, {
-	verb: "failover", to: true, declares: true, call: api.Backend.SiteFailover, what: "take over %s",
+	verb: "failover", to: true, declares: true, call: api.OpSiteFailover, what: "take over %s",
 	short: "Take over a service from a failed site (can lose recent writes)",
 	long: `Starts a service at this site from the local replica, after showing the potential data loss. When
 the other site returns, any writes that only it has are saved as divergent writes.
@@ -57,7 +57,7 @@ they reconnect (split brain). Confirm by typing that the site is off, or use --i
 and --yes in a script.`,
 	example: "  hanode site failover db --plan\n  hanode site failover db --i-have-verified-off=paris",
 }, {
-	verb: "claim", declares: true, call: api.Backend.SiteClaim, what: "run %s at this site",
+	verb: "claim", declares: true, call: api.OpSiteClaim, what: "run %s at this site",
 	short: "Resume a service after a site outage while the other site is unreachable",
 	long: `After a complete outage, a site cannot know whether the other site has taken over its services, so
 it waits for confirmation. This command overrides the wait. You must verify that the other site is
@@ -103,23 +103,19 @@ func (s siteOrder) command(e *env) *cobra.Command {
 }
 
 func (s siteOrder) order(e *env, flags orderFlags, req *api.SiteMoveRequest) order {
-	o := order{flags: flags, asking: askIfThere, what: fmt.Sprintf(s.what, cmp.Or(req.Service, "every service")), do: send(e, s.call, req),
+	o := order{flags: flags, what: fmt.Sprintf(s.what, cmp.Or(req.Service, "every service")), do: send(e, s.call, req),
 		command: "hanode site " + s.verb + " " + cmp.Or(req.Service, "--all"), next: []string{"hanode site status"}}
 	if req.To != "" {
 		o.command += " --to " + req.To
 	}
 	if req.AcceptLoss {
-		o.command, o.asking = o.command+" --accept-loss", askAlways
+		o.command += " --accept-loss"
 	}
 	if req.ConcededTerm != "" {
 		o.command += " --conceded-term=" + req.ConcededTerm
 	}
-	if !s.declares {
-		return o
-	}
-	o.asking = askTheWords
-	o.words = func(p *api.Plan) []string {
-		return append([]string{cmp.Or(req.Service, "all")}, declareOff(p, &req.VerifiedOff)...)
+	if s.declares {
+		o.words = func(p *api.Plan) []string { return declareOff(p, &req.VerifiedOff) }
 	}
 	return o
 }

@@ -57,7 +57,7 @@ func (e *env) spec(ctx context.Context, arg string) (*api.SpecText, error) {
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	return b.Spec(ctx, n)
+	return api.OpSpec.Get(ctx, b, n)
 }
 
 // presentSpec is the newest version, or an empty one before anything was applied.
@@ -173,7 +173,7 @@ func runSpecLog(ctx context.Context, e *env) error {
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	log, err := b.SpecLog(ctx)
+	log, err := api.OpSpecLog.Get(ctx, b, api.None{})
 	if err != nil {
 		return err
 	}

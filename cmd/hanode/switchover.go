@@ -33,7 +33,7 @@ time, the service stays where it is, and the cluster logs an event and raises an
 			if at != "" || cancel {
 				return runSwitchoverAt(ctx, e, args[0], at, cancel, o)
 			}
-			return runMove(ctx, e, "switchover", args[0], o, func(b api.Backend) mover { return b.Switchover })
+			return runMove(ctx, e, "switchover", args[0], o, api.OpSwitchover)
 		}),
 	}
 	moveFlags(cmd, &o)
@@ -49,7 +49,7 @@ func runSwitchoverAt(ctx context.Context, e *env, service, at string, cancel boo
 			return api.Errorf(api.CodeUsage, "--cancel cannot be combined with --at or --to")
 		}
 		return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode switchover " + service + " --cancel", next: []string{"hanode status"},
-			do: send(e, api.Backend.Service, &api.ServiceRequest{Service: service, Action: api.ActionMoveCancel})})
+			do: send(e, api.OpService, &api.ServiceRequest{Service: service, Action: api.ActionMoveCancel})})
 	}
 	when, err := clockTime(at, e.Now(), e.Zone)
 	if err != nil {
@@ -60,7 +60,7 @@ func runSwitchoverAt(ctx context.Context, e *env, service, at string, cancel boo
 		command += " --to " + o.to
 	}
 	return e.carryOut(ctx, order{flags: o.orderFlags, command: command, next: []string{"hanode switchover " + service + " --cancel"},
-		do: send(e, api.Backend.Service, &api.ServiceRequest{Service: service, Action: api.ActionMoveAt, Node: o.to, At: api.At(when)})})
+		do: send(e, api.OpService, &api.ServiceRequest{Service: service, Action: api.ActionMoveAt, Node: o.to, At: api.At(when)})})
 }
 
 // clockTime reads a time as people write it. One without a date is the next time that it is that late.

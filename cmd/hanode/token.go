@@ -57,7 +57,7 @@ func runTokenCreate(ctx context.Context, e *env, o tokenOptions) error {
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	tok, err := b.TokenCreate(ctx, api.TokenRequest{Order: api.Order{Reason: o.reason}, Role: o.role, TTLMs: api.Ms(o.ttl), Replace: o.replace})
+	tok, err := api.OpTokenCreate.Get(ctx, b, api.TokenRequest{Order: api.Order{Reason: o.reason}, Role: o.role, TTLMs: api.Ms(o.ttl), Replace: o.replace})
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func runUpgradeStatus(ctx context.Context, e *env) error {
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	st, err := b.UpgradeStatus(ctx)
+	st, err := api.OpUpgradeStatus.Get(ctx, b, api.None{})
 	if err != nil {
 		return err
 	}
@@ -59,10 +59,6 @@ cannot.`,
 }
 
 func runUpgradeFinish(ctx context.Context, e *env, o orderFlags) error {
-	b, hangUp := e.daemon()
-	defer hangUp()
-	return e.carryOut(ctx, order{flags: o, asking: askAlways, what: "finish the upgrade (members cannot be downgraded afterward)", command: "hanode upgrade finish", next: []string{"hanode status"},
-		do: func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
-			return b.UpgradeFinish(ctx, api.UpgradeRequest{Order: ord}, p)
-		}})
+	return e.carryOut(ctx, order{flags: o, what: "finish the upgrade (members cannot be downgraded afterward)", command: "hanode upgrade finish", next: []string{"hanode status"},
+		do: send(e, api.OpUpgradeFinish, &api.UpgradeRequest{})})
 }

@@ -103,7 +103,7 @@ func runUpgrade(ctx context.Context, e *env, o upgradeOptions) error {
 	}
 	r.tidy(ctx, st)
 	out := &api.Outcome{Text: "every member runs " + r.version, OutageMs: -1, ReadyMs: -1, TookMs: api.Ms(time.Since(r.began)), Next: api.List[string]{"hanode status"}}
-	if now, err := b.UpgradeStatus(ctx); err == nil && now.Known > now.Level {
+	if now, err := api.OpUpgradeStatus.Get(ctx, b, api.None{}); err == nil && now.Known > now.Level {
 		out.Next = api.List[string]{"hanode upgrade finish     once you are sure that you will not downgrade"}
 	}
 	return e.Print(out, func(w io.Writer) {
@@ -435,7 +435,7 @@ func (r *rollout) handOver(ctx context.Context, m *upgrading) error {
 				refused = nil
 				return true
 			}
-			_, refused = r.b.Switchover(ctx, api.MoveRequest{Order: api.Order{Reason: reason}, Service: s.Name}, func(api.Step) {})
+			_, refused = api.OpSwitchover.Call(ctx, r.b, api.MoveRequest{Order: api.Order{Reason: reason}, Service: s.Name}, func(api.Step) {})
 			return refused == nil || api.AsError(refused).Code != api.CodeRefused
 		})
 		cancel()

@@ -17,27 +17,27 @@ import (
 func volumeCmd(e *env) *cobra.Command {
 	return cli.Group("volume", "Inspect and repair replicated volumes",
 		volumeStatusCmd(e),
-		volumeOrderCmd(e, api.VolumeVerify, askNever, "Verify replicas against the active node while the service runs",
+		volumeOrderCmd(e, api.VolumeVerify, "Verify replicas against the active node while the service runs",
 			`Compares every file of each replica with the active node, including content, metadata, extended
 attributes and link counts. The command changes nothing. The exit status is 1 if there are
 differences.`),
-		volumeOrderCmd(e, api.VolumeResync, askIfThere, "Resynchronize a replica with a full comparison",
+		volumeOrderCmd(e, api.VolumeResync, "Resynchronize a replica with a full comparison",
 			`Compares every byte of an out-of-sync replica with the active node and transfers only the
 differences. If the replica refuses to resynchronize because it has writes that exist nowhere else,
 --discard gives up those writes.`),
-		volumeOrderCmd(e, api.VolumeReplace, askAlways, "Recreate a replica after a disk failure",
+		volumeOrderCmd(e, api.VolumeReplace, "Recreate a replica after a disk failure",
 			`Recreates the missing backing directories on a node and fills them from the active node. The command
 is refused while the cluster records this replica as in sync. An existing replica is deleted only if
 a reachable replica has all its data, or if you use --discard.`),
-		volumeOrderCmd(e, api.VolumeDisconnect, askAlways, "Stop replicating to a node",
+		volumeOrderCmd(e, api.VolumeDisconnect, "Stop replicating to a node",
 			`Stops replicating to a node until you run "hanode volume connect". The service keeps running in a
 degraded state.`),
-		volumeOrderCmd(e, api.VolumeConnect, askNever, "Resume replicating to a node", `Reconnects a replica after "hanode volume disconnect".`),
-		volumeOrderCmd(e, api.VolumeAdopt, askAlways, "Convert an existing directory to a volume in place",
+		volumeOrderCmd(e, api.VolumeConnect, "Resume replicating to a node", `Reconnects a replica after "hanode volume disconnect".`),
+		volumeOrderCmd(e, api.VolumeAdopt, "Convert an existing directory to a volume in place",
 			`Renames an existing directory so that it becomes the backing directory of a volume. No data is
 copied. Run the command on the service's first node before you add the volume to the spec. No
 process may have files open in the directory.`),
-		volumeOrderCmd(e, api.VolumeRelease, askAlways, "Convert a volume back to a plain directory",
+		volumeOrderCmd(e, api.VolumeRelease, "Convert a volume back to a plain directory",
 			`Renames a volume's backing directory to its former mount point on one node. Remove the volume from
 the spec first. Other nodes keep their replicas.`),
 		divergentCmd(e))
@@ -45,14 +45,14 @@ the spec first. Other nodes keep their replicas.`),
 
 func divergentCmd(e *env) *cobra.Command {
 	return cli.Group("divergent", "Inspect and recover divergent writes",
-		divergentOrderCmd(e, api.VolumeDivergent, "list SERVICE/VOLUME", askNever, 1, "List divergent sets on all nodes"),
-		divergentOrderCmd(e, api.VolumeDiff, "diff SERVICE/VOLUME SET", askNever, 2, "Compare a divergent set with the current volume"),
-		divergentOrderCmd(e, api.VolumeRestore, "restore SERVICE/VOLUME SET FILE", askNever, 3, "Extract a file from a divergent set to a directory on the same node"),
+		divergentOrderCmd(e, api.VolumeDivergent, "list SERVICE/VOLUME", 1, "List divergent sets on all nodes"),
+		divergentOrderCmd(e, api.VolumeDiff, "diff SERVICE/VOLUME SET", 2, "Compare a divergent set with the current volume"),
+		divergentOrderCmd(e, api.VolumeRestore, "restore SERVICE/VOLUME SET FILE", 3, "Extract a file from a divergent set to a directory on the same node"),
 		divergentMergeCmd(e),
-		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", askAlways, 2, "Delete a divergent set permanently"))
+		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", 2, "Delete a divergent set permanently"))
 }
 
-func divergentOrderCmd(e *env, action, use string, ask asking, words int, short string) *cobra.Command {
+func divergentOrderCmd(e *env, action, use string, words int, short string) *cobra.Command {
 	var o volumeOptions
 	cmd := &cobra.Command{
 		Use:               use,
@@ -62,7 +62,7 @@ func divergentOrderCmd(e *env, action, use string, ask asking, words int, short 
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.set, o.file = strings.Join(args[1:min(2, len(args))], ""), strings.Join(args[min(2, len(args)):], "")
-			return runVolume(ctx, e, action, args[0], ask, o)
+			return runVolume(ctx, e, action, args[0], o)
 		}),
 	}
 	o.register(cmd, 0)
@@ -84,8 +84,8 @@ every service at this site that has volumes or memory regions.`,
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			service, volume, _ := strings.Cut(args[0], "/")
-			a, err := ask(ctx, e, func(b api.Backend, ctx context.Context) (*api.VolumeAnswer, error) {
-				return b.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: service, Volume: volume}, nil)
+			a, err := askWith(ctx, e, func(b api.Backend, ctx context.Context) (*api.VolumeAnswer, error) {
+				return api.CallVolume(ctx, b, api.VolumeRequest{Action: api.VolumeStatus, Service: service, Volume: volume}, nil)
 			})
 			if err != nil {
 				return err
@@ -103,7 +103,7 @@ type volumeOptions struct {
 	merge     *api.MergeChoices
 }
 
-func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobra.Command {
+func volumeOrderCmd(e *env, action, short, long string) *cobra.Command {
 	var o volumeOptions
 	cmd := &cobra.Command{
 		Use:               action + " SERVICE/VOLUME",
@@ -112,7 +112,7 @@ func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobr
 		Example:           "  hanode volume " + action + " db/data --node b",
 		Args:              cli.Args("SERVICE/VOLUME"),
 		ValidArgsFunction: e.completeServices,
-		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runVolume(ctx, e, action, args[0], ask, o) }),
+		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runVolume(ctx, e, action, args[0], o) }),
 	}
 	whose := "`NODE` of the replica (default: the node that receives the command)"
 	if action == api.VolumeVerify {
@@ -134,7 +134,7 @@ func volumeOrderCmd(e *env, action string, ask asking, short, long string) *cobr
 	return cmd
 }
 
-func runVolume(ctx context.Context, e *env, action, name string, ask asking, o volumeOptions) error {
+func runVolume(ctx context.Context, e *env, action, name string, o volumeOptions) error {
 	service, volume, _ := strings.Cut(name, "/")
 	for _, p := range []*string{&o.dir, &o.backing} { // the daemon works elsewhere
 		if abs, err := filepath.Abs(*p); err == nil && *p != "" {
@@ -153,14 +153,14 @@ func runVolume(ctx context.Context, e *env, action, name string, ask asking, o v
 		return err
 	}
 	if !o.plan {
-		if (ask == askAlways || len(o.discard) > 0) && !o.yes {
+		if c := api.OpVolume.Confirmation(r); e.mustConfirm(c, o.yes) {
 			ui.Volume(e.Stderr, a, e.Screen())
-			if err := e.MustAgree(false, strings.TrimPrefix(action, api.VolumeDivergent+"-")+" "+strings.TrimSpace(name+" "+o.set)); err != nil {
+			if err := e.confirm(c, strings.TrimPrefix(action, api.VolumeDivergent+"-")+" "+strings.TrimSpace(name+" "+o.set)); err != nil {
 				return err
 			}
 		}
 		r.Plan = false
-		if a, err = b.Volume(ctx, r, e.Progress()); err != nil {
+		if a, err = api.CallVolume(ctx, b, r, e.Progress()); err != nil {
 			return err
 		}
 		if len(a.Next) == 0 {

@@ -32,7 +32,7 @@ collisions remain unresolved.`,
 				}
 			}
 			o.set = args[1]
-			return runVolume(ctx, e, api.VolumeMerge, args[0], askAlways, o)
+			return runVolume(ctx, e, api.VolumeMerge, args[0], o)
 		}),
 	}
 	o.register(cmd, 0)

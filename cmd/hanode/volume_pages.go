@@ -10,7 +10,7 @@ import (
 // askVolume sends a volume request. For divergent list and diff it collects the pages that the output needs.
 func askVolume(ctx context.Context, e *env, b api.Backend, r api.VolumeRequest) (*api.VolumeAnswer, error) {
 	ask := func(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
-		return b.Volume(ctx, r, e.Progress())
+		return api.CallVolume(ctx, b, r, e.Progress())
 	}
 	switch {
 	case r.Action == api.VolumeDiff, r.Action == api.VolumeDivergent && e.JSON:

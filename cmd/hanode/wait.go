@@ -51,7 +51,7 @@ func runWait(ctx context.Context, e *env, service string, o waitOptions) error {
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	out, err := b.Wait(ctx, api.WaitRequest{Service: service, For: o.goal}, e.Progress())
+	out, err := api.OpWait.Call(ctx, b, api.WaitRequest{Service: service, For: o.goal}, e.Progress())
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &api.Error{Code: api.CodeTimeout, What: service + " did not become " + o.goal + " within " + o.timeout.String(), Do: "hanode explain " + service}
 	}

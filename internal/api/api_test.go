@@ -353,7 +353,7 @@ func TestEveryKindOfErrorHasItsExitStatusAndArrivesWhole(t *testing.T) {
 	for code, exit := range map[api.Code]int{api.CodeFailed: 1, api.CodeUsage: 2, api.CodeInvalid: 2, api.CodeNotFound: 2, api.CodeRefused: 3,
 		api.CodeMoved: 3, api.CodeDenied: 3, api.CodeNoQuorum: 4, api.CodeUnreachable: 4, api.CodeTimeout: 5} {
 		f.Fail = &api.Error{Code: code, What: "w", Why: "y", Do: "d", Problems: []api.Diagnostic{{Line: 3}}}
-		for _, err := range []error{second(c.Status(t.Context(), api.StatusQuery{})), second(c.Wait(t.Context(), api.WaitRequest{}, nil))} {
+		for _, err := range []error{second(c.Status(t.Context(), api.StatusQuery{})), second(api.OpWait.Call(t.Context(), c, api.WaitRequest{}, nil))} {
 			var e *api.Error
 			if !errors.As(err, &e) || e.Code != code || e.What != "w" || e.Why != "y" || e.Do != "d" || len(e.Problems) != 1 || e.Exit != exit {
 				t.Errorf("%s came as %#v", code, err)

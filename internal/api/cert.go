@@ -1,17 +1,5 @@
 package api
 
-import (
-	"context"
-	"net/http"
-)
-
-// Certificates are those by which members know each other.
-type Certificates interface {
-	CertStatus(ctx context.Context) (*CertStatus, error)
-	// CertRenew has members renew theirs now. It returns when they have, as far as they are heard.
-	CertRenew(ctx context.Context, r CertRequest, p Progress) (*Outcome, error)
-}
-
 // CertStatus says until when each certificate is valid.
 type CertStatus struct {
 	Members     List[Cert]   `json:"members"`
@@ -35,23 +23,4 @@ type Cert struct {
 type CertRequest struct {
 	Order
 	Member string `json:"member"` // "": all
-}
-
-const (
-	pathCert      = "/v1/cert"
-	pathCertRenew = "/v1/cert/renew"
-)
-
-func (s *Server) routeCert(mux *http.ServeMux) {
-	b := s.cfg.Backend
-	get(mux, pathCert, func(ctx context.Context, _ *http.Request) (any, error) { return b.CertStatus(ctx) })
-	order(mux, pathCertRenew, b.CertRenew)
-}
-
-func (c *Client) CertStatus(ctx context.Context) (*CertStatus, error) {
-	return getOne[CertStatus](ctx, c, pathCert)
-}
-
-func (c *Client) CertRenew(ctx context.Context, r CertRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathCertRenew, r, p)
 }

@@ -10,9 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
-	"strconv"
 )
 
 // Client asks a daemon. It is a Backend itself, so that whoever has a Backend need not know where it is.
@@ -136,7 +134,32 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte) (*htt
 	return nil, eb.Error
 }
 
-func getOne[A any](ctx context.Context, c *Client, path string) (*A, error) {
+// call sends a request and decodes the response into answer.
+func (c *Client) call(ctx context.Context, op *Operation, req any, p Progress, answer any) (err error) {
+	var raw []byte
+	if op.Method() == http.MethodGet {
+		raw, err = c.get(ctx, op.url(req))
+	} else {
+		raw, err = c.stream(ctx, op.Path(), req, func(f frame) error {
+			if f.Step != nil {
+				p(*f.Step)
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return err
+	}
+	if string(raw) == "null" { // callers expect a response whenever there is no error
+		return Errorf(CodeFailed, "empty response from %s to %s", c.where, op.Path())
+	}
+	if err := json.Unmarshal(raw, answer); err != nil {
+		return Errorf(CodeFailed, "invalid response from %s to %s: %w", c.where, op.Path(), err)
+	}
+	return nil
+}
+
+func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
 	resp, err := c.do(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return nil, err
@@ -147,13 +170,9 @@ func getOne[A any](ctx context.Context, c *Client, path string) (*A, error) {
 	case err != nil:
 		return nil, c.failed(ctx, err)
 	case len(b) > MaxReply:
-		return nil, Errorf(CodeFailed, "%s answered with more than %d bytes to %s", c.where, MaxReply, path)
+		return nil, Errorf(CodeFailed, "the response from %s to %s exceeds %d bytes", c.where, path, MaxReply)
 	}
-	a := new(A)
-	if err := json.Unmarshal(b, a); err != nil {
-		return nil, Errorf(CodeFailed, "the answer of %s to %s: %w", c.where, path, err)
-	}
-	return a, nil
+	return b, nil
 }
 
 // stream sends an order and reads its lines until the end.
@@ -201,69 +220,14 @@ func (c *Client) stream(ctx context.Context, path string, req any, each func(fra
 	return nil, c.failed(ctx, err)
 }
 
-func send[A any](ctx context.Context, c *Client, path string, req any, p Progress) (*A, error) {
-	raw, err := c.stream(ctx, path, req, func(f frame) error {
-		if f.Step != nil && p != nil {
-			p(*f.Step)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	a := new(A)
-	if err := json.Unmarshal(raw, a); err != nil {
-		return nil, Errorf(CodeFailed, "the answer of %s to %s: %w", c.where, path, err)
-	}
-	return a, nil
-}
-
-func (c *Client) Version(ctx context.Context) (*Version, error) {
-	return getOne[Version](ctx, c, pathVersion)
-}
-
-func (c *Client) Status(ctx context.Context, q StatusQuery) (*Status, error) {
-	path := pathStatus
-	if q.Local {
-		path += "?local=true"
-	}
-	return getOne[Status](ctx, c, path)
-}
-
-func (c *Client) Explain(ctx context.Context, target string) (*Explanation, error) {
-	return getOne[Explanation](ctx, c, pathExplain+"?target="+url.QueryEscape(target))
-}
-
-func (c *Client) Events(ctx context.Context, q EventQuery, yield func(Event) error) error {
-	_, err := c.stream(ctx, pathEvents, q, func(f frame) error {
+func (c *Client) events(ctx context.Context, path string, q EventQuery, yield func(Event) error) error {
+	_, err := c.stream(ctx, path, q, func(f frame) error {
 		if f.Event == nil {
 			return nil
 		}
 		return yield(*f.Event)
 	})
 	return err
-}
-
-func (c *Client) Alarms(ctx context.Context) ([]Alarm, error) {
-	l, err := getOne[[]Alarm](ctx, c, pathAlarms)
-	return deref(l), err
-}
-
-func (c *Client) Decisions(ctx context.Context, newest int) ([]Decision, error) {
-	l, err := getOne[[]Decision](ctx, c, pathDecisions+"?newest="+strconv.Itoa(newest))
-	return deref(l), err
-}
-
-func (c *Client) Wait(ctx context.Context, r WaitRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathWait, r, p)
-}
-
-func (c *Client) Leader(ctx context.Context) (*Leadership, error) {
-	return getOne[Leadership](ctx, c, pathLeader)
-}
-
-func (c *Client) DebugBundle(ctx context.Context, w io.Writer) error {
-	return c.download(ctx, pathBundle, w)
 }
 
 func (c *Client) download(ctx context.Context, path string, w io.Writer) error {
@@ -278,95 +242,10 @@ func (c *Client) download(ctx context.Context, path string, w io.Writer) error {
 	return nil
 }
 
-func (c *Client) Spec(ctx context.Context, version uint64) (*SpecText, error) {
-	return getOne[SpecText](ctx, c, pathSpec+"?version="+strconv.FormatUint(version, 10))
-}
+// Version runs OpVersion.
+func (c *Client) Version(ctx context.Context) (*Version, error) { return OpVersion.Get(ctx, c, None{}) }
 
-func (c *Client) SpecLog(ctx context.Context) ([]SpecChange, error) {
-	l, err := getOne[[]SpecChange](ctx, c, pathSpecLog)
-	return deref(l), err
-}
-
-func (c *Client) Apply(ctx context.Context, r ApplyRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathApply, r, p)
-}
-
-func (c *Client) Switchover(ctx context.Context, r MoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSwitchover, r, p)
-}
-
-func (c *Client) Failover(ctx context.Context, r MoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathFailover, r, p)
-}
-
-func (c *Client) Failback(ctx context.Context, r MoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathFailback, r, p)
-}
-
-func (c *Client) Recover(ctx context.Context, r RecoverRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathRecover, r, p)
-}
-
-func (c *Client) Force(ctx context.Context, r ForceRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathForce, r, p)
-}
-
-func (c *Client) Service(ctx context.Context, r ServiceRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathService, r, p)
-}
-
-func (c *Client) Pause(ctx context.Context, r PauseRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathPause, r, p)
-}
-
-func (c *Client) Resume(ctx context.Context, r PauseRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathResume, r, p)
-}
-
-func (c *Client) AckAlarm(ctx context.Context, r AckRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathAck, r, p)
-}
-
-func (c *Client) TokenCreate(ctx context.Context, r TokenRequest) (*Token, error) {
-	return send[Token](ctx, c, pathToken, r, nil)
-}
-
-func (c *Client) Members(ctx context.Context) ([]Member, error) {
-	l, err := getOne[[]Member](ctx, c, pathMembers)
-	return deref(l), err
-}
-
-func (c *Client) MemberSet(ctx context.Context, r MemberRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSet, r, p)
-}
-
-func (c *Client) MemberReplace(ctx context.Context, r MemberRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathReplace, r, p)
-}
-
-func (c *Client) MemberRemove(ctx context.Context, r MemberRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathRemove, r, p)
-}
-
-func (c *Client) Drain(ctx context.Context, r MemberRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathDrain, r, p)
-}
-
-func (c *Client) Undrain(ctx context.Context, r MemberRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathUndrain, r, p)
-}
-
-func (c *Client) TransferLeader(ctx context.Context, r LeaderRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathTransfer, r, p)
-}
-
-func (c *Client) Leave(ctx context.Context, r LeaveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathLeave, r, p)
-}
-
-func deref[T any](l *[]T) []T {
-	if l == nil {
-		return nil
-	}
-	return *l
+// Status runs OpStatus.
+func (c *Client) Status(ctx context.Context, q StatusQuery) (*Status, error) {
+	return OpStatus.Get(ctx, c, q)
 }

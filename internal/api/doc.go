@@ -1,6 +1,6 @@
 // Package api is the contract between hanode's daemon and those who talk to it: the types that `--json` prints, the
-// errors and their exit statuses, the interface that the daemon implements (Backend), and a server and a client that
-// carry it over a Unix socket or over a connection between two members.
+// errors and their exit statuses, the table of operations (table.go), and a server and a client that
+// carry them over a Unix socket or over a connection between two members.
 //
 // It decides nothing and keeps no state: every answer is the Backend's. It never lets anybody in by itself either: on
 // the Unix socket the kernel says who asks (SO_PEERCRED, SO_PEERGROUPS), and only root and the members of one group may

@@ -14,6 +14,9 @@ type Order struct {
 	Discard []string `json:"discard,omitempty"`
 }
 
+// ordered is a request that embeds Order.
+type ordered interface{ order() *Order }
+
 func (o *Order) order() *Order { return o }
 
 // Set makes a request that of this order.

@@ -2,16 +2,36 @@ package api
 
 import (
 	"fmt"
-	"net/http"
 	"os/user"
 	"slices"
 )
 
-// Groups of the machine that narrow or widen what a member of the operators' group may do; see docs/operations.md.
+// Groups of the machine that narrow or widen what a member of the operators' group may do; see docs/guides/access-control.md.
 const (
 	ReadGroup  = "hanode-read"  // may only look
 	AdminGroup = "hanode-admin" // may give the orders that can lose data, take members away or give secrets out
 )
+
+// Role is the role that an operation requires. The router refuses an operation that has none.
+type Role string
+
+const (
+	RoleRead    Role = "read"
+	RoleOperate Role = "operate"
+	RoleAdmin   Role = "admin"  // operations that can lose data, remove members or reveal secrets
+	RoleMember  Role = "member" // only other members of the cluster
+)
+
+// Allows reports whether a user with one of RemoteRoles meets the requirement.
+func (r Role) Allows(has string) bool {
+	need := slices.Index(RemoteRoles, string(r))
+	return need >= 0 && slices.Index(RemoteRoles, has) >= need
+}
+
+// Missing explains why a user does not meet the requirement.
+func (r Role) Missing(user, has string) string {
+	return fmt.Sprintf("this operation requires the role %s, but %s has the role %s", r, user, has)
+}
 
 // role is what somebody on the Unix socket may do; each includes those before it.
 type role int
@@ -40,7 +60,7 @@ func roleOf(uid uint32, in func(group string) bool) role {
 }
 
 // RemoteRoles are what a remote operator can be; each includes those before it.
-var RemoteRoles = []string{"read", "operate", "admin"}
+var RemoteRoles = []string{string(RoleRead), string(RoleOperate), string(RoleAdmin)}
 
 // atPresent is the peer with the role that it has at this moment.
 func (p peer) atPresent() peer {
@@ -56,36 +76,26 @@ func (p peer) atPresent() peer {
 	return p
 }
 
-// dangerous are the requests that can lose data, take a member away, or give a secret out.
-var dangerous = []string{pathForce, pathArbiterJoin, pathArbiterRemove, pathReplace, pathRemove, pathLeave, pathToken, pathBackup, pathKeyRotate, pathUpgradeFinish, pathRecover, pathCertRenew, pathOperatorCreate, pathOperatorRemove, pathSiteInvite, pathSiteJoin, pathSiteRemove, pathSiteFailover, pathSiteClaim}
-
-// needs is the role that a request needs.
-func needs(r *http.Request) role {
+// forbidden returns the error for a caller that may not run an operation, or nil.
+func forbidden(p peer, op *Operation) *Error {
+	need := role(slices.Index(RemoteRoles, string(op.Role)))
 	switch {
-	case slices.Contains(dangerous, r.URL.Path):
-		return mayAll
-	case r.Method == http.MethodGet, r.URL.Path == pathEvents, r.URL.Path == pathWait:
-		return mayRead
-	}
-	return mayOperate
-}
-
-// forbidden is the answer to an operator whose role is too small; nil: it is not.
-func forbidden(p peer, r *http.Request) *Error {
-	need := needs(r)
-	if p.member != "" || p.role >= need {
+	case need < 0 && op.Role != RoleMember:
+		return Denied("the operation "+op.Name+" has no role assigned", "report this as a bug")
+	case p.member != "": // the node that forwards a request has checked the role
 		return nil
+	case op.Role == RoleMember:
+		return Denied("only cluster members may use "+op.Path(), "")
+	case p.role >= need:
+		return nil
+	case p.named:
+		return Denied(op.Role.Missing(p.who, RemoteRoles[p.role]), "ask a user who has that role")
+	case p.now != nil:
+		return Denied(op.Role.Missing(p.who, RemoteRoles[p.role]), "run the command on a node, or create a new credential there: hanode operator create --role "+string(op.Role)+" NAME")
+	case need == mayAll:
+		return Denied(fmt.Sprintf("this operation requires root or the group %s, and %s is not in that group", AdminGroup, p.who), "ask an administrator, or run as root: usermod -aG "+AdminGroup+" USER")
 	}
-	if p.named {
-		return Denied(fmt.Sprintf("%s has the role %s, and this needs %s", p.who, RemoteRoles[p.role], RemoteRoles[need]), "ask somebody who has it")
-	}
-	if p.now != nil {
-		return Denied(fmt.Sprintf("%s has the role %s, and this needs %s", p.who, RemoteRoles[p.role], RemoteRoles[need]), "ask somebody on a node, or for another pass: hanode operator create --role "+RemoteRoles[need]+" NAME")
-	}
-	if need == mayAll {
-		return Denied(fmt.Sprintf("%s may not give this order: it is for root and the group %s", p.who, AdminGroup), "ask one of them; or, as root: usermod -aG "+AdminGroup+" USER")
-	}
-	return Denied(fmt.Sprintf("%s may only look: the group %s is for that", p.who, ReadGroup), "ask an operator; or, as root, take the user out of that group")
+	return Denied(fmt.Sprintf("%s is in the group %s and has read-only access", p.who, ReadGroup), "ask an operator, or have root remove the user from that group")
 }
 
 // strictly refuses an order that needs an administrator where the spec says apply_needs_admin. Who applies a spec runs programs of their choice as root on every node.

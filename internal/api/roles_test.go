@@ -1,7 +1,6 @@
 package api
 
 import (
-	"net/http/httptest"
 	"os/user"
 	"testing"
 )
@@ -20,21 +19,5 @@ func TestRolesOnTheSocket(t *testing.T) {
 		if got := roleOf(c.uid, func(g string) bool { return g == c.groups }); got != c.want {
 			t.Errorf("uid %d in %q: %d, want %d", c.uid, c.groups, got, c.want)
 		}
-	}
-	for _, c := range []struct {
-		method, path string
-		role         role
-		ok           bool
-	}{
-		{"GET", pathStatus, mayRead, true}, {"POST", pathEvents, mayRead, true}, {"POST", pathSwitchover, mayRead, false}, {"POST", pathSwitchover, mayOperate, true},
-		{"POST", pathForce, mayOperate, false}, {"POST", pathForce, mayAll, true}, {"GET", pathBackup, mayOperate, false}, {"POST", pathToken, mayOperate, false},
-		{"POST", pathApply, mayOperate, true}, {"POST", "/v1/something/new", mayRead, false},
-	} {
-		if e := forbidden(peer{who: "ann", role: c.role}, httptest.NewRequest(c.method, c.path, nil)); (e == nil) != c.ok || e != nil && (e.Do == "" || e.Code != CodeDenied) {
-			t.Errorf("%s %s with role %d: %v", c.method, c.path, c.role, e)
-		}
-	}
-	if e := forbidden(peer{member: "b"}, httptest.NewRequest("POST", pathForce, nil)); e != nil {
-		t.Errorf("what a member passes on was judged there: %v", e)
 	}
 }

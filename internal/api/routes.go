@@ -8,44 +8,10 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"reflect"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
-)
-
-// Paths. GET answers one object; POST answers a stream of lines (see frame), because an order may take long.
-const (
-	pathVersion    = "/v1/version"
-	pathStatus     = "/v1/status"
-	pathExplain    = "/v1/explain"
-	pathEvents     = "/v1/events"
-	pathAlarms     = "/v1/alarms"
-	pathDecisions  = "/v1/decisions"
-	pathWait       = "/v1/wait"
-	pathLeader     = "/v1/leader"
-	pathBundle     = "/v1/debug/bundle"
-	pathSpec       = "/v1/spec"
-	pathSpecLog    = "/v1/spec/log"
-	pathApply      = "/v1/spec/apply"
-	pathSwitchover = "/v1/switchover"
-	pathFailover   = "/v1/failover"
-	pathFailback   = "/v1/failback"
-	pathForce      = "/v1/force"
-	pathRecover    = "/v1/recover"
-	pathService    = "/v1/service"
-	pathPause      = "/v1/pause"
-	pathResume     = "/v1/resume"
-	pathAck        = "/v1/alarms/ack"
-	pathToken      = "/v1/token"
-	pathMembers    = "/v1/members"
-	pathSet        = "/v1/members/set"
-	pathReplace    = "/v1/members/replace"
-	pathRemove     = "/v1/members/remove"
-	pathDrain      = "/v1/members/drain"
-	pathUndrain    = "/v1/members/undrain"
-	pathTransfer   = "/v1/leader/transfer"
-	pathLeave      = "/v1/leave"
 )
 
 // frame is one line of a stream: a step, an event, or the end (result or error). A stream without an end was cut off.
@@ -63,93 +29,29 @@ type frame struct {
 // headerParts is set by a client that can join the parts of a result.
 const headerParts = "Hanode-Result-Parts"
 
-// notKnownHere ends what is said of a request that the daemon does not know: an older one, say.
-const notKnownHere = " is not known here"
-
 type errorBody struct {
 	Error *Error `json:"error"`
 }
 
+// routes serves the table of operations. GET returns one object. POST returns a stream of frames,
+// because an operation may take a long time.
 func (s *Server) routes() http.Handler {
-	b := s.cfg.Backend
 	mux := http.NewServeMux()
-	get(mux, pathVersion, func(ctx context.Context, _ *http.Request) (any, error) { return b.Version(ctx) })
-	get(mux, pathStatus, func(ctx context.Context, r *http.Request) (any, error) {
-		return b.Status(ctx, StatusQuery{Local: r.URL.Query().Get("local") == "true"})
-	})
-	get(mux, pathExplain, func(ctx context.Context, r *http.Request) (any, error) {
-		return b.Explain(ctx, r.URL.Query().Get("target"))
-	})
-	get(mux, pathAlarms, func(ctx context.Context, _ *http.Request) (any, error) {
-		l, err := b.Alarms(ctx)
-		return List[Alarm](l), err
-	})
-	get(mux, pathDecisions, func(ctx context.Context, r *http.Request) (any, error) {
-		n, err := number(r, "newest", "how many decisions")
-		if err != nil {
-			return nil, err
-		}
-		l, err := b.Decisions(ctx, int(n))
-		return List[Decision](l), err
-	})
-	get(mux, pathLeader, func(ctx context.Context, _ *http.Request) (any, error) { return b.Leader(ctx) })
-	get(mux, pathMembers, func(ctx context.Context, _ *http.Request) (any, error) {
-		l, err := b.Members(ctx)
-		return List[Member](l), err
-	})
-	get(mux, pathSpecLog, func(ctx context.Context, _ *http.Request) (any, error) {
-		l, err := b.SpecLog(ctx)
-		return List[SpecChange](l), err
-	})
-	get(mux, pathSpec, func(ctx context.Context, r *http.Request) (any, error) {
-		v, err := number(r, "version", "a number, as hanode spec log prints it")
-		if err != nil {
-			return nil, err
-		}
-		return b.Spec(ctx, v)
-	})
-	mux.HandleFunc("GET "+pathBundle, func(w http.ResponseWriter, r *http.Request) { s.archive(w, r, "debug bundle", b.DebugBundle) })
-
-	post(mux, pathEvents, func(ctx context.Context, q *EventQuery, w *stream) (any, error) {
-		return struct{}{}, b.Events(ctx, *q, func(e Event) error { return w.line(frame{Event: &e}) })
-	})
-	post(mux, pathWait, func(ctx context.Context, r *WaitRequest, w *stream) (any, error) { return b.Wait(ctx, *r, w.step) })
-	order(mux, pathApply, func(ctx context.Context, r ApplyRequest, p Progress) (*Outcome, error) {
-		if e := s.strictly(peerOf(ctx), !r.Plan); e != nil {
-			return nil, e
-		}
-		return b.Apply(ctx, r, p)
-	})
-	order(mux, pathSwitchover, b.Switchover)
-	order(mux, pathFailover, b.Failover)
-	order(mux, pathFailback, b.Failback)
-	order(mux, pathForce, b.Force)
-	order(mux, pathRecover, b.Recover)
-	order(mux, pathService, b.Service)
-	order(mux, pathPause, b.Pause)
-	order(mux, pathResume, b.Resume)
-	order(mux, pathAck, b.AckAlarm)
-	order(mux, pathSet, b.MemberSet)
-	order(mux, pathReplace, b.MemberReplace)
-	order(mux, pathRemove, b.MemberRemove)
-	order(mux, pathDrain, b.Drain)
-	order(mux, pathUndrain, b.Undrain)
-	order(mux, pathTransfer, b.TransferLeader)
-	order(mux, pathLeave, b.Leave)
-	order(mux, pathToken, func(ctx context.Context, r TokenRequest, _ Progress) (*Token, error) { return b.TokenCreate(ctx, r) })
-	s.routeUpkeep(mux)
-	s.routeCert(mux)
-	s.routeOperators(mux)
-	s.routeSites(mux)
-	s.routeVolumes(mux)
-	s.routeInternal(mux)
+	for _, op := range table {
+		mux.HandleFunc(op.Route, func(w http.ResponseWriter, r *http.Request) {
+			p := peerOf(r.Context())
+			if e := forbidden(p, op); e != nil {
+				s.cfg.Log.Warn("operation refused", "path", r.URL.Path, "who", p.who, "why", e.Why)
+				refuse(w, e)
+				return
+			}
+			op.serve(s, w, r)
+		})
+	}
 	if s.cfg.Metrics != nil {
 		mux.Handle("GET /metrics", s.cfg.Metrics)
 	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, &Error{Code: CodeNotFound, What: fmt.Sprintf("%s %.100s", r.Method, r.URL.Path) + notKnownHere,
-			Why: "the command and the daemon are of different versions, or this is not a hanode command", Do: "hanode version"})
-	})
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { refuse(w, unsupported(r.Method+" "+r.URL.Path)) })
 	return s.guard(mux)
 }
 
@@ -167,63 +69,57 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			refuse(w, p.denied)
 			return
 		}
-		if e := forbidden(peerOf(r.Context()), r); e != nil {
-			s.cfg.Log.Warn("order refused", "path", r.URL.Path, "who", peerOf(r.Context()).who, "why", e.Why)
-			refuse(w, e)
-			return
-		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// number is a number of the query; 0 without it.
-func number(r *http.Request, key, want string) (uint64, error) {
-	q := r.URL.Query().Get(key)
-	if q == "" {
-		return 0, nil
+func (o Op[R, A]) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
+	if o.Method() == http.MethodPost {
+		post(w, r, func(ctx context.Context, req R, st *stream) (any, error) {
+			if err := s.strictly(peerOf(ctx), o.restricted(req)); err != nil {
+				return nil, err
+			}
+			return o.Call(ctx, s.cfg.Backend, req, st.step)
+		})
+		return
 	}
-	v, err := strconv.ParseUint(q, 10, 63)
-	if err != nil {
-		return 0, Errorf(CodeUsage, "%s %.40q: want %s", key, q, want)
+	var req R
+	if err := o.readQuery(r.URL.Query(), &req); err != nil {
+		refuse(w, AsError(err))
+		return
 	}
-	return v, nil
+	switch a, err := o.Get(r.Context(), s.cfg.Backend, req); {
+	case err != nil:
+		refuse(w, AsError(err))
+	case o.Response.Kind() == reflect.Slice && reflect.ValueOf(a).IsNil():
+		reply(w, http.StatusOK, []None{}) // a list is never null
+	default:
+		reply(w, http.StatusOK, a)
+	}
 }
 
-// get registers a request that answers one object.
-func get(mux *http.ServeMux, path string, answer func(context.Context, *http.Request) (any, error)) {
-	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
-		v, err := answer(r.Context(), r)
-		if err != nil {
-			refuse(w, AsError(err))
-			return
-		}
-		reply(w, http.StatusOK, v)
+func (o EventFeed) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
+	post(w, r, func(ctx context.Context, q EventQuery, st *stream) (any, error) {
+		return None{}, o.Call(ctx, s.cfg.Backend, q, func(e Event) error { return st.line(frame{Event: &e}) })
 	})
 }
 
-// post registers a request with a body that answers a stream.
-func post[R any](mux *http.ServeMux, path string, answer func(context.Context, *R, *stream) (any, error)) {
-	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
-		req := new(R)
-		if err := readBody(w, r, req); err != nil {
-			refuse(w, AsError(err))
-			return
-		}
-		if o, ok := any(req).(interface{ order() *Order }); ok {
-			stamp(o.order(), peerOf(r.Context()))
-			o.order().shorten()
-		}
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
-		st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel, parts: r.Header.Get(headerParts) != ""}
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		st.end(answer(ctx, req, st))
-	})
-}
-
-// order registers an order.
-func order[R, A any](mux *http.ServeMux, path string, do func(context.Context, R, Progress) (*A, error)) {
-	post(mux, path, func(ctx context.Context, r *R, w *stream) (any, error) { return do(ctx, *r, w.step) })
+// post reads the body of a request and streams the response.
+func post[R any](w http.ResponseWriter, r *http.Request, answer func(context.Context, R, *stream) (any, error)) {
+	var req R
+	if err := readBody(w, r, &req); err != nil {
+		refuse(w, AsError(err))
+		return
+	}
+	if o, ok := any(&req).(ordered); ok {
+		stamp(o.order(), peerOf(r.Context()))
+		o.order().shorten()
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel, parts: r.Header.Get(headerParts) != ""}
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	st.end(answer(ctx, req, st))
 }
 
 // stamp records who ordered. On the Unix socket the kernel says it; a member is trusted to say it.
@@ -343,16 +239,16 @@ func (s *stream) result(b []byte) error {
 	return s.line(frame{End: true})
 }
 
-// archive streams a file. An error on the way cuts the stream, so that the client does not take half of it for the whole.
-func (s *Server) archive(w http.ResponseWriter, r *http.Request, what string, write func(context.Context, io.Writer) error) {
+// serveHTTP streams a file. An error on the way cuts the stream, so that the client does not take half of it for the whole.
+func (o Download) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/gzip")
 	out := &begun{Writer: w}
-	if err := write(r.Context(), out); err != nil {
+	if err := o.Call(r.Context(), s.cfg.Backend, out); err != nil {
 		if !out.any {
 			refuse(w, AsError(err))
 			return
 		}
-		s.cfg.Log.Warn(what+" cut off", "why", err)
+		s.cfg.Log.Warn("download aborted", "operation", o.Name, "why", err)
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -1,32 +1,6 @@
 package api
 
-import (
-	"context"
-	"encoding/json"
-	"net/http"
-	"net/url"
-	"strconv"
-)
-
-// Sites joins this cluster with those of other places.
-type Sites interface {
-	Arbiters
-	// SiteInvite makes a token with which one node of another site becomes a guest of this cluster.
-	SiteInvite(ctx context.Context, r SiteRequest, p Progress) (*Token, error)
-	// SiteJoin links this cluster, both ways, with the one that the token names.
-	SiteJoin(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
-	SiteStatus(ctx context.Context, q SiteQuery) (*SiteStatus, error)
-	// SiteRemove takes the guests of a site out, or one of them.
-	SiteRemove(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error)
-	// SiteSwitchover moves a service to its other site without loss. Either site takes the order.
-	SiteSwitchover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
-	// SiteFailback is a SiteSwitchover to the service's first site.
-	SiteFailback(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
-	// SiteFailover takes a service from a site that is off. The surviving site takes the order.
-	SiteFailover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
-	// SiteClaim lets a site that was off serve again although it reaches no other site.
-	SiteClaim(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error)
-}
+import "encoding/json"
 
 // SiteMoveRequest changes which site serves a service.
 type SiteMoveRequest struct {
@@ -157,69 +131,4 @@ type SiteCopy struct {
 	LagKnown bool            `json:"lag_known"`          // false: LagBytes and LagOps are only lower bounds
 	Silent   bool            `json:"silent,omitempty"`   // its node did not answer
 	Progress *ResyncProgress `json:"progress,omitempty"` // of a first copy or resync, once it is measured
-}
-
-const (
-	pathSites      = "/v1/sites"
-	pathSiteInvite = "/v1/sites/invite"
-	pathSiteJoin   = "/v1/sites/join"
-	pathSiteRemove = "/v1/sites/remove"
-
-	pathSiteSwitchover = "/v1/sites/switchover"
-	pathSiteFailback   = "/v1/sites/failback"
-	pathSiteFailover   = "/v1/sites/failover"
-	pathSiteClaim      = "/v1/sites/claim"
-)
-
-func (s *Server) routeSites(mux *http.ServeMux) {
-	b := s.cfg.Backend
-	get(mux, pathSites, func(ctx context.Context, r *http.Request) (any, error) {
-		return b.SiteStatus(ctx, SiteQuery{Local: r.URL.Query().Get("local") == "true", Fresh: r.URL.Query().Get("fresh") == "true", Replica: r.URL.Query().Get("replica")})
-	})
-	order(mux, pathSiteInvite, b.SiteInvite)
-	order(mux, pathSiteJoin, b.SiteJoin)
-	s.routeArbiter(mux)
-	order(mux, pathSiteRemove, b.SiteRemove)
-	order(mux, pathSiteSwitchover, b.SiteSwitchover)
-	order(mux, pathSiteFailback, b.SiteFailback)
-	order(mux, pathSiteFailover, b.SiteFailover)
-	order(mux, pathSiteClaim, b.SiteClaim)
-}
-
-func (c *Client) SiteInvite(ctx context.Context, r SiteRequest, p Progress) (*Token, error) {
-	return send[Token](ctx, c, pathSiteInvite, r, p)
-}
-
-func (c *Client) SiteJoin(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteJoin, r, p)
-}
-
-func (c *Client) SiteStatus(ctx context.Context, q SiteQuery) (*SiteStatus, error) {
-	path := pathSites
-	if q.Replica != "" {
-		path += "?local=true&replica=" + url.QueryEscape(q.Replica)
-	} else if q.Local {
-		path += "?local=true&fresh=" + strconv.FormatBool(q.Fresh)
-	}
-	return getOne[SiteStatus](ctx, c, path)
-}
-
-func (c *Client) SiteRemove(ctx context.Context, r SiteRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteRemove, r, p)
-}
-
-func (c *Client) SiteSwitchover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteSwitchover, r, p)
-}
-
-func (c *Client) SiteFailback(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteFailback, r, p)
-}
-
-func (c *Client) SiteFailover(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteFailover, r, p)
-}
-
-func (c *Client) SiteClaim(ctx context.Context, r SiteMoveRequest, p Progress) (*Outcome, error) {
-	return send[Outcome](ctx, c, pathSiteClaim, r, p)
 }

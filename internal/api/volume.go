@@ -1,19 +1,6 @@
 package api
 
-import (
-	"context"
-	"errors"
-	"net/http"
-	"net/url"
-	"slices"
-	"strings"
-)
-
-// Volumes is what an operator does with the data of a service.
-type Volumes interface {
-	// Volume looks at a service's volumes, or orders something about them.
-	Volume(ctx context.Context, r VolumeRequest, p Progress) (*VolumeAnswer, error)
-}
+import "context"
 
 // Actions of a VolumeRequest.
 const (
@@ -206,36 +193,24 @@ type Took struct {
 	Count   uint64 `json:"count"`
 }
 
-const pathVolume = "/v1/volume"
-
-func (s *Server) routeVolumes(mux *http.ServeMux) {
-	get(mux, pathVolume, func(ctx context.Context, r *http.Request) (any, error) { // so that who may only look can
-		q := r.URL.Query()
-		return s.cfg.Backend.Volume(ctx, VolumeRequest{Action: VolumeStatus, Service: q.Get("service"), Volume: q.Get("volume")}, nil)
-	})
-	order(mux, pathVolume, func(ctx context.Context, r VolumeRequest, p Progress) (*VolumeAnswer, error) {
-		if e := s.strictly(peerOf(ctx), !r.Plan && slices.Contains(volumeChanges, r.Action)); e != nil {
-			return nil, e
-		}
-		return s.cfg.Backend.Volume(ctx, r, p)
-	})
-}
-
-// volumeChanges are the actions that replace or destroy files of a copy, or decide which files a volume has.
-var volumeChanges = []string{VolumeResync, VolumeReplace, VolumeAdopt, VolumeRelease, VolumeRestore, VolumeDiscard, VolumeMerge}
-
-func (c *Client) Volume(ctx context.Context, r VolumeRequest, p Progress) (*VolumeAnswer, error) {
+// CallVolume runs a volume request. It uses the GET route where it can, because that needs only the
+// role read, and falls back to the forms that older daemons accept.
+func CallVolume(ctx context.Context, b Backend, r VolumeRequest, p Progress) (*VolumeAnswer, error) {
 	if r.Action == VolumeStatus && !r.Local && r.Node == "" {
-		a, err := getOne[VolumeAnswer](ctx, c, pathVolume+"?"+url.Values{"service": {r.Service}, "volume": {r.Volume}}.Encode())
-		var e *Error
-		if !errors.As(err, &e) || !strings.HasSuffix(e.What, notKnownHere) { // an older daemon knows the other way only
-			return a, err
+		a, err := opVolumeStatus.Call(ctx, b, r, p)
+		if hasCode(err, CodeNotFound) { // either the service or, in an older daemon, the route
+			if a, postErr := OpVolume.Call(ctx, b, r, p); !hasCode(postErr, CodeDenied) {
+				return a, postErr
+			}
 		}
+		return a, err
 	}
-	a, err := send[VolumeAnswer](ctx, c, pathVolume, r, p)
-	if r.Page != nil && r.Page.Cursor == 0 && err != nil && AsError(err).Code == CodeUsage { // an older daemon refuses the key
+	a, err := OpVolume.Call(ctx, b, r, p)
+	if r.Page != nil && r.Page.Cursor == 0 && hasCode(err, CodeUsage) { // an older daemon refuses the key
 		r.Page = nil
-		return send[VolumeAnswer](ctx, c, pathVolume, r, p)
+		return OpVolume.Call(ctx, b, r, p)
 	}
 	return a, err
 }
+
+func hasCode(err error, code Code) bool { return err != nil && AsError(err).Code == code }

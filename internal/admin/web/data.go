@@ -37,7 +37,7 @@ func (s *Server) data(w http.ResponseWriter, r *http.Request) {
 	if len(p.All) > 0 {
 		sv := p.All[max(0, slices.IndexFunc(p.All, func(sv *api.Service) bool { return sv.Name == r.URL.Query().Get("service") }))]
 		a, err := ask(r.Context(), v.feed, "volumes of "+sv.Name, slowly/2, func(ctx context.Context, b api.Backend) (*api.VolumeAnswer, error) {
-			return b.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: sv.Name}, nil)
+			return api.CallVolume(ctx, b, api.VolumeRequest{Action: api.VolumeStatus, Service: sv.Name}, nil)
 		})
 		p.Service, p.Failed, p.Plots = sv, api.AsError(err), v.plots(sv.Name, lagBytes, ackWait)
 		if err == nil {

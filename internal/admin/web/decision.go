@@ -19,7 +19,7 @@ const seldom = time.Minute
 // decisions are all that the log keeps, the newest first; none where the daemon cannot list them.
 func (v *view) decisions() []api.Decision {
 	all, _ := ask(v.request.Context(), v.feed, "decisions", seldom, func(ctx context.Context, b api.Backend) ([]api.Decision, error) {
-		all, err := b.Decisions(ctx, 0)
+		all, err := api.OpDecisions.Get(ctx, b, 0)
 		all = slices.Clone(all)
 		slices.Reverse(all)
 		return all, err
@@ -49,7 +49,9 @@ func (v *view) explain(ctx context.Context, id string) *api.Decision {
 	if !strings.HasPrefix(id, "D-") {
 		return nil
 	}
-	x, err := ask(ctx, v.feed, "explain "+id, slowly/2, func(ctx context.Context, b api.Backend) (*api.Explanation, error) { return b.Explain(ctx, id) })
+	x, err := ask(ctx, v.feed, "explain "+id, slowly/2, func(ctx context.Context, b api.Backend) (*api.Explanation, error) {
+		return api.OpExplain.Get(ctx, b, id)
+	})
 	if err != nil {
 		return nil
 	}

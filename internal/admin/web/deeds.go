@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/internal/admin/ui"
@@ -21,71 +23,77 @@ type deed struct {
 	// Shell is the same order as a command. {name} is a field of the form. A flag is repeated for
 	// each value of its field, and left out without one.
 	Shell string
-	Marks deedMarks
-	Do    func(call) (*result, error)
+	request
 }
 
-type deedMarks uint8
+// request connects a deed to its entry in the table of operations, which has its role and confirmation level.
+type request struct {
+	op    *api.Operation
+	build func(call) any
+	run   func(call) (*result, error)
+}
 
-const (
-	loses     deedMarks = 1 << iota // something stops or is given up, and its button is red
-	typed                           // what it is about has to be typed, soon after a login
-	admin                           // the role operate does not suffice
-	unplanned                       // daemons of an earlier version carry it out when asked for its plan
+// confirmation returns how the request that a form describes is confirmed.
+func (r request) confirmation(form url.Values) api.Confirmation {
+	c := r.op.Confirmation(r.build(call{Values: form}))
+	if c.Level == api.ConfirmTyped {
+		c.Phrases = slices.Clone(c.Phrases)
+		for _, name := range form["off"] {
+			c.Phrases = append(c.Phrases, api.OffPhrase(name))
+		}
+	}
+	return c
+}
 
-	grave = loses | typed | admin
-)
+// deeds returns all deeds by the name in their URL: those in customDeeds, and every operation that has a Button.
+var deeds = sync.OnceValue(func() map[string]deed {
+	all := maps.Clone(customDeeds)
+	for _, op := range api.Operations() {
+		if op.Button != "" {
+			build := func(c call) any { return op.NewRequest(c.order, c.Get) }
+			all[strings.ReplaceAll(op.Name, " ", "-")] = deed{op.Button, words(op.Name, op.Args), outcomeOf(op, build)}
+		}
+	}
+	return all
+})
 
-func (d deed) is(m deedMarks) bool { return d.Marks&m != 0 }
+// customDeeds are those whose form fields are not simply the string fields of their request.
+var customDeeds = map[string]deed{
+	"force":    {"Force", "force {service} --to {to} --accept-loss --i-have-verified-off {off}", send(api.OpForce, call.force)},
+	"arrange":  {"Schedule switchover", "switchover {service} --at {at} --to {to}", onService(api.ActionMoveAt)},
+	"call-off": {"Cancel scheduled switchover", "switchover {service} --cancel", onService(api.ActionMoveCancel)},
+	"avoid":    {"Avoid a node", "service avoid {service} --node {node} --for {for}", onService(api.ActionAvoid)},
+	"allow":    {"Allow all nodes", "service avoid {service} --clear", onService(api.ActionAllow)},
+	"start":    {"Start", "service start {service}", onService(api.ActionStart)},
+	"stop":     {"Stop", "service stop {service}", onService(api.ActionStop)},
+	"restart":  {"Restart", "service restart {service}", onService(api.ActionRestart)},
+	"clear":    {"Clear", "service clear {service}", onService(api.ActionClear)},
+	"pause":    {"Pause", "pause {service} --for {for}", send(api.OpPause, call.pause)},
+	"approve":  {"Approve", "approve {service}", approval(true)},
+	"decline":  {"Decline", "decline {service}", approval(false)},
 
-// deeds are all of them, by the name that their addresses have.
-var deeds = map[string]deed{
-	"switchover": {"Switch over", "switchover {service} --to {to}", 0, send(api.Backend.Switchover, call.move)},
-	"failback":   {"Fail back", "failback {service}", 0, send(api.Backend.Failback, call.move)},
-	"failover":   {"Fail over", "failover {service} --to {to}", loses, send(api.Backend.Failover, call.move)},
-	"force":      {"Force", "force {service} --to {to} --accept-loss --i-have-verified-off {off}", grave, send(api.Backend.Force, call.force)},
-	"arrange":    {"Switch over later", "switchover {service} --at {at} --to {to}", 0, onService(api.ActionMoveAt)},
-	"call-off":   {"Call the switchover off", "switchover {service} --cancel", 0, onService(api.ActionMoveCancel)},
-	"avoid":      {"Avoid a node", "service avoid {service} --node {node} --for {for}", 0, onService(api.ActionAvoid)},
-	"allow":      {"Allow all nodes", "service avoid {service} --clear", 0, onService(api.ActionAllow)},
-	"start":      {"Start", "service start {service}", 0, onService(api.ActionStart)},
-	"stop":       {"Stop", "service stop {service}", loses, onService(api.ActionStop)},
-	"restart":    {"Restart", "service restart {service}", loses, onService(api.ActionRestart)},
-	"clear":      {"Clear", "service clear {service}", 0, onService(api.ActionClear)},
-	"pause":      {"Pause", "pause {service} --for {for}", 0, send(api.Backend.Pause, call.pause)},
-	"resume":     {"Resume", "resume {service}", 0, send(api.Backend.Resume, call.pause)},
-	"approve":    {"Approve", "approve {service}", 0, approval(true)},
-	"decline":    {"Decline", "decline {service}", 0, approval(false)},
+	"check-run":    {"Run", "check run {service}/{check}", onCheck(api.CheckRun)},
+	"check-pause":  {"Pause", "check pause {service}/{check} --for {for}", onCheck(api.CheckPause)},
+	"check-resume": {"Resume", "check resume {service}/{check}", onCheck(api.CheckResume)},
+	"ack":          {"Acknowledge", "alarm ack {code} --object {object}", send(api.OpAckAlarm, call.ack)},
 
-	"check-run":    {"Run", "check run {service}/{check}", 0, onCheck(api.CheckRun)},
-	"check-pause":  {"Pause", "check pause {service}/{check} --for {for}", 0, onCheck(api.CheckPause)},
-	"check-resume": {"Resume", "check resume {service}/{check}", 0, onCheck(api.CheckResume)},
-	"ack":          {"Acknowledge", "alarm ack {code} --object {object}", unplanned, send(api.Backend.AckAlarm, call.ack)},
-	"alert-test":   {"Try the alerts", "alert test", 0, send(api.Backend.AlertTest, call.alert)},
+	"drain":   {"Drain", "member drain {member}", send(api.OpDrain, call.member)},
+	"undrain": {"Undrain", "member undrain {member}", send(api.OpUndrain, call.member)},
+	"remove":  {"Remove", "member remove {member}", send(api.OpMemberRemove, call.member)},
+	"lead":    {"Make leader", "leader --to {member}", send(api.OpTransferLeader, call.leader)},
 
-	"drain":          {"Drain", "member drain {member}", loses, send(api.Backend.Drain, call.member)},
-	"undrain":        {"Undrain", "member undrain {member}", 0, send(api.Backend.Undrain, call.member)},
-	"remove":         {"Remove", "member remove {member}", grave, send(api.Backend.MemberRemove, call.member)},
-	"lead":           {"Make leader", "leader --to {member}", 0, send(api.Backend.TransferLeader, call.leader)},
-	"cert-renew":     {"Renew the certificates", "cert renew", admin, send(api.Backend.CertRenew, call.cert)},
-	"key-rotate":     {"Rotate the gossip key", "key rotate", admin, send(api.Backend.KeyRotate, call.key)},
-	"upgrade-finish": {"Finish the upgrade", "upgrade finish", grave, send(api.Backend.UpgradeFinish, call.upgrade)},
+	"verify":     {"Verify", "volume verify {service} --node {node}", onVolume(api.VolumeVerify)},
+	"resync":     {"Resync", "volume resync {service} --node {node}", onVolume(api.VolumeResync)},
+	"connect":    {"Connect", "volume connect {service} --node {node}", onVolume(api.VolumeConnect)},
+	"disconnect": {"Disconnect", "volume disconnect {service} --node {node}", onVolume(api.VolumeDisconnect)},
+	"replace":    {"Replace", "volume replace {service} --node {node}", onVolume(api.VolumeReplace)},
+	"discard":    {"Discard", "volume divergent discard {service}/{volume} {set} --node {node}", onVolume(api.VolumeDiscard)},
 
-	"verify":     {"Verify", "volume verify {service} --node {node}", 0, onVolume(api.VolumeVerify)},
-	"resync":     {"Resync", "volume resync {service} --node {node}", 0, onVolume(api.VolumeResync)},
-	"connect":    {"Connect", "volume connect {service} --node {node}", 0, onVolume(api.VolumeConnect)},
-	"disconnect": {"Disconnect", "volume disconnect {service} --node {node}", loses, onVolume(api.VolumeDisconnect)},
-	"replace":    {"Replace", "volume replace {service} --node {node}", loses | typed, onVolume(api.VolumeReplace)},
-	"discard":    {"Discard", "volume divergent discard {service}/{volume} {set} --node {node}", loses | typed, onVolume(api.VolumeDiscard)},
+	"apply":  {"Apply the spec", "apply FILE --base {version} --remove {remove}", send(api.OpApply, call.apply)},
+	"revert": {"Revert to version", "spec revert {back} --base {version}", revertSpec()},
 
-	"apply":  {"Apply the spec", "apply FILE --base {version} --remove {remove}", 0, send(api.Backend.Apply, call.apply)},
-	"revert": {"Go back to version", "spec revert {back} --base {version}", 0, revertSpec},
-
-	"site-switchover": {"Switch sites", "site switchover {service}", 0, send(api.Backend.SiteSwitchover, call.siteMove)},
-	"site-failback":   {"Bring home", "site failback {service}", 0, send(api.Backend.SiteFailback, call.siteMove)},
-	"site-failover":   {"Take over", "site failover {service} --i-have-verified-off {off}", grave, send(api.Backend.SiteFailover, call.siteMove)},
-	"site-claim":      {"Claim", "site claim {service} --i-have-verified-off {off}", grave, send(api.Backend.SiteClaim, call.siteMove)},
-	"site-remove":     {"Remove site", "site remove {site}", grave, send(api.Backend.SiteRemove, call.site)},
+	"site-failover": {"Take over", "site failover {service} --i-have-verified-off {off}", send(api.OpSiteFailover, call.siteMove)},
+	"site-claim":    {"Claim", "site claim {service} --i-have-verified-off {off}", send(api.OpSiteClaim, call.siteMove)},
 }
 
 // call is one order on its way to a cluster, with the fields of its form.
@@ -125,22 +133,23 @@ func (d deed) carryOut(c call, zone *time.Location) (*result, error) {
 		}
 		c.at = api.At(at)
 	}
-	return d.Do(c)
+	return d.run(c)
 }
 
-// send joins a method of the API with the function that makes its request.
-func send[R any](method func(api.Backend, context.Context, R, api.Progress) (*api.Outcome, error), request func(call) R) func(call) (*result, error) {
-	return func(c call) (*result, error) {
-		out, err := method(c.backend, c.ctx, request(c), c.progress)
+// send joins an operation with the function that builds its request.
+func send[R any](op api.Op[R, *api.Outcome], build func(call) R) request {
+	return outcomeOf(op.Operation, func(c call) any { return build(c) })
+}
+
+// outcomeOf is the request for an operation that returns an *api.Outcome.
+func outcomeOf(op *api.Operation, build func(call) any) request {
+	return request{op, build, func(c call) (*result, error) {
+		out, err := op.Invoke(c.ctx, c.backend, build(c), c.progress)
 		if err != nil {
 			return nil, err
 		}
-		return &result{Outcome: out}, nil
-	}
-}
-
-func (c call) move() api.MoveRequest {
-	return api.MoveRequest{Order: c.order, Service: c.Get("service"), To: c.Get("to")}
+		return &result{Outcome: out.(*api.Outcome)}, nil
+	}}
 }
 
 func (c call) force() api.ForceRequest {
@@ -171,45 +180,36 @@ func (c call) siteMove() api.SiteMoveRequest {
 	return api.SiteMoveRequest{Order: c.order, Service: c.Get("service"), VerifiedOff: c.Values["off"]}
 }
 
-func (c call) site() api.SiteRequest {
-	return api.SiteRequest{Order: c.order, Site: c.Get("site")}
-}
-
-func (c call) alert() api.AlertRequest { return api.AlertRequest{Order: c.order} }
-
-func (c call) cert() api.CertRequest { return api.CertRequest{Order: c.order} }
-
-func (c call) key() api.KeyRequest { return api.KeyRequest{Order: c.order} }
-
-func (c call) upgrade() api.UpgradeRequest { return api.UpgradeRequest{Order: c.order} }
-
 // risk is the loss that the person was shown.
 func (c call) risk() (r api.Risk) {
 	_ = json.Unmarshal([]byte(c.Get("risk")), &r) // without it no loss is accepted
 	return r
 }
 
-func onService(action string) func(call) (*result, error) {
-	return send(api.Backend.Service, func(c call) api.ServiceRequest {
+func onService(action string) request {
+	return send(api.OpService, func(c call) api.ServiceRequest {
 		return api.ServiceRequest{Order: c.order, Service: c.Get("service"), Action: action, Node: cmp.Or(c.Get("node"), c.Get("to")), ForMs: c.lasts, At: c.at}
 	})
 }
 
-func onCheck(action string) func(call) (*result, error) {
-	return send(api.Backend.Check, func(c call) api.CheckRequest {
+func onCheck(action string) request {
+	return send(api.OpCheck, func(c call) api.CheckRequest {
 		return api.CheckRequest{Order: c.order, Service: c.Get("service"), Check: c.Get("check"), Action: action, ForMs: c.lasts}
 	})
 }
 
-func approval(yes bool) func(call) (*result, error) {
-	return send(api.Backend.Approve, func(c call) api.ApproveRequest {
+func approval(yes bool) request {
+	return send(api.OpApprove, func(c call) api.ApproveRequest {
 		return api.ApproveRequest{Order: c.order, Service: c.Get("service"), Yes: yes}
 	})
 }
 
-func onVolume(action string) func(call) (*result, error) {
-	return func(c call) (*result, error) {
-		a, err := c.backend.Volume(c.ctx, api.VolumeRequest{Order: c.order, Action: action, Service: c.Get("service"), Volume: c.Get("volume"), Node: c.Get("node"), Set: c.Get("set")}, c.progress)
+func onVolume(action string) request {
+	build := func(c call) api.VolumeRequest {
+		return api.VolumeRequest{Order: c.order, Action: action, Service: c.Get("service"), Volume: c.Get("volume"), Node: c.Get("node"), Set: c.Get("set")}
+	}
+	return request{api.OpVolume.Operation, func(c call) any { return build(c) }, func(c call) (*result, error) {
+		a, err := api.CallVolume(c.ctx, c.backend, build(c), c.progress)
 		if err != nil {
 			return nil, err
 		}
@@ -217,16 +217,20 @@ func onVolume(action string) func(call) (*result, error) {
 		out.Pieces = pieces(func(w io.Writer, o ui.Options) { ui.Volume(w, a, o) })
 		out.Differs = slices.ContainsFunc(a.Verified, func(v api.VerifiedCopy) bool { return len(v.Differences)+v.More > 0 })
 		return out, nil
-	}
+	}}
 }
 
-func revertSpec(c call) (*result, error) {
-	old, err := c.backend.Spec(c.ctx, number(c.Get("back")))
-	if err != nil {
-		return nil, err
-	}
-	c.Values = url.Values{"text": {old.Text}, "version": {c.Get("version")}}
-	return send(api.Backend.Apply, call.apply)(c)
+// revertSpec applies the text of an earlier version.
+func revertSpec() request {
+	apply := send(api.OpApply, call.apply)
+	return request{apply.op, apply.build, func(c call) (*result, error) {
+		old, err := api.OpSpec.Get(c.ctx, c.backend, number(c.Get("back")))
+		if err != nil {
+			return nil, err
+		}
+		c.Values = url.Values{"text": {old.Text}, "version": {c.Get("version")}}
+		return apply.run(c)
+	}}
 }
 
 func pieces(draw func(io.Writer, ui.Options)) []ui.Piece { return ui.On(ui.Options{}, draw).Pieces }
@@ -262,7 +266,7 @@ func (d deed) fields(form url.Values) url.Values {
 
 // Commands are the commands that the dialogs show, with a sample in each field.
 func Commands() (out []string) {
-	for _, d := range deeds {
+	for _, d := range deeds() {
 		form := url.Values{"for": {"1h"}}
 		for _, m := range shellField.FindAllStringSubmatch(d.Shell, -1) {
 			form.Add(m[2], "1")

@@ -38,15 +38,15 @@ var orderKeys = map[string]string{"switchover": "S", "failback": "B", "pause": "
 
 // button makes one; args are the fields of its form and their values.
 func (v *view) button(name string, args ...string) button {
-	d := deeds[name]
+	d := deeds()[name]
 	q := url.Values{"do": {name}}
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i+1] != "" {
 			q.Set(args[i], args[i+1])
 		}
 	}
-	d.Marks &^= typed // the dialog has room to say that a newer login is needed
-	return button{Verb: d.Verb, About: about(q), Href: v.dialogOf(q), Why: v.mayNot(d), Loses: d.is(loses), Key: orderKeys[name]}
+	// The dialog, not the button, says when a more recent login is needed.
+	return button{Verb: d.Verb, About: about(q), Href: v.dialogOf(q), Why: v.lacksRole(d.op.Role), Loses: d.confirmation(q).Level >= api.ConfirmRequired, Key: orderKeys[name]}
 }
 
 // Button is button for templates.
@@ -81,21 +81,21 @@ func titleOf(d deed, form url.Values) string {
 	return words(d.Verb, about(form))
 }
 
-// mayNot is why the visitor cannot give an order now; "": it can be given.
-func (v *view) mayNot(d deed) string {
-	needs := "operate"
-	if d.is(admin) {
-		needs = "admin"
+// lacksRole returns why the visitor cannot run operations that require a role, or "".
+func (v *view) lacksRole(needs api.Role) string {
+	if v.Why == "" && !needs.Allows(v.role) {
+		return needs.Missing(v.user(), v.role)
 	}
-	switch {
-	case v.Why != "":
-		return v.Why
-	case slices.Index(api.RemoteRoles, v.role) < slices.Index(api.RemoteRoles, needs):
-		return fmt.Sprintf("%s has the role %s, and this needs %s", v.user(), v.role, needs)
-	case d.is(typed) && !v.fresh:
-		return "this needs a login that is not older than " + ui.Span(freshFor) + ": " + loginCommand
+	return v.Why
+}
+
+// mayNot returns why the visitor cannot submit a form now, or "".
+func (v *view) mayNot(d deed, form url.Values) string {
+	why := v.lacksRole(d.op.Role)
+	if why == "" && d.confirmation(form).Level == api.ConfirmTyped && !v.fresh {
+		return "this action requires a login within the last " + ui.Span(freshFor) + ". Log in again: " + loginCommand
 	}
-	return ""
+	return why
 }
 
 // freshFor is how long a login suffices for orders that take something away for good.
@@ -109,15 +109,14 @@ func (v *view) user() string {
 }
 
 // MayNot is why the visitor can order nothing here, for a page to say it once.
-func (v *view) MayNot() string { return v.mayNot(deed{}) }
+func (v *view) MayNot() string { return v.lacksRole(api.RoleOperate) }
 
 // askPage is the dialog before an order.
 type askPage struct {
 	Title, Verb string
-	Loses       bool
+	Confirm     api.Confirmation
 	Hidden      url.Values
 	Choices     []choice // what the person may still decide
-	Type        []string // what has to be typed
 	Command     string
 	Plan        []ui.Piece
 	Gap, Risk   string // in large letters: how long clients would wait, and what may be lost
@@ -125,6 +124,9 @@ type askPage struct {
 	Diffs       []titledDiff
 	Newer       uint64 // the version of the spec that somebody else has applied meanwhile
 }
+
+// Loses reports whether the action stops or discards something. Its button is then red.
+func (p askPage) Loses() bool { return p.Confirm.Level >= api.ConfirmRequired }
 
 // choice is a list to choose from or, without Values, a point in time.
 type choice struct {
@@ -134,26 +136,8 @@ type choice struct {
 
 // deedOf finds the order of a form, and the fields that it takes.
 func deedOf(sent url.Values) (d deed, form url.Values, ok bool) {
-	d, ok = deeds[sent.Get("do")]
-	if form = d.fields(sent); form.Has("remove") {
-		d.Marks |= loses | typed
-	}
-	return d, form, ok
-}
-
-// toType is what a person types before one of the worst orders, as in a terminal.
-func (v *view) toType(d deed, form url.Values) []string {
-	switch {
-	case !d.is(typed):
-		return nil
-	case form.Has("remove"):
-		return form["remove"]
-	}
-	out := []string{cmp.Or(subject(form), v.Name)}
-	for _, name := range form["off"] {
-		out = append(out, name+" is off")
-	}
-	return out
+	d, ok = deeds()[sent.Get("do")]
+	return d, d.fields(sent), ok
 }
 
 // askOrder shows what an order would do. It changes nothing.
@@ -180,19 +164,19 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request, sent url.Values) {
 		return
 	}
 	form.Del("off") // the plan says who has to be off
-	p := askPage{Verb: words(d.Verb, form.Get("back")), Loses: d.is(loses), Choices: v.choices(d, form), Hidden: form}
+	p := askPage{Verb: words(d.Verb, form.Get("back")), Choices: v.choices(d, form), Hidden: form}
 	ctx, cancel := context.WithTimeout(r.Context(), planTime)
 	defer cancel()
-	if why := v.mayNot(d); why != "" {
+	if why := v.mayNot(d, form); why != "" {
 		p.Refused = &api.Error{What: why}
-	} else if !d.is(unplanned) {
+	} else if d.op != api.OpAckAlarm.Operation { // older daemons acknowledge the alarm when asked for the plan
 		form.Set("seen", decimal(v.feed.lastEvent()))
 		p.take(d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(v.user(), v.role), order: api.Order{Plan: true}, progress: func(api.Step) {}}, s.cfg.Zone))
 		if form.Has("version") {
 			p.compareSpecs(ctx, v.feed, form)
 		}
 	}
-	p.Title, p.Type, p.Command = titleOf(d, form), v.toType(d, form), v.feed.Command+" "+d.command(form)
+	p.Title, p.Confirm, p.Command = titleOf(d, form), d.confirmation(form), v.feed.Command+" "+d.command(form)
 	for _, c := range p.Choices {
 		p.Hidden.Del(c.Name)
 	}
@@ -290,10 +274,10 @@ func (v *view) choices(d deed, form url.Values) (out []choice) {
 
 // refusal is why the console does not pass an order on; nil: it does.
 func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
-	if why := v.mayNot(d); why != "" {
+	if why := v.mayNot(d, form); why != "" {
 		return api.Denied(why, "")
 	}
-	for i, want := range v.toType(d, form) {
+	for i, want := range d.confirmation(form).Phrases {
 		if got := sent["typed"]; i >= len(got) || strings.TrimSpace(got[i]) != want {
 			return api.Refusal("nothing was done", fmt.Sprintf("%q was to be typed, and was not", want), "")
 		}

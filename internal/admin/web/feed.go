@@ -123,7 +123,7 @@ func (f *feed) follow(ctx context.Context) {
 		f.unfollow = cancel
 		f.mu.Unlock()
 		// poll tells why a cluster does not answer.
-		_ = f.As("", "").Events(stream, api.EventQuery{Follow: true, Limit: maxEvents}, func(e api.Event) error {
+		_ = api.OpEvents.Call(stream, f.As("", ""), api.EventQuery{Follow: true, Limit: maxEvents}, func(e api.Event) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			if fresh {

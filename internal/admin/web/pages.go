@@ -303,7 +303,9 @@ func (s *Server) members(w http.ResponseWriter, r *http.Request) {
 	}
 	v.Title = "Members · " + v.Name
 	members := v.memberViews()
-	certs, _ := ask(r.Context(), v.feed, "certificates", seldom, func(ctx context.Context, b api.Backend) (*api.CertStatus, error) { return b.CertStatus(ctx) }) // left out where it is not told
+	certs, _ := ask(r.Context(), v.feed, "certificates", seldom, func(ctx context.Context, b api.Backend) (*api.CertStatus, error) {
+		return api.OpCertStatus.Get(ctx, b, api.None{})
+	}) // left out where it is not told
 	if certs != nil {
 		for i := range members {
 			for _, c := range certs.Members {
@@ -313,7 +315,9 @@ func (s *Server) members(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	upgrade, _ := ask(r.Context(), v.feed, "upgrade", seldom, func(ctx context.Context, b api.Backend) (*api.UpgradeStatus, error) { return b.UpgradeStatus(ctx) })
+	upgrade, _ := ask(r.Context(), v.feed, "upgrade", seldom, func(ctx context.Context, b api.Backend) (*api.UpgradeStatus, error) {
+		return api.OpUpgradeStatus.Get(ctx, b, api.None{})
+	})
 	s.show(w, http.StatusOK, v, "members", struct {
 		Members []memberView
 		Upgrade *api.UpgradeStatus

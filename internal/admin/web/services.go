@@ -276,7 +276,9 @@ func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	v.Title = sv.Name + " · " + v.Name
 	p := servicePage{serviceView: v.serviceView(sv), Lead: leadOf(v.Sight.Status, sv)}
 	p.Picture = v.lastPicture(r.Context(), sv)
-	checks, _ := ask(r.Context(), v.feed, "checks", slowly/2, func(ctx context.Context, b api.Backend) ([]api.CheckLine, error) { return b.Checks(ctx) }) // those of the status stand on the page too
+	checks, _ := ask(r.Context(), v.feed, "checks", slowly/2, func(ctx context.Context, b api.Backend) ([]api.CheckLine, error) {
+		return api.OpChecks.Get(ctx, b, api.None{})
+	}) // those of the status stand on the page too
 	for _, c := range checks {
 		if c.Service == name {
 			p.Checks = append(p.Checks, c)

@@ -18,7 +18,7 @@ func hasSites(st *api.Status) bool {
 // sites is what the cluster knows of other sites. Each answer goes into the history.
 func (f *feed) sites(ctx context.Context) (*api.SiteStatus, error) {
 	return ask(ctx, f, "sites", oldAfter, func(ctx context.Context, b api.Backend) (*api.SiteStatus, error) {
-		st, err := b.SiteStatus(ctx, api.SiteQuery{})
+		st, err := api.OpSiteStatus.Get(ctx, b, api.SiteQuery{})
 		if err == nil {
 			f.history.recordSites(time.Now(), st)
 		}

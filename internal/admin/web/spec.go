@@ -34,7 +34,7 @@ type diffLine struct{ Class, Text string }
 
 func specText(ctx context.Context, f *feed, version uint64) (*api.SpecText, error) {
 	return ask(ctx, f, fmt.Sprint("spec ", version), slowly/5, func(ctx context.Context, b api.Backend) (*api.SpecText, error) {
-		text, err := b.Spec(ctx, version)
+		text, err := api.OpSpec.Get(ctx, b, version)
 		if version == 0 && err != nil && api.AsError(err).Code == api.CodeNotFound {
 			return &api.SpecText{}, nil // a new cluster has none
 		}
@@ -56,7 +56,9 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) {
 	}
 	v.Facts = text
 	p := specPage{SpecText: text, Newest: true, May: v.MayNot()}
-	log, _ := ask(r.Context(), v.feed, "versions", slowly/5, func(ctx context.Context, b api.Backend) ([]api.SpecChange, error) { return b.SpecLog(ctx) }) // the text stands there without it
+	log, _ := ask(r.Context(), v.feed, "versions", slowly/5, func(ctx context.Context, b api.Backend) ([]api.SpecChange, error) {
+		return api.OpSpecLog.Get(ctx, b, api.None{})
+	}) // the text stands there without it
 	for i := len(log) - 1; i >= 0; i-- {
 		p.Log = append(p.Log, log[i])
 		p.Newest = p.Newest && log[i].Version <= text.Version
@@ -119,7 +121,7 @@ func (p *askPage) compareSpecs(ctx context.Context, f *feed, form url.Values) {
 	if p.Refused == nil || p.Refused.Code != api.CodeMoved || form.Has("back") {
 		return
 	}
-	if theirs, err := f.As("", "").Spec(ctx, 0); err == nil {
+	if theirs, err := api.OpSpec.Get(ctx, f.As("", ""), 0); err == nil {
 		p.Newer = theirs.Version
 		p.Diffs = append(p.Diffs, titledDiff{"The change of " + theirs.By, diff(base, theirs)})
 		p.Refused = &api.Error{What: fmt.Sprintf("%s has applied version %d meanwhile", theirs.By, theirs.Version),
@@ -158,7 +160,7 @@ func (s *Server) editSpec(w http.ResponseWriter, r *http.Request) {
 		s.show(w, http.StatusOK, v, "refused", api.AsError(err))
 		return
 	}
-	s.show(w, http.StatusOK, v, "edit", editPage{Version: newest.Version, Text: text.Text, Marks: s.marks(text.Text), Why: v.mayNot(deeds["apply"])})
+	s.show(w, http.StatusOK, v, "edit", editPage{Version: newest.Version, Text: text.Text, Marks: s.marks(text.Text), Why: v.lacksRole(api.OpApply.Role)})
 }
 
 func (s *Server) marks(text string) (out []mark) {

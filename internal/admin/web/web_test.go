@@ -51,7 +51,7 @@ func (c *console) addresses() (out []string) {
 			out = append(out, fill.Replace(path))
 		}
 	}
-	for name := range deeds {
+	for name := range deeds() {
 		out = append(out, "/c/lab/order?do="+name+"&service=db&member=b&code=clock-skew&for=1h&check=sql&node=b&site=lyon&back=1&version=1")
 	}
 	slices.Sort(out)

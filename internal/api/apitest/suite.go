@@ -69,7 +69,7 @@ func wantCode(t *testing.T, err error, code api.Code) *api.Error {
 
 func planChangesNothing(t *testing.T, ctx context.Context, b api.Backend) {
 	before := service(t, ctx, b)
-	out, err := b.Switchover(ctx, api.MoveRequest{Service: "db", Order: api.Order{Plan: true}}, none)
+	out, err := api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db", Order: api.Order{Plan: true}}, none)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,21 +82,21 @@ func planChangesNothing(t *testing.T, ctx context.Context, b api.Backend) {
 }
 
 func movedPlanIsRefused(t *testing.T, ctx context.Context, b api.Backend) {
-	out, err := b.Switchover(ctx, api.MoveRequest{Service: "db", Order: api.Order{Plan: true}}, none)
+	out, err := api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db", Order: api.Order{Plan: true}}, none)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Pause(ctx, api.PauseRequest{Service: "db", ForMs: api.Ms(time.Minute)}, none); err != nil {
+	if _, err := api.OpPause.Call(ctx, b, api.PauseRequest{Service: "db", ForMs: api.Ms(time.Minute)}, none); err != nil {
 		t.Fatal(err)
 	}
-	_, err = b.Switchover(ctx, api.MoveRequest{Service: "db", Order: api.Order{Base: out.Plan.Base}}, none)
+	_, err = api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db", Order: api.Order{Base: out.Plan.Base}}, none)
 	wantCode(t, err, api.CodeMoved)
 }
 
 func switchoverMoves(t *testing.T, ctx context.Context, b api.Backend) {
 	before := service(t, ctx, b)
 	steps := 0
-	out, err := b.Switchover(ctx, api.MoveRequest{Service: "db", To: "b", Order: api.Order{Reason: "test", Who: "alice"}}, func(api.Step) { steps++ })
+	out, err := api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db", To: "b", Order: api.Order{Reason: "test", Who: "alice"}}, func(api.Step) { steps++ })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,71 +106,71 @@ func switchoverMoves(t *testing.T, ctx context.Context, b api.Backend) {
 	if s := service(t, ctx, b); s.Active != "b" || s.Epoch <= before.Epoch {
 		t.Fatalf("active %s in epoch %d, was %d", s.Active, s.Epoch, before.Epoch)
 	}
-	if ds, err := b.Decisions(ctx, 1); err != nil || len(ds) != 1 || ds[0].ID != out.Decision {
+	if ds, err := api.OpDecisions.Get(ctx, b, 1); err != nil || len(ds) != 1 || ds[0].ID != out.Decision {
 		t.Fatalf("the newest decision is %+v, %v; want %s", ds, err, out.Decision)
 	}
-	x, err := b.Explain(ctx, out.Decision)
+	x, err := api.OpExplain.Get(ctx, b, out.Decision)
 	if err != nil || x.Decision == nil || x.Decision.OrderedBy == "" || x.Sentence == "" {
 		t.Fatalf("explain %s: %+v, %v", out.Decision, x, err)
 	}
-	if x, err = b.Explain(ctx, "db"); err != nil || x.Sentence == "" {
+	if x, err = api.OpExplain.Get(ctx, b, "db"); err != nil || x.Sentence == "" {
 		t.Fatalf("explain db: %+v, %v", x, err)
 	}
 }
 
 func moveToActiveIsRefused(t *testing.T, ctx context.Context, b api.Backend) {
-	_, err := b.Switchover(ctx, api.MoveRequest{Service: "db", To: "a"}, none)
+	_, err := api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db", To: "a"}, none)
 	if e := wantCode(t, err, api.CodeRefused); e.Why == "" || e.Do == "" {
 		t.Fatalf("%+v does not say why and what to do", e)
 	}
 }
 
 func unknownIsNotFound(t *testing.T, ctx context.Context, b api.Backend) {
-	_, err := b.Switchover(ctx, api.MoveRequest{Service: "nope"}, none)
+	_, err := api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "nope"}, none)
 	wantCode(t, err, api.CodeNotFound)
-	_, err = b.Switchover(ctx, api.MoveRequest{Service: "db", To: "nope"}, none)
+	_, err = api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db", To: "nope"}, none)
 	wantCode(t, err, api.CodeNotFound)
-	_, err = b.Explain(ctx, "nope")
+	_, err = api.OpExplain.Get(ctx, b, "nope")
 	wantCode(t, err, api.CodeNotFound)
-	_, err = b.Spec(ctx, 1<<40)
+	_, err = api.OpSpec.Get(ctx, b, 1<<40)
 	wantCode(t, err, api.CodeNotFound)
-	_, err = b.Service(ctx, api.ServiceRequest{Service: "nope", Action: api.ActionStart}, none)
+	_, err = api.OpService.Call(ctx, b, api.ServiceRequest{Service: "nope", Action: api.ActionStart}, none)
 	wantCode(t, err, api.CodeNotFound)
-	_, err = b.Drain(ctx, api.MemberRequest{Name: "nope"}, none)
+	_, err = api.OpDrain.Call(ctx, b, api.MemberRequest{Name: "nope"}, none)
 	wantCode(t, err, api.CodeNotFound)
-	_, err = b.AckAlarm(ctx, api.AckRequest{Code: "nope"}, none)
+	_, err = api.OpAckAlarm.Call(ctx, b, api.AckRequest{Code: "nope"}, none)
 	wantCode(t, err, api.CodeNotFound)
 }
 
 func specIsCompareAndSet(t *testing.T, ctx context.Context, b api.Backend) {
-	s, err := b.Spec(ctx, 0)
+	s, err := api.OpSpec.Get(ctx, b, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := "# changed\n" + s.Text
-	out, err := b.Apply(ctx, api.ApplyRequest{File: "f", Text: text, SpecVersion: s.Version}, none)
+	out, err := api.OpApply.Call(ctx, b, api.ApplyRequest{File: "f", Text: text, SpecVersion: s.Version}, none)
 	if err != nil || out.Spec <= s.Version || out.Decision == "" {
 		t.Fatalf("apply: %+v, %v", out, err)
 	}
-	_, err = b.Apply(ctx, api.ApplyRequest{File: "f", Text: s.Text, SpecVersion: s.Version}, none)
+	_, err = api.OpApply.Call(ctx, b, api.ApplyRequest{File: "f", Text: s.Text, SpecVersion: s.Version}, none)
 	wantCode(t, err, api.CodeMoved)
-	now, err := b.Spec(ctx, 0)
+	now, err := api.OpSpec.Get(ctx, b, 0)
 	if err != nil || now.Text != text || now.Version != out.Spec {
 		t.Fatalf("the spec is %+v, %v", now, err)
 	}
-	log, err := b.SpecLog(ctx)
+	log, err := api.OpSpecLog.Get(ctx, b, api.None{})
 	if err != nil || len(log) < 2 {
 		t.Fatalf("the log has %d lines, %v", len(log), err)
 	}
 }
 
 func forgottenServiceIsRefused(t *testing.T, ctx context.Context, b api.Backend) {
-	_, err := b.Apply(ctx, api.ApplyRequest{File: "f", Text: "# nothing\n"}, none)
+	_, err := api.OpApply.Call(ctx, b, api.ApplyRequest{File: "f", Text: "# nothing\n"}, none)
 	wantCode(t, err, api.CodeRefused)
 }
 
 func forceNeedsAcceptance(t *testing.T, ctx context.Context, b api.Backend) {
-	_, err := b.Force(ctx, api.ForceRequest{Service: "db", To: "b"}, none)
+	_, err := api.OpForce.Call(ctx, b, api.ForceRequest{Service: "db", To: "b"}, none)
 	wantCode(t, err, api.CodeRefused)
 }
 
@@ -179,45 +179,45 @@ func recoverNeedsALostQuorum(t *testing.T, ctx context.Context, b api.Backend) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = b.Recover(ctx, api.RecoverRequest{Keep: st.Node, VerifiedOff: []string{"a", "b", "w"}}, none)
+	_, err = api.OpRecover.Call(ctx, b, api.RecoverRequest{Keep: st.Node, VerifiedOff: []string{"a", "b", "w"}}, none)
 	wantCode(t, err, api.CodeRefused)
 }
 
 func waiting(t *testing.T, ctx context.Context, b api.Backend) {
-	if _, err := b.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitActive}, none); err != nil {
+	if _, err := api.OpWait.Call(ctx, b, api.WaitRequest{Service: "db", For: api.WaitActive}, none); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStop}, none); err != nil {
+	if _, err := api.OpService.Call(ctx, b, api.ServiceRequest{Service: "db", Action: api.ActionStop}, none); err != nil {
 		t.Fatal(err)
 	}
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
-	_, err := b.Wait(short, api.WaitRequest{Service: "db", For: api.WaitActive}, none)
+	_, err := api.OpWait.Call(short, b, api.WaitRequest{Service: "db", For: api.WaitActive}, none)
 	if api.ExitStatus(err) != api.ExitTimeout {
 		t.Fatalf("got %v, want a timeout", err)
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := b.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitActive}, none)
+		_, err := api.OpWait.Call(ctx, b, api.WaitRequest{Service: "db", For: api.WaitActive}, none)
 		done <- err
 	}()
-	if _, err := b.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStart}, none); err != nil {
+	if _, err := api.OpService.Call(ctx, b, api.ServiceRequest{Service: "db", Action: api.ActionStart}, none); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	_, err = b.Wait(ctx, api.WaitRequest{Service: "db", For: "happiness"}, none)
+	_, err = api.OpWait.Call(ctx, b, api.WaitRequest{Service: "db", For: "happiness"}, none)
 	wantCode(t, err, api.CodeUsage)
 }
 
 func events(t *testing.T, ctx context.Context, b api.Backend) {
-	if _, err := b.Switchover(ctx, api.MoveRequest{Service: "db"}, none); err != nil {
+	if _, err := api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db"}, none); err != nil {
 		t.Fatal(err)
 	}
 	var last uint64
 	old := 0
-	if err := b.Events(ctx, api.EventQuery{}, func(e api.Event) error {
+	if err := api.OpEvents.Call(ctx, b, api.EventQuery{}, func(e api.Event) error {
 		if e.Seq <= last {
 			t.Errorf("event %d after %d", e.Seq, last)
 		}
@@ -229,9 +229,9 @@ func events(t *testing.T, ctx context.Context, b api.Backend) {
 	}
 	stop := errors.New("enough")
 	seen := 0
-	err := b.Events(ctx, api.EventQuery{Follow: true}, func(api.Event) error {
+	err := api.OpEvents.Call(ctx, b, api.EventQuery{Follow: true}, func(api.Event) error {
 		if seen++; seen == old {
-			go func() { _, _ = b.Switchover(ctx, api.MoveRequest{Service: "db"}, none) }()
+			go func() { _, _ = api.OpSwitchover.Call(ctx, b, api.MoveRequest{Service: "db"}, none) }()
 		}
 		if seen > old {
 			return stop
@@ -244,14 +244,14 @@ func events(t *testing.T, ctx context.Context, b api.Backend) {
 }
 
 func pauseAndResume(t *testing.T, ctx context.Context, b api.Backend) {
-	out, err := b.Pause(ctx, api.PauseRequest{Service: "db", ForMs: api.Ms(time.Hour)}, none)
+	out, err := api.OpPause.Call(ctx, b, api.PauseRequest{Service: "db", ForMs: api.Ms(time.Hour)}, none)
 	if err != nil || out.Decision == "" {
 		t.Fatalf("%+v, %v", out, err)
 	}
 	if s := service(t, ctx, b); s.PausedUntil.IsZero() {
 		t.Fatal("not paused")
 	}
-	if _, err := b.Resume(ctx, api.PauseRequest{All: true}, none); err != nil {
+	if _, err := api.OpResume.Call(ctx, b, api.PauseRequest{All: true}, none); err != nil {
 		t.Fatal(err)
 	}
 	if s := service(t, ctx, b); !s.PausedUntil.IsZero() {
@@ -260,7 +260,7 @@ func pauseAndResume(t *testing.T, ctx context.Context, b api.Backend) {
 }
 
 func tokenIsMade(t *testing.T, ctx context.Context, b api.Backend) {
-	tok, err := b.TokenCreate(ctx, api.TokenRequest{Role: "node", TTLMs: api.Ms(10 * time.Minute)})
+	tok, err := api.OpTokenCreate.Get(ctx, b, api.TokenRequest{Role: "node", TTLMs: api.Ms(10 * time.Minute)})
 	if err != nil || tok.Token == "" || tok.Expires.IsZero() {
 		t.Fatalf("%+v, %v", tok, err)
 	}
@@ -270,20 +270,20 @@ func readsAnswer(t *testing.T, ctx context.Context, b api.Backend) {
 	if v, err := b.Version(ctx); err != nil || v.Version == "" {
 		t.Fatalf("version: %+v, %v", v, err)
 	}
-	if m, err := b.Members(ctx); err != nil || len(m) == 0 {
+	if m, err := api.OpMembers.Get(ctx, b, api.None{}); err != nil || len(m) == 0 {
 		t.Fatalf("members: %+v, %v", m, err)
 	}
-	if l, err := b.Leader(ctx); err != nil || l.Leader == "" {
+	if l, err := api.OpLeader.Get(ctx, b, api.None{}); err != nil || l.Leader == "" {
 		t.Fatalf("leader: %+v, %v", l, err)
 	}
-	if _, err := b.Alarms(ctx); err != nil {
+	if _, err := api.OpAlarms.Get(ctx, b, api.None{}); err != nil {
 		t.Fatal(err)
 	}
 	if s, err := b.Status(ctx, api.StatusQuery{Local: true}); err != nil || s.Source != api.SourceLocal {
 		t.Fatalf("local status: %+v, %v", s, err)
 	}
 	var buf bytes.Buffer
-	if err := b.DebugBundle(ctx, &buf); err != nil || !bytes.HasPrefix(buf.Bytes(), []byte{0x1f, 0x8b}) {
+	if err := api.OpDebugBundle.Call(ctx, b, &buf); err != nil || !bytes.HasPrefix(buf.Bytes(), []byte{0x1f, 0x8b}) {
 		t.Fatalf("debug bundle of %d bytes, %v", buf.Len(), err)
 	}
 }

@@ -193,11 +193,11 @@ func (b *Desk) askMember(ctx context.Context, service string, logged loss.Replic
 		return r, err
 	}
 	defer c.Close()
-	view, err := c.SiteStatus(ctx, api.SiteQuery{Local: true, Replica: service})
+	view, err := api.OpSiteStatus.Get(ctx, c, api.SiteQuery{Local: true, Replica: service})
 	if err == nil && view.Replica != nil {
 		return r, json.Unmarshal(view.Replica, &r)
 	}
-	status, err := c.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: service, Local: true}, nil)
+	status, err := api.CallVolume(ctx, c, api.VolumeRequest{Action: api.VolumeStatus, Service: service, Local: true}, nil)
 	if err != nil {
 		return r, err
 	}

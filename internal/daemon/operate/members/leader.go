@@ -53,7 +53,7 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 		}
 		c := b.Forward(&leader)
 		defer c.Close()
-		return c.TransferLeader(ctx, r, p)
+		return api.OpTransferLeader.Call(ctx, c, r, p)
 	}
 	return b.led(ctx, r, p)
 }

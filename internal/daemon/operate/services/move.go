@@ -201,11 +201,11 @@ func (b *Orders) passOn(ctx context.Context, m *state.Member, kind string, r api
 	defer c.Close()
 	switch kind {
 	case "failover":
-		return c.Failover(ctx, r, p)
+		return api.OpFailover.Call(ctx, c, r, p)
 	case "failback":
-		return c.Failback(ctx, r, p)
+		return api.OpFailback.Call(ctx, c, r, p)
 	}
-	return c.Switchover(ctx, r, p)
+	return api.OpSwitchover.Call(ctx, c, r, p)
 }
 
 func (b *Orders) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {

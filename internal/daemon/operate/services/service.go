@@ -62,7 +62,7 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 	case !t.Here && r.Via == "":
 		c := b.Forward(t.Holder)
 		defer c.Close()
-		return c.Service(ctx, r, p)
+		return api.OpService.Call(ctx, c, r, p)
 	}
 	s, err := desk.Persist(ctx, p, func() (desk.Service, error) {
 		if b.Cfg.Services.BeingMade(r.Service) {
@@ -157,7 +157,7 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 	}
 	for _, m := range b.OtherNodes() {
 		cl := b.Forward(&m)
-		_, err := cl.Service(ctx, r, p)
+		_, err := api.OpService.Call(ctx, cl, r, p)
 		cl.Close()
 		if err != nil {
 			return nil, err

@@ -111,9 +111,9 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 	}
 	defer c.Close()
 	if m.verb == "failback" {
-		return c.SiteFailback(ctx, m.r, m.p)
+		return api.OpSiteFailback.Call(ctx, c, m.r, m.p)
 	}
-	return c.SiteSwitchover(ctx, m.r, m.p)
+	return api.OpSiteSwitchover.Call(ctx, c, m.r, m.p)
 }
 
 // expect tells the holder whether this site runs the same block of a service.

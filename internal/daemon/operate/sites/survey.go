@@ -101,7 +101,7 @@ func (b *Orders) surveyHereWith(ctx context.Context, q api.SiteQuery) survey {
 	own, all := b.ownViewWith(ctx, q), survey{}
 	if len(own.Services) > 0 {
 		all = desk.AskNodes(ctx, b.Desk, surveyTime, b.OtherNames(), func(ctx context.Context, c *api.Client) (*api.SiteStatus, error) {
-			return c.SiteStatus(ctx, api.SiteQuery{Local: true, Fresh: q.Fresh})
+			return api.OpSiteStatus.Get(ctx, c, api.SiteQuery{Local: true, Fresh: q.Fresh})
 		})
 	}
 	all[b.Self] = own

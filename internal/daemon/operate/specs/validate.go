@@ -106,7 +106,7 @@ func (b *Orders) validateOn(ctx context.Context, name string, r api.ValidateRequ
 		return nil, err
 	}
 	defer c.Close()
-	return c.Validate(ctx, r)
+	return api.OpValidate.Get(ctx, c, r)
 }
 
 // Validate says what stands in the way of running the named services of a spec on this node.

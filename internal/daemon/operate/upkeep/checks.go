@@ -148,7 +148,7 @@ func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.Che
 	case t.Heard && !t.Here && !r.Local && r.Via == "":
 		cl := b.Forward(t.Holder)
 		defer cl.Close()
-		return cl.Check(ctx, r, p)
+		return api.OpCheck.Call(ctx, cl, r, p)
 	}
 	deps := agent.Deps{Log: b.Log, Now: b.Member.Now, Env: []string{"HANODE_SERVICE=" + r.Service, "HANODE_NODE=" + b.Self}}
 	if s := b.Cfg.Services.Service(r.Service); s != nil {

@@ -33,7 +33,7 @@ func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *rep
 		}
 		q := *r
 		q.Node = name
-		a, err := c.Volume(ctx, q, p)
+		a, err := api.CallVolume(ctx, c, q, p)
 		c.Close()
 		if err != nil {
 			return err

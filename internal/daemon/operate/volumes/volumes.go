@@ -108,7 +108,7 @@ func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, 
 		return nil, api.Errorf(api.CodeUnreachable, "%v", err)
 	}
 	defer c.Close()
-	return c.Volume(ctx, r, p)
+	return api.CallVolume(ctx, c, r, p)
 }
 
 // siteOfGuest returns the site of a remote node, or "" if there is no remote node of that name.
@@ -134,7 +134,9 @@ func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *repo
 	if !r.Local {
 		others = slices.DeleteFunc(slices.Clone(d.Spec.Nodes), func(name string) bool { return name == d.Self })
 	}
-	answers := desk.AskNodes(ctx, b.Desk, report.AskCopies, others, func(ctx context.Context, c *api.Client) (*api.VolumeAnswer, error) { return c.Volume(ctx, q, nil) })
+	answers := desk.AskNodes(ctx, b.Desk, report.AskCopies, others, func(ctx context.Context, c *api.Client) (*api.VolumeAnswer, error) {
+		return api.CallVolume(ctx, c, q, nil)
+	})
 	for _, name := range others {
 		one := api.VolumeNode{Node: name, State: "unknown", Why: "it is not reached"}
 		if a := answers[name]; a != nil && len(a.Nodes) == 1 {
