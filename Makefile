@@ -195,6 +195,10 @@ test-examples: ## Run each example spec with Debian's packages (EXAMPLES=a,b)
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/sandbox/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
 
+test-forecast: ## Compare switchover forecasts with the outages of real programs (PROGRAMS=a,b)
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_FORECAST=$(or $(PROGRAMS),all) $(GO) test ./internal/sandbox/lab -run TestForecastsOfRealPrograms -count=1 -timeout 1h -v
+
 test-converters: ## Run the converters on Debian's unit and keepalived files
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/sandbox/lab -run '^TestCorpus' -count=1 -timeout 1h -v

@@ -37,7 +37,7 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 		next = "hanode explain " + service
 	}
 	return e.carryOut(ctx, order{flags: o.orderFlags, what: "start the " + what, command: command, next: []string{next},
-		do: send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync})})
+		do: untilMoved(send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync}), service)})
 }
 
 func moveFlags(cmd *cobra.Command, o *moveOptions) {

@@ -93,7 +93,7 @@ func runUpgrade(ctx context.Context, e *env, o upgradeOptions) error {
 		return err
 	}
 	if o.plan {
-		p := r.planned(st)
+		p := r.planned(ctx, st)
 		return e.Print(p, func(w io.Writer) { ui.Plan(w, p, r.command(), e.Screen()) })
 	}
 	for _, m := range r.steps {
@@ -268,14 +268,18 @@ func machineOf(words []string, m api.Member) (string, error) {
 	return to, ssh.Machine{To: to}.Check()
 }
 
-func (r *rollout) planned(st *api.Status) *api.Plan {
+func (r *rollout) planned(ctx context.Context, st *api.Status) *api.Plan {
 	// look has refused the upgrade unless unready finds nothing, and each step asks unready again.
 	p := &api.Plan{Order: "upgrade to " + r.version, Risk: api.Risk{Text: "Every running service has a standby that can take over, and this is checked again before each restart."}}
 	for _, m := range r.steps {
+		var forecast func(string) api.Forecast
 		for _, s := range st.Services {
-			if s.Active == m.name {
+			if s.Active == m.name && s.Run != "everywhere" {
+				if forecast == nil {
+					forecast = drainForecasts(ctx, r.b, m.name)
+				}
 				p.Steps = append(p.Steps, api.Step{Text: "move " + s.Name + " to " + s.Standby, Who: api.List[string]{m.name, s.Standby}})
-				p.OutageMs = api.Ms(30 * time.Millisecond)
+				p.AddForecast(forecast(s.Name))
 			}
 		}
 		p.Steps = append(p.Steps, api.Step{Text: "install, restart and wait until all services are protected", Who: api.List[string]{m.name}})
@@ -283,7 +287,7 @@ func (r *rollout) planned(st *api.Status) *api.Plan {
 	for i := range p.Steps {
 		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
 	}
-	if len(p.Steps) == 0 {
+	if p.MarkUnknownTimes(); len(p.Steps) == 0 {
 		p.Warnings = []string{"every member runs " + r.version + " already"}
 	}
 	if len(p.Steps) > len(r.steps) && st.Cluster.FeatureLevel < cluster.LevelMachines {

@@ -129,6 +129,8 @@ type Plan struct {
 	Problems    List[Diagnostic] `json:"problems"`
 
 	Discard []string `json:"discard,omitempty"` // services that Order.Discard must name, because their data is or may be lost
+
+	Forecasts []Forecast `json:"forecasts,omitempty"` // of each service that is interrupted
 }
 
 // Verdicts of a Risk.

@@ -20,7 +20,9 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 		steps(w, p, o)
 	}
 	fmt.Fprintln(w)
-	if len(p.Steps) > 0 || p.OutageMs != 0 {
+	if len(p.Forecasts) > 0 {
+		forecasts(w, p.Forecasts, o)
+	} else if len(p.Steps) > 0 || p.OutageMs != 0 {
 		takes := p.ExpectedMs
 		for i := 0; p.ExpectedMs == 0 && i < len(p.Steps); i++ {
 			takes += p.Steps[i].TookMs

@@ -109,22 +109,16 @@ func packagesOf(t *testing.T, name string) {
 	apt("install", "-y", "--reinstall", "--no-install-recommends", "--download-only", name)
 }
 
-func (o *office) serves(s served) {
-	x := examples.Find(s.name)
-	packagesOf(o.T, s.pkg)
-	if o.brings(s.pkg, nodeA, nodeB) {
+// setsUp installs the package of an example on both nodes, and types the steps that precede its spec.
+func (o *office) setsUp(x *examples.Example, pkg string) {
+	packagesOf(o.T, pkg)
+	if o.brings(pkg, nodeA, nodeB) {
 		// The machines see a copy of this one's list of packages, and an upgrade sets nothing up.
 		for _, host := range []string{nodeA, nodeB} {
-			o.must(host, "sed -i '/^Package: "+s.pkg+"$/,/^$/d' /var/lib/dpkg/status")
+			o.must(host, "sed -i '/^Package: "+pkg+"$/,/^$/d' /var/lib/dpkg/status")
 			o.must(host, "rm -f /etc/bind/rndc.key") // it belongs to a user that they do not have
 		}
 	}
-	if s.client != "" {
-		packagesOf(o.T, s.client)
-		o.brings(s.client, witnessHost)
-		o.installs("apt install -y "+s.client, witnessHost)
-	}
-	o.sh(witnessHost, s.before)
 	for _, step := range x.Steps() {
 		hosts := map[examples.Place][]string{examples.Each: {nodeA, nodeB}, examples.First: {nodeA}, examples.Others: {nodeB}}[step.On]
 		if strings.HasPrefix(step.Line, "apt ") {
@@ -135,6 +129,17 @@ func (o *office) serves(s served) {
 			o.types(host, step.Line)
 		}
 	}
+}
+
+func (o *office) serves(s served) {
+	x := examples.Find(s.name)
+	if s.client != "" {
+		packagesOf(o.T, s.client)
+		o.brings(s.client, witnessHost)
+		o.installs("apt install -y "+s.client, witnessHost)
+	}
+	o.sh(witnessHost, s.before)
+	o.setsUp(x, s.pkg)
 	o.types(nodeA, "hanode spec show > before.hcl; cp before.hcl ha.hcl; hanode spec example "+s.name+" >> ha.hcl")
 	o.types(nodeA, "hanode apply ha.hcl")
 	sv, wrong := spec.Parse(s.name, []byte(x.Text))

@@ -67,6 +67,7 @@ var mayImport = map[string][]string{
 	"cluster/placement": {"cluster"},
 
 	"failover/alarm":     {},
+	"failover/forecast":  {"cluster"},
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
 	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "internal/base/pbwire"},
 	"failover/supervise": {"cluster", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},

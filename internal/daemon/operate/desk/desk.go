@@ -74,6 +74,7 @@ func (b *Desk) base() uint64 {
 
 func (b *Desk) Based(p *api.Plan) *api.Plan {
 	p.Base = b.base()
+	p.MarkUnknownTimes()
 	return p
 }
 

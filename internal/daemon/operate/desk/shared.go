@@ -176,7 +176,7 @@ const SilentAfter = 5 * time.Second
 const CallName = "node-name"
 
 // UnknownTime is a time that nobody knows.
-const UnknownTime = api.Millis(-time.Millisecond)
+const UnknownTime = api.NotKnown
 
 // AwaitParted gives another site the time to drop those of some services whose remote block has just gone.
 func (b *Desk) AwaitParted(ctx context.Context, some func(Shared) bool) {

@@ -3,12 +3,13 @@ package members
 import (
 	"context"
 	"errors"
-	"strings"
+	"fmt"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
@@ -31,13 +32,13 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 	}
 	stuck := stuck(leaving)
 	if len(stuck) > 0 && !r.AllowDown && !r.Plan {
-		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+strings.Join(stuck, ", "), "hanode status; or let it stop there: hanode member drain --allow-down "+r.Name)
+		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "hanode status; or let it stop there: hanode member drain --allow-down "+r.Name)
 	}
 	if r.Plan {
 		if err := b.CheckBase(ctx, r.Order); err != nil {
 			return nil, err
 		}
-		plan := drainPlan(r, leaving)
+		plan := drainPlan(r, leaving, b.services.History())
 		var moves []desk.Move
 		for _, l := range leaving {
 			if l.to != "" {
@@ -72,9 +73,20 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 				left = append(left, st.Services[i].Name)
 			}
 		}
-		return false, strings.Join(left, ", ") + " is still active on " + r.Name
+		return false, drainProgress(r.Name, left, len(leaving))
 	})
 	return out, desk.NotYet(err, out.Decision)
+}
+
+// drainProgress says how far a drain is. total services were active on the node when it began.
+func drainProgress(node string, left []string, total int) string {
+	switch total = max(total, len(left)); {
+	case len(left) == 0:
+		return "waiting for " + node + " to report that it is drained"
+	case total == 1:
+		return left[0] + " is still active on " + node
+	}
+	return fmt.Sprintf("%d of %d services have left %s; waiting for %s", total-len(left), total, node, desk.ServiceList(left))
 }
 
 // leaver is a service that is active on a member which shall carry none; to is "" if no other node can take it now.
@@ -91,21 +103,23 @@ func stuck(l []leaver) []string {
 }
 
 // drainPlan lists the steps of a drain. The caller sets the risk.
-func drainPlan(r api.MemberRequest, l []leaver) *api.Plan {
+func drainPlan(r api.MemberRequest, l []leaver, h *forecast.History) *api.Plan {
 	p := &api.Plan{Order: "drain of " + r.Name}
 	for _, s := range l {
 		switch {
 		case s.to != "":
-			p.Steps = append(p.Steps, api.Step{Text: "move " + s.service + " to " + s.to, Who: []string{r.Name, s.to}, TookMs: api.Ms(services.MoveOutage)})
-			if p.OutageMs == 0 {
-				p.OutageMs = api.Ms(services.MoveOutage)
-			}
+			took := services.AddOutage(p, s.service, forecast.Of(h, s.service, forecast.Switchover))
+			p.Steps = append(p.Steps, api.Step{Text: "move " + s.service + " to " + s.to, Who: []string{r.Name, s.to}, TookMs: took})
 		case r.AllowDown:
 			p.Steps = append(p.Steps, api.Step{Text: "stop " + s.service + ", which no other node can take", Who: []string{r.Name}})
-			p.OutageMs = api.Ms(-time.Millisecond)
-		default:
-			p.Warnings = append(p.Warnings, "no other node can take "+s.service+" now: the drain will be refused, unless --allow-down lets "+s.service+" stop")
+			p.OutageMs = api.NotKnown
 		}
+	}
+	if stuck := stuck(l); len(stuck) > 0 && !r.AllowDown {
+		p.Warnings = append(p.Warnings, "no other node can take "+desk.ServiceList(stuck)+" now, so the drain will be refused. With --allow-down, such services are stopped")
+	}
+	if len(p.Forecasts) > 1 {
+		p.Warnings = append(p.Warnings, "the services move at the same time, so each may take longer than when it was measured")
 	}
 	p.Steps = append(p.Steps, api.Step{Text: "keep services off " + r.Name + " until undrain", Who: []string{r.Name}})
 	for i := range p.Steps {

@@ -187,7 +187,7 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" leaves the cluster"), Plan: r.Plan, Discard: r.Discard},
 		Name: name, AllowDown: r.Force}
 	if r.Plan {
-		plan := drainPlan(of, leaving)
+		plan := drainPlan(of, leaving, b.services.History())
 		plan.Warnings = slices.Concat(plan.Warnings, removal.warnings, b.stillNamed(name))
 		removal.Fill(plan, r.Order)
 		plan.Order = "removal of " + name

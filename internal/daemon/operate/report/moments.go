@@ -16,6 +16,9 @@ func momentKind(s state.Step) string {
 	return string(s.Kind)
 }
 
+// MomentKind is momentKind for other packages.
+func MomentKind(s state.Step) string { return momentKind(s) }
+
 // gaveUp reports whether a decision is a move that the active node itself began.
 func gaveUp(d *state.Decision) bool {
 	if d.Cause() == "" {

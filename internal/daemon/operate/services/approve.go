@@ -69,7 +69,12 @@ func (b *Orders) Approve(ctx context.Context, r api.ApproveRequest, p api.Progre
 	case l.alive && !l.unwell:
 		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("nothing waits for your word: %s is active on %s", r.Service, l.holder), "hanode status; to move it now: hanode switchover "+r.Service)
 	}
-	return b.word(ctx, r.Order, r.Service, r.Yes, l, p)
+	began := time.Now()
+	out, err := b.word(ctx, r.Order, r.Service, r.Yes, l, p)
+	if err != nil || !r.Yes {
+		return out, err
+	}
+	return b.untilReady(ctx, r.Order, began, p, out)
 }
 
 // word has an approver's word committed, and waits for what follows from a yes.
@@ -84,6 +89,7 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 	out, err := b.CommitOne(ctx, o, map[bool]string{true: "approve", false: "decline"}[yes], sentence, text,
 		&state.Command{Approval: &state.Approval{Service: service, Epoch: l.epoch, Yes: yes, Who: o.Who, At: time.Now().UnixMilli()}})
 	if err == nil && o.Plan && yes {
+		out.Plan.OutageMs = api.NotKnown
 		out.Plan.Risk = b.MoveRisk(ctx, desk.Move{Service: service, From: l.holder})
 	}
 	if err != nil || o.Plan || !yes {
@@ -95,7 +101,7 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 	if err := b.UntilService(ctx, service, p, func(s *api.Service) bool { return cluster.Epoch(s.Epoch) > l.epoch && s.Active != "" }); err != nil {
 		return nil, desk.NotYet(err, out.Decision)
 	}
-	return b.moved(ctx, service, "", l.epoch, decide.OrderDone{}, began, p)
+	return b.moved(ctx, service, "", l.epoch, decide.OrderDone{}, began, startsWhile, p)
 }
 
 // failoverLost is the order to fail over although the active cannot be asked: it is an approval, and the group takes over by the rules.

@@ -88,7 +88,7 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 // forcePlan states what a forced grant loses, and names a newer replica. old is the node that holds the
 // service, if any. logged is what the log alone can say.
 func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Inventory) *api.Plan {
-	plan := &api.Plan{Order: fmt.Sprintf("force of %s to %s", r.Service, r.To), Steps: []api.Step{{N: 1, Of: 1, Text: "have " + r.To + " serve " + r.Service + " with what it has"}}}
+	plan := &api.Plan{Order: fmt.Sprintf("force of %s to %s", r.Service, r.To), OutageMs: api.NotKnown, Steps: []api.Step{{N: 1, Of: 1, Text: "have " + r.To + " serve " + r.Service + " with what it has"}}}
 	var notes []string
 	if old == r.To {
 		logged = api.Risk{Unknown: true}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -105,8 +106,8 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	}
 	steps := &api.Plan{}
 	if there {
-		steps.Steps = []api.Step{{N: 1, Of: 2, Text: "move " + r.Service + " to " + m.to.Name, Who: []string{r.Node, m.to.Name}, TookMs: api.Ms(MoveOutage)}}
-		steps.OutageMs = api.Ms(MoveOutage)
+		took := AddOutage(steps, r.Service, forecast.Of(b.History(), r.Service, forecast.Switchover))
+		steps.Steps = []api.Step{{N: 1, Of: 2, Text: "move " + r.Service + " to " + m.to.Name, Who: []string{r.Node, m.to.Name}, TookMs: took}}
 		if r.Plan {
 			steps.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: r.Node, To: m.to.Name})
 		}
@@ -142,7 +143,9 @@ func (b *Orders) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*
 	}
 	at := r.At.UnixMilli()
 	text := fmt.Sprintf("%s is switched over to %s at %s", r.Service, to, clockTime(at))
-	return b.done(ctx, r, &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}, OutageMs: api.Ms(MoveOutage)}, text,
+	steps := &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
+	AddOutage(steps, r.Service, forecast.Of(b.History(), r.Service, forecast.Switchover))
+	return b.done(ctx, r, steps, text,
 		&state.Command{Appointment: &state.Appointment{Service: r.Service, At: at, To: to, Who: r.Who, Reason: r.Reason}})
 }
 
@@ -209,7 +212,7 @@ func (b *Orders) keep(ctx context.Context, a state.Appointment) {
 		if a.Reason != "" {
 			reason += ": " + a.Reason
 		}
-		if _, err := b.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: a.Who, Reason: reason}, Service: a.Service, To: a.To}, nil); err != nil && ctx.Err() == nil {
+		if _, err := b.move(ctx, "switchover", api.MoveRequest{Order: api.Order{Who: a.Who, Reason: reason}, Service: a.Service, To: a.To}, nil); err != nil && ctx.Err() == nil {
 			var refused *api.Error
 			if errors.As(err, &refused) && refused.Code == api.CodeRefused {
 				return

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -68,7 +69,7 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 	case m.Holder == nil || m.to == nil:
 		return nil, api.Refusal(kind+" of "+r.Service+" refused", "nobody is active", "hanode explain "+r.Service)
 	case r.Plan:
-		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads)
+		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
 		plan.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
 		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
 	case !m.Here && r.Via != "":
@@ -77,13 +78,13 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	}
 	if p != nil {
-		p(api.Step{N: 1, Of: 2, Text: "making " + r.Service + " ready to move from " + m.Holder.Name + " to " + m.to.Name})
+		p(api.Step{N: 1, Of: 2, Text: "moving " + r.Service + " from " + m.Holder.Name + " to " + m.to.Name})
 	}
 	d, err := b.Cfg.Move(ctx, &decide.Order{Service: m.No, To: m.to.Name, What: kind, By: r.Who, Reason: r.Reason})
 	if err != nil {
 		return nil, err
 	}
-	return b.moved(ctx, r.Service, m.to.Name, m.epoch, d, began, p)
+	return b.moved(ctx, r.Service, m.to.Name, m.epoch, d, began, startsWhile, p)
 }
 
 func moveError(err error, service string) error {
@@ -96,21 +97,22 @@ func moveError(err error, service string) error {
 	return api.Errorf(api.CodeFailed, "%v; see hanode explain %s", err, service)
 }
 
-// MoveOutage is how long clients wait in a planned move of a hot service, as docs/benchmarks.md shows.
-const MoveOutage = 30 * time.Millisecond
-
-func movePlan(kind, service, from, to, leader string) *api.Plan {
-	return &api.Plan{Order: fmt.Sprintf("%s of %s, %s to %s", kind, service, from, to), Steps: []api.Step{
-		{N: 1, Of: 4, Text: "check that " + to + " can take it", Who: []string{from}}, {N: 2, Of: 4, Text: "shut " + service + " on " + from, Who: []string{from}},
-		{N: 3, Of: 4, Text: "grant it to " + to, Who: []string{leader}}, {N: 4, Of: 4, Text: "open it on " + to, Who: []string{to}}},
-		ExpectedMs: api.Ms(MoveOutage), OutageMs: api.Ms(MoveOutage)}
+func movePlan(kind, service, from, to, leader string, f forecast.Forecast) *api.Plan {
+	p := &api.Plan{Order: fmt.Sprintf("%s of %s, %s to %s", kind, service, from, to), Steps: []api.Step{
+		{N: 1, Of: 4, Text: "check that " + to + " can take over", Who: []string{from}},
+		{N: 2, Of: 4, Text: "stop " + service + " on " + from, Who: []string{from}, TookMs: api.Ms(f.Stop)},
+		{N: 3, Of: 4, Text: "promote " + to, Who: []string{leader}},
+		{N: 4, Of: 4, Text: "start " + service + " on " + to, Who: []string{to}, TookMs: api.Ms(f.Start)}}}
+	p.ExpectedMs = AddOutage(p, service, f)
+	return p
 }
 
 // timeLine is how long a move that is done waits for its times to be in the log.
 const timeLine = 2 * time.Second
 
 // moved waits until the service is served by the node that it was given to (to; "": any), and its time line is in the log. One that ended elsewhere, or runs nowhere, is an error.
-func (b *Orders) moved(ctx context.Context, service, to string, before cluster.Epoch, d decide.OrderDone, began time.Time, p api.Progress) (*api.Outcome, error) {
+// One that is still starting after the time starting is not.
+func (b *Orders) moved(ctx context.Context, service, to string, before cluster.Epoch, d decide.OrderDone, began time.Time, starting time.Duration, p api.Progress) (*api.Outcome, error) {
 	out := &api.Outcome{Service: service, Epoch: uint64(d.Epoch), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}
 	var last *state.Decision
 	told := func() (yes bool) {
@@ -135,16 +137,22 @@ func (b *Orders) moved(ctx context.Context, service, to string, before cluster.E
 	wait, cancel := context.WithTimeout(ctx, timeLine)
 	defer cancel()
 	b.Cfg.News.Wait(wait, told)
-	ended, err := b.Settled(ctx, service, startsWhile, p)
+	ended, err := b.Settled(ctx, service, starting, p)
 	if err != nil {
 		return nil, desk.NotYet(err, out.Decision)
 	}
-	told()
+	if told(); ended.State == api.StateActive { // the time at which it became ready follows in a moment
+		wait, cancel := context.WithTimeout(ctx, timeLine)
+		defer cancel()
+		b.Cfg.News.Wait(wait, func() bool { return told() && out.ReadyMs >= 0 })
+	} else if ended.State == api.StateStarting && ended.Active == out.To && out.ReadyMs >= 0 {
+		ended.State = api.StateActive // it became ready after the last look
+	}
 	out.TookMs = api.Ms(time.Since(began))
 	out.Next = []string{"hanode explain " + service}
 	switch to = cmp.Or(to, ended.Active); {
 	case ended.Active == to && ended.State == api.StateStarting:
-		out.Text = fmt.Sprintf("%s is on %s, epoch %d, and is not ready yet", service, out.To, out.Epoch)
+		out.Text = fmt.Sprintf("%s has moved to %s, epoch %d, and is still starting", service, out.To, out.Epoch)
 		out.Next = []string{"hanode wait " + service + " --for active"}
 	case ended.Active != to || ended.State != api.StateActive:
 		return nil, endedOtherwise(service, to, ended, last)
@@ -166,7 +174,7 @@ func endedOtherwise(service, to string, now *api.Service, last *state.Decision) 
 	return e
 }
 
-// startsWhile is how long a move waits for a service that is only starting: some take minutes, and it has moved.
+// startsWhile is how long the node that carries out a move waits for the start. The node that took the command waits longer: see untilReady.
 const startsWhile = 300 * time.Millisecond
 
 // Settled waits until a service runs, or has failed and stays so, or has been starting for a time; 0: for as long as it takes.
@@ -209,7 +217,12 @@ func (b *Orders) passOn(ctx context.Context, m *state.Member, kind string, r api
 }
 
 func (b *Orders) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	return b.move(ctx, "switchover", r, p)
+	began := time.Now()
+	out, err := b.move(ctx, "switchover", r, p)
+	if err != nil {
+		return nil, err
+	}
+	return b.untilReady(ctx, r.Order, began, p, out)
 }
 
 // Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
@@ -217,10 +230,15 @@ func (b *Orders) Failover(ctx context.Context, r api.MoveRequest, p api.Progress
 	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere("failover", r.Service)); err != nil {
 		return nil, err
 	}
-	if out, lost, err := b.failoverLost(ctx, r, p); err != nil || lost {
-		return out, err
+	began := time.Now()
+	out, lost, err := b.failoverLost(ctx, r, p)
+	if err == nil && !lost {
+		out, err = b.move(ctx, "failover", r, p)
 	}
-	return b.move(ctx, "failover", r, p)
+	if err != nil {
+		return nil, err
+	}
+	return b.untilReady(ctx, r.Order, began, p, out)
 }
 
 // Failback returns a service, or all, to the first node of its list.
@@ -242,7 +260,11 @@ func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress
 	if len(homes) == 0 && !r.All {
 		return nil, desk.NoService(r.Service)
 	}
-	out := &api.Outcome{Text: "every service is on its preferred node"}
+	if len(homes) == 0 {
+		return &api.Outcome{Text: "every service is on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
+	}
+	began := time.Now()
+	var moves []*api.Outcome
 	for _, h := range homes {
 		one := r
 		one.Service, one.All, one.To = h.service, false, h.node
@@ -250,8 +272,42 @@ func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress
 		if err != nil {
 			return nil, err
 		}
-		o.Decisions = append(out.Decisions, o.Decision)
-		out = o
+		moves = append(moves, o)
+	}
+	if r.Plan {
+		out := joinPlans(moves)
+		if len(moves) > 1 {
+			var all []desk.Move
+			for _, h := range homes {
+				t := b.TenantOf(h.service)
+				all = append(all, desk.Move{Service: h.service, From: t.Name(), To: h.node})
+			}
+			out.Plan.Risk = b.MoveRisk(ctx, all...)
+		}
+		return out, nil
+	}
+	out, err := b.untilReady(ctx, r.Order, began, p, moves...)
+	if err != nil {
+		return nil, err
+	}
+	out.Decisions = nil
+	for _, o := range moves {
+		out.Decisions = append(out.Decisions, o.Decision)
 	}
 	return out, nil
+}
+
+// joinPlans makes one plan of the failbacks of several services, which move one after the other.
+func joinPlans(moves []*api.Outcome) *api.Outcome {
+	if len(moves) == 1 {
+		return moves[0]
+	}
+	all := &api.Plan{Order: fmt.Sprintf("failback of %d services", len(moves)), Base: moves[0].Plan.Base, ExpectedMs: api.NotKnown}
+	for i, o := range moves {
+		all.Steps = append(all.Steps, api.Step{N: i + 1, Of: len(moves), Text: o.Plan.Order, TookMs: o.Plan.ExpectedMs})
+		for _, f := range o.Plan.Forecasts {
+			all.AddForecast(f)
+		}
+	}
+	return &api.Outcome{Plan: all}
 }

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
@@ -169,8 +169,8 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 // desirePlan is what stop, restart and the like do with a service that is served by on, if by anybody.
 func desirePlan(want, service string, on []string) *api.Plan {
 	p := &api.Plan{Order: want + " " + service, Steps: []api.Step{{N: 1, Of: 1, Text: want + " " + service, Who: on}}, Risk: api.NoReplicaAffected}
-	if len(on) > 0 && (want == "stop" || want == "restart") {
-		p.OutageMs = api.Ms(-time.Millisecond)
+	if len(on) > 0 && want == "stop" {
+		p.OutageMs = api.NotKnown
 	}
 	return p
 }
@@ -198,6 +198,9 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 		plan := desirePlan(want, service, on)
 		if want == "stop" {
 			plan.Warnings = b.StopWarnings(ctx, service)
+		}
+		if want == "restart" && len(on) > 0 {
+			plan.ExpectedMs = AddOutage(plan, service, forecast.Of(b.History(), service, forecast.Restart))
 		}
 		return &api.Outcome{Service: service, Plan: b.Based(plan)}, nil
 	}

@@ -12,9 +12,11 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/tickets"
@@ -172,7 +174,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
 	defer cancel()
-	take.Elapsed += trip / 2
+	take.Elapsed, take.Running = take.Elapsed+trip/2, heir.fed
 	desk.TellStep(m.p, "%s is released; %s starts it on %s", m.s.Name, m.s.Peer, heir.Node)
 	var far farOutcome
 	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callTake, take, &far); err != nil {
@@ -181,6 +183,9 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	}
 	if far.Err != nil {
 		return nil, far.Err
+	}
+	if heir.fed {
+		m.noteOutage(ctx, m.s.Name, m.s.Peer, far.Out.ReadyMs)
 	}
 	far.Out.Decision, far.Out.TookMs = m.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
 	if !lost.None() {
@@ -263,6 +268,7 @@ type released struct {
 	Word     ticket.Word
 	Decision state.Decision
 	Elapsed  time.Duration // on the decision's time line
+	Running  bool          // the service was running, so this move measures its outage
 }
 
 // release stops the service and releases its ticket. After an error this site keeps the service.
@@ -314,7 +320,31 @@ func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released)
 	if _, err := b.Cfg.Tickets.Take(ctx, o, b.Self, tickets.Basis{Released: &q.Word}); err != nil {
 		return farOutcome{}, err
 	}
-	return farOutcomeOf(b.arrived(ctx, &d, zero, nil))
+	out, err := b.arrived(ctx, &d, zero, nil)
+	if err == nil && q.Running {
+		b.noteOutage(ctx, s.Name, d.To, out.ReadyMs)
+	}
+	return farOutcomeOf(out, err)
+}
+
+// noteOutage adds to the decision of a planned move how long the service was down. Both sites record it, for the forecast of the next move.
+func (b *Orders) noteOutage(ctx context.Context, service, to string, outage api.Millis) {
+	id := member.Ask(b.Member, func(c *decide.Core) uint64 {
+		for _, d := range slices.Backward(c.State().Decisions) {
+			if d.Service == service && (d.Kind == "site-switchover" || d.Kind == "site-failback") && d.To == to && d.Outcome == "done" {
+				return d.ID
+			}
+		}
+		return 0
+	})
+	if id == 0 || outage <= 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if _, err := b.Commit(ctx, &state.Command{Who: "policy", Decision: &state.Decision{ID: id, OutageMs: max(1, outage.D().Milliseconds())}}); err != nil {
+		b.Log.Warn("cannot record the outage of a site switchover", "service", service, "err", err)
+	}
 }
 
 // arrived waits until a service that this site has taken runs.
@@ -333,9 +363,6 @@ func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time,
 		Text: fmt.Sprintf("%s is active on %s at %s, ready after %v", d.Service, now.Active, d.To, took.D().Round(time.Millisecond)),
 		Next: []string{"hanode site status", "hanode explain " + d.Service}}, nil
 }
-
-// siteMoveWork is what the two sites need for a hot service, beside the round trips.
-const siteMoveWork = 200 * time.Millisecond
 
 func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	s, here, there := m.s, []string{m.Self}, []string{heir.Node}
@@ -356,16 +383,15 @@ func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	if behind && gain > 0 {
 		send.TookMs = api.Ms(time.Duration(heir.LagBytes/gain) * time.Second)
 	}
-	if slices.ContainsFunc(s.Spec.Processes, func(p cluster.ProcessSpec) bool { return p.Standby != "hot" }) {
-		p.Warnings = append(p.Warnings, "the duration is unknown. It depends on how long the programs of "+s.Name+
-			" take to stop and start, and on how much they write when they stop. Run a checkpoint in a database first")
-	} else {
-		last.TookMs, start.TookMs, p.OutageMs = api.Ms(trip), api.Ms(siteMoveWork), api.Ms(siteMoveWork+2*trip)
-		if !behind || gain > 0 {
-			p.ExpectedMs = send.TookMs + p.OutageMs
-		}
+	f := forecast.Of(m.services.History(), s.Name, forecast.SiteSwitchover)
+	p.OutageMs = 0
+	if outage := services.AddOutage(p, s.Name, f); outage > 0 && (!behind || gain > 0) {
+		p.ExpectedMs = send.TookMs + outage
 	}
-	p.Steps = numbered([]api.Step{send, {Text: "stop " + s.Name + " gracefully", Who: here}, last, release, start})
+	if !s.Spec.Hot() {
+		p.Warnings = append(p.Warnings, "the outage also depends on how much "+s.Name+" writes when it stops. If it is a database, run a checkpoint first")
+	}
+	p.Steps = numbered([]api.Step{send, {Text: "stop " + s.Name + " gracefully", Who: here, TookMs: api.Ms(f.Stop)}, last, release, start})
 	return p
 }
 

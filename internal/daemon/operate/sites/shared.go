@@ -90,6 +90,7 @@ func addOutcome(sum, o *api.Outcome) {
 		p.Order, p.Risk = p.Order+"; "+o.Plan.Order, worseRisk(p.Risk, o.Plan.Risk)
 		p.Steps, p.Warnings = numbered(append(p.Steps, o.Plan.Steps...)), append(p.Warnings, o.Plan.Warnings...)
 		p.VerifiedOff = slices.Compact(slices.Sorted(slices.Values(append(p.VerifiedOff, o.Plan.VerifiedOff...))))
+		p.Forecasts = append(p.Forecasts, o.Plan.Forecasts...)
 		p.ExpectedMs, p.OutageMs = longerTime(p.ExpectedMs, o.Plan.ExpectedMs), longerTime(p.OutageMs, o.Plan.OutageMs)
 	}
 }

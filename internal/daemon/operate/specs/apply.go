@@ -102,6 +102,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if r.Plan {
 		plan.Warnings = append(plan.Warnings, siteWarnings...)
 		guard.Fill(plan, named)
+		b.services.AddRestarts(plan, now, next)
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
 		for _, service := range released {
 			plan.Warnings = append(plan.Warnings, service+" loses its volumes. The files stay on disk until hanode volume release turns them into plain directories")
