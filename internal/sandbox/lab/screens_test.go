@@ -23,7 +23,7 @@ var updateScreens = flag.Bool("update-screens", false, "write the screens of doc
 var screensFiles = []string{"../../../docs/troubleshooting/reading-status.md", "testdata/screens.md"}
 
 // consoleScreens has the same moments as JSON, from which the tests of the console make its pages.
-const consoleScreens = "../../web/testdata/screens"
+const consoleScreens = "../../admin/web/testdata/screens"
 
 // factsOf are the answers behind the screens, as one object.
 func (p *play) factsOf(host string) []byte {

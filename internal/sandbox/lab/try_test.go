@@ -156,7 +156,7 @@ func TestAPersonsOwnSpecFailsOverInNamespaces(t *testing.T) {
 	alongside(t)
 	var text strings.Builder
 	for i, shape := range played {
-		b, err := os.ReadFile(filepath.Join("../../import/convert/testdata", shape, "want.hcl"))
+		b, err := os.ReadFile(filepath.Join("../../admin/import/convert/testdata", shape, "want.hcl"))
 		must(t, err)
 		s := nodesRE.ReplaceAllStringFunc(string(b), func(l string) string {
 			if shape == "two-crossed-addresses" && strings.Contains(l, `["right"`) {

@@ -15,7 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/test/nstest"
 )
 
-const setUps = "../../import/convert/testdata"
+const setUps = "../../admin/import/convert/testdata"
 
 // ownersPrograms puts on a node what the set-ups expect there. nginx answers with the node's name.
 // The scripts of the owners, and the programs that their checks call, only note the call.
