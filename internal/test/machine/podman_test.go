@@ -187,6 +187,25 @@ func (l *podmanLab) processes(m *Machine, names ...string) (found []int) {
 	return found
 }
 
+// describeProcess also reports whether the process is gone or has been killed, so that it cannot run its own code again.
+// The first process of a container stays in that state until the kernel has torn down its namespaces.
+func describeProcess(pid int) (what string, exiting bool) {
+	read := func(name string) string {
+		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, name))
+		return strings.TrimSpace(strings.ReplaceAll(string(b), "\x00", " "))
+	}
+	stat := read("stat")
+	name, rest, _ := strings.Cut(stat, ") ")
+	fields := strings.Fields(rest)
+	if len(fields) < 29 {
+		return strconv.Itoa(pid), true
+	}
+	const pfExiting, sigkill = 0x4, 1 << 8
+	flags, _ := strconv.ParseUint(fields[6], 10, 64)
+	pending, _ := strconv.ParseUint(fields[28], 10, 64)
+	return fmt.Sprintf("%s) %s %q in %s", name, fields[0], read("cmdline"), read("cgroup")), flags&pfExiting != 0 || pending&sigkill != 0
+}
+
 // failsOver injects a fault on a, and requires that the container there is dead by the time b begins to start its own.
 func (l *podmanLab) failsOver(fault, heal func()) {
 	l.Helper()
@@ -196,8 +215,12 @@ func (l *podmanLab) failsOver(fault, heal func()) {
 		}
 		fault()
 		l.until("b starts the container", func() bool { return len(l.processes(l.b, "conmon")) > 0 })
-		if left := l.processes(l.a, "httpd", "conmon"); len(left) > 0 {
-			l.Errorf("split brain: the container runs on b, and on a with the PIDs %v", left)
+		for _, pid := range l.processes(l.a, "httpd", "conmon") {
+			if what, exiting := describeProcess(pid); exiting {
+				l.Logf("still exiting on a: %s", what)
+			} else {
+				l.Errorf("split brain: the container runs on b, and on a: %s", what)
+			}
 		}
 	})
 	heal()
