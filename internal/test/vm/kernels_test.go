@@ -21,6 +21,15 @@ var kernelSuites = []struct{ pkg, run string }{
 	{"internal/base/cgroup", "."},
 }
 
+// kernelLimits lists the tests of what a kernel cannot do. Each is a limit in docs/getting-started/supported-systems.md.
+var kernelLimits = map[string][]string{
+	"5.10": {
+		"TestAVolumeBehaves/^(orphans|acl)$",                  // O_TMPFILE
+		"TestAVolumeBehaves/^sparse$", "TestRandomOperations", // FALLOC_FL_ZERO_RANGE
+		"TestWhoFollows/^wronly", // a reader at the end of a growing file
+	},
+}
+
 // TestKernels runs those tests on each of Debian's kernels, in one machine at a time. HANODE_KERNELS lists the versions.
 func TestKernels(t *testing.T) {
 	versions := strings.Split(os.Getenv("HANODE_KERNELS"), ",")
@@ -44,10 +53,11 @@ func TestKernels(t *testing.T) {
 			m := One(t, Config{Kernel: kernel, Files: files})
 			t.Logf("Linux %s", m.Run(t, "uname -r"))
 			t.Run("node", func(t *testing.T) { singleNode(t, m, version) }) // first, before any module of the gate is loaded
+			skip := strings.Join(append([]string{"TestAVolumeBehaves/dirs"}, kernelLimits[version]...), "|")
 			for _, s := range kernelSuites {
 				name := filepath.Base(s.pkg)
 				t.Run(name, func(t *testing.T) {
-					out, err := m.Try(20*time.Minute, "PATH=$PATH:/mnt LD_LIBRARY_PATH=/mnt /mnt/"+name+".test -test.v -test.parallel 2 -test.skip TestAVolumeBehaves/dirs -test.run '"+s.run+"'")
+					out, err := m.Try(20*time.Minute, "PATH=$PATH:/mnt LD_LIBRARY_PATH=/mnt /mnt/"+name+".test -test.v -test.parallel 2 -test.skip '"+skip+"' -test.run '"+s.run+"'")
 					must(t, err)
 					if !strings.Contains(out, "--- PASS") {
 						t.Fatalf("no test has run:\n%s", out)
