@@ -38,10 +38,10 @@ const (
 
 // Errors of Parse. Whoever reads a file takes ErrShort and ErrSum at its end for a torn tail, anywhere else for damage.
 var (
-	ErrShort   = errors.New("the record is cut short")
-	ErrSum     = errors.New("the record's checksum is wrong")
-	ErrFormat  = errors.New("this is not a record of this format")
-	ErrUnknown = errors.New("the record's kind is not known to this version")
+	ErrShort   = errors.New("the record is truncated")
+	ErrSum     = errors.New("record checksum mismatch")
+	ErrFormat  = errors.New("invalid record format")
+	ErrUnknown = errors.New("this version does not support the record type")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -64,11 +64,11 @@ func EncodedLen(op *Op) int {
 func AppendRecord(b []byte, pos cluster.Position, op *Op) ([]byte, error) {
 	switch {
 	case len(op.Data) > MaxData:
-		return b, fmt.Errorf("an operation of %d bytes: at most %d fit into a record", len(op.Data), MaxData)
+		return b, fmt.Errorf("the operation is too large for a record (%d bytes, limit %d)", len(op.Data), MaxData)
 	case len(op.Name) > MaxName || len(op.NewName) > MaxName:
-		return b, fmt.Errorf("a name of more than %d bytes", MaxName)
+		return b, fmt.Errorf("the file name is longer than %d bytes", MaxName)
 	case op.Volume == 0:
-		return b, errors.New("an operation on no volume")
+		return b, errors.New("the operation does not specify a volume")
 	}
 	at := len(b)
 	le := binary.LittleEndian

@@ -74,15 +74,15 @@ var ErrLed = errors.New("the service needs a new grant")
 func (a *Active) MayLead(epoch, header cluster.Epoch, consistent bool) error {
 	switch {
 	case a.deposed || a.leading:
-		return fmt.Errorf("this process has already led the service, and leads again only as a new one: %w", ErrLed)
+		return fmt.Errorf("this process has already been active for the service and must be restarted first: %w", ErrLed)
 	case a.facts.Away:
-		return errors.New("the service is at the other site")
+		return errors.New("the service is running at the other site")
 	case !consistent:
-		return fmt.Errorf("this copy is marked inconsistent: a resync of it has not ended; only a member that is in sync can be made active")
+		return fmt.Errorf("this replica is inconsistent because its resync has not finished; only a replica that is in sync can be promoted")
 	case header >= a.facts.Grant:
-		return fmt.Errorf("this copy was already led in the tenure of epoch %d by a process that has ended: %w", header, ErrLed)
+		return fmt.Errorf("this replica was already promoted in epoch %d by a process that has since exited: %w", header, ErrLed)
 	case a.facts.Tenure().Place(epoch) != cluster.Within || a.facts.Holder != a.self: // a Bump may have come since it was granted
-		return fmt.Errorf("the log says epoch %d of member %d run %d, and not epoch %d of member %d run %d", a.facts.Epoch, a.facts.Holder.Member, a.facts.Holder.Inc, epoch, a.self.Member, a.self.Inc)
+		return fmt.Errorf("the cluster log shows epoch %d for member %d (incarnation %d), not epoch %d for member %d (incarnation %d)", a.facts.Epoch, a.facts.Holder.Member, a.facts.Holder.Inc, epoch, a.self.Member, a.self.Inc)
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func (a *Active) SetFacts(now cluster.Instant, f Facts) []Action {
 	a.facts = f
 	if a.leading && !a.deposed {
 		if f.Holder != a.self || f.Grant != was.Grant || f.Away {
-			a.depose(fmt.Sprintf("the log says epoch %d, granted to member %d", f.Epoch, f.Holder.Member))
+			a.depose(fmt.Sprintf("epoch %d was granted to member %d", f.Epoch, f.Holder.Member))
 			return a.done()
 		}
 		if f.Epoch != was.Epoch || f.Gen != was.Gen {
@@ -129,7 +129,7 @@ func (a *Active) SetFacts(now cluster.Instant, f Facts) []Action {
 			m.fallBack(a.last) // also when the Degrade was meant for this one, which was about to be in sync
 		}
 		if m.session != 0 && f.Inc(m.Member) != m.Inc {
-			a.out = append(a.out, Drop{m.Member, m.session, "another run of this member was admitted"})
+			a.out = append(a.out, Drop{m.Member, m.session, "the member has restarted"})
 			m.lost()
 		}
 		a.advance(now, m)
@@ -187,12 +187,12 @@ func (a *Active) Outstanding() uint64 { return a.wanted }
 // Connected begins a session with another run; its copy is being compared.
 func (a *Active) Connected(now cluster.Instant, r Run, session uint64) []Action {
 	if a.facts.Inc(r.Member) != r.Inc {
-		a.out = append(a.out, Drop{r.Member, session, fmt.Sprintf("run %d of this member is not the admitted one", r.Inc)})
+		a.out = append(a.out, Drop{r.Member, session, fmt.Sprintf("incarnation %d of this member is not the current one", r.Inc)})
 		return a.done()
 	}
 	m := a.member(r.Member)
 	if m.session != 0 {
-		a.out = append(a.out, Drop{m.Member, m.session, "a newer connection took its place"})
+		a.out = append(a.out, Drop{m.Member, m.session, "replaced by a newer connection"})
 	}
 	m.lost()
 	m.Run, m.session, m.phase = r, session, Comparing
@@ -308,14 +308,14 @@ func (a *Active) advance(now cluster.Instant, m *member) {
 		case m.refuses != "" && (m.waits || in) && !a.flagStored:
 			ask(WantDegrade{m.Member, m.refuses})
 		case m.waits && !in:
-			ask(WantDegrade{m.Member, "it was lost while it was about to be in sync"})
+			ask(WantDegrade{m.Member, "it disconnected just before it was in sync"})
 		}
 	case Comparing:
 		switch {
 		case m.plan == 0:
 		case m.plan != PlanTail && (in || m.waits || a.flagStored && !a.facts.Remote(m.Member)):
 			if !a.flagStored {
-				ask(WantDegrade{m.Member, "its copy must be changed before it can follow"})
+				ask(WantDegrade{m.Member, "its replica must be repaired before replication can resume"})
 			}
 		default:
 			m.phase, m.mark, m.markedAt = CatchUp, a.last, now

@@ -68,13 +68,13 @@ func (s *Standby) judge(from Run, epoch cluster.Epoch) (Verdict, string) {
 	at := s.facts.Tenure().Place(epoch)
 	switch {
 	case at == cluster.Before || epoch < s.header:
-		return Refuse, fmt.Sprintf("epoch %d is over: this member knows of epoch %d", epoch, s.Epoch())
+		return Refuse, fmt.Sprintf("epoch %d is outdated: this member has already seen epoch %d", epoch, s.Epoch())
 	case at == cluster.Ahead:
-		return Later, fmt.Sprintf("this member's log has not come to epoch %d yet", epoch)
+		return Later, fmt.Sprintf("the cluster log on this member has not reached epoch %d yet", epoch)
 	case from != s.facts.Holder:
-		return Refuse, fmt.Sprintf("member %d run %d does not hold epoch %d", from.Member, from.Inc, epoch)
+		return Refuse, fmt.Sprintf("member %d (incarnation %d) is not the active node of epoch %d", from.Member, from.Inc, epoch)
 	case s.facts.Epoch <= s.facts.Closed:
-		return Later, fmt.Sprintf("this member has promised epoch %d away", s.facts.Epoch)
+		return Later, fmt.Sprintf("this member has already voted to end epoch %d", s.facts.Epoch)
 	}
 	return Accept, ""
 }
@@ -89,16 +89,16 @@ func (s *Standby) End() { s.from = Run{} }
 // accepted.
 func (s *Standby) Frame(epoch cluster.Epoch, gen cluster.Generation, first, last uint64) (v Verdict, store bool, why string) {
 	if s.from == (Run{}) {
-		return Gap, false, "no session"
+		return Gap, false, "no replication session is open"
 	}
 	if v, why = s.judge(s.from, epoch); v != Accept {
 		return v, false, why
 	}
 	if epoch < s.epoch || epoch == s.epoch && gen < s.gen {
-		return Refuse, false, fmt.Sprintf("epoch %d generation %d after epoch %d generation %d", epoch, gen, s.epoch, s.gen)
+		return Refuse, false, fmt.Sprintf("received epoch %d, generation %d after epoch %d, generation %d", epoch, gen, s.epoch, s.gen)
 	}
 	if first != s.last+1 || last+1 < first {
-		return Gap, false, fmt.Sprintf("operations %d to %d do not follow %d", first, last, s.last)
+		return Gap, false, fmt.Sprintf("gap in the stream: received operations %d to %d after operation %d", first, last, s.last)
 	}
 	store = epoch > s.header || gen > s.gen
 	s.epoch, s.gen = epoch, gen

@@ -23,11 +23,11 @@ func (j *Journal) Cut(after uint64) error {
 		return nil
 	}
 	if after+1 < first {
-		return fmt.Errorf("cut the journal after %d: it begins at %d: %w", after, first, ErrGone)
+		return fmt.Errorf("cannot truncate the journal after record %d: it starts at record %d: %w", after, first, ErrGone)
 	}
 	keep, pos, err := j.find(after)
 	if err != nil {
-		return fmt.Errorf("cut the journal after %d: %w", after, err)
+		return fmt.Errorf("cannot truncate the journal after record %d: %w", after, err)
 	}
 	return j.anew(frame{kind: baseCut, first: j.segs[keep].no, last: pos, durable: pos.Seq, applied: min(j.Applied(), pos.Seq)}, keep+1)
 }
@@ -75,13 +75,13 @@ func (j *Journal) anew(f frame, keep int) error {
 	}
 	s, err := j.take()
 	if err != nil {
-		return fmt.Errorf("a new segment of the journal: %w", err)
+		return fmt.Errorf("cannot create a journal segment: %w", err)
 	}
 	if err := j.writeBase(s, &f); err != nil {
 		return err
 	}
 	if err := s.f.Sync(); err != nil {
-		return j.fail(fmt.Errorf("begin a segment of the journal: %w", err))
+		return j.fail(fmt.Errorf("cannot initialize a journal segment: %w", err))
 	}
 	s.dirty, s.based = false, true
 	j.mu.Lock()
@@ -111,7 +111,7 @@ func (j *Journal) anew(f frame, keep int) error {
 			break
 		}
 		if err := j.remove(gone[i]); err != nil {
-			return fmt.Errorf("remove a segment of the journal: %w", err) // Open removes it: it is in no chain any more
+			return fmt.Errorf("cannot remove a journal segment: %w", err) // Open removes it: it is in no chain any more
 		}
 	}
 	return nil

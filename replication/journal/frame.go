@@ -88,13 +88,13 @@ func decodeSegHead(b []byte) (h segHead, err error) {
 	}
 	switch {
 	case len(b) < headUsed || string(b[:4]) != segMagic:
-		return h, fmt.Errorf("it does not begin like a segment of a journal")
+		return h, fmt.Errorf("not a journal segment")
 	case crc32.Checksum(b[8:headUsed], castagnoli) != le.Uint32(b[4:]):
-		return h, fmt.Errorf("the checksum of its first block is wrong")
+		return h, fmt.Errorf("checksum mismatch in the segment header")
 	case le.Uint32(b[8:]) != segVersion:
 		return h, &OtherFormat{"", le.Uint32(b[8:]), segVersion}
 	case b[40] > maxOwner || b[141] > maxOwner || le.Uint32(b[12:]) != headSize:
-		return h, fmt.Errorf("its first block contradicts itself")
+		return h, fmt.Errorf("invalid segment header")
 	}
 	return segHead{no: le.Uint64(b[16:]), salt: le.Uint64(b[24:]), size: int64(le.Uint64(b[32:])),
 		cluster: string(b[41 : 41+int(b[40])]), service: string(b[142 : 142+int(b[141])])}, nil

@@ -55,16 +55,16 @@ func (l Limits) withDefaults() (Limits, error) {
 	}
 	var errs []error
 	if l.Segment < 2*headSize || l.Segment%headSize != 0 {
-		errs = append(errs, fmt.Errorf("segments of %d bytes: choose a multiple of %d", l.Segment, headSize))
+		errs = append(errs, fmt.Errorf("invalid segment size of %d bytes: must be a multiple of %d", l.Segment, headSize))
 	}
 	if l.Size < 2*l.Segment {
-		errs = append(errs, fmt.Errorf("a journal of %d bytes: choose at least %d, two segments", l.Size, 2*l.Segment))
+		errs = append(errs, fmt.Errorf("invalid journal size of %d bytes: must be at least %d (two segments)", l.Size, 2*l.Segment))
 	}
 	if l.Max < l.Size {
-		errs = append(errs, fmt.Errorf("at most %d bytes: choose at least the size, %d", l.Max, l.Size))
+		errs = append(errs, fmt.Errorf("invalid maximum journal size of %d bytes: must be at least the journal size (%d)", l.Max, l.Size))
 	}
 	if len(l.Cluster) > maxOwner || len(l.Service) > maxOwner {
-		errs = append(errs, fmt.Errorf("cluster id or service name of more than %d bytes", maxOwner))
+		errs = append(errs, fmt.Errorf("the cluster ID or service name is longer than %d bytes", maxOwner))
 	}
 	return l, errors.Join(errs...)
 }
@@ -73,11 +73,11 @@ var (
 	// ErrFull is the error of an Append beyond Limits.Max, or beyond what the disk has room for: what was journalled has not been applied or released.
 	ErrFull = errors.New("the journal is full")
 	// ErrBroken is the error of everything after a failed write or sync.
-	ErrBroken = errors.New("the journal is broken by an earlier error of its disk")
+	ErrBroken = errors.New("the journal is unusable after an earlier disk error")
 	// ErrClosed is the error of everything after Close.
 	ErrClosed = errors.New("the journal is closed")
 	// ErrGone is the error of a Read from where the journal no longer, or not yet, reaches, and of a Reader after a Cut or Reset.
-	ErrGone = errors.New("these records are not in the journal")
+	ErrGone = errors.New("the requested records are not in the journal")
 )
 
 // Journal is an open journal. Its methods may be called from several goroutines; records are appended in the order of the calls.
@@ -235,19 +235,19 @@ func (j *Journal) contiguous(first cluster.Position, b []byte) (cluster.Position
 		return last, err
 	}
 	if len(b) > j.MaxAppend() {
-		return last, fmt.Errorf("append to the journal: %d bytes at once, at most %d fit into a segment", len(b), j.MaxAppend())
+		return last, fmt.Errorf("cannot append %d bytes to the journal: a segment holds at most %d", len(b), j.MaxAppend())
 	}
 	for at, n := 0, 0; at < len(b); n++ {
 		h, err := replication.ParseHead(b[at:])
 		switch {
 		case err != nil:
-			return last, fmt.Errorf("append to the journal: byte %d: %w", at, err)
+			return last, fmt.Errorf("cannot append to the journal: invalid record at byte %d: %w", at, err)
 		case h.Len > len(b)-at:
-			return last, fmt.Errorf("append to the journal: byte %d: %w", at, replication.ErrShort)
+			return last, fmt.Errorf("cannot append to the journal: invalid record at byte %d: %w", at, replication.ErrShort)
 		case n == 0 && h.Pos != first:
-			return last, fmt.Errorf("append to the journal: the first record is at %v, not at %v", h.Pos, first)
+			return last, fmt.Errorf("cannot append to the journal: the first record is at %v, expected %v", h.Pos, first)
 		case h.Pos.Seq != last.Seq+1 || h.Pos.Epoch < last.Epoch || h.Pos.Gen < last.Gen:
-			return last, fmt.Errorf("append to the journal: %v cannot follow %v", h.Pos, last)
+			return last, fmt.Errorf("cannot append to the journal: position %v cannot follow %v", h.Pos, last)
 		}
 		last, at = h.Pos, at+h.Len
 	}
@@ -275,7 +275,7 @@ func (j *Journal) append(first uint64, last cluster.Position, b []byte) error {
 	err = s.f.WriteVec(j.vec[:], s.end)
 	j.vec = [2][]byte{}
 	if err != nil {
-		return j.fail(fmt.Errorf("append to the journal: %w", err))
+		return j.fail(fmt.Errorf("cannot append to the journal: %w", err))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -292,17 +292,17 @@ func (j *Journal) rotate() (*segment, error) {
 	held, most := int64(len(j.segs)+1)*j.lim.Segment, max(j.lim.Max, 2*j.lim.Segment)+j.more+j.keep.bytes
 	j.mu.Unlock()
 	if held > most {
-		return nil, fmt.Errorf("append to the journal of %s: %d MiB of records are neither applied nor released: %w", j.lim.Service, held>>20, ErrFull)
+		return nil, fmt.Errorf("cannot append to the journal of %s: %d MiB of records have not been applied or released yet: %w", j.lim.Service, held>>20, ErrFull)
 	}
 	s, err := j.take()
 	if NoRoom(err) {
 		j.mu.Lock()
 		j.tight = true
 		j.mu.Unlock()
-		return nil, fmt.Errorf("append to the journal of %s: the next segment: %w: %w", j.lim.Service, err, ErrFull)
+		return nil, fmt.Errorf("cannot add a segment to the journal of %s: %w: %w", j.lim.Service, err, ErrFull)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("append to the journal: the next segment: %w", err)
+		return nil, fmt.Errorf("cannot add a segment to the journal: %w", err)
 	}
 	j.mu.Lock()
 	f := frame{kind: base, first: j.segs[len(j.segs)-1].no, last: j.last, durable: j.durable, applied: j.applied}
@@ -321,7 +321,7 @@ func (j *Journal) writeBase(s *segment, f *frame) error {
 	var b [frameSize]byte
 	f.encode(b[:], s, headSize)
 	if err := s.f.WriteVec([][]byte{b[:]}, headSize); err != nil {
-		return j.fail(fmt.Errorf("begin a segment of the journal: %w", err))
+		return j.fail(fmt.Errorf("cannot initialize a journal segment: %w", err))
 	}
 	s.base, s.last, s.end, s.dirty, s.marks = f.last, f.last.Seq, headSize+frameSize, true, nil
 	return nil
@@ -367,7 +367,7 @@ func (j *Journal) syncNow() error {
 	var err error
 	for _, s := range dirty {
 		if err = s.f.Sync(); err != nil {
-			err = j.fail(fmt.Errorf("make the journal durable: %w", err))
+			err = j.fail(fmt.Errorf("cannot sync the journal to disk: %w", err))
 			break
 		}
 	}

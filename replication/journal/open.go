@@ -20,8 +20,8 @@ type Damage struct {
 }
 
 func (d *Damage) Error() string {
-	return fmt.Sprintf("%s is damaged at byte %d: %s. It is not used; the disk may be failing. "+
-		"When that is mended, make this copy anew from the other node: `hanode volume replace`", d.File, d.Offset, d.What)
+	return fmt.Sprintf("%s is damaged at byte %d: %s. The file cannot be used, and the disk may be failing. "+
+		"Check the disk, then rebuild this replica from the other node with `hanode volume replace`", d.File, d.Offset, d.What)
 }
 
 // Foreign is the error for a file that belongs to somebody else.
@@ -29,7 +29,7 @@ type Foreign struct{ File, Found, Want string }
 
 func (f *Foreign) Error() string {
 	dir := filepath.Dir(f.File)
-	return fmt.Sprintf("%s belongs to %s, not to %s: it is left alone. Move it away (mv %s %s.other), or give the volume its own backing directory", f.File, f.Found, f.Want, dir, dir)
+	return fmt.Sprintf("%s belongs to %s, not to %s, and was not modified. Move it elsewhere (mv %s %s.other), or give the volume a different backing directory", f.File, f.Found, f.Want, dir, dir)
 }
 
 // Recovered is what Open found.
@@ -69,7 +69,7 @@ type opening struct {
 func Open(dir string, fs FS, limits Limits) (*Journal, Recovered, error) {
 	limits, err := limits.withDefaults()
 	if err != nil {
-		return nil, Recovered{}, fmt.Errorf("the journal %s: %w", dir, err)
+		return nil, Recovered{}, fmt.Errorf("cannot open the journal %s: %w", dir, err)
 	}
 	j := &Journal{dir: dir, fs: fs, lim: limits, head: make([]byte, frameSize), need: make(chan struct{}, 1), nextNo: 1}
 	j.cond = sync.Cond{L: &j.mu}
@@ -88,7 +88,7 @@ func Open(dir string, fs FS, limits Limits) (*Journal, Recovered, error) {
 		if j.slots != nil {
 			j.slots.f.Close()
 		}
-		return nil, Recovered{}, fmt.Errorf("open the journal: %w", err)
+		return nil, Recovered{}, fmt.Errorf("cannot open the journal: %w", err)
 	}
 	j.findKept()
 	o.result.First, o.result.Last, o.result.Applied = j.First(), j.last.Seq, j.applied
@@ -106,7 +106,7 @@ func (o *opening) open() error {
 		return err
 	}
 	if slices.Contains(names, brokenName) {
-		return fmt.Errorf("%w: %s says why. What it holds may not be what was written: make this copy anew from the other node: `hanode volume replace`",
+		return fmt.Errorf("%w: see %s for details. Its contents may be corrupt. Rebuild this replica from the other node with `hanode volume replace`",
 			ErrBroken, join(o.dir, brokenName))
 	}
 	if o.slots, err = openSlots(o.fs, o.dir); err != nil {
@@ -123,7 +123,7 @@ func (o *opening) open() error {
 		return o.create()
 	}
 	if o.slots == nil {
-		return &Damage{join(o.dir, slotName), 0, "it is missing"}
+		return &Damage{join(o.dir, slotName), 0, "the file is missing"}
 	}
 	if err := o.link(head); err != nil {
 		return err
@@ -177,9 +177,9 @@ func (o *opening) lookAt(f *found) (err error) {
 	case bad == nil && (h.cluster != o.lim.Cluster || h.service != o.lim.Service):
 		return &Foreign{f.path, fmt.Sprintf("service %q of cluster %s", h.service, h.cluster), fmt.Sprintf("service %q of cluster %s", o.lim.Service, o.lim.Cluster)}
 	case bad == nil && h.no != f.no:
-		bad = fmt.Errorf("it says that it is segment %d", h.no)
+		bad = fmt.Errorf("its header identifies it as segment %d", h.no)
 	case bad == nil && h.size != f.size:
-		bad = fmt.Errorf("it has %d bytes and should have %d", f.size, h.size)
+		bad = fmt.Errorf("its size is %d bytes, expected %d", f.size, h.size)
 	}
 	if f.bad = bad; bad != nil {
 		return nil
@@ -189,7 +189,7 @@ func (o *opening) lookAt(f *found) (err error) {
 	if f.based {
 		f.base = f.frame.last
 	} else if f.began(b[min(len(b), headSize):]) {
-		f.bad = errors.New("the first frame's checksum is wrong")
+		f.bad = errors.New("checksum mismatch in the first frame")
 	}
 	return nil
 }
@@ -215,11 +215,11 @@ func (f *found) began(b []byte) bool {
 func (o *opening) create() error {
 	for _, f := range o.all {
 		if f.bad != nil || o.written(f) >= 0 {
-			return &Damage{f.path, 0, fmt.Sprintf("no segment has a whole beginning: %v", f.bad)}
+			return &Damage{f.path, 0, fmt.Sprintf("no segment has a valid header: %v", f.bad)}
 		}
 	}
 	if o.slots != nil && (o.slots.applied > 0 || o.slots.lineage > 0) {
-		return &Damage{o.dir, 0, fmt.Sprintf("the records up to %d were applied and the segments are gone", o.slots.applied)}
+		return &Damage{o.dir, 0, fmt.Sprintf("records up to %d were applied, but the segments are missing", o.slots.applied)}
 	}
 	if o.err != nil {
 		return o.err
@@ -283,11 +283,11 @@ func (o *opening) lineages() error {
 	}
 	for _, f := range o.all {
 		if f.no == o.lineage && (!f.based || f.frame.kind == base) {
-			return &Damage{f.path, headSize, "it should begin with a cut or a reset"}
+			return &Damage{f.path, headSize, "expected a truncation or reset marker"}
 		}
 	}
 	if last := o.chain[len(o.chain)-1]; o.lineage > last.no {
-		return &Damage{join(o.dir, segName(o.lineage)), 0, "it is missing"}
+		return &Damage{join(o.dir, segName(o.lineage)), 0, "the file is missing"}
 	}
 	return nil
 }
@@ -308,7 +308,7 @@ func (o *opening) recover() error {
 		}
 	}
 	if start < 0 {
-		return &Damage{o.chain[0].path, headSize, fmt.Sprintf("the records from %d on are needed, and the oldest segment begins at %d", o.applied+1, o.chain[0].base.Seq+1)}
+		return &Damage{o.chain[0].path, headSize, fmt.Sprintf("recovery must start at record %d, but the oldest segment starts at record %d", o.applied+1, o.chain[0].base.Seq+1)}
 	}
 	for i := range start {
 		if o.chain[i].last = o.chain[i+1].base.Seq; !o.chain[i].based {
@@ -394,7 +394,7 @@ func (o *opening) judge(h *hole) (torn bool, err error) {
 		witness = max(witness, int64(o.slots.durable))
 	}
 	if witness >= int64(h.seq) || o.applied >= h.seq {
-		return false, &Damage{f.path, h.off, fmt.Sprintf("record %d should be here, and had been durable", h.seq)}
+		return false, &Damage{f.path, h.off, fmt.Sprintf("record %d is missing although it was synced to disk", h.seq)}
 	}
 	return torn, nil
 }

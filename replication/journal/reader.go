@@ -32,7 +32,7 @@ func (c *cursor) bytes(off int64, n int) ([]byte, error) {
 		}
 		k, err := c.s.f.ReadAt(c.buf[:want], off)
 		if err != nil && !errors.Is(err, io.EOF) {
-			return nil, fmt.Errorf("read the journal: %w", err)
+			return nil, fmt.Errorf("cannot read the journal: %w", err)
 		}
 		c.win, c.at = c.buf[:k], off
 	}
@@ -86,7 +86,7 @@ func (j *Journal) Read(from uint64) (*Reader, error) {
 		return nil, j.broken
 	}
 	if first := j.segs[0].base.Seq + 1; from < first || from > j.last.Seq+1 {
-		return nil, fmt.Errorf("read the journal from %d: it holds %d to %d: %w", from, first, j.last.Seq, ErrGone)
+		return nil, fmt.Errorf("cannot read the journal from record %d: it contains records %d to %d: %w", from, first, j.last.Seq, ErrGone)
 	}
 	i := sort.Search(len(j.segs), func(i int) bool { return j.segs[i].base.Seq >= from }) - 1
 	r := &Reader{j: j, cuts: j.cuts, seq: from}
@@ -167,7 +167,7 @@ func (r *Reader) bound() error {
 	case r.c.s == nil || errors.Is(r.j.broken, ErrClosed):
 		return ErrClosed
 	case r.cuts != r.j.cuts:
-		return fmt.Errorf("read the journal from %d: it was cut meanwhile: %w", r.seq, ErrGone)
+		return fmt.Errorf("cannot read the journal from record %d: it was truncated during the read: %w", r.seq, ErrGone)
 	case r.seq > r.j.last.Seq:
 		return io.EOF
 	}
@@ -175,7 +175,7 @@ func (r *Reader) bound() error {
 	for r.seq > r.c.s.last {
 		i := sort.Search(len(segs), func(i int) bool { return segs[i].no > r.c.s.no })
 		if i == len(segs) || segs[i].base.Seq+1 > r.seq {
-			return fmt.Errorf("read the journal from %d: it was released meanwhile: %w", r.seq, ErrGone)
+			return fmt.Errorf("cannot read the journal from record %d: the segment was released during the read: %w", r.seq, ErrGone)
 		}
 		r.enter(segs[i])
 	}
@@ -197,7 +197,7 @@ func (r *Reader) peek() (replication.Head, []byte, error) {
 				return replication.Head{}, nil, err
 			}
 			if !ok || f.isBase() || f.first > r.seq {
-				return replication.Head{}, nil, &Damage{r.c.s.path, r.off, fmt.Sprintf("record %d should be here", r.seq)}
+				return replication.Head{}, nil, &Damage{r.c.s.path, r.off, fmt.Sprintf("record %d is missing", r.seq)}
 			}
 			if end := r.off + frameSize + int64(f.len); f.last.Seq < r.seq {
 				r.off = end
@@ -211,7 +211,7 @@ func (r *Reader) peek() (replication.Head, []byte, error) {
 		case err != nil:
 			return h, nil, err
 		case bad != nil || h.Pos.Seq > r.seq:
-			return h, nil, &Damage{r.c.s.path, r.off, fmt.Sprintf("record %d should be here: %v", r.seq, bad)}
+			return h, nil, &Damage{r.c.s.path, r.off, fmt.Sprintf("record %d is missing or invalid: %v", r.seq, bad)}
 		case h.Pos.Seq == r.seq:
 			return h, b, nil
 		}

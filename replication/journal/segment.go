@@ -234,7 +234,7 @@ func (j *Journal) Release(upto uint64) error {
 		j.mu.Unlock()
 		if !again {
 			if err := j.remove(s); err != nil {
-				return fmt.Errorf("release a segment of the journal: %w", err)
+				return fmt.Errorf("cannot release a journal segment: %w", err)
 			}
 		}
 		j.wake()

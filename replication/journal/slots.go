@@ -90,7 +90,7 @@ func openSlots(fs FS, dir string) (*slots, error) {
 	}
 	if whole == 0 {
 		f.Close()
-		return nil, &Damage{name, 0, "neither of its two blocks is whole"}
+		return nil, &Damage{name, 0, "both of its blocks are invalid"}
 	}
 	return s, nil
 }
@@ -142,7 +142,7 @@ func (j *Journal) Checkpoint(applied uint64) error {
 	err := j.broken
 	nothing := applied < old || applied == old && j.slots.before >= applied
 	if err == nil && applied > last {
-		err = fmt.Errorf("checkpoint at %d: the journal ends at %d", applied, last)
+		err = fmt.Errorf("cannot checkpoint at record %d: the last record in the journal is %d", applied, last)
 	}
 	if err == nil && applied > old {
 		err = j.syncTo(applied)
@@ -157,7 +157,7 @@ func (j *Journal) Checkpoint(applied uint64) error {
 // checkpoint writes the applied position. ckmu is held.
 func (j *Journal) checkpoint(applied uint64) error {
 	if err := j.slots.write(j.lineage, applied, j.Durable()); err != nil {
-		return j.fail(fmt.Errorf("write the applied position: %w", err))
+		return j.fail(fmt.Errorf("cannot store the applied position: %w", err))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -63,13 +63,13 @@ type Preserved struct {
 }
 
 // ErrNoState is the error of LoadState and CheckHeader when there is no such file.
-var ErrNoState = errors.New("there is none")
+var ErrNoState = errors.New("not found")
 
 // LoadState reads the state in dir. Errors: ErrNoState, *Damage, *Foreign, *OtherFormat.
 func LoadState(fs FS, dir, clusterID string) (State, error) {
 	var s State
 	if err := loadState(fs, join(dir, stateName), &s); err != nil {
-		return State{}, fmt.Errorf("read the state of the copy: %w", err)
+		return State{}, fmt.Errorf("cannot read the replica state: %w", err)
 	}
 	if s.Cluster != clusterID {
 		return State{}, &Foreign{join(dir, stateName), "cluster " + s.Cluster, "cluster " + clusterID}
@@ -105,7 +105,7 @@ func WriteHeader(fs FS, dir string, h Header) error {
 		return err
 	}
 	if err := storeDoc(fs, dir, headerName, volMagic, h); err != nil {
-		return fmt.Errorf("write the identity of the volume: %w", err)
+		return fmt.Errorf("cannot write the volume header: %w", err)
 	}
 	return nil
 }
@@ -121,10 +121,10 @@ func CheckHeader(fs FS, dir string, h Header) error {
 	name := join(dir, headerName)
 	var d Header
 	if err := loadDoc(fs, name, volMagic, &d); errors.Is(err, ErrNoState) {
-		return fmt.Errorf("%s is not the backing directory of a volume: it has no file `header`: %w. It is not filled by itself; "+
-			"make the copy with `hanode volume replace`, or mount what belongs there", dir, err)
+		return fmt.Errorf("%s is not the backing directory of a volume (file `header`: %w) and will not be filled automatically. "+
+			"Mount the disk that belongs there, or rebuild the replica with `hanode volume replace`", dir, err)
 	} else if err != nil {
-		return fmt.Errorf("read the identity of the volume: %w", err)
+		return fmt.Errorf("cannot read the volume header: %w", err)
 	}
 	if d != h {
 		return &Foreign{name, d.String(), h.String()}
@@ -154,7 +154,7 @@ func readDoc(fs FS, name string, most int64) ([]byte, error) {
 		return nil, err
 	}
 	if n < docHead || n > most {
-		return nil, &Damage{name, 0, fmt.Sprintf("it has %d bytes", n)}
+		return nil, &Damage{name, 0, fmt.Sprintf("invalid file size of %d bytes", n)}
 	}
 	b := make([]byte, n)
 	if _, err := f.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
@@ -170,9 +170,9 @@ func decodeDoc(name, magic string, b []byte, v any) error {
 	}
 	switch {
 	case string(b[:4]) != magic:
-		return &Damage{name, 0, "it does not begin with " + magic}
+		return &Damage{name, 0, "the file does not start with " + magic}
 	case crc32.Checksum(b[8:], castagnoli) != le.Uint32(b[4:]) || int64(le.Uint32(b[12:])) != n-docHead:
-		return &Damage{name, 4, "its checksum is wrong"}
+		return &Damage{name, 4, "checksum mismatch"}
 	case le.Uint32(b[8:]) != docVersion:
 		return &OtherFormat{name, le.Uint32(b[8:]), docVersion}
 	}
@@ -190,7 +190,7 @@ func encodeDoc(magic string, v any) ([]byte, error) {
 		return nil, err
 	}
 	if text.Len() > maxDoc-docHead {
-		return nil, fmt.Errorf("%d bytes: at most %d", text.Len(), maxDoc-docHead)
+		return nil, fmt.Errorf("the data is too large (%d bytes, limit %d)", text.Len(), maxDoc-docHead)
 	}
 	b := make([]byte, docHead, docHead+text.Len())
 	le := binary.LittleEndian

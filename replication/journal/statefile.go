@@ -46,7 +46,7 @@ type StateFile struct {
 func (s *StateFile) Store(st State) error {
 	text, err := json.Marshal(st)
 	if err == nil && len(text) > maxDoc-stateHead {
-		err = fmt.Errorf("%d bytes: at most %d", len(text), maxDoc-stateHead)
+		err = fmt.Errorf("the data is too large (%d bytes, limit %d)", len(text), maxDoc-stateHead)
 	}
 	if err == nil && s.f == nil {
 		err = s.resume()
@@ -60,7 +60,7 @@ func (s *StateFile) Store(st State) error {
 	}
 	if err != nil {
 		s.Close() // of a file whose sync has failed nothing is known
-		return fmt.Errorf("write the state of the copy: %w", err)
+		return fmt.Errorf("cannot write the replica state: %w", err)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func loadState(fs FS, name string, st *State) error {
 		if binary.LittleEndian.Uint32(b[8:]) == docVersion {
 			return decodeDoc(name, stateMagic, b, st)
 		}
-		return &Damage{name, 0, "neither of its two blocks is whole"}
+		return &Damage{name, 0, "both of its blocks are invalid"}
 	}
 	if err := json.Unmarshal(text, st); err != nil {
 		return &Damage{name, stateHead, err.Error()}

@@ -14,8 +14,8 @@ type OtherFormat struct {
 }
 
 func (o *OtherFormat) Error() string {
-	return fmt.Sprintf("%s was written by another version of hanode: it has format %d, and this one reads format %d. Nothing is wrong with this copy, and it was left as it is: "+
-		"run the version that wrote it, or a newer one, on this node", o.File, o.Format, o.Reads)
+	return fmt.Sprintf("%s was written by another version of hanode: it has format %d, but this version reads format %d. The replica is not damaged and was not modified. "+
+		"Run the version that wrote it, or a newer one, on this node", o.File, o.Format, o.Reads)
 }
 
 // maxFormat is beyond any that there will be.

@@ -41,7 +41,7 @@ func (s *assessment) whyNothing() string {
 	case a.Saved > 0:
 		return fmt.Sprintf("%s of %s will be saved as divergent writes", count(a.Saved, "operation"), a.Service)
 	case len(a.Proof) == 0 && slices.ContainsFunc(s.affected, func(r *Replica) bool { return r.Reachable && r.HasData }):
-		return fmt.Sprintf("no usable state of %s is given up", a.Service)
+		return fmt.Sprintf("no usable data of %s is discarded", a.Service)
 	case len(a.Proof) == 0:
 		return fmt.Sprintf("no data of %s is affected", a.Service)
 	case len(s.inferred) > 0:

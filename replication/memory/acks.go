@@ -60,7 +60,7 @@ func (p *peer) onAck(h *wire.Head) {
 func (p *peer) onRefuse(r *wire.Refusal) {
 	s := p.s
 	if r.Region != "" {
-		s.log.Warn("a member cannot hold a region", "peer", p.member, "region", r.Region, "why", r.Text)
+		s.log.Warn("a member cannot store a memory region", "peer", p.member, "region", r.Region, "why", r.Text)
 		reg := s.regions[r.Region]
 		if reg == nil {
 			return
@@ -101,5 +101,5 @@ func (p *peer) onRefuse(r *wire.Refusal) {
 		s.event(func() { f(r.Epoch) })
 	}
 	s.mu.Unlock()
-	s.log.Warn("refused by a member", "peer", p.member, "epoch", r.Epoch, "why", r.Text)
+	s.log.Warn("a member refused memory replication", "peer", p.member, "epoch", r.Epoch, "why", r.Text)
 }

@@ -49,7 +49,7 @@ func (s *Server) prepare(r *region, o *opened, ask *wire.Opening) error {
 		}
 	}
 	if h.Number > 0 && h.Layout != ask.Layout && ask.Flags&wire.OpenAnyLayout == 0 {
-		return refuse(wire.Layout, "region %s holds an image of layout version %d, and this application has version %d: start the version that wrote it, open it with any layout and convert it, or discard it", r.spec.Name, h.Layout, ask.Layout)
+		return refuse(wire.Layout, "region %s contains an image with layout version %d, but this application uses version %d: start the version that wrote the image, open it with the any-layout option and convert it, or discard it", r.spec.Name, h.Layout, ask.Layout)
 	}
 	o.size = max(o.size, h.Size)
 	return nil
@@ -90,7 +90,7 @@ func (c *session) checkpoint(m *wire.App) error {
 	for i, p := range parts {
 		o := c.open[p.Region]
 		if o == nil || i > 0 && parts[i-1].Region == p.Region {
-			return refuse(wire.Unknown, "service %s: region %d was not opened on this connection, or is there twice", s.cfg.Service, p.Region)
+			return refuse(wire.Unknown, "service %s: region %d is not open on this connection, or is listed twice", s.cfg.Service, p.Region)
 		}
 		regs[i] = o.r
 	}
@@ -171,7 +171,7 @@ func (s *Server) fly(f *flight, t *taking) ([]*flight, error) {
 	}
 	if len(s.flights) >= maxPending {
 		defer s.mu.Unlock()
-		return nil, refuse(wire.Busy, "service %s: %d checkpoints wait for the standby: wait for one before you make another", s.cfg.Service, maxPending)
+		return nil, refuse(wire.Busy, "service %s: %d checkpoints are waiting for the standby; wait for one to complete before starting another", s.cfg.Service, maxPending)
 	}
 	if f.kept.Store(t == nil); t != nil {
 		s.number++
@@ -198,7 +198,7 @@ func (s *Server) fly(f *flight, t *taking) ([]*flight, error) {
 		}
 		t.finish()
 		if err := s.store.Commit(t.changes, func() { f.kept.Store(true) }); err != nil {
-			panic("a verified image was refused by the store: " + err.Error()) // stopping beats guessing: the standby holds it already
+			panic("the store rejected a verified image: " + err.Error()) // stopping beats guessing: the standby holds it already
 		}
 		for i := range t.changes {
 			f.regs[i].buf.Used(t.changes[i].DataOff + uint64(len(t.changes[i].Data)))
@@ -261,7 +261,7 @@ func (c *session) grow(m *wire.App, o *opened) error {
 		return err
 	}
 	if err := o.live.Truncate(int64(round(m.Value))); err != nil {
-		return fmt.Errorf("region %s: grow to %d bytes: %w", r.spec.Name, m.Value, err)
+		return fmt.Errorf("cannot grow region %s to %d bytes: %w", r.spec.Name, m.Value, err)
 	}
 	o.size = m.Value
 	info := s.info(o)
@@ -312,7 +312,7 @@ func (o *opened) show(all bool) error {
 	h := r.img.Head()
 	if h.Size > o.size {
 		if err := o.live.Truncate(int64(round(h.Size))); err != nil {
-			return fmt.Errorf("region %s: grow to %d bytes: %w", r.spec.Name, h.Size, err)
+			return fmt.Errorf("cannot grow region %s to %d bytes: %w", r.spec.Name, h.Size, err)
 		}
 		o.size = h.Size
 	}
@@ -335,7 +335,7 @@ func (o *opened) show(all bool) error {
 			continue
 		}
 		if _, err := o.live.WriteAt(data[i*image.Block:][:image.Block], int64(i*image.Block)); err != nil {
-			return fmt.Errorf("region %s: write block %d of image %d: %w", r.spec.Name, i, h.Number, err)
+			return fmt.Errorf("region %s: cannot write block %d of image %d: %w", r.spec.Name, i, h.Number, err)
 		}
 	}
 	o.stale = nil

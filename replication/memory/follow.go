@@ -140,7 +140,7 @@ func (s *Server) judge(p *peer, e cluster.Epoch) (why string, err error) {
 	defer s.mu.Unlock()
 	for {
 		if s.role != wire.Standby {
-			return "this member is no standby", nil
+			return "this member is not a standby", nil
 		}
 		v, why := s.stb.Begin(insync.Run{Member: p.member, Inc: p.inc}, e)
 		switch {
@@ -150,7 +150,7 @@ func (s *Server) judge(p *peer, e cluster.Epoch) (why string, err error) {
 		case v != insync.Later:
 			return why, nil
 		case late || s.closed:
-			return "", fmt.Errorf("the memory of service %s does not follow member %d after %v: %s", s.cfg.Service, p.member, patience, why)
+			return "", fmt.Errorf("cannot replicate the memory of service %s from member %d after waiting %v: %s", s.cfg.Service, p.member, patience, why)
 		}
 		s.changed.Wait()
 	}
@@ -168,7 +168,7 @@ func (p *peer) refuseEpoch(why string) error {
 func (w *follower) followed(p *peer, h *wire.Head) bool {
 	ok, why := p.s.takes(h)
 	if ok = ok && w.from == p; !ok {
-		p.refuseEpoch("its frames are not taken: " + why)
+		p.refuseEpoch("replication frames rejected: " + why)
 	}
 	return ok
 }
@@ -207,9 +207,9 @@ func (w *follower) define(p *peer, h *wire.Head) error {
 	var err error
 	switch {
 	case r == nil:
-		err = fmt.Errorf("region %s is not in this member's spec: the members have different versions of the spec, wait or apply it again", d.Name)
+		err = fmt.Errorf("region %s is not in this member's spec: the members have different spec versions; wait, or apply the spec again", d.Name)
 	case r.no != d.Number:
-		err = fmt.Errorf("region %s is number %d here and %d on the active: the members have different versions of the spec, wait or apply it again", d.Name, r.no, d.Number)
+		err = fmt.Errorf("region %s has number %d on this node and %d on the active node: the members have different spec versions; wait, or apply the spec again", d.Name, r.no, d.Number)
 	default:
 		if err = image.CheckSize(d.Name, d.Size, r.spec.Size); err == nil {
 			err = w.keeper.CheckLayout(d.Name, d.Layout)
@@ -264,7 +264,7 @@ func (w *follower) pages(p *peer, h *wire.Head) error {
 	for i := range entries {
 		entries[i] = store.Entry{Block: le.Uint32(table[8*i:]), Sum: le.Uint32(table[8*i+4:])}
 		if uint64(entries[i].Block) >= image.Blocks(a.r.spec.Size) {
-			return fmt.Errorf("%w: block %d of region %s, which has at most %d", wire.ErrFrame, entries[i].Block, a.r.spec.Name, image.Blocks(a.r.spec.Size))
+			return fmt.Errorf("%w: block %d is out of range for region %s (at most %d blocks)", wire.ErrFrame, entries[i].Block, a.r.spec.Name, image.Blocks(a.r.spec.Size))
 		}
 	}
 	return a.take(p.in, entries, again)
@@ -296,7 +296,7 @@ func (w *follower) incoming(p *peer, h *wire.Head) (*incoming, error) {
 	in := w.open[arrival{p, h.Tx}]
 	if in == nil {
 		if w.opened(p) >= maxOpen {
-			return nil, fmt.Errorf("%w: more than %d images at the same time", wire.ErrFrame, maxOpen)
+			return nil, fmt.Errorf("%w: more than %d images are in transit", wire.ErrFrame, maxOpen)
 		}
 		in = &incoming{p: p, tx: h.Tx, epoch: h.Epoch, parts: map[uint32]*arriving{}}
 		w.open[arrival{p, h.Tx}] = in
@@ -343,7 +343,7 @@ func (a *arriving) take(conn io.Reader, entries []store.Entry, again bool) error
 		}
 		if slot == len(a.entries) {
 			if uint64(slot) >= image.Blocks(a.r.spec.Size) {
-				return fmt.Errorf("%w: more than %d blocks of region %s", wire.ErrFrame, slot, a.r.spec.Name)
+				return fmt.Errorf("%w: received more than %d blocks for region %s", wire.ErrFrame, slot, a.r.spec.Name)
 			}
 			a.entries = append(a.entries, e)
 		} else {
@@ -369,7 +369,7 @@ func (a *arriving) read(conn io.Reader, slot, n int) error {
 		}
 		for i, e := range entries {
 			if image.BlockSum(b[i*image.Block:][:image.Block]) != e.Sum {
-				return fmt.Errorf("%w: block %d of region %s has another checksum", wire.ErrFrame, e.Block, a.r.spec.Name)
+				return fmt.Errorf("%w: checksum mismatch in block %d of region %s", wire.ErrFrame, e.Block, a.r.spec.Name)
 			}
 		}
 	}
@@ -406,7 +406,7 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 		if a := in.parts[pt.Region]; a == nil {
 			in.parts[pt.Region] = &arriving{r: r}
 		} else if !moment && a.full == nil && uint32(len(a.entries)) != pt.Blocks {
-			return fmt.Errorf("%w: image %d of region %s says that it has %d blocks, and %d came", wire.ErrFrame, pt.Head.Number, r.spec.Name, pt.Blocks, len(a.entries))
+			return fmt.Errorf("%w: image %d of region %s declares %d blocks, but %d were received", wire.ErrFrame, pt.Head.Number, r.spec.Name, pt.Blocks, len(a.entries))
 		}
 		if full == nil {
 			full, which = in.parts[pt.Region].full, r
@@ -502,7 +502,7 @@ func (w *follower) keep(s *Server, in *incoming) error {
 			copy(a.buf.Mem, entryBytes(a.entries))
 		}
 		if sum := a.r.img.SumAfter(pt.Full, a.entries); sum != pt.Head.Sum {
-			return fmt.Errorf("%w: image %d of region %s would have the sum %016x, the active's has %016x", wire.ErrFrame, pt.Head.Number, a.r.spec.Name, sum, pt.Head.Sum)
+			return fmt.Errorf("%w: checksum mismatch in image %d of region %s: %016x on this node, %016x on the active node", wire.ErrFrame, pt.Head.Number, a.r.spec.Name, sum, pt.Head.Sum)
 		}
 		changes[i] = ch
 	}

@@ -22,7 +22,7 @@ func (s *Server) mayAct() error {
 		if since.IsZero() {
 			since = time.Now()
 		} else if time.Since(since) > pageAhead {
-			return refuse(wire.NotActive, "fenced: the deadline page of service %s speaks of another tenure", s.cfg.Service)
+			return refuse(wire.NotActive, "fenced: the deadline page of service %s belongs to a different epoch", s.cfg.Service)
 		}
 		time.Sleep(200 * time.Microsecond)
 	}
@@ -38,7 +38,7 @@ func (s *Server) mayActNow() (again bool, err error) {
 	case wire.Fenced:
 		return false, s.fencedError()
 	default:
-		return false, refuse(wire.NotActive, "this member is standby for service %s: only the active makes checkpoints", s.cfg.Service)
+		return false, refuse(wire.NotActive, "this node is a standby for service %s: only the active node can create checkpoints", s.cfg.Service)
 	}
 	if s.page == nil {
 		return false, nil
@@ -56,8 +56,8 @@ func (s *Server) mayActNow() (again bool, err error) {
 	case snap.MayAct(now) && at != cluster.Before:
 		return at == cluster.Ahead, nil
 	case snap.State == page.Draining:
-		return false, refuse(wire.NotActive, "fenced: service %s is being handed over, and this member no longer acts in epoch %d", s.cfg.Service, snap.Epoch)
+		return false, refuse(wire.NotActive, "fenced: a switchover of service %s is in progress, and this node is no longer active in epoch %d", s.cfg.Service, snap.Epoch)
 	default:
-		return false, refuse(wire.NotActive, "fenced: the lease of service %s, epoch %d, has run out on this member; nothing was acknowledged since", s.cfg.Service, snap.Epoch)
+		return false, refuse(wire.NotActive, "fenced: the lease of service %s (epoch %d) has expired on this node; nothing has been acknowledged since then", s.cfg.Service, snap.Epoch)
 	}
 }

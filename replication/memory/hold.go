@@ -52,7 +52,7 @@ func (s *Server) enter(f *flight) {
 // files would be: copies of memory are compared by their content.
 func (s *Server) mayLead(e cluster.Epoch) (cluster.Epoch, error) {
 	if err := s.act.MayLead(e, 0, true); err != nil {
-		return e, fmt.Errorf("lead the memory of service %s in epoch %d: %w", s.cfg.Service, e, err)
+		return e, fmt.Errorf("cannot promote the memory of service %s in epoch %d: %w", s.cfg.Service, e, err)
 	}
 	return s.act.Facts().Epoch, nil
 }
@@ -127,7 +127,7 @@ func (s *Server) perform(acts []insync.Action) {
 			}
 		case insync.Drop:
 			if p := s.peers[a.Member]; p != nil && p.session == a.Session && !s.closed {
-				s.log.Info("a connection of regions is not used any more", "peer", a.Member, "why", a.Why)
+				s.log.Info("closing a memory replication connection", "peer", a.Member, "why", a.Why)
 				s.wg.Go(func() { p.conn.Close() })
 			}
 		}

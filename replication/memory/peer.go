@@ -134,7 +134,7 @@ func (p *peer) run() {
 	s.mu.Unlock()
 	answer(done)
 	if !closed {
-		s.log.Info("the connection of regions ended", "peer", p.member, "err", err)
+		s.log.Info("memory replication connection closed", "peer", p.member, "err", err)
 	}
 }
 
@@ -145,7 +145,7 @@ func (p *peer) serve() error {
 	old := s.peers[p.member]
 	if old != nil && old.added > p.added { // else each side could end the one that the other has kept
 		s.mu.Unlock()
-		return errors.New("there is a newer one")
+		return errors.New("replaced by a newer connection")
 	}
 	s.peers[p.member] = p
 	active, e := s.act.Leads(), s.led
@@ -177,7 +177,7 @@ func (p *peer) greet() error {
 	var theirs wire.Greeting
 	h, err := p.readFrame()
 	if err == nil && h.Kind != wire.PeerHello {
-		err = fmt.Errorf("%w: the first is not a greeting", wire.ErrFrame)
+		err = fmt.Errorf("%w: the first frame is not a handshake", wire.ErrFrame)
 	}
 	if err == nil {
 		err = said(&h, &theirs)
@@ -189,11 +189,11 @@ func (p *peer) greet() error {
 	case err != nil:
 		return err
 	case theirs.Cluster != mine.Cluster || theirs.Service != mine.Service:
-		return fmt.Errorf("member %d speaks of service %s of cluster %s", p.member, theirs.Service, theirs.Cluster)
+		return fmt.Errorf("member %d is replicating a different service (%s of cluster %s)", p.member, theirs.Service, theirs.Cluster)
 	case theirs.Member != p.member:
-		return fmt.Errorf("member %d calls itself member %d", p.member, theirs.Member)
+		return fmt.Errorf("member %d identifies itself as member %d", p.member, theirs.Member)
 	case theirs.Oldest > mine.Newest || theirs.Newest < mine.Oldest:
-		return fmt.Errorf("member %d speaks versions %d to %d of replicated memory, this one %d to %d: upgrade one of them", p.member, theirs.Oldest, theirs.Newest, mine.Oldest, mine.Newest)
+		return fmt.Errorf("member %d supports memory protocol versions %d to %d, but this node supports %d to %d: upgrade the older node", p.member, theirs.Oldest, theirs.Newest, mine.Oldest, mine.Newest)
 	}
 	p.armed = time.Time{} // nobody else writes yet
 	p.inc = theirs.Inc
@@ -261,7 +261,7 @@ func (p *peer) frame(h *wire.Head) error {
 	case wire.PeerRecord:
 		return w.record(p, h)
 	}
-	return fmt.Errorf("%w: kind %d", wire.ErrFrame, h.Kind)
+	return fmt.Errorf("%w: unknown frame type %d", wire.ErrFrame, h.Kind)
 }
 
 // write sends bytes; a failure ends the connection.

@@ -64,7 +64,7 @@ func (s *Server) watchFiles(ctx context.Context) {
 		for waiting := true; waiting && ctx.Err() == nil; <-t.C {
 			w.mu.Lock()
 			if err := w.use(s, w.keeper.Files(s.filesHeld())); err != nil {
-				s.log.Warn("an image could not be used", "err", err)
+				s.log.Warn("cannot use a memory image", "err", err)
 				w.abandon()
 			}
 			waiting = w.keeper.Waiting() > 0
@@ -82,7 +82,7 @@ func (s *Server) rebase() (newer []string) {
 		r.mu.Lock()
 		if r.img != nil {
 			if at := r.img.Files(); at > held {
-				newer = append(newer, fmt.Sprintf("region %s is newer than the files: it goes with them at %d, and they were set back to %d; what it says of later ones is not there", r.spec.Name, at, held))
+				newer = append(newer, fmt.Sprintf("region %s is newer than the volumes: it matches file operation %d, but the volumes were rolled back to operation %d, so it may refer to data that no longer exists", r.spec.Name, at, held))
 			}
 			if r.img.Files() > now {
 				r.img.Rebase(now)
@@ -99,7 +99,7 @@ func (s *Server) promote(e cluster.Epoch) (left []string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e < w.keeper.Epoch() {
-		return nil, fmt.Errorf("lead the memory of service %s in epoch %d: epoch %d was seen", s.cfg.Service, e, w.keeper.Epoch())
+		return nil, fmt.Errorf("cannot promote the memory of service %s in epoch %d: already seen epoch %d", s.cfg.Service, e, w.keeper.Epoch())
 	}
 	usable, rest := w.keeper.Promote(s.filesHeld())
 	err = w.use(s, usable)
@@ -109,13 +109,13 @@ func (s *Server) promote(e cluster.Epoch) (left []string, err error) {
 			records[rec.r]++
 		}
 		for _, r := range c.Regions {
-			left = append(left, fmt.Sprintf("image %d of region %s goes with files at %d, and they are at %d: not used", r.Head.Number, r.Name, r.Head.FileSeq, s.filesHeld()))
+			left = append(left, fmt.Sprintf("image %d of region %s was discarded: it requires file operation %d, but the volumes are at operation %d", r.Head.Number, r.Name, r.Head.FileSeq, s.filesHeld()))
 		}
 		w.recycle(w.waiting[c.ID])
 		delete(w.waiting, c.ID)
 	}
 	for r, n := range records {
-		left = append(left, fmt.Sprintf("%d records of region %s's message log go with files after %d, where they are: not used", n, r.spec.Name, s.filesHeld()))
+		left = append(left, fmt.Sprintf("%d records in the message log of region %s were discarded: they are newer than the volumes, which are at operation %d", n, r.spec.Name, s.filesHeld()))
 	}
 	w.abandon()
 	if err != nil {

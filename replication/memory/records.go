@@ -37,7 +37,7 @@ func (w *follower) record(p *peer, h *wire.Head) error {
 	defined := r.img != nil
 	r.mu.Unlock()
 	if !defined {
-		return fmt.Errorf("%w: a record of region %s, which was not defined", wire.ErrFrame, r.spec.Name)
+		return fmt.Errorf("%w: received a record for undefined region %s", wire.ErrFrame, r.spec.Name)
 	}
 	w.records++
 	id := isRecord | w.records

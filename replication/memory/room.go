@@ -17,7 +17,7 @@ func (s *Server) fit(r *region, size uint64, layout uint32, anew bool) error {
 	had := r.buf.Most()
 	err := r.buf.Reserve(0, 0, min(store.BufferSize(size), store.Spare))
 	if err != nil {
-		return fmt.Errorf("region %s of %d bytes: %w", r.spec.Name, size, err)
+		return fmt.Errorf("cannot allocate region %s (%d bytes): %w", r.spec.Name, size, err)
 	}
 	if r.img != nil && !anew {
 		err = r.img.Reserve(size)
@@ -35,7 +35,7 @@ func (s *Server) fit(r *region, size uint64, layout uint32, anew bool) error {
 // keep does that for the buffer alone, and quickly: where it is used only when this member leads, nobody must wait until it is filled (r.mu is held).
 func (r *region) keep(size uint64) error {
 	if err := r.buf.Keep(min(store.BufferSize(size), store.Spare)); err != nil {
-		return fmt.Errorf("region %s of %d bytes: %w", r.spec.Name, size, err)
+		return fmt.Errorf("cannot allocate region %s (%d bytes): %w", r.spec.Name, size, err)
 	}
 	return nil
 }

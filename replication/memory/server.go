@@ -146,11 +146,11 @@ func NewServer(cfg Config) (*Server, error) {
 	s.changed, s.follow.late = sync.NewCond(&s.mu), make(chan struct{}, 1)
 	s.follow.open, s.follow.waiting, s.follow.free = map[arrival]*incoming{}, map[uint64]*incoming{}, map[*region][]*store.Buffer{}
 	if len(cfg.Regions) > image.MaxParts {
-		return nil, fmt.Errorf("service %s has %d regions: at most %d", cfg.Service, len(cfg.Regions), image.MaxParts)
+		return nil, fmt.Errorf("service %s has %d regions; the limit is %d", cfg.Service, len(cfg.Regions), image.MaxParts)
 	}
 	if err := s.open(); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("memory of service %s: %w", cfg.Service, err)
+		return nil, fmt.Errorf("cannot open the memory of service %s: %w", cfg.Service, err)
 	}
 	return s, nil
 }
@@ -160,10 +160,10 @@ func (s *Server) open() (err error) {
 		return err
 	}
 	for _, d := range s.store.Damaged() {
-		s.log.Warn("an image cannot be used", "err", d)
+		s.log.Warn("cannot use a memory image", "err", d)
 	}
 	if s.cfg.Had && s.store.Fresh() {
-		s.store.SetLost("the images that were kept in " + s.cfg.Dir + " are gone, although the host was not started anew")
+		s.store.SetLost("the memory images in " + s.cfg.Dir + " are missing although the host was not rebooted")
 	}
 	s.lost = s.store.Lost()
 	s.number = s.store.Number()
@@ -172,7 +172,7 @@ func (s *Server) open() (err error) {
 			return err
 		}
 		if s.regions[sp.Name] != nil {
-			return fmt.Errorf("region %s is there twice", sp.Name)
+			return fmt.Errorf("region %s is defined twice", sp.Name)
 		}
 		r := &region{spec: sp, no: uint32(i + 1), img: s.store.Region(sp.Name), since: time.Now(), seen: Region{Name: sp.Name, Mode: sp.Checkpoint, Max: int64(sp.Size)}}
 		if r.img != nil {
@@ -266,7 +266,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	<-ctx.Done()
 	s.mu.Lock()
 	s.closed = true
-	s.fail(&refused{wire.Ended, "the server of the service's memory ends"})
+	s.fail(&refused{wire.Ended, "the memory server is shutting down"})
 	sessions, peers := s.snapshot()
 	s.changed.Broadcast()
 	s.mu.Unlock()
@@ -457,7 +457,7 @@ func (s *Server) Fence() {
 const tellFenced = 20 * time.Millisecond
 
 func (s *Server) fencedError() *refused {
-	return &refused{wire.NotActive, fmt.Sprintf("fenced: epoch %d of service %s is over on this member; nothing was acknowledged since; end, or wait to be active again", s.led, s.cfg.Service)}
+	return &refused{wire.NotActive, fmt.Sprintf("fenced: epoch %d of service %s is over on this node, and nothing has been acknowledged since then; exit, or wait to be promoted again", s.led, s.cfg.Service)}
 }
 
 // refused is an answer that is not OK.

@@ -92,7 +92,7 @@ func (s *Server) accept(ln *net.UnixListener) {
 		accepted, err := ln.AcceptUnix()
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) {
-				s.log.Warn("the applications' socket ended", "err", err)
+				s.log.Warn("cannot accept connections on the application socket", "err", err)
 			}
 			return
 		}
@@ -101,7 +101,7 @@ func (s *Server) accept(ln *net.UnixListener) {
 			err = conn.SetWriteDeadline(time.Now().Add(time.Second))
 		}
 		if err != nil {
-			s.log.Warn("an application's connection cannot be used", "err", err)
+			s.log.Warn("cannot set up an application connection", "err", err)
 			continue
 		}
 		c := &session{s: s, conn: socket.NewEager(conn), open: map[uint32]*opened{}}
@@ -124,7 +124,7 @@ func (s *Server) accept(ln *net.UnixListener) {
 		s.mu.Unlock()
 		if full {
 			if c.why == nil {
-				c.why = refuse(wire.Busy, "service %s has %d applications already", s.cfg.Service, maxSessions)
+				c.why = refuse(wire.Busy, "service %s has reached the limit of %d application connections", s.cfg.Service, maxSessions)
 			}
 			c.answer(&wire.App{Kind: wire.Hello}, c.why)
 			conn.Close()
@@ -146,22 +146,22 @@ func (c *session) run() {
 		fd := received(oob[:oobn])
 		var m wire.App
 		if flags&unix.MSG_TRUNC != 0 || n > wire.MaxApp {
-			err = fmt.Errorf("a message of more than %d bytes", wire.MaxApp)
+			err = fmt.Errorf("the message is larger than %d bytes", wire.MaxApp)
 		} else {
 			err = wire.ParseApp(buf[:n], &m)
 		}
 		if err == nil && (m.Kind == wire.Hello) == greeted {
-			err = errors.New("the first message, and only that, is hello")
+			err = errors.New("Hello must be the first message and must be sent only once")
 		}
 		if err != nil {
 			closeFD(fd)
-			c.answer(&m, refuse(wire.Invalid, "service %s: %v; the connection ends, nothing was changed", c.s.cfg.Service, err))
+			c.answer(&m, refuse(wire.Invalid, "service %s: %v; closing the connection without making changes", c.s.cfg.Service, err))
 			return
 		}
 		if !greeted { // the question was read first: the answer would be lost otherwise
 			if c.why != nil {
 				closeFD(fd)
-				c.s.log.Warn("a process was turned away", "pid", c.peer.PID, "uid", c.peer.UID, "err", c.why)
+				c.s.log.Warn("rejected a connection from a process", "pid", c.peer.PID, "uid", c.peer.UID, "err", c.why)
 				c.answer(&m, c.why)
 				return
 			}
@@ -182,7 +182,7 @@ func (c *session) admit(conn *socket.Conn) error {
 	c.peer = Peer{PID: int(cred.Pid), UID: cred.Uid, GID: cred.Gid}
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", cred.Pid))
 	if err != nil {
-		return fmt.Errorf("process %d cannot be looked at: %w", cred.Pid, err)
+		return fmt.Errorf("cannot inspect process %d: %w", cred.Pid, err)
 	}
 	for _, line := range strings.Split(string(b), "\n") {
 		if path, ok := strings.CutPrefix(line, "0::"); ok {
@@ -202,7 +202,7 @@ func (c *session) admit(conn *socket.Conn) error {
 func OfService(service, cgroup string, uids []uint32) func(Peer) error {
 	return func(p Peer) error {
 		if cgroup != "" && p.Cgroup != cgroup && !strings.HasPrefix(p.Cgroup, strings.TrimSuffix(cgroup, "/")+"/") {
-			return fmt.Errorf("process %d is not one of service %s: its cgroup is %q, not below %q; start it as a process of the service", p.PID, service, p.Cgroup, cgroup)
+			return fmt.Errorf("process %d does not belong to service %s: its cgroup %q is not under %q; start it as a process of the service", p.PID, service, p.Cgroup, cgroup)
 		}
 		if uids != nil && !slices.Contains(uids, p.UID) {
 			return fmt.Errorf("process %d of user %d may not use the memory of service %s, whose processes run as user %v", p.PID, p.UID, service, uids)
@@ -344,7 +344,7 @@ func (c *session) serve(m *wire.App, fd int) error {
 	}
 	o := c.open[m.Region]
 	if o == nil {
-		return refuse(wire.Unknown, "service %s: region %d was not opened on this connection", c.s.cfg.Service, m.Region)
+		return refuse(wire.Unknown, "service %s: region %d is not open on this connection", c.s.cfg.Service, m.Region)
 	}
 	switch m.Kind {
 	case wire.Append:
@@ -360,13 +360,13 @@ func (c *session) serve(m *wire.App, fd int) error {
 		c.send(&wire.App{Kind: m.Kind | wire.Answer, ID: m.ID, Region: m.Region})
 		return nil
 	}
-	return refuse(wire.Invalid, "service %s: question %d is not known to this version", c.s.cfg.Service, m.Kind)
+	return refuse(wire.Invalid, "service %s: this version does not support request type %d", c.s.cfg.Service, m.Kind)
 }
 
 func (c *session) hello(m *wire.App) error {
 	s := c.s
 	if m.Value != wire.Version {
-		return refuse(wire.Invalid, "service %s: protocol version %d, this server speaks %d: use a library of the server's version", s.cfg.Service, m.Value, wire.Version)
+		return refuse(wire.Invalid, "service %s: the library uses protocol version %d, but the server uses version %d; use the library that matches the server", s.cfg.Service, m.Value, wire.Version)
 	}
 	s.mu.Lock()
 	c.met, c.what = true, m.Flags
@@ -406,7 +406,7 @@ func (c *session) opens(m *wire.App, fd int) error {
 	}
 	if (ask.Flags&wire.OpenBring != 0) != (fd >= 0) {
 		closeFD(fd)
-		return refuse(wire.Invalid, "region %s: memory comes with the flag that says so, and only then", ask.Name)
+		return refuse(wire.Invalid, "region %s: a memory descriptor must be sent if and only if the corresponding flag is set", ask.Name)
 	}
 	if err := c.claim(r); err != nil {
 		closeFD(fd)
@@ -436,9 +436,9 @@ func (c *session) claim(r *region) error {
 	}
 	switch {
 	case r.owner == c:
-		return refuse(wire.Busy, "region %s is open on this connection already", r.spec.Name)
+		return refuse(wire.Busy, "region %s is already open on this connection", r.spec.Name)
 	case r.owner != nil:
-		return refuse(wire.Busy, "region %s belongs to process %d: end that one first, or give this process a region of its own in the spec", r.spec.Name, r.owner.peer.PID)
+		return refuse(wire.Busy, "region %s is in use by process %d: stop that process first, or define a separate region for this one in the spec", r.spec.Name, r.owner.peer.PID)
 	}
 	r.owner, r.begun = c, time.Now()
 	return nil
@@ -529,9 +529,9 @@ func (s *Server) settled(c *session, r *region) error {
 		case !under:
 			return nil
 		case s.closed:
-			return refuse(wire.Ended, "the server of the service's memory ends")
+			return refuse(wire.Ended, "the memory server is shutting down")
 		case time.Now().After(deadline):
-			return refuse(wire.Busy, "region %s: the standby has not answered for the last checkpoint for 10 s: see hanode status", r.spec.Name)
+			return refuse(wire.Busy, "region %s: the standby has not acknowledged the last checkpoint within 10 s; see hanode status", r.spec.Name)
 		}
 		s.await(100 * time.Millisecond)
 	}

@@ -17,12 +17,12 @@ import (
 func memfd(name string, size uint64) (*os.File, error) {
 	fd, err := unix.MemfdCreate("hanode-"+name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
-		return nil, fmt.Errorf("make memory for %s: memfd_create: %w", name, err)
+		return nil, fmt.Errorf("cannot allocate memory for %s: memfd_create: %w", name, err)
 	}
 	f := os.NewFile(uintptr(fd), name)
 	if err := errors.Join(f.Truncate(int64(round(size))), seal(fd)); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("make memory for %s, %d bytes: %w", name, size, err)
+		return nil, fmt.Errorf("cannot allocate memory for %s (%d bytes): %w", name, size, err)
 	}
 	return f, nil
 }
@@ -88,14 +88,14 @@ func round(size uint64) uint64 { return image.Blocks(size) * image.Block }
 func bring(f *os.File, size uint64) error {
 	seals, err := unix.FcntlInt(f.Fd(), unix.F_GET_SEALS, 0)
 	if err != nil || seals&unix.F_SEAL_SHRINK == 0 {
-		return fmt.Errorf("the memory that came with it was not made by a server of regions (seals %#x, %v)", seals, err)
+		return fmt.Errorf("the supplied memory was not created by a memory server (seals %#x, %v)", seals, err)
 	}
 	st, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	if uint64(st.Size()) < round(size) {
-		return fmt.Errorf("the memory that came with it has %d bytes, the region %d", st.Size(), size)
+		return fmt.Errorf("the supplied memory has %d bytes, but the region needs %d", st.Size(), size)
 	}
 	return nil
 }

@@ -31,10 +31,10 @@ func (t *taking) begin(i int, o *opened, p wire.Part) error {
 	room := store.TableRoom(int(p.Blocks))
 	total := room + n*image.Block
 	if n > image.Blocks(o.size) || p.Offset > store.BufferSize(r.spec.Size) || p.Offset+total > store.BufferSize(r.spec.Size) {
-		return refuse(wire.Invalid, "region %s: a checkpoint of %d blocks at %d lies outside of its staging memory: nothing was taken", r.spec.Name, n, p.Offset)
+		return refuse(wire.Invalid, "region %s: checkpoint rejected because its %d blocks at offset %d are outside the staging memory", r.spec.Name, n, p.Offset)
 	}
 	if err := errors.Join(r.img.Reserve(o.size), r.buf.Reserve(0, 0, total)); err != nil {
-		return fmt.Errorf("nothing was taken: %w", err)
+		return fmt.Errorf("checkpoint rejected: %w", err)
 	}
 	ch, src := &t.changes[i], &t.from[i]
 	*ch = store.Change{Region: r.img, Buffer: r.buf.Name, DataOff: room}
@@ -43,14 +43,14 @@ func (t *taking) begin(i int, o *opened, p wire.Part) error {
 	}
 	*src = source{o: o, off: int64(p.Offset + room), copied: int(min(n, wire.PageBlocks))}
 	if _, err := o.stage.ReadAt(r.buf.Mem[:room+uint64(src.copied)*image.Block], int64(p.Offset)); err != nil {
-		return fmt.Errorf("region %s: read the staging memory: %w", r.spec.Name, err)
+		return fmt.Errorf("region %s: cannot read the staging memory: %w", r.spec.Name, err)
 	}
 	ch.Entries = unsafe.Slice((*store.Entry)(unsafe.Pointer(&r.buf.Mem[0])), n)
 	ch.Data = r.buf.Mem[room:total]
 	next := uint64(0)
 	for _, e := range ch.Entries {
 		if uint64(e.Block) < next || uint64(e.Block) >= image.Blocks(o.size) {
-			return refuse(wire.Invalid, "region %s: block %d of a checkpoint is out of order or beyond the region's %d bytes: nothing was taken", r.spec.Name, e.Block, o.size)
+			return refuse(wire.Invalid, "region %s: checkpoint rejected because block %d is out of order or beyond the end of the region (%d bytes)", r.spec.Name, e.Block, o.size)
 		}
 		next = uint64(e.Block) + 1
 	}

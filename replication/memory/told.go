@@ -30,7 +30,7 @@ func (s *Server) changedHere() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lost == "" && s.rebooted {
-		return "its host was started anew, and images are in memory"
+		return "its memory images were lost when the host rebooted"
 	}
 	return s.lost
 }
@@ -42,7 +42,7 @@ func (s *Server) Whole() error {
 	if s.lost == "" {
 		return nil
 	}
-	return fmt.Errorf("the memory of service %s is not whole on this member: %s; let another member serve, or take the loss: hanode force %s", s.cfg.Service, s.lost, s.cfg.Service)
+	return fmt.Errorf("the memory of service %s is incomplete on this node: %s; run the service on another node, or accept the data loss with: hanode force %s", s.cfg.Service, s.lost, s.cfg.Service)
 }
 
 // Save has the last checkpoint made of regions that are timed, before a planned move: without it what the application wrote since the one before would be lost, as by

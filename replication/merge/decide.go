@@ -114,7 +114,7 @@ func Decide(theirs *Theirs, ours *Ours, past Past, choices Choices) (Plan, error
 
 func (ch Choices) check(all []*Change) error {
 	if !slices.Contains([]Verdict{"", TakeNewer, KeepOurs, TakeTheirs, KeepBoth}, ch.Policy) {
-		return fmt.Errorf("%q is no policy: there are newer, ours, theirs and both", ch.Policy)
+		return fmt.Errorf("unknown policy %q: use newer, ours, theirs or both", ch.Policy)
 	}
 	unknown := maps.Clone(ch.ByPath)
 	for _, c := range all {
@@ -124,15 +124,15 @@ func (ch Choices) check(all []*Change) error {
 				continue
 			}
 			if !slices.Contains([]Verdict{KeepOurs, TakeTheirs, KeepBoth}, ch.ByPath[p]) {
-				return fmt.Errorf("%q is no choice for %q: there are ours, theirs and both", ch.ByPath[p], p)
+				return fmt.Errorf("invalid choice %q for %q: use ours, theirs or both", ch.ByPath[p], p)
 			}
 			if first = cmp.Or(first, p); ch.ByPath[p] != ch.ByPath[first] {
-				return fmt.Errorf("%q and %q belong to one change: make the same choice for both", first, p)
+				return fmt.Errorf("%q and %q are part of the same change: make the same choice for both", first, p)
 			}
 		}
 	}
 	if len(unknown) > 0 {
-		return fmt.Errorf("the set does not change %q: name files as --plan shows them", slices.Sorted(maps.Keys(unknown))[0])
+		return fmt.Errorf("the set does not change %q: use the file names that --plan shows", slices.Sorted(maps.Keys(unknown))[0])
 	}
 	return nil
 }
@@ -329,11 +329,11 @@ func (d *decider) compare(c *Change) {
 		same = same && !d.needsReplay(id) && (o == nil || d.survives(id))
 		switch {
 		case d.past.Torn[d.ref(id)]:
-			c.torn, c.Collision = true, "a merge was interrupted in it: name it with --theirs to finish that"
+			c.torn, c.Collision = true, "an earlier merge of this file was interrupted; finish it with --theirs"
 		case o == nil && !f.Born && d.survives(id):
-			collide("it was removed or replaced here")
+			collide("deleted or replaced in the volume")
 		case o != nil && d.touched(id):
-			collide("it was changed here too")
+			collide("also modified in the volume")
 		}
 	}
 	for _, s := range c.slots {
@@ -342,9 +342,9 @@ func (d *decider) compare(c *Change) {
 		switch {
 		case has == d.ref(x.base) || has == d.ref(x.end) && (x.base == 0 || d.ourFile(x.base) == nil):
 		case has == 0:
-			collide("it was removed or renamed here")
+			collide("deleted or renamed in the volume")
 		default:
-			collide("another file has its name here")
+			collide("another file in the volume has the same name")
 		}
 	}
 	if same && !c.torn {
@@ -364,7 +364,7 @@ func (d *decider) choose(c *Change) {
 	case v != "":
 	case c.torn && policy != TakeTheirs:
 	case c.Database && !d.choices.Databases:
-		if c.Collision = cmp.Or(c.Collision, "it belongs to a database"); policy == KeepOurs {
+		if c.Collision = cmp.Or(c.Collision, "part of a database"); policy == KeepOurs {
 			v = KeepOurs
 		}
 	case c.Collision == "":
@@ -382,7 +382,7 @@ func (d *decider) choose(c *Change) {
 		return d.survives(id) && !f.Born && !f.Kept && (v == KeepBoth || d.ourFile(id) == nil || d.touched(id))
 	}
 	if (v == TakeTheirs || v == KeepBoth) && slices.ContainsFunc(c.files, lacks) {
-		v, c.Collision = Open, "the set has not kept its content"
+		v, c.Collision = Open, "its content was not saved in the set"
 	}
 	if v == "" || v == TakeTheirs && c.blocked {
 		v = Open

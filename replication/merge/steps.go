@@ -121,18 +121,18 @@ func (d *decider) misfit(c *Change, o *outcome) string {
 	names := d.renames(c)
 	for _, id := range c.files {
 		if len(d.bases[id]) > 0 && len(d.ends[id]) == 0 && d.survives(id) && !d.keepsName(id) {
-			return "the set has changed it, and it would have no name here"
+			return "modified in the set, but would be left without a name in the volume"
 		}
 	}
 	for _, s := range slices.SortedFunc(maps.Keys(names), compareSlots) {
 		old := d.ours.Slots[s]
 		switch f := d.ours.Files[old]; {
 		case d.owner[old] != nil && d.owner[old] != c, o.wanted[s] > 1 && d.owner[old] != c:
-			return "another file of the set has its name here"
+			return "another file from the set uses the same name"
 		case f != nil && f.IsDir() && o.parent[old] == 0 && f.Entries+o.entries[old] > 0:
-			return "the directory here is not empty"
+			return "the directory is not empty in the volume"
 		case names[s] != 0 && !o.reaches(s.Dir):
-			return "its directory is not here"
+			return "its parent directory does not exist in the volume"
 		}
 	}
 	return ""

@@ -112,7 +112,7 @@ func SetAside(ctx context.Context, opt AsideOptions) (Set, error) {
 	}
 	s, err := setAside(ctx, opt)
 	if err != nil {
-		return s, fmt.Errorf("set aside operations %d to %d in %s, which nobody else has: %w. They stay where they are; make room there, or see to the disk", opt.From, opt.To, opt.Dir, err)
+		return s, fmt.Errorf("cannot save operations %d to %d as divergent writes in %s: %w. They remain in this replica, and no other node has them. Free up disk space there, or check the disk", opt.From, opt.To, opt.Dir, err)
 	}
 	return s, nil
 }
@@ -130,7 +130,7 @@ func setAside(ctx context.Context, opt AsideOptions) (Set, error) {
 	}
 	if first := opt.Journal.First(); opt.From < first {
 		a.set.Lost, a.opt.From = first-opt.From, first
-		opt.Why += fmt.Sprintf("; %d earlier operations are lost, because the journal no longer had them, and files that only they changed are not kept", a.set.Lost)
+		opt.Why += fmt.Sprintf("; %d earlier operations were no longer in the journal and are lost, so files changed only by those operations were not saved", a.set.Lost)
 	}
 	if err := a.records(ctx); err != nil {
 		return Set{}, err
@@ -324,7 +324,7 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	}
 	f.Size = s.Size
 	if used := min(s.Blocks*512, s.Size); a.set.Kept+used > a.opt.Most {
-		f.Omitted = fmt.Sprintf("with its %d bytes the set would have more than %d", used, a.opt.Most)
+		f.Omitted = fmt.Sprintf("its %d bytes would make the set exceed the limit of %d bytes", used, a.opt.Most)
 		a.set.Omitted++
 		return nil
 	}
@@ -344,7 +344,7 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	defer dst.Close()
 	n, err := copySparse(ctx, dst, src, s.Size)
 	if err != nil {
-		return fmt.Errorf("keep the content of file id %x: %w", uint64(k.id), err)
+		return fmt.Errorf("cannot save the content of file id %x: %w", uint64(k.id), err)
 	}
 	f.Kept = true
 	a.set.Kept += n

@@ -53,18 +53,18 @@ func Summaries(dir string) ([]*Summary, error) {
 }
 
 // ErrNoSet is the error for a name that belongs to no set.
-var ErrNoSet = errors.New("`hanode volume divergent list` shows the sets")
+var ErrNoSet = errors.New("run `hanode volume divergent list` to see the divergent sets")
 
 // Summarize describes one set. The first call reads the listing and verifies its checksum.
 func Summarize(dir, name string) (*Summary, error) {
 	if name == "" || name != filepath.Base(name) || strings.HasPrefix(name, ".") {
-		return nil, fmt.Errorf("%q is not the name of a set: %w", name, ErrNoSet)
+		return nil, fmt.Errorf("invalid set name %q: %w", name, ErrNoSet)
 	}
 	path := filepath.Join(dir, name, listingName)
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
 		summaries.Delete(path)
-		return nil, fmt.Errorf("there is no set %q in %s: %w", name, dir, ErrNoSet)
+		return nil, fmt.Errorf("set %q not found in %s: %w", name, dir, ErrNoSet)
 	} else if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (s *Summary) scan(listing *os.File) error {
 		return err
 	}
 	if head != fmt.Sprintf("%s%08x\n", listingHead, sum.Sum32()) {
-		return errors.New("its checksum is wrong")
+		return errors.New("checksum mismatch")
 	}
 	start := int64(len(head))
 	dec := json.NewDecoder(bufio.NewReaderSize(io.NewSectionReader(listing, start, s.stat.Size()), 64<<10))
@@ -155,7 +155,7 @@ func (s *Summary) Page(cursor int64) (files []AsideFile, next int64, err error) 
 		return nil, 0, nil
 	}
 	if cursor < s.First || cursor >= s.end {
-		return nil, 0, fmt.Errorf("%d is not a cursor of set %s", cursor, s.Name)
+		return nil, 0, fmt.Errorf("invalid cursor %d for set %s", cursor, s.Name)
 	}
 	f, err := os.Open(s.listing)
 	if err != nil {
@@ -176,7 +176,7 @@ func (s *Summary) Page(cursor int64) (files []AsideFile, next int64, err error) 
 		err = dec.Decode(&files[len(files)-1])
 	}
 	if err != nil {
-		return nil, 0, fmt.Errorf("read %s at cursor %d: %w", s.listing, cursor, err)
+		return nil, 0, fmt.Errorf("cannot read %s at cursor %d: %w", s.listing, cursor, err)
 	}
 	if next == s.end {
 		next = 0

@@ -354,10 +354,10 @@ func (c *contents) answer(m message) error {
 	w := c.writers[int(m.req)%len(c.writers)]
 	c.mu.Unlock()
 	if r == nil {
-		return fmt.Errorf("%w: content that was not asked for", ErrFrame)
+		return fmt.Errorf("%w: received content that was not requested", ErrFrame)
 	}
 	if n := max(m.len, int64(len(m.data))); m.kind != mDone && (m.off < r.off || n > r.len || m.off > r.off+r.len-n) {
-		return fmt.Errorf("%w: content at %d of %d bytes was not asked for", ErrFrame, m.off, n)
+		return fmt.Errorf("%w: the content at offset %d (%d bytes) was not requested", ErrFrame, m.off, n)
 	}
 	select {
 	case w <- answer{m, r}:
@@ -398,13 +398,13 @@ func (c *contents) take(a answer) error {
 	switch a.kind {
 	case mDiffers:
 		if c.differs == nil {
-			return fmt.Errorf("%w: a comparison that was not asked for", ErrFrame)
+			return fmt.Errorf("%w: received a comparison that was not requested", ErrFrame)
 		}
 		c.differs(a.r.id, a.off, a.len)
 		return nil
 	case mData, mZero:
 		if c.differs != nil {
-			return fmt.Errorf("%w: content in a comparison", ErrFrame)
+			return fmt.Errorf("%w: received file content during a comparison", ErrFrame)
 		}
 		return c.put(a)
 	}

@@ -17,7 +17,7 @@ func (t *target) apply(op replication.Op) error {
 	op.Volume = t.opt.Volume
 	a, err := t.t.Apply(&op)
 	if err == nil && a.Missing {
-		err = fmt.Errorf("%v of file id %x: file id %x is not here: %w", op.Kind, uint64(op.ID), uint64(a.Lacks), unix.ESTALE)
+		err = fmt.Errorf("cannot apply %v to file id %x: file id %x does not exist on this replica: %w", op.Kind, uint64(op.ID), uint64(a.Lacks), unix.ESTALE)
 	}
 	return err
 }
@@ -207,7 +207,7 @@ func (t *target) nodes(ids []FileID, fn func(*tree.Item) error, lost func(FileID
 				return err
 			}
 			if m.kind != mNode || m.flags&fGone == 0 && (len(m.items) != 1 || m.items[0].ID != m.id) {
-				return fmt.Errorf("%w: no answer about an inode", ErrFrame)
+				return fmt.Errorf("%w: expected a reply about an inode", ErrFrame)
 			}
 			if m.flags&fGone == 0 {
 				if err := fn(&m.items[0]); err != nil {
@@ -287,7 +287,7 @@ func (t *target) openOnes() (open []FileID, err error) {
 			return nil, err
 		}
 		if m.kind != mOpens {
-			return nil, fmt.Errorf("%w: no answer about open files", ErrFrame)
+			return nil, fmt.Errorf("%w: expected a list of open files", ErrFrame)
 		}
 		ids, last = append(ids, m.ids...), m.flags&fLast != 0
 	}

@@ -25,7 +25,7 @@ func (f *AsideFile) Part() string { return f.content("", "") }
 // PartPath is where a part of a set lies. It refuses names that lead anywhere else.
 func PartPath(dir, set, part string) (string, error) {
 	if !partRE.MatchString(set + "/" + part) {
-		return "", fmt.Errorf("%q is not the name of a set, or %q of no part of one: %w", set, part, os.ErrNotExist)
+		return "", fmt.Errorf("invalid set name %q or part name %q: %w", set, part, os.ErrNotExist)
 	}
 	return filepath.Join(dir, set, part), nil
 }

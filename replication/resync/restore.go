@@ -47,9 +47,9 @@ func Diff(ctx context.Context, dir, set string, cursor int64, trees []*Tree) (pa
 	for _, f := range files {
 		c := Compared{AsideFile: f}
 		if int(f.Number) > len(trees) || f.Number == 0 {
-			c.Now = "its volume is no more"
+			c.Now = "its volume no longer exists"
 		} else if c.Now, c.First, err = compare(ctx, &f, f.content(dir, set), trees[f.Number-1]); err != nil {
-			return page, fmt.Errorf("compare file id %x of %s: %w", uint64(f.ID), set, err)
+			return page, fmt.Errorf("cannot compare file id %x of set %s: %w", uint64(f.ID), set, err)
 		}
 		page.Files = append(page.Files, c)
 	}
@@ -61,15 +61,15 @@ func compare(ctx context.Context, f *AsideFile, kept string, t *Tree) (now strin
 	i, err := t.Inode(f.ID)
 	switch {
 	case gone(err) && f.Kind == kindAbsent:
-		return "gone, as it was", 0, nil
+		return "absent on both sides", 0, nil
 	case gone(err):
 		return "gone", 0, nil
 	case err != nil:
 		return "", 0, err
 	case kindText(i.Type) != f.Kind:
-		return "it was " + f.Kind + ", now it is a " + kindText(i.Type), 0, nil
+		return "type changed from " + f.Kind + " to " + kindText(i.Type), 0, nil
 	case f.Omitted != "":
-		return "its content was not kept: " + f.Omitted, 0, nil
+		return "content not saved: " + f.Omitted, 0, nil
 	case !f.Kept && (i.Target != f.Target || i.Stat.Mode&0o7777 != f.Mode || i.Stat.UID != f.UID || i.Stat.GID != f.GID):
 		return "attributes differ", 0, nil
 	case !f.Kept:
@@ -90,7 +90,7 @@ func compare(ctx context.Context, f *AsideFile, kept string, t *Tree) (now strin
 	case err != nil:
 		return "", 0, err
 	case at >= 0 || f.Size != i.Stat.Size:
-		return fmt.Sprintf("content differs: %d bytes then, %d now", f.Size, i.Stat.Size), max(at, 0), nil
+		return fmt.Sprintf("content differs: %d bytes in the set, %d in the volume", f.Size, i.Stat.Size), max(at, 0), nil
 	case i.Stat.Mode&0o7777 != f.Mode || i.Stat.UID != f.UID || i.Stat.GID != f.GID:
 		return "attributes differ", 0, nil
 	}
@@ -165,11 +165,11 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 	case err != nil:
 		return r, err
 	case len(found) == 0:
-		return r, fmt.Errorf("%s has no file %q: `hanode volume divergent diff` shows what it has", set, which)
+		return r, fmt.Errorf("set %s does not contain %q: run `hanode volume divergent diff` to list its files", set, which)
 	case len(found) > 1:
-		return r, fmt.Errorf("%s has %d files that were at %q: name one by its id (%x, %x, …)", set, len(found), which, uint64(found[0].ID), uint64(found[1].ID))
+		return r, fmt.Errorf("set %s contains %d files with the path %q: specify one by its id (%x, %x, …)", set, len(found), which, uint64(found[0].ID), uint64(found[1].ID))
 	case !found[0].Kept:
-		return r, fmt.Errorf("the content of %q was not kept (%s): the records of what was done to it are in %s", which, found[0].Kind+" "+found[0].Omitted, filepath.Join(dir, set, recordsName))
+		return r, fmt.Errorf("the content of %q was not saved (%s); the operations on it are recorded in %s", which, found[0].Kind+" "+found[0].Omitted, filepath.Join(dir, set, recordsName))
 	}
 	f := found[0]
 	if st, err := os.Stat(to); err == nil && st.IsDir() {
@@ -187,7 +187,7 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 	defer src.Close()
 	dst, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return r, fmt.Errorf("%s exists, and is not overwritten: name another place", to)
+		return r, fmt.Errorf("%s already exists and will not be overwritten: choose another destination", to)
 	} else if err != nil {
 		return r, err
 	}
@@ -196,7 +196,7 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 		err = cerr
 	}
 	if err != nil {
-		return r, fmt.Errorf("restore %q to %s, which is incomplete: %w", which, to, err)
+		return r, fmt.Errorf("cannot restore %q, so %s is incomplete: %w", which, to, err)
 	}
 	return r, nil
 }
@@ -214,7 +214,7 @@ func fill(ctx context.Context, dst, src *os.File, f *AsideFile) error {
 	sec, nsec := replication.SplitTime(f.Mtime)
 	at := unix.Timespec{Sec: sec, Nsec: int64(nsec)}
 	if err := unix.UtimesNanoAt(unix.AT_FDCWD, dst.Name(), []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW); err != nil { // os.Chtimes ends in 2262
-		return fmt.Errorf("set the times: %w", err)
+		return fmt.Errorf("cannot set the timestamps: %w", err)
 	}
 	return dst.Sync()
 }

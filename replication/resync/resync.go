@@ -257,7 +257,7 @@ func (l *link) send() error {
 			n := whole(out, MaxFrame-frameHead)
 			frame = seal(frame[:0], out[:n])
 			if err := l.ch.Send(frame); err != nil {
-				err = fmt.Errorf("send to the other side of the resync: %w", err)
+				err = fmt.Errorf("cannot send to the resync peer: %w", err)
 				l.fail(err)
 				return err
 			}
@@ -290,7 +290,7 @@ func (l *link) recv(fn func(message) (stop bool, err error)) error {
 	for {
 		frame, err := l.ch.Recv()
 		if err != nil {
-			return fmt.Errorf("receive from the other side of the resync: %w", err)
+			return fmt.Errorf("cannot receive from the resync peer: %w", err)
 		}
 		l.received.Add(int64(len(frame)))
 		body, err := unseal(frame)
@@ -303,7 +303,7 @@ func (l *link) recv(fn func(message) (stop bool, err error)) error {
 				return err
 			}
 			if m.kind == mFail {
-				return fmt.Errorf("the other side of the resync: %w", errors.New(m.text))
+				return fmt.Errorf("the resync peer reported an error: %w", errors.New(m.text))
 			}
 			if stop, err := fn(m); stop || err != nil {
 				return err

@@ -23,7 +23,7 @@ type NoRoom struct {
 }
 
 func (e *NoRoom) Error() string {
-	return fmt.Sprintf("the active's files need %d more %s here, and %d are free", e.Need, e.Of, e.Free)
+	return fmt.Sprintf("the resync needs %d more %s on this node, but only %d are free", e.Need, e.Of, e.Free)
 }
 
 // Unwrap says that it is the error of a full disk.

@@ -68,7 +68,7 @@ func (s *source) run() error {
 	})
 	err := s.link.recv(func(m message) (bool, error) {
 		if s.hash == nil && m.kind != mHello {
-			return false, fmt.Errorf("%w: the first message is %d", ErrFrame, m.kind)
+			return false, fmt.Errorf("%w: unexpected first message of type %d", ErrFrame, m.kind)
 		}
 		switch m.kind {
 		case mBye:
@@ -84,7 +84,7 @@ func (s *source) run() error {
 				return false, context.Cause(ctx)
 			}
 		}
-		return false, fmt.Errorf("%w: a follower does not send message %d", ErrFrame, m.kind)
+		return false, fmt.Errorf("%w: unexpected message of type %d from the replica", ErrFrame, m.kind)
 	})
 	if err != nil {
 		cancel(err)
@@ -105,10 +105,10 @@ func (s *source) run() error {
 
 func (s *source) hello(m message) (err error) {
 	if s.hash != nil {
-		return fmt.Errorf("%w: a second greeting", ErrFrame)
+		return fmt.Errorf("%w: duplicate handshake", ErrFrame)
 	}
 	if uint8(m.id) != s.opt.Volume {
-		return fmt.Errorf("%w: it asks for volume %d on the channel of volume %d", ErrFrame, m.id, s.opt.Volume)
+		return fmt.Errorf("%w: volume %d was requested on the channel for volume %d", ErrFrame, m.id, s.opt.Volume)
 	}
 	if s.hash, err = newHasher(append([]byte(nil), m.data...)); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (w *worker) answer(m message) error {
 		if gone(err) {
 			out.flags = fGone
 		} else if err != nil {
-			return fmt.Errorf("read file id %x on the source: %w", uint64(m.id), err)
+			return fmt.Errorf("cannot read file id %x on the source: %w", uint64(m.id), err)
 		} else {
 			if w.changed {
 				withChanged(&i)
@@ -213,7 +213,7 @@ func (w *worker) list(m message) error {
 		out.flags = fGone | fLast
 		return w.link.post(out)
 	} else if err != nil {
-		return fmt.Errorf("read directory %x on the source: %w", uint64(m.id), err)
+		return fmt.Errorf("cannot read directory %x on the source: %w", uint64(m.id), err)
 	}
 	if n := len(self.Xattrs); n > maxRow {
 		return tooMany(self.ID, n)
@@ -230,7 +230,7 @@ func (w *worker) list(m message) error {
 		err = l.byCookies()
 	}
 	if err != nil && !gone(err) {
-		return fmt.Errorf("list directory %x on the source: %w", uint64(m.id), err)
+		return fmt.Errorf("cannot list directory %x on the source: %w", uint64(m.id), err)
 	}
 	l.out.flags |= fLast
 	return w.link.post(l.out)
@@ -305,7 +305,7 @@ func (l *listing) add(i tree.Item) error {
 }
 
 func tooMany(id FileID, n int) error {
-	return fmt.Errorf("file id %x has extended attributes of %d bytes in all, a resync carries at most %d: remove some", uint64(id), n, maxRow)
+	return fmt.Errorf("file id %x has %d bytes of extended attributes, but a resync can transfer at most %d: remove some attributes", uint64(id), n, maxRow)
 }
 
 // blocks compares a range with the follower's hashes and sends what differs.
@@ -318,7 +318,7 @@ func (w *worker) blocks(m message) error {
 			done.flags = fGone
 			return w.link.post(done)
 		} else if err != nil {
-			return fmt.Errorf("open file id %x on the source: %w", uint64(m.id), err)
+			return fmt.Errorf("cannot open file id %x on the source: %w", uint64(m.id), err)
 		}
 		w.file = f
 	}
@@ -331,7 +331,7 @@ func (w *worker) blocks(m message) error {
 	case errors.Is(err, syscall.ENXIO):
 		data = 1 << 62 // nothing but a hole up to the end
 	case err != nil:
-		return fmt.Errorf("look for data in file id %x on the source: %w", uint64(m.id), err)
+		return fmt.Errorf("cannot seek to the data in file id %x on the source: %w", uint64(m.id), err)
 	}
 	if m.flags&fZero != 0 && data >= end {
 		done.off = data
@@ -352,7 +352,7 @@ func (w *worker) blocks(m message) error {
 		done.flags = fGone
 		return w.link.post(done)
 	} else if err != nil {
-		return fmt.Errorf("read file id %x at %d on the source: %w", uint64(m.id), m.off, err)
+		return fmt.Errorf("cannot read file id %x at offset %d on the source: %w", uint64(m.id), m.off, err)
 	}
 	if err := w.send(m, b); err != nil {
 		return err

@@ -36,7 +36,7 @@ type span struct{ from, to int64 }
 const mostTouched = 1 << 19
 
 // ErrLongTail says that a tail touches too much to be undone: a walk has to find the differences.
-var ErrLongTail = errors.New("the operations touch too many files")
+var ErrLongTail = errors.New("the operations affect too many files")
 
 // ReadTails reads the records from..to of a journal. It returns the tail of each volume.
 func ReadTails(j *journal.Journal, from, to uint64, volumes int) ([]Tail, error) {
@@ -58,7 +58,7 @@ func ReadTails(j *journal.Journal, from, to uint64, volumes int) ([]Tail, error)
 			return nil, fmt.Errorf("record %d: %w", from, err)
 		}
 		if op.Volume == 0 || int(op.Volume) > volumes {
-			return nil, fmt.Errorf("record %d is of volume %d, and there are %d", from, op.Volume, volumes)
+			return nil, fmt.Errorf("record %d refers to volume %d, but the service has only %d", from, op.Volume, volumes)
 		}
 		if size += tails[op.Volume-1].note(&op); size > mostTouched {
 			return nil, ErrLongTail

@@ -22,7 +22,7 @@ func Run(ctx context.Context, ch Channel, t *Tree, opt TargetOptions) (Result, e
 	r := Result{Progress: tg.progress(), Sent: tg.link.sent.Load(), Created: tg.created, Placed: tg.placed, Taken: tg.taken, Changed: tg.changed,
 		Files: tg.content.files.Load(), ByID: tg.byID}
 	if err != nil {
-		return r, fmt.Errorf("resync of volume %d: %w", opt.Volume, err)
+		return r, fmt.Errorf("cannot resync volume %d: %w", opt.Volume, err)
 	}
 	return r, nil
 }
@@ -196,7 +196,7 @@ func (t *target) receive(m message) (bool, error) {
 		}
 		t.mu.Unlock()
 		if c == nil {
-			return false, fmt.Errorf("%w: an answer to what was not asked", ErrFrame)
+			return false, fmt.Errorf("%w: received a reply without a request", ErrFrame)
 		}
 		select {
 		case c <- m:
@@ -208,7 +208,7 @@ func (t *target) receive(m message) (bool, error) {
 		m.data = append([]byte(nil), m.data...)
 		return false, t.content.answer(m)
 	}
-	return false, fmt.Errorf("%w: a source does not send message %d", ErrFrame, m.kind)
+	return false, fmt.Errorf("%w: unexpected message of type %d from the source", ErrFrame, m.kind)
 }
 
 // ask posts a request whose answer comes to c.
@@ -269,7 +269,7 @@ func (t *target) walk() error {
 		}
 		d := open[m.id]
 		if d == nil || m.kind != mListing {
-			return fmt.Errorf("%w: a listing of what was not asked for", ErrFrame)
+			return fmt.Errorf("%w: received a directory listing that was not requested", ErrFrame)
 		}
 		if m.flags&fGone != 0 {
 			delete(open, d.id)

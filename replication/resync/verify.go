@@ -67,7 +67,7 @@ func Verify(ctx context.Context, ch Channel, t *Tree, opt VerifyOptions) (Report
 	err := tg.run(ctx, v.work)
 	v.report.Inodes, v.report.Bytes, v.report.Took = tg.inodes.Load(), tg.content.done.Load(), time.Since(tg.began)
 	if err != nil {
-		return v.report, fmt.Errorf("verify volume %d: %w", opt.Volume, err)
+		return v.report, fmt.Errorf("cannot verify volume %d: %w", opt.Volume, err)
 	}
 	return v.report, nil
 }
@@ -352,7 +352,7 @@ func (v *verifier) contentAgain(id FileID) error {
 			continue
 		}
 		v.note(Difference{ID: id, Path: v.pathOf(id), What: "content", Source: describe(&before, true),
-			Here: fmt.Sprintf("%d bytes in blocks that differ, the first at %d", n, at)})
+			Here: fmt.Sprintf("%d bytes in differing blocks, starting at offset %d", n, at)})
 		return nil
 	}
 	v.report.Undecided++

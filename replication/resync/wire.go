@@ -103,7 +103,7 @@ type message struct {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ErrFrame is the error for a frame that is not what the other side should send: damaged, oversized or of another version.
-var ErrFrame = errors.New("a frame of the resync is not one")
+var ErrFrame = errors.New("invalid resync frame")
 
 func seal(b, body []byte) []byte {
 	b = append(b, 0, 0, 0, 0)
@@ -115,13 +115,13 @@ func seal(b, body []byte) []byte {
 func unseal(b []byte) ([]byte, error) {
 	switch {
 	case len(b) < frameHead || len(b) > MaxFrame:
-		return nil, fmt.Errorf("%w: it has %d bytes", ErrFrame, len(b))
+		return nil, fmt.Errorf("%w: unexpected size of %d bytes", ErrFrame, len(b))
 	case string(b[4:7]) != magic[:3]:
-		return nil, fmt.Errorf("%w: it does not begin with %q", ErrFrame, magic[:3])
+		return nil, fmt.Errorf("%w: it does not start with %q", ErrFrame, magic[:3])
 	case b[7] != magic[3]:
-		return nil, fmt.Errorf("%w: it has version %d, this hanode speaks version %d: bring both nodes to one version", ErrFrame, b[7], magic[3])
+		return nil, fmt.Errorf("%w: the peer uses protocol version %d, but this node uses version %d; run the same hanode version on both nodes", ErrFrame, b[7], magic[3])
 	case crc32.Checksum(b[4:], castagnoli) != binary.LittleEndian.Uint32(b):
-		return nil, fmt.Errorf("%w: its checksum is wrong", ErrFrame)
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrFrame)
 	}
 	return b[frameHead:], nil
 }
@@ -254,12 +254,12 @@ func (r *reader) item() (i tree.Item) {
 // parse reads the message at the beginning of b. Its data is a part of b.
 func parse(b []byte) (m message, rest []byte, err error) {
 	if len(b) < messageHead {
-		return m, nil, fmt.Errorf("%w: %d bytes are left over", ErrFrame, len(b))
+		return m, nil, fmt.Errorf("%w: %d trailing bytes", ErrFrame, len(b))
 	}
 	m.kind = kind(b[0])
 	n := int(binary.LittleEndian.Uint32(b[1:]))
 	if n > maxBody || n > len(b)-messageHead {
-		return m, nil, fmt.Errorf("%w: message %d of %d bytes", ErrFrame, m.kind, n)
+		return m, nil, fmt.Errorf("%w: message of type %d is too long (%d bytes)", ErrFrame, m.kind, n)
 	}
 	r := reader{b: b[messageHead : messageHead+n]}
 	switch m.kind {
@@ -304,10 +304,10 @@ func parse(b []byte) (m message, rest []byte, err error) {
 			m.ids = append(m.ids, FileID(r.u64()))
 		}
 	default:
-		return m, nil, fmt.Errorf("%w: message of kind %d", ErrFrame, m.kind)
+		return m, nil, fmt.Errorf("%w: unknown message type %d", ErrFrame, m.kind)
 	}
 	if r.short || len(r.b) > 0 {
-		return m, nil, fmt.Errorf("%w: message %d of %d bytes contradicts itself", ErrFrame, m.kind, n)
+		return m, nil, fmt.Errorf("%w: malformed message of type %d (%d bytes)", ErrFrame, m.kind, n)
 	}
 	return m, b[messageHead+n:], nil
 }
@@ -394,14 +394,14 @@ func (c *conn) recv() error {
 	}
 	n := binary.LittleEndian.Uint32(head[:])
 	if n > MaxFrame {
-		return fmt.Errorf("%w: it says that it has %d bytes", ErrFrame, n)
+		return fmt.Errorf("%w: the declared size of %d bytes is too large", ErrFrame, n)
 	}
 	if cap(c.in) < int(n) {
 		c.in = make([]byte, n)
 	}
 	c.in = c.in[:n]
 	if _, err := io.ReadFull(c.rw, c.in); err != nil {
-		return fmt.Errorf("a frame is cut short: %w", err)
+		return fmt.Errorf("received a truncated frame: %w", err)
 	}
 	return nil
 }

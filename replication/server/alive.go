@@ -36,7 +36,7 @@ func (s *Server) watch(every time.Duration) {
 				waits = false
 			case <-t.C:
 				if quiet++; quiet%aliveTicks == 0 && !s.leaves() && s.cfg.Events.Failed != nil {
-					s.cfg.Events.Failed(fmt.Sprintf("its volume server has not answered for %v", aliveTicks*every))
+					s.cfg.Events.Failed(fmt.Sprintf("its volume server has not responded for %v", aliveTicks*every))
 				}
 			}
 		}

@@ -56,11 +56,11 @@ func (w *works) setAside(from, to uint64) error {
 		names = append(names, w.start.Volumes[i].Name)
 	}
 	set, err := resync.SetAside(w.h.ctx, resync.AsideOptions{Dir: w.asideDir(), Journal: w.journal, From: from, To: to, Trees: w.trees, Names: names, Now: time.Now(),
-		Why: "the group went on without them"})
+		Why: "the service continued on another node without these operations"})
 	if err != nil {
 		return err
 	}
-	w.h.log.Warn("operations that nobody else has were set aside", "set", set.Name, "operations", set.Operations, "files", len(set.Files), "lost", set.Lost)
+	w.h.log.Warn("operations that no other node has were saved as divergent writes", "set", set.Name, "operations", set.Operations, "files", len(set.Files), "lost", set.Lost)
 	return nil
 }
 
@@ -88,18 +88,18 @@ func (w *works) divergent(ctx context.Context, o Order) (json.RawMessage, error)
 		v, err = resync.Diff(ctx, w.asideDir(), d.Set, d.Cursor, w.trees)
 	case "divergent-restore":
 		if !filepath.IsAbs(d.To) {
-			return nil, fmt.Errorf("%q is not a whole path to write to", d.To)
+			return nil, fmt.Errorf("the destination %q is not an absolute path", d.To)
 		}
 		for i := range w.start.Volumes { // a process that uses its own mount waits for itself
 			if p := w.start.Volumes[i].Path; d.To == p || strings.HasPrefix(d.To, p+"/") {
-				return nil, fmt.Errorf("%s lies in the volume itself: name a place outside, look at the file, and copy it", d.To)
+				return nil, fmt.Errorf("%s is inside the volume: restore to a directory outside it, check the file, and then copy it into the volume", d.To)
 			}
 		}
 		v, err = resync.Restore(ctx, w.asideDir(), d.Set, d.File, d.To)
 	case "divergent-discard":
 		err = resync.Discard(w.asideDir(), d.Set)
 	default:
-		return nil, fmt.Errorf("an order to %s a volume is not known to this version", o.What)
+		return nil, fmt.Errorf("this version does not support the volume operation %q", o.What)
 	}
 	if err != nil {
 		return nil, err

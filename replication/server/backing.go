@@ -36,16 +36,16 @@ func (s *Start) prepare() (made bool, err error) {
 		case e != nil:
 			return made, e
 		case !empty:
-			return made, fmt.Errorf("%w (it holds something else)", err)
+			return made, fmt.Errorf("%w (the directory contains other files)", err)
 		case !s.Make:
-			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, and this node has had its data: mount the disk that belongs there, or order a new copy: hanode volume replace %s/%s --node %s",
+			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, although this node had a replica: mount the disk that belongs there, or rebuild the replica with: hanode volume replace %s/%s --node %s",
 				dir, s.Service, s.Volumes[i].Name, s.Service, s.Volumes[i].Name, s.Name)
 		}
 		if err := s.lost(i); err != nil {
 			return made, err
 		}
 		if err := tree.Make(dir); err != nil {
-			return made, fmt.Errorf("make the backing directory of volume %s/%s: %w", s.Service, s.Volumes[i].Name, err)
+			return made, fmt.Errorf("cannot create the backing directory of volume %s/%s: %w", s.Service, s.Volumes[i].Name, err)
 		}
 		if err := tree.Cover(dir, s.Volumes[i].Path); err != nil { // a copy that follows gets the active's by its first comparison
 			return made, err
@@ -73,7 +73,7 @@ func (s *Start) lost(i int) error {
 	if err != nil {
 		return err
 	}
-	st.Inconsistent, st.Why = true, fmt.Sprintf("volume %s was made anew", s.Volumes[i].Name)
+	st.Inconsistent, st.Why = true, fmt.Sprintf("volume %s was recreated", s.Volumes[i].Name)
 	return journal.StoreState(disk.OS{}, first, st)
 }
 
@@ -85,7 +85,7 @@ func take(dir string) (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("%s is in use by a volume server that has not ended yet: try again in a moment (%w)", dir, err)
+		return nil, fmt.Errorf("%s is in use by a volume server that has not exited yet: try again in a moment (%w)", dir, err)
 	}
 	return f, nil
 }
@@ -124,7 +124,7 @@ func (s *Start) loadState(j *journal.Journal, made bool) (journal.State, error) 
 	if errors.Is(err, journal.ErrNoState) {
 		st = journal.State{Cluster: s.Data, Boot: s.Boot, Clean: true}
 		if !made || j.Last().Seq > 0 {
-			st.Inconsistent, st.Why = true, "its file `state` is missing"
+			st.Inconsistent, st.Why = true, "its `state` file is missing"
 		}
 		return st, journal.StoreState(disk.OS{}, dir, st)
 	}
@@ -153,7 +153,7 @@ func setsAside(dir string) int {
 // power: it stays promotable. The process has to end after it.
 func (w *works) distrust(why string) error {
 	if w.tenure.Load() != nil {
-		return errors.New("this copy is the active's: it is the one that others are compared with")
+		return errors.New("this is the active replica, which is the reference for all comparisons")
 	}
 	w.Fence(why)
 	w.Abort()

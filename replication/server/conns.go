@@ -84,7 +84,7 @@ func (c *conns) take(m message) {
 	}
 	raw, err := tcpOf(m.files[0])
 	if err != nil {
-		c.h.log.Debug("a passed connection", "err", err)
+		c.h.log.Debug("cannot use a connection passed by the daemon", "err", err)
 		return
 	}
 	c.mu.Lock()
@@ -123,7 +123,7 @@ func (c *conns) take(m message) {
 		}
 		c.mu.Unlock()
 		if err != nil {
-			c.h.log.Info("a connection for the volumes was not made", "incoming", m.Conn.Incoming, "remote", raw.RemoteAddr(), "err", err)
+			c.h.log.Info("cannot establish a replication connection", "incoming", m.Conn.Incoming, "remote", raw.RemoteAddr(), "err", err)
 			c.over(*m.Conn, raw)
 		}
 	})
@@ -148,7 +148,7 @@ func (c *conns) silence(m cluster.MemberNo) string {
 	if time.Since(last.at) > muteFor {
 		return ""
 	}
-	return fmt.Sprintf("a connection to it is made, and gets no answer; see whether packets of full size pass (MTU): ping -M do -s 1472 %v", last.from)
+	return fmt.Sprintf("it accepts connections but does not respond; check for an MTU problem with: ping -M do -s 1472 %v", last.from)
 }
 
 // crowded is the oldest handshake from the address that has the most. A member's own takes milliseconds; so whoever opens connections and says nothing keeps nobody out but himself.
@@ -190,7 +190,7 @@ func tcpOf(f *os.File) (*socket.Conn, error) {
 	raw, ok := nc.(*net.TCPConn)
 	if !ok {
 		nc.Close()
-		return nil, errors.New("the passed descriptor is no TCP connection")
+		return nil, errors.New("the passed file descriptor is not a TCP connection")
 	}
 	raw.SetNoDelay(true)
 	return socket.Take(raw) // who waits for an acknowledgement waits for microseconds
@@ -212,7 +212,7 @@ func (c *conns) greet(k Conn, raw *socket.Conn) error {
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		p, err := c.verify(k, cert, s)
 		if err == nil && !k.Incoming && p.Member != k.Peer {
-			err = fmt.Errorf("%s answers there, and not the member that was dialled", p.Name)
+			err = fmt.Errorf("connected to %s instead of the expected member", p.Name)
 		}
 		who = p
 		return err
@@ -234,7 +234,7 @@ func (c *conns) greet(k Conn, raw *socket.Conn) error {
 	}
 	ch := link.Channel(tc.ConnectionState().NegotiatedProtocol)
 	if ch != link.Stream && ch != link.Memory || !k.Incoming && ch != k.channel() {
-		return fmt.Errorf("the other side speaks %q and not the channel %s", ch, k.channel())
+		return fmt.Errorf("the peer negotiated channel %q, expected %s", ch, k.channel())
 	}
 	if k.ToHost {
 		ch = link.Site
@@ -261,7 +261,7 @@ func (c *conns) clusterOf(k Conn) (*cluster.Source, error) {
 	case !k.ToHost:
 		return &cluster.Source{Cluster: s.Cluster, PKI: s.PKI, No: s.No, Self: s.Self, Facts: f}, nil
 	case f.Source == nil:
-		return nil, errors.New("the service has come to this site meanwhile")
+		return nil, errors.New("the service has moved to this site in the meantime")
 	}
 	return f.Source, nil
 }
@@ -295,7 +295,7 @@ func (c *conns) verify(k Conn, cert *pki.Identity, s tls.ConnectionState) (clust
 			return p, nil
 		}
 	}
-	return cluster.Peer{}, fmt.Errorf("%s is no other node of service %s", who.Name, c.h.start.Service)
+	return cluster.Peer{}, fmt.Errorf("%s is not a replication peer of service %s", who.Name, c.h.start.Service)
 }
 
 // down gives a dialled connection up.

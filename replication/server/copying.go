@@ -34,7 +34,7 @@ func (c *copying) volumes() *resync.Volumes {
 			}
 		},
 		Ended: func(volume int, r resync.Result) {
-			log.Info("a walk of the resync has ended", "volume", c.w.start.Volumes[volume-1].Name, "inodes", r.Inodes, "created", r.Created, "changed", r.Changed,
+			log.Info("resync scan finished", "volume", c.w.start.Volumes[volume-1].Name, "inodes", r.Inodes, "created", r.Created, "changed", r.Changed,
 				"compared_bytes", r.Bytes, "written_bytes", r.Written, "received_bytes", r.Received, "took", r.Took)
 		}}
 }
@@ -61,7 +61,7 @@ func (c *copying) undo(from, to uint64) (fetch func(context.Context, io.ReadWrit
 		return nil, false, err
 	}
 	v.Ended = func(volume int, r resync.Result) {
-		c.w.h.log.Info("the tail of this copy is undone", "volume", c.w.start.Volumes[volume-1].Name, "inodes", r.Inodes, "received_bytes", r.Received, "took", r.Took)
+		c.w.h.log.Info("rolled back the divergent operations of this replica", "volume", c.w.start.Volumes[volume-1].Name, "inodes", r.Inodes, "received_bytes", r.Received, "took", r.Took)
 	}
 	fetch = func(ctx context.Context, ch io.ReadWriter) error { return c.fetch(ctx, v, ch, false) }
 	return fetch, !slices.ContainsFunc(v.Tails, resync.Tail.Changes), nil

@@ -70,7 +70,7 @@ type works struct {
 
 func newWorks(h *host, s Start) (*works, error) {
 	if len(s.Volumes) == 0 || len(s.Volumes) > 255 {
-		return nil, errors.New("a service has 1 to 255 volumes")
+		return nil, errors.New("a service must have 1 to 255 volumes")
 	}
 	w := &works{h: h, start: s, news: make(chan struct{}), wants: map[cluster.MemberNo]string{}, paces: map[cluster.MemberNo]*taking{}, ended: make(chan struct{})}
 	w.copying.w, w.brake.free.L, w.farBrake.free.L = w, &w.brake.mu, &w.farBrake.mu
@@ -109,7 +109,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		w.trees = append(w.trees, t)
 		mode, ok := insync.ParseMode(v.Mode)
 		if !ok {
-			return ready, fmt.Errorf("volume %s/%s: mode %q is not known", s.Service, v.Name, v.Mode)
+			return ready, fmt.Errorf("volume %s/%s: unknown mode %q", s.Service, v.Name, v.Mode)
 		}
 		volumes = append(volumes, stream.Volume{Name: v.Name, Mode: mode, Tree: t})
 	}
@@ -147,7 +147,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	}
 	ready.Pos = w.journal.Last()
 	if st.Inconsistent {
-		ready.Inconsistent = "a resync of this copy has not ended"
+		ready.Inconsistent = "the resync of this replica has not finished"
 		if st.Why != "" {
 			ready.Inconsistent = st.Why
 		}
@@ -203,7 +203,7 @@ func (w *works) failed(err error) {
 	led := w.led
 	w.mu.Unlock()
 	if !led && !w.fenced.Load() && w.stream != nil && w.stream.Over() {
-		w.h.log.Error("this run of the copy ends, and the next one begins anew", "why", err)
+		w.h.log.Error("the volume server is exiting and will be restarted", "why", err)
 		w.h.wire.close()
 	}
 }
@@ -266,7 +266,7 @@ func (w *works) follow(t *cluster.Tenure, f *cluster.Facts) bool {
 	w.tenure.CompareAndSwap(t, &cluster.Tenure{Grant: t.Grant, Epoch: f.Epoch}) // unless its lease has run out
 	for _, fs := range w.mounts {
 		if err := fs.SetRole(volume.Active, f.Epoch); err != nil {
-			w.h.log.Warn("the next epoch", "epoch", f.Epoch, "err", err)
+			w.h.log.Warn("cannot switch the volume to the new epoch", "epoch", f.Epoch, "err", err)
 		}
 	}
 	return true
@@ -289,7 +289,7 @@ func saidHere(ctx context.Context, e cluster.Epoch, known func() (cluster.Facts,
 		select {
 		case <-news:
 		case <-ctx.Done():
-			return f, fmt.Errorf("the log has not said epoch %d here: %w", e, ctx.Err())
+			return f, fmt.Errorf("the cluster log on this node has not reached epoch %d: %w", e, ctx.Err())
 		}
 	}
 }
@@ -326,7 +326,7 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 	now := w.facts
 	w.mu.Unlock()
 	if !w.follow(t, &now) { // the log has moved on meanwhile
-		return Led{}, fmt.Errorf("epoch %d was granted meanwhile", now.Epoch)
+		return Led{}, fmt.Errorf("epoch %d was granted in the meantime", now.Epoch)
 	}
 	led := Led{Pos: pos, TookUs: time.Since(began).Microseconds()}
 	if before.Preserved != nil && pos.Seq <= before.Preserved.Seq+1 { // the promotion adds a Mark
@@ -397,12 +397,12 @@ func (w *works) keep() {
 	select {
 	case <-served:
 	case <-time.After(2 * time.Second):
-		w.h.log.Warn("a request on a mount that is gone does not end: the next run of this copy reads every directory")
+		w.h.log.Warn("a request on a detached mount is stuck; the next start will scan all directories")
 		return
 	}
 	for i, t := range w.trees {
 		if err := t.Keep(); err != nil {
-			w.h.log.Info("the next run of this copy reads every directory", "volume", w.start.Volumes[i].Name, "why", err)
+			w.h.log.Info("cannot save the file index; the next start will scan all directories", "volume", w.start.Volumes[i].Name, "why", err)
 		}
 	}
 }
@@ -412,7 +412,7 @@ func (w *works) Close(ctx context.Context) error {
 	var errs []error
 	if w.stream != nil {
 		if err := w.stream.CatchUp(ctx); err != nil {
-			w.h.log.Info("the files of this copy lack what its journal has; its next run applies it", "why", err)
+			w.h.log.Info("the journal of this replica is not fully applied; the rest will be applied at the next start", "why", err)
 		}
 	}
 	for _, fs := range w.mounts {

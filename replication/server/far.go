@@ -112,21 +112,21 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 			continue
 		}
 		span := func(ms int64) time.Duration { return (time.Duration(ms) * time.Millisecond).Round(time.Second) }
-		how := fmt.Sprintf("is %v old (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
+		how := fmt.Sprintf("is %v behind (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
 		switch {
 		case r.State == insync.Resync.String():
-			how = fmt.Sprintf("has been catching up or being compared for %v; until that ends, a failover gets at best its state from before", span(r.LagMs))
+			how = fmt.Sprintf("has been catching up or resyncing for %v (until it finishes, a failover can at best use its earlier state)", span(r.LagMs))
 		case !r.Connected:
-			how = fmt.Sprintf("has not been connected for %v (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
+			how = fmt.Sprintf("has been disconnected for %v (%d operations, %d KiB behind)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
 		}
 		if r.Why != "" {
 			how += ": " + r.Why
 		}
 		how += SlowLine(&r)
 		if r.SlowsTo > 0 {
-			how += fmt.Sprintf("; writers are slowed to %d KiB/s, half of what it takes", r.SlowsTo>>10)
+			how += fmt.Sprintf("; writes are throttled to %d KiB/s, half of the replication rate", r.SlowsTo>>10)
 		}
-		return fmt.Sprintf("%s %s, and max_lag is %v", name(r.Member), how, time.Duration(r.MaxLagMs)*time.Millisecond)
+		return fmt.Sprintf("%s %s; max_lag is %v", name(r.Member), how, time.Duration(r.MaxLagMs)*time.Millisecond)
 	}
 	return ""
 }
@@ -162,7 +162,7 @@ func (w *works) keepAge(now time.Time, r *stream.Reach) {
 		err = os.Rename(name+".new", name)
 	}
 	if err != nil {
-		w.h.log.Info("the age of this copy is not known after a restart", "why", err)
+		w.h.log.Info("cannot store the replication lag of this replica; it will be unknown after a restart", "why", err)
 		return
 	}
 	w.kept = c

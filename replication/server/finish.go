@@ -40,11 +40,11 @@ func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeS
 	case err != nil:
 		return err
 	case st.Inconsistent:
-		return fmt.Errorf("this copy is not whole: %s", st.Why)
+		return fmt.Errorf("this replica is inconsistent: %s", st.Why)
 	case st.Whole:
 		return nil
 	case slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Name == "" }):
-		return errors.New("its journal may hold operations on a volume that was given back")
+		return errors.New("its journal may contain operations for a volume that was released")
 	}
 	j, _, err := journal.Open(filepath.Join(dir, "journal"), disk.OS{}, journal.Limits{Cluster: data, Service: service, Size: volumes[0].JournalSize})
 	if err != nil {

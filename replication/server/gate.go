@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/internal/base/page"
 )
 
-var errGate = fmt.Errorf("the lease of this node is over: %w", syscall.EIO)
+var errGate = fmt.Errorf("the lease of this node has expired: %w", syscall.EIO)
 
 // epochLag is how long the page may name an epoch that the facts have not said yet. The daemon writes the page first and tells the facts at once, but a busy machine may take its
 // time to bring them here.
@@ -59,7 +59,7 @@ func (w *works) lapsed(t *cluster.Tenure, s *page.Snapshot) {
 	for now := t; now != nil && now.Grant == t.Grant; now = w.tenure.Load() { // a Bump may come in between
 		if w.tenure.CompareAndSwap(now, nil) {
 			if s.State == page.Active { // else the daemon has ended it
-				w.h.event(message{Kind: kindDeposed, Text: "its lease ran out"})
+				w.h.event(message{Kind: kindDeposed, Text: "its lease expired"})
 			}
 			return
 		}

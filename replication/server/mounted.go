@@ -18,13 +18,13 @@ const endWithin = 5 * time.Second
 func (w *works) watchMounts(ctx context.Context) {
 	list, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0) // not by os: the runtime would take the news away
 	if err != nil {
-		w.h.log.Warn("nobody sees whether the volumes stay mounted", "err", err)
+		w.h.log.Warn("cannot monitor the volume mounts", "err", err)
 		return
 	}
 	defer unix.Close(list)
 	woken, wake, err := os.Pipe()
 	if err != nil {
-		w.h.log.Warn("nobody sees whether the volumes stay mounted", "err", err)
+		w.h.log.Warn("cannot monitor the volume mounts", "err", err)
 		return
 	}
 	defer woken.Close()
@@ -49,10 +49,10 @@ func (w *works) putBack() error {
 	for i, fs := range w.mounts {
 		again, err := fs.PutBack()
 		if again {
-			w.h.log.Warn("somebody had unmounted the volume: it is mounted again", "volume", w.start.Volumes[i].Name, "path", w.start.Volumes[i].Path)
+			w.h.log.Warn("remounted a volume that another process had unmounted", "volume", w.start.Volumes[i].Name, "path", w.start.Volumes[i].Path)
 		}
 		if err != nil && (again || w.fenced.Load()) {
-			w.h.log.Debug("put back", "err", err)
+			w.h.log.Debug("cannot remount the volume", "err", err)
 		} else if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (w *works) unreachable(why error) {
 	w.mu.Lock()
 	led := w.led
 	w.mu.Unlock()
-	w.h.log.Error("this run of the copy ends", "why", why)
+	w.h.log.Error("the volume server is exiting", "why", why)
 	if led {
 		w.h.event(message{Kind: kindFailed, Text: why.Error()})
 	}

@@ -35,5 +35,5 @@ func SlowLine(c *cluster.Copy) string {
 	if !c.Connected || c.LineRate>>10 >= c.WriteRate>>10 {
 		return ""
 	}
-	return fmt.Sprintf("; the line is too slow: %d KiB/s are written, and it carries %d KiB/s", c.WriteRate>>10, c.LineRate>>10)
+	return fmt.Sprintf("; the WAN link is too slow: the service writes %d KiB/s, but the link transfers %d KiB/s", c.WriteRate>>10, c.LineRate>>10)
 }

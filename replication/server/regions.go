@@ -74,7 +74,7 @@ func (r *regions) Open(ctx context.Context) (Ready, error) {
 	r.h.wg.Go(func() {
 		defer close(r.ended)
 		if err := r.server.Serve(run); err != nil {
-			r.h.log.Warn("the server of regions ended", "err", err)
+			r.h.log.Warn("the memory server stopped", "err", err)
 		}
 	})
 	r.h.wg.Go(func() { r.tellLoop(run) })
@@ -85,14 +85,14 @@ func (r *regions) Open(ctx context.Context) (Ready, error) {
 // there is not used.
 func ownDirectory(dir string) error {
 	if err := os.Mkdir(dir, 0o711); err != nil && !errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("make a place for regions: %w", err)
+		return fmt.Errorf("cannot create the directory for memory regions: %w", err)
 	}
 	st, err := os.Lstat(dir)
 	if err != nil {
 		return err
 	}
 	if !st.IsDir() || ownerOf(st) != os.Geteuid() || st.Mode().Perm()&0o022 != 0 {
-		return fmt.Errorf("%s was made by somebody else (owner %d, mode %v) and is not used for regions: remove it", dir, ownerOf(st), st.Mode())
+		return fmt.Errorf("%s was not created by hanode (owner %d, mode %v) and cannot be used for memory regions: remove it", dir, ownerOf(st), st.Mode())
 	}
 	return os.Chmod(dir, 0o711) // whatever the umask
 }
@@ -189,7 +189,7 @@ func (r *regions) AddConn(p cluster.MemberNo, c net.Conn, ch link.Channel) {
 }
 
 func (r *regions) Order(_ context.Context, o Order) (json.RawMessage, error) {
-	return nil, fmt.Errorf("service %s has no volumes, and regions cannot be told to %s", r.start.Service, o.What)
+	return nil, fmt.Errorf("service %s has no volumes, and memory regions do not support the operation %q", r.start.Service, o.What)
 }
 
 // health passes on what an application says of itself: each change at once, a heartbeat that follows another one not more often than counts.

@@ -23,7 +23,7 @@ func (w *works) worded(err error) string {
 	var no *resync.NoRoom
 	switch {
 	case errors.As(err, &no):
-		return diskFullCode + fmt.Sprintf("the active's files need %s more on %s, and %s are free%s", counted(no.Need, no.Of), w.start.Name, counted(no.Free, no.Of), w.fullest())
+		return diskFullCode + fmt.Sprintf("the resync needs %s more on %s, which has %s free%s", counted(no.Need, no.Of), w.start.Name, counted(no.Free, no.Of), w.fullest())
 	case journal.NoRoom(err):
 		return diskFullCode + w.room()
 	}

@@ -68,24 +68,24 @@ func Main(args []string) int {
 		return a
 	}}))
 	if len(args) != 1 {
-		fmt.Fprintln(os.Stderr, "volume-server is for the daemon's own use")
+		fmt.Fprintln(os.Stderr, "volume-server is an internal command that only the daemon runs")
 		return 2
 	}
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE) // its life is the daemon's business
 	w, err := wireOf(os.NewFile(3, "control"))
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "volume-server is for the daemon's own use:", err)
+		fmt.Fprintln(os.Stderr, "volume-server is an internal command that only the daemon runs:", err)
 		return 2
 	}
 	file := os.NewFile(4, "page")
 	r, err := page.OpenFD(4)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "volume-server is for the daemon's own use:", err)
+		fmt.Fprintln(os.Stderr, "volume-server is an internal command that only the daemon runs:", err)
 		return 2
 	}
 	go boundHeap(context.Background(), heapLimit, heapLook)
 	if err := serve(w, r, file, log, engineFor); err != nil {
-		log.Error("the volume server ends", "err", err)
+		log.Error("the volume server is exiting", "err", err)
 		return 1
 	}
 	return 0
@@ -100,7 +100,7 @@ func serve(w *wire, r *page.Reader, file *os.File, log *slog.Logger, make func(*
 	for {
 		m, err := w.receive()
 		if err != nil { // the daemon is gone: nothing is acknowledged any more
-			h.end("the daemon has ended")
+			h.end("the daemon exited")
 			return nil
 		}
 		if done := h.handle(m); done {
@@ -125,7 +125,7 @@ func (h *host) handle(m message) (done bool) {
 	if h.eng == nil && m.Kind != kindStart {
 		closeAll(m.files)
 		if m.Seq != 0 {
-			h.answer(m, message{}, errors.New("the volume server has not begun"))
+			h.answer(m, message{}, errors.New("the volume server has not been initialized"))
 		}
 		return false
 	}
@@ -170,7 +170,7 @@ func (h *host) handle(m message) (done bool) {
 	case kindOrder:
 		h.async(m, func(ctx context.Context) (message, error) {
 			if m.Order == nil {
-				return message{}, errors.New("an order without words")
+				return message{}, errors.New("the request does not specify an operation")
 			}
 			b, err := h.eng.Order(ctx, *m.Order)
 			return message{Result: b}, err
@@ -183,7 +183,7 @@ func (h *host) handle(m message) (done bool) {
 		return true
 	default:
 		if m.Seq != 0 {
-			h.answer(m, message{}, fmt.Errorf("a request of kind %q is not known", m.Kind))
+			h.answer(m, message{}, fmt.Errorf("unknown request type %q", m.Kind))
 		}
 	}
 	return false
@@ -202,7 +202,7 @@ func (h *host) answer(q, a message, err error) {
 		a.Err = err.Error()
 	}
 	if err = h.wire.send(a); err != nil { // it may be too large, and the daemon is waiting
-		err = h.wire.send(message{Kind: kindAnswer, Seq: q.Seq, Err: fmt.Sprintf("the volume server cannot send its answer: %v", err)})
+		err = h.wire.send(message{Kind: kindAnswer, Seq: q.Seq, Err: fmt.Sprintf("the volume server cannot send its response: %v", err)})
 	}
 	if err != nil {
 		h.log.Debug("answer", "to", q.Kind, "err", err)
@@ -223,7 +223,7 @@ func (h *host) event(m message) {
 // begin opens the copy. It says whether the process goes on.
 func (h *host) begin(m message) bool {
 	if m.Start == nil || h.eng != nil {
-		h.answer(m, message{}, errors.New("this volume server has begun already, or was told nothing"))
+		h.answer(m, message{}, errors.New("the volume server is already initialized, or the start request is empty"))
 		return h.eng != nil
 	}
 	h.start = *m.Start

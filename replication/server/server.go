@@ -78,7 +78,7 @@ const lastWords = time.Second
 const maxQueue = 256
 
 // ErrGone is the error of requests to a volume server that has ended.
-var ErrGone = errors.New("the volume server has ended")
+var ErrGone = errors.New("the volume server has exited")
 
 // Launch starts a volume server as standby and waits until it has opened its copy. The goroutines that serve it end with the process.
 func Launch(ctx context.Context, cfg Config) (*Server, Ready, error) {
@@ -87,7 +87,7 @@ func Launch(ctx context.Context, cfg Config) (*Server, Ready, error) {
 	}
 	ours, theirs, err := pair()
 	if err != nil {
-		return nil, Ready{}, fmt.Errorf("start the volume server of %s: %w", cfg.Start.Service, err)
+		return nil, Ready{}, fmt.Errorf("cannot start the volume server of %s: %w", cfg.Start.Service, err)
 	}
 	out, outW, err := os.Pipe()
 	if err != nil {
@@ -102,7 +102,7 @@ func Launch(ctx context.Context, cfg Config) (*Server, Ready, error) {
 	if err != nil {
 		ours.close()
 		out.Close()
-		return nil, Ready{}, fmt.Errorf("start the volume server of %s: %w", cfg.Start.Service, err)
+		return nil, Ready{}, fmt.Errorf("cannot start the volume server of %s: %w", cfg.Start.Service, err)
 	}
 	s := attach(cfg, ours)
 	s.child = child
@@ -116,7 +116,7 @@ func Launch(ctx context.Context, cfg Config) (*Server, Ready, error) {
 	})
 	if err := child.Exec(10 * time.Second); err != nil {
 		s.Kill()
-		return nil, Ready{}, fmt.Errorf("start the volume server of %s: %w", cfg.Start.Service, err)
+		return nil, Ready{}, fmt.Errorf("cannot start the volume server of %s: %w", cfg.Start.Service, err)
 	}
 	ready, err := s.begin(ctx)
 	if err != nil {
@@ -158,7 +158,7 @@ func (s *Server) begin(ctx context.Context) (Ready, error) {
 		return Ready{}, err
 	}
 	if a.Ready == nil {
-		return Ready{}, errors.New("the volume server answers something else")
+		return Ready{}, errors.New("unexpected response from the volume server")
 	}
 	return *a.Ready, nil
 }
@@ -342,7 +342,7 @@ func (s *Server) ask(ctx context.Context, m message) (message, error) {
 		}
 		return a, nil
 	case <-ctx.Done():
-		return message{}, fmt.Errorf("the volume server of %s has not answered to %s: %w", s.cfg.Start.Service, m.Kind, context.Cause(ctx))
+		return message{}, fmt.Errorf("the volume server of %s did not respond to the %q request: %w", s.cfg.Start.Service, m.Kind, context.Cause(ctx))
 	}
 }
 

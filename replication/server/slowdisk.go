@@ -99,7 +99,7 @@ func (w *works) unanswered(d time.Duration) string {
 	for _, v := range w.start.Volumes {
 		dirs = append(dirs, v.Backing)
 	}
-	return fmt.Sprintf("the disk of %s has not answered for %v", strings.Join(dirs, " or "), d)
+	return fmt.Sprintf("the disk holding %s has not responded for %v", strings.Join(dirs, " or "), d)
 }
 
 // slowness is the state of the alarm disk-slow: the time that is left until it ends.

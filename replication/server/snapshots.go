@@ -69,7 +69,7 @@ func (w *works) resumeSnapshots(st *journal.State) (warnings []string, err error
 			st.Preserved = nil
 			warnings = []string{fmt.Sprintf("this replica cannot be promoted until its resync is complete: %v", err)}
 		} else if err != nil {
-			return nil, fmt.Errorf("open the snapshot of volume %s/%s: %w", w.start.Service, w.start.Volumes[i].Name, err)
+			return nil, fmt.Errorf("cannot open the snapshot of volume %s/%s: %w", w.start.Service, w.start.Volumes[i].Name, err)
 		}
 	}
 	if st.Preserved == nil {

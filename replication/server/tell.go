@@ -148,7 +148,7 @@ func (w *works) Status() Status {
 	out.Verify, out.Slowed = w.checking.progress(), w.brake.rate.Load()
 	out.Aside = w.asides.list(w.asideDir())
 	if st.Inconsistent {
-		out.Inconsistent = "a resync of this copy has not ended"
+		out.Inconsistent = "the resync of this replica has not finished"
 	}
 	for _, r := range w.replicas(&st) {
 		if r.Member == w.start.Self.Member {

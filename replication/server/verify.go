@@ -56,7 +56,7 @@ func (c *checking) begin(ctx context.Context, stop context.CancelFunc, scrub boo
 		}
 		if !c.scrub || scrub {
 			c.mu.Unlock()
-			return errors.New("this copy is being compared already")
+			return errors.New("this replica is already being verified")
 		}
 		c.stop()
 		c.mu.Unlock()
@@ -93,7 +93,7 @@ func (c *checking) progress() *cluster.Resync {
 func (w *works) verify(ctx context.Context, o Order) (json.RawMessage, error) {
 	i := slices.IndexFunc(w.start.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == o.Volume })
 	if i < 0 {
-		return nil, fmt.Errorf("service %s has no volume %q here", w.start.Service, o.Volume)
+		return nil, fmt.Errorf("service %s has no volume %q on this node", w.start.Service, o.Volume)
 	}
 	var args VerifyArgs
 	if len(o.Args) > 0 {
@@ -104,7 +104,7 @@ func (w *works) verify(ctx context.Context, o Order) (json.RawMessage, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := w.checking.begin(ctx, cancel, args.Scrub); err != nil {
-		return nil, fmt.Errorf("verify volume %s/%s: %w", w.start.Service, o.Volume, err)
+		return nil, fmt.Errorf("cannot verify volume %s/%s: %w", w.start.Service, o.Volume, err)
 	}
 	defer w.checking.end()
 	var r resync.Report
@@ -113,7 +113,7 @@ func (w *works) verify(ctx context.Context, o Order) (json.RawMessage, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("verify volume %s/%s: %w", w.start.Service, o.Volume, err)
+		return nil, fmt.Errorf("cannot verify volume %s/%s: %w", w.start.Service, o.Volume, err)
 	}
 	out := Verified{Volume: o.Volume, Files: r.Inodes, Bytes: r.Bytes, More: r.More, Undecided: r.Undecided, TookMs: r.Took.Milliseconds(), Differences: append([]resync.Difference{}, r.Differences...)}
 	return json.Marshal(out)

@@ -119,7 +119,7 @@ func wireOf(f *os.File) (*wire, error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
 		c.Close()
-		return nil, errors.New("the control descriptor is no Unix socket")
+		return nil, errors.New("the control file descriptor is not a Unix socket")
 	}
 	return &wire{conn: u, buf: make([]byte, maxPacket)}, nil
 }
@@ -156,7 +156,7 @@ func (w *wire) send(m message) error {
 
 func memFile(b []byte) (*os.File, error) {
 	if len(b) > maxMessage {
-		return nil, fmt.Errorf("a message of %d bytes: at most %d are sent", len(b), maxMessage)
+		return nil, fmt.Errorf("the message is too large (%d bytes, limit %d)", len(b), maxMessage)
 	}
 	fd, err := unix.MemfdCreate("message", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -183,7 +183,7 @@ func (w *wire) receive() (message, error) {
 	case err == nil && n == 0:
 		err = io.EOF
 	case err == nil && flags&(unix.MSG_TRUNC|unix.MSG_CTRUNC) != 0:
-		err = errors.New("a message that is too long")
+		err = errors.New("the message is too large")
 	case err == nil:
 		err = json.Unmarshal(w.buf[:n], &m)
 	}
@@ -200,12 +200,12 @@ func (w *wire) receive() (message, error) {
 
 func bigMessage(files []*os.File) (m message, rest []*os.File, err error) {
 	if len(files) == 0 {
-		return m, nil, errors.New("a long message without its file")
+		return m, nil, errors.New("a large message arrived without its file descriptor")
 	}
 	defer files[0].Close()
 	st, err := files[0].Stat()
 	if err != nil || st.Size() > maxMessage {
-		return m, files[1:], fmt.Errorf("a message that is too long: %w", errors.Join(err, errors.New("refused")))
+		return m, files[1:], fmt.Errorf("the message is too large: %w", errors.Join(err, errors.New("refused")))
 	}
 	b := make([]byte, st.Size())
 	if _, err := files[0].ReadAt(b, 0); err != nil {

@@ -232,7 +232,7 @@ func (l *activeLog) done(seq uint64, err error) {
 	l.mu.Lock()
 	if err != nil && l.failed == nil {
 		l.mu.Unlock()
-		l.whole.fail(fmt.Errorf("operation %d was replicated, and this node's disk could not carry it out: %w", seq, err))
+		l.whole.fail(fmt.Errorf("operation %d was replicated but could not be applied to this node's disk: %w", seq, err))
 		return
 	}
 	if err == nil {

@@ -54,7 +54,7 @@ func (s *standbyCopy) refuseFor(ctx context.Context, w *wire, rest time.Duration
 }
 
 // errRests ends a session of a copy that rests. It is no news.
-var errRests = errors.New("this copy is tried again later")
+var errRests = errors.New("replication to this replica will be retried later")
 
 // noteNoRoom takes an error of the journal that only says that the disk is full: the copy is whole, and takes more when there is room.
 func (s *standbyCopy) noteNoRoom(err error) bool {
@@ -96,9 +96,9 @@ func (s *standbyCopy) noteNotCompared(began cluster.Instant, err error) {
 	}
 	if now := s.cfg.Now(); s.failed == nil && !lostConn(err) {
 		s.tries.NotCompared(now, now.Sub(began), why)
-		err = fmt.Errorf("%s; it is tried again in %v", why, s.tries.Rest(now).Round(time.Second))
+		err = fmt.Errorf("%s; retrying in %v", why, s.tries.Rest(now).Round(time.Second))
 	}
-	s.cfg.Log.Warn("the resync of this copy has ended early", "why", err)
+	s.cfg.Log.Warn("the resync of this replica was interrupted", "why", err)
 }
 
 // noteNotCarriedOutLocked notes that an operation of the journal could not be done, and says when to try again.
@@ -113,9 +113,9 @@ func (s *standbyCopy) noteNotCarriedOutLocked(err error, why string, comparing b
 	switch {
 	case known:
 	case s.tries.GivenUp():
-		s.cfg.Log.Error("the standby's copy cannot be brought forward: it is compared with the active's", "why", why)
+		s.cfg.Log.Error("cannot apply the journal on the standby; resyncing from the active node", "why", why)
 	default:
-		s.cfg.Log.Error("the standby's copy cannot be brought forward", "why", why, "again_in", wait)
+		s.cfg.Log.Error("cannot apply the journal on the standby", "why", why, "again_in", wait)
 	}
 	return wait
 }

@@ -178,7 +178,7 @@ func chunkSize(preserved bool) int {
 
 func (s *standbyCopy) applyOne(op *replication.Op) error {
 	if int(op.Volume) > len(s.cfg.Volumes) {
-		return fmt.Errorf("volume %d is not one of the service's", op.Volume)
+		return fmt.Errorf("volume %d does not belong to the service", op.Volume)
 	}
 	if op.Kind == replication.Mark {
 		return nil
@@ -251,7 +251,7 @@ func (a *applier) failed(ctx context.Context, err error) {
 		s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why = true, err.Error() })
 	}
 	s.mu.Lock()
-	s.trees.err = fmt.Errorf("this copy cannot be brought forward: %w", err)
+	s.trees.err = fmt.Errorf("cannot apply the journal to this replica: %w", err)
 	s.trees.settled, s.trees.settleAt = false, max(s.trees.settleAt, s.trees.touched) // the tree is unsettled, and may hold a part of what is tried again
 	s.trees.paused = s.trees.paused || s.disk.state.Inconsistent
 	src := s.source

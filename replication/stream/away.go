@@ -12,7 +12,7 @@ import (
 // frames by that site's log, under the numbers that they have there as guests. Journal, history and
 // trees name no member, so the same run of a copy goes on when the service comes or goes.
 
-var errOtherSite = errors.New("the log of this copy says that the service is at another site")
+var errOtherSite = errors.New("according to the cluster log on this node, the service is running at another site")
 
 // followedClusterLocked is the cluster whose active this copy follows.
 func (run *copyRun) followedClusterLocked() string {

@@ -100,7 +100,7 @@ func (c *channel) Read(p []byte) (int, error) {
 // receive is given the frames of the channel by the connection's reader.
 func (c *channel) receive(w *wire, h head) error {
 	if c == nil {
-		return fmt.Errorf("%w: a part of a resync, and there is none", errFrame)
+		return fmt.Errorf("%w: received resync data, but no resync is running", errFrame)
 	}
 	var b []byte
 	if h.typ == frameChunk {
@@ -108,7 +108,7 @@ func (c *channel) receive(w *wire, h head) error {
 		room := channelWindow - len(c.in)
 		c.mu.Unlock()
 		if w.plainLen(h) > room {
-			return fmt.Errorf("%w: more of a resync than there is room for", errFrame)
+			return fmt.Errorf("%w: the resync data exceeds the receive window", errFrame)
 		}
 		var err error
 		if b, err = w.payload(h, c.buf); err != nil {
@@ -123,7 +123,7 @@ func (c *channel) receive(w *wire, h head) error {
 		c.in = append(c.in, b...)
 	case frameCredit:
 		if h.seq > c.sent || h.seq < c.credited {
-			return fmt.Errorf("%w: credit for what was not sent", errFrame)
+			return fmt.Errorf("%w: received credit for data that was not sent", errFrame)
 		}
 		c.credited = h.seq
 	case frameEnd:

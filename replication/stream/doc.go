@@ -153,10 +153,10 @@ func (c *Config) loosest() insync.Mode {
 func (c *Config) check() error {
 	var errs []error
 	if c.Journal == nil || c.Store == nil || c.Now == nil {
-		errs = append(errs, errors.New("a stream needs a journal, a place for its state and a clock"))
+		errs = append(errs, errors.New("a replication stream requires a journal, a state store and a clock"))
 	}
 	if len(c.Volumes) == 0 || len(c.Volumes) > 255 {
-		errs = append(errs, errors.New("a service has 1 to 255 volumes"))
+		errs = append(errs, errors.New("a service must have 1 to 255 volumes"))
 	}
 	for _, v := range c.Volumes {
 		if v.Mode < insync.Sync || v.Mode > insync.Async || v.Tree == nil {
@@ -176,7 +176,7 @@ func (c *Config) check() error {
 		c.Behind = 250 * time.Millisecond
 	}
 	if need := max(c.Buffer, replication.MaxRecord) + frameHead; c.Journal != nil && c.Journal.MaxAppend() < need {
-		errs = append(errs, fmt.Errorf("the segments of the journal take %d bytes at once: make them large enough for %d", c.Journal.MaxAppend(), need))
+		errs = append(errs, fmt.Errorf("journal segments accept at most %d bytes per write, but %d are required", c.Journal.MaxAppend(), need))
 	}
 	if c.Rest == nil {
 		c.Rest = rest
@@ -186,7 +186,7 @@ func (c *Config) check() error {
 	}
 	if c.SetAside == nil {
 		c.SetAside = func(from, to uint64) error {
-			return errors.New("operations that nobody else has cannot be set aside: no place for them is configured")
+			return errors.New("cannot save divergent writes: no location is configured for them")
 		}
 	}
 	return errors.Join(errs...)

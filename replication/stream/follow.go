@@ -92,7 +92,7 @@ func (s *standbyCopy) followSource(ctx context.Context, w *wire, peer *hello, re
 		why := s.failed
 		epoch := s.standby.Epoch()
 		s.mu.Unlock()
-		w.refuse(refusal{Epoch: epoch, Why: fmt.Sprintf("this copy takes nothing now: %v", why), Later: true})
+		w.refuse(refusal{Epoch: epoch, Why: fmt.Sprintf("this replica cannot accept data at the moment: %v", why), Later: true})
 		return errDeposed
 	}
 	if peer.Cluster != s.followedClusterLocked() {
@@ -191,7 +191,7 @@ func (s *standbyCopy) readOnePassingTurn(ctx context.Context, src *source, wg *s
 	case frameRefuse:
 		return s.refusedBy(src.wire, h)
 	}
-	return fmt.Errorf("%w: type %d from a source", errFrame, h.typ)
+	return fmt.Errorf("%w: unexpected type %d from the source", errFrame, h.typ)
 }
 
 // judge asks the core, with mu held, until it says something else than Later, or time is up.
@@ -222,21 +222,21 @@ func (s *standbyCopy) judge(ask func() (insync.Verdict, string)) error {
 func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, wg *sync.WaitGroup) error {
 	if st.Again {
 		if !src.resyncing {
-			return fmt.Errorf("%w: another walk, and there was none", errFrame)
+			return fmt.Errorf("%w: a repeat scan was requested, but no resync is running", errFrame)
 		}
 		select {
 		case src.again <- st:
 			return nil
 		default:
-			return fmt.Errorf("%w: two walks at once", errFrame)
+			return fmt.Errorf("%w: a resync scan is already running", errFrame)
 		}
 	}
 	if src.begun {
-		return fmt.Errorf("%w: a session begins once", errFrame)
+		return fmt.Errorf("%w: the session has already started", errFrame)
 	}
 	err := s.judge(func() (insync.Verdict, string) {
 		if src.over {
-			return insync.Gap, "this connection was given up"
+			return insync.Gap, "this connection was abandoned"
 		}
 		return s.standby.Begin(src.run, h.epoch)
 	})
@@ -249,7 +249,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 		return err
 	}
 	if st.Plan != insync.PlanResync && inconsistent || st.Plan == insync.PlanTail && st.Fork.Seq != last.Seq || st.Plan == insync.PlanRewind && st.Fork.Seq > last.Seq {
-		return fmt.Errorf("%w: plan %v at %d for a copy that ends at %d", errFrame, st.Plan, st.Fork.Seq, last.Seq)
+		return fmt.Errorf("%w: plan %v at operation %d does not fit a replica whose last operation is %d", errFrame, st.Plan, st.Fork.Seq, last.Seq)
 	}
 	if err := s.checkSharedRecord(h.epoch, &st); err != nil {
 		return err
@@ -268,7 +268,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 			err = s.beginResync(ctx, src, st, last.Seq)
 		}
 	default:
-		err = fmt.Errorf("%w: plan %d", errFrame, st.Plan)
+		err = fmt.Errorf("%w: unknown plan %d", errFrame, st.Plan)
 	}
 	if err != nil {
 		s.noteNotCompared(began, err)
@@ -319,12 +319,12 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 		return err
 	}
 	if last.Epoch > h.epoch {
-		return fmt.Errorf("%w: a record of epoch %d in a frame of epoch %d", errFrame, last.Epoch, h.epoch)
+		return fmt.Errorf("%w: found a record of epoch %d in a frame of epoch %d", errFrame, last.Epoch, h.epoch)
 	}
 	var store bool
 	err = s.judge(func() (v insync.Verdict, why string) {
 		if !src.begun {
-			return insync.Gap, "records before the start"
+			return insync.Gap, "received records before the session started"
 		}
 		v, store, why = s.standby.Frame(h.epoch, h.gen, h.seq, last.Seq)
 		return v, why
@@ -342,7 +342,7 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 	}
 	if err := s.disk.appendRecords(b); err != nil {
 		if !s.noteNoRoom(err) {
-			s.whole.fail(fmt.Errorf("the journal takes nothing more: %w", err))
+			s.whole.fail(fmt.Errorf("cannot write to the journal: %w", err))
 		}
 		return err
 	}

@@ -77,7 +77,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 		fs.far.note(f.run.Member, ack{accepted: f.fork, durable: f.fork})
 	}
 	if via := fs.neighbourLocked(f, peer); via != "" {
-		why := "it catches up from " + via + ", so that the data cross the line once"
+		why := "it is catching up from " + via + ", so that the data crosses the WAN link only once"
 		fs.refused[f.run.Member] = resting{why: why}
 		fs.mu.Unlock()
 		w.refuse(refusal{Why: why, Later: true, Via: via})
@@ -85,8 +85,8 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 	}
 	if f.plan == insync.PlanResync && fs.cfg.Resync == nil {
 		fs.mu.Unlock()
-		w.refuse(refusal{Why: "its copy needs a resync, which is not configured"})
-		return errors.New("its copy needs a resync, which is not configured")
+		w.refuse(refusal{Why: "the replica needs a resync, but resync is not configured"})
+		return errors.New("the replica needs a resync, but resync is not configured")
 	}
 	now := fs.cfg.Now()
 	fs.all = append(fs.all, f)
@@ -95,7 +95,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 	f.spare.Store(!fs.active.Needed(f.run.Member))
 	level := fs.levelLocked(f.run.Member)
 	fs.mu.Unlock()
-	fs.cfg.Log.Log(ctx, level, "a copy follows", "member", f.run.Member, "its_last", peer.Last, "fork", f.fork, "plan", f.plan, "undo", f.undo)
+	fs.cfg.Log.Log(ctx, level, "replica connected", "member", f.run.Member, "its_last", peer.Last, "fork", f.fork, "plan", f.plan, "undo", f.undo)
 
 	var wg sync.WaitGroup
 	wg.Go(func() { fs.beats(ctx, w, nil) })
@@ -172,7 +172,7 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 		wg.Go(func() {
 			if err := fs.serveResync(ctx, f); err != nil {
 				if ctx.Err() == nil { // else the end of the session says why
-					fs.cfg.Log.Warn("the resync of a copy has ended early", "member", f.run.Member, "why", err)
+					fs.cfg.Log.Warn("the resync of a replica was interrupted", "member", f.run.Member, "why", err)
 				}
 				f.conn.Close()
 			}
@@ -269,7 +269,7 @@ func (fs *followers) feedRecords(f *follower) error {
 				}
 				var err error
 				if r, err = fs.cfg.Journal.Read(from); err != nil {
-					return fmt.Errorf("the journal no longer reaches back to operation %d: %w", from, err)
+					return fmt.Errorf("the journal no longer contains operation %d: %w", from, err)
 				}
 			}
 			got, err := r.Next(b[frameHead:frameHead])
@@ -335,9 +335,9 @@ func (fs *followers) serveCompare(f *follower, h head) error {
 	defer fs.mu.Unlock()
 	switch {
 	case fs.cfg.Compare == nil || int(h.gen) > len(fs.cfg.Volumes) || h.gen == 0:
-		return fmt.Errorf("%w: it asks for a comparison of volume %d", errFrame, h.gen)
+		return fmt.Errorf("%w: cannot verify the requested volume %d", errFrame, h.gen)
 	case f.comparing:
-		return fmt.Errorf("%w: two comparisons at once", errFrame)
+		return fmt.Errorf("%w: a verification is already running", errFrame)
 	case f.ended:
 		return errDeposed // nobody would close the channel any more
 	}
@@ -346,7 +346,7 @@ func (fs *followers) serveCompare(f *follower, h head) error {
 	f.mux = mux
 	fs.wg.Go(func() {
 		if err := fs.cfg.Compare(fs.ctx, mux, uint8(h.gen), int64(h.seq)); err != nil {
-			fs.cfg.Log.Info("a comparison of a copy has ended early", "member", f.run.Member, "why", err)
+			fs.cfg.Log.Info("the verification of a replica was interrupted", "member", f.run.Member, "why", err)
 		}
 		fs.mu.Lock()
 		f.comparing = false

@@ -178,7 +178,7 @@ func (fs *followers) noteRefusal(f *follower, err error) {
 	m := f.run.Member
 	fs.whole.performLocked(fs.active.Refused(fs.cfg.Now(), m, f.session, r.Why))
 	if fs.refused[m].why != r.Why {
-		fs.cfg.Log.Warn("a copy cannot follow now", "member", m, "why", r.Why)
+		fs.cfg.Log.Warn("a replica cannot accept data at the moment", "member", m, "why", r.Why)
 	}
 	fs.refused[m] = resting{fs.cfg.Now().Add(min(time.Duration(r.AfterMs)*time.Millisecond, askAgain)), r.Why}
 }

@@ -25,11 +25,11 @@ func (s *Stream) HandTo(ctx context.Context, to cluster.MemberNo) (cluster.Posit
 		case s.failed != nil:
 			return last, s.failed
 		case !s.log.held:
-			return last, errors.New("writes go on here")
+			return last, errors.New("this node is still accepting writes")
 		case f.acked.whole && f.acked.durable >= last.Seq:
 			return last, nil
 		case f.ended || ctx.Err() != nil:
-			return last, fmt.Errorf("it has confirmed operation %d of %d, and answers no more", f.acked.durable, last.Seq)
+			return last, fmt.Errorf("it stopped responding after acknowledging operation %d of %d", f.acked.durable, last.Seq)
 		}
 		s.log.quiet.Wait()
 	}

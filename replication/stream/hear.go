@@ -132,7 +132,7 @@ func (fs *followers) hearOne(f *follower) error {
 		f.more.Broadcast()
 		fs.mu.Unlock()
 	default:
-		return fmt.Errorf("%w: type %d from a follower", errFrame, h.typ)
+		return fmt.Errorf("%w: unexpected type %d from the replica", errFrame, h.typ)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (fs *followers) acknowledged(f *follower, a ack) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	if a.accepted > f.sent && !f.busy || a.accepted > fs.log.last || a.consumed > f.bytesSent || a.durable > a.accepted {
-		return fmt.Errorf("%w: it acknowledges %d of %d operations that were sent", errFrame, a.accepted, f.sent)
+		return fmt.Errorf("%w: the replica acknowledged operation %d, but the last one sent was %d", errFrame, a.accepted, f.sent)
 	}
 	full := f.bytesSent-f.acked.consumed >= uint64(fs.cfg.Window)/2
 	// Two goroutines of the standby acknowledge, and the later word may come first.

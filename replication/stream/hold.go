@@ -27,9 +27,9 @@ func whyApart(active, guest *hello) string {
 	switch {
 	case guest.Discards:
 	case insync.Unrelated(active.Origin, guest.Origin, guest.Last):
-		return held("its data did not come from the data of the active")
+		return held("its data does not originate from the active node's data")
 	case loss.RolledBack(guest.asReplica("replica"), active.asReplica("active")):
-		return held("it has writes that the active lacks, and one of the two sites appears to have been restored from a snapshot")
+		return held("it has writes that the active node does not have, and one of the two sites appears to have been restored from a snapshot")
 	}
 	return ""
 }
@@ -70,9 +70,9 @@ func (s *standbyCopy) whyHeldLocked(source loss.Replica, forced cluster.Epoch) s
 	case a.Safe():
 		return ""
 	case len(a.Losses) == 0 || a.Losses[0].From <= 1:
-		return held("it shares no history with the active")
+		return held("it shares no history with the active node")
 	}
-	return held(fmt.Sprintf("it has %d operations that the active lacks, and its journal no longer has all of them to save as a divergent set", a.Operations))
+	return held(fmt.Sprintf("it has %d operations that the active node does not have, and they cannot be saved as a divergent set because some are no longer in its journal", a.Operations))
 }
 
 // judgeSourceLocked decides whether this replica follows the active that has sent a hello.
@@ -97,7 +97,7 @@ func (s *standbyCopy) judgeSourceLocked(mine, source *hello, toHost bool) {
 		why = s.repeated.why
 	}
 	if why != "" && s.apart == "" {
-		s.cfg.Log.Warn("this replica does not follow the active", "why", why)
+		s.cfg.Log.Warn("replication to this replica is suspended", "why", why)
 	}
 	s.apart = why
 }

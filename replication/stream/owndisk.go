@@ -35,7 +35,7 @@ func (d *ownDisk) store(change func(*journal.State)) error {
 	d.mu.Unlock()
 	change(&st)
 	if err := d.cfg.Store(st); err != nil {
-		d.whole.fail(fmt.Errorf("the state of the copy cannot be stored: %w", err))
+		d.whole.fail(fmt.Errorf("cannot store the replica state: %w", err))
 		return err
 	}
 	d.mu.Lock()
@@ -77,7 +77,7 @@ func (d *ownDisk) appendRecords(b []byte) error {
 func (d *ownDisk) syncJournal() error {
 	err := d.cfg.Journal.Sync()
 	if err != nil {
-		d.whole.fail(fmt.Errorf("the journal cannot be made durable: %w", err))
+		d.whole.fail(fmt.Errorf("journal sync failed: %w", err))
 	}
 	return err
 }
@@ -104,7 +104,7 @@ func (d *ownDisk) runCheckpoints(ctx context.Context) {
 		select {
 		case <-t.C:
 			if err := d.checkpoint(); err != nil && ctx.Err() == nil {
-				d.cfg.Log.Error("no checkpoint", "why", err)
+				d.cfg.Log.Error("checkpoint failed", "why", err)
 			}
 		case <-ctx.Done():
 			return

@@ -101,10 +101,10 @@ func (w *wire) payload(h head, b []byte) ([]byte, error) {
 	}
 	out, err := w.dec.DecodeAll(w.in, b[:0:n])
 	if err == nil && len(out) != n {
-		err = fmt.Errorf("they are %d", len(out))
+		err = fmt.Errorf("got %d bytes", len(out))
 	}
 	if err != nil {
-		return b, fmt.Errorf("%w: %d compressed bytes of type %d are not the %d that its head says: %w", errFrame, h.n, h.typ, n, err)
+		return b, fmt.Errorf("%w: %d compressed bytes of type %d do not expand to the declared %d bytes: %w", errFrame, h.n, h.typ, n, err)
 	}
 	return out, nil
 }

@@ -138,7 +138,7 @@ func (s *standbyCopy) abandonRepair() {
 
 // giveUpSnapshot frees the space of the snapshot for the repair.
 func (s *standbyCopy) giveUpSnapshot() error {
-	s.cfg.Log.Warn("there is no space to preserve the last consistent state, and this site has another usable replica: this one cannot be promoted until its resync is complete")
+	s.cfg.Log.Warn("not enough disk space to preserve the last consistent state; continuing because this site has another usable replica, but this one cannot be promoted until its resync is complete")
 	s.pauseApplier()
 	if err := s.disk.store(func(x *journal.State) { x.Preserved = nil }); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (s *standbyCopy) dropUnrecordedSnapshot() {
 		return
 	}
 	if err := s.cfg.Snapshots.Drop(); err != nil {
-		s.cfg.Log.Warn("a snapshot that is no longer needed could not be deleted; the next start tries again", "why", err)
+		s.cfg.Log.Warn("cannot delete an obsolete snapshot; will retry at the next start", "why", err)
 	}
 }
 
@@ -200,7 +200,7 @@ func (s *standbyCopy) rollBackForPromotion(ctx context.Context) error {
 	s.news.Broadcast()
 	s.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("return to the last consistent state before the resync: %w", err)
+		return fmt.Errorf("cannot roll back to the last consistent state before the resync: %w", err)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ type relay struct {
 	ended bool
 }
 
-var errNoRelay = errors.New("this copy does not follow the active of the other site now")
+var errNoRelay = errors.New("this replica is not currently replicating from the active node at the other site")
 
 // relayTo serves a neighbour until it is near the active.
 func (s *standbyCopy) relayTo(ctx context.Context, w *wire, peer *hello) error {
@@ -108,7 +108,7 @@ func (r *relay) begin(peer *hello) (st start, err error) {
 	if err != nil {
 		return st, err
 	}
-	s.cfg.Log.Info("a neighbour gets what it lacks from this copy", "member", peer.Run.Member, "fork", st.Common, "plan", st.Plan, "undo", st.Undo)
+	s.cfg.Log.Info("another node at this site is catching up from this replica", "member", peer.Run.Member, "fork", st.Common, "plan", st.Plan, "undo", st.Undo)
 	return st, r.tell(st)
 }
 
@@ -214,7 +214,7 @@ func (r *relay) hear() error {
 		case frameRefuse:
 			err = r.copy.refusedBy(r.wire, h)
 		default:
-			err = fmt.Errorf("%w: type %d from a neighbour", errFrame, h.typ)
+			err = fmt.Errorf("%w: unexpected type %d from a replica at this site", errFrame, h.typ)
 		}
 		if err != nil {
 			return err

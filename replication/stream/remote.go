@@ -86,7 +86,7 @@ func (r reach) append(b []byte, epoch cluster.Epoch, gen cluster.Generation) []b
 func (w *wire) numbers(h head, size int) (out [reachSize / 8]uint64, err error) {
 	var b [reachSize]byte
 	if h.n != size {
-		return out, fmt.Errorf("%w: %d bytes of type %d", errFrame, h.n, h.typ)
+		return out, fmt.Errorf("%w: unexpected size of %d bytes for type %d", errFrame, h.n, h.typ)
 	}
 	if _, err := io.ReadFull(w.r, b[:size]); err != nil {
 		return out, err
@@ -157,7 +157,7 @@ func (fs *followers) clockFrom(f *follower, h head) error {
 	defer fs.mu.Unlock()
 	r := f.remote
 	if r == nil {
-		return fmt.Errorf("%w: the time of a copy that is not at another site", errFrame)
+		return fmt.Errorf("%w: received a timestamp from a replica that is not at a remote site", errFrame)
 	}
 	if trip := now.Sub(c.echo) - c.held; c.echo != 0 && trip > 0 && (r.trip == 0 || trip < r.trip) {
 		r.trip = trip

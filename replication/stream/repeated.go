@@ -64,8 +64,8 @@ func (s *standbyCopy) checkSharedRecord(epoch cluster.Epoch, st *start) error {
 	if own == 0 || own == st.SharedSum || s.disk.state.Inconsistent || s.discardsLocked() {
 		return nil
 	}
-	s.apart = held("it has other writes than the active at the same positions, as after a site was restored from a snapshot")
+	s.apart = held("its writes differ from the active node's at the same positions, which can happen after a site is restored from a snapshot")
 	s.repeated = repeatedTurn{epoch, s.apart}
-	s.cfg.Log.Warn("this replica does not follow the active", "why", s.apart)
+	s.cfg.Log.Warn("replication to this replica is suspended", "why", s.apart)
 	return errRefused{s.apart, true}
 }

@@ -27,10 +27,10 @@ func (s *standbyCopy) rewind(fork, last uint64) error {
 	s.mu.Unlock()
 	defer s.resumeApplier()
 	if may > fork {
-		return errRefused{fmt.Sprintf("operations up to %d may have been applied: this copy needs a resync", may), true}
+		return errRefused{fmt.Sprintf("this replica needs a resync because operations up to %d may have been applied", may), true}
 	}
 	if err := s.cfg.SetAside(fork+1, last); err != nil {
-		return fmt.Errorf("set aside operations %d to %d, which nobody else has: %w", fork+1, last, err)
+		return fmt.Errorf("cannot save divergent operations %d to %d: %w", fork+1, last, err)
 	}
 	if err := s.disk.cutJournal(fork); err != nil {
 		if !s.noteNoRoom(err) {
@@ -44,7 +44,7 @@ func (s *standbyCopy) rewind(fork, last uint64) error {
 // beginResync marks the copy inconsistent, sets aside what nobody else has, and begins the journal anew.
 func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, last uint64) error {
 	if s.cfg.Resync == nil {
-		return errRefused{"this copy needs a resync, which is not configured", true}
+		return errRefused{"this replica needs a resync, but resync is not configured", true}
 	}
 	preserved, err := s.takeSnapshot(ctx, src, st)
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 		}
 		if err := s.cfg.SetAside(from, last); err != nil {
 			s.abandonRepair()
-			return fmt.Errorf("set aside operations %d to %d, which nobody else has: %w", from, last, err)
+			return fmt.Errorf("cannot save divergent operations %d to %d: %w", from, last, err)
 		}
 	}
 	return s.restartAt(st, preserved, func() error { return s.disk.resetJournal(st.Fork) })
@@ -70,7 +70,7 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 // restartAt marks the copy inconsistent and has the redo begin after st.Fork. shorten makes the
 // journal end there. preserved is the result of takeSnapshot. The applier is paused.
 func (s *standbyCopy) restartAt(st start, preserved *journal.Preserved, shorten func() error) error {
-	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved = true, "a resync has begun", preserved }); err != nil {
+	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved = true, "a resync has started", preserved }); err != nil {
 		return err
 	}
 	for _, v := range s.cfg.Volumes {
@@ -129,7 +129,7 @@ func (s *standbyCopy) resync(ctx context.Context, src *source) error {
 		case missing == 0 || src.undo != nil: // an undo misses only what both sides have removed
 			return s.consistent(src, at)
 		}
-		s.cfg.Log.Info("the walk has missed inodes that were moved meanwhile", "missing", missing)
+		s.cfg.Log.Info("the resync scan missed inodes that were moved while it ran", "missing", missing)
 		src.mux.rewind()
 		if err := src.frame(head{typ: frameAgain}); err != nil {
 			return err

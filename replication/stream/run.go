@@ -69,7 +69,7 @@ func (run *copyRun) queueEvent(f func()) {
 	select {
 	case run.events <- f:
 	default:
-		run.cfg.Log.Warn("an event was dropped: its reader is too slow")
+		run.cfg.Log.Warn("dropped an event because the consumer is too slow")
 	}
 }
 

@@ -38,7 +38,7 @@ func (s *Stream) addConn(from cluster.MemberNo, conn net.Conn, toHost bool) {
 			s.mu.Unlock()
 		}()
 		if err := s.session(s.ctx, from, conn, toHost); err != nil && s.ctx.Err() == nil && !errors.Is(err, errRests) {
-			s.cfg.Log.Info("a connection of the stream has ended", "peer", conn.RemoteAddr(), "why", err)
+			s.cfg.Log.Info("replication connection closed", "peer", conn.RemoteAddr(), "why", err)
 		}
 	})
 }
@@ -49,7 +49,7 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 	w.all = s.packing
 	mine := s.hello(from, toHost)
 	if toHost && !s.asGuest(&mine) {
-		return errors.New("the service has come to this site meanwhile")
+		return errors.New("the service has moved to this site in the meantime")
 	}
 	b, err := control(frameHello, mine.Epoch, mine.Gen, mine)
 	if err != nil {
@@ -69,10 +69,10 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 	case frameRefuse:
 		return s.refusedBy(w, h)
 	default:
-		err = fmt.Errorf("%w: it begins with type %d", errFrame, h.typ)
+		err = fmt.Errorf("%w: unexpected first frame of type %d", errFrame, h.typ)
 	}
 	if err == nil && from != 0 && peer.Run.Member != from {
-		err = fmt.Errorf("it says that it is member %d, and its certificate is that of member %d", peer.Run.Member, from)
+		err = fmt.Errorf("the peer identifies itself as member %d, but its certificate belongs to member %d", peer.Run.Member, from)
 	}
 	if err == nil {
 		err = s.fits(&mine, &peer)
@@ -88,13 +88,13 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 	switch {
 	case mine.Leads && peer.Leads && peer.Epoch > mine.Epoch: // which no Bump brings about
 		s.mu.Lock()
-		s.performLocked(s.active.Fence(fmt.Sprintf("another node leads in epoch %d", peer.Epoch)))
+		s.performLocked(s.active.Fence(fmt.Sprintf("another node is active in epoch %d", peer.Epoch)))
 		s.mu.Unlock()
-		s.higher(peer.Epoch, "the other node leads in it")
+		s.higher(peer.Epoch, "the other node is active in that epoch")
 		return errDeposed
 	case mine.Leads && peer.Leads:
-		w.refuse(refusal{Epoch: mine.Epoch, Why: "this node leads"})
-		return errors.New("the other node believes to lead too")
+		w.refuse(refusal{Epoch: mine.Epoch, Why: "this node is active"})
+		return errors.New("the other node also claims to be active")
 	case mine.Leads:
 		return s.followers.serve(ctx, w, &peer)
 	case peer.Leads:
@@ -104,8 +104,8 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 	case peer.AsksRelay && !mine.AsksRelay && !toHost:
 		return s.copy.relayTo(ctx, w, &peer)
 	}
-	w.refuse(refusal{Epoch: mine.Epoch, Why: "neither side leads", Later: true})
-	return errors.New("neither side leads")
+	w.refuse(refusal{Epoch: mine.Epoch, Why: "neither node is active", Later: true})
+	return errors.New("neither node is active")
 }
 
 func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
@@ -127,17 +127,17 @@ func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 func (s *Stream) fits(mine, p *hello) error {
 	switch {
 	case p.Max < protoMin || p.Min > protoMax:
-		return fmt.Errorf("it speaks versions %d to %d of the stream, this node %d to %d: upgrade the older one", p.Min, p.Max, protoMin, protoMax)
+		return fmt.Errorf("the peer supports replication protocol versions %d to %d, but this node supports %d to %d: upgrade the older node", p.Min, p.Max, protoMin, protoMax)
 	case p.Cluster != mine.Cluster || p.Service != s.cfg.Service:
-		return fmt.Errorf("it is service %s of cluster %s, and this is %s of %s", p.Service, p.Cluster, s.cfg.Service, mine.Cluster)
+		return fmt.Errorf("the peer replicates service %s of cluster %s, but this is service %s of cluster %s", p.Service, p.Cluster, s.cfg.Service, mine.Cluster)
 	case !slices.Equal(p.Volumes, s.cfg.volumeNames()):
-		return fmt.Errorf("it has the volumes %v, this node %v: both need the same version of the spec", p.Volumes, s.cfg.volumeNames())
+		return fmt.Errorf("the peer has volumes %v, but this node has %v: both nodes need the same version of the spec", p.Volumes, s.cfg.volumeNames())
 	case p.Run.Member == 0 || p.Run.Member == mine.Run.Member:
-		return fmt.Errorf("it says that it is member %d, and this is member %d", p.Run.Member, mine.Run.Member)
+		return fmt.Errorf("the peer sent the invalid member number %d (this node is member %d)", p.Run.Member, mine.Run.Member)
 	}
 	for i := 1; i < len(p.History); i++ {
 		if a, b := p.History[i-1], p.History[i]; b.Epoch < a.Epoch || b.Gen < a.Gen || b.First < a.First {
-			return errors.New("its history goes backwards")
+			return errors.New("the peer's history is not in ascending order")
 		}
 	}
 	return nil
@@ -156,7 +156,7 @@ func (run *copyRun) refusedBy(w *wire, h head) error {
 	if higher {
 		run.higher(r.Epoch, r.Why)
 	}
-	return fmt.Errorf("the other node refuses: %w", r)
+	return fmt.Errorf("the other node refused the connection: %w", r)
 }
 
 // beats keeps a connection from looking dead. also, if not nil, is called at each.

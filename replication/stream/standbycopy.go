@@ -102,7 +102,7 @@ func (s *standbyCopy) applyAccepted(ctx context.Context) error {
 	}
 	s.trees.paused = true
 	if s.disk.state.Inconsistent { // the other site does not ask this site's log before it begins one
-		return errors.New("a resync of this copy has begun meanwhile")
+		return errors.New("a resync of this replica has started in the meantime")
 	}
 	return errors.Join(s.failed, ctx.Err(), s.trees.err)
 }

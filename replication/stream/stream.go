@@ -16,8 +16,8 @@ const tickEvery = 25 * time.Millisecond
 
 // Errors of a Log. They carry the errno for the caller of the file system.
 var (
-	errDeposed = fmt.Errorf("this node is not active any more: %w", syscall.EIO)
-	errStandby = fmt.Errorf("this node is standby: %w", syscall.EROFS)
+	errDeposed = fmt.Errorf("this node is no longer active: %w", syscall.EIO)
+	errStandby = fmt.Errorf("this node is a standby: %w", syscall.EROFS)
 )
 
 // Stream is the log of one service. Make it with New, then Run.
@@ -40,7 +40,7 @@ type Stream struct {
 // New makes the stream of a copy. Nothing runs before Run.
 func New(c Config) (*Stream, error) {
 	if err := c.check(); err != nil {
-		return nil, fmt.Errorf("the stream of service %s: %w", c.Service, err)
+		return nil, fmt.Errorf("cannot set up replication for service %s: %w", c.Service, err)
 	}
 	last := c.Journal.Last().Seq
 	modes := make([]insync.Mode, len(c.Volumes))
@@ -81,7 +81,7 @@ func (s *Stream) Run(ctx context.Context) error {
 	if s.failed == nil {
 		s.failed = errDeposed
 	}
-	s.active.Fence("the process ends")
+	s.active.Fence("the process is exiting")
 	for c := range s.conns {
 		cut(c)
 	}
@@ -146,7 +146,7 @@ func (s *Stream) fail(err error) {
 		return
 	}
 	s.failed = fmt.Errorf("%w: %w", err, syscall.EIO)
-	s.cfg.Log.Error("the copy cannot be used any more", "why", err)
+	s.cfg.Log.Error("the replica is no longer usable", "why", err)
 	s.copy.tellFailedLocked(err)
 	s.performLocked(s.active.Fence(err.Error()))
 	for c := range s.conns {
@@ -183,7 +183,7 @@ func (s *Stream) performLocked(acts []insync.Action) {
 			if s.failed == nil {
 				s.failed = errDeposed
 			}
-			s.cfg.Log.Warn("not active any more", "why", a.Why)
+			s.cfg.Log.Warn("this node is no longer active", "why", a.Why)
 			if ev.Deposed != nil {
 				s.queueEvent(func() { ev.Deposed(a.Why) })
 			}

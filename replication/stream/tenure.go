@@ -33,7 +33,7 @@ func (s *Stream) Lead(ctx context.Context, epoch cluster.Epoch) (cluster.Positio
 	}
 	if err != nil {
 		s.copy.followAgain()
-		return cluster.Position{}, fmt.Errorf("promotion to epoch %d: %w", epoch, err)
+		return cluster.Position{}, fmt.Errorf("promotion in epoch %d failed: %w", epoch, err)
 	}
 	return s.cfg.Journal.Last(), nil
 }
@@ -68,7 +68,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	defer s.mu.Unlock()
 	f := s.active.Facts()
 	if s.failed != nil || f.Grant > epoch || f.Holder != s.cfg.Self {
-		s.active.Fence("another epoch was granted meanwhile")
+		s.active.Fence("another epoch was granted in the meantime")
 		return errors.Join(errDeposed, s.failed)
 	}
 	s.log.beginLocked(epoch, gen, last)

@@ -77,7 +77,7 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 	}
 	fetch, empty, err := s.cfg.Undo(fork+1, last)
 	if err != nil {
-		s.cfg.Log.Warn("the tail of this copy cannot be undone: the trees are compared", "why", err)
+		s.cfg.Log.Warn("cannot roll back the divergent operations of this replica; falling back to a resync", "why", err)
 		return s.beginResync(ctx, src, st, last)
 	}
 	preserved, err := s.takeSnapshot(ctx, src, st)
@@ -88,7 +88,7 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 	if !empty {
 		if err := s.cfg.SetAside(fork+1, last); err != nil {
 			s.abandonRepair()
-			return fmt.Errorf("set aside operations %d to %d, which nobody else has: %w", fork+1, last, err)
+			return fmt.Errorf("cannot save divergent operations %d to %d: %w", fork+1, last, err)
 		}
 	}
 	if err := s.restartAt(st, preserved, func() error { return s.disk.cutJournal(fork) }); err != nil {

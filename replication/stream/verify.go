@@ -53,17 +53,17 @@ func (s *standbyCopy) beginVerify() (*source, *channel, error) {
 	src := s.source
 	switch {
 	case s.active.Leads():
-		return nil, nil, errors.New("this copy is the active's: the others are compared with it")
+		return nil, nil, errors.New("this is the active replica, which is the reference for all comparisons")
 	case src == nil || !src.begun:
-		return nil, nil, errors.New("this copy follows nobody at the moment, so there is nothing to compare it with")
+		return nil, nil, errors.New("this replica is not connected to an active node, so there is nothing to compare it with")
 	case src.relay != 0:
-		return nil, nil, errors.New("this copy is catching up from its neighbour: order it again when it follows the active")
+		return nil, nil, errors.New("this replica is catching up from another node at its site: try again when it replicates from the active node")
 	case src.resyncing:
-		return nil, nil, errors.New("a resync of this copy is under way: it compares everything itself")
+		return nil, nil, errors.New("this replica is being resynced, which already includes a comparison")
 	case src.verifying:
-		return nil, nil, errors.New("this copy is being compared already")
+		return nil, nil, errors.New("this replica is already being verified")
 	case src.max < protoVerify:
-		return nil, nil, fmt.Errorf("the active, member %d, runs an older version of hanode, which cannot compare copies: upgrade that node, and order it again", src.run.Member)
+		return nil, nil, fmt.Errorf("the active node (member %d) runs an older version of hanode that cannot verify replicas: upgrade that node and try again", src.run.Member)
 	}
 	src.verifying = true
 	src.mux = newChannel(src.wire)
@@ -81,5 +81,5 @@ func (s *standbyCopy) awaitApplied(ctx context.Context, seq uint64, done, hope f
 	if s.trees.applied >= seq && done() {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("operation %d is not applied here, and %d is wanted", s.trees.applied, seq), s.failed, s.trees.err, ctx.Err())
+	return errors.Join(fmt.Errorf("this replica has applied operations up to %d, but must reach %d", s.trees.applied, seq), s.failed, s.trees.err, ctx.Err())
 }

@@ -88,7 +88,7 @@ type head struct {
 	seq   uint64
 }
 
-var errFrame = errors.New("this is not a frame of the stream")
+var errFrame = errors.New("invalid replication frame")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -115,14 +115,14 @@ func parseHead(b []byte) (head, error) {
 	case string(b[:2]) != "HS" || crc32.Checksum(b[:36], castagnoli) != le.Uint32(b[36:]):
 		return h, errFrame
 	case b[2] != frameVersion:
-		return h, fmt.Errorf("%w: version %d, this one speaks %d", errFrame, b[2], frameVersion)
+		return h, fmt.Errorf("%w: got version %d, expected %d", errFrame, b[2], frameVersion)
 	case h.typ == 0 || h.typ >= frameTypes:
-		return h, fmt.Errorf("%w: type %d is not known", errFrame, h.typ)
+		return h, fmt.Errorf("%w: unknown type %d", errFrame, h.typ)
 	case h.n > h.typ.max() || h.n < 0:
-		return h, fmt.Errorf("%w: %d bytes in a frame of type %d, which has at most %d", errFrame, h.n, h.typ, h.typ.max())
+		return h, fmt.Errorf("%w: %d bytes is too large for type %d (limit %d)", errFrame, h.n, h.typ, h.typ.max())
 	}
 	if plain := int(le.Uint32(b[plainAt:])); plain != 0 && (!h.typ.packs() || plain > h.typ.max() || plain <= h.n) {
-		return h, fmt.Errorf("%w: %d bytes compressed to %d in a frame of type %d, which has at most %d", errFrame, plain, h.n, h.typ, h.typ.max())
+		return h, fmt.Errorf("%w: invalid compression of %d bytes to %d for type %d (limit %d)", errFrame, plain, h.n, h.typ, h.typ.max())
 	}
 	return h, nil
 }
@@ -190,7 +190,7 @@ func control(t frameType, epoch cluster.Epoch, gen cluster.Generation, v any) ([
 		return nil, err
 	}
 	if len(text) > maxControl {
-		return nil, fmt.Errorf("a frame of %d bytes: at most %d", len(text), maxControl)
+		return nil, fmt.Errorf("the frame is too large (%d bytes, limit %d)", len(text), maxControl)
 	}
 	b := make([]byte, frameHead, frameHead+len(text))
 	head{typ: t, n: len(text), epoch: epoch, gen: gen}.put(b)
@@ -221,7 +221,7 @@ func (a ack) put(b *[frameHead + ackSize]byte) []byte {
 
 func parseAck(h head, b []byte) (ack, error) {
 	if len(b) != ackSize {
-		return ack{}, fmt.Errorf("%w: an acknowledgement of %d bytes", errFrame, len(b))
+		return ack{}, fmt.Errorf("%w: unexpected acknowledgment size of %d bytes", errFrame, len(b))
 	}
 	le := binary.LittleEndian
 	return ack{h.epoch, h.gen, h.seq, le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:]), le.Uint64(b[24:])&1 != 0}, nil
@@ -238,18 +238,18 @@ func records(b []byte, first uint64, volumes int, after cluster.Position) (last 
 		case err != nil && !(errors.Is(err, replication.ErrUnknown) && h.Skip):
 			return last, turned, fmt.Errorf("record %d: %w", seq, err)
 		case h.Pos.Seq != seq:
-			return last, turned, fmt.Errorf("record %d where %d should be", h.Pos.Seq, seq)
+			return last, turned, fmt.Errorf("got record %d, expected record %d", h.Pos.Seq, seq)
 		case h.Pos.Epoch < last.Epoch || h.Pos.Gen < last.Gen:
-			return last, turned, fmt.Errorf("record %d is of epoch %d generation %d, after epoch %d generation %d", seq, h.Pos.Epoch, h.Pos.Gen, last.Epoch, last.Gen)
+			return last, turned, fmt.Errorf("record %d has epoch %d, generation %d, but follows epoch %d, generation %d", seq, h.Pos.Epoch, h.Pos.Gen, last.Epoch, last.Gen)
 		case int(h.Volume) > volumes:
-			return last, turned, fmt.Errorf("record %d is of volume %d, and there are %d", seq, h.Volume, volumes)
+			return last, turned, fmt.Errorf("record %d refers to volume %d, but the service has only %d", seq, h.Volume, volumes)
 		}
 		turned = turned || h.Pos.Epoch != last.Epoch || h.Pos.Gen != last.Gen
 		last = h.Pos
 		b = b[h.Len:]
 	}
 	if last == after {
-		return last, false, errors.New("a data frame without a record")
+		return last, false, errors.New("the data frame contains no records")
 	}
 	return last, turned, nil
 }

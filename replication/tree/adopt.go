@@ -53,7 +53,7 @@ func Adopt(a Adoption) (r AdoptReport, err error) {
 	tree := filepath.Join(a.Backing, treeName)
 	if from, err := os.ReadFile(filepath.Join(a.Backing, adoptingName)); err == nil {
 		if string(from) != a.From {
-			return r, fmt.Errorf("%s has an adoption of %s that was cut short: finish that one first", a.Backing, from)
+			return r, fmt.Errorf("%s contains an interrupted adoption of %s: finish that adoption first", a.Backing, from)
 		}
 		r.Resumed = true
 		if _, err := os.Lstat(tree); err == nil {
@@ -74,46 +74,46 @@ func Adopt(a Adoption) (r AdoptReport, err error) {
 
 func (a *Adoption) refusals(r *AdoptReport) error {
 	if os.Geteuid() != 0 {
-		return fmt.Errorf("adopt %s: only root can", a.From)
+		return fmt.Errorf("cannot adopt %s: root privileges are required", a.From)
 	}
 	var st, up unix.Stat_t
 	if err := unix.Lstat(a.From, &st); err != nil {
-		return fmt.Errorf("adopt %s: %w", a.From, err)
+		return fmt.Errorf("cannot adopt %s: %w", a.From, err)
 	}
 	parent := filepath.Dir(a.Backing)
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		return fmt.Errorf("adopt %s: it is no directory: name the directory itself, not a link to it", a.From)
+		return fmt.Errorf("cannot adopt %s: not a directory; specify the directory itself, not a symbolic link to it", a.From)
 	}
 	if err := unix.Stat(parent, &up); err != nil {
-		return fmt.Errorf("adopt %s: where its bytes would live, %s: %w", a.From, parent, err)
+		return fmt.Errorf("cannot adopt %s: cannot access %s, the parent of the backing directory: %w", a.From, parent, err)
 	}
 	var above unix.Stat_t
 	if err := unix.Stat(filepath.Dir(a.From), &above); err == nil && above.Dev != st.Dev {
-		return fmt.Errorf("adopt %s: a file system is mounted there, so that it cannot be renamed: unmount it, mount it on a directory beside it, move its files into a subdirectory of that, and adopt the subdirectory with `backing =` beside it",
+		return fmt.Errorf("cannot adopt %s: it is a mount point and cannot be renamed. Mount that file system elsewhere, move its files into a subdirectory, and adopt the subdirectory with `backing =` set to a path on the same file system",
 			a.From)
 	}
 	if up.Dev != st.Dev {
-		return fmt.Errorf("adopt %s: it lies on another file system than %s, and an adoption renames: name a backing directory on the same file system, or copy the files into a new volume", a.From, a.Backing)
+		return fmt.Errorf("cannot adopt %s: it is not on the same file system as %s, so it cannot be renamed. Choose a backing directory on the same file system, or copy the files into a new volume", a.From, a.Backing)
 	}
 	if es, err := os.ReadDir(a.Backing); err == nil && len(es) > 0 && !r.Resumed {
-		return fmt.Errorf("adopt %s: %s is there already and not empty: it may be the data of a volume; name another with `backing =`", a.From, a.Backing)
+		return fmt.Errorf("cannot adopt %s: %s already exists and is not empty, so it may contain the data of a volume; choose another directory with `backing =`", a.From, a.Backing)
 	}
 	for _, dir := range []string{a.From, a.Backing} {
 		if err := notInside(dir); err != nil {
-			return fmt.Errorf("adopt %s: %w", a.From, err)
+			return fmt.Errorf("cannot adopt %s: %w", a.From, err)
 		}
 	}
 	if within(a.Backing, a.From) || within(a.From, a.Backing) {
-		return fmt.Errorf("adopt %s: the backing directory %s cannot be inside it or round it: name one beside it", a.From, a.Backing)
+		return fmt.Errorf("cannot adopt %s: the backing directory %s must not be inside it or contain it; choose a directory next to it", a.From, a.Backing)
 	}
 	if err := checkSpace(parent); err != nil {
-		return fmt.Errorf("adopt %s: %w", a.From, err)
+		return fmt.Errorf("cannot adopt %s: %w", a.From, err)
 	}
 	if err := tryOut(parent); err != nil {
-		return fmt.Errorf("adopt %s: %w", a.From, err)
+		return fmt.Errorf("cannot adopt %s: %w", a.From, err)
 	}
 	if mounts := mountsBelow(a.From); len(mounts) > 0 {
-		return fmt.Errorf("adopt %s: %s is mounted in it: unmount it, or protect it as a volume of its own", a.From, mounts[0])
+		return fmt.Errorf("cannot adopt %s: it contains the mount point %s; unmount it, or make it a separate volume", a.From, mounts[0])
 	}
 	held, err := holders(uint64(st.Dev))
 	if err != nil {
@@ -131,7 +131,7 @@ func tryOut(dir string) error {
 		return fmt.Errorf("the file system of %s is read-only", dir)
 	}
 	if err != nil {
-		return fmt.Errorf("make a file without a name in %s: %w: use ext4, xfs, btrfs or tmpfs", dir, err)
+		return fmt.Errorf("cannot create an unnamed temporary file in %s: %w; use ext4, xfs, btrfs or tmpfs", dir, err)
 	}
 	defer unix.Close(fd)
 	if err := unix.Fsetxattr(fd, idXattr, idBytes(noID), 0); err != nil {
@@ -149,10 +149,10 @@ func (a *Adoption) survey(r *AdoptReport, held map[uint64]holder, root string) e
 	example := map[uint64]string{}
 	check := func(path string, stx *unix.Statx_t) error {
 		if h, ok := held[stx.Ino]; ok {
-			return fmt.Errorf("adopt %s: process %d (%s) has %s open (%s): stop it first", a.From, h.pid, h.name, path, h.how)
+			return fmt.Errorf("cannot adopt %s: process %d (%s) has %s open (%s); stop that process first", a.From, h.pid, h.name, path, h.how)
 		}
 		if stx.Attributes&(unix.STATX_ATTR_IMMUTABLE|unix.STATX_ATTR_APPEND) != 0 {
-			return fmt.Errorf("adopt %s: %s may not be changed (chattr +i or +a): chattr -ia %q", a.From, path, path)
+			return fmt.Errorf("cannot adopt %s: %s is immutable or append-only; clear the flags with: chattr -ia %q", a.From, path, path)
 		}
 		return nil
 	}
@@ -172,7 +172,7 @@ func (a *Adoption) survey(r *AdoptReport, held map[uint64]holder, root string) e
 	r.Dirs = 1
 	err = eachBelow(int(top.Fd()), root, func(fd int, name, path string, stx *unix.Statx_t) error {
 		if [2]uint32{stx.Dev_major, stx.Dev_minor} != dev {
-			return fmt.Errorf("adopt %s: something is mounted on %s: unmount it", a.From, path)
+			return fmt.Errorf("cannot adopt %s: %s is a mount point; unmount it first", a.From, path)
 		}
 		if err := check(path, stx); err != nil {
 			return err
@@ -201,7 +201,7 @@ func (a *Adoption) survey(r *AdoptReport, held map[uint64]holder, root string) e
 		return err
 	}
 	for ino := range links {
-		return fmt.Errorf("adopt %s: %s has another name outside the directory (a hard link), by which it could be changed past the volume, and there are %d such files: make it a file of its own, cp -p F F.new && mv F.new F",
+		return fmt.Errorf("cannot adopt %s: %s has a hard link outside the directory, through which changes would bypass replication (affected files: %d). Break each link with: cp -p F F.new && mv F.new F",
 			a.From, example[ino], len(links))
 	}
 	return nil
@@ -249,7 +249,7 @@ func (a *Adoption) move(tree string) error {
 		return err
 	}
 	if err := unix.Renameat2(unix.AT_FDCWD, a.From, unix.AT_FDCWD, tree, unix.RENAME_NOREPLACE); err != nil {
-		return errors.Join(fmt.Errorf("adopt %s: rename it to %s: %w", a.From, tree, err), a.undo(mark))
+		return errors.Join(fmt.Errorf("cannot adopt %s: cannot rename it to %s: %w", a.From, tree, err), a.undo(mark))
 	}
 	var st unix.Stat_t
 	err := unix.Stat(tree, &st)
@@ -261,7 +261,7 @@ func (a *Adoption) move(tree string) error {
 	}
 	if err != nil {
 		if back := unix.Renameat2(unix.AT_FDCWD, tree, unix.AT_FDCWD, a.From, unix.RENAME_NOREPLACE); back != nil {
-			return fmt.Errorf("%w; and %s could not be renamed back to %s: %w", err, tree, a.From, back)
+			return fmt.Errorf("%w; in addition, %s could not be renamed back to %s: %w", err, tree, a.From, back)
 		}
 		return errors.Join(err, a.undo(mark))
 	}
@@ -278,7 +278,7 @@ func (a *Adoption) finish(r *AdoptReport, tree string) error {
 		return err
 	}
 	if err := number(tree); err != nil {
-		return fmt.Errorf("adopt %s: %w", a.From, err)
+		return fmt.Errorf("cannot adopt %s: %w", a.From, err)
 	}
 	dir, err := os.Open(a.Backing)
 	if err != nil {
@@ -286,7 +286,7 @@ func (a *Adoption) finish(r *AdoptReport, tree string) error {
 	}
 	defer dir.Close()
 	if err := unix.Syncfs(int(dir.Fd())); err != nil {
-		return fmt.Errorf("adopt %s: syncfs: %w", a.From, err)
+		return fmt.Errorf("cannot adopt %s: syncfs: %w", a.From, err)
 	}
 	if a.Header != nil {
 		if err := a.Header(a.Backing); err != nil {
@@ -310,7 +310,7 @@ func mountPointFor(path, tree string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("make the mount point: %w", err)
+		return fmt.Errorf("cannot create the mount point: %w", err)
 	}
 	return errors.Join(os.Lchown(path, int(st.Uid), int(st.Gid)), syncAll(filepath.Dir(path)))
 }
@@ -329,10 +329,10 @@ func number(tree string) error {
 	return eachBelow(int(top.Fd()), tree, func(fd int, name, path string, _ *unix.Statx_t) error {
 		next++ // what has several names keeps the last number
 		if err := setxattrAt(fd, name, idXattr, idBytes(next)); err != nil {
-			return fmt.Errorf("give %s a file id: %w", path, err)
+			return fmt.Errorf("cannot assign a file id to %s: %w", path, err)
 		}
 		if err := removexattrAt(fd, name, placeXattr); err != nil && err != unix.ENODATA && err != unix.EPERM {
-			return fmt.Errorf("clear %s: %w", path, err)
+			return fmt.Errorf("cannot clear the hanode attributes of %s: %w", path, err)
 		}
 		return nil
 	})
@@ -354,17 +354,17 @@ func Release(backing, to string) error {
 		}
 	}
 	if es, err := os.ReadDir(to); err == nil && len(es) > 0 {
-		return fmt.Errorf("release %s: %s is not empty: name a directory that is not there", backing, to)
+		return fmt.Errorf("cannot release %s: %s is not empty; choose a directory that does not exist yet", backing, to)
 	}
 	var st, up unix.Stat_t
 	if err := unix.Stat(tree, &st); err != nil {
-		return fmt.Errorf("release %s: %w", tree, err)
+		return fmt.Errorf("cannot release %s: %w", tree, err)
 	}
 	if err := unix.Stat(filepath.Dir(to), &up); err != nil || up.Dev != st.Dev {
-		return fmt.Errorf("release %s: %s lies on another file system (%v): name a directory on the same one, it is a rename", backing, to, err)
+		return fmt.Errorf("cannot release %s: %s is on another file system (%v); choose a directory on the same file system, because the files are moved by renaming", backing, to, err)
 	}
 	if mounts := mountsBelow(to); len(mounts) > 0 {
-		return fmt.Errorf("release %s: %s is mounted: stop the service first (%w)", backing, mounts[0], unix.EBUSY)
+		return fmt.Errorf("cannot release %s: %s is mounted; stop the service first (%w)", backing, mounts[0], unix.EBUSY)
 	}
 	if err := DropKept(backing); err != nil {
 		return err
@@ -376,7 +376,7 @@ func Release(backing, to string) error {
 		return err
 	}
 	if err := strip(tree); err != nil {
-		return fmt.Errorf("release %s: %w", backing, err)
+		return fmt.Errorf("cannot release %s: %w", backing, err)
 	}
 	if err := os.RemoveAll(filepath.Join(backing, limboName)); err != nil {
 		return err
@@ -385,7 +385,7 @@ func Release(backing, to string) error {
 		return err
 	}
 	if err := unix.Rename(tree, to); err != nil {
-		return fmt.Errorf("release %s: rename %s to %s: %w", backing, tree, to, err)
+		return fmt.Errorf("cannot release %s: cannot rename %s to %s: %w", backing, tree, to, err)
 	}
 	if err := syncAll(filepath.Dir(to), backing); err != nil {
 		return err
@@ -409,7 +409,7 @@ func strip(tree string) error {
 	return eachBelow(int(top.Fd()), tree, func(fd int, name, path string, _ *unix.Statx_t) error {
 		for _, attr := range own {
 			if err := removexattrAt(fd, name, attr); err != nil && err != unix.ENODATA {
-				return fmt.Errorf("take what the volume kept of %s from it: %w", path, err)
+				return fmt.Errorf("cannot remove the hanode attributes from %s: %w", path, err)
 			}
 		}
 		return nil

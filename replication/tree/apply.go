@@ -55,13 +55,13 @@ func (t *Tree) Apply(op *replication.Op) (Applied, error) {
 		err = t.forget(op)
 	case replication.Mark:
 	default:
-		return a, fmt.Errorf("an operation of kind %v cannot be applied by this version", op.Kind)
+		return a, fmt.Errorf("this version cannot apply operations of type %v", op.Kind)
 	}
 	var lack lacks
 	settled := t.settled.Load()
 	if errors.As(err, &lack) {
 		if settled {
-			return a, fmt.Errorf("%v: file id %x is not here: %w", op.Kind, uint64(lack), ErrDiverged)
+			return a, fmt.Errorf("%v: file id %x does not exist: %w", op.Kind, uint64(lack), ErrDiverged)
 		}
 		a.Missing, a.Lacks, err = true, FileID(lack), nil
 	}
@@ -74,7 +74,7 @@ func (t *Tree) Apply(op *replication.Op) (Applied, error) {
 // lacks is the error of an operation on an inode that is not here.
 type lacks FileID
 
-func (l lacks) Error() string { return fmt.Sprintf("file id %x is not here", uint64(l)) }
+func (l lacks) Error() string { return fmt.Sprintf("file id %x does not exist", uint64(l)) }
 
 // need acquires an inode that an operation works on.
 func (t *Tree) need(id FileID) (*inode, error) {
@@ -117,7 +117,7 @@ func (t *Tree) write(op *replication.Op) error {
 // dataFd gives the descriptor by which a regular file is changed.
 func (t *Tree) dataFd(n *inode) (int, error) {
 	if n.typ != unix.S_IFREG {
-		return -1, fmt.Errorf("file id %x is no regular file: %w", uint64(n.id), ErrDiverged)
+		return -1, fmt.Errorf("file id %x is not a regular file: %w", uint64(n.id), ErrDiverged)
 	}
 	fd, err := t.fd(n, writeFd)
 	if errors.Is(err, errMissing) {
@@ -178,7 +178,7 @@ func (t *Tree) setAttr(op *replication.Op) (Stat, error) {
 	}
 	if op.Valid&replication.ValidAtime != 0 {
 		if err := setTimes(fd, op.Atime, omit); err != nil {
-			return Stat{}, fail("set the times", op.ID, err)
+			return Stat{}, fail("set the timestamps", op.ID, err)
 		}
 	}
 	mtime, ctime := int64(omit), op.Time
@@ -215,7 +215,7 @@ const allocateModes = unix.FALLOC_FL_KEEP_SIZE | unix.FALLOC_FL_PUNCH_HOLE | uni
 func (t *Tree) fallocate(op *replication.Op) error {
 	mode := op.Flags & 0xffff
 	if mode&^allocateModes != 0 {
-		return fail(fmt.Sprintf("fallocate with mode %#x", mode), op.ID, unix.EOPNOTSUPP)
+		return fail(fmt.Sprintf("run fallocate with mode %#x", mode), op.ID, unix.EOPNOTSUPP)
 	}
 	n, err := t.need(op.ID)
 	if err != nil {

@@ -188,7 +188,7 @@ func (l *blockLog) syncTo(end int64) error {
 		return l.broken
 	}
 	if err := unix.Fdatasync(int(l.file.Fd())); err != nil {
-		l.broken = fmt.Errorf("sync %s: %w", l.file.Name(), err)
+		l.broken = fmt.Errorf("cannot sync %s: %w", l.file.Name(), err)
 		l.end = l.synced
 		return errors.Join(l.broken, l.file.Truncate(l.end)) // the next run must not trust the page cache
 	}

@@ -15,33 +15,33 @@ import (
 // check refuses a backing directory that cannot be one. Each refusal says what to do.
 func check(dir, mount string) error {
 	if os.Geteuid() != 0 {
-		return fmt.Errorf("the backing directory %s can be used by root only: file ids are trusted attributes; run hanode as root", dir)
+		return fmt.Errorf("only root can use the backing directory %s, because file ids are stored in trusted extended attributes; run hanode as root", dir)
 	}
 	st, err := os.Lstat(dir)
 	if err != nil {
-		return fmt.Errorf("backing directory %s: %w: name an existing directory with `backing =`, or make the volume with `hanode volume adopt`", dir, err)
+		return fmt.Errorf("cannot use the backing directory %s: %w; specify an existing directory with `backing =`, or create the volume with `hanode volume adopt`", dir, err)
 	}
 	if !st.IsDir() {
-		return fmt.Errorf("the backing directory %s is no directory but %v: name a directory with `backing =`", dir, st.Mode().Type())
+		return fmt.Errorf("the backing path %s is not a directory (file type %v): specify a directory with `backing =`", dir, st.Mode().Type())
 	}
 	var sys unix.Stat_t
 	if err := unix.Stat(dir, &sys); err != nil {
 		return fmt.Errorf("stat %s: %w", dir, err)
 	}
 	if sys.Uid != 0 || sys.Mode&0o077 != 0 {
-		return fmt.Errorf("the backing directory %s has mode %04o and owner %d, so that others than root could write past the volume: chown root %s && chmod 700 %s",
+		return fmt.Errorf("the backing directory %s has mode %04o and owner %d, so users other than root could bypass replication. Run: chown root %s && chmod 700 %s",
 			dir, sys.Mode&0o7777, sys.Uid, dir, dir)
 	}
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("statfs of %s: %w", dir, err)
+		return fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	if fs.Flags&unix.ST_RDONLY != 0 {
-		return fmt.Errorf("the file system of the backing directory %s is read-only: mount -o remount,rw, after looking into why it is (dmesg)", dir)
+		return fmt.Errorf("the file system of the backing directory %s is read-only: check dmesg for the cause, then remount it with mount -o remount,rw", dir)
 	}
 	for name, what := range map[string]string{adoptingName: "an adoption", releasingName: "a release"} {
 		if b, err := os.ReadFile(filepath.Join(dir, name)); err == nil {
-			return fmt.Errorf("%s of %s (%s) was cut short: order it again, and it goes on", what, dir, b)
+			return fmt.Errorf("%s of %s (%s) was interrupted: run the command again to finish it", what, dir, b)
 		}
 	}
 	if err := notInside(dir); err != nil {
@@ -55,7 +55,7 @@ func notInside(dir string) error {
 	for up := filepath.Dir(dir); ; up = filepath.Dir(up) {
 		var b [8]byte
 		if _, err := unix.Lgetxattr(up, idXattr, b[:]); err == nil {
-			return fmt.Errorf("the backing directory %s lies inside another volume (%s has a file id): name a directory outside every volume with `backing =`", dir, up)
+			return fmt.Errorf("the backing directory %s is inside another volume (%s has a file id): choose a directory outside all volumes with `backing =`", dir, up)
 		}
 		if up == filepath.Dir(up) {
 			return nil
@@ -74,10 +74,10 @@ func notRound(dir, mount string) error {
 	}
 	in := func(a, b string) bool { return a == b || strings.HasPrefix(a, strings.TrimSuffix(b, "/")+"/") }
 	if in(mount, dir) {
-		return fmt.Errorf("the mount point %s lies inside the backing directory %s: choose one outside it", mount, dir)
+		return fmt.Errorf("the mount point %s is inside the backing directory %s: choose a mount point outside it", mount, dir)
 	}
 	if in(dir, mount) {
-		return fmt.Errorf("the backing directory %s lies inside the mount point %s and would be hidden by it: name another with `backing =`", dir, mount)
+		return fmt.Errorf("the backing directory %s is inside the mount point %s and would be hidden by the mount: choose another directory with `backing =`", dir, mount)
 	}
 	return nil
 }
@@ -86,14 +86,14 @@ func notRound(dir, mount string) error {
 func checkSpace(dir string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("statfs of %s: %w", dir, err)
+		return fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	if free := int64(fs.Bavail) * fs.Bsize; free < fewBytes {
-		return fmt.Errorf("the file system of %s has %d MiB free, and a volume needs %d MiB for its journal and names: make room, or name another directory with `backing =`",
+		return fmt.Errorf("the file system of %s has %d MiB free, but a volume needs %d MiB for its journal and metadata: free up space, or choose another directory with `backing =`",
 			dir, free>>20, fewBytes>>20)
 	}
 	if fs.Files > 0 && fs.Ffree < fewInodes {
-		return fmt.Errorf("the file system of %s has %d inodes free: make room, or name another directory with `backing =`", dir, fs.Ffree)
+		return fmt.Errorf("the file system of %s has only %d free inodes: delete some files, or choose another directory with `backing =`", dir, fs.Ffree)
 	}
 	return nil
 }
@@ -104,11 +104,11 @@ const (
 )
 
 func xattrRefusal(dir string, err error) error {
-	return fmt.Errorf("the file system of %s does not keep the attribute %s (%w), and without it no file has an identity: use ext4, xfs, btrfs, or tmpfs of kernel 6.6 or later", dir, idXattr, err)
+	return fmt.Errorf("the file system of %s cannot store the extended attribute %s (%w), which hanode needs to identify files: use ext4, xfs, btrfs, or tmpfs on Linux 6.6 or later", dir, idXattr, err)
 }
 
 func handleRefusal(dir string, err error) error {
-	return fmt.Errorf("the file system of %s gives no usable file handles (%w): use ext4, xfs, btrfs or tmpfs, not a network, FUSE or overlay file system", dir, err)
+	return fmt.Errorf("the file system of %s does not provide usable file handles (%w): use ext4, xfs, btrfs or tmpfs, not a network, FUSE or overlay file system", dir, err)
 }
 
 // probe tries on a file in limbo what the volume needs of the file system, and finds out what it offers.
@@ -119,10 +119,10 @@ func (t *Tree) probe() error {
 	switch {
 	case errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT):
 		// A full volume can be read, and files can be removed from it.
-		t.warnings = append(t.warnings, fmt.Sprintf("the file system of %s is full (%v): only reading and removing work until there is room", t.dir, err))
+		t.warnings = append(t.warnings, fmt.Sprintf("the file system of %s is full (%v): files can only be read or deleted until space is freed", t.dir, err))
 		return nil
 	case err != nil:
-		return fmt.Errorf("make a file in %s: %w", filepath.Join(t.dir, limboName), err)
+		return fmt.Errorf("cannot create a file in %s: %w", filepath.Join(t.dir, limboName), err)
 	}
 	defer unix.Close(fd)
 	defer func() { _ = unix.Unlinkat(t.limbofd, name, 0) }()
@@ -139,15 +139,15 @@ func (t *Tree) probe() error {
 	}
 	defer unix.Close(again)
 	if err := setTimes(again, omit, 1); err != nil {
-		return fmt.Errorf("set a time by descriptor in %s: %w: the kernel must be 5.8 or later", t.dir, err)
+		return fmt.Errorf("cannot set a timestamp through a file descriptor in %s: %w; Linux 5.8 or later is required", t.dir, err)
 	}
 	if _, err := unix.Getxattr(procPath(again), idXattr, make([]byte, 8)); err != nil && !errors.Is(err, unix.ENODATA) {
-		return fmt.Errorf("read an attribute by /proc/self/fd: %w: /proc must be mounted", err)
+		return fmt.Errorf("cannot read an extended attribute through /proc/self/fd: %w; /proc must be mounted", err)
 	}
 	t.room.probe(fd)
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(t.rootfd, &fs); err == nil && int64(fs.Bavail)*fs.Bsize < t.opt.Low {
-		t.warnings = append(t.warnings, fmt.Sprintf("the file system of %s has %d MiB free: writes are refused with ENOSPC when it is full", t.dir, int64(fs.Bavail)*fs.Bsize>>20))
+		t.warnings = append(t.warnings, fmt.Sprintf("the file system of %s has only %d MiB free: writes will fail with ENOSPC when it is full", t.dir, int64(fs.Bavail)*fs.Bsize>>20))
 	}
 	return nil
 }

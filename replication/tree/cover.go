@@ -16,7 +16,7 @@ func Cover(backing, path string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("open %s, whose owner the volume takes over: %w", path, err)
+		return fmt.Errorf("cannot open %s to read its owner and mode: %w", path, err)
 	}
 	defer unix.Close(at)
 	root, err := unix.Open(filepath.Join(backing, treeName), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -25,7 +25,7 @@ func Cover(backing, path string) error {
 	}
 	defer unix.Close(root)
 	if err := cover(root, at); err != nil {
-		return fmt.Errorf("give the volume the owner and mode of %s: %w", path, err)
+		return fmt.Errorf("cannot apply the owner and mode of %s to the volume: %w", path, err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (t *Tree) create(op *replication.Op) (Stat, error) {
 	case settled && e.n == nil:
 		return Stat{}, lacks(op.Parent)
 	case settled && t.index.has(op.ID):
-		return Stat{}, fmt.Errorf("create: file id %x is here already: %w", uint64(op.ID), ErrDiverged)
+		return Stat{}, fmt.Errorf("create: file id %x already exists: %w", uint64(op.ID), ErrDiverged)
 	case settled:
 		s, err = t.make(op, e.n, e.fd, e.name)
 		if err == unix.EEXIST {
@@ -63,7 +63,7 @@ func (t *Tree) createEntry(op *replication.Op) (*at, error) {
 	}
 	e.n = n
 	if n.typ != unix.S_IFDIR {
-		return e, fail("create in what is no directory", op.Parent, unix.ENOTDIR)
+		return e, fail("create an entry in a non-directory", op.Parent, unix.ENOTDIR)
 	}
 	e.fd, err = t.fd(n, pathFd)
 	return e, err
@@ -112,7 +112,7 @@ func (t *Tree) createOpen(op *replication.Op) (Stat, error) {
 	defer unlock()
 	if t.index.has(op.ID) {
 		if t.settled.Load() {
-			return Stat{}, fmt.Errorf("create: file id %x is here already: %w", uint64(op.ID), ErrDiverged)
+			return Stat{}, fmt.Errorf("create: file id %x already exists: %w", uint64(op.ID), ErrDiverged)
 		}
 		n, err := t.need(op.ID)
 		if err != nil {
@@ -150,7 +150,7 @@ func (t *Tree) make(op *replication.Op, p *inode, pfd int, name string) (Stat, e
 	case unix.S_IFIFO, unix.S_IFSOCK, unix.S_IFCHR, unix.S_IFBLK:
 		err = unix.Mknodat(pfd, name, op.Mode&(unix.S_IFMT|0o777), int(op.Rdev))
 	default:
-		return Stat{}, fail(fmt.Sprintf("create with mode %o", op.Mode), op.ID, unix.EINVAL)
+		return Stat{}, fail(fmt.Sprintf("create a file with mode %o", op.Mode), op.ID, unix.EINVAL)
 	}
 	if err != nil {
 		return Stat{}, err
@@ -286,5 +286,5 @@ func (t *Tree) inherits(p *inode, pfd int) (bool, error) {
 		p.inherit.Store(inheritNothing)
 		return false, nil
 	}
-	return false, fail("read the access lists", p.id, err)
+	return false, fail("read the ACLs", p.id, err)
 }

@@ -68,7 +68,7 @@ func (t *Tree) list(parent FileID, cookie uint64, buf []byte, fn func(fd int, na
 	defer t.closeFd(fd)
 	if cookie != 0 {
 		if _, err := unix.Seek(fd, int64(cookie), unix.SEEK_SET); err != nil {
-			return fail("go on in the directory", parent, err)
+			return fail("seek in the directory", parent, err)
 		}
 	}
 	unlock := t.rlockDir(parent)

@@ -94,7 +94,7 @@ func (t *Tree) Inode(id FileID) (Item, error) {
 	path := procPath(fd)
 	if i.Xattrs, err = xattrRow(func(b []byte) (int, error) { return unix.Listxattr(path, b) },
 		func(attr string, b []byte) (int, error) { return unix.Getxattr(path, attr, b) }); err != nil {
-		return i, fail("read the attributes", id, err)
+		return i, fail("read the extended attributes", id, err)
 	}
 	if n.typ == unix.S_IFLNK {
 		i.Target, err = t.Readlink(id)
@@ -137,7 +137,7 @@ func (t *Tree) IDs(fn func(FileID) bool) {
 // Count is the number of inodes.
 func (t *Tree) Count() int { return t.index.len() }
 
-var errSettled = errors.New("the tree is settled: only operations change it")
+var errSettled = errors.New("the file tree is consistent and can only be changed by replicated operations")
 
 // graft runs fn with every name of an unsettled tree locked.
 func (t *Tree) graft(fn func() error) error {
@@ -193,7 +193,7 @@ func (t *Tree) Place(id, dir FileID, name string) error {
 			return err
 		}
 		if e.n == nil || e.now != 0 {
-			return fail(fmt.Sprintf("place at %q in directory %x", name, uint64(dir)), id, unix.EEXIST)
+			return fail(fmt.Sprintf("create the entry %q in directory %x", name, uint64(dir)), id, unix.EEXIST)
 		}
 		s, err := t.stat(e.n)
 		if err != nil {
@@ -216,12 +216,12 @@ func (t *Tree) uproot(n *inode) error {
 	}
 	up, err := unix.Openat(fd, "..", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return fail("open the parent", n.id, err)
+		return fail("open the parent directory", n.id, err)
 	}
 	defer unix.Close(up)
 	parent, err := idOfFd(up)
 	if err != nil {
-		return fail("read the parent", n.id, err)
+		return fail("read the parent directory", n.id, err)
 	}
 	name := ""
 	err = eachName(up, make([]byte, 1<<15), func(s string, typ uint32, _ uint64) error {
@@ -233,7 +233,7 @@ func (t *Tree) uproot(n *inode) error {
 		return enough(name != "")
 	})
 	if err != nil || name == "" {
-		return fail("find the name", n.id, errors.Join(err, unix.ENOENT))
+		return fail("find the file name", n.id, errors.Join(err, unix.ENOENT))
 	}
 	return t.unplaceAt(parent, name)
 }
@@ -242,10 +242,10 @@ func (t *Tree) uproot(n *inode) error {
 func (t *Tree) MakeParked(op *replication.Op) error {
 	return t.graft(func() error {
 		if t.index.has(op.ID) {
-			return fail("make", op.ID, unix.EEXIST)
+			return fail("create", op.ID, unix.EEXIST)
 		}
 		if _, err := t.make(op, nil, t.limbofd, limboEntry(isParked, op.ID)); err != nil {
-			return fail("make", op.ID, err)
+			return fail("create", op.ID, err)
 		}
 		t.limbo.set(op.ID, isParked)
 		return nil

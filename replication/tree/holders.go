@@ -27,7 +27,7 @@ func holders(dev uint64) (map[uint64]holder, error) {
 	held := map[uint64]holder{}
 	procs, err := os.ReadDir("/proc")
 	if err != nil {
-		return nil, fmt.Errorf("look for processes that use files: %w", err)
+		return nil, fmt.Errorf("cannot check which processes have files open: %w", err)
 	}
 	self := os.Getpid()
 	for _, p := range procs {
@@ -51,7 +51,7 @@ func holders(dev uint64) (map[uint64]holder, error) {
 		for _, fd := range fds {
 			path := filepath.Join(dir, "fd", fd.Name())
 			if to, err := os.Readlink(path); err == nil && strings.HasPrefix(to, "/") {
-				add(path, "descriptor "+fd.Name())
+				add(path, "file descriptor "+fd.Name())
 			}
 		}
 		mapped(dir, dev, func(ino uint64) { held[ino] = holder{pid, strings.TrimSpace(string(comm)), "mapping"} })
@@ -128,7 +128,7 @@ func statx(dirfd int, name string, stx *unix.Statx_t) error {
 func eachBelow(dirfd int, path string, fn func(fd int, name, path string, stx *unix.Statx_t) error) error {
 	names, err := namesIn(dirfd)
 	if err != nil {
-		return fmt.Errorf("list %s: %w", path, err)
+		return fmt.Errorf("cannot list %s: %w", path, err)
 	}
 	for _, name := range names {
 		var stx unix.Statx_t
@@ -144,7 +144,7 @@ func eachBelow(dirfd int, path string, fn func(fd int, name, path string, stx *u
 		}
 		sub, err := unix.Openat(dirfd, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 		if err != nil {
-			return fmt.Errorf("open %s: %w", p, err)
+			return fmt.Errorf("cannot open %s: %w", p, err)
 		}
 		err = eachBelow(sub, p, fn)
 		unix.Close(sub)
@@ -187,7 +187,7 @@ func Mutable(dir string) error {
 		return nil // no such flag on this file system, or not set
 	}
 	if err := unix.IoctlSetPointerInt(int(d.Fd()), unix.FS_IOC_SETFLAGS, flags&^immutable); err != nil {
-		return fmt.Errorf("take the immutable flag from %s: %w", dir, err)
+		return fmt.Errorf("cannot clear the immutable flag of %s: %w", dir, err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (t *Tree) Inherit(parent FileID, mode, umask, uid, gid uint32) (Born, error
 		return b, nil
 	}
 	if err != nil {
-		return Born{}, fail("read the default access list", parent, err)
+		return Born{}, fail("read the default ACL", parent, err)
 	}
 	acl = acl[:n:n]
 	access, perm, extended := maskACL(acl, b.Mode)

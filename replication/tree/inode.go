@@ -61,7 +61,7 @@ func (c *cache) init(t *Tree) {
 }
 
 // errMissing: no inode has this id.
-var errMissing = fmt.Errorf("no file has this id here: %w", syscall.ESTALE)
+var errMissing = fmt.Errorf("no file with this id exists on this replica: %w", syscall.ESTALE)
 
 // acquire gives the inode with an id, open by path at least; release must follow. Errors: errMissing; a system error.
 func (t *Tree) acquire(id FileID) (*inode, error) {

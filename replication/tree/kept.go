@@ -96,7 +96,7 @@ func (t *Tree) Keep() error {
 // DropKept takes a kept index away: whoever changes a tree without opening it calls it first.
 func DropKept(dir string) error {
 	if err := os.Remove(filepath.Join(dir, keptName)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove the index of a tree that will be changed: %w", err)
+		return fmt.Errorf("cannot remove the outdated file index: %w", err)
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (t *Tree) takeKept(root handle) (bool, error) {
 	return true, nil
 }
 
-var errKept = errors.New("the index does not count")
+var errKept = errors.New("the file index is invalid")
 
 func (t *Tree) readKept(f io.Reader, root handle) (next uint64, err error) {
 	r := summed{bufio.NewReaderSize(f, 1<<16), crc32.New(castagnoli)}

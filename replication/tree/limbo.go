@@ -133,7 +133,7 @@ func (t *Tree) dropLimbo(id FileID) error {
 		return nil
 	}
 	if err := t.removeAll(t.limbofd, limboEntry(why, id)); err != nil {
-		return fail("remove from limbo", id, err)
+		return fail("remove the file from the limbo directory", id, err)
 	}
 	t.limbo.drop(id)
 	return nil
@@ -270,7 +270,7 @@ func (t *Tree) placeWaiting(id FileID, at place) (done bool, err error) {
 	case unix.EEXIST, unix.EINVAL, unix.ELOOP:
 		return false, nil
 	default:
-		return false, fail("take from limbo", id, err)
+		return false, fail("move the file out of the limbo directory", id, err)
 	}
 }
 
@@ -295,7 +295,7 @@ func (t *Tree) Settle() error {
 	waiting := len(t.limbo.wants)
 	t.limbo.mu.Unlock()
 	if waiting > 0 {
-		return fmt.Errorf("%d directories of %s have no place after the redo: %w", waiting, t.dir, ErrDiverged)
+		return fmt.Errorf("%d directories of %s have no parent after the journal was replayed: %w", waiting, t.dir, ErrDiverged)
 	}
 	if err := t.checkStrays(); err != nil {
 		return err
@@ -333,7 +333,7 @@ func (t *Tree) checkStrays() error {
 			return err
 		}
 		if id == noID {
-			return fmt.Errorf("%q in the directory with file id %x of %s has no file id: it was not made through the volume; move it away, and copy it in through the volume if it is wanted",
+			return fmt.Errorf("%q in directory %x of %s has no file id because it was not created through the volume; move it out of the backing directory and, if you need it, copy it in through the mount point",
 				s.name, uint64(s.dir), t.dir)
 		}
 	}

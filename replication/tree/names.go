@@ -46,7 +46,7 @@ func (t *Tree) read(e *at) (err error) {
 		e.now, err = idAt(e.fd, e.name)
 	}
 	if err != nil {
-		return fail("read an entry", e.dir, err)
+		return fail("read a directory entry", e.dir, err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (t *Tree) diverged(op *replication.Op, e *at, want FileID) error {
 	if e.n == nil {
 		return lacks(e.dir)
 	}
-	return fmt.Errorf("%v: %q in the directory with file id %x is file id %x, not %x: %w", op.Kind, e.name, uint64(e.dir), uint64(e.now), uint64(want), ErrDiverged)
+	return fmt.Errorf("%v: %q in directory %x has file id %x, expected %x: %w", op.Kind, e.name, uint64(e.dir), uint64(e.now), uint64(want), ErrDiverged)
 }
 
 // stamp gives a directory the time of the operation.
@@ -86,7 +86,7 @@ func (t *Tree) free(e *at, before FileID) (bool, error) {
 			flags = unix.AT_REMOVEDIR // it must be empty: then it is the rest of a create
 		}
 		if err := unix.Unlinkat(e.fd, e.name, flags); err != nil {
-			return false, fail("remove an entry without an id", e.dir, err)
+			return false, fail("remove a directory entry that has no file id", e.dir, err)
 		}
 		e.now = 0
 	}
@@ -115,7 +115,7 @@ func (t *Tree) detach(e *at, open bool) error {
 		}
 	}
 	if err != nil {
-		return fail("take a name away", id, err)
+		return fail("unlink the file", id, err)
 	}
 	e.now = 0
 	return nil
@@ -129,7 +129,7 @@ func (t *Tree) unplace(e *at) (err error) {
 		err = unix.Unlinkat(e.fd, e.name, 0)
 	}
 	if err != nil {
-		return fail("take a name away", e.now, err)
+		return fail("unlink the file", e.now, err)
 	}
 	e.now = 0
 	return nil
@@ -151,7 +151,7 @@ func (t *Tree) place(id FileID, e *at) error {
 		case unix.EINVAL, unix.ELOOP:
 			return t.wait(id, place{e.dir, e.name})
 		default:
-			return fail("take from limbo", id, err)
+			return fail("move the file out of the limbo directory", id, err)
 		}
 	}
 	if n.typ == unix.S_IFDIR {
@@ -162,7 +162,7 @@ func (t *Tree) place(id FileID, e *at) error {
 		return err
 	}
 	if err := unix.Linkat(fd, "", e.fd, e.name, unix.AT_EMPTY_PATH); err != nil {
-		return fail("give a name", id, err)
+		return fail("link the file", id, err)
 	}
 	e.now = id
 	return nil
@@ -237,11 +237,11 @@ func (t *Tree) removed(e *at, id FileID, open bool) error {
 		return nil
 	}
 	if err := t.wantsNothing(id); err != nil {
-		return fail("take a name away", id, err)
+		return fail("unlink the file", id, err)
 	}
 	if open {
 		if err := t.relabel(id, isParked, isOpen); err != nil {
-			return fail("keep as open", id, err)
+			return fail("retain the unlinked open file", id, err)
 		}
 	}
 	return nil

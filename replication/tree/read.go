@@ -117,12 +117,12 @@ func (t *Tree) Parent(dir FileID) (FileID, error) {
 	}
 	up, err := unix.Openat(fd, "..", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return 0, fail("open the parent", dir, err)
+		return 0, fail("open the parent directory", dir, err)
 	}
 	defer unix.Close(up)
 	id, err := idOfFd(up)
 	if err != nil || id == noID {
-		return 0, fail("read the parent", dir, errors.Join(err, unix.ESTALE))
+		return 0, fail("read the parent directory", dir, errors.Join(err, unix.ESTALE))
 	}
 	return id, nil
 }
@@ -132,7 +132,7 @@ func (t *Tree) acquireDir(id FileID) (*inode, error) {
 	n, err := t.acquire(id)
 	if err == nil && n.typ != unix.S_IFDIR {
 		t.release(n)
-		return nil, fail("use as a directory", id, unix.ENOTDIR)
+		return nil, fail("open the file as a directory", id, unix.ENOTDIR)
 	}
 	return n, err
 }
@@ -154,7 +154,7 @@ func (t *Tree) Readlink(id FileID) (string, error) {
 		err = unix.EINVAL
 	}
 	if err != nil {
-		return "", fail("read the link", id, err)
+		return "", fail("read the symbolic link", id, err)
 	}
 	return string(buf[:k]), nil
 }
@@ -198,7 +198,7 @@ func (t *Tree) Listxattr(id FileID) ([]string, error) {
 	}
 	names, err := attrNames(func(b []byte) (int, error) { return unix.Listxattr(procPath(fd), b) })
 	if err != nil {
-		return nil, fail("list the attributes", id, err)
+		return nil, fail("list the extended attributes", id, err)
 	}
 	return names, nil
 }

@@ -26,7 +26,7 @@ const rollbackSyncBytes = 64 << 20
 func (t *Tree) Rollback(ctx context.Context, progress func()) error {
 	s := t.snapshot.Load()
 	if s == nil {
-		return fmt.Errorf("roll back %s: it has no snapshot", t.dir)
+		return fmt.Errorf("cannot roll back %s: it has no snapshot", t.dir)
 	}
 	t.Unsettle()
 	r := rollback{Tree: t, s: s, open: map[FileID]bool{}, step: func() error { progress(); return ctx.Err() }}
@@ -36,7 +36,7 @@ func (t *Tree) Rollback(ctx context.Context, progress func()) error {
 			err = r.step()
 		}
 		if err != nil {
-			return fmt.Errorf("roll back %s: %w", t.dir, err)
+			return fmt.Errorf("cannot roll back %s: %w", t.dir, err)
 		}
 	}
 	return nil
@@ -179,7 +179,7 @@ func (r *rollback) reinstate(id FileID) error {
 		err = unix.Renameat2(r.s.fd(), name, r.limbofd, limboEntry(isParked, id), 0)
 	}
 	if err != nil {
-		return fail("reinstate", id, err)
+		return fail("restore", id, err)
 	}
 	r.index.put(id, h)
 	r.limbo.set(id, isParked)

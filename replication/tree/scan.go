@@ -28,7 +28,7 @@ func (t *Tree) scanAll() error {
 	}
 	t.mnt = mnt
 	if id, err := idOfFd(t.rootfd); err != nil || id != rootID {
-		return fmt.Errorf("%s has no file id %d (%v): it is no volume's tree, or its extended attributes were lost in a copy; let a resync fill it", filepath.Join(t.dir, treeName), rootID, err)
+		return fmt.Errorf("%s does not have file id %d (%v): either it is not the file tree of a volume, or it was copied without its extended attributes; rebuild the replica with `hanode volume replace`", filepath.Join(t.dir, treeName), rootID, err)
 	}
 	if t.kept, err = t.takeKept(h); err != nil {
 		return err
@@ -63,7 +63,7 @@ func (t *Tree) scanAll() error {
 func (t *Tree) scanLimbo() error {
 	names, err := namesIn(t.limbofd)
 	if err != nil {
-		return fmt.Errorf("list %s: %w", filepath.Join(t.dir, limboName), err)
+		return fmt.Errorf("cannot list %s: %w", filepath.Join(t.dir, limboName), err)
 	}
 	for _, name := range names {
 		if name == snapshotName {
@@ -71,12 +71,12 @@ func (t *Tree) scanLimbo() error {
 		}
 		id, err := idAt(t.limbofd, name)
 		if err != nil {
-			return fmt.Errorf("read the file id of %s: %w", filepath.Join(t.dir, limboName, name), err)
+			return fmt.Errorf("cannot read the file id of %s: %w", filepath.Join(t.dir, limboName, name), err)
 		}
 		why, want := parseLimbo(name)
 		if why == 0 || id != want {
 			if err := t.removeAll(t.limbofd, name); err != nil {
-				return fmt.Errorf("remove %s: %w", filepath.Join(t.dir, limboName, name), err)
+				return fmt.Errorf("cannot remove %s: %w", filepath.Join(t.dir, limboName, name), err)
 			}
 			continue
 		}
@@ -174,7 +174,7 @@ func (s *scan) name(dir FileID, fd int, name string, typ uint32) (FileID, error)
 		return 0, handleRefusal(t.dir, err)
 	}
 	if mnt != t.mnt {
-		return 0, fmt.Errorf("something is mounted on %s: a volume is one file system; unmount it, and protect it as a volume of its own if it is wanted", pathOf(fd, name))
+		return 0, fmt.Errorf("%s is a mount point, but a volume must be a single file system; unmount it, and make it a separate volume if it needs replication", pathOf(fd, name))
 	}
 	if id == noID {
 		s.mu.Lock()
@@ -183,7 +183,7 @@ func (s *scan) name(dir FileID, fd int, name string, typ uint32) (FileID, error)
 		return 0, nil
 	}
 	if old, had := t.index.put(id, h); had && old != h {
-		return 0, fmt.Errorf("%s has file id %x, which another file of the volume has too: somebody copied files with their attributes into the backing directory; remove the copy, or let a resync fill this copy anew",
+		return 0, fmt.Errorf("%s has the same file id (%x) as another file in the volume, because files were copied into the backing directory with their extended attributes; remove the duplicate, or rebuild the replica with `hanode volume replace`",
 			pathOf(fd, name), uint64(id))
 	} else if had {
 		return 0, nil // another name of it

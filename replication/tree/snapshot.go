@@ -64,7 +64,7 @@ func retainedName(id FileID) string { return fmt.Sprintf("%016x", uint64(id)) }
 // proportion to the number of files, and copies no content.
 func (t *Tree) TakeSnapshot(ctx context.Context) error {
 	if !t.settled.Load() {
-		return errors.New("take a snapshot: the journal has not been applied completely")
+		return errors.New("cannot take a snapshot: the journal has not been fully applied")
 	}
 	if err := t.DropSnapshot(); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (t *Tree) TakeSnapshot(ctx context.Context) error {
 		err = t.OpenSnapshot()
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("take a snapshot of %s: %w", t.dir, err), t.DropSnapshot())
+		return errors.Join(fmt.Errorf("cannot take a snapshot of %s: %w", t.dir, err), t.DropSnapshot())
 	}
 	return nil
 }

@@ -214,5 +214,5 @@ func nanos(t unix.Timespec) int64 {
 }
 
 func fail(what string, id replication.FileID, err error) error {
-	return fmt.Errorf("%s of file id %x: %w", what, uint64(id), err)
+	return fmt.Errorf("cannot %s (file id %x): %w", what, uint64(id), err)
 }

@@ -52,7 +52,7 @@ func (t *Tree) FlushTimes() error {
 	for _, n := range list {
 		n.waiting.Store(false) // before the time is read: a later one is written again
 		if e := t.writeTime(n); e != nil {
-			errs = append(errs, fail("set the times", n.id, e))
+			errs = append(errs, fail("set the timestamps", n.id, e))
 		}
 		t.release(n)
 	}

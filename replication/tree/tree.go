@@ -46,7 +46,7 @@ import (
 type FileID = replication.FileID
 
 // ErrDiverged is what Apply says of an operation that does not fit a settled tree: this copy is not what its stream says.
-var ErrDiverged = errors.New("the tree is not what the operation expects: this copy has diverged and needs a resync")
+var ErrDiverged = errors.New("the files do not match what the operation expects: this replica has diverged and needs a resync")
 
 // Options of Open. The zero value is usable.
 type Options struct {
@@ -100,23 +100,23 @@ func Make(dir string) error {
 	}
 	fd, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return fmt.Errorf("open %s: %w", dir, err)
+		return fmt.Errorf("cannot open %s: %w", dir, err)
 	}
 	defer unix.Close(fd)
 	for _, name := range []string{limboName, treeName} {
 		if err := unix.Mkdirat(fd, name, 0o700); err != nil && err != unix.EEXIST {
-			return fmt.Errorf("make %s: %w", filepath.Join(dir, name), err)
+			return fmt.Errorf("cannot create %s: %w", filepath.Join(dir, name), err)
 		}
 	}
 	id, err := idAt(fd, treeName)
 	if err != nil {
-		return fmt.Errorf("read the file id of %s: %w", filepath.Join(dir, treeName), err)
+		return fmt.Errorf("cannot read the file id of %s: %w", filepath.Join(dir, treeName), err)
 	}
 	if id != noID {
 		return nil
 	}
 	if err := unix.Fchmodat(fd, treeName, 0o755, 0); err != nil {
-		return fmt.Errorf("set the mode of %s: %w", filepath.Join(dir, treeName), err)
+		return fmt.Errorf("cannot set the mode of %s: %w", filepath.Join(dir, treeName), err)
 	}
 	if err := setxattrAt(fd, treeName, idXattr, idBytes(replication.RootID)); err != nil {
 		return xattrRefusal(dir, err)
@@ -158,7 +158,7 @@ func (t *Tree) open() (err error) {
 		path := filepath.Join(t.dir, d.name)
 		if *d.fd, err = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0); err != nil {
 			*d.fd = -1
-			return fmt.Errorf("open %s: %w: a backing directory has %s and %s; make it with `hanode volume adopt`, or let a resync fill it", path, err, treeName, limboName)
+			return fmt.Errorf("cannot open %s: %w; a backing directory must contain %s and %s. Create it with `hanode volume adopt`, or rebuild the replica with `hanode volume replace`", path, err, treeName, limboName)
 		}
 	}
 	if err := t.probe(); err != nil {
@@ -221,7 +221,7 @@ func (t *Tree) Sync() error {
 		return err
 	}
 	if err := unix.Syncfs(t.rootfd); err != nil {
-		return fmt.Errorf("syncfs of %s: %w: the disk does not keep what was written; check it before this copy is used again", t.dir, err)
+		return fmt.Errorf("syncfs %s: %w; the disk may have lost writes, so check it before using this replica again", t.dir, err)
 	}
 	return nil
 }

@@ -28,14 +28,14 @@ func preparePoint(path string) error {
 		return err
 	}
 	if mounted != nil {
-		return fmt.Errorf("mount point %s is in use: %s is mounted there; unmount it first", path, mounted.source)
+		return fmt.Errorf("mount point %s is in use by %s: unmount it first", path, mounted.source)
 	}
 	names, err := os.ReadDir(path)
 	if err != nil {
 		return fmt.Errorf("mount point %s: %w", path, err)
 	}
 	if len(names) > 0 {
-		return fmt.Errorf("mount point %s is not empty (%s, …): a volume would hide what is there; move it away, or make it the volume with `hanode volume adopt`", path, names[0].Name())
+		return fmt.Errorf("mount point %s is not empty (%s, …), and the volume would hide its contents: move them elsewhere, or turn the directory into the volume with `hanode volume adopt`", path, names[0].Name())
 	}
 	d, err := os.Open(path)
 	if err != nil {
@@ -95,7 +95,7 @@ func pin(path string) (m *mountInfo, unpin func(), err error) {
 		return nil, nil, nil
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("hold the mount on %s: %w", path, err)
+		return nil, nil, fmt.Errorf("cannot open the mount at %s: %w", path, err)
 	}
 	all, err := mountsOn(path)
 	for i := range all {
@@ -149,7 +149,7 @@ func (v *FS) abort(kill, unmount bool) ([]Holder, error) {
 	// MNT_FORCE aborts the connection (what writing to its `abort` file under /sys/fs/fuse would do). The mount itself stays, as it is held.
 	var errs []error
 	if err := unix.Unmount(v.cfg.Mount, unix.MNT_FORCE); err != nil && !errors.Is(err, unix.EBUSY) {
-		errs = append(errs, fmt.Errorf("abort %s: %w", v.cfg.Mount, err))
+		errs = append(errs, fmt.Errorf("cannot abort the mount at %s: %w", v.cfg.Mount, err))
 	}
 	holders := findHolders(m)
 	if kill {
@@ -159,11 +159,11 @@ func (v *FS) abort(kill, unmount bool) ([]Holder, error) {
 	}
 	if left, err := topOf(v.cfg.Mount); (unmount || v.place.above) && err == nil && left != nil && left.id == m.id {
 		if err := unix.Unmount(v.cfg.Mount, unix.MNT_DETACH); err != nil {
-			errs = append(errs, fmt.Errorf("unmount %s: %w", v.cfg.Mount, err))
+			errs = append(errs, fmt.Errorf("cannot unmount %s: %w", v.cfg.Mount, err))
 		}
 	}
 	for _, h := range holders {
-		v.logger.Warn("a process holds something below an aborted mount", "pid", h.PID, "name", h.Name, "what", h.What, "killed", h.Gone)
+		v.logger.Warn("a process is still using an aborted mount", "pid", h.PID, "name", h.Name, "what", h.What, "killed", h.Gone)
 	}
 	return holders, errors.Join(errs...)
 }

@@ -51,7 +51,7 @@ func newDevice(fd int, v *FS, o *fuse.MountOptions) (*device, error) {
 	defer buffers.Put(buf)
 	n, err := readRequest(fd, buf[:])
 	if err != nil {
-		return nil, fmt.Errorf("read the kernel's INIT request: %w", err)
+		return nil, fmt.Errorf("cannot read the FUSE INIT request: %w", err)
 	}
 	d.settings = initOf(buf[:n])
 	d.handle(buf[:], n)
@@ -135,7 +135,7 @@ func (d *device) handle(buf []byte, n int) {
 		return
 	}
 	if _, err := unix.Write(d.fd, reply); err != nil && err != unix.ENOENT { // ENOENT: the connection was aborted
-		d.logger.Debug("reply to the kernel", "opcode", header.Opcode, "err", err)
+		d.logger.Debug("cannot reply to the kernel", "opcode", header.Opcode, "err", err)
 	}
 }
 

@@ -68,13 +68,13 @@ type Kernel interface {
 func (c *Config) check() error {
 	var errs []error
 	if c.Tree == nil || c.Log == nil || c.Gate == nil {
-		errs = append(errs, errors.New("a volume needs a tree, a log and a gate"))
+		errs = append(errs, errors.New("a volume requires a file tree, a log and a gate"))
 	}
 	if c.Index == 0 {
-		errs = append(errs, errors.New("volume index 0: volumes of a service are counted from 1"))
+		errs = append(errs, errors.New("invalid volume index 0: volumes are numbered from 1"))
 	}
 	if !strings.HasPrefix(c.Mount, "/") {
-		errs = append(errs, fmt.Errorf("mount point %q: give an absolute path", c.Mount))
+		errs = append(errs, fmt.Errorf("mount point %q is not an absolute path", c.Mount))
 	}
 	return errors.Join(errs...)
 }
@@ -133,7 +133,7 @@ func New(cfg Config) (*FS, error) {
 	v.role.Store(&role{Role: Standby})
 	var err error
 	if v.server, err = v.mount(v.options()); err != nil {
-		return nil, fmt.Errorf("mount %s on %s: %w", cfg.Volume, cfg.Mount, err)
+		return nil, fmt.Errorf("cannot mount %s on %s: %w", cfg.Volume, cfg.Mount, err)
 	}
 	v.settle()
 	v.readAhead()
@@ -155,7 +155,7 @@ func (v *FS) readAhead() {
 		err = os.WriteFile("/sys/class/bdi/"+name+"/read_ahead_kb", []byte(readAheadKiB), 0)
 	}
 	if err != nil {
-		v.logger.Debug("files are read ahead by little", "err", err)
+		v.logger.Debug("cannot increase the read-ahead size", "err", err)
 	}
 }
 
@@ -222,7 +222,7 @@ func (v *FS) Serve() {
 func (v *FS) Close() error {
 	v.place.leave(v.cfg.Mount)
 	if err := v.server.Unmount(); err != nil {
-		return fmt.Errorf("unmount %s: %w", v.cfg.Mount, err)
+		return fmt.Errorf("cannot unmount %s: %w", v.cfg.Mount, err)
 	}
 	return nil
 }
@@ -235,13 +235,13 @@ func (v *FS) SetRole(r Role, epoch cluster.Epoch) error {
 	old := v.role.Load()
 	switch {
 	case old.Role == fenced:
-		return fmt.Errorf("volume %s was aborted: start a new server", v.cfg.Volume)
+		return fmt.Errorf("volume %s was aborted: a new volume server is required", v.cfg.Volume)
 	case r == Standby && old.Role == Active:
-		return fmt.Errorf("volume %s is active: it becomes a standby only by a new mount", v.cfg.Volume)
+		return fmt.Errorf("volume %s is active and must be remounted to become a standby", v.cfg.Volume)
 	case r == Standby:
 		return nil
 	case epoch <= old.epoch && old.Role == Active:
-		return fmt.Errorf("volume %s is active in epoch %d: epoch %d is not a later one", v.cfg.Volume, old.epoch, epoch)
+		return fmt.Errorf("volume %s is active in epoch %d and cannot switch to epoch %d, which is not newer", v.cfg.Volume, old.epoch, epoch)
 	}
 	next := &role{Role: Active, epoch: epoch, since: epoch}
 	if old.Role == Active {
@@ -359,7 +359,7 @@ func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, er
 	if err != nil {
 		// The others have it and we do not: our disk has failed. The log's owner was told.
 		v.stats.Failed.Add(1)
-		v.logger.Error("an accepted operation could not be applied", "kind", op.Kind.String(), "id", op.ID, "error", err)
+		v.logger.Error("cannot apply an accepted operation", "kind", op.Kind.String(), "id", op.ID, "error", err)
 		return a, syscall.EIO
 	}
 	if v.mayRead() != fuse.OK {

@@ -100,7 +100,7 @@ func (v *FS) mayOpen() fuse.Status {
 		return fuse.OK
 	}
 	if now := time.Now().Unix(); v.crowded.Swap(now) != now { // one line a second
-		v.logger.Warn("an open was refused: too many files of the volume are open", "open", v.cfg.MaxHandles, "remedy", "look for a program that does not close its files: lsof "+v.cfg.Mount)
+		v.logger.Warn("refused to open a file: too many files are open on the volume", "open", v.cfg.MaxHandles, "remedy", "check for a program that leaks file descriptors: lsof "+v.cfg.Mount)
 	}
 	return fuse.Status(syscall.ENFILE)
 }
@@ -226,7 +226,7 @@ func (v *FS) lastClosed(n *node) {
 	}
 	st, _ := v.tree.Stat(n.id) // without it the file goes all the same
 	if _, err := v.commitFreeing(&replication.Op{Kind: replication.Forget, ID: n.id}, occupied(&st)); err != nil {
-		v.logger.Debug("an unlinked file stays in limbo until the next promotion", "id", n.id, "error", err)
+		v.logger.Debug("an unlinked file will not be freed until the next promotion", "id", n.id, "error", err)
 		return
 	}
 	n.setLimbo(false)

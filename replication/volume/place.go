@@ -31,7 +31,7 @@ func (v *FS) settle() {
 		err = p.keep(v.cfg.Mount)
 	}
 	if err != nil {
-		v.logger.Debug("a mount that is taken away will not be put back", "err", err)
+		v.logger.Debug("the volume cannot be remounted automatically if it is unmounted", "err", err)
 	}
 }
 
@@ -40,7 +40,7 @@ func (p *place) keep(path string) (err error) {
 	p.copy, err = unix.OpenTree(unix.AT_FDCWD, path, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
 		p.copy = -1
-		return fmt.Errorf("copy the mount on %s: %w", path, err)
+		return fmt.Errorf("cannot clone the mount at %s: %w", path, err)
 	}
 	return nil
 }
@@ -79,12 +79,12 @@ func (v *FS) PutBack() (again bool, err error) {
 	case now != nil && now.dev == p.first.dev:
 		return false, nil
 	case now != nil:
-		return false, fmt.Errorf("%w on %s: %s was mounted there: unmount it", ErrNotMounted, v.cfg.Mount, now.source)
+		return false, fmt.Errorf("%w on %s: %s is mounted there instead; unmount it", ErrNotMounted, v.cfg.Mount, now.source)
 	case p.copy < 0:
-		return false, fmt.Errorf("%w on %s any more: somebody has unmounted it", ErrNotMounted, v.cfg.Mount)
+		return false, fmt.Errorf("%w on %s: another process unmounted it", ErrNotMounted, v.cfg.Mount)
 	}
 	if err := unix.MoveMount(p.copy, "", unix.AT_FDCWD, v.cfg.Mount, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
-		return false, fmt.Errorf("%w on %s any more, and cannot be mounted again: %w", ErrNotMounted, v.cfg.Mount, err)
+		return false, fmt.Errorf("%w on %s and cannot be remounted: %w", ErrNotMounted, v.cfg.Mount, err)
 	}
 	unix.Close(p.copy)
 	p.moved = true

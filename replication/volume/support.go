@@ -11,7 +11,7 @@ import (
 func Mountable() error {
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("open /dev/fuse: %w", err)
+		return fmt.Errorf("cannot open /dev/fuse: %w", err)
 	}
 	return unix.Close(fd)
 }

@@ -35,7 +35,7 @@ func (v *FS) mount(o *fuse.MountOptions) (Kernel, error) {
 		return d, nil
 	}
 	v.noSyncfs = err.Error()
-	v.logger.Info("sync and syncfs do not reach this volume; fsync does", "why", err)
+	v.logger.Info("sync and syncfs have no effect on this volume; use fsync", "why", err)
 	return fuse.NewServer(v, v.cfg.Mount, o)
 }
 
@@ -60,7 +60,7 @@ func syncfsLoop() (*os.File, error) {
 		return nil, err
 	}
 	if release := unix.ByteSliceToString(host.Release[:]); !fuseblkHasSyncfs(release) {
-		return nil, fmt.Errorf("this needs Linux 6.18 or later, and the node runs %s", release)
+		return nil, fmt.Errorf("Linux 6.18 or later is required, but this node runs %s", release)
 	}
 	loop, err := attachLoop()
 	if err != nil {
@@ -78,13 +78,13 @@ func fuseblkHasSyncfs(release string) bool {
 func (v *FS) mountDevice(fsType, source string, o *fuse.MountOptions, more ...string) (*device, error) {
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("open /dev/fuse: %w", err)
+		return nil, fmt.Errorf("cannot open /dev/fuse: %w", err)
 	}
 	options := append(connectionOptions(fd), "allow_other", "max_read="+strconv.Itoa(o.MaxWrite))
 	options = append(append(options, o.Options...), more...)
 	if err := unix.Mount(source, v.cfg.Mount, fsType+"."+o.Name, o.DirectMountFlags, strings.Join(options, ",")); err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("a %s mount is not possible: %w", fsType, err)
+		return nil, fmt.Errorf("cannot create a %s mount: %w", fsType, err)
 	}
 	d, err := newDevice(fd, v, o)
 	if err != nil {

@@ -43,7 +43,7 @@ func NewClient(current func() *state.Arbiter) *Client { return &Client{current: 
 func (c *Client) Ask(ctx context.Context, id string, questions []ticket.Question) ([]ticket.Answer, error) {
 	a := c.current()
 	if a == nil || a.ID != id {
-		return nil, errors.New("this site has not joined the ticket's arbiter: see hanode site arbiter status at both sites")
+		return nil, errors.New("this site has not joined the arbiter of the ticket: run hanode site arbiter status at both sites")
 	}
 	return c.call(ctx, a, request{Questions: questions})
 }
@@ -98,7 +98,7 @@ func (c *Client) call(ctx context.Context, a *state.Arbiter, req request) ([]tic
 		answers, err = c.exchange(ctx, a.ID, conn, req)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the arbiter %s: %w", a.Name, err)
+		return nil, fmt.Errorf("arbiter %s: %w", a.Name, err)
 	}
 	return answers, nil
 }
@@ -115,7 +115,7 @@ func (c *Client) exchange(ctx context.Context, id string, conn *lineConn, req re
 	case r.Refused != "":
 		err = Refused(r.Refused)
 	case err == nil && len(r.Answers) != len(req.Questions):
-		err = fmt.Errorf("%d answers to %d questions", len(r.Answers), len(req.Questions))
+		err = fmt.Errorf("received %d responses to %d requests", len(r.Answers), len(req.Questions))
 	}
 	if err != nil || !c.keepIdle(id, conn) {
 		conn.Close()
@@ -152,7 +152,7 @@ func (c *Client) keepIdle(id string, conn *lineConn) bool {
 func dial(ctx context.Context, a *state.Arbiter) (*lineConn, error) {
 	server, seed, ok := accessOf(a)
 	if !ok {
-		return nil, errors.New("this site has no key for it: run hanode site arbiter join at the other site")
+		return nil, errors.New("this site has no key for the arbiter: run hanode site arbiter join at the other site")
 	}
 	config, err := tlsConfig(seed)
 	if err != nil {
@@ -161,7 +161,7 @@ func dial(ctx context.Context, a *state.Arbiter) (*lineConn, error) {
 	config.ServerName, config.InsecureSkipVerify = a.ID, true // its key is compared instead
 	config.VerifyConnection = func(peer tls.ConnectionState) error {
 		if !hasKey(peer, server) {
-			return errors.New("it has another key")
+			return errors.New("its key does not match")
 		}
 		return nil
 	}
@@ -173,7 +173,7 @@ func dial(ctx context.Context, a *state.Arbiter) (*lineConn, error) {
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		raw.Close()
-		return nil, fmt.Errorf("%s does not answer as this arbiter: %w", a.Addrs[0], err)
+		return nil, fmt.Errorf("the server at %s did not authenticate as this arbiter: %w", a.Addrs[0], err)
 	}
 	return newLineConn(conn), nil
 }

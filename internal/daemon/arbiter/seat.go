@@ -67,7 +67,7 @@ func seatPath(dataDir, id string) string { return filepath.Join(seatDir(dataDir,
 
 func (f *seatFile) save(dataDir string) error {
 	if err := smallfile.Replace(seatPath(dataDir, f.ID), encodeChecked(f), 0o600); err != nil {
-		return fmt.Errorf("store its votes: %w; it answers again when its disk takes writes", err)
+		return fmt.Errorf("cannot store the arbiter's votes: %w; the arbiter will respond again when its disk is writable", err)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (f *seatFile) save(dataDir string) error {
 func loadSeat(dataDir, id string) (f seatFile, err error) {
 	b, err := os.ReadFile(seatPath(dataDir, id))
 	if err == nil && (!decodeChecked(b, &f) || f.ID != id || len(f.Seed) != ed25519.SeedSize || f.Registers == nil) {
-		err = fmt.Errorf("%s is damaged: do not restore it, but remove this arbiter and add a new one", seatPath(dataDir, id))
+		err = fmt.Errorf("%s is damaged: do not restore it from a backup; remove this arbiter and add a new one", seatPath(dataDir, id))
 	}
 	if err != nil {
 		f = seatFile{Seat: Seat{ID: id, Name: id}}
@@ -116,7 +116,7 @@ func Add(dataDir string, s Seat, reachedAt string) (string, error) {
 	}
 	for _, have := range seats {
 		if have.Name == s.Name {
-			return "", fmt.Errorf("there is an arbiter %s here already: choose another name, or first: hanode-witness arbiter remove %s", s.Name, s.Name)
+			return "", fmt.Errorf("arbiter %s already exists on this host: choose another name, or remove it first with: hanode-witness arbiter remove %s", s.Name, s.Name)
 		}
 	}
 	s.ID = pki.NewClusterID()
@@ -139,5 +139,5 @@ func Remove(dataDir, name string) error {
 			return os.RemoveAll(seatDir(dataDir, s.ID))
 		}
 	}
-	return errors.Join(err, fmt.Errorf("there is no arbiter %q in %s: hanode-witness status lists them", name, dataDir))
+	return errors.Join(err, fmt.Errorf("arbiter %q not found in %s: run hanode-witness status to list the arbiters", name, dataDir))
 }

@@ -61,7 +61,7 @@ func NewServer(dataDir string, log *slog.Logger) *Server {
 func (s *Server) Look() {
 	ids, err := seatIDs(s.dataDir)
 	if err != nil {
-		s.log.Error("list the arbiters", "err", err)
+		s.log.Error("cannot list the arbiters", "err", err)
 		return
 	}
 	next := map[string]*openSeat{}
@@ -78,9 +78,9 @@ func (s *Server) Look() {
 		err := seat.open(id)
 		seat.Err, seat.log, next[id] = err, s.log.With("arbiter", seat.Name), seat
 		if err == nil {
-			seat.log.Info("the arbiter answers")
+			seat.log.Info("the arbiter is ready")
 		} else if failed == nil {
-			seat.log.Error("the arbiter does not answer", "err", err)
+			seat.log.Error("the arbiter is unavailable", "err", err)
 		}
 	}
 	s.replaceSeats(next)
@@ -130,7 +130,7 @@ func (s *openSeat) open(id string) (err error) {
 		return err
 	}
 	if err := syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return fmt.Errorf("another process serves %s: %w", s.lock.Name(), err)
+		return fmt.Errorf("%s is locked by another process: %w", s.lock.Name(), err)
 	}
 	if s.seatFile, err = loadSeat(s.dataDir, id); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (s *openSeat) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.Err == nil {
-		s.Err = errors.New("it was stopped or removed")
+		s.Err = errors.New("the arbiter was stopped or removed")
 	}
 	s.lock.Close()
 }
@@ -174,7 +174,7 @@ func (s *openSeat) serve(tc *tls.Conn) {
 		case s.callers <- struct{}{}:
 			defer func() { <-s.callers }()
 		default:
-			err = fmt.Errorf("it has %d connections already", maxConnections)
+			err = fmt.Errorf("the arbiter has reached its limit of %d connections", maxConnections)
 		}
 	}
 	for err == nil {
@@ -192,7 +192,7 @@ func (s *openSeat) serve(tc *tls.Conn) {
 
 func (s *openSeat) admit(peer tls.ConnectionState) error {
 	if !hasKey(peer, s.Caller) {
-		return errors.New("the token was used already")
+		return errors.New("the token has already been used")
 	}
 	return s.Err
 }
@@ -212,7 +212,7 @@ func (s *openSeat) answer(peer tls.ConnectionState, req request) (answers []tick
 			continue
 		}
 		if len(s.running) >= maxRegisters || len(q.Service) > maxServiceName {
-			return nil, fmt.Errorf("it remembers at most %d services, deleted ones included: join a new arbiter", maxRegisters)
+			return nil, fmt.Errorf("the arbiter can track at most %d services, including deleted ones: join a new arbiter", maxRegisters)
 		}
 		s.running[q.Service] = ticket.OpenRegister(ticket.Kept{}, s.asked, rand.Uint64())
 	}
@@ -222,7 +222,7 @@ func (s *openSeat) answer(peer tls.ConnectionState, req request) (answers []tick
 		answers = append(answers, register.Answer(s.asked, q))
 		if register.Kept != s.Registers[q.Service] {
 			s.Registers[q.Service], changed = register.Kept, true
-			s.log.Info("a ticket has changed", "service", q.Service, "register", register.Kept)
+			s.log.Info("ticket changed", "service", q.Service, "register", register.Kept)
 		}
 	}
 	if changed {
@@ -235,18 +235,18 @@ func (s *openSeat) answer(peer tls.ConnectionState, req request) (answers []tick
 func (s *openSeat) join(req request) error {
 	switch {
 	case len(req.JoinKey) != ed25519.PublicKeySize || len(req.Sites) == 0:
-		return errors.New("no sites have joined it")
+		return errors.New("no sites have joined the arbiter")
 	case time.Now().After(s.Expires):
 		return errors.New("the token has expired")
 	}
 	s.Caller, s.Sites = req.JoinKey, req.Sites
-	s.log.Info("sites have joined", "sites", req.Sites)
+	s.log.Info("sites joined the arbiter", "sites", req.Sites)
 	return s.store()
 }
 
 func (s *openSeat) store() error {
 	if s.Err = s.save(s.dataDir); s.Err != nil {
-		s.log.Error("the arbiter does not answer", "err", s.Err)
+		s.log.Error("the arbiter is unavailable", "err", s.Err)
 	}
 	return s.Err
 }

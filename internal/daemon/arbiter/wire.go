@@ -94,13 +94,13 @@ func tokenOf(s Seat, address string, server ed25519.PublicKey, seed []byte) stri
 // ParseToken reads what Add returned. The error never repeats the token.
 func ParseToken(text string) (*state.Arbiter, error) {
 	if t, err := pki.ParseToken(text); err == nil {
-		return nil, errors.New("this token is for a " + pki.RoleWord(t.Role) + ", not from an arbiter")
+		return nil, errors.New("this is a join token for a " + pki.RoleWord(t.Role) + ", not an arbiter token")
 	}
 	a := new(state.Arbiter)
 	raw, _ := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(strings.TrimSpace(text), pki.ArbiterTokenPrefix))
 	whole := decodeChecked(raw, a)
 	if _, _, usable := accessOf(a); !whole || !usable {
-		return nil, errors.New("the token is damaged, or is not from an arbiter")
+		return nil, errors.New("the token is damaged or is not an arbiter token")
 	}
 	return a, nil
 }

@@ -105,7 +105,7 @@ func (v *Copy) callHost() {
 
 // dialAny connects to the first address that answers.
 func dialAny(ctx context.Context, addrs []string) (*net.TCPConn, error) {
-	err := errors.New("no address of the active is known")
+	err := errors.New("the address of the active node is unknown")
 	for _, a := range addrs {
 		var c net.Conn
 		if c, err = (&net.Dialer{Timeout: dialWait}).DialContext(ctx, "tcp", a); err == nil {
@@ -143,7 +143,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	srv, why, unreached := v.server, v.why, v.far.unreached
 	v.mu.Unlock()
 	if srv == nil {
-		return Standing{WhyNot: cmp.Or(why, "the volume server is being started")}
+		return Standing{WhyNot: cmp.Or(why, "the volume server is starting")}
 	}
 	if len(v.Spec().Volumes) == 0 {
 		return Standing{AgeKnown: true, Following: true}
@@ -169,7 +169,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 		s.Age = time.Duration(own.AgeMs+1)*time.Millisecond + time.Since(asked) // rounded up
 	}
 	if s.Pos.Seq == 0 {
-		s.WhyNot = cmp.Or(s.WhyNot, "it has not received the data yet")
+		s.WhyNot = cmp.Or(s.WhyNot, "it has not received any data yet")
 	}
 	return s
 }

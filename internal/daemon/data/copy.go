@@ -450,7 +450,7 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 		v.grant = v.facts.Grant
 		return true
 	}); err != nil {
-		return server.Led{}, fmt.Errorf("wait for the volume server: %w", err)
+		return server.Led{}, fmt.Errorf("the volume server is not ready: %w", err)
 	}
 	if hopeless != "" {
 		return server.Led{}, errors.New(hopeless)
@@ -550,6 +550,6 @@ func (v *Copy) Gone(ctx context.Context) error {
 	case <-srv.Done():
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("the volume server of %s (pid %d) does not end: %w", v.Service, srv.Pid(), ctx.Err())
+		return fmt.Errorf("the volume server of %s (pid %d) has not exited: %w", v.Service, srv.Pid(), ctx.Err())
 	}
 }

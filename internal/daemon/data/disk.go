@@ -36,22 +36,22 @@ func (v *Copy) Unkeepable() string {
 // unfitDisk looks at the directory that holds a copy.
 func unfitDisk(backing string) string {
 	if _, err := os.Lstat(filepath.Join(backing, "header")); errors.Is(err, os.ErrNotExist) {
-		return fmt.Sprintf("its copy in %s is not there: a disk is not mounted, or somebody has removed it", backing)
+		return fmt.Sprintf("its replica in %s is missing: either the disk is not mounted or the directory was deleted", backing)
 	} else if err != nil {
-		return "its copy cannot be read: " + err.Error()
+		return "its replica cannot be read: " + err.Error()
 	}
 	var fs unix.Statfs_t
 	if err := unix.Statfs(backing, &fs); err != nil {
-		return fmt.Sprintf("statfs of %s: %v", backing, err)
+		return fmt.Sprintf("statfs %s: %v", backing, err)
 	}
 	switch free := int64(fs.Bavail) * fs.Bsize; {
 	case fs.Flags&unix.ST_RDONLY != 0:
 		return fmt.Sprintf("the file system of %s is read-only", backing)
 	case tree.HasSnapshot(backing): // a repair may have filled the disk, and a promotion frees that space
 	case free < roomToGoOn:
-		return fmt.Sprintf("the disk of %s is full: %d MiB are free", backing, free>>20)
+		return fmt.Sprintf("the disk holding %s is full: %d MiB free", backing, free>>20)
 	case fs.Files != 0 && fs.Ffree == 0:
-		return fmt.Sprintf("the disk of %s is full: no inodes are free", backing)
+		return fmt.Sprintf("the disk holding %s is full: no free inodes", backing)
 	}
 	return ""
 }

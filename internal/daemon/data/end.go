@@ -22,12 +22,12 @@ func (v *Copy) stop(srv *server.Server) {
 	defer cancel()
 	var err error
 	if leads {
-		err = srv.Fence(c, "the service ends here")
+		err = srv.Fence(c, "the service is stopping on this node")
 	} else {
 		err = srv.Stop(c)
 	}
 	if err != nil {
-		v.Log.Warn("stop the volume server", "service", v.Service, "err", err)
+		v.Log.Warn("cannot stop the volume server gracefully", "service", v.Service, "err", err)
 		srv.Kill()
 	}
 	select {
@@ -46,7 +46,7 @@ func (v *Copy) over(srv *server.Server) (ordered bool) {
 	v.led = v.led || grant != 0
 	v.server, v.grant, v.ending, v.shut, v.cause = nil, 0, false, false, ""
 	v.far.call = 0
-	v.why = "the volume server is being started"
+	v.why = "the volume server is starting"
 	for id, r := range v.raws {
 		r.Forget()
 		delete(v.raws, id)
@@ -61,11 +61,11 @@ func (v *Copy) over(srv *server.Server) (ordered bool) {
 	}
 	if cause == "" {
 		if cause = srv.Ended(); !strings.HasPrefix(cause, bySignal) {
-			cause = "its volume server ended: " + cause
+			cause = "its volume server exited: " + cause
 		}
 	}
 	if !ordered {
-		v.Log.Error("the volume server ended", "service", v.Service, "how", cause)
+		v.Log.Error("the volume server exited", "service", v.Service, "how", cause)
 	}
 	if grant != 0 && !shut {
 		v.regrant(grant, cause)
@@ -87,7 +87,7 @@ func (v *Copy) unmount(ctx context.Context) error {
 		c, cancel := context.WithTimeout(ctx, programsWait)
 		defer cancel()
 		if err := v.Programs.WaitEnded(c); err != nil {
-			v.Log.Warn("the volumes are taken from programs that still run", "service", v.Service, "err", err)
+			v.Log.Warn("unmounting the volumes although processes are still running", "service", v.Service, "err", err)
 		}
 	}
 	return Unmount(append(v.remember().Mounts, v.mounts()...))
@@ -107,11 +107,11 @@ func failure(cause string) (text, remedy string) {
 	signal, killed := strings.CutPrefix(cause, bySignal)
 	switch {
 	case killed:
-		return "its volume server was ended by a signal (" + signal + ")", "another one is started by itself; if it happens again, look in the log of this node for who sends it: the kernel does where memory is short"
+		return "its volume server was terminated by a signal (" + signal + ")", "it restarts automatically; if this happens again, check the system log of this node for the sender of the signal, such as the kernel's OOM killer"
 	case strings.Contains(cause, syscall.ENOSPC.Error()), strings.Contains(cause, syscall.EDQUOT.Error()):
-		return "its disk is full: " + cause, "make room on the file system of the backing directory"
+		return "its disk is full: " + cause, "free up space on the file system of the backing directory"
 	case strings.Contains(cause, syscall.EIO.Error()):
-		return "its disk gives errors: " + cause, ""
+		return "its disk reports I/O errors: " + cause, ""
 	}
 	return cause, ""
 }

@@ -26,11 +26,11 @@ func Farewell(stateDir string, log *slog.Logger) {
 		slices.Sort(paths)
 		dead := slices.DeleteFunc(slices.Clone(paths), func(p string) bool { return !isDisconnected(p) })
 		if err := Unmount(dead); err != nil && log != nil { // of a volume server that was killed at the end; a living one may be another member's
-			log.Warn("a dead mount stays", "err", err)
+			log.Warn("cannot remove a stale mount", "err", err)
 		}
 		for _, p := range slices.Compact(paths) {
 			if err := disks.LetGo(p); err != nil && log != nil {
-				log.Warn("a mount point stays immutable", "path", p, "do", "chattr -i "+p, "err", err)
+				log.Warn("cannot clear the immutable flag of a mount point", "path", p, "do", "chattr -i "+p, "err", err)
 			}
 		}
 	}

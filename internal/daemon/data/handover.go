@@ -25,7 +25,7 @@ type handOver struct {
 	err   error // nil: that node holds everything up to last, and nothing was written after it
 }
 
-var errNotDrained = errors.New("the service has not stopped here in good order")
+var errNotDrained = errors.New("the service did not stop gracefully on this node")
 
 func (s *farSide) voidHandOver() {
 	if s.handOver != nil {
@@ -72,7 +72,7 @@ func (v *Copy) Near(ctx context.Context, guest string, within time.Duration) err
 		select {
 		case <-time.After(nearEvery):
 		case <-ctx.Done():
-			return fmt.Errorf("the copy on %s has not come within %v of the active: %s", guest, within, how)
+			return fmt.Errorf("the replica on %s did not catch up to within %v of the active node: %s", guest, within, how)
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func (v *Copy) HandTo(guest string) (done func() (cluster.Position, error)) {
 			v.far.handOver = nil
 		}
 		if h.err != nil {
-			return h.last, fmt.Errorf("the copy on %s may lack the last writes: %w", guest, h.err)
+			return h.last, fmt.Errorf("the replica on %s may be missing the latest writes: %w", guest, h.err)
 		}
 		return h.last, nil
 	}
@@ -178,7 +178,7 @@ type volumeServer interface {
 func (v *Copy) awaitReplica(ctx context.Context, srv volumeServer, to cluster.MemberNo, stall time.Duration, wanted func(left int64) bool) (last cluster.Position, _ error) {
 	stall += oneRecordTime(v.Spec())
 	ctx, giveUp := context.WithCancelCause(ctx)
-	stalled := time.AfterFunc(stall, func() { giveUp(fmt.Errorf("it has confirmed nothing for %v", stall.Round(time.Second))) })
+	stalled := time.AfterFunc(stall, func() { giveUp(fmt.Errorf("it has not acknowledged any data for %v", stall.Round(time.Second))) })
 	var watching sync.WaitGroup
 	defer func() { giveUp(nil); watching.Wait(); stalled.Stop() }()
 	watching.Go(func() {

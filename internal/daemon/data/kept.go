@@ -14,7 +14,7 @@ func (v *Copy) file() string { return filepath.Join(notes(v.Dir.Path), v.Service
 func (v *Copy) remember() disks.Kept {
 	k, err := disks.Read(v.file())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		v.Log.Warn("what was known of the volumes cannot be read", "service", v.Service, "err", err)
+		v.Log.Warn("cannot read the stored volume locations", "service", v.Service, "err", err)
 	}
 	return k
 }
@@ -25,7 +25,7 @@ func (v *Copy) keep(change func(*disks.Kept)) (disks.Kept, error) {
 	defer v.keeping.Unlock()
 	k, err := disks.Read(v.file())
 	if err != nil && !errors.Is(err, os.ErrNotExist) { // not taken for a node that never had any: it would make missing ones empty
-		return k, fmt.Errorf("%s says where the volumes of %s are, and cannot be read: %w. If all backing directories of the service are there, remove it", v.file(), v.Service, err)
+		return k, fmt.Errorf("cannot read %s, which records the volume locations of %s: %w. If all backing directories of the service are present, delete that file", v.file(), v.Service, err)
 	}
 	change(&k)
 	err = os.MkdirAll(filepath.Dir(v.file()), 0o700)
@@ -33,7 +33,7 @@ func (v *Copy) keep(change func(*disks.Kept)) (disks.Kept, error) {
 		err = disks.Write(v.file(), k)
 	}
 	if err != nil {
-		return k, fmt.Errorf("remember where the volumes of %s are: %w", v.Service, err)
+		return k, fmt.Errorf("cannot store the volume locations of %s: %w", v.Service, err)
 	}
 	return k, nil
 }

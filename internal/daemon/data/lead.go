@@ -28,14 +28,14 @@ func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
 		step(state.StepOther, "incomplete resync rolled back to the last consistent state", "")
 	}
 	if volumes {
-		step(state.StepData, fmt.Sprintf("volumes writable (%d operations of the journal's tail applied)", led.Applied), fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
+		step(state.StepData, fmt.Sprintf("volumes writable (%d pending journal operations applied)", led.Applied), fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
 	}
 	for _, r := range led.Regions {
 		if r.Number == 0 {
-			step(state.StepData, "region "+r.Name+" is empty", "no image of it was ever made, or none has outlived its hosts")
+			step(state.StepData, "region "+r.Name+" is empty", "it was never checkpointed, or its images were lost when the hosts restarted")
 			continue
 		}
-		step(state.StepData, fmt.Sprintf("region %s adopted, as of its last checkpoint %s ago", r.Name, ago(r.AgeMs)), fmt.Sprintf("image %d, %d KiB, %d records after it", r.Number, r.Size>>10, r.Records))
+		step(state.StepData, fmt.Sprintf("region %s restored from its last checkpoint, taken %s ago", r.Name, ago(r.AgeMs)), fmt.Sprintf("image %d, %d KiB, followed by %d log records", r.Number, r.Size>>10, r.Records))
 	}
 	for _, l := range led.Left {
 		step(state.StepOther, l, "")

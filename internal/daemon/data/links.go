@@ -43,7 +43,7 @@ func (v *Copy) events() server.Events {
 			v.copyFailed(text)
 		},
 		Deposed: func(why string) {
-			v.Log.Info("the volume server gave up its tenure", "service", v.Service, "why", why)
+			v.Log.Info("the volume server stepped down", "service", v.Service, "why", why)
 			v.mu.Lock()
 			v.ending = true
 			v.cause = cmp.Or(v.cause, why)
@@ -104,7 +104,7 @@ func (v *Copy) dial(to cluster.MemberNo, ch link.Channel) {
 		defer cancel()
 		r, err := v.Member.Mesh().DialRaw(ctx, id, ch, v.No, func() { srv.Down(n) })
 		if err != nil {
-			v.Log.Debug("dial for the data", "service", v.Service, "channel", ch, "member", to, "err", err)
+			v.Log.Debug("cannot connect for replication", "service", v.Service, "channel", ch, "member", to, "err", err)
 			return
 		}
 		v.mu.Lock()
@@ -131,7 +131,7 @@ func (v *Copy) closed(id uint64) {
 }
 
 // ErrNotServed refuses a connection for data that is not served here.
-var ErrNotServed = errors.New("no volume of that service is served here")
+var ErrNotServed = errors.New("this node has no replica of that service")
 
 // Take gives an accepted connection to the volume server.
 func (v *Copy) Take(r link.Raw) error {
@@ -162,7 +162,7 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	}
 	counted := api.Counted(aside, "operation")
 	if lost > 0 {
-		counted += fmt.Sprintf(" (%d earlier ones could not be kept)", lost)
+		counted += fmt.Sprintf(" (%d earlier operations could not be saved)", lost)
 	}
 	v.set(len(st.Aside) > 0, alarm.Divergent, v.Dir.Identity.Name, counted)
 	behind, late, room, far := "", "", "", ""
@@ -175,13 +175,13 @@ func (v *Copy) watchAlarms(st *server.Status) {
 				room = cmp.Or(room, r.Why)
 			}
 			if age := time.Duration(r.LagMs) * time.Millisecond; lagged > 0 && age > lagged {
-				late = fmt.Sprintf("%s lacks operations that are %v old (%d KiB), and max_lag is %v", v.name(r.Member), age.Round(time.Second), r.LagBytes>>10, lagged)
+				late = fmt.Sprintf("%s is %v behind (%d KiB); max_lag is %v", v.name(r.Member), age.Round(time.Second), r.LagBytes>>10, lagged)
 			}
 		}
 		far = server.TooOld(st.Remotes, v.name)
 		v.mu.Unlock()
 		if st.Slowed > 0 {
-			late = cmp.Or(late, "its standby") + fmt.Sprintf("; writers are slowed to %d KiB/s, half of what it takes, until it needs less than max_lag for what it lacks", st.Slowed>>10)
+			late = cmp.Or(late, "the standby is falling behind") + fmt.Sprintf("; writes are throttled to %d KiB/s, half of the replication rate, until the replica can catch up within max_lag", st.Slowed>>10)
 		}
 	}
 	v.set(behind != "", alarm.StandbyBehind.Do(roomRemedy(room)), behind)
@@ -190,7 +190,7 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	missed := ""
 	for _, r := range st.Regions {
 		if r.LateMs > 0 && st.Role == "active" {
-			missed = fmt.Sprintf("process %d has made no checkpoint of the timed region %s of %s for %v: what it wrote since would be lost", r.Owner, r.Name, v.Service, (time.Duration(r.LateMs) * time.Millisecond).Round(time.Second))
+			missed = fmt.Sprintf("process %d has not checkpointed the timed region %s of %s for %v, so a failover would lose its changes since then", r.Owner, r.Name, v.Service, (time.Duration(r.LateMs) * time.Millisecond).Round(time.Second))
 		}
 	}
 	v.set(missed != "", alarm.CheckpointLate, missed)

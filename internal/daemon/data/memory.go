@@ -31,7 +31,7 @@ func (v *Copy) memory(k *disks.Kept) (*server.Memory, error) {
 	}
 	root := memoryRoot(v.Dir)
 	if err := disks.InMemory(filepath.Dir(root)); err != nil {
-		return nil, fmt.Errorf("regions are kept in memory, and there is no place for them: %w; mount one: mount -t tmpfs tmpfs %s", err, disks.MemoryPlaces[0])
+		return nil, fmt.Errorf("memory regions require a tmpfs: %w; mount one with: mount -t tmpfs tmpfs %s", err, disks.MemoryPlaces[0])
 	}
 	m := &server.Memory{Regions: spec.Memories, Images: filepath.Join(root, v.Service), Had: k.Images != "" && k.Images == bootID(), Socket: MemorySocket(v.Dir, v.Service)}
 	for i := range spec.Processes {
@@ -70,7 +70,7 @@ func (v *Copy) dropImages() error {
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join(memoryRoot(v.Dir), v.Service)); err != nil {
-		return fmt.Errorf("remove the images that are older than the other site's files: %w", err)
+		return fmt.Errorf("cannot remove the memory images that are older than the other site's files: %w", err)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -92,7 +92,7 @@ func (w *World) ForgetImages(has func(service string) bool) {
 		v := New(Config{World: *w, Service: e.Name()})
 		_, err := v.keep(func(k *disks.Kept) { k.Images = "" })
 		if err := errors.Join(err, os.RemoveAll(filepath.Join(root, e.Name())), os.RemoveAll(MemorySocket(w.Dir, e.Name()))); err != nil {
-			w.Log.Warn("the images of a service that is gone stay in memory", "service", e.Name(), "err", err)
+			w.Log.Warn("cannot remove the memory images of a deleted service", "service", e.Name(), "err", err)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func Unmount(paths []string) error {
 			continue
 		}
 		if err := unix.Unmount(m.Point, unix.MNT_DETACH|unix.MNT_FORCE); err != nil && err != unix.EINVAL {
-			errs = append(errs, fmt.Errorf("unmount what an earlier volume server left on %s: %w", m.Point, err))
+			errs = append(errs, fmt.Errorf("cannot remove the stale mount that an earlier volume server left on %s: %w", m.Point, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -60,7 +60,7 @@ func CleanMounts(stateDir string, log *slog.Logger) error {
 			err = json.Unmarshal(b, &k)
 		}
 		if err != nil {
-			log.Warn("what an earlier run mounted cannot be read", "file", f, "err", err)
+			log.Warn("cannot read the list of mounts from the previous run", "file", f, "err", err)
 			continue
 		}
 		errs = append(errs, Unmount(k.Mounts))

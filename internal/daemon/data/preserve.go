@@ -39,7 +39,7 @@ func (v *Copy) watchRepairSpace(ctx context.Context) {
 			continue
 		}
 		if _, err := v.Order(ctx, server.Order{What: server.OrderAllowUnpreserved}); err != nil {
-			v.Log.Info("the resync continues to wait for space", "service", v.Service, "why", err)
+			v.Log.Info("the resync is still waiting for disk space", "service", v.Service, "why", err)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func (v *Copy) Release(ctx context.Context, at cluster.Position) error {
 		st.Clean, st.Boot = false, "" // all content is compared: such a site has also used positions and file ids twice
 		return journal.StoreState(disk.OS{}, dir, st)
 	}); err != nil {
-		return fmt.Errorf("release the replica: %w", err)
+		return fmt.Errorf("cannot release the replica: %w", err)
 	}
 	ctx, cancel := server.UntilStalled(ctx, orderedFor, v.opening.Load)
 	defer cancel()

@@ -23,7 +23,7 @@ func roomRemedy(why string) string {
 	if !server.IsDiskFull(why) {
 		return ""
 	}
-	return "make room on that disk, or delete files in the volume: the copy follows by itself then"
+	return "free up space on that disk, or delete files in the volume; replication then resumes automatically"
 }
 
 // copyFailed raises the alarm about this node's copy, which does not lead.
@@ -61,7 +61,7 @@ func fullDisk(st *server.Status) string {
 			if x.FreeInodes != nil {
 				inodes = fmt.Sprintf(", %d inodes", *x.FreeInodes)
 			}
-			return fmt.Sprintf("the disk of %s is full: %d bytes%s free", x.Backing, x.FreeBytes, inodes)
+			return fmt.Sprintf("the disk holding %s is full: %d bytes%s free", x.Backing, x.FreeBytes, inodes)
 		}
 	}
 	return ""
@@ -91,16 +91,16 @@ func (v *Copy) CompareAnew(ctx context.Context) error {
 	ctx, cancel := server.UntilStalled(ctx, orderedFor, v.opening.Load)
 	defer cancel()
 	if err := v.opened(ctx); err != nil {
-		return fmt.Errorf("there is no volume server here now: %w", err)
+		return fmt.Errorf("no volume server is running on this node: %w", err)
 	}
 	if st, _, _ := v.Status(); st.Own.Why != "" { // it would be marked, and never compared
-		return errors.New("this copy does not follow: " + st.Own.Why)
+		return errors.New("replication to this replica is suspended: " + st.Own.Why)
 	}
 	srv, err := v.spare()
 	if err != nil {
 		return err
 	}
-	_, err = srv.Order(ctx, server.Order{What: "distrust", Volume: "a comparison of all content was ordered"})
+	_, err = srv.Order(ctx, server.Order{What: "distrust", Volume: "a full resync was requested"})
 	srv.Kill()
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func (v *Copy) spare() (*server.Server, error) {
 		return nil, err
 	}
 	if v.server == nil {
-		return nil, errors.New("the volume server has just ended: order it again")
+		return nil, errors.New("the volume server has just exited: run the command again")
 	}
 	v.ending = true
 	return v.server, nil
@@ -140,11 +140,11 @@ func (v *Copy) begun(ctx context.Context, old *server.Server) error {
 			switch {
 			case err != nil:
 			case st.Failed != "" && (st.Inconsistent != "" || st.RepairWaits != ""):
-				return fmt.Errorf("the comparison has ended early, and is tried again by itself: %s", st.Failed)
+				return fmt.Errorf("the resync was interrupted and will be retried automatically: %s", st.Failed)
 			case st.Inconsistent == "" && !st.Unverified && st.Pos.Seq > 0:
 				return nil
 			case st.Own.Resync == nil:
-				since, why = time.Time{}, "the active has not come for it yet"
+				since, why = time.Time{}, "the active node has not connected to it yet"
 			case since.IsZero():
 				since = time.Now()
 			case time.Since(since) > settledFor:
@@ -154,7 +154,7 @@ func (v *Copy) begun(ctx context.Context, old *server.Server) error {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("this copy is marked, and its comparison has not begun within %v: %s", orderedFor, why)
+			return fmt.Errorf("this replica is marked for a resync, but the resync did not start within %v: %s", orderedFor, why)
 		}
 	}
 }
@@ -204,7 +204,7 @@ func (v *Copy) Replace(ctx context.Context, here []string) error {
 				return err
 			}
 			if err := deleteCopy(dir); err != nil {
-				return fmt.Errorf("delete the copy in %s: %w", dir, err)
+				return fmt.Errorf("cannot delete the replica in %s: %w", dir, err)
 			}
 		}
 		_, err := v.keep(func(k *disks.Kept) { k.Made = nil })
@@ -222,7 +222,7 @@ func (v *Copy) Replace(ctx context.Context, here []string) error {
 		return nil // an active may come later
 	}
 	if err := v.begun(ctx, old); err != nil {
-		return fmt.Errorf("the old copy is deleted, and the new one is not whole: %w", err)
+		return fmt.Errorf("the old replica was deleted, and the new one is incomplete: %w", err)
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func (v *Copy) whileStopped(ctx context.Context, change func() error) (*server.S
 	srv := v.server
 	if v.grant != 0 {
 		v.mu.Unlock()
-		return nil, errors.New("this node has become the active meanwhile, so nothing was changed")
+		return nil, errors.New("this node has become active in the meantime, so nothing was changed")
 	}
 	v.held, v.ending = true, v.ending || srv != nil
 	v.mu.Unlock()
@@ -248,13 +248,13 @@ func (v *Copy) whileStopped(ctx context.Context, change func() error) (*server.S
 		gone, cancel := context.WithTimeout(ctx, orderedFor)
 		defer cancel()
 		if err := v.wait(gone, func() bool { return v.server != srv }); err != nil {
-			return nil, fmt.Errorf("nothing was changed: the volume server (pid %d) does not end: its disk may hang: %w", srv.Pid(), err)
+			return nil, fmt.Errorf("nothing was changed because the volume server (pid %d) did not exit; its disk may be hanging: %w", srv.Pid(), err)
 		}
 	}
 	if first, err := os.Open(v.backings()[0]); err == nil { // a server that is just opening the copy has this lock (replication/server)
 		defer first.Close()
 		if err := unix.Flock(int(first.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-			return nil, fmt.Errorf("%s is in use: order it again in a moment (%w)", first.Name(), err)
+			return nil, fmt.Errorf("%s is in use: try again in a moment (%w)", first.Name(), err)
 		}
 	}
 	return srv, change()
@@ -271,12 +271,12 @@ func (v *Copy) mayDelete() error {
 func (v *Copy) mayChange() error {
 	if v.facts.Away && v.grant == 0 {
 		if s := v.far.source; s == nil || s.Facts.Holder.Member == 0 {
-			return errors.New("no active is known at the other site, and this copy may be needed here: it stays")
+			return errors.New("the replica was kept because the other site has no known active node, so it may be needed here")
 		}
 		return nil
 	}
 	if f := &v.facts; f.Holder.Member == 0 || f.Holder.Member == f.Self.Member || f.InSync.Has(f.Self.Member) || v.grant != 0 {
-		return errors.New("the service has moved meanwhile, and this copy may be the one that counts: it stays")
+		return errors.New("the replica was kept because the service has moved in the meantime, so it may have the only current data")
 	}
 	return nil
 }

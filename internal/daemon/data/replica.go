@@ -28,7 +28,7 @@ func (v *Copy) Replica(ctx context.Context) loss.Replica {
 	}
 	st, err := srv.Status(ctx)
 	if err != nil {
-		return loss.Replica{Why: "its volume server does not answer"}
+		return loss.Replica{Why: "its volume server is not responding"}
 	}
 	if st.Failed != "" && !st.Promotable {
 		return loss.Replica{Why: st.Failed}
@@ -39,7 +39,7 @@ func (v *Copy) Replica(ctx context.Context) loss.Replica {
 		r = loss.Replica{}
 		described, err := srv.Order(ctx, server.Order{What: server.OrderDescribe})
 		if err != nil || json.Unmarshal(described, &r) != nil {
-			return loss.Replica{Why: "its volume server does not answer"}
+			return loss.Replica{Why: "its volume server is not responding"}
 		}
 	}
 	r.Active = st.Role == "active" && (r.Active || len(st.Volumes) == 0)

@@ -59,7 +59,7 @@ func (v *Copy) Order(ctx context.Context, o server.Order) (json.RawMessage, erro
 	srv, why := v.server, v.why
 	v.mu.Unlock()
 	if srv == nil {
-		return nil, fmt.Errorf("the volumes of %s are not served on this node: %s", v.Service, why)
+		return nil, fmt.Errorf("the volumes of %s are not available on this node: %s", v.Service, why)
 	}
 	return srv.Order(ctx, o)
 }

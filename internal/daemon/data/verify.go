@@ -95,7 +95,7 @@ func (v *Copy) scrubOne(ctx context.Context, volume string, every time.Duration,
 		}
 		r, err := v.compare(ctx, volume, server.VerifyArgs{Rate: rate, Scrub: true}, nil)
 		if err != nil {
-			v.Log.Info("a scrub has ended early, and begins again", "service", v.Service, "volume", volume, "why", err)
+			v.Log.Info("a scrub was interrupted and will be restarted", "service", v.Service, "volume", volume, "why", err)
 			return
 		}
 		v.scrubbed(volume, &r)
@@ -112,7 +112,7 @@ func (v *Copy) scrubOne(ctx context.Context, volume string, every time.Duration,
 
 func (v *Copy) scrubbed(volume string, r *server.Verified) {
 	name, node := v.Service+"/"+volume, v.Dir.Identity.Name
-	v.Log.Info("a copy was compared with the active's", "volume", name, "files", r.Files, "bytes", r.Bytes, "differences", len(r.Differences)+r.More, "took", time.Duration(r.TookMs)*time.Millisecond)
+	v.Log.Info("verified a replica against the active node", "volume", name, "files", r.Files, "bytes", r.Bytes, "differences", len(r.Differences)+r.More, "took", time.Duration(r.TookMs)*time.Millisecond)
 	if len(r.Differences) == 0 {
 		v.Clear(alarm.CopiesDiffer, name)
 		return

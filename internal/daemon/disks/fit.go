@@ -30,29 +30,29 @@ func PointFree(sv *cluster.ServiceSpec, v *cluster.VolumeSpec, self string, begi
 	case errors.Is(err, os.ErrNotExist):
 		return nil
 	case err != nil:
-		return because(err.Error(), "see to that file system, or "+other)
+		return because(err.Error(), "check that file system, or "+other)
 	case !st.IsDir():
-		return because(v.Path+" is no directory", "move it away, or "+other)
+		return because(v.Path+" is not a directory", "move it elsewhere, or "+other)
 	}
 	up, err := os.Lstat(filepath.Dir(v.Path))
 	if err != nil {
-		return because(err.Error(), "see to that file system, or "+other)
+		return because(err.Error(), "check that file system, or "+other)
 	}
 	if device(st) != device(up) {
-		return because("something is mounted on "+v.Path, fmt.Sprintf("on %s: umount %s; or %s", self, v.Path, other))
+		return because("a file system is already mounted on "+v.Path, fmt.Sprintf("on %s, run umount %s, or %s", self, v.Path, other))
 	}
 	es, err := os.ReadDir(v.Path)
 	if err != nil {
-		return because(err.Error(), "see to that file system, or "+other)
+		return because(err.Error(), "check that file system, or "+other)
 	}
 	if len(es) == 0 {
 		return nil
 	}
 	what := fmt.Sprintf("%s is not empty (%s, ...)", v.Path, es[0].Name())
 	if !begins {
-		return because(what, fmt.Sprintf("the data of %s begin on another node, from which this one gets them: move what is there away on %s, and apply again", sv.Name, self))
+		return because(what, fmt.Sprintf("this node receives the initial data of %s from another node: empty the directory on %s, and apply the spec again", sv.Name, self))
 	}
-	return because(what, fmt.Sprintf("to make it the volume with all that is in it, on %s: %s; then apply again. Or move it away, and the volume begins empty", self, adoptLine(sv.Name, v)))
+	return because(what, fmt.Sprintf("to keep these files in the volume, run this on %s: %s; then apply the spec again. To start with an empty volume, move the files elsewhere", self, adoptLine(sv.Name, v)))
 }
 
 // adoptLine is the command that makes the directory at a volume's path that volume.
@@ -78,42 +78,42 @@ func device(fi os.FileInfo) uint64 {
 
 // BackingFit wants a file system with room, extended attributes and file handles, and a directory that is not there, empty, or a volume's.
 func BackingFit(backing string) []spec.Problem {
-	const other = "name a directory on another disk with backing ="
+	const other = "set backing to a directory on another disk"
 	at := backing
 	for {
 		if _, err := os.Lstat(at); err == nil {
 			break
 		} else if !errors.Is(err, os.ErrNotExist) {
-			return because(err.Error(), "see to that file system, or "+other)
+			return because(err.Error(), "check that file system, or "+other)
 		}
 		up := filepath.Dir(at)
 		if up == at {
-			return because("no directory above "+backing+" is there", other)
+			return because("no parent directory of "+backing+" exists", other)
 		}
 		at = up
 	}
 	var fs unix.Statfs_t
 	if err := unix.Statfs(at, &fs); err != nil {
-		return because(fmt.Sprintf("statfs of %s: %v", at, err), "see to that file system, or "+other)
+		return because(fmt.Sprintf("statfs %s: %v", at, err), "check that file system, or "+other)
 	}
 	switch free := int64(fs.Bavail) * fs.Bsize; {
 	case fs.Flags&unix.ST_RDONLY != 0:
-		return because(fmt.Sprintf("the file system of %s is read-only", at), "mount it for writing, or "+other)
+		return because(fmt.Sprintf("the file system of %s is read-only", at), "remount it read-write, or "+other)
 	case fs.Type == unix.FUSE_SUPER_MAGIC:
-		return because(at+" lies within another volume or FUSE file system", "choose a directory on a local one with backing =")
+		return because(at+" is inside another volume or FUSE file system", "set backing to a directory on a local file system")
 	case free < roomForVolume:
-		return because(fmt.Sprintf("the file system of %s has %d MiB free, and a volume needs %d MiB at least", at, free>>20, roomForVolume>>20), "make room there, or "+other)
+		return because(fmt.Sprintf("the file system of %s has %d MiB free, but a volume needs at least %d MiB", at, free>>20, roomForVolume>>20), "free up space there, or "+other)
 	}
 	if at == backing {
 		if es, err := os.ReadDir(backing); err == nil && len(es) > 0 {
 			if _, err := os.Lstat(filepath.Join(backing, "header")); err != nil {
-				return because(backing+" holds something that is no volume of hanode", "move it away, or name another directory with backing =")
+				return because(backing+" is not empty and does not contain a hanode volume", "move it elsewhere, or set backing to another directory")
 			}
 			return nil
 		}
 	}
 	if err := probeBacking(at); err != nil {
-		return because(err.Error(), "name a directory on ext4, xfs, btrfs or tmpfs with backing =")
+		return because(err.Error(), "set backing to a directory on ext4, xfs, btrfs or tmpfs")
 	}
 	return nil
 }
@@ -149,9 +149,9 @@ func Misfit(sv *cluster.ServiceSpec, data string) []spec.Problem {
 	for i, v := range sv.Volumes {
 		err := journal.CheckHeader(disk.OS{}, v.Backing, journal.Header{Cluster: data, Service: sv.Name, Volume: v.Name, Number: uint8(i + 1)})
 		if foreign := (*journal.Foreign)(nil); errors.As(err, &foreign) {
-			remedy := fmt.Sprintf("put the volume blocks back as they were, all of them and in their order; or give this copy back first: hanode volume release %s/%s", sv.Name, v.Name)
+			remedy := fmt.Sprintf("restore all volume blocks in their original order, or release this replica first: hanode volume release %s/%s", sv.Name, v.Name)
 			if h, err := journal.ReadHeader(disk.OS{}, v.Backing); err == nil && h.Cluster != data { // no order of this cluster reaches it
-				remedy = fmt.Sprintf("mv %s %s.other; what it holds can be copied into the volume later, from its directory `tree`", v.Backing, v.Backing)
+				remedy = fmt.Sprintf("run mv %s %s.other; you can later copy the files from its `tree` directory into the volume", v.Backing, v.Backing)
 			}
 			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name), What: err.Error(), Remedy: remedy})
 		}
@@ -164,8 +164,8 @@ func Misadopted(sv *cluster.ServiceSpec, k *Kept) []spec.Problem {
 	var out []spec.Problem
 	for _, v := range sv.Volumes {
 		if had := k.Had[v.Name]; had.Adopted && had.Backing != v.Backing {
-			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name), What: fmt.Sprintf("its files were adopted into %s, and it would begin empty in %s", had.Backing, v.Backing),
-				Remedy: fmt.Sprintf("write  path = %q  and  backing = %q; or give them back first: hanode volume release %s/%s", had.Path, had.Backing, sv.Name, v.Name)})
+			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name), What: fmt.Sprintf("its files were adopted into %s, but this spec would create an empty volume in %s", had.Backing, v.Backing),
+				Remedy: fmt.Sprintf("set path = %q and backing = %q, or release the volume first: hanode volume release %s/%s", had.Path, had.Backing, sv.Name, v.Name)})
 		}
 	}
 	return out
@@ -183,12 +183,12 @@ func Unmakeable(sv *cluster.ServiceSpec, k *Kept, self string, files uint32, beg
 		if k.mayMake(sv.Volumes[i:i+1], files+1, begins) {
 			continue
 		}
-		what := "the service had volumes before, and not on this node: it would begin with nothing, and the copies of other nodes would follow"
+		what := "the service had volumes before, but not on this node: it would start with an empty volume, which would overwrite the replicas on the other nodes"
 		if slices.Contains(k.Made, v.Backing) {
-			what = fmt.Sprintf("%s had its files, and another file system is there now than the one that held them", v.Backing)
+			what = fmt.Sprintf("%s contained its files, but a different file system is mounted there now", v.Backing)
 		}
 		out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name), What: what,
-			Remedy: fmt.Sprintf("mount the disk that has them, or put a node that has them first; to begin anew, on %s: mkdir -p %s && hanode volume adopt %s/%s --from %s", self, v.Path, sv.Name, v.Name, v.Path)})
+			Remedy: fmt.Sprintf("mount the disk that has the files, or list a node that has them first; to start with an empty volume, run this on %s: mkdir -p %s && hanode volume adopt %s/%s --from %s", self, v.Path, sv.Name, v.Name, v.Path)})
 	}
 	return out
 }

@@ -137,10 +137,10 @@ func MemoryPlace() string {
 func InMemory(dir string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("statfs of %s: %w", dir, err)
+		return fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	if fs.Type != unix.TMPFS_MAGIC {
-		return fmt.Errorf("%s is no tmpfs", dir)
+		return fmt.Errorf("%s is not a tmpfs", dir)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func RoomForRegions(regions []cluster.MemorySpec) error {
 		need += 2*regions[i].Size + min(regions[i].Size, store.Spare)
 	}
 	if all := int64(fs.Blocks) * fs.Bsize; need > all {
-		return fmt.Errorf("%d MiB are needed for the regions and what arrives of them, and %s has %d MiB", need>>20, place, all>>20)
+		return fmt.Errorf("the memory regions and their receive buffers need %d MiB, but %s has only %d MiB", need>>20, place, all>>20)
 	}
 	return nil
 }

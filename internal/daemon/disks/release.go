@@ -94,7 +94,7 @@ func InPlaces(had map[string]Place) ([]cluster.VolumeSpec, error) {
 		}
 		at := &all[max(p.Number, 1)-1]
 		if at.Name != "" {
-			return nil, fmt.Errorf("%s and %s were both volume %d of the service, one after the other", at.Name, name, p.Number)
+			return nil, fmt.Errorf("%s and %s have both been volume number %d of the service at different times", at.Name, name, p.Number)
 		}
 		*at = cluster.VolumeSpec{Name: name, Path: p.Path, Backing: p.Backing, JournalSize: p.Journal}
 	}

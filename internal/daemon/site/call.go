@@ -14,7 +14,7 @@ import (
 )
 
 // ErrUnreached says that a question got no answer. The other site may still have acted on it.
-var ErrUnreached = errors.New("the other site does not answer")
+var ErrUnreached = errors.New("the other site is not responding")
 
 // Caller is the node of another site that puts a question.
 type Caller struct {
@@ -45,7 +45,7 @@ func Answer[Q, A any](s *Sites, kind string, f func(context.Context, Caller, Q) 
 	s.Handle(kind, func(ctx context.Context, from Caller, body json.RawMessage) (any, error) {
 		var q Q
 		if err := json.Unmarshal(body, &q); err != nil {
-			return nil, fmt.Errorf("read the question %q: %w", kind, err)
+			return nil, fmt.Errorf("cannot decode the %q request: %w", kind, err)
 		}
 		return f(ctx, from, q)
 	})
@@ -75,7 +75,7 @@ func (h *Host) answerCalls(ctx context.Context, wg *sync.WaitGroup, c net.Conn, 
 				<-busy
 			})
 		default:
-			reply(answer{ID: q.ID, Error: fmt.Sprintf("%d questions of %s wait for their answers already", maxCalls, from.Node)})
+			reply(answer{ID: q.ID, Error: fmt.Sprintf("%d requests from %s are already pending", maxCalls, from.Node)})
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (h *Host) answerCall(ctx context.Context, from Caller, q *question) answer 
 	handle := h.handlers[q.Kind]
 	h.mu.Unlock()
 	if handle == nil {
-		return answer{ID: q.ID, Error: fmt.Sprintf("the other site does not know the question %q", q.Kind), Do: "run the same version at both sites"}
+		return answer{ID: q.ID, Error: fmt.Sprintf("the other site does not support the %q request", q.Kind), Do: "run the same version at both sites"}
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.Within)
 	defer cancel()
@@ -96,7 +96,7 @@ func (h *Host) answerCall(ctx context.Context, from Caller, q *question) answer 
 		a.Body, err = json.Marshal(out)
 	}
 	if len(a.Body) > maxAnswer { // sending it would close the connection, which other calls share
-		a.Body, err = nil, fmt.Errorf("the answer to %q has %d bytes; the limit between sites is %d", q.Kind, len(a.Body), maxAnswer)
+		a.Body, err = nil, fmt.Errorf("the response to %q has %d bytes; the limit between sites is %d", q.Kind, len(a.Body), maxAnswer)
 	}
 	if r := (*Refused)(nil); errors.As(err, &r) {
 		a.Error, a.Do = r.Why, r.Do

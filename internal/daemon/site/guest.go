@@ -79,7 +79,7 @@ type Guest struct {
 // create keeps what has come of joining a cluster. It starts nothing.
 func create(dir string, id *pki.Identity, h *member.Hosted) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the directory of a guest: %w", err)
+		return fmt.Errorf("cannot create the state directory for the remote site: %w", err)
 	}
 	if err := id.Save(dir); err != nil {
 		return err
@@ -108,10 +108,10 @@ func read(file string, into any) error {
 
 // Open reads what a guest remembers, and counts one more start.
 func Open(cfg Config) (*Guest, error) {
-	g := &Guest{cfg: cfg, log: cfg.Log, why: "it has not been reached yet", told: new(Told), lines: map[string]*hostLine{}, news: make(chan struct{}, 1)}
+	g := &Guest{cfg: cfg, log: cfg.Log, why: "no connection has been established yet", told: new(Told), lines: map[string]*hostLine{}, news: make(chan struct{}, 1)}
 	err := errors.Join(read(filepath.Join(cfg.Dir, identFile), &g.id), read(filepath.Join(cfg.Dir, toldFile), g.told), g.loadRollback())
 	if err != nil {
-		return nil, fmt.Errorf("what this node knows as a guest: %w; remove %s, and join that site again", err, cfg.Dir)
+		return nil, fmt.Errorf("cannot read the stored state of the remote site: %w; remove %s and join that site again", err, cfg.Dir)
 	}
 	if g.cert, err = pki.LoadIdentity(cfg.Dir); err != nil {
 		return nil, err
@@ -154,7 +154,7 @@ func (g *Guest) Run(ctx context.Context) {
 		}
 		if told != kept {
 			if err := write(filepath.Join(g.cfg.Dir, toldFile), told); err != nil {
-				g.log.Warn("what the other site said is not kept", "site", g.id.Site, "err", err)
+				g.log.Warn("cannot store the state received from the other site", "site", g.id.Site, "err", err)
 			}
 			kept = told
 		}
@@ -192,7 +192,7 @@ func (g *Guest) keepLine(ctx context.Context, node string) {
 		g.out = len(g.lines) == 0 && (g.out || errors.As(err, &refused) && refused.Code == "not-allowed")
 		g.mu.Unlock()
 		if was && ctx.Err() == nil {
-			g.log.Info("a node of the other site is not heard", "site", g.id.Site, "peer", node, "why", err)
+			g.log.Info("a node at the other site is unreachable", "site", g.id.Site, "peer", node, "why", err)
 			g.cfg.changed()
 		}
 	}
@@ -235,7 +235,7 @@ func (g *Guest) keepCertificate(ctx context.Context) {
 			continue
 		}
 		if err := g.renew(ctx); err != nil {
-			g.log.Warn("the certificate for the other site is not renewed; the next attempt is in a minute", "site", g.id.Site, "err", err)
+			g.log.Warn("cannot renew the certificate for the other site; retrying in one minute", "site", g.id.Site, "err", err)
 		}
 	}
 }

@@ -99,7 +99,7 @@ func (h *Host) Run(ctx context.Context) error {
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) { // who has closed the port says why
 				return nil
 			}
-			return fmt.Errorf("accept guests: %w", err)
+			return fmt.Errorf("cannot accept connections from remote nodes: %w", err)
 		}
 		wg.Go(func() {
 			defer c.Close()
@@ -126,7 +126,7 @@ func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link
 		return err
 	}
 	if !h.m.IsGuest(p) {
-		return send(c, answer{Error: "the node has started, and is waiting for the quorum of its site"})
+		return send(c, answer{Error: "the node has started and is waiting for quorum at its site"})
 	}
 	if err := h.admit(ctx, p, &q); err != nil {
 		return errors.Join(err, send(c, answer{Error: err.Error(), Admitted: h.runToSkip(p, &q)}))
@@ -153,7 +153,7 @@ func (h *Host) serve(ctx context.Context, wg *sync.WaitGroup, c net.Conn, p link
 		logged := h.logged.next()
 		told := h.told(p.ID)
 		if told == nil {
-			return send(c, answer{Error: p.Name + " is no guest here any more"})
+			return send(c, answer{Error: p.Name + " is no longer registered as a remote node at this site"})
 		}
 		told.RolledBack = h.protected(from.Site, logMark{})
 		var a answer

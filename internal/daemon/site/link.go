@@ -53,15 +53,15 @@ func (s *Sites) answerLinks() {
 
 // readInvitation reads the token with which another site has invited the site called own.
 func readInvitation(token, own string) (pki.Token, error) {
-	invite := "make one at the other site: hanode site invite " + own
+	invite := "create a token at the other site: hanode site invite " + own
 	t, err := pki.ParseToken(token)
 	switch {
 	case errors.Is(err, pki.ErrMiscopiedToken):
-		return t, &Refused{"the site token is incomplete or damaged", "copy the whole line that hanode site invite printed, or " + invite}
+		return t, &Refused{"the site token is incomplete or damaged", "copy the entire line that hanode site invite printed, or " + invite}
 	case err != nil:
 		return t, &Refused{err.Error(), invite}
 	case t.Role != cluster.RoleGuest:
-		return t, &Refused{fmt.Sprintf("this token lets a %s join its cluster, and links no site", pki.RoleWord(t.Role)), invite}
+		return t, &Refused{fmt.Sprintf("this is a join token for a %s, not a site token", pki.RoleWord(t.Role)), invite}
 	}
 	return t, nil
 }
@@ -73,13 +73,13 @@ func (s *Sites) Join(ctx context.Context, token string) (site string, err error)
 	case err != nil:
 		return "", err
 	case t.ClusterID == s.m.Dir().Identity.ClusterID:
-		return "", &Refused{"this token is of the cluster that this node belongs to", "use it on a node of the other site"}
+		return "", &Refused{"this token was created by this node's own cluster", "use it on a node at the other site"}
 	}
 	s.joining.Lock()
 	defer s.joining.Unlock()
 	for _, v := range s.Visits() {
 		if v.ClusterID == t.ClusterID && !v.Out {
-			return "", &Refused{"this site is linked with " + v.Site + " already", "hanode site status; to link anew, first: hanode site remove " + v.Site}
+			return "", &Refused{"this site is already linked with " + v.Site, "see hanode site status; to link the sites again, first run: hanode site remove " + v.Site}
 		}
 	}
 	id, h, err := s.m.JoinAsGuest(ctx, t)
@@ -88,8 +88,8 @@ func (s *Sites) Join(ctx context.Context, token string) (site string, err error)
 	}
 	old := s.visitAt(h.Site)
 	if old != nil && old.id.ClusterID != t.ClusterID {
-		return "", &Refused{"this site is linked with another cluster called " + h.Site,
-			fmt.Sprintf("if that one is gone, run hanode site remove %s here and hanode site remove %s there, then invite again", h.Site, s.Own())}
+		return "", &Refused{"this site is linked with a different cluster named " + h.Site,
+			fmt.Sprintf("if that cluster no longer exists, run hanode site remove %s here and hanode site remove %s at the other site, then create a new invitation", h.Site, s.Own())}
 	}
 	dir := filepath.Join(s.cfg.Dir, t.ClusterID)
 	if err := cmp.Or(s.endVisit(old), create(dir, id, h)); err != nil {
@@ -156,7 +156,7 @@ func (s *Sites) keepMutual(ctx context.Context, v *visit) {
 		if err := s.makeMutual(ctx, v); err == nil {
 			wait = inviteAgain
 		} else if ctx.Err() == nil {
-			s.log.Warn("the link with the other site is not complete", "site", v.id.Site, "err", err, "again", wait)
+			s.log.Warn("the link with the other site is incomplete", "site", v.id.Site, "err", err, "again", wait)
 			changed, wait = nil, min(2*wait, 10*time.Minute)
 		}
 		select {
@@ -212,7 +212,7 @@ func (s *Sites) invite(ctx context.Context, v *visit, node string) error {
 		err = v.call(ctx, node, callInvite, t.String(), nil)
 	}
 	if err != nil {
-		return fmt.Errorf("invite %s: %w", node, err)
+		return fmt.Errorf("cannot invite %s: %w", node, err)
 	}
 	return nil
 }
@@ -240,7 +240,7 @@ func (s *Sites) dismiss(ctx context.Context, site, node, who, reason string) err
 		}
 		// The log refuses this only if the guest is gone already.
 		if _, err := s.m.Commit(ctx, &state.Command{Who: who, Reason: reason, GuestSet: &state.GuestSet{Guest: state.Guest{ID: g.ID}, Remove: true},
-			Decision: &state.Decision{Kind: "site", OrderedBy: who, Reason: reason, Outcome: "done", Sentence: fmt.Sprintf("%s of %s is no guest any more, ordered by %s", g.Name, site, who)}}); err != nil {
+			Decision: &state.Decision{Kind: "site", OrderedBy: who, Reason: reason, Outcome: "done", Sentence: fmt.Sprintf("remote node %s of site %s was removed by %s", g.Name, site, who)}}); err != nil {
 			return err
 		}
 	}

@@ -32,7 +32,7 @@ func Readdress(dir, site string, to map[string]member.Location) ([]member.Move, 
 		}
 		for _, name := range slices.Sorted(maps.Keys(to)) {
 			if !slices.Contains(names, name) {
-				return nil, member.Misuse{Err: fmt.Errorf("site %s has no node %s: its nodes are %v", site, name, names)}
+				return nil, member.Misuse{Err: fmt.Errorf("site %s has no node %s; its nodes are %v", site, name, names)}
 			}
 		}
 		return all, write(file, t)

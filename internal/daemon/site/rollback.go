@@ -69,7 +69,7 @@ func (g *Guest) checkLogLocked(seen logMark) bool {
 	slices.Sort(services)
 	g.rollback.Services = slices.Compact(services)
 	if err := g.storeRollbackLocked(); err != nil {
-		g.log.Error("the rollback cannot be stored, so it is forgotten at the next start of this node", "site", g.id.Site, "err", err)
+		g.log.Error("cannot record the rollback on disk; it will be forgotten when this node restarts", "site", g.id.Site, "err", err)
 	}
 	told := *g.told
 	told.Index, told.LogTime = 0, 0 // the next message of the host counts, whatever its index
@@ -153,7 +153,7 @@ func (s *Sites) releaseHeldHere(ctx context.Context, v *visit) {
 				})
 			})
 			if err := v.release(func(name string) bool { return slices.Contains(here, name) }); err != nil {
-				s.log.Warn("the end of a rollback cannot be stored", "site", v.id.Site, "err", err)
+				s.log.Warn("cannot record on disk that the rollback was resolved", "site", v.id.Site, "err", err)
 			}
 		}
 		select {

@@ -107,7 +107,7 @@ func send(c net.Conn, v any) error {
 		return err
 	}
 	if len(b) > maxMessage {
-		return fmt.Errorf("a message of %d bytes: at most %d are sent", len(b), maxMessage)
+		return fmt.Errorf("the message is too large to send (%d bytes, limit %d)", len(b), maxMessage)
 	}
 	_ = c.SetWriteDeadline(time.Now().Add(deadAfter)) // fails only on a connection that is gone
 	_, err = c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
@@ -123,7 +123,7 @@ func receive(c net.Conn, into any) error {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > maxMessage {
-		return fmt.Errorf("a message of %d bytes: at most %d are read", n, maxMessage)
+		return fmt.Errorf("the received message is too large (%d bytes, limit %d)", n, maxMessage)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(c, b); err != nil {

@@ -56,7 +56,7 @@ func (s *Sites) Run(ctx context.Context) error {
 	dirs, _ := filepath.Glob(filepath.Join(s.cfg.Dir, "*", identFile)) // the pattern is a constant
 	for _, file := range dirs {
 		if err := s.begin(filepath.Dir(file)); err != nil {
-			s.cfg.Log.Error("this node does not go on as a guest", "dir", filepath.Dir(file), "err", err)
+			s.cfg.Log.Error("cannot resume the link to the remote site", "dir", filepath.Dir(file), "err", err)
 		}
 	}
 	err := s.Host.Run(ctx)

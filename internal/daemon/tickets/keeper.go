@@ -103,7 +103,7 @@ func (k *Keeper) send(ctx context.Context, e decide.Errand) {
 	for _, node := range nodes {
 		k.tasks.run(func() {
 			if _, err := k.ask(ctx, e, node); err != nil {
-				k.cfg.Log.Debug("no answer about tickets", "site", e.Site, "peer", node, "err", err)
+				k.cfg.Log.Debug("no response to a ticket request", "site", e.Site, "peer", node, "err", err)
 			}
 		})
 	}
@@ -145,7 +145,7 @@ func (k *Keeper) askOne(ctx context.Context, v *view, want ticket.Want) (ticket.
 // Answer answers the questions of a node of the site from.
 func (k *Keeper) Answer(ctx context.Context, from string, questions []ticket.Question) ([]ticket.Answer, error) {
 	if len(questions) > cluster.MaxServices {
-		return nil, &site.Refused{Why: "more questions came than there can be services", Do: "run the same version at both sites"}
+		return nil, &site.Refused{Why: "the request lists more tickets than the maximum number of services", Do: "run the same version at both sites"}
 	}
 	k.env.Step(decide.Asked{Site: from, Questions: questions})
 	answers := make([]ticket.Answer, len(questions))

@@ -27,7 +27,7 @@ type Basis struct {
 	Conceded ticket.Concession
 }
 
-var errChanged = refuse(seeStatus+", and give the order again", "the ticket changed while the order was carried out")
+var errChanged = refuse(seeStatus+", then run the command again", "the ticket changed while the command was running")
 
 // commit commits a command that rests on v, and waits until this node's log has come so far.
 func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command) (*view, error) {
@@ -42,11 +42,11 @@ func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command)
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("this site's log has not confirmed the change of %s, which may still take effect (%s): %w", o.Service, seeStatus, err)
+		return nil, fmt.Errorf("the cluster log at this site has not confirmed the ticket change for %s, but it may still take effect (%s): %w", o.Service, seeStatus, err)
 	case out.Result == lock.Conflict:
 		return nil, errChanged
 	case out.Err() != nil:
-		return nil, refuse("look at hanode status", "the node for %s was refused: %v", o.Service, out.Err())
+		return nil, refuse("check hanode status", "the node chosen for %s was rejected: %v", o.Service, out.Err())
 	}
 	return v, nil
 }
@@ -95,11 +95,11 @@ func (k *Keeper) step(ctx context.Context, o Order, from ticket.Phase, c ticket.
 func (v *view) wrongPhase() error {
 	switch v.Phase {
 	case ticket.Here:
-		return refuse(seeStatus, "%s is at this site, and no move is under way", v.name)
+		return refuse(seeStatus, "%s is at this site, and no site switchover is in progress", v.name)
 	case ticket.Leaving, ticket.Released:
-		return refuse(seeStatus, "%s is on its way to %s", v.name, v.Other)
+		return refuse(seeStatus, "%s is moving to %s", v.name, v.Other)
 	case ticket.Blank:
-		return refuse(seeStatus, "%s has never told this site of its ticket for %s", v.Other, v.name)
+		return refuse(seeStatus, "%s has never reported its ticket for %s to this site", v.Other, v.name)
 	}
 	return refuse(seeStatus, "%s is at %s", v.name, v.Other)
 }
@@ -112,9 +112,9 @@ func (k *Keeper) Give(ctx context.Context, o Order) error {
 	v, err := k.await(ctx, o.Service, func(v *view) bool { return v.Phase != ticket.Leaving || v.active == "" })
 	switch {
 	case err != nil:
-		return fmt.Errorf("wait until %s is shut at this site: %w", o.Service, err)
+		return fmt.Errorf("%s has not stopped at this site yet: %w", o.Service, err)
 	case v.Phase == ticket.Here:
-		return refuse("look at hanode explain "+o.Service, "%s stays at this site: %s", o.Service, v.move.Reason)
+		return refuse("see hanode explain "+o.Service, "%s remains at this site: %s", o.Service, v.move.Reason)
 	case v.Phase != ticket.Leaving:
 		return v.wrongPhase()
 	}
@@ -151,7 +151,7 @@ func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint6
 	case v.Holds(), v.Phase == ticket.Blank && b.Released == nil:
 		return 0, v.wrongPhase()
 	case v.active != "":
-		return 0, refuse("start it, or take it out: hanode member remove "+v.active, "%s served %s last at this site, and has not said that it has stopped", v.active, v.name)
+		return 0, refuse("start that node, or remove it: hanode member remove "+v.active, "%s was the last active node of %s at this site and has not confirmed that it stopped", v.active, v.name)
 	case (b.SiteOff || b.Conceded.Term != 0) && b.Released == nil:
 		return k.declare(ctx, o, v, k.runOf(node), b)
 	case b.Released == nil:
@@ -160,7 +160,7 @@ func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint6
 			return 0, v.mustDeclare()
 		}
 		if a.Holds() {
-			return 0, refuse("move it from there: hanode site switchover "+v.name, "%s answers, and has %s", v.Other, v.name)
+			return 0, refuse("run this at that site: hanode site switchover "+v.name, "%s is reachable and owns the ticket for %s", v.Other, v.name)
 		}
 		if v.Phase == ticket.Away && v.Heir == "" && v.Word().After(a.Word) {
 			return 0, v.mustDeclare() // the node that answered knows less than this one
@@ -180,7 +180,7 @@ func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint6
 func (v *view) inherited(w *ticket.Word) bool { return w != nil && v.Holds() && v.Term > w.Term }
 
 func (v *view) mustDeclare() error {
-	return refuse("if all its nodes are off, add --i-have-verified-off="+v.Other, "%s may be serving %s", v.Other, v.name)
+	return refuse("if all of its nodes are powered off, add --i-have-verified-off="+v.Other, "%s may still be running %s", v.Other, v.name)
 }
 
 // runOf is the admitted run of a node of this site. The log refuses the zero Run.
@@ -202,7 +202,7 @@ func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
 	case v.Phase != ticket.Here:
 		return 0, v.wrongPhase()
 	case v.waits() == "" && v.Mode != ticket.Disarming:
-		return 0, refuse("look at hanode status", "this site may serve %s already", v.name)
+		return 0, refuse("check hanode status", "this site is already allowed to run %s", v.name)
 	case !b.SiteOff && b.Conceded.Term == 0:
 		return 0, v.mustDeclare()
 	}
@@ -223,9 +223,9 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 		case v.Phase != ticket.Here:
 			return v.wrongPhase()
 		case v.Mode != ticket.Manual:
-			return refuse("start the arbiter; if it is gone too, wait for site_timeout to pass, then: hanode site claim "+v.name, "%s may still fail over by itself", v.name)
+			return refuse("start the arbiter; if it is lost too, wait for site_timeout to expire, then run: hanode site claim "+v.name, "%s may still fail over automatically", v.name)
 		case !v.Allows(v.agent.Self.Node):
-			return refuse("hanode site claim "+v.name+", and give the order again", "this site cannot be sure that %s is its own", v.name)
+			return refuse("hanode site claim "+v.name+", then run this command again", "this site cannot confirm that it owns the ticket for %s", v.name)
 		}
 		out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
 			Ticket: &state.Ticket{Service: o.Service, Command: ticket.Command{Op: ticket.Retire, Rev: v.Rev, By: v.agent.Self}}})
@@ -239,7 +239,7 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 // declare begins a term on a person's word that the other site is off (T7), or has conceded the term (T16).
 func (k *Keeper) declare(ctx context.Context, o Order, v *view, node ticket.Run, b Basis) (uint64, error) {
 	if !b.SiteOff && !v.MayUse(b.Conceded, v.unused) {
-		return 0, refuse("run hanode site status at "+v.Other+" again. If it shows the same code, restore the WAN link, or switch that site off and use --i-have-verified-off",
+		return 0, refuse("run hanode site status at "+v.Other+" again. If it shows the same code, restore the WAN link, or power off that site and use --i-have-verified-off",
 			"the code for term %d is outdated or has been used: %s is in term %d (%s) at this site", b.Conceded.Term, v.name, v.Term, v.Phase)
 	}
 	if v.Arbiter != "" {
@@ -271,9 +271,9 @@ func (k *Keeper) declaredVote(ctx context.Context, v *view, off bool) error {
 	case a.Yes, err != nil && off:
 		return nil
 	case err != nil:
-		return refuse(fmt.Sprintf("if it is off too, use --i-have-verified-off=%s,arbiter", v.Other), "the arbiter must agree, and does not answer")
+		return refuse(fmt.Sprintf("if the arbiter is also powered off, use --i-have-verified-off=%s,arbiter", v.Other), "the arbiter must agree, but it is unreachable")
 	case a.Wait > 0:
-		return refuse("switch its nodes off first, or mend the line", "%s is not off: the arbiter heard it %s ago", v.Other, a.Silent.Round(time.Millisecond))
+		return refuse("power off its nodes first, or restore the WAN link", "%s is still running: the arbiter last saw it %s ago", v.Other, a.Silent.Round(time.Millisecond))
 	}
-	return refuse(seeStatus, "the arbiter knows of a later move of %s than this site did", v.name)
+	return refuse(seeStatus, "the arbiter has recorded a more recent move of %s than this site has", v.name)
 }

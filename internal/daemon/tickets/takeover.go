@@ -66,7 +66,7 @@ func (k *Keeper) attempt(ctx context.Context, v *view, take func(context.Context
 			return
 		}
 		if t.whyNot == "" {
-			k.cfg.Log.Warn("this site does not take over by itself", "service", v.name, "why", err)
+			k.cfg.Log.Warn("automatic failover to this site is not possible", "service", v.name, "why", err)
 		}
 		t.busy, t.whyNot = false, err.Error()
 	})
@@ -80,7 +80,7 @@ func (k *Keeper) inherit(ctx context.Context, v *view) error {
 	if _, err := k.await(waiting, v.name, func(v *view) bool { return v.Word() != word }); err == nil {
 		return nil
 	}
-	d := k.decision(v, "site-switchover", "%s had handed it to %s, and the rest of that order did not arrive", v.Other, v.self)
+	d := k.decision(v, "site-switchover", "%s had started a switchover to %s, but the final step of that command did not arrive", v.Other, v.self)
 	d.Lost = "nothing acknowledged"
 	_, err := k.Take(ctx, Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v.self, Basis{Released: &word})
 	return err
@@ -90,11 +90,11 @@ func (k *Keeper) inherit(ctx context.Context, v *view) error {
 func (k *Keeper) seize(ctx context.Context, v *view) error {
 	switch last := time.UnixMilli(v.move.SeizedAt); {
 	case v.spec.SiteFailover != "automatic":
-		return errors.New("the spec at this site does not say automatic")
+		return errors.New("the spec at this site does not enable automatic site failover")
 	case v.resting != "":
 		return fmt.Errorf("the service is %s at this site", v.resting)
 	case k.env.Wall().Sub(last) < ticket.SeizeOnceIn:
-		return fmt.Errorf("it did so at %s, and does so at most once a day", last.Format(time.DateTime))
+		return fmt.Errorf("the last automatic site failover was at %s, and only one per day is allowed", last.Format(time.DateTime))
 	}
 	// A vote keeps the holder out, so it is asked for only when it is likely to be used.
 	heard := v.agent.Arbiter
@@ -103,7 +103,7 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 	}
 	vote, err := k.askOne(ctx, v, ticket.Vote)
 	if err != nil {
-		return errors.New("the arbiter does not answer")
+		return errors.New("the arbiter is unreachable")
 	}
 	if !vote.Yes {
 		return errChanged
@@ -112,13 +112,13 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	d := k.decision(v, "site-failover", "the arbiter had not heard %s for %s, and the copy on %s was within max_loss (%s)",
+	d := k.decision(v, "site-failover", "the arbiter had no contact with %s for %s, and the replica on %s was within max_loss (%s)",
 		v.Other, vote.Silent.Round(100*time.Millisecond), node, v.spec.MaxLoss)
 	d.Lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
 	d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
 	d.Steps = []state.Step{
-		{Kind: state.StepLastSeen, What: "last beat of " + v.Other + " heard", Who: "arbiter"},
-		{Us: vote.Silent.Microseconds(), Kind: state.StepUnreachable, What: v.Other + " is silent", Who: "arbiter"},
+		{Kind: state.StepLastSeen, What: "last heartbeat from " + v.Other, Who: "arbiter"},
+		{Us: vote.Silent.Microseconds(), Kind: state.StepUnreachable, What: v.Other + " is unreachable", Who: "arbiter"},
 	}
 	_, err = k.commit(ctx, Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v, ticket.Command{Op: ticket.Seize, Node: k.runOf(node)})
 	return err
@@ -134,7 +134,7 @@ func (k *Keeper) candidate(ctx context.Context, v *view, silent time.Duration) (
 	}
 	const unit = 100 * time.Millisecond
 	if loss = (ticket.PossibleLoss(age, silent) + unit - 1).Truncate(unit); loss > v.spec.MaxLoss {
-		return "", 0, fmt.Errorf("the copy on %s may lack %s of writes, and max_loss is %s", node, loss, v.spec.MaxLoss)
+		return "", 0, fmt.Errorf("the replica on %s may be missing %s of writes, which exceeds max_loss (%s)", node, loss, v.spec.MaxLoss)
 	}
 	return node, loss, nil
 }
@@ -142,5 +142,5 @@ func (k *Keeper) candidate(ctx context.Context, v *view, silent time.Duration) (
 func (k *Keeper) decision(v *view, kind, because string, words ...any) *state.Decision {
 	own := read(k, func(c *decide.Core) string { return member.SiteOf(c.State()) })
 	return &state.Decision{Kind: kind, Service: v.name, From: v.Other, To: own, OrderedBy: "policy", Outcome: "done",
-		Sentence: fmt.Sprintf("%s took %s over because %s", own, v.name, fmt.Sprintf(because, words...))}
+		Sentence: fmt.Sprintf("%s took over %s because %s", own, v.name, fmt.Sprintf(because, words...))}
 }

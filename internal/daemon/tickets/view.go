@@ -33,7 +33,7 @@ func refuse(do, why string, words ...any) error {
 	return &site.Refused{Why: fmt.Sprintf(why, words...), Do: do}
 }
 
-const seeStatus = "look at hanode site status"
+const seeStatus = "check hanode site status"
 
 func (k *Keeper) look(service string) (*view, error) {
 	v := read(k, func(c *decide.Core) *view {
@@ -60,7 +60,7 @@ func (k *Keeper) look(service string) (*view, error) {
 		return v
 	})
 	if v == nil {
-		return nil, refuse("look at hanode status", "%s is no service of two sites, or this node has not reached its cluster yet", service)
+		return nil, refuse("check hanode status", "%s is not replicated between sites, or this node has not connected to its cluster yet", service)
 	}
 	return v, nil
 }
@@ -114,15 +114,15 @@ func (k *Keeper) Standing(service string) Standing {
 }
 
 func (v *view) waits() string {
-	claim := fmt.Sprintf("if %s is off: hanode site claim %s", v.Other, v.name)
+	claim := fmt.Sprintf("if %s is powered off, run: hanode site claim %s", v.Other, v.name)
 	switch {
 	case v.Phase != ticket.Here:
 	case !v.Allows(v.agent.Self.Node) && v.agent.Site.Lately(v.now):
-		return fmt.Sprintf("%s answers, and has not confirmed that %s is shut there: it may lack its majority, or the node that served last; look at hanode status there", v.Other, v.name)
+		return fmt.Sprintf("%s is reachable but has not confirmed that %s is stopped there; it may have no quorum, or its last active node may be down. Check hanode status at that site", v.Other, v.name)
 	case !v.Allows(v.agent.Self.Node):
-		return fmt.Sprintf("%s may have taken %s over while this site was off, and nobody has said otherwise; %s", v.Other, v.name, claim)
+		return fmt.Sprintf("%s may have taken over %s while this site was down, and this cannot be ruled out yet; %s", v.Other, v.name, claim)
 	case v.now >= v.agent.Deadline(&v.Record):
-		return fmt.Sprintf("the arbiter has given no time within site_timeout, so %s may have taken %s over; %s", v.Other, v.name, claim)
+		return fmt.Sprintf("the arbiter did not renew the ticket within site_timeout, so %s may have taken over %s; %s", v.Other, v.name, claim)
 	}
 	return ""
 }
@@ -133,34 +133,34 @@ func (v *view) notAutomatic() string {
 	case v.spec.SiteFailover != "automatic":
 		return ""
 	case v.arbiter == "":
-		return "this site has joined no arbiter"
+		return "this site has not joined an arbiter"
 	case v.resting != "":
 		return "the service is " + v.resting
 	case v.Arbiter != v.arbiter || v.Seat != ticket.Agreed:
-		return "the two sites have not agreed on one arbiter yet"
+		return "the two sites have not agreed on an arbiter yet"
 	case !v.agent.Arbiter.Lately(v.now):
-		return "the arbiter does not answer " + v.self
+		return "the arbiter is unreachable from " + v.self
 	case v.Mode == ticket.Automatic:
 		return ""
 	case !v.agent.Site.Lately(v.now):
-		return v.Other + " does not answer"
+		return v.Other + " is unreachable"
 	case v.Holds() && unable != "":
-		return v.Other + " could not take over: " + unable
+		return v.Other + " would be unable to take over: " + unable
 	case v.Holds() && recovering:
-		return fmt.Sprintf("%s can take over again; automatic mode resumes when that has lasted %v", v.Other, ticket.AbleAgainAfter)
+		return fmt.Sprintf("%s is able to take over again; automatic mode resumes once it has been stable for %v", v.Other, ticket.AbleAgainAfter)
 	case v.unable != "":
-		return "this site could not take over: " + v.unable
+		return "this site would be unable to take over: " + v.unable
 	}
-	return "no active node has heard both the arbiter and the other site for some seconds yet"
+	return "waiting for an active node to have stable contact with both the arbiter and the other site"
 }
 
 // noVote says why the arbiter gives no vote against a holder that this node does not hear.
 func (v *view) noVote() string {
 	switch heard := v.agent.Arbiter; {
 	case !heard.Lately(v.now):
-		return "the arbiter does not answer either"
+		return "the arbiter is also unreachable"
 	case heard.Silent < 0:
-		return fmt.Sprintf("the arbiter has not heard %s since its own start", v.Other)
+		return fmt.Sprintf("the arbiter has had no contact with %s since the arbiter started", v.Other)
 	}
 	return ""
 }

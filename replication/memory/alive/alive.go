@@ -51,7 +51,7 @@ func hush(c *net.TCPConn) (*Stopped, error) {
 	return s, s.or(func(fd int) error {
 		if err := repair(fd, unix.TCP_REPAIR_ON); err != nil {
 			if errors.Is(err, unix.EPERM) {
-				return fmt.Errorf("TCP_REPAIR needs CAP_NET_ADMIN: %w", err)
+				return fmt.Errorf("TCP_REPAIR requires CAP_NET_ADMIN: %w", err)
 			}
 			return err
 		}
@@ -75,7 +75,7 @@ func (s *Stopped) or(f func(fd int) error) error {
 		return nil
 	}
 	e := s.control(func(fd int) error { return errors.Join(hear(fd), repair(fd, unix.TCP_REPAIR_OFF_NO_WP)) })
-	return fmt.Errorf("stop the connection with %v: %w", s.conn.RemoteAddr(), errors.Join(err, e))
+	return fmt.Errorf("cannot freeze the connection to %v: %w", s.conn.RemoteAddr(), errors.Join(err, e))
 }
 
 func (s *Stopped) control(f func(fd int) error) error {
@@ -103,7 +103,7 @@ func (s *Stopped) take(fd int) error {
 			return s.state.say(fd, false) // the kernel may have told of room since
 		}
 	}
-	return errors.New("it does not stand still")
+	return errors.New("its state keeps changing")
 }
 
 // State is what Restore needs on the other node.
@@ -115,7 +115,7 @@ func Restore(b []byte) (*Stopped, error) {
 	if err := s.state.parse(b); err != nil {
 		return nil, err
 	}
-	what := fmt.Sprintf("restore the connection of %v with %v", s.state.local, s.state.remote)
+	what := fmt.Sprintf("cannot restore the connection between %v and %v", s.state.local, s.state.remote)
 	fd, err := s.state.socket()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
@@ -150,7 +150,7 @@ func (s *Stopped) Go() (*net.TCPConn, error) {
 		_, err = s.conn.Write(s.state.out[len(s.state.out)-int(s.state.Unsent):])
 	}
 	if err != nil {
-		return nil, fmt.Errorf("go on with the connection of %v: %w", s.conn.RemoteAddr(), err)
+		return nil, fmt.Errorf("cannot resume the connection to %v: %w", s.conn.RemoteAddr(), err)
 	}
 	return s.conn, nil
 }

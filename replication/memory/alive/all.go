@@ -31,7 +31,7 @@ func StopAll(into []byte, conns []*net.TCPConn) ([]*Stopped, error) {
 		b := s.State()
 		if len(at) < 4+len(b)+4 {
 			_, err := s.Go()
-			errs = append(errs, fmt.Errorf("the connection with %v stays: no room for its %d bytes", s.Remote(), len(b)), err)
+			errs = append(errs, fmt.Errorf("cannot migrate the connection to %v: its state (%d bytes) does not fit in the buffer", s.Remote(), len(b)), err)
 			continue
 		}
 		binary.BigEndian.PutUint32(at, uint32(len(b)))

@@ -31,10 +31,10 @@ func Hold(listener syscall.Conn) (release func() error, err error) {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(only)), Filter: &only[0]})
 	})
 	if errors.Is(err, unix.EOPNOTSUPP) {
-		err = fmt.Errorf("the listener is one of MPTCP, make it with SetMultipathTCP(false): %w", err)
+		err = fmt.Errorf("the listener uses MPTCP; create it with SetMultipathTCP(false): %w", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("keep the kernel from resetting connections that are yet to come: %w", err)
+		return nil, fmt.Errorf("cannot prevent the kernel from resetting connections before they are restored: %w", err)
 	}
 	return func() error { return do(hear) }, nil
 }

@@ -58,7 +58,7 @@ func (s *state) read(fd int) error {
 		return err
 	}
 	if info.State != 1 { // TCP_ESTABLISHED
-		return errors.New("it is closed, or being closed: only an established connection can move")
+		return errors.New("the connection is closed or closing; only established connections can be migrated")
 	}
 	scales := *(*uint8)(unsafe.Add(unsafe.Pointer(info), 6)) // tcpi_snd_wscale, tcpi_rcv_wscale: bit fields that x/sys leaves out
 	s.Options, s.SendScale, s.RecvScale = info.Options&(optTimestamps|optSACK|optScale), scales&15, scales>>4
@@ -92,7 +92,7 @@ func (s *state) queues(fd int) error {
 			return err
 		}
 		if n > mostEach {
-			return fmt.Errorf("%d bytes wait in it: at most %d can move", n, mostEach)
+			return fmt.Errorf("%d bytes are queued on the connection; at most %d can be migrated", n, mostEach)
 		}
 		if *q.into, err = peek(fd, q.queue, n); err != nil {
 			return err
@@ -223,7 +223,7 @@ func (s *state) append(b []byte) []byte {
 	return append(append(b, s.in...), s.out...)
 }
 
-var errCut = errors.New("this is not the state of a connection, or one that was cut off")
+var errCut = errors.New("the connection state is invalid or truncated")
 
 func (s *state) parse(b []byte) error {
 	rest, ok := bytes.CutPrefix(b, []byte(magic))

@@ -28,7 +28,7 @@ func (s *state) say(fd int, window bool) error {
 	}
 	raw, err := bound(s.local.Addr(), unix.SOCK_RAW, unix.IPPROTO_TCP, true)
 	if err != nil {
-		return fmt.Errorf("open a raw socket on %v (needs CAP_NET_RAW): %w", s.local.Addr(), err)
+		return fmt.Errorf("cannot open a raw socket on %v (requires CAP_NET_RAW): %w", s.local.Addr(), err)
 	}
 	defer unix.Close(raw)
 	return unix.Sendto(raw, s.acknowledgement(room, uint32(stamp)), unix.MSG_DONTWAIT, sockaddr(netip.AddrPortFrom(s.remote.Addr(), 0)))
@@ -94,7 +94,7 @@ func arrived(a netip.Addr) error {
 			return nil
 		}
 		if !errors.Is(err, unix.EADDRNOTAVAIL) || time.Now().After(end) {
-			return fmt.Errorf("%v is not on this host: %w", a, err)
+			return fmt.Errorf("address %v is not configured on this host: %w", a, err)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func Part(block uint32, sum uint32) uint64 {
 func CheckName(name string) error {
 	ok := name != "" && len(name) <= MaxName && name[0] != '.' && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.") == ""
 	if !ok {
-		return fmt.Errorf("%q cannot be the name of a region: use 1 to %d letters, digits, \"-\", \"_\" and \".\", not beginning with \".\"", name, MaxName)
+		return fmt.Errorf("invalid region name %q: use 1 to %d letters, digits, \"-\", \"_\" or \".\", and do not start with \".\"", name, MaxName)
 	}
 	return nil
 }
@@ -94,9 +94,9 @@ func CheckName(name string) error {
 func CheckSize(name string, size, limit uint64) error {
 	switch {
 	case size == 0:
-		return fmt.Errorf("region %s: a size of 0 bytes: ask for 1 to %d bytes", name, limit)
+		return fmt.Errorf("region %s: the size must be between 1 and %d bytes", name, limit)
 	case size > limit:
-		return fmt.Errorf("region %s: %d bytes are more than the %d that the spec allows: raise size of memory %q in the spec, or ask for less", name, size, limit, name)
+		return fmt.Errorf("region %s: %d bytes exceeds the limit of %d in the spec; increase the size of memory %q in the spec, or request less", name, size, limit, name)
 	}
 	return nil
 }

@@ -10,10 +10,10 @@ import (
 
 // Errors of a Keeper; the sentences around them name what they are about.
 var (
-	ErrEpoch  = errors.New("of an epoch that is over")
-	ErrStale  = errors.New("not newer than what is held")
-	ErrMixed  = errors.New("its parts were not taken together")
-	ErrLayout = errors.New("of another layout version")
+	ErrEpoch  = errors.New("outdated epoch")
+	ErrStale  = errors.New("the image is not newer than the stored one")
+	ErrMixed  = errors.New("the parts of the image are from different checkpoints")
+	ErrLayout = errors.New("layout version mismatch")
 )
 
 // Region is one region of an image.
@@ -86,7 +86,7 @@ func (k *Keeper) Want(name string, layout uint32) {
 // CheckLayout refuses a layout that the standby's application cannot read, before the standby would have to serve with it.
 func (k *Keeper) CheckLayout(name string, layout uint32) error {
 	if want := k.layout[name]; want != 0 && want != layout {
-		return fmt.Errorf("region %s has layout version %d, and this member's application reads version %d: %w; start the same version of the application on both sides", name, layout, want, ErrLayout)
+		return fmt.Errorf("region %s has layout version %d, but the application on this node reads version %d: %w; run the same version of the application on both nodes", name, layout, want, ErrLayout)
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (k *Keeper) CheckLayout(name string, layout uint32) error {
 // when another member became active (keep false): it sends its own.
 func (k *Keeper) Admit(e cluster.Epoch, keep bool) (dropped []Complete, err error) {
 	if e < k.epoch {
-		return nil, fmt.Errorf("epoch %d: %w, epoch %d was seen", e, ErrEpoch, k.epoch)
+		return nil, fmt.Errorf("epoch %d rejected: %w (already seen epoch %d)", e, ErrEpoch, k.epoch)
 	}
 	if e > k.epoch && !keep {
 		dropped, k.waiting = k.waiting, nil
@@ -127,22 +127,22 @@ func (k *Keeper) newest(name string) Head {
 // there yet (files is the sequence up to which they are).
 func (k *Keeper) Take(c Complete, files uint64) (usable []Complete, err error) {
 	if len(c.Regions) == 0 || len(c.Regions) > MaxParts {
-		return nil, fmt.Errorf("an image of %d regions: %w", len(c.Regions), ErrMixed)
+		return nil, fmt.Errorf("invalid image with %d regions: %w", len(c.Regions), ErrMixed)
 	}
 	first := c.Regions[0].Head
 	for i, r := range c.Regions {
 		have := k.newest(r.Name)
 		switch {
 		case c.Epoch < k.epoch || c.Epoch < r.Head.Epoch:
-			return nil, fmt.Errorf("image %d of region %s, sent in epoch %d: %w, epoch %d was seen", r.Head.Number, r.Name, c.Epoch, ErrEpoch, max(k.epoch, r.Head.Epoch))
+			return nil, fmt.Errorf("image %d of region %s from epoch %d rejected: %w (already seen epoch %d)", r.Head.Number, r.Name, c.Epoch, ErrEpoch, max(k.epoch, r.Head.Epoch))
 		case !c.Moment && (r.Head.Number != first.Number || r.Head.Epoch != first.Epoch || r.Head.FileSeq != first.FileSeq):
 			return nil, fmt.Errorf("image %d of regions %s and %s: %w", first.Number, c.Regions[0].Name, r.Name, ErrMixed)
 		case slices.ContainsFunc(c.Regions[:i], func(o Region) bool { return o.Name == r.Name }):
-			return nil, fmt.Errorf("image %d has region %s twice: %w", first.Number, r.Name, ErrMixed)
+			return nil, fmt.Errorf("image %d contains region %s twice: %w", first.Number, r.Name, ErrMixed)
 		case !r.Full && !r.Base.Same(have):
-			return nil, fmt.Errorf("image %d of region %s is the difference to image %d, and image %d is held: %w", r.Head.Number, r.Name, r.Base.Number, have.Number, ErrStale)
+			return nil, fmt.Errorf("image %d of region %s is a delta against image %d, but the stored image is %d: %w", r.Head.Number, r.Name, r.Base.Number, have.Number, ErrStale)
 		case !r.Head.Newer(have) && !(c.Moment && (r.Head.Same(have) || have.Epoch < c.Epoch)):
-			return nil, fmt.Errorf("image %d (epoch %d) of region %s, image %d (epoch %d) is held: %w", r.Head.Number, r.Head.Epoch, r.Name, have.Number, have.Epoch, ErrStale)
+			return nil, fmt.Errorf("image %d (epoch %d) of region %s cannot replace image %d (epoch %d): %w", r.Head.Number, r.Head.Epoch, r.Name, have.Number, have.Epoch, ErrStale)
 		}
 		if err := k.CheckLayout(r.Name, r.Head.Layout); err != nil {
 			return nil, err

@@ -130,7 +130,7 @@ type reply struct {
 func Dial(path string) (*App, error) {
 	if path == "" {
 		if path = os.Getenv(Socket); path == "" {
-			return nil, fmt.Errorf("%s is not set: start this program as a process of a service that has memory, or name the socket", Socket)
+			return nil, fmt.Errorf("%s is not set: run this program as a process of a service with a memory block, or specify the socket path", Socket)
 		}
 	}
 	a := &App{path: path, asked: map[uint64]question{}, early: map[uint32]bool{}, changed: make(chan struct{}), notices: make(chan notice, 64), done: make(chan struct{})}
@@ -151,7 +151,7 @@ func (a *App) connect() (Role, uint64, error) {
 	}
 	l, err := newLine(conn)
 	if err != nil {
-		return Idle, 0, fmt.Errorf("connect to the memory of the service: %w", err)
+		return Idle, 0, fmt.Errorf("cannot connect to the memory server: %w", err)
 	}
 	ear, r, err := a.greet(wire.HelloNotices) // a notice that is quicker than the answer says the role too
 	if err != nil {
@@ -170,14 +170,14 @@ func (a *App) connect() (Role, uint64, error) {
 func (a *App) greet(what uint16) (*net.UnixConn, reply, error) {
 	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: a.path, Net: "unixpacket"})
 	if err != nil {
-		return nil, reply{}, fmt.Errorf("connect to the memory of the service: %w: %w", ErrAway, err)
+		return nil, reply{}, fmt.Errorf("cannot connect: %w: %w", ErrAway, err)
 	}
 	name := []byte(os.Args[0])
 	b := wire.AppendApp(nil, &wire.App{Kind: wire.Hello, Flags: what, ID: 1, Value: wire.Version, Body: name[:min(len(name), 64)]})
 	conn.SetDeadline(time.Now().Add(5 * time.Second))
 	if _, err := conn.Write(b); err != nil {
 		conn.Close()
-		return nil, reply{}, fmt.Errorf("connect to the memory of the service: %w: %w", ErrAway, err)
+		return nil, reply{}, fmt.Errorf("cannot connect: %w: %w", ErrAway, err)
 	}
 	r := receive(conn, make([]byte, wire.MaxApp))
 	conn.SetDeadline(time.Time{})
@@ -192,7 +192,7 @@ func (a *App) greet(what uint16) (*net.UnixConn, reply, error) {
 	}
 	if r.err != nil {
 		conn.Close()
-		return nil, r, fmt.Errorf("connect to the memory of the service: %w", r.err)
+		return nil, r, fmt.Errorf("cannot connect to the memory server: %w", r.err)
 	}
 	return conn, r, nil
 }
@@ -264,7 +264,7 @@ func (a *App) start(m *wire.App, room int, done func(error), fds ...int) (*answe
 	if a.err != nil || a.closed {
 		defer a.mu.Unlock()
 		if a.closed {
-			return nil, errors.New("the connection to the service's memory was closed")
+			return nil, errors.New("the connection to the memory server is closed")
 		}
 		return nil, a.err
 	}
@@ -427,7 +427,7 @@ func (a *App) reconnect() error {
 	a.acting.Store(false)
 	if was == Active && role == Standby {
 		// The new server does not lead yet. What it holds may be older than this memory: it must not be shown in its place.
-		err := errors.New("the new server does not lead yet")
+		err := errors.New("the restarted memory server has not been promoted yet")
 		a.lose(l, err)
 		return err
 	}
@@ -476,7 +476,7 @@ func (a *App) WaitActive(ctx context.Context) (cluster.Epoch, error) {
 		a.mu.Unlock()
 		switch {
 		case closed:
-			return 0, errors.New("the connection to the service's memory was closed")
+			return 0, errors.New("the connection to the memory server is closed")
 		case role == Active:
 			return cluster.Epoch(epoch), nil
 		case role == Fenced:
@@ -531,7 +531,7 @@ func (a *App) Close() error {
 	a.tell()
 	a.mu.Unlock()
 	close(a.done)
-	a.lose(l, errors.New("it was closed"))
+	a.lose(l, errors.New("connection closed"))
 	ear.Close()
 	a.wg.Wait()
 	for _, r := range regions {

@@ -123,7 +123,7 @@ func (a *App) next(l *line) bool {
 // parse makes a reply of a message.
 func parse(b, oob []byte, flags int) (r reply) {
 	if len(b) == 0 {
-		return reply{err: errors.New("it closed the connection")}
+		return reply{err: errors.New("the server closed the connection")}
 	}
 	if len(oob) > 0 {
 		if msgs, err := unix.ParseSocketControlMessage(oob); err == nil {
@@ -137,7 +137,7 @@ func parse(b, oob []byte, flags int) (r reply) {
 		}
 	}
 	if flags&unix.MSG_TRUNC != 0 {
-		r.err = errors.New("a message was cut short")
+		r.err = errors.New("received a truncated message")
 		return r
 	}
 	r.err = wire.ParseApp(b, &r.m)

@@ -70,7 +70,7 @@ type Region struct {
 func (a *App) Open(name string, opt Options) (*Region, error) {
 	r := &Region{app: a, name: name, opt: opt, live: -1, stop: make(chan struct{})}
 	if opt.Size < 0 {
-		return nil, fmt.Errorf("region %s: %d bytes: %w", name, opt.Size, ErrTooBig)
+		return nil, fmt.Errorf("cannot open region %s with %d bytes: %w", name, opt.Size, ErrTooBig)
 	}
 	if err := r.open(0); err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (r *Region) open(flags uint32) error {
 		return err
 	}
 	if len(a.fds) != 2 {
-		return fmt.Errorf("region %s: the server sent %d descriptors, want 2", r.name, len(a.fds))
+		return fmt.Errorf("region %s: the server sent %d file descriptors, expected 2", r.name, len(a.fds))
 	}
 	if err := r.info.Parse(a.m.Body); err != nil {
 		return err
@@ -124,13 +124,13 @@ func (r *Region) open(flags uint32) error {
 	if r.live < 0 {
 		r.live = a.fds[0]
 		if r.mem, err = unix.Mmap(r.live, 0, int(round(r.info.Max)), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
-			return fmt.Errorf("region %s: map %d bytes: %w", r.name, r.info.Max, err)
+			return fmt.Errorf("region %s: cannot map %d bytes: %w", r.name, r.info.Max, err)
 		}
 	} else {
 		unix.Close(a.fds[0])
 	}
 	if err := r.stage.open(a.fds[1], r.info.Stage); err != nil {
-		return fmt.Errorf("region %s: map its staging memory: %w", r.name, err)
+		return fmt.Errorf("region %s: cannot map the staging memory: %w", r.name, err)
 	}
 	return nil
 }
@@ -287,7 +287,7 @@ func (a *App) Start(regions ...*Region) (*Handle, error) {
 
 func (a *App) begin(regions ...*Region) (*Handle, error) {
 	if len(regions) == 0 || len(regions) > wire.MaxParts {
-		return nil, fmt.Errorf("a checkpoint of %d regions: 1 to %d", len(regions), wire.MaxParts)
+		return nil, fmt.Errorf("cannot checkpoint %d regions: a checkpoint must include 1 to %d", len(regions), wire.MaxParts)
 	}
 	for _, r := range sorted(regions) {
 		r.gate.Lock()
@@ -344,7 +344,7 @@ func (r *Region) copyChanged() (p part, off uint64, err error) {
 	ids, err := r.track.changed(r.ids[:0], r.size)
 	if err != nil {
 		r.owe(ids) // those that were found are protected again
-		return p, 0, fmt.Errorf("region %s: find the changed blocks: %w", r.name, err)
+		return p, 0, fmt.Errorf("region %s: cannot find the changed blocks: %w", r.name, err)
 	}
 	r.ids = ids
 	r.omu.Lock()
@@ -452,7 +452,7 @@ func (r *Region) StartAppend(record []byte) (*Handle, error) {
 
 func (r *Region) append(record []byte) (*Handle, error) {
 	if len(record) > store.MaxRecord {
-		return nil, fmt.Errorf("region %s: a record of %d bytes: at most %d", r.name, len(record), store.MaxRecord)
+		return nil, fmt.Errorf("region %s: the record is too large (%d bytes, limit %d)", r.name, len(record), store.MaxRecord)
 	}
 	an, err := r.app.start(&wire.App{Kind: wire.Append, Region: r.no.Load(), Body: record}, 1, nil)
 	if err != nil {

@@ -31,7 +31,7 @@ func (s *stage) open(fd int, size uint64) error {
 // alloc finds place for a checkpoint of size bytes, where one of all blocks takes most. read returns when the server has read all that lies there, which it does long before it answers.
 func (s *stage) alloc(size, most uint64, read func() error) (off uint64, err error) {
 	if size > uint64(len(s.mem)) {
-		return 0, fmt.Errorf("a checkpoint of %d bytes does not fit into %d bytes of staging memory", size, len(s.mem))
+		return 0, fmt.Errorf("a checkpoint of %d bytes does not fit in %d bytes of staging memory", size, len(s.mem))
 	}
 	if s.under.Load() == 0 {
 		s.used = 0

@@ -16,7 +16,7 @@ const (
 // one before, and never a part: one that does not fit is refused, and the region stays as it was. A region that Save writes holds nothing else.
 func (r *Region) Save(state []byte) error {
 	if role, _ := r.app.Role(); role == Standby || role == Fenced {
-		return fmt.Errorf("region %s: only the active saves, and this process is %v: %w", r.name, role, ErrFenced)
+		return fmt.Errorf("cannot save region %s in role %v: %w", r.name, role, ErrFenced)
 	}
 	if err := r.roomFor(stateHead + len(state)); err != nil {
 		return err
@@ -24,7 +24,7 @@ func (r *Region) Save(state []byte) error {
 	r.gate.Lock() // alone: two of them at a time would mix
 	if need := stateHead + len(state); need > r.size {
 		r.gate.Unlock()
-		return fmt.Errorf("region %s: its size changed while %d bytes were saved: save them again", r.name, len(state))
+		return fmt.Errorf("region %s was resized while %d bytes were being saved: save the state again", r.name, len(state))
 	}
 	r.Mark(0, stateHead+len(state))
 	copy(r.mem, stateMark)
@@ -43,11 +43,11 @@ func (r *Region) roomFor(need int) error {
 	case need <= size:
 		return nil
 	case need > most:
-		return fmt.Errorf("region %s: a state of %d bytes needs %d, and the spec allows %d: nothing was changed. Give memory %q a larger size and apply: %w",
+		return fmt.Errorf("region %s: a state of %d bytes needs %d bytes, but the spec allows %d. The region was not changed. Increase the size of memory %q and apply the spec: %w",
 			r.name, need-stateHead, need, most, r.name, ErrTooBig)
 	}
 	if err := r.Grow(min(int(round(uint64(need))), most)); err != nil {
-		return fmt.Errorf("region %s: there is no room for a state of %d bytes, and nothing was changed: %w", r.name, need-stateHead, err)
+		return fmt.Errorf("region %s: not enough memory for a state of %d bytes; the region was not changed: %w", r.name, need-stateHead, err)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (r *Region) Load() ([]byte, error) {
 	}
 	n := binary.LittleEndian.Uint64(b[len(stateMark):])
 	if !bytes.HasPrefix(b, []byte(stateMark)) || n > uint64(len(b)-stateHead) {
-		return nil, fmt.Errorf("region %s holds something that Save did not write: read it with Bytes, or begin anew with Options.Discard", r.name)
+		return nil, fmt.Errorf("region %s contains data that was not written by Save: read it with Bytes, or clear it with Options.Discard", r.name)
 	}
 	return append(make([]byte, 0, n), b[stateHead:][:n]...), nil
 }

@@ -41,9 +41,9 @@ func newTracker(name string, t Tracking, mem []byte) (tracker, error) {
 		return k, nil
 	}
 	if t == Kernel {
-		return nil, fmt.Errorf("the kernel cannot track changes (needs Linux 6.7 and userfaultfd): %w; declare ranges, or compare", err)
+		return nil, fmt.Errorf("the kernel cannot track writes (requires Linux 6.7 and userfaultfd): %w; use Declared or Compare tracking", err)
 	}
-	slog.Warn("hanode: the kernel cannot track writes (needs Linux 6.7 and userfaultfd); the region is compared with a copy, which needs twice the memory", "region", name, "err", err)
+	slog.Warn("hanode: the kernel cannot track writes (requires Linux 6.7 and userfaultfd); falling back to comparison, which needs twice the memory", "region", name, "err", err)
 	return &comparer{mem: mem}, nil
 }
 
@@ -172,7 +172,7 @@ func ioctl(fd int, req uintptr, arg unsafe.Pointer) (int, error) {
 
 func newKernel(mem []byte) (*kernel, error) {
 	if unix.Getpagesize() != image.Block {
-		return nil, fmt.Errorf("pages of %d bytes", unix.Getpagesize())
+		return nil, fmt.Errorf("unsupported page size of %d bytes", unix.Getpagesize())
 	}
 	fd, _, e := unix.Syscall(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|unix.O_NONBLOCK|uffdUserModeOnly, 0, 0)
 	if e != 0 {
@@ -229,7 +229,7 @@ func (k *kernel) changed(ids []uint32, size int) ([]uint32, error) {
 			for _, r := range k.vec[:n] { // what is written until then is copied with its page, and what other pages get meanwhile is found the next time
 				a := [3]uint64{r.start, r.end - r.start, protectWP}
 				if _, err := ioctl(k.uffd, uffdioWriteProtect, unsafe.Pointer(&a)); err != nil {
-					return ids, fmt.Errorf("protect changed pages: %w", err)
+					return ids, fmt.Errorf("cannot write-protect the changed pages: %w", err)
 				}
 			}
 			return ids, nil
@@ -249,7 +249,7 @@ func (k *kernel) scan(ids []uint32, at, to uint64) ([]uint32, error) {
 		ids = k.list(ids, n)
 		runs += n
 		if end <= at {
-			return ids, errors.New("PAGEMAP_SCAN makes no progress")
+			return ids, errors.New("PAGEMAP_SCAN made no progress")
 		}
 		at = end
 	}

@@ -32,12 +32,12 @@ func (s *Store) NewBuffer(name string, size uint64) (*Buffer, error) {
 	os.Remove(path)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("make the buffer %s: %w", name, err)
+		return nil, fmt.Errorf("cannot create buffer %s: %w", name, err)
 	}
 	m, _, err := mapOpen(f, size)
 	if err != nil {
 		f.Close()
-		return nil, fmt.Errorf("make the buffer %s of %d bytes: %w", name, size, err)
+		return nil, fmt.Errorf("cannot create buffer %s (%d bytes): %w", name, size, err)
 	}
 	return &Buffer{Name: name, Mem: m, file: f}, nil
 }

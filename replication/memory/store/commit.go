@@ -58,7 +58,7 @@ const (
 // acknowledges there. The buffers must stay as they are until Commit returns.
 func (s *Store) Commit(changes []Change, mark func()) error {
 	if len(changes) == 0 || len(changes) > image.MaxParts {
-		return fmt.Errorf("an image of %d regions: 1 to %d", len(changes), image.MaxParts)
+		return fmt.Errorf("invalid image with %d regions: expected 1 to %d", len(changes), image.MaxParts)
 	}
 	for i := range changes {
 		c := &changes[i]
@@ -157,7 +157,7 @@ func (s *Store) redo() error {
 	err := s.redoRecord(rec)
 	atomic.StoreUint32(state32(rec), 0)
 	if err != nil {
-		return fmt.Errorf("finish the last image: %w", err) // the regions that it had begun to change do not pass verify
+		return fmt.Errorf("cannot finish committing the last image: %w", err) // the regions that it had begun to change do not pass verify
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (s *Store) redo() error {
 func (s *Store) redoRecord(rec []byte) error {
 	n := int(le.Uint32(rec[4:]))
 	if le.Uint32(rec[12:]) != sum(rec[16:]) || n == 0 || n > image.MaxParts {
-		return errors.New("the record's checksum is wrong")
+		return errors.New("checksum mismatch in the commit record")
 	}
 	changes := make([]Change, 0, n)
 	crc := uint32(0)
@@ -177,7 +177,7 @@ func (s *Store) redoRecord(rec []byte) error {
 		h, _ := getHead(full[:])
 		c := Change{Region: s.regions[text(p[:64])], Buffer: text(p[64:144]), TableOff: le.Uint64(p[144:]), DataOff: le.Uint64(p[152:]), Full: p[164] == 1, Head: h}
 		if c.Region == nil {
-			return fmt.Errorf("region %s is not there", text(p[:64]))
+			return fmt.Errorf("region %s does not exist", text(p[:64]))
 		}
 		if err := c.load(s.dir, uint64(le.Uint32(p[160:]))); err != nil {
 			return err
@@ -186,7 +186,7 @@ func (s *Store) redoRecord(rec []byte) error {
 		changes = append(changes, c)
 	}
 	if crc != le.Uint32(rec[8:]) {
-		return errors.New("the tables of its blocks changed")
+		return errors.New("the block tables do not match the commit record")
 	}
 	for i := range changes {
 		if err := changes[i].check(); err != nil {
@@ -217,7 +217,7 @@ func (c *Change) load(dir string, n uint64) error {
 	}
 	defer f.Close()
 	if n > image.Blocks(c.Region.max) {
-		return fmt.Errorf("%d blocks of region %s, which has at most %d", n, c.Region.Name, image.Blocks(c.Region.max))
+		return fmt.Errorf("%d blocks exceed the size of region %s (at most %d blocks)", n, c.Region.Name, image.Blocks(c.Region.max))
 	}
 	c.Entries, c.Data = make([]Entry, n), make([]byte, n*image.Block)
 	if _, err := f.ReadAt(entryBytes(c.Entries), int64(c.TableOff)); err != nil && n > 0 {
@@ -232,10 +232,10 @@ func (c *Change) load(dir string, n uint64) error {
 func (c *Change) check() error {
 	for i, e := range c.Entries {
 		if uint64(e.Block) >= image.Blocks(c.Region.max) {
-			return fmt.Errorf("block %d of region %s, which has at most %d", e.Block, c.Region.Name, image.Blocks(c.Region.max))
+			return fmt.Errorf("block %d is out of range for region %s (at most %d blocks)", e.Block, c.Region.Name, image.Blocks(c.Region.max))
 		}
 		if image.BlockSum(c.Data[i*image.Block:][:image.Block]) != e.Sum {
-			return fmt.Errorf("block %d of region %s is not what was committed", e.Block, c.Region.Name)
+			return fmt.Errorf("block %d of region %s does not match the committed checksum", e.Block, c.Region.Name)
 		}
 	}
 	return nil

@@ -57,7 +57,7 @@ func (l *Log) reserve(end uint64) error {
 	}
 	to := min((end+1<<20-1)>>20<<20, LogSize)
 	if err := reserve(l.file, l.room, to); err != nil {
-		return fmt.Errorf("the message log: %w", err)
+		return fmt.Errorf("cannot extend the message log: %w", err)
 	}
 	l.room = to
 	return nil
@@ -102,7 +102,7 @@ func (l *Log) Append(seq uint64, data []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(data) > MaxRecord {
-		return fmt.Errorf("a record of %d bytes: at most %d", len(data), MaxRecord)
+		return fmt.Errorf("the record is too large (%d bytes, limit %d)", len(data), MaxRecord)
 	}
 	if last := max(l.last, l.image); seq != last+1 {
 		return fmt.Errorf("record %d does not follow record %d", seq, last)
@@ -112,7 +112,7 @@ func (l *Log) Append(seq uint64, data []byte) error {
 			return err
 		}
 		if l.end+step(uint64(len(data)))+recordHead > LogSize {
-			return fmt.Errorf("%w (%d MiB): make a checkpoint, which empties it", ErrLogFull, LogSize>>20)
+			return fmt.Errorf("%w (%d MiB): create a checkpoint to empty it", ErrLogFull, LogSize>>20)
 		}
 	}
 	next := l.end + step(uint64(len(data)))

@@ -64,13 +64,13 @@ func (s *Store) openRegion(name string, most uint64) (_ *Region, err error) {
 			return nil, err
 		}
 		if string(h[:8]) != imageMagic || le.Uint32(h[8:]) != version {
-			return nil, fmt.Errorf("the file is not of format version %d", version)
+			return nil, fmt.Errorf("unsupported file format: expected version %d", version)
 		}
 		if le.Uint64(h[16:]) != s.identity {
 			return nil, errors.New("the file belongs to another service")
 		}
 		if most = le.Uint64(h[24:]); most == 0 || most > 1<<40 {
-			return nil, fmt.Errorf("the file speaks of %d bytes", most)
+			return nil, fmt.Errorf("the file header has an invalid size of %d bytes", most)
 		}
 	}
 	r := &Region{Name: name, max: most}
@@ -184,7 +184,7 @@ func (s *Store) Resize(name string, most uint64) error {
 		return nil
 	}
 	if old.head.Size > most {
-		return fmt.Errorf("region %s has %d bytes, and the spec allows %d: raise size of memory %q again", name, old.head.Size, most, name)
+		return fmt.Errorf("region %s has %d bytes, but the spec allows only %d: increase the size of memory %q", name, old.head.Size, most, name)
 	}
 	path := filepath.Join(s.dir, name+".image")
 	s.remove(name + aside)
@@ -277,7 +277,7 @@ func (r *Region) readHead() (image.Head, error) {
 	}
 	h, ok := getHead(r.slot(n))
 	if !ok || h.Size == 0 || h.Size > r.max {
-		return h, errors.New("the head's checksum is wrong")
+		return h, errors.New("checksum mismatch in the image header")
 	}
 	return h, nil
 }
@@ -285,7 +285,7 @@ func (r *Region) readHead() (image.Head, error) {
 // verify compares every block with the table and the table with the head.
 func (r *Region) verify(path string) error {
 	if r.head.Size == 0 {
-		return errors.New("it has no head")
+		return errors.New("the image has no header")
 	}
 	there, err := r.there(path)
 	if err != nil {
@@ -298,12 +298,12 @@ func (r *Region) verify(path string) error {
 			got = image.BlockSum(r.data[i*image.Block:][:image.Block])
 		}
 		if got != want {
-			return fmt.Errorf("block %d of image %d has the sum %08x, want %08x", i, r.head.Number, got, want)
+			return fmt.Errorf("block %d of image %d has checksum %08x, expected %08x", i, r.head.Number, got, want)
 		}
 		total += image.Part(uint32(i), want)
 	}
 	if total != r.head.Sum {
-		return fmt.Errorf("image %d has the sum %016x, want %016x", r.head.Number, total, r.head.Sum)
+		return fmt.Errorf("image %d has checksum %016x, expected %016x", r.head.Number, total, r.head.Sum)
 	}
 	return nil
 }

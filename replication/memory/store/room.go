@@ -58,7 +58,7 @@ func reserve(f *os.File, from, to uint64) error {
 			release(f, begin, to)
 			return err
 		default:
-			return fmt.Errorf("reserve %d bytes of %s: %w", n, f.Name(), err)
+			return fmt.Errorf("cannot reserve %d bytes in %s: %w", n, f.Name(), err)
 		}
 	}
 	return nil
@@ -73,9 +73,9 @@ func noRoom(path string, need uint64) error {
 	mount := mountOf(filepath.Dir(path))
 	var fs unix.Statfs_t
 	if err := unix.Statfs(mount, &fs); err != nil {
-		return fmt.Errorf("statfs of %s: %w", mount, err)
+		return fmt.Errorf("statfs %s: %w", mount, err)
 	}
-	return &NoRoom{need, fmt.Sprintf("%d MiB more are needed in %s, which has %d MiB left of %d: enlarge it (mount -o remount,size=… %s), remove what else is in it, or lower the size of the region in the spec",
+	return &NoRoom{need, fmt.Sprintf("%d MiB more is needed in %s, which has %d of %d MiB free: enlarge the file system (mount -o remount,size=… %s), delete other files in it, or reduce the size of the region in the spec",
 		(need+1<<20-1)>>20, mount, fs.Bavail*uint64(fs.Bsize)>>20, fs.Blocks*uint64(fs.Bsize)>>20, mount)}
 }
 
@@ -121,7 +121,7 @@ func (r *Region) Reserve(size uint64) error {
 		gather(r.file, r.mem, from, to)
 	}
 	if err := reserve(r.file, from, to); err != nil {
-		return fmt.Errorf("region %s of %d bytes: %w", r.Name, size, err)
+		return fmt.Errorf("cannot allocate region %s (%d bytes): %w", r.Name, size, err)
 	}
 	r.room = size
 	return nil
@@ -131,7 +131,7 @@ func (r *Region) Reserve(size uint64) error {
 func (b *Buffer) Reserve(table, from, to uint64) error {
 	if table > b.table {
 		if err := reserve(b.file, b.table, table); err != nil {
-			return fmt.Errorf("%s, in which an image comes together: %w", b.Name, err)
+			return fmt.Errorf("cannot allocate image buffer %s: %w", b.Name, err)
 		}
 		b.table = table
 	}
@@ -142,7 +142,7 @@ func (b *Buffer) Reserve(table, from, to uint64) error {
 			err = b.grow(from, to)
 		}
 		if err != nil {
-			return fmt.Errorf("%s, in which an image comes together: %w", b.Name, err)
+			return fmt.Errorf("cannot allocate image buffer %s: %w", b.Name, err)
 		}
 	}
 	return nil

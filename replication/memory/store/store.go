@@ -67,20 +67,20 @@ type Store struct {
 // directory is refused. One process at a time: a second one is refused.
 func Open(dir, identity string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("images in %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot open the memory images in %s: %w", dir, err)
 	}
 	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("images in %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot open the memory images in %s: %w", dir, err)
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		lock.Close()
-		return nil, fmt.Errorf("images in %s are in use by another process: %w", dir, err)
+		return nil, fmt.Errorf("the memory images in %s are in use by another process: %w", dir, err)
 	}
 	s := &Store{dir: dir, identity: hash(identity), lock: lock, regions: map[string]*Region{}}
 	if err := s.open(); err != nil {
 		s.Close()
-		return nil, fmt.Errorf("images in %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot open the memory images in %s: %w", dir, err)
 	}
 	return s, nil
 }
@@ -119,9 +119,9 @@ func (s *Store) open() error {
 	}
 	switch {
 	case string(s.state[:8]) != stateMagic || le.Uint32(s.state[8:]) != version:
-		return fmt.Errorf("the state file is not of this format (version %d): remove the directory, the standby has the images", version)
+		return fmt.Errorf("the state file does not have format version %d: remove the directory (the standby also has the images)", version)
 	case le.Uint64(s.state[16:]) != s.identity:
-		return errors.New("they belong to another service or cluster: remove the directory if it is not needed")
+		return errors.New("the images belong to another service or cluster: remove the directory if it is no longer needed")
 	}
 	names, err := filepath.Glob(filepath.Join(s.dir, "*.image"))
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *Store) open() error {
 	}
 	for i := range image.MaxParts {
 		if name := text(s.name(i)); name != "" && s.regions[name] == nil && len(s.damaged) == 0 {
-			s.damaged = append(s.damaged, fmt.Errorf("region %s: its image is gone from %s", name, s.dir))
+			s.damaged = append(s.damaged, fmt.Errorf("the image of region %s is missing from %s", name, s.dir))
 		}
 	}
 	if err := s.redo(); err != nil {
@@ -212,7 +212,7 @@ func (s *Store) lost() []byte { return s.state[2048:][:1024] }
 
 // damage drops a region that cannot be used.
 func (s *Store) damage(name string, err error) {
-	s.damaged = append(s.damaged, fmt.Errorf("region %s: %w: %w; the whole image is taken from another member", name, ErrDamaged, err))
+	s.damaged = append(s.damaged, fmt.Errorf("region %s: %w: %w; the full image will be fetched from another member", name, ErrDamaged, err))
 	if r := s.regions[name]; r != nil {
 		r.close()
 		delete(s.regions, name)
@@ -276,7 +276,7 @@ func mapFile(path string, size, room uint64, m *[]byte) (f *os.File, fresh bool,
 	}
 	if err != nil {
 		f.Close()
-		return nil, false, fmt.Errorf("map %s: %w", path, err)
+		return nil, false, fmt.Errorf("cannot map %s: %w", path, err)
 	}
 	return f, fresh, nil
 }

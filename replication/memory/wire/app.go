@@ -117,10 +117,10 @@ func AppendApp(b []byte, m *App) []byte {
 // ParseApp reads one message, which is exactly b. Body is a part of b.
 func ParseApp(b []byte, m *App) error {
 	if len(b) < AppHeader {
-		return fmt.Errorf("a message of %d bytes: at least %d", len(b), AppHeader)
+		return fmt.Errorf("the message is too short (%d bytes, minimum %d)", len(b), AppHeader)
 	}
 	if n := le.Uint32(b); int64(n) != int64(len(b)) {
-		return fmt.Errorf("a message of %d bytes says that it has %d", len(b), n)
+		return fmt.Errorf("the message has %d bytes, but its header declares %d", len(b), n)
 	}
 	*m = App{Kind: Kind(le.Uint16(b[4:])), Flags: le.Uint16(b[6:]), ID: le.Uint64(b[8:]), Region: le.Uint32(b[16:]), Status: Status(le.Uint32(b[20:])), Value: le.Uint64(b[24:]), Body: b[AppHeader:]}
 	return nil
@@ -143,7 +143,7 @@ func (o *Opening) Append(b []byte) []byte {
 // Parse see ParseApp.
 func (o *Opening) Parse(b []byte) error {
 	if len(b) < 8 || len(b) > 8+255 {
-		return errors.New("the body of an open is 8 bytes and a name")
+		return errors.New("invalid Open request: the body must be 8 bytes followed by a name")
 	}
 	*o = Opening{Layout: le.Uint32(b), Flags: le.Uint32(b[4:]), Name: string(b[8:])}
 	return nil
@@ -179,7 +179,7 @@ func (i *Info) Append(b []byte) []byte {
 // Parse see ParseApp.
 func (i *Info) Parse(b []byte) error {
 	if len(b) < InfoSize {
-		return fmt.Errorf("the description of a region has %d bytes: at least %d", len(b), InfoSize)
+		return fmt.Errorf("the region description is too short (%d bytes, minimum %d)", len(b), InfoSize)
 	}
 	for k, p := range [...]*uint64{&i.Epoch, &i.Gen, &i.Number, &i.AgeNs, &i.Size, &i.Max, &i.Stage, &i.LogSeq, &i.LastSeq, &i.EveryNs} {
 		*p = le.Uint64(b[8*k:])
@@ -212,7 +212,7 @@ func AppendParts(b []byte, parts []Part) []byte {
 // ParseParts reads the body of Checkpoint.
 func ParseParts(b []byte, parts []Part) ([]Part, error) {
 	if len(b) == 0 || len(b)%16 != 0 || len(b) > 16*MaxParts {
-		return nil, fmt.Errorf("a checkpoint of %d bytes: 16 for each of 1 to %d regions", len(b), MaxParts)
+		return nil, fmt.Errorf("invalid Checkpoint request of %d bytes: expected 16 bytes per region for 1 to %d regions", len(b), MaxParts)
 	}
 	for ; len(b) > 0; b = b[16:] {
 		parts = append(parts, Part{le.Uint32(b), le.Uint32(b[4:]), le.Uint64(b[8:])})

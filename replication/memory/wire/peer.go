@@ -84,7 +84,7 @@ func AppendFrame(b []byte, f *Frame) []byte {
 }
 
 // ErrFrame says that what came is not a frame: the connection is of no more use.
-var ErrFrame = errors.New("not a frame of replicated memory")
+var ErrFrame = errors.New("invalid memory replication frame")
 
 // Acknowledges says whether a header is all there is of an acknowledgement.
 func Acknowledges(b []byte) bool {
@@ -116,7 +116,7 @@ func ReadHead(r io.Reader, b *[FrameHeader]byte) (Head, error) {
 // Check verifies the header together with the body without blocks.
 func (h *Head) Check(body []byte) error {
 	if crc32.Update(h.sum, castagnoli, body) != h.crc {
-		return fmt.Errorf("%w: its checksum is wrong", ErrFrame)
+		return fmt.Errorf("%w: checksum mismatch", ErrFrame)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func PagesHead(blocks int) int { return PagesFixed + entrySize*blocks }
 // CheckPages see PagesHead.
 func CheckPages(n int, blocks uint32) error {
 	if blocks == 0 || blocks > PageBlocks || n != PagesHead(int(blocks))+int(blocks)*image.Block {
-		return fmt.Errorf("%w: %d bytes with %d blocks", ErrFrame, n, blocks)
+		return fmt.Errorf("%w: a length of %d bytes does not match %d blocks", ErrFrame, n, blocks)
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func flag(is bool) uint32 {
 // ParseCommit reads the body of PeerCommit.
 func ParseCommit(b []byte) (parts []CommitPart, moment bool, err error) {
 	if len(b) < 8 || le.Uint32(b[4:]) == 0 || le.Uint32(b[4:]) > image.MaxParts || len(b) != 8+partSize*int(le.Uint32(b[4:])) {
-		return nil, false, fmt.Errorf("%w: an end of an image of %d bytes", ErrFrame, len(b))
+		return nil, false, fmt.Errorf("%w: unexpected commit frame size of %d bytes", ErrFrame, len(b))
 	}
 	moment = le.Uint32(b) == 1
 	for b = b[8:]; len(b) > 0; b = b[partSize:] {
@@ -188,7 +188,7 @@ func AppendRecord(b []byte, files uint64, data []byte) []byte {
 // ParseRecord reads the body of PeerRecord.
 func ParseRecord(b []byte) (files uint64, data []byte, err error) {
 	if len(b) < 8 {
-		return 0, nil, fmt.Errorf("%w: a record of %d bytes", ErrFrame, len(b))
+		return 0, nil, fmt.Errorf("%w: the record is too short (%d bytes)", ErrFrame, len(b))
 	}
 	return le.Uint64(b), b[8:], nil
 }

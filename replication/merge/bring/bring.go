@@ -53,7 +53,7 @@ func Merge(ctx context.Context, opt Options) (res Result, err error) {
 	buf := make([]byte, 64<<10)
 	n, err := unix.Fgetxattr(opt.Root, mergedAttr, buf)
 	if err != nil && !errors.Is(err, unix.ENODATA) {
-		return res, fmt.Errorf("read which sets were merged: %w", err)
+		return res, fmt.Errorf("cannot read the list of merged sets: %w", err)
 	}
 	merged := strings.Fields(string(buf[:max(n, 0)]))
 	r := &run{Options: opt, volume: volume{root: opt.Root}}
@@ -98,14 +98,14 @@ func Merge(ctx context.Context, opt Options) (res Result, err error) {
 	whole := true
 	for _, c := range res.Changes {
 		if c.Verdict != merge.Open && !r.desk.Past.Settled[c.Key] {
-			c.Verdict, c.Collision = merge.Open, "it was changed here during the merge"
+			c.Verdict, c.Collision = merge.Open, "modified in the volume during the merge"
 		}
 		whole = whole && c.Verdict != merge.Open
 	}
 	if whole {
 		merged = append(merged[max(0, len(merged)+1-mergedKept):], opt.Set.Name)
 		if err := unix.Fsetxattr(opt.Root, mergedAttr, []byte(strings.Join(merged, " ")), 0); err != nil {
-			return res, fmt.Errorf("note that the set is merged: %w", err)
+			return res, fmt.Errorf("cannot mark the set as merged: %w", err)
 		}
 		err = r.desk.remove()
 	}
@@ -154,7 +154,7 @@ func (r *run) begin(ctx context.Context, p *merge.Plan) error {
 		return nil
 	}
 	if err := r.desk.begin(); err != nil {
-		return fmt.Errorf("store the plan in the volume: %w", err)
+		return fmt.Errorf("cannot store the merge plan in the volume: %w", err)
 	}
 	r.Files[r.desk.id] = &merge.OurFile{At: merge.Slot{Dir: r.Ours.Root, Name: r.desk.name}}
 	return r.finish(ctx, false)
@@ -181,7 +181,7 @@ func (r *run) finish(ctx context.Context, resumed bool) error {
 				err = d.count(result)
 			}
 			if err != nil {
-				return fmt.Errorf("step %d of %d, for %q: %w", i+1, len(d.Steps), r.Set.Theirs.Files[s.Key].Path, err)
+				return fmt.Errorf("merge step %d of %d failed for %q: %w", i+1, len(d.Steps), r.Set.Theirs.Files[s.Key].Path, err)
 			}
 		}
 		switch result := d.counted[i]; {

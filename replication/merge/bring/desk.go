@@ -71,7 +71,7 @@ func (d *desk) open(root int, set string) error {
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		d.close()
-		return fmt.Errorf("read %s in the volume: %w. Look at what it holds, and move it away", d.name, err)
+		return fmt.Errorf("cannot read %s in the volume: %w. Check its contents and move it elsewhere", d.name, err)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (d *desk) enter() (err error) {
 	}
 	id, f, err := statAt(d.fd, "")
 	if d.id = id; err == nil && (int(f.UID) != os.Geteuid() || f.Mode&0o077 != 0) {
-		return errors.New("other users can write to it or read it")
+		return errors.New("it is readable or writable by other users")
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (d *desk) sweep(except ...string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("clear %s in the volume: %w", d.name, err)
+		return fmt.Errorf("cannot clean up %s in the volume: %w", d.name, err)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func FetchInto(cache, set string, read ReadPiece) Fetch {
 			err = download(path, part, read)
 		}
 		if err != nil {
-			return "", fmt.Errorf("fetch %s of set %s into %s: %w", part, set, cache, err)
+			return "", fmt.Errorf("cannot fetch %s of set %s into %s: %w", part, set, cache, err)
 		}
 		return path, nil
 	}

@@ -102,7 +102,7 @@ func (s *Set) recordAt(at int64) (op replication.Op, h replication.Head, err err
 		h, err = replication.Parse(s.buf[:h.Len], &op)
 	}
 	if err != nil {
-		err = fmt.Errorf("the records of set %s are damaged at byte %d: %w. `hanode volume divergent restore` may still get its files", s.Name, at, err)
+		err = fmt.Errorf("the records of set %s are damaged at byte %d: %w. You may still be able to recover its files with `hanode volume divergent restore`", s.Name, at, err)
 	}
 	return op, h, err
 }
@@ -128,7 +128,7 @@ func (s *Set) contentPath(id merge.ID) (string, error) {
 		return "", err
 	}
 	if st, err := os.Stat(path); err != nil || st.Size() != l.Size {
-		return "", fmt.Errorf("set %s has lost the content of %q: leave that file out with --ours", s.Name, s.Theirs.Files[id].Path)
+		return "", fmt.Errorf("the content of a file is missing from set %s: skip %q with --ours", s.Name, s.Theirs.Files[id].Path)
 	}
 	return path, nil
 }

@@ -25,7 +25,7 @@ type volume struct {
 func OpenMount(path string) (int, error) {
 	fd, err := unix.Open(path, dirFlags&^unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return -1, fmt.Errorf("open %s: %w", path, err)
+		return -1, fmt.Errorf("cannot open %s: %w", path, err)
 	}
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(fd, &fs); err != nil || fs.Type != unix.FUSE_SUPER_MAGIC {
@@ -72,7 +72,7 @@ func namesIn(dir int) ([]string, error) {
 func (v *volume) read(ctx context.Context, wanted func(merge.ID, string) bool) error {
 	root, f, err := statAt(v.root, "")
 	if err != nil {
-		return fmt.Errorf("look at the volume: %w", err)
+		return fmt.Errorf("cannot inspect the volume: %w", err)
 	}
 	v.Ours = merge.Ours{Root: root, Files: map[merge.ID]*merge.OurFile{root: f}, Slots: map[merge.Slot]merge.ID{}}
 	for todo := []merge.ID{root}; len(todo) > 0; todo = todo[1:] {
@@ -97,7 +97,7 @@ func (v *volume) read(ctx context.Context, wanted func(merge.ID, string) bool) e
 			return err
 		})
 		if err != nil && !isGone(err) {
-			return fmt.Errorf("read the directory %q of the volume: %w", path.Join(v.wayTo(dir)...), err)
+			return fmt.Errorf("cannot read directory %q in the volume: %w", path.Join(v.wayTo(dir)...), err)
 		}
 	}
 	return nil

@@ -200,7 +200,7 @@ func (s *Server) stream(ctx context.Context, c net.Conn) {
 func (s *Server) ask(ctx context.Context, line string, answer func(string)) {
 	r := request{answer: answer}
 	if n, _ := fmt.Sscan(line, &r.verb, &r.call, &r.seq); n < 3 || r.call == 0 {
-		answer("400 VERB CALL SEQUENCE, please\n")
+		answer("400 expected VERB CALL SEQUENCE\n")
 		return
 	}
 	select {

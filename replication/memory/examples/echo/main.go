@@ -167,7 +167,7 @@ func (e *echo) move() error {
 	var err error
 	e.region.Update(func(b []byte) { e.still, err = alive.StopAll(b, conns) })
 	err = errors.Join(err, e.region.Checkpoint())
-	log.Println(len(e.still), "connections stopped, in", time.Since(began), err)
+	log.Println(len(e.still), "connections frozen in", time.Since(began), err)
 	return err
 }
 
@@ -211,7 +211,7 @@ func (e *echo) goOn() {
 		_ = c.SetReadDeadline(time.Time{})
 		e.serve(c)
 	}
-	log.Println(len(still), "connections go on")
+	log.Println(len(still), "connections resumed")
 	e.region.Update(func(b []byte) { clear(b[:4]) })
 	if err := e.region.Checkpoint(); err != nil {
 		log.Println(err)

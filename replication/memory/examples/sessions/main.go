@@ -66,7 +66,7 @@ func (c *cache) save() error {
 		return err
 	}
 	if len(all)+8 > len(c.region.Bytes()) {
-		return errors.New("the sessions have outgrown their region: raise its size")
+		return errors.New("the sessions no longer fit in the region: increase its size")
 	}
 	c.region.Update(func(b []byte) {
 		binary.LittleEndian.PutUint64(b, uint64(len(all)))
