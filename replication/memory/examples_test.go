@@ -132,7 +132,7 @@ func wholePrograms(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, text, _ := strings.Cut(string(doc), "## A whole program\n")
+	_, text, _ := strings.Cut(string(doc), "## A complete example\n")
 	text, _, _ = strings.Cut(text, "\n## ")
 	block := func(language string) string {
 		_, b, found := strings.Cut(text, "```"+language+"\n")
