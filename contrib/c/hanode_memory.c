@@ -1,4 +1,4 @@
-/* See hanode_memory.h, and docs/guides/replicated-memory.md for the protocol. */
+/* See hanode_memory.h, and docs/internals/memory.md for the protocol. */
 #define _GNU_SOURCE
 #include "hanode_memory.h"
 
@@ -156,12 +156,12 @@ static int fail(hanode_app *a, int status, const char *what) {
 }
 
 static int in_child(hanode_app *a) {
-	return fail(a, HANODE_INVALID, "this process is a child of the one that connected to the memory, and what it writes is in no checkpoint: let the parent write, or connect here");
+	return fail(a, HANODE_INVALID, "this process was forked after connecting to the memory server, so its writes are not checkpointed: write from the parent, or connect again in the child");
 }
 
 static int away(hanode_app *a) {
 	if (!a->away)
-		snprintf(a->err, sizeof a->err, "service %s: the server of its memory is away; the memory stands, call hanode_redial", a->service);
+		snprintf(a->err, sizeof a->err, "service %s: the memory server is unavailable; the regions remain valid, so reconnect with hanode_redial", a->service);
 	if (a->role == HANODE_ACTIVE)
 		a->was = HANODE_ACTIVE;
 	a->away = 1;
@@ -378,7 +378,7 @@ static void hang_up(hanode_app *a) {
 /* hello makes a connection, which is a->fd then. */
 static int hello(hanode_app *a, int what) {
 	if ((a->fd = connect_to(a->path)) < 0) {
-		snprintf(a->err, sizeof a->err, "connect to the memory of the service at %s: %s", a->path, strerror(errno));
+		snprintf(a->err, sizeof a->err, "cannot connect to the memory server at %s: %s", a->path, strerror(errno));
 		return HANODE_AWAY;
 	}
 	struct msg m = {.kind = K_HELLO, .flags = (uint16_t)what, .value = 1};
@@ -394,7 +394,7 @@ static int hello(hanode_app *a, int what) {
 		if (p != MAP_FAILED && memcmp(p, "HANODEP1", 8) == 0)
 			a->page = p;
 		else
-			st = fail(a, HANODE_BROKEN, "the deadline page is not of this layout: use a library of the server's version");
+			st = fail(a, HANODE_BROKEN, "unsupported deadline page layout: use the library that matches the server");
 	}
 	drop_fds(a);
 	return st;
@@ -419,7 +419,7 @@ hanode_app *hanode_dial(const char *path, char *err, size_t errlen) {
 	int st = HANODE_BROKEN;
 	if (!a) {
 		if (err && errlen)
-			snprintf(err, errlen, "no memory");
+			snprintf(err, errlen, "out of memory");
 		return NULL;
 	}
 	a->fd = a->ear = -1;
@@ -429,7 +429,7 @@ hanode_app *hanode_dial(const char *path, char *err, size_t errlen) {
 	if (!path)
 		path = getenv("HANODE_MEMORY");
 	if (!path || strlen(path) >= sizeof a->path)
-		fail(a, st, "HANODE_MEMORY is not set: start this program as a process of a service that has memory, or name the socket");
+		fail(a, st, "HANODE_MEMORY is not set: run this program as a process of a service with a memory block, or specify the socket path");
 	else {
 		strcpy(a->path, path);
 		st = greet(a);
@@ -502,7 +502,7 @@ int hanode_wait_active(hanode_app *a, int timeout_ms) {
 		}
 		int64_t left = timeout_ms < 0 ? 1000 : (end - now_ns(CLOCK_MONOTONIC)) / 1000000;
 		if (left < 0)
-			return fail(a, HANODE_TIMEOUT, "not active within the time");
+			return fail(a, HANODE_TIMEOUT, "timed out waiting to become active");
 		if ((st = hear(a, (int)left)) != HANODE_OK && st != HANODE_TIMEOUT)
 			return st;
 	}
@@ -631,7 +631,7 @@ static int open_at(hanode_region *r, int bring) {
 	struct msg *h = (struct msg *)a->buf;
 	if (a->nfds != 2 || h->len < HEADER + sizeof r->info) {
 		drop_fds(a);
-		return fail(a, HANODE_BROKEN, "the server's answer to an open is not of this version");
+		return fail(a, HANODE_BROKEN, "unsupported response to an Open request: use the library that matches the server");
 	}
 	r->no = h->region;
 	uint64_t before = r->info.stage;
@@ -650,7 +650,7 @@ static int open_at(hanode_region *r, int bring) {
 		r->mem = mmap(NULL, r->mapped, PROT_READ | PROT_WRITE, MAP_SHARED, r->live, 0);
 	}
 	if (r->stage == MAP_FAILED || r->mem == MAP_FAILED)
-		return fail(a, HANODE_BROKEN, "the region cannot be mapped: not enough address space or memory");
+		return fail(a, HANODE_BROKEN, "cannot map the region: not enough address space or memory");
 	return HANODE_OK;
 }
 
@@ -700,7 +700,7 @@ hanode_region *hanode_open(hanode_app *a, const char *name, uint64_t size, uint3
 	hanode_region *r = calloc(1, sizeof *r);
 	if (!r || slot == MAXREGIONS || strlen(name) >= sizeof r->name) {
 		free(r);
-		fail(a, HANODE_INVALID, "a region's name has 1 to 63 characters, and a process at most 16 regions");
+		fail(a, HANODE_INVALID, "a region name must have 1 to 63 characters, and a process can open at most 16 regions");
 		return NULL;
 	}
 	strcpy(r->name, name);
@@ -719,19 +719,19 @@ hanode_region *hanode_open(hanode_app *a, const char *name, uint64_t size, uint3
 			if (track_kernel(r) == 0)
 				r->track = HANODE_TRACK_KERNEL;
 			else if (r->track)
-				st = fail(a, HANODE_BROKEN, "the kernel cannot track changes (needs Linux 6.7 and userfaultfd): declare ranges, or compare");
+				st = fail(a, HANODE_BROKEN, "the kernel cannot track writes (requires Linux 6.7 and userfaultfd): use HANODE_TRACK_DECLARED or HANODE_TRACK_COMPARE");
 			else {
-				fprintf(stderr, "hanode: region %s: the kernel cannot track writes (needs Linux 6.7 and userfaultfd); the region is compared with a copy, which needs twice the memory\n", name);
+				fprintf(stderr, "hanode: region %s: the kernel cannot track writes (requires Linux 6.7 and userfaultfd); falling back to comparison, which needs twice the memory\n", name);
 				r->track = HANODE_TRACK_COMPARE;
 			}
 		}
 		if (r->track == HANODE_TRACK_COMPARE && !(r->shadow = calloc(1, r->mapped)))
-			st = fail(a, HANODE_BROKEN, "no memory for the copy of the last checkpoint");
+			st = fail(a, HANODE_BROKEN, "out of memory for the comparison buffer");
 		if (st == HANODE_OK && (!r->marked || !r->owed || clean(r) != 0))
-			st = fail(a, HANODE_BROKEN, "the region's changes cannot be tracked");
+			st = fail(a, HANODE_BROKEN, "cannot track writes to the region");
 	}
 	if (st == HANODE_OK && r->info.mode == TIMED && start_timer(r) != 0)
-		st = fail(a, HANODE_BROKEN, "the thread that makes the checkpoints of a timed region cannot be started: let the process have one more, or give the region checkpoint = \"sync\"");
+		st = fail(a, HANODE_BROKEN, "cannot start the thread for timed checkpoints: raise the thread limit of the process, or set checkpoint = \"sync\"");
 	if (st != HANODE_OK) {
 		struct msg m = {.kind = K_CLOSE, .region = r->no};
 		if (r->no)
@@ -755,7 +755,7 @@ static int take(hanode_region *r, int all) {
 		return st;
 	memcpy(&r->info, r->app->buf + HEADER, sizeof r->info);
 	memset(r->owed, 0, r->words * 8);
-	return clean(r) == 0 ? HANODE_OK : fail(r->app, HANODE_BROKEN, "the region's changes cannot be tracked");
+	return clean(r) == 0 ? HANODE_OK : fail(r->app, HANODE_BROKEN, "cannot track writes to the region");
 }
 
 int hanode_restore(hanode_region *r) {
@@ -772,7 +772,7 @@ int hanode_grow(hanode_region *r, uint64_t size) {
 		return st;
 	memcpy(&r->info, r->app->buf + HEADER, sizeof r->info);
 	if (r->track == HANODE_TRACK_KERNEL && protect(r, before, blocks_of(r->info.size) * BLOCK) < 0)
-		return fail(r->app, HANODE_BROKEN, "the region's changes cannot be tracked");
+		return fail(r->app, HANODE_BROKEN, "cannot track writes to the region");
 	return settle(r->app);
 }
 
@@ -802,7 +802,7 @@ int hanode_redial(hanode_app *a) {
 	a->was = was;
 	if (st == HANODE_OK && was == HANODE_ACTIVE && role == HANODE_STANDBY) {
 		a->away = 1; /* what it holds may be older than this memory: it must not be shown in its place */
-		return fail(a, HANODE_AWAY, "the new server does not lead yet: call hanode_redial again");
+		return fail(a, HANODE_AWAY, "the restarted memory server has not been promoted yet: call hanode_redial again");
 	}
 	for (int i = 0; i < MAXREGIONS && st == HANODE_OK; i++)
 		if (a->regions[i]) {
@@ -842,7 +842,7 @@ void hanode_close(hanode_app *a) {
 /* copy_changed puts the changed blocks into staging memory. */
 static int copy_changed(hanode_region *r, struct part *p) {
 	if (changed(r) < 0)
-		return fail(r->app, HANODE_BROKEN, "the changed blocks of a region cannot be found");
+		return fail(r->app, HANODE_BROKEN, "cannot find the changed blocks of a region");
 	uint64_t n = 0, i = 0, blocks = blocks_of(r->info.size);
 	for (uint64_t w = 0; w < r->words; w++)
 		n += (uint64_t)__builtin_popcountll(r->owed[w]);
@@ -904,7 +904,7 @@ static int begin(hanode_app *a, hanode_region **r, int n, int loose, uint64_t *t
 	struct ticket *t = NULL;
 	int st = HANODE_OK;
 	if (n < 1 || n > MAXPARTS)
-		return fail(a, HANODE_INVALID, "a checkpoint of 1 to 16 regions");
+		return fail(a, HANODE_INVALID, "a checkpoint must include 1 to 16 regions");
 	for (;;) {
 		for (int i = 0; i < MAXTICKETS && !t; i++)
 			if (!a->tickets[i].used)
@@ -912,7 +912,7 @@ static int begin(hanode_app *a, hanode_region **r, int n, int loose, uint64_t *t
 		if (t)
 			break;
 		if (!flying(a, NULL))
-			return fail(a, HANODE_BUSY, "64 checkpoints are under way: wait for one before you make another");
+			return fail(a, HANODE_BUSY, "64 checkpoints are pending: wait for one to complete before starting another");
 		if ((st = recv_msg(a, a->fd, 0)) != HANODE_OK)
 			return st;
 		got(a);
@@ -970,7 +970,7 @@ int hanode_wait(hanode_app *a, uint64_t ticket, uint64_t *number) {
 			*number = t->number;
 		return t->status;
 	}
-	return fail(a, HANODE_INVALID, "no such ticket, or it was waited for already");
+	return fail(a, HANODE_INVALID, "the checkpoint ticket is unknown or has already been waited for");
 }
 
 /* late returns how an earlier checkpoint ended that nobody waited for; what it lacked is in the next one. */
@@ -1029,11 +1029,11 @@ int hanode_save(hanode_region *r, const void *state, uint64_t n) {
 	if (is_child(a))
 		return in_child(a);
 	if (a->role == HANODE_STANDBY || a->role == HANODE_FENCED) {
-		snprintf(a->err, sizeof a->err, "region %s: only the active saves, and this process is %s", r->name, a->role == HANODE_STANDBY ? "standby" : "fenced");
+		snprintf(a->err, sizeof a->err, "region %s: only the active process can save, but this process is %s", r->name, a->role == HANODE_STANDBY ? "standby" : "fenced");
 		return HANODE_NOT_ACTIVE;
 	}
 	if (n > r->info.max || n + STATE_HEAD > r->info.max) {
-		snprintf(a->err, sizeof a->err, "region %s: a state of %llu bytes needs %d more, and the spec allows %llu: nothing was changed. Give the region a larger size and apply", r->name,
+		snprintf(a->err, sizeof a->err, "region %s: a state of %llu bytes needs %d more for its header, but the spec allows %llu. The region was not changed. Increase its size in the spec and apply the spec", r->name,
 		         (unsigned long long)n, STATE_HEAD, (unsigned long long)r->info.max);
 		return HANODE_TOO_BIG;
 	}
@@ -1066,7 +1066,7 @@ int hanode_load(hanode_region *r, const void **state, uint64_t *n) {
 	for (int i = 0; i < 8; i++)
 		len |= (uint64_t)b[8 + i] << (8 * i);
 	if (memcmp(b, state_mark, sizeof state_mark) != 0 || len > r->info.size - STATE_HEAD) {
-		snprintf(r->app->err, sizeof r->app->err, "region %s holds something that hanode_save did not write: read it with hanode_bytes, or begin anew with HANODE_DISCARD", r->name);
+		snprintf(r->app->err, sizeof r->app->err, "region %s contains data that was not written by hanode_save: read it with hanode_bytes, or clear it with HANODE_DISCARD", r->name);
 		return HANODE_INVALID;
 	}
 	*state = b + STATE_HEAD;
@@ -1144,7 +1144,7 @@ int hanode_checkpoint(hanode_region *r) { return hanode_checkpoint_group(r->app,
 int hanode_append(hanode_region *r, const void *record, size_t n) {
 	ALONE(r->app);
 	if (n > 32768)
-		return fail(r->app, HANODE_TOO_BIG, "a record has at most 32768 bytes");
+		return fail(r->app, HANODE_TOO_BIG, "the record is larger than 32768 bytes");
 	struct msg m = {.kind = K_APPEND, .region = r->no};
 	int st = ask(r->app, &m, record, n, -1);
 	return st == HANODE_OK ? settle(r->app) : st;

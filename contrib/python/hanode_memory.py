@@ -1,23 +1,30 @@
-"""Replicated memory for applications in Python: what is in a region when a checkpoint has returned is in the memory of the standby too.
+"""Replicated memory for Python applications.
 
-    app = hanode_memory.App()                        # the service's socket, from HANODE_MEMORY
-    calls = app.open("calls", 1 << 20)               # its content is the newest image
-    app.wait_active()                                # a hot standby waits here, and takes each image as it arrives
+When a checkpoint returns, the contents of the region are in the standby's memory and survive a failover.
+
+    app = hanode_memory.App()                        # uses the socket in HANODE_MEMORY
+    calls = app.open("calls", 1 << 20)               # contains the latest checkpoint
+    app.wait_active()                                # a hot standby blocks here until it is promoted
     for req in requests:
         calls.mem[0:8] = apply(req)
-        calls.checkpoint()                           # the standby holds it
+        calls.checkpoint()                           # returns when the standby has the change
         answer(req)
 
-With checkpoint = "timed" in the spec a thread of the library makes the checkpoints. Whatever is written then stands in a block
+An image is the content of a region at a checkpoint. A checkpoint is replicated when every in-sync node has its image.
+
+With checkpoint = "timed" in the spec, a library thread creates the checkpoints. Make every change inside an update block:
 
     with calls.update() as mem:
         mem[0:8] = apply(req)
 
-and is in one image as a whole, or not at all. A region that is written without it has no checkpoint by itself, and the daemon raises an alarm.
+An image contains either all writes of such a block or none. If the program never uses update, no timed checkpoints are
+created, and the daemon raises the alarm checkpoint-late.
 
-Standard library only, Linux only. Any thread may call; one is served at a time. Write to a region only while active, and if there are several threads, within update.
-A signal handler may come in the middle of a change: let it set a flag, and call outside of it. What a child of os.fork writes is in no checkpoint.
-docs/guides/replicated-memory.md describes the protocol.
+The module requires Linux and uses only the standard library. It is thread-safe; calls are serialized. Write to a region only
+while the process is active and, in a multithreaded program, only inside update. Do not call the module from a signal handler,
+which may interrupt a change; set a flag instead. Writes by a child of os.fork are not checkpointed.
+
+See docs/reference/memory-libraries.md for the full reference.
 """
 
 import array
@@ -55,7 +62,7 @@ _PART = struct.Struct("<IIQ")
 
 
 class Error(Exception):
-    """What a function could not do: status says which of the words above, the text names region and remedy."""
+    """A failed call. status is one of the status constants, such as NOT_ACTIVE. The message names the region and says what to do."""
 
     def __init__(self, status, text):
         super().__init__(text)
@@ -86,13 +93,13 @@ class _Gate:
 
     def enter(self, timer=None):
         if os.getpid() != self._pid:
-            raise Error(INVALID, "this process is a child of the one that connected to the memory, and what it writes is in no checkpoint: let the parent write, or connect here")
+            raise Error(INVALID, "this process was forked after connecting to the memory server, so its writes are not checkpointed: write from the parent, or connect again in the child")
         with self._cond:
             if self._holder == threading.get_ident():
                 caller = sys._getframe(2)
                 while caller:
                     if caller.f_code.co_name == "within" and caller.f_globals is globals():
-                        raise RuntimeError("called by a signal handler in the middle of another call: let the handler set a flag, and call outside of it")
+                        raise RuntimeError("called from a signal handler during another call: set a flag in the handler and make the call later")
                     caller = caller.f_back
             else:
                 self._turns += timer is not None
@@ -134,12 +141,12 @@ def _alone(f):
 
 
 class App:
-    """A connection to the server of a service's memory."""
+    """A connection to the memory server of a service."""
 
     def __init__(self, path=None):
         self.path = path or os.environ.get("HANODE_MEMORY", "")
         if not self.path:
-            raise Error(BROKEN, "HANODE_MEMORY is not set: start this program as a process of a service that has memory, or name the socket")
+            raise Error(BROKEN, "HANODE_MEMORY is not set: run this program as a process of a service with a memory block, or specify the socket path")
         self._id, self._page, self._pending, self.regions, self._tickets, self.role, self._was = 0, None, 0, {}, {}, IDLE, IDLE
         self._heard = self._last = 0  # the newest question that was answered, and the newest checkpoint: who answers has read what earlier ones left in staging memory
         self._gate, self._sock, self._ear = _Gate(), None, None
@@ -164,21 +171,21 @@ class App:
             self._sock.connect(self.path)
         except OSError as e:
             self._sock.close()
-            raise Error(AWAY, f"connect to the memory of the service at {self.path}: {e}") from e
+            raise Error(AWAY, f"cannot connect to the memory server at {self.path}: {e}") from e
         (_, _, role, _, _, _, self.epoch), body, fds = self._ask(_HELLO, flags=what, value=1, body=b"python")
         self.role, self.service = role, body.decode()
         if fds and self._page is None:
             self._page = mmap.mmap(fds[0], 4096, mmap.MAP_SHARED, mmap.PROT_READ)
             if self._page[:8] != b"HANODEP1":
-                raise Error(BROKEN, "the deadline page is not of this layout: use a library of the server's version")
+                raise Error(BROKEN, "unsupported deadline page layout: use the library that matches the server")
         for fd in fds:
             os.close(fd)
 
     @_alone
     def redial(self):
-        """After AWAY: connects again and brings the regions along."""
+        """Reconnect after an AWAY error and reopen all regions."""
         for ident, t in list(self._tickets.items()):
-            t[0] = t[0] or (AWAY, 0, "the server is away")
+            t[0] = t[0] or (AWAY, 0, "the memory server is unavailable")
             if t[2]:
                 self._forget(ident)
         was = ACTIVE if self.role == ACTIVE else self._was
@@ -188,7 +195,7 @@ class App:
             role, self.role, self._was = self.role, IDLE, was
         if was == ACTIVE and role == STANDBY:  # what it holds may be older than this memory
             self._hang_up()
-            raise Error(AWAY, "the new server does not lead yet: call redial again")
+            raise Error(AWAY, "the restarted memory server has not been promoted yet: call redial again")
         for r in list(self.regions.values()):
             r._open(bring=True)
         if role == ACTIVE and was != ACTIVE:  # its memory is of an image, and perhaps not of the newest
@@ -201,7 +208,7 @@ class App:
         if self.role == ACTIVE:
             self._was = ACTIVE
         self.role = IDLE
-        return Error(AWAY, f"service {getattr(self, 'service', '?')}: the server of its memory is away ({why}); the memory stands, call redial")
+        return Error(AWAY, f"service {getattr(self, 'service', '?')}: the memory server is unavailable ({why}); the regions remain valid, so reconnect with redial")
 
     def _send(self, kind, flags=0, region=0, value=0, body=b"", fd=None):
         self._id += 1
@@ -227,7 +234,7 @@ class App:
             raise self._away("it closed the connection")
         h = _HEADER.unpack_from(b)
         if h[0] != len(b):
-            raise self._away("a message lies about its length")
+            raise self._away("received a message with an invalid length")
         fds = array.array("i")
         for level, kind, data in said:
             if (level, kind) == (socket.SOL_SOCKET, socket.SCM_RIGHTS):
@@ -299,12 +306,15 @@ class App:
                 self.role = ACTIVE
 
     def fileno(self):
-        """Readable: call poll."""
+        """Return a file descriptor that becomes readable when poll should be called."""
         return self._ear.fileno()
 
     @_alone
     def poll(self, timeout=0):
-        """Takes notices: the role, and images while standby. False if there were none within the time (seconds; None: for ever)."""
+        """Process role changes and, on a standby, new images.
+
+        Return False if nothing arrived within timeout seconds. A timeout of None waits indefinitely.
+        """
         return self._hear(timeout)
 
     def _hear(self, timeout):
@@ -331,7 +341,7 @@ class App:
 
     @_alone
     def wait_active(self, timeout=None):
-        """Waits until this process is active and every region has the newest image; the epoch."""
+        """Block until this process is active and every region contains the latest image. Return the epoch."""
         end = None if timeout is None else time.monotonic() + timeout
         while True:
             self._settle()
@@ -340,11 +350,11 @@ class App:
             if self.role == FENCED:
                 raise Error(NOT_ACTIVE, f"service {self.service}: fenced in epoch {self.epoch}")
             if end is not None and time.monotonic() > end:
-                raise Error(TIMEOUT, "not active within the time")
+                raise Error(TIMEOUT, "timed out waiting to become active")
             self._hear(1 if end is None else max(0, min(1, end - time.monotonic())))
 
     def may_act(self):
-        """Whether this process may act at this very moment. Ask before each act."""
+        """Return whether this process is active and its lease is valid. Call it before any action that must not happen twice."""
         if self.role != ACTIVE:
             return False
         if self._page is None:
@@ -364,25 +374,25 @@ class App:
 
     @_alone
     def ready(self, epoch):
-        """Tells the daemon that this process has taken its role in this epoch."""
+        """Notify the daemon that this process has assumed its role in the given epoch."""
         self._ask(_READY, value=epoch)
         self._hear(0)
 
     @_alone
     def heartbeat(self):
-        """Tells the daemon that this process is well."""
+        """Report to the daemon that this process is healthy."""
         self._ask(_HEARTBEAT)
         self._hear(0)
 
     @_alone
     def fail(self, why):
-        """Tells the daemon that this process cannot go on, and why."""
+        """Report to the daemon that this process cannot continue, and give the reason."""
         self._ask(_FAIL, body=why.encode()[:1024])
         self._hear(0)
 
     @_alone
     def open(self, name, size, layout=0, flags=0, tracking=AUTO):
-        """A region of the service; its content is the newest image, or zero."""
+        """Open a region of the service. It contains the latest image, or zeros if there is none."""
         r = Region(self, name, size, layout, flags, tracking)
         self.regions[r._no] = r
         self._settle()
@@ -390,7 +400,7 @@ class App:
 
     @_alone
     def start(self, *regions):
-        """Makes one image of the regions as they are now, and returns at once a ticket for wait."""
+        """Begin one atomic checkpoint of the regions without blocking. Return a ticket to pass to wait."""
         self._settle()
         return self._begin(regions, False)
 
@@ -415,12 +425,12 @@ class App:
 
     @_alone
     def wait(self, ticket):
-        """Returns when every member that takes part in protection holds the image, with its number."""
+        """Block until the checkpoint is replicated. Return its image number."""
         return self._wait(ticket)
 
     def _wait(self, ticket):
         if ticket not in self._tickets:
-            raise Error(INVALID, "no such ticket, or it was waited for already")
+            raise Error(INVALID, "the checkpoint ticket is unknown or has already been waited for")
         try:
             while self._tickets[ticket][0] is None:
                 self._got(self._recv())
@@ -435,7 +445,10 @@ class App:
 
     @_alone
     def checkpoint(self, *regions):
-        """One image of several regions; returns when it is held, with its number. If all of them are async it returns at once, or raises the error of an earlier one that was not held."""
+        """Create one atomic checkpoint of the regions, block until it is replicated, and return its image number.
+
+        If all of the regions are async, return immediately, or raise the error of an earlier checkpoint that failed.
+        """
         self._settle()
         if not regions or any(r._mode != _ASYNC for r in regions):
             return self._wait(self._begin(regions, False))
@@ -447,7 +460,7 @@ class App:
             r._say_late()
 
     def close(self):
-        """Ends the connection. Regions must not be touched any more."""
+        """Close the connection. The regions must not be accessed afterwards."""
         for r in list(self.regions.values()):
             r._unmap()
         self._hang_up()
@@ -455,7 +468,7 @@ class App:
 
 
 class Region:
-    """A named piece of memory: mem is an mmap object of the most that it may have, size says how much of it counts."""
+    """A named area of replicated memory. mem maps the maximum size of the region, of which the first size bytes are in use."""
 
     def __init__(self, app, name, size, layout, flags, tracking):
         self.app, self.name, self.size, self._layout, self._flags = app, name, size, layout, flags
@@ -470,9 +483,9 @@ class Region:
                 self._tracking = KERNEL
             except OSError as e:
                 if tracking == KERNEL:
-                    raise Error(BROKEN, f"region {name}: the kernel cannot track changes (needs Linux 6.7 and userfaultfd): {e}; declare ranges, or compare") from e
-                logging.getLogger(__name__).warning("hanode: region %s: the kernel cannot track writes (needs Linux 6.7 and userfaultfd): %s; "
-                                                    "the region is compared with a copy, which needs twice the memory", name, e)
+                    raise Error(BROKEN, f"region {name}: the kernel cannot track writes (requires Linux 6.7 and userfaultfd): {e}; use DECLARED or COMPARE tracking") from e
+                logging.getLogger(__name__).warning("hanode: region %s: the kernel cannot track writes (requires Linux 6.7 and userfaultfd): %s; "
+                                                    "falling back to comparison, which needs twice the memory", name, e)
                 self._tracking = COMPARE
         self._clean()
         if self._mode == _TIMED:
@@ -511,7 +524,7 @@ class Region:
             self._last = bytearray(self.mem[:n])
 
     def mark(self, off, n):
-        """Declares that n bytes from off on were, or will be, written before the next checkpoint (DECLARED only)."""
+        """Declare that n bytes at offset off have been or will be written before the next checkpoint (DECLARED tracking only)."""
         self._marked.update(range(off // BLOCK, (off + n - 1) // BLOCK + 1))
 
     def _changed(self):
@@ -550,7 +563,7 @@ class Region:
 
     @contextlib.contextmanager
     def update(self):
-        """The region's memory, to be changed: no other thread makes a checkpoint, or changes, before the block ends."""
+        """Context manager that yields the region's memory. Other threads cannot update or checkpoint until the block exits."""
         self._gate.enter()
         try:
             self._updated = True
@@ -559,12 +572,18 @@ class Region:
             self._gate.leave()
 
     def checkpoint(self):
-        """Returns when every member that takes part in protection holds the region as it is now; the image's number. With checkpoint = "async" it returns at once: see wait."""
+        """Replicate the current contents, block until every in-sync node has them, and return the image number.
+
+        With checkpoint = "async" in the spec, return immediately; see wait.
+        """
         return self.app.checkpoint(self)
 
     @_alone
     def wait(self):
-        """Async: returns when every member holds what checkpoint has begun, or raises why one was not held. What that one lacked is in the next one."""
+        """Block until all asynchronous checkpoints are replicated.
+
+        If one failed, raise its error. Its changes are included in the next checkpoint.
+        """
         while self.app._flying(self):
             self.app._got(self.app._recv())
         self._say_late()
@@ -594,12 +613,12 @@ class Region:
 
     @_alone
     def restore(self):
-        """Throws away what was written since the newest image."""
+        """Discard all changes made since the latest image."""
         self._take(1)
 
     @_alone
     def grow(self, size):
-        """Makes the region larger, where it is."""
+        """Enlarge the region in place, up to the size in the spec."""
         before = _blocks(self.size) * BLOCK
         _, b, _ = self.app._ask(_GROW, region=self._no, value=size)
         self._info(b)
@@ -610,15 +629,19 @@ class Region:
             self._last.extend(bytes(after - before))
 
     def save(self, state):
-        """Puts a whole state (bytes) into the region, which grows as far as the spec allows, and makes a checkpoint. Whoever is active next finds this state or the one before, and
-        never a part: one that does not fit is refused, and the region stays as it was. A region that save writes holds nothing else."""
+        """Write a complete serialized state (bytes) to the region and create a checkpoint.
+
+        The region grows as needed, up to the size in the spec. The next active process finds either this state or the previous
+        one, never a mixture. If the state does not fit, raise Error and leave the region unchanged. Do not store anything else
+        in a region that is used with save.
+        """
         if self.app.role in (STANDBY, FENCED):
-            raise Error(NOT_ACTIVE, f"region {self.name}: only the active saves, and this process is {'standby' if self.app.role == STANDBY else 'fenced'}")
+            raise Error(NOT_ACTIVE, f"region {self.name}: only the active process can save, but this process is {'standby' if self.app.role == STANDBY else 'fenced'}")
         state = memoryview(state).cast("B")
         head = _STATE_MARK + struct.pack("<Q", len(state))
         need = len(head) + len(state)
         if need > self.max:
-            raise Error(TOO_BIG, f"region {self.name}: a state of {len(state)} bytes needs {need}, and the spec allows {self.max}: nothing was changed. Give the region a larger size and apply")
+            raise Error(TOO_BIG, f"region {self.name}: a state of {len(state)} bytes needs {need} bytes, but the spec allows {self.max}. The region was not changed. Increase its size in the spec and apply the spec")
         if need > self.size:
             self.grow(min(_blocks(need) * BLOCK, self.max))
         with self.update() as mem:
@@ -629,26 +652,26 @@ class Region:
 
     @_alone
     def load(self):
-        """The state that was saved last, as bytes; None: none was."""
+        """Return the most recently saved state as bytes, or None if there is none."""
         head = bytes(self.mem[:16])
         if self.size < 16 or not any(head):
             return None
         n = struct.unpack_from("<Q", head, 8)[0]
         if head[:8] != _STATE_MARK or n > self.size - 16:
-            raise Error(INVALID, f"region {self.name} holds something that save did not write: read it with mem, or begin anew with DISCARD")
+            raise Error(INVALID, f"region {self.name} contains data that was not written by save: read it through mem, or clear it with DISCARD")
         return bytes(self.mem[16:16 + n])
 
     @_alone
     def append(self, record):
-        """Adds a record to the message log beside the region; returns when it is held."""
+        """Add a record to the region's message log and block until it is replicated."""
         if len(record) > 32768:
-            raise Error(TOO_BIG, f"region {self.name}: a record of {len(record)} bytes: at most 32768")
+            raise Error(TOO_BIG, f"region {self.name}: the record is too large ({len(record)} bytes, limit 32768)")
         self.app._ask(_APPEND, region=self._no, body=bytes(record))
         self.app._settle()
 
     @_alone
     def replay(self):
-        """The records since the newest image. Call it when the process has become active."""
+        """Return the records appended since the latest image. Call it after the process has become active."""
         ident = self.app._send(_REPLAY, region=self._no)
         out = []
         while True:
@@ -664,7 +687,7 @@ class Region:
 
     @_alone
     def release(self):
-        """Gives the region back."""
+        """Release the region. Its memory must not be accessed afterwards."""
         self.app._ask(_CLOSE, region=self._no)
         self._unmap()
 
@@ -751,7 +774,7 @@ def _map(fd, size):
     """Memory as a writable memoryview: mmap.mmap refuses to map more than the file has, and a region grows into its mapping."""
     at = _libc.mmap(None, size, mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_SHARED, fd, 0)
     if at is None or at == ctypes.c_void_p(-1).value:
-        raise Error(BROKEN, f"map {size} bytes: {os.strerror(ctypes.get_errno())}")
+        raise Error(BROKEN, f"cannot map {size} bytes: {os.strerror(ctypes.get_errno())}")
     mem = (ctypes.c_ubyte * size).from_address(at)
     weakref.finalize(mem, _libc.munmap, ctypes.c_void_p(at), ctypes.c_size_t(size)).atexit = False  # when nobody looks at it any more
     return memoryview(mem).cast("B")
@@ -763,7 +786,7 @@ class _Kernel:
     def __init__(self, mem):
         self._base, size = ctypes.addressof(mem.obj), len(mem)
         if os.uname().machine != "x86_64" or mmap.PAGESIZE != BLOCK:
-            raise OSError("not for this machine")
+            raise OSError("not supported on this machine")
         self._uffd = _libc.syscall(323 if os.uname().machine == "x86_64" else 282, os.O_CLOEXEC | os.O_NONBLOCK | 1)  # userfaultfd; 282 on arm64
         if self._uffd < 0:
             raise OSError(ctypes.get_errno(), "userfaultfd")
@@ -794,7 +817,7 @@ class _Kernel:
                 ids.extend(range((self._vec[3 * i] - self._base) // BLOCK, (self._vec[3 * i + 1] - self._base) // BLOCK))
             walked = struct.unpack_from("<Q", b, 32)[0]
             if walked <= at:
-                raise OSError("PAGEMAP_SCAN makes no progress")
+                raise OSError("PAGEMAP_SCAN made no progress")
             at = walked
         return ids
 

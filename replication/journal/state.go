@@ -34,7 +34,7 @@ const (
 	maxDoc     = 4 << 20
 )
 
-// State is what one copy of a service's data knows of itself, durably ("The parts" in docs/internals/replication.md).
+// State is what one copy of a service's data knows of itself, durably ("Files on disk" in docs/internals/replication.md).
 type State struct {
 	Cluster      string              `json:"cluster"`
 	Epoch        cluster.Epoch       `json:"epoch"`

@@ -24,7 +24,7 @@ const (
 	seamRegionSize = (1 + seamSlots) * image.Block
 )
 
-// seamRegionClient speaks the applications' protocol (docs/guides/replicated-memory.md). The Go library cannot be used, because it waits on sockets.
+// seamRegionClient speaks the applications' protocol (docs/internals/memory.md). The Go library cannot be used, because it waits on sockets.
 type seamRegionClient struct {
 	conn   memory.AppConn
 	files  []*os.File // the page, the region's memory and its staging memory

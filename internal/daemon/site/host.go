@@ -106,7 +106,7 @@ func (h *Host) Run(ctx context.Context) error {
 			defer context.AfterFunc(ctx, func() { c.Close() })()
 			if p, ok := link.PeerOf(c); ok {
 				if err := h.serve(ctx, &wg, c, p); err != nil && ctx.Err() == nil {
-					h.log.Debug("a guest", "name", p.Name, "err", err)
+					h.log.Debug("connection from a remote node closed", "name", p.Name, "err", err)
 				}
 			}
 		})

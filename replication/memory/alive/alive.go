@@ -1,19 +1,32 @@
-// Package alive moves an application's established TCP connections to another node, so that the clients never notice: for planned moves, where
-// both nodes live. What it takes is bytes that the application puts into a region of its replicated memory.
+// Package alive migrates an application's established TCP connections to another node during a switchover, so that clients
+// stay connected. Both nodes must be running. The state of a connection is a byte slice, which the application transfers
+// in a region of replicated memory.
 //
-//	on the active, before it is released      on the standby, when it has that image     when it is told that it is active
-//	s, _ := alive.Stop(conn)                  s, _ := alive.Restore(state)               conn, _ := s.Go()
-//	put s.State() into a region; checkpoint
+//	// On the active node, before the service stops:
+//	s, _ := alive.Stop(conn) // then store s.State() in a region and create a checkpoint
 //
-// It is TCP_REPAIR of the kernel (as CRIU uses it): sequence numbers, windows, options, and the bytes that were received and not read, or sent and
-// not acknowledged. It never closes a connection by itself, and sends nothing until Go.
+//	// On the standby, when that checkpoint arrives:
+//	s, _ := alive.Restore(state)
 //
-// Why the client loses nothing: from Stop on, the kernel drops whatever comes for the connection before it can be acknowledged, so the state stays true, and the client sends
-// again what it hears nothing of. On the other node the connection exists, silent, before the address comes there; a kernel that had the address and not the
-// connection would answer with a reset.
+//	// On the standby, after it is promoted:
+//	conn, _ := s.Go()
 //
-// Callers must let nobody read or write the connection from Stop on; have the state on the other node, and restored, before the service is released; call Go only when the
-// application is active; and Discard what has moved. If the move does not take place, Go continues on the old node. The process needs CAP_NET_ADMIN and CAP_NET_RAW.
+// The package uses the kernel's TCP_REPAIR mode, as CRIU does. It saves sequence numbers, windows, options, unread data and
+// unacknowledged data. It never closes a connection implicitly, and it sends no application data until Go is called.
+//
+// # Why no data is lost
+//
+// After Stop, the kernel drops incoming packets for the connection without acknowledging them. The saved state therefore
+// remains valid, and the client retransmits what was dropped. The connection is restored on the other node before the virtual
+// IP moves there. Otherwise that node's kernel would answer the client with a reset.
+//
+// # Requirements
+//
+//   - Do not read from or write to a connection after Stop.
+//   - Transfer and restore the state before the old node releases the service.
+//   - Call Go only when the application is active. If the switchover is aborted, call Go on the old node.
+//   - Call Discard on the old node for connections that have been migrated.
+//   - The process needs CAP_NET_ADMIN and CAP_NET_RAW.
 package alive
 
 import (
@@ -28,14 +41,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Stopped is a connection that stands still.
+// Stopped is a frozen TCP connection.
 type Stopped struct {
 	conn  *net.TCPConn
 	state state
 	deaf  bool // whatever comes is dropped
 }
 
-// Stop makes a connection stand still and takes its state. After an error it goes on as before.
+// Stop freezes a connection and captures its state. If it returns an error, the connection continues to work as before.
 func Stop(c *net.TCPConn) (*Stopped, error) {
 	s, err := hush(c)
 	if err != nil {
@@ -106,10 +119,10 @@ func (s *Stopped) take(fd int) error {
 	return errors.New("its state keeps changing")
 }
 
-// State is what Restore needs on the other node.
+// State returns the serialized state, to be passed to [Restore] on the other node.
 func (s *Stopped) State() []byte { return s.state.append(nil) }
 
-// Restore makes the connection anew, silent. The address needs not be here yet.
+// Restore recreates a connection from its state and leaves it frozen. The local address does not have to be configured yet.
 func Restore(b []byte) (*Stopped, error) {
 	s := &Stopped{}
 	if err := s.state.parse(b); err != nil {
@@ -130,7 +143,8 @@ func Restore(b []byte) (*Stopped, error) {
 	return s, nil
 }
 
-// Go lets the connection go on here, and returns it. It waits for the address, which comes just after the application is told that it is active.
+// Go resumes the connection on this node and returns it. It waits for the local address, which is configured shortly after the
+// application is promoted.
 func (s *Stopped) Go() (*net.TCPConn, error) {
 	err := arrived(s.state.local.Addr())
 	if err == nil {
@@ -155,10 +169,10 @@ func (s *Stopped) Go() (*net.TCPConn, error) {
 	return s.conn, nil
 }
 
-// Discard ends the connection on this node without a word to the client.
+// Discard closes the connection on this node without notifying the client.
 func (s *Stopped) Discard() error { return s.conn.Close() } // the kernel sends nothing for one in repair
 
-// Remote is the client.
+// Remote returns the client's address.
 func (s *Stopped) Remote() net.Addr { return s.conn.RemoteAddr() }
 
 func repair(fd, how int) error { return unix.SetsockoptInt(fd, unix.SOL_TCP, unix.TCP_REPAIR, how) }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// StopAll stops connections and writes the states of as many as have room into into, which is a region's memory as a rule. Those that cannot move go
-// on as they were, and are named in the error; the others are returned.
+// StopAll freezes conns and writes their states to into, which is usually a region's memory. It returns the frozen connections.
+// Connections that cannot be migrated, or whose state does not fit, keep working and are listed in the error.
 func StopAll(into []byte, conns []*net.TCPConn) ([]*Stopped, error) {
 	var hushed, out []*Stopped
 	var errs []error
@@ -44,7 +44,7 @@ func StopAll(into []byte, conns []*net.TCPConn) ([]*Stopped, error) {
 	return out, errors.Join(errs...)
 }
 
-// RestoreAll makes those connections anew, silent. Memory that begins with zeros has none.
+// RestoreAll recreates the connections that [StopAll] saved and leaves them frozen. Zeroed memory contains no connections.
 func RestoreAll(from []byte) ([]*Stopped, error) {
 	var out []*Stopped
 	var errs []error

@@ -8,9 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Hold makes the kernel silent about connections that a hot standby has not restored yet: to what comes for them it would answer with a reset, from the
-// moment in which the address is here. It is for the standby's listener; release it when RestoreAll has returned and the application is active. Until then a new
-// client's first words are repeated after 200 ms. Go's listeners are of MPTCP, which has no filters: make this one with net.ListenConfig and SetMultipathTCP(false).
+// Hold prevents the kernel from resetting connections that a hot standby has not restored yet, which it would otherwise do as
+// soon as the virtual IP arrives. Call Hold on the standby's listener, and call release after [RestoreAll] has returned and the
+// application is active. Until then, the first data from a new client is dropped and retransmitted after 200 ms.
+//
+// Go listeners use MPTCP by default, and MPTCP does not support socket filters. Create the listener with [net.ListenConfig] and
+// SetMultipathTCP(false).
 func Hold(listener syscall.Conn) (release func() error, err error) {
 	// Load the flags of the TCP header; what has SYN passes whole, the rest is dropped.
 	only := []unix.SockFilter{

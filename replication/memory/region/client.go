@@ -1,26 +1,34 @@
-// Package region protects an application's memory: what is in a region when a checkpoint has returned is in the memory of the standby too, and there
-// when the standby takes over.
+// Package region replicates an application's memory to the standby of a hanode service. When a checkpoint returns, the contents
+// of the region are in the standby's memory and survive a failover.
 //
-//	app, err := region.Dial("")                                        // the service's socket, from HANODE_MEMORY
-//	calls, err := app.Open("calls", region.Options{Size: 1 << 20})     // its content is the newest image
-//	epoch, err := app.WaitActive(ctx)                                  // a hot standby waits here, and sees each image as it arrives
+//	app, err := region.Dial("")                                    // uses the socket in HANODE_MEMORY
+//	calls, err := app.Open("calls", region.Options{Size: 1 << 20}) // contains the latest checkpoint
+//	epoch, err := app.WaitActive(ctx)                              // a hot standby blocks here until it is promoted
 //	for req := range requests {
 //		calls.Update(func(b []byte) { apply(b, req) })
-//		if err := calls.Checkpoint(); err != nil { ... }            // the standby holds it
+//		if err := calls.Checkpoint(); err != nil { ... } // returns when the standby has the change
 //		answer(req)
 //	}
 //
-// # What the caller must do
+// An image is the content of a region at a checkpoint. A checkpoint is replicated when every in-sync node has its image.
 //
-// Write to a region only within Update, or only in the goroutine that makes its checkpoints: what is written at that moment may or may not be part of the image.
-// Do not answer a client before the checkpoint of what it was told. Ask MayAct before anything that must not happen twice. Write nothing while standby.
-// Keep no Go pointers in a region: they mean nothing to another process.
+// # Rules for callers
 //
-// # What is in it
+//   - Write to a region only inside [Region.Update], or only from the goroutine that creates its checkpoints. A write that
+//     runs concurrently with a checkpoint may or may not be included in it.
+//   - Reply to a client only after the checkpoint that contains its change has returned.
+//   - Call [App.MayAct] before any action that must not happen twice.
+//   - Do not write to a region on a standby.
+//   - Do not store Go pointers in a region. They are meaningless in another process.
 //
-// The changed pages are found by the kernel (userfaultfd with asynchronous write protection and PAGEMAP_SCAN, Linux 6.7 and newer), from the ranges that the
-// application declares, or else by comparing. An image is consistent because Checkpoint waits until no Update is under way, takes note of the changed pages and protects them
-// anew, and copies them before the next Update begins; the standby uses an image only when all of it has arrived.
+// # How it works
+//
+// By default the kernel tracks changed pages, using userfaultfd with asynchronous write protection and PAGEMAP_SCAN (Linux 6.7
+// or later). Alternatively, the application declares the ranges that it writes, or the library compares the region with the
+// previous checkpoint. See [Tracking].
+//
+// An image is always consistent. Checkpoint waits for a running Update, then collects, write-protects and copies the changed
+// pages before the next Update starts. The standby uses an image only after all of it has arrived.
 package region
 
 import (
@@ -42,12 +50,13 @@ import (
 	"github.com/hanode/hanode/replication/memory/wire"
 )
 
-// Socket is the environment variable that names the socket of the service's memory.
+// Socket is the environment variable that contains the path of the memory server's socket.
 const Socket = "HANODE_MEMORY"
 
-// Role is what this process is for its service.
+// Role is the role of this process in its service.
 type Role uint16
 
+// The roles of a process.
 const (
 	Idle    = Role(wire.Idle)
 	Standby = Role(wire.Standby)
@@ -69,7 +78,7 @@ func (r Role) String() string {
 	return fmt.Sprintf("role(%d)", uint16(r))
 }
 
-// App is a connection to the server of a service's memory. Its methods may be called by several goroutines.
+// App is a connection to the memory server of a service. It is safe for concurrent use.
 type App struct {
 	path, service string
 	page          *page.Reader
@@ -126,7 +135,7 @@ type reply struct {
 	err error
 }
 
-// Dial connects to the server at path; "" means the environment's HANODE_MEMORY.
+// Dial connects to the memory server at path. If path is empty, it uses HANODE_MEMORY.
 func Dial(path string) (*App, error) {
 	if path == "" {
 		if path = os.Getenv(Socket); path == "" {
@@ -451,24 +460,26 @@ func (a *App) reconnect() error {
 	return nil
 }
 
-// Service is the name of the service.
+// Service returns the name of the service.
 func (a *App) Service() string { return a.service }
 
-// Role is what this process is, and the epoch.
+// Role returns the current role of this process and the current epoch.
 func (a *App) Role() (Role, cluster.Epoch) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.role, cluster.Epoch(a.epoch)
 }
 
-// OnRole sets what is called at each change of role or epoch, on a goroutine of the library. When it is called with Active every region has the newest image.
+// OnRole registers a function that is called, on one of the library's goroutines, whenever the role or epoch changes. When it
+// is called with [Active], every region contains the latest image.
 func (a *App) OnRole(f func(Role, uint64)) {
 	a.mu.Lock()
 	a.onRole = f
 	a.mu.Unlock()
 }
 
-// WaitActive waits until this process is active and every region has the newest image, and returns the epoch. Fenced is an error.
+// WaitActive blocks until this process is active and every region contains the latest image. It returns the epoch, or
+// [ErrFenced] if the process has been fenced.
 func (a *App) WaitActive(ctx context.Context) (cluster.Epoch, error) {
 	for {
 		a.mu.Lock()
@@ -490,8 +501,8 @@ func (a *App) WaitActive(ctx context.Context) (cluster.Epoch, error) {
 	}
 }
 
-// MayAct says whether this process may act at this very moment: active, every region taken over, and the lease not over. It reads the clock and the page that
-// the daemon writes, and takes well under a microsecond: ask before each act.
+// MayAct reports whether this process is active, has loaded the latest image of every region, and has an unexpired lease. It
+// only reads the clock and a shared memory page and takes well under a microsecond, so call it before every action.
 func (a *App) MayAct() bool {
 	if !a.acting.Load() {
 		return false
@@ -499,25 +510,25 @@ func (a *App) MayAct() bool {
 	return a.page == nil || a.page.MayAct(boottime.Now())
 }
 
-// Ready tells the daemon that this process has taken its role in this epoch.
+// Ready notifies the daemon that this process has assumed its role in epoch e.
 func (a *App) Ready(e cluster.Epoch) error {
 	_, err := a.ask(&wire.App{Kind: wire.Ready, Value: uint64(e)})
 	return err
 }
 
-// Heartbeat tells the daemon that this process is well.
+// Heartbeat reports to the daemon that this process is healthy.
 func (a *App) Heartbeat() error {
 	_, err := a.ask(&wire.App{Kind: wire.Heartbeat})
 	return err
 }
 
-// Fail tells the daemon that this process cannot go on, and why.
+// Fail reports to the daemon that this process cannot continue, and gives the reason.
 func (a *App) Fail(why string) error {
 	_, err := a.ask(&wire.App{Kind: wire.Fail, Body: []byte(why[:min(len(why), 1024)])})
 	return err
 }
 
-// Close ends the connection; the regions' memory is unmapped and must not be touched any more.
+// Close closes the connection and unmaps all regions. Their memory must not be accessed afterwards.
 func (a *App) Close() error {
 	a.mu.Lock()
 	if a.closed {

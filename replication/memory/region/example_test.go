@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/replication/memory/region"
 )
 
-// A counter that goes on counting on the other node.
+// A counter that continues on the standby after a failover.
 func Example() {
 	app, err := region.Dial("") // the service's socket, from HANODE_MEMORY
 	if err != nil {
@@ -19,7 +19,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, err := app.WaitActive(context.Background()); err != nil { // the standby waits here, and has the newest image when it goes on
+	if _, err := app.WaitActive(context.Background()); err != nil { // a standby blocks here until it is promoted
 		log.Fatal(err)
 	}
 	for n := binary.LittleEndian.Uint64(r.Bytes()) + 1; ; n++ {
@@ -27,11 +27,11 @@ func Example() {
 		if err := r.Checkpoint(); err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println(n) // the standby has it: it may be told
+		fmt.Println(n) // safe to publish: the standby has this value
 	}
 }
 
-// With checkpoint = "timed" in the spec the library makes the checkpoints, never within an Update.
+// With checkpoint = "timed" in the spec, the library creates the checkpoints, but never during an Update.
 func ExampleRegion_Update() {
 	app, err := region.Dial("")
 	if err != nil {
@@ -44,7 +44,7 @@ func ExampleRegion_Update() {
 	if _, err := app.WaitActive(context.Background()); err != nil {
 		log.Fatal(err)
 	}
-	r.Update(func(b []byte) { // no image has one without the other
+	r.Update(func(b []byte) { // an image contains both writes or neither
 		binary.LittleEndian.PutUint64(b, binary.LittleEndian.Uint64(b)-1)
 		binary.LittleEndian.PutUint64(b[8:], binary.LittleEndian.Uint64(b[8:])+1)
 	})

@@ -17,30 +17,30 @@ import (
 	"github.com/hanode/hanode/replication/memory/wire"
 )
 
-// Tracking is how changed blocks are found.
+// Tracking selects how changed blocks are detected.
 type Tracking int
 
 const (
-	Auto     Tracking = iota // Kernel where it can, else Compare, as for small regions
-	Kernel                   // by the kernel: nothing to do for the application
-	Declared                 // the application calls Mark for everything that it writes
-	Compare                  // with a copy of the last checkpoint: needs the memory twice
+	Auto     Tracking = iota // Kernel if available; Compare otherwise, and for regions of up to 64 KiB
+	Kernel                   // the kernel tracks writes
+	Declared                 // the application calls Mark for every write
+	Compare                  // compare with the previous checkpoint; needs twice the memory
 )
 
-// Options say how a region is opened.
+// Options configures how a region is opened.
 type Options struct {
-	Size      int    // in bytes; an image that is held may be larger, see Bytes
-	Layout    uint32 // version of the application's own format: an image of another one is refused
-	AnyLayout bool   // give the image whatever its version is; see Layout
-	Discard   bool   // begin empty, whatever is held
+	Size      int    // size in bytes; an existing image may be larger (see Bytes)
+	Layout    uint32 // version of the application's data format; an image with another version is rejected
+	AnyLayout bool   // accept an image with any layout version (see Region.Image)
+	Discard   bool   // start empty, discarding any existing image
 	Tracking  Tracking
-	Points    bool          // timed: checkpoints are made only within Point, by the goroutine that calls it
-	Every     time.Duration // timed: 0: as the spec says
-	OnImage   func(*Region) // standby: an image has arrived and Bytes shows it
-	OnError   func(error)   // timed: a checkpoint was not made; the next one has what it lacked
+	Points    bool          // timed regions: create checkpoints only in Point, on the calling goroutine
+	Every     time.Duration // timed regions: checkpoint interval; 0 uses the value in the spec
+	OnImage   func(*Region) // called on a standby when a new image is visible in Bytes
+	OnError   func(error)   // timed regions: called when a checkpoint fails; the next one includes its changes
 }
 
-// Region is a named piece of memory.
+// Region is a named area of replicated memory.
 type Region struct {
 	app  *App
 	name string
@@ -66,7 +66,8 @@ type Region struct {
 	stop  chan struct{}
 }
 
-// Open gives the process a region of the service. Its content is the newest image, or zero. One process has a region at a time.
+// Open maps a region of the service into this process. The region contains the latest image, or zeros if there is none. Only
+// one process can have a region open at a time.
 func (a *App) Open(name string, opt Options) (*Region, error) {
 	r := &Region{app: a, name: name, opt: opt, live: -1, stop: make(chan struct{})}
 	if opt.Size < 0 {
@@ -163,39 +164,42 @@ func (r *Region) allBlocks() []uint32 {
 
 func round(size uint64) uint64 { return image.Blocks(size) * image.Block }
 
-// Name is the region's name.
+// Name returns the name of the region.
 func (r *Region) Name() string { return r.name }
 
-// Bytes is the region's memory.
+// Bytes returns the memory of the region.
 func (r *Region) Bytes() []byte { return r.mem[:r.size:r.size] }
 
-// Image is the number of the image that was there when the region was opened, or was taken last as a standby; 0: there was none. Layout is its layout version.
+// Image returns the number and layout version of the image that was loaded when the region was opened or, on a standby, most
+// recently. The number is 0 if there was no image.
 func (r *Region) Image() (number uint64, layout uint32) {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
 	return r.info.Number, r.info.Layout
 }
 
-// Update calls f with the region's memory. No checkpoint is made meanwhile: what f writes is in one image as a whole, or not at all.
+// Update calls f with the memory of the region. No checkpoint is created while f runs, so an image contains either all of its
+// writes or none.
 func (r *Region) Update(f func(b []byte)) {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
 	f(r.Bytes())
 }
 
-// Mark declares that n bytes from off on were, or will be, written before the next checkpoint (Declared only). It must be within the same Update as the writing.
+// Mark declares that n bytes at offset off have been or will be written before the next checkpoint. It applies only to
+// [Declared] tracking, and must be called in the same Update as the write.
 func (r *Region) Mark(off, n int) {
 	if d, ok := r.track.(*declared); ok {
 		d.mark(off, n)
 	}
 }
 
-// Checkpoint returns when every member that takes part in protection holds the region as it is now. With checkpoint = "async" in the spec it returns at once: Wait
-// waits.
+// Checkpoint replicates the current contents of the region and returns when every in-sync node has them. With checkpoint =
+// "async" in the spec, it returns immediately; use [Region.Wait] to wait.
 func (r *Region) Checkpoint() error { return r.app.Checkpoint(r) }
 
-// Wait returns when every member holds what the Checkpoints that did not wait have begun (checkpoint = "async"), or why one of them was not held. What that one lacked is in
-// the next one.
+// Wait blocks until all asynchronous checkpoints (checkpoint = "async") are replicated. If one of them failed, Wait returns its
+// error, and its changes are included in the next checkpoint.
 func (r *Region) Wait() error {
 	r.omu.Lock()
 	begun := slices.Clone(r.begun)
@@ -232,10 +236,10 @@ func (r *Region) later(h *Handle) error {
 	return r.over(answered)
 }
 
-// Start makes a checkpoint of the region as it is now, and returns at once; Wait on the handle returns when it is held.
+// Start begins a checkpoint of the current contents and returns immediately. Use [Handle.Wait] to wait until it is replicated.
 func (r *Region) Start() (*Handle, error) { return r.app.Start(r) }
 
-// Handle is a checkpoint or a record that is under way.
+// Handle represents a pending checkpoint or log record.
 type Handle struct {
 	an    *answers
 	parts []part
@@ -250,7 +254,7 @@ type part struct {
 	ids []uint32 // what lies in staging memory; none: nothing does
 }
 
-// Wait returns when the members hold it, with its number.
+// Wait blocks until the checkpoint or record is replicated, and returns its number.
 func (h *Handle) Wait() (uint64, error) {
 	h.once.Do(func() {
 		r, err := h.an.wait()
@@ -259,7 +263,8 @@ func (h *Handle) Wait() (uint64, error) {
 	return h.num, h.err
 }
 
-// Checkpoint makes one image of several regions, and returns when it is held. If all of them are async it returns at once, with the error of an earlier one that was not held.
+// Checkpoint creates one atomic checkpoint of several regions and returns when it is replicated. If all of the regions are
+// async, it returns immediately, with the error of an earlier checkpoint if one failed.
 func (a *App) Checkpoint(regions ...*Region) error {
 	h, err := a.begin(regions...)
 	if err != nil {
@@ -276,7 +281,7 @@ func (a *App) Checkpoint(regions ...*Region) error {
 	return err
 }
 
-// Start makes one image of several regions as they are now, and returns at once. Each handle must be waited for.
+// Start begins one atomic checkpoint of several regions and returns immediately. The caller must wait for every handle.
 func (a *App) Start(regions ...*Region) (*Handle, error) {
 	h, err := a.begin(regions...)
 	if err == nil {
@@ -431,8 +436,8 @@ func merge(ids []uint32, owed []uint64, size int) []uint32 {
 	return out
 }
 
-// Append adds a record to the region's message log and returns when the members hold it. A checkpoint of the region empties the log: make it after the
-// region contains what the records say.
+// Append adds a record to the region's message log and returns when it is replicated. A checkpoint empties the log, so apply
+// all logged changes to the region before creating one.
 func (r *Region) Append(record []byte) error {
 	h, err := r.append(record)
 	if err == nil {
@@ -441,7 +446,7 @@ func (r *Region) Append(record []byte) error {
 	return err
 }
 
-// StartAppend is Append that does not wait.
+// StartAppend is like [Region.Append] but returns immediately.
 func (r *Region) StartAppend(record []byte) (*Handle, error) {
 	h, err := r.append(record)
 	if err == nil {
@@ -461,7 +466,8 @@ func (r *Region) append(record []byte) (*Handle, error) {
 	return &Handle{an: an}, nil
 }
 
-// Replay gives f each record since the newest image, in order. Call it when the process has become active, before anything else is done with the region.
+// Replay calls f for each record appended since the latest image, in order. Call it after the process has become active and
+// before any other use of the region.
 func (r *Region) Replay(f func(record []byte) error) error {
 	an, err := r.app.start(&wire.App{Kind: wire.Replay, Region: r.no.Load()}, 1024, nil)
 	if err != nil {
@@ -481,7 +487,8 @@ func (r *Region) Replay(f func(record []byte) error) error {
 	}
 }
 
-// Grow makes the region larger, where it is: slices from Bytes before stay valid, and Bytes returns a longer one. The spec bounds it.
+// Grow enlarges the region in place, up to the size in the spec. Slices returned by Bytes remain valid, and later calls return
+// a longer slice.
 func (r *Region) Grow(size int) error {
 	r.gate.Lock()
 	defer r.gate.Unlock()
@@ -514,7 +521,7 @@ func (r *Region) take() error {
 	return r.track.clean(r.size)
 }
 
-// Restore throws away what was written since the newest image.
+// Restore discards all changes made since the latest image.
 func (r *Region) Restore() error {
 	r.gate.Lock()
 	defer r.gate.Unlock()
@@ -531,7 +538,7 @@ func (r *Region) Restore() error {
 	return r.track.clean(r.size)
 }
 
-// Close gives the region back. Its memory must not be touched any more.
+// Close releases the region. Its memory must not be accessed afterwards.
 func (r *Region) Close() error {
 	a := r.app
 	a.mu.Lock()

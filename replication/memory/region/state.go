@@ -6,14 +6,15 @@ import (
 	"fmt"
 )
 
-// A state that Save has written begins with this mark and its length, in every language (docs/guides/replicated-memory.md).
+// A state that Save has written begins with this mark and its length, in every language (docs/internals/memory.md).
 const (
 	stateMark = "hanode\x00\x01"
 	stateHead = len(stateMark) + 8
 )
 
-// Save puts a whole state into the region, which grows as far as the spec allows, and makes a checkpoint. Whoever is active next finds this state or the
-// one before, and never a part: one that does not fit is refused, and the region stays as it was. A region that Save writes holds nothing else.
+// Save writes a complete serialized state to the region and creates a checkpoint. The region grows as needed, up to the size in
+// the spec. The next active process finds either this state or the previous one, never a mixture. If the state does not fit,
+// Save returns an error and leaves the region unchanged. Do not store anything else in a region that is used with Save.
 func (r *Region) Save(state []byte) error {
 	if role, _ := r.app.Role(); role == Standby || role == Fenced {
 		return fmt.Errorf("cannot save region %s in role %v: %w", r.name, role, ErrFenced)
@@ -52,7 +53,7 @@ func (r *Region) roomFor(need int) error {
 	return nil
 }
 
-// Load is a copy of the state that was saved last; nil: none was.
+// Load returns a copy of the most recently saved state, or nil if there is none.
 func (r *Region) Load() ([]byte, error) {
 	r.gate.RLock()
 	defer r.gate.RUnlock()

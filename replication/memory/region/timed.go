@@ -2,7 +2,8 @@ package region
 
 import "time"
 
-// Point is a consistent point: if a timed checkpoint is due it is made here, else this costs a nanosecond (Options.Points).
+// Point marks a point at which the region is consistent, and creates a timed checkpoint if one is due. Otherwise it takes about
+// a nanosecond. See Options.Points.
 func (r *Region) Point() {
 	if r.due.Load() && r.due.CompareAndSwap(true, false) {
 		r.timed()

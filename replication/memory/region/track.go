@@ -47,7 +47,8 @@ func newTracker(name string, t Tracking, mem []byte) (tracker, error) {
 	return &comparer{mem: mem}, nil
 }
 
-// KernelTracking returns why the kernel cannot track writes to a region of this process, or nil.
+// KernelTracking returns nil if the kernel can track writes to regions in this process, or an error that explains why it
+// cannot.
 func KernelTracking() error {
 	mem, err := unix.Mmap(-1, 0, image.Block, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_ANONYMOUS)
 	if err != nil {

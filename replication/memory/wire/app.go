@@ -1,5 +1,5 @@
 // Package wire is the bytes of replicated memory: the messages between an application and the server of its service (app.go), and
-// the frames between two members' servers (peer.go). It is pure; docs/guides/replicated-memory.md describes the first for those who write a library for another
+// the frames between two members' servers (peer.go). It is pure; docs/internals/memory.md describes the first for those who write a library for another
 // language. Every length is checked against a bound before anything is allocated for it.
 package wire
 

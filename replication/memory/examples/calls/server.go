@@ -1,15 +1,15 @@
-// Package calls is a call server whose calls survive the machine that it runs on, and the phones that use it. It is the largest of the examples of package region: a protocol like
-// SIP's, in lines of text over UDP and TCP.
+// Package calls implements a call server whose calls survive a failover, and simulated phones that use it. It is the largest
+// example for package region. The protocol is line-based, resembles SIP, and runs over UDP and TCP.
 //
-//	INVITE 4711 1      begins call 4711                       200 4711 1
-//	INFO 4711 2        the next request within it             200 4711 2
-//	BYE 4711 3         ends it                                200 4711 3
+//	INVITE 4711 1      starts call 4711                       200 4711 1
+//	INFO 4711 2        next request in that call              200 4711 2
+//	BYE 4711 3         ends the call                          200 4711 3
 //
 // What it shows:
 //
-//   - The calls stand in a region, as a table of plain numbers. What makes them quick to find, a map, is built from the table when the process becomes active.
-//   - No phone hears "200" before the standby has the call: the server makes one checkpoint for all requests that have arrived, and then answers them.
-//   - An answer that got lost with a node is asked for again, so a request that was carried out already is answered again and changes nothing.
+//   - Calls are stored in a region as a table of integers. The lookup map is rebuilt from that table when the process becomes active.
+//   - No phone receives "200" before the standby has the call. The server creates one checkpoint for all pending requests, then replies.
+//   - Requests are idempotent. If a reply is lost in a failover, the phone repeats the request and gets the same reply.
 package calls
 
 import (

@@ -1,7 +1,7 @@
-// Command callserver is the call server of package calls as a process of a service, and the phones that call it.
+// Command callserver runs the call server of package calls, or simulated phones that call it.
 //
-//	callserver serve :5060              as a process with standby = "hot", in a service with memory "calls" { size = "1MiB" }
-//	callserver phones 10.0.0.50:5060    10,000 calls; a line every second, until it is interrupted
+//	callserver serve :5060              run with standby = "hot" in a service with memory "calls" { size = "1MiB" }
+//	callserver phones 10.0.0.50:5060    keep 10,000 calls open and print statistics every second until interrupted
 package main
 
 import (

@@ -1,10 +1,11 @@
-// Command echo says whatever is said to it, and its clients do not notice planned moves: their connections go with it.
+// Command echo is a TCP echo server whose clients stay connected during a switchover.
 //
-//	echo :9090    as a process with standby = "hot" and ready = "notify", run as root, in a service with memory "connections" { size = "1MiB" }
-//	echo move     as the service's hook before-stop
-//	echo stay     as its hook after-start: the move may not have taken place
+//	echo :9090    run as root with standby = "hot" and ready = "notify" in a service with memory "connections" { size = "1MiB" }
+//	echo move     run as the before-stop hook
+//	echo stay     run as the after-start hook, in case the switchover was aborted
 //
-// Its region holds the connections that are on the move, and zeros else. A service that remembers more of a client than the connection has that in the region too.
+// The region contains the connections that are being migrated, and zeros at all other times. A service that keeps more state
+// per client must store that state in the region too.
 package main
 
 import (

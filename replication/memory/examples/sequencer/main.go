@@ -1,10 +1,10 @@
-// Command sequencer gives each number once, and never a smaller one after a larger one, whatever happens to the machine that it runs on.
+// Command sequencer issues unique, increasing numbers, even across failovers.
 //
-//	sequencer :8090       as a process with standby = "hot", in a service with memory "sequence" { size = "4KiB" }
+//	sequencer :8090       run with standby = "hot" in a service with memory "sequence" { size = "4KiB" }
 //	curl 10.0.0.50:8090   1, 2, 3, …
 //
-// It makes one checkpoint for a thousand numbers: what stands in the region is up to where numbers may have been given out. Who takes over goes on after that, and a
-// failover skips some.
+// It creates one checkpoint per thousand numbers. The region stores the highest number that may have been issued. The next
+// active process continues from there, so a failover skips some numbers.
 package main
 
 import (

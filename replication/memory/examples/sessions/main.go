@@ -1,11 +1,12 @@
-// Command sessions is a session cache: small texts under a name, that are there as well after the machine has died on which they were put.
+// Command sessions is a key-value cache for sessions that survives the failure of its node.
 //
-//	sessions :8091                            as a process with standby = "hot", in a service with memory "sessions" { size = "64MiB" }
+//	sessions :8091                            run with standby = "hot" in a service with memory "sessions" { size = "64MiB" }
 //	curl -X PUT -d basket=3 10.0.0.50:8091/anna
 //	curl 10.0.0.50:8091/anna                  basket=3
 //
-// It shows how to protect data that is not made of plain numbers, as a Go map: each change is a record in the region's message log, and now and then the whole map is written
-// into the region, which empties the log. Who takes over reads the map, and then the records since.
+// It shows how to replicate a data structure that contains pointers, here a Go map. Each change is appended to the region's
+// message log. Periodically the whole map is written to the region, which empties the log. After a failover, the new active
+// process loads the map and replays the log.
 package main
 
 import (
