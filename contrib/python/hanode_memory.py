@@ -267,14 +267,14 @@ class App:
             raise self._away(body.decode(errors="replace"))
 
     def _forget(self, ident):
-        """Ends a checkpoint that nobody waits for; its regions know whether it was held."""
+        """Finish a checkpoint that has no waiter, and record its result in its regions."""
         (status, _, text), done, _ = self._tickets.pop(ident)
         for r, _, _ in done:
             if status:
                 r._late = Error(status, text)
 
     def _answers(self):
-        """Takes those that have arrived to checkpoints that nobody waits for."""
+        """Process the responses to checkpoints that have no waiter."""
         while (msg := self._recv(flags=socket.MSG_DONTWAIT)) is not None:
             self._got(msg)
 
@@ -405,7 +405,7 @@ class App:
         return self._begin(regions, False)
 
     def _begin(self, regions, loose):
-        """loose: nobody waits for it."""
+        """If loose is true, the checkpoint has no waiter."""
         done, parts, read = [], b"", self._heard >= self._last
         for r in regions:
             if r._begun:  # an error or a signal broke the last one off, and what it had found is lost
@@ -594,7 +594,7 @@ class Region:
             raise late
 
     def _timed(self, last):
-        """The checkpoint of a timed region, unless the one before is still under way. Nobody is within update, so it is whole; who never says when he changes it gets none rather than a torn one."""
+        """Create a timed checkpoint unless the previous one is pending. A region that never used update gets none, because it could be torn."""
         app = self.app
         if app.role == ACTIVE and self._updated:
             app._answers()
@@ -703,7 +703,7 @@ class Region:
 
 
 class _Timer(threading.Thread):
-    """Makes the checkpoints of a timed region. It has a connection of its own, on which it is told when the service is about to move."""
+    """Creates the checkpoints of a timed region. It uses a separate connection to be notified of a switchover."""
 
     def __init__(self, region):
         super().__init__(name="region " + region.name, daemon=True)

@@ -230,7 +230,7 @@ func TestWhatALaterVersionWroteIsNotDamage(t *testing.T) {
 	}
 	refused := func(what string, err error, format uint32) {
 		t.Helper()
-		if o := new(OtherFormat); !errors.As(err, &o) || o.Format != format || o.File == "" || errors.As(err, new(*Damage)) || !strings.Contains(err.Error(), "run the version that wrote it") {
+		if o := new(OtherFormat); !errors.As(err, &o) || o.Format != format || o.File == "" || errors.As(err, new(*Damage)) || !strings.Contains(err.Error(), "Run the version that wrote it") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -45,7 +45,7 @@ func TestAssess(t *testing.T) {
 		{"a preserved state is evidence", at("a", 10, 1, 1), with(with(at("b", 10, 1, 1), inconsistent), func(r *Replica) { r.Preserved = true }), on(Delete), Nothing,
 			"nothing: the data of db is also on b"},
 		{"a repair that preserves the state", at("a", 10, 1, 1), Replica{Node: "b"}, Action{Kind: Invalidate, Nodes: []string{"a"}, Preserve: true}, Nothing,
-			"nothing: no usable state of db is given up"},
+			"nothing: no usable data of db is discarded"},
 		{"a dead node next to the active", dead, with(at("b", 10, 1, 1), active), on(Remove), Nothing,
 			"nothing: the current data of db is on b (a could not be checked for divergent writes)"},
 		{"a dead node next to a replica that is not in sync", dead, at("b", 10, 1, 1), on(Remove), Unknown,

@@ -35,12 +35,12 @@ func TestBadInputIsRefusedAndLosesNothing(t *testing.T) {
 		kind error
 		says []string
 	}{
-		"a size of zero":              {other, "more", region.Options{}, region.ErrTooBig, []string{"more", "0 bytes", "ask for"}},
-		"a size beyond the limit":     {other, "more", region.Options{Size: 2 << 20}, region.ErrTooBig, []string{"more", "spec", "raise"}},
+		"a size of zero":              {other, "more", region.Options{}, region.ErrTooBig, []string{"more", "the size must be between 1 and"}},
+		"a size beyond the limit":     {other, "more", region.Options{Size: 2 << 20}, region.ErrTooBig, []string{"more", "spec", "increase"}},
 		"a region not in the spec":    {other, "nosuch", region.Options{Size: 1}, region.ErrUnknown, []string{"nosuch", "add memory"}},
 		"a name that leaves":          {other, "../x", region.Options{Size: 1}, region.ErrUnknown, []string{"../x"}},
 		"the same name twice":         {app, "calls", region.Options{Size: 1}, region.ErrBusy, []string{"calls", "already"}},
-		"another process's region":    {other, "calls", region.Options{Size: 1}, region.ErrBusy, []string{"calls", "belongs to process", "end that one"}},
+		"another process's region":    {other, "calls", region.Options{Size: 1}, region.ErrBusy, []string{"calls", "in use by process", "stop that process"}},
 		"a negative size (of an int)": {other, "more", region.Options{Size: -1}, region.ErrTooBig, []string{"more"}},
 	} {
 		_, err := c.app.Open(c.name, c.opt)
@@ -313,7 +313,7 @@ func TestAServerDoesNotLeadInAnOlderEpochThanItSaw(t *testing.T) {
 	a2 := start(t, 1, dir)
 	old := log{epoch: 8, grant: 8, gen: l.gen, holder: a.no, inSync: l.inSync}
 	old.tell(a2)
-	if _, err := a2.Lead(8); err == nil || !strings.Contains(err.Error(), "epoch 9 was seen") {
+	if _, err := a2.Lead(8); err == nil || !strings.Contains(err.Error(), "already seen epoch 9") {
 		t.Errorf("an older one: %v", err)
 	}
 	l.tell(a2)

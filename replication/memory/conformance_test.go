@@ -210,13 +210,13 @@ func conform(t *testing.T, language string, tracking int) {
 	act.do("", "checkpoint calls")
 	act.refused("spec", "grow calls %d", 1<<30)
 	// Bad input.
-	act.refused("0 bytes", "open ticks 0 1 0 0")
+	act.refused("must be between 1 and", "open ticks 0 1 0 0")
 	act.refused("spec", "open ticks %d 1 0 0", 1<<30)
 	act.refused("add memory", "open nosuch 1 1 0 0")
 	act.refused("already", "open calls 1 1 0 0")
 	other := drive(t, language)
 	other.do("db", "dial %s", a.sock)
-	other.refused("belongs to process", "open calls 1 1 0 0")
+	other.refused("in use by process", "open calls 1 1 0 0")
 	other.do("*", "open ticks 100 1 0 0")
 	other.do("", "release ticks")
 	// Other processes and threads.

@@ -362,7 +362,7 @@ func TestARecordIsNeverNewerThanItsFiles(t *testing.T) {
 	case <-time.After(50 * time.Millisecond):
 	}
 	led := l.lead(t, b, a)
-	if len(led.Left) == 0 || !strings.Contains(led.Left[0], "1 records of region calls's message log") {
+	if len(led.Left) == 0 || !strings.Contains(led.Left[0], "1 records in the message log of region calls") {
 		t.Errorf("left: %q", led.Left)
 	}
 	if err := <-answered; !errors.Is(err, region.ErrFenced) {

@@ -49,7 +49,7 @@ func fill(t *testing.T, dir string) func() {
 
 func tellsOfRoom(t *testing.T, what string, err error) {
 	t.Helper()
-	for _, s := range []string{"region calls", "MiB more are needed in ", "remount", "lower the size"} {
+	for _, s := range []string{"region calls", "MiB more is needed in ", "remount", "reduce the size"} {
 		if err == nil || !strings.Contains(err.Error(), s) {
 			t.Errorf("%s: %v, which does not say %q", what, err, s)
 			return
@@ -162,7 +162,7 @@ func TestAnImageThatIsGoneIsMissedUntilNobodyReliesOnIt(t *testing.T) {
 	}
 	for range 2 { // the next process does not forget it
 		b = start(t, 2, b.dir)
-		if err := b.Whole(); err == nil || !strings.Contains(err.Error(), "region calls: its image is gone") || !strings.Contains(err.Error(), "hanode force db") {
+		if err := b.Whole(); err == nil || !strings.Contains(err.Error(), "the image of region calls is missing") || !strings.Contains(err.Error(), "hanode force db") {
 			t.Fatalf("the image is not missed: %v", err)
 		}
 		b.end(t)
@@ -193,7 +193,7 @@ func TestWhoServesRegionsThatAreNewerThanTheFilesSaysSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.files.Store(3) // they are set back to where another active began; its images have not come when it dies, and an operator forces this copy
-	if led := l.lead(t, b, a); len(led.Left) != 1 || !strings.Contains(led.Left[0], "region calls is newer than the files") {
+	if led := l.lead(t, b, a); len(led.Left) != 1 || !strings.Contains(led.Left[0], "region calls is newer than the volumes") {
 		t.Errorf("it says %q", led.Left)
 	}
 }

@@ -34,7 +34,7 @@ func TestAStateIsSavedWholeOrNotAtAllInEveryLanguage(t *testing.T) {
 			act.do("", "save state 0 f")
 			act.do("0", "load state")
 			act.do("", "put state 0 1")
-			act.refused("did not write", "load state")
+			act.refused("was not written by", "load state")
 		})
 	}
 }

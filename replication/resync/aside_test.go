@@ -89,7 +89,7 @@ func TestWhatNobodyElseHasIsKeptListedComparedRestoredAndDiscarded(t *testing.T)
 	cs := page.Files
 	must(t, err)
 	for _, c := range cs {
-		want := map[FileID]string{3: "content differs: 25 bytes then, 16 now", 4: "gone", 5: "gone, as it was", 6: "equal"}[c.ID]
+		want := map[FileID]string{3: "content differs: 25 bytes in the set, 16 in the volume", 4: "gone", 5: "absent on both sides", 6: "equal"}[c.ID]
 		if c.Now != want || c.ID == 3 && c.First != 16 {
 			t.Errorf("%x %v: %q (%d), want %q", uint64(c.ID), c.Paths, c.Now, c.First, want)
 		}
@@ -105,7 +105,7 @@ func TestWhatNobodyElseHasIsKeptListedComparedRestoredAndDiscarded(t *testing.T)
 		if st := fi.Sys().(*syscall.Stat_t); string(got) != content || fi.Mode().Perm() != 0o640 || st.Uid != 11 || fi.ModTime().UnixNano() != 1e18+4 {
 			t.Errorf("%s: %q, %v, %v", which, got, fi.Mode(), fi.ModTime())
 		}
-		if _, err := Restore(context.Background(), opt.Dir, s.Name, which, to); err == nil || !strings.Contains(err.Error(), "not overwritten") {
+		if _, err := Restore(context.Background(), opt.Dir, s.Name, which, to); err == nil || !strings.Contains(err.Error(), "will not be overwritten") {
 			t.Errorf("over a file that is there: %v", err)
 		}
 		must(t, os.Remove(to))
@@ -141,7 +141,7 @@ func TestContentBeyondTheBoundIsListedAsOmitted(t *testing.T) {
 	if s.Omitted != 1 || s.Records == 0 {
 		t.Errorf("%+v", s)
 	}
-	if _, err := Restore(context.Background(), opt.Dir, s.Name, "d/renamed", opt.Dir+"-x"); err == nil || !strings.Contains(err.Error(), "more than 30") {
+	if _, err := Restore(context.Background(), opt.Dir, s.Name, "d/renamed", opt.Dir+"-x"); err == nil || !strings.Contains(err.Error(), "exceed the limit of 30") {
 		t.Error(err)
 	}
 }
@@ -171,7 +171,7 @@ func TestASetThatCannotBeCompletedIsNone(t *testing.T) {
 	must(t, err, j.Append(pos, b))
 	do(t, tr, op)
 	opt.To, opt.Dir = 11, small+"/divergent"
-	if _, err := SetAside(context.Background(), opt); !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "They stay where they are") {
+	if _, err := SetAside(context.Background(), opt); !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "They remain in this replica") {
 		t.Error(err)
 	}
 	if sets, err := Sets(opt.Dir); err != nil || len(sets) != 0 {
@@ -196,7 +196,7 @@ func TestASetSaysWhatTheJournalNoLongerHad(t *testing.T) {
 	opt.To = 12
 	s, err := SetAside(context.Background(), opt)
 	must(t, err)
-	if s.Lost != 7 || s.Operations != 2 || s.Span != 3*time.Second || !strings.Contains(s.Why, "7 earlier operations are lost") {
+	if s.Lost != 7 || s.Operations != 2 || s.Span != 3*time.Second || !strings.Contains(s.Why, "7 earlier operations were no longer in the journal and are lost") {
 		t.Errorf("%+v", s)
 	}
 }

@@ -28,7 +28,7 @@ func TestAVolumeServerThatHangsIsAFailureForAsLong(t *testing.T) {
 	for range 2 { // the standby may not have been heard when it was told first
 		select {
 		case text := <-failed:
-			if !strings.Contains(text, "has not answered") {
+			if !strings.Contains(text, "has not responded") {
 				t.Error(text)
 			}
 		case <-soon(t).Done():

@@ -66,7 +66,7 @@ func TestACopyIsUsedByOneProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := take(dir); err == nil || !strings.Contains(err.Error(), "has not ended yet") {
+	if _, err := take(dir); err == nil || !strings.Contains(err.Error(), "has not exited yet") {
 		t.Errorf("a second one: %v", err)
 	}
 	f.Close()

@@ -260,7 +260,7 @@ func TestAVolumeServerFencesItselfWhenItsDaemonIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.s.hangUp()
-	within(t, "it fences itself", func() bool { return k.twin.heard() == "fence:the daemon has ended abort" })
+	within(t, "it fences itself", func() bool { return k.twin.heard() == "fence:the daemon exited abort" })
 }
 
 func TestACopyThatCannotBeOpenedIsSaid(t *testing.T) {

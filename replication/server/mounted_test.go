@@ -48,5 +48,5 @@ func TestAVolumeServerWhosePathLeadsElsewhereEnds(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatalf("it goes on, and nobody reaches its volume:\n%s", &b.log)
 	}
-	within(t, "it has said why", func() bool { return strings.Contains(b.log.String(), "another was mounted there: unmount it") })
+	within(t, "it has said why", func() bool { return strings.Contains(b.log.String(), "another is mounted there instead; unmount it") })
 }

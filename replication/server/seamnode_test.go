@@ -278,7 +278,7 @@ func (r *seamRun) launch(ctx context.Context, cfg server.Config) (*server.Server
 	cfg.Events.Dial = func(m cluster.MemberNo, ch link.Channel) { n.s.connect(r, int(m)-1, ch) }
 	deposed := cfg.Events.Deposed
 	cfg.Events.Deposed = func(why string) {
-		if !p.Fenced() && why != "its lease ran out" && r.ctx.Err() == nil && r.mayAct() && r.hurt.Load() != r.tenure.Load() {
+		if !p.Fenced() && why != "its lease expired" && r.ctx.Err() == nil && r.mayAct() && r.hurt.Load() != r.tenure.Load() {
 			n.s.violated("deposed", "the volume server of %s ends a tenure whose lease lasts: %s", n.name, why)
 		}
 		deposed(why)

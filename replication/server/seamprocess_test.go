@@ -78,7 +78,7 @@ func (p *InProcess) Launch(ctx context.Context, cfg Config) (Ready, error) {
 			return &inProcessEngine{engine: eng, p: p}, nil
 		})
 		if err != nil {
-			cfg.Log.Error("the volume server ends", "err", err)
+			cfg.Log.Error("the volume server is exiting", "err", err)
 		}
 		far.close()
 		if files != nil && files.mine != nil {

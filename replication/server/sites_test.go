@@ -87,7 +87,7 @@ func TestFailbackSendsWhatWasWritten(t *testing.T) {
 		t.Errorf("%d bytes crossed the line for %d", sent, written)
 	}
 	for _, n := range []*crashNode{a, b, d} {
-		if strings.Contains(n.log.String(), "a walk") {
+		if strings.Contains(n.log.String(), "resync scan finished") {
 			t.Errorf("a tree was walked:\n%s", &n.log)
 		}
 	}
@@ -231,7 +231,7 @@ func TestACopyDoesNotFollowDataThatBeganElsewhere(t *testing.T) {
 	paris.promote(a, false)
 	within(t, "both sites say why", func() bool {
 		far := paris.statusOf(a).Remotes
-		return len(far) == 2 && strings.Contains(far[0].Why, "did not come from") && lyon.statusOf(c).Own.Why == far[0].Why
+		return len(far) == 2 && strings.Contains(far[0].Why, "does not originate from") && lyon.statusOf(c).Own.Why == far[0].Why
 	})
 	if _, err := os.Stat(c.base + "/mnt/precious"); err != nil || lyon.statusOf(c).Inconsistent != "" {
 		t.Errorf("the copy was changed: %v", err)

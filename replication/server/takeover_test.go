@@ -141,7 +141,7 @@ func TestVerifyFindsWhatWasChangedPastTheVolume(t *testing.T) {
 			t.Fatalf("round %d: %+v, %v", round, v, err)
 		}
 	}
-	if _, err := verify(a); err == nil || !strings.Contains(err.Error(), "active's") {
+	if _, err := verify(a); err == nil || !strings.Contains(err.Error(), "this is the active replica") {
 		t.Errorf("the active's own copy: %v", err)
 	}
 	past := filepath.Join(b.base, "back", "tree")

@@ -63,7 +63,7 @@ func TestAnOldActiveIsHeldWhenItsTailDoesNotFitIntoADivergentSet(t *testing.T) {
 	g.cutBetween(1, 2, false)
 	eventually(t, "both nodes say why", func() bool {
 		why, seen := a.s.Status().Apart, b.s.Status().Replicas
-		return strings.Contains(why, "operations that the active lacks") && len(seen) == 1 && seen[0].Why == why
+		return strings.Contains(why, "operations that the active node does not have") && len(seen) == 1 && seen[0].Why == why
 	})
 	if a.s.Status().Inconsistent || !reflect.DeepEqual(a.tree.copy(), before) || before[7] != "precious" {
 		t.Fatal("the held replica was changed")

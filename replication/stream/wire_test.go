@@ -381,7 +381,7 @@ func TestACopyThatSaysItIsAnotherMemberThanItsCertificateIsRefused(t *testing.T)
 		}
 		a.Write(x)
 		a.(*net.TCPConn).CloseWrite()
-		if why, _ := readAll(t, a); strings.Contains(why, "its certificate is that of member 3") != c.refused {
+		if why, _ := readAll(t, a); strings.Contains(why, "its certificate belongs to member 3") != c.refused {
 			t.Errorf("certificate of member %d, hello of member 1: %q", c.from, why)
 		}
 	}

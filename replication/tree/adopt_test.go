@@ -133,7 +133,7 @@ func TestAnAdoptionThatWasCutShortGoesOn(t *testing.T) {
 			a := Adoption{From: dir + "/data", Backing: dir + "/back"}
 			plain(t, a.From)
 			cut(&a, a.Backing+"/tree")
-			if _, err := Open(a.Backing, Options{}); err == nil || !strings.Contains(err.Error(), "was cut short") && !strings.Contains(err.Error(), "no such file") {
+			if _, err := Open(a.Backing, Options{}); err == nil || !strings.Contains(err.Error(), "was interrupted") && !strings.Contains(err.Error(), "no such file") {
 				t.Errorf("step %d: opened: %v", step, err)
 			}
 			r, err := Adopt(a)
@@ -195,15 +195,15 @@ func TestAdoptionsThatAreRefused(t *testing.T) {
 			must(t, cmd.Start())
 			return func() { cmd.Process.Kill(); cmd.Wait() }
 		})
-		refuse("a hard link leads out", "another name outside", func(dir string, a *Adoption) func() {
+		refuse("a hard link leads out", "a hard link outside", func(dir string, a *Adoption) func() {
 			must(t, os.Link(a.From+"/sub/f", dir+"/outside"))
 			return nil
 		})
-		refuse("something is mounted in it", "is mounted in it", func(dir string, a *Adoption) func() {
+		refuse("something is mounted in it", "contains the mount point", func(dir string, a *Adoption) func() {
 			must(t, unix.Mount("hanode-test", a.From+"/sub/deep", "tmpfs", 0, ""))
 			return func() { unix.Unmount(a.From+"/sub/deep", 0) }
 		})
-		refuse("it is a mount point", "file system is mounted there", func(dir string, a *Adoption) func() {
+		refuse("it is a mount point", "is a mount point and cannot be renamed", func(dir string, a *Adoption) func() {
 			must(t, os.Rename(a.From, dir+"/x"))
 			must(t, os.Mkdir(a.From, 0o755))
 			must(t, unix.Mount("hanode-test", a.From, "tmpfs", 0, ""))
@@ -213,7 +213,7 @@ func TestAdoptionsThatAreRefused(t *testing.T) {
 				os.Rename(dir+"/x", a.From)
 			}
 		})
-		refuse("a link instead of a directory", "no directory", func(dir string, a *Adoption) func() {
+		refuse("a link instead of a directory", "not a directory", func(dir string, a *Adoption) func() {
 			must(t, os.Symlink(a.From, dir+"/link"))
 			a.From = dir + "/link"
 			return nil
@@ -226,7 +226,7 @@ func TestAdoptionsThatAreRefused(t *testing.T) {
 			a.Backing = a.From + "/back"
 			return nil
 		})
-		refuse("another file system", "another file system", func(dir string, a *Adoption) func() {
+		refuse("another file system", "not on the same file system", func(dir string, a *Adoption) func() {
 			must(t, os.Mkdir(dir+"/m", 0o755))
 			must(t, unix.Mount("hanode-test", dir+"/m", "tmpfs", 0, ""))
 			a.Backing = dir + "/m/back"
@@ -277,35 +277,35 @@ func TestBackingDirectoriesThatAreRefused(t *testing.T) {
 			o.Header = func(string) error { return errors.New("of another cluster") }
 			return nil
 		})
-		refuse("the mount point is inside", "lies inside the backing directory", func(dir string, o *Options) func() { o.Mount = dir + "/m"; return nil })
-		refuse("inside the mount point", "lies inside the mount point", func(dir string, o *Options) func() { o.Mount = filepath.Dir(dir); return nil })
-		refuse("no tree", "has tree and limbo", func(dir string, _ *Options) func() { must(t, os.Remove(dir+"/tree")); return nil })
-		refuse("attributes lost in a copy", "no file id 1", func(dir string, _ *Options) func() { must(t, unix.Removexattr(dir+"/tree", idXattr)); return nil })
+		refuse("the mount point is inside", "is inside the backing directory", func(dir string, o *Options) func() { o.Mount = dir + "/m"; return nil })
+		refuse("inside the mount point", "is inside the mount point", func(dir string, o *Options) func() { o.Mount = filepath.Dir(dir); return nil })
+		refuse("no tree", "must contain tree and limbo", func(dir string, _ *Options) func() { must(t, os.Remove(dir+"/tree")); return nil })
+		refuse("attributes lost in a copy", "does not have file id 1", func(dir string, _ *Options) func() { must(t, unix.Removexattr(dir+"/tree", idXattr)); return nil })
 		refuse("a tree that is a link", "not a directory", func(dir string, _ *Options) func() {
 			must(t, os.Rename(dir+"/tree", dir+"/real"))
 			must(t, os.Symlink("real", dir+"/tree"))
 			return nil
 		})
-		refuse("something is mounted in the tree", "is mounted on", func(dir string, _ *Options) func() {
+		refuse("something is mounted in the tree", "is a mount point", func(dir string, _ *Options) func() {
 			must(t, os.Mkdir(dir+"/tree/m", 0o755))
 			must(t, unix.Setxattr(dir+"/tree/m", idXattr, idBytes(2), 0))
 			must(t, unix.Mount("hanode-test", dir+"/tree/m", "tmpfs", 0, ""))
 			return func() { unix.Unmount(dir+"/tree/m", 0) }
 		})
-		refuse("the same file system is mounted in the tree again", "is mounted on", func(dir string, _ *Options) func() {
+		refuse("the same file system is mounted in the tree again", "is a mount point", func(dir string, _ *Options) func() {
 			must(t, os.Mkdir(dir+"/tree/m", 0o755))
 			must(t, unix.Setxattr(dir+"/tree/m", idXattr, idBytes(2), 0))
 			must(t, unix.Mount(dir+"/limbo", dir+"/tree/m", "", unix.MS_BIND, ""))
 			return func() { unix.Unmount(dir+"/tree/m", 0) }
 		})
-		refuse("two files with one id", "another file of the volume has too", func(dir string, _ *Options) func() {
+		refuse("two files with one id", "as another file in the volume", func(dir string, _ *Options) func() {
 			for _, f := range []string{"a", "b"} {
 				must(t, os.WriteFile(dir+"/tree/"+f, nil, 0o600))
 				must(t, unix.Setxattr(dir+"/tree/"+f, idXattr, idBytes(2), 0))
 			}
 			return nil
 		})
-		refuse("a file laid there by hand", "was not made through the volume", func(dir string, _ *Options) func() {
+		refuse("a file laid there by hand", "was not created through the volume", func(dir string, _ *Options) func() {
 			must(t, os.WriteFile(dir+"/tree/byhand", nil, 0o600))
 			return nil
 		})
@@ -320,7 +320,7 @@ func TestBackingDirectoriesThatAreRefused(t *testing.T) {
 	})
 	t.Run("ramfs", func(t *testing.T) {
 		disk := mounted(t, "ramfs", func(dir string) error { return unix.Mount("hanode-test", dir, "ramfs", 0, "mode=0700") })
-		if err := Make(disk + "/v"); err == nil || !strings.Contains(err.Error(), "without it no file has an identity") && !strings.Contains(err.Error(), "free") {
+		if err := Make(disk + "/v"); err == nil || !strings.Contains(err.Error(), "needs to identify files") && !strings.Contains(err.Error(), "free") {
 			t.Errorf("a file system without attributes: %v", err)
 		}
 	})
@@ -336,7 +336,7 @@ func TestBackingDirectoriesThatAreRefused(t *testing.T) {
 		if err == nil {
 			_, err = Open(disk+"/v", Options{})
 		}
-		if err == nil || !strings.Contains(err.Error(), "file handles") && !strings.Contains(err.Error(), "identity") {
+		if err == nil || !strings.Contains(err.Error(), "file handles") && !strings.Contains(err.Error(), "identify files") {
 			t.Errorf("a file system without handles: %v", err)
 		}
 	})

@@ -106,7 +106,7 @@ func TestNoAnswerLeavesThatIsNotOnTheDisk(t *testing.T) {
 	p.must(os.Rename(dir, dir+".away"))
 	for range 2 { // the second question changes nothing in memory
 		_, err := ask("db", 5)
-		p.fails(err, "store its votes")
+		p.fails(err, "store the arbiter's votes")
 	}
 	p.must(os.Rename(dir+".away", dir))
 	p.Look()
@@ -119,7 +119,7 @@ func TestNoAnswerLeavesThatIsNotOnTheDisk(t *testing.T) {
 	p.must(os.WriteFile(seatPath(p.dataDir, a.ID), bytes.Replace(file, []byte(`"term":3`), []byte(`"term":1`), 1), 0o600))
 	p.Look()
 	p.fails(p.List()[0].Err, "is damaged")
-	p.fails(Probe(t.Context(), a), "does not answer as this arbiter")
+	p.fails(Probe(t.Context(), a), "did not authenticate as this arbiter")
 }
 
 func TestATokenWorksOnceAndOnlyAtItsArbiter(t *testing.T) {
@@ -131,17 +131,17 @@ func TestATokenWorksOnceAndOnlyAtItsArbiter(t *testing.T) {
 	a, err := Join(ctx, token, testSites)
 	p.must(err)
 	_, err = Join(ctx, token, testSites)
-	p.fails(err, "used already")
+	p.fails(err, "already been used")
 	_, err = Join(ctx, p.invite("late", -time.Second), testSites)
 	p.fails(err, "expired")
 	_, err = Add(p.dataDir, Seat{Name: "shop"}, "")
 	p.fails(err, "already")
 	mistaken := *a
 	mistaken.Access = slices.Concat(publicKey(newSeed()), a.Access[32:])
-	p.fails(Probe(ctx, &mistaken), "another key")
+	p.fails(Probe(ctx, &mistaken), "key does not match")
 	p.must(Remove(p.dataDir, "shop"))
 	p.invite("shop", time.Hour)
-	p.fails(Probe(ctx, a), "does not answer as this arbiter")
+	p.fails(Probe(ctx, a), "did not authenticate as this arbiter")
 }
 
 func TestOverlappingCallsGetTheirOwnAnswers(t *testing.T) {

@@ -32,7 +32,7 @@ func TestAStandbySaysWhatIsWrongWithTheDiskOfItsCopy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, want := range []string{"is not there", "", "is full", "", "is read-only"} {
+	for i, want := range []string{"is missing", "", "is full", "", "is read-only"} {
 		if want == "" && said[i] != "" || !strings.Contains(said[i], want) {
 			t.Errorf("look %d: %q, want %q", i, said[i], want)
 		}

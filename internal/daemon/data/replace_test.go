@@ -82,7 +82,7 @@ func TestTheAlarmAboutAFullCopyEndsWithItsCause(t *testing.T) {
 		if (len(a) > 0) != step.alarm {
 			t.Fatalf("after %+v: %+v", step.st, a)
 		}
-		if strings.HasPrefix(step.st.Failed, "full") && (!strings.Contains(a[0].Text, "0 bytes, 7 inodes free on b") || !strings.Contains(a[0].Remedy, "make room")) {
+		if strings.HasPrefix(step.st.Failed, "full") && (!strings.Contains(a[0].Text, "0 bytes, 7 inodes free on b") || !strings.Contains(a[0].Remedy, "free up space")) {
 			t.Errorf("%+v", a[0])
 		}
 	}
@@ -95,7 +95,7 @@ func TestAFullDiskOfTheActiveIsNamedWithItsNumbers(t *testing.T) {
 		t.Error(got)
 	}
 	st.Volumes[0].FreeInodes = &none
-	if got := fullDisk(st); got != "the disk of /srv/.db is full: 4096 bytes, 0 inodes free" {
+	if got := fullDisk(st); got != "the disk holding /srv/.db is full: 4096 bytes, 0 inodes free" {
 		t.Error(got)
 	}
 	if st.Role = "standby"; fullDisk(st) != "" {

@@ -57,7 +57,7 @@ func TestANodeThatDoesNotKnowWhatItHadMakesNothing(t *testing.T) {
 	if err := os.WriteFile(v.file(), []byte(`{"files":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := v.keep(func(*disks.Kept) {}); err == nil || !strings.Contains(err.Error(), "remove it") {
+	if _, err := v.keep(func(*disks.Kept) {}); err == nil || !strings.Contains(err.Error(), "delete that file") {
 		t.Errorf("%v", err)
 	}
 }

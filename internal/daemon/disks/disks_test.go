@@ -59,10 +59,10 @@ func TestEachThingThatKeepsAVolumeAwayHasItsOwnRemedy(t *testing.T) {
 	}{
 		{"files where the data begin", PointFree(sv, v, "a", true), "on a: hanode volume adopt db/data --from " + v.Path + "; then apply"},
 		{"another backing directory", PointFree(sv, &elsewhere, "a", true), " --backing " + elsewhere.Backing + "; then apply"},
-		{"files on another node", PointFree(sv, v, "b", false), "move what is there away on b"},
+		{"files on another node", PointFree(sv, v, "b", false), "empty the directory on b"},
 		{"a file", PointFree(sv, &file, "a", true), "another path"},
-		{"a foreign backing directory", BackingFit(dir + "/b"), "move it away"},
-		{"no file system for it", BackingFit("/proc/1/d"), "backing ="},
+		{"a foreign backing directory", BackingFit(dir + "/b"), "move it elsewhere"},
+		{"no file system for it", BackingFit("/proc/1/d"), "set backing to"},
 	} {
 		if len(c.got) != 1 || !strings.Contains(c.got[0].Remedy, c.want) {
 			t.Errorf("%s: %+v, want the remedy %q", c.name, c.got, c.want)

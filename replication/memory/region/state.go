@@ -17,7 +17,7 @@ const (
 // Save returns an error and leaves the region unchanged. Do not store anything else in a region that is used with Save.
 func (r *Region) Save(state []byte) error {
 	if role, _ := r.app.Role(); role == Standby || role == Fenced {
-		return fmt.Errorf("cannot save region %s in role %v: %w", r.name, role, ErrFenced)
+		return fmt.Errorf("region %s: only the active process can save (current role: %v): %w", r.name, role, ErrFenced)
 	}
 	if err := r.roomFor(stateHead + len(state)); err != nil {
 		return err
