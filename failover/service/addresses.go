@@ -36,7 +36,7 @@ func (s *Runner) claimAddresses(ctx context.Context, m *Move) error {
 		s.AddStepOf(state.StepAddress, fmt.Sprintf("%s on %s, announced", p.Addr(), dev), "")
 	}
 	if err != nil {
-		s.noteFailure("the addresses could not be taken: "+err.Error(), "failover")
+		s.noteFailure("cannot assign the virtual IPs: "+err.Error(), "failover")
 		return err
 	}
 	if s.w.TellClients != nil {

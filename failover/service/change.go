@@ -55,7 +55,7 @@ func (s *Runner) ChangeSpec(next cluster.ServiceSpec) error {
 	s.next.Store(&next)
 	if !s.takeOrder(orderChange{}) {
 		s.next.Store(nil)
-		return fmt.Errorf("%s does not take orders now: hanode service restart %s", s.Name, s.Name)
+		return fmt.Errorf("%s is not accepting operations; run hanode service restart %s", s.Name, s.Name)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (s *Runner) changeProcesses(ctx context.Context) {
 	}
 	if err := s.exchangeProcesses(ctx, next); err != nil {
 		if ctx.Err() == nil {
-			s.noteFailure("its new processes cannot be run: "+err.Error(), next.OnFailure.Then)
+			s.noteFailure("cannot run the new processes: "+err.Error(), next.OnFailure.Then)
 		}
 		return
 	}

@@ -70,7 +70,7 @@ func (c *crew) exchange(ctx context.Context, p Supervisor) error {
 	case c.next <- next:
 		return <-next.begun
 	case <-c.ended:
-		return errors.New("the service ends here")
+		return errors.New("the service is shutting down on this node")
 	case <-ctx.Done():
 		return ctx.Err()
 	}

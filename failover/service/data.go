@@ -44,7 +44,7 @@ func (s *Runner) leadData(ctx context.Context, e cluster.Epoch) bool {
 	}
 	if err != nil {
 		if s.active.Load() && ctx.Err() == nil {
-			why := "its data could not be taken over: " + err.Error()
+			why := "cannot take over the service's data: " + err.Error()
 			s.mu.Lock()
 			news := s.outage.why != why
 			s.mu.Unlock()
@@ -102,7 +102,7 @@ func (s *Runner) drainData(ctx context.Context) error {
 		return nil
 	}
 	if err := s.data.Drain(ctx); err != nil {
-		return fmt.Errorf("finish what is in flight on the volumes of %s: %w", s.Name, err)
+		return fmt.Errorf("cannot complete the pending writes on the volumes of %s: %w", s.Name, err)
 	}
 	return nil
 }

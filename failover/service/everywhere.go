@@ -41,6 +41,6 @@ func (s *Runner) retryEverywhere() {
 	}
 	s.mu.Unlock()
 	if due {
-		s.postOrder(orderRestart{why: "it had given up"})
+		s.postOrder(orderRestart{why: "retrying after a failure"})
 	}
 }

@@ -53,5 +53,5 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 }
 
 func (f Flapping) String() string {
-	return fmt.Sprintf("it fails wherever it is started, %d times since it was served last: %s", f.moves, f.why)
+	return fmt.Sprintf("it fails on every node (%d failed starts since it was last available): %s", f.moves, f.why)
 }

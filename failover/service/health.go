@@ -70,9 +70,9 @@ func (s *Runner) notInTime(why string) string {
 			}
 		}
 	}
-	text := "it has not become ready"
+	text := "it did not become ready"
 	if most > 0 {
-		text = fmt.Sprintf("it has not become ready within start_timeout = %s", most)
+		text = fmt.Sprintf("it did not become ready within start_timeout = %s", most)
 	}
 	if why != "" {
 		text += ": " + why
@@ -148,7 +148,7 @@ func (s *Runner) noteFailureAs(role, why, then string) {
 	}
 	s.mu.Unlock()
 	s.Needs.lookAtOnce()
-	s.w.Log.Warn("the service does not run here", "service", s.Name, "why", why)
+	s.w.Log.Warn("the service has failed on this node", "service", s.Name, "why", why)
 	s.AddStep(why, "")
 	s.TellHealth()
 }
@@ -184,7 +184,7 @@ func lastWords(e *supervise.Event) string {
 		wait = 0
 	}
 	if text := e.Words.Last(wait); text != "" {
-		return "; its last words: " + text
+		return "; last output: " + text
 	}
 	return ""
 }
@@ -199,10 +199,10 @@ func (s *Runner) onProcess(e supervise.Event) {
 	case supervise.GaveUp:
 		if e.Role != s.role() {
 			// It was killed at the end of a tenure, or ended with it: what runs in the new role is not ill because of that.
-			log.Info("a process of the role of before ended", "role", e.Role, "why", e.Reason)
+			log.Info("a process of the previous role exited", "role", e.Role, "why", e.Reason)
 			return
 		}
-		log.Warn("a process is not started again", "why", e.Reason, "then", e.Then)
+		log.Warn("a process will not be restarted", "why", e.Reason, "then", e.Then)
 		s.noteFailureAs(e.Role, fmt.Sprintf("process %s: %s%s", e.Process, e.Reason, lastWords(&e)), e.Then)
 	case supervise.Exited, supervise.Restarting, supervise.StopKilled:
 		if e.Kind == supervise.Restarting && e.Role == s.role() {

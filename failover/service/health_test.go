@@ -60,7 +60,7 @@ func TestTheCauseHasTheLastWordsOfAProgramAlsoWhereTheMachineIsBusy(t *testing.T
 			words.End()
 		}()
 		s.onProcess(supervise.Event{Kind: supervise.GaveUp, Role: supervise.Active, Process: "p", Reason: "exited with status 3", Then: "failover", Words: words})
-		if why := s.WhyDown(); !strings.HasSuffix(why, "its last words: cannot read app.conf") {
+		if why := s.WhyDown(); !strings.HasSuffix(why, "last output: cannot read app.conf") {
 			t.Errorf("the cause is %q", why)
 		}
 	})

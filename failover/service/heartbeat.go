@@ -34,11 +34,11 @@ func (s *Runner) Hear(said Report) {
 	}
 	name := by.Process(said.PID)
 	if name == "" {
-		s.w.Log.Debug("a report of a process that has ended", "service", s.Name, "pid", said.PID)
+		s.w.Log.Debug("ignoring a report from a process that has exited", "service", s.Name, "pid", said.PID)
 		return
 	}
 	if !said.Healthy {
-		s.w.Log.Warn("a process says that it cannot go on", "service", s.Name, "process", name, "pid", said.PID, "why", said.Text)
+		s.w.Log.Warn("a process reported a fatal error", "service", s.Name, "process", name, "pid", said.PID, "why", said.Text)
 		by.SaidFailed(name, strings.ToValidUTF8(said.Text, "?"))
 		return
 	}

@@ -54,7 +54,7 @@ func (s *Runner) runHooks(ctx context.Context, at string, m *Move) error {
 		err = fmt.Errorf("hook %s (%s): %w", h.Name, at, err)
 		if h.MayFail {
 			s.AddStep(err.Error(), "ignored because of may_fail")
-			s.w.Log.Warn("a hook with may_fail has failed", "service", s.Name, "err", err)
+			s.w.Log.Warn("a hook with may_fail failed", "service", s.Name, "err", err)
 			s.w.Clear(alarm.HookFailed, object)
 			continue
 		}
@@ -88,10 +88,10 @@ func (s *Runner) runOneHook(ctx context.Context, sv *cluster.ServiceSpec, h *clu
 	}
 	err = s.w.run(ctx, p)
 	if err != nil && p.Lingers && !s.MayServe(s.w.Now()) {
-		return errors.New("the lease ended while it ran")
+		return errors.New("the lease expired while the hook was running")
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("not done within %v", h.Timeout)
+		return fmt.Errorf("timed out after %v", h.Timeout)
 	}
 	return err
 }

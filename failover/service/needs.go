@@ -99,7 +99,7 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 	case d.checked.failed != "":
 		return d.checked.failed
 	case d.looked != 0 && now.Sub(d.looked) >= lookStale:
-		return fmt.Sprintf("its programs, users and directories could not be looked at for %s: a file system or a directory service hangs", now.Sub(d.looked).Round(time.Second))
+		return fmt.Sprintf("checking its programs, users and directories has been blocked for %s; a file system or directory service is hung", now.Sub(d.looked).Round(time.Second))
 	}
 	return cmp.Or(d.cut, d.doubtForTakeover())
 }

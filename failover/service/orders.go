@@ -157,8 +157,8 @@ func (s *Runner) orderOnLoop(o any) {
 	if s.takeOrder(o) {
 		return
 	}
-	s.w.Log.Error("a service does not take orders any more", "service", s.Name, "order", fmt.Sprintf("%T", o))
-	why := fmt.Errorf("%s does not take orders any more: look at its processes and hooks on this node", s.Name)
+	s.w.Log.Error("a service is no longer accepting operations", "service", s.Name, "order", fmt.Sprintf("%T", o))
+	why := fmt.Errorf("%s is no longer accepting operations; check its processes and hooks on this node", s.Name)
 	refuseOrder(s.w.StepNow, s.No, o, why, why)
 }
 
@@ -186,7 +186,7 @@ func (s *Runner) retire(err error) {
 				c.gate = nil
 				o = c
 			}
-			refuseOrder(s.w.Step, s.No, o, fmt.Errorf("%s ends here, or %w", s.Name, decide.ErrMadeAnew), s.unended)
+			refuseOrder(s.w.Step, s.No, o, fmt.Errorf("%s is shutting down on this node, or %w", s.Name, decide.ErrMadeAnew), s.unended)
 		default:
 			return
 		}
@@ -213,6 +213,6 @@ func (s *Runner) isCurrent(e cluster.Epoch) bool {
 // postOrder hands an order to the service's own goroutine from another one.
 func (s *Runner) postOrder(o any) {
 	if !s.takeOrder(o) {
-		s.w.Log.Error("a service does not take orders any more", "service", s.Name)
+		s.w.Log.Error("a service is no longer accepting operations", "service", s.Name)
 	}
 }

@@ -67,7 +67,7 @@ func (s *Runner) judgeStandbyChecks() {
 		}
 		switch c := d.checks[k.Name]; {
 		case c.State == agent.StateFailed, c.State == agent.StateFailing && c.LastOK == 0:
-			failed = append(failed, "check "+k.Name+" fails: "+c.Output)
+			failed = append(failed, "check "+k.Name+" is failing: "+c.Output)
 		case c.LastOK == 0:
 			v.pending = true
 		}

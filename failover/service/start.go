@@ -49,21 +49,21 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 		if errors.Is(err, context.Canceled) {
 			return
 		}
-		s.noteFailure("the processes could not be started: "+err.Error(), s.Spec().OnFailure.Then)
+		s.noteFailure("cannot start the processes: "+err.Error(), s.Spec().OnFailure.Then)
 		s.RecordSteps()
 		return
 	}
 	switch {
 	case len(s.Spec().Processes) == 0:
 	case hot:
-		s.AddStepOf(state.StepNotified, "processes told that they are active", "")
+		s.AddStepOf(state.StepNotified, "processes notified of their promotion", "")
 	default:
 		s.AddStep("processes started", "")
 	}
 	s.runHooks(ctx, "after-start", move)
 	s.noteUp()
 	if len(s.Spec().Checks) == 0 {
-		s.noteReady("processes run")
+		s.noteReady("processes running")
 	}
 	s.RecordSteps()
 }
@@ -93,7 +93,7 @@ func (s *Runner) startStandby(ctx context.Context) {
 		})
 		if err != nil {
 			if !errors.Is(err, context.Canceled) {
-				s.noteFailure("the standby could not be started: "+err.Error(), "ignore")
+				s.noteFailure("cannot start the standby processes: "+err.Error(), "ignore")
 			}
 			return
 		}
@@ -118,7 +118,7 @@ func (s *Runner) startEverywhere(ctx context.Context) {
 	s.halted.Store(false)
 	if err := s.procs.Start(ctx, supervise.Active, 0); err != nil {
 		if ctx.Err() == nil {
-			s.noteFailure("the processes could not be started: "+err.Error(), "ignore")
+			s.noteFailure("cannot start the processes: "+err.Error(), "ignore")
 		}
 		return
 	}
@@ -128,7 +128,7 @@ func (s *Runner) startEverywhere(ctx context.Context) {
 	s.mu.Unlock()
 	s.TellHealth()
 	if len(s.Spec().Checks) == 0 {
-		s.noteReady("processes run")
+		s.noteReady("processes running")
 	}
 }
 
@@ -154,7 +154,7 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 		return s.procs.Start(ctx, supervise.Active, cluster.Epoch(s.epoch.Load()))
 	})
 	if err != nil && !errors.Is(err, context.Canceled) {
-		s.noteFailure("it could not be started again after a move that did not take place: "+err.Error(), s.Spec().OnFailure.Then)
+		s.noteFailure("cannot restart the processes after an aborted move: "+err.Error(), s.Spec().OnFailure.Then)
 	}
 }
 
@@ -173,14 +173,14 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 	s.halted.Store(false)
 	if err := s.unlessStopped(ctx, func(ctx context.Context) error { return s.procs.Start(ctx, role, cluster.Epoch(s.epoch.Load())) }); err != nil {
 		if !errors.Is(err, context.Canceled) {
-			s.noteFailure("start again: "+err.Error(), s.Spec().OnFailure.Then)
+			s.noteFailure("cannot restart the processes: "+err.Error(), s.Spec().OnFailure.Then)
 		}
 		return
 	}
 	s.runHooks(ctx, "after-start", nil)
 	s.noteUp()
 	if len(s.Spec().Checks) == 0 {
-		s.noteReady("processes run again")
+		s.noteReady("processes running again")
 	}
 	s.mu.Lock()
 	untold := role == supervise.Active && s.told.Outcome == ""

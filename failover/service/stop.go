@@ -23,12 +23,12 @@ func (s *Runner) stopProcesses(ctx context.Context) error {
 // makeReadyToMove stops, in good order, what must not run on two nodes: everything cold; everything at all when the service is to stop.
 func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 	if !s.isCurrent(o.epoch) {
-		return errors.New("the tenure has ended meanwhile")
+		return errors.New("this node is no longer active")
 	}
 	s.prepared = true
 	if !s.Spec().Hot() || o.stop {
 		if err := s.stopProcesses(ctx); err != nil {
-			return fmt.Errorf("stop the processes of %s: %w", s.Name, err)
+			return fmt.Errorf("cannot stop the processes of %s: %w", s.Name, err)
 		}
 	} else if !s.halted.Load() {
 		s.runHooks(ctx, "before-stop", nil)
@@ -63,7 +63,7 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 // stopForRestart stops the processes, and begins their health anew.
 func (s *Runner) stopForRestart(ctx context.Context) bool {
 	if err := s.stopProcesses(ctx); err != nil {
-		s.noteFailure("stop for a restart: "+err.Error(), s.Spec().OnFailure.Then)
+		s.noteFailure("cannot stop the processes for a restart: "+err.Error(), s.Spec().OnFailure.Then)
 		return false
 	}
 	s.life.Add(1)
@@ -81,10 +81,10 @@ func (s *Runner) restUnderLease(ctx context.Context) {
 	}
 	s.rested.Store(int64(s.w.Now()))
 	if err := s.stopProcesses(ctx); err != nil {
-		s.w.Log.Warn("stop the processes", "service", s.Name, "err", err)
+		s.w.Log.Warn("cannot stop the processes", "service", s.Name, "err", err)
 	}
 	if err := s.drainData(ctx); err != nil {
-		s.w.Log.Warn("the service ends with operations in flight", "service", s.Name, "err", err)
+		s.w.Log.Warn("the service is stopping with writes still pending", "service", s.Name, "err", err)
 	}
 	s.runHooks(ctx, "after-stop", nil)
 }
@@ -96,7 +96,7 @@ func (s *Runner) stopByOrder(ctx context.Context) {
 		defer s.runHooks(ctx, "after-stop", nil)
 	}
 	if err := s.procs.Stop(ctx); err != nil {
-		s.w.Log.Warn("stop the processes", "service", s.Name, "err", err)
+		s.w.Log.Warn("cannot stop the processes", "service", s.Name, "err", err)
 	}
 }
 
@@ -110,10 +110,10 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 	s.w.Step(decide.Shut{Service: s.No, Epoch: o.epoch, Err: err})
 	if len(s.Addresses) > 0 {
 		if e := s.w.Addresses.Drop(s.No); e != nil {
-			s.w.Log.Error("take the addresses away", "service", s.Name, "err", e)
+			s.w.Log.Error("cannot remove the virtual IPs", "service", s.Name, "err", e)
 		}
 		if _, e := s.w.Sever(s.Addresses); e != nil {
-			s.w.Log.Warn("destroy the sockets on the addresses", "service", s.Name, "err", e)
+			s.w.Log.Warn("cannot close the sockets on the virtual IPs", "service", s.Name, "err", e)
 		}
 	}
 	if o.planned && err == nil && s.Spec().Hot() && s.data == nil && s.allRunning() {
@@ -124,14 +124,14 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 		}
 	}
 	if e := s.procs.Kill(ctx); e != nil {
-		s.w.Log.Error("kill the processes", "service", s.Name, "err", e)
+		s.w.Log.Error("cannot kill the processes", "service", s.Name, "err", e)
 		if err != nil {
 			return
 		}
 	}
 	// A process that is born into a frozen group never gets to its exec, and the thread that made it waits for that.
 	if e := s.procs.Thaw(); e != nil {
-		s.w.Log.Error("thaw the group of the processes", "service", s.Name, "err", e)
+		s.w.Log.Error("cannot thaw the service's cgroup", "service", s.Name, "err", e)
 		return
 	}
 	if s.data != nil {
@@ -139,7 +139,7 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 		e := s.data.Gone(c)
 		cancel()
 		if e != nil {
-			s.w.Log.Error("end the volume server", "service", s.Name, "err", e)
+			s.w.Log.Error("cannot stop the volume server", "service", s.Name, "err", e)
 			return
 		}
 	}
@@ -186,14 +186,14 @@ func (s *Runner) stopForGood() {
 		s.runHooks(ctx, "before-stop", nil)
 	}
 	if err := s.procs.Stop(ctx); err != nil {
-		s.w.Log.Warn("stop the processes", "service", s.Name, "err", err)
+		s.w.Log.Warn("cannot stop the processes", "service", s.Name, "err", err)
 	}
 	if s.RunsEverywhere() {
 		s.runHooks(ctx, "after-stop", nil)
 	}
 	if len(s.Addresses) > 0 {
 		if err := s.w.Addresses.Drop(s.No); err != nil {
-			s.w.Log.Warn("take the addresses away", "service", s.Name, "err", err)
+			s.w.Log.Warn("cannot remove the virtual IPs", "service", s.Name, "err", err)
 		}
 	}
 }

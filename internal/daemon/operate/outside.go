@@ -82,7 +82,7 @@ func CheckHealth(addr string) error {
 		return nil
 	}
 	if ap, err := netip.ParseAddrPort(addr); err != nil || ap.Port() == 0 {
-		return fmt.Errorf("--health %s: give an address of this machine and a port, as 127.0.0.1:9744", addr)
+		return fmt.Errorf("invalid --health %s: expected a local address and port, such as 127.0.0.1:9744", addr)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func (b *Backend) Serve(ctx context.Context, socket, group string, metrics http.
 			p, ok := link.PeerOf(c)
 			switch {
 			case !ok:
-				return api.Caller{}, errors.New("nobody is known at the other end")
+				return api.Caller{}, errors.New("the peer is not authenticated")
 			case p.Role == pki.RoleOperator:
 				b.Log.Info("a remote operator has connected", "who", p.Name, "from", c.RemoteAddr())
 				return api.Caller{Operator: p.Name, Role: func() string { return b.OperatorRole(p.ID) }}, nil

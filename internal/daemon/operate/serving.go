@@ -24,7 +24,7 @@ func (b *Backend) servingPage() http.HandlerFunc {
 		word := r.URL.Query().Get("known")
 		known, err := strconv.ParseUint(cmp.Or(word, "0"), 10, 64)
 		if err != nil {
-			http.Error(w, "known is not a number: give the epoch of the last answer", http.StatusBadRequest)
+			http.Error(w, "the parameter known must be a number (the epoch of the last response)", http.StatusBadRequest)
 			return
 		}
 		s := b.Cfg.Services.Service(r.PathValue("name"))

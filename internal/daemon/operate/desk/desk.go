@@ -64,7 +64,7 @@ func (b *Desk) Signed(o api.Order, cmd *state.Command) *state.Command {
 }
 
 func NoService(name string) error {
-	return api.Errorf(api.CodeNotFound, "there is no service %s: hanode status lists them", name)
+	return api.Errorf(api.CodeNotFound, "there is no service %s; hanode status lists the services", name)
 }
 
 // base numbers the state that a plan rests on: it grows with everything that happens to members, services and spec, and with nothing else.
@@ -87,16 +87,16 @@ func (b *Desk) CheckBase(ctx context.Context, o api.Order) error {
 	wait, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
 	if err := b.Member.WaitJoined(wait); err != nil {
-		return cmp.Or(b.NoQuorum(), error(&api.Error{Code: api.CodeNoQuorum, What: "order refused", Why: err.Error(), Do: "hanode status; or give the order on another node"}))
+		return cmp.Or(b.NoQuorum(), error(&api.Error{Code: api.CodeNoQuorum, What: "command refused", Why: err.Error(), Do: "check hanode status, or run the command on another node"}))
 	}
 	if now := b.base(); o.Base != 0 && o.Base != now && !o.Plan {
-		return &api.Error{Code: api.CodeMoved, What: "order refused", Why: fmt.Sprintf("it rests on the state %d, and by now it is %d", o.Base, now), Do: "look at the plan again: --plan"}
+		return &api.Error{Code: api.CodeMoved, What: "command refused", Why: fmt.Sprintf("the cluster has changed since the plan was made (state %d then, %d now)", o.Base, now), Do: "review the plan again with --plan"}
 	}
 	return nil
 }
 
 func NoMember(name string) error {
-	return api.Errorf(api.CodeNotFound, "there is no member %s: hanode member list", name)
+	return api.Errorf(api.CodeNotFound, "there is no member %s; see hanode member list", name)
 }
 
 func MillisOr(ms int64) api.Millis {
@@ -125,7 +125,7 @@ func (b *Desk) Commit(ctx context.Context, cmd *state.Command) (state.Outcome, e
 		if e := b.NoQuorum(); e != nil {
 			return o, e
 		}
-		return o, api.Errorf(api.CodeNoQuorum, "no leader took the order: %v", err)
+		return o, api.Errorf(api.CodeNoQuorum, "no leader accepted the command: %v", err)
 	case err != nil:
 		return o, api.Errorf(api.CodeNoQuorum, "%v", err)
 	case o.Err() != nil:
@@ -154,8 +154,8 @@ func (b *Desk) NoQuorum() error {
 		return nil
 	}
 	who := strings.Join(silent, " and ")
-	return &api.Error{Code: api.CodeNoQuorum, What: "no order can be recorded: there is no quorum", Why: fmt.Sprintf("%d of %d votes are heard and %d are needed: %s cannot be reached", heard, total, needed, who),
-		Do: fmt.Sprintf("start %s again; what is gone for good is left behind by: hanode recover --keep %s", who, b.Self)}
+	return &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: fmt.Sprintf("%d of %d voters are reachable and %d are needed (unreachable: %s)", heard, total, needed, who),
+		Do: fmt.Sprintf("bring %s back online. If the loss is permanent, run hanode recover --keep %s", who, b.Self)}
 }
 
 // Refused is a refusal for safety.

@@ -97,7 +97,7 @@ func (m *Moves) save(exists func(string) bool) error {
 		return err
 	}
 	if err := smallfile.ReplaceSoon(m.path, b, 0o600); err != nil {
-		return fmt.Errorf("keep the last moves: %w", err)
+		return fmt.Errorf("cannot save the last move of each service: %w", err)
 	}
 	m.dirty = false
 	return nil
@@ -126,5 +126,5 @@ func Forgotten(target string, s *state.State) error {
 	if !ok || err != nil || n == 0 || n > s.LastDecision || s.Decision(n) != nil || len(s.Decisions) == 0 {
 		return nil
 	}
-	return api.Errorf(api.CodeNotFound, "D-%d is older than what is kept: the oldest decision here is D-%d, and beside these the last move of each service: hanode explain SERVICE", n, s.Decisions[0].ID)
+	return api.Errorf(api.CodeNotFound, "D-%d is no longer in the log; the oldest decision is D-%d. The last move of each service is always kept: run hanode explain SERVICE", n, s.Decisions[0].ID)
 }

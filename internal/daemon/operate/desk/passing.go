@@ -40,12 +40,12 @@ func Passes(err error) (passing, bool) {
 	case errors.As(err, &own):
 		return own, true
 	case errors.As(err, &r) && r.Soon:
-		return passing{err, "a node that has just been started: " + r.Why, PassesWithin}, true
+		return passing{err, "a node that has just started: " + r.Why, PassesWithin}, true
 	case errors.Is(err, decide.ErrMadeAnew):
-		return passing{err, "the service, which is just being made anew for its new spec", PassesWithin}, true
+		return passing{err, "the service to restart with its new spec", PassesWithin}, true
 	}
 	if few := (member.FewClocks{}); errors.As(err, &few) {
-		return passing{err, "the clocks of most members, which are told soon after a start", clocksTold}, true
+		return passing{err, "a majority of the members to report their clocks", clocksTold}, true
 	}
 	return passing{}, false
 }

@@ -97,7 +97,7 @@ func (b *Desk) Peer(name string) (*api.Client, error) {
 			return b.Forward(m), nil
 		}
 		if time.Now().After(end) {
-			return nil, fmt.Errorf("%s is not heard", name)
+			return nil, fmt.Errorf("%s is unreachable", name)
 		}
 	}
 }

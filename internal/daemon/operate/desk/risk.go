@@ -32,7 +32,7 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	case len(safe) == 0:
 		risk.Text = "nothing, because no replica is affected"
 	case len(safe) > mostListed:
-		risk.Text = fmt.Sprintf("nothing, because the replicas of %d services were checked", len(safe))
+		risk.Text = fmt.Sprintf("nothing, because the replicas of all %d services were checked", len(safe))
 	default:
 		risk.Text = "nothing, because " + strings.Join(safe, "; ")
 	}
@@ -79,7 +79,7 @@ func remediesFor(inv *loss.Inventory, a *loss.Answer) (steps []string) {
 	case active < 0:
 		steps = append(steps, fmt.Sprintf("start the service and let another replica catch up (hanode service start %s, then hanode wait %[1]s --for in-sync)", a.Service))
 	case slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Node != inv.Replicas[active].Node }):
-		steps = append(steps, "see why a replica does not follow the active (hanode volume status "+a.Service+", hanode site status)")
+		steps = append(steps, "find out why a replica is not replicating from the active node (hanode volume status "+a.Service+", hanode site status)")
 	default:
 		steps = append(steps, fmt.Sprintf("let another replica catch up (hanode wait %s --for in-sync; in mode async, hanode service stop %[1]s)", a.Service))
 	}
@@ -120,9 +120,9 @@ func (g Guard) advice(open []loss.Answer) string {
 		}
 	}
 	if len(steps) == 0 {
-		return "to give this data up, " + discard
+		return "to discard this data, " + discard
 	}
-	return strings.Join(steps, "; ") + ". To give this data up instead, " + discard
+	return strings.Join(steps, "; ") + ". To discard this data instead, " + discard
 }
 
 // Fill sets the risk of a plan, and the services that the command must name with --discard.

@@ -109,9 +109,9 @@ func whyBarred(c *decide.Core, v *state.Service) string {
 	case !quorum || !c.Joined() || self == nil:
 		return "its site has no quorum"
 	case v.Lock.Ticket.Phase == ticket.Blank:
-		return "its site has not heard yet who holds the service"
+		return "its site does not know yet which site owns the service"
 	case v.Lock.Ticket.Elsewhere() && v.Lock.Holder.Node != 0:
-		return fmt.Sprintf("%s served it last at its site, and has not said that it has stopped (start it, or: hanode member remove %[1]s)", c.State().MemberName(v.Lock.Holder.Node))
+		return fmt.Sprintf("%s was the last active node at its site and has not confirmed that it stopped (start it, or run hanode member remove %[1]s)", c.State().MemberName(v.Lock.Holder.Node))
 	case self.Drained:
 		return "it is drained (hanode member undrain " + self.Name + ")"
 	case v.Stopped:
@@ -143,7 +143,7 @@ func (b *Desk) SharedNow() []Shared {
 			s.Lock.PeerHeardMs = api.Ms(time.Since(heard))
 		}
 		if l := s.Lock; l.ConcededTerm != "" && l.Release != nil && (l.Released && s.Term == l.Release.Term || !l.Released && s.Term == l.Release.Term+1) && time.Since(heard) > SilentAfter {
-			s.Notes = append(s.Notes, fmt.Sprintf("if %s is running, does not serve it, and only the WAN link is down, run there: hanode site claim %s --conceded-term=%s", s.Peer, s.Name, s.Lock.ConcededTerm))
+			s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Name, s.Lock.ConcededTerm))
 		}
 	}
 	return all
@@ -152,8 +152,8 @@ func (b *Desk) SharedNow() []Shared {
 // HeldHere refuses an order on a service that another site holds.
 func (b *Desk) HeldHere(order, service string) error {
 	if s := SharedNamed(member.Ask(b.Member, SharedOf), service); s != nil && s.State == api.SiteAway {
-		return api.Refusal(order+" of "+service+" refused", s.Holder+" holds it",
-			fmt.Sprintf("give the order on a node at %s; or bring it here: hanode site switchover %s", s.Holder, service))
+		return api.Refusal(order+" of "+service+" refused", s.Holder+" owns the service",
+			fmt.Sprintf("run the command on a node at %s, or move the service here with hanode site switchover %s", s.Holder, service))
 	}
 	return nil
 }

@@ -33,16 +33,16 @@ func (b *Orders) MemberSet(ctx context.Context, r api.MemberRequest, p api.Progr
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	}
 	if len(next.ReachedAt) > 0 && level < state.KnowsMachines {
-		return nil, api.Refusal(refused, fmt.Sprintf("--reached-at needs feature level %d, and the cluster has %d", state.KnowsMachines, level),
-			"when all members run this version: hanode upgrade finish")
+		return nil, api.Refusal(refused, fmt.Sprintf("--reached-at requires feature level %d, but the cluster is at level %d", state.KnowsMachines, level),
+			"upgrade all members to this version, then run hanode upgrade finish")
 	}
 	if len(was.ReachedAt) > 0 && len(next.ReachedAt) == 0 && len(r.ReachedAt) == 0 {
-		return nil, api.Refusal(refused, fmt.Sprintf("%s is behind NAT at %v, and the new address has no public address", r.Name, was),
+		return nil, api.Refusal(refused, fmt.Sprintf("%s is behind NAT at %v, but no public address was given for the new address", r.Name, was),
 			`add --reached-at PUBLIC-IP, or --reached-at "" if it is no longer behind NAT`)
 	}
-	text := r.Name + " is changed"
+	text := r.Name + " was updated"
 	if !slices.Equal(was.Addrs, next.Addrs) {
-		text += "; its daemon listens there from its next start on"
+		text += "; its daemon listens on the new addresses after its next restart"
 		addrs, _, err := next.Parsed()
 		if err == nil {
 			_, err = desk.Persist(ctx, p, func() (any, error) { return nil, b.reachable(r.Name, addrs) })

@@ -73,7 +73,7 @@ func (b *Orders) CertRenew(ctx context.Context, r api.CertRequest, p api.Progres
 	var out *api.Outcome
 	for _, name := range names {
 		var err error
-		out, err = b.CommitOne(ctx, r.Order, "cert-renew", fmt.Sprintf("%s wants the certificate of %s renewed", r.Who, strings.Join(names, ", ")), "", &state.Command{MemberSet: &state.MemberSet{Name: name, Renew: true}})
+		out, err = b.CommitOne(ctx, r.Order, "cert-renew", fmt.Sprintf("%s requested a new certificate for %s", r.Who, strings.Join(names, ", ")), "", &state.Command{MemberSet: &state.MemberSet{Name: name, Renew: true}})
 		if err != nil || r.Plan {
 			return out, err
 		}
@@ -97,11 +97,11 @@ func (b *Orders) CertRenew(ctx context.Context, r api.CertRequest, p api.Progres
 	b.Cfg.News.Wait(ctx, func() bool { _, late := waiting(); return len(late) == 0 })
 	away, late := waiting()
 	if len(late) > 0 {
-		return nil, &api.Error{Code: api.CodeTimeout, What: "not renewed yet: " + strings.Join(late, ", "), Why: "a member looks every ten seconds, and says in its log what keeps it", Do: "hanode cert status"}
+		return nil, &api.Error{Code: api.CodeTimeout, What: "certificates not renewed yet: " + strings.Join(late, ", "), Why: "each member checks every 10 seconds, and logs the reason if it cannot renew its certificate", Do: "hanode cert status"}
 	}
-	out.Text = fmt.Sprintf("renewed: %d of %d certificates; connections and leases were not touched", len(names)-len(away), len(names))
+	out.Text = fmt.Sprintf("renewed %d of %d certificates without interrupting connections or leases", len(names)-len(away), len(names))
 	if len(away) > 0 {
-		out.Text += "; " + strings.Join(away, ", ") + " will when heard again"
+		out.Text += "; " + strings.Join(away, ", ") + " will renew when reachable again"
 	}
 	out.TookMs, out.OutageMs, out.ReadyMs, out.Next = api.Ms(time.Since(began)), api.Ms(-time.Millisecond), api.Ms(-time.Millisecond), []string{"hanode cert status"}
 	return out, nil

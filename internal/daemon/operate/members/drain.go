@@ -21,7 +21,7 @@ func (b *Orders) Undrain(ctx context.Context, r api.MemberRequest, _ api.Progres
 	if err := b.KnownMember(r.Name); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, r.Order, "undrain", r.Name+" may carry services again, ordered by "+r.Who, r.Name+" may carry services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
+	return b.CommitOne(ctx, r.Order, "undrain", r.Name+" was undrained by "+r.Who, r.Name+" can run services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
 }
 
 // Drain moves every service off a member, and returns when none is active there.
@@ -32,7 +32,7 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 	}
 	stuck := stuck(leaving)
 	if len(stuck) > 0 && !r.AllowDown && !r.Plan {
-		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "hanode status; or let it stop there: hanode member drain --allow-down "+r.Name)
+		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
 	}
 	if r.Plan {
 		if err := b.CheckBase(ctx, r.Order); err != nil {
@@ -48,7 +48,7 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 		plan.Risk, plan.Warnings = b.MoveRisk(ctx, moves...), append(plan.Warnings, b.StopWarnings(ctx, stuck...)...)
 		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}
-	out, err := b.CommitOne(ctx, r.Order, "drain", r.Name+" is drained, ordered by "+r.Who, r.Name+" carries no service, and takes none until hanode member undrain "+r.Name,
+	out, err := b.CommitOne(ctx, r.Order, "drain", r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
 	if err != nil {
 		return out, err
@@ -121,7 +121,7 @@ func drainPlan(r api.MemberRequest, l []leaver, h *forecast.History) *api.Plan {
 	if len(p.Forecasts) > 1 {
 		p.Warnings = append(p.Warnings, "the services move at the same time, so each may take longer than when it was measured")
 	}
-	p.Steps = append(p.Steps, api.Step{Text: "keep services off " + r.Name + " until undrain", Who: []string{r.Name}})
+	p.Steps = append(p.Steps, api.Step{Text: "keep services off " + r.Name + " until it is undrained", Who: []string{r.Name}})
 	for i := range p.Steps {
 		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
 	}
@@ -173,7 +173,7 @@ func (b *Orders) leavingNow(name string) ([]leaver, error) {
 	case m == nil:
 		return nil, desk.NoMember(name)
 	case m.Role == cluster.RoleWitness:
-		return nil, &api.Error{Code: api.CodeUsage, What: name + " is a witness", Why: "it carries no service that could be moved off", Do: "to give the cluster another one: hanode member replace " + name}
+		return nil, &api.Error{Code: api.CodeUsage, What: name + " is a witness", Why: "a witness runs no services, so there is nothing to drain", Do: "to replace the witness, run hanode member replace " + name}
 	case soon != nil:
 		return out, soon
 	}

@@ -29,13 +29,13 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 	_, mine, _ := b.Member.Group().Leader()
 	switch {
 	case target == "":
-		return nil, api.Errorf(api.CodeNotFound, "there is no member %s with a vote: hanode member list", r.To)
+		return nil, api.Errorf(api.CodeNotFound, "%s is not a voting member; see hanode member list", r.To)
 	case leads == "" && !mine:
-		return nil, api.Errorf(api.CodeNoQuorum, "nobody leads at present: hanode status")
+		return nil, api.Errorf(api.CodeNoQuorum, "the cluster currently has no leader; see hanode status")
 	case leads == r.To:
-		return &api.Outcome{Text: r.To + " leads already", Next: []string{"hanode leader"}}, nil
+		return &api.Outcome{Text: r.To + " is already the leader", Next: []string{"hanode leader"}}, nil
 	case r.Plan:
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "hand the lead to " + r.To}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "transfer leadership to " + r.To}}, Risk: api.NoReplicaAffected})}, nil
 	case mine:
 		if err := b.Member.Group().TransferTo(ctx, target); err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
@@ -46,7 +46,7 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
 		}
 	case r.Via != "":
-		return nil, api.Errorf(api.CodeFailed, "the lead has just moved: hanode leader, then try again")
+		return nil, api.Errorf(api.CodeFailed, "the leader has just changed; check hanode leader and try again")
 	default:
 		if leader.Role == cluster.RoleWitness {
 			leader = to
@@ -68,5 +68,5 @@ func (b *Orders) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (
 	}); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", r.To+" leads the group, ordered by "+r.Who, r.To+" leads", &state.Command{})
+	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", r.To+" was made the leader by "+r.Who, r.To+" is now the leader", &state.Command{})
 }

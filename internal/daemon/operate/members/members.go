@@ -60,8 +60,8 @@ func (b *Orders) reachable(name string, addrs []netip.AddrPort) error {
 	} else {
 		next = append([]string{keep.String()}, next...)
 	}
-	return &plan.Refusal{Soon: fresh, What: "change of " + name + " refused", Why: fmt.Sprintf("no path to it would be left: it runs, and listens on %s", keep),
-		Do: fmt.Sprintf("keep that one until it was started again: hanode member set %s --advertise %s, restart hanode on %s, then this command again", name, strings.Join(next, " --link "), name)}
+	return &plan.Refusal{Soon: fresh, What: "change of " + name + " refused", Why: fmt.Sprintf("the member would become unreachable, because its running daemon listens on %s", keep),
+		Do: fmt.Sprintf("keep that address until the daemon has restarted. Run hanode member set %s --advertise %s, restart hanode on %s, then repeat this command", name, strings.Join(next, " --link "), name)}
 }
 
 func addrTexts(in []netip.AddrPort) (out []string) {
@@ -84,9 +84,9 @@ func (b *Orders) canLose(what, name string, first bool) error {
 			return
 		}
 		if !first && servesHere(c, name) {
-			why, do = name+" has active services", "hanode status; move its services away first: hanode member drain "+name
+			why, do = name+" has active services", "move its services away first with hanode member drain "+name
 			if m.No != c.Self() && !c.Alive(m.No) {
-				do = "wait for the failover. If none follows, hanode status names the command that starts them on another node"
+				do = "wait for the failover. If there is none, hanode status shows the command that starts the services on another node"
 			}
 			return
 		}
@@ -98,7 +98,7 @@ func (b *Orders) canLose(what, name string, first bool) error {
 			}
 		}
 		if !c.State().Group.Majority(alive) || alive.Len() < rest.Majority() {
-			why, do = "the others that are heard are no majority of the voters", "hanode status; start the members that are silent first"
+			why, do = "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status"
 		}
 	})
 	if !known {
@@ -127,7 +127,7 @@ func (b *Orders) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Pr
 		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
 	}
 	return b.CommitOne(ctx, r.Order, "member-remove", r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
-		strings.Join(append([]string{r.Name + " is removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
+		strings.Join(append([]string{r.Name + " was removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
 }
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
@@ -150,9 +150,9 @@ func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.P
 	}
 	if r.Plan {
 		plan := &api.Plan{Order: "replacement of " + r.Name, Warnings: removal.warnings, Steps: []api.Step{
-			{N: 1, Of: 3, Text: "make a token for the new " + role, Who: []string{b.Self}},
-			{N: 2, Of: 3, Text: "let it join with the token, by your hand"},
-			{N: 3, Of: 3, Text: "take the vote of the old " + r.Name + " away"}}}
+			{N: 1, Of: 3, Text: "create a token for the new " + role, Who: []string{b.Self}},
+			{N: 2, Of: 3, Text: "join the new member with the token (manual step)"},
+			{N: 3, Of: 3, Text: "remove the old " + r.Name + " from the voters"}}}
 		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+removal.Discarded(), "; ")
@@ -160,7 +160,7 @@ func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.P
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Token: t, Text: "join the new " + role + " with this token; it takes the place of " + r.Name, Decision: t.Decision}, nil
+	return &api.Outcome{Token: t, Text: "join the new " + role + " with this token; it replaces " + r.Name, Decision: t.Decision}, nil
 }
 
 // Leave takes this node out of the cluster when other nodes have its services. With force, those stop that nobody can take.
@@ -177,21 +177,21 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 		return nil, err
 	}
 	if left := stuck(leaving); len(left) > 0 && !r.Force {
-		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+strings.Join(left, ", "), "hanode status; or let it stop: hanode leave --force")
+		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+desk.ServiceList(left), "see hanode status for the reason. To stop such services instead, run hanode leave --force")
 	}
 	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
 	removal := b.assessRemoval(ctx, "removal", name)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
-	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" leaves the cluster"), Plan: r.Plan, Discard: r.Discard},
+	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" is leaving the cluster"), Plan: r.Plan, Discard: r.Discard},
 		Name: name, AllowDown: r.Force}
 	if r.Plan {
 		plan := drainPlan(of, leaving, b.services.History())
 		plan.Warnings = slices.Concat(plan.Warnings, removal.warnings, b.stillNamed(name))
 		removal.Fill(plan, r.Order)
 		plan.Order = "removal of " + name
-		plan.Steps[len(plan.Steps)-1].Text = "take " + name + " out of the cluster, and end its daemon"
+		plan.Steps[len(plan.Steps)-1].Text = "remove " + name + " from the cluster and stop its daemon"
 		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}
 	if len(leaving) > 0 {

@@ -44,7 +44,7 @@ func (b *Orders) Operators(context.Context) ([]api.RemoteOperator, error) {
 // OperatorCreate makes a pass.
 func (b *Orders) OperatorCreate(ctx context.Context, r api.OperatorRequest, p api.Progress) (*api.Pass, error) {
 	if !slices.Contains(api.RemoteRoles, r.Role) {
-		return nil, api.Errorf(api.CodeUsage, "role %q: choose one of %s", r.Role, strings.Join(api.RemoteRoles, ", "))
+		return nil, api.Errorf(api.CodeUsage, "unknown role %q; choose one of %s", r.Role, strings.Join(api.RemoteRoles, ", "))
 	}
 	if err := pki.CheckName(r.Name); err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
@@ -54,13 +54,13 @@ func (b *Orders) OperatorCreate(ctx context.Context, r api.OperatorRequest, p ap
 	}
 	pass, err := desk.Persist(ctx, p, func() (*member.Pass, error) { return b.Member.MakePass(ctx, r.Name, r.Role, r.Who) })
 	if err != nil {
-		return nil, api.Refusal("no pass for "+r.Name, err.Error(), "hanode status")
+		return nil, api.Refusal("cannot create a credential for "+r.Name, err.Error(), "hanode status")
 	}
 	return &api.Pass{Name: r.Name, Role: r.Role, Until: api.At(pass.Until), File: string(pass.Encode())}, nil
 }
 
 // OperatorRemove takes a pass back: it is refused from the next request on.
 func (b *Orders) OperatorRemove(ctx context.Context, r api.OperatorRequest, _ api.Progress) (*api.Outcome, error) {
-	text := r.Name + " may not operate from elsewhere any more"
-	return b.CommitOne(ctx, r.Order, "operator", fmt.Sprintf("%s, ordered by %s", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
+	text := r.Name + " no longer has remote access"
+	return b.CommitOne(ctx, r.Order, "operator", fmt.Sprintf("%s (revoked by %s)", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
 }

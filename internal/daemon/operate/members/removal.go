@@ -38,9 +38,9 @@ func (b *Orders) stranded(inv *loss.Inventory, answer loss.Answer, name string) 
 	if err != nil || !slices.Equal(d.InSync, []string{name}) {
 		return ""
 	}
-	do := "hanode status names the command that starts it"
+	do := "hanode status shows the command that starts it"
 	if i := slices.IndexFunc(answer.Proof, func(node string) bool { return slices.Contains(d.Spec.Nodes, node) }); i >= 0 {
-		do = fmt.Sprintf("once %s is off, run hanode service start %s, then hanode force %[2]s --to %s --accept-loss --i-have-verified-off %[1]s",
+		do = fmt.Sprintf("once %s is powered off, run hanode service start %s, then hanode force %[2]s --to %s --accept-loss --i-have-verified-off %[1]s",
 			name, inv.Service, answer.Proof[i])
 	}
 	return fmt.Sprintf("%s is the only in-sync replica of %s, so %[2]s will not start automatically; %s", name, inv.Service, do)
@@ -66,7 +66,7 @@ func (b *Orders) stillNamed(name string) (warnings []string) {
 	if len(places) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the spec still names %s (%s), and apply refuses it until you remove that name or a new %[1]s joins: hanode spec edit",
+	return []string{fmt.Sprintf("the spec still refers to %s (%s). hanode apply refuses it until a new %[1]s joins or you remove the name with hanode spec edit",
 		name, strings.Join(places, ", "))}
 }
 

@@ -60,14 +60,14 @@ func (b *Orders) Approve(ctx context.Context, r api.ApproveRequest, p api.Progre
 	if err := cmp.Or(err, b.HeldHere("approval", r.Service)); err != nil {
 		return nil, err
 	}
-	verb := map[bool]string{true: "approve", false: "decline"}[r.Yes]
+	verb := map[bool]string{true: "approval", false: "rejection"}[r.Yes] + " of the failover"
 	switch {
 	case !mayApprove(l.approvers, r.Who):
-		return nil, api.Denied(fmt.Sprintf("%s is none of the approvers of %s: %s", r.Who, r.Service, strings.Join(l.approvers, ", ")), "ask one of them")
+		return nil, api.Denied(fmt.Sprintf("%s is not an approver of %s (approvers: %s)", r.Who, r.Service, strings.Join(l.approvers, ", ")), "ask one of the approvers to run this command")
 	case l.vacant:
-		return nil, api.Refusal(verb+" of "+r.Service+" refused", "no node holds "+r.Service+", so no failover waits for approval", "hanode explain "+r.Service)
+		return nil, api.Refusal(verb+" of "+r.Service+" refused", "no node is assigned to "+r.Service+", so no failover is waiting for approval", "hanode explain "+r.Service)
 	case l.alive && !l.unwell:
-		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("nothing waits for your word: %s is active on %s", r.Service, l.holder), "hanode status; to move it now: hanode switchover "+r.Service)
+		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("no failover is waiting for approval, because %s is active on %s", r.Service, l.holder), "to move it now, run hanode switchover "+r.Service)
 	}
 	began := time.Now()
 	out, err := b.word(ctx, r.Order, r.Service, r.Yes, l, p)
@@ -80,11 +80,11 @@ func (b *Orders) Approve(ctx context.Context, r api.ApproveRequest, p api.Progre
 // word has an approver's word committed, and waits for what follows from a yes.
 func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool, l lost, p api.Progress) (*api.Outcome, error) {
 	began := time.Now()
-	sentence := fmt.Sprintf("%s agrees that %s is taken over from %s", o.Who, service, l.holder)
+	sentence := fmt.Sprintf("%s approved the failover of %s from %s", o.Who, service, l.holder)
 	text := "the failover of " + service + " is approved"
 	if !yes {
-		sentence = fmt.Sprintf("%s does not want %s to be taken over from %s", o.Who, service, l.holder)
-		text = fmt.Sprintf("%s stays where it is until %s returns, or somebody approves", service, l.holder)
+		sentence = fmt.Sprintf("%s declined the failover of %s from %s", o.Who, service, l.holder)
+		text = fmt.Sprintf("%s will not fail over until an approver approves it, and otherwise waits for %s to return", service, l.holder)
 	}
 	out, err := b.CommitOne(ctx, o, map[bool]string{true: "approve", false: "decline"}[yes], sentence, text,
 		&state.Command{Approval: &state.Approval{Service: service, Epoch: l.epoch, Yes: yes, Who: o.Who, At: time.Now().UnixMilli()}})
@@ -111,13 +111,13 @@ func (b *Orders) failoverLost(ctx context.Context, r api.MoveRequest, p api.Prog
 		return nil, false, err
 	}
 	if !mayApprove(l.approvers, r.Who) {
-		return nil, true, api.Denied(fmt.Sprintf("%s is none of the approvers of %s: %s", r.Who, r.Service, strings.Join(l.approvers, ", ")), "ask one of them to run: hanode approve "+r.Service)
+		return nil, true, api.Denied(fmt.Sprintf("%s is not an approver of %s (approvers: %s)", r.Who, r.Service, strings.Join(l.approvers, ", ")), "ask one of the approvers to run hanode approve "+r.Service)
 	}
 	if l.held {
-		return nil, true, api.Refusal("failover of "+r.Service+" refused", "the service is held: it failed too often", "release it: hanode service clear "+r.Service)
+		return nil, true, api.Refusal("failover of "+r.Service+" refused", "the service is held because it reached its failover limit", "to reset the limit, run hanode service clear "+r.Service)
 	}
 	if r.To == l.holder {
-		return nil, true, api.Refusal("failover of "+r.Service+" refused", l.holder+" is not heard", "hanode status")
+		return nil, true, api.Refusal("failover of "+r.Service+" refused", l.holder+" is unreachable", "hanode status")
 	}
 	out, err := b.word(ctx, r.Order, r.Service, true, l, p)
 	return out, true, err

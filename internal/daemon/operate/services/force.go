@@ -22,7 +22,7 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 	if err := b.HeldHere("force", r.Service); err != nil {
 		return nil, err
 	}
-	what := fmt.Sprintf("force of %s to %s refused", r.Service, r.To)
+	what := fmt.Sprintf("forced failover of %s to %s refused", r.Service, r.To)
 	var cmd *state.ForceGrant
 	var refusal error
 	var old string // "": no node holds the service
@@ -31,16 +31,16 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 		s, to := c.State().ServiceByName(r.Service), c.State().MemberByName(r.To)
 		switch {
 		case s == nil || to == nil:
-			refusal = api.Errorf(api.CodeUsage, "there is no service %s or no node %s: hanode status", r.Service, r.To)
+			refusal = api.Errorf(api.CodeUsage, "service %s or node %s does not exist; hanode status lists the services and nodes", r.Service, r.To)
 			return
 		case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
-			refusal = api.Refusal(what, c.State().MemberName(s.Lock.Holder.Node)+", the active, is heard: nothing has to be forced", "hanode switchover "+r.Service+" --to "+r.To)
+			refusal = api.Refusal(what, c.State().MemberName(s.Lock.Holder.Node)+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
 			return
 		case s.Lock.Holder.Node == to.No && b.serves(c, s):
-			refusal = api.Refusal(what, r.To+" serves it already: nothing has to be forced", "hanode status")
+			refusal = api.Refusal(what, r.To+" is already running the service", "hanode status")
 			return
 		case to.No != c.Self() && !c.Alive(to.No):
-			refusal = api.Refusal(what, r.To+" is not heard: it could not serve, and no other copy would count any more", "start "+r.To+", or name a node that is up: hanode status")
+			refusal = api.Refusal(what, r.To+" is unreachable. It could not run the service, and forcing it would invalidate all other replicas", "start "+r.To+", or choose a node that hanode status shows as up")
 			return
 		}
 		if s.Lock.Holder.Node != 0 {
@@ -59,14 +59,14 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 		return &api.Outcome{Service: r.Service, Plan: plan}, nil
 	}
 	if cmd.Off && !r.AcceptLoss {
-		return nil, api.Refusal(what, "nobody has said that the loss is accepted", "hanode force "+r.Service+" --to "+r.To+" --accept-loss")
+		return nil, api.Refusal(what, "the potential data loss was not accepted", "hanode force "+r.Service+" --to "+r.To+" --accept-loss")
 	}
 	if !cmd.Off {
-		return nil, api.Refusal(what, "nobody has said that "+old+" is off", "make sure that it is, then say so when you are asked, or with --accept-loss and the names of what is off")
+		return nil, api.Refusal(what, "you have not confirmed that "+old+" is powered off", "make sure that it is powered off, then confirm this at the prompt or with --accept-loss and --i-have-verified-off")
 	}
-	lost, sentence := "what only "+old+" has", fmt.Sprintf("%s was given to %s by force: %s says that %s is off", r.Service, r.To, r.Who, old)
+	lost, sentence := "writes that only "+old+" has", fmt.Sprintf("%s was forced to %s after %s confirmed that %s is powered off", r.Service, r.To, r.Who, old)
 	if old == r.To || old == "" {
-		lost, sentence = "what is missing on "+r.To, fmt.Sprintf("%s serves %s with what it has: %s gives up what is missing there", r.To, r.Service, r.Who)
+		lost, sentence = "writes that are missing on "+r.To, fmt.Sprintf("%s runs %s from its own replica; %s accepted the loss of any missing writes", r.To, r.Service, r.Who)
 	}
 	if plan.Risk.Verdict == api.RiskLost {
 		lost += "; " + plan.Risk.Text
@@ -76,9 +76,9 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 	if err != nil {
 		return nil, err
 	}
-	text, next := fmt.Sprintf("%s is granted to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
+	text, next := fmt.Sprintf("%s is now assigned to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
 	if !plan.Risk.None() {
-		text += ". Other replicas save the writes that " + r.To + " lacks as a divergent set, or stay unchanged and raise an alarm if they cannot"
+		text += ". Other replicas save the writes that " + r.To + " is missing as a divergent set. If they cannot, they stay unchanged and raise an alarm"
 		next = append(next, "hanode volume divergent list "+r.Service)
 	}
 	return &api.Outcome{Service: r.Service, From: old, To: r.To, Epoch: uint64(out.Epoch), Decision: desk.DecisionID(out.Decision), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
@@ -88,15 +88,15 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 // forcePlan states what a forced grant loses, and names a newer replica. old is the node that holds the
 // service, if any. logged is what the log alone can say.
 func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Inventory) *api.Plan {
-	plan := &api.Plan{Order: fmt.Sprintf("force of %s to %s", r.Service, r.To), OutageMs: api.NotKnown, Steps: []api.Step{{N: 1, Of: 1, Text: "have " + r.To + " serve " + r.Service + " with what it has"}}}
+	plan := &api.Plan{Order: fmt.Sprintf("forced failover of %s to %s", r.Service, r.To), OutageMs: api.NotKnown, Steps: []api.Step{{N: 1, Of: 1, Text: "promote " + r.To + " to run " + r.Service + " from its current data"}}}
 	var notes []string
 	if old == r.To {
 		logged = api.Risk{Unknown: true}
-		notes = append(notes, "what is missing on "+r.To+" is given up")
+		notes = append(notes, "any writes that are missing on "+r.To+" are lost")
 	} else if old != "" {
-		plan.Order, plan.VerifiedOff = fmt.Sprintf("force of %s, %s to %s", r.Service, old, r.To), []string{old}
-		plan.Steps[0].Text = "grant " + r.Service + " to " + r.To + " without the word of " + old
-		notes = append(notes, "if "+old+" still runs, two nodes serve")
+		plan.Order, plan.VerifiedOff = fmt.Sprintf("forced failover of %s, %s to %s", r.Service, old, r.To), []string{old}
+		plan.Steps[0].Text = "assign " + r.Service + " to " + r.To + " without confirmation from " + old
+		notes = append(notes, "if "+old+" is still running, this causes split brain")
 	}
 	plan.Risk = logged
 	p := desk.PromotionOf(inv, r.To)
@@ -106,7 +106,7 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		plan.Risk.AgeMs, plan.Risk.Unknown = logged.AgeMs, plan.Risk.Unknown || logged.Unknown
 		notes = slices.Insert(notes, 0, plan.Risk.Text)
 		if off := inv.Find(old); p.Verdict == loss.Lost && off != nil && !off.Reachable {
-			notes = slices.Insert(notes, 1, old+" is unreachable and may have more")
+			notes = slices.Insert(notes, 1, old+" is unreachable and may have more writes")
 		}
 		if logged.AgeMs > 0 {
 			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %v", r.To, logged.AgeMs.D().Round(time.Second)))

@@ -33,23 +33,23 @@ func (b *Orders) later(ctx context.Context, r api.ServiceRequest, p api.Progress
 	case m.No == 0:
 		return nil, desk.NoService(r.Service)
 	case m.Everywhere:
-		return nil, api.Errorf(api.CodeUsage, "%s runs everywhere: change its nodes with hanode spec edit", r.Service)
+		return nil, api.Errorf(api.CodeUsage, "%s runs on all of its nodes; to change them, run hanode spec edit", r.Service)
 	case r.Node != "" && !slices.Contains(m.Nodes, r.Node):
-		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s: choose one of %s", r.Node, r.Service, strings.Join(m.Nodes, ", "))
+		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s; choose one of %s", r.Node, r.Service, strings.Join(m.Nodes, ", "))
 	}
 	switch r.Action {
 	case api.ActionAvoid:
 		return b.avoid(ctx, r, m, p)
 	case api.ActionAllow:
-		return b.done(ctx, r, nil, r.Service+" may run on each of its nodes", &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Who: r.Who, Clear: true}})
+		return b.done(ctx, r, nil, r.Service+" may run on any of its nodes", &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Who: r.Who, Clear: true}})
 	case api.ActionMoveAt:
 		return b.arrange(ctx, r, m)
 	}
 	a := b.arranged(r.Service)
 	if a == nil {
-		return nil, api.Errorf(api.CodeNotFound, "no switchover of %s is arranged: hanode status", r.Service)
+		return nil, api.Errorf(api.CodeNotFound, "no switchover of %s is scheduled", r.Service)
 	}
-	return b.done(ctx, r, nil, "the switchover of "+r.Service+" at "+clockTime(a.At)+" is cancelled", &state.Command{Appointment: &state.Appointment{Service: r.Service, At: a.At}})
+	return b.done(ctx, r, nil, "the switchover of "+r.Service+" at "+clockTime(a.At)+" is canceled", &state.Command{Appointment: &state.Appointment{Service: r.Service, At: a.At}})
 }
 
 func clockTime(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04") }
@@ -93,11 +93,11 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	there := m.Holder != nil && m.Holder.Name == r.Node && !m.Stopped
 	switch {
 	case r.Node == "":
-		return nil, api.Errorf(api.CodeUsage, "say which node %s shall avoid: --node NODE", r.Service)
+		return nil, api.Errorf(api.CodeUsage, "specify the node that %s should avoid with --node NODE", r.Service)
 	case len(left) == 0:
-		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "no node would be left for it", "to stop it: hanode service stop "+r.Service)
+		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "no node would be left to run it", "to stop it instead, run hanode service stop "+r.Service)
 	case there && m.refusal != nil:
-		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active there, and "+m.refusal.Why, m.refusal.Do)
+		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active on that node and cannot move: "+m.refusal.Why, m.refusal.Do)
 	}
 	until, text := int64(0), r.Service+" is kept off "+r.Node
 	if r.ForMs > 0 {
@@ -114,7 +114,7 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	}
 	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: text})
 	if len(left) == 1 {
-		steps.Warnings = []string{"only " + left[0] + " is left for " + r.Service + ": if it fails meanwhile, nobody takes over"}
+		steps.Warnings = []string{"only " + left[0] + " is left to run " + r.Service + ", so no failover is possible during that time"}
 	}
 	out, err := b.done(ctx, r, steps, text, &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Until: until, Who: r.Who}})
 	if err != nil || r.Plan || !there {
@@ -135,14 +135,14 @@ func (b *Orders) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*
 	}
 	switch {
 	case ahead <= 0 || ahead > farthest:
-		return nil, api.Errorf(api.CodeUsage, "%s is not within the next year: choose another time", r.At.Format("2006-01-02 15:04"))
+		return nil, api.Errorf(api.CodeUsage, "%s is in the past or more than a year ahead; choose another time", r.At.Format("2006-01-02 15:04"))
 	case to == "":
 		return nil, api.Refusal("switchover refused", r.Service+" has no other node", "hanode status")
 	case m.Holder != nil && m.Holder.Name == to:
-		return nil, api.Refusal("switchover of "+r.Service+" to "+to+" refused", to+" is the active already", "name the node that shall be active then: --to NODE")
+		return nil, api.Refusal("switchover of "+r.Service+" to "+to+" refused", to+" is already the active node", "specify the target node with --to NODE")
 	}
 	at := r.At.UnixMilli()
-	text := fmt.Sprintf("%s is switched over to %s at %s", r.Service, to, clockTime(at))
+	text := fmt.Sprintf("%s will be switched over to %s at %s", r.Service, to, clockTime(at))
 	steps := &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
 	AddOutage(steps, r.Service, forecast.Of(b.History(), r.Service, forecast.Switchover))
 	return b.done(ctx, r, steps, text,
@@ -191,7 +191,7 @@ func (b *Orders) keep(ctx context.Context, a state.Appointment) {
 	end := func(missed string) {
 		_, err := b.Commit(ctx, &state.Command{Who: "policy", Appointment: &state.Appointment{Service: a.Service, At: a.At, Missed: missed}})
 		if e := (*api.Error)(nil); errors.As(err, &e) && e.Code != api.CodeRefused { // refused: another node has noted it
-			b.Log.Warn("what became of an arranged switchover is not noted yet", "service", a.Service, "err", err)
+			b.Log.Warn("cannot record the result of a scheduled switchover yet", "service", a.Service, "err", err)
 		}
 	}
 	late := time.Since(time.UnixMilli(a.At))
@@ -199,7 +199,7 @@ func (b *Orders) keep(ctx context.Context, a state.Appointment) {
 	case plan.ArrangedDone:
 		end("")
 	case plan.ArrangedGone:
-		why := "nobody was there to do it in time"
+		why := "no active node was available at the scheduled time"
 		if m.refusal != nil {
 			why = m.refusal.Why
 		}
@@ -208,7 +208,7 @@ func (b *Orders) keep(ctx context.Context, a state.Appointment) {
 		if m.refusal != nil {
 			return // it may be taken in a moment
 		}
-		reason := "arranged for " + clockTime(a.At)
+		reason := "scheduled for " + clockTime(a.At)
 		if a.Reason != "" {
 			reason += ": " + a.Reason
 		}

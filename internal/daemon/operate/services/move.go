@@ -61,19 +61,19 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 	case m.No == 0:
 		return nil, desk.NoService(r.Service)
 	case r.To != "" && !slices.Contains(m.Nodes, r.To):
-		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s: choose one of %s", r.To, r.Service, strings.Join(m.Nodes, ", "))
+		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s; choose one of %s", r.To, r.Service, strings.Join(m.Nodes, ", "))
 	case m.Heard && !m.Here && !r.Plan && r.Via == "":
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	case m.refusal != nil:
 		return nil, m.refusal
 	case m.Holder == nil || m.to == nil:
-		return nil, api.Refusal(kind+" of "+r.Service+" refused", "nobody is active", "hanode explain "+r.Service)
+		return nil, api.Refusal(kind+" of "+r.Service+" refused", "the service has no active node", "hanode explain "+r.Service)
 	case r.Plan:
 		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
 		plan.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
 		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
 	case !m.Here && r.Via != "":
-		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s: hanode status", r.Service, b.Self)
+		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s; see hanode status", r.Service, b.Self)
 	case !m.Here:
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	}
@@ -92,7 +92,7 @@ func moveError(err error, service string) error {
 	case err == nil, errors.As(err, new(*api.Error)), errors.As(err, new(*plan.Refusal)):
 		return desk.RefusalOf(err)
 	case errors.Is(err, context.DeadlineExceeded):
-		return api.Errorf(api.CodeTimeout, "the move of %s is not done yet; what has become of it: hanode explain %s", service, service)
+		return api.Errorf(api.CodeTimeout, "the move of %s has not finished yet; to see its state, run hanode explain %s", service, service)
 	}
 	return api.Errorf(api.CodeFailed, "%v; see hanode explain %s", err, service)
 }
@@ -164,9 +164,9 @@ func (b *Orders) moved(ctx context.Context, service, to string, before cluster.E
 
 // endedOtherwise says of a move that was carried out why the service is not where it was to go.
 func endedOtherwise(service, to string, now *api.Service, last *state.Decision) error {
-	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s does not run on %s", service, to), Why: now.Note, Do: "hanode explain " + service}
+	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not running on %s", service, to), Why: now.Note, Do: "hanode explain " + service}
 	if now.Active != "" && now.Active != to {
-		e.What = fmt.Sprintf("%s could not run on %s, and is on %s now", service, to, now.Active)
+		e.What = fmt.Sprintf("%s failed to start on %s and is now on %s", service, to, now.Active)
 	}
 	if last != nil && last.To != to {
 		e.Why, e.Decision = last.Sentence, desk.DecisionID(last.ID)
@@ -261,7 +261,7 @@ func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress
 		return nil, desk.NoService(r.Service)
 	}
 	if len(homes) == 0 {
-		return &api.Outcome{Text: "every service is on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
+		return &api.Outcome{Text: "every service is already on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
 	}
 	began := time.Now()
 	var moves []*api.Outcome

@@ -31,7 +31,7 @@ func (b *Orders) each(ctx context.Context, r api.PauseRequest, want string, unti
 			}
 		})
 	}
-	out := &api.Outcome{Text: "there is no service"}
+	out := &api.Outcome{Text: "there are no services"}
 	for _, name := range names {
 		o, err := b.Desire(ctx, r.Order, name, want, until)
 		if err != nil {
@@ -39,6 +39,9 @@ func (b *Orders) each(ctx context.Context, r api.PauseRequest, want string, unti
 		}
 		o.Decisions = append(out.Decisions, o.Decision)
 		out = o
+	}
+	if len(names) > 1 && !r.Plan {
+		out.Text = recorded(want, desk.ServiceList(names))
 	}
 	return out, nil
 }

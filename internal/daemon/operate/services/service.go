@@ -45,7 +45,7 @@ func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progre
 			err = notRunning(now, "start")
 		}
 	default:
-		out.Text = r.Service + " is no longer held; its failures are forgotten"
+		out.Text = r.Service + " is no longer held, and its failover count is reset"
 	}
 	return out, desk.NotYet(err, out.Decision)
 }
@@ -58,7 +58,7 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 	case t.Everywhere:
 		return b.restartEverywhere(ctx, r, p)
 	case t.Stopped || !t.Heard:
-		return nil, api.Refusal("restart of "+r.Service+" refused", "nobody is active, or the active is not heard", "hanode explain "+r.Service)
+		return nil, api.Refusal("restart of "+r.Service+" refused", "the service has no active node, or its active node is unreachable", "hanode explain "+r.Service)
 	case !t.Here && r.Via == "":
 		c := b.Forward(t.Holder)
 		defer c.Close()
@@ -73,7 +73,7 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 	if s == nil {
 		b.Cfg.Services.Retry() // it is tried at once
 		return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " cannot run on " + b.Self, Why: cmp.Or(b.Cfg.Services.Unmade(r.Service), cmp.Or(err, decide.ErrMadeAnew).Error()),
-			Do: "mend that; it is tried again by itself: hanode status"}
+			Do: "fix the cause; hanode retries automatically. See hanode status"}
 	}
 	before := s.RestartsDone()
 	out, err := b.Desire(ctx, r.Order, r.Service, "restart", 0)
@@ -98,7 +98,7 @@ func notRunning(now *api.Service, order string) error {
 	if now.State == api.StateActive {
 		return nil
 	}
-	return &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s does not run after the %s: it is %s", now.Name, order, now.State), Why: now.Note, Do: "hanode explain " + now.Name}
+	return &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not running after the %s (state: %s)", now.Name, order, now.State), Why: now.Note, Do: "hanode explain " + now.Name}
 }
 
 // stopped waits for the end of a service that a decision has ordered to stop. An active that cannot stop it says so in the log, goes on, and tries again.
@@ -112,7 +112,7 @@ func (b *Orders) stopped(ctx context.Context, service, ordered string, p api.Pro
 		return err
 	}
 	return &api.Error{Code: api.CodeFailed, What: service + " could not be stopped yet", Why: kept.Sentence,
-		Do: fmt.Sprintf("mend that on %s: it is tried again by itself; or let it run: hanode service start %s", kept.From, service)}
+		Do: fmt.Sprintf("fix the cause on %s; hanode retries automatically. To cancel the stop, run hanode service start %s", kept.From, service)}
 }
 
 // restored is the decision by which a planned move of a service was given up since another decision; nil: there is none.
@@ -142,14 +142,14 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 		if p != nil {
 			p(api.Step{Text: "restarting " + r.Service + " on " + self, State: "running"})
 		}
-		s.OrderRestart(decide.Restart{Why: "ordered by " + r.Who, Ordered: true})
+		s.OrderRestart(decide.Restart{Why: "requested by " + r.Who, Ordered: true})
 		if err := b.Until(ctx, b.Patience(r.Service), nil, func(*api.Status) (bool, string) {
-			return s.RestartsDone() > before && s.IsSettled(), r.Service + " is not well on " + self + " yet"
+			return s.RestartsDone() > before && s.IsSettled(), r.Service + " is not healthy on " + self + " yet"
 		}); err != nil {
 			return nil, err
 		}
 		if why := s.WhyUnwell(); why != "" {
-			return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " does not run on " + self + " after the restart: the other nodes were left alone", Why: why, Do: "hanode status"}
+			return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " is not running on " + self + " after the restart, so the remaining nodes were not restarted", Why: why, Do: "hanode status"}
 		}
 	}
 	if r.Via != "" {
@@ -163,21 +163,40 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 			return nil, err
 		}
 	}
-	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", fmt.Sprintf("%s was restarted node by node, ordered by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one after the other", &state.Command{})
+	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", fmt.Sprintf("%s was restarted one node at a time by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one at a time", &state.Command{})
 }
 
 // desirePlan is what stop, restart and the like do with a service that is served by on, if by anybody.
 func desirePlan(want, service string, on []string) *api.Plan {
-	p := &api.Plan{Order: want + " " + service, Steps: []api.Step{{N: 1, Of: 1, Text: want + " " + service, Who: on}}, Risk: api.NoReplicaAffected}
+	p := &api.Plan{Order: verbOf(want) + " " + service, Steps: []api.Step{{N: 1, Of: 1, Text: verbOf(want) + " " + service, Who: on}}, Risk: api.NoReplicaAffected}
 	if len(on) > 0 && want == "stop" {
 		p.OutageMs = api.NotKnown
 	}
 	return p
 }
 
+// verbOf is the command for a desired state.
+func verbOf(want string) string {
+	if want == "run" {
+		return "start"
+	}
+	return want
+}
+
+// recorded says that the log has a desired state for one or more services.
+func recorded(want, services string) string {
+	switch want {
+	case "pause":
+		return "automatic actions are paused for " + services
+	case "resume":
+		return "automatic actions are resumed for " + services
+	}
+	return fmt.Sprintf("the request to %s %s was recorded", verbOf(want), services)
+}
+
 func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error) {
 	if want == "" {
-		return nil, api.Errorf(api.CodeUsage, "service %s: choose start, stop, restart or clear", service)
+		return nil, api.Errorf(api.CodeUsage, "unknown action for service %s; choose start, stop, restart or clear", service)
 	}
 	if err := b.CheckBase(ctx, o); err != nil {
 		return nil, err
@@ -206,10 +225,10 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 	}
 	cmd := b.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
 		Decision: &state.Decision{Kind: want, Service: service, From: t.Name(), OrderedBy: o.Who, Reason: o.Reason, Outcome: "done",
-			Sentence: fmt.Sprintf("%s: %s, ordered by %s", service, want, o.Who)}})
+			Sentence: fmt.Sprintf("%s asked to %s %s", o.Who, verbOf(want), service)}})
 	out, err := b.Commit(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Service: service, Decision: desk.DecisionID(out.Decision), Text: fmt.Sprintf("%s: %s is ordered", service, want), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Service: service, Decision: desk.DecisionID(out.Decision), Text: recorded(want, service), Next: []string{"hanode status"}}, nil
 }

@@ -25,7 +25,7 @@ const (
 	arbiterProbeTime = 3 * time.Second
 	arbiterCallTime  = 10 * time.Second
 
-	newArbiterToken = "at a third place: hanode-witness arbiter add NAME --advertise IP; then give its whole token to --token"
+	newArbiterToken = "at a third site, run hanode-witness arbiter add NAME --advertise IP, then pass the complete token to --token"
 )
 
 // arbiterOrder tells a site which arbiter it has; one without an ID: none.
@@ -77,12 +77,12 @@ func (b *Orders) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Progr
 	}
 	switch {
 	case next == nil:
-		return nil, api.Refusal(refused, "there is no token, and this site has no arbiter", newArbiterToken)
+		return nil, api.Refusal(refused, "no token was given, and this site has no arbiter", newArbiterToken)
 	case len(all) < 2:
-		return nil, api.Refusal(refused, "this site is linked with no other", "link the sites first: hanode site invite SITE")
+		return nil, api.Refusal(refused, "this site is not linked to another site", "link the sites first: hanode site invite SITE")
 	}
 	if err := b.tellArbiter(ctx, arbiterOrder{Arbiter: state.Arbiter{ID: next.ID}, Check: true}); err != nil {
-		return nil, api.Refusal(refused, err.Error(), "order it again when all sites answer: hanode site status")
+		return nil, api.Refusal(refused, err.Error(), "run the command again when hanode site status shows that all sites are reachable")
 	}
 	text := fmt.Sprintf("%s is the arbiter of %s", next.Name, strings.Join(all, " and "))
 	if r.Plan {
@@ -94,10 +94,10 @@ func (b *Orders) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Progr
 		if have, err = arbiter.Join(joining, next, all); errors.As(err, new(arbiter.Refused)) {
 			return nil, api.Refusal(refused, err.Error(), newArbiterToken)
 		} else if err != nil {
-			return nil, api.Refusal(refused, err.Error(), "see hanode-witness status there, and open tcp "+next.Addrs[0]+" to all nodes")
+			return nil, api.Refusal(refused, err.Error(), "check hanode-witness status on the arbiter, and open TCP "+next.Addrs[0]+" to all nodes")
 		}
 	}
-	return b.orderArbiter(ctx, r.Order, *have, text, `hanode spec edit     give a service site_failover = "automatic" and max_loss`)
+	return b.orderArbiter(ctx, r.Order, *have, text, `hanode spec edit     set site_failover = "automatic" and max_loss for a service`)
 }
 
 // ArbiterRemove needs all sites, because a ticket leaves its arbiter only with the other site's word.
@@ -106,13 +106,13 @@ func (b *Orders) ArbiterRemove(ctx context.Context, r api.SiteRequest, _ api.Pro
 		return nil, err
 	}
 	if err := b.tellArbiter(ctx, arbiterOrder{Check: true}); err != nil {
-		return nil, api.Refusal("arbiter remove refused", err.Error(), "all sites must answer, and no service may be automatic; to replace an arbiter: hanode site arbiter join --token TOKEN")
+		return nil, api.Refusal("arbiter remove refused", err.Error(), "all sites must be reachable, and no service may use automatic site failover. To replace the arbiter, run hanode site arbiter join --token TOKEN")
 	}
 	text := "there is no arbiter for " + strings.Join(b.arbitratedSites(), " and ")
 	if r.Plan {
 		return b.arbiterPlan("remove", text), nil
 	}
-	return b.orderArbiter(ctx, r.Order, state.Arbiter{}, text, "hanode-witness arbiter remove NAME     at the third place")
+	return b.orderArbiter(ctx, r.Order, state.Arbiter{}, text, "hanode-witness arbiter remove NAME     on the arbiter's machine")
 }
 
 func (b *Orders) arbiterPlan(verb, text string) *api.Outcome {
@@ -121,7 +121,7 @@ func (b *Orders) arbiterPlan(verb, text string) *api.Outcome {
 
 func (b *Orders) orderArbiter(ctx context.Context, o api.Order, a state.Arbiter, text, next string) (*api.Outcome, error) {
 	if err := b.tellArbiter(ctx, arbiterOrder{Arbiter: a, Who: o.Who, Reason: o.Reason}); err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, What: "not all sites know that " + text, Why: err.Error(), Do: "repeat the command here when all sites answer"}
+		return nil, &api.Error{Code: api.CodeFailed, What: "not all sites have recorded that " + text, Why: err.Error(), Do: "repeat the command here when all sites are reachable"}
 	}
 	return &api.Outcome{Text: text, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode site arbiter status", next}}, nil
 }
@@ -168,9 +168,9 @@ func (b *Orders) ArbiterStatus(ctx context.Context) (*api.ArbiterStatus, error) 
 	for _, other := range b.arbitratedSites()[1:] {
 		view := api.ArbiterView{Site: other}
 		if err := b.Cfg.Sites.Call(ctx, other, "", callArbiterView, nil, &view); err != nil {
-			view.Problem = "could not be asked: " + err.Error()
+			view.Problem = "could not be queried: " + err.Error()
 		} else if view.ID != own.ID {
-			view.Problem = "does not have the same arbiter as " + own.Site + "; at the site that has the right one: hanode site arbiter join"
+			view.Problem = "does not have the same arbiter as " + own.Site + "; run hanode site arbiter join at the site that has the correct one"
 		}
 		out.Sites = append(out.Sites, view)
 	}
@@ -180,14 +180,14 @@ func (b *Orders) ArbiterStatus(ctx context.Context) (*api.ArbiterStatus, error) 
 func (b *Orders) viewArbiter(ctx context.Context) api.ArbiterView {
 	view, a := api.ArbiterView{Site: b.Cfg.Sites.Own()}, b.ownArbiter()
 	if a == nil {
-		view.Problem = "has no arbiter; at a third place: hanode-witness arbiter add NAME --advertise IP"
+		view.Problem = "has no arbiter; to add one, run hanode-witness arbiter add NAME --advertise IP at a third site"
 		return view
 	}
 	view.ID, view.Name, view.Address = a.ID, a.Name, strings.Join(a.Addrs, ", ")
 	ctx, cancel := context.WithTimeout(ctx, arbiterProbeTime)
 	defer cancel()
 	if err := arbiter.Probe(ctx, a); err != nil {
-		view.Problem = fmt.Sprintf("%s gets no answer from %v; see hanode-witness status there", b.Self, err)
+		view.Problem = fmt.Sprintf("%s gets no response from %v; check hanode-witness status on the arbiter", b.Self, err)
 	}
 	return view
 }

@@ -44,12 +44,12 @@ type askedMove struct {
 func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	if m.r.AcceptLoss {
 		if old := m.survey(ctx).withoutAcceptLoss(m.s); len(old) > 0 {
-			return nil, api.Refusal(m.what()+" refused", fmt.Sprintf("%s at %s runs an older version, which has no --accept-loss", strings.Join(old, " and "), m.s.Holder),
-				fmt.Sprintf("upgrade hanode there and repeat the command. Or stop hanode on all nodes of %s, then: hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
+			return nil, api.Refusal(m.what()+" refused", fmt.Sprintf("%s at %s runs an older version that does not support --accept-loss", strings.Join(old, " and "), m.s.Holder),
+				fmt.Sprintf("upgrade hanode there and repeat the command. Alternatively, stop hanode on all nodes of %s, then run hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
-	desk.TellStep(m.p, "asking %s to hand %s over", m.s.Holder, m.s.Name)
+	desk.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, m.s.Name)
 	id := rand.Text()
 	var relaying sync.WaitGroup
 	relaying.Go(func() { m.relaySteps(ctx, id) })
@@ -59,8 +59,8 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	relaying.Wait()
 	switch {
 	case errors.Is(err, site.ErrUnreached):
-		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " is not done", Why: m.s.Holder + " holds it, and does not answer",
-			Do: fmt.Sprintf("hanode site status; if %s is lost: hanode site failover %s --plan", m.s.Holder, m.s.Name)}
+		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " did not complete", Why: m.s.Holder + " owns the service and is unreachable",
+			Do: fmt.Sprintf("check hanode site status. If %s is lost, run hanode site failover %s --plan", m.s.Holder, m.s.Name)}
 	case err != nil:
 		return nil, siteRefusal(m.what(), err)
 	case far.Err != nil:
@@ -108,7 +108,7 @@ func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farO
 		return farOutcome{}, err
 	}
 	if s.State == api.SiteAway {
-		return farOutcome{}, &site.Refused{Why: "neither site holds it", Do: "hanode status names the command that starts it"}
+		return farOutcome{}, &site.Refused{Why: "neither site owns the service", Do: "hanode status shows the command that starts it"}
 	}
 	m := siteMove{Orders: b, verb: q.Verb, r: q.Request, s: s}
 	m.r.Who, m.r.Via = m.r.Who+" at "+from.Site, ""
@@ -131,7 +131,7 @@ func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farO
 func (b *Orders) stepsFor(_ context.Context, _ site.Caller, id string) ([]api.Step, error) {
 	found, ok := b.asked.Load(id)
 	if !ok {
-		return nil, errors.New("this node does not run that move")
+		return nil, errors.New("that move is not in progress on this node")
 	}
 	asked := found.(*askedMove)
 	asked.abandoned.Reset(abandonedAfter)

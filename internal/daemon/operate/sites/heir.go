@@ -45,7 +45,7 @@ func (m *siteMove) chooseHeir(ctx context.Context) (*heir, error) {
 		case k != nil:
 			return &heir{SiteCopy: k, fed: true, risk: noLoss}, nil
 		case len(all.nodesAt(m.s.Peer)) == 0:
-			return nil, desk.Passing(api.Refusal(m.what()+" refused", m.s.Peer+" does not answer", "hanode site status"), m.s.Peer, within)
+			return nil, desk.Passing(api.Refusal(m.what()+" refused", m.s.Peer+" is unreachable", "hanode site status"), m.s.Peer, within)
 		}
 		switch {
 		case m.r.Plan:
@@ -61,7 +61,7 @@ func (m *siteMove) chooseHeir(ctx context.Context) (*heir, error) {
 		if usable, _ := all.taker(m.s, true); usable != nil && m.r.AcceptLoss && !all.catchingUp(m.s) && (m.r.Plan || time.Since(began) > takerWithin/2) {
 			return m.unfedHeir(all, asked, "")
 		}
-		err := api.Refusal(m.what()+" refused", fmt.Sprintf("no node at %s can take it: %s", m.s.Peer, whyNot), "fix the cause, or wait until hanode site status shows that a replica follows")
+		err := api.Refusal(m.what()+" refused", fmt.Sprintf("no node at %s can take over: %s", m.s.Peer, whyNot), "fix the cause, or wait until hanode site status shows that a replica there is replicating")
 		return nil, desk.Passing(err, whyNot, within)
 	})
 }
@@ -83,16 +83,16 @@ func (s survey) gaining(sv *desk.Shared) bool {
 func (m *siteMove) unfedHeir(all survey, asked time.Time, only string) (*heir, error) {
 	s := desk.SharedNamed(m.SharedNow(), m.s.Name)
 	if s == nil || s.State == api.SiteAway {
-		return nil, api.Refusal(m.what()+" refused", "it has left this site", "hanode site status")
+		return nil, api.Refusal(m.what()+" refused", "the service has left this site", "hanode site status")
 	}
 	if l := s.Lock; l.Sticky && l.LastActive != "" && !l.LastActiveUp {
-		return nil, api.Refusal(m.what()+" refused", l.LastActive+" is unreachable, and may be serving without the witness",
-			fmt.Sprintf("start %s, or switch it off and remove it: hanode member remove %[1]s", l.LastActive))
+		return nil, api.Refusal(m.what()+" refused", l.LastActive+" is unreachable and may still be running the service without the witness",
+			fmt.Sprintf("start %s, or power it off and run hanode member remove %[1]s", l.LastActive))
 	}
 	usable := slices.DeleteFunc(all.usableSpares(s), func(k *api.SiteCopy) bool { return only != "" && k.Node != only })
 	k := all.best(s, usable)
 	if k == nil {
-		return nil, desk.Passing(api.Refusal(m.what()+" refused", "the replica at "+s.Peer+" cannot take the service any more", "hanode site status"), s.Peer, desk.PassesWithin)
+		return nil, desk.Passing(api.Refusal(m.what()+" refused", "the replica at "+s.Peer+" can no longer take over", "hanode site status"), s.Peer, desk.PassesWithin)
 	}
 	h := &heir{SiteCopy: k, risk: all.lossOf(s, k, asked, m.clockOf(s.Holder))}
 	if local := newest(all.usableAt(s.Holder, s.Name)); local != nil && !h.risk.None() && positionOf(local).Compare(positionOf(k)) > 0 {
@@ -101,12 +101,12 @@ func (m *siteMove) unfedHeir(all survey, asked time.Time, only string) (*heir, e
 	if h.risk.None() || m.r.AcceptLoss {
 		return h, nil
 	}
-	do := fmt.Sprintf("if %s cannot serve it: hanode site switchover %s --to %s --accept-loss", s.Holder, s.Name, s.Peer)
+	do := fmt.Sprintf("if %s cannot run the service, use hanode site switchover %s --to %s --accept-loss", s.Holder, s.Name, s.Peer)
 	if s.Lock.Resting {
-		do = fmt.Sprintf("the replica gets writes only while the service runs (hanode service start %s); %s", s.Name, do)
+		do = fmt.Sprintf("the replica receives writes only while the service is running (hanode service start %s); %s", s.Name, do)
 	}
-	refusal := api.Refusal(m.what()+" refused", fmt.Sprintf("the replica on %s may lack the last writes. Potential data loss: %s", k.Node, h.risk.Text), do)
-	return nil, desk.Passing(refusal, "the volume server, which starts again after a stop", desk.PassesWithin)
+	refusal := api.Refusal(m.what()+" refused", fmt.Sprintf("the replica on %s may be missing the latest writes. Potential data loss: %s", k.Node, h.risk.Text), do)
+	return nil, desk.Passing(refusal, "the volume server to restart", desk.PassesWithin)
 }
 
 // compareAgain checks an unfed heir after the log has barred further Grants: the service may have run

@@ -26,7 +26,7 @@ func (b *Orders) mayLink(ctx context.Context, what string, o api.Order) error {
 		return err
 	}
 	if level := member.Ask(b.Member, func(c *decide.Core) uint64 { return c.State().FeatureLevel }); level < state.KnowsGuests {
-		return api.Refusal(what+" refused", fmt.Sprintf("a link between sites needs feature level %d, and the cluster has %d", state.KnowsGuests, level), "when all members run this version: hanode upgrade finish")
+		return api.Refusal(what+" refused", fmt.Sprintf("linking sites requires feature level %d, but the cluster is at level %d", state.KnowsGuests, level), "upgrade all members to this version, then run hanode upgrade finish")
 	}
 	return nil
 }
@@ -40,8 +40,8 @@ func (b *Orders) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Progre
 		return nil, err
 	}
 	if r.Site == b.Cfg.Sites.Own() || r.Site == "default" {
-		return nil, api.Refusal("invitation refused", fmt.Sprintf("this site is called %s, and the other one needs a name of its own", b.Cfg.Sites.Own()),
-			"hanode site status, at the other site, shows its name; a node for this cluster needs: hanode token create")
+		return nil, api.Refusal("invitation refused", fmt.Sprintf("this site is named %s, and the other site needs a different name that is not \"default\"", b.Cfg.Sites.Own()),
+			"run hanode site status at the other site to see its name. To add a node to this cluster instead, use hanode token create")
 	}
 	ttl := cmp.Or(r.TTLMs.D(), 10*time.Minute)
 	t, decision, err := b.Member.MakeToken(ctx, member.Invitation{Role: cluster.RoleGuest, Site: r.Site, TTL: ttl, Who: r.Who, Reason: r.Reason})
@@ -57,7 +57,7 @@ func siteRefusal(what string, err error) error {
 	if errors.As(err, &r) {
 		return api.Refusal(what+" refused", r.Why, r.Do)
 	}
-	return api.Refusal(what+" refused", err.Error(), "mend that, and order it again")
+	return api.Refusal(what+" refused", err.Error(), "fix the cause and run the command again")
 }
 
 // SiteJoin links this cluster with the one that made the token.
@@ -75,8 +75,8 @@ func (b *Orders) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress
 	wait, cancel := context.WithTimeout(ctx, linkTime)
 	defer cancel()
 	if missing := b.Cfg.Sites.AwaitLinked(wait, host); len(missing) > 0 {
-		return nil, &api.Error{Code: api.CodeTimeout, What: fmt.Sprintf("the link of %s and %s is not complete", own, host), Why: "it lacks " + strings.Join(missing, ", "),
-			Do: "start these nodes, and open the cluster's tcp port between the sites in both directions; they then join by themselves: hanode site status"}
+		return nil, &api.Error{Code: api.CodeTimeout, What: fmt.Sprintf("the link between %s and %s is incomplete", own, host), Why: "still waiting for " + strings.Join(missing, ", "),
+			Do: "start these nodes, and open the cluster's TCP port between the sites in both directions. The nodes then connect automatically; see hanode site status"}
 	}
 	return out, nil
 }
@@ -93,7 +93,7 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 		return nil, err
 	}
 	what := "site remove " + r.Site
-	step, text := "end the link with "+r.Site, r.Site+" is not linked any more; the files that its nodes have stay there"
+	step, text := "remove the link with "+r.Site, r.Site+" is no longer linked; the files on its nodes are left in place"
 	left, ending, err := b.leftShared(ctx, what, &r)
 	if err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 		if err := b.mayForget(what, r.Site, r.Name); err != nil {
 			return nil, err
 		}
-		step, text = "forget "+r.Name+" of "+r.Site, fmt.Sprintf("%s is forgotten; if %s has a node of that name, it is linked anew", r.Name, r.Site)
+		step, text = "unlink "+r.Name+" at "+r.Site, fmt.Sprintf("%s was unlinked; if %s has a node with that name, it is linked again automatically", r.Name, r.Site)
 	}
 	guard, reversible := b.assessRemoval(ctx, what, &r)
 	if err := guard.Check(r.Order); err != nil {
@@ -113,14 +113,14 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 		plan.Risk = desk.RiskOf(append(reversible, guard.Answers...)...)
 		if len(ending) > 0 {
 			plan.Risk.Unknown = true
-			plan.Risk.Text += fmt.Sprintf(". However, if %s runs again before it is emptied, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
+			plan.Risk.Text += fmt.Sprintf(". However, if %s comes back before it is wiped, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
 		}
 		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+guard.Discarded(), "; ")
 	for _, service := range ending {
 		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
-			Sentence: fmt.Sprintf("%s has one site again because %s declared %s gone for good", service, r.Who, r.Site)}
+			Sentence: fmt.Sprintf("%s has only one site again because %s declared %s permanently lost", service, r.Who, r.Site)}
 		if err := b.Cfg.Tickets.Retire(ctx, tickets.Order{Service: service, Who: r.Who, Reason: r.Reason, Decision: d}); err != nil {
 			return nil, siteRefusal(what, err)
 		}
@@ -139,7 +139,7 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest) (warnings, ending []string, _ error) {
 	switch {
 	case r.Name != "" && r.GoneForGood:
-		return nil, nil, api.Errorf(api.CodeUsage, "--gone-for-good is about a whole site: leave --guest out")
+		return nil, nil, api.Errorf(api.CodeUsage, "--gone-for-good applies to a whole site and cannot be combined with --guest")
 	case r.Name != "":
 		return nil, nil, nil
 	}
@@ -147,7 +147,7 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 	all := b.survey(ctx)
 	answer := all.nodesAt(r.Site)
 	if r.GoneForGood && (len(answer) > 0 || b.heardSince(r.Site, began)) {
-		return nil, nil, api.Refusal(what+" refused", r.Site+" is not gone: it is heard", "leave --gone-for-good out")
+		return nil, nil, api.Refusal(what+" refused", r.Site+" is still reachable", "run the command without --gone-for-good")
 	}
 	if len(answer) > 0 {
 		b.AwaitParted(ctx, func(s desk.Shared) bool { return s.Peer == r.Site })
@@ -157,17 +157,17 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 		switch hasBlock := s.Remote.Site != ""; {
 		case s.Peer != r.Site:
 		case stillThere && !hasBlock:
-			return nil, nil, api.Refusal(what+" refused", r.Site+" has not dropped "+s.Name+" yet", "it does so as soon as it has a quorum: hanode status, at "+r.Site)
+			return nil, nil, api.Refusal(what+" refused", r.Site+" has not removed "+s.Name+" yet", "it does so as soon as it has a quorum; check hanode status at "+r.Site)
 		case s.State == api.SiteAway && !stillThere:
-			warnings = append(warnings, fmt.Sprintf("%s stays away. If %s has lost its data, take it over before you link again: hanode site failover %[1]s", s.Name, r.Site))
+			warnings = append(warnings, fmt.Sprintf("%s remains owned by the other site. If %s has lost its data, run hanode site failover %[1]s before you link the sites again", s.Name, r.Site))
 		case stillThere, r.GoneForGood && hasBlock:
-			return nil, nil, api.Refusal(what+" refused", s.Name+" still has both sites", "take its remote block out first, at "+s.Holder+": hanode spec edit")
+			return nil, nil, api.Refusal(what+" refused", s.Name+" is still configured for both sites", "first remove its remote block at "+s.Holder+" with hanode spec edit")
 		case r.GoneForGood:
 			ending = append(ending, s.Name)
-			warnings = append(warnings, fmt.Sprintf("%s is this site's alone from then on. Empty the machines of %s before they run again", s.Name, r.Site))
+			warnings = append(warnings, fmt.Sprintf("%s will belong to this site only. Wipe the machines of %s before they are started again", s.Name, r.Site))
 		default:
-			warnings = append(warnings, fmt.Sprintf("%s has no copy elsewhere, and needs hanode site claim after each start of this site, until you link again. "+
-				"If %s never returns, take the remote block out, then: hanode site remove %[2]s --gone-for-good", s.Name, r.Site))
+			warnings = append(warnings, fmt.Sprintf("%s has no remote replica, and needs hanode site claim after each start of this site until you link the sites again. "+
+				"If %s never returns, remove the remote block and run hanode site remove %[2]s --gone-for-good", s.Name, r.Site))
 		}
 	}
 	return warnings, ending, nil
@@ -177,7 +177,7 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 func (b *Orders) knownSite(name string) error {
 	shares := slices.ContainsFunc(b.SharedNow(), func(s desk.Shared) bool { return s.Peer == name })
 	if !shares && len(b.Cfg.Sites.GuestsFrom(name)) == 0 && b.Cfg.Sites.Visit(name).Site == "" {
-		return api.Errorf(api.CodeNotFound, "no site %s is linked with this one: hanode site status lists those that are", name)
+		return api.Errorf(api.CodeNotFound, "site %s is not linked to this site; hanode site status lists the linked sites", name)
 	}
 	return nil
 }

@@ -137,7 +137,7 @@ func (b *Orders) whySilent(v *site.Visit, node string) string {
 		if n.Name == node && len(n.Addrs) > 0 && b.links.portOpen(node, n.Addrs) {
 			host, _, _ := net.SplitHostPort(n.Addrs[0])
 			return fmt.Sprintf("%s accepts TCP connections but sends no data, so it is probably not powered off. "+
-				"Its daemon may hang, or the WAN link may drop large packets. Check the MTU: ping -M do -s 1472 %s", node, host)
+				"Its daemon may be hung, or the WAN link may be dropping large packets. Check the MTU: ping -M do -s 1472 %s", node, host)
 		}
 	}
 	return ""

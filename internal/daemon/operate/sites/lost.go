@@ -47,16 +47,16 @@ func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveReques
 		return nil, err
 	}
 	if own := b.Cfg.Sites.Own(); r.To != "" && r.To != own {
-		return nil, api.Refusal("site "+verb+" refused", fmt.Sprintf("this is %s, and the site that is to serve takes this order", own),
-			fmt.Sprintf("give it on a node at %s; while both sites run, hanode site switchover loses nothing", r.To))
+		return nil, api.Refusal("site "+verb+" refused", fmt.Sprintf("this node is at %s, but the command must run at the site that takes over", own),
+			fmt.Sprintf("run it on a node at %s. While both sites are up, use hanode site switchover, which loses no data", r.To))
 	}
 	for _, name := range r.VerifiedOff {
 		if name != arbiterParty && !slices.ContainsFunc(list, func(s desk.Shared) bool { return s.Peer == name }) {
-			return nil, api.Errorf(api.CodeNotFound, "--i-have-verified-off names %s, and the other site of %s is %s", name, list[0].Name, list[0].Peer)
+			return nil, api.Errorf(api.CodeNotFound, "--i-have-verified-off specifies %s, but the other site of %s is %s", name, list[0].Name, list[0].Peer)
 		}
 	}
 	if r.ConcededTerm != "" && (r.All || verb != "claim") {
-		return nil, api.Errorf(api.CodeUsage, "--conceded-term applies to site claim of one service")
+		return nil, api.Errorf(api.CodeUsage, "--conceded-term can only be used with site claim for a single service")
 	}
 	conceded, ok := ticket.ParseConcession(r.Service, r.ConcededTerm)
 	if r.ConcededTerm != "" && !ok {
@@ -88,15 +88,15 @@ func (d *declaration) silentParties() (parties []string) {
 func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis, error) {
 	for _, party := range plan.VerifiedOff {
 		if !slices.Contains(d.r.VerifiedOff, party) {
-			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("nobody has said that %s is off; if only the line is down, both sites would serve", party),
-				"make sure that it is off, then add --i-have-verified-off="+strings.Join(plan.VerifiedOff, ","))
+			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("you have not confirmed that %s is powered off. If only the WAN link is down, this would cause split brain", party),
+				"make sure that it is powered off, then add --i-have-verified-off="+strings.Join(plan.VerifiedOff, ","))
 		}
 	}
 	off := slices.Contains(plan.VerifiedOff, d.s.Peer)
 	if off {
 		if node := d.heardBy(ctx, d.s.Peer, d.began); node != "" {
-			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not off: %s heard it after this command was given", d.s.Peer, node),
-				fmt.Sprintf("switch its nodes off and run the command again, or run hanode site switchover %s on a node that reaches it", d.s.Name))
+			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s received a message from it after this command started", d.s.Peer, node),
+				fmt.Sprintf("power off its nodes and run the command again, or run hanode site switchover %s on a node that can reach it", d.s.Name))
 		}
 	}
 	declares := off || d.r.ConcededTerm != ""
@@ -106,12 +106,12 @@ func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis,
 // lastHeard says when this site last heard the other one.
 func (d *declaration) lastHeard() (at time.Time, text string) {
 	at = d.Cfg.Sites.Visit(d.s.Peer).Heard
-	text = fmt.Sprintf("%s has not heard %s since its own start", d.Self, d.s.Peer)
+	text = fmt.Sprintf("%s has had no contact with %s since the daemon started", d.Self, d.s.Peer)
 	if !at.IsZero() {
-		text = fmt.Sprintf("%s last heard %s %v ago", d.Self, d.s.Peer, time.Since(at).Round(100*time.Millisecond))
+		text = fmt.Sprintf("%s last had contact with %s %v ago", d.Self, d.s.Peer, time.Since(at).Round(100*time.Millisecond))
 	}
 	if silent := d.Cfg.Tickets.Standing(d.s.Name).HolderSilent; d.s.Arbitrated && d.s.State == api.SiteAway && silent >= 0 {
-		text += fmt.Sprintf("; the arbiter last heard it %v ago", silent.Round(100*time.Millisecond))
+		text += fmt.Sprintf("; the arbiter last had contact with it %v ago", silent.Round(100*time.Millisecond))
 	}
 	return at, text
 }
@@ -120,30 +120,30 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	s := d.s
 	switch {
 	case s.State == api.SiteUnconfirmed:
-		return nil, api.Refusal(d.what+" refused", "this site held it last, and waits for a word from "+s.Peer, "hanode site claim "+s.Name+" --plan")
+		return nil, api.Refusal(d.what+" refused", "this site was the last owner and is waiting for confirmation from "+s.Peer, "hanode site claim "+s.Name+" --plan")
 	case s.State != api.SiteAway:
 		return alreadyAt(s, d.r.Plan), nil
 	}
 	for _, node := range d.all.nodesAt(s.Peer) {
 		if d.all.serviceOf(node, s.Name).State != api.SiteAway {
-			return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not off: %s answers", s.Peer, node),
-				fmt.Sprintf("hanode site switchover %s loses nothing. If %s cannot serve, add --accept-loss to that command. If it has no quorum, stop hanode on every node there, and run this command again", s.Name, s.Peer))
+			return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, node),
+				fmt.Sprintf("use hanode site switchover %s, which loses no data. If %s cannot run the service, add --accept-loss to that command. If it has no quorum, stop hanode on every node there and run this command again", s.Name, s.Peer))
 		}
 	}
 	heir, whyNot := d.all.taker(s, true)
 	if heir == nil {
-		return nil, api.Refusal(d.what+" refused", "no node here can take it: "+whyNot, "mend that, and give the order again: hanode site status")
+		return nil, api.Refusal(d.what+" refused", "no node at this site can take over: "+whyNot, "fix the cause and run the command again; see hanode site status")
 	}
 	risk := d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer))
 	if better := newest(d.all.usableAt(s.Peer, s.Name)); !risk.None() && !d.r.AcceptLoss && better != nil && positionOf(better).Compare(positionOf(heir)) > 0 {
-		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("the replica on %s at %s has writes that %s lacks", better.Node, s.Peer, heir.Node),
+		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("the replica on %s at %s has writes that are missing on %s", better.Node, s.Peer, heir.Node),
 			fmt.Sprintf("run this command on %s, or add --accept-loss", better.Node))
 	}
 	heard, heardText := d.lastHeard()
 	there := []string{heir.Node}
 	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: desk.UnknownTime, Risk: withRegions(risk, s.Spec), VerifiedOff: d.silentParties(),
-		Warnings: []string{heardText, "what only " + s.Peer + " has is set aside there when it returns"},
-		Steps:    numbered([]api.Step{{Text: "take " + s.Name + " from " + s.Peer, Who: there}, {Text: "start " + s.Name + " from the newest copy here", Who: there}})}
+		Warnings: []string{heardText, "writes that only " + s.Peer + " has are saved there as divergent writes when it returns"},
+		Steps:    numbered([]api.Step{{Text: "take over " + s.Name + " from " + s.Peer, Who: there}, {Text: "start " + s.Name + " from the newest replica at this site", Who: there}})}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Based(plan)}, nil
 	}
@@ -151,13 +151,13 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	desk.TellStep(d.p, "possible loss of %s: %s", s.Name, plan.Risk.Text)
+	desk.TellStep(d.p, "potential data loss for %s: %s", s.Name, plan.Risk.Text)
 	o := d.ticketOrder("site-failover", s.Peer, s.Other, plan)
 	o.Decision.Lost = risk.Text // the ticket keeper adds the memory regions
 	o.Decision.Values = possibleLossValue(risk)
 	o.Decision.Seen = []state.Seen{seenCopies(d.all.spares(s))}
 	if !heard.IsZero() && basis.SiteOff {
-		o.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last beat of " + s.Peer + " heard", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared off", Who: d.r.Who}}
+		o.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last heartbeat from " + s.Peer + " received", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared powered off", Who: d.r.Who}}
 	}
 	if _, err := d.Cfg.Tickets.Take(ctx, o, heir.Node, basis); err != nil {
 		return nil, siteRefusal(d.what, err)
@@ -173,7 +173,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 
 // seenCopies is the row of a decision that shows why one copy was chosen.
 func seenCopies(copies []api.SiteCopy) state.Seen {
-	row := state.Seen{What: "last operation of its copy", Answers: map[string]string{}}
+	row := state.Seen{What: "last operation on its replica", Answers: map[string]string{}}
 	for _, k := range copies {
 		row.Answers[k.Node] = cmp.Or(k.Unable, fmt.Sprint(k.Position.Sequence))
 	}
@@ -181,14 +181,14 @@ func seenCopies(copies []api.SiteCopy) state.Seen {
 }
 
 func (d *declaration) ticketOrder(kind, from, to string, plan *api.Plan) tickets.Order {
-	why := d.r.Who + " ordered it while neither site held it"
+	why := d.r.Who + " requested it while neither site owned the service"
 	if d.r.ConcededTerm != "" {
 		why = fmt.Sprintf("%s reported that %s had conceded term %s", d.r.Who, d.s.Peer, d.r.ConcededTerm)
 	} else if len(plan.VerifiedOff) > 0 {
-		why = fmt.Sprintf("%s declared %s off", d.r.Who, strings.Join(plan.VerifiedOff, " and the "))
+		why = fmt.Sprintf("%s declared %s powered off", d.r.Who, strings.Join(plan.VerifiedOff, " and the "))
 	}
 	return tickets.Order{Service: d.s.Name, Who: d.r.Who, Reason: d.r.Reason, Decision: &state.Decision{Kind: kind, Service: d.s.Name, From: from, To: to,
-		OrderedBy: d.r.Who, Reason: d.r.Reason, Outcome: "done", Lost: plan.Risk.Text, Sentence: fmt.Sprintf("%s serves %s because %s", to, d.s.Name, why)}}
+		OrderedBy: d.r.Who, Reason: d.r.Reason, Outcome: "done", Lost: plan.Risk.Text, Sentence: fmt.Sprintf("%s took over %s because %s", to, d.s.Name, why)}}
 }
 
 func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
@@ -197,16 +197,16 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	case s.State == api.SiteAway && d.r.ConcededTerm != "" && len(answer) == 0: // the release has not arrived
 		return d.failover(ctx)
 	case s.State == api.SiteAway && !d.r.All:
-		return nil, api.Refusal(d.what+" refused", s.Peer+" holds it", "if "+s.Peer+" is lost: hanode site failover "+s.Name+" --plan")
+		return nil, api.Refusal(d.what+" refused", s.Peer+" owns the service", "if "+s.Peer+" is lost, run hanode site failover "+s.Name+" --plan")
 	case s.State != api.SiteUnconfirmed:
 		return alreadyAt(s, d.r.Plan), nil
 	case len(answer) > 0:
-		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not off: %s answers", s.Peer, answer[0]), "the sites settle it by themselves as soon as both have a quorum: hanode site status")
+		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, answer[0]), "the sites resolve this automatically as soon as both have a quorum; see hanode site status")
 	}
 	_, heardText := d.lastHeard()
 	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: desk.UnknownTime, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
-		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("nothing is lost unless %s has served %s meanwhile; then the writes of one site are set aside when the two meet", s.Peer, s.Name)},
-		Steps: numbered([]api.Step{{Text: "start " + s.Name + " without the word of " + s.Peer, Who: []string{d.Self}}})}
+		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, s.Name)},
+		Steps: numbered([]api.Step{{Text: "start " + s.Name + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
 	if d.r.ConcededTerm != "" {
 		plan.Risk = noLoss
 	}
@@ -228,7 +228,7 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 func (b *Orders) Candidate(ctx context.Context, service string) (node string, age time.Duration, whyNot string) {
 	s := desk.SharedNamed(b.SharedNow(), service)
 	if s == nil || s.State != api.SiteAway {
-		return "", 0, "no other site holds it"
+		return "", 0, "no other site owns the service"
 	}
 	asked := time.Now()
 	heir, whyNot := b.surveyHere(ctx).taker(s, true)

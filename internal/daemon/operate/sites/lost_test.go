@@ -54,7 +54,7 @@ func TestWhichCopyTakesAService(t *testing.T) {
 		}
 	}
 	db.SpareNodes = []string{"silent", "partial"}
-	if heir, why := all.taker(db, true); heir != nil || why != "silent: it does not answer; partial: it is not whole" {
+	if heir, why := all.taker(db, true); heir != nil || why != "silent: it is unreachable; partial: it is not whole" {
 		t.Errorf("got %+v: %s", heir, why)
 	}
 }

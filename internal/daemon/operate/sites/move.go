@@ -42,7 +42,7 @@ const (
 // SiteSwitchover moves services to their other site without loss.
 func (b *Orders) SiteSwitchover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	if r.All && r.To == "" {
-		return nil, api.Errorf(api.CodeUsage, "site switchover --all: name the site with --to")
+		return nil, api.Errorf(api.CodeUsage, "site switchover --all requires --to SITE")
 	}
 	return b.moveShared(ctx, "switchover", r, p)
 }
@@ -84,7 +84,7 @@ func (m *siteMove) what() string { return "site " + m.verb + " of " + m.s.Name }
 
 // alreadyAt answers an order that has nothing left to do.
 func alreadyAt(s *desk.Shared, plan bool) *api.Outcome {
-	text := fmt.Sprintf("%s is at %s already", s.Name, s.Holder)
+	text := fmt.Sprintf("%s is already at %s", s.Name, s.Holder)
 	if plan {
 		return &api.Outcome{Service: s.Name, Plan: &api.Plan{Order: text, Risk: api.NoReplicaAffected}}
 	}
@@ -95,7 +95,7 @@ func alreadyAt(s *desk.Shared, plan bool) *api.Outcome {
 func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 	switch s := m.s; {
 	case s.State == api.SiteMoving:
-		return nil, api.Refusal(m.what()+" refused", "it is on its way to "+s.Peer+" already", "hanode site status")
+		return nil, api.Refusal(m.what()+" refused", "a move to "+s.Peer+" is already in progress", "hanode site status")
 	case s.State == api.SiteUnconfirmed && !m.r.AcceptLoss: // the other site confirms the new term in any case (T3)
 		return nil, api.Refusal(m.what()+" refused", s.Notes[0], "hanode site status")
 	case s.Holder == m.r.To:
@@ -105,7 +105,7 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 	case s.Active == "" || s.Active == m.Self:
 		return m.run(ctx)
 	case m.r.Via != "":
-		return nil, api.Refusal(m.what()+" refused", "it has just moved to "+s.Active, "give the order again")
+		return nil, api.Refusal(m.what()+" refused", "the service has just moved to "+s.Active, "run the command again")
 	}
 	c, err := m.Desk.Peer(m.s.Active)
 	if err != nil {
@@ -126,7 +126,7 @@ func (b *Orders) expect(ctx context.Context, from site.Caller, k site.Block) (an
 	ctx, cancel := context.WithTimeout(ctx, desk.PassesWithin)
 	defer cancel()
 	if !b.Cfg.News.Wait(ctx, func() bool { return specs.BlockOf(b.specText(), k.Service) == k.Text }) {
-		return nil, &site.Refused{Why: b.Cfg.Sites.Own() + " has not copied the newest spec of the service", Do: "hanode alarm list, on " + b.Self}
+		return nil, &site.Refused{Why: b.Cfg.Sites.Own() + " has not received the latest spec of the service", Do: "run hanode alarm list on " + b.Self}
 	}
 	return nil, nil
 }
@@ -159,7 +159,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 		return &api.Outcome{Service: m.s.Name, Plan: m.plan(heir, trip)}, nil
 	}
 	if _, busy := m.handing.LoadOrStore(m.s.Name, true); busy {
-		return nil, api.Refusal(m.what()+" refused", "another order is moving it", "hanode site status")
+		return nil, api.Refusal(m.what()+" refused", "another command is already moving the service", "hanode site status")
 	}
 	defer m.handing.Delete(m.s.Name)
 	complete, err := m.bringNear(ctx, heir)
@@ -175,11 +175,11 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
 	defer cancel()
 	take.Elapsed, take.Running = take.Elapsed+trip/2, heir.fed
-	desk.TellStep(m.p, "%s is released; %s starts it on %s", m.s.Name, m.s.Peer, heir.Node)
+	desk.TellStep(m.p, "%s is released; %s is starting it on %s", m.s.Name, m.s.Peer, heir.Node)
 	var far farOutcome
 	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callTake, take, &far); err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is released to %s, which has not confirmed it", m.s.Name, m.s.Peer), Why: err.Error(),
-			Do: fmt.Sprintf("%s starts it when it hears of the release. If the service stays down, hanode status names the command that starts it", m.s.Peer)}
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s was released to %s, which has not confirmed the takeover", m.s.Name, m.s.Peer), Why: err.Error(),
+			Do: fmt.Sprintf("%s starts the service when it learns of the release. If the service stays down, hanode status shows the command that starts it", m.s.Peer)}
 	}
 	if far.Err != nil {
 		return nil, far.Err
@@ -210,7 +210,7 @@ func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(con
 	if run == nil || run.Copies() == nil {
 		return nil, api.Refusal(m.what()+" refused", "the service is being restarted for a new spec", "run the command again")
 	}
-	desk.TellStep(m.p, "waiting until the copy of %s on %s is near", m.s.Name, heir.Node)
+	desk.TellStep(m.p, "waiting for the replica of %s on %s to catch up", m.s.Name, heir.Node)
 	for {
 		turn, cancel := context.WithTimeout(ctx, takerWithin)
 		err := run.Copies().Near(turn, heir.Node, nearEnough)
@@ -221,9 +221,9 @@ func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(con
 		// The wait goes on only while the copy gains.
 		k := survey{m.Self: m.ownView(ctx)}.copyOf(m.Self, m.s.Name, heir.Node)
 		if k == nil || k.LineRate <= k.WriteRate || ctx.Err() != nil {
-			do := "give the order again when hanode site status shows that the copy follows"
+			do := "run the command again when hanode site status shows that the replica has caught up"
 			if k != nil && k.State == "behind" && k.LineRate < k.WriteRate {
-				do = "give the order again when less is written, or give the copy more of the line (max_rate, compress)"
+				do = "run the command again when the write load is lower, or give replication more WAN bandwidth (max_rate, compress)"
 			}
 			return nil, api.Refusal(m.what()+" refused", err.Error(), do)
 		}
@@ -282,15 +282,15 @@ func (m *siteMove) release(ctx context.Context, heir string, complete func(conte
 	}
 	has, err := complete(ctx)
 	d := state.Decision{Kind: "site-" + m.verb, Service: s.Name, From: s.Holder, To: s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason, Outcome: "done", Lost: has.risk.Text,
-		Sentence: fmt.Sprintf("%s moved %s from %s to %s, where %s had its last write", m.r.Who, s.Name, s.Holder, s.Peer, heir),
-		Steps:    []state.Step{{Kind: state.StepOther, What: "stop begun", Who: m.Self}, {Us: time.Since(began).Microseconds(), Kind: state.StepReleased, What: "everything shut", Who: m.Self}}}
+		Sentence: fmt.Sprintf("%s moved %s from %s to %s after %s had received every write", m.r.Who, s.Name, s.Holder, s.Peer, heir),
+		Steps:    []state.Step{{Kind: state.StepOther, What: "stop started", Who: m.Self}, {Us: time.Since(began).Microseconds(), Kind: state.StepReleased, What: "service stopped", Who: m.Self}}}
 	o.Decision = &d
 	var word ticket.Word
 	if err == nil {
 		if has.risk.None() {
 			d.NoteRelease(s.Term, has.last)
 		} else {
-			d.Sentence = fmt.Sprintf("%s moved %s from %s to %s, and accepted that %s may lack acknowledged writes", m.r.Who, s.Name, s.Holder, s.Peer, heir)
+			d.Sentence = fmt.Sprintf("%s moved %s from %s to %s, and accepted that %s may be missing acknowledged writes", m.r.Who, s.Name, s.Holder, s.Peer, heir)
 			d.Values = possibleLossValue(has.risk)
 		}
 		word, err = m.Cfg.Tickets.Release(ctx, o, heir)
@@ -300,12 +300,12 @@ func (m *siteMove) release(ctx context.Context, heir string, complete func(conte
 		return &released{Word: word, Decision: d, Elapsed: time.Since(began)}, withRegions(has.risk, s.Spec), nil
 	}
 	d.Outcome, d.Lost, d.Values = "restored", "nothing", nil
-	d.Sentence = fmt.Sprintf("%s stays at %s, although %s ordered it to %s: %v", s.Name, s.Holder, m.r.Who, s.Peer, err)
+	d.Sentence = fmt.Sprintf("%s stays at %s, because the move that %s requested to %s failed: %v", s.Name, s.Holder, m.r.Who, s.Peer, err)
 	if back := m.Cfg.Tickets.TakeBack(ctx, o); back != nil {
-		return nil, lost, &api.Error{Code: api.CodeFailed, What: m.what() + " failed half-way", Why: fmt.Sprintf("%v; then: %v", err, back),
-			Do: "one of the sites should start it within a minute. If the service stays down, hanode status names the command that starts it"}
+		return nil, lost, &api.Error{Code: api.CodeFailed, What: m.what() + " failed partway through", Why: fmt.Sprintf("%v; the rollback also failed: %v", err, back),
+			Do: "one of the sites should start the service automatically. If it stays down, hanode status shows the command that starts it"}
 	}
-	return nil, lost, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: err.Error(), Do: "hanode site status; then give the order again"}
+	return nil, lost, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: err.Error(), Do: "check hanode site status, then run the command again"}
 }
 
 // takeReleased starts a service that the other site has released to this node.
@@ -315,7 +315,7 @@ func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released)
 	if err != nil {
 		return farOutcome{}, err
 	}
-	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), Kind: state.StepOther, What: "taken by " + d.To, Who: b.Self})
+	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), Kind: state.StepOther, What: "taken over by " + d.To, Who: b.Self})
 	o := tickets.Order{Service: s.Name, Who: d.OrderedBy, Reason: d.Reason, Decision: &d}
 	if _, err := b.Cfg.Tickets.Take(ctx, o, b.Self, tickets.Basis{Released: &q.Word}); err != nil {
 		return farOutcome{}, err
@@ -355,8 +355,8 @@ func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time,
 		return nil, err
 	}
 	if now.State != api.StateActive {
-		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is at %s now, and does not run there", d.Service, d.To), Why: now.Note,
-			Do: fmt.Sprintf("on %s: hanode explain %s; to move it away: hanode site switchover %[2]s", b.Self, d.Service)}
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s has moved to %s but is not running there", d.Service, d.To), Why: now.Note,
+			Do: fmt.Sprintf("on %s, run hanode explain %s. To move the service back, run hanode site switchover %[2]s", b.Self, d.Service)}
 	}
 	took := api.Ms(time.Since(zero))
 	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch, OutageMs: desk.UnknownTime, ReadyMs: took, TookMs: took, Decision: b.LastSiteMove(d.Service),
@@ -366,7 +366,7 @@ func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time,
 
 func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	s, here, there := m.s, []string{m.Self}, []string{heir.Node}
-	release := api.Step{Text: "release it; before this, an error brings it back", Who: here, TookMs: api.Ms(trip)}
+	release := api.Step{Text: "release the ticket (errors until here roll back)", Who: here, TookMs: api.Ms(trip)}
 	start := api.Step{Text: "start " + s.Name + " with the addresses of " + s.Peer, Who: there}
 	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", m.what(), s.Holder, s.Peer), ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime,
 		Risk: withRegions(heir.risk, s.Spec), Warnings: heir.warnings}
@@ -377,7 +377,7 @@ func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 		p.Steps = numbered([]api.Step{{Text: "make sure that " + s.Name + " is stopped at " + s.Holder, Who: here}, release, start})
 		return p
 	}
-	send := api.Step{Text: fmt.Sprintf("send the %d KiB that the copy lacks", (heir.LagBytes+1023)>>10), Who: here}
+	send := api.Step{Text: fmt.Sprintf("send the %d KiB that the replica is missing", (heir.LagBytes+1023)>>10), Who: here}
 	last := api.Step{Text: "make the last write durable at " + s.Peer, Who: there}
 	behind, gain := heir.AgeMs < 0 || heir.AgeMs.D() > desk.SilentAfter, heir.LineRate-heir.WriteRate
 	if behind && gain > 0 {
@@ -395,4 +395,4 @@ func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	return p
 }
 
-const regionsStay = "memory regions do not go to the other site: there the service starts from its files"
+const regionsStay = "memory regions are not replicated to the other site, so the service starts there from its files"

@@ -34,18 +34,18 @@ func (b *Orders) clockOf(site string) siteClock {
 // it. Its age was read after asked.
 func possibleLoss(k *api.SiteCopy, asked, now time.Time, source siteClock) api.Risk {
 	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: desk.UnknownTime,
-		Text: fmt.Sprintf("the age of the copy on %s is not known, so any write of %s may be missing", k.Node, k.From)}
+		Text: fmt.Sprintf("the replication lag of %s is unknown, so any write made at %s may be missing", k.Node, k.From)}
 	if k.AgeMs < 0 {
 		return r
 	}
 	const unit = 100 * time.Millisecond
 	complete := asked.Add(-k.AgeMs.D() - time.Millisecond)
 	r.AgeMs = api.Ms(now.Sub(complete))
-	clock := "by its own clock"
+	clock := "by that site's clock"
 	if !source.known {
-		clock = "by the clock of this site; its own clock is unknown and may differ"
+		clock = "by this site's clock; the other site's clock is unknown and may differ"
 	}
-	r.Text = fmt.Sprintf("at most the last %.1fs of writes. What %s acknowledged after %s (%s) may be missing",
+	r.Text = fmt.Sprintf("at most the last %.1fs of writes. Writes that %s acknowledged after %s (%s) may be missing",
 		(r.AgeMs.D() + unit - 1).Truncate(unit).Seconds(), k.From, complete.Add(source.least).Format("Jan 2 15:04:05.0 MST"), clock)
 	return r
 }

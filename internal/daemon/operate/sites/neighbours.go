@@ -22,19 +22,19 @@ func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered tim
 	var w neighbourWait
 	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < neighbourWaitLimit; waited = true {
 		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
-			return waited, api.Refusal(m.what()+" refused", "it has left "+m.s.Active+" while the order waited", "give the order again")
+			return waited, api.Refusal(m.what()+" refused", "the service moved away from "+m.s.Active+" while the command was waiting", "run the command again")
 		}
 		node := w.awaited(m.survey(ctx), m.s, heir, time.Now())
 		if node == "" {
 			break
 		}
 		if !waited {
-			desk.TellStep(m.p, "waiting for the copy on %s, so that %s arrives with a standby", node, m.s.Name)
+			desk.TellStep(m.p, "waiting for the replica on %s, so that %s has a standby after the move", node, m.s.Name)
 		}
 		select {
 		case <-time.After(neighbourLook):
 		case <-ctx.Done():
-			return waited, api.Refusal(m.what()+" is not done", "the copy on "+node+" is still catching up", "give the order again")
+			return waited, api.Refusal(m.what()+" did not complete", "the replica on "+node+" is still catching up", "run the command again")
 		}
 	}
 	return waited, nil

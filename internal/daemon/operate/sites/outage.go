@@ -70,7 +70,7 @@ func (s survey) withWarnings(sv *desk.Shared, r *api.Remedy) *api.Remedy {
 func (s survey) whileUnconfirmed(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
 	if !s.hasQuorum(sv.Other) {
 		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, f)
-		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has served it meanwhile, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
+		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has run the service in the meantime, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
 		return r
 	}
 	heir, _ := s.taker(sv, true)
@@ -119,7 +119,7 @@ func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, f peerFacts) 
 	}
 	if there := s.serviceOf(local.Node, sv.Name).Serving; there != nil && there.Recover != nil {
 		r := *there.Recover
-		r.Text += fmt.Sprintf(" No reachable replica at %s is as new as that on %s.", sv.Other, local.Node)
+		r.Text += fmt.Sprintf(" No reachable replica at %s is as recent as the one on %s.", sv.Other, local.Node)
 		return &r
 	}
 	return nil

@@ -87,12 +87,12 @@ func TestBothSitesNameTheSameWayForward(t *testing.T) {
 func TestTheLossIsStatedAsASpanAndByTheClockOfTheLostSite(t *testing.T) {
 	asked := time.Date(2026, 3, 4, 12, 10, 0, 0, time.UTC)
 	k := &api.SiteCopy{From: "paris", AgeMs: api.Ms(2 * time.Second)}
-	const want = "at most the last 3.1s of writes. What paris acknowledged after Mar 4 11:59:57.9 UTC (by its own clock)"
+	const want = "at most the last 3.1s of writes. Writes that paris acknowledged after Mar 4 11:59:57.9 UTC (by that site's clock)"
 	r := possibleLoss(k, asked, asked.Add(time.Second), siteClock{known: true, least: -10 * time.Minute})
 	if !strings.HasPrefix(r.Text, want) {
 		t.Errorf("got %q", r.Text)
 	}
-	if r := possibleLoss(k, asked, asked, siteClock{}); !strings.Contains(r.Text, "its own clock is unknown") {
+	if r := possibleLoss(k, asked, asked, siteClock{}); !strings.Contains(r.Text, "the other site's clock is unknown") {
 		t.Errorf("without a reading of that clock: %q", r.Text)
 	}
 	if r := withRegions(noLoss, &cluster.ServiceSpec{Memories: make([]cluster.MemorySpec, 1)}); r.None() || !strings.Contains(r.Text, "memory regions") {

@@ -17,9 +17,9 @@ func (b *Orders) mayForget(what, site, node string) error {
 	guests := b.Cfg.Sites.GuestsFrom(site)
 	switch {
 	case !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == node }):
-		return api.Errorf(api.CodeNotFound, "%s has no node %s: hanode site status", site, node)
+		return api.Errorf(api.CodeNotFound, "%s has no node %s; see hanode site status", site, node)
 	case len(guests) == 1:
-		return api.Refusal(what+" refused", fmt.Sprintf("%s is the only linked node of %s, so forgetting it would end the link", node, site),
+		return api.Refusal(what+" refused", fmt.Sprintf("%s is the only linked node of %s, so removing it would break the link", node, site),
 			fmt.Sprintf("if %s was rebuilt or lost, run hanode site remove %s, and link the sites again with hanode site invite %[2]s", node, site))
 	}
 	return nil
@@ -55,7 +55,7 @@ func (b *Orders) assessRemoval(ctx context.Context, what string, r *api.SiteRequ
 		case s.State == api.SiteAway:
 			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "take the service over first: hanode site failover "+s.Name)
 		default:
-			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "confirm first that this site holds the service: hanode site claim "+s.Name)
+			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "first confirm that this site owns the service: hanode site claim "+s.Name)
 		}
 	}
 	return g, reversible

@@ -147,7 +147,7 @@ func (s survey) judgeSetup(what string, sv *desk.Shared, heir string) (warning s
 	for _, d := range differences {
 		found, remedy = append(found, d.What), d.Remedy
 	}
-	why := fmt.Sprintf("%s may not start at %s: %s", sv.Name, sv.Other, strings.Join(found, "; "))
+	why := fmt.Sprintf("%s might fail to start at %s: %s", sv.Name, sv.Other, strings.Join(found, "; "))
 	switch serving := s.servingOf(sv); {
 	case len(found) > 0 && (serving == nil || serving.Protection != api.Down):
 		return "", api.Refusal(what+" refused", why, remedy+", then run the command again")

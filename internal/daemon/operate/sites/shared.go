@@ -26,17 +26,17 @@ func (b *Orders) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]desk.
 	}
 	switch {
 	case r.All == (r.Service != ""):
-		return nil, api.Errorf(api.CodeUsage, "name one service, or all")
+		return nil, api.Errorf(api.CodeUsage, "specify either one service or --all")
 	case !r.All && b.TenantOf(r.Service).No == 0:
 		return nil, desk.NoService(r.Service)
 	case len(all) == 0 && r.All:
-		return nil, api.Errorf(api.CodeNotFound, "no service has a second site: a remote block gives it one")
+		return nil, api.Errorf(api.CodeNotFound, "no service has a second site; add a remote block to configure one")
 	case len(all) == 0:
-		return nil, api.Errorf(api.CodeNotFound, "%s has no second site: a remote block gives it one", r.Service)
+		return nil, api.Errorf(api.CodeNotFound, "%s has no second site; add a remote block to configure one", r.Service)
 	}
 	first := all[0]
 	if all = slices.DeleteFunc(all, func(s desk.Shared) bool { return r.To != "" && r.To != s.Holder && r.To != s.Other }); len(all) == 0 {
-		return nil, api.Errorf(api.CodeNotFound, "%s is no site of %s: choose %s or %s", r.To, first.Name, first.Holder, first.Other)
+		return nil, api.Errorf(api.CodeNotFound, "%s is not a site of %s; choose %s or %s", r.To, first.Name, first.Holder, first.Other)
 	}
 	return all, nil
 }
@@ -164,5 +164,5 @@ func (b *Orders) sharedWith(from site.Caller, service string) (*desk.Shared, err
 	if s := desk.SharedNamed(b.SharedNow(), service); s != nil && s.Peer == from.Site {
 		return s, nil
 	}
-	return nil, &site.Refused{Why: fmt.Sprintf("%s shares no service %s with %s", b.Cfg.Sites.Own(), service, from.Site), Do: "hanode site status"}
+	return nil, &site.Refused{Why: fmt.Sprintf("%s does not share the service %s with %s", b.Cfg.Sites.Own(), service, from.Site), Do: "hanode site status"}
 }

@@ -103,11 +103,11 @@ func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 		calls, answers := l.HeardMs >= 0 && l.HeardMs.D() < desk.SilentAfter, slices.Contains(v.Connected, g.Name)
 		switch {
 		case v.Out:
-			l.State, l.Why = "removed", fmt.Sprintf("%s has ended the link: hanode site remove %[1]s", g.Site)
+			l.State, l.Why = "removed", fmt.Sprintf("%s has removed the link; run hanode site remove %[1]s", g.Site)
 		case calls && answers:
 			l.State = "connected"
 		case calls:
-			l.State, l.Why = "one-way", strings.TrimSuffix(fmt.Sprintf("%s does not reach %s: %s", b.Self, g.Name, v.Why), ": ")
+			l.State, l.Why = "one-way", strings.TrimSuffix(fmt.Sprintf("%s cannot reach %s: %s", b.Self, g.Name, v.Why), ": ")
 		case g.Inc == 0:
 			l.State = "new"
 		default:
@@ -119,7 +119,7 @@ func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 	for _, v := range b.Cfg.Sites.Visits() {
 		for _, n := range v.Told.Nodes {
 			if !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == n.Name }) {
-				links = append(links, api.SiteLink{Site: v.Site, Cluster: v.Cluster, Guest: n.Name, State: "new", HeardMs: desk.UnknownTime, Why: n.Name + " has not reached this site yet"})
+				links = append(links, api.SiteLink{Site: v.Site, Cluster: v.Cluster, Guest: n.Name, State: "new", HeardMs: desk.UnknownTime, Why: n.Name + " has not connected to this site yet"})
 			}
 		}
 	}
@@ -222,9 +222,9 @@ func (s survey) spares(sv *desk.Shared) (copies []api.SiteCopy) {
 		}
 		k.LagKnown = k.AgeMs >= 0 && (k.State == "follows" || k.State == "behind" && k.LagOps > 0)
 		if s[node] == nil {
-			k.Unable, k.Silent = "it does not answer", true
+			k.Unable, k.Silent = "it is unreachable", true
 		} else if own == nil {
-			k.Unable = "its spec does not give it the service yet"
+			k.Unable = "its spec does not assign the service to it yet"
 		}
 		copies = append(copies, k)
 	}
@@ -331,24 +331,24 @@ func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteServi
 	}
 	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Name, sv.Other); {
 	case len(s.nodesAt(sv.Other)) == 0:
-		out.Outlook, out.IfLost = api.OutlookUnknown, "not known: "+sv.Other+" does not answer"
+		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
 	case heir == nil:
-		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take it"
+		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take over"
 	case sv.Failover != "automatic" || out.NotAutomatic != "":
 		out.Outlook, out.IfLost = api.OutlookManual, order
 	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
 		out.Outlook, out.IfLost = api.OutlookManual, fmt.Sprintf("more than max_loss = %v could be lost, so it is %s", sv.Spec.MaxLoss, order)
 	default:
-		out.Outlook, out.IfLost = api.OutlookFailover, fmt.Sprintf("after %v %s takes over by itself", sv.Spec.TicketTime(), sv.Other)
+		out.Outlook, out.IfLost = api.OutlookFailover, fmt.Sprintf("automatic failover to %s after %v", sv.Other, sv.Spec.TicketTime())
 	}
 	if out.NotAutomatic != "" && !slices.Contains(out.Notes, out.NotAutomatic) {
 		out.Notes = append(out.Notes, out.NotAutomatic)
 	}
 	if len(s.nodesAt(sv.Holder)) == 0 {
-		out.Notes = append(out.Notes, sv.Holder+" does not answer: the site or the line is down")
+		out.Notes = append(out.Notes, sv.Holder+" is unreachable; either the site or the WAN link is down")
 	}
 	if out.Unheld {
-		out.Notes = append(out.Notes, "neither site holds it; during a move that lasts a moment")
+		out.Notes = append(out.Notes, "neither site owns the service; this is normal for a moment during a move")
 	}
 	if len(sv.Spec.Memories) > 0 {
 		out.Notes = append(out.Notes, regionsStay)
@@ -408,9 +408,9 @@ func (s survey) taker(sv *desk.Shared, newest bool) (heir *api.SiteCopy, whyNot 
 		case k.Unable != "":
 			whys = append(whys, k.Node+": "+k.Unable)
 		case !newest && sv.Active != "" && k.State == "away":
-			whys = append(whys, k.Node+": "+cmp.Or(k.Why, "its copy does not follow"))
+			whys = append(whys, k.Node+": "+cmp.Or(k.Why, "its replica is not replicating"))
 		case !newest && fed != nil && (fed.State == "away" || fed.State == "resync"):
-			whys = append(whys, k.Node+": "+cmp.Or(fed.Why, "its copy is still catching up"))
+			whys = append(whys, k.Node+": "+cmp.Or(fed.Why, "its replica is still catching up"))
 		case heir == nil || newest && positionOf(&k).Compare(positionOf(heir)) > 0:
 			heir = &k
 		}

@@ -20,9 +20,9 @@ func (b *Orders) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress)
 		return nil, err
 	}
 	if !slices.ContainsFunc(all, func(a api.Alarm) bool { return a.Code == r.Code && (r.Object == "" || r.Object == a.Object) }) {
-		return nil, api.Errorf(api.CodeNotFound, "there is no alarm %s on %s: hanode alarm list", r.Code, b.Self)
+		return nil, api.Errorf(api.CodeNotFound, "there is no alarm %s on %s; see hanode alarm list", r.Code, b.Self)
 	}
-	return b.CommitOne(ctx, r.Order, "ack", fmt.Sprintf("%s has seen the alarm %s", r.Who, r.Code), "alarm "+r.Code+" is acknowledged",
+	return b.CommitOne(ctx, r.Order, "ack", fmt.Sprintf("%s acknowledged the alarm %s", r.Who, r.Code), "alarm "+r.Code+" is acknowledged",
 		&state.Command{AckAlarm: &state.AlarmAck{Code: r.Code, Object: r.Object, Who: r.Who, At: time.Now().UnixMilli()}})
 }
 
@@ -30,14 +30,14 @@ func (b *Orders) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress)
 func (b *Orders) AlertTest(ctx context.Context, r api.AlertRequest, _ api.Progress) (*api.Outcome, error) {
 	self := b.Self
 	if r.Plan {
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "alert test " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "tell a trial alarm from " + self + ", and that it is over"}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "alert test " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "send a test alarm from " + self + ", then clear it"}}, Risk: api.NoReplicaAffected})}, nil
 	}
-	trials := b.Cfg.Alerts.Test(ctx, r.Name, notify.Alarm{Alarm: alarm.Alarm{Code: "test", Object: self, Severity: alarm.Info, Text: "this is a trial, ordered by " + r.Who + " on " + self, Remedy: "nothing is wrong"}, Since: time.Now()})
+	trials := b.Cfg.Alerts.Test(ctx, r.Name, notify.Alarm{Alarm: alarm.Alarm{Code: "test", Object: self, Severity: alarm.Info, Text: "this is a test alarm, requested by " + r.Who + " on " + self, Remedy: "no action is needed"}, Since: time.Now()})
 	if len(trials) == 0 {
 		if r.Name != "" {
-			return nil, api.Errorf(api.CodeNotFound, "there is no alert %s in the spec: hanode spec show", r.Name)
+			return nil, api.Errorf(api.CodeNotFound, "there is no alert %s in the spec; see hanode spec show", r.Name)
 		}
-		return nil, api.Refusal("nobody was told", "the spec has no alert: nobody hears of any alarm", "add alert \"NAME\" { exec = [...] } to the spec")
+		return nil, api.Refusal("no alert was sent", "the spec has no alert block, so alarms are not sent anywhere", "add alert \"NAME\" { exec = [...] } to the spec")
 	}
 	var told []string
 	var errs []error
@@ -49,7 +49,7 @@ func (b *Orders) AlertTest(ctx context.Context, r api.AlertRequest, _ api.Progre
 		told = append(told, t.Alert)
 	}
 	if len(errs) > 0 {
-		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%d of %d alerts told nobody on %s", len(errs), len(trials), self), Why: errors.Join(errs...).Error(), Do: "mend the program of the alert, then hanode alert test again"}
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%d of %d alerts failed on %s", len(errs), len(trials), self), Why: errors.Join(errs...).Error(), Do: "fix the alert, then run hanode alert test again"}
 	}
-	return &api.Outcome{Text: fmt.Sprintf("told on %s: %s. Every node tells what it sees itself: test each", self, strings.Join(told, ", ")), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode alarm list"}}, nil
+	return &api.Outcome{Text: fmt.Sprintf("test alarm sent from %s to %s. Each node sends its own alerts, so run this test on every node", self, strings.Join(told, ", ")), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode alarm list"}}, nil
 }

@@ -45,7 +45,7 @@ const (
 func (b *Orders) Backup(_ context.Context, w io.Writer) error {
 	ca := b.Dir.CA
 	if ca == nil {
-		return api.Refusal("backup refused", "this node does not hold the cluster's authority", "make the backup on a node that holds ca.key")
+		return api.Refusal("backup refused", "this node does not have the key of the cluster's certificate authority", "run the backup on a node that has ca.key")
 	}
 	key, err := ca.KeyPEM()
 	if err != nil {

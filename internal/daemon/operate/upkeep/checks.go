@@ -98,9 +98,9 @@ func (b *Orders) check(service, name string) (cluster.CheckSpec, error) {
 				return
 			}
 		}
-		err = api.Errorf(api.CodeNotFound, "%s has no check %s: choose one of %s", service, name, strings.Join(names, ", "))
+		err = api.Errorf(api.CodeNotFound, "%s has no check %s; choose one of %s", service, name, strings.Join(names, ", "))
 		if len(names) == 0 {
-			err = api.Errorf(api.CodeNotFound, "%s has no checks: hanode spec keys check", service)
+			err = api.Errorf(api.CodeNotFound, "%s has no checks; hanode spec keys check describes how to add one", service)
 		}
 	})
 	return out, err
@@ -117,7 +117,7 @@ func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) 
 		return b.runCheck(ctx, r, k, p)
 	}
 	cmd := &state.CheckPause{Service: r.Service, Check: r.Check, Who: r.Who}
-	kind, sentence, text := "check-resume", fmt.Sprintf("check %s is run again, ordered by %s", name, r.Who), "check "+name+" is run again"
+	kind, sentence, text := "check-resume", fmt.Sprintf("check %s was resumed by %s", name, r.Who), "check "+name+" is resumed"
 	switch r.Action {
 	case api.CheckPause:
 		d := r.ForMs.D()
@@ -127,11 +127,11 @@ func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) 
 		until := time.Now().Add(d)
 		cmd.Until = until.UnixMilli()
 		kind = "check-pause"
-		sentence = fmt.Sprintf("check %s is paused for %v by %s: it is not run, and condemns nothing", name, d, r.Who)
-		text = fmt.Sprintf("check %s is paused until %s, and then run again", name, until.UTC().Format(time.RFC3339))
+		sentence = fmt.Sprintf("check %s was paused for %v by %s; it does not run and cannot fail during that time", name, d, r.Who)
+		text = fmt.Sprintf("check %s is paused until %s, and then resumes automatically", name, until.UTC().Format(time.RFC3339))
 	case api.CheckResume:
 	default:
-		return nil, api.Errorf(api.CodeUsage, "check %s %q: choose run, pause or resume", name, r.Action)
+		return nil, api.Errorf(api.CodeUsage, "check %s: unknown action %q; choose run, pause or resume", name, r.Action)
 	}
 	out, err := b.CommitOne(ctx, r.Order, kind, sentence, text, &state.Command{CheckPause: cmd})
 	if err == nil && !r.Plan {
@@ -144,7 +144,7 @@ func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.Che
 	t := b.TenantOf(r.Service)
 	switch {
 	case r.Plan:
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run it once where the service is active, outside its schedule"}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run the check once on the active node, outside its schedule"}}, Risk: api.NoReplicaAffected})}, nil
 	case t.Heard && !t.Here && !r.Local && r.Via == "":
 		cl := b.Forward(t.Holder)
 		defer cl.Close()
@@ -156,13 +156,13 @@ func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.Che
 	}
 	k.Name += ".once" // the scheduled run of the same check has a cgroup of that name
 	res := agent.Once(ctx, k, deps)
-	verdict := "succeeds"
+	verdict := "succeeded"
 	if !res.OK {
-		verdict = "fails"
+		verdict = "failed"
 	}
 	text := fmt.Sprintf("check %s/%s %s on %s after %v: %s", r.Service, r.Check, verdict, b.Self, res.Took.Round(100*time.Microsecond), res.Output)
 	if !res.OK {
-		return nil, &api.Error{Code: api.CodeFailed, What: text, Why: "this run was outside its schedule: it counts for nothing", Do: "hanode check list " + r.Service}
+		return nil, &api.Error{Code: api.CodeFailed, What: text, Why: "this was a manual run, so it does not count toward the check's failures", Do: "hanode check list " + r.Service}
 	}
 	return &api.Outcome{Service: r.Service, Text: text, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(res.Took), Next: []string{"hanode check list " + r.Service}}, nil
 }

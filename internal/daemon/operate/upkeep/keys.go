@@ -18,7 +18,7 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 	if err := b.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
-	steps := []struct{ step, text string }{{state.KeyAdd, "every member can read the new key"}, {state.KeyUse, "every member writes with the new key"}, {state.KeyDrop, "nobody reads the old key any more"}}
+	steps := []struct{ step, text string }{{state.KeyAdd, "all members accept the new key"}, {state.KeyUse, "all members encrypt with the new key"}, {state.KeyDrop, "all members stop accepting the old key"}}
 	if r.Plan {
 		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * member.KeysFollow), Risk: api.NoReplicaAffected}
 		for i, s := range steps {
@@ -40,7 +40,7 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 	for i, s := range steps {
 		cmd := &state.Command{KeyChange: &state.KeyChange{Step: s.step, Key: key}}
 		if i == len(steps)-1 {
-			cmd.Decision = &state.Decision{Kind: "key", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: "gossip was given a new key by " + r.Who}
+			cmd.Decision = &state.Decision{Kind: "key", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: "the gossip key was rotated by " + r.Who}
 		}
 		var err error
 		if last, err = b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
@@ -53,9 +53,9 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 			select {
 			case <-time.After(member.KeysFollow):
 			case <-ctx.Done():
-				return nil, &api.Error{Code: api.CodeTimeout, What: "the change of keys is half done", Why: "it takes " + (2 * member.KeysFollow).String(), Do: "hanode key rotate takes it up again"}
+				return nil, &api.Error{Code: api.CodeTimeout, What: "the key rotation is incomplete", Why: "a rotation takes " + (2 * member.KeysFollow).String(), Do: "run hanode key rotate again"}
 			}
 		}
 	}
-	return &api.Outcome{Decision: desk.DecisionID(last.Decision), Text: "gossip has a new key", OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(time.Since(began)), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Decision: desk.DecisionID(last.Decision), Text: "the gossip key was rotated", OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(time.Since(began)), Next: []string{"hanode status"}}, nil
 }

@@ -29,11 +29,11 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	var age time.Duration
 	var services, withData []string
 	if r.Keep != b.Self || r.Via != "" {
-		return nil, api.Refusal(what, "it can only keep the node on which it is ordered, which is "+b.Self, "run it on "+r.Keep+", with --keep "+r.Keep)
+		return nil, api.Refusal(what, "recover can only keep the node that it runs on, which is "+b.Self, "run it on "+r.Keep+" with --keep "+r.Keep)
 	}
 	st, err := b.Member.StoredState() // a daemon that has started without a quorum has not applied its log
 	if err != nil {
-		return nil, api.Errorf(api.CodeFailed, "the log of %s cannot be read: %v", b.Self, err)
+		return nil, api.Errorf(api.CodeFailed, "cannot read the Raft log of %s: %v", b.Self, err)
 	}
 	self := st.MemberByName(b.Self)
 	if self == nil || self.Removed {
@@ -49,12 +49,12 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		heard, total, needed, ok := c.Quorum()
 		switch {
 		case ok:
-			refusal = api.Refusal(what, fmt.Sprintf("there is a quorum (%d of %d are heard, %d needed): the group decides", heard, total, needed),
-				"hanode status; to move a service that is not in sync: hanode force SERVICE --to NODE")
+			refusal = api.Refusal(what, fmt.Sprintf("the cluster has a quorum (%d of %d voters are reachable, %d are needed)", heard, total, needed),
+				"see hanode status. To promote a replica that is not in sync, run hanode force SERVICE --to NODE")
 			return
 		case lost < quorumLostFor:
-			refusal = api.Refusal(what, fmt.Sprintf("the quorum is lost for only %v as seen from here; a member that returns within %v is the better way", lost.Round(time.Second), quorumLostFor),
-				fmt.Sprintf("wait %v, and try to bring the others back meanwhile", (quorumLostFor-lost).Round(time.Second)))
+			refusal = api.Refusal(what, fmt.Sprintf("this node lost the quorum only %v ago. recover waits %v in case a member returns", lost.Round(time.Second), quorumLostFor),
+				fmt.Sprintf("wait %v, and try to bring the other members back in the meantime", (quorumLostFor-lost).Round(time.Second)))
 			return
 		}
 		for i := range st.Members {
@@ -64,7 +64,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 			}
 			others = append(others, m.Name)
 			if c.Alive(m.No) || !joined && linked(m) {
-				refusal = api.Refusal(what, m.Name+" is heard: it is not off", "switch it off, or repair the members that are needed for a quorum")
+				refusal = api.Refusal(what, m.Name+" is still reachable, so it is not powered off", "power it off, or repair enough members to restore the quorum")
 				return
 			}
 			if !slices.Contains(r.VerifiedOff, m.Name) {
@@ -73,7 +73,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		}
 		for _, name := range r.VerifiedOff {
 			if !slices.Contains(others, name) {
-				refusal = api.Errorf(api.CodeUsage, "%s is no other member: the others are %s", name, strings.Join(others, ", "))
+				refusal = api.Errorf(api.CodeUsage, "%s is not one of the other members (%s)", name, strings.Join(others, ", "))
 				return
 			}
 		}
@@ -83,12 +83,12 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		for i := range st.Services {
 			s := &st.Services[i]
 			if s.Lock.Ticket.Elsewhere() { // this site's replicas only follow
-				services = append(services, s.Name+" (held by site "+s.Lock.Ticket.Other+")")
+				services = append(services, s.Name+" (owned by site "+s.Lock.Ticket.Other+")")
 				continue
 			}
-			held := "held by no node"
+			held := "no active node"
 			if s.Lock.Holder.Node != 0 {
-				held = "last held by " + st.MemberName(s.Lock.Holder.Node)
+				held = "last active on " + st.MemberName(s.Lock.Holder.Node)
 			}
 			if s.Lock.Data {
 				withData = append(withData, s.Name)
@@ -104,15 +104,15 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		return nil, err
 	}
 	plan := &api.Plan{Order: "recover: fork the cluster to " + r.Keep, VerifiedOff: others, OutageMs: api.Ms(-time.Millisecond),
-		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("the newest thing that this member knows is %v old; services: %s. What the others wrote since is set aside. If one of them still runs, two clusters serve",
+		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("this member's latest state is %v old. Services: %s. Anything that the other members wrote since then is saved as divergent writes. If one of them is still running, this causes split brain",
 			age.Round(time.Second), strings.Join(services, ", "))},
-		Steps: []api.Step{{N: 1, Of: 3, Text: "end this daemon's tenure"}, {N: 2, Of: 3, Text: "make a new cluster of " + r.Keep + " alone, all epochs raised by 2^32"},
-			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " join anew, as new members"}}}
+		Steps: []api.Step{{N: 1, Of: 3, Text: "stop this daemon and its services"}, {N: 2, Of: 3, Text: "create a new cluster with only " + r.Keep + " and raise all epochs by 2^32"},
+			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " must join again"}}}
 	var risk api.Risk
 	if joined {
 		risk, plan.Warnings = b.examineReplicas(ctx, withData)
 	} else if len(withData) > 0 { // no volume server runs
-		risk, plan.Warnings = unexaminedRisk(st, b.Self, "first stop hanode on "+b.Self+", and run this at the other site")
+		risk, plan.Warnings = unexaminedRisk(st, b.Self, "first stop hanode on "+b.Self+" and run this at the other site")
 	}
 	if !risk.None() { // the end of the log is at risk in any case
 		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
@@ -123,14 +123,14 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 	}
 	if len(missing) > 0 {
-		return nil, api.Refusal(what, "nobody has said that "+strings.Join(missing, ", ")+" is off", "make sure that it is, then: hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
+		return nil, api.Refusal(what, "you have not confirmed that these members are powered off: "+strings.Join(missing, ", ")+" is off", "make sure that they are, then run hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
 	}
 	id, err := b.Dir.OrderRecover(others, r.Who, r.Reason)
 	if err != nil {
-		return nil, api.Errorf(api.CodeFailed, "make the order durable: %v", err)
+		return nil, api.Errorf(api.CodeFailed, "cannot write the recovery request to disk: %v", err)
 	}
 	out := &api.Outcome{To: r.Keep, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
-		Text: fmt.Sprintf("the daemon restarts as the only member of cluster %s", id), Next: rejoin(st, others)}
+		Text: fmt.Sprintf("the daemon is restarting as the only member of cluster %s", id), Next: rejoin(st, others)}
 	if atRisk {
 		out.Text += ". At risk: " + plan.Risk.Text
 	}

@@ -52,37 +52,37 @@ func (b *Orders) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) 
 	for i := range out.Members {
 		m := &out.Members[i]
 		if m.Installed = waiting[m.Name]; m.Installed != "" {
-			restart = append(restart, fmt.Sprintf("%s has %s installed and runs %s", m.Name, m.Installed, m.Version))
+			restart = append(restart, fmt.Sprintf("%s has %s installed but still runs %s", m.Name, m.Installed, m.Version))
 		}
 	}
 	switch {
 	case len(restart) > 0:
-		out.Text = strings.Join(restart, "; ") + ": a daemon goes on as it is until it is restarted"
+		out.Text = strings.Join(restart, "; ") + ". A daemon keeps running its old version until it is restarted"
 		first := slices.IndexFunc(out.Members, func(m api.UpgradeMember) bool { return m.Installed != "" })
 		name := out.Members[first].Name
 		if i := slices.IndexFunc(idle, func(n string) bool { return waiting[n] != "" }); i >= 0 {
 			name = idle[i]
 		}
-		out.Next = []string{"hanode status; when it says PROTECTED, on " + name + ": systemctl restart hanode"}
+		out.Next = []string{"wait until hanode status shows PROTECTED, then run on " + name + ": systemctl restart hanode"}
 	case len(out.Order) > 0:
-		out.Text = fmt.Sprintf("%s; %s runs %s: upgrade one after the other, standby first", versionsOf(out), b.Self, self)
-		out.Next = []string{"hanode status, and the package on " + out.Order[0] + "; restart its daemon when status says PROTECTED"}
+		out.Text = fmt.Sprintf("%s; %s runs %s. Upgrade one member at a time, standbys first", versionsOf(out), b.Self, self)
+		out.Next = []string{"install the package on " + out.Order[0] + ", then restart its daemon when hanode status shows PROTECTED"}
 		if active(out.Order[0]) {
-			out.Next = []string{"hanode member drain " + out.Order[0] + ", then its package, restart, hanode member undrain " + out.Order[0]}
+			out.Next = []string{"hanode member drain " + out.Order[0] + ", then install the package, restart the daemon and run hanode member undrain " + out.Order[0]}
 		}
-		out.Next = append(out.Next, "or all of them from here: hanode upgrade run --ssh")
+		out.Next = append(out.Next, "or upgrade all members from here: hanode upgrade run --ssh")
 	case out.Known > out.Level:
-		out.Text = fmt.Sprintf("every member knows feature level %d, the cluster makes use of %d", out.Known, out.Level)
+		out.Text = fmt.Sprintf("every member supports feature level %d, but the cluster still uses level %d", out.Known, out.Level)
 		out.Next = []string{"hanode upgrade finish"}
 	default:
-		out.Text = "nothing is to be done: every member runs " + self
+		out.Text = "nothing to upgrade: every member runs " + self
 		out.Next = []string{"hanode status"}
 		if len(remote) > 0 {
 			out.Text = "every member of this site runs " + self
 		}
 	}
 	if len(remote) > 0 {
-		out.Text += ". Another version runs at the other site: " + strings.Join(remote, ", ") + ". Run hanode upgrade status there"
+		out.Text += ". The other site runs a different version: " + strings.Join(remote, ", ") + ". Run hanode upgrade status there"
 	}
 	return out, nil
 }
@@ -96,14 +96,14 @@ func (b *Orders) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.
 	if st.Known <= st.Level {
 		for _, m := range st.Members {
 			if m.Level < state.FeatureLevel {
-				return nil, api.Refusal("upgrade finish refused", fmt.Sprintf("%s runs %s, which knows feature level %d", m.Name, m.Version, m.Level), "upgrade it: hanode upgrade status")
+				return nil, api.Refusal("upgrade finish refused", fmt.Sprintf("%s runs %s, which supports only feature level %d", m.Name, m.Version, m.Level), "upgrade that member first; see hanode upgrade status")
 			}
 		}
-		return &api.Outcome{Text: fmt.Sprintf("the cluster has feature level %d already", st.Level), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode status"}}, nil
+		return &api.Outcome{Text: fmt.Sprintf("the cluster is already at feature level %d", st.Level), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode status"}}, nil
 	}
 	votes := member.Ask(b.Member, func(c *decide.Core) []string { return votesAtLevel(c.State(), st.Known) })
-	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("the upgrade was finished by %s: feature level %d to %d, and no way back to an older version", r.Who, st.Level, st.Known),
-		strings.Join(append([]string{fmt.Sprintf("the cluster has feature level %d", st.Known)}, votes...), ". "), &state.Command{Level: &state.Level{Level: st.Known}})
+	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("%s finished the upgrade from feature level %d to %d; members can no longer be downgraded", r.Who, st.Level, st.Known),
+		strings.Join(append([]string{fmt.Sprintf("the cluster is now at feature level %d", st.Known)}, votes...), ". "), &state.Command{Level: &state.Level{Level: st.Known}})
 	if err == nil && out.Plan != nil {
 		out.Plan.Warnings = append(out.Plan.Warnings, votes...)
 	}
@@ -120,7 +120,7 @@ func votesAtLevel(st *state.State, level uint64) (notes []string) {
 		effect := "%[1]s will not be given a vote"
 		switch {
 		case roles.Allowed().Len() < state.MinVoters:
-			effect = "it is ignored until three other members may vote, and then %[1]s has no vote"
+			effect = "it is ignored until three other members can vote, and then %[1]s loses its vote"
 		case roles.Voters.Has(no):
 			effect = "%[1]s loses its vote as soon as the other voters are reachable"
 		}
@@ -135,7 +135,7 @@ func versionsOf(u *api.UpgradeStatus) string {
 	for _, name := range u.Order {
 		for _, m := range u.Members {
 			if m.Name == name {
-				all = append(all, name+" runs "+cmp.Or(m.Version, "a version that it has not told"))
+				all = append(all, name+" runs "+cmp.Or(m.Version, "an unknown version"))
 			}
 		}
 	}

@@ -19,7 +19,7 @@ func TestUpgradeFinishAnnouncesVoteFalse(t *testing.T) {
 	}{
 		{"a", 4, 4, 5, "a loses its vote"},
 		{"d", 4, 4, 5, "d will not be given a vote"},
-		{"a", 3, 4, 5, "ignored until three other members may vote"},
+		{"a", 3, 4, 5, "ignored until three other members can vote"},
 		{"a", 4, 3, 4, ""},
 		{"a", 4, 5, 6, ""},
 	} {

@@ -26,23 +26,23 @@ import (
 
 // hasVolume refuses to adopt a directory as a volume that other nodes may have copies of already: they would not be copies of it. Its files can be copied into it.
 func hasVolume(r *api.VolumeRequest, d *report.Data, path string) error {
-	into := fmt.Sprintf("copy its files into the volume, from where they are replicated: on %s, cp -a %s/. %s/", cmp.Or(d.Active, "the node that is active"), r.Dir, path)
+	into := fmt.Sprintf("copy its files into the volume, which replicates them. On %s, run cp -a %s/. %s/", cmp.Or(d.Active, "the active node"), r.Dir, path)
 	if filepath.Clean(r.Dir) == path {
-		into = "look into it where the service is active: it is the volume already"
+		into = "use the directory on the active node, where it already is the volume"
 	}
 	if d.Stopped {
-		into = fmt.Sprintf("hanode service start %s; then %s", r.Service, into)
+		into = fmt.Sprintf("run hanode service start %s, then %s", r.Service, into)
 	}
-	return desk.Refused("adopt of "+r.Dir+" refused", fmt.Sprintf("%s has the volume %s already, and a directory is adopted before the spec with it is applied", r.Service, r.Volume), into)
+	return desk.Refused("adoption of "+r.Dir+" refused", fmt.Sprintf("%s already has the volume %s. A directory can only be adopted before its volume is added to the spec", r.Service, r.Volume), into)
 }
 
 // adopt makes an existing directory the backing of a volume that is about to be in the spec: by a rename, nothing is copied.
 func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
 	if r.Dir == "" || r.Volume == "" {
-		return nil, api.Errorf(api.CodeUsage, "adopt wants SERVICE/VOLUME and --from DIR, the directory that becomes the volume and its mount point")
+		return nil, api.Errorf(api.CodeUsage, "adopt requires SERVICE/VOLUME and --from DIR, the directory that becomes the volume and its mount point")
 	}
 	if !filepath.IsAbs(r.Dir) || r.Backing != "" && !filepath.IsAbs(r.Backing) {
-		return nil, api.Errorf(api.CodeUsage, "adopt wants whole paths: /...")
+		return nil, api.Errorf(api.CodeUsage, "adopt requires absolute paths")
 	}
 	backing := cmp.Or(r.Backing, disks.Besides(r.Dir))
 	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
@@ -78,7 +78,7 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 			return journal.WriteHeader(disk.OS{}, dir, h)
 		}})
 		if err != nil {
-			return desk.Refused("adopt of "+r.Dir+" refused", err.Error(), "mend that and order it again")
+			return desk.Refused("adoption of "+r.Dir+" refused", err.Error(), "fix the cause and run the command again")
 		}
 		if r.Plan {
 			return nil
@@ -98,14 +98,14 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 	if err != nil {
 		return nil, err
 	}
-	out.Text = append(out.Text, fmt.Sprintf("%s with %d files and %d directories becomes %s/tree; nothing is copied", r.Dir, rep.Files, rep.Dirs, backing))
+	out.Text = append(out.Text, fmt.Sprintf("%s (%d files, %d directories) becomes %s/tree; no data is copied", r.Dir, rep.Files, rep.Dirs, backing))
 	for _, l := range rep.Leaving {
-		out.Text = append(out.Text, fmt.Sprintf("the link %s leads to %s, which is not replicated with it", l.Path, l.Target))
+		out.Text = append(out.Text, fmt.Sprintf("the symbolic link %s points to %s, which is outside the volume and is not replicated", l.Path, l.Target))
 		if l.Block != "" {
 			out.Text = append(out.Text, l.Block)
 		}
 	}
-	out.Next = append(out.Next, fmt.Sprintf("put  %s  into service %q, with %s first in its list, and hanode apply", volumeBlock(r.Volume, r.Dir, backing), r.Service, b.Self))
+	out.Next = append(out.Next, fmt.Sprintf("add  %s  to service %q, list %s first in its nodes, and run hanode apply", volumeBlock(r.Volume, r.Dir, backing), r.Service, b.Self))
 	return out, nil
 }
 
@@ -114,29 +114,29 @@ func volumeBlock(name, path, backing string) string {
 	if backing == disks.Besides(path) {
 		return fmt.Sprintf("volume %q { path = %q }", name, path)
 	}
-	return fmt.Sprintf("volume %q { path = %q }, with a line  backing = %q  in it,", name, path, backing)
+	return fmt.Sprintf("volume %q { path = %q }, with the additional line  backing = %q,", name, path, backing)
 }
 
 // releaseVolume gives the files of a volume that is in no spec any more back as a plain directory, where they were mounted or elsewhere on that disk.
 func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
 	if r.Volume == "" {
-		return nil, api.Errorf(api.CodeUsage, "release wants SERVICE/VOLUME")
+		return nil, api.Errorf(api.CodeUsage, "release requires SERVICE/VOLUME")
 	}
 	name, self := r.Service+"/"+r.Volume, b.Self
 	what := "release of " + name + " on " + self + " refused"
 	if d, err := b.DataOf(r.Service); err == nil && len(d.Spec.Volumes) > 0 {
-		return nil, desk.Refused(what, "the spec has it, or another volume of the service, which share a journal: they are in use",
-			fmt.Sprintf("hanode service stop %s, take its volume blocks out of the spec, hanode apply, and order it again", r.Service))
+		return nil, desk.Refused(what, "the spec still has this volume, or another volume of the service that shares its journal",
+			fmt.Sprintf("run hanode service stop %s, remove its volume blocks from the spec, run hanode apply, and run the command again", r.Service))
 	}
 	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
 	at, ok := k.Had[r.Volume]
 	if err != nil || !ok {
-		return nil, desk.Refused(what, self+" never had this volume, or has given it back", "name a node that had it: --node NAME")
+		return nil, desk.Refused(what, self+" never had this volume, or has already released it", "specify a node that had the volume with --node NAME")
 	}
 	to := at.GoesTo(r.Dir)
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
-	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; nothing is copied, and other nodes keep theirs", name, self, to))
+	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; no data is copied, and other nodes keep their replicas", name, self, to))
 	if r.Plan {
 		return out, nil
 	}
@@ -149,13 +149,13 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 		return nil, err
 	}
 	if _, soon := desk.Passes(err); soon {
-		return nil, desk.Refused(what, err.Error(), "order it again when it has ended")
+		return nil, desk.Refused(what, err.Error(), "run the command again when the volume server has exited")
 	}
 	if err != nil {
-		return nil, desk.Refused(what, err.Error(), "mend that and order it again")
+		return nil, desk.Refused(what, err.Error(), "fix the cause and run the command again")
 	}
 	if left {
-		out.Text = append(out.Text, "what was set aside from this copy stays in "+filepath.Join(at.Backing, "divergent"))
+		out.Text = append(out.Text, "the divergent writes of this replica remain in "+filepath.Join(at.Backing, "divergent"))
 	}
 	out.Next = append(out.Next, "ls "+to)
 	return out, nil
@@ -177,10 +177,10 @@ func (b *Orders) giveBack(ctx context.Context, file string, r *api.VolumeRequest
 				return err
 			}
 			return desk.Refused("release of "+r.Service+"/"+r.Volume+" on "+b.Self+" refused", err.Error(),
-				"put the volume into the spec again, wait until this copy is in sync, stop the service, and take it out")
+				"add the volume to the spec again, wait until this replica is in sync, stop the service, and then remove the volume")
 		})
 		if errors.Is(err, unix.EWOULDBLOCK) || to == at.Path && errors.Is(err, unix.EBUSY) { // what is mounted elsewhere is not the volume
-			err = desk.Passing(err, "the volume server, which is just ending", serverEnds)
+			err = desk.Passing(err, "the volume server to exit", serverEnds)
 		}
 		return left, err
 	})

@@ -47,14 +47,14 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 		case len(out.Sets) > 0:
 			out.Next = append(out.Next, "hanode volume divergent diff "+name+" "+out.Sets[0].Set, "hanode volume divergent merge "+name+" "+out.Sets[0].Set+" --plan")
 		case len(out.Text) == 0:
-			out.Text = append(out.Text, "nothing was set aside from any copy of "+r.Service)
+			out.Text = append(out.Text, "there are no divergent sets on any replica of "+r.Service)
 		}
 		return out, nil
 	}
 	for _, s := range out.Sets {
 		if s.Set == r.Set {
 			if !slices.Contains(d.Spec.Nodes, s.Node) {
-				return nil, desk.Refused("set "+r.Set+" lies at another site", "only list and merge reach across sites", "give this order on "+s.Node)
+				return nil, desk.Refused("set "+r.Set+" is stored at another site", "only list and merge work across sites", "run the command on "+s.Node)
 			}
 			q := *r
 			q.Node = s.Node
@@ -62,7 +62,7 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 		}
 	}
 	if len(out.UnknownNodes) > 0 {
-		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("set %q of %s is on none of the nodes that answered", r.Set, r.Service), Why: strings.Join(out.Text, "; "),
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("set %q of %s was not found on any reachable node", r.Set, r.Service), Why: strings.Join(out.Text, "; "),
 			Do: "run the command on the node that has the set, or try again when that node is reachable"}
 	}
 	return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("there is no set %q of %s", r.Set, r.Service), Do: "hanode volume divergent list " + name}
@@ -80,7 +80,7 @@ func (b *Orders) nextPage(ctx context.Context, r api.VolumeRequest, keepers []ke
 	}
 	answers, errs := b.askKeepers(ctx, keepers[at:at+1], r)
 	if errs[0] != nil {
-		return nil, api.Errorf(api.CodeFailed, "read the files of set %s on %s: %v", r.Set, r.Page.Node, errs[0])
+		return nil, api.Errorf(api.CodeFailed, "cannot read the files of set %s on %s: %v", r.Set, r.Page.Node, errs[0])
 	}
 	return answers[0], nil
 }
@@ -132,29 +132,29 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 		return nil
 	case api.VolumeRestore:
 		if r.Dir == "" {
-			return api.Errorf(api.CodeUsage, "restore wants --to DIR, a directory on %s outside the volume: %s", d.Self, restore)
+			return api.Errorf(api.CodeUsage, "restore requires --to DIR, a directory on %s outside the volume: %s", d.Self, restore)
 		}
 		if r.Plan {
-			out.Text = append(out.Text, fmt.Sprintf("%s of %s is written to %s there", r.File, set, r.Dir))
+			out.Text = append(out.Text, fmt.Sprintf("%s from %s will be written to %s on that node", r.File, set, r.Dir))
 			return nil
 		}
 		var done resync.Restored
-		if err := b.ordered(ctx, r, fmt.Sprintf("%s of %s is written to %s there", r.File, set, r.Dir), out, func() error { return ask(r.Action, &done) }); err != nil {
+		if err := b.ordered(ctx, r, fmt.Sprintf("%s from %s is restored to %s on that node", r.File, set, r.Dir), out, func() error { return ask(r.Action, &done) }); err != nil {
 			return err
 		}
-		out.Text = append(out.Text, fmt.Sprintf("%s of %s was written to %s there", r.File, set, done.To))
-		out.Next = append(out.Next, "look at it, copy what is wanted into the volume where it is active, and: hanode volume divergent discard "+name+" "+r.Set)
+		out.Text = append(out.Text, fmt.Sprintf("%s from %s was written to %s on that node", r.File, set, done.To))
+		out.Next = append(out.Next, "review it, copy what you need into the volume on the active node, then run hanode volume divergent discard "+name+" "+r.Set)
 	case api.VolumeDiscard:
 		what := fmt.Sprintf("%s, with %s and %s,", set, api.Counted(int64(have.Operations), "operation"), api.Counted(int64(have.FileCount), "file"))
 		if r.Plan {
-			out.Text = append(out.Text, what+" is removed for good")
+			out.Text = append(out.Text, what+" will be permanently deleted")
 			return nil
 		}
-		if err := b.ordered(ctx, r, what+" is removed for good", out, func() error { return ask(r.Action, new(any)) }); err != nil {
+		if err := b.ordered(ctx, r, what+" is permanently deleted", out, func() error { return ask(r.Action, new(any)) }); err != nil {
 			return err
 		}
 		s.Copies().Refresh(ctx) // status is not to name it any more
-		out.Text = append(out.Text, what+" was removed for good")
+		out.Text = append(out.Text, what+" was permanently deleted")
 		out.Next = append(out.Next, "hanode volume divergent list "+name)
 	}
 	return nil

@@ -76,7 +76,7 @@ func (b *Orders) AnswerOtherSites(s *site.Sites) {
 			return nil, err
 		}
 		if len(d.Spec.Volumes) == 0 || d.Spec.RemoteOf(from.Node, from.Site) == nil {
-			return nil, api.Errorf(api.CodeNotFound, "%s keeps no copy of %s", from.Node, q.Service)
+			return nil, api.Errorf(api.CodeNotFound, "%s has no replica of %s", from.Node, q.Service)
 		}
 		return readSets(&q, &d)
 	})
@@ -88,7 +88,7 @@ func readSets(q *api.VolumeRequest, d *report.Data) (*api.VolumeAnswer, error) {
 	if q.Action == api.VolumeRead {
 		data, at, size, err := resync.ReadPiece(asideDir(d), q.Set, q.File, q.From)
 		if errors.Is(err, os.ErrNotExist) {
-			return nil, api.Errorf(api.CodeNotFound, "it is not there")
+			return nil, api.Errorf(api.CodeNotFound, "the file does not exist")
 		}
 		out.Piece = &api.SetPiece{Data: data, At: at, Size: size}
 		return out, err
@@ -124,7 +124,7 @@ func readSets(q *api.VolumeRequest, d *report.Data) (*api.VolumeAnswer, error) {
 func summaryOf(r *api.VolumeRequest, d *report.Data) (*resync.Summary, error) {
 	s, err := resync.Summarize(asideDir(d), r.Set)
 	if errors.Is(err, resync.ErrNoSet) {
-		return nil, api.Errorf(api.CodeNotFound, "there is no set %s on %s: hanode volume divergent list %s", r.Set, d.Self, r.Service)
+		return nil, api.Errorf(api.CodeNotFound, "there is no set %s on %s; see hanode volume divergent list %s", r.Set, d.Self, r.Service)
 	}
 	return s, err
 }

@@ -41,15 +41,15 @@ func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.D
 	what := fmt.Sprintf("merge of set %s into %s refused", r.Set, r.Service)
 	switch s := b.Cfg.Services.Service(r.Service); {
 	case r.Volume == "" && len(d.Spec.Volumes) > 1:
-		return nil, api.Errorf(api.CodeUsage, "%s has several volumes, and each is merged by itself: name one, as %s/%s", r.Service, r.Service, d.Spec.Volumes[0].Name)
+		return nil, api.Errorf(api.CodeUsage, "%s has several volumes, which are merged separately; specify one, for example %s/%s", r.Service, r.Service, d.Spec.Volumes[0].Name)
 	case d.Active != "" && d.Active != d.Self && r.Via == "":
 		return b.orderOn(ctx, d.Active, *r, p)
 	case d.Active != d.Self || s == nil || !s.IsActive():
-		return nil, desk.Refused(what, r.Service+" is not active here, and only the active can write to its volume", "order it again where and when `hanode status` shows it active")
+		return nil, desk.Refused(what, r.Service+" is not active on this node, and only the active node can write to its volume", "run the command again on the node that hanode status shows as active")
 	}
 	lock, err := lockDir(asideDir(d))
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		return nil, desk.Refused(what, "another merge into "+r.Service+" is under way", "order it again when that has ended")
+		return nil, desk.Refused(what, "another merge into "+r.Service+" is in progress", "run the command again when it has finished")
 	} else if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%s: %v", what, err)
 	}
@@ -66,8 +66,8 @@ func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.D
 	case errors.As(err, new(*api.Error)):
 		return nil, err
 	case err != nil:
-		return nil, &api.Error{Code: api.CodeFailed, What: "the merge of set " + r.Set + " has not come to its end", Why: err.Error(),
-			Do: "see to that, and order it again: it goes on where it stopped"}
+		return nil, &api.Error{Code: api.CodeFailed, What: "the merge of set " + r.Set + " did not complete", Why: err.Error(),
+			Do: "fix the cause and run the command again; the merge resumes where it stopped"}
 	case !r.Plan:
 		err = os.RemoveAll(cache)
 	}
@@ -113,7 +113,7 @@ func (b *Orders) findSet(ctx context.Context, r *api.VolumeRequest, d *report.Da
 		q.File, q.From = part, from
 		a, err := b.askKeeper(ctx, keepers[at], q)
 		if err != nil || a.Piece == nil {
-			return nil, 0, 0, fmt.Errorf("%s does not send it: %v", keepers[at].node, err)
+			return nil, 0, 0, fmt.Errorf("cannot fetch the set from %s: %v", keepers[at].node, err)
 		}
 		return a.Piece.Data, a.Piece.At, a.Piece.Size, nil
 	}), nil
@@ -192,22 +192,22 @@ func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, vol
 	out.Merged.Open = count[merge.Open]
 	switch {
 	case res.Before:
-		say("nothing to do: all of set %s was merged into %s before", opt.Set.Name, volume)
+		say("nothing to do: set %s was already merged into %s", opt.Set.Name, volume)
 	case res.Unfinished > 0 && opt.Plan:
-		say("an interrupted merge of this set is finished (%s); what is left then is merged by the choices of this order", api.Counted(int64(res.Unfinished), "step"))
+		say("an interrupted merge of this set is completed first (%s); the rest is then merged with the options of this command", api.Counted(int64(res.Unfinished), "step"))
 	default:
-		say("%s: %d merged, %d settled by choice, %d there already, %d open", api.Counted(int64(len(res.Changes)+res.Settled), "change"), count[merge.Clean],
+		say("%s: %d merged, %d resolved by your options, %d already present, %d unresolved", api.Counted(int64(len(res.Changes)+res.Settled), "change"), count[merge.Clean],
 			count[merge.KeepOurs]+count[merge.TakeTheirs]+count[merge.KeepBoth], count[merge.Same]+res.Settled, count[merge.Open])
 	}
 	warn := func(text string) { out.Merged.Warnings = append(out.Merged.Warnings, text) }
 	if t := opt.Set.Theirs; t.Partial {
-		warn("The set does not reach back to the fork. Every file that both sides have counts as a collision, and what was changed only before the set is not in it.")
+		warn("The set does not reach back to the point where the replicas diverged. Every file that exists on both sides counts as a collision, and earlier changes are not included.")
 	} else if t.Quiet == 0 {
-		warn("The time of the fork is not known. Every file that both sides have counts as a collision.")
+		warn("It is not known when the replicas diverged. Every file that exists on both sides counts as a collision.")
 	}
 	if databases > 0 {
-		warn(fmt.Sprintf("Files of a database are in %s. A database is damaged if some of its files come from each side, or change while it runs. "+
-			"They are left out unless you name them or give --databases.", api.Counted(int64(databases), "change")))
+		warn(fmt.Sprintf("Database files appear in %s. A database is corrupted if its files are mixed from both sides or changed while it is running. "+
+			"These files are skipped unless you name them or pass --databases.", api.Counted(int64(databases), "change")))
 	}
 	switch {
 	case count[merge.Open] > 0:

@@ -71,10 +71,10 @@ func (x *rebuild) resync(ctx context.Context, copies desk.Copies, out *api.Volum
 	}
 	answer := loss.Assess(x.inv, act)
 	if x.whyHeld == "" && (answer.Safe() || !x.discards() || !x.own.Reachable) {
-		out.Text = append(out.Text, "the copy on "+x.Self+" is compared with the active's from end to end; only what differs crosses")
+		out.Text = append(out.Text, "the replica on "+x.Self+" is fully compared with that of the active node; only the differences are transferred")
 		return func() error { return copies.CompareAnew(ctx) }, x.check(answer, true, out)
 	}
-	out.Text = append(out.Text, "the replica on "+x.Self+" is released, and is overwritten with the data of the active as soon as it connects")
+	out.Text = append(out.Text, "the replica on "+x.Self+" is released, and is overwritten with the active node's data as soon as it connects")
 	if err := x.check(answer, false, out); err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAns
 		return err
 	}
 	if needsActive && x.active == nil && x.own.Usable() && !x.discards() {
-		return x.refuse(out, "no reachable node serves "+x.r.Service+", so this replica would not be rebuilt", x.advice())
+		return x.refuse(out, "no reachable node is running "+x.r.Service+", so this replica would not be rebuilt", x.advice())
 	}
 	return nil
 }
@@ -135,9 +135,9 @@ func (x *rebuild) advice() string {
 	switch newest := x.inv.Newest(); {
 	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
 	case x.HeldHere("", service) != nil && otherSiteAnswers:
-		return fmt.Sprintf("to continue from this replica: hanode site switchover %s --to %s --accept-loss", service, x.own.Site)
+		return fmt.Sprintf("to continue from this replica, run hanode site switchover %s --to %s --accept-loss", service, x.own.Site)
 	case x.active != nil && x.active.Site == x.own.Site:
 		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
 	}
-	return "repeat the command when " + service + " runs on a reachable node (hanode status says how to start it)"
+	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"
 }

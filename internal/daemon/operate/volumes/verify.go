@@ -14,7 +14,7 @@ import (
 // verifyVolumes has copies compared with the active's, each by its own node: the one that is named, or one after the other. Nothing is changed.
 func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress, out *api.VolumeAnswer) error {
 	if d.Active == "" {
-		return desk.Refused("volume verify of "+r.Service+" refused", "the service is not active, so there is no copy to compare with", "hanode service start "+r.Service)
+		return desk.Refused("volume verify of "+r.Service+" refused", "the service is not active, so there is no reference replica to compare with", "hanode service start "+r.Service)
 	}
 	nodes := []string{r.Node}
 	if r.Node == "" {
@@ -29,7 +29,7 @@ func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *rep
 		}
 		c, err := b.Peer(name)
 		if err != nil {
-			return api.Errorf(api.CodeUnreachable, "the copy on %s cannot be compared: %v", name, err)
+			return api.Errorf(api.CodeUnreachable, "cannot verify the replica on %s: %v", name, err)
 		}
 		q := *r
 		q.Node = name
@@ -47,9 +47,9 @@ func (b *Orders) verifyHere(ctx context.Context, r *api.VolumeRequest, d *report
 	s := b.Cfg.Services.Service(r.Service)
 	switch {
 	case s == nil || s.Copies() == nil:
-		return api.Errorf(api.CodeFailed, "%s is no node of %s", d.Self, r.Service)
+		return api.Errorf(api.CodeFailed, "%s is not a node of %s", d.Self, r.Service)
 	case d.Active == d.Self:
-		return desk.Refused("volume verify on "+d.Self+" refused", d.Self+" is the active: the other copies are compared with its", "hanode volume verify "+r.Service)
+		return desk.Refused("volume verify on "+d.Self+" refused", d.Self+" is the active node, and its replica is the reference for the others", "hanode volume verify "+r.Service)
 	}
 	for i := range d.Spec.Volumes {
 		name := d.Spec.Volumes[i].Name
@@ -57,7 +57,7 @@ func (b *Orders) verifyHere(ctx context.Context, r *api.VolumeRequest, d *report
 			continue
 		}
 		if r.Plan {
-			out.Text = append(out.Text, fmt.Sprintf("every file of %s/%s on %s is compared with %s's copy: content, metadata, attributes, links; nothing is changed", r.Service, name, d.Self, d.Active))
+			out.Text = append(out.Text, fmt.Sprintf("every file of %s/%s on %s is compared with the replica on %s (content, metadata, attributes and links); nothing is changed", r.Service, name, d.Self, d.Active))
 			continue
 		}
 		v, err := s.Copies().Verify(ctx, name, p)

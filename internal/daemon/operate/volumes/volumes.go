@@ -43,7 +43,7 @@ func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	case r.Action == api.VolumeMerge:
 		return b.mergeSet(ctx, &r, &d, p)
 	case r.Action == api.VolumeRead && r.Via == "":
-		return nil, api.Denied("only nodes read the parts of a set", "use hanode volume divergent restore")
+		return nil, api.Denied("only cluster nodes can read the raw contents of a set", "use hanode volume divergent restore")
 	case r.Action == api.VolumeRead || r.Action == api.VolumeDivergent && r.Node == d.Self:
 		return readSets(&r, &d)
 	case strings.HasPrefix(r.Action, api.VolumeDivergent) && r.Node == "":
@@ -56,7 +56,7 @@ func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	switch r.Action {
 	case api.VolumeStatus:
 		if b.HeldHere("", r.Service) != nil {
-			out.Text = append(out.Text, "another site holds "+r.Service+", so no copy here counts as in sync: hanode site status")
+			out.Text = append(out.Text, "another site owns "+r.Service+", so no replica here counts as in sync; see hanode site status")
 		}
 		b.volumeStatus(ctx, &r, &d, out)
 		return out, nil
@@ -68,7 +68,7 @@ func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	}
 	s := b.Cfg.Services.Service(r.Service)
 	if s == nil || s.Copies() == nil {
-		return nil, api.Errorf(api.CodeFailed, "%s is no node of %s", d.Self, r.Service)
+		return nil, api.Errorf(api.CodeFailed, "%s is not a node of %s", d.Self, r.Service)
 	}
 	if strings.HasPrefix(r.Action, api.VolumeDivergent) {
 		return out, b.divergentHere(ctx, &r, &d, s, out)
@@ -89,7 +89,7 @@ func concerns(r *api.VolumeRequest, d *report.Data) error {
 	case len(d.Spec.Volumes) > 0 || copies && len(d.Spec.Memories) > 0:
 		return nil
 	case len(d.Spec.Memories) > 0:
-		return api.Errorf(api.CodeNotFound, "service %s has regions and no volumes: there are hanode volume status, disconnect and connect for their copies", r.Service)
+		return api.Errorf(api.CodeNotFound, "service %s has memory regions but no volumes; only hanode volume status, disconnect and connect apply to it", r.Service)
 	}
 	return api.Errorf(api.CodeNotFound, "service %s has no volumes", r.Service)
 }
@@ -103,7 +103,7 @@ func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, 
 	c, err := b.Peer(node)
 	if err != nil {
 		if site := b.siteOfGuest(node); site != "" {
-			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", node+" is a node of the site "+site, "run the command on "+node)
+			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", node+" is a node of site "+site, "run the command on "+node)
 		}
 		return nil, api.Errorf(api.CodeUnreachable, "%v", err)
 	}
@@ -138,7 +138,7 @@ func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *repo
 		return api.CallVolume(ctx, c, q, nil)
 	})
 	for _, name := range others {
-		one := api.VolumeNode{Node: name, State: "unknown", Why: "it is not reached"}
+		one := api.VolumeNode{Node: name, State: "unknown", Why: "it is unreachable"}
 		if a := answers[name]; a != nil && len(a.Nodes) == 1 {
 			one = a.Nodes[0]
 		}
@@ -168,7 +168,7 @@ func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
 		SentBytes: st.SentBytes, WireBytes: st.WireBytes,
 		BehindMs: api.Ms(time.Duration(st.BehindMs) * time.Millisecond), HeldBackMs: api.Ms(time.Duration(st.HeldBackMs) * time.Millisecond)}
 	if v.Late() && why == "" {
-		n.Why = "its volume server has not answered for " + age.Round(100*time.Millisecond).String()
+		n.Why = "its volume server has not responded for " + age.Round(100*time.Millisecond).String()
 	}
 	if st.Inconsistent != "" {
 		n.Why = st.Inconsistent
@@ -215,7 +215,7 @@ func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string,
 		}
 		return b.Commit(ctx, b.Signed(r.Order, &state.Command{Event: &state.Event{Kind: "volume-" + r.Action, Object: r.Service, Severity: severity, Text: text}, Decision: d}))
 	}
-	by := ", ordered by " + r.Who
+	by := ", requested by " + r.Who
 	if r.Reason != "" {
 		by += ": " + r.Reason
 	}
@@ -225,8 +225,8 @@ func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string,
 	}
 	out.Decision = desk.DecisionID(o.Decision)
 	if err := do(); err != nil {
-		if _, e := record(o.Decision, "warn", fmt.Sprintf("%s: this was not done: %v", what, err), "failed"); e != nil {
-			b.Log.Warn("an order that was not done stands in the log as done", "decision", out.Decision, "err", e)
+		if _, e := record(o.Decision, "warn", fmt.Sprintf("%s: the operation failed: %v", what, err), "failed"); e != nil {
+			b.Log.Warn("cannot record that an operation failed, so the log shows it as done", "decision", out.Decision, "err", e)
 		}
 		return err
 	}
@@ -238,9 +238,9 @@ func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *repor
 	what := fmt.Sprintf("volume %s of %s on %s refused", r.Action, name, d.Self)
 	if d.Active == d.Self && s.IsActive() {
 		if !s.Copies().Leads() {
-			return desk.Refused(what, d.Self+" holds the service, but its volume is not available", "start the service from another replica first; hanode status names the command")
+			return desk.Refused(what, d.Self+" is the active node, but its volume is not available", "start the service from another replica first; hanode status shows the command")
 		}
-		return desk.Refused(what, d.Self+" has the copy that counts", "name the other node: --node "+otherNode(d))
+		return desk.Refused(what, d.Self+" has the authoritative replica", "specify the other node with --node "+otherNode(d))
 	}
 	if r.Action == api.VolumeResync || r.Action == api.VolumeReplace {
 		k, _ := disks.Read(filepath.Join(b.Dir.Path, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
@@ -258,11 +258,11 @@ func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *repor
 	case api.VolumeReplace:
 		here := s.Copies().Present()
 		if len(here) == 0 {
-			out.Text = append(out.Text, "the backing directories that are missing on "+d.Self+" are made anew and filled from the active")
+			out.Text = append(out.Text, "the backing directories that are missing on "+d.Self+" are recreated and filled from the active node")
 			risk := desk.RiskOf()
 			out.Risk = &risk
 		} else {
-			out.Text = append(out.Text, "the copy on "+d.Self+" is deleted ("+strings.Join(here, ", ")+"), and made anew from the active's")
+			out.Text = append(out.Text, "the replica on "+d.Self+" is deleted ("+strings.Join(here, ", ")+") and rebuilt from the active node")
 			if err := b.examine(ctx, r, s.Copies()).mayDelete(out); err != nil {
 				return err
 			}
@@ -271,13 +271,13 @@ func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *repor
 	case api.VolumeDisconnect, api.VolumeConnect:
 		off := r.Action == api.VolumeDisconnect
 		if off {
-			out.Text = append(out.Text, "the copy on "+d.Self+" follows no more, and "+name+" is degraded until hanode volume connect "+name+" --node "+d.Self)
+			out.Text = append(out.Text, "the replica on "+d.Self+" stops replicating, and "+name+" is degraded until you run hanode volume connect "+name+" --node "+d.Self)
 		} else {
-			out.Text = append(out.Text, "the copy on "+d.Self+" follows again")
+			out.Text = append(out.Text, "the replica on "+d.Self+" resumes replication")
 		}
 		do = func() error { return s.Copies().Disconnect(off) }
 	default:
-		return api.Errorf(api.CodeUsage, "a volume cannot be told to %q", r.Action)
+		return api.Errorf(api.CodeUsage, "unknown volume action %q", r.Action)
 	}
 	if r.Plan {
 		return nil
@@ -294,10 +294,10 @@ func spared(d *report.Data, what string, off bool) error {
 	if !d.SelfIn {
 		return nil
 	}
-	err := desk.Refused(what, "this copy is in sync, and would be missing for the next failure",
-		"stop the node's copy first (hanode volume disconnect "+d.Spec.Name+" --node "+d.Self+"), and order it again")
+	err := desk.Refused(what, "this replica is in sync, and the next failover may depend on it",
+		"disconnect the replica first (hanode volume disconnect "+d.Spec.Name+" --node "+d.Self+"), then run the command again")
 	if off {
-		return desk.Passing(err, "the active to go on without the copy on "+d.Self, uncounted)
+		return desk.Passing(err, "the active node to continue without the replica on "+d.Self, uncounted)
 	}
 	return err
 }
