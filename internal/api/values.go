@@ -20,6 +20,9 @@ func (m Millis) D() time.Duration { return time.Duration(m) }
 
 // MarshalJSON writes milliseconds, rounded to a microsecond.
 func (m Millis) MarshalJSON() ([]byte, error) {
+	if m == -1 { // the constant -1 means unknown, and one nanosecond would round to 0
+		m = NotKnown
+	}
 	us := time.Duration(m).Round(time.Microsecond).Microseconds()
 	return strconv.AppendFloat(nil, float64(us)/1000, 'f', -1, 64), nil
 }
