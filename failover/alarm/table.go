@@ -96,10 +96,10 @@ var (
 		Remedy: "find what kept it: the load, a machine that was paused, a slow console; hanode debug bundle"})
 	NotRealtime = declare(Kind{Code: "not-realtime", Severity: Warn, Stays: true,
 		Text:   "real-time scheduling or locked memory was refused: {error}",
-		Remedy: "profile normal at best; see docs/operations.md"})
+		Remedy: "profile normal at best; see docs/getting-started/install.md"})
 	NotHurried = alike(NotRealtime,
 		"real-time scheduling was refused: {error}",
-		"restart hanode on this node; see docs/operations.md")
+		"restart hanode on this node; see docs/concepts/fencing.md")
 	Guard = declare(Kind{Code: "guard", Severity: Crit, Lasts: 10 * time.Minute,
 		Text:   "the guard ended, or hung; it is started again",
 		Remedy: "look at the log of the guard"})

@@ -56,6 +56,20 @@ func readPage(t *testing.T, file, title string) page {
 	return page{}
 }
 
+// pageWith returns the first section of a file that shows a command with the given prefix.
+func pageWith(t *testing.T, file, command string) page {
+	t.Helper()
+	for _, p := range pagesOf(t, file) {
+		for _, c := range p.commands() {
+			if strings.HasPrefix(c, command) {
+				return p
+			}
+		}
+	}
+	t.Fatalf("%s does not show %q", file, command)
+	return page{}
+}
+
 // steps are those of the page's blocks, in their order. A file has the name that the text last gave before it.
 func (p page) steps() []step {
 	var out []step

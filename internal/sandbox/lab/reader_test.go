@@ -1,15 +1,33 @@
 package lab
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
-// documents are those whose blocks are typed as they stand. What else is in docs/ has no commands for machines, or tests of its own.
-var documents = []string{"../../../README.md", "../../../docs/operations.md", "../../../docs/guides/recipes.md", "../../../docs/guides/sites.md", "../../../docs/guides/console.md", "../../../docs/guides/networks.md"}
+// testedElsewhere are the pages whose commands are run by dedicated tests: see screens_test.go, volumes_divergent_test.go and volumes_merge_test.go.
+var testedElsewhere = []string{"reading-status.md", "divergent-writes.md"}
+
+// documents returns the README and every page of the manual that shows a command after a prompt. Their blocks are typed exactly as written.
+func documents(t *testing.T) []string {
+	t.Helper()
+	files := []string{"../../../README.md"}
+	must(t, filepath.WalkDir("../../../docs", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".md" || slices.Contains(testedElsewhere, d.Name()) {
+			return err
+		}
+		if slices.ContainsFunc(pagesOf(t, path), func(p page) bool { return len(p.commands()) > 0 }) {
+			files = append(files, path)
+		}
+		return nil
+	}))
+	return files
+}
 
 // reader is somebody who has a page open and does what it says, in its order and as it stands.
 type reader struct {
@@ -21,7 +39,7 @@ type reader struct {
 // opens opens a page. Who does not come to its end has left something untried, which fails the test.
 func (o *office) opens(title string) *reader {
 	o.Helper()
-	for _, file := range documents {
+	for _, file := range documents(o.T) {
 		for _, p := range pagesOf(o.T, file) {
 			if p.title != title {
 				continue
@@ -120,12 +138,18 @@ func TestEveryBlockOfTheDocumentsIsTried(t *testing.T) {
 		tests.Write(b)
 	}
 	blocks := 0
-	for _, file := range documents {
+	first := map[string]string{} // by title: the file in which opens finds it
+	for _, file := range documents(t) {
 		for i, p := range pagesOf(t, file) {
 			if i <= 1 && strings.HasSuffix(file, "README.md") {
 				continue // it shows what make can do here
 			}
 			steps := p.steps()
+			if other, taken := first[p.title]; !taken {
+				first[p.title] = file
+			} else if len(steps) > 0 {
+				t.Errorf("%s, %q: tests would open the section with the same title in %s", file, p.title, other)
+			}
 			for _, s := range steps {
 				if blocks++; s.line == "" {
 					t.Errorf("%s, %q: no command and no file name stands before %q", file, p.title, s.shown)

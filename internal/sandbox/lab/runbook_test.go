@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// TestTheRunbookIsRightWordForWord plays the pages of docs/operations.md on bare hosts: it makes the fault, and then does what the page says, in its order. What
+// TestTheRunbookIsRightWordForWord plays the guides and troubleshooting pages on bare hosts: it makes the fault, and then does what the page says, in its order. What
 // is typed comes out of the page, and screens must be like those that it shows.
 func TestTheRunbookIsRightWordForWord(t *testing.T) {
 	playPages(t, []playedPage{
-		{"Operations", (*reader).readsAll}, {"Node lost", nodeLost}, {"Witness lost", witnessLostPage}, {"The daemon does not run", daemonDead}, {"Cold start", coldStart},
-		{"Planned maintenance", maintenance}, {"Upgrade", upgradePage}, {"Waiting for a person", waitingForAPerson}, {"Replacing a member", replacing}, {"Both lost", bothLost},
-		{"Who may do what", alice}, {"Starting the console", console}, {"Certificates", (*reader).readsAll}, {"When you need help", (*reader).readsAll}, {"Another address for a member", anotherAddress},
-		{"Removing a member", removing}, {"Backup and restore", restoring},
+		{"First steps", (*reader).readsAll}, {"A node is unreachable", nodeLost}, {"The witness is unreachable", witnessLostPage}, {"The daemon is not running", daemonDead}, {"Cold start", coldStart},
+		{"Draining a node", maintenance}, {"Upgrading over SSH", upgradePage}, {"A failover is waiting for approval", waitingForAPerson}, {"Replacing a member", replacing}, {"No quorum", bothLost},
+		{"Remote access", alice}, {"Starting the console", console}, {"Certificates", (*reader).readsAll}, {"Collecting diagnostics", (*reader).readsAll}, {"Changing a member's address", anotherAddress},
+		{"Removing a member", removing}, {"Creating a backup", restoring},
 	})
 }
 
 // TestTheRunbookOfVolumesIsRightWordForWord does the same with the pages about a service that gets data, whose copy is lost, and that gives them back.
 func TestTheRunbookOfVolumesIsRightWordForWord(t *testing.T) {
 	playPages(t, []playedPage{
-		{"Coming from keepalived", fromKeepalived}, {"Changing the spec", changingTheSpec}, {"A service that does not run", doesNotRun}, {"A directory becomes a volume", becomesAVolume},
-		{"The disk of a volume was lost", diskOfAVolume}, {"A volume is given back", givenBack},
+		{"Migration steps", fromKeepalived}, {"Editing the spec", changingTheSpec}, {"A service fails to start", doesNotRun}, {"Replicating an existing directory", becomesAVolume},
+		{"A volume's disk is lost", diskOfAVolume}, {"Turning a volume back into a directory", givenBack},
 	})
 }
 
@@ -229,19 +229,21 @@ func maintenance(r *reader) {
 	r.protected()
 	r.next(1)
 	r.isOn(nodeA)
-	r.upTo("hanode switchover")
+	r.opens("Pausing a check").rest()
 	r.protected()
-	r.rest()
-	r.says(nodeA, "hanode pause web --for 30m")
-	r.types(nodeA, "hanode resume web")
-	r.says(nodeA, "hanode service stop web")
-	r.says(nodeA, "hanode service start web")
+	r.opens("Switching over one service").rest()
+	pausing := r.opens("Pausing or stopping a service")
+	pausing.says(nodeA, "hanode pause web --for 30m")
+	pausing.says(nodeA, "hanode resume web")
+	pausing.says(nodeA, "hanode service stop web")
+	pausing.says(nodeA, "hanode service start web")
 	r.protected()
 }
 
 func upgradePage(r *reader) {
 	r.onA()
-	r.says(nodeA, "hanode upgrade status")
+	manually := r.opens("Upgrading manually")
+	manually.says(nodeA, "hanode upgrade status")
 	if hasSSH() {
 		r.opensDoors()
 		r.packs("hanode", "hanode")
@@ -252,15 +254,15 @@ func upgradePage(r *reader) {
 	} else {
 		r.left = nil
 	}
-	r.says(nodeB, "systemctl restart hanode")
+	manually.says(nodeB, "systemctl restart hanode")
 	r.protected()
-	r.says(nodeB, "hanode upgrade finish")
+	r.opens("Finishing the upgrade").says(nodeB, "hanode upgrade finish")
 }
 
 // Of three services on a machine that dies one comes back by itself, one waits for a person, and for one there is no room.
 func waitingForAPerson(r *reader) {
 	r.onA()
-	room := r.opens("Not all fit")
+	room := r.opens("No node can take the service")
 	before := r.types(nodeA, "hanode spec show 2>/dev/null")
 	must(r.T, os.WriteFile(r.at(nodeA, "/root/before.hcl"), []byte(before), 0o644))
 	full := strings.Replace(before, `nodes = ["a", "b"]`, "nodes = [\"a\", \"b\"]\n  load = 60\n  priority = 200", 1) + `
@@ -306,7 +308,7 @@ func replacing(r *reader) {
 	}
 	r.sees(nodeB, "journalctl -u hanode", "incarnation is missing", 30*time.Second)
 	r.types(nodeB, "systemctl stop hanode")
-	r.opens("Disk lost").says(nodeB, "mv /var/lib/hanode /var/lib/hanode.broken")
+	r.opens("The state directory is lost").says(nodeB, "mv /var/lib/hanode /var/lib/hanode.broken")
 	r.upTo("hanode member replace w")
 	r.protected()
 	r.dies(witnessHost)
@@ -343,7 +345,7 @@ func bothLost(r *reader) {
 	r.sees(nodeB, "hanode status --json", `"active":"b"`, 30*time.Second)
 	r.boots(nodeA)
 	r.protected()
-	r.left = nil // hanode recover is refused before a minute is over: TestARecoveredClusterServesItsData waits for that, and types what this page says
+	// hanode recover is refused for the first minute. TestARecoveredClusterServesItsData waits for that, and types the next section.
 }
 
 // alice has a machine of her own, with the program and her pass.
@@ -434,8 +436,9 @@ func restoring(r *reader) {
 	}
 	must(r.T, os.RemoveAll(r.at(nodeA, "/var/lib/hanode")))
 	r.on(nodeA)
-	r.rest()
-	r.says(nodeA, "hanode service start web")
+	restore := r.opens("Restoring a cluster")
+	restore.rest()
+	restore.says(nodeA, "hanode service start web")
 	r.isOn(nodeA)
 }
 

@@ -20,12 +20,12 @@ const (
 	far  = 50 * time.Millisecond
 )
 
-// TestThePageAboutTwoSites types docs/guides/sites.md from its first line to its last.
+// TestThePageAboutTwoSites types the commands of docs/guides/sites.md and docs/troubleshooting/site-failures.md.
 func TestThePageAboutTwoSites(t *testing.T) {
 	o := twoOffices(t)
 	o.linkRefusals()
 	o.linksAndShares()
-	o.opens("Read the state of the sites").rest()
+	o.opens("Check the state of the sites").rest()
 	o.moveRefusals()
 	o.movesAndReturns()
 	o.losesParis()
@@ -296,7 +296,7 @@ func (o *office) claims() {
 }
 
 func (o *office) endsLink() {
-	page := o.opens("End the link")
+	page := o.opens("Unlink the sites")
 	page.edits(nodeA, `sed -i -e '/remote "lyon"/,/}/d' -e /10.0.0.61/d "$1"`)
 	page.rest()
 	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })

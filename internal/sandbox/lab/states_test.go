@@ -16,19 +16,27 @@ type way struct {
 
 var quotedRE = regexp.MustCompile("`([^`]+)`")
 
+// stateKinds maps the headings of docs/reference/states.md to the first word of a way's name.
+var stateKinds = map[string]string{
+	"Cluster states": "cluster", "Reasons for DEGRADED": "reason", "Service states": "service",
+	"Standby states": "standby", "Member states": "member", "Check states": "check",
+}
+
 func tableOfStates(t *testing.T) []way {
 	t.Helper()
 	var out []way
-	for _, l := range strings.Split(readPage(t, "../../../docs/operations.md", "Table of states").text, "\n") {
-		cells := strings.Split(l, "|")
-		if len(cells) != 6 || strings.Contains(l, "---") || strings.TrimSpace(cells[1]) == "what" {
-			continue
+	for _, p := range pagesOf(t, "../../../docs/reference/states.md") {
+		for _, l := range strings.Split(p.text, "\n") {
+			cells := strings.Split(l, "|")
+			if len(cells) != 5 || strings.Contains(l, "---") || strings.TrimSpace(cells[2]) == "Meaning" {
+				continue
+			}
+			w := way{state: stateKinds[p.title] + " " + strings.TrimSpace(cells[1])}
+			for _, m := range quotedRE.FindAllStringSubmatch(cells[3], -1) {
+				w.commands = append(w.commands, m[1])
+			}
+			out = append(out, w)
 		}
-		w := way{state: strings.TrimSpace(cells[1]) + " " + strings.TrimSpace(cells[2])}
-		for _, m := range quotedRE.FindAllStringSubmatch(cells[4], -1) {
-			w.commands = append(w.commands, m[1])
-		}
-		out = append(out, w)
 	}
 	return out
 }
@@ -155,7 +163,7 @@ var ways = map[string]func(*lost){
 			l.sh(on, "systemctl start hanode")
 			l.sees(on, "hanode status", "quorum 3/3", 30*time.Second)
 		}
-		l.opens("Stopped by damping").rest()
+		l.opens("Failover limit reached").rest()
 		l.out(0, nodeA, "SERVICE", "web")
 		l.types(nodeA, "hanode apply web.hcl")
 	},
@@ -201,7 +209,7 @@ var ways = map[string]func(*lost){
 		l.sh(nodeB, "mv /srv/gone /srv/www")
 		l.out(0, nodeA, "SERVICE", "web")
 	},
-	"member silent": func(l *lost) {
+	"member unreachable": func(l *lost) {
 		l.sh(nodeB, "kill -9 $(cat /run/unit-hanode.pid)")
 		l.in(nodeA, "silent")
 		l.out(0, nodeB)

@@ -50,7 +50,7 @@ func TestWhatWasSetAsideIsSeenFromTheNewActive(t *testing.T) {
 
 	volume, dir := ledgerName+"/data", s.host(old).Dir()
 	var typed []string // what the runbook says, with the names of here
-	for _, c := range readPage(t, "../../../docs/operations.md", "Operations were set aside").commands() {
+	for _, c := range pageWith(t, "../../../docs/troubleshooting/divergent-writes.md", "hanode volume divergent restore").commands() {
 		typed = append(typed, strings.TrimPrefix(strings.NewReplacer("db/data", volume, "SET", aside.Set, "FILE", "notes", "DIR", dir).Replace(c), "hanode "))
 	}
 	s.check(len(typed) == 4, "the runbook says %q", typed)

@@ -68,7 +68,7 @@ func TestARecoveredClusterServesItsData(t *testing.T) {
 func (s *store) recovers(keep, lost string) {
 	s.Helper()
 	recovers := 0
-	for _, c := range readPage(s.T, "../../../docs/operations.md", "Both lost").commands() {
+	for _, c := range readPage(s.T, "../../../docs/troubleshooting/node-failures.md", "Recovering from a permanent loss of quorum").commands() {
 		args, ok := strings.CutPrefix(c, "hanode recover ")
 		if !ok {
 			continue

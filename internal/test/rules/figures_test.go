@@ -25,7 +25,7 @@ func TestEveryFigureThatTheDocumentsNameIsTold(t *testing.T) {
 		}
 	}
 	named := 0
-	for _, f := range []string{"monitoring/alerts.yaml", "monitoring/grafana.json", "operations.md"} {
+	for _, f := range []string{"monitoring/alerts.yaml", "monitoring/grafana.json", "guides/monitoring.md"} {
 		b, err := os.ReadFile("../../../docs/" + f)
 		if err != nil {
 			t.Fatal(err)
