@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -49,10 +50,10 @@ func (d *decoder) assignNumber(k *Key, field any, l literal, where string) bool 
 	n, whole := l.whole()
 	switch {
 	case !whole:
-		d.add(l.at, where, fmt.Sprintf("%s wants a whole number", k.Name), "choose "+k.bounds())
+		d.add(l.at, where, fmt.Sprintf("%s must be a whole number", k.Name), "allowed range: "+k.bounds())
 		return false
 	case !k.within(n):
-		d.add(l.at, where, fmt.Sprintf("%s = %d is out of bounds", k.Name, n), "choose "+k.bounds())
+		d.add(l.at, where, fmt.Sprintf("%s = %d is out of range", k.Name, n), "allowed range: "+k.bounds())
 		return false
 	}
 	if k.Type == Count {
@@ -80,7 +81,7 @@ func (d *decoder) assignMeasure(k *Key, field any, l literal, where string) bool
 		n, w = parseSize(l.s)
 	}
 	if w == nil && !k.within(n) {
-		w = &wrong{fmt.Sprintf("%s = %q is out of bounds", k.Name, short(l.s)), "choose " + k.bounds()}
+		w = &wrong{fmt.Sprintf("%s = %q is out of range", k.Name, short(l.s)), "allowed range: " + k.bounds()}
 	}
 	if w != nil {
 		d.add(l.at, where, w.what, w.remedy)
@@ -99,20 +100,20 @@ func (d *decoder) assignList(k *Key, field *[]string, l literal, path, where str
 		return d.mistyped(k, l, where)
 	}
 	if len(l.items) == 0 && (k.Required || k.Kind || k.Default != nil) {
-		d.add(l.at, where, k.Name+" is empty", "write at least one, as in "+k.example())
+		d.add(l.at, where, k.Name+" is empty", "add at least one item, such as "+k.example())
 		return false
 	}
 	var out []string
 	good := true
 	for i, it := range l.items {
 		if it.kind != aString {
-			d.add(it.at, where, fmt.Sprintf("%s wants strings, not %s", k.Name, it.kind), "write each in quotes, as in "+k.example())
+			d.add(it.at, where, fmt.Sprintf("each item of %s must be a string, not %s", k.Name, it.kind), "put each item in quotes, as in "+k.example())
 			good = false
 			continue
 		}
 		s, ok := d.check(k, it, where)
 		if ok && k.Type == List && contains(out, s) {
-			d.add(it.at, where, fmt.Sprintf("%q stands in %s twice", short(s), k.Name), "remove one of them")
+			d.add(it.at, where, fmt.Sprintf("%q appears twice in %s", short(s), k.Name), "remove one of them")
 			ok = false
 		}
 		if ok && k.Type == Argv && i == 0 {
@@ -134,11 +135,11 @@ func (d *decoder) program(k *Key, s string, l literal, where string) bool {
 	case strings.HasPrefix(s, "/") && !strings.ContainsAny(s, " \t\n") && !strings.HasSuffix(s, "/"):
 		return true
 	case strings.ContainsAny(s, " \t\n"):
-		d.add(l.at, where, fmt.Sprintf("%q is a whole command line; there is no shell to take it apart", short(s)), "write each argument by itself: "+short(quoteList(strings.Fields(s))))
+		d.add(l.at, where, fmt.Sprintf("%q is a command line, but commands are not run through a shell", short(s)), "list each argument separately: "+short(quoteList(strings.Fields(s))))
 	case strings.HasSuffix(s, "/"):
-		d.add(l.at, where, fmt.Sprintf("%q is a directory", short(s)), "write the program's whole path")
+		d.add(l.at, where, fmt.Sprintf("%q is a directory", short(s)), "use the absolute path of the program")
 	default:
-		d.add(l.at, where, fmt.Sprintf("%q is not a whole path; programs are not searched for", short(s)), fmt.Sprintf("write the program's whole path (`command -v %s` shows it)", short(s)))
+		d.add(l.at, where, fmt.Sprintf("%q is not an absolute path, and PATH is not searched", short(s)), fmt.Sprintf("use the absolute path of the program (`command -v %s` shows it)", short(s)))
 	}
 	return false
 }
@@ -154,14 +155,14 @@ func (d *decoder) assignMap(k *Key, field *map[string]string, l literal, where s
 		_, twice := out[name]
 		switch {
 		case !envRE.MatchString(name):
-			what, remedy = fmt.Sprintf("%q is not a name for %s", short(name), k.Name), "names are letters, digits and _, and do not begin with a digit"
+			what, remedy = fmt.Sprintf("%q is not a valid name in %s", short(name), k.Name), "a name may contain only letters, digits and _, and must not start with a digit"
 		case k.Name == "env" && strings.HasPrefix(name, "HANODE_"):
-			what, remedy = name+" is set by hanode itself", "choose another name"
+			what, remedy = name+" is reserved for hanode", "choose another name"
 		case twice:
-			what, remedy = fmt.Sprintf("%s stands in %s twice", name, k.Name), "remove one of them"
+			what, remedy = fmt.Sprintf("%s appears twice in %s", name, k.Name), "remove one of them"
 		case it.kind != aString:
 			at = it.at
-			what, remedy = fmt.Sprintf("%s wants strings, not %s", k.Name, it.kind), "write "+name+" = "+`"..."`
+			what, remedy = fmt.Sprintf("each value of %s must be a string, not %s", k.Name, it.kind), "write "+name+" = "+`"..."`
 		}
 		if what != "" {
 			d.add(at, where, what, remedy)
@@ -186,7 +187,7 @@ func (d *decoder) check(k *Key, l literal, where string) (string, bool) {
 		if near := nearest(l.s, k.Values); near != "" {
 			remedy = fmt.Sprintf("did you mean %q? %s", near, remedy)
 		}
-		d.add(l.at, where, fmt.Sprintf("%s = %q is not known", k.Name, short(l.s)), remedy)
+		d.add(l.at, where, fmt.Sprintf("invalid value for %s: %q", k.Name, short(l.s)), remedy)
 		return "", false
 	}
 	if k.syntax != nil {
@@ -205,13 +206,14 @@ func (d *decoder) mistyped(k *Key, l literal, where string) bool {
 	if l.kind == "" {
 		return false // said already
 	}
-	what := fmt.Sprintf("%s wants a %s, not %s", k.Name, k.Type, l.kind)
-	remedy := "write it as in " + k.Name + " = " + k.example()
+	expected := cmp.Or(map[Type]string{Word: "keyword", Count: "keyword or a number"}[k.Type], string(k.Type))
+	what := fmt.Sprintf("%s must be a %s, not %s", k.Name, expected, l.kind)
+	remedy := "for example: " + k.Name + " = " + k.example()
 	switch k.Type {
 	case Argv:
-		what = fmt.Sprintf("%s wants a list of arguments, not %s", k.Name, l.kind)
+		what = fmt.Sprintf("%s must be a list of arguments, not %s", k.Name, l.kind)
 		if l.kind == aString && strings.TrimSpace(l.s) != "" {
-			remedy = "there is no shell; write " + k.Name + " = " + short(quoteList(strings.Fields(l.s)))
+			remedy = "commands are not run through a shell; write " + k.Name + " = " + short(quoteList(strings.Fields(l.s)))
 		}
 	case List:
 		if l.kind == aString {
@@ -219,21 +221,21 @@ func (d *decoder) mistyped(k *Key, l literal, where string) bool {
 			remedy = "write " + k.Name + " = " + short(quoteList(words))
 		}
 	case Bool:
-		what = fmt.Sprintf("%s wants true or false, not %s", k.Name, l.kind)
+		what = fmt.Sprintf("%s must be true or false, not %s", k.Name, l.kind)
 		remedy = "write true or false, without quotes"
 	case Int:
 		if l.kind == aString {
 			remedy = "write the number without quotes: " + k.bounds()
 		}
 	case Word:
-		remedy = "allowed, in quotes: " + strings.Join(k.Values, ", ")
+		remedy = "use one of these values, in quotes: " + strings.Join(k.Values, ", ")
 	case Duration:
 		if n, ok := l.whole(); ok {
-			remedy = fmt.Sprintf(`write it with its unit, in quotes: "%ds" or "%dms"`, n, n)
+			remedy = fmt.Sprintf(`add a unit and quotes: "%ds" or "%dms"`, n, n)
 		}
 	case Size:
 		if n, ok := l.whole(); ok {
-			remedy = fmt.Sprintf(`write it with its unit, in quotes: "%dMiB" or "%dB"`, n, n)
+			remedy = fmt.Sprintf(`add a unit and quotes: "%dMiB" or "%dB"`, n, n)
 		}
 	}
 	d.add(l.at, where, what, remedy)

@@ -144,7 +144,7 @@ func (j *journal) list() Diagnostics {
 	if n := len(j.found); n > maxDiagnostics {
 		last := j.found[maxDiagnostics-1]
 		last.What = fmt.Sprintf("and %d more", n-maxDiagnostics+1)
-		last.Where, last.Remedy = "", "correct the first ones and check again"
+		last.Where, last.Remedy = "", "fix the errors above, then check the spec again"
 		j.found = append(j.found[:maxDiagnostics-1], last)
 	}
 	return j.found

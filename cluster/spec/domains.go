@@ -13,19 +13,19 @@ import (
 func dnsBlock() *Block {
 	type D = cluster.DNSSpec
 	return listed(&Block{
-		Name: "dns", Label: DomainLabel, Class: Live, Doc: "a name whose A and AAAA records are the addresses of the site that serves",
+		Name: "dns", Label: DomainLabel, Class: Live, Doc: "A DNS name whose A and AAAA records are updated to the virtual IPs of the active site.",
 		Keys: []Key{
 			{Name: "server", Type: String, Required: true, Class: Live, Example: `"10.0.0.2"`, syntax: nameServerSyntax,
-				Doc:   "the name server that takes updates of the zone by RFC 2136: host or host:port",
+				Doc:   "Name server that accepts dynamic updates (RFC 2136) for the zone, as host or host:port.",
 				field: at(func(n *D) any { return &n.Server })},
 			{Name: "key", Type: String, Required: true, Class: Live, Example: `"/etc/hanode/db.key"`, syntax: keyFileSyntax,
-				Doc:   "the file with the TSIG key, as tsig-keygen writes it, on every node",
+				Doc:   "Path of the TSIG key file, in the format of tsig-keygen. The file must exist on every node.",
 				field: at(func(n *D) any { return &n.Key })},
 			{Name: "ttl", Type: Duration, Default: 30 * time.Second, Min: 1000 * ms, Max: day, Class: Live,
-				Doc:   "how long caches may keep the records, rounded down to seconds",
+				Doc:   "Time to live of the records, rounded down to whole seconds.",
 				field: at(func(n *D) any { return &n.TTL })},
 			{Name: "read_back", Type: List, Class: Live, Example: `["10.0.0.3"]`, syntax: nameServerSyntax,
-				Doc:   "the other servers that must give the new answer; by default those of the zone's NS records",
+				Doc:   "Other name servers that must return the updated records. Defaults to the servers in the zone's NS records.",
 				field: at(func(n *D) any { return &n.ReadBack })},
 		},
 	}, func(s *cluster.ServiceSpec) *[]D { return &s.DNS }, func(n *D) *string { return &n.Name })
@@ -39,7 +39,7 @@ const maxDomain = 253 - len("_hanode.")
 func domainSyntax(s string) (string, *wrong) {
 	name := strings.ToLower(strings.TrimSuffix(s, "."))
 	if !wholeNameRE.MatchString(name) || dottedRE.MatchString(name) || len(name) > maxDomain {
-		return "", &wrong{fmt.Sprintf("%q is not a whole DNS name", short(s)), `write it with its zone and in ASCII, such as "db.example.org"`}
+		return "", &wrong{fmt.Sprintf("%q is not a fully qualified domain name", short(s)), `include the zone and use only ASCII characters, as in "db.example.org"`}
 	}
 	return name, nil
 }
@@ -57,7 +57,7 @@ func nameServerSyntax(s string) (string, *wrong) {
 
 func keyFileSyntax(s string) (string, *wrong) {
 	if !strings.HasPrefix(s, "/") || strings.HasSuffix(s, "=") {
-		return "", &wrong{"key is not the whole path of a file", `a secret does not belong in the spec: put it in a file on each node, and write key = "/etc/hanode/db.key"`}
+		return "", &wrong{"key must be the absolute path of a file", `do not put secrets in the spec; save the key in a file on each node, and write key = "/etc/hanode/db.key"`}
 	}
 	return pathSyntax(s)
 }
@@ -70,16 +70,16 @@ func (d *decoder) domains(s *cluster.Spec) {
 		for _, n := range sv.DNS {
 			path := "/dns/" + n.Name
 			if other, taken := owner[n.Name]; taken {
-				d.refer(sv, path, fmt.Sprintf("%s is a name of service %s already", n.Name, other), "a name belongs to one service: remove one of them")
+				d.refer(sv, path, fmt.Sprintf("%s is already used by service %s", n.Name, other), "a DNS name can belong to only one service; remove one of the blocks")
 			}
 			owner[n.Name] = sv.Name
 			if here, _ := splitVIPs(sv); len(here) == 0 {
-				d.refer(sv, path, "the service has no address here for "+n.Name, "add a vip, or remove the dns block")
+				d.refer(sv, path, "the service has no virtual IP at this site for "+n.Name, "add a vip, or remove the dns block")
 				continue
 			}
 			for _, r := range sv.Remotes {
 				if len(sv.VIPsAt(r.Site)) == 0 {
-					d.refer(sv, path, fmt.Sprintf("the service has no address at %s for %s", r.Site, n.Name), fmt.Sprintf("add a vip with sites = [%q]", r.Site))
+					d.refer(sv, path, fmt.Sprintf("the service has no virtual IP at %s for %s", r.Site, n.Name), fmt.Sprintf("add a vip with sites = [%q]", r.Site))
 				}
 			}
 		}

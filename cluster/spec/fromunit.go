@@ -92,7 +92,7 @@ func newConverter(name string, files []UnitFile, host UnitHost) (*converter, err
 // ConvertUnit writes the service block for a systemd unit. files are the unit and then its drop-ins, in the order in which they apply.
 func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion, error) {
 	if prefix, template := strings.CutSuffix(name, "@.service"); template {
-		return nil, fmt.Errorf("%s is a template. Name an instance, such as %s@main", name, prefix)
+		return nil, fmt.Errorf("%s is a template. Specify an instance, such as %s@main", name, prefix)
 	}
 	c, err := newConverter(name, files, host)
 	if err != nil {
@@ -107,7 +107,7 @@ func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion,
 	c.stop()
 	c.hooks()
 	if c.process.Start == nil {
-		return nil, fmt.Errorf("%s starts no program: it has no ExecStart in its [Service] section", name)
+		return nil, fmt.Errorf("%s does not start a program: it has no ExecStart in its [Service] section", name)
 	}
 	for _, a := range c.all {
 		if c.results[a].Result == "" {
@@ -132,7 +132,7 @@ func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion,
 		out.Text = c.systemdText(blocks)
 	}
 	if len(out.Text) > maxSource {
-		return nil, fmt.Errorf("%s converts to more than %s, the size limit of a spec", name, formatSize(maxSource))
+		return nil, fmt.Errorf("the conversion of %s exceeds %s, the size limit of a spec", name, formatSize(maxSource))
 	}
 	return out, nil
 }
@@ -191,7 +191,7 @@ func (c *converter) last(key string) *assignment {
 	return all[len(all)-1]
 }
 
-const invalidValue = "the value is not valid, and is ignored"
+const invalidValue = "the value is invalid and is ignored"
 
 // each passes the values of a directive to set, in order. A value that set rejects gets the given result.
 func (c *converter) each(key string, rejected UnitResult, set func(string) bool) {
@@ -237,7 +237,7 @@ func (c *converter) words(a *assignment, cEscapes bool) (out []string) {
 	}
 	for _, w := range words {
 		if w.badEscape {
-			c.record(a, UnitNeedsSystemd, "it has an unknown backslash sequence")
+			c.record(a, UnitNeedsSystemd, "the value contains an unknown escape sequence")
 		}
 		out = append(out, c.expand(a, w.text))
 	}
@@ -358,14 +358,14 @@ func (c *converter) findings(b *strings.Builder) {
 }
 
 func (c *converter) header(b *strings.Builder) {
-	comment(b, "Converted from %s. So that only hanode starts it, run on each node: systemctl disable --now %s", c.name, strings.TrimSuffix(c.name, ".service"))
+	comment(b, "Converted from %s. Disable the unit on each node, so that only hanode starts it: systemctl disable --now %s", c.name, strings.TrimSuffix(c.name, ".service"))
 }
 
 func (c *converter) serviceBlock(b *strings.Builder, blocks string) {
 	fmt.Fprintf(b, "service %s {\nnodes = [\"a\", \"b\"] # your nodes\n\n", quote(c.process.Name))
-	comment(b, `vip "10.0.0.50/24" {} # the address that clients use`)
+	comment(b, `vip "10.0.0.50/24" {} # the virtual IP that clients connect to`)
 	for _, dir := range c.state {
-		comment(b, `volume "data" { path = %s } # replicates its files: hanode spec keys volume`, quote(dir))
+		comment(b, `volume "data" { path = %s } # replicates this directory; see hanode spec keys volume`, quote(dir))
 	}
 	b.WriteString(blocks + "}\n")
 }
@@ -384,9 +384,9 @@ func (c *converter) directText(blocks string) string {
 func (c *converter) systemdText(direct string) string {
 	var b, process strings.Builder
 	c.header(&b)
-	comment(&b, "systemd runs this process, because some settings of the unit cannot be written in a spec. They are listed below.")
+	comment(&b, "systemd runs this process, because a spec cannot express some settings of the unit. They are listed below.")
 	for _, a := range slices.Compact(c.capped) {
-		comment(&b, "%s=%s is limited: %s.", a.key, a.value, strings.Join(c.results[a].Notes, "; "))
+		comment(&b, "%s=%s was reduced: %s.", a.key, a.value, strings.Join(c.results[a].Notes, "; "))
 	}
 	writeBlock(&process, processBlock(), &cluster.ProcessSpec{Name: c.process.Name, Systemd: c.name, StartTimeout: c.process.StartTimeout, StopTimeout: c.process.StopTimeout})
 	c.serviceBlock(&b, "\n"+process.String())
@@ -396,7 +396,7 @@ func (c *converter) systemdText(direct string) string {
 	c.findings(&b)
 	if direct != "" {
 		comment(&b, "")
-		comment(&b, "If you accept that the program loses these settings and may have more rights, replace the process above with:")
+		comment(&b, "If you accept that the program loses these settings and may gain privileges, replace the process above with:")
 		for line := range strings.Lines(string(Format([]byte(direct)))) {
 			comment(&b, "%s", line)
 		}

@@ -75,7 +75,7 @@ func (c *converter) command(a *assignment, words []unitWord) unitCommand {
 		u.err = errors.New("the prefix | runs the command in the user's login shell")
 	}
 	if words = words[1:]; u.has("@") && len(words) > 0 {
-		c.record(a, UnitDiffers, fmt.Sprintf("the program gets its path as argv[0], not %q", words[0].text))
+		c.record(a, UnitDiffers, fmt.Sprintf("argv[0] is the path of the program, not %q", words[0].text))
 		words = words[1:]
 	}
 	u.argv = []string{program}
@@ -137,7 +137,7 @@ func (c *converter) environment() {
 			if name, value, ok := strings.Cut(w, "="); ok && envRE.MatchString(name) {
 				c.setVariable(a, name, value)
 			} else {
-				c.record(a, UnitDiffers, fmt.Sprintf("%q is not a valid assignment, and is left out", short(w)))
+				c.record(a, UnitDiffers, fmt.Sprintf("%q is not a valid assignment and was omitted", short(w)))
 			}
 		}
 	}
@@ -156,13 +156,13 @@ func (c *converter) environment() {
 		}
 		switch size += len(text); {
 		case strings.ContainsAny(name, "*?[") || !path.IsAbs(name):
-			c.record(a, UnitNeedsSystemd, "environment_file takes one absolute path without wildcards")
+			c.record(a, UnitNeedsSystemd, "environment_file must be a single absolute path without wildcards")
 		case size > MaxUnitBytes:
 			c.record(a, UnitNeedsSystemd, "the environment files are larger than "+formatSize(MaxUnitBytes))
 		case optional && errors.Is(err, fs.ErrNotExist):
 			c.record(a, UnitDiffers, "the file does not exist on this machine, and is not read if you create it later")
 		case err != nil:
-			c.record(a, UnitNeedsSystemd, "the file cannot be read: "+err.Error())
+			c.record(a, UnitNeedsSystemd, "cannot read the file: "+err.Error())
 		default:
 			vars, simple := readEnvironmentFile(string(text))
 			files, plain = append(files, file{a, name, vars}), plain && simple
@@ -180,7 +180,7 @@ func (c *converter) environment() {
 		return
 	}
 	for _, f := range files {
-		c.record(f.from, UnitDiffers, "its variables were copied to env, where every user who can read the spec sees them. Change them there from now on")
+		c.record(f.from, UnitDiffers, "its variables were copied to env, where anyone who can read the spec can see them. Change them there from now on")
 		for name, value := range f.vars {
 			c.setVariable(f.from, name, value)
 		}
@@ -189,7 +189,7 @@ func (c *converter) environment() {
 
 func (c *converter) setVariable(a *assignment, name, value string) {
 	if c.variables[name] = value; strings.HasPrefix(name, "HANODE_") {
-		c.record(a, UnitDiffers, "variables that begin with HANODE_ are reserved, and are left out")
+		c.record(a, UnitDiffers, "variables that start with HANODE_ are reserved and were omitted")
 		return
 	}
 	c.process.Env[name] = value
@@ -221,16 +221,16 @@ func (c *converter) start() {
 	case a.value == "notify" || a.value == "notify-reload":
 		c.process.Ready = "notify"
 	case a.value == "oneshot":
-		c.record(a, UnitDiffers, "this program exits when it is done, but a process must keep running. Write a hook instead: hanode spec keys hook")
+		c.record(a, UnitDiffers, "this program exits when it is done, but a process must keep running. Use a hook instead (see hanode spec keys hook)")
 	case a.value != "forking":
-		c.record(a, UnitDiffers, "hanode does not wait for this kind of readiness. Add a check block")
+		c.record(a, UnitDiffers, "hanode does not support this kind of readiness notification. Add a check block")
 	case slices.ContainsFunc(u.argv, func(s string) bool { return strings.Contains(s, "daemon on;") }): // nginx
 		for i := range u.argv {
 			u.argv[i] = strings.ReplaceAll(u.argv[i], "daemon on;", "daemon off;")
 		}
 		c.record(a, UnitDiffers, `"daemon on;" was changed to "daemon off;", because a process must stay in the foreground`)
 	default:
-		c.record(a, UnitNeedsSystemd, "without systemd, a process must stay in the foreground. Add the program's option for that (-f, -D, --foreground, --nodaemon)")
+		c.record(a, UnitNeedsSystemd, "without systemd, a process must stay in the foreground. Add the program's foreground option (such as -f, -D, --foreground or --nodaemon)")
 	}
 }
 
@@ -242,7 +242,7 @@ func (c *converter) stop() {
 		if s := strings.TrimPrefix(a.value, "SIG"); contains(signals, s) {
 			c.process.StopSignal = s
 		} else {
-			c.record(a, UnitDiffers, "stop_signal does not offer this signal, so the process gets TERM")
+			c.record(a, UnitDiffers, "stop_signal does not support this signal, so TERM is used")
 		}
 	}
 	all := c.commands("ExecStop")
@@ -253,14 +253,14 @@ func (c *converter) stop() {
 			c.record(u.from, UnitDiffers, "a process has one stop command, so only the last one is used")
 		case m != nil && contains(signals, cmp.Or(m[1], "TERM")):
 			c.process.StopSignal = cmp.Or(m[1], "TERM")
-			c.record(u.from, UnitDiffers, "converted to stop_signal. No second signal follows it")
+			c.record(u.from, UnitDiffers, "converted to stop_signal. No second signal is sent")
 		case u.err != nil:
-			c.record(u.from, UnitDiffers, "left out, because "+u.err.Error()+". The process gets its stop signal instead")
+			c.record(u.from, UnitDiffers, "omitted because "+u.err.Error()+". The stop signal is sent instead")
 		default:
 			c.process.Stop = u.argv
 			c.record(u.from, UnitDiffers, "hanode sends the stop signal only if this command fails. Remove the stop key if the command does not stop the program")
 			if (u.keepsRoot() || c.rootHooks) && c.process.User != "" {
-				c.record(u.from, UnitDiffers, "it runs as "+c.process.User+", not as root")
+				c.record(u.from, UnitDiffers, "the command runs as "+c.process.User+", not as root")
 			}
 		}
 	}
@@ -288,7 +288,7 @@ func (c *converter) hooks() {
 			h := cluster.HookSpec{Name: fmt.Sprintf("%s-%d", d.name, i+1), At: d.at, Exec: u.argv, Timeout: min(timeout, time.Hour), Process: c.process.Name, MayFail: u.has("-")}
 			c.record(u.from, UnitDiffers, d.differs)
 			if timeout > h.Timeout {
-				c.record(u.from, UnitDiffers, "a hook may take at most 1h")
+				c.record(u.from, UnitDiffers, "the timeout of a hook is limited to 1h")
 			}
 			full := u.has("+") || c.rootHooks
 			switch {

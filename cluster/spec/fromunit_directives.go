@@ -21,7 +21,7 @@ var bootTargets = strings.Fields("sysinit.target basic.target local-fs.target sy
 // reportedDirectives are directives of [Service] that neither grant nor restrict access. A trailing * matches any suffix.
 var reportedDirectives = []struct{ names, why string }{
 	{"Restart RestartSec RestartSteps RestartMaxDelaySec RestartMode RestartPreventExitStatus RestartForceExitStatus SuccessExitStatus StartLimit* FailureAction RebootArgument OOMPolicy",
-		"hanode treats every exit as a failure, and on_failure decides what follows"},
+		"hanode treats every exit as a failure and handles it according to on_failure"},
 	{"ExecReload ReloadSignal", "hanode has no reload command"},
 	{"PIDFile", "hanode supervises the process that it started, and neither reads nor removes this file"},
 	{"RemainAfterExit ExitType", "the service fails when the process that hanode started exits"},
@@ -29,7 +29,7 @@ var reportedDirectives = []struct{ names, why string }{
 		"hanode signals the main process, then kills all remaining processes"},
 	{"WatchdogSec WatchdogSignal RuntimeMaxSec RuntimeRandomizedExtraSec", "hanode has no such timer. Add a check block"},
 	{"StandardOutput StandardError Syslog* LogLevelMax LogRateLimit* LogExtraFields LogFilterPatterns LogNamespace", "the output goes to hanode's log"},
-	{"Sockets NonBlocking FileDescriptorStore* OpenFile StandardInput*", "hanode passes no sockets or input to the program"},
+	{"Sockets NonBlocking FileDescriptorStore* OpenFile StandardInput*", "hanode does not pass sockets or standard input to the program"},
 	{"Limit* TasksMax MemoryMax MemoryLimit MemoryHigh MemoryLow MemoryMin MemorySwapMax CPUQuota* CPUWeight CPUShares StartupCPU* IOWeight BlockIOWeight Slice",
 		"hanode does not set this resource limit"},
 	{"Nice OOMScoreAdjust CPUScheduling* CPUAffinity IOScheduling* NUMA* TimerSlackNSec", "the program runs with default scheduling and OOM settings"},
@@ -77,7 +77,7 @@ func classify(a *assignment) (UnitResult, string) {
 	case a.key == "":
 		return UnitDiffers, `systemd and hanode ignore a line without "="`
 	case a.section == "Install":
-		return UnitDiffers, "no other unit depends on this service"
+		return UnitDiffers, "hanode does not make other units depend on this service"
 	case a.section == "Unit":
 		return classifyUnitSection(a)
 	case a.section != "Service":
@@ -102,7 +102,7 @@ func classifyUnitSection(a *assignment) (UnitResult, string) {
 	case (a.key == "After" || a.key == "Wants" || a.key == "Requires") && !slices.ContainsFunc(strings.Fields(a.value), func(u string) bool { return !contains(bootTargets, u) }):
 		return UnitHarmless, ""
 	case strings.HasPrefix(a.key, "Condition") || strings.HasPrefix(a.key, "Assert"):
-		return UnitDiffers, "hanode starts the program without this test. Use a before-start hook if you need it"
+		return UnitDiffers, "hanode does not test this condition. Use a before-start hook if you need it"
 	case strings.HasPrefix(a.key, "StartLimit"):
 		return UnitDiffers, reportedDirectives[0].why
 	case contains(strings.Fields("After Before Wants Requires Requisite BindsTo PartOf Upholds Conflicts RequiresMountsFor WantsMountsFor"), a.key):

@@ -57,7 +57,7 @@ func (c *converter) account() {
 
 func (c *converter) accountName(a *assignment, name string) string {
 	if !userRE.MatchString(name) {
-		c.record(a, UnitNeedsSystemd, fmt.Sprintf("a spec takes the name of a user or group, not %q", short(name)))
+		c.record(a, UnitNeedsSystemd, fmt.Sprintf("a spec requires the name of a user or group, not %q", short(name)))
 		return ""
 	}
 	return name
@@ -78,7 +78,7 @@ func (c *converter) capabilities() {
 	for _, a := range c.service["AmbientCapabilities"] {
 		for _, w := range c.words(a, false) {
 			if w = strings.ToUpper(w); !contains(cluster.Capabilities, w) {
-				c.record(a, UnitNeedsSystemd, "capabilities takes only a list of known capability names")
+				c.record(a, UnitNeedsSystemd, "capabilities must be a list of known capability names")
 				exact = false
 			} else if !contains(caps, w) {
 				caps = append(caps, w)
@@ -105,7 +105,7 @@ func (c *converter) directories() {
 	if a := c.last("WorkingDirectory"); a != nil {
 		dir, optional := strings.CutPrefix(c.expand(a, a.value), "-")
 		if !path.IsAbs(dir) {
-			c.record(a, UnitNeedsSystemd, "dir takes only an absolute path")
+			c.record(a, UnitNeedsSystemd, "dir must be an absolute path")
 		} else if p.Dir = path.Clean(dir); optional {
 			c.record(a, UnitDiffers, "the directory is no longer optional: it must exist on every node")
 		}
@@ -182,7 +182,7 @@ func (c *converter) timeouts() {
 		}
 		if most := time.Duration(processBlock().key(key).Max); d > most {
 			d = most
-			c.record(from, UnitDiffers, fmt.Sprintf("%s is at most %s", key, formatDuration(most)))
+			c.record(from, UnitDiffers, fmt.Sprintf("%s is limited to %s", key, formatDuration(most)))
 			c.capped = append(c.capped, from)
 		}
 		return max(d, time.Millisecond)

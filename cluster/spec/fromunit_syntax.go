@@ -48,7 +48,7 @@ func readUnit(files []UnitFile) (out []*assignment, err error) {
 			case !utf8.ValidString(line):
 				return nil, fmt.Errorf("%s:%d is not valid UTF-8. Save the file as UTF-8", f.Path, number)
 			case line[0] == '[' && line[len(line)-1] != ']':
-				return nil, fmt.Errorf("%s:%d: %q is not a section header. Write it like [Service], alone on its line", f.Path, number, short(line))
+				return nil, fmt.Errorf("%s:%d: %q is not a valid section header. A header such as [Service] must be alone on its line", f.Path, number, short(line))
 			case line[0] == '[':
 				section = line[1 : len(line)-1]
 			case len(out) == maxUnitDirectives:
@@ -133,7 +133,7 @@ func splitWords(s string, cEscapes bool) (out []unitWord, err error) {
 		w.text, w.raw, s = text.String(), s[:i], s[i:]
 		out = append(out, w)
 		if open != 0 {
-			return out, errors.New("a quotation mark is not closed")
+			return out, errors.New("a closing quote is missing")
 		}
 	}
 }
@@ -199,7 +199,7 @@ func (sp specifiers) expand(s string) (_ string, err error) {
 	return b.String(), err
 }
 
-var errExpansion = errors.New("it expands to more text than a spec can hold")
+var errExpansion = errors.New("the expanded value is too large for a spec")
 
 func unitBool(s string) (value, ok bool) {
 	s = strings.ToLower(s)

@@ -11,12 +11,12 @@ func (d *decoder) bounds(s *cluster.Spec) {
 	for i := range s.Services {
 		sv := &s.Services[i]
 		if n := len(sv.VIPs); n > cluster.MaxAddresses {
-			d.refer(sv, "/vip/"+sv.VIPs[cluster.MaxAddresses].Prefix.String(), fmt.Sprintf("%d addresses", n),
-				fmt.Sprintf("a service has at most %d: give the others to a service of their own", cluster.MaxAddresses))
+			d.refer(sv, "/vip/"+sv.VIPs[cluster.MaxAddresses].Prefix.String(), fmt.Sprintf("too many virtual IPs: %d", n),
+				fmt.Sprintf("a service can have at most %d; move the others to a separate service", cluster.MaxAddresses))
 		}
 		if n := len(sv.Memories); n > cluster.MaxRegions {
-			d.refer(sv, "/memory/"+sv.Memories[cluster.MaxRegions].Name, fmt.Sprintf("%d regions of memory", n),
-				fmt.Sprintf("a service has at most %d: a region may hold many things", cluster.MaxRegions))
+			d.refer(sv, "/memory/"+sv.Memories[cluster.MaxRegions].Name, fmt.Sprintf("too many memory regions: %d", n),
+				fmt.Sprintf("a service can have at most %d; combine data into fewer regions", cluster.MaxRegions))
 		}
 		for j := range sv.Processes {
 			p := &sv.Processes[j]
@@ -45,6 +45,6 @@ func (d *decoder) arguments(sv *cluster.ServiceSpec, path, where string, all ...
 
 func (d *decoder) fits(sv *cluster.ServiceSpec, path, what string, n int) {
 	if n > cluster.MaxString {
-		d.refer(sv, path, fmt.Sprintf("%s has %d bytes", what, n), fmt.Sprintf("Linux gives a program at most %d in one: put it into a file", cluster.MaxString))
+		d.refer(sv, path, fmt.Sprintf("%s is %d bytes long", what, n), fmt.Sprintf("Linux limits each argument and variable to %d bytes; put the data in a file", cluster.MaxString))
 	}
 }

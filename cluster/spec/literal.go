@@ -25,7 +25,7 @@ type literal struct {
 const (
 	aString = "a string"
 	aNumber = "a number"
-	aBool   = "true or false"
+	aBool   = "a boolean"
 	aList   = "a list"
 	aMap    = "a map"
 )
@@ -51,7 +51,7 @@ func (d *decoder) literal(e hclsyntax.Expression, where string) (literal, bool) 
 	case *hclsyntax.TemplateExpr:
 		return d.text(l, e, where)
 	case *hclsyntax.TemplateWrapExpr:
-		return refuse(l.at, "a value cannot be computed", "write it out; hanode has no variables ($${ stands for ${ as it is)")
+		return refuse(l.at, "expressions are not supported", "use a literal value; hanode has no variables (write $${ for a literal ${)")
 	case *hclsyntax.TupleConsExpr:
 		l.kind = aList
 		good := true
@@ -66,23 +66,23 @@ func (d *decoder) literal(e hclsyntax.Expression, where string) (literal, bool) 
 	case *hclsyntax.ScopeTraversalExpr:
 		word := d.source(l.at)
 		if hclsyntax.ValidIdentifier(word) {
-			return refuse(l.at, fmt.Sprintf("%s stands without quotes", short(word)), fmt.Sprintf("write %s", quote(word)))
+			return refuse(l.at, fmt.Sprintf("%s must be in quotes", short(word)), fmt.Sprintf("write %s", quote(word)))
 		}
-		return refuse(l.at, fmt.Sprintf("%s would be a variable; hanode has none", short(word)), "write the value itself, in quotes")
+		return refuse(l.at, fmt.Sprintf("cannot use %s: variables are not supported", short(word)), "use a literal value, in quotes")
 	case *hclsyntax.FunctionCallExpr:
-		return refuse(l.at, fmt.Sprintf("%s(...) would be a function; hanode has none", short(e.Name)), "write the value itself")
+		return refuse(l.at, fmt.Sprintf("cannot use %s(...): functions are not supported", short(e.Name)), "use a literal value")
 	}
-	return refuse(l.at, "a value cannot be computed", "write the value itself: a string in quotes, a number, true, false, or a list of strings")
+	return refuse(l.at, "expressions are not supported", "use a literal value: a quoted string, a number, true, false, or a list of strings")
 }
 
 // scalar is a number, true, false or null.
 func (d *decoder) scalar(l literal, v cty.Value, where string) (literal, bool) {
 	switch {
 	case !v.IsKnown(): // a number of a broken line
-		d.add(l.at, where, "this is no number", "write digits")
+		d.add(l.at, where, "invalid number", "use only digits")
 		return l, false
 	case v.IsNull():
-		d.add(l.at, where, "null is no value", "remove the line; the default applies then")
+		d.add(l.at, where, "null is not allowed", "remove the line to use the default")
 		return l, false
 	case v.Type() == cty.Number:
 		l.kind, l.n = aNumber, v.AsBigFloat()
@@ -97,21 +97,21 @@ func (d *decoder) scalar(l literal, v cty.Value, where string) (literal, bool) {
 // text is a string in quotes.
 func (d *decoder) text(l literal, e *hclsyntax.TemplateExpr, where string) (literal, bool) {
 	if strings.HasPrefix(d.source(l.at), "<<") {
-		d.add(l.at, where, "a text over several lines is not accepted", `write it in quotes on one line, with \n where a line ends`)
+		d.add(l.at, where, "multi-line strings (heredocs) are not supported", `use a quoted string on one line, with \n for line breaks`)
 		return l, false
 	}
 	var b strings.Builder
 	for _, p := range e.Parts {
 		lit, ok := p.(*hclsyntax.LiteralValueExpr)
 		if !ok || !lit.Val.IsKnown() || lit.Val.IsNull() || lit.Val.Type() != cty.String {
-			d.add(l.at, where, "a text cannot be put together from variables", "write it out; hanode has no variables ($${ stands for ${ as it is, %%{ for %{)")
+			d.add(l.at, where, "string interpolation is not supported", "use a literal string; hanode has no variables (write $${ for a literal ${, and %%{ for %{)")
 			return l, false
 		}
 		b.WriteString(lit.Val.AsString())
 	}
 	l.kind, l.s = aString, cty.StringVal(b.String()).AsString()
 	if strings.ContainsRune(l.s, 0) {
-		d.add(l.at, where, "the text contains the character NUL", "remove \\u0000: no program can be given it")
+		d.add(l.at, where, "the string contains a NUL character", "remove \\u0000; it cannot be passed to a program")
 		return l, false
 	}
 	return l, true
@@ -133,7 +133,7 @@ func (d *decoder) object(l literal, e *hclsyntax.ObjectConsExpr, where string) (
 			if ok {
 				lit, ok = d.text(literal{at: at}, t, where)
 			} else {
-				d.add(at, where, "this is not a name", `write NAME = "value"`)
+				d.add(at, where, "this is not a valid name", `write NAME = "value"`)
 			}
 			good = good && ok
 			name = lit.s

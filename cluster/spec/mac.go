@@ -50,8 +50,8 @@ func (d *decoder) macs(s *cluster.Spec) {
 				return u.service != sv.Name && v.MayShareLAN(u.vip) && (len(v.Sites) == 0 || len(u.vip.Sites) == 0 || meet(v.Sites, u.vip.Sites))
 			})
 			if clash >= 0 {
-				d.refer(sv, "/vip/"+v.Prefix.String()+"/mac", fmt.Sprintf("service %s already uses the MAC %v", uses[m][clash].service, m),
-					`give each service its own address, or write mac = "virtual"; if the VIPs are in different networks, name both interfaces`)
+				d.refer(sv, "/vip/"+v.Prefix.String()+"/mac", fmt.Sprintf("service %s already uses the MAC address %v", uses[m][clash].service, m),
+					`give each service a different MAC address, or write mac = "virtual"; if the virtual IPs are in different networks, set interface for both`)
 				continue
 			}
 			uses[m] = append(uses[m], use{sv.Name, v})

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var remake = flag.Bool("remake", false, "make testdata/made.txt and docs/reference/spec-keys.md again; read the difference before you commit it")
+var remake = flag.Bool("remake", false, "make testdata/made.txt again; read the difference before you commit it")
 
 // made is how many wrong specs a machine has made out of right ones, beside those of testdata/invalid.txt.
 const made = 200

@@ -79,7 +79,7 @@ func Parse(filename string, src []byte, opts ...Option) (*cluster.Spec, Diagnost
 func (d *decoder) acceptable() bool {
 	first := hcl.Range{Filename: d.file, Start: hcl.InitialPos, End: hcl.InitialPos}
 	if len(d.src) > maxSource {
-		d.add(first, "", fmt.Sprintf("the spec has %d bytes", len(d.src)), fmt.Sprintf("at most %d are accepted", maxSource))
+		d.add(first, "", fmt.Sprintf("the spec is too large: %d bytes", len(d.src)), fmt.Sprintf("the limit is %d bytes", maxSource))
 		return false
 	}
 	if what, remedy := foreign(d.src); what != "" {
@@ -100,7 +100,7 @@ func (d *decoder) acceptable() bool {
 			operators++
 		}
 		if depth > maxDepth || operators > maxOperators {
-			d.add(t.Range, "", "this is nested too deep or computes too much", "write values out; hanode has no expressions")
+			d.add(t.Range, "", "this value is nested too deeply or has too many operators", "use literal values; expressions are not supported")
 			return false
 		}
 	}
@@ -122,7 +122,7 @@ func (d *decoder) syntax(diags hcl.Diagnostics) *hcl.Range {
 			at = *x.Subject
 		}
 		if x.Summary == "Attribute redefined" {
-			d.add(at, "", short(d.source(at))+" is given twice in this block", "keep one of them")
+			d.add(at, "", short(d.source(at))+" is set twice in this block", "keep one of them")
 			continue
 		}
 		if broken == nil || at.Start.Byte < broken.Start.Byte {
@@ -136,9 +136,9 @@ func (d *decoder) syntax(diags hcl.Diagnostics) *hcl.Range {
 				continue
 			}
 			inText = true
-			what, remedy = "a text in quotes does not end in its line", `close it with "; where a line ends within a text, write \n`
+			what, remedy = "unterminated string", `close it with " on the same line; use \n for a line break within a string`
 		case "Invalid single-argument block definition":
-			what, remedy = "a block in one line has one argument at most", "write each argument and each block in a line of its own"
+			what, remedy = "a single-line block can have only one argument", "put each argument and each block on a separate line"
 		case "Argument or block definition required":
 			if at.Start.Line <= len(d.lines) {
 				if quotes := unquoted(d.lines[at.Start.Line-1]); quotes != "" {
@@ -147,10 +147,10 @@ func (d *decoder) syntax(diags hcl.Diagnostics) *hcl.Range {
 			}
 		case "Invalid character":
 			if d.source(at) == ";" {
-				remedy = "there are no semicolons: write each argument and each block in a line of its own"
+				remedy = "semicolons are not allowed; put each argument and each block on a separate line"
 			}
 		case "Invalid expression", "Missing expression":
-			what, remedy = "here a value should stand", `write a text in quotes, a number, true, false, or a list such as ["a", "b"]`
+			what, remedy = "expected a value", `write a quoted string, a number, true, false, or a list such as ["a", "b"]`
 		}
 		if !lines[at.Start.Line] {
 			lines[at.Start.Line] = true
@@ -221,28 +221,28 @@ func (d *decoder) complete(b *Block, v any, seen map[string]hcl.Range, meant map
 		}
 		applies := k.Only == nil || b.holds(k.Only, v)
 		if given && !applies && good {
-			d.add(at, where, fmt.Sprintf("%s does nothing unless %s", k.Name, k.Only), fmt.Sprintf("add %s, or remove %s", k.Only.example(b), k.Name))
+			d.add(at, where, fmt.Sprintf("%s has no effect unless %s", k.Name, k.Only), fmt.Sprintf("add %s, or remove %s", k.Only.example(b), k.Name))
 		}
 		if !given && !meant[k.Name] && k.Required && applies {
 			what := k.Name + " is missing"
 			if k.Only != nil {
-				what += ": it is needed with " + k.Only.String()
+				what += "; it is required when " + k.Only.String()
 			}
 			d.lacks(header, where, what, fmt.Sprintf("add %s = %s", k.Name, k.example()))
 		}
 		for _, other := range k.NotWith {
 			if _, both := seen[other]; both && given {
-				d.add(at, where, fmt.Sprintf("%s does nothing beside %s", k.Name, other), notWith(other))
+				d.add(at, where, fmt.Sprintf("%s cannot be combined with %s", k.Name, other), notWith(other))
 			}
 		}
 	}
 	kinds := b.kinds()
 	switch {
 	case len(kinds) > 0 && len(chosen) == 0 && !guessed:
-		d.lacks(header, where, "it is missing what to "+b.purpose(), "add exactly one of "+strings.Join(kinds, ", ")+", as in "+b.Keys[0].Name+" = "+b.Keys[0].example())
+		d.lacks(header, where, "the block does not specify what to "+b.purpose(), "add exactly one of "+strings.Join(kinds, ", ")+", as in "+b.Keys[0].Name+" = "+b.Keys[0].example())
 	case len(chosen) > 1:
 		sort.Slice(chosen, func(i, j int) bool { return seen[chosen[i]].Start.Byte < seen[chosen[j]].Start.Byte })
-		d.add(seen[chosen[1]], where, fmt.Sprintf("%s beside %s", chosen[1], chosen[0]), "keep exactly one of "+strings.Join(chosen, ", ")+"; use a second "+b.Name+" block for the other")
+		d.add(seen[chosen[1]], where, fmt.Sprintf("%s cannot be combined with %s", chosen[1], chosen[0]), "keep exactly one of "+strings.Join(chosen, ", ")+"; use a second "+b.Name+" block for the other")
 	}
 	if b.done != nil {
 		b.done(v)
@@ -253,9 +253,9 @@ func (d *decoder) complete(b *Block, v any, seen map[string]hcl.Range, meant map
 func notWith(other string) string {
 	switch other {
 	case "systemd":
-		return "set it in the unit itself (`systemctl edit`), or use start instead of systemd"
+		return "set it in the unit (`systemctl edit`), or use start instead of systemd"
 	case "ocf":
-		return "give it to the agent in params, or use start instead of ocf"
+		return "pass it to the agent in params, or use start instead of ocf"
 	}
 	return "keep one of them"
 }
@@ -265,14 +265,14 @@ func (b *Block) purpose() string {
 	case "process":
 		return "start"
 	case "alert":
-		return "use"
+		return "notify"
 	}
 	return b.Name
 }
 
 func (c *Cond) String() string {
 	if len(c.Values) == 0 {
-		return c.Key + " is given"
+		return c.Key + " is set"
 	}
 	return c.Key + " = " + strings.Join(quoted(c.Values), " or ")
 }
@@ -283,7 +283,7 @@ func (c *Cond) example(b *Block) string {
 		return c.Key + " = " + b.key(c.Key).example()
 	}
 	if len(c.Values) > 1 {
-		return c.Key + " = one of them"
+		return c.Key + " with one of these values"
 	}
 	return c.Key + " = " + quote(c.Values[0])
 }
@@ -317,11 +317,11 @@ func (d *decoder) block(b *Block, v any, hb *hclsyntax.Block, seen map[string]hc
 		inWhere = where + ", " + inWhere
 	}
 	if first, twice := seen[inPath]; twice && ok {
-		what := fmt.Sprintf("%s %q stands twice; first in line %d", c.Name, label, first.Start.Line)
-		remedy := "give one of them another name, or remove it"
+		what := fmt.Sprintf("duplicate %s %q, first defined on line %d", c.Name, label, first.Start.Line)
+		remedy := "rename or remove one of them"
 		if c.Label == NoLabel {
-			what = fmt.Sprintf("%s stands twice; first in line %d", c.Name, first.Start.Line)
-			remedy = "put both into one block"
+			what = fmt.Sprintf("duplicate %s block, first defined on line %d", c.Name, first.Start.Line)
+			remedy = "merge the two blocks"
 		}
 		d.add(at, where, what, remedy)
 		ok = false
@@ -364,10 +364,10 @@ func (d *decoder) label(c *Block, hb *hclsyntax.Block, where string) (string, hc
 	case c.Label == NoLabel && len(hb.Labels) == 0:
 		return "", at, true
 	case c.Label == NoLabel:
-		d.add(hb.LabelRanges[0], where, c.Name+" has no label", "write "+c.Name+" { ... }")
+		d.add(hb.LabelRanges[0], where, c.Name+" does not take a label", "write "+c.Name+" { ... }")
 		return "", at, false
 	case len(hb.Labels) == 0:
-		d.add(at, where, c.labelWord()+" of the "+c.Name+" is missing", "write "+c.Name+" "+c.labelExample()+" { ... }")
+		d.add(at, where, c.labelWord()+" of the "+c.Name+" block is missing", "write "+c.Name+" "+c.labelExample()+" { ... }")
 		return "", at, false
 	case len(hb.Labels) > 1:
 		d.add(hb.LabelRanges[1], where, c.Name+" has more than one label", "write "+c.Name+" "+quote(short(hb.Labels[0]))+" { ... }")

@@ -25,7 +25,7 @@ func (d *decoder) references(s *cluster.Spec) {
 	d.memberBlocks(s)
 	if n := len(s.Services); n > cluster.MaxServices {
 		sv := &s.Services[cluster.MaxServices]
-		d.refer(sv, "", fmt.Sprintf("%d services", n), fmt.Sprintf("one cluster carries at most %d", cluster.MaxServices))
+		d.refer(sv, "", fmt.Sprintf("too many services: %d", n), fmt.Sprintf("a cluster can have at most %d", cluster.MaxServices))
 		return
 	}
 	for i := range s.Services {
@@ -38,7 +38,7 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.regions(sv)
 		d.siteFailover(sv)
 		if len(sv.Remotes) > 0 && len(sv.Volumes) == 0 && sv.Run != "everywhere" {
-			d.refer(sv, "/remote/"+sv.Remotes[0].Site, "there is no volume of which another site could hold a copy", "add a volume, or remove it")
+			d.refer(sv, "/remote/"+sv.Remotes[0].Site, "the service has no volume to replicate to another site", "add a volume, or remove the remote block")
 		}
 		d.named(s, sv, "requires", sv.Requires)
 		d.named(s, sv, "apart", sv.Apart)
@@ -64,8 +64,8 @@ func (d *decoder) regions(sv *cluster.ServiceSpec) {
 			return
 		}
 	}
-	d.refer(sv, "/memory/"+sv.Memories[0].Name, "memory beside volumes that are all async: no node would ever be in sync, and none take over by itself",
-		`give a volume mode = "sync-on-fsync" or "sync", or put the memory into a service of its own`)
+	d.refer(sv, "/memory/"+sv.Memories[0].Name, "memory cannot be used when all volumes are async, because no standby would ever be in sync for an automatic failover",
+		`set mode = "sync-on-fsync" or "sync" on a volume, or move the memory block to a separate service`)
 }
 
 func servicePath(sv *cluster.ServiceSpec) string { return "/service/" + sv.Name }
@@ -113,7 +113,7 @@ func joinLine(name string, role cluster.Role) string {
 	if role == cluster.RoleWitness {
 		join = "hanode-witness join"
 	}
-	return fmt.Sprintf("let it join first: on a member `hanode token create --role %s`, then on %s `%s --token TOKEN --name %s --advertise IP`", role, name, join, name)
+	return fmt.Sprintf("add it to the cluster first: run `hanode token create --role %s` on a member, then on %s run `%s --token TOKEN --name %s --advertise IP`", role, name, join, name)
 }
 
 func (d *decoder) memberBlocks(s *cluster.Spec) {
@@ -125,14 +125,14 @@ func (d *decoder) memberBlocks(s *cluster.Spec) {
 				if other.Start.Byte > at.Start.Byte {
 					at, where = other, "witness "+quote(name)
 				}
-				d.add(at, where, name+" is a node and a witness", "keep one of the two blocks: a member has one role")
+				d.add(at, where, name+" is defined as both a node and a witness", "remove one of the two blocks; a member has only one role")
 				continue
 			}
 			m := d.member(name)
 			switch {
 			case !d.knowsMembers:
 			case m == nil:
-				d.add(at, where, fmt.Sprintf("%s has not joined", name), joinLine(name, role))
+				d.add(at, where, fmt.Sprintf("%s has not joined the cluster", name), joinLine(name, role))
 			case m.Role != role:
 				d.add(at, where, fmt.Sprintf("%s is a %s", name, m.Role), fmt.Sprintf("write %s %q { ... }", m.Role, name))
 			}
@@ -151,21 +151,21 @@ func (d *decoder) nodes(sv *cluster.ServiceSpec) {
 		_, witness := d.pos["/witness/"+n]
 		switch {
 		case m != nil && m.Role == cluster.RoleWitness || m == nil && witness:
-			d.refer(sv, path, n+" is a witness: it carries no service", "name nodes only")
+			d.refer(sv, path, n+" is a witness and cannot run services", "list only nodes")
 		case m != nil && m.Role == cluster.RoleGuest:
-			d.refer(sv, path, n+" is a node of another site: it carries no service here", fmt.Sprintf("name it in remote %q { nodes = [%q] }, which gives it a copy", m.Site, n))
+			d.refer(sv, path, n+" belongs to another site and cannot run services at this site", fmt.Sprintf("to replicate to it, add remote %q { nodes = [%q] }", m.Site, n))
 		case d.knowsMembers && m == nil:
 			remedy := joinLine(n, cluster.RoleNode)
 			if near := nearest(n, known); near != "" && len(n) > 1 {
-				remedy = fmt.Sprintf("did you mean %q? Otherwise %s", near, remedy)
+				remedy = fmt.Sprintf("did you mean %q? Otherwise, %s", near, remedy)
 			} else if len(known) > 0 {
 				remedy = "nodes of this cluster: " + strings.Join(known, ", ") + "; or " + remedy
 			}
-			d.refer(sv, path, n+" has not joined", remedy)
+			d.refer(sv, path, n+" has not joined the cluster", remedy)
 		}
 	}
 	if len(sv.Nodes) > cluster.MaxMembers {
-		d.refer(sv, "/nodes", fmt.Sprintf("%d nodes", len(sv.Nodes)), fmt.Sprintf("a cluster has at most %d members", cluster.MaxMembers))
+		d.refer(sv, "/nodes", fmt.Sprintf("too many nodes: %d", len(sv.Nodes)), fmt.Sprintf("a cluster can have at most %d members", cluster.MaxMembers))
 	}
 }
 
@@ -175,7 +175,7 @@ func (d *decoder) run(sv *cluster.ServiceSpec) {
 		return
 	}
 	say := func(path, what string) {
-		d.refer(sv, path, what+" in a service that runs everywhere", `remove it, or write run = "active": without a lease nobody may own it`)
+		d.refer(sv, path, what+" is not allowed in a service that runs everywhere", `remove it, or write run = "active"; it requires a single active node`)
 	}
 	for _, v := range sv.VIPs {
 		say("/vip/"+v.Prefix.String(), "a vip")
@@ -198,7 +198,7 @@ func (d *decoder) run(sv *cluster.ServiceSpec) {
 
 func (d *decoder) checks(sv *cluster.ServiceSpec) {
 	if n, err := strconv.Atoi(sv.Healthy); err == nil && n > len(sv.Checks) {
-		d.refer(sv, "/healthy", fmt.Sprintf("healthy = %d, but there are %d checks", n, len(sv.Checks)), "add checks, or choose a lower number, all or any")
+		d.refer(sv, "/healthy", fmt.Sprintf("healthy = %d, but there are %d checks", n, len(sv.Checks)), "add checks, or use a lower number, all or any")
 	}
 	for i := range sv.Checks {
 		c := &sv.Checks[i]
@@ -206,7 +206,7 @@ func (d *decoder) checks(sv *cluster.ServiceSpec) {
 			d.heartbeat(sv, c)
 		}
 		if contains(c.From, "witness") && loopback(c.Target) {
-			d.refer(sv, "/check/"+c.Name+"/"+c.Kind, "seen from the witness this address is the witness itself", "write an address at which the witness can reach the service, or remove witness from from")
+			d.refer(sv, "/check/"+c.Name+"/"+c.Kind, "the witness cannot check a loopback address, because it would connect to itself", "use an address at which the witness can reach the service, or remove witness from the list in from")
 		}
 	}
 }
@@ -218,9 +218,9 @@ func (d *decoder) hooks(sv *cluster.ServiceSpec) {
 		switch p := sv.Process(h.Process); {
 		case h.Process == "":
 		case p == nil:
-			d.refer(sv, path, fmt.Sprintf("there is no process %q", h.Process), "name a process of this service, or remove the key")
+			d.refer(sv, path, fmt.Sprintf("there is no process %q", h.Process), "specify a process of this service, or remove the key")
 		case p.Systemd != "" || p.OCF != "":
-			d.refer(sv, path, fmt.Sprintf("process %q has no user or environment in the spec, because it has no start key", h.Process), "give the hook a user instead, or add the command to the unit")
+			d.refer(sv, path, fmt.Sprintf("process %q has no user or environment in the spec, because it has no start key", h.Process), "set user in the hook instead, or add the command to the unit")
 		}
 	}
 }
@@ -238,13 +238,13 @@ func (d *decoder) heartbeat(sv *cluster.ServiceSpec, c *cluster.CheckSpec) {
 		if near := nearest(c.Target, names); near != "" {
 			remedy = fmt.Sprintf("did you mean %q?", near)
 		} else if len(names) == 0 {
-			remedy = "add the process that reports"
+			remedy = "add the process that sends the heartbeat"
 		}
 		d.refer(sv, path, fmt.Sprintf("there is no process %q", c.Target), remedy)
 	case len(sv.Memories) == 0:
-		d.refer(sv, path, "a process can report only in a service with memory", `add memory "state" { size = "4KiB" }, or use tcp, http or exec`)
+		d.refer(sv, path, "a heartbeat check requires a memory block in the service", `add memory "state" { size = "4KiB" }, or use tcp, http or exec`)
 	case contains(c.From, "witness"):
-		d.refer(sv, path, "the witness hears no process", "remove witness from from")
+		d.refer(sv, path, "a witness cannot receive heartbeats from a process", "remove witness from the list in from")
 	}
 }
 
@@ -269,21 +269,21 @@ func (d *decoder) named(s *cluster.Spec, sv *cluster.ServiceSpec, key string, li
 		o := s.Service(n)
 		switch {
 		case n == sv.Name:
-			d.refer(sv, path, fmt.Sprintf("%s names the service itself", key), "remove it")
+			d.refer(sv, path, fmt.Sprintf("%s refers to the service itself", key), "remove it")
 		case o == nil:
-			remedy := "services of this file: " + strings.Join(names, ", ")
+			remedy := "services in this file: " + strings.Join(names, ", ")
 			if near := nearest(n, names); near != "" && near != sv.Name {
 				remedy = fmt.Sprintf("did you mean %q?", near)
 			}
 			d.refer(sv, path, fmt.Sprintf("there is no service %q", n), remedy)
 		case key == "apart" && (o.Run == "everywhere" || sv.Run == "everywhere"):
-			d.refer(sv, path, fmt.Sprintf("%s and %s cannot be apart: one of them runs everywhere", sv.Name, n), "remove it from apart")
+			d.refer(sv, path, fmt.Sprintf("%s and %s cannot be kept apart, because one of them runs everywhere", sv.Name, n), "remove it from apart")
 		case key == "requires" && o.Run == "active" && len(sv.Remotes)+len(o.Remotes) > 0:
-			d.refer(sv, path, fmt.Sprintf("%s requires %s, but each service moves to another site by itself", sv.Name, n), "make one service of the two, or remove it from requires")
+			d.refer(sv, path, fmt.Sprintf("%s requires %s, but services move between sites independently", sv.Name, n), "merge the two services, or remove it from requires")
 		case key == "requires" && len(sv.Nodes) > 0 && len(o.Nodes) > 0 && !meet(sv.Nodes, o.Nodes):
-			d.refer(sv, path, fmt.Sprintf("%s requires %s, but they have no node in common", sv.Name, n), fmt.Sprintf("%s may run on %s: name one of them in nodes", n, strings.Join(o.Nodes, ", ")))
+			d.refer(sv, path, fmt.Sprintf("%s requires %s, but they have no node in common", sv.Name, n), fmt.Sprintf("%s can run on %s; add one of these to nodes", n, strings.Join(o.Nodes, ", ")))
 		case key == "requires" && sv.Run == "everywhere" && o.Run == "active":
-			d.refer(sv, path, fmt.Sprintf("%s runs everywhere, but %s on one node only", sv.Name, n), `remove it from requires, or write run = "active"`)
+			d.refer(sv, path, fmt.Sprintf("%s runs everywhere, but %s runs on only one node", sv.Name, n), `remove it from requires, or write run = "active"`)
 		}
 	}
 }
@@ -316,7 +316,7 @@ func (d *decoder) circles(s *cluster.Spec) {
 					from++
 				}
 				circle := append(append([]string{}, trail[from:]...), n)
-				d.refer(sv, "/requires/"+strconv.Itoa(i), "requires goes round in a circle: "+strings.Join(circle, " -> "), "remove one of these requires: none of them could start first")
+				d.refer(sv, "/requires/"+strconv.Itoa(i), "circular dependency in requires: "+strings.Join(circle, " -> "), "remove one of these dependencies, so that one service can start first")
 			case state[n] == 0:
 				visit(o)
 			}
@@ -345,7 +345,7 @@ func (d *decoder) apartness(s *cluster.Spec) {
 			}
 			for _, x := range groups[sv.Name] {
 				if contains(groups[n], x) && s.Service(x).Run == "active" {
-					d.refer(sv, "/apart/"+strconv.Itoa(k), fmt.Sprintf("%s and %s must be apart, but both must be where %s is", sv.Name, n, x), "remove it from apart, or from requires")
+					d.refer(sv, "/apart/"+strconv.Itoa(k), fmt.Sprintf("%s and %s must run on different nodes, but both must run on the same node as %s", sv.Name, n, x), "remove it from apart, or from requires")
 					break
 				}
 			}
@@ -378,19 +378,19 @@ func (d *decoder) vips(s *cluster.Spec) {
 				if other == sv.Name {
 					whose = "this service"
 				}
-				d.refer(sv, path, fmt.Sprintf("%s is a vip of %s already", a, whose), "an address belongs to one service: remove one of them")
+				d.refer(sv, path, fmt.Sprintf("%s is already a virtual IP of %s", a, whose), "an address can belong to only one service; remove one of the blocks")
 				continue
 			}
 			owner[a] = sv.Name
 			for _, m := range d.members {
 				for _, own := range m.Addresses {
 					if own.Unmap() == a {
-						d.refer(sv, path, fmt.Sprintf("%s is an address of member %s itself", a, m.Name), "choose an address that no machine has")
+						d.refer(sv, path, fmt.Sprintf("%s is already the address of member %s", a, m.Name), "choose an unused address")
 					}
 				}
 			}
 			if v.Interface == "" && (v.Prefix.IsSingleIP() || a.IsLinkLocalUnicast()) {
-				d.refer(sv, path, fmt.Sprintf("%s does not say in which network it is", v.Prefix), "write the network's length, or name the interface")
+				d.refer(sv, path, fmt.Sprintf("cannot determine the interface for %s", v.Prefix), "use the prefix length of the subnet, or set interface")
 			}
 		}
 	}
@@ -418,13 +418,13 @@ func (d *decoder) paths(s *cluster.Spec) {
 			if !within(a.dir, b.dir) && !within(b.dir, a.dir) || a.sv != b.sv && !meet(a.sv.Nodes, b.sv.Nodes) {
 				continue
 			}
-			how := fmt.Sprintf("%s and %s lie within each other", a.dir, b.dir)
+			how := fmt.Sprintf("%s and %s overlap", a.dir, b.dir)
 			if a.dir == b.dir {
 				how = fmt.Sprintf("%s is used twice", a.dir)
 			}
 			what := fmt.Sprintf("%s (%s of volume %s/%s)", how, a.key, a.sv.Name, a.volume)
 			base := servicePath(b.sv) + "/volume/" + b.volume
-			d.add(d.position(base+"/"+b.key, base+"/path", base), serviceWhere(b.sv)+", volume "+quote(b.volume), what, "choose directories of which none contains another")
+			d.add(d.position(base+"/"+b.key, base+"/path", base), serviceWhere(b.sv)+", volume "+quote(b.volume), what, "choose directories that do not contain each other")
 			break
 		}
 	}

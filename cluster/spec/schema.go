@@ -14,7 +14,7 @@ func Schema() []byte {
 	s["title"] = "hanode cluster spec"
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
-		panic(fmt.Errorf("spec: the table has a value that JSON does not: %w", err))
+		panic(fmt.Errorf("spec: cannot encode the schema as JSON: %w", err))
 	}
 	return append(b, '\n')
 }
@@ -111,26 +111,44 @@ func (k *Key) schema() object {
 	return s
 }
 
-// describe is a key in one line: what it is, whether this version runs it, its bounds, when a change of it takes effect.
+// describe explains a key and says when a change of it takes effect.
 func (b *Block) describe(k *Key) string {
-	var notes []string
+	return b.explain(k) + " Takes effect: " + k.Class.Effect() + "."
+}
+
+// explain says what a key means, whether this version supports it, and which conditions and bounds it has.
+func (b *Block) explain(k *Key) string {
+	sentences := []string{k.Doc}
 	if later := b.notYet(k); later != "" {
-		notes = append(notes, later)
+		sentences = append(sentences, later)
 	}
-	if k.Required {
-		notes = append(notes, "required")
-	}
-	if k.Only != nil {
-		notes = append(notes, "only where "+k.Only.String())
-	}
-	if k.Unit != "" {
-		notes = append(notes, k.Unit)
+	switch {
+	case k.Required && k.Only != nil:
+		sentences = append(sentences, "Required if "+k.Only.String()+", and not allowed otherwise.")
+	case k.Required:
+		sentences = append(sentences, "Required.")
+	case k.Only != nil:
+		sentences = append(sentences, "Allowed only if "+k.Only.String()+".")
 	}
 	if k.Type == Int || k.Type == Duration || k.Type == Size {
-		notes = append(notes, k.bounds())
+		sentences = append(sentences, "Range: "+k.bounds()+".")
 	}
-	notes = append(notes, "change: "+string(k.Class))
-	return k.Doc + " (" + strings.Join(notes, "; ") + ")"
+	return strings.Join(sentences, " ")
+}
+
+// accepts lists the type or the allowed values of a key, and its default.
+func (k *Key) accepts() string {
+	value := string(k.Type)
+	if k.Values != nil {
+		value = strings.Join(k.Values, " | ")
+	}
+	if k.Type == Count {
+		value += " | N"
+	}
+	if d := k.defaultLiteral(); d != "" {
+		value += ", default " + d
+	}
+	return value
 }
 
 // Help describes the language, or only the named block ("" for all), as text for a terminal. It is empty for a block that
@@ -143,17 +161,7 @@ func Help(block string) string {
 			fmt.Fprintf(&b, "%s%s: %s\n", strings.Join(path[:len(path)-1], " > ")+arrow(len(path)), blk.header(), blk.Doc)
 			for i := range blk.Keys {
 				k := &blk.Keys[i]
-				value := string(k.Type)
-				if k.Values != nil {
-					value = strings.Join(k.Values, " | ")
-				}
-				if k.Type == Count {
-					value += " | N"
-				}
-				if d := k.defaultLiteral(); d != "" {
-					value += ", default " + d
-				}
-				fmt.Fprintf(&b, "  %-17s %s\n  %-17s %s\n", k.Name, value, "", blk.describe(k))
+				fmt.Fprintf(&b, "  %-17s %s\n  %-17s %s\n", k.Name, k.accepts(), "", blk.describe(k))
 			}
 			b.WriteByte('\n')
 		}

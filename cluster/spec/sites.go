@@ -25,7 +25,7 @@ func (d *decoder) mirror(s *cluster.Spec, sv *cluster.ServiceSpec) {
 		return
 	}
 	if len(sv.Remotes) > 1 {
-		d.refer(sv, "/remote/"+sv.Remotes[1].Site, "a second remote block", "keep one: a service runs at two sites at most")
+		d.refer(sv, "/remote/"+sv.Remotes[1].Site, "only one remote block is allowed", "remove one of them; a service can run at no more than two sites")
 		return
 	}
 	back := &sv.Remotes[0]
@@ -38,7 +38,7 @@ func (d *decoder) mirror(s *cluster.Spec, sv *cluster.ServiceSpec) {
 		}
 	}
 	if sv.Home == "" {
-		d.refer(sv, "/remote/"+d.site, d.site+" is this site, and nodes lists no node of another one", "name the other site in the remote block: hanode site status lists the sites")
+		d.refer(sv, "/remote/"+d.site, d.site+" is the local site, and nodes does not list a node of another site", "use the name of the other site in the remote block (see hanode site status)")
 		sv.Remotes = nil
 		return
 	}
@@ -81,16 +81,16 @@ func (d *decoder) siteFailover(sv *cluster.ServiceSpec) {
 	}
 	switch {
 	case len(sv.Remotes) == 0:
-		d.refer(sv, "/site_failover", "there is no other site to which it could move", `add a block such as remote "lyon" {}, or remove site_failover`)
+		d.refer(sv, "/site_failover", "the service has no other site to fail over to", `add a block such as remote "lyon" {}, or remove site_failover`)
 	case d.noArbiter:
-		d.refer(sv, "/site_failover", "there is no arbiter: two sites alone cannot tell a dead site from a dead line",
-			"at a third place: hanode-witness arbiter add, then here: hanode site arbiter join; or remove site_failover")
+		d.refer(sv, "/site_failover", "automatic site failover requires an arbiter, because two sites alone cannot distinguish a site failure from a WAN link failure",
+			"run hanode-witness arbiter add at a third location, then hanode site arbiter join here; or remove site_failover")
 	}
-	remedy := fmt.Sprintf("write max_loss = %q or more: a site that is cut off takes writes for some seconds before it notices", cluster.MinMaxLoss)
+	remedy := fmt.Sprintf("set max_loss = %q or more, because an isolated site accepts writes for a few seconds before it detects the partition", cluster.MinMaxLoss)
 	if _, given := d.pos[servicePath(sv)+"/max_loss"]; !given {
-		d.refer(sv, "/site_failover", "max_loss is missing: how much may a move to another site lose?", remedy)
+		d.refer(sv, "/site_failover", "max_loss is missing; automatic site failover requires a limit on data loss", remedy)
 	} else if sv.MaxLoss < cluster.MinMaxLoss {
-		d.refer(sv, "/max_loss", fmt.Sprintf("max_loss = %q could never be kept", sv.MaxLoss), remedy)
+		d.refer(sv, "/max_loss", fmt.Sprintf("max_loss = %q is too short to be guaranteed", sv.MaxLoss), remedy)
 	}
 }
 
@@ -127,7 +127,7 @@ func (d *decoder) vipSites(s *cluster.Spec, sv *cluster.ServiceSpec, v cluster.V
 	for k, site := range v.Sites {
 		if !contains(known, site) {
 			d.refer(sv, path+"/"+strconv.Itoa(k), fmt.Sprintf("no node of this service is at site %q", site),
-				fmt.Sprintf("sites with nodes: %s; another cluster needs a block remote %q {}", strings.Join(known, ", "), site))
+				fmt.Sprintf("sites with nodes: %s; for a remote site, add remote %q {}", strings.Join(known, ", "), site))
 		}
 	}
 }
@@ -147,16 +147,16 @@ func (d *decoder) remote(sv *cluster.ServiceSpec, r *cluster.RemoteSpec) {
 	sort.Strings(there)
 	path := "/remote/" + r.Site
 	if len(there) == 0 {
-		remedy := "let a node of that site join as a guest first"
+		remedy := "first join a node of that site as a remote node"
 		if len(sites) > 0 {
-			remedy = "sites with guests: " + strings.Join(sites, ", ") + "; or " + remedy
+			remedy = "sites with remote nodes: " + strings.Join(sites, ", ") + "; or " + remedy
 		}
-		d.refer(sv, path, fmt.Sprintf("no node of a site %q is a guest of this cluster", r.Site), remedy)
+		d.refer(sv, path, fmt.Sprintf("this cluster has no remote node at site %q", r.Site), remedy)
 		return
 	}
 	for i, n := range r.Nodes {
 		if !contains(there, n) && (sv.Home == "" || d.member(n) != nil) { // a node of the home site may join later
-			d.refer(sv, path+"/nodes/"+strconv.Itoa(i), fmt.Sprintf("%s is no guest from site %q", n, r.Site), "guests from there: "+strings.Join(there, ", "))
+			d.refer(sv, path+"/nodes/"+strconv.Itoa(i), fmt.Sprintf("%s is not a remote node at site %q", n, r.Site), "remote nodes at that site: "+strings.Join(there, ", "))
 		}
 	}
 }

@@ -30,17 +30,17 @@ func nameSyntax(s string) (string, *wrong) {
 	if nameRE.MatchString(s) {
 		return s, nil
 	}
-	remedy := "names are 1 to 32 of a-z, 0-9 and -"
+	remedy := "use 1 to 32 characters from a-z, 0-9 and -"
 	if near := strings.Trim(notName.ReplaceAllString(strings.ToLower(s), "-"), "-"); nameRE.MatchString(near) {
-		remedy += fmt.Sprintf(": %q, for instance", near)
+		remedy += fmt.Sprintf(", such as %q", near)
 	}
-	return "", &wrong{fmt.Sprintf("%q is not a name", short(s)), remedy}
+	return "", &wrong{fmt.Sprintf("%q is not a valid name", short(s)), remedy}
 }
 
 func siteSyntax(s string) (string, *wrong) {
 	c, w := nameSyntax(s)
 	if w != nil {
-		w.what = fmt.Sprintf("%q is not the name of a site", short(s))
+		w.what = fmt.Sprintf("%q is not a valid site name", short(s))
 	}
 	return c, w
 }
@@ -49,7 +49,7 @@ func userSyntax(s string) (string, *wrong) {
 	if userRE.MatchString(s) {
 		return s, nil
 	}
-	return "", &wrong{fmt.Sprintf("%q is not the name of a user or group", short(s)), "write the name, not the number, without spaces"}
+	return "", &wrong{fmt.Sprintf("%q is not a valid user or group name", short(s)), "use a name without spaces, not a numeric ID"}
 }
 
 // umaskSyntax accepts three or four octal digits. The canonical form has four.
@@ -57,24 +57,24 @@ func umaskSyntax(s string) (string, *wrong) {
 	if n, err := strconv.ParseUint(s, 8, 32); err == nil && n <= 0o777 && (len(s) == 3 || len(s) == 4) {
 		return fmt.Sprintf("%04o", n), nil
 	}
-	return "", &wrong{fmt.Sprintf("%q is not a umask", short(s)), `write three or four octal digits, such as "0077"`}
+	return "", &wrong{fmt.Sprintf("%q is not a valid umask", short(s)), `write three or four octal digits, such as "0077"`}
 }
 
 func interfaceSyntax(s string) (string, *wrong) {
 	if interfaceRE.MatchString(s) && s != "." && s != ".." {
 		return s, nil
 	}
-	return "", &wrong{fmt.Sprintf("%q is not the name of an interface", short(s)), "write it as `ip link` shows it, at most 15 characters"}
+	return "", &wrong{fmt.Sprintf("%q is not a valid interface name", short(s)), "use the name that `ip link` shows (at most 15 characters)"}
 }
 
 func pathSyntax(s string) (string, *wrong) {
 	switch {
 	case !strings.HasPrefix(s, "/"):
-		return "", &wrong{fmt.Sprintf("%q is not a whole path", short(s)), "write it from the root: /..."}
+		return "", &wrong{fmt.Sprintf("%q is not an absolute path", short(s)), "start the path with /"}
 	case len(s) > 4095 || strings.IndexFunc(s, unicode.IsControl) >= 0:
-		return "", &wrong{"the path is longer than 4095 bytes or has control characters", "choose another path"}
+		return "", &wrong{"the path is longer than 4095 bytes or contains control characters", "choose another path"}
 	case path.Clean(s) != s:
-		return "", &wrong{fmt.Sprintf("the path %q is not in its shortest form", short(s)), fmt.Sprintf("write %q", short(path.Clean(s)))}
+		return "", &wrong{fmt.Sprintf("the path %q is not in canonical form", short(s)), fmt.Sprintf("write %q", short(path.Clean(s)))}
 	}
 	return s, nil
 }
@@ -83,7 +83,7 @@ func pathSyntax(s string) (string, *wrong) {
 func runSyntax(s string) (string, *wrong) {
 	c, w := pathSyntax(s)
 	if w == nil && (!strings.HasPrefix(s, "/run/") || contains([]string{"/run/systemd", "/run/dbus", "/run/lock", "/run/user", "/run/udev", "/run/hanode"}, s)) {
-		return "", &wrong{fmt.Sprintf("%q is not a directory of its own below /run", short(s)), `write "/run/" and the name of the program`}
+		return "", &wrong{fmt.Sprintf("%q is not a dedicated directory below /run", short(s)), `use "/run/" followed by the name of the program`}
 	}
 	return c, w
 }
@@ -98,7 +98,7 @@ func mountSyntax(s string) (string, *wrong) {
 	}
 	for i, d := range system {
 		if c == d || i < 3 && strings.HasPrefix(c, d+"/") {
-			return "", &wrong{fmt.Sprintf("%s belongs to the system", c), "choose a directory of the application's own, such as /srv/app or /var/lib/app"}
+			return "", &wrong{fmt.Sprintf("%s is a system directory", c), "choose a directory that only the application uses, such as /srv/app or /var/lib/app"}
 		}
 	}
 	return c, nil
@@ -110,21 +110,21 @@ func unitSyntax(s string) (string, *wrong) {
 	if unitRE.MatchString(s) {
 		return s, nil
 	}
-	remedy := "write its whole name with its type, as `systemctl list-units` shows it"
+	remedy := "use the full name with its suffix, as `systemctl list-units` shows it"
 	if unitRE.MatchString(s + ".service") {
 		remedy = fmt.Sprintf("write %q", s+".service")
 	}
-	return "", &wrong{fmt.Sprintf("%q is not the name of a systemd unit", short(s)), remedy}
+	return "", &wrong{fmt.Sprintf("%q is not a valid systemd unit name", short(s)), remedy}
 }
 
 func ocfSyntax(s string) (string, *wrong) {
 	if rest, ok := strings.CutPrefix(s, "ocf:"); ok && ocfRE.MatchString(rest) {
-		return "", &wrong{fmt.Sprintf("%q says ocf twice", short(s)), fmt.Sprintf("write %q", rest)}
+		return "", &wrong{fmt.Sprintf("%q must not start with ocf:", short(s)), fmt.Sprintf("write %q", rest)}
 	}
 	if ocfRE.MatchString(s) {
 		return s, nil
 	}
-	return "", &wrong{fmt.Sprintf("%q is not an OCF agent", short(s)), `write class:name, such as "heartbeat:pgsql"`}
+	return "", &wrong{fmt.Sprintf("%q is not a valid OCF agent name", short(s)), `write class:name, such as "heartbeat:pgsql"`}
 }
 
 func hostSyntax(s string) (string, *wrong) {
@@ -134,7 +134,7 @@ func hostSyntax(s string) (string, *wrong) {
 	if hostRE.MatchString(s) && !dottedRE.MatchString(s) {
 		return s, nil
 	}
-	return "", &wrong{fmt.Sprintf("%q is not a host", short(s)), `write an address or a name, such as "10.0.0.1"`}
+	return "", &wrong{fmt.Sprintf("%q is not a valid host", short(s)), `use an IP address or a host name, such as "10.0.0.1"`}
 }
 
 // hostPortSyntax accepts host:port, and :port for a port of this host.
@@ -149,7 +149,7 @@ func hostPortSyntax(s string) (string, *wrong) {
 	host, port := s[:i], s[i+1:]
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || n == 0 {
-		return "", &wrong{fmt.Sprintf("%q is not a port", short(port)), "write a number from 1 to 65535"}
+		return "", &wrong{fmt.Sprintf("%q is not a valid port", short(port)), "use a number from 1 to 65535"}
 	}
 	if host == "" {
 		host = "127.0.0.1"
@@ -157,12 +157,12 @@ func hostPortSyntax(s string) (string, *wrong) {
 	if inner, ok := strings.CutPrefix(host, "["); ok {
 		a, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
 		if err != nil || !a.Is6() || !strings.HasSuffix(inner, "]") {
-			return "", &wrong{fmt.Sprintf("%q is not an IPv6 address", short(host)), `write it in brackets, such as "[::1]:5432"`}
+			return "", &wrong{fmt.Sprintf("%q is not a valid IPv6 address", short(host)), `put an IPv6 address in brackets, as in "[::1]:5432"`}
 		}
 		return fmt.Sprintf("[%s]:%d", a, n), nil
 	}
 	if strings.Contains(host, ":") {
-		return "", &wrong{fmt.Sprintf("%q is not a host and a port", short(s)), fmt.Sprintf(`an IPv6 address stands in brackets: "[%s]:%d"`, short(host), n)}
+		return "", &wrong{fmt.Sprintf("%q is not a valid host:port", short(s)), fmt.Sprintf(`put an IPv6 address in brackets: "[%s]:%d"`, short(host), n)}
 	}
 	host, w := hostSyntax(host)
 	if w != nil {
@@ -175,13 +175,13 @@ func httpSyntax(s string) (string, *wrong) {
 	u, err := url.Parse(s)
 	switch {
 	case err != nil || strings.ContainsAny(s, " \t"):
-		return "", &wrong{fmt.Sprintf("%q is not a URL", short(s)), `write it whole, such as "http://127.0.0.1:8080/health"`}
+		return "", &wrong{fmt.Sprintf("%q is not a valid URL", short(s)), `use a complete URL, such as "http://127.0.0.1:8080/health"`}
 	case u.Scheme != "http" && u.Scheme != "https", u.Host == "", u.Hostname() == "":
-		return "", &wrong{fmt.Sprintf("%q is not a whole http or https URL", short(s)), `write it whole, such as "http://127.0.0.1:8080/health"`}
+		return "", &wrong{fmt.Sprintf("%q is not a complete http or https URL", short(s)), `include the scheme and host, as in "http://127.0.0.1:8080/health"`}
 	}
 	if p := u.Port(); p != "" {
 		if n, err := strconv.ParseUint(p, 10, 16); err != nil || n == 0 {
-			return "", &wrong{fmt.Sprintf("%q is not a port", short(p)), "write a number from 1 to 65535"}
+			return "", &wrong{fmt.Sprintf("%q is not a valid port", short(p)), "use a number from 1 to 65535"}
 		}
 	}
 	return s, nil
@@ -189,7 +189,7 @@ func httpSyntax(s string) (string, *wrong) {
 
 // postgresSyntax accepts what libpq accepts as a connection string: a URI or key=value pairs.
 func postgresSyntax(s string) (string, *wrong) {
-	bad := &wrong{fmt.Sprintf("%q is not a connection string", short(s)), `write key=value pairs, such as "host=/run/postgresql user=postgres", or postgres://user@host/db`}
+	bad := &wrong{fmt.Sprintf("%q is not a valid connection string", short(s)), `write key=value pairs, such as "host=/run/postgresql user=postgres", or postgres://user@host/db`}
 	if strings.HasPrefix(s, "postgres://") || strings.HasPrefix(s, "postgresql://") {
 		if u, err := url.Parse(s); err != nil || u.User == nil && u.Host == "" && u.RawQuery == "" {
 			return "", bad
@@ -217,7 +217,7 @@ func mysqlSyntax(s string) (string, *wrong) {
 	if mysqlRE.MatchString(s) {
 		return s, nil
 	}
-	return "", &wrong{fmt.Sprintf("%q is not a data source name", short(s)), `write user[:password]@net(address)/[db], such as "check@unix(/run/mysqld/mysqld.sock)/" or "check@tcp(127.0.0.1:3306)/"`}
+	return "", &wrong{fmt.Sprintf("%q is not a valid data source name", short(s)), `write user[:password]@net(address)/[db], such as "check@unix(/run/mysqld/mysqld.sock)/" or "check@tcp(127.0.0.1:3306)/"`}
 }
 
 var mysqlRE = regexp.MustCompile(`^([^@]+@)?((tcp|unix)\([^()]+\))?/[^/ ]*$`)
@@ -226,7 +226,7 @@ var mysqlRE = regexp.MustCompile(`^([^@]+@)?((tcp|unix)\([^()]+\))?/[^/ ]*$`)
 func dnsSyntax(s string) (string, *wrong) {
 	name, server, has := strings.Cut(s, "@")
 	if !domainRE.MatchString(name) {
-		return "", &wrong{fmt.Sprintf("%q is not a name to ask for", short(name)), `write name or name@server:port, such as "example.org@127.0.0.1:53"`}
+		return "", &wrong{fmt.Sprintf("%q is not a valid DNS name", short(name)), `write name or name@server:port, such as "example.org@127.0.0.1:53"`}
 	}
 	if !has {
 		return name + "@127.0.0.1:53", nil
@@ -241,7 +241,7 @@ func dnsSyntax(s string) (string, *wrong) {
 func mailSyntax(s string) (string, *wrong) {
 	user, domain, _ := strings.Cut(s, "@")
 	if user == "" || len(s) > 254 || strings.ContainsAny(user, " \t,;<>\"\r\n") || !hostRE.MatchString(domain) {
-		return "", &wrong{fmt.Sprintf("%q is not one mail address", short(s)), `write it alone, such as "oncall@example.org"; one alert block for each address`}
+		return "", &wrong{fmt.Sprintf("%q is not a single email address", short(s)), `write only the address, such as "oncall@example.org", and use one alert block per address`}
 	}
 	return s, nil
 }
@@ -256,7 +256,7 @@ func syslogSyntax(s string) (string, *wrong) {
 			return scheme + hp, w
 		}
 	}
-	return "", &wrong{fmt.Sprintf("%q is not a syslog", short(s)), `write "local", or udp:// or tcp:// with host:port, such as "udp://10.0.0.9:514"`}
+	return "", &wrong{fmt.Sprintf("%q is not a valid syslog destination", short(s)), `write "local", or udp:// or tcp:// with host:port, such as "udp://10.0.0.9:514"`}
 }
 
 // vipSyntax accepts an address that a host of a network may have, with the network's length.
@@ -268,28 +268,28 @@ func vipSyntax(s string) (string, *wrong) {
 			if a.Is6() && !a.Is4In6() {
 				bits = 64
 			}
-			return "", &wrong{fmt.Sprintf("%q has no network length", s), fmt.Sprintf(`write the length of its network too, as in "%s/%d"`, a, bits)}
+			return "", &wrong{fmt.Sprintf("%q has no prefix length", s), fmt.Sprintf(`add the prefix length of the subnet, as in "%s/%d"`, a, bits)}
 		}
-		return "", &wrong{fmt.Sprintf("%q is not an address with its network's length", short(s)), `write ADDRESS/LENGTH, such as "10.0.0.50/24" or "2001:db8::50/64"`}
+		return "", &wrong{fmt.Sprintf("%q is not an IP address with a prefix length", short(s)), `write ADDRESS/LENGTH, such as "10.0.0.50/24" or "2001:db8::50/64"`}
 	}
 	a, m := p.Addr(), p.Masked()
-	const host = "choose an address that one host of the network may have"
+	const host = "choose a host address in the subnet"
 	short := a.Is4() && p.Bits() < 31 || a.Is6() && p.Bits() < 127
 	switch {
 	case a.Is4In6():
-		return "", &wrong{fmt.Sprintf("%s is an IPv4 address in IPv6 clothes", s), fmt.Sprintf(`write "%s/LENGTH"`, a.Unmap())}
+		return "", &wrong{fmt.Sprintf("%s is an IPv4-mapped IPv6 address", s), fmt.Sprintf(`write "%s/LENGTH"`, a.Unmap())}
 	case a.IsUnspecified() || p.Bits() == 0 || a.Is4() && a.As4()[0] == 0:
-		return "", &wrong{fmt.Sprintf("%s is no host's address", s), host}
+		return "", &wrong{fmt.Sprintf("%s is not a valid host address", s), host}
 	case a.IsLoopback():
-		return "", &wrong{fmt.Sprintf("%s is a loopback address: no client can reach it", s), host}
+		return "", &wrong{fmt.Sprintf("%s is a loopback address, which clients cannot reach", s), host}
 	case a.IsMulticast():
 		return "", &wrong{fmt.Sprintf("%s is a multicast address", s), host}
 	case a.Is4() && a.As4()[0] >= 240:
-		return "", &wrong{fmt.Sprintf("%s is reserved or the broadcast address of all networks", s), host}
+		return "", &wrong{fmt.Sprintf("%s is a reserved or broadcast address", s), host}
 	case short && a == m.Addr():
-		return "", &wrong{fmt.Sprintf("%s is the address of the network itself", s), host}
+		return "", &wrong{fmt.Sprintf("%s is the network address of its subnet", s), host}
 	case short && a.Is4() && a == lastOf(m):
-		return "", &wrong{fmt.Sprintf("%s is the broadcast address of its network", s), host}
+		return "", &wrong{fmt.Sprintf("%s is the broadcast address of its subnet", s), host}
 	}
 	return p.String(), nil
 }

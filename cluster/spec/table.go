@@ -30,6 +30,21 @@ const (
 	Refused   Class = "refused"    // not by apply; another command does it
 )
 
+// Effect describes the class for people. The value of a Class is a released name in JSON.
+func (c Class) Effect() string {
+	switch c {
+	case Live:
+		return "immediately"
+	case NextGrant:
+		return "at the next move"
+	case NeedsStop:
+		return "restarts the service"
+	case Refused:
+		return "cannot be changed"
+	}
+	return string(c)
+}
+
 // Key is one argument of a block.
 type Key struct {
 	Name     string
@@ -38,13 +53,14 @@ type Key struct {
 	Default  any      // nil: the zero value
 	Values   []string // the allowed words
 	Min, Max int64    // whole numbers as they are, durations in ns, sizes in bytes; Max 0: no bound
-	Unit     string
 	Class    Class
 	Kind     bool     // exactly one of the block's kind keys must stand in it
 	Only     *Cond    // the key means something only where this holds
 	NotWith  []string // keys beside which this key would do nothing
 	Example  string   // a value, as it is written in the file
 	Doc      string
+
+	laterMin int64 // a lower bound that a later check enforces, with its own explanation
 
 	syntax func(string) (string, *wrong) // checks a string, or each of a list, and returns its canonical form
 	derive func(block any) string        // the default, where it follows from other keys

@@ -35,7 +35,7 @@ func (b *Block) suggest(name string, block bool) string {
 		return fmt.Sprintf("did you mean %s?", near)
 	}
 	if homes := homesOf(name); len(homes) > 0 {
-		return fmt.Sprintf("%s belongs into %s", name, strings.Join(homes, " or "))
+		return fmt.Sprintf("%s belongs in %s", name, strings.Join(homes, " or "))
 	}
 	var parts []string
 	if len(keys) > 0 && (!block || len(blocks) == 0) {

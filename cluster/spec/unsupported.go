@@ -19,17 +19,17 @@ type Limit struct {
 
 // NotYet is what this version reads in a spec and cannot run. Refusals, warnings and the description of the language all follow it.
 func NotYet() []Limit {
-	const later = "leave it out: this version does not run it yet"
-	l := []Limit{{Block: "remote", Key: "mode", Why: "leave it out: no write waits for another site in this version"}, {Block: "service", Key: "fence", Why: later}}
-	l = append(l, Limit{Block: "process", Key: "ocf", Why: "use start = [...] or systemd = \"...\": this version runs no agents"})
+	const later = "remove the key"
+	l := []Limit{{Block: "remote", Key: "mode", Why: "remove the key; replication to another site is always asynchronous"}, {Block: "service", Key: "fence", Why: later}}
+	l = append(l, Limit{Block: "process", Key: "ocf", Why: "use start = [...] or systemd = \"...\" instead of an OCF agent"})
 	for _, kind := range []string{"mysql", "rpc", "ocf"} {
-		l = append(l, Limit{Block: "check", Key: kind, Why: "use tcp, or exec with a program that asks it"})
+		l = append(l, Limit{Block: "check", Key: kind, Why: "use a tcp check, or an exec check with a client program"})
 	}
 	for _, block := range []string{"node", "witness"} {
-		l = append(l, Limit{Block: block, Key: "site", Idle: true, Why: "leave it out: a member gets its site from --site of init or join"})
+		l = append(l, Limit{Block: block, Key: "site", Idle: true, Why: "remove the key; the site of a member is set with --site in hanode init or hanode join"})
 	}
-	l = append(l, Limit{Block: "volume", Key: "passthrough", Idle: true, Why: "leave it out: every read goes through the kernel's cache of the volume"})
-	return append(l, Limit{Block: "check", Key: "from", Value: "witness", Idle: true, Why: `write from = ["active"] or ["active", "standby"]: no witness runs checks yet, so nobody would`})
+	l = append(l, Limit{Block: "volume", Key: "passthrough", Idle: true, Why: "remove the key; all reads use the kernel's cache of the volume"})
+	return append(l, Limit{Block: "check", Key: "from", Value: "witness", Idle: true, Why: `write from = ["active"] or ["active", "standby"]; witnesses do not run checks`})
 }
 
 // Problem is something that stands in the way of running a correct spec.
@@ -61,7 +61,7 @@ func Unsupported(s *cluster.Spec, limits []Limit) []Problem {
 	var out []Problem
 	for _, l := range limits {
 		if !known(Root(), l) {
-			out = append(out, Problem{Where: l.Block + " " + l.Key, What: "the table of limits names what the language does not have", Remedy: "report this as a bug"})
+			out = append(out, Problem{Where: l.Block + " " + l.Key, What: "the list of unsupported features refers to an unknown key", Remedy: "report this as a bug"})
 		}
 	}
 	walk(Root(), s, "", "", func(b *Block, v any, service, where string) {
@@ -70,7 +70,7 @@ func Unsupported(s *cluster.Spec, limits []Limit) []Problem {
 				continue
 			}
 			if l.Key == "" {
-				out = append(out, Problem{Service: service, Where: where, What: "this version cannot run it", Remedy: l.Why})
+				out = append(out, Problem{Service: service, Where: where, What: "this version does not support this block", Remedy: l.Why})
 				continue
 			}
 			k := b.key(l.Key)
@@ -79,7 +79,7 @@ func Unsupported(s *cluster.Spec, limits []Limit) []Problem {
 			}
 			text := literalOf(k, k.field(v))
 			if l.Value == "" || text == l.Value || text == quote(l.Value) || k.Type == List && strings.Contains(text, quote(l.Value)) {
-				what := fmt.Sprintf("this version cannot run %s = %s", k.Name, short(text))
+				what := fmt.Sprintf("this version does not support %s = %s", k.Name, short(text))
 				if l.Idle && l.Value == "" {
 					what = fmt.Sprintf("%s = %s has no effect", k.Name, short(text))
 				}
@@ -97,11 +97,11 @@ func (b *Block) notYet(k *Key) string {
 	case i < 0:
 		return ""
 	case NotYet()[i].Value != "":
-		return NotYet()[i].Value + ": not in this version"
+		return "The value " + NotYet()[i].Value + " is not supported in this version."
 	case NotYet()[i].Idle:
-		return "no effect; apply warns"
+		return "It has no effect, and `hanode apply` prints a warning."
 	}
-	return "not in this version"
+	return "Not supported in this version."
 }
 
 func known(b *Block, l Limit) bool {

@@ -101,7 +101,7 @@ func (c *inspection) executable(where string, argv []string, user string) {
 		if who == "" {
 			who = "root"
 		}
-		c.say(where, fmt.Sprintf("%s cannot be executed by %s: %v", argv[0], who, err), "install it there, correct its mode, or correct the path")
+		c.say(where, fmt.Sprintf("%s cannot be executed by %s: %v", argv[0], who, err), "install the program on that node, or fix its permissions or the path")
 	}
 }
 
@@ -134,7 +134,7 @@ func (c *inspection) process(p *cluster.ProcessSpec, volumes []cluster.VolumeSpe
 		c.executable(where+" stop", p.Stop, p.User)
 		if c.env.Directory != nil && p.Dir != "/" && !inVolume(p.Dir, volumes) {
 			if err := c.env.Directory(p.Dir, p.User); err != nil {
-				c.say(where+" dir", fmt.Sprintf("%s cannot work in %s: %v", p.User, p.Dir, err), "make the directory there and give it to the user")
+				c.say(where+" dir", fmt.Sprintf("%s cannot use %s as the working directory: %v", p.User, p.Dir, err), "create the directory on that node and give the user access to it")
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func (c *inspection) account(where, user, group string, groups ...string) bool {
 	good := true
 	if c.env.LookupUser != nil && user != "" {
 		if _, _, err := c.env.LookupUser(user); err != nil {
-			c.say(where+" user", fmt.Sprintf("there is no user %s: %v", user, err), "make the user there, with the same numbers as on the other nodes (`useradd -u UID`)")
+			c.say(where+" user", fmt.Sprintf("cannot find user %s: %v", user, err), "create the user on that node, with the same UID and GID as on the other nodes (`useradd -u UID`)")
 			good = false
 		}
 	}
@@ -166,7 +166,7 @@ func (c *inspection) account(where, user, group string, groups ...string) bool {
 			continue
 		}
 		if _, err := c.env.LookupGroup(g); err != nil {
-			c.say(where+key, fmt.Sprintf("there is no group %s: %v", g, err), "make the group there, with the same number as on the other nodes (`groupadd -g GID`)")
+			c.say(where+key, fmt.Sprintf("cannot find group %s: %v", g, err), "create the group on that node, with the same GID as on the other nodes (`groupadd -g GID`)")
 			good = false
 		}
 	}
@@ -180,7 +180,7 @@ func (c *inspection) unit(where, name string) bool {
 	}
 	err := c.env.Unit(name)
 	if err != nil {
-		c.say(where, fmt.Sprintf("there is no systemd unit %s: %v", name, err), "install its package there, or correct the name: systemctl list-unit-files --type service")
+		c.say(where, fmt.Sprintf("cannot find systemd unit %s: %v", name, err), "install its package on that node, or correct the name (see systemctl list-unit-files --type service)")
 	}
 	return err == nil
 }
@@ -191,7 +191,7 @@ func (c *inspection) agent(where, name string) {
 	}
 	class, agent, _ := strings.Cut(name, ":")
 	if err := c.env.Agent(class, agent); err != nil {
-		c.say(where, fmt.Sprintf("there is no OCF agent %s: %v", name, err), "install it there (Debian: resource-agents)")
+		c.say(where, fmt.Sprintf("cannot find OCF agent %s: %v", name, err), "install it on that node (Debian package: resource-agents)")
 	}
 }
 
@@ -223,14 +223,14 @@ func (c *inspection) vips(sv *cluster.ServiceSpec) {
 	if c.interfaces == nil {
 		all, err := c.env.Interfaces()
 		if err != nil {
-			c.say("vip", fmt.Sprintf("the network interfaces could not be read: %v", err), "look at `ip address` there")
+			c.say("vip", fmt.Sprintf("cannot list the network interfaces: %v", err), "check the output of `ip address` on that node")
 			return
 		}
 		c.interfaces = all
 	}
 	for _, v := range sv.VIPs {
 		if _, err := InterfaceFor(v, c.interfaces); err != nil {
-			c.say("vip "+quote(v.Prefix.String()), err.Error(), "correct the address or its length, give the node an address in that network, or name the interface")
+			c.say("vip "+quote(v.Prefix.String()), err.Error(), "correct the address or its prefix length, give the node an address in that subnet, or set interface")
 		}
 	}
 }
@@ -256,7 +256,7 @@ func InterfaceFor(v cluster.VIPSpec, all []Interface) (string, error) {
 	}
 	switch {
 	case v.Interface != "":
-		return "", fmt.Errorf("there is no interface %s (there are %s)", v.Interface, strings.Join(names, ", "))
+		return "", fmt.Errorf("there is no interface %s (available: %s)", v.Interface, strings.Join(names, ", "))
 	case len(found) == 0:
 		return "", fmt.Errorf("no interface has an address in %s", v.Prefix.Masked())
 	case len(found) > 1:
@@ -272,7 +272,7 @@ func (c *inspection) volumes(sv *cluster.ServiceSpec) {
 		if d := c.env.StateDir; d != "" {
 			for _, p := range []string{v.Path, v.Backing} {
 				if within(p, d) || within(d, p) {
-					c.say(where, fmt.Sprintf("%s and hanode's own directory %s lie within each other", p, d), "choose another directory")
+					c.say(where, fmt.Sprintf("%s overlaps with hanode's directory %s", p, d), "choose another directory")
 				}
 			}
 		}
@@ -289,7 +289,7 @@ func (c *inspection) regions(sv *cluster.ServiceSpec) {
 		return
 	}
 	if err := c.env.Regions(sv.Memories); err != nil {
-		c.say("memory "+quote(sv.Memories[0].Name), "regions cannot be kept there: "+err.Error(), "make the regions smaller, or mount a larger tmpfs on /dev/shm (`mount -o remount,size=... /dev/shm`)")
+		c.say("memory "+quote(sv.Memories[0].Name), "cannot store the memory regions: "+err.Error(), "make the regions smaller, or mount a larger tmpfs on /dev/shm (`mount -o remount,size=... /dev/shm`)")
 	}
 }
 
@@ -371,15 +371,15 @@ func Compare(s *cluster.Spec, facts []Facts) []Problem {
 			}
 			if differ && !said[where+name] {
 				said[where+name] = true
-				out = append(out, Problem{Service: sv.Name, Where: where, What: fmt.Sprintf("%s is not the same on all nodes: %s", name, strings.Join(values, ", ")), Remedy: remedy})
+				out = append(out, Problem{Service: sv.Name, Where: where, What: fmt.Sprintf("%s differs between nodes: %s", name, strings.Join(values, ", ")), Remedy: remedy})
 			}
 		}
 		for _, p := range sv.Processes {
 			name := accountName(&p)
-			compare("process "+quote(p.Name)+" user", name, "give it the same uid and gid everywhere (`usermod -u`, `groupmod -g`, then chown its files)", func(f Facts) string { return f.Users[name] })
+			compare("process "+quote(p.Name)+" user", name, "use the same UID and GID on all nodes (`usermod -u`, `groupmod -g`, then chown its files)", func(f Facts) string { return f.Users[name] })
 		}
 		for _, path := range sv.SameFiles {
-			compare("same_files", path, "copy it from the node where it is right, or remove it from same_files", func(f Facts) string { return f.Files[path] })
+			compare("same_files", path, "copy the correct version to the other nodes, or remove the file from same_files", func(f Facts) string { return f.Files[path] })
 		}
 	}
 	return out

@@ -17,7 +17,7 @@ func parseDuration(s string) (time.Duration, *wrong) {
 	if err == nil && d >= 0 {
 		return d, nil
 	}
-	w := &wrong{fmt.Sprintf("%q is not a duration", short(s)), `write a number with its unit (ms, s, m, h): "250ms", "30s", "10m"`}
+	w := &wrong{fmt.Sprintf("%q is not a valid duration", short(s)), `use a number with a unit (ms, s, m, h), such as "250ms", "30s" or "10m"`}
 	compact := strings.ToLower(strings.ReplaceAll(s, " ", ""))
 	digits := strings.TrimRight(compact, "abcdefghijklmnopqrstuvwxyzµ")
 	n, nerr := strconv.ParseInt(digits, 10, 32)
@@ -29,7 +29,7 @@ func parseDuration(s string) (time.Duration, *wrong) {
 		w.what = fmt.Sprintf("%q has no unit", short(s))
 		w.remedy = fmt.Sprintf(`write "%ds" or "%dms"`, n, n)
 	case strings.HasPrefix("days", unit):
-		w.remedy = fmt.Sprintf(`days are written in hours: "%dh"`, n*24)
+		w.remedy = fmt.Sprintf(`days are not supported; use hours: "%dh"`, n*24)
 	case strings.HasPrefix("seconds", unit) || unit == "secs":
 		w.remedy = fmt.Sprintf(`did you mean "%ds"?`, n)
 	case strings.HasPrefix("minutes", unit) || unit == "mins":
@@ -72,12 +72,12 @@ func parseSize(s string) (int64, *wrong) {
 				continue
 			}
 			if n > (1<<62)/u.size {
-				return 0, &wrong{fmt.Sprintf("%q is too large", short(s)), "choose at most 1024TiB"}
+				return 0, &wrong{fmt.Sprintf("%q is too large", short(s)), "the maximum is 1024TiB"}
 			}
 			return n * u.size, nil
 		}
 	}
-	w := &wrong{fmt.Sprintf("%q is not a size", short(s)), `write a whole number with its unit (B, KiB, MiB, GiB, TiB): "64MiB"`}
+	w := &wrong{fmt.Sprintf("%q is not a valid size", short(s)), `use a whole number with a unit (B, KiB, MiB, GiB, TiB), such as "64MiB"`}
 	unit := strings.ToLower(strings.TrimSpace(s[len(digits):]))
 	if err == nil && unit == "" {
 		w.what, w.remedy = fmt.Sprintf("%q has no unit", short(s)), fmt.Sprintf(`write "%dMiB" or "%dB"`, n, n)
@@ -146,7 +146,7 @@ func literalOf(k *Key, field any) string {
 		}
 		return "{ " + strings.Join(names, ", ") + " }"
 	}
-	panic(errors.New("spec: key " + k.Name + " has a field of a type that the table does not know"))
+	panic(errors.New("spec: key " + k.Name + " has a field of an unsupported type"))
 }
 
 // defaultLiteral is the default as it would be written, or "".
@@ -182,7 +182,7 @@ func (k *Key) bounds() string {
 	if k.Max == 0 {
 		return "at least " + show(k.Min)
 	}
-	s := show(k.Min) + " to " + show(k.Max)
+	s := show(max(k.Min, k.laterMin)) + " to " + show(k.Max)
 	if k.zeroAllowed() && k.Min > 0 {
 		s = "0 or " + s
 	}

@@ -94,7 +94,7 @@ func printed(argv []string) (text string) {
 // runInput examines the commands that a shell reads from its standard input.
 func (f *frame) runInput(args []string) {
 	if f.stdin == unknown {
-		f.report(Finding{Kind: Unread, Command: "the input of a shell is too long, or is computed at run time"})
+		f.report(Finding{Kind: Unread, Command: "the input to a shell is too long or is computed at run time"})
 		return
 	}
 	c := f.child()

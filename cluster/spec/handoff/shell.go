@@ -51,7 +51,7 @@ type shallow struct{ io.Reader }
 
 func (r shallow) Read(p []byte) (int, error) {
 	if runtime.Callers(4000, make([]uintptr, 1)) > 0 {
-		return 0, errors.New("it is nested too deeply")
+		return 0, errors.New("the script is nested too deeply")
 	}
 	return r.Reader.Read(p)
 }
