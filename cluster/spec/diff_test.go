@@ -201,7 +201,7 @@ func TestWhatThisVersionCannotRunIsToldByTheTableOfLimits(t *testing.T) {
     from = ["active", "witness"]
   }
 }`)
-	if p := Unsupported(from, NotYet()); len(p) != 1 || !strings.Contains(p[0].Remedy, "no witness runs checks") {
+	if p := Unsupported(from, NotYet()); len(p) != 1 || !strings.Contains(p[0].Remedy, "witnesses do not run checks") {
 		t.Errorf("one of the words of a list: %v", p)
 	}
 	if p := Unsupported(s, []Limit{{Block: "galaxy", Why: ""}, {Block: "check", Key: "galaxy", Value: "", Why: ""}}); len(p) != 2 {

@@ -20,7 +20,7 @@ func TestAFolderIsReadAsOneSpecWhoseLinesKeepTheirPlace(t *testing.T) {
 	if file, line := f.Place(4); file != "10.hcl" || line != 4 {
 		t.Errorf("line 4 stands in %s:%d", file, line)
 	}
-	if _, err := Join([]Part{{"10.hcl", []byte("# good\n")}, {"20.hcl", []byte("\xff\xfes\x00e\x00")}}); err == nil || !strings.Contains(err.Error(), "20.hcl: the file is UTF-16") {
+	if _, err := Join([]Part{{"10.hcl", []byte("# good\n")}, {"20.hcl", []byte("\xff\xfes\x00e\x00")}}); err == nil || !strings.Contains(err.Error(), "20.hcl: the file is encoded as UTF-16") {
 		t.Errorf("%v", err)
 	}
 }

@@ -99,7 +99,7 @@ func TestEachWrongSpecIsRefusedAtItsPlaceWithARemedy(t *testing.T) {
 func TestAFileOfAnotherEncodingIsCalledThatOnce(t *testing.T) {
 	for want, src := range map[string]string{
 		"save it as UTF-8": "\xff\xfes\x00e\x00r\x00v\x00i\x00c\x00e\x00\n\x00",
-		"line ends":        "service \"db\" {\r  nodes = [\"a\"]\r}\r",
+		"line endings":     "service \"db\" {\r  nodes = [\"a\"]\r}\r",
 	} {
 		if _, ds := Parse("x.hcl", []byte(src)); len(ds) != 1 || !strings.Contains(ds[0].Remedy, want) {
 			t.Errorf("%q: %v", src, ds)

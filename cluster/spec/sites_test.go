@@ -40,7 +40,7 @@ func TestTheOtherSiteRunsTheMirrorOfAService(t *testing.T) {
 
 func TestAnAutomaticSiteFailoverNeedsAnArbiter(t *testing.T) {
 	_, ds := Parse("x.hcl", []byte(twoSites), WithArbiter(false))
-	if len(ds) != 1 || ds[0].Line != 3 || !strings.Contains(ds[0].What, "no arbiter") {
+	if len(ds) != 1 || ds[0].Line != 3 || !strings.Contains(ds[0].What, "requires an arbiter") {
 		t.Errorf("%v", ds)
 	}
 }

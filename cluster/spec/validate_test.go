@@ -52,23 +52,23 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		spoil func(*NodeEnv)
 		want  []string // service|where|part of what
 	}{
-		"user": {func(e *NodeEnv) { e.LookupUser = func(string) (uint32, uint32, error) { return 0, 0, no } }, []string{`db|process "app" user|there is no user app: no such thing`,
-			`db|hook "migrate" user|there is no user app`, `db|check "exec" user|there is no user app`, `db|alert "page" user|there is no user app`}},
-		"group": {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|there is no group www-data`,
-			`db|process "app" groups|there is no group ssl-cert`, `db|hook "migrate" group|www-data`, `db|check "exec" group|www-data`, `db|alert "page" group|www-data`}},
+		"user": {func(e *NodeEnv) { e.LookupUser = func(string) (uint32, uint32, error) { return 0, 0, no } }, []string{`db|process "app" user|cannot find user app: no such thing`,
+			`db|hook "migrate" user|cannot find user app`, `db|check "exec" user|cannot find user app`, `db|alert "page" user|cannot find user app`}},
+		"group": {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|cannot find group www-data`,
+			`db|process "app" groups|cannot find group ssl-cert`, `db|hook "migrate" group|www-data`, `db|check "exec" group|www-data`, `db|alert "page" group|www-data`}},
 		"unit":      {func(e *NodeEnv) { e.Unit = func(string) error { return no } }, []string{`proxy|process "nginx" systemd|nginx.service`, `db|check "systemd" systemd|app.service`}},
 		"agent":     {func(e *NodeEnv) { e.Agent = func(string, string) error { return no } }, []string{`db|process "agent" ocf|heartbeat:pgsql`, `db|check "ocf" ocf|heartbeat:pgsql`}},
-		"directory": {func(e *NodeEnv) { e.Directory = func(string, string) error { return no } }, []string{`db|process "app" dir|app cannot work in /srv`}},
+		"directory": {func(e *NodeEnv) { e.Directory = func(string, string) error { return no } }, []string{`db|process "app" dir|app cannot use /srv as the working directory`}},
 		"mount": {func(e *NodeEnv) {
 			e.Mountable = func(*cluster.ServiceSpec, *cluster.VolumeSpec) []Problem {
 				return []Problem{{What: "no such thing", Remedy: "make it"}}
 			}
 		}, []string{`db|volume "data"|/srv/data cannot be used`, `db|volume "log"|/srv/log cannot be used`}},
-		"state":      {func(e *NodeEnv) { e.StateDir = "/srv/bytes/hanode" }, []string{`db|volume "data"|/srv/bytes and hanode's own directory /srv/bytes/hanode`}},
-		"interfaces": {func(e *NodeEnv) { e.Interfaces = func() ([]Interface, error) { return nil, no } }, []string{`db|vip|could not be read: no such thing`}},
+		"state":      {func(e *NodeEnv) { e.StateDir = "/srv/bytes/hanode" }, []string{`db|volume "data"|/srv/bytes overlaps with hanode's directory /srv/bytes/hanode`}},
+		"interfaces": {func(e *NodeEnv) { e.Interfaces = func() ([]Interface, error) { return nil, no } }, []string{`db|vip|cannot list the network interfaces: no such thing`}},
 		"interface": {func(e *NodeEnv) {
 			e.Interfaces = func() ([]Interface, error) { return []Interface{{"ens3", prefixes("10.0.0.1/24")}}, nil }
-		}, []string{`db|vip "10.0.0.50/24"|there is no interface eth0 (there are ens3)`, `db|vip "2001:db8::50/64"|no interface has an address in 2001:db8::/64`}},
+		}, []string{`db|vip "10.0.0.50/24"|there is no interface eth0 (available: ens3)`, `db|vip "2001:db8::50/64"|no interface has an address in 2001:db8::/64`}},
 		"two interfaces": {func(e *NodeEnv) {
 			e.Interfaces = func() ([]Interface, error) {
 				return []Interface{{"eth0", prefixes("2001:db8::1/64")}, {"eth1", prefixes("2001:db8::2/64")}}, nil
@@ -143,7 +143,7 @@ func TestUsersAndFilesThatDifferBetweenNodesAreTold(t *testing.T) {
 		t.Errorf("%v", p)
 	}
 	p := Compare(s, []Facts{same[0], Gather(s, other)})
-	if len(p) != 2 || p[0].Where != `process "app" user` || !strings.Contains(p[0].What, "app:www-data is not the same on all nodes: a 1000:33, b 1002:33") || p[1].Where != "same_files" || p[1].Service != "db" {
+	if len(p) != 2 || p[0].Where != `process "app" user` || !strings.Contains(p[0].What, "app:www-data differs between nodes: a 1000:33, b 1002:33") || p[1].Where != "same_files" || p[1].Service != "db" {
 		t.Errorf("%v", p)
 	}
 	unread := goodNode("b")

@@ -1,12 +1,12 @@
-# Asterisk, with its registrations and voice mail on both nodes. Debian 12 has no package of it; 11 and unstable have.
+# Asterisk with replicated registrations and voicemail. It is packaged in Debian 11 and unstable, but not in Debian 12.
 #
-# On each node, with the same files in /etc/asterisk:
+# [each node] Install Asterisk, and keep /etc/asterisk identical on all nodes:
 #     apt install -y asterisk
 #     systemctl disable --now asterisk
 #     sed -i '/^\[options\]/a lockmode = flock' /etc/asterisk/asterisk.conf
-# On the others, which get the files of the first node:
+# [other nodes] Remove the local data, which will be replicated from the first node:
 #     rm -r /var/lib/asterisk /var/spool/asterisk
-# On the first node:
+# [first node] Move the existing data into volumes:
 #     hanode volume adopt asterisk/state --from /var/lib/asterisk
 #     hanode volume adopt asterisk/spool --from /var/spool/asterisk
 #

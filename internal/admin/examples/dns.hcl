@@ -1,10 +1,10 @@
-# BIND, with its zones on both nodes, dynamic updates included.
+# BIND with replicated zones, including dynamic updates.
 #
-# On each node, with a domain of yours:
+# [each node] Install BIND. Replace example.org with your domain:
 #     apt install -y bind9
 #     systemctl disable --now named
 #     echo 'zone "example.org" { type primary; file "/var/lib/bind/example.org"; };' >> /etc/bind/named.conf.local
-# On the first node:
+# [first node] Create the zone and move it into a volume:
 #     printf '$TTL 300\n@ SOA ns admin 1 3600 600 86400 300\n@ NS ns\nns A 10.0.0.58\n' > /var/lib/bind/example.org
 #     hanode volume adopt dns/zones --from /var/lib/bind
 

@@ -74,22 +74,20 @@ const (
 	Others
 )
 
-// Steps are read from the remarks, in their order.
+// placeMarkers begin a comment line, and say where the commands below it are run. The text after a marker is only for the reader.
+var placeMarkers = map[string]Place{"[each node]": Each, "[first node]": First, "[other nodes]": Others}
+
+var markerRE = regexp.MustCompile(`^# (\[[^]]*\])`)
+
+// Steps returns the indented commands in the comments, in order, each with the place of the marker above it.
 func (e *Example) Steps() []Step {
 	var out []Step
 	on := Each
-	for _, l := range strings.Split(e.Text, "\n") {
-		l, remark := strings.CutPrefix(l, "# ")
-		switch {
-		case !remark:
-		case strings.HasPrefix(l, "On each node"):
-			on = Each
-		case strings.HasPrefix(l, "On the first node"):
-			on = First
-		case strings.HasPrefix(l, "On the others"):
-			on = Others
-		case strings.HasPrefix(l, "    "):
-			out = append(out, Step{On: on, Line: strings.TrimSpace(l)})
+	for line := range strings.Lines(e.Text) {
+		if m := markerRE.FindStringSubmatch(line); m != nil {
+			on = placeMarkers[m[1]]
+		} else if command, ok := strings.CutPrefix(line, "#     "); ok {
+			out = append(out, Step{On: on, Line: strings.TrimSpace(command)})
 		}
 	}
 	return out

@@ -65,3 +65,22 @@ func TestThePostgresOfTheReadmeIsTheExample(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyMarkersDecideWhereAStepRuns(t *testing.T) {
+	e := Example{Text: "# [other nodes] Any text:\n#     one\n# On the first node:\n#     two\n# [first node]\n#     three\n# [each node]\n#     four\n"}
+	if got, want := e.Steps(), []Step{{Others, "one"}, {Others, "two"}, {First, "three"}, {Each, "four"}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	for _, e := range All() {
+		previous := ""
+		for line := range strings.Lines(e.Text) {
+			if strings.HasPrefix(line, "#     ") && !strings.HasPrefix(previous, "#     ") {
+				m := append(markerRE.FindStringSubmatch(previous), "", "")
+				if _, known := placeMarkers[m[1]]; !known {
+					t.Errorf("%s: there is no known marker above %q", e.Name, line)
+				}
+			}
+			previous = line
+		}
+	}
+}

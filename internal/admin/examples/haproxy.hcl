@@ -1,11 +1,11 @@
-# HAProxy, on both nodes all the time: the address moves, and nobody waits for a program to start.
+# HAProxy with a hot standby. It runs on both nodes, so a failover only moves the virtual IP.
 #
-# On each node, with servers of yours behind it:
+# [each node] Install HAProxy. Replace the backend server with yours:
 #     apt install -y haproxy
 #     systemctl disable --now haproxy
 #     printf 'frontend web\n\tbind :80\n\tmonitor-uri /alive\n\tdefault_backend pool\nbackend pool\n\tserver one 10.0.0.13:8000\n' >> /etc/haproxy/haproxy.cfg
 #
-# After a change of its configuration: pkill -USR2 -o haproxy, on each node.
+# To reload the configuration, run on each node: pkill -USR2 -o haproxy
 
 service "haproxy" {
   nodes      = ["a", "b"]
@@ -15,7 +15,7 @@ service "haproxy" {
 
   process "haproxy" {
     start        = ["/usr/sbin/haproxy", "-W", "-db", "-f", "/etc/haproxy/haproxy.cfg"]
-    stop_signal  = "USR1" # ends when its last connection does
+    stop_signal  = "USR1" # exits after its last connection closes
     stop_timeout = "10s"
     standby      = "hot"
   }

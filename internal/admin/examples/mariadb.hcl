@@ -1,11 +1,11 @@
-# MariaDB: every transaction that it has acknowledged is on both nodes.
+# MariaDB with a replicated data directory. Commits that it has flushed to disk survive a failover.
 #
-# On each node:
+# [each node] Install the package and disable its systemd unit:
 #     apt install -y mariadb-server
 #     systemctl disable --now mariadb
-# On the others, which get the files of the first node:
+# [other nodes] Remove the local data, which will be replicated from the first node:
 #     rm -r /var/lib/mysql
-# On the first node:
+# [first node] Move the existing data into a volume:
 #     hanode volume adopt mariadb/data --from /var/lib/mysql
 
 service "mariadb" {
@@ -24,7 +24,7 @@ service "mariadb" {
   }
 
   process "mariadb" {
-    start         = ["/usr/sbin/mariadbd", "--bind-address=*", "--skip-name-resolve"] # else clients wait for a name server that is gone
+    start         = ["/usr/sbin/mariadbd", "--bind-address=*", "--skip-name-resolve"] # so that clients do not wait for an unreachable name server
     user          = "mysql"
     stop_timeout  = "5m"
     start_timeout = "10m"

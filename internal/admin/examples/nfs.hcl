@@ -1,11 +1,11 @@
-# NFS version 4, by Ganesha. The kernel's own server is no process: nobody could end it where a node has lost the service.
+# NFSv4 with NFS-Ganesha. The kernel's NFS server is not a process, so hanode could not fence it.
 #
-# On each node:
+# [each node] Install and configure NFS-Ganesha, and disable its systemd units:
 #     apt install -y nfs-ganesha-vfs
 #     systemctl disable --now nfs-ganesha nfs-ganesha-lock
 #     printf 'NFS_Core_Param { Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false; }\nNFSv4 { Grace_Period = 15; Lease_Lifetime = 10; RecoveryRoot = /srv/nfs/.ganesha; }\nEXPORT { Export_Id = 1; Path = /srv/nfs; Pseudo = /files; Access_Type = RW; Squash = No_Root_Squash; FSAL { Name = VFS; } }\n' > /etc/ganesha/ganesha.conf
 #
-# After a takeover no file is opened for as long as Grace_Period says: clients get their locks back first.
+# After a failover, clients reclaim their locks first, and cannot open files until Grace_Period has passed.
 
 service "nfs" {
   nodes      = ["a", "b"]

@@ -1,10 +1,10 @@
-# nginx, on both nodes all the time: the address moves, and nobody waits for a program to start.
+# nginx with a hot standby. It runs on both nodes, so a failover only moves the virtual IP.
 #
-# On each node:
+# [each node] Install the package and disable its systemd unit:
 #     apt install -y nginx
 #     systemctl disable --now nginx
 #
-# What it serves lies on each node, and the same. After a change of its files: nginx -s reload, on each.
+# The content is not replicated, so keep it identical on all nodes. To reload the configuration, run on each node: nginx -s reload
 
 service "nginx" {
   nodes = ["a", "b"]

@@ -1,9 +1,9 @@
-# A podman container, here a web server, with its files on both nodes.
+# A web server in a podman container, with replicated files.
 #
-# On each node:
+# [each node] Install podman and pull the image:
 #     apt install -y podman crun catatonit
 #     podman pull docker.io/library/busybox:1.37
-# On the first node:
+# [first node] Create a page and move it into a volume:
 #     mkdir -p /srv/site && echo hello > /srv/site/index.html
 #     hanode volume adopt site/files --from /srv/site
 #

@@ -1,14 +1,14 @@
-# PostgreSQL 15: every transaction that it has acknowledged is on both nodes.
+# PostgreSQL 15 with a replicated data directory. Synchronous commits survive a failover.
 #
-# On each node:
+# [each node] Install the package and disable its systemd unit:
 #     apt install -y postgresql
 #     systemctl disable --now postgresql
-# On the others, which get the files of the first node:
+# [other nodes] Remove the local data, which will be replicated from the first node:
 #     rm -r /var/lib/postgresql/15/main
-# On the first node:
+# [first node] Move the existing data into a volume:
 #     hanode volume adopt db/data --from /var/lib/postgresql/15/main
 #
-# Who may log in from your network stands in /etc/postgresql/15/main/pg_hba.conf, on both nodes.
+# To allow logins from your network, edit /etc/postgresql/15/main/pg_hba.conf on both nodes.
 
 service "db" {
   nodes = ["a", "b"]

@@ -1,13 +1,13 @@
-# Redis: every write that it has acknowledged is on both nodes.
+# Redis with a replicated append-only file. With appendfsync always, acknowledged writes survive a failover.
 #
-# On each node, with a password of yours:
+# [each node] Install Redis. Replace "secret" with your password:
 #     apt install -y redis-server
 #     systemctl disable --now redis-server
 #     sed -i 's/^bind .*/bind * -::*/' /etc/redis/redis.conf
 #     printf 'requirepass secret\nappendonly yes\nappendfsync always\n' >> /etc/redis/redis.conf
-# On the others, which get the files of the first node:
+# [other nodes] Remove the local data, which will be replicated from the first node:
 #     rm -rf /var/lib/redis
-# On the first node:
+# [first node] Move the existing data into a volume:
 #     hanode volume adopt redis/data --from /var/lib/redis
 
 service "redis" {
@@ -29,10 +29,10 @@ service "redis" {
   process "redis" {
     start         = ["/usr/bin/redis-server", "/etc/redis/redis.conf", "--daemonize", "no"]
     user          = "redis"
-    start_timeout = "10m" # it reads all its data first
+    start_timeout = "10m" # Redis loads all data before it is ready
   }
 
-  check "answers" { # with the password of its configuration
+  check "answers" { # reads the password from redis.conf
     exec    = ["/bin/sh", "-c", "REDISCLI_AUTH=$(sed -n 's/^requirepass //p' /etc/redis/redis.conf) exec redis-cli -e ping"]
     every   = "2s"
     timeout = "5s"

@@ -1,13 +1,13 @@
-# Samba: a share whose files, accounts and locks are on both nodes.
+# A Samba share with replicated files, accounts and locks.
 #
-# On each node, with users of yours, who have the same number on each:
+# [each node] Install Samba and create your users, with the same UIDs on all nodes:
 #     apt install -y samba
 #     systemctl disable --now smbd nmbd
 #     useradd --uid 2001 alice
 #     printf '[files]\n\tpath = /srv/files\n\tread only = no\n[global]\n\tnetbios name = files\n' >> /etc/samba/smb.conf
-# On the others, which get the accounts of the first node:
+# [other nodes] Remove the local accounts, which will be replicated from the first node:
 #     rm -r /var/lib/samba
-# On the first node:
+# [first node] Create the account and the share, and move them into volumes:
 #     printf 'secret\nsecret\n' | smbpasswd -s -a alice
 #     install -d -o alice /srv/files
 #     hanode volume adopt samba/files --from /srv/files

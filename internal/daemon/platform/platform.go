@@ -71,7 +71,7 @@ func kernel() api.Feature {
 	if err := unix.Uname(&host); err != nil {
 		return unknown(Kernel, err)
 	}
-	return ok(Kernel, fmt.Sprintf("Linux %s on %s, pages of %d KiB", unix.ByteSliceToString(host.Release[:]), unix.ByteSliceToString(host.Machine[:]), os.Getpagesize()>>10))
+	return ok(Kernel, fmt.Sprintf("Linux %s on %s, %d KiB pages", unix.ByteSliceToString(host.Release[:]), unix.ByteSliceToString(host.Machine[:]), os.Getpagesize()>>10))
 }
 
 func gateOf(form gate.Form, err error) api.Feature {
@@ -81,11 +81,11 @@ func gateOf(form gate.Form, err error) api.Feature {
 	case err != nil:
 		_, reasons, _ := strings.Cut(err.Error(), "\n") // one line for each form
 		return api.Feature{Name: Gate, State: api.FeatureMissing, Required: true, Found: "neither eBPF nor nftables works (" + strings.ReplaceAll(reasons, "\n", "; ") + ")",
-			Effect: "The kernel cannot block a virtual IP when its lease ends, so the daemon would not start.",
+			Effect: "The kernel cannot block a virtual IP when its lease expires, so the daemon will not start.",
 			Do:     "use Linux 5.8 or later with the modules sch_ingress and cls_bpf, or load the module nf_tables"}
 	case form == gate.NFT:
 		return api.Feature{Name: Gate, State: api.FeatureLimited, Found: "only nftables works",
-			Effect: "Profile fastest is not available, and a flush of the ruleset opens the gate for up to half a second.",
+			Effect: "The profile fastest is not available, and flushing the ruleset disables fencing of virtual IPs for up to half a second.",
 			Do:     "use Linux 5.8 or later, and allow eBPF"}
 	}
 	return ok(Gate, "eBPF on "+string(form))
@@ -125,13 +125,13 @@ func processTracking() api.Feature {
 			Effect: "A program that leaves its cgroup, as with su - or systemd-run --scope, cannot be fenced reliably, so apply refuses it.", Do: "set user = in the spec, or use Linux 5.14 or later"}
 	}
 	tracker.Close()
-	return ok(Lineage, "eBPF follows processes that leave their cgroup")
+	return ok(Lineage, "eBPF tracks processes that leave their cgroup")
 }
 
 // NoCgroups describes a machine on which no cgroup can be used. why is the NoCgroups of the cgroup.Report.
 func NoCgroups(why string) api.Feature {
 	return api.Feature{Name: Cgroups, State: api.FeatureMissing, Found: why,
-		Effect: "If the daemon hangs, nothing kills the processes of a service when its lease ends. Services with processes are never shown as protected.",
+		Effect: "If the daemon hangs, the processes of a service are not killed when its lease expires. Services with processes are never shown as protected.",
 		Do:     "use Linux 5.7 or later with cgroup v2; in a container, delegate a writable cgroup"}
 }
 
@@ -145,7 +145,7 @@ func systemd(ctx context.Context) api.Feature {
 	return systemdOf(unit.Version(ctx))
 }
 
-const noUnits = "Services cannot run systemd units here. Processes with a start command work."
+const noUnits = "Services cannot run systemd units on this machine. Processes with a start command are not affected."
 
 func systemdOf(version int, err error) api.Feature {
 	switch {
@@ -154,7 +154,7 @@ func systemdOf(version int, err error) api.Feature {
 	case version == 0:
 		return unknown(Systemd, errors.New("its version is not a number"))
 	case version < unit.Oldest:
-		return api.Feature{Name: Systemd, State: api.FeatureMissing, Found: fmt.Sprintf("systemd %d cannot be kept from starting a unit on a standby", version),
+		return api.Feature{Name: Systemd, State: api.FeatureMissing, Found: fmt.Sprintf("with systemd %d, hanode cannot prevent a unit from starting on a standby", version),
 			Effect: noUnits, Do: fmt.Sprintf("use systemd %d or later", unit.Oldest)}
 	}
 	return ok(Systemd, fmt.Sprintf("version %d", version))
@@ -162,8 +162,8 @@ func systemdOf(version int, err error) api.Feature {
 
 func fuse() api.Feature {
 	if err := volume.Mountable(); err != nil {
-		return api.Feature{Name: FUSE, State: api.FeatureMissing, Found: err.Error(), Effect: "Services with volumes cannot run here.",
-			Do: "modprobe fuse; in a container, pass the device /dev/fuse"}
+		return api.Feature{Name: FUSE, State: api.FeatureMissing, Found: err.Error(), Effect: "Services with volumes cannot run on this machine.",
+			Do: "run modprobe fuse; in a container, pass through the device /dev/fuse"}
 	}
 	return ok(FUSE, "available")
 }
@@ -173,23 +173,23 @@ func mappings() api.Feature { return mappingsOf(volume.DirectMappings()) }
 func mappingsOf(direct, known bool) api.Feature {
 	switch {
 	case !known:
-		return unknown(Mappings, errors.New("the kernel's FUSE capabilities cannot be read"))
+		return unknown(Mappings, errors.New("cannot read the kernel's FUSE capabilities"))
 	case direct:
 		return ok(Mappings, "available, with direct I/O")
 	}
 	return api.Feature{Name: Mappings, State: api.FeatureLimited, Found: "files opened for reading and writing use the page cache on this kernel",
 		Effect: "Shared mappings work and acknowledged writes are safe. A local reader can see a write before it is acknowledged, and a failover can keep part of an unacknowledged write.",
-		Do:     "use Linux 6.6 or later if an application depends on that"}
+		Do:     "use Linux 6.6 or later if this matters to an application"}
 }
 
 func syncfs() api.Feature {
 	switch err := volume.Syncfs(); {
 	case err == nil:
-		return ok(Syncfs, "reaches volumes")
+		return ok(Syncfs, "supported on volumes")
 	case os.Geteuid() != 0:
 		return unknown(Syncfs, err)
 	default:
-		return api.Feature{Name: Syncfs, State: api.FeatureLimited, Found: "sync and syncfs do not reach volumes: " + err.Error(),
+		return api.Feature{Name: Syncfs, State: api.FeatureLimited, Found: "sync and syncfs have no effect on volumes: " + err.Error(),
 			Effect: "Only fsync, fdatasync and msync make writes to a volume durable."}
 	}
 }
@@ -199,8 +199,8 @@ func tracking() api.Feature { return trackingOf(region.KernelTracking()) }
 func trackingOf(err error) api.Feature {
 	if err != nil {
 		return api.Feature{Name: Tracking, State: api.FeatureLimited, Found: "the kernel cannot track writes to memory (" + err.Error() + ")",
-			Effect: "Memory regions are compared with a copy at each checkpoint, which needs twice the memory. An application that demands kernel tracking cannot open them.",
-			Do:     "use Linux 6.7 or later with pages of 4 KiB, or let the application declare what it writes"}
+			Effect: "Memory regions are compared with a snapshot at each checkpoint, which needs twice the memory. An application that requires kernel tracking cannot open them.",
+			Do:     "use Linux 6.7 or later with 4 KiB pages, or have the application declare what it writes"}
 	}
 	return ok(Tracking, "available")
 }

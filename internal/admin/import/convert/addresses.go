@@ -28,7 +28,7 @@ func (n *node) address(i *instance, s *statement, plain bool) {
 		a.prefix, a.sized = p, true
 	} else if ip, err := netip.ParseAddr(host); err == nil && ip.Zone() == "" {
 		if a.prefix = netip.PrefixFrom(ip, ip.BitLen()); length != "" {
-			n.find(s.At, broken, fmt.Sprintf("%q is not a prefix length: keepalived uses /%d", printable(length), ip.BitLen()), "write a number of bits, such as /24")
+			n.find(s.At, broken, fmt.Sprintf("%q is not a valid prefix length, so keepalived uses /%d", printable(length), ip.BitLen()), "write a number of bits, such as /24")
 		}
 	} else {
 		n.ignored(s, Missing, "it is not an IP address", "write ADDRESS/LENGTH, one on each line")
@@ -36,7 +36,7 @@ func (n *node) address(i *instance, s *statement, plain bool) {
 	}
 	switch ip := a.prefix.Addr(); {
 	case len(i.addresses) == cluster.MaxNodeVIPs:
-		n.tell(s.At, Missing, s.String(), fmt.Sprintf("a node has at most %d addresses", cluster.MaxNodeVIPs))
+		n.tell(s.At, Missing, s.String(), fmt.Sprintf("a node can have at most %d addresses", cluster.MaxNodeVIPs))
 		return
 	case plain && !i.family.IsValid():
 		i.family = ip
@@ -66,7 +66,7 @@ func (n *node) address(i *instance, s *statement, plain bool) {
 		case "peer":
 			n.tell(s.At, Missing, with, "a vip has no peer, so the route to the peer is missing. Add it in a hook")
 		default:
-			n.tell(s.At, Missing, s.Name()+" "+option, "it is not an option of an address. keepalived reads one address from each line")
+			n.tell(s.At, Missing, s.Name()+" "+option, "it is not a valid address option. keepalived reads one address per line")
 			n.find(s.At, broken, "keepalived does not accept "+strconv.Quote(printable(option))+" after an address", "write one address on each line")
 		}
 	}
@@ -175,7 +175,7 @@ func (s *service) overflow(rest [][]placed) {
 		more := s.begin(s.name + "-more")
 		more.order, more.follows, more.devices = s.order, s.name, s.devices
 		if rest = more.fill(rest); more.vips > 0 {
-			more.end("further addresses of "+s.name, "nodes = "+quoteList(s.names(s.order))+"\nrequires = "+quoteList([]string{s.name})+"\n")
+			more.end("additional addresses of "+s.name, "nodes = "+quoteList(s.names(s.order))+"\nrequires = "+quoteList([]string{s.name})+"\n")
 		}
 	}
 }
@@ -195,10 +195,10 @@ func (s *service) vip(lines []placed) {
 		s.lose(lines, "hanode does not move link-local, loopback or multicast addresses. If hosts use this one as their router, give them a global address")
 		return
 	case s.addresses[ip]:
-		s.lose(lines, "another service has this address")
+		s.lose(lines, "another service already uses this address")
 		return
 	case len(s.addresses) == cluster.MaxNodeVIPs:
-		s.lose(lines, fmt.Sprintf("a node has at most %d addresses", cluster.MaxNodeVIPs))
+		s.lose(lines, fmt.Sprintf("a node can have at most %d addresses", cluster.MaxNodeVIPs))
 		return
 	case s.full(first.line.At, first.line.Name()):
 		s.lose(lines[1:], specFull)
@@ -208,12 +208,12 @@ func (s *service) vip(lines []placed) {
 	if dev != "" && !slices.ContainsFunc(lines, func(p placed) bool { return p.device() != dev }) {
 		keys = append(keys, "interface = "+quote(dev))
 	} else {
-		dev, differences = "", append(differences, "The files do not name one interface for it, so each node uses its interface in this network")
+		dev, differences = "", append(differences, "The files do not agree on an interface for it, so each node uses its interface in this subnet")
 		if at := slices.IndexFunc(lines, func(p placed) bool { return p.sized && !p.prefix.IsSingleIP() }); at >= 0 {
 			prefix = lines[at].prefix
 		} else {
 			prefix = netip.PrefixFrom(ip, map[bool]int{true: 24, false: 64}[ip.Is4()])
-			differences = append(differences, fmt.Sprintf("They do not give the prefix length: /%d is assumed, so correct it if that is wrong", prefix.Bits()))
+			differences = append(differences, fmt.Sprintf("The files give no prefix length, so /%d is assumed. Correct it if necessary", prefix.Bits()))
 		}
 	}
 	if mac := first.mac(); mac != "" {
@@ -223,11 +223,11 @@ func (s *service) vip(lines []placed) {
 		keys = append(keys, "mac = "+quote(mac))
 	}
 	if s.follows != "" {
-		differences = append(differences, fmt.Sprintf("A service has at most %d addresses, so it is in service %s, which follows %s to each node shortly after it. Status shows such a service as degraded (no-standby)", cluster.MaxAddresses, quote(s.name), quote(s.follows)))
+		differences = append(differences, fmt.Sprintf("A service can have at most %d addresses, so this one is in service %s, which moves shortly after %s. hanode status shows such a service as degraded (no-standby)", cluster.MaxAddresses, quote(s.name), quote(s.follows)))
 	}
 	for _, k := range s.order {
 		if s.nodes[k].known && !slices.ContainsFunc(lines, func(p placed) bool { return p.node == k }) {
-			differences = append(differences, "The file of "+s.nodes[k].name+" does not have it, but that node now serves it too")
+			differences = append(differences, "The file of "+s.nodes[k].name+" does not have this address, but that node can now serve it too")
 		}
 	}
 	kind, how := Carried, strings.Join(append([]string{"vip " + quote(prefix.String())}, differences...), ". ")
@@ -245,7 +245,7 @@ func (s *service) vip(lines []placed) {
 	s.vips, s.addresses[ip], s.devices[dev] = s.vips+1, true, true
 	for _, p := range lines[1:] {
 		if dev != "" && p.prefix != prefix || p.mac() != first.mac() {
-			s.tell(p.line.At, Otherwise, p.line.Name(), "an address has one prefix length and MAC address on all nodes: those of "+printable(first.line.At.String())+" are used")
+			s.tell(p.line.At, Otherwise, p.line.Name(), "an address has the same prefix length and MAC address on all nodes, so the values from "+printable(first.line.At.String())+" are used")
 		} else {
 			s.tell(p.line.At, kind, p.line.Name(), how)
 		}
@@ -280,7 +280,7 @@ func (s *service) network(i *instance) {
 	case s.devices[i.dev] && slices.ContainsFunc(i.addresses, func(a address) bool { return a.dev == "" }):
 		say("interface", Carried, "interface = "+quote(printable(i.dev)))
 	case s.devices[i.dev]:
-		say("interface", NotNeeded, "each address names its own interface")
+		say("interface", NotNeeded, "each address specifies its interface")
 	default:
 		say("interface", Otherwise, "no vip names this interface. hanode monitors only the links that carry an address of the service; add a check to monitor others")
 	}
@@ -288,9 +288,9 @@ func (s *service) network(i *instance) {
 	for n := range i.addresses {
 		mac = cmp.Or(mac, placed{address: &i.addresses[n], in: i}.mac())
 	}
-	kind, how := NotNeeded, "it applies to no address"
+	kind, how := NotNeeded, "it does not apply to any address"
 	if mac != "" {
-		kind, how = Otherwise, "mac = "+quote(mac)+", unless the report of an address says otherwise. The macvlan interface has another name, so update scripts, sysctls and firewall rules that name it"
+		kind, how = Otherwise, "mac = "+quote(mac)+", unless the entry for an address says otherwise. The macvlan interface has a different name, so update scripts, sysctls and firewall rules that refer to it"
 		say("virtual_router_id", Otherwise, "it is kept only as part of the virtual MAC address. hanode does not use VRRP")
 	} else {
 		say("virtual_router_id", NotNeeded, noVRRP)
@@ -298,6 +298,6 @@ func (s *service) network(i *instance) {
 	say("use_vmac", kind, how)
 	say("use_vmac_addr", kind, how)
 	if peers := len(slices.DeleteFunc(slices.Clone(i.peers), func(p string) bool { return p == i.source })); peers >= len(s.order) && i.source != "" || peers > len(s.order) {
-		say("unicast_peer", Otherwise, "it names more peers than the service has other nodes. Import the files of all nodes: a remaining VRRP router would claim the addresses too")
+		say("unicast_peer", Otherwise, "it lists more peers than the service has other nodes. Import the files of all nodes, because a remaining VRRP router would also claim the addresses")
 	}
 }

@@ -20,12 +20,12 @@ func (s *service) alerts(u *unit) {
 			switch {
 			case line == nil:
 			case off(line):
-				s.tell(line.At, NotNeeded, line.String(), "it is switched off")
+				s.tell(line.At, NotNeeded, line.String(), "it is disabled")
 			case len(n.mails) == 0:
 				s.tell(line.At, NotNeeded, line.String(), "notification_email has no address")
 			default:
 				on = true
-				s.tell(line.At, Otherwise, line.String(), "the alert blocks mail the alarms of the service rather than every state change")
+				s.tell(line.At, Otherwise, line.String(), "the alert blocks send email for the alarms of the service, not for every state change")
 			}
 		}
 		if !on {
@@ -50,7 +50,7 @@ func (s *service) alert(line *statement, to string, names map[string]string) {
 	}
 	if !strings.Contains(address, "@") {
 		address += "@localhost"
-		kind, how = Otherwise, ", which mails "+printable(address)+" on the node that raises the alarm"
+		kind, how = Otherwise, ", which sends email to "+printable(address)+" on the node that raises the alarm"
 	}
 	if name := names[address]; name != "" {
 		s.tell(line.At, kind, to, "alert "+quote(name)+how)
@@ -149,7 +149,7 @@ func (w *writer) idle() {
 		}
 		for _, s := range n.users {
 			if !w.usedUsers[s] {
-				w.tell(s.At, NotNeeded, s.String(), "it applies to no check or hook: it counts only for scripts that are defined after it and name no user")
+				w.tell(s.At, NotNeeded, s.String(), "it does not apply to any check or hook. It affects only scripts that are defined after it and do not specify a user")
 			}
 		}
 		if !w.mailed[n] {
@@ -163,9 +163,9 @@ func (w *writer) idle() {
 			case s.Name() != "smtp_server":
 				w.tell(s.At, Otherwise, s.String(), "hanode uses its own sender address, so update mail filters")
 			case slices.Contains([]string{"127.0.0.1", "localhost"}, s.Arg(1)) && slices.Contains([]string{"", "25"}, s.Arg(2)):
-				w.tell(s.At, NotNeeded, s.String(), "hanode hands mail to the local mail server")
+				w.tell(s.At, NotNeeded, s.String(), "hanode sends email through the local mail server")
 			default:
-				w.tell(s.At, Otherwise, s.String(), "hanode hands mail to 127.0.0.1:25. No mail arrives unless each node runs a mail server that relays to this one")
+				w.tell(s.At, Otherwise, s.String(), "hanode sends email through 127.0.0.1:25. It is delivered only if each node runs a mail server that relays to this one")
 			}
 		}
 	}

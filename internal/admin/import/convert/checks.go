@@ -14,7 +14,7 @@ const (
 		"the service moves up to three times, is reported as failed and keeps its addresses. Remove the check if it only expresses a preference"
 	several    = `. All checks must succeed; if they are alternatives, write healthy = "any"`
 	preference = "it only tests for a file and adds to the priority, so it is a preference. As a check it would mark the service as failed when no node has the file. " +
-		"The file no longer affects where the service runs: order the nodes, or run hanode switchover"
+		"The file no longer affects where the service runs. Reorder the nodes, or run hanode switchover"
 )
 
 // isPreference reports whether a tracked script selects a node rather than testing its health.
@@ -55,7 +55,7 @@ func (s *service) carries(t *track) bool {
 	why := ""
 	switch {
 	case t.reverse:
-		why = "it is reversed, and a check cannot be, so it causes no failover. Write a script with the opposite exit status"
+		why = "checks do not support reverse, so it does not cause a failover. Write a script with the opposite exit status"
 	case t.kind == aScript && t.of.command.refused != "":
 		why = t.of.command.refused
 	case t.isPreference():
@@ -153,7 +153,7 @@ func (s *service) check(byNode [][]*track, oneOfSeveral bool) {
 func (s *service) settings(t, used *tracked, check string, runsProgram bool) {
 	same := map[string]bool{"interval": t.interval == used.interval, "timeout": t.timeout == used.timeout, "fall": t.fall == used.fall, "delay": t.grace == used.grace, "terminate_delay": t.grace == used.grace}
 	if t.interval != used.interval || t.timeout != used.timeout || t.fall != used.fall || t.grace != used.grace {
-		s.tell(t.block.At, Otherwise, t.block.String(), "a check has one timing on all nodes: that of "+printable(used.block.At.String())+" is used")
+		s.tell(t.block.At, Otherwise, t.block.String(), "a check has the same timing on all nodes, so the timing from "+printable(used.block.At.String())+" is used")
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.lines)) {
 		l := t.lines[name]
@@ -161,7 +161,7 @@ func (s *service) settings(t, used *tracked, check string, runsProgram bool) {
 		equal, timing := same[name]
 		switch {
 		case timing && !equal:
-			kind, how = Otherwise, "a check has one timing on all nodes: that of "+printable(used.block.At.String())+" is used"
+			kind, how = Otherwise, "a check has the same timing on all nodes, so the timing from "+printable(used.block.At.String())+" is used"
 		case name == "interval" && t.interval < 10*time.Millisecond, name == "timeout" && t.timeout > time.Hour:
 			kind, how = Otherwise, "a check runs at most every 10 ms, and for at most an hour"
 		case name == "weight" && t.weight == 0, name == "rise" && number(l.Arg(1), 1) == 1:
@@ -173,11 +173,11 @@ func (s *service) settings(t, used *tracked, check string, runsProgram bool) {
 		case name == "init_fail":
 			kind, how = Otherwise, `the addresses are announced before the check has succeeded. To wait for it, write announce = "ready" in the vip blocks`
 		case name == "fork_delay":
-			kind, how = Otherwise, "a process counts as soon as it exists, without this delay"
+			kind, how = Otherwise, "a process is counted as soon as it exists, without this delay"
 		case name == "delay":
-			kind, how = Otherwise, "the process may be absent for this long, but a new one counts as soon as it exists"
+			kind, how = Otherwise, "the process may be absent for this long, but a new one is counted as soon as it exists"
 		case name == "user" && !runsProgram:
-			kind, how = NotNeeded, "a tcp check runs no program"
+			kind, how = NotNeeded, "a tcp check does not run a program"
 		}
 		s.tell(l.At, kind, l.String(), how)
 	}

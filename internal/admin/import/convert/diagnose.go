@@ -59,35 +59,35 @@ func Diagnose(in []Node, m Machine) []Finding {
 // instance looks at one instance alone.
 func (d *doctor) instance(i *instance) {
 	if i.id < 1 || i.id > 255 {
-		d.say(i.lineOf("virtual_router_id"), broken, "write virtual_router_id with a number from 1 to 255, the same on every node", "%s has no valid virtual_router_id: keepalived does not run it", i.name)
+		d.say(i.lineOf("virtual_router_id"), broken, "write virtual_router_id with a number from 1 to 255, the same on every node", "%s has no valid virtual_router_id, so keepalived does not run it", i.name)
 	}
 	if i.dev == "" && len(i.peers) == 0 {
-		d.say(i.at, broken, "write interface NAME", "%s has no interface: keepalived does not run it", i.name)
+		d.say(i.at, broken, "write interface NAME", "%s has no interface, so keepalived does not run it", i.name)
 	}
 	stays, delay := i.stays(), i.lines["preempt_delay"]
 	if stays != nil && i.priority == 255 {
 		d.say(stays.At, broken, "use priority 254 or less", "nopreempt does not work with priority 255")
 	}
 	if stays != nil && i.master {
-		d.say(stays.At, broken, "write state BACKUP on every node; the priorities decide who is first", "nopreempt does not work with state MASTER: this node takes %s back as soon as it returns", i.name)
+		d.say(stays.At, broken, "use state BACKUP on every node, and let the priorities decide which is preferred", "nopreempt does not work with state MASTER: this node takes %s back as soon as it returns", i.name)
 	}
 	if delay != nil && i.master {
 		d.say(delay.At, broken, "write state BACKUP on every node", "preempt_delay does not work with state MASTER")
 	}
 	if delay != nil && stays != nil && !i.master {
-		d.say(delay.At, risky, "keep one of the two", "preempt_delay does nothing beside nopreempt")
+		d.say(delay.At, risky, "remove one of the two", "preempt_delay has no effect together with nopreempt")
 	}
 	if len(i.addresses) == 0 && len(i.notifies) == 0 {
-		d.say(i.at, broken, "write virtual_ipaddress { ADDRESS/LENGTH }", "%s has no address and runs no program: nothing moves", i.name)
+		d.say(i.at, broken, "write virtual_ipaddress { ADDRESS/LENGTH }", "%s has no address and no script, so there is nothing to fail over", i.name)
 	}
 	if !i.third && i.interval != float64(int(i.interval)) {
-		d.say(i.at, risky, "write vrrp_version 3 in global_defs of every node", "advert_int %v is rounded to whole seconds: VRRP version 2 has no less", i.interval)
+		d.say(i.at, risky, "write vrrp_version 3 in global_defs of every node", "advert_int %v is rounded, because VRRP version 2 supports only whole seconds", i.interval)
 	}
 	if i.strict != nil {
 		if len(i.peers) > 0 {
-			d.say(i.strict.At, broken, "remove "+i.strict.Name(), "%s allows no unicast_peer: keepalived does not run %s", i.strict.Name(), i.name)
+			d.say(i.strict.At, broken, "remove "+i.strict.Name(), "%s does not allow unicast_peer, so keepalived does not run %s", i.strict.Name(), i.name)
 		} else if i.priority != 255 {
-			d.say(i.strict.At, broken, "remove "+i.strict.Name(), "with %s the addresses of %s take no packets, not even a ping, as long as its priority is not 255", i.strict.Name(), i.name)
+			d.say(i.strict.At, broken, "remove "+i.strict.Name(), "with %s, the addresses of %s drop all packets, including pings, unless its priority is 255", i.strict.Name(), i.name)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func (d *doctor) sameID(n *node) {
 		v6 := len(i.addresses) > 0 && i.addresses[0].prefix.Addr().Is6()
 		key := fmt.Sprint(i.id, i.dev, v6, len(i.peers) > 0)
 		if o := first[key]; o != nil && i.id != 0 {
-			d.say(i.lineOf("virtual_router_id"), broken, "give each instance a number of its own", "%s and %s have the same virtual_router_id %d on %s", o.name, i.name, i.id, i.dev)
+			d.say(i.lineOf("virtual_router_id"), broken, "give each instance a unique number", "%s and %s have the same virtual_router_id %d on %s", o.name, i.name, i.id, i.dev)
 		} else {
 			first[key] = i
 		}
@@ -110,7 +110,7 @@ func (d *doctor) sameID(n *node) {
 func (d *doctor) programs(n *node) {
 	for _, key := range slices.Sorted(maps.Keys(n.tracked)) {
 		if t := n.tracked[key]; !t.used {
-			d.say(t.block.At, broken, "name it in track_"+strings.Fields(key)[0]+" of the instance", "the check %s is never run: no instance tracks it", t.block.Arg(1))
+			d.say(t.block.At, broken, "add it to track_"+strings.Fields(key)[0]+" in the instance", "the check %s never runs, because no instance tracks it", t.block.Arg(1))
 		}
 	}
 	for _, c := range n.commands {
@@ -139,7 +139,7 @@ func (d *doctor) unit(u *unit, nodes []*node) {
 	var have []*instance
 	for _, k := range order {
 		if len(u.per[k]) == 0 {
-			d.say(u.all()[0].at, broken, "write it there, too, with a lower priority", "%s has no instance %s: it does not take over", nodes[k].name, u.name)
+			d.say(u.all()[0].at, broken, "add the instance on that node, with a lower priority", "%s has no instance %s, so it cannot take over", nodes[k].name, u.name)
 			continue
 		}
 		have = append(have, u.per[k][0])
@@ -157,7 +157,7 @@ func (d *doctor) unit(u *unit, nodes []*node) {
 	for _, k := range order[1:] {
 		for at, i := range u.per[k] {
 			if at > 0 && at < len(u.per[order[0]]) && (i.priority > u.per[order[0]][at].priority) != (u.per[k][0].priority > u.per[order[0]][0].priority) {
-				d.say(i.lineOf("priority"), broken, "give one node the higher priority in all instances of the group", "in the group %s one node is preferred for %s and the other one for %s: they take it from each other for ever", u.name, u.per[k][0].name, i.name)
+				d.say(i.lineOf("priority"), broken, "give one node the higher priority in all instances of the group", "in the group %s, one node is preferred for %s and the other for %s, so they preempt each other endlessly", u.name, u.per[k][0].name, i.name)
 			}
 		}
 	}
@@ -165,34 +165,34 @@ func (d *doctor) unit(u *unit, nodes []*node) {
 
 // pair compares an instance with that of the preferred node.
 func (d *doctor) pair(a, b *instance, next bool) {
-	const both = "each node takes the other one for dead, and both have the addresses"
+	const both = "each node considers the other dead, and both claim the addresses (split brain)"
 	differ := func(at place, what string, x, y any) {
-		d.say(at, broken, "write the same on every node", "%s of %s differs: %v and %v (%s). So %s", what, b.name, x, y, printable(a.at.String()), both)
+		d.say(at, broken, "use the same value on every node", "%s of %s differs: %v and %v (%s). As a result, %s", what, b.name, x, y, printable(a.at.String()), both)
 	}
 	if a.id != b.id {
 		differ(b.lineOf("virtual_router_id"), "virtual_router_id", b.id, a.id)
 	}
 	if a.secret != b.secret {
-		d.say(b.at, broken, "write the same on every node", "authentication of %s differs from that in %s: %s", b.name, a.at, both)
+		d.say(b.at, broken, "use the same settings on every node", "authentication of %s differs from that in %s. As a result, %s", b.name, a.at, both)
 	}
 	if a.interval != b.interval {
 		differ(b.at, "advert_int", b.interval, a.interval)
 	}
 	if (len(a.peers) > 0) != (len(b.peers) > 0) {
-		d.say(b.at, broken, "write unicast_peer on every node, or on none", "one node sends to unicast_peer and the other one to all: %s", both)
+		d.say(b.at, broken, "write unicast_peer on every node, or on none", "one node uses unicast_peer and the other uses multicast. As a result, %s", both)
 	}
 	for _, x := range []struct{ from, to *instance }{{a, b}, {b, a}} {
 		if len(x.from.peers) > 0 && x.to.source != "" && !slices.Contains(x.from.peers, x.to.source) {
-			d.say(x.from.at, broken, "name it there", "unicast_peer of %s does not name %s, from which the other node sends (%s): %s", x.from.name, x.to.source, x.to.at, both)
+			d.say(x.from.at, broken, "add that address to unicast_peer", "unicast_peer of %s does not list %s, the source address of the other node (%s). As a result, %s", x.from.name, x.to.source, x.to.at, both)
 		}
 	}
 	switch {
 	case a.priority == b.priority && a.master && b.master:
-		d.say(b.lineOf("priority"), broken, "write state BACKUP and a lower priority on one of them", "both nodes are MASTER with priority %d: nothing but their own addresses says who has %s", b.priority, b.name)
+		d.say(b.lineOf("priority"), broken, "write state BACKUP and a lower priority on one of them", "both nodes are MASTER with priority %d, so only their IP addresses decide which one owns %s", b.priority, b.name)
 	case a.priority == b.priority && a.stays() == nil:
-		d.say(b.lineOf("priority"), risky, "give one of them a higher priority", "both nodes have priority %d: nothing but their own addresses says who has %s", b.priority, b.name)
+		d.say(b.lineOf("priority"), risky, "give one of them a higher priority", "both nodes have priority %d, so only their IP addresses decide which one owns %s", b.priority, b.name)
 	case a.master && b.master && next:
-		d.say(b.lineOf("state"), risky, "write state BACKUP on one of them", "both nodes begin as MASTER: each time that this one starts, both have the addresses for a moment")
+		d.say(b.lineOf("state"), risky, "write state BACKUP on one of them", "both nodes start as MASTER, so both briefly have the addresses whenever this one starts")
 	}
 	d.addresses(a, b)
 }
@@ -207,11 +207,11 @@ func (d *doctor) addresses(a, b *instance) {
 			o := others[v.prefix.Addr()]
 			switch {
 			case o == nil:
-				d.say(v.line.At, broken, "write the same addresses on every node", "%s is missing in %s (%s): after a failover nobody has it", v.prefix.Addr(), x.to.name, x.to.at)
+				d.say(v.line.At, broken, "list the same addresses on every node", "%s is missing from %s (%s), so no node has it after a failover", v.prefix.Addr(), x.to.name, x.to.at)
 			case x.from == b && o.prefix.Bits() != v.prefix.Bits():
-				d.say(v.line.At, broken, "write the same length on every node", "the network of %s is /%d here and /%d in %s: after a failover other hosts are out of reach", v.prefix.Addr(), v.prefix.Bits(), o.prefix.Bits(), printable(o.line.At.String()))
+				d.say(v.line.At, broken, "use the same prefix length on every node", "the prefix length of %s is /%d here and /%d in %s, so some hosts are unreachable after a failover", v.prefix.Addr(), v.prefix.Bits(), o.prefix.Bits(), printable(o.line.At.String()))
 			case x.from == b && o.plain != v.plain:
-				d.say(v.line.At, risky, "write it in the same block on every node", "%s is in virtual_ipaddress on one node and in virtual_ipaddress_excluded on the other one", v.prefix.Addr())
+				d.say(v.line.At, risky, "put it in the same block on every node", "%s is in virtual_ipaddress on one node and in virtual_ipaddress_excluded on the other", v.prefix.Addr())
 			}
 		}
 	}
@@ -244,9 +244,9 @@ func (d *doctor) weights(u *unit, have []*instance) {
 		ill := top - max(w, -w)
 		switch {
 		case ill >= second:
-			d.say(t.line.At, broken, fmt.Sprintf("write weight %d, or none at all", -(best.priority-next.priority+10)), "the check %s cannot move %s: when it fails, this node has priority %d, and the next one has %d", t.name(), u.name, ill, second)
+			d.say(t.line.At, broken, fmt.Sprintf("use weight %d, or remove the weight", -(best.priority-next.priority+10)), "the check %s cannot trigger a failover of %s: when it fails, this node has priority %d and the next node has %d", t.name(), u.name, ill, second)
 		case next.stays() != nil:
-			d.say(t.line.At, broken, "write no weight: then the node gives the addresses up when the check fails", "the check %s cannot move %s: it lowers the priority, and with nopreempt the other node does not mind", t.name(), u.name)
+			d.say(t.line.At, broken, "remove the weight, so that the node releases the addresses when the check fails", "the check %s cannot trigger a failover of %s: it only lowers the priority, which the other node ignores because of nopreempt", t.name(), u.name)
 		}
 	}
 }

@@ -54,8 +54,8 @@ func (s *service) pick(w *watched, events []string) (taken *command) {
 		case slices.Equal(c.argv, taken.argv) && c.user == taken.user && c.group == taken.group:
 			s.tell(c.line.At, Otherwise, c.label(), "the hook of "+taken.line.Name()+" runs the same command, but only on the node that was active")
 		default:
-			s.tell(c.line.At, Otherwise, c.label(), "this script is not run. hanode has one event for a service that leaves a node, whatever the reason, and runs the script of "+
-				taken.line.Name()+" for it. Add to that script what must also happen after a failure or shutdown")
+			s.tell(c.line.At, Otherwise, c.label(), "this script is not run. hanode has a single event for a service that leaves a node, whatever the reason, and runs the script of "+
+				taken.line.Name()+" for it. Add anything that must also happen after a failure or shutdown to that script")
 		}
 	}
 	return taken
@@ -104,10 +104,10 @@ func (s *service) hook(ws []*watched, at, state string, written map[string]strin
 	if at == "after-stop" {
 		how += ". It does not run on a node that has crashed, so make anything that must not run on two nodes a process of the service"
 	} else if s.vips == 0 {
-		how += ". The service has no vip: hanode cannot fence an address that this script moves"
+		how += ". The service has no vip, and hanode cannot fence an address that this script moves"
 	}
 	if repeated {
-		how += ". Another instance names the same command, and it runs only once"
+		how += ". Another instance has the same command, which runs only once"
 	} else if s.full(first.line.At, first.label()) || !s.add(first.line.At, Otherwise, first.label(), how, fmt.Sprintf("hook %s {\nat = %s\n%s\ntimeout = \"1m\"\n}", quote(name), quote(at), r.keys())) {
 		for _, c := range all[1:] {
 			s.tell(c.line.At, Missing, c.label(), "its hook could not be written")
@@ -132,7 +132,7 @@ func (s *service) leaving(c *command) {
 		say(Otherwise, "it runs whenever the service leaves a node, also at a planned switchover, and never on a standby")
 		return
 	case event == "notify":
-		say(Otherwise, "it is told MASTER or BACKUP, never FAULT or STOP, and its last argument is the same on all nodes")
+		say(Otherwise, "it is called with MASTER or BACKUP, never with FAULT or STOP, and its last argument is the same on all nodes")
 	}
 	if c.role != nil {
 		say(Missing, fmt.Sprintf("it sets a replication role (%v). %s, so a node that crashed as master returns as a second master. Set the replica role at boot, in the database's configuration or a systemd unit", c.role, notAtStart))

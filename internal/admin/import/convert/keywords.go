@@ -37,14 +37,14 @@ const (
 	noSNMP    = "hanode has no SNMP or D-Bus interface, so monitoring that uses it gets no data. Use its metrics or an alert block"
 	noFile    = "the file no longer affects failover. Write an exec check that reads it; to take a node out of service, run hanode member drain NODE"
 	noBFD     = "hanode does not use BFD, so losing this peer causes no failover. To watch a router, write a check with ping = \"ADDRESS\""
-	namespace = "hanode serves the network namespace in which its daemon runs"
+	namespace = "hanode uses the network namespace in which its daemon runs"
 )
 
 var globalWords = table("in global_defs",
 	fate{words: "notification_email notification_email_from smtp_server smtp_alert smtp_alert_vrrp script_user enable_script_security"},
-	fate{"router_id", NotNeeded, "a node has the name with which it joined the cluster"},
-	fate{"smtp_helo_name smtp_connect_timeout", NotNeeded, "hanode hands mail to the local mail server"},
-	fate{"no_email_faults", Otherwise, "hanode also mails alarms about failures. Set severity in the alert block to receive fewer"},
+	fate{"router_id", NotNeeded, "a node keeps the name that it joined the cluster with"},
+	fate{"smtp_helo_name smtp_connect_timeout", NotNeeded, "hanode sends email through the local mail server"},
+	fate{"no_email_faults", Otherwise, "hanode also sends email for alarms about failures. Set severity in the alert block to receive fewer"},
 	fate{"set_supplementary_groups", NotNeeded, "hanode gives a program the supplementary groups of its user"},
 	fate{"umask", Otherwise, "hooks and checks do not inherit this umask. Set it in the scripts if they create private files"},
 	fate{"vrrp_startup_delay vrrp_delay_after_boot", Otherwise, "a node can take over as soon as it has rejoined the cluster, without this delay"},
@@ -77,20 +77,20 @@ var instanceWords = table("in vrrp_instance",
 	fate{words: watching + " state priority interface virtual_router_id virtual_ipaddress virtual_ipaddress_excluded nopreempt preempt preempt_delay use_vmac use_vmac_addr"},
 	fate{"authentication auth_hmac unicast_src_ip unicast_peer mcast_src_ip mcast_dst_ip version native_ipv6 check_unicast_src unicast_fault_no_peer unicast_ttl old_unicast_checksum " +
 		"track_src_ip skip_check_adv_addr lower_prio_no_advert higher_prio_send_advert v3_checksum_as_v2 owner_ignore_adverts timer_expired_backup thread_timer_expired vmac_xmit_base", NotNeeded, noVRRP},
-	fate{"advert_int down_timer_adverts", Otherwise, "the cluster's profile sets how soon a dead node is detected. By default it is the fastest profile that all members can keep"},
+	fate{"advert_int down_timer_adverts", Otherwise, "the cluster's profile determines how quickly a failed node is detected. The default is the fastest profile that all members can sustain"},
 	fate{"garp_master_delay garp_master_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_master_refresh_repeat", NotNeeded, announce},
 	fate{"garp_master_refresh garp_extra_if vmac_garp_intvl", Otherwise, noRefresh},
 	fate{"promote_secondaries debug notify_priority_changes kernel_rx_buf_size linkbeat_use_polling", NotNeeded, itsOwn},
 	fate{"accept", NotNeeded, "the addresses of a service always accept traffic"},
-	fate{"no_virtual_ipaddress", NotNeeded, "a service needs no address"},
+	fate{"no_virtual_ipaddress", NotNeeded, "a service does not need an address"},
 	fate{"dont_track_primary", Otherwise, "hanode moves the service when the interface of one of its addresses loses its link"},
 	fate{"strict_mode", Otherwise, strict},
 	fate{"lvs_sync_daemon_interface", Otherwise, ipvsSync},
-	fate{"virtual_routes virtual_rules", Missing, `a spec has no routes yet, so nothing in this block is set. Add them in a hook (at = "after-announce"), and remove them in one at "after-stop"`},
+	fate{"virtual_routes virtual_rules", Missing, `a spec does not support routes, so nothing in this block is applied. Add them in a hook with at = "after-announce", and remove them in a hook with at = "after-stop"`},
 	fate{"track_file", Missing, noFile},
 	fate{"track_bfd", Missing, noBFD},
 	fate{"no_accept", Missing, "the addresses accept connections on every port that a program listens on. Use the firewall to block them"},
-	fate{"vrf use_ipvlan", Missing, "hanode does not create or select this device. Name the interface in the vip block"},
+	fate{"vrf use_ipvlan", Missing, "hanode does not create or select this device. Set interface in the vip block"},
 	fate{"notify_master_rx_lower_pri notify_deleted", Missing, "hanode has no such event, so the script is never run"},
 )
 

@@ -130,7 +130,7 @@ func TestCheckScriptsAreRead(t *testing.T) {
 		"su - pg -c 'pg_ctl start'":                                  background,
 		"systemctl restart haproxy":                                  service,
 		"service haproxy start":                                      service,
-		"pidof x &>/dev/null":                                        "it gives bash syntax to sh (&> at /c:2)",
+		"pidof x &>/dev/null":                                        "it runs bash syntax with sh (&> at /c:2)",
 		"# systemctl stop keepalived\necho 'killall keepalived &'":   "",
 		"killall -0 haproxy && nginx -t 2>&1 || exit 1":              "",
 		"pkill -f helper >>/var/log/keepalived.log":                  "",
@@ -196,7 +196,7 @@ func TestEachLineKeepsItsMeaningOrIsReported(t *testing.T) {
 		"global_defs { notification_email { root } } | VI( smtp_alert | }":       {`mail = "root@localhost"`, "!not-carried"},
 		"global_defs { | smtp_alert | notification_email { a@example.org } | } | VI( smtp_alert off | }": {"!mail = \"a@"},
 		"global_defs { | enable_snmp_keepalived | lvs_process_name x | } | VI( no_virtual_ipaddress | }": {"!finding"},
-		"VI( priority high | state SLAVE | authentication { | auth_type PASS; | } | }":                   {"priority needs a whole number from 1 to 255", "state needs MASTER or BACKUP", "auth_type needs PASS or AH"},
+		"VI( priority high | state SLAVE | authentication { | auth_type PASS; | } | }":                   {"priority requires a whole number from 1 to 255", "state requires MASTER or BACKUP", "auth_type requires PASS or AH"},
 	} {
 		got, _ := imported(t, m, text)
 		expect(t, text, got, wants...)

@@ -90,7 +90,7 @@ type group struct {
 
 const maxRecipients = 100
 
-var tooMany = fmt.Sprintf("a cluster has at most %d services", cluster.MaxServices)
+var tooMany = fmt.Sprintf("a cluster can have at most %d services", cluster.MaxServices)
 
 func (n *node) tell(at place, kind Kind, what, how string) {
 	n.told = append(n.told, Told{at, kind, printable(what), how})
@@ -117,18 +117,18 @@ func (n *node) keyword(words *keywords, s *statement) bool {
 			if near := words.meantBy(s.Name()); near != "" {
 				do = "did you mean " + near + "?"
 			}
-			n.find(s.At, broken, "keepalived does not know "+strconv.Quote(printable(s.Name()))+" "+words.in+", and continues without it", do)
+			n.find(s.At, broken, "keepalived does not recognize "+strconv.Quote(printable(s.Name()))+" "+words.in+" and ignores it", do)
 		}
 		n.tell(s.At, Missing, s.String(), "keepalived has no such keyword "+words.in)
 		return false
 	}
 	if want := expected(s); want != "" {
-		n.ignored(s, Missing, s.Name()+" needs "+want, "correct the value")
+		n.ignored(s, Missing, s.Name()+" requires "+want, "correct the value")
 		return false
 	}
 	switch {
 	case f.kind == Otherwise && off(s):
-		n.tell(s.At, NotNeeded, s.String(), "it is switched off")
+		n.tell(s.At, NotNeeded, s.String(), "it is disabled")
 	case f.kind != "":
 		n.tell(s.At, f.kind, s.String(), f.how)
 	}
@@ -207,13 +207,13 @@ func (n *node) global(g *statement) {
 			n.users = append(n.users, s)
 		case "enable_script_security":
 			n.secure = s
-			n.tell(s.At, Otherwise, s.String(), "the import leaves out scripts that keepalived would refuse on this machine, but hanode does not repeat that test. Keep scripts that root runs writable only by root")
+			n.tell(s.At, Otherwise, s.String(), "the import omits scripts that keepalived would refuse on this machine, but hanode does not repeat that test. Make sure that scripts run by root are writable only by root")
 		case "set_supplementary_groups":
 			n.supplementary = !off(s)
 		case "notification_email":
 			for _, line := range s.Block {
 				if n.recipients += len(line.Words); n.recipients > maxRecipients {
-					n.tell(line.At, Missing, line.String(), fmt.Sprintf("the import carries at most %d recipients. Use a mailing list", maxRecipients))
+					n.tell(line.At, Missing, line.String(), fmt.Sprintf("at most %d recipients are imported. Use a mailing list", maxRecipients))
 				} else {
 					n.mails = append(n.mails, line)
 				}
@@ -287,10 +287,10 @@ func (n *node) resolveGroups() {
 			for _, name := range line.Words {
 				switch i := n.byName[name]; {
 				case i == nil:
-					n.find(line.At, broken, fmt.Sprintf("the group %s names %s, and there is no such instance", printable(g.name), printable(name)), "correct the name")
+					n.find(line.At, broken, fmt.Sprintf("the group %s lists %s, but there is no such instance", printable(g.name), printable(name)), "correct the name")
 					n.tell(line.At, Missing, name, "there is no such instance")
 				case of[name] != g:
-					n.ignored(line, Missing, printable(name)+" is already in another group", "name each instance in one group")
+					n.ignored(line, Missing, printable(name)+" is already in another group", "list each instance in only one group")
 				default:
 					members, owner = members+1, owner || i.priority == 255
 					n.tell(line.At, Carried, name, "the instances of a group become one service")
@@ -325,7 +325,7 @@ func (n *node) groupOf() map[string]*group {
 func (n *node) instance(b *statement) {
 	switch {
 	case n.byName[b.Arg(1)] != nil:
-		n.ignored(b, Missing, "an instance of this name is already defined", "give each instance a name of its own")
+		n.ignored(b, Missing, "an instance of this name is already defined", "give each instance a unique name")
 		return
 	case len(n.instances) == cluster.MaxServices:
 		n.tell(b.At, Missing, b.String(), tooMany)
@@ -393,9 +393,9 @@ func (n *node) authentication(i *instance, b *statement) {
 	for _, s := range b.Block {
 		switch want := expected(s); {
 		case authWords.fates[s.Name()] == nil:
-			n.find(s.At, broken, "keepalived does not know this keyword in authentication", "write auth_type or auth_pass")
+			n.find(s.At, broken, "keepalived does not recognize this keyword in authentication", "write auth_type or auth_pass")
 		case want != "":
-			n.find(s.At, broken, "keepalived ignores this line: "+s.Name()+" needs "+want, "correct the value")
+			n.find(s.At, broken, "keepalived ignores this line: "+s.Name()+" requires "+want, "correct the value")
 		case s.Name() == "auth_type":
 			kind = s.Arg(1)
 		default:

@@ -131,13 +131,13 @@ func (s *service) together(runs []run) (all run, differ bool) {
 }
 
 // perNode is added to a report if together found a difference.
-const perNode = ". The nodes' files differ, so it runs on each node only what that node's file says"
+const perNode = ". The nodes' files differ, so each node runs only the command from its own file"
 
 // remarks reports what was found in a command.
 func (s *service) remarks(c *command) {
 	if c.from != nil {
 		s.usedUsers[c.from] = true
-		s.tell(c.from.At, Carried, c.from.String(), "the user of each check and hook that names no other")
+		s.tell(c.from.At, Carried, c.from.String(), "the default user for checks and hooks")
 	}
 	for _, r := range c.remarks {
 		s.tell(c.line.At, r.kind, c.label(), r.text)

@@ -139,21 +139,21 @@ func (c *command) find(warning bool, do, format string, args ...any) {
 // examine reads a command and the scripts that it runs, and notes how they behave differently under hanode.
 func (n *node) examine(c *command) {
 	if len(c.argv) == 0 || c.argv[0] == "" {
-		c.refused = "it names no program"
+		c.refused = "it does not specify a program"
 		return
 	}
 	n.examineAccount(c)
 	if c.check != "" && len(c.rest) > 0 {
-		c.find(broken, fmt.Sprintf("write it in quotes: script \"%s\"", printable(strings.Join(c.line.Words[1:], " "))), "runs %s without its arguments, because they are outside the quotes", printable(c.argv[0]))
-		c.remark(Otherwise, "hanode passes the arguments that are outside the quotes. keepalived dropped them, so the check can have another result")
+		c.find(broken, fmt.Sprintf("put the whole command in quotes: script \"%s\"", printable(strings.Join(c.line.Words[1:], " "))), "runs %s without its arguments, because they are outside the quotes", printable(c.argv[0]))
+		c.remark(Otherwise, "hanode passes the arguments that are outside the quotes. keepalived dropped them, so the result of the check can differ")
 	}
 	switch {
 	case strings.HasPrefix(c.text, "<"):
 	case forShell(c.argv):
-		c.find(broken, "put the command in a script that begins with #!/bin/bash, and name that script", "is written for a shell, but keepalived runs none: %s gets %s as arguments", printable(c.argv[0]), printable(strings.Join(c.argv[1:], " ")))
+		c.find(broken, "put the command in a script that starts with #!/bin/bash, and run that script", "uses shell syntax, but keepalived does not use a shell: %s receives %s as arguments", printable(c.argv[0]), printable(strings.Join(c.argv[1:], " ")))
 		c.remark(Otherwise, "hanode runs it with %s, as it was written for a shell. keepalived 2 passed the shell syntax as arguments, so the result can differ", shellFor(c.text))
 	case !strings.Contains(c.argv[0], "/"):
-		c.find(risky, "write its absolute path", "names %s without a path: keepalived takes the first one that it finds", printable(c.argv[0]))
+		c.find(risky, "use its absolute path", "specifies %s without a path, so keepalived runs the first match in PATH", printable(c.argv[0]))
 	}
 	if strings.HasPrefix(c.argv[0], "/") && !forShell(c.argv) {
 		n.examineFile(c)
@@ -183,7 +183,7 @@ func (n *node) examineAccount(c *command) {
 		if c.assumed {
 			c.find(risky, "create the user, or set script_user", "is not run on a node without the user %s, because of enable_script_security. This machine has no such user", defaultUser)
 		} else if c.check == "" && len(c.rest) > 0 {
-			c.find(risky, "if it is an argument, put the whole command in quotes", "takes %s for the name of a user, and is not run on a node without that user. This machine has no such user", printable(c.user))
+			c.find(risky, "if it is an argument, put the whole command in quotes", "treats %s as a user name, and is not run on a node without that user. This machine has no such user", printable(c.user))
 		}
 	case len(u.Others) > 0 && !c.supplementary:
 		c.onlyGroup = cmp.Or(c.group, u.Group)
@@ -211,7 +211,7 @@ func (n *node) examineServer(s *statement) {
 			n.tell(l.At, r.kind, l.String(), r.text)
 		}
 		if c.stops != nil {
-			n.find(l.At, risky, fmt.Sprintf("%s stops keepalived (%v): the node cannot take over again until somebody starts it", l.Name(), c.stops), "use a vrrp_script that exits with status 1 instead")
+			n.find(l.At, risky, fmt.Sprintf("%s stops keepalived (%v), so the node cannot take over again until keepalived is restarted", l.Name(), c.stops), "use a vrrp_script that exits with status 1 instead")
 			n.tell(l.At, Missing, l.String(), fmt.Sprintf("it forces a failover by stopping keepalived (%v). That has no effect on hanode, so the service does not fail over. Add a check for this server to the service", c.stops))
 		}
 	}
@@ -228,7 +228,7 @@ func (n *node) examineFile(c *command) {
 	case s.Binary || s.Unread != "":
 	case !bytes.HasPrefix(s.Text, []byte("#!")):
 		c.bySh = true
-		c.find(risky, "add #!/bin/sh as the first line, without a byte order mark", "runs %s, which has no #! line: keepalived gives it to /bin/sh, and counts \"command not found\" as success", printable(s.Path))
+		c.find(risky, "add #!/bin/sh as the first line, without a byte order mark", "runs %s, which has no #! line. keepalived runs it with /bin/sh, and treats \"command not found\" as success", printable(s.Path))
 		c.remark(Otherwise, "%s has no #! line, so the spec runs it with /bin/sh, as keepalived does. Exit status 126 and 127 now count as failures", printable(s.Path))
 	default:
 		if first, _, _ := bytes.Cut(s.Text, []byte("\n")); bytes.HasSuffix(first, []byte("\r")) {
@@ -288,9 +288,9 @@ func (n *node) examineOwners(c *command) {
 			continue
 		case n.secure != nil && program == c.argv[0]:
 			c.refused = who + ", so enable_script_security keeps keepalived from running it as root. Make it writable only by root and import again"
-			c.find(broken, "chown root and chmod go-w, the directories above it too", "is not run, because of enable_script_security: %s", who)
+			c.find(broken, "run chown root and chmod go-w on the file and its parent directories", "is not run, because of enable_script_security: %s", who)
 		default:
-			c.find(broken, "chown root and chmod go-w, the directories above it too", "runs as root, but %s: anyone who can change it controls this machine", who)
+			c.find(broken, "run chown root and chmod go-w on the file and its parent directories", "runs as root, but %s. Anyone who can change it controls this machine", who)
 		}
 		return
 	}
@@ -301,7 +301,7 @@ func (c *command) judge() {
 	const asProcess = "Run the server as a process of the service instead"
 	isCheck := c.check != ""
 	if s := c.stops; s != nil {
-		c.find(risky, "let a check exit with status 1 instead", "stops keepalived (%v): the node cannot take over again until somebody starts it", s)
+		c.find(risky, "let a check exit with status 1 instead", "stops keepalived (%v), so the node cannot take over again until keepalived is restarted", s)
 		if isCheck && c.stopsFails {
 			c.remark(Otherwise, "it stops keepalived (%v), which has no effect on hanode. Its exit status triggers the failover, and the node stays in the cluster. Remove that command", s)
 		} else {
@@ -314,7 +314,7 @@ func (c *command) judge() {
 	if s := c.background; s != nil {
 		c.find(risky, "let systemd run the server", "starts a process in the background (%v), which nothing supervises", s)
 		if isCheck {
-			c.remark(Missing, "it starts a process in the background (%v). hanode kills that process when the check exits, so the check can succeed while nothing serves. %s", s, asProcess)
+			c.remark(Missing, "it starts a process in the background (%v). hanode kills that process when the check exits, so the check can succeed while the server is not running. %s", s, asProcess)
 		} else {
 			c.remark(Otherwise, "it starts a process in the background (%v). hanode neither supervises nor fences that process, so it can run on two nodes. %s", s, asProcess)
 		}
@@ -332,8 +332,8 @@ func (c *command) judge() {
 		c.remark(Otherwise, "it starts a service (%v). hanode neither supervises nor fences that service, so it can run on two nodes. %s", s, do)
 	}
 	if s := c.bashism; s != nil {
-		c.find(risky, "run it with bash", "gives bash syntax to sh (%v). Where sh is dash, as on Debian and Ubuntu, it has another result: a command with &> always succeeds", s)
-		c.remark(Otherwise, "it gives bash syntax to sh (%v), as under keepalived. Where sh is dash, the result is wrong: a command with &> always succeeds. Run it with bash", s)
+		c.find(risky, "run it with bash", "runs bash syntax with sh (%v). Where sh is dash, as on Debian and Ubuntu, the result differs: a command with &> always succeeds", s)
+		c.remark(Otherwise, "it runs bash syntax with sh (%v), as under keepalived. Where sh is dash, the result is wrong: a command with &> always succeeds. Run it with bash", s)
 	}
 }
 

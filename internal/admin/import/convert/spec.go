@@ -182,7 +182,7 @@ func (w *writer) unit(u *unit) {
 	}
 	for _, g := range u.groups {
 		if g != nil {
-			w.tell(g.at, Carried, "vrrp_sync_group "+g.name, "service "+quote(s.name)+", with everything that its instances have")
+			w.tell(g.at, Carried, "vrrp_sync_group "+g.name, "service "+quote(s.name)+", which combines all instances of the group")
 		}
 	}
 	for _, i := range u.all() {
@@ -219,10 +219,10 @@ func (s *service) failback(u *unit) (keys string) {
 		s.tell(best.at, Otherwise, "preemption", result)
 	case delay != nil:
 		keys = "failback = \"automatic\"\nfailback_after = " + duration(seconds(delay)) + "\n"
-		result = `failback = "automatic" with failback_after = ` + duration(seconds(delay)) + ", as the preferred node says"
+		result = `failback = "automatic" with failback_after = ` + duration(seconds(delay)) + ", as configured on the preferred node"
 	default:
 		keys = "failback = \"automatic\"\n"
-		result = `failback = "automatic": the service returns to the preferred node when that node has been healthy for 10 minutes rather than at once. Set failback_after to change this`
+		result = `failback = "automatic": the service returns to the preferred node after that node has been healthy for 10 minutes, not immediately. Set failback_after to change this`
 		s.tell(best.at, Otherwise, "preemption", result)
 	}
 	for _, i := range u.all() {
@@ -237,7 +237,7 @@ func (s *service) failback(u *unit) (keys string) {
 			case keyword == "state" || keyword == "priority":
 				how = "nodes = " + quoteList(s.names(s.order)) + ", in order of preference"
 			case inForce && (i.master || i.priority == 255):
-				how += ". keepalived ignored this line because of state MASTER or priority 255, and took the addresses back at once"
+				how += ". keepalived ignored this line because of state MASTER or priority 255, and took the addresses back immediately"
 			case inForce:
 				kind = Carried
 			}

@@ -42,7 +42,7 @@ func (t *track) key() string  { return t.kind + " " + t.name() }
 // define reads what scripts and processes have in common. It returns nil if keepalived does not use the block.
 func (n *node) define(kind string, words *keywords, b *statement) *tracked {
 	if n.tracked[kind+" "+b.Arg(1)] != nil {
-		n.ignored(b, Missing, "an earlier block has the same name", "give each block a name of its own")
+		n.ignored(b, Missing, "an earlier block has the same name", "give each block a unique name")
 		return nil
 	}
 	t := &tracked{block: b, lines: map[string]*statement{}, interval: time.Second, fall: 1}
@@ -50,13 +50,13 @@ func (n *node) define(kind string, words *keywords, b *statement) *tracked {
 		switch {
 		case !n.keyword(words, s):
 		case kind == aProcess && t.lines[s.Name()] != nil && (s.Name() == "process" || s.Name() == "weight"):
-			n.ignored(s, NotNeeded, "only the first "+s.Name()+" of a block counts", "remove one of them")
+			n.ignored(s, NotNeeded, "only the first "+s.Name()+" of a block is used", "remove one of them")
 		default:
 			n.replace(t.lines, s.Name(), s)
 		}
 	}
 	if t.lines[kind] == nil {
-		n.ignored(b, Missing, "it names no "+kind, "add a "+kind+" line")
+		n.ignored(b, Missing, "it does not specify a "+kind, "add a "+kind+" line")
 		return nil
 	}
 	if s := t.lines["weight"]; s != nil {
@@ -90,7 +90,7 @@ func (n *node) script(b *statement) {
 
 func (n *node) scriptTime(s *statement) time.Duration {
 	if strings.Contains(s.Arg(1), ".") {
-		n.find(s.At, risky, "keepalived 2.3.0 and older ignore "+s.Name()+" "+printable(s.Arg(1))+", because it is not a whole number", "write whole seconds if a node runs such a version")
+		n.find(s.At, risky, "keepalived 2.3.0 and older ignore "+s.Name()+" "+printable(s.Arg(1))+", because it is not a whole number", "use whole seconds if a node runs such a version")
 	}
 	return seconds(s)
 }

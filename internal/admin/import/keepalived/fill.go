@@ -48,7 +48,7 @@ func (r *reader) lose(at Place, do, format string, args ...any) {
 func (r *reader) spend(at Place, text string) bool {
 	if r.size += len(text) + 32; r.size > MaxText && !r.full {
 		r.full = true
-		r.lose(at, "", "with its definitions and sequences the file is longer than %d bytes: what follows is not read", MaxText)
+		r.lose(at, "", "the file exceeds %d bytes after definitions and sequences are expanded, so the rest was not read", MaxText)
 	}
 	return !r.full
 }
@@ -61,11 +61,11 @@ func (r *reader) file(src Source, depth int) {
 		}
 		text, more := uncomment(raw)
 		if len(text) > MaxLine {
-			r.lose(Place{src.Name, i + 1}, "split or shorten it", "this line is longer than %d bytes and is not read", MaxLine)
+			r.lose(Place{src.Name, i + 1}, "split or shorten it", "this line is longer than %d bytes and was not read", MaxLine)
 			continue
 		}
 		if strings.Contains(text, "\u00a0") {
-			r.say(Place{src.Name, i + 1}, "write ordinary spaces", "there are no-break spaces in this line, which keepalived takes for letters")
+			r.say(Place{src.Name, i + 1}, "replace them with regular spaces", "this line contains non-breaking spaces, which keepalived does not treat as white space")
 			text = strings.Trim(strings.ReplaceAll(text, "\u00a0", " "), " \t")
 		}
 		if d := r.begun; d != nil {
@@ -96,7 +96,7 @@ var (
 // take reads one line. more: the next line of the file goes on with it, if it is a definition.
 func (r *reader) take(at Place, text string, more bool, depth int) {
 	if depth > MaxIncludes {
-		r.lose(at, "", "definitions or files are used within each other more than %d deep: this is not read", MaxIncludes)
+		r.lose(at, "", "definitions or included files are nested more than %d levels deep, so this line was not read", MaxIncludes)
 		return
 	}
 	for {
@@ -142,12 +142,12 @@ func (r *reader) take(at Place, text string, more bool, depth int) {
 			break
 		}
 		if text = next; len(text) > MaxLine {
-			r.lose(at, "", "with its definitions this line is longer than %d bytes: it is not read", MaxLine)
+			r.lose(at, "", "this line exceeds %d bytes after definitions are expanded, so it was not read", MaxLine)
 			return
 		}
 	}
 	if more {
-		r.say(at, "write it in one line", `this line ends with \, and keepalived does not go on with it in the next one`)
+		r.say(at, "put it on one line", `this line ends with \, but keepalived does not join it with the next line`)
 	}
 	if includesRE.MatchString(text) {
 		r.include(at, text, depth)
@@ -249,7 +249,7 @@ func (r *reader) repeat(at Place, text string, depth int) {
 	if m := sequenceRE.FindStringSubmatch(text); m != nil {
 		numbers := r.numbers(at, m[3])
 		if len(numbers) != 3 {
-			r.lose(at, "write ~SEQ(NAME, FIRST, STEP, LAST)", "this sequence has no beginning and end")
+			r.lose(at, "write ~SEQ(NAME, FIRST, STEP, LAST)", "this sequence has no start and end values")
 			return
 		}
 		base := 10
@@ -267,7 +267,7 @@ func (r *reader) repeat(at Place, text string, depth int) {
 	}
 	m := listRE.FindStringSubmatch(text)
 	if m == nil {
-		r.lose(at, "", "this sequence cannot be read")
+		r.lose(at, "", "cannot parse this sequence")
 		return
 	}
 	names, rest = strings.Trim(m[1], "{}"), m[3]
@@ -332,11 +332,11 @@ func (r *reader) numbers(at Place, text string) (out []int64) {
 func (r *reader) include(at Place, text string, depth int) {
 	w, _ := plain(text)
 	if len(w) != 2 {
-		r.lose(at, "name one file or pattern", "include has %d values", len(w)-1)
+		r.lose(at, "specify one file or pattern", "include has %d arguments", len(w)-1)
 		return
 	}
 	if r.Open == nil {
-		r.lose(at, "", "%s is not read", w[1])
+		r.lose(at, "", "%s was not read", w[1])
 		return
 	}
 	// A pattern that matches nothing counts as a file too, because each search reads a directory.
@@ -347,7 +347,7 @@ func (r *reader) include(at Place, text string, depth int) {
 	first := true
 	for s, err := range r.Open(at.File, w[1]) {
 		if err != nil {
-			r.lose(at, "copy it to the same relative path next to this file", "%s is not read: %v", w[1], err)
+			r.lose(at, "copy it to the same relative path next to this file", "cannot read %s: %v", w[1], err)
 			return
 		}
 		if !first {
@@ -358,7 +358,7 @@ func (r *reader) include(at Place, text string, depth int) {
 		}
 		if first = false; r.raw+len(s.Text) > MaxText {
 			r.full = true
-			r.lose(at, "include fewer or smaller files", "the included files have more than %d bytes in total: %s and the rest of the configuration are not read", MaxText, s.Name)
+			r.lose(at, "include fewer or smaller files", "the included files exceed %d bytes in total, so %s and the rest of the configuration were not read", MaxText, s.Name)
 			return
 		}
 		if r.file(s, depth+1); r.full {
@@ -370,7 +370,7 @@ func (r *reader) include(at Place, text string, depth int) {
 // mayInclude reports whether the limit on included files allows another one.
 func (r *reader) mayInclude(at Place, name string) bool {
 	if r.files >= MaxFiles {
-		r.lose(at, "merge some of the files", "more than %d files are included: %s and later files are not read", MaxFiles, name)
+		r.lose(at, "merge some of the files", "more than %d files are included, so %s and later files were not read", MaxFiles, name)
 	}
 	return r.files < MaxFiles
 }

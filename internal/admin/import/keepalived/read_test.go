@@ -75,20 +75,20 @@ func TestAProgramHasItsArgumentsWithinTheQuotes(t *testing.T) {
 func TestWhatCannotBeReadIsNamedWithItsLineAndTheRestIsRead(t *testing.T) {
 	deep := strings.Repeat("a {\n", MaxDepth+2) + strings.Repeat("}\n", MaxDepth+2) + "z"
 	for _, c := range []struct{ text, want, said string }{
-		{"a {\nb\n\nvrrp_instance V {\nc\n}\n", "a[b] vrrp_instance|V[c]", "4: vrrp_instance begins within the block of a (line 1), where a } is missing"},
-		{"a\n}\nb", "a b", "2: this } closes nothing"},
-		{"\n{\na }", "a", "2: this { belongs to nothing; 3: this } closes nothing"},
-		{"a {\nb", "a[b]", "1: the } of this a is missing"},
-		{"a \"b\nc", "a|b c", "1: a quote is not closed"},
-		{"a \\\nb", "a b", "1: this line ends with \\, and keepalived does not go on with it in the next one"},
-		{"~SEQ(N) x\na", "a", "1: this sequence cannot be read"},
-		{"~SEQ(N, 1, 0, 3) x\na", "a", "1: this sequence has no beginning and end"},
-		{"include x.conf\na", "a", "1: x.conf is not read"},
-		{"include\ninclude a b", "include", "2: include has 2 values"},
-		{deep, strings.Repeat("a[", MaxDepth) + "a" + strings.Repeat("]", MaxDepth) + " z", fmt.Sprintf("%d: blocks lie more than %d deep: what is deeper is not read", MaxDepth+1, MaxDepth)},
+		{"a {\nb\n\nvrrp_instance V {\nc\n}\n", "a[b] vrrp_instance|V[c]", "4: vrrp_instance starts inside the block of a (line 1), which has no closing }"},
+		{"a\n}\nb", "a b", "2: this } has no matching {"},
+		{"\n{\na }", "a", "2: this { does not follow a keyword; 3: this } has no matching {"},
+		{"a {\nb", "a[b]", "1: this a has no closing }"},
+		{"a \"b\nc", "a|b c", "1: a closing quote is missing"},
+		{"a \\\nb", "a b", "1: this line ends with \\, but keepalived does not join it with the next line"},
+		{"~SEQ(N) x\na", "a", "1: cannot parse this sequence"},
+		{"~SEQ(N, 1, 0, 3) x\na", "a", "1: this sequence has no start and end values"},
+		{"include x.conf\na", "a", "1: x.conf was not read"},
+		{"include\ninclude a b", "include", "2: include has 2 arguments"},
+		{deep, strings.Repeat("a[", MaxDepth) + "a" + strings.Repeat("]", MaxDepth) + " z", fmt.Sprintf("%d: blocks are nested more than %d levels deep, and the deeper ones were not read", MaxDepth+1, MaxDepth)},
 		{"a {{ x }} {\nb ${Y:-1} \"${Z}\"\n}", "a|?[b|?|${Z}]", "1: this line has a template variable that was not filled in; 2: this line has a template variable that was not filled in"},
-		{"a\x00b", "", "1: this is no text file"},
-		{"a\u00a0b\n# \u00a0", "a|b", "1: there are no-break spaces in this line, which keepalived takes for letters"},
+		{"a\x00b", "", "1: this is not a text file"},
+		{"a\u00a0b\n# \u00a0", "a|b", "1: this line contains non-breaking spaces, which keepalived does not treat as white space"},
 	} {
 		if got, said := read(c.text, Options{}); got != c.want || strings.Join(said, "; ") != c.said {
 			t.Errorf("%.60q is read as %q, %q, want %q, %q", c.text, got, said, c.want, c.said)
@@ -111,7 +111,7 @@ func TestFilesOfOtherSystemsAreReadAsTheyWereMeant(t *testing.T) {
 	}
 	for name, c := range map[string]struct{ text, said string }{
 		"Windows": {strings.ReplaceAll(text, "\n", "\r\n"), ""}, "Latin-1": {strings.ReplaceAll(text, "é", "\xe9"), ""},
-		"old Macs": {strings.ReplaceAll(text, "\n", "\r"), "carriage return alone"}, "byte order mark": {"\ufeff" + text, "byte order mark"},
+		"old Macs": {strings.ReplaceAll(text, "\n", "\r"), "CR line endings"}, "byte order mark": {"\ufeff" + text, "byte order mark"},
 		"UTF-16": {wide(0xfeff, false), "UTF-16"}, "UTF-16, big end first": {wide(0xfeff, true), "UTF-16"},
 	} {
 		got, said := read(c.text, Options{})
@@ -136,7 +136,7 @@ func TestIncludedFilesStandInTheirPlace(t *testing.T) {
 	if got, said := read("a\nincludea conf.d/*.conf\ne$X", Options{Open: open}); got != "a b[d] c e9" || len(said) > 0 {
 		t.Errorf("%q, %q", got, said)
 	}
-	if got, said := read("include nothing\na", Options{Open: open}); got != "a" || len(said) != 1 || said[0] != "1: nothing is not read: there is none" {
+	if got, said := read("include nothing\na", Options{Open: open}); got != "a" || len(said) != 1 || said[0] != "1: cannot read nothing: there is none" {
 		t.Errorf("%q, %q", got, said)
 	}
 	if _, said := read("include self", Options{Open: open}); len(said) == 0 {

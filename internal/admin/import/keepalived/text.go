@@ -12,7 +12,7 @@ import (
 func (r *reader) linesOf(src Source) []string {
 	b, first := src.Text, Place{src.Name, 1}
 	if len(b) > MaxFile {
-		r.lose(first, "", "the file is larger than %d bytes and is not read", MaxFile)
+		r.lose(first, "", "the file is larger than %d bytes and was not read", MaxFile)
 		return nil
 	}
 	text, wide := fromUTF16(b)
@@ -20,7 +20,7 @@ func (r *reader) linesOf(src Source) []string {
 	case wide:
 		r.say(first, "save it as UTF-8", "the file is UTF-16, which keepalived cannot read")
 	case bytes.IndexByte(b, 0) >= 0:
-		r.lose(first, "", "this is no text file")
+		r.lose(first, "", "this is not a text file")
 		return nil
 	case utf8.Valid(b):
 		text = string(b)
@@ -34,11 +34,11 @@ func (r *reader) linesOf(src Source) []string {
 	if t, marked := strings.CutPrefix(text, "\ufeff"); marked {
 		text = t
 		if !wide && strings.Trim(text, " \t\r\n") != "" && !strings.HasPrefix(strings.TrimLeft(text, " \t"), "!") && !strings.HasPrefix(strings.TrimLeft(text, " \t"), "#") {
-			r.say(first, "save it as UTF-8 without a byte order mark", "the file begins with a byte order mark, which keepalived takes for a part of the first word")
+			r.say(first, "save it as UTF-8 without a byte order mark", "the file starts with a byte order mark, which keepalived treats as part of the first word")
 		}
 	}
 	if strings.Contains(text, "\r") && !strings.Contains(text, "\n") {
-		r.say(first, "save it with the line ends of Unix (LF)", "the lines end with a carriage return alone: keepalived takes the file for one line")
+		r.say(first, "save it with Unix line endings (LF)", "the file has CR line endings, so keepalived reads it as a single line")
 		text = strings.ReplaceAll(text, "\r", "\n")
 	}
 	lines := strings.Split(text, "\n")

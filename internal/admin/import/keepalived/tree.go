@@ -178,12 +178,12 @@ func (b *builder) statement(at Place, text string) {
 	}
 	w, whole := plain(text)
 	if !whole {
-		b.say(at, "close it in the same line", "a quote is not closed")
+		b.say(at, "close it on the same line", "a closing quote is missing")
 	}
 	s := &Statement{At: at, Words: w, text: text}
 	if len(b.open) > 0 && slices.Contains(outermost, w[0]) {
 		o := b.open[0]
-		b.say(at, "write the } before this line", "%s begins within the block of %s (line %d), where a } is missing", w[0], o.Name(), o.At.Line)
+		b.say(at, "add } before this line", "%s starts inside the block of %s (line %d), which has no closing }", w[0], o.Name(), o.At.Line)
 		b.open = nil
 	}
 	if len(b.open) == 0 {
@@ -199,11 +199,11 @@ func (b *builder) begin(at Place) {
 	switch {
 	case b.tooDeep > 0 || len(b.open) == MaxDepth:
 		if b.tooDeep == 0 {
-			b.problems = note(b.problems, Problem{At: at, What: fmt.Sprintf("blocks lie more than %d deep: what is deeper is not read", MaxDepth), Lost: true})
+			b.problems = note(b.problems, Problem{At: at, What: fmt.Sprintf("blocks are nested more than %d levels deep, and the deeper ones were not read", MaxDepth), Lost: true})
 		}
 		b.tooDeep++
 	case b.last == nil:
-		b.say(at, "remove it, or write before it what it belongs to", "this { belongs to nothing")
+		b.say(at, "remove it, or put a keyword before it", "this { does not follow a keyword")
 	default:
 		b.last.IsBlock = true
 		b.open = append(b.open, b.last)
@@ -217,7 +217,7 @@ func (b *builder) close(at Place) {
 	case b.tooDeep > 0:
 		b.tooDeep--
 	case len(b.open) == 0:
-		b.say(at, "remove it, or look for a { that is missing above", "this } closes nothing")
+		b.say(at, "remove it, or add the missing { above", "this } has no matching {")
 	default:
 		b.open = b.open[:len(b.open)-1]
 	}
@@ -225,6 +225,6 @@ func (b *builder) close(at Place) {
 
 func (b *builder) end() {
 	for _, s := range b.open {
-		b.say(s.At, "write it where the block ends", "the } of this %s is missing", s.Name())
+		b.say(s.At, "add } at the end of the block", "this %s has no closing }", s.Name())
 	}
 }

@@ -52,7 +52,7 @@ func sharedUnits(next []cluster.ServiceSpec, now *cluster.Spec, node string, pri
 			what = fmt.Sprintf("%s is the same unit as %s, which is process %q of service %s", u.unit, other.unit, other.process, other.service)
 		}
 		out = append(out, spec.Problem{Node: node, Service: u.service, Where: fmt.Sprintf("process %q systemd", u.process), What: what,
-			Remedy: "name each unit only once; for a second copy of the program, create another unit or an instance of a template"})
+			Remedy: "use each unit only once; to run the program twice, create another unit or an instance of a template"})
 	}
 	return out
 }

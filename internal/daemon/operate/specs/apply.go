@@ -26,7 +26,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	in := b.inForce()
 	now, version := in.spec, in.version
 	if r.SpecVersion != 0 && r.SpecVersion != version {
-		return nil, api.Errorf(api.CodeMoved, "apply refused: the spec in force is version %d, this change is based on %d: hanode spec show, then apply again", version, r.SpecVersion)
+		return nil, api.Errorf(api.CodeMoved, "apply refused: the current spec is version %d, but this change is based on version %d. Review it with hanode spec show, then apply again", version, r.SpecVersion)
 	}
 	file := r.File
 	if file == "" {
@@ -105,12 +105,12 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 		b.services.AddRestarts(plan, now, next)
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
 		for _, service := range released {
-			plan.Warnings = append(plan.Warnings, service+" loses its volumes. The files stay on disk until hanode volume release turns them into plain directories")
+			plan.Warnings = append(plan.Warnings, service+" will no longer have volumes. The files remain on disk; hanode volume release converts them to plain directories")
 		}
 		return &api.Outcome{Plan: b.Based(plan), Spec: version}, nil
 	}
 	if len(changes) == 0 && version > 0 && in.source == r.Text {
-		return &api.Outcome{Text: fmt.Sprintf("nothing changes: spec version %d is in force", version), Spec: version, Next: []string{"hanode status"}}, nil
+		return &api.Outcome{Text: fmt.Sprintf("no changes: spec version %d is already in effect", version), Spec: version, Next: []string{"hanode status"}}, nil
 	}
 	in.shared = member.Ask(b.Member, desk.SharedOf) // a service may have left during the checks
 	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
@@ -124,7 +124,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in force", o.Version)}, siteWarnings...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, siteWarnings...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
 
 // inForce is what a new spec is compared with.
@@ -172,7 +172,7 @@ func (b *Orders) stopRemoved(ctx context.Context, next *cluster.Spec, r api.Appl
 		if b.TenantOf(name).No == 0 || b.HeldHere("stop", name) != nil || next.Service(name) != nil {
 			continue
 		}
-		if _, err := b.services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "it is deleted from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {
+		if _, err := b.services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "the service is being removed from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {
 			return err
 		}
 	}
@@ -192,8 +192,8 @@ func (b *Orders) addressesFree(ctx context.Context, now, next *cluster.Spec, fil
 	}
 	for _, m := range moved {
 		if s := st.Service(m.from); s != nil && s.State != api.StateStopped {
-			return api.Refusal("apply refused", fmt.Sprintf("%s goes from %s to %s while %s is served: for a moment both could answer there", m.addr, m.from, m.to, m.from),
-				fmt.Sprintf("stop it for the change: hanode service stop %s ; hanode apply %s ; hanode service start %s", m.from, file, m.from))
+			return api.Refusal("apply refused", fmt.Sprintf("%s cannot move from service %s to %s while %s is running, because both could briefly answer at that address", m.addr, m.from, m.to, m.from),
+				fmt.Sprintf("stop the service during the change: hanode service stop %s ; hanode apply %s ; hanode service start %s", m.from, file, m.from))
 		}
 	}
 	return nil
@@ -213,7 +213,7 @@ func touched(s *cluster.Spec, changes []spec.Change) (yes, no []string) {
 
 func refusedChange(c spec.Change) error {
 	if c.Key == "service" {
-		return api.Refusal("apply refused", fmt.Sprintf("the file is without service %s, which exists", c.Service), "name it to delete it: hanode apply --remove "+c.Service+" FILE")
+		return api.Refusal("apply refused", fmt.Sprintf("the file does not contain the existing service %s", c.Service), "to delete the service, run: hanode apply --remove "+c.Service+" FILE")
 	}
 	return api.Refusal("apply refused", fmt.Sprintf("service %s: %s cannot be changed from %s to %s while the service exists", c.Service, c.Key, c.Old, c.New),
 		"remove the service first: hanode apply --remove "+c.Service+" FILE")
@@ -241,7 +241,7 @@ func diagnostics(ds []spec.Diagnostic) []api.Diagnostic {
 
 // unusable shows what stands in the way of running a spec, each at its line of the text.
 func unusable(file, text string, ps []spec.Problem) error {
-	e := api.Errorf(api.CodeInvalid, "the spec cannot be run")
+	e := api.Errorf(api.CodeInvalid, "the spec cannot be applied")
 	e.Problems = placed(file, text, ps, "error")
 	return e
 }
@@ -296,7 +296,7 @@ func deltaOf(c spec.Change, remove []string) (d api.SpecDelta, warning string) {
 		d.Object, d.Key, _ = strings.Cut(c.Key, " ") // "cluster", "max_failovers"
 	case c.Key == "service" && c.Class == spec.Refused && slices.Contains(remove, c.Service):
 		d.Class = api.ClassNeedsStop
-		warning = c.Service + " is stopped for good and deleted from the spec; the files of its volumes stay"
+		warning = c.Service + " will be stopped and deleted from the spec; the files of its volumes are kept"
 	}
 	return d, warning
 }

@@ -37,8 +37,8 @@ func sameVolumes(now, next *cluster.Spec) error {
 			continue
 		}
 		if a, b := volumeNames(was.Volumes), volumeNames(is.Volumes); !slices.Equal(a, b) {
-			return api.Refusal("apply refused", fmt.Sprintf("service %s has the volumes %s, and would have %s: they share a journal, so that none can come, go or change its place", is.Name,
-				strings.Join(a, ", "), strings.Join(b, ", ")), "leave its volume blocks as they were, in their order; make a directory in one of them, or a service of its own, for what is new")
+			return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change from %s to %s: they share a journal, so volumes cannot be added, removed or reordered", is.Name,
+				strings.Join(a, ", "), strings.Join(b, ", ")), "keep the volume blocks and their order; put new data in a directory of an existing volume, or in a separate service")
 		}
 	}
 	return nil

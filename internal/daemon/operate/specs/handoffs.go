@@ -130,11 +130,11 @@ func (h Host) describe(f handoff.Finding) (what, remedy string) {
 	command, remedy := quoteCommand(f), f.Remedy+h.orAccept()
 	switch f.Kind {
 	case handoff.Daemon:
-		return fmt.Sprintf("%s hands the work to %s, outside the service's cgroup, where hanode cannot fence it", command, f.To), remedy
+		return fmt.Sprintf("%s delegates the work to %s, outside the service's cgroup, where hanode cannot fence it", command, f.To), remedy
 	case handoff.Suspected:
-		return fmt.Sprintf("a script appears to run %s, which hands the work to %s, where hanode cannot fence it. No alarm will report this", command, f.To), remedy
+		return fmt.Sprintf("a script appears to run %s, which delegates the work to %s, where hanode cannot fence it. No alarm will report this", command, f.To), remedy
 	case handoff.Leaves:
-		return fmt.Sprintf("%s leaves the service's cgroup, and this node cannot follow it because %v", command, h.Untracked()), remedy
+		return fmt.Sprintf("%s leaves the service's cgroup, and this node cannot track it because %v", command, h.Untracked()), remedy
 	}
 	return "hanode could not check whether it starts work outside the service's cgroup: " + f.Command, "compare it with the table in docs/concepts/fencing.md"
 }
@@ -153,7 +153,7 @@ func (m machine) alreadyEscaped(sv *cluster.ServiceSpec, h Host, inForce []strin
 		if i := slices.IndexFunc(found, func(f handoff.Finding) bool { return f.Kind == handoff.Leaves }); i >= 0 {
 			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("process %q systemd", p.Name),
 				What:   fmt.Sprintf("%s is already running, and %s moves processes out of its cgroup. hanode cannot fence those that it did not start", p.Systemd, quoteCommand(found[i])),
-				Remedy: fmt.Sprintf("run systemctl stop %s on %s, end its remaining processes (systemd-cgls shows them, usually in user.slice), and apply again", p.Systemd, h.Node)})
+				Remedy: fmt.Sprintf("run systemctl stop %s on %s, kill its remaining processes (systemd-cgls shows them, usually in user.slice), and apply again", p.Systemd, h.Node)})
 		}
 	}
 	return out

@@ -77,7 +77,7 @@ func executable(path, _ string) error {
 		return fmt.Errorf("%s is a directory", path)
 	}
 	if err := unix.Access(path, unix.X_OK); err != nil {
-		return fmt.Errorf("%s is not executable: chmod +x it", path)
+		return fmt.Errorf("%s is not executable (run chmod +x on it)", path)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func digest(path string) (string, error) {
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > maxDigest {
-		return "", fmt.Errorf("%s is no regular file of at most %d MiB", path, maxDigest>>20)
+		return "", fmt.Errorf("%s is not a regular file, or is larger than %d MiB", path, maxDigest>>20)
 	}
 	h := sha256.New()
 	if _, err := io.Copy(h, io.LimitReader(f, maxDigest)); err != nil {

@@ -41,7 +41,7 @@ func sharedMACs(st *state.State, next *cluster.Spec) (out []spec.Problem) {
 			for _, u := range virtual[v.ExplicitMAC()] {
 				if u.service != s.Name && v.MayShareLAN(u.vip) {
 					out = append(out, spec.Problem{Service: s.Name, Where: "vip " + strconv.Quote(v.Prefix.String()),
-						What: fmt.Sprintf("%s is the virtual MAC of service %s", v.MAC, u.service), Remedy: `choose another address, or write mac = "virtual"`})
+						What: fmt.Sprintf("%s is already the virtual MAC address of service %s", v.MAC, u.service), Remedy: `choose another address, or write mac = "virtual"`})
 					break
 				}
 			}

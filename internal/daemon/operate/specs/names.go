@@ -59,8 +59,8 @@ func namesOn(s *cluster.Spec, node string) map[string][]name.Record {
 func (b *Orders) tooNewForCluster(next *cluster.Spec) (out []spec.Problem) {
 	level := member.Ask(b.Member, func(c *decide.Core) uint64 { return c.State().FeatureLevel })
 	for _, need := range next.NeedsLevel(level) {
-		out = append(out, spec.Problem{Service: need.Service, Remedy: "when all members run this version: hanode upgrade finish",
-			What: fmt.Sprintf("%s need feature level %d, and the cluster has %d", need.What, need.Level, level)})
+		out = append(out, spec.Problem{Service: need.Service, Remedy: "upgrade all members, then run: hanode upgrade finish",
+			What: fmt.Sprintf("%s require feature level %d, but the cluster is at level %d", need.What, need.Level, level)})
 	}
 	return out
 }

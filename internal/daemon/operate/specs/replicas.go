@@ -130,7 +130,7 @@ func (b *Orders) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []strin
 	if pinned && !d.Stopped && leaves(d.Active) && slices.Contains(was.Nodes, d.Active) {
 		return api.Refusal("apply refused",
 			fmt.Sprintf("service %s is paused or held on %s, so it would stay there and stop replicating", is.Name, d.Active),
-			fmt.Sprintf("let it move first (hanode resume %s, or hanode service clear %[1]s), then apply this file again", is.Name))
+			fmt.Sprintf("allow it to move first (hanode resume %s, or hanode service clear %[1]s), then apply this file again", is.Name))
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (b *Orders) checkNewSites(ctx context.Context, in *inForce, next *cluster.S
 		if b.CallOne(ctx, s.Peer, desk.CallName, nil, &node) == nil {
 			continue // it drops the service as soon as it receives this spec
 		}
-		why := fmt.Sprintf("%s could not take over %s, because the service still shares its ticket with %s, which does not answer", site, s.Name, s.Peer)
+		why := fmt.Sprintf("%s would not be able to take over %s, because the service still shares its ticket with %s, which is unreachable", site, s.Name, s.Peer)
 		if s.Spec.OtherSite() == site {
 			warnings = append(warnings, fmt.Sprintf("%s. If %s is permanently lost: hanode site remove %[2]s --gone-for-good", why, s.Peer))
 			continue

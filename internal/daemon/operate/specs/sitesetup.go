@@ -89,7 +89,7 @@ func (b *Orders) compareWith(ctx context.Context, next *cluster.Spec, other stri
 		sv := next.Service(name)
 		if len(theirs[name]) == 0 && (len(sv.Processes) > 0 || len(sv.SameFiles) > 0) {
 			warnings = append(warnings, spec.Problem{Service: name, Where: remoteBlock(other), What: "users and same_files were not compared with " + other + ", whose nodes are unreachable or run an older version",
-				Remedy: "compare them yourself; hanode status reports a difference as soon as it can check"})
+				Remedy: "compare them manually; hanode status will report any difference once it can check them"})
 		}
 		problems = append(problems, CompareAcrossSites(sv, slices.Concat(ours[name], theirs[name]))...)
 	}

@@ -67,8 +67,8 @@ func (in *inForce) withAway(r *api.ApplyRequest) string {
 // ownedHere refuses changes to services that another site holds, and says where to make them.
 func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes []spec.Change) error {
 	elsewhere := func(service, holder string) error {
-		return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, which %s holds", service, holder),
-			fmt.Sprintf("apply that change on a node at %s; it reaches this site by itself. A file that you apply here may leave %s out", holder, service))
+		return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, which is owned by site %s", service, holder),
+			fmt.Sprintf("apply the change on a node at %s, and it is copied to this site automatically. You can omit %s from files that you apply here", holder, service))
 	}
 	for _, s := range in.shared {
 		// The same text compiles to more nodes after one has joined.
@@ -81,7 +81,7 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 		case s.State == api.SiteAway:
 			return elsewhere(s.Name, s.Holder)
 		default:
-			return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, and it is not settled which site holds it", s.Name), "hanode site status")
+			return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, but it is not yet known which site owns it", s.Name), "hanode site status")
 		}
 	}
 	for i := range next.Services {
@@ -95,8 +95,8 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 		case s.Home != "" || there != nil && there.Held:
 			return elsewhere(s.Name, other)
 		case there != nil && (in.spec == nil || in.spec.Service(s.Name) == nil):
-			return api.Refusal("apply refused", fmt.Sprintf("%s has the data of an earlier service %s, and the new one would replace them", other, s.Name),
-				fmt.Sprintf("to go on with those data, at %s: hanode site remove %s, hanode site failover %s, then link again; to give them up, there: hanode apply --remove %[3]s FILE", other, in.site, s.Name))
+			return api.Refusal("apply refused", fmt.Sprintf("%s has data from an earlier service named %s, which the new service would overwrite", other, s.Name),
+				fmt.Sprintf("to keep that data, run these commands at %s, then link the sites again: hanode site remove %s ; hanode site failover %s. To discard it, run there: hanode apply --remove %[3]s FILE", other, in.site, s.Name))
 		}
 	}
 	return nil
@@ -104,9 +104,9 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 
 // stillShared refuses to delete a service that the other site may still take over (T14).
 func stillShared(s *desk.Shared) error {
-	remedy := "take its remote block out first (hanode spec edit), then delete it"
+	remedy := "remove its remote block first (hanode spec edit), then delete the service"
 	if s.Remote.Site == "" {
-		remedy = fmt.Sprintf("%s drops it as soon as it is linked, heard and has a quorum: hanode site status. If it never returns: hanode site remove %[1]s --gone-for-good", s.Peer)
+		remedy = fmt.Sprintf("%s releases the service once that site is linked, reachable and has a quorum (see hanode site status). If it is permanently lost: hanode site remove %[1]s --gone-for-good", s.Peer)
 	}
 	return api.Refusal("apply refused", fmt.Sprintf("the file deletes service %s, which %s may still take over", s.Name, s.Peer), remedy)
 }
@@ -130,11 +130,11 @@ func (b *Orders) checkThere(ctx context.Context, next *cluster.Spec, text string
 		}
 	}
 	for _, other := range slices.Sorted(maps.Keys(bySite)) {
-		desk.TellStep(p, "asking %s whether it can run what is new", other)
+		desk.TellStep(p, "validating the changes at %s", other)
 		var found blockCheck
 		if err := b.CallOne(ctx, other, callCheckBlocks, bySite[other], &found); err != nil {
-			found.Warnings = []spec.Problem{{Service: bySite[other][0].Service, Where: remoteBlock(other), What: fmt.Sprintf("%s has not checked this: %v", other, err),
-				Remedy: "it receives the change when it is reachable again. If it takes the service over before that, its older block replaces this change: hanode site status"}}
+			found.Warnings = []spec.Problem{{Service: bySite[other][0].Service, Where: remoteBlock(other), What: fmt.Sprintf("cannot validate the change at %s: %v", other, err),
+				Remedy: "that site receives the change when it is reachable again. If it takes over the service before then, its older service block replaces this change (see hanode site status)"}}
 		} else if len(found.Problems) == 0 {
 			var names []string
 			for _, k := range bySite[other] {
@@ -162,8 +162,8 @@ func (b *Orders) tooSlow(ctx context.Context, next *cluster.Spec) (problems []sp
 			}
 			if written := b.writeRate(ctx, s.Name); written > r.MaxRate {
 				problems = append(problems, spec.Problem{Service: s.Name, Where: "remote " + strconv.Quote(r.Site),
-					What:   fmt.Sprintf("%s writes %d KiB/s now, and max_rate lets %d KiB/s through: the copy would fall ever further behind", s.Name, written>>10, r.MaxRate>>10),
-					Remedy: `raise max_rate, or set compress = true or on_lag = "slow"; if this is a burst, apply again after it`})
+					What:   fmt.Sprintf("%s currently writes %d KiB/s, but max_rate allows only %d KiB/s, so the replication lag would keep growing", s.Name, written>>10, r.MaxRate>>10),
+					Remedy: `raise max_rate, or set compress = true or on_lag = "slow"; if this is a temporary burst, apply again afterward`})
 			}
 		}
 	}
@@ -216,7 +216,7 @@ func (b *Orders) checkBlocks(ctx context.Context, from site.Caller, blocks []sit
 			continue
 		}
 		if strings.HasPrefix(f.Where, "vip") {
-			f.Remedy += fmt.Sprintf("; an address of one site needs sites = [%q]", from.Site)
+			f.Remedy += fmt.Sprintf("; to use an address at only one site, set sites = [%q]", from.Site)
 		}
 		out.Problems = append(out.Problems, f)
 	}
@@ -239,7 +239,7 @@ func (in *inForce) withBlocks(from string, blocks []site.Block) (text string, ch
 		switch known := in.spec != nil && in.spec.Service(k.Service) != nil; {
 		case !k.Held:
 		case known && (here == nil || here.Peer != from):
-			taken = fmt.Errorf("%s has a service %s of its own", in.site, k.Service)
+			taken = fmt.Errorf("%s already has a different service named %s", in.site, k.Service)
 		case known && (here.State != api.SiteAway || k.Term < here.Term): // one of the two has yet to hear of a move
 		case !known || !strings.Contains(text, k.Text):
 			text, changed = withBlock(text, k.Service, k.Text), append(changed, k.Service)
@@ -251,11 +251,11 @@ func (in *inForce) withBlocks(from string, blocks []site.Block) (text string, ch
 func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
 	next, ds := in.parse("spec", text)
 	if len(ds) > 0 {
-		return nil, fmt.Errorf("it does not fit into the spec of %s: %s: %s", in.site, ds[0].Where, ds[0].What)
+		return nil, fmt.Errorf("the service conflicts with the spec of %s: %s: %s", in.site, ds[0].Where, ds[0].What)
 	}
 	// This node understands the text, but older nodes of this site would ignore parts of the compiled spec. A linked site has at least LevelSites.
 	if needs := next.NeedsLevel(max(in.level, cluster.LevelSites)); len(needs) > 0 {
-		return nil, fmt.Errorf("service %s: %s need feature level %d, and site %s has %d. Upgrade its members, then run hanode upgrade finish there",
+		return nil, fmt.Errorf("service %s: %s require feature level %d, but site %s is at level %d. Upgrade its members, then run hanode upgrade finish there",
 			needs[0].Service, needs[0].What, needs[0].Level, in.site, in.level)
 	}
 	return next, nil
@@ -282,7 +282,7 @@ func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	why := fmt.Sprintf("it follows version %d of %s for %s", told.Spec, told.Site, strings.Join(slices.Concat(copied, gone), ", "))
+	why := fmt.Sprintf("copied from version %d at %s for %s", told.Spec, told.Site, strings.Join(slices.Concat(copied, gone), ", "))
 	return &state.Command{Who: copiedBy(told.Site), Reason: why,
 		SpecApply: &state.SpecApply{Base: in.version, Source: []byte(text), Compiled: compiled, Remove: gone, Away: copied},
 		Decision:  &state.Decision{Kind: "apply", OrderedBy: "policy", Outcome: "done", Sentence: fmt.Sprintf("spec version %d: %s", in.version+1, why)}}, taken

@@ -67,9 +67,9 @@ func (b *Orders) reverted(ctx context.Context, other string, services []string) 
 		if theirs == ours {
 			continue
 		}
-		verdict := "never reached " + other + ", and was replaced"
+		verdict := "never reached " + other + " and was replaced"
 		if err != nil || theirs == "" {
-			verdict = "may not have reached " + other + ", and was replaced"
+			verdict = "may not have reached " + other + " and was replaced"
 		}
 		events = append(events, &state.Event{Kind: EventReverted, Object: name, Severity: "warn",
 			Text: fmt.Sprintf("The change that %s made to %s in spec version %d %s by the service block of %s. To see the replaced block, run on %s: hanode spec show %d",

@@ -28,7 +28,7 @@ func (b *Orders) Spec(_ context.Context, n uint64) (*api.SpecText, error) {
 		}
 	})
 	if out == nil {
-		return nil, api.Errorf(api.CodeNotFound, "there is no spec version %d: hanode spec log lists those that are kept", n)
+		return nil, api.Errorf(api.CodeNotFound, "there is no spec version %d; hanode spec log lists the available versions", n)
 	}
 	return out, nil
 }
@@ -68,7 +68,7 @@ func changeText(c spec.Change) string {
 	}
 	switch {
 	case c.New == spec.Present:
-		return what + " new"
+		return what + " added"
 	case c.Old == spec.Present:
 		return what + " deleted"
 	}
@@ -93,7 +93,7 @@ func awaited(now *cluster.Spec, was []string, joined []spec.Member) (out []spec.
 		}
 		for _, r := range now.Services[i].Remotes {
 			if here := func(m spec.Member) bool { return m.Role == cluster.RoleGuest && m.Site == r.Site }; !slices.ContainsFunc(joined, here) {
-				out = append(out, spec.Member{Name: "guests of " + r.Site, Role: cluster.RoleGuest, Site: r.Site})
+				out = append(out, spec.Member{Name: "remote nodes of " + r.Site, Role: cluster.RoleGuest, Site: r.Site})
 				for _, name := range r.Nodes {
 					out = append(out, spec.Member{Name: name, Role: cluster.RoleGuest, Site: r.Site})
 				}

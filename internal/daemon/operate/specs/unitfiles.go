@@ -42,7 +42,7 @@ func readLimited(path string, limit int) ([]byte, error) {
 	case !st.Mode().IsRegular():
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	case st.Size() > int64(limit):
-		return nil, fmt.Errorf("%s is too large: a unit with its drop-ins, or its environment files, may have %d KiB", path, spec.MaxUnitBytes>>10)
+		return nil, fmt.Errorf("%s is too large: the limit for a unit with its drop-ins, or for its environment files, is %d KiB", path, spec.MaxUnitBytes>>10)
 	}
 	return io.ReadAll(io.LimitReader(f, int64(limit)+1))
 }
@@ -132,13 +132,13 @@ func (m machine) dropInDirs(primary string) (dirs []string) {
 func (m machine) files(name string) (string, []spec.UnitFile, error) {
 	name, path := m.fragment(name)
 	if path == "" {
-		return "", nil, api.Errorf(api.CodeNotFound, "there is no unit %s on this machine: systemctl list-unit-files --type service", name)
+		return "", nil, api.Errorf(api.CodeNotFound, "there is no unit %s on this machine (see systemctl list-unit-files --type service)", name)
 	}
 	dropIns := map[string]string{} // the first file of a name hides the others
 	for _, dir := range m.dropInDirs(name) {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ENAMETOOLONG) {
-			return "", nil, fmt.Errorf("read the drop-ins of %s: %w", name, err)
+			return "", nil, fmt.Errorf("cannot read the drop-ins of %s: %w", name, err)
 		}
 		for _, e := range entries {
 			if n := e.Name(); strings.HasSuffix(n, ".conf") && n[0] != '.' && dropIns[n] == "" {
@@ -155,7 +155,7 @@ func (m machine) files(name string) (string, []spec.UnitFile, error) {
 	for _, p := range paths {
 		b, err := readLimited(p, left)
 		if err != nil {
-			return "", nil, fmt.Errorf("read the unit %s: %w", name, err)
+			return "", nil, fmt.Errorf("cannot read unit %s: %w", name, err)
 		}
 		if p == path && len(b) == 0 {
 			return "", nil, fmt.Errorf("%s is masked by %s. Run: systemctl unmask %s", name, p, name)

@@ -34,11 +34,11 @@ type unit struct {
 func (u unit) state() string {
 	switch {
 	case u.enabled && u.running:
-		return "is enabled and runs"
+		return "is enabled and running"
 	case u.running:
 		return "runs"
 	}
-	return "is enabled: it begins at the next boot"
+	return "is enabled and will start at the next boot"
 }
 
 // busy lists them. What cannot be read is left out: it is about a warning.
@@ -112,7 +112,7 @@ func (m machine) besideSystemd(s *cluster.Spec, self string) []api.Obstacle {
 			for _, u := range busy {
 				if p := &sv.Processes[k]; sameProgram(u.argv, p.Start) {
 					out = append(out, api.Obstacle{Service: sv.Name, Where: fmt.Sprintf("process %q start", p.Name),
-						What: fmt.Sprintf("systemd starts %s as well: %s %s", p.Start[0], u.name, u.state()), Remedy: "on " + self + ": systemctl disable --now " + strings.TrimSuffix(u.name, ".service")})
+						What: fmt.Sprintf("systemd also starts %s: %s %s", p.Start[0], u.name, u.state()), Remedy: "on " + self + ": systemctl disable --now " + strings.TrimSuffix(u.name, ".service")})
 				}
 			}
 		}

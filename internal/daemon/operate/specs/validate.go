@@ -36,12 +36,12 @@ func (b *Orders) validateEverywhere(ctx context.Context, next *cluster.Spec, com
 			continue
 		}
 		if p != nil {
-			p(api.Step{Text: "asking " + name + " whether it can run what is new", State: "running"})
+			p(api.Step{Text: "validating the changes on " + name, State: "running"})
 		}
 		v, err := b.validateOn(ctx, name, api.ValidateRequest{Compiled: compiled, Services: services})
 		if err != nil {
-			out = append(out, spec.Problem{Node: name, Where: "node", What: fmt.Sprintf("%s could not be asked whether it can run it: %v", name, err),
-				Remedy: "bring " + name + " back and apply again, or leave it out of nodes = [...]"})
+			out = append(out, spec.Problem{Node: name, Where: "node", What: fmt.Sprintf("cannot validate the spec on %s: %v", name, err),
+				Remedy: "bring " + name + " back online and apply again, or remove it from nodes = [...]"})
 			continue
 		}
 		for _, o := range v.Problems {
@@ -71,7 +71,7 @@ func (b *Orders) unkept(next, now *cluster.Spec) []spec.Problem {
 		t, err = t.WithLease(next.Lease)
 	}
 	if err != nil {
-		return []spec.Problem{{Where: "profile", What: err.Error(), Remedy: "choose another one"}}
+		return []spec.Problem{{Where: "profile", What: err.Error(), Remedy: "choose another profile"}}
 	}
 	var out []spec.Problem
 	members := b.Member.Fitness()
@@ -113,7 +113,7 @@ func (b *Orders) validateOn(ctx context.Context, name string, r api.ValidateRequ
 func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Validation, error) {
 	next, err := cluster.DecodeSpec(r.Compiled)
 	if err != nil {
-		return nil, api.Errorf(api.CodeUsage, "the spec to look at cannot be read: %v", err)
+		return nil, api.Errorf(api.CodeUsage, "cannot read the spec to validate: %v", err)
 	}
 	crowded := append(crowd(next, b.Self), b.tooManyForOlder(next)...) // who asks may be the older one
 	all := slices.Clone(next.Services)
@@ -235,7 +235,7 @@ func crowd(s *cluster.Spec, node string) []spec.Problem {
 		}
 	}
 	if err := vip.Room(addrs); err != nil {
-		return []spec.Problem{{Node: node, Where: "vip", What: err.Error(), Remedy: "let fewer services name " + node + ", or give them fewer addresses"}}
+		return []spec.Problem{{Node: node, Where: "vip", What: err.Error(), Remedy: "assign fewer services to " + node + ", or give them fewer virtual IPs"}}
 	}
 	return nil
 }
@@ -255,7 +255,7 @@ func (b *Orders) tooManyForOlder(next *cluster.Spec) []spec.Problem {
 				continue
 			}
 			if many := carried(next, m.Name); many > olderServices && many > carried(st.Compiled(), m.Name) {
-				out = append(out, spec.Problem{Node: m.Name, Where: "nodes", What: fmt.Sprintf("%s would carry %d services, and its version %s carries %d", m.Name, many, m.Version, olderServices),
+				out = append(out, spec.Problem{Node: m.Name, Where: "nodes", What: fmt.Sprintf("%s would have %d services, but its version %s supports at most %d", m.Name, many, m.Version, olderServices),
 					Remedy: "upgrade " + m.Name + " first"})
 			}
 		}
@@ -282,8 +282,8 @@ func mixed(s *cluster.Spec) []spec.Problem {
 		v := s.Services[i].VIPs
 		for k := range v {
 			if v[k].Announce != v[0].Announce {
-				out = append(out, spec.Problem{Service: s.Services[i].Name, Where: "vip " + v[k].Prefix.String(), What: fmt.Sprintf("announce = %q, and the first address of the service says %q", v[k].Announce, v[0].Announce),
-					Remedy: "give all addresses of a service the same announce"})
+				out = append(out, spec.Problem{Service: s.Services[i].Name, Where: "vip " + v[k].Prefix.String(), What: fmt.Sprintf("announce is %q here, but %q for the first virtual IP of the service", v[k].Announce, v[0].Announce),
+					Remedy: "use the same announce value for all virtual IPs of a service"})
 				break
 			}
 		}

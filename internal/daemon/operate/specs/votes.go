@@ -19,8 +19,8 @@ func checkVotes(st *state.State, next *cluster.Spec) (problems, warnings []spec.
 		refused := now == nil || !now.ExcludesVote(name)
 		switch {
 		case st.FeatureLevel < state.KnowsMachines:
-			p.What = fmt.Sprintf("vote = false needs feature level %d, and the cluster has %d", state.KnowsMachines, st.FeatureLevel)
-			p.Remedy = "when all members run this version: hanode upgrade finish"
+			p.What = fmt.Sprintf("vote = false requires feature level %d, but the cluster is at level %d", state.KnowsMachines, st.FeatureLevel)
+			p.Remedy = "upgrade all members, then run: hanode upgrade finish"
 		case allowed < state.MinVoters:
 			p.What = fmt.Sprintf("vote = false cannot take effect for %s: the cluster needs %d voters to survive a failure, and only %d may vote", name, state.MinVoters, allowed)
 			p.Remedy = "add a node or a witness first, or remove vote = false"

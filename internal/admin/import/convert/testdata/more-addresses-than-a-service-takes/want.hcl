@@ -100,7 +100,7 @@ service "edge" {
   }
 }
 
-# further addresses of edge
+# additional addresses of edge
 service "edge-more" {
   nodes    = ["a", "b"]
   requires = ["edge"]
