@@ -19,6 +19,8 @@ type UnitHost struct {
 	ReadFile     func(path string) ([]byte, error) // of at most MaxUnitBytes
 	IsProgram    func(path string) bool
 	PrimaryGroup func(user string) string // "": the user does not exist
+	// InheritLimits omits prlimit. It is for a rehearsal, whose daemon does not have the raised limits of hanode.service.
+	InheritLimits bool
 }
 
 // UnitResult says what becomes of a directive when hanode starts the program without systemd.
@@ -108,6 +110,9 @@ func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion,
 	c.hooks()
 	if c.process.Start == nil {
 		return nil, fmt.Errorf("%s does not start a program: it has no ExecStart in its [Service] section", name)
+	}
+	if !host.InheritLimits {
+		c.keepPrivilegedLimits()
 	}
 	for _, a := range c.all {
 		if c.results[a].Result == "" {
@@ -248,15 +253,26 @@ func (c *converter) addHook(h cluster.HookSpec, from *assignment) {
 	c.hookList, c.hookFrom = append(c.hookList, h), append(c.hookFrom, from.key)
 }
 
+// commandLines are the commands of the process and the hooks.
+func (c *converter) commandLines() [][]string {
+	all := [][]string{c.process.Start, c.process.Stop}
+	for _, h := range c.hookList {
+		all = append(all, h.Exec)
+	}
+	return all
+}
+
 // unwritable says why the blocks are not a valid spec with the intended strings, or returns "".
 func (c *converter) unwritable(blocks string) string {
 	p := &c.process
-	all := slices.Concat(p.Start, p.Stop, slices.Collect(maps.Values(p.Env)), []string{p.Dir, p.EnvFile})
-	for _, h := range c.hookList {
-		all = append(all, h.Exec...)
-	}
+	all := slices.Concat(slices.Concat(c.commandLines()...), slices.Collect(maps.Values(p.Env)), []string{p.Dir, p.EnvFile})
 	if slices.ContainsFunc(all, func(s string) bool { return !utf8.ValidString(s) || !norm.NFC.IsNormalString(s) }) {
 		return "an argument or variable is not UTF-8 in normal form C, which a spec requires"
+	}
+	for _, argv := range c.commandLines() { // Parse does not see a program behind prlimit
+		if program := cluster.Program(argv); len(program) > 0 && (!strings.HasPrefix(program[0], "/") || strings.HasSuffix(program[0], "/") || strings.ContainsAny(program[0], " \t\n")) {
+			return fmt.Sprintf("the program %q is not an absolute path without spaces", short(program[0]))
+		}
 	}
 	if _, wrong := Parse(c.name, []byte("service \"s\" {\nnodes = [\"a\"]\n"+blocks+"}\n")); len(wrong) > 0 {
 		return "the converted service would not be valid: " + wrong[0].What
@@ -349,12 +365,13 @@ func (c *converter) summary(b *strings.Builder, title string, result UnitResult)
 }
 
 func (c *converter) findings(b *strings.Builder) {
-	c.summary(b, "Carried", UnitCarried)
+	c.summary(b, "Converted", UnitCarried)
 	c.summary(b, "Not needed", UnitHarmless)
 	c.report(b, "LOST without systemd:", UnitNeedsSystemd)
 	c.report(b, "Different without systemd:", UnitDiffers)
 	comment(b, "")
-	comment(b, "Without systemd, only the main process gets the stop signal, and the program inherits the daemon's LimitRTPRIO and LimitMEMLOCK.")
+	comment(b, "Without systemd, only the main process receives the stop signal.")
+	comment(b, "prlimit keeps the unit's limits on real-time priority and locked memory. Without it, the program would inherit the daemon's higher limits.")
 }
 
 func (c *converter) header(b *strings.Builder) {

@@ -3,6 +3,8 @@ package spec
 import (
 	"fmt"
 	"io/fs"
+	"os"
+	"os/exec"
 	"reflect"
 	"slices"
 	"strings"
@@ -30,14 +32,59 @@ var testHost = UnitHost{
 	PrimaryGroup: func(user string) string { return map[string]string{"nobody": "nogroup"}[user] },
 }
 
-// converted converts a unit whose [Service] section has these lines, and compiles the result.
+// converted converts a unit whose [Service] section has these lines, and compiles the result. The commands are returned without prlimit.
 func converted(t *testing.T, lines string, dropIns ...string) (*UnitConversion, cluster.ServiceSpec) {
 	t.Helper()
 	c, err := ConvertUnit(`my-app@a-b\x20c.service`, unitFiles("unit", append([]string{"[Service]\n" + lines}, dropIns...)), testHost)
 	if err != nil {
 		t.Fatalf("%s: %v", lines, err)
 	}
-	return c, mustParse(t, c.Text).Services[0]
+	sv := mustParse(t, c.Text).Services[0]
+	p := &sv.Processes[0]
+	p.Start, p.Stop = cluster.Program(p.Start), cluster.Program(p.Stop)
+	for i := range sv.Hooks {
+		sv.Hooks[i].Exec = cluster.Program(sv.Hooks[i].Exec)
+	}
+	return c, sv
+}
+
+func TestAConvertedUnitDoesNotInheritTheDaemonsLimits(t *testing.T) {
+	for lines, want := range map[string]string{
+		"": "--rtprio=0 --memlock=8388608",
+		"LimitRTPRIO=5:10\nLimitMEMLOCK=infinity": "--rtprio=5:10 --memlock=unlimited",
+		"LimitRTPRIO=infinity\nLimitMEMLOCK=0":    "--rtprio=20 --memlock=0",
+		"LimitMEMLOCK=64K\nLimitMEMLOCK=2M:1M":    "--rtprio=0 --memlock=65536",
+	} {
+		c, _ := converted(t, "ExecStartPre=/bin/pre\nExecStart=app\nExecStop=/bin/stop\n"+lines)
+		sv := mustParse(t, c.Text).Services[0]
+		for program, argv := range map[string][]string{"/bin/pre": sv.Hooks[0].Exec, "/usr/bin/app": sv.Processes[0].Start, "/bin/stop": sv.Processes[0].Stop} {
+			if got := strings.Join(argv, " "); got != "/usr/bin/prlimit "+want+" -- "+program {
+				t.Errorf("%q: got %s, want %s", lines, got, want)
+			}
+		}
+	}
+}
+
+func TestPrlimitAppliesTheConvertedLimits(t *testing.T) {
+	if _, err := os.Stat(cluster.Prlimit); err != nil {
+		t.Skip(err)
+	}
+	c, _ := converted(t, "ExecStart=/bin/cat /proc/self/limits\nLimitMEMLOCK=4K:8K")
+	argv := mustParse(t, c.Text).Services[0].Processes[0].Start
+	out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput()
+	if got := strings.Join(strings.Fields(string(out)), " "); err != nil || !strings.Contains(got, "locked memory 4096 8192 ") || !strings.Contains(got, "realtime priority 0 0 ") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestAProgramBehindPrlimitIsValidated(t *testing.T) {
+	c, _ := converted(t, "ExecStart=app")
+	problems := Validate(mustParse(t, c.Text), NodeEnv{Name: "a", Executable: func(path, _ string) error {
+		return map[string]error{"/usr/bin/app": fs.ErrNotExist}[path]
+	}})
+	if len(problems) != 1 || !strings.Contains(problems[0].What, "/usr/bin/app cannot be executed") {
+		t.Errorf("%v", problems)
+	}
 }
 
 func TestAUnitKeepsItsAccountEnvironmentAndLimits(t *testing.T) {
@@ -87,7 +134,7 @@ TimeoutStopSec=5
 	}) {
 		t.Errorf("hooks:\n%s", strings.Join(hooks, "\n"))
 	}
-	if !strings.Contains(c.Text, "TimeoutStopSec=infinity\n#     -> stop_timeout is at most 24h") {
+	if !strings.Contains(c.Text, "TimeoutStopSec=infinity\n#     -> stop_timeout is limited to 24h") {
 		t.Errorf("the limit of the timeout is not reported:\n%s", c.Text)
 	}
 }
@@ -147,7 +194,7 @@ func TestAUnitThatWouldGainRightsOrNotStartIsLeftToSystemd(t *testing.T) {
 }
 
 func TestEveryOtherLineOfAUnitIsReported(t *testing.T) {
-	reported := []string{"Nice=5", "LimitNOFILE=infinity", "MemoryMax=50%", "KillSignal=SIGRTMIN+3", "TimeoutStartSec=soon", "ExecReload=/bin/true", "ExecStop=/usr/bin/app stop", "no equals sign",
+	reported := []string{"Nice=5", "LimitNOFILE=infinity", "MemoryMax=50%", "MemoryMax=2G", "LimitRTPRIO=99", "LimitMEMLOCK=lots", "KillSignal=SIGRTMIN+3", "TimeoutStartSec=soon", "ExecReload=/bin/true", "ExecStop=/usr/bin/app stop", "no equals sign",
 		"ExecCondition=/bin/true", "Type=oneshot", "[Unit]\nRequires=db.service", "[Unit]\nConditionPathExists=/etc/app", "[Install]\nRequiredBy=x.target", "[service]\nUser=app", "EnvironmentFile=-/no"}
 	for _, lines := range reported {
 		c, _ := converted(t, "ExecStart=app\n"+lines)

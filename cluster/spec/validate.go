@@ -96,6 +96,9 @@ func (c *inspection) executable(where string, argv []string, user string) {
 	if len(argv) == 0 || c.env.Executable == nil {
 		return
 	}
+	if program := cluster.Program(argv); len(program) < len(argv) && strings.HasPrefix(program[0], "/") {
+		c.executable(where, program, user)
+	}
 	if err := c.env.Executable(argv[0], user); err != nil {
 		who := user
 		if who == "" {

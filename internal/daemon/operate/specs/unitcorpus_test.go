@@ -33,6 +33,7 @@ var judgedHarmless = map[string]string{
 // judgedProperties maps a directive that may be carried to the line of systemd's dump that must then be equal.
 var judgedProperties = map[string]string{"User": "User", "Group": "Group", "SupplementaryGroups": "SupplementaryGroups", "UMask": "UMask", "WorkingDirectory": "WorkingDirectory",
 	"KillSignal": "KillSignal", "KillMode": "KillMode", "TimeoutStartSec": "TimeoutStartSec", "TimeoutStopSec": "TimeoutStopSec", "LimitNOFILE": "LimitNOFILE",
+	"LimitRTPRIO": "LimitRTPRIO", "LimitMEMLOCK": "LimitMEMLOCK",
 	"EnvironmentFile": "EnvironmentFile", "AmbientCapabilities": "AmbientCapabilities", "RemainAfterExit": "RemainAfterExit", "RuntimeDirectoryPreserve": "RuntimeDirectoryPreserve"}
 
 var (
@@ -155,10 +156,21 @@ func (j *unitJudge) compile(text string) {
 		j.Fatalf("%v\n%s", wrong, text)
 	}
 	j.process, j.hooks = s.Services[0].Processes[0], s.Services[0].Hooks
-	p := j.process
-	if p.Systemd != "" {
+	if j.process.Systemd != "" {
 		return
 	}
+	limits := "" // what prlimit sets, as directives
+	if program := cluster.Program(j.process.Start); len(program) < len(j.process.Start) {
+		options := j.process.Start[1 : len(j.process.Start)-len(program)-1]
+		limits = strings.NewReplacer("--rtprio", "LimitRTPRIO", "--memlock", "LimitMEMLOCK", "unlimited", "infinity").Replace(strings.Join(options, "\n")) + "\n"
+		j.process.Start = program
+	} else {
+		j.Errorf("the program inherits the daemon's limits:\n%s", text)
+	}
+	for i := range j.hooks {
+		j.hooks[i].Exec = cluster.Program(j.hooks[i].Exec)
+	}
+	p := j.process
 	var argv []string
 	for _, a := range p.Start {
 		argv = append(argv, strings.ReplaceAll(fmt.Sprintf("%q", a), "%", "%%"))
@@ -168,7 +180,7 @@ func (j *unitJudge) compile(text string) {
 		strings.Join(argv, " "), strings.TrimPrefix(p.User, "root"), p.Group, strings.Join(p.Groups, " "), cmp.Or(p.Umask, "0022"), p.NoNewPrivs, strings.Join(p.Capabilities, " "), p.Dir,
 		p.StopSignal, p.StartTimeout.Seconds(), p.StopTimeout.Seconds(), p.FilesMax, p.EnvFile)
 	dir := j.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "rebuilt.service"), []byte(unit), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "rebuilt.service"), []byte(unit+limits), 0o644); err != nil {
 		j.Fatal(err)
 	}
 	j.rebuilt = analyzeUnit(j.T, dir, "rebuilt.service")

@@ -212,7 +212,9 @@ func ConvertUnit(name string) (*spec.UnitConversion, error) {
 // FromUnit writes the service block that starts the program of a unit without systemd, and so without the unit's sandbox. It is for
 // trial runs, which have no systemd.
 func FromUnit(name string) (string, error) {
-	c, err := ConvertUnit(name)
+	host := thisHost
+	host.InheritLimits = true
+	c, err := thisMachine.convert(name, host)
 	if err != nil {
 		return "", err
 	}

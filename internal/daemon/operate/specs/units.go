@@ -110,9 +110,9 @@ func (m machine) besideSystemd(s *cluster.Spec, self string) []api.Obstacle {
 				busy = m.busy()
 			}
 			for _, u := range busy {
-				if p := &sv.Processes[k]; sameProgram(u.argv, p.Start) {
+				if p := &sv.Processes[k]; sameProgram(cluster.Program(u.argv), cluster.Program(p.Start)) {
 					out = append(out, api.Obstacle{Service: sv.Name, Where: fmt.Sprintf("process %q start", p.Name),
-						What: fmt.Sprintf("systemd also starts %s: %s %s", p.Start[0], u.name, u.state()), Remedy: "on " + self + ": systemctl disable --now " + strings.TrimSuffix(u.name, ".service")})
+						What: fmt.Sprintf("systemd also starts %s: %s %s", cluster.Program(p.Start)[0], u.name, u.state()), Remedy: "on " + self + ": systemctl disable --now " + strings.TrimSuffix(u.name, ".service")})
 				}
 			}
 		}

@@ -39,7 +39,7 @@ func TestApplyWarnsOfAUnitOfSystemdWithTheSameProgram(t *testing.T) {
 	elsewhere := process("elsewhere", dir+"/sbin/nginx")
 	elsewhere.Nodes = []string{"b"}
 	got := m.besideSystemd(&cluster.Spec{Services: []cluster.ServiceSpec{process("web", dir+"/sbin/nginx", "-g", "daemon off;"), process("cache", dir+"/sbin/redis"),
-		process("db", dir+"/sbin/mysqld"), process("other", "/bin/sh", "/srv/other"), process("app", "/bin/sh", "/srv/app"), elsewhere}}, "a")
+		process("db", cluster.Prlimit, "--rtprio=0", "--", dir+"/sbin/mysqld"), process("other", "/bin/sh", "/srv/other"), process("app", "/bin/sh", "/srv/app"), elsewhere}}, "a")
 	var said []string
 	for _, o := range got {
 		said = append(said, o.Service+": "+o.Remedy)
