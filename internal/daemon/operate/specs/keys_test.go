@@ -72,7 +72,7 @@ func TestASiteWithOlderNodesDoesNotCopyKeysThatTheyWouldIgnore(t *testing.T) {
 		told := &site.Told{Site: "paris", Blocks: []site.Block{{Service: "db", Held: true,
 			Text: "service \"db\" {\nnodes = [\"a\"]\nvolume \"v\" { path = \"/srv/v\" }\nremote \"lyon\" {}\n" + block + "\n}\n"}}}
 		in := inForce{site: "lyon", level: cluster.LevelSites, members: []spec.Member{{Name: "a", Role: cluster.RoleGuest, Site: "paris"}, {Name: "c", Role: cluster.RoleNode}}}
-		if cmd, err := in.copyOf(told); cmd != nil || err == nil || !strings.Contains(err.Error(), "need feature level 5") {
+		if cmd, err := in.copyOf(told); cmd != nil || err == nil || !strings.Contains(err.Error(), "require feature level 5") {
 			t.Errorf("%s\nat level 4: %v", block, err)
 		}
 		in.level = cluster.LevelMachines

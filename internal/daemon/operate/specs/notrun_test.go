@@ -39,7 +39,7 @@ func TestAPlanNamesWhatIsChangedAndWhatIsDeleted(t *testing.T) {
 		t.Errorf("a key of the cluster: %+v", d)
 	}
 	gone := spec.Change{Service: "web", Key: "service", Old: spec.Present, Class: spec.Refused}
-	if d, warning := deltaOf(gone, []string{"web"}); d.Class != api.ClassNeedsStop || !strings.Contains(warning, "web is stopped") {
+	if d, warning := deltaOf(gone, []string{"web"}); d.Class != api.ClassNeedsStop || !strings.Contains(warning, "web will be stopped") {
 		t.Errorf("a service that is to be deleted: %+v, %q", d, warning)
 	}
 	if d, _ := deltaOf(gone, []string{"mail"}); d.Class != string(spec.Refused) {
