@@ -41,6 +41,7 @@ The exit status is 2 if the file is invalid.`,
 	}
 	o.registerAll(cmd)
 	cmd.Flags().Uint64Var(&o.base, "base", 0, "refuse unless the current spec has this `VERSION`")
+	cli.Alias(cmd.Flags(), "base", "spec-version")
 	return cmd
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -13,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
@@ -59,10 +59,13 @@ func parseAsTyped(root *cobra.Command, line string, whole bool) error {
 	for i, w := range words {
 		words[i] = strings.Trim(w, `'"`)
 	}
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
 	cmd, rest, err := root.Find(words)
 	if err != nil {
 		return err
 	}
+	cmd.InitDefaultHelpFlag()
 	if err := cmd.ParseFlags(rest); err != nil {
 		if strings.Contains(err.Error(), "invalid argument") && strings.ToLower(line) != line || strings.Contains(err.Error(), "needs an argument") && !whole {
 			return nil
@@ -72,13 +75,13 @@ func parseAsTyped(root *cobra.Command, line string, whole bool) error {
 	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 		return fmt.Errorf("%s has no command %s", cmd.CommandPath(), words[0])
 	}
-	if !whole || !cmd.Runnable() {
+	if !whole || !cmd.Runnable() || cmd.Flags().Changed("help") {
 		return nil
 	}
 	if err := cmd.ValidateArgs(cmd.Flags().Args()); err != nil {
 		return err
 	}
-	return cmd.ValidateRequiredFlags()
+	return errors.Join(cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups())
 }
 
 // noCommand begins like a command: the first two are processes that the daemon starts of itself, the last is a sentence of a screen.
@@ -127,11 +130,10 @@ func TestEveryCommandOfTheDocumentsExists(t *testing.T) {
 				}
 				continue
 			case "hanode-witness":
-				root = cli.Group("hanode-witness", "", witness.Commands(e.Env, witness.Funcs{}, "hanode-witness")...)
+				root = witness.Whole(e.Env, witness.Funcs{})
 			}
 			root.SetOut(io.Discard)
 			root.SetErr(io.Discard)
-			root.PersistentFlags().Bool("json", false, "") // cli.Execute gives it to every command
 			if err := parseAsTyped(root, line, typed); err != nil {
 				t.Errorf("%s: %q: %v", file, line, err)
 			}
@@ -157,28 +159,35 @@ func TestEverySpecOfTheDocumentsIsValid(t *testing.T) {
 	}
 }
 
-func TestEveryExampleOfTheHelpIsACommand(t *testing.T) {
-	root := func() *cobra.Command {
-		return commands(newWorld(t).env(strings.NewReader(""), io.Discard, io.Discard))
+func TestEveryCommandHasAnExampleThatParses(t *testing.T) {
+	w := newWorld(t)
+	programs := map[string]func() *cobra.Command{
+		"hanode":         func() *cobra.Command { return commands(w.env(nil, io.Discard, io.Discard)) },
+		"hanode-witness": func() *cobra.Command { return witness.Whole(w.env(nil, io.Discard, io.Discard).Env, witness.Funcs{}) },
 	}
-	seen := 0
-	var look func(*cobra.Command)
-	look = func(cmd *cobra.Command) {
-		for line := range commandsOf("    " + strings.ReplaceAll(cmd.Example, "\n", "\n    ")) {
-			if seen++; strings.HasPrefix(line, "hanode ") {
-				if err := parseAsTyped(root(), line, true); err != nil {
+	for _, root := range programs {
+		for _, cmd := range allCommands(root()) {
+			shown := false
+			for line := range commandsOf("    " + strings.ReplaceAll(cmd.Example, "\n", "\n    ")) {
+				shown = shown || strings.HasPrefix(line+" ", cmd.CommandPath()+" ")
+				if err := parseAsTyped(programs[strings.Fields(line)[0]](), line, true); err != nil {
 					t.Errorf("%s --help: %q: %v", cmd.CommandPath(), line, err)
 				}
 			}
-		}
-		for _, sub := range cmd.Commands() {
-			look(sub)
+			if !shown {
+				t.Errorf("%s has no example of its use", cmd.CommandPath())
+			}
 		}
 	}
-	look(root())
-	if seen < 20 {
-		t.Errorf("only %d examples were found", seen)
+}
+
+// allCommands lists a command and all commands below it.
+func allCommands(cmd *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{cmd}
+	for _, sub := range cmd.Commands() {
+		all = append(all, allCommands(sub)...)
 	}
+	return all
 }
 
 // A flag that was renamed, a command that is gone, an argument that is missing: each is seen.

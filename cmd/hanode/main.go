@@ -63,17 +63,21 @@ func run(ctx context.Context, e *env, args []string) int {
 
 func commands(e *env) *cobra.Command {
 	root := cli.Group("hanode", "High-availability cluster manager for Linux")
-	root.PersistentFlags().StringVar(&e.socket, "socket", firstOf(e.Getenv("HANODE_SOCKET"), api.DefaultSocket), "socket of the daemon ($HANODE_SOCKET)")
-	root.PersistentFlags().StringVar(&e.pass, "pass", e.Getenv("HANODE_PASS"), "operate from another machine, with this operator's pass ($HANODE_PASS)")
+	global := root.PersistentFlags()
+	global.StringVar(&e.socket, "socket", firstOf(e.Getenv("HANODE_SOCKET"), api.DefaultSocket), "`PATH` of the daemon's socket ($HANODE_SOCKET)")
+	global.StringVar(&e.pass, "credential", firstOf(e.Getenv("HANODE_CREDENTIAL"), e.Getenv("HANODE_PASS")), "manage a remote cluster with this credential `FILE` ($HANODE_CREDENTIAL)")
+	cli.FormerName(global, "credential", "pass")
 	for _, g := range []struct {
 		id, title string
 		cmds      []*cobra.Command
 	}{
-		{"look", "See what is:", []*cobra.Command{statusCmd(e), explainCmd(e), eventsCmd(e), alarmCmd(e), checkCmd(e), waitCmd(e), leaderCmd(e), webCmd(e)}},
-		{"move", "Move services:", []*cobra.Command{switchoverCmd(e), failoverCmd(e), failbackCmd(e), approveCmd(e), declineCmd(e), forceCmd(e), recoverCmd(e)}},
-		{"services", "Order services:", []*cobra.Command{serviceCmd(e), pauseCmd(e), resumeCmd(e), specCmd(e), importCmd(e), tryCmd(e), applyCmd(e), volumeCmd(e)}},
-		{"members", "Members:", []*cobra.Command{initCmd(e), tokenCmd(e), joinCmd(e), nodeCmd(e), memberCmd(e), leaveCmd(e), witnessCmd(e), siteCmd(e)}},
-		{"rest", "The rest:", []*cobra.Command{runCmd(e), upgradeCmd(e), backupCmd(e), restoreCmd(e), keyCmd(e), certCmd(e), operatorCmd(e), alertCmd(e), demoCmd(e), debugCmd(e), versionCmd(e), manCmd(e)}},
+		{"inspect", "Inspect:", []*cobra.Command{statusCmd(e), explainCmd(e), eventsCmd(e), alarmCmd(e), checkCmd(e), waitCmd(e), leaderCmd(e), webCmd(e)}},
+		{"services", "Manage services:", []*cobra.Command{applyCmd(e), specCmd(e), serviceCmd(e), volumeCmd(e), pauseCmd(e), resumeCmd(e), tryCmd(e), importCmd(e)}},
+		{"move", "Switchover and failover:", []*cobra.Command{switchoverCmd(e), failoverCmd(e), failbackCmd(e), approveCmd(e), declineCmd(e)}},
+		{"cluster", "Manage the cluster:", []*cobra.Command{initCmd(e), nodeCmd(e), memberCmd(e), tokenCmd(e), joinCmd(e), leaveCmd(e), witnessCmd(e), siteCmd(e)}},
+		{"recovery", "Backup and recovery:", []*cobra.Command{backupCmd(e), restoreCmd(e), forceCmd(e), recoverCmd(e)}},
+		{"maintenance", "Maintenance and security:", []*cobra.Command{upgradeCmd(e), operatorCmd(e), certCmd(e), keyCmd(e), alertCmd(e), debugCmd(e)}},
+		{"other", "Other commands:", []*cobra.Command{runCmd(e), demoCmd(e), versionCmd(e), manCmd(e)}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.id, Title: g.title})
 		for _, c := range g.cmds {
@@ -81,9 +85,11 @@ func commands(e *env) *cobra.Command {
 			root.AddCommand(c)
 		}
 	}
-	answerHabits(root)
-	root.SetHelpCommandGroupID("rest")
-	root.SetCompletionCommandGroupID("rest")
+	addSynonyms(e, root)
+	introduce(root)
+	answerHabits(cli.Program(e.Env, root))
+	root.SetHelpCommandGroupID("other")
+	root.SetCompletionCommandGroupID("other")
 	return root
 }
 

@@ -143,7 +143,9 @@ would cause split brain. Confirm by typing the requested text, or use --yes in a
 	o.register(cmd, siteMoveTimeout) // a person may have to look at the other site first
 	o.registerBase(cmd)
 	o.registerDiscard(cmd)
-	cmd.Flags().StringVar(&req.Name, "guest", "", "remove only this remote `NODE`, which has left the site or was replaced")
-	cmd.Flags().BoolVar(&req.GoneForGood, "gone-for-good", false, "declare the site permanently lost; this site becomes the only owner of services without a remote block")
+	cmd.Flags().StringVar(&req.Name, "remote", "", "remove only this remote `NODE`, which has left the site or was replaced")
+	cmd.Flags().BoolVar(&req.GoneForGood, "permanently", false, "declare the site permanently lost; this site becomes the only owner of services without a remote block")
+	cli.FormerName(cmd.Flags(), "remote", "guest")
+	cli.FormerName(cmd.Flags(), "permanently", "gone-for-good")
 	return cmd
 }

@@ -121,6 +121,7 @@ in the history.`,
 	}
 	o.registerAll(cmd)
 	cmd.Flags().Uint64Var(&o.base, "base", 0, "refuse unless the current spec has this `VERSION`")
+	cli.Alias(cmd.Flags(), "base", "spec-version")
 	return cmd
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +21,7 @@ import (
 const dataDir = "/var/lib/hanode"
 
 type statusOptions struct {
+	service string // "": all
 	watch   bool
 	local   bool
 	every   time.Duration
@@ -30,18 +33,22 @@ type statusOptions struct {
 func statusCmd(e *env) *cobra.Command {
 	var o statusOptions
 	cmd := &cobra.Command{
-		Use:   "status",
+		Use:   "status [SERVICE]",
 		Short: "Show the state of the cluster or of one service",
 		Long: `Shows the members, the services, and what would happen if an active node failed. Without a quorum or
 a running daemon, the command shows the last known state, its age and what the cluster is waiting
 for, and exits with status 4.
 
 With SERVICE, other services and their alarms are omitted, and the exit status is 1 if that service
-is not running. A degraded service counts as running; use --nagios to distinguish it from a
-protected one.`,
-		Example: "  hanode status\n  hanode status db --json\n  hanode status --watch",
-		Args:    cli.Args(),
-		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runStatus(ctx, e, o) }),
+is down, or stopped at this site. A degraded service counts as running; use --nagios to distinguish
+it from a protected one.`,
+		Example:           "  hanode status\n  hanode status db --json\n  hanode status --watch",
+		Args:              atMostOne("SERVICE"),
+		ValidArgsFunction: e.completeServices,
+		RunE: cli.Run(func(ctx context.Context, args []string) error {
+			o.service = optional(args)
+			return runStatus(ctx, e, o)
+		}),
 	}
 	cmd.Flags().BoolVar(&o.watch, "watch", false, "refresh until interrupted")
 	cmd.Flags().BoolVar(&o.local, "local", false, "show only what this node knows, without querying other members")
@@ -96,6 +103,9 @@ func statusOnce(ctx context.Context, e *env, b api.Backend, o statusOptions) err
 	if err != nil {
 		return lastKnown(ctx, e, o, err)
 	}
+	if err := narrow(s, o.service); err != nil {
+		return err
+	}
 	if len(s.Next) == 0 {
 		s.Next = ui.NextFor(s)
 	}
@@ -105,6 +115,29 @@ func statusOnce(ctx context.Context, e *env, b api.Backend, o statusOptions) err
 	if !s.Cluster.Quorum && !o.local {
 		return &cli.Quiet{Status: api.ExitUnreachable}
 	}
+	if v := s.Service(o.service); v != nil && (v.Protection == api.Down || v.State == api.StateStopped) {
+		return &cli.Quiet{Status: api.ExitFailed}
+	}
+	return nil
+}
+
+// narrow removes the other services and their alarms from a status. An empty name keeps all.
+func narrow(s *api.Status, service string) error {
+	if service == "" {
+		return nil
+	}
+	v := s.Service(service)
+	switch {
+	case v == nil && (!s.Cluster.Quorum || s.Source == api.SourceLastKnown):
+		return &api.Error{Code: api.CodeNoQuorum, What: "the state of " + service + " is unknown", Why: "this node has no record of that service and cannot query the cluster", Do: "hanode status"}
+	case v == nil:
+		return &api.Error{Code: api.CodeNotFound, What: "unknown service " + service, Do: "hanode status"}
+	}
+	s.Alarms = slices.DeleteFunc(s.Alarms, func(a api.Alarm) bool {
+		owner, _, _ := strings.Cut(a.Object, "/")
+		return owner != service && s.Service(owner) != nil && s.Member(a.Object) == nil
+	})
+	s.Services, s.Next = api.List[api.Service]{*v}, nil
 	return nil
 }
 
@@ -120,6 +153,9 @@ func lastKnown(ctx context.Context, e *env, o statusOptions, cause error) error 
 	s, err := api.LoadLastStatus(o.data, e.Now())
 	if err != nil {
 		return whyNoState(cause, err, o)
+	}
+	if err := narrow(s, o.service); err != nil {
+		return err
 	}
 	said := api.AsError(cause)
 	if code == api.CodeTimeout {
@@ -160,6 +196,10 @@ func nagios(ctx context.Context, e *env, b api.Backend, o statusOptions) error {
 			fmt.Fprintf(e.Stdout, "HANODE CRITICAL - %s\n", cause.What)
 			return &cli.Quiet{Status: 2}
 		}
+	}
+	if err := narrow(s, o.service); err != nil && api.AsError(err).Code == api.CodeNotFound {
+		fmt.Fprintf(e.Stdout, "HANODE UNKNOWN - %s\n", api.AsError(err).What)
+		return &cli.Quiet{Status: 3}
 	}
 	line, code := ui.Nagios(s)
 	fmt.Fprintln(e.Stdout, line)

@@ -16,7 +16,7 @@ import (
 
 func volumeCmd(e *env) *cobra.Command {
 	return cli.Group("volume", "Inspect and repair replicated volumes",
-		volumeStatusCmd(e),
+		volumeListCmd(e), volumeStatusCmd(e),
 		volumeOrderCmd(e, api.VolumeVerify, "Verify replicas against the active node while the service runs",
 			`Compares every file of each replica with the active node, including content, metadata, extended
 attributes and link counts. The command changes nothing. The exit status is 1 if there are
@@ -67,6 +67,11 @@ func divergentOrderCmd(e *env, action, use string, words int, short string) *cob
 	}
 	o.register(cmd, 0)
 	cmd.Flags().StringVar(&o.node, "node", "", "`NODE` that has the set (default: all nodes)")
+	if action == api.VolumeDivergent || action == api.VolumeDiff {
+		for _, released := range []string{"plan", "yes", "reason"} { // they have no effect on a command that only reads
+			cmd.Flags().Lookup(released).Hidden = true
+		}
+	}
 	if action == api.VolumeRestore {
 		cmd.Flags().StringVar(&o.dir, "to", "", "destination directory or new file")
 	}
@@ -75,18 +80,18 @@ func divergentOrderCmd(e *env, action, use string, words int, short string) *cob
 
 func volumeStatusCmd(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "status SERVICE",
+		Use:   "status [SERVICE]",
 		Short: "Show the position, lag and latency of each replica",
 		Long: `Shows the position, replication lag and latency of each replica. Without SERVICE, the command shows
 every service at this site that has volumes or memory regions.`,
 		Example:           "  hanode volume status\n  hanode volume status db",
-		Args:              cli.Args("SERVICE"),
+		Args:              atMostOne("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			service, volume, _ := strings.Cut(args[0], "/")
-			a, err := askWith(ctx, e, func(b api.Backend, ctx context.Context) (*api.VolumeAnswer, error) {
-				return api.CallVolume(ctx, b, api.VolumeRequest{Action: api.VolumeStatus, Service: service, Volume: volume}, nil)
-			})
+			if len(args) == 0 {
+				return runVolumeStatusAll(ctx, e)
+			}
+			a, err := e.volumeStatus(ctx, args[0])
 			if err != nil {
 				return err
 			}

@@ -53,7 +53,7 @@ func TestTheWitnessJoinsRunsShowsAndLeaves(t *testing.T) {
 		status      int
 		out, errOut string
 	}{
-		{"join --token - --name w --advertise 10.2.0.13", "hn1-X\n", 0, "w is a witness of the cluster shop (/var/lib/hanode-witness)", "next:  hanode-witness run --data /var/lib/hanode-witness"},
+		{"join --token - --name w --advertise 10.2.0.13", "hn1-X\n", 0, "w is now a witness of cluster shop (/var/lib/hanode-witness)", "next:  hanode-witness run --data /var/lib/hanode-witness"},
 		{"join --token y --name w --advertise 10.2.0.13", "", 3, "", "hanode token create --role witness"},
 		{"join --token - --name w --advertise 10.2.0.13", "\n", 2, "", "no token on stdin"},
 		{"join --name w", "", 2, "", "required flag"},
@@ -64,8 +64,11 @@ func TestTheWitnessJoinsRunsShowsAndLeaves(t *testing.T) {
 		{"leave shop", "", 2, "", "add --yes"},
 		{"leave shop --yes", "", 0, "w has left shop (D-7)", "next:  hanode-witness list"},
 		{"version", "", 0, "hanode-witness 1.0.3, go1.26", ""},
-		{"apply", "", 2, "", "is no command"},
-		{"", "", 2, "", "the witness of hanode clusters"},
+		{"apply", "", 2, "", `unknown command "apply"`},
+		{"stauts", "", 2, "", `Did you mean "status"?`},
+		{"--version", "", 0, "hanode-witness 1.0.3, go1.26", ""},
+		{"leave shop -y", "", 0, "w has left shop (D-7)", ""},
+		{"", "", 2, "", "the tiebreaker for hanode clusters"},
 	} {
 		status, out, errOut := call(t, f, c.in, strings.Fields(c.args)...)
 		if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(errOut, c.errOut) {

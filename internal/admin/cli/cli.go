@@ -90,9 +90,13 @@ func (e *Env) Object(v any) error {
 	return enc.Encode(v)
 }
 
-// Progress tells steps on stderr.
+// Progress prints steps on stderr. A step without a time gets the time since this call.
 func (e *Env) Progress() api.Progress {
+	began := e.Now()
 	return func(s api.Step) {
+		if s.AtMs == 0 {
+			s.AtMs = api.Ms(e.Now().Sub(began))
+		}
 		if e.JSON {
 			e.aside(map[string]any{"step": s})
 			return
@@ -183,14 +187,8 @@ func Run(f func(ctx context.Context, args []string) error) func(*cobra.Command, 
 // Group makes a command that only has further commands.
 func Group(use, short string, sub ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Args: cobra.ArbitraryArgs, RunE: func(cmd *cobra.Command, args []string) error {
-		var names []string
-		for _, s := range cmd.Commands() {
-			if s.IsAvailableCommand() {
-				names = append(names, s.Name())
-			}
-		}
 		if len(args) > 0 {
-			return fmt.Errorf("%s %s is no command: choose one of %s", cmd.CommandPath(), args[0], strings.Join(names, ", "))
+			return unknownCommand(cmd, args[0])
 		}
 		cmd.SetOut(cmd.ErrOrStderr())
 		_ = cmd.Help() // stderr is gone: nobody could be told
@@ -204,6 +202,9 @@ func Group(use, short string, sub ...*cobra.Command) *cobra.Command {
 func Args(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(names) == 0 && len(args) > 0 {
+			if cmd.HasSubCommands() {
+				return unknownCommand(cmd, args[0])
+			}
 			return fmt.Errorf("%s takes no arguments, but got %q", cmd.CommandPath(), args[0])
 		}
 		if len(args) != len(names) {
@@ -220,7 +221,6 @@ func Execute(ctx context.Context, e *Env, root *cobra.Command, args []string) in
 	root.SetOut(e.Stdout)
 	root.SetErr(e.Stderr)
 	root.SilenceErrors, root.SilenceUsage = true, true
-	root.PersistentFlags().BoolVar(&e.JSON, "json", false, "print one JSON object (contract of hanode: keys are only ever added)")
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return api.ExitDone

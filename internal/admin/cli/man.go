@@ -63,7 +63,7 @@ func manPage(c *cobra.Command, version string) string {
 		p(".SH EXAMPLES\n.nf\n%s\n.fi", roff(c.Example))
 	}
 	p(".SH EXIT STATUS")
-	for i, s := range []string{"done", "failed", "wrong usage or invalid spec", "refused for safety; the reason and the remedy are printed", "no quorum, or not reachable", "timed out"} {
+	for i, s := range ExitStatuses {
 		p(".TP\n.B %d\n%s", i, s)
 	}
 	if c.HasParent() {

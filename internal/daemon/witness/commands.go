@@ -40,11 +40,12 @@ const Program = "hanode-witness"
 
 // Whole is that program. The program of a node is it, too, where it is called by this name.
 func Whole(e *cli.Env, f Funcs) *cobra.Command {
-	root := cli.Group(Program, "the witness of hanode clusters: it votes and carries no data", Commands(e, f, Program)...)
-	root.AddCommand(&cobra.Command{Use: "version", Short: "print the version", Args: cli.Args(), RunE: cli.Run(func(context.Context, []string) error {
-		return e.PrintVersion(Program)
-	})})
-	return root
+	root := cli.Group(Program, "Witness and arbiter for hanode clusters", Commands(e, f, Program)...)
+	root.Long = `hanode-witness is the tiebreaker for hanode clusters. As a witness, it provides the third vote for
+a cluster of two nodes. As an arbiter, it does the same for two sites. It stores no service data.`
+	root.AddCommand(&cobra.Command{Use: "version", Short: "Print the version", Example: "  " + Program + " version", Args: cli.Args(),
+		RunE: cli.Run(func(context.Context, []string) error { return e.PrintVersion(Program) })})
+	return cli.Program(e, root)
 }
 
 // Commands returns the commands; name is what stands before them on the command line ("hanode witness").
