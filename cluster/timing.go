@@ -74,14 +74,14 @@ func Profile(name string) (Timing, error) {
 			return p, nil
 		}
 	}
-	return Timing{}, fmt.Errorf("profile %q: choose one of %v", name, ProfileNames())
+	return Timing{}, fmt.Errorf("unknown profile %q: expected one of %v", name, ProfileNames())
 }
 
 // WithLease returns t with another TTL, the other timings in the same proportion as in t. It refuses a TTL that t's
 // own rules cannot carry.
 func (t Timing) WithLease(ttl time.Duration) (Timing, error) {
 	if ttl < 100*time.Millisecond || ttl > 60*time.Second {
-		return t, fmt.Errorf("lease %v: choose 100ms to 60s", ttl)
+		return t, fmt.Errorf("invalid lease %v: must be between 100ms and 60s", ttl)
 	}
 	scale := func(d time.Duration) time.Duration {
 		return time.Duration(d.Microseconds() * int64(ttl) / t.TTL.Microseconds()).Round(time.Millisecond)

@@ -37,7 +37,7 @@ func ParseNodeID(s string) (NodeID, error) {
 	var n NodeID
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(n) {
-		return n, fmt.Errorf("node id %q: want 32 hexadecimal digits", s)
+		return n, fmt.Errorf("invalid node ID %q: expected 32 hexadecimal digits", s)
 	}
 	copy(n[:], b)
 	return n, nil

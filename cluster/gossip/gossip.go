@@ -102,20 +102,20 @@ type seen struct {
 func New(cfg Config) (*Gossip, error) {
 	var errs []error
 	if cfg.NodeID.IsZero() {
-		errs = append(errs, errors.New("node id: none given"))
+		errs = append(errs, errors.New("the node ID is required"))
 	}
 	if cfg.ClusterID == "" || len(cfg.ClusterID) > memberlist.LabelMaxSize {
-		errs = append(errs, fmt.Errorf("cluster id %q: choose 1 to %d bytes", cfg.ClusterID, memberlist.LabelMaxSize))
+		errs = append(errs, fmt.Errorf("invalid cluster ID %q: must be 1 to %d bytes long", cfg.ClusterID, memberlist.LabelMaxSize))
 	}
 	if cfg.Network == nil || cfg.Health == nil || cfg.Peers == nil {
-		errs = append(errs, errors.New("network, health and peers: all three are needed"))
+		errs = append(errs, errors.New("network, health and peers are all required"))
 	}
 	if len(cfg.Keys) == 0 {
-		errs = append(errs, errors.New("keys: none given, and gossip is never sent in the clear"))
+		errs = append(errs, errors.New("at least one key is required, because gossip is always encrypted"))
 	}
 	for i, k := range cfg.Keys {
 		if len(k) != 32 {
-			errs = append(errs, fmt.Errorf("key %d has %d bytes: use 32", i, len(k)))
+			errs = append(errs, fmt.Errorf("key %d has %d bytes (expected 32)", i, len(k)))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -176,7 +176,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	ml, err := memberlist.Create(g.tuning(t))
 	if err != nil {
 		t.Shutdown()
-		return fmt.Errorf("start gossip: %w", err)
+		return fmt.Errorf("cannot start gossip: %w", err)
 	}
 	defer ml.Shutdown()
 	health := time.NewTicker(g.cfg.HealthEvery)
@@ -195,7 +195,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-health.C:
 		}
 		if err := ml.UpdateNode(50 * time.Millisecond); err != nil {
-			g.cfg.Log.Debug("gossip: health not yet passed on", "err", err)
+			g.cfg.Log.Debug("gossip: the health update has not been broadcast yet", "err", err)
 		}
 	}
 }
@@ -211,7 +211,7 @@ func (g *Gossip) callOn(calls *sync.WaitGroup, ml *memberlist.Memberlist) {
 		go func() {
 			defer calls.Done()
 			if _, err := ml.Join([]string{p.String() + "/" + addrOf(p).String()}); err != nil {
-				g.cfg.Log.Debug("gossip: a peer does not answer", "peer", p, "err", err)
+				g.cfg.Log.Debug("gossip: a peer is not responding", "peer", p, "err", err)
 			}
 		}()
 	}
@@ -242,7 +242,7 @@ func (g *Gossip) note(n *memberlist.Node, alive bool) {
 	}
 	h, err := DecodeHealth(n.Meta)
 	if err != nil {
-		g.cfg.Log.Debug("gossip: health of a member cannot be read", "peer", id, "err", err)
+		g.cfg.Log.Debug("gossip: cannot decode a member's health report", "peer", id, "err", err)
 	}
 	g.mu.Lock()
 	m := g.members[id]
@@ -262,7 +262,7 @@ func (g *Gossip) note(n *memberlist.Node, alive bool) {
 // Add lets key decrypt; Use encrypts with it from now on; Drop forgets it, unless it is in use.
 func (g *Gossip) Add(key []byte) error {
 	if len(key) != 32 {
-		return fmt.Errorf("gossip key of %d bytes: use 32", len(key))
+		return fmt.Errorf("the gossip key has %d bytes (expected 32)", len(key))
 	}
 	return g.ring.AddKey(slices.Clone(key))
 }

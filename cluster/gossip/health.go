@@ -86,7 +86,7 @@ func (h Health) Encode() []byte {
 	return b
 }
 
-var errHealth = errors.New("malformed health")
+var errHealth = errors.New("malformed health report")
 
 // DecodeHealth reads what Encode wrote, of this or a later version.
 func DecodeHealth(b []byte) (h Health, err error) {
@@ -94,7 +94,7 @@ func DecodeHealth(b []byte) (h Health, err error) {
 		return h, errHealth
 	}
 	if b[0] != healthFormat {
-		return h, fmt.Errorf("health of format %d, this version reads %d", b[0], healthFormat)
+		return h, fmt.Errorf("unsupported health report format %d (expected %d)", b[0], healthFormat)
 	}
 	for b = b[1:]; len(b) > 0; {
 		if len(b) < 2 || len(b) < 2+int(b[1]) {

@@ -28,7 +28,7 @@ func nodeOf(addr string) (id cluster.NodeID, err error) {
 	}
 	ip := net.ParseIP(host)
 	if len(ip) != len(id) {
-		return id, fmt.Errorf("%q does not stand for a node id", addr)
+		return id, fmt.Errorf("%q does not encode a node ID", addr)
 	}
 	copy(id[:], ip)
 	return id, nil
@@ -84,7 +84,7 @@ func (t *transport) pumpStreams() {
 			return
 		}
 		if err != nil {
-			t.log.Debug("gossip: accept", "err", err)
+			t.log.Debug("gossip: cannot accept a connection", "err", err)
 			select {
 			case <-time.After(wait):
 			case <-t.ctx.Done():

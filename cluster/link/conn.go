@@ -116,7 +116,7 @@ type listener struct {
 // and 16 wait for Accept; more are refused.
 func (m *Mesh) Listener(ch Channel, allow func(Peer) bool) net.Listener {
 	if ch == Join || ch == Lease {
-		panic(fmt.Sprintf("link: the channel %s belongs to the package", ch))
+		panic(fmt.Sprintf("link: channel %s is reserved", ch))
 	}
 	l := &listener{m: m, channel: ch, allow: allow, queue: make(chan *Conn, 16), done: make(chan struct{})}
 	m.mu.Lock()
@@ -126,7 +126,7 @@ func (m *Mesh) Listener(ch Channel, allow func(Peer) bool) net.Listener {
 		return l
 	}
 	if m.listeners[ch] != nil {
-		panic(fmt.Sprintf("link: channel %s has a listener already", ch))
+		panic(fmt.Sprintf("link: channel %s already has a listener", ch))
 	}
 	m.listeners[ch] = l
 	return l
@@ -135,14 +135,14 @@ func (m *Mesh) Listener(ch Channel, allow func(Peer) bool) net.Listener {
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case <-l.done:
-		return nil, fmt.Errorf("accept on channel %s: %w", l.channel, net.ErrClosed)
+		return nil, fmt.Errorf("cannot accept a connection on channel %s: %w", l.channel, net.ErrClosed)
 	default:
 	}
 	select {
 	case c := <-l.queue:
 		return c, nil
 	case <-l.done:
-		return nil, fmt.Errorf("accept on channel %s: %w", l.channel, net.ErrClosed)
+		return nil, fmt.Errorf("cannot accept a connection on channel %s: %w", l.channel, net.ErrClosed)
 	}
 }
 
@@ -169,7 +169,7 @@ func (l *listener) Close() error {
 	}
 }
 
-var errBusy = errors.New("nobody takes the connection")
+var errBusy = errors.New("the listener is not accepting connections")
 
 // offer gives c to the listener.
 func (l *listener) offer(c *Conn) error {

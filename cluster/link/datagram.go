@@ -34,7 +34,7 @@ const (
 	firstReserved = 0xf0 // kinds from here on are this package's
 )
 
-var errShort = errors.New("not a datagram of this protocol")
+var errShort = errors.New("not a hanode datagram")
 
 // header is the decoded front of a lease datagram.
 type header struct {
@@ -100,7 +100,7 @@ const halfKeyLen = 32 + 12 + 8
 
 func newHalfKey(material []byte, born cluster.Instant) (halfKey, error) {
 	if len(material) != halfKeyLen {
-		return halfKey{}, fmt.Errorf("%d bytes of key material, want %d", len(material), halfKeyLen)
+		return halfKey{}, fmt.Errorf("invalid key material: got %d bytes, expected %d", len(material), halfKeyLen)
 	}
 	block, err := aes.NewCipher(material[:32])
 	if err != nil {

@@ -22,14 +22,14 @@ const stagger = 20 * time.Millisecond
 func (m *Mesh) Dial(ctx context.Context, to cluster.NodeID, ch Channel) (net.Conn, error) {
 	p := m.member(to)
 	if p == nil {
-		return nil, fmt.Errorf("dial %v for %s: %w", to, ch, ErrUnknownPeer)
+		return nil, fmt.Errorf("cannot connect to %v (channel %s): %w", to, ch, ErrUnknownPeer)
 	}
 	c, err := p.dial(ctx, ch)
 	if err != nil {
 		return nil, err
 	}
 	if !c.register() {
-		return nil, fmt.Errorf("dial %s for %s: %w", p.name, ch, ErrClosed)
+		return nil, fmt.Errorf("cannot connect to %s (channel %s): %w", p.name, ch, ErrClosed)
 	}
 	return c, nil
 }
@@ -81,7 +81,7 @@ func (p *member) dialBy(ctx context.Context, ch Channel, greet greeting) (*Conn,
 		}
 	}
 	if len(paths) == 0 {
-		return nil, fmt.Errorf("dial %s for %s: no address of it is known", p.name, ch)
+		return nil, fmt.Errorf("cannot connect to %s (channel %s): no known address", p.name, ch)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	results := make(chan attempt) // each attempt either delivers or, after cancel, closes what it made
@@ -100,7 +100,7 @@ func (p *member) dialBy(ctx context.Context, ch Channel, greet greeting) (*Conn,
 	for {
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("dial %s for %s: %w", p.name, ch, errors.Join(append(errs, ctx.Err())...))
+			return nil, fmt.Errorf("cannot connect to %s (channel %s): %w", p.name, ch, errors.Join(append(errs, ctx.Err())...))
 		case <-next.C:
 			if len(paths) == 0 {
 				continue
@@ -121,7 +121,7 @@ func (p *member) dialBy(ctx context.Context, ch Channel, greet greeting) (*Conn,
 			errs = append(errs, r.err)
 			var refused *RefusedError
 			if len(paths)+running == 0 || errors.As(r.err, &refused) { // it would refuse on every path
-				return nil, fmt.Errorf("dial %s for %s: %w", p.name, ch, errors.Join(errs...))
+				return nil, fmt.Errorf("cannot connect to %s (channel %s): %w", p.name, ch, errors.Join(errs...))
 			}
 			next.Reset(0)
 		}
@@ -171,7 +171,7 @@ func (p *member) introduce(ctx context.Context, raw *net.TCPConn, ch Channel, q 
 		return nil, explainAlert(err, m.id.ClusterID)
 	}
 	if tc.ConnectionState().NegotiatedProtocol != string(ch) {
-		return nil, fmt.Errorf("it does not know the channel %s: update it", ch)
+		return nil, fmt.Errorf("the peer does not support channel %s; upgrade it", ch)
 	}
 	h := hello{MinVersion: minVersion, MaxVersion: maxVersion, Incarnation: m.id.Incarnation, Run: m.id.Run, Path: pathByte(q.own, q.peers)}
 	if err := writeMessage(tc, h, maxHello); err != nil {
@@ -189,7 +189,7 @@ func (p *member) introduce(ctx context.Context, raw *net.TCPConn, ch Channel, q 
 		return nil, err
 	}
 	if a.Version < minVersion || a.Version > maxVersion {
-		return nil, &RefusedError{codeVersion, fmt.Sprintf("it answered with link protocol %d, this program speaks %d to %d", a.Version, minVersion, maxVersion)}
+		return nil, &RefusedError{codeVersion, fmt.Sprintf("the peer uses link protocol version %d, but this program supports versions %d to %d", a.Version, minVersion, maxVersion)}
 	}
 	if err := p.admit(ctx, a.Incarnation, a.Run); err != nil {
 		return nil, err
@@ -205,9 +205,9 @@ func explainAlert(err error, clusterID string) error {
 	}
 	switch op.Err.Error() {
 	case tls.AlertError(80).Error(): // internal_error: GetConfigForClient found no mesh
-		return fmt.Errorf("the member there does not serve cluster %s: it was removed, has not started, or the address is another cluster's: %w", clusterID, err)
+		return fmt.Errorf("no member of cluster %s is running at this address (it was removed or has not started, or the address belongs to a different cluster): %w", clusterID, err)
 	case tls.AlertError(120).Error(): // no_application_protocol
-		return fmt.Errorf("the member there does not serve this channel: %w", err)
+		return fmt.Errorf("the peer does not accept connections on this channel: %w", err)
 	}
 	return err
 }

@@ -50,7 +50,7 @@ type Endpoint struct {
 // Listen binds all addresses of cfg, or none. It starts nothing; Run serves.
 func Listen(cfg Config) (*Endpoint, error) {
 	if len(cfg.Listen) < 1 || len(cfg.Listen) > MaxLinks {
-		return nil, fmt.Errorf("%d addresses to listen on: want 1 to %d", len(cfg.Listen), MaxLinks)
+		return nil, fmt.Errorf("got %d listen addresses, expected 1 to %d", len(cfg.Listen), MaxLinks)
 	}
 	e := &Endpoint{
 		cfg: cfg, log: cfg.Log, now: cfg.Now, wall: cfg.Wall, limits: cfg.Limits.withDefaults(),
@@ -101,7 +101,7 @@ func (e *Endpoint) warnIfAbsent(ip netip.Addr) {
 			}
 		}
 	}
-	e.log.Warn("link address is on no interface; listening on it for when it comes", "address", ip)
+	e.log.Warn("the link address is not assigned to any interface; listening anyway in case it is added later", "address", ip)
 }
 
 // Addrs are the addresses as bound.
@@ -121,7 +121,7 @@ func (e *Endpoint) Run(ctx context.Context) error {
 	e.mu.Lock()
 	if e.ctx != nil || e.closed {
 		e.mu.Unlock()
-		return errors.New("the endpoint was already run")
+		return errors.New("the endpoint has already been started")
 	}
 	e.ctx = ctx
 	e.mu.Unlock()
@@ -281,7 +281,7 @@ func (e *Endpoint) accept(ctx context.Context, s *socket) {
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		case err != nil: // no descriptors, or a connection that is gone already
-			e.log.Warn("accepting connections", "address", s.addr, "error", err)
+			e.log.Warn("cannot accept a connection", "address", s.addr, "error", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(50 * time.Millisecond):
@@ -344,11 +344,11 @@ func (e *Endpoint) read(ctx context.Context, fail context.CancelCauseFunc) {
 	}, func(s *socket, err error) {
 		if now := e.now(); complained == 0 || now.Sub(complained) > time.Second { // an error that stays must not fill the log
 			complained = now
-			e.log.Warn("reading datagrams", "address", s.addr, "error", err)
+			e.log.Warn("cannot read datagrams", "address", s.addr, "error", err)
 		}
 	})
 	if err != nil {
-		fail(fmt.Errorf("reading datagrams: %w", err))
+		fail(fmt.Errorf("cannot read datagrams: %w", err))
 	}
 }
 

@@ -24,7 +24,7 @@ func writeMessage(w io.Writer, v any, limit int) error {
 		return err
 	}
 	if len(body) > limit {
-		return fmt.Errorf("message of %d bytes: at most %d are read", len(body), limit)
+		return fmt.Errorf("the message is too large (%d bytes; the limit is %d)", len(body), limit)
 	}
 	b := binary.BigEndian.AppendUint32([]byte(frameMagic), uint32(len(body)))
 	_, err = w.Write(append(b, body...))
@@ -39,7 +39,7 @@ func readMessage(r io.Reader, v any, limit int) error {
 	}
 	n := binary.BigEndian.Uint32(head[4:])
 	if string(head[:4]) != frameMagic || n > uint32(limit) {
-		return fmt.Errorf("%w: wrong magic, or %d bytes where at most %d are read", errMalformed, n, limit)
+		return fmt.Errorf("%w: wrong magic number, or too large (%d bytes; the limit is %d)", errMalformed, n, limit)
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r, body); err != nil {

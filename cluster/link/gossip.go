@@ -40,10 +40,10 @@ func (m *Mesh) Gossip() GossipPort { return GossipPort{m} }
 func (g GossipPort) Send(to cluster.NodeID, payload []byte) error {
 	p := g.m.member(to)
 	if p == nil {
-		return fmt.Errorf("gossip to %v: %w", to, ErrUnknownPeer)
+		return fmt.Errorf("cannot send gossip to %v: %w", to, ErrUnknownPeer)
 	}
 	if len(payload) > MaxGossip {
-		return fmt.Errorf("gossip of %d bytes: %w: at most %d", len(payload), ErrTooLong, MaxGossip)
+		return fmt.Errorf("cannot send %d bytes of gossip: %w (the limit is %d)", len(payload), ErrTooLong, MaxGossip)
 	}
 	paths := p.preferred()
 	if len(paths) > 0 {
@@ -67,7 +67,7 @@ func (g GossipPort) Send(to cluster.NodeID, payload []byte) error {
 		taken = true
 	}
 	if !taken {
-		return fmt.Errorf("gossip to %s: %w", p.name, ErrNoPath)
+		return fmt.Errorf("cannot send gossip to %s: %w", p.name, ErrNoPath)
 	}
 	return nil
 }

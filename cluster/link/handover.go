@@ -103,7 +103,7 @@ func (e *Endpoint) handTo(m *Mesh, raw *net.TCPConn, no cluster.ServiceNo, seen 
 	raw.SetDeadline(time.Time{})
 	if err := (*take)(Raw{Conn: raw, First: seen, Service: no}); err != nil {
 		e.count.handOversRefused.Add(1)
-		m.log.Debug("a connection for a volume was refused", "remote", raw.RemoteAddr(), "service_no", no, "error", err)
+		m.log.Debug("refused a replication connection", "remote", raw.RemoteAddr(), "service_no", no, "error", err)
 		return err
 	}
 	e.count.handOvers.Add(1)
@@ -116,7 +116,7 @@ func (e *Endpoint) handTo(m *Mesh, raw *net.TCPConn, no cluster.ServiceNo, seen 
 func (m *Mesh) DialRaw(ctx context.Context, to cluster.NodeID, ch Channel, no cluster.ServiceNo, down func()) (*Raw, error) {
 	p := m.member(to)
 	if p == nil {
-		return nil, fmt.Errorf("dial %v for the data of service %d: %w", to, no, ErrUnknownPeer)
+		return nil, fmt.Errorf("cannot open a replication connection to %v for service %d: %w", to, no, ErrUnknownPeer)
 	}
 	c, err := p.dialBy(ctx, ch, func(_ context.Context, raw *net.TCPConn, q *path) (*Conn, error) {
 		return &Conn{raw: raw, m: m, path: q, channel: ch}, nil
@@ -129,7 +129,7 @@ func (m *Mesh) DialRaw(ctx context.Context, to cluster.NodeID, ch Channel, no cl
 	defer p.mu.Unlock()
 	if p.removed || len(p.raws) >= maxRaw {
 		abort(c.raw)
-		return nil, fmt.Errorf("dial %s for the data of service %d: it is no member any more, or has %d such connections", p.name, no, len(p.raws))
+		return nil, fmt.Errorf("cannot open a replication connection to %s for service %d: it is no longer a member, or already has too many (%d open)", p.name, no, len(p.raws))
 	}
 	p.raws[r] = struct{}{}
 	return r, nil

@@ -101,7 +101,7 @@ func (e *Endpoint) serve(ctx context.Context, raw *net.TCPConn) {
 						return config, nil
 					}
 				}
-				return nil, fmt.Errorf("no cluster %q here", h.ServerName)
+				return nil, fmt.Errorf("unknown cluster %q", h.ServerName)
 			}
 			var ok bool
 			if service, ok = heard.handOver(m, h); ok {
@@ -217,12 +217,12 @@ func (c *Conn) judge(ctx context.Context, state tls.ConnectionState, h *hello) (
 	}
 	c.peer, c.run = Peer{ID: who.ID, Name: who.Name, Role: who.Role}, h.Run
 	if h.MinVersion > maxVersion || h.MaxVersion < minVersion {
-		return nil, &RefusedError{codeVersion, fmt.Sprintf("%s speaks link protocol %d to %d, %s speaks %d to %d: update the older one",
+		return nil, &RefusedError{codeVersion, fmt.Sprintf("%s supports link protocol versions %d to %d, but %s supports %d to %d; upgrade the older one",
 			who.Name, h.MinVersion, h.MaxVersion, m.self.Name, minVersion, maxVersion)}
 	}
 	if who.ID == m.self.ID {
 		e.count.secondRuns.Add(1)
-		return nil, &RefusedError{codeSecondRun, fmt.Sprintf("%s itself: %v", who.Name, ErrSecondRun)}
+		return nil, &RefusedError{codeSecondRun, fmt.Sprintf("the connection comes from another instance of %s: %v", who.Name, ErrSecondRun)}
 	}
 	if c.member = m.member(who.ID); c.member != nil {
 		if err := c.knownMember(ctx, h); err != nil {
@@ -234,7 +234,7 @@ func (c *Conn) judge(ctx context.Context, state tls.ConnectionState, h *hello) (
 	}
 	if c.channel == Lease {
 		if c.member == nil {
-			return nil, &RefusedError{codeNotMember, fmt.Sprintf("%s does not know %s (%v) as a member yet", m.self.Name, who.Name, who.ID)}
+			return nil, &RefusedError{codeNotMember, fmt.Sprintf("%s does not recognize %s (%v) as a member yet", m.self.Name, who.Name, who.ID)}
 		}
 		return nil, nil
 	}
@@ -245,14 +245,14 @@ func (c *Conn) judge(ctx context.Context, state tls.ConnectionState, h *hello) (
 func (c *Conn) knownMember(ctx context.Context, h *hello) error {
 	p := c.member
 	if p.name != c.peer.Name || p.role != c.peer.Role {
-		return &RefusedError{codeNotAllowed, fmt.Sprintf("certificate says %s (%v), the cluster knows this id as %s (%v)", c.peer.Name, c.peer.Role, p.name, p.role)}
+		return &RefusedError{codeNotAllowed, fmt.Sprintf("the certificate is for %s (%v), but this node ID belongs to %s (%v)", c.peer.Name, c.peer.Role, p.name, p.role)}
 	}
 	c.peer = p.peer()
 	_, c.path = p.pathBy(h.Path)
 	if err := p.admit(ctx, h.Incarnation, h.Run); err != nil {
 		if errors.Is(err, ErrSecondRun) {
 			c.m.e.count.secondRuns.Add(1)
-			c.m.log.Warn("refused a second run of a member", "peer", p.name, "remote", c.raw.RemoteAddr(), "incarnation", h.Incarnation, "error", err)
+			c.m.log.Warn("refused a duplicate instance of a member", "peer", p.name, "remote", c.raw.RemoteAddr(), "incarnation", h.Incarnation, "error", err)
 			return &RefusedError{codeSecondRun, err.Error()}
 		}
 		return err
@@ -267,13 +267,13 @@ func (m *Mesh) admits(c *Conn) (*listener, error) {
 	m.mu.Unlock()
 	switch {
 	case l == nil:
-		return nil, &RefusedError{codeChannel, fmt.Sprintf("%s does not serve %s now", m.self.Name, c.channel)}
+		return nil, &RefusedError{codeChannel, fmt.Sprintf("%s is not accepting connections on channel %s", m.self.Name, c.channel)}
 	case l.allow == nil && c.member == nil:
-		return nil, &RefusedError{codeNotMember, fmt.Sprintf("%s does not know %s as a member", m.self.Name, c.peer.Name)}
+		return nil, &RefusedError{codeNotMember, fmt.Sprintf("%s does not recognize %s as a member", m.self.Name, c.peer.Name)}
 	case l.allow != nil && !l.allow(c.peer):
-		return nil, &RefusedError{codeNotAllowed, fmt.Sprintf("%s (%v) may not use %s on %s", c.peer.Name, c.peer.Role, c.channel, m.self.Name)}
+		return nil, &RefusedError{codeNotAllowed, fmt.Sprintf("%s (%v) is not allowed to use channel %s on %s", c.peer.Name, c.peer.Role, c.channel, m.self.Name)}
 	case open >= m.e.limits.Conns:
-		return nil, &RefusedError{codeBusy, fmt.Sprintf("%s has %d connections for %s, the most it takes", m.self.Name, open, c.channel)}
+		return nil, &RefusedError{codeBusy, fmt.Sprintf("%s has reached its limit of %d connections on channel %s", m.self.Name, open, c.channel)}
 	}
 	return l, nil
 }
@@ -285,7 +285,7 @@ func (p *member) verifyServer(chain []*x509.Certificate) error {
 		return err
 	}
 	if who.ID != p.id || who.Name != p.name || who.Role != p.role {
-		return fmt.Errorf("%s (%v, id %v) answers there, not %s (%v, id %v)", who.Name, who.Role, who.ID, p.name, p.role, p.id)
+		return fmt.Errorf("connected to %s (%v, ID %v) instead of %s (%v, ID %v)", who.Name, who.Role, who.ID, p.name, p.role, p.id)
 	}
 	return nil
 }

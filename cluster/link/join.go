@@ -13,12 +13,12 @@ import (
 
 // ErrBadToken is what JoinHandler.Authorize returns, wrapped or not, for a secret that permits nothing. It counts as a guess;
 // the joiner is told no more than that.
-var ErrBadToken = errors.New("the token is not accepted: make a new one with `hanode token create`")
+var ErrBadToken = errors.New("the token was rejected; create a new one with `hanode token create`")
 
 // TryElsewhere is an error of JoinHandler by which this member sends the joiner to others, for instance to the leader.
 type TryElsewhere struct{ Addrs []netip.AddrPort }
 
-func (e *TryElsewhere) Error() string { return fmt.Sprintf("ask %v instead", e.Addrs) }
+func (e *TryElsewhere) Error() string { return fmt.Sprintf("redirected to %v", e.Addrs) }
 
 // JoinRequest is what a new member asks for.
 type JoinRequest struct {
@@ -40,17 +40,17 @@ func (r *JoinRequest) peer() Peer { return Peer{Name: r.Name, Addrs: r.Addrs, Re
 func (r *JoinRequest) check() error {
 	var errs []error
 	if len(r.Name) < 1 || len(r.Name) > 63 {
-		errs = append(errs, fmt.Errorf("name of %d characters: want 1 to 63", len(r.Name)))
+		errs = append(errs, fmt.Errorf("the name has %d characters (expected 1 to 63)", len(r.Name)))
 	}
 	if r.ID.IsZero() {
-		errs = append(errs, errors.New("node id is missing"))
+		errs = append(errs, errors.New("the node ID is missing"))
 	}
 	if len(r.Addrs) < 1 && r.Role != cluster.RoleGuest || len(r.Addrs) > MaxLinks { // nobody calls a guest: it does
-		errs = append(errs, fmt.Errorf("%d addresses: want 1 to %d", len(r.Addrs), MaxLinks))
+		errs = append(errs, fmt.Errorf("got %d addresses, expected 1 to %d", len(r.Addrs), MaxLinks))
 	}
 	for _, a := range r.Addrs {
 		if !a.IsValid() || a.Port() == 0 || a.Addr().IsUnspecified() || a.Addr().IsMulticast() {
-			errs = append(errs, fmt.Errorf("address %v: others need an IP and port of this machine: give --advertise", a))
+			errs = append(errs, fmt.Errorf("other members cannot connect to %v; specify an IP address and port of this machine with --advertise", a))
 		}
 	}
 	return errors.Join(append(errs, checkReachedAt(r.Addrs, r.ReachedAt))...)
@@ -119,7 +119,7 @@ const (
 // decode checks the bounds of a request from the wire.
 func (w *joinMessage) decode(from netip.AddrPort) (JoinRequest, error) {
 	if w.MinVersion > maxVersion || w.MaxVersion < minVersion {
-		return JoinRequest{}, &RefusedError{codeVersion, fmt.Sprintf("the joining program speaks link protocol %d to %d, this cluster %d to %d: use the same release",
+		return JoinRequest{}, &RefusedError{codeVersion, fmt.Sprintf("the joining member supports link protocol versions %d to %d, but this cluster supports %d to %d; use the same release on both",
 			w.MinVersion, w.MaxVersion, minVersion, maxVersion)}
 	}
 	if len(w.Nonce) != nonceLen || len(w.Secret) > maxSecret {

@@ -180,7 +180,7 @@ func TestAJoinIsRefusedWithItsReason(t *testing.T) {
 	}
 	wrong = o.token
 	wrong.ClusterID = other.ca.ClusterID
-	if _, err := w.join(wrong, good, oneLink); err == nil || !strings.Contains(err.Error(), "does not serve cluster") {
+	if _, err := w.join(wrong, good, oneLink); err == nil || !strings.Contains(err.Error(), "no member of cluster") {
 		t.Errorf("a token of another cluster: %v", err)
 	}
 	if _, err := w.join(o.token, good, []netip.AddrPort{netip.MustParseAddrPort("0.0.0.0:0")}); err == nil || !strings.Contains(err.Error(), "--advertise") {
@@ -209,7 +209,7 @@ func TestGuessingTokensLocksTheSourceOut(t *testing.T) {
 		}
 	}
 	r.Secret = o.token.Secret[:]
-	if _, err := w.join(o.token, r, oneLink); err == nil || !strings.Contains(err.Error(), "locked out") {
+	if _, err := w.join(o.token, r, oneLink); err == nil || !strings.Contains(err.Error(), "too many invalid tokens") {
 		t.Errorf("the right token after five wrong ones: %v", err)
 	}
 	if n := a.e.Counters().JoinGuesses; n != 5 {
@@ -245,10 +245,10 @@ func TestAPortThatDoesNotAnswerIsNamedWithItsDirection(t *testing.T) {
 		t.Errorf("through an open firewall: %v", err)
 	}
 	o.used = false
-	if err := try(false, true); err == nil || !strings.Contains(err.Error(), "udp from a to b at ") || strings.Contains(err.Error(), "tcp from") {
+	if err := try(false, true); err == nil || !strings.Contains(err.Error(), "UDP from a to b at ") || strings.Contains(err.Error(), "TCP from") {
 		t.Errorf("udp towards the joiner closed: %v", err)
 	}
-	if err := try(true, false); err == nil || !strings.Contains(err.Error(), "tcp from a to b at ") || strings.Contains(err.Error(), "udp from") {
+	if err := try(true, false); err == nil || !strings.Contains(err.Error(), "TCP from a to b at ") || strings.Contains(err.Error(), "UDP from") {
 		t.Errorf("tcp towards the joiner closed: %v", err)
 	}
 	if o.used {
@@ -260,7 +260,7 @@ func TestAPortThatDoesNotAnswerIsNamedWithItsDirection(t *testing.T) {
 	closed.refuse(false, true)
 	c := w.startAs(w.person("c", cluster.RoleNode), oneLink, link.ClusterIdentity{Incarnation: 1, Self: link.Peer{Addrs: []netip.AddrPort{closed.addr}}})
 	o2 := w.office(c, cluster.RoleNode, "")
-	if _, err := w.join(o2.token, o2.request(newcomer("b", cluster.RoleNode)), oneLink); err == nil || !strings.Contains(err.Error(), "udp from b to c at "+closed.addr.String()) {
+	if _, err := w.join(o2.token, o2.request(newcomer("b", cluster.RoleNode)), oneLink); err == nil || !strings.Contains(err.Error(), "UDP from b to c at "+closed.addr.String()) {
 		t.Errorf("udp towards the member closed: %v", err)
 	}
 }

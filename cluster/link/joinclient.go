@@ -43,7 +43,7 @@ func (e *Endpoint) Join(ctx context.Context, t JoinTarget, r JoinRequest) (JoinA
 	}
 	r.Clock = e.wall()
 	if err := r.check(); err != nil {
-		return JoinAnswer{}, fmt.Errorf("join: %w", err)
+		return JoinAnswer{}, fmt.Errorf("invalid join request: %w", err)
 	}
 	var errs []error
 	todo, asked := slices.Clone(t.Addrs), 0
@@ -54,7 +54,7 @@ func (e *Endpoint) Join(ctx context.Context, t JoinTarget, r JoinRequest) (JoinA
 		if err == nil {
 			return a, nil
 		}
-		errs = append(errs, fmt.Errorf("join at %v: %w", addr, err))
+		errs = append(errs, fmt.Errorf("cannot join through %v: %w", addr, err))
 		var refused *RefusedError
 		if ctx.Err() != nil || errors.Is(err, ErrBadToken) || errors.As(err, &refused) && refused.Code != codeElsewhere {
 			break
@@ -75,7 +75,7 @@ func (e *Endpoint) joinAt(ctx context.Context, t JoinTarget, r JoinRequest, addr
 	var d net.Dialer
 	raw, err := d.DialContext(dctx, "tcp", addr.String())
 	if err != nil {
-		return a, nil, fmt.Errorf("%w: open tcp port %d towards the cluster. If its nodes are behind NAT, run hanode member set NAME --reached-at PUBLIC-IP there, and make a new token", err, addr.Port())
+		return a, nil, fmt.Errorf("%w; allow TCP port %d from this machine to the cluster. If the cluster's nodes are behind NAT, run hanode member set NAME --reached-at PUBLIC-IP there and create a new token", err, addr.Port())
 	}
 	defer raw.Close()
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
@@ -104,7 +104,7 @@ func brokenOff(err error, addr netip.AddrPort) error {
 	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) && !(errors.As(err, &late) && late.Timeout()) {
 		return err
 	}
-	return fmt.Errorf("the connection was made and broke off (%w): see whether full-size packets pass, ping -M do -s 1472 %v (if not, the MTU of a card is larger than that of the network between); else the log of hanode there says why", err, addr.Addr())
+	return fmt.Errorf("the connection was established and then lost (%w); test full-size packets with ping -M do -s 1472 %v. If that fails, an interface's MTU is larger than the path MTU; otherwise, check the hanode log on that node", err, addr.Addr())
 }
 
 func (e *Endpoint) joinTalk(ctx context.Context, c *tls.Conn, raw net.Conn, r JoinRequest, nonce []byte) (joinReply, error) {

@@ -66,12 +66,12 @@ func (m *Mesh) serveJoin(ctx context.Context, c *tls.Conn, raw *net.TCPConn) {
 	reply, req, err := m.joinSteps(ctx, js, h, c, raw, from)
 	if err != nil {
 		m.e.count.joinsRefused.Add(1)
-		m.log.Warn("join refused", "name", req.Name, "remote", raw.RemoteAddr(), "why", err)
+		m.log.Warn("refused a join request", "name", req.Name, "remote", raw.RemoteAddr(), "why", err)
 		reply = refusal(err)
 	}
 	raw.SetDeadline(time.Now().Add(m.e.limits.HandshakeTimeout))
 	if err := writeMessage(c, reply, maxJoin); err != nil {
-		m.log.Warn("the answer to a join was not sent; the joiner may ask again", "name", req.Name, "remote", raw.RemoteAddr(), "error", err)
+		m.log.Warn("cannot send the response to a join request; the joining member can retry", "name", req.Name, "remote", raw.RemoteAddr(), "error", err)
 		return
 	}
 	if reply.Code == "" {
@@ -84,13 +84,13 @@ func (m *Mesh) serveJoin(ctx context.Context, c *tls.Conn, raw *net.TCPConn) {
 func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *tls.Conn, raw *net.TCPConn, from netip.AddrPort) (joinReply, JoinRequest, error) {
 	now := m.e.now()
 	if wait := js.guesses.locked(from.Addr(), now); wait > 0 {
-		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, fmt.Sprintf("too many wrong tokens came from %v: locked out for %v", from.Addr(), wait.Round(time.Second))}
+		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, fmt.Sprintf("too many invalid tokens from %v; try again in %v", from.Addr(), wait.Round(time.Second))}
 	}
 	select {
 	case js.slots <- struct{}{}:
 		defer func() { <-js.slots }()
 	default:
-		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, "other members are joining at this moment: try again"}
+		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, "other members are currently joining; try again"}
 	}
 	var w joinMessage
 	if err := readMessage(c, &w, maxJoin); err != nil {
@@ -101,7 +101,7 @@ func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *
 		return joinReply{}, req, err
 	}
 	if skew := req.Clock.Sub(m.e.wall()); skew.Abs() > maxSkew {
-		return joinReply{}, req, fmt.Errorf("the clock of %s differs from that of %s by %v: set it (NTP), certificates need it within %v", req.Name, m.self.Name, skew.Round(time.Second), maxSkew)
+		return joinReply{}, req, fmt.Errorf("the clocks of %s and %s differ by %v; synchronize them with NTP, because certificates require a difference of at most %v", req.Name, m.self.Name, skew.Round(time.Second), maxSkew)
 	}
 	raw.SetDeadline(time.Now().Add(2*joinTimeout + 2*m.e.limits.ProbeTimeout))
 	actx, cancel := context.WithTimeout(ctx, joinTimeout)
@@ -141,10 +141,10 @@ func (m *Mesh) joinProbes(ctx context.Context, c *tls.Conn, req JoinRequest, the
 	}
 	var report joinReport
 	if err := readMessage(c, &report, maxJoin); err != nil {
-		return fmt.Errorf("%s told nothing of its tries: %w", req.Name, err)
+		return fmt.Errorf("%s did not report the results of its port tests: %w", req.Name, err)
 	}
 	if failed = append(failed, report.Failures[:min(len(report.Failures), maxReports)]...); len(failed) > 0 {
-		return fmt.Errorf("%d of the ports between %s and %s do not answer:\n%s%s", len(failed), m.self.Name, req.Name, strings.Join(failed, "\n"), advice)
+		return fmt.Errorf("%d of the port tests between %s and %s failed:\n%s%s", len(failed), m.self.Name, req.Name, strings.Join(failed, "\n"), advice)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func deriveKeys(s tls.ConnectionState, clusterID string, client, server cluster.
 	ctx = append(append(ctx, clientRun[:]...), serverRun[:]...)
 	material, err := s.ExportKeyingMaterial(exportLabel, ctx, 2*halfKeyLen)
 	if err != nil {
-		return halfKey{}, halfKey{}, fmt.Errorf("export datagram keys: %w", err)
+		return halfKey{}, halfKey{}, fmt.Errorf("cannot export datagram keys: %w", err)
 	}
 	toServer, err = newHalfKey(material[:halfKeyLen], born)
 	if err != nil {
@@ -97,7 +97,7 @@ func (p *member) key(ctx context.Context) {
 		return
 	}
 	if failures == 1 && ctx.Err() == nil {
-		p.m.log.Info("no datagram key yet; trying again", "peer", p.name, "error", err)
+		p.m.log.Info("cannot establish a datagram key yet; retrying", "peer", p.name, "error", err)
 	}
 }
 
@@ -122,7 +122,7 @@ func (p *member) keySession(ctx context.Context) (*Conn, error) {
 	if _, err := c.Write([]byte{confirmByte}); err != nil {
 		p.dropKey(rx)
 		abort(c.raw)
-		return nil, fmt.Errorf("confirm the datagram keys: %w", err)
+		return nil, fmt.Errorf("cannot confirm the datagram keys: %w", err)
 	}
 	if !c.register() {
 		p.dropKey(rx)
@@ -191,13 +191,13 @@ func (p *member) addKey(k *rxKey) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.removed || p.run != k.run {
-		return fmt.Errorf("datagram key of %s: its run was replaced meanwhile", p.name)
+		return fmt.Errorf("cannot add the datagram key of %s: the member restarted in the meantime", p.name)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	keys := maps.Clone(*e.keys.Load())
 	if keys[k.halfKey.id] != nil {
-		return errors.New("this datagram key is in use already")
+		return errors.New("this datagram key is already in use")
 	}
 	keys[k.halfKey.id] = k
 	e.keys.Store(&keys)
@@ -231,7 +231,7 @@ func (p *member) useKeys(rx *rxKey, tx *txKey) {
 		old.abort()
 	}
 	p.m.e.count.keyings.Add(1)
-	p.m.log.Debug("datagram keys made", "peer", p.name)
+	p.m.log.Debug("datagram keys established", "peer", p.name)
 	p.fillGap(p.m.e.now())
 }
 

@@ -88,7 +88,7 @@ func (r RunID) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
 func (r *RunID) UnmarshalText(b []byte) error {
 	if len(b) != 2*len(r) {
-		return fmt.Errorf("run id of %d characters, want %d", len(b), 2*len(r))
+		return fmt.Errorf("the run ID has %d characters (expected %d)", len(b), 2*len(r))
 	}
 	_, err := hex.Decode(r[:], b)
 	return err
@@ -113,13 +113,13 @@ type ClusterIdentity struct {
 func (id *ClusterIdentity) check() error {
 	var errs []error
 	if n := len(id.ClusterID); n < 1 || n > 63 || !plainHost(id.ClusterID) {
-		errs = append(errs, fmt.Errorf("cluster id %q: want 1 to 63 letters, digits and '-'", id.ClusterID))
+		errs = append(errs, fmt.Errorf("invalid cluster ID %q: expected 1 to 63 letters, digits or hyphens", id.ClusterID))
 	}
 	if id.Self.ID.IsZero() || id.Self.Name == "" {
-		errs = append(errs, errors.New("own identity is not set"))
+		errs = append(errs, errors.New("the local member's identity is not set"))
 	}
 	if len(id.Self.Addrs) > MaxLinks {
-		errs = append(errs, fmt.Errorf("%d own addresses: at most %d links are supported", len(id.Self.Addrs), MaxLinks))
+		errs = append(errs, fmt.Errorf("too many local addresses (%d): at most %d links are supported", len(id.Self.Addrs), MaxLinks))
 	}
 	if len(id.Certificate.Certificate) == 0 || id.Certificate.PrivateKey == nil || id.Verify == nil {
 		errs = append(errs, errors.New("certificate, key or verifier is missing"))
@@ -192,12 +192,12 @@ const MaxLinks = 8
 
 // Errors that callers branch on.
 var (
-	ErrUnknownPeer = errors.New("not a listed member")
-	ErrNoKey       = errors.New("no datagram key with this member yet")
-	ErrTooLong     = errors.New("payload is longer than a datagram carries")
-	ErrReserved    = errors.New("this kind of datagram is reserved")
-	ErrNoPath      = errors.New("no path took the datagram")
-	ErrSecondRun   = errors.New("another run of this member is alive or was newer: its state directory was copied or rolled back; stop one of them and let the copy join as a new member")
+	ErrUnknownPeer = errors.New("unknown member")
+	ErrNoKey       = errors.New("no datagram key has been established with this member yet")
+	ErrTooLong     = errors.New("the payload is too large for a datagram")
+	ErrReserved    = errors.New("this datagram type is reserved")
+	ErrNoPath      = errors.New("the datagram could not be sent on any link")
+	ErrSecondRun   = errors.New("another instance of this member is running or has run more recently, so its state directory was copied or rolled back; stop one instance, and have the duplicate join as a new member")
 	ErrClosed      = errors.New("the link is closed")
 )
 

@@ -105,7 +105,7 @@ func (p *member) admit(ctx context.Context, inc cluster.Incarnation, run RunID) 
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s: its previous run has not been silent for long enough: %w", p.name, ctx.Err())
+			return fmt.Errorf("%s: still waiting for its previous instance to time out: %w", p.name, ctx.Err())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -123,14 +123,14 @@ func (p *member) tryAdmit(asked cluster.Instant, inc cluster.Incarnation, run Ru
 	if inc <= p.inc {
 		was := p.inc
 		p.mu.Unlock()
-		return false, fmt.Errorf("%s, incarnation %d, after incarnation %d was seen: %w", p.name, inc, was, ErrSecondRun)
+		return false, fmt.Errorf("%s connected with incarnation %d, but incarnation %d was already seen: %w", p.name, inc, was, ErrSecondRun)
 	}
 	// The old run's process has ended if its sessions were closed and nothing came since (the kernel does that at once); else
 	// it must have been silent for longer than a stall lasts.
 	gone := p.ended != 0 && heard < p.ended.Add(inFlight) && now > p.ended.Add(inFlight)
 	if heard > asked && !gone {
 		p.mu.Unlock()
-		return false, fmt.Errorf("%s, incarnation %d, while incarnation %d is heard: %w", p.name, inc, p.inc, ErrSecondRun)
+		return false, fmt.Errorf("%s connected with incarnation %d while incarnation %d is still running: %w", p.name, inc, p.inc, ErrSecondRun)
 	}
 	if !gone && heard != 0 && now.Sub(heard) < p.m.runSilence() {
 		p.mu.Unlock()
@@ -143,7 +143,7 @@ func (p *member) tryAdmit(asked cluster.Instant, inc cluster.Incarnation, run Ru
 	for _, c := range drop {
 		c.abort()
 	}
-	p.m.log.Info("a new run of a member replaces the old one", "peer", p.name, "incarnation", inc, "before", old, "silent", now.Sub(heard))
+	p.m.log.Info("a member has restarted; replacing its previous session", "peer", p.name, "incarnation", inc, "before", old, "silent", now.Sub(heard))
 	return true, nil
 }
 

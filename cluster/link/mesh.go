@@ -46,7 +46,7 @@ type Mesh struct {
 // AddCluster makes this process a member of a cluster. The mesh works as soon as the endpoint runs.
 func (e *Endpoint) AddCluster(id ClusterIdentity) (*Mesh, error) {
 	if err := id.check(); err != nil {
-		return nil, fmt.Errorf("cluster identity: %w", err)
+		return nil, fmt.Errorf("invalid cluster identity: %w", err)
 	}
 	if id.Run == (RunID{}) {
 		rand.Read(id.Run[:])
@@ -67,11 +67,11 @@ func (e *Endpoint) AddCluster(id ClusterIdentity) (*Mesh, error) {
 	e.meshMu.Lock()
 	defer e.meshMu.Unlock()
 	if e.meshes[id.ClusterID] != nil {
-		return nil, fmt.Errorf("cluster %s is already served on this port by this process: one member per cluster and process", id.ClusterID)
+		return nil, fmt.Errorf("this process already has a member of cluster %s on this port, and only one per cluster is allowed", id.ClusterID)
 	}
 	tags := maps.Clone(*e.byTag.Load())
 	if tags[m.tag] != nil {
-		return nil, fmt.Errorf("cluster %s has the same short id as %s: give it another id", id.ClusterID, tags[m.tag].id.ClusterID)
+		return nil, fmt.Errorf("cluster %s has the same short ID as %s; use a different cluster ID", id.ClusterID, tags[m.tag].id.ClusterID)
 	}
 	tags[m.tag] = m
 	e.byTag.Store(&tags)

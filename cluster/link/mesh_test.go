@@ -99,7 +99,7 @@ func TestAWitnessServesManyClustersOnOnePort(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	_, err := a2.Dial(ctx, p2.id, link.Raft)
-	if err == nil || !strings.Contains(err.Error(), "does not serve cluster") {
+	if err == nil || !strings.Contains(err.Error(), "no member of cluster") {
 		t.Errorf("dial to a witness that left: %v", err)
 	}
 	ask(t, dial(t, a1, wit1, link.Raft), "the other cluster goes on")
@@ -109,7 +109,7 @@ func TestAPortInUseIsNamedWithTheRemedy(t *testing.T) {
 	w := newWorld(t)
 	a := w.start(w.person("a", cluster.RoleNode), oneLink)
 	_, err := link.Listen(link.Config{Listen: a.e.Addrs()})
-	if err == nil || !strings.Contains(err.Error(), a.e.Addrs()[0].String()) || !strings.Contains(err.Error(), "another program") {
+	if err == nil || !strings.Contains(err.Error(), a.e.Addrs()[0].String()) || !strings.Contains(err.Error(), "find the program that uses the port") {
 		t.Errorf("Listen on a port in use: %v", err)
 	}
 }

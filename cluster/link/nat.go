@@ -119,13 +119,13 @@ func (q *path) inUse() netip.AddrPort {
 }
 
 // errNoNAT is the answer of a member that would admit a joiner and ignore its public addresses.
-var errNoNAT = &RefusedError{codeVersion, "the cluster runs a version without --reached-at: upgrade it, run hanode upgrade finish, and join again"}
+var errNoNAT = &RefusedError{codeVersion, "the cluster's version does not support --reached-at; upgrade it, run hanode upgrade finish, and join again"}
 
 func checkReachedAt(addrs, public []netip.AddrPort) error {
 	if len(public) > len(addrs) || slices.ContainsFunc(public, func(a netip.AddrPort) bool {
 		return a.IsValid() && (a.Port() == 0 || a.Addr().IsUnspecified() || a.Addr().IsMulticast())
 	}) {
-		return errors.New("--reached-at needs one unicast address and port for each address of the member")
+		return errors.New("--reached-at requires one unicast address and port for each address of the member")
 	}
 	return nil
 }
@@ -142,5 +142,5 @@ func natAdvice(r *JoinRequest) string {
 	case !slices.ContainsFunc(r.ReachedAt, isFrom):
 		return "\nThe request came from " + from.String() + ": check --reached-at"
 	}
-	return "\nCheck that the NAT forwards tcp and udp from the --reached-at address to the --advertise address"
+	return "\nCheck that the NAT forwards TCP and UDP from the --reached-at address to the --advertise address"
 }

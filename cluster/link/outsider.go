@@ -43,7 +43,7 @@ func (o Outsider) Dial(ctx context.Context, addrs []netip.AddrPort, ch Channel) 
 			}
 		}
 	}()
-	errs := []error{errors.New("no member answers")}
+	errs := []error{errors.New("no member responded")}
 	for len(addrs)+running > 0 {
 		var next <-chan time.Time
 		if len(addrs) > 0 {

@@ -148,7 +148,7 @@ func (p *member) judge(now cluster.Instant) {
 		c.abort()
 	}
 	for _, r := range p.strandedRaw(func(r *Raw) bool { return r.path.strands(r.born, liveSince, now, after) }) {
-		p.m.log.Info("giving up a connection of a volume whose link is down", "peer", p.name, "service_no", r.Service, "remote", r.path.remote)
+		p.m.log.Info("closing a replication connection whose link is down", "peer", p.name, "service_no", r.Service, "remote", r.path.remote)
 		r.down()
 	}
 }

@@ -153,10 +153,10 @@ func (e *Endpoint) probeAny(ctx context.Context, from []*socket, addrs []netip.A
 			udp := make(chan error, 1)
 			go func() { udp <- e.probeUDP(ctx, from, to, nonce) }()
 			if err := e.probeTCP(ctx, from, to, nonce); err != nil {
-				failed[i] = append(failed[i], fmt.Sprintf("tcp from %s at %v: %v", route, to, err))
+				failed[i] = append(failed[i], fmt.Sprintf("TCP from %s at %v: %v", route, to, err))
 			}
 			if err := <-udp; err != nil {
-				failed[i] = append(failed[i], fmt.Sprintf("udp from %s at %v: %v", route, to, err))
+				failed[i] = append(failed[i], fmt.Sprintf("UDP from %s at %v: %v", route, to, err))
 			}
 			if failed[i] == nil {
 				cancel()
@@ -192,9 +192,9 @@ func probeTCPFrom(ctx context.Context, s *socket, to netip.AddrPort, nonce []byt
 	c, err := d.DialContext(ctx, "tcp", to.String())
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("%w: nothing listens there: is it another machine's address?", err)
+		return fmt.Errorf("%w; nothing is listening on that port, so check that the address is correct", err)
 	case err != nil:
-		return fmt.Errorf("%w: open tcp port %d in the firewalls between, or correct the address", err, to.Port())
+		return fmt.Errorf("%w; allow TCP port %d in all firewalls on the path, or correct the address", err, to.Port())
 	}
 	defer c.Close()
 	if at, ok := ctx.Deadline(); ok {
@@ -205,10 +205,10 @@ func probeTCPFrom(ctx context.Context, s *socket, to netip.AddrPort, nonce []byt
 		_, err = io.ReadFull(c, b)
 	}
 	if err != nil {
-		return fmt.Errorf("another program answers there: %w", err)
+		return fmt.Errorf("a different program is listening on that port: %w", err)
 	}
 	if kind, t, ok := parseProbe(b); !ok || kind != 'a' || t != probeHash("answer", nonce) {
-		return errors.New("another program or machine answers there")
+		return errors.New("a different program or machine responded at that address")
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func (e *Endpoint) probeUDP(ctx context.Context, from []*socket, to netip.AddrPo
 			if last != nil {
 				return last
 			}
-			return fmt.Errorf("no answer in %v: open udp port %d in the firewalls between, in both directions", e.limits.ProbeTimeout, to.Port())
+			return fmt.Errorf("no response within %v; allow UDP port %d in both directions in all firewalls on the path", e.limits.ProbeTimeout, to.Port())
 		}
 	}
 }

@@ -24,7 +24,7 @@ type reader struct {
 func newReader(socks []*socket) (*reader, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("watch the udp sockets: epoll_create1: %w", err)
+		return nil, fmt.Errorf("cannot poll the UDP sockets: epoll_create1: %w", err)
 	}
 	for _, s := range socks {
 		err = errors.Join(err, s.control(func(sock uintptr) error {
@@ -36,12 +36,12 @@ func newReader(socks []*socket) (*reader, error) {
 	}
 	if err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("watch the udp sockets: %w", err)
+		return nil, fmt.Errorf("cannot poll the UDP sockets: %w", err)
 	}
 	r := &reader{socks: socks, set: os.NewFile(uintptr(fd), "udp sockets")}
 	if r.raw, err = r.set.SyscallConn(); err != nil {
 		r.set.Close()
-		return nil, fmt.Errorf("watch the udp sockets: %w", err)
+		return nil, fmt.Errorf("cannot poll the UDP sockets: %w", err)
 	}
 	return r, nil
 }

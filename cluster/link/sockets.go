@@ -67,13 +67,13 @@ func bindBoth(addr netip.AddrPort) (*socket, error) {
 	pc.Close()
 	if err != nil {
 		tcp.Close()
-		return nil, fmt.Errorf("udp socket of %v: %w", bound, err)
+		return nil, fmt.Errorf("cannot configure the UDP socket on %v: %w", bound, err)
 	}
 	raw, err := udp.SyscallConn()
 	if err != nil {
 		tcp.Close()
 		udp.Close()
-		return nil, fmt.Errorf("udp socket of %v: %w", bound, err)
+		return nil, fmt.Errorf("cannot configure the UDP socket on %v: %w", bound, err)
 	}
 	return &socket{addr: bound, tcp: tcp, udp: udp, raw: raw, v6: suffix != "4"}, nil
 }
@@ -86,12 +86,12 @@ func keepAlive() net.KeepAliveConfig {
 func bindError(proto string, addr netip.AddrPort, err error) error {
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
-		return fmt.Errorf("listen on %s %v: %w: another program has the port; `ss -lnp sport = :%d` names it: stop it, or choose another port with --advertise IP:PORT",
+		return fmt.Errorf("cannot listen on %s %v: %w; find the program that uses the port with `ss -lnp sport = :%d` and stop it, or choose a different port with --advertise IP:PORT",
 			proto, addr, err, addr.Port())
 	case errors.Is(err, unix.EACCES):
-		return fmt.Errorf("listen on %s %v: %w: choose a port above 1023, or run as root", proto, addr, err)
+		return fmt.Errorf("cannot listen on %s %v: %w; choose a port above 1023, or run as root", proto, addr, err)
 	}
-	return fmt.Errorf("listen on %s %v: %w", proto, addr, err)
+	return fmt.Errorf("cannot listen on %s %v: %w", proto, addr, err)
 }
 
 // beforeBind lets the socket bind before its address is there (IP_FREEBIND, ip(7)): a link that is down at boot must not

@@ -48,18 +48,18 @@ type View struct {
 func Decide(now cluster.Instant, v View) (target, reason string) {
 	leader := find(v.Members, v.Leader)
 	if leader == nil {
-		return "", "the leader is not among the voters"
+		return "", "the leader is not a voter"
 	}
 	best, why := choose(v, leader)
 	switch {
 	case best == v.Leader:
 		return "", why
 	case v.Restless:
-		return "", why + ", later: something is in flight"
+		return "", why + "; postponed because an operation is in progress"
 	case now.Sub(v.Changed) < Calm:
-		return "", fmt.Sprintf("%s, later: calm for only %v", why, now.Sub(v.Changed).Round(time.Second))
+		return "", fmt.Sprintf("%s; postponed because the cluster has been stable for only %v", why, now.Sub(v.Changed).Round(time.Second))
 	case v.Moved != 0 && now.Sub(v.Moved) < Pause:
-		return "", why + ", later: the lead was moved less than a minute ago"
+		return "", why + "; postponed because leadership was transferred less than a minute ago"
 	}
 	return best, why
 }
@@ -78,7 +78,7 @@ func find(ms []Member, id string) *Member {
 // choose names the best leader regardless of the time.
 func choose(v View, leader *Member) (string, string) {
 	if leader.Role == cluster.RoleWitness && leader.CommitP99 < SlowWitness {
-		return v.Leader, "a quick witness leads"
+		return v.Leader, "the leader is a witness with low commit latency"
 	}
 	var witness, standby *Member
 	for i := range v.Members {
@@ -98,13 +98,13 @@ func choose(v View, leader *Member) (string, string) {
 	}
 	switch {
 	case witness != nil:
-		return witness.ServerID, fmt.Sprintf("%s is a witness and quick (%v)", witness.ServerID, witness.CommitP99)
+		return witness.ServerID, fmt.Sprintf("%s is a witness with low commit latency (%v)", witness.ServerID, witness.CommitP99)
 	case standby != nil && standby == leader:
-		return v.Leader, "a node that is not active leads, and no witness is quick"
+		return v.Leader, "the leader has no active services, and no witness has low commit latency"
 	case standby != nil && leader.Role == cluster.RoleWitness:
-		return standby.ServerID, fmt.Sprintf("the leading witness is slow (%v), %s is not active", leader.CommitP99, standby.ServerID)
+		return standby.ServerID, fmt.Sprintf("the leader is a witness with high commit latency (%v), and %s has no active services", leader.CommitP99, standby.ServerID)
 	case standby != nil:
-		return standby.ServerID, fmt.Sprintf("%s is active and should not lead, %s is not active", v.Leader, standby.ServerID)
+		return standby.ServerID, fmt.Sprintf("the leader %s has active services, and %s has none", v.Leader, standby.ServerID)
 	}
 	return v.Leader, "every other member is active, slow or not ready"
 }

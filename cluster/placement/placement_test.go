@@ -33,21 +33,21 @@ func TestTheLeadGoesWhereADeathCostsLeast(t *testing.T) {
 		reason string
 	}{
 		{"active leads, quick witness", View{Leader: "a", Members: []Member{node("a", true), node("b", false), witness(5 * ms)}}, Calm, "w", "quick"},
-		{"active leads, slow witness", View{Leader: "a", Members: []Member{node("a", true), node("b", false), witness(11 * ms)}}, Calm, "b", "should not lead"},
-		{"active leads, witness never measured", View{Leader: "a", Members: []Member{node("a", true), node("b", false), witness(0)}}, Calm, "b", "should not lead"},
+		{"active leads, slow witness", View{Leader: "a", Members: []Member{node("a", true), node("b", false), witness(11 * ms)}}, Calm, "b", "the leader a has active services"},
+		{"active leads, witness never measured", View{Leader: "a", Members: []Member{node("a", true), node("b", false), witness(0)}}, Calm, "b", "the leader a has active services"},
 		{"standby leads, quick witness", View{Leader: "b", Members: []Member{node("a", true), node("b", false), witness(5 * ms)}}, Calm, "w", "quick"},
-		{"standby leads, slow witness", View{Leader: "b", Members: []Member{node("a", true), node("b", false), witness(50 * ms)}}, Calm, "", "not active leads"},
-		{"witness leads, a little slower than it got the lead with", View{Leader: "w", Members: []Member{node("a", true), node("b", false), witness(15 * ms)}}, Calm, "", "quick witness leads"},
+		{"standby leads, slow witness", View{Leader: "b", Members: []Member{node("a", true), node("b", false), witness(50 * ms)}}, Calm, "", "the leader has no active services"},
+		{"witness leads, a little slower than it got the lead with", View{Leader: "w", Members: []Member{node("a", true), node("b", false), witness(15 * ms)}}, Calm, "", "the leader is a witness with low commit latency"},
 		{"witness leads, slow", View{Leader: "w", Members: []Member{node("a", true), node("b", false), witness(30 * ms)}}, Calm, "b", "slow"},
 		{"witness leads, slow, standby gone", View{Leader: "w", Members: []Member{node("a", true), witness(30 * ms)}}, Calm, "", "every other"},
 		{"both active, slow witness", View{Leader: "a", Members: []Member{node("a", true), node("b", true), witness(50 * ms)}}, Calm, "", "every other"},
 		{"both active, quick witness", View{Leader: "a", Members: []Member{node("a", true), node("b", true), witness(5 * ms)}}, Calm, "w", "quick"},
-		{"witness gone", View{Leader: "a", Members: []Member{node("a", true), node("b", false), gone}}, Calm, "b", "should not lead"},
-		{"witness behind", View{Leader: "b", Members: []Member{node("a", true), node("b", false), behind}}, Calm, "", "not active leads"},
+		{"witness gone", View{Leader: "a", Members: []Member{node("a", true), node("b", false), gone}}, Calm, "b", "the leader a has active services"},
+		{"witness behind", View{Leader: "b", Members: []Member{node("a", true), node("b", false), behind}}, Calm, "", "the leader has no active services"},
 		{"not calm yet", View{Leader: "a", Members: []Member{node("a", true), node("b", false), witness(5 * ms)}}, Calm - 1, "", "later"},
-		{"takeover in flight", View{Leader: "a", Restless: true, Members: []Member{node("a", true), node("b", false), witness(5 * ms)}}, Calm, "", "in flight"},
+		{"takeover in flight", View{Leader: "a", Restless: true, Members: []Member{node("a", true), node("b", false), witness(5 * ms)}}, Calm, "", "an operation is in progress"},
 		{"moved lately", View{Leader: "a", Moved: at(0), Members: []Member{node("a", true), node("b", false), witness(5 * ms)}}, Pause - 1, "", "a minute"},
-		{"leader removed", View{Leader: "x", Members: []Member{node("a", true)}}, Calm, "", "not among"},
+		{"leader removed", View{Leader: "x", Members: []Member{node("a", true)}}, Calm, "", "not a voter"},
 	} {
 		c.view.Changed = at(0)
 		got, reason := Decide(at(c.now), c.view)

@@ -16,9 +16,9 @@ type ErrNotLeader struct {
 
 func (e ErrNotLeader) Error() string {
 	if e.Leader == "" {
-		return "this member does not lead, and no leader is known"
+		return "this member is not the leader, and no leader is known"
 	}
-	return "this member does not lead; " + e.Leader + " does"
+	return "this member is not the leader (the leader is " + e.Leader + ")"
 }
 
 // ErrUnknownOutcome says that a command may or may not be committed, now or later. Only a Barrier on a leader, followed
@@ -26,7 +26,7 @@ func (e ErrNotLeader) Error() string {
 type ErrUnknownOutcome struct{ Why error }
 
 func (e ErrUnknownOutcome) Error() string {
-	return fmt.Sprintf("it is not known whether the command was committed (%v); read the state before acting again", e.Why)
+	return fmt.Sprintf("the command may or may not have been committed (%v); check the current state before retrying", e.Why)
 }
 
 func (e ErrUnknownOutcome) Unwrap() error { return e.Why }
@@ -34,7 +34,7 @@ func (e ErrUnknownOutcome) Unwrap() error { return e.Why }
 // ErrRefused says that a command was certainly not taken, and would not be if it were sent again.
 type ErrRefused struct{ Why error }
 
-func (e ErrRefused) Error() string { return "the command is not taken into the log: " + e.Why.Error() }
+func (e ErrRefused) Error() string { return "the command was rejected: " + e.Why.Error() }
 func (e ErrRefused) Unwrap() error { return e.Why }
 
 // enqueueLimit bounds the wait for a Raft main loop that is busy, when ctx has no deadline.
@@ -44,7 +44,7 @@ const enqueueLimit = 5 * time.Second
 // only. Errors: ErrNotLeader (certainly not taken), ErrRefused (by Config.Check), ErrUnknownOutcome, or ctx's error when the command was not taken.
 func (g *Group) Apply(ctx context.Context, data []byte) (result any, index uint64, err error) {
 	if len(data) > MaxCommand {
-		return nil, 0, fmt.Errorf("command of %d bytes: at most %d are allowed", len(data), MaxCommand)
+		return nil, 0, fmt.Errorf("the command is too large (%d bytes; the limit is %d)", len(data), MaxCommand)
 	}
 	in := g.inst.Load()
 	if in == nil {
@@ -125,7 +125,7 @@ func (g *Group) outcome(in *instance, err error) error {
 	case errors.Is(err, hraft.ErrLeadershipTransferInProgress):
 		return ErrNotLeader{} // it will be somebody else in a moment
 	case errors.Is(err, hraft.ErrEnqueueTimeout):
-		return fmt.Errorf("the Raft loop of %s took no command in time: %w", g.cfg.ServerID, context.DeadlineExceeded)
+		return fmt.Errorf("timed out submitting the command to Raft on %s: %w", g.cfg.ServerID, context.DeadlineExceeded)
 	}
 	return ErrUnknownOutcome{err}
 }

@@ -44,7 +44,7 @@ func (b *ballast) fill(again bool) error {
 	}
 	if err := b.write(); err != nil {
 		os.Remove(b.path)
-		return fmt.Errorf("make the ballast %s of %d bytes: %w; without it a full disk stops this member", b.path, b.size, err)
+		return fmt.Errorf("cannot create the disk space reserve %s (%d bytes): %w; without it, a full disk will stop this member", b.path, b.size, err)
 	}
 	b.held = true
 	return nil

@@ -129,19 +129,19 @@ func (c Config) check() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	need(c.Dir != "", "raft directory: none given")
-	need(c.ClusterID != "", "cluster id: none given")
-	need(c.ServerID != "", "server id: none given")
-	need(c.FSM != nil, "state machine: none given")
-	need(c.Stream != nil, "stream: none given")
+	need(c.Dir != "", "the Raft directory is required")
+	need(c.ClusterID != "", "the cluster ID is required")
+	need(c.ServerID != "", "the server ID is required")
+	need(c.FSM != nil, "the state machine is required")
+	need(c.Stream != nil, "the stream is required")
 	need(c.HeartbeatTimeout >= 20*time.Millisecond && c.HeartbeatTimeout <= 10*time.Second,
-		"heartbeat timeout %v: choose 20ms to 10s", c.HeartbeatTimeout)
-	need(c.Beat == nil || c.HeartbeatTimeout >= 5*beatWithin/2, "heartbeat timeout %v: with heartbeats that wait for beats choose at least %v", c.HeartbeatTimeout, 5*beatWithin/2)
+		"invalid heartbeat timeout %v: must be between 20ms and 10s", c.HeartbeatTimeout)
+	need(c.Beat == nil || c.HeartbeatTimeout >= 5*beatWithin/2, "invalid heartbeat timeout %v: must be at least %v when Raft heartbeats are sent together with member heartbeats", c.HeartbeatTimeout, 5*beatWithin/2)
 	need(c.CommitTimeout >= time.Millisecond && c.CommitTimeout <= c.HeartbeatTimeout,
-		"commit timeout %v: choose 1ms to %v", c.CommitTimeout, c.HeartbeatTimeout)
-	need(c.TransportTimeout > 0, "transport timeout %v: choose more than 0", c.TransportTimeout)
+		"invalid commit timeout %v: must be between 1ms and %v", c.CommitTimeout, c.HeartbeatTimeout)
+	need(c.TransportTimeout > 0, "invalid transport timeout %v: must be greater than 0", c.TransportTimeout)
 	need(c.StoreDeadline > 0 && c.StoreDeadline < c.StoreGiveUp,
-		"store deadline %v: choose more than 0 and less than %v, after which the store is given up", c.StoreDeadline, c.StoreGiveUp)
+		"invalid store deadline %v: must be greater than 0 and less than %v, after which the store is considered failed", c.StoreDeadline, c.StoreGiveUp)
 	return errors.Join(errs...)
 }
 

@@ -72,14 +72,14 @@ func Open(cfg Config) (*Group, error) {
 // openDir opens the store in cfg.Dir after it was checked.
 func openDir(cfg Config) (*store, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the Raft directory: %w", err)
+		return nil, fmt.Errorf("cannot create the Raft directory: %w", err)
 	}
 	path := filepath.Join(cfg.Dir, dbName)
 	if err := checkFile(path); err != nil {
 		return nil, err
 	}
 	onFull := func(err error) {
-		cfg.OnAlarm(Alarm{Kind: AlarmDiskFull, Text: fmt.Sprintf("%s: %v; the ballast was given up, make room soon", path, err)})
+		cfg.OnAlarm(Alarm{Kind: AlarmDiskFull, Text: fmt.Sprintf("%s: %v; the disk space reserve has been released, so free up disk space soon", path, err)})
 	}
 	return newStore(path, cfg.StoreDeadline, cfg.Slow, newBallast(cfg.Dir, cfg.Ballast), onFull)
 }
@@ -87,7 +87,7 @@ func openDir(cfg Config) (*store, error) {
 func openSnapshots(cfg Config) (hraft.SnapshotStore, error) {
 	snaps, err := hraft.NewFileSnapshotStoreWithLogger(cfg.Dir, 2, newHCLog(cfg.Log))
 	if err != nil {
-		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("cannot open the snapshots in %s: %w", cfg.Dir, err)
 	}
 	return snaps, nil
 }
@@ -107,9 +107,9 @@ func claim(st *store, clusterID, serverID string) error {
 	}
 	c, s, _ := strings.Cut(string(have), "\n")
 	if c != clusterID {
-		return fmt.Errorf("%s belongs to cluster %s, this daemon to %s: wrong directory or wrong cluster; to join the other cluster, put the directory aside first", st.path, c, clusterID)
+		return fmt.Errorf("%s belongs to cluster %s, but this daemon belongs to %s; check the directory and the cluster. To join a different cluster, move the directory away first", st.path, c, clusterID)
 	}
-	return fmt.Errorf("%s belongs to member %s, this daemon is %s: a member's directory cannot be used by another one; put it aside and join anew", st.path, s, serverID)
+	return fmt.Errorf("%s belongs to member %s, but this daemon is %s; members cannot share a directory, so move it away and join again", st.path, s, serverID)
 }
 
 // Close releases what Open took, for a Group whose Run was not called.
@@ -135,9 +135,9 @@ func (g *Group) Run(ctx context.Context) error {
 	g.store.close()
 	wg.Wait()
 	if hung := !g.last.wait(leaveBehind) || !ended(workerDone, leaveBehind); hung {
-		g.cfg.Log.Warn("a write to the Raft log still hangs in the kernel; leaving it behind", "file", g.store.path)
+		g.cfg.Log.Warn("a write to the Raft log is still blocked in the kernel; shutting down without waiting for it", "file", g.store.path)
 	} else if e := g.store.closeFile(); err == nil && e != nil {
-		err = fmt.Errorf("close %s: %w", g.store.path, e)
+		err = fmt.Errorf("cannot close %s: %w", g.store.path, e)
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (g *Group) pump(ctx context.Context, failed chan<- error) {
 			failed <- fmt.Errorf("the Raft stream was closed: %w", net.ErrClosed)
 			return
 		case err != nil:
-			g.cfg.Log.Warn("accepting a Raft connection", "err", err)
+			g.cfg.Log.Warn("cannot accept a Raft connection", "err", err)
 			select {
 			case <-time.After(wait):
 			case <-ctx.Done():
@@ -228,8 +228,8 @@ func (g *Group) sitOut(ctx context.Context, late stall) error {
 		g.cfg.OnAlarm(Alarm{Kind: kind, Text: text, For: time.Since(began)})
 	}
 	g.cut()
-	g.cfg.Log.Warn("the Raft log's disk is slow: no leadership, no votes, no log until it is quick again", "file", g.store.path, "why", why)
-	alarm(AlarmStalled, fmt.Sprintf("%s: %s; leases and volumes go on, the group must decide without this member", g.store.path, why))
+	g.cfg.Log.Warn("the disk that stores the Raft log is too slow; this member will not lead, vote or accept log entries until it recovers", "file", g.store.path, "why", why)
+	alarm(AlarmStalled, fmt.Sprintf("%s: %s; leases and volumes are not affected, but the cluster must make decisions without this member", g.store.path, why))
 	giveUp := time.NewTimer(g.cfg.StoreGiveUp)
 	defer giveUp.Stop()
 
@@ -245,7 +245,7 @@ func (g *Group) sitOut(ctx context.Context, late stall) error {
 			g.cfg.OnFatal(err)
 			return err
 		case <-giveUp.C:
-			alarm(AlarmHopeless, fmt.Sprintf("%s has not taken a write for %v; hand over, then stop this daemon", g.store.path, g.cfg.StoreGiveUp))
+			alarm(AlarmHopeless, fmt.Sprintf("no write to %s has completed for %v; the daemon will hand over its services and stop", g.store.path, g.cfg.StoreGiveUp))
 		case err := <-quick:
 			if err != nil { // the store has failed, fatalCh says so
 				continue
@@ -256,7 +256,7 @@ func (g *Group) sitOut(ctx context.Context, late stall) error {
 				return nil
 			}
 			g.store.resume()
-			alarm(AlarmRecovered, g.store.path+" takes writes in time again")
+			alarm(AlarmRecovered, g.store.path+" is accepting writes at normal speed again")
 			return nil
 		}
 	}

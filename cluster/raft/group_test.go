@@ -167,7 +167,7 @@ func TestADoubtThatIsRelayedIsSaidOnce(t *testing.T) {
 	within(t, 20*time.Second, "a leads", func() bool { _, mine, _ := a.Leader(); return mine })
 	leader := NewProposer(a.Group, nil, func(any) ([]byte, error) { return nil, errors.New("no words") })
 	got := leader.answer(short(t), relayRequest{data: add(1)})
-	if said := string(got.data); got.code != codeUnknown || !strings.Contains(said, "no words") || strings.Contains(said, "not known") {
+	if said := string(got.data); got.code != codeUnknown || !strings.Contains(said, "no words") || strings.Contains(said, "may or may not have been committed") {
 		t.Errorf("the asking member puts its own doubt around code %d, %q", got.code, said)
 	}
 }

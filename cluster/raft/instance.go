@@ -85,7 +85,7 @@ func (g *Group) build(in *instance) (err error) {
 			if g.store.stalled.Load() {
 				e = ErrStalled
 			}
-			err = fmt.Errorf("start Raft from %s: %w", g.cfg.Dir, e)
+			err = fmt.Errorf("cannot start Raft from %s: %w", g.cfg.Dir, e)
 		}
 	}()
 	logs, err := hraft.NewLogCache(256, g.store)
@@ -103,7 +103,7 @@ func (g *Group) build(in *instance) (err error) {
 		if g.store.stalled.Load() {
 			return ErrStalled
 		}
-		return fmt.Errorf("start Raft from %s: %w; if a snapshot is damaged, %s", g.cfg.Dir, err, joinAnew)
+		return fmt.Errorf("cannot start Raft from %s: %w; if a snapshot is corrupt, %s", g.cfg.Dir, err, joinAnew)
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func (g *Group) probeAsLeader(in *instance) {
 			continue
 		}
 		if misses++; misses == 2 && in.raft.State() == hraft.Leader {
-			g.store.stall(fmt.Sprintf("as leader this member committed nothing for %v", 2*g.cfg.ProbeEvery))
+			g.store.stall(fmt.Sprintf("this member is the leader but has committed nothing for %v", 2*g.cfg.ProbeEvery))
 			return
 		}
 	}

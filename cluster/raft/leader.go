@@ -102,11 +102,11 @@ func (g *Group) Kick() error {
 	in := g.inst.Load()
 	switch {
 	case in == nil:
-		return errors.New("kick refused: the Raft log's disk is stalled or the group does not run")
+		return errors.New("cannot start an election: the Raft log's disk is stalled or Raft is not running")
 	case in.raft.State() == hraft.Leader:
-		return errors.New("kick refused: this member leads already")
+		return errors.New("cannot start an election: this member is already the leader")
 	case !g.votes(in):
-		return fmt.Errorf("kick refused: %s has no vote in the group", g.cfg.ServerID)
+		return fmt.Errorf("cannot start an election: %s is not a voter", g.cfg.ServerID)
 	}
 	g.kickMu.Lock()
 	soon := !g.lastKick.IsZero() && time.Since(g.lastKick) < min(kickPause, g.cfg.HeartbeatTimeout)
@@ -115,10 +115,10 @@ func (g *Group) Kick() error {
 	}
 	g.kickMu.Unlock()
 	if soon {
-		return fmt.Errorf("kick refused: the last one was less than %v ago", min(kickPause, g.cfg.HeartbeatTimeout))
+		return fmt.Errorf("cannot start an election: the last one was started less than %v ago", min(kickPause, g.cfg.HeartbeatTimeout))
 	}
 	if err := in.timeoutNow(g.cfg.ServerID, g.cfg.ServerID); err != nil {
-		return fmt.Errorf("kick %s: %w", g.cfg.ServerID, err)
+		return fmt.Errorf("cannot start an election on %s: %w", g.cfg.ServerID, err)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (g *Group) TransferTo(ctx context.Context, serverID string) error {
 		err := g.await(ctx, in, f)
 		if err == nil || errors.As(err, new(ErrNotLeader)) || ctx.Err() != nil || try == 2 {
 			if err != nil && !errors.As(err, new(ErrNotLeader)) {
-				err = fmt.Errorf("transfer the lead to %s: %w; this member leads on", serverID, unwrapOutcome(err))
+				err = fmt.Errorf("cannot transfer leadership to %s: %w; this member remains the leader", serverID, unwrapOutcome(err))
 			}
 			return err
 		}

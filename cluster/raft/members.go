@@ -42,28 +42,28 @@ func (g *Group) ConfigIndex() uint64 { return g.machine.confIndex.Load() }
 // AddNonvoter lets serverID receive the log without a vote. This and the other changes are made by the leader only, and
 // only if the configuration is still the one at prevIndex (0: whichever it is). They return the index of the new one.
 func (g *Group) AddNonvoter(ctx context.Context, serverID string, prevIndex uint64) (uint64, error) {
-	return g.change(ctx, "add "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
+	return g.change(ctx, "cannot add "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
 		return r.AddNonvoter(hraft.ServerID(serverID), hraft.ServerAddress(serverID), prevIndex, wait)
 	})
 }
 
 // Promote gives serverID a vote. Let it catch up as a nonvoter first: see CaughtUp.
 func (g *Group) Promote(ctx context.Context, serverID string, prevIndex uint64) (uint64, error) {
-	return g.change(ctx, "give a vote to "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
+	return g.change(ctx, "cannot give a vote to "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
 		return r.AddVoter(hraft.ServerID(serverID), hraft.ServerAddress(serverID), prevIndex, wait)
 	})
 }
 
 // Demote takes serverID's vote.
 func (g *Group) Demote(ctx context.Context, serverID string, prevIndex uint64) (uint64, error) {
-	return g.change(ctx, "take the vote of "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
+	return g.change(ctx, "cannot remove the vote of "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
 		return r.DemoteVoter(hraft.ServerID(serverID), prevIndex, wait)
 	})
 }
 
 // Remove takes serverID out of the group. A leader that removes itself leads until the change is committed.
 func (g *Group) Remove(ctx context.Context, serverID string, prevIndex uint64) (uint64, error) {
-	return g.change(ctx, "remove "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
+	return g.change(ctx, "cannot remove "+serverID, func(r *hraft.Raft, wait time.Duration) hraft.IndexFuture {
 		return r.RemoveServer(hraft.ServerID(serverID), prevIndex, wait)
 	})
 }
@@ -95,10 +95,10 @@ func (g *Group) PromoteTogether(ctx context.Context, first, second string, posit
 	for _, id := range []string{first, second} {
 		p, err := position(ctx, id)
 		if err != nil {
-			return 0, fmt.Errorf("votes stay as they are: %s does not answer: %w", id, err)
+			return 0, fmt.Errorf("the voters were not changed because %s is not responding: %w", id, err)
 		}
 		if commit := in.raft.CommitIndex(); p.Applied+promotionLag < commit {
-			return 0, fmt.Errorf("votes stay as they are: %s is at %d of %d; try again when it has caught up", id, p.Applied, commit)
+			return 0, fmt.Errorf("the voters were not changed because %s has applied only %d of %d log entries; try again when it has caught up", id, p.Applied, commit)
 		}
 	}
 	one, err := g.Promote(ctx, first, g.ConfigIndex())
@@ -112,9 +112,9 @@ func (g *Group) PromoteTogether(ctx context.Context, first, second string, posit
 	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*g.cfg.HeartbeatTimeout)
 	defer cancel()
 	if _, e := g.Demote(back, first, one); e != nil {
-		return 0, fmt.Errorf("%w; %s keeps the vote it got (%v): the group has two votes now and stops if either is lost; repeat the change", err, first, e)
+		return 0, fmt.Errorf("%w; the new vote of %s could not be removed (%v), so the cluster now has two voters and loses quorum if either fails; repeat the change", err, first, e)
 	}
-	return 0, fmt.Errorf("%w; the votes are as before", err)
+	return 0, fmt.Errorf("%w; the voters were not changed", err)
 }
 
 // promotionLag is how many entries a member may lack when it gets a vote: it receives them within a round trip.

@@ -37,7 +37,7 @@ func (m Marks) Forgot(id string, last uint64) bool { return last < m[id] }
 type ErrSetBack struct{ Ends, Held uint64 }
 
 func (e ErrSetBack) Error() string {
-	return fmt.Sprintf("this member's log ends at %d and it has held %d entries: its disk or machine was set back to an older state, or has lost what was written for good; it has forgotten its votes", e.Ends, e.Held)
+	return fmt.Sprintf("this member's log ends at entry %d but previously reached entry %d, so its record of votes is lost; the disk or machine was restored to an older state, or the disk lost synced writes", e.Ends, e.Held)
 }
 
 // past is what the instances of a Group share of the members' marks.
@@ -126,7 +126,7 @@ func (m Marks) encode() []byte {
 	return b
 }
 
-var errMarks = errors.New("malformed marks")
+var errMarks = errors.New("malformed list of log positions")
 
 // decodeMarks reads what encode wrote; nil: these are none.
 func decodeMarks(b []byte) (Marks, error) {
@@ -161,12 +161,12 @@ func (g *Group) look(id string, mark, last uint64) error {
 		return nil
 	}
 	if news && id != g.cfg.ServerID {
-		g.cfg.OnAlarm(Alarm{Kind: AlarmSetBack, Member: id, Text: fmt.Sprintf("the log of %s ends at entry %d and has held entry %d: its disk or machine was set back to an older state, or has lost what was written for good. It has forgotten its votes, and takes no part any more", id, last, mark)})
+		g.cfg.OnAlarm(Alarm{Kind: AlarmSetBack, Member: id, Text: fmt.Sprintf("the log of %s ends at entry %d but previously reached entry %d. Its disk or machine was rolled back to an older state, or the disk lost synced writes. It has lost its record of votes and no longer participates in the cluster", id, last, mark)})
 	}
 	return errOut
 }
 
-var errOut = errors.New("this member was set back to an older state and takes no part any more")
+var errOut = errors.New("this member was rolled back to an older state and no longer participates in the cluster")
 
 // followMembers ends what is remembered of members that have left the group.
 func (g *Group) followMembers() {
@@ -175,7 +175,7 @@ func (g *Group) followMembers() {
 		return // not known yet
 	}
 	for _, id := range g.past.keep(servers) {
-		g.cfg.OnAlarm(Alarm{Kind: AlarmReplaced, Member: id, Text: id + ", which was set back, has left the group"})
+		g.cfg.OnAlarm(Alarm{Kind: AlarmReplaced, Member: id, Text: id + ", which was rolled back, has left the cluster"})
 	}
 }
 
@@ -243,7 +243,7 @@ func (g *Group) admits(in *instance, rpc hraft.RPC) bool {
 func (g *Group) decode(field []byte) Marks {
 	m, err := decodeMarks(field)
 	if err != nil {
-		g.cfg.Log.Warn("what another member says of the past cannot be read", "err", err)
+		g.cfg.Log.Warn("cannot decode the log positions reported by another member", "err", err)
 	}
 	return m
 }

@@ -28,7 +28,7 @@ const leadSettles = 2 * time.Second
 // ErrUnknownOutcome when the command may have been committed; anything else: it certainly was not.
 func (p *Proposer) Propose(ctx context.Context, data []byte) (result []byte, index uint64, err error) {
 	if len(data) > MaxCommand {
-		return nil, 0, fmt.Errorf("command of %d bytes: at most %d are allowed", len(data), MaxCommand)
+		return nil, 0, fmt.Errorf("the command is too large (%d bytes; the limit is %d)", len(data), MaxCommand)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -51,7 +51,7 @@ func (p *Proposer) Propose(ctx context.Context, data []byte) (result []byte, ind
 			if onTheWay {
 				return nil, 0, err
 			}
-			return nil, 0, fmt.Errorf("no leader took the command: %w (last: %w)", context.Cause(ctx), err)
+			return nil, 0, fmt.Errorf("no leader accepted the command: %w (last error: %w)", context.Cause(ctx), err)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func (p *Proposer) once(ctx context.Context, data []byte, hops uint8) ([]byte, u
 		}
 		b, err := p.encode(r)
 		if err != nil {
-			return nil, 0, ErrUnknownOutcome{fmt.Errorf("the command was committed at %d, its result cannot be encoded: %w", index, err)}
+			return nil, 0, ErrUnknownOutcome{fmt.Errorf("the command was committed at index %d, but its result cannot be encoded: %w", index, err)}
 		}
 		return b, index, nil
 	}
@@ -122,7 +122,7 @@ func (p *Proposer) pass(ctx context.Context, serverID string, q relayRequest) ([
 		p.log().Debug("relay", "to", serverID, "err", err)
 		return nil, 0, notReached{ErrNotLeader{}, err}
 	case err != nil:
-		return nil, 0, ErrUnknownOutcome{fmt.Errorf("%s did not answer: %w", serverID, err)}
+		return nil, 0, ErrUnknownOutcome{fmt.Errorf("%s did not respond: %w", serverID, err)}
 	}
 	switch a.code {
 	case codeDone:

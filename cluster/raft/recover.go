@@ -12,7 +12,7 @@ import (
 func Bootstrap(dir, clusterID, serverID string, others ...string) error {
 	cfg := Config{Dir: dir, ClusterID: clusterID, ServerID: serverID, Ballast: -1}.withDefaults()
 	if dir == "" || clusterID == "" || serverID == "" {
-		return errors.New("bootstrap needs a directory, a cluster id and a server id")
+		return errors.New("bootstrap requires a directory, a cluster ID and a server ID")
 	}
 	st, err := openDir(cfg)
 	if err != nil {
@@ -36,10 +36,10 @@ func Bootstrap(dir, clusterID, serverID string, others ...string) error {
 	_, trans := hraft.NewInmemTransport(hraft.ServerAddress(serverID))
 	err = hraft.BootstrapCluster(cfg.hashicorp(), st, st, snaps, trans, c)
 	if errors.Is(err, hraft.ErrCantBootstrap) {
-		return fmt.Errorf("%s holds a Raft log already: it is not made anew; put it aside first if that is wanted", dir)
+		return fmt.Errorf("%s already contains a Raft log; to create a new one, move the directory away first", dir)
 	}
 	if err != nil {
-		return fmt.Errorf("bootstrap %s: %w", dir, err)
+		return fmt.Errorf("cannot bootstrap %s: %w", dir, err)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ type Fork struct {
 func Recover(f Fork) error {
 	cfg := Config{Dir: f.Dir, ClusterID: f.NewClusterID, ServerID: f.ServerID, FSM: f.FSM, Ballast: -1}.withDefaults()
 	if f.NewClusterID == "" || f.NewClusterID == f.OldClusterID || f.FSM == nil {
-		return errors.New("recover needs a state machine and a cluster id that differs from the old one")
+		return errors.New("recovery requires a state machine and a new cluster ID")
 	}
 	st, err := openDir(cfg)
 	if err != nil {
@@ -86,7 +86,7 @@ func Recover(f Fork) error {
 	}
 	_, trans := hraft.NewInmemTransport(hraft.ServerAddress(f.ServerID))
 	if err := hraft.RecoverCluster(cfg.hashicorp(), r, st, st, snaps, trans, one); err != nil {
-		return fmt.Errorf("recover %s: %w", f.Dir, err)
+		return fmt.Errorf("cannot recover %s: %w", f.Dir, err)
 	}
 	return st.set(keyIdentity, []byte(f.NewClusterID+"\n"+f.ServerID))
 }

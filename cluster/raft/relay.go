@@ -101,7 +101,7 @@ func (r *Relay) connect(ctx context.Context, serverID string) (*relayConn, error
 			nc, err := r.dial(dctx, serverID)
 			cancel()
 			if err != nil {
-				return nil, fmt.Errorf("%w: reach %s: %w", errNotSent, serverID, err)
+				return nil, fmt.Errorf("%w: cannot connect to %s: %w", errNotSent, serverID, err)
 			}
 			c = &relayConn{Conn: nc}
 		} else if time.Since(c.heard) < trustFor {
@@ -115,7 +115,7 @@ func (r *Relay) connect(ctx context.Context, serverID string) (*relayConn, error
 		}
 		c.Close()
 		if fresh || ctx.Err() != nil {
-			return nil, fmt.Errorf("%w: %s gives no sign of life: %w", errNotSent, serverID, err)
+			return nil, fmt.Errorf("%w: %s is not responding: %w", errNotSent, serverID, err)
 		}
 	}
 }
@@ -265,7 +265,7 @@ func (p *Proposer) answer(ctx context.Context, q relayRequest) relayAnswer {
 	var not ErrNotLeader
 	switch {
 	case err == nil && len(result) > MaxCommand:
-		return relayAnswer{code: codeUnknown, data: []byte("the result is too long to send")}
+		return relayAnswer{code: codeUnknown, data: []byte("the result is too large to send")}
 	case err == nil:
 		return relayAnswer{index: index, leader: p.group.cfg.ServerID, data: result}
 	case errors.As(err, &not):

@@ -69,7 +69,7 @@ func decodeRequest(b []byte) (q relayRequest, err error) {
 		return q, errFrame
 	}
 	if b[0] != relayVersion {
-		return q, fmt.Errorf("relay frame of version %d, this member speaks %d", b[0], relayVersion)
+		return q, fmt.Errorf("unsupported relay frame version %d (expected %d)", b[0], relayVersion)
 	}
 	q = relayRequest{kind: relayKind(b[1]), hops: b[2], millis: binary.BigEndian.Uint32(b[3:]), data: b[reqHead:]}
 	if q.kind != relayPropose && q.kind != relayAsk || len(q.data) > MaxCommand {
@@ -94,7 +94,7 @@ func decodeAnswer(b []byte) (a relayAnswer, err error) {
 		return a, errFrame
 	}
 	if b[0] != relayVersion {
-		return a, fmt.Errorf("relay frame of version %d, this member speaks %d", b[0], relayVersion)
+		return a, fmt.Errorf("unsupported relay frame version %d (expected %d)", b[0], relayVersion)
 	}
 	n := ansHead + int(b[10])
 	a = relayAnswer{code: relayCode(b[1]), index: binary.BigEndian.Uint64(b[2:]), leader: string(b[ansHead:n]), data: b[n:]}
@@ -112,7 +112,7 @@ func readFrame(r io.Reader) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > maxFrame {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d are allowed", errFrame, n, maxFrame)
+		return nil, fmt.Errorf("%w: too large (%d bytes; the limit is %d)", errFrame, n, maxFrame)
 	}
 	const chunk = 16 << 10
 	b := make([]byte, min(n, chunk))

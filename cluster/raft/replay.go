@@ -13,12 +13,12 @@ func (g *Group) Replay(fsm FSM) error {
 	r := &replayer{m: &machine{fsm: fsm, cluster: g.cfg.ClusterID}}
 	snapshots, err := g.snaps.List()
 	if err != nil {
-		return fmt.Errorf("list the snapshots: %w", err)
+		return fmt.Errorf("cannot list the snapshots: %w", err)
 	}
 	if len(snapshots) > 0 {
 		_, newest, err := g.snaps.Open(snapshots[0].ID)
 		if err != nil {
-			return fmt.Errorf("open the newest snapshot: %w", err)
+			return fmt.Errorf("cannot open the newest snapshot: %w", err)
 		}
 		defer newest.Close()
 		if err := r.Restore(newest); err != nil {
@@ -28,12 +28,12 @@ func (g *Group) Replay(fsm FSM) error {
 	}
 	last, err := g.store.bolt.LastIndex()
 	if err != nil {
-		return fmt.Errorf("find the end of the log: %w", err)
+		return fmt.Errorf("cannot find the end of the log: %w", err)
 	}
 	for index := r.seen + 1; index <= last; index++ {
 		var l hraft.Log
 		if err := g.store.bolt.GetLog(index, &l); err != nil {
-			return fmt.Errorf("read entry %d of the log: %w", index, err)
+			return fmt.Errorf("cannot read entry %d of the log: %w", index, err)
 		}
 		switch l.Type {
 		case hraft.LogCommand:

@@ -28,7 +28,7 @@ type snapFrame struct {
 
 func (f snapFrame) encode() ([]byte, error) {
 	if len(f.state) > MaxSnapshot || len(f.cluster) > 256 {
-		return nil, fmt.Errorf("snapshot of %d bytes: at most %d are allowed", len(f.state), MaxSnapshot)
+		return nil, fmt.Errorf("the snapshot is too large (%d bytes; the limit is %d)", len(f.state), MaxSnapshot)
 	}
 	b := make([]byte, 0, snapHead+len(f.cluster)+len(f.state)+4)
 	b = append(b, snapMagic...)
@@ -45,25 +45,25 @@ func (f snapFrame) encode() ([]byte, error) {
 func readSnapFrame(r io.Reader) (f snapFrame, err error) {
 	var head [snapHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return f, fmt.Errorf("snapshot ends within its head: %w", err)
+		return f, fmt.Errorf("the snapshot header is truncated: %w", err)
 	}
 	if string(head[:8]) != snapMagic {
-		return f, errors.New("this is not a snapshot of hanode")
+		return f, errors.New("not a hanode snapshot")
 	}
 	if v := binary.BigEndian.Uint16(head[8:]); v != snapFormat {
-		return f, fmt.Errorf("snapshot has format %d, this version reads %d: upgrade this member", v, snapFormat)
+		return f, fmt.Errorf("the snapshot has format %d, but this version supports format %d; upgrade this member", v, snapFormat)
 	}
 	idLen, stateLen := int(binary.BigEndian.Uint16(head[10:])), binary.BigEndian.Uint32(head[28:])
 	if idLen > 256 || stateLen > MaxSnapshot {
-		return f, fmt.Errorf("snapshot claims %d bytes: at most %d are allowed", stateLen, MaxSnapshot)
+		return f, fmt.Errorf("the snapshot header specifies %d bytes, but the limit is %d", stateLen, MaxSnapshot)
 	}
 	body := make([]byte, idLen+int(stateLen)+4)
 	if _, err := io.ReadFull(r, body); err != nil {
-		return f, fmt.Errorf("snapshot is cut short: %w", err)
+		return f, fmt.Errorf("the snapshot is truncated: %w", err)
 	}
 	sum := crc32.Update(crc32.Checksum(head[:], castagnoli()), castagnoli(), body[:len(body)-4])
 	if sum != binary.BigEndian.Uint32(body[len(body)-4:]) {
-		return f, errors.New("snapshot is damaged (checksum)")
+		return f, errors.New("the snapshot is corrupt (checksum mismatch)")
 	}
 	f.index, f.confIndex = binary.BigEndian.Uint64(head[12:]), binary.BigEndian.Uint64(head[20:])
 	f.cluster, f.state = string(body[:idLen]), body[idLen:len(body)-4]
@@ -111,11 +111,11 @@ func (r *replayer) StoreConfiguration(index uint64, c hraft.Configuration) {
 func (r *replayer) Snapshot() (hraft.FSMSnapshot, error) {
 	index := r.m.applied.Load()
 	if r.seen < index {
-		return nil, fmt.Errorf("the log is being read again (%d of %d)", r.seen, index)
+		return nil, fmt.Errorf("the log is still being replayed (entry %d of %d)", r.seen, index)
 	}
 	state, err := r.m.fsm.Snapshot()
 	if err != nil {
-		return nil, fmt.Errorf("snapshot of the state machine at %d: %w", index, err)
+		return nil, fmt.Errorf("cannot take a snapshot of the state machine at index %d: %w", index, err)
 	}
 	b, err := snapFrame{r.m.cluster, index, r.m.confIndex.Load(), state}.encode()
 	if err != nil {
@@ -130,7 +130,7 @@ func (r *replayer) Restore(rc io.ReadCloser) error {
 		return err
 	}
 	if r.accept == nil && f.cluster != r.m.cluster || r.accept != nil && !r.accept(f.cluster) {
-		return fmt.Errorf("snapshot belongs to cluster %s, this is %s", f.cluster, r.m.cluster)
+		return fmt.Errorf("the snapshot belongs to cluster %s, but this is cluster %s", f.cluster, r.m.cluster)
 	}
 	r.seen = f.index
 	r.m.snapIndex.Store(f.index)
@@ -138,7 +138,7 @@ func (r *replayer) Restore(rc io.ReadCloser) error {
 		return nil
 	}
 	if err := r.m.fsm.Restore(f.state); err != nil {
-		return fmt.Errorf("restore the state machine at %d: %w", f.index, err)
+		return fmt.Errorf("cannot restore the state machine at index %d: %w", f.index, err)
 	}
 	r.m.confIndex.Store(f.confIndex)
 	r.m.applied.Store(f.index)

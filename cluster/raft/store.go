@@ -16,7 +16,7 @@ import (
 )
 
 // ErrStalled is the answer to a write while the disk is slower than the deadline. The write may still happen.
-var ErrStalled = errors.New("the disk under the Raft log is stalled")
+var ErrStalled = errors.New("the disk that stores the Raft log is stalled")
 
 var errStoreClosed = errors.New("the Raft store is closed")
 
@@ -136,7 +136,7 @@ func (s *store) carryOut(fn func() error) error {
 	}
 	s.times.add(time.Since(start))
 	if err != nil {
-		return s.fatal(fmt.Errorf("write to %s: %w; the file is not to be trusted any more: check the disk, then start again", s.path, err))
+		return s.fatal(fmt.Errorf("cannot write to %s: %w; the file may be corrupt, so check the disk before you restart the daemon", s.path, err))
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func (s *store) write(what string, fn func() error) error {
 	select {
 	case s.jobs <- j:
 	default:
-		s.stall(fmt.Sprintf("%d writes wait", cap(s.jobs)))
+		s.stall(fmt.Sprintf("%d writes are queued", cap(s.jobs)))
 		return ErrStalled
 	}
 	late := time.NewTimer(s.deadline)
@@ -215,7 +215,7 @@ func (s *store) write(what string, fn func() error) error {
 // No harm is done by that: the instance is being thrown away, and its goroutines count themselves out when they end.
 func (s *store) writeTerm(fn func() error) error {
 	if !s.running.Load() || s.opening.Load() {
-		return s.write("the term", fn)
+		return s.write("writing the term", fn)
 	}
 	j := &job{fn: fn, done: make(chan error, 1)}
 	select {
@@ -267,7 +267,7 @@ func (s *store) read(err error) error {
 	if err == nil || errors.Is(err, hraft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return err
 	}
-	err = s.fatal(fmt.Errorf("read %s: %w; %s", s.path, err, joinAnew))
+	err = s.fatal(fmt.Errorf("cannot read %s: %w; %s", s.path, err, joinAnew))
 	if s.running.Load() && !s.opening.Load() {
 		runtime.Goexit() // hashicorp/raft would panic; OnFatal ends the process in order
 	}
@@ -289,11 +289,11 @@ func logSum(l *hraft.Log, ext []byte) uint32 {
 // unseal checks an entry as it came from disk against its place and its checksum, and takes the checksum off.
 func unseal(index uint64, l *hraft.Log) error {
 	if l.Index != index || len(l.Extensions) < 4 {
-		return fmt.Errorf("log entry %d is damaged", index)
+		return fmt.Errorf("log entry %d is corrupt", index)
 	}
 	sum, ext := binary.BigEndian.Uint32(l.Extensions), l.Extensions[4:]
 	if logSum(l, ext) != sum {
-		return fmt.Errorf("log entry %d is damaged (checksum)", index)
+		return fmt.Errorf("log entry %d is corrupt (checksum mismatch)", index)
 	}
 	l.Extensions = nil
 	if len(ext) > 0 {
@@ -338,11 +338,11 @@ func sealValue(key string, v []byte) []byte {
 
 func unsealValue(key string, b []byte) ([]byte, error) {
 	if len(b) < 4 {
-		return nil, fmt.Errorf("record %q is damaged", key)
+		return nil, fmt.Errorf("record %q is corrupt", key)
 	}
 	v := b[:len(b)-4]
 	if string(sealValue(key, v)[len(v):]) != string(b[len(v):]) {
-		return nil, fmt.Errorf("record %q is damaged (checksum)", key)
+		return nil, fmt.Errorf("record %q is corrupt (checksum mismatch)", key)
 	}
 	return v, nil
 }
@@ -367,7 +367,7 @@ func (s *store) vote() (term uint64, candidate []byte, err error) {
 		return 0, nil, err
 	}
 	if len(v) < 8 {
-		return 0, nil, s.read(fmt.Errorf("record %q is damaged", keyVote))
+		return 0, nil, s.read(fmt.Errorf("record %q is corrupt", keyVote))
 	}
 	return binary.BigEndian.Uint64(v), v[8:], nil
 }
@@ -415,7 +415,7 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, s.read(fmt.Errorf("record %q is damaged", key))
+		return 0, s.read(fmt.Errorf("record %q is corrupt", key))
 	}
 	return binary.BigEndian.Uint64(v), nil
 }

@@ -23,26 +23,26 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("%s is damaged: %s; %s", e.File, e.What, joinAnew)
+	return fmt.Sprintf("%s is corrupt: %s; %s", e.File, e.What, joinAnew)
 }
 
 // joinAnew is what leads out of a damaged log. A copy of the directory must not come back: it has forgotten what this member promised.
-const joinAnew = "put the whole state directory aside and let this machine join as a new member (on another one: hanode member replace NAME); if no other member is left: hanode restore, from what hanode backup made"
+const joinAnew = "move the whole state directory away and join this machine as a new member (run hanode member replace NAME on another node). If no other member is left, use hanode restore with a file from hanode backup"
 
 // explainOpen turns what bbolt says about opening path into what an operator can act on.
 func explainOpen(path string, err error) error {
 	switch {
 	case errors.Is(err, berrors.ErrTimeout):
-		return fmt.Errorf("%s is locked: another daemon runs with this directory; stop it first, and never run two with one directory: %w", path, err)
+		return fmt.Errorf("%s is locked by another daemon; stop that daemon first, because two daemons must never share a directory: %w", path, err)
 	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum), errors.Is(err, berrors.ErrVersionMismatch):
-		return &DamagedError{File: path, What: "neither of its two head pages is valid (" + err.Error() + ")"}
+		return &DamagedError{File: path, What: "both of its meta pages are invalid (" + err.Error() + ")"}
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("open %s: %w; it must belong to the user that runs the daemon, mode 0600", path, err)
+		return fmt.Errorf("cannot open %s: %w; the file must be owned by the daemon's user and have mode 0600", path, err)
 	case errors.Is(err, syscall.ENOSPC):
-		return fmt.Errorf("open %s: %w; make room on its file system", path, err)
+		return fmt.Errorf("cannot open %s: %w; free up space on its file system", path, err)
 	}
 	if errors.As(err, new(syscall.Errno)) {
-		return fmt.Errorf("open %s: %w", path, err)
+		return fmt.Errorf("cannot open %s: %w", path, err)
 	}
 	return &DamagedError{File: path, What: err.Error()} // bbolt has looked into it: cut short, say
 }
@@ -89,12 +89,12 @@ func walk(db *bbolt.DB) error {
 	defer tx.Rollback()
 	logs, conf := tx.Bucket([]byte("logs")), tx.Bucket([]byte("conf"))
 	if logs == nil || conf == nil {
-		return errors.New("it has no log or no settings in it")
+		return errors.New("the log or settings bucket is missing")
 	}
 	var prev []byte
 	err = conf.ForEach(func(k, v []byte) error {
 		if prev != nil && bytes.Compare(prev, k) >= 0 {
-			return errors.New("its settings are out of order")
+			return errors.New("the settings keys are out of order")
 		}
 		prev = k
 		if string(k) == keyProbe {
@@ -109,7 +109,7 @@ func walk(db *bbolt.DB) error {
 	var last uint64
 	return logs.ForEach(func(k, v []byte) error {
 		if len(k) != 8 {
-			return errors.New("a log entry has no number")
+			return errors.New("a log entry has no valid index")
 		}
 		index := binary.BigEndian.Uint64(k)
 		if last != 0 && index != last+1 {

@@ -60,7 +60,7 @@ func (c *pageCheck) head() error {
 		h := fnv.New64a()
 		h.Write(b[:56])
 		if err != nil || h.Sum64() != binary.NativeEndian.Uint64(b[56:]) {
-			return fmt.Errorf("head page %d is not valid", n)
+			return fmt.Errorf("meta page %d is invalid", n)
 		}
 		if txid := binary.NativeEndian.Uint64(b[48:]); n == 0 || txid > newest {
 			newest, c.pages, c.root = txid, binary.NativeEndian.Uint64(b[40:]), binary.NativeEndian.Uint64(b[16:])
@@ -68,7 +68,7 @@ func (c *pageCheck) head() error {
 		c.size = uint64(binary.NativeEndian.Uint32(b[8:]))
 	}
 	if c.pages > 1<<30 || uint64(st.Size()) < c.pages*c.size {
-		return fmt.Errorf("it was cut short: %d bytes, its head page speaks of %d", st.Size(), c.pages*c.size)
+		return fmt.Errorf("the file is truncated (%d bytes; its meta page specifies %d)", st.Size(), c.pages*c.size)
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (c *pageCheck) page(id uint64, depth int, from, below []byte) error {
 	}
 	overflow := uint64(binary.NativeEndian.Uint32(head[12:]))
 	if binary.NativeEndian.Uint64(head[:]) != id || id+overflow >= c.pages {
-		return fmt.Errorf("page %d is damaged", id)
+		return fmt.Errorf("page %d is corrupt", id)
 	}
 	for i := id; i <= id+overflow; i++ {
 		if c.used[i] {
@@ -106,13 +106,13 @@ func (c *pageCheck) page(id uint64, depth int, from, below []byte) error {
 func (c *pageCheck) elements(b []byte, depth int, from, below []byte) error {
 	flags, count := binary.NativeEndian.Uint16(b[8:]), int(binary.NativeEndian.Uint16(b[10:]))
 	if flags != flagBranch && flags != flagLeaf || flags == flagBranch && count == 0 || pageHead+count*elemLen > len(b) {
-		return fmt.Errorf("it has %d elements of kind %#x", count, flags)
+		return fmt.Errorf("invalid page header (%d elements, flags %#x)", count, flags)
 	}
 	// bbolt writes keys and values without gaps, right behind the elements: that shows a count that is too small. An
 	// empty page was zeroed.
 	next := uint64(pageHead + count*elemLen)
 	if count == 0 && len(bytes.Trim(b[pageHead:min(pageHead+elemLen, len(b))], "\x00")) > 0 {
-		return fmt.Errorf("it says that it is empty and is not")
+		return fmt.Errorf("the page is marked as empty but contains data")
 	}
 	keys, rest := make([][]byte, count), make([][]byte, count)
 	for i := range keys {
@@ -148,7 +148,7 @@ func (c *pageCheck) elements(b []byte, depth int, from, below []byte) error {
 		} else if kind := binary.NativeEndian.Uint32(b[at:]); kind == bucketEntry {
 			err = c.bucket(rest[i], depth)
 		} else if kind != 0 {
-			err = fmt.Errorf("element %d is of kind %#x", i, kind)
+			err = fmt.Errorf("element %d has the unknown type %#x", i, kind)
 		}
 		if err != nil {
 			return err
@@ -166,7 +166,7 @@ func (c *pageCheck) bucket(v []byte, depth int) error {
 		return c.page(root, depth+1, nil, nil)
 	}
 	if v = v[16:]; len(v) < pageHead || binary.NativeEndian.Uint16(v[8:]) != flagLeaf || depth > 1 {
-		return fmt.Errorf("a small bucket is damaged")
+		return fmt.Errorf("an inline bucket is corrupt")
 	}
 	return c.elements(v, depth+1, nil, nil)
 }

@@ -235,7 +235,7 @@ func explain(ctx context.Context, err error, output string, took time.Duration) 
 	why := err.Error()
 	var slow interface{ Timeout() bool } // a dial may give up some microseconds before ctx does
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.As(err, &slow) && slow.Timeout() {
-		why = "no answer within " + took.Round(time.Millisecond).String()
+		why = "no response within " + took.Round(time.Millisecond).String()
 	}
 	if output != "" {
 		return why + ": " + output

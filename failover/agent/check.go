@@ -28,11 +28,11 @@ func Check(spec cluster.CheckSpec) error {
 	switch spec.Kind {
 	case "tcp":
 		if host, port, err := net.SplitHostPort(spec.Target); err != nil || host == "" || port == "" {
-			bad("tcp = %q: write host:port, such as 127.0.0.1:5432", spec.Target)
+			bad("invalid tcp = %q: expected host:port, such as 127.0.0.1:5432", spec.Target)
 		}
 	case "http":
 		if u, err := url.Parse(spec.Target); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-			bad("http = %q: write a whole URL, such as http://127.0.0.1:8080/health", spec.Target)
+			bad("invalid http = %q: expected a full URL, such as http://127.0.0.1:8080/health", spec.Target)
 		}
 	case "postgres":
 		if _, err := pgconn.ParseConfig(spec.Target); err != nil {
@@ -40,40 +40,40 @@ func Check(spec cluster.CheckSpec) error {
 		}
 	case "dns":
 		if name, server, ok := strings.Cut(spec.Target, "@"); !ok || name == "" || server == "" {
-			bad("dns = %q: write name@server:port, such as example.org@127.0.0.1:53", spec.Target)
+			bad("invalid dns = %q: expected name@server:port, such as example.org@127.0.0.1:53", spec.Target)
 		}
 	case "smtp":
 		if host, port, err := net.SplitHostPort(spec.Target); err != nil || host == "" || port == "" {
-			bad("smtp = %q: write host:port, such as 127.0.0.1:25", spec.Target)
+			bad("invalid smtp = %q: expected host:port, such as 127.0.0.1:25", spec.Target)
 		}
 	case "ping":
 		if spec.Target == "" {
-			bad("ping is empty: name an address")
+			bad("ping is empty; specify an address")
 		}
 	case "exec":
 		if len(spec.Argv) == 0 || spec.Argv[0] == "" {
-			bad("exec is empty: give the program and its arguments as a list")
+			bad("exec is empty; specify the program and its arguments as a list")
 		}
 	case "systemd":
 		if spec.Target == "" {
-			bad("systemd is empty: name a unit, such as app.service")
+			bad("systemd is empty; specify a unit, such as app.service")
 		}
 	case "heartbeat":
 		if spec.Target == "" {
-			bad("heartbeat is empty: name the process that reports")
+			bad("heartbeat is empty; specify the process that sends heartbeats")
 		}
 	default:
-		bad("%s is not supported by this version: choose one of %v; a program that you write can check anything (exec)", spec.Kind, Kinds())
+		bad("%s checks are not supported by this version; use one of %v (an exec check can run any program)", spec.Kind, Kinds())
 	}
 	if spec.Every <= 0 || spec.Timeout <= 0 {
-		bad("every = %v, timeout = %v: choose more than 0", spec.Every, spec.Timeout)
+		bad("every = %v and timeout = %v must both be greater than 0", spec.Every, spec.Timeout)
 	}
 	if spec.Failures < 1 && spec.For <= 0 {
-		bad("neither failures nor for is set: choose at least 1 failure, or a time")
+		bad("neither failures nor for is set; set failures to at least 1, or set for to a duration")
 	}
 	for _, f := range spec.From {
 		if !slices.Contains([]string{"active", "standby", "witness"}, f) {
-			bad("from = %q: choose active, standby or witness", f)
+			bad("invalid from = %q: expected active, standby or witness", f)
 		}
 	}
 	return errors.Join(errs...)

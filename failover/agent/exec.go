@@ -34,7 +34,7 @@ func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, err
 		}
 		defer func() {
 			if err := g.Remove(); err != nil {
-				d.Log.Debug("cgroup of a check", "check", spec.Name, "err", err)
+				d.Log.Debug("cannot remove the cgroup of a check", "check", spec.Name, "err", err)
 			}
 		}()
 		p.Cgroup = g
@@ -81,7 +81,7 @@ func groupOf(d *Deps, name string) (*cgroup.Group, error) {
 type starved struct{ took, waited time.Duration }
 
 func (s starved) Error() string {
-	return fmt.Sprintf("this node is overloaded: in %v the check waited %v for a processor", s.took.Round(time.Millisecond), s.waited.Round(time.Millisecond))
+	return fmt.Sprintf("this node is overloaded: the check ran for %v and spent %v waiting for a CPU", s.took.Round(time.Millisecond), s.waited.Round(time.Millisecond))
 }
 
 // sweep removes the empty group of the exec checks.
@@ -94,6 +94,6 @@ func sweep(d *Deps, specs []cluster.CheckSpec) {
 		err = g.Remove()
 	}
 	if err != nil {
-		d.Log.Debug("cgroup of the checks", "err", err)
+		d.Log.Debug("cannot clean up the cgroups of checks", "err", err)
 	}
 }

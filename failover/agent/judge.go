@@ -156,7 +156,7 @@ func Failed(st map[string]Status, specs []cluster.CheckSpec, healthy, role strin
 		text += fmt.Sprintf("; and %d more", len(why)-3)
 	}
 	if n < all {
-		text = fmt.Sprintf("%d of %d checks succeed, healthy = %s: %s", all-len(why), all, healthy, text)
+		text = fmt.Sprintf("%d of %d checks are passing (healthy = %s): %s", all-len(why), all, healthy, text)
 	}
 	return true, text
 }

@@ -218,7 +218,7 @@ func TestHealthyDecidesHowManyMustSucceed(t *testing.T) {
 		t.Errorf("it says %q", why)
 	}
 	st := map[string]Status{"a": {Name: "a", State: StateFailed, Output: "x"}, "b": {Name: "b", State: StateFailed, Output: "y"}}
-	if _, why = Failed(st, specs, "2", "active"); why != "1 of 3 checks succeed, healthy = 2: check a: x; check b: y" {
+	if _, why = Failed(st, specs, "2", "active"); why != "1 of 3 checks are passing (healthy = 2): check a: x; check b: y" {
 		t.Errorf("it says %q", why)
 	}
 }
@@ -229,11 +229,11 @@ func TestChecksThatThisVersionCannotRunAreRefusedByName(t *testing.T) {
 		says   string
 	}{
 		{func(s *cluster.CheckSpec) {}, ""},
-		{func(s *cluster.CheckSpec) { s.Kind = "mysql" }, "mysql is not supported by this version: choose one of [tcp http exec"},
-		{func(s *cluster.CheckSpec) { s.Target = "5432" }, "write host:port"},
-		{func(s *cluster.CheckSpec) { s.Kind, s.Target = "http", "127.0.0.1/x" }, "write a whole URL"},
+		{func(s *cluster.CheckSpec) { s.Kind = "mysql" }, "mysql checks are not supported by this version; use one of [tcp http exec"},
+		{func(s *cluster.CheckSpec) { s.Target = "5432" }, "expected host:port"},
+		{func(s *cluster.CheckSpec) { s.Kind, s.Target = "http", "127.0.0.1/x" }, "expected a full URL"},
 		{func(s *cluster.CheckSpec) { s.Kind, s.Target = "http", "https://localhost/x" }, ""},
-		{func(s *cluster.CheckSpec) { s.Kind = "exec" }, "give the program"},
+		{func(s *cluster.CheckSpec) { s.Kind = "exec" }, "specify the program"},
 		{func(s *cluster.CheckSpec) { s.Every = 0 }, "every = 0s"},
 		{func(s *cluster.CheckSpec) { s.Failures = 0 }, "neither failures nor for"},
 		{func(s *cluster.CheckSpec) { s.Failures, s.For = 0, 1 }, ""},

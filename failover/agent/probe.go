@@ -37,7 +37,7 @@ func dial(ctx context.Context, network, target string) (net.Conn, error) {
 	}
 	if itself(conn) {
 		conn.Close()
-		return nil, fmt.Errorf("nobody listens at %s", target)
+		return nil, fmt.Errorf("nothing is listening on %s", target)
 	}
 	return conn, nil
 }
@@ -45,17 +45,17 @@ func dial(ctx context.Context, network, target string) (net.Conn, error) {
 // heartbeat succeeds if the process has reported within the timeout.
 func heartbeat(spec *cluster.CheckSpec, d *Deps) (string, error) {
 	if d.Heard == nil {
-		return "", errors.New("processes of this service cannot report: it has no memory block")
+		return "", errors.New("the processes of this service cannot send heartbeats because it has no memory block")
 	}
 	last := d.Heard(spec.Target)
 	if last == 0 {
-		return "", fmt.Errorf("process %s has not reported that it is well since it was started", spec.Target)
+		return "", fmt.Errorf("process %s has not sent a heartbeat since it started", spec.Target)
 	}
 	age := max(0, d.Now().Sub(last)).Round(time.Millisecond)
 	if age > spec.Timeout {
-		return "", fmt.Errorf("process %s reported %v ago, and may be silent for %v", spec.Target, age, spec.Timeout)
+		return "", fmt.Errorf("the last heartbeat from process %s was %v ago (timeout %v)", spec.Target, age, spec.Timeout)
 	}
-	return fmt.Sprintf("process %s reported %v ago", spec.Target, age), nil
+	return fmt.Sprintf("the last heartbeat from process %s was %v ago", spec.Target, age), nil
 }
 
 func itself(c net.Conn) bool { return c.LocalAddr().String() == c.RemoteAddr().String() }
@@ -112,7 +112,7 @@ func getHTTP(ctx context.Context, target string) (string, error) {
 	case resp.StatusCode < 200 || resp.StatusCode > 399:
 		return "", errors.New(text)
 	case err != nil:
-		return text, fmt.Errorf("the answer breaks off: %w", err)
+		return text, fmt.Errorf("incomplete response: %w", err)
 	}
 	return text, nil
 }

@@ -97,7 +97,7 @@ func TestTCPFailsAtItsTimeoutIfTheQueueIsFull(t *testing.T) {
 		defer c.Close()
 	}
 	r := once(t, "tcp", addr, 100*time.Millisecond)
-	wantResult(t, r, false, "no answer within 100ms")
+	wantResult(t, r, false, "no response within 100ms")
 }
 
 func TestAConnectionThatMeetsItselfIsNoSuccess(t *testing.T) {
@@ -175,12 +175,12 @@ func TestHTTPJudgesByTheStatus(t *testing.T) {
 		{"/here", "200 OK", true},
 		{"/away", "302 Found", true},
 		{"/loop", "more than 5 redirects", false},
-		{"/slow", "no answer within 300ms", false},
-		{"/stalls", "no answer within 300ms", false},
+		{"/slow", "no response within 300ms", false},
+		{"/stalls", "no response within 300ms", false},
 		{"/endless", "200 OK", true},
 	} {
 		timeout := 10 * time.Second
-		if strings.HasPrefix(c.says, "no answer") {
+		if strings.HasPrefix(c.says, "no response") {
 			timeout = 300 * time.Millisecond
 		}
 		r := once(t, "http", s.URL+c.path, timeout)

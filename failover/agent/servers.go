@@ -35,7 +35,7 @@ func pingHost(ctx context.Context, target string) (string, error) {
 	}
 	c, err := icmp.ListenPacket(network, from)
 	if err != nil {
-		return "", fmt.Errorf("send an echo request: %w", err)
+		return "", fmt.Errorf("cannot send an echo request: %w", err)
 	}
 	defer c.Close()
 	stop := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
@@ -60,7 +60,7 @@ func pingHost(ctx context.Context, target string) (string, error) {
 			continue // others' packets arrive here, too
 		}
 		if e, ok := m.Body.(*icmp.Echo); ok && string(e.Data) == string(word) {
-			return "answer from " + peer.String(), nil
+			return "reply from " + peer.String(), nil
 		}
 	}
 }
@@ -78,9 +78,9 @@ func askDNS(ctx context.Context, target string) (string, error) {
 		return "", err
 	}
 	if a.Rcode != dns.RcodeSuccess {
-		return "", fmt.Errorf("%s answers %s for %s", server, dns.RcodeToString[a.Rcode], name)
+		return "", fmt.Errorf("%s returned %s for %s", server, dns.RcodeToString[a.Rcode], name)
 	}
-	return fmt.Sprintf("%s answers for %s: %d records", server, name, len(a.Answer)), nil
+	return fmt.Sprintf("%s resolved %s (%d records)", server, name, len(a.Answer)), nil
 }
 
 // greetSMTP succeeds if a mail server greets with 220 (RFC 5321 section 3.1).
@@ -130,7 +130,7 @@ func queryPostgres(ctx context.Context, target string) (string, error) {
 	if _, err := c.Exec(ctx, "select 1").ReadAll(); err != nil {
 		return "", err
 	}
-	return "PostgreSQL " + c.ParameterStatus("server_version") + " answers", nil
+	return "PostgreSQL " + c.ParameterStatus("server_version") + " is responding", nil
 }
 
 // dialAs connects to a Unix socket as a user: the kernel tells the server who the connecting thread was (SO_PEERCRED). That thread ends with the
@@ -150,11 +150,11 @@ func dialAs(ctx context.Context, u *user.User, path string) (net.Conn, error) {
 		runtime.LockOSThread()
 		// By the system call itself: syscall.Setresuid would change every thread of the process.
 		if _, _, e := unix.RawSyscall(unix.SYS_SETRESGID, ^uintptr(0), uintptr(gid), ^uintptr(0)); e != 0 {
-			done <- result{nil, fmt.Errorf("become the group of %s: %w", u.Username, e)}
+			done <- result{nil, fmt.Errorf("cannot switch to the group of user %s: %w", u.Username, e)}
 			return
 		}
 		if _, _, e := unix.RawSyscall(unix.SYS_SETRESUID, ^uintptr(0), uintptr(uid), ^uintptr(0)); e != 0 {
-			done <- result{nil, fmt.Errorf("become %s: %w", u.Username, e)}
+			done <- result{nil, fmt.Errorf("cannot switch to user %s: %w", u.Username, e)}
 			return
 		}
 		c, err := new(net.Dialer).DialContext(ctx, "unix", path)

@@ -100,7 +100,7 @@ func TestPostgresSucceedsIfTheServerAnswersAQuery(t *testing.T) {
 	wantResult(t, once(t, "postgres", target, time.Second), false, "")
 	run("pg_ctl -w -D " + dir + "/data -o \"-k " + dir + " -c listen_addresses=''\" -l " + dir + "/log start >/dev/null")
 	defer run("pg_ctl -w -m immediate -D " + dir + "/data stop >/dev/null")
-	wantResult(t, once(t, "postgres", target, 5*time.Second), true, "answers")
+	wantResult(t, once(t, "postgres", target, 5*time.Second), true, "is responding")
 	wantResult(t, once(t, "postgres", target+" dbname=nothing", 5*time.Second), false, "does not exist")
 	if os.Geteuid() != 0 {
 		t.Error("this process is not root any more")

@@ -24,26 +24,26 @@ func Check(spec *cluster.ProcessSpec, group *cgroup.Group) error {
 	}
 	switch {
 	case spec.OCF != "":
-		bad("ocf = %q is not supported by this version: write start = [argv] and a check with exec", spec.OCF)
+		bad("ocf = %q is not supported by this version; use start = [argv] and an exec check", spec.OCF)
 	case spec.Systemd != "":
 		if err := unit.Usable(); err != nil {
-			bad("systemd = %q: %w: write start = [argv]", spec.Systemd, err)
+			bad("cannot use systemd = %q: %w; use start = [argv] instead", spec.Systemd, err)
 		}
 		if spec.Standby == "hot" {
-			bad("systemd = %q: a unit runs where the service is active only: leave standby = \"hot\" out, or write start = [argv]", spec.Systemd)
+			bad("systemd = %q: a unit runs only on the active node; remove standby = \"hot\", or use start = [argv]", spec.Systemd)
 		}
 	case len(spec.Start) == 0:
-		bad("start is missing: give the program and its arguments as a list")
+		bad("start is missing; specify the program and its arguments as a list")
 	}
 	word := func(key, value string, allowed ...string) {
 		if value != "" && !slices.Contains(allowed, value) {
-			bad("%s = %q: choose one of %v", key, value, allowed)
+			bad("invalid value %s = %q: expected one of %v", key, value, allowed)
 		}
 	}
 	word("ready", spec.Ready, "checks", "started", "notify")
 	word("standby", spec.Standby, "cold", "hot")
 	if spec.StopSignal != "" && unix.SignalNum("SIG"+spec.StopSignal) == 0 {
-		bad("stop_signal = %q: give the name of a signal without SIG, such as TERM, INT or QUIT", spec.StopSignal)
+		bad("invalid stop_signal %q: expected a signal name without SIG, such as TERM, INT or QUIT", spec.StopSignal)
 	}
 	if spec.FilesMax < 0 || spec.MemoryMax < 0 {
 		bad("files_max and memory_max cannot be negative")
@@ -52,7 +52,7 @@ func Check(spec *cluster.ProcessSpec, group *cgroup.Group) error {
 		if _, err := launch.Lookup(spec.User, spec.Group, spec.Groups...); err != nil {
 			bad("%w", err)
 		} else if id, _ := launch.Lookup(spec.User, spec.Group); os.Geteuid() != 0 && int(id.UID) != os.Geteuid() {
-			bad("user = %q: the daemon is not root and cannot become another user", spec.User)
+			bad("user = %q: the daemon cannot switch users because it is not running as root", spec.User)
 		}
 	}
 	env := launch.BaseEnv(spec.User, spec.Group)

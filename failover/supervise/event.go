@@ -24,7 +24,7 @@ const (
 )
 
 func (k EventKind) String() string {
-	names := [...]string{"", "started", "ready", "exited", "restarting", "gave up", "stopped", "stop killed", "promoted"}
+	names := [...]string{"", "started", "ready", "exited", "restarting", "failed permanently", "stopped", "killed after the stop timeout", "promoted"}
 	if k < 1 || int(k) >= len(names) {
 		return fmt.Sprintf("event(%d)", int(k))
 	}
@@ -67,7 +67,7 @@ func newEventQueue(log *slog.Logger) *eventQueue {
 func (q *eventQueue) put(e Event) {
 	q.mu.Lock()
 	if len(q.events) >= maxEvents {
-		q.log.Error("an event was dropped: the listener is too slow", "service", e.Service, "event", q.events[0].Kind.String())
+		q.log.Error("dropped a process event because the listener is too slow", "service", e.Service, "event", q.events[0].Kind.String())
 		q.events = q.events[1:]
 	}
 	q.events = append(q.events, e)

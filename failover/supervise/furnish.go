@@ -22,7 +22,7 @@ func furnish(spec *cluster.ProcessSpec) (fileEnv []string, err error) {
 	if spec.EnvFile != "" {
 		b, err := os.ReadFile(spec.EnvFile)
 		if err != nil {
-			return nil, fmt.Errorf("environment_file: %w", err)
+			return nil, fmt.Errorf("cannot read environment_file: %w", err)
 		}
 		fileEnv = environmentOf(string(b))
 	}
@@ -34,10 +34,10 @@ func furnish(spec *cluster.ProcessSpec) (fileEnv []string, err error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(spec.RuntimeDir, 0o755); err != nil {
-		return nil, fmt.Errorf("runtime_directory: %w", err)
+		return nil, fmt.Errorf("cannot create runtime_directory: %w", err)
 	}
 	if err := os.Lchown(spec.RuntimeDir, int(id.UID), int(id.GID)); err != nil {
-		return nil, fmt.Errorf("runtime_directory %s: %w", filepath.Clean(spec.RuntimeDir), err)
+		return nil, fmt.Errorf("cannot set the owner of runtime_directory %s: %w", filepath.Clean(spec.RuntimeDir), err)
 	}
 	return fileEnv, nil
 }
@@ -61,7 +61,7 @@ func HookProgram(sv *cluster.ServiceSpec, h *cluster.HookSpec, env []string) (la
 	if h.Process != "" {
 		p := sv.Process(h.Process)
 		if p == nil {
-			return launch.Program{}, fmt.Errorf("there is no process %q", h.Process)
+			return launch.Program{}, fmt.Errorf("unknown process %q", h.Process)
 		}
 		spec = *p
 	}

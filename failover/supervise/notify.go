@@ -36,7 +36,7 @@ func listenNotify() (*notifySocket, error) {
 		conn, err = net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: name})
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make the notify socket: %w", err)
+		return nil, fmt.Errorf("cannot create the notify socket: %w", err)
 	}
 	n := &notifySocket{name: name, conn: conn}
 	raw, err := conn.SyscallConn()
@@ -46,7 +46,7 @@ func listenNotify() (*notifySocket, error) {
 	}
 	if err != nil {
 		n.close()
-		return nil, fmt.Errorf("make the notify socket: %w", err)
+		return nil, fmt.Errorf("cannot create the notify socket: %w", err)
 	}
 	return n, nil
 }
@@ -106,7 +106,7 @@ func (p *proc) readNotify(r *run) {
 		pid, files := senderOf(oob[:oobn])
 		if pid != r.Pid && !p.group.Has(pid) {
 			closeAll(files)
-			p.s.log.Warn("a notify message of a foreign process was ignored", "process", p.spec.Name, "pid", pid)
+			p.s.log.Warn("ignored an sd_notify message from a process outside the service", "process", p.spec.Name, "pid", pid)
 			continue
 		}
 		msg := parseNotify(string(buf[:n]))
@@ -214,7 +214,7 @@ func (s *Supervisor) SaidReady(process string) {
 func (s *Supervisor) SaidFailed(process, why string) {
 	s.with(process, func(p *proc) {
 		if p.run != nil && p.want && p.run.failed == "" {
-			p.run.failed = "it said that it cannot go on: " + why
+			p.run.failed = "it reported a fatal error: " + why
 			p.group.Kill()
 		}
 	})

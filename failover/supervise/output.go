@@ -95,7 +95,7 @@ func (b *lineBudget) take(now cluster.Instant) bool {
 
 func (b *lineBudget) report() {
 	if b.leftOut > 0 {
-		b.emit(fmt.Appendf(nil, "(%d lines were left out here: it prints more than %d a second)", b.leftOut, maxLines))
+		b.emit(fmt.Appendf(nil, "(%d lines suppressed: the process printed more than %d lines per second)", b.leftOut, maxLines))
 		b.leftOut = 0
 	}
 }

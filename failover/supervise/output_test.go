@@ -26,7 +26,7 @@ func TestAProgramThatPrintsWithoutEndIsCutShortAndEachLineIsCounted(t *testing.T
 	handed, leftOut, last := 0, 0, ""
 	readLines(r, func(b []byte) {
 		n := 0
-		if _, err := fmt.Sscanf(string(b), "(%d lines were left out here", &n); err == nil {
+		if _, err := fmt.Sscanf(string(b), "(%d lines suppressed", &n); err == nil {
 			leftOut += n
 			return
 		}

@@ -46,9 +46,9 @@ func (l *restartLog) exited(now cluster.Instant) decision {
 	}
 	n := len(l.past)
 	if n >= l.rule.Restarts {
-		why := fmt.Sprintf("%d restarts within %v did not help", n, l.rule.Within)
+		why := fmt.Sprintf("restart limit reached (%d in %v)", n, l.rule.Within)
 		if l.rule.Restarts == 0 {
-			why = "on_failure allows no restarts"
+			why = "on_failure does not allow restarts"
 		}
 		return decision{Nth: n, Why: why}
 	}
@@ -62,7 +62,7 @@ func (l *restartLog) exited(now cluster.Instant) decision {
 	l.past = append(l.past, now)
 	return decision{
 		Restart: true, At: now.Add(delay), Nth: n + 1,
-		Why: fmt.Sprintf("restart %d of %d within %v, after %v", n+1, l.rule.Restarts, l.rule.Within, delay),
+		Why: fmt.Sprintf("restart %d of %d allowed in %v, after a delay of %v", n+1, l.rule.Restarts, l.rule.Within, delay),
 	}
 }
 

@@ -22,7 +22,7 @@ func CleanPrevious(ctx context.Context, root *cgroup.Root, earlier ...string) er
 		r, err := cgroup.OpenPath(path)
 		switch {
 		case err != nil:
-			errs = append(errs, fmt.Errorf("what an earlier incarnation left in %s: %w", path, err))
+			errs = append(errs, fmt.Errorf("cannot clean up processes left in %s by a previous run: %w", path, err))
 		case r != nil:
 			defer r.Close()
 			roots = append(roots, r)
@@ -50,7 +50,7 @@ func CleanPrevious(ctx context.Context, root *cgroup.Root, earlier ...string) er
 	}
 	for i, g := range groups {
 		if err := g.WaitEmpty(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("what an earlier incarnation left cannot be killed; reboot this host if it stays: %w", err))
+			errs = append(errs, fmt.Errorf("cannot kill the processes left by a previous run; reboot this host if the problem persists: %w", err))
 			continue
 		}
 		if i < own { // systemd removes its slices and scopes

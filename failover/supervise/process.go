@@ -140,7 +140,7 @@ func (p *proc) loop(stop <-chan struct{}) {
 			f()
 		case <-stop:
 			p.cancelTimers()
-			p.unwant("the supervisor ends")
+			p.unwant("the supervisor is shutting down")
 			return
 		}
 	}
@@ -155,17 +155,17 @@ func (p *proc) after(d time.Duration, f func()) *time.Timer {
 func (p *proc) start(gen uint64, role string, epoch cluster.Epoch, done chan error) {
 	switch {
 	case gen != p.s.gen.Load():
-		done <- errors.New("was stopped meanwhile")
+		done <- errors.New("it was stopped before it became ready")
 		return
 	case p.run != nil && !p.want:
-		done <- errors.New("is still stopping")
+		done <- errors.New("it is still stopping")
 		return
 	case p.failed:
 		p.want, p.failed = false, false // an order to start begins anew
 	}
 	promote := p.want && p.role == Standby && role == Active
 	if p.want && p.role == Active && role == Standby {
-		done <- errors.New("is active: demote it first")
+		done <- errors.New("it is active and must be demoted first")
 		return
 	}
 	first := !p.want
@@ -199,7 +199,7 @@ func (p *proc) spawn() {
 		return
 	}
 	if !p.mayAct() {
-		p.show(func(v *ProcessState) { v.State, v.Status = "restarting", "held: the lease is not renewed" })
+		p.show(func(v *ProcessState) { v.State, v.Status = "restarting", "waiting for the lease to be renewed" })
 		p.restartAt = &decision{Restart: true}
 		p.timers.restart = p.after(leaseRetry, p.due)
 		return
@@ -212,7 +212,7 @@ func (p *proc) spawn() {
 	r, err := p.launch()
 	if err != nil {
 		end()
-		p.s.log.Error("a process could not be started", "process", p.spec.Name, "error", err)
+		p.s.log.Error("cannot start a process", "process", p.spec.Name, "error", err)
 		p.giveUp(decision{Why: err.Error()})
 		return
 	}
@@ -287,7 +287,7 @@ func (p *proc) notReady(r *run) {
 	if p.run != r || r.ready || !p.want {
 		return
 	}
-	r.failed = fmt.Sprintf("it did not say READY=1 within start_timeout = %v", p.spec.StartTimeout)
+	r.failed = fmt.Sprintf("it did not send READY=1 within start_timeout = %v", p.spec.StartTimeout)
 	p.group.Kill()
 }
 
@@ -311,7 +311,7 @@ func (p *proc) exited(r *run, code int, sig syscall.Signal, err error, at cluste
 		if r.hint != "" {
 			e.Reason += "; " + r.hint
 		} else if e.Code == 0 && p.want && p.leftBehind(r) {
-			e.Reason = "it put itself into the background: have it run in the foreground (often an option such as --foreground, --nodaemon or \"daemon off\")"
+			e.Reason = "it forked into the background; configure it to run in the foreground (often with an option such as --foreground, --nodaemon or \"daemon off\")"
 		}
 	}
 	p.show(func(v *ProcessState) { v.PID, v.Since, v.Status = 0, at, e.Reason })
@@ -368,7 +368,7 @@ func (p *proc) giveUp(d decision) {
 func (p *proc) clear(r *run) {
 	p.clearing = true
 	if err := p.killLeft(); err != nil {
-		p.s.log.Error("what a process left behind could not be killed", "process", p.spec.Name, "error", err)
+		p.s.log.Error("cannot kill the remaining children of a process", "process", p.spec.Name, "error", err)
 	}
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), killWait)
@@ -387,7 +387,7 @@ func (p *proc) clear(r *run) {
 func (p *proc) cleared(err error) {
 	p.clearing = false
 	if err != nil {
-		p.s.log.Error("processes outlive their kill", "process", p.spec.Name, "error", err)
+		p.s.log.Error("processes are still running after SIGKILL", "process", p.spec.Name, "error", err)
 	}
 	if !p.want {
 		p.show(func(v *ProcessState) { v.State, v.Role = "stopped", "" })
@@ -460,7 +460,7 @@ func outcome(ps *os.ProcessState) (code int, sig syscall.Signal) {
 
 func sentence(code int, sig syscall.Signal) string {
 	if sig != 0 {
-		return "ended by " + unix.SignalName(sig)
+		return "killed by " + unix.SignalName(sig)
 	}
 	return fmt.Sprintf("exited with status %d", code)
 }

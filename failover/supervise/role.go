@@ -80,7 +80,7 @@ func (p *proc) tell(r *run, again time.Duration) {
 	if catches(r.Pid, sig) {
 		r.role = p.role
 		if err := r.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			p.s.log.Error("a process could not be told its role", "process", p.spec.Name, "error", err)
+			p.s.log.Error("cannot notify a process of its role", "process", p.spec.Name, "error", err)
 		}
 		return
 	}
@@ -122,7 +122,7 @@ func (p *proc) command(what string, argv []string, timeout time.Duration, then f
 		defer cancel()
 		res, err := launch.Run(ctx, prog)
 		if err == nil && res.Code != 0 {
-			err = fmt.Errorf("the %s command %s ended with status %d: %s", what, argv[0], res.Code, launch.Line(res.Output, 256))
+			err = fmt.Errorf("the %s command %s exited with status %d: %s", what, argv[0], res.Code, launch.Line(res.Output, 256))
 		}
 		if p.s.cfg.Output != nil {
 			for line := range strings.Lines(string(res.Output)) {
@@ -133,7 +133,7 @@ func (p *proc) command(what string, argv []string, timeout time.Duration, then f
 		wait, cancelWait := context.WithTimeout(context.Background(), killWait)
 		defer cancelWait()
 		if err := errors.Join(group.WaitEmpty(wait), group.Remove()); err != nil {
-			p.s.log.Warn("the group of a command was not removed", "process", name, "error", err)
+			p.s.log.Warn("cannot remove the cgroup of a command", "process", name, "error", err)
 		}
 	})
 }
@@ -178,7 +178,7 @@ func (p *proc) launch() (*run, error) {
 		read, w, err := os.Pipe()
 		if err != nil {
 			r.closeIO()
-			return nil, fmt.Errorf("make the pipe of its output: %w", err)
+			return nil, fmt.Errorf("cannot create the output pipe: %w", err)
 		}
 		r.output, write = read, w
 		prog.Stdout, prog.Stderr = w, w

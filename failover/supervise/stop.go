@@ -14,7 +14,7 @@ import (
 
 // stop is the actor's part of Supervisor.Stop.
 func (p *proc) stop(done chan error) {
-	p.unwant("was stopped meanwhile")
+	p.unwant("it was stopped before it became ready")
 	if p.run == nil && !p.clearing {
 		p.show(func(v *ProcessState) { v.State, v.Role = "stopped", "" })
 		done <- nil
@@ -34,7 +34,7 @@ func (p *proc) stop(done chan error) {
 	}
 	p.command("stop", p.spec.Stop, p.stopTimeout(), func(err error) {
 		if err != nil {
-			p.s.log.Warn("the stop command did not work, its signal is sent", "process", p.spec.Name, "error", err)
+			p.s.log.Warn("the stop command failed; sending the stop signal instead", "process", p.spec.Name, "error", err)
 			p.sendStop(r)
 		}
 	})
@@ -60,7 +60,7 @@ func (p *proc) sendStop(r *run) {
 		sig = s
 	}
 	if err := r.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		p.s.log.Warn("the stop signal could not be sent", "process", p.spec.Name, "error", err)
+		p.s.log.Warn("cannot send the stop signal", "process", p.spec.Name, "error", err)
 	}
 }
 
@@ -69,16 +69,16 @@ func (p *proc) killHung(r *run) {
 	if p.run != r || p.want {
 		return
 	}
-	p.killedBy = fmt.Sprintf("killed: it did not stop within stop_timeout = %v", p.stopTimeout())
+	p.killedBy = fmt.Sprintf("killed because it did not stop within stop_timeout = %v", p.stopTimeout())
 	p.emit(Event{Kind: StopKilled, Pid: r.Pid, At: rt.Now(), Reason: p.killedBy})
 	if err := p.group.Kill(); err != nil {
-		p.s.log.Error("a process that does not stop could not be killed", "process", p.spec.Name, "error", err)
+		p.s.log.Error("cannot kill a process that failed to stop", "process", p.spec.Name, "error", err)
 	}
 }
 
 // killed is the actor's part of Supervisor.Kill: nothing is wanted any more; the exit comes by itself.
 func (p *proc) killed() {
-	p.unwant("was killed meanwhile")
+	p.unwant("it was killed before it became ready")
 	p.killedBy = "killed"
 	if p.run == nil && !p.clearing {
 		p.show(func(v *ProcessState) { v.State, v.Role = "stopped", "" })
@@ -112,6 +112,6 @@ func (p *proc) awaitGone(ctx context.Context) error {
 	case <-p.quit:
 		return nil
 	case <-ctx.Done():
-		return errors.Join(fmt.Errorf("process %s was killed and is not gone: %w", p.spec.Name, ctx.Err()), p.group.WaitEmpty(ctx))
+		return errors.Join(fmt.Errorf("process %s was killed but has not exited: %w", p.spec.Name, ctx.Err()), p.group.WaitEmpty(ctx))
 	}
 }

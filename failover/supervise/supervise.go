@@ -104,7 +104,7 @@ type ProcessState struct {
 // New checks the specs and prepares; it starts nothing. Its error names every spec that this node cannot run.
 func New(cfg Config) (*Supervisor, error) {
 	if cfg.Group == nil {
-		return nil, fmt.Errorf("service %s: no process group was given", cfg.Service)
+		return nil, fmt.Errorf("service %s: a process group is required", cfg.Service)
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -142,7 +142,7 @@ func New(cfg Config) (*Supervisor, error) {
 // nothing is left: nil, or an error that names what could not be killed.
 func (s *Supervisor) Run(ctx context.Context) error {
 	if !s.once.CompareAndSwap(false, true) {
-		return fmt.Errorf("service %s: its supervisor ran already", s.cfg.Service)
+		return fmt.Errorf("service %s: the supervisor has already been started", s.cfg.Service)
 	}
 	defer close(s.ended)
 	for _, p := range s.procs {
@@ -151,7 +151,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		}
 	}
 	if err := s.thaw(); err != nil { // an earlier freeze would hold everything that starts
-		return errors.Join(fmt.Errorf("thaw %s: %w", s.cfg.Service, err), s.release())
+		return errors.Join(fmt.Errorf("cannot thaw %s: %w", s.cfg.Service, err), s.release())
 	}
 	done := make(chan struct{})
 	var listener, actors sync.WaitGroup
@@ -191,7 +191,7 @@ func (s *Supervisor) release() error {
 // could not be started, was given up, or was stopped meanwhile.
 func (s *Supervisor) Start(ctx context.Context, role string, epoch cluster.Epoch) error {
 	if role != Active && role != Standby {
-		return fmt.Errorf("service %s: role %q: choose active or standby", s.cfg.Service, role)
+		return fmt.Errorf("service %s: invalid role %q: expected active or standby", s.cfg.Service, role)
 	}
 	if err := s.awaitRun(ctx); err != nil {
 		return err
@@ -264,7 +264,7 @@ func (s *Supervisor) finish(ctx context.Context, p *proc, done chan error) error
 	case <-s.ended:
 		return s.notRunning()
 	case <-time.After(killWait):
-		return fmt.Errorf("service %s: process %s outlives its kill", s.cfg.Service, p.spec.Name)
+		return fmt.Errorf("service %s: process %s is still running after it was killed", s.cfg.Service, p.spec.Name)
 	}
 }
 
@@ -302,7 +302,7 @@ func (s *Supervisor) Kill(ctx context.Context) error {
 // Freeze stops all processes of the service where they are and waits until they are frozen or ctx ends.
 func (s *Supervisor) Freeze(ctx context.Context) error {
 	if err := s.eachGroup((*cgroup.Group).Freeze); err != nil {
-		return fmt.Errorf("freeze %s: %w", s.cfg.Service, err)
+		return fmt.Errorf("cannot freeze %s: %w", s.cfg.Service, err)
 	}
 	return s.eachGroup(func(g *cgroup.Group) error { return g.WaitFrozen(ctx) })
 }
@@ -310,7 +310,7 @@ func (s *Supervisor) Freeze(ctx context.Context) error {
 // Thaw undoes Freeze.
 func (s *Supervisor) Thaw() error {
 	if err := s.thaw(); err != nil {
-		return fmt.Errorf("thaw %s: %w", s.cfg.Service, err)
+		return fmt.Errorf("cannot thaw %s: %w", s.cfg.Service, err)
 	}
 	return nil
 }
@@ -331,7 +331,7 @@ func (s *Supervisor) awaitRun(ctx context.Context) error {
 	case <-s.ended:
 		return s.notRunning()
 	case <-ctx.Done():
-		return fmt.Errorf("service %s: its supervisor does not run: %w", s.cfg.Service, ctx.Err())
+		return fmt.Errorf("service %s: the supervisor is not running: %w", s.cfg.Service, ctx.Err())
 	}
 }
 
@@ -347,7 +347,7 @@ func (s *Supervisor) ask(ctx context.Context, p *proc, f func()) error {
 }
 
 func (s *Supervisor) notRunning() error {
-	return fmt.Errorf("service %s: its supervisor has ended", s.cfg.Service)
+	return fmt.Errorf("service %s: the supervisor has stopped", s.cfg.Service)
 }
 
 // ExecChild is the hidden subcommand launch.Subcommand of cmd/hanode. It returns only with an error; the caller exits

@@ -194,7 +194,7 @@ func TestAStartInAFrozenServiceHangsNobodyAndAKillEndsIt(t *testing.T) {
 	if err := w.Kill(within(t, 5*time.Second)); err != nil {
 		t.Error(err)
 	}
-	if err := <-result; err == nil || !strings.Contains(err.Error(), "killed meanwhile") {
+	if err := <-result; err == nil || !strings.Contains(err.Error(), "killed before it became ready") {
 		t.Errorf("the start ended with %v", err)
 	}
 	if err := w.Thaw(); err != nil {
@@ -214,7 +214,7 @@ func TestAKillOvertakesAStart(t *testing.T) {
 	if err := w.Kill(within(t, 5*time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-result; err == nil || !strings.Contains(err.Error(), "killed meanwhile") {
+	if err := <-result; err == nil || !strings.Contains(err.Error(), "killed before it became ready") {
 		t.Errorf("the start ended with %v", err)
 	}
 	if n := w.count(Started); n != 1 {
@@ -527,7 +527,7 @@ func TestTheEndOfRunLeavesNothing(t *testing.T) {
 	if err := w.end(); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Start(t.Context(), Active, 1); err == nil || !strings.Contains(err.Error(), "has ended") {
+	if err := w.Start(t.Context(), Active, 1); err == nil || !strings.Contains(err.Error(), "the supervisor has stopped") {
 		t.Errorf("a start after the end: %v", err)
 	}
 	if err := w.Run(t.Context()); err == nil {

@@ -95,7 +95,7 @@ func (p *proc) myTurn() bool {
 		})
 	}
 	p.restartAt = &decision{Restart: true}
-	p.show(func(v *ProcessState) { v.State, v.Status = "starting", "waits until others have started" })
+	p.show(func(v *ProcessState) { v.State, v.Status = "starting", "waiting for other processes to start" })
 	return false
 }
 

@@ -111,7 +111,7 @@ func (p *proc) launchUnit() (*run, error) {
 		page = fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), p.s.cfg.Page.Fd())
 	}
 	if err := p.unit.Allow(page); err != nil {
-		return nil, fmt.Errorf("allow the start of %s: %w", p.unit.Unit, err)
+		return nil, fmt.Errorf("cannot permit %s to start: %w", p.unit.Unit, err)
 	}
 	return &run{Running: new(launch.Running), unit: p.unit, started: rt.Now(), role: p.role, words: NewWords()}, nil
 }
@@ -161,7 +161,7 @@ func (p *proc) unitInterrupted() {
 func (p *proc) unitResumed(r *run, pid int) {
 	r.Pid = pid
 	if p.want {
-		p.s.log.Info("somebody has restarted a unit", "process", p.spec.Name, "unit", p.unit.Unit)
+		p.s.log.Info("a unit was restarted outside hanode", "process", p.spec.Name, "unit", p.unit.Unit)
 		p.show(func(v *ProcessState) {
 			v.State, v.PID, v.Since, v.Status, v.Interrupted = "running", pid, rt.Now(), "", false
 		})
@@ -181,7 +181,7 @@ func (p *proc) stopUnit(r *run) {
 		ctx, cancel := context.WithTimeout(context.Background(), p.stopTimeout())
 		defer cancel()
 		if err := r.unit.Stop(ctx); err != nil {
-			p.s.log.Warn("systemd does not stop a unit: its main process is asked itself", "process", p.spec.Name, "error", errors.Join(err, r.unit.Terminate()))
+			p.s.log.Warn("systemd did not stop a unit; signaling its main process directly", "process", p.spec.Name, "error", errors.Join(err, r.unit.Terminate()))
 		}
 	})
 }
@@ -192,7 +192,7 @@ func (p *proc) forbidUnit() {
 		return
 	}
 	if err := p.unit.Forbid(); err != nil {
-		p.s.log.Error("a unit can still be started", "process", p.spec.Name, "error", err)
+		p.s.log.Error("cannot prevent a unit from being started", "process", p.spec.Name, "error", err)
 	}
 }
 

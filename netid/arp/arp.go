@@ -49,15 +49,15 @@ func Probe(hw net.HardwareAddr, ip netip.Addr) ([]byte, error) {
 
 func frame(op arp.Operation, src net.HardwareAddr, srcIP netip.Addr, dst net.HardwareAddr, dstIP netip.Addr) ([]byte, error) {
 	if len(src) != 6 {
-		return nil, fmt.Errorf("ARP for %v: the interface's hardware address %q is not an Ethernet one", dstIP, src)
+		return nil, fmt.Errorf("cannot send ARP for %v: the interface's hardware address %q is not an Ethernet address", dstIP, src)
 	}
 	p, err := arp.NewPacket(op, src, srcIP, dst, dstIP)
 	if err != nil {
-		return nil, fmt.Errorf("ARP for %v: %w", dstIP, err)
+		return nil, fmt.Errorf("cannot build an ARP packet for %v: %w", dstIP, err)
 	}
 	payload, err := p.MarshalBinary()
 	if err != nil {
-		return nil, fmt.Errorf("ARP for %v: %w", dstIP, err)
+		return nil, fmt.Errorf("cannot build an ARP packet for %v: %w", dstIP, err)
 	}
 	f := ethernet.Frame{Destination: ethernet.Broadcast, Source: src, EtherType: ethernet.EtherTypeARP, Payload: payload}
 	return f.MarshalBinary()

@@ -1,13 +1,14 @@
-// Package client connects a Go program to a hanode service, wherever that is served.
+// Package client connects a Go program to a hanode service and follows the service through failovers.
 //
-// A Client keeps a question open at every node of every site, on the address that the node was
-// given with `hanode run --health`. A node answers as soon as it begins or ceases to serve. The
-// Client then closes the connections that it made to the previous node, and makes new ones to the
-// next. So a program waits neither for a DNS cache nor for TCP to give up on a dead site.
+// A [Client] long-polls every node of every site at the address set with `hanode run --health`. A
+// node responds as soon as the service becomes active or inactive on it. The Client then closes its
+// connections to the previous node and opens new connections to the active one. The program does
+// not have to wait for a DNS cache to expire or for TCP to time out on a failed site.
 //
-// A Client never returns to an earlier epoch: it stays away from a site that was replaced but runs
-// on. It repeats no request, because only the program knows whether that is safe. The nodes answer
-// in plain HTTP, so a program that must know its server uses TLS on the connections that it gets.
+// A Client never returns to an earlier epoch, so it does not connect to a site that was superseded
+// but is still running. It does not retry requests, because only the program knows whether a retry
+// is safe. The nodes respond over plain HTTP. To authenticate the server, use TLS on the connections
+// that the Client returns.
 package client
 
 import (
@@ -33,14 +34,14 @@ const (
 	maxAnswer    = 64 << 10
 )
 
-// Place is where a service is served. A node gives it as JSON at /service/NAME/serving.
+// Place describes where a service is active. Nodes return it as JSON at /service/NAME/serving.
 type Place struct {
 	Node      string   `json:"node"`
-	Epoch     uint64   `json:"epoch"`     // grows with each move; 0: this node does not serve
-	Addresses []string `json:"addresses"` // of the service at the node's site
+	Epoch     uint64   `json:"epoch"`     // increases with each failover or switchover; 0 if the service is not active on this node
+	Addresses []string `json:"addresses"` // the service's IP addresses at the node's site
 }
 
-// Client follows one service. Its methods may be called from several goroutines.
+// Client tracks the active node of one service. It is safe for concurrent use.
 type Client struct {
 	service string
 	nodes   []string
@@ -56,18 +57,18 @@ type Client struct {
 	said    []string      // by each node, for errors
 }
 
-// Follow begins to ask the nodes, each given as host:port, who serves the service. The caller ends
-// that with Close.
+// Follow returns a Client that polls the given nodes for the location of the service. Pass the
+// host:port of every node at every site. Call [Client.Close] to release the Client.
 func Follow(service string, nodes ...string) (*Client, error) {
 	if service == "" || len(nodes) == 0 {
-		return nil, errors.New("hanode client: name a service and the nodes of all its sites")
+		return nil, errors.New("hanode client: a service name and at least one node address are required")
 	}
 	for _, node := range nodes {
 		if u, err := url.Parse("http://" + node); err != nil || u.Host != node || u.Port() == "" || u.Hostname() == "" {
-			return nil, fmt.Errorf("hanode client: %q is not host:port: give the address of hanode run --health", node)
+			return nil, fmt.Errorf("hanode client: invalid node address %q: expected the host:port that was passed to hanode run --health", node)
 		}
 	}
-	c := &Client{service: service, nodes: slices.Clone(nodes), changed: make(chan struct{}), said: slices.Repeat([]string{"no answer yet"}, len(nodes))}
+	c := &Client{service: service, nodes: slices.Clone(nodes), changed: make(chan struct{}), said: slices.Repeat([]string{"no response yet"}, len(nodes))}
 	c.life, c.stop = context.WithCancel(context.Background())
 	c.tenure, c.end = context.WithCancel(c.life)
 	c.end()
@@ -77,7 +78,7 @@ func Follow(service string, nodes ...string) (*Client, error) {
 	return c, nil
 }
 
-// Close ends the questions, and all connections that the Client has made.
+// Close stops polling and closes all connections that the Client has opened.
 func (c *Client) Close() error {
 	c.stop()
 	c.asking.Wait()
@@ -134,22 +135,22 @@ func (c *Client) hear(node int, known uint64, p Place, err error) {
 	case err != nil:
 		c.said[node] = err.Error()
 	case p.Epoch == 0:
-		c.said[node] = "does not serve"
+		c.said[node] = "not active"
 		if known == c.place.Epoch {
 			c.end()
 		}
 	case p.Epoch < c.place.Epoch:
-		c.said[node] = "serves, but was replaced by " + c.place.Node
+		c.said[node] = "reports being active, but was superseded by " + c.place.Node
 	case p.Epoch > c.place.Epoch || c.tenure.Err() != nil || !slices.Equal(p.Addresses, c.place.Addresses) && p.Epoch == known:
 		c.end()
 		c.tenure, c.end = context.WithCancel(c.life)
 		close(c.changed)
-		c.place, c.changed, c.said[node] = p, make(chan struct{}), "serves"
+		c.place, c.changed, c.said[node] = p, make(chan struct{}), "active"
 	}
 }
 
-// Serving waits until a node serves. The context that it returns ends when the service has left
-// that place.
+// Serving waits until the service is active on a node, and returns its location. The returned
+// context is canceled when the service leaves that location or the Client is closed.
 func (c *Client) Serving(ctx context.Context) (Place, context.Context, error) {
 	for {
 		c.mu.Lock()
@@ -164,7 +165,7 @@ func (c *Client) Serving(ctx context.Context) (Place, context.Context, error) {
 		case <-c.life.Done():
 			return Place{}, nil, net.ErrClosed
 		case <-ctx.Done():
-			return Place{}, nil, fmt.Errorf("no node serves %s (%s): %w", c.service, c.lastAnswers(), ctx.Err())
+			return Place{}, nil, fmt.Errorf("%s is not active on any node (%s): %w", c.service, c.lastAnswers(), ctx.Err())
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestAClientLeavesASiteThatWasReplacedAndNeverReturns(t *testing.T) {
 		t.Fatal(place, err)
 	}
 	lyon.Store(0)
-	for tenure.Err() == nil || !strings.Contains(c.lastAnswers(), "was replaced by c") {
+	for tenure.Err() == nil || !strings.Contains(c.lastAnswers(), "was superseded by c") {
 		if time.Sleep(10 * time.Millisecond); ctx.Err() != nil {
 			t.Fatal(c.lastAnswers())
 		}

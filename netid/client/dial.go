@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// ErrMoved is the error of a connection that was closed because the service has left its node.
-// The server may or may not have carried out a request that was under way.
-var ErrMoved = errors.New("the service has moved: connect again")
+// ErrMoved is returned by reads and writes on a connection that was closed because the service left
+// its node. The server may or may not have processed a request that was in progress.
+var ErrMoved = errors.New("the service has moved to another node; reconnect")
 
-// DialContext connects to the service at the port of address; the host in address is ignored. It
-// tries until ctx ends, also through a move. It fits http.Transport and most database drivers.
+// DialContext connects to the active node on the port in address; the host in address is ignored.
+// It retries, including during a failover, until ctx is done. Its signature matches the dial
+// functions of [net/http.Transport] and most database drivers.
 func (c *Client) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -33,7 +34,7 @@ func (c *Client) DialContext(ctx context.Context, network, address string) (net.
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("connect to %s on %s: %w: %w", c.service, place.Node, err, ctx.Err())
+			return nil, fmt.Errorf("cannot connect to %s on %s: %w: %w", c.service, place.Node, err, ctx.Err())
 		case <-tenure.Done():
 		case <-time.After(dialAgain):
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/hanode/hanode/netid/client"
 )
 
-// An HTTP client whose requests go to whichever site serves.
+// This example sends HTTP requests to the site where the service is active.
 func Example() {
 	shop, err := client.Follow("shop", "10.1.0.11:9744", "10.1.0.12:9744", "10.2.0.11:9744")
 	if err != nil {

@@ -122,7 +122,7 @@ func (b *Book) Apply(u Update) error {
 	defer b.mu.Unlock()
 	e := b.pages[u.Service]
 	if e != nil && u.Epoch < e.epoch {
-		return fmt.Errorf("connections of service %d as of epoch %d: epoch %d is known", u.Service, u.Epoch, e.epoch)
+		return fmt.Errorf("stale connection list for service %d: it has epoch %d, but the current epoch is %d", u.Service, u.Epoch, e.epoch)
 	}
 	if e == nil || u.Whole || u.Epoch > e.epoch {
 		e = &entry{epoch: u.Epoch, conns: map[Conn]struct{}{}}

@@ -51,7 +51,7 @@ func List(vips []netip.Addr) (Set, error) {
 		}
 		found, err := dump(d, q.oldRequest(), tcpDiagGetSock)
 		if err != nil {
-			return nil, fmt.Errorf("list the connections on %v: %w", piece, err)
+			return nil, fmt.Errorf("cannot list the connections on %v: %w", piece, err)
 		}
 		for _, m := range found {
 			out = append(out, connOf(&m))
@@ -100,12 +100,12 @@ func Destroy(vips []netip.Addr) (int, error) {
 		for _, q := range queriesFor(piece) {
 			found, err := list(d, q)
 			if err != nil {
-				return destroyed, fmt.Errorf("list the sockets on %v: %w", piece, err)
+				return destroyed, fmt.Errorf("cannot list the sockets on %v: %w", piece, err)
 			}
 			n, err := destroy(d, q, found)
 			destroyed += n
 			if err != nil {
-				return destroyed, fmt.Errorf("destroy the sockets on %v: %w", piece, err)
+				return destroyed, fmt.Errorf("cannot close the sockets on %v: %w", piece, err)
 			}
 		}
 	}
@@ -177,7 +177,7 @@ func (q diagQuery) condition() []byte {
 func openDiag() (*nlmsg.Socket, error) {
 	s, err := nlmsg.Open(unix.NETLINK_INET_DIAG)
 	if err != nil {
-		return nil, fmt.Errorf("list and destroy connections (needs CONFIG_INET_DIAG): %w", err)
+		return nil, fmt.Errorf("cannot list or close connections (requires CONFIG_INET_DIAG): %w", err)
 	}
 	return s, nil
 }
@@ -215,9 +215,9 @@ func destroy(d *nlmsg.Socket, q diagQuery, found [][diagIDOffset + diagIDSize]by
 		case err == nil:
 			n++
 		case errors.Is(err, unix.EOPNOTSUPP):
-			return n, fmt.Errorf("the kernel cannot destroy sockets (CONFIG_INET_DIAG_DESTROY is not set); end the processes instead: %w", err)
+			return n, fmt.Errorf("the kernel cannot close sockets (CONFIG_INET_DIAG_DESTROY is not set); stop the processes instead: %w", err)
 		case errors.Is(err, unix.EPERM):
-			return n, fmt.Errorf("destroying sockets needs CAP_NET_ADMIN: %w", err)
+			return n, fmt.Errorf("closing the sockets of other processes requires CAP_NET_ADMIN: %w", err)
 		case !errors.Is(err, unix.ENOENT): // closed by itself meanwhile
 			return n, err
 		}
@@ -257,7 +257,7 @@ func Listeners() ([]Listener, error) {
 		})
 		out = append(out, found...)
 		if err != nil && family == unix.AF_INET { // a kernel may have no IPv6
-			return nil, fmt.Errorf("list the listening sockets: %w", err)
+			return nil, fmt.Errorf("cannot list the listening sockets: %w", err)
 		}
 	}
 	return out, nil

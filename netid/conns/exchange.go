@@ -117,7 +117,7 @@ func (c *Exchange) look(ctx context.Context) (follow bool) {
 	}
 	all, err := List(addrs)
 	if err != nil {
-		c.cfg.Log.Warn("the connections of clients are not told to the other nodes", "err", err)
+		c.cfg.Log.Warn("cannot share the list of client connections with the other nodes", "err", err)
 		c.passed = 0
 		return follow
 	}
@@ -186,7 +186,7 @@ func (c *Exchange) tell(ctx context.Context, p Peer, news <-chan struct{}) {
 		if err == nil {
 			return
 		}
-		c.cfg.Log.Debug("tell of connections", "member", p.Name, "err", err)
+		c.cfg.Log.Debug("cannot send the list of client connections", "member", p.Name, "err", err)
 		select {
 		case <-ctx.Done():
 			return
@@ -241,7 +241,7 @@ func (c *Exchange) converse(ctx context.Context, p Peer, news <-chan struct{}) e
 			return nil
 		case err := <-gone:
 			gone <- err
-			return fmt.Errorf("the other side has closed: %w", err)
+			return fmt.Errorf("connection closed by the peer: %w", err)
 		case <-news:
 		}
 	}
@@ -264,7 +264,7 @@ func (c *Exchange) hear(ctx context.Context, l net.Listener) {
 					err = c.book.Apply(u)
 				}
 				if err != nil {
-					c.cfg.Log.Debug("connections elsewhere", "err", err)
+					c.cfg.Log.Debug("cannot receive the list of client connections", "err", err)
 					return
 				}
 			}

@@ -40,7 +40,7 @@ func Tickle(ctx context.Context, clients Set, told func(int)) error {
 			}
 			if err := from.send(c, i); err != nil {
 				if first == nil {
-					first = fmt.Errorf("tell %v that its connection with %v is gone: %w", c.Client, c.VIP, err)
+					first = fmt.Errorf("cannot notify client %v that its connection to %v was lost: %w", c.Client, c.VIP, err)
 				}
 				continue
 			}
@@ -99,7 +99,7 @@ func openSender(vip netip.Addr) (int, error) {
 	}
 	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
-		return -1, fmt.Errorf("open a raw socket: %w", err)
+		return -1, fmt.Errorf("cannot open a raw socket: %w", err)
 	}
 	level, freebind := unix.SOL_IPV6, unix.IPV6_FREEBIND // an IPv6 address can be bound only some time after it was added
 	if vip.Is4() {
@@ -110,7 +110,7 @@ func openSender(vip netip.Addr) (int, error) {
 	}
 	if err != nil {
 		unix.Close(fd)
-		return -1, fmt.Errorf("bind a raw socket to %v: %w", vip, err)
+		return -1, fmt.Errorf("cannot bind a raw socket to %v: %w", vip, err)
 	}
 	return fd, nil
 }

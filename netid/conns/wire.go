@@ -81,7 +81,7 @@ func (c Conn) append(b []byte) []byte {
 	return b
 }
 
-var errFrame = errors.New("a frame about connections that makes no sense")
+var errFrame = errors.New("malformed connection list")
 
 // Read reads the next piece of news. An error ends the connection: what follows cannot be understood.
 func Read(r io.Reader) (Update, error) {
@@ -91,7 +91,7 @@ func Read(r io.Reader) (Update, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n < headSize-4 || n > maxFrame-4 {
-		return Update{}, fmt.Errorf("%w: it says that it has %d bytes", errFrame, n)
+		return Update{}, fmt.Errorf("%w: invalid length of %d bytes", errFrame, n)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
@@ -102,7 +102,7 @@ func Read(r io.Reader) (Update, error) {
 
 func parse(b []byte) (Update, error) {
 	if b[0] != frameVersion {
-		return Update{}, fmt.Errorf("%w: version %d, this program knows %d", errFrame, b[0], frameVersion)
+		return Update{}, fmt.Errorf("%w: unsupported version %d (expected %d)", errFrame, b[0], frameVersion)
 	}
 	u := Update{Whole: b[1]&flagWhole != 0, Service: cluster.ServiceNo(binary.BigEndian.Uint32(b[6:])), Epoch: cluster.Epoch(binary.BigEndian.Uint64(b[10:]))}
 	counts := [2]int{int(binary.BigEndian.Uint16(b[2:])), int(binary.BigEndian.Uint16(b[4:]))}
@@ -111,13 +111,13 @@ func parse(b []byte) (Update, error) {
 		for range counts[i] {
 			c, rest, ok := cut(b)
 			if !ok {
-				return Update{}, fmt.Errorf("%w: it ends within a connection", errFrame)
+				return Update{}, fmt.Errorf("%w: truncated entry", errFrame)
 			}
 			*into, b = append(*into, c), rest
 		}
 	}
 	if len(b) != 0 {
-		return Update{}, fmt.Errorf("%w: %d bytes too many", errFrame, len(b))
+		return Update{}, fmt.Errorf("%w: %d trailing bytes", errFrame, len(b))
 	}
 	return u, nil
 }

@@ -120,7 +120,7 @@ func (b *bpfGate) coverOne(dev device) (changed bool, err error) {
 			continue
 		}
 		if before, _ := tcxHooks(dev, dir); slices.ContainsFunc(before, hook.foreign) { // older kernels have none to list
-			return changed, errors.New("a tcx program of another tool runs before the gate's filter")
+			return changed, errors.New("another tool's tcx program runs before the gate's filter")
 		}
 	}
 	return changed, nil
@@ -151,7 +151,7 @@ func (b *bpfGate) putFirst(dev device, dir direction) (attached bool, err error)
 			copyNo = 1 - b.ids[hooks[at].prog].copyNo
 		}
 		if attempt == attempts {
-			return attached, errors.New("the gate's program does not stay ahead of another tool's")
+			return attached, errors.New("cannot keep the gate's eBPF program ahead of another tool's program")
 		}
 		if err := b.attach(dev, dir, copyNo); err != nil {
 			return attached, err

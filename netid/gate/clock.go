@@ -35,7 +35,7 @@ func clockOffset(read func() (cluster.Instant, error)) (time.Duration, error) {
 		}
 	}
 	if hi-lo > clockTolerance {
-		return 0, fmt.Errorf("the kernel's clock and CLOCK_BOOTTIME drift apart: %v to %v in %d readings; their difference must be constant to %v",
+		return 0, fmt.Errorf("the offset between the kernel's clock and CLOCK_BOOTTIME varied from %v to %v over %d readings, but must be stable to within %v",
 			lo, hi, clockReadings, clockTolerance)
 	}
 	return hi, nil
@@ -54,7 +54,7 @@ func oneOffset(read func() (cluster.Instant, error)) (time.Duration, error) {
 			return kernel.Sub(after), nil
 		}
 	}
-	return 0, fmt.Errorf("no reading of the kernel's clock took less than %v in %d tries: the machine is too busy to compare clocks; start again",
+	return 0, fmt.Errorf("cannot read the kernel's clock in less than %v (%d attempts) because the machine is too busy; try again",
 		clockTolerance/2, clockTries)
 }
 
@@ -67,7 +67,7 @@ type kernelClock struct {
 func newKernelClock() (*kernelClock, error) {
 	cell, err := ebpf.NewMap(&ebpf.MapSpec{Name: "hg1_clock", Type: ebpf.Array, KeySize: 4, ValueSize: 8, MaxEntries: 1})
 	if err != nil {
-		return nil, fmt.Errorf("make the map of the clock program: %w", err)
+		return nil, fmt.Errorf("cannot create the map for the eBPF clock program: %w", err)
 	}
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: "hg1_clock", Type: ebpf.SchedCLS, License: licence, Instructions: asm.Instructions{
 		asm.StoreImm(asm.RFP, -4, 0, asm.Word),
@@ -84,18 +84,18 @@ func newKernelClock() (*kernelClock, error) {
 	}})
 	if err != nil {
 		cell.Close()
-		return nil, fmt.Errorf("load the clock program (bpf_ktime_get_boot_ns needs kernel 5.8): %w", err)
+		return nil, fmt.Errorf("cannot load the eBPF clock program (bpf_ktime_get_boot_ns requires Linux 5.8): %w", err)
 	}
 	return &kernelClock{cell, prog}, nil
 }
 
 func (k *kernelClock) read() (cluster.Instant, error) {
 	if _, err := k.prog.Run(&ebpf.RunOptions{Data: make([]byte, 64)}); err != nil {
-		return 0, fmt.Errorf("run the clock program: %w", err)
+		return 0, fmt.Errorf("cannot run the eBPF clock program: %w", err)
 	}
 	var ns uint64
 	if err := k.cell.Lookup(uint32(0), &ns); err != nil {
-		return 0, fmt.Errorf("read the clock program's result: %w", err)
+		return 0, fmt.Errorf("cannot read the result of the eBPF clock program: %w", err)
 	}
 	return cluster.Instant(ns), nil
 }

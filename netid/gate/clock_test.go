@@ -28,7 +28,7 @@ func TestAClockThatDriftsIsRefused(t *testing.T) {
 		n++
 		return boottime.Now().Add(time.Duration(n) * 2 * time.Millisecond), nil
 	})
-	if err == nil || !strings.Contains(err.Error(), "drift") {
+	if err == nil || !strings.Contains(err.Error(), "must be stable") {
 		t.Errorf("a clock that drifts: %v", err)
 	}
 }

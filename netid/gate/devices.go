@@ -60,14 +60,14 @@ func openLinkEvents() (*linkEvents, error) {
 // time is up, or events were lost. Then everything has to be looked at.
 func (e *linkEvents) next(until time.Time) (devs []device, ok bool, err error) {
 	if err := e.sock.SetReadDeadline(until); err != nil {
-		return nil, false, fmt.Errorf("wait for events of interfaces: %w", err)
+		return nil, false, fmt.Errorf("cannot wait for network interface events: %w", err)
 	}
 	n, err := e.sock.Read(e.buf[:])
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, unix.ENOBUFS):
 		return nil, false, nil
 	case err != nil:
-		return nil, false, fmt.Errorf("read events of interfaces: %w", err)
+		return nil, false, fmt.Errorf("cannot read network interface events: %w", err)
 	}
 	nlmsg.Each(e.buf[:n], func(typ, _ uint16, _ uint32, body []byte) {
 		if l, ok := nlmsg.ParseLink(body); ok && typ == unix.RTM_NEWLINK {

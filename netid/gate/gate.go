@@ -125,12 +125,12 @@ func Open(cfg Config) (_ *Gate, err error) {
 	}
 	old, err := findRemains(g.inherits, devs)
 	if err != nil {
-		return nil, fmt.Errorf("look for the gate of a former start: %w", err)
+		return nil, fmt.Errorf("cannot check for a packet gate left by a previous run: %w", err)
 	}
 	defer old.release()
 	known, err := old.shut()
 	if err != nil {
-		return nil, fmt.Errorf("shut the gate of a former start; this node must not serve before that: %w", err)
+		return nil, fmt.Errorf("cannot close the packet gate left by a previous run, so this node must not run services: %w", err)
 	}
 	for _, a := range known {
 		g.strays[a] = true
@@ -140,14 +140,14 @@ func Open(cfg Config) (_ *Gate, err error) {
 	}
 	if err := g.removeAll(g.kernel.owns, g.Form() == NFT); err != nil {
 		g.kernel.close()
-		return nil, fmt.Errorf("remove the gate of a former start: %w", err)
+		return nil, fmt.Errorf("cannot remove the packet gate left by a previous run: %w", err)
 	}
 	if err := g.kernel.stats(g.base); err != nil {
 		g.kernel.close()
 		return nil, err
 	}
 	g.heir = nil
-	g.log.Info("gate armed, everything shut", "form", g.Form(), "interfaces", len(devs), "known", len(known))
+	g.log.Info("packet gate installed; all virtual IPs are blocked", "form", g.Form(), "interfaces", len(devs), "known", len(known))
 	return g, nil
 }
 
@@ -159,12 +159,12 @@ func (cfg Config) forms() ([]Form, error) {
 	case TCX, Clsact, NFT:
 		return []Form{cfg.Form}, nil
 	}
-	return nil, fmt.Errorf("gate: form %q: choose auto, tcx, clsact or nft", cfg.Form)
+	return nil, fmt.Errorf("unknown gate type %q: expected auto, tcx, clsact or nft", cfg.Form)
 }
 
 // arm builds, tests and attaches the first form that works.
 func (g *Gate) arm(forms []Form, handle uint32, known []netip.Addr, devs []device) error {
-	errs := []error{errors.New("gate: no form of it works here, so this node refuses to arm and must not serve")}
+	errs := []error{errors.New("no type of packet gate works on this node, so it cannot run services")}
 	for _, form := range forms {
 		kernel, err := g.build(form, handle, known)
 		if err == nil {
@@ -174,9 +174,9 @@ func (g *Gate) arm(forms []Form, handle uint32, known []netip.Addr, devs []devic
 			}
 		}
 		if !errors.Is(err, errNoTCX) {
-			g.log.Warn("a form of the gate does not work here", "form", form, "err", oneLine(err))
+			g.log.Warn("this type of packet gate does not work on this node", "form", form, "err", oneLine(err))
 		}
-		errs = append(errs, fmt.Errorf("form %s: %w", form, err))
+		errs = append(errs, fmt.Errorf("%s gate: %w", form, err))
 	}
 	return errors.Join(errs...)
 }
@@ -212,7 +212,7 @@ func (g *Gate) build(form Form, handle uint32, known []netip.Addr) (enforcer, er
 }
 
 // errNoTCX is the normal case on older kernels, and is not logged.
-var errNoTCX = errors.New("this kernel has no tcx hooks (Linux 6.6)")
+var errNoTCX = errors.New("this kernel does not support tcx hooks (requires Linux 6.6)")
 
 // oneLine formats joined errors for a log line or an alarm.
 func oneLine(err error) string {
@@ -247,7 +247,7 @@ func (g *Gate) try(kernel enforcer, form Form, devs []device, known bool) (err e
 		}
 		// A form that does not even attach to lo does not work on this kernel.
 		if _, err := f.bpf.coverOne(loopback); err != nil {
-			return fmt.Errorf("attach the gate to lo: %w", err)
+			return fmt.Errorf("cannot attach the gate to lo: %w", err)
 		}
 	}
 	if _, err := kernel.cover(devs, true); err != nil {
@@ -265,7 +265,7 @@ func (g *Gate) stopped() bool {
 	return g.ended
 }
 
-var errEnded = errors.New("gate: it was shut down or removed: open a new one")
+var errEnded = errors.New("the packet gate was shut down or removed")
 
 // SetVIPs declares the addresses of a service. New ones are shut until the next Refresh (in the eBPF forms a deadline
 // that the service has already holds for them too). Those of an earlier call that are missing now are forgotten: the gate lets them pass, so they must be
@@ -319,7 +319,7 @@ func (g *Gate) slotFor(svc cluster.ServiceNo) (uint32, error) {
 		return slot, nil
 	}
 	if len(g.free) == 0 {
-		return 0, fmt.Errorf("service %d: the gate holds at most %d services", svc, maxSlots-1)
+		return 0, fmt.Errorf("service %d: the gate supports at most %d services", svc, maxSlots-1)
 	}
 	slot := g.free[len(g.free)-1]
 	if err := g.kernel.refresh(slot, 0); err != nil {
@@ -354,15 +354,15 @@ func (g *Gate) wanted(svc cluster.ServiceNo, vips []netip.Addr) ([]netip.Addr, e
 		owner, taken := g.vips[a]
 		switch {
 		case !a.IsValid() || a.IsUnspecified() || a.IsMulticast():
-			errs = append(errs, fmt.Errorf("service %d: %v is not the address of a host", svc, a))
+			errs = append(errs, fmt.Errorf("service %d: %v is not a valid host address", svc, a))
 		case taken && owner != svc:
-			errs = append(errs, fmt.Errorf("service %d: %v belongs to service %d: take it out of one of them", svc, a, owner))
+			errs = append(errs, fmt.Errorf("service %d: %v is already used by service %d; remove it from one of the two services", svc, a, owner))
 		case !slices.Contains(want, a):
 			want = append(want, a)
 		}
 	}
 	if len(g.vips)+len(g.strays)+len(want) > maxVIPs {
-		errs = append(errs, fmt.Errorf("service %d: the gate holds at most %d addresses", svc, maxVIPs))
+		errs = append(errs, fmt.Errorf("service %d: the gate supports at most %d addresses", svc, maxVIPs))
 	}
 	return want, errors.Join(errs...)
 }
@@ -400,7 +400,7 @@ func (g *Gate) Refresh(svc cluster.ServiceNo, deadline cluster.Instant) error {
 	case !ok:
 		return nil
 	case deadline > 0 && deadline.Sub(boottime.Now()) > MaxAhead:
-		return errors.Join(fmt.Errorf("service %d: a deadline more than %v ahead cannot be right: the gate is shut instead", svc, MaxAhead),
+		return errors.Join(fmt.Errorf("service %d: invalid lease deadline more than %v in the future; blocking traffic instead", svc, MaxAhead),
 			g.kernel.refresh(slot, 0))
 	}
 	return g.kernel.refresh(slot, deadline)
@@ -484,7 +484,7 @@ func (g *Gate) inherits(tag string) bool {
 		yes = abandoned(tag)
 		g.heir[tag] = yes
 		if yes {
-			g.log.Info("a gate whose daemon is gone is taken over", "gate", tag)
+			g.log.Info("taking over the packet gate of a daemon that is no longer running", "gate", tag)
 		}
 	}
 	return yes
@@ -499,7 +499,7 @@ func (g *Gate) removeAll(keep func(hook) bool, keepTables bool) error {
 	}
 	all, err := findRemains(g.inherits, devs)
 	if err != nil {
-		return fmt.Errorf("look for what to remove: %w", err)
+		return fmt.Errorf("cannot list the parts of the packet gate to remove: %w", err)
 	}
 	defer all.release()
 	return all.remove(keep, func(table string) bool { return keepTables && table == g.table })

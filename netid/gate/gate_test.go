@@ -370,7 +370,7 @@ func TestAnAddressBelongsToOneServiceOnly(t *testing.T) {
 		c.open(form)
 		c.vips(1, vip4)
 		c.vips(2, vip6)
-		if a := c.try(order{Do: "vips", Service: 2, VIPs: []netip.Addr{vip6, vip4}}); !strings.Contains(a.Err, "belongs to service 1") {
+		if a := c.try(order{Do: "vips", Service: 2, VIPs: []netip.Addr{vip6, vip4}}); !strings.Contains(a.Err, "already used by service 1") {
 			t.Errorf("a second owner: %q", a.Err)
 		}
 		if a := c.try(order{Do: "vips", Service: 3, VIPs: []netip.Addr{netip.MustParseAddr("::ffff:10.9.0.100")}}); a.Err == "" {
@@ -474,7 +474,7 @@ func TestAMachineWhereNoFormWorksIsToldTheReasonOfEach(t *testing.T) {
 	s.up(t, "lo")
 	c := startChild(t, s, "setpriv", "--bounding-set=-all", "--inh-caps=-all", "--reuid=65534", "--clear-groups")
 	a := c.try(order{Do: "open", Config: childConfig{Form: Auto, Name: "test"}})
-	for _, want := range []string{"refuses to arm", "form tcx:", "form clsact:", "form nft:"} {
+	for _, want := range []string{"cannot run services", "tcx gate:", "clsact gate:", "nft gate:"} {
 		if !strings.Contains(a.Err, want) {
 			t.Errorf("the refusal does not say %q: %s", want, a.Err)
 		}

@@ -98,10 +98,10 @@ func attachClsact(tag string, handle uint32, dev device, dir direction, prog *eb
 		Fd: prog.FD(), Name: tag, DirectAction: true,
 	})
 	if errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("priority %d is used by a tc filter of another kind or protocol: %w", firstFilter, err)
+		return fmt.Errorf("priority %d is in use by a tc filter of a different type or protocol: %w", firstFilter, err)
 	}
 	if err != nil {
-		return fmt.Errorf("add a filter of priority %d: %w", firstFilter, err)
+		return fmt.Errorf("cannot add a tc filter with priority %d: %w", firstFilter, err)
 	}
 	return nil
 }
@@ -120,10 +120,10 @@ func ensureClsact(dev device) error {
 		case q.Type() == "clsact":
 			return nil
 		default:
-			return fmt.Errorf("it has an %s qdisc, which cannot filter outgoing packets", q.Type())
+			return fmt.Errorf("the interface has an %s qdisc, which cannot filter outgoing packets", q.Type())
 		}
 	}
-	return fmt.Errorf("add a clsact qdisc: %w", errors.Join(err, listErr))
+	return fmt.Errorf("cannot add a clsact qdisc: %w", errors.Join(err, listErr))
 }
 
 // detach takes a hook away. What is gone already is no error.
@@ -140,7 +140,7 @@ func (h hook) detach() error {
 		err = netlink.FilterDel(h.bpf)
 	}
 	if err != nil && !gone(err) && !errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("detach the gate from %s: %w", h.dev.name, err)
+		return fmt.Errorf("cannot detach the gate from %s: %w", h.dev.name, err)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func dropEmptyClsact(dev device) error {
 	}
 	err := netlink.QdiscDel(clsact(dev))
 	if err != nil && !gone(err) && !errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("remove the clsact qdisc from %s: %w", dev.name, err)
+		return fmt.Errorf("cannot remove the clsact qdisc from %s: %w", dev.name, err)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func newMaps(tag string) (*maps, error) {
 		made, err := ebpf.NewMap(&spec.MapSpec)
 		if err != nil {
 			m.close()
-			return nil, fmt.Errorf("make the gate's map %s: %w", spec.Name, err)
+			return nil, fmt.Errorf("cannot create the gate's map %s: %w", spec.Name, err)
 		}
 		*spec.to = made
 	}
@@ -61,7 +61,7 @@ func newMaps(tag string) (*maps, error) {
 	memory, err := unix.Mmap(m.deadlines.FD(), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		m.close()
-		return nil, fmt.Errorf("map the gate's deadlines into memory: %w", err)
+		return nil, fmt.Errorf("cannot map the gate's deadlines into memory: %w", err)
 	}
 	m.memory = memory
 	return m, nil
@@ -73,7 +73,7 @@ func key(a netip.Addr) [16]byte { return a.As16() }
 func (m *maps) put(a netip.Addr, slot uint32) error {
 	k := key(a)
 	if err := m.vips.Put(k, slot); err != nil {
-		return fmt.Errorf("declare %s to the gate: %w", a, err)
+		return fmt.Errorf("cannot add %s to the gate: %w", a, err)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (m *maps) put(a netip.Addr, slot uint32) error {
 func (m *maps) forget(a netip.Addr) error {
 	k := key(a)
 	if err := m.vips.Delete(k); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-		return fmt.Errorf("take %s out of the gate: %w", a, err)
+		return fmt.Errorf("cannot remove %s from the gate: %w", a, err)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (m *maps) stats(into map[string]uint64) error {
 	for i, name := range counterNames {
 		var perCPU []uint64
 		if err := m.counters.Lookup(uint32(i), &perCPU); err != nil {
-			return fmt.Errorf("read the gate's counter %s: %w", name, err)
+			return fmt.Errorf("cannot read the gate's counter %s: %w", name, err)
 		}
 		for _, n := range perCPU {
 			into[name] += n

@@ -111,7 +111,7 @@ func (n *nftGate) install() (err error) {
 		conn.AddTable(t)
 		for _, s := range nftSets(t) {
 			if err := conn.AddSet(s, nil); err != nil {
-				return fmt.Errorf("describe the set %s: %w", s.Name, err)
+				return fmt.Errorf("cannot define the nftables set %s: %w", s.Name, err)
 			}
 		}
 		if err := nftElements(t, n.known(), conn.SetAddElements); err != nil {
@@ -124,7 +124,7 @@ func (n *nftGate) install() (err error) {
 		}
 	}
 	if err := conn.Flush(); err != nil {
-		return fmt.Errorf("install the nftables tables %s: %w", n.table, err)
+		return fmt.Errorf("cannot install the nftables tables %s: %w", n.table, err)
 	}
 	n.installed, err = n.fingerprint()
 	return err
@@ -159,7 +159,7 @@ func nftElements(t *nftables.Table, addrs []netip.Addr, do func(*nftables.Set, [
 	for name, list := range bySet {
 		for some := range slices.Chunk(list, piece) {
 			if err := do(&nftables.Set{Table: t, Name: name}, some); err != nil {
-				return fmt.Errorf("describe the elements of %s: %w", name, err)
+				return fmt.Errorf("cannot define the elements of the nftables set %s: %w", name, err)
 			}
 		}
 	}
@@ -259,12 +259,12 @@ func (n *nftGate) put(a netip.Addr, slot uint32) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.ofSlot(slot)) >= nftMaxAddresses {
-		return fmt.Errorf("declare %s to the gate: form nft holds at most %d addresses of one service", a, nftMaxAddresses)
+		return fmt.Errorf("cannot add %s to the gate: the nftables gate supports at most %d addresses per service", a, nftMaxAddresses)
 	}
 	old, known := n.vips[a]
 	if !known {
 		if err := n.change(a, true); err != nil {
-			return fmt.Errorf("declare %s to the gate: %w", a, err)
+			return fmt.Errorf("cannot add %s to the gate: %w", a, err)
 		}
 	}
 	n.vips[a] = slot
@@ -317,7 +317,7 @@ func (n *nftGate) forget(a netip.Addr) error {
 		err = n.change(a, false)
 	}
 	if err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("take %s out of the gate: %w", a, err)
+		return fmt.Errorf("cannot remove %s from the gate: %w", a, err)
 	}
 	return nil
 }
@@ -334,7 +334,7 @@ func (n *nftGate) refresh(slot uint32, deadline cluster.Instant) error {
 		err = n.tryRefresh(slot, deadline)
 	}
 	if err != nil {
-		return fmt.Errorf("set the deadline of the nftables gate %s: %w", n.table, err)
+		return fmt.Errorf("cannot set the deadline of the nftables gate %s: %w", n.table, err)
 	}
 	return nil
 }
@@ -381,7 +381,7 @@ func nftTables(wanted func(name string) bool) ([]*nftables.Table, error) {
 	for _, family := range nftFamilies() {
 		tables, err := conn.ListTablesOfFamily(family)
 		if err != nil {
-			return nil, fmt.Errorf("list the nftables tables: %w", err)
+			return nil, fmt.Errorf("cannot list the nftables tables: %w", err)
 		}
 		for _, t := range tables {
 			if wanted(t.Name) {
@@ -402,7 +402,7 @@ func nftRules(t *nftables.Table) ([]*nftables.Rule, error) {
 	for _, name := range names {
 		more, err := conn.GetRules(t, &nftables.Chain{Name: name, Table: t})
 		if err != nil && !errors.Is(err, unix.ENOENT) {
-			return nil, fmt.Errorf("list the rules of nftables table %s: %w", t.Name, err)
+			return nil, fmt.Errorf("cannot list the rules of nftables table %s: %w", t.Name, err)
 		}
 		rules = append(rules, more...)
 	}
@@ -447,7 +447,7 @@ func nftAddresses(t *nftables.Table) ([]netip.Addr, error) {
 	var out []netip.Addr
 	sets, err := conn.GetSets(t)
 	if err != nil {
-		return nil, fmt.Errorf("list the sets of nftables table %s: %w", t.Name, err)
+		return nil, fmt.Errorf("cannot list the sets of nftables table %s: %w", t.Name, err)
 	}
 	for _, s := range sets {
 		if s.Name != nftKnown4 && s.Name != nftKnown6 {
@@ -455,7 +455,7 @@ func nftAddresses(t *nftables.Table) ([]netip.Addr, error) {
 		}
 		elements, err := conn.GetSetElements(&nftables.Set{Table: t, Name: s.Name})
 		if err != nil {
-			return nil, fmt.Errorf("read the nftables set %s of %s: %w", s.Name, t.Name, err)
+			return nil, fmt.Errorf("cannot read the nftables set %s of %s: %w", s.Name, t.Name, err)
 		}
 		for _, e := range elements {
 			if a, ok := netip.AddrFromSlice(e.Key); ok {
@@ -475,7 +475,7 @@ func nftShut(t *nftables.Table) error {
 		}
 	}
 	if err := conn.Flush(); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("shut the nftables table %s: %w", t.Name, err)
+		return fmt.Errorf("cannot block traffic in the nftables table %s: %w", t.Name, err)
 	}
 	return nil
 }
@@ -490,7 +490,7 @@ func nftRemove(tables []*nftables.Table) error {
 		conn.DelTable(t)
 	}
 	if err := conn.Flush(); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("remove the nftables tables: %w", err)
+		return fmt.Errorf("cannot remove the nftables tables: %w", err)
 	}
 	return nil
 }

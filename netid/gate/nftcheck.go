@@ -164,7 +164,7 @@ func (n *nftGate) dump(request uint16, family nftables.TableFamily, filter map[u
 		return typ == unix.NLMSG_DONE, nil
 	})
 	if err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("read back the nftables table %s: %w", n.table, err)
+		return fmt.Errorf("cannot read back the nftables table %s: %w", n.table, err)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func presenceName(tag string) *unix.SockaddrUnix {
 func presenceSocket() (int, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return -1, fmt.Errorf("open a socket: %w", err)
+		return -1, fmt.Errorf("cannot open a socket: %w", err)
 	}
 	return fd, nil
 }
@@ -35,7 +35,7 @@ func bePresent(tag string) (int, error) {
 	}
 	if err := unix.Bind(fd, presenceName(tag)); err != nil && !errors.Is(err, unix.EADDRINUSE) {
 		unix.Close(fd)
-		return -1, fmt.Errorf("be present as the daemon of gate %s: %w", tag, err)
+		return -1, fmt.Errorf("cannot register as the owner of gate %s: %w", tag, err)
 	}
 	return fd, nil
 }

@@ -265,7 +265,7 @@ func loadPrograms(tag string, m *maps) (*programs, error) {
 			})
 			if err != nil {
 				p.close()
-				return nil, fmt.Errorf("load the gate's program: %w", err)
+				return nil, fmt.Errorf("cannot load the gate's eBPF program: %w", err)
 			}
 			p[dir][fr] = prog
 		}
@@ -289,11 +289,11 @@ func (p *programs) identify(copyNo int, ids map[ebpf.ProgramID]identity) error {
 		for fr, prog := range byFraming {
 			info, err := prog.Info()
 			if err != nil {
-				return fmt.Errorf("ask for a program's number: %w", err)
+				return fmt.Errorf("cannot get the ID of an eBPF program: %w", err)
 			}
 			id, ok := info.ID()
 			if !ok {
-				return fmt.Errorf("the kernel numbers no programs (needs 4.13)")
+				return fmt.Errorf("the kernel does not assign IDs to eBPF programs (requires Linux 4.13)")
 			}
 			ids[id] = identity{direction(dir), framing(fr), copyNo}
 		}

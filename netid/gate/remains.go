@@ -36,7 +36,7 @@ func findRemains(ours func(tag string) bool, devs []device) (*remains, error) {
 				hooks, err := list(dev, dir)
 				if err != nil && !absent(err) {
 					r.release()
-					return nil, fmt.Errorf("list what is attached to interface %s: %w", dev.name, err)
+					return nil, fmt.Errorf("cannot list the programs attached to interface %s: %w", dev.name, err)
 				}
 				for _, h := range hooks {
 					if err := r.consider(h); err != nil {
@@ -64,12 +64,12 @@ func (r *remains) consider(h hook) error {
 			return nil // detached meanwhile
 		}
 		if err != nil {
-			return fmt.Errorf("look at program %d on interface %s (needs CAP_SYS_ADMIN): %w", h.prog, h.dev.name, err)
+			return fmt.Errorf("cannot inspect eBPF program %d on interface %s (requires CAP_SYS_ADMIN): %w", h.prog, h.dev.name, err)
 		}
 		info, err := prog.Info()
 		if err != nil {
 			prog.Close()
-			return fmt.Errorf("look at program %d on interface %s: %w", h.prog, h.dev.name, err)
+			return fmt.Errorf("cannot inspect eBPF program %d on interface %s: %w", h.prog, h.dev.name, err)
 		}
 		if tag, ok := tagOfProgram(info.Name); !ok || !r.ours(tag) {
 			prog.Close()
@@ -88,7 +88,7 @@ func (r *remains) shut() ([]netip.Addr, error) {
 	for id, prog := range r.progs {
 		info, err := prog.Info()
 		if err != nil {
-			return nil, fmt.Errorf("look at program %d: %w", id, err)
+			return nil, fmt.Errorf("cannot inspect eBPF program %d: %w", id, err)
 		}
 		ids, _ := info.MapIDs()
 		for _, id := range ids {
@@ -124,18 +124,18 @@ func (r *remains) shut() ([]netip.Addr, error) {
 func shutMap(id ebpf.MapID, known map[netip.Addr]bool) error {
 	m, err := ebpf.NewMapFromID(id)
 	if err != nil {
-		return fmt.Errorf("open map %d of a former gate: %w", id, err)
+		return fmt.Errorf("cannot open map %d of the previous gate: %w", id, err)
 	}
 	defer m.Close()
 	info, err := m.Info()
 	if err != nil {
-		return fmt.Errorf("look at map %d of a former gate: %w", id, err)
+		return fmt.Errorf("cannot inspect map %d of the previous gate: %w", id, err)
 	}
 	switch {
 	case strings.HasSuffix(info.Name, deadlinesSuffix) && m.ValueSize() == 8:
 		for slot := range m.MaxEntries() {
 			if err := m.Put(slot, uint64(0)); err != nil {
-				return fmt.Errorf("shut a former gate: %w", err)
+				return fmt.Errorf("cannot close the previous gate: %w", err)
 			}
 		}
 	case strings.HasSuffix(info.Name, vipsSuffix) && m.KeySize() == 16:
@@ -146,7 +146,7 @@ func shutMap(id ebpf.MapID, known map[netip.Addr]bool) error {
 			known[netip.AddrFrom16(addr).Unmap()] = true
 		}
 		if err := all.Err(); err != nil {
-			return fmt.Errorf("read the addresses of a former gate: %w", err)
+			return fmt.Errorf("cannot read the addresses of the previous gate: %w", err)
 		}
 	}
 	return nil

@@ -41,12 +41,12 @@ func specimens(v4, v6 netip.Addr) []specimen {
 	na := frame(0x86dd, 72, 48, v6)
 	na[14], na[14+6], na[14+40] = 0x60, 58, 136
 	return []specimen{
-		{"IPv4 to it", ingress, v4, ip4(16)},
-		{"IPv4 from it", egress, v4, ip4(12)},
-		{"IPv6 to it", ingress, v6, ip6(24)},
-		{"IPv6 from it", egress, v6, ip6(8)},
-		{"ARP from it", egress, v4, arp},
-		{"neighbour advertisement for it", egress, v6, na},
+		{"an incoming IPv4 packet", ingress, v4, ip4(16)},
+		{"an outgoing IPv4 packet", egress, v4, ip4(12)},
+		{"an incoming IPv6 packet", ingress, v6, ip6(24)},
+		{"an outgoing IPv6 packet", egress, v6, ip6(8)},
+		{"an outgoing ARP packet", egress, v4, arp},
+		{"an outgoing neighbor advertisement", egress, v6, na},
 	}
 }
 
@@ -64,7 +64,7 @@ func selfTest(b *bpfGate) error {
 		deadline cluster.Instant
 		verdict  int32
 	}{
-		{"shut", 0, verdictDrop},
+		{"closed", 0, verdictDrop},
 		{"open", now.Add(time.Minute), verdictNext},
 		{"past its deadline", now.Add(-time.Millisecond), verdictDrop},
 	} {
@@ -73,10 +73,10 @@ func selfTest(b *bpfGate) error {
 			for _, fr := range []framing{ethernet, bare} {
 				got, err := b.copies[0][s.dir][fr].Run(&ebpf.RunOptions{Data: s.data})
 				if err != nil {
-					return fmt.Errorf("test the program: %w", err)
+					return fmt.Errorf("cannot test the gate's eBPF program: %w", err)
 				}
 				if int32(got) != step.verdict {
-					return fmt.Errorf("the program answers %d to %s while %s; %d would be right: this kernel cannot be used with this form",
+					return fmt.Errorf("the eBPF program returned %d for %s while the gate was %s (expected %d); this type of gate cannot be used with this kernel",
 						int32(got), s.name, step.name, step.verdict)
 				}
 			}
@@ -91,13 +91,13 @@ func selfTest(b *bpfGate) error {
 func liveTest(kernel enforcer, log *slog.Logger) error {
 	lo, err := net.InterfaceByName("lo")
 	if err != nil || lo.Flags&net.FlagUp == 0 {
-		log.Warn("the gate was not tested with real packets, because lo is down")
+		log.Warn("the gate was not tested with real packets because lo is down")
 		return nil
 	}
 	vip := netip.AddrFrom4([4]byte{127, 0xf0 | byte(os.Getpid()>>16&0xf), byte(os.Getpid() >> 8), byte(os.Getpid())})
 	conn, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(vip, 0)))
 	if err != nil {
-		return fmt.Errorf("test with real packets: %w", err)
+		return fmt.Errorf("cannot test the gate with real packets: %w", err)
 	}
 	defer conn.Close()
 	if err := kernel.put(vip, testSlot); err != nil {
@@ -113,14 +113,14 @@ func liveSteps(kernel enforcer, conn *net.UDPConn) error {
 		return err
 	}
 	if passes(conn, 1, 3*time.Millisecond) {
-		return errors.New("a packet to a shut address arrived: the kernel does not run the gate")
+		return errors.New("a test packet reached a blocked address, so the kernel is not enforcing the gate")
 	}
 	deadline := boottime.Now().Add(10 * time.Second)
 	if err := kernel.refresh(testSlot, deadline); err != nil {
 		return err
 	}
 	if !passes(conn, 2, time.Second) {
-		return errors.New("a packet to an open address did not arrive")
+		return errors.New("a test packet did not reach an address that was not blocked")
 	}
 	deadline = boottime.Now().Add(lease)
 	if err := kernel.refresh(testSlot, deadline); err != nil {
@@ -130,7 +130,7 @@ func liveSteps(kernel enforcer, conn *net.UDPConn) error {
 		time.Sleep(deadline.Sub(boottime.Now()))
 	}
 	if passes(conn, 3, 3*time.Millisecond) {
-		return errors.New("a packet arrived after the deadline: the kernel does not close the gate by itself")
+		return errors.New("a test packet arrived after the deadline, so the kernel does not close the gate automatically")
 	}
 	return nil
 }

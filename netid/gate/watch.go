@@ -51,7 +51,7 @@ func (g *Gate) Doubt() string {
 		return *why
 	}
 	if since := cluster.Instant(g.looking.Load()); since != 0 && boottime.Now().Sub(since) > lookHangs {
-		return fmt.Sprintf("the kernel has not answered the read-back for more than %v", lookHangs)
+		return fmt.Sprintf("the kernel has not responded to the gate's periodic check for more than %v", lookHangs)
 	}
 	return ""
 }
@@ -65,7 +65,7 @@ func (g *Gate) setDoubt(err error) {
 	}
 	why := oneLine(err)
 	if old := g.doubt.Swap(&why); old == nil || *old != why {
-		g.log.Error("the packet gate is incomplete: a virtual IP may stay reachable after its lease", "err", why)
+		g.log.Error("the packet gate is incomplete, so a virtual IP may remain reachable after its lease expires", "err", why)
 	}
 }
 
@@ -75,7 +75,7 @@ func (g *Gate) lookAtAll() {
 	defer g.looking.Store(0)
 	devs, err := listDevices()
 	if err != nil {
-		g.setDoubt(fmt.Errorf("the interfaces cannot be listed: %w", err))
+		g.setDoubt(fmt.Errorf("cannot list the network interfaces: %w", err))
 		return
 	}
 	g.look(devs, true)
@@ -93,7 +93,7 @@ func (g *Gate) look(devs []device, all bool) {
 		g.setDoubt(err)
 	}
 	if mended > 0 && all && err == nil {
-		g.log.Warn("the packet gate was missing, changed or not first in line, and was restored", "places", mended)
+		g.log.Warn("restored the packet gate, which was missing, modified or no longer the first filter", "places", mended)
 	}
 }
 

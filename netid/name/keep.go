@@ -46,15 +46,15 @@ func (s State) Describe(now time.Time) (text, detail string) {
 		}
 		return t.Format(time.TimeOnly)
 	}
-	text = fmt.Sprintf("%s is %s since %s", s.Name, addressList(s.Addresses), clock(s.Since))
+	text = fmt.Sprintf("%s has resolved to %s since %s", s.Name, addressList(s.Addresses), clock(s.Since))
 	if s.Since.IsZero() {
-		text = fmt.Sprintf("%s may not be %s", s.Name, addressList(s.Addresses))
+		text = fmt.Sprintf("%s may not resolve to %s", s.Name, addressList(s.Addresses))
 	}
 	switch {
 	case s.Problem != nil:
 		return text, s.Problem.What
 	case s.CachedUntil.After(now):
-		return text, fmt.Sprintf("caches may say %s until %s", addressList(s.Was), clock(s.CachedUntil))
+		return text, fmt.Sprintf("caches may return %s until %s", addressList(s.Was), clock(s.CachedUntil))
 	}
 	return text, ""
 }
@@ -167,7 +167,7 @@ func (r Record) readBack(ctx context.Context, servers [][]string) *Problem {
 		return nil
 	}
 	slices.Sort(behind)
-	return &Problem{strings.Join(behind, "; "), "see that each server gets the zone by NOTIFY and transfer; if this node cannot reach all of them, list the others in read_back"}
+	return &Problem{strings.Join(behind, "; "), "check that each server receives NOTIFY messages and zone transfers; if this node cannot reach every server, list the reachable ones in read_back"}
 }
 
 // whyBehind asks one server at the first of its addresses that answers; "": it has the change.
@@ -185,7 +185,7 @@ func (r Record) whyBehind(ctx context.Context, places []string) (why string) {
 		case have.pointsAt(r.Addresses):
 			return ""
 		default:
-			return fmt.Sprintf("%s still says %s", place, addressList(have.addresses))
+			return fmt.Sprintf("%s still returns %s", place, addressList(have.addresses))
 		}
 	}
 	return why

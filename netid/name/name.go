@@ -106,8 +106,8 @@ func (r Record) Check(ctx context.Context) error {
 func (s *session) set(zone *dns.SOA, have entry) (guard, error) {
 	r := s.Record
 	if have.guard.term > r.Term {
-		return guard{}, problem("see hanode site status at both sites: the other one may be serving. If the service was made anew, delete the TXT record "+r.guardName(),
-			"a site with a later ticket (%d; this one has %d) has pointed %s at %s", have.guard.term, r.Term, r.Name, addressList(have.addresses))
+		return guard{}, problem("run hanode site status at both sites, because the other site may be active. If the service was recreated, delete the TXT record "+r.guardName(),
+			"a site with a newer ticket (term %d; this site has term %d) has pointed %s to %s", have.guard.term, r.Term, r.Name, addressList(have.addresses))
 	}
 	if have.is(r) && have.ttl == r.TTL.Truncate(time.Second) {
 		return have.guard, nil

@@ -113,16 +113,16 @@ func TestTheNameFollowsTheLatestTerm(t *testing.T) {
 	paris, lyon := z.record(0, "10.1.0.50", "fd01::50"), z.record(1, "10.2.0.50")
 	z.must(paris.Check(t.Context()))
 	z.holds("no address", 1)
-	z.point(paris, "caches may say no address until")
+	z.point(paris, "caches may return no address until")
 	z.holds("10.1.0.50, fd01::50", 2)
-	moved := z.point(lyon, "caches may say 10.1.0.50, fd01::50 until")
-	if again := z.point(lyon, "caches may say 10.1.0.50"); !again.Since.Equal(moved.Since) {
+	moved := z.point(lyon, "caches may return 10.1.0.50, fd01::50 until")
+	if again := z.point(lyon, "caches may return 10.1.0.50"); !again.Since.Equal(moved.Since) {
 		t.Errorf("the next node of the site says since %v, the first said %v", again.Since, moved.Since)
 	}
-	z.point(paris, "a site with a later ticket")
+	z.point(paris, "a site with a newer ticket")
 	z.must(paris.Check(t.Context()))
 	z.holds("10.2.0.50", 3)
-	z.point(z.record(4, "10.1.0.50", "fd01::50"), "caches may say 10.2.0.50 until")
+	z.point(z.record(4, "10.1.0.50", "fd01::50"), "caches may return 10.2.0.50 until")
 }
 
 func TestTheServerRefusesAnUpdateThatWasOvertaken(t *testing.T) {
@@ -143,7 +143,7 @@ func TestCachesKeepTheOldAddressForItsOwnTTL(t *testing.T) {
 	if state := z.point(z.record(0, "10.1.0.50"), "is 10.1.0.50"); !state.CachedUntil.IsZero() {
 		t.Errorf("only the TTL has changed: %+v", state)
 	}
-	if state := z.point(z.record(1, "10.2.0.50"), "caches may say 10.1.0.50"); state.CachedUntil.Before(begin.Add(time.Hour)) {
+	if state := z.point(z.record(1, "10.2.0.50"), "caches may return 10.1.0.50"); state.CachedUntil.Before(begin.Add(time.Hour)) {
 		t.Errorf("a cache that asked at %v keeps the answer for an hour: %+v", begin, state)
 	}
 }
@@ -157,7 +157,7 @@ func TestANameIsNotDoneUntilEveryServerGivesIt(t *testing.T) {
 	z.record(1, "10.2.0.50").Keep(ctx, func(s State) {
 		if last = s; s.Problem == nil {
 			cancel()
-		} else if started.IsZero() && strings.Contains(s.Problem.What, "10.53.0.2:53 does not answer") {
+		} else if started.IsZero() && strings.Contains(s.Problem.What, "10.53.0.2:53 is not responding") {
 			started = time.Now()
 			z.start(daemons.Secondary(t.TempDir(), "10.53.0.2", "127.0.0.1"))
 		}
@@ -172,11 +172,11 @@ func TestANameIsNotDoneUntilEveryServerGivesIt(t *testing.T) {
 	ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	stale.Keep(ctx, func(s State) {
-		if last = s; s.Problem == nil || strings.Contains(s.Problem.What, "still says") {
+		if last = s; s.Problem == nil || strings.Contains(s.Problem.What, "still returns") {
 			cancel()
 		}
 	})
-	if last.Problem == nil || last.Problem.What != "10.53.0.3:53 still says 10.1.0.50" {
+	if last.Problem == nil || last.Problem.What != "10.53.0.3:53 still returns 10.1.0.50" {
 		t.Errorf("%+v", last)
 	}
 }
@@ -190,19 +190,19 @@ func TestCheckSaysWhyTheServerWouldRefuse(t *testing.T) {
 		}
 	}
 	for says, change := range map[string]func(*Record){
-		"is a CNAME":                     func(*Record) {},
-		"may not change www.example.org": func(r *Record) { r.Name = "www.example.org" },
-		"does not answer for the zone":   func(r *Record) { r.Name = "db.example.net" },
-		"s apart; TSIG allows 5m0s":      func(r *Record) { r.skew = -10 * time.Minute },
-		"connection refused":             func(r *Record) { r.Server = "127.0.0.1:54" },
-		"no such file":                   func(r *Record) { r.Key += ".gone" },
-		"is not a key file":              func(r *Record) { r.Key = z.dir },
-		"does not know the key other":    keyWith("db-key", "other"),
-		"has another secret":             keyWith("b25s", "AAAA"),
-		"algorithm is none of":           keyWith("sha256", "md5"),
-		"not base64":                     keyWith("b25s", "?"),
-		"more than the one key":          keyWith("};", "};"+daemons.Key),
-		"does not have the form":         keyWith(daemons.Key, daemons.Secret),
+		"is a CNAME": func(*Record) {},
+		"is not allowed to update www.example.org": func(r *Record) { r.Name = "www.example.org" },
+		"is not authoritative for the zone":        func(r *Record) { r.Name = "db.example.net" },
+		"s apart; TSIG allows 5m0s":                func(r *Record) { r.skew = -10 * time.Minute },
+		"connection refused":                       func(r *Record) { r.Server = "127.0.0.1:54" },
+		"no such file":                             func(r *Record) { r.Key += ".gone" },
+		"is not a key file":                        func(r *Record) { r.Key = z.dir },
+		"does not recognize the key other":         keyWith("db-key", "other"),
+		"does not match the one in":                keyWith("b25s", "AAAA"),
+		"algorithm must be one of":                 keyWith("sha256", "md5"),
+		"not valid base64":                         keyWith("b25s", "?"),
+		"exactly one key":                          keyWith("};", "};"+daemons.Key),
+		"expected the format":                      keyWith(daemons.Key, daemons.Secret),
 	} {
 		r := z.record(0, "10.1.0.50")
 		change(&r)

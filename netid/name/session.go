@@ -53,7 +53,7 @@ func unreachable(server string, err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err // without the local port, which differs at each attempt
 	}
-	return problem("see that it runs and that this node reaches it by TCP", "the name server %s does not answer: %v", server, err)
+	return problem("check that the name server is running and that this node can reach it over TCP", "the name server %s is not responding: %v", server, err)
 }
 
 // exchange returns the answer to a message, or says why the server did not take it.
@@ -74,26 +74,26 @@ func (s *session) exchange(m *dns.Msg) (*dns.Msg, error) {
 	case m.Opcode == dns.OpcodeUpdate && answer.Rcode != dns.RcodeSuccess:
 		return nil, s.refusedUpdate(answer.Rcode)
 	case m.Opcode == dns.OpcodeQuery && (!answer.Authoritative || answer.Rcode != dns.RcodeSuccess && answer.Rcode != dns.RcodeNameError):
-		return nil, problem("name a server of the zone, not a resolver, and let this node query it", "%s does not answer for the zone of %s (%s)", s.server, s.Name, dns.RcodeToString[answer.Rcode])
+		return nil, problem("specify an authoritative server for the zone, not a resolver, and allow queries from this node", "%s is not authoritative for the zone of %s (%s)", s.server, s.Name, dns.RcodeToString[answer.Rcode])
 	case err != nil || s.key != nil && signature == nil:
-		return nil, problem("see that nothing between this node and the server changes DNS messages", "the answer of %s is damaged or not signed with the key", s.server)
+		return nil, problem("check that nothing between this node and the server modifies DNS messages", "the response from %s is corrupt or is not signed with the key", s.server)
 	}
 	return answer, nil
 }
 
 func (s *session) badSignature(signature *dns.TSIG, now time.Time) error {
-	const sameKey = "give the server and every node the same key: name, algorithm and secret"
+	const sameKey = "use the same key name, algorithm and secret on the server and on every node"
 	switch signature.Error {
 	case dns.RcodeBadTime:
 		apart := "too far"
 		if theirs, err := strconv.ParseInt(signature.OtherData, 16, 64); err == nil {
 			apart = now.Sub(time.Unix(theirs, 0)).Abs().Round(10 * time.Second).String()
 		}
-		return problem("run a time service on both: timedatectl set-ntp true", "the clocks of this node and of %s are %s apart; TSIG allows %v", s.server, apart, maxClockOff)
+		return problem("enable time synchronization on both machines: timedatectl set-ntp true", "the clocks of this node and %s are %s apart; TSIG allows at most %v", s.server, apart, maxClockOff)
 	case dns.RcodeBadKey:
-		return problem(sameKey, "%s does not know the key %s of %s", s.server, s.keyName(), s.Key)
+		return problem(sameKey, "%s does not recognize the key %s from %s", s.server, s.keyName(), s.Key)
 	}
-	return problem(sameKey, "%s has another secret for the key %s than %s", s.server, s.keyName(), s.Key)
+	return problem(sameKey, "the secret that %s has for the key %s does not match the one in %s", s.server, s.keyName(), s.Key)
 }
 
 func (s *session) keyName() string { return strings.TrimSuffix(s.key.name, ".") }
@@ -102,14 +102,14 @@ func (s *session) refusedUpdate(rcode int) error {
 	switch rcode {
 	case dns.RcodeRefused:
 		grant := "grant " + s.keyName() + " name "
-		return problem("name the zone's primary, and allow it there; in BIND: update-policy { "+grant+s.Name+" A AAAA; "+grant+s.guardName()+" TXT; };",
-			"the key %s may not change %s and %s at %s", s.keyName(), s.Name, s.guardName(), s.server)
+		return problem("specify the zone's primary server and allow the update there; in BIND: update-policy { "+grant+s.Name+" A AAAA; "+grant+s.guardName()+" TXT; };",
+			"the key %s is not allowed to update %s and %s on %s", s.keyName(), s.Name, s.guardName(), s.server)
 	case dns.RcodeYXRrset:
-		return problem("delete that record, or choose another name", "%s is a CNAME, or somebody else has written a TXT record at %s", s.Name, s.guardName())
+		return problem("delete that record, or choose another name", "%s is a CNAME, or %s has a TXT record that hanode did not create", s.Name, s.guardName())
 	case dns.RcodeNXRrset:
-		return problem("if this lasts, leave only hanode's TXT record there", "somebody else has changed %s meanwhile", s.guardName())
+		return problem("if the problem persists, remove all TXT records at that name except hanode's", "%s was modified by another client during the update", s.guardName())
 	}
-	return problem("read the server's log: it must be the zone's primary, and able to write its journal", "%s answers the update of %s with %s", s.server, s.Name, dns.RcodeToString[rcode])
+	return problem("check the server's log; the server must be the zone's primary and must be able to write its journal", "%s rejected the update of %s with %s", s.server, s.Name, dns.RcodeToString[rcode])
 }
 
 // query returns the records of the name itself, without those to which an alias leads.
@@ -144,7 +144,7 @@ func (s *session) readZone() (*dns.SOA, entry, error) {
 			}
 		}
 	}
-	return nil, entry{}, problem("name the primary server of its zone", "%s has no zone for %s", s.server, s.Name)
+	return nil, entry{}, problem("specify the primary server of the name's zone", "%s has no zone for %s", s.server, s.Name)
 }
 
 // readEntry reads the guard first: a change of the addresses after that fails the prerequisite.

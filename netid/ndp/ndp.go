@@ -46,21 +46,21 @@ func Announce(hw net.HardwareAddr, ip netip.Addr, router bool) ([]byte, error) {
 func Probe(hw net.HardwareAddr, ip netip.Addr) ([]byte, error) {
 	dst, err := ndp.SolicitedNodeMulticast(ip)
 	if err != nil {
-		return nil, fmt.Errorf("neighbour solicitation for %v: %w", ip, err)
+		return nil, fmt.Errorf("cannot build a neighbor solicitation for %v: %w", ip, err)
 	}
 	return frame(&ndp.NeighborSolicitation{TargetAddress: ip}, hw, ip, netip.IPv6Unspecified(), dst)
 }
 
 func frame(m ndp.Message, hw net.HardwareAddr, about, src, dst netip.Addr) ([]byte, error) {
 	if len(hw) != 6 {
-		return nil, fmt.Errorf("neighbour discovery for %v: the interface's hardware address %q is not an Ethernet one", about, hw)
+		return nil, fmt.Errorf("cannot use neighbor discovery for %v: the interface's hardware address %q is not an Ethernet address", about, hw)
 	}
 	if !about.Is6() || about.Is4In6() || about.Zone() != "" {
-		return nil, fmt.Errorf("neighbour discovery for %v: want an IPv6 address without zone", about)
+		return nil, fmt.Errorf("cannot use neighbor discovery for %v: expected an IPv6 address without a zone", about)
 	}
 	body, err := ndp.MarshalMessageChecksum(m, src, dst)
 	if err != nil {
-		return nil, fmt.Errorf("neighbour discovery for %v: %w", about, err)
+		return nil, fmt.Errorf("cannot build a neighbor discovery packet for %v: %w", about, err)
 	}
 	b := make([]byte, messageStart, messageStart+len(body))
 	d, s := dst.As16(), src.As16()

@@ -73,7 +73,7 @@ func Each(b []byte, fn func(typ, flags uint16, seq uint32, body []byte)) {
 // AckError is what an NLMSG_ERROR says; nil for an acknowledgement.
 func AckError(flags uint16, body []byte) error {
 	if len(body) < 4 {
-		return errors.New("the kernel's answer is cut off")
+		return errors.New("truncated response from the kernel")
 	}
 	code := int32(binary.NativeEndian.Uint32(body))
 	if code == 0 {
@@ -114,7 +114,7 @@ func (s *Socket) Links() (out []Link, err error) {
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list the interfaces: %w", err)
+		return nil, fmt.Errorf("cannot list the interfaces: %w", err)
 	}
 	slices.SortFunc(out, func(a, b Link) int { return a.Index - b.Index })
 	return out, nil

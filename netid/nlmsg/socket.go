@@ -21,7 +21,7 @@ type Socket struct {
 func Open(protocol int) (*Socket, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
-		return nil, fmt.Errorf("open a netlink socket: %w", err)
+		return nil, fmt.Errorf("cannot open a netlink socket: %w", err)
 	}
 	// The kernel answers within the send; the time-out is for a kernel that does not keep its word.
 	tv := unix.Timeval{Sec: 2}
@@ -30,7 +30,7 @@ func Open(protocol int) (*Socket, error) {
 		unix.Connect(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}), // to the kernel: nobody else is heard
 	); err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("prepare a netlink socket: %w", err)
+		return nil, fmt.Errorf("cannot configure a netlink socket: %w", err)
 	}
 	// Short answers, and the kernel's own words for a refusal; older kernels do without.
 	_ = unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_CAP_ACK, 1)
@@ -91,7 +91,7 @@ func (s *Socket) batch(reqs [][]byte) []error {
 			left--
 		})
 		if err != nil {
-			return fail(fmt.Errorf("no answer from the kernel: %w", err))
+			return fail(fmt.Errorf("no response from the kernel: %w", err))
 		}
 	}
 	return errs
@@ -126,7 +126,7 @@ func (s *Socket) Transact(m []byte, headers []int) error {
 }
 
 // errInterrupted says that the list changed while the kernel was writing it (NLM_F_DUMP_INTR).
-var errInterrupted = errors.New("the kernel's list changed while it was read, again and again")
+var errInterrupted = errors.New("the netlink dump was repeatedly interrupted by concurrent changes")
 
 // Dump sends a list request and calls fn with the body of each entry of the type; from the beginning again, after reset,
 // when the list changed meanwhile.
@@ -200,11 +200,11 @@ func (s *Socket) receive(fn func(typ, flags uint16, seq uint32, body []byte)) er
 func Events(groups uint32) (*os.File, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
-		return nil, fmt.Errorf("open a netlink socket for events: %w", err)
+		return nil, fmt.Errorf("cannot open a netlink socket for events: %w", err)
 	}
 	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups}); err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("subscribe to changes of interfaces and addresses: %w", err)
+		return nil, fmt.Errorf("cannot subscribe to interface and address changes: %w", err)
 	}
 	return os.NewFile(uintptr(fd), "netlink events"), nil
 }

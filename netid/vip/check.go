@@ -103,7 +103,7 @@ func checkHere(snap *snapshot, a Address) (*link, error) {
 			if l := snap.byIndex(k.link); l != nil {
 				name = l.Name
 			}
-			return nil, fmt.Errorf("VIP %v is this node's own fixed address on %s: choose another one for the VIP, or take it from %s",
+			return nil, fmt.Errorf("VIP %v is a static address of this node on %s; choose a different VIP, or remove the address from %s",
 				a.Prefix, name, name)
 		}
 	}
@@ -114,13 +114,13 @@ func checkHere(snap *snapshot, a Address) (*link, error) {
 	switch {
 	case len(fits) > 1:
 		slices.Sort(fits)
-		return nil, fmt.Errorf("VIP %v fits to the interfaces %s: name one with interface =", a.Prefix, strings.Join(fits, ", "))
+		return nil, fmt.Errorf("VIP %v matches several interfaces (%s); select one with the interface key", a.Prefix, strings.Join(fits, ", "))
 	case !l.Admin:
-		return nil, fmt.Errorf("VIP %v: interface %s is down: set it up, or name another with interface =", a.Prefix, l.Name)
+		return nil, fmt.Errorf("VIP %v: interface %s is down; bring it up, or select a different one with the interface key", a.Prefix, l.Name)
 	case l.MAC == nil && a.virtual():
-		return nil, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot carry a virtual MAC; use mac = \"own\"", a.Prefix, l.Name)
+		return nil, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot have a virtual MAC; use mac = \"own\"", a.Prefix, l.Name)
 	case a.virtual() && bytes.Equal(l.MAC, a.MAC[:]):
-		return nil, fmt.Errorf("VIP %v: %v is the MAC of %s itself and cannot move to another node; choose another address, or use mac = \"virtual\"", a.Prefix, a.MAC, l.Name)
+		return nil, fmt.Errorf("VIP %v: %v is the hardware address of %s and cannot move to another node; choose a different address, or use mac = \"virtual\"", a.Prefix, a.MAC, l.Name)
 	case l.MAC == nil || l.Name == "lo":
 		return nil, nil
 	}
@@ -141,12 +141,12 @@ func askAll(ask []*question) []error {
 		wg.Go(func() {
 			used, err := q.ask()
 			if err != nil {
-				errs[i] = append(errs[i], about(q.vips[0], fmt.Errorf("VIP %v: ask the network on %s whether it is in use: %w", q.vips[0], q.wire.name, err)))
+				errs[i] = append(errs[i], about(q.vips[0], fmt.Errorf("VIP %v: cannot check on %s whether the address is in use: %w", q.vips[0], q.wire.name, err)))
 			}
 			for _, vip := range q.vips {
 				if mac := used[vip.Addr()]; mac != nil {
 					// Nodes of older releases recognize this error by the words "is in use already".
-					errs[i] = append(errs[i], &AddressError{Addr: vip.Addr(), InUse: true, Err: fmt.Errorf("VIP %v is in use already: %v answered for it on %s; choose another address or take it from that machine",
+					errs[i] = append(errs[i], &AddressError{Addr: vip.Addr(), InUse: true, Err: fmt.Errorf("VIP %v is in use already: %v responded for it on %s; choose a different address, or remove it from that machine",
 						vip, mac, q.wire.name)})
 				}
 			}
@@ -243,7 +243,7 @@ func (q *question) isOwn(mac net.HardwareAddr) bool {
 // its own. The error names the number that it can.
 func Room(addrs []netip.Addr) error {
 	if len(addrs) > maxKnown {
-		return fmt.Errorf("%d addresses may come to this node, which carries at most %d", len(addrs), maxKnown)
+		return fmt.Errorf("up to %d VIPs can be assigned to this node, but the limit is %d", len(addrs), maxKnown)
 	}
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -263,7 +263,7 @@ func Room(addrs []netip.Addr) error {
 	}
 	n := sort.Search(len(addrs), func(n int) bool { return !fit(n + 1) })
 	bound, _ := os.ReadFile("/proc/sys/net/core/optmem_max")
-	return fmt.Errorf("%d addresses may come to this node, whose kernel watches at most %d with net.core.optmem_max = %s: 131072 is enough for all",
+	return fmt.Errorf("up to %d VIPs can be assigned to this node, but its kernel can monitor only %d with net.core.optmem_max = %s; raise that setting to 131072",
 		len(addrs), n, strings.TrimSpace(string(bound)))
 }
 

@@ -40,16 +40,16 @@ func TestCheckSaysWhatIsWrongWithAVIPOnThisNode(t *testing.T) {
 		{"a free IPv6 address", a("fd00::50/64", ""), ""},
 		{"another network on a named interface", a("10.77.0.1/24", "eth0"), ""},
 		{"an address on the loopback", a("192.168.7.9/24", ""), ""},
-		{"no network", a("10.9.9.9/24", ""), "VIP 10.9.9.9/24: no interface of this node has an address in 10.9.9.0/24; add one or name interface ="},
+		{"no network", a("10.9.9.9/24", ""), "VIP 10.9.9.9/24: no interface on this node has an address in 10.9.9.0/24; add one, or select an interface with the interface key"},
 		{"no such interface", a("10.0.0.50/24", "eth9"), "no interface eth9"},
-		{"two interfaces", a("172.16.0.9/16", ""), "fits to the interfaces eth1, eth2"},
+		{"two interfaces", a("172.16.0.9/16", ""), "matches several interfaces (eth1, eth2)"},
 		{"interface down", a("172.17.0.9/16", ""), "eth3 is down"},
-		{"own address", a("10.0.0.1/24", ""), "own fixed address on eth0"},
-		{"in use, IPv4", a("10.0.0.77/24", ""), "in use already: " + nstest.HostMAC(1) + " answered for it on eth0"},
-		{"in use, IPv6", a("fd00::77/64", ""), "in use already: " + nstest.HostMAC(1) + " answered for it on eth0"},
-		{"virtual MAC on the loopback", vmacOnLo, "cannot carry a virtual MAC"},
-		{"the network itself", a("10.0.0.0/24", ""), "choose a host's address"},
-		{"broadcast", a("10.0.15.255/20", ""), "choose a host's address"},
+		{"own address", a("10.0.0.1/24", ""), "a static address of this node on eth0"},
+		{"in use, IPv4", a("10.0.0.77/24", ""), "in use already: " + nstest.HostMAC(1) + " responded for it on eth0"},
+		{"in use, IPv6", a("fd00::77/64", ""), "in use already: " + nstest.HostMAC(1) + " responded for it on eth0"},
+		{"virtual MAC on the loopback", vmacOnLo, "cannot have a virtual MAC"},
+		{"the network itself", a("10.0.0.0/24", ""), "choose a host address"},
+		{"broadcast", a("10.0.15.255/20", ""), "choose a host address"},
 		{"multicast", a("ff02::5/64", ""), "cannot move"},
 		{"link-local", a("fe80::5/64", ""), "cannot move"},
 	} {
@@ -84,7 +84,7 @@ func TestAVIPWithoutANetworkIsSaidAndAddedWhenTheNetworkComes(t *testing.T) {
 	ns := nstest.New(t)
 	nstest.Link(t, ns, "eth0", "", ns, "peer", "")
 	a := keep(t, ns, Config{}).run()
-	want := "VIP 10.0.0.50/24: no interface of this node has an address in 10.0.0.0/24"
+	want := "VIP 10.0.0.50/24: no interface on this node has an address in 10.0.0.0/24"
 	if err := a.k.SetKnown([]Address{vip4()}); err == nil || !strings.Contains(err.Error(), want) {
 		t.Fatalf("SetKnown: %v", err)
 	}

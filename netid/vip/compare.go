@@ -25,14 +25,14 @@ func (k *Keeper) Clean(ctx context.Context) error {
 	listed, lerr := readList(k.cfg.StateDir)
 	if lerr != nil {
 		// The mark finds the addresses too where the kernel keeps it; the list is written anew below.
-		k.log.Warn("cleaning up VIPs by their mark alone", "err", lerr)
+		k.log.Warn("cannot read the saved VIP list; cleaning up only the addresses that the kernel has marked as hanode's", "err", lerr)
 	}
 	var extra []Address
 	for _, ip := range listed {
 		extra = append(extra, Address{Prefix: netip.PrefixFrom(ip, ip.BitLen())})
 	}
 	if err := k.clear(extra); err != nil {
-		return fmt.Errorf("clean up VIPs left by an earlier run: %w", err)
+		return fmt.Errorf("cannot clean up VIPs left by a previous run: %w", err)
 	}
 	return writeList(k.cfg.StateDir, addrsOf(k.known))
 }
@@ -160,7 +160,7 @@ func (k *Keeper) apply(c change, snap *snapshot) error {
 	case refresh:
 		err = k.addAll([]*slot{s})[0]
 	}
-	k.log.Debug("VIP compared with the kernel", "vip", c.prefix, "interface", e.Interface, "do", c.op, "err", err)
+	k.log.Debug("reconciled a VIP with the kernel's state", "vip", c.prefix, "interface", e.Interface, "do", c.op, "err", err)
 	if t := k.tenures[e.Service]; t != nil && c.op != remove {
 		if t.refused[c.prefix] = err; err != nil && c.op != refresh {
 			delete(t.on, c.prefix)
@@ -190,7 +190,7 @@ func (k *Keeper) switchMacvlans(snap *snapshot) (errs []error) {
 		}
 		if up := k.raised(l.Index); up != l.Admin {
 			if err := k.route.Do(linkMessage(l.Index, up))[0]; err != nil && !gone(err) {
-				errs = append(errs, fmt.Errorf("set %s up=%v: %w", l.Name, up, err))
+				errs = append(errs, fmt.Errorf("cannot set the state of %s to up=%v: %w", l.Name, up, err))
 			}
 		}
 	}

@@ -59,7 +59,7 @@ func (k *Keeper) watchMAC(at place) (*wire, error) {
 	})
 	if err = errors.Join(err, joinErr); err != nil {
 		w.close()
-		return nil, fmt.Errorf("listen for VRRP advertisements on %s: %w", at.name, err)
+		return nil, fmt.Errorf("cannot listen for VRRP advertisements on %s: %w", at.name, err)
 	}
 	k.wires[key] = w
 	return w, nil

@@ -40,26 +40,26 @@ type Event struct {
 func (e Event) String() string {
 	switch e.Kind {
 	case Duplicate:
-		return fmt.Sprintf("VIP %v is claimed by %v on %s too: find that machine and take the address from it; until then clients may reach either",
+		return fmt.Sprintf("VIP %v is also claimed by %v on %s, so clients may reach either machine; find that machine and remove the address from it",
 			e.Prefix.Addr(), e.MAC, e.Interface)
 	case MACConflict:
-		who := "the machine with the address"
+		who := "the machine at"
 		if e.VRRP {
 			who = "the VRRP router"
 		}
-		return fmt.Sprintf("the virtual MAC %v of VIP %v is also used by %s %v on %s, so clients lose traffic to both", e.MAC, e.Prefix.Addr(), who, e.Other, e.Interface)
+		return fmt.Sprintf("the virtual MAC %v of VIP %v is also used by %s %v on %s, so traffic to both is disrupted", e.MAC, e.Prefix.Addr(), who, e.Other, e.Interface)
 	case Added:
 		return fmt.Sprintf("VIP %v added to %s and announced", e.Prefix, e.Interface)
 	case Restored:
-		return fmt.Sprintf("VIP %v had vanished from %s; it is back and announced", e.Prefix, e.Interface)
+		return fmt.Sprintf("VIP %v had disappeared from %s; it was restored and announced", e.Prefix, e.Interface)
 	case Removed:
-		return fmt.Sprintf("%v was on %s outside a tenure of its service here; removed", e.Prefix, e.Interface)
+		return fmt.Sprintf("removed %v from %s because its service is not active on this node", e.Prefix, e.Interface)
 	case LinkUp:
-		return fmt.Sprintf("%s is up: VIP %v announced again", e.Interface, e.Prefix)
+		return fmt.Sprintf("%s is up; announced VIP %v again", e.Interface, e.Prefix)
 	case LinkDown:
-		return fmt.Sprintf("%s is down: VIP %v cannot be reached through it", e.Interface, e.Prefix)
+		return fmt.Sprintf("%s is down, so VIP %v is unreachable through it", e.Interface, e.Prefix)
 	case Failing:
-		return fmt.Sprintf("VIP %v on %s: %v; tried again at each tick", e.Prefix, e.Interface, e.Err)
+		return fmt.Sprintf("VIP %v on %s: %v; retrying", e.Prefix, e.Interface, e.Err)
 	}
 	return string(e.Kind)
 }

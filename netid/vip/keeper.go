@@ -57,7 +57,7 @@ type tenure struct {
 	refused map[netip.Prefix]error // those that the kernel did not take when they were added last
 }
 
-var errClosed = errors.New("the keeper of the VIPs is closed")
+var errClosed = errors.New("the VIP manager has been shut down")
 
 // New opens what it needs in the calling thread's network namespace. It starts nothing. Close it after Run has returned.
 func New(cfg Config) (*Keeper, error) {
@@ -83,7 +83,7 @@ func New(cfg Config) (*Keeper, error) {
 			return err
 		}
 		if k.handle, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
-			return fmt.Errorf("open a netlink socket for interfaces: %w", err)
+			return fmt.Errorf("cannot open a netlink socket for interfaces: %w", err)
 		}
 		return nil
 	})
@@ -136,7 +136,7 @@ func (k *Keeper) Claim(svc cluster.ServiceNo) (map[netip.Prefix]string, error) {
 	on := make(map[netip.Prefix]string, len(slots))
 	for i, err := range k.addAll(slots) {
 		if err != nil {
-			errs = append(errs, fmt.Errorf("add VIP %v to %s: %w", slots[i].Prefix, slots[i].at.name, err))
+			errs = append(errs, fmt.Errorf("cannot add VIP %v to %s: %w", slots[i].Prefix, slots[i].at.name, err))
 			t.refused[slots[i].Prefix] = err
 			continue
 		}
@@ -175,7 +175,7 @@ func (k *Keeper) Drop(svc cluster.ServiceNo) error {
 	var errs []error
 	for i, err := range answers {
 		if err != nil && !gone(err) {
-			errs = append(errs, fmt.Errorf("remove VIP %v from %s: %w", slots[i].Prefix, slots[i].at.name, err))
+			errs = append(errs, fmt.Errorf("cannot remove VIP %v from %s: %w", slots[i].Prefix, slots[i].at.name, err))
 		}
 	}
 	// Before the other side can claim: an interface that is up may still send a farewell (MLD) with the virtual MAC, and
@@ -237,7 +237,7 @@ func (k *Keeper) addAll(slots []*slot) []error {
 		if s.at.virtual {
 			reqs, of = append(reqs, s.raise), append(of, i)
 		} else if l, ok := k.state[s.at.index]; ok && !l.Admin {
-			errs[i] = errors.New("the interface is down: set it up, the address follows")
+			errs[i] = errors.New("the interface is down; the address will be added when you bring it up")
 			continue
 		}
 		reqs, of = append(reqs, s.add), append(of, i)
@@ -292,7 +292,7 @@ func (k *Keeper) lowerMacvlans(slots []*slot) (errs []error) {
 		}
 		done[s.at.index] = true
 		if err := k.route.Do(linkMessage(s.at.index, false))[0]; err != nil && !gone(err) {
-			errs = append(errs, fmt.Errorf("set %s down: %w", s.at.name, err))
+			errs = append(errs, fmt.Errorf("cannot bring %s down: %w", s.at.name, err))
 		}
 	}
 	return errs
@@ -325,7 +325,7 @@ func (k *Keeper) announce(s *slot, probe bool) bool {
 	}
 	for _, f := range frames {
 		if err := s.wire.send(f); err != nil {
-			k.log.Debug("announcement not sent", "vip", s.Prefix, "interface", s.at.name, "err", err)
+			k.log.Debug("cannot announce a VIP", "vip", s.Prefix, "interface", s.at.name, "err", err)
 		}
 	}
 	return true
@@ -411,15 +411,15 @@ func (k *Keeper) unreachable(s *slot) error {
 	l, ok := k.state[s.at.parent]
 	switch {
 	case !ok:
-		return fmt.Errorf("VIP %v: the interface %s is gone", s.Prefix, s.at.parentName)
+		return fmt.Errorf("VIP %v: interface %s no longer exists", s.Prefix, s.at.parentName)
 	case !l.Admin:
-		return fmt.Errorf("VIP %v: the interface %s is down", s.Prefix, s.at.parentName)
+		return fmt.Errorf("VIP %v: interface %s is down", s.Prefix, s.at.parentName)
 	case !l.Up:
-		return fmt.Errorf("VIP %v: %s has no carrier (cable, switch)", s.Prefix, s.at.parentName)
+		return fmt.Errorf("VIP %v: %s has no carrier; check the cable and the switch", s.Prefix, s.at.parentName)
 	}
 	t := k.tenures[s.Service]
 	if t != nil && !t.on[s.Prefix] && t.refused[s.Prefix] != nil {
-		return fmt.Errorf("VIP %v cannot be put on %s: %w", s.Prefix, s.at.name, t.refused[s.Prefix])
+		return fmt.Errorf("cannot add VIP %v to %s: %w", s.Prefix, s.at.name, t.refused[s.Prefix])
 	}
 	if t == nil { // of an active, these are troubles with other addresses of the machine
 		return s.unset

@@ -21,12 +21,12 @@ const threadNamespace = "/proc/thread-self/ns/net"
 func currentNamespace() (*namespace, error) {
 	f, err := os.Open(threadNamespace)
 	if err != nil {
-		return nil, fmt.Errorf("open this thread's network namespace: %w", err)
+		return nil, fmt.Errorf("cannot open this thread's network namespace: %w", err)
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("look at this thread's network namespace: %w", err)
+		return nil, fmt.Errorf("cannot inspect this thread's network namespace: %w", err)
 	}
 	return &namespace{file: f, dev: st.Dev, ino: st.Ino}, nil
 }
@@ -44,12 +44,12 @@ func (n *namespace) in(fn func() error) error {
 	back, err := os.Open(threadNamespace)
 	if err != nil {
 		runtime.UnlockOSThread()
-		return fmt.Errorf("open this thread's network namespace: %w", err)
+		return fmt.Errorf("cannot open this thread's network namespace: %w", err)
 	}
 	defer back.Close()
 	if err := unix.Setns(int(n.file.Fd()), unix.CLONE_NEWNET); err != nil {
 		runtime.UnlockOSThread()
-		return fmt.Errorf("enter the network namespace of the VIPs: %w", err)
+		return fmt.Errorf("cannot enter the network namespace of the VIPs: %w", err)
 	}
 	defer func() {
 		// A thread that cannot go back stays locked, and so ends with its goroutine instead of serving others.

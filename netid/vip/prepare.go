@@ -145,7 +145,7 @@ func (k *Keeper) find(snap *snapshot, a Address, before *slot, ours isOurs) (pla
 	target := parent
 	if a.virtual() {
 		if parent.MAC == nil {
-			return place{}, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot carry a virtual MAC; use mac = \"own\"", a.Prefix, parent.Name)
+			return place{}, fmt.Errorf("VIP %v: %s is not an Ethernet interface and cannot have a virtual MAC; use mac = \"own\"", a.Prefix, parent.Name)
 		}
 		if target, err = k.vmacLink(snap, parent, a); err != nil {
 			return place{}, err
@@ -350,7 +350,7 @@ func (s *snapshot) find(a Address, ours isOurs) (*link, []string, error) {
 		if l := s.byName(a.Interface); l != nil {
 			return l, nil, nil
 		}
-		return nil, nil, fmt.Errorf("VIP %v: this node has no interface %s; create it or name another with interface =", a.Prefix, a.Interface)
+		return nil, nil, fmt.Errorf("VIP %v: this node has no interface %s; create it, or select a different one with the interface key", a.Prefix, a.Interface)
 	}
 	var best *link
 	var fits []string
@@ -372,7 +372,7 @@ func (s *snapshot) find(a Address, ours isOurs) (*link, []string, error) {
 		}
 	}
 	if best == nil {
-		return nil, nil, fmt.Errorf("VIP %v: no interface of this node has an address in %v; add one or name interface =",
+		return nil, nil, fmt.Errorf("VIP %v: no interface on this node has an address in %v; add one, or select an interface with the interface key",
 			a.Prefix, a.Prefix.Masked())
 	}
 	return best, fits, nil

@@ -126,7 +126,7 @@ func (s *snapshot) listAddrs(from *nlmsg.Socket) error {
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("list the addresses: %w", err)
+		return fmt.Errorf("cannot list the addresses: %w", err)
 	}
 	return nil
 }

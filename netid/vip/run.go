@@ -120,7 +120,7 @@ func (r *runner) look() {
 		say := r.k.limiter.allow(r.looked, err.Error())
 		r.k.mu.Unlock()
 		if say {
-			r.k.log.Warn("VIPs are not as they must be", "err", err)
+			r.k.log.Warn("cannot reconcile the VIPs with the kernel's state", "err", err)
 		}
 	}
 	r.listen()

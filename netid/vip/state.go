@@ -40,7 +40,7 @@ func writeList(dir string, addrs []netip.Addr) error {
 		return nil
 	}
 	if err := smallfile.Replace(path, content, 0o600); err != nil {
-		return fmt.Errorf("write the list of our VIPs: %w", err)
+		return fmt.Errorf("cannot write the VIP list: %w", err)
 	}
 	return nil
 }
@@ -53,22 +53,22 @@ func readList(dir string) ([]netip.Addr, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the list of our VIPs: %w", err)
+		return nil, fmt.Errorf("cannot read the VIP list: %w", err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, listMax+1))
 	if err != nil {
-		return nil, fmt.Errorf("read the list of our VIPs %s: %w", path, err)
+		return nil, fmt.Errorf("cannot read the VIP list %s: %w", path, err)
 	}
 	head, body, _ := strings.Cut(string(b), "\n")
 	if len(b) > listMax || head != fmt.Sprintf("%s%08x", listHeader, listSum([]byte(body))) {
-		return nil, fmt.Errorf("the list of our VIPs %s is damaged or of another version", path)
+		return nil, fmt.Errorf("the VIP list %s is corrupt or has an unsupported version", path)
 	}
 	var out []netip.Addr
 	for line := range strings.Lines(body) {
 		a, err := netip.ParseAddr(strings.TrimSpace(line))
 		if err != nil {
-			return nil, fmt.Errorf("the list of our VIPs %s: %w", path, err)
+			return nil, fmt.Errorf("invalid VIP list %s: %w", path, err)
 		}
 		out = append(out, a)
 	}

@@ -65,7 +65,7 @@ func eachWrong(iface string, settings []sysctl, mend func(path, want string) err
 			err = mend(path, s.want)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("set %s to %s: %w; set it by hand (sysctl.d)", path, s.want, err))
+			errs = append(errs, fmt.Errorf("cannot set %s to %s: %w; set it manually in sysctl.d", path, s.want, err))
 		}
 	}
 	return errors.Join(errs...)

@@ -94,7 +94,7 @@ func (c *Config) setDefaults() {
 // validate checks what can be checked without looking at the machine.
 func validate(addrs []Address) error {
 	if len(addrs) > maxKnown {
-		return fmt.Errorf("%d VIPs: at most %d on a node", len(addrs), maxKnown)
+		return fmt.Errorf("too many VIPs (%d): a node supports at most %d", len(addrs), maxKnown)
 	}
 	var errs []error
 	seen := map[netip.Addr]cluster.ServiceNo{}
@@ -110,13 +110,13 @@ func validate(addrs []Address) error {
 		}
 		ip := a.Prefix.Addr()
 		if other, ok := seen[ip]; ok {
-			errs = append(errs, about(a.Prefix, fmt.Errorf("VIP %v is in the spec twice (services %d and %d): remove one", a.Prefix, other, a.Service)))
+			errs = append(errs, about(a.Prefix, fmt.Errorf("VIP %v appears twice in the spec (services %d and %d); remove one of them", a.Prefix, other, a.Service)))
 		}
 		seen[ip] = a.Service
 		if a.virtual() {
 			key := vmac{a.Interface, a.MAC}
 			if other, ok := macs[key]; ok && other != a.Service {
-				errs = append(errs, about(a.Prefix, fmt.Errorf("VIP %v: services %d and %d have the same virtual MAC %v and may run on different nodes: set another address with mac = in one of them",
+				errs = append(errs, about(a.Prefix, fmt.Errorf("VIP %v: services %d and %d have the same virtual MAC %v but may run on different nodes; set a different mac in one of them",
 					a.Prefix, other, a.Service, a.MAC)))
 			}
 			macs[key] = a.Service
@@ -129,16 +129,16 @@ func validateOne(a Address) error {
 	ip := a.Prefix.Addr()
 	switch {
 	case !a.Prefix.IsValid() || ip.Zone() != "":
-		return fmt.Errorf("VIP %q: want an address with its network's length, such as 10.0.0.50/24 or fd00::50/64", a.Prefix)
+		return fmt.Errorf("invalid VIP %q: expected an address with a prefix length, such as 10.0.0.50/24 or fd00::50/64", a.Prefix)
 	case ip.Is4In6():
 		return fmt.Errorf("VIP %v: write it as the IPv4 address %v", a.Prefix, ip.Unmap())
 	case ip.IsUnspecified() || ip.IsLoopback() || ip.IsMulticast() || ip.IsLinkLocalUnicast():
-		return fmt.Errorf("VIP %v: unspecified, loopback, multicast and link-local addresses cannot move between nodes; choose a unicast address of the network", a.Prefix)
+		return fmt.Errorf("VIP %v: unspecified, loopback, multicast and link-local addresses cannot move between nodes; choose a unicast address in the nodes' network", a.Prefix)
 	case len(a.Interface) > 15:
-		return fmt.Errorf("VIP %v: interface %q: names have at most 15 characters", a.Prefix, a.Interface)
+		return fmt.Errorf("VIP %v: the interface name %q is longer than 15 characters", a.Prefix, a.Interface)
 	}
 	if ip.Is4() && a.Prefix.Bits() < 31 && (ip == a.Prefix.Masked().Addr() || ip == broadcast(a.Prefix)) {
-		return fmt.Errorf("VIP %v is the network's own or its broadcast address: choose a host's address", a.Prefix)
+		return fmt.Errorf("VIP %v is the network or broadcast address; choose a host address", a.Prefix)
 	}
 	return nil
 }

@@ -46,15 +46,15 @@ func (k *Keeper) vmacLink(snap *snapshot, parent *link, a Address) (*link, error
 			return l, nil
 		}
 		if l.Alias != vmacAlias && !same { // the same without alias: made, but a crash came before its mark
-			return nil, fmt.Errorf("VIP %v: an interface %s that is not ours is in the way: rename it", a.Prefix, name)
+			return nil, fmt.Errorf("VIP %v: an interface named %s already exists and was not created by hanode; rename it", a.Prefix, name)
 		}
 		if err := k.handle.LinkDel(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Index: l.Index, Name: name}}); err != nil {
-			return nil, fmt.Errorf("VIP %v: remove the outdated interface %s: %w", a.Prefix, name, err)
+			return nil, fmt.Errorf("VIP %v: cannot remove the outdated interface %s: %w", a.Prefix, name, err)
 		}
 	}
 	l, err := k.makeMacvlan(name, parent, mac)
 	if err != nil {
-		return nil, fmt.Errorf("VIP %v: make the interface %s with the virtual MAC %v on %s: %w; an interface that cannot carry a second MAC (wireless, many clouds) needs mac = \"own\"",
+		return nil, fmt.Errorf("VIP %v: cannot create interface %s with the virtual MAC %v on %s: %w; use mac = \"own\" if the network does not allow a second MAC (wireless networks and many clouds)",
 			a.Prefix, name, mac, parent.Name, err)
 	}
 	snap.links = append(snap.links, *l)
@@ -80,7 +80,7 @@ func (k *Keeper) makeMacvlan(name string, parent *link, mac net.HardwareAddr) (*
 	if err != nil {
 		return nil, errors.Join(err, k.handle.LinkDel(made))
 	}
-	k.log.Info("made an interface for a virtual MAC", "interface", name, "mac", mac.String(), "parent", parent.Name)
+	k.log.Info("created an interface for a virtual MAC", "interface", name, "mac", mac.String(), "parent", parent.Name)
 	return &link{Index: index, Name: name, Kind: macvlanKind, Alias: vmacAlias, MAC: mac, Parent: parent.Index}, nil
 }
 
@@ -92,7 +92,7 @@ func (k *Keeper) dropMacvlans(snap *snapshot, used map[int]bool) error {
 			continue
 		}
 		if err := k.handle.LinkDel(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Index: l.Index, Name: l.Name}}); err != nil {
-			errs = append(errs, fmt.Errorf("remove %s, whose virtual MAC no VIP has any more: %w", l.Name, err))
+			errs = append(errs, fmt.Errorf("cannot remove the unused virtual MAC interface %s: %w", l.Name, err))
 		}
 	}
 	return errors.Join(errs...)

@@ -72,12 +72,12 @@ func openPacketSocket(l *link, proto int, filter []bpf.RawInstruction) (*wire, e
 	ifi := &net.Interface{Index: l.Index, Name: l.Name, HardwareAddr: l.MAC}
 	conn, err := packet.Listen(ifi, packet.Raw, proto, &packet.Config{Filter: filter})
 	if err != nil {
-		return nil, fmt.Errorf("open a packet socket on %s: %w", l.Name, err)
+		return nil, fmt.Errorf("cannot open a packet socket on %s: %w", l.Name, err)
 	}
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("open a packet socket on %s: %w", l.Name, err)
+		return nil, fmt.Errorf("cannot open a packet socket on %s: %w", l.Name, err)
 	}
 	w := &wire{conn: conn, raw: raw, name: l.Name}
 	w.to = unix.SockaddrLinklayer{Ifindex: l.Index, Protocol: uint16(proto>>8 | proto&0xff<<8), Halen: 6}
@@ -91,7 +91,7 @@ func assemble(v6 bool, watch []netip.Addr) ([]bpf.RawInstruction, error) {
 	}
 	raw, err := bpf.Assemble(prog)
 	if err != nil {
-		return nil, fmt.Errorf("socket filter for %d addresses: %w", len(watch), err)
+		return nil, fmt.Errorf("cannot build a socket filter for %d addresses: %w", len(watch), err)
 	}
 	return raw, nil
 }
@@ -105,7 +105,7 @@ func (w *wire) watch(addrs []netip.Addr) error {
 		err = w.conn.SetBPF(filter)
 	}
 	if err != nil {
-		return fmt.Errorf("set the filter of the packet socket on %s: %w", w.name, err)
+		return fmt.Errorf("cannot set the filter of the packet socket on %s: %w", w.name, err)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (w *wire) send(frame []byte) error {
 		}
 	})
 	if err = errors.Join(cerr, err); err != nil {
-		return fmt.Errorf("send on %s: %w", w.name, err)
+		return fmt.Errorf("cannot send on %s: %w", w.name, err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func Contract(t *testing.T, start func(t *testing.T, names ...string) []Mesh) {
 		{"both ends may write first", bothWriteFirst},
 		{"deadlines and ends are seen", endsAreSeen},
 		{"who is not allowed is refused", allowDecides},
-		{"a removed peer is cut off", removedPeers},
+		{"a removed peer is disconnected", removedPeers},
 		{"closing ends everything", closingEnds},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -249,7 +249,7 @@ func removedPeers(t *testing.T, a, b Mesh) {
 	}
 	time.Sleep(10 * time.Millisecond)
 	if len(got) > 0 {
-		t.Error("a removed peer was heard")
+		t.Error("received a datagram from a removed peer")
 	}
 	if len(b.Links()) != 0 {
 		t.Errorf("links %+v", b.Links())
@@ -271,7 +271,7 @@ func closingEnds(t *testing.T, a, b Mesh) {
 			t.Errorf("accept: %v", err)
 		}
 	case <-time.After(5 * time.Second):
-		t.Error("accept goes on")
+		t.Error("Accept did not return")
 	}
 	ca.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if _, err := ca.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {

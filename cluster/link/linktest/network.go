@@ -375,19 +375,19 @@ func (m *Member) tryDial(to cluster.NodeID, ch link.Channel) (*listener, error) 
 	if l := o.listeners[ch]; l != nil {
 		return l, nil
 	}
-	return nil, &link.RefusedError{Code: "channel", Text: fmt.Sprintf("%s does not serve %s now", o.self.Name, ch)}
+	return nil, &link.RefusedError{Code: "channel", Text: fmt.Sprintf("%s is not accepting connections on channel %s", o.self.Name, ch)}
 }
 
 // take asks the listener, which may ask its mesh, for a connection.
 func (l *listener) take(from *Member) (*conn, error) {
 	n, o := from.n, l.m
 	if l.allow != nil && !l.allow(from.self) {
-		return nil, &link.RefusedError{Code: "not-allowed", Text: fmt.Sprintf("%s may not use %s on %s", from.self.Name, l.channel, o.self.Name)}
+		return nil, &link.RefusedError{Code: "not-allowed", Text: fmt.Sprintf("%s is not allowed to use channel %s on %s", from.self.Name, l.channel, o.self.Name)}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if l.allow == nil && !o.knows(from.self.ID) {
-		return nil, &link.RefusedError{Code: "not-member", Text: fmt.Sprintf("%s does not know %s as a member", o.self.Name, from.self.Name)}
+		return nil, &link.RefusedError{Code: "not-member", Text: fmt.Sprintf("%s does not recognize %s as a member", o.self.Name, from.self.Name)}
 	}
 	if o.closed || from.closed {
 		return nil, link.ErrClosed
@@ -398,6 +398,6 @@ func (l *listener) take(from *Member) (*conn, error) {
 		return mine, nil
 	default:
 		n.forget(mine, theirs)
-		return nil, &link.RefusedError{Code: "busy", Text: fmt.Sprintf("nobody takes connections for %s on %s", l.channel, o.self.Name)}
+		return nil, &link.RefusedError{Code: "busy", Text: fmt.Sprintf("the listener for channel %s on %s is busy", l.channel, o.self.Name)}
 	}
 }

@@ -14,7 +14,7 @@ func keepCaps(caps []int) error {
 		return nil
 	}
 	if err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("capabilities: %w", err)
+		return fmt.Errorf("cannot retain capabilities: %w", err)
 	}
 	return nil
 }
@@ -32,11 +32,11 @@ func raiseCaps(caps []int) error {
 		data[i].Effective, data[i].Inheritable = data[i].Permitted, data[i].Permitted
 	}
 	if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data[0]); err != nil {
-		return fmt.Errorf("capabilities: the daemon does not have them all itself: %w", err)
+		return fmt.Errorf("cannot grant capabilities that the daemon does not have: %w", err)
 	}
 	for _, c := range caps {
 		if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, uintptr(c), 0, 0); err != nil {
-			return fmt.Errorf("capability %d: %w", c, err)
+			return fmt.Errorf("cannot grant capability %d: %w", c, err)
 		}
 	}
 	return nil

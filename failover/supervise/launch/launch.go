@@ -94,7 +94,7 @@ type step struct {
 // itself runs.
 func Start(p Program) (*Running, error) {
 	if len(p.Argv) == 0 || p.Argv[0] == "" {
-		return nil, errors.New("nothing to start: the argument list is empty")
+		return nil, errors.New("cannot start a program with an empty argument list")
 	}
 	st := step{Dir: p.Dir, FilesMax: p.FilesMax, Caps: p.Caps, Umask: 0o022, NoNewPrivs: p.NoNewPrivs, Status: 3 + len(p.Files)}
 	if st.Dir == "" {
@@ -103,7 +103,7 @@ func Start(p Program) (*Running, error) {
 	if p.Umask != "" {
 		mask, err := strconv.ParseUint(p.Umask, 8, 9)
 		if err != nil {
-			return nil, fmt.Errorf("umask %q is not an octal number of at most 0777", p.Umask)
+			return nil, fmt.Errorf("invalid umask %q: expected an octal number up to 0777", p.Umask)
 		}
 		st.Umask = int(mask)
 	}
@@ -123,14 +123,14 @@ func Start(p Program) (*Running, error) {
 	defer null.Close()
 	status, statusW, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", p.Argv[0], err)
+		return nil, fmt.Errorf("cannot start %s: %w", p.Argv[0], err)
 	}
 	defer statusW.Close()
 	stdin := null
 	if p.Input != nil {
 		if stdin, err = inputFile(p.Input); err != nil {
 			status.Close()
-			return nil, fmt.Errorf("start %s: %w", p.Argv[0], err)
+			return nil, fmt.Errorf("cannot start %s: %w", p.Argv[0], err)
 		}
 		defer stdin.Close()
 	}
@@ -188,7 +188,7 @@ func (p *Program) begin(st step, files []*os.File, status *os.File) (*os.Process
 	process, err := os.StartProcess(self, append([]string{self, Subcommand, string(told), "--"}, p.Argv...), attr)
 	runtime.KeepAlive(p.Cgroup)
 	if err != nil {
-		return nil, fmt.Errorf("start %s through %s: %w", p.Argv[0], self, err)
+		return nil, fmt.Errorf("cannot start %s through %s: %w", p.Argv[0], self, err)
 	}
 	rt.Calm(process.Pid) // the step itself takes some milliseconds of a processor
 	return process, nil
@@ -238,7 +238,7 @@ func (r *Running) Exec(d time.Duration) error {
 		return errors.New(string(bytes.TrimSpace(b)))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("the exec step of pid %d did not become the program within %v: the machine is overloaded, or its cgroup is frozen", r.Pid, d)
+		return fmt.Errorf("pid %d did not execute its program within %v; the machine is overloaded or the cgroup is frozen", r.Pid, d)
 	}
 	return err
 }
@@ -264,11 +264,11 @@ func Child(args []string) error {
 	}
 	runtime.LockOSThread() // scheduling is the thread's, and the thread that calls exec is the one that stays
 	if len(args) < 3 || args[1] != "--" {
-		return errors.New("exec-child is for the daemon's own use")
+		return errors.New("exec-child is an internal command of the daemon")
 	}
 	var st step
 	if err := json.Unmarshal([]byte(args[0]), &st); err != nil {
-		return fmt.Errorf("exec-child is for the daemon's own use: %w", err)
+		return fmt.Errorf("exec-child is an internal command of the daemon: %w", err)
 	}
 	unix.CloseOnExec(st.Status)
 	if st.Join != 0 {
@@ -283,7 +283,7 @@ func Child(args []string) error {
 func become(st step, argv []string) error {
 	if st.Join != 0 {
 		if _, err := unix.Write(st.Join, []byte("0")); err != nil {
-			return fmt.Errorf("join the service's cgroup: %w", err)
+			return fmt.Errorf("cannot join the service's cgroup: %w", err)
 		}
 	} // if the service is frozen, we wait here
 	if err := rt.Reset(); err != nil {
@@ -292,7 +292,7 @@ func become(st step, argv []string) error {
 	unix.Umask(st.Umask)
 	if st.NoNewPrivs {
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-			return fmt.Errorf("no_new_privileges: %w", err)
+			return fmt.Errorf("cannot set no_new_privileges: %w", err)
 		}
 	}
 	if st.FilesMax > 0 {
@@ -310,27 +310,27 @@ func become(st step, argv []string) error {
 			groups[i] = int(g)
 		}
 		if err := syscall.Setgroups(groups); err != nil && !(os.Getuid() == int(st.UID) && setgroupsDenied()) {
-			return fmt.Errorf("set the groups of user %d: %w", st.UID, err)
+			return fmt.Errorf("cannot set the supplementary groups of user %d: %w", st.UID, err)
 		}
 		if err := syscall.Setresgid(int(st.GID), int(st.GID), int(st.GID)); err != nil {
-			return fmt.Errorf("become group %d: %w", st.GID, err)
+			return fmt.Errorf("cannot switch to group %d: %w", st.GID, err)
 		}
 		if err := syscall.Setresuid(int(st.UID), int(st.UID), int(st.UID)); err != nil {
-			return fmt.Errorf("become user %d: %w", st.UID, err)
+			return fmt.Errorf("cannot switch to user %d: %w", st.UID, err)
 		}
 	}
 	if err := raiseCaps(st.Caps); err != nil {
 		return err
 	}
 	if err := os.Chdir(st.Dir); err != nil {
-		return fmt.Errorf("dir: %w", err)
+		return fmt.Errorf("cannot change to the working directory (dir): %w", err)
 	}
 	path, err := LookPath(argv[0], os.Environ())
 	if err != nil {
 		return err
 	}
 	if err := syscall.Exec(path, argv, os.Environ()); err != nil {
-		return fmt.Errorf("exec %s: %w", path, err)
+		return fmt.Errorf("cannot execute %s: %w", path, err)
 	}
 	return nil
 }
@@ -353,7 +353,7 @@ func Own() string {
 }
 
 func filesRefused(n int, err error) error {
-	return fmt.Errorf("files_max = %d: %w (more than the daemon's own limit needs LimitNOFILE in its unit)", n, err)
+	return fmt.Errorf("cannot set files_max = %d: %w (to exceed the daemon's own limit, raise LimitNOFILE in its unit)", n, err)
 }
 
 // LookPath finds an executable as execvp(3) does, in the PATH of env.
@@ -403,7 +403,7 @@ func executable(path string) error {
 	case info.IsDir():
 		return fmt.Errorf("%s is a directory, not a program", path)
 	case info.Mode()&0o111 == 0:
-		return fmt.Errorf("%s is not executable: chmod +x it", path)
+		return fmt.Errorf("%s is not executable; fix it with chmod +x", path)
 	}
 	return nil
 }

@@ -76,12 +76,12 @@ func program(argv ...string) Program { return Program{Argv: argv, Env: BaseEnv("
 
 func TestStartTellsTheDifferenceBetweenRunningAndNot(t *testing.T) {
 	for want, p := range map[string]Program{
-		"no such file":         program("/no/such/program"),
-		"not found in":         program("no-such-program"),
-		"is not executable":    program("/etc/passwd"),
-		"is a directory":       program("/etc"),
-		"dir: ":                {Argv: []string{"true"}, Env: BaseEnv("", ""), Dir: "/no/such/dir"},
-		"files_max = 99999999": {Argv: []string{"true"}, Env: BaseEnv("", ""), FilesMax: 99999999},
+		"no such file":              program("/no/such/program"),
+		"not found in":              program("no-such-program"),
+		"is not executable":         program("/etc/passwd"),
+		"is a directory":            program("/etc"),
+		"working directory (dir): ": {Argv: []string{"true"}, Env: BaseEnv("", ""), Dir: "/no/such/dir"},
+		"files_max = 99999999":      {Argv: []string{"true"}, Env: BaseEnv("", ""), FilesMax: 99999999},
 	} {
 		r, err := Start(p)
 		if err != nil {

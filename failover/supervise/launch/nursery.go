@@ -86,13 +86,13 @@ func keepNursery(ctx context.Context, log *slog.Logger, pause time.Duration) err
 		next := time.After(pause) // one that ends after longer than that has its successor at once
 		n, err := openNursery()
 		if err != nil {
-			log.Warn("programs are started one by one, which takes more of the processor", "err", err)
+			log.Warn("the fork server is unavailable; starting programs without it uses more CPU", "err", err)
 		} else {
 			present.Store(n)
 			select {
 			case <-ctx.Done():
 			case <-n.gone:
-				log.Warn("the process that starts programs has ended; it is started again")
+				log.Warn("the fork server exited; restarting it")
 			}
 			present.CompareAndSwap(n, nil)
 			n.conn.Close()
@@ -127,7 +127,7 @@ func openNursery() (*nursery, error) {
 	}
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("start the process that starts programs: %w", err)
+		return nil, fmt.Errorf("cannot start the fork server: %w", err)
 	}
 	n.pid = r.Pid
 	ended := make(chan struct{})
@@ -165,8 +165,8 @@ func (n *nursery) listen() {
 }
 
 var (
-	errUnfit = errors.New("the exec step has to start it")
-	errGone  = errors.New("the process that starts programs has ended, and it is not known whether it has started this one")
+	errUnfit = errors.New("the fork server cannot start this program")
+	errGone  = errors.New("the fork server exited and may or may not have started the program")
 )
 
 // bear has a program started. errUnfit: nothing was; errGone: it may have been.
@@ -260,12 +260,12 @@ func (n *nursery) start(st step, p *Program, env []string, files []*os.File) (in
 // startAgain starts a program of which it is not known whether it runs already: not before it is sure that it does not.
 func startAgain(p Program, why error) (*Running, error) {
 	if p.Cgroup == nil || !p.Cgroup.Cgroups() {
-		return nil, fmt.Errorf("start %s: %w", p.Argv[0], why)
+		return nil, fmt.Errorf("cannot start %s: %w", p.Argv[0], why)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), goneLimit)
 	defer cancel()
 	if err := errors.Join(p.Cgroup.Kill(), p.Cgroup.WaitEmpty(ctx)); err != nil {
-		return nil, fmt.Errorf("start %s: %w: %w", p.Argv[0], why, err)
+		return nil, fmt.Errorf("cannot start %s: %w: %w", p.Argv[0], why, err)
 	}
 	return Start(p)
 }
@@ -426,22 +426,22 @@ func whyNot(b []byte, p *Program) error {
 	case stepLimit:
 		return filesRefused(p.FilesMax, e)
 	case stepGroups:
-		return fmt.Errorf("set the groups of user %s: %w", p.User, e)
+		return fmt.Errorf("cannot set the supplementary groups of user %s: %w", p.User, e)
 	case stepGroup:
-		return fmt.Errorf("become the group of user %s: %w", p.User, e)
+		return fmt.Errorf("cannot switch to the group of user %s: %w", p.User, e)
 	case stepUser:
-		return fmt.Errorf("become user %s: %w", p.User, e)
+		return fmt.Errorf("cannot switch to user %s: %w", p.User, e)
 	case stepNoNewPrivs:
-		return fmt.Errorf("no_new_privileges: %w", e)
+		return fmt.Errorf("cannot set no_new_privileges: %w", e)
 	case stepDir:
-		return fmt.Errorf("dir: %w", &os.PathError{Op: "chdir", Path: p.Dir, Err: e})
+		return fmt.Errorf("cannot change to the working directory (dir): %w", &os.PathError{Op: "chdir", Path: p.Dir, Err: e})
 	case stepExec:
 		if name := p.Argv[0]; name[0] == '/' || !strings.Contains(name, "/") {
 			if _, err := LookPath(name, p.Env); err != nil {
 				return err
 			}
 		}
-		return fmt.Errorf("exec %s: %w", p.Argv[0], e)
+		return fmt.Errorf("cannot execute %s: %w", p.Argv[0], e)
 	}
-	return fmt.Errorf("prepare %s: %w", p.Argv[0], e)
+	return fmt.Errorf("cannot set up the process for %s: %w", p.Argv[0], e)
 }

@@ -139,7 +139,7 @@ func TestAProgramThatIsBornIntoAFrozenServiceKeepsNobodyWaiting(t *testing.T) {
 	if res, err := Run(ctx, program("true")); err != nil || res.Code != 0 {
 		t.Errorf("another program: %+v, %v", res, err)
 	}
-	if err := frozen.Exec(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "its cgroup is frozen") {
+	if err := frozen.Exec(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "the cgroup is frozen") {
 		t.Errorf("the frozen one: %v", err)
 	}
 	if err := g.Thaw(); err != nil {

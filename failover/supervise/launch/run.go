@@ -67,7 +67,7 @@ func Run(ctx context.Context, p Program) (Result, error) {
 	began := time.Now()
 	out, outW, err := os.Pipe()
 	if err != nil {
-		return Result{}, fmt.Errorf("run %s: %w", p.Argv, err)
+		return Result{}, fmt.Errorf("cannot run %s: %w", p.Argv, err)
 	}
 	defer out.Close()
 	p.Stdout, p.Stderr = outW, outW
@@ -130,7 +130,7 @@ func Run(ctx context.Context, p Program) (Result, error) {
 	case e.execErr != nil:
 		return res, e.execErr
 	case err == nil && e.err != nil:
-		return res, fmt.Errorf("run %s: %w", p.Argv[0], e.err)
+		return res, fmt.Errorf("cannot run %s: %w", p.Argv[0], e.err)
 	}
 	return res, err
 }

@@ -39,7 +39,7 @@ func Lookup(name, group string, groups ...string) (*Identity, error) {
 			id.UID, id.GID = uint32(n), uint32(n) // a number without an entry: group of the same number
 			id.Groups = []uint32{id.GID}
 		} else if err != nil {
-			return nil, fmt.Errorf("user %q is not in /etc/passwd of this host: create it there (users of LDAP or SSSD are not looked up): %w", name, err)
+			return nil, fmt.Errorf("user %q is not in /etc/passwd on this host; create it there (LDAP and SSSD users are not supported): %w", name, err)
 		} else {
 			id.Name, id.Home = u.Username, u.HomeDir
 			if id.UID, id.GID, err = numbers(u.Uid, u.Gid); err != nil {
@@ -47,7 +47,7 @@ func Lookup(name, group string, groups ...string) (*Identity, error) {
 			}
 			gids, err := u.GroupIds()
 			if err != nil {
-				return nil, fmt.Errorf("groups of user %q: %w", name, err)
+				return nil, fmt.Errorf("cannot look up the groups of user %q: %w", name, err)
 			}
 			for _, g := range gids {
 				n, _, err := numbers(g, "0")
@@ -82,7 +82,7 @@ func findGroup(name string) (uint32, error) {
 	}
 	n, err := strconv.ParseUint(gid, 10, 32)
 	if err != nil {
-		return 0, fmt.Errorf("group %q is not in /etc/group of this host: create it there", name)
+		return 0, fmt.Errorf("group %q is not in /etc/group on this host; create it there", name)
 	}
 	return uint32(n), nil
 }

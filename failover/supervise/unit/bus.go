@@ -22,7 +22,7 @@ var (
 )
 
 // ErrNoAnswer reports that process 1 is busy, hangs or is executing itself again. It says nothing about a unit.
-var ErrNoAnswer = errors.New("systemd (process 1) does not answer")
+var ErrNoAnswer = errors.New("systemd (PID 1) is not responding")
 
 // seen is set once the socket has been found. It is absent for a moment during systemctl daemon-reexec.
 var seen atomic.Bool
@@ -34,9 +34,9 @@ func Usable() error {
 	}
 	switch _, err := os.Stat(socket); {
 	case err != nil:
-		return errors.New("this machine is not run by systemd")
+		return errors.New("this machine was not booted with systemd")
 	case os.Geteuid() != 0:
-		return errors.New("the daemon is not root, and systemd takes no orders from it")
+		return errors.New("the daemon must run as root to control systemd units")
 	}
 	seen.Store(true)
 	return nil
@@ -204,7 +204,7 @@ const Oldest = 243
 func newEnough(ctx context.Context) error {
 	n, err := Version(ctx)
 	if n != 0 && n < Oldest {
-		return fmt.Errorf("systemd %d cannot be kept from starting it on a standby: that needs version %d", n, Oldest)
+		return fmt.Errorf("systemd %d is too old: version %d is required to prevent a unit from starting on a standby", n, Oldest)
 	}
 	return err
 }
@@ -229,7 +229,7 @@ func Version(ctx context.Context) (int, error) {
 		}
 	})
 	if err != nil {
-		return 0, fmt.Errorf("ask systemd for its version: %w", err)
+		return 0, fmt.Errorf("cannot query the systemd version: %w", err)
 	}
 	var n int
 	_, _ = fmt.Sscanf(strings.Trim(version, `"v`), "%d", &n)

@@ -28,9 +28,9 @@ func IsActive(ctx context.Context, name string) (string, error) {
 	if last, ok := lastActive.Load(name); ok && errors.Is(err, ErrNoAnswer) {
 		p := last.(mainProcess)
 		if processOf(p.pid) != p || hasExited(p.pid) {
-			return "", fmt.Errorf("the main process of %s has exited, and systemd does not answer", name)
+			return "", fmt.Errorf("the main process of %s has exited, and systemd is not responding", name)
 		}
-		return fmt.Sprintf("the main process of %s is running, but systemd does not answer", name), nil
+		return fmt.Sprintf("the main process of %s is running, but systemd is not responding", name), nil
 	}
 	lastActive.Delete(name)
 	switch {

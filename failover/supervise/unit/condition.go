@@ -16,13 +16,13 @@ const Condition = "--may-start"
 // file by which the daemon allows the start, the name of the service, and the slice. The daemon may hang or be gone by now, and so the deadline page has the last word.
 func MayStart(args []string) error {
 	if len(args) != 3 {
-		return fmt.Errorf("%s is for systemd's use", Condition)
+		return fmt.Errorf("%s is an internal command that only systemd runs", Condition)
 	}
 	// systemd asks from within the unit's cgroup. Outside the slice the guard would not find it.
 	if own, err := os.ReadFile("/proc/self/cgroup"); err != nil || !strings.Contains(string(own), "/"+args[2]+"/") {
-		return fmt.Errorf("hanode could not fence this unit outside %s: remove the later Slice= that systemctl cat shows", args[2])
+		return fmt.Errorf("hanode cannot fence this unit outside %s; remove the overriding Slice= setting shown by systemctl cat", args[2])
 	}
-	no := fmt.Errorf("hanode runs this unit for its service %s, which is not active here: hanode status, hanode switchover %s", args[1], args[1])
+	no := fmt.Errorf("this unit is managed by hanode as part of service %s, which is not active on this node; see hanode status, or run hanode switchover %s", args[1], args[1])
 	b, err := os.ReadFile(args[0])
 	if err != nil {
 		return no

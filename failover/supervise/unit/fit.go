@@ -43,30 +43,30 @@ func Obstacles(name string) (out []Obstacle) {
 		err = newEnough(context.Background())
 	}
 	if err != nil {
-		say("look at `systemctl status` there", "%v", err)
+		say("check `systemctl status` on that node", "%v", err)
 		return out
 	}
 	if !strings.HasSuffix(name, ".service") {
-		say("name the service unit that runs the program", "%s is not a service unit, so hanode cannot fence it", name)
+		say("specify the service unit that runs the program", "%s is not a service unit, so hanode cannot fence it", name)
 		return out
 	}
 	disable := "systemctl disable " + strings.TrimSuffix(s.ID, ".service")
 	if s.ID != name {
-		disable += fmt.Sprintf(", and write systemd = %q, because disabling a unit can remove its alias", s.ID)
+		disable += fmt.Sprintf(", and set systemd = %q, because disabling a unit can remove its alias", s.ID)
 	}
 	// A unit that a generator ties to another one is "enabled-runtime" for good, as is
 	// postgresql@15-main. Whether it starts at boot depends on that other unit.
 	byTarget := slices.ContainsFunc(s.Wanted, isTarget)
 	if s.File == "enabled" || s.File == "generated" && byTarget {
-		say(disable, "%s is enabled: systemd starts it at boot, on each node", name)
+		say(disable, "%s is enabled, so systemd starts it at boot on every node", name)
 	}
 	for _, other := range slices.Concat(s.Starts, slices.DeleteFunc(s.Wanted, isTarget)) {
 		if o, err := Look(context.Background(), other); err == nil && o.File == "enabled" {
-			say("systemctl disable --now "+other, "%s starts %s by itself, and is enabled", other, name)
+			say("systemctl disable --now "+other, "%s is enabled and can start %s automatically", other, name)
 		}
 	}
 	if s.PAM != "" {
-		say("systemctl edit "+name+", and set PAMName= to nothing", "%s opens a login session (PAMName=%s): its processes would leave the cgroup that is killed at the end of a lease", name, s.PAM)
+		say("systemctl edit "+name+", and set PAMName= to an empty value", "%s opens a login session (PAMName=%s), so its processes would leave the cgroup that hanode kills when the lease expires", name, s.PAM)
 	}
 	return append(out, s.outlivesProcess(name)...)
 }
@@ -75,8 +75,8 @@ func Obstacles(name string) (out []Obstacle) {
 func (s State) outlivesProcess(name string) []Obstacle {
 	switch {
 	case s.Kind == "oneshot":
-		return []Obstacle{{name + " stays active without a process (Type=oneshot): what it has done could not be ended with a lease",
-			"name the unit that runs the program (postgresql@15-main.service instead of postgresql.service), or write a hook"}}
+		return []Obstacle{{name + " stays active without a process (Type=oneshot), so hanode cannot fence it when the lease expires",
+			"specify the unit that runs the program (for example, postgresql@15-main.service instead of postgresql.service), or use a hook"}}
 	case !s.Remains:
 		return nil
 	}

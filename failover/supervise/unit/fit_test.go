@@ -12,7 +12,7 @@ func TestUnitThatOutlivesItsProcessGetsTheRemedyForItsType(t *testing.T) {
 	}{
 		{State{Kind: "forking", Remains: true}, "RemainAfterExit=yes", "RemainAfterExit=no in [Service], with PIDFile="},
 		{State{Kind: "simple", Remains: true}, "RemainAfterExit=yes", "RemainAfterExit=no"},
-		{State{Kind: "oneshot", Remains: true}, "Type=oneshot", "name the unit that runs the program"},
+		{State{Kind: "oneshot", Remains: true}, "Type=oneshot", "specify the unit that runs the program"},
 	} {
 		got := c.state.outlivesProcess("app.service")
 		if len(got) != 1 || !strings.Contains(got[0].What, c.what) || !strings.Contains(got[0].Remedy, c.remedy) {

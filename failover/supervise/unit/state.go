@@ -46,7 +46,7 @@ func Look(ctx context.Context, name string) (State, error) {
 		return c.GetAllPropertiesContext(ctx, name)
 	})
 	if err != nil {
-		return State{}, fmt.Errorf("ask systemd about %s: %w", name, err)
+		return State{}, fmt.Errorf("cannot query systemd for %s: %w", name, err)
 	}
 	s := State{Load: as[string](p, "LoadState"), Active: as[string](p, "ActiveState"), Sub: as[string](p, "SubState"), File: as[string](p, "UnitFileState"), Kind: as[string](p, "Type"),
 		Remains: as[bool](p, "RemainAfterExit"), Result: as[string](p, "Result"), Main: int(as[uint32](p, "MainPID")), Run: fmt.Sprintf("%x", as[[]byte](p, "InvocationID")),
@@ -84,7 +84,7 @@ func property[T any](ctx context.Context, name, key string) (T, error) {
 	})
 	var v T
 	if err != nil {
-		return v, fmt.Errorf("ask systemd about %s: %w", name, err)
+		return v, fmt.Errorf("cannot query systemd for %s: %w", name, err)
 	}
 	v, _ = p.Value.Value().(T)
 	return v, nil

@@ -79,9 +79,9 @@ func (u *Unit) Start() error {
 		return ErrForbidden
 	case err != nil && ctx.Err() != nil && !errors.As(err, new(Fault)):
 		if errors.Is(err, ErrNoAnswer) {
-			return fmt.Errorf("%w within %w", ErrNoAnswer, context.Cause(ctx))
+			return fmt.Errorf("%w (waited for %w)", ErrNoAnswer, context.Cause(ctx))
 		}
-		return fmt.Errorf("systemd has not started it in time: %w", context.Cause(ctx))
+		return fmt.Errorf("systemd did not start the unit in time: %w", context.Cause(ctx))
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (u *Unit) start(ctx context.Context) error {
 	u.main.Store(int64(s.Main))
 	u.run = s.Run
 	if !s.running() {
-		return fmt.Errorf("systemd could not start it: %s", s.why(result))
+		return fmt.Errorf("systemd could not start the unit: %s", s.why(result))
 	}
 	return nil
 }
@@ -117,17 +117,17 @@ func (u *Unit) start(ctx context.Context) error {
 func (s State) why(result string) string {
 	switch {
 	case s.Load != "loaded":
-		return "the unit is " + s.Load
+		return "its load state is " + s.Load
 	case s.Signal != 0:
-		return "ended by " + unix.SignalName(s.Signal)
+		return "killed by " + unix.SignalName(s.Signal)
 	case s.Code != 0:
 		return fmt.Sprintf("exited with status %d", s.Code)
 	case s.Result != "success" && s.Result != "":
 		return s.Result
 	case result == "done" || result == "":
-		return "it ended at once"
+		return "it exited immediately"
 	}
-	return "its start was " + result
+	return "the result of its start job was " + result
 }
 
 // Stop has systemd stop the unit and waits until that is done.
@@ -137,7 +137,7 @@ func (u *Unit) Stop(ctx context.Context) error {
 		return err
 	}
 	if _, _, err := j.await(ctx, nil); err != nil {
-		return fmt.Errorf("systemd has not stopped %s in time: %w", u.Unit, err)
+		return fmt.Errorf("systemd did not stop %s in time: %w", u.Unit, err)
 	}
 	return nil
 }

@@ -78,21 +78,21 @@ func (u *Unit) judge(s State, repairErr error) Fault {
 	}
 	switch {
 	case u.guarded.isGone():
-		return Fault{fmt.Sprintf("the slice of %s was stopped, so the guard no longer has its cgroup", u.Unit), "systemctl restart hanode"}
+		return Fault{fmt.Sprintf("the slice of %s was stopped, so the guard can no longer fence its cgroup", u.Unit), "systemctl restart hanode"}
 	case u.lacksDropIn(s) && repairErr != nil:
 		return Fault{fmt.Sprintf("systemd has not loaded hanode's drop-in for %s (%s)", u.Unit, strings.ReplaceAll(repairErr.Error(), "\n", "; ")),
 			"fix the cause of that error; hanode keeps retrying"}
 	case slice != "" && slice != u.Slice:
-		return Fault{fmt.Sprintf("systemd runs %s for another process, of service %s", s.ID, service), "name each unit only once in the spec, including its aliases"}
+		return Fault{fmt.Sprintf("%s is already used by another process of service %s", s.ID, service), "use each unit only once in the spec, including under its aliases"}
 	case u.lacksDropIn(s):
 		return Fault{fmt.Sprintf("systemd has not loaded hanode's drop-in for %s", u.Unit),
-			fmt.Sprintf("hanode restores it automatically; if this lasts, remove any other %s that systemctl cat %s shows, then run systemctl daemon-reload", dropIn, u.Unit)}
+			fmt.Sprintf("hanode restores it automatically; if the problem persists, remove any other %s shown by systemctl cat %s, then run systemctl daemon-reload", dropIn, u.Unit)}
 	case s.Load == "loaded" && s.Slice != u.Slice:
 		return Fault{fmt.Sprintf("a later drop-in moves %s to %s, where hanode cannot fence it", u.Unit, s.Slice), override("Slice")}
 	case s.Load == "loaded" && slice == "":
 		return Fault{fmt.Sprintf("a later drop-in clears ExecCondition= of %s, so it could be started on a standby", u.Unit), override("ExecCondition")}
 	case u.isOutside(s):
-		return Fault{fmt.Sprintf("%s runs in the cgroup %s, where hanode cannot fence it", u.Unit, s.Group), "hanode stops it automatically; if this lasts, see systemctl status " + u.Unit}
+		return Fault{fmt.Sprintf("%s runs in the cgroup %s, where hanode cannot fence it", u.Unit, s.Group), "hanode stops it automatically; if the problem persists, see systemctl status " + u.Unit}
 	}
 	return Fault{} // a unit that is masked or missing cannot start, which Exists reports
 }
@@ -160,7 +160,7 @@ func (u *Unit) ensureFenced(ctx context.Context) error {
 		return err
 	}
 	if f := u.noteState(s); f != (Fault{}) {
-		return fmt.Errorf("it was not started: %w", f)
+		return fmt.Errorf("the unit was not started: %w", f)
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (u *Unit) killOutside(ctx context.Context) error {
 			return struct{}{}, c.KillUnitWithTarget(ctx, u.Unit, dbus.All, int32(syscall.SIGKILL))
 		})
 		if !pace.wait(ctx) {
-			return errors.Join(fmt.Errorf("%s still runs outside %s after SIGKILL", u.Unit, u.Slice), err)
+			return errors.Join(fmt.Errorf("%s is still running outside %s after SIGKILL", u.Unit, u.Slice), err)
 		}
 	}
 }
@@ -282,12 +282,12 @@ func (k *keeper) round(ctx context.Context) {
 		}
 	}
 	if err := k.stopIfUnwanted(ctx, s); err != nil && ctx.Err() == nil {
-		k.log.Warn("a unit that must not run here did not stop, and was killed", "error", err)
+		k.log.Warn("killed a unit that must not run on this node and failed to stop", "error", err)
 	}
 	if k.isOutside(s) {
 		defer func() { // after the repair, so that nothing can start it there again
 			if err := k.evict(ctx); err != nil && ctx.Err() == nil {
-				k.log.Warn("a unit runs outside its slice and could not be stopped", "error", err)
+				k.log.Warn("cannot stop a unit that is running outside its slice", "error", err)
 			}
 			_, _ = k.verify(ctx)
 		}()
@@ -303,9 +303,9 @@ func (k *keeper) logFault() {
 	case f == k.logged:
 	case f == Fault{}:
 		k.logged = f
-		k.log.Info("the fence of a unit is in force again")
+		k.log.Info("the unit can be fenced again")
 	default:
 		k.logged = f
-		k.log.Warn("the fence of a unit is not in force", "why", f.Why)
+		k.log.Warn("the unit cannot be fenced", "why", f.Why)
 	}
 }

@@ -41,7 +41,7 @@ func TestAUnitIsNotStartedUnlessItsFenceIsInForce(t *testing.T) {
 		"not enough space":                 func(p *peer) { p.revert(); p.refusesReload = true },
 		"moves db.service to system.slice": func(p *peer) { p.laterSlice = "system.slice" },
 		"clears ExecCondition=":            func(p *peer) { p.laterCondition = true },
-		"for another process, of service other": func(p *peer) {
+		"by another process of service other": func(p *peer) {
 			p.loaded = Claim{Unit: "alias.service", Service: "other", Slice: "hanode-a-other-db.slice", Self: claim.Self}.text(false)
 		},
 	} {

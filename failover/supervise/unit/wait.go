@@ -109,7 +109,7 @@ func (u *Unit) outcome(down func()) (end End, again bool) {
 		default:
 			end = End{Code: s.Code, Signal: s.Signal}
 			if ordered || s.Result == "success" {
-				end.Hint = fmt.Sprintf("if somebody has stopped it (systemctl stop %s): hanode service stop %s keeps it stopped", strings.TrimSuffix(u.Unit, ".service"), u.Service)
+				end.Hint = fmt.Sprintf("if it was stopped with systemctl stop %s, use hanode service stop %s instead to keep it stopped", strings.TrimSuffix(u.Unit, ".service"), u.Service)
 			}
 			return end, false
 		}
@@ -121,9 +121,9 @@ func (u *Unit) outcome(down func()) (end End, again bool) {
 			continue
 		}
 		if ordered && ctx.Err() != nil {
-			return End{Code: -1, Reason: fmt.Sprintf("systemd has not restarted it within stop_timeout + start_timeout = %v", u.limits.restart())}, false
+			return End{Code: -1, Reason: fmt.Sprintf("systemd did not restart it within stop_timeout + start_timeout = %v", u.limits.restart())}, false
 		}
-		return End{Code: -1, Hint: "systemd does not say how"}, false
+		return End{Code: -1, Hint: "systemd did not report an exit status"}, false
 	}
 }
 

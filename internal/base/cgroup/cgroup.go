@@ -136,7 +136,7 @@ func (g *Group) Sub(name string) (*Group, error) {
 		return sub, nil
 	}
 	if g.born == "" {
-		return nil, fmt.Errorf("cgroup %s: processes are in groups of services only", g.Path())
+		return nil, fmt.Errorf("cgroup %s cannot contain processes because it does not belong to a service", g.Path())
 	}
 	sub.run, sub.born = filepath.Join(g.run, name), filepath.Join(g.born, name)
 	sub.dirs = []string{sub.born, sub.run}
@@ -156,7 +156,7 @@ func (g *Group) Direct(again bool) (int, error) {
 	}
 	if !g.unused && (!again || g.killed) {
 		if err := unix.Rmdir(g.run); err != nil && !errors.Is(err, unix.ENOENT) {
-			return -1, fmt.Errorf("renew the cgroup %s: %w", g.run, err)
+			return -1, fmt.Errorf("cannot recreate the cgroup %s: %w", g.run, err)
 		}
 		if err := g.root.mkdir(g.run); err != nil {
 			return -1, err
@@ -165,7 +165,7 @@ func (g *Group) Direct(again bool) (int, error) {
 	g.unused, g.killed = false, false
 	fd, err := unix.Open(g.run, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return -1, fmt.Errorf("open the cgroup %s: %w", g.run, err)
+		return -1, fmt.Errorf("cannot open the cgroup %s: %w", g.run, err)
 	}
 	return fd, nil
 }
@@ -182,7 +182,7 @@ func (g *Group) make(dirs ...string) error {
 func (g *Group) open() error {
 	fd, err := os.OpenFile(g.born, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
-		return fmt.Errorf("open the cgroup: %w", err)
+		return fmt.Errorf("cannot open the cgroup: %w", err)
 	}
 	g.fd = fd
 	return nil
@@ -207,11 +207,11 @@ func (r *Root) mkdir(dir string) error {
 	case errors.Is(err, fs.ErrExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("make the cgroup %s: %w", dir, err)
+		return fmt.Errorf("cannot create the cgroup %s: %w", dir, err)
 	}
 	for range r.kills {
 		if err := os.WriteFile(filepath.Join(dir, "cgroup.kill"), []byte("1"), 0); err != nil {
-			return fmt.Errorf("prepare the cgroup %s: %w", dir, err)
+			return fmt.Errorf("cannot prepare the cgroup %s: %w", dir, err)
 		}
 	}
 	return nil
@@ -234,7 +234,7 @@ func (g *Group) Renew() error {
 			break
 		}
 		if !errors.Is(err, unix.EBUSY) || time.Now().After(give) { // busy: somebody in it is not quite gone
-			return fmt.Errorf("renew the cgroup %s: %s: %w", g.born, g.describe(), err)
+			return fmt.Errorf("cannot recreate the cgroup %s: %s: %w", g.born, g.describe(), err)
 		}
 	}
 	if err := g.root.mkdir(g.born); err != nil {
@@ -253,7 +253,7 @@ func checkName(name string) error {
 		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.ContainsRune("-_.@", c))
 	}
 	if name == "" || len(name) > 128 || name[0] == '.' || strings.ContainsFunc(name, bad) || strings.HasPrefix(name, "cgroup.") {
-		return fmt.Errorf("cgroup name %q: use 1 to 128 letters, digits, and -_.@, not starting with a dot or \"cgroup.\"", name)
+		return fmt.Errorf("invalid cgroup name %q: expected 1 to 128 letters, digits or the characters -_.@, not starting with a dot or \"cgroup.\"", name)
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func (g *Group) Joining() (*os.File, error) {
 	}
 	f, err := os.OpenFile(filepath.Join(g.run, "cgroup.procs"), os.O_WRONLY, 0)
 	if err != nil {
-		return nil, fmt.Errorf("join the cgroup: %w", err)
+		return nil, fmt.Errorf("cannot join the cgroup: %w", err)
 	}
 	return f, nil
 }
@@ -336,7 +336,7 @@ func (r *Root) kill(dir string) error {
 	}
 	defer f.Close()
 	if errno := new(Killer).Kill(int(f.Fd())); errno != 0 {
-		return fmt.Errorf("kill the members of %s: %w", dir, errno)
+		return fmt.Errorf("cannot kill the processes in %s: %w", dir, errno)
 	}
 	return nil
 }
@@ -389,7 +389,7 @@ func eventsOf(dir string) (populated, frozen bool, err error) {
 		return false, false, nil // removed: nobody can be in it
 	}
 	if err != nil {
-		return false, false, fmt.Errorf("state of the cgroup: %w", err)
+		return false, false, fmt.Errorf("cannot read the state of the cgroup: %w", err)
 	}
 	populated, frozen = parseEvents(string(b))
 	return populated, frozen, nil
@@ -421,7 +421,7 @@ func parseEvents(s string) (populated, frozen bool) {
 
 // WaitEmpty waits until no process of g lives. Its error at the end of ctx names those that still do.
 func (g *Group) WaitEmpty(ctx context.Context) error {
-	return g.wait(ctx, "end", func(populated, _ bool) bool { return !populated })
+	return g.wait(ctx, "exit", func(populated, _ bool) bool { return !populated })
 }
 
 // WaitFrozen waits until all processes of g are frozen or have ended.
@@ -457,7 +457,7 @@ func (g *Group) wait(ctx context.Context, what string, done func(populated, froz
 			return nil
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("processes of %s did not %s: %s: %w", g.Path(), what, g.describe(), ctx.Err())
+			return fmt.Errorf("the processes in %s did not %s: %s: %w", g.Path(), what, g.describe(), ctx.Err())
 		}
 		if early := time.Since(begin) < attentive; early || events == nil {
 			if early {
@@ -489,7 +489,7 @@ func (g *Group) RemoveBelow() error {
 	}
 	entries, err := os.ReadDir(g.Path())
 	if err != nil {
-		return fmt.Errorf("remove groups: %w", err)
+		return fmt.Errorf("cannot remove the child cgroups: %w", err)
 	}
 	for _, e := range entries {
 		if e.IsDir() {
@@ -515,7 +515,7 @@ func removeTree(dir string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("remove the cgroup: %w", err)
+		return fmt.Errorf("cannot remove the cgroup: %w", err)
 	}
 	for _, e := range entries {
 		if e.IsDir() {
@@ -531,7 +531,7 @@ func removeTree(dir string) error {
 			return nil
 		}
 		if !errors.Is(err, unix.EBUSY) || n == 20 {
-			return fmt.Errorf("remove the cgroup %s: %w", dir, err)
+			return fmt.Errorf("cannot remove the cgroup %s: %w", dir, err)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -540,11 +540,11 @@ func removeTree(dir string) error {
 func write(dir, file, value string) error {
 	f, err := os.OpenFile(filepath.Join(dir, file), os.O_WRONLY, 0)
 	if err != nil {
-		return fmt.Errorf("write %s of a cgroup: %w", file, err)
+		return fmt.Errorf("cannot open the cgroup file %s for writing: %w", file, err)
 	}
 	defer f.Close()
 	if _, err := f.WriteString(value); err != nil {
-		return fmt.Errorf("write %q to %s/%s: %w", value, dir, file, err)
+		return fmt.Errorf("cannot write %q to %s/%s: %w", value, dir, file, err)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func open(o Options) (*Root, error) {
 		o.Parent = os.Getenv("HANODE_CGROUP")
 	}
 	if o.Processes {
-		return processes(name, errors.New("ordered by the configuration")), nil
+		return processes(name, errors.New("disabled in the configuration")), nil
 	}
 	if o.Parent != "" {
 		if err := isCgroup2(o.Parent); err != nil {
@@ -73,13 +73,13 @@ func open(o Options) (*Root, error) {
 // OpenPath opens the root of an earlier incarnation by what its Path said. It returns nil when nothing of it is left.
 func OpenPath(p string) (*Root, error) {
 	if !strings.HasPrefix(p, "/") {
-		return processes(p, errors.New("as in the previous incarnation")), nil
+		return processes(p, errors.New("the previous run did not use cgroups")), nil
 	}
 	if strings.HasPrefix(p, "/proc/") {
 		return nil, nil // a mount of that process's own; the same group is found again by Open
 	}
 	if !strings.HasPrefix(filepath.Base(p), "hanode-") {
-		return nil, fmt.Errorf("%s is not a group that we made", p)
+		return nil, fmt.Errorf("%s is not a cgroup created by hanode", p)
 	}
 	if _, err := os.Stat(p); errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -97,13 +97,13 @@ func openBelow(own, name string) (*Root, error) {
 	}
 	dir := filepath.Join(own, name)
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("make the cgroup %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot create the cgroup %s: %w", dir, err)
 	}
 	if err := unix.Access(filepath.Join(dir, "cgroup.procs"), unix.W_OK); err != nil {
-		return nil, fmt.Errorf("the cgroup %s is not ours to write: %w", dir, err)
+		return nil, fmt.Errorf("no write access to the cgroup %s: %w", dir, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "cgroup.freeze")); err != nil {
-		return nil, fmt.Errorf("the cgroup %s cannot be frozen (needs Linux 5.2): %w", dir, err)
+		return nil, fmt.Errorf("the cgroup %s cannot be frozen (requires Linux 5.2): %w", dir, err)
 	}
 	b, _ := os.ReadFile(filepath.Join(own, "cgroup.controllers"))
 	rep := Report{Mode: "cgroup2", Path: dir, Controllers: strings.Fields(string(b))}
@@ -138,11 +138,11 @@ func (r *Root) countKills() error {
 		g.Attr(attr)
 		p, err := os.StartProcess(program, args, &os.ProcAttr{Sys: attr})
 		if err != nil {
-			return fmt.Errorf("start a process in the cgroup %s (needs clone3, Linux 5.7): %w", g.Path(), err)
+			return fmt.Errorf("cannot start a process in the cgroup %s (requires clone3, Linux 5.7): %w", g.Path(), err)
 		}
 		state, err := p.Wait()
 		if err != nil {
-			return fmt.Errorf("start a process in the cgroup %s: %w", g.Path(), err)
+			return fmt.Errorf("cannot start a process in the cgroup %s: %w", g.Path(), err)
 		}
 		if ws, ok := state.Sys().(syscall.WaitStatus); !ok || !ws.Signaled() || ws.Signal() != syscall.SIGKILL {
 			return nil
@@ -151,13 +151,13 @@ func (r *Root) countKills() error {
 			return err
 		}
 	}
-	return fmt.Errorf("processes that are started in the cgroup %s are killed at once: start the daemon from another cgroup", g.Path())
+	return fmt.Errorf("processes started in the cgroup %s are killed immediately; start the daemon from a different cgroup", g.Path())
 }
 
 func processes(name string, why error) *Root {
-	reason := "no cgroup can be used (" + why.Error() + ")"
+	reason := "cgroups are unavailable (" + why.Error() + ")"
 	return &Root{mark: name, report: Report{Mode: "processes", Path: name, NoCgroups: reason,
-		NotCovered: reason + ": a process that clears its environment and leaves its parent is neither frozen nor killed, " +
+		NotCovered: reason + ", so a process that clears its environment and detaches from its parent cannot be frozen or killed, " +
 			"and the guard cannot act without the daemon"}}
 }
 
@@ -165,7 +165,7 @@ func processes(name string, why error) *Root {
 func findOwn() (dir string, mount *os.File, err error) {
 	self, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
-		return "", nil, fmt.Errorf("read our cgroup: %w", err)
+		return "", nil, fmt.Errorf("cannot determine the cgroup of this process: %w", err)
 	}
 	own := ""
 	for line := range strings.Lines(string(self)) {
@@ -177,11 +177,11 @@ func findOwn() (dir string, mount *os.File, err error) {
 		return "", nil, errors.New("the kernel has no cgroup v2 hierarchy")
 	}
 	if strings.Contains(own, "/..") {
-		return "", nil, fmt.Errorf("our cgroup %s is outside the cgroup namespace", own)
+		return "", nil, fmt.Errorf("the cgroup of this process (%s) is outside the cgroup namespace", own)
 	}
 	info, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
-		return "", nil, fmt.Errorf("read the mounts: %w", err)
+		return "", nil, fmt.Errorf("cannot read the mount table: %w", err)
 	}
 	if at, ok := mountedAt(string(info), own); ok && isCgroup2(at) == nil {
 		return at, nil, nil
@@ -210,15 +210,15 @@ func mountedAt(info, own string) (string, bool) {
 func ownMount(own string) (string, *os.File, error) {
 	fsfd, err := unix.Fsopen("cgroup2", unix.FSOPEN_CLOEXEC)
 	if err != nil {
-		return "", nil, fmt.Errorf("no cgroup2 is mounted here, and mounting it was refused: fsopen: %w", err)
+		return "", nil, fmt.Errorf("cgroup2 is not mounted and cannot be mounted: fsopen: %w", err)
 	}
 	defer unix.Close(fsfd)
 	if err := unix.FsconfigCreate(fsfd); err != nil {
-		return "", nil, fmt.Errorf("no cgroup2 is mounted here, and mounting it was refused: fsconfig: %w", err)
+		return "", nil, fmt.Errorf("cgroup2 is not mounted and cannot be mounted: fsconfig: %w", err)
 	}
 	mfd, err := unix.Fsmount(fsfd, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC)
 	if err != nil {
-		return "", nil, fmt.Errorf("no cgroup2 is mounted here, and mounting it was refused: fsmount: %w", err)
+		return "", nil, fmt.Errorf("cgroup2 is not mounted and cannot be mounted: fsmount: %w", err)
 	}
 	f := os.NewFile(uintptr(mfd), "cgroup2")
 	return fmt.Sprintf("/proc/self/fd/%d%s", mfd, path.Clean("/"+own)), f, nil

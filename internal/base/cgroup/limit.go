@@ -20,17 +20,17 @@ func (g *Group) LimitMemory(limit int64) error {
 	top := filepath.Dir(g.root.dir)
 	rel, err := filepath.Rel(top, filepath.Dir(g.run))
 	if err != nil {
-		return fmt.Errorf("memory limit of %s: %w", g.run, err)
+		return fmt.Errorf("cannot set the memory limit of %s: %w", g.run, err)
 	}
 	dir := top
 	for _, part := range append([]string{"."}, strings.Split(rel, "/")...) {
 		dir = filepath.Join(dir, part)
 		if err := os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+memory"), 0); err != nil {
-			return fmt.Errorf("memory limit: pass the memory controller down from %s: %w (a cgroup with processes of its own cannot: set Delegate=yes and DelegateSubgroup=daemon in the unit)", dir, err)
+			return fmt.Errorf("cannot enable the memory controller below %s: %w (this fails if the cgroup contains processes; set Delegate=yes and DelegateSubgroup=daemon in the unit)", dir, err)
 		}
 	}
 	if err := write(g.run, "memory.max", strconv.FormatInt(limit, 10)); err != nil {
-		return fmt.Errorf("memory limit: %w", err)
+		return fmt.Errorf("cannot set the memory limit: %w", err)
 	}
 	return nil
 }
@@ -39,12 +39,12 @@ func (g *Group) LimitMemory(limit int64) error {
 func (g *Group) CanLimitMemory() error {
 	switch {
 	case g.dirs == nil:
-		return fmt.Errorf("a memory limit needs cgroups: %s", g.root.report.NotCovered)
+		return fmt.Errorf("cannot limit memory: %s", g.root.report.NotCovered)
 	case !slices.Contains(g.root.report.Controllers, "memory"):
-		return fmt.Errorf("a memory limit needs the memory controller of cgroup v2, and %s has only %v: boot with systemd.unified_cgroup_hierarchy=1, or remove memory_max",
+		return fmt.Errorf("a memory limit requires the cgroup v2 memory controller, but %s has only %v; boot with systemd.unified_cgroup_hierarchy=1, or remove memory_max",
 			filepath.Dir(g.root.dir), g.root.report.Controllers)
 	case hasOwnProcesses(filepath.Dir(g.root.dir)):
-		return fmt.Errorf("cannot limit memory, because the daemon runs directly in the cgroup %s: with systemd 254 or later, set DelegateSubgroup=daemon in a drop-in for hanode.service "+
+		return fmt.Errorf("cannot limit memory because the daemon runs directly in the cgroup %s; with systemd 254 or later, set DelegateSubgroup=daemon in a drop-in for hanode.service "+
 			"and restart it; otherwise run the program as a systemd unit with MemoryMax=, or remove memory_max", filepath.Dir(g.root.dir))
 	}
 	return nil

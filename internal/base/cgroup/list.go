@@ -55,14 +55,14 @@ func (g *Group) signal(sig unix.Signal) error {
 			seen[pid] = true
 			fresh++
 			if err := signalChecked(pid, sig); err != nil && err != unix.ESRCH {
-				return fmt.Errorf("send %v to pid %d of %s: %w", sig, pid, g.mark, err)
+				return fmt.Errorf("cannot send %v to pid %d of %s: %w", sig, pid, g.mark, err)
 			}
 		}
 		if fresh == 0 {
 			return nil
 		}
 	}
-	return fmt.Errorf("send %v to %s: its processes fork faster than they can be listed", sig, g.mark)
+	return fmt.Errorf("cannot send %v to %s: its processes fork faster than they can be listed", sig, g.mark)
 }
 
 // signalChecked holds the process by a pidfd, so that its number cannot pass to another one between look and signal.
@@ -109,12 +109,12 @@ func (g *Group) marked(pid int) bool {
 func procNames() ([]int, error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
-		return nil, fmt.Errorf("list the processes: %w", err)
+		return nil, fmt.Errorf("cannot list the processes: %w", err)
 	}
 	defer dir.Close()
 	names, err := dir.Readdirnames(-1)
 	if err != nil {
-		return nil, fmt.Errorf("list the processes: %w", err)
+		return nil, fmt.Errorf("cannot list the processes: %w", err)
 	}
 	var pids []int
 	for _, n := range names {

@@ -44,7 +44,7 @@ func procsIn(dirs []string) ([]int, error) {
 			return nil
 		})
 		if err != nil {
-			return nil, fmt.Errorf("list the processes of %s: %w", dir, err)
+			return nil, fmt.Errorf("cannot list the processes of %s: %w", dir, err)
 		}
 	}
 	return pids, nil
@@ -67,7 +67,7 @@ func (g *Group) describe() string {
 		out = append(out, fmt.Sprintf("%s (pid %d, state %s)", name, pid, state))
 	}
 	if len(out) == 0 {
-		return "none is listed any more"
+		return "no processes remain"
 	}
 	return strings.Join(out, ", ")
 }
@@ -132,10 +132,10 @@ func (h Handles) Close() {
 // Handles opens them. The caller closes them.
 func (g *Group) Handles() (Handles, error) {
 	if g.dirs == nil {
-		return Handles{}, fmt.Errorf("%s is not a cgroup: the guard cannot freeze or kill it", g.mark)
+		return Handles{}, fmt.Errorf("%s is not a cgroup, so the guard cannot freeze or kill it", g.mark)
 	}
 	if len(g.dirs) != 1 {
-		return Handles{}, fmt.Errorf("%s is not the cgroup of a whole service", g.Path())
+		return Handles{}, fmt.Errorf("%s is not the top-level cgroup of a service", g.Path())
 	}
 	var errs []error
 	open := func(dir, name string, flag int) *os.File {
@@ -151,7 +151,7 @@ func (g *Group) Handles() (Handles, error) {
 	}
 	if err := errors.Join(errs...); err != nil {
 		h.Close()
-		return Handles{}, fmt.Errorf("open the guard's files: %w", err)
+		return Handles{}, fmt.Errorf("cannot open the cgroup files for the guard: %w", err)
 	}
 	return h, nil
 }

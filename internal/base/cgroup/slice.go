@@ -39,14 +39,14 @@ func SliceParents(slice string) (out []string) {
 func Slice(name string) (*Group, error) {
 	info, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
-		return nil, fmt.Errorf("read the mounts: %w", err)
+		return nil, fmt.Errorf("cannot read the mount table: %w", err)
 	}
 	dir, ok := mountedAt(string(info), "/"+filepath.Join(SliceParents(name)...))
 	if !ok {
-		return nil, errors.New("no cgroup2 is mounted here")
+		return nil, errors.New("cgroup2 is not mounted")
 	}
 	if err := isCgroup2(dir); err != nil {
-		return nil, fmt.Errorf("the cgroup of %s: %w", name, err)
+		return nil, fmt.Errorf("cannot use the cgroup of %s: %w", name, err)
 	}
 	return &Group{root: &Root{dir: filepath.Dir(dir)}, mark: name, dirs: []string{dir}, run: dir}, nil
 }

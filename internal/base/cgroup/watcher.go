@@ -195,7 +195,7 @@ func (w *Watcher) search(due map[uint64]*watched) error {
 			case errors.Is(err, unix.ESRCH):
 				again = true
 			case err != nil:
-				return fmt.Errorf("examine pid %d: %w", pid, err)
+				return fmt.Errorf("cannot inspect pid %d: %w", pid, err)
 			case x != nil && !w.controls(x, cgroupOf(pid)):
 				again = true
 				w.capture(x, pid, origins(x.dir, mark), func(pid int) bool {
@@ -253,7 +253,7 @@ func (w *Watcher) capture(x *watched, pid int, origins []string, ours func(pid i
 	}
 	if !escape.Adopted {
 		if err := moveBack(pid, origins); err != nil {
-			x.failure = fmt.Errorf("%s (pid %d) has left its cgroup for %s and cannot be moved back: %w", name, pid, path, err)
+			x.failure = fmt.Errorf("%s (pid %d) moved from its cgroup to %s and cannot be moved back: %w", name, pid, path, err)
 			return
 		}
 	}

@@ -65,7 +65,7 @@ func (p *Pipe) take() (lines []byte, closed bool) {
 	defer p.mu.Unlock()
 	lines, p.queue = p.queue, nil
 	if p.leftOut > 0 {
-		lines = fmt.Appendf(lines, "time=%s level=WARN msg=\"%d lines of this log were left out: its reader did not take them in time\"\n",
+		lines = fmt.Appendf(lines, "time=%s level=WARN msg=\"dropped %d log lines because the log reader was too slow\"\n",
 			time.Now().Format("2006-01-02T15:04:05.000Z07:00"), p.leftOut)
 		p.leftOut = 0
 	}

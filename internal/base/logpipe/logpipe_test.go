@@ -46,7 +46,7 @@ func TestAReaderThatHangsHoldsNobodyUpAndHearsWhatWasLeftOut(t *testing.T) {
 		if lines := strings.Count(got, line); lines < MaxQueued/len(line) || lines > 2*MaxQueued/len(line) {
 			t.Errorf("%d lines came through", lines)
 		}
-		if !strings.Contains(got, "lines of this log were left out") {
+		if !strings.Contains(got, "log lines because the log reader was too slow") {
 			t.Error("nothing says that lines are missing")
 		}
 	})

@@ -22,7 +22,7 @@ type Mount struct {
 func List() ([]Mount, error) {
 	b, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
-		return nil, fmt.Errorf("list of mounts: %w", err)
+		return nil, fmt.Errorf("cannot read the mount table: %w", err)
 	}
 	return Parse(string(b)), nil
 }

@@ -143,13 +143,13 @@ type Writer struct {
 func Create(name string) (*Writer, error) {
 	fd, err := unix.MemfdCreate("hanode-"+clip(name), unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
-		return nil, fmt.Errorf("make the deadline page of %s: memfd_create: %w", name, err)
+		return nil, fmt.Errorf("cannot create the deadline page of %s: memfd_create: %w", name, err)
 	}
 	f := os.NewFile(uintptr(fd), "page-"+name)
 	w, err := create(f, name)
 	if err != nil {
 		f.Close()
-		return nil, fmt.Errorf("make the deadline page of %s: %w", name, err)
+		return nil, fmt.Errorf("cannot create the deadline page of %s: %w", name, err)
 	}
 	return w, nil
 }
@@ -166,7 +166,7 @@ func create(f *os.File, name string) (*Writer, error) {
 	const seals = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_FUTURE_WRITE | unix.F_SEAL_SEAL
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, seals); err != nil {
 		unix.Munmap(mem)
-		return nil, fmt.Errorf("seal it (needs Linux 5.1 or newer): %w", err)
+		return nil, fmt.Errorf("cannot seal the file (requires Linux 5.1 or later): %w", err)
 	}
 	p := (*layout)(unsafe.Pointer(&mem[0]))
 	copy(p.magic[:], magic)
@@ -227,23 +227,23 @@ func OpenFD(fd int) (*Reader, error) {
 		return nil, fmt.Errorf("descriptor %d is not a deadline page: %w", fd, err)
 	}
 	if want := unix.F_SEAL_SHRINK | unix.F_SEAL_FUTURE_WRITE; seals&want != want {
-		return nil, fmt.Errorf("descriptor %d is not a deadline page: its seals are %#x, at least %#x are needed", fd, seals, want)
+		return nil, fmt.Errorf("descriptor %d is not a deadline page: its seals are %#x, but must include %#x", fd, seals, want)
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return nil, fmt.Errorf("descriptor %d: fstat: %w", fd, err)
 	}
 	if st.Size < Size {
-		return nil, fmt.Errorf("descriptor %d is not a deadline page: %d bytes, want %d", fd, st.Size, Size)
+		return nil, fmt.Errorf("descriptor %d is not a deadline page: its size is %d bytes (expected %d)", fd, st.Size, Size)
 	}
 	mem, err := unix.Mmap(fd, 0, Size, unix.PROT_READ, unix.MAP_SHARED|unix.MAP_POPULATE)
 	if err != nil {
-		return nil, fmt.Errorf("map the deadline page behind descriptor %d: %w", fd, err)
+		return nil, fmt.Errorf("cannot map the deadline page from descriptor %d: %w", fd, err)
 	}
 	p := (*layout)(unsafe.Pointer(&mem[0]))
 	if string(p.magic[:]) != magic || p.version != version {
 		unix.Munmap(mem)
-		return nil, fmt.Errorf("descriptor %d is not a deadline page of layout %d: use the same version of hanode on both sides", fd, version)
+		return nil, fmt.Errorf("descriptor %d is not a deadline page with layout version %d; use the same hanode version for the daemon and the program", fd, version)
 	}
 	return &Reader{mem: mem, p: p}, nil
 }

@@ -37,7 +37,7 @@ func Marshal(v any) []byte {
 func Unmarshal(b []byte, v any) error {
 	rv := reflect.ValueOf(v)
 	if rv.Kind() != reflect.Pointer || rv.Elem().Kind() != reflect.Struct {
-		return errors.New("pbwire: want a pointer to a struct")
+		return errors.New("pbwire: expected a pointer to a struct")
 	}
 	return readStruct(b, rv.Elem(), 0)
 }
@@ -111,7 +111,7 @@ func (l *layout) collect(t reflect.Type, prefix []int) {
 			n, err := strconv.Atoi(tag)
 			_, taken := l.byNum[protowire.Number(n)]
 			if err != nil || n < 1 || taken {
-				panic(fmt.Sprintf("pbwire: %s.%s: tag %q is not a new field number", t, f.Name, tag))
+				panic(fmt.Sprintf("pbwire: %s.%s: tag %q is not a valid, unused field number", t, f.Name, tag))
 			}
 			d := field{num: protowire.Number(n), index: index, at: -1, kind: f.Type.Kind()}
 			if len(index) == 1 {
@@ -208,11 +208,11 @@ func appendField(b []byte, n protowire.Number, v reflect.Value, omitZero bool) [
 }
 
 // ErrMalformed says that bytes are no message of protobuf's wire format at all. No field that is added later can make them one.
-var ErrMalformed = errors.New("these bytes are no message")
+var ErrMalformed = errors.New("malformed protobuf message")
 
 func readStruct(b []byte, v reflect.Value, depth int) error {
 	if depth > maxDepth {
-		return fmt.Errorf("message nested deeper than %d", maxDepth)
+		return fmt.Errorf("message is nested more than %d levels deep", maxDepth)
 	}
 	l := layoutOf(v.Type())
 	for len(b) > 0 {
@@ -268,7 +268,7 @@ func readField(typ protowire.Type, raw []byte, v reflect.Value, isBytes bool, de
 		x, _ := protowire.ConsumeBytes(raw)
 		return setBytes(v, x, depth)
 	}
-	return fmt.Errorf("wire type %d does not fit %s", typ, v.Type())
+	return fmt.Errorf("cannot decode wire type %d into %s", typ, v.Type())
 }
 
 func setVarint(v reflect.Value, x uint64) error {
@@ -278,18 +278,18 @@ func setVarint(v reflect.Value, x uint64) error {
 		return nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		if v.OverflowInt(int64(x)) {
-			return fmt.Errorf("%d does not fit %s", int64(x), v.Type())
+			return fmt.Errorf("%d overflows %s", int64(x), v.Type())
 		}
 		v.SetInt(int64(x))
 		return nil
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		if v.OverflowUint(x) {
-			return fmt.Errorf("%d does not fit %s", x, v.Type())
+			return fmt.Errorf("%d overflows %s", x, v.Type())
 		}
 		v.SetUint(x)
 		return nil
 	}
-	return fmt.Errorf("a number does not fit %s", v.Type())
+	return fmt.Errorf("cannot decode a number into %s", v.Type())
 }
 
 func setBytes(v reflect.Value, x []byte, depth int) error {
@@ -300,7 +300,7 @@ func setBytes(v reflect.Value, x []byte, depth int) error {
 		v.SetBytes(append([]byte(nil), x...))
 	case reflect.Array:
 		if len(x) != v.Len() || v.Type().Elem().Kind() != reflect.Uint8 {
-			return fmt.Errorf("%d bytes do not fit %s", len(x), v.Type())
+			return fmt.Errorf("cannot decode %d bytes into %s", len(x), v.Type())
 		}
 		reflect.Copy(v, reflect.ValueOf(x))
 	case reflect.Struct:
@@ -308,7 +308,7 @@ func setBytes(v reflect.Value, x []byte, depth int) error {
 	case reflect.Map:
 		return setEntry(v, x)
 	default:
-		return fmt.Errorf("bytes do not fit %s", v.Type())
+		return fmt.Errorf("cannot decode bytes into %s", v.Type())
 	}
 	return nil
 }

@@ -31,13 +31,13 @@ const (
 )
 
 // ErrReadableByOthers is what ReadSecret returns, wrapped, for a file with a wrong mode or owner.
-var ErrReadableByOthers = errors.New("others may have read this secret")
+var ErrReadableByOthers = errors.New("other users may have read this secret")
 
 // WriteSecret writes data to path with mode 0600, atomically and durably: after an error or a crash the old file is still
 // there, whole.
 func WriteSecret(path string, data []byte) error {
 	if err := smallfile.Replace(path, data, secretsMode); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	return nil
 }
@@ -46,26 +46,26 @@ func WriteSecret(path string, data []byte) error {
 func ReadSecret(path string) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, fmt.Errorf("read the secret: %w", err)
+		return nil, fmt.Errorf("cannot read the secret: %w", err)
 	}
 	defer f.Close()
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
-		return nil, fmt.Errorf("read %s: %w", path, err)
+		return nil, fmt.Errorf("cannot read %s: %w", path, err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFREG {
-		return nil, fmt.Errorf("read %s: not a plain file", path)
+		return nil, fmt.Errorf("cannot read %s: not a regular file", path)
 	}
 	if st.Mode&0o177 != 0 || int(st.Uid) != os.Geteuid() {
-		return nil, fmt.Errorf("%s has mode %04o and owner %d: %w: make it 0600 and owned by %d, and replace it if anybody else had access",
+		return nil, fmt.Errorf("%s has mode %04o and owner %d, so %w; set its mode to 0600 and its owner to %d, and replace it if anyone else had access",
 			path, st.Mode&0o7777, st.Uid, ErrReadableByOthers, os.Geteuid())
 	}
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", path, err)
+		return nil, fmt.Errorf("cannot read %s: %w", path, err)
 	}
 	if len(data) > maxFile {
-		return nil, fmt.Errorf("read %s: longer than %d bytes", path, maxFile)
+		return nil, fmt.Errorf("cannot read %s: the file is larger than %d bytes", path, maxFile)
 	}
 	return data, nil
 }
@@ -99,7 +99,7 @@ func readKey(path string) (crypto.Signer, error) {
 func parseKey(data []byte) (crypto.Signer, error) {
 	b, _ := pem.Decode(data)
 	if b == nil || b.Type != pemKey {
-		return nil, errors.New("it holds no private key")
+		return nil, errors.New("no private key found")
 	}
 	key, err := x509.ParsePKCS8PrivateKey(b.Bytes)
 	if err != nil {
@@ -107,7 +107,7 @@ func parseKey(data []byte) (crypto.Signer, error) {
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, errors.New("its key cannot sign")
+		return nil, errors.New("the key cannot be used for signing")
 	}
 	return signer, nil
 }
@@ -130,7 +130,7 @@ func DecodeCerts(data []byte) ([]*x509.Certificate, error) {
 			break
 		}
 		if b.Type != pemCert {
-			return nil, fmt.Errorf("a %q where a certificate was expected", b.Type)
+			return nil, fmt.Errorf("expected a certificate, found %q", b.Type)
 		}
 		c, err := x509.ParseCertificate(b.Bytes)
 		if err != nil {
@@ -139,7 +139,7 @@ func DecodeCerts(data []byte) ([]*x509.Certificate, error) {
 		out = append(out, c)
 	}
 	if len(out) == 0 {
-		return nil, errors.New("no certificate in it")
+		return nil, errors.New("no certificate found")
 	}
 	return out, nil
 }
@@ -148,7 +148,7 @@ func DecodeCerts(data []byte) ([]*x509.Certificate, error) {
 func ParseCert(der []byte) (*x509.Certificate, error) {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("read the certificate: %w", err)
+		return nil, fmt.Errorf("cannot parse the certificate: %w", err)
 	}
 	return c, nil
 }
@@ -169,7 +169,7 @@ func readCerts(path string) ([]*x509.Certificate, error) {
 func (a *Authority) Save(dir string) error {
 	key, err := encodeKey(a.key)
 	if err != nil {
-		return fmt.Errorf("encode the authority's key: %w", err)
+		return fmt.Errorf("cannot encode the CA key: %w", err)
 	}
 	if err := WriteSecret(filepath.Join(dir, CAKeyFile), key); err != nil {
 		return err
@@ -192,7 +192,7 @@ func LoadAuthority(dir, clusterID string) (*Authority, error) {
 			return &Authority{ClusterID: clusterID, Cert: c, key: key}, nil
 		}
 	}
-	return nil, fmt.Errorf("%s does not belong to any certificate in %s: restore both from the same backup", CAKeyFile, filepath.Join(dir, CAFile))
+	return nil, fmt.Errorf("%s does not match any certificate in %s; restore both from the same backup", CAKeyFile, filepath.Join(dir, CAFile))
 }
 
 // Identity is a member's own certificate with its key and the authorities that it trusts.
@@ -207,7 +207,7 @@ type Identity struct {
 func (i *Identity) Save(dir string) error {
 	key, err := encodeKey(i.Key)
 	if err != nil {
-		return fmt.Errorf("encode the key of %s: %w", i.Subject.Name, err)
+		return fmt.Errorf("cannot encode the key of %s: %w", i.Subject.Name, err)
 	}
 	if err := WriteSecret(filepath.Join(dir, KeyFile), key); err != nil {
 		return err
@@ -260,7 +260,7 @@ func (i *Identity) Replace(dir string) error {
 	}
 	key, err := encodeKey(i.Key)
 	if err != nil {
-		return fmt.Errorf("encode the key of %s: %w", i.Subject.Name, err)
+		return fmt.Errorf("cannot encode the key of %s: %w", i.Subject.Name, err)
 	}
 	if err := WriteSecret(filepath.Join(dir, nextKeyFile), key); err != nil {
 		return err
@@ -286,7 +286,7 @@ func finishReplace(dir string) error {
 		return nil // its certificate never came; the next Replace writes over it
 	}
 	if err := os.Rename(next, filepath.Join(dir, KeyFile)); err != nil {
-		return fmt.Errorf("replace the key: %w", err)
+		return fmt.Errorf("cannot replace the key: %w", err)
 	}
 	return smallfile.SyncDir(dir)
 }
@@ -294,10 +294,10 @@ func finishReplace(dir string) error {
 // NewIdentity puts an identity together and checks that its parts belong to each other.
 func NewIdentity(cert *x509.Certificate, key crypto.Signer, cas []*x509.Certificate) (*Identity, error) {
 	if !belongs(cert, key) {
-		return nil, fmt.Errorf("the certificate of %q belongs to another key", cert.Subject.CommonName)
+		return nil, fmt.Errorf("the certificate of %q does not match the private key", cert.Subject.CommonName)
 	}
 	if len(cert.URIs) != 1 {
-		return nil, fmt.Errorf("the certificate of %q is not a member's", cert.Subject.CommonName)
+		return nil, fmt.Errorf("the certificate of %q is not a member certificate", cert.Subject.CommonName)
 	}
 	s, err := ParseURI(cert.URIs[0])
 	if err != nil {
@@ -309,7 +309,7 @@ func NewIdentity(cert *x509.Certificate, key crypto.Signer, cas []*x509.Certific
 			return &Identity{Subject: s, Cert: cert, Key: key, CAs: cas}, nil
 		}
 	}
-	return nil, fmt.Errorf("the certificate of %s was signed by none of the %d authorities given", s.Name, len(cas))
+	return nil, fmt.Errorf("the certificate of %s was not signed by any of the %d trusted CAs", s.Name, len(cas))
 }
 
 // TLS is the identity as crypto/tls wants it, the authority's certificate behind the member's: a joining member knows the
@@ -326,10 +326,10 @@ func (a *Authority) KeyPEM() ([]byte, error) { return encodeKey(a.key) }
 func ParseAuthority(clusterID string, keyPEM []byte, cert *x509.Certificate) (*Authority, error) {
 	key, err := parseKey(keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("the authority's key: %w", err)
+		return nil, fmt.Errorf("invalid CA key: %w", err)
 	}
 	if !belongs(cert, key) {
-		return nil, errors.New("the authority's key and certificate do not belong to each other")
+		return nil, errors.New("the CA key does not match the CA certificate")
 	}
 	return &Authority{ClusterID: clusterID, Cert: cert, key: key}, nil
 }

@@ -67,7 +67,7 @@ func ParseRole(s string) (cluster.Role, error) {
 			return r, nil
 		}
 	}
-	return 0, fmt.Errorf("role %q: choose node, witness or operator", s)
+	return 0, fmt.Errorf("unknown role %q: expected node, witness or operator", s)
 }
 
 // NewClusterID makes the identity of a new cluster: 128 random bits as 32 hexadecimal digits.
@@ -107,22 +107,22 @@ func (s Subject) URI() *url.URL {
 func ParseURI(u *url.URL) (Subject, error) {
 	parts := strings.Split(strings.TrimPrefix(u.Path, "/"), "/")
 	if u.Scheme != "hanode" || len(parts) != 3 {
-		return Subject{}, fmt.Errorf("name %q in a certificate: want hanode://cluster/role/name/id", u)
+		return Subject{}, fmt.Errorf("invalid name %q in certificate: expected hanode://cluster/role/name/id", u)
 	}
 	role, err := ParseRole(parts[0])
 	if err != nil {
-		return Subject{}, fmt.Errorf("name %q in a certificate: %w", u, err)
+		return Subject{}, fmt.Errorf("invalid name %q in certificate: %w", u, err)
 	}
 	id, err := cluster.ParseNodeID(parts[2])
 	if err != nil {
-		return Subject{}, fmt.Errorf("name %q in a certificate: %w", u, err)
+		return Subject{}, fmt.Errorf("invalid name %q in certificate: %w", u, err)
 	}
 	s := Subject{ClusterID: u.Host, Role: role, Name: parts[1], ID: id}
 	if err := s.Check(); err != nil {
 		return Subject{}, err
 	}
 	if s.URI().String() != u.String() {
-		return Subject{}, fmt.Errorf("name %q in a certificate: not in its plain form", u)
+		return Subject{}, fmt.Errorf("invalid name %q in certificate: not in canonical form", u)
 	}
 	return s, nil
 }
@@ -134,13 +134,13 @@ func (s Subject) Check() error {
 		errs = append(errs, err)
 	}
 	if len(s.ClusterID) != 32 || strings.Trim(s.ClusterID, "0123456789abcdef") != "" {
-		errs = append(errs, fmt.Errorf("cluster id %q: want 32 hexadecimal digits", s.ClusterID))
+		errs = append(errs, fmt.Errorf("invalid cluster ID %q: expected 32 hexadecimal digits", s.ClusterID))
 	}
 	if RoleWord(s.Role) == "" {
-		errs = append(errs, fmt.Errorf("role %d: choose node, witness or operator", s.Role))
+		errs = append(errs, fmt.Errorf("unknown role %d: expected node, witness or operator", s.Role))
 	}
 	if s.ID.IsZero() {
-		errs = append(errs, errors.New("node id is zero: make one with the data store"))
+		errs = append(errs, errors.New("the node ID is not set"))
 	}
 	return errors.Join(errs...)
 }
@@ -149,7 +149,7 @@ func (s Subject) Check() error {
 func CheckName(name string) error {
 	const alnum = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 	if len(name) < 1 || len(name) > 63 || !strings.Contains(alnum, name[:1]) || strings.Trim(name, alnum+"._-") != "" {
-		return fmt.Errorf("name %q: want 1 to 63 letters, digits, '.', '_' or '-', starting with a letter or digit", name)
+		return fmt.Errorf("invalid name %q: expected 1 to 63 letters, digits, '.', '_' or '-', starting with a letter or digit", name)
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func NewRequest(key crypto.Signer, s Subject) ([]byte, error) {
 		Subject: pkix.Name{CommonName: s.Name}, URIs: []*url.URL{s.URI()},
 	}, key)
 	if err != nil {
-		return nil, fmt.Errorf("make the certificate request of %s: %w", s.Name, err)
+		return nil, fmt.Errorf("cannot create a certificate request for %s: %w", s.Name, err)
 	}
 	return der, nil
 }
@@ -202,11 +202,11 @@ func NewAuthority(clusterID string, now time.Time) (*Authority, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make the certificate authority: %w", err)
+		return nil, fmt.Errorf("cannot create the certificate authority: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("read the new certificate authority: %w", err)
+		return nil, fmt.Errorf("cannot parse the new CA certificate: %w", err)
 	}
 	return &Authority{ClusterID: clusterID, Cert: cert, key: key}, nil
 }
@@ -225,14 +225,14 @@ func (a *Authority) Fingerprint() Fingerprint { return FingerprintOf(a.Cert) }
 // holds the key and must ask for s itself; nothing else in it is used.
 func (a *Authority) Sign(request []byte, s Subject, now time.Time) (*x509.Certificate, error) {
 	if s.ClusterID != a.ClusterID {
-		return nil, fmt.Errorf("sign for %s: cluster %s is not this authority's %s", s.Name, s.ClusterID, a.ClusterID)
+		return nil, fmt.Errorf("cannot sign a certificate for %s in cluster %s: this CA belongs to cluster %s", s.Name, s.ClusterID, a.ClusterID)
 	}
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
 	pub, err := requestKey(request, s)
 	if err != nil {
-		return nil, fmt.Errorf("certificate request of %s: %w", s.Name, err)
+		return nil, fmt.Errorf("invalid certificate request from %s: %w", s.Name, err)
 	}
 	usage := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	if s.Role != RoleOperator {
@@ -250,7 +250,7 @@ func (a *Authority) Sign(request []byte, s Subject, now time.Time) (*x509.Certif
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, a.Cert, pub, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("sign the certificate of %s: %w", s.Name, err)
+		return nil, fmt.Errorf("cannot sign the certificate of %s: %w", s.Name, err)
 	}
 	return x509.ParseCertificate(der)
 }
@@ -258,7 +258,7 @@ func (a *Authority) Sign(request []byte, s Subject, now time.Time) (*x509.Certif
 // requestKey checks a request and returns the public key that it proves.
 func requestKey(request []byte, s Subject) (crypto.PublicKey, error) {
 	if len(request) > maxRequest {
-		return nil, fmt.Errorf("%d bytes long, at most %d are read", len(request), maxRequest)
+		return nil, fmt.Errorf("the request is too large (%d bytes; the limit is %d)", len(request), maxRequest)
 	}
 	req, err := x509.ParseCertificateRequest(request)
 	if err != nil {
@@ -268,7 +268,7 @@ func requestKey(request []byte, s Subject) (crypto.PublicKey, error) {
 		return nil, err
 	}
 	if len(req.URIs) != 1 || req.URIs[0].String() != s.URI().String() {
-		return nil, fmt.Errorf("asks for %v, authorised is %v", req.URIs, s.URI())
+		return nil, fmt.Errorf("the request is for %v, but only %v is authorized", req.URIs, s.URI())
 	}
 	switch k := req.PublicKey.(type) {
 	case ed25519.PublicKey:
@@ -278,17 +278,17 @@ func requestKey(request []byte, s Subject) (crypto.PublicKey, error) {
 			return k, nil
 		}
 	}
-	return nil, errors.New("its key is neither Ed25519 nor P-256")
+	return nil, errors.New("the key must be Ed25519 or P-256")
 }
 
 // RequestKey is the public key that a certificate request is made for, as DER. Sign looks at everything else.
 func RequestKey(request []byte) ([]byte, error) {
 	if len(request) > maxRequest {
-		return nil, fmt.Errorf("%d bytes long, at most %d are read", len(request), maxRequest)
+		return nil, fmt.Errorf("the request is too large (%d bytes; the limit is %d)", len(request), maxRequest)
 	}
 	req, err := x509.ParseCertificateRequest(request)
 	if err != nil {
-		return nil, fmt.Errorf("read a certificate request: %w", err)
+		return nil, fmt.Errorf("cannot parse the certificate request: %w", err)
 	}
 	return req.RawSubjectPublicKeyInfo, req.CheckSignature()
 }

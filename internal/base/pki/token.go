@@ -30,7 +30,7 @@ const ArbiterTokenPrefix = "hna1-"
 
 // ErrBadToken is the answer to a token that is unknown, used up, expired, or bound to another name or role. It does not say
 // which: that is for the log of the member that issued it.
-var ErrBadToken = errors.New("the token is not accepted: make a new one with `hanode token create`")
+var ErrBadToken = errors.New("the token was rejected; create a new one with `hanode token create`")
 
 // ErrMiscopiedToken marks a text that is not a whole token. Its advice is for tokens of nodes and witnesses.
 var ErrMiscopiedToken = errors.New("copy the whole line that `hanode token create` printed")
@@ -56,24 +56,24 @@ func (a *Authority) NewToken(addrs []netip.AddrPort, role cluster.Role, name str
 func (t Token) check() error {
 	var errs []error
 	if len(t.Addrs) < 1 || len(t.Addrs) > maxAddrs {
-		errs = append(errs, fmt.Errorf("%d addresses in a token: want 1 to %d", len(t.Addrs), maxAddrs))
+		errs = append(errs, fmt.Errorf("the token contains %d addresses (expected 1 to %d)", len(t.Addrs), maxAddrs))
 	}
 	for _, a := range t.Addrs {
 		if !a.IsValid() || a.Port() == 0 || a.Addr().Zone() != "" {
-			errs = append(errs, fmt.Errorf("address %v in a token: want IP:PORT", a))
+			errs = append(errs, fmt.Errorf("invalid address %v in token: expected IP:PORT", a))
 		}
 	}
 	if RoleWord(t.Role) == "" {
-		errs = append(errs, fmt.Errorf("role %d in a token: choose node or witness", t.Role))
+		errs = append(errs, fmt.Errorf("invalid role %d in token: expected node or witness", t.Role))
 	}
 	if t.Name != "" {
 		errs = append(errs, CheckName(t.Name))
 	}
 	if id, err := hex.DecodeString(t.ClusterID); err != nil || len(id) != 16 || t.ClusterID != strings.ToLower(t.ClusterID) {
-		errs = append(errs, fmt.Errorf("cluster id %q in a token: want 32 hexadecimal digits", t.ClusterID))
+		errs = append(errs, fmt.Errorf("invalid cluster ID %q in token: expected 32 hexadecimal digits", t.ClusterID))
 	}
 	if s := t.Expires.Unix(); s < 0 || s > 1<<40 {
-		errs = append(errs, fmt.Errorf("expiry %v in a token is out of range", t.Expires))
+		errs = append(errs, fmt.Errorf("the token's expiry time %v is out of range", t.Expires))
 	}
 	return errors.Join(errs...)
 }
@@ -103,18 +103,18 @@ func (t Token) String() string {
 func ParseToken(text string) (Token, error) {
 	text = strings.TrimSpace(text)
 	if strings.HasPrefix(text, ArbiterTokenPrefix) {
-		return Token{}, errors.New("this token is from an arbiter: give it to `hanode site arbiter join`")
+		return Token{}, errors.New("this is an arbiter token; pass it to `hanode site arbiter join`")
 	}
 	if len(text) > maxTokenText || !strings.HasPrefix(text, tokenPrefix) {
-		return Token{}, fmt.Errorf("this is not a join token: it starts with %q; %w", tokenPrefix, ErrMiscopiedToken)
+		return Token{}, fmt.Errorf("this is not a join token, which starts with %q; %w", tokenPrefix, ErrMiscopiedToken)
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text[len(tokenPrefix):])
 	if err != nil || len(b) < 5 || crc32.ChecksumIEEE(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:]) {
-		return Token{}, fmt.Errorf("the join token is damaged: %w", ErrMiscopiedToken)
+		return Token{}, fmt.Errorf("the join token is incomplete or corrupt; %w", ErrMiscopiedToken)
 	}
 	r := reader{b: b[:len(b)-4]}
 	if v := r.byte(); v != tokenVersion {
-		return Token{}, fmt.Errorf("the join token has version %d, this program reads %d: use the same release on both machines", v, tokenVersion)
+		return Token{}, fmt.Errorf("the join token has version %d, but this program supports version %d; use the same release on both machines", v, tokenVersion)
 	}
 	var t Token
 	t.ClusterID = hex.EncodeToString(r.take(16))
@@ -131,7 +131,7 @@ func ParseToken(text string) (Token, error) {
 		}
 	}
 	if r.short || len(r.b) != 0 {
-		return Token{}, errors.New("the join token is damaged: its parts do not fit its length")
+		return Token{}, errors.New("the join token is corrupt: its contents do not match its length")
 	}
 	return t, t.check()
 }
@@ -183,11 +183,11 @@ func (r TokenRecord) Check(secret []byte, role cluster.Role, name string, now ti
 	case subtle.ConstantTimeCompare(h[:], r.Hash[:]) != 1:
 		return fmt.Errorf("%w (unknown secret)", ErrBadToken)
 	case !now.Before(r.Expires):
-		return fmt.Errorf("%w (expired at %s)", ErrBadToken, r.Expires.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w (it expired at %s)", ErrBadToken, r.Expires.UTC().Format(time.RFC3339))
 	case role != r.Role:
-		return fmt.Errorf("%w (made for a %s, not a %s)", ErrBadToken, RoleWord(r.Role), RoleWord(role))
+		return fmt.Errorf("%w (it was issued for the role %s, not %s)", ErrBadToken, RoleWord(r.Role), RoleWord(role))
 	case r.Name != "" && name != r.Name:
-		return fmt.Errorf("%w (made for %s, not %s)", ErrBadToken, r.Name, name)
+		return fmt.Errorf("%w (it was issued for %s, not %s)", ErrBadToken, r.Name, name)
 	}
 	return nil
 }
@@ -201,6 +201,6 @@ func (t Token) VerifyServer(chain []*x509.Certificate, now time.Time) (Subject, 
 			return v.Verify(chain, cluster.RoleNode, cluster.RoleWitness)
 		}
 	}
-	return Subject{}, errors.New("the member that answered does not know the authority that the token names: " +
-		"it is of another cluster, or somebody is between you and it; make a new token")
+	return Subject{}, errors.New("the responding member does not have the CA certificate that the token specifies; " +
+		"it belongs to a different cluster, or the connection is being intercepted. Create a new token")
 }

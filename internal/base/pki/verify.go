@@ -11,10 +11,10 @@ import (
 )
 
 // ErrRevoked is what Verify returns, wrapped, for a certificate whose serial is revoked.
-var ErrRevoked = errors.New("certificate is revoked")
+var ErrRevoked = errors.New("the certificate has been revoked")
 
 // ErrExpired is what Verify returns, wrapped, for a certificate that is not valid at the verifier's time.
-var ErrExpired = errors.New("certificate is not valid at this time")
+var ErrExpired = errors.New("the certificate has expired or is not yet valid")
 
 // Verifier tells who is at the other end of a connection. It is safe for concurrent use if its functions are.
 type Verifier struct {
@@ -31,7 +31,7 @@ type Verifier struct {
 // must be one of them.
 func (v *Verifier) Verify(chain []*x509.Certificate, roles ...cluster.Role) (Subject, error) {
 	if len(chain) == 0 {
-		return Subject{}, errors.New("no certificate was presented: join the cluster first")
+		return Subject{}, errors.New("no certificate was presented; join the cluster first")
 	}
 	leaf := chain[0]
 	err := v.verifyChain(leaf, v.Now())
@@ -42,20 +42,20 @@ func (v *Verifier) Verify(chain []*x509.Certificate, roles ...cluster.Role) (Sub
 		return Subject{}, err
 	}
 	if leaf.IsCA || len(leaf.URIs) != 1 || len(leaf.DNSNames)+len(leaf.IPAddresses)+len(leaf.EmailAddresses) != 0 {
-		return Subject{}, errors.New("the certificate is not a member's: it must carry one hanode:// name and nothing else")
+		return Subject{}, errors.New("not a member certificate: it must contain exactly one hanode:// name and no other names")
 	}
 	s, err := ParseURI(leaf.URIs[0])
 	if err != nil {
 		return Subject{}, err
 	}
 	if s.ClusterID != v.ClusterID {
-		return Subject{}, fmt.Errorf("certificate of %s belongs to cluster %s, this is cluster %s", s.Name, s.ClusterID, v.ClusterID)
+		return Subject{}, fmt.Errorf("the certificate of %s belongs to cluster %s, but this is cluster %s", s.Name, s.ClusterID, v.ClusterID)
 	}
 	if v.Revoked != nil && v.Revoked(Serial(leaf)) {
-		return Subject{}, fmt.Errorf("certificate %s of %s: %w: it was removed from the cluster, join again", Serial(leaf), s.Name, ErrRevoked)
+		return Subject{}, fmt.Errorf("rejected certificate %s of %s: %w because its owner was removed from the cluster; join again", Serial(leaf), s.Name, ErrRevoked)
 	}
 	if len(roles) > 0 && !slices.Contains(roles, s.Role) {
-		return Subject{}, fmt.Errorf("%s is %s %s: not allowed here", s.Name, article(s.Role), RoleWord(s.Role))
+		return Subject{}, fmt.Errorf("%s is %s %s, and that role is not allowed on this connection", s.Name, article(s.Role), RoleWord(s.Role))
 	}
 	return s, nil
 }
@@ -85,11 +85,11 @@ func (v *Verifier) verifyChain(leaf *x509.Certificate, now time.Time) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("certificate of %q is valid from %s to %s, and here it is %s: %w: set the clocks, or renew it",
+		return fmt.Errorf("the certificate of %q is valid from %s to %s, but the time on this machine is %s: %w; correct the clocks, or renew the certificate",
 			leaf.Subject.CommonName, leaf.NotBefore.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339),
 			now.UTC().Format(time.RFC3339), ErrExpired)
 	}
-	return fmt.Errorf("certificate of %q is not of this cluster's authority: %w", leaf.Subject.CommonName, err)
+	return fmt.Errorf("the certificate of %q was not issued by this cluster's CA: %w", leaf.Subject.CommonName, err)
 }
 
 func article(r cluster.Role) string {

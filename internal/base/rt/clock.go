@@ -70,12 +70,12 @@ type Alarm struct {
 func NewAlarm() (*Alarm, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
-		return nil, fmt.Errorf("make a clock: timerfd_create: %w", err)
+		return nil, fmt.Errorf("cannot create a timer: timerfd_create: %w", err)
 	}
 	a := &Alarm{file: os.NewFile(uintptr(fd), "clock")}
 	if a.raw, err = a.file.SyscallConn(); err != nil {
 		a.file.Close()
-		return nil, fmt.Errorf("make a clock: %w", err)
+		return nil, fmt.Errorf("cannot create a timer: %w", err)
 	}
 	return a, nil
 }

@@ -107,7 +107,7 @@ func trySched(prio int) error {
 		return explainSched(prio, err)
 	}
 	if err := setScheduler(0, policy, before); err != nil {
-		return fmt.Errorf("back to the scheduling of before: %w", err)
+		return fmt.Errorf("cannot restore the previous scheduling policy: %w", err)
 	}
 	return nil
 }
@@ -134,18 +134,18 @@ func Hurry(prio int) error {
 			return nil
 		}
 	}
-	return errors.New("real-time scheduling: the process makes threads faster than they can be set")
+	return errors.New("cannot enable real-time scheduling: the process creates threads faster than their policy can be set")
 }
 
 func explainSched(prio int, err error) error {
 	if !errors.Is(err, unix.EPERM) {
-		return fmt.Errorf("real-time scheduling (SCHED_RR %d): %w", prio, err)
+		return fmt.Errorf("cannot enable real-time scheduling (SCHED_RR %d): %w", prio, err)
 	}
 	if hasCap(unix.CAP_SYS_NICE) {
-		return fmt.Errorf("real-time scheduling (SCHED_RR %d) refused although the process has CAP_SYS_NICE: its cpu cgroup has no real-time budget (CONFIG_RT_GROUP_SCHED); "+
-			"move it to the root of the cpu controller or give its group cpu.rt_runtime_us: %w", prio, err)
+		return fmt.Errorf("real-time scheduling (SCHED_RR %d) was denied despite CAP_SYS_NICE, because the process's cpu cgroup has no real-time budget (CONFIG_RT_GROUP_SCHED); "+
+			"move the process to the root cpu cgroup, or set cpu.rt_runtime_us for its cgroup: %w", prio, err)
 	}
-	return fmt.Errorf("real-time scheduling (SCHED_RR %d) refused: run as root, or set LimitRTPRIO=%d or AmbientCapabilities=CAP_SYS_NICE in the unit: %w", prio, prio, err)
+	return fmt.Errorf("real-time scheduling (SCHED_RR %d) was denied; run as root, or set LimitRTPRIO=%d or AmbientCapabilities=CAP_SYS_NICE in the unit: %w", prio, prio, err)
 }
 
 // lockMemory keeps what is mapped and touched in memory. MCL_ONFAULT spares the gigabytes that the Go runtime reserves
@@ -155,13 +155,13 @@ func lockMemory() error {
 		var lim unix.Rlimit
 		if err := unix.Getrlimit(unix.RLIMIT_MEMLOCK, &lim); err != nil || lim.Cur != unix.RLIM_INFINITY {
 			// With MCL_FUTURE and a finite limit a later mmap of the runtime would fail and end the process.
-			return errors.New("memory lock refused: run as root, or set LimitMEMLOCK=infinity in the unit")
+			return errors.New("cannot lock memory; run as root, or set LimitMEMLOCK=infinity in the unit")
 		}
 	}
 	const onFault = 4 // MCL_ONFAULT, Linux 4.4
 	err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | onFault)
 	if err != nil {
-		return fmt.Errorf("memory lock: mlockall: %w", err)
+		return fmt.Errorf("cannot lock memory: mlockall: %w", err)
 	}
 	populateText()
 	return nil
@@ -196,11 +196,11 @@ func Reset() error {
 	var errs []error
 	if policy, _, err := Policy(0); err != nil || policy != unix.SCHED_NORMAL {
 		if err := setScheduler(0, unix.SCHED_NORMAL, 0); err != nil {
-			errs = append(errs, fmt.Errorf("back to SCHED_OTHER: %w", err))
+			errs = append(errs, fmt.Errorf("cannot reset the scheduling policy to SCHED_OTHER: %w", err))
 		}
 	}
 	if err := unix.Setpriority(unix.PRIO_PROCESS, 0, 0); err != nil && !errors.Is(err, unix.EACCES) && !errors.Is(err, unix.EPERM) {
-		errs = append(errs, fmt.Errorf("back to nice 0: %w", err))
+		errs = append(errs, fmt.Errorf("cannot reset the nice value to 0: %w", err))
 	}
 	if err := setOOM(0); err != nil {
 		errs = append(errs, err)
@@ -240,9 +240,9 @@ func setOOM(score int) error {
 	}
 	if err := os.WriteFile(file, []byte(want), 0); err != nil {
 		if errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EPERM) {
-			return fmt.Errorf("OOM score %d refused: needs CAP_SYS_RESOURCE, or OOMScoreAdjust=%d in the unit: %w", score, score, err)
+			return fmt.Errorf("cannot set the OOM score to %d (requires CAP_SYS_RESOURCE, or OOMScoreAdjust=%d in the unit): %w", score, score, err)
 		}
-		return fmt.Errorf("set the OOM score to %d: %w", score, err)
+		return fmt.Errorf("cannot set the OOM score to %d: %w", score, err)
 	}
 	return nil
 }
@@ -250,12 +250,12 @@ func setOOM(score int) error {
 func threads() ([]int, error) {
 	dir, err := os.Open("/proc/self/task")
 	if err != nil {
-		return nil, fmt.Errorf("list the threads of the process: %w", err)
+		return nil, fmt.Errorf("cannot list the threads of the process: %w", err)
 	}
 	defer dir.Close()
 	names, err := dir.Readdirnames(-1)
 	if err != nil {
-		return nil, fmt.Errorf("list the threads of the process: %w", err)
+		return nil, fmt.Errorf("cannot list the threads of the process: %w", err)
 	}
 	tids := make([]int, 0, len(names))
 	for _, n := range names {

@@ -99,7 +99,7 @@ func Start(cfg Config) (*Guard, error) {
 	}
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("start the guard: socketpair: %w", err)
+		return nil, fmt.Errorf("cannot start the guard: socketpair: %w", err)
 	}
 	theirs := os.NewFile(uintptr(fds[1]), "guard")
 	defer theirs.Close()
@@ -107,12 +107,12 @@ func Start(cfg Config) (*Guard, error) {
 	defer ours.Close()
 	conn, err := net.FileConn(ours)
 	if err != nil {
-		return nil, fmt.Errorf("start the guard: %w", err)
+		return nil, fmt.Errorf("cannot start the guard: %w", err)
 	}
 	g := &Guard{log: cfg.Log, conn: conn.(*net.UnixConn), events: cfg.Events, gone: make(chan struct{}), waiting: make(map[uint32]chan answer)}
 	if err := g.spawn(cfg, theirs); err != nil {
 		g.conn.Close()
-		return nil, fmt.Errorf("start the guard: %w", err)
+		return nil, fmt.Errorf("cannot start the guard: %w", err)
 	}
 	g.wg.Go(func() {
 		g.process.Wait()
@@ -122,7 +122,7 @@ func Start(cfg Config) (*Guard, error) {
 		g.process.Kill()
 		g.conn.Close()
 		g.wg.Wait()
-		return nil, fmt.Errorf("start the guard: %w", err)
+		return nil, fmt.Errorf("cannot start the guard: %w", err)
 	}
 	g.wg.Go(g.listen)
 	return g, nil
@@ -154,14 +154,14 @@ func (g *Guard) hello() error {
 	buf := make([]byte, maxMessage)
 	n, err := g.conn.Read(buf)
 	if err != nil {
-		return fmt.Errorf("it did not report for duty: %w", err)
+		return fmt.Errorf("no startup message received: %w", err)
 	}
 	a, err := decodeAnswer(buf[:n])
 	if err != nil || a.kind != kindHello {
-		return fmt.Errorf("it did not report for duty: got kind %d, %v", a.kind, err)
+		return fmt.Errorf("invalid startup message (type %d, error %v)", a.kind, err)
 	}
 	if g.refused = a.text; g.refused != "" {
-		g.log.Info("the guard may be late on a busy machine", "why", g.refused)
+		g.log.Info("the guard may react late when the machine is busy", "why", g.refused)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func (g *Guard) Done() <-chan struct{} { return g.gone }
 func (g *Guard) Add(ctx context.Context, s Service) error {
 	h, err := s.Group.Handles()
 	if err != nil {
-		return fmt.Errorf("guard service %d: %w", s.No, err)
+		return fmt.Errorf("cannot register service %d with the guard: %w", s.No, err)
 	}
 	defer h.Close()
 	files := []*os.File{s.Page, h.Freeze, h.Kill, h.Life}
@@ -259,18 +259,18 @@ func (g *Guard) request(ctx context.Context, kind uint32, no cluster.ServiceNo, 
 	_, _, err = g.conn.WriteMsgUnix(b, rights, nil)
 	runtime.KeepAlive(files)
 	if err != nil {
-		return fmt.Errorf("tell the guard about service %d: %w", no, err)
+		return fmt.Errorf("cannot send a request for service %d to the guard: %w", no, err)
 	}
 	select {
 	case a := <-got:
 		if a.errno != 0 {
-			return fmt.Errorf("the guard refuses service %d: %w", no, unix.Errno(a.errno))
+			return fmt.Errorf("the guard rejected the request for service %d: %w", no, unix.Errno(a.errno))
 		}
 		return nil
 	case <-g.gone:
-		return errors.New("the guard has died")
+		return errors.New("the guard has exited unexpectedly")
 	case <-ctx.Done():
-		return fmt.Errorf("the guard did not report on service %d: %w", no, ctx.Err())
+		return fmt.Errorf("the guard did not respond to the request for service %d: %w", no, ctx.Err())
 	}
 }
 
@@ -284,7 +284,7 @@ func (g *Guard) listen() {
 		}
 		a, err := decodeAnswer(buf[:n])
 		if err != nil {
-			g.log.Error("an answer of the guard was not understood", "error", err)
+			g.log.Error("cannot decode a message from the guard", "error", err)
 			continue
 		}
 		switch a.kind {

@@ -30,7 +30,7 @@ func (g *Guard) UseTracker(ctx context.Context, t *lineage.Tracker) error {
 func (g *Guard) Follow(ctx context.Context, no cluster.ServiceNo, group *cgroup.Group) error {
 	dir, err := os.Open(group.Path())
 	if err != nil {
-		return fmt.Errorf("guard service %d: %w", no, err)
+		return fmt.Errorf("cannot register service %d with the guard: %w", no, err)
 	}
 	defer dir.Close()
 	return g.request(ctx, kindFollow, no, nil, []*os.File{dir})

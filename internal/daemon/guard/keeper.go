@@ -97,14 +97,14 @@ func newKeeper(sock int) (*keeper, error) {
 	k := &keeper{sock: sock}
 	unix.CloseOnExec(sock)
 	if err := unix.SetNonblock(sock, true); err != nil {
-		return nil, fmt.Errorf("its socket (descriptor %d): %w", sock, err)
+		return nil, fmt.Errorf("cannot configure the control socket (descriptor %d): %w", sock, err)
 	}
 	var err error
 	if k.timer, err = unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK); err != nil {
 		return nil, fmt.Errorf("timerfd_create: %w", err)
 	}
 	if k.netlink, err = unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE); err != nil {
-		return nil, fmt.Errorf("netlink socket: %w", err)
+		return nil, fmt.Errorf("cannot open a netlink socket: %w", err)
 	}
 	return k, nil
 }
@@ -277,7 +277,7 @@ func (k *keeper) tell(s *service, what Done, now cluster.Instant, late time.Dura
 	b = strconv.AppendUint(b, uint64(s.no), 10)
 	b = append(b, " epoch "...)
 	b = strconv.AppendUint(b, uint64(s.watch.epoch), 10)
-	b = append(b, ", the daemon has gone, late_us="...)
+	b = append(b, " after the daemon exited, late_us="...)
 	b = strconv.AppendInt(b, int64(late)/1000, 10)
 	b = append(b, " errno="...)
 	b = strconv.AppendInt(b, int64(errno), 10)

@@ -60,7 +60,7 @@ func (d Done) String() string {
 	case Killed:
 		return "killed"
 	case Dropped:
-		return "dropped the addresses of"
+		return "removed the addresses of"
 	case Aborted:
 		return "aborted the volume of"
 	case Hunted:
@@ -81,7 +81,7 @@ type Event struct {
 
 func encodeRequest(kind, seq uint32, no cluster.ServiceNo, netlink [][]byte) ([]byte, error) {
 	if len(netlink) > maxNetlink {
-		return nil, fmt.Errorf("%d addresses of one service: the guard takes at most %d", len(netlink), maxNetlink)
+		return nil, fmt.Errorf("the service has %d addresses, but the guard supports at most %d", len(netlink), maxNetlink)
 	}
 	b := make([]byte, headerLen, 256)
 	order.PutUint32(b[0:], kind)
@@ -90,7 +90,7 @@ func encodeRequest(kind, seq uint32, no cluster.ServiceNo, netlink [][]byte) ([]
 	order.PutUint32(b[12:], uint32(len(netlink)))
 	for _, m := range netlink {
 		if len(m) < unix.NLMSG_HDRLEN || len(m) > maxNetlinkN {
-			return nil, fmt.Errorf("a netlink message of %d bytes: the guard takes %d to %d", len(m), unix.NLMSG_HDRLEN, maxNetlinkN)
+			return nil, fmt.Errorf("the netlink message has %d bytes, but the guard accepts only %d to %d", len(m), unix.NLMSG_HDRLEN, maxNetlinkN)
 		}
 		b = order.AppendUint32(b, uint32(len(m)))
 		b = append(b, m...)
@@ -148,7 +148,7 @@ func putAnswer(b []byte, a answer) []byte {
 
 func decodeAnswer(b []byte) (answer, error) {
 	if len(b) < answerLen {
-		return answer{}, errors.New("a short answer of the guard")
+		return answer{}, errors.New("truncated message from the guard")
 	}
 	return answer{
 		kind: order.Uint32(b[0:]), seq: order.Uint32(b[4:]), no: order.Uint32(b[8:]), errno: order.Uint32(b[12:]),

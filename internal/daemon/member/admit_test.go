@@ -60,8 +60,8 @@ func TestACommandThatCannotBeReadIsAnsweredAndNotCommitted(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		{"nonsense", w, []byte{0xff, 0xff, 0xff, 0xff}, "no message"},
-		{"nonsense at the leader", a, []byte{0xff, 0xff, 0xff, 0xff}, "no message"},
+		{"nonsense", w, []byte{0xff, 0xff, 0xff, 0xff}, "malformed protobuf message"},
+		{"nonsense at the leader", a, []byte{0xff, 0xff, 0xff, 0xff}, "malformed protobuf message"},
 		{"a newer version's command", b, []byte{0xfa, 0x7f, 0x01, 0x00}, "upgrade hanode"},
 		{"a spec of a witness", w, (&state.Command{SpecApply: &state.SpecApply{}}).Encode(), "on a node"},
 	} {

@@ -28,7 +28,7 @@ func arguments(name, advertise string, links, reachedAt []string) (Location, err
 		if netip.MustParseAddrPort(l.Addrs[0]).Addr().String() == absent[0] {
 			flag = "--advertise"
 		}
-		return l, Misuse{Err: fmt.Errorf("%s: %s is no address of this machine, so the daemon cannot listen there: choose one of %s. If %[2]s is its public address behind NAT, add --reached-at %[2]s",
+		return l, Misuse{Err: fmt.Errorf("%s: %s is not an address of this machine, so the daemon cannot listen on it. Available addresses: %s. If %[2]s is this machine's public address behind NAT, add --reached-at %[2]s",
 			flag, absent[0], strings.Join(ownAddresses(), ", "))}
 	}
 	return l, nil
@@ -51,12 +51,12 @@ func parseAddress(flag, s string, port uint16) (netip.AddrPort, error) {
 	if err != nil {
 		a, err := netip.ParseAddr(s)
 		if err != nil {
-			return ap, fmt.Errorf("%s %q: want the IP address, or IP:PORT, by which the other members reach this machine; host names are not supported", flag, s)
+			return ap, fmt.Errorf("invalid %s %q: expected the IP address or IP:PORT at which other members can reach this machine; host names are not supported", flag, s)
 		}
 		ap = netip.AddrPortFrom(a, port)
 	}
 	if a := ap.Addr(); a.IsUnspecified() || a.IsMulticast() || ap.Port() == 0 {
-		return ap, fmt.Errorf("%s %s: want an address of this machine that the other members can reach", flag, s)
+		return ap, fmt.Errorf("invalid %s %s: expected an address of this machine that other members can reach", flag, s)
 	}
 	return ap, nil
 }
@@ -79,7 +79,7 @@ func ownAddresses() []string {
 		}
 	}
 	if len(out) == 0 {
-		return []string{"none (it has no address but loopback)"}
+		return []string{"none except loopback"}
 	}
 	return out
 }

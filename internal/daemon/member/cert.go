@@ -56,7 +56,7 @@ func (m *Member) keepCert(ctx context.Context) error {
 			why = err.Error()
 		}
 		if why != said && why != "" {
-			m.log.Warn("the certificate is not renewed; trying again", "ends", m.identity.Load().Cert.NotAfter, "err", why)
+			m.log.Warn("cannot renew the certificate; retrying", "ends", m.identity.Load().Cert.NotAfter, "err", why)
 		}
 		said = why
 	}
@@ -113,7 +113,7 @@ func (m *Member) renewCert(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if next.Subject != old.Subject {
-		return fmt.Errorf("the new certificate is for %v and not for %v", next.Subject.URI(), old.Subject.URI())
+		return fmt.Errorf("the new certificate is for %v instead of %v", next.Subject.URI(), old.Subject.URI())
 	}
 	if err := next.Replace(m.cfg.Dir.Path); err != nil {
 		return err
@@ -124,7 +124,7 @@ func (m *Member) renewCert(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-var errCannotSign = errors.New("this member does not hold the cluster's authority")
+var errCannotSign = errors.New("this member does not have the cluster's CA key")
 
 // sign makes a certificate of a request, if this member can.
 func (m *Member) sign(request []byte, s pki.Subject, now time.Time) ([]byte, error) {
@@ -148,7 +148,7 @@ func (m *Member) askForCert(ctx context.Context, request []byte) ([]byte, error)
 			}
 		}
 	})
-	errs := []error{errors.New("no node that is heard signs a new certificate")}
+	errs := []error{errors.New("no reachable node could sign a new certificate")}
 	for i := range nodes {
 		der, err := m.askOne(ctx, nodes[i].ID, request)
 		if err == nil {
@@ -197,7 +197,7 @@ func (m *Member) serveRenewals(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return fmt.Errorf("accept requests for certificates: %w", err)
+			return fmt.Errorf("cannot accept certificate requests: %w", err)
 		}
 		wg.Go(func() {
 			defer c.Close()
@@ -215,9 +215,9 @@ func (m *Member) answerRenewal(c net.Conn) renewal {
 	now, unsure := m.mostClocks()
 	switch {
 	case !ok:
-		return renewal{Error: "nobody is known at the other end"}
+		return renewal{Error: "the peer is not authenticated"}
 	case err != nil:
-		return renewal{Error: "the request cannot be read: " + err.Error()}
+		return renewal{Error: "cannot read the request: " + err.Error()}
 	case unsure != nil:
 		return renewal{Error: unsure.Error()}
 	}
@@ -233,12 +233,12 @@ type FewClocks struct{ Told, Members int }
 
 func (e FewClocks) Error() string {
 	if e.Members == 0 {
-		return "it is not known here yet who the members are: see hanode status"
+		return "this node does not have the member list yet; see hanode status"
 	}
-	return fmt.Sprintf("%d of %d members have told what their clocks say, and most of them have to agree: start the others, see hanode status", e.Told, e.Members)
+	return fmt.Sprintf("only %d of %d members have reported their time, and a majority must agree; start the other members and see hanode status", e.Told, e.Members)
 }
 
-var errClocksDiffer = errors.New("the members' clocks do not agree: see the alarm clock")
+var errClocksDiffer = errors.New("the members' clocks do not agree; see the `clock` alarm")
 
 // AgreedTime is the time by which the clocks of most members go; false: there is no majority that agrees, or too few are heard to tell.
 func (m *Member) AgreedTime() (time.Time, bool) {

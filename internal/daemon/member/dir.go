@@ -43,7 +43,7 @@ func parseAddrs(in []string) ([]netip.AddrPort, error) {
 	for _, s := range in {
 		a, err := netip.ParseAddrPort(s)
 		if err != nil {
-			return nil, fmt.Errorf("address %q: want IP:PORT: %w", s, err)
+			return nil, fmt.Errorf("invalid address %q: expected IP:PORT: %w", s, err)
 		}
 		out = append(out, a)
 	}
@@ -83,10 +83,10 @@ func CreateDir(path string, ident Identity, id *pki.Identity, ca *pki.Authority,
 		return err
 	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return fmt.Errorf("make the state directory: %w", err)
+		return fmt.Errorf("cannot create the state directory: %w", err)
 	}
 	if err := os.Chmod(path, 0o700); err != nil {
-		return fmt.Errorf("state directory: %w", err)
+		return fmt.Errorf("cannot set the permissions of the state directory: %w", err)
 	}
 	if ca != nil {
 		if err := ca.Save(path); err != nil {
@@ -113,12 +113,12 @@ func CheckFresh(path string) error {
 	if b, err := os.ReadFile(filepath.Join(path, "identity.json")); err == nil {
 		var have Identity
 		if json.Unmarshal(b, &have) == nil && have.Name != "" {
-			return fmt.Errorf("%s is the state directory of %s in cluster %q already: choose another one with --data, or put it aside", path, have.Name, have.Cluster)
+			return fmt.Errorf("%s is already the state directory of %s in cluster %q; choose a different directory with --data, or move this one away", path, have.Name, have.Cluster)
 		}
-		return fmt.Errorf("%s holds an identity already: choose another directory with --data, or put it aside", path)
+		return fmt.Errorf("%s already contains a member identity; choose a different directory with --data, or move this one away", path)
 	}
 	if _, err := os.Stat(filepath.Join(path, "raft", "raft.db")); err == nil {
-		return fmt.Errorf("%s holds a Raft log without an identity: put it aside, or choose another directory with --data", path)
+		return fmt.Errorf("%s contains a Raft log but no member identity; choose a different directory with --data, or move this one away", path)
 	}
 	return nil
 }
@@ -130,11 +130,11 @@ func OpenDir(path string) (*Dir, error) {
 	v, err := os.ReadFile(filepath.Join(path, "VERSION"))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return nil, fmt.Errorf("%s is not a state directory: make one with hanode init, or join a cluster with hanode join", path)
+		return nil, fmt.Errorf("%s is not a state directory; create a cluster with hanode init, or join one with hanode join", path)
 	case err != nil:
-		return nil, fmt.Errorf("state directory: %w", err)
+		return nil, fmt.Errorf("cannot read the state directory: %w", err)
 	case string(v) != dirVersion:
-		return nil, fmt.Errorf("%s has the format %q and this version knows %q: run the version that wrote it", path, strings.TrimSpace(string(v)), strings.TrimSpace(dirVersion))
+		return nil, fmt.Errorf("%s has format %q, but this version supports %q; run the version that created it", path, strings.TrimSpace(string(v)), strings.TrimSpace(dirVersion))
 	}
 	if err := d.takeLock(); err != nil {
 		return nil, err
@@ -149,14 +149,14 @@ func OpenDir(path string) (*Dir, error) {
 func (d *Dir) takeLock() error {
 	f, err := os.OpenFile(filepath.Join(d.Path, "lock"), os.O_RDWR|os.O_CREATE|syscall.O_CLOEXEC, 0o600)
 	if err != nil {
-		return fmt.Errorf("lock the state directory: %w", err)
+		return fmt.Errorf("cannot lock the state directory: %w", err)
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return fmt.Errorf("%s %w: stop that one first, or choose another directory with --data", d.Path, ErrDaemonRuns)
+			return fmt.Errorf("%s %w; stop that daemon first, or choose a different directory with --data", d.Path, ErrDaemonRuns)
 		}
-		return fmt.Errorf("lock the state directory %s: %w", d.Path, err)
+		return fmt.Errorf("cannot lock the state directory %s: %w", d.Path, err)
 	}
 	d.lock = f
 	return nil
@@ -182,7 +182,7 @@ func (d *Dir) load() error {
 	}
 	d.PKI = id
 	if want, err := d.Identity.ID(); err != nil || id.Subject.ID != want || id.Subject.ClusterID != d.Identity.ClusterID {
-		return fmt.Errorf("%s: the certificate and identity.json name different members: the directory was put together from two; %s", d.Path, joinAnew(d.Path, d.Identity.Name))
+		return fmt.Errorf("%s contains files from two different members (the certificate does not match identity.json); %s", d.Path, joinAnew(d.Path, d.Identity.Name))
 	}
 	switch ca, err := pki.LoadAuthority(d.Path, d.Identity.ClusterID); {
 	case err == nil:
@@ -198,7 +198,7 @@ func (d *Dir) load() error {
 
 // joinAnew is what leads out of a damaged state directory. A copy of its files must never come back: it has forgotten what this member promised.
 func joinAnew(path, name string) string {
-	return fmt.Sprintf("put %s aside and let this machine join as a new member; on another one: hanode member replace %s", path, name)
+	return fmt.Sprintf("move %s away and join this machine as a new member (run hanode member replace %s on another node)", path, name)
 }
 
 // ReadIdentity reads the identity of a state directory that need not be opened. The addresses are those of a pending move, if there is one.
@@ -215,13 +215,13 @@ func ReadIdentity(path string, into *Identity) error {
 func readIdentityFile(path string, into *Identity) error {
 	b, err := os.ReadFile(filepath.Join(path, "identity.json"))
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s is not a state directory: make one with hanode init, or join a cluster with hanode join", path)
+		return fmt.Errorf("%s is not a state directory; create a cluster with hanode init, or join one with hanode join", path)
 	}
 	if err != nil {
-		return fmt.Errorf("state directory: %w", err)
+		return fmt.Errorf("cannot read the state directory: %w", err)
 	}
 	if err := json.Unmarshal(b, into); err != nil || into.ClusterID == "" || into.NodeID == "" {
-		return fmt.Errorf("%s/identity.json is damaged (%v): %s", path, err, joinAnew(path, "NAME"))
+		return fmt.Errorf("%s/identity.json is corrupt (%v); %s", path, err, joinAnew(path, "NAME"))
 	}
 	return nil
 }
@@ -235,12 +235,12 @@ func (d *Dir) nextIncarnation() error {
 		text, sum, ok := strings.Cut(strings.TrimSpace(string(b)), " ")
 		n, err = strconv.ParseUint(text, 10, 64)
 		if err != nil || !ok || sum != checkDigits(text) {
-			return fmt.Errorf("%s is damaged: this member cannot know which of its promises were its last; %s", file, joinAnew(d.Path, d.Identity.Name))
+			return fmt.Errorf("%s is corrupt, so this member cannot determine which lease promises it made last; %s", file, joinAnew(d.Path, d.Identity.Name))
 		}
 	} else if !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("read the incarnation: %w", err)
+		return fmt.Errorf("cannot read the incarnation file: %w", err)
 	} else {
-		return fmt.Errorf("%s is missing although this member has run before: %s", file, joinAnew(d.Path, d.Identity.Name))
+		return fmt.Errorf("%s is missing although this member has run before; %s", file, joinAnew(d.Path, d.Identity.Name))
 	}
 	n++
 	d.Inc = cluster.Incarnation(n)
@@ -250,7 +250,7 @@ func (d *Dir) nextIncarnation() error {
 func writeIncarnation(dir string, n uint64) error {
 	text := strconv.FormatUint(n, 10)
 	if err := pki.WriteSecret(filepath.Join(dir, "incarnation"), []byte(text+" "+checkDigits(text)+"\n")); err != nil {
-		return fmt.Errorf("make this start durable: %w", err)
+		return fmt.Errorf("cannot write the incarnation file: %w", err)
 	}
 	return nil
 }
@@ -267,9 +267,9 @@ func (d *Dir) checkLog() error {
 	if st, err := os.Stat(file); err == nil && st.Size() > 0 {
 		return nil
 	} else if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("look at the Raft log: %w", err)
+		return fmt.Errorf("cannot access the Raft log: %w", err)
 	}
-	return fmt.Errorf("%s is missing or empty although this member has run before: it cannot know how it voted; %s", file, joinAnew(d.Path, d.Identity.Name))
+	return fmt.Errorf("%s is missing or empty although this member has run before, so its record of votes is lost; %s", file, joinAnew(d.Path, d.Identity.Name))
 }
 
 // logBegun remembers that there is a log.
@@ -285,7 +285,7 @@ func (d *Dir) logBegun() error {
 var ErrRemoved = errors.New("removed from the cluster")
 
 // ErrSetBack says that this member's disk or machine was set back: it has forgotten entries of the log and votes, and must not take part again.
-var ErrSetBack = errors.New("set back to an older state")
+var ErrSetBack = errors.New("rolled back to an older state")
 
 const (
 	removedFile = "removed"
@@ -303,12 +303,12 @@ func (d *Dir) wasSetBack() error {
 	if err != nil {
 		return nil // checkLog and the others look again
 	}
-	return fmt.Errorf("%s was %w: %s. %s", d.Identity.Name, ErrSetBack, strings.TrimSpace(string(why)), joinAnew(d.Path, d.Identity.Name))
+	return fmt.Errorf("%s was %w: %s. To recover, %s", d.Identity.Name, ErrSetBack, strings.TrimSpace(string(why)), joinAnew(d.Path, d.Identity.Name))
 }
 
 // markRemoved remembers that the group has taken this member out. The others no longer talk to it, so that it could not hear of it again, and would ask for votes for ever.
 func (d *Dir) markRemoved() error {
-	return pki.WriteSecret(filepath.Join(d.Path, removedFile), []byte("by an order in the cluster's log\n"))
+	return pki.WriteSecret(filepath.Join(d.Path, removedFile), []byte("removed by a command in the cluster log\n"))
 }
 
 func (d *Dir) wasRemoved() bool {
@@ -318,7 +318,7 @@ func (d *Dir) wasRemoved() bool {
 
 // removed tells a person whose member was taken out what leads on.
 func (d *Dir) removed() error {
-	return fmt.Errorf("%s was %w: this daemon ends. To join again, put %s aside and use a new token (hanode token create)", d.Identity.Name, ErrRemoved, d.Path)
+	return fmt.Errorf("%s was %w, so this daemon is exiting. To rejoin, move %s away and join with a new token (hanode token create)", d.Identity.Name, ErrRemoved, d.Path)
 }
 
 // checkDigits is a small checksum (FNV-1a, 32 bits) against torn or flipped digits.
@@ -334,11 +334,11 @@ func bootID() (cluster.BootID, error) {
 	var out cluster.BootID
 	text, err := boottime.BootID()
 	if err != nil {
-		return out, fmt.Errorf("read the boot id: %w", err)
+		return out, fmt.Errorf("cannot read the boot ID: %w", err)
 	}
 	id, err := cluster.ParseNodeID(strings.ReplaceAll(text, "-", ""))
 	if err != nil {
-		return out, fmt.Errorf("read the boot id: %w", err)
+		return out, fmt.Errorf("cannot read the boot ID: %w", err)
 	}
 	return cluster.BootID(id), nil
 }

@@ -17,7 +17,7 @@ func FaultDisk(log *slog.Logger) func() time.Duration {
 	if path == "" {
 		return nil
 	}
-	log.Warn("writes of the Raft log can be delayed from outside: this is for the lab only", FaultDiskEnv, path)
+	log.Warn("fault injection is enabled and can delay writes to the Raft log; use this only for testing", FaultDiskEnv, path)
 	return func() time.Duration {
 		b, err := os.ReadFile(path)
 		if err != nil {

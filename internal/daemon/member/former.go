@@ -27,7 +27,7 @@ func (d *Dir) keepFormer(clusterID string) error {
 	}
 	old, err := pki.LoadIdentity(d.Path)
 	if err != nil {
-		return fmt.Errorf("keep the old cluster's certificate: %w", err)
+		return fmt.Errorf("cannot save the old cluster's certificate: %w", err)
 	}
 	half := into + ".half"
 	if err := errors.Join(os.RemoveAll(half), os.MkdirAll(half, 0o700)); err != nil {
@@ -45,7 +45,7 @@ func (m *Member) openFormer(self link.Peer) {
 	for _, file := range found {
 		id, err := pki.LoadIdentity(filepath.Dir(file))
 		if err != nil || id.Subject.ClusterID == m.ident.ClusterID {
-			m.log.Warn("the members of a former cluster are not told that it was forked", "dir", filepath.Dir(file), "err", err)
+			m.log.Warn("cannot notify the members of the previous cluster that it was forked", "dir", filepath.Dir(file), "err", err)
 			continue
 		}
 		mesh, err := m.ep.AddCluster(link.ClusterIdentity{ClusterID: id.Subject.ClusterID, Self: self, Incarnation: m.cfg.Dir.Inc, Certificate: id.TLS(),
@@ -56,7 +56,7 @@ func (m *Member) openFormer(self link.Peer) {
 				return link.Peer{ID: s.ID, Name: s.Name, Role: s.Role}, err
 			}})
 		if err != nil {
-			m.log.Warn("the members of a former cluster are not told that it was forked", "cluster", id.Subject.ClusterID, "err", err)
+			m.log.Warn("cannot notify the members of the previous cluster that it was forked", "cluster", id.Subject.ClusterID, "err", err)
 			continue
 		}
 		m.former = append(m.former, mesh)

@@ -73,12 +73,12 @@ func originOf(c *decide.Core) origin {
 func mayLink(st *state.State, from origin, token []byte) error {
 	for _, t := range st.Tokens {
 		if bytes.Equal(t.Hash, token) && t.Site != from.Site {
-			return fmt.Errorf("the token invites %s, and this site is called %s: at %s, run hanode site invite %s", t.Site, from.Site, SiteOf(st), from.Site)
+			return fmt.Errorf("the token was issued for site %s, but this site is named %s; at %s, run hanode site invite %s", t.Site, from.Site, SiteOf(st), from.Site)
 		}
 	}
 	for _, m := range st.Members {
 		if role, ok := from.Members[m.Name]; ok && !m.Removed && (role == cluster.RoleNode || m.Role == cluster.RoleNode) {
-			return fmt.Errorf("both sites have a member named %s: a spec names the nodes of both, so replace one of the two under another name", m.Name)
+			return fmt.Errorf("both sites have a member named %s, but names must be unique across sites; replace one of them with a member that has a different name", m.Name)
 		}
 	}
 	return nil
@@ -152,7 +152,7 @@ func (m *Member) admitGuest(ctx context.Context, r link.JoinRequest) (link.JoinA
 	}
 	var from origin
 	if err := json.Unmarshal(r.Data, &from); err != nil {
-		return link.JoinAnswer{}, fmt.Errorf("what the guest says of its site: %w", err)
+		return link.JoinAnswer{}, fmt.Errorf("invalid site information from the remote node: %w", err)
 	}
 	if err := Ask(m, func(c *decide.Core) error { return mayLink(c.State(), from, set.TokenHash) }); err != nil {
 		return link.JoinAnswer{}, err
@@ -208,7 +208,7 @@ func (m *Member) JoinAsGuest(ctx context.Context, t pki.Token) (*pki.Identity, *
 	}
 	h := new(Hosted)
 	if err := json.Unmarshal(a.Data, h); err != nil {
-		return nil, nil, fmt.Errorf("the cluster's answer: %w", err)
+		return nil, nil, fmt.Errorf("invalid response from the cluster: %w", err)
 	}
 	return id, h, nil
 }

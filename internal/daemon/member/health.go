@@ -108,7 +108,7 @@ func (h *health) run(ctx context.Context) error {
 		Peers: h.peers, Health: h.measure, OnChange: h.changed})
 	if err != nil {
 		port.Close()
-		h.m.log.Warn("health is not shared", "err", err)
+		h.m.log.Warn("cannot share health information with other members", "err", err)
 		return nil
 	}
 	h.mu.Lock()
@@ -118,7 +118,7 @@ func (h *health) run(ctx context.Context) error {
 	defer stop()
 	go h.followKeys(rotated, g, keys)
 	if err := g.Run(ctx); err != nil {
-		h.m.log.Warn("health is not shared any more", "err", err)
+		h.m.log.Warn("stopped sharing health information with other members", "err", err)
 	}
 	return nil
 }
@@ -186,7 +186,7 @@ func (h *health) followKeys(ctx context.Context, g *gossip.Gossip, have [][]byte
 			}
 		}
 		if err := errors.Join(errs...); err != nil {
-			h.m.log.Warn("the keys of gossip", "err", err)
+			h.m.log.Warn("cannot update the gossip keys", "err", err)
 		}
 		have = want
 	}

@@ -197,10 +197,10 @@ func (l *loop) carryOut(actions []decide.Action) {
 		case decide.Propose:
 			go l.propose(a)
 		case decide.Kick:
-			l.m.log.Info("taking the lead", "why", a.Why)
+			l.m.log.Info("starting a leader election", "why", a.Why)
 			go l.m.kick()
 		case decide.Transfer:
-			l.m.log.Info("handing over the lead", "to", l.m.core.State().MemberName(a.To), "why", a.Why)
+			l.m.log.Info("transferring leadership", "to", l.m.core.State().MemberName(a.To), "why", a.Why)
 			go l.m.transfer(l.serverID(a.To))
 		case decide.SpecChanged, decide.Joined:
 			l.m.membersChanged()
@@ -312,7 +312,7 @@ func (f machine) Apply(index uint64, data []byte) any {
 	err := f.l.call(func() {
 		cmd, err := state.Decode(data)
 		if state.Nonsense(err) {
-			f.l.m.log.Warn("an entry of the log is no command; every member passes over it", "index", index, "err", err)
+			f.l.m.log.Warn("skipping a log entry that is not a valid command; all members skip it", "index", index, "err", err)
 			out = state.Skipped(index)
 			return
 		}

@@ -25,7 +25,7 @@ func ParseLocation(advertise string, links, reachedAt []string) (Location, error
 		return Location{}, err
 	}
 	if len(reachedAt) > len(addrs) {
-		return Location{}, fmt.Errorf("--reached-at is given %d times for %d addresses: the first one belongs to --advertise, the others to each --link", len(reachedAt), len(addrs))
+		return Location{}, fmt.Errorf("--reached-at was specified %d times for %d addresses; the first value applies to --advertise, and the others apply to each --link in order", len(reachedAt), len(addrs))
 	}
 	l := Location{Addrs: addrStrings(addrs)}
 	for i, s := range reachedAt {
@@ -105,7 +105,7 @@ func (l Location) String() string {
 	var out []string
 	for _, a := range l.Addrs {
 		if public := l.PublicOf(a); public != "" {
-			a += " (reached at " + public + ")"
+			a += " (public address " + public + ")"
 		}
 		out = append(out, a)
 	}
@@ -120,7 +120,7 @@ func (l Location) Parsed() (addrs, public []netip.AddrPort, err error) {
 	for _, s := range l.ReachedAt {
 		var a netip.AddrPort
 		if err := a.UnmarshalText([]byte(s)); err != nil {
-			return nil, nil, fmt.Errorf("public address %q: want IP:PORT: %w", s, err)
+			return nil, nil, fmt.Errorf("invalid public address %q: expected IP:PORT: %w", s, err)
 		}
 		public = append(public, a)
 	}

@@ -47,7 +47,7 @@ func ReadPass(file string) (*Pass, error) {
 	}
 	p := new(Pass)
 	if err := json.Unmarshal(b, p); err != nil || p.ClusterID == "" {
-		return nil, fmt.Errorf("%s is no operator's pass (%v): hanode operator create, on a node, makes one", file, err)
+		return nil, fmt.Errorf("%s is not a valid credential file (%v); create one by running hanode operator create on a node", file, err)
 	}
 	return p, nil
 }
@@ -67,7 +67,7 @@ func (m *Member) MakePass(ctx context.Context, name, role, who string) (*Pass, e
 	}
 	der, err := m.sign(request, sub, now)
 	if errors.Is(err, errCannotSign) {
-		return nil, fmt.Errorf("%w: ask a node that does", err)
+		return nil, fmt.Errorf("%w; run the command on a node that has it", err)
 	}
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (m *Member) MakePass(ctx context.Context, name, role, who string) (*Pass, e
 		}
 	})
 	o, err := m.Commit(ctx, &state.Command{Who: who, OperatorSet: &state.OperatorSet{Operator: state.Operator{ID: id, Name: name, Role: role, Serial: pki.Serial(cert), Until: state.Millis(cert.NotAfter), Who: who}},
-		Decision: &state.Decision{Kind: "operator", OrderedBy: who, Outcome: "done", Sentence: fmt.Sprintf("%s may operate from elsewhere (%s), ordered by %s", name, role, who)}})
+		Decision: &state.Decision{Kind: "operator", OrderedBy: who, Outcome: "done", Sentence: fmt.Sprintf("%s was granted remote access (role %s) by %s", name, role, who)}})
 	return p, errors.Join(err, o.Err())
 }
 
@@ -104,19 +104,19 @@ func PassRefused(err error) bool {
 func (p *Pass) Dial(ctx context.Context) (net.Conn, error) {
 	cas, err := pki.DecodeCerts([]byte(p.CA))
 	if err != nil {
-		return nil, fmt.Errorf("the pass: %w", err)
+		return nil, fmt.Errorf("invalid credential: %w", err)
 	}
 	certs, err := pki.DecodeCerts([]byte(p.Cert))
 	if err != nil {
-		return nil, fmt.Errorf("the pass: %w", err)
+		return nil, fmt.Errorf("invalid credential: %w", err)
 	}
 	key, err := pki.DecodeKey([]byte(p.Key))
 	if err != nil {
-		return nil, fmt.Errorf("the pass: %w", err)
+		return nil, fmt.Errorf("invalid credential: %w", err)
 	}
 	id, err := pki.NewIdentity(certs[0], key, cas)
 	if err != nil {
-		return nil, fmt.Errorf("the pass: %w", err)
+		return nil, fmt.Errorf("invalid credential: %w", err)
 	}
 	var addrs []netip.AddrPort
 	for _, a := range p.Addrs {

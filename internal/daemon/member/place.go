@@ -75,7 +75,7 @@ func (p *place) run(ctx context.Context) error {
 			continue
 		}
 		p.view.Moved = p.m.now()
-		p.m.log.Info("handing over the lead", "to", to, "why", why)
+		p.m.log.Info("transferring leadership", "to", to, "why", why)
 		p.m.transfer(to)
 	}
 }
@@ -224,7 +224,7 @@ func (m *Member) spread(ctx context.Context) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		if _, _, err := m.group.Apply(ctx, nop); err != nil {
-			m.log.Debug("tell the followers what was committed", "err", err)
+			m.log.Debug("cannot notify the other members of the latest commit", "err", err)
 		}
 		cancel()
 	}

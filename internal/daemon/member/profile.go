@@ -39,11 +39,11 @@ func Unfit(t cluster.Timing, f Fitness) string {
 	case !f.Known:
 		return ""
 	case quick && !f.Realtime:
-		return fmt.Sprintf("%s has no real-time scheduling, which profile %s needs: profile normal at best", f.Name, t.Profile)
+		return fmt.Sprintf("%s cannot use real-time scheduling, which profile %s requires; the fastest usable profile is normal", f.Name, t.Profile)
 	case t.Profile == "fastest" && f.Role == cluster.RoleNode && !f.EBPF:
-		return fmt.Sprintf("%s has no eBPF gate, which profile fastest needs: profile fast at best", f.Name)
+		return fmt.Sprintf("%s cannot use the eBPF gate, which profile fastest requires; use profile fast or a slower one", f.Name)
 	case latenessPart*f.Lateness > t.TTL:
-		return fmt.Sprintf("%s is up to %v late (p99.9 of 5 minutes), and a lease of %v allows %v", f.Name, f.Lateness.Round(100*time.Microsecond), t.TTL, t.TTL/latenessPart)
+		return fmt.Sprintf("timers on %s fire up to %v late (p99.9 over 5 minutes), but a lease of %v allows only %v", f.Name, f.Lateness.Round(100*time.Microsecond), t.TTL, t.TTL/latenessPart)
 	}
 	return ""
 }
@@ -55,9 +55,9 @@ func slowFor(t cluster.Timing, f Fitness) string {
 	}
 	switch {
 	case rttPart*f.RTT > t.TTL:
-		return fmt.Sprintf("the round trip to %s takes %v, and a lease of %v allows %v", f.Name, f.RTT.Round(100*time.Microsecond), t.TTL, t.TTL/rttPart)
+		return fmt.Sprintf("the round-trip time to %s is %v, but a lease of %v allows only %v", f.Name, f.RTT.Round(100*time.Microsecond), t.TTL, t.TTL/rttPart)
 	case fsyncPart*f.Fsync > t.TTL:
-		return fmt.Sprintf("the disk of %s takes %v (p99) to make a decision durable, and a lease of %v allows %v", f.Name, f.Fsync.Round(100*time.Microsecond), t.TTL, t.TTL/fsyncPart)
+		return fmt.Sprintf("the disk of %s takes %v (p99) to sync a log entry, but a lease of %v allows only %v", f.Name, f.Fsync.Round(100*time.Microsecond), t.TTL, t.TTL/fsyncPart)
 	}
 	return ""
 }
@@ -91,7 +91,7 @@ func ProfileRemedy(members []Fitness) string {
 	best, _ := Fastest(members)
 	t, err := cluster.Profile(best)
 	if fits(t, err) {
-		return "choose profile " + best + " without a lease of your own, which all members can keep, or auto"
+		return "remove any custom lease and use profile " + best + ", which all members can sustain, or profile auto"
 	}
 	// best is the slowest profile, and even its lease is too short. Twice the minimum leaves room for the next measurement.
 	var lateness time.Duration
@@ -102,7 +102,7 @@ func ProfileRemedy(members []Fitness) string {
 	if err == nil && fits(t.WithLease(lease)) {
 		return fmt.Sprintf("set profile = %q and lease = \"%ds\", or reduce the load on that member", best, lease/time.Second)
 	}
-	return "no lease is long enough. Reduce the load on that member, or give it real-time scheduling"
+	return "no supported lease is long enough. Reduce the load on that member, or enable real-time scheduling on it"
 }
 
 // Fitness is that of every member, as it is known here; round trips are only known to this member.
@@ -221,15 +221,15 @@ func (p *place) pinProfile(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	sentence := fmt.Sprintf("profile auto chose %s, lease %v: every member can keep it", profile, t.TTL)
+	sentence := fmt.Sprintf("profile auto selected %s (lease %v), which every member can sustain", profile, t.TTL)
 	if why != "" {
-		sentence += ", and not a faster one: " + why
+		sentence += "; a faster profile was ruled out because " + why
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	o, err := p.m.Commit(ctx, &state.Command{Who: "policy", Reason: why, Pin: &state.Pin{Profile: profile},
 		Decision: &state.Decision{Kind: "profile", OrderedBy: "policy", Sentence: sentence, Outcome: "done"}})
 	if err != nil || o.Err() != nil {
-		p.m.log.Warn("pin the profile", "profile", profile, "err", err, "refused", o.Err())
+		p.m.log.Warn("cannot save the selected profile", "profile", profile, "err", err, "refused", o.Err())
 	}
 }

@@ -26,10 +26,10 @@ func TestTheFastestProfileIsTheOneThatEveryMemberCanKeep(t *testing.T) {
 		{nil, "fastest", ""},
 		{func(f *Fitness) { f.EBPF = false }, "fast", "eBPF"},
 		{func(f *Fitness) { f.Realtime = false }, "normal", "real-time"},
-		{func(f *Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "b is up to 14ms late"},
+		{func(f *Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14ms late"},
 		{func(f *Fitness) { f.Lateness = 26 * time.Millisecond }, "normal", "26ms"},
 		{func(f *Fitness) { f.Lateness = 400 * time.Millisecond }, "wan", "400ms"},
-		{func(f *Fitness) { f.RTT = 40 * time.Millisecond }, "normal", "round trip to b"},
+		{func(f *Fitness) { f.RTT = 40 * time.Millisecond }, "normal", "round-trip time to b"},
 		{func(f *Fitness) { f.Fsync = 60 * time.Millisecond }, "normal", "disk of b"},
 	} {
 		got, why := Fastest(fit(c.change))
@@ -79,10 +79,10 @@ func TestAutoIsSlowToGetFasterAndQuickerToGetSlower(t *testing.T) {
 
 func TestTheRemedyForARefusedProfileIsOneThatIsAccepted(t *testing.T) {
 	for lateness, want := range map[time.Duration]string{
-		time.Millisecond:       "choose profile normal without a lease",
+		time.Millisecond:       "remove any custom lease and use profile normal",
 		321 * time.Millisecond: `set profile = "wan" and lease = "7s"`,
 		5 * time.Second:        `lease = "60s"`,
-		7 * time.Second:        "no lease is long enough",
+		7 * time.Second:        "no supported lease is long enough",
 	} {
 		if got := ProfileRemedy([]Fitness{{Name: "a", Known: true, Lateness: lateness}}); !strings.Contains(got, want) {
 			t.Errorf("%v late: %q, want %q", lateness, got, want)

@@ -50,7 +50,7 @@ func readMoves(dir string) ([]Move, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be read (%v): remove it, and run the readdress command again", file, err)
+		return nil, fmt.Errorf("cannot read %s (%v); remove it and run the readdress command again", file, err)
 	}
 	return moves, nil
 }
@@ -113,7 +113,7 @@ func (d *Dir) Readdress(to map[string]Location) ([]Move, error) {
 	for _, name := range slices.Sorted(maps.Keys(to)) {
 		i := slices.Index(names, name)
 		if i < 0 {
-			return nil, Misuse{fmt.Errorf("%s knows no member %s: the members of cluster %s are %v", d.Identity.Name, name, d.Identity.Cluster, names)}
+			return nil, Misuse{fmt.Errorf("%s has no record of a member named %s; the members of cluster %s are %v", d.Identity.Name, name, d.Identity.Cluster, names)}
 		}
 		p := members[i]
 		moves = append(slices.DeleteFunc(moves, func(m Move) bool { return m.ID == p.ID }), Move{ID: p.ID, Name: name, From: p.location(), To: to[name]})
@@ -137,7 +137,7 @@ func distinct(all []Move) error {
 				a = public
 			}
 			if other, taken := owner[a]; taken {
-				return fmt.Errorf("%s and %s would both be at %s: give each member its own address", other, m.Name, a)
+				return fmt.Errorf("%s and %s would both have the address %s; each member needs a unique address", other, m.Name, a)
 			}
 			owner[a] = m.Name
 		}
@@ -162,7 +162,7 @@ func (m *Member) settleMoves(ctx context.Context) error {
 		for _, move := range *m.moves.Load() {
 			if err := m.settle(ctx, move); err != nil && ctx.Err() == nil && !warned[move.ID] {
 				warned[move.ID] = true
-				m.log.Warn("a new address is in use, but is not in the cluster's log yet; trying again", "member", move.Name, "address", move.To.String(), "err", err)
+				m.log.Warn("a new address is in use but is not yet recorded in the cluster log; retrying", "member", move.Name, "address", move.To.String(), "err", err)
 			}
 		}
 	}

@@ -73,12 +73,12 @@ func TestAllMembersMoveAndAnOldSnapshotDoesNotBringOldAddressesBack(t *testing.T
 
 func TestWrongAddressesNameTheirFlag(t *testing.T) {
 	for want, args := range map[string][][]string{
-		"--advertise: 192.0.2.1 is no address of this machine": {{"192.0.2.1"}, nil},
-		"--link: 192.0.2.1 is no address of this machine":      {{"127.0.0.1", "192.0.2.1"}, nil},
-		`--reached-at "example.org"`:                           {{"127.0.0.1"}, {"example.org"}},
-		"--reached-at 0.0.0.0":                                 {{"127.0.0.1"}, {"0.0.0.0"}},
-		"--reached-at 2001:db8::1 and":                         {{"127.0.0.1"}, {"2001:db8::1"}},
-		"--reached-at is given 2 times":                        {{"127.0.0.1"}, {"192.0.2.1", "192.0.2.2"}},
+		"--advertise: 192.0.2.1 is not an address of this machine": {{"192.0.2.1"}, nil},
+		"--link: 192.0.2.1 is not an address of this machine":      {{"127.0.0.1", "192.0.2.1"}, nil},
+		`--reached-at "example.org"`:                               {{"127.0.0.1"}, {"example.org"}},
+		"--reached-at 0.0.0.0":                                     {{"127.0.0.1"}, {"0.0.0.0"}},
+		"--reached-at 2001:db8::1 and":                             {{"127.0.0.1"}, {"2001:db8::1"}},
+		"--reached-at was specified 2 times":                       {{"127.0.0.1"}, {"192.0.2.1", "192.0.2.2"}},
 	} {
 		if _, err := arguments("a", args[0][0], args[0][1:], args[1]); !errors.As(err, new(Misuse)) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", args, err, want)

@@ -58,7 +58,7 @@ func FinishRecover(path string) (done bool, err error) {
 		err = json.Unmarshal(b, &o)
 	}
 	if err != nil || o.ClusterID == "" {
-		return false, fmt.Errorf("%s/%s cannot be read (%v): the cluster was not forked; remove the file to leave things as they are, and order it again", path, recoverFile, err)
+		return false, fmt.Errorf("cannot read %s/%s (%v), so the cluster was not forked; remove the file to cancel the recovery, then run the command again", path, recoverFile, err)
 	}
 	d := &Dir{Path: path}
 	if err := d.takeLock(); err != nil {
@@ -66,7 +66,7 @@ func FinishRecover(path string) (done bool, err error) {
 	}
 	defer d.Close()
 	if err := d.recover(&o); err != nil {
-		return false, fmt.Errorf("fork the cluster to this member: %w", err)
+		return false, fmt.Errorf("cannot fork the cluster on this member: %w", err)
 	}
 	return true, nil
 }
@@ -86,8 +86,8 @@ func (d *Dir) recover(o *RecoverOrder) error {
 	}
 	if ident.ClusterID != o.ClusterID {
 		cmd := &state.Command{At: o.At, Who: o.Who, Reason: o.Reason, Fork: &state.Fork{ClusterID: o.ClusterID, Keep: id, Off: o.Off, GossipKey: o.GossipKey},
-			Decision: &state.Decision{Kind: "recover", OrderedBy: o.Who, Reason: o.Reason, To: ident.Name, Outcome: "done", Lost: "what only the other members had",
-				Sentence: fmt.Sprintf("the majority was lost for good: %s forked the cluster to %s", o.Who, ident.Name)}}
+			Decision: &state.Decision{Kind: "recover", OrderedBy: o.Who, Reason: o.Reason, To: ident.Name, Outcome: "done", Lost: "any changes that only the other members had",
+				Sentence: fmt.Sprintf("quorum was permanently lost, so %s forked the cluster on %s", o.Who, ident.Name)}}
 		m := &forkMachine{st: new(state.State)}
 		if err := raft.Recover(raft.Fork{Dir: filepath.Join(d.Path, "raft"), ServerID: cluster.ServerID(ident.Name, id), OldClusterID: ident.ClusterID, NewClusterID: o.ClusterID,
 			FSM: m, Command: cmd.Encode()}); err != nil {
@@ -108,7 +108,7 @@ func (d *Dir) recover(o *RecoverOrder) error {
 			err = pki.WriteSecret(filepath.Join(d.Path, name), b)
 		}
 		if err != nil {
-			return fmt.Errorf("put the new cluster's identity in force: %w", err)
+			return fmt.Errorf("cannot install the new cluster's identity: %w", err)
 		}
 	}
 	if err := d.SavePeers(nil); err != nil {

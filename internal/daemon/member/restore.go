@@ -46,7 +46,7 @@ func readBackup(file string) (*backup, error) {
 	}
 	defer f.Close()
 	bad := func(err error) error {
-		return fmt.Errorf("%s is no whole backup: %w; take another one (hanode backup writes them)", file, err)
+		return fmt.Errorf("%s is not a complete backup: %w; use a different file created by hanode backup", file, err)
 	}
 	z, err := gzip.NewReader(f)
 	if err != nil {
@@ -73,14 +73,14 @@ func readBackup(file string) (*backup, error) {
 	out := new(backup)
 	for _, need := range []string{"backup.json", "state.pb", pki.CAKeyFile, pki.CAFile} {
 		if files[need] == nil {
-			return nil, bad(fmt.Errorf("it has no %s", need))
+			return nil, bad(fmt.Errorf("%s is missing", need))
 		}
 	}
 	if err := json.Unmarshal(files["backup.json"], out); err != nil {
 		return nil, bad(err)
 	}
 	if out.Format != backupFormat {
-		return nil, fmt.Errorf("%s has the format %d and this version reads %d: use the version that wrote it", file, out.Format, backupFormat)
+		return nil, fmt.Errorf("%s has format %d, but this version supports format %d; use the version that created it", file, out.Format, backupFormat)
 	}
 	if out.state, err = state.Restore(files["state.pb"]); err != nil {
 		return nil, bad(err)
@@ -142,7 +142,7 @@ func Restore(o RestoreOptions) (*Identity, *state.Restored, error) {
 	}
 	r := b.state.Restore()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return nil, nil, fmt.Errorf("make the state directory: %w", err)
+		return nil, nil, fmt.Errorf("cannot create the state directory: %w", err)
 	}
 	if err := pki.WriteSecret(filepath.Join(o.Dir, restoredFile), r.Encode()); err != nil {
 		return nil, nil, err
@@ -169,6 +169,6 @@ func (m *Member) restored() (*state.Restored, error) {
 // founded forgets it.
 func (m *Member) founded() {
 	if err := os.Remove(filepath.Join(m.cfg.Dir.Path, restoredFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		m.log.Warn("what was taken over from a backup stays in the state directory", "err", err)
+		m.log.Warn("cannot remove the imported backup data from the state directory", "err", err)
 	}
 }

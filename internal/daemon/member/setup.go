@@ -149,7 +149,7 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 		return nil, err
 	}
 	if t.Role != o.Role {
-		return nil, fmt.Errorf("this token is for a %s: make one with hanode token create --role %s", pki.RoleWord(t.Role), pki.RoleWord(o.Role))
+		return nil, fmt.Errorf("this token is for a %s; create the right one with hanode token create --role %s", pki.RoleWord(t.Role), pki.RoleWord(o.Role))
 	}
 	node, key := pki.NewNodeID(), pki.NewKey()
 	sub := pki.Subject{ClusterID: t.ClusterID, Role: o.Role, Name: o.Name, ID: node}
@@ -174,7 +174,7 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 		a, err = link.RunJoin(ctx, link.Config{Listen: addrs, Log: o.Log}, target, request)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("join as %s: %w", o.Name, err)
+		return nil, fmt.Errorf("cannot join as %s: %w", o.Name, err)
 	}
 	return finishJoin(o, sub, key, a, at)
 }
@@ -182,13 +182,13 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAnswer, at Location) (*Identity, error) {
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
-		return nil, fmt.Errorf("the certificate that the cluster made: %w", err)
+		return nil, fmt.Errorf("the cluster issued an invalid certificate: %w", err)
 	}
 	var cas []*x509.Certificate
 	for _, der := range a.CAs {
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
-			return nil, fmt.Errorf("the cluster's authority: %w", err)
+			return nil, fmt.Errorf("the cluster sent an invalid CA key or certificate: %w", err)
 		}
 		cas = append(cas, c)
 	}
@@ -198,7 +198,7 @@ func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAns
 	}
 	var ad joinAdmitted
 	if err := json.Unmarshal(a.Data, &ad); err != nil {
-		return nil, fmt.Errorf("the cluster's answer: %w", err)
+		return nil, fmt.Errorf("invalid response from the cluster: %w", err)
 	}
 	var ca *pki.Authority
 	if len(ad.CAKey) > 0 {
@@ -215,7 +215,7 @@ func (m *Member) found(ctx context.Context) error {
 	addrs := m.ident.Advertise
 	from, err := m.restored()
 	if err != nil {
-		return fmt.Errorf("what is to be taken over from the backup: %w", err)
+		return fmt.Errorf("cannot read the imported backup data: %w", err)
 	}
 	first, again := from, false
 	if from != nil {
@@ -266,12 +266,12 @@ type Invitation struct {
 
 // sentence says it for the log.
 func (i *Invitation) sentence() string {
-	text := "a token for one " + pki.RoleWord(i.Role) + " was made by " + i.Who
+	text := "a join token for a " + pki.RoleWord(i.Role) + " was created by " + i.Who
 	if i.Site != "" {
-		text = "a node of " + i.Site + " was invited as a guest by " + i.Who
+		text = "a node of site " + i.Site + " was invited as a remote node by " + i.Who
 	}
 	if i.Replace != "" {
-		text += ", to take the place of " + i.Replace
+		text += " to replace " + i.Replace
 	}
 	return text
 }
@@ -280,13 +280,13 @@ func (i *Invitation) sentence() string {
 func (m *Member) MakeToken(ctx context.Context, i Invitation) (pki.Token, uint64, error) {
 	ca := m.cfg.Dir.CA
 	if ca == nil {
-		return pki.Token{}, 0, errors.New("this member cannot sign: make the token on a node that holds the cluster's authority")
+		return pki.Token{}, 0, errors.New("this member cannot sign certificates; create the token on a node that has the cluster's CA key")
 	}
 	if i.TTL <= 0 || i.TTL > 7*24*time.Hour {
-		return pki.Token{}, 0, fmt.Errorf("ttl %v: choose up to 168h", i.TTL)
+		return pki.Token{}, 0, fmt.Errorf("invalid TTL %v: must be greater than 0 and at most 168h", i.TTL)
 	}
 	if (i.Role == cluster.RoleGuest) != (i.Site != "") {
-		return pki.Token{}, 0, errors.New("a guest is invited with the name of its site, and nobody else is: hanode site invite SITE")
+		return pki.Token{}, 0, errors.New("a site name is required for remote nodes and is not allowed for other roles; use hanode site invite SITE")
 	}
 	if err := m.WaitJoined(ctx); err != nil {
 		return pki.Token{}, 0, err
@@ -321,7 +321,7 @@ func (m *Member) WaitJoined(ctx context.Context) error {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
-			return errors.New("this member is not admitted to the group yet: it must reach the leader of a quorum; hanode status gives the cause")
+			return errors.New("this member has not been admitted to the cluster yet, which requires a reachable leader and a quorum; run hanode status to see the cause")
 		}
 	}
 }
@@ -365,19 +365,19 @@ func (m *Member) authorize(ctx context.Context, r link.JoinRequest) error {
 				err = rec.Check(r.Secret, r.Role, r.Name, time.Now())
 			}
 			if have := st.MemberByName(r.Name); err == nil && have != nil && have.ID != r.ID && have.Name != t.Replace {
-				err = fmt.Errorf("a member named %s exists: choose another --name, or make the token with --replace %s", r.Name, r.Name)
+				err = fmt.Errorf("a member named %s already exists; choose a different --name, or create the token with --replace %s", r.Name, r.Name)
 				if r.Role == cluster.RoleGuest {
-					err = fmt.Errorf("both sites have a member named %s: replace one of the two under another name", r.Name)
+					err = fmt.Errorf("both sites have a member named %s; replace one of them with a member that has a different name", r.Name)
 				}
 			}
 			if err == nil && len(r.ReachedAt) > 0 && st.FeatureLevel < state.KnowsMachines {
-				err = fmt.Errorf("--reached-at needs feature level %d, and the cluster has %d: upgrade all members, then run hanode upgrade finish", state.KnowsMachines, st.FeatureLevel)
+				err = fmt.Errorf("--reached-at requires feature level %d, but the cluster is at level %d; upgrade all members, then run hanode upgrade finish", state.KnowsMachines, st.FeatureLevel)
 			}
 			if err == nil && !t.Used && t.Replace != "" {
 				err = mayReplace(c, t.Replace)
 			}
 			if have := st.GuestByName(r.Name); err == nil && have != nil && have.ID != r.ID {
-				err = fmt.Errorf("%s of %s is linked there under that name: choose another name, or, if that node is gone, run there: hanode site remove %[2]s --guest %[1]s", r.Name, have.Site)
+				err = fmt.Errorf("the cluster already has a remote node named %s from site %s; choose a different name or, if that node no longer exists, run this in that cluster: hanode site remove %[2]s --guest %[1]s", r.Name, have.Site)
 			}
 		}
 	})
@@ -385,7 +385,7 @@ func (m *Member) authorize(ctx context.Context, r link.JoinRequest) error {
 		return e
 	}
 	if errors.Is(err, pki.ErrBadToken) {
-		m.log.Warn("a join was refused", "from", r.From, "name", r.Name, "why", err)
+		m.log.Warn("refused a join request", "from", r.From, "name", r.Name, "why", err)
 		return link.ErrBadToken
 	}
 	return err
@@ -402,7 +402,7 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	}
 	var extra joinExtra
 	if err := json.Unmarshal(r.Data, &extra); err != nil {
-		return link.JoinAnswer{}, fmt.Errorf("the joiner's description: %w", err)
+		return link.JoinAnswer{}, fmt.Errorf("invalid description of the joining member: %w", err)
 	}
 	h := pki.HashSecret(r.Secret)
 	mark, err := asked(&r)

@@ -38,9 +38,9 @@ func NotifyOf(ctx context.Context, socket string, members func() []*Member) erro
 	ready, said := false, ""
 	for {
 		joined, alive := turns(members(), every)
-		status := "STATUS=waits for a quorum that admits this member"
+		status := "STATUS=Waiting for a quorum to admit this member"
 		if joined {
-			status = "STATUS=takes part in the cluster"
+			status = "STATUS=Participating in the cluster"
 		}
 		if !ready && alive && answers(socket) {
 			ready = true
@@ -57,7 +57,7 @@ func NotifyOf(ctx context.Context, socket string, members func() []*Member) erro
 		}
 		select {
 		case <-ctx.Done():
-			say(daemon.SdNotifyStopping + "\nSTATUS=handing over")
+			say(daemon.SdNotifyStopping + "\nSTATUS=Handing over and shutting down")
 			return nil
 		case <-t.C:
 			t.Next()

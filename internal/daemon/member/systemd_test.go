@@ -64,7 +64,7 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 			}
 		}
 	}
-	heard("STATUS=waits for a quorum", "READY=1")
+	heard("STATUS=Waiting for a quorum", "READY=1")
 	heard("WATCHDOG=1", "READY=1")
 	api, err := net.Listen("unix", socket)
 	if err != nil {

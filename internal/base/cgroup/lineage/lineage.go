@@ -92,9 +92,9 @@ func Open() (_ *Tracker, err error) {
 // explain replaces the library's long errors with the likely cause.
 func explain(err error) error {
 	if errors.Is(err, unix.EPERM) {
-		return errors.New("eBPF tracing is not permitted (it needs CAP_BPF and CAP_PERFMON)")
+		return errors.New("eBPF tracing is not permitted (requires CAP_BPF and CAP_PERFMON)")
 	}
-	return fmt.Errorf("eBPF tracing is not available (it needs Linux 5.14 with BTF): %w", err)
+	return fmt.Errorf("eBPF tracing is not available (requires Linux 5.14 with BTF): %w", err)
 }
 
 // Close detaches the programs, unless another process holds the Files.
@@ -111,7 +111,7 @@ func (t *Tracker) Close() {
 // Watch starts marking the processes that execute a program in the cgroup with this id, or below it.
 func (t *Tracker) Watch(id uint64) error {
 	if err := t.moves.Update(id, uint64(0), ebpf.UpdateNoExist); err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
-		return fmt.Errorf("watch a cgroup: %w", err)
+		return fmt.Errorf("cannot watch a cgroup: %w", err)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (t *Tracker) Files() (out []*os.File, err error) {
 	for _, l := range t.links {
 		raw, ok := l.(interface{ FD() int })
 		if !ok {
-			return nil, fmt.Errorf("a link of type %T has no descriptor", l)
+			return nil, fmt.Errorf("an eBPF link of type %T has no file descriptor", l)
 		}
 		fds = append(fds, raw.FD())
 	}
@@ -167,7 +167,7 @@ func (t *Tracker) Files() (out []*os.File, err error) {
 			for _, f := range out {
 				f.Close()
 			}
-			return nil, fmt.Errorf("copy an eBPF descriptor: %w", err)
+			return nil, fmt.Errorf("cannot duplicate an eBPF file descriptor: %w", err)
 		}
 		out = append(out, os.NewFile(uintptr(dup), "bpf"))
 	}
