@@ -24,7 +24,7 @@ const (
 func Missing(programs ...string) string {
 	for _, p := range programs {
 		if _, err := os.Stat(p); err != nil {
-			return p + " is not installed (Debian: bind9, bird2, frr)"
+			return p + " is not installed (Debian packages: bind9, bird2, frr)"
 		}
 	}
 	return ""

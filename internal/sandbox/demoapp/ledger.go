@@ -136,9 +136,9 @@ func LedgerMain(args []string, stderr io.Writer) int {
 	l := &Ledger{}
 	fs := flag.NewFlagSet(LedgerCommand, flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	fs.StringVar(&l.Listen, "listen", ":8081", "address and port")
-	fs.StringVar(&l.Dir, "dir", ".", "where the file lies")
-	fs.BoolVar(&l.Sync, "fsync", true, "acknowledge what is synced only")
+	fs.StringVar(&l.Listen, "listen", ":8081", "address and port to listen on")
+	fs.StringVar(&l.Dir, "dir", ".", "directory of the ledger file")
+	fs.BoolVar(&l.Sync, "fsync", true, "sync each entry to disk before acknowledging it")
 	if err := fs.Parse(args); err != nil {
 		return 2
 	}
@@ -234,12 +234,12 @@ func ClerkMain(args []string, stderr io.Writer) int {
 	fs := flag.NewFlagSet(ClerkCommand, flag.ContinueOnError)
 	fs.SetOutput(stderr)
 	fs.StringVar(&k.Target, "target", "", "address and port of the ledger")
-	fs.IntVar(&k.Workers, "workers", 4, "how many enter at once")
-	fs.StringVar(&k.Prefix, "prefix", "e", "of the entries")
-	fs.DurationVar(&k.Patience, "patience", 500*time.Millisecond, "how long an answer is waited for")
-	fs.DurationVar(&k.Every, "every", 0, "pause between two entries of one worker")
-	fs.DurationVar(&lasts, "for", time.Hour, "how long to work")
-	fs.StringVar(&out, "out", "", "file for what was acknowledged")
+	fs.IntVar(&k.Workers, "workers", 4, "number of concurrent writers")
+	fs.StringVar(&k.Prefix, "prefix", "e", "prefix for the entries")
+	fs.DurationVar(&k.Patience, "patience", 500*time.Millisecond, "timeout for each response")
+	fs.DurationVar(&k.Every, "every", 0, "delay between a writer's entries")
+	fs.DurationVar(&lasts, "for", time.Hour, "how long to run")
+	fs.StringVar(&out, "out", "", "file in which to record acknowledged entries")
 	if err := fs.Parse(args); err != nil {
 		return 2
 	}

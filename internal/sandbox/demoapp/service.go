@@ -148,10 +148,10 @@ func Main(args []string, stderr io.Writer) int {
 	s := &Service{Epoch: epoch}
 	fs := flag.NewFlagSet(Command, flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	fs.StringVar(&s.Name, "name", host, "name of the node, the first word of each answer")
-	fs.StringVar(&s.Listen, "listen", ":8080", "address and port")
-	fs.StringVar(&s.PIDFile, "pidfile", "", "file to write the process id to")
-	fs.StringVar(&s.Log, "log", "", "file that gets a line for each answer before it is given")
+	fs.StringVar(&s.Name, "name", host, "node name, sent as the first word of each response")
+	fs.StringVar(&s.Listen, "listen", ":8080", "address and port to listen on")
+	fs.StringVar(&s.PIDFile, "pidfile", "", "file to write the process ID to")
+	fs.StringVar(&s.Log, "log", "", "file to which each response is appended before it is sent")
 	if err := fs.Parse(args); err != nil {
 		return 2
 	}

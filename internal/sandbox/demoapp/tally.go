@@ -101,7 +101,7 @@ func (t *Tally) serve(c net.Conn) {
 		switch word {
 		case "add":
 			if err := t.add(text); err != nil {
-				fmt.Fprintln(os.Stderr, "not counted:", err)
+				fmt.Fprintln(os.Stderr, "request not counted:", err)
 				return // the client is told nothing: it asks again, elsewhere if need be
 			}
 			_, err = fmt.Fprintf(c, "ok %s\n", text)
@@ -120,7 +120,7 @@ func (t *Tally) serve(c net.Conn) {
 func (t *Tally) add(text string) error {
 	cut := strings.LastIndexByte(text, '-')
 	if cut <= 0 || cut > slotName {
-		return errors.New("it wants NAME-NUMBER")
+		return errors.New("expected NAME-NUMBER")
 	}
 	n, err := strconv.ParseUint(text[cut+1:], 10, 64)
 	if err != nil {
@@ -131,7 +131,7 @@ func (t *Tally) add(text string) error {
 	at, known := t.slots[text[:cut]]
 	if !known {
 		if at = len(t.slots) * slotSize; at+slotSize > tallySize {
-			return errors.New("every counter is taken")
+			return errors.New("no free counters")
 		}
 		t.slots[text[:cut]] = at
 	}
@@ -161,8 +161,8 @@ func TallyMain(args []string, stderr io.Writer) int {
 	t := &Tally{}
 	fs := flag.NewFlagSet(TallyCommand, flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	fs.StringVar(&t.Listen, "listen", ":8082", "address and port")
-	fs.StringVar(&t.Region, "region", "tally", "name of the region in the spec")
+	fs.StringVar(&t.Listen, "listen", ":8082", "address and port to listen on")
+	fs.StringVar(&t.Region, "region", "tally", "name of the memory region in the spec")
 	if err := fs.Parse(args); err != nil {
 		return 2
 	}

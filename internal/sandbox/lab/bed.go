@@ -140,7 +140,7 @@ func chooseDir() (string, error) {
 			return "", err
 		}
 	}
-	return "", errors.New("no directory for the lab: set TMPDIR to one outside /run")
+	return "", errors.New("no usable directory for the sandbox; set TMPDIR to a directory outside /run")
 }
 
 // startProbes starts the measuring clients and the plain one.
@@ -191,7 +191,7 @@ func (b *bed) pidOf(host, name string) (int, error) {
 	}
 	var pid int
 	if _, err := fmt.Sscan(string(raw), &pid); err != nil {
-		return 0, fmt.Errorf("pid file %s of host %s: %w", name, host, err)
+		return 0, fmt.Errorf("invalid PID file %s on host %s: %w", name, host, err)
 	}
 	return pid, nil
 }

@@ -148,7 +148,7 @@ func benchHanode(ctx context.Context, cfg Config, faults []Fault, out io.Writer)
 			}
 			usable = err == nil
 			tallies[i].measured(f, m, err, run)
-			fmt.Fprintf(out, "run %d/%d  %-14s outage %6s  gap %6s  dual %5s  after heal %6s  %s\n", run+1, cfg.Runs, f.Name,
+			fmt.Fprintf(out, "run %d/%d  %-14s outage %6s  gap %6s  split brain %5s  recovery gap %6s  %s\n", run+1, cfg.Runs, f.Name,
 				num(m.OutageMS), num(m.GapMS), num(m.DualActiveMS), num(m.AfterHealGapMS), m.Verdict)
 			if len(m.TimeLine) > 0 {
 				fmt.Fprintf(out, "        %s\n", strings.Join(m.TimeLine, "; "))
@@ -183,9 +183,9 @@ func (t *tally) measured(f Fault, m Measurement, err error, run int) {
 }
 
 func printRows(rows []Row, out io.Writer) {
-	fmt.Fprintln(out, "\nMilliseconds, median [min-max] over all runs; a new TCP connection every 5 ms.")
+	fmt.Fprintln(out, "\nTimes are in milliseconds, as median [min-max] over all runs. The client opens a new TCP connection every 5 ms.")
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "FAULT\tPRODUCT\tPROFILE\tRUNS\tOUTAGE\tGAP\tTWO ACTIVES, MAX\tAFTER HEALING, MAX\tPLAIN CLIENT\tFAILED RUNS")
+	fmt.Fprintln(w, "FAULT\tPRODUCT\tPROFILE\tRUNS\tOUTAGE\tGAP\tMAX SPLIT BRAIN\tMAX RECOVERY GAP\tPLAIN CLIENT\tFAILED RUNS")
 	for _, r := range rows {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\t%d\n", r.Fault, r.Peer, r.Profile, r.Runs, r.Outage, r.Gap,
 			num(r.Dual.Max), num(r.AfterHeal.Max), num(r.PlainGap.Median), r.Missed)

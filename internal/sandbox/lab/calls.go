@@ -86,7 +86,7 @@ func holdCalls(ctx context.Context, target, file string) error {
 	}
 	defer f.Close()
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: manyFiles, Max: manyFiles}); err != nil {
-		return fmt.Errorf("%d open files for as many phones: %w", manyFiles, err)
+		return fmt.Errorf("cannot raise the open file limit to %d for the simulated phones: %w", manyFiles, err)
 	}
 	p := &calls.Phones{Address: target, Calls: demoCalls, Every: callsEvery}
 	ended := make(chan struct{})
@@ -161,7 +161,7 @@ func (p *product) startPhones(ctx context.Context) (*phones, error) {
 		case err == nil && a.Calls == demoCalls:
 			return ph, nil
 		case time.Since(begun) > time.Minute:
-			return nil, fmt.Errorf("%d of %d calls are under way after a minute (%v); the phones say: %s", a.Calls, demoCalls, err, h.Tail("phones", 1000))
+			return nil, fmt.Errorf("only %d of %d calls were established after one minute (%v); client output: %s", a.Calls, demoCalls, err, h.Tail("phones", 1000))
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (ph *phones) account() (sum calls.Account, err error) {
 		}
 		var a calls.Account
 		if err := json.Unmarshal([]byte(ph.rest), &a); err != nil {
-			return sum, fmt.Errorf("what the phones wrote: %w", err)
+			return sum, fmt.Errorf("cannot parse the output of the simulated phones: %w", err)
 		}
 		ph.rest = ""
 		sum.Add(a)
@@ -201,14 +201,14 @@ func (ph *phones) stop(ctx context.Context) error {
 // callsTour adds the call server to the running cluster, and lets things happen to it.
 func (s *session) callsTour(ctx context.Context, r *Report, out io.Writer) error {
 	if world.Privileged(s.cfg.Self) != world.Full {
-		r.NotShown = append(r.NotShown, "not root: the call server with replicated memory")
+		r.NotShown = append(r.NotShown, "the call server with replicated memory (requires root)")
 		return nil
 	}
-	fmt.Fprintf(out, "\nNow with replicated memory: a call server, address %s, and %d calls, half over UDP and half over TCP.\n", callsVIP, demoCalls)
+	fmt.Fprintf(out, "\nReplicated memory: a call server at %s handles %d calls, half over UDP and half over TCP.\n", callsVIP, demoCalls)
 	p := s.prod
 	p.more += p.callsSpec()
 	if err := errors.Join(p.apply(ctx), p.await(ctx, callsName, "protected", protectedWithin)); err != nil {
-		return fmt.Errorf("the call server: %w", err)
+		return fmt.Errorf("cannot start the call server: %w", err)
 	}
 	ph, err := p.startPhones(ctx)
 	if err != nil {
@@ -225,11 +225,11 @@ func (s *session) callsTour(ctx context.Context, r *Report, out io.Writer) error
 			return ctx.Err()
 		}
 		if err != nil {
-			m.fail("not measured: %v", err)
+			m.fail("measurement failed: %v", err)
 		}
 		r.Calls = append(r.Calls, m)
 		for _, text := range m.Problems {
-			r.Problems = append(r.Problems, "with calls, "+f.Name+": "+text)
+			r.Problems = append(r.Problems, "replicated memory, "+f.Name+": "+text)
 		}
 		m.print(out)
 		if err != nil {
@@ -282,24 +282,24 @@ func (m *CallsMeasurement) fail(format string, args ...any) {
 
 func (m *CallsMeasurement) judge(f Fault, a calls.Account) {
 	if m.Dropped > 0 {
-		m.fail("%d calls were dropped, the first: %s", m.Dropped, a.Dropped[0])
+		m.fail("%d calls were dropped (first: %s)", m.Dropped, a.Dropped[0])
 	}
 	if m.Backwards > 0 {
-		m.fail("the counters of %d calls went backwards, the first: %s", m.Backwards, a.Back[0])
+		m.fail("the counters of %d calls went backward (first: %s)", m.Backwards, a.Back[0])
 	}
 	if m.Calls != demoCalls {
-		m.fail("%d calls of %d are under way", m.Calls, demoCalls)
+		m.fail("only %d of %d calls are in progress", m.Calls, demoCalls)
 	}
 	if m.Answers < demoCalls {
-		m.fail("%d answers to %d calls: not every call was heard of again", m.Answers, demoCalls)
+		m.fail("only %d responses for %d calls, so some calls did not resume", m.Answers, demoCalls)
 	}
 	if f.Moves && !m.Moved {
-		m.fail("the service did not move")
+		m.fail("the service did not move to the other node")
 	}
 }
 
 func (m CallsMeasurement) print(out io.Writer) {
-	fmt.Fprintf(out, "      %d calls, %d dropped, %d counters backwards; longest silence %s ms, epoch %d to %d\n", m.Calls, m.Dropped, m.Backwards, num(m.GapMS), m.EpochBefore, m.EpochAfter)
+	fmt.Fprintf(out, "      %d calls, %d dropped, %d counters rolled back; longest gap %s ms, epoch %d to %d\n", m.Calls, m.Dropped, m.Backwards, num(m.GapMS), m.EpochBefore, m.EpochAfter)
 	if m.Explanation != "" {
 		fmt.Fprintf(out, "      %s\n", m.Explanation)
 	}
@@ -313,9 +313,9 @@ func (r Report) printCalls(out io.Writer) {
 	if len(r.Calls) == 0 {
 		return
 	}
-	fmt.Fprint(out, "\nWith replicated memory: calls that were under way, and what became of them. Milliseconds.\n\n")
+	fmt.Fprint(out, "\nReplicated memory: effect of each fault on the calls in progress (times in milliseconds).\n\n")
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "FAULT\tCALLS\tDROPPED\tBACKWARDS\tLONGEST SILENCE\tSLOWEST ANSWER\tEPOCH\tVERDICT\tWHAT HANODE SAYS")
+	fmt.Fprintln(w, "FAULT\tCALLS\tDROPPED\tROLLED BACK\tLONGEST GAP\tSLOWEST RESPONSE\tEPOCH\tRESULT\tEXPLANATION")
 	for _, m := range r.Calls {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d to %d\t%s\t%s\n", m.Title, m.Calls, m.Dropped, m.Backwards, num(m.GapMS), num(m.SlowestMS), m.EpochBefore, m.EpochAfter, m.Verdict, clip(m.Explanation, 100))
 	}

@@ -100,7 +100,7 @@ func (k *keeper) pgbench(ctx context.Context, run string, d time.Duration) (a po
 	case err != nil:
 		return a, err
 	case res.Exit != 0:
-		return a, fmt.Errorf("the clients of %s: status %d: %s", ledgerName, res.Exit, firstLines(string(res.Stderr), 6))
+		return a, fmt.Errorf("the clients of %s exited with status %d: %s", ledgerName, res.Exit, firstLines(string(res.Stderr), 6))
 	}
 	return a, json.Unmarshal(res.Stdout, &a)
 }
@@ -137,11 +137,11 @@ func (s *session) dataTour(ctx context.Context, r *Report, out io.Writer) error 
 	if !thisMachine().Root {
 		bin = ""
 	}
-	what := "a ledger (PostgreSQL is not installed)"
+	what := "a simple ledger (because PostgreSQL is not installed)"
 	if bin != "" {
-		what = "PostgreSQL " + filepath.Base(filepath.Dir(bin)) + " under pgbench"
+		what = "PostgreSQL " + filepath.Base(filepath.Dir(bin)) + " under load from pgbench"
 	}
-	fmt.Fprintf(out, "\nNow with data: %s on a replicated volume, address %s.\n", what, ledgerVIP)
+	fmt.Fprintf(out, "\nReplicated volume: %s, at %s.\n", what, ledgerVIP)
 	r.DataService = what
 	p := &keeper{s.prod, bin}
 	if bin == "" {
@@ -150,14 +150,14 @@ func (s *session) dataTour(ctx context.Context, r *Report, out io.Writer) error 
 		p.more += p.dataSpec(bin, "sync-on-fsync")
 	}
 	if err := p.apply(ctx); err != nil {
-		return fmt.Errorf("the service with data: %w", err)
+		return fmt.Errorf("cannot start the service with a replicated volume: %w", err)
 	}
 	if err := p.await(ctx, ledgerName, "protected", 2*time.Minute); err != nil {
 		return err
 	}
 	// A database is made at its first start: nothing breaks before it takes entries.
 	if _, err := p.during(ctx, "first", 2*time.Second, func() error { return nil }); err != nil {
-		return fmt.Errorf("before anything breaks: %w", err)
+		return fmt.Errorf("writes failed before any fault was injected: %w", err)
 	}
 	faults, err := selectFaults(dataFaults, 0)
 	if err != nil {
@@ -174,9 +174,9 @@ func (s *session) dataTour(ctx context.Context, r *Report, out io.Writer) error 
 		}
 		r.Data = append(r.Data, m)
 		for _, text := range m.Problems {
-			r.Problems = append(r.Problems, "with data, "+f.Name+": "+text)
+			r.Problems = append(r.Problems, "replicated volume, "+f.Name+": "+text)
 		}
-		fmt.Fprintf(out, "      %d acknowledged, %d missing, longest wait %s ms, epoch %d to %d\n", m.Acked, len(m.Missing), num(m.GapMS), m.EpochBefore, m.EpochAfter)
+		fmt.Fprintf(out, "      %d writes acknowledged, %d missing; longest wait %s ms, epoch %d to %d\n", m.Acked, len(m.Missing), num(m.GapMS), m.EpochBefore, m.EpochAfter)
 		if m.Explanation != "" {
 			fmt.Fprintf(out, "      %s\n", m.Explanation)
 		}
@@ -222,16 +222,16 @@ func (m *DataMeasurement) judge(f Fault) {
 		m.Problems, m.Verdict = append(m.Problems, fmt.Sprintf(format, args...)), "fail"
 	}
 	if n := len(m.Missing); n > 0 {
-		fail("%d acknowledged entries are missing, the first is %s", n, m.Missing[0])
+		fail("%d acknowledged writes are missing (first: %s)", n, m.Missing[0])
 	}
 	if m.Acked == 0 {
-		fail("nothing was acknowledged: this run shows nothing")
+		fail("no writes were acknowledged, so this run is inconclusive")
 	}
 	if f.Moves && !m.Moved {
-		fail("the service did not move")
+		fail("the service did not move to the other node")
 	}
 	if !f.Moves && m.Moved {
-		fail("the service moved, and there was no need to")
+		fail("the service failed over unnecessarily")
 	}
 }
 
@@ -240,9 +240,9 @@ func (r Report) printData(out io.Writer) {
 	if len(r.Data) == 0 {
 		return
 	}
-	fmt.Fprintf(out, "\nWith data, %s: entries that clients were told are durable, and what became of them.\n\n", r.DataService)
+	fmt.Fprintf(out, "\nReplicated volume, %s: effect of each fault on acknowledged writes (times in milliseconds).\n\n", r.DataService)
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "FAULT\tACKNOWLEDGED\tMISSING\tLONGEST WAIT\tEPOCH\tVERDICT\tWHAT HANODE SAYS")
+	fmt.Fprintln(w, "FAULT\tACKNOWLEDGED\tMISSING\tLONGEST WAIT\tEPOCH\tRESULT\tEXPLANATION")
 	for _, m := range r.Data {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%d to %d\t%s\t%s\n", m.Title, m.Acked, len(m.Missing), num(m.GapMS), m.EpochBefore, m.EpochAfter, m.Verdict, clip(m.Explanation, 100))
 	}

@@ -86,7 +86,7 @@ func (c Config) complete() (Config, error) {
 			return c, err
 		}
 		if _, err := os.Stat(*b); err != nil {
-			return c, fmt.Errorf("the lab needs both programs beside each other, hanode and witness (make build) or hanode-witness (its package): %w", err)
+			return c, fmt.Errorf("the sandbox needs the witness binary in the same directory as hanode, named witness (from make build) or hanode-witness (from its package): %w", err)
 		}
 	}
 	if c.Runs <= 0 {
@@ -104,13 +104,13 @@ func (c Config) prepare() (Config, []string, error) {
 	var not []string
 	switch world.Privileged(c.Self) {
 	case world.Nothing:
-		return c, nil, errors.New("no namespaces may be made here: run it as root")
+		return c, nil, errors.New("this user is not allowed to create namespaces; run the command as root")
 	case world.InUser:
 		if err := world.SettleIn(); err != nil {
 			return c, nil, err
 		}
-		not = append(not, "not root: no real-time scheduling, so the profiles fast and fastest are not shown",
-			"not root: no eBPF gate, the nftables one is shown instead")
+		not = append(not, "the profiles fast and fastest (real-time scheduling requires root)",
+			"the eBPF gate (requires root; the nftables gate was used instead)")
 		if c.Profile == "" {
 			c.Profile = "normal"
 		}
@@ -144,12 +144,12 @@ func Demo(ctx context.Context, cfg Config, out io.Writer) (Report, error) {
 	r := Report{Verdict: "pass", Profile: cfg.Profile, At: begin.UTC(), Machine: thisMachine(), NotShown: not,
 		Faults: []Measurement{}, Problems: []string{}}
 	s := &session{cfg: cfg}
-	fmt.Fprintf(out, "Building two nodes, a witness and three clients; service %s on %s, profile %s.\n", serviceName, VIP, cfg.Profile)
+	fmt.Fprintf(out, "Starting two nodes, a witness and three clients, with service %s at %s and profile %s.\n", serviceName, VIP, cfg.Profile)
 	if err := s.open(ctx); err != nil {
 		return r, errors.Join(err, s.close())
 	}
 	r.NotShown = append(r.NotShown, s.bed.world.Notes()...)
-	fmt.Fprintf(out, "The service is protected after %.1f s. Now things break, one by one.\n\n", time.Since(begin).Seconds())
+	fmt.Fprintf(out, "The service was protected after %.1f s. Injecting faults one at a time.\n\n", time.Since(begin).Seconds())
 	err = s.tour(ctx, faults, &r, out)
 	if err == nil && cfg.Calls {
 		if e := s.callsTour(ctx, &r, out); e != nil {
@@ -179,9 +179,9 @@ func (s *session) tour(ctx context.Context, faults []Fault, r *Report, out io.Wr
 	usable := true
 	for i, f := range faults {
 		if !usable {
-			fmt.Fprintln(out, "The cluster is of no more use; building a new one.")
+			fmt.Fprintln(out, "The cluster did not recover. Starting a new one.")
 			if err := s.renew(ctx); err != nil {
-				r.Problems = append(r.Problems, fmt.Sprintf("a new cluster before %s: %v", f.Name, err))
+				r.Problems = append(r.Problems, fmt.Sprintf("cannot start a new cluster before %s: %v", f.Name, err))
 				return ctx.Err()
 			}
 		}
@@ -192,7 +192,7 @@ func (s *session) tour(ctx context.Context, faults []Fault, r *Report, out io.Wr
 		}
 		usable = err == nil
 		if err != nil && m.Verdict == "" {
-			m.fail("not measured: %v", err)
+			m.fail("measurement failed: %v", err)
 		}
 		r.Faults = append(r.Faults, m)
 		for _, p := range m.Problems {

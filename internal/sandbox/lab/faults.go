@@ -77,7 +77,7 @@ func Faults() []Fault {
 		{Name: "daemon-stopped", Title: "daemon stopped (SIGSTOP)", Moves: true, Watch: watch,
 			inject: func(ctx context.Context, s *scene) error { return s.signalDaemon(ctx, s.active, syscall.SIGSTOP) },
 			heal:   func(ctx context.Context, s *scene) error { return s.signalDaemon(ctx, s.active, syscall.SIGCONT) }},
-		{Name: "node-dead", Title: "node dead", Moves: true, Watch: watch,
+		{Name: "node-dead", Title: "active node down", Moves: true, Watch: watch,
 			inject: func(ctx context.Context, s *scene) error { return s.bed.world.Host(s.active).Die(ctx) },
 			heal:   func(ctx context.Context, s *scene) error { return s.revive(ctx, s.active) }},
 		{Name: "node-isolated", Title: "node isolated", Moves: true, Watch: watch,
@@ -85,10 +85,10 @@ func Faults() []Fault {
 				return s.bed.world.Isolate(ctx, s.active, pinnedOf(s.active)) // that client shows whether it still answers
 			},
 			heal: healNetwork},
-		{Name: "nodes-cut", Title: "nodes cut from each other", Watch: watch,
+		{Name: "nodes-cut", Title: "partition between the nodes", Watch: watch,
 			inject: func(ctx context.Context, s *scene) error { return s.bed.world.Cut(ctx, nodeA, nodeB) },
 			heal:   healNetwork},
-		{Name: "witness-dead", Title: "witness dead", Watch: 7 * time.Second, // the active goes on without it after 5 s
+		{Name: "witness-dead", Title: "witness down", Watch: 7 * time.Second, // the active goes on without it after 5 s
 			inject: func(ctx context.Context, s *scene) error { return s.bed.world.Host(witnessHost).Die(ctx) },
 			heal:   func(ctx context.Context, s *scene) error { return s.revive(ctx, witnessHost) }},
 		{Name: "host-frozen", Title: "host frozen, then thawed", Moves: true, Watch: watch,
@@ -98,7 +98,7 @@ func Faults() []Fault {
 			inject: func(ctx context.Context, s *scene) error {
 				return s.switchover(ctx, cmp.Or(s.service, serviceName), s.active, s.standby)
 			}},
-		{Name: "node-back", Title: "repaired node back", Watch: watch,
+		{Name: "node-back", Title: "repaired node rejoins", Watch: watch,
 			prepare: func(ctx context.Context, s *scene) error {
 				if err := s.bed.world.Host(s.standby).Die(ctx); err != nil {
 					return err
@@ -106,16 +106,16 @@ func Faults() []Fault {
 				return sleep(ctx, 2*time.Second)
 			},
 			inject: func(ctx context.Context, s *scene) error { return s.revive(ctx, s.standby) }},
-		{Name: "none", Title: "nothing happens", Watch: 10 * time.Second},
-		{Name: "cpu-load", Title: "8 busy loops on the active", Watch: 10 * time.Second,
+		{Name: "none", Title: "no fault", Watch: 10 * time.Second},
+		{Name: "cpu-load", Title: "8 busy loops on the active node", Watch: 10 * time.Second,
 			inject: func(ctx context.Context, s *scene) error { return s.bed.hog(ctx, s) },
 			heal: func(ctx context.Context, s *scene) error {
 				return errors.Join(s.bed.signal(ctx, s.active, -s.pid, syscall.SIGKILL), s.bed.world.Favour(true))
 			}},
-		{Name: "node-unplugged", Title: "all cables of the active pulled", Moves: true, Watch: watch,
+		{Name: "node-unplugged", Title: "active node unplugged from all networks", Moves: true, Watch: watch,
 			inject: func(ctx context.Context, s *scene) error { return s.bed.world.Host(s.active).Unplug(ctx) },
 			heal:   func(ctx context.Context, s *scene) error { return s.bed.world.Host(s.active).Plug(ctx) }},
-		{Name: "standby-dead", Title: "standby dead", Watch: watch,
+		{Name: "standby-dead", Title: "standby down", Watch: watch,
 			inject: func(ctx context.Context, s *scene) error { return s.bed.world.Host(s.standby).Die(ctx) },
 			heal:   func(ctx context.Context, s *scene) error { return s.revive(ctx, s.standby) }},
 	}
@@ -167,7 +167,7 @@ func selectFaults(names []string, n int) ([]Fault, error) {
 			for _, f := range all {
 				known = append(known, f.Name)
 			}
-			return nil, fmt.Errorf("no fault %q: choose among %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown fault %q: expected one of %s", name, strings.Join(known, ", "))
 		}
 	}
 	return out, nil

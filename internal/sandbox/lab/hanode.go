@@ -88,7 +88,7 @@ func (p *product) command(ctx context.Context, host string, args ...string) ([]b
 	if res.Exit != 0 {
 		said := strings.TrimSpace(string(res.Stderr) + "\n" + string(res.Stdout))
 		if res.TimedOut {
-			said += " (killed by the lab after " + res.Took.Round(time.Millisecond).String() + ")"
+			said += " (timed out and was killed after " + res.Took.Round(time.Millisecond).String() + ")"
 		}
 		return res.Stdout, &commandError{host: host, args: args, exit: res.Exit, said: said}
 	}
@@ -104,7 +104,7 @@ type commandError struct {
 }
 
 func (e *commandError) Error() string {
-	return fmt.Sprintf("on %s, hanode %s: status %d: %s", e.host, strings.Join(e.args, " "), e.exit, firstLines(e.said, 6))
+	return fmt.Sprintf("on %s, hanode %s exited with status %d: %s", e.host, strings.Join(e.args, " "), e.exit, firstLines(e.said, 6))
 }
 
 func firstLines(s string, n int) string {
@@ -170,10 +170,10 @@ func (p *product) startDaemon(ctx context.Context, host string) error {
 			return nil
 		}
 		if gone := h.Signal(ctx, pid, 0); gone != nil && ctx.Err() == nil {
-			return fmt.Errorf("the daemon of %s has ended; its log ends with: %s", host, h.Tail("daemon", 3000))
+			return fmt.Errorf("the daemon on %s exited; last log output: %s", host, h.Tail("daemon", 3000))
 		}
 		if sleep(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("the daemon of %s does not answer: %w; its log ends with: %s", host, err, h.Tail("daemon", 3000))
+			return fmt.Errorf("the daemon on %s is not responding: %w; last log output: %s", host, err, h.Tail("daemon", 3000))
 		}
 	}
 }
@@ -203,7 +203,7 @@ func (p *product) token(ctx context.Context, role string) (string, error) {
 func tokenIn(out []byte) (string, error) {
 	var any any
 	if err := json.Unmarshal(out, &any); err != nil {
-		return "", fmt.Errorf("token create --json: %w", err)
+		return "", fmt.Errorf("cannot parse the output of token create --json: %w", err)
 	}
 	if t := findText(any, "token"); t != "" {
 		return t, nil
@@ -461,7 +461,7 @@ func (p *product) explainOf(ctx context.Context, what string, hosts ...string) (
 			} `json:"decision"`
 		}
 		if err := json.Unmarshal(out, &e); err != nil {
-			errs = append(errs, fmt.Errorf("explain --json on %s: %w", host, err))
+			errs = append(errs, fmt.Errorf("cannot parse the output of explain --json on %s: %w", host, err))
 			continue
 		}
 		sentence = e.Sentence
@@ -501,7 +501,7 @@ func (p *product) timeLine(ctx context.Context, decision, host string) (out []st
 
 // switchover orders a planned move.
 func (p *product) switchover(ctx context.Context, service, from, to string) error {
-	_, err := p.command(ctx, from, "switchover", service, "--to", to, "--yes", "--timeout", "40s", "--reason", "shown in the lab")
+	_, err := p.command(ctx, from, "switchover", service, "--to", to, "--yes", "--timeout", "40s", "--reason", "demonstration")
 	return err
 }
 

@@ -43,7 +43,7 @@ func Idle(ctx context.Context, cfg Config, d time.Duration, out io.Writer) (rows
 	}
 	s := &session{cfg: cfg}
 	defer func() { err = errors.Join(err, s.close()) }()
-	fmt.Fprintf(out, "Building two nodes and a witness, service %s, profile %s; no client asks it anything.\n", serviceName, cfg.Profile)
+	fmt.Fprintf(out, "Starting two nodes and a witness, with service %s, profile %s and no client traffic.\n", serviceName, cfg.Profile)
 	if err := s.openQuiet(ctx); err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func overIdle(rows []IdleRow) []string {
 	}
 	for _, h := range []string{nodeA, nodeB, witnessHost} {
 		if sums[h] > idleLimit {
-			out = append(out, fmt.Sprintf("%s takes %.2f %% of one core, more than %.0f %%", h, sums[h], idleLimit))
+			out = append(out, fmt.Sprintf("%s uses %.2f%% of one core (limit %.0f%%)", h, sums[h], idleLimit))
 		}
 	}
 	return out
@@ -107,7 +107,7 @@ func overIdle(rows []IdleRow) []string {
 
 func printIdle(rows []IdleRow, out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "\nHOST\tROLE\tPROCESS\tCPU, % OF ONE CORE\tWAKE-UPS/S\tRESIDENT")
+	fmt.Fprintln(w, "\nHOST\tROLE\tPROCESS\tCPU (% OF ONE CORE)\tWAKEUPS/S\tRESIDENT MEMORY")
 	for _, r := range rows {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%.2f\t%.0f\t%.0f MiB\n", r.Host, r.Role, r.Process, r.CPU, r.Wakeups, float64(r.RSSBytes)/(1<<20))
 	}
@@ -201,7 +201,7 @@ func (s *session) openQuiet(ctx context.Context) (err error) {
 	}
 	s.prod = &product{bed: s.bed, hanode: s.cfg.Hanode, witness: s.cfg.Witness, profile: s.cfg.Profile}
 	if err := s.prod.setup(ctx); err != nil {
-		return fmt.Errorf("the cluster did not come up: %w", err)
+		return fmt.Errorf("the cluster did not start: %w", err)
 	}
 	return nil
 }

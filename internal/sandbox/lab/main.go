@@ -14,19 +14,6 @@ import (
 	"time"
 )
 
-const usage = `Shows and measures on this machine what hanode promises, in hosts made of namespaces.
-
-  demo [--faults a,b] [--profile P] [--report FILE] [--json]
-  demo bench [--runs N] [--volume] [--faults a,b] [--profile P] [--out FILE] [--peer keepalived,pacemaker] [--peers-dir DIR] [--json]
-  demo idle [--for D] [--profile P] [--out FILE] [--json]      what each process takes of a CPU while nothing happens
-  demo scale [--services 10,500] [--for D] [--profile P] [--out FILE] [--json]      what many services take, and their takeover
-  demo soak cpu|fsync [--for D] [--profile P] [--out FILE] [--json]      a long load, under which nothing may move
-  demo storm [--for D] [--seed N] [--first N] [--steps N] [--go-on] [--faults a,b] [--out FILE] [--json]      faults at random, with programs that write
-  demo sites [--rows a,b] [--runs N] [--out FILE]      two sites and an arbiter; --help lists the rows
-  demo faults
-
-`
-
 // Among the names of faults, dataWord stands for the service with data, callsWord for the call
 // server, and sitesWord for the loss of a site.
 const dataWord, callsWord, sitesWord = "data", "calls", "sites"
@@ -56,49 +43,47 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		}
 		return 0
 	}
-	soak := ""
-	if len(args) > 1 && args[0] == "soak" {
-		soak, args = args[1], args[1:]
+	soak, load := len(args) > 0 && args[0] == "soak", ""
+	name, usage := "demo", demoUsage
+	if bench || idle || soak {
+		name, usage, args = "demo "+args[0], developerUsage[args[0]], args[1:]
 	}
-	if bench || idle || soak != "" {
-		args = args[1:]
+	if soak && len(args) > 0 && !strings.HasPrefix(args[0], "-") {
+		load, args = args[0], args[1:]
 	}
 	var idleFor time.Duration
 	var cfg Config
 	var file, faults, peers string
 	var asJSON bool
-	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.Usage = func() { fmt.Fprint(stderr, usage); fs.PrintDefaults() }
-	fs.StringVar(&faults, "faults", "", "which, by name, separated by commas (demo faults lists them); data: the service with data; calls: the call server; sites: the loss of a site")
-	fs.StringVar(&cfg.Profile, "profile", "", "fastest, fast, normal, wan or auto; fast for root, else normal")
-	fs.StringVar(&cfg.Hanode, "hanode", "", "the binary under test; this one")
-	fs.StringVar(&cfg.Witness, "witness", "", "the witness's binary; the file witness beside it")
-	fs.StringVar(&cfg.Dir, "dir", "", "directory for the hosts' state, which must not exist; a temporary one")
-	fs.BoolVar(&cfg.Keep, "keep", false, "leave that directory, to read the logs")
-	fs.BoolVar(&asJSON, "json", false, "the result as JSON on stdout, progress on stderr")
+	fs := flag.NewFlagSet(name, flag.ContinueOnError)
+	fs.StringVar(&faults, "faults", "", "comma-separated faults to inject (see hanode demo faults); also accepts data (replicated volume), calls (replicated memory) and sites (loss of a site)")
+	fs.StringVar(&cfg.Profile, "profile", "", "timing profile: fastest, fast, normal, wan or auto (default fast for root, otherwise normal)")
+	fs.StringVar(&cfg.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
+	fs.StringVar(&cfg.Witness, "witness", "", "witness binary to test (default: the one in the same directory as hanode)")
+	fs.StringVar(&cfg.Dir, "dir", "", "directory to create for the state of the simulated hosts (default: a temporary directory)")
+	fs.BoolVar(&cfg.Keep, "keep", false, "keep the state directory and its logs after the run")
+	fs.BoolVar(&asJSON, "json", false, "print the result as JSON on stdout, and progress on stderr")
 	switch {
 	case idle:
-		fs.DurationVar(&idleFor, "for", 20*time.Second, "how long")
-		fs.StringVar(&file, "out", "", "file for the rows")
-	case soak != "":
-		fs.DurationVar(&idleFor, "for", 10*time.Minute, "how long")
-		fs.StringVar(&file, "out", "", "file for the report")
+		fs.DurationVar(&idleFor, "for", 20*time.Second, "duration of the measurement")
+		fs.StringVar(&file, "out", "", "file to write the results to")
+	case soak:
+		fs.DurationVar(&idleFor, "for", 10*time.Minute, "duration of the test")
+		fs.StringVar(&file, "out", "", "file to write the report to")
 	case bench:
-		fs.IntVar(&cfg.Runs, "runs", 5, "of each fault")
-		fs.BoolVar(&cfg.Volume, "volume", false, "the service writes each answer into a replicated volume, in mode sync, before it gives it")
-		fs.StringVar(&file, "out", "", "file for the rows")
-		fs.StringVar(&peers, "peer", "", "others to measure on the same faults: keepalived, pacemaker, with a mode after a colon")
-		fs.StringVar(&cfg.PeersDir, "peers-dir", "", "the directory of their scripts")
+		fs.IntVar(&cfg.Runs, "runs", 5, "number of runs per fault")
+		fs.BoolVar(&cfg.Volume, "volume", false, "write each response to a replicated volume in sync mode before sending it")
+		fs.StringVar(&file, "out", "", "file to write the results to")
+		fs.StringVar(&peers, "peer", "", "other products to measure with the same faults: keepalived or pacemaker, optionally followed by :MODE")
+		fs.StringVar(&cfg.PeersDir, "peers-dir", "", "directory of the scripts that run the other products")
 	default:
-		fs.StringVar(&file, "report", "", "file for the report")
+		fs.StringVar(&file, "report", "", "file to write the report to")
 	}
-	if err := fs.Parse(args); err != nil {
-		return 2
+	if status, ok := parseFlags(fs, args, usage, stdout, stderr); !ok {
+		return status
 	}
-	if fs.NArg() > 0 {
-		fmt.Fprintf(stderr, "demo: %q is not understood\n", fs.Arg(0))
-		fs.Usage()
+	if soak && load == "" {
+		fmt.Fprintln(stderr, "demo soak: missing load type: expected cpu or fsync")
 		return 2
 	}
 	cfg.Peers = words(peers)
@@ -122,8 +107,8 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if idle {
 		return runIdle(ctx, cfg, idleFor, file, asJSON, stdout, stderr, progress)
 	}
-	if soak != "" {
-		return runSoak(ctx, cfg, soak, idleFor, file, asJSON, stdout, stderr, progress)
+	if soak {
+		return runSoak(ctx, cfg, load, idleFor, file, asJSON, stdout, stderr, progress)
 	}
 	if bench {
 		return runBench(ctx, cfg, file, asJSON, stdout, stderr, progress)

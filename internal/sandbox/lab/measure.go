@@ -74,7 +74,7 @@ func (p *product) measure(ctx context.Context, f Fault, lim limits) (m Measureme
 	last, err := p.bed.coll.Await(waiting, client, now, nil)
 	cancel()
 	if err != nil {
-		return m, fmt.Errorf("before %s the service does not answer, though it is said to be protected: %w", f.Name, err)
+		return m, fmt.Errorf("the service is reported as protected but did not respond before fault %s: %w", f.Name, err)
 	}
 	s := &scene{product: p, active: last.Node, standby: otherNode(last.Node)}
 	before, err := p.status(ctx)
@@ -84,7 +84,7 @@ func (p *product) measure(ctx context.Context, f Fault, lim limits) (m Measureme
 	m.EpochBefore = before.epoch()
 	if f.prepare != nil {
 		if err := f.prepare(ctx, s); err != nil {
-			return m, fmt.Errorf("prepare %s: %w", f.Name, err)
+			return m, fmt.Errorf("cannot prepare fault %s: %w", f.Name, err)
 		}
 	}
 	if err := sleep(ctx, 1100*time.Millisecond); err != nil { // the quiet second
@@ -120,7 +120,7 @@ func (p *product) act(ctx context.Context, f Fault, s *scene, m *Measurement) (f
 	fault = probe.Now() // before the injecting command, so that its own time counts
 	if f.inject != nil {
 		if err := f.inject(ctx, s); err != nil {
-			return fault, fault, fmt.Errorf("inject %s: %w", f.Name, err)
+			return fault, fault, fmt.Errorf("cannot inject fault %s: %w", f.Name, err)
 		}
 	}
 	if err := sleep(ctx, fault.Add(f.Watch).Sub(probe.Now())); err != nil {
@@ -132,12 +132,12 @@ func (p *product) act(ctx context.Context, f Fault, s *scene, m *Measurement) (f
 	}
 	var why error
 	if m.Decision, m.Explanation, why = p.explain(ctx, well...); why != nil {
-		m.Explanation = "no explanation: " + why.Error()
+		m.Explanation = "no explanation available: " + why.Error()
 	}
 	if st, err := p.status(ctx, well[0]); err == nil {
 		m.EpochAfter = st.epoch()
 		if m.EpochAfter == m.EpochBefore && m.EpochAfter > 0 {
-			m.Decision, m.Explanation = "", fmt.Sprintf("nothing was moved: %s stays active; %s", st.active(), st.outlook())
+			m.Decision, m.Explanation = "", fmt.Sprintf("no failover: %s is still active; %s", st.active(), st.outlook())
 		} else if m.Decision != "" {
 			m.TimeLine = p.timeLine(ctx, m.Decision, well[0])
 		}
@@ -145,7 +145,7 @@ func (p *product) act(ctx context.Context, f Fault, s *scene, m *Measurement) (f
 	heal = probe.Now()
 	if f.heal != nil {
 		if err := f.heal(ctx, s); err != nil {
-			return fault, heal, fmt.Errorf("heal %s: %w", f.Name, err)
+			return fault, heal, fmt.Errorf("cannot repair fault %s: %w", f.Name, err)
 		}
 	}
 	return fault, heal, nil
@@ -180,30 +180,30 @@ func (m *Measurement) fail(format string, args ...any) {
 func (m *Measurement) judge(f Fault, lim limits) {
 	m.Verdict = "pass"
 	if m.DualActiveMS > 0 {
-		m.fail("two nodes answered at the same time for %.1f ms", m.DualActiveMS)
+		m.fail("split brain: two nodes responded at the same time for %.1f ms", m.DualActiveMS)
 	}
 	if m.StaleAnswers > 0 {
-		m.fail("%d answers came from an epoch that had been succeeded", m.StaleAnswers)
+		m.fail("%d responses came from an outdated epoch", m.StaleAnswers)
 	}
 	switch {
 	case !m.Recovered:
-		m.fail("the service did not answer again before the healing")
+		m.fail("the service did not respond again until the fault was repaired")
 	case f.Moves && !m.Moved:
 		m.fail("%s did not take over", otherNode(m.From))
 	case f.Plan && m.GapMS > ms(lim.planned):
-		m.fail("the gap of the switchover was %.1f ms, more than %v", m.GapMS, lim.planned)
+		m.fail("the switchover interrupted the service for %.1f ms (limit %v)", m.GapMS, lim.planned)
 	case f.Moves && m.OutageMS > ms(lim.outage):
-		m.fail("the outage was %.1f ms, more than %v", m.OutageMS, lim.outage)
+		m.fail("the outage lasted %.1f ms (limit %v)", m.OutageMS, lim.outage)
 	case !f.Moves && m.Moved:
-		m.fail("the service moved to %s, and there was no need to", otherNode(m.From))
+		m.fail("the service failed over to %s unnecessarily", otherNode(m.From))
 	case !f.Moves && m.GapMS > max(ms(lim.still), 2*m.NoiseMS):
-		m.fail("a gap of %.1f ms, more than %v, though nothing had to move", m.GapMS, lim.still)
+		m.fail("the service was interrupted for %.1f ms (limit %v) although no failover was needed", m.GapMS, lim.still)
 	}
 	if f.Moves && m.Moved && m.EpochBefore > 0 && m.EpochAfter <= m.EpochBefore {
-		m.fail("the service moved, but its epoch did not grow: %d, then %d", m.EpochBefore, m.EpochAfter)
+		m.fail("the service moved, but its epoch did not increase (%d before, %d after)", m.EpochBefore, m.EpochAfter)
 	}
 	if m.AfterHealGapMS > max(ms(lim.afterHeal), 2*m.NoiseMS) {
-		m.fail("a gap of %.1f ms after the healing, more than %v", m.AfterHealGapMS, lim.afterHeal)
+		m.fail("the service was interrupted for %.1f ms after the fault was repaired (limit %v)", m.AfterHealGapMS, lim.afterHeal)
 	}
 }
 
@@ -251,7 +251,7 @@ func (s *session) openWith(ctx context.Context, change func(*product)) (err erro
 		change(s.prod)
 	}
 	if err := s.prod.setup(ctx); err != nil {
-		return fmt.Errorf("the cluster did not come up: %w", err)
+		return fmt.Errorf("the cluster did not start: %w", err)
 	}
 	if err := s.bed.startProbes(ctx); err != nil {
 		return err
@@ -259,7 +259,7 @@ func (s *session) openWith(ctx context.Context, change func(*product)) (err erro
 	waiting, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if _, err := s.bed.coll.Await(waiting, client, 0, nil); err != nil {
-		return fmt.Errorf("the cluster is said to be protected, but no client gets an answer from %s:%d: %w", VIP, Port, err)
+		return fmt.Errorf("the service is reported as protected, but clients get no response from %s:%d: %w", VIP, Port, err)
 	}
 	return nil
 }
@@ -277,7 +277,7 @@ func (s *session) close() error {
 func (s *session) renew(ctx context.Context) error {
 	err := s.close()
 	if s.cfg.Keep && s.cfg.Dir != "" {
-		return errors.Join(errors.New("the cluster is left as it is, because its directory was to be kept"), err)
+		return errors.Join(errors.New("the cluster was not replaced because --keep preserves its directory"), err)
 	}
 	return errors.Join(err, s.open(ctx))
 }

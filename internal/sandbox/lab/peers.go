@@ -53,16 +53,16 @@ func parsePeers(cfg Config) ([]peer, error) {
 			}
 			p.script = filepath.Join(cfg.PeersDir, p.script)
 			if _, err := os.Stat(p.script); err != nil {
-				return nil, fmt.Errorf("peer %s: its script is not there (set PEERS_DIR): %w", name, err)
+				return nil, fmt.Errorf("cannot find the script for %s (set PEERS_DIR): %w", name, err)
 			}
 			out, found = append(out, p), true
 		}
 		if !found && name != "hanode" && name != "" {
-			return nil, fmt.Errorf("no peer %q: choose keepalived or pacemaker, with a mode of its script after a colon if wanted", want)
+			return nil, fmt.Errorf("unknown peer %q: expected keepalived or pacemaker, optionally followed by :MODE", want)
 		}
 	}
 	if len(out) > 0 && os.Getuid() != 0 {
-		return nil, errors.New("the peers' scripts install packages and make namespaces: run it as root")
+		return nil, errors.New("--peer requires root, because its scripts install packages and create namespaces")
 	}
 	return out, nil
 }
@@ -74,7 +74,7 @@ func (p peer) bench(ctx context.Context, cfg Config, faults []Fault, out io.Writ
 		if theirs := p.faults[f.Name]; theirs != "" {
 			args = append(args, theirs)
 		} else {
-			fmt.Fprintf(out, "%s has no fault like %s\n", p.name, f.Name)
+			fmt.Fprintf(out, "%s has no equivalent of fault %s\n", p.name, f.Name)
 		}
 	}
 	if len(args) == 3 {
@@ -166,7 +166,7 @@ func (p peer) rows(raw io.Reader, faults []Fault) ([]Row, error) {
 			l := seen[fault][run]
 			if l["SETUP-FAILED"] != "" {
 				t.row.Missed++
-				t.problem("%s: the lab did not come up", run)
+				t.problem("%s: the test cluster did not start", run)
 				continue
 			}
 			t.add(peerSample(l, seen["heal_"+fault][run]))

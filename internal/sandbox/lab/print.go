@@ -8,7 +8,7 @@ import (
 )
 
 func (m Measurement) printShort(out io.Writer) {
-	fmt.Fprintf(out, "      outage %s ms, gap %s ms, two actives %s ms, epoch %s\n", num(m.OutageMS), num(m.GapMS), num(m.DualActiveMS), m.epochs())
+	fmt.Fprintf(out, "      outage %s ms, longest gap %s ms, split brain %s ms, epoch %s\n", num(m.OutageMS), num(m.GapMS), num(m.DualActiveMS), m.epochs())
 	if m.Explanation != "" {
 		fmt.Fprintf(out, "      %s\n", m.Explanation)
 	}
@@ -38,7 +38,7 @@ func (r Report) print(out io.Writer) {
 	r.printData(out)
 	r.printSites(out)
 	if len(r.NotShown) > 0 {
-		fmt.Fprintln(out, "\nNot shown on this machine:")
+		fmt.Fprintln(out, "\nNot demonstrated on this machine:")
 		for _, n := range r.NotShown {
 			fmt.Fprintln(out, "  -", n)
 		}
@@ -49,16 +49,18 @@ func (r Report) print(out io.Writer) {
 			fmt.Fprintln(out, "  -", p)
 		}
 	}
-	fmt.Fprintf(out, "\nVerdict: %s\n", strings.ToUpper(r.Verdict))
+	fmt.Fprintf(out, "\nResult: %s\n", strings.ToUpper(r.Verdict))
 }
 
 func (r Report) printFaults(out io.Writer) {
 	if len(r.Faults) == 0 {
 		return
 	}
-	fmt.Fprintf(out, "\nAs the client saw it (a new connection every 5 ms), in milliseconds; profile %s, Linux %s, %d CPUs.\n\n", r.Profile, r.Machine.Kernel, r.Machine.CPUs)
+	fmt.Fprintf(out, "\nResults measured by a client that connects every 5 ms (times in milliseconds; profile %s, Linux %s, %d CPUs).\n", r.Profile, r.Machine.Kernel, r.Machine.CPUs)
+	fmt.Fprint(out, "OUTAGE is the time from the fault until the service responds again. GAP is the longest time without a response.\n"+
+		"SPLIT BRAIN is how long both nodes responded at once. RECOVERY GAP is the longest gap after the fault was repaired.\n\n")
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "FAULT\tOUTAGE\tGAP\tTWO ACTIVES\tAFTER HEALING\tEPOCH\tVERDICT\tWHAT HANODE SAYS")
+	fmt.Fprintln(w, "FAULT\tOUTAGE\tGAP\tSPLIT BRAIN\tRECOVERY GAP\tEPOCH\tRESULT\tEXPLANATION")
 	for _, m := range r.Faults {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Title, num(m.OutageMS), num(m.GapMS), num(m.DualActiveMS),
 			num(m.AfterHealGapMS), m.epochs(), m.Verdict, clip(m.Explanation, 110))

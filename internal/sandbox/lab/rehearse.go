@@ -54,10 +54,10 @@ func Rehearse(ctx context.Context, c Trial, service, node string) (r Rehearsal, 
 		return r, nil
 	}
 	if len(sv.Volumes) > 0 {
-		r.Left = append(r.Left, "its volumes are empty here: a program that wants its data ends")
+		r.Left = append(r.Left, "the volumes are empty in this trial, so a program that needs its data will exit")
 	}
 	if len(sv.Memories) > 0 {
-		r.Left = append(r.Left, "its regions of memory are empty here")
+		r.Left = append(r.Left, "the memory regions are empty in this trial")
 	}
 	t := &tryout{Trial: c, spec: s, nets: networksOf(s), members: []trialMember{{name: node, host: "h1", node: true, address: "198.18.255.1"}}, report: TrialReport{StandIns: map[string]string{}}}
 	t.Out = io.Discard

@@ -98,7 +98,7 @@ func Scale(ctx context.Context, cfg Config, sizes []int, d time.Duration, out io
 		return nil, err
 	}
 	for _, n := range sizes {
-		fmt.Fprintf(out, "Building two nodes and a witness with %d services, profile %s.\n", n, cfg.Profile)
+		fmt.Fprintf(out, "Starting two nodes and a witness, with %d services and profile %s.\n", n, cfg.Profile)
 		row, err := scaleOne(ctx, cfg, n, d, out)
 		if err != nil {
 			return rows, fmt.Errorf("with %d services: %w", n, err)
@@ -133,7 +133,7 @@ func scaleOne(ctx context.Context, cfg Config, n int, d time.Duration, out io.Wr
 	if row.ActiveMS, err = p.applyScale(ctx, n, 0); err != nil {
 		return row, err
 	}
-	fmt.Fprintf(out, "  all are active after %s ms\n", num(row.ActiveMS))
+	fmt.Fprintf(out, "  all services were active after %s ms\n", num(row.ActiveMS))
 	if err := sleep(ctx, settle); err != nil {
 		return row, err
 	}
@@ -153,7 +153,7 @@ func scaleOne(ctx context.Context, cfg Config, n int, d time.Duration, out io.Wr
 	if err := p.checkCost(ctx, &row, rest, d); err != nil {
 		return row, err
 	}
-	fmt.Fprintf(out, "  %s, the active node, dies\n", nodeA)
+	fmt.Fprintf(out, "  powering off %s, the active node\n", nodeA)
 	if err := p.scaleTakeover(ctx, &row, heard); err != nil {
 		return row, err
 	}
@@ -192,7 +192,7 @@ func (p *product) awaitAll(ctx context.Context, n int, host string) (st status, 
 			}
 		}
 		if sleep(ctx, 100*time.Millisecond) != nil {
-			return st, fmt.Errorf("%d of %d services are active after %v (%w)", active, n, scaleWithin, errors.Join(err, ctx.Err()))
+			return st, fmt.Errorf("only %d of %d services are active after %v (%w)", active, n, scaleWithin, errors.Join(err, ctx.Err()))
 		}
 	}
 }
@@ -358,25 +358,25 @@ func startOf(dir string) cluster.Instant {
 func (r *ScaleRow) judge() {
 	bad := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }
 	if r.Missing > 0 {
-		bad("%d services were not taken over", r.Missing)
+		bad("%d services did not fail over", r.Missing)
 	}
 	if most := r.LeaseMS + ms(scaleTakeover); r.LastMS > most {
-		bad("the last service was back after %s ms, more than %s", num(r.LastMS), num(most))
+		bad("the last service recovered after %s ms (limit %s ms)", num(r.LastMS), num(most))
 	}
 	for _, h := range r.Hosts {
 		if h.CPU > scaleCPU {
-			bad("%s takes %.1f %% of one core at rest, more than %.0f %%", h.Host, h.CPU, scaleCPU)
+			bad("%s uses %.1f%% of one core when idle (limit %.0f%%)", h.Host, h.CPU, scaleCPU)
 		}
 	}
 	if r.CheckMS > scaleCheck {
-		bad("an exec check takes %.2f ms beyond its program, more than %.0f ms", r.CheckMS, scaleCheck)
+		bad("an exec check adds %.2f ms of overhead (limit %.0f ms)", r.CheckMS, scaleCheck)
 	}
 }
 
 func printScale(rows []ScaleRow, out io.Writer) {
-	fmt.Fprintln(out, "\nMilliseconds; CPU at rest in percent of one core, memory resident: active, standby, witness.")
+	fmt.Fprintln(out, "\nTimes are in milliseconds. Idle CPU (percent of one core) and resident memory are listed for the active node, standby and witness.")
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "SERVICES\tPROFILE\tALL ACTIVE\tTAKEOVER: FIRST\tMEDIAN\tLAST\tCPU AT REST\tMEMORY\tSTATUS\tEXEC CHECK, CPU\tITS PROGRAM")
+	fmt.Fprintln(w, "SERVICES\tPROFILE\tALL ACTIVE\tFAILOVER: FIRST\tMEDIAN\tLAST\tIDLE CPU\tMEMORY\tSTATUS\tEXEC CHECK CPU\tPROGRAM CPU")
 	for _, r := range rows {
 		var cpu, rss []string
 		for _, h := range r.Hosts {
@@ -401,24 +401,23 @@ func runScale(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	var asJSON bool
 	var d time.Duration
 	fs := flag.NewFlagSet("demo scale", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.StringVar(&sizes, "services", "10,500", "how many, one cluster for each number")
-	fs.DurationVar(&d, "for", 10*time.Second, "how long an idle cluster is measured")
-	fs.StringVar(&cfg.Profile, "profile", "", "fastest, fast, normal or wan; normal")
-	fs.BoolVar(&cfg.Hot, "hot", false, "the processes run on the standby too")
-	fs.StringVar(&cfg.Hanode, "hanode", "", "the binary under test; this one")
-	fs.StringVar(&cfg.Dir, "dir", "", "directory for the hosts' state, which must not exist; a temporary one")
-	fs.BoolVar(&cfg.Keep, "keep", false, "leave that directory, to read the logs")
-	fs.StringVar(&file, "out", "", "file for the rows")
-	fs.BoolVar(&asJSON, "json", false, "the result as JSON on stdout, progress on stderr")
-	if err := fs.Parse(args); err != nil {
-		return 2
+	fs.StringVar(&sizes, "services", "10,500", "comma-separated numbers of services; each is measured in a separate cluster")
+	fs.DurationVar(&d, "for", 10*time.Second, "how long to measure the idle cluster")
+	fs.StringVar(&cfg.Profile, "profile", "", "timing profile: fastest, fast, normal or wan (default normal)")
+	fs.BoolVar(&cfg.Hot, "hot", false, "run the processes as hot standbys")
+	fs.StringVar(&cfg.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
+	fs.StringVar(&cfg.Dir, "dir", "", "directory to create for the state of the simulated hosts (default: a temporary directory)")
+	fs.BoolVar(&cfg.Keep, "keep", false, "keep the state directory and its logs after the run")
+	fs.StringVar(&file, "out", "", "file to write the results to")
+	fs.BoolVar(&asJSON, "json", false, "print the result as JSON on stdout, and progress on stderr")
+	if status, ok := parseFlags(fs, args, developerUsage["scale"], stdout, stderr); !ok {
+		return status
 	}
 	var counts []int
 	for _, w := range words(sizes) {
 		n, err := strconv.Atoi(w)
 		if err != nil || n < 1 || n > cluster.MaxServices {
-			fmt.Fprintf(stderr, "demo scale: --services %s: choose 1 to %d\n", w, cluster.MaxServices)
+			fmt.Fprintf(stderr, "demo scale: invalid --services value %s: must be between 1 and %d\n", w, cluster.MaxServices)
 			return 2
 		}
 		counts = append(counts, n)

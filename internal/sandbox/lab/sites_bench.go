@@ -39,32 +39,28 @@ type siteBench struct {
 func runSites(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	b, all := &siteBench{progress: stdout, file: io.Discard}, append([]*siteRow{quietRow}, siteRows()...)
 	fs := flag.NewFlagSet("demo sites", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.Usage = func() {
-		fmt.Fprintf(stderr, "Measures two sites and an arbiter. Ends with status 1 if a promise is broken or a target missed.\n\n%-13s %s\n", "ROW", "GROUP")
-		for _, row := range all {
-			fmt.Fprintf(stderr, "%-13s %-10s %s\n", row.name, row.stage.group, row.title)
-		}
-		fs.PrintDefaults()
+	usage := developerUsage[sitesWord] + fmt.Sprintf("\nScenarios:\n  %-13s %-10s %s\n", "ROW", "GROUP", "DESCRIPTION")
+	for _, row := range all {
+		usage += fmt.Sprintf("  %-13s %-10s %s\n", row.name, row.stage.group, row.title)
 	}
-	names := fs.String("rows", "", "rows or groups, separated by commas; all")
-	out := fs.String("out", "", "file that gets a line of JSON after each run")
-	fs.IntVar(&b.Runs, "runs", 20, "of each row")
-	fs.IntVar(&b.first, "first", 1, "number of the first run, which is the seed of its chances")
-	fs.IntVar(&b.worlds, "worlds", 0, "how many run side by side; 2 to 5, by the row")
-	fs.Int64Var(&b.mib, "mib", 1024, "what is written before a failback")
-	fs.BoolVar(&b.postgres, "postgres", true, "PostgreSQL under pgbench goes through each run too")
-	fs.BoolVar(&b.farPair, "pair", false, "lyon has two nodes and a witness, instead of one node")
-	fs.StringVar(&b.released, "released", "", "directory with hanode and witness of a release without sites")
-	fs.StringVar(&b.Profile, "profile", "", "fast for the group local, else normal")
-	fs.StringVar(&b.Hanode, "hanode", "", "the binary under test; this one")
-	fs.BoolVar(&b.Keep, "keep", false, "leave the directory of each world in which a run failed")
-	if fs.Parse(args) != nil {
-		return 2
+	names := fs.String("rows", "", "comma-separated rows (scenarios) or groups to run (default: all)")
+	out := fs.String("out", "", "file to which a line of JSON is written after each run")
+	fs.IntVar(&b.Runs, "runs", 20, "number of runs per row")
+	fs.IntVar(&b.first, "first", 1, "number of the first run, which is also its random seed")
+	fs.IntVar(&b.worlds, "worlds", 0, "number of sandboxes to run in parallel (default: 2 to 5, depending on the row)")
+	fs.Int64Var(&b.mib, "mib", 1024, "amount of data to write before a failback, in MiB")
+	fs.BoolVar(&b.postgres, "postgres", true, "also run PostgreSQL under load from pgbench")
+	fs.BoolVar(&b.farPair, "pair", false, "give the site lyon two nodes and a witness instead of one node")
+	fs.StringVar(&b.released, "released", "", "directory with the hanode and witness binaries of a release that predates sites")
+	fs.StringVar(&b.Profile, "profile", "", "timing profile (default fast for the group local, otherwise normal)")
+	fs.StringVar(&b.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
+	fs.BoolVar(&b.Keep, "keep", false, "keep the directory of each sandbox in which a run failed")
+	if status, ok := parseFlags(fs, args, usage, stdout, stderr); !ok {
+		return status
 	}
 	rows, err := chooseRows(all, words(*names))
-	if err == nil && (fs.NArg() > 0 || b.Runs < 1 || b.worlds < 0 || b.mib < 1) {
-		err = errors.New("it takes flags only, and their numbers are 1 or more")
+	if err == nil && (b.Runs < 1 || b.worlds < 0 || b.mib < 1) {
+		err = errors.New("--runs and --mib must be at least 1, and --worlds must not be negative")
 	}
 	if err = cmp.Or(err, b.check(rows)); err != nil {
 		fmt.Fprintln(stderr, "demo sites:", err)
@@ -89,14 +85,14 @@ func runSites(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	if !passed || b.fileErr != nil {
 		verdict, status = "FAIL", 1
 	}
-	fmt.Fprintf(stdout, "\nVerdict after %v: %s\n", time.Since(begin).Round(time.Second), verdict)
+	fmt.Fprintf(stdout, "\nResult after %v: %s\n", time.Since(begin).Round(time.Second), verdict)
 	return status
 }
 
 func chooseRows(all []*siteRow, names []string) ([]*siteRow, error) {
 	for _, name := range names {
 		if !slices.ContainsFunc(all, func(r *siteRow) bool { return r.name == name || r.stage.group == name }) {
-			return nil, fmt.Errorf("there is no row %q: --help lists them", name)
+			return nil, fmt.Errorf("unknown row %q; see --help for the list", name)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(r *siteRow) bool {
@@ -111,13 +107,13 @@ func (b *siteBench) check(rows []*siteRow) (err error) {
 	}
 	switch missing := daemons.Missing(daemons.NamedProgram, daemons.BIRDProgram); {
 	case world.Privileged(b.Self) != world.Full:
-		return errors.New("run it as root")
+		return errors.New("this command must be run as root")
 	case b.postgres && postgres.Find() == "":
-		return errors.New("there is no PostgreSQL: install it, or give --postgres=false")
+		return errors.New("PostgreSQL is not installed; install it, or use --postgres=false")
 	case missing != "" && slices.ContainsFunc(rows, func(r *siteRow) bool { return r.stage.names }):
-		return errors.New(missing + ": install it, or choose --rows without names")
+		return errors.New(missing + "; install it, or use --rows to skip the row \"names\"")
 	case b.released == "" && slices.Contains(rows, quietRow):
-		return errors.New("the row no-sites needs --released DIR: give that, or choose other --rows")
+		return errors.New("the row no-sites requires --released DIR; specify it, or use --rows to skip that row")
 	}
 	var machine unix.Sysinfo_t
 	if err := unix.Sysinfo(&machine); err != nil {
@@ -126,7 +122,7 @@ func (b *siteBench) check(rows []*siteRow) (err error) {
 	for _, row := range rows { // three copies and their journals lie in memory
 		needs, has := 8*b.mib*int64(cmp.Or(b.worlds, row.stage.worlds)), int64(machine.Totalram)*int64(machine.Unit)>>20
 		if strings.HasPrefix(row.name, "failback") && needs > has*3/4 {
-			return fmt.Errorf("the row %s needs %d of this machine's %d MiB of memory: give --worlds 1, or a smaller --mib", row.name, needs, has)
+			return fmt.Errorf("the row %s needs %d MiB of this machine's %d MiB of memory; use --worlds 1 or a smaller --mib", row.name, needs, has)
 		}
 	}
 	b.released, err = filepath.Abs(b.released)
@@ -187,7 +183,7 @@ func (b *siteBench) inOneWorld(ctx context.Context, job siteJob, jobs <-chan sit
 			break
 		}
 		if failed = len(r.Problems) > 0; failed && b.Keep && w.bed != nil {
-			r.fail("its logs are in %s", w.bed.world.Dir())
+			r.fail("the logs are in %s", w.bed.world.Dir())
 		}
 		if b.record(r); failed {
 			break
@@ -198,7 +194,7 @@ func (b *siteBench) inOneWorld(ctx context.Context, job siteJob, jobs <-chan sit
 		err = errors.Join(err, world.RemoveAll(w.bed.world.Dir()))
 	}
 	if err != nil {
-		fmt.Fprintln(b.progress, "A world was not cleared away:", err)
+		fmt.Fprintln(b.progress, "Cannot clean up a sandbox:", err)
 	}
 	return cameUp
 }
@@ -214,11 +210,11 @@ func (b *siteBench) record(r SiteRun) {
 // sitesAct is the last act of the demonstration.
 func sitesAct(ctx context.Context, cfg Config, r *Report, out io.Writer) {
 	if world.Privileged(cfg.Self) != world.Full {
-		r.NotShown = append(r.NotShown, "not root: the loss of a whole site")
+		r.NotShown = append(r.NotShown, "the loss of a whole site (requires root)")
 		return
 	}
-	fmt.Fprintf(out, "\nNow two sites, paris and lyon, 50 ms apart, and an arbiter. All of paris dies under 2 MB/s of writes.\n"+
-		"lyon may take over after %v (site_timeout); then paris returns and gets the services back.\n", shortTicket)
+	fmt.Fprintf(out, "\nDisaster recovery: two sites, paris and lyon, are 50 ms apart and share an arbiter. All of paris fails during 2 MB/s of writes.\n"+
+		"The services fail over to lyon after %v (site_timeout). Then paris recovers, and they fail back.\n", shortTicket)
 	b := &siteBench{Config: cfg, first: 1, postgres: postgres.Find() != "", progress: out, file: io.Discard}
 	b.Runs = 1
 	stage := &siteStage{worlds: 1, siteSetting: siteSetting{ticket: shortTicket, writes: 10 * time.Millisecond}}

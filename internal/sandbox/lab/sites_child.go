@@ -69,7 +69,7 @@ func awaitName(server, name, address string) (err error) {
 				return nil
 			}
 		}
-		err = fmt.Errorf("the answer is %v", got.Answer)
+		err = fmt.Errorf("the response was %v", got.Answer)
 	}
-	return fmt.Errorf("%s has not become %s: %w", name, address, err)
+	return fmt.Errorf("%s does not resolve to %s: %w", name, address, err)
 }

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -10,10 +11,26 @@ import (
 
 var passOrFail = map[bool]string{true: "pass", false: "FAIL"}
 
+// metricLabels has the labels of the metrics whose keys in the JSON output do not explain themselves.
+var metricLabels = map[string]string{
+	databaseFigure: "PostgreSQL outage ms",
+	orderFigure:    "outage after the command ms",
+	nameFigure:     "DNS update after the command, max ms",
+	routeFigure:    "route update after the command ms",
+	lossFigure:     "actual loss ms",
+	statedFigure:   "reported loss ms",
+	lineFigure:     "WAN traffic %",
+	shortFigure:    "write rate shortfall %",
+	walksFigure:    "resync scans",
+	failbackFigure: "failback s",
+}
+
+func metricLabel(key string) string { return cmp.Or(metricLabels[key], key) }
+
 func (r SiteRun) printShort(out io.Writer) {
 	line := fmt.Sprintf("%-12s %2d  %3.0f s", r.Row, r.Run, r.TookMS/1000)
 	for _, name := range slices.Sorted(maps.Keys(r.Figures)) {
-		line += fmt.Sprintf("  %s: %s", name, num(r.Figures[name]))
+		line += fmt.Sprintf("  %s: %s", metricLabel(name), num(r.Figures[name]))
 	}
 	for _, problem := range r.Problems {
 		line += "\n      FAIL " + problem
@@ -25,7 +42,7 @@ func (r SiteRun) printShort(out io.Writer) {
 func printSiteTable(out io.Writer, rows []*siteRow, runs []SiteRun, wanted int) (passed bool) {
 	passed = true
 	promises, figures := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0), ""
-	fmt.Fprintln(promises, "\nROW\tGOOD RUNS\tTWO ACTIVES MS\tSTALE\tWRITES\tLOST\tSET ASIDE\tTRANSACTIONS\tLOST\tSET ASIDE\tVERDICT")
+	fmt.Fprintln(promises, "\nROW\tPASSED\tSPLIT BRAIN MS\tSTALE\tWRITES\tLOST\tSAVED AS DIVERGENT\tTRANSACTIONS\tLOST\tSAVED AS DIVERGENT\tRESULT")
 	for _, row := range rows {
 		good, dual, stale, values := 0, 0.0, 0, map[string][]float64{}
 		sums := map[string]*SiteLoss{serviceName: {}, ledgerName: {}}
@@ -50,7 +67,7 @@ func printSiteTable(out io.Writer, rows []*siteRow, runs []SiteRun, wanted int) 
 		lines, kept := row.judgeFigures(values)
 		figures, passed = figures+lines, passed && kept && good == wanted
 	}
-	fmt.Fprint(promises, "\nROW\tFIGURE\tRUNS\tMEDIAN\tWORST\tTARGET\tVERDICT\n"+figures)
+	fmt.Fprint(promises, "\nROW\tMETRIC\tRUNS\tMEDIAN\tWORST\tTARGET\tRESULT\n"+figures)
 	_ = promises.Flush() // out's errors are the caller's to find
 	return passed
 }
@@ -70,17 +87,17 @@ func (row *siteRow) judgeFigures(values map[string][]float64) (lines string, kep
 				met++
 			}
 		}
-		lines += fmt.Sprintf("%s\t%s\t%d\t%s\t%s\t%s\n", row.name, name, len(values[name]), num(median), num(worst), target)
+		lines += fmt.Sprintf("%s\t%s\t%d\t%s\t%s\t%s\n", row.name, metricLabel(name), len(values[name]), num(median), num(worst), target)
 	}
 	return lines, met == len(row.targets)
 }
 
 func (r Report) printSites(out io.Writer) {
 	for _, run := range r.Sites {
-		fmt.Fprintln(out, "\nA whole site is gone; the other one is 50 ms away. Times in milliseconds.")
+		fmt.Fprintln(out, "\nDisaster recovery: failover to a site 50 ms away after the loss of a whole site (times in milliseconds).")
 		w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-		fmt.Fprintln(w, "\nSERVICE\tOUTAGE\tSTATED LOSS\tREAL LOSS\tACKNOWLEDGED\tLOST\tSET ASIDE\tTWO ACTIVES\tVERDICT")
-		for _, s := range [][4]string{{serviceName, "hot service", outageFigure, num(run.DualActiveMS)}, {ledgerName, "PostgreSQL", databaseFigure, "-"}} {
+		fmt.Fprintln(w, "\nSERVICE\tOUTAGE\tREPORTED LOSS\tACTUAL LOSS\tACKNOWLEDGED\tLOST\tSAVED AS DIVERGENT\tSPLIT BRAIN\tRESULT")
+		for _, s := range [][4]string{{serviceName, "hot standby", outageFigure, num(run.DualActiveMS)}, {ledgerName, "PostgreSQL", databaseFigure, "-"}} {
 			if l := run.Loss[s[0]]; l != nil {
 				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", s[1], num(run.Figures[s[2]]), num(l.StatedMS), num(l.RealMS),
 					l.Acked, l.Lost, l.Aside, s[3], passOrFail[len(run.Problems) == 0])

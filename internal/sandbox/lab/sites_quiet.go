@@ -11,7 +11,7 @@ import (
 )
 
 // quietRow compares what an idle cluster without sites sends with what an earlier release does.
-var quietRow = &siteRow{name: "no-sites", title: "an idle cluster without sites, beside the programs of --released", stage: &siteStage{group: "local"},
+var quietRow = &siteRow{name: "no-sites", title: "an idle cluster without sites, compared with the binaries in --released", stage: &siteStage{group: "local"},
 	targets: []siteTarget{{"packets %", true, 103}, {"bytes %", true, 103}}}
 
 const quietWindow = 2 * time.Second

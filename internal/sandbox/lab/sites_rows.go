@@ -38,15 +38,22 @@ type siteTarget struct {
 	most   float64
 }
 
+// The keys of SiteRun.Figures. People see them as metricLabel shows them.
 const (
 	outageFigure   = "outage ms"
 	databaseFigure = "PostgreSQL's outage ms"
-	orderFigure    = "after the order ms"
+	orderFigure    = "after the order ms"               // released name
+	nameFigure     = "name after the order, at most ms" // released name
+	routeFigure    = "route after the order ms"         // released name
+	statedFigure   = "stated loss ms"
+	failbackFigure = "way back s"
 	lossFigure     = "real loss ms"
-	lineFigure     = "on the line %"
+	lineFigure     = "on the line %" // released name
 	shortFigure    = "load short by %"
 	walksFigure    = "walks"
+)
 
+const (
 	extraGroup  = "extra"
 	shortTicket = 5 * time.Second
 	loadRate    = 2e6 // bytes a second
@@ -67,27 +74,27 @@ func siteRows() []*siteRow {
 		quick  = []siteTarget{{outageFigure, true, 300}}
 	)
 	return []*siteRow{
-		{"local-none", "the active node dies; there is no other site", alone, 0, (*sitePlay).nodeDies, quick},
-		{"local-50", "the active node dies; lyon is 50 ms away", local, 50 * milli, (*sitePlay).nodeDies, quick},
-		{"local-100", "the same at 100 ms", local, 100 * milli, (*sitePlay).nodeDies, quick},
-		{"local-200", "the same at 200 ms", local, 200 * milli, (*sitePlay).nodeDies, quick},
-		{"planned", "a planned move to lyon", orders, 100 * milli, (*sitePlay).plannedMove, []siteTarget{{outageFigure, false, 1000 + 3*100}}},
-		{"by-order", "paris dies under 2 MB/s of writes on a line of 5 MB/s; a person orders the failover", orders, 100 * milli, (*sitePlay).byOrder,
+		{"local-none", "the active node fails; there is no remote site", alone, 0, (*sitePlay).nodeDies, quick},
+		{"local-50", "the active node fails; lyon is 50 ms away", local, 50 * milli, (*sitePlay).nodeDies, quick},
+		{"local-100", "the active node fails; lyon is 100 ms away", local, 100 * milli, (*sitePlay).nodeDies, quick},
+		{"local-200", "the active node fails; lyon is 200 ms away", local, 200 * milli, (*sitePlay).nodeDies, quick},
+		{"planned", "planned switchover to lyon", orders, 100 * milli, (*sitePlay).plannedMove, []siteTarget{{outageFigure, false, 1000 + 3*100}}},
+		{"by-order", "paris fails during 2 MB/s of writes over a 5 MB/s WAN link; manual failover", orders, 100 * milli, (*sitePlay).byOrder,
 			[]siteTarget{{orderFigure, false, 5000}, {lossFigure, false, 1000}, {shortFigure, true, 5}}},
-		{"names", "paris dies; named and BIRD lead a client at a third place to lyon, and back", names, 50 * milli, (*sitePlay).namesFollow, nil},
-		{"by-itself", "paris dies; site_timeout is 30 s", slow, 100 * milli, (*sitePlay).siteDies, []siteTarget{{outageFigure, false, 40000}}},
-		{"site-dead", "paris dies; site_timeout is 5 s, as in the next eight", faults, 100 * milli, (*sitePlay).siteDies, nil},
-		{"site-cut", "paris is cut from lyon and the arbiter, and runs on", faults, 100 * milli, (*sitePlay).siteCut, nil},
-		{"site-frozen", "paris hangs, and wakes cut off when lyon serves", faults, 100 * milli, (*sitePlay).siteFrozen, nil},
-		{"line-cut", "the sites are cut from each other; both reach the arbiter", faults, 100 * milli, (*sitePlay).lineCut, nil},
-		{"arbiter-dead", "the arbiter dies, and returns when paris is cut off", faults, 100 * milli, (*sitePlay).arbiterDies, nil},
-		{"flaps", "all three lines come and go by chance", faults, 100 * milli, (*sitePlay).linesFlap, nil},
-		{"return-early", "paris dies, and boots about when lyon may take over", faults, 100 * milli, (*sitePlay).returnsEarly, nil},
-		{"return-cut", "paris dies, and boots cut off when lyon serves", faults, 100 * milli, (*sitePlay).returnsCut, nil},
-		{"late-packets", "all packets of paris arrive only when lyon serves", faults, 100 * milli, (*sitePlay).latePackets, nil},
-		{"failback", "paris dies, lyon writes 1 GiB, paris returns in the same boot", bulk, 50 * milli, func(p *sitePlay) { p.failback(false) },
+		{"names", "paris fails; DNS (named) and BGP (BIRD) direct a client at a third location to lyon and back", names, 50 * milli, (*sitePlay).namesFollow, nil},
+		{"by-itself", "paris fails; automatic failover with a site_timeout of 30 s", slow, 100 * milli, (*sitePlay).siteDies, []siteTarget{{outageFigure, false, 40000}}},
+		{"site-dead", "paris fails; site_timeout is 5 s in this row and the next eight", faults, 100 * milli, (*sitePlay).siteDies, nil},
+		{"site-cut", "paris keeps running but is isolated from lyon and the arbiter", faults, 100 * milli, (*sitePlay).siteCut, nil},
+		{"site-frozen", "paris freezes, then resumes in isolation after lyon has taken over", faults, 100 * milli, (*sitePlay).siteFrozen, nil},
+		{"line-cut", "network partition between the sites; both can reach the arbiter", faults, 100 * milli, (*sitePlay).lineCut, nil},
+		{"arbiter-dead", "the arbiter fails, then recovers while paris is isolated", faults, 100 * milli, (*sitePlay).arbiterDies, nil},
+		{"flaps", "all three WAN links flap at random", faults, 100 * milli, (*sitePlay).linesFlap, nil},
+		{"return-early", "paris fails, then boots at about the time that lyon can take over", faults, 100 * milli, (*sitePlay).returnsEarly, nil},
+		{"return-cut", "paris fails, then boots in isolation after lyon has taken over", faults, 100 * milli, (*sitePlay).returnsCut, nil},
+		{"late-packets", "all packets from paris are delayed until lyon has taken over", faults, 100 * milli, (*sitePlay).latePackets, nil},
+		{"failback", "paris fails, lyon writes 1 GiB, and paris recovers without a reboot", bulk, 50 * milli, func(p *sitePlay) { p.failback(false) },
 			[]siteTarget{{lineFigure, false, 110}, {walksFigure, false, 0}}},
-		{"failback-boot", "the same after a loss of power, when each file is compared; only if it is named", extra, 50 * milli, func(p *sitePlay) { p.failback(true) },
+		{"failback-boot", "failback after a power loss, which compares every file; runs only if named in --rows", extra, 50 * milli, func(p *sitePlay) { p.failback(true) },
 			[]siteTarget{{lineFigure, false, 110}}},
 	}
 }
@@ -110,7 +117,7 @@ func (p *sitePlay) lyonTakesOver() {
 func (p *sitePlay) parisGoesOn() {
 	p.serves(p.paris)
 	if probe.Analyse(probe.Window{Fault: p.begin}, p.bed.coll.Since(farClient, p.begin)).Good > 0 {
-		p.fail("lyon has served, and there was no need to")
+		p.fail("the service failed over to lyon unnecessarily")
 	}
 }
 
@@ -153,7 +160,7 @@ func (p *sitePlay) underLoad() {
 func (p *sitePlay) orderFailover() (ordered cluster.Instant) {
 	ordered = probe.Now()
 	for _, service := range p.services() {
-		p.until("the failover is ordered", func() error {
+		p.until("the failover command to succeed", func() error {
 			var out api.Outcome
 			asked := probe.Now()
 			err := p.ask(&out, nodeD, "site", "failover", service, "--i-have-verified-off", p.paris.name, "--yes")
@@ -177,8 +184,8 @@ func (p *sitePlay) namesFollow() {
 	p.kill(p.paris.hosts...)
 	ordered := p.orderFailover()
 	p.awaitName(daemons.Name, p.lyon.vip)
-	p.figure("name after the order, at most ms", ms(probe.Now().Sub(ordered)))
-	p.figure("route after the order ms", p.firstAnswer(namesHost, ordered, p.lyon.nodes...))
+	p.figure(nameFigure, ms(probe.Now().Sub(ordered)))
+	p.figure(routeFigure, p.firstAnswer(namesHost, ordered, p.lyon.nodes...))
 	p.serves(p.lyon)
 }
 
@@ -240,7 +247,7 @@ func (p *sitePlay) returnsCut() {
 	p.siteDies()
 	p.wires(parisCut)
 	p.boot(p.paris.hosts...)
-	p.until("paris has a quorum", func() error { return p.ask(nil, nodeA, "token", "create") })
+	p.until("paris to regain quorum", func() error { return p.ask(nil, nodeA, "token", "create") })
 	p.wait(3 * time.Second)
 }
 
@@ -257,6 +264,9 @@ func (p *sitePlay) latePackets() {
 	p.wait(time.Second)
 }
 
+// countResyncScans counts the completed resync scans in a daemon's log. Only their records have this attribute.
+func countResyncScans(log string) int { return strings.Count(log, "compared_bytes=") }
+
 // failback counts all that crosses the line from the return of paris until it serves, protected.
 func (p *sitePlay) failback(reboots bool) {
 	p.reboots, p.patience = reboots, 5*sitePatience
@@ -272,7 +282,7 @@ func (p *sitePlay) failback(reboots bool) {
 			return err
 		})
 		for _, node := range append([]string{nodeA, nodeB}, p.lyon.nodes...) {
-			walks += strings.Count(p.host(node).Tail("daemon", 1<<30), "a walk of the resync has ended")
+			walks += countResyncScans(p.host(node).Tail("daemon", 1<<30))
 		}
 		return bytes, walks
 	}
@@ -291,7 +301,7 @@ func (p *sitePlay) failback(reboots bool) {
 	bytes, walks := count()
 	p.figure(lineFigure, 100*float64(bytes-bytesBefore)/float64(p.bulk))
 	p.figure(walksFigure, float64(walks-walksBefore))
-	p.figure("way back s", time.Since(begin).Seconds())
+	p.figure(failbackFigure, time.Since(begin).Seconds())
 	p.order(nodeA, "volume", "verify", serviceName)
 	write(p.serves(p.paris), "/bulk", 0)
 }

@@ -117,7 +117,7 @@ func (p *sitePlay) comeHome() {
 	p.boot(p.paris.hosts...)
 	if !p.alone {
 		p.boot(append([]string{arbiterHost}, p.lyon.hosts...)...)
-		p.until("the services are back in paris", func() error {
+		p.until("the services to fail back to paris", func() error {
 			var st api.SiteStatus
 			err := p.ask(&st, nodeD, "site", "status")
 			for _, s := range st.Services {
@@ -171,7 +171,7 @@ func (p *sitePlay) takeoverOf(service string) (decision string, _ error) {
 func (p *sitePlay) judgeAnswers() {
 	whole := p.finding(p.fault)
 	if p.DualActiveMS, p.StaleAnswers = ms(whole.Dual), whole.Stale; whole.Dual > 0 || whole.Stale > 0 {
-		p.fail("two nodes answered for %v, from %v after the fault on; %d answers were stale", whole.Dual, whole.DualFrom, whole.Stale)
+		p.fail("split brain: two nodes responded for %v, starting %v after the fault; %d responses were stale", whole.Dual, whole.DualFrom, whole.Stale)
 	}
 }
 
@@ -202,7 +202,7 @@ func (p *sitePlay) judgeWrites() {
 			since = r.End
 		}
 	}
-	p.until("pgbench commits again", func() error {
+	p.until("pgbench to commit again", func() error {
 		all, err := p.commitsAt(p.paris).acked()
 		if len(all) == 0 || all[len(all)-1].acked < since {
 			return errors.Join(err, errors.New(p.host(client).Tail("pgbench", 300)))
@@ -244,7 +244,7 @@ func (p *sitePlay) account(service string, acked []entry, have string) error {
 	}
 	if l := p.Loss[service]; l.StatedMS > 0 {
 		p.figure(lossFigure, max(p.Figures[lossFigure], l.RealMS))
-		p.figure("stated loss ms", max(p.Figures["stated loss ms"], l.StatedMS))
+		p.figure(statedFigure, max(p.Figures[statedFigure], l.StatedMS))
 	}
 	return nil
 }
@@ -254,7 +254,7 @@ func (p *sitePlay) account(service string, acked []entry, have string) error {
 func (l *SiteLoss) judge(acked []entry, have []string, aside []byte, fault cluster.Instant) (problems []string) {
 	lost := missing(acked, have)
 	if l.Acked, l.Lost = len(acked), len(lost); l.Acked == 0 {
-		return []string{"nothing was acknowledged"}
+		return []string{"no writes were acknowledged"}
 	} else if l.Lost == 0 {
 		return nil
 	}
@@ -268,10 +268,10 @@ func (l *SiteLoss) judge(acked []entry, have []string, aside []byte, fault clust
 	}
 	first := slices.Min(times)
 	if l.RealMS = ms(max(slices.Max(times), fault).Sub(first)); l.StatedMS == 0 || l.RealMS > l.StatedMS || first < l.safeUntil {
-		problems = append(problems, fmt.Sprintf("%d acknowledged writes of %s ms are lost, as %q, which the stated %s ms do not cover", l.Lost, num(l.RealMS), lost[0], num(l.StatedMS)))
+		problems = append(problems, fmt.Sprintf("%d acknowledged writes spanning %s ms were lost (such as %q), which the reported potential data loss of %s ms does not cover", l.Lost, num(l.RealMS), lost[0], num(l.StatedMS)))
 	}
 	if l.Aside < l.Lost {
-		problems = append(problems, fmt.Sprintf("%d of %d lost writes are in no set", l.Lost-l.Aside, l.Lost))
+		problems = append(problems, fmt.Sprintf("%d of %d lost writes were not saved in any divergent set", l.Lost-l.Aside, l.Lost))
 	}
 	return problems
 }
@@ -281,7 +281,7 @@ func (p *sitePlay) discardSets() {
 		for _, node := range p.paris.nodes {
 			for _, dir := range p.sets(node, service) {
 				if len(p.Problems) == 0 {
-					p.until("a set is discarded", func() error {
+					p.until("a divergent set to be discarded", func() error {
 						return p.ask(nil, node, "volume", "divergent", "discard", service, filepath.Base(dir), "--node", node, "--yes")
 					})
 				}

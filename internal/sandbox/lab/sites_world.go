@@ -141,7 +141,7 @@ func (w *siteWorld) until(what string, try func() error) {
 		if err := try(); err == nil {
 			return
 		} else if time.Now().After(end) {
-			w.err = fmt.Errorf("not within %v: %s: %w", w.patience, what, err)
+			w.err = fmt.Errorf("timed out after %v waiting for %s: %w", w.patience, what, err)
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (w *siteWorld) tokenOf(host string, args ...string) string {
 func (w *siteWorld) exec(host string, argv ...string) (string, error) {
 	res, err := w.host(host).Exec(w.ctx, world.Cmd{Argv: argv, Timeout: 10 * time.Minute})
 	if err == nil && res.Exit != 0 {
-		err = fmt.Errorf("on %s, %s: status %d: %s", host, filepath.Base(argv[0]), res.Exit, firstLines(string(res.Stderr), 3))
+		err = fmt.Errorf("on %s, %s exited with status %d: %s", host, filepath.Base(argv[0]), res.Exit, firstLines(string(res.Stderr), 3))
 	}
 	return string(res.Stdout), err
 }
@@ -240,7 +240,7 @@ func (w *siteWorld) found(at place) {
 func (w *siteWorld) addArbiter() {
 	token := w.tokenOf(arbiterHost, "arbiter", "add", clusterName, "--advertise", address(arbiterHost, 0), "--data", w.dataDir(arbiterHost))
 	w.do(func() error { return w.spawnDaemon(w.ctx, arbiterHost) })
-	w.until("the arbiter is joined", func() error { return w.ask(nil, nodeA, "site", "arbiter", "join", "--token", token) })
+	w.until("the sites to join the arbiter", func() error { return w.ask(nil, nodeA, "site", "arbiter", "join", "--token", token) })
 }
 
 func (w *siteWorld) applySpec(host, text string) {
@@ -349,7 +349,7 @@ func (w *siteWorld) commitsAt(at place) *clerk {
 
 // sql waits until the database at a site has carried out a statement.
 func (w *siteWorld) sql(at place, statement string) (out string) {
-	w.until("PostgreSQL answers at "+at.name, func() (err error) {
+	w.until("PostgreSQL to respond at "+at.name, func() (err error) {
 		server := fmt.Sprintf("host=%s port=%d user=postgres connect_timeout=2 keepalives_idle=1 tcp_user_timeout=3000", at.dbVIP, ledgerPort)
 		out, err = w.exec(at.client, filepath.Join(w.postgres, "psql"), "-qAtX", "-c", statement, server)
 		return err
@@ -363,7 +363,7 @@ func (w *siteWorld) answered(client string, at place) (r probe.Record) {
 		ctx, cancel := context.WithTimeout(w.ctx, w.patience)
 		defer cancel()
 		if r, err = w.bed.coll.Await(ctx, client, probe.Now(), func(r probe.Record) bool { return slices.Contains(at.nodes, r.Node) }); err != nil {
-			return fmt.Errorf("%s does not serve: %w", at.name, err)
+			return fmt.Errorf("no response from the service at %s: %w", at.name, err)
 		}
 		return nil
 	})
@@ -411,7 +411,7 @@ func (w *siteWorld) readyAt(holder place) error {
 			slices.ContainsFunc(st.Copies, func(c api.SiteCopy) bool { // one operation on its way makes a copy behind
 				return c.State != "follows" && c.State != "behind" || c.AgeMs < 0 || c.AgeMs.D() > 3*time.Second
 			}) {
-			return fmt.Errorf("%s says %+v, %+v", at.name, st.Services, st.Copies)
+			return fmt.Errorf("%s reports services %+v and replicas %+v", at.name, st.Services, st.Copies)
 		}
 	}
 	return nil
@@ -421,10 +421,10 @@ func (w *siteWorld) readyAt(holder place) error {
 func (w *siteWorld) settle() {
 	w.serves(w.paris)
 	for _, s := range w.services() {
-		w.until(s+" is protected", func() error { return w.ask(nil, nodeA, "wait", s, "--for", "protected", "--timeout", "20s") })
+		w.until(s+" to be protected", func() error { return w.ask(nil, nodeA, "wait", s, "--for", "protected", "--timeout", "20s") })
 	}
 	if !w.alone {
-		w.until("lyon is ready", func() error { return w.readyAt(w.paris) })
+		w.until("lyon to be ready", func() error { return w.readyAt(w.paris) })
 	}
 	if w.names {
 		w.awaitName(daemons.Name, w.paris.vip)

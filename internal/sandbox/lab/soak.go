@@ -53,7 +53,7 @@ func Soak(ctx context.Context, cfg Config, kind string, d time.Duration, out io.
 	}
 	s := &session{cfg: cfg}
 	defer func() { err = errors.Join(err, s.close()) }()
-	fmt.Fprintf(out, "Building two nodes, a witness and three clients, profile %s.\n", cfg.Profile)
+	fmt.Fprintf(out, "Starting two nodes, a witness and three clients, with profile %s.\n", cfg.Profile)
 	if err := s.open(ctx); err != nil {
 		return r, err
 	}
@@ -69,7 +69,7 @@ func Soak(ctx context.Context, cfg Config, kind string, d time.Duration, out io.
 	if err != nil {
 		return r, err
 	}
-	fmt.Fprintf(out, "%s for %v; the service is active on %s in epoch %d.\n", r.Load, d, before.active(), r.EpochBefore)
+	fmt.Fprintf(out, "Running %s for %v. The service is active on %s in epoch %d.\n", r.Load, d, before.active(), r.EpochBefore)
 	begin := probe.Now()
 	err = s.watch(ctx, begin.Add(d).Sub(probe.Now()), &r, out)
 	r.Seconds = probe.Now().Sub(begin).Seconds()
@@ -84,12 +84,12 @@ func Soak(ctx context.Context, cfg Config, kind string, d time.Duration, out io.
 	r.EpochAfter = max(r.EpochAfter, after.epoch())
 	r.Failovers = r.EpochAfter - r.EpochBefore
 	if r.Failovers > 0 {
-		r.Problems = append(r.Problems, fmt.Sprintf("%d failovers: epoch %d, then %d", r.Failovers, r.EpochBefore, r.EpochAfter))
+		r.Problems = append(r.Problems, fmt.Sprintf("%d failovers (epoch %d to %d)", r.Failovers, r.EpochBefore, r.EpochAfter))
 	}
 	if len(r.Problems) > 0 {
 		r.Verdict = "fail"
 	}
-	fmt.Fprintf(out, "%s: %.0f s, failovers %d, longest gap of the client %s ms\n", r.Verdict, r.Seconds, r.Failovers, num(r.GapMS))
+	fmt.Fprintf(out, "%s: %.0f s, %d failovers, longest gap seen by the client %s ms\n", r.Verdict, r.Seconds, r.Failovers, num(r.GapMS))
 	for _, p := range r.Problems {
 		fmt.Fprintln(out, "  -", p)
 	}
@@ -111,10 +111,10 @@ func (s *session) watch(ctx context.Context, d time.Duration, r *SoakReport, out
 		r.GapMS = max(r.GapMS, ms(f.Gap))
 		r.EpochAfter = max(r.EpochAfter, f.EpochAfter)
 		if f.Dual > 0 || f.Stale > 0 {
-			r.Problems = append(r.Problems, fmt.Sprintf("two nodes answered for %v, %d answers of an old epoch", f.Dual, f.Stale))
+			r.Problems = append(r.Problems, fmt.Sprintf("split brain: two nodes responded for %v; %d responses came from an outdated epoch", f.Dual, f.Stale))
 		}
 		if f.EpochAfter > r.EpochBefore && len(r.Problems) == 0 {
-			r.Problems = append(r.Problems, fmt.Sprintf("after %v the service is in epoch %d", d-end.Sub(probe.Now()), f.EpochAfter))
+			r.Problems = append(r.Problems, fmt.Sprintf("after %v, the service had moved to epoch %d", d-end.Sub(probe.Now()), f.EpochAfter))
 			fmt.Fprintln(out, r.Problems[0])
 		}
 		s.bed.coll.Forget(from)
@@ -135,9 +135,9 @@ func (s *session) load(ctx context.Context, kind string, r *SoakReport) (func(),
 	case kind == "fsync" && err == nil:
 		argv, r.Load = []string{stress, "--hdd", "2", "--hdd-opts", "fsync", "--hdd-bytes", "64m"}, "stress-ng --hdd 2 --hdd-opts fsync on each node"
 	case kind == "fsync":
-		r.Load = "two writers that sync without a pause on each node"
+		r.Load = "two writers that call fsync continuously on each node"
 	default:
-		return nil, fmt.Errorf("no load %q: choose cpu or fsync", kind)
+		return nil, fmt.Errorf("unknown load %q: expected cpu or fsync", kind)
 	}
 	if err := s.bed.world.Favour(false); err != nil {
 		return nil, err

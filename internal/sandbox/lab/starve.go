@@ -16,7 +16,7 @@ const starveCommand = "starve"
 // starve stops a process for a time, again and again. It is punctual itself, so that no stop is longer than it should be.
 func starve(args []string) error {
 	if len(args) != 4 {
-		return fmt.Errorf("%s: want PID STOP EVERY FOR", starveCommand)
+		return fmt.Errorf("usage: %s PID STOP EVERY FOR", starveCommand)
 	}
 	pid, err := strconv.Atoi(args[0])
 	if err != nil {
@@ -31,7 +31,7 @@ func starve(args []string) error {
 	runtime.LockOSThread() // the class is this thread's
 	const fifo = 1         // SCHED_FIFO, above the daemons
 	if err := unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: fifo, Priority: 40}, 0); err != nil {
-		return fmt.Errorf("be punctual: %w", err)
+		return fmt.Errorf("cannot enable real-time scheduling: %w", err)
 	}
 	defer syscall.Kill(pid, syscall.SIGCONT)
 	for end := time.Now().Add(d[2]); time.Now().Before(end); time.Sleep(d[1] - d[0]) {

@@ -90,6 +90,7 @@ type storm struct {
 	counted time.Time
 	logs    map[string]int64
 	uses    map[int]*use
+	exits   int // of service processes with an exit status, since the faults of this step began
 }
 
 func (s *storm) say(format string, args ...any) {
@@ -116,7 +117,7 @@ func Storm(ctx context.Context, cfg Config, how StormConfig, out io.Writer) (r S
 		return r, err
 	}
 	if world.Privileged(cfg.Self) != world.Full {
-		return r, errors.New("a storm needs root: volumes and disks of their own")
+		return r, errors.New("this test requires root, because it mounts volumes and loop devices")
 	}
 	r.Profile = cfg.Profile
 	kinds, err := how.kinds()
@@ -132,9 +133,9 @@ func Storm(ctx context.Context, cfg Config, how StormConfig, out io.Writer) (r S
 	if how.Calm == 0 {
 		how.Calm = 10 * time.Second
 	}
-	s := &storm{session: &session{cfg: cfg}, how: how, out: out, report: &r, begun: time.Now(), step: &StormStep{Fault: "before the first"}}
+	s := &storm{session: &session{cfg: cfg}, how: how, out: out, report: &r, begun: time.Now(), step: &StormStep{Fault: "before the first fault"}}
 	defer func() { err = errors.Join(err, s.stop()) }()
-	fmt.Fprintf(out, "Building two nodes, a witness and their clients, profile %s; seed %d.\n", cfg.Profile, how.Seed)
+	fmt.Fprintf(out, "Starting two nodes, a witness and their clients, with profile %s and seed %d.\n", cfg.Profile, how.Seed)
 	if err := s.build(ctx); err != nil {
 		return r, err
 	}
@@ -152,7 +153,7 @@ func Storm(ctx context.Context, cfg Config, how StormConfig, out io.Writer) (r S
 			break
 		}
 		if !whole {
-			fmt.Fprintln(out, "  The cluster is of no more use; building a new one.")
+			fmt.Fprintln(out, "  The cluster did not recover. Starting a new one.")
 			if err := errors.Join(s.stop(), s.build(ctx)); err != nil {
 				return r, err
 			}
@@ -184,7 +185,7 @@ func (how StormConfig) kinds() ([]stormFault, error) {
 			for _, f := range all {
 				known = append(known, f.name)
 			}
-			return nil, fmt.Errorf("no fault %q in a storm: choose among %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown fault %q: expected one of %s", name, strings.Join(known, ", "))
 		}
 		out = append(out, all[i])
 	}
@@ -317,6 +318,7 @@ func (s *storm) play(ctx context.Context, n int, kinds []stormFault) (bool, erro
 	}
 	was := s.view()
 	before := len(s.report.Findings)
+	s.exits = 0
 	for begin, i := time.Now(), 0; i < len(blows); i++ {
 		if err := s.pass(ctx, time.Until(begin.Add(blows[i].at))); err != nil {
 			return false, err
@@ -353,13 +355,14 @@ func (s *storm) play(ctx context.Context, n int, kinds []stormFault) (bool, erro
 		silent = append(silent, line)
 	}
 	s.step.Why = why
-	if i := slices.IndexFunc(why, func(reason string) bool { return strings.Contains(reason, "exited") }); i >= 0 && !slices.ContainsFunc(names, func(f string) bool { return f != "bump" }) {
-		s.find(ctx, "interrupted", "the same node went on in the next epoch, and a process that wrote was not left in peace: %s", why[i])
+	s.listen(ctx)
+	if len(why) > 0 && s.exits > 0 && !slices.ContainsFunc(names, func(f string) bool { return f != "bump" }) {
+		s.find(ctx, "interrupted", "a process exited although its node only continued in the next epoch: %s", strings.Join(why, "; "))
 	}
 	s.report.Steps = append(s.report.Steps, *s.step)
-	fmt.Fprintf(s.out, "%5.0f s  %d %s (%s): silent for %s; protected after %.1f s\n", s.step.AtSeconds, n, s.step.Fault, strings.Join(s.step.What, ", "), strings.Join(silent, ", "), s.step.WholeMS/1000)
+	fmt.Fprintf(s.out, "%5.0f s  %d %s (%s): longest gaps: %s; protected after %.1f s\n", s.step.AtSeconds, n, s.step.Fault, strings.Join(s.step.What, ", "), strings.Join(silent, ", "), s.step.WholeMS/1000)
 	for _, reason := range why {
-		fmt.Fprintln(s.out, "         moved:", clip(reason, 200))
+		fmt.Fprintln(s.out, "         reason:", clip(reason, 200))
 	}
 	for _, note := range s.step.Notes {
 		fmt.Fprintln(s.out, "         note:", clip(note, 240))
@@ -373,7 +376,7 @@ const wholeWithin = 90 * time.Second
 // heal mends all, and waits until everything is served and protected.
 func (s *storm) heal(ctx context.Context) (bool, error) {
 	if err := s.mend(ctx); err != nil {
-		s.step.Notes = append(s.step.Notes, "mending: "+err.Error())
+		s.step.Notes = append(s.step.Notes, "cannot repair the faults: "+err.Error())
 	}
 	begin := time.Now()
 	for {
@@ -393,7 +396,7 @@ func (s *storm) heal(ctx context.Context) (bool, error) {
 			v := st.service(x.name)
 			silent := probe.Now().Sub(s.pulses[x.name].last)
 			if v.Protection != api.Protected || silent > 2*time.Second {
-				lacks = append(lacks, fmt.Sprintf("%s is %s on %q, %s %v, %q, and has answered %v ago", x.name, v.State, v.Active, v.Protection, v.Reasons, v.Note, silent.Round(100*time.Millisecond)))
+				lacks = append(lacks, fmt.Sprintf("%s is %s on %q, %s %v, %q, and last responded %v ago", x.name, v.State, v.Active, v.Protection, v.Reasons, v.Note, silent.Round(100*time.Millisecond)))
 			}
 		}
 		if err == nil && asked.After(begin) && len(lacks) == 0 {
@@ -402,7 +405,7 @@ func (s *storm) heal(ctx context.Context) (bool, error) {
 		}
 		if time.Since(begin) > wholeWithin {
 			s.step.WholeMS = ms(time.Since(begin))
-			s.find(ctx, "not-whole", "%v after all was mended: %s (%v)", wholeWithin, strings.Join(lacks, "; "), err)
+			s.find(ctx, "not-whole", "not recovered %v after all faults were repaired: %s (%v)", wholeWithin, strings.Join(lacks, "; "), err)
 			return false, nil
 		}
 	}
@@ -417,9 +420,9 @@ func (s *storm) readBack(ctx context.Context) {
 	lost := strings.Fields(string(res.Stdout))
 	switch {
 	case err != nil || res.Exit != 0:
-		s.step.Notes = append(s.step.Notes, fmt.Sprintf("the entries could not be read back: %v %s", err, res.Stderr))
+		s.step.Notes = append(s.step.Notes, fmt.Sprintf("cannot read the entries back: %v %s", err, res.Stderr))
 	case len(lost) > 0:
-		s.find(ctx, "data-lost", "%d entries that were acknowledged are missing, the first are %v", len(lost), lost[:min(5, len(lost))])
+		s.find(ctx, "data-lost", "%d acknowledged entries are missing, starting with %v", len(lost), lost[:min(5, len(lost))])
 	}
 }
 
@@ -441,7 +444,7 @@ func (s *storm) compare(ctx context.Context) {
 		for _, c := range a.Verified {
 			s.step.Compared += fmt.Sprintf("%s: %d files, %d differ; ", x.name, c.Files, len(c.Differences))
 			if len(c.Differences) > 0 {
-				s.find(ctx, "copies-differ", "%s on %s: %d differences, the first is %+v", x.name, c.Member, len(c.Differences), c.Differences[0])
+				s.find(ctx, "copies-differ", "%s on %s: %d differences (first: %+v)", x.name, c.Member, len(c.Differences), c.Differences[0])
 			}
 		}
 	}

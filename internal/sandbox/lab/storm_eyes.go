@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -155,7 +156,7 @@ func (s *storm) look(ctx context.Context) error {
 	if to := now.Add(-400 * time.Millisecond); to.Sub(s.judged) > clientsJudged {
 		f := s.bed.judge(probe.Window{Fault: s.judged, End: to})
 		if f.Dual > 0 || f.Stale > 0 {
-			s.find(ctx, "two-actives", "two nodes answered for %v, %d answers came from an epoch that had been succeeded", f.Dual, f.Stale)
+			s.find(ctx, "two-actives", "split brain: two nodes responded for %v; %d responses came from an outdated epoch", f.Dual, f.Stale)
 		}
 		s.bed.coll.Forget(s.judged)
 		s.judged = to
@@ -185,13 +186,16 @@ func (s *storm) denied(ctx context.Context) {
 			continue
 		}
 		if p.denied++; probe.Now().Sub(p.last) > unservedAndActive && p.denied >= 4 {
-			s.find(ctx, "unserved-but-active", "%s has served nobody for %v, and the status calls it %s on %q, %s %v", x.name,
+			s.find(ctx, "unserved-but-active", "%s has not responded to any client for %v, but its status is %s on %q, %s %v", x.name,
 				probe.Now().Sub(p.last).Round(time.Second), v.State, v.Active, v.Protection, v.Reasons)
 		}
 	}
 }
 
-// listen reads the logs for panics, and looks whether each daemon that must run does.
+// exitRecord matches the attributes that the daemon logs when a process of a service exits with a status, as opposed to being killed.
+var exitRecord = regexp.MustCompile(`\bpid=[1-9]\d*\scode=\d+\ssignal=`)
+
+// listen reads the logs for panics and process exits, and looks whether each daemon that must run does.
 func (s *storm) listen(ctx context.Context) {
 	for _, host := range members {
 		h, hurt := s.bed.world.Host(host), s.hurts[host]
@@ -200,14 +204,15 @@ func (s *storm) listen(ctx context.Context) {
 			f.Close()
 			whole := bytes.LastIndexByte(b, '\n') + 1
 			s.logs[host] += int64(whole)
+			s.exits += len(exitRecord.FindAllIndex(b[:whole], -1))
 			for _, word := range []string{"panic:", "fatal error:", "DATA RACE", "unexpected fault address"} {
 				if i := bytes.Index(b[:whole], []byte(word)); i >= 0 {
-					s.find(ctx, "panic", "the log of %s says: %s", host, firstLines(string(b[i:min(whole, i+1500)]), 12))
+					s.find(ctx, "panic", "the log of %s contains: %s", host, firstLines(string(b[i:min(whole, i+1500)]), 12))
 				}
 			}
 		}
 		if h.Alive() && !hurt.frozen && !hurt.ended && !s.runs(ctx, host) {
-			s.find(ctx, "daemon-ended", "the daemon of %s has ended by itself; its log ends with: %s", host, lastLines(h.Tail("daemon", 2000), 6))
+			s.find(ctx, "daemon-ended", "the daemon on %s exited unexpectedly; last log output: %s", host, lastLines(h.Tail("daemon", 2000), 6))
 			hurt.ended = true // mend starts it again
 		}
 	}
@@ -218,9 +223,9 @@ func (s *storm) listen(ctx context.Context) {
 		case err != nil || len(b) == 0:
 			continue
 		case name == shelfName:
-			s.find(ctx, "data-lost", "the shelf: %s", firstLines(string(b), 8))
+			s.find(ctx, "data-lost", "the file service: %s", firstLines(string(b), 8))
 		case s.memoryMayGo():
-			s.step.Notes = append(s.step.Notes, "memory that was on no other node: "+firstLines(string(b), 1))
+			s.step.Notes = append(s.step.Notes, "lost memory that had no other replica: "+firstLines(string(b), 1))
 		default:
 			s.find(ctx, "memory-lost", "the call server: %s", firstLines(string(b), 8))
 		}
@@ -271,7 +276,7 @@ func (s *storm) count(ctx context.Context) {
 		case time.Since(u.begun) < 2*time.Minute:
 			u.files, u.resident = max(u.files, u.Files), max(u.resident, u.Resident)
 		case u.Files > 3*u.files+300 || u.Resident > 4*u.resident+400<<20:
-			s.find(ctx, "grows", "%s of %s, process %d: %d open files, they were %d; %d MiB, they were %d", p.kind, p.host, p.pid, u.Files, u.files, u.Resident>>20, u.resident>>20)
+			s.find(ctx, "grows", "%s on %s (pid %d) has %d open files (initially %d) and uses %d MiB (initially %d MiB)", p.kind, p.host, p.pid, u.Files, u.files, u.Resident>>20, u.resident>>20)
 			u.files, u.resident = u.Files, u.Resident
 		}
 	}
@@ -296,9 +301,9 @@ func (s *storm) find(ctx context.Context, kind, format string, args ...any) {
 	f := Finding{Kind: kind, Step: s.step.Number, Fault: s.step.Fault, Text: fmt.Sprintf(format, args...)}
 	f.Dir = filepath.Join(s.how.Evidence, fmt.Sprintf("step-%d-%s", f.Step, kind))
 	s.report.Findings = append(s.report.Findings, f)
-	fmt.Fprintf(s.out, "  VIOLATION %s, in step %d, %s: %s\n    kept in %s\n    repeat it: %s\n", kind, f.Step, f.Fault, f.Text, f.Dir, s.repeat(f.Step))
+	fmt.Fprintf(s.out, "  VIOLATION %s in step %d, %s: %s\n    diagnostics saved in %s\n    to reproduce: %s\n", kind, f.Step, f.Fault, f.Text, f.Dir, s.repeat(f.Step))
 	if err := s.keep(ctx, f); err != nil {
-		fmt.Fprintln(s.out, "    not all could be kept:", firstLines(err.Error(), 3))
+		fmt.Fprintln(s.out, "    some diagnostics could not be saved:", firstLines(err.Error(), 3))
 	}
 }
 

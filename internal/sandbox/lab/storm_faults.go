@@ -104,7 +104,7 @@ func hostFaults() []stormFault {
 		{"reboot", func(s *storm, r *rand.Rand) []blow {
 			p, d := anywhere(r), lasting(r, 300*time.Millisecond, 5*time.Second)
 			return []blow{{0, func(ctx context.Context) error {
-				s.say("off after %v", d)
+				s.say("powered off after %v", d)
 				return s.signalDaemon(ctx, s.at(p), syscall.SIGTERM)
 			}},
 				{d, func(ctx context.Context) error { return s.off(ctx, s.at(p)) }},
@@ -152,7 +152,7 @@ func programFaults() []stormFault {
 			p, d := anywhere(r), lasting(r, 100*time.Millisecond, 8*time.Second)
 			return []blow{{0, func(ctx context.Context) error {
 				h := s.at(p)
-				s.say("started after %v", d)
+				s.say("restarted after %v", d)
 				return s.signalDaemon(ctx, h, sig)
 			}},
 				{d, func(ctx context.Context) error { return s.again(ctx, s.at(p)) }}}
@@ -184,7 +184,7 @@ func programFaults() []stormFault {
 			p, d := anywhere(r), lasting(r, 50*time.Millisecond, 8*time.Second)
 			return []blow{{0, func(context.Context) error {
 				h := s.at(p)
-				s.say("%d for %v", s.each(h, "volume-server", syscall.SIGSTOP), d)
+				s.say("%d stopped for %v", s.each(h, "volume-server", syscall.SIGSTOP), d)
 				return nil
 			}},
 				{d, func(context.Context) error { s.each(s.at(p), "volume-server", syscall.SIGCONT); return nil }}}
@@ -215,7 +215,7 @@ func networkFaults() []stormFault {
 		{"loss", func(s *storm, r *rand.Rand) []blow {
 			a, b := pair(r)
 			n := 50 + r.IntN(400)
-			return s.dropped(r, lasting(r, 2*time.Second, 15*time.Second), fmt.Sprintf("%d of 1000 frames between %s and %s", n, a, b), bothWays(a, b, world.Rule{Permille: n})...)
+			return s.dropped(r, lasting(r, 2*time.Second, 15*time.Second), fmt.Sprintf("%d of 1000 frames dropped between %s and %s", n, a, b), bothWays(a, b, world.Rule{Permille: n})...)
 		}},
 		{"port-cut", func(s *storm, r *rand.Rand) []blow {
 			a, b := pair(r)
@@ -249,7 +249,7 @@ func networkFaults() []stormFault {
 			const led = 1500 * time.Millisecond
 			return []blow{{0, func(ctx context.Context) error {
 				if h := s.at(p); leads {
-					s.say("%s leads", otherNode(h))
+					s.say("%s is the leader", otherNode(h))
 					s.tell(ctx, h, "leader", "--to", otherNode(h), "--yes", "--timeout", "5s")
 				}
 				return nil
@@ -297,7 +297,7 @@ func operatorFaults() []stormFault {
 			p := &spot{service: []string{ledgerName, shelfName}[r.IntN(2)], active: true}
 			return []blow{{0, func(ctx context.Context) error {
 				h := s.at(p)
-				s.say("its process gets another environment")
+				s.say("the environment of its process is changed")
 				s.changes[p.service]++
 				file, err := s.writeSpec()
 				if err == nil {
@@ -344,7 +344,7 @@ func diskFaults() []stormFault {
 				if p.active {
 					return nil
 				}
-				s.say("then %s dies", otherNode(p.host))
+				s.say("then %s fails", otherNode(p.host))
 				return s.off(ctx, otherNode(p.host))
 			}}, {8 * time.Second, func(ctx context.Context) error { return s.on(ctx, otherNode(s.at(p))) }}}
 		}},

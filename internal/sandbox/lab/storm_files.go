@@ -220,7 +220,7 @@ func (p *porters) work(ctx context.Context, w int) {
 		} else if answer == "ok\n" {
 			fmt.Fprintf(p.out, "%d-%d %d %d\n", w, n, sent, probe.Now())
 		} else {
-			p.found("%s was answered by %q", order, answer)
+			p.found("unexpected response to %s: %q", order, answer)
 			names[i] = ""
 		}
 		p.turn.RUnlock()
@@ -271,13 +271,13 @@ func (p *porters) look() error {
 	}
 	for name, text := range p.lies {
 		if have[name] != text {
-			p.found("file %s must hold %q, and holds %q", name, text, have[name])
+			p.found("file %s should contain %q but contains %q", name, text, have[name])
 			delete(p.lies, name) // told once
 		}
 	}
 	for name := range p.gone {
 		if text, there := have[name]; there {
-			p.found("file %s was removed, and is there again with %q", name, text)
+			p.found("file %s was removed but has reappeared with the content %q", name, text)
 		}
 	}
 	clear(p.gone)
@@ -305,7 +305,7 @@ func call(ctx context.Context, target, file string) error {
 			fmt.Fprintf(out, "answers %d %d\n", now, now)
 		}
 		if len(a.Dropped)+len(a.Back) > 0 {
-			noteFound(file, "%d calls were dropped, %d fell back: %.300v", len(a.Dropped), len(a.Back), append(a.Dropped, a.Back...))
+			noteFound(file, "%d calls were dropped and %d were rolled back: %.300v", len(a.Dropped), len(a.Back), append(a.Dropped, a.Back...))
 		}
 	}
 	<-ended

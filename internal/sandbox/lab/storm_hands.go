@@ -34,12 +34,12 @@ func (s *storm) shell(ctx context.Context, host, format string, args ...any) (st
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if h := s.bed.world.Host(host); h == nil || !h.Alive() || s.hurts[host].frozen {
-		return "", fmt.Errorf("nothing can be done on host %q now", host)
+		return "", fmt.Errorf("host %q is down or frozen", host)
 	}
 	line := fmt.Sprintf(format, args...)
 	res, err := s.bed.world.Host(host).Exec(ctx, world.Cmd{Argv: []string{"/bin/sh", "-ec", line}, Env: s.prod.env(host)})
 	if err == nil && res.Exit != 0 {
-		err = fmt.Errorf("on %s: %s: status %d: %s", host, line, res.Exit, firstLines(string(res.Stderr), 3))
+		err = fmt.Errorf("on %s, %s exited with status %d: %s", host, line, res.Exit, firstLines(string(res.Stderr), 3))
 	}
 	return string(res.Stdout), err
 }
@@ -108,7 +108,7 @@ func (s *storm) again(ctx context.Context, host string) error {
 	}
 	for end := time.Now().Add(2 * time.Minute); s.runs(ctx, host); {
 		if time.Now().After(end) {
-			return fmt.Errorf("the daemon of %s was told to end, and has not within 2 minutes", host)
+			return fmt.Errorf("the daemon on %s did not exit within 2 minutes of being stopped", host)
 		}
 		if err := s.pass(ctx, 100*time.Millisecond); err != nil {
 			return err

@@ -18,31 +18,34 @@ func runStorm(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	var file, faults string
 	var asJSON bool
 	fs := flag.NewFlagSet("demo storm", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.DurationVar(&how.For, "for", 2*time.Hour, "how long")
-	fs.Uint64Var(&how.Seed, "seed", 0, "what happens depends on it alone; 0 draws one")
+	fs.DurationVar(&how.For, "for", 2*time.Hour, "duration of the test")
+	fs.Uint64Var(&how.Seed, "seed", 0, "random seed, which determines the sequence of faults (default: a random value)")
 	fs.IntVar(&how.First, "first", 0, "number of the first step")
-	fs.IntVar(&how.Steps, "steps", 0, "at most so many; 0: as many as the time allows")
-	fs.DurationVar(&how.Calm, "calm", 10*time.Second, "least time between two steps, and a quarter of the longest")
-	fs.BoolVar(&how.GoOn, "go-on", false, "after a violation, with a new cluster if need be")
-	fs.StringVar(&how.Evidence, "evidence", "", "directory for logs, status and state at a violation; one in the temporary directory")
-	fs.StringVar(&faults, "faults", "", "only these kinds, separated by commas")
-	fs.StringVar(&file, "out", "", "file for the report")
-	fs.StringVar(&cfg.Profile, "profile", "normal", "fastest, fast, normal, wan or auto")
-	fs.StringVar(&cfg.Hanode, "hanode", "", "the binary under test; this one")
-	fs.StringVar(&cfg.Witness, "witness", "", "the witness's binary; the file witness beside it")
-	fs.StringVar(&cfg.Dir, "dir", "", "directory for the hosts' state, which must not exist; a temporary one")
-	fs.BoolVar(&cfg.Keep, "keep", false, "leave that directory")
-	fs.BoolVar(&asJSON, "json", false, "the report as JSON on stdout, progress on stderr")
-	if err := fs.Parse(args); err != nil {
-		return 2
+	fs.IntVar(&how.Steps, "steps", 0, "maximum number of steps (default: as many as time allows)")
+	fs.DurationVar(&how.Calm, "calm", 10*time.Second, "minimum delay between steps; the maximum is four times as long")
+	fs.BoolVar(&how.GoOn, "go-on", false, "continue after a violation, with a new cluster if necessary")
+	fs.StringVar(&how.Evidence, "evidence", "", "directory in which to save logs, status and state after a violation (default: a temporary directory)")
+	fs.StringVar(&faults, "faults", "", "comma-separated faults to inject (default: all)")
+	fs.StringVar(&file, "out", "", "file to write the report to")
+	fs.StringVar(&cfg.Profile, "profile", "normal", "timing profile: fastest, fast, normal, wan or auto")
+	fs.StringVar(&cfg.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
+	fs.StringVar(&cfg.Witness, "witness", "", "witness binary to test (default: the one in the same directory as hanode)")
+	fs.StringVar(&cfg.Dir, "dir", "", "directory to create for the state of the simulated hosts (default: a temporary directory)")
+	fs.BoolVar(&cfg.Keep, "keep", false, "keep the state directory and its logs after the run")
+	fs.BoolVar(&asJSON, "json", false, "print the report as JSON on stdout, and progress on stderr")
+	if status, ok := parseFlags(fs, args, developerUsage["storm"], stdout, stderr); !ok {
+		return status
 	}
 	how.Only = words(faults)
 	if len(how.Only) == 0 {
 		how.Only = nil
 	}
-	if _, err := how.kinds(); err != nil || fs.NArg() > 0 || how.Calm <= 0 {
-		fmt.Fprintln(stderr, "demo storm: not understood:", fs.Args(), err)
+	if _, err := how.kinds(); err != nil {
+		fmt.Fprintln(stderr, "demo storm:", err)
+		return 2
+	}
+	if how.Calm <= 0 {
+		fmt.Fprintln(stderr, "demo storm: --calm must be greater than 0")
 		return 2
 	}
 	for how.Seed == 0 {

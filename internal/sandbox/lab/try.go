@@ -128,11 +128,11 @@ func (t *tryout) cast() error {
 	}
 	switch {
 	case len(t.members) < 2:
-		return errors.New("nothing can fail over: the services have fewer than two nodes")
+		return errors.New("cannot test failover because the services have fewer than two nodes")
 	case len(t.members) > 8:
-		return fmt.Errorf("the spec has %d nodes: at most 8 fit into a trial", len(t.members))
+		return fmt.Errorf("the spec has %d nodes, but a trial supports at most 8", len(t.members))
 	case len(t.nets) > 6:
-		return fmt.Errorf("the addresses are in %d networks: at most 6 fit into a trial", len(t.nets))
+		return fmt.Errorf("the VIPs are in %d networks, but a trial supports at most 6", len(t.nets))
 	}
 	for _, w := range slices.Sorted(maps.Keys(t.spec.Witnesses)) {
 		add(w, false)
@@ -145,7 +145,7 @@ func (t *tryout) cast() error {
 
 func (t *tryout) standIn(service, why string) {
 	t.report.StandIns[service] = why
-	fmt.Fprintf(t.Out, "%s: a stand-in answers, because %s\n", service, why)
+	fmt.Fprintf(t.Out, "%s: using a placeholder service because %s\n", service, why)
 }
 
 // open builds the hosts and the cluster.
@@ -158,13 +158,13 @@ func (t *tryout) open(ctx context.Context) error {
 		t.Self = []string{exe, "demo"}
 	}
 	if world.Privileged(t.Self) != world.Full {
-		return errors.New("a trial needs root, for namespaces with programs of yours in them: sudo hanode try FILE")
+		return errors.New("a trial requires root to run your programs in namespaces; use sudo hanode try FILE")
 	}
 	var names []string
 	for _, m := range t.members {
 		names = append(names, m.name)
 	}
-	fmt.Fprintf(t.Out, "Building %s and a client in network namespaces. They see copies of this machine's files.\n", strings.Join(names, ", "))
+	fmt.Fprintf(t.Out, "Starting %s and a client in network namespaces. Each has a private copy of this machine's files.\n", strings.Join(names, ", "))
 	dir, err := chooseDir()
 	if err != nil {
 		return err
@@ -272,21 +272,21 @@ func (t *tryout) play(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(t.Out, "%s dies.\n", victim.name)
+	fmt.Fprintf(t.Out, "Simulating a failure of %s.\n", victim.name)
 	if err := t.during(ctx, "node-dead", "", func() error { return t.bed.world.Host(victim.host).Die(ctx) }); err != nil {
 		return err
 	}
 	if err := errors.Join(t.bed.world.Host(victim.host).Start(ctx), t.boot(ctx, victim), t.run(ctx, victim)); err != nil {
 		return err
 	}
-	fmt.Fprintf(t.Out, "%s is back. Now each service is switched over.\n", victim.name)
+	fmt.Fprintf(t.Out, "%s is back. Switching over each service.\n", victim.name)
 	for i := range t.spec.Services {
 		sv := &t.spec.Services[i]
 		if i >= mostTried || sv.Run == "everywhere" || len(sv.Nodes) < 2 {
 			continue
 		}
 		if _, err := t.command(ctx, t.members[0].host, "wait", sv.Name, "--for", "protected", "--timeout", "60s"); err != nil {
-			t.problem("%s: it is not protected again: %v", sv.Name, err)
+			t.problem("%s did not become protected again: %v", sv.Name, err)
 			continue
 		}
 		if err := t.during(ctx, "switchover", sv.Name, func() error {
@@ -334,7 +334,7 @@ func (t *tryout) serve(ctx context.Context) error {
 		}
 		for name, why := range down {
 			if _, has := t.report.StandIns[name]; has || t.spec.Service(name) == nil {
-				return fmt.Errorf("%s does not become protected: %s", name, why)
+				return fmt.Errorf("%s did not become protected: %s", name, why)
 			}
 			t.standIn(name, cmp.Or(why, "it was not ready in time"))
 		}
@@ -411,7 +411,7 @@ func (t *tryout) startKnocking(ctx context.Context) error {
 		sv := &t.spec.Services[i]
 		for end := time.Now().Add(10 * time.Second); t.target(sv) != "" && len(answersIn(t.knocks(t.target(sv)))) == 0; {
 			if time.Now().After(end) {
-				return fmt.Errorf("%s is protected, but nobody answers at %s", sv.Name, t.target(sv))
+				return fmt.Errorf("%s is protected, but nothing responds at %s", sv.Name, t.target(sv))
 			}
 			if err := sleep(ctx, 20*time.Millisecond); err != nil {
 				return err
@@ -497,7 +497,7 @@ func (t *tryout) measure(ctx context.Context, m TrialMove, from cluster.Instant)
 		}
 		if time.Now().After(end) || sleep(ctx, 50*time.Millisecond) != nil {
 			t.report.Moves = append(t.report.Moves, m)
-			t.problem("%s was not taken over within a minute: it is %s, %s", m.Service, sv.State, cmp.Or(sv.Note, sv.IfFails))
+			t.problem("%s did not fail over within one minute (state %s): %s", m.Service, sv.State, cmp.Or(sv.Note, sv.IfFails))
 			return
 		}
 	}
@@ -513,16 +513,16 @@ func (t *tryout) decision(ctx context.Context, host, service string) *api.Decisi
 }
 
 func (t *tryout) print() {
-	fmt.Fprint(t.Out, "\nAs a client saw it: how long nobody answered.\n\n")
+	fmt.Fprint(t.Out, "\nOutages measured by the client:\n\n")
 	w := tabwriter.NewWriter(t.Out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "SERVICE\tADDRESS\tWHAT HAPPENED\tOUTAGE")
+	fmt.Fprintln(w, "SERVICE\tADDRESS\tEVENT\tOUTAGE")
 	for _, m := range t.report.Moves {
-		what, outage, address := m.From+" died, "+m.To+" took over", num(m.OutageMS)+" ms", strings.TrimSuffix(m.Address, ":0")
+		what, outage, address := m.From+" failed, "+m.To+" took over", num(m.OutageMS)+" ms", strings.TrimSuffix(m.Address, ":0")
 		if m.What == "switchover" {
 			what = "switched over from " + m.From + " to " + m.To
 		}
 		if m.To == "" {
-			what, outage = m.From+" was lost, and nobody took over", "for good"
+			what, outage = m.From+" failed, and no node took over", "not recovered"
 		} else if m.Address == "" {
 			address, outage = "none", "not measured"
 		}

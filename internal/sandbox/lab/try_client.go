@@ -101,7 +101,7 @@ func standInMain(args []string, stderr io.Writer) int {
 	l, err := net.Listen("tcp", ":"+args[1])
 	if err == nil {
 		err = http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, "a stand-in for %s on %s\n", args[0], host)
+			fmt.Fprintf(w, "placeholder for %s on %s\n", args[0], host)
 		}))
 	}
 	fmt.Fprintln(stderr, err)

@@ -31,7 +31,7 @@ func (t *tryout) seeds(ctx context.Context) (out []seed, err error) {
 			case err != nil || size == 0:
 				continue // it begins empty here, too
 			case size > mostSeed:
-				fmt.Fprintf(t.Out, "%s: %s begins empty, because its files have %d MiB, and a trial takes %d\n", sv.Name, v.Path, size>>20, mostSeed>>20)
+				fmt.Fprintf(t.Out, "%s: %s starts empty because it contains %d MiB, and a trial copies at most %d MiB\n", sv.Name, v.Path, size>>20, mostSeed>>20)
 				continue
 			}
 			s := seed{sv.Name, v.Path, filepath.Join(t.bed.world.Dir(), "seed", sv.Name+"-"+v.Name)}
@@ -39,7 +39,7 @@ func (t *tryout) seeds(ctx context.Context) (out []seed, err error) {
 				return nil, err
 			}
 			if b, err := exec.CommandContext(ctx, "cp", "-a", v.Path, s.copy).CombinedOutput(); err != nil {
-				fmt.Fprintf(t.Out, "%s: not all files of %s are there: %.200s\n", sv.Name, v.Path, b) // somebody deletes some just now
+				fmt.Fprintf(t.Out, "%s: some files in %s could not be copied: %.200s\n", sv.Name, v.Path, b) // somebody deletes some just now
 			}
 			out = append(out, s)
 		}
@@ -102,7 +102,7 @@ func (t *tryout) fill(ctx context.Context, s seed) error {
 	}
 	res, err := t.bed.world.Host(t.hostOf(st.service(s.service).Active)).Exec(ctx, world.Cmd{Argv: []string{"/bin/cp", "-a", s.copy + "/.", s.path + "/"}})
 	if err == nil && res.Exit != 0 {
-		err = fmt.Errorf("copy %s into the volume of %s: %.300s", s.path, s.service, res.Stderr)
+		err = fmt.Errorf("cannot copy %s into the volume of %s: %.300s", s.path, s.service, res.Stderr)
 	}
 	return err
 }

@@ -39,11 +39,11 @@ func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
 	for i := range sv.Processes {
 		switch p := &sv.Processes[i]; {
 		case p.Systemd != "":
-			return "the lab has no systemd to start " + p.Systemd
+			return "the sandbox has no systemd to start " + p.Systemd
 		case p.OCF != "":
-			return "the lab has no agent " + p.OCF
+			return "the sandbox cannot run the OCF agent " + p.OCF
 		case len(p.Start) > 0 && !has(p.Start[0]):
-			return p.Start[0] + " is not on this machine"
+			return p.Start[0] + " is not installed on this machine"
 		case p.User != "" && !knows(p.User):
 			return "this machine has no user " + p.User
 		}
@@ -51,18 +51,18 @@ func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
 	for i := range sv.Checks {
 		switch c := &sv.Checks[i]; {
 		case c.Kind == "systemd":
-			return "the lab has no systemd for check " + c.Name + " to ask"
+			return "check " + c.Name + " needs systemd, which the sandbox does not have"
 		case slices.Contains([]string{"mysql", "rpc", "ocf"}, c.Kind):
-			return fmt.Sprintf("check %s is of a kind that this version cannot run", c.Name)
+			return fmt.Sprintf("the type of check %s is not supported by this version", c.Name)
 		case len(c.Argv) > 0 && !has(c.Argv[0]):
-			return c.Argv[0] + " is not on this machine"
+			return c.Argv[0] + " is not installed on this machine"
 		case c.User != "" && !knows(c.User):
 			return "this machine has no user " + c.User
 		}
 	}
 	for _, h := range sv.Hooks {
 		if len(h.Exec) > 0 && !has(h.Exec[0]) {
-			return h.Exec[0] + " is not on this machine"
+			return h.Exec[0] + " is not installed on this machine"
 		}
 		if h.User != "" && !knows(h.User) {
 			return "this machine has no user " + h.User
@@ -172,7 +172,7 @@ func forTrial(text []byte, s *cluster.Spec, standIns map[string]string, self []s
 		}
 		sv := s.Service(b.Labels()[0])
 		if sv == nil {
-			return nil, fmt.Errorf("service %q is in the text and not in the spec", b.Labels()[0])
+			return nil, fmt.Errorf("service %q is missing from the parsed spec", b.Labels()[0])
 		}
 		_, standIn := standIns[sv.Name]
 		hostService(b.Body(), sv, nets, standIn)

@@ -34,13 +34,13 @@ func (c Trial) withoutSystemd() (text []byte, notes []string) {
 				notes = append(notes, fmt.Sprintf("%s: %v", sv.Name, err))
 				continue
 			}
-			notes = append(notes, fmt.Sprintf("%s: %s runs without systemd and its sandboxing here (see hanode spec from-unit); a program that goes into the background counts as ended", sv.Name, p.Systemd))
+			notes = append(notes, fmt.Sprintf("%s: in this trial, %s runs without systemd and its sandboxing (see hanode spec from-unit); a program that forks into the background is treated as having exited", sv.Name, p.Systemd))
 		}
 		for _, check := range sv.Checks {
 			if b := body.FirstMatchingBlock("check", []string{check.Name}); b != nil && check.Kind == "systemd" {
 				body.RemoveBlock(b)
 				body.RemoveAttribute("healthy") // it may name the check
-				notes = append(notes, fmt.Sprintf("%s: check %s is left out, because it asks systemd", sv.Name, check.Name))
+				notes = append(notes, fmt.Sprintf("%s: skipping check %s because it needs systemd", sv.Name, check.Name))
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func (c Trial) inlineUnit(service *hclwrite.Body, process, unit string, n int) e
 	f, diags := hclwrite.ParseConfig([]byte(text), unit, hcl.InitialPos)
 	to := service.FirstMatchingBlock("process", []string{process})
 	if diags.HasErrors() || len(f.Body().Blocks()) != 1 || to == nil {
-		return fmt.Errorf("%s cannot be written as a process", unit)
+		return fmt.Errorf("%s cannot be converted to a process block", unit)
 	}
 	to.Body().RemoveAttribute("systemd")
 	for i, b := range f.Body().Blocks()[0].Body().Blocks() {

@@ -30,12 +30,12 @@ func LoadMain(args []string, stderr io.Writer) int {
 	b := bench{}
 	fs := flag.NewFlagSet(LoadCommand, flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	fs.StringVar(&b.bin, "bin", "", "directory of PostgreSQL's programs")
+	fs.StringVar(&b.bin, "bin", "", "directory of the PostgreSQL binaries")
 	fs.StringVar(&b.host, "host", "", "address of the service")
 	fs.IntVar(&b.port, "port", 5432, "port of the service")
-	fs.StringVar(&b.run, "run", "r", "letters that make the marks of this client distinct")
-	rate := fs.Int("rate", 20, "transactions a second")
-	out := fs.String("out", "", "file for what was committed")
+	fs.StringVar(&b.run, "run", "r", "letters that identify the rows written by this client")
+	rate := fs.Int("rate", 20, "transactions per second")
+	out := fs.String("out", "", "file in which to record committed transactions")
 	if err := fs.Parse(args); err != nil || b.host == "" {
 		return 2
 	}

@@ -61,8 +61,8 @@ func version(bin string) int {
 func ServerMain(args []string, stderr io.Writer) int {
 	fs := flag.NewFlagSet(ServerCommand, flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	bin := fs.String("bin", "", "directory of PostgreSQL's programs")
-	data := fs.String("data", "", "the database's directory")
+	bin := fs.String("bin", "", "directory of the PostgreSQL binaries")
+	data := fs.String("data", "", "PostgreSQL data directory")
 	port := fs.Int("port", 5432, "port")
 	if err := fs.Parse(args); err != nil {
 		return 2
@@ -89,7 +89,7 @@ func serve(bin, data string, port int, stderr io.Writer) error {
 		return err
 	}
 	if err := errors.Join(syscall.Setgroups([]int{gid}), syscall.Setgid(gid), syscall.Setuid(uid), os.Chdir("/")); err != nil {
-		return fmt.Errorf("become the user postgres: %w", err)
+		return fmt.Errorf("cannot switch to user postgres: %w", err)
 	}
 	made := filepath.Join(data, "hanode-demo-made")
 	if _, err := os.Stat(made); errors.Is(err, os.ErrNotExist) {
@@ -137,13 +137,13 @@ func ClientMain(args []string, stdout, stderr io.Writer) int {
 	b := bench{}
 	fs := flag.NewFlagSet(ClientCommand, flag.ContinueOnError)
 	fs.SetOutput(stderr)
-	fs.StringVar(&b.bin, "bin", "", "directory of PostgreSQL's programs")
+	fs.StringVar(&b.bin, "bin", "", "directory of the PostgreSQL binaries")
 	fs.StringVar(&b.host, "host", "10.77.0.101", "address of the service")
 	fs.IntVar(&b.port, "port", 5432, "port of the service")
-	fs.StringVar(&b.run, "run", "r", "letters and digits that make the rows of this run distinct")
-	fs.IntVar(&b.clients, "clients", 4, "clients at a time")
+	fs.StringVar(&b.run, "run", "r", "letters and digits that identify the rows written by this run")
+	fs.IntVar(&b.clients, "clients", 4, "number of concurrent clients")
 	d := fs.Duration("for", 6*time.Second, "how long to write")
-	patience := fs.Duration("patience", 2*time.Minute, "how long to wait for the database afterwards")
+	patience := fs.Duration("patience", 2*time.Minute, "how long to wait for the database after writing")
 	if err := fs.Parse(args); err != nil {
 		return 2
 	}
@@ -271,5 +271,5 @@ func (b *bench) sqlAgain(statement string, patience time.Duration) (string, erro
 		}
 		err = fmt.Errorf("psql: %w: %s", err, strings.TrimSpace(said.String()))
 	}
-	return "", fmt.Errorf("the database did not answer within %v: %w", patience, err)
+	return "", fmt.Errorf("the database did not respond within %v: %w", patience, err)
 }

@@ -29,7 +29,7 @@ type Collector struct {
 func Listen(path string) (*Collector, error) {
 	ln, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("socket for the probes: %w", err)
+		return nil, fmt.Errorf("cannot create the socket for the probes: %w", err)
 	}
 	return &Collector{ln: ln, recs: map[string][]Record{}, seen: map[string]bool{}, wake: make(chan struct{})}, nil
 }
@@ -129,7 +129,7 @@ func (c *Collector) Await(ctx context.Context, name string, t cluster.Instant, g
 		select {
 		case <-wake:
 		case <-ctx.Done():
-			return Record{}, fmt.Errorf("probe %s got no such answer: %w", name, ctx.Err())
+			return Record{}, fmt.Errorf("probe %s did not receive the expected response: %w", name, ctx.Err())
 		}
 	}
 }

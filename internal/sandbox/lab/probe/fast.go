@@ -55,7 +55,7 @@ func (f Fast) Run(ctx context.Context, name string, w io.Writer) error {
 		f.Timeout = 200 * time.Millisecond
 	}
 	if !f.Target.Addr().Is4() {
-		return fmt.Errorf("probe of %v: only IPv4 so far", f.Target)
+		return fmt.Errorf("cannot probe %v: only IPv4 is supported", f.Target)
 	}
 	if _, err := w.Write(header(name)); err != nil {
 		return err

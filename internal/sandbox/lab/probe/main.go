@@ -21,10 +21,10 @@ func Main(args []string, stderr io.Writer) int {
 	fs.SetOutput(stderr)
 	target := fs.String("target", "10.77.0.100:8080", "address and port of the service")
 	name := fs.String("name", "c", "name of this client in the records")
-	sinkPath := fs.String("sink", "", "unix socket of the collector")
-	every := fs.Duration("every", 0, "time between two connections")
-	timeout := fs.Duration("timeout", 200*time.Millisecond, "patience with one connection")
-	plain := fs.Bool("plain", false, "an ordinary client instead: the kernel's own time-outs")
+	sinkPath := fs.String("sink", "", "Unix socket of the collector")
+	every := fs.Duration("every", 0, "interval between connections")
+	timeout := fs.Duration("timeout", 200*time.Millisecond, "timeout for each connection")
+	plain := fs.Bool("plain", false, "behave like an ordinary client, with the kernel's default timeouts")
 	if err := fs.Parse(args); err != nil {
 		return 2
 	}

@@ -93,7 +93,7 @@ func ask(c *net.TCPConn, br *bufio.Reader, r *Record) error {
 		return err
 	}
 	if r.Node, r.Epoch, r.Count = parse(line); r.Node == "" {
-		return errors.New("empty answer")
+		return errors.New("empty response")
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (r Record) encode(b []byte) {
 func decode(b []byte) (Record, error) {
 	n := int(b[33])
 	if n > maxNode || b[32] > byte(Other) {
-		return Record{}, fmt.Errorf("record of a probe: %d bytes of name, end %d", n, b[32])
+		return Record{}, fmt.Errorf("invalid probe record (name length %d, outcome %d)", n, b[32])
 	}
 	return Record{
 		Start: cluster.Instant(binary.LittleEndian.Uint64(b[0:])),

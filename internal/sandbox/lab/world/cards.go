@@ -26,7 +26,7 @@ func (h *Host) nics() []Nic {
 func (h *Host) AddNic(ctx context.Context, n Nic) error {
 	pid := h.PID()
 	if pid == 0 {
-		return fmt.Errorf("host %s is off: no card can be added", h.spec.Name)
+		return fmt.Errorf("cannot add a network interface to host %s because it is powered off", h.spec.Name)
 	}
 	h.forgetNic(n.Link, &n)
 	if err := h.w.sw.call(ctx, "port-add", port{Host: h.spec.Name, Link: n.Link, Pid: pid, MAC: n.MAC}, nil); err != nil {

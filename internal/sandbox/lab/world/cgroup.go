@@ -33,7 +33,7 @@ func newCgroups(pid int) (*cgroups, error) {
 		return nil, err
 	}
 	if v2 == "" {
-		return nil, errors.New("no cgroup v2 tree is mounted")
+		return nil, errors.New("cgroup v2 is not mounted")
 	}
 	sweep(v2)
 	name := fmt.Sprintf("%s%d-%x", groupPrefix, os.Getpid(), time.Now().UnixNano()&0xffffff)
@@ -117,7 +117,7 @@ func (w *World) favour(pid int, client bool) {
 		return
 	}
 	if err := os.WriteFile(filepath.Join(g.weight, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0); err != nil {
-		w.note(fmt.Sprintf("no CPU weight for the lab: %v", err))
+		w.note(fmt.Sprintf("raising the CPU weight of the sandbox (%v)", err))
 	}
 }
 
@@ -132,7 +132,7 @@ func (w *World) Favour(on bool) error {
 		shares = largeShares
 	}
 	if err := os.WriteFile(filepath.Join(g.weight, "cpu.shares"), []byte(shares), 0); err != nil {
-		return fmt.Errorf("CPU weight of the lab: %w", err)
+		return fmt.Errorf("cannot set the CPU weight of the sandbox: %w", err)
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (g *cgroups) freeze(ctx context.Context, host string, on bool) error {
 		return err != nil || strings.Contains(string(b), want)
 	})
 	if err != nil {
-		return fmt.Errorf("host %s: %q is not reported by its cgroup: %w", host, want, err)
+		return fmt.Errorf("the cgroup of host %s did not report %q: %w", host, want, err)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func RunChild(command string) int {
 		ops["wire"] = do(layWire)
 		ops["carried"] = op(carried)
 	default:
-		fmt.Fprintln(os.Stderr, "unknown lab command", command)
+		fmt.Fprintln(os.Stderr, "unknown sandbox command", command)
 		return 2
 	}
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
@@ -74,7 +74,7 @@ func childConn() (net.Conn, error) {
 	defer f.Close()
 	conn, err := net.FileConn(f)
 	if err != nil {
-		return nil, fmt.Errorf("descriptor 3 is not the lab's socket (this command is started by the lab only): %w", err)
+		return nil, fmt.Errorf("descriptor 3 is not the sandbox's socket (this is an internal command): %w", err)
 	}
 	return conn, nil
 }
@@ -92,25 +92,25 @@ func setupHost(s hostSetup) ([]string, error) {
 	var notes []string
 	note := func(what string, err error) {
 		if err != nil {
-			notes = append(notes, fmt.Sprintf("%s: %v", what, err))
+			notes = append(notes, fmt.Sprintf("%s (%v)", what, err))
 		}
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return nil, fmt.Errorf("make the host's mounts private: %w", err)
+		return nil, fmt.Errorf("cannot make the host's mounts private: %w", err)
 	}
-	note("host name", unix.Sethostname([]byte(s.Hostname)))
-	note("own /proc", unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""))
+	note("a separate host name", unix.Sethostname([]byte(s.Hostname)))
+	note("a private /proc", unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""))
 	if s.Run != "" {
-		note("own /run", unix.Mount(s.Run, "/run", "", unix.MS_BIND, ""))
+		note("a private /run", unix.Mount(s.Run, "/run", "", unix.MS_BIND, ""))
 	}
 	if s.Srv != "" {
-		note("own /srv", unix.Mount(s.Srv, "/srv", "", unix.MS_BIND, ""))
+		note("a private /srv", unix.Mount(s.Srv, "/srv", "", unix.MS_BIND, ""))
 	}
 	if s.Run != "" {
-		note("own /dev/shm", ownMemory(filepath.Dir(filepath.Dir(s.Run))))
+		note("a private /dev/shm", ownMemory(filepath.Dir(filepath.Dir(s.Run))))
 	}
 	if fi, err := os.Stat("/sys/fs/bpf"); err == nil && fi.IsDir() {
-		note("own /sys/fs/bpf", unix.Mount("bpf", "/sys/fs/bpf", "bpf", 0, "mode=0700"))
+		note("a private /sys/fs/bpf", unix.Mount("bpf", "/sys/fs/bpf", "bpf", 0, "mode=0700"))
 	}
 	return notes, nil
 }
@@ -139,7 +139,7 @@ func ownMemory(lab string) error {
 // signalAll sends a signal to every process of the host but its first one.
 func signalAll(sig int) error {
 	if os.Getpid() != 1 {
-		return errors.New("not the first process of a host: this would reach the whole machine")
+		return errors.New("refusing to signal all processes, because this is not PID 1 of a simulated host")
 	}
 	err := syscall.Kill(-1, syscall.Signal(sig))
 	if err == syscall.ESRCH {

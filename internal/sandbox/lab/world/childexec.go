@@ -81,7 +81,7 @@ func (p *procs) reapOne() bool {
 
 func (p *procs) spawn(c Cmd, stdout, stderr uintptr) (int, *child, error) {
 	if len(c.Argv) == 0 {
-		return 0, nil, errors.New("no command")
+		return 0, nil, errors.New("no command specified")
 	}
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -107,7 +107,7 @@ func (p *procs) spawn(c Cmd, stdout, stderr uintptr) (int, *child, error) {
 		<-done
 	}
 	if err != nil {
-		return 0, nil, fmt.Errorf("start %s: %w", c.Argv[0], err)
+		return 0, nil, fmt.Errorf("cannot start %s: %w", c.Argv[0], err)
 	}
 	ch := &child{done: make(chan struct{})}
 	p.mine[pid] = ch
@@ -135,7 +135,7 @@ func (p *procs) wait(pid int) (int, error) {
 	ch := p.mine[pid]
 	p.mu.Unlock()
 	if ch == nil {
-		return 0, fmt.Errorf("no process %d was started here", pid)
+		return 0, fmt.Errorf("process %d was not started on this host", pid)
 	}
 	<-ch.done
 	p.forget(pid)
@@ -240,7 +240,7 @@ type killReq struct {
 
 func (p *procs) signal(k killReq) error {
 	if k.Pid == 0 || k.Pid == 1 || k.Pid == -1 {
-		return fmt.Errorf("pid %d is not one that may be signalled", k.Pid)
+		return fmt.Errorf("refusing to signal pid %d", k.Pid)
 	}
 	return syscall.Kill(k.Pid, syscall.Signal(k.Sig))
 }

@@ -69,7 +69,7 @@ func linkUp(name string) error {
 		return fmt.Errorf("interface %s: %w", name, err)
 	}
 	if err := netlink.LinkSetUp(l); err != nil {
-		return fmt.Errorf("bring %s up: %w", name, err)
+		return fmt.Errorf("cannot bring %s up: %w", name, err)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func addrAdd(a addrReq) error {
 		return err
 	}
 	if err := netlink.AddrAdd(l, addr); err != nil && !errors.Is(err, syscall.EEXIST) {
-		return fmt.Errorf("add %s to %s: %w", a.Prefix, a.Dev, err)
+		return fmt.Errorf("cannot add %s to %s: %w", a.Prefix, a.Dev, err)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func addrDel(a addrReq) error {
 		return err
 	}
 	if err := netlink.AddrDel(l, addr); err != nil && !errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return fmt.Errorf("remove %s from %s: %w", a.Prefix, a.Dev, err)
+		return fmt.Errorf("cannot remove %s from %s: %w", a.Prefix, a.Dev, err)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func announce(a addrReq) error {
 	}
 	mac, ip := l.Attrs().HardwareAddr, addr.IP.To4()
 	if len(mac) != 6 || ip == nil {
-		return fmt.Errorf("announce %s on %s: only IPv4 over Ethernet", a.Prefix, a.Dev)
+		return fmt.Errorf("cannot announce %s on %s: only IPv4 over Ethernet is supported", a.Prefix, a.Dev)
 	}
 	var f bytes.Buffer
 	f.Write([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
@@ -134,7 +134,7 @@ func announce(a addrReq) error {
 	f.Write(ip)
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("packet socket: %w", err)
+		return fmt.Errorf("cannot open a packet socket: %w", err)
 	}
 	defer unix.Close(fd)
 	to := &unix.SockaddrLinklayer{Ifindex: l.Attrs().Index, Halen: 6, Protocol: binary.BigEndian.Uint16([]byte{0x06, 0x08})}

@@ -18,7 +18,7 @@ func bridgeUp(link int) error {
 	no := false
 	b := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridgeName(link)}, MulticastSnooping: &no}
 	if err := netlink.LinkAdd(b); err != nil {
-		return fmt.Errorf("make the bridge of network %d (kernel module bridge): %w", link, err)
+		return fmt.Errorf("cannot create the bridge for network %d (requires the kernel module bridge): %w", link, err)
 	}
 	_ = sysctl("net/ipv6/conf/all/disable_ipv6", "1")
 	_ = sysctl("net/ipv6/conf/default/disable_ipv6", "1")
@@ -49,12 +49,12 @@ func portAdd(p port) error {
 	}
 	br, err := netlink.LinkByName(bridgeName(p.Link))
 	if err != nil {
-		return fmt.Errorf("no network %d: %w", p.Link, err)
+		return fmt.Errorf("cannot find network %d: %w", p.Link, err)
 	}
 	v := netlink.NewVeth(netlink.LinkAttrs{Name: portName(p.Link, p.Host), MasterIndex: br.Attrs().Index})
 	v.PeerName, v.PeerHardwareAddr, v.PeerNamespace = Nic{Link: p.Link}.name(), mac, netlink.NsPid(p.Pid)
 	if err := retry(func() error { return netlink.LinkAdd(v) }, syscall.EEXIST); err != nil {
-		return fmt.Errorf("make the cable of %s: %w", v.Name, err)
+		return fmt.Errorf("cannot create the veth pair for %s: %w", v.Name, err)
 	}
 	return linkUp(v.Name)
 }
@@ -134,7 +134,7 @@ func setRules(s ruleSet) error {
 		}
 	}
 	if err := c.Flush(); err != nil {
-		return fmt.Errorf("nftables, family bridge (kernel modules nf_tables, nft_meta_bridge): %w", err)
+		return fmt.Errorf("cannot install nftables bridge rules (requires the kernel modules nf_tables and nft_meta_bridge): %w", err)
 	}
 	return nil
 }

@@ -72,10 +72,10 @@ func (h *Host) Start(ctx context.Context) error {
 	on := h.first != nil
 	h.mu.Unlock()
 	if on {
-		return fmt.Errorf("host %s is on already", h.spec.Name)
+		return fmt.Errorf("host %s is already running", h.spec.Name)
 	}
 	if len(h.spec.Name) == 0 || len(h.spec.Name) > 8 {
-		return fmt.Errorf("host name %q: choose 1 to 8 letters", h.spec.Name)
+		return fmt.Errorf("invalid host name %q: expected 1 to 8 letters", h.spec.Name)
 	}
 	run := filepath.Join(h.dir, "run")
 	srv := filepath.Join(h.dir, "srv")
@@ -84,13 +84,13 @@ func (h *Host) Start(ctx context.Context) error {
 	}
 	first, rpc, err := startChild(h.w.cfg.Self, HostCommand, h.spec.Name, hostFlags, h.Log("first"))
 	if err != nil {
-		return fmt.Errorf("start host %s: %w", h.spec.Name, err)
+		return fmt.Errorf("cannot start host %s: %w", h.spec.Name, err)
 	}
 	h.mu.Lock()
 	h.first, h.rpc = first, rpc
 	h.mu.Unlock()
 	if err := h.furnish(ctx, first.Process.Pid, run, srv); err != nil {
-		return errors.Join(fmt.Errorf("start host %s: %w", h.spec.Name, err), h.stop())
+		return errors.Join(fmt.Errorf("cannot start host %s: %w", h.spec.Name, err), h.stop())
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (h *Host) furnish(ctx context.Context, pid int, run, srv string) error {
 		return err
 	}
 	for _, n := range notes {
-		h.w.note("hosts without " + n)
+		h.w.note("simulated hosts with " + n)
 	}
 	nics := h.nics()
 	for _, n := range nics {
@@ -248,7 +248,7 @@ func startChild(self []string, command, name string, flags uintptr, logFile stri
 	defer log.Close()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, nil, fmt.Errorf("socket pair: %w", err)
+		return nil, nil, fmt.Errorf("cannot create a socket pair: %w", err)
 	}
 	ours, theirs := os.NewFile(uintptr(fds[0]), "host"), os.NewFile(uintptr(fds[1]), "lab")
 	defer theirs.Close()

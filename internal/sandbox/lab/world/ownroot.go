@@ -32,7 +32,7 @@ var notSeen = []string{"proc", "sys", "dev", "run", "tmp", "lost+found"}
 func ownRoot(r ownRootReq) error {
 	root := filepath.Join(r.Dir, "root")
 	if err := errors.Join(os.MkdirAll(root, 0o755), unix.Mount("tmpfs", root, "tmpfs", 0, "mode=755,size=16m")); err != nil {
-		return fmt.Errorf("a root of its own: %w", err)
+		return fmt.Errorf("cannot create a private root file system: %w", err)
 	}
 	entries, err := os.ReadDir("/")
 	if err != nil {
@@ -65,10 +65,10 @@ func ownRoot(r ownRootReq) error {
 		return err
 	}
 	if err := unix.PivotRoot(root, old); err != nil {
-		return fmt.Errorf("a root of its own: %w", err)
+		return fmt.Errorf("cannot switch to the private root file system: %w", err)
 	}
 	if err := errors.Join(os.Chdir("/"), unix.Unmount("/old", unix.MNT_DETACH), os.Remove("/old")); err != nil {
-		return fmt.Errorf("leave the machine's own root: %w", err)
+		return fmt.Errorf("cannot detach the machine's root file system: %w", err)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (p *procs) confine() error {
 	p.confined = work
 	p.mu.Unlock()
 	if err := <-ready; err != nil {
-		return fmt.Errorf("give up capabilities: %w", err)
+		return fmt.Errorf("cannot drop capabilities: %w", err)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func copyOnWrite(dir, host, root string) error {
 	escape := strings.NewReplacer(`\`, `\\`, ":", `\:`, ",", `\,`)
 	options := "lowerdir=" + escape.Replace(dir) + ",upperdir=" + escape.Replace(upper) + ",workdir=" + escape.Replace(work) + ",index=off"
 	if err := unix.Mount("overlay", to, "overlay", 0, options); err != nil {
-		return fmt.Errorf("a copy of %s: %w", dir, err)
+		return fmt.Errorf("cannot mount an overlay of %s: %w", dir, err)
 	}
 	return nil
 }

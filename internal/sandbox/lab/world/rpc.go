@@ -25,7 +25,7 @@ type answer struct {
 }
 
 // errGone is returned for calls to a host whose first process is no more.
-var errGone = errors.New("the host is dead")
+var errGone = errors.New("the host is down")
 
 // caller is the lab's end.
 type caller struct {

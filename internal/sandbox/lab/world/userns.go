@@ -56,8 +56,8 @@ func EnterUserNamespace(ctx context.Context, argv []string) (int, error) {
 	signal.Notify(sigs, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(sigs)
 	if err := cmd.Start(); err != nil {
-		return 0, fmt.Errorf("neither root nor a user namespace is to be had here, so there can be no hosts: %w; "+
-			"run it as root, or allow user namespaces (sysctl user.max_user_namespaces, kernel.unprivileged_userns_clone, "+
+		return 0, fmt.Errorf("cannot create simulated hosts without root or a user namespace: %w; "+
+			"run the command as root, or allow user namespaces (sysctl user.max_user_namespaces, kernel.unprivileged_userns_clone, "+
 			"kernel.apparmor_restrict_unprivileged_userns)", err)
 	}
 	done := make(chan error, 1)
@@ -92,7 +92,7 @@ func SettleIn() error {
 		return nil
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("make the mounts of the user namespace private: %w", err)
+		return fmt.Errorf("cannot make the mounts of the user namespace private: %w", err)
 	}
 	_ = unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
 	return nil

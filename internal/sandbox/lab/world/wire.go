@@ -57,7 +57,7 @@ func carried(ends [2]int) (int64, error) {
 	laid.mu.Lock()
 	defer laid.mu.Unlock()
 	if laid.all[ends] == nil {
-		return 0, fmt.Errorf("no wire joins the networks %d and %d", ends[0], ends[1])
+		return 0, fmt.Errorf("networks %d and %d are not connected", ends[0], ends[1])
 	}
 	return laid.all[ends].bytes.Load(), nil
 }
@@ -93,7 +93,7 @@ func layWire(x Wire) error {
 func tap(on, to int) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("lay a wire (kernel module tun): %w", err)
+		return nil, fmt.Errorf("cannot create a simulated WAN link (requires the kernel module tun): %w", err)
 	}
 	name := fmt.Sprintf("wire%d-%d", on, to)
 	req, err := unix.NewIfreq(name)
@@ -106,7 +106,7 @@ func tap(on, to int) (*os.File, error) {
 	}
 	if err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("make %s: %w", name, err)
+		return nil, fmt.Errorf("cannot create %s: %w", name, err)
 	}
 	f := os.NewFile(uintptr(fd), name)
 	br, err := netlink.LinkByName(bridgeName(on))
@@ -124,7 +124,7 @@ func tap(on, to int) (*os.File, error) {
 	}
 	if err != nil {
 		f.Close()
-		return nil, fmt.Errorf("join network %d: %w", on, err)
+		return nil, fmt.Errorf("cannot join network %d: %w", on, err)
 	}
 	return f, nil
 }

@@ -55,7 +55,7 @@ type World struct {
 // Up makes the switch and its bridges. The caller ends it with Close.
 func Up(ctx context.Context, cfg Config) (*World, error) {
 	if len(cfg.Self) == 0 || cfg.Dir == "" || cfg.Links < 1 || cfg.Links > 8 {
-		return nil, errors.New("lab: Self, Dir and 1 to 8 Links are needed")
+		return nil, errors.New("lab: Self, Dir and 1 to 8 Links are required")
 	}
 	w := &World{cfg: cfg, log: cfg.Log, hosts: map[string]*Host{}}
 	if w.log == nil {
@@ -67,15 +67,15 @@ func Up(ctx context.Context, cfg Config) (*World, error) {
 	var err error
 	w.swProc, w.sw, err = startChild(cfg.Self, SwitchCommand, "switch", switchFlags, filepath.Join(cfg.Dir, "switch.log"))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make the switch: %w", err), w.Close())
+		return nil, errors.Join(fmt.Errorf("cannot create the virtual switch: %w", err), w.Close())
 	}
 	var why error
 	if w.group, why = newCgroups(w.swProc.Process.Pid); why != nil {
-		w.note(fmt.Sprintf("no cgroup for the hosts, they are frozen by SIGSTOP: %v", why))
+		w.note(fmt.Sprintf("freezing hosts with cgroups (SIGSTOP was used instead: %v)", why))
 	}
 	for link := range cfg.Links {
 		if err := w.sw.call(ctx, "bridge", link, nil); err != nil {
-			return nil, errors.Join(fmt.Errorf("make the switch: %w", err), w.Close())
+			return nil, errors.Join(fmt.Errorf("cannot create the virtual switch: %w", err), w.Close())
 		}
 	}
 	return w, nil
@@ -107,7 +107,7 @@ func (w *World) Add(ctx context.Context, spec Spec) (*Host, error) {
 	w.mu.Lock()
 	if w.hosts[spec.Name] != nil {
 		w.mu.Unlock()
-		return nil, fmt.Errorf("there is a host %q already", spec.Name)
+		return nil, fmt.Errorf("host %q already exists", spec.Name)
 	}
 	h := &Host{w: w, spec: spec, dir: filepath.Join(w.cfg.Dir, spec.Name)}
 	w.hosts[spec.Name] = h
