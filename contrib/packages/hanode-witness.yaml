@@ -1,4 +1,4 @@
-# Package of a witness. Built by `make packages` with nfpm.
+# Package for a witness. Built by `make packages` with nfpm.
 name: hanode-witness
 arch: ${ARCH}
 platform: linux
@@ -7,8 +7,9 @@ version_schema: none
 section: admin
 maintainer: The hanode authors
 description: |
-  the witness of hanode clusters
-  It votes, carries no data, and serves any number of clusters.
+  quorum witness for hanode high-availability clusters
+  A witness provides a tie-breaking vote and stores no service data.
+  One witness can serve any number of clusters.
 license: Apache-2.0
 overrides:
   deb:
@@ -31,7 +32,7 @@ contents:
   - src: ${STAGE}/witness-doc/copyright
     dst: /usr/share/doc/hanode-witness/copyright
     expand: true
-  # Not a conffile: init and join may have written it, and dpkg would then ask a question.
+  # Not a conffile: init and join may have written it already, which would make dpkg prompt.
   - src: ${STAGE}/etc/needrestart/conf.d/hanode.conf
     expand: true
     dst: /etc/needrestart/conf.d/hanode-witness.conf

@@ -1,4 +1,4 @@
-# Package of a node. Built by `make packages` with nfpm.
+# Package for a node. Built by `make packages` with nfpm.
 name: hanode
 arch: ${ARCH}
 platform: linux
@@ -11,7 +11,7 @@ description: |
   Fails over a service with its virtual IP, files and memory, and prevents
   split brain without power fencing.
 license: Apache-2.0
-# The program is static. Only the C library for replicated memory needs the glibc that it was built with, so that is no hard dependency.
+# The binary is statically linked. Only the C library for replicated memory needs glibc, so glibc is recommended and not required.
 overrides:
   deb:
     depends: [passwd]
@@ -82,7 +82,7 @@ contents:
     dst: /usr/lib/python3/dist-packages/hanode_memory.py
     expand: true
     packager: deb
-  # Not a conffile: init and join may have written it, and dpkg would then ask a question.
+  # Not a conffile: init and join may have written it already, which would make dpkg prompt.
   - src: ${STAGE}/etc/needrestart/conf.d/hanode.conf
     expand: true
     dst: /etc/needrestart/conf.d/hanode.conf

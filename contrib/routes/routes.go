@@ -1,15 +1,15 @@
-// Package routes holds example files for routing daemons that announce an address on lo. The lab
-// runs these very files.
+// Package routes embeds example configurations for routing daemons that announce a virtual IP on lo.
+// The sandbox runs these files, so they are tested.
 package routes
 
 import _ "embed"
 
-// BIRD is the configuration of BIRD 2 on a node.
+// BIRD is the BIRD 2 configuration for a node.
 //
 //go:embed bird.conf
 var BIRD string
 
-// FRR is the configuration of FRR on a node.
+// FRR is the FRR configuration for a node.
 //
 //go:embed frr.conf
 var FRR string
