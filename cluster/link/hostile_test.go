@@ -142,7 +142,7 @@ func TestADialledAddressMustBeTheMemberItself(t *testing.T) {
 	w, a, b := pair(t, oneLink)
 	c := w.person("c", cluster.RoleNode)
 	a.SetPeers([]link.Peer{{ID: c.id, Name: "c", Role: cluster.RoleNode, Addrs: b.e.Addrs()}})
-	if _, err := a.Dial(t.Context(), c.id, link.Raft); err == nil || !strings.Contains(err.Error(), "not c") {
+	if _, err := a.Dial(t.Context(), c.id, link.Raft); err == nil || !strings.Contains(err.Error(), "instead of c") {
 		t.Errorf("b answered for c: %v", err)
 	}
 	self := a.Self()

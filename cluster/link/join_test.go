@@ -175,7 +175,7 @@ func TestAJoinIsRefusedWithItsReason(t *testing.T) {
 	other := newWorld(t)
 	wrong := o.token
 	wrong.CA = other.ca.Fingerprint()
-	if _, err := w.join(wrong, good, oneLink); err == nil || !strings.Contains(err.Error(), "authority") {
+	if _, err := w.join(wrong, good, oneLink); err == nil || !strings.Contains(err.Error(), "does not have the CA certificate") {
 		t.Errorf("a token of another authority: %v", err)
 	}
 	wrong = o.token

@@ -256,7 +256,7 @@ func TestRunRefusesBeforeItStartsAnything(t *testing.T) {
 	bad := spec3()
 	bad.Name, bad.Kind = "sql", "mysql"
 	err := Run(t.Context(), []cluster.CheckSpec{spec3(), bad}, Deps{}, func(Status) { t.Error("a check ran") })
-	if err == nil || !strings.Contains(err.Error(), `check "sql": mysql is not supported`) {
+	if err == nil || !strings.Contains(err.Error(), `check "sql": mysql checks are not supported`) {
 		t.Errorf("Run: %v", err)
 	}
 }

@@ -19,8 +19,8 @@ func TestPingSucceedsIfTheAddressAnswers(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: an echo request is sent by a raw socket")
 	}
-	wantResult(t, once(t, "ping", "127.0.0.1", time.Second), true, "answer from 127.0.0.1")
-	wantResult(t, once(t, "ping", "::1", time.Second), true, "answer from ::1")
+	wantResult(t, once(t, "ping", "127.0.0.1", time.Second), true, "reply from 127.0.0.1")
+	wantResult(t, once(t, "ping", "::1", time.Second), true, "reply from ::1")
 	wantResult(t, once(t, "ping", "nobody.invalid", 2*time.Second), false, "")
 }
 
@@ -42,9 +42,9 @@ func TestDNSSucceedsIfTheServerAnswersForTheName(t *testing.T) {
 	go srv.ActivateAndServe()
 	defer srv.Shutdown()
 	at := "@" + pc.LocalAddr().String()
-	wantResult(t, once(t, "dns", "example.org"+at, time.Second), true, "answers for example.org")
+	wantResult(t, once(t, "dns", "example.org"+at, time.Second), true, "resolved example.org")
 	wantResult(t, once(t, "dns", "broken.org"+at, time.Second), false, "SERVFAIL")
-	wantResult(t, once(t, "dns", "slow.org"+at, 10*time.Second), true, "answers for slow.org") // the library's own limit is 2 s
+	wantResult(t, once(t, "dns", "slow.org"+at, 10*time.Second), true, "resolved slow.org") // the library's own limit is 2 s
 	wantResult(t, once(t, "dns", "example.org@127.0.0.1:1", 300*time.Millisecond), false, "")
 }
 

@@ -36,7 +36,9 @@ func TestAProcessWaitsForItsTurnAndCanBeStoppedMeanwhile(t *testing.T) {
 	begin := func() chan error {
 		ended := make(chan error, 1)
 		go func() { ended <- w.Start(context.Background(), Active, 1) }()
-		eventually(t, "it waits", func() (int, bool) { return 0, strings.HasPrefix(w.Processes()[0].Status, "waits") })
+		eventually(t, "it waits", func() (int, bool) {
+			return 0, strings.HasPrefix(w.Processes()[0].Status, "waiting for other processes")
+		})
 		return ended
 	}
 	ended := begin()
@@ -110,7 +112,9 @@ func TestAProcessThatWaitedForItsTurnDoesNotStartWithoutALease(t *testing.T) {
 	giveBack := allTurns(t)
 	ended := make(chan error, 1)
 	go func() { ended <- w.Start(context.Background(), Active, 7) }()
-	eventually(t, "it waits", func() (int, bool) { return 0, strings.HasPrefix(w.Processes()[0].Status, "waits") })
+	eventually(t, "it waits", func() (int, bool) {
+		return 0, strings.HasPrefix(w.Processes()[0].Status, "waiting for other processes")
+	})
 	pg.Set(7, rt.Now(), page.Active) // the lease has run out
 	giveBack()
 	eventually(t, "held", func() (int, bool) { return 0, w.Processes()[0].State == "restarting" })

@@ -455,7 +455,7 @@ func twoGates(t *testing.T, form Form) {
 }
 
 func TestAnUnknownFormIsRefused(t *testing.T) {
-	if _, err := Open(Config{Form: "iptables"}); err == nil || !strings.Contains(err.Error(), "choose") {
+	if _, err := Open(Config{Form: "iptables"}); err == nil || !strings.Contains(err.Error(), "expected auto, tcx, clsact or nft") {
 		t.Errorf("an unknown form: %v", err)
 	}
 }

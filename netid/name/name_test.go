@@ -129,7 +129,7 @@ func TestTheServerRefusesAnUpdateThatWasOvertaken(t *testing.T) {
 	z := serveZone(t)
 	for i := range uint64(2) { // without a guard, then with one
 		late, zone, have := z.read(z.record(4*i, "10.1.0.50"))
-		z.point(z.record(4*i+1, "10.2.0.50"), "is 10.2.0.50 since")
+		z.point(z.record(4*i+1, "10.2.0.50"), "has resolved to 10.2.0.50 since")
 		if _, err := late.set(zone, have); err == nil {
 			t.Error("the late update was taken")
 		}
@@ -140,7 +140,7 @@ func TestTheServerRefusesAnUpdateThatWasOvertaken(t *testing.T) {
 func TestCachesKeepTheOldAddressForItsOwnTTL(t *testing.T) {
 	z := serveZone(t, "db 3600 A 10.1.0.50")
 	begin := time.Now()
-	if state := z.point(z.record(0, "10.1.0.50"), "is 10.1.0.50"); !state.CachedUntil.IsZero() {
+	if state := z.point(z.record(0, "10.1.0.50"), "has resolved to 10.1.0.50"); !state.CachedUntil.IsZero() {
 		t.Errorf("only the TTL has changed: %+v", state)
 	}
 	if state := z.point(z.record(1, "10.2.0.50"), "caches may return 10.1.0.50"); state.CachedUntil.Before(begin.Add(time.Hour)) {
@@ -193,7 +193,7 @@ func TestCheckSaysWhyTheServerWouldRefuse(t *testing.T) {
 		"is a CNAME": func(*Record) {},
 		"is not allowed to update www.example.org": func(r *Record) { r.Name = "www.example.org" },
 		"is not authoritative for the zone":        func(r *Record) { r.Name = "db.example.net" },
-		"s apart; TSIG allows 5m0s":                func(r *Record) { r.skew = -10 * time.Minute },
+		"s apart; TSIG allows at most 5m0s":        func(r *Record) { r.skew = -10 * time.Minute },
 		"connection refused":                       func(r *Record) { r.Server = "127.0.0.1:54" },
 		"no such file":                             func(r *Record) { r.Key += ".gone" },
 		"is not a key file":                        func(r *Record) { r.Key = z.dir },
