@@ -28,11 +28,11 @@ func Check(spec cluster.CheckSpec) error {
 	switch spec.Kind {
 	case "tcp":
 		if host, port, err := net.SplitHostPort(spec.Target); err != nil || host == "" || port == "" {
-			bad("invalid tcp = %q: expected host:port, such as 127.0.0.1:5432", spec.Target)
+			bad("invalid value tcp = %q: expected host:port, such as 127.0.0.1:5432", spec.Target)
 		}
 	case "http":
 		if u, err := url.Parse(spec.Target); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-			bad("invalid http = %q: expected a full URL, such as http://127.0.0.1:8080/health", spec.Target)
+			bad("invalid value http = %q: expected a full URL, such as http://127.0.0.1:8080/health", spec.Target)
 		}
 	case "postgres":
 		if _, err := pgconn.ParseConfig(spec.Target); err != nil {
@@ -40,11 +40,11 @@ func Check(spec cluster.CheckSpec) error {
 		}
 	case "dns":
 		if name, server, ok := strings.Cut(spec.Target, "@"); !ok || name == "" || server == "" {
-			bad("invalid dns = %q: expected name@server:port, such as example.org@127.0.0.1:53", spec.Target)
+			bad("invalid value dns = %q: expected name@server:port, such as example.org@127.0.0.1:53", spec.Target)
 		}
 	case "smtp":
 		if host, port, err := net.SplitHostPort(spec.Target); err != nil || host == "" || port == "" {
-			bad("invalid smtp = %q: expected host:port, such as 127.0.0.1:25", spec.Target)
+			bad("invalid value smtp = %q: expected host:port, such as 127.0.0.1:25", spec.Target)
 		}
 	case "ping":
 		if spec.Target == "" {
@@ -73,7 +73,7 @@ func Check(spec cluster.CheckSpec) error {
 	}
 	for _, f := range spec.From {
 		if !slices.Contains([]string{"active", "standby", "witness"}, f) {
-			bad("invalid from = %q: expected active, standby or witness", f)
+			bad("invalid value from = %q: expected active, standby or witness", f)
 		}
 	}
 	return errors.Join(errs...)

@@ -43,7 +43,7 @@ func Check(spec *cluster.ProcessSpec, group *cgroup.Group) error {
 	word("ready", spec.Ready, "checks", "started", "notify")
 	word("standby", spec.Standby, "cold", "hot")
 	if spec.StopSignal != "" && unix.SignalNum("SIG"+spec.StopSignal) == 0 {
-		bad("invalid stop_signal %q: expected a signal name without SIG, such as TERM, INT or QUIT", spec.StopSignal)
+		bad("invalid value stop_signal = %q: expected a signal name without SIG, such as TERM, INT or QUIT", spec.StopSignal)
 	}
 	if spec.FilesMax < 0 || spec.MemoryMax < 0 {
 		bad("files_max and memory_max cannot be negative")

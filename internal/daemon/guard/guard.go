@@ -228,7 +228,7 @@ func (g *Guard) Close(ctx context.Context) error {
 		g.wg.Wait()
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("the guard (pid %d) still has a lease to enforce: %w", g.Pid(), ctx.Err())
+		return fmt.Errorf("the guard (pid %d) is still enforcing a lease: %w", g.Pid(), ctx.Err())
 	}
 }
 
