@@ -27,7 +27,7 @@ func TestAStandbyIsReadyOnlyWhileItsOwnChecksSucceed(t *testing.T) {
 	want("before the first result", false, false)
 	s.onCheck(agent.Status{Name: "image", State: agent.StateFailing, Output: "no such image"})
 	want("the check has never succeeded", false, true)
-	if why := s.Needs.ForTakeover(1); !strings.Contains(why, "check image fails: no such image") {
+	if why := s.Needs.ForTakeover(1); !strings.Contains(why, "check image is failing: no such image") {
 		t.Errorf("the reason is %q", why)
 	}
 	s.onCheck(agent.Status{Name: "image", State: agent.StateOK, LastOK: 1})

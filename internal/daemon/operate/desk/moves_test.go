@@ -36,7 +36,7 @@ func TestTheLastMoveOfAServiceIsKnownHoweverManyDecisionsFollow(t *testing.T) {
 			t.Errorf("%s: %+v", name, d)
 		}
 	}
-	if err := Forgotten("d-17", s); err == nil || !strings.Contains(err.Error(), "older than what is kept") {
+	if err := Forgotten("d-17", s); err == nil || !strings.Contains(err.Error(), "is no longer in the log") {
 		t.Errorf("D-17: %v", err)
 	}
 	for _, never := range []string{"D-5000", "db", "D-", "D-900"} {

@@ -58,7 +58,7 @@ func TestTheOutlookPromisesNoTakeoverThatWouldBeRefused(t *testing.T) {
 		if x.silent > 0 {
 			delete(all, "a")
 		}
-		if v := all.outlook(db, x.silent); strings.Contains(v.IfLost, "takes over") != x.automatic {
+		if v := all.outlook(db, x.silent); strings.Contains(v.IfLost, "automatic failover") != x.automatic {
 			t.Errorf("%s: %s", x.name, v.IfLost)
 		}
 	}
