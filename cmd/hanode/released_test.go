@@ -53,6 +53,9 @@ func promises(t *testing.T) []string {
 	commandLines(commands(newWorld(t).env(strings.NewReader(""), io.Discard, io.Discard)), add)
 	specKeys("", spec.Root(), add)
 	for _, op := range api.Operations() {
+		if op == opDummy.Operation {
+			continue
+		}
 		add("http %s", op.Path())
 		jsonOf(op.Request, add)
 		jsonOf(op.Response, add)

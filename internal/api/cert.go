@@ -22,5 +22,5 @@ type Cert struct {
 // CertRequest renews the certificate of a member, or of all.
 type CertRequest struct {
 	Order
-	Member string `json:"member"` // "": all
+	Member string `json:"member" doc:"Member name. If empty, all members."`
 }

@@ -11,8 +11,8 @@ type RemoteOperator struct {
 // OperatorRequest is about one remote operator.
 type OperatorRequest struct {
 	Order
-	Name string `json:"name"`
-	Role string `json:"role"`
+	Name string `json:"name" doc:"Operator name."`
+	Role string `json:"role" doc:"Create only: 'read', 'operate' or 'admin'."`
 }
 
 // Pass is a new operator's file. It is a secret.

@@ -4,14 +4,14 @@ import "strings"
 
 // Order is the part that all changing requests have in common.
 type Order struct {
-	Reason string `json:"reason"`
-	Plan   bool   `json:"plan"` // only say what would be done
-	Base   uint64 `json:"base"` // Plan.Base: refuse (CodeMoved) if that state is not the present one; 0: do not care
-	Who    string `json:"who"`  // who ordered it; set by the server on the Unix socket, whatever the client says
-	Via    string `json:"via"`  // the member that passed it on; set by the server. Not "": it must not be passed on again
+	Reason string `json:"reason" doc:"Why you run the operation. The first 1 KiB is recorded in the log."`
+	Plan   bool   `json:"plan" doc:"Return the plan and change nothing. 'token create', 'operator create', 'site invite' and 'site join' ignore this field and always run."`
+	Base   uint64 `json:"base" doc:"The 'base' of a plan. The operation fails with 'moved' if the state has changed since then. 0 skips this check."`
+	Who    string `json:"who" doc:"Ignored. The daemon sets it to the caller's name."`       // who ordered it; set by the server on the Unix socket, whatever the client says
+	Via    string `json:"via" doc:"Ignored. The daemon sets it when it forwards a request."` // the member that passed it on; set by the server. Not "": it must not be passed on again
 
 	// Discard names the services whose data the command may give up although it exists nowhere else.
-	Discard []string `json:"discard,omitempty"`
+	Discard []string `json:"discard,omitempty" doc:"Services whose data may be lost even though no other replica has it."`
 }
 
 // ordered is a request that embeds Order.
@@ -34,23 +34,23 @@ func (o *Order) shorten() {
 
 // StatusQuery asks for the status.
 type StatusQuery struct {
-	Local bool `json:"local"` // only what the asked member knows by itself
+	Local bool `json:"local" doc:"Report only what this node knows."`
 }
 
 // EventQuery asks for events. Zero times mean: no bound.
 type EventQuery struct {
-	Since   Time   `json:"since"`
-	Until   Time   `json:"until"`
-	Follow  bool   `json:"follow"` // go on until Until or the end of the context
-	Limit   int    `json:"limit"`  // the newest so many; 0: all that is kept
-	Service string `json:"service"`
+	Since   Time   `json:"since" doc:"Earliest time."`
+	Until   Time   `json:"until" doc:"Latest time."`
+	Follow  bool   `json:"follow" doc:"Keep the stream open until 'until', or until the client disconnects."`
+	Limit   int    `json:"limit" doc:"Return only this many of the latest events. 0 returns all."`
+	Service string `json:"service" doc:"Return only the events of this service."`
 }
 
 // AckRequest acknowledges an alarm: it stays until its cause is gone, but nags nobody.
 type AckRequest struct {
 	Order
-	Code   string `json:"code"`
-	Object string `json:"object"` // "": all alarms with this code
+	Code   string `json:"code" doc:"Alarm code."`
+	Object string `json:"object" doc:"Service, member or link. If empty, all alarms with this code."`
 }
 
 // SpecText is a spec as it was written.
@@ -75,36 +75,36 @@ type SpecChange struct {
 // ApplyRequest replaces the spec.
 type ApplyRequest struct {
 	Order
-	File        string       `json:"file"` // its name, for the diagnostics
-	Text        string       `json:"text"`
-	SpecVersion uint64       `json:"spec_version"` // compare-and-set: the version that Text was made from; 0: the present one
-	Remove      List[string] `json:"remove"`       // services that may disappear
+	File        string       `json:"file" doc:"File name to use in diagnostics."`
+	Text        string       `json:"text" doc:"The complete spec."`
+	SpecVersion uint64       `json:"spec_version" doc:"Fail with 'moved' unless this is the current version. 0 skips this check."`
+	Remove      List[string] `json:"remove" doc:"Services that may be deleted."`
 }
 
 // MoveRequest orders a switchover, failover or failback.
 type MoveRequest struct {
 	Order
-	Service  string `json:"service"`
-	All      bool   `json:"all"`       // failback only
-	To       string `json:"to"`        // "": the standby, or the preferred node
-	WaitSync bool   `json:"wait_sync"` // failback: wait until the target is in sync instead of refusing
+	Service  string `json:"service" doc:"Service name."`
+	All      bool   `json:"all" doc:"Failback only: all services."`
+	To       string `json:"to" doc:"Target node. Defaults to the standby, or to the preferred node for a failback."`
+	WaitSync bool   `json:"wait_sync" doc:"Failback only: wait until the target is in sync instead of failing."`
 }
 
 // ForceRequest promotes a member that is not in sync.
 type ForceRequest struct {
 	Order
-	Service     string       `json:"service"`
-	To          string       `json:"to"`
-	AcceptLoss  bool         `json:"accept_loss"`
-	Loses       Risk         `json:"loses"`        // what the operator was shown and accepted; refused (CodeMoved) if it has grown
-	VerifiedOff List[string] `json:"verified_off"` // members that the operator says are switched off
+	Service     string       `json:"service" doc:"Service name."`
+	To          string       `json:"to" doc:"Node to promote."`
+	AcceptLoss  bool         `json:"accept_loss" doc:"Must be true."`
+	Loses       Risk         `json:"loses" doc:"The 'risk' of the plan. The operation fails with 'moved' if the risk has grown."`
+	VerifiedOff List[string] `json:"verified_off" doc:"Members that you have verified are powered off."`
 }
 
 // RecoverRequest forks the cluster to one member, after the majority was lost for good.
 type RecoverRequest struct {
 	Order
-	Keep        string       `json:"keep"`         // the asked member itself
-	VerifiedOff List[string] `json:"verified_off"` // all others: the operator says that they are switched off
+	Keep        string       `json:"keep" doc:"Name of this node."`
+	VerifiedOff List[string] `json:"verified_off" doc:"All other members, which you have verified are powered off."`
 }
 
 // Actions of a ServiceRequest.
@@ -123,19 +123,19 @@ const (
 // ServiceRequest orders a service.
 type ServiceRequest struct {
 	Order
-	Service string `json:"service"`
-	Action  string `json:"action"`
-	Node    string `json:"node,omitempty"`
-	ForMs   Millis `json:"for_ms,omitempty"`
-	At      Time   `json:"at"`
+	Service string `json:"service" doc:"Service name."`
+	Action  string `json:"action" doc:"One of the actions above."`
+	Node    string `json:"node,omitempty" doc:"Node name. For a scheduled switchover it defaults to the standby."`
+	ForMs   Millis `json:"for_ms,omitempty" doc:"How long to avoid the node."`
+	At      Time   `json:"at" doc:"Time of the scheduled switchover."`
 }
 
 // PauseRequest pauses or resumes the automatic actions.
 type PauseRequest struct {
 	Order
-	Service string `json:"service"`
-	All     bool   `json:"all"`
-	ForMs   Millis `json:"for_ms"` // pause: when it ends by itself; 0: the daemon's default
+	Service string `json:"service" doc:"Service name."`
+	All     bool   `json:"all" doc:"All services."`
+	ForMs   Millis `json:"for_ms" doc:"Pause only: its duration. 0 selects the default."`
 }
 
 // Goals of a WaitRequest.
@@ -147,16 +147,16 @@ const (
 
 // WaitRequest waits until a service has reached a state.
 type WaitRequest struct {
-	Service string `json:"service"`
-	For     string `json:"for"`
+	Service string `json:"service" doc:"Service name."`
+	For     string `json:"for" doc:"State to wait for."`
 }
 
 // TokenRequest asks for a token that lets one member join once.
 type TokenRequest struct {
 	Order
-	Role    string `json:"role"` // node, witness
-	TTLMs   Millis `json:"ttl_ms"`
-	Replace string `json:"replace"` // the member whose place the new one takes
+	Role    string `json:"role" doc:"'node' or 'witness'."`
+	TTLMs   Millis `json:"ttl_ms" doc:"How long the token is valid."`
+	Replace string `json:"replace" doc:"Member that the new member replaces."`
 }
 
 // Token is a token. It is shown once and kept only as a hash.
@@ -172,15 +172,15 @@ type Token struct {
 // MemberRequest changes one member.
 type MemberRequest struct {
 	Order
-	Name      string       `json:"name"`
-	Advertise string       `json:"advertise"`  // set: IP[:PORT]; "": unchanged
-	Links     List[string] `json:"links"`      // set: all its links
-	SetLinks  bool         `json:"set_links"`  // set: Links is meant, even when it is empty
-	By        string       `json:"by"`         // replace: the member that takes its place; "": make a token for it
-	Force     bool         `json:"force"`      // remove, replace: although it cannot be asked; what it alone holds is lost
-	AllowDown bool         `json:"allow_down"` // drain: services that can go nowhere else are stopped
+	Name      string       `json:"name" doc:"Member name."`
+	Advertise string       `json:"advertise" doc:"Set only: the new address, as IP or IP:PORT."`
+	Links     List[string] `json:"links" doc:"Set only: all additional addresses."`
+	SetLinks  bool         `json:"set_links" doc:"Set only: apply 'links' even if the list is empty."`
+	By        string       `json:"by" doc:"Replace only: the new member. If empty, the response contains a token."`
+	Force     bool         `json:"force" doc:"Has no effect."`
+	AllowDown bool         `json:"allow_down" doc:"Drain only: stop the services that cannot run on another node."`
 
-	ReachedAt []string `json:"reached_at,omitempty"` // set: the public addresses of Advertise and Links, "" for none; empty: unchanged
+	ReachedAt []string `json:"reached_at,omitempty" doc:"Set only: the public addresses for 'advertise' and 'links' behind NAT. An empty string means none, and an empty list means no change."`
 }
 
 // Leadership says who leads the group and since when.
@@ -196,14 +196,14 @@ type Leadership struct {
 // LeaderRequest hands the leadership over. It moves no service.
 type LeaderRequest struct {
 	Order
-	To string `json:"to"`
+	To string `json:"to" doc:"Member name."`
 }
 
 // LeaveRequest takes the asked member out of the cluster.
 type LeaveRequest struct {
 	Order
-	Wipe  bool `json:"wipe"`  // the caller will empty the data directory afterwards
-	Force bool `json:"force"` // although services stop or protection ends
+	Wipe  bool `json:"wipe" doc:"The caller will empty the state directory afterwards."`
+	Force bool `json:"force" doc:"Leave even if services stop or lose their protection."`
 }
 
 // Version says what runs.

@@ -5,14 +5,14 @@ import "encoding/json"
 // SiteMoveRequest changes which site serves a service.
 type SiteMoveRequest struct {
 	Order
-	Service     string       `json:"service"`
-	All         bool         `json:"all"`
-	To          string       `json:"to"`           // a site; "": the one that does not hold the service
-	VerifiedOff List[string] `json:"verified_off"` // parties that the operator declares off; see Plan.VerifiedOff
+	Service     string       `json:"service" doc:"Service name."`
+	All         bool         `json:"all" doc:"All services that have two sites."`
+	To          string       `json:"to" doc:"Target site. Defaults to the site that does not own the service."`
+	VerifiedOff List[string] `json:"verified_off" doc:"Sites, or 'arbiter', that you have verified are powered off."`
 	// AcceptLoss lets a service move to a replica that is not known to have every acknowledged write.
-	AcceptLoss bool `json:"accept_loss,omitempty"`
+	AcceptLoss bool `json:"accept_loss,omitempty" doc:"Move the service even if the replica may be missing acknowledged writes."`
 	// ConcededTerm is SiteLock.ConcededTerm of the other site, as the operator has just read it there. For a claim.
-	ConcededTerm string `json:"conceded_term,omitempty"`
+	ConcededTerm string `json:"conceded_term,omitempty" doc:"Claim only: the code that 'hanode site status' shows at the other site."`
 }
 
 // States of a service that has two sites, as one of them sees it.
@@ -51,20 +51,20 @@ type SiteService struct {
 // SiteRequest is an order about another site.
 type SiteRequest struct {
 	Order
-	Site  string `json:"site"`
-	Token string `json:"token"`  // join
-	Name  string `json:"name"`   // remove: the one guest
-	TTLMs Millis `json:"ttl_ms"` // invite
+	Site  string `json:"site" doc:"Invite and remove only: the name of the other site."`
+	Token string `json:"token" doc:"Join only: the token."`
+	Name  string `json:"name" doc:"Site remove only: remove just this remote node."`
+	TTLMs Millis `json:"ttl_ms" doc:"Invite only: how long the token is valid."`
 
-	GoneForGood bool `json:"gone_for_good"` // remove: the operator says that the site never runs again with what it has
+	GoneForGood bool `json:"gone_for_good" doc:"Site remove only: confirms that the site will never run again with its current data."`
 }
 
 // SiteQuery asks for the other sites.
 type SiteQuery struct {
-	Local bool `json:"local"` // what the asked node knows by itself
-	Fresh bool `json:"fresh"` // with Local: read users, programs and same_files again
+	Local bool `json:"local" doc:"Report only what this node knows."`
+	Fresh bool `json:"fresh" doc:"With 'local': read users, programs and 'same_files' again."`
 	// Replica names a service: the answer is then only the asked node's replica of it. Older versions ignore this.
-	Replica string `json:"replica,omitempty"`
+	Replica string `json:"replica,omitempty" doc:"With 'local': report only this node's replica of the named service."`
 }
 
 // SiteStatus is what is known of other sites.

@@ -3,14 +3,15 @@ package api
 import "cmp"
 
 // The table of operations. To add one, write an entry here, its handler in a package below
-// internal/daemon/operate, and its command in cmd/hanode.
+// internal/daemon/operate, and its command in cmd/hanode. "make docs" then updates the API reference,
+// which takes the description of each request field from its doc tag.
 
 // Inspecting the cluster.
 var (
 	OpVersion = Define[None, *Version](Operation{Name: "version", Route: "GET /v1/version", Handler: "Version", Role: RoleRead,
 		Summary: "Returns the version and feature level of the daemon."})
 	OpStatus = Define[StatusQuery, *Status](Operation{Name: "status", Route: "GET /v1/status", Handler: "Status", Role: RoleRead, Query: []string{"local"},
-		Summary: "Returns the state of the cluster and its services. Works without quorum. With `local`, the node does not query other nodes."})
+		Summary: "Returns the state of the cluster and its services. Works without quorum."})
 	OpExplain = Define[string, *Explanation](Operation{Name: "explain", Route: "GET /v1/explain", Handler: "Explain", Role: RoleRead, Query: []string{"target"},
 		Summary: "Explains a service, a decision or an alarm code. Without `target`, explains the latest decision."})
 	OpEvents = defineFeed(Operation{Name: "events", Route: "POST /v1/events", Handler: "Events", Role: RoleRead,

@@ -12,11 +12,11 @@ const (
 // CheckRequest is about one check of a service.
 type CheckRequest struct {
 	Order
-	Service string `json:"service"`
-	Check   string `json:"check"`
-	Action  string `json:"action"`
-	ForMs   Millis `json:"for_ms"` // pause: when it ends by itself; 0: the daemon's default
-	Local   bool   `json:"local"`  // run: on the asked member only
+	Service string `json:"service" doc:"Service name."`
+	Check   string `json:"check" doc:"Check name."`
+	Action  string `json:"action" doc:"One of the actions above."`
+	ForMs   Millis `json:"for_ms" doc:"Duration of the pause. 0 selects the default."`
+	Local   bool   `json:"local" doc:"Run the check on this node instead of the active node."`
 }
 
 // CheckLine is one check on one node.
@@ -37,7 +37,7 @@ type CheckLine struct {
 // AlertRequest is about one alert, or all.
 type AlertRequest struct {
 	Order
-	Name string `json:"name"` // as the spec names it, or service/name; "": all
+	Name string `json:"name" doc:"Alert name, or SERVICE/ALERT. If empty, all alerts."`
 }
 
 // KeyRequest asks for a new gossip key.
@@ -88,6 +88,6 @@ func UpgradeOrder(members []UpgradeMember, version string, active func(name stri
 // ApproveRequest is an approver's word.
 type ApproveRequest struct {
 	Order
-	Service string `json:"service"`
-	Yes     bool   `json:"yes"`
+	Service string `json:"service" doc:"Service name."`
+	Yes     bool   `json:"yes" doc:"True approves and false declines."`
 }

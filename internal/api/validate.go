@@ -2,8 +2,8 @@ package api
 
 // ValidateRequest asks one member about a spec that is to be put in force.
 type ValidateRequest struct {
-	Compiled []byte       `json:"compiled"` // the spec, as the log would keep it
-	Services List[string] `json:"services"` // which of its services are new or changed
+	Compiled []byte       `json:"compiled" doc:"The compiled spec."`
+	Services List[string] `json:"services" doc:"Services that are new or changed."`
 }
 
 // Validation is one member's answer.

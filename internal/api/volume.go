@@ -25,19 +25,19 @@ const (
 // VolumeRequest is about the volumes of one service, on one node or on all.
 type VolumeRequest struct {
 	Order
-	Action  string `json:"action"`
-	Service string `json:"service"`
-	Volume  string `json:"volume"`  // "": all of them
-	Node    string `json:"node"`    // "": the one that is asked; status: every one
-	Dir     string `json:"dir"`     // adopt: what becomes the volume; release: where it goes
-	Backing string `json:"backing"` // adopt: where its bytes will live; "": beside Dir
-	Set     string `json:"set"`     // divergent: which set
-	File    string `json:"file"`    // divergent-restore: which file of it
-	Local   bool   `json:"local"`   // of the asked node only
+	Action  string `json:"action" doc:"One of the actions above."`
+	Service string `json:"service" doc:"Service name."`
+	Volume  string `json:"volume" doc:"Volume name. If empty, all volumes of the service."`
+	Node    string `json:"node" doc:"Node of the replica. Defaults to this node, or to all nodes for actions that list or compare."`
+	Dir     string `json:"dir" doc:"Source directory for 'adopt', or target directory for 'release' and 'divergent-restore'."`
+	Backing string `json:"backing" doc:"Backing directory for 'adopt'. Defaults to a directory next to 'dir'."`
+	Set     string `json:"set" doc:"Name of a divergent set."`
+	File    string `json:"file" doc:"File in the set."`
+	Local   bool   `json:"local" doc:"Report only this node."`
 
-	Merge *MergeChoices `json:"merge,omitempty"`
-	From  int64         `json:"from,omitempty"` // divergent-read: the byte of the part File
-	Page  *SetPage      `json:"page,omitempty"` // divergent, divergent-diff; nil: all files in one answer
+	Merge *MergeChoices `json:"merge,omitempty" doc:"How 'divergent-merge' resolves conflicts: 'policy' ('newer', 'ours', 'theirs' or 'both'), 'files' (a choice for each path), 'databases' and 'list_all'."`
+	From  int64         `json:"from,omitempty" doc:"Byte offset for 'divergent-read'."`
+	Page  *SetPage      `json:"page,omitempty" doc:"Paginates 'divergent' and 'divergent-diff'. Send '{}' first, then the 'node' of a set and its 'next_cursor' as 'cursor'."`
 }
 
 // VolumeAnswer is what came of it.
