@@ -139,7 +139,7 @@ func TestAnOrderIsRefusedIfTheStateMovedSinceThePlan(t *testing.T) {
 func TestARefusalSaysWhyAndWhatToDo(t *testing.T) {
 	w := newWorld(t)
 	w.Do(func(s *api.Status) { s.Services[0].InSync = []string{"a"} })
-	w.want(3, "", "hanode: switchover to b refused\n  why:  its copy of the volume is 312 MiB behind\n  do:   wait: hanode wait db --for in-sync\n", "switchover", "db")
+	w.want(3, "", "hanode: switchover to b refused\n  why:  its replica is 312 MiB behind\n  do:   wait: hanode wait db --for in-sync\n", "switchover", "db")
 	r := w.want(3, "", `"code":"refused"`, "switchover", "db", "--json")
 	var e struct{ Error api.Error }
 	if err := json.Unmarshal([]byte(r.errOut), &e); err != nil || e.Error.Exit != 3 || e.Error.Why == "" {
@@ -181,7 +181,7 @@ func TestAnOrderThatTakesTooLongIsExitStatus5(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the time runs out only while the order waits
 		w := newWorld(t)
 		w.Hang = make(chan struct{})
-		w.want(5, "", "may still be carried out; last: ", "switchover", "db", "--timeout", "20ms")
+		w.want(5, "", "may still complete (last step: ", "switchover", "db", "--timeout", "20ms")
 		w.Hang = nil
 		w.Do(func(s *api.Status) { s.Services[0].Protection = api.Degraded })
 		w.want(5, "", "db is not protected after 20ms", "wait", "db", "--for", "protected", "--timeout", "20ms")

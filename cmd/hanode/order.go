@@ -27,20 +27,20 @@ type orderFlags struct {
 
 func (f *orderFlags) register(cmd *cobra.Command, timeout time.Duration) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.yes, "yes", false, "do not ask")
-	fl.BoolVar(&f.plan, "plan", false, "only show what would be done, how long it takes and what is at risk")
-	fl.DurationVar(&f.timeout, "timeout", timeout, "give up after this time; the order may still be carried out then")
-	fl.StringVar(&f.reason, "reason", "", "why; it stands in the log")
+	fl.BoolVar(&f.yes, "yes", false, "do not prompt for confirmation")
+	fl.BoolVar(&f.plan, "plan", false, "show the steps, the expected duration and the risk without changing anything")
+	fl.DurationVar(&f.timeout, "timeout", timeout, "stop waiting after this time; the operation may still complete")
+	fl.StringVar(&f.reason, "reason", "", "reason to record in the event log")
 }
 
 // registerBase is for orders whose plan names the state that it rests on.
 func (f *orderFlags) registerBase(cmd *cobra.Command) {
-	cmd.Flags().Uint64Var(&f.base, "base", 0, "refuse if the state is not the one that --plan showed under this number")
+	cmd.Flags().Uint64Var(&f.base, "base", 0, "refuse if the cluster state has changed since --plan printed this number")
 }
 
 // registerDiscard is for commands that can give up data that exists nowhere else.
 func (f *orderFlags) registerDiscard(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&f.discard, "discard", nil, "give up data of this `SERVICE` that no remaining replica is known to have")
+	cmd.Flags().StringSliceVar(&f.discard, "discard", nil, "accept the loss of data of this `SERVICE` that no remaining replica is known to have")
 }
 
 func (f *orderFlags) order() api.Order {
@@ -170,7 +170,7 @@ func (e *env) plan(ctx context.Context, o order) (*api.Plan, error) {
 		return nil, err
 	}
 	if out.Plan == nil {
-		return nil, api.Errorf(api.CodeFailed, "the daemon made no plan for it; compare the versions: hanode version")
+		return nil, api.Errorf(api.CodeFailed, "the daemon did not return a plan; compare the client and daemon versions with hanode version")
 	}
 	return out.Plan, nil
 }
@@ -191,7 +191,7 @@ func (e *env) agree(ctx context.Context, o order, c api.Confirmation) (uint64, e
 	ui.Plan(e.Stderr, p, "", e.Side())
 	for _, service := range p.Discard {
 		if !slices.Contains(o.flags.discard, service) {
-			return 0, api.Refusal("nothing was changed", "data of "+service+" is at risk", "follow the note above, or repeat the command with --discard "+service)
+			return 0, api.Refusal("nothing was changed", service+" could lose data", "follow the note above, or repeat the command with --discard "+service)
 		}
 	}
 	if o.accept != nil {
@@ -241,9 +241,9 @@ func timedOut(err error, o order, last string) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	why := "the order was given, and may still be carried out"
+	why := "the operation was submitted and may still complete"
 	if last != "" {
-		why += "; last: " + last
+		why += " (last step: " + last + ")"
 	}
-	return &api.Error{Code: api.CodeTimeout, What: "not done within " + o.flags.timeout.String(), Why: why, Do: "hanode events -f, or hanode status"}
+	return &api.Error{Code: api.CodeTimeout, What: "timed out after " + o.flags.timeout.String(), Why: why, Do: "follow its progress with hanode events -f or hanode status"}
 }

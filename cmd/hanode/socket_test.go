@@ -59,7 +59,7 @@ func TestTheCommandsSpeakToARealSocket(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	fake.Hang = make(chan struct{})
-	if r := command("switchover", "db", "--timeout", "50ms"); r.status != 5 || !strings.Contains(r.errOut, "may still be carried out") {
+	if r := command("switchover", "db", "--timeout", "50ms"); r.status != 5 || !strings.Contains(r.errOut, "may still complete") {
 		t.Errorf("%+v", r)
 	}
 	var out bytes.Buffer

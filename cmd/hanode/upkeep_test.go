@@ -30,7 +30,7 @@ func TestChecksAreListedRunAndPaused(t *testing.T) {
 
 func TestAlertsKeysAndUpgrades(t *testing.T) {
 	w := newWorld(t)
-	w.want(0, "told on a: page", "", "alert", "test")
+	w.want(0, "sent from a: page", "", "alert", "test")
 	w.want(2, "", "there is no alert x", "alert", "test", "x")
 	w.want(0, "gossip has a new key (D-2)", "", "key", "rotate")
 	w.want(0, "feature level 1 in force, 2 known to every member", "next:  hanode upgrade finish", "upgrade", "status")

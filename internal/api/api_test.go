@@ -125,7 +125,7 @@ func TestTheKernelSaysWhoOrderedAndNotTheClient(t *testing.T) {
 	f := apitest.New()
 	c := client(t, serve(t, f))
 	r := api.MoveRequest{Service: "db", Order: api.Order{Who: "mallory", Via: "b"}}
-	if _, err := c.Switchover(t.Context(), r, nil); err != nil {
+	if _, err := api.OpSwitchover.Call(t.Context(), c, r, nil); err != nil {
 		t.Fatal(err)
 	}
 	if want := "switchover of db, a to b by root"; os.Getuid() == 0 && !strings.HasPrefix(f.Orders[0], want) || strings.Contains(f.Orders[0], "via") {
@@ -136,7 +136,7 @@ func TestTheKernelSaysWhoOrderedAndNotTheClient(t *testing.T) {
 func TestAMemberSaysWhoOrderedAndIsRecordedItself(t *testing.T) {
 	f := apitest.New()
 	c := forwarder(t, f, isA)
-	if _, err := c.Switchover(t.Context(), api.MoveRequest{Service: "db", Order: api.Order{Who: "alice"}}, nil); err != nil {
+	if _, err := api.OpSwitchover.Call(t.Context(), c, api.MoveRequest{Service: "db", Order: api.Order{Who: "alice"}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if want := "switchover of db, a to b by alice via a"; f.Orders[0] != want {
@@ -244,15 +244,15 @@ func TestWhatIsNotUnderstoodIsRefused(t *testing.T) {
 		status        int
 		says          string
 	}{
-		{"unknown path", "GET /v1/selfdestruct HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 404, "not known here"},
-		{"wrong method", "GET /v1/switchover HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 404, "not known here"},
+		{"unknown path", "GET /v1/selfdestruct HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 404, "does not support GET /v1/s"},
+		{"wrong method", "GET /v1/switchover HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 404, "does not support GET /v1/s"},
 		{"unknown key", post("/v1/switchover", `{"service":"db","gently":true}`), 400, "gently"},
-		{"two objects", post("/v1/switchover", `{"service":"db"}{}`), 400, "more than one object"},
+		{"two objects", post("/v1/switchover", `{"service":"db"}{}`), 400, "unexpected data after the JSON object"},
 		{"wrong type", post("/v1/switchover", `{"service":7}`), 400, "service"},
 		{"no JSON", post("/v1/switchover", `service=db`), 400, "not understood"},
 		{"form", strings.Replace(post("/v1/switchover", `{}`), "application/json", "text/plain", 1), 400, "application/json"},
 		{"oversized body", post("/v1/spec/apply", `{"text":"`+strings.Repeat("x", api.MaxRequest)+`"}`), 400, "larger than 1048576 bytes"},
-		{"version that is no number", "GET /v1/spec?version=x HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 400, "want a number"},
+		{"version that is no number", "GET /v1/spec?version=x HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 400, "expected a non-negative integer"},
 	} {
 		resp, body := raw(t, sock, c.request)
 		if resp.StatusCode != c.status || !strings.Contains(body, c.says) {
@@ -266,7 +266,7 @@ func TestWhatIsNotUnderstoodIsRefused(t *testing.T) {
 
 func TestTheClientRefusesAnOversizedSpecItself(t *testing.T) {
 	c := client(t, serve(t, apitest.New()))
-	_, err := c.Apply(t.Context(), api.ApplyRequest{Text: strings.Repeat("x", api.MaxRequest)}, nil)
+	_, err := api.OpApply.Call(t.Context(), c, api.ApplyRequest{Text: strings.Repeat("x", api.MaxRequest)}, nil)
 	if api.ExitStatus(err) != api.ExitUsage {
 		t.Fatalf("got %v", err)
 	}
@@ -330,7 +330,7 @@ func TestARequestThatDoesNotArriveWholeIsRefused(t *testing.T) {
 	f := apitest.New()
 	sock := serveFor(t, f, time.Second)
 	resp, body := raw(t, sock, strings.Replace(post("/v1/switchover", `{"service":"db"}`), "Content-Length: 16", "Content-Length: 17", 1))
-	if resp.StatusCode != 400 || !strings.Contains(body, "did not arrive whole") || len(f.Orders) > 0 {
+	if resp.StatusCode != 400 || !strings.Contains(body, "incomplete request") || len(f.Orders) > 0 {
 		t.Errorf("%d %s, obeyed %q", resp.StatusCode, body, f.Orders)
 	}
 }
@@ -341,7 +341,7 @@ func TestAnOrderEndsWhenTheClientGoesAway(t *testing.T) {
 	c := client(t, serve(t, f))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	_, err := c.Switchover(ctx, api.MoveRequest{Service: "db"}, nil)
+	_, err := api.OpSwitchover.Call(ctx, c, api.MoveRequest{Service: "db"}, nil)
 	if api.ExitStatus(err) != api.ExitTimeout {
 		t.Fatalf("got %v, want a timeout", err)
 	}
@@ -381,7 +381,7 @@ func TestASecondServerOnTheSameSocketIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "another hanode answers") {
+	if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "another hanode daemon is using") {
 		t.Fatalf("got %v", err)
 	}
 	if _, err := client(t, sock).Version(t.Context()); err != nil {

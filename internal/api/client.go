@@ -39,7 +39,7 @@ func Forward(member string, dial func(ctx context.Context) (net.Conn, error)) *C
 	return newClient(member, func(ctx context.Context) (net.Conn, error) {
 		c, err := dial(ctx)
 		if err != nil {
-			return nil, &Error{Code: CodeUnreachable, What: member + " cannot be reached", Why: err.Error(),
+			return nil, &Error{Code: CodeUnreachable, What: member + " is unreachable", Why: err.Error(),
 				Do: "hanode status", cause: err}
 		}
 		return c, nil
@@ -54,9 +54,9 @@ func Remote(dial func(ctx context.Context) (net.Conn, error), denied func(error)
 		case err == nil:
 			return c, nil
 		case denied(err):
-			return nil, Denied(err.Error(), "ask for another pass: hanode operator create, on a node")
+			return nil, Denied(err.Error(), "create a new credential on a node with hanode operator create")
 		}
-		return nil, &Error{Code: CodeUnreachable, What: "no node can be reached", Why: err.Error(), Do: "look at the network to port 7400 of the nodes, or log in on one", cause: err}
+		return nil, &Error{Code: CodeUnreachable, What: "cannot connect to any node", Why: err.Error(), Do: "check that port 7400 of the nodes is reachable, or run the command on a node", cause: err}
 	})
 }
 
@@ -78,13 +78,13 @@ func dialError(err error, socket string) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, os.ErrPermission):
-		e := Denied("this user is neither root nor in the operators' group, to which "+socket+" belongs",
-			"usermod -aG "+DefaultGroup+" USER, then log in again; or use sudo")
+		e := Denied("only root and members of the operators' group can access "+socket,
+			"use sudo, or run usermod -aG "+DefaultGroup+" USER and log in again")
 		e.cause = err
 		return e
 	}
-	return &Error{Code: CodeUnreachable, What: "hanode does not answer on this machine", Why: err.Error(),
-		Do: "systemctl start hanode, then hanode status (or choose the daemon with --socket)", cause: err}
+	return &Error{Code: CodeUnreachable, What: "cannot connect to the hanode daemon on this machine", Why: err.Error(),
+		Do: "start it with systemctl start hanode, or select another daemon with --socket", cause: err}
 }
 
 // failed makes an *Error of what net/http returns.
@@ -96,8 +96,8 @@ func (c *Client) failed(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return AsError(context.Cause(ctx))
 	}
-	return &Error{Code: CodeUnreachable, What: "the connection to hanode (" + c.where + ") broke", Why: err.Error(),
-		Do: "hanode status; an order that had been given may still be carried out: hanode events", cause: err}
+	return &Error{Code: CodeUnreachable, What: "lost the connection to hanode (" + c.where + ")", Why: err.Error(),
+		Do: "check hanode status and hanode events, because an operation that has started may still complete", cause: err}
 }
 
 func (c *Client) do(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
@@ -128,8 +128,8 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte) (*htt
 	b, _ := io.ReadAll(io.LimitReader(resp.Body, MaxLine))
 	var eb errorBody
 	if err := json.Unmarshal(b, &eb); err != nil || eb.Error == nil {
-		return nil, &Error{Code: CodeFailed, What: fmt.Sprintf("%s answered %q to %s", c.where, resp.Status, path),
-			Why: fmt.Sprintf("%.200q", b), Do: "compare the versions: hanode version"}
+		return nil, &Error{Code: CodeFailed, What: fmt.Sprintf("unexpected status %q from %s for %s", resp.Status, c.where, path),
+			Why: fmt.Sprintf("%.200q", b), Do: "compare the client and daemon versions with hanode version"}
 	}
 	return nil, eb.Error
 }
@@ -151,10 +151,10 @@ func (c *Client) call(ctx context.Context, op *Operation, req any, p Progress, a
 		return err
 	}
 	if string(raw) == "null" { // callers expect a response whenever there is no error
-		return Errorf(CodeFailed, "empty response from %s to %s", c.where, op.Path())
+		return Errorf(CodeFailed, "empty response from %s for %s", c.where, op.Path())
 	}
 	if err := json.Unmarshal(raw, answer); err != nil {
-		return Errorf(CodeFailed, "invalid response from %s to %s: %w", c.where, op.Path(), err)
+		return Errorf(CodeFailed, "invalid response from %s for %s: %w", c.where, op.Path(), err)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
 	case err != nil:
 		return nil, c.failed(ctx, err)
 	case len(b) > MaxReply:
-		return nil, Errorf(CodeFailed, "the response from %s to %s exceeds %d bytes", c.where, path, MaxReply)
+		return nil, Errorf(CodeFailed, "the response from %s for %s exceeds %d bytes", c.where, path, MaxReply)
 	}
 	return b, nil
 }
@@ -179,11 +179,11 @@ func (c *Client) get(ctx context.Context, path string) ([]byte, error) {
 func (c *Client) stream(ctx context.Context, path string, req any, each func(frame) error) (json.RawMessage, error) {
 	body, err := json.Marshal(req)
 	if err != nil {
-		return nil, Errorf(CodeFailed, "write the request: %w", err)
+		return nil, Errorf(CodeFailed, "cannot encode the request: %w", err)
 	}
 	if len(body) > MaxRequest {
-		return nil, &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("it has %d bytes; at most %d are taken", len(body), MaxRequest),
-			Do: "make the spec smaller; large things belong into files that it names"}
+		return nil, &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("its size is %d bytes, and the limit is %d", len(body), MaxRequest),
+			Do: "move large content out of the spec into separate files"}
 	}
 	resp, err := c.do(ctx, http.MethodPost, path, body)
 	if err != nil {
@@ -196,7 +196,7 @@ func (c *Client) stream(ctx context.Context, path string, req any, each func(fra
 	for sc.Scan() {
 		var f frame
 		if err := json.Unmarshal(sc.Bytes(), &f); err != nil {
-			return nil, Errorf(CodeFailed, "a line of %s: %w", c.where, err)
+			return nil, Errorf(CodeFailed, "invalid response from %s: %w", c.where, err)
 		}
 		switch {
 		case f.Error != nil:

@@ -38,11 +38,11 @@ func (p peer) speaking(h http.Header) peer {
 	i := slices.Index(RemoteRoles, asked)
 	switch {
 	case !sayable(user):
-		p.denied = &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("%.80q is no name of a user: at most %d letters, digits and . _ - @", user, MaxUser)}
+		p.denied = &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("invalid user name %.80q: use at most %d letters, digits and the characters . _ - @", user, MaxUser)}
 	case i < 0:
-		p.denied = &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("role %.40q: want one of %s", asked, strings.Join(RemoteRoles, ", "))}
+		p.denied = &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("invalid role %.40q: expected one of %s", asked, strings.Join(RemoteRoles, ", "))}
 	case !p.console && user != p.name:
-		p.denied = Denied(fmt.Sprintf("%s may not ask in the name of %s: consoles are in the group %s", p.who, user, ConsoleGroup), "as root: usermod -aG "+ConsoleGroup+" "+p.name)
+		p.denied = Denied(fmt.Sprintf("%s cannot act on behalf of %s without being in the group %s", p.who, user, ConsoleGroup), "run as root: usermod -aG "+ConsoleGroup+" "+p.name)
 	default:
 		p.who, p.role, p.named = user+" (web)", min(p.role, role(i)), true
 	}

@@ -51,16 +51,16 @@ func TestAConsoleNamesThePersonForWhomItAsks(t *testing.T) {
 	}
 	f := apitest.New()
 	c := client(t, serve(t, f))
-	if _, err := c.As("alice", "operate").Switchover(t.Context(), api.MoveRequest{Service: "db"}, nil); err != nil {
+	if _, err := api.OpSwitchover.Call(t.Context(), c.As("alice", "operate"), api.MoveRequest{Service: "db"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if want := "switchover of db, a to b by alice (web)"; f.Orders[0] != want {
 		t.Errorf("recorded %q, want %q", f.Orders[0], want)
 	}
 	for _, o := range []struct{ user, role, why string }{
-		{"bob", "read", "bob (web) has the role read, and this needs operate"}, {"bob", "boss", "want one of read, operate, admin"}, {"bob (root)", "admin", "is no name of a user"}, {strings.Repeat("b", 65), "admin", "is no name of a user"},
+		{"bob", "read", "requires the role operate, but bob (web) has the role read"}, {"bob", "boss", "expected one of read, operate, admin"}, {"bob (root)", "admin", "invalid user name"}, {strings.Repeat("b", 65), "admin", "invalid user name"},
 	} {
-		_, err := c.As(o.user, o.role).Failback(t.Context(), api.MoveRequest{Service: "db"}, nil)
+		_, err := api.OpFailback.Call(t.Context(), c.As(o.user, o.role), api.MoveRequest{Service: "db"}, nil)
 		if err == nil || !strings.Contains(err.Error(), o.why) {
 			t.Errorf("%q as %s: %v, want %s", o.user, o.role, err, o.why)
 		}
@@ -73,13 +73,13 @@ func TestAConsoleNamesThePersonForWhomItAsks(t *testing.T) {
 func TestWhoHasAPassCanOnlyNameThemselvesAndHasNoMoreRightsByIt(t *testing.T) {
 	f := apitest.New()
 	c := remote(t, f, "alice", "operate")
-	if _, err := c.As("alice", "admin").Switchover(t.Context(), api.MoveRequest{Service: "db"}, nil); err != nil || f.Orders[0] != "switchover of db, a to b by alice (web)" {
+	if _, err := api.OpSwitchover.Call(t.Context(), c.As("alice", "admin"), api.MoveRequest{Service: "db"}, nil); err != nil || f.Orders[0] != "switchover of db, a to b by alice (web)" {
 		t.Errorf("%q, %v", f.Orders, err)
 	}
-	if _, err := c.As("alice", "admin").Force(t.Context(), api.ForceRequest{Service: "db", AcceptLoss: true}, nil); api.ExitStatus(err) != api.ExitRefused || !strings.Contains(err.Error(), "has the role operate") {
+	if _, err := api.OpForce.Call(t.Context(), c.As("alice", "admin"), api.ForceRequest{Service: "db", AcceptLoss: true}, nil); api.ExitStatus(err) != api.ExitRefused || !strings.Contains(err.Error(), "has the role operate") {
 		t.Errorf("force with the role operate: %v", err)
 	}
-	if _, err := c.As("bob", "read").Status(t.Context(), api.StatusQuery{}); err == nil || !strings.Contains(err.Error(), "may not ask in the name of bob") {
+	if _, err := c.As("bob", "read").Status(t.Context(), api.StatusQuery{}); err == nil || !strings.Contains(err.Error(), "cannot act on behalf of bob") {
 		t.Errorf("in the name of bob: %v", err)
 	}
 }
@@ -87,14 +87,14 @@ func TestWhoHasAPassCanOnlyNameThemselvesAndHasNoMoreRightsByIt(t *testing.T) {
 func TestWhoMayOnlyLookSeesHowTheCopiesAre(t *testing.T) {
 	f := apitest.New()
 	c := remote(t, f, "carol", "read")
-	a, err := c.Volume(t.Context(), api.VolumeRequest{Action: api.VolumeStatus, Service: "db"}, nil)
+	a, err := api.CallVolume(t.Context(), c, api.VolumeRequest{Action: api.VolumeStatus, Service: "db"}, nil)
 	if err != nil || len(a.Nodes) != 2 {
 		t.Fatalf("%+v, %v", a, err)
 	}
-	if _, err := c.Volume(t.Context(), api.VolumeRequest{Action: api.VolumeStatus, Service: "none"}, nil); api.AsError(err).Code != api.CodeNotFound {
+	if _, err := api.CallVolume(t.Context(), c, api.VolumeRequest{Action: api.VolumeStatus, Service: "none"}, nil); api.AsError(err).Code != api.CodeNotFound {
 		t.Errorf("of no service: %v", err)
 	}
-	if _, err := c.Volume(t.Context(), api.VolumeRequest{Action: api.VolumeResync, Service: "db"}, nil); api.AsError(err).Code != api.CodeDenied {
+	if _, err := api.CallVolume(t.Context(), c, api.VolumeRequest{Action: api.VolumeResync, Service: "db"}, nil); api.AsError(err).Code != api.CodeDenied {
 		t.Errorf("an order: %v", err)
 	}
 }
@@ -122,7 +122,7 @@ func TestTheCopiesAreAskedOfAnOlderDaemonAsItKnows(t *testing.T) {
 		return d.DialContext(ctx, "tcp", ln.Addr().String())
 	})
 	defer c.Close()
-	a, err := c.Volume(t.Context(), api.VolumeRequest{Action: api.VolumeStatus, Service: "db"}, nil)
+	a, err := api.CallVolume(t.Context(), c, api.VolumeRequest{Action: api.VolumeStatus, Service: "db"}, nil)
 	if err != nil || len(a.Nodes) != 1 || !slices.Equal(asked, []string{"GET", "POST"}) {
 		t.Errorf("%+v, %v, asked by %q", a, err, asked)
 	}

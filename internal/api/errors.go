@@ -103,7 +103,7 @@ func AsError(err error) *Error {
 		return e
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, What: "timed out", Why: err.Error(),
-			Do: "the order may still be carried out: see hanode events", cause: err}
+			Do: "check hanode events, because the operation may still complete", cause: err}
 	}
 	return &Error{Code: CodeFailed, What: err.Error(), cause: err}
 }

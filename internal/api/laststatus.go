@@ -29,10 +29,10 @@ func SaveLastDecisions(dir string, ds []*Decision) error { return saveLast(dir, 
 func saveLast(dir, name string, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("write the last known state: %w", err)
+		return fmt.Errorf("cannot write the last known state: %w", err)
 	}
 	if err := smallfile.ReplaceSoon(filepath.Join(dir, name), append(b, '\n'), 0o640); err != nil {
-		return fmt.Errorf("write the last known state: %w", err)
+		return fmt.Errorf("cannot write the last known state: %w", err)
 	}
 	return nil
 }
@@ -41,18 +41,18 @@ func loadLast(dir, name string, into any) error {
 	path := filepath.Join(dir, name)
 	f, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("read the last known state: %w", err)
+		return fmt.Errorf("cannot read the last known state: %w", err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, MaxReply+1))
 	if err == nil && len(b) > MaxReply {
-		err = errors.New("it is too large")
+		err = errors.New("the file is too large")
 	}
 	if err == nil {
 		err = json.Unmarshal(b, into)
 	}
 	if err != nil {
-		return fmt.Errorf("read the last known state %s: %w", path, err)
+		return fmt.Errorf("cannot read the last known state from %s: %w", path, err)
 	}
 	return nil
 }
@@ -92,5 +92,5 @@ func ExplainLast(dir, target string) (*Explanation, error) {
 			return out, nil
 		}
 	}
-	return nil, Errorf(CodeNotFound, "%q is in none of the newest decisions that the daemon left in %s", target, dir)
+	return nil, Errorf(CodeNotFound, "%q was not found in the recent decisions saved in %s", target, dir)
 }

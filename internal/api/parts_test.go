@@ -20,7 +20,7 @@ func (b longAnswer) Volume(context.Context, api.VolumeRequest, api.Progress) (*a
 func TestAResultMayBeLongerThanALine(t *testing.T) {
 	want := strings.Repeat("größe ", api.MaxLine/2)
 	sock := serve(t, longAnswer{text: want})
-	a, err := client(t, sock).Volume(t.Context(), api.VolumeRequest{Action: api.VolumeVerify}, nil)
+	a, err := api.CallVolume(t.Context(), client(t, sock), api.VolumeRequest{Action: api.VolumeVerify}, nil)
 	if err != nil || a.Text[0] != want {
 		t.Fatalf("the answer did not arrive intact: %v", err)
 	}

@@ -33,7 +33,7 @@ type peerKey struct{}
 func peerOf(ctx context.Context) peer {
 	p, ok := ctx.Value(peerKey{}).(peer)
 	if !ok {
-		return peer{denied: &Error{Code: CodeDenied, What: "request refused", Why: "nobody said who is at the other end"}}
+		return peer{denied: &Error{Code: CodeDenied, What: "request refused", Why: "the caller is not authenticated"}}
 	}
 	return p
 }
@@ -45,7 +45,7 @@ func unixPeer(c net.Conn, group string) peer {
 	cred, groups, err := peerCredentials(c)
 	if err != nil {
 		return peer{denied: &Error{Code: CodeDenied, What: "request refused",
-			Why: "the kernel does not say who is at the other end: " + err.Error()}}
+			Why: "cannot identify the caller: " + err.Error()}}
 	}
 	name := userName(cred.Uid)
 	if cred.Uid != 0 && !inGroup(cred, groups, group) {
@@ -57,7 +57,7 @@ func unixPeer(c net.Conn, group string) peer {
 
 func notOperator(name, group string) *Error {
 	return Denied(fmt.Sprintf("%s is neither root nor in the group %s", name, group),
-		fmt.Sprintf("usermod -aG %s %s, then log in again; or use sudo", group, name))
+		fmt.Sprintf("use sudo, or run usermod -aG %s %s and log in again", group, name))
 }
 
 // Denied is the answer to somebody who may not operate the cluster.

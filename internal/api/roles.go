@@ -69,7 +69,7 @@ func (p peer) atPresent() peer {
 	}
 	i := slices.Index(RemoteRoles, p.now())
 	if i < 0 {
-		p.denied = Denied(p.who+" may not operate this cluster any more", "hanode operator create, on a node")
+		p.denied = Denied("the credential of "+p.who+" is no longer valid", "create a new credential on a node with hanode operator create")
 		return p
 	}
 	p.role = role(i)
@@ -103,9 +103,9 @@ func (s *Server) strictly(p peer, dangerous bool) error {
 	if !dangerous || p.member != "" || p.role >= mayAll || s.cfg.Strict == nil || !s.cfg.Strict() {
 		return nil
 	}
-	do := "ask root or the group " + AdminGroup + " on a node"
+	do := "run the command on a node, as root or as a member of the group " + AdminGroup
 	if p.now != nil {
-		do = "ask somebody with a pass of the role admin"
+		do = "use a credential with the role admin"
 	}
-	return Denied(p.who+" may not give this order: the cluster's spec has apply_needs_admin", do)
+	return Denied("the spec sets apply_needs_admin, and "+p.who+" is not an administrator", do)
 }

@@ -130,30 +130,30 @@ func stamp(o *Order, p peer) {
 	}
 	o.Via = p.member
 	if o.Who == "" {
-		o.Who = "somebody on " + p.member
+		o.Who = "unknown user on " + p.member
 	}
 }
 
 // readBody reads one JSON object of at most MaxRequest bytes. An unknown key is refused: half an order is none.
 func readBody(w http.ResponseWriter, r *http.Request, into any) error {
 	if t, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || t != "application/json" {
-		return Errorf(CodeUsage, "Content-Type %.60q: want application/json", r.Header.Get("Content-Type"))
+		return Errorf(CodeUsage, "unsupported Content-Type %.60q: expected application/json", r.Header.Get("Content-Type"))
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxRequest))
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
 		return &Error{Code: CodeUsage, What: "request refused", Why: fmt.Sprintf("it is larger than %d bytes", MaxRequest),
-			Do: "make the spec smaller; large things belong into files that it names"}
+			Do: "move large content out of the spec into separate files"}
 	case err != nil:
-		return Errorf(CodeUsage, "the request did not arrive whole: %w", err)
+		return Errorf(CodeUsage, "incomplete request: %w", err)
 	}
 	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil {
 		return err // an order may take longer than its arrival
 	}
 	if err := strict(body, into); err != nil {
-		return &Error{Code: CodeUsage, What: "request not understood", Why: err.Error(),
-			Do: "compare the versions: hanode version", cause: err}
+		return &Error{Code: CodeUsage, What: "invalid request", Why: err.Error(),
+			Do: "compare the client and daemon versions with hanode version", cause: err}
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func readBody(w http.ResponseWriter, r *http.Request, into any) error {
 func reply(w http.ResponseWriter, status int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		refuse(w, Errorf(CodeFailed, "the answer cannot be written as JSON: %w", err))
+		refuse(w, Errorf(CodeFailed, "cannot encode the response: %w", err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -197,7 +197,7 @@ func (s *stream) line(f frame) error {
 		return err
 	}
 	if len(b) >= MaxLine {
-		return Errorf(CodeFailed, "an answer of %d bytes: one line carries at most %d", len(b), MaxLine)
+		return Errorf(CodeFailed, "a response line of %d bytes exceeds the limit of %d", len(b), MaxLine)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -39,16 +39,16 @@ type Server struct {
 func NewServer(cfg Config) (*Server, error) {
 	var errs []error
 	if cfg.Backend == nil {
-		errs = append(errs, errors.New("api: Backend is nil: nobody would answer"))
+		errs = append(errs, errors.New("api: Backend is nil"))
 	}
 	if cfg.Socket != "" && len(cfg.Socket) > 107 {
-		errs = append(errs, fmt.Errorf("api: socket path of %d bytes: choose at most 107 (unix(7))", len(cfg.Socket)))
+		errs = append(errs, fmt.Errorf("api: the socket path is %d bytes long, and the limit is 107 (see unix(7))", len(cfg.Socket)))
 	}
 	if cfg.MaxConn < 0 {
-		errs = append(errs, fmt.Errorf("api: MaxConn %d: choose 1 or more, or 0 for 64", cfg.MaxConn))
+		errs = append(errs, fmt.Errorf("api: invalid MaxConn %d: use a positive number, or 0 for the default of 64", cfg.MaxConn))
 	}
 	if cfg.Patience < 0 {
-		errs = append(errs, fmt.Errorf("api: Patience %v: choose more than 0, or 0 for 10 s", cfg.Patience))
+		errs = append(errs, fmt.Errorf("api: invalid Patience %v: use a positive duration, or 0 for the default of 10 s", cfg.Patience))
 	}
 	if cfg.Patience == 0 {
 		cfg.Patience = 10 * time.Second
@@ -72,7 +72,7 @@ func NewServer(cfg Config) (*Server, error) {
 func (s *Server) Run(ctx context.Context) error {
 	ln, err := s.listen()
 	if err != nil {
-		return fmt.Errorf("listen on %s: %w", s.cfg.Socket, err)
+		return fmt.Errorf("cannot listen on %s: %w", s.cfg.Socket, err)
 	}
 	defer os.Remove(s.cfg.Socket)
 	return s.serve(ctx, ln, func(c net.Conn) peer { return unixPeer(c, s.cfg.Group) })
@@ -115,7 +115,7 @@ func (s *Server) listen() (net.Listener, error) {
 	}
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		c.Close()
-		return nil, errors.New("another hanode answers there; stop it first, or choose another --socket")
+		return nil, errors.New("another hanode daemon is using this socket; stop it, or choose a different --socket")
 	}
 	fresh := path + ".new"
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -137,15 +137,15 @@ func (s *Server) listen() (net.Listener, error) {
 func (s *Server) permit(path string) error {
 	g, err := user.LookupGroup(s.cfg.Group)
 	if err != nil {
-		s.cfg.Log.Info("only root may operate", "why", "there is no such group", "group", s.cfg.Group, "next", "groupadd "+s.cfg.Group)
+		s.cfg.Log.Info("socket access is limited to root", "why", "the group does not exist", "group", s.cfg.Group, "next", "groupadd "+s.cfg.Group)
 		return os.Chmod(path, 0o600)
 	}
 	gid, err := strconv.Atoi(g.Gid)
 	if err != nil {
-		return fmt.Errorf("group %s has the number %q", s.cfg.Group, g.Gid)
+		return fmt.Errorf("group %s has an invalid GID %q", s.cfg.Group, g.Gid)
 	}
 	if err := os.Chown(path, -1, gid); err != nil {
-		s.cfg.Log.Warn("only this user may operate", "why", err, "group", s.cfg.Group)
+		s.cfg.Log.Warn("socket access is limited to the daemon's user", "why", err, "group", s.cfg.Group)
 		return os.Chmod(path, 0o600)
 	}
 	return os.Chmod(path, 0o660)
@@ -185,7 +185,7 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, identify func(net.C
 	case err := <-done:
 		hs.Close()
 		running.Wait()
-		return fmt.Errorf("api: the listener ended: %w", err)
+		return fmt.Errorf("api: the listener failed: %w", err)
 	case <-ctx.Done():
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

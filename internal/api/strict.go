@@ -15,7 +15,7 @@ func strict(body []byte, into any) error {
 		return err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("more than one object")
+		return errors.New("unexpected data after the JSON object")
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (m *Millis) UnmarshalJSON(b []byte) error {
 	}
 	f, err := strconv.ParseFloat(string(b), 64)
 	if err != nil || math.IsNaN(f) || math.Abs(f) > 9e12 {
-		return fmt.Errorf("%.40s: want a number of milliseconds", b)
+		return fmt.Errorf("invalid duration %.40s: expected a number of milliseconds", b)
 	}
 	*m = Millis(math.Round(f*1000)) * Millis(time.Microsecond)
 	return nil

@@ -40,8 +40,8 @@ func CollectSets(ctx context.Context, r VolumeRequest, limit int, ask func(conte
 			if limit > 0 {
 				page, _ := json.Marshal(a.Sets[0].Files) // plain data
 				if size += len(page); size > limit {
-					return nil, &Error{Code: CodeFailed, What: fmt.Sprintf("set %s on %s has %d files, too many for one answer", s.Set, s.Node, s.FileCount),
-						Why: "the request comes from a version that does not read pages", Do: "run the command on " + s.Node + ", or upgrade hanode here"}
+					return nil, &Error{Code: CodeFailed, What: fmt.Sprintf("set %s on %s has %d files, too many for one response", s.Set, s.Node, s.FileCount),
+						Why: "the client is an older version that does not support pagination", Do: "run the command on " + s.Node + ", or upgrade hanode here"}
 				}
 			}
 			s.Files, s.NextCursor = append(s.Files, a.Sets[0].Files...), a.Sets[0].NextCursor

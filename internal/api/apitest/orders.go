@@ -14,7 +14,7 @@ func ms(n int) api.Millis { return api.Ms(time.Duration(n) * time.Millisecond) }
 
 func (f *Fake) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*api.Outcome, error) {
 	if len(f.Broken) > 0 {
-		return nil, &api.Error{Code: api.CodeInvalid, What: r.File + " is not valid", Do: "mend it, then hanode spec check " + r.File, Problems: f.Broken}
+		return nil, &api.Error{Code: api.CodeInvalid, What: r.File + " is not valid", Do: "fix it, then run hanode spec check " + r.File, Problems: f.Broken}
 	}
 	plan := &api.Plan{Changes: []api.SpecDelta{{Object: "service db, check sql", Key: "every", From: "1s", To: "2s", Class: api.ClassLive}}}
 	if err := f.mayApply(r); err != nil {
@@ -68,7 +68,7 @@ func (f *Fake) move(ctx context.Context, kind, name, to string, o api.Order, los
 		return nil, api.Refusal(fmt.Sprintf("%s to %s refused", kind, to), to+" is active already", "hanode status")
 	}
 	if lossless && !slices.Contains(s.InSync, to) {
-		return nil, api.Refusal(fmt.Sprintf("%s to %s refused", kind, to), "its copy of the volume is 312 MiB behind",
+		return nil, api.Refusal(fmt.Sprintf("%s to %s refused", kind, to), "its replica is 312 MiB behind",
 			fmt.Sprintf("wait: hanode wait %s --for in-sync", name))
 	}
 	plan := &api.Plan{ExpectedMs: ms(4200), OutageMs: ms(30), Steps: []api.Step{

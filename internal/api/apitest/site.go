@@ -16,11 +16,11 @@ func (f *Fake) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Progress
 }
 
 func (f *Fake) SiteJoin(ctx context.Context, r api.SiteRequest, p api.Progress) (*api.Outcome, error) {
-	return f.simple(ctx, "site join", r.Order, p, func() string { return "a is a guest of paris" })
+	return f.simple(ctx, "site join", r.Order, p, func() string { return "paris and lyon are linked" })
 }
 
 func (f *Fake) SiteRemove(ctx context.Context, r api.SiteRequest, p api.Progress) (*api.Outcome, error) {
-	return f.simple(ctx, "site remove "+r.Site, r.Order, p, func() string { return r.Site + " has no guests here any more" })
+	return f.simple(ctx, "site remove "+r.Site, r.Order, p, func() string { return r.Site + " is no longer linked" })
 }
 
 func (f *Fake) SiteStatus(ctx context.Context, _ api.SiteQuery) (*api.SiteStatus, error) {
@@ -30,7 +30,7 @@ func (f *Fake) SiteStatus(ctx context.Context, _ api.SiteQuery) (*api.SiteStatus
 	defer f.mu.Unlock()
 	return &api.SiteStatus{At: f.state.At, Node: f.state.Node, Site: "paris",
 		Services: api.List[api.SiteService]{{Name: "db", State: api.SiteHere, Holder: "paris", Home: "paris", Other: "lyon", Active: "a", Failover: "manual",
-			LossMs: api.Ms(800 * time.Millisecond), IfLost: "down until a person orders at lyon: hanode site failover db"}},
+			LossMs: api.Ms(800 * time.Millisecond), IfLost: "down until you run hanode site failover db at lyon"}},
 		Links:  api.List[api.SiteLink]{{Site: "lyon", Cluster: "shop", Guest: "c", State: "connected", HeardMs: 2000}},
 		Copies: api.List[api.SiteCopy]{{Service: "db", From: "paris", Site: "lyon", Node: "c", State: "follows", AgeMs: 800, MaxLagMs: api.Ms(30 * time.Second)}}}, nil
 }

@@ -18,7 +18,7 @@ func Suite(t *testing.T, make func(t *testing.T) api.Backend) {
 		run  func(t *testing.T, ctx context.Context, b api.Backend)
 	}{
 		{"a plan changes nothing", planChangesNothing},
-		{"an order on a plan that has moved is refused", movedPlanIsRefused},
+		{"an operation with a stale plan is refused", movedPlanIsRefused},
 		{"a switchover moves the service, and raises the epoch, and is explained", switchoverMoves},
 		{"a move to where it is already is refused with a remedy", moveToActiveIsRefused},
 		{"what does not exist is not found", unknownIsNotFound},

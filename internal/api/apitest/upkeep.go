@@ -43,7 +43,7 @@ func (f *Fake) AlertTest(ctx context.Context, r api.AlertRequest, p api.Progress
 	if r.Name != "" && r.Name != "page" {
 		return nil, notFound("there is no alert "+r.Name+" in the spec", "hanode spec show")
 	}
-	return f.simple(ctx, "alert test", r.Order, p, func() string { return "told on a: page" })
+	return f.simple(ctx, "alert test", r.Order, p, func() string { return "sent from a: page" })
 }
 
 func (f *Fake) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress) (*api.Outcome, error) {
