@@ -113,22 +113,22 @@ func HeadOf(s *api.Status) Head {
 	return h
 }
 
-// ServiceWords are the cells of a service's row in the status, by the head of their column.
-func ServiceWords(s *api.Status, v *api.Service) map[string]Word {
-	return byHead(serviceColumns, serviceRow(s, v))
+// ServiceCells is a service's row in the status.
+type ServiceCells struct{ Name, State, Active, Standby, Epoch, Since, Outlook Word }
+
+// ServiceWords returns the row of a service.
+func ServiceWords(s *api.Status, v *api.Service) ServiceCells {
+	w := words(serviceRow(s, v))
+	return ServiceCells{w[0], w[1], w[2], w[3], w[4], w[5], w[6]}
 }
 
-// MemberWords are the cells of a member's row in the status, by the head of their column.
-func MemberWords(s *api.Status, m *api.Member) map[string]Word {
-	return byHead(memberColumns, memberRow(m, s.Node, s.Source == api.SourceLastKnown))
-}
+// MemberCells is a member's row in the status.
+type MemberCells struct{ Name, Role, Site, State, LastSeen, Links, Clock, Version Word }
 
-func byHead(cols []column, row []cell) map[string]Word {
-	out := map[string]Word{}
-	for i, w := range words(row) {
-		out[cols[i].head] = w
-	}
-	return out
+// MemberWords returns the row of a member.
+func MemberWords(s *api.Status, m *api.Member) MemberCells {
+	w := words(memberRow(m, s.Node, s.Source == api.SourceLastKnown))
+	return MemberCells{w[0], w[1], w[2], w[3], w[4], w[5], w[6], w[7]}
 }
 
 // Notes is what a person must know of a service beside its row, without its last move.

@@ -83,7 +83,7 @@ func (s *Server) decision(w http.ResponseWriter, r *http.Request) {
 	id := strings.ToUpper(r.PathValue("id"))
 	d := v.explain(r.Context(), id)
 	if d == nil {
-		s.missing(w, r, fmt.Sprintf("The log of %s has no decision %.20s, or does not answer now.", v.Name, id))
+		s.missing(w, r, fmt.Sprintf("Decision %.20s is not in the log of %s, or the cluster is not responding.", id, v.Name))
 		return
 	}
 	v.Title, v.Facts = d.ID+" "+d.Kind+" · "+v.Name, d

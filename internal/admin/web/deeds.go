@@ -122,14 +122,14 @@ func (d deed) carryOut(c call, zone *time.Location) (*result, error) {
 	if strings.Contains(d.Shell, "{for}") {
 		lasts, err := time.ParseDuration(c.Get("for"))
 		if err != nil || lasts <= 0 {
-			return nil, api.Errorf(api.CodeUsage, "for %.20q: want a duration, as 1h", c.Get("for"))
+			return nil, api.Errorf(api.CodeUsage, "invalid duration %.20q: use a value such as 1h", c.Get("for"))
 		}
 		c.lasts = api.Ms(lasts)
 	}
 	if strings.Contains(d.Shell, "{at}") {
 		at, err := time.ParseInLocation(formTime, c.Get("at"), zone)
 		if err != nil || at.Before(time.Now()) {
-			return nil, api.Errorf(api.CodeUsage, "at %.20q: choose a day and a time to come", c.Get("at"))
+			return nil, api.Errorf(api.CodeUsage, "invalid time %.20q: choose a date and time in the future", c.Get("at"))
 		}
 		c.at = api.At(at)
 	}

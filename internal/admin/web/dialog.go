@@ -146,7 +146,7 @@ func (s *Server) askOrder(w http.ResponseWriter, r *http.Request) {
 		s.plan(w, r, q)
 		return
 	}
-	s.missing(w, r, "There is no such order.")
+	s.missing(w, r, "This action does not exist.")
 }
 
 // planTime bounds the wait for a plan: that of a spec asks every node.
@@ -160,7 +160,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request, sent url.Values) {
 	}
 	d, form, ok := deedOf(sent)
 	if !ok {
-		s.missing(w, r, "There is no such order.")
+		s.missing(w, r, "This action does not exist.")
 		return
 	}
 	form.Del("off") // the plan says who has to be off
@@ -208,26 +208,42 @@ func (p *askPage) take(out *result, err error) {
 	if risk, err := json.Marshal(plan.Risk); err == nil {
 		p.Hidden.Set("risk", string(risk))
 	}
-	if plan.OutageMs > 0 {
-		p.Gap = "~" + ui.Span(plan.OutageMs.D())
+	p.Gap = outage(plan)
+	all := pieces(func(w io.Writer, o ui.Options) { ui.Plan(w, plan, "", o) })
+	for _, piece := range slices.Backward(all) {
+		if piece.Table != nil && len(plan.Steps) > 0 { // the steps are the last table of a plan
+			widenSteps(piece.Table, plan.Steps)
+			break
+		}
 	}
-	for _, piece := range pieces(func(w io.Writer, o ui.Options) { ui.Plan(w, plan, "", o) }) {
-		if t := piece.Table; t != nil && t.Head[0] == "STEP" {
-			for i, step := range plan.Steps {
-				t.Rows[i][1].Text = ui.Clean(step.Text) // a terminal cuts it short
-			}
-			if !slices.ContainsFunc(plan.Steps, func(s api.Step) bool { return s.TookMs > 0 }) { // no column of dashes
-				t.Head = t.Head[:3]
-				for i := range t.Rows {
-					t.Rows[i] = t.Rows[i][:3]
-				}
-			}
-		}
-		if piece.Label == "At risk:" && !plan.Risk.None() {
-			p.Risk = piece.Text
-			continue
-		}
-		p.Plan = append(p.Plan, piece)
+	if !plan.Risk.None() { // it moves from the text into a banner
+		p.Risk = strings.TrimSpace(ui.RiskText(plan.Risk))
+		all = slices.DeleteFunc(all, func(piece ui.Piece) bool { return piece.Text == p.Risk })
+	}
+	p.Plan = all
+}
+
+// outage is the forecast that the dialog shows in large type, or "" if no service is interrupted.
+// Older daemons send a constant without a forecast, which is not evidence.
+func outage(plan *api.Plan) string {
+	switch {
+	case len(plan.Forecasts) > 0 && plan.OutageMs > 0:
+		return "~" + ui.Span(plan.OutageMs.D())
+	case len(plan.Forecasts) > 0 || plan.OutageMs != 0:
+		return "unknown"
+	}
+	return ""
+}
+
+// widenSteps restores the text that a terminal truncates, and drops the column of times if none is known.
+func widenSteps(t *ui.Table, steps []api.Step) {
+	timed := slices.ContainsFunc(steps, func(s api.Step) bool { return s.TookMs > 0 })
+	if !timed {
+		t.Head = t.Head[:3]
+	}
+	for i, step := range steps {
+		t.Rows[i][1].Text = ui.Clean(step.Text)
+		t.Rows[i] = t.Rows[i][:len(t.Head)]
 	}
 }
 
@@ -279,7 +295,7 @@ func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
 	}
 	for i, want := range d.confirmation(form).Phrases {
 		if got := sent["typed"]; i >= len(got) || strings.TrimSpace(got[i]) != want {
-			return api.Refusal("nothing was done", fmt.Sprintf("%q was to be typed, and was not", want), "")
+			return api.Refusal("nothing was changed", fmt.Sprintf("you must type %q to confirm", want), "")
 		}
 	}
 	// Plans of force and of volumes name no state for the cluster to compare.
@@ -291,9 +307,9 @@ func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
 
 // worldMoved words the refusal of a plan that is overtaken, with the newest event.
 func (v *view) worldMoved() *api.Error {
-	e := api.Refusal("nothing was done", "something has happened in "+v.Name+" since this plan was made", "")
+	e := api.Refusal("nothing was changed", "the state of "+v.Name+" has changed since this plan was made", "")
 	if events, _ := v.feed.newest(1, func(*api.Event) bool { return true }); len(events) > 0 {
-		e.Why += ". The newest event: " + events[0].Text
+		e.Why += ". Latest event: " + events[0].Text
 	}
 	return e
 }
@@ -306,11 +322,11 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 	}
 	d, form, ok := deedOf(r.PostForm)
 	if !ok {
-		s.missing(w, r, "There is no such order.")
+		s.missing(w, r, "This action does not exist.")
 		return
 	}
 	o := api.Order{Reason: r.PostForm.Get("reason"), Base: number(r.PostForm.Get("base"))}
-	one := running{Title: titleOf(d, form), Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.command(form)}
+	one := running{Title: titleOf(d, form), Based: o.Base != 0, Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.command(form)}
 	if !form.Has("text") { // the editor is still open behind the dialog
 		one.Again = v.dialogOf(form)
 	}
@@ -322,17 +338,17 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 		}, func(r running) {
 			took := r.Ended.Sub(r.Began).Round(time.Millisecond).String()
 			if r.Failed != nil {
-				audit.Warn("order not carried out", "took", took, "why", r.Failed.Error())
+				audit.Warn("action failed", "took", took, "why", r.Failed.Error())
 				return
 			}
-			audit.Info("order carried out", "took", took, "decision", r.Outcome.Decision)
+			audit.Info("action completed", "took", took, "decision", r.Outcome.Decision)
 		})
 		if one.Failed = api.AsError(err); err == nil {
 			http.Redirect(w, r, "/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
 			return
 		}
 	}
-	audit.Warn("order refused", "why", one.Failed.Error())
+	audit.Warn("action refused", "why", one.Failed.Error())
 	one.Ended = time.Now()
 	s.show(w, http.StatusForbidden, v, "order", orderPage{running: &one})
 }
@@ -341,7 +357,7 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 func wholeForm(w http.ResponseWriter, r *http.Request) bool {
 	err := r.ParseForm()
 	if err != nil {
-		http.Error(w, "This form did not arrive whole, or is larger than "+ui.Size(maxForm)+".", http.StatusBadRequest)
+		http.Error(w, "The submitted form is incomplete or larger than "+ui.Size(maxForm)+".", http.StatusBadRequest)
 	}
 	return err == nil
 }
@@ -363,7 +379,7 @@ func (s *Server) order(w http.ResponseWriter, r *http.Request) {
 	}
 	one := v.feed.orders.find(int(number(r.PathValue("no"))))
 	if one == nil {
-		s.missing(w, r, "This console does not remember that order. The log does.")
+		s.missing(w, r, "The console no longer has the details of this action. See the log.")
 		return
 	}
 	v.Title = one.Title + " · " + v.Name
@@ -372,7 +388,7 @@ func (s *Server) order(w http.ResponseWriter, r *http.Request) {
 		p.Lines = append(p.Lines, strings.TrimSpace(ui.Step(st, ui.Options{})))
 	}
 	switch out := one.Outcome; {
-	case one.Failed != nil && one.Failed.Code == api.CodeMoved && strings.HasSuffix(one.Failed.Do, "--plan"):
+	case one.Failed != nil && one.Failed.Code == api.CodeMoved && one.Based:
 		one.Failed = v.worldMoved()
 	case one.Failed != nil:
 		p.End = problems(one.Failed.Problems)

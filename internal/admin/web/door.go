@@ -33,7 +33,7 @@ const knockTime = 5 * time.Second
 func (s *Server) OpenDoor(d Door) (serve func(context.Context), err error) {
 	if c, err := net.DialTimeout("unix", d.Path, time.Second); err == nil {
 		c.Close()
-		return nil, errors.New("another console answers at " + d.Path)
+		return nil, errors.New("another console is already listening on " + d.Path)
 	}
 	// The directory belongs to the console; until its mode is right, nobody else may use the socket.
 	fresh := filepath.Join(filepath.Dir(d.Path), ".new-"+filepath.Base(d.Path))
@@ -59,7 +59,7 @@ func (s *Server) answerAt(ctx context.Context, ln net.Listener, d Door) {
 		c, err := ln.Accept()
 		if err != nil {
 			if ctx.Err() == nil {
-				s.cfg.Log.Error("nobody can log in any more", "socket", d.Path, "err", err)
+				s.cfg.Log.Error("the login socket failed, so new logins are not possible", "socket", d.Path, "err", err)
 			}
 			return
 		}
@@ -77,7 +77,7 @@ func (s *Server) invite(c net.Conn, d Door) {
 		s.cfg.Log.Warn("login refused", "who", v.User, "why", err.Error())
 	} else {
 		in.URL = d.URL + s.Code(v)
-		s.cfg.Log.Info("login asked for", "who", v.User, "role", v.Role)
+		s.cfg.Log.Info("login link issued", "who", v.User, "role", v.Role)
 	}
 	_ = json.NewEncoder(c).Encode(in) // whoever asked is gone
 }
@@ -87,13 +87,13 @@ func Knock(ctx context.Context, path string) (string, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
-		return "", &api.Error{Code: api.CodeUnreachable, What: "no console runs on this machine", Why: err.Error(), Do: "systemctl start hanode-web; or, for yourself: hanode web --open"}
+		return "", &api.Error{Code: api.CodeUnreachable, What: "no console is running on this machine", Why: err.Error(), Do: "start it with systemctl start hanode-web, or run a private one with hanode web --open"}
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(knockTime)) // fails only on a connection that is gone
 	var in invitation
 	if err := json.NewDecoder(c).Decode(&in); err != nil {
-		return "", api.Errorf(api.CodeFailed, "the console at %s gives no login: %w", path, err)
+		return "", api.Errorf(api.CodeFailed, "cannot get a login link from the console at %s: %w", path, err)
 	}
 	if in.Error != nil {
 		return "", in.Error

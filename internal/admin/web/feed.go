@@ -100,7 +100,7 @@ func (f *feed) poll(ctx context.Context) {
 		f.failed = api.AsError(err)
 		f.unfollow() // a stream from a dead host stays open and silent
 		if ctx.Err() != nil {
-			f.failed = &api.Error{Code: api.CodeTimeout, What: "it has not answered for " + ui.Span(patience)}
+			f.failed = &api.Error{Code: api.CodeTimeout, What: "no response for " + ui.Span(patience)}
 		}
 	} else {
 		f.status, f.got, f.failed = st, time.Now(), nil
@@ -271,7 +271,7 @@ func ask[A any](ctx context.Context, f *feed, question string, fresh time.Durati
 		if last, ok := a.value.(A); ok {
 			return last, nil
 		}
-		return none, api.Errorf(api.CodeUnreachable, "%s does not answer", f.Name)
+		return none, api.Errorf(api.CodeUnreachable, "%s is not responding", f.Name)
 	}
 	tooOld := time.Since(a.at) > fresh+patience
 	if a.coming == nil && (a.overtaken || time.Since(a.at) > fresh) {

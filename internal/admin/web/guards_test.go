@@ -25,7 +25,7 @@ func TestTheFirstLookAfterARestIsNotOld(t *testing.T) {
 	f.got = time.Now().Add(-calm)
 	f.answers["q"] = &answer{value: "of an hour ago", at: time.Now().Add(-time.Hour)}
 	f.mu.Unlock()
-	if _, body := c.get(t, "/c/lab/"); strings.Contains(body, "What you see is old.</strong> a") || !strings.Contains(body, "data-ask") {
+	if _, body := c.get(t, "/c/lab/"); strings.Contains(body, "Last update from a") || !strings.Contains(body, "data-ask") {
 		t.Errorf("the page is grey: %s", body)
 	}
 	if got, err := ask(t.Context(), f, "q", time.Second, func(context.Context, api.Backend) (string, error) { return "new", nil }); got != "new" {
@@ -37,13 +37,13 @@ func TestTheWorstOrdersNeedEveryWordAndAWorldThatStood(t *testing.T) {
 	f := apitest.New()
 	c := run(t, Config{Clusters: oneCluster(f)}, "admin")
 	for form, says := range map[string]string{
-		"do=force&service=db&to=b&off=a&typed=db":                          "a is off&#34; was to be typed",
-		"do=force&service=db&to=b&off=a&typed=db&typed=a+is+off&seen=99":   "something has happened",
-		"do=site-failover&service=db&off=paris&typed=db&typed=lyon+is+off": "paris is off&#34; was to be typed",
-		"do=site-claim&service=db&off=lyon":                                "db&#34; was to be typed",
-		"do=remove&member=b&service=x&typed=x":                             "b&#34; was to be typed",
-		"do=apply&text=x&version=1&remove=db":                              "db&#34; was to be typed",
-		"do=apply&text=%zz":                                                "did not arrive whole",
+		"do=force&service=db&to=b&off=a&typed=db":                          "type &#34;a is off&#34;",
+		"do=force&service=db&to=b&off=a&typed=db&typed=a+is+off&seen=99":   "has changed since this plan was made",
+		"do=site-failover&service=db&off=paris&typed=db&typed=lyon+is+off": "type &#34;paris is off&#34;",
+		"do=site-claim&service=db&off=lyon":                                "type &#34;db&#34;",
+		"do=remove&member=b&service=x&typed=x":                             "type &#34;b&#34;",
+		"do=apply&text=x&version=1&remove=db":                              "type &#34;db&#34;",
+		"do=apply&text=%zz":                                                "form is incomplete",
 	} {
 		if status, body := answered(t, c.request(t, http.MethodPost, "/c/lab/order", form)); status < 400 || !strings.Contains(body, says) {
 			t.Errorf("%s: %d %s", form, status, body)
@@ -108,12 +108,12 @@ func TestAReportOfARehearsalIsDrawnOrRefusedInWords(t *testing.T) {
 		t.Fatal(err)
 	}
 	for file, says := range map[string]string{
-		string(report):            "its lease: 250 ms",
-		"\ufeff" + string(report): "The spec fails over",
+		string(report):            "lease: 250 ms",
+		"\ufeff" + string(report): "The spec passed the failover test",
 		`{"service":"db","node":"b","ready":false,"output":["<img>"]}`: "db would not start on b",
 		`{"verdict":"fail","moves":[null]}`:                            "did not pass",
 		string(report[:100]):                                           "unexpected end",
-		`{"cluster":{}}`:                                               "it has neither",
+		`{"cluster":{}}`:                                               "the file has neither",
 		strings.Repeat(" ", api.MaxRequest):                            "too large",
 	} {
 		var b bytes.Buffer

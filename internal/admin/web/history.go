@@ -126,7 +126,7 @@ func (h *history) recordStatus(now time.Time, st *api.Status) {
 			continue
 		}
 		if isFollowed(sv) {
-			h.add(now, seriesKey{lagBytes, sv.Name, "slowest copy"}, float64(sv.LagBytes))
+			h.add(now, seriesKey{lagBytes, sv.Name, "slowest replica"}, float64(sv.LagBytes))
 		}
 		total := ackCounts{sv.Epoch, map[int64]uint64{}}
 		for _, v := range sv.Volumes {

@@ -23,12 +23,12 @@ const maxStreams = 200
 func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	at, err := url.ParseRequestURI(r.URL.Query().Get("at"))
 	if err != nil || at.Host != "" || at.Path == "/live" {
-		http.Error(w, "at: want the address of a page of this console", http.StatusBadRequest)
+		http.Error(w, "The parameter at must be the path of a console page.", http.StatusBadRequest)
 		return
 	}
 	defer s.streams.Add(-1)
 	if s.streams.Add(1) > maxStreams {
-		http.Error(w, fmt.Sprintf("%d pages of this console are open already: close one.", maxStreams), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf("The limit of %d open console pages has been reached. Close one and try again.", maxStreams), http.StatusServiceUnavailable)
 		return
 	}
 	rc := http.NewResponseController(w)

@@ -26,7 +26,7 @@ func TestABrowserThatDropsTheCookieIsToldWhy(t *testing.T) {
 	resp.Body.Close()
 	next := c.request(t, http.MethodGet, resp.Header.Get("Location"), "")
 	next.Header.Del("Cookie")
-	if status, body := answered(t, next); status != http.StatusUnauthorized || !strings.Contains(body, "did not keep the login cookie") {
+	if status, body := answered(t, next); status != http.StatusUnauthorized || !strings.Contains(body, "did not accept the login cookie") {
 		t.Errorf("without the cookie: %d %s", status, body)
 	}
 	next.AddCookie(resp.Cookies()[0])

@@ -28,6 +28,7 @@ type running struct {
 	Began, Ended time.Time
 	Steps        []api.Step
 	Outcome      *result
+	Based        bool   // it was submitted with the state of its plan
 	Again        string // the address of its dialog
 	Failed       *api.Error
 }
@@ -57,7 +58,7 @@ func (o *orders) give(r running, do func(context.Context, api.Progress) (*result
 		}
 	}
 	if open >= maxRunning {
-		return 0, api.Refusal("order refused", fmt.Sprintf("%d orders of this console run on this cluster already", open), "wait until one has ended")
+		return 0, api.Refusal("action refused", fmt.Sprintf("this console is already running %d actions on this cluster", open), "wait for one of them to finish")
 	}
 	o.last++
 	r.No, r.Began = o.last, time.Now()

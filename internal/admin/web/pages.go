@@ -45,7 +45,7 @@ func (s *Server) routes() {
 	for pattern, page := range s.pagesOf() {
 		s.pages.HandleFunc(pattern, page)
 	}
-	s.pages.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.missing(w, r, "There is no such page.") })
+	s.pages.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.missing(w, r, "This page does not exist.") })
 }
 
 func (s *Server) first(w http.ResponseWriter, r *http.Request) {
@@ -131,7 +131,7 @@ func worstFirst(st *api.Status) []*api.Service {
 
 func (s *Server) me(w http.ResponseWriter, r *http.Request) {
 	v := s.frame(r, "me")
-	v.Title = "Me"
+	v.Title = "Account"
 	type right struct{ Key, Name, User, Role string }
 	var rights []right
 	for _, f := range s.feeds {
@@ -263,7 +263,7 @@ const slowly = 10 * time.Second
 
 type memberView struct {
 	api.Member
-	Words  map[string]ui.Word
+	Words  ui.MemberCells
 	Cert   string
 	Drain  button
 	Lead   button
@@ -310,7 +310,7 @@ func (s *Server) members(w http.ResponseWriter, r *http.Request) {
 		for i := range members {
 			for _, c := range certs.Members {
 				if c.Member == members[i].Name {
-					members[i].Cert = c.State + ", until " + c.Until.In(s.cfg.Zone).Format(time.DateOnly)
+					members[i].Cert = c.State + ", expires " + c.Until.In(s.cfg.Zone).Format(time.DateOnly)
 				}
 			}
 		}

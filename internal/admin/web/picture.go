@@ -192,9 +192,9 @@ func (s *story) summary() string {
 		text = fmt.Sprintf("Served by %s, then by %s", s.d.From, s.d.To)
 	}
 	if s.measured {
-		text += ", and nobody answered for " + s.gapText()
+		text += ", after an outage of " + s.gapText()
 	}
-	return text + ". The table below has every moment."
+	return text + ". The table below lists every step."
 }
 
 func (s *story) gapText() string { return spanOf(s.gap[1] - s.gap[0]) }
@@ -218,16 +218,16 @@ func (s *story) phases() (out []phase) {
 	if !s.measured {
 		return nil
 	}
-	until(s.gap[0], "to shut on "+s.d.From)
+	until(s.gap[0], "to stop on "+s.d.From)
 	if i := slices.IndexFunc(s.d.TimeLine, func(m api.Moment) bool { return m.Kind == api.MomentMissed }); i >= 0 {
-		until(millis(s.d.TimeLine[i].OffsetMs), "until "+s.d.From+" counts as silent")
+		until(millis(s.d.TimeLine[i].OffsetMs), "to detect that "+s.d.From+" is unreachable")
 	}
 	if s.lease > 0 {
-		until(s.granted(), "to wait out its lease and decide")
+		until(s.granted(), "to wait for its lease to expire and decide")
 	}
 	until(s.granted(), "to decide")
-	until(s.gap[1], "to open on "+s.d.To)
-	until(s.ready, "until ready")
+	until(s.gap[1], "to start on "+s.d.To)
+	until(s.ready, "to become ready")
 	return out
 }
 
@@ -317,24 +317,24 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 	g0, g1 := sc.x(s.gap[0]), sc.x(s.gap[1])
 	if s.hasOld() {
 		add(&clients, "served", "served by "+s.d.From, s.d.From, "clients are served by "+s.d.From, left, k.X0, barHeight)
-		add(&clients, "starting", "shutting for "+spanOf(s.gap[0]), spanOf(s.gap[0]), s.d.From+" gives the service up, and clients may wait", k.X0, g0, barHeight)
+		add(&clients, "starting", "stopping for "+spanOf(s.gap[0]), spanOf(s.gap[0]), s.d.From+" is stopping the service, so clients may have to wait", k.X0, g0, barHeight)
 	} else {
 		g0 = left
 	}
-	gap, short := "no answer for "+s.gapText(), s.gapText()
+	gap, short := "no response for "+s.gapText(), s.gapText()
 	if !s.measured {
-		gap, short = "no answer", ""
+		gap, short = "no response", ""
 		g1 = right
 	}
 	class := "gap"
 	if !s.measured && isSiteMove(s.d) && s.d.Kind != "site-failover" {
-		class, gap = "starting", s.d.To+" knows the rest"
+		class, gap = "starting", "continued at "+s.d.To
 	}
 	add(&clients, class, gap, short, gap, g0, max(g1, g0+3), barHeight)
 	if s.measured {
 		g1 = max(g1, g0+3)
 		ready := max(g1, sc.x(s.ready))
-		add(&clients, "starting", "not ready for "+spanOf(s.ready-s.gap[1]), spanOf(s.ready-s.gap[1]), "the address answers, and the application is not known to be ready", g1, ready, barHeight)
+		add(&clients, "starting", "not ready for "+spanOf(s.ready-s.gap[1]), spanOf(s.ready-s.gap[1]), "the virtual IP responds, but the application has not reported that it is ready", g1, ready, barHeight)
 		add(&clients, "served", "served by "+s.d.To, s.d.To, "clients are served by "+s.d.To, ready, right, barHeight)
 	}
 	k.Lanes = append(k.Lanes, clients)
@@ -352,7 +352,7 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 			to := sc.x(s.gap[0])
 			if s.lease > 0 {
 				to = sc.x(s.lease)
-				l.Lease = &leaseBar{X: k.X0 + 4, Y: l.Y + 20, Text: "its lease: " + spanOf(s.lease),
+				l.Lease = &leaseBar{X: k.X0 + 4, Y: l.Y + 20, Text: "lease: " + spanOf(s.lease),
 					Points: fmt.Sprintf("%.1f,%.1f %.1f,%.1f %.1f,%.1f", k.X0, l.Y-9, to, l.Y+5, k.X0, l.Y+5)}
 				to = k.X0
 			}

@@ -68,11 +68,11 @@ func TestThePictureTellsHowLongClientsWaited(t *testing.T) {
 		d             api.Decision
 		lease, breaks bool
 	}{
-		{"a failover", "Served by a, then by b, and nobody answered for 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(299, api.MomentReady, "b")}}, true, false},
-		{"a planned move", "Served by a, then by b, and nobody answered for 3 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(2, api.MomentShut, "a"), at(3, api.MomentGrant, "w"), at(5, api.MomentAddress, "b")}}, false, false},
-		{"another lease then than now", "Served by a, then by b, and nobody answered for 900 ms", api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 800 ms"}}, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(900, api.MomentAddress, "b")}}, true, false},
-		{"a database that starts for long", "Served by a, then by b, and nobody answered for 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(41000, api.MomentReady, "b")}}, true, true},
-		{"without an address", "b took over, and nobody answered for 40 ms", api.Decision{From: "nobody", To: "b", TimeLine: []api.Moment{at(0, api.MomentQuorum, "w"), at(2, api.MomentGrant, "w"), at(40, api.MomentReady, "b")}}, false, false},
+		{"a failover", "Served by a, then by b, after an outage of 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(299, api.MomentReady, "b")}}, true, false},
+		{"a planned move", "Served by a, then by b, after an outage of 3 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(2, api.MomentShut, "a"), at(3, api.MomentGrant, "w"), at(5, api.MomentAddress, "b")}}, false, false},
+		{"another lease then than now", "Served by a, then by b, after an outage of 900 ms", api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 800 ms"}}, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(900, api.MomentAddress, "b")}}, true, false},
+		{"a database that starts for long", "Served by a, then by b, after an outage of 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(41000, api.MomentReady, "b")}}, true, true},
+		{"without an address", "b took over, after an outage of 40 ms", api.Decision{From: "nobody", To: "b", TimeLine: []api.Moment{at(0, api.MomentQuorum, "w"), at(2, api.MomentGrant, "w"), at(40, api.MomentReady, "b")}}, false, false},
 		{"from members that know no kinds", "Served by a, then by b. The", api.Decision{From: "a", To: "b", TimeLine: []api.Moment{at(0, "", "w"), at(300, "", "b")}}, false, false},
 	} {
 		p := draw(&c.d, 0)

@@ -14,11 +14,11 @@ import (
 
 // plotWords are the title of each measure, what it means, and why it may have no values.
 var plotWords = map[measure][3]string{
-	lagBytes:  {"Lag", "what the slowest copy lacks", "No copy has followed in this time."},
-	ackWait:   {"Acknowledgements", "how long writers waited, at most", "No write was measured in this time."},
-	leaseLeft: {"Lease", "what the active had left of it", "No lease was measured in this time."},
-	roundTrip: {"Round trips", "on the slowest link that is up", "No link was measured in this time."},
-	siteAge:   {"Age of the other site's copy", "what the loss of a site would cost", "No age was known in this time."},
+	lagBytes:  {"Replication lag", "of the slowest replica", "No replica was connected in this period."},
+	ackWait:   {"Write latency", "longest wait for an acknowledgment", "No writes were measured in this period."},
+	leaseLeft: {"Lease", "time remaining on the active node", "No lease was measured in this period."},
+	roundTrip: {"Round-trip time", "on the slowest working link", "No links were measured in this period."},
+	siteAge:   {"Remote replication lag", "potential data loss if the site fails", "The lag was unknown in this period."},
 }
 
 // plot is one measure over time. Its lines are drawn in a box of columns by 100 that is stretched

@@ -56,9 +56,9 @@ func readRehearsal(file io.Reader) (*rehearsal, error) {
 	case err != nil:
 		return nil, err
 	case r.Verdict == "" && r.Ready == nil:
-		return nil, errors.New(`it has neither "verdict" nor "ready"`)
+		return nil, errors.New(`the file has neither a "verdict" nor a "ready" key`)
 	case len(r.Moves) > maxRehearsed:
-		r.Left = append(r.Left, fmt.Sprintf("%d more moves are in the file.", len(r.Moves)-maxRehearsed))
+		r.Left = append(r.Left, fmt.Sprintf("Moves not shown: %d.", len(r.Moves)-maxRehearsed))
 		r.Moves = r.Moves[:maxRehearsed]
 	}
 	return &r, nil
@@ -66,7 +66,7 @@ func readRehearsal(file io.Reader) (*rehearsal, error) {
 
 func (s *Server) rehearsal(w http.ResponseWriter, r *http.Request) {
 	v := s.frame(r, "rehearsal")
-	v.Title = "Rehearsal"
+	v.Title = "Test runs"
 	v.still()
 	var p struct {
 		Report *rehearsal
@@ -82,7 +82,7 @@ func (s *Server) rehearsal(w http.ResponseWriter, r *http.Request) {
 		}
 		if err != nil {
 			status = http.StatusBadRequest
-			p.Failed = &api.Error{What: "This file is no report of a rehearsal", Why: err.Error(), Do: "Choose what one of the commands below has written, at most " + ui.Size(api.MaxRequest) + "."}
+			p.Failed = &api.Error{What: "This file is not a test report", Why: err.Error(), Do: "Upload the output of one of the commands below. The size limit is " + ui.Size(api.MaxRequest) + "."}
 		}
 	}
 	s.show(w, status, v, "rehearsal", p)

@@ -86,13 +86,13 @@ var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"static": func(name string) string { return assetNames[name] },
 		"span":   func(m api.Millis) string { return ui.Span(m.D()) },
-		"size":   ui.Size,
-		"lower":  strings.ToLower,
-		"join":   func(l []string) string { return strings.Join(l, ", ") },
-		"clean":  ui.Clean,
-		"path":   url.PathEscape,
-		"tone":   toneOf,
-		"plus":   func(a, b int) int { return a + b },
+		"size":   ui.Size, "counted": api.Counted,
+		"lower": strings.ToLower,
+		"join":  func(l []string) string { return strings.Join(l, ", ") },
+		"clean": ui.Clean,
+		"path":  url.PathEscape,
+		"tone":  toneOf,
+		"plus":  func(a, b int) int { return a + b },
 		"command": func(s string) bool { // a text that can be typed
 			return strings.HasPrefix(s, "hanode ") || strings.HasPrefix(s, "systemctl ") || strings.HasPrefix(s, "journalctl ")
 		},
@@ -174,8 +174,8 @@ func (s *Server) show(w http.ResponseWriter, status int, v *view, name string, d
 }
 
 func (s *Server) failed(w http.ResponseWriter, err error) {
-	s.cfg.Log.Error("a page could not be made", "err", err)
-	http.Error(w, "This page could not be made. hanode status says the same in a terminal.", http.StatusInternalServerError)
+	s.cfg.Log.Error("cannot render page", "err", err)
+	http.Error(w, "This page could not be displayed. Run hanode status in a terminal instead.", http.StatusInternalServerError)
 }
 
 // bare answers with a page for those who are not logged in.
@@ -194,7 +194,7 @@ func (s *Server) bare(w http.ResponseWriter, status int, name string, data any) 
 func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view {
 	f := s.feed(r.PathValue("cluster"))
 	if f == nil {
-		s.missing(w, r, "There is no such cluster here.")
+		s.missing(w, r, "This console has no cluster with that name.")
 		return nil
 	}
 	v := s.frame(r, here)
@@ -215,7 +215,7 @@ func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view
 		}
 	}
 	if v.Sight.Old {
-		v.Why = "what you see is old"
+		v.Why = "the connection to the cluster is lost"
 	}
 	v.Title = v.Name
 	if r.Method != http.MethodGet {

@@ -20,7 +20,7 @@ const (
 // serviceView is a service as its card shows it.
 type serviceView struct {
 	*api.Service
-	Words   map[string]ui.Word
+	Words   ui.ServiceCells
 	Notes   []ui.Piece
 	Move    *ui.Move
 	Moved   string // the decision
@@ -177,17 +177,17 @@ type lead struct {
 func leadOf(st *api.Status, sv *api.Service) *lead {
 	w := ui.ServiceWords(st, sv)
 	if sv.State == api.StateAway && sv.Protection == api.Down {
-		return &lead{sv.Name + ", " + w["STATE"].Text, ui.Word{Text: "DOWN: no site serves it", Tone: "bad"}}
+		return &lead{sv.Name + ", " + w.State.Text, ui.Word{Text: "DOWN: not running at either site", Tone: "bad"}}
 	}
 	if sv.State == api.StateAway {
-		return &lead{sv.Name + ", " + w["STATE"].Text, ui.Word{Text: "the site " + sv.Site + " holds it"}}
+		return &lead{sv.Name + ", " + w.State.Text, ui.Word{Text: "owned by site " + sv.Site}}
 	}
 	if !serves(sv) {
-		return &lead{sv.Name + ", " + sv.Protection, w["STATE"]}
+		return &lead{sv.Name + ", " + sv.Protection, w.State}
 	}
-	l := &lead{"If the active dies", w["IF THE ACTIVE DIES"]}
+	l := &lead{"If the active node fails", w.Outlook}
 	if len(st.Services) > 1 {
-		l.If = "If the active of " + sv.Name + " dies"
+		l.If = "If the active node of " + sv.Name + " fails"
 	}
 	return l
 }
@@ -238,7 +238,7 @@ func (s *Server) now(w http.ResponseWriter, r *http.Request) {
 		}
 		for _, sv := range all {
 			if lost := v.siteOf(sv).lostLead(); lost != nil && st.Cluster.Protection != api.Down {
-				p.Lead, v.Head.Protection = lost, ui.Word{Text: "SITE NOT HEARD", Tone: "bad"}
+				p.Lead, v.Head.Protection = lost, ui.Word{Text: "SITE UNREACHABLE", Tone: "bad"}
 				v.Title = v.Head.Protection.Text + " · " + v.Name
 			}
 		}
@@ -270,7 +270,7 @@ func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	}
 	sv := v.Sight.Status.Service(name)
 	if sv == nil {
-		s.missing(w, r, "There is no service of that name in "+v.Name+".")
+		s.missing(w, r, v.Name+" has no service with that name.")
 		return
 	}
 	v.Title = sv.Name + " · " + v.Name

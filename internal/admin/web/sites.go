@@ -48,14 +48,14 @@ type siteBox struct {
 }
 
 func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
-	out := siteService{SiteService: sv, Fate: ui.Word{Text: ui.Clean(sv.IfLost), Tone: "warn"}, Link: ui.Word{Text: "age not known", Tone: "warn"}}
-	out.Sites = [2]siteBox{{Name: sv.Holder, State: ui.Word{Text: "holds " + sv.Name, Tone: "good"}}, {Name: sv.Other, State: ui.Word{Text: "keeps a copy"}}}
+	out := siteService{SiteService: sv, Fate: ui.Word{Text: ui.Clean(sv.IfLost), Tone: "warn"}, Link: ui.Word{Text: "lag unknown", Tone: "warn"}}
+	out.Sites = [2]siteBox{{Name: sv.Holder, State: ui.Word{Text: "owns " + sv.Name, Tone: "good"}}, {Name: sv.Other, State: ui.Word{Text: "has a replica"}}}
 	if sv.State != api.SiteHere && sv.State != api.SiteAway {
 		out.Sites[0].State = ui.Word{Text: sv.State, Tone: "warn"}
 	}
 	out.Notes = slices.Concat(sv.Notes, ui.SiteFindings(&sv))
 	if sv.Unheld || sv.Serving != nil && sv.Serving.Protection == api.Down {
-		out.Sites[0].State = ui.Word{Text: "does not serve " + sv.Name, Tone: "bad"}
+		out.Sites[0].State = ui.Word{Text: "is not running " + sv.Name, Tone: "bad"}
 	}
 	if sv.LossMs >= 0 {
 		out.Link.Text = ui.Span(sv.LossMs.D()) + " behind"
@@ -77,18 +77,18 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		b := &out.Sites[i]
 		b.Here = b.Name == st.Site
 		if !b.Here && !slices.ContainsFunc(st.Links, func(l api.SiteLink) bool { return l.Site == b.Name && l.State == "connected" }) {
-			heard, b.State, out.Link.Tone = false, ui.Word{Text: "not heard", Tone: "bad"}, "bad"
+			heard, b.State, out.Link.Tone = false, ui.Word{Text: "unreachable", Tone: "bad"}, "bad"
 		}
 	}
 	if sv.Active != "" && (heard || out.Sites[0].Here) {
 		out.Sites[0].Nodes = []place{{sv.Active, "active", "good"}}
 	}
-	if out.If, out.Lost = "If "+sv.Holder+" is lost", !heard && !out.Sites[0].Here; out.Lost {
-		out.If = sv.Holder + " holds " + sv.Name + " and is not heard. If it is lost"
+	if out.If, out.Lost = "If "+sv.Holder+" fails", !heard && !out.Sites[0].Here; out.Lost {
+		out.If = sv.Holder + " owns " + sv.Name + " and is unreachable. If it has failed"
 	}
 	switch {
 	case v.Sight.Old:
-		out.Fate = ui.Word{Text: "not known here"}
+		out.Fate = ui.Word{Text: "unknown"}
 	case !heard || sv.EffectiveOutlook().IsDown():
 		out.Fate.Tone = "bad"
 	case sv.EffectiveOutlook() == api.OutlookFailover && len(sv.Differences) == 0:

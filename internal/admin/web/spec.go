@@ -82,7 +82,7 @@ func (s *Server) spec(w http.ResponseWriter, r *http.Request) {
 func diff(old, text *api.SpecText) (out []diffLine) {
 	var b bytes.Buffer
 	if !ui.Diff(&b, versionName(old), old.Text, versionName(text), text.Text, ui.Options{}) {
-		return []diffLine{{"", "They are the same."}}
+		return []diffLine{{"", "No differences."}}
 	}
 	for l := range strings.Lines(b.String()) {
 		out = append(out, diffLine{map[byte]string{'-': "gone", '+': "new", '@': "place"}[l[0]], strings.TrimSuffix(l, "\n")})
@@ -92,7 +92,7 @@ func diff(old, text *api.SpecText) (out []diffLine) {
 
 func versionName(t *api.SpecText) string {
 	if t.Version == 0 {
-		return "your text"
+		return "your version"
 	}
 	return fmt.Sprint("version ", t.Version)
 }
@@ -117,15 +117,15 @@ func (p *askPage) compareSpecs(ctx context.Context, f *feed, form url.Values) {
 	if err != nil || base.Version == 0 || len(mine.Text) > api.MaxRequest {
 		return
 	}
-	p.Diffs = []titledDiff{{"Your change", diff(base, mine)}}
+	p.Diffs = []titledDiff{{"Your changes", diff(base, mine)}}
 	if p.Refused == nil || p.Refused.Code != api.CodeMoved || form.Has("back") {
 		return
 	}
 	if theirs, err := api.OpSpec.Get(ctx, f.As("", ""), 0); err == nil {
 		p.Newer = theirs.Version
-		p.Diffs = append(p.Diffs, titledDiff{"The change of " + theirs.By, diff(base, theirs)})
-		p.Refused = &api.Error{What: fmt.Sprintf("%s has applied version %d meanwhile", theirs.By, theirs.Version),
-			Why: "Your text is still in the editor. Add their change to it, or it takes theirs back."}
+		p.Diffs = append(p.Diffs, titledDiff{"Changes by " + theirs.By, diff(base, theirs)})
+		p.Refused = &api.Error{What: fmt.Sprintf("%s applied version %d while you were editing", theirs.By, theirs.Version),
+			Why: "Your version is still in the editor. Merge their changes into it, or applying it will undo them."}
 	}
 }
 

@@ -45,7 +45,7 @@ func (p pair) Word() ui.Word {
 	w := ui.Word{Text: fmt.Sprintf("%d/%d up", p.up, len(p.Links)), Tone: "warn"}
 	switch {
 	case len(p.Links) == 0:
-		return ui.Word{Text: "not known", Tone: "unknown"}
+		return ui.Word{Text: "unknown", Tone: "unknown"}
 	case p.up == 0:
 		w.Tone = "bad"
 	case p.up == len(p.Links):
@@ -96,9 +96,9 @@ func (v *view) Topology() *topology {
 	t := &topology{}
 	place := map[string]int{}
 	for i, m := range members {
-		b := memberBox{X: 2, Y: 2 + i*row, Name: m.Name, Short: shorten(m.Name, 11), Role: m.Role, Serves: servedBy(st, m.Name), State: ui.MemberWords(st, &m)["STATE"]}
+		b := memberBox{X: 2, Y: 2 + i*row, Name: m.Name, Short: shorten(m.Name, 11), Role: m.Role, Serves: servedBy(st, m.Name), State: ui.MemberWords(st, &m).State}
 		if m.Leader {
-			b.Role += ", leads"
+			b.Role += ", leader"
 		}
 		if few {
 			b.X, b.Y = []int{2, 212, 107}[i], []int{2, 2, 132}[i]
@@ -137,9 +137,9 @@ func servedBy(st *api.Status, member string) string {
 	case 0:
 		return ""
 	case 1:
-		return "serves " + shorten(names[0], 8)
+		return "runs " + shorten(names[0], 10)
 	}
-	return fmt.Sprint("serves ", len(names))
+	return fmt.Sprint(len(names), " services")
 }
 
 // shorten leaves the middle of a long name out: names of machines differ at their ends.

@@ -42,7 +42,7 @@ type Server struct {
 // New checks cfg and fills its defaults.
 func New(cfg Config) (*Server, error) {
 	if len(cfg.Clusters) == 0 {
-		return nil, errors.New("no cluster to show")
+		return nil, errors.New("no cluster is configured")
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -56,7 +56,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, sessions: newSessions(cfg.Now)}
 	for _, c := range cfg.Clusters {
 		if s.feed(c.Key) != nil || c.Key == "" || strings.ContainsAny(c.Key, "/?#%") {
-			return nil, fmt.Errorf("two clusters have the key %q, or it is none", c.Key)
+			return nil, fmt.Errorf("the cluster key %q is invalid or not unique", c.Key)
 		}
 		s.feeds = append(s.feeds, newFeed(c))
 	}
@@ -150,7 +150,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			host = name
 		}
 		if !slices.ContainsFunc(s.hosts, func(known string) bool { return strings.EqualFold(known, strings.Trim(host, "[]")) }) {
-			http.Error(w, "This console does not know itself by that name. If it is right: hanode web --host NAME", http.StatusMisdirectedRequest)
+			http.Error(w, "This host name is not allowed. To allow it, start the console with hanode web --host NAME.", http.StatusMisdirectedRequest)
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
@@ -166,7 +166,7 @@ func (s *Server) known(next http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		if r.Method != http.MethodGet || r.URL.Path == "/live" {
-			http.Error(w, "You are not logged in any more: "+loginCommand, http.StatusUnauthorized)
+			http.Error(w, "Your session has expired. To log in again, run: "+loginCommand, http.StatusUnauthorized)
 			return
 		}
 		s.bare(w, http.StatusUnauthorized, "login", loginPage{Command: loginCommand})
@@ -185,7 +185,7 @@ func (s *Server) showLogin(w http.ResponseWriter, r *http.Request) {
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	id := s.sessions.enter(r.PostFormValue("code"))
 	if id == "" {
-		s.bare(w, http.StatusForbidden, "login", loginPage{Command: loginCommand, Wrong: "This address has been used, or is older than a minute."})
+		s.bare(w, http.StatusForbidden, "login", loginPage{Command: loginCommand, Wrong: "This login link has expired or has already been used."})
 		return
 	}
 	setSession(w, id)
@@ -199,7 +199,7 @@ func (s *Server) loggedIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.bare(w, http.StatusUnauthorized, "login", loginPage{Command: loginCommand,
-		Wrong: "The browser did not keep the login cookie. Safari accepts it only over HTTPS. Allow cookies, use Firefox or Chrome, or start the console with --cert and --key."})
+		Wrong: "The browser did not accept the login cookie. Safari accepts it only over HTTPS. Allow cookies, use Firefox or Chrome, or start the console with --cert and --key."})
 }
 
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) {

@@ -232,7 +232,7 @@ func TestAnOrderIsPlannedGivenWithItsBaseAndFollowed(t *testing.T) {
 	c := run(t, Config{Clusters: oneCluster(f), Log: slog.New(slog.NewJSONHandler(log, nil))}, "operate")
 	base := regexp.MustCompile(`name="base" value="(\d+)"`)
 	_, dialog := c.get(t, "/c/lab/order?do=switchover&service=db")
-	for _, want := range []string{"hanode switchover db", "~30 ms", "Clients wait about 30 ms", "hold new writes", "nothing (0 bytes)"} {
+	for _, want := range []string{"hanode switchover db", "Expected outage: <b>unknown</b>", "hold new writes", "nothing (0 bytes)"} {
 		if !strings.Contains(dialog, want) {
 			t.Errorf("the dialog does not say %q:\n%s", want, dialog)
 		}
@@ -260,7 +260,7 @@ func TestAnOrderIsPlannedGivenWithItsBaseAndFollowed(t *testing.T) {
 	if len(f.Orders) != 1 {
 		t.Errorf("obeyed: %q", f.Orders)
 	}
-	for _, want := range []string{`"decision":"D-1"`, "order not carried out"} {
+	for _, want := range []string{`"decision":"D-1"`, "action failed"} {
 		if l := <-log; !strings.Contains(l, `"who":"alice","cluster":"shop","command":"hanode switchover db","reason":"test"`) || !strings.Contains(l, want) {
 			t.Errorf("the log: %s", l)
 		}
@@ -272,7 +272,7 @@ func TestWhoMayOnlyLookSeesWhyAndCannotOrder(t *testing.T) {
 		f := troubled()
 		cfg.Clusters = oneCluster(f)
 		c := run(t, cfg, map[string]string{"role": "read", "read-only": "admin"}[name])
-		if _, body := c.get(t, "/c/lab/"); strings.Contains(body, "data-ask") || !strings.Contains(body, "alice has the role read, and this needs operate") || !strings.Contains(body, `aria-disabled="true"`) {
+		if _, body := c.get(t, "/c/lab/"); strings.Contains(body, "data-ask") || !strings.Contains(body, "requires the role operate, but alice has the role read") || !strings.Contains(body, `aria-disabled="true"`) {
 			t.Errorf("%s: %s", name, body)
 		}
 		if status, _ := answered(t, c.request(t, http.MethodPost, "/c/lab/order", "do=switchover&service=db")); status != http.StatusForbidden || len(f.Orders) > 0 {
@@ -289,16 +289,16 @@ func TestAMemberIsRemovedOnlyByWhoHasJustLoggedInAndTypesItsName(t *testing.T) {
 	give := func(typed string) (int, string) {
 		return answered(t, c.request(t, http.MethodPost, "/c/lab/order", "do=remove&member=b&typed="+typed))
 	}
-	if _, body := c.get(t, "/c/lab/order?do=remove&member=b"); !strings.Contains(body, "To go on, type <b>b</b>") {
+	if _, body := c.get(t, "/c/lab/order?do=remove&member=b"); !strings.Contains(body, "To confirm, type <b>b</b>") {
 		t.Errorf("the dialog: %s", body)
 	}
-	if status, body := give(""); status != http.StatusForbidden || !strings.Contains(body, "was to be typed") {
+	if status, body := give(""); status != http.StatusForbidden || !strings.Contains(body, "you must type") {
 		t.Errorf("without its name: %d %s", status, body)
 	}
 	mu.Lock()
 	now = now.Add(freshFor + time.Second)
 	mu.Unlock()
-	if status, body := give("b"); status != http.StatusForbidden || !strings.Contains(body, "not older than 5 min") {
+	if status, body := give("b"); status != http.StatusForbidden || !strings.Contains(body, "a login within the last 5 min") {
 		t.Errorf("later: %d %s", status, body)
 	}
 	if len(f.Orders) > 0 {
@@ -341,7 +341,7 @@ func TestFiftyClustersOfWhichOneHangs(t *testing.T) {
 	if len(rows) != 50 || rows[0][1] != "pass-30" || rows[1][1] != "site-20" {
 		t.Errorf("%d rows, the worst: %v", len(rows), rows[:min(3, len(rows))])
 	}
-	if _, body := c.get(t, "/c/k30/"); !strings.Contains(body, "Nothing is known of this cluster yet") {
+	if _, body := c.get(t, "/c/k30/"); !strings.Contains(body, "No data from this cluster yet") {
 		t.Errorf("the one that hangs: %s", body)
 	}
 }

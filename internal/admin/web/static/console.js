@@ -82,7 +82,7 @@
       const page = parse(await answer.text());
       return page.getElementById("box") || notice("Refused", (page.querySelector("main") || page.body).textContent);
     } catch {
-      return notice("No answer", "The console does not answer. An order that was given may be carried out: look at the log.");
+      return notice("No response", "The console is not responding. If you submitted an action, it may still complete. Check the log.");
     }
   }
   // show puts a page into the dialog. inPlace keeps the focus and what was typed.
@@ -172,7 +172,7 @@
     typing = setTimeout(async () => {
       const text = target.value;
       const marks = await fetch(target.dataset.check, { method: "POST", body: new URLSearchParams({ text }) })
-        .then((answer) => answer.text()).catch(() => "The text was not checked: the console does not answer.");
+        .then((answer) => answer.text()).catch(() => "The spec was not validated because the console is not responding.");
       if (text !== target.value) return;
       byId("marks").replaceChildren(...parse(marks).body.childNodes);
       drawGutter();
