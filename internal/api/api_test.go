@@ -200,7 +200,7 @@ func TestOnlyRootAndTheOperatorsGroupAreAnswered(t *testing.T) {
 	if st, err := os.Stat(sock); err != nil || st.Mode().Perm() != 0o660 {
 		t.Fatalf("mode of the socket: %v, %v", st.Mode(), err)
 	}
-	if got := ask(t, sock, nobody); !strings.HasPrefix(got, "denied: this user is neither root nor in the operators' group") {
+	if got := ask(t, sock, nobody); !strings.HasPrefix(got, "denied: only root and members of the operators' group") {
 		t.Errorf("nobody, by the file's mode: %q", got)
 	}
 	if got := ask(t, sock, nobody, 0); got != "answered\n" {
@@ -249,7 +249,7 @@ func TestWhatIsNotUnderstoodIsRefused(t *testing.T) {
 		{"unknown key", post("/v1/switchover", `{"service":"db","gently":true}`), 400, "gently"},
 		{"two objects", post("/v1/switchover", `{"service":"db"}{}`), 400, "unexpected data after the JSON object"},
 		{"wrong type", post("/v1/switchover", `{"service":7}`), 400, "service"},
-		{"no JSON", post("/v1/switchover", `service=db`), 400, "not understood"},
+		{"no JSON", post("/v1/switchover", `service=db`), 400, "invalid request"},
 		{"form", strings.Replace(post("/v1/switchover", `{}`), "application/json", "text/plain", 1), 400, "application/json"},
 		{"oversized body", post("/v1/spec/apply", `{"text":"`+strings.Repeat("x", api.MaxRequest)+`"}`), 400, "larger than 1048576 bytes"},
 		{"version that is no number", "GET /v1/spec?version=x HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", 400, "expected a non-negative integer"},
@@ -424,7 +424,7 @@ func TestASocketLeftByACrashIsReplaced(t *testing.T) {
 }
 
 func TestDurationsAreMillisecondsAndTimesAreRFC3339(t *testing.T) {
-	for d, want := range map[time.Duration]string{0: "0", 250 * time.Millisecond: "250", 1500 * time.Microsecond: "1.5", -1: "0",
+	for d, want := range map[time.Duration]string{0: "0", 250 * time.Millisecond: "250", 1500 * time.Microsecond: "1.5", 1: "0",
 		-time.Millisecond: "-1", 4100 * time.Microsecond: "4.1", time.Hour: "3600000"} {
 		b, err := json.Marshal(api.Ms(d))
 		if err != nil || string(b) != want {
@@ -434,6 +434,9 @@ func TestDurationsAreMillisecondsAndTimesAreRFC3339(t *testing.T) {
 		if err := json.Unmarshal(b, &m); err != nil || m.D() != d.Round(time.Microsecond) {
 			t.Errorf("%s came back as %v, %v", b, m.D(), err)
 		}
+	}
+	if b, _ := json.Marshal(api.Millis(-1)); string(b) != "-1" {
+		t.Errorf("the constant for unknown is written as %s", b)
 	}
 	var m api.Millis
 	for _, bad := range []string{`"x"`, `1e300`, `-1e15`} {
