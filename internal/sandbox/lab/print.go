@@ -57,7 +57,7 @@ func (r Report) printFaults(out io.Writer) {
 		return
 	}
 	fmt.Fprintf(out, "\nResults measured by a client that connects every 5 ms (times in milliseconds; profile %s, Linux %s, %d CPUs).\n", r.Profile, r.Machine.Kernel, r.Machine.CPUs)
-	fmt.Fprint(out, "OUTAGE is the time from the fault until the service responds again. GAP is the longest time without a response.\n"+
+	fmt.Fprint(out, "OUTAGE is the time from the fault until the new active node responds. GAP is the longest time without any response.\n"+
 		"SPLIT BRAIN is how long both nodes responded at once. RECOVERY GAP is the longest gap after the fault was repaired.\n\n")
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(w, "FAULT\tOUTAGE\tGAP\tSPLIT BRAIN\tRECOVERY GAP\tEPOCH\tRESULT\tEXPLANATION")
