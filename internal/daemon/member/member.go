@@ -538,7 +538,7 @@ func (m *Member) serveRelay(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return fmt.Errorf("accept relayed commands: %w", err)
+			return fmt.Errorf("cannot accept relayed commands: %w", err)
 		}
 		wg.Add(1)
 		go func() {

@@ -16,10 +16,10 @@ func TestALostWriteMustBeSetAsideAndWithinTheStatedLoss(t *testing.T) {
 	}{
 		{"<1> <2> <3>", "", SiteLoss{}, ""},
 		{"<1>", "..<2>..<3>", SiteLoss{StatedMS: 1000}, ""},
-		{"<1>", "..<2>..<3>", SiteLoss{StatedMS: 999}, "do not cover"},
-		{"<1>", "..<2>..<3>", SiteLoss{StatedMS: 1000, safeUntil: 2.5 * second}, "do not cover"},
-		{"<1> <2>", "<3>", SiteLoss{}, "do not cover"},
-		{"<1>", "..<2>..", SiteLoss{StatedMS: 1000}, "1 of 2 lost writes are in no set"},
+		{"<1>", "..<2>..<3>", SiteLoss{StatedMS: 999}, "does not cover"},
+		{"<1>", "..<2>..<3>", SiteLoss{StatedMS: 1000, safeUntil: 2.5 * second}, "does not cover"},
+		{"<1> <2>", "<3>", SiteLoss{}, "does not cover"},
+		{"<1>", "..<2>..", SiteLoss{StatedMS: 1000}, "1 of 2 lost writes were not saved in any divergent set"},
 	} {
 		got := strings.Join(c.stated.judge(acked, strings.Fields(c.have), []byte(c.aside), 3*second), "; ")
 		if (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {

@@ -86,7 +86,7 @@ func TestPortersNoticeWhatTheShelfHasLost(t *testing.T) {
 	must(t, p.look())
 	b, err := os.ReadFile(p.file + ".found")
 	must(t, err)
-	for _, want := range []string{`changed must hold "text", and holds "older"`, `lost must hold "text", and holds ""`, "back was removed, and is there again"} {
+	for _, want := range []string{`changed should contain "text" but contains "older"`, `lost should contain "text" but contains ""`, "back was removed but has reappeared"} {
 		if !strings.Contains(string(b), want) {
 			t.Errorf("nobody says %q: %s", want, b)
 		}
