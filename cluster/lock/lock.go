@@ -158,12 +158,12 @@ const (
 )
 
 var resultText = [...]string{
-	Accepted: "accepted", StaleEpoch: "another epoch by now", StaleGeneration: "another generation by now",
-	NotHolder: "not the holder", NotAdmitted: "its run is not the admitted one", NotInSync: "not in sync",
-	NotEligible: "not in the service's list of nodes", Rebooted: "rebooted since it was in sync", IsHeld: "held",
-	IsSticky: "the active may be alone", NotSticky: "was not alone", NoMajority: "no majority has promised",
-	LowerTTL: "a lower lease needs a new grant", NotSettled: "voters not settled", Unknown: "unknown", Conflict: "conflict",
-	NoTicket: "another site may be serving it: see hanode site status",
+	Accepted: "accepted", StaleEpoch: "the epoch has changed", StaleGeneration: "the set of in-sync replicas has changed",
+	NotHolder: "not the active node", NotAdmitted: "this instance of the daemon has not been admitted to the cluster", NotInSync: "not in sync",
+	NotEligible: "not in the service's node list", Rebooted: "rebooted since it was last in sync", IsHeld: "held",
+	IsSticky: "the active node may be serving alone", NotSticky: "the active node was not serving alone", NoMajority: "a majority of the voters has not agreed",
+	LowerTTL: "a shorter lease requires a new grant", NotSettled: "a change of voters is in progress", Unknown: "unknown", Conflict: "conflict",
+	NoTicket: "another site may be running the service; see hanode site status",
 }
 
 func (r Result) String() string {

@@ -47,7 +47,7 @@ func (s *State) dispatch(index uint64, c *Command) (Outcome, bool) {
 		return s.desired(index, c), true
 	case c.Pin != nil:
 		s.Pinned = c.Pin.Profile
-		s.event(index, c, "profile", c.Pin.Profile, "info", "profile auto chose "+c.Pin.Profile)
+		s.event(index, c, "profile", c.Pin.Profile, "info", "automatically selected the timing profile "+c.Pin.Profile)
 		return Outcome{}, true
 	case c.AckAlarm != nil:
 		return s.ackAlarm(c.AckAlarm), true
@@ -127,7 +127,7 @@ func (s *State) moved(v *Service, before lock.Holder, index uint64, c *Command) 
 
 func (s *State) init(c *Init) Outcome {
 	if s.ClusterID != "" {
-		return Outcome{Result: lock.Conflict, Text: "the cluster exists already"}
+		return Outcome{Result: lock.Conflict, Text: "the cluster already exists"}
 	}
 	s.ClusterID, s.Name, s.FeatureLevel = c.ClusterID, c.Name, max(1, c.Level)
 	s.GossipKeys = []GossipKey{{c.GossipKey}}
@@ -142,17 +142,17 @@ func (s *State) memberAdd(index uint64, c *Command) Outcome {
 	replace := ""
 	var t *Token
 	if len(s.Members) == 0 && len(c.MemberAdd.TokenHash) > 0 {
-		return Outcome{Result: lock.Conflict, Text: "the cluster is still being founded: try again in a moment"}
+		return Outcome{Result: lock.Conflict, Text: "the cluster is still being initialized; try again in a moment"}
 	}
 	if len(s.Members) > 0 {
 		t = s.token(c.MemberAdd.TokenHash)
 		switch {
 		case t == nil:
-			return Outcome{Result: lock.Unknown, Text: "this token is not known to the cluster: make a new one with hanode token create"}
+			return Outcome{Result: lock.Unknown, Text: "the cluster does not recognize this token; create a new one with hanode token create"}
 		case t.Used:
-			return Outcome{Result: lock.Conflict, Text: "this token was used already: make a new one with hanode token create"}
+			return Outcome{Result: lock.Conflict, Text: "this token has already been used; create a new one with hanode token create"}
 		case t.Until < c.At:
-			return Outcome{Result: lock.Conflict, Text: "this token has expired: make a new one with hanode token create"}
+			return Outcome{Result: lock.Conflict, Text: "this token has expired; create a new one with hanode token create"}
 		case t.Role != m.Role:
 			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("this token is for a %s, not for a %s", t.Role, m.Role)}
 		case t.Name != "" && t.Name != m.Name:
@@ -161,13 +161,13 @@ func (s *State) memberAdd(index uint64, c *Command) Outcome {
 		replace = t.Replace
 	}
 	if have := s.MemberByName(m.Name); have != nil && have.Name != replace {
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("a member named %s exists: choose another name, or make a token with --replace %s", m.Name, m.Name)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("a member named %s already exists; choose another name, or create a token with --replace %s", m.Name, m.Name)}
 	}
 	if have := s.MemberByID(m.ID); have != nil {
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("this state directory belongs to %s already", have.Name)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("this state directory already belongs to %s", have.Name)}
 	}
 	if s.full() {
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%d members have joined this cluster in its life and that is the most it can number: make a new cluster", cluster.MaxMembers)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the cluster has reached its lifetime limit of %d members; create a new cluster", cluster.MaxMembers)}
 	}
 	if t != nil {
 		t.Used = true
@@ -187,7 +187,7 @@ func (s *State) memberAdd(index uint64, c *Command) Outcome {
 func (s *State) memberSet(index uint64, c *Command) Outcome {
 	m := s.MemberByName(c.MemberSet.Name)
 	if m == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member %s", c.MemberSet.Name)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member named %s", c.MemberSet.Name)}
 	}
 	if len(c.MemberSet.Addrs) > 0 {
 		m.Addrs, m.ReachedAt = c.MemberSet.Addrs, c.MemberSet.ReachedAt
@@ -197,11 +197,11 @@ func (s *State) memberSet(index uint64, c *Command) Outcome {
 	}
 	if c.MemberSet.Drain {
 		m.Drained, m.Who = true, c.Who
-		s.event(index, c, "drained", m.Name, "warn", fmt.Sprintf("%s is drained by %s", m.Name, c.Who))
+		s.event(index, c, "drained", m.Name, "warn", fmt.Sprintf("%s was drained by %s", m.Name, c.Who))
 	}
 	if c.MemberSet.Undrain {
 		m.Drained, m.Who = false, ""
-		s.event(index, c, "undrained", m.Name, "info", fmt.Sprintf("%s may carry services again", m.Name))
+		s.event(index, c, "undrained", m.Name, "info", fmt.Sprintf("%s is no longer drained and can run services again", m.Name))
 	}
 	s.certificate(index, c, m)
 	return Outcome{Member: m.No}
@@ -218,14 +218,14 @@ func (s *State) certificate(index uint64, c *Command, m *Member) {
 	}
 	if set.Renew {
 		m.Renew = m.Serial
-		s.event(index, c, "cert-renew", m.Name, "info", fmt.Sprintf("%s wants the certificate of %s renewed", c.Who, m.Name))
+		s.event(index, c, "cert-renew", m.Name, "info", fmt.Sprintf("%s requested renewal of the certificate of %s", c.Who, m.Name))
 	}
 }
 
 func (s *State) memberRemove(index uint64, c *Command) Outcome {
 	m := s.MemberByName(c.MemberRemove.Name)
 	if m == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member %s", c.MemberRemove.Name)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member named %s", c.MemberRemove.Name)}
 	}
 	s.remove(m)
 	s.event(index, c, "member-removed", m.Name, "warn", m.Name+" was removed")
@@ -241,11 +241,11 @@ func (s *State) remove(m *Member) {
 func (s *State) join(index uint64, c *Command) Outcome {
 	m := s.MemberByID(c.Join.ID)
 	if m == nil || m.Removed {
-		return Outcome{Result: lock.Unknown, Text: "this member is not, or no longer, one of the cluster: join it again with a new token"}
+		return Outcome{Result: lock.Unknown, Text: "this machine is not a member of the cluster, or was removed; rejoin it with a new token"}
 	}
 	o := Outcome{Member: m.No, Result: s.Group.Join(m.No, c.Join.Inc, c.Join.Boot)}
 	if o.Result != lock.Accepted {
-		o.Text = "a newer run of this member was admitted: its state directory was restored from an old copy, or is used twice"
+		o.Text = "a newer instance of this member has already joined; this state directory was restored from an old backup or is in use on two machines"
 		return o
 	}
 	m.Version, m.Level = c.Join.Version, c.Join.Level
@@ -271,10 +271,10 @@ func (s *State) token(hash []byte) *Token {
 
 func (s *State) tokenCreate(t *Token) Outcome {
 	if t.Replace != "" && s.MemberByName(t.Replace) == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member %s to replace", t.Replace)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member named %s to replace", t.Replace)}
 	}
 	if len(s.Members) == 0 {
-		return Outcome{Result: lock.Conflict, Text: "the cluster is still being founded: try again in a moment"}
+		return Outcome{Result: lock.Conflict, Text: "the cluster is still being initialized; try again in a moment"}
 	}
 	if len(s.Tokens) >= maxTokens {
 		s.Tokens = s.Tokens[1:]

@@ -22,10 +22,10 @@ func (s *State) ArbiterID() string {
 func (s *State) arbiterSet(index uint64, c *Command) Outcome {
 	if a := *c.ArbiterSet; a.ID != "" {
 		s.Arbiter = &a
-		s.event(index, c, "arbiter-added", a.Name, "info", fmt.Sprintf("%s is the arbiter, ordered by %s", a.Name, c.Who))
+		s.event(index, c, "arbiter-added", a.Name, "info", fmt.Sprintf("%s was added as the arbiter by %s", a.Name, c.Who))
 	} else if old := s.Arbiter; old != nil {
 		s.Arbiter = nil
-		s.event(index, c, "arbiter-removed", old.Name, "warn", fmt.Sprintf("%s is the arbiter no longer, ordered by %s", old.Name, c.Who))
+		s.event(index, c, "arbiter-removed", old.Name, "warn", fmt.Sprintf("the arbiter %s was removed by %s", old.Name, c.Who))
 	}
 	return Outcome{}
 }

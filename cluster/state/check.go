@@ -15,7 +15,7 @@ func Check(b []byte) error {
 		return err
 	}
 	if !c.known() {
-		return errors.New("the leader does not know this command: upgrade hanode on every member first")
+		return errors.New("the leader does not support this command; upgrade hanode on all members first")
 	}
 	return nil
 }
@@ -41,5 +41,5 @@ func Nonsense(err error) bool { return errors.Is(err, pbwire.ErrMalformed) }
 
 // Skipped is what such an entry came to.
 func Skipped(index uint64) Outcome {
-	return Outcome{Result: lock.Unknown, Index: index, Text: "this entry of the log is no command"}
+	return Outcome{Result: lock.Unknown, Index: index, Text: "this log entry is not a valid command"}
 }

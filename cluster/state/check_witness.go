@@ -39,5 +39,5 @@ func FromWitness(c *Command, name string) error {
 	if len(rest.Encode()) == 0 {
 		return nil
 	}
-	return fmt.Errorf("this command is not accepted from or through the witness %s: run it on a node that reaches the leader", name)
+	return fmt.Errorf("the witness %s cannot submit or forward this command; run it on a node that can reach the leader", name)
 }

@@ -219,7 +219,7 @@ func (o Outcome) Err() error {
 
 // ErrUnknownCommand is a command that a newer version wrote: this member must not go on, because it would no longer
 // know what the others know.
-var ErrUnknownCommand = errors.New("the log holds a command that this version does not know: upgrade hanode on this member")
+var ErrUnknownCommand = errors.New("the log contains a command that this version does not support; upgrade hanode on this member")
 
 // OnlyTells says whether the command changes nothing but what is kept for people to read.
 func (c *Command) OnlyTells() bool {
@@ -236,11 +236,11 @@ func (c *Command) Encode() []byte { return pbwire.Marshal(c) }
 // Decode reads a command.
 func Decode(b []byte) (*Command, error) {
 	if len(b) > MaxCommand {
-		return nil, fmt.Errorf("a command of %d bytes: at most %d are accepted", len(b), MaxCommand)
+		return nil, fmt.Errorf("command of %d bytes exceeds the limit of %d bytes", len(b), MaxCommand)
 	}
 	c := new(Command)
 	if err := pbwire.Unmarshal(b, c); err != nil {
-		return nil, fmt.Errorf("read a command of the log: %w", err)
+		return nil, fmt.Errorf("cannot decode log entry: %w", err)
 	}
 	return c, nil
 }

@@ -59,7 +59,7 @@ func (c *Command) Needs() uint64 {
 // contract applies the commands of this file; false: it is none of them.
 func (s *State) contract(index uint64, c *Command) (Outcome, bool) {
 	if need := c.Needs(); need > max(1, s.FeatureLevel) {
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("this order needs feature level %d and the cluster has %d: when all members run the new version, hanode upgrade finish", need, s.FeatureLevel)}, true
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("this command requires feature level %d, but the cluster is at level %d; upgrade all members, then run hanode upgrade finish", need, s.FeatureLevel)}, true
 	}
 	switch {
 	case c.CheckPause != nil:
@@ -90,19 +90,19 @@ func (s *State) checkPause(index uint64, c *Command) Outcome {
 	p := *c.CheckPause
 	v := s.ServiceByName(p.Service)
 	if v == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service %s", p.Service)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service named %s", p.Service)}
 	}
 	spec := s.compiled.Service(p.Service)
 	if spec == nil || !slices.ContainsFunc(spec.Checks, func(k cluster.CheckSpec) bool { return k.Name == p.Check }) {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("%s has no check %s", p.Service, p.Check)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("%s has no check named %s", p.Service, p.Check)}
 	}
 	v.Paused = slices.DeleteFunc(v.Paused, func(k CheckPause) bool { return k.Check == p.Check })
-	kind, text := "check-resume", fmt.Sprintf("check %s of %s is run again", p.Check, p.Service)
+	kind, text := "check-resume", fmt.Sprintf("check %s of %s was resumed", p.Check, p.Service)
 	if p.Until != 0 {
 		v.Paused = append(v.Paused, p)
-		kind, text = "check-pause", fmt.Sprintf("check %s of %s is paused", p.Check, p.Service)
+		kind, text = "check-pause", fmt.Sprintf("check %s of %s was paused", p.Check, p.Service)
 	}
-	s.event(index, c, kind, p.Service, "info", text+", ordered by "+c.Who)
+	s.event(index, c, kind, p.Service, "info", text+" by "+c.Who)
 	return Outcome{Service: v.No}
 }
 
@@ -111,9 +111,9 @@ func (s *State) approve(index uint64, c *Command) Outcome {
 	v := s.ServiceByName(a.Service)
 	switch {
 	case v == nil:
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service %s", a.Service)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service named %s", a.Service)}
 	case v.Lock.Epoch != a.Epoch:
-		return Outcome{Result: lock.Conflict, Epoch: v.Lock.Epoch, Text: fmt.Sprintf("%s is in epoch %d by now, and this word is on epoch %d: look at hanode status again", a.Service, v.Lock.Epoch, a.Epoch)}
+		return Outcome{Result: lock.Conflict, Epoch: v.Lock.Epoch, Text: fmt.Sprintf("%s is now in epoch %d, but this response applies to epoch %d; check hanode status and try again", a.Service, v.Lock.Epoch, a.Epoch)}
 	}
 	v.Approval = &a
 	kind, text := "declined", fmt.Sprintf("the failover of %s was declined by %s", a.Service, c.Who)
@@ -137,21 +137,21 @@ func (s *State) keyChange(index uint64, c *Command) Outcome {
 	at := slices.IndexFunc(s.GossipKeys, func(g GossipKey) bool { return bytes.Equal(g.Key, k.Key) })
 	switch {
 	case k.Step == KeyAdd && len(k.Key) != 32:
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("a key of %d bytes: gossip uses 32", len(k.Key))}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("invalid gossip key length %d: must be 32 bytes", len(k.Key))}
 	case k.Step == KeyAdd && at < 0 && len(s.GossipKeys) >= maxKeys:
-		return Outcome{Result: lock.Conflict, Text: "a change of keys is under way: let it end first"}
+		return Outcome{Result: lock.Conflict, Text: "a key rotation is already in progress; wait for it to finish"}
 	case k.Step == KeyAdd && at < 0:
 		s.GossipKeys = append(s.GossipKeys, GossipKey{k.Key})
 	case at < 0:
-		return Outcome{Result: lock.Unknown, Text: "that key is not in the ring"}
+		return Outcome{Result: lock.Unknown, Text: "that key is not in the keyring"}
 	case k.Step == KeyUse:
 		s.GossipKeys[0], s.GossipKeys[at] = s.GossipKeys[at], s.GossipKeys[0]
 	case k.Step == KeyDrop && at != 0:
-		return Outcome{Result: lock.Conflict, Text: "that key is not the one in use"}
+		return Outcome{Result: lock.Conflict, Text: "that key is not the primary key"}
 	case k.Step == KeyDrop:
 		s.GossipKeys = s.GossipKeys[:1]
 	}
-	s.event(index, c, "key-"+k.Step, "gossip", "info", "gossip keys: step "+k.Step)
+	s.event(index, c, "key-"+k.Step, "gossip", "info", "gossip key rotation reached step "+k.Step)
 	return Outcome{}
 }
 
@@ -163,17 +163,17 @@ func (s *State) level(index uint64, c *Command) (Outcome, bool) {
 	}
 	for i := range s.Members {
 		if m := &s.Members[i]; !m.Removed && max(1, m.Level) < want {
-			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s runs %s, which knows feature level %d: upgrade it first", m.Name, m.Version, max(1, m.Level))}, true
+			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s runs version %s, which supports only feature level %d; upgrade it first", m.Name, m.Version, max(1, m.Level))}, true
 		}
 	}
 	for i := range s.Guests {
 		if g := &s.Guests[i]; g.Level < want && g.Inc != 0 {
-			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s at %s runs %s, which knows feature level %d: upgrade it first, or take it out: hanode site remove %s", g.Name, g.Site, g.Version, g.Level, g.Site)}, true
+			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s at site %s runs version %s, which supports only feature level %d; upgrade it first, or run hanode site remove %s", g.Name, g.Site, g.Version, g.Level, g.Site)}, true
 		}
 	}
 	if want > s.FeatureLevel {
 		s.FeatureLevel = want
-		s.event(index, c, "level", fmt.Sprint(want), "info", fmt.Sprintf("the cluster has feature level %d", want))
+		s.event(index, c, "level", fmt.Sprint(want), "info", fmt.Sprintf("the cluster's feature level was raised to %d", want))
 	}
 	return Outcome{}, true
 }

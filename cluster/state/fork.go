@@ -24,9 +24,9 @@ func (s *State) fork(index uint64, c *Command) Outcome {
 	keep := s.MemberByID(f.Keep)
 	switch {
 	case keep == nil || keep.Removed || keep.Role != cluster.RoleNode:
-		return Outcome{Result: lock.Unknown, Text: "the member to be kept is no node of this cluster"}
+		return Outcome{Result: lock.Unknown, Text: "the member to keep is not a node of this cluster"}
 	case f.ClusterID == "" || f.ClusterID == s.ClusterID:
-		return Outcome{Result: lock.Conflict, Text: "a fork needs a cluster id of its own"}
+		return Outcome{Result: lock.Conflict, Text: "recovery requires a new cluster ID"}
 	}
 	s.Was = append(s.Was, s.ClusterID)
 	s.ClusterID = f.ClusterID
@@ -51,6 +51,6 @@ func (s *State) fork(index uint64, c *Command) Outcome {
 	for i := range s.Gone {
 		s.Gone[i].Lock.Fork(&s.Group, keep.No)
 	}
-	s.event(index, c, "recovered", keep.Name, "crit", fmt.Sprintf("the cluster was forked to %s by %s, who has seen %s to be off", keep.Name, c.Who, strings.Join(f.Off, ", ")))
+	s.event(index, c, "recovered", keep.Name, "crit", fmt.Sprintf("the cluster was recovered on %s by %s, who verified that these members are powered off: %s", keep.Name, c.Who, strings.Join(f.Off, ", ")))
 	return Outcome{Member: keep.No}
 }

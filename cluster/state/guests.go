@@ -62,14 +62,14 @@ func (s *State) guestSet(index uint64, c *Command) Outcome {
 	case len(set.TokenHash) > 0:
 		return s.guestAdd(index, c)
 	case have == nil:
-		return Outcome{Result: lock.Unknown, Text: "this node is no guest of the cluster, or no longer: invite its site again with hanode site invite"}
+		return Outcome{Result: lock.Unknown, Text: "this machine is not a remote node of the cluster, or was removed; invite its site again with hanode site invite"}
 	case set.Remove:
 		gone := *have
 		s.Guests = slices.DeleteFunc(slices.Clone(s.Guests), func(g Guest) bool { return g.ID == gone.ID })
-		s.event(index, c, "guest-removed", gone.Name, "warn", fmt.Sprintf("%s at %s is no guest any more, ordered by %s", gone.Name, gone.Site, c.Who))
+		s.event(index, c, "guest-removed", gone.Name, "warn", fmt.Sprintf("remote node %s at site %s was removed by %s", gone.Name, gone.Site, c.Who))
 		return Outcome{Member: gone.No}
 	case set.Guest.Inc != 0 && set.Guest.Inc < have.Inc:
-		return Outcome{Result: lock.Conflict, Member: have.No, Text: "a newer run of this guest was admitted: its state directory was restored from an old copy, or is used twice"}
+		return Outcome{Result: lock.Conflict, Member: have.No, Text: "a newer instance of this remote node has already joined; this state directory was restored from an old backup or is in use on two machines"}
 	}
 	if g := &set.Guest; g.Inc != 0 {
 		have.Inc, have.Version, have.Level = g.Inc, g.Version, g.Level
@@ -85,23 +85,23 @@ func (s *State) guestAdd(index uint64, c *Command) Outcome {
 	t := s.token(c.GuestSet.TokenHash)
 	switch {
 	case t == nil || t.Role != cluster.RoleGuest:
-		return Outcome{Result: lock.Unknown, Text: "this token is not known to the cluster: make a new one with hanode site invite"}
+		return Outcome{Result: lock.Unknown, Text: "the cluster does not recognize this token; create a new one with hanode site invite"}
 	case t.Used:
-		return Outcome{Result: lock.Conflict, Text: "this token was used already: make a new one with hanode site invite"}
+		return Outcome{Result: lock.Conflict, Text: "this token has already been used; create a new one with hanode site invite"}
 	case t.Until < c.At:
-		return Outcome{Result: lock.Conflict, Text: "this token has expired: make a new one with hanode site invite"}
+		return Outcome{Result: lock.Conflict, Text: "this token has expired; create a new one with hanode site invite"}
 	case s.MemberByName(g.Name) != nil || s.GuestByName(g.Name) != nil:
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s exists there already: choose another name with --name", g.Name)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the name %s is already in use in that cluster; choose another with --name", g.Name)}
 	case s.MemberByID(g.ID) != nil || s.GuestByID(g.ID) != nil:
-		return Outcome{Result: lock.Conflict, Text: "this state directory was used to join before"}
+		return Outcome{Result: lock.Conflict, Text: "this state directory has already been used to join"}
 	case s.full():
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%d members and guests have joined this cluster in its life, and that is the most it can number: make a new cluster", cluster.MaxMembers)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the cluster has reached its lifetime limit of %d members and remote nodes; create a new cluster", cluster.MaxMembers)}
 	}
 	t.Used = true
 	g.No = cluster.MaxMembers - cluster.MemberNo(s.LastGuest)
 	g.Site, g.Inc = t.Site, 0
 	s.LastGuest++
 	s.Guests = append(s.Guests, g)
-	s.event(index, c, "guest-added", g.Name, "info", fmt.Sprintf("%s at %s may hold copies of services' data", g.Name, g.Site))
+	s.event(index, c, "guest-added", g.Name, "info", fmt.Sprintf("%s at site %s was added as a remote node and can store replicas", g.Name, g.Site))
 	return Outcome{Member: g.No}
 }

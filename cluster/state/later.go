@@ -44,20 +44,20 @@ func (s *State) avoid(index uint64, c *Command) Outcome {
 	a := *c.Avoid
 	v := s.ServiceByName(a.Service)
 	if v == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service %s", a.Service)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service named %s", a.Service)}
 	}
 	if spec := s.compiled.Service(a.Service); !a.Clear && (spec == nil || !slices.Contains(spec.Nodes, a.Node)) {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("%s is no node of %s", a.Node, a.Service)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("%s is not one of the nodes of %s", a.Node, a.Service)}
 	}
 	v.Avoids = slices.DeleteFunc(slices.Clone(v.Avoids), func(o Avoid) bool { return o.Node == a.Node || a.Node == "" })
-	text := fmt.Sprintf("%s may run on each of its nodes again", a.Service)
+	text := fmt.Sprintf("%s can run on all of its nodes again", a.Service)
 	if !a.Clear {
 		v.Avoids = append(v.Avoids, a)
-		text = fmt.Sprintf("%s is kept off %s%s", a.Service, a.Node, untilText(a.Until))
+		text = fmt.Sprintf("%s is set to avoid %s%s", a.Service, a.Node, untilText(a.Until))
 	} else if a.Node != "" {
-		text = fmt.Sprintf("%s may run on %s again", a.Service, a.Node)
+		text = fmt.Sprintf("%s can run on %s again", a.Service, a.Node)
 	}
-	s.event(index, c, "avoid", a.Service, "info", text+", ordered by "+c.Who)
+	s.event(index, c, "avoid", a.Service, "info", text+", as requested by "+c.Who)
 	return Outcome{Service: v.No}
 }
 
@@ -74,16 +74,16 @@ func (s *State) appointment(index uint64, c *Command) Outcome {
 	a := *c.Appointment
 	v := s.ServiceByName(a.Service)
 	if v == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service %s", a.Service)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service named %s", a.Service)}
 	}
 	if a.To != "" {
 		v.Appointment = &a
-		s.event(index, c, "switchover-at", a.Service, "info", fmt.Sprintf("%s is to be switched over to %s at %s, ordered by %s", a.Service, a.To, moment(a.At), c.Who))
+		s.event(index, c, "switchover-at", a.Service, "info", fmt.Sprintf("a switchover of %s to %s was scheduled for %s by %s", a.Service, a.To, moment(a.At), c.Who))
 		return Outcome{Service: v.No}
 	}
 	have := v.Appointment
 	if have == nil || have.At != a.At || have.Missed != "" && a.Missed != "" {
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("no switchover of %s is arranged for that time", a.Service)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("no switchover of %s is scheduled for that time", a.Service)}
 	}
 	if a.Missed != "" {
 		missed := *have
@@ -92,6 +92,6 @@ func (s *State) appointment(index uint64, c *Command) Outcome {
 		return Outcome{Service: v.No}
 	}
 	v.Appointment = nil
-	s.event(index, c, "switchover-over", a.Service, "info", fmt.Sprintf("the switchover of %s at %s is off the list, by %s", a.Service, moment(a.At), c.Who))
+	s.event(index, c, "switchover-over", a.Service, "info", fmt.Sprintf("the switchover of %s at %s was removed from the schedule by %s", a.Service, moment(a.At), c.Who))
 	return Outcome{Service: v.No}
 }

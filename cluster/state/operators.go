@@ -43,18 +43,18 @@ func (s *State) operatorSet(index uint64, c *Command) Outcome {
 	at := slices.IndexFunc(s.Operators, func(x Operator) bool { return x.Name == o.Name })
 	switch {
 	case c.OperatorSet.Remove && at < 0:
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no remote operator %s: hanode operator list", o.Name)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no remote operator named %s; see hanode operator list", o.Name)}
 	case c.OperatorSet.Remove:
 		s.Operators = slices.Delete(slices.Clone(s.Operators), at, at+1)
-		s.event(index, c, "operator-removed", o.Name, "info", fmt.Sprintf("%s may not operate from elsewhere any more, ordered by %s", o.Name, c.Who))
+		s.event(index, c, "operator-removed", o.Name, "info", fmt.Sprintf("remote access for %s was revoked by %s", o.Name, c.Who))
 	case at >= 0:
 		s.Operators[at] = o
-		s.event(index, c, "operator-added", o.Name, "warn", fmt.Sprintf("%s was given a new certificate to operate from elsewhere (%s) by %s", o.Name, o.Role, c.Who))
+		s.event(index, c, "operator-added", o.Name, "warn", fmt.Sprintf("a new remote access certificate for %s (role %s) was issued by %s", o.Name, o.Role, c.Who))
 	case len(s.Operators) >= maxOperators:
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%d remote operators are the most that are kept: remove one first", maxOperators)}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the limit of %d remote operators has been reached; remove one first", maxOperators)}
 	default:
 		s.Operators = append(s.Operators, o)
-		s.event(index, c, "operator-added", o.Name, "warn", fmt.Sprintf("%s may operate from elsewhere (%s), ordered by %s", o.Name, o.Role, c.Who))
+		s.event(index, c, "operator-added", o.Name, "warn", fmt.Sprintf("%s was granted remote access (role %s) by %s", o.Name, o.Role, c.Who))
 	}
 	return Outcome{}
 }

@@ -58,7 +58,7 @@ func (r *Restored) BeginOn(node string) (first *Restored, changed bool, err erro
 	}
 	spec, err := cluster.DecodeSpec(r.Spec.Compiled)
 	if err != nil {
-		return nil, false, fmt.Errorf("read the spec of the backup: %w", err)
+		return nil, false, fmt.Errorf("cannot read the spec in the backup: %w", err)
 	}
 	for i := range spec.Services {
 		s := &spec.Services[i]
@@ -82,7 +82,7 @@ func (r *Restored) Encode() []byte { return pbwire.Marshal(r) }
 func DecodeRestored(b []byte) (*Restored, error) {
 	r := new(Restored)
 	if err := pbwire.Unmarshal(b, r); err != nil {
-		return nil, fmt.Errorf("read what is to be taken over from a backup: %w", err)
+		return nil, fmt.Errorf("cannot read the state to restore from the backup: %w", err)
 	}
 	return r, nil
 }

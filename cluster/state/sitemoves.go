@@ -13,7 +13,7 @@ import (
 const (
 	valueRelease    = "released_at"
 	valueFirstEpoch = "first_epoch"
-	releaseFormat   = "term %d, epoch %d, generation %d, operation %d"
+	releaseFormat   = "term %d, epoch %d, generation %d, operation %d" // released name
 )
 
 func (d *Decision) note(key, value string) {

@@ -12,11 +12,11 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	a := c.SpecApply
 	if a.Base != s.Spec.N {
 		return Outcome{Result: lock.Conflict, Version: s.Spec.N,
-			Text: fmt.Sprintf("the spec in force is version %d, this change is based on %d: read hanode spec show and apply again", s.Spec.N, a.Base)}
+			Text: fmt.Sprintf("the current spec is version %d, but this change is based on version %d; review hanode spec show and apply again", s.Spec.N, a.Base)}
 	}
 	spec, err := cluster.DecodeSpec(a.Compiled)
 	if err != nil {
-		return Outcome{Result: lock.Conflict, Text: "the compiled spec cannot be read: " + err.Error()}
+		return Outcome{Result: lock.Conflict, Text: "cannot read the compiled spec: " + err.Error()}
 	}
 	var gone []string
 	for i := range s.Services {
@@ -25,7 +25,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 		}
 	}
 	if len(gone) > 0 {
-		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the file is without %s, which exists: name it with --remove to delete it", joinNames(gone))}
+		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the file omits existing services (%s); to delete them, list them with --remove", joinNames(gone))}
 	}
 	if s.Spec.N > 0 {
 		s.Specs = append(s.Specs, s.Spec)
@@ -175,35 +175,38 @@ func (s *State) desired(index uint64, c *Command) Outcome {
 	d := c.Desired
 	v := s.ServiceByName(d.Service)
 	if v == nil {
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service %s", d.Service)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no service named %s", d.Service)}
 	}
 	text := ""
 	switch d.Want {
 	case "run":
 		v.Stopped, v.StoppedBy = false, ""
-		text = fmt.Sprintf("%s is to run", v.Name)
+		text = fmt.Sprintf("start of %s requested", v.Name)
 	case "stop":
 		v.Stopped, v.StoppedBy = true, c.Who
-		text = fmt.Sprintf("%s is to be stopped", v.Name)
+		text = fmt.Sprintf("stop of %s requested", v.Name)
 	case "restart":
 		v.Restarts++
-		text = fmt.Sprintf("%s is to be restarted", v.Name)
+		text = fmt.Sprintf("restart of %s requested", v.Name)
 	case "pause":
 		v.PausedUntil, v.PausedBy = d.Until, c.Who
-		text = fmt.Sprintf("automatic actions on %s are paused", v.Name)
+		text = fmt.Sprintf("automatic actions for %s paused", v.Name)
 	case "resume":
 		v.PausedUntil, v.PausedBy = 0, ""
-		text = fmt.Sprintf("automatic actions on %s are on again", v.Name)
+		text = fmt.Sprintf("automatic actions for %s resumed", v.Name)
 	case "hold":
 		v.Lock.Held, v.HeldWhy = true, c.Reason
-		text = fmt.Sprintf("%s is held where it is: %s", v.Name, c.Reason)
+		text = fmt.Sprintf("%s is held: %s", v.Name, c.Reason)
 	case "clear":
 		v.Lock.Held, v.HeldWhy, v.Moves = false, "", nil
-		text = fmt.Sprintf("%s is no longer held", v.Name)
+		text = fmt.Sprintf("failover count of %s reset", v.Name)
 	default:
-		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("a service cannot be told to %q", d.Want)}
+		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("unknown service action %q", d.Want)}
 	}
-	s.event(index, c, "service-"+d.Want, v.Name, "info", text+", ordered by "+c.Who)
+	if d.Want != "hold" {
+		text += " by " + c.Who
+	}
+	s.event(index, c, "service-"+d.Want, v.Name, "info", text)
 	return Outcome{Service: v.No}
 }
 

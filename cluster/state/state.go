@@ -302,10 +302,10 @@ func (s *State) Snapshot() []byte { return pbwire.Marshal(s) }
 func Restore(b []byte) (*State, error) {
 	s := new(State)
 	if err := pbwire.Unmarshal(b, s); err != nil {
-		return nil, fmt.Errorf("read the snapshot of the cluster's state: %w", err)
+		return nil, fmt.Errorf("cannot read the cluster state snapshot: %w", err)
 	}
 	if s.FeatureLevel > FeatureLevel {
-		return nil, fmt.Errorf("the snapshot is of feature level %d and this version knows %d: upgrade hanode on this member", s.FeatureLevel, FeatureLevel)
+		return nil, fmt.Errorf("the snapshot requires feature level %d, but this version supports only level %d; upgrade hanode on this member", s.FeatureLevel, FeatureLevel)
 	}
 	if err := s.decodeSpec(); err != nil {
 		return nil, err
@@ -347,7 +347,7 @@ func (s *State) decodeSpec() error {
 	}
 	c, err := cluster.DecodeSpec(s.Spec.Compiled)
 	if err != nil {
-		return fmt.Errorf("read the compiled spec, version %d: %w", s.Spec.N, err)
+		return fmt.Errorf("cannot read version %d of the compiled spec: %w", s.Spec.N, err)
 	}
 	s.compiled = c
 	return nil

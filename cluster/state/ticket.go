@@ -66,9 +66,9 @@ func (s *State) changeTicket(index uint64, c *Command) Outcome {
 	case v == nil && s.DeletedTicket(c.Ticket.Service).Deposes(c.Ticket.Word):
 		return Outcome{Result: lock.Conflict, Text: c.Ticket.Service + " was deleted in a later term"}
 	case v == nil:
-		return Outcome{Result: lock.Unknown, Text: "there is no service " + c.Ticket.Service}
+		return Outcome{Result: lock.Unknown, Text: "there is no service named " + c.Ticket.Service}
 	case v.Lock.Ticket.NeverShared():
-		return Outcome{Result: lock.Unknown, Text: c.Ticket.Service + " has one site"}
+		return Outcome{Result: lock.Unknown, Text: c.Ticket.Service + " has no second site"}
 	}
 	before := v.Lock.Ticket
 	if result := v.Lock.ChangeTicket(&s.Group, c.Ticket.Command); result != lock.Accepted {
@@ -97,27 +97,27 @@ func (s *State) changeTicket(index uint64, c *Command) Outcome {
 func ticketEvent(was, is ticket.Record, c *Command) (kind, severity, text string) {
 	switch op := c.Ticket.Op; {
 	case op == ticket.Give:
-		return "site-leaving", "info", fmt.Sprintf("is to move to %s, ordered by %s", is.Other, c.Who)
+		return "site-leaving", "info", fmt.Sprintf("is moving to site %s at the request of %s", is.Other, c.Who)
 	case op == ticket.TakeBack:
-		return "site-stays", "warn", fmt.Sprintf("stays at this site: its move to %s was given up", is.Other)
+		return "site-stays", "warn", fmt.Sprintf("stays at this site because its move to %s was aborted", is.Other)
 	case op == ticket.Release:
-		return "site-released", "info", "was handed to " + is.Other
+		return "site-released", "info", "was handed over to site " + is.Other
 	case op == ticket.Inherit:
-		return "site-taken", "info", "has come from " + is.Other
+		return "site-taken", "info", "was taken over from site " + is.Other
 	case op == ticket.Seize:
-		return "site-taken", "warn", fmt.Sprintf("was taken over from %s, which the arbiter heard no longer", is.Other)
+		return "site-taken", "warn", fmt.Sprintf("failed over from site %s, which the arbiter could no longer reach", is.Other)
 	case op == ticket.Declare:
-		return "site-taken", "warn", fmt.Sprintf("belongs to this site: %s has declared %s off", c.Who, is.Other)
+		return "site-taken", "warn", fmt.Sprintf("is now owned by this site, because %s declared that site %s is powered off", c.Who, is.Other)
 	case op == ticket.Outbid:
-		return "site-kept", "warn", fmt.Sprintf("stays at this site, although %s had been given it too before it went off", is.Other)
+		return "site-kept", "warn", fmt.Sprintf("stays at this site, although site %s had also been granted ownership before it went offline", is.Other)
 	case was.Holds() && is.Phase == ticket.Away:
-		return "site-lost", "warn", "was taken over by " + is.Other
+		return "site-lost", "warn", "was taken over by site " + is.Other
 	case is.Phase != was.Phase || is.Word().Automatic == was.Word().Automatic:
 		return "", "", ""
 	case is.Mode == ticket.Automatic:
-		return "site-automatic", "info", "fails over between the sites by itself"
+		return "site-automatic", "info", "now fails over between the sites automatically"
 	}
-	return "site-manual", "warn", "moves between the sites only by order for now"
+	return "site-manual", "warn", "can currently be moved between the sites only manually"
 }
 
 // beginTicket gives a ticket to a service whose spec names another site. No change of the spec ends

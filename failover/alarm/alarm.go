@@ -8,7 +8,7 @@
 // {object} is the object. Each other name in braces stands for one more word. The caller gives these in the order in which Text, then Remedy name them first; a name that
 // comes again means the same word again. TestEachAlarmIsRaisedWithAllWordsOfItsText counts them at every call.
 //
-// Codes are released: scripts, rules of monitoring and acknowledgements name them. A new alarm gets a new code.
+// Codes are released: scripts, rules of monitoring and acknowledgements name them. A new alarm gets a new code, and an entry in reference.go.
 package alarm
 
 import (

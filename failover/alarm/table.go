@@ -30,98 +30,98 @@ func alike(k *Kind, text, remedy string) *Kind {
 // Of the cluster and its members.
 var (
 	NoQuorum = declare(Kind{Code: "no-quorum", Severity: Crit,
-		Text:   "the voters that are heard here are no majority: nothing can be decided",
-		Remedy: "waiting for {members}"})
+		Text:   "this node cannot reach a majority of the voters, so the cluster cannot make decisions",
+		Remedy: "restore contact with {members}"})
 	NodeSilent = declare(Kind{Code: "node-silent", Severity: Warn, Ends: WithMember,
-		Text:   "the node {object} is heard by nobody",
-		Remedy: "look at {object} and its network; if it is gone for good: hanode member replace {object}"})
+		Text:   "node {object} is unreachable",
+		Remedy: "check power and network on {object}; if it is permanently lost, run hanode member replace {object}"})
 	WitnessLost = declare(Kind{Code: "witness-lost", Severity: Crit, Ends: WithMember,
-		Text:   "the witness {object} is heard by nobody: without it the next failure stops the services",
-		Remedy: "look at {object} and its network; if it is gone for good: hanode member replace {object}"})
+		Text:   "witness {object} is unreachable, so one more failure will stop the services",
+		Remedy: "check power and network on {object}; if it is permanently lost, run hanode member replace {object}"})
 	SetBack = declare(Kind{Code: "set-back", Severity: Crit,
 		Text:   "{what}",
-		Remedy: "put its state directory aside and let it join anew: hanode member replace {object}"})
+		Remedy: "move the state directory of {object} out of the way; rejoin the member with hanode member replace {object}"})
 	NotAdmitted = declare(Kind{Code: "not-admitted", Severity: Crit, Stays: true,
 		Text:   "{refusal}",
-		Remedy: "join this member again with a new token: hanode token create"})
+		Remedy: "rejoin this member with a new token from hanode token create"})
 	LinkDown = declare(Kind{Code: "link-down", Severity: Warn,
-		Text:   "the path from {local} to {remote} is down, while {member} is heard on another one",
-		Remedy: "look at the cable, the switch and the firewall (port 7400, tcp and udp) of that network"})
+		Text:   "the link from {local} to {remote} is down, but {member} is still reachable over another link",
+		Remedy: "check the cable, switch and firewall (TCP and UDP port 7400) of that network"})
 	DuplicateAddress = declare(Kind{Code: "duplicate-address", Severity: Crit, Lasts: time.Minute,
 		Text:   "{what}",
-		Remedy: "find the machine with this MAC and take the address away from it"})
+		Remedy: "find the machine with that MAC address and remove the IP address from it"})
 	MACConflict = declare(Kind{Code: "mac-conflict", Severity: Crit, Lasts: 3 * time.Minute, // another cluster announces once a minute
 		Text:   "{what}",
 		Remedy: "set mac = \"{free}\" in the vip blocks of {object} and run hanode apply, or change the MAC of the other machine"})
 	AddressMissing = declare(Kind{Code: "address-missing", Severity: Crit, Ends: WithMember,
-		Text:   "{object} listens on {addresses}, which is on none of its interfaces, so no other member can reach it",
+		Text:   "{object} listens on {addresses}, which is not configured on any of its interfaces, so no other member can reach it",
 		Remedy: "restore the address; if the cluster has moved to new addresses, see hanode member readdress --help"})
 	MoreAlarms = declare(Kind{Code: "more-alarms", Severity: Warn, Worst: Crit,
-		Text:   "{count} more alarms stand on {object} than are listed: {codes}",
-		Remedy: "mend what is listed: the next ones come up by themselves; the log of that daemon has them all"})
+		Text:   "{object} has more active alarms than can be listed ({count} not shown: {codes})",
+		Remedy: "fix the listed alarms, and the others will appear; the daemon's log contains all of them"})
 	AlertBroken = declare(Kind{Code: "alert-broken", Severity: Crit,
-		Text:   "the alert {object} tells nobody: {error}",
-		Remedy: "mend its program, then hanode alert test {object}"})
+		Text:   "alert {object} cannot send notifications: {error}",
+		Remedy: "fix its program or destination, then run hanode alert test {object}"})
 )
 
 // Of what a member says of itself.
 var (
 	SlowLog = declare(Kind{Code: "slow-log", Severity: Warn, Ends: WithMember,
-		Text:   "the disk of {object} takes {time} (p99) for a write to the log of decisions; {good} is good",
-		Remedy: "put the state directory of {object} on a disk of its own, or a faster one"})
+		Text:   "Raft log writes on {object} take {time} (p99), but should take less than {good}",
+		Remedy: "move the state directory of {object} to a dedicated or faster disk"})
 	DiskSpace = declare(Kind{Code: "disk-space", Severity: Warn, Worst: Crit, Ends: WithMember,
-		Text:   "{free} MiB ({percent} %) are free on the disk of the state directory of {object}",
-		Remedy: "make room on {object}"})
+		Text:   "the state directory of {object} has only {free} MiB ({percent} %) of disk space left",
+		Remedy: "free up disk space on {object}"})
 	Clock = declare(Kind{Code: "clock", Severity: Warn, Ends: WithMember,
-		Text:   "the wall clock of {object} differs from that of {node} by {offset}",
-		Remedy: "look at the time service (chrony, systemd-timesyncd) of both; leases do not depend on it, logs and certificates do"})
+		Text:   "the clock of {object} differs from the clock of {node} by {offset}",
+		Remedy: "check time synchronization (chrony, systemd-timesyncd) on both. Leases do not depend on the clock, but logs and certificates do"})
 	ProfileNotKept = declare(Kind{Code: "profile-not-kept", Severity: Warn, Ends: WithMember,
-		Text:   "profile {profile} is not kept: {why}",
-		Remedy: "choose a slower profile, or find what keeps {object} from being on time"})
+		Text:   "the requirements of timing profile {profile} are not met: {why}",
+		Remedy: "fix the cause on {object}, or choose a slower profile"})
 	Unwell = declare(Kind{Code: "unwell", Severity: Warn, Ends: WithMember,
-		Text:   "{object} says of itself: {note}",
-		Remedy: "hanode status, on {object}"})
+		Text:   "{object} reports a problem: {note}",
+		Remedy: "run hanode status on {object}"})
 	OldDaemon = declare(Kind{Code: "old-daemon", Severity: Info, Ends: WithMember,
-		Text:   "the daemon on {object} still runs old code: its executable was replaced after it started",
-		Remedy: "hanode upgrade status shows the order; when it is the turn of {object}, run there: systemctl restart {unit}"})
+		Text:   "the daemon on {object} is still running old code, because its executable was replaced after it started",
+		Remedy: "see hanode upgrade status for the restart sequence; when {object} is next, run systemctl restart {unit} there"})
 	CertExpires = declare(Kind{Code: "cert-expires", Severity: Info, Worst: Crit, Ends: WithMember,
 		Text:   "the certificate of {object} {state}",
-		Remedy: "it is renewed as soon as {object} is up and hears a node: hanode cert status; its own log says what keeps it"})
+		Remedy: "make sure that {object} is running and can reach a node, which triggers the renewal; check hanode cert status and the log on {object}"})
 )
 
 // Of this node.
 var (
 	Late = declare(Kind{Code: "late", Severity: Warn,
-		Text:   "{object} was not on time: {note}",
-		Remedy: "find what kept it: the load, a machine that was paused, a slow console; hanode debug bundle"})
+		Text:   "{object} is responding too slowly: {note}",
+		Remedy: "check for high load, a paused virtual machine or a slow console; collect diagnostics with hanode debug bundle"})
 	NotRealtime = declare(Kind{Code: "not-realtime", Severity: Warn, Stays: true,
-		Text:   "real-time scheduling or locked memory was refused: {error}",
-		Remedy: "profile normal at best; see docs/getting-started/install.md"})
+		Text:   "cannot enable real-time scheduling or lock memory: {error}",
+		Remedy: "grant the daemon these privileges, or use profile normal or slower; see docs/getting-started/install.md"})
 	NotHurried = alike(NotRealtime,
-		"real-time scheduling was refused: {error}",
-		"restart hanode on this node; see docs/concepts/fencing.md")
+		"cannot enable real-time scheduling: {error}",
+		"restart hanode on this node; see docs/getting-started/install.md")
 	Guard = declare(Kind{Code: "guard", Severity: Crit, Lasts: 10 * time.Minute,
-		Text:   "the guard ended, or hung; it is started again",
-		Remedy: "look at the log of the guard"})
+		Text:   "the guard process exited or stopped responding, and was restarted",
+		Remedy: "check the log for the guard's messages"})
 	Spec = declare(Kind{Code: "spec", Severity: Crit,
-		Text:   "a part of the spec could not be put in force here: {errors}",
-		Remedy: "mend what it names; it is tried again every {time}"})
+		Text:   "part of the spec could not be applied on this node: {errors}",
+		Remedy: "fix the reported problem; hanode retries every {time}"})
 	StoreStalled = declare(Kind{Code: "store-stalled", Severity: Warn,
 		Text:   "{what}",
-		Remedy: "look at the disk of the state directory"})
+		Remedy: "check the disk that holds the state directory"})
 	StoreDiskFull = declare(Kind{Code: "store-disk-full", Severity: Warn, Stays: true,
 		Text:   "{what}",
-		Remedy: "look at the disk of the state directory"})
+		Remedy: "free up space on the disk that holds the state directory"})
 	StoreBallast = declare(Kind{Code: "store-ballast", Severity: Warn, Stays: true,
 		Text:   "{what}",
-		Remedy: "look at the disk of the state directory"})
+		Remedy: "free up space on the disk that holds the state directory"})
 	StoreHopeless = declare(Kind{Code: "store-hopeless", Severity: Crit,
 		Text:   "{what}",
-		Remedy: "the services are handed over and this daemon ends: look at the disk of the state directory"})
+		Remedy: "check the disk that holds the state directory; the daemon is handing over its services and will then exit"})
 	// LastCopy names a service, and is told as urgently as what is about the cluster: this node ends within a minute.
 	LastCopy = declare(Kind{Code: "last-copy", Severity: Crit, Stays: true,
-		Text:   "{node} is being stopped and has the only whole copy of {object}. It goes on for up to {time} for that on {copy}",
-		Remedy: "if it has ended before that: start hanode on {node}, for nobody else can serve {object}"})
+		Text:   "{node} is shutting down but has the only complete replica of {object}. It keeps running for up to {time} while another replica catches up ({copy})",
+		Remedy: "if the daemon exits before then, start hanode on {node} again, because no other node can run {object}"})
 )
 
 // Of a service.
@@ -130,132 +130,132 @@ var (
 		Text:   "{what}",
 		Remedy: "{orders}"})
 	Unreachable = declare(Kind{Code: "unreachable", Severity: Crit, Ends: WithService,
-		Text:   "clients do not reach {object} on {node}: {why}",
+		Text:   "clients cannot reach {object} on {node}: {why}",
 		Remedy: "check the cable, the switch and the interface; if the node has moved to another network, change the VIP in the spec"})
 	NotReady = declare(Kind{Code: "not-ready", Severity: Warn, Ends: WithService,
-		Text:   "{node} could not run {object}: {why}",
-		Remedy: "mend that on {node}: it is looked at again by itself"})
+		Text:   "{node} is not ready to run {object}: {why}",
+		Remedy: "fix the cause on {node}; hanode checks again automatically"})
 	Held = declare(Kind{Code: "held", Severity: Crit, Ends: WithService,
 		Text:   "{object} is held: {why}",
-		Remedy: "find out why it failed so often, then hanode service clear {object}"})
+		Remedy: "find out why the service keeps failing, then run hanode service clear {object}"})
 	// FailedOver stands until somebody acknowledges it.
 	FailedOver = declare(Kind{Code: "failed-over", Severity: Warn, Ends: WithService,
-		Text:   "{object} was moved from {from} to {to} by itself: {sentence}",
-		Remedy: "read hanode explain {decision}, then hanode alarm ack failed-over"})
+		Text:   "{object} failed over automatically from {from} to {to}: {sentence}",
+		Remedy: "review hanode explain {decision}, then run hanode alarm ack failed-over"})
 	SwitchoverMissed = declare(Kind{Code: "switchover-missed", Severity: Warn, Ends: WithService,
-		Text:   "{object} was not switched over to {node} at {time}: {why}",
-		Remedy: "hanode switchover {object}, or another time for it; hanode switchover {object} --cancel ends this alarm"})
+		Text:   "the switchover of {object} to {node} scheduled for {time} did not take place: {why}",
+		Remedy: "run hanode switchover {object} now, or reschedule it; to clear this alarm, run hanode switchover {object} --cancel"})
 	HookFailed = declare(Kind{Code: "hook-failed", Severity: Warn, Ends: WithService,
-		Text:   "{error}, on {node}",
-		Remedy: "mend its program; hanode alarm ack hook-failed"})
+		Text:   "{error} (on {node})",
+		Remedy: "fix the hook's program, then run hanode alarm ack hook-failed"})
 	DNSLate = declare(Kind{Code: "dns-late", Severity: Warn, Worst: Crit, Ends: WithService,
 		Text:   "{state}",
-		Remedy: "{remedy}; hanode tries again every 5 s"})
+		Remedy: "{remedy}; hanode retries every 5 s"})
 	Gate = declare(Kind{Code: "gate", Severity: Crit, Ends: WithService,
-		Text:   "the kernel's gate did not take a deadline: {error}",
+		Text:   "cannot update the lease deadline in the kernel packet gate: {error}",
 		Remedy: "restart hanode on this node"})
 	NotShut = declare(Kind{Code: "not-shut", Severity: Crit, Ends: WithService,
-		Text:   "could not make sure that everything is shut: {error}",
-		Remedy: "the lease runs out by itself; look at the processes of the service"})
+		Text:   "cannot confirm that the service was fenced: {error}",
+		Remedy: "check the service's processes on this node; the lease will expire automatically"})
 	NotLowered = alike(NotShut,
-		"a gate did not take a lower deadline: {error}",
-		"a standby takes over by itself again in {time}: look at the log of this node")
+		"cannot shorten the lease deadline in a gate: {error}",
+		"check the log on this node; automatic failover will be possible again in {time}")
 	NoGuard = declare(Kind{Code: "no-guard", Severity: Warn, Stays: true, Ends: WithService,
-		Text:   "the processes of {object} cannot be frozen or killed by the guard: there is no cgroup v2 here",
-		Remedy: "mount cgroup2, or give hanode.service Delegate=yes"})
+		Text:   "the guard cannot freeze or kill the processes of {object}, because cgroup v2 is not available on this node",
+		Remedy: "mount cgroup2, or set Delegate=yes in hanode.service"})
 	FenceUnverified = declare(Kind{Code: "fence-unverified", Severity: Crit, Ends: WithService,
 		Text:   "{node} may be unable to fence {object}, so it could run on two nodes after a failover: {why}",
 		Remedy: "fix the cause on {node}; see docs/concepts/fencing.md"})
 	Processes = declare(Kind{Code: "processes", Severity: Crit, Ends: WithService,
 		Text:   "{error}",
-		Remedy: "look at the processes of the service on this node"})
+		Remedy: "check the service's processes on this node"})
 	OldCode = declare(Kind{Code: "old-code", Severity: Info, Ends: WithService,
-		Text:   "{object} still runs old code on {node}: {file} was replaced after it started",
+		Text:   "{object} is still running old code on {node}, because {file} was replaced after it started",
 		Remedy: "{command}"})
 	Checks = declare(Kind{Code: "checks", Severity: Warn, Ends: WithService,
-		Text:   "the checks do not run: {error}",
-		Remedy: "mend the checks in the spec"})
+		Text:   "cannot run the checks: {error}",
+		Remedy: "fix the checks in the spec"})
 )
 
 // Of a service's data.
 var (
 	Volume = declare(Kind{Code: "volume", Severity: Crit, Ends: WithCopy,
-		Text:   "the data of {object} are not served here: {error}",
-		Remedy: "mend what it names; it is tried again by itself"})
+		Text:   "the data of {object} is not available on this node: {error}",
+		Remedy: "fix the reported problem; hanode retries automatically"})
 	DiskFailed = declare(Kind{Code: "disk-failed", Severity: Crit, Ends: WithCopy,
-		Text:   "the data of {object} cannot be served here: {why}",
-		Remedy: "look at the disk and the log of this node, then hanode volume status {object}"})
+		Text:   "this node cannot serve the data of {object}: {why}",
+		Remedy: "check the disk and the log on this node, then run hanode volume status {object}"})
 	CopyFailed = alike(DiskFailed,
-		"the copy of {object} here cannot be kept: {why}",
-		"look at the disk and the log of this node, then hanode volume status {object}")
+		"the replica of {object} on this node has failed: {why}",
+		"check the disk and the log on this node, then run hanode volume status {object}")
 	WriteFailed = alike(DiskFailed,
-		"the data of {object} cannot be written here: {why}",
-		"look at the disk of this node")
+		"this node cannot write the data of {object}: {why}",
+		"check the disk on this node")
 	ResyncNoSpace = declare(Kind{Code: "resync-no-space", Severity: Crit, Ends: WithCopy,
-		Text:   "the resync of {object} has no disk space to keep this replica promotable, and has stopped: {space}. The replica keeps its last consistent state, which gets older",
-		Remedy: "free space on that disk; the resync then continues. Or give up the old state and copy everything again: hanode volume replace {object}/{volume} --node {node}"})
+		Text:   "the resync of {object} has paused because there is not enough disk space to keep this replica promotable: {space}. The replica keeps its last consistent state, which falls further behind",
+		Remedy: "free up space on that disk, and the resync will continue; or discard the old state and copy everything again with hanode volume replace {object}/{volume} --node {node}"})
 	DiskSlow = declare(Kind{Code: "disk-slow", Severity: Warn, Ends: WithCopy,
 		Text:   "{what}",
 		Remedy: "hanode volume status {object}"})
 	DiskFull = declare(Kind{Code: "disk-full", Severity: Crit, Ends: WithCopy,
-		Text:   "writers of {object} are told that there is no space: {disk}",
-		Remedy: "make room on that file system, or give it more: hanode volume status {object}"})
+		Text:   "writes to {object} are failing because {disk}",
+		Remedy: "free up space on that file system or enlarge it; see hanode volume status {object}"})
 	StandbySlow = declare(Kind{Code: "standby-slow", Severity: Warn, Ends: WithService,
-		Text:   "writes of {service} wait for the copy on {node}",
-		Remedy: "look at the disk of {node} and at the links to it; after {time} it is left behind"})
+		Text:   "writes to {service} are waiting for the replica on {node}",
+		Remedy: "check the disk of {node} and the links to it; after {time}, the service continues without that replica"})
 	StandbyBehind = declare(Kind{Code: "standby-behind", Severity: Warn, Ends: WithCopy,
-		Text:   "the copy of {object} on {state}",
-		Remedy: "wait, and leave this node on: nobody else may have everything; hanode volume status {object}"})
+		Text:   "the replica of {object} on {state}",
+		Remedy: "keep this node running until the replica has caught up, because it may have the only complete data; see hanode volume status {object}"})
 	Lag = declare(Kind{Code: "lag", Severity: Warn, Ends: WithCopy,
-		Text:   "the copy of {object} on {state}",
-		Remedy: "look at the link to that node and at its disk: hanode volume status {object}"})
+		Text:   "the replica of {object} on {state}",
+		Remedy: "check the disk of that node and the link to it; see hanode volume status {object}"})
 	SiteLag = declare(Kind{Code: "site-lag", Severity: Warn, Ends: WithCopy,
-		Text:   "the copy of {object} on {state}",
-		Remedy: "look at the line to that site, and whether max_rate in its remote block leaves room for what is written: hanode volume status {object}"})
+		Text:   "the replica of {object} on {state}",
+		Remedy: "check the WAN link, and that max_rate in the remote block is higher than the write rate; see hanode volume status {object}"})
 	SiteLost = declare(Kind{Code: "site-lost", Severity: Crit, Ends: WithService,
 		Text:   "{object} may be down: {why}",
-		Remedy: "hanode site status; if {site} is off or does not hold it: hanode site failover {object} --plan"})
+		Remedy: "check hanode site status; if {site} is powered off or does not own the service, run hanode site failover {object} --plan"})
 	SiteSilent = declare(Kind{Code: "site-silent", Severity: Warn,
-		Text:   "the site {object} is not heard: its copies grow old, and no service can move there",
-		Remedy: "look at that site and at the line: hanode site status"})
+		Text:   "site {object} is unreachable. Its replicas are falling behind, and no service can move there",
+		Remedy: "check that site and the WAN link; see hanode site status"})
 	SiteRolledBack = declare(Kind{Code: "site-rolled-back", Severity: Crit, Ends: WithService,
-		Text:   "{site} was restored from a snapshot, and its data of {object} may be old. This node does not confirm that site, and keeps its replica unchanged",
-		Remedy: "to continue from this site's data: hanode site switchover {object} --accept-loss. To continue from the restored data: hanode volume resync {object} --node {node} --discard {object}"})
+		Text:   "site {site} was restored from a snapshot, and its data for {object} may be out of date. This node does not confirm its ownership, and keeps the local replica unchanged",
+		Remedy: "to continue from this site's data, run hanode site switchover {object} --accept-loss; to continue from the restored data, run hanode volume resync {object} --node {node} --discard {object}"})
 	OwnSiteRolledBack = alike(SiteRolledBack,
-		"this site was restored from a snapshot, and its data of {object} may be old. {site} does not confirm it, and keeps its replica unchanged",
-		"to continue from the data at {site}: hanode site switchover {object} --to {site} --accept-loss. To continue from the restored data, run on each node at {site}: hanode volume resync {object} --discard {object}")
+		"this site was restored from a snapshot, and its data for {object} may be out of date. Site {site} does not confirm this site's ownership, and keeps its replica unchanged",
+		"to continue from the data at {site}, run hanode site switchover {object} --to {site} --accept-loss; to continue from the restored data, run hanode volume resync {object} --discard {object} on each node at {site}")
 	SiteManual = declare(Kind{Code: "site-manual", Severity: Warn, Ends: WithService,
-		Text:   "{object} would not move to its other site by itself: {why}",
-		Remedy: "both sites and the arbiter must reach each other, and the other site must be able to take over: hanode site status"})
+		Text:   "{object} would not fail over to its other site automatically: {why}",
+		Remedy: "make sure that both sites and the arbiter can reach each other, and that the other site can take over; see hanode site status"})
 	SiteSpec = declare(Kind{Code: "site-spec", Severity: Warn,
-		Text:   "a service of {object} cannot be copied to this site: {why}",
-		Remedy: "change the spec there or here; it is tried again by itself"})
+		Text:   "a service from site {object} cannot be added to the spec of this site: {why}",
+		Remedy: "change the spec at either site; hanode retries automatically"})
 	SiteDiffers = declare(Kind{Code: "site-differs", Severity: Warn, Ends: WithService,
-		Text:   "{object} may not start at its other site: {why}",
-		Remedy: "make users, groups and same_files equal on the nodes of both sites: hanode site status"})
+		Text:   "{object} might fail to start at its other site: {why}",
+		Remedy: "make users, groups and same_files identical on the nodes of both sites; see hanode site status"})
 	SiteClock = declare(Kind{Code: "site-clock", Severity: Warn,
-		Text:   "the clocks of this site and of {object} differ: {how}",
-		Remedy: "check the time service (chrony, systemd-timesyncd) at both sites"})
+		Text:   "the clocks of this site and site {object} differ: {how}",
+		Remedy: "check time synchronization (chrony, systemd-timesyncd) at both sites"})
 	SpecReverted = declare(Kind{Code: "spec-reverted", Severity: Warn, Ends: WithService,
 		Text:   "{what}",
-		Remedy: "if the change is still wanted, apply it again at the site that holds {object}: hanode spec edit"})
+		Remedy: "if you still want the change, apply it again with hanode spec edit at the site that owns {object}"})
 	CheckpointLate = declare(Kind{Code: "checkpoint-late", Severity: Warn, Ends: WithCopy,
 		Text:   "{what}",
-		Remedy: "look whether that process hangs, and whether it says when it changes the region: hanode_begin and hanode_end in C, update in Python (docs/guides/replicated-memory.md)"})
+		Remedy: "check whether that process is hung; check that it marks its changes with hanode_begin and hanode_end in C, or update in Python (see docs/guides/replicated-memory.md)"})
 	ReplicaHeld = declare(Kind{Code: "replica-held", Severity: Crit, Ends: WithCopy,
-		Text:   "{node} does not replicate {object}: {why}",
-		Remedy: "see what only this replica has, and how to keep it: hanode volume resync {object} --node {node} --plan. To overwrite it: hanode volume resync {object} --node {node} --discard {object}"})
+		Text:   "{node} has stopped replicating {object}: {why}",
+		Remedy: "to see what exists only on this replica and how to keep it, run hanode volume resync {object} --node {node} --plan; to overwrite it, run hanode volume resync {object} --node {node} --discard {object}"})
 	Divergent = declare(Kind{Code: "divergent", Severity: Warn, Ends: WithCopy,
-		Text:   "set aside on {node}: {operations} of {object} that nobody else has",
-		Remedy: "look at them: hanode volume divergent list {object}"})
+		Text:   "{node} has divergent writes of {object} that exist on no other node: {operations}",
+		Remedy: "review them with hanode volume divergent list {object}"})
 	CopiesDiffer = declare(Kind{Code: "copies-differ", Severity: Crit, Ends: WithCopy,
-		Text:   "{count} files of {object} on {node} are not what the active has, first {path}: {what}",
-		Remedy: "look at them: hanode volume verify {object} --node {node}; then check the disks of both nodes, and hanode volume resync {object} --node {node}"})
+		Text:   "{object} has files that differ from the active node ({count} on {node}). The first is {path}: {what}",
+		Remedy: "list the differences with hanode volume verify {object} --node {node}; check the disks of both nodes, then run hanode volume resync {object} --node {node}"})
 	// Disconnected is kept over restarts, as what it is about is.
 	Disconnected = declare(Kind{Code: "disconnected", Severity: Warn, Ends: WithService,
-		Text:   "the copy of {object} here was disconnected by an operator",
+		Text:   "the replica of {object} on this node was disconnected by an operator",
 		Remedy: "hanode volume connect {object} --node {node}"})
 	DeadMount = declare(Kind{Code: "dead-mount", Severity: Warn, Ends: WithService,
-		Text:   "a container on {node} holds a disconnected mount of a volume of {object}, and cannot access its files: {holders}",
+		Text:   "a container on {node} has a stale mount of a volume of {object} and cannot access its files: {holders}",
 		Remedy: "restart that container; to prevent this, run it as a process of {object}, or mount the parent directory with rslave propagation"})
 )

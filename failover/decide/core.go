@@ -345,7 +345,7 @@ func (c *Core) Voters(now cluster.Instant, serverIDs []string) []Action {
 func (c *Core) Restore(now cluster.Instant, st *state.State) []Action {
 	c.now = now
 	for _, v := range c.svcs {
-		c.end(v, "the state was replaced by a newer snapshot", false)
+		c.end(v, "the cluster state was replaced by a newer snapshot", false)
 	}
 	for _, v := range c.svcs {
 		v.sites.Permit = ticket.Permit{} // the arbiter may be another one by now
@@ -461,7 +461,7 @@ func (c *Core) granted(v *service, e cluster.Epoch, ttl, since time.Duration) {
 		return
 	}
 	if v.holder.Renews() {
-		c.end(v, "a new epoch begins", true)
+		c.end(v, "a new epoch has started", true)
 	}
 	if !v.holder.Grant(c.now, e, ttl, c.st.Group.Sets) {
 		return
@@ -480,7 +480,7 @@ func (c *Core) granted(v *service, e cluster.Epoch, ttl, since time.Duration) {
 		v.holder.Fence()
 		v.closing = true
 		v.closeOf, v.closedAt = e, c.now
-		v.releasing = &Release{Service: v.no, Epoch: e, Inc: c.cfg.Inc, Why: "the epoch was promised away before its Grant was heard of"}
+		v.releasing = &Release{Service: v.no, Epoch: e, Inc: c.cfg.Inc, Why: "the cluster moved on to the next epoch before this node received its grant"}
 		c.do(Close{Service: v.no, Epoch: e, Why: v.releasing.Why})
 		return
 	}

@@ -254,11 +254,11 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 	beats := 3 * c.renewEvery()
 	switch {
 	case r.Failed != "":
-		return fmt.Sprintf("%s cannot hold more: %s", name, r.Failed)
+		return fmt.Sprintf("%s cannot store further writes: %s", name, r.Failed)
 	case own >= beats && (wait > 0 || own >= lostStream):
-		return fmt.Sprintf("%s was not heard by %s for %s, and its copy has not answered", name, c.st.MemberName(c.self), min(own, time.Hour).Round(time.Millisecond))
+		return fmt.Sprintf("%s has been unreachable from %s for %s and its replica is not responding", name, c.st.MemberName(c.self), min(own, time.Hour).Round(time.Millisecond))
 	case wait >= c.streamLimit():
-		return fmt.Sprintf("the copy on %s has not answered for %s", name, wait.Round(time.Millisecond))
+		return fmt.Sprintf("the replica on %s has not responded for %s", name, wait.Round(time.Millisecond))
 	}
 	return ""
 }
@@ -276,7 +276,7 @@ func (c *Core) tendData(v *service) {
 	for _, n := range (l.InSync | d.waits).Without(c.self).List() {
 		w := c.lost(v, n)
 		if w == "" && d.alone != 0 && d.alone == l.Gen && l.InSync.Has(n) {
-			w = fmt.Sprintf("%s went on alone while the witness was lost", c.st.MemberName(c.self))
+			w = fmt.Sprintf("%s accepted writes alone while the witness was unreachable", c.st.MemberName(c.self))
 		}
 		if w != "" {
 			out = out.With(n)
@@ -353,7 +353,7 @@ func (c *Core) degrade(v *service, l *lock.Service, out cluster.MemberSet, why s
 	d.degrading, d.retry = true, c.now.Add(c.renewEvery())
 	me := c.st.MemberName(c.self)
 	dec := &state.Decision{Kind: "degrade", Service: c.name(v), From: me, To: me, EpochFrom: l.Epoch, EpochTo: l.Epoch, OrderedBy: "policy", Outcome: "done", Seen: c.seen(v),
-		Policy: c.policy(), Sentence: fmt.Sprintf("%s goes on without %s: %s", me, c.names(out), why)}
+		Policy: c.policy(), Sentence: fmt.Sprintf("%s continues without replicating to %s: %s", me, c.names(out), why)}
 	c.propose(&state.Command{Degrade: &state.Degrade{Service: v.no, Degrade: lock.Degrade{Epoch: l.Epoch, Gen: l.Gen, Out: out}}, Decision: dec},
 		func(c *Core, o state.Outcome, err error) {
 			d.degrading = false
@@ -396,7 +396,7 @@ func (c *Core) onCaughtUp(e CaughtUp) {
 	name := c.st.MemberName(e.Member)
 	me := c.st.MemberName(c.self)
 	dec := &state.Decision{Kind: "in-sync", Service: c.name(v), From: me, To: me, EpochFrom: e.Epoch, EpochTo: e.Epoch, OrderedBy: "policy", Outcome: "done", Seen: c.seen(v),
-		Sentence: fmt.Sprintf("%s holds every acknowledged write again and can take over", name)}
+		Sentence: fmt.Sprintf("%s is in sync again and can take over", name)}
 	c.propose(&state.Command{InSync: &state.InSync{Service: v.no, InSync: lock.InSync{Epoch: e.Epoch, Gen: e.Gen, Node: lock.Holder{Node: e.Member, Inc: e.Inc}}}, Decision: dec},
 		func(_ *Core, o state.Outcome, err error) {
 			// The leader's reply can arrive before this member has applied the command. After a success, tellFacts ends the wait.
@@ -408,7 +408,7 @@ func (c *Core) onCaughtUp(e CaughtUp) {
 
 func (c *Core) onHigherEpoch(e HigherEpoch) {
 	if v := c.find(e.Service); v != nil && v.holder.Saw(e.Epoch) {
-		c.end(v, fmt.Sprintf("a copy of its data knows of epoch %d", e.Epoch), true)
+		c.end(v, fmt.Sprintf("a replica reported the newer epoch %d", e.Epoch), true)
 	}
 }
 

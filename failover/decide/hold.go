@@ -133,7 +133,7 @@ func (c *Core) refused(v *service, l Lease) {
 		return
 	}
 	if v.holder.Saw(l.Highest) {
-		c.end(v, fmt.Sprintf("a voter knows of epoch %d", l.Highest), true)
+		c.end(v, fmt.Sprintf("a voter reported the newer epoch %d", l.Highest), true)
 		return
 	}
 	if !v.holder.WantBump(c.now, l.Highest) || v.closing {
@@ -154,7 +154,7 @@ func (c *Core) end(v *service, why string, already bool) {
 	if !v.holder.Fence() && !already {
 		return
 	}
-	c.dropOrder(v, errors.New("the tenure ended meanwhile: "+why))
+	c.dropOrder(v, errors.New("the node is no longer active: "+why))
 	switch {
 	case v.deadline > c.now:
 		v.lost = c.now
@@ -181,7 +181,7 @@ func (c *Core) expire() {
 	for _, v := range c.svcs {
 		if v.deadline != 0 && c.now >= v.deadline {
 			c.keepToTicket(v)
-			c.end(v, "no voter has renewed its lease in time", false)
+			c.end(v, "its lease was not renewed in time", false)
 		}
 	}
 }
@@ -231,7 +231,7 @@ func (c *Core) onShut(e Shut) {
 // the new epoch as it would have released the old one.
 func (c *Core) fencedByBump(v *service) {
 	if v.releasing == nil {
-		v.releasing = &Release{Service: v.no, Inc: c.cfg.Inc, Why: "its lease had ended before its next epoch was committed"}
+		v.releasing = &Release{Service: v.no, Inc: c.cfg.Inc, Why: "its lease expired before the next epoch was committed"}
 	}
 	r := *v.releasing
 	r.Epoch = v.holder.Epoch
@@ -276,7 +276,7 @@ func (c *Core) tend(v *service) {
 	ended, began := v.holder.Tick(c.now)
 	switch {
 	case ended:
-		c.end(v, "no voter has renewed its lease in time", true)
+		c.end(v, "its lease was not renewed in time", true)
 	case began, v.holder.Phase == lease.Serving:
 		c.extend(v)
 	}
@@ -376,9 +376,9 @@ func (c *Core) onLowered(e Lowered) {
 func (c *Core) stick(v *service, off bool) {
 	l := c.rec(v).Lock
 	cmd := &state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: off, Alone: off && v.data.alone != 0}}}
-	text := "the witness was lost: the active stays where it is and nobody takes over by itself"
+	text := "the witness is unreachable, so the service stays on its active node and automatic failover is disabled"
 	if off {
-		text = "the witness is back: a standby takes over by itself again"
+		text = "the witness is reachable again, and automatic failover is enabled"
 	}
 	cmd.Decision = &state.Decision{Kind: "witness", Service: c.name(v), From: c.st.MemberName(c.self), To: c.st.MemberName(c.self), OrderedBy: "policy",
 		EpochFrom: l.Epoch, EpochTo: l.Epoch, Sentence: text, Outcome: "done", Seen: c.seen(v)}
@@ -416,11 +416,11 @@ func (c *Core) desired(d *state.Desired) {
 	v := c.find(s.No)
 	switch d.Want {
 	case "clear":
-		c.beginCleared(v, "an operator has cleared it")
+		c.beginCleared(v, "an operator cleared the failure")
 		v.report.Unhealthy = false
 	case "run", "stop":
 		if d.Want == "run" {
-			c.beginCleared(v, "an operator has started it")
+			c.beginCleared(v, "an operator started the service")
 		}
 		v.wanted, v.rests = c.now, 0
 		if !c.tenure(v) {
@@ -454,7 +454,7 @@ func (c *Core) onHealth(h Health) {
 	case h.Then == "stop" && v.holder.Renews():
 		c.propose(&state.Command{Reason: h.GaveUp, Desired: &state.Desired{Service: s.Name, Want: "stop"},
 			Decision: &state.Decision{Kind: "stop", Service: s.Name, From: c.st.MemberName(c.self), OrderedBy: "policy", EpochFrom: s.Lock.Epoch,
-				Outcome: "done", Sentence: fmt.Sprintf("%s was stopped, as its on_failure says: %s", s.Name, h.GaveUp)}}, nil)
+				Outcome: "done", Sentence: fmt.Sprintf("%s was stopped by its on_failure policy: %s", s.Name, h.GaveUp)}}, nil)
 	case h.Then != "stop":
 		v.gaveUp, v.gaveAt = h.GaveUp, c.now
 		if c.now.Sub(v.begun) > againWell {
@@ -478,6 +478,6 @@ func (Lapsed) event() {}
 
 func (c *Core) onLapsed(e Lapsed) {
 	if v := c.find(e.Service); v != nil && v.holder.Epoch == e.Epoch {
-		c.end(v, "its lease ran out before the next deadline was written", false)
+		c.end(v, "its lease expired before the renewal took effect", false)
 	}
 }

@@ -173,7 +173,7 @@ func (c *Core) decide(view *plan.View, v *service) {
 		if r, ok := v.released[f.Lock.Epoch]; ok {
 			v.move.coord.Promises = []lock.Promise{{Node: f.Lock.Holder.Node, Inc: r.Inc}}
 			if shut := r.zero.Add(r.Since); shut > v.move.zero {
-				v.move.step(shut, state.StepReleased, "everything shut, lease released", c.st.MemberName(f.Lock.Holder.Node))
+				v.move.step(shut, state.StepReleased, "service stopped, lease released", c.st.MemberName(f.Lock.Holder.Node))
 			}
 		}
 	}
@@ -211,8 +211,8 @@ func (c *Core) missed(m *move, f *plan.Service) {
 		return
 	}
 	name, me := c.st.MemberName(n), c.st.MemberName(c.self)
-	m.step(m.zero, state.StepLastSeen, "last beat of "+name+" heard", me)
-	m.step(m.zero.Add(t.Kick), state.StepUnreachable, fmt.Sprintf("%d beats missed: %s is silent", t.Kick/t.Renew, name), me)
+	m.step(m.zero, state.StepLastSeen, "last heartbeat from "+name, me)
+	m.step(m.zero.Add(t.Kick), state.StepUnreachable, fmt.Sprintf("%d heartbeats missed, %s is unreachable", t.Kick/t.Renew, name), me)
 }
 
 func (m *move) step(now cluster.Instant, kind state.StepKind, what, who string) {
@@ -258,7 +258,7 @@ func (c *Core) onPromise(from cluster.MemberNo, p *Promise) {
 		v.move.coord.Later(c.now, from, p.Epoch, p.In)
 		return
 	}
-	v.move.step(c.now, state.StepPromise, "promise not to renew the lease of "+c.st.MemberName(c.rec(v).Lock.Holder.Node), c.st.MemberName(from))
+	v.move.step(c.now, state.StepPromise, "agreed not to renew the lease of "+c.st.MemberName(c.rec(v).Lock.Holder.Node), c.st.MemberName(from))
 	v.move.coord.Promise(lock.Promise{Node: from, Inc: p.Inc})
 	c.grant(v, v.move)
 }
@@ -274,14 +274,17 @@ func (c *Core) grant(v *service, m *move) {
 		c.vacate(v, m, g)
 		return
 	}
-	lost := "nothing acknowledged"
+	lost := "no acknowledged writes"
+	if m.verdict.Kind == "failover" && c.facts(v).Async() {
+		lost = "possibly the latest writes, because replication is asynchronous"
+	}
 	if reports, all := c.afterPowerLoss(v); all && s.Lock.Data {
 		g.Reports = reports
-		lost = "all copies lost their power: what was not fsynced may be missing"
+		lost = "possibly writes that were not fsynced, because all replicas lost power"
 	}
 	m.prop = true
 	d := m.verdict
-	m.step(c.now, state.StepQuorum, "promises suffice", c.st.MemberName(c.self))
+	m.step(c.now, state.StepQuorum, "safe to grant the next epoch", c.st.MemberName(c.self))
 	dec := &state.Decision{Kind: d.Kind, Service: s.Name, From: c.st.MemberName(s.Lock.Holder.Node), To: c.st.MemberName(d.To.Node), EpochFrom: s.Lock.Epoch,
 		OrderedBy: d.By, Sentence: d.Sentence, WhyNot: d.WhyNot, Seen: c.seen(v), Steps: m.steps, Policy: c.policy(), Lost: lost}
 	cause := state.CauseOther
@@ -314,7 +317,7 @@ func (c *Core) tellGranted(v *service, m *move, g lock.Grant, o state.Outcome) {
 	c.sendAll(f)
 	c.onGranted(f)
 	if o.Decision != 0 {
-		step := state.Step{Us: c.now.Sub(m.zero).Microseconds(), Kind: state.StepGrant, What: fmt.Sprintf("grant of epoch %d to %s committed", o.Epoch, c.st.MemberName(g.To.Node)), Who: c.st.MemberName(c.self),
+		step := state.Step{Us: c.now.Sub(m.zero).Microseconds(), Kind: state.StepGrant, What: fmt.Sprintf("epoch %d granted to %s", o.Epoch, c.st.MemberName(g.To.Node)), Who: c.st.MemberName(c.self),
 			Detail: fmt.Sprintf("log index %d", o.Index)}
 		c.tell(&state.Command{Decision: &state.Decision{ID: o.Decision, Steps: []state.Step{step}}})
 	}
@@ -356,12 +359,12 @@ func (c *Core) tell(cmd *state.Command) {
 
 func (c *Core) policy() string {
 	t := c.timing
-	return fmt.Sprintf("profile %s: %d beats, lease %d ms (spec version %d)", t.Profile, t.Kick/t.Renew, t.TTL.Milliseconds(), c.st.Spec.N)
+	return fmt.Sprintf("profile %s: %d missed heartbeats, lease %d ms (spec version %d)", t.Profile, t.Kick/t.Renew, t.TTL.Milliseconds(), c.st.Spec.N)
 }
 
 // seen is what was known of each member at the moment of a decision.
 func (c *Core) seen(v *service) []state.Seen {
-	heard := state.Seen{What: "heard by", Answers: map[string]string{}}
+	heard := state.Seen{What: "seen by", Answers: map[string]string{}}
 	health := state.Seen{What: "health", Answers: map[string]string{}}
 	sync := state.Seen{What: "in sync", Answers: map[string]string{}}
 	f := c.facts(v)
@@ -377,11 +380,11 @@ func (c *Core) seen(v *service) []state.Seen {
 		r, known := f.Reports[m.No]
 		switch {
 		case !known && m.No != c.self && !c.Alive(m.No):
-			health.Answers[m.Name] = "not heard"
+			health.Answers[m.Name] = "unreachable"
 		case !known:
 			health.Answers[m.Name] = "not reported yet"
 		case r.Unhealthy:
-			health.Answers[m.Name] = "unwell"
+			health.Answers[m.Name] = "unhealthy"
 		case r.Serving:
 			health.Answers[m.Name] = "ok, serving"
 		case r.Ready:
@@ -419,7 +422,7 @@ func (c *Core) hearers(n cluster.MemberNo) string {
 		}
 	}
 	if len(names) == 0 {
-		return "nobody"
+		return "none"
 	}
 	sort.Strings(names)
 	return strings.Join(names, ", ")
@@ -580,7 +583,7 @@ func (c *Core) standAside(view *plan.View) {
 			m := c.st.Member(n)
 			if m != nil && n != c.self && n != h && c.own(n) < view.Timing.Kick && m.Role == cluster.RoleWitness && c.hears(n).Has(h) && !c.deaf(n) {
 				c.nextKick = c.now.Add(500 * time.Millisecond)
-				c.do(Transfer{To: n, Why: fmt.Sprintf("%s, the active, reaches %s and not this leader", c.st.MemberName(h), m.Name)})
+				c.do(Transfer{To: n, Why: fmt.Sprintf("the active node %s can reach %s but not the current leader", c.st.MemberName(h), m.Name)})
 				return
 			}
 		}

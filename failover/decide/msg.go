@@ -168,10 +168,10 @@ func DecodeFrame(k Kind, b []byte) (Frame, error) {
 	case KindGranted:
 		f = new(Granted)
 	default:
-		return nil, fmt.Errorf("a frame of kind %d is not known", k)
+		return nil, fmt.Errorf("unknown frame type %d", k)
 	}
 	if len(b) > 1200 {
-		return nil, errors.New("a frame of more than 1200 bytes")
+		return nil, errors.New("frame exceeds 1200 bytes")
 	}
 	return f, pbwire.Unmarshal(b, f)
 }
@@ -335,7 +335,7 @@ type Proposed struct {
 }
 
 // ErrMadeAnew answers a Prepare or an Order that came while the service was being made anew for its new spec. It passes by itself.
-var ErrMadeAnew = errors.New("it is just being made anew for its new spec: order it again in a moment")
+var ErrMadeAnew = errors.New("the service is being restarted to apply a spec change; try again in a moment")
 
 // Drained answers Prepare, whose Epoch and Try it repeats. After ErrMadeAnew the core asks again.
 type Drained struct {
@@ -430,11 +430,11 @@ func Unbundle(k Kind, b []byte) ([]Frame, error) {
 	var out []Frame
 	for len(b) > 0 {
 		if len(b) < bundleHead {
-			return nil, errors.New("a bundle that ends within the head of a frame")
+			return nil, errors.New("truncated frame header in bundle")
 		}
 		k, n := Kind(b[0]), int(binary.BigEndian.Uint16(b[1:]))
 		if b = b[bundleHead:]; n > len(b) {
-			return nil, fmt.Errorf("a bundle that ends within a frame: %d bytes of %d", len(b), n)
+			return nil, fmt.Errorf("truncated frame in bundle: got %d of %d bytes", len(b), n)
 		}
 		f, err := DecodeFrame(k, b[:n])
 		if err != nil {

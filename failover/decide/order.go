@@ -18,16 +18,16 @@ func (c *Core) onOrder(o *Order) {
 	deny := func(err error) { c.do(OrderDone{Service: o.Service, ID: o.ID, Err: err}) }
 	switch {
 	case v == nil:
-		deny(fmt.Errorf("there is no such service"))
+		deny(fmt.Errorf("no such service"))
 		return
 	case v.releasing != nil && v.releasing.What == "restart":
 		deny(fmt.Errorf("%s: %w", c.name(v), ErrMadeAnew))
 		return
 	case v.holder.Phase != lease.Serving:
-		deny(fmt.Errorf("%s is not active here", c.name(v)))
+		deny(fmt.Errorf("%s is not active on this node", c.name(v)))
 		return
 	case v.order != nil || v.closing:
-		deny(fmt.Errorf("%s is being moved already", c.name(v)))
+		deny(fmt.Errorf("%s is already being moved", c.name(v)))
 		return
 	}
 	view := c.view()
@@ -114,7 +114,7 @@ func (c *Core) goOn(v *service) {
 	v.closing, v.closeOf, v.closedAt, v.deadline, v.lost = true, v.holder.Epoch, c.now, 0, o.at
 	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: o.to, What: clip(o.What, 20), By: clip(o.By, 100),
 		Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300)}
-	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " ordered by " + o.By, Planned: true})
+	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
 }
 
 // abort ends a planned move before its Release: the service goes on here.
@@ -131,7 +131,7 @@ func (c *Core) abort(v *service, err error) {
 	c.do(Restore{Service: v.no, Epoch: v.holder.Epoch})
 	c.do(OrderDone{Service: v.no, ID: o.ID, Err: err})
 	d := &state.Decision{Kind: o.What, Service: c.name(v), From: c.st.MemberName(c.self), To: c.st.MemberName(o.to), EpochFrom: v.holder.Epoch, EpochTo: v.holder.Epoch,
-		OrderedBy: o.By, Reason: o.Reason, Outcome: "restored", Sentence: fmt.Sprintf("the %s of %s was given up before it was given away, and it stays on %s: %v",
+		OrderedBy: o.By, Reason: o.Reason, Outcome: "restored", Sentence: fmt.Sprintf("the %s of %s was aborted, and the service stays on %s: %v",
 			o.What, c.name(v), c.st.MemberName(c.self), err)}
 	c.propose(&state.Command{Who: o.By, Reason: o.Reason, Decision: d}, nil)
 }
@@ -171,10 +171,10 @@ func Patience(s *cluster.ServiceSpec, starting bool) time.Duration {
 func (c *Core) overdue(v *service) {
 	o := v.order
 	if v.gaveUp == "" || o.What == "stop" {
-		c.abort(v, fmt.Errorf("the service could not be made ready to move within %s", c.now.Sub(o.at).Round(time.Second)))
+		c.abort(v, fmt.Errorf("the service was not ready to move within %s", c.now.Sub(o.at).Round(time.Second)))
 		return
 	}
-	c.failOver(v, v.gaveUp+"; and it could not be stopped in good order", c.successor(v))
+	c.failOver(v, v.gaveUp+"; it could not be stopped gracefully", c.successor(v))
 }
 
 // successor is who can take a service at once that cannot go on here; nil: nobody, or nobody may.
@@ -199,7 +199,7 @@ func (c *Core) onMadeAnew(e MadeAnew) {
 	if v == nil || !v.holder.Renews() {
 		return // its tenure had ended already
 	}
-	const why = "its spec was changed"
+	const why = "its spec changed"
 	if e.Err != nil {
 		c.end(v, why+", and "+e.Err.Error(), false)
 		return
@@ -230,7 +230,7 @@ func (c *Core) tendOrder(v *service) {
 		case v.askAgain != 0 && c.now >= v.askAgain:
 			c.prepare(v)
 		case v.drained != 0 && c.now.Sub(v.drained) > unstickWait:
-			c.abort(v, fmt.Errorf("the log says still that %s stays without the witness, and not enough members answer to end that", c.name(v)))
+			c.abort(v, fmt.Errorf("%s is pinned to this node because the witness was lost, and too few members are reachable to release it", c.name(v)))
 		}
 		return
 	}
@@ -244,7 +244,7 @@ func (c *Core) tendOrder(v *service) {
 	}
 	if s.Stopped {
 		if c.now >= v.rests {
-			c.moveAway(v, &Order{Service: v.no, What: "stop", By: s.StoppedBy, Reason: "stopped by order"})
+			c.moveAway(v, &Order{Service: v.no, What: "stop", By: s.StoppedBy, Reason: "stopped on request"})
 		}
 		return
 	}
@@ -270,7 +270,7 @@ func (c *Core) tendOrder(v *service) {
 		c.moveAway(v, &Order{Service: v.no, to: to.No, To: to.Name, What: what, By: "policy", Reason: why})
 	case c.now >= v.rests && c.giveWay(view, v):
 	case v.gaveUp != "" && c.now.Sub(v.gaveAt) > c.pause(v):
-		why := v.gaveUp + "; no other node can take it"
+		why := v.gaveUp + "; no other node can take over"
 		v.gaveUp, v.begun = "", c.now
 		v.again++
 		c.do(Restart{Service: v.no, Why: why})

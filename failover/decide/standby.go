@@ -62,7 +62,7 @@ func (c *Core) WhyNoTakeover(service string) string {
 	case replica.WhyNot != "":
 		return self.Name + ": " + replica.WhyNot
 	case replica.Age < 0:
-		return "the age of the replica on " + self.Name + " is unknown"
+		return "the replication lag of " + self.Name + " is unknown"
 	case replica.Age+ticket.WritesFor > spec.MaxLoss:
 		return fmt.Sprintf("the replica on %s is %v behind, so a takeover could lose more than max_loss (%v)", self.Name, replica.Age.Round(100*time.Millisecond), spec.MaxLoss)
 	}

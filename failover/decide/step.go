@@ -258,7 +258,7 @@ func (c *Core) onBeat(from cluster.MemberNo, b *Beat) {
 	for _, r := range b.Reports {
 		v := c.find(r.Service)
 		if v != nil && v.holder.Saw(r.Epoch) {
-			c.end(v, "another member knows of a newer epoch", true)
+			c.end(v, "another member reported a newer epoch", true)
 		}
 		if s := c.st.Service(r.Service); s != nil && s.Lock.Holder.Node == from && s.Lock.Epoch == r.Epoch && !r.Serving {
 			c.nextPlan = c.now // its tenure has ended
@@ -314,7 +314,7 @@ func (c *Core) promise(v *service, e cluster.Epoch) *Promise {
 	if v.holder.Epoch <= e && !others && (v.holder.Renews() || v.closing || v.holder.Phase == lease.Fenced) {
 		// The holder stops first; its Release, sent when all is shut, is its promise.
 		if v.holder.Renews() {
-			c.end(v, "another member asked for its epoch", false)
+			c.end(v, "another member started a takeover", false)
 		}
 		return nil
 	}
@@ -445,11 +445,11 @@ func (c *Core) kick() {
 		return
 	}
 	c.nextKick = c.now.Add(300 * time.Millisecond)
-	why := " is heard by nobody"
+	why := " is unreachable"
 	if c.deafSince != 0 {
-		why = " hears no majority of the members"
+		why = " cannot reach a majority of the members"
 	}
-	c.do(Kick{Why: c.st.MemberName(c.leader) + ", the leader," + why})
+	c.do(Kick{Why: "the leader " + c.st.MemberName(c.leader) + why})
 }
 
 // nextCandidate is how long the next candidate waits for the one before it: a candidate whose log is behind is refused by those whose log

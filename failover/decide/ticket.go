@@ -200,11 +200,11 @@ func (c *Core) keepToTicket(v *service) {
 	switch r := c.ticketOf(v); {
 	case r.Phase == ticket.None || !v.holder.Renews():
 	case !r.Holds() || v.sites.Rival > r.Term:
-		c.end(v, r.Other+" has taken the service over", false)
+		c.end(v, r.Other+" has taken over the service", false)
 	case c.now >= v.sites.Deadline(r):
-		c.end(v, "neither the arbiter nor "+r.Other+" has answered within site_timeout", false)
+		c.end(v, "neither the arbiter nor "+r.Other+" responded within site_timeout", false)
 	case v.holder.Epoch < ticket.InTerm(v.holder.Epoch, r.Term): // T3
-		c.end(v, "it needs an epoch above those of "+r.Other, false)
+		c.end(v, "it needs a higher epoch than any used at site "+r.Other, false)
 	}
 }
 
@@ -275,7 +275,7 @@ func (c *Core) vouch(v *service) {
 // failed, the log is asked to give the move up.
 func (c *Core) leaveSite(v *service, s *state.Service) {
 	if last := v.sites.proposed[ticket.TakeBack]; last.Rev == s.Lock.Ticket.Rev {
-		c.proposeTicket(v, last.Command, "it could not be stopped in good order")
+		c.proposeTicket(v, last.Command, "it could not be stopped gracefully")
 		return
 	}
 	c.moveAway(v, &Order{Service: v.no, What: siteMove, By: s.SiteMove.By, Reason: s.SiteMove.Reason})

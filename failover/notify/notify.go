@@ -92,11 +92,11 @@ func New(cfg Config) *Notifier {
 func Check(a cluster.AlertSpec) error {
 	switch {
 	case a.Kind == "exec" && (len(a.Argv) == 0 || a.Argv[0] == ""):
-		return fmt.Errorf("alert %q: exec is empty: give the program and its arguments as a list", a.Name)
+		return fmt.Errorf("alert %q: exec is empty; specify the program and its arguments as a list", a.Name)
 	case a.Kind != "exec" && a.Target == "":
-		return fmt.Errorf("alert %q: %s is empty: say whom to tell", a.Name, a.Kind)
+		return fmt.Errorf("alert %q: %s is empty; specify a destination", a.Name, a.Kind)
 	case !slices.Contains([]string{"exec", "mail", "webhook", "syslog"}, a.Kind):
-		return fmt.Errorf("alert %q: %s is not supported by this version: write exec = [argv] and let the program send it", a.Name, a.Kind)
+		return fmt.Errorf("alert %q: this version does not support %s; use exec = [argv] with a program that sends the notification", a.Name, a.Kind)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (n *Notifier) Raise(a Alarm) (fresh bool) {
 		n.countRest()
 	})
 	if !kept {
-		n.cfg.Log.Error("there are too many alarms to remember this one", "alarm", a.Code, "object", a.Object)
+		n.cfg.Log.Error("too many active alarms; dropping this one", "alarm", a.Code, "object", a.Object)
 	}
 	return fresh
 }
@@ -276,11 +276,11 @@ func (n *Notifier) ended(o outcome) {
 	log := n.cfg.Log.With("alert", id, "alarm", o.job.Alarm.Code, "object", o.job.Alarm.Object, "state", o.job.State)
 	switch {
 	case o.err == nil:
-		log.Info("alert told")
+		log.Info("alert sent")
 	case gaveUp:
-		log.Error("alert not told: given up until it is due again", "err", o.err)
+		log.Error("cannot send alert; giving up until the next reminder is due", "err", o.err)
 	default:
-		log.Warn("alert not told", "err", o.err, "again_in", retry)
+		log.Warn("cannot send alert; will retry", "err", o.err, "again_in", retry)
 	}
 	if news {
 		n.cfg.Broken(id, o.err)

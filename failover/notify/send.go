@@ -39,7 +39,7 @@ var hooks = &http.Client{CheckRedirect: func(next *http.Request, before []*http.
 		return http.ErrUseLastResponse
 	}
 	if len(before) >= 10 {
-		return errors.New("it sends elsewhere more than 10 times")
+		return errors.New("stopped after 10 redirects")
 	}
 	return nil
 }}
@@ -49,7 +49,7 @@ var hooks = &http.Client{CheckRedirect: func(next *http.Request, before []*http.
 func post(ctx context.Context, to string, m *Message) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(m.json()))
 	if err != nil {
-		return errors.New("the address of the webhook cannot be read: write it as https://host/path")
+		return errors.New("invalid webhook URL; use the form https://host/path")
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("User-Agent", "hanode-alert")
@@ -62,11 +62,11 @@ func post(ctx context.Context, to string, m *Message) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= 300 && resp.StatusCode < 400 {
-		return fmt.Errorf("%s answers %s and sends elsewhere, to %s: write the new address into the alert", req.URL.Host, resp.Status, place(resp))
+		return fmt.Errorf("%s returned %s with a redirect to %s; update the URL in the alert", req.URL.Host, resp.Status, place(resp))
 	}
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxText)) // it is only a remark
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
-		return fmt.Errorf("%s answers %s %s", req.URL.Host, resp.Status, plain(string(body)))
+		return fmt.Errorf("%s returned %s %s", req.URL.Host, resp.Status, plain(string(body)))
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func post(ctx context.Context, to string, m *Message) error {
 func place(resp *http.Response) string {
 	u, err := resp.Location()
 	if err != nil {
-		return "an unknown place"
+		return "an unknown location"
 	}
 	return u.Scheme + "://" + u.Host
 }
@@ -179,7 +179,7 @@ func send(ctx context.Context, server, to string, m *Message) error {
 	msg.Subject(fmt.Sprintf("[hanode %s] %s %s: %s", m.Cluster, strings.ToUpper(m.Severity), m.Code, m.Text))
 	msg.SetDate()
 	msg.SetMessageID()
-	msg.SetBodyString(mail.TypeTextPlain, fmt.Sprintf("%s\n\ndo:      %s\nobject:  %s\nsince:   %s\ntold by: %s (%s)\n", m.Text, m.Remedy, m.Object, m.Since, m.Node, m.State))
+	msg.SetBodyString(mail.TypeTextPlain, fmt.Sprintf("%s\n\ndo:          %s\nobject:      %s\nsince:       %s\nreported by: %s (%s)\n", m.Text, m.Remedy, m.Object, m.Since, m.Node, m.State))
 	addr, err := net.ResolveTCPAddr("tcp", server)
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func send(ctx context.Context, server, to string, m *Message) error {
 	}
 	// A server that has taken the message may close the connection as it likes.
 	if err := c.DialAndSendWithContext(ctx, msg); err != nil && !msg.IsDelivered() {
-		return fmt.Errorf("the mail server of this machine (%s) did not take it: %w", server, err)
+		return fmt.Errorf("the local mail server (%s) did not accept the message: %w", server, err)
 	}
 	return nil
 }

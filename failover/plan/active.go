@@ -51,7 +51,7 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 	switch {
 	case !slices.Contains(s.Spec.Nodes, self.Name):
 		if to := v.other(s.unstuck()); to != nil {
-			return to, "drain", self.Name + " is no longer one of its nodes"
+			return to, "drain", self.Name + " was removed from the service's node list"
 		}
 	case self.Drained:
 		if to := v.other(s.unstuck()); to != nil {
@@ -59,7 +59,7 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	case s.Avoids.Has(self.No):
 		if to := v.other(s.unstuck()); to != nil {
-			return to, "drain", s.Name + " is kept off " + self.Name + " by order"
+			return to, "drain", s.Name + " is set to avoid " + self.Name
 		}
 	case s.Spec.Failback == "automatic" && len(s.Spec.Nodes) > 0 && s.Spec.Nodes[0] != self.Name:
 		pref := v.byName(s.Spec.Nodes[0])
@@ -67,7 +67,7 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 			return nil, "", ""
 		}
 		if why, _ := v.rank(s, pref, pref.Name, 0); why == "" && s.Reports[pref.No].Ready && !s.Reports[pref.No].Unhealthy {
-			return pref, "failback", fmt.Sprintf("%s, the preferred node, has been well for %s", pref.Name, s.Spec.FailbackAfter)
+			return pref, "failback", fmt.Sprintf("the preferred node %s has been healthy for %s", pref.Name, s.Spec.FailbackAfter)
 		}
 	}
 	return nil, "", ""
@@ -118,37 +118,37 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	self := v.Member(v.Self)
 	switch {
 	case s.Stopped:
-		return no("the service is stopped", "start it: hanode service start "+s.Name)
+		return no("the service is stopped", "hanode service start "+s.Name)
 	case s.Lock.Held:
-		return no("the service is held: "+s.HeldWhy, "release it: hanode service clear "+s.Name)
+		return no("the service is held: "+s.HeldWhy, "hanode service clear "+s.Name)
 	case self != nil && to == self.Name:
-		return no(to+" is the active already", "nothing to do: hanode status")
+		return no(to+" is already the active node", "no action is needed; see hanode status")
 	}
 	s = s.unstuck()
 	if to == "" {
 		m := v.other(s)
 		if m == nil {
-			return notNow("no other node can take it now", "see which node is missing: hanode status")
+			return notNow("no other node can take over now", "run hanode status to see which node is unavailable")
 		}
 		return m, nil
 	}
 	m := v.byName(to)
 	if m == nil {
-		return no(fmt.Sprintf("there is no node %s", to), "choose one of the members: hanode member list")
+		return no(fmt.Sprintf("there is no node named %s", to), "choose a node from hanode member list")
 	}
 	why, _ := v.rank(s, m, to, 0)
 	if why != "" && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync {
-		return notNow(why, "wait until hanode status shows "+to+" in sync (hanode wait "+s.Name+" --for in-sync), or accept the loss: hanode force "+s.Name+" --to "+to+" --accept-loss")
+		return notNow(why, "wait until "+to+" is in sync (hanode wait "+s.Name+" --for in-sync), or accept data loss with hanode force "+s.Name+" --to "+to+" --accept-loss")
 	}
 	if why != "" {
-		return notNow(why, "wait until hanode status shows it ready, or choose another node")
+		return notNow(why, "wait until hanode status shows that the node is ready, or choose another node")
 	}
 	if _, said := s.Reports[m.No]; !said {
-		return notNow(to+" has not said yet that it can take it", "try again in a moment; if that lasts: hanode status, on "+to)
+		return notNow(to+" has not yet reported that it is ready to take over", "try again in a moment; if the problem persists, run hanode status on "+to)
 	}
 	if s.Reports[m.No].Unhealthy {
-		return notNow(to+" is not ready for it: something that it needs is missing there, or it has failed there of late",
-			"the cause stands on "+to+": hanode alarm list; then mend it there, or hanode service clear "+s.Name)
+		return notNow(to+" is not ready, because a prerequisite is missing there or the service failed there recently",
+			"run hanode alarm list to see the cause on "+to+", then fix it or run hanode service clear "+s.Name)
 	}
 	return m, nil
 }
@@ -226,19 +226,19 @@ func (v *View) Outlook(s *Service) Outlook {
 	}
 	switch {
 	case s.Lock.Held:
-		o.Fate, o.Text = FateHeld, "held: "+s.HeldWhy
+		o.Fate, o.Text = FateHeld, "held: failover limit reached"
 	case best != nil && len(s.Spec.Approvers) > 0 && !s.Paused && s.Spec.Failover != "manual":
-		o.Fate, o.Text = FateManual, best.Name+", after approval"
+		o.Fate, o.Text = FateManual, "failover to "+best.Name+" after approval"
 		o.Reasons = append(o.Reasons, "approval-needed")
 	case best != nil && (s.Paused || s.Spec.Failover == "manual"):
-		o.Fate, o.Text = FateManual, best.Name+", by your order"
+		o.Fate, o.Text = FateManual, "manual failover to "+best.Name
 		if !s.Paused {
 			o.Reasons = append(o.Reasons, "approval-needed")
 		}
 	case best != nil && len(o.Reasons) == 0 && v.Spent(s):
-		o.Fate, o.Spent, o.Text, o.Reasons = FateHeld, true, fmt.Sprintf("held: %d automatic failovers of late", s.Moves), []string{"held"}
+		o.Fate, o.Spent, o.Text, o.Reasons = FateHeld, true, fmt.Sprintf("held: %d recent failovers", s.Moves), []string{"held"}
 	case best != nil && len(o.Reasons) == 0:
-		o.Fate, o.Protected, o.Text = FateFailover, true, best.Name+" takes over by itself"
+		o.Fate, o.Protected, o.Text = FateFailover, true, "automatic failover to "+best.Name
 	default:
 		o.Fate, o.Text = FateDown, "DOWN until "+name+" returns"
 	}
@@ -279,11 +279,11 @@ func (v *View) asks(s *Service) string {
 	case s.Approved:
 		return ""
 	case s.Approver != "":
-		return "declined by " + s.Approver + ": it stays down until " + v.name(s.Lock.Holder.Node) + " returns, or hanode approve " + s.Name
+		return "the failover was declined by " + s.Approver + ". The service stays down until " + v.name(s.Lock.Holder.Node) + " returns or you run hanode approve " + s.Name
 	case len(s.Spec.Approvers) > 0:
-		return "waits for the word of " + strings.Join(s.Spec.Approvers, " or ") + ": hanode approve " + s.Name + ", or hanode decline " + s.Name
+		return "the failover needs approval from " + strings.Join(s.Spec.Approvers, " or ") + ". Run hanode approve " + s.Name + " or hanode decline " + s.Name
 	case s.Spec.Failover == "manual":
-		return "the spec says failover = manual: hanode failover " + s.Name
+		return "the service has failover = manual. To confirm the failover, run hanode failover " + s.Name
 	}
 	return ""
 }
@@ -298,7 +298,7 @@ func (v *View) Awaits(s *Service) string {
 	case s.Approver != "":
 		return "hanode approve " + s.Name
 	case len(s.Spec.Approvers) > 0:
-		return "hanode approve " + s.Name + ", or hanode decline " + s.Name
+		return "hanode approve " + s.Name + " or hanode decline " + s.Name
 	case s.Spec.Failover == "manual":
 		return "hanode failover " + s.Name
 	}

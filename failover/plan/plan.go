@@ -7,6 +7,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,6 +73,11 @@ type Service struct {
 // also false for a service that has run, after a move between sites or a recover has left it without a holder. The lock of one that was deleted and made again
 // still names the last node, because that node's lease has to be waited for.
 func (s *Service) hasRun() bool { return s.Lock.Holder.Inc != 0 }
+
+// Async reports whether a volume of the service acknowledges writes before a replica has them.
+func (s *Service) Async() bool {
+	return s.Spec != nil && slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
+}
 
 // View is one moment, as the member that decides sees it.
 type View struct {
@@ -140,36 +146,36 @@ func (v *View) Idle(s *Service) bool {
 func (v *View) Decide(s *Service) Verdict {
 	switch {
 	case s.Spec == nil || s.Spec.Run == "everywhere":
-		return Verdict{Sentence: "runs everywhere, without a lease"}
+		return Verdict{Sentence: "the service runs on all of its nodes and needs no lease"}
 	case s.Lock.Ticket.Bars():
 		return v.vacate(s)
 	case s.Stopped:
-		return Verdict{Sentence: "stopped by order"}
+		return Verdict{Sentence: "the service was stopped on request"}
 	}
 	h := s.Lock.Holder
 	holder := v.Member(h.Node)
 	if h.Node != 0 && !s.Released && holder != nil && holder.Inc == h.Inc && !v.Silent(h.Node) && !v.Idle(s) {
-		return Verdict{Sentence: v.name(h.Node) + " is active and is heard"}
+		return Verdict{Sentence: v.name(h.Node) + " is active and reachable"}
 	}
 	planned := s.Released && s.Kind != "" && s.Kind != "stop"
 	switch {
 	case s.Lock.Held:
-		return Verdict{Sentence: "held: " + s.HeldWhy}
+		return Verdict{Sentence: "held: " + s.HeldWhy + ". To reset the limit, run hanode service clear " + s.Name}
 	case s.Paused && s.hasRun() && !planned && !s.Approved:
-		return Verdict{Sentence: "automatic actions are paused"}
+		return Verdict{Sentence: "automatic failover is paused"}
 	case s.hasRun() && !planned && v.asks(s) != "" && !v.mayReturn(s):
 		return Verdict{Sentence: v.asks(s)}
 	}
 	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
 	to, whyNot := v.choose(s)
 	if automatic && to != nil && to.No != h.Node && v.Spent(s) {
-		return Verdict{Hold: true, Sentence: fmt.Sprintf("%d automatic failovers of late: held until hanode service clear %s", s.Moves, s.Name)}
+		return Verdict{Hold: true, Sentence: fmt.Sprintf("failover limit reached (recent automatic failovers: %d)", s.Moves)}
 	}
 	if s.hasRun() && !planned && v.asks(s) != "" {
 		to, whyNot, automatic = v.Member(h.Node), nil, false
 	}
 	if to == nil {
-		return Verdict{WhyNot: whyNot, Sentence: "nobody can take it: " + strings.Join(whyNot, "; ")}
+		return Verdict{WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
 	}
 	if why := s.lacksTicket(to); why != "" {
 		return Verdict{Sentence: why}
@@ -188,7 +194,7 @@ func (v *View) Decide(s *Service) Verdict {
 	}
 	if s.Approved && to.No != h.Node {
 		out.By = s.Approver
-		out.Sentence += "; " + s.Approver + " agreed to it"
+		out.Sentence += ". " + s.Approver + " approved the failover"
 	}
 	return out
 }
@@ -201,36 +207,39 @@ func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 	h := s.Lock.Holder
 	switch {
 	case h.Node == 0 && s.Lock.Epoch > 0 && s.Lock.Data: // after a move between sites, a recover or a restore
-		out.Kind, out.Sentence = "start", fmt.Sprintf("%s starts %s: no node held the service, and the replica on %[1]s is in sync", to.Name, s.Name)
+		out.Kind, out.Sentence = "start", fmt.Sprintf("%s started %s because no node was active and its replica is in sync", to.Name, s.Name)
 	case !s.hasRun():
-		out.Kind, out.Sentence = "start", fmt.Sprintf("%s starts %s: it is the first of its nodes that can", to.Name, s.Name)
+		out.Kind, out.Sentence = "start", fmt.Sprintf("%s started %s because it is the first available node in the service's node list", to.Name, s.Name)
 	case s.Released && s.Kind != "" && s.Kind != "stop" && to.No != h.Node && s.By != "" && s.By != "policy":
 		out.Kind = s.Kind
-		out.Sentence = fmt.Sprintf("%s took over from %s because %s ordered it", to.Name, v.name(h.Node), s.By)
+		out.Sentence = fmt.Sprintf("%s took over from %s at the request of %s", to.Name, v.name(h.Node), s.By)
 	case s.Released && s.Kind != "" && s.Kind != "stop" && to.No != h.Node:
 		// Nodes of older releases look for " gave it up: " to detect a service that fails on every node.
 		out.Kind, out.GaveUp = s.Kind, true
-		out.Sentence = fmt.Sprintf("%s took over because %s gave it up: %s", to.Name, v.name(h.Node), orElse(s.Why, s.Kind))
+		out.Sentence = fmt.Sprintf("%s took over the service after %s gave it up: %s", to.Name, v.name(h.Node), orElse(s.Why, s.Kind))
 	case s.Released && to.No != h.Node:
 		out.Kind = "failover"
-		out.Sentence = fmt.Sprintf("%s took over because %s, the active, had stopped serving: %s", to.Name, v.name(h.Node), orElse(s.Why, "its lease ran out"))
+		out.Sentence = fmt.Sprintf("%s took over because %s stopped serving: %s", to.Name, v.name(h.Node), orElse(s.Why, "its lease expired"))
 	case to.No == h.Node:
 		out.Kind, out.Automatic = "return", false
-		out.Sentence = fmt.Sprintf("%s is active again: it was the active before and can serve", to.Name)
+		out.Sentence = fmt.Sprintf("%s was the previous active node and has resumed the service", to.Name)
 		if s.Released && s.Kind == "restart" {
-			out.Sentence = fmt.Sprintf("%s was made anew on %s: %s", s.Name, to.Name, s.Why)
+			out.Sentence = fmt.Sprintf("%s was restarted on %s because %s", s.Name, to.Name, s.Why)
 		}
 	case holder != nil && holder.Inc != h.Inc:
 		out.Kind = "failover"
-		out.Sentence = fmt.Sprintf("%s took over because hanode on %s, the active, was started anew", to.Name, holder.Name)
+		out.Sentence = fmt.Sprintf("%s took over because the daemon on %s was restarted", to.Name, holder.Name)
 	case !v.Silent(h.Node):
 		out.Kind = "failover"
-		out.Sentence = fmt.Sprintf("%s took over because %s, the active, is heard and does not serve: its lease ended, or it never heard of it", to.Name, v.name(h.Node))
+		out.Sentence = fmt.Sprintf("%s took over because %s was reachable but not serving. Its lease had expired, or it never received the grant", to.Name, v.name(h.Node))
 	default:
 		out.Kind = "failover"
-		out.Sentence = fmt.Sprintf("%s took over because %s, the active, was heard by nobody for %s", to.Name, v.name(h.Node), ageText(holder))
-		if s.Lock.Data {
-			out.Sentence += fmt.Sprintf(", and %s held every acknowledged write", to.Name)
+		out.Sentence = fmt.Sprintf("%s took over because %s was unreachable %s", to.Name, v.name(h.Node), ageText(holder))
+		switch {
+		case s.Async():
+			out.Sentence += ". Replication is asynchronous, so the latest writes may be lost"
+		case s.Lock.Data:
+			out.Sentence += fmt.Sprintf(". The replica on %s was in sync", to.Name)
 		}
 	}
 }
@@ -244,12 +253,12 @@ func orElse(a, b string) string {
 
 func ageText(m *Member) string {
 	if m == nil || m.Age == Never {
-		return "as long as this member runs"
+		return "since the leader started"
 	}
 	if m.Age < time.Second {
-		return fmt.Sprintf("%d ms", m.Age.Milliseconds())
+		return fmt.Sprintf("for %d ms", m.Age.Milliseconds())
 	}
-	return fmt.Sprintf("%v s", m.Age.Round(100*time.Millisecond).Seconds())
+	return fmt.Sprintf("for %v s", m.Age.Round(100*time.Millisecond).Seconds())
 }
 
 // choose picks who is to take the service: the member that the Release names if it can; else the first that can, those
@@ -267,11 +276,11 @@ func (v *View) choose(s *Service) (*Member, []string) {
 		}
 		if rank > bestRank {
 			if best != nil {
-				whyNot = append(whyNot, best.Name+" could, but "+name+" is the better choice")
+				whyNot = append(whyNot, best.Name+" could take over, but "+name+" is preferred")
 			}
 			best, bestRank = m, rank
 		} else {
-			whyNot = append(whyNot, name+" could, but "+best.Name+" is the better choice")
+			whyNot = append(whyNot, name+" could take over, but "+best.Name+" is preferred")
 		}
 	}
 	return best, whyNot
@@ -291,15 +300,15 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	h := s.Lock.Holder
 	switch {
 	case m == nil:
-		return name + " has not joined", 0
+		return name + " has not joined the cluster", 0
 	case m.Own >= v.Timing.Kick:
-		return name + " is not heard", 0
+		return name + " is unreachable", 0
 	case m.Deaf:
-		return name + " is heard, but hears no majority of the members: look at the network and the firewall towards it", 0
+		return name + " cannot receive heartbeats from a majority of the members (check its network and firewall)", 0
 	case s.Lock.Sticky && m.No != h.Node:
-		return fmt.Sprintf("%s may not: the witness was lost and %s may be going on alone (hanode force %s)", name, v.name(h.Node), s.Name), 0
+		return fmt.Sprintf("%s cannot take over because the witness was lost and %s may still be serving alone (see hanode force %s)", name, v.name(h.Node), s.Name), 0
 	case s.Lock.Sticky && m.Inc == h.Inc && !s.Released:
-		return fmt.Sprintf("%s has not said yet that everything of its tenure is shut", name), 0
+		return fmt.Sprintf("%s has not yet confirmed that it stopped the service", name), 0
 	}
 	if why := s.lacksTicket(m); why != "" {
 		return why, 0
@@ -308,17 +317,17 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	switch r := s.Lock.MayHold(v.Group, to); {
 	case r == lock.Rebooted && s.PowerLost && s.Lock.Highest(v.Group, to, s.Durable):
 	case r == lock.Rebooted && s.PowerLost:
-		return fmt.Sprintf("%s: all copies of the data lost their power, and %d of %d have said what they found; the one with most goes on", name, len(s.Durable), s.Lock.InSync.Len()), 0
+		return fmt.Sprintf("%s must wait because all replicas lost power (%d of %d have reported so far, and the one with the most data will be promoted)", name, len(s.Durable), s.Lock.InSync.Len()), 0
 	case r == lock.NotInSync:
 		return v.behind(s, m), 0
 	case r != lock.Accepted:
-		return name + ": " + r.String(), 0
+		return name + " cannot take over (" + r.String() + ")", 0
 	}
 	if why := v.together(s, m); why != "" {
 		return why, 0
 	}
 	if wait := v.coldWait(s); m.No != h.Node && wait > 0 {
-		return fmt.Sprintf("%s waits up to %s for %s, the previous active", name, wait.Round(time.Second), v.name(h.Node)), 0
+		return fmt.Sprintf("%s is waiting up to %s for %s, the previous active node", name, wait.Round(time.Second), v.name(h.Node)), 0
 	}
 	rep, known := s.Reports[m.No]
 	rank := 100 - place
@@ -328,7 +337,7 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	case m.Drained:
 		return name + " is drained", 0
 	case s.Avoids.Has(m.No):
-		return fmt.Sprintf("%s is kept off %s by order (hanode service avoid %s --clear)", s.Name, name, s.Name), 0
+		return fmt.Sprintf("%s is set to avoid %s (to undo, run hanode service avoid %s --clear)", s.Name, name, s.Name), 0
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can
 	case !s.hasRun():
@@ -353,9 +362,9 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 // behind says how far a copy of the data is from being able to take over.
 func (v *View) behind(s *Service, m *Member) string {
 	if lag := s.Lag[m.No]; lag > 0 {
-		return fmt.Sprintf("%s is not in sync: its copy of the data is %s behind", m.Name, bytesText(lag))
+		return fmt.Sprintf("%s is not in sync (its replica is %s behind)", m.Name, bytesText(lag))
 	}
-	return m.Name + " is not in sync: its copy of the data may lack acknowledged writes"
+	return m.Name + " is not in sync (its replica may be missing acknowledged writes)"
 }
 
 func bytesText(n int64) string {

@@ -38,19 +38,19 @@ func (v *View) together(s *Service, m *Member) string {
 		n := v.neighbour(name)
 		switch {
 		case n == nil:
-			return fmt.Sprintf("%s: %s requires %s, which is not in the spec", m.Name, s.Name, name)
+			return fmt.Sprintf("%s cannot run %s because the required service %s is not in the spec", m.Name, s.Name, name)
 		case n.Spec.Run == "everywhere":
 			if r, ok := n.Reports[m.No]; !ok || !r.Ready || r.Unhealthy {
-				return fmt.Sprintf("%s: %s, which %s requires, is not well there", m.Name, name, s.Name)
+				return fmt.Sprintf("%s cannot run %[3]s because the required service %[2]s is not healthy there", m.Name, name, s.Name)
 			}
 		case n.Active != m.No:
-			return fmt.Sprintf("%s: %s, which %s requires, is not active there", m.Name, name, s.Name)
+			return fmt.Sprintf("%s cannot run %[3]s because the required service %[2]s is not active there", m.Name, name, s.Name)
 		}
 	}
 	for i := range v.Others {
 		n := &v.Others[i]
 		if n.Name != s.Name && n.on(m) && apart(s.Spec, n.Spec) && n.Spec.Priority >= s.Spec.Priority {
-			return fmt.Sprintf("%s: %s is active there, and %s must be apart from it", m.Name, n.Name, s.Name)
+			return fmt.Sprintf("%s is running %s, which must not share a node with %s", m.Name, n.Name, s.Name)
 		}
 	}
 	return v.full(s, m)
@@ -85,9 +85,9 @@ func (v *View) full(s *Service, m *Member) string {
 		return ""
 	}
 	if len(by) == 0 {
-		return fmt.Sprintf("%s has a capacity of %d and %s is a load of %d", m.Name, capacity, s.Name, s.Spec.Load)
+		return fmt.Sprintf("%s has a capacity of %d, but %s has a load of %d", m.Name, capacity, s.Name, s.Spec.Load)
 	}
-	return fmt.Sprintf("%s is full: of a capacity of %d it carries %s, and %s is a load of %d", m.Name, capacity, strings.Join(by, ", "), s.Name, s.Spec.Load)
+	return fmt.Sprintf("%s has no spare capacity (capacity %d, already running %s, and %s has a load of %d)", m.Name, capacity, strings.Join(by, ", "), s.Name, s.Spec.Load)
 }
 
 // GiveWay says why the active has to let the service go although it is well: because of services of higher priority, or because what it requires is
@@ -111,16 +111,16 @@ func (v *View) clash(s *Service, m *Member) string {
 		case n == nil || n.Stopped:
 		case n.Spec.Run == "everywhere":
 			if r, ok := n.Reports[m.No]; ok && r.Unhealthy {
-				return fmt.Sprintf("%s, which %s requires, is not well on %s", name, s.Name, m.Name)
+				return fmt.Sprintf("%[2]s requires %[1]s, which is not healthy on %[3]s", name, s.Name, m.Name)
 			}
 		case n.Active != 0 && n.Active != m.No:
-			return fmt.Sprintf("%s, which %s requires, is active on %s", name, s.Name, v.name(n.Active))
+			return fmt.Sprintf("%[2]s requires %[1]s, which is active on %[3]s", name, s.Name, v.name(n.Active))
 		}
 	}
 	for i := range v.Others {
 		n := &v.Others[i]
 		if n.Name != s.Name && n.on(m) && apart(s.Spec, n.Spec) && (n.Spec.Priority > s.Spec.Priority || n.Spec.Priority == s.Spec.Priority && n.Name < s.Name) {
-			return fmt.Sprintf("%s is active on %s, and %s must be apart from it", n.Name, m.Name, s.Name)
+			return fmt.Sprintf("%s is active on %s and must not share a node with %s", n.Name, m.Name, s.Name)
 		}
 	}
 	if s.Spec.Load == 0 {

@@ -294,16 +294,16 @@ type Alarm struct {
 }
 
 // What happens if the active dies: the values of if_active_fails.
-func TakesOver(node string) string { return node + " takes over by itself" }
+func TakesOver(node string) string { return "automatic failover to " + node }
 
 func DownUntil(node string) string { return "DOWN until " + node + " returns" }
 
 // OthersGoOn is the value of a service that runs everywhere.
-const OthersGoOn = "the others go on"
+const OthersGoOn = "other nodes keep serving"
 
 // HeldAfter is the value of a service that moved too often.
 func HeldAfter(failovers int, within time.Duration) string {
-	return fmt.Sprintf("held: %d in %s", failovers, shortDuration(within))
+	return fmt.Sprintf("held: %s in %s", Counted(int64(failovers), "failover"), shortDuration(within))
 }
 
 func shortDuration(d time.Duration) string {

@@ -45,7 +45,7 @@ func alarmsOnStatus(w io.Writer, alarms []api.Alarm, o Options) bool {
 		alarm(w, a, o)
 	}
 	if acked > 0 {
-		fmt.Fprintf(w, "\n%s acknowledged: hanode alarm list\n", count(int64(acked), "alarm"))
+		fmt.Fprintf(w, "\n%s acknowledged (see hanode alarm list)\n", count(int64(acked), "alarm"))
 	}
 	return open
 }
@@ -78,7 +78,7 @@ func Alarms(w io.Writer, alarms []api.Alarm, o Options) {
 			line += ", decision " + a.Decision
 		}
 		if a.Member != "" {
-			line += ", told by " + clean(a.Member)
+			line += ", reported by " + clean(a.Member)
 		}
 		if a.AckedBy != "" {
 			line += ", acknowledged by " + clean(a.AckedBy)

@@ -12,7 +12,7 @@ import (
 // Arbiter draws what each site says of its arbiter.
 func Arbiter(w io.Writer, s *api.ArbiterStatus, o Options) {
 	for _, v := range s.Sites {
-		wrap(w, o, fmt.Sprintf("%-8s  ", clean(v.Site)), cmp.Or(v.Problem, fmt.Sprintf("the arbiter %s at %s answers", v.Name, v.Address)))
+		wrap(w, o, fmt.Sprintf("%-8s  ", clean(v.Site)), cmp.Or(v.Problem, fmt.Sprintf("the arbiter %s at %s is reachable", v.Name, v.Address)))
 	}
 }
 
@@ -29,7 +29,7 @@ func witnessArbiters(w io.Writer, list []api.WitnessArbiter, o Options) {
 		rows = append(rows, []cell{c(clean(a.Name)), c(clean(a.State)), c(orDash(clean(strings.Join(a.Sites, ", ")))), c(asked)})
 	}
 	fmt.Fprintln(w)
-	table(w, o, []column{{"ARBITER", 10}, {"STATE", 7}, {"SITES", 14}, {"ASKED", 0}}, rows)
+	table(w, o, []column{{"ARBITER", 10}, {"STATE", 7}, {"SITES", 14}, {"LAST REQUEST", 0}}, rows)
 	for _, a := range list {
 		if a.Note != "" {
 			wrap(w, o, "  "+clean(a.Name)+"  ", a.Note)

@@ -16,12 +16,12 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 		return
 	}
 	if a.Action != api.VolumeDiff {
-		cols := []column{{"NODE", 6}, {"SET", 24}, {"MADE", 8}, {"OPERATIONS", 10}, {"LOST", 4}, {"FILES", 5}, {"KEPT", 0}}
+		cols := []column{{"NODE", 6}, {"SET", 24}, {"CREATED", 8}, {"OPERATIONS", 10}, {"LOST", 4}, {"FILES", 5}, {"SAVED", 0}}
 		var rows [][]cell
 		for _, s := range a.Sets {
 			kept := size(s.KeptBytes)
 			if s.Omitted > 0 {
-				kept += fmt.Sprintf(", without %s", count(int64(s.Omitted), "file"))
+				kept += fmt.Sprintf(", %s omitted", count(int64(s.Omitted), "file"))
 			}
 			lost := "unknown"
 			if s.LostOperations != nil {
@@ -35,7 +35,7 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 	}
 	for _, s := range a.Sets {
 		fmt.Fprintf(w, "%s on %s  %s  %s\n", clean(s.Set), clean(s.Node), o.clock(s.Made.Time, toSecond), count(s.Operations, "operation"))
-		cols := []column{{"FILE", 24}, {"KIND", 6}, {"MODE", 4}, {"SIZE", 8}, {"IN THE VOLUME NOW", 0}}
+		cols := []column{{"FILE", 24}, {"KIND", 6}, {"MODE", 4}, {"SIZE", 8}, {"CURRENT VERSION", 0}}
 		var rows [][]cell
 		for _, f := range s.Files {
 			name := f.ID
@@ -53,7 +53,7 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 func lostOperations(w io.Writer, sets []api.AsideSet, o Options) {
 	for _, s := range sets {
 		if n := s.LostOperations; n != nil && *n > 0 {
-			wrap(w, o, "warning: ", fmt.Sprintf("Set %s is missing %s that the journal no longer had. Files that only those changed were not saved.",
+			wrap(w, o, "warning: ", fmt.Sprintf("Set %s is missing %s that the journal no longer contained. Files changed only by those operations were not saved.",
 				clean(s.Set), count(int64(*n), "earlier operation")))
 		}
 	}

@@ -25,19 +25,19 @@ func Certs(w io.Writer, s *api.CertStatus, o Options) {
 		}
 		rows = append(rows, []cell{c(clean(m.Member)), c(m.Role), state, c(until), c(renews), c(m.Serial[:min(len(m.Serial), 12)])})
 	}
-	table(w, o, []column{{"MEMBER", 6}, {"ROLE", 7}, {"STATE", 7}, {"UNTIL", 10}, {"RENEWS ON", 10}, {"SERIAL", 0}}, rows)
-	fmt.Fprintf(w, "\nauthority until %s, fingerprint %.16s\n", o.in(s.AuthorityTo.Time).Format(time.DateOnly), s.Fingerprint)
+	table(w, o, []column{{"MEMBER", 6}, {"ROLE", 7}, {"STATE", 7}, {"EXPIRES", 10}, {"RENEWS ON", 10}, {"SERIAL", 0}}, rows)
+	fmt.Fprintf(w, "\nCA certificate expires %s, fingerprint %.16s\n", o.in(s.AuthorityTo.Time).Format(time.DateOnly), s.Fingerprint)
 }
 
 // Operators draws who may operate from elsewhere.
 func Operators(w io.Writer, l []api.RemoteOperator, o Options) {
 	if len(l) == 0 {
-		fmt.Fprintln(w, "nobody may operate from another machine")
+		fmt.Fprintln(w, "no remote operators")
 		return
 	}
 	var rows [][]cell
 	for _, r := range l {
 		rows = append(rows, []cell{c(clean(r.Name)), c(clean(r.Role)), c(o.in(r.Until.Time).Format(time.DateOnly)), c(clean(r.By))})
 	}
-	table(w, o, []column{{"NAME", 8}, {"ROLE", 7}, {"UNTIL", 10}, {"LET IN BY", 0}}, rows)
+	table(w, o, []column{{"NAME", 8}, {"ROLE", 7}, {"EXPIRES", 10}, {"ADDED BY", 0}}, rows)
 }

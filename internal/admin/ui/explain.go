@@ -28,7 +28,7 @@ func Explain(w io.Writer, x *api.Explanation, o Options) {
 		}
 	}
 	if x.Decision == nil || len(x.Known.Rows) > 0 {
-		known(w, "What is known now", x.Known, o)
+		known(w, "Current state", x.Known, o)
 	}
 	for _, q := range x.WhyNot {
 		wrapTitle(w, o, clean(q.Question)+"  "+clean(q.Answer))
@@ -58,19 +58,19 @@ func decision(w io.Writer, x *api.Explanation, o Options) {
 		wrapAt(w, o, 76, d.Sentence)
 	}
 	if d.Failed != "" {
-		wrap(w, o, "It did not succeed: ", d.Failed)
+		wrap(w, o, "Result: ", d.Failed)
 	}
 	if d.Reason != "" && !strings.Contains(d.Sentence, d.Reason) {
 		wrap(w, o, "Reason given: ", d.Reason)
 	}
 	timeLine(w, d, o)
-	known(w, "What was known", d.Known, o)
+	known(w, "State at the time", d.Known, o)
 	lost := ""
 	if d.Lost != "" {
-		lost = "Lost: " + clean(d.Lost) + "."
+		lost = "Data lost: " + clean(d.Lost) + "."
 	}
 	if d.SetAside != "" {
-		lost = strings.TrimLeft(lost+"  Set aside "+clean(d.SetAside)+".", " ")
+		lost = strings.TrimLeft(lost+"  Divergent writes saved "+clean(d.SetAside)+".", " ")
 	}
 	if lost != "" {
 		if len(d.Known.Rows) == 0 {
@@ -103,7 +103,13 @@ func decisionTitle(d *api.Decision) string {
 	if d.EpochTo > d.EpochFrom {
 		t += fmt.Sprintf(", epoch %d to %d", d.EpochFrom, d.EpochTo)
 	}
-	return t + ", ordered by: " + orDash(d.OrderedBy)
+	switch d.OrderedBy {
+	case "":
+		return t
+	case "policy":
+		return t + ", automatic"
+	}
+	return t + ", requested by " + clean(d.OrderedBy)
 }
 
 // wrapTitle writes a line as it is when it fits (with its double spaces), else wrapped.
@@ -125,13 +131,13 @@ func timeLine(w io.Writer, d *api.Decision, o Options) {
 		return
 	}
 	title := timeLineTitle(d)
-	wide, who := 38, 5
+	wide, who := 38, 6
 	for _, m := range d.TimeLine {
 		wide = max(wide, runes(clean(m.What)))
 		who = max(who, runes(strings.Join(m.Who, ", ")))
 	}
 	wide = min(wide, 46)
-	fmt.Fprintf(w, "\n%-*s  who\n", 9+wide, title)
+	fmt.Fprintf(w, "\n%-*s  member\n", 9+wide, title)
 	for _, m := range d.TimeLine {
 		offset := fmt.Sprintf("%6d", m.OffsetMs.D().Milliseconds())
 		line := fmt.Sprintf("%s   %-*s  %-*s", offset, wide, short(m.What, wide), who, clean(strings.Join(m.Who, ", ")))
@@ -150,9 +156,9 @@ func timeLine(w io.Writer, d *api.Decision, o Options) {
 
 func timeLineTitle(d *api.Decision) string {
 	if d.Zero == "" {
-		return "Time line (ms)"
+		return "Timeline (ms)"
 	}
-	return "Time line (ms " + clean(d.Zero) + ")"
+	return "Timeline (ms " + clean(d.Zero) + ")"
 }
 
 func known(w io.Writer, title string, k api.Known, o Options) {

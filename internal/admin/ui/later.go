@@ -13,16 +13,16 @@ func later(w io.Writer, v *api.Service, o Options) {
 		if !a.Until.IsZero() {
 			text += " until " + o.clock(a.Until.Time, toSecond)
 		}
-		wrap(w, o, label("avoids"), text+", by "+orDash(a.By)+"; hanode service avoid "+v.Name+" --clear ends it")
+		wrap(w, o, label("avoids"), text+", set by "+orDash(a.By)+". To undo, run hanode service avoid "+v.Name+" --clear")
 	}
 	if a := v.SwitchoverAt; a != nil {
-		text := "at " + o.clock(a.At.Time, toSecond) + " to " + a.To + ", by " + orDash(a.By)
+		text := "switchover to " + a.To + " at " + o.clock(a.At.Time, toSecond) + ", scheduled by " + orDash(a.By)
 		if a.Reason != "" {
-			text += ": " + a.Reason
+			text += " (" + a.Reason + ")"
 		}
 		if a.Missed != "" {
-			text = "missed, " + text + ". " + a.Missed
+			text = "missed " + text + ": " + a.Missed
 		}
-		wrap(w, o, label("moves"), text+"; hanode switchover "+v.Name+" --cancel ends it")
+		wrap(w, o, label("planned"), text+". To cancel, run hanode switchover "+v.Name+" --cancel")
 	}
 }

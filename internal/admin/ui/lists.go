@@ -10,7 +10,7 @@ import (
 
 // SpecLog draws the versions of the spec, the newest first.
 func SpecLog(w io.Writer, log []api.SpecChange, o Options) {
-	cols := []column{{"VERSION", 7}, {"AT", 8}, {"BY", 8}, {"CHANGE", 0}}
+	cols := []column{{"VERSION", 7}, {"TIME", 8}, {"BY", 8}, {"CHANGE", 0}}
 	var rows [][]cell
 	for i := len(log) - 1; i >= 0; i-- {
 		l := log[i]
@@ -30,16 +30,16 @@ func SpecLog(w io.Writer, log []api.SpecChange, o Options) {
 // Leader draws who leads.
 func Leader(w io.Writer, l *api.Leadership, o Options) {
 	if l.Leader == "" {
-		fmt.Fprintln(w, "nobody leads now")
+		fmt.Fprintln(w, "there is currently no leader")
 		next(w, o, []string{"hanode status"})
 		return
 	}
-	line := l.Leader + " leads"
+	line := l.Leader + " is the leader"
 	if !l.Since.IsZero() {
-		line += " since " + o.clock(l.Since.Time, toSecond)
+		line += " (since " + o.clock(l.Since.Time, toSecond) + ")"
 	}
 	if l.Preferred != "" && l.Preferred != l.Leader {
-		line += "; preferred is " + l.Preferred
+		line += "; the preferred leader is " + l.Preferred
 	}
 	wrap(w, o, "", line)
 	if l.Why != "" {
@@ -75,7 +75,7 @@ func Witness(w io.Writer, s *api.WitnessStatus, o Options) {
 	}
 	fmt.Fprintf(w, "witness  %s  %s  %s    %s\n", state, orDash(s.Listen), orDash(s.Version), o.clock(s.At.Time, toSecond))
 	if len(s.Clusters)+len(s.Arbiters) == 0 {
-		fmt.Fprintln(w, "it serves no cluster yet")
+		fmt.Fprintln(w, "this witness has not joined any cluster yet")
 	} else if len(s.Clusters) > 0 {
 		fmt.Fprintln(w)
 		WitnessClusters(w, s.Clusters, o)
@@ -94,7 +94,7 @@ func Witness(w io.Writer, s *api.WitnessStatus, o Options) {
 
 // WitnessClusters draws the clusters of a witness.
 func WitnessClusters(w io.Writer, l []api.WitnessCluster, o Options) {
-	cols := []column{{"CLUSTER", 10}, {"ID", 8}, {"AS", 6}, {"STATE", 7}, {"VOTE", 4}, {"QUORUM", 10}, {"LEADER", 0}}
+	cols := []column{{"CLUSTER", 10}, {"ID", 8}, {"MEMBER", 6}, {"STATE", 7}, {"VOTE", 4}, {"QUORUM", 10}, {"LEADER", 0}}
 	var rows [][]cell
 	for _, cl := range l {
 		vote := "no"
@@ -105,7 +105,7 @@ func WitnessClusters(w io.Writer, l []api.WitnessCluster, o Options) {
 		if !cl.Quorum {
 			quorum = cell{"none " + quorum.text, red}
 		}
-		rows = append(rows, []cell{c(clean(cl.Name)), c(clean(cl.ID[:min(8, len(cl.ID))])), c(orDash(cl.Member)), c(orDash(cl.State)), c(vote), quorum, c(orDash(cl.Leader))})
+		rows = append(rows, []cell{c(clean(cl.Name)), c(clean(cl.ID[:min(8, len(cl.ID))])), c(orDash(cl.Member)), c(MemberState(cl.State)), c(vote), quorum, c(orDash(cl.Leader))})
 	}
 	table(w, o, cols, rows)
 }

@@ -66,5 +66,5 @@ func counted(w io.Writer, o Options, rest []api.Service, sick int) {
 		which = "other services are"
 	}
 	wrap(w, o, "", fmt.Sprintf("%d %s active and protected: %s", len(rest), which, strings.Join(nodes, ", ")))
-	fmt.Fprintln(w, "hanode explain NAME tells of one, hanode status --json of all")
+	fmt.Fprintln(w, "Use hanode status NAME for one service, or hanode status --json for all.")
 }

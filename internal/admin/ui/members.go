@@ -21,7 +21,7 @@ func Members(w io.Writer, members []api.Member, self string, o Options) {
 			vote = "yes"
 		}
 		if m.Leader {
-			vote += ", leads"
+			vote += ", leader"
 		}
 		for i, l := range m.Links {
 			row := []cell{c(""), c(""), c(""), c(linkText(l))}
@@ -37,10 +37,10 @@ func Members(w io.Writer, members []api.Member, self string, o Options) {
 	table(w, o, cols, rows)
 	for _, m := range members {
 		if m.ReachedAt != "" {
-			wrap(w, o, "  "+clean(m.Name)+"  ", "is behind NAT, and is reached at "+clean(m.ReachedAt))
+			wrap(w, o, "  "+clean(m.Name)+"  ", "is behind NAT and reachable at "+clean(m.ReachedAt))
 		}
 		if m.Operator != nil {
-			wrap(w, o, "  "+clean(m.Name)+"  ", m.Operator.State+" "+operatorText(m.Operator, o.Now, o)+"; hanode member undrain "+m.Name+" ends it")
+			wrap(w, o, "  "+clean(m.Name)+"  ", m.Operator.State+" "+operatorText(m.Operator, o.Now, o)+". To undo, run hanode member undrain "+m.Name)
 		}
 	}
 	fmt.Fprintln(w)
@@ -78,7 +78,7 @@ func nextForMembers(members []api.Member) []string {
 	return []string{"hanode status"}
 }
 
-var memberColumns = []column{{"MEMBER", 6}, {"ROLE", 7}, {"SITE", 5}, {"STATE", 5}, {"HEARD", 5}, {"LINKS", 23}, {"CLOCK", 5}, {"VERSION", 0}}
+var memberColumns = []column{{"MEMBER", 6}, {"ROLE", 7}, {"SITE", 5}, {"STATE", 5}, {"LAST SEEN", 9}, {"LINKS", 16}, {"CLOCK", 5}, {"VERSION", 0}}
 
 func memberTable(w io.Writer, members []api.Member, self string, stale bool, o Options) {
 	var rows [][]cell
@@ -106,11 +106,19 @@ func memberRow(m *api.Member, self string, stale bool) []cell {
 	default:
 		st = red
 	}
-	state := cell{m.State, st}
+	state := cell{MemberState(m.State), st}
 	if stale {
-		state = c("was " + m.State)
+		state = c("was " + MemberState(m.State))
 	}
 	return []cell{c(clean(m.Name)), c(m.Role), c(orDash(m.Site)), state, c(heard), c(links(m)), clock(m, self), c(orDash(m.Version))}
+}
+
+// MemberState is the state of a member as screens show it. JSON keeps the released value "silent".
+func MemberState(state string) string {
+	if state == api.MemberSilent {
+		return "unreachable"
+	}
+	return orDash(state)
 }
 
 // links counts a member's links and shows the quickest that is up.

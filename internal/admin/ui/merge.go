@@ -13,13 +13,13 @@ import (
 func merged(w io.Writer, m *api.Merged, o Options) {
 	version := func(v api.FileVersion) string {
 		if v.Gone {
-			return "not there"
+			return "does not exist"
 		}
 		return size(v.SizeBytes) + ", changed " + o.clock(v.Changed.Time, toSecond)
 	}
 	const row = "%-7s  %-8s  %s\n"
 	if len(m.Changes) > 0 {
-		fmt.Fprintf(w, row, "VERDICT", "THEY", "FILE")
+		fmt.Fprintf(w, row, "VERDICT", "CHANGE", "FILE")
 	}
 	for _, c := range m.Changes {
 		fmt.Fprintf(w, row, clean(c.Verdict), clean(c.Did), clean(strings.Join(c.Paths, ", ")))
@@ -33,7 +33,7 @@ func merged(w io.Writer, m *api.Merged, o Options) {
 		fmt.Fprintf(w, "and %d more (--all lists them)\n", m.More)
 	}
 	for _, path := range m.Beside {
-		fmt.Fprintf(w, "their version is %s\n", clean(path))
+		fmt.Fprintf(w, "their version was saved as %s\n", clean(path))
 	}
 	for _, text := range m.Warnings {
 		wrap(w, o, "warning: ", text)

@@ -24,12 +24,12 @@ func virtualMACs(w io.Writer, v *api.Service, o Options) {
 func missingAddresses(w io.Writer, s *api.Status, o Options) bool {
 	missing := s.Cluster.MissingAddresses
 	if len(missing) > 0 {
-		wrap(w, o, "", clean(s.Node+" listens on "+strings.Join(missing, ", ")+", which is on none of its interfaces. It cannot reach the other members, and does not know their state."))
+		wrap(w, o, "", clean(s.Node+" listens on "+strings.Join(missing, ", ")+", which is not configured on any of its interfaces. It cannot reach the other members and does not know their state."))
 	}
 	return len(missing) > 0
 }
 
 // notAdmitted says that the node refuses commands although it sees a quorum, and why.
 func notAdmitted(s *api.Status) string {
-	return clean(s.Node + " is not admitted to the cluster, and refuses commands. " + s.Cluster.NotAdmitted)
+	return clean(s.Node + " has not been admitted to the cluster and refuses commands. " + s.Cluster.NotAdmitted)
 }

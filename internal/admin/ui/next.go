@@ -22,7 +22,7 @@ func NextFor(s *api.Status) []string {
 	case len(s.Cluster.MissingAddresses) > 0:
 		return []string{"ip address", "hanode member readdress --help     if the cluster has moved to new addresses"}
 	case !s.Cluster.Quorum:
-		return []string{"systemctl status hanode     on the members that are awaited"}
+		return []string{"systemctl status hanode     on the unreachable members"}
 	}
 	if len(s.Members) < 3 && s.Source == api.SourceLive {
 		if cmds := nextForMembers(s.Members); cmds[0] != "hanode status" {
@@ -35,7 +35,7 @@ func NextFor(s *api.Status) []string {
 		}
 	}
 	if len(s.Services) == 0 {
-		return []string{"hanode apply FILE     with the first service"}
+		return []string{"hanode apply FILE     to add the first service"}
 	}
 	return []string{"hanode events -f"}
 }

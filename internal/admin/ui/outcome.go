@@ -18,7 +18,7 @@ func Outcome(w io.Writer, out *api.Outcome, o Options) {
 		text += " (" + out.Decision + ")"
 	}
 	if out.To != "" && out.OutageMs > 0 { // what was measured is at least 1 ms
-		what := "VIP answered"
+		what := "VIP reachable"
 		if out.NoVIP {
 			what = "took over"
 		}

@@ -72,15 +72,15 @@ func RiskText(r api.Risk) string {
 		}
 		return "nothing (0 bytes)."
 	}
-	t := fmt.Sprintf("%s in %s that were acknowledged", size(r.Bytes), count(r.Operations, "operation"))
+	t := fmt.Sprintf("%s in %s", size(r.Bytes), count(r.Operations, "acknowledged operation"))
 	switch {
 	case r.Unknown && r.Bytes == 0 && r.Operations == 0:
-		t = "acknowledged writes, how many is not known here"
+		t = "an unknown number of acknowledged writes"
 	case r.Unknown:
-		t += ", and more that is not known here"
+		t += ", and possibly more"
 	}
 	if r.AgeMs > 0 {
-		t += "; the copy is " + span(r.AgeMs.D()) + " old"
+		t += "; the replica is " + span(r.AgeMs.D()) + " behind"
 	}
 	if r.Text != "" {
 		t += "; " + clean(r.Text)
@@ -128,18 +128,18 @@ func changes(w io.Writer, p *api.Plan, o Options) {
 	}
 	table(w, o, cols, rows)
 	if len(p.Unchanged) > 0 {
-		wrap(w, o, "Not touched: ", strings.Join(p.Unchanged, ", "))
+		wrap(w, o, "Unchanged: ", strings.Join(p.Unchanged, ", "))
 	}
 }
 
 func effect(class string) string {
 	switch class {
 	case api.ClassLive:
-		return "at once"
+		return "immediately"
 	case api.ClassNextGrant:
-		return "with the next move"
+		return "at the next move"
 	case api.ClassNeedsStop:
-		return "needs a stop"
+		return "requires a restart"
 	}
 	return orDash(class)
 }

@@ -10,15 +10,15 @@ import (
 func regions(w io.Writer, v *api.Service, o Options) {
 	for _, r := range v.Regions {
 		if r.LateMs > 0 {
-			wrap(w, o, label("region"), r.Name+"  is timed, and its application has made no checkpoint for "+span(r.LateMs.D())+": what it wrote since would be lost")
+			wrap(w, o, label("region"), r.Name+"  no timed checkpoint for "+span(r.LateMs.D())+", so a failover would lose the changes since then")
 		}
 		if r.State == "all" {
 			continue
 		}
-		text := map[string]string{"behind": "the standby does not hold its last checkpoints yet", "resync": "the standby is being brought up to date", "away": "the standby is away",
-			"no-standby": "no other node holds it"}[r.State]
+		text := map[string]string{"behind": "the standby does not have the latest checkpoints yet", "resync": "the standby is catching up", "away": "the standby is disconnected",
+			"no-standby": "no other node has a replica"}[r.State]
 		if text == "" {
-			text = "what the standby holds is not known"
+			text = "the state of the standby's replica is unknown"
 		}
 		if r.AgeMs >= 0 {
 			text += "; last checkpoint " + span(r.AgeMs.D()) + " ago"

@@ -179,7 +179,7 @@ func EventWords(e *api.Event) (object, text string) {
 	return eventObject(e), clean(eventText(&one))
 }
 
-// DecisionTitle names a decision: "failover of echo, a to b, epoch 7 to 8, ordered by: policy".
+// DecisionTitle names a decision: "failover of echo, a to b, epoch 7 to 8, automatic".
 func DecisionTitle(d *api.Decision) string { return decisionTitle(d) }
 
 // TimeLineTitle says what a time line counts.

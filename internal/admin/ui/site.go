@@ -12,10 +12,10 @@ import (
 // Sites draws the other sites and the copies between them.
 func Sites(w io.Writer, s *api.SiteStatus, o Options) {
 	if len(s.Links)+len(s.Services) == 0 {
-		fmt.Fprintf(w, "this site is called %s, and is linked with no other\n", clean(s.Site))
+		fmt.Fprintf(w, "site %s is not linked to another site\n", clean(s.Site))
 		return
 	}
-	fmt.Fprintf(w, "site %s, as %s sees it\n", o.paint(bold, clean(s.Site)), clean(s.Node))
+	fmt.Fprintf(w, "site %s, as seen by %s\n", o.paint(bold, clean(s.Site)), clean(s.Node))
 	siteServices(w, s, o)
 	siteCopies(w, s, o)
 	siteLinks(w, s, o)
@@ -27,7 +27,7 @@ func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
 	}
 	var rows [][]cell
 	for _, v := range s.Services {
-		state, loss := cell{clean(v.State), amber}, "not known"
+		state, loss := cell{clean(v.State), amber}, "unknown"
 		if v.State == api.SiteHere || v.State == api.SiteAway {
 			state.style = green
 		}
@@ -37,17 +37,17 @@ func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
 		rows = append(rows, []cell{c(clean(v.Name)), state, c(clean(v.Holder)), c(orDash(clean(v.Active))), c(clean(v.Failover)), c(loss)})
 	}
 	fmt.Fprintln(w)
-	table(w, o, []column{{"SERVICE", 12}, {"STATE", 8}, {"HELD BY", 8}, {"ACTIVE", 8}, {"FAILOVER", 9}, {"POSSIBLE LOSS", 0}}, rows)
+	table(w, o, []column{{"SERVICE", 12}, {"STATE", 8}, {"OWNER", 8}, {"ACTIVE", 8}, {"FAILOVER", 9}, {"POTENTIAL DATA LOSS", 0}}, rows)
 	for _, v := range s.Services {
-		for _, note := range slices.Concat(v.Notes, SiteFindings(&v), []string{"if " + v.Holder + " is lost: " + v.IfLost}) {
+		for _, note := range slices.Concat(v.Notes, SiteFindings(&v), []string{"if " + v.Holder + " fails: " + v.IfLost}) {
 			wrap(w, o, "  "+clean(v.Name)+"  ", clean(note))
 		}
 		remedy(w, v.Remedy, o)
 	}
 	for _, a := range s.SetAside {
-		text := fmt.Sprintf("set aside on %s (%s): %s, written within %s", a.Node, a.Site, count(a.Operations, "operation"), span(a.SpanMs.D()))
+		text := fmt.Sprintf("divergent writes on %s (%s): %s, written within %s", a.Node, a.Site, count(a.Operations, "operation"), span(a.SpanMs.D()))
 		if a.LostOperations > 0 {
-			text += fmt.Sprintf(". LOST: %s that the journal no longer had", count(a.LostOperations, "earlier operation"))
+			text += fmt.Sprintf(". LOST: %s that the journal no longer contained", count(a.LostOperations, "earlier operation"))
 		}
 		wrap(w, o, "  "+clean(a.Service)+"  ", clean(text))
 	}
@@ -59,7 +59,7 @@ func SiteFindings(v *api.SiteService) (found []string) {
 		found = append(found, "DOWN at "+v.Holder+": "+cmp.Or(s.Note, s.State))
 	}
 	for _, d := range v.Differences {
-		found = append(found, "it may not start at "+v.Other+": "+d)
+		found = append(found, "the service might fail to start at "+v.Other+": "+d)
 	}
 	return found
 }
@@ -88,7 +88,7 @@ func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
 		return
 	}
 	fmt.Fprintln(w)
-	cols := []column{{"SITE", 12}, {"NODE", 8}, {"LINK", 9}, {"HEARD", 0}}
+	cols := []column{{"SITE", 12}, {"NODE", 8}, {"LINK", 9}, {"LAST SEEN", 0}}
 	var rows [][]cell
 	for _, l := range s.Links {
 		state := cell{clean(l.State), green}
@@ -117,7 +117,7 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 		return
 	}
 	fmt.Fprintln(w)
-	cols := []column{{"COPY", 12}, {"FROM", 8}, {"AT", 14}, {"STATE", 8}, {"AGE", 8}, {"LACKS", 0}}
+	cols := []column{{"REPLICA", 12}, {"SOURCE", 8}, {"NODE", 14}, {"STATE", 8}, {"LAG", 8}, {"BEHIND BY", 0}}
 	var rows [][]cell
 	for _, k := range s.Copies {
 		state := cell{clean(k.State), green}
@@ -128,7 +128,7 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 		switch {
 		case k.LagKnown || k.State == "follows" && k.AgeMs >= 0:
 		case k.LagOps == 0:
-			lacks = "not known"
+			lacks = "unknown"
 		default:
 			lacks = "at least " + lacks
 		}

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -37,8 +38,8 @@ func statusHead(w io.Writer, s *api.Status, o Options) {
 	cl := &s.Cluster
 	stale := s.Source == api.SourceLastKnown
 	if stale {
-		fmt.Fprintln(w, o.paint(red, fmt.Sprintf("LAST KNOWN STATE, %s old: hanode on this machine does not answer.", age(s.AgeMs.D()))))
-		fmt.Fprintln(w, "What the other members do now is not known here: ask hanode status there.")
+		fmt.Fprintln(w, o.paint(red, fmt.Sprintf("LAST KNOWN STATE, saved %s. The local daemon is not responding.", since(s.AgeMs.D()))))
+		fmt.Fprintln(w, "For the current state, run hanode status on another member.")
 		fmt.Fprintln(w)
 	}
 	protection := o.paint(protectionStyle(cl.Protection), strings.ToUpper(cl.Protection))
@@ -84,16 +85,16 @@ func profileText(cl *api.Cluster) string {
 func headNotes(w io.Writer, s *api.Status, o Options) {
 	cl, stale := &s.Cluster, s.Source == api.SourceLastKnown
 	if s.Source == api.SourceLocal && cl.Quorum {
-		fmt.Fprintf(w, "only what %s knows by itself (--local)\n", s.Node)
+		fmt.Fprintf(w, "showing only what %s knows (--local)\n", s.Node)
 	}
 	if !cl.Quorum && !stale && !missingAddresses(w, s, o) {
 		wrap(w, o, "waiting for ", Awaited(s))
 	}
 	if cl.Quorum && cl.NotAdmitted != "" {
-		wrap(w, o, "", notAdmitted(s)+" What it shows may be out of date.")
+		wrap(w, o, "", notAdmitted(s)+" This status may be out of date.")
 	}
 	if cl.Quorum && !stale && cl.Votes.Total > 0 && cl.Votes.Total < 3 {
-		wrap(w, o, "", "Any loss stops all, until "+thirdVote(s.Members))
+		wrap(w, o, "", "Losing any member stops all services until "+thirdVote(s.Members))
 	}
 }
 
@@ -109,16 +110,16 @@ func thirdVote(members []api.Member) string {
 	}
 	switch {
 	case nodes < 2 && witnesses == 0:
-		return "a second node and a witness have joined: hanode token create"
+		return "a second node and a witness have joined (see hanode token create)."
 	case nodes < 2:
-		return "a second node has joined: hanode token create"
+		return "a second node has joined (see hanode token create)."
 	case nodes+witnesses < 3:
-		return "a witness has joined: hanode token create --role witness"
+		return "a witness has joined (see hanode token create --role witness)."
 	}
-	return "the newcomers run and have caught up: hanode member list"
+	return "the new members are running and have caught up (see hanode member list)."
 }
 
-// Awaited says whose return would restore the quorum: "w or b: 2 of 3 needed".
+// Awaited says whose return would restore the quorum: "w or b (2 of 3 votes needed)".
 func Awaited(s *api.Status) string {
 	if s.Cluster.Awaiting != "" {
 		return s.Cluster.Awaiting
@@ -133,7 +134,7 @@ func Awaited(s *api.Status) string {
 	if who == "" {
 		who = "a leader"
 	}
-	return fmt.Sprintf("%s: %d of %d needed", who, s.Cluster.Votes.Needed, s.Cluster.Votes.Total)
+	return fmt.Sprintf("%s (%d of %d votes needed)", who, s.Cluster.Votes.Needed, s.Cluster.Votes.Total)
 }
 
 func protectionStyle(p string) style {
@@ -146,7 +147,7 @@ func protectionStyle(p string) style {
 	return red
 }
 
-var serviceColumns = []column{{"SERVICE", 7}, {"STATE", 6}, {"ACTIVE", 8}, {"STANDBY", 10}, {"EPOCH", 5}, {"SINCE", 10}, {"IF THE ACTIVE DIES", 0}}
+var serviceColumns = []column{{"SERVICE", 7}, {"STATE", 6}, {"ACTIVE", 8}, {"STANDBY", 10}, {"EPOCH", 5}, {"SINCE", 6}, {"IF THE ACTIVE FAILS", 0}}
 
 func serviceTable(w io.Writer, s *api.Status, o Options) {
 	var rows [][]cell
@@ -183,7 +184,7 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 		state = c("away (" + clean(v.Site) + ")")
 	}
 	if s.Source == api.SourceLastKnown {
-		state, fate = c("was "+v.State), c("not known here")
+		state, fate = c("was "+v.State), c("unknown")
 	}
 	return []cell{c(clean(v.Name)), state, c(active), c(standby), c(epoch), c(since), fate}
 }
@@ -263,11 +264,11 @@ func wayOf(m *api.LastMove) string {
 // measured is how long the clients of v waited at its last move.
 func measured(v *api.Service) string {
 	m := v.LastMove
-	answered, ready := "VIP has not answered yet", orDash(m.ReadyBy)+" not ready yet"
+	answered, ready := "VIP not reachable yet", orDash(m.ReadyBy)+" not ready yet"
 	if len(v.Identity) == 0 {
 		answered = ""
 	} else if m.OutageMs >= 0 {
-		answered = "VIP answered again after " + span(m.OutageMs.D())
+		answered = "VIP reachable after " + span(m.OutageMs.D())
 	}
 	if m.ReadyMs >= 0 {
 		ready = orDash(m.ReadyBy) + " ready after " + span(m.ReadyMs.D())
@@ -283,18 +284,18 @@ func operator(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	op := v.Operator
 	if op == nil {
 		if !v.PausedUntil.IsZero() {
-			wrap(w, o, label("paused"), "until "+o.clock(v.PausedUntil.Time, toSecond)+": no automatic action; hanode resume "+v.Name)
+			wrap(w, o, label("paused"), "until "+o.clock(v.PausedUntil.Time, toSecond)+". Automatic actions are disabled. To resume, run hanode resume "+v.Name)
 		}
 		return
 	}
 	text := operatorText(op, s.At.Time, o)
 	switch op.State {
 	case "paused":
-		text += "; no automatic action until then, hanode resume " + v.Name + " ends it"
+		text += ". Automatic actions are disabled. To resume, run hanode resume " + v.Name
 	case "held":
-		text += "; hanode service clear " + v.Name + " ends it"
+		text = cmp.Or(op.Reason, "failover limit reached") + ". To reset the limit, run hanode service clear " + v.Name
 	case "stopped":
-		text += "; hanode service start " + v.Name + " ends it"
+		text += ". To start it, run hanode service start " + v.Name
 	}
 	wrap(w, o, label(op.State), text)
 }
@@ -304,7 +305,7 @@ func operatorText(op *api.OperatorState, at time.Time, o Options) string {
 	if !op.Until.IsZero() {
 		text = fmt.Sprintf("until %s, ", o.clock(op.Until.Time, toSecond))
 		if !at.IsZero() && op.Until.After(at) {
-			text = fmt.Sprintf("until %s (%s more), ", o.clock(op.Until.Time, toSecond), age(op.Until.Sub(at)))
+			text = fmt.Sprintf("until %s (%s left), ", o.clock(op.Until.Time, toSecond), age(op.Until.Sub(at)))
 		}
 	}
 	text += "by " + orDash(op.By)
@@ -312,7 +313,7 @@ func operatorText(op *api.OperatorState, at time.Time, o Options) string {
 		text += " since " + o.clock(op.Since.Time, toSecond)
 	}
 	if op.Reason != "" {
-		text += ": " + op.Reason
+		text += " (" + op.Reason + ")"
 	}
 	return text
 }
@@ -336,9 +337,9 @@ func volumes(w io.Writer, v *api.Service, o Options) {
 		for i, a := range vol.SetAside {
 			what := "never acknowledged"
 			if a.Acknowledged {
-				what = "some perhaps ACKNOWLEDGED before: put aside, not lost"
+				what = "some possibly ACKNOWLEDGED (saved, not lost)"
 			}
-			wrap(w, o, head, fmt.Sprintf("set aside from %s: %s, %s", a.Member, count(a.Operations, "operation"), what))
+			wrap(w, o, head, fmt.Sprintf("divergent writes on %s: %s, %s", a.Member, count(a.Operations, "operation"), what))
 			if a.Do != "" && (i == len(vol.SetAside)-1 || vol.SetAside[i+1].Do != a.Do) {
 				fmt.Fprintln(w, label("")+clean(a.Do))
 			}
@@ -369,7 +370,18 @@ func copyText(cp api.Copy) string {
 	case cp.State == "behind" && cp.TotalBytes > 0:
 		return fmt.Sprintf("%s: %s behind", cp.Member, size(cp.TotalBytes-cp.DoneBytes))
 	}
-	return cp.Member + ": " + orDash(cp.State)
+	return cp.Member + ": " + ReplicaState(cp.State)
+}
+
+// ReplicaState is the state of a replica as screens show it. JSON keeps the released values.
+func ReplicaState(state string) string {
+	switch state {
+	case "all":
+		return "in sync"
+	case "away":
+		return "disconnected"
+	}
+	return orDash(state)
 }
 
 // why tells the reasons of a protection that is not whole. What another line has told already is left out.
@@ -408,30 +420,30 @@ func remedy(w io.Writer, r *api.Remedy, o Options) {
 func reasonText(r string, v *api.Service) string {
 	switch r {
 	case api.ReasonNoStandby:
-		return "no-standby: no other member can take over"
+		return "no-standby: no other node can take over"
 	case api.ReasonStandbyBehind:
-		return "standby-behind: " + orDash(v.Standby) + " does not hold everything yet"
+		return "standby-behind: " + cmp.Or(clean(v.Standby), "the standby") + " is not in sync yet"
 	case api.ReasonWitnessLost:
-		return "witness-lost: the active goes on without it, and nobody takes over by itself"
+		return "witness-lost: the service keeps running, but cannot fail over automatically"
 	case api.ReasonApprovalNeeded:
-		return "approval-needed: a person must agree to the next failover"
+		return "approval-needed: an operator must confirm the next failover"
 	case api.ReasonPaused:
-		return "paused: no automatic action"
+		return "paused: automatic actions are disabled"
 	case api.ReasonHeld:
 		if v.State != api.StateHeld {
-			return "held: it has moved as often as it may; hanode service clear " + v.Name + " counts anew"
+			return "held: failover limit reached. To reset it, run hanode service clear " + v.Name
 		}
-		return "held: it moved too often, and stays until hanode service clear " + v.Name
+		return "held: the service failed over too often and stays down until you run hanode service clear " + v.Name
 	case api.ReasonSiteSilent:
-		return "site-silent: it may be down at " + v.Site
+		return "site-silent: the service may be down at " + v.Site
 	case api.ReasonSiteDegraded:
-		return "site-degraded: it is not protected at " + v.Site
+		return "site-degraded: the service is not protected at " + v.Site
 	case api.ReasonSiteDown:
-		return "site-down: no site serves it"
+		return "site-down: the service is not running at either site"
 	case api.ReasonFenceUnverified:
 		return "fence-unverified: after a failover, the service may run on two nodes"
 	case api.ReasonOneVote:
-		return "one-vote: the loss of any member stops all, until a second node and a witness have joined"
+		return "one-vote: losing any member stops all services until a second node and a witness have joined"
 	}
 	return r
 }
@@ -466,7 +478,7 @@ func parts(w io.Writer, s *api.Status, v *api.Service, o Options) {
 		wrap(w, o, label("name"), clean(n.Text))
 	}
 	if n := v.Suspensions; n.Count > 0 {
-		wrap(w, o, label("writes"), fmt.Sprintf("were suspended %s near the end of a lease, %s in all", times(n.Count), span(n.TotalMs.D())))
+		wrap(w, o, label("writes"), fmt.Sprintf("suspended %s because the lease was about to expire, %s in total", times(n.Count), span(n.TotalMs.D())))
 	}
 }
 

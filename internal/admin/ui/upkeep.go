@@ -47,16 +47,16 @@ func Checks(w io.Writer, l []api.CheckLine, o Options) {
 
 // Upgrade draws what runs where.
 func Upgrade(w io.Writer, s *api.UpgradeStatus, o Options) {
-	fmt.Fprintf(w, "feature level %d in force, %d known to every member\n\n", s.Level, s.Known)
+	fmt.Fprintf(w, "current feature level %d; highest level supported by all members: %d\n\n", s.Level, s.Known)
 	var rows [][]cell
 	for _, m := range s.Members {
-		rows = append(rows, []cell{c(clean(m.Name)), c(m.Role), c(m.State), c(orDash(m.Version)), c(fmt.Sprint(m.Level))})
+		rows = append(rows, []cell{c(clean(m.Name)), c(m.Role), c(MemberState(m.State)), c(orDash(m.Version)), c(fmt.Sprint(m.Level))})
 	}
-	table(w, o, []column{{"MEMBER", 6}, {"ROLE", 7}, {"STATE", 7}, {"VERSION", 12}, {"KNOWS LEVEL", 0}}, rows)
+	table(w, o, []column{{"MEMBER", 6}, {"ROLE", 7}, {"STATE", 7}, {"VERSION", 12}, {"MAX LEVEL", 0}}, rows)
 	fmt.Fprintln(w)
 	wrap(w, o, "", s.Text)
 	if len(s.Order) > 1 {
-		wrap(w, o, "in this order: ", strings.Join(s.Order, ", "))
+		wrap(w, o, "upgrade in this order: ", strings.Join(s.Order, ", "))
 	}
 }
 
@@ -103,7 +103,7 @@ func Nagios(s *api.Status) (string, int) {
 	switch {
 	case s.Source == api.SourceLastKnown:
 		word, code = "CRITICAL", 2
-		said = append([]string{"hanode does not answer; last known state is " + age(s.AgeMs.D()) + " old"}, said...)
+		said = append([]string{"the daemon is not responding; last known state was saved " + since(s.AgeMs.D())}, said...)
 	case !s.Cluster.Quorum:
 		word, code = "CRITICAL", 2
 		said = append([]string{"no quorum, waiting for " + Awaited(s)}, said...)
@@ -112,7 +112,7 @@ func Nagios(s *api.Status) (string, int) {
 		said = append([]string{notAdmitted(s)}, said...)
 	}
 	if len(said) == 0 {
-		said = []string{fmt.Sprintf("every service survives the next failure (%d of %d active)", serving, len(s.Services))}
+		said = []string{fmt.Sprintf("all services are protected (%d of %d active)", serving, len(s.Services))}
 	}
 	line := fmt.Sprintf("HANODE %s - %s: %s", word, clean(s.Cluster.Name), strings.ReplaceAll(strings.Join(said, "; "), "|", "/"))
 	return fmt.Sprintf("%s | votes=%d;;;0;%d services=%d;;;0;%d alarms=%d", line, s.Cluster.Votes.Heard, s.Cluster.Votes.Total, serving, len(s.Services), open), code

@@ -19,7 +19,7 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 		}
 		head := ""
 		if a.Plan {
-			head = "would be: "
+			head = "dry run: "
 		}
 		wrap(w, o, head, t)
 	}
@@ -33,7 +33,7 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 	if len(a.Nodes) == 0 {
 		return
 	}
-	in := "nobody"
+	in := "none"
 	if len(a.InSync) > 0 {
 		in = strings.Join(a.InSync, ", ")
 	}
@@ -48,13 +48,13 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 			wrap(w, o, label(""), n.Why)
 		}
 		if n.LagOperations > 0 || n.WaitingMs > 0 {
-			fmt.Fprintf(w, "%sa follower lacks %s (%s), waited for since %s\n", label(""), count(n.LagOperations, "operation"), size(n.LagBytes), span(n.WaitingMs.D()))
+			fmt.Fprintf(w, "%sa replica is behind by %s (%s); writes have waited %s for it\n", label(""), count(n.LagOperations, "operation"), size(n.LagBytes), span(n.WaitingMs.D()))
 		}
 		if n.Role == "active" && n.SentBytes > 0 {
-			fmt.Fprintf(w, "%s%s to the other copies, %s on the wire\n", label("sent"), size(int64(n.SentBytes)), size(int64(n.WireBytes)))
+			fmt.Fprintf(w, "%s%s to other replicas, %s on the wire\n", label("sent"), size(int64(n.SentBytes)), size(int64(n.WireBytes)))
 		}
 		if n.BehindMs > 0 || n.HeldBackMs > 0 {
-			wrap(w, o, label(""), fmt.Sprintf("its files lack %s, some %s of work: a takeover waits for that; writers have waited for this copy's files for %s",
+			wrap(w, o, label(""), fmt.Sprintf("%s still to be applied to its files, which would delay a takeover by about %s. Writers have waited %s for this replica to apply operations",
 				count(int64(n.Position.Sequence-min(n.Applied, n.Position.Sequence)), "operation"), span(n.BehindMs.D()), span(n.HeldBackMs.D())))
 		}
 		for _, v := range n.Volumes {
@@ -67,19 +67,19 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 			}
 			fmt.Fprintln(w)
 			if v.NoSyncfs != "" {
-				wrap(w, o, label(""), "sync and syncfs do not reach this volume, only fsync does: "+clean(v.NoSyncfs))
+				wrap(w, o, label(""), "sync and syncfs have no effect on this volume, so use fsync: "+clean(v.NoSyncfs))
 			}
 			if v.CachedWriters {
-				wrap(w, o, label(""), "files opened for reading and writing use the page cache on this kernel: local readers can see a write before it is acknowledged")
+				wrap(w, o, label(""), "files opened for reading and writing use the page cache on this kernel, so local readers can see a write before it is acknowledged")
 			}
 			if v.SetAside > 0 {
-				fmt.Fprintf(w, "%s%s set aside\n", label(""), count(int64(v.SetAside), "set"))
+				fmt.Fprintf(w, "%s%s\n", label(""), count(int64(v.SetAside), "divergent set"))
 			}
 		}
 		for _, r := range n.Regions {
-			what := "no checkpoint is complete here"
+			what := "no complete checkpoint on this node"
 			if r.Checkpoint > 0 {
-				what = fmt.Sprintf("%s, checkpoint %d complete here %s ago", size(r.SizeBytes), r.Checkpoint, span(r.AgeMs.D()))
+				what = fmt.Sprintf("%s, checkpoint %d completed %s ago", size(r.SizeBytes), r.Checkpoint, span(r.AgeMs.D()))
 			}
 			fmt.Fprintf(w, "%s%s  mode %s  %s\n", label("region"), clean(r.Name), r.Mode, what)
 		}
@@ -88,26 +88,26 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 
 // verified is one copy that was compared, and what differs in it.
 func verified(w io.Writer, c *api.VerifiedCopy, o Options) {
-	what := "the same as the active's"
+	what := "identical to the active node"
 	if n := len(c.Differences) + c.More; n > 0 {
 		what = count(int64(n), "difference")
 	}
 	fmt.Fprintf(w, "%s  %s  %s, %s in %s: %s\n", clean(c.Member), clean(c.Volume), count(c.Files, "file"), size(c.Bytes), span(c.TookMs.D()), what)
 	for _, d := range c.Differences {
-		wrap(w, o, label(""), fmt.Sprintf("%s: %s; active: %s; here: %s", clean(d.Path), clean(d.What), clean(d.Active), clean(d.Here)))
+		wrap(w, o, label(""), fmt.Sprintf("%s: %s; active: %s; replica: %s", clean(d.Path), clean(d.What), clean(d.Active), clean(d.Here)))
 	}
 	if c.More > 0 {
 		fmt.Fprintf(w, "%sand %d more\n", label(""), c.More)
 	}
 	if c.Undecided > 0 {
-		fmt.Fprintf(w, "%s%s changed each time they were looked at: verify again in calmer hours\n", label(""), count(int64(c.Undecided), "file"))
+		fmt.Fprintf(w, "%s%s kept changing during the check; retry when the load is lower\n", label(""), count(int64(c.Undecided), "file"))
 	}
 }
 
 // copyOf is the copy as its line tells it: by the state that the log and the active give it.
 func copyOf(n *api.VolumeNode) api.Copy {
 	c := n.Copy
-	c.Member = "copy"
+	c.Member = "replica"
 	if n.State != "resync" {
 		c.State = n.State
 	}

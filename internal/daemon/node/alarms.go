@@ -75,7 +75,7 @@ func (n *Node) clearCopy(service string) {
 
 func (n *Node) end(code, object string) {
 	if n.alerts.Clear(code, object) {
-		n.log.Info("alarm over", "alarm", code, "object", object)
+		n.log.Info("alarm cleared", "alarm", code, "object", object)
 	}
 }
 
@@ -246,12 +246,12 @@ func (n *Node) watchCerts() {
 func certAlarm(c api.Cert) (severity, state string) {
 	left := c.LeftMs.D()
 	days := int(left / (24 * time.Hour))
-	state = fmt.Sprintf("ends in %d days and was not renewed", days)
+	state = fmt.Sprintf("expires in %d days and has not been renewed", days)
 	switch {
 	case left <= 0:
-		return alarm.Crit, "has expired: its members still know it, and nobody can join through it"
+		return alarm.Crit, "has expired. Existing members still accept it, but new members cannot join through it"
 	case days < certNow:
-		return alarm.Crit, "ends today and was not renewed"
+		return alarm.Crit, "expires within a day and has not been renewed"
 	case days < certSoon:
 		return alarm.Warn, state
 	case days < certOverdue:

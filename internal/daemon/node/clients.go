@@ -59,10 +59,10 @@ func (n *Node) tellClients(s *service.Runner) {
 	}
 	n.run.Go(func() error {
 		err := n.conns.TellClients(n.ctx, known, s.Addresses, func(told int) {
-			s.AddStepOf(state.StepNotified, fmt.Sprintf("%d connections told", told), "their clients hear that they are gone")
+			s.AddStepOf(state.StepNotified, fmt.Sprintf("%d client connections reset", told), "so that clients reconnect immediately")
 		})
 		if err != nil {
-			n.log.Warn("not every client was told that its connection is gone", "service", s.Name, "err", err)
+			n.log.Warn("cannot reset all client connections of the previous active node", "service", s.Name, "err", err)
 		}
 		s.RecordSteps() // what the open has not recorded yet
 		return nil

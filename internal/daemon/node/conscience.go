@@ -68,7 +68,7 @@ func (c *conscience) note() (what string, lasting bool) {
 	if c.worst == 0 || time.Since(c.at) > accusePause {
 		return "", false
 	}
-	return fmt.Sprintf("its own loop was %v late", c.worst.Round(time.Millisecond)), false
+	return fmt.Sprintf("the daemon missed a timer by %v", c.worst.Round(time.Millisecond)), false
 }
 
 // onDisk runs on the goroutine that watches the log's disk.
@@ -166,16 +166,16 @@ func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64,
 	}
 	for _, h := range n.m.Health() {
 		if h.Member == to.no && !better(h, presses) {
-			n.log.Info("a service stays here although this node was late: the standby is no better", "service", s.Name, "standby", to.name, "note", h.Note)
+			n.log.Info("keeping the service on this node despite missed timers, because the standby is no healthier", "service", s.Name, "standby", to.name, "note", h.Note)
 			return false
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
 	note, _ := n.conscience.note()
-	why := n.dir.Identity.Name + " accuses itself: " + note
+	why := n.dir.Identity.Name + " reported itself unhealthy: " + note
 	if _, err := n.orders.give(ctx, n.m, &decide.Order{Service: no, To: to.name, What: "switchover", By: "policy", Reason: why}); err != nil {
-		n.log.Warn("a service could not be given away", "service", s.Name, "to", to.name, "why", err)
+		n.log.Warn("cannot hand over the service", "service", s.Name, "to", to.name, "why", err)
 	}
 	return true
 }
@@ -246,9 +246,9 @@ func (s *suspicion) disk(now cluster.Instant, stalled bool) {
 func (s *suspicion) note(now cluster.Instant) string {
 	switch {
 	case s.stalled != 0:
-		return fmt.Sprintf("the disk of its log has taken no write for %v", now.Sub(s.stalled).Round(100*time.Millisecond))
+		return fmt.Sprintf("writes to the Raft log have been stalled for %v", now.Sub(s.stalled).Round(100*time.Millisecond))
 	case s.often(now) >= lateTimes:
-		return fmt.Sprintf("it is late again and again, by up to %v", s.worst.Round(time.Millisecond))
+		return fmt.Sprintf("the daemon keeps missing its timers, by up to %v", s.worst.Round(time.Millisecond))
 	}
 	return ""
 }

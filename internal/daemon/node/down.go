@@ -103,12 +103,12 @@ func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
 		return
 	}
 	d := &state.Decision{Kind: "down", Service: sv.Name, From: sv.Active, To: sv.Active, EpochFrom: cluster.Epoch(sv.Epoch), EpochTo: cluster.Epoch(sv.Epoch), OrderedBy: "policy",
-		Outcome: "failed", Sentence: fmt.Sprintf("%s does not run on %s, and nobody else can take it: %s", sv.Name, sv.Active, sv.Note)}
+		Outcome: "failed", Sentence: fmt.Sprintf("%s is not running on %s, and no other node can take over: %s", sv.Name, sv.Active, sv.Note)}
 	n.run.Go(func() error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		if _, err := n.m.Commit(ctx, &state.Command{Who: "policy", Decision: d, Event: &state.Event{Kind: "down", Object: sv.Name, Severity: "crit", Text: d.Sentence}}); err != nil {
-			n.log.Debug("the log was not told that a service is down", "service", sv.Name, "err", err)
+			n.log.Debug("cannot record the outage in the cluster log", "service", sv.Name, "err", err)
 		}
 		return nil
 	})
@@ -159,27 +159,27 @@ func (n *Node) awaits(service string) (order string) {
 // downText says that a service is down, and what to do. Whoever is woken by it learns first whether the cluster waits for his word, for then nothing
 // happens until he gives it.
 func downText(sv *api.Service, awaits string) (text, remedy string) {
-	why := cmp.Or(sv.Note, "no cause is known")
+	why := cmp.Or(sv.Note, "the cause is unknown")
 	if sv.Outlook == api.OutlookFailsEverywhere {
-		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; when it is mended: hanode service clear %[1]s", sv.Name)
+		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; after fixing the cause, run hanode service clear %[1]s", sv.Name)
 	}
 	waits := ""
 	if awaits != "" {
-		waits = " and waits for a person's word"
+		waits = " and its failover needs confirmation"
 		if sv.Active == "" {
-			why = "its active node was lost" // the note would repeat the command, which is the remedy
+			why = "the previous active node was lost" // the note would repeat the command, which is the remedy
 		}
 	}
 	if sv.Remedy != nil && awaits == "" {
 		return fmt.Sprintf("%s is down: %s", sv.Name, why), sv.Remedy.Sentence()
 	}
 	if sv.Active == "" {
-		return fmt.Sprintf("%s is down%s, nobody serves it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
+		return fmt.Sprintf("%s is down%s. No node is serving it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
-	text = fmt.Sprintf("%s is down%s, it does not run on %s: %s", sv.Name, waits, sv.Active, why)
-	mend := fmt.Sprintf("on %s: %s; when it is mended: hanode service restart %s", sv.Active, moreOf(sv.Name), sv.Name)
+	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
+	mend := fmt.Sprintf("check the log on %s with %s; after fixing the cause, run hanode service restart %s", sv.Active, moreOf(sv.Name), sv.Name)
 	if awaits != "" {
-		return text, fmt.Sprintf("another node can take it: %s. Or mend it, %s", awaits, mend)
+		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, mend)
 	}
 	return text, mend
 }

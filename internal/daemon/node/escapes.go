@@ -65,12 +65,12 @@ func (n *Node) whyUntracked() error {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if n.cfg.NoTracker {
-			n.untracked = errors.New("eBPF tracing is switched off")
+			n.untracked = errors.New("eBPF tracing is disabled")
 		} else {
 			e.tracker, n.untracked = lineage.Open()
 		}
 		if n.untracked != nil {
-			n.log.Info("processes that leave their cgroup are found only while their parent lives", "why", n.untracked)
+			n.log.Info("processes that leave their cgroup can be tracked only while their parent is running", "why", n.untracked)
 		}
 		e.watcher, e.owners, e.seen = n.root.NewWatcher(e.tracker, n.noteEscape), map[uint64]*hosted{}, map[string]cgroup.Escape{}
 	})
@@ -84,12 +84,12 @@ func (n *Node) noteEscape(x cgroup.Escape) {
 	_, again := e.seen[x.Group]
 	e.seen[x.Group] = x
 	e.seenMu.Unlock()
-	log, text := n.log.Info, "a process has left its cgroup and was moved back"
+	log, text := n.log.Info, "a process left its cgroup and was moved back"
 	if again {
 		log = n.log.Debug
 	}
 	if x.Adopted {
-		text = "a process has left its cgroup; its new scope is fenced with the service"
+		text = "a process left its cgroup; its new scope will be fenced with the service"
 	}
 	log(text, "process", x.Name, "pid", x.Pid, "from", x.Group, "to", x.To)
 }
@@ -286,10 +286,10 @@ func (n *Node) judgeEscapes(s *hosted, failure error) {
 	case failure != nil:
 		s.Needs.SetDoubt(escapeSource, service.Doubt{Why: oneLine(failure), Remedy: escapeRemedy})
 	case escaped != nil:
-		why := fmt.Sprintf("%s (pid %d) left its cgroup for %s, and this node cannot follow all such processes because %v", escaped.Name, escaped.Pid, escaped.To, n.untracked)
+		why := fmt.Sprintf("%s (pid %d) moved from its cgroup to %s, and this node cannot track all such processes: %v", escaped.Name, escaped.Pid, escaped.To, n.untracked)
 		s.Needs.SetDoubt(escapeSource, service.Doubt{Why: why, Remedy: escapeRemedy, StaysReady: true})
 	case e.totals.Lost > 0 && (e.findings.Handled[s.Group.ID()] > 0 || s.Units != nil && e.findings.Handled[s.Units.ID()] > 0):
-		why := fmt.Sprintf("its processes leave their cgroup, and the kernel had no memory to track %d processes of this node", e.totals.Lost)
+		why := fmt.Sprintf("its processes leave their cgroup, and the kernel ran out of memory to track %d processes on this node", e.totals.Lost)
 		s.Needs.SetDoubt(escapeSource, service.Doubt{Why: why, Remedy: "drain and reboot the node", StaysReady: true})
 	default:
 		s.Needs.ClearDoubt(escapeSource)

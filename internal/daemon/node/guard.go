@@ -34,7 +34,7 @@ func (n *Node) startGuard() error {
 			n.raise(alarm.Guard, n.dir.Identity.Name)
 			g, err := guard.Start(n.guardConfig())
 			if err != nil {
-				return errors.New("the guard cannot be started again, and without it a hanging daemon would not be fenced: " + err.Error())
+				return errors.New("cannot restart the guard, which is required to fence services if the daemon hangs: " + err.Error())
 			}
 			n.guard.Store(g)
 			for _, s := range n.list() {
@@ -61,9 +61,9 @@ func (n *Node) watchGuard() error {
 		cancel()
 		if silent > 1 { // not because of one busy moment
 			silent = 0
-			n.log.Error("the guard does not answer, and is ended", "pid", g.Pid())
+			n.log.Error("the guard is not responding; killing it", "pid", g.Pid())
 			if err := g.Kill(); err != nil {
-				n.log.Warn("end the guard", "err", err)
+				n.log.Warn("cannot kill the guard", "err", err)
 			}
 		}
 	})
@@ -76,7 +76,7 @@ const guardGroup = "@guard"
 func (n *Node) guardConfig() guard.Config {
 	g, err := n.root.Group(guardGroup)
 	if err != nil {
-		n.log.Warn("the guard gets no cgroup of its own: a later run of the daemon will not find it", "err", err)
+		n.log.Warn("cannot create a cgroup for the guard; the daemon will not find it after a restart", "err", err)
 		g = nil
 	}
 	return guard.Config{Log: n.log, Group: g, Events: func(e guard.Event) { n.log.Warn("guard", "event", e) }}

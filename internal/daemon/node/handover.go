@@ -35,7 +35,7 @@ func (n *Node) handOver() {
 		moved, left := n.giveAll(ctx)
 		if len(left) == 0 || ctx.Err() != nil || wait.over(time.Now(), n.stay(left) || moved, n.standbyMayRejoin(left)) {
 			for name, why := range left {
-				n.log.Warn("the service ends with this daemon", "service", name, "why", why)
+				n.log.Warn("cannot hand over the service; it will stop with the daemon", "service", name, "why", why)
 			}
 			return
 		}
@@ -83,10 +83,10 @@ func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) 
 			defer cancel(nil)
 			go func() {
 				if awaitTaken(ctx, s.IsActive) {
-					cancel(fmt.Errorf("nobody has taken it over %s after it ended here", takenTime))
+					cancel(fmt.Errorf("no node took over within %s after the service stopped on this node", takenTime))
 				}
 			}()
-			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: "hanode on " + n.dir.Identity.Name + " is being stopped"})
+			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: "the daemon on " + n.dir.Identity.Name + " is shutting down"})
 			if cause := context.Cause(ctx); cause != nil && err != nil {
 				err = cause
 			}

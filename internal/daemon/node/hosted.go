@@ -144,7 +144,7 @@ func (n *Node) moved(ctx context.Context, no cluster.ServiceNo, e cluster.Epoch)
 func checksOf(s *hosted, from string) (out []api.Check) {
 	for _, c := range s.Checks() {
 		if c.Paused {
-			out = append(out, api.Check{Name: c.Name, State: "paused", Output: "not run, by order of an operator", From: from})
+			out = append(out, api.Check{Name: c.Name, State: "paused", Output: "paused by an operator", From: from})
 			continue
 		}
 		out = append(out, api.Check{Name: c.Name, State: string(c.State), Output: c.Output, TookMs: api.Ms(c.Took), From: from})
@@ -176,7 +176,7 @@ func (n *Node) record(service string, d state.Decision) {
 			return nil
 		}
 		if _, err := n.m.Commit(ctx, &state.Command{Who: "policy", Decision: &d}); err != nil {
-			n.log.Debug("the time line is incomplete", "service", service, "err", err)
+			n.log.Debug("cannot record the timeline of the decision", "service", service, "err", err)
 		}
 		return nil
 	})

@@ -25,28 +25,28 @@ type metrics struct {
 
 // Those that are read. Each has a reason: an alert, or a graph that an operator looks at after a bad night.
 var (
-	nodeInfo         = prometheus.NewDesc("hanode_info", "Always 1.", []string{"version", "node", "cluster", "profile"}, nil)
-	serviceRole      = prometheus.NewDesc("hanode_service_role", "1 for the role that this node has for the service: active, standby or none.", []string{"service", "role"}, nil)
-	serviceProtected = prometheus.NewDesc("hanode_service_protected", "1 if the service survives the next failure by itself, 0.5 if it serves and would not, 0 if nobody serves.", []string{"service"}, nil)
-	serviceEpoch     = prometheus.NewDesc("hanode_service_epoch", "Epoch of the service, as this node knows it.", []string{"service"}, nil)
-	leaseLength      = prometheus.NewDesc("hanode_lease_seconds", "Length of a lease of the profile in force.", nil, nil)
-	leaseRemaining   = prometheus.NewDesc("hanode_lease_remaining_seconds", "Rest of the lease that this node holds.", []string{"service"}, nil)
-	raftLeads        = prometheus.NewDesc("hanode_raft_leader", "1 if this node leads the group.", nil, nil)
-	raftTerm         = prometheus.NewDesc("hanode_raft_term", "Term of the group; it grows with every election.", nil, nil)
-	raftCommit       = prometheus.NewDesc("hanode_raft_commit_index", "Newest entry of the log that is committed, as this node knows it.", nil, nil)
-	raftApplied      = prometheus.NewDesc("hanode_raft_applied_index", "Newest entry of the log that was applied here.", nil, nil)
-	raftFsync        = prometheus.NewDesc("hanode_raft_fsync_p99_seconds", "p99 of the last 512 writes to the log, each made durable.", nil, nil)
-	loopLate         = prometheus.NewDesc("hanode_lateness_p999_seconds", "p99.9 of how late the timer of the deciding loop rang in the last 5 minutes.", nil, nil)
-	memberUp         = prometheus.NewDesc("hanode_member_up", "1 if this node hears the member.", []string{"member", "role"}, nil)
-	linkUp           = prometheus.NewDesc("hanode_link_up", "1 if the path to the member works in both directions.", []string{"member", "address", "from"}, nil)
-	linkRTT          = prometheus.NewDesc("hanode_link_rtt_seconds", "Smoothed round trip on the path.", []string{"member", "address", "from"}, nil)
-	gatePackets      = prometheus.NewDesc("hanode_gate_packets_total", "Packets that the kernel's gate has seen, by what became of them.", []string{"what"}, nil)
-	alarmsNow        = prometheus.NewDesc("hanode_alarms", "Alarms that stand on this node.", []string{"severity"}, nil)
-	quorumNow        = prometheus.NewDesc("hanode_quorum", "1 if the voters that this node hears are a majority.", nil, nil)
-	framesDropped    = prometheus.NewDesc("hanode_frames_dropped_total", "Frames that were dropped because the deciding loop did not take them in time.", nil, nil)
-	connections      = prometheus.NewDesc("hanode_connections", "TCP connections of clients with the service's addresses: those here if this node is active, else those that the active has told.", []string{"service"}, nil)
-	connectionsTold  = prometheus.NewDesc("hanode_connections_told_total", "Clients that this node has told after a takeover that their connection is gone.", nil, nil)
-	framesMalformed  = prometheus.NewDesc("hanode_frames_malformed_total", "Frames of members that could not be read.", nil, nil)
+	nodeInfo         = prometheus.NewDesc("hanode_info", "Always 1. The labels identify the node and its version.", []string{"version", "node", "cluster", "profile"}, nil)
+	serviceRole      = prometheus.NewDesc("hanode_service_role", "1 for this node's role in the service (active, standby or none), 0 for the other roles.", []string{"service", "role"}, nil)
+	serviceProtected = prometheus.NewDesc("hanode_service_protected", "1 if the service is protected against the next failure, 0.5 if it is degraded, 0 if it is down.", []string{"service"}, nil)
+	serviceEpoch     = prometheus.NewDesc("hanode_service_epoch", "Current epoch of the service, as seen by this node.", []string{"service"}, nil)
+	leaseLength      = prometheus.NewDesc("hanode_lease_seconds", "Lease duration of the current timing profile.", nil, nil)
+	leaseRemaining   = prometheus.NewDesc("hanode_lease_remaining_seconds", "Time remaining on the service's lease. Reported by the active node only.", []string{"service"}, nil)
+	raftLeads        = prometheus.NewDesc("hanode_raft_leader", "1 if this node is the Raft leader.", nil, nil)
+	raftTerm         = prometheus.NewDesc("hanode_raft_term", "Current Raft term. It increases with every election.", nil, nil)
+	raftCommit       = prometheus.NewDesc("hanode_raft_commit_index", "Index of the latest committed Raft log entry, as seen by this node.", nil, nil)
+	raftApplied      = prometheus.NewDesc("hanode_raft_applied_index", "Index of the latest Raft log entry applied on this node.", nil, nil)
+	raftFsync        = prometheus.NewDesc("hanode_raft_fsync_p99_seconds", "99th percentile latency of the last 512 durable writes to the Raft log.", nil, nil)
+	loopLate         = prometheus.NewDesc("hanode_lateness_p999_seconds", "99.9th percentile of the timer delay in the daemon's decision loop over the last 5 minutes.", nil, nil)
+	memberUp         = prometheus.NewDesc("hanode_member_up", "1 if the member is reachable, as seen by this node.", []string{"member", "role"}, nil)
+	linkUp           = prometheus.NewDesc("hanode_link_up", "1 if the link to the member works in both directions.", []string{"member", "address", "from"}, nil)
+	linkRTT          = prometheus.NewDesc("hanode_link_rtt_seconds", "Smoothed round-trip time of the link.", []string{"member", "address", "from"}, nil)
+	gatePackets      = prometheus.NewDesc("hanode_gate_packets_total", "Packets processed by the kernel packet gate, by result.", []string{"what"}, nil)
+	alarmsNow        = prometheus.NewDesc("hanode_alarms", "Number of active alarms on this node.", []string{"severity"}, nil)
+	quorumNow        = prometheus.NewDesc("hanode_quorum", "1 if this node can reach a majority of the voters.", nil, nil)
+	framesDropped    = prometheus.NewDesc("hanode_frames_dropped_total", "Cluster messages dropped because the decision loop did not process them in time.", nil, nil)
+	connections      = prometheus.NewDesc("hanode_connections", "Client TCP connections to the service's virtual IPs. A standby reports the count that it received from the active node.", []string{"service"}, nil)
+	connectionsTold  = prometheus.NewDesc("hanode_connections_told_total", "Client connections that this node reset after a takeover.", nil, nil)
+	framesMalformed  = prometheus.NewDesc("hanode_frames_malformed_total", "Messages from other members that could not be decoded.", nil, nil)
 )
 
 // figures is where those that are read go.
@@ -69,9 +69,9 @@ func yes(b bool) float64 {
 
 func newMetrics(n *Node) *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(),
-		renew: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "hanode_renew_round_trip_seconds", Help: "Time from the sending of a renewal to a voter's answer.",
+		renew: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "hanode_renew_round_trip_seconds", Help: "Time from sending a lease renewal to receiving a voter's response.",
 			Buckets: []float64{.0002, .0005, .001, .002, .005, .01, .025, .05, .1, .25}}),
-		moves: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "hanode_service_moves_total", Help: "Grants of the service since this daemon started, by kind: failover, switchover, failback, start, return."},
+		moves: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "hanode_service_moves_total", Help: "Number of times the service was granted to a node since this daemon started, by kind, such as failover, switchover, failback, start or return."},
 			[]string{"service", "kind"})}
 	m.registry.MustRegister(m.renew, m.moves, reader{n})
 	return m
@@ -189,7 +189,7 @@ func checkMetrics(addr string) error {
 	}
 	ap, err := netip.ParseAddrPort(addr)
 	if err != nil || !ap.Addr().IsLoopback() {
-		return fmt.Errorf("--metrics %s: choose a loopback address and a port, as 127.0.0.1:9743; let a proxy with TLS in front of it serve others", addr)
+		return fmt.Errorf("invalid --metrics %s: use a loopback address and a port, such as 127.0.0.1:9743; for remote access, put a TLS proxy in front of it", addr)
 	}
 	return nil
 }

@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	siteHolds = prometheus.NewDesc("hanode_site_holds", "1 if this site holds a service that has two sites.", []string{"service"}, nil)
-	siteAge   = prometheus.NewDesc("hanode_site_copy_age_seconds", "This node's copy of a service that is away has every write that is older.", []string{"service"}, nil)
+	siteHolds = prometheus.NewDesc("hanode_site_holds", "1 if this site owns the service. Reported only for services with two sites.", []string{"service"}, nil)
+	siteAge   = prometheus.NewDesc("hanode_site_copy_age_seconds", "Upper bound on the replication lag of this node's replica of a service that runs at the other site.", []string{"service"}, nil)
 )
 
 func (n *Node) siteFigures(f figures, v *api.Service) {

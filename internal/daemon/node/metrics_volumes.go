@@ -16,17 +16,17 @@ var (
 	byMember = []string{"service", "member"}
 	byVolume = []string{"service", "volume"}
 
-	volumeInSync   = prometheus.NewDesc("hanode_volume_in_sync", "1 if the log calls the member's copy in sync: it may take over.", byMember, nil)
-	volumePosition = prometheus.NewDesc("hanode_volume_position", "Sequence of the last operation in this node's copy.", []string{"service"}, nil)
-	volumeLagOps   = prometheus.NewDesc("hanode_volume_lag_operations", "Operations that the member's copy lacks, as the active knows it.", byMember, nil)
-	volumeLagBytes = prometheus.NewDesc("hanode_volume_lag_bytes", "Bytes of the operations that the member's copy lacks.", byMember, nil)
-	volumeLagAge   = prometheus.NewDesc("hanode_volume_lag_seconds", "Age of the first operation that the member's copy lacks. At another site: how old the copy is at least.", byMember, nil)
-	volumeDone     = prometheus.NewDesc("hanode_volume_resync_done_bytes", "How much the resync of this node's copy has compared; only while there is one.", byMember, nil)
-	volumeTotal    = prometheus.NewDesc("hanode_volume_resync_total_bytes", "How much the resync of this node's copy has to compare; only while there is one.", byMember, nil)
-	volumeBytes    = prometheus.NewDesc("hanode_volume_written_bytes_total", "Bytes that were written to the volume here since its server started.", byVolume, nil)
-	volumeOps      = prometheus.NewDesc("hanode_volume_operations_total", "Operations that changed the volume here since its server started.", byVolume, nil)
-	volumeAcks     = prometheus.NewDesc("hanode_volume_ack_seconds", "How long operations waited to be acknowledged, as the volume's mode wants it.", byVolume, nil)
-	volumeSyncs    = prometheus.NewDesc("hanode_volume_sync_seconds", "How long fsync and other durability points took.", byVolume, nil)
+	volumeInSync   = prometheus.NewDesc("hanode_volume_in_sync", "1 if the member's replica is in sync and can be promoted.", byMember, nil)
+	volumePosition = prometheus.NewDesc("hanode_volume_position", "Sequence number of the latest operation in this node's replica.", []string{"service"}, nil)
+	volumeLagOps   = prometheus.NewDesc("hanode_volume_lag_operations", "Number of operations by which the member's replica is behind, as seen by the active node.", byMember, nil)
+	volumeLagBytes = prometheus.NewDesc("hanode_volume_lag_bytes", "Number of bytes by which the member's replica is behind.", byMember, nil)
+	volumeLagAge   = prometheus.NewDesc("hanode_volume_lag_seconds", "Age of the oldest operation that is missing from the member's replica. For a replica at a remote site, this is a lower bound on its lag.", byMember, nil)
+	volumeDone     = prometheus.NewDesc("hanode_volume_resync_done_bytes", "Bytes compared so far by the resync of this node's replica. Reported only during a resync.", byMember, nil)
+	volumeTotal    = prometheus.NewDesc("hanode_volume_resync_total_bytes", "Total bytes to compare in the resync of this node's replica. Reported only during a resync.", byMember, nil)
+	volumeBytes    = prometheus.NewDesc("hanode_volume_written_bytes_total", "Bytes written to the volume on this node since its volume server started.", byVolume, nil)
+	volumeOps      = prometheus.NewDesc("hanode_volume_operations_total", "Operations that modified the volume on this node since its volume server started.", byVolume, nil)
+	volumeAcks     = prometheus.NewDesc("hanode_volume_ack_seconds", "Time that operations waited for the acknowledgement required by the volume's replication mode.", byVolume, nil)
+	volumeSyncs    = prometheus.NewDesc("hanode_volume_sync_seconds", "Duration of fsync and other calls that make writes durable.", byVolume, nil)
 )
 
 // volumeFigures tells of the copy here, and on the active of those that follow it.
@@ -90,9 +90,9 @@ func timesMetric(d *prometheus.Desc, t server.Times, labels ...string) prometheu
 
 // What is measured of regions: whether the next failure would lose something, and how old what is held is.
 var (
-	regionWhole = prometheus.NewDesc("hanode_region_protected", "1 if a standby holds every acknowledged checkpoint of the region.", []string{"service", "region"}, nil)
-	regionAge   = prometheus.NewDesc("hanode_region_age_seconds", "Since the newest checkpoint of the region was complete on this node.", []string{"service", "region"}, nil)
-	regionSize  = prometheus.NewDesc("hanode_region_bytes", "Size of the region's newest image on this node.", []string{"service", "region"}, nil)
+	regionWhole = prometheus.NewDesc("hanode_region_protected", "1 if a standby has every acknowledged checkpoint of the memory region.", []string{"service", "region"}, nil)
+	regionAge   = prometheus.NewDesc("hanode_region_age_seconds", "Time since the latest checkpoint of the memory region completed on this node.", []string{"service", "region"}, nil)
+	regionSize  = prometheus.NewDesc("hanode_region_bytes", "Size of the latest image of the memory region on this node.", []string{"service", "region"}, nil)
 )
 
 func (f figures) regions(v *api.Service) {
@@ -107,8 +107,8 @@ func (f figures) regions(v *api.Service) {
 
 // What the files of a service cost on the network, and what compression saves of it. Both begin anew with the volume server.
 var (
-	streamSent = prometheus.NewDesc("hanode_stream_sent_bytes_total", "Bytes that this node has sent to other copies of the service's volumes, before they were compressed.", []string{"service"}, nil)
-	streamWire = prometheus.NewDesc("hanode_stream_wire_bytes_total", "The same bytes as they went out, without what TLS adds.", []string{"service"}, nil)
+	streamSent = prometheus.NewDesc("hanode_stream_sent_bytes_total", "Bytes that this node sent to other replicas of the service's volumes, before compression.", []string{"service"}, nil)
+	streamWire = prometheus.NewDesc("hanode_stream_wire_bytes_total", "Bytes that this node sent to other replicas of the service's volumes, after compression and excluding TLS overhead.", []string{"service"}, nil)
 )
 
 func (f figures) stream(s *hosted) {

@@ -149,7 +149,7 @@ func New(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	if n.gate, err = gate.Open(gate.Config{Form: cfg.GateForm, Name: n.dir.Identity.NodeID, Log: n.log}); err != nil {
-		return nil, fmt.Errorf("this node cannot serve safely: %w", err)
+		return nil, fmt.Errorf("this node cannot run services safely: %w", err)
 	}
 	if n.vips, err = vip.New(vip.Config{Log: n.log, StateDir: n.dir.Path, OnEvent: n.onVIP, MayServe: n.mayServe}); err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func New(cfg Config) (_ *Node, err error) {
 		n.raise(alarm.NotRealtime, n.dir.Identity.Name, e)
 	}
 	if n.rt.OOM != nil {
-		n.log.Info("the kernel may end this process when memory is short", "err", n.rt.OOM)
+		n.log.Info("cannot protect the daemon from the OOM killer", "err", n.rt.OOM)
 	}
 	if n.m, err = member.New(member.Config{Dir: n.dir, Local: n, Version: cfg.Version, Log: n.log, OnAlarm: n.onRaftAlarm, Slow: member.FaultDisk(n.log), Lateness: n.late, OnRenewed: func(d time.Duration) { n.metrics.renew.Observe(d.Seconds()) },
 		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: func() bool { return n.gate.Form() != gate.NFT }}); err != nil {
@@ -201,13 +201,13 @@ func (n *Node) clean(ctx context.Context) error {
 		earlier = append(earlier, string(b))
 	}
 	if err := supervise.CleanPrevious(ctx, n.root, earlier...); err != nil {
-		return fmt.Errorf("what an earlier run of hanode left here does not end: %w", err)
+		return fmt.Errorf("cannot stop the processes left by the previous run of hanode: %w", err)
 	}
 	if err := data.CleanMounts(n.dir.Path, n.log); err != nil {
 		return err
 	}
 	if err := os.WriteFile(file, []byte(n.root.Path()), 0o600); err != nil {
-		return fmt.Errorf("remember where the processes are: %w", err)
+		return fmt.Errorf("cannot save the cgroup path: %w", err)
 	}
 	return n.vips.Clean(ctx)
 }

@@ -76,7 +76,7 @@ func (n *Node) renewCommand(s *hosted) string {
 	case s.RunsEverywhere():
 		return restart
 	case !s.IsActive():
-		return "on " + n.dir.Identity.Name + ": systemctl restart hanode, which first hands over the services that are active there"
+		return "on " + n.dir.Identity.Name + ", run systemctl restart hanode, which first hands over the services that are active there"
 	case s.Spec().Hot() || len(s.Spec().Nodes) == 1:
 		return restart
 	default:

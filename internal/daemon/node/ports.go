@@ -47,7 +47,7 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 	}
 	found, err := conns.Listeners()
 	if err != nil {
-		n.log.Debug("nobody sees whether the ports of services are free", "err", err)
+		n.log.Debug("cannot check whether the ports of the services are free", "err", err)
 		return false
 	}
 	unsure, served := map[string][]*hosted{}, n.servedElsewhere() // by the node that knows
@@ -146,7 +146,7 @@ func lasting(all []conns.Listener, spec *cluster.ServiceSpec) (out []conns.Liste
 func taken(need, others []conns.Listener) string {
 	for _, l := range need {
 		if slices.ContainsFunc(others, l.Clashes) {
-			return fmt.Sprintf("another program listens on its port %d (ss -tlnp sport = :%d)", l.Port, l.Port)
+			return fmt.Sprintf("another program is listening on port %d (ss -tlnp sport = :%d)", l.Port, l.Port)
 		}
 	}
 	return ""

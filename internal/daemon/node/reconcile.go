@@ -127,7 +127,7 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	}
 	var pending *vip.Pending // concerns the services whose addresses these are, and nobody else: see needs
 	if err := n.vips.SetKnown(known); err != nil && !errors.As(err, &pending) {
-		errs = errors.Join(errs, fmt.Errorf("declare the addresses: %w", err))
+		errs = errors.Join(errs, fmt.Errorf("cannot register the virtual IPs: %w", err))
 	}
 	defer func() {
 		if _, err := n.gate.ForgetStrangers(); err != nil { // addresses of an earlier run that are in no spec any more

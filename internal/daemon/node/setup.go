@@ -67,7 +67,7 @@ func Run(ctx context.Context, o api.RunOptions) error {
 	case err != nil:
 		return api.Errorf(api.CodeFailed, "%v", err)
 	case forked && o.Log != nil:
-		o.Log.Warn("the cluster was forked: this node is the only member of a new one")
+		o.Log.Warn("recovery complete; this node is the only member of a new cluster")
 	}
 	n, err := New(Config{Health: o.Health, DataDir: o.DataDir, Socket: o.Socket, Group: o.Group, Version: o.Version.Version, Log: o.Log, Metrics: o.Metrics})
 	if err == nil {
@@ -102,7 +102,7 @@ func Wipe(ctx context.Context, dataDir string) error {
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("the daemon of %s has not ended: %w", dataDir, err)
+			return fmt.Errorf("the daemon that uses %s has not exited: %w", dataDir, err)
 		}
 	}
 	return os.RemoveAll(dataDir)
@@ -115,7 +115,7 @@ func (n *Node) saveStatus(ctx context.Context) error {
 		n.watchOwnAddresses()
 		n.keepStatus(ctx)
 		if err := n.operator.SaveMoves(); err != nil {
-			n.log.Debug("the last moves are not kept", "err", err)
+			n.log.Debug("cannot save the latest service moves", "err", err)
 		}
 	})
 	return nil
@@ -132,7 +132,7 @@ func (n *Node) keepStatus(ctx context.Context) {
 		err = errors.Join(api.SaveLastStatus(n.dir.Path, st), api.SaveLastDecisions(n.dir.Path, n.operator.Newest(maxLeft)))
 	}
 	if err != nil && ctx.Err() == nil {
-		n.log.Debug("the last known state is not kept", "err", err)
+		n.log.Debug("cannot save the last known state", "err", err)
 	}
 }
 

@@ -85,14 +85,14 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 			look.raise(alarm.SiteRolledBack, s.Name, other, n.dir.Identity.Name)
 		case !away && slices.Contains(v.Distrusts, s.Name):
 			look.raise(alarm.OwnSiteRolledBack, s.Name, other)
-		case silent && away && lasts("lost "+s.Name):
-			look.raise(alarm.SiteLost, s.Name, other+" holds it and is not heard: "+cmp.Or(t.NoTakeover, "the site or the line is down"), other)
-		case silent && !away && lasts("silent "+other):
+		case silent && away && lasts("lost/"+s.Name):
+			look.raise(alarm.SiteLost, s.Name, other+" owns it and is unreachable: "+cmp.Or(t.NoTakeover, "the site or the WAN link is down"), other)
+		case silent && !away && lasts("silent/"+other):
 			look.raise(alarm.SiteSilent, other)
-		case !silent && away && (there == nil || !there.Held) && lasts("lost "+s.Name):
-			look.raise(alarm.SiteLost, s.Name, "neither this site nor "+other+" may serve it", other)
+		case !silent && away && (there == nil || !there.Held) && lasts("lost/"+s.Name):
+			look.raise(alarm.SiteLost, s.Name, "neither this site nor "+other+" is allowed to run it", other)
 		}
-		if t.NotAutomatic != "" && lasts("manual "+s.Name) {
+		if t.NotAutomatic != "" && lasts("manual/"+s.Name) {
 			look.raise(alarm.SiteManual, s.Name, t.NotAutomatic)
 		}
 	}

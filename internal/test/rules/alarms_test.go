@@ -1,12 +1,11 @@
 package rules
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,34 +13,52 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 )
 
-func TestTheManualListsTheAlarmsThatThereAre(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/operations.md")
-	if err != nil {
-		t.Fatal(err)
+const alarmsIntroduction = `# Alarms
+
+An alarm is raised on the node that detects its cause. ´hanode status´ and ´hanode alarm list´ show the alarms of all nodes that respond, and which node
+reported each one. ´hanode alarm ack CODE´ records who has seen an alarm and stops its notifications. To receive alarms by mail, webhook, syslog or a
+program, see [Sending alerts](../guides/monitoring.md#sending-alerts).
+
+The severities are ´info´, ´warn´ and ´crit´. Most alarms clear automatically once their cause is gone. An alarm about a member or a service also clears
+when that member is removed or that service is deleted.
+
+There is no alarm for an I/O error on the Raft log. The daemon exits immediately, because the contents of a file are unknown after a failed fsync.
+`
+
+func TestTheAlarmReferenceIsCurrent(t *testing.T) {
+	var page strings.Builder
+	page.WriteString(strings.ReplaceAll(alarmsIntroduction, "´", "`"))
+	entries := map[string]int{}
+	for _, section := range alarm.Reference() {
+		fmt.Fprintf(&page, "\n## %s\n\n| Code | Severity | Meaning | What to do | Clears |\n| --- | --- | --- | --- | --- |\n", section.Title)
+		for _, e := range section.Entries {
+			entries[e.Kind.Code]++
+			if e.Meaning == "" || e.Action == "" {
+				t.Errorf("the entry for %s is incomplete", e.Kind.Code)
+			}
+			from := slices.Index(alarm.Severities, e.Kind.Severity)
+			to := max(from, slices.Index(alarm.Severities, e.Kind.Worst))
+			fmt.Fprintf(&page, "| `%s` | %s | %s | %s | %s |\n", e.Kind.Code, strings.Join(alarm.Severities[from:to+1], ", "), e.Meaning, e.Action, whenItClears(e))
+		}
 	}
-	_, list, _ := strings.Cut(string(doc), "\n## Alarms\n")
-	list, _, _ = strings.Cut(list, "\n## ")
-	severities := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\| ([a-z, ]+) \\| .+ \\| .+ \\|$").FindAllStringSubmatch(list, -1) {
-		severities[row[1]] = row[2]
-	}
-	if rows := strings.Count(list, "\n| `"); rows != len(severities) {
-		t.Errorf("%d of %d rows can be read, or a code has two", len(severities), rows)
-	}
-	declared := map[string]*alarm.Kind{}
 	for _, k := range alarm.All() {
-		from := slices.Index(alarm.Severities, k.Severity)
-		to := max(from, slices.Index(alarm.Severities, k.Worst))
-		if want := strings.Join(alarm.Severities[from:to+1], ", "); severities[k.Code] != want {
-			t.Errorf("the alarm %s is declared as %q, and the manual says %q", k.Code, want, severities[k.Code])
-		}
-		declared[k.Code] = k
-	}
-	for code := range severities {
-		if declared[code] == nil {
-			t.Errorf("the manual lists the alarm %s, which is not declared", code)
+		if entries[k.Code] != 1 {
+			t.Errorf("the alarm %s has %d entries in failover/alarm/reference.go, want 1", k.Code, entries[k.Code])
 		}
 	}
+	checkGenerated(t, "docs/reference/alarms.md", page.String())
+}
+
+func whenItClears(e alarm.Entry) string {
+	switch {
+	case e.Clears != "":
+		return e.Clears
+	case e.Kind.Lasts > 0:
+		return fmt.Sprintf("%g min after the last occurrence", e.Kind.Lasts.Minutes())
+	case e.Kind.Stays:
+		return "When the daemon exits or restarts"
+	}
+	return "When the cause is gone"
 }
 
 // A word too few would leave a hole in the text, one too many would be lost.

@@ -39,16 +39,16 @@ func (b *Reporter) withoutQuorum(cl *api.Cluster) {
 		slices.Sort(unreachable)
 		cl.Awaiting = strings.Join(unreachable, " or ")
 	}
-	cl.Awaiting += ": the members and services are listed once a majority has started"
+	cl.Awaiting += ". Members and services will be listed once a majority has started"
 }
 
 // notAdmitted is the cause when no better one is known.
-const notAdmitted = "The leader has not confirmed its start yet."
+const notAdmitted = "The leader has not yet confirmed that this node started."
 
 // whyNotAdmitted explains why a node that receives heartbeats from a majority is not admitted. st has the node's own links and alarms.
 func whyNotAdmitted(st *api.Status) string {
 	if slices.ContainsFunc(st.Alarms, func(a api.Alarm) bool { return a.Code == alarm.NotAdmitted.Code }) {
-		return "The cluster has refused it. See the alarm " + alarm.NotAdmitted.Code + "."
+		return "The cluster refused this node. See the alarm " + alarm.NotAdmitted.Code + "."
 	}
 	var unreachable []string
 	for _, m := range st.Members {
@@ -60,12 +60,12 @@ func whyNotAdmitted(st *api.Status) string {
 	leader := st.Member(st.Cluster.Leader)
 	switch {
 	case len(unreachable) > 0:
-		return fmt.Sprintf("It receives heartbeats from, but cannot reach, %s. Check the firewall and the address. Behind NAT, readdress needs --reached-at for each member.",
+		return fmt.Sprintf("It receives heartbeats from %s, but cannot connect in the other direction. Check the firewall and the address. Behind NAT, readdress needs --reached-at for each member.",
 			strings.Join(unreachable, " and "))
 	case leader == nil:
-		return "It knows no leader yet. If this lasts, check that the members can open tcp connections to each other."
+		return "No leader is known yet. If this persists, check that the members can open TCP connections to each other."
 	case len(leader.Links) > 0:
-		return fmt.Sprintf("%s If this lasts, check that %s can open a tcp connection to %s at %s.", notAdmitted, st.Node, leader.Name, leader.Links[0].Address)
+		return fmt.Sprintf("%s If this persists, check that %s can open a TCP connection to %s at %s.", notAdmitted, st.Node, leader.Name, leader.Links[0].Address)
 	}
 	return notAdmitted
 }

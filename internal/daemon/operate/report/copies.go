@@ -87,7 +87,7 @@ func (b *Reporter) DataOf(service string) (d Data, err error) {
 	case e != nil:
 		return d, api.Errorf(api.CodeFailed, "%v", e)
 	case !found:
-		return d, api.Errorf(api.CodeNotFound, "there is no service %s", service)
+		return d, api.Errorf(api.CodeNotFound, "there is no service named %s", service)
 	}
 	return d, nil
 }

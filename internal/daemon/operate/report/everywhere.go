@@ -17,13 +17,13 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		m := c.State().MemberByName(name)
 		switch {
 		case m == nil:
-			ill = append(ill, name+" has not joined")
+			ill = append(ill, name+" has not joined the cluster")
 		case view.Silent(m.No):
-			ill = append(ill, name+" is not heard")
+			ill = append(ill, name+" is unreachable")
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
 			well = append(well, name)
 		default:
-			ill, reachable = append(ill, name+" is not well"), true
+			ill, reachable = append(ill, name+" is unhealthy"), true
 		}
 	}
 	out.Since = api.Time{}

@@ -40,7 +40,7 @@ func (b *Reporter) Explain(ctx context.Context, target string) (*api.Explanation
 		return nil, gone
 	}
 	if !found {
-		return nil, api.Errorf(api.CodeNotFound, "%q is no service, decision or alarm here: hanode status lists the services, hanode events the decisions", target)
+		return nil, api.Errorf(api.CodeNotFound, "no service, decision or active alarm is named %q; hanode status lists services and hanode events lists decisions", target)
 	}
 	return out, nil
 }
@@ -62,7 +62,7 @@ func (b *Reporter) explain(c *decide.Core, st *api.Status, out *api.Explanation)
 	}
 	if out.Target == "" {
 		if len(s.Decisions) == 0 {
-			out.Kind, out.Sentence = "cluster", "nothing has been decided yet"
+			out.Kind, out.Sentence = "cluster", "no decisions have been recorded yet"
 			return true
 		}
 		d := &s.Decisions[len(s.Decisions)-1]
@@ -91,7 +91,7 @@ func (b *Reporter) explain(c *decide.Core, st *api.Status, out *api.Explanation)
 	case d != nil:
 		out.Sentence = d.Sentence
 	case svc.LastMove != 0:
-		out.Sentence = fmt.Sprintf("%s was moved here by D-%d, which is older than what is kept", svc.Name, svc.LastMove)
+		out.Sentence = fmt.Sprintf("%s was last moved by decision D-%d, which is no longer in the history", svc.Name, svc.LastMove)
 	default:
 		out.Sentence = svc.Name + " has not been started yet"
 	}
@@ -147,16 +147,16 @@ func isAboutCopies(kind string) bool {
 
 // whyDegraded says why a service that is served would not survive the loss of its active: what keeps each of the others.
 func whyDegraded(st *api.Status, s *api.Service) string {
-	text := fmt.Sprintf("%s is active on %s, and if that is lost: %s", s.Name, s.Active, s.IfActiveFails)
+	text := fmt.Sprintf("%s is active on %s. If that node fails: %s", s.Name, s.Active, s.IfActiveFails)
 	var why []string
 	for _, m := range st.Members {
 		up := slices.ContainsFunc(m.Links, func(l api.Link) bool { return l.State == "up" })
 		switch {
 		case m.Name == s.Active || m.Role == "node" && !slices.Contains(s.Nodes, m.Name):
 		case m.State == api.MemberSilent:
-			why = append(why, m.Name+" is heard by nobody")
+			why = append(why, m.Name+" is unreachable")
 		case m.Name != st.Node && !up:
-			why = append(why, m.Name+" lives, and "+st.Node+" does not reach it")
+			why = append(why, m.Name+" is up but not reachable from "+st.Node)
 		case m.State != api.MemberUp:
 			why = append(why, m.Name+" is "+m.State)
 		case m.Name == s.Standby && s.StandbyState != "ready":
@@ -166,18 +166,18 @@ func whyDegraded(st *api.Status, s *api.Service) string {
 	if len(why) == 0 {
 		return text
 	}
-	return text + "; " + strings.Join(why, ", ")
+	return text + " (" + strings.Join(why, ", ") + ")"
 }
 
 // countsFrom says what the zero of a decision's time line is: see decide.zero.
 func countsFrom(d *state.Decision) string {
 	switch {
 	case slices.ContainsFunc(d.Steps, func(s state.Step) bool { return momentKind(s) == api.MomentHeard }):
-		return "after " + d.From + " was last heard"
+		return "after " + d.From + " was last seen"
 	case (d.Kind == "failover" || d.Kind == "return") && d.From != api.NoMember && d.OrderedBy == "policy":
 		return "after " + d.From + " last served"
 	}
-	return "after the order"
+	return "after the request"
 }
 
 // decision is a decision as the contract shows it.
@@ -218,7 +218,7 @@ func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Why not another node?", Answer: w})
 	}
 	if d.Policy != "" {
-		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Why not later or sooner?", Answer: d.Policy})
+		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Which timing applied?", Answer: d.Policy})
 	}
 	if d.Outcome == "failed" || d.Outcome == "restored" {
 		out.Failed = d.Outcome
@@ -246,8 +246,8 @@ func tellAside(s *state.State, d *api.Decision, st *api.Status) {
 	}
 	for _, name := range sv.Nodes {
 		if n[name] > 0 {
-			what := map[bool]string{false: "never acknowledged", true: "some perhaps acknowledged"}[acked]
-			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s: %s %s", d.SetAside, name, api.Counted(n[name], "operation"), what), "; ")
+			what := map[bool]string{false: "never acknowledged", true: "some possibly acknowledged"}[acked]
+			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s: %s, %s", d.SetAside, name, api.Counted(n[name], "operation"), what), "; ")
 		}
 	}
 }

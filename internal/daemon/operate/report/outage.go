@@ -97,9 +97,9 @@ func (o *outage) findCandidates(st *state.State, s *state.Service, f *plan.Servi
 		case f.Reports[m.No].Unhealthy:
 			o.failing = append(o.failing, name)
 		case m.Drained:
-			o.unblocks, o.unblock = "Let the drained node "+name+" run services again", []string{"member", "undrain", name}
+			o.unblocks, o.unblock = "Allow the drained node "+name+" to run services again", []string{"member", "undrain", name}
 		case f.Avoids.Has(m.No):
-			o.unblocks, o.unblock = "Allow "+s.Name+" on "+name+" again", []string{"service", "avoid", s.Name, "--clear"}
+			o.unblocks, o.unblock = "Allow "+s.Name+" to run on "+name+" again", []string{"service", "avoid", s.Name, "--clear"}
 		default:
 			o.automatic = true
 		}
@@ -149,7 +149,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	}
 	r := &api.Remedy{Command: []string{"hanode", "force", o.service, "--to", node, "--accept-loss"}, Node: node, CanLoseData: o.hasData, Text: "Start " + o.service + " on " + node + "."}
 	if o.hasData {
-		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost: add --plan to see how many.", o.service, node)
+		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see how many.", o.service, node)
 	}
 	if o.lastActive != "" && o.lastActive != node {
 		r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+o.lastActive), []string{o.lastActive}
@@ -161,6 +161,6 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 func (o *outage) recoverOn(node string) *api.Remedy {
 	others := slices.DeleteFunc(slices.Clone(o.members), func(m string) bool { return m == node })
 	return &api.Remedy{Command: []string{"hanode", "recover", "--keep", node, "--i-have-verified-off=" + strings.Join(others, ",")}, Node: node, CanLoseData: true, VerifyOff: others,
-		Text: fmt.Sprintf("If the quorum cannot be restored, make sure that all other members (%s) are powered off, and make a new cluster of %s alone. Writes that only they have will be missing.",
+		Text: fmt.Sprintf("If quorum cannot be restored, make sure that all other members (%s) are powered off, then create a new cluster from %s alone. Writes that exist only on those members will be missing.",
 			strings.Join(others, ", "), node)}
 }

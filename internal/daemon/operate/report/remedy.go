@@ -47,7 +47,7 @@ func (b *Reporter) addRemedies(ctx context.Context, st *api.Status, sites map[st
 			}
 			if v.Remedy = o.lastResort(inv); v.Remedy != nil && e != nil {
 				v.Remedy.Site = v.Site
-				v.Remedy.Text += " " + e.shared.Peer + " cannot take over now, and its replica may be newer: see hanode site status."
+				v.Remedy.Text += " " + e.shared.Peer + " cannot take over now, and its replica may be newer. See hanode site status."
 			}
 		})
 	}

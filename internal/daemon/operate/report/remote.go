@@ -88,19 +88,19 @@ func (e *bothSites) judgeHolder(v *api.Service) {
 	}
 	switch there := e.serving(); {
 	case e.silent:
-		set(api.Degraded, api.ReasonSiteSilent, v.Site+" is not heard: hanode site status")
+		set(api.Degraded, api.ReasonSiteSilent, "Site "+v.Site+" is unreachable. See hanode site status.")
 	case e.service != nil && e.service.Unheld && !e.heldThere:
-		set(api.Down, api.ReasonSiteDown, "Neither site holds it.")
+		set(api.Down, api.ReasonSiteDown, "Neither site owns the service.")
 	case there.Protection == api.Down:
 		set(api.Down, api.ReasonSiteDown, strings.TrimSuffix(fmt.Sprintf("%s at %s reports: %s", there.Node, v.Site, cmp.Or(there.Note, there.State)), "."))
 	case !e.heldThere:
-		set(api.Degraded, api.ReasonSiteSilent, v.Site+" has not taken it: hanode site status")
+		set(api.Degraded, api.ReasonSiteSilent, "Site "+v.Site+" has not taken ownership of the service. See hanode site status.")
 	case there.Protection == "":
-		set(api.Degraded, api.ReasonSiteSilent, v.Site+" has not reported whether it serves "+v.Name+". It may be slow to answer, or run an older version.")
+		set(api.Degraded, api.ReasonSiteSilent, v.Site+" has not reported whether it serves "+v.Name+". It may be slow to respond or running an older version.")
 	case there.Protection != api.Protected:
 		set(api.Degraded, api.ReasonSiteDegraded, fmt.Sprintf("%s at %s reports: %s", there.Node, v.Site, strings.Join(append([]string{there.State}, there.Reasons...), ", ")))
 	case there.State == api.StateStopped:
-		v.Protection, v.Note = api.Protected, "It is stopped at "+v.Site+"."
+		v.Protection, v.Note = api.Protected, "The service is stopped at "+v.Site+"."
 	default:
 		v.Protection = api.Protected
 	}
@@ -117,7 +117,7 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 	}
 	switch {
 	case len(e.shared.SpareNodes) == 0:
-		return without(api.ReasonRemoteMissing, "No node at %s has a replica. Check the link between the sites: hanode site status")
+		return without(api.ReasonRemoteMissing, "No node at %s has a replica. Check the link between the sites with hanode site status.")
 	case e.silent && e.shared.State != api.SiteAway:
 		return without(api.ReasonRemoteUnreachable, "%s is unreachable, so the state of its replica is unknown.")
 	case len(e.replicas) == 0:
@@ -134,10 +134,10 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 	}
 	switch s := e.service; {
 	case len(s.Differences) > 0:
-		best.State, best.Text = api.ReasonRemoteDiffers, fmt.Sprintf("%s may not start at %s: %s.", s.Name, site, strings.Join(s.Differences, "; "))
+		best.State, best.Text = api.ReasonRemoteDiffers, fmt.Sprintf("%s might fail to start at %s: %s.", s.Name, site, strings.Join(s.Differences, "; "))
 	case len(s.NotCompared) > 0:
 		best.State = api.ReasonRemoteUnknown
-		best.Text = fmt.Sprintf("Users and same_files were not compared, because %s did not report them. It may be slow to answer, or run an older version.", strings.Join(s.NotCompared, " and "))
+		best.Text = fmt.Sprintf("Users and same_files were not compared, because %s did not report them. It may be slow to respond or running an older version.", strings.Join(s.NotCompared, " and "))
 	}
 	return best
 }
@@ -164,15 +164,15 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 	case cutOff && k.Unable != "":
 		set(api.ReasonRemoteBehind, "is not receiving writes, and cannot take over: %s", k.Unable)
 	case cutOff && k.AgeMs >= 0:
-		set(api.ReasonRemoteBehind, "is up to %v behind, and is not receiving writes%s", lag, because(k.Why))
+		set(api.ReasonRemoteBehind, "is up to %v behind and is not receiving writes%s", lag, because(k.Why))
 	case cutOff:
 		set(api.ReasonRemoteBehind, "is not receiving writes%s", because(k.Why))
 	case k.AgeMs < 0:
 		set(api.ReasonRemoteBehind, "has not caught up, and its lag is unknown")
 	case k.MaxLagMs > 0 && k.AgeMs > k.MaxLagMs:
-		set(api.ReasonRemoteBehind, "is up to %v behind, and max_lag is %v", lag, k.MaxLagMs.D())
+		set(api.ReasonRemoteBehind, "is up to %v behind, which exceeds max_lag (%v)", lag, k.MaxLagMs.D())
 	case spec.SiteFailover == "automatic" && k.AgeMs.D() > spec.MaxLoss:
-		set(api.ReasonRemoteBehind, "is up to %v behind, and would not take over automatically: max_loss is %v", lag, spec.MaxLoss)
+		set(api.ReasonRemoteBehind, "is up to %v behind and would not take over automatically, because max_loss is %v", lag, spec.MaxLoss)
 	case k.Unable != "":
 		set(api.ReasonRemoteUnable, "cannot take over: %s", k.Unable)
 	default:

@@ -53,7 +53,7 @@ func siteOfService(st *state.State, s *state.Service, out *api.Service) {
 	case t.Elsewhere():
 		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Degraded, Outlook: api.OutlookNone, IfActiveFails: "-"}
 	case t.Phase == ticket.Leaving:
-		out.State, out.Note = api.StateMoving, "it is on its way to "+t.Other
+		out.State, out.Note = api.StateMoving, "the service is moving to site "+t.Other
 	case out.LastMove != nil:
 		if d, start, current := siteMoveOf(st, s.Name); current && start != nil {
 			out.LastMove.Reason = d.Sentence
@@ -63,14 +63,14 @@ func siteOfService(st *state.State, s *state.Service, out *api.Service) {
 
 // whyAway tells of a service that is at the other site by no decision of this one.
 func whyAway(st *state.State, s *state.Service) string {
-	text := s.Lock.Ticket.Other + " holds " + s.Name
+	text := "site " + s.Lock.Ticket.Other + " owns " + s.Name
 	for _, e := range slices.Backward(st.Events) {
 		if e.Object == s.Name && isSiteMove(e.Kind) {
 			if e.Kind == "site-lost" {
-				text = e.Text + ", as this site heard at " + time.UnixMilli(e.At).Format(time.DateTime)
+				text = e.Text + " (reported to this site at " + time.UnixMilli(e.At).Format(time.DateTime) + ")"
 			}
 			break
 		}
 	}
-	return fmt.Sprintf("%s. The decision is in the log there: run hanode explain %s on a node at %s", text, s.Name, s.Lock.Ticket.Other)
+	return fmt.Sprintf("%s. The decision was recorded at that site. To see it, run hanode explain %s on a node at %s", text, s.Name, s.Lock.Ticket.Other)
 }

@@ -151,7 +151,7 @@ func (b *Reporter) status(c *decide.Core, out *api.Status) {
 
 // Awaiting says whom a group without a quorum waits for, and how many.
 func Awaiting(c *decide.Core, needed, total int) string {
-	return fmt.Sprintf("%s: %d of %d needed", missing(c), needed, total)
+	return fmt.Sprintf("%s (%d of %d votes needed)", missing(c), needed, total)
 }
 
 // missing are the voters that are not heard: any of them may bring the quorum back.
@@ -213,7 +213,7 @@ func (b *Reporter) HoldsAny(c *decide.Core, n cluster.MemberNo) bool {
 }
 
 // notServed is the outlook of a service that is down although no node that could serve it is missing.
-const notServed = "DOWN: no node serves it"
+const notServed = "DOWN: no active node"
 
 // ServiceStatus tells of one service what the log and the beats say.
 func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Service) api.Service {
@@ -277,7 +277,7 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		}
 	case out.State == api.StateFailed:
 		out.Protection = api.Down
-		out.SetOutlook(api.OutlookDown, "DOWN: it does not run on "+out.Active)
+		out.SetOutlook(api.OutlookDown, "DOWN: failed on "+out.Active)
 	case total < 3:
 		if !witnessVotes(c.State()) { // none is lost that has never been there
 			out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonWitnessLost })
@@ -294,7 +294,7 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	// One that has gone as often as it may stays: its node speaks of it.
 	if down = down && !view.Spent(f) && out.State != api.StateHeld && out.State != api.StateStopping; down {
 		out.State, out.Protection = api.StateFailed, api.Down
-		out.SetOutlook(api.OutlookFailsEverywhere, "DOWN: it fails wherever it is started")
+		out.SetOutlook(api.OutlookFailsEverywhere, "DOWN: fails on every node")
 	}
 	b.operator(&out, s)
 	later(&out, s)
@@ -317,12 +317,12 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	case o.Spent:
 		out.Note = spentText(s, c.State().Compiled())
 	case out.StandbyState == "down" && o.Protected:
-		out.Note = "the standby on " + out.Standby + " is not ready: a failover would wait for its start"
+		out.Note = "the standby on " + out.Standby + " is not ready, so a failover would have to wait for it to start"
 	}
 	if nodes := view.FenceDoubts(f); nodes != "" && out.State != api.StateStopped && out.Protection != api.Down {
 		out.Protection, out.ProtectionReasons = api.Degraded, append(out.ProtectionReasons, api.ReasonFenceUnverified)
 		if out.State == api.StateActive {
-			out.Note = cmp.Or(out.Note, "Fencing is not verified on "+nodes+". The alarms give the cause and the remedy.")
+			out.Note = cmp.Or(out.Note, "Fencing is not verified on "+nodes+". See the alarms for the cause and the remedy.")
 		}
 	}
 	return out
@@ -332,9 +332,9 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 func spentText(s *state.Service, spec *cluster.Spec) string {
 	until := ""
 	if n := len(s.Moves) - spec.MaxFailovers; n >= 0 && n < len(s.Moves) {
-		until = " Ends by itself at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05") + ", or:"
+		until = " The limit resets automatically at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05") + "."
 	}
-	return fmt.Sprintf("%d failovers within %s: it runs, and the next failure leaves it down.%s hanode service clear %s", spec.MaxFailovers, spec.FailoversWithin, until, s.Name)
+	return fmt.Sprintf("Failover limit reached (%d within %s). The service is running, but the next failure will leave it down.%s To reset it now, run hanode service clear %s", spec.MaxFailovers, spec.FailoversWithin, until, s.Name)
 }
 
 func witnessVotes(s *state.State) bool {
@@ -385,7 +385,7 @@ func (b *Reporter) ofThisNode(out *api.Service) {
 		out.Note = cmp.Or(b.Cfg.Tickets.Standing(out.Name).Waits, out.Note)
 	}
 	if out.Note == "" && b.Cfg.Services.BeingMade(out.Name) {
-		out.Note = "it is just being made anew on " + b.Self + " for its new spec"
+		out.Note = "the service is being restarted on " + b.Self + " to apply a spec change"
 	}
 	if out.Note == "" && out.State == api.StateFailed && out.Active == b.Self {
 		out.Note = b.Cfg.Services.Unmade(out.Name)

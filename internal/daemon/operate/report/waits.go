@@ -60,13 +60,13 @@ func (b *Reporter) Until(ctx context.Context, within time.Duration, p api.Progre
 	case !errors.Is(err, errNotThere):
 		return err
 	case ctx.Err() != nil:
-		return &api.Error{Code: api.CodeTimeout, What: "ordered, and not done yet", Why: last, Do: "it goes on: hanode status, hanode events"}
+		return &api.Error{Code: api.CodeTimeout, What: "the operation has not finished yet", Why: last, Do: "the operation continues in the background; follow it with hanode status or hanode events"}
 	}
-	return &api.Error{Code: api.CodeTimeout, What: "ordered, and not done within " + within.String(), Why: b.obstacles(ctx, last), Do: "mend that; the order goes on by itself: hanode status, hanode events"}
+	return &api.Error{Code: api.CodeTimeout, What: "the operation did not finish within " + within.String(), Why: b.obstacles(ctx, last), Do: "fix the cause, and the operation will continue automatically; follow it with hanode status or hanode events"}
 }
 
 // errNotThere says that a state was not reached before the context ended.
-var errNotThere = errors.New("not there yet")
+var errNotThere = errors.New("state not reached")
 
 // watch looks again and again until a state is there, tells what there is meanwhile, and returns the last words.
 func (b *Reporter) watch(ctx context.Context, p api.Progress, look func(*api.Status) (done bool, now string, err error)) (last string, err error) {
@@ -119,7 +119,7 @@ func (b *Reporter) surelyLacks(service string) bool {
 // Wait returns when the service has reached the state.
 func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) (*api.Outcome, error) {
 	if !slices.Contains(api.WaitGoals, r.For) {
-		return nil, api.Errorf(api.CodeUsage, "wait for %q: choose one of %s", r.For, strings.Join(api.WaitGoals, ", "))
+		return nil, api.Errorf(api.CodeUsage, "cannot wait for %q; valid states are %s", r.For, strings.Join(api.WaitGoals, ", "))
 	}
 	var sv api.Service
 	var surveyed time.Time // when this wait last had both sites surveyed
@@ -152,7 +152,7 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 			now += ": " + sv.Note
 		}
 		if r.For == api.WaitRemoteInSync && sv.Site == "" && !b.hasRemote(r.Service) {
-			return false, "", api.Errorf(api.CodeUsage, "%s has no second site: add a remote block, or wait for %s", r.Service, api.WaitProtected)
+			return false, "", api.Errorf(api.CodeUsage, "%s has no second site; add a remote block, or use --for %s", r.Service, api.WaitProtected)
 		}
 		return reached(&sv, r.For) && (sv.Site != "" || !both || !b.hasRemote(r.Service)), now, nil
 	})
