@@ -12,7 +12,7 @@ import (
 
 // literal is a value that stands in the file as such.
 type literal struct {
-	kind  string // "a string", "a number", "true or false", "a list", "a map"
+	kind  literalKind // "a string", "a number", "true or false", "a list", "a map"
 	s     string
 	n     *big.Float
 	b     bool
@@ -22,12 +22,15 @@ type literal struct {
 	at    hcl.Range
 }
 
+// literalKind is the type of a literal. Its value names the type in messages.
+type literalKind string
+
 const (
-	aString = "a string"
-	aNumber = "a number"
-	aBool   = "a boolean"
-	aList   = "a list"
-	aMap    = "a map"
+	aString literalKind = "a string"
+	aNumber literalKind = "a number"
+	aBool   literalKind = "a boolean"
+	aList   literalKind = "a list"
+	aMap    literalKind = "a map"
 )
 
 // literal reads e, or says why it is not a literal.

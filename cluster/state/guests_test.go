@@ -51,8 +51,8 @@ func TestAGuestNeedsATokenForOneAndANameOfItsOwn(t *testing.T) {
 		"not known":          add([]byte("node"), 50, 9, "c"),
 		"has expired":        add(h, 101, 9, "c"),
 		"a exists there":     add(h, 50, 9, "a"),
-		"was used to join":   add(h, 50, 1, "c"),
-		"is no guest of the": apply(t, s, &Command{GuestSet: &GuestSet{Guest: Guest{ID: id(9), Inc: 1}}}).Text,
+		"has already been used to join":   add(h, 50, 1, "c"),
+		"is not a remote node of the": apply(t, s, &Command{GuestSet: &GuestSet{Guest: Guest{ID: id(9), Inc: 1}}}).Text,
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q, got %q", want, got)

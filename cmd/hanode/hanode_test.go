@@ -197,10 +197,13 @@ func TestStatusWithADeadDaemonShowsTheLastKnownState(t *testing.T) {
 	if err := api.SaveLastStatus(w.dir, &s); err != nil {
 		t.Fatal(err)
 	}
-	w.want(4, "LAST KNOWN STATE, 60 s old", "hanode does not answer on this machine", "status", "--data", w.dir)
+	w.want(4, "LAST KNOWN STATE, saved 60 s ago", "hanode does not answer on this machine", "status", "--data", w.dir)
 	r := w.want(4, `"source":"last-known","age_ms":60000`, "", "status", "--json", "--data", w.dir)
 	if r.errOut != "" {
 		t.Errorf("stderr: %s", r.errOut)
+	}
+	if strings.Contains(r.out, `"protection":"protected"`) || !strings.Contains(r.out, `"last_protection":"protected"`) {
+		t.Errorf("the saved protection is shown as current: %s", r.out)
 	}
 	w.dead = context.DeadlineExceeded
 	w.want(4, "LAST KNOWN STATE", "did not answer within", "status", "--data", w.dir)

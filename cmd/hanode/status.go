@@ -165,7 +165,7 @@ func lastKnown(ctx context.Context, e *env, o statusOptions, cause error) error 
 	if !e.JSON {
 		ui.Error(e.Stderr, &api.Error{What: said.What, Why: said.Why}, e.Side())
 	}
-	if err := e.Print(s, func(w io.Writer) { ui.Status(w, s, e.Screen()) }); err != nil {
+	if err := e.Print(s.Unconfirmed(), func(w io.Writer) { ui.Status(w, s, e.Screen()) }); err != nil {
 		return err
 	}
 	return &cli.Quiet{Status: api.ExitUnreachable}

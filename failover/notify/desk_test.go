@@ -352,7 +352,7 @@ func TestInTheEndEverybodyKnowsWhatIsTrue(t *testing.T) {
 }
 
 func TestAnAlertThatCannotBeToldIsRefused(t *testing.T) {
-	if err := Check(cluster.AlertSpec{Name: "m", Kind: "pager", Target: "x"}); err == nil || !strings.Contains(err.Error(), `alert "m": pager is not supported by this version: write exec`) {
+	if err := Check(cluster.AlertSpec{Name: "m", Kind: "pager", Target: "x"}); err == nil || !strings.Contains(err.Error(), `alert "m": this version does not support pager; use exec`) {
 		t.Error(err)
 	}
 	if Check(cluster.AlertSpec{Name: "m", Kind: "mail"}) == nil || Check(cluster.AlertSpec{Name: "m", Kind: "mail", Target: "x@y"}) != nil {

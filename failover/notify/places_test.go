@@ -33,7 +33,7 @@ func TestHundredsOfServicesThatFailKeepNoAlarmOfTheClusterAway(t *testing.T) {
 	}
 	left := 2*services - MaxAlarms
 	rest, some := b.rest("a")
-	if !some || b.left != left || !strings.HasPrefix(rest.Text, fmt.Sprintf("%d more alarms stand on a than are listed: ", left)) {
+	if !some || b.left != left || !strings.HasPrefix(rest.Text, fmt.Sprintf("a has more active alarms than can be listed (%d not shown: ", left)) {
 		t.Errorf("%d have no place, want %d: %v %+v", b.left, left, some, rest)
 	}
 	if again := put(alarm.FailedOver, "s0"); !again.placed || b.left != left {

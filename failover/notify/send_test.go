@@ -65,7 +65,7 @@ func TestAWebhookThatSendsElsewhereHasTheAlarmOnlyIfItGoesAlong(t *testing.T) {
 	defer srv.Close()
 	for _, status := range []int{301, 302, 303} {
 		err := told(t, "webhook", fmt.Sprintf("%s/%d/secret", srv.URL, status))
-		if err == nil || !strings.Contains(err.Error(), "write the new address") || strings.Contains(err.Error(), "secret") {
+		if err == nil || !strings.Contains(err.Error(), "update the URL") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%d: %v", status, err)
 		}
 	}

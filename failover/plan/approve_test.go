@@ -7,7 +7,7 @@ func TestAServiceThatWaitsForAPersonNamesTheOrder(t *testing.T) {
 		change func(v *View, s *Service)
 		want   string
 	}{
-		"approvers":                    {func(_ *View, s *Service) { s.Spec.Approvers = []string{"ann"} }, "hanode approve web, or hanode decline web"},
+		"approvers":                    {func(_ *View, s *Service) { s.Spec.Approvers = []string{"ann"} }, "hanode approve web or hanode decline web"},
 		"declined":                     {func(_ *View, s *Service) { s.Spec.Approvers, s.Approver = []string{"ann"}, "ann" }, "hanode approve web"},
 		"approved":                     {func(_ *View, s *Service) { s.Spec.Approvers, s.Approver, s.Approved = []string{"ann"}, "ann", true }, ""},
 		"manual":                       {func(_ *View, s *Service) { s.Spec.Failover = "manual" }, "hanode failover web"},

@@ -52,53 +52,57 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 		ask       cluster.MemberSet
 		says      string
 	}{
-		{"all is well", w, func(*View, *Service) {}, 0, "", false, 0, "a is active and is heard"},
+		{"all is well", w, func(*View, *Service) {}, 0, "", false, 0, "a is active and reachable"},
 		{"(a) the active dies", w, func(v *View, s *Service) { v.silent(a); delete(s.Reports, a) }, b, "failover", true, cluster.SetOf(b, w),
-			"b took over because a, the active, was heard by nobody for 1 s"},
+			"b took over because a was unreachable for 1 s"},
 		{"(b) the active dies and led; the standby leads now", b, func(v *View, s *Service) { v.silent(a); delete(s.Reports, a) }, b, "failover", true,
-			cluster.SetOf(b, w), "heard by nobody"},
+			cluster.SetOf(b, w), "was unreachable"},
 		{"(a) with data, in sync", w, func(v *View, s *Service) { v.silent(a); s.Lock.Data = true }, b, "failover", true, cluster.SetOf(b, w),
-			"b held every acknowledged write"},
+			"The replica on b was in sync"},
+		{"(a) with an asynchronous volume", w, func(v *View, s *Service) {
+			v.silent(a)
+			s.Lock.Data, s.Spec.Volumes = true, []cluster.VolumeSpec{{Mode: "async"}}
+		}, b, "failover", true, cluster.SetOf(b, w), "the latest writes may be lost"},
 		{"(a) with data, not in sync", w, func(v *View, s *Service) { v.silent(a); s.Lock.Data = true; s.Lock.InSync = cluster.SetOf(a) }, 0, "", false, 0,
 			"b is not in sync"},
 		{"(c) the nodes are cut from each other and both reach the witness", b, func(v *View, s *Service) { v.Member(a).Own = time.Minute }, 0, "", false, 0,
-			"a is active and is heard"},
-		{"(d) the active leads and is cut off: it hears itself", a, func(v *View, s *Service) { v.silent(b); v.silent(w) }, 0, "", false, 0, "a is active and is heard"},
-		{"(e) the witness is dead", b, func(v *View, s *Service) { v.silent(w); s.Lock.Sticky = true }, 0, "", false, 0, "a is active and is heard"},
+			"a is active and reachable"},
+		{"(d) the active leads and is cut off: it hears itself", a, func(v *View, s *Service) { v.silent(b); v.silent(w) }, 0, "", false, 0, "a is active and reachable"},
+		{"(e) the witness is dead", b, func(v *View, s *Service) { v.silent(w); s.Lock.Sticky = true }, 0, "", false, 0, "a is active and reachable"},
 		{"(e) and then the active dies", b, func(v *View, s *Service) { v.silent(w); v.silent(a); s.Lock.Sticky = true }, 0, "", false, 0,
-			"b may not: the witness was lost and a may be going on alone"},
+			"b cannot take over because the witness was lost and a may still be serving alone"},
 		{"(e) and the active could not shut everything", b, func(v *View, s *Service) {
 			s.Lock.Sticky = true
 			s.Reports[a] = Report{Epoch: 4}
-		}, 0, "", false, 0, "a has not said yet that everything of its tenure is shut"},
+		}, 0, "", false, 0, "a has not yet confirmed that it stopped the service"},
 		{"(e) and the active's daemon was started anew", b, func(v *View, s *Service) {
 			v.silent(w)
 			s.Lock.Sticky = true
 			v.Member(a).Inc, v.Group.Admitted[a].Inc = 2, 2
 			s.Reports[a] = Report{Ready: true}
-		}, a, "return", false, cluster.SetOf(a, b, w), "a is active again"},
-		{"(e') held by an operator", w, func(v *View, s *Service) { v.silent(a); s.Lock.Held, s.HeldWhy = true, "maintenance" }, 0, "", false, 0, "held: maintenance"},
-		{"(g) too many failovers of late", w, func(v *View, s *Service) { v.silent(a); s.Moves = 3 }, 0, "", false, 0, "held until hanode service clear web"},
+		}, a, "return", false, cluster.SetOf(a, b, w), "a was the previous active node and has resumed"},
+		{"(e') held by an operator", w, func(v *View, s *Service) { v.silent(a); s.Lock.Held, s.HeldWhy = true, "maintenance" }, 0, "", false, 0, "held: maintenance. To reset the limit, run hanode service clear web"},
+		{"(g) too many failovers of late", w, func(v *View, s *Service) { v.silent(a); s.Moves = 3 }, 0, "", false, 0, "failover limit reached"},
 		{"(g) too many failovers of late, and only the active itself can go on", w, func(v *View, s *Service) {
 			v.silent(b)
 			v.Member(a).Inc, v.Group.Admitted[a].Inc = 2, 2
 			s.Reports[a], s.Moves = Report{Ready: true}, 3
-		}, a, "return", false, cluster.SetOf(a, b, w), "a is active again"},
-		{"(g) too many failovers of late, and nobody is left", w, func(v *View, s *Service) { v.silent(a); v.silent(b); s.Moves = 3 }, 0, "", false, 0, "nobody can take it"},
+		}, a, "return", false, cluster.SetOf(a, b, w), "a was the previous active node and has resumed"},
+		{"(g) too many failovers of late, and nobody is left", w, func(v *View, s *Service) { v.silent(a); v.silent(b); s.Moves = 3 }, 0, "", false, 0, "no node can take over"},
 		{"(g) moved often of late, and now its node is drained", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why, s.Moves = true, b, "drain", "policy", "a is drained", 3
-		}, b, "drain", false, cluster.SetOf(a, b, w), "b took over because a gave it up: a is drained"},
+		}, b, "drain", false, cluster.SetOf(a, b, w), "after a gave it up: a is drained"}, // older nodes match this phrase: see api.LegacyGaveUp
 		{"(g) moved often of late, and its processes have failed again", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why, s.Moves = true, b, "failover", "policy", "exit status 1", 3
-		}, 0, "", false, 0, "held until hanode service clear web"},
+		}, 0, "", false, 0, "failover limit reached"},
 		{"(g) a fenced active that released", w, func(v *View, s *Service) {
 			s.Released, s.Why = true, "no voter has renewed its lease in time"
 			s.Reports[a] = Report{Epoch: 4, Ready: true}
-		}, b, "failover", true, cluster.SetOf(a, b, w), "had stopped serving: no voter has renewed its lease in time"},
+		}, b, "failover", true, cluster.SetOf(a, b, w), "stopped serving: no voter has renewed its lease in time"},
 		{"(g) the preferred node is back, and failback is manual", w, func(v *View, s *Service) {
 			s.Lock.Holder.Node = b
 			s.Reports[b] = Report{Epoch: 4, Serving: true}
-		}, 0, "", false, 0, "b is active and is heard"},
+		}, 0, "", false, 0, "b is active and reachable"},
 		{"(i) the active was frozen, has fenced itself and could not release", w, func(v *View, s *Service) { s.Reports[a] = Report{Epoch: 4, Ready: true} }, b,
 			"failover", true, cluster.SetOf(b, w), "b took over"},
 		{"(m) after a power cut the previous active is waited for", b, func(v *View, s *Service) {
@@ -106,7 +110,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			v.Member(a).Age, v.Member(a).Own = Never, Never
 			v.Member(b).Inc, v.Group.Admitted[b].Inc = 2, 2
 			s.Lock.Data = true
-		}, 0, "", false, 0, "b waits up to 28s for a"},
+		}, 0, "", false, 0, "b is waiting up to 28s for a"},
 		{"(m) but not for ever", b, func(v *View, s *Service) {
 			v.Up = time.Minute
 			v.Member(a).Age, v.Member(a).Own = Never, Never
@@ -118,20 +122,20 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			v.Member(a).Age, v.Member(a).Own = Never, Never
 			v.Member(b).Inc, v.Group.Admitted[b] = 2, lock.Admission{Inc: 2, Boot: boot(9)}
 			s.Lock.Data = true
-		}, 0, "", false, 0, "rebooted since it was in sync"},
+		}, 0, "", false, 0, "rebooted since it was last in sync"},
 		{"(m) the previous active is preferred", w, func(v *View, s *Service) {
 			v.Up = 2 * time.Second
 			v.Member(a).Inc, v.Group.Admitted[a].Inc = 2, 2
 			v.Member(b).Inc, v.Group.Admitted[b].Inc = 2, 2
 			s.Lock.Data = true
 			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
-		}, a, "return", false, cluster.SetOf(a, b, w), "a is active again"},
+		}, a, "return", false, cluster.SetOf(a, b, w), "a was the previous active node and has resumed"},
 		{"(m) also if it is ready before its links are up", w, func(v *View, s *Service) {
 			v.Up = 2 * time.Second
 			v.Member(a).Inc, v.Group.Admitted[a].Inc, v.Member(a).Deaf = 2, 2, true
 			v.Member(b).Inc, v.Group.Admitted[b].Inc = 2, 2
 			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
-		}, 0, "", false, 0, "b waits up to 3s for a"},
+		}, 0, "", false, 0, "b is waiting up to 3s for a"},
 		{"(o) while voters change all of them are asked", b, func(v *View, s *Service) {
 			v.silent(a)
 			v.Group.Sets = append(v.Group.Sets, lock.VoterSet{C: 2, Set: cluster.SetOf(a, b, w, 4)})
@@ -139,54 +143,54 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 		{"first start", w, func(v *View, s *Service) {
 			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
 			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
-		}, a, "start", false, 0, "a starts web"},
+		}, a, "start", false, 0, "a started web"},
 		{"first start: the node that decides is ready before the preferred one has spoken", b, func(v *View, s *Service) {
 			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
 			s.Reports = map[cluster.MemberNo]Report{b: {Ready: true}}
-		}, a, "start", false, 0, "a starts web"},
+		}, a, "start", false, 0, "a started web"},
 		{"first start: the preferred node lacks something", b, func(v *View, s *Service) {
 			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
 			s.Reports = map[cluster.MemberNo]Report{a: {Unhealthy: true}}
 		}, b, "start", false, 0, "b starts web"},
-		{"deleted on a and made again: a start, after a's lease", w, func(v *View, s *Service) { s.Lock.Holder.Inc = 0 }, a, "start", false, cluster.SetOf(a, b, w), "a starts web"},
+		{"deleted on a and made again: a start, after a's lease", w, func(v *View, s *Service) { s.Lock.Holder.Inc = 0 }, a, "start", false, cluster.SetOf(a, b, w), "a started web"},
 		{"deleted on b and made again, with failover = manual", w, func(v *View, s *Service) {
 			s.Lock.Holder, s.Spec.Failover = lock.Holder{Node: b}, "manual"
-		}, a, "start", false, cluster.SetOf(a, b, w), "a starts web"},
+		}, a, "start", false, cluster.SetOf(a, b, w), "a started web"},
 		{"switchover: released for a named node", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why = true, b, "switchover", "tom", "trial"
 		}, b, "switchover", false, cluster.SetOf(a, b, w), "b took over from a because tom ordered it"},
 		{"switchover although automatic actions are paused", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Paused = true, b, "switchover", "tom", true
 		}, b, "switchover", false, cluster.SetOf(a, b, w), "tom ordered it"},
-		{"paused", w, func(v *View, s *Service) { v.silent(a); s.Paused = true }, 0, "", false, 0, "automatic actions are paused"},
+		{"paused", w, func(v *View, s *Service) { v.silent(a); s.Paused = true }, 0, "", false, 0, "automatic failover is paused"},
 		{"manual", w, func(v *View, s *Service) { v.silent(a); s.Spec.Failover = "manual" }, 0, "", false, 0, "failover = manual"},
 		{"manual, and the active comes back", w, func(v *View, s *Service) {
 			s.Spec.Failover = "manual"
 			v.Member(a).Inc, v.Group.Admitted[a].Inc = 2, 2
 			s.Reports[a] = Report{Ready: true}
-		}, a, "return", false, cluster.SetOf(a, b, w), "a is active again"},
+		}, a, "return", false, cluster.SetOf(a, b, w), "a was the previous active node and has resumed"},
 		{"manual, ordered although the active is lost", w, func(v *View, s *Service) {
 			v.silent(a)
 			delete(s.Reports, a)
 			s.Spec.Failover, s.Approved, s.Approver = "manual", true, "tom"
-		}, b, "failover", false, cluster.SetOf(b, w), "heard by nobody for 1 s; tom agreed to it"},
+		}, b, "failover", false, cluster.SetOf(b, w), "unreachable for 1 s. tom approved the failover"},
 		{"paused, ordered although the active is lost", w, func(v *View, s *Service) {
 			v.silent(a)
 			delete(s.Reports, a)
 			s.Paused, s.Approved, s.Approver = true, true, "tom"
-		}, b, "failover", false, cluster.SetOf(b, w), "tom agreed to it"},
-		{"approvers are asked", w, func(v *View, s *Service) { v.silent(a); s.Spec.Approvers = []string{"ann", "tom"} }, 0, "", false, 0, "waits for the word of ann or tom: hanode approve web"},
+		}, b, "failover", false, cluster.SetOf(b, w), "tom approved the failover"},
+		{"approvers are asked", w, func(v *View, s *Service) { v.silent(a); s.Spec.Approvers = []string{"ann", "tom"} }, 0, "", false, 0, "needs approval from ann or tom. Run hanode approve web"},
 		{"an approver declined", w, func(v *View, s *Service) { v.silent(a); s.Spec.Approvers = []string{"ann"}; s.Approver = "ann" }, 0, "", false, 0, "declined by ann"},
 		{"an approver agreed", w, func(v *View, s *Service) {
 			v.silent(a)
 			s.Spec.Approvers, s.Approved, s.Approver = []string{"ann"}, true, "ann"
-		}, b, "failover", false, cluster.SetOf(b, w), "ann agreed to it"},
+		}, b, "failover", false, cluster.SetOf(b, w), "ann approved the failover"},
 		{"an approval promotes nobody who may not hold it", w, func(v *View, s *Service) {
 			v.silent(a)
 			s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a)
 			s.Spec.Approvers, s.Approved, s.Approver = []string{"ann"}, true, "ann"
 		}, 0, "", false, 0, "b is not in sync"},
-		{"stopped", w, func(v *View, s *Service) { v.silent(a); s.Stopped = true }, 0, "", false, 0, "stopped by order"},
+		{"stopped", w, func(v *View, s *Service) { v.silent(a); s.Stopped = true }, 0, "", false, 0, "stopped on request"},
 		{"the standby is drained", w, func(v *View, s *Service) { v.silent(a); v.Member(b).Drained = true }, 0, "", false, 0, "b is drained"},
 	}
 	for _, tt := range tests {
@@ -273,9 +277,9 @@ func TestASwitchoverIsRefusedWithAWayOn(t *testing.T) {
 		{"to itself", func(*View, *Service) {}, "a", "", "a is the active already"},
 		{"to nobody known", func(*View, *Service) {}, "c", "", "there is no node c"},
 		{"to a silent node", func(v *View, s *Service) { v.silent(b) }, "b", "", "b is not heard"},
-		{"to the best node when there is none", func(v *View, s *Service) { v.silent(b) }, "", "", "no other node can take it now"},
+		{"to the best node when there is none", func(v *View, s *Service) { v.silent(b) }, "", "", "no other node can take over now"},
 		{"to a node that is behind", func(v *View, s *Service) { s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a) }, "b", "", "not in sync"},
-		{"to a node where it has failed", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, "b", "", "b is not ready for it"},
+		{"to a node where it has failed", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, "b", "", "b is not ready, because"},
 		{"(e) without the witness, which the active ends before its Release", func(v *View, s *Service) { s.Lock.Sticky = true }, "b", "b", ""},
 		{"stopped", func(v *View, s *Service) { s.Stopped = true }, "b", "", "the service is stopped"},
 		{"held", func(v *View, s *Service) { s.Lock.Held = true }, "b", "", "the service is held"},
@@ -303,18 +307,18 @@ func TestTheOutlookSaysWhatHappensIfTheActiveDies(t *testing.T) {
 		text    string
 		reasons string
 	}{
-		{"protected", func(*View, *Service) {}, true, "b takes over by itself", ""},
+		{"protected", func(*View, *Service) {}, true, "automatic failover to b", ""},
 		{"(e) the witness is silent", func(v *View, s *Service) { v.silent(w) }, false, "DOWN until a returns", "witness-lost"},
 		{"(e) sticky", func(v *View, s *Service) { s.Lock.Sticky = true }, false, "DOWN until a returns", "witness-lost"},
 		{"(c) the standby is cut from the witness", func(v *View, s *Service) { v.Member(b).Cut = cluster.SetOf(w) }, false, "DOWN until a returns", "witness-lost"},
 		{"the standby is silent", func(v *View, s *Service) { v.silent(b) }, false, "DOWN until a returns", "no-standby"},
 		{"the standby is behind", func(v *View, s *Service) { s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a) }, false, "DOWN until a returns", "standby-behind"},
-		{"paused", func(v *View, s *Service) { s.Paused = true }, false, "b, by your order", "paused"},
-		{"manual", func(v *View, s *Service) { s.Spec.Failover = "manual" }, false, "b, by your order", "approval-needed"},
-		{"the next failover would hold it", func(v *View, s *Service) { s.Moves = 3 }, false, "held: 3 automatic failovers of late", "held"},
+		{"paused", func(v *View, s *Service) { s.Paused = true }, false, "manual failover to b", "paused"},
+		{"manual", func(v *View, s *Service) { s.Spec.Failover = "manual" }, false, "manual failover to b", "approval-needed"},
+		{"the next failover would hold it", func(v *View, s *Service) { s.Moves = 3 }, false, "held: 3 recent failovers", "held"},
 		{"and the standby is silent", func(v *View, s *Service) { s.Moves = 3; v.silent(b) }, false, "DOWN until a returns", "no-standby"},
-		{"and a person is asked anyway", func(v *View, s *Service) { s.Moves, s.Spec.Failover = 3, "manual" }, false, "b, by your order", "approval-needed"},
-		{"held", func(v *View, s *Service) { s.Lock.Held, s.HeldWhy = true, "maintenance" }, false, "held: maintenance", "held"},
+		{"and a person is asked anyway", func(v *View, s *Service) { s.Moves, s.Spec.Failover = 3, "manual" }, false, "manual failover to b", "approval-needed"},
+		{"held", func(v *View, s *Service) { s.Lock.Held, s.HeldWhy = true, "maintenance" }, false, "held: maintenance. To reset the limit, run hanode service clear web", "held"},
 		{"a single node", func(v *View, s *Service) { s.Spec.Nodes = []string{"a"} }, false, "DOWN until a returns", "no-standby"},
 		{"the standby lacks something", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, false, "DOWN until a returns", "no-standby"},
 		{"the standby has said nothing of the service", func(v *View, s *Service) { delete(s.Reports, b) }, false, "DOWN until a returns", "no-standby"},

@@ -29,15 +29,15 @@ func TestAServiceRunsOnlyWhereTheOthersLetIt(t *testing.T) {
 		{"what it requires is not well there", func(_ *View, s *Service, nginx, _ *Neighbour) {
 			s.Spec.Requires = []string{"nginx"}
 			nginx.Reports[b] = Report{Unhealthy: true}
-		}, 0, "b: nginx, which web requires, is not well there"},
+		}, 0, "b cannot run web because the required service nginx is not healthy there"},
 		{"what it requires is on its way", func(_ *View, s *Service, _, db *Neighbour) {
 			s.Spec.Requires = []string{"db"}
 			db.Active, db.Coming = 0, b
 		}, 0,
-			"b: db, which web requires, is not active there"},
+			"b cannot run web because the required service db is not active there"},
 		{"what it requires has arrived", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Requires = []string{"db"}; db.Active = b }, b, "took over"},
 		{"what it must be apart from is there", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Apart = []string{"db"}; db.Active = b }, 0,
-			"b: db is active there, and web must be apart from it"},
+			"b is running db, which must not share a node with web"},
 		{"the other one says that they are to be apart", func(_ *View, _ *Service, _, db *Neighbour) {
 			db.Spec.Apart = []string{"web"}
 			db.Active, db.Coming = 0, b
@@ -48,7 +48,7 @@ func TestAServiceRunsOnlyWhereTheOthersLetIt(t *testing.T) {
 		}, b, "took over"},
 		{"the node has room", func(v *View, s *Service, _, db *Neighbour) { s.Spec.Load, db.Spec.Load, db.Active = 60, 40, b }, b, "took over"},
 		{"the node has none", func(v *View, s *Service, _, db *Neighbour) { s.Spec.Load, db.Spec.Load, db.Active = 60, 50, b }, 0,
-			"b is full: of a capacity of 100 it carries db 50, and web is a load of 60"},
+			"b has no spare capacity (capacity 100, already running db 50, and web has a load of 60)"},
 		{"the node is larger", func(v *View, s *Service, _, db *Neighbour) {
 			s.Spec.Load, db.Spec.Load, db.Active = 60, 50, b
 			v.Capacity = map[cluster.MemberNo]int{b: 120}
@@ -81,7 +81,7 @@ func TestAnActiveGivesWay(t *testing.T) {
 		says   string // "": it stays
 	}{
 		{"all is well", func(*View, *Service, *Neighbour, *Neighbour) {}, 0, ""},
-		{"what it requires has moved", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Requires = []string{"db"}; db.Active = b }, b, "db, which web requires, is active on b"},
+		{"what it requires has moved", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Requires = []string{"db"}; db.Active = b }, b, "web requires db, which is active on b"},
 		{"what it requires is down: moving helps nobody", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Requires = []string{"db"}; db.Active = 0 }, 0, ""},
 		{"what it requires is stopped", func(_ *View, s *Service, _, db *Neighbour) {
 			s.Spec.Requires = []string{"db"}
@@ -90,9 +90,9 @@ func TestAnActiveGivesWay(t *testing.T) {
 		{"what it requires is ill here", func(_ *View, s *Service, nginx, _ *Neighbour) {
 			s.Spec.Requires = []string{"nginx"}
 			nginx.Reports[a] = Report{Unhealthy: true}
-		}, b, "nginx, which web requires, is not well on a"},
+		}, b, "web requires nginx, which is not healthy on a"},
 		{"one that is worth more came, and they are to be apart", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Apart = []string{"db"}; s.Spec.Priority = 50 }, b,
-			"db is active on a, and web must be apart from it"},
+			"db is active on a and must not share a node with web"},
 		{"one that is worth less came", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Apart = []string{"db"}; s.Spec.Priority = 200 }, 0, ""},
 		{"there is no room for it any more, and room elsewhere", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Load, s.Spec.Priority, db.Spec.Load = 60, 50, 50 }, b, "a is full"},
 		{"there is no room for it anywhere", func(v *View, s *Service, _, db *Neighbour) {

@@ -84,7 +84,9 @@ func ExplainLast(dir, target string) (*Explanation, error) {
 				return out, nil
 			}
 		}
-		out.Service = s.Service(target)
+		if out.Service = s.Service(target); out.Service != nil {
+			out.Service.unconfirm()
+		}
 	}
 	for i := len(ds) - 1; i >= 0; i-- {
 		if d := ds[i]; d != nil && (target == "" || strings.EqualFold(d.ID, target) || d.Service == target) {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -10,6 +11,8 @@ const (
 	Protected = "protected" // survives the next failure by itself
 	Degraded  = "degraded"  // serving, but would not
 	Down      = "down"      // not serving
+
+	ProtectionUnknown = "unknown" // only in a last known status: see Status.Unconfirmed
 )
 
 // Reasons of Degraded.
@@ -71,17 +74,18 @@ type Status struct {
 
 // Cluster is the group as a whole.
 type Cluster struct {
-	Name         string `json:"name"`
-	ID           string `json:"id"`
-	Protection   string `json:"protection"`
-	Quorum       bool   `json:"quorum"`
-	Votes        Votes  `json:"votes"`
-	Leader       string `json:"leader"` // "" when there is none
-	Profile      string `json:"profile"`
-	LeaseMs      Millis `json:"lease_ms"`
-	SpecVersion  uint64 `json:"spec_version"`
-	FeatureLevel uint64 `json:"feature_level"`
-	Awaiting     string `json:"awaiting"` // without quorum: "w or b: 2 of 3 needed"; else ""
+	Name           string `json:"name"`
+	ID             string `json:"id"`
+	Protection     string `json:"protection"`
+	LastProtection string `json:"last_protection,omitempty"` // in a last known status: the protection at Status.At
+	Quorum         bool   `json:"quorum"`
+	Votes          Votes  `json:"votes"`
+	Leader         string `json:"leader"` // "" when there is none
+	Profile        string `json:"profile"`
+	LeaseMs        Millis `json:"lease_ms"`
+	SpecVersion    uint64 `json:"spec_version"`
+	FeatureLevel   uint64 `json:"feature_level"`
+	Awaiting       string `json:"awaiting"` // without quorum: "w or b (2 of 3 votes needed)"; else ""
 
 	MissingAddresses []string `json:"missing_addresses,omitempty"` // without quorum: the node's own addresses, if none of them is on an interface
 	NotAdmitted      string   `json:"not_admitted,omitempty"`      // with quorum: why the cluster has not admitted this node since its daemon started
@@ -138,11 +142,12 @@ type Service struct {
 	Run               string           `json:"run"` // active, everywhere
 	Protection        string           `json:"protection"`
 	ProtectionReasons List[string]     `json:"protection_reasons"`
-	IfActiveFails     string           `json:"if_active_fails"`   // for people; programs read Outlook
-	Outlook           Outlook          `json:"outlook,omitempty"` // absent from older daemons: see EffectiveOutlook
-	Active            string           `json:"active"`            // "" when nobody
-	Standby           string           `json:"standby"`           // "" when none
-	StandbyState      string           `json:"standby_state"`     // in-sync, resync, behind, down, ""
+	LastProtection    string           `json:"last_protection,omitempty"` // in a last known status: the protection at Status.At
+	IfActiveFails     string           `json:"if_active_fails"`           // for people; programs read Outlook
+	Outlook           Outlook          `json:"outlook,omitempty"`         // absent from older daemons: see EffectiveOutlook
+	Active            string           `json:"active"`                    // "" when nobody
+	Standby           string           `json:"standby"`                   // "" when none
+	StandbyState      string           `json:"standby_state"`             // in-sync, resync, behind, down, ""
 	Nodes             List[string]     `json:"nodes"`
 	Site              string           `json:"site,omitempty"` // that holds it, if it has two
 	Epoch             uint64           `json:"epoch"`
@@ -319,6 +324,26 @@ func shortDuration(d time.Duration) string {
 
 // NoMember is the From or To of a decision where there is no such member.
 const NoMember = "nobody"
+
+// Unconfirmed returns a last known status as programs should read it: the protection and the outlook are unknown,
+// and the protection at that time is in LastProtection. Any other status is returned unchanged.
+func (s *Status) Unconfirmed() *Status {
+	if s.Source != SourceLastKnown {
+		return s
+	}
+	out := *s
+	out.Cluster.Protection, out.Cluster.LastProtection = ProtectionUnknown, s.Cluster.Protection
+	out.Services = slices.Clone(s.Services)
+	for i := range out.Services {
+		out.Services[i].unconfirm()
+	}
+	return &out
+}
+
+func (s *Service) unconfirm() {
+	s.Protection, s.LastProtection, s.LocalProtection = ProtectionUnknown, s.Protection, ""
+	s.SetOutlook(OutlookUnknown, "unknown")
+}
 
 // Service returns the named service, or nil.
 func (s *Status) Service(name string) *Service {

@@ -13,7 +13,7 @@ func TestStatusSaysWhyANodeIsNotAdmitted(t *testing.T) {
 		Votes: api.Votes{Heard: 2, Total: 3, Needed: 2}, NotAdmitted: "It cannot reach w."}}
 	var b strings.Builder
 	Status(&b, s, opts())
-	for _, want := range []string{"DEGRADED NOT ADMITTED", "a is not admitted to the cluster, and refuses commands. It cannot reach w."} {
+	for _, want := range []string{"DEGRADED NOT ADMITTED", "a has not been admitted to the cluster and refuses commands. It cannot reach w."} {
 		if !strings.Contains(strings.Join(strings.Fields(b.String()), " "), want) {
 			t.Errorf("%q is missing in\n%s", want, &b)
 		}

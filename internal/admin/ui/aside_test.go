@@ -18,7 +18,7 @@ NODE  SET    MADE      OPERATIONS  LOST     FILES  KEPT
 a     7-1-x  03:07:21  3           unknown  2      4.0 KiB, without 1 file
 `, api.VolumeDiff: `
 7-1-x on a  03:07:21  3 operations
-FILE           KIND      MODE  SIZE     IN THE VOLUME NOW
+FILE           KIND      MODE  SIZE     CURRENT VERSION
 data:d/ledger  file      0640  4.0 KiB  content differs: 4096 bytes then, 12 now
 2b             not here  0000  0 B      gone, as it was
 `} {

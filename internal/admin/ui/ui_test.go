@@ -48,7 +48,7 @@ func statuses(add func(string, func(*api.Status))) {
 		db := degrade(s, api.ReasonPaused)
 		db.PausedUntil = api.At(now.Add(30 * time.Minute))
 		db.Operator = &api.OperatorState{State: "paused", By: "alice", Since: ago(5 * time.Minute), Until: db.PausedUntil, Reason: "kernel upgrade"}
-		db.IfActiveFails = "b, by your order"
+		db.SetOutlook(api.OutlookManual, "manual failover to b")
 	})
 	add("held", held)
 	add("resync", func(s *api.Status) { resync(s) })
@@ -65,7 +65,7 @@ func statuses(add func(string, func(*api.Status))) {
 		db.Checks[0] = api.Check{Name: "sql", State: "failing", From: "a", Output: "FATAL:  the database\nsystem is \x1b[31mstarting\x1b[0m up"}
 		db.Processes[0].Restarts, db.Processes[0].State = 2, "restarting"
 		db.Suspensions = api.SuspensionCounts{Count: 3, TotalMs: ms(1200 * time.Millisecond)}
-		db.Note = "a is unwell (check sql), not moved: b is not in sync"
+		db.Note = "check sql is failing on a, but b is not in sync and cannot take over"
 	})
 	add("no-services", func(s *api.Status) { s.Services = nil })
 	add("drained", func(s *api.Status) {
@@ -80,7 +80,7 @@ func statuses(add func(string, func(*api.Status))) {
 func degrade(s *api.Status, reason string) *api.Service {
 	s.Cluster.Protection = api.Degraded
 	db := &s.Services[0]
-	db.Protection, db.ProtectionReasons = api.Degraded, []string{reason}
+	db.Protection, db.ProtectionReasons, db.Outlook = api.Degraded, []string{reason}, api.OutlookDown
 	return db
 }
 
@@ -99,21 +99,21 @@ func failover(s *api.Status) {
 		ReadyMs: ms(4100 * time.Millisecond), ReadyBy: "postgres", Reason: "a stopped answering on all links"}
 	db.Volumes[0].SetAside = []api.SetAside{{Member: "a", Operations: 3, Bytes: 4096}}
 	s.Alarms = []api.Alarm{
-		{Code: "failed-over", Severity: "warn", Object: "db", Since: ago(40 * time.Second), Text: "db was moved by failover D-231 at 03:07:21",
-			Remedy: "read hanode explain D-231, then hanode alarm ack failed-over", Decision: "D-231"},
+		{Code: "failed-over", Severity: "warn", Object: "db", Since: ago(40 * time.Second), Text: "db failed over automatically from a to b",
+			Remedy: "review hanode explain D-231, then run hanode alarm ack failed-over", Decision: "D-231"},
 		{Code: "clock-skew", Severity: "info", Object: "b", Since: ago(time.Hour), Text: "b's wall clock is late", AckedBy: "alice"},
 	}
 }
 
 func witnessLost(s *api.Status) {
 	db := degrade(s, api.ReasonWitnessLost)
-	db.IfActiveFails = "b, by your order"
+	db.SetOutlook(api.OutlookManual, "manual failover to b")
 	w := &s.Members[2]
 	w.State, w.HeardMs, w.Leader, w.Links[0].State = api.MemberSilent, ms(12*time.Second), false, "down"
 	s.Cluster.Votes.Heard, s.Cluster.Leader = 2, "b"
 	s.Alarms = []api.Alarm{{Code: "witness-lost", Severity: "crit", Object: "w", Since: ago(7 * time.Second),
-		Text:   "no member has heard the witness w for 12 s; db goes on on a, and nobody takes over by itself if a dies now",
-		Remedy: "look at w: systemctl status hanode-witness; or replace it: hanode member replace w"}}
+		Text:   "witness w is unreachable, so one more failure will stop the services",
+		Remedy: "check power and network on w; if it is permanently lost, run hanode member replace w"}}
 }
 
 func noQuorum(s *api.Status) {
@@ -129,7 +129,7 @@ func noQuorum(s *api.Status) {
 	db.Protection, db.State, db.Active, db.StandbyState, db.Since = api.Down, api.StateStopped, "", "down", ago(94*time.Second)
 	db.IfActiveFails, db.InSync = api.DownUntil("w or b"), []string{"a", "b"}
 	db.Processes, db.Checks = nil, nil
-	db.Note = "a holds everything and starts as soon as one more member answers"
+	db.Note = "a is in sync and will start the service when quorum returns"
 }
 
 func down(s *api.Status) {
@@ -141,17 +141,17 @@ func down(s *api.Status) {
 	db.Protection, db.State, db.Active, db.Standby, db.StandbyState = api.Down, api.StateFailed, "", "a", "behind"
 	db.ProtectionReasons, db.Processes, db.Checks = []string{api.ReasonStandbyBehind}, nil, nil
 	db.Volumes[0].Copies = []api.Copy{{Member: "b", State: "unknown"}, {Member: "a", State: "behind", DoneBytes: 192 << 20, TotalBytes: 310 << 20}}
-	db.Note = "b, the only member that holds everything, is not heard; a lacks 118 MiB"
-	s.Alarms = []api.Alarm{{Code: "service-down", Severity: "crit", Object: "db", Since: ago(19 * time.Second), Text: "db is down: b alone holds everything, and is not heard",
-		Remedy: "bring b back; or accept the loss: hanode force db --to a --accept-loss"}}
+	db.Note = "no node can take over: a is not in sync (its replica is 118 MiB behind); b is unreachable"
+	s.Alarms = []api.Alarm{{Code: "service-down", Severity: "crit", Object: "db", Since: ago(19 * time.Second), Text: "db is down. No node is serving it: b is unreachable",
+		Remedy: "bring b back; or accept data loss with hanode force db --to a --accept-loss"}}
 }
 
 func held(s *api.Status) {
 	db := degrade(s, api.ReasonHeld)
 	db.State, db.IfActiveFails = api.StateHeld, api.HeldAfter(3, 10*time.Minute)
-	db.Operator = &api.OperatorState{State: "held", By: "policy", Since: ago(2 * time.Minute), Reason: "3 failovers in 10 min"}
+	db.Operator = &api.OperatorState{State: "held", By: "policy", Since: ago(2 * time.Minute), Reason: "failover limit reached (recent automatic failovers: 3)"}
 	db.LastMove = &api.LastMove{Decision: "D-240", Kind: "failover", From: "b", To: "a", At: ago(2 * time.Minute), OutageMs: ms(301 * time.Millisecond), ReadyMs: -1,
-		ReadyBy: "postgres", Reason: "the check sql failed on b for 3 s after two restarts, and a was well"}
+		ReadyBy: "postgres", Reason: "the check sql failed on b for 3 s after two restarts"}
 }
 
 func oneMember(s *api.Status) {
@@ -166,7 +166,7 @@ func oneMember(s *api.Status) {
 
 func twoServices(s *api.Status) {
 	web := s.Services[0]
-	web.Name, web.Active, web.Standby, web.Volumes, web.IfActiveFails, web.Epoch = "web1", "b", "a", nil, "a, after approval", 3
+	web.Name, web.Active, web.Standby, web.Volumes, web.IfActiveFails, web.Epoch = "web1", "b", "a", nil, "failover to a after approval", 3
 	web.Protection, web.ProtectionReasons = api.Degraded, []string{api.ReasonApprovalNeeded}
 	nginx := api.Service{Name: "nginx", Run: "everywhere", State: api.StateActive, Protection: api.Protected, Nodes: []string{"a", "b"}, Since: ago(3 * time.Hour), IfActiveFails: api.OthersGoOn}
 	resync(s)
@@ -180,41 +180,41 @@ func explained() *api.Explanation {
 	}
 	return &api.Explanation{Target: "D-231", Kind: "decision", Decision: &api.Decision{
 		ID: "D-231", At: api.At(at), Service: "db", Kind: "failover", From: "a", To: "b", EpochFrom: 7, EpochTo: 8, OrderedBy: "policy",
-		Sentence: "b took over because a, the active, was heard by nobody for 275 ms, and b held every acknowledged write.",
-		Zero:     "after a was last heard",
+		Sentence: "b took over because a was unreachable for 275 ms. The replica on b was in sync",
+		Zero:     "after a was last seen",
 		TimeLine: []api.Moment{
-			m(0, "last beat of a heard, on both links", "", "b", "w"),
-			m(151, "3 beats missed on 2 of 2 links", "", "b", "w"),
-			m(275, "a's lease will not be renewed any more", "(lease of a over: 250)", "b", "w"),
-			m(289, "grant of epoch 8 to b committed", "log index 40213", "w"),
+			m(0, "last heartbeat from a", "", "b", "w"),
+			m(151, "3 heartbeats missed, a is unreachable", "", "b", "w"),
+			m(275, "agreed not to renew the lease of a", "(lease of a over: 250)", "b", "w"),
+			m(289, "epoch 8 granted to b", "log index 40213", "w"),
 			m(297, "journal tail applied (212 operations)", "", "b"),
 			m(304, "10.0.0.50 on ens3, announced", "", "b"),
 			m(306, "first answer to a client on the VIP", "", "b"),
 			m(4166, "check sql ok", "postgres recovery 3.8 s", "b"),
 		},
 		Known: api.Known{Members: []string{"a", "b", "w"}, Rows: []api.KnownRow{
-			{What: "heard by", Values: []string{"nobody", "w", "b"}},
+			{What: "seen by", Values: []string{"none", "w", "b"}},
 			{What: "in sync", Values: []string{"", "yes (7,1,88120)", ""}},
-			{What: "health", Values: []string{"ok, last beat", "ok", "ok"}}}},
-		Lost: "nothing acknowledged", SetAside: "on a: 3 operations never acknowledged",
-		WhyNot: []api.WhyNot{{Question: "Why not later or sooner?", Answer: "profile fast: 3 beats, lease 250 ms (spec version 14)"}},
+			{What: "health", Values: []string{"unreachable", "ok", "ok"}}}},
+		Lost: "no acknowledged writes", SetAside: "on a: 3 operations, never acknowledged",
+		WhyNot: []api.WhyNot{{Question: "Which timing applied?", Answer: "profile fast: 3 missed heartbeats, lease 250 ms (spec version 14)"}},
 	}}
 }
 
 func others(out map[string]func(io.Writer)) {
 	out["explain-decision"] = func(w io.Writer) { Explain(w, explained(), opts()) }
 	out["explain-nothing"] = func(w io.Writer) {
-		Explain(w, &api.Explanation{Target: "db", Kind: "service", Sentence: "a is unwell (check sql), not moved: b is not in sync",
+		Explain(w, &api.Explanation{Target: "db", Kind: "service", Sentence: "check sql is failing on a, but b is not in sync and cannot take over",
 			Known: api.Known{Members: []string{"a", "b", "w"}, Rows: []api.KnownRow{
-				{What: "heard by", Values: []string{"b, w", "a, w", "a, b"}}, {What: "in sync", Values: []string{"yes", "no, 118 MiB behind", "-"}},
+				{What: "seen by", Values: []string{"b, w", "a, w", "a, b"}}, {What: "in sync", Values: []string{"yes", "no, 118 MiB behind", "-"}},
 				{What: "health", Values: []string{"check sql failing", "ok", "ok"}}}},
-			WhyNot: []api.WhyNot{{Question: "Why not b?", Answer: "it lacks 118 MiB; in sync in about 3 s"}},
+			WhyNot: []api.WhyNot{{Question: "Why not b?", Answer: "it is 118 MiB behind; in sync in about 3 s"}},
 			Next:   []string{"hanode wait db --for in-sync"}}, opts())
 	}
 	out["explain-alarm"] = func(w io.Writer) {
 		s := apitest.Healthy()
 		witnessLost(&s)
-		Explain(w, &api.Explanation{Target: "witness-lost", Kind: "alarm", Alarm: &s.Alarms[0], Sentence: "w was last heard at 03:07:50 by a and b, on one link of one.",
+		Explain(w, &api.Explanation{Target: "witness-lost", Kind: "alarm", Alarm: &s.Alarms[0], Sentence: "w was last seen by a and b at 03:07:50.",
 			Next: []string{"hanode member replace w"}}, opts())
 	}
 	out["explain-five-members"] = func(w io.Writer) {
@@ -228,8 +228,8 @@ func others(out map[string]func(io.Writer)) {
 		l := NewEventLines(w, opts())
 		l.Write(api.Event{At: ago(4 * time.Hour), Severity: "info", Service: "db", Text: "paused for 30 min", Who: "alice", Decision: "D-230"})
 		l.Write(api.Event{At: ago(41 * time.Second), Severity: "crit", Service: "db", Decision: "D-231", Who: "policy",
-			Text: "failover a to b, epoch 7 to 8: a was heard by nobody for 275 ms, and b held every acknowledged write"})
-		l.Write(api.Event{At: ago(37 * time.Second), Severity: "info", Node: "a", Text: "a is back: 3 operations set aside, resync of 310 MiB"})
+			Text: "failover a to b, epoch 7 to 8: a was unreachable for 275 ms. The replica on b was in sync"})
+		l.Write(api.Event{At: ago(37 * time.Second), Severity: "info", Node: "a", Text: "a is back: 3 divergent operations saved, resync of 310 MiB"})
 	}
 	out["member-list"] = func(w io.Writer) { s := apitest.Healthy(); Members(w, s.Members, "a", opts()) }
 	out["member-list-drained"] = func(w io.Writer) {
@@ -251,7 +251,7 @@ func others(out map[string]func(io.Writer)) {
 	out["witness"] = func(w io.Writer) {
 		Witness(w, &api.WitnessStatus{At: api.At(now), Running: true, Listen: "10.2.0.13:7400", Version: "1.0.3", Clusters: []api.WitnessCluster{
 			{Name: "shop", ID: "6f1c0a5277aa", Member: "w", State: "up", Vote: true, Quorum: true, Votes: api.Votes{Heard: 3, Total: 3, Needed: 2}, Leader: "w"},
-			{Name: "mail", ID: "00aa11bb22cc", Member: "w2", State: "silent", Votes: api.Votes{Heard: 1, Total: 3, Needed: 2}, Note: "a and b are not heard since 03:01:02"}},
+			{Name: "mail", ID: "00aa11bb22cc", Member: "w2", State: "silent", Votes: api.Votes{Heard: 1, Total: 3, Needed: 2}, Note: "a and b have been unreachable since 03:01:02"}},
 			Next: []string{"hanode-witness list"}}, opts())
 	}
 }

@@ -14,7 +14,7 @@ func TestVolumeStatusTellsWhatATakeoverWouldWaitFor(t *testing.T) {
 		BehindMs: api.Ms(180 * time.Millisecond), HeldBackMs: api.Ms(3 * time.Second)}, {Node: "c", Role: "standby", State: "all"}}}
 	var b bytes.Buffer
 	Volume(&b, a, Options{Width: 200})
-	if got := b.String(); !strings.Contains(got, "its files lack 200 operations, some 180 ms of work") || strings.Count(got, "its files lack") != 1 {
+	if got := b.String(); !strings.Contains(got, "200 operations still to be applied to its files, which would delay a takeover by about 180 ms") || strings.Count(got, "still to be applied") != 1 {
 		t.Error(got)
 	}
 }

@@ -8,15 +8,15 @@ import (
 )
 
 func TestTheAlarmOfAServiceThatWaitsForAPersonSaysSoAndNamesTheOrder(t *testing.T) {
-	lost := &api.Service{Name: "db", Note: "waits for the word of ann: hanode approve db"}
-	if text, do := downText(lost, "hanode approve db"); !strings.Contains(text, "waits for a person's word") || strings.Contains(text, "hanode") || do != "hanode approve db" {
+	lost := &api.Service{Name: "db", Note: "the failover needs approval from ann. Run hanode approve db"}
+	if text, do := downText(lost, "hanode approve db"); !strings.Contains(text, "needs confirmation") || strings.Contains(text, "hanode") || do != "hanode approve db" {
 		t.Errorf("its active is lost: %s; %s", text, do)
 	}
 	ill := &api.Service{Name: "db", Active: "a", Note: "exited with status 3"}
-	if text, do := downText(ill, "hanode failover db"); !strings.Contains(text, "waits for a person's word") || !strings.Contains(do, "hanode failover db") || !strings.Contains(do, "hanode service restart db") {
+	if text, do := downText(ill, "hanode failover db"); !strings.Contains(text, "needs confirmation") || !strings.Contains(do, "hanode failover db") || !strings.Contains(do, "hanode service restart db") {
 		t.Errorf("it does not run: %s; %s", text, do)
 	}
-	if text, do := downText(lost, ""); strings.Contains(text, "person") || do != "hanode explain db" {
+	if text, do := downText(lost, ""); strings.Contains(text, "confirmation") || do != "hanode explain db" {
 		t.Errorf("nobody is waited for: %s; %s", text, do)
 	}
 }

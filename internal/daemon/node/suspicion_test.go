@@ -70,7 +70,7 @@ func TestWhatIsOverDoesNotOutweighWhatLasts(t *testing.T) {
 	}{
 		{"well", gossip.Health{}, true, true},
 		{"late once, minutes ago", gossip.Health{Degraded: true}, true, false},
-		{"late again and again", gossip.Health{Degraded: true, Lasting: true}, false, false},
+		{"keeps missing its timers", gossip.Health{Degraded: true, Lasting: true}, false, false},
 	} {
 		h := member.Health{Health: x.standby, Known: true}
 		if better(h, true) != x.pressed || better(h, false) != x.calm {

@@ -44,12 +44,12 @@ func TestTheTimeLineSaysWhatItCountsFrom(t *testing.T) {
 		d    state.Decision
 		want string
 	}{
-		{state.Decision{Kind: "failover", From: "a", OrderedBy: "policy", Steps: beat}, "after a was last heard"},
-		{state.Decision{Kind: "failover", From: "a", OrderedBy: "root", Steps: beat}, "after a was last heard"},
+		{state.Decision{Kind: "failover", From: "a", OrderedBy: "policy", Steps: beat}, "after a was last seen"},
+		{state.Decision{Kind: "failover", From: "a", OrderedBy: "root", Steps: beat}, "after a was last seen"},
 		{state.Decision{Kind: "failover", From: "a", OrderedBy: "policy"}, "after a last served"},
 		{state.Decision{Kind: "return", From: "a", OrderedBy: "policy"}, "after a last served"},
-		{state.Decision{Kind: "start", From: "nobody", OrderedBy: "policy"}, "after the order"},
-		{state.Decision{Kind: "switchover", From: "a", OrderedBy: "root"}, "after the order"},
+		{state.Decision{Kind: "start", From: "nobody", OrderedBy: "policy"}, "after the request"},
+		{state.Decision{Kind: "switchover", From: "a", OrderedBy: "root"}, "after the request"},
 	} {
 		if got := countsFrom(&c.d); got != c.want {
 			t.Errorf("%+v: %s, want %s", c.d, got, c.want)
