@@ -108,8 +108,8 @@ func TestATokenAdmitsOnlyWhomItNames(t *testing.T) {
 		got  Outcome
 		want string
 	}{
-		{"unknown", add(1, "x", cluster.RoleWitness, 77), "not known"},
-		{"used", add(1, "x", cluster.RoleWitness, 1), "used already"},
+		{"unknown", add(1, "x", cluster.RoleWitness, 77), "does not recognize"},
+		{"used", add(1, "x", cluster.RoleWitness, 1), "already been used"},
 		{"expired", add(101, "x", cluster.RoleWitness, 9), "expired"},
 		{"role", add(1, "x", cluster.RoleNode, 9), "for a witness"},
 		{"name", add(1, "y", cluster.RoleWitness, 9), "for x"},

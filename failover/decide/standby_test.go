@@ -14,7 +14,7 @@ func TestANodeTellsTheHolderWhyItWouldNotTakeOver(t *testing.T) {
 	for want, trouble := range map[string]func(*bench, *state.Service){
 		"":             func(*bench, *state.Service) {},
 		"max_loss":     func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: 8 * time.Second}) },
-		"age":          func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: -1}) },
+		"replication lag":          func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: -1}) },
 		"inconsistent": func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, WhyNot: "inconsistent"}) },
 		"no quorum":    func(k *bench, _ *state.Service) { k.now += 2000 * ms; k.step(Tick{}) },
 		"stopped":      func(_ *bench, s *state.Service) { s.Stopped = true },

@@ -166,7 +166,7 @@ func TestMailGoesToTheMachinesOwnServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	mail := <-got
-	for _, want := range []string{"RCPT TO:<oncall@example.org>", "Subject: [hanode shop] CRIT held: db is held", "do:      hanode service clear db"} {
+	for _, want := range []string{"RCPT TO:<oncall@example.org>", "Subject: [hanode shop] CRIT held: db is held", "do:          hanode service clear db"} {
 		if !strings.Contains(mail, want) {
 			t.Errorf("the mail lacks %q:\n%s", want, mail)
 		}

@@ -14,8 +14,8 @@ func TestWhatWasSetAsideIsDrawnForPeople(t *testing.T) {
 		{Volume: "data", ID: "2b", Kind: "not here", Mode: "0000", Now: "gone, as it was"}}}
 	for action, want := range map[string]string{
 		api.VolumeDivergent: `
-NODE  SET    MADE      OPERATIONS  LOST     FILES  KEPT
-a     7-1-x  03:07:21  3           unknown  2      4.0 KiB, without 1 file
+NODE  SET    CREATED   OPERATIONS  LOST     FILES  SAVED
+a     7-1-x  03:07:21  3           unknown  2      4.0 KiB, 1 file omitted
 `, api.VolumeDiff: `
 7-1-x on a  03:07:21  3 operations
 FILE           KIND      MODE  SIZE     CURRENT VERSION

@@ -40,7 +40,7 @@ var (
 	memberUp         = prometheus.NewDesc("hanode_member_up", "1 if the member is reachable, as seen by this node.", []string{"member", "role"}, nil)
 	linkUp           = prometheus.NewDesc("hanode_link_up", "1 if the link to the member works in both directions.", []string{"member", "address", "from"}, nil)
 	linkRTT          = prometheus.NewDesc("hanode_link_rtt_seconds", "Smoothed round-trip time of the link.", []string{"member", "address", "from"}, nil)
-	gatePackets      = prometheus.NewDesc("hanode_gate_packets_total", "Packets processed by the kernel packet gate, by result.", []string{"what"}, nil)
+	gatePackets      = prometheus.NewDesc("hanode_gate_packets_total", "Packets processed by the kernel packet gate, by result: `dropped_ipv4`, `dropped_ipv6`, `dropped_arp`, `dropped_nd` or `passed` (eBPF only). In addition, `mended` counts repairs of the gate, and `uncovered` is 1 while the gate is incomplete.", []string{"what"}, nil)
 	alarmsNow        = prometheus.NewDesc("hanode_alarms", "Number of active alarms on this node.", []string{"severity"}, nil)
 	quorumNow        = prometheus.NewDesc("hanode_quorum", "1 if this node can reach a majority of the voters.", nil, nil)
 	framesDropped    = prometheus.NewDesc("hanode_frames_dropped_total", "Cluster messages dropped because the decision loop did not process them in time.", nil, nil)

@@ -19,7 +19,6 @@ var foreignText = map[string]string{
 	"cluster/spec/fromunit_commands.go":             "command lines in systemd units",
 	"cluster/spec/handoff/":                         "shell scripts and command lines",
 	"failover/supervise/furnish.go":                 "environment files",
-	"internal/admin/examples/examples.go":           "the directives in the comments of the example files",
 	"internal/admin/import/":                        "keepalived configuration and scripts",
 	"internal/admin/ssh/":                           "output of ssh and of the remote shell",
 	"internal/admin/ui/words.go":                    "a wording check that only tests call",

@@ -66,7 +66,7 @@ func TestADecisionTellsWhatWasSetAsideAfterIt(t *testing.T) {
 		{ID: 4, Service: "db", Kind: "switchover", From: "b", To: "a", EpochFrom: 3, EpochTo: 4},
 	}}
 	st := &api.Status{Services: []api.Service{{Name: "db", Nodes: []string{"a", "b"}, Volumes: []api.Volume{{Name: "data", SetAside: []api.SetAside{{Member: "a", Epoch: 1, Operations: 3}}}}}}}
-	for id, want := range map[string]string{"D-1": "", "D-2": "", "D-3": "on a: 3 operations never acknowledged", "D-4": ""} {
+	for id, want := range map[string]string{"D-1": "", "D-2": "", "D-3": "on a: 3 operations, never acknowledged", "D-4": ""} {
 		d := &api.Decision{ID: id, Service: "db"}
 		if tellAside(s, d, st); d.SetAside != want {
 			t.Errorf("%s: set aside %q, want %q", id, d.SetAside, want)
