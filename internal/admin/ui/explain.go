@@ -55,7 +55,7 @@ func decision(w io.Writer, x *api.Explanation, o Options) {
 	}
 	if d.Sentence != "" {
 		fmt.Fprintln(w)
-		wrapAt(w, o, 76, d.Sentence)
+		wrapAt(w, o, 76, strings.TrimSuffix(d.Sentence, ".")+".")
 	}
 	if d.Failed != "" {
 		wrap(w, o, "Result: ", d.Failed)

@@ -13,7 +13,8 @@ func later(w io.Writer, v *api.Service, o Options) {
 		if !a.Until.IsZero() {
 			text += " until " + o.clock(a.Until.Time, toSecond)
 		}
-		wrap(w, o, label("avoids"), text+", set by "+orDash(a.By)+". To undo, run hanode service avoid "+v.Name+" --clear")
+		wrap(w, o, label("avoids"), text+", set by "+orDash(a.By))
+		undo(w, o, "To undo: hanode service avoid "+v.Name+" --clear")
 	}
 	if a := v.SwitchoverAt; a != nil {
 		text := "switchover to " + a.To + " at " + o.clock(a.At.Time, toSecond) + ", scheduled by " + orDash(a.By)
@@ -23,6 +24,7 @@ func later(w io.Writer, v *api.Service, o Options) {
 		if a.Missed != "" {
 			text = "missed " + text + ": " + a.Missed
 		}
-		wrap(w, o, label("planned"), text+". To cancel, run hanode switchover "+v.Name+" --cancel")
+		wrap(w, o, label("planned"), text)
+		undo(w, o, "To cancel: hanode switchover "+v.Name+" --cancel")
 	}
 }

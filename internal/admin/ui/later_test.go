@@ -14,8 +14,8 @@ func TestWhatIsOrderedForLaterIsShown(t *testing.T) {
 		SwitchoverAt: &api.Arranged{At: api.At(now.Add(8 * time.Hour)), To: "b", By: "ann", Reason: "new kernel"}}
 	var b strings.Builder
 	later(&b, v, Options{Now: now, Zone: time.UTC, Width: 200})
-	const want = "  avoids   a until 20:00:00, set by ann. To undo, run hanode service avoid web --clear\n" +
-		"  planned  switchover to b at 2026-12-25 02:00:00, scheduled by ann (new kernel). To cancel, run hanode switchover web --cancel\n"
+	const want = "  avoids   a until 20:00:00, set by ann\n           To undo: hanode service avoid web --clear\n" +
+		"  planned  switchover to b at 2026-12-25 02:00:00, scheduled by ann (new kernel)\n           To cancel: hanode switchover web --cancel\n"
 	if b.String() != want {
 		t.Errorf("%s", b.String())
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -40,7 +41,8 @@ func Members(w io.Writer, members []api.Member, self string, o Options) {
 			wrap(w, o, "  "+clean(m.Name)+"  ", "is behind NAT and reachable at "+clean(m.ReachedAt))
 		}
 		if m.Operator != nil {
-			wrap(w, o, "  "+clean(m.Name)+"  ", m.Operator.State+" "+operatorText(m.Operator, o.Now, o)+". To undo, run hanode member undrain "+m.Name)
+			wrap(w, o, "  "+clean(m.Name)+"  ", m.Operator.State+" "+operatorText(m.Operator, o.Now, o))
+			wrap(w, o, strings.Repeat(" ", runes(clean(m.Name))+4), "To undo: hanode member undrain "+m.Name)
 		}
 	}
 	fmt.Fprintln(w)

@@ -107,7 +107,7 @@ func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
 			wrap(w, o, "  "+clean(l.Site)+"  ", clean(l.Why))
 		}
 		if l.Clock != nil && l.Clock.Significant() {
-			wrap(w, o, "  "+clean(l.Site)+"  ", clean(fmt.Sprintf("the clock of %s is %s that of %s", l.Guest, l.Clock.Text(), s.Node)))
+			wrap(w, o, "  "+clean(l.Site)+"  ", clean(fmt.Sprintf("the clock on %s is %s the clock on %s", l.Guest, l.Clock.Text(), s.Node)))
 		}
 	}
 }

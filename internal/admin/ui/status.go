@@ -284,20 +284,29 @@ func operator(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	op := v.Operator
 	if op == nil {
 		if !v.PausedUntil.IsZero() {
-			wrap(w, o, label("paused"), "until "+o.clock(v.PausedUntil.Time, toSecond)+". Automatic actions are disabled. To resume, run hanode resume "+v.Name)
+			wrap(w, o, label("paused"), "until "+o.clock(v.PausedUntil.Time, toSecond)+". Automatic actions are disabled.")
+			undo(w, o, "To resume: hanode resume "+v.Name)
 		}
 		return
 	}
-	text := operatorText(op, s.At.Time, o)
+	text, command := operatorText(op, s.At.Time, o), ""
 	switch op.State {
 	case "paused":
-		text += ". Automatic actions are disabled. To resume, run hanode resume " + v.Name
+		text, command = text+". Automatic actions are disabled.", "To resume: hanode resume "+v.Name
 	case "held":
-		text = cmp.Or(op.Reason, "failover limit reached") + ". To reset the limit, run hanode service clear " + v.Name
+		text, command = cmp.Or(op.Reason, "failover limit reached"), "To reset the limit: hanode service clear "+v.Name
 	case "stopped":
-		text += ". To start it, run hanode service start " + v.Name
+		command = "To start it: hanode service start " + v.Name
 	}
 	wrap(w, o, label(op.State), text)
+	undo(w, o, command)
+}
+
+// undo shows the command that ends a state on a separate line, so that it is not split when the text above wraps.
+func undo(w io.Writer, o Options, command string) {
+	if command != "" {
+		wrap(w, o, label(""), command)
+	}
 }
 
 func operatorText(op *api.OperatorState, at time.Time, o Options) string {

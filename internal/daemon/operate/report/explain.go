@@ -218,7 +218,7 @@ func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Why not another node?", Answer: w})
 	}
 	if d.Policy != "" {
-		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Which timing applied?", Answer: d.Policy})
+		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Why this timing?", Answer: d.Policy})
 	}
 	if d.Outcome == "failed" || d.Outcome == "restored" {
 		out.Failed = d.Outcome
