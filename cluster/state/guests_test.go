@@ -48,11 +48,11 @@ func TestAGuestNeedsATokenForOneAndANameOfItsOwn(t *testing.T) {
 		return apply(t, s, &Command{At: at, GuestSet: &GuestSet{TokenHash: hash, Guest: Guest{ID: id(n), Name: name}}}).Text
 	}
 	for want, got := range map[string]string{
-		"does not recognize":          add([]byte("node"), 50, 9, "c"),
-		"has expired":        add(h, 101, 9, "c"),
-		"a is already in use":     add(h, 50, 9, "a"),
-		"has already been used to join":   add(h, 50, 1, "c"),
-		"is not a remote node of the": apply(t, s, &Command{GuestSet: &GuestSet{Guest: Guest{ID: id(9), Inc: 1}}}).Text,
+		"does not recognize":            add([]byte("node"), 50, 9, "c"),
+		"has expired":                   add(h, 101, 9, "c"),
+		"a is already in use":           add(h, 50, 9, "a"),
+		"has already been used to join": add(h, 50, 1, "c"),
+		"is not a remote node of the":   apply(t, s, &Command{GuestSet: &GuestSet{Guest: Guest{ID: id(9), Inc: 1}}}).Text,
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q, got %q", want, got)
@@ -61,7 +61,7 @@ func TestAGuestNeedsATokenForOneAndANameOfItsOwn(t *testing.T) {
 	if got := add(h, 50, 9, "c"); got != "" {
 		t.Fatal(got)
 	}
-	if got := add(h, 50, 10, "d"); !strings.Contains(got, "was already been used") {
+	if got := add(h, 50, 10, "d"); !strings.Contains(got, "has already been used") {
 		t.Errorf("the same token again: %q", got)
 	}
 	if o := apply(t, s, &Command{At: 50, MemberAdd: &MemberAdd{TokenHash: h, Member: Member{ID: id(11), Name: "x", Role: cluster.RoleNode}}}); o.Err() == nil {

@@ -20,8 +20,8 @@ func TestAGrantRecordsItsCauseAndTheKindsOfItsSteps(t *testing.T) {
 	k := leads(t)
 	lost := k.granting(3*time.Second, k.withoutA)
 	k = leads(t)
-	k.hear(a, &Release{Service: 1, Epoch: 1, Inc: 1, What: "failover", By: "policy", To: b, Why: "exit status 1", Since: 20 * time.Millisecond})
-	handedOver := k.granting(time.Second, func() []Action { return k.beats(0) })
+	release := &Release{Service: 1, Epoch: 1, Inc: 1, What: "failover", By: "policy", To: b, Why: "exit status 1", Since: 20 * time.Millisecond}
+	handedOver := k.granting(time.Second, func() []Action { return append(k.beats(0), k.hear(a, release)...) })
 	for _, c := range []struct {
 		cmd   *state.Command
 		cause state.Cause

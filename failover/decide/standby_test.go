@@ -12,16 +12,16 @@ import (
 
 func TestANodeTellsTheHolderWhyItWouldNotTakeOver(t *testing.T) {
 	for want, trouble := range map[string]func(*bench, *state.Service){
-		"":             func(*bench, *state.Service) {},
-		"max_loss":     func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: 8 * time.Second}) },
-		"replication lag":          func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: -1}) },
-		"inconsistent": func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, WhyNot: "inconsistent"}) },
-		"no quorum":    func(k *bench, _ *state.Service) { k.now += 2000 * ms; k.step(Tick{}) },
-		"stopped":      func(_ *bench, s *state.Service) { s.Stopped = true },
-		"held":         func(_ *bench, s *state.Service) { s.Lock.Held = true },
-		"paused":       func(_ *bench, s *state.Service) { s.PausedUntil = 1 },
-		"24 hours":     func(_ *bench, s *state.Service) { s.SiteMove.SeizedAt = -time.Hour.Milliseconds() },
-		"drained":      func(k *bench, _ *state.Service) { k.c.st.Member(a).Drained = true },
+		"":                func(*bench, *state.Service) {},
+		"max_loss":        func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: 8 * time.Second}) },
+		"replication lag": func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, Age: -1}) },
+		"inconsistent":    func(k *bench, _ *state.Service) { k.step(SiteReplica{Service: 1, WhyNot: "inconsistent"}) },
+		"no quorum":       func(k *bench, _ *state.Service) { k.now += 2000 * ms; k.step(Tick{}) },
+		"stopped":         func(_ *bench, s *state.Service) { s.Stopped = true },
+		"held":            func(_ *bench, s *state.Service) { s.Lock.Held = true },
+		"paused":          func(_ *bench, s *state.Service) { s.PausedUntil = 1 },
+		"24 hours":        func(_ *bench, s *state.Service) { s.SiteMove.SeizedAt = -time.Hour.Milliseconds() },
+		"drained":         func(k *bench, _ *state.Service) { k.c.st.Member(a).Drained = true },
 	} {
 		k := newBench(t, a).share()
 		spec := k.c.spec(k.c.svcs[0])
