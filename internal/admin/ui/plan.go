@@ -124,7 +124,7 @@ func changes(w io.Writer, p *api.Plan, o Options) {
 		if d.Key != "" {
 			what += ": " + clean(d.Key)
 		}
-		rows = append(rows, []cell{c(what), c(short(orDash(d.From), 20)), c(short(orDash(d.To), 20)), {effect(d.Class), st}})
+		rows = append(rows, []cell{c(what), c(short(orDash(d.From), 18)), c(short(orDash(d.To), 18)), {effect(d), st}})
 	}
 	table(w, o, cols, rows)
 	if len(p.Unchanged) > 0 {
@@ -132,16 +132,20 @@ func changes(w io.Writer, p *api.Plan, o Options) {
 	}
 }
 
-func effect(class string) string {
-	switch class {
+// effect uses the words of spec.Class.Effect, so that a plan agrees with the spec reference.
+func effect(d api.SpecDelta) string {
+	switch d.Class {
 	case api.ClassLive:
 		return "immediately"
 	case api.ClassNextGrant:
 		return "at the next move"
 	case api.ClassNeedsStop:
-		return "requires a restart"
+		if d.Key == "service" { // the service is deleted
+			return "stops the service"
+		}
+		return "restarts the service"
 	}
-	return orDash(class)
+	return orDash(d.Class)
 }
 
 // together are diagnostics of which each is there once: what several nodes say alike is said of all of them.

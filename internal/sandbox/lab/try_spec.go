@@ -42,8 +42,8 @@ func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
 			return "the sandbox has no systemd to start " + p.Systemd
 		case p.OCF != "":
 			return "the sandbox cannot run the OCF agent " + p.OCF
-		case len(p.Start) > 0 && !has(p.Start[0]):
-			return p.Start[0] + " is not installed on this machine"
+		case len(p.Start) > 0 && !has(cluster.Program(p.Start)[0]):
+			return cluster.Program(p.Start)[0] + " is not installed on this machine"
 		case p.User != "" && !knows(p.User):
 			return "this machine has no user " + p.User
 		}
