@@ -93,7 +93,7 @@ func TestATypoGetsASuggestion(t *testing.T) {
 		"pause db --dryrun":    "Did you mean --dry-run?",
 		"pause db -plan":       "Did you mean --plan?",
 		"status --nonsense":    "unknown flag: --nonsense\n",
-		"volume nonsense":      "choose one of list, status",
+		"volume nonsense":      "choose one of list,",
 		"stop db":              "do:   hanode service stop db\n",
 		"logs":                 "do:   hanode events\n",
 	} {
@@ -170,7 +170,7 @@ func TestWaitShowsTheProgressOfAResync(t *testing.T) {
 		e := w.env(nil, io.Discard, &errOut)
 		e.Now = time.Now
 		status := run(t.Context(), e, []string{"wait", "db", "--for", "in-sync", "--timeout", "5s"})
-		for _, want := range []string{"for db to become in-sync", "+1.0 s  db/data on b is catching up (100 MiB of 300 MiB, 50 MiB/s, about 4", "why:  db/data on b is catching up"} {
+		for _, want := range []string{"for db to become in-sync", "+1 s  db/data on b is catching up (100 MiB of 300 MiB, 50 MiB/s, about 4", "why:  db/data on b is catching up"} {
 			if status != api.ExitTimeout || strings.Count(errOut.String(), want) != 1 {
 				t.Errorf("exit %d, want %q once in:\n%s", status, want, errOut.String())
 			}

@@ -60,7 +60,7 @@ func (e *env) writeBundle(ctx context.Context, w io.Writer, name string, o bundl
 	if err == nil || api.ExitStatus(err) != api.ExitUnreachable {
 		return err
 	}
-	e.Say("the daemon is not responding (%v), so the bundle is incomplete", err)
+	e.Say("the bundle is incomplete: %s", api.AsError(err).What)
 	out := api.NewBundle(w, name, e.Now())
 	parts := []error{out.AddJSON("version.json", e.Version), out.AddJSON("why.json", api.AsError(err))}
 	if s, serr := api.LoadLastStatus(o.data, e.Now()); serr == nil {

@@ -31,8 +31,8 @@ command follows events until then. With --json, each event is one object on a se
 		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runEvents(ctx, e, o) }),
 	}
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep printing new events")
-	cmd.Flags().StringVar(&o.since, "since", "", "show events since this duration ago or RFC 3339 time")
-	cmd.Flags().StringVar(&o.until, "until", "", "show events until this duration from now or RFC 3339 time")
+	cmd.Flags().StringVar(&o.since, "since", "", "start time, as a duration before now (24h) or in RFC 3339 format")
+	cmd.Flags().StringVar(&o.until, "until", "", "end time, as a duration from now (30s) or in RFC 3339 format")
 	cmd.Flags().IntVarP(&o.limit, "lines", "n", 0, "show only the last `N` past events")
 	cmd.Flags().StringVar(&o.service, "service", "", "show only the events of this service")
 	_ = cmd.RegisterFlagCompletionFunc("service", e.completeServices) // the flag was defined above

@@ -63,7 +63,7 @@ func explainLast(ctx context.Context, e *env, target, data string, cause error) 
 	}
 	x.Next = []string{"hanode status", "systemctl start hanode"}
 	if !e.JSON {
-		ui.Error(e.Stderr, &api.Error{What: said.What, Why: said.Why, Do: "run this command on another node for newer decisions; the output below is the last known state"}, e.Side())
+		ui.Error(e.Stderr, &api.Error{What: said.What, Why: said.Why, Do: "the output below is the last known state; run this command on another node for newer decisions"}, e.Side())
 	}
 	if err := e.Print(x, func(w io.Writer) { ui.Explain(w, x, e.Screen()) }); err != nil {
 		return err

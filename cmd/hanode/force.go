@@ -67,7 +67,7 @@ func runForce(ctx context.Context, e *env, service string, o forceOptions) error
 		ui.Plan(e.Stderr, p, "", e.Side())
 	}
 	if !o.acceptLoss {
-		return api.Refusal("force refused", "potential data loss: "+strings.TrimSuffix(ui.RiskText(p.Risk), "."), command+"   if you accept the loss")
+		return api.Refusal("force refused", "potential data loss: "+strings.TrimSuffix(ui.RiskText(p.Risk), "."), "to accept the loss, run "+command)
 	}
 	req.Loses = p.Risk
 	return e.carryOut(ctx, ord)

@@ -14,12 +14,12 @@ func TestForceShowsTheLossAndIsTyped(t *testing.T) {
 	w := newWorld(t)
 	w.Do(func(s *api.Status) { s.Services[0].InSync = []string{"a"} })
 	w.Risk = api.Risk{Bytes: 118 << 20, Operations: 2211}
-	w.want(3, "", "it may lose: 118 MiB in 2211 operations", "force", "db", "--to", "b")
-	w.want(3, "", "it may lose", "force", "db", "--to", "b", "--yes")
+	w.want(3, "", "potential data loss: 118 MiB in 2211 operations", "force", "db", "--to", "b")
+	w.want(3, "", "potential data loss", "force", "db", "--to", "b", "--yes")
 	w.want(2, "", "add --yes", "force", "db", "--to", "b", "--accept-loss")
 	w.want(0, "At risk: 118 MiB", "", "force", "db", "--to", "b", "--plan")
 	w.person, w.in = true, "yes\n"
-	w.want(3, "", `Type "db" to go on`, "force", "db", "--to", "b", "--accept-loss")
+	w.want(3, "", `Type "db" to continue`, "force", "db", "--to", "b", "--accept-loss")
 	if len(w.Orders) != 0 {
 		t.Fatalf("obeyed %q", w.Orders)
 	}

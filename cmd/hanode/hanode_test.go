@@ -106,7 +106,7 @@ func TestAPersonSeesThePlanAndIsAsked(t *testing.T) {
 		t.Fatalf("obeyed a no: %q", w.Orders)
 	}
 	w.in = "y\n"
-	w.want(0, "db is active on b", "Really order the switchover of db? [y/N]", "switchover", "db")
+	w.want(0, "db is active on b", "Really start the switchover of db? [y/N]", "switchover", "db")
 	w.in = ""
 	w.want(0, "db is active on a", "hold new writes", "switchover", "db", "--yes")
 }
@@ -184,14 +184,14 @@ func TestAnOrderThatTakesTooLongIsExitStatus5(t *testing.T) {
 		w.want(5, "", "may still complete (last step: ", "switchover", "db", "--timeout", "20ms")
 		w.Hang = nil
 		w.Do(func(s *api.Status) { s.Services[0].Protection = api.Degraded })
-		w.want(5, "", "db is not protected after 20ms", "wait", "db", "--for", "protected", "--timeout", "20ms")
+		w.want(5, "", "db did not become protected within 20ms", "wait", "db", "--for", "protected", "--timeout", "20ms")
 	})
 }
 
 func TestStatusWithADeadDaemonShowsTheLastKnownState(t *testing.T) {
 	w := newWorld(t)
 	w.dead = unreachable()
-	w.want(4, "", "there is no last known state in", "status", "--data", w.dir)
+	w.want(4, "", "no saved state was found in", "status", "--data", w.dir)
 	w.want(4, "", "hanode init or hanode join", "status", "--data", filepath.Join(w.dir, "none"))
 	s := apitest.Healthy()
 	if err := api.SaveLastStatus(w.dir, &s); err != nil {
@@ -206,7 +206,7 @@ func TestStatusWithADeadDaemonShowsTheLastKnownState(t *testing.T) {
 		t.Errorf("the saved protection is shown as current: %s", r.out)
 	}
 	w.dead = context.DeadlineExceeded
-	w.want(4, "LAST KNOWN STATE", "did not answer within", "status", "--data", w.dir)
+	w.want(4, "LAST KNOWN STATE", "did not respond within", "status", "--data", w.dir)
 }
 
 func TestExplainWithADeadDaemonTellsTheNewestDecisionsThatItLeft(t *testing.T) {
@@ -220,7 +220,7 @@ func TestExplainWithADeadDaemonTellsTheNewestDecisionsThatItLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	for target, words := range map[string]string{"db": "b took over because a was silent", "d-7": "b took over", "D-8": "a token was made", "failed-over": "db was moved"} {
-		w.want(4, words, "the last that is known here", "explain", target, "--data", w.dir)
+		w.want(4, words, "the output below is the last known state", "explain", target, "--data", w.dir)
 	}
 	w.want(4, "a token was made", "hanode does not answer", "explain", "--data", w.dir)
 	w.want(4, "", "none of the newest decisions", "explain", "nobody", "--data", w.dir)
@@ -392,7 +392,7 @@ func TestAlarmsAreListedAndAcknowledged(t *testing.T) {
 
 func TestInitJoinAndRunCallTheirSeams(t *testing.T) {
 	w := newWorld(t)
-	w.want(1, "", "this build cannot make a cluster", "init", "--name", "a", "--advertise", "10.0.0.11")
+	w.want(1, "", "this build cannot create a cluster", "init", "--name", "a", "--advertise", "10.0.0.11")
 	var ran api.RunOptions
 	w.seams.initNode = func(_ context.Context, o api.InitOptions, p api.Progress) (*api.InitResult, error) {
 		p(api.Step{Text: "CA made", State: "done"})
@@ -405,16 +405,16 @@ func TestInitJoinAndRunCallTheirSeams(t *testing.T) {
 		return &api.JoinResult{Name: o.Name, Cluster: "shop", Decision: "D-3"}, nil
 	}
 	w.seams.runNode = func(_ context.Context, o api.RunOptions) error { ran = o; return nil }
-	w.want(0, "cluster shop (6f1c) made; this machine is its node a", "next:  hanode run --data "+w.dir, "init", "--name", "a", "--advertise", "10.0.0.11", "--cluster", "shop", "--data", w.dir)
+	w.want(0, "created cluster shop (6f1c); this machine is node a", "next:  hanode run --data "+w.dir, "init", "--name", "a", "--advertise", "10.0.0.11", "--cluster", "shop", "--data", w.dir)
 	w.want(0, `"advertise":"10.0.0.11:7400"`, "", "init", "--name", "a", "--advertise", "10.0.0.11", "--json")
 	w.want(3, "", "is not known", "join", "--token", "y", "--name", "b", "--advertise", "10.0.0.12")
 	w.in = "hn1-X\n"
-	w.want(0, "b has joined the cluster shop (D-3)", "it has no vote yet", "join", "--token", "-", "--name", "b", "--advertise", "10.0.0.12")
+	w.want(0, "b has joined the cluster shop (D-3)", "this node gets its vote automatically", "join", "--token", "-", "--name", "b", "--advertise", "10.0.0.12")
 	w.want(0, "", "", "run", "--data", w.dir, "--socket", "/s")
 	if ran.DataDir != w.dir || ran.Socket != "/s" || ran.Log == nil || ran.Version.Version != "1.0.3" || ran.Group != "hanode" {
 		t.Errorf("ran with %+v", ran)
 	}
-	w.want(2, "", "choose debug, info, warn or error", "run", "--log", "loud")
+	w.want(2, "", "must be debug, info, warn or error", "run", "--log", "loud")
 }
 
 func TestLeaveAsksAndWipesOnlyAfterwards(t *testing.T) {
@@ -456,7 +456,7 @@ func TestTheDebugBundleIsWrittenWithAndWithoutTheDaemon(t *testing.T) {
 	w.want(2, "", "choose another file", "debug", "bundle", "-o", file)
 	w.dead = unreachable()
 	file += "2"
-	w.want(0, file, "holds what is known without it", "debug", "bundle", "-o", file, "--data", w.dir)
+	w.want(0, file, "the bundle is incomplete", "debug", "bundle", "-o", file, "--data", w.dir)
 	if st, err := os.Stat(file); err != nil || st.Size() < 100 || st.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", st, err)
 	}

@@ -200,7 +200,7 @@ func (e *env) keepalivedNodes(files, names []string) ([]convert.Node, error) {
 			Do: "select the nodes of one cluster with --nodes NAME=ID,..."}
 	}
 	if len(names) < len(files) {
-		return nil, api.Errorf(api.CodeUsage, "got %d files but %d names in --nodes: name each node once, in the order of the files", len(files), len(names))
+		return nil, api.Errorf(api.CodeUsage, "got %d files but %s in --nodes: name each node once, in the order of the files", len(files), api.Counted(int64(len(names)), "name"))
 	}
 	var nodes []convert.Node
 	known := len(ids) == 0

@@ -53,8 +53,8 @@ func TestTheFilesOfBothNodesBecomeASpec(t *testing.T) {
 		t.Errorf("%v\n%s", wrong, r.out)
 	}
 	w.want(0, `nodes    = ["east", "west"]`, "", "import", "keepalived", "--nodes", "east,west", f[0], f[1])
-	w.want(0, "nothing is wrong", "", "import", "keepalived", "--diagnose", f[0], f[1])
-	w.want(0, `nodes    = ["a", "b"]`, "nothing is known of it", "import", "keepalived", f[0])
+	w.want(0, "no problems found", "", "import", "keepalived", "--diagnose", f[0], f[1])
+	w.want(0, `nodes    = ["a", "b"]`, "its settings are unknown", "import", "keepalived", f[0])
 	if len(w.Orders) != 0 {
 		t.Errorf("ordered %q", w.Orders)
 	}
@@ -88,7 +88,7 @@ func TestOneFileWithConditionsIsReadForEachNode(t *testing.T) {
 	file := shapesDir + "one-file-for-both/keepalived.conf"
 	w.want(0, `nodes    = ["east", "west"]`, "", "import", "keepalived", file)
 	w.want(0, `nodes    = ["n2", "n1"]`, "", "import", "keepalived", "--nodes", "n1=west,n2=east", file)
-	w.want(2, "", "are for east, west, and no node is called so", "import", "keepalived", "--nodes", "n1,n2", file)
+	w.want(2, "", "are for east, west, but no node has such a name", "import", "keepalived", "--nodes", "n1,n2", file)
 }
 
 // A file from another machine may name anything: what it includes is looked for beside it alone.
@@ -113,11 +113,11 @@ func TestIncludesAreReadFromBesideTheFileOnly(t *testing.T) {
 func TestWhatIsNoConfigurationOfKeepalivedIsExitStatus2(t *testing.T) {
 	w := newWorld(t)
 	f := w.keepalivedFiles("haproxy.cfg", "frontend web\n  bind :80\n", "empty", "", "shop.conf", shopConf)
-	w.want(2, "", "there is no vrrp_instance", "import", "keepalived", f[0])
-	w.want(2, "", "there is no vrrp_instance", "import", "keepalived", f[1])
-	w.want(2, "", "name a file that exists", "import", "keepalived", filepath.Join(w.dir, "nothing"))
-	w.want(2, "", "2 files, but 1 names", "import", "keepalived", "--nodes", "a", f[2], f[2])
-	w.want(2, "", "want the keepalived.conf of each node", "import", "keepalived")
+	w.want(2, "", "no vrrp_instance found", "import", "keepalived", f[0])
+	w.want(2, "", "no vrrp_instance found", "import", "keepalived", f[1])
+	w.want(2, "", "specify an existing file", "import", "keepalived", filepath.Join(w.dir, "nothing"))
+	w.want(2, "", "2 files but 1 name in", "import", "keepalived", "--nodes", "a", f[2], f[2])
+	w.want(2, "", "expected the keepalived.conf of each node", "import", "keepalived")
 }
 
 func TestWhoCanChangeAProgramIsSeen(t *testing.T) {
@@ -134,7 +134,7 @@ func TestWhoCanChangeAProgramIsSeen(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for i, want := range []string{"every user of this machine may write " + f[0], "every user of this machine may write " + filepath.Dir(f[1])} {
+	for i, want := range []string{f[0] + " is world-writable on this machine", filepath.Dir(f[1]) + " is world-writable on this machine"} {
 		if who := changeable(f[i]); who != want {
 			t.Errorf("%q, want %q", who, want)
 		}
@@ -142,7 +142,7 @@ func TestWhoCanChangeAProgramIsSeen(t *testing.T) {
 	if err := os.Chown(f[0], 12345, 0); err != nil {
 		t.Fatal(err)
 	}
-	if who := changeable(f[0]); !strings.Contains(who, "belongs to user 12345") {
+	if who := changeable(f[0]); !strings.Contains(who, "is owned by user 12345") {
 		t.Errorf("%q", who)
 	}
 	if who := changeable("/no/such/program"); who != "" {

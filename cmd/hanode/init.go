@@ -97,7 +97,7 @@ func (d daemonSetup) install(data string) (next []string, path string, err error
 		path, err = u.Install("")
 		return []string{"systemctl enable --now hanode"}, path, err
 	}
-	return []string{"hanode run --data " + data + "     or add --unit for systemd"}, "", nil
+	return []string{"hanode run --data " + data + "     or use --unit to run it under systemd"}, "", nil
 }
 
 func nodeService(data string) cli.Unit {

@@ -24,11 +24,11 @@ func TestATimeIsReadAsPeopleWriteIt(t *testing.T) {
 
 func TestWhatIsOrderedForLater(t *testing.T) {
 	w := newWorld(t)
-	w.want(2, "", "write 02:00", "switchover", "db", "--at", "tonight")
-	w.want(2, "", "leave --at and --to out", "switchover", "db", "--cancel", "--to", "b")
+	w.want(2, "", "expected a time such as 02:00", "switchover", "db", "--at", "tonight")
+	w.want(2, "", "cannot be combined with --at or --to", "switchover", "db", "--cancel", "--to", "b")
 	w.want(0, "next:  hanode switchover db --at '", "", "switchover", "db", "--at", "02:00", "--to", "b", "--plan")
-	w.want(2, "", "want --node NODE", "service", "avoid", "db")
-	w.want(2, "", "want --node NODE", "service", "avoid", "db", "--clear", "--for", "2h")
+	w.want(2, "", "specify either --node NODE", "service", "avoid", "db")
+	w.want(2, "", "specify either --node NODE", "service", "avoid", "db", "--clear", "--for", "2h")
 	w.want(2, "", "at least 1m", "service", "avoid", "db", "--node", "a", "--for", "2s")
 	w.want(0, "next:  hanode service avoid db --node a --for 2h0m0s", "", "service", "avoid", "db", "--node", "a", "--for", "2h", "--plan")
 }

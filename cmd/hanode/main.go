@@ -64,7 +64,7 @@ func run(ctx context.Context, e *env, args []string) int {
 func commands(e *env) *cobra.Command {
 	root := cli.Group("hanode", "High-availability cluster manager for Linux")
 	global := root.PersistentFlags()
-	global.StringVar(&e.socket, "socket", firstOf(e.Getenv("HANODE_SOCKET"), api.DefaultSocket), "`PATH` of the daemon's socket ($HANODE_SOCKET)")
+	global.StringVar(&e.socket, "socket", firstOf(e.Getenv("HANODE_SOCKET"), api.DefaultSocket), "path of the daemon's socket ($HANODE_SOCKET)")
 	global.StringVar(&e.pass, "credential", firstOf(e.Getenv("HANODE_CREDENTIAL"), e.Getenv("HANODE_PASS")), "manage a remote cluster with this credential `FILE` ($HANODE_CREDENTIAL)")
 	cli.FormerName(global, "credential", "pass")
 	for _, g := range []struct {

@@ -55,9 +55,10 @@ func failoverCmd(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "failover SERVICE",
 		Short: "Move a service off an unhealthy node",
-		Long: `Moves a service off an active node that is unhealthy or unreachable, without losing acknowledged
-writes. A reachable node stops the service gracefully. If the node is unreachable, a standby that is
-in sync is promoted once the lease has expired.
+		Long: `Moves a service off an active node that is unhealthy or unreachable. A reachable node stops the
+service gracefully, so no data is lost. If the node is unreachable, a standby that is in sync is
+promoted once the lease has expired, and it has every write that the volume's replication mode
+guarantees.
 
 This command also confirms a pending failover for a service with failover = "manual". It does not
 repair the old node. Run "hanode explain" to see why that node is unhealthy. If no standby is in

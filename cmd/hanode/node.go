@@ -306,7 +306,7 @@ func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(stri
 	}
 	t := told(err)
 	return &api.Error{Code: api.CodeFailed, What: n.name + " joined the cluster, but its daemon was not started", Why: t.Text,
-		Do: "fix the problem and run " + n.command() + "; to undo the join, run hanode member remove " + n.name + " and delete " + stateDir(n.place.Role) + " there"}
+		Do: "fix the problem and run " + n.command() + "; to undo the join, run hanode member remove " + n.name + " and delete " + stateDir(n.place.Role) + " on that machine"}
 }
 
 func stateDir(role string) string {

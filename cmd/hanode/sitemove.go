@@ -103,7 +103,7 @@ func (s siteOrder) command(e *env) *cobra.Command {
 }
 
 func (s siteOrder) order(e *env, flags orderFlags, req *api.SiteMoveRequest) order {
-	o := order{flags: flags, what: fmt.Sprintf(s.what, cmp.Or(req.Service, "every service")), do: send(e, s.call, req),
+	o := order{flags: flags, what: fmt.Sprintf(s.what, cmp.Or(req.Service, "all services")), do: send(e, s.call, req),
 		command: "hanode site " + s.verb + " " + cmp.Or(req.Service, "--all"), next: []string{"hanode site status"}}
 	if req.To != "" {
 		o.command += " --to " + req.To

@@ -34,7 +34,7 @@ func TestTheSpecIsEditedInPlace(t *testing.T) {
 	w.want(0, "the spec was not changed", "", "spec", "edit")
 	w.editor = w.file("an editor", "#!/bin/sh\necho \"$1\" \"$2\" >> '"+w.dir+"/calls'\necho '# more' >> \"$2\"\n")
 	w.editor = "'" + w.editor + "' --wait" // a command line, as git takes it
-	w.want(0, "service db, check sql: every", "your text is kept in "+w.dir, "spec", "edit", "--plan")
+	w.want(0, "service db, check sql: every", "your changes are saved in "+w.dir, "spec", "edit", "--plan")
 	if left() != 1 {
 		t.Errorf("%d texts are kept, want that of the plan", left())
 	}
@@ -46,23 +46,23 @@ func TestTheSpecIsEditedInPlace(t *testing.T) {
 		t.Errorf("the editor was called with %q", calls)
 	}
 	w.Broken = []api.Diagnostic{{File: "x", Line: 2, Column: 1, Text: "no such key"}}
-	w.want(2, "", "your text is kept in", "spec", "edit")
+	w.want(2, "", "your changes are saved in", "spec", "edit")
 	w.person = true
-	w.want(2, "", "Open it in the editor again?", "spec", "edit")
+	w.want(2, "", "Reopen the editor?", "spec", "edit")
 	w.person, w.editor = false, "false"
-	w.want(1, "", "nothing was changed", "spec", "edit")
+	w.want(1, "", "the spec was not changed", "spec", "edit")
 }
 
 func TestAnOlderSpecIsMadeThePresentOne(t *testing.T) {
 	w := newWorld(t)
-	w.want(0, "are the same", "", "spec", "revert", "1")
+	w.want(0, "is identical to the current version", "", "spec", "revert", "1")
 	w.want(0, "spec version 2", "", "apply", w.file("new.hcl", "service \"db\" {}\n"))
 	w.want(0, "hanode spec revert 1 --base 2", "", "spec", "revert", "1", "--plan")
 	w.want(0, "spec version 3 is in force", "", "spec", "revert", "1")
 	if now, first := w.want(0, "service", "", "spec", "show"), w.want(0, "service", "", "spec", "show", "1"); now.out != first.out {
 		t.Errorf("%s\nis not\n%s", now.out, first.out)
 	}
-	w.want(0, "back to version 1", "", "spec", "log")
+	w.want(0, "revert to version 1", "", "spec", "log")
 	w.want(3, "", "the spec is version 3, not 2", "spec", "revert", "2", "--base", "2")
 	w.want(2, "", "no spec version 9", "spec", "revert", "9")
 }
@@ -80,7 +80,7 @@ func TestAFolderIsOneSpec(t *testing.T) {
 	}
 	w.Broken = []api.Diagnostic{{File: dir, Line: 4, Column: 3, Text: "no such key"}}
 	w.want(2, "", "20-db.hcl:2:3: error: no such key", "apply", dir)
-	w.want(2, "", "has no file whose name", "apply", t.TempDir())
+	w.want(2, "", "contains no .hcl files", "apply", t.TempDir())
 }
 
 func TestAServiceIsAddedInOneLine(t *testing.T) {
@@ -94,10 +94,10 @@ func TestAServiceIsAddedInOneLine(t *testing.T) {
 	}
 	w.want(0, "spec version 3 is in force", "", "service", "add", "php", "--systemd", "php8.2-fpm")
 	w.want(0, `systemd = "php8.2-fpm.service"`, "", "spec", "show")
-	w.want(2, "", "names its program and user itself", "service", "add", "x", "--systemd", "nginx", "--", "/usr/sbin/nginx")
-	w.want(2, "", "write -- between", "service", "add", "web", "/usr/sbin/nginx")
+	w.want(2, "", "cannot be combined with a program or --user", "service", "add", "x", "--systemd", "nginx", "--", "/usr/sbin/nginx")
+	w.want(2, "", "put -- between", "service", "add", "web", "/usr/sbin/nginx")
 	w.want(2, "", "NAME", "service", "add", "--", "/usr/sbin/nginx")
-	w.want(2, "", "want 1 to 65535", "service", "add", "web", "--port", "80000")
+	w.want(2, "", "must be between 1 and 65535", "service", "add", "web", "--port", "80000")
 }
 
 func TestASpecThatSomebodyElseChangedMeanwhileIsNotOverwritten(t *testing.T) {

@@ -61,7 +61,7 @@ func runSpecExample(e *env, name string, nodes, vips []string) error {
 	}
 	x := examples.Find(name)
 	if x == nil {
-		return &api.Error{Code: api.CodeNotFound, What: "there is no example for " + name + "; the available examples are " + exampleNames(), Do: "hanode spec from-unit " + name + "     converts its systemd unit"}
+		return &api.Error{Code: api.CodeNotFound, What: "there is no example for " + name + "; the available examples are " + exampleNames(), Do: "to convert its systemd unit, run hanode spec from-unit " + name}
 	}
 	for _, a := range vips {
 		if _, err := netip.ParsePrefix(a); err != nil {

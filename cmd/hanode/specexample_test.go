@@ -12,6 +12,6 @@ func TestAWholeServiceIsPrintedForAProgram(t *testing.T) {
 	if r := w.want(0, `vip "192.0.2.7/24" {}`, "", "spec", "example", "nginx", "--vip", "192.0.2.7/24"); strings.Contains(r.out, "10.0.0.52") {
 		t.Errorf("the address of the example is left:\n%s", r.out)
 	}
-	w.want(2, "", "want an address with the length", "spec", "example", "nginx", "--vip", "192.0.2.7")
+	w.want(2, "", "expected an address with a prefix length", "spec", "example", "nginx", "--vip", "192.0.2.7")
 	w.want(2, "", "hanode spec from-unit knot", "spec", "example", "knot")
 }

@@ -24,7 +24,7 @@ func TestASpecIsTriedOnlyIfItIsValid(t *testing.T) {
 	w.want(0, "SERVICE  OUTAGE", "hanode apply", "try", file)
 	w.want(0, `"verdict":"pass"`, "SERVICE  OUTAGE", "--json", "try", file)
 	well = false
-	w.want(1, "SERVICE", "not every service was taken over", "try", file)
+	w.want(1, "SERVICE", "at least one service did not fail over", "try", file)
 	w.seams.checkSpec = func(string, []byte) []api.Diagnostic {
 		return []api.Diagnostic{{Text: "no such key", Severity: "error"}}
 	}
@@ -48,5 +48,5 @@ func TestARehearsalSaysWhetherAServiceWouldStart(t *testing.T) {
 	w.want(1, "db: hello", "no such configuration", "service", "try", "db")
 	err = errors.New("needs root")
 	w.want(1, "", "needs root", "service", "try", "db")
-	w.want(2, "", "there is no service x", "service", "try", "x")
+	w.want(2, "", "unknown service x", "service", "try", "x")
 }

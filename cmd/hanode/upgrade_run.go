@@ -224,7 +224,7 @@ func (r *rollout) lookAt(ctx context.Context, st *api.Status, m *upgrading) []ss
 	}
 	out := m.facts.Fits(m.place)
 	if !program.Running && len(out) == 0 {
-		out = append(out, ssh.Trouble{Text: "systemd is not running " + ssh.Unit(m.role) + " there", Do: "upgrade this member manually"})
+		out = append(out, ssh.Trouble{Text: "systemd is not running " + ssh.Unit(m.role) + " on that machine", Do: "upgrade this member manually"})
 	}
 	return out
 }

@@ -23,7 +23,7 @@ func TestChecksAreListedRunAndPaused(t *testing.T) {
 	w.want(0, "check db/sql succeeds on a", "next:  hanode check list db", "check", "run", "db/sql")
 	w.want(0, "pause done (D-2)", "", "check", "pause", "db/sql", "--for", "5m", "--reason", "new index")
 	w.want(0, "resume done (D-3)", "", "check", "resume", "db/sql")
-	w.want(2, "", "want SERVICE/CHECK", "check", "run", "db")
+	w.want(2, "", "expected SERVICE/CHECK", "check", "run", "db")
 	w.want(2, "", "db has no check x", "check", "run", "db/x")
 	w.want(0, "db/sql\n", "", "__complete", "check", "run", "")
 }
@@ -49,7 +49,7 @@ func TestAWordOfAnApproverIsAskedForOnlyWhenTheActiveIsLost(t *testing.T) {
 func TestABackupIsSecretAndARestoreIsAskedFor(t *testing.T) {
 	w := newWorld(t)
 	file := filepath.Join(w.dir, "b")
-	w.want(0, file, "it holds the key of the cluster's authority", "backup", "-o", file)
+	w.want(0, file, "contains the cluster's CA key", "backup", "-o", file)
 	if st, err := os.Stat(file); err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", st, err)
 	}
@@ -60,7 +60,7 @@ func TestABackupIsSecretAndARestoreIsAskedFor(t *testing.T) {
 	}
 	args := []string{"restore", "--name", "a", "--advertise", "10.0.0.11", "--data", w.dir, file}
 	w.want(2, "", "--yes", args...)
-	w.want(0, "cluster shop made anew (77) with spec version 4", "stopped until you start them: db", append(args, "--yes")...)
+	w.want(0, "restored cluster shop (77) with spec version 4", "stopped until you start them: db", append(args, "--yes")...)
 }
 
 func TestMonitoringGetsOneLineAndAStatus(t *testing.T) {
@@ -79,7 +79,7 @@ func TestMonitoringGetsOneLineAndAStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.want(2, "HANODE CRITICAL - shop: hanode does not answer; last known state", "", "status", "--nagios", "--data", w.dir)
-	w.want(2, "", "choose one", "status", "--nagios", "--watch")
+	w.want(2, "", "cannot be used together", "status", "--nagios", "--watch")
 }
 
 func TestTheSpecDescribesItself(t *testing.T) {
@@ -88,14 +88,15 @@ func TestTheSpecDescribesItself(t *testing.T) {
 	w.seams.specSchema, w.seams.specHelp = spec.Schema, spec.Help
 	w.want(0, `"$schema": "https://json-schema.org/draft/2020-12/schema"`, "", "spec", "schema")
 	w.want(0, "check", "", "spec", "keys", "check")
-	w.want(2, "", "no block x", "spec", "keys", "x")
+	w.want(2, "", "unknown spec block x", "spec", "keys", "x")
 }
 
 // Each command has a page, and every page is one that groff (where it is installed) reads without complaint.
 func TestEveryCommandHasAManualPage(t *testing.T) {
 	w := newWorld(t)
-	w.want(0, "pages in "+w.dir, "", "man", w.dir)
+	w.want(0, "man pages to "+w.dir, "", "man", w.dir)
 	root := commands(w.env(nil, nil, nil))
+	var files []string
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
 		if !c.IsAvailableCommand() && c.HasParent() || c.Name() == "help" || c.Name() == "completion" {
@@ -112,15 +113,15 @@ func TestEveryCommandHasAManualPage(t *testing.T) {
 				t.Errorf("%s has no %s", name, want)
 			}
 		}
-		if groff, err := exec.LookPath("groff"); err == nil {
-			out, err := exec.Command(groff, "-man", "-ww", "-z", filepath.Join(w.dir, name)).CombinedOutput()
-			if err != nil || len(out) > 0 {
-				t.Errorf("%s: %v\n%s", name, err, out)
-			}
-		}
+		files = append(files, filepath.Join(w.dir, name))
 		for _, s := range c.Commands() {
 			walk(s)
 		}
 	}
 	walk(root)
+	if groff, err := exec.LookPath("groff"); err == nil {
+		if out, err := exec.Command(groff, append([]string{"-man", "-ww", "-z"}, files...)...).CombinedOutput(); err != nil || len(out) > 0 {
+			t.Errorf("%v\n%s", err, out)
+		}
+	}
 }

@@ -57,7 +57,7 @@ func divergentOrderCmd(e *env, action, use string, words int, short string) *cob
 	cmd := &cobra.Command{
 		Use:               use,
 		Short:             short,
-		Example:           "  hanode volume divergent " + strings.NewReplacer("SERVICE/VOLUME", "db/data", "FILE", "orders.csv --to /root/recovered").Replace(use) + " --node a",
+		Example:           "  hanode volume divergent " + strings.NewReplacer("SERVICE/VOLUME", "db/data", "FILE", "report.csv --to /root/recovered").Replace(use) + " --node a",
 		Args:              cli.Args(strings.Fields(use)[1 : words+1]...),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

@@ -11,10 +11,10 @@ import (
 
 func TestTheConsoleListensOnlyWhereNobodyCanReadAlong(t *testing.T) {
 	w := newWorld(t)
-	w.want(2, "", "does not listen on 10.0.0.11:7443 without HTTPS", "web", "--listen", "10.0.0.11:7443")
-	w.want(2, "", "does not listen on :7443 without HTTPS", "web", "--listen", ":7443")
-	w.want(2, "", "--cert and --key belong together", "web", "--cert", "x")
-	w.want(2, "", "want an address and a port", "web", "--listen", "7443")
+	w.want(2, "", "refusing to listen on 10.0.0.11:7443 without HTTPS", "web", "--listen", "10.0.0.11:7443")
+	w.want(2, "", "refusing to listen on :7443 without HTTPS", "web", "--listen", ":7443")
+	w.want(2, "", "--cert and --key must be used together", "web", "--cert", "x")
+	w.want(2, "", "expected an address and port", "web", "--listen", "7443")
 	file := filepath.Join(t.TempDir(), "x.pass")
 	if err := os.WriteFile(file, []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)

@@ -79,13 +79,13 @@ func (f *Facts) Fits(p Place) []Trouble {
 	}
 	f.room(p, say)
 	if off := max(f.Clock, -f.Clock) - f.ClockError; off > maxSkew {
-		say("timedatectl set-ntp true     on that machine", "the machine's clock is off by %v, so it would reject the certificates", f.Clock.Round(time.Second))
+		say("run timedatectl set-ntp true on that machine", "the machine's clock is off by %v, so it would reject the certificates", f.Clock.Round(time.Second))
 	}
 	if have := f.Programs[unit]; have.Owner != "" && have.Version != p.Version && p.Package == "" {
 		say("provide a package of this version with --package FILE", "%s %s is installed from the package %s, but this node runs %s", unit, known(have.Version), have.Owner, p.Version)
 	}
 	if len(f.Taken) > 0 && joined == nil && !f.Programs[unit].Running && len(p.Addrs) > 0 {
-		say(fmt.Sprintf("ss -lntup sport = :%d     on that machine shows the program; stop it, or choose another port with --advertise IP:PORT", p.Addrs[0].Port()),
+		say(fmt.Sprintf("stop that program (find it with ss -lntup sport = :%d), or choose another port with --advertise IP:PORT", p.Addrs[0].Port()),
 			"port %d (%s) is already in use by another program", p.Addrs[0].Port(), strings.Join(f.Taken, ", "))
 	}
 	for _, a := range p.Addrs {
@@ -140,7 +140,7 @@ func (f *Facts) room(p Place, say func(do, text string, args ...any)) {
 		case d.Free < want:
 			say("free up disk space on that machine", "not enough disk space: %d MiB free in %s, %d MiB needed", d.Free>>20, dir, want>>20)
 		case d.Inodes >= 0 && d.Inodes < fewInodes:
-			say("delete unneeded files on that machine", "only %d inodes are free in %s", d.Inodes, dir)
+			say("delete unneeded files on that machine", "not enough inodes: %d free in %s", d.Inodes, dir)
 		}
 	}
 }

@@ -227,9 +227,9 @@ func Explain(err error) Trouble {
 		return Trouble{Text: "the host key has changed; the machine was reinstalled, or another machine has its address",
 			Do: "verify the new key; if it is correct, run ssh-keygen -R " + Word(host) + ", then " + by}
 	case has("Host key verification failed"):
-		return Trouble{Text: "the host key is unknown", Do: by + " true     shows the fingerprint; verify and accept it"}
+		return Trouble{Text: "the host key is unknown", Do: "run " + by + " true, then verify and accept the fingerprint"}
 	case has("Permission denied"):
-		return Trouble{Text: "SSH public key authentication failed", Do: "ssh-copy-id " + Word(to) + "     (run ssh-keygen first if you have no key)"}
+		return Trouble{Text: "SSH public key authentication failed", Do: "ssh-copy-id " + Word(to) + " (run ssh-keygen first if you have no key)"}
 	case has("sudo:"):
 		return Trouble{Text: "the SSH user is not root, and sudo failed: " + last(f.Said), Do: "connect as root@" + host + ", or temporarily allow that user to run sudo without a password"}
 	case f.Said == noClient:
@@ -241,7 +241,7 @@ func Explain(err error) Trouble {
 		}
 		return Trouble{Text: "the SSH account cannot run commands: " + last(f.Login), Do: "specify a user with passwordless sudo: --ssh " + Word(user+"@"+host)}
 	case f.Status == Unreached:
-		return Trouble{Text: "cannot connect over SSH: " + last(f.Said), Do: by + " true     to test the connection"}
+		return Trouble{Text: "cannot connect over SSH: " + last(f.Said), Do: "test the connection with " + by + " true"}
 	}
 	return Trouble{Text: f.Error()}
 }

@@ -61,17 +61,17 @@ func TestADestinationIsNoOption(t *testing.T) {
 			t.Errorf("%q: %v", to, err)
 		}
 	}
-	if _, err := (Machine{To: "-V"}).Run(t.Context(), Script{}); err == nil || !strings.Contains(err.Error(), "no machine") {
+	if _, err := (Machine{To: "-V"}).Run(t.Context(), Script{}); err == nil || !strings.Contains(err.Error(), "invalid SSH destination") {
 		t.Errorf("ssh was run: %v", err)
 	}
 }
 
 func TestWhatSshSaysIsToldWithWhatMendsIt(t *testing.T) {
 	for said, want := range map[string]Trouble{
-		"Host key verification failed.": {Text: "host key is not known", Do: "ssh root@b true"},
-		"WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED!\nHost key verification failed.": {Text: "is not the one that is known", Do: "ssh-keygen -R b"},
-		"root@b: Permission denied (publickey,password).":                                 {Text: "asks for a password", Do: "ssh-copy-id root@b"},
-		"sudo: a password is required":                                                    {Text: "sudo says: sudo: a password is required", Do: "root@b"},
+		"Host key verification failed.": {Text: "host key is unknown", Do: "ssh root@b true"},
+		"WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED!\nHost key verification failed.": {Text: "host key has changed", Do: "ssh-keygen -R b"},
+		"root@b: Permission denied (publickey,password).":                                 {Text: "public key authentication failed", Do: "ssh-copy-id root@b"},
+		"sudo: a password is required":                                                    {Text: "sudo failed: sudo: a password is required", Do: "root@b"},
 		"ssh: connect to host b port 22: Connection refused":                              {Text: "Connection refused", Do: "ssh root@b true"},
 	} {
 		got := Explain(&Failure{Machine: Machine{To: "root@b"}, Status: Unreached, Said: said})
@@ -109,20 +109,20 @@ func TestWhatAMachineLacksIsSaidAllAtOnce(t *testing.T) {
 		change func(*Facts, *Place)
 		want   string // ; between several; "": nothing
 	}{
-		"everything":                     {func(f *Facts, _ *Place) { f.Systemd, f.Arch, f.Clock = false, "aarch64", -time.Hour }, "no systemd;it is aarch64;its clock is -1h0m0s off"},
-		"one disk for both":              {func(f *Facts, _ *Place) { f.Disks["/var/lib"] = Disk{Device: "sda1", Free: 300 << 20, Inodes: -1} }, "300 MiB are free in /var/lib, and 310 MiB are needed"},
-		"no inodes":                      {func(f *Facts, _ *Place) { f.Disks["/var/lib"] = Disk{Device: "sdb", Free: 8 << 30} }, "0 inodes left"},
-		"a disk that cannot be written":  {func(f *Facts, _ *Place) { f.Disks["/usr/bin"] = Disk{Device: "sdb", Free: 8 << 30, ReadsOnly: true} }, "/usr/bin cannot be written"},
-		"the witness of another cluster": {func(f *Facts, _ *Place) { f.Members = []Membership{{ClusterID: "2", Name: "w", Role: "witness"}} }, "the witness w of the cluster"},
+		"everything":                     {func(f *Facts, _ *Place) { f.Systemd, f.Arch, f.Clock = false, "aarch64", -time.Hour }, "not running systemd;architecture is aarch64;clock is off by -1h0m0s"},
+		"one disk for both":              {func(f *Facts, _ *Place) { f.Disks["/var/lib"] = Disk{Device: "sda1", Free: 300 << 20, Inodes: -1} }, "300 MiB free in /var/lib, 310 MiB needed"},
+		"no inodes":                      {func(f *Facts, _ *Place) { f.Disks["/var/lib"] = Disk{Device: "sdb", Free: 8 << 30} }, "not enough inodes: 0 free"},
+		"a disk that cannot be written":  {func(f *Facts, _ *Place) { f.Disks["/usr/bin"] = Disk{Device: "sdb", Free: 8 << 30, ReadsOnly: true} }, "/usr/bin is not writable"},
+		"the witness of another cluster": {func(f *Facts, _ *Place) { f.Members = []Membership{{ClusterID: "2", Name: "w", Role: "witness"}} }, "already witness w of cluster"},
 		"a witness serves many": {func(f *Facts, p *Place) {
 			p.Role, f.Members = "witness", []Membership{{ClusterID: "2", Name: "w", Role: "witness"}}
 			f.Programs["hanode-witness"], f.Taken = Program{Running: true, Version: "1"}, []string{"tcp", "udp"}
 		}, ""},
-		"this cluster's other node":           {func(f *Facts, _ *Place) { f.Members = []Membership{{ClusterID: "1", Name: "c", Role: "node"}} }, "the node c of this cluster already"},
-		"it is to be upgraded, and is nobody": {func(_ *Facts, p *Place) { p.Upgrade = true }, "no member of this cluster"},
-		"an older package":                    {func(f *Facts, _ *Place) { f.Programs["hanode"] = Program{Version: "1", Owner: "hanode"} }, "installed there as the package hanode"},
-		"a package for another system":        {func(f *Facts, p *Place) { p.Package, f.Packages = "rpm", "dpkg" }, "no rpm"},
-		"a member that is not reached":        {func(_ *Facts, p *Place) { p.Others = []netip.AddrPort{netip.MustParseAddrPort("10.0.0.13:7400")} }, "does not reach 10.0.0.13:7400"},
+		"this cluster's other node":           {func(f *Facts, _ *Place) { f.Members = []Membership{{ClusterID: "1", Name: "c", Role: "node"}} }, "already node c of this cluster"},
+		"it is to be upgraded, and is nobody": {func(_ *Facts, p *Place) { p.Upgrade = true }, "not a member of this cluster"},
+		"an older package":                    {func(f *Facts, _ *Place) { f.Programs["hanode"] = Program{Version: "1", Owner: "hanode"} }, "installed from the package hanode"},
+		"a package for another system":        {func(f *Facts, p *Place) { p.Package, f.Packages = "rpm", "dpkg" }, "does not use rpm"},
+		"a member that is not reached":        {func(_ *Facts, p *Place) { p.Others = []netip.AddrPort{netip.MustParseAddrPort("10.0.0.13:7400")} }, "cannot reach 10.0.0.13:7400"},
 	} {
 		f, p := wellMachine(), place
 		c.change(f, &p)
@@ -167,7 +167,7 @@ func TestOnlyAProgramOfOursIsBrought(t *testing.T) {
 	if err := os.WriteFile(other, []byte("#!/bin/sh\ntouch "+other+".ran\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Read(t.Context(), other); err == nil || !strings.Contains(err.Error(), "is not hanode") {
+	if _, err := Read(t.Context(), other); err == nil || !strings.Contains(err.Error(), "is not a hanode binary") {
 		t.Errorf("a script: %v", err)
 	}
 	if _, err := os.Stat(other + ".ran"); err == nil {
