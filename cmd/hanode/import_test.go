@@ -62,9 +62,9 @@ func TestTheFilesOfBothNodesBecomeASpec(t *testing.T) {
 
 func TestWhatIsWrongOrNotCarriedIsExitStatus1(t *testing.T) {
 	w := newWorld(t)
-	w.want(1, "the check proxy_lives cannot move front", "", "import", "keepalived", "--diagnose", shapesDir+"proxy-on-three-nodes/n1.conf", shapesDir+"proxy-on-three-nodes/n2.conf")
+	w.want(1, "the check proxy_lives cannot trigger a failover of front", "", "import", "keepalived", "--diagnose", shapesDir+"proxy-on-three-nodes/n1.conf", shapesDir+"proxy-on-three-nodes/n2.conf")
 	w.want(1, "nopreempt does not work with state MASTER", "", "import", "keepalived", "--diagnose", shapesDir+"secrets-that-return-at-once/v1.conf", shapesDir+"secrets-that-return-at-once/v2.conf")
-	w.want(1, `service "gateway"`, "a spec has no routes yet", "import", "keepalived", shapesDir+"gateway-with-routes/gw1.conf", shapesDir+"gateway-with-routes/gw2.conf")
+	w.want(1, `service "gateway"`, "a spec does not support routes", "import", "keepalived", shapesDir+"gateway-with-routes/gw1.conf", shapesDir+"gateway-with-routes/gw2.conf")
 	r := w.run("import", "keepalived", "--json", shapesDir+"broken-pair/p.conf", shapesDir+"broken-pair/q.conf")
 	var got struct {
 		Nodes    []string
@@ -104,7 +104,7 @@ func TestIncludesAreReadFromBesideTheFileOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if r := w.want(1, `service "shop"`, "is not read", "import", "keepalived", f[0]); strings.Contains(r.errOut, "password") || strings.Contains(r.errOut, "root") {
+		if r := w.want(1, `service "shop"`, "error: cannot read ", "import", "keepalived", f[0]); strings.Contains(r.errOut, "password") || strings.Contains(r.errOut, "root") {
 			t.Errorf("%s was read:\n%s", name, r.errOut)
 		}
 	}

@@ -19,7 +19,7 @@ func TestTheConsoleListensOnlyWhereNobodyCanReadAlong(t *testing.T) {
 	if err := os.WriteFile(file, []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w.want(2, "", "is no operator's pass", "web", "--open", "--pass", file)
+	w.want(2, "", "is not a valid credential file", "web", "--open", "--pass", file)
 	for range 20 {
 		ln, url, err := (&webOptions{open: true}).listener()
 		if err != nil {
