@@ -223,7 +223,7 @@ func TestExplainWithADeadDaemonTellsTheNewestDecisionsThatItLeft(t *testing.T) {
 		w.want(4, words, "the output below is the last known state", "explain", target, "--data", w.dir)
 	}
 	w.want(4, "a token was made", "hanode does not answer", "explain", "--data", w.dir)
-	w.want(4, "", "none of the newest decisions", "explain", "nobody", "--data", w.dir)
+	w.want(4, "", "was not found in the recent decisions", "explain", "nobody", "--data", w.dir)
 }
 
 func TestStatusWithoutQuorumIsExitStatus4UnlessLocal(t *testing.T) {
