@@ -64,6 +64,7 @@ type Deps struct {
 	Now  func() cluster.Instant // nil: rt.Now
 	Role func() string          // "active" or "standby"; a check runs only where its `from` names the role. Must not block
 	Turn func() <-chan struct{} // closed when the process next wakes up anyway: role and life are looked at then; nil: every 50 ms
+	Wake <-chan struct{}        // receives when role and life should be looked at without waiting for a turn; may be nil
 	Life func() uint64          // changes whenever the service starts anew (epoch, restart): judges start anew then. Must not block
 
 	Heard  func(process string) cluster.Instant // when a process last reported that it is well; 0: never. nil: nobody can. Must not block
@@ -172,6 +173,7 @@ func watch(ctx context.Context, d *Deps, loops []*loop) {
 		case <-ctx.Done():
 			return
 		case <-turn:
+		case <-d.Wake:
 		case <-look.C:
 		}
 	}

@@ -13,6 +13,9 @@ const (
 	fastEvery = 50 * time.Millisecond  // until the first success, at most
 	fastExec  = 250 * time.Millisecond // the same for programs, which are dearer
 	fastFor   = 60 * time.Second       // how long that goes on in one life
+
+	// The first two of those intervals are divided by this, so that a quick start is not measured as much longer than it was.
+	firstParts = 5
 )
 
 // loop runs one check. All fields belong to its goroutine.
@@ -126,10 +129,14 @@ func (l *loop) every(now cluster.Instant) time.Duration {
 	if l.judge.Status().LastOK != 0 || now.Sub(l.began) >= fastFor {
 		return l.spec.Every
 	}
+	fast := fastEvery
 	if l.spec.Kind == "exec" {
-		return min(l.spec.Every, fastExec)
+		fast = fastExec
 	}
-	return min(l.spec.Every, fastEvery)
+	if fast <= l.spec.Every && now.Sub(l.began) < 2*fast {
+		return fast / firstParts
+	}
+	return min(l.spec.Every, fast)
 }
 
 func (l *loop) result(r Result) {

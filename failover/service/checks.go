@@ -156,6 +156,14 @@ func (s *Runner) role() string {
 	return supervise.Standby
 }
 
+// wakeChecks begins the checks of a new start at once. They would otherwise wait for the next heartbeat, which would count as outage.
+func (s *Runner) wakeChecks() {
+	select {
+	case s.probeNow <- struct{}{}:
+	default:
+	}
+}
+
 // runChecks runs the checks of a service that this node is to run, in the role that it has.
 func (s *Runner) runChecks(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -183,7 +191,7 @@ func (s *Runner) runChecks(ctx context.Context) {
 		s.keepJudging(ctx)
 	}()
 	defer func() { cancel(); <-judging }()
-	err := agent.Run(ctx, checks, agent.Deps{Log: s.w.Log, Turn: s.w.Turn, Now: s.w.Now, Role: s.role, Life: s.life.Load, Paused: s.checkPaused, Heard: s.Heartbeats(), Group: s.Group,
+	err := agent.Run(ctx, checks, agent.Deps{Log: s.w.Log, Turn: s.w.Turn, Wake: s.probeNow, Now: s.w.Now, Role: s.role, Life: s.life.Load, Paused: s.checkPaused, Heard: s.Heartbeats(), Group: s.Group,
 		Env: []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node}}, s.onCheck)
 	if err != nil && ctx.Err() == nil {
 		s.w.Raise(alarm.Checks, s.Name, err)

@@ -86,6 +86,7 @@ type wishes struct {
 	next     atomic.Pointer[cluster.ServiceSpec] // that the runner is to take over; nil: it has the newest
 	paused   atomic.Pointer[[]state.CheckPause]
 	rechecks chan struct{} // the checks of the spec have changed
+	probeNow chan struct{} // the processes have just been started
 }
 
 // course is how far the runner is. Its own goroutine writes it.
@@ -127,6 +128,7 @@ func New(c Config) (*Runner, error) {
 		s.w.run = launch.Succeed
 	}
 	s.orders, s.rechecks = make(chan any, 64), make(chan struct{}, 1)
+	s.probeNow = make(chan struct{}, 1)
 	s.shut, s.ended = make(chan struct{}), make(chan struct{})
 	s.terms.Store(&c.Spec)
 	s.PauseChecks(c.PausedChecks)

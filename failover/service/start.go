@@ -62,6 +62,7 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	}
 	s.runHooks(ctx, "after-start", move)
 	s.noteUp()
+	s.wakeChecks()
 	if len(s.Spec().Checks) == 0 {
 		s.noteReady("processes running")
 	}
@@ -179,6 +180,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 	}
 	s.runHooks(ctx, "after-start", nil)
 	s.noteUp()
+	s.wakeChecks()
 	if len(s.Spec().Checks) == 0 {
 		s.noteReady("processes running again")
 	}

@@ -58,6 +58,7 @@ var forecastCases = []forecastCase{
 
 // forecastClient knows nothing of hanode. It begins a request on a new connection at a fixed rate, so that one lost packet does not stall it.
 // Once /root/stop exists and a later request was answered, it prints the longest time without an answer, in milliseconds.
+// The second number is the same for a control period before /root/answered was created, in which nothing moved.
 const forecastClient = `
 import asyncio, os, re, time
 answers, last_begun = [], 0
@@ -82,24 +83,28 @@ async def attempt():
         await asyncio.wait_for(ask(), 0.5)
     except (OSError, asyncio.TimeoutError):
         pass
+def longest():
+    return 1000 * max(b - a for a, b in zip(answers, answers[1:]))
 async def main():
-    stop, running = None, set()
+    stop, running, control = None, set(), None
     while stop is None or last_begun < stop:
         task = asyncio.create_task(attempt())
         running.add(task)
         task.add_done_callback(running.discard)
         await asyncio.sleep(%v)
-        if len(answers) > 10 and not os.path.exists("/root/answered"):
+        if control is None and answers and answers[-1] - answers[0] > 0.5:
+            control = longest()
             del answers[:-1]
             open("/root/answered", "w").close()
         if stop is None and os.path.exists("/root/stop"):
             stop = time.monotonic()
-    print(1000 * max(b - a for a, b in zip(answers, answers[1:])))
+    print(longest(), control)
 asyncio.run(main())
 `
 
 // clientOutage is the longest time without an answer that a client on the witness's machine sees during f.
-func (o *office) clientOutage(c forecastCase, f func()) time.Duration {
+// noise is the longest one just before.
+func (o *office) clientOutage(c forecastCase, f func()) (outage, noise time.Duration) {
 	o.Helper()
 	host, port, _ := strings.Cut(c.address, ":")
 	o.types(witnessHost, "rm -f answered stop")
@@ -112,12 +117,12 @@ func (o *office) clientOutage(c forecastCase, f func()) time.Duration {
 	o.sees(witnessHost, "ls", "answered", 30*time.Second)
 	f()
 	o.types(witnessHost, "touch stop")
-	var ms float64
+	var ms, control float64
 	out := <-printed
-	if _, err := fmt.Sscan(out, &ms); err != nil {
+	if _, err := fmt.Sscan(out, &ms, &control); err != nil {
 		o.Fatalf("the client of %s: %s", c.name, out)
 	}
-	return time.Duration(ms * float64(time.Millisecond))
+	return time.Duration(ms * float64(time.Millisecond)), time.Duration(control * float64(time.Millisecond))
 }
 
 // outcomeOf runs a command with --json.
@@ -154,21 +159,19 @@ func (o *office) protects(service string) {
 }
 
 // comparesForecast reads the forecast, and then measures the switchover that it predicts.
-func (o *office) comparesForecast(c forecastCase) (forecast, outage time.Duration) {
+func (o *office) comparesForecast(c forecastCase) {
 	o.Helper()
 	o.protects(c.service)
 	f := o.forecastOf(nodeA, "hanode switchover "+c.service)
 	if f.Basis != api.ForecastMeasured {
 		o.Fatalf("after a switchover of %s: %+v", c.name, f)
 	}
-	outage = o.clientOutage(c, func() { o.switchesOver(c.service) })
-	o.Logf("%s: the forecast was %s; the client had no answer for %v", c.name, f.Text, outage.Round(time.Millisecond))
-	return f.OutageMs.D(), outage
-}
-
-// withinFactorTwo allows for the client's resolution: it can overstate an outage by one interval at each end.
-func (c forecastCase) withinFactorTwo(forecast, outage time.Duration) bool {
-	return forecast <= 2*outage && outage-2*c.every <= 2*forecast
+	outage, noise := o.clientOutage(c, func() { o.switchesOver(c.service) })
+	o.Logf("%s: the forecast was %s; the client had no answer for %v (%v without a move)", c.name, f.Text, outage.Round(time.Millisecond), noise.Round(time.Millisecond))
+	// The client overstates an outage by up to its own resolution at each end.
+	if forecast := f.OutageMs.D(); forecast > 2*outage || outage-2*noise > 2*forecast {
+		o.Errorf("%s: the forecast is off by more than a factor of two", c.name)
+	}
 }
 
 // addsService applies the spec with one more service, under a profile that a busy machine keeps.
@@ -198,9 +201,7 @@ func TestAForecastComesFromTheMeasuredStopsAndStarts(t *testing.T) {
 		t.Errorf("after the first start: %+v", f)
 	}
 	o.switchesOver("slow")
-	if forecast, outage := o.comparesForecast(slowWeb); !slowWeb.withinFactorTwo(forecast, outage) {
-		t.Errorf("the forecast was %v, and the client waited %v", forecast, outage)
-	}
+	o.comparesForecast(slowWeb)
 
 	o.protects("slow")
 	want := o.forecastOf(nodeA, switchover)
@@ -250,9 +251,7 @@ func TestForecastsOfRealProgramsAreWithinAFactorOfTwo(t *testing.T) {
 			defer at.types(nodeA, "hanode apply --yes --remove "+c.service+" before.hcl")
 			at.switchesOver(c.service)
 			for range 3 {
-				if forecast, outage := at.comparesForecast(c); !c.withinFactorTwo(forecast, outage) {
-					t.Errorf("the forecast was %v, and the client waited %v", forecast, outage)
-				}
+				at.comparesForecast(c)
 			}
 		})
 	}
