@@ -58,10 +58,10 @@ func (v *view) copyView(sv *api.Service, n api.VolumeNode) copyView {
 			}
 		}
 	}
-	out := copyView{VolumeNode: n, Word: ui.Word{Text: n.State, Tone: "warn"}}
+	out := copyView{VolumeNode: n, Word: ui.Word{Text: ui.ReplicaState(n.State), Tone: "warn"}}
 	orders := []string{"connect", "disconnect", "resync", "replace"}
 	if n.State == "all" {
-		out.Word.Text, orders = "in sync", []string{"verify", "disconnect"}
+		orders = []string{"verify", "disconnect"}
 		if n.Why == "" {
 			out.Word.Tone = "good"
 		}

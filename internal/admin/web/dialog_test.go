@@ -59,3 +59,14 @@ func TestTheDialogShowsFullStepsAndTheRiskOnce(t *testing.T) {
 		t.Errorf("banner %q, text %+v", p.Risk, p.Plan)
 	}
 }
+
+func TestTheOverviewShowsTheWordsOfTheStatus(t *testing.T) {
+	r := readReplay(t, "node-dead")
+	_, body := run(t, Config{Clusters: oneCluster(r)}, "read").get(t, "/c/lab/")
+	outlook := ui.ServiceWords(r.status, &r.status.Services[0]).Outlook.Text
+	for _, want := range []string{`role="status">` + outlook + "<", "<b>a</b> unreachable"} {
+		if outlook != r.status.Services[0].IfActiveFails || !strings.Contains(body, want) {
+			t.Errorf("outlook %q; the page does not contain %q:\n%s", outlook, want, body)
+		}
+	}
+}

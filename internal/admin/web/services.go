@@ -67,7 +67,7 @@ func places(st *api.Status, sv *api.Service) (out []place) {
 		case m.State == api.MemberUp:
 			out = append(out, place{n, m.State, ""})
 		default:
-			out = append(out, place{n, m.State, "bad"})
+			out = append(out, place{n, ui.MemberState(m.State), "bad"})
 		}
 	}
 	return out

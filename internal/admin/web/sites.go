@@ -64,7 +64,7 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		if c.Service != sv.Name {
 			continue
 		}
-		out.Sites[1].Nodes = append(out.Sites[1].Nodes, place{c.Node, c.State, toneOf(c.State)})
+		out.Sites[1].Nodes = append(out.Sites[1].Nodes, place{c.Node, ui.ReplicaState(c.State), toneOf(c.State)})
 		if text := ui.ResyncText(&c); text != "" {
 			out.Notes = append(out.Notes, c.Node+": "+text)
 		}

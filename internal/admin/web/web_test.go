@@ -251,7 +251,7 @@ func TestAnOrderIsPlannedGivenWithItsBaseAndFollowed(t *testing.T) {
 			}
 		}
 	}
-	if got := end(); !strings.Contains(got, "db is active on b, epoch 8 (D-1)") || !strings.Contains(got, "VIP answered after 28 ms") || !strings.Contains(got, "epoch 8 granted") {
+	if got := end(); !strings.Contains(got, "db is active on b, epoch 8 (D-1)") || !strings.Contains(got, "VIP reachable after 28 ms") || !strings.Contains(got, "epoch 8 granted") {
 		t.Errorf("the end: %s", got)
 	}
 	if got := end(); !strings.Contains(got, "since this plan was made") { // the same plan once more
