@@ -99,7 +99,7 @@ func Reference() []Section {
 			{StandbyBehind, "A replica is not in sync and cannot take over.", "Wait for it to catch up, which it does automatically. Follow its progress with `hanode volume status SERVICE`.", "When the replica is in sync"},
 			{Lag, "In mode `async`, the replication lag exceeds `max_lag`, or writes are being throttled to stay within it.", "Check the link to that node.", ""},
 			{CheckpointLate, "An application has stopped checkpointing a `timed` memory region. A failover would lose the changes since the last checkpoint.",
-				"Check whether the process is hung, and whether it [marks its changes](../guides/replicated-memory.md#timed-and-async).", ""},
+				"Check whether the process is hung, and whether it [marks its changes](../guides/replicated-memory.md#checkpoint-modes).", ""},
 			{ReplicaHeld, "A replica has stopped replicating from the active node, because continuing would destroy writes that exist nowhere else.", "[Keep or discard those writes](" + storage + "a-replica-is-held).", ""},
 			{Divergent, "Writes that no other node has were saved as a divergent set.", "Run `hanode volume divergent list SERVICE/VOLUME`. See [Divergent writes](../troubleshooting/divergent-writes.md).", "When the node has no divergent sets left"},
 			{CopiesDiffer, "A scrub found files that differ from those on the active node. No data was changed.",

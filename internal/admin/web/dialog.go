@@ -75,7 +75,8 @@ func about(form url.Values) string {
 
 // titleOf names an order: "Drain b", "Avoid a node: db on b".
 func titleOf(d deed, form url.Values) string {
-	if what := about(form); (strings.Count(d.Verb, " ") > 1 || strings.HasPrefix(d.Shell, "site ")) && what != "" && !form.Has("back") {
+	command, _, _ := strings.Cut(d.Shell, " ")
+	if what := about(form); (strings.Count(d.Verb, " ") > 1 || command == "site") && what != "" && !form.Has("back") {
 		return d.Verb + ": " + what
 	}
 	return words(d.Verb, about(form))
