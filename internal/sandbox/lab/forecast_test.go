@@ -256,3 +256,13 @@ func TestForecastsOfRealProgramsAreWithinAFactorOfTwo(t *testing.T) {
 		})
 	}
 }
+
+// forecastsSiteSwitchover follows a move to the other site and back.
+func (o *office) forecastsSiteSwitchover() {
+	o.Helper()
+	o.followed()
+	f := o.forecastOf(nodeA, "hanode site switchover db")
+	if o.Logf("site switchover: %s", f.Text); f.Basis == api.ForecastUnknown || !strings.Contains(f.Text, "measured at the last site switchover") {
+		o.Errorf("after two site switchovers: %+v", f)
+	}
+}

@@ -28,6 +28,7 @@ func TestThePageAboutTwoSites(t *testing.T) {
 	o.opens("Check the state of the sites").rest()
 	o.moveRefusals()
 	o.movesAndReturns()
+	o.forecastsSiteSwitchover()
 	o.losesParis()
 	o.getsParisBack()
 	o.claims()
