@@ -130,7 +130,7 @@ func (c *webConsole) turnsGrey(fault func()) time.Duration {
 	c.Until(buttons)
 	began := time.Now()
 	fault()
-	c.Until("document.body.innerText.includes('What you see is old') && getComputedStyle(document.querySelector('main')).filter !== 'none' && !" + buttons)
+	c.Until("document.body.innerText.includes('Connection lost.') && getComputedStyle(document.querySelector('main')).filter !== 'none' && !" + buttons)
 	return time.Since(began).Round(time.Millisecond)
 }
 
@@ -142,7 +142,7 @@ func TestConsoleOrdersByMouseAndByKeyboard(t *testing.T) {
 	for name, hand := range map[string]func(string){"mouse": c.Click, "keyboard": c.Press} {
 		for _, order := range []string{"switchover", "drain&member="} {
 			p.start()
-			c.Sees("h1", p.standby+" takes over by itself")
+			c.Sees("h1", "automatic failover to "+p.standby)
 			if order != "switchover" {
 				order += p.active
 			}
@@ -155,7 +155,7 @@ func TestConsoleOrdersByMouseAndByKeyboard(t *testing.T) {
 		c.Sees(".standing", p.active+" is drained by root (web)")
 		c.orders(hand, orderButton("undrain"))
 	}
-	p.check(strings.Contains(c.audit(), `"msg":"order carried out","who":"root","cluster":"lab","command":"hanode switchover echo","reason":"seen in the lab"`), "the console's log: %s", c.audit())
+	p.check(strings.Contains(c.audit(), `"msg":"action completed","who":"root","cluster":"lab","command":"hanode switchover echo","reason":"seen in the lab"`), "the console's log: %s", c.audit())
 	c.closeDialog()
 	p.Logf("the daemon is killed, and the page says so after %v", c.turnsGrey(func() { p.killDaemon(nodeA) }))
 	c.Sees("#old", "systemctl start hanode")

@@ -30,10 +30,10 @@ func TestConsoleTour(t *testing.T) {
 	_, err := p.command(p.ctx, nodeA, "pause", serviceName, "--yes")
 	p.must(err)
 	c.Click("#box .main")
-	c.Sees("#box", "something has happened")
+	c.Sees("#box", "has changed since this plan was made")
 	c.orders(c.Click, orderButton("resume"))
 	c.orders(c.Click, orderButton("switchover"))
-	c.Sees("#box .picture", "no answer for")
+	c.Sees("#box .picture", "no response for")
 	c.Review("order-done")
 
 	for _, page := range [][]string{
@@ -154,7 +154,8 @@ func TestConsoleAfterALoss(t *testing.T) {
 	p.until("the old active has set its writes aside", time.Minute, func() bool { return len(sets()) == 1 })
 	p.applyWith(nodesLine, nodesLine) // a service with approvers is never called protected
 	c.logInAgain().Visit(c.pages + "data")
-	c.Sees(".standing", "set aside on "+lost)
+	c.Sees(".standing", lost+" has ")
+	c.Sees(".standing", "divergent write")
 	c.Review("data-set-aside")
 	c.orders(c.Click, orderButton("discard"), serviceName)
 	p.check(len(sets()) == 0, "still there: %v", sets())
@@ -166,7 +167,7 @@ func TestConsoleAfterALoss(t *testing.T) {
 		c.orders(c.Click, orderButton("connect"))
 	}
 	p.must(p.await(p.ctx, serviceName, "protected", time.Minute))
-	p.prints(kept, []string{"the same as the active"}, "volume", "verify", serviceName)
+	p.prints(kept, []string{"identical to the active node"}, "volume", "verify", serviceName)
 
 	p.must(p.host(witnessHost).Die(p.ctx))
 	c.logInAgain().Visit(c.pages + "members")
@@ -188,11 +189,11 @@ func TestConsoleDrawsARehearsal(t *testing.T) {
 	}
 	must(t, os.WriteFile(report, out, 0o644))
 	c.Click("nav a[href='/rehearsal']")
-	c.Sees("main button", "Draw it")
+	c.Sees("main button", "Show report")
 	c.Choose("[name=report]", report)
 	c.Press("form .main")
-	c.Sees("h1", "The spec fails over")
-	c.Sees(".picture", "its lease")
+	c.Sees("h1", "The spec passed the failover test")
+	c.Sees(".picture", "lease: ")
 	c.Review("rehearsal")
 }
 
@@ -216,13 +217,13 @@ func TestConsoleMovesBetweenSites(t *testing.T) {
 	o.followed()
 
 	o.switchesOff(nodeA, nodeB, witnessHost)
-	c.logInAgain().Sees("main", "paris holds db and is not heard")
+	c.logInAgain().Sees("main", "paris owns db and is unreachable")
 	c.Review("site-lost-now")
 	c.orders(c.Click, orderButton("site-failover"), "db", "paris is off")
 	t.Log(c.Text("#box .banner"))
 	o.servedAt(lyon, "first")
 	c.Click("#box a[href*='/decision/']")
-	c.Sees("main .moments", "paris declared off")
+	c.Sees("main .moments", "paris declared powered off")
 	c.Sees("main .picture", "served by lyon")
 	c.Review("site-lost-decision")
 

@@ -16,7 +16,7 @@ func accessPlays() []situation {
 func playCerts(p *play) {
 	before := p.prints(p.active, []string{" ok "}, "cert", "status")
 	p.check(strings.Count(before, " ok ") == 3, "not three certificates:\n%s", before)
-	p.prints(p.standby, []string{"renewed: 3 of 3"}, "cert", "renew", "--yes", "--timeout", "40s")
+	p.prints(p.standby, []string{"renewed 3 of 3"}, "cert", "renew", "--yes", "--timeout", "40s")
 	after := p.prints(p.active, nil, "cert", "status")
 	for _, l := range strings.Split(before, "\n") {
 		if f := strings.Fields(l); len(f) > 5 && f[2] == "ok" {
@@ -34,13 +34,13 @@ func playPass(p *play) {
 	const from = sideClient // on the members' network, and no member
 	pass := func(name string) string { return filepath.Join(p.host(nodeA).Dir(), name+".pass") }
 	for name, role := range map[string]string{"alice": "operate", "bob": "read"} {
-		p.prints(nodeA, []string{"is the pass of " + name}, "operator", "create", name, "--role", role, "-o", pass(name))
+		p.prints(nodeA, []string{"the credential of " + name}, "operator", "create", name, "--role", role, "-o", pass(name))
 	}
 	p.prints(from, []string{"PROTECTED"}, "--pass", pass("bob"), "status")
-	p.refused(from, 3, "bob (remote) has the role read, and this needs operate", "--pass", pass("bob"), "pause", serviceName, "--yes")
-	p.prints(from, []string{"pause is ordered"}, "--pass", pass("alice"), "pause", serviceName, "--for", "1m", "--yes")
+	p.refused(from, 3, "requires the role operate, but bob (remote) has the role read", "--pass", pass("bob"), "pause", serviceName, "--yes")
+	p.prints(from, []string{"automatic actions are paused for " + serviceName}, "--pass", pass("alice"), "pause", serviceName, "--for", "1m", "--yes")
 	p.prints(from, nil, "--pass", pass("alice"), "resume", serviceName, "--yes")
-	p.refused(from, 3, "alice (remote) has the role operate, and this needs admin", "--pass", pass("alice"), "token", "create")
+	p.refused(from, 3, "requires the role admin, but alice (remote) has the role operate", "--pass", pass("alice"), "token", "create")
 	p.prints(nodeB, []string{"alice (remote)"}, "events", "-n", "20")
 	p.prints(nodeB, []string{"alice", "bob"}, "operator", "list")
 	p.prints(nodeB, nil, "operator", "remove", "alice", "--yes")

@@ -66,13 +66,13 @@ const nodesLine = `nodes = ["a", "b"]`
 
 func playChecks(p *play) {
 	p.prints(nodeB, []string{serviceName + "/port", "tcp", "ok"}, "check", "list")
-	p.prints(p.standby, []string{"check " + serviceName + "/port succeeds on " + p.active}, "check", "run", serviceName+"/port")
+	p.prints(p.standby, []string{"check " + serviceName + "/port succeeded on " + p.active}, "check", "run", serviceName+"/port")
 	p.prints(p.standby, []string{"is paused until"}, "check", "pause", serviceName+"/port", "--for", "10m", "--yes", "--reason", "trial")
 	p.until("the check is paused on the active", 30*time.Second, func() bool {
 		return strings.Contains(p.prints(p.active, nil, "status"), "port paused on "+p.active)
 	})
 	p.prints(p.active, []string{"paused", "by root"}, "check", "list", serviceName)
-	p.prints(p.active, []string{"is run again"}, "check", "resume", serviceName+"/port")
+	p.prints(p.active, []string{"is resumed"}, "check", "resume", serviceName+"/port")
 	p.until("the check is run again", 30*time.Second, func() bool { return strings.Contains(p.prints(p.active, nil, "check", "list"), " ok ") })
 	p.refused(p.active, 2, "has no check x", "check", "run", serviceName+"/x")
 	p.stillThere(p.begin)
@@ -80,11 +80,11 @@ func playChecks(p *play) {
 
 func playAlert(p *play) {
 	told := filepath.Join(p.host(nodeA).Dir(), "told")
-	p.refused(nodeA, 3, "nobody hears of any alarm", "alert", "test")
+	p.refused(nodeA, 3, "alarms are not sent anywhere", "alert", "test")
 	p.applyWith("service \"echo\" {", fmt.Sprintf("alert \"page\" {\n  exec = [\"/bin/sh\", \"-c\", \"echo $HANODE_ALARM_STATE $HANODE_ALARM_CODE >> %s\"]\n}\n\nservice \"echo\" {", told))
 	p.until("the alert is known on "+nodeA, 30*time.Second, func() bool {
 		out, err := p.command(p.ctx, nodeA, "alert", "test")
-		return err == nil && strings.Contains(string(out), "told on a: page")
+		return err == nil && strings.Contains(string(out), "sent from a to page")
 	})
 	b, err := os.ReadFile(told)
 	p.must(err)
@@ -93,24 +93,24 @@ func playAlert(p *play) {
 	p.until("a broken alert is seen", 30*time.Second, func() bool {
 		_, err := p.command(p.ctx, nodeA, "alert", "test")
 		var ce *commandError
-		return errors.As(err, &ce) && ce.exit == 1 && strings.Contains(ce.said, "told nobody")
+		return errors.As(err, &ce) && ce.exit == 1 && strings.Contains(ce.said, "1 of 1 alerts failed")
 	})
 	p.must(p.apply(p.ctx))
 	p.stillThere(p.begin)
 }
 
 func playKeys(p *play) {
-	p.prints(nodeA, []string{"gossip has a new key"}, "key", "rotate", "--yes")
+	p.prints(nodeA, []string{"the gossip key was rotated"}, "key", "rotate", "--yes")
 	for _, h := range []string{nodeA, nodeB, witnessHost} {
-		p.check(!strings.Contains(p.said(h), "the keys of gossip"), "%s could not follow the change of keys", h)
+		p.check(!strings.Contains(p.said(h), "cannot update the gossip keys"), "%s could not follow the change of keys", h)
 	}
 	p.check(p.ask(nodeB).alarm("unwell") == "", "gossip says that somebody is unwell")
 	p.undisturbed(p.begin)
 }
 
 func playUpgrade(p *play) {
-	p.prints(nodeA, []string{"nothing is to be done"}, "upgrade", "status")
-	p.prints(nodeA, []string{"has feature level"}, "upgrade", "finish", "--yes")
+	p.prints(nodeA, []string{"nothing to upgrade"}, "upgrade", "status")
+	p.prints(nodeA, []string{"at feature level"}, "upgrade", "finish", "--yes")
 }
 
 func playDeadDaemon(p *play) {
@@ -124,7 +124,7 @@ func playDeadDaemon(p *play) {
 
 func playManual(p *play) {
 	p.applyWith(nodesLine, nodesLine+"\n  failover = \"manual\"")
-	p.until("it says whose order it waits for", 30*time.Second, func() bool { return p.ask(p.standby).ifActiveFails() == p.standby+", by your order" })
+	p.until("it says whose order it waits for", 30*time.Second, func() bool { return p.ask(p.standby).ifActiveFails() == "manual failover to "+p.standby })
 	p.must(p.host(p.active).Die(p.ctx))
 	p.until("the active is missed", 30*time.Second, func() bool { return p.ask(p.standby).active() == "" })
 	died := probe.Now()
@@ -133,19 +133,19 @@ func playManual(p *play) {
 	p.explained(p.standby, "hanode failover "+serviceName)
 	p.prints(p.standby, []string{"is active on " + p.standby}, "failover", serviceName, "--yes", "--reason", "trial")
 	p.takenOver(p.begin)
-	p.explained(p.standby, "root agreed to it")
+	p.explained(p.standby, "root approved the failover")
 	p.must(p.heal())
 	p.must(p.apply(p.ctx))
 }
 
 func playApprover(p *play) {
 	p.applyWith(nodesLine, nodesLine+"\n  approvers = [\"root\"]")
-	p.until("it says whose word it waits for", 30*time.Second, func() bool { return p.ask(p.standby).ifActiveFails() == p.standby+", after approval" })
-	p.refused(p.standby, 3, "nothing waits for your word", "approve", serviceName, "--yes")
+	p.until("it says whose word it waits for", 30*time.Second, func() bool { return p.ask(p.standby).ifActiveFails() == "failover to "+p.standby+" after approval" })
+	p.refused(p.standby, 3, "no failover is waiting for approval", "approve", serviceName, "--yes")
 	p.must(p.host(p.active).Die(p.ctx))
 	p.until("the active is missed", 30*time.Second, func() bool { return p.ask(p.standby).active() == "" })
-	p.explained(p.standby, "waits for the word of root")
-	p.prints(p.standby, []string{"stays where it is"}, "decline", serviceName, "--yes")
+	p.explained(p.standby, "needs approval from root")
+	p.prints(p.standby, []string{"will not fail over until"}, "decline", serviceName, "--yes")
 	p.explained(p.standby, "declined by root")
 	died := probe.Now()
 	p.wait(time.Second)
@@ -168,7 +168,7 @@ func playRestore(p *play) {
 	p.must(os.Rename(old, old+".broken"))
 	args := append([]string{"restore", "--name", nodeB, "--data", old}, advertise(nodeB)...)
 	p.refused(nodeB, 2, "--yes", append(args, file)...)
-	p.prints(nodeB, []string{"made anew"}, append(args, "--yes", file)...)
+	p.prints(nodeB, []string{"restored cluster"}, append(args, "--yes", file)...)
 	p.must(p.startDaemon(p.ctx, nodeB))
 	p.until("the restored state", 30*time.Second, func() bool { return p.ask(nodeB).epoch() > epoch })
 	p.check(p.ask(nodeB).active() == "", "a restored service runs although nobody has said that its old active is off")

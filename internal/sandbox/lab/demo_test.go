@@ -43,7 +43,7 @@ func TestTheTourFindsTwoActivesAndPassesWhatIsRight(t *testing.T) {
 	if !killed.Moved || killed.OutageMS < 100 || killed.EpochAfter <= killed.EpochBefore || killed.Explanation != killed.To+" serves because the other was silent" || killed.Decision != "D-7" {
 		t.Errorf("app-killed: %+v", killed)
 	}
-	if stopped.DualActiveMS < 100 || !strings.Contains(strings.Join(stopped.Problems, " "), "two nodes answered") {
+	if stopped.DualActiveMS < 100 || !strings.Contains(strings.Join(stopped.Problems, " "), "split brain: two nodes responded") {
 		t.Errorf("a stopped daemon keeps its address, yet: %+v", stopped)
 	}
 	file := filepath.Join(t.TempDir(), "report.json")

@@ -41,7 +41,7 @@ func TestTheFirstHourFromBareMachinesToAProtectedServiceAndItsFirstUpgrade(t *te
 	b.Write("/etc/systemd/system/hanode.service.d/broken.conf", "[Service]\nExecStart=\nExecStart=/bin/false\n", 0o644)
 	out, err := a.Try("sh", "-c", "cd; ./next upgrade run --ssh")
 	said := strings.Join(strings.Fields(out), " ")
-	if err == nil || !strings.Contains(said, "b does not come back with 0.2.0; the members after it were not touched") || !strings.Contains(said, "mv /usr/bin/hanode.previous /usr/bin/hanode") {
+	if err == nil || !strings.Contains(said, "b did not restart with version 0.2.0; the remaining members were not upgraded") || !strings.Contains(said, "mv /usr/bin/hanode.previous /usr/bin/hanode") {
 		t.Fatalf("a daemon that does not start: %v\n%s\n%s", err, out, a.Sh("hanode status"))
 	}
 	b.Sh("rm -r /etc/systemd/system/hanode.service.d; systemctl daemon-reload; systemctl restart hanode")

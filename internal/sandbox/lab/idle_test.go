@@ -31,7 +31,7 @@ func TestWhatAProcessTakesIsReadFromTheKernel(t *testing.T) {
 func TestAnIdleNodeIsItsDaemonAndItsGuardTogether(t *testing.T) {
 	over := overIdle([]IdleRow{{Host: "a", Process: "hanode", CPU: 1.2}, {Host: "a", Process: "guard", CPU: 0.9}, {Host: "a", Process: serviceName, CPU: 30},
 		{Host: "b", Process: "hanode", CPU: 1.9}, {Host: "w", Process: "witness", CPU: 2}})
-	if len(over) != 1 || !strings.Contains(over[0], "a takes 2.10 %") {
+	if len(over) != 1 || !strings.Contains(over[0], "a uses 2.10%") {
 		t.Errorf("over the limit: %q", over)
 	}
 }

@@ -133,8 +133,8 @@ func TestAClusterWithASecondSiteMovesToNewAddresses(t *testing.T) {
 	}
 	o.tells(nodeB, "hanode member readdress b=10.5.0.12", 3, "systemctl stop hanode")
 	o.types(nodeB, "systemctl stop hanode")
-	o.tells(nodeA, "hanode member readdress x=10.5.0.12", 2, "knows no member x")
-	o.tells(nodeA, "hanode member readdress a=10.5.0.11 b=10.5.0.11", 2, "both be at")
+	o.tells(nodeA, "hanode member readdress x=10.5.0.12", 2, "has no record of a member named x")
+	o.tells(nodeA, "hanode member readdress a=10.5.0.11 b=10.5.0.11", 2, "would both have the address")
 	o.types(nodeA, "hanode member readdress a=10.5.0.11 b=10.5.0.99") // a typing error, which the page's command corrects
 	page.next(4)
 	o.sees(nodeA, "hanode status", "quorum 2/3", siteWait)

@@ -91,9 +91,12 @@ func (o *office) types(host, line string) string {
 	return out
 }
 
-// tooEarly says that an order was refused, or found no leader, with the advice to give it again.
+var retryAdviceRE = regexp.MustCompile(`run the command again|(spec change;|is in use:) try again in a moment`)
+
+// tooEarly reports whether a command was refused, or found no leader, with the advice to run it again.
 func tooEarly(out string, exit int) bool {
-	return exit == 3 && strings.Contains(out, "order it again") || exit == 4 && strings.Contains(out, "give the order on")
+	out = wordsOf(out)
+	return exit == 3 && retryAdviceRE.MatchString(out) || exit == 4 && strings.Contains(out, "run the command on another node")
 }
 
 func (o *office) tries(host, line string) (string, int) {

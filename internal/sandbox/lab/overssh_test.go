@@ -107,24 +107,24 @@ func TestWhatStandsInTheWayIsSaidBeforeAnythingIsChanged(t *testing.T) {
 			}
 		}
 	}
-	add("", "its host key is not known here", "do: ssh root@10.0.0.12 true")
+	add("", "the host key is unknown", "do: run ssh root@10.0.0.12 true")
 	o.lets(nodeB)
 	o.must(nodeB, "mv /root/.ssh/authorized_keys /root/.ssh/away")
-	add("", "asks for a password", "do: ssh-copy-id root@10.0.0.12")
+	add("", "SSH public key authentication failed", "do: ssh-copy-id root@10.0.0.12")
 	o.must(nodeB, "mv /root/.ssh/away /root/.ssh/authorized_keys")
 
 	// A program of 32 bits' word for its machine, from a second sshd.
 	o.must(nodeB, "setarch linux32 /usr/sbin/sshd -f /etc/ssh/sshd_config -p 2222 </dev/null >/dev/null 2>&1 3>&- 4>&- 5>&- 6>&-")
 	o.must(nodeA, "sed 's/^10.0.0.12/[10.0.0.12]:2222/' /root/.ssh/known_hosts > /run/more; cat /run/more >> /root/.ssh/known_hosts")
-	add("--ssh ssh://root@10.0.0.12:2222", "it is i686, and the program that would be brought was built for amd64")
+	add("--ssh ssh://root@10.0.0.12:2222", "architecture is i686, but the binary was built for amd64")
 
 	for _, c := range []struct{ name, before, after, more, words string }{
-		{"no systemd", "mv /run/systemd/system /run/systemd/away", "mv /run/systemd/away /run/systemd/system", "", "no systemd runs there"},
-		{"a full disk", "mount -t tmpfs -o size=8m tmpfs /var/lib", "umount /var/lib", "", "its disk is full: 8 MiB are free in /var/lib"},
-		{"a member of another cluster", "/root/bin/hanode init --name x --advertise 10.0.0.12 --cluster other", "rm -r /var/lib/hanode", "", "it is a member already: the node x of the cluster other"},
-		{"what is left of a member", "mkdir -p /var/lib/hanode/raft; touch /var/lib/hanode/raft/raft.db", "rm -r /var/lib/hanode", "", "has lost its identity"},
-		{"the port is taken", "python3 -m http.server 7400 </dev/null >/dev/null 2>&1 3>&- 4>&- 5>&- 6>&- & echo $! > /run/taker; until ss -Hltn sport = :7400 | grep -q .; do sleep 0.1; done", "kill -9 $(cat /run/taker); while ss -Hltn sport = :7400 | grep -q .; do sleep 0.1; done", "", "port 7400 (tcp) is taken there"},
-		{"an address that it has not", ":", ":", "--advertise 10.0.0.99", "it has no address 10.0.0.99"},
+		{"no systemd", "mv /run/systemd/system /run/systemd/away", "mv /run/systemd/away /run/systemd/system", "", "the machine is not running systemd"},
+		{"a full disk", "mount -t tmpfs -o size=8m tmpfs /var/lib", "umount /var/lib", "", "not enough disk space: 8 MiB free in /var/lib"},
+		{"a member of another cluster", "/root/bin/hanode init --name x --advertise 10.0.0.12 --cluster other", "rm -r /var/lib/hanode", "", "the machine is already node x of cluster other"},
+		{"what is left of a member", "mkdir -p /var/lib/hanode/raft; touch /var/lib/hanode/raft/raft.db", "rm -r /var/lib/hanode", "", "leftover state from a member whose identity file is missing"},
+		{"the port is taken", "python3 -m http.server 7400 </dev/null >/dev/null 2>&1 3>&- 4>&- 5>&- 6>&- & echo $! > /run/taker; until ss -Hltn sport = :7400 | grep -q .; do sleep 0.1; done", "kill -9 $(cat /run/taker); while ss -Hltn sport = :7400 | grep -q .; do sleep 0.1; done", "", "port 7400 (tcp) is already in use"},
+		{"an address that it has not", ":", ":", "--advertise 10.0.0.99", "the machine does not have the address 10.0.0.99"},
 	} {
 		t.Log(c.name)
 		o.must(nodeB, c.before)
@@ -136,32 +136,32 @@ func TestWhatStandsInTheWayIsSaidBeforeAnythingIsChanged(t *testing.T) {
 	}
 
 	must(t, o.world.Drop(o.ctx, world.Rule{From: nodeA, To: nodeB, Link: world.AllLinks, Port: 7400}))
-	add("", "this node does not reach 10.0.0.12:7400", "open port 7400, tcp and udp")
+	add("", "this node cannot reach 10.0.0.12:7400", "open TCP and UDP port 7400")
 	must(t, o.world.Heal(o.ctx))
 
 	// Words of a user go through two shells, and stay what they are.
 	const site = `east 'wing' "2" $(touch /tmp/read) -x`
 	line := "hanode node add b --ssh root@10.0.0.12 --site " + "'" + strings.ReplaceAll(site, "'", `'\''`) + "'"
-	if out, exit := o.sh(nodeA, "hanode node add b --ssh -oProxyCommand=x"); exit != 2 || !strings.Contains(out, "is no machine for ssh") {
+	if out, exit := o.sh(nodeA, "hanode node add b --ssh -oProxyCommand=x"); exit != 2 || !strings.Contains(out, "invalid SSH destination") {
 		t.Errorf("an option in the place of a machine: %d %s", exit, out)
 	}
 
 	o.must(nodeB, "ln -s /nowhere/hanode.service /etc/systemd/system/hanode.service")
 	out, exit := o.sh(nodeA, line)
-	if said := strings.Join(strings.Fields(out), " "); exit != 1 || !strings.Contains(said, "b is a member now, and its daemon was not started") || !strings.Contains(said, "hanode member remove b") {
+	if said := strings.Join(strings.Fields(out), " "); exit != 1 || !strings.Contains(said, "b joined the cluster, but its daemon was not started") || !strings.Contains(said, "hanode member remove b") {
 		t.Fatalf("a unit that cannot be written: %d\n%s", exit, out)
 	}
 	o.must(nodeB, "rm /etc/systemd/system/hanode.service")
-	if out := o.types(nodeA, line); !strings.Contains(out, "b is a node of the cluster shop") {
+	if out := o.types(nodeA, line); !strings.Contains(out, "b is now a node of cluster shop") {
 		t.Error(out)
 	}
 	if out := o.must(nodeA, "hanode member list --json"); !strings.Contains(out, `"site":"east 'wing' \"2\" $(touch /tmp/read) -x"`) {
 		t.Errorf("the site has become another one:\n%s", out)
 	}
 	o.must(nodeB, "systemctl stop hanode; rm -r /var/lib/hanode")
-	o.sees(nodeA, "hanode status", "silent", 20*time.Second)
-	add("", "a member named b exists, and it is another machine", "add --replace")
-	if out := o.types(nodeA, "hanode node add b --ssh root@10.0.0.12 --replace"); !strings.Contains(out, "b is a node of the cluster shop") {
+	o.sees(nodeA, "hanode status", " unreachable ", 20*time.Second)
+	add("", "a member named b already exists on another machine", "add --replace")
+	if out := o.types(nodeA, "hanode node add b --ssh root@10.0.0.12 --replace"); !strings.Contains(out, "b is now a node of cluster shop") {
 		t.Error(out)
 	}
 	if left := o.must(nodeB, "ls -A /usr/bin | grep -i hanode; ls -A /tmp /root/.ssh"); left != "hanode\n/root/.ssh:\nauthorized_keys\n\n/tmp:\n" {

@@ -58,7 +58,7 @@ service "absent" {
 	if r := rehearse("dead"); r.Ready || !strings.Contains(r.Why, "PG_VERSION: No such file") || len(r.Left) != 1 {
 		t.Error("it has no data here, and says so")
 	}
-	if r := rehearse("absent"); r.Ready || r.Why != "/no/such/program is not on this machine" {
+	if r := rehearse("absent"); r.Ready || r.Why != "/no/such/program is not installed on this machine" {
 		t.Error("its program is not there")
 	}
 	if _, err := os.Lstat("/etc/hanode-rehearsal"); err == nil {

@@ -136,7 +136,7 @@ func (r *reader) boots(host string) {
 // stays waits until the group has agreed that the active goes on without the witness: five seconds after its loss. A witness that returns before that lets the standby take over.
 func (r *reader) stays(host string) {
 	r.Helper()
-	r.sees(host, "hanode events --service web -n 1", "the witness was lost", 30*time.Second)
+	r.sees(host, "hanode events --service web -n 1", "the witness is unreachable", 30*time.Second)
 }
 
 // onA is how a page begins: hours after the one before, so that its failovers do not count any more.
@@ -171,7 +171,7 @@ func nodeLost(r *reader) {
 	r.onA()
 	r.dies(nodeA)
 	r.next(1)
-	if out := r.says(nodeB, "hanode explain web"); !strings.Contains(out, "heard by") {
+	if out := r.says(nodeB, "hanode explain web"); !strings.Contains(out, "seen by") {
 		r.Errorf("explain:\n%s", out)
 	}
 	r.on(nodeA)
@@ -399,7 +399,7 @@ func (r *reader) looksIn(host, login, who string) (order func(form string)) {
 	site, code, _ := strings.Cut(url, "/login?code=")
 	cookie := strings.TrimSpace(r.types(host, "curl -sS -D - -o /dev/null --noproxy '*' -d code="+code+" "+site+"/login | sed -n 's/^Set-Cookie: \\([^;]*\\).*/\\1/p'"))
 	page := r.sees(host, "curl -sS -L --noproxy '*' -H 'Cookie: "+cookie+"' "+site+"/", "PROTECTED", 10*time.Second)
-	if !strings.Contains(page, "takes over by itself") || !strings.Contains(page, who) {
+	if !strings.Contains(page, "automatic failover to") || !strings.Contains(page, who) {
 		r.Errorf("%s sees\n%s", who, page)
 	}
 	key := regexp.MustCompile(`/c/[^/"]+/`).FindString(page)
@@ -529,7 +529,7 @@ func diskOfAVolume(r *reader) {
 	r.types(nodeB, "systemctl stop hanode")
 	r.types(nodeB, "rm -r /srv/.hanode-db")
 	r.types(nodeB, "systemctl start hanode")
-	r.sees(nodeB, "hanode status", "volume  the data of db are not served here", 30*time.Second)
+	r.sees(nodeB, "hanode status", "volume  the data of db is not available on this node", 30*time.Second)
 	r.rest()
 	r.hold("/srv/db/f", nodeB)
 }

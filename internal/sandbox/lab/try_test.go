@@ -56,7 +56,7 @@ service "web" {
 `
 	s := parsed(t, text)
 	why := whyStandIn(s.Service("web"), isProgram, isUser)
-	if why != "/no/such/nginx is not on this machine" {
+	if why != "/no/such/nginx is not installed on this machine" {
 		t.Errorf("%q", why)
 	}
 	for _, standIns := range []map[string]string{{}, {"web": why}} {
@@ -88,7 +88,7 @@ func TestAHookWhoseProgramIsAbsentBringsAStandIn(t *testing.T) {
     exec = ["/no/such/notify.sh"]
   }
 }`)
-	if why := whyStandIn(s.Service("web"), isProgram, isUser); why != "/no/such/notify.sh is not on this machine" {
+	if why := whyStandIn(s.Service("web"), isProgram, isUser); why != "/no/such/notify.sh is not installed on this machine" {
 		t.Errorf("%q", why)
 	}
 }
