@@ -50,10 +50,16 @@ func TestAGrantRecordsItsCauseAndTheKindsOfItsSteps(t *testing.T) {
 }
 
 func TestAFailoverOfAnAsynchronousVolumeDoesNotClaimThatNothingWasLost(t *testing.T) {
-	for mode, want := range map[string]string{"sync": "no acknowledged writes", "async": "possibly the latest writes"} {
+	for modes, want := range map[[2]string]string{
+		{"sync", "sync"}:          "no acknowledged writes",
+		{"async", "sync"}:         "possibly the latest writes",
+		{"sync-on-fsync", "sync"}: "possibly writes that were not fsynced",
+		{"sync", "timed"}:         "possibly changes to memory",
+		{"sync", "async"}:         "possibly changes to memory",
+	} {
 		k := newBench(t, w)
 		spec := &cluster.Spec{Profile: "fast", Services: []cluster.ServiceSpec{{Name: "web", Nodes: []string{"a", "b"}, Run: "active", Failover: "automatic",
-			Volumes: []cluster.VolumeSpec{{Name: "data", Mode: mode}}}}}
+			Volumes: []cluster.VolumeSpec{{Name: "data", Mode: modes[0]}}, Memories: []cluster.MemorySpec{{Name: "state", Size: 4096, Checkpoint: modes[1]}}}}}
 		compiled, err := spec.Encode()
 		if err != nil {
 			t.Fatal(err)
@@ -65,10 +71,10 @@ func TestAFailoverOfAnAsynchronousVolumeDoesNotClaimThatNothingWasLost(t *testin
 		k.step(Leadership{Leader: w, Mine: true})
 		cmd := k.granting(3*time.Second, k.withoutA)
 		if cmd == nil {
-			t.Fatalf("%s: no grant", mode)
+			t.Fatalf("%s: no grant", modes)
 		}
 		if !strings.HasPrefix(cmd.Decision.Lost, want) {
-			t.Errorf("%s: lost %q, want %q", mode, cmd.Decision.Lost, want)
+			t.Errorf("%s: lost %q, want %q", modes, cmd.Decision.Lost, want)
 		}
 	}
 }

@@ -275,8 +275,8 @@ func (c *Core) grant(v *service, m *move) {
 		return
 	}
 	lost := "no acknowledged writes"
-	if m.verdict.Kind == "failover" && c.facts(v).Async() {
-		lost = "possibly the latest writes, because replication is asynchronous"
+	if writes := c.facts(v).Unreplicated(); writes != "" && m.verdict.Kind == "failover" {
+		lost = "possibly " + writes
 	}
 	if reports, all := c.afterPowerLoss(v); all && s.Lock.Data {
 		g.Reports = reports

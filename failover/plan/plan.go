@@ -79,6 +79,21 @@ func (s *Service) Async() bool {
 	return s.Spec != nil && slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
 }
 
+// Unreplicated describes the writes that a failover can lose even though the standby is in sync. It is empty if there are none.
+func (s *Service) Unreplicated() string {
+	switch {
+	case s.Spec == nil:
+		return ""
+	case s.Async():
+		return "the latest writes, because replication is asynchronous"
+	case slices.ContainsFunc(s.Spec.Memories, func(m cluster.MemorySpec) bool { return m.Checkpoint == "timed" || m.Checkpoint == "async" }):
+		return "changes to memory since the last replicated checkpoint"
+	case slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }):
+		return "writes that were not fsynced"
+	}
+	return ""
+}
+
 // View is one moment, as the member that decides sees it.
 type View struct {
 	Self    cluster.MemberNo
