@@ -106,7 +106,7 @@ man: bin/hanode ## Write the manual pages to bin/man
 	./bin/hanode man bin/man
 
 docs: ## Regenerate the reference pages in docs/reference
-	$(GO) test ./cluster/spec -update
+	$(GO) test ./cluster/spec ./cmd/hanode ./internal/api ./internal/test/rules -run 'ReferenceIsCurrent|TheManualHasEveryKey' -update
 
 clean: ## Remove build output and reports
 	$(MAKE) -C contrib/c clean

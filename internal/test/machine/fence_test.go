@@ -139,7 +139,7 @@ systemd-run --unit=stranger sh -c 'mkdir -p /sys/fs/cgroup/shared; echo 0 >/sys/
 		t.Log(out)
 		out = strings.Join(strings.Fields(out), " ")
 		for _, w := range refusedWays {
-			if err == nil || !strings.Contains(out, "(/usr/local/bin/start-"+w.name+", line 2) hands the work to") {
+			if err == nil || !strings.Contains(out, "(/usr/local/bin/start-"+w.name+", line 2) delegates the work to") {
 				t.Errorf("%s is not refused", w.name)
 			}
 		}

@@ -55,8 +55,8 @@ func TestAnUpgradeUnderSystemdRestartsNothingAndIsReported(t *testing.T) {
 	}
 
 	const alarms = "hanode alarm list | tr -s ' \\n' ' ' | tee /run/alarms; "
-	for _, text := range []string{"plain still runs old code on a: /usr/bin/app was", "web still runs old code on a: /usr/lib/.*/libssl.so.3 was", "hanode service restart web",
-		"the daemon on a still runs old code", "systemctl restart hanode-witness"} {
+	for _, text := range []string{"plain is still running old code on a, because /usr/bin/app was", "web is still running old code on a, because /usr/lib/.*/libssl.so.3 was", "hanode service restart web",
+		"the daemon on a is still running old code", "systemctl restart hanode-witness"} {
 		b.Await(time.Minute, alarms+"grep -q '"+text+"' /run/alarms")
 	}
 	if out := b.Sh("hanode status"); !strings.Contains(out, "PROTECTED") {

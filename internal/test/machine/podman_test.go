@@ -261,7 +261,7 @@ func TestAPodmanContainerIsAFencedProcess(t *testing.T) {
 			l.Errorf("apply warns:\n%s", out)
 		}
 		a.Await(2*time.Minute, "hanode wait site --for protected --timeout 2s 2>&1 | grep -F 'active, degraded [no-standby]'")
-		a.Await(time.Minute, "hanode alarm list | tr -s ' \n' ' ' | grep -q 'not-ready .*check image fails: .*busybox:1.37'")
+		a.Await(time.Minute, "hanode alarm list | tr -s ' \n' ' ' | grep -q 'not-ready .*check image is failing: .*busybox:1.37'")
 		if out, _ := a.Try("hanode", "status"); strings.Contains(out, "PROTECTED") {
 			l.Errorf("b has no image:\n%s", out)
 		}

@@ -127,7 +127,7 @@ func TestSystemdAsItBehaves(t *testing.T) {
 	})
 	step("a standby whose slice was stopped is not ready until its daemon is restarted", func(t *testing.T) {
 		b.Sh("systemd-run --property Conflicts=hanode-b-db.slice true")
-		unprotected("the guard no longer has its cgroup")
+		unprotected("the guard can no longer fence its cgroup")
 		b.Sh("systemctl restart hanode")
 		protectedOn(a)
 	})
@@ -164,7 +164,7 @@ func TestSystemdAsItBehaves(t *testing.T) {
 			from.Sh("systemctl poweroff")
 			from.Off(2 * time.Minute)
 			to.Await(time.Minute, "systemctl is-active slow")
-			if out := to.Sh("hanode explain db"); !strings.Contains(out, "hanode on "+from.Name+" is being stopped") {
+			if out := to.Sh("hanode explain db"); !strings.Contains(strings.Join(strings.Fields(out), " "), "the daemon on "+from.Name+" is shutting down") {
 				t.Errorf("the move was not a handover:\n%s", out)
 			}
 			from.Boot()

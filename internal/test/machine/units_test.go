@@ -96,7 +96,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 	}
 
 	step("apply refuses a unit that is not there, or that systemd starts at boot", func(t *testing.T) {
-		refused(t, strings.ReplaceAll(webSpec, "nginx.service", "nginks.service"), "there is no systemd unit nginks.service")
+		refused(t, strings.ReplaceAll(webSpec, "nginx.service", "nginks.service"), "cannot find systemd unit nginks.service")
 		refused(t, strings.ReplaceAll(webSpec, "nginx.service", "session.service"), "PAMName=login")
 		refused(t, webSpec, "nginx.service is enabled", "systemctl disable nginx")
 		a.Sh("systemctl disable nginx") // it still runs, and is stopped as the service begins
@@ -117,7 +117,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		b.Write("/etc/systemd/system/door.socket", "[Socket]\nListenStream=8081\nService=nginx.service\n", 0o644)
 		b.Write("/etc/systemd/system/clock.timer", "[Timer]\nOnActiveSec=0\nAccuracySec=1ms\nUnit=nginx.service\n", 0o644)
 		b.Write("/etc/systemd/system/friend.service", "[Unit]\nWants=nginx.service\n[Service]\nExecStart=/bin/sleep infinity\n", 0o644)
-		const refusal = "journalctl -u nginx -o cat | grep -c 'hanode runs this unit for its service web' | grep -qx "
+		const refusal = "journalctl -u nginx -o cat | grep -c 'this unit is managed by hanode as part of service web' | grep -qx "
 		b.Sh("systemctl daemon-reload; systemctl start nginx")
 		b.Await(time.Minute, refusal+"1")
 		b.Sh("systemctl start friend")
@@ -136,7 +136,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		during(t, func() { a.Sh("systemctl restart nginx") })
 		a.Sh("systemctl stop nginx")
 		a.Await(time.Minute, "systemctl is-active nginx")
-		a.Await(time.Minute, "journalctl -u hanode | grep -q 'hanode service stop web keeps it stopped'")
+		a.Await(time.Minute, "journalctl -u hanode | grep -q 'use hanode service stop web instead'")
 		protected(t, a)
 	})
 	step("at the end of a lease it is dead, though both the daemon and process 1 hang", func(t *testing.T) {
@@ -207,7 +207,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		const last = "/etc/systemd/system/nginx.service.d/zzzzz.conf"
 		a.Write(last, "[Service]\nSlice=system.slice\n", 0o644)
 		a.Sh("systemctl daemon-reload; systemctl stop nginx; systemctl daemon-reload")
-		a.Await(time.Minute, "journalctl -u hanode -o cat | grep -q 'it was not started: a later drop-in moves nginx.service to system.slice'")
+		a.Await(time.Minute, "journalctl -u hanode -o cat | grep -q 'the unit was not started: a later drop-in moves nginx.service to system.slice'")
 		a.Sh("! pgrep -x nginx")
 		b.Await(time.Minute, "systemctl is-active nginx")
 		a.Sh("rm " + last + "; systemctl daemon-reload; ! systemctl is-active nginx")

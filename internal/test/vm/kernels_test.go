@@ -123,7 +123,7 @@ func singleNode(t *testing.T, m *Machine, version string) {
 		return err
 	})
 	contains("sqlite3 /srv/data/db 'pragma journal_mode=wal; create table t(x); insert into t values (7); select x from t'", "wal 7")
-	m.Run(t, "journalctl -u hanode > log; grep 'gate armed' log; ! grep 'a form of the gate' log")
+	m.Run(t, "journalctl -u hanode > log; grep 'packet gate installed' log; ! grep 'type of packet gate does not work' log")
 	if old {
 		m.Run(t, `systemd-run --unit=firewall sh -c 'for i in $(seq 600); do printf "qdisc del dev eth0 clsact\nqdisc add dev eth0 ingress\n" | tc -force -batch -; nft flush ruleset; sleep 0.3; done'`)
 		Await(t, patience, "an alarm about the gate", func() error {
