@@ -91,12 +91,15 @@ func (o *office) types(host, line string) string {
 	return out
 }
 
-var retryAdviceRE = regexp.MustCompile(`run the command again|(spec change;|is in use:) try again in a moment`)
+var (
+	retryAdviceRE = regexp.MustCompile(`run the command again|(spec change;|is in use:) try again in a moment`)
+	siteMoveRE    = regexp.MustCompile(`site \w+ of \S+ (refused|did not complete)`) // must succeed the first time
+)
 
 // tooEarly reports whether a command was refused, or found no leader, with the advice to run it again.
 func tooEarly(out string, exit int) bool {
 	out = wordsOf(out)
-	return exit == 3 && retryAdviceRE.MatchString(out) || exit == 4 && strings.Contains(out, "run the command on another node")
+	return exit == 3 && retryAdviceRE.MatchString(out) && !siteMoveRE.MatchString(out) || exit == 4 && strings.Contains(out, "run the command on another node")
 }
 
 func (o *office) tries(host, line string) (string, int) {
