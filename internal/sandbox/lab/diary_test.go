@@ -288,7 +288,7 @@ func TestFilesAndMemoryOfAServiceAgree(t *testing.T) {
 		d.must(os.WriteFile(dir+"/silent", nil, 0o644))
 		d.until("it is active elsewhere", 30*time.Second, func() bool { return d.where() == standby })
 		d.agrees(standby)
-		d.tells(standby, "may be silent for")
+		d.tells(standby, "the last heartbeat from process diary was")
 	})
 	run("images that are gone are not taken for empty ones", func(active, standby string) {
 		d.must(d.signalDaemon(ctx, standby, syscall.SIGKILL)) // so that it does not take over before
@@ -300,7 +300,7 @@ func TestFilesAndMemoryOfAServiceAgree(t *testing.T) {
 		d.must(d.startDaemon(ctx, standby))
 		d.until("it says what is missing and what leads out", 30*time.Second, func() bool {
 			out, err := d.command(ctx, standby, "status", "--json")
-			return err == nil && strings.Contains(string(out), "its image is gone") && strings.Contains(string(out), "hanode force "+diaryName)
+			return err == nil && strings.Contains(string(out), "the image of region count is missing") && strings.Contains(string(out), "hanode force "+diaryName)
 		})
 		_, err = d.command(ctx, standby, "force", diaryName, "--to", standby, "--accept-loss", "--yes", "--i-have-verified-off", active)
 		d.must(err)

@@ -246,7 +246,7 @@ func (x *trial) atOnce(one, other []string) {
 			ctx, cancel := context.WithTimeout(x.ctx, 20*time.Second)
 			defer cancel()
 			var ce *commandError
-			if _, err := x.prod.command(ctx, host, args...); err != nil && (!errors.As(err, &ce) || ce.exit > 5 || strings.Contains(ce.said, "killed by the lab")) {
+			if _, err := x.prod.command(ctx, host, args...); err != nil && (!errors.As(err, &ce) || ce.exit > 5 || strings.Contains(ce.said, "timed out and was killed")) {
 				x.complain("an order got no answer: %v", err)
 			}
 		})

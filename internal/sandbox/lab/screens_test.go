@@ -253,10 +253,10 @@ var (
 	spaceRE  = regexp.MustCompile(`\s+`)
 	nextRE   = regexp.MustCompile(`next:  hanode (events -f|explain \w+)`) // left out when an alarm stands, be it one of the machine
 	leaderRE = regexp.MustCompile(`\(leader \w+\)`)
-	toldRE   = regexp.MustCompile(`(?m)^.*(connections told|their clients hear).*\n`) // only where clients had connections open
-	clockRE  = regexp.MustCompile(`(?m)(ok|[+-]#)\s+#$`)                              // of the machine that runs the lab, behind masked numbers
-	laterRE  = regexp.MustCompile(`(?m)^See also: .*\n`)                              // what an earlier fault has left in the log of the same service
-	knownRE  = regexp.MustCompile(`(?m)^  (heard by|health) .*$`)
+	toldRE   = regexp.MustCompile(`(?m)^.*(client connections? reset|so that clients reconnect).*\n`) // only where clients had connections open
+	clockRE  = regexp.MustCompile(`(?m)(ok|[+-]#)\s+#$`)                                              // of the machine that runs the lab, behind masked numbers
+	laterRE  = regexp.MustCompile(`(?m)^See also: .*\n`)                                              // what an earlier fault has left in the log of the same service
+	knownRE  = regexp.MustCompile(`(?m)^  (seen by|health) .*$`)
 )
 
 // plainScreen is what must be the same: the words, without numbers, times and where lines break. What happened in one moment stands in any order, who
@@ -269,7 +269,7 @@ func plainScreen(s string) string {
 	s = leaderRE.ReplaceAllString(nextRE.ReplaceAllString(s, ""), "")
 	lines := strings.Split(clockRE.ReplaceAllString(numberRE.ReplaceAllString(s, "#"), "#"), "\n")
 	for i, l := range lines {
-		if !strings.HasPrefix(l, "Time line") {
+		if !strings.HasPrefix(l, "Timeline") {
 			continue
 		}
 		end := i + 1

@@ -62,12 +62,12 @@ func cuts() []situation {
 		}},
 		{name: "g: the standby is heard by all, and hears nobody: no order moves the service there", play: func(p *play) {
 			_, err := p.command(p.ctx, p.active, "member", "set", p.standby, "--advertise", "10.77.0.77")
-			p.check(err != nil && strings.Contains(err.Error(), "no path to it would be left"), "an address that %s does not have: %v", p.standby, err)
+			p.check(err != nil && strings.Contains(err.Error(), "the member would become unreachable"), "an address that %s does not have: %v", p.standby, err)
 			p.must(p.bed.world.OneWay(p.ctx, p.active, p.standby))
 			p.must(p.bed.world.OneWay(p.ctx, witnessHost, p.standby))
 			p.until("the service counts as unprotected", 30*time.Second, func() bool { return p.ask(p.active).protection() == "degraded" })
 			_, err = p.command(p.ctx, p.active, "switchover", serviceName, "--to", p.standby, "--yes")
-			p.check(err != nil && strings.Contains(err.Error(), "hears no majority"), "the order to move to a node that hears nobody: %v", err)
+			p.check(err != nil && strings.Contains(err.Error(), "cannot receive heartbeats from a majority"), "the order to move to a node that hears nobody: %v", err)
 			p.undisturbed(p.begin)
 		}},
 		{name: "g: the first of two links is cut between all members", play: func(p *play) {
@@ -169,7 +169,7 @@ func flapping(p *play) {
 		})
 		p.now()
 	}
-	p.prints(p.active, []string{"held: 2 in 10 min"}, "status")
+	p.prints(p.active, []string{"held: 2 failovers in 10 min"}, "status")
 	p.must(p.bed.world.Isolate(p.ctx, p.active))
 	p.until("held", 30*time.Second, func() bool {
 		st := p.ask(p.standby)
@@ -178,7 +178,7 @@ func flapping(p *play) {
 	at := probe.Now()
 	p.wait(time.Second)
 	p.unserved(at, probe.Now())
-	p.explained(p.standby, "2 automatic failovers", "hanode service clear "+serviceName)
+	p.explained(p.standby, "failover limit reached (recent automatic failovers: 2)", "hanode service clear "+serviceName)
 	st := p.ask(p.standby)
 	p.check(slices.Contains(st.reasons(), "held") && st.protection() == "down", "held, it is %s %v", st.protection(), st.reasons())
 	p.alarmed(p.standby, "held", 30*time.Second)

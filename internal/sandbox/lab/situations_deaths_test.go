@@ -15,7 +15,7 @@ func deaths() []situation {
 			p.lead(witnessHost)
 			p.must(p.host(p.active).Die(p.ctx))
 			p.takenOver(p.begin)
-			p.explained(p.standby, p.standby+" took over because "+p.active, "heard by nobody")
+			p.explained(p.standby, p.standby+" took over because "+p.active, p.active+" was unreachable")
 			st := p.ask(p.standby)
 			p.check(st.protection() == "degraded", "without a standby the service is %s", st.protection())
 		}},
@@ -28,10 +28,10 @@ func deaths() []situation {
 			p.lead(p.active)
 			p.must(p.host(p.active).Die(p.ctx))
 			p.takenOver(p.begin)
-			p.check(strings.Contains(p.said(p.standby), "taking the lead"), "%s did not kick itself into candidacy", p.standby)
+			p.check(strings.Contains(p.said(p.standby), "starting a leader election"), "%s did not kick itself into candidacy", p.standby)
 			leader := p.ask(p.standby).Cluster.Leader
 			p.check(leader != "" && leader != p.active, "the leader is %q", leader)
-			p.explained(p.standby, "heard by nobody")
+			p.explained(p.standby, p.active+" was unreachable")
 		}},
 		{name: "i: the daemon of the active is stopped, and goes on later", moves: true, play: func(p *play) {
 			p.must(p.signalDaemon(p.ctx, p.active, syscall.SIGSTOP))

@@ -22,7 +22,7 @@ func doors() []situation {
 			b := p.standby
 			before := digest(p.dataDir(b))
 			p.refused(b, 1, "in use by a running daemon", "run", "--data", p.dataDir(b))
-			p.refused(b, 3, "is the state directory of "+b, "init", "--name", "x", "--data", p.dataDir(b), "--advertise", address(b, 0))
+			p.refused(b, 3, "is already the state directory of "+b, "init", "--name", "x", "--data", p.dataDir(b), "--advertise", address(b, 0))
 			p.check(digest(p.dataDir(b)) == before, "the state directory of %s was changed by who was refused", b)
 
 			other := filepath.Join(p.host(b).Dir(), "other")
@@ -39,10 +39,10 @@ func doors() []situation {
 				return []string{"join", "--token", token, "--name", name, "--data", filepath.Join(w.Dir(), dir),
 					"--advertise", address(witnessHost, 0) + ":7401", "--link", address(witnessHost, 1) + ":7401", "--timeout", "8s"}
 			}
-			p.refusal(asNode.command(p.ctx, witnessHost, join(token, "b", "named-b")...))(3, "a member named b exists")
+			p.refusal(asNode.command(p.ctx, witnessHost, join(token, "b", "named-b")...))(3, "a member named b already exists")
 			wrong := []byte(token)
 			wrong[len(wrong)/2] ^= 1
-			p.refusal(asNode.command(p.ctx, witnessHost, join(string(wrong), "d", "mistyped")...))(2, "the join token is damaged")
+			p.refusal(asNode.command(p.ctx, witnessHost, join(string(wrong), "d", "mistyped")...))(2, "the join token is incomplete or corrupt")
 			_, err = asNode.command(p.ctx, witnessHost, join(token, "d", "d")...)
 			p.must(err)
 			p.refusal(asNode.command(p.ctx, witnessHost, join(token, "e", "e")...))(3, "token")
@@ -71,11 +71,11 @@ func doors() []situation {
 				{"empty-db", "missing or empty although this member has run before", func(d string) { p.must(os.Truncate(filepath.Join(d, "raft", "raft.db"), 0)) }},
 				{"no-db", "missing or empty although this member has run before", func(d string) { p.must(os.Remove(filepath.Join(d, "raft", "raft.db"))) }},
 				{"flipped-identity", "identity", func(d string) { p.flip(filepath.Join(d, "identity.json"), `"node_id": "`) }},
-				{"torn-identity", "identity.json is damaged", func(d string) { p.must(os.Truncate(filepath.Join(d, "identity.json"), 20)) }},
+				{"torn-identity", "identity.json is corrupt", func(d string) { p.must(os.Truncate(filepath.Join(d, "identity.json"), 20)) }},
 				{"no-incarnation", "incarnation is missing", func(d string) { p.must(os.Remove(filepath.Join(d, "incarnation"))) }},
-				{"flipped-incarnation", "incarnation is damaged", func(d string) { p.must(os.WriteFile(filepath.Join(d, "incarnation"), []byte("99 00000000\n"), 0o600)) }},
-				{"newer-format", "has the format", func(d string) { p.must(os.WriteFile(filepath.Join(d, "VERSION"), []byte("hanode state 9\n"), 0o600)) }},
-				{"foreign-certificate", "name different members", func(d string) {
+				{"flipped-incarnation", "incarnation is corrupt", func(d string) { p.must(os.WriteFile(filepath.Join(d, "incarnation"), []byte("99 00000000\n"), 0o600)) }},
+				{"newer-format", "has format", func(d string) { p.must(os.WriteFile(filepath.Join(d, "VERSION"), []byte("hanode state 9\n"), 0o600)) }},
+				{"foreign-certificate", "files from two different members", func(d string) {
 					other := filepath.Join(d, "..", "foreign")
 					_, err := p.command(p.ctx, b, "init", "--name", b, "--cluster", "other", "--data", other, "--advertise", fmt.Sprintf("%s:%d", address(b, 0), memberPort))
 					p.must(err)

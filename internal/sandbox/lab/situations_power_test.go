@@ -27,7 +27,7 @@ func powerCuts() []situation {
 			for h, n := range p.incarnations() {
 				p.check(n > before[h], "%s counts its runs as %d, and before as %d", h, n, before[h])
 			}
-			p.explained(p.active, "active again")
+			p.explained(p.active, p.active+" was the previous active node and has resumed the service")
 		}},
 		{name: "m: all lose power, and the one that was active stays away", moves: true, play: func(p *play) {
 			p.everyMember(func(h string) error { return p.host(h).Die(p.ctx) })

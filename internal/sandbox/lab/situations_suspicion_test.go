@@ -19,7 +19,7 @@ func suspicions() []situation {
 			pid, err := p.host(p.active).Spawn(p.ctx, world.Cmd{Argv: argv, Log: p.host(p.active).Log("starve")})
 			p.must(err)
 			p.begin = probe.Now()
-			p.gaveAway("late again and again")
+			p.gaveAway("the daemon keeps missing its timers")
 			_ = p.host(p.active).Signal(p.ctx, pid, 15) // it may have ended
 			p.must(p.signalDaemon(p.ctx, p.active, 18)) // SIGCONT
 		}},
@@ -30,7 +30,7 @@ func suspicions() []situation {
 			p.must(p.signalDaemon(p.ctx, p.standby, syscall.SIGCONT))
 			p.start()
 			p.hang(p.active)
-			p.gaveAway("the disk of its log")
+			p.gaveAway("writes to the Raft log have been stalled")
 			p.quick(p.active)
 		}},
 	}
@@ -46,5 +46,5 @@ func (p *play) gaveAway(why string) {
 	p.check(f.EpochAfter == p.epoch+1, "the epoch went from %d to %d: it was more than one move", p.epoch, f.EpochAfter)
 	_, sentence, err := p.explain(p.ctx, p.standby)
 	p.must(err)
-	p.check(strings.Contains(sentence, p.active+" accuses itself") && strings.Contains(sentence, why), "explain says %q", sentence)
+	p.check(strings.Contains(sentence, p.active+" reported itself unhealthy") && strings.Contains(sentence, why), "explain says %q", sentence)
 }

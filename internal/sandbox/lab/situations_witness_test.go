@@ -43,7 +43,7 @@ func witnessSituations() []situation {
 			p.unserved(dead, probe.Now())
 			st := p.ask(p.standby)
 			p.check(st.protection() == "down" && !st.Cluster.Quorum, "with the active and the witness dead %s says: %s", p.standby, st.describe())
-			p.refused(p.standby, 4, "there is no quorum", "failover", serviceName, "--to", p.standby, "--yes")
+			p.refused(p.standby, 4, "cannot run the command without a quorum", "failover", serviceName, "--to", p.standby, "--yes")
 			p.must(p.revive(p.ctx, p.active))
 			p.servedBy(p.active, dead, 30*time.Second)
 			p.check(p.ask(p.active).epoch() > p.epoch+1, "the epoch is %d, and was %d before", p.ask(p.active).epoch(), p.epoch+1)
@@ -89,7 +89,7 @@ func replaced(p *play) {
 	p.must(w.Die(p.ctx))
 	p.must(os.RemoveAll(p.dataDir(witnessHost)))
 	p.must(w.Start(p.ctx))
-	p.refused(witnessHost, 1, "serves no cluster yet", "run", "--data", p.dataDir(witnessHost))
+	p.refused(witnessHost, 1, "no cluster found in", "run", "--data", p.dataDir(witnessHost))
 
 	// The old name alone gives it nothing.
 	token, err := p.token(p.ctx, "witness")
@@ -97,7 +97,7 @@ func replaced(p *play) {
 	join := func(token string) []string {
 		return append([]string{"join", "--token", token, "--name", witnessHost, "--data", p.dataDir(witnessHost)}, advertise(witnessHost)...)
 	}
-	p.refused(witnessHost, 3, "a member named w exists", join(token)...)
+	p.refused(witnessHost, 3, "a member named w already exists", join(token)...)
 	p.check(p.identity() == before, "the refused witness is a member")
 
 	out, err := p.command(p.ctx, p.active, "member", "replace", witnessHost, "--yes", "--json")

@@ -211,7 +211,7 @@ var ways = map[string]func(*lost){
 	},
 	"member unreachable": func(l *lost) {
 		l.sh(nodeB, "kill -9 $(cat /run/unit-hanode.pid)")
-		l.in(nodeA, "silent")
+		l.in(nodeA, "default  unreachable")
 		l.out(0, nodeB)
 	},
 	"member drained": func(l *lost) {
