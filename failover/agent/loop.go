@@ -14,8 +14,8 @@ const (
 	fastExec  = 250 * time.Millisecond // the same for programs, which are dearer
 	fastFor   = 60 * time.Second       // how long that goes on in one life
 
-	// The first two of those intervals are divided by this, so that a quick start is not measured as much longer than it was.
-	firstParts = 5
+	// The first two of those intervals are divided by these, so that a quick start is not measured as much longer than it was.
+	firstParts, secondParts = 10, 5
 )
 
 // loop runs one check. All fields belong to its goroutine.
@@ -133,10 +133,15 @@ func (l *loop) every(now cluster.Instant) time.Duration {
 	if l.spec.Kind == "exec" {
 		fast = fastExec
 	}
-	if fast <= l.spec.Every && now.Sub(l.began) < 2*fast {
+	switch since := now.Sub(l.began); {
+	case l.spec.Every < fast:
+		return l.spec.Every
+	case since < fast:
 		return fast / firstParts
+	case since < 2*fast:
+		return fast / secondParts
 	}
-	return min(l.spec.Every, fast)
+	return fast
 }
 
 func (l *loop) result(r Result) {

@@ -126,7 +126,7 @@ func TestReadinessIsSeenSoonAndFailuresBeforeItCountSlowly(t *testing.T) {
 		b.answer = func(at time.Duration) bool { return at >= 2330*ms }
 		b.until(t, 5*time.Second, []cluster.CheckSpec{spec3()}, nil)
 		b.wantNews(t, "0s failing", "2s failed", "2.35s ok")
-		if n := len(b.runs); n != 56+2 || b.runs[56] != 3350*ms || b.runs[57] != 4350*ms {
+		if n := len(b.runs); n != 61+2 || b.runs[61] != 3350*ms || b.runs[62] != 4350*ms {
 			t.Errorf("%d runs, the last at %v", n, b.runs[max(n-3, 0):])
 		}
 	})
@@ -138,7 +138,7 @@ func TestProgramsAreAskedLessOften(t *testing.T) {
 		s.Kind, s.Argv = "exec", []string{"x"}
 		b.answer = func(time.Duration) bool { return false }
 		b.until(t, 900*ms, []cluster.CheckSpec{s}, nil)
-		b.wantRuns(t, 0, 50*ms, 100*ms, 150*ms, 200*ms, 250*ms, 300*ms, 350*ms, 400*ms, 450*ms, 500*ms, 750*ms)
+		b.wantRuns(t, 0, 25*ms, 50*ms, 75*ms, 100*ms, 125*ms, 150*ms, 175*ms, 200*ms, 225*ms, 250*ms, 300*ms, 350*ms, 400*ms, 450*ms, 500*ms, 750*ms)
 	})
 }
 
@@ -147,7 +147,7 @@ func TestTheFastPaceEndsAfterAMinute(t *testing.T) {
 		b := newBench()
 		b.answer = func(time.Duration) bool { return false }
 		b.until(t, 65500*ms, []cluster.CheckSpec{spec3()}, nil)
-		if n := len(b.runs); n != 1208+6 {
+		if n := len(b.runs); n != 1213+6 {
 			t.Errorf("%d runs, the last at %v", n, b.runs[max(n-8, 0):])
 		}
 	})

@@ -69,7 +69,11 @@ func pingHost(ctx context.Context, target string) (string, error) {
 func askDNS(ctx context.Context, target string) (string, error) {
 	name, server, _ := strings.Cut(target, "@")
 	q := new(dns.Msg).SetQuestion(dns.Fqdn(name), dns.TypeA)
-	a, err := exchangeDNS(ctx, q, server)
+	var c dns.Client
+	if deadline, ok := ctx.Deadline(); ok {
+		c.Timeout = time.Until(deadline) // without it the library gives up after 2 s
+	}
+	a, _, err := c.ExchangeContext(ctx, q, server)
 	if err != nil {
 		return "", err
 	}
@@ -77,31 +81,6 @@ func askDNS(ctx context.Context, target string) (string, error) {
 		return "", fmt.Errorf("%s returned %s for %s", server, dns.RcodeToString[a.Rcode], name)
 	}
 	return fmt.Sprintf("%s resolved %s (%d records)", server, name, len(a.Answer)), nil
-}
-
-// dnsResend is how long the first query waits before it is sent again.
-const dnsResend = 50 * time.Millisecond
-
-// exchangeDNS repeats a query until it is answered or ctx ends. A server that is starting drops queries, and its start would seem a whole timeout longer.
-func exchangeDNS(ctx context.Context, q *dns.Msg, server string) (*dns.Msg, error) {
-	conn, err := new(dns.Client).DialContext(ctx, server)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	for wait := dnsResend; ; wait += wait / 2 {
-		if err := errors.Join(conn.SetDeadline(time.Now().Add(wait)), conn.WriteMsg(q)); err != nil {
-			return nil, err
-		}
-		a, err := conn.ReadMsg()
-		for err == nil && a.Id != q.Id {
-			a, err = conn.ReadMsg()
-		}
-		if !errors.Is(err, os.ErrDeadlineExceeded) || ctx.Err() != nil {
-			return a, err
-		}
-	}
 }
 
 // greetSMTP succeeds if a mail server greets with 220 (RFC 5321 section 3.1).

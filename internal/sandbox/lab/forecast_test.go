@@ -23,6 +23,7 @@ type forecastCase struct {
 	service   string
 	spec      string
 	edit      string // a sed script for the example
+	prepare   string // typed on both nodes before the spec is applied
 	address   string
 	request   string // Python expressions of type bytes
 	answer    string
@@ -50,7 +51,9 @@ var forecastCases = []forecastCase{
 	// A server that is starting or stopping refuses the session with 57P03. One that is ready asks for a password, or refuses this host with 28000.
 	{name: "postgres", every: 25 * time.Millisecond, pkg: "postgresql", service: "db", address: "10.0.0.51:5432", request: `b"\0\0\0\x17\0\3\0\0user\0postgres\0\0"`, answer: `b"^R|C28000"`},
 	{name: "redis", every: 10 * time.Millisecond, pkg: "redis-server", service: "redis", address: "10.0.0.53:6379", request: `b"AUTH secret\r\nSET colour green\r\n"`, answer: `b"OK\r\n.OK"`},
+	// An authoritative server. With recursion, BIND caches for a second the SERVFAIL that the check got during the start, and the forecast is that much too long.
 	{name: "dns", every: 10 * time.Millisecond, pkg: "bind9", service: "dns", address: "10.0.0.58:53",
+		prepare: `sed -i 's/^options {/& recursion no;/' /etc/bind/named.conf.options`,
 		request: `b"\0\x20hn\0\0\0\1\0\0\0\0\0\0\2ns\7example\3org\0\0\1\0\1"`, answer: `b"\x0a\0\0\x3a"`},
 	{name: "nginx", every: 5 * time.Millisecond, pkg: "nginx", service: "nginx", edit: `/standby *= "hot"/d; /from *=/d`, address: "10.0.0.52:80", request: fmt.Sprintf(httpRequest, "/"), answer: httpAnswer},
 	{name: "haproxy", every: 2 * time.Millisecond, pkg: "haproxy", service: "haproxy", address: "10.0.0.55:80", request: fmt.Sprintf(httpRequest, "/alive"), answer: httpAnswer},
@@ -247,6 +250,8 @@ func TestForecastsOfRealProgramsAreWithinAFactorOfTwo(t *testing.T) {
 			if c.pkg != "" {
 				at.setsUp(examples.Find(c.name), c.pkg)
 			}
+			at.types(nodeA, c.prepare)
+			at.types(nodeB, c.prepare)
 			at.addsService(c)
 			defer at.types(nodeA, "hanode apply --yes --remove "+c.service+" before.hcl")
 			at.switchesOver(c.service)

@@ -2,37 +2,12 @@ package agent
 
 import (
 	"context"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/miekg/dns"
-
 	"github.com/hanode/hanode/cluster"
 )
-
-func TestADroppedDNSQueryIsSentAgain(t *testing.T) {
-	server, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
-	go func() {
-		buf := make([]byte, 512)
-		_, _, _ = server.ReadFrom(buf) // dropped
-		var q dns.Msg
-		if n, from, err := server.ReadFrom(buf); err == nil && q.Unpack(buf[:n]) == nil {
-			answer, _ := new(dns.Msg).SetReply(&q).Pack()
-			_, _ = server.WriteTo(answer, from)
-		}
-	}()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	if _, err := askDNS(ctx, "example.org@"+server.LocalAddr().String()); err != nil {
-		t.Error(err)
-	}
-}
 
 func TestAWakeBeginsTheChecksOfANewRoleAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
