@@ -14,7 +14,7 @@ func TestForceShowsTheLossAndIsTyped(t *testing.T) {
 	w := newWorld(t)
 	w.Do(func(s *api.Status) { s.Services[0].InSync = []string{"a"} })
 	w.Risk = api.Risk{Bytes: 118 << 20, Operations: 2211}
-	w.want(3, "", "potential data loss: 118 MiB in 2211 operations", "force", "db", "--to", "b")
+	w.want(3, "", "potential data loss: 118 MiB in 2211 acknowledged operations", "force", "db", "--to", "b")
 	w.want(3, "", "potential data loss", "force", "db", "--to", "b", "--yes")
 	w.want(2, "", "add --yes", "force", "db", "--to", "b", "--accept-loss")
 	w.want(0, "At risk: 118 MiB", "", "force", "db", "--to", "b", "--plan")

@@ -89,7 +89,7 @@ func unreachable() error {
 
 func TestASwitchoverPrintsOneLineAndTellsItsStepsAside(t *testing.T) {
 	w := newWorld(t)
-	r := w.want(0, "db is active on b, epoch 8 (D-1); VIP answered after 28 ms, ready after 4.1 s\n", "hold new writes [a]  2 ms", "switchover", "db", "--reason", "test")
+	r := w.want(0, "db is active on b, epoch 8 (D-1); VIP reachable after 28 ms, ready after 4.1 s\n", "hold new writes [a]  2 ms", "switchover", "db", "--reason", "test")
 	if strings.Count(r.out, "\n") != 1 || !strings.Contains(r.errOut, "next:  hanode explain D-1") || !strings.Contains(r.errOut, "epoch 8 granted [w]  6 ms") {
 		t.Errorf("stdout:\n%s\nstderr:\n%s", r.out, r.errOut)
 	}
@@ -361,7 +361,7 @@ func TestMembersAreListedDrainedAndRemoved(t *testing.T) {
 	w.want(3, "", "hanode member drain a", "member", "remove", "a", "--yes")
 	w.want(0, "removal of w done", "", "member", "remove", "w", "--yes")
 	w.want(2, "", "there is no member x", "member", "drain", "x")
-	w.want(0, "w leads since", "", "leader")
+	w.want(0, "w is the leader (since", "", "leader")
 	w.want(0, "b leads", "", "leader", "--to", "b")
 }
 

@@ -49,7 +49,7 @@ func TestTheCommandsSpeakToARealSocket(t *testing.T) {
 			t.Fatal("the server does not answer")
 		}
 	}
-	if r := command("status"); r.status != 0 || !strings.Contains(r.out, "b takes over by itself") {
+	if r := command("status"); r.status != 0 || !strings.Contains(r.out, "automatic failover to b") {
 		t.Errorf("%+v", r)
 	}
 	if r := command("switchover", "db"); r.status != 0 || !strings.Contains(r.errOut, "hold new writes [a]  2 ms") {

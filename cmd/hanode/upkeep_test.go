@@ -33,7 +33,7 @@ func TestAlertsKeysAndUpgrades(t *testing.T) {
 	w.want(0, "sent from a: page", "", "alert", "test")
 	w.want(2, "", "there is no alert x", "alert", "test", "x")
 	w.want(0, "gossip has a new key (D-2)", "", "key", "rotate")
-	w.want(0, "feature level 1 in force, 2 known to every member", "next:  hanode upgrade finish", "upgrade", "status")
+	w.want(0, "current feature level 1; highest level supported by all members: 2", "next:  hanode upgrade finish", "upgrade", "status")
 	w.want(2, "", "--yes", "upgrade", "finish")
 	w.want(0, "the cluster has feature level 2", "", "upgrade", "finish", "--yes")
 }
@@ -65,7 +65,7 @@ func TestABackupIsSecretAndARestoreIsAskedFor(t *testing.T) {
 
 func TestMonitoringGetsOneLineAndAStatus(t *testing.T) {
 	w := newWorld(t)
-	w.want(0, "HANODE OK - shop: every service survives the next failure (1 of 1 active) | votes=3;;;0;3 services=1;;;0;1 alarms=0\n", "", "status", "--nagios")
+	w.want(0, "HANODE OK - shop: all services are protected (1 of 1 active) | votes=3;;;0;3 services=1;;;0;1 alarms=0\n", "", "status", "--nagios")
 	w.Do(func(s *api.Status) {
 		s.Services[0].Protection, s.Services[0].IfActiveFails = api.Degraded, "DOWN until b returns"
 	})
@@ -78,7 +78,7 @@ func TestMonitoringGetsOneLineAndAStatus(t *testing.T) {
 	if err := api.SaveLastStatus(w.dir, s); err != nil {
 		t.Fatal(err)
 	}
-	w.want(2, "HANODE CRITICAL - shop: hanode does not answer; last known state", "", "status", "--nagios", "--data", w.dir)
+	w.want(2, "HANODE CRITICAL - shop: the daemon is not responding; last known state", "", "status", "--nagios", "--data", w.dir)
 	w.want(2, "", "cannot be used together", "status", "--nagios", "--watch")
 }
 
