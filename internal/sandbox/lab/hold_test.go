@@ -100,7 +100,7 @@ func connections() []situation {
 		}
 		p.until("the time line says so", 30*time.Second, func() bool {
 			out, err := p.command(p.ctx, p.standby, "explain", serviceName)
-			return err == nil && strings.Contains(string(out), "connections told")
+			return err == nil && strings.Contains(string(out), "client connections reset")
 		})
 	}}}
 }

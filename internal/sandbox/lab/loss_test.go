@@ -60,7 +60,7 @@ func (o *office) bothUp() {
 	o.until("a and b hear each other", siteWait, func() bool {
 		out, _ := o.sh(nodeA, "hanode volume status db")
 		back, _ := o.sh(nodeB, "hanode volume status db")
-		return strings.Contains(out, "standby") && strings.Contains(back, "standby") && !strings.Contains(out+back, "not reached")
+		return strings.Contains(out, "standby") && strings.Contains(back, "standby") && !strings.Contains(out+back, "it is unreachable")
 	})
 }
 
@@ -118,7 +118,7 @@ func (o *office) refusesToDropTheNewestReplica() {
 	o.tells(nodeA, "hanode member remove b --yes --discard web", api.ExitRefused, "--discard db")
 	o.tells(nodeA, "hanode token create --replace b", api.ExitRefused, "hanode member replace b --discard db")
 	o.tells(nodeA, o.dbFile(nodeA, `"a"`, plainVolume), api.ExitRefused, "would have no in-sync replica")
-	o.tells(nodeA, o.dbFile(nodeA, `"b", "a"`)+" --plan", api.ExitDone, "db loses its volumes")
+	o.tells(nodeA, o.dbFile(nodeA, `"b", "a"`)+" --plan", api.ExitDone, "db will no longer have volumes")
 	o.tells(nodeA, "hanode apply db.hcl --discard db", api.ExitUsage, "--yes")
 	o.types(nodeA, "hanode member replace b --discard db --yes")
 	o.tells(witnessHost, "./bin/hanode join --data /root/new --name b --advertise 10.0.0.13:7500 --token "+o.token, api.ExitRefused, "the only in-sync replica of db")
@@ -135,7 +135,7 @@ func (o *office) removesADeadNode() {
 	o.switchesOff(nodeB)
 	o.activeWith(nodeA, "first", "second")
 	o.risks(nodeA, "hanode member remove b", api.RiskNothing, "the current data of db is on a")
-	o.tells(nodeA, "hanode member remove b --yes", api.ExitDone, "the spec still names b (service db)")
+	o.tells(nodeA, "hanode member remove b --yes", api.ExitDone, "the spec still refers to b (service db)")
 	o.types(nodeA, o.dbFile(nodeA, `"a"`, plainVolume))
 
 	o.types(nodeA, "hanode service stop db --yes")

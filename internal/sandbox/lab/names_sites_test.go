@@ -32,7 +32,7 @@ func typeArbiterPage(t *testing.T, w *siteWorld) {
 			t.Errorf("%v: got %v, want %q", args[:3], err, says)
 		}
 	}
-	refused("is for a node", "site", "arbiter", "join", "--token", w.tokenOf(nodeA, "token", "create"))
+	refused("is a join token for a node", "site", "arbiter", "join", "--token", w.tokenOf(nodeA, "token", "create"))
 	refused("has no arbiter", "site", "arbiter", "status")
 	var token string
 	for _, node := range []string{nodeD, nodeB} {
@@ -47,7 +47,7 @@ func typeArbiterPage(t *testing.T, w *siteWorld) {
 				if token = w.tokenOf(host, args...); node == nodeD {
 					w.do(func() error { return w.spawnDaemon(w.ctx, host) })
 				}
-				refused("from an arbiter", "site", "join", "--token", token)
+				refused("is an arbiter token", "site", "join", "--token", token)
 			case slices.Contains(args, "status"):
 				w.until(line, func() error {
 					out, err := w.command(w.ctx, host, args...)
@@ -97,7 +97,7 @@ func followSiteMoves(t *testing.T, w *siteWorld) {
 		servedAt(to)
 		w.until("explain tells of caches", func() error {
 			out, err := w.command(w.ctx, to.nodes[0], "explain", serviceName)
-			if err == nil && !strings.Contains(strings.Join(strings.Fields(string(out)), " "), "caches may say "+from.vip) {
+			if err == nil && !strings.Contains(strings.Join(strings.Fields(string(out)), " "), "caches may return "+from.vip) {
 				err = fmt.Errorf("it says:\n%s", out)
 			}
 			return err

@@ -178,13 +178,13 @@ func TestNameRouteAndClientFollowTheService(t *testing.T) {
 	}
 	p.must(os.WriteFile(p.file("www.hcl"), []byte(strings.Replace(p.spec(), usual, routed("www.example.org"), 1)), 0o644))
 	_, err := p.command(p.ctx, nodeA, "apply", p.file("www.hcl"), "--yes")
-	p.check(err != nil && strings.Contains(err.Error(), "may not change"), "a name that the key may not change: %v", err)
+	p.check(err != nil && strings.Contains(err.Error(), "is not allowed to update"), "a name that the key may not change: %v", err)
 	p.applyWith(usual, routed(daemons.Name))
 	router.gets("NOERROR "+loopbackVIP, "name", at)
 	for _, command := range [][]string{{"status"}, {"explain", serviceName}} {
 		p.until(command[0]+" on the standby tells of caches", time.Minute, func() bool {
 			out, _ := p.command(p.ctx, nodeB, command...)
-			return strings.Contains(strings.Join(strings.Fields(string(out)), " "), "caches may say 192.0.2.99 until")
+			return strings.Contains(strings.Join(strings.Fields(string(out)), " "), "caches may return 192.0.2.99 until")
 		})
 	}
 

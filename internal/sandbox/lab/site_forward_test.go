@@ -148,8 +148,8 @@ func TestADeclarationIsRefusedWhileAnotherNodeHearsTheSite(t *testing.T) {
 	onlyForTroubles(t)
 	o := twoFullSites(t)
 	o.types(lyon, "ip route add blackhole 10.0.0.11 && ip route add blackhole 10.0.0.12")
-	o.sees(lyon, "hanode site status", "paris does not answer", siteWait)
-	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not off: d heard it")
+	o.sees(lyon, "hanode site status", "paris is unreachable", siteWait)
+	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not powered off: d received a message from it")
 }
 
 // twoFullSites are paris and lyon, each with two nodes and a witness. a serves db.

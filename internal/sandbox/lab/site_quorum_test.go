@@ -11,7 +11,7 @@ func TestASiteWithoutQuorumIsNotSaidToHaveEndedTheLink(t *testing.T) {
 	o.linksAndShares()
 	o.switchesOff(parisHosts...)
 	o.switchesOn(nodeB)
-	if screen := o.sees(lyon, "hanode site status --json", "waiting for the quorum", siteWait); strings.Contains(screen, "has ended the link") {
+	if screen := o.sees(lyon, "hanode site status --json", "waiting for quorum", siteWait); strings.Contains(screen, "has removed the link") {
 		t.Errorf("lyon shows:\n%s", screen)
 	}
 	o.switchesOn(nodeA, witnessHost)

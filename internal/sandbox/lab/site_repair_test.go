@@ -135,7 +135,7 @@ func TestForceNamesAndSparesTheNewerReplicaAtTheOtherSite(t *testing.T) {
 	lost, stale = o.leavesStandbyBehind("order-4712")
 	o.sees(stale, "hanode force db --plan --to "+stale, "on c at lyon", siteWait)
 	o.Log(o.sh(stale, "hanode site switchover db --to lyon --yes --timeout 20s")) // it fails, and may leave db without a holder
-	o.sees(stale, "hanode force db --accept-loss --yes --to "+stale+" --i-have-verified-off "+lost, "is granted", siteWait)
+	o.sees(stale, "hanode force db --accept-loss --yes --to "+stale+" --i-have-verified-off "+lost, "is now assigned to", siteWait)
 	o.servedAt(stale, "order-4711")
 	o.switchesOn(lost)
 	for _, host := range []string{lyon, lost} {
@@ -205,7 +205,7 @@ func TestASiteIsRecoveredFromANodeThatStartedWithoutAQuorum(t *testing.T) {
 	o.switchesOn(nodeB)
 	command := "hanode recover --keep b --i-have-verified-off=a,w"
 	o.Log(o.sees(nodeB, "sleep 2; "+command+" --plan", "on c at lyon", 2*siteWait))
-	o.tells(nodeB, "hanode recover --keep b --i-have-verified-off=a --yes", 3, "w is off")
+	o.tells(nodeB, "hanode recover --keep b --i-have-verified-off=a --yes", 3, "these members are powered off: w")
 	o.tells(nodeB, command+" --yes", 0, "--name a")
 	o.sees(nodeB, "hanode status", "quorum 1/1", siteWait)
 	o.types(lyon, "hanode site remove paris")

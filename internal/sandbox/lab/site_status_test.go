@@ -50,7 +50,7 @@ func TestStatusComparesTheSitesAndReportsARevertedSpecChange(t *testing.T) {
 		o.types(host, "echo "+text+" > /root/db.conf")
 	}
 	sameFiles := changedSpec(`/^service "db"/a same_files = ["/root/db.conf"]`)
-	o.tells(nodeA, sameFiles, api.ExitUsage, "/root/db.conf is not the same on all nodes")
+	o.tells(nodeA, sameFiles, api.ExitUsage, "/root/db.conf differs between nodes")
 	o.types(lyon, "echo one > /root/db.conf")
 	o.types(nodeA, sameFiles)
 	o.sees(lyon, "hanode spec show", "db.conf", siteWait)
@@ -58,7 +58,7 @@ func TestStatusComparesTheSitesAndReportsARevertedSpecChange(t *testing.T) {
 
 	epoch := o.dbStatus(nodeA).Epoch
 	o.types(lyon, "echo two > /root/db.conf")
-	o.tells(nodeA, "hanode site switchover db", api.ExitRefused, "db may not start at lyon: /root/db.conf is not the same")
+	o.tells(nodeA, "hanode site switchover db", api.ExitRefused, "db might fail to start at lyon: /root/db.conf differs between nodes")
 	if now := o.dbStatus(nodeA); now.Epoch != epoch || now.State != api.StateActive {
 		t.Errorf("the refused move has interrupted db: %+v", now)
 	}
@@ -69,7 +69,7 @@ func TestStatusComparesTheSitesAndReportsARevertedSpecChange(t *testing.T) {
 	o.degradedFor(nodeA, api.ReasonRemoteUnreachable)
 	o.types(nodeA, "hanode wait db --for locally-protected --timeout 90s")
 	o.tells(nodeA, "hanode wait db --for remote-in-sync --timeout 1s", api.ExitTimeout, "remote-in-sync")
-	o.tells(nodeA, changedSpec("s/30s/45s/"), api.ExitDone, "its older block replaces this change")
+	o.tells(nodeA, changedSpec("s/30s/45s/"), api.ExitDone, "its older service block replaces this change")
 	o.switchesOff(nodeA, nodeB, witnessHost)
 	o.runsRemedy("hanode site failover db", lyon)
 	o.servedAt(lyon, "first")

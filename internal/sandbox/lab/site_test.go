@@ -178,13 +178,13 @@ func (o *office) switchesOn(hosts ...string) {
 func (o *office) linkRefusals() {
 	const join = "hanode site join --token "
 	invitation := o.tokenFor(nodeA, "hanode site invite lyon")
-	o.tells(nodeA, "hanode site invite paris", api.ExitRefused, "this site is called paris")
+	o.tells(nodeA, "hanode site invite paris", api.ExitRefused, "this site is named paris")
 	o.tells(lyon, join+"hn1-x", api.ExitRefused, "damaged")
-	o.tells(lyon, join+o.tokenFor(nodeA, "hanode token create"), api.ExitRefused, "lets a node join")
-	o.tells(lyon, join+o.tokenFor(nodeA, "hanode site invite oslo"), api.ExitRefused, "the token invites oslo, and this site is called lyon")
-	o.tells(nodeA, join+invitation, api.ExitRefused, "the cluster that this node belongs to")
-	o.tells(lyon, "hanode join --data /root/x --name d --advertise 10.0.0.14:7500 --token "+invitation, api.ExitRefused, "this token is for a guest")
-	o.tells(nodeA, "hanode site remove oslo --yes", api.ExitUsage, "no site oslo is linked")
+	o.tells(lyon, join+o.tokenFor(nodeA, "hanode token create"), api.ExitRefused, "a join token for a node, not a site token")
+	o.tells(lyon, join+o.tokenFor(nodeA, "hanode site invite oslo"), api.ExitRefused, "the token was issued for site oslo, but this site is named lyon")
+	o.tells(nodeA, join+invitation, api.ExitRefused, "created by this node's own cluster")
+	o.tells(lyon, "hanode join --data /root/x --name d --advertise 10.0.0.14:7500 --token "+invitation, api.ExitRefused, "this is a site token")
+	o.tells(nodeA, "hanode site remove oslo --yes", api.ExitUsage, "site oslo is not linked")
 }
 
 // changedSpec is a command line that applies the spec in force with one change.
@@ -201,22 +201,22 @@ func (o *office) moveRefusals() {
 	automatic := func(loss string) string {
 		return changedSpec(`/^service "db"/a site_failover = "automatic"\nmax_loss = "` + loss + `"`)
 	}
-	o.tells(lyon, "hanode site join --token "+o.tokenFor(nodeA, "hanode site invite lyon"), api.ExitRefused, "linked with paris already")
-	o.tells(lyon, "hanode site remove paris --yes", api.ExitRefused, "db still has both sites")
-	o.tells(nodeA, "hanode site remove lyon --gone-for-good --yes", api.ExitRefused, "lyon is not gone")
-	o.tells(nodeA, deleteDB, api.ExitRefused, "take its remote block out first")
-	o.tells(nodeA, automatic("10s"), api.ExitUsage, "there is no arbiter")
-	o.tells(nodeA, automatic("2s"), api.ExitUsage, "could never be kept")
+	o.tells(lyon, "hanode site join --token "+o.tokenFor(nodeA, "hanode site invite lyon"), api.ExitRefused, "already linked with paris")
+	o.tells(lyon, "hanode site remove paris --yes", api.ExitRefused, "db is still configured for both sites")
+	o.tells(nodeA, "hanode site remove lyon --gone-for-good --yes", api.ExitRefused, "lyon is still reachable")
+	o.tells(nodeA, deleteDB, api.ExitRefused, "remove its remote block first")
+	o.tells(nodeA, automatic("10s"), api.ExitUsage, "automatic site failover requires an arbiter")
+	o.tells(nodeA, automatic("2s"), api.ExitUsage, "is too short to be guaranteed")
 	o.tells(nodeA, changedSpec("s/lyon/oslo/"), api.ExitUsage, `site "oslo"`)
 	o.tells(nodeA, changedSpec("s/10.0.0.61/10.9.0.61/"), api.ExitUsage, "10.9.0.61") // only lyon can know that
-	o.tells(lyon, changedSpec("s/30s/40s/"), api.ExitRefused, "apply that change on a node at paris")
-	o.tells(nodeA, "hanode site switchover db --to oslo", api.ExitUsage, "oslo is no site of db: choose paris or lyon")
+	o.tells(lyon, changedSpec("s/30s/40s/"), api.ExitRefused, "apply the change on a node at paris")
+	o.tells(nodeA, "hanode site switchover db --to oslo", api.ExitUsage, "oslo is not a site of db; choose paris or lyon")
 	o.tells(nodeA, "hanode site switchover mail", api.ExitUsage, "there is no service mail")
-	o.tells(nodeA, "hanode site failover db --to lyon --yes", api.ExitRefused, "give it on a node at lyon")
-	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not off")
+	o.tells(nodeA, "hanode site failover db --to lyon --yes", api.ExitRefused, "run it on a node at lyon")
+	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not powered off")
 	o.tells(lyon, "hanode site failover db --i-have-verified-off=oslo --yes", api.ExitUsage, "the other site of db is paris")
 	for _, order := range []string{"site claim db", "switchover db", "service stop db", "approve db", "force db --to c --accept-loss"} {
-		o.tells(lyon, "hanode "+order+" --yes", api.ExitRefused, "paris holds it")
+		o.tells(lyon, "hanode "+order+" --yes", api.ExitRefused, "paris owns the service")
 	}
 	o.types(lyon, `printf 'cluster {\n  profile = "normal"\n}\n' > own.hcl && hanode apply own.hcl`)
 	o.tells(lyon, "hanode spec show", api.ExitDone, `service "db"`)
@@ -255,18 +255,18 @@ func (o *office) losesParis() {
 	o.writes(active, "lost")
 	acknowledged := time.Now()
 	o.switchesOff(nodeA, nodeB, witnessHost)
-	o.tells(lyon, "hanode site failover db --yes", api.ExitRefused, "nobody has said that paris is off")
+	o.tells(lyon, "hanode site failover db --yes", api.ExitRefused, "you have not confirmed that paris is powered off")
 	var plan api.Plan
 	lost := time.Since(acknowledged)
 	must(o.T, json.Unmarshal([]byte(o.types(lyon, "hanode site failover db --plan --json 2> /dev/null")), &plan))
 	if stated := plan.Risk.AgeMs.D(); stated < lost {
 		o.Errorf("the stated loss is %v, and a write of %v ago is missing", stated, lost)
 	}
-	o.Log(o.sees(lyon, "hanode status", "paris is not heard", siteWait))
+	o.Log(o.sees(lyon, "hanode status", "Site paris is unreachable", siteWait))
 	o.sees(lyon, "hanode status", api.ReasonSiteSilent, siteWait)
 	page := o.opens("A site is lost")
 	o.Log(page.next(1), page.next(1), page.rest())
-	o.tells(lyon, "hanode explain db", api.ExitDone, "root declared paris off")
+	o.tells(lyon, "hanode explain db", api.ExitDone, "root declared paris powered off")
 	o.writes(lyon, "after")
 	o.servedAt(lyon, "there", "after")
 }
@@ -289,7 +289,7 @@ func (o *office) claims() {
 	o.switchesOn(witnessHost, nodeA, nodeB)
 	o.sees(nodeA, "hanode status", "quorum 3/3", siteWait)
 	o.Log(o.sees(nodeA, "hanode site status", api.SiteUnconfirmed, siteWait))
-	o.tells(nodeA, "hanode site claim db --yes", api.ExitRefused, "nobody has said that lyon is off")
+	o.tells(nodeA, "hanode site claim db --yes", api.ExitRefused, "you have not confirmed that lyon is powered off")
 	o.Log(o.opens("Both sites were off").rest())
 	o.servedAt(nodeA, "after")
 	o.switchesOn(lyon)
@@ -302,7 +302,7 @@ func (o *office) endsLink() {
 	page.rest()
 	o.until("lyon has deleted the service", siteWait, func() bool { st := o.sites(lyon); return st.Site != "" && len(st.Services) == 0 })
 	for _, h := range []string{nodeA, nodeB, lyon} {
-		o.sees(h, "hanode site status", "linked with no other", siteWait)
+		o.sees(h, "hanode site status", "is not linked to another site", siteWait)
 	}
 	o.servedAt(nodeA, "after")
 }

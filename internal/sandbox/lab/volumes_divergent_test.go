@@ -46,7 +46,7 @@ func TestWhatWasSetAsideIsSeenFromTheNewActive(t *testing.T) {
 	}
 	s.check(alarmed, "no alarm on %s: %+v", now, st.Alarms)
 	text := said("explain", ledgerName)
-	s.check(strings.Contains(text, "failover of "+ledgerName) && strings.Contains(text, "Set aside on "+old), "explain says: %s", text)
+	s.check(strings.Contains(text, "failover of "+ledgerName) && strings.Contains(text, "Divergent writes saved on "+old), "explain says: %s", text)
 
 	volume, dir := ledgerName+"/data", s.host(old).Dir()
 	var typed []string // what the runbook says, with the names of here
@@ -59,16 +59,16 @@ func TestWhatWasSetAsideIsSeenFromTheNewActive(t *testing.T) {
 	diff := said(strings.Fields(typed[1])...)
 	s.check(strings.Contains(diff, "data:notes"), "diff says: %s", diff)
 	t.Logf("\n%s\n%s\n%s\n%s", said("status"), text, list, diff)
-	s.refused(now, 2, "restore wants --to DIR", "volume", "divergent", "restore", volume, aside.Set, "notes")
+	s.refused(now, 2, "restore requires --to DIR", "volume", "divergent", "restore", volume, aside.Set, "notes")
 	t.Log(said(strings.Fields(typed[2] + " --reason looking")...))
 	s.sh(old, "grep -q more %s/notes", dir)
-	s.refused(now, 2, "would be: set "+aside.Set, strings.Fields(typed[3])...)
+	s.refused(now, 2, "dry run: set "+aside.Set, strings.Fields(typed[3])...)
 	text = said(append(strings.Fields(typed[3]), "--yes", "--reason", "nothing in it is missed")...)
-	s.check(strings.Contains(strings.Join(strings.Fields(text), " "), "was removed for good (D-"), "discard says: %s", text)
+	s.check(strings.Contains(strings.Join(strings.Fields(text), " "), "was permanently deleted (D-"), "discard says: %s", text)
 	text = strings.Join(strings.Fields(said("events")), " ")
-	s.check(strings.Contains(text, "ordered by root: nothing in it is missed") && strings.Contains(text, "ordered by root: looking"), "events: %s", text)
-	s.check(strings.Contains(said("volume", "divergent", "list", volume), "nothing was set aside"), "it is still listed")
-	s.check(!strings.Contains(said("status"), "set aside"), "status still tells of it")
+	s.check(strings.Contains(text, "requested by root: nothing in it is missed") && strings.Contains(text, "requested by root: looking"), "events: %s", text)
+	s.check(strings.Contains(said("volume", "divergent", "list", volume), "there are no divergent sets"), "it is still listed")
+	s.check(!strings.Contains(said("status"), "divergent"), "status still tells of it")
 	s.kept()
 
 	// Who leads is said as it is now, not as it was when the servers were asked last.

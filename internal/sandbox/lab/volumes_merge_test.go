@@ -61,10 +61,10 @@ func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
 	}
 	here := strings.NewReplacer("hanode ", "", "files/", ledgerName+"/", "SET", list.Sets[0].Set)
 	merge := here.Replace("volume divergent merge files/data SET ")
-	s.refused(old, 2, "is no policy", strings.Fields(merge+"--policy mine")...)
+	s.refused(old, 2, "unknown policy", strings.Fields(merge+"--policy mine")...)
 	s.refused(old, 2, "does not change", strings.Fields(merge+"--ours nothing")...)
 	s.refused(old, 2, "choose one", strings.Fields(merge+"--ours notes --both notes")...)
-	s.refused(old, 2, "Files of a database", strings.Fields(merge)...) // nobody has said yes
+	s.refused(old, 2, "Database files appear in", strings.Fields(merge)...) // nobody has said yes
 	for _, step := range readPage(t, "../../../docs/troubleshooting/divergent-writes.md", "Merging a set").steps() {
 		switch {
 		case strings.Contains(step.line, "--policy"):

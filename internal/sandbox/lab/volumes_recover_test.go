@@ -26,17 +26,17 @@ func TestARecoveredClusterServesItsData(t *testing.T) {
 	order := func(off string) []string {
 		return []string{"recover", "--keep", keep, "--i-have-verified-off=" + off, "--yes", "--reason", "the rack burnt"}
 	}
-	s.refused(keep, 3, "there is a quorum", order(lost+",w")...)
+	s.refused(keep, 3, "the cluster has a quorum", order(lost+",w")...)
 	s.must(s.host(witnessHost).Die(s.ctx))
 	s.must(s.host(lost).Die(s.ctx))
 	dead := probe.Now()
 	s.until("the quorum is seen to be lost", 30*time.Second, func() bool { return !s.ask(keep).Cluster.Quorum })
-	s.refused(keep, 3, "is lost for only", order(lost+",w")...)
+	s.refused(keep, 3, "lost the quorum only", order(lost+",w")...)
 	s.wait(dead.Add(62 * time.Second).Sub(probe.Now())) // it is refused before the quorum has been lost for a minute
 	s.unserved(dead.Add(time.Second), probe.Now())
 
-	s.refused(keep, 3, "nobody has said that w is off", order(lost)...)
-	s.refused(keep, 2, "is no other member", order(lost+",w,x")...)
+	s.refused(keep, 3, "you have not confirmed that these members are powered off: w", order(lost)...)
+	s.refused(keep, 2, "x is not one of the other members", order(lost+",w,x")...)
 	s.refused(keep, 3, "can only keep the node", "recover", "--keep", lost, "--i-have-verified-off=w", "--yes")
 	before, at := s.ask(keep), probe.Now()
 	s.recovers(keep, lost)
@@ -127,7 +127,7 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	s.sh(s.active, "mkdir %[1]s/papers; cp -r /etc/ssl /usr/share/common-licenses %[1]s/papers/ || true; head -c 3000000 /dev/urandom > %[1]s/papers/blob", ledgerPath)
 	out, err := s.command(s.ctx, s.active, "volume", "verify", volume)
 	s.must(err)
-	s.check(strings.Contains(string(out), "the same"), "verify says %s", out)
+	s.check(strings.Contains(string(out), "identical to the active node"), "verify says %s", out)
 	s.refused(s.active, 3, "is the active", "volume", "verify", volume, "--node", s.active)
 
 	blob := s.backing(standby) + "/tree/papers/blob"
@@ -153,7 +153,7 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	s.must(err)
 	s.kept()
 
-	s.refused(s.active, 3, "the spec has it", "volume", "release", volume, "--yes")
+	s.refused(s.active, 3, "the spec still has this volume", "volume", "release", volume, "--yes")
 	entries, err := s.entries(s.active)
 	s.must(err)
 	_, err = s.command(s.ctx, s.active, "service", "stop", ledgerName, "--yes")
@@ -177,7 +177,7 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	adopt := "hanode volume adopt " + volume + " --from " + ledgerPath
 	s.refusal(nil, s.apply(s.ctx))(2, "on a: "+adopt+"; then apply")
 	s.sh(nodeA, "sleep 60 < %s/ledger >/dev/null 2>&1 & echo $! > /run/reader", ledgerPath)
-	s.refused(nodeA, 3, "stop it first", "volume", "adopt", volume, "--from", ledgerPath, "--yes")
+	s.refused(nodeA, 3, "stop that process first", "volume", "adopt", volume, "--from", ledgerPath, "--yes")
 	s.sh(nodeA, "kill $(cat /run/reader); while kill -0 $(cat /run/reader) 2>/dev/null; do sleep 0.1; done")
 	_, err = s.command(s.ctx, nodeA, append(strings.Fields(adopt)[1:], "--yes")...)
 	s.must(err)

@@ -6,6 +6,19 @@ import (
 	"time"
 )
 
+// The claims that the judge checks, as they are counted.
+const (
+	claimTakeover      = "claim: the standby takes over"
+	claimSiteFailover  = "claim: the remote site can take over"
+	claimResync        = "claim: a replica stays usable during its resync"
+	claimRemedy        = "claim: the remedy works"
+	claimStatedLoss    = "claim: the stated loss covers the real one"
+	claimNothingAtRisk = `claim: "At risk: nothing"`
+	claimNotLast       = "claim: a removed replica was not the last one"
+	claimCompleteStart = "claim: a start of the service has every write that no stated loss covers"
+	claimOnDisk        = "claim: every acknowledged write is on a disk"
+)
+
 // noticeTime is how long the product has to notice a fault before its claims count.
 const noticeTime = 6 * time.Second
 
@@ -36,7 +49,7 @@ func (s *scenario) checkTakeover() {
 	active := s.active()
 	on := s.console(active.site)
 	sv, _, ok := s.status(on)
-	heir, announced := strings.CutSuffix(sv.IfActiveFails, " takes over by itself")
+	heir, announced := sv.failoverTarget()
 	if !ok || sv.Active != active.name || !announced && sv.Protection != "protected" {
 		return
 	}
@@ -51,7 +64,11 @@ func (s *scenario) checkTakeover() {
 	if now := s.active(); now.name != heir {
 		s.violated(noTakeover, "%s said %q, but %s took over", on.name, sv.IfActiveFails, now.name)
 	}
-	s.count("claim: the standby takes over")
+	if announced {
+		s.count(claimTakeover)
+	} else {
+		s.count("claim: a protected service fails over, although status announced no failover")
+	}
 }
 
 // remoteUsable reports whether "site status" says that the remote site can take over, and which writes it would have.
@@ -84,7 +101,7 @@ func (s *scenario) checkSiteFailover() {
 	}
 	if completeUntil, usable := s.remoteUsable(); usable {
 		s.requireSiteFailover(completeUntil)
-		s.count("claim: the remote site can take over")
+		s.count(claimSiteFailover)
 	}
 }
 
@@ -170,7 +187,7 @@ func (s *scenario) bringUp() bool {
 		}
 	}
 	if remedies > 0 {
-		s.count("claim: the remedy works")
+		s.count(claimRemedy)
 	}
 	return true
 }

@@ -28,6 +28,7 @@ type (
 	}
 	serviceStatus struct {
 		State, Protection, Active, Standby string
+		Outlook                            string   // absent in the released versions
 		IfActiveFails                      string   `json:"if_active_fails"`
 		InSync                             []string `json:"in_sync"`
 		Remedy                             *remedy
@@ -59,6 +60,14 @@ type (
 		Text              string
 	}
 )
+
+// failoverTarget returns the node to which status announces an automatic failover.
+func (sv serviceStatus) failoverTarget() (node string, announced bool) {
+	if sv.Outlook == "" {
+		return strings.CutSuffix(sv.IfActiveFails, " takes over by itself") // released name
+	}
+	return sv.Standby, sv.Outlook == "failover"
+}
 
 // nothing reports whether the plan's screen says "At risk: nothing".
 func (r risk) nothing() bool { return r.Bytes == 0 && r.Operations == 0 && !r.Unknown }

@@ -27,7 +27,7 @@ func (s *scenario) readAcks() {
 		s.judge.add(a)
 		s.count("writes acknowledged")
 		if a.N == 1 {
-			s.count("claim: a start of the service has every write that no stated loss covers")
+			s.count(claimCompleteStart)
 			s.note("the service started on %s at %s and found %d writes", a.Node, clock(a.At), len(a.Found))
 			s.machine(a.Node).retired, s.moveTried = false, false
 		}
@@ -86,7 +86,7 @@ func (s *scenario) complete(m *machine) bool {
 // audit checks that every acknowledged write still exists on some disk.
 func (s *scenario) audit() {
 	s.requireOn(s.all(func(m *machine) bool { return !m.witness }), s.judge.kept, "are on no disk any more")
-	s.count("claim: every acknowledged write is on a disk")
+	s.count(claimOnDisk)
 }
 
 func (s *scenario) requireOn(machines []*machine, writes func() []ack, otherwise string) {

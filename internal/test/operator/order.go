@@ -101,9 +101,9 @@ func (s *scenario) run(c command) bool {
 		s.dataDestroyed = true
 		s.writeOff(c.discards...)
 	case loss != nil:
-		s.count("claim: the stated loss covers the real one")
+		s.count(claimStatedLoss)
 	case planned && p.Risk.nothing():
-		s.count(`claim: "At risk: nothing"`)
+		s.count(claimNothingAtRisk)
 	}
 	if done && !c.removes {
 		s.overwritten = append(s.overwritten, c.discards...)
@@ -145,7 +145,7 @@ func (s *scenario) retire(machines []*machine) {
 		want = s.judge.owed // an unreachable node may have writes that a stated loss has given up
 	}
 	s.requireOn(rest, want, "are only on "+list(machines)+", which no longer belongs to the service")
-	s.count("claim: a removed replica was not the last one")
+	s.count(claimNotLast)
 	s.writeOff(machines...)
 	for _, m := range machines {
 		m.retired = true

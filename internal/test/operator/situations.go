@@ -153,7 +153,7 @@ func (s *scenario) loseSiteDuringResync() {
 	s.letRun(delay)
 	s.show(far[0], "site", "status")
 	s.requireSiteFailover(completeUntil)
-	s.count("claim: a replica stays usable during its resync")
+	s.count(claimResync)
 }
 
 func (s *scenario) rollSiteBack() {
