@@ -148,6 +148,9 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 	if err := CheckFresh(o.Dir); err != nil {
 		return nil, err
 	}
+	if t.Role == cluster.RoleGuest {
+		return nil, fmt.Errorf("this is a site token; pass it to hanode site join, or create a join token with hanode token create --role %s", pki.RoleWord(o.Role))
+	}
 	if t.Role != o.Role {
 		return nil, fmt.Errorf("this token is for a %s; create the right one with hanode token create --role %s", pki.RoleWord(t.Role), pki.RoleWord(o.Role))
 	}

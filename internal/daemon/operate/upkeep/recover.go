@@ -123,7 +123,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 	}
 	if len(missing) > 0 {
-		return nil, api.Refusal(what, "you have not confirmed that these members are powered off: "+strings.Join(missing, ", ")+" is off", "make sure that they are, then run hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
+		return nil, api.Refusal(what, "you have not confirmed that these members are powered off: "+strings.Join(missing, ", "), "make sure that they are, then run hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
 	}
 	id, err := b.Dir.OrderRecover(others, r.Who, r.Reason)
 	if err != nil {
