@@ -40,6 +40,8 @@ type Operation struct {
 	Raise map[string]Level
 	// Strict means that apply_needs_admin restricts the operation to admins.
 	Strict bool
+	// NoPlan means that the handler cannot do a dry run. A request for one is refused before it is sent or handled.
+	NoPlan bool
 	// Button and Args make the operation available in the console. Args is what follows Name on the
 	// command line, with a {field} for each string field that the console fills in.
 	Button, Args string
@@ -95,6 +97,9 @@ func enter[R, A any](entry Operation) *Operation {
 func (o Op[R, A]) Call(ctx context.Context, b Backend, r R, p Progress) (answer A, err error) {
 	if p == nil {
 		p = func(Step) {}
+	}
+	if o.NoPlan && isSet(fields(reflect.ValueOf(r))["plan"]) {
+		return answer, &Error{Code: CodeUsage, What: o.Name + " does not support a dry run", Do: "run it without --dry-run or --plan"}
 	}
 	if c, ok := b.(*Client); ok {
 		err = c.call(ctx, o.Operation, r, p, &answer)

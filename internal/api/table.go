@@ -115,7 +115,7 @@ var (
 var (
 	OpMembers = Define[None, []Member](Operation{Name: "member list", Route: "GET /v1/members", Handler: "Members", Role: RoleRead,
 		Summary: "Lists the members with their votes, addresses and links."})
-	OpTokenCreate = Define[TokenRequest, *Token](Operation{Name: "token create", Route: "POST /v1/token", Handler: "TokenCreate", Role: RoleAdmin,
+	OpTokenCreate = Define[TokenRequest, *Token](Operation{Name: "token create", Route: "POST /v1/token", Handler: "TokenCreate", Role: RoleAdmin, NoPlan: true,
 		Summary: "Creates a single-use token with which a node or a witness joins the cluster."})
 	OpMemberSet = Define[MemberRequest, *Outcome](Operation{Name: "member set", Route: "POST /v1/members/set", Handler: "MemberSet", Role: RoleOperate,
 		Summary: "Changes the address and links of a member."})
@@ -143,9 +143,9 @@ var (
 var (
 	OpSiteStatus = Define[SiteQuery, *SiteStatus](Operation{Name: "site status", Route: "GET /v1/sites", Handler: "SiteStatus", Role: RoleRead, Query: []string{"local", "fresh", "replica"},
 		Summary: "Returns the site that owns each service, the WAN links and the replication lag of each remote replica."})
-	OpSiteInvite = Define[SiteRequest, *Token](Operation{Name: "site invite", Route: "POST /v1/sites/invite", Handler: "SiteInvite", Role: RoleAdmin,
+	OpSiteInvite = Define[SiteRequest, *Token](Operation{Name: "site invite", Route: "POST /v1/sites/invite", Handler: "SiteInvite", Role: RoleAdmin, NoPlan: true,
 		Summary: "Creates a single-use token with which another site links to this one."})
-	OpSiteJoin = Define[SiteRequest, *Outcome](Operation{Name: "site join", Route: "POST /v1/sites/join", Handler: "SiteJoin", Role: RoleAdmin,
+	OpSiteJoin = Define[SiteRequest, *Outcome](Operation{Name: "site join", Route: "POST /v1/sites/join", Handler: "SiteJoin", Role: RoleAdmin, NoPlan: true,
 		Summary: "Links this site to the site that created `token`."})
 	OpSiteRemove = Define[SiteRequest, *Outcome](Operation{Name: "site remove", Route: "POST /v1/sites/remove", Handler: "SiteRemove", Role: RoleAdmin, Confirm: ConfirmTyped,
 		Button: "Remove site", Args: "{site}", Summary: "Removes the link to a site, or only the remote node `name`."},
@@ -191,7 +191,7 @@ var (
 		Button: "Rotate gossip key", Summary: "Replaces the gossip encryption key."})
 	OpOperators = Define[None, []RemoteOperator](Operation{Name: "operator list", Route: "GET /v1/operators", Handler: "Operators", Role: RoleRead,
 		Summary: "Lists the remote operators."})
-	OpOperatorCreate = Define[OperatorRequest, *Pass](Operation{Name: "operator create", Route: "POST /v1/operators/create", Handler: "OperatorCreate", Role: RoleAdmin,
+	OpOperatorCreate = Define[OperatorRequest, *Pass](Operation{Name: "operator create", Route: "POST /v1/operators/create", Handler: "OperatorCreate", Role: RoleAdmin, NoPlan: true,
 		Summary: "Creates a credential for a remote operator. It replaces any earlier credential with that name."})
 	OpOperatorRemove = Define[OperatorRequest, *Outcome](Operation{Name: "operator remove", Route: "POST /v1/operators/remove", Handler: "OperatorRemove", Role: RoleAdmin, Confirm: ConfirmPrompt,
 		Summary: "Revokes the credential of a remote operator."})

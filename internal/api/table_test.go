@@ -34,10 +34,22 @@ func TestEveryEntryIsComplete(t *testing.T) {
 				t.Errorf("%s: the request has no field %s", op.Route, key)
 			}
 		}
+		if fields(request)["plan"].IsValid() && !op.NoPlan && op.Response != reflect.TypeFor[*Outcome]() && op.Response != reflect.TypeFor[*VolumeAnswer]() {
+			t.Errorf("%s cannot return a plan, so it needs NoPlan", op.Route)
+		}
 		for key := range op.Raise {
 			if !fields(request)[key].IsValid() {
 				t.Errorf("%s: the request has no field %s", op.Route, key)
 			}
+		}
+	}
+}
+
+func TestADryRunNeverReachesAHandlerWithoutAPlan(t *testing.T) {
+	for _, op := range []*Operation{OpTokenCreate.Operation, OpOperatorCreate.Operation, OpSiteInvite.Operation, OpSiteJoin.Operation} {
+		_, err := op.Invoke(t.Context(), new(recorder), op.NewRequest(Order{Plan: true}, func(string) string { return "x" }), nil)
+		if err == nil || AsError(err).Code != CodeUsage {
+			t.Errorf("%s with plan: %v", op.Name, err)
 		}
 	}
 }
