@@ -101,7 +101,7 @@ func TestASwitchoverPrintsOneLineAndTellsItsStepsAside(t *testing.T) {
 func TestAPersonSeesThePlanAndIsAsked(t *testing.T) {
 	w := newWorld(t)
 	w.person, w.in = true, "n\n"
-	w.want(3, "", "Clients wait about 30 ms.", "switchover", "db")
+	w.want(3, "", "The outage is unknown, because the daemon is an older version", "switchover", "db")
 	if len(w.Orders) != 0 {
 		t.Fatalf("obeyed a no: %q", w.Orders)
 	}
@@ -284,7 +284,7 @@ func TestApplyIsACompareAndSetAndPrintsProblems(t *testing.T) {
 	}
 	w.want(0, "service db, check sql: every", "", "apply", "--plan", file)
 	w.want(0, "hanode apply "+file+" --base 1", "", "apply", "--plan", file)
-	w.want(0, "spec version 2 is in force (D-1)", "next:  hanode status", "apply", "--base", "1", file)
+	w.want(0, "spec version 2 is in effect (D-1)", "next:  hanode status", "apply", "--base", "1", file)
 	w.want(3, "", "the spec is version 2, not 1", "apply", "--base", "1", file)
 	w.person, w.in = true, "y\n"
 	w.want(0, "spec version 3", "Really apply", "apply", file)
@@ -349,7 +349,7 @@ func TestServicesArePausedStoppedAndCleared(t *testing.T) {
 	w.want(0, "db is active", "next:  hanode wait db --for active", "service", "start", "db")
 	w.want(0, "db is active", "", "service", "clear", "db")
 	w.want(0, "db is active\n", "next:  hanode status", "wait", "db")
-	w.want(0, "Takes about 5 ms. No client waits.\nAt risk: nothing", "", "service", "clear", "db", "--plan")
+	w.want(0, "Takes about 5 ms. No service is interrupted.\nAt risk: nothing", "", "service", "clear", "db", "--plan")
 }
 
 func TestMembersAreListedDrainedAndRemoved(t *testing.T) {

@@ -38,7 +38,7 @@ func TestTheSpecIsEditedInPlace(t *testing.T) {
 	if left() != 1 {
 		t.Errorf("%d texts are kept, want that of the plan", left())
 	}
-	w.want(0, "spec version 2 is in force", "", "spec", "edit")
+	w.want(0, "spec version 2 is in effect", "", "spec", "edit")
 	if s := w.want(0, "# more", "", "spec", "show"); left() != 1 || strings.Count(s.out, "# more") != 1 {
 		t.Errorf("%d texts are kept; the spec:\n%s", left(), s.out)
 	}
@@ -58,7 +58,7 @@ func TestAnOlderSpecIsMadeThePresentOne(t *testing.T) {
 	w.want(0, "is identical to the current version", "", "spec", "revert", "1")
 	w.want(0, "spec version 2", "", "apply", w.file("new.hcl", "service \"db\" {}\n"))
 	w.want(0, "hanode spec revert 1 --base 2", "", "spec", "revert", "1", "--plan")
-	w.want(0, "spec version 3 is in force", "", "spec", "revert", "1")
+	w.want(0, "spec version 3 is in effect", "", "spec", "revert", "1")
 	if now, first := w.want(0, "service", "", "spec", "show"), w.want(0, "service", "", "spec", "show", "1"); now.out != first.out {
 		t.Errorf("%s\nis not\n%s", now.out, first.out)
 	}
@@ -74,7 +74,7 @@ func TestAFolderIsOneSpec(t *testing.T) {
 	w.file("ha/.#10-web.hcl", "an editor's")
 	w.file("ha/README", "no spec")
 	dir := filepath.Join(w.dir, "ha")
-	w.want(0, "spec version 2 is in force", "", "apply", dir)
+	w.want(0, "spec version 2 is in effect", "", "apply", dir)
 	if s := w.run("spec", "show"); s.out != "# web\n# more\nservice \"db\" {\n  broken\n}\n" {
 		t.Errorf("%s", s.out)
 	}
@@ -87,12 +87,12 @@ func TestAServiceIsAddedInOneLine(t *testing.T) {
 	w := newWorld(t)
 	args := []string{"service", "add", "web", "--vip", "10.0.0.50/24", "--port", "80", "--", "/usr/sbin/nginx", "-g", "daemon off;"}
 	w.want(0, "next:  hanode service add web --vip 10.0.0.50/24 --node a --node b --port 80 -- /usr/sbin/nginx -g 'daemon off;'\n", "", append([]string{"service", "add", "--plan"}, args[2:]...)...)
-	w.want(0, "spec version 2 is in force", "", args...)
+	w.want(0, "spec version 2 is in effect", "", args...)
 	s := w.want(0, "start = [\"/usr/sbin/nginx\", \"-g\", \"daemon off;\"]", "", "spec", "show")
 	if !strings.Contains(s.out, "service \"db\"") || !strings.Contains(s.out, "nodes = [\"a\", \"b\"]") {
 		t.Errorf("%s", s.out)
 	}
-	w.want(0, "spec version 3 is in force", "", "service", "add", "php", "--systemd", "php8.2-fpm")
+	w.want(0, "spec version 3 is in effect", "", "service", "add", "php", "--systemd", "php8.2-fpm")
 	w.want(0, `systemd = "php8.2-fpm.service"`, "", "spec", "show")
 	w.want(2, "", "cannot be combined with a program or --user", "service", "add", "x", "--systemd", "nginx", "--", "/usr/sbin/nginx")
 	w.want(2, "", "put -- between", "service", "add", "web", "/usr/sbin/nginx")

@@ -32,12 +32,12 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 			line = "Takes about " + span(takes.D()) + ". "
 		}
 		switch {
-		case p.OutageMs > 0:
-			line += "Clients wait about " + span(p.OutageMs.D()) + "."
+		case p.OutageMs > 0: // older daemons send constants
+			line = "The outage is unknown, because the daemon is an older version that does not measure it."
 		case p.OutageMs < 0:
-			line += "Clients get no answer until it serves again."
+			line += "The service is unavailable until it runs again."
 		default:
-			line += "No client waits."
+			line += "No service is interrupted."
 		}
 		wrap(w, o, "", line)
 	}

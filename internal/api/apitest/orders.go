@@ -25,7 +25,7 @@ func (f *Fake) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*
 		f.specs = append(f.specs, api.SpecText{Version: v, At: api.At(f.now), By: r.Who, Reason: r.Reason, Text: r.Text})
 		f.log = append(f.log, api.SpecChange{Version: v, At: api.At(f.now), By: r.Who, Reason: r.Reason, Summary: "db: changed"})
 		f.state.Cluster.SpecVersion = v
-		return &api.Outcome{Spec: v, OutageMs: -1, Text: fmt.Sprintf("spec version %d is in force", v)}, nil
+		return &api.Outcome{Spec: v, OutageMs: -1, Text: fmt.Sprintf("spec version %d is in effect", v)}, nil
 	})
 }
 

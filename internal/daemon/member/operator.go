@@ -46,7 +46,10 @@ func ReadPass(file string) (*Pass, error) {
 		return nil, err
 	}
 	p := new(Pass)
-	if err := json.Unmarshal(b, p); err != nil || p.ClusterID == "" {
+	if err = json.Unmarshal(b, p); err == nil && p.ClusterID == "" {
+		err = errors.New("it names no cluster")
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s is not a valid credential file (%v); create one by running hanode operator create on a node", file, err)
 	}
 	return p, nil
