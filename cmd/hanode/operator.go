@@ -56,6 +56,13 @@ func runOperatorCreate(ctx context.Context, e *env, o operatorOptions, name stri
 	if _, err := os.Lstat(o.file); !errors.Is(err, fs.ErrNotExist) {
 		return api.Errorf(api.CodeUsage, "%s already exists: choose another file name", o.file)
 	}
+	if o.plan { // the daemon has no plan for this operation, and would run it
+		p := &api.Plan{Order: "create a credential for " + name, Risk: api.NoReplicaAffected,
+			Steps:    []api.Step{{N: 1, Of: 1, Text: "issue a certificate with the role " + o.role}},
+			Warnings: []string{"any earlier credential of " + name + " stops working"}}
+		p.MarkUnknownTimes()
+		return e.Print(p, func(w io.Writer) { ui.Plan(w, p, "", e.Screen()) })
+	}
 	b, hangUp := e.daemon()
 	defer hangUp()
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
