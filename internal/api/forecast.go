@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // NotKnown is a duration that was not measured. In JSON it is -1.
 const NotKnown = Millis(-time.Millisecond)
@@ -46,3 +49,13 @@ func (p *Plan) MarkUnknownTimes() {
 
 // StepMoved is the state of the step by which a move reports that it is done, and that it now waits for the start.
 const StepMoved = "starting"
+
+// headerWait is set by a client that wants a move to wait until the service is ready. It is not a key of the request,
+// because older daemons refuse unknown keys.
+const headerWait = "Hanode-Wait-Ready"
+
+type noWaitKey struct{}
+
+// WaitsUntilReady reports whether the caller of a move waits for the service to start. Released clients do not:
+// they would report a completed move as a timeout.
+func WaitsUntilReady(ctx context.Context) bool { return ctx.Value(noWaitKey{}) == nil }

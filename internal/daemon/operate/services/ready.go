@@ -19,7 +19,7 @@ const readyWithin = 10 * time.Minute
 // scripts follow it with "hanode wait". Only the node that took the command waits, so that several services start in parallel.
 func (b *Orders) untilReady(ctx context.Context, o api.Order, began time.Time, p api.Progress, moves ...*api.Outcome) (*api.Outcome, error) {
 	last := moves[len(moves)-1]
-	if o.Plan || o.Via != "" {
+	if o.Plan || o.Via != "" || !api.WaitsUntilReady(ctx) {
 		return last, nil
 	}
 	if p != nil {

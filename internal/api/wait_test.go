@@ -1,0 +1,26 @@
+package api_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+type reportsWaiting struct{ api.Backend }
+
+func (reportsWaiting) Switchover(ctx context.Context, _ api.MoveRequest) (*api.Outcome, error) {
+	return &api.Outcome{Text: fmt.Sprint("waits=", api.WaitsUntilReady(ctx))}, nil
+}
+
+func TestOnlyAClientThatAsksWaitsForTheStart(t *testing.T) {
+	sock := serve(t, reportsWaiting{})
+	if out, err := api.OpSwitchover.Get(t.Context(), client(t, sock), api.MoveRequest{Service: "db"}); err != nil || out.Text != "waits=true" {
+		t.Errorf("the current client gets %+v, %v", out, err)
+	}
+	if _, body := raw(t, sock, post("/v1/switchover", `{"service":"db"}`)); !strings.Contains(body, "waits=false") {
+		t.Errorf("an older client gets %s", body)
+	}
+}
