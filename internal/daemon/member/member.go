@@ -112,11 +112,12 @@ type Member struct {
 	byName  map[string]cluster.NodeID // server id to node id, for those who dial
 	serials map[cluster.NodeID]string // of the newest certificate that the log names
 
-	saving  sync.Mutex
-	unsaved atomic.Pointer[roster] // what the state directory does not remember yet
-	known   []Peer                 // what it does; under saving
-	asOf    uint64                 // of the peers that the state directory had at the start
-	moves   atomic.Pointer[[]Move] // pending: see readdress.go
+	saving   sync.Mutex
+	diskHung atomic.Bool            // the Raft log's disk stopped responding
+	unsaved  atomic.Pointer[roster] // what the state directory does not remember yet
+	known    []Peer                 // what it does; under saving
+	asOf     uint64                 // of the peers that the state directory had at the start
+	moves    atomic.Pointer[[]Move] // pending: see readdress.go
 
 	malformed atomic.Uint64
 	leaving   bool                                 // this member was removed; only on the loop
@@ -348,11 +349,7 @@ func (m *Member) Run(ctx context.Context) error {
 	if errors.Is(err, context.Canceled) {
 		err = nil
 	}
-	if err == nil {
-		m.finishSaving(finalSaveTimeout)
-	} else {
-		m.finishSaving(finalSaveTimeoutFailed)
-	}
+	m.finishSaving(m.saveTimeout(err))
 	return err
 }
 
@@ -455,6 +452,9 @@ func (m *Member) tellLeader() {
 }
 
 func (m *Member) onAlarm(a raft.Alarm) {
+	if a.Kind == raft.AlarmHopeless {
+		m.diskHung.Store(true)
+	}
 	if a.Member != "" {
 		name := cluster.ServerName(a.Member)
 		a.Text, a.Member = strings.ReplaceAll(a.Text, a.Member, name), name

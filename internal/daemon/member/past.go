@@ -22,6 +22,14 @@ const (
 	finalSaveTimeoutFailed = time.Second
 )
 
+// saveTimeout returns the limit for a member whose Run ends with err. A daemon whose disk hangs stops gracefully, without an error.
+func (m *Member) saveTimeout(err error) time.Duration {
+	if err != nil || m.diskHung.Load() {
+		return finalSaveTimeoutFailed
+	}
+	return finalSaveTimeout
+}
+
 func (m *Member) keepPast(ctx context.Context) error {
 	t := rt.NewTicker(pastEvery)
 	defer t.Stop()

@@ -2,9 +2,12 @@ package member
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/hanode/hanode/cluster/raft"
 )
 
 // The member list is saved by goroutines that may be scheduled at any time, even after Run has returned.
@@ -26,5 +29,16 @@ func TestAStoppedMemberHasFinishedWriting(t *testing.T) {
 	m.savePast()
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a stopped member wrote to its state directory: %v", err)
+	}
+}
+
+func TestAMemberDoesNotWaitLongForAHungDisk(t *testing.T) {
+	m := &Member{log: slog.New(slog.DiscardHandler)}
+	if got := m.saveTimeout(nil); got != finalSaveTimeout {
+		t.Errorf("a healthy member waits %v", got)
+	}
+	m.onAlarm(raft.Alarm{Kind: raft.AlarmHopeless})
+	if got := m.saveTimeout(nil); got != finalSaveTimeoutFailed {
+		t.Errorf("a member whose disk hangs waits %v", got)
 	}
 }
