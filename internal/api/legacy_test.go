@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 )
@@ -61,6 +62,19 @@ func TestAnAddressInUseIsRecognizedInOldAndNewAnswers(t *testing.T) {
 	} {
 		if decoded[Obstacle](t, text).AddressInUse() != want {
 			t.Errorf("%s: want %v", text, want)
+		}
+	}
+}
+
+// Release 5eec390 refuses a request with a key that it does not know.
+func TestAServiceRequestSendsNoUnusedKeys(t *testing.T) {
+	b, err := json.Marshal(ServiceRequest{Service: "db", Action: ActionStop})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []string{`"at"`, `"node"`, `"for_ms"`, `"discard"`} {
+		if strings.Contains(string(b), key) {
+			t.Errorf("%s contains %s", b, key)
 		}
 	}
 }

@@ -127,7 +127,7 @@ type ServiceRequest struct {
 	Action  string `json:"action" doc:"One of the actions above."`
 	Node    string `json:"node,omitempty" doc:"Node name. For a scheduled switchover it defaults to the standby."`
 	ForMs   Millis `json:"for_ms,omitempty" doc:"How long to avoid the node."`
-	At      Time   `json:"at" doc:"Time of the scheduled switchover."`
+	At      Time   `json:"at,omitzero" doc:"Time of the scheduled switchover."`
 }
 
 // PauseRequest pauses or resumes the automatic actions.
