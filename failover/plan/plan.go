@@ -291,11 +291,11 @@ func (v *View) choose(s *Service) (*Member, []string) {
 		}
 		if rank > bestRank {
 			if best != nil {
-				whyNot = append(whyNot, best.Name+" could take over, but "+name+" is preferred")
+				whyNot = append(whyNot, best.Name+" could take over, but "+name+" is the better candidate")
 			}
 			best, bestRank = m, rank
 		} else {
-			whyNot = append(whyNot, name+" could take over, but "+best.Name+" is preferred")
+			whyNot = append(whyNot, name+" could take over, but "+best.Name+" is the better candidate")
 		}
 	}
 	return best, whyNot

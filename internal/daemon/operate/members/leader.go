@@ -64,7 +64,7 @@ const leadsWithin = 20 * time.Second
 // led waits until the member leads, and records who ordered it.
 func (b *Orders) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
 	if err := b.Until(ctx, leadsWithin, p, func(st *api.Status) (bool, string) {
-		return st.Cluster.Leader == r.To, "the leader is " + st.Cluster.Leader
+		return st.Cluster.Leader == r.To, "waiting for " + r.To + " to become the leader"
 	}); err != nil {
 		return nil, err
 	}
