@@ -233,9 +233,9 @@ shots: $(AXE) ## Take screenshots of the console and check accessibility (needs 
 
 ##@ Benchmarks
 
-bench-failover: build ## Outage after each kind of fault (RUNS=20, FAULTS, PROFILE)
+bench-failover: build ## Outage after each kind of fault (RUNS=20, FAULTS, PROFILE, PEER)
 	./bin/hanode demo bench --runs $(or $(RUNS),20) --out $(or $(OUT),bench.json) --faults "$(FAULTS)" --profile "$(PROFILE)" $(if $(VOLUME),--volume) \
-	  --peer "$(PEER)" --peers-dir "$(PEERS_DIR)"
+	  --peer "$(PEER)" --peers-dir "$(or $(PEERS_DIR),contrib/peers)"
 
 CLUSTERS ?= hanode,pacemaker
 bench-units: ## Six programs under four faults, compared with Pacemaker
