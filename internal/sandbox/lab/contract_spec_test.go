@@ -158,7 +158,7 @@ func playAnnounce(p *play) {
 	p.prints(nodeA, nil, "apply", p.file("changed.hcl"), "--yes")
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	p.servedBy(p.active, probe.Now(), 30*time.Second)
-	p.must(p.switchover(p.ctx, serviceName, p.active, p.standby))
+	p.prints(p.active, []string{"is still starting"}, "switchover", serviceName, "--to", p.standby, "--yes", "--timeout", "5s") // it waits for readiness
 	moved := probe.Now()
 	p.wait(time.Second)
 	p.unserved(moved, probe.Now())
