@@ -99,7 +99,7 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	case there && m.refusal != nil:
 		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active on that node and cannot move: "+m.refusal.Why, m.refusal.Do)
 	}
-	until, text := int64(0), r.Service+" is kept off "+r.Node
+	until, text := int64(0), r.Service+" is set to avoid "+r.Node
 	if r.ForMs > 0 {
 		until = time.Now().Add(r.ForMs.D()).UnixMilli()
 		text += " until " + clockTime(until)
