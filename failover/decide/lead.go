@@ -359,7 +359,7 @@ func (c *Core) tell(cmd *state.Command) {
 
 func (c *Core) policy() string {
 	t := c.timing
-	return fmt.Sprintf("profile %s: %d missed heartbeats, lease %d ms (spec version %d)", t.Profile, t.Kick/t.Renew, t.TTL.Milliseconds(), c.st.Spec.N)
+	return fmt.Sprintf("profile %s: %d missed heartbeats, lease %d ms (spec v%d)", t.Profile, t.Kick/t.Renew, t.TTL.Milliseconds(), c.st.Spec.N)
 }
 
 // seen is what was known of each member at the moment of a decision.

@@ -197,7 +197,7 @@ func explained() *api.Explanation {
 			{What: "in sync", Values: []string{"", "yes (7,1,88120)", ""}},
 			{What: "health", Values: []string{"unreachable", "ok", "ok"}}}},
 		Lost: "no acknowledged writes", SetAside: "on a: 3 operations, never acknowledged",
-		WhyNot: []api.WhyNot{{Question: "Why this timing?", Answer: "profile fast: 3 missed heartbeats, lease 250 ms (spec version 14)"}},
+		WhyNot: []api.WhyNot{{Question: "Why this timing?", Answer: "profile fast: 3 missed heartbeats, lease 250 ms (spec v14)"}},
 	}}
 }
 

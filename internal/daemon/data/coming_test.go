@@ -25,3 +25,22 @@ func TestADaemonIsNotStoppedForACopyThatIsCatchingUpUnlessAnotherIsWhole(t *test
 		}
 	}
 }
+
+// A replica that was just dropped still has the state "in sync" (or "all") in the report of the volume server.
+func TestTheReasonForNotBeingInSyncIsNeverThatItIsInSync(t *testing.T) {
+	const unconfirmed = "the cluster has not confirmed that it has every acknowledged write"
+	for _, c := range []struct {
+		copy cluster.Copy
+		want string
+	}{
+		{cluster.Copy{Connected: true, Good: true, State: "in sync"}, unconfirmed},
+		{cluster.Copy{Connected: true, Good: true, State: "all"}, unconfirmed},
+		{cluster.Copy{Connected: true, Good: true, State: "in sync", LagBytes: 2048}, "2 KiB behind"},
+		{cluster.Copy{Connected: true, State: "catch-up"}, "it is catching up"},
+		{cluster.Copy{State: "in sync"}, "it is not connected"},
+	} {
+		if got := behindText(c.copy); got != c.want {
+			t.Errorf("%+v: %q, want %q", c.copy, got, c.want)
+		}
+	}
+}

@@ -242,6 +242,7 @@ func (v *Copy) name(no cluster.MemberNo) string {
 	return fmt.Sprintf("member %d", no)
 }
 
+// behindText says why a replica does not count as in sync.
 func behindText(r cluster.Copy) string {
 	switch {
 	case r.Failed != "":
@@ -254,8 +255,10 @@ func behindText(r cluster.Copy) string {
 		return fmt.Sprintf("%d %% of %d MiB compared", r.Resync.DoneBytes*100/r.Resync.TotalBytes, r.Resync.TotalBytes>>20)
 	case r.LagBytes > 0:
 		return fmt.Sprintf("%d KiB behind", r.LagBytes>>10)
+	case r.Good: // the volume server learns of a change in the in-sync set a moment after the log
+		return "the cluster has not confirmed that it has every acknowledged write"
 	}
-	return r.State
+	return "it is catching up"
 }
 
 // Disconnect keeps this copy away from the others, or lets it follow again; it survives restarts.

@@ -2,13 +2,13 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"net"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/netid/conns"
 	"github.com/hanode/hanode/netid/gate"
 )
@@ -59,7 +59,7 @@ func (n *Node) tellClients(s *service.Runner) {
 	}
 	n.run.Go(func() error {
 		err := n.conns.TellClients(n.ctx, known, s.Addresses, func(told int) {
-			s.AddStepOf(state.StepNotified, fmt.Sprintf("%d client connections reset", told), "so that clients reconnect immediately")
+			s.AddStepOf(state.StepNotified, api.Counted(int64(told), "client connection")+" reset", "so that clients reconnect immediately")
 		})
 		if err != nil {
 			n.log.Warn("cannot reset all client connections of the previous active node", "service", s.Name, "err", err)

@@ -154,7 +154,7 @@ func (b *Desk) NoQuorum() error {
 		return nil
 	}
 	who := strings.Join(silent, " and ")
-	return &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: fmt.Sprintf("%d of %d voters are reachable and %d are needed (unreachable: %s)", heard, total, needed, who),
+	return &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: fmt.Sprintf("only %d of %d voters can be reached, and a quorum needs %d (unreachable: %s)", heard, total, needed, who),
 		Do: fmt.Sprintf("bring %s back online. If the loss is permanent, run hanode recover --keep %s", who, b.Self)}
 }
 
