@@ -42,7 +42,7 @@ func TestWhatWasSetAsideIsSeenFromTheNewActive(t *testing.T) {
 	s.check(aside.Member == old && aside.Operations > 0 && !aside.Acknowledged, "set aside: %+v", aside)
 	alarmed := false
 	for _, a := range st.Alarms {
-		alarmed = alarmed || a.Code == "divergent" && strings.Contains(a.Text, "on "+old)
+		alarmed = alarmed || a.Code == "divergent" && strings.HasPrefix(a.Text, old+" has divergent writes")
 	}
 	s.check(alarmed, "no alarm on %s: %+v", now, st.Alarms)
 	text := said("explain", ledgerName)

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 )
@@ -56,6 +57,23 @@ func TestJudge(t *testing.T) {
 		}
 		if got.kind != c.want {
 			t.Errorf("%s: got %+v, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestAnAnnouncedFailoverIsReadFromEveryVersion(t *testing.T) {
+	for answer, want := range map[string]string{
+		`{"standby": "b", "outlook": "failover", "if_active_fails": "any text"}`: "b",
+		`{"standby": "b", "outlook": "manual", "if_active_fails": "any text"}`:   "",
+		`{"standby": "b", "if_active_fails": "b takes over by itself"}`:          "b",
+		`{"standby": "b", "if_active_fails": "b, by your order"}`:                "",
+	} {
+		var sv serviceStatus
+		if err := json.Unmarshal([]byte(answer), &sv); err != nil {
+			t.Fatal(err)
+		}
+		if node, announced := sv.failoverTarget(); announced != (want != "") || announced && node != want {
+			t.Errorf("%s: got %q, %v, want %q", answer, node, announced, want)
 		}
 	}
 }

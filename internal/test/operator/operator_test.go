@@ -57,11 +57,17 @@ func TestRandomOperator(t *testing.T) {
 }
 
 // TestFixedSeeds is the short version. Most of its seeds begin with a situation that has once destroyed or stranded data.
+// The last two begin with healthy sites, so that status announces a failover and a site failover.
 func TestFixedSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes two minutes")
 	}
-	runAndJudge(t, Config{Seeds: []uint64{60, 6, 2, 3, 1, 7, 8, 37}, Episodes: 1, Parallel: 4})
+	totals := runAndJudge(t, Config{Seeds: []uint64{60, 6, 2, 3, 1, 7, 8, 37, 3626, 2464}, Episodes: 1, Parallel: 4})
+	for _, claim := range []string{claimTakeover, claimSiteFailover, claimResync, claimRemedy, claimStatedLoss, claimNothingAtRisk, claimNotLast, claimCompleteStart, claimOnDisk} {
+		if totals[claim] == 0 {
+			t.Errorf("no scenario checked %s. The judge may no longer understand the product's output", claim)
+		}
+	}
 }
 
 func programs(t *testing.T) string {
@@ -77,7 +83,7 @@ func programs(t *testing.T) string {
 	return dir
 }
 
-func runAndJudge(t *testing.T, cfg Config) {
+func runAndJudge(t *testing.T, cfg Config) (totals map[string]int) {
 	nstest.NeedRoot(t)
 	for _, device := range []string{"/dev/fuse", "/dev/net/tun"} {
 		if _, err := os.Stat(device); err != nil {
@@ -100,7 +106,7 @@ func runAndJudge(t *testing.T, cfg Config) {
 		}
 		t.Errorf("%v\nTo replay it: make test-operator SEED=%d EPISODES=%d\n%s", r, r.Seed, cfg.Episodes, steps)
 	}
-	totals := Totals(results)
+	totals = Totals(results)
 	fmt.Printf("%7d  scenarios\n", len(results))
 	PrintTotals(os.Stdout, totals)
 	for _, kind := range []string{"claim: ", "command: ", "writes acknowledged"} {
@@ -114,4 +120,5 @@ func runAndJudge(t *testing.T, cfg Config) {
 			t.Errorf("the run checked nothing: no count begins with %q", kind)
 		}
 	}
+	return totals
 }
