@@ -439,7 +439,8 @@ func (r *rollout) handOver(ctx context.Context, m *upgrading) error {
 				refused = nil
 				return true
 			}
-			_, refused = api.OpSwitchover.Call(ctx, r.b, api.MoveRequest{Order: api.Order{Reason: reason}, Service: s.Name}, func(api.Step) {})
+			// The services start in parallel. The next restart waits until all are protected.
+			_, refused = api.OpSwitchover.Call(api.WithoutWaitForReady(ctx), r.b, api.MoveRequest{Order: api.Order{Reason: reason}, Service: s.Name}, func(api.Step) {})
 			return refused == nil || api.AsError(refused).Code != api.CodeRefused
 		})
 		cancel()

@@ -112,7 +112,9 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte) (*htt
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set(headerParts, "1")
-		req.Header.Set(headerWait, "1")
+		if WaitsUntilReady(ctx) {
+			req.Header.Set(headerWait, "1")
+		}
 	}
 	if c.user != "" {
 		req.Header.Set(headerUser, c.user)

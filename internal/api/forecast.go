@@ -56,6 +56,11 @@ const headerWait = "Hanode-Wait-Ready"
 
 type noWaitKey struct{}
 
+// WithoutWaitForReady makes a move return as soon as the service has moved.
+func WithoutWaitForReady(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noWaitKey{}, true)
+}
+
 // WaitsUntilReady reports whether the caller of a move waits for the service to start. Released clients do not:
 // they would report a completed move as a timeout.
 func WaitsUntilReady(ctx context.Context) bool { return ctx.Value(noWaitKey{}) == nil }

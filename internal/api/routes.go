@@ -118,7 +118,7 @@ func post[R any](w http.ResponseWriter, r *http.Request, answer func(context.Con
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	if r.Header.Get(headerWait) == "" {
-		ctx = context.WithValue(ctx, noWaitKey{}, true)
+		ctx = WithoutWaitForReady(ctx)
 	}
 	st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel, parts: r.Header.Get(headerParts) != ""}
 	w.Header().Set("Content-Type", "application/x-ndjson")

@@ -20,6 +20,9 @@ func TestOnlyAClientThatAsksWaitsForTheStart(t *testing.T) {
 	if out, err := api.OpSwitchover.Get(t.Context(), client(t, sock), api.MoveRequest{Service: "db"}); err != nil || out.Text != "waits=true" {
 		t.Errorf("the current client gets %+v, %v", out, err)
 	}
+	if out, err := api.OpSwitchover.Get(api.WithoutWaitForReady(t.Context()), client(t, sock), api.MoveRequest{Service: "db"}); err != nil || out.Text != "waits=false" {
+		t.Errorf("a client that does not want to wait gets %+v, %v", out, err)
+	}
 	if _, body := raw(t, sock, post("/v1/switchover", `{"service":"db"}`)); !strings.Contains(body, "waits=false") {
 		t.Errorf("an older client gets %s", body)
 	}
