@@ -18,7 +18,7 @@ var update = flag.Bool("update", false, "rewrite the API reference")
 const referencePage = "../../docs/reference/http-api.md"
 
 func TestTheAPIReferenceIsCurrent(t *testing.T) {
-	intro, err := os.ReadFile("testdata/http-api-intro.md")
+	intro, err := os.ReadFile("testdata/http-api-intro.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

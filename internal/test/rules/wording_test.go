@@ -19,7 +19,7 @@ import (
 var nonstandard = []struct{ expression, exception, instead string }{
 	{`two actives`, ``, "split brain"},
 	{`heard|hears?|silent`, ``, "unreachable, reachable, last seen"},
-	{`nobody|somebody`, `user nobody`, "no node, no member, another process"},
+	{`nobody|somebody`, `user[ ="]+nobody`, "no node, no member, another process"},
 	{`beats?`, ``, "heartbeat"},
 	{`cut off`, ``, "isolated, network partition; truncated"},
 	{`(the|its|their|each|every|no|remote|local|other|both|all|whose|that|this) cop(y|ies)|copies of`, ``, "replica"},
