@@ -139,7 +139,9 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 		e := s.data.Gone(c)
 		cancel()
 		if e != nil {
-			s.w.Log.Error("cannot stop the volume server", "service", s.Name, "err", e)
+			if ctx.Err() == nil { // otherwise the daemon is shutting down, and the server exits with it
+				s.w.Log.Error("cannot stop the volume server", "service", s.Name, "err", e)
+			}
 			return
 		}
 	}

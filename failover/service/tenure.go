@@ -135,7 +135,7 @@ func (s *Runner) CloseTenure(a decide.Close) {
 	s.active.Store(false)
 	s.endOffer()
 	s.moving.Store(false)
-	s.w.Log.Info("shut", "service", s.Name, "epoch", a.Epoch, "why", a.Why)
+	s.w.Log.Info("fenced", "service", s.Name, "epoch", a.Epoch, "why", a.Why)
 	s.orderOnLoop(o)
 }
 
@@ -166,7 +166,7 @@ func (s *Runner) gateFailed(err error) {
 	s.w.Raise(alarm.Gate, s.Name, err)
 	// Only the next tenure can show that the gate works again, so the node must stay able to take one.
 	s.Needs.SetDoubt(gateDeadline, Doubt{Why: "the packet gate rejected a deadline: " + err.Error(), StaysReady: true, HasAlarm: true})
-	s.w.Log.Error("gate", "service", s.Name, "err", err)
+	s.w.Log.Error("cannot update the packet gate", "service", s.Name, "err", err)
 }
 
 // MayServe says whether the lease of the service here lasts still.

@@ -358,7 +358,7 @@ func (w *works) Fence(why string) {
 func (w *works) Abort() {
 	for _, fs := range w.mounts {
 		if _, err := fs.Shut(true); err != nil {
-			w.h.log.Warn("abort", "err", err)
+			w.h.log.Warn("cannot abort the mount", "err", err)
 		}
 	}
 	w.shut(false)

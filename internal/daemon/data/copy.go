@@ -164,7 +164,7 @@ func (v *Copy) Run(ctx context.Context) {
 	defer beside.Wait()
 	defer func() {
 		if err := v.unmount(context.Background()); err != nil {
-			v.Log.Warn("volumes", "service", v.Service, "err", err)
+			v.Log.Warn("cannot prepare the volumes", "service", v.Service, "err", err)
 		}
 	}()
 	for wait := time.Duration(0); ctx.Err() == nil; {
@@ -271,7 +271,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		return nil, err
 	}
 	for _, w := range ready.Warnings {
-		v.Log.Warn("volumes", "service", v.Service, "warning", w)
+		v.Log.Warn("volume warning", "service", v.Service, "warning", w)
 	}
 	if _, err := v.keep(func(k *disks.Kept) {
 		for _, b := range v.backings() {

@@ -254,7 +254,7 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	err := g.Wait()
 	if e := n.gate.Shutdown(); e != nil {
-		n.log.Warn("gate", "err", e)
+		n.log.Warn("packet gate error", "err", e)
 	}
 	if errors.Is(err, context.Canceled) {
 		err = nil

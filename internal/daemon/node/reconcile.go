@@ -131,7 +131,7 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	}
 	defer func() {
 		if _, err := n.gate.ForgetStrangers(); err != nil { // addresses of an earlier run that are in no spec any more
-			n.log.Warn("gate", "err", err)
+			n.log.Warn("packet gate error", "err", err)
 		}
 	}()
 	n.conns.Forget(func(no cluster.ServiceNo) bool {
@@ -276,7 +276,7 @@ func (n *Node) stopService(ctx context.Context, s *hosted) {
 	n.clear(alarm.Processes, s.Name)
 	n.guardRemove(s)
 	if err := n.gate.SetVIPs(s.No, nil); err != nil {
-		n.log.Warn("gate", "service", s.Name, "err", err)
+		n.log.Warn("packet gate error", "service", s.Name, "err", err)
 	}
 	if err := s.Group.Remove(); err != nil {
 		n.log.Debug("cgroup", "service", s.Name, "err", err)

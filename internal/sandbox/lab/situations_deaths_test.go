@@ -70,10 +70,10 @@ func (p *play) goesOn(how func()) {
 	before := len(p.said(p.active))
 	at := probe.Now()
 	how()
-	p.until(p.active+" has shut its service", 30*time.Second, func() bool { return strings.Contains(p.said(p.active)[before:], "msg=shut ") })
+	p.until(p.active+" has shut its service", 30*time.Second, func() bool { return strings.Contains(p.said(p.active)[before:], "msg=fenced ") })
 	p.wait(time.Second)
 	text := p.said(p.active)[before:]
-	shut, opened := strings.Index(text, "msg=shut "), strings.Index(text, "msg=active ")
+	shut, opened := strings.Index(text, "msg=fenced "), strings.Index(text, "msg=active ")
 	p.check(opened < 0 || shut < opened, "%s opened before it shut:\n%s", p.active, text)
 	for _, c := range []string{client, clientOfA, clientOfB} {
 		p.check(p.answers(c, p.active, at) == 0, "%s answered %s after it had gone on", p.active, c)
