@@ -69,7 +69,7 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 	res.Unit, res.Warnings = unit, warnings
 	if len(res.Next) == 0 {
 		res.Next = append(next, "hanode node add b --ssh root@ADDRESS", "hanode node add w --ssh root@ADDRESS --witness",
-			"hanode token create     without SSH: use the token with hanode join on the new node")
+			"hanode token create     # without SSH: pass the token to hanode join on the new node")
 	}
 	return e.Print(res, func(w io.Writer) {
 		fmt.Fprintf(w, "created cluster %s (%s); this machine is node %s\n", res.Cluster, res.ClusterID, res.Name)

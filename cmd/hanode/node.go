@@ -25,7 +25,7 @@ import (
 )
 
 func nodeCmd(e *env) *cobra.Command {
-	return cli.Group("node", "Add, check, drain and remove nodes", nodeAddCmd(e), nodeCheckCmd(e))
+	return cli.Group("node", "Add and check nodes; also accepts the member commands", nodeAddCmd(e), nodeCheckCmd(e))
 }
 
 type nodeAddOptions struct {

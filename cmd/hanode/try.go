@@ -13,7 +13,7 @@ import (
 func tryCmd(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "try FILE",
-		Short: "Test the failover of a spec in a sandbox on this machine",
+		Short: "Run a spec in a local sandbox and test failover",
 		Long: `Builds the nodes of a spec, a witness and a client in network namespaces on this machine. The
 command starts the services, kills a node, switches each service over and reports the downtime.
 

@@ -282,7 +282,7 @@ func (k *keeper) round(ctx context.Context) {
 		}
 	}
 	if err := k.stopIfUnwanted(ctx, s); err != nil && ctx.Err() == nil {
-		k.log.Warn("killed a unit that must not run on this node and failed to stop", "error", err)
+		k.log.Warn("a unit that must not run on this node did not stop, so it was killed", "error", err)
 	}
 	if k.isOutside(s) {
 		defer func() { // after the repair, so that nothing can start it there again

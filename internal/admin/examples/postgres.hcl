@@ -20,7 +20,7 @@ service "db" {
     mode = "sync-on-fsync"
   }
 
-  # After a failover, postmaster.pid holds a PID of the other node. Remove it, unless that process runs in this directory.
+  # After a failover, postmaster.pid contains a PID from the other node. Remove the file unless a local process with that PID uses this directory.
   hook "stale-pid" {
     at   = "before-start"
     exec = ["/bin/sh", "-c", "[ \"/proc/$(head -n 1 \"$0/postmaster.pid\")/cwd\" -ef \"$0\" ] || rm -f \"$0/postmaster.pid\"", "/var/lib/postgresql/15/main"]

@@ -152,7 +152,7 @@ func systemdOf(version int, err error) api.Feature {
 	case err != nil:
 		return unknown(Systemd, err)
 	case version == 0:
-		return unknown(Systemd, errors.New("its version is not a number"))
+		return unknown(Systemd, errors.New("cannot parse the systemd version"))
 	case version < unit.Oldest:
 		return api.Feature{Name: Systemd, State: api.FeatureMissing, Found: fmt.Sprintf("with systemd %d, hanode cannot prevent a unit from starting on a standby", version),
 			Effect: noUnits, Do: fmt.Sprintf("use systemd %d or later", unit.Oldest)}

@@ -43,7 +43,7 @@ printf '[Service]\nExecStart=/usr/sbin/nginx -g "daemon on;"\n' > /usr/lib/syste
 }
 
 // recipes have each program installed as its page says, make a service of it and move it.
-var recipes = []playedPage{{"With data", postgresRecipe}, {"From an example", exampleRecipe}}
+var recipes = []playedPage{{"Replicating data", postgresRecipe}, {"From an example", exampleRecipe}}
 
 // brings lets machines install a package, and says whether it is the real program that they get.
 func (o *office) brings(name string, hosts ...string) (real bool) {
