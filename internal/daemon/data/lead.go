@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -28,14 +29,15 @@ func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
 		step(state.StepOther, "incomplete resync rolled back to the last consistent state", "")
 	}
 	if volumes {
-		step(state.StepData, fmt.Sprintf("volumes writable (%d pending journal operations applied)", led.Applied), fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
+		step(state.StepData, "volumes writable ("+api.Counted(int64(led.Applied), "operation")+" replayed)", fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
 	}
 	for _, r := range led.Regions {
 		if r.Number == 0 {
 			step(state.StepData, "region "+r.Name+" is empty", "it was never checkpointed, or its images were lost when the hosts restarted")
 			continue
 		}
-		step(state.StepData, fmt.Sprintf("region %s restored from its last checkpoint, taken %s ago", r.Name, ago(r.AgeMs)), fmt.Sprintf("image %d, %d KiB, followed by %d log records", r.Number, r.Size>>10, r.Records))
+		step(state.StepData, "region "+r.Name+" restored",
+			fmt.Sprintf("checkpoint %d (%d KiB), taken %s ago, and %s", r.Number, r.Size>>10, ago(r.AgeMs), api.Counted(int64(r.Records), "log record")))
 	}
 	for _, l := range led.Left {
 		step(state.StepOther, l, "")

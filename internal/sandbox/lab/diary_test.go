@@ -319,5 +319,5 @@ func (d *diaries) tells(node, words string) {
 	d.must(err)
 	out, err := d.command(d.ctx, node, "explain", st.service(diaryName).LastMove.Decision)
 	d.must(err)
-	d.check(strings.Contains(string(out), words), "hanode explain does not say %q:\n%s", words, out)
+	d.check(strings.Contains(strings.Join(strings.Fields(string(out)), " "), words), "hanode explain does not say %q:\n%s", words, out)
 }
