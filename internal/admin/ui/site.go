@@ -91,7 +91,7 @@ func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
 	cols := []column{{"SITE", 12}, {"NODE", 8}, {"LINK", 9}, {"LAST SEEN", 0}}
 	var rows [][]cell
 	for _, l := range s.Links {
-		state := cell{clean(l.State), green}
+		state := cell{clean(MemberState(l.State)), green}
 		if l.State != "connected" {
 			state.style = amber
 		}

@@ -123,7 +123,7 @@ func (x *rebuild) refuse(out *api.VolumeAnswer, why, do string) error {
 		return desk.Refused(x.what+" refused", why, do)
 	}
 	if len(out.Discard) == 0 {
-		out.Discard, out.Warnings = []string{x.r.Service}, []string{"this command will be refused, because " + why + ": " + do}
+		out.Discard, out.Warnings = []string{x.r.Service}, []string{"this command will be refused: " + why + "; " + do}
 	}
 	return nil
 }
