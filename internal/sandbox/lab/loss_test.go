@@ -161,7 +161,7 @@ func TestAReplacedSecondSiteTakesOver(t *testing.T) {
 	o.cutsLine(true)
 	o.sees(lyon, "hanode site remove paris --guest a --plan", "a is unreachable and may have writes of db", siteWait)
 	o.risks(lyon, "hanode site remove paris", api.RiskUnknown, "may have writes of db")
-	o.sees(lyon, "hanode site remove paris --gone-for-good --yes", "hanode site failover db", siteWait)
+	o.sees(lyon, "hanode site remove paris --gone-for-good --yes 2>&1 | tr -s '[:space:]' ' '", "hanode site failover db", siteWait)
 	o.switchesOff(lyon)
 	o.cutsLine(false)
 
