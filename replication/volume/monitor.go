@@ -14,7 +14,7 @@ const (
 
 // calmMonitor lets the runtime's monitor thread sleep for half a millisecond at a time. It would look around every 20 µs as long as goroutines come and go from system
 // calls, which is always here, and find nothing to do, as there are processors enough. Where it has no CPU to itself, each look interrupts a write: see
-// docs/benchmarks.md, "Volumes". It is the first thread that the runtime makes, and the kernel lists threads in the order in which they were made. Where this is
+// docs/internals/replication.md. It is the first thread that the runtime makes, and the kernel lists threads in the order in which they were made. Where this is
 // refused, all is as it would be. With more mounts than busyMounts it has something to do.
 func calmMonitor() {
 	calmed.Lock()
