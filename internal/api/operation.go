@@ -49,9 +49,18 @@ type Operation struct {
 	// Define sets the rest.
 	Request, Response reflect.Type
 	phrases           func(request any) []string
-	handles           func(handler any) bool
-	serve             func(*Server, http.ResponseWriter, *http.Request)
-	call              func(ctx context.Context, b Backend, request any, p Progress) (any, error)
+	typed             typedOperation
+}
+
+// typedOperation is the Op, EventFeed or Download of an entry. Unlike function values, unused methods are dropped by
+// the linker. That keeps the lookup of handlers by reflection out of the witness, where it would add 4 MB.
+type typedOperation interface {
+	handles(handler any) bool
+	serveHTTP(*Server, http.ResponseWriter, *http.Request)
+}
+
+type invoker interface {
+	invoke(ctx context.Context, b Backend, request any, p Progress) (any, error)
 }
 
 // Action is a variant of an operation. Its Confirm and Strict apply in addition to the operation's.
@@ -78,9 +87,7 @@ type Op[R, A any] struct{ *Operation }
 // reach ConfirmTyped passes a function that returns what the user has to type.
 func Define[R, A any](entry Operation, phrases ...func(R) []string) Op[R, A] {
 	o := Op[R, A]{enter[R, A](entry)}
-	o.handles = func(h any) bool { return o.adapt(h) != nil }
-	o.serve = o.serveHTTP
-	o.call = func(ctx context.Context, b Backend, r any, p Progress) (any, error) { return o.Call(ctx, b, r.(R), p) }
+	o.typed = o
 	for _, f := range phrases {
 		o.phrases = func(r any) []string { return f(r.(R)) }
 	}
@@ -117,8 +124,16 @@ func (o Op[R, A]) Get(ctx context.Context, b Backend, r R) (A, error) { return o
 
 // Invoke is Op.Call for callers that find the operation in the table. request has the type o.Request.
 func (o *Operation) Invoke(ctx context.Context, b Backend, request any, p Progress) (any, error) {
-	return o.call(ctx, b, request, p)
+	return o.typed.(invoker).invoke(ctx, b, request, p)
 }
+
+func (o Op[R, A]) invoke(ctx context.Context, b Backend, request any, p Progress) (any, error) {
+	return o.Call(ctx, b, request.(R), p)
+}
+
+func (o Op[R, A]) handles(handler any) bool { return o.adapt(handler) != nil }
+func (EventFeed) handles(handler any) bool  { return is[feedHandler](handler) }
+func (Download) handles(handler any) bool   { return is[downloadHandler](handler) }
 
 func (Op[R, A]) adapt(handler any) func(context.Context, R, Progress) (A, error) {
 	switch h := handler.(type) {
@@ -139,7 +154,7 @@ type feedHandler = func(context.Context, EventQuery, func(Event) error) error
 
 func defineFeed(entry Operation) EventFeed {
 	o := EventFeed{enter[EventQuery, Event](entry)}
-	o.handles, o.serve = is[feedHandler], o.serveHTTP
+	o.typed = o
 	return o
 }
 
@@ -161,7 +176,7 @@ type downloadHandler = func(context.Context, io.Writer) error
 
 func defineDownload(entry Operation) Download {
 	o := Download{enter[None, []byte](entry)}
-	o.handles, o.serve = is[downloadHandler], o.serveHTTP
+	o.typed = o
 	return o
 }
 
@@ -194,7 +209,7 @@ func (o *Operation) Path() string {
 }
 
 // HandledBy reports whether the daemon b has a handler with the right signature.
-func (o *Operation) HandledBy(b Backend) bool { return o.handles(o.handlerOf(b)) }
+func (o *Operation) HandledBy(b Backend) bool { return o.typed.handles(o.handlerOf(b)) }
 
 func (o *Operation) handlerOf(b Backend) any {
 	if m := reflect.ValueOf(b).MethodByName(o.Handler); m.IsValid() {

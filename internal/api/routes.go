@@ -45,7 +45,7 @@ func (s *Server) routes() http.Handler {
 				refuse(w, e)
 				return
 			}
-			op.serve(s, w, r)
+			op.typed.serveHTTP(s, w, r)
 		})
 	}
 	if s.cfg.Metrics != nil {
