@@ -151,17 +151,17 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 		{"first start: the preferred node lacks something", b, func(v *View, s *Service) {
 			*s.Lock = lock.Service{Eligible: cluster.SetOf(a, b)}
 			s.Reports = map[cluster.MemberNo]Report{a: {Unhealthy: true}}
-		}, b, "start", false, 0, "b starts web"},
+		}, b, "start", false, 0, "b started web"},
 		{"deleted on a and made again: a start, after a's lease", w, func(v *View, s *Service) { s.Lock.Holder.Inc = 0 }, a, "start", false, cluster.SetOf(a, b, w), "a started web"},
 		{"deleted on b and made again, with failover = manual", w, func(v *View, s *Service) {
 			s.Lock.Holder, s.Spec.Failover = lock.Holder{Node: b}, "manual"
 		}, a, "start", false, cluster.SetOf(a, b, w), "a started web"},
 		{"switchover: released for a named node", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why = true, b, "switchover", "tom", "trial"
-		}, b, "switchover", false, cluster.SetOf(a, b, w), "b took over from a because tom ordered it"},
+		}, b, "switchover", false, cluster.SetOf(a, b, w), "b took over from a at the request of tom"},
 		{"switchover although automatic actions are paused", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Paused = true, b, "switchover", "tom", true
-		}, b, "switchover", false, cluster.SetOf(a, b, w), "tom ordered it"},
+		}, b, "switchover", false, cluster.SetOf(a, b, w), "at the request of tom"},
 		{"paused", w, func(v *View, s *Service) { v.silent(a); s.Paused = true }, 0, "", false, 0, "automatic failover is paused"},
 		{"manual", w, func(v *View, s *Service) { v.silent(a); s.Spec.Failover = "manual" }, 0, "", false, 0, "failover = manual"},
 		{"manual, and the active comes back", w, func(v *View, s *Service) {
@@ -274,9 +274,9 @@ func TestASwitchoverIsRefusedWithAWayOn(t *testing.T) {
 	}{
 		{"to the standby", func(*View, *Service) {}, "b", "b", ""},
 		{"to the best node", func(*View, *Service) {}, "", "b", ""},
-		{"to itself", func(*View, *Service) {}, "a", "", "a is the active already"},
-		{"to nobody known", func(*View, *Service) {}, "c", "", "there is no node c"},
-		{"to a silent node", func(v *View, s *Service) { v.silent(b) }, "b", "", "b is not heard"},
+		{"to itself", func(*View, *Service) {}, "a", "", "a is already the active node"},
+		{"to nobody known", func(*View, *Service) {}, "c", "", "there is no node named c"},
+		{"to a silent node", func(v *View, s *Service) { v.silent(b) }, "b", "", "b is unreachable"},
 		{"to the best node when there is none", func(v *View, s *Service) { v.silent(b) }, "", "", "no other node can take over now"},
 		{"to a node that is behind", func(v *View, s *Service) { s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a) }, "b", "", "not in sync"},
 		{"to a node where it has failed", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, "b", "", "b is not ready, because"},
@@ -318,7 +318,7 @@ func TestTheOutlookSaysWhatHappensIfTheActiveDies(t *testing.T) {
 		{"the next failover would hold it", func(v *View, s *Service) { s.Moves = 3 }, false, "held: 3 recent failovers", "held"},
 		{"and the standby is silent", func(v *View, s *Service) { s.Moves = 3; v.silent(b) }, false, "DOWN until a returns", "no-standby"},
 		{"and a person is asked anyway", func(v *View, s *Service) { s.Moves, s.Spec.Failover = 3, "manual" }, false, "manual failover to b", "approval-needed"},
-		{"held", func(v *View, s *Service) { s.Lock.Held, s.HeldWhy = true, "maintenance" }, false, "held: maintenance. To reset the limit, run hanode service clear web", "held"},
+		{"held", func(v *View, s *Service) { s.Lock.Held, s.HeldWhy = true, "maintenance" }, false, "held: failover limit reached", "held"},
 		{"a single node", func(v *View, s *Service) { s.Spec.Nodes = []string{"a"} }, false, "DOWN until a returns", "no-standby"},
 		{"the standby lacks something", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, false, "DOWN until a returns", "no-standby"},
 		{"the standby has said nothing of the service", func(v *View, s *Service) { delete(s.Reports, b) }, false, "DOWN until a returns", "no-standby"},

@@ -41,7 +41,7 @@ func TestAServiceRunsOnlyWhereTheOthersLetIt(t *testing.T) {
 		{"the other one says that they are to be apart", func(_ *View, _ *Service, _, db *Neighbour) {
 			db.Spec.Apart = []string{"web"}
 			db.Active, db.Coming = 0, b
-		}, 0, "must be apart"},
+		}, 0, "must not share a node with web"},
 		{"it is worth more than what it must be apart from", func(_ *View, s *Service, _, db *Neighbour) {
 			s.Spec.Apart, s.Spec.Priority = []string{"db"}, 200
 			db.Active = b
@@ -94,11 +94,11 @@ func TestAnActiveGivesWay(t *testing.T) {
 		{"one that is worth more came, and they are to be apart", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Apart = []string{"db"}; s.Spec.Priority = 50 }, b,
 			"db is active on a and must not share a node with web"},
 		{"one that is worth less came", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Apart = []string{"db"}; s.Spec.Priority = 200 }, 0, ""},
-		{"there is no room for it any more, and room elsewhere", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Load, s.Spec.Priority, db.Spec.Load = 60, 50, 50 }, b, "a is full"},
+		{"there is no room for it any more, and room elsewhere", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Load, s.Spec.Priority, db.Spec.Load = 60, 50, 50 }, b, "a has no spare capacity"},
 		{"there is no room for it anywhere", func(v *View, s *Service, _, db *Neighbour) {
 			s.Spec.Load, s.Spec.Priority, db.Spec.Load = 60, 50, 50
 			v.Capacity = map[cluster.MemberNo]int{b: 10}
-		}, 0, "a is full"},
+		}, 0, "a has no spare capacity"},
 		{"the same worth: who is there stays", func(_ *View, s *Service, _, db *Neighbour) { s.Spec.Load, s.Spec.Priority, db.Spec.Load = 60, 100, 50 }, 0, ""},
 		{"paused", func(_ *View, s *Service, _, db *Neighbour) {
 			s.Spec.Requires = []string{"db"}
