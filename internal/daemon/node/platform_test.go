@@ -1,18 +1,15 @@
 package node
 
 import (
-	"os"
-	"runtime"
 	"strings"
 	"testing"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 func hostedWith(t *testing.T, sv cluster.ServiceSpec) *hosted {
@@ -42,22 +39,9 @@ func TestAnIncompleteGateIsADoubtForServicesWithAddresses(t *testing.T) {
 }
 
 func TestAStandbyWithoutFUSEIsNotReadyForAVolume(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: hides /dev/fuse in a mount namespace")
-	}
 	n, s := &Node{dir: &member.Dir{}}, hostedWith(t, cluster.ServiceSpec{Name: "db", Volumes: []cluster.VolumeSpec{{Name: "data"}}})
-	runtime.LockOSThread() // never unlocked, so the thread ends with the test
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		t.Skip(err)
-	}
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Mount("hanode-test", "/dev", "tmpfs", 0, ""); err != nil {
-		t.Fatal(err)
-	}
-	defer unix.Unmount("/dev", unix.MNT_DETACH)
-	if n.lookAt(s); !strings.Contains(s.Needs.ForTakeover(rt.Now()), `volume "data": open /dev/fuse`) {
+	nstest.HideDevices(t)
+	if n.lookAt(s); !strings.Contains(s.Needs.ForTakeover(rt.Now()), `volume "data": cannot open /dev/fuse`) {
 		t.Errorf("unready because %q", s.Needs.ForTakeover(rt.Now()))
 	}
 }

@@ -1,31 +1,15 @@
 package specs
 
 import (
-	"os"
-	"runtime"
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 func TestApplyRefusesANewVolumeOnANodeWithoutFUSE(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: hides /dev/fuse in a mount namespace")
-	}
-	runtime.LockOSThread() // never unlocked, so the thread ends with the test
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		t.Skip(err)
-	}
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Mount("hanode-test", "/dev", "tmpfs", 0, ""); err != nil {
-		t.Fatal(err)
-	}
-	defer unix.Unmount("/dev", unix.MNT_DETACH)
+	nstest.HideDevices(t)
 	on := func(nodes ...string) *cluster.Spec {
 		return &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db", Nodes: nodes, Volumes: []cluster.VolumeSpec{{Name: "data"}}}}}
 	}
