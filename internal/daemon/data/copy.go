@@ -164,7 +164,7 @@ func (v *Copy) Run(ctx context.Context) {
 	defer beside.Wait()
 	defer func() {
 		if err := v.unmount(context.Background()); err != nil {
-			v.Log.Warn("cannot prepare the volumes", "service", v.Service, "err", err)
+			v.Log.Warn("cannot unmount the volumes", "service", v.Service, "err", err)
 		}
 	}()
 	for wait := time.Duration(0); ctx.Err() == nil; {

@@ -106,7 +106,7 @@ func (v *Copy) scrubOne(ctx context.Context, volume string, every time.Duration,
 		}
 		k.Scrubbed[volume] = now // a new copy was compared when it was made
 	}); err != nil {
-		v.Log.Warn("scrub failed", "service", v.Service, "err", err)
+		v.Log.Warn("cannot record the time of the scrub", "service", v.Service, "err", err)
 	}
 }
 

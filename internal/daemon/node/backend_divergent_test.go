@@ -37,7 +37,7 @@ func TestOrdersOnVolumesAreInTheLog(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"this was not done", done.Decision + " info " + dir + " on a becomes the volume shop/data, ordered by alice: it is to survive"} {
+	for _, want := range []string{"the operation failed", done.Decision + " info " + dir + " on a becomes the volume shop/data, requested by alice: it is to survive"} {
 		if done.Decision == "" || !strings.Contains(said, want) {
 			t.Errorf("%s is not in the log: %s", want, said)
 		}

@@ -75,7 +75,7 @@ func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T)
 	}
 	wantRefusal(t, apply(strings.Replace(hot, "  process", "  vip \"10.9.8.7/24\" {\n    interface = \"eth77\"\n  }\n\n  process", 1)), api.CodeInvalid, "eth77")
 	file := filepath.Join(tr.dir, "absent")
-	wantRefusal(t, apply(strings.Replace(hot, "  process", "  same_files = [\""+file+"\"]\n\n  process", 1)), api.CodeInvalid, "not the same on all nodes")
+	wantRefusal(t, apply(strings.Replace(hot, "  process", "  same_files = [\""+file+"\"]\n\n  process", 1)), api.CodeInvalid, "differs between nodes")
 	if st, err := b.Status(ctx, api.StatusQuery{}); err != nil || st.Cluster.SpecVersion != 0 {
 		t.Fatalf("a refused spec is in force: version %d, %v", st.Cluster.SpecVersion, err)
 	}

@@ -52,9 +52,9 @@ func TestWhatIsTypedWrongIsNotRefusedForSafety(t *testing.T) {
 	needNamespace(t)
 	dir := filepath.Join(t.TempDir(), "x")
 	_, err := Init(t.Context(), api.InitOptions{DataDir: dir, Name: "-x", Advertise: "127.0.9.1"}, nil)
-	wantRefusal(t, err, api.CodeUsage, "want 1 to 63 letters")
+	wantRefusal(t, err, api.CodeUsage, "expected 1 to 63 letters")
 	_, err = Init(t.Context(), api.InitOptions{DataDir: dir, Name: "x", Advertise: "192.0.2.77"}, nil)
-	wantRefusal(t, err, api.CodeUsage, "192.0.2.77 is no address of this machine")
+	wantRefusal(t, err, api.CodeUsage, "192.0.2.77 is not an address of this machine")
 	_, err = Join(t.Context(), api.JoinOptions{DataDir: dir, Name: "x", Advertise: "127.0.9.1", Token: "hn1-damaged"}, nil)
 	wantRefusal(t, err, api.CodeUsage, "token is damaged")
 }
@@ -124,7 +124,7 @@ func TestOfAServiceThatDoesNotGetReadyStatusDoesNotSayTwoThings(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := st.Service("db")
-		byItself := strings.HasSuffix(s.IfActiveFails, "by itself")
+		byItself := s.Outlook == api.OutlookFailover
 		if byItself && slices.Contains(s.ProtectionReasons, api.ReasonNoStandby) {
 			t.Fatalf("%q, and %q", s.IfActiveFails, s.ProtectionReasons)
 		}

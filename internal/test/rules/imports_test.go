@@ -73,7 +73,7 @@ var mayImport = map[string][]string{
 	"failover/supervise": {"cluster", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},
 	"failover/agent":     {"cluster", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
 	"failover/notify":    {"cluster", "failover/alarm"},
-	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/plan", "failover/supervise", "internal/base/cgroup",
+	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/supervise", "internal/base/cgroup",
 		"internal/base/page", "internal/base/rt"},
 
 	"netid":              {"cluster", "internal/base/boottime", "internal/base/smallfile"},
@@ -110,7 +110,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/specs": {"cluster", "failover", "netid", "replication/loss", "internal/api", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/platform", "internal/daemon/site",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services", "internal/daemon/operate/volumes"},
-	"internal/daemon/operate/sites": {"cluster", "failover/decide", "replication/loss", "replication/server", "internal/api", "internal/daemon/arbiter", "internal/daemon/member", "internal/base/pki", "internal/daemon/site", "internal/daemon/tickets",
+	"internal/daemon/operate/sites": {"cluster", "failover/decide", "failover/forecast", "replication/loss", "replication/server", "internal/api", "internal/daemon/arbiter", "internal/daemon/member", "internal/base/pki", "internal/daemon/site", "internal/daemon/tickets",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services", "internal/daemon/operate/specs"},
 
 	"internal/daemon/site":     {"cluster", "failover/decide", "internal/daemon/member", "internal/base/pki", "internal/base/smallfile"},
@@ -246,7 +246,7 @@ func TestInternalFoldersAreLayers(t *testing.T) {
 
 // The deciding cores import nothing by which they could act or tell the time.
 func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
-	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
+	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strconv", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
 		case "cluster", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/insync", "replication/loss", "replication/memory/image":
