@@ -119,10 +119,18 @@ func (s *State) moved(v *Service, before lock.Holder, index uint64, c *Command) 
 		}
 	}
 	text := fmt.Sprintf("%s is active on %s, epoch %d", v.Name, s.MemberName(v.Lock.Holder.Node), v.Lock.Epoch)
+	severity := "info"
 	if before.Node != 0 && before.Node != v.Lock.Holder.Node {
-		text = fmt.Sprintf("%s moved from %s to %s, epoch %d", v.Name, s.MemberName(before.Node), s.MemberName(v.Lock.Holder.Node), v.Lock.Epoch)
+		verb, cause := "moved", ""
+		if d := c.Decision; d != nil && d.Sentence != "" {
+			cause = ": " + d.Sentence
+			if d.Kind == "failover" {
+				verb, severity = "failed over", "warn"
+			}
+		}
+		text = fmt.Sprintf("%s %s from %s to %s, epoch %d%s", v.Name, verb, s.MemberName(before.Node), s.MemberName(v.Lock.Holder.Node), v.Lock.Epoch, cause)
 	}
-	s.event(index, c, "granted", v.Name, "info", text)
+	s.event(index, c, "granted", v.Name, severity, text)
 }
 
 func (s *State) init(c *Init) Outcome {

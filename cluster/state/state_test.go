@@ -282,3 +282,15 @@ func TestTheFirstVolumesOfAServiceBeginWhereItRuns(t *testing.T) {
 		t.Errorf("in sync with files that only the active has: %v", in)
 	}
 }
+
+func TestTheEventOfAMoveTellsAFailoverFromASwitchover(t *testing.T) {
+	for kind, want := range map[string][2]string{"failover": {"warn", "web failed over from a to b, epoch 2: the cause"}, "switchover": {"info", "web moved from a to b, epoch 2: the cause"}} {
+		s := group(t)
+		v := s.Service(1)
+		v.Lock.Holder, v.Lock.Epoch = lock.Holder{Node: 2, Inc: 1}, 2
+		s.moved(v, lock.Holder{Node: 1, Inc: 1}, 9, &Command{Decision: &Decision{Kind: kind, Sentence: "the cause"}})
+		if e := s.Events[len(s.Events)-1]; e.Kind != "granted" || e.Severity != want[0] || e.Text != want[1] {
+			t.Errorf("%s: %+v", kind, e)
+		}
+	}
+}

@@ -72,7 +72,7 @@ func Reference() []Section {
 			{NotReady, "A node would be unable to take over the service. A program, user, directory, kernel setting or the network of a virtual IP is missing, another program uses its port, " +
 				"or the disk of a volume is full, read-only or not mounted.", "Fix the cause on that node. hanode checks again automatically.", ""},
 			{Held, "The service has reached its failover limit.", "See [Failover limit reached](" + services + "failover-limit-reached).", "After `hanode service clear`"},
-			{FailedOver, "The service was moved to another node automatically.", "Review `hanode explain`, then run `hanode alarm ack failed-over`.", "When it is acknowledged"},
+			{FailedOver, "The service was moved to another node because of a fault. A drain, a failback or a graceful stop of the daemon does not raise this alarm.", "Review `hanode explain`, then run `hanode alarm ack failed-over`.", "When it is acknowledged"},
 			{SwitchoverMissed, "A [scheduled switchover](../guides/maintenance.md#scheduling-a-switchover) did not take place.", "Run the switchover now, or reschedule it.", "After `hanode switchover SERVICE --cancel`, or when it is rescheduled"},
 			{HookFailed, "A hook failed or timed out.", "See [Hooks](../guides/hooks.md#timeouts-and-failures).", ""},
 			{DNSLate, "hanode cannot confirm that a name server returns the addresses of the site that runs the service.", "See [A DNS name](../guides/dns-and-routing.md#a-dns-name).", ""},

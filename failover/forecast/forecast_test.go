@@ -70,6 +70,8 @@ func TestAForecastIsAValidMeasurementOrUnknown(t *testing.T) {
 		{name: "no check", specs: first(noChecks), moves: []Move{switched}, basis: Partial, outage: 4600 * ms, text: "until the processes were started. No check"},
 		{name: "only a ping", specs: first(func(s *cluster.ServiceSpec) { s.Checks[0].Kind = "ping" }), moves: []Move{switched}, basis: Partial, outage: 4600 * ms},
 		{name: "sd_notify", specs: first(noChecks, func(s *cluster.ServiceSpec) { s.Processes[0].Ready = "notify" }), moves: []Move{switched}, basis: Measured, outage: 4600 * ms},
+		{name: "the virtual IP comes last", specs: first(), moves: []Move{{ID: 5, At: 60_000, Kind: "switchover", Stopped: 10 * ms, Granted: 20 * ms, Announced: 330 * ms, Ready: 299 * ms}},
+			basis: Measured, outage: 330 * ms},
 		{name: "a hot standby that is promoted", specs: first(hot), moves: []Move{switched}, basis: Measured, outage: 4600 * ms},
 		{name: "a hot standby that already answers", specs: first(hot, func(s *cluster.ServiceSpec) { s.Checks[0].From = []string{"active", "standby"} }),
 			moves: []Move{switched}, basis: Measured, outage: 1530 * ms},

@@ -291,14 +291,25 @@ func (v *View) choose(s *Service) (*Member, []string) {
 		}
 		if rank > bestRank {
 			if best != nil {
-				whyNot = append(whyNot, best.Name+" could take over, but "+name+" is the better candidate")
+				whyNot = append(whyNot, s.passedOver(best, m))
 			}
 			best, bestRank = m, rank
 		} else {
-			whyNot = append(whyNot, name+" could take over, but "+best.Name+" is the better candidate")
+			whyNot = append(whyNot, s.passedOver(m, best))
 		}
 	}
 	return best, whyNot
+}
+
+// passedOver says why a node that could take the service was not chosen.
+func (s *Service) passedOver(m, chosen *Member) string {
+	if s.Released && s.Kind != "stop" && m.No == s.Lock.Holder.Node {
+		return m.Name + " is the node that the service was leaving"
+	}
+	if s.Released && chosen.No == s.Target {
+		return m.Name + " could take over, but " + chosen.Name + " was the target of the move"
+	}
+	return m.Name + " could take over, but " + chosen.Name + " is the better candidate"
 }
 
 func (v *View) byName(name string) *Member {

@@ -334,3 +334,14 @@ func TestTheOutlookSaysWhatHappensIfTheActiveDies(t *testing.T) {
 		})
 	}
 }
+
+func TestTheNodeThatAServiceLeavesIsNotCalledACandidate(t *testing.T) {
+	for _, nodes := range [][]string{{"a", "b"}, {"b", "a"}} {
+		v, s := scene(w)
+		s.Spec.Nodes = nodes
+		s.Released, s.Target, s.Kind, s.By = true, b, "switchover", "root"
+		if d := v.Decide(s); d.To.Node != b || len(d.WhyNot) != 1 || d.WhyNot[0] != "a is the node that the service was leaving" {
+			t.Errorf("nodes %v: %+v", nodes, d)
+		}
+	}
+}

@@ -14,6 +14,8 @@ type EventLines struct {
 	w   io.Writer
 	o   Options
 	day string
+
+	object int // width of that column: it only grows, because events are written as they arrive
 }
 
 // NewEventLines draws on w.
@@ -29,7 +31,8 @@ func (l *EventLines) Write(e api.Event) {
 	var b strings.Builder
 	o := l.o
 	o.Colour = false
-	wrap(&b, o, fmt.Sprintf("%s  %-4s  %-8s  ", at.Format(toMilli), clean(e.Severity), eventObject(&e)), eventText(&e))
+	l.object = max(l.object, 8, min(runes(eventObject(&e)), 20))
+	wrap(&b, o, fmt.Sprintf("%s  %-4s  %-*s  ", at.Format(toMilli), clean(e.Severity), l.object, eventObject(&e)), eventText(&e))
 	line := b.String()
 	if st := severityStyle(e.Severity); l.o.Colour && st != plain {
 		line = line[:14] + l.o.paint(st, line[14:18]) + line[18:]

@@ -103,10 +103,10 @@ func decisionTitle(d *api.Decision) string {
 	if d.EpochTo > d.EpochFrom {
 		t += fmt.Sprintf(", epoch %d to %d", d.EpochFrom, d.EpochTo)
 	}
-	switch d.OrderedBy {
-	case "":
+	switch {
+	case d.OrderedBy == "", d.OrderedBy == "policy" && d.Kind == "drain": // an operator drained the node in an earlier decision
 		return t
-	case "policy":
+	case d.OrderedBy == "policy":
 		return t + ", automatic"
 	}
 	return t + ", requested by " + clean(d.OrderedBy)

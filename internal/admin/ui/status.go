@@ -162,8 +162,10 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 	if v.Run == "everywhere" {
 		active, standby = strings.Join(v.Nodes, ", "), "-"
 	}
-	if v.Standby != "" && v.StandbyState != "" && v.StandbyState != "in-sync" {
-		standby += " " + v.StandbyState
+	if state := StandbyState(s, v); v.State == api.StateStopped {
+		standby = "-"
+	} else if v.Standby != "" && state != "" {
+		standby += " " + state
 	}
 	epoch, since := "-", "-"
 	if v.Epoch > 0 {
@@ -187,6 +189,22 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 		state, fate = c("was "+v.State), c("unknown")
 	}
 	return []cell{c(clean(v.Name)), state, c(active), c(standby), c(epoch), c(since), fate}
+}
+
+// StandbyState is the state of a service's standby as screens show it. It is empty if there is nothing to add to the
+// standby's name. JSON keeps the released values.
+func StandbyState(s *api.Status, v *api.Service) string {
+	switch m := s.Member(v.Standby); {
+	case v.StandbyState == "in-sync" || v.State == api.StateStopped:
+		return ""
+	case m != nil && (m.State == api.MemberDrained || m.State == api.MemberDraining):
+		return api.MemberDrained
+	case v.StandbyState != "all":
+		return v.StandbyState
+	case m != nil && m.State == api.MemberSilent:
+		return MemberState(m.State)
+	}
+	return "not ready" // its replica is in sync, but the node cannot take over
 }
 
 func stateStyle(state string) style {
@@ -400,6 +418,7 @@ func why(w io.Writer, v *api.Service, o Options) {
 		switch {
 		case v.Remote != nil && r == v.Remote.State:
 			told = append(told, r+": "+strings.TrimSuffix(clean(v.Remote.Text), "."))
+		case r == api.ReasonWitnessLost && v.State != api.StateActive: // the note says why it is not running
 		case r == api.ReasonStandbyBehind && len(v.Volumes) > 0:
 		case r == api.ReasonPaused && (v.Operator != nil || !v.PausedUntil.IsZero()):
 		default:

@@ -34,7 +34,11 @@ func Checks(w io.Writer, l []api.CheckLine, o Options) {
 		if bad == "" && (k.State == "failing" || k.State == "failed") {
 			bad = name
 		}
-		rows = append(rows, []cell{c(name), c(clean(k.Kind)), c(span(k.EveryMs.D())), c(orDash(k.Node)), {k.State, st}, c(span(k.TookMs.D())), c(short(out, 120))})
+		took := span(k.TookMs.D())
+		if k.TookMs <= 0 && k.State != "ok" && k.State != "failing" && k.State != "failed" { // it has not run
+			took = "-"
+		}
+		rows = append(rows, []cell{c(name), c(clean(k.Kind)), c(span(k.EveryMs.D())), c(orDash(k.Node)), {k.State, st}, c(took), c(short(out, 120))})
 	}
 	table(w, o, cols, rows)
 	cmd := "hanode check run " + clean(l[0].Service) + "/" + clean(l[0].Name)

@@ -63,7 +63,10 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 				fmt.Fprintf(w, ", and %s", count(*v.FreeInodes, "inode"))
 			}
 			if n.Role != "standby" {
-				fmt.Fprintf(w, "  %s/s in %s/s  acknowledged in %.0f us (p99 %.0f us)", size(v.RateBytes), count(v.RateOperations, "operation"), v.AckP50Us, v.AckP99Us)
+				fmt.Fprintf(w, "  %s/s in %s/s", size(v.RateBytes), count(v.RateOperations, "operation"))
+				if v.AckP99Us > 0 { // 0: no write has been measured
+					fmt.Fprintf(w, "  acknowledged in %.0f us (p99 %.0f us)", v.AckP50Us, v.AckP99Us)
+				}
 			}
 			fmt.Fprintln(w)
 			if v.NoSyncfs != "" {

@@ -60,7 +60,7 @@ func places(st *api.Status, sv *api.Service) (out []place) {
 			out = append([]place{{n, "active", "good"}}, out...)
 		case n == sv.Standby:
 			p := place{n, "standby", "good"}
-			if s := sv.StandbyState; s != "" && s != "ready" && s != "in-sync" {
+			if s := ui.StandbyState(st, sv); s != "" && s != "ready" {
 				p.What, p.Tone = "standby "+s, "warn"
 			}
 			out = append(out, p)

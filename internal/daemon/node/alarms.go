@@ -118,7 +118,7 @@ func (n *Node) onRaftAlarm(a raft.Alarm) {
 	}
 }
 
-// noteMove raises an alarm for each move that nobody ordered, until somebody acknowledges it. It runs on the loop.
+// noteMove raises an alarm for each unplanned move, until somebody acknowledges it. It runs on the loop.
 func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 	if o.Err() != nil {
 		return
@@ -132,9 +132,21 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 		}
 	}
 	d := cmd.Decision
-	if cmd.Grant != nil && d != nil && d.OrderedBy == "policy" && d.From != api.NoMember && d.From != d.To && n.m.Now().Sub(n.begun) > settleTime {
+	if cmd.Grant != nil && d != nil && unplanned(d) && n.m.Now().Sub(n.begun) > settleTime {
 		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, desk.DecisionID(o.Decision))
 	}
+}
+
+// unplanned reports whether a grant moved a service because of a fault. A drain, a failback and the shutdown of a daemon
+// are carried out by the cluster too, but an operator has requested or configured them.
+func unplanned(d *state.Decision) bool {
+	switch {
+	case d.OrderedBy != "policy" || d.From == api.NoMember || d.From == d.To:
+		return false
+	case d.Kind == "switchover": // a node that is overloaded also switches over, and that is a fault
+		return d.Reason != shutdownReason(d.From)
+	}
+	return d.Kind != "drain" && d.Kind != "failback"
 }
 
 // settleTime is for how long moves are no news after a start: the log replays them.

@@ -103,7 +103,7 @@ func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
 		return
 	}
 	d := &state.Decision{Kind: "down", Service: sv.Name, From: sv.Active, To: sv.Active, EpochFrom: cluster.Epoch(sv.Epoch), EpochTo: cluster.Epoch(sv.Epoch), OrderedBy: "policy",
-		Outcome: "failed", Sentence: fmt.Sprintf("%s is not running on %s, and no other node can take over: %s", sv.Name, sv.Active, sv.Note)}
+		Outcome: "failed", Sentence: notRunning(sv)}
 	n.run.Go(func() error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
@@ -112,6 +112,15 @@ func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
 		}
 		return nil
 	})
+}
+
+// notRunning is the event for a service that is down on its active node. With a standby, a failover may still follow.
+func notRunning(sv *api.Service) string {
+	text := sv.Name + " is not running on " + sv.Active
+	if sv.Standby == "" {
+		text += ", and no other node can take over"
+	}
+	return text + ": " + cmp.Or(sv.Note, "the cause is unknown")
 }
 
 // unmadeWhy is why a service that this node holds could not be made here.
@@ -174,7 +183,7 @@ func downText(sv *api.Service, awaits string) (text, remedy string) {
 		return fmt.Sprintf("%s is down: %s", sv.Name, why), sv.Remedy.Sentence()
 	}
 	if sv.Active == "" {
-		return fmt.Sprintf("%s is down%s. No node is serving it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
+		return fmt.Sprintf("%s is down%s. No reachable node is serving it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
 	mend := fmt.Sprintf("check the log on %s with %s; after fixing the cause, run hanode service restart %s", sv.Active, moreOf(sv.Name), sv.Name)

@@ -69,6 +69,10 @@ func (d *departure) over(now time.Time, progress, mayRejoin bool) bool {
 	return now.Sub(d.progressAt) > followTime
 }
 
+// shutdownReason is the reason that is recorded for a handover at shutdown. A node whose release words it differently
+// raises the alarm failed-over for that handover (see unplanned).
+func shutdownReason(node string) string { return "the daemon on " + node + " is shutting down" }
+
 // giveAll tries to give away all services that are active here, all at once. It says whether any went, and why the others did not.
 func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) {
 	var wg sync.WaitGroup
@@ -86,7 +90,7 @@ func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) 
 					cancel(fmt.Errorf("no node took over within %s after the service stopped on this node", takenTime))
 				}
 			}()
-			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: "the daemon on " + n.dir.Identity.Name + " is shutting down"})
+			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: shutdownReason(n.dir.Identity.Name)})
 			if cause := context.Cause(ctx); cause != nil && err != nil {
 				err = cause
 			}

@@ -185,6 +185,7 @@ func (p *play) agrees(on string, f Fault, shown string) {
 	var x struct {
 		Decision struct {
 			ID      string `json:"id"`
+			Kind    string `json:"kind"`
 			From    string `json:"from"`
 			To      string `json:"to"`
 			EpochTo uint64 `json:"epoch_to"`
@@ -203,7 +204,11 @@ func (p *play) agrees(on string, f Fault, shown string) {
 	p.check(x.Decision.From == saw.Before && x.Decision.To == saw.After && x.Decision.EpochTo == saw.EpochAfter, "%+v, and clients saw %s, then %s in epoch %d", x.Decision, saw.Before, saw.After, saw.EpochAfter)
 	events, err := p.command(p.ctx, on, "events", "-n", "100")
 	p.must(err)
-	moved := fmt.Sprintf("%s moved from %s to %s, epoch %d", serviceName, saw.Before, saw.After, saw.EpochAfter)
+	verb := "moved"
+	if x.Decision.Kind == "failover" {
+		verb = "failed over"
+	}
+	moved := fmt.Sprintf("%s %s from %s to %s, epoch %d: ", serviceName, verb, saw.Before, saw.After, saw.EpochAfter)
 	p.check(strings.Contains(strings.Join(strings.Fields(string(events)), " "), moved), "no event says %q:\n%s", moved, events)
 }
 

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
@@ -39,10 +39,38 @@ func (b *Reporter) Explain(ctx context.Context, target string) (*api.Explanation
 	if !found && gone != nil {
 		return nil, gone
 	}
+	if x := inactiveAlarm(target); !found && x != nil {
+		return x, nil
+	}
 	if !found {
-		return nil, api.Errorf(api.CodeNotFound, "no service, decision or active alarm is named %q; hanode status lists services and hanode events lists decisions", target)
+		return nil, api.Errorf(api.CodeNotFound, "no service, decision or alarm is named %q; hanode status lists services and hanode events lists decisions", target)
 	}
 	return out, nil
+}
+
+// inactiveAlarm explains an alarm code that is not active. It returns nil for any other word.
+func inactiveAlarm(code string) *api.Explanation {
+	if !slices.ContainsFunc(alarm.All(), func(k *alarm.Kind) bool { return k.Code == code }) {
+		return nil
+	}
+	return &api.Explanation{Target: code, Kind: "alarm", Sentence: "The alarm " + code + " is not active on any reachable node.", Next: []string{"hanode alarm list", "hanode events"}}
+}
+
+// whyNotServing describes a service that has an active node, or keeps changing it, and does not serve.
+func whyNotServing(s *api.Service) string {
+	var text string
+	switch {
+	case s.Outlook == api.OutlookFailsEverywhere:
+		text = s.Name + " is down"
+	case s.State == api.StateFailed:
+		text = s.Name + " is not running on " + s.Active
+	default:
+		text = s.Name + " is " + s.State
+	}
+	if s.Note == "" {
+		return text
+	}
+	return text + ": " + s.Note
 }
 
 // explain runs on the loop.
@@ -86,6 +114,10 @@ func (b *Reporter) explain(c *decide.Core, st *api.Status, out *api.Explanation)
 		out.Sentence = d.Sentence
 	case svc.Lock.Ticket.Elsewhere():
 		out.Sentence, d = whyAway(s, svc), nil
+	case out.Service != nil && out.Service.State != api.StateActive && (out.Service.Active != "" || out.Service.Outlook == api.OutlookFailsEverywhere):
+		out.Sentence = whyNotServing(out.Service)
+	case out.Service != nil && out.Service.State == api.StateFailed && !st.Cluster.Quorum && out.Service.Note != "":
+		out.Sentence = out.Service.Note
 	case out.Service != nil && out.Service.State != api.StateActive && look.Verdict != "":
 		out.Sentence = look.Verdict
 	case d != nil:
@@ -103,6 +135,9 @@ func (b *Reporter) explain(c *decide.Core, st *api.Status, out *api.Explanation)
 	}
 	if out.Service != nil && out.Service.Remedy != nil {
 		out.Now = out.Service.Remedy.Sentence()
+		if out.Service.Active == "" && out.Service.Protection == api.Down {
+			out.Now = "No reachable node is serving " + svc.Name + ". " + out.Now
+		}
 	}
 	if d != nil {
 		out.Decision = b.decision(s, d)
@@ -159,8 +194,11 @@ func whyDegraded(st *api.Status, s *api.Service) string {
 			why = append(why, m.Name+" is up but not reachable from "+st.Node)
 		case m.State != api.MemberUp:
 			why = append(why, m.Name+" is "+m.State)
-		case m.Name == s.Standby && s.StandbyState != "ready":
-			why = append(why, m.Name+" is "+s.StandbyState)
+		case m.Name != s.Standby || s.StandbyState == "ready" || s.StandbyState == "in-sync":
+		case s.StandbyState == "resync" || s.StandbyState == "behind":
+			why = append(why, m.Name+" is catching up")
+		default:
+			why = append(why, m.Name+" is not ready")
 		}
 	}
 	if len(why) == 0 {
@@ -188,9 +226,7 @@ func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 		out.PossibleLossMs = desk.MillisOr(ms)
 	}
 	out.Zero = countsFrom(d)
-	steps := slices.Clone(d.Steps)
-	slices.SortStableFunc(steps, func(a, b state.Step) int { return cmp.Compare(a.Us, b.Us) }) // each member has added its own
-	for _, st := range steps {
+	for _, st := range timeline(d) {
 		out.TimeLine = append(out.TimeLine, api.Moment{Kind: momentKind(st), OffsetMs: api.Ms(time.Duration(st.Us) * time.Microsecond), What: st.What, Who: []string{st.Who}, Note: st.Detail})
 	}
 	names := map[string]bool{}

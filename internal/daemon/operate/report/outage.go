@@ -149,7 +149,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	}
 	r := &api.Remedy{Command: []string{"hanode", "force", o.service, "--to", node, "--accept-loss"}, Node: node, CanLoseData: o.hasData, Text: "Start " + o.service + " on " + node + "."}
 	if o.hasData {
-		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see how many.", o.service, node)
+		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see what is at risk.", o.service, node)
 	}
 	if o.lastActive != "" && o.lastActive != node {
 		r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+o.lastActive), []string{o.lastActive}

@@ -261,14 +261,15 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		out.SetOutlook(api.OutlookHeld, api.HeldAfter(f.Moves, c.State().Compiled().FailoversWithin))
 	}
 	_, total, _, quorum := c.Quorum()
+	isolated := !alive && !quorum && out.State != api.StateHeld && out.State != api.StateStopped && missing(c) != ""
 	out.Protection = api.Degraded
 	switch {
 	case out.State == api.StateStopped:
 		out.Protection, out.ProtectionReasons = api.Protected, nil
 		out.SetOutlook(api.OutlookNone, "-")
-	case !alive && !quorum && out.State != api.StateHeld && missing(c) != "":
+	case isolated:
 		out.Protection = api.Down
-		out.SetOutlook(api.OutlookDown, api.DownUntil(missing(c)))
+		out.SetOutlook(api.OutlookDown, "DOWN here: no quorum")
 	case !alive:
 		out.Protection = api.Down
 		// The outlook assumes that the last active is lost. If it is up, or there is none, nobody has to return.
@@ -312,6 +313,12 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	case down:
 		out.Note = flapping.String()
 	case out.State == api.StateFailed && alive: // its node knows why
+	case isolated:
+		out.Note = withoutQuorumText(view, f)
+	case out.State == api.StateStarting && alive:
+		out.Note = "the service is not ready on " + out.Active + " yet"
+	case out.State == api.StateMoving && alive:
+		out.Note = "the service has not stopped on " + out.Active + " yet"
 	case out.State != api.StateActive:
 		out.Note = look.Verdict
 	case o.Spent:
@@ -326,6 +333,24 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		}
 	}
 	return out
+}
+
+// withoutQuorumText says what a node without a quorum knows of a service that no reachable node is running.
+func withoutQuorumText(view *plan.View, f *plan.Service) string {
+	if h := view.Member(f.Lock.Holder.Node); f.Lock.Sticky && h != nil && view.Silent(h.No) {
+		return fmt.Sprintf("the service is pinned to %[1]s because the witness was lost, and may still be running there. It does not fail over when the quorum returns, so bring back %[1]s", h.Name)
+	}
+	var unreachable []string
+	for _, m := range view.Members {
+		if m.No != view.Self && view.Silent(m.No) && slices.Contains(f.Spec.Nodes, m.Name) {
+			unreachable = append(unreachable, m.Name)
+		}
+	}
+	const text = "this node has no quorum and cannot start the service"
+	if len(unreachable) == 0 {
+		return text
+	}
+	return text + ". It may be running on " + strings.Join(unreachable, " or ") + ", so run hanode status there"
 }
 
 // spentText says of a service that has failed over as often as it may what that means, and when it ends.

@@ -1,0 +1,52 @@
+package ui
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+func TestTheStandbyColumnAgreesWithTheMemberTable(t *testing.T) {
+	for _, c := range []struct{ service, standby, member, want string }{
+		{api.StateStopped, "down", api.MemberUp, "-"},
+		{api.StateActive, "all", api.MemberDrained, "b drained"},
+		{api.StateActive, "all", api.MemberSilent, "b unreachable"},
+		{api.StateActive, "all", api.MemberUp, "b not ready"},
+		{api.StateActive, "down", api.MemberUp, "b down"},
+		{api.StateActive, "in-sync", api.MemberUp, "b"},
+	} {
+		s := &api.Status{Members: []api.Member{{Name: "b", State: c.member}}}
+		if got := serviceRow(s, &api.Service{State: c.service, Standby: "b", StandbyState: c.standby})[3].text; got != c.want {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
+
+func TestAFailedServiceIsNotSaidToKeepRunning(t *testing.T) {
+	var b bytes.Buffer
+	why(&b, &api.Service{State: api.StateFailed, Protection: api.Down, ProtectionReasons: []string{api.ReasonWitnessLost}}, opts())
+	if strings.Contains(b.String(), "keeps running") {
+		t.Error(b.String())
+	}
+}
+
+func TestWhatWasNotMeasuredIsNotShownAsZero(t *testing.T) {
+	var b bytes.Buffer
+	Volume(&b, &api.VolumeAnswer{Service: "db", Nodes: []api.VolumeNode{{Node: "a", Role: "active", State: "all", Volumes: []api.VolumeOne{{Name: "data"}}}}}, opts())
+	Checks(&b, []api.CheckLine{{Service: "db", Name: "sql", State: "unknown", EveryMs: 1e9}}, opts())
+	if got := b.String(); strings.Contains(got, " 0 us") || strings.Contains(got, " 0 ms") {
+		t.Error(got)
+	}
+}
+
+func TestEventsKeepTheirColumnAfterALongName(t *testing.T) {
+	var b bytes.Buffer
+	l := NewEventLines(&b, opts())
+	l.Write(api.Event{Severity: "info", Service: "fra-prod-db01", Text: "text"})
+	l.Write(api.Event{Severity: "info", Service: "db", Text: "text"})
+	if lines := strings.Split(b.String(), "\n"); strings.Index(lines[1], "text") != strings.Index(lines[2], "text") {
+		t.Error(b.String())
+	}
+}
