@@ -12,8 +12,28 @@ import (
 
 func worstFirst(alarms []api.Alarm) []api.Alarm {
 	l := slices.Clone(alarms)
-	slices.SortStableFunc(l, func(a, b api.Alarm) int { return cmp.Compare(rank(a.Severity), rank(b.Severity)) })
+	n := countByCode(l)
+	place := func(a api.Alarm) int { // in a long list, the likely cause comes first and its many effects last
+		switch {
+		case len(l) > fewServices && a.Code == "node-silent":
+			return -1
+		case n[a.Code] > fewServices:
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(l, func(a, b api.Alarm) int {
+		return cmp.Or(cmp.Compare(rank(a.Severity), rank(b.Severity)), cmp.Compare(place(a), place(b)))
+	})
 	return l
+}
+
+func countByCode(alarms []api.Alarm) map[string]int {
+	n := map[string]int{}
+	for _, a := range alarms {
+		n[a.Code]++
+	}
+	return n
 }
 
 func rank(severity string) int {
@@ -32,22 +52,23 @@ func severityStyle(s string) style {
 
 // alarmsOnStatus draws the alarms that nobody has acknowledged, and says whether there are any.
 func alarmsOnStatus(w io.Writer, alarms []api.Alarm, o Options) bool {
-	open, acked := false, 0
-	for _, a := range worstFirst(alarms) {
-		if a.AckedBy != "" {
-			acked++
-			continue
-		}
-		if !open {
-			fmt.Fprintln(w)
-		}
-		open = true
-		alarm(w, a, o)
+	open := slices.DeleteFunc(worstFirst(alarms), func(a api.Alarm) bool { return a.AckedBy != "" })
+	if len(open) > 0 {
+		fmt.Fprintln(w)
 	}
-	if acked > 0 {
+	total, seen := countByCode(open), map[string]int{}
+	for _, a := range open {
+		switch seen[a.Code]++; {
+		case total[a.Code] <= fewServices || seen[a.Code] <= examples:
+			alarm(w, a, o)
+		case seen[a.Code] == examples+1:
+			wrap(w, o, "      ", fmt.Sprintf("and %d more %s alarms (see hanode alarm list)", total[a.Code]-examples, a.Code))
+		}
+	}
+	if acked := len(alarms) - len(open); acked > 0 {
 		fmt.Fprintf(w, "\n%s acknowledged (see hanode alarm list)\n", count(int64(acked), "alarm"))
 	}
-	return open
+	return len(open) > 0
 }
 
 func alarm(w io.Writer, a api.Alarm, o Options) {

@@ -68,3 +68,61 @@ func counted(w io.Writer, o Options, rest []api.Service, sick int) {
 	wrap(w, o, "", fmt.Sprintf("%d %s active and protected: %s", len(rest), which, strings.Join(nodes, ", ")))
 	fmt.Fprintln(w, "Use hanode status NAME for one service, or hanode status --json for all.")
 }
+
+// examples is how many services or alarms are shown of a large group that has the same problem.
+const examples = 3
+
+// alike is a group of services with the same problem, of which only the first ones are shown.
+type alike struct {
+	first *api.Service
+	more  int
+}
+
+// foldAlike leaves out most services of each large group with the same problem, as after the loss of a node.
+func foldAlike(s *api.Status) (shown *api.Status, groups []*alike) {
+	if len(s.Services) <= fewServices || s.Source == api.SourceLastKnown {
+		return s, nil
+	}
+	size := map[string]int{}
+	for i := range s.Services {
+		size[problemOf(&s.Services[i])]++
+	}
+	out, byProblem := *s, map[string]*alike{}
+	out.Services = nil
+	for i := range s.Services {
+		v := &s.Services[i]
+		if p := problemOf(v); p != "" && size[p] > fewServices {
+			g := byProblem[p]
+			if g == nil {
+				g = &alike{first: v, more: -examples}
+				byProblem[p], groups = g, append(groups, g)
+			}
+			if g.more++; g.more > 0 {
+				continue
+			}
+		}
+		out.Services = append(out.Services, *v)
+	}
+	return &out, groups
+}
+
+// problemOf is equal for services with the same problem. It is empty for a healthy one, and for one with details that must not be hidden.
+func problemOf(v *api.Service) string {
+	if well(v) || v.Operator != nil || v.Remedy != nil || v.SwitchoverAt != nil || len(v.Avoids) > 0 ||
+		slices.ContainsFunc(v.Checks, func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }) ||
+		slices.ContainsFunc(v.Volumes, func(x api.Volume) bool { return len(x.SetAside) > 0 }) {
+		return ""
+	}
+	return fmt.Sprintf("%q %q", []string{v.State, v.Protection, v.Active, v.Standby, v.StandbyState, v.IfActiveFails, v.Note}, []string(v.ProtectionReasons))
+}
+
+func countedAlike(w io.Writer, o Options, groups []*alike) {
+	for _, g := range groups {
+		state := g.first.State
+		if g.first.Active != "" {
+			state += " on " + g.first.Active
+		}
+		fmt.Fprintln(w)
+		wrap(w, o, "", fmt.Sprintf("%d more services have the same status as %s: %s, %s. To list all services, run hanode status --json.", g.more, g.first.Name, state, g.first.Protection))
+	}
+}

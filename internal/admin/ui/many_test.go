@@ -30,3 +30,25 @@ func TestTheSickOneOfHundredsOfServicesStandsFirst(t *testing.T) {
 		t.Errorf("30 services, %d lines:\n%s", n, b.String())
 	}
 }
+
+func TestHundredsOfServicesWithTheSameProblemAreCounted(t *testing.T) {
+	s := &api.Status{Node: "a"}
+	for i := range 200 {
+		name := fmt.Sprintf("s%d", i)
+		s.Services = append(s.Services, api.Service{Name: name, State: api.StateActive, Active: "a", Protection: api.Degraded, ProtectionReasons: []string{api.ReasonNoStandby}})
+		s.Alarms = append(s.Alarms, api.Alarm{Code: "failed-over", Severity: "warn", Text: name + " failed over"})
+	}
+	s.Services[150].Note = "its disk is full"
+	s.Alarms = append(s.Alarms, api.Alarm{Code: "slow-log", Severity: "warn"}, api.Alarm{Code: "node-silent", Severity: "warn", Text: "node b is unreachable"})
+	var b strings.Builder
+	Status(&b, s, Options{Width: 200})
+	got := b.String()
+	for _, want := range []string{"196 more services have the same status as s0: active on a, degraded", "its disk is full", "and 197 more failed-over alarms"} {
+		if !strings.Contains(got, want) || strings.Count(got, "\n") > 40 {
+			t.Errorf("want %q on a short screen:\n%s", want, got)
+		}
+	}
+	if l := worstFirst(s.Alarms); l[0].Code != "node-silent" || l[1].Code != "slow-log" {
+		t.Errorf("the list begins with %s and %s", l[0].Code, l[1].Code)
+	}
+}

@@ -18,10 +18,12 @@ func Status(w io.Writer, s *api.Status, o Options) {
 		memberTable(w, s.Members, s.Node, s.Source == api.SourceLastKnown, o)
 	}
 	shown, rest := foremost(s)
+	shown, groups := foldAlike(shown)
 	if len(shown.Services) > 0 {
 		fmt.Fprintln(w)
 		serviceTable(w, shown, o)
 		details(w, shown, o)
+		countedAlike(w, o, groups)
 	}
 	if len(rest) > 0 {
 		fmt.Fprintln(w)
