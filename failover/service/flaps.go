@@ -13,6 +13,9 @@ type Flapping struct {
 	why   string // the newest cause
 }
 
+// unrecordedAfter is how long a ready service waits for the log to say since when it is ready. That record can be lost.
+const unrecordedAfter = time.Minute
+
 // Flaps says whether a service has been going from node to node for so long that its clients cannot rely on it. held is for how long its holder has it; ready:
 // that one says that it serves. All else is what the log tells, so that all nodes say the same. Times are those of the log's clock, in milliseconds.
 // gaveUp reports whether a decision is a move that the active node itself began.
@@ -32,7 +35,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		present := f.moves == 0
 		lasted := d.ReadyMs != 0 && until-d.At-d.ReadyMs >= provesItself.Milliseconds()
 		switch {
-		case present && ready && lasted:
+		case present && ready && (lasted || d.ReadyMs == 0 && held >= unrecordedAfter):
 			return Flapping{}, false
 		case present && ready && d.ReadyMs != 0:
 			served = d.At + d.ReadyMs
@@ -45,6 +48,9 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		}
 		f.moves++
 		since, until = d.At, d.At
+		if d.Kind == "drain" || d.Kind == "failback" {
+			break // the service did not fail on the previous node
+		}
 		if d.OrderedBy != "policy" || !gaveUp(d) {
 			break // an order begins anew, and a node that is lost says nothing of the service
 		}

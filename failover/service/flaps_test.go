@@ -31,6 +31,8 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 		{"one node after the other is lost", []move{{0, 100, "policy"}, {60_000, 100, lost}, {63_000, 100, lost}, {66_000, 100, lost}}, time.Second, true, false},
 		{"its node was lost, and it starts on none", []move{{0, 100, "policy"}, {60_000, 0, lost}, {63_000, 0, "policy"}, {66_000, 0, "policy"}}, time.Second, false, true},
 		{"it lasts at last", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}, {66_000, 100, "policy"}}, 6 * time.Second, true, false},
+		{"it was drained right after a failover", []move{{0, 100, "policy"}, {60_000, 100, lost}, {63_000, 0, "drain"}}, 6 * time.Second, false, false},
+		{"it serves, and the record of its start was lost", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}}, 2 * time.Minute, true, false},
 		{"somebody has moved it since", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}, {66_000, 0, "joe"}}, 10 * time.Second, false, false},
 	} {
 		s := &state.State{}
@@ -38,11 +40,15 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 		for i, m := range x.moves {
 			svc.Since, svc.Moves = m.at, append(svc.Moves, m.at)
 			why, cause := "no licence", state.CauseGaveUp
+			kind := "failover"
+			if m.by == "drain" {
+				m.by, kind = "policy", "drain"
+			}
 			if m.by == lost {
 				m.by, why, cause = "policy", "a was unreachable", state.CauseOther
 			}
 			s.Decisions = append(s.Decisions,
-				state.Decision{Service: "web", At: m.at, ReadyMs: m.ready, OrderedBy: m.by, EpochFrom: cluster.Epoch(i), EpochTo: cluster.Epoch(i + 1), Sentence: why},
+				state.Decision{Service: "web", Kind: kind, At: m.at, ReadyMs: m.ready, OrderedBy: m.by, EpochFrom: cluster.Epoch(i), EpochTo: cluster.Epoch(i + 1), Sentence: why},
 				state.Decision{Service: "web", At: m.at, Kind: "in-sync", EpochFrom: cluster.Epoch(i + 1), EpochTo: cluster.Epoch(i + 1)})
 			s.Decisions[2*i].NoteGrant(cause, time.Second)
 		}

@@ -175,7 +175,7 @@ func (n *Node) record(service string, d state.Decision) {
 		}) {
 			return nil
 		}
-		if _, err := n.m.Commit(ctx, &state.Command{Who: "policy", Decision: &d}); err != nil {
+		if err := commitTimeline(ctx, n.m.Commit, d); err != nil {
 			n.log.Debug("cannot record the timeline of the decision", "service", service, "err", err)
 		}
 		return nil
