@@ -143,7 +143,7 @@ func (g *gate) dial(to hraft.ServerAddress, extra time.Duration) (net.Conn, erro
 		case <-g.closed:
 			return nil, net.ErrClosed
 		case <-wait.C:
-			return nil, fmt.Errorf("Raft on %s did not accept a local connection", g.self)
+			return nil, fmt.Errorf("the Raft server on %s did not accept a local connection", g.self)
 		}
 	}
 	select {

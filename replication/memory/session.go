@@ -151,7 +151,7 @@ func (c *session) run() {
 			err = wire.ParseApp(buf[:n], &m)
 		}
 		if err == nil && (m.Kind == wire.Hello) == greeted {
-			err = errors.New("Hello must be the first message and must be sent only once")
+			err = errors.New("the hello message must be the first message and must be sent only once")
 		}
 		if err != nil {
 			closeFD(fd)

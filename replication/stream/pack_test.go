@@ -118,9 +118,9 @@ func TestAFrameBecomesNoMoreThanItsHeadSays(t *testing.T) {
 		plain, n int
 		say      string
 	}{
-		{"more than any frame has", maxData + 1, 1 << 20, "at most"},
+		{"more than any frame has", maxData + 1, 1 << 20, "(limit "},
 		{"less than what comes", 1 << 20, 256 << 20, "decompressed size exceeds"},
-		{"more than what comes", 1 << 20, 1 << 19, "they are 524288"},
+		{"more than what comes", 1 << 20, 1 << 19, "got 524288 bytes"},
 	} {
 		w := reading(bomb(t, head{typ: frameData}, c.plain, c.n))
 		h, err := w.next()

@@ -104,7 +104,7 @@ func TestAPeerThatDoesNotBelongHereIsRefused(t *testing.T) {
 		{"this node itself", func(h *hello) { h.Run.Member = 2 }, "member"},
 		{"a history that goes backwards", func(h *hello) {
 			h.History = replication.History{{Epoch: 5, Gen: 5, First: 5}, {Epoch: 4, Gen: 5, First: 6}}
-		}, "backwards"},
+		}, "not in ascending order"},
 	} {
 		conn, _ := evil(t, g, c.change)
 		if why, closed := readAll(t, conn); !closed || !strings.Contains(why, c.say) {

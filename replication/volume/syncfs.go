@@ -60,7 +60,7 @@ func syncfsLoop() (*os.File, error) {
 		return nil, err
 	}
 	if release := unix.ByteSliceToString(host.Release[:]); !fuseblkHasSyncfs(release) {
-		return nil, fmt.Errorf("Linux 6.18 or later is required, but this node runs %s", release)
+		return nil, fmt.Errorf("this requires Linux 6.18 or later, but the node runs %s", release)
 	}
 	loop, err := attachLoop()
 	if err != nil {

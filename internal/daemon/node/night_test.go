@@ -56,7 +56,7 @@ func TestWhatIsTypedWrongIsNotRefusedForSafety(t *testing.T) {
 	_, err = Init(t.Context(), api.InitOptions{DataDir: dir, Name: "x", Advertise: "192.0.2.77"}, nil)
 	wantRefusal(t, err, api.CodeUsage, "192.0.2.77 is not an address of this machine")
 	_, err = Join(t.Context(), api.JoinOptions{DataDir: dir, Name: "x", Advertise: "127.0.9.1", Token: "hn1-damaged"}, nil)
-	wantRefusal(t, err, api.CodeUsage, "token is damaged")
+	wantRefusal(t, err, api.CodeUsage, "token is incomplete or corrupt")
 }
 
 func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
