@@ -110,14 +110,14 @@ func fromStart(m Move, spec *cluster.ServiceSpec) Forecast {
 	}
 	took := max(end-m.Granted, time.Millisecond) // the log has whole milliseconds
 	f := Forecast{Basis: Partial, Outage: took, Start: took, Decision: m.ID}
-	f.Text = fmt.Sprintf("at least %s, measured at the last start (D-%d). A stop has not been measured yet", span(took), m.ID)
+	f.Text = fmt.Sprintf("at least %s, measured at the last start (D-%d). No measured stop is in the recent history", span(took), m.ID)
 	switch {
 	case !provesReadiness(spec):
 		f.Start, f.Text = 0, f.Text+". "+noCheck
 	case spec.Hot(): // the standby may have had to start first
-		return unknown("no switchover to the hot standby has been measured yet")
+		return unknown("no switchover to the hot standby is in the recent history")
 	case m.Kind != "start" && m.Kind != "restart": // crash recovery is no bound for a clean start
-		return unknown(fmt.Sprintf("no switchover has been measured yet. The start after the last failure took %s (D-%d)", span(took), m.ID))
+		return unknown(fmt.Sprintf("no switchover is in the recent history. The start after the last failure took %s (D-%d)", span(took), m.ID))
 	}
 	return f
 }

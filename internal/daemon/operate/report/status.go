@@ -317,8 +317,10 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		out.Note = withoutQuorumText(view, f)
 	case out.State == api.StateStarting && alive:
 		out.Note = "the service is not ready on " + out.Active + " yet"
-	case out.State == api.StateMoving && alive:
+	case (out.State == api.StateMoving || out.State == api.StateStopping) && alive:
 		out.Note = "the service has not stopped on " + out.Active + " yet"
+	case out.State == api.StateFailed && quorum && f.Released && f.Kind == "stop" && view.Decide(f).Move: // the verdict may be from before the command
+		out.Note = "the service is about to be started"
 	case out.State != api.StateActive:
 		out.Note = look.Verdict
 	case o.Spent:
