@@ -54,7 +54,7 @@ func (e *Endpoint) Join(ctx context.Context, t JoinTarget, r JoinRequest) (JoinA
 		if err == nil {
 			return a, nil
 		}
-		errs = append(errs, fmt.Errorf("cannot join through %v: %w", addr, err))
+		errs = append(errs, fmt.Errorf("request to %v: %w", addr, err))
 		var refused *RefusedError
 		if ctx.Err() != nil || errors.Is(err, ErrBadToken) || errors.As(err, &refused) && refused.Code != codeElsewhere {
 			break

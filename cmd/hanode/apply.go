@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -67,6 +68,9 @@ type newSpec struct {
 func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
+	if len(o.remove) > 0 {
+		o.remove = strings.Split(strings.Join(o.remove, ","), ",")
+	}
 	req := api.ApplyRequest{File: s.file, Text: string(s.text), SpecVersion: o.base, Remove: o.remove}
 	o.base = 0 // the number counts versions of the spec here, not states
 	command := s.command

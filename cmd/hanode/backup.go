@@ -108,7 +108,12 @@ func runRestore(ctx context.Context, e *env, file string, o restoreOptions) erro
 		return err
 	}
 	if o.Plan {
-		return e.Print(&api.Plan{Order: "restore from " + file, Risk: plan.Risk, Warnings: plan.Warnings}, func(w io.Writer) { ui.Risk(w, plan.Risk, plan.Warnings, e.Screen()) })
+		p := &api.Plan{Order: "restore from " + file, Risk: plan.Risk, Warnings: plan.Warnings, OutageMs: api.NotKnown, Steps: []api.Step{
+			{N: 1, Of: 3, Text: "recreate the cluster under a new ID, with all services stopped", Who: []string{o.Name}},
+			{N: 2, Of: 3, Text: "join the other members again (manual step)"},
+			{N: 3, Of: 3, Text: "start the services once the old members are powered off (manual step)"}}}
+		p.MarkUnknownTimes()
+		return e.Print(p, func(w io.Writer) { ui.Plan(w, p, "", e.Screen()) })
 	}
 	if !e.JSON {
 		ui.Risk(e.Stderr, plan.Risk, plan.Warnings, e.Side())
@@ -133,6 +138,7 @@ func runRestore(ctx context.Context, e *env, file string, o restoreOptions) erro
 	}
 	return e.Print(res, func(w io.Writer) {
 		fmt.Fprintf(w, "restored cluster %s (%s) with spec version %d; this machine is node %s\n", res.Cluster, res.ClusterID, res.SpecVersion, res.Name)
+		o.daemonSetup.say(e, unit)
 		if len(res.Stopped) > 0 {
 			e.Say("these services stay stopped until you start them: %s", strings.Join(res.Stopped, ", "))
 		}

@@ -33,7 +33,7 @@ func untilMoved(move request, service string) request {
 
 // drainForecasts asks the daemon for the expected outages of the services that are active on a node.
 func drainForecasts(ctx context.Context, b api.Backend, node string) func(service string) api.Forecast {
-	out, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: api.Order{Plan: true}, Name: node}, func(api.Step) {})
+	out, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: api.Order{Plan: true}, Name: node, AllowDown: true}, func(api.Step) {})
 	why := "the daemon on this node is too old to measure it"
 	if err != nil {
 		why = "the daemon gave no forecast: " + api.AsError(err).What

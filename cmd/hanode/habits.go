@@ -68,6 +68,7 @@ func addSynonyms(e *env, root *cobra.Command) {
 		add("node", cmd.Name(), "member "+cmd.Name(), cmd)
 	}
 	add("service", "status", "status", statusCmd(e))
+	add("service", "list", "status", statusCmd(e))
 	add("service", "pause", "pause", pauseCmd(e))
 	add("service", "resume", "resume", resumeCmd(e))
 	add("spec", "apply", "apply", applyCmd(e))

@@ -74,6 +74,7 @@ func runInit(ctx context.Context, e *env, o initOptions) error {
 	return e.Print(res, func(w io.Writer) {
 		fmt.Fprintf(w, "created cluster %s (%s); this machine is node %s\n", res.Cluster, res.ClusterID, res.Name)
 		e.Say("state is stored in %s; other members must be able to reach %s over TCP and UDP", res.DataDir, res.Advertise)
+		o.daemonSetup.say(e, unit)
 		e.sayWarnings(warnings)
 		e.Next(res.Next...)
 	})
@@ -98,6 +99,16 @@ func (d daemonSetup) install(data string) (next []string, path string, err error
 		return []string{"systemctl enable --now hanode"}, path, err
 	}
 	return []string{"hanode run --data " + data + "     or use --unit to run it under systemd"}, "", nil
+}
+
+// say reports what install did.
+func (d daemonSetup) say(e *env, unit string) {
+	switch {
+	case d.start:
+		e.Say("started the daemon and enabled it at boot (%s)", unit)
+	case d.unit:
+		e.Say("installed %s; the daemon is not running yet", unit)
+	}
 }
 
 func nodeService(data string) cli.Unit {

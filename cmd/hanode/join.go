@@ -73,6 +73,7 @@ func runJoin(ctx context.Context, e *env, o joinOptions) error {
 			fmt.Fprintf(w, " (%s)", res.Decision)
 		}
 		fmt.Fprintln(w)
+		o.daemonSetup.say(e, unit)
 		if !res.Vote {
 			e.Say("this node gets its vote automatically once it has caught up and the cluster has three members")
 		}

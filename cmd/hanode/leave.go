@@ -43,7 +43,7 @@ refused if this node has data that no other replica has, unless --discard names 
 func runLeave(ctx context.Context, e *env, o leaveOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
-	err := e.carryOut(ctx, order{flags: o.orderFlags, what: "remove this node from the cluster", command: "hanode leave",
+	err := e.carryOut(ctx, order{flags: o.orderFlags, what: "remove this node from the cluster", command: "hanode leave" + o.given("wipe", "force", "data"),
 		next: []string{"systemctl disable --now hanode"},
 		do: sendWith(api.OpLeave, &api.LeaveRequest{}, func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
 			out, err := api.OpLeave.Call(ctx, b, api.LeaveRequest{Order: ord, Wipe: o.wipe, Force: o.force}, p)

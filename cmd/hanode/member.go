@@ -61,7 +61,8 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.req.Name = args[0]
 			return e.carryOut(ctx, order{flags: o.orderFlags, what: o.what + " " + args[0],
-				command: "hanode member " + o.verb + " " + args[0], next: []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req)})
+				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down"),
+				next:    []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req)})
 		}),
 	}
 	o.register(cmd, o.timeout)

@@ -81,7 +81,7 @@ func failbackCmd(e *env) *cobra.Command {
 		Use:   "failback SERVICE | --all",
 		Short: "Move services back to their preferred node",
 		Long: `Switches one service, or all services, over to the first available node in its node list. No data is
-lost.`,
+lost. With --all, stopped services are skipped.`,
 		Example: "  hanode failback db\n  hanode failback --all --wait-sync",
 		Args:    serviceOrAll(&o.all),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

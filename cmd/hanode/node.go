@@ -63,6 +63,7 @@ again to resume. It leaves no temporary files on the machine.`,
 	fl.StringVar(&o.pkg, "package", "", "install this deb or rpm package (default: this node's binary)")
 	fl.BoolVar(&o.replace, "replace", false, "replace the lost member that has the same name")
 	fl.BoolVar(&o.plan, "plan", false, "show the plan without making changes")
+	fl.Bool("yes", false, "accepted for use in scripts; this command never prompts")
 	fl.StringVar(&o.reason, "reason", "", "reason to record in the log")
 	fl.DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum time to wait")
 	_ = cmd.MarkFlagRequired("ssh") // the flag was defined above

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/ui"
@@ -23,9 +25,11 @@ type orderFlags struct {
 	timeout time.Duration
 	reason  string
 	discard []string
+	cmd     *cobra.Command
 }
 
 func (f *orderFlags) register(cmd *cobra.Command, timeout time.Duration) {
+	f.cmd = cmd
 	fl := cmd.Flags()
 	fl.BoolVar(&f.yes, "yes", false, "do not prompt for confirmation")
 	fl.BoolVar(&f.plan, "plan", false, "show the steps, the expected duration and the risk without changing anything")
@@ -41,6 +45,43 @@ func (f *orderFlags) registerBase(cmd *cobra.Command) {
 // registerDiscard is for commands that can give up data that exists nowhere else.
 func (f *orderFlags) registerDiscard(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.discard, "discard", nil, "accept the loss of data of this `SERVICE` that no remaining replica is known to have")
+}
+
+// given repeats those of the named flags that the user set, for the command that a plan suggests.
+func (f *orderFlags) given(names ...string) string {
+	out := ""
+	for _, name := range names {
+		flag := f.cmd.Flags().Lookup(name)
+		if flag == nil || !flag.Changed {
+			continue
+		}
+		switch v := flag.Value.(type) {
+		case pflag.SliceValue:
+			values := v.GetSlice()
+			if len(values) == 0 {
+				values = []string{""}
+			}
+			for _, value := range values {
+				out += " --" + name + " " + shellWord(value)
+			}
+		default:
+			if flag.Value.Type() != "bool" {
+				out += " --" + name + " " + shellWord(flag.Value.String())
+			} else if flag.Value.String() == "true" {
+				out += " --" + name
+			}
+		}
+	}
+	return out
+}
+
+// takesBase reports whether a suggested command accepts --base.
+func (f *orderFlags) takesBase(command string) bool {
+	if f.cmd == nil || command == "" {
+		return true
+	}
+	cmd, _, err := f.cmd.Root().Find(strings.Fields(command)[1:])
+	return err != nil || cmd.Flags().Lookup("base") != nil
 }
 
 func (f *orderFlags) order() api.Order {
@@ -159,7 +200,14 @@ func (e *env) showPlan(ctx context.Context, o order) error {
 		}
 		o.command += " --discard " + service
 	}
-	return e.Print(p, func(w io.Writer) { ui.Plan(w, p, o.command, e.Screen()) })
+	shown := *p
+	if !o.flags.takesBase(o.command) {
+		shown.Base = 0
+	}
+	if p.Base == 0 && len(p.Steps)+len(p.Changes) == 0 && p.Risk == api.NoReplicaAffected { // nothing to do
+		o.command = ""
+	}
+	return e.Print(p, func(w io.Writer) { ui.Plan(w, &shown, o.command, e.Screen()) })
 }
 
 func (e *env) plan(ctx context.Context, o order) (*api.Plan, error) {
@@ -168,6 +216,11 @@ func (e *env) plan(ctx context.Context, o order) (*api.Plan, error) {
 	out, err := o.do.call(ctx, req, func(api.Step) {})
 	if err != nil {
 		return nil, err
+	}
+	if out.Plan == nil && out.Text != "" && out.Decision == "" { // "b is already the leader"
+		p := &api.Plan{Order: "nothing to do: " + out.Text, Risk: api.NoReplicaAffected}
+		p.MarkUnknownTimes()
+		return p, nil
 	}
 	if out.Plan == nil {
 		return nil, api.Errorf(api.CodeFailed, "the daemon did not return a plan; compare the client and daemon versions with hanode version")

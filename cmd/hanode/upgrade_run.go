@@ -53,6 +53,7 @@ each member's values. An argument such as b=admin@10.1.0.12 applies to one membe
 	fl.StringVar(&o.pkg, "package", "", "deb or rpm package to install; the witness package must be in the same directory")
 	fl.StringVar(&o.binary, "binary", "", "hanode binary to install")
 	fl.BoolVar(&o.plan, "plan", false, "show the plan without making changes")
+	fl.Bool("yes", false, "accepted for use in scripts; this command never prompts")
 	fl.StringVar(&o.reason, "reason", "", "reason to record in the log")
 	fl.DurationVar(&o.timeout, "timeout", time.Hour, "maximum time for the whole upgrade, including waiting for replicas to catch up")
 	_ = cmd.MarkFlagRequired("ssh") // the flag was defined above

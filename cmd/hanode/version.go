@@ -34,7 +34,7 @@ func versionCmd(e *env) *cobra.Command {
 			return e.Print(both, func(w io.Writer) {
 				fmt.Fprintln(w, cli.VersionLine("hanode", e.Version))
 				if daemon == nil {
-					e.Say("the daemon is not responding: %v", err)
+					e.Say("daemon version unknown: %s", api.AsError(err).What)
 					return
 				}
 				fmt.Fprintln(w, cli.VersionLine("daemon", *daemon))

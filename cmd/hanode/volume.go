@@ -159,7 +159,7 @@ func runVolume(ctx context.Context, e *env, action, name string, o volumeOptions
 	}
 	if !o.plan {
 		if c := api.OpVolume.Confirmation(r); e.mustConfirm(c, o.yes) {
-			ui.Volume(e.Stderr, a, e.Screen())
+			ui.VolumePrompt(e.Stderr, a, e.Screen())
 			if err := e.confirm(c, strings.TrimPrefix(action, api.VolumeDivergent+"-")+" "+strings.TrimSpace(name+" "+o.set)); err != nil {
 				return err
 			}

@@ -9,7 +9,7 @@ import (
 // journal still has as a divergent set. forced is the last epoch that an operator forced.
 func Follow(service string, r, source Replica, forced cluster.Epoch) Answer {
 	if predates(&r, &source, forced) {
-		why := "the data of " + service + " is also on " + source.Node
+		why := "the data for " + service + " is also on " + source.Node
 		return Answer{Service: service, Verdict: Nothing, Proof: []string{source.Node}, Sentence: "nothing: " + why, WhySafe: why}
 	}
 	return Assess(Inventory{Service: service, Replicas: []Replica{r, source}}, Action{Kind: Overwrite, Nodes: []string{r.Node}, Source: source.Node, SaveDivergent: true})

@@ -41,13 +41,13 @@ func (s *assessment) whyNothing() string {
 	case a.Saved > 0:
 		return fmt.Sprintf("%s of %s will be saved as divergent writes", count(a.Saved, "operation"), a.Service)
 	case len(a.Proof) == 0 && slices.ContainsFunc(s.affected, func(r *Replica) bool { return r.Reachable && r.HasData }):
-		return fmt.Sprintf("no usable data of %s is discarded", a.Service)
+		return fmt.Sprintf("no usable data for %s is discarded", a.Service)
 	case len(a.Proof) == 0:
-		return fmt.Sprintf("no data of %s is affected", a.Service)
+		return fmt.Sprintf("no data for %s is affected", a.Service)
 	case len(s.inferred) > 0:
-		return fmt.Sprintf("the current data of %s is on %s (%s could not be checked for divergent writes)", a.Service, list(a.Proof), list(a.Unexamined))
+		return fmt.Sprintf("the current data for %s is on %s (%s could not be checked for divergent writes)", a.Service, list(a.Proof), list(a.Unexamined))
 	}
-	return fmt.Sprintf("the data of %s is also on %s", a.Service, list(a.Proof))
+	return fmt.Sprintf("the data for %s is also on %s", a.Service, list(a.Proof))
 }
 
 func (s *assessment) describe(l *Loss) string {
@@ -66,7 +66,7 @@ func (s *assessment) describe(l *Loss) string {
 	case l.OnlyConsistent:
 		parts = append(parts, fmt.Sprintf("the only consistent replica of %s, on %s", service, l.Node))
 	case l.Unrelated:
-		parts = append(parts, fmt.Sprintf("all data of %s on %s, which %s", service, l.Node, others))
+		parts = append(parts, fmt.Sprintf("all data for %s on %s, which %s", service, l.Node, others))
 	case l.Operations > 0:
 		parts = append(parts, fmt.Sprintf("%s of %s on %s that %s", count(l.Operations, "operation"), service, l.Node, others))
 	}

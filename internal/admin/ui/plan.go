@@ -58,6 +58,16 @@ func Plan(w io.Writer, p *api.Plan, command string, o Options) {
 	}
 }
 
+// VolumePrompt draws the plan of a volume command that is about to ask for confirmation.
+func VolumePrompt(w io.Writer, a *api.VolumeAnswer, o Options) {
+	for _, t := range a.Text {
+		wrap(w, o, "plan: ", t)
+	}
+	rest := *a
+	rest.Text = nil
+	Volume(w, &rest, o)
+}
+
 // RiskText says what an order may lose.
 func RiskText(r api.Risk) string {
 	if r.Verdict != "" {
@@ -96,9 +106,9 @@ func steps(w io.Writer, p *api.Plan, o Options) {
 		if n == 0 {
 			n = i + 1
 		}
-		rows = append(rows, []cell{c(fmt.Sprint(n)), c(short(s.Text, 52)), c(orDash(strings.Join(s.Who, ", "))), c(expected(s.TookMs))})
+		rows = append(rows, []cell{c(fmt.Sprint(n)), c(clean(s.Text)), c(orDash(strings.Join(s.Who, ", "))), c(expected(s.TookMs))})
 	}
-	table(w, o, cols, rows)
+	foldedTable(w, o, cols, rows)
 }
 
 // expected is how long a step may take; 0: nobody can say.
@@ -121,12 +131,19 @@ func changes(w io.Writer, p *api.Plan, o Options) {
 			st = red
 		}
 		what := clean(d.Object)
-		if d.Key != "" {
+		if d.Key != "" && d.Key != "service" {
 			what += ": " + clean(d.Key)
 		}
-		rows = append(rows, []cell{c(what), c(short(orDash(d.From), 18)), c(short(orDash(d.To), 18)), {effect(d), st}})
+		to := orDash(d.To)
+		switch { // a whole block
+		case d.From == "" && d.To == "present":
+			to = "added"
+		case d.From == "present" && d.To == "":
+			to = "deleted"
+		}
+		rows = append(rows, []cell{c(what), c(orDash(d.From)), c(to), {effect(d), st}})
 	}
-	table(w, o, cols, rows)
+	foldedTable(w, o, cols, rows)
 	if len(p.Unchanged) > 0 {
 		wrap(w, o, "Unchanged: ", strings.Join(p.Unchanged, ", "))
 	}

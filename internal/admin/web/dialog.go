@@ -213,7 +213,7 @@ func (p *askPage) take(out *result, err error) {
 	all := pieces(func(w io.Writer, o ui.Options) { ui.Plan(w, plan, "", o) })
 	for _, piece := range slices.Backward(all) {
 		if piece.Table != nil && len(plan.Steps) > 0 { // the steps are the last table of a plan
-			widenSteps(piece.Table, plan.Steps)
+			dropUnknownTimes(piece.Table, plan.Steps)
 			break
 		}
 	}
@@ -236,14 +236,13 @@ func outage(plan *api.Plan) string {
 	return ""
 }
 
-// widenSteps restores the text that a terminal truncates, and drops the column of times if none is known.
-func widenSteps(t *ui.Table, steps []api.Step) {
+// dropUnknownTimes drops the column of times if none is known.
+func dropUnknownTimes(t *ui.Table, steps []api.Step) {
 	timed := slices.ContainsFunc(steps, func(s api.Step) bool { return s.TookMs > 0 })
 	if !timed {
 		t.Head = t.Head[:3]
 	}
-	for i, step := range steps {
-		t.Rows[i][1].Text = ui.Clean(step.Text)
+	for i := range t.Rows {
 		t.Rows[i] = t.Rows[i][:len(t.Head)]
 	}
 }

@@ -87,7 +87,7 @@ func Knock(ctx context.Context, path string) (string, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
-		return "", &api.Error{Code: api.CodeUnreachable, What: "no console is running on this machine", Why: err.Error(), Do: "start it with systemctl start hanode-web, or run a private one with hanode web --open"}
+		return "", &api.Error{Code: api.CodeUnreachable, What: "no console is running on this machine", Why: err.Error(), Do: "run a private one with hanode web --open. If hanode was installed from a package, you can also run systemctl start hanode-web"}
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(knockTime)) // fails only on a connection that is gone

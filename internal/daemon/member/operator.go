@@ -128,8 +128,12 @@ func (p *Pass) Dial(ctx context.Context) (net.Conn, error) {
 		}
 	}
 	v := pki.Verifier{ClusterID: p.ClusterID, Roots: cas, Now: time.Now}
-	return link.Outsider{ClusterID: p.ClusterID, Certificate: id.TLS(), Verify: func(chain []*x509.Certificate) error {
+	conn, err := link.Outsider{ClusterID: p.ClusterID, Certificate: id.TLS(), Verify: func(chain []*x509.Certificate) error {
 		_, err := v.Verify(chain, cluster.RoleNode)
 		return err
 	}}.Dial(ctx, addrs, link.API)
+	if r := (*link.RefusedError)(nil); errors.As(err, &r) && r.Code == "not-allowed" {
+		return nil, &link.RefusedError{Code: r.Code, Text: "the credential of " + p.Name + " was revoked, was replaced or has expired"}
+	}
+	return conn, err
 }

@@ -29,7 +29,7 @@ func TestRemediesForAnAsyncReplica(t *testing.T) {
 	o.sees(nodeB, "hanode service start db --timeout 1s > /dev/null 2>&1; hanode status", "DOWN", siteWait) // it cannot start before the force
 	o.sees(nodeB, toB+" --yes && echo forced-$?", "forced-0", siteWait)
 	o.activeWith(nodeB, "first")
-	o.risks(nodeB, onlyB, api.RiskNothing, "the current data of db is on b")
+	o.risks(nodeB, onlyB, api.RiskNothing, "the current data for db is on b")
 
 	// b writes alone and is then forced out, so it saves those writes as a divergent set when it returns.
 	o.writes(nodeB, "divergent")
@@ -45,7 +45,7 @@ func TestRemediesForAnAsyncReplica(t *testing.T) {
 		t.Fatal("the divergent set is not listed")
 	}
 	o.types(nodeA, "hanode volume divergent discard db/data "+set[1]+" --yes")
-	o.risks(nodeA, "hanode member remove b", api.RiskNothing, "the data of db is also on a")
+	o.risks(nodeA, "hanode member remove b", api.RiskNothing, "the data for db is also on a")
 
 	o.writes(nodeA, "second")
 	o.sees(nodeB, "cat /srv/db/second 2> /dev/null", "second", siteWait)

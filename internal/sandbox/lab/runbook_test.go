@@ -354,10 +354,10 @@ func alice(r *reader) {
 	const machine = "alice"
 	r.joinsNetwork(machine, 20)
 	must(r.T, os.MkdirAll(r.at(machine, "/root/bin"), 0o755))
-	for _, f := range []string{"/root/alice.pass", "/root/bin/hanode"} {
+	for _, f := range []string{"/root/alice.credential", "/root/bin/hanode"} {
 		must(r.T, copyFile(r.at(nodeA, f), r.at(machine, f)))
 	}
-	must(r.T, os.Chmod(r.at(machine, "/root/alice.pass"), 0o600))
+	must(r.T, os.Chmod(r.at(machine, "/root/alice.credential"), 0o600))
 	r.types(machine, "install bin/hanode /usr/bin/hanode")
 	if out := r.rest(); !strings.Contains(out, "PROTECTED") {
 		r.Errorf("alice sees\n%s", out)

@@ -222,6 +222,9 @@ func hostService(body *hclwrite.Body, sv *cluster.ServiceSpec, nets []*network, 
 			b.Body().SetAttributeValue("backing", cty.StringVal(filepath.Join("/plain", sv.Name+"-"+b.Labels()[0])))
 		}
 	}
+	// An automatic failback would collide with the switchovers of the trial.
+	body.RemoveAttribute("failback")
+	body.RemoveAttribute("failback_after")
 	if standIn {
 		body.RemoveAttribute("same_files")
 		body.RemoveAttribute("healthy")

@@ -63,7 +63,7 @@ service "web" {
 		out, err := forTrial([]byte(text), s, standIns, []string{"/lab/hanode", "demo"})
 		must(t, err)
 		web := parsed(t, string(out)).Service("web")
-		if web.VIPs[0].Interface != "eth1" && web.VIPs[1].Interface != "eth1" || web.VIPs[0].Interface == web.VIPs[1].Interface || web.Volumes[0].Backing != "/plain/web-data" || web.Failback != "automatic" || !web.Hot() {
+		if web.VIPs[0].Interface != "eth1" && web.VIPs[1].Interface != "eth1" || web.VIPs[0].Interface == web.VIPs[1].Interface || web.Volumes[0].Backing != "/plain/web-data" || web.Failback != "manual" || !web.Hot() {
 			t.Errorf("%s", out)
 		}
 		if strings.Contains(string(out), "night@") || !strings.Contains(string(out), "# ours") {

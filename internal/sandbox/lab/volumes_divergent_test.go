@@ -62,7 +62,7 @@ func TestWhatWasSetAsideIsSeenFromTheNewActive(t *testing.T) {
 	s.refused(now, 2, "restore requires --to DIR", "volume", "divergent", "restore", volume, aside.Set, "notes")
 	t.Log(said(strings.Fields(typed[2] + " --reason looking")...))
 	s.sh(old, "grep -q more %s/notes", dir)
-	s.refused(now, 2, "dry run: set "+aside.Set, strings.Fields(typed[3])...)
+	s.refused(now, 2, "plan: set "+aside.Set, strings.Fields(typed[3])...)
 	text = said(append(strings.Fields(typed[3]), "--yes", "--reason", "nothing in it is missed")...)
 	s.check(strings.Contains(strings.Join(strings.Fields(text), " "), "was permanently deleted (D-"), "discard says: %s", text)
 	text = strings.Join(strings.Fields(said("events")), " ")

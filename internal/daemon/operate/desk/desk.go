@@ -35,12 +35,16 @@ func New(cfg Config) *Desk {
 
 // CommitOne has a command about a member committed with its decision. Its plan says that no replica is affected:
 // a command that affects one makes its own plan, with a Guard.
-func (b *Desk) CommitOne(ctx context.Context, o api.Order, kind, sentence, text string, cmd *state.Command) (*api.Outcome, error) {
+// step is for the plan, in the imperative. sentence is for the log, and text for the user once the command is done.
+func (b *Desk) CommitOne(ctx context.Context, o api.Order, kind, step, sentence, text string, cmd *state.Command) (*api.Outcome, error) {
 	if err := b.CheckBase(ctx, o); err != nil {
 		return nil, err
 	}
 	if o.Plan {
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: sentence, Steps: []api.Step{{N: 1, Of: 1, Text: sentence}}, Risk: api.NoReplicaAffected})}, nil
+		if err := b.NoQuorum(); err != nil {
+			return nil, err
+		}
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: step, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.NoReplicaAffected})}, nil
 	}
 	cmd.Decision = &state.Decision{Kind: kind, OrderedBy: o.Who, Reason: o.Reason, Outcome: "done", Sentence: sentence}
 	out, err := b.Commit(ctx, b.Signed(o, cmd))

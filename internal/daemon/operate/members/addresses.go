@@ -55,7 +55,7 @@ func (b *Orders) MemberSet(ctx context.Context, r api.MemberRequest, p api.Progr
 		return nil, api.Refusal(refused, fmt.Sprintf("%s reaches it only at %s, which --reached-at would remove", b.Self, via),
 			"change the NAT or stop hanode on "+r.Name+" first, then run this command again")
 	}
-	return b.CommitOne(ctx, r.Order, "member-set", "the addresses of "+r.Name+" were changed", text,
+	return b.CommitOne(ctx, r.Order, "member-set", "change the addresses of "+r.Name, "the addresses of "+r.Name+" were changed", text,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Addrs: next.Addrs, ReachedAt: next.ReachedAt}})
 }
 

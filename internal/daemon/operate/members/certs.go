@@ -73,7 +73,8 @@ func (b *Orders) CertRenew(ctx context.Context, r api.CertRequest, p api.Progres
 	var out *api.Outcome
 	for _, name := range names {
 		var err error
-		out, err = b.CommitOne(ctx, r.Order, "cert-renew", fmt.Sprintf("%s requested a new certificate for %s", r.Who, strings.Join(names, ", ")), "", &state.Command{MemberSet: &state.MemberSet{Name: name, Renew: true}})
+		out, err = b.CommitOne(ctx, r.Order, "cert-renew", "renew the certificate of "+strings.Join(names, ", "),
+			fmt.Sprintf("%s requested a new certificate for %s", r.Who, strings.Join(names, ", ")), "", &state.Command{MemberSet: &state.MemberSet{Name: name, Renew: true}})
 		if err != nil || r.Plan {
 			return out, err
 		}

@@ -21,7 +21,7 @@ func (b *Orders) Undrain(ctx context.Context, r api.MemberRequest, _ api.Progres
 	if err := b.KnownMember(r.Name); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, r.Order, "undrain", r.Name+" was undrained by "+r.Who, r.Name+" can run services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
+	return b.CommitOne(ctx, r.Order, "undrain", "allow services to run on "+r.Name+" again", r.Name+" was undrained by "+r.Who, r.Name+" can run services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
 }
 
 // Drain moves every service off a member, and returns when none is active there.
@@ -31,7 +31,7 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 		return nil, err
 	}
 	stuck := stuck(leaving)
-	if len(stuck) > 0 && !r.AllowDown && !r.Plan {
+	if len(stuck) > 0 && !r.AllowDown {
 		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
 	}
 	if r.Plan {
@@ -48,7 +48,7 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 		plan.Risk, plan.Warnings = b.MoveRisk(ctx, moves...), append(plan.Warnings, b.StopWarnings(ctx, stuck...)...)
 		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}
-	out, err := b.CommitOne(ctx, r.Order, "drain", r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
+	out, err := b.CommitOne(ctx, r.Order, "drain", "drain "+r.Name, r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
 	if err != nil {
 		return out, err
@@ -114,9 +114,6 @@ func drainPlan(r api.MemberRequest, l []leaver, h *forecast.History) *api.Plan {
 			p.Steps = append(p.Steps, api.Step{Text: "stop " + s.service + ", which no other node can take", Who: []string{r.Name}})
 			p.OutageMs = api.NotKnown
 		}
-	}
-	if stuck := stuck(l); len(stuck) > 0 && !r.AllowDown {
-		p.Warnings = append(p.Warnings, "no other node can take "+desk.ServiceList(stuck)+" now, so the drain will be refused. With --allow-down, such services are stopped")
 	}
 	if len(p.Forecasts) > 1 {
 		p.Warnings = append(p.Warnings, "the services move at the same time, so each may take longer than when it was measured")

@@ -68,5 +68,5 @@ func (b *Orders) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (
 	}); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", r.To+" was made the leader by "+r.Who, r.To+" is now the leader", &state.Command{})
+	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", "transfer leadership to "+r.To, r.To+" was made the leader by "+r.Who, r.To+" is now the leader", &state.Command{})
 }

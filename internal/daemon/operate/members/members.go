@@ -121,12 +121,12 @@ func (b *Orders) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Pr
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
-	warnings := append(removal.warnings, b.stillNamed(r.Name)...)
+	warnings := slices.Concat(b.votesLeft(r.Name), removal.warnings, b.stillNamed(r.Name))
 	if r.Plan {
 		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
 		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
 	}
-	return b.CommitOne(ctx, r.Order, "member-remove", r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
+	return b.CommitOne(ctx, r.Order, "member-remove", "remove "+r.Name, r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
 		strings.Join(append([]string{r.Name + " was removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
 }
 
@@ -188,7 +188,7 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 		Name: name, AllowDown: r.Force}
 	if r.Plan {
 		plan := drainPlan(of, leaving, b.services.History())
-		plan.Warnings = slices.Concat(plan.Warnings, removal.warnings, b.stillNamed(name))
+		plan.Warnings = slices.Concat(b.votesLeft(name), plan.Warnings, removal.warnings, b.stillNamed(name))
 		removal.Fill(plan, r.Order)
 		plan.Order = "removal of " + name
 		plan.Steps[len(plan.Steps)-1].Text = "remove " + name + " from the cluster and stop its daemon"

@@ -62,5 +62,5 @@ func (b *Orders) OperatorCreate(ctx context.Context, r api.OperatorRequest, p ap
 // OperatorRemove takes a pass back: it is refused from the next request on.
 func (b *Orders) OperatorRemove(ctx context.Context, r api.OperatorRequest, _ api.Progress) (*api.Outcome, error) {
 	text := r.Name + " no longer has remote access"
-	return b.CommitOne(ctx, r.Order, "operator", fmt.Sprintf("%s (revoked by %s)", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
+	return b.CommitOne(ctx, r.Order, "operator", "revoke the remote access of "+r.Name, fmt.Sprintf("%s (revoked by %s)", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
 }

@@ -6,7 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/replication/loss"
@@ -44,6 +47,31 @@ func (b *Orders) stranded(inv *loss.Inventory, answer loss.Answer, name string) 
 			name, inv.Service, answer.Proof[i])
 	}
 	return fmt.Sprintf("%s is the only in-sync replica of %s, so %[2]s will not start automatically; %s", name, inv.Service, do)
+}
+
+// votesLeft warns when the removal of a member leaves too few voters to survive a failure.
+func (b *Orders) votesLeft(name string) []string {
+	return member.Ask(b.Member, func(c *decide.Core) []string {
+		st := c.State()
+		m := st.MemberByName(name)
+		if m == nil {
+			return nil
+		}
+		return tooFewVoters(st.VoteRolesInForce(), m.No, st.MemberName)
+	})
+}
+
+// tooFewVoters counts members without a vote too, because one of them is given the vote that becomes free.
+func tooFewVoters(roles state.VoteRoles, removed cluster.MemberNo, nameOf func(cluster.MemberNo) string) []string {
+	if !roles.Voters.Has(removed) || (roles.Voters|roles.Others).Without(removed).Len() >= state.MinVoters {
+		return nil
+	}
+	var names []string
+	for _, no := range roles.Voters.Without(removed).List() {
+		names = append(names, nameOf(no))
+	}
+	return []string{fmt.Sprintf("without %s, the cluster has only %s and no automatic failover. If %s fails, all services stop. Add a node or a witness to restore high availability",
+		nameOf(removed), api.Counted(int64(len(names)), "voter"), strings.Join(names, " or "))}
 }
 
 // stillNamed warns when the spec names a member that is removed: apply refuses such a spec.

@@ -86,7 +86,8 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 		sentence = fmt.Sprintf("%s declined the failover of %s from %s", o.Who, service, l.holder)
 		text = fmt.Sprintf("%s will not fail over until an approver approves it, and otherwise waits for %s to return", service, l.holder)
 	}
-	out, err := b.CommitOne(ctx, o, map[bool]string{true: "approve", false: "decline"}[yes], sentence, text,
+	kind := map[bool]string{true: "approve", false: "decline"}[yes]
+	out, err := b.CommitOne(ctx, o, kind, fmt.Sprintf("%s the failover of %s from %s", kind, service, l.holder), sentence, text,
 		&state.Command{Approval: &state.Approval{Service: service, Epoch: l.epoch, Yes: yes, Who: o.Who, At: time.Now().UnixMilli()}})
 	if err == nil && o.Plan && yes {
 		out.Plan.OutageMs = api.NotKnown
@@ -119,6 +120,19 @@ func (b *Orders) failoverLost(ctx context.Context, r api.MoveRequest, p api.Prog
 	if r.To == l.holder {
 		return nil, true, api.Refusal("failover of "+r.Service+" refused", l.holder+" is unreachable", "hanode status")
 	}
+	if st, err := b.Status(ctx, api.StatusQuery{}); err == nil {
+		if err := needsForce(st.Service(r.Service)); err != nil {
+			return nil, true, err
+		}
+	}
 	out, err := b.word(ctx, r.Order, r.Service, true, l, p)
 	return out, true, err
+}
+
+// needsForce refuses the failover of a service that only force can start. It would otherwise wait until its timeout.
+func needsForce(s *api.Service) error {
+	if s == nil || s.Remedy == nil || len(s.Remedy.Command) < 2 || s.Remedy.Command[1] != "force" {
+		return nil
+	}
+	return api.Refusal("failover of "+s.Name+" refused", "no reachable node can take over safely", s.Remedy.Sentence())
 }

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -111,6 +112,9 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		if logged.AgeMs > 0 {
 			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %v", r.To, logged.AgeMs.D().Round(time.Second)))
 		}
+	}
+	if n := len(notes) - 1; plan.Risk.None() && len(plan.VerifiedOff) > 0 { // the danger comes first, not the word "nothing"
+		plan.Risk.Verdict, notes = api.RiskNothing, []string{notes[n], "otherwise " + cmp.Or(plan.Risk.Text, "nothing")}
 	}
 	plan.Risk.Text = strings.Join(notes, "; ")
 	if k := p.Newer; k != nil {

@@ -73,3 +73,19 @@ func TestThePlanOfForceNamesANewerReplica(t *testing.T) {
 		}
 	}
 }
+
+func TestThePlanOfForceLeadsWithSplitBrain(t *testing.T) {
+	p := forcePlan(&api.ForceRequest{Service: "web", To: "a"}, "b", api.Risk{}, loss.Inventory{})
+	if p.Risk.Verdict == "" || p.Risk.Text != "if b is still running, this causes split brain; otherwise nothing" {
+		t.Errorf("%+v", p.Risk)
+	}
+}
+
+func TestAFailoverThatNeedsForceIsRefused(t *testing.T) {
+	for command, refused := range map[string]bool{"hanode force db --to a --accept-loss": true, "hanode failover db": false} {
+		err := needsForce(&api.Service{Name: "db", Remedy: &api.Remedy{Command: strings.Fields(command), Node: "a"}})
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), command) {
+			t.Errorf("%s: %v", command, err)
+		}
+	}
+}

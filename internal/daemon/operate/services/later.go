@@ -41,7 +41,7 @@ func (b *Orders) later(ctx context.Context, r api.ServiceRequest, p api.Progress
 	case api.ActionAvoid:
 		return b.avoid(ctx, r, m, p)
 	case api.ActionAllow:
-		return b.done(ctx, r, nil, r.Service+" may run on any of its nodes", &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Who: r.Who, Clear: true}})
+		return b.done(ctx, r, oneStep("allow "+r.Service+" to run on "+cmp.Or(r.Node, "any of its nodes")), r.Service+" may run on any of its nodes", &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Who: r.Who, Clear: true}})
 	case api.ActionMoveAt:
 		return b.arrange(ctx, r, m)
 	}
@@ -49,7 +49,7 @@ func (b *Orders) later(ctx context.Context, r api.ServiceRequest, p api.Progress
 	if a == nil {
 		return nil, api.Errorf(api.CodeNotFound, "no switchover of %s is scheduled", r.Service)
 	}
-	return b.done(ctx, r, nil, "the switchover of "+r.Service+" at "+clockTime(a.At)+" is canceled", &state.Command{Appointment: &state.Appointment{Service: r.Service, At: a.At}})
+	return b.done(ctx, r, oneStep("cancel the switchover of "+r.Service+" at "+clockTime(a.At)), "the switchover of "+r.Service+" at "+clockTime(a.At)+" is canceled", &state.Command{Appointment: &state.Appointment{Service: r.Service, At: a.At}})
 }
 
 func clockTime(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04") }
@@ -63,13 +63,15 @@ func (b *Orders) arranged(service string) *state.Appointment {
 	})
 }
 
+// oneStep is the plan of a command that does one thing.
+func oneStep(text string) *api.Plan {
+	return &api.Plan{Order: text, Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
+}
+
 // done shows the plan, or has the command committed.
 func (b *Orders) done(ctx context.Context, r api.ServiceRequest, steps *api.Plan, text string, cmd *state.Command) (*api.Outcome, error) {
 	if r.Plan {
-		if steps == nil {
-			steps = &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
-		}
-		steps.Order, steps.Risk = r.Action+" "+r.Service, cmp.Or(steps.Risk, api.NoReplicaAffected)
+		steps.Risk = cmp.Or(steps.Risk, api.NoReplicaAffected)
 		return &api.Outcome{Service: r.Service, Plan: b.Based(steps)}, nil
 	}
 	if _, err := b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
@@ -99,12 +101,12 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	case there && m.refusal != nil:
 		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active on that node and cannot move: "+m.refusal.Why, m.refusal.Do)
 	}
-	until, text := int64(0), r.Service+" is set to avoid "+r.Node
+	until, where := int64(0), r.Node
 	if r.ForMs > 0 {
 		until = time.Now().Add(r.ForMs.D()).UnixMilli()
-		text += " until " + clockTime(until)
+		where += " until " + clockTime(until)
 	}
-	steps := &api.Plan{}
+	text, steps := r.Service+" is set to avoid "+where, &api.Plan{Order: "keep " + r.Service + " off " + where}
 	if there {
 		took := AddOutage(steps, r.Service, forecast.Of(b.History(), r.Service, forecast.Switchover))
 		steps.Steps = []api.Step{{N: 1, Of: 2, Text: "move " + r.Service + " to " + m.to.Name, Who: []string{r.Node, m.to.Name}, TookMs: took}}
@@ -112,7 +114,7 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 			steps.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: r.Node, To: m.to.Name})
 		}
 	}
-	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: text})
+	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: steps.Order})
 	if len(left) == 1 {
 		steps.Warnings = []string{"only " + left[0] + " is left to run " + r.Service + ", so no failover is possible during that time"}
 	}
@@ -143,7 +145,7 @@ func (b *Orders) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*
 	}
 	at := r.At.UnixMilli()
 	text := fmt.Sprintf("%s will be switched over to %s at %s", r.Service, to, clockTime(at))
-	steps := &api.Plan{Steps: []api.Step{{N: 1, Of: 1, Text: text}}}
+	steps := oneStep(fmt.Sprintf("schedule a switchover of %s to %s for %s", r.Service, to, clockTime(at)))
 	AddOutage(steps, r.Service, forecast.Of(b.History(), r.Service, forecast.Switchover))
 	return b.done(ctx, r, steps, text,
 		&state.Command{Appointment: &state.Appointment{Service: r.Service, At: at, To: to, Who: r.Who, Reason: r.Reason}})

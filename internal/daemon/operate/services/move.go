@@ -26,6 +26,7 @@ type moving struct {
 	leads   string
 	to      *plan.Member
 	refusal *plan.Refusal
+	cold    bool // the target is a hot standby that is not ready
 }
 
 func (b *Orders) moving(service, to string) moving {
@@ -40,6 +41,7 @@ func (b *Orders) moving(service, to string) moving {
 		view.Self = s.Lock.Holder.Node
 		if l, ok := c.Look(view, s.No); ok {
 			m.to, m.refusal = view.Switchover(l.Facts, to)
+			m.cold = m.to != nil && l.Facts.Spec != nil && l.Facts.Spec.Hot() && !l.Facts.Reports[m.to.No].Ready
 		}
 		return m
 	})
@@ -49,6 +51,11 @@ func (b *Orders) moving(service, to string) moving {
 func (b *Orders) move(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere(kind, r.Service)); err != nil {
 		return nil, err
+	}
+	if r.Plan {
+		if err := b.NoQuorum(); err != nil {
+			return nil, err
+		}
 	}
 	out, err := desk.Persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
 	return out, moveError(err, r.Service)
@@ -70,6 +77,9 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 		return nil, api.Refusal(kind+" of "+r.Service+" refused", "the service has no active node", "hanode explain "+r.Service)
 	case r.Plan:
 		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
+		if m.cold {
+			plan.Warnings = append(plan.Warnings, "the hot standby on "+m.to.Name+" is not ready, so the outage also includes the time that it needs to start")
+		}
 		plan.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
 		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
 	case !m.Here && r.Via != "":
@@ -248,7 +258,7 @@ func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress
 		for i := range c.State().Services {
 			s := &c.State().Services[i]
 			sp := c.State().Compiled().Service(s.Name)
-			if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && s.Lock.Ticket.Elsewhere() {
+			if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && (s.Stopped || s.Lock.Ticket.Elsewhere()) {
 				continue
 			}
 			if !r.All || c.State().MemberName(s.Lock.Holder.Node) != sp.Nodes[0] {
@@ -261,7 +271,7 @@ func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress
 		return nil, desk.NoService(r.Service)
 	}
 	if len(homes) == 0 {
-		return &api.Outcome{Text: "every service is already on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
+		return &api.Outcome{Text: "every running service is already on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
 	}
 	began := time.Now()
 	var moves []*api.Outcome

@@ -40,7 +40,10 @@ func (b *Orders) each(ctx context.Context, r api.PauseRequest, want string, unti
 		o.Decisions = append(out.Decisions, o.Decision)
 		out = o
 	}
-	if len(names) > 1 && !r.Plan {
+	if len(names) > 1 && r.Plan {
+		return &api.Outcome{Plan: b.Based(desirePlan(want, desk.ServiceList(names), nil))}, nil
+	}
+	if len(names) > 1 {
 		out.Text = recorded(want, desk.ServiceList(names))
 	}
 	return out, nil

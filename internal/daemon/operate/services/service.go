@@ -163,7 +163,7 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 			return nil, err
 		}
 	}
-	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", fmt.Sprintf("%s was restarted one node at a time by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one at a time", &state.Command{})
+	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", "restart "+r.Service, fmt.Sprintf("%s was restarted one node at a time by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one at a time", &state.Command{})
 }
 
 // desirePlan is what stop, restart and the like do with a service that is served by on, if by anybody.
@@ -214,6 +214,9 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 		on = []string{t.Name()}
 	}
 	if o.Plan {
+		if err := b.NoQuorum(); err != nil {
+			return nil, err
+		}
 		plan := desirePlan(want, service, on)
 		if want == "stop" {
 			plan.Warnings = b.StopWarnings(ctx, service)

@@ -46,7 +46,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	for _, c := range changes {
 		d, warning := deltaOf(c, r.Remove)
 		if d.Class == string(spec.Refused) {
-			return nil, refusedChange(c)
+			return nil, refusedChange(c, changes, r.Remove)
 		}
 		plan.Changes = append(plan.Changes, d)
 		if warning != "" {
@@ -211,9 +211,21 @@ func touched(s *cluster.Spec, changes []spec.Change) (yes, no []string) {
 	return yes, no
 }
 
-func refusedChange(c spec.Change) error {
+// refusedChange refuses c. If c deletes a service, the refusal names every service that is missing from the spec and from remove.
+func refusedChange(c spec.Change, all []spec.Change, remove []string) error {
 	if c.Key == "service" {
-		return api.Refusal("apply refused", fmt.Sprintf("the file does not contain the existing service %s", c.Service), "to delete the service, run: hanode apply --remove "+c.Service+" FILE")
+		var missing []string
+		for _, o := range all {
+			if o.Key == "service" && o.Class == spec.Refused && !slices.Contains(remove, o.Service) {
+				missing = append(missing, o.Service)
+			}
+		}
+		what, them := "service", "it"
+		if len(missing) > 1 {
+			what, them = "services", "them"
+		}
+		return api.Refusal("apply refused", fmt.Sprintf("the new spec does not contain the existing %s %s", what, strings.Join(missing, ", ")),
+			"to delete "+them+", repeat the command with --remove "+strings.Join(missing, " --remove "))
 	}
 	return api.Refusal("apply refused", fmt.Sprintf("service %s: %s cannot be changed from %s to %s while the service exists", c.Service, c.Key, c.Old, c.New),
 		"remove the service first: hanode apply --remove "+c.Service+" FILE")

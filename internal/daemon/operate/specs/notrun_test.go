@@ -46,3 +46,13 @@ func TestAPlanNamesWhatIsChangedAndWhatIsDeleted(t *testing.T) {
 		t.Errorf("a service that is missing in the file: %+v", d)
 	}
 }
+
+func TestARefusalNamesEveryMissingService(t *testing.T) {
+	var all []spec.Change
+	for _, name := range []string{"db", "mail", "web"} {
+		all = append(all, spec.Change{Service: name, Key: "service", Old: spec.Present, Class: spec.Refused})
+	}
+	if e := api.AsError(refusedChange(all[0], all, []string{"mail"})); !strings.HasSuffix(e.Why, "services db, web") || !strings.HasSuffix(e.Do, "with --remove db --remove web") {
+		t.Error(e)
+	}
+}

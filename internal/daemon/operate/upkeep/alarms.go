@@ -22,7 +22,7 @@ func (b *Orders) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress)
 	if !slices.ContainsFunc(all, func(a api.Alarm) bool { return a.Code == r.Code && (r.Object == "" || r.Object == a.Object) }) {
 		return nil, api.Errorf(api.CodeNotFound, "there is no alarm %s on %s; see hanode alarm list", r.Code, b.Self)
 	}
-	return b.CommitOne(ctx, r.Order, "ack", fmt.Sprintf("%s acknowledged the alarm %s", r.Who, r.Code), "alarm "+r.Code+" is acknowledged",
+	return b.CommitOne(ctx, r.Order, "ack", "acknowledge the alarm "+r.Code, fmt.Sprintf("%s acknowledged the alarm %s", r.Who, r.Code), "alarm "+r.Code+" is acknowledged",
 		&state.Command{AckAlarm: &state.AlarmAck{Code: r.Code, Object: r.Object, Who: r.Who, At: time.Now().UnixMilli()}})
 }
 

@@ -117,7 +117,7 @@ func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) 
 		return b.runCheck(ctx, r, k, p)
 	}
 	cmd := &state.CheckPause{Service: r.Service, Check: r.Check, Who: r.Who}
-	kind, sentence, text := "check-resume", fmt.Sprintf("check %s was resumed by %s", name, r.Who), "check "+name+" is resumed"
+	kind, step, sentence, text := "check-resume", "resume check "+name, fmt.Sprintf("check %s was resumed by %s", name, r.Who), "check "+name+" is resumed"
 	switch r.Action {
 	case api.CheckPause:
 		d := r.ForMs.D()
@@ -126,14 +126,14 @@ func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) 
 		}
 		until := time.Now().Add(d)
 		cmd.Until = until.UnixMilli()
-		kind = "check-pause"
+		kind, step = "check-pause", fmt.Sprintf("pause check %s for %v", name, d)
 		sentence = fmt.Sprintf("check %s was paused for %v by %s; it does not run and cannot fail during that time", name, d, r.Who)
 		text = fmt.Sprintf("check %s is paused until %s, and then resumes automatically", name, until.UTC().Format(time.RFC3339))
 	case api.CheckResume:
 	default:
 		return nil, api.Errorf(api.CodeUsage, "check %s: unknown action %q; choose run, pause or resume", name, r.Action)
 	}
-	out, err := b.CommitOne(ctx, r.Order, kind, sentence, text, &state.Command{CheckPause: cmd})
+	out, err := b.CommitOne(ctx, r.Order, kind, step, sentence, text, &state.Command{CheckPause: cmd})
 	if err == nil && !r.Plan {
 		out.Service, out.Next = r.Service, []string{"hanode check list " + r.Service}
 	}

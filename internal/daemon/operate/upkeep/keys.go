@@ -22,7 +22,11 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 	if r.Plan {
 		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * member.KeysFollow), Risk: api.NoReplicaAffected}
 		for i, s := range steps {
-			pl.Steps = append(pl.Steps, api.Step{N: i + 1, Of: len(steps), Text: s.text})
+			step := api.Step{N: i + 1, Of: len(steps), Text: s.text}
+			if i < len(steps)-1 {
+				step.Text, step.TookMs = s.text+" (fixed wait)", api.Ms(member.KeysFollow)
+			}
+			pl.Steps = append(pl.Steps, step)
 		}
 		return &api.Outcome{Plan: b.Based(pl)}, nil
 	}

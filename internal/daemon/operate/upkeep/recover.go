@@ -112,7 +112,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	if joined {
 		risk, plan.Warnings = b.examineReplicas(ctx, withData)
 	} else if len(withData) > 0 { // no volume server runs
-		risk, plan.Warnings = unexaminedRisk(st, b.Self, "first stop hanode on "+b.Self+" and run this at the other site")
+		risk, plan.Warnings = unexaminedRisk(st, b.Self, "", "first stop hanode on "+b.Self+" and run this at the other site")
 	}
 	if !risk.None() { // the end of the log is at risk in any case
 		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text

@@ -14,12 +14,12 @@ import (
 // RestoreRisk states what the services of a backup lose if they continue from the data on node. A
 // restore runs without a daemon, so it knows where the replicas were and can examine none of them.
 func RestoreRisk(backup *state.State, node string) (risk api.Risk, notes []string) {
-	return unexaminedRisk(backup, node, "run this at the other site before you link the sites again")
+	return unexaminedRisk(backup, node, "a restore does not read replicas", "run this at the other site before you link the sites again")
 }
 
-// unexaminedRisk asks the loss rule with only the replicas that a log names. how introduces the
-// command that continues from the other site.
-func unexaminedRisk(st *state.State, node, how string) (risk api.Risk, notes []string) {
+// unexaminedRisk asks the loss rule with only the replicas that a log names. why says why those of this site
+// are not examined ("": they are unreachable). how introduces the command that continues from the other site.
+func unexaminedRisk(st *state.State, node, why, how string) (risk api.Risk, notes []string) {
 	var answers []loss.Answer
 	own := member.SiteOf(st)
 	for i := range st.Services {
@@ -29,7 +29,7 @@ func unexaminedRisk(st *state.State, node, how string) (risk api.Risk, notes []s
 		}
 		inv := loss.Inventory{Service: spec.Name}
 		for _, name := range spec.Nodes {
-			inv.Replicas = append(inv.Replicas, loss.Replica{Site: own, Node: name})
+			inv.Replicas = append(inv.Replicas, loss.Replica{Site: own, Node: name, Why: why})
 		}
 		for _, g := range st.Guests {
 			if spec.RemoteOf(g.Name, g.Site) != nil {

@@ -102,7 +102,8 @@ func (b *Orders) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.
 		return &api.Outcome{Text: fmt.Sprintf("the cluster is already at feature level %d", st.Level), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode status"}}, nil
 	}
 	votes := member.Ask(b.Member, func(c *decide.Core) []string { return votesAtLevel(c.State(), st.Known) })
-	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("%s finished the upgrade from feature level %d to %d; members can no longer be downgraded", r.Who, st.Level, st.Known),
+	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("raise the feature level from %d to %d, after which members cannot be downgraded", st.Level, st.Known),
+		fmt.Sprintf("%s finished the upgrade from feature level %d to %d; members can no longer be downgraded", r.Who, st.Level, st.Known),
 		strings.Join(append([]string{fmt.Sprintf("the cluster is now at feature level %d", st.Known)}, votes...), ". "), &state.Command{Level: &state.Level{Level: st.Known}})
 	if err == nil && out.Plan != nil {
 		out.Plan.Warnings = append(out.Plan.Warnings, votes...)

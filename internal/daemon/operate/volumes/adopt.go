@@ -98,23 +98,31 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 	if err != nil {
 		return nil, err
 	}
-	out.Text = append(out.Text, fmt.Sprintf("%s (%d files, %d directories) becomes %s/tree; no data is copied", r.Dir, rep.Files, rep.Dirs, backing))
+	out.Text = append(out.Text, fmt.Sprintf("%s (%s) becomes %s/tree; no data is copied", r.Dir, contents(int64(rep.Files), int64(rep.Dirs)), backing))
 	for _, l := range rep.Leaving {
 		out.Text = append(out.Text, fmt.Sprintf("the symbolic link %s points to %s, which is outside the volume and is not replicated", l.Path, l.Target))
 		if l.Block != "" {
 			out.Text = append(out.Text, l.Block)
 		}
 	}
-	out.Next = append(out.Next, fmt.Sprintf("add  %s  to service %q, list %s first in its nodes, and run hanode apply", volumeBlock(r.Volume, r.Dir, backing), r.Service, b.Self))
+	out.Next = append(out.Next, adoptionSteps(r.Service, r.Volume, r.Dir, backing, b.Self)...)
 	return out, nil
 }
 
-// volumeBlock is what the spec has to say of a volume that was adopted.
-func volumeBlock(name, path, backing string) string {
-	if backing == disks.Besides(path) {
-		return fmt.Sprintf("volume %q { path = %q }", name, path)
+func contents(files, dirs int64) string {
+	if dirs == 1 {
+		return api.Counted(files, "file") + ", 1 directory"
 	}
-	return fmt.Sprintf("volume %q { path = %q }, with the additional line  backing = %q,", name, path, backing)
+	return fmt.Sprintf("%s, %d directories", api.Counted(files, "file"), dirs)
+}
+
+// adoptionSteps says how to add an adopted volume to the spec. HCL allows only one key in a block on one line.
+func adoptionSteps(service, name, path, backing, node string) []string {
+	rest := fmt.Sprintf("to service %q, list %s first in its nodes, and run hanode apply", service, node)
+	if backing == disks.Besides(path) {
+		return []string{fmt.Sprintf("add  volume %q { path = %q }  %s", name, path, rest)}
+	}
+	return []string{"add this block " + rest + ":", fmt.Sprintf("  volume %q {", name), fmt.Sprintf("    path    = %q", path), fmt.Sprintf("    backing = %q", backing), "  }"}
 }
 
 // releaseVolume gives the files of a volume that is in no spec any more back as a plain directory, where they were mounted or elsewhere on that disk.

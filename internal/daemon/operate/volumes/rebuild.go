@@ -107,7 +107,9 @@ func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAns
 	guard := desk.Guard{What: x.what, Remedy: x.advice(), Answers: []loss.Answer{answer}}
 	plan := guard.Fill(new(api.Plan), x.r.Order)
 	out.Risk, out.Discard, out.Warnings = &plan.Risk, plan.Discard, plan.Warnings
-	out.Text[0] += guard.Discarded()
+	if !x.r.Plan { // a plan has it under "At risk"
+		out.Text[0] += guard.Discarded()
+	}
 	if err := guard.Check(x.r.Order); err != nil {
 		return err
 	}
