@@ -235,8 +235,11 @@ func (s *Spec) ExcludesVote(node string) bool {
 	return ok && !n.Vote
 }
 
-// Service returns the named service, or nil.
+// Service returns the named service, or nil. s may be nil, as it is before the first spec is applied.
 func (s *Spec) Service(name string) *ServiceSpec {
+	if s == nil {
+		return nil
+	}
 	for i := range s.Services {
 		if s.Services[i].Name == name {
 			return &s.Services[i]

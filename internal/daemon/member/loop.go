@@ -87,7 +87,7 @@ func (l *loop) post(f func(), mayDrop bool) {
 
 // run is the loop.
 func (l *loop) run(ctx context.Context) {
-	defer close(l.done)
+	// Nothing is deferred here. A panic keeps the lock, so a deferred cleanup would hang the daemon instead of ending it.
 	var ringing sync.WaitGroup
 	ringing.Go(func() {
 		for l.clock.Wait() {
@@ -97,13 +97,6 @@ func (l *loop) run(ctx context.Context) {
 			l.mu.Unlock()
 		}
 	})
-	defer func() {
-		l.mu.Lock()
-		l.over = true
-		l.mu.Unlock()
-		l.clock.Close()
-		ringing.Wait()
-	}()
 	l.mu.Lock()
 	l.due = l.m.now()
 	l.turn()
@@ -111,6 +104,12 @@ func (l *loop) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
+			l.mu.Lock()
+			l.over = true
+			l.mu.Unlock()
+			l.clock.Close()
+			ringing.Wait()
+			close(l.done)
 			return
 		case f := <-l.in:
 			l.mu.Lock()
