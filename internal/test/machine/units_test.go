@@ -103,7 +103,7 @@ func TestAUnitOfSystemdIsAProcessWithItsFence(t *testing.T) {
 		b.Sh("systemctl disable nginx")
 		b.Write("/etc/systemd/system/all.service", "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n", 0o644)
 		b.Sh("systemctl add-wants --runtime all.service nginx.service; systemctl enable all") // as postgresql.service does
-		refused(t, webSpec, "all.service starts nginx.service", "systemctl disable --now all.service")
+		refused(t, webSpec, "all.service is enabled and can start nginx.service", "systemctl disable --now all.service")
 		b.Sh("systemctl disable --now all.service")
 		a.Run("hanode", "apply", "/root/web.hcl")
 		protected(t, a)
