@@ -390,6 +390,8 @@ func unready(st *api.Status) ssh.Trouble {
 		switch {
 		case m.State == api.MemberUp, m.State == api.MemberDrained:
 		case m.State == api.MemberJoining && voters >= 3: // an older daemon says so of a fourth member, which gets no vote
+		case m.State == api.MemberSilent:
+			return ssh.Trouble{Text: m.Name + " is unreachable", Do: "bring the member back online, or remove it: hanode member remove " + m.Name}
 		default:
 			return ssh.Trouble{Text: m.Name + " is " + m.State, Do: "bring the member back online, or remove it: hanode member remove " + m.Name}
 		}

@@ -16,6 +16,11 @@ func TestAMemberWithoutAVoteHoldsUpAnUpgradeOnlyWhereItsVoteIsNeeded(t *testing.
 	if got := unready(st).Text; got != "w is joining" {
 		t.Errorf("two voters: %q", got)
 	}
+	st.Members[2].State = api.MemberSilent
+	if got := unready(st).Text; got != "w is unreachable" {
+		t.Errorf("an unreachable member: %q", got)
+	}
+	st.Members[2].State = api.MemberJoining
 	st.Members = append(st.Members, api.Member{Name: "c", State: api.MemberUp, Vote: true})
 	if got := unready(st).Text; got != "" {
 		t.Errorf("three voters: %q", got)
