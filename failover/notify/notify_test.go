@@ -116,6 +116,7 @@ func TestABrokenAlertIsReportedOnceAndWhenItWorksAgain(t *testing.T) {
 		end := o.run(t)
 		o.Raise(al("disk", "a", "crit"))
 		time.Sleep(10 * time.Minute)
+		synctest.Wait()
 		if last := o.said[len(o.said)-1]; last != "2m3s broken page: no modem" || len(o.said) != maxTries+1 {
 			t.Errorf("%q", o.said)
 		}
@@ -171,6 +172,7 @@ func TestARemovedAlertIsBrokenNoMore(t *testing.T) {
 		end := o.run(t)
 		o.Raise(al("disk", "a", "crit"))
 		time.Sleep(10 * time.Minute)
+		synctest.Wait()
 		o.said = nil
 		o.SetSpec(specOf(cluster.AlertSpec{Name: "m", Kind: "mail"}))
 		time.Sleep(10 * time.Hour)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
@@ -19,9 +20,9 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	refuse := false
+	var refuse atomic.Bool
 	d := Door{Path: filepath.Join(dir, "s"), Mode: 0o600, URL: c.url, Who: func(net.Conn) (Visitor, error) {
-		if refuse {
+		if refuse.Load() {
 			return Visitor{User: "eve"}, api.Denied("eve is neither root nor in the group hanode", "ask root")
 		}
 		return Visitor{User: "bob", Role: "operate"}, nil
@@ -43,7 +44,7 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 	if _, err := c.OpenDoor(d); err == nil || !strings.Contains(err.Error(), "another console") {
 		t.Errorf("a second console: %v", err)
 	}
-	refuse = true
+	refuse.Store(true)
 	if url, err := Knock(ctx, d.Path); url != "" || api.AsError(err).Code != api.CodeDenied {
 		t.Errorf("eve: %q, %v", url, err)
 	}
