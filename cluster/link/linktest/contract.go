@@ -77,12 +77,17 @@ func joined(t testing.TB, a, b Mesh, ch link.Channel) (net.Conn, net.Conn) {
 	l := b.Listener(ch, nil)
 	t.Cleanup(func() { l.Close() })
 	ca := dial(t, a, b, ch)
-	cb, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
+	for {
+		cb, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { cb.Close() })
+		// A slow dial also tries the second link. The listener can then get the abandoned connection first.
+		if from, tcp := ca.LocalAddr().(*net.TCPAddr); !tcp || from.String() == cb.RemoteAddr().String() {
+			return ca, cb
+		}
 	}
-	t.Cleanup(func() { cb.Close() })
-	return ca, cb
 }
 
 func datagramsArriveOnce(t *testing.T, a, b Mesh) {
