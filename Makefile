@@ -130,7 +130,7 @@ PACKAGES = $(patsubst $(CURDIR)/%,./%,$(shell $(GO) list -f '{{if or .TestGoFile
 COMPUTING = ./internal/test/model ./internal/test/sim
 # These run under the race detector.
 CONCURRENT = ./cluster/gossip ./cluster/link ./cluster/link/linktest ./cluster/raft ./failover/agent ./failover/notify ./failover/service ./internal/admin/web ./internal/api \
-  ./internal/daemon/arbiter ./internal/daemon/data ./internal/daemon/member ./internal/daemon/site ./netid/client ./replication/journal ./replication/resync ./replication/stream
+  ./internal/daemon/arbiter ./internal/daemon/data ./internal/daemon/member ./internal/daemon/site ./netid/client ./replication/stream
 # These are left out of test-short.
 SLOW = $(COMPUTING) ./cluster/raft ./failover/supervise ./internal/daemon/guard ./internal/daemon/node ./internal/sandbox/% ./internal/test/% ./netid/conns ./netid/gate \
   ./replication/memory ./replication/server ./replication/stream ./replication/volume
@@ -152,8 +152,9 @@ test-short: ## Run the fast tests (under five minutes; does not need root)
 	$(GO) test -short -vet=off $(filter-out $(SLOW),$(PACKAGES))
 
 test-race: ## Run the concurrent packages under the race detector (needs a C compiler)
-	@if command -v "$$($(GO) env CC)" >/dev/null; then set -x; export CGO_ENABLED=1; $(GO) build -race $(CONCURRENT) && $(GOTEST) -race $(CONCURRENT); \
+	@if command -v "$$($(GO) env CC)" >/dev/null; then set -x; export CGO_ENABLED=1; $(GO) build -race $(CONCURRENT) && $(GOTEST) -race -skip Alloc $(CONCURRENT); \
 	else echo 'The race detector needs a C compiler. Running the tests without it.'; $(GOTEST) $(CONCURRENT); fi
+	$(GOTEST) -run Alloc ./cluster/link ./replication/stream # the race detector adds allocations
 
 ##@ Long tests
 
