@@ -50,6 +50,10 @@ var forecastCases = []forecastCase{
 	slowWeb,
 	// A server that is starting or stopping refuses the session with 57P03. One that is ready asks for a password, or refuses this host with 28000.
 	{name: "postgres", every: 25 * time.Millisecond, pkg: "postgresql", service: "db", address: "10.0.0.51:5432", request: `b"\0\0\0\x17\0\3\0\0user\0postgres\0\0"`, answer: `b"^R|C28000"`},
+	{name: "mariadb", every: 25 * time.Millisecond, pkg: "mariadb-server", service: "mariadb", address: "10.0.0.54:3306", request: `b""`, answer: `b"MariaDB"`},
+	// The request is an SMB2 NEGOTIATE for dialect 2.0.2.
+	{name: "samba", every: 50 * time.Millisecond, pkg: "samba", service: "samba", address: "10.0.0.56:445",
+		request: `b"\0\0\0\x66\xfeSMB\x40\0" + bytes(58) + b"\x24\0\1\0\1\0" + bytes(30) + b"\2\2"`, answer: `b"\xfeSMB"`},
 	{name: "redis", every: 10 * time.Millisecond, pkg: "redis-server", service: "redis", address: "10.0.0.53:6379", request: `b"AUTH secret\r\nSET colour green\r\n"`, answer: `b"OK\r\n.OK"`},
 	// An authoritative server. With recursion, BIND caches for a second the SERVFAIL that the check got during the start, and the forecast is that much too long.
 	{name: "dns", every: 10 * time.Millisecond, pkg: "bind9", service: "dns", address: "10.0.0.58:53",
@@ -161,8 +165,11 @@ func (o *office) protects(service string) {
 	o.types(nodeA, "hanode wait "+service+" --for protected --timeout 50s")
 }
 
-// comparesForecast reads the forecast, and then measures the switchover that it predicts.
-func (o *office) comparesForecast(c forecastCase) {
+// forecastResolution is the error that scheduling and the run time of a check can cause, however short the outage is.
+const forecastResolution = 300 * time.Millisecond
+
+// comparesForecast reads the forecast, measures the switchover that it predicts, and reports whether they are within a factor of two.
+func (o *office) comparesForecast(c forecastCase) bool {
 	o.Helper()
 	o.protects(c.service)
 	f := o.forecastOf(nodeA, "hanode switchover "+c.service)
@@ -171,10 +178,13 @@ func (o *office) comparesForecast(c forecastCase) {
 	}
 	outage, noise := o.clientOutage(c, func() { o.switchesOver(c.service) })
 	o.Logf("%s: the forecast was %s; the client had no answer for %v (%v without a move)", c.name, f.Text, outage.Round(time.Millisecond), noise.Round(time.Millisecond))
+	forecast := f.OutageMs.D()
+	within := forecast <= 2*outage && outage <= 2*forecast
 	// The client overstates an outage by up to its own resolution at each end.
-	if forecast := f.OutageMs.D(); forecast > 2*outage || outage-2*noise > 2*forecast {
-		o.Errorf("%s: the forecast is off by more than a factor of two", c.name)
+	if !within && (forecast-outage).Abs() > forecastResolution+2*noise {
+		o.Errorf("%s: the forecast is off by more than a factor of two and more than %v", c.name, forecastResolution)
 	}
+	return within
 }
 
 // addsService applies the spec with one more service, under a profile that a busy machine keeps.
@@ -229,6 +239,7 @@ func TestAForecastComesFromTheMeasuredStopsAndStarts(t *testing.T) {
 }
 
 // TestForecastsOfRealProgramsAreWithinAFactorOfTwo switches each program over once, and then compares three more switchovers with their forecasts.
+// For at least five programs, all three must be within a factor of two.
 func TestForecastsOfRealProgramsAreWithinAFactorOfTwo(t *testing.T) {
 	wanted := strings.Split(os.Getenv(forecastVar), ",")
 	if wanted[0] == "" || os.Getenv("HANODE_DEBS") == "" {
@@ -240,6 +251,7 @@ func TestForecastsOfRealProgramsAreWithinAFactorOfTwo(t *testing.T) {
 		}
 	}
 	o := forecastOffice(t, 30*time.Minute)
+	var accurate []string
 	for _, c := range forecastCases {
 		if wanted[0] != "all" && !slices.Contains(wanted, c.name) {
 			continue
@@ -255,10 +267,13 @@ func TestForecastsOfRealProgramsAreWithinAFactorOfTwo(t *testing.T) {
 			at.addsService(c)
 			defer at.types(nodeA, "hanode apply --yes --remove "+c.service+" before.hcl")
 			at.switchesOver(c.service)
-			for range 3 {
-				at.comparesForecast(c)
+			if within := []bool{at.comparesForecast(c), at.comparesForecast(c), at.comparesForecast(c)}; !slices.Contains(within, false) {
+				accurate = append(accurate, c.name)
 			}
 		})
+	}
+	if t.Logf("within a factor of two in every switchover: %v", accurate); wanted[0] == "all" && len(accurate) < 5 {
+		t.Errorf("only %d programs are within a factor of two", len(accurate))
 	}
 }
 
