@@ -135,7 +135,7 @@ CONCURRENT = ./cluster/gossip ./cluster/link ./cluster/link/linktest ./cluster/r
 SLOW = $(COMPUTING) ./cluster/raft ./failover/supervise ./internal/daemon/guard ./internal/daemon/node ./internal/sandbox/% ./internal/test/% ./netid/conns ./netid/gate \
   ./replication/memory ./replication/server ./replication/stream ./replication/volume
 # One package at a time, because many tests measure time. The result cache is off: it cannot see the programs and kernel state that tests depend on.
-GOTEST = MAKEFLAGS= $(GO) test -p 1 -count=1 -vet=off -timeout 45m
+GOTEST = env MAKEFLAGS= $(GO) test -p 1 -count=1 -vet=off -timeout 45m
 
 test: ## Run everything that a change must pass (about 35 minutes)
 	$(MAKE) -j 2 check build
