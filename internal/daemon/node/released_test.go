@@ -62,7 +62,14 @@ func TestTheStoresOfTheReleasedVersionAreOpenedWhole(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
 	n, end := runs(t, at, "state")
-	eventually(t, "the service is served with its data", func() bool { return isVolume(at + "/disk/db") })
+	// The volume is mounted before the node is promoted, and a read during the promotion can fail with EIO.
+	awaitActive := func() {
+		eventually(t, "the service is served with its data", func() bool {
+			st, err := n.operator.Status(ctx, api.StatusQuery{})
+			return err == nil && st.Service("db") != nil && st.Service("db").State == api.StateActive && isVolume(at+"/disk/db")
+		})
+	}
+	awaitActive()
 	wantRows(t, at+"/disk/db")
 	st, err := n.operator.Status(ctx, api.StatusQuery{})
 	if err != nil {
@@ -93,7 +100,7 @@ func TestTheStoresOfTheReleasedVersionAreOpenedWhole(t *testing.T) {
 	if _, err := n.operator.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStart}, nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the service is served with its data", func() bool { return isVolume(at + "/disk/db") })
+	awaitActive()
 	wantRows(t, at+"/disk/db")
 	end()
 }
