@@ -16,6 +16,9 @@ import (
 
 // TestTheCommandsSpeakToARealSocket runs the commands as users do: against a daemon's socket that --socket names.
 func TestTheCommandsSpeakToARealSocket(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: the socket admits only root")
+	}
 	dir, err := os.MkdirTemp("", "cli") // t.TempDir is too long for a socket
 	if err != nil {
 		t.Fatal(err)

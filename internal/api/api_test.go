@@ -36,6 +36,9 @@ func serve(t *testing.T, b api.Backend) string { t.Helper(); return serveFor(t, 
 
 func serveFor(t *testing.T, b api.Backend, patience time.Duration) string {
 	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: the socket admits only root")
+	}
 	dir, err := os.MkdirTemp("", "api") // t.TempDir is too long for a socket
 	if err != nil {
 		t.Fatal(err)
@@ -376,6 +379,9 @@ func TestADeadDaemonIsUnreachable(t *testing.T) {
 }
 
 func TestASecondServerOnTheSameSocketIsRefused(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: the socket admits only root")
+	}
 	sock := serve(t, apitest.New())
 	s, err := api.NewServer(api.Config{Backend: apitest.New(), Socket: sock})
 	if err != nil {
@@ -390,6 +396,9 @@ func TestASecondServerOnTheSameSocketIsRefused(t *testing.T) {
 }
 
 func TestASocketLeftByACrashIsReplaced(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: the socket admits only root")
+	}
 	dir, err := os.MkdirTemp("", "api")
 	if err != nil {
 		t.Fatal(err)

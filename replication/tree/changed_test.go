@@ -2,6 +2,7 @@ package tree
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -13,6 +14,9 @@ import (
 
 // What backup programs go by: the change time is that of the operation, on every copy, while the inode is kept open, after it is not, and after a restart.
 func TestTheChangeTimeStaysWhileNobodyChangesTheFile(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: uses trusted extended attributes")
+	}
 	const day = int64(86400e9)
 	at := time.Now().UnixNano()
 	far, _ := replication.TimeOf(10_413_792_000, 5) // 2300

@@ -42,6 +42,9 @@ func (n *nursery) ordered() uint32 {
 }
 
 func TestANurseryStartsProgramsAsTheExecStepDoes(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: uses real-time scheduling")
+	}
 	n := nursed(t)
 	for name, test := range map[string]func(*testing.T){
 		"errors":    TestStartTellsTheDifferenceBetweenRunningAndNot,

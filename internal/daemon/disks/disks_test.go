@@ -42,6 +42,9 @@ func TestACopyThatHasAnotherNumberIsFoundBeforeItIsServed(t *testing.T) {
 
 // What keeps a volume from being mounted is told with what helps against it, and a directory with files in it with the order that makes it the volume.
 func TestEachThingThatKeepsAVolumeAwayHasItsOwnRemedy(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: uses trusted extended attributes")
+	}
 	dir := t.TempDir()
 	sv := &cluster.ServiceSpec{Name: "db"}
 	v := &cluster.VolumeSpec{Name: "data", Path: dir + "/d", Backing: dir + "/.hanode-d"}
@@ -119,6 +122,9 @@ func TestVolumesThatWereNumberOneAtDifferentTimesAreKeptApart(t *testing.T) {
 
 // An order to give a volume back may be cut short anywhere, and is given again.
 func TestAVolumeIsGivenBackWhereverTheOrderEndedBefore(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: uses trusted extended attributes")
+	}
 	for cut, done := range []string{"nothing", "it is noted", "the files are moved", "the header is gone", "the backing directory is gone"} {
 		t.Run(done, func(t *testing.T) {
 			dir := t.TempDir()
@@ -171,6 +177,9 @@ func TestAVolumeIsGivenBackWhereverTheOrderEndedBefore(t *testing.T) {
 
 // The order is given again, with another directory or none: the files stay where the first one has put them, and the answer says where that is.
 func TestAReleaseGivenAgainSaysWhereTheFilesAre(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: uses trusted extended attributes")
+	}
 	dir := t.TempDir()
 	at := Place{Path: dir + "/data", Backing: dir + "/back", Number: 1, Files: 1}
 	if err := errors.Join(tree.Make(at.Backing), os.WriteFile(at.Backing+"/tree/f", []byte("text"), 0o600)); err != nil {

@@ -19,6 +19,9 @@ import (
 
 // `hanode apply` answers before the server of a volume that it takes out has ended, and `hanode volume release` is the next line of the script.
 func TestAReleaseWaitsForTheEndOfTheVolumesServer(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: uses trusted extended attributes")
+	}
 	for what, serve := range map[string]func(at disks.Place) (end func() error, err error){
 		"the server has the backing directory": func(at disks.Place) (func() error, error) {
 			f, err := os.Open(at.Backing)
