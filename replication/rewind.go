@@ -1,0 +1,14 @@
+package replication
+
+// RewindDir is the staging directory of a rewind, in the root of a volume. It counts only if root owns it.
+// While it exists, the volume is not in a state that a service has written, so it has no restore point.
+const RewindDir = ".hanode-rewind"
+
+// Flags of the operations of a rewind.
+const (
+	// FlagRewind marks every operation that stages, applies or removes a patch.
+	FlagRewind uint32 = 1 << 19
+	// FlagDurable marks an operation that no replica may apply before its own journal is durable through it.
+	// Otherwise a power failure could leave the files ahead of the patch that explains them.
+	FlagDurable uint32 = 1 << 20
+)
