@@ -127,7 +127,7 @@ vet: ## Check formatting and run go vet
 
 PACKAGES = $(patsubst $(CURDIR)/%,./%,$(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' ./...))
 # These only compute. They do not measure time, so they can use the CPU that other tests leave idle.
-COMPUTING = ./internal/test/model ./internal/test/sim
+COMPUTING = ./internal/test/model ./internal/sandbox/sim
 # These run under the race detector.
 CONCURRENT = ./cluster/gossip ./cluster/link ./cluster/link/linktest ./cluster/raft ./failover/agent ./failover/notify ./failover/service ./internal/admin/web ./internal/api \
   ./internal/daemon/arbiter ./internal/daemon/data ./internal/daemon/member ./internal/daemon/site ./netid/client ./replication/stream
@@ -208,7 +208,7 @@ test-sites: ## Test two sites under rare faults
 	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/sandbox/lab -run 'Site|AsyncReplica|IsGivenUpOnly' -count=1 -timeout 1h -v
 
 sim-sites: ## Simulate two sites (DAYS=100)
-	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/test/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
+	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/sandbox/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
 
 # SEED alone replays one scenario. PROGRAMS=DIR tests the hanode and witness in DIR. OUT receives transcripts and the logs of failed scenarios.
 test-operator: ## Run random faults and commands at two sites (DURATION, SEED)

@@ -2,7 +2,7 @@
 //
 // It joins the pure parts: the replicated state machine (cluster/state), the lease (cluster/lease) and the plans (failover/plan). Step and
 // Apply take the time and an event and answer actions; there is no clock, socket, goroutine, lock or random number here, so that the simulator
-// (internal/test/sim) drives the very code that runs in the field, and any failure can be replayed.
+// (internal/sandbox/sim) drives the very code that runs in the field, and any failure can be replayed.
 //
 // What makes it safe is in cluster/lock and cluster/lease; this package keeps their conditions: a tenure's gates are shut (Close, answered
 // by Shut) before its Release is sent; nothing is served on a Grant before the first acknowledgement; a holder that has stopped renewing never begins

@@ -25,7 +25,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/boottime"
-	"github.com/hanode/hanode/internal/test/sim"
+	"github.com/hanode/hanode/internal/sandbox/sim"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -374,7 +374,7 @@ func runSeam(t *testing.T, seed uint64, ca string, ids [2]cluster.NodeID, pki [2
 // The daemon's code between the core and the data runs on two nodes while a seed injects faults: internal/daemon/dispatch,
 // service.Runner, data.Copy, the deadline page, and the volume server with its journal, stream and files. With even
 // seeds the service also has a sync region, served by the memory server. The witness, Raft, the network and the kernel's
-// gate are simulated (internal/test/sim). Processes are goroutines, and sockets are queues.
+// gate are simulated (internal/sandbox/sim). Processes are goroutines, and sockets are queues.
 //
 // Faults and orders follow from the seed. Goroutines do not always come to their turns in the same order, so that a seed may have to be run more than once to show a fault again.
 //

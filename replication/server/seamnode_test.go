@@ -21,7 +21,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/dispatch"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/test/sim"
+	"github.com/hanode/hanode/internal/sandbox/sim"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/server"
 )

@@ -137,7 +137,7 @@ var mayImport = map[string][]string{
 	"internal/test/model":      {},
 	"internal/test/mutation":   {},
 	"internal/test/faultfs":    {"replication/journal/disk"},
-	"internal/test/sim":        {"cluster", "failover/decide", "internal/daemon/tickets"},
+	"internal/sandbox/sim":     {"cluster", "failover/decide"},
 	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
 	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product

@@ -45,7 +45,7 @@ func (w *world) fault() {
 		w.cut(h, o, d)
 		w.cut(o, h, d)
 	case 2:
-		w.log(h, "FAULT: %s does not hear it for %v", o.name, d)
+		w.log(h, "FAULT: %s cannot receive from it for %v", o.name, d)
 		w.cut(h, o, d)
 	case 3, 4:
 		w.isolate(h, d)

@@ -16,7 +16,7 @@ func (p *pair) nemesis() {
 	d, w := x.between(100*time.Millisecond, 5*p.timeout), p.sites[x.rng.IntN(2)]
 	switch x.rng.IntN(10) {
 	case 0, 1:
-		x.log(nil, "FAULT: %s loses its power for %v", siteNames[w.place.side], d)
+		x.log(nil, "FAULT: %s loses its power for %v", siteNames[w.place().side], d)
 		for _, h := range w.hosts {
 			if !h.gone && (h.role == cluster.RoleNode || x.chance(2)) {
 				w.crash(h, d+x.between(0, time.Second), !x.chance(4))
@@ -36,7 +36,7 @@ func (p *pair) nemesis() {
 	case 6:
 		p.spoil(endsAt(0), endsAt(1), 3*d)
 	case 7:
-		p.spoil(endsAt(w.place.side), endsAt(2), d)
+		p.spoil(endsAt(w.place().side), endsAt(2), d)
 	case 8:
 		h := w.anyNode()
 		p.spoil(func(end int) bool { return end == h.lineEnd() }, anywhere, d)
@@ -63,11 +63,11 @@ func (p *pair) stopArbiter(d time.Duration) {
 // dyingLine cuts a site off, and lets the last answers to it arrive much later.
 func (p *pair) dyingLine(w *world, d time.Duration) {
 	for i := range perSite {
-		late := &p.lines[arbiterEnd][w.place.side*perSite+i].late
+		late := &p.lines[arbiterEnd][w.place().side*perSite+i].late
 		*late++
 		p.third.after(time.Second, func() { *late = max(0, *late-1) })
 	}
-	p.third.after(time.Second, func() { p.spoil(endsAt(w.place.side), anywhere, d) })
+	p.third.after(time.Second, func() { p.spoil(endsAt(w.place().side), anywhere, d) })
 }
 
 // hush keeps the news of a takeover at h from the other parties, now and then.
@@ -81,7 +81,7 @@ func (p *pair) hush(h *host) {
 		o.behind = x.t + int64(d)
 		p.spoil(func(end int) bool { return end == h.lineEnd() }, anywhere, d)
 	} else {
-		p.spoil(endsAt(h.w.place.side), anywhere, d)
+		p.spoil(endsAt(h.w.place().side), anywhere, d)
 	}
 	if x.chance(3) {
 		p.stopArbiter(time.Second)
@@ -113,6 +113,6 @@ func (p *pair) spoil(a, b func(end int) bool, d time.Duration) {
 
 // respecSite changes site_timeout at one site.
 func (w *world) respecSite(h *host) {
-	w.specs.spec.Services[0].SiteTimeout = w.place.timeout * time.Duration(1+w.rng.IntN(4)/3)
+	w.specs.spec.Services[0].SiteTimeout = w.place().timeout * time.Duration(1+w.rng.IntN(4)/3)
 	w.order(h, w.specCommand(h.core.State().Spec.N))
 }

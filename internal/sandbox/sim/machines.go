@@ -70,7 +70,7 @@ func (w *world) heed(until int64) bool {
 			g.open, g.deadline, g.until = false, 0, min(g.until, w.t)
 		}
 		if w.o.Trace && worthHearing(said) {
-			w.log(h, "is told %s", showEvent(said))
+			w.log(h, "is notified: %s", showEvent(said))
 		}
 		h.step(said)
 	})
@@ -141,7 +141,7 @@ func (w *world) unruly() {
 		}
 	case 9:
 		d = min(d, 400*time.Millisecond)
-		w.log(h, "FAULT: it hears nothing of the log for %v", d)
+		w.log(h, "FAULT: it receives no log entries for %v", d)
 		h.behind = w.t + int64(d)
 	default:
 		if what := w.o.Machines.Fault(w.rng, d); what != "" {

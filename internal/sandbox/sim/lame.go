@@ -13,7 +13,7 @@ import (
 func (w *world) lame() {
 	h := w.pick()
 	h.deaf, h.shut = true, w.chance(2)
-	w.log(h, "---- hears nothing any more; connections to it: %v ----", !h.shut)
+	w.log(h, "---- no longer receives datagrams; connections to it: %v ----", !h.shut)
 	for d := time.Duration(0); d < w.o.Lame/2; d += w.o.Lame / 6 {
 		w.after(d, func() {
 			if l := w.leader(); l != nil {
@@ -40,7 +40,7 @@ func (w *world) lame() {
 		w.run(w.t + int64(100*time.Millisecond))
 	}
 	if why != "" {
-		w.fail("liveness: while %s hears nothing %s", h.name, why)
+		w.fail("liveness: while %s receives nothing, %s", h.name, why)
 	}
 }
 
@@ -51,12 +51,12 @@ const closes = 5 * time.Second
 func (w *world) unserved(h *host) string {
 	l := w.leader()
 	if l == nil {
-		return "nobody leads"
+		return "there is no leader"
 	}
 	for i := range l.core.State().Services {
 		s := &l.core.State().Services[i]
 		if !s.Stopped && w.servable(l, s, h) && !w.served(s) {
-			return s.Name + " is served by nobody: " + l.why(s.No)
+			return s.Name + " has no active node: " + l.why(s.No)
 		}
 	}
 	return ""

@@ -26,7 +26,7 @@ func (w *world) build() {
 	if w.o.Machines != nil {
 		size, w.buggify, w.wan = sizes[0], false, false
 	}
-	if w.place != nil && !w.chance(5) {
+	if w.site != nil && !w.chance(5) {
 		size = sizes[0]
 	}
 	for i := range size[0] + size[1] {
@@ -71,7 +71,7 @@ func (w *world) build() {
 	}
 	w.after(w.between(time.Second, 3*time.Second), w.nemesis)
 	w.after(w.between(2*time.Second, 4*time.Second), w.operator)
-	if w.place == nil || w.place.data {
+	if w.site == nil || w.site.hasData() {
 		w.after(time.Second, w.volumeLoop)
 	}
 }
@@ -113,8 +113,8 @@ func (w *world) firstSpec(nodes int) {
 		x.Volumes, x.Failover, x.Failback, x.Load = []cluster.VolumeSpec{{Name: "data"}}, "automatic", "manual", 0
 		s.MaxFailovers, s.Profile = 1000, "fast" // short leases: more of everything in a run
 	}
-	if w.place != nil {
-		w.siteSpec()
+	if w.site != nil {
+		w.site.adjustSpec()
 	}
 	w.enter(w.specCommand(0))
 }

@@ -113,7 +113,7 @@ func TestSimulation(t *testing.T) {
 			if failed == 1 {
 				t.Logf("the last events of seed %d:\n%s\n%v", seed, transcript(Options{Seed: seed}, 60), r.Err)
 			}
-			t.Logf("replay: go test ./internal/test/sim -run TestSimulation -seed=%d -v", seed)
+			t.Logf("replay: go test ./internal/sandbox/sim -run TestSimulation -seed=%d -v", seed)
 		}
 		return failed >= 20
 	})

@@ -51,7 +51,7 @@ func (d *daemon) Step(ev decide.Event) {
 	if d.stopped {
 		return
 	}
-	if a, ok := ev.(decide.Answered); ok && d.h.w.place.planted("time-from-receipt") {
+	if a, ok := ev.(decide.Answered); ok && d.h.w.place().planted("time-from-receipt") {
 		a.Sent = d.h.now()
 		ev = a
 	}
@@ -81,7 +81,7 @@ func (d *daemon) Commit(ctx context.Context, cmd *state.Command) (state.Outcome,
 	if err := d.err(ctx); err != nil {
 		return state.Outcome{}, err
 	}
-	h, p := d.h, d.h.w.place
+	h, p := d.h, d.h.w.place()
 	accepted := func() {}
 	switch cmd.Ticket.Op {
 	case ticket.Acknowledge:
@@ -124,11 +124,11 @@ func (d *daemon) candidate(ctx context.Context, _ string) (node string, age time
 		return "", 0, "no replica is usable"
 	}
 	// Replication ended at about the time when the arbiter last heard the holder, or long before.
-	x := &w.place.arbiter
+	x := &w.place().arbiter
 	age = x.now().Sub(x.register.LastAck)
 	if w.chance(6) {
 		age += w.between(2*maxLoss, 4*maxLoss)
-		w.place.res.TooOld++
+		w.place().res.TooOld++
 	}
 	d.replicaUpTo = w.t - int64(age)
 	return d.h.name, age * (100 + 2*cluster.DriftPercent) / 100, ""
@@ -137,7 +137,7 @@ func (d *daemon) candidate(ctx context.Context, _ string) (node string, age time
 // checkLoss returns the check of an automatic takeover that is being proposed, for when the log accepts it.
 func (d *daemon) checkLoss(decision *state.Decision) (accepted func()) {
 	w := d.h.w
-	lost := time.Duration(w.otherSite().place.lastWrite - d.replicaUpTo)
+	lost := time.Duration(w.otherSite().place().lastWrite - d.replicaUpTo)
 	ms, err := strconv.Atoi(decision.Values["possible_loss_ms"])
 	stated := time.Duration(ms) * time.Millisecond
 	return func() {

@@ -58,17 +58,7 @@ func (p *pair) startArbiter() {
 	p.third.log(x.host, "starts")
 }
 
-// heldOff puts a start off while a declaration about this host's place has to stay true.
-func (h *host) heldOff(start func()) bool {
-	w := h.w
-	if w.place == nil || w.place.keptOff == 0 {
-		return false
-	}
-	w.after(100*time.Millisecond, start)
-	return true
-}
-
-func (h *host) lineEnd() int { return h.w.place.side*perSite + h.i }
+func (h *host) lineEnd() int { return h.w.place().side*perSite + h.i }
 
 func (p *pair) calmLines() {
 	delay := p.third.between(time.Millisecond, 100*time.Millisecond)
@@ -119,7 +109,7 @@ func (d *daemon) call(ctx context.Context, to *host, serve func(reply func([]tic
 	if err := d.err(ctx); err != nil {
 		return nil, err
 	}
-	p, wake := d.h.w.place, d.waker()
+	p, wake := d.h.w.place(), d.waker()
 	var got []ticket.Answer
 	p.travel(d.h, to, func() {
 		serve(func(a []ticket.Answer) {
@@ -135,7 +125,7 @@ func (d *daemon) call(ctx context.Context, to *host, serve func(reply func([]tic
 // AskSite takes questions to the Keeper of a node of the other site.
 func (d *daemon) AskSite(ctx context.Context, _, node string, questions []ticket.Question) ([]ticket.Answer, error) {
 	h, q := d.h, questions[0]
-	p, other := h.w.place, h.w.otherSite()
+	p, other := h.w.place(), h.w.otherSite()
 	if q.Want == ticket.Ack && !d.stopped {
 		if r := h.ticket(); p.planted("back-without-contact") && r.Sure == 0 || p.planted("manual-without-ack") && r.Mode == ticket.Disarming {
 			return []ticket.Answer{decide.Acknowledged(q, ticket.Answer{}, state.Outcome{Result: lock.Accepted})}, nil
@@ -147,7 +137,7 @@ func (d *daemon) AskSite(ctx context.Context, _, node string, questions []ticket
 	}
 	return d.call(ctx, to, func(reply func([]ticket.Answer)) {
 		to.call(func() {
-			there := to.daemon
+			there, _ := to.daemon.(*daemon)
 			there.run(func() {
 				if answers, err := there.keeper.Answer(there.ctx, siteNames[p.side], questions); err == nil && !there.stopped {
 					reply(answers)
@@ -159,7 +149,7 @@ func (d *daemon) AskSite(ctx context.Context, _, node string, questions []ticket
 
 // Ask takes questions to the arbiter.
 func (d *daemon) Ask(ctx context.Context, id string, questions []ticket.Question) ([]ticket.Answer, error) {
-	p := d.h.w.place
+	p := d.h.w.place()
 	x, q := &p.arbiter, questions[0]
 	if q.Want == ticket.DeclaredVote && p.planted("declared-without-arbiter") {
 		return []ticket.Answer{{Yes: true}}, nil

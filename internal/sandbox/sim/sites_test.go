@@ -49,7 +49,7 @@ func TestTwoSitesNeverServeAtOnce(t *testing.T) {
 		}
 		if r.Err != nil {
 			failed++
-			t.Errorf("%v\nreplay: go test ./internal/test/sim -run %s -seed=%d -v", r.Err, t.Name(), seed)
+			t.Errorf("%v\nreplay: go test ./internal/sandbox/sim -run %s -seed=%d -v", r.Err, t.Name(), seed)
 		}
 		if ran++; ran%(5*seedsPerDay) == 0 {
 			t.Logf("%d days", ran/seedsPerDay)

@@ -26,7 +26,7 @@ func (p *pair) operator() {
 	if !h.up || h.paused || !h.core.Joined() {
 		return
 	}
-	service, d := h.core.State().ServiceByName(shared), h.daemon
+	service, d := h.core.State().ServiceByName(shared), h.daemon.(*daemon)
 	k := d.keeper
 	switch r := service.Lock.Ticket; {
 	case h.core.State().ArbiterID() != p.arbiter.id:
@@ -85,11 +85,11 @@ func (w *world) off() bool {
 // declare is a failover or a claim, on the true declaration that the other site is off. What was declared
 // off may start again as soon as the command is proposed, which is before the log accepts it.
 func (d *daemon) declare(r ticket.Record) {
-	p := d.h.w.place
+	p := d.h.w.place()
 	b := tickets.Basis{SiteOff: true, ArbiterOff: r.Arbiter != p.arbiter.id || !p.arbiter.up}
-	off := []*place{d.h.w.otherSite().place}
+	off := []*place{d.h.w.otherSite().place()}
 	if !p.arbiter.up {
-		off = append(off, p.third.place)
+		off = append(off, p.third.place())
 	}
 	hold := func(n int) {
 		for _, at := range off {

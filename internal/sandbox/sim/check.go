@@ -14,8 +14,8 @@ import (
 // as the other begins, so that asking at each opening asks at every instant. It goes by the name: a service that was deleted and made
 // again has the same addresses.
 func (w *world) checkOne(h *host, g *gate) {
-	if w.place != nil {
-		w.checkOneSite(h)
+	if w.site != nil {
+		w.site.serves(h)
 	}
 	for _, o := range w.hosts {
 		if o == h {
@@ -38,7 +38,7 @@ func (w *world) checkOne(h *host, g *gate) {
 func (h *host) checkRelease(r *decide.Release) {
 	g := h.gate(r.Service)
 	if (g.open || g.closing > 0 || g.failed) && h.w.o.Plant == "" {
-		h.w.fail("%s releases epoch %d of service %d: gate open %v, %d orders to close not answered, last one failed %v", h.name, r.Epoch, r.Service,
+		h.w.fail("%s releases epoch %d of service %d: gate open %v, %d requests to close not answered, last one failed %v", h.name, r.Epoch, r.Service,
 			g.open, g.closing, g.failed)
 	}
 }
@@ -90,8 +90,8 @@ func (w *world) count(h *host, cmd *state.Command, o state.Outcome, before *lock
 		w.dataGranted(st, cmd.Force.Service, cmd.Force.To.Node, 0, true)
 	case cmd.SpecApply != nil:
 		w.dataMade(st)
-	case cmd.Ticket != nil:
-		w.ticketChanged(st.Service(o.Service), cmd.Ticket.Command)
+	case cmd.Ticket != nil && w.site != nil:
+		w.site.ticketChanged(st.Service(o.Service), cmd.Ticket.Command)
 	case cmd.Bump != nil:
 		w.res.Bumps++
 	case cmd.Sticky != nil && !cmd.Sticky.Off:
@@ -185,7 +185,7 @@ func (w *world) alive() {
 		}
 	}
 	if leader == nil {
-		w.fail("liveness: nobody leads")
+		w.fail("liveness: there is no leader")
 	}
 	if !leader.core.Leads() {
 		w.fail("liveness: %s leads and does not coordinate", leader.name)
@@ -205,7 +205,7 @@ func (w *world) alive() {
 			w.fail("liveness: %s is not admitted", h.name)
 		}
 		for _, o := range h.orders {
-			w.fail("liveness: %s has not answered the order: %s", h.name, o)
+			w.fail("liveness: %s has not answered the command: %s", h.name, o)
 		}
 	}
 	for i := range st.Services {
@@ -229,7 +229,7 @@ func (w *world) aliveService(leader *host, s *state.Service) {
 		return
 	}
 	if at == nil {
-		w.fail("liveness: %s is served by nobody: %s", s.Name, leader.why(s.No))
+		w.fail("liveness: %s has no active node: %s", s.Name, leader.why(s.No))
 	}
 	if s.Lock.Holder.Node != no(at.i) {
 		w.fail("liveness: %s is served by %s, the log says member %d", s.Name, at.name, s.Lock.Holder.Node)

@@ -19,10 +19,7 @@ const shared = "db"
 // One seed in fineEvery has the leases and timers of a real site. The others are coarse: leases of
 // seconds, a slow log, and timers that fire only every coarseTick. That makes a simulated day cheap,
 // and lets a lease outlast the ticket's time.
-const (
-	fineEvery  = 500
-	coarseTick = 600 * time.Millisecond
-)
+const fineEvery = 500
 
 // maxLoss is the max_loss of the service.
 const maxLoss = 10 * time.Second
@@ -63,6 +60,7 @@ type pair struct {
 // place is what a world has as one of a pair.
 type place struct {
 	*pair
+	w         *world
 	side      int
 	keptOff   int // operators who have declared it off, and whose commands are not proposed yet
 	lastWrite int64
@@ -78,7 +76,7 @@ func RunSites(o Options) (res SitesResult) {
 	all := [3]*world{}
 	for i := range all {
 		all[i] = newWorld(o, rng)
-		all[i].place = &place{pair: p, side: i}
+		all[i].site = &place{pair: p, side: i, w: all[i]}
 	}
 	p.sites, p.third = [2]*world(all[:2]), all[2]
 	defer p.endTasks()
@@ -148,7 +146,7 @@ func (p *pair) build() {
 
 // siteSpec makes the spec of a world that of one of two sites.
 func (w *world) siteSpec() {
-	p, s := w.place, &w.specs.spec
+	p, s := w.place(), &w.specs.spec
 	s.Profile, s.Lease, s.MaxFailovers, s.Services = "wan", p.lease, 1000, s.Services[:1]
 	v := &s.Services[0]
 	v.Name, v.Volumes, v.SiteTimeout = shared, nil, p.timeout
@@ -164,25 +162,7 @@ func (w *world) siteSpec() {
 	}
 }
 
-func (w *world) coarse() bool { return w.place != nil && w.place.coarse }
-
-// coarser stretches a period of the log or of the volumes.
-func (w *world) coarser(d time.Duration) time.Duration {
-	if w.coarse() {
-		return 10 * d
-	}
-	return d
-}
-
-// slower stretches the time between a site's own faults and orders, to leave room for the ticket.
-func (w *world) slower(d time.Duration) time.Duration {
-	if w.place != nil {
-		return 8 * d
-	}
-	return d
-}
-
-func (w *world) otherSite() *world { return w.place.sites[1-w.place.side] }
+func (w *world) otherSite() *world { return w.place().sites[1-w.place().side] }
 
 // acting is the host at which something of the service may act now.
 func (w *world) acting() *host {
@@ -197,28 +177,17 @@ func (w *world) acting() *host {
 // checkOneSite is I6, asked whenever a gate opens or stays open.
 func (w *world) checkOneSite(h *host) {
 	if o := w.otherSite().acting(); o != nil {
-		w.fail("I6: %s serves at %s while %s serves at the other site", h.name, siteNames[w.place.side], o.name)
+		w.fail("I6: %s serves at %s while %s serves at the other site", h.name, siteNames[w.place().side], o.name)
 	}
 }
 
 // ticketChanged counts a command. The data of a new term come from elsewhere, which is not simulated.
 func (w *world) ticketChanged(s *state.Service, c ticket.Command) {
-	w.place.res.Accepted[c.Op]++
+	w.place().res.Accepted[c.Op]++
 	if w.top[s.No].Ticket.Elsewhere() && s.Lock.Ticket.Holds() {
 		a := w.acked(s.No)
 		a.floor, a.ops = s.Lock.Epoch, nil
 	}
-}
-
-// takesWrite says whether the ticket lets a volume take a write now, and notes it.
-func (v *volume) takesWrite() bool {
-	if from := v.facts.HoldFrom; from != 0 && v.h.now() >= from {
-		return false
-	}
-	if w := v.h.w; w.place != nil {
-		w.place.lastWrite = w.t
-	}
-	return true
 }
 
 func (p *pair) heal() {
@@ -246,4 +215,24 @@ func (p *pair) alive() {
 		here.Word().Automatic != (p.automatic && !at[0].Stopped && mayTakeOver) {
 		p.third.fail("liveness: the sites have not settled: %+v and %+v; the arbiter has %+v", here, away, p.arbiter.register)
 	}
+}
+
+func (w *world) place() *place { return w.site.(*place) }
+
+func (p *place) isCoarse() bool    { return p.coarse }
+func (p *place) hasData() bool     { return p.data }
+func (p *place) declaredOff() bool { return p.keptOff != 0 }
+func (p *place) wrote()            { p.lastWrite = p.w.t }
+func (p *place) adjustSpec()       { p.w.siteSpec() }
+func (p *place) respec(h *host)    { p.w.respecSite(h) }
+func (p *place) started(h *host)   { h.startDaemon() }
+func (p *place) serves(h *host)    { p.w.checkOneSite(h) }
+
+func (p *place) ticketChanged(s *state.Service, c ticket.Command) { p.w.ticketChanged(s, c) }
+
+func (p *place) transcript(who string) (*world, string) {
+	if p.w == p.third {
+		return p.w, who
+	}
+	return p.third, siteNames[p.side] + " " + who
 }

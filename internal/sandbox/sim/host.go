@@ -37,7 +37,7 @@ type host struct {
 	started int64
 	inc     cluster.Incarnation
 	core    *decide.Core
-	daemon  *daemon // of a node of one of two sites
+	daemon  siteDaemon // of a node of one of two sites
 	raft    part
 	snap    []byte // on disk
 	snapAt  int
@@ -168,8 +168,8 @@ func (h *host) start() {
 	}
 	h.tickAt = w.t
 	w.push(event{at: w.t, kind: evTick, host: int16(h.i), life: h.life})
-	if w.place != nil && h.role == cluster.RoleNode && h.up {
-		h.startDaemon()
+	if w.site != nil && h.role == cluster.RoleNode && h.up {
+		w.site.started(h)
 	}
 }
 
@@ -217,7 +217,7 @@ func (h *host) resume() {
 		return
 	}
 	h.paused = false
-	w.log(h, "goes on")
+	w.log(h, "resumes")
 	h.raft.contact = w.t
 	life := h.life
 	rest := h.rest
@@ -471,7 +471,7 @@ func (h *host) extend(a decide.Extend) {
 	}
 	// (What a pause has held back may do that: the lease was extended, and only this order came late.)
 	if !a.First && !h.late && a.Deadline > now && (!g.open || now >= g.deadline) && w.o.Plant == "" {
-		w.fail("%s opens %s again in epoch %d, %v after its gate had shut", h.name, g.name, a.Epoch, now.Sub(g.deadline))
+		w.fail("%s opens %s again in epoch %d, %v after its gate had closed", h.name, g.name, a.Epoch, now.Sub(g.deadline))
 	}
 	g.epoch, g.deadline, g.open, g.failed = a.Epoch, a.Deadline, true, false
 	if w.o.Plant == "serve-past-deadline" {

@@ -109,8 +109,8 @@ func (w *world) switchover(s *state.Service) {
 
 // respec changes the spec: another profile, a service more or less.
 func (w *world) respec(h *host) {
-	if w.place != nil {
-		w.respecSite(h)
+	if w.site != nil {
+		w.site.respec(h)
 		return
 	}
 	s := &w.specs.spec

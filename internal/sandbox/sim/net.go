@@ -135,7 +135,7 @@ func (h *host) receive(from int, f decide.Frame) {
 	}
 	if w.o.Trace {
 		if worthTelling(f) {
-			w.log(h, "  hears %s %s", w.hosts[from].name, show(f))
+			w.log(h, "  receives from %s %s", w.hosts[from].name, show(f))
 		}
 	}
 	h.step(decide.Received{From: no(from), Frame: f})

@@ -1,13 +1,10 @@
-// Package sim is the seeded simulator of a cluster: the very code that decides in the field (failover/decide and what lies below it), driven by one
-// goroutine through networks, clocks, disks and machines that fail as a seed says.
+// Package sim is the seeded simulator of a cluster. One goroutine drives the real decision code (failover/decide and the packages below it) through
+// simulated networks, clocks, disks and machines. It models the contract of Raft (one log, terms, lost leadership, unknown outcomes), not an
+// implementation. It uses no clock and no socket, and the same seed and options give the same events.
 //
-// A run has two phases. In the first everything fails at random, and safety is checked at every instant of simulated real time: at most
-// one open gate per service, no Release before everything is shut, nothing served before an acknowledgement, the agreed state the same everywhere. In the
-// second everything heals, and within a bound every service that is to run must have exactly one active.
-//
-// It is deterministic: the same seed and options give the same events and the same hash. It uses no clock and no socket. Code that blocks (internal/daemon/tickets)
-// runs in coroutines, one at a time. Many runs go on in parallel. It models the contract of Raft (one log, terms, lost leaderships, unknown outcomes), not an implementation of it. It is used by
-// tests only.
+// Run is for tests, and has two phases. In the first, everything fails at random, and safety is checked at every instant: at most one open gate per
+// service, no Release before the node is fenced, nothing served before an acknowledgment, and the same state on all members. In the second, all faults
+// end, and every service must get exactly one active node within a bound. The tests of this package add a second site.
 package sim
 
 import (
@@ -97,7 +94,7 @@ type world struct {
 	acks    []*acks
 	present map[cluster.ServiceNo]bool
 	lastOp  uint64
-	place   *place // nil unless it is one of two sites
+	site    site // nil unless it is one of two sites
 
 	// With machines only.
 	linked bool // as they were last told
@@ -161,8 +158,8 @@ func (w *world) log(h *host, format string, a ...any) {
 			up = "(paused)"
 		}
 	}
-	if p := w.place; p != nil && w != p.third {
-		w, who = p.third, siteNames[p.side]+" "+who
+	if w.site != nil {
+		w, who = w.site.transcript(who)
 	}
 	if len(w.trace) > 200_000 {
 		w.trace = w.trace[100_000:]

@@ -97,7 +97,7 @@ func (d *daemon) later(delay time.Duration, f func()) {
 
 // run runs f as a task until it blocks or returns.
 func (d *daemon) run(f func()) {
-	p := d.h.w.place
+	p := d.h.w.place()
 	if len(p.idle) == 0 {
 		t := new(task)
 		t.resume, t.end = iter.Pull(func(yield func(struct{}) bool) {
@@ -122,7 +122,7 @@ func (d *daemon) resume(t *task) {
 	d.current = t
 	t.resume()
 	d.current = nil
-	if p := d.h.w.place; t.f == nil {
+	if p := d.h.w.place(); t.f == nil {
 		t.waits++
 		t.owner, p.idle = nil, append(p.idle, t)
 		d.tasks = slices.DeleteFunc(d.tasks, func(o *task) bool { return o == t })
