@@ -62,6 +62,8 @@ type ServiceSpec struct {
 	Checks        []CheckSpec   `json:"checks,omitempty"`
 	OnFailure     OnFailure     `json:"on_failure"`
 	Hooks         []HookSpec    `json:"hooks,omitempty"`
+	Drill         *DrillSpec    `json:"drill,omitempty"`
+	Backups       []BackupSpec  `json:"backups,omitempty"`
 	Alerts        []AlertSpec   `json:"alerts,omitempty"`
 }
 

@@ -38,6 +38,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	for _, keys := range s.privilegeKeys() {
 		need(LevelMachines, keys, true)
 	}
+	need(LevelMachines, "drills and backups", s.usesJobs())
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
 	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
 	return out

@@ -159,7 +159,7 @@ func serviceBlock() *Block {
 				put:  func(any, string, any) {},
 				each: func(parent any, f func(any)) { f(&parent.(*S).OnFailure) },
 			},
-			hookBlock(),
+			hookBlock(), drillBlock(), backupBlock(),
 			alertBlock(func(s *S) *[]cluster.AlertSpec { return &s.Alerts }),
 		},
 	}

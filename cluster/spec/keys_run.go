@@ -101,7 +101,8 @@ func checkBlock() *Block {
 				field: at(func(c *C) any { return &c.Failures })},
 			{Name: "for", Type: Duration, Min: ms, Max: day, NotWith: []string{"failures"}, Class: Live, Example: `"30s"`, Doc: "Marks the check as failed after it has been failing for this long. Use it instead of `failures`.",
 				field: at(func(c *C) any { return &c.For })},
-			{Name: "from", Type: List, Default: []string{"active"}, Values: []string{"active", "standby", "witness"}, Class: Live, Example: `["active", "witness"]`, Doc: "Members that run the check.",
+			{Name: "from", Type: List, Default: []string{"active"}, Values: []string{"active", "standby", "witness", cluster.FromDrill}, Class: Live, Example: `["active", "witness"]`,
+				Doc:   "Members that run the check. A drill runs the checks of the active node, and also those that list drill. Use drill alone for a check that writes.",
 				field: at(func(c *C) any { return &c.From })},
 		},
 		Blocks: []*Block{{

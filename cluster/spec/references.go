@@ -35,6 +35,7 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.run(sv)
 		d.checks(sv)
 		d.hooks(sv)
+		d.jobs(sv)
 		d.regions(sv)
 		d.siteFailover(sv)
 		if len(sv.Remotes) > 0 && len(sv.Volumes) == 0 && sv.Run != "everywhere" {

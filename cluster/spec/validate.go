@@ -24,6 +24,7 @@ type NodeEnv struct {
 	Interfaces  func() ([]Interface, error)       // of this member, all of them
 	Directory   func(path, user string) error     // may user work in it
 	Regions     func([]cluster.MemorySpec) error  // is there room for them
+	Timezone    func(name string) error           // is the time zone known
 	File        func(path string) (string, error) // a digest of the file's content
 
 	// Mountable says why a volume cannot be mounted at its path with its bytes in its backing directory, each cause with its own remedy: What and Remedy are taken.
@@ -56,6 +57,7 @@ func Validate(s *cluster.Spec, env NodeEnv) []Problem {
 			c.vips(sv)
 			c.volumes(sv)
 			c.regions(sv)
+			c.jobs(sv)
 			for j := range sv.Processes {
 				c.process(&sv.Processes[j], sv.Volumes)
 			}

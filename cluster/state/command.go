@@ -55,6 +55,8 @@ type Command struct {
 	Vacate      *Vacate      `pb:"58"`
 	ArbiterSet  *Arbiter     `pb:"59"`
 
+	Job *Job `pb:"70"` // level 5
+
 	Fork *Fork `pb:"60"` // never proposed: see fork.go
 
 	Decision *Decision `pb:"40"`
@@ -227,6 +229,7 @@ func (c *Command) OnlyTells() bool {
 		c.Init == nil && c.MemberAdd == nil && c.MemberSet == nil && c.MemberRemove == nil && c.Join == nil && c.TokenCreate == nil && c.SpecApply == nil && c.Desired == nil &&
 		c.Pin == nil && c.AckAlarm == nil && c.Grant == nil && c.Force == nil && c.Bump == nil && c.Degrade == nil && c.InSync == nil && c.Sticky == nil && c.Confirm == nil &&
 		c.Settle == nil && c.Level == nil && c.Nop == nil && c.CheckPause == nil && c.Approval == nil && c.KeyChange == nil && c.OperatorSet == nil && c.GuestSet == nil && c.Avoid == nil && c.Appointment == nil && c.Fork == nil &&
+		c.Job == nil &&
 		c.Ticket == nil && c.Vacate == nil && c.ArbiterSet == nil
 }
 

@@ -47,6 +47,9 @@ func (c *Command) Needs() uint64 {
 	if c.MemberAdd != nil && len(c.MemberAdd.Member.ReachedAt) > 0 || c.MemberSet != nil && len(c.MemberSet.ReachedAt) > 0 {
 		return KnowsMachines
 	}
+	if c.Job != nil {
+		return KnowsMachines
+	}
 	if c.GuestSet != nil || c.Avoid != nil || c.Appointment != nil || c.Ticket != nil || c.Vacate != nil || c.ArbiterSet != nil {
 		return KnowsGuests
 	}
@@ -78,6 +81,8 @@ func (s *State) contract(index uint64, c *Command) (Outcome, bool) {
 		return s.vacate(c.Vacate), true
 	case c.ArbiterSet != nil:
 		return s.arbiterSet(index, c), true
+	case c.Job != nil:
+		return s.job(index, c), true
 	case c.Avoid != nil:
 		return s.avoid(index, c), true
 	case c.Appointment != nil:

@@ -64,6 +64,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 		} else {
 			s.assignMAC(v, before.Service(one.Name), one)
 		}
+		s.defineJobs(index, c.At, v, one)
 		s.beginTicket(v, one, created, slices.Contains(a.Away, one.Name))
 	}
 	s.refreshEligible()

@@ -72,8 +72,8 @@ func Check(spec cluster.CheckSpec) error {
 		bad("neither failures nor for is set; set failures to at least 1, or set for to a duration")
 	}
 	for _, f := range spec.From {
-		if !slices.Contains([]string{"active", "standby", "witness"}, f) {
-			bad("invalid value from = %q: expected active, standby or witness", f)
+		if !slices.Contains([]string{"active", "standby", "witness", cluster.FromDrill}, f) {
+			bad("invalid value from = %q: expected active, standby, witness or drill", f)
 		}
 	}
 	return errors.Join(errs...)

@@ -166,6 +166,7 @@ type Service struct {
 	Listens           List[string]     `json:"listens,omitempty"` // the ports of its processes, from its active: ":80" for all addresses
 	Checks            List[Check]      `json:"checks"`
 	Operator          *OperatorState   `json:"operator_state"`
+	Jobs              List[Job]        `json:"jobs,omitempty"`          // drill and backups
 	Avoids            List[Avoided]    `json:"avoids,omitempty"`        // nodes that an operator keeps it off
 	SwitchoverAt      *Arranged        `json:"switchover_at,omitempty"` // what is arranged
 	Note              string           `json:"note"`                    // one sentence: why it is in this state; may be ""

@@ -198,6 +198,28 @@ service "db" {
     allow_unfenced = true
   }
 
+  drill {
+    every      = "168h"
+    at         = "Sun 03:30"
+    timezone   = "Europe/Paris"
+    timeout    = "20m"
+    nodes      = ["b"]
+    memory_max = "1GiB"
+  }
+
+  backup "offsite" {
+    exec             = ["/usr/bin/restic", "backup", "/var/lib/app"]
+    every            = "12h"
+    at               = "02:00"
+    timezone         = "UTC"
+    timeout          = "6h"
+    nodes            = ["b"]
+    user             = "app"
+    group            = "www-data"
+    env              = { RESTIC_REPOSITORY = "/mnt/backup" }
+    environment_file = "/etc/restic.env"
+  }
+
   alert "page" {
     exec     = ["/usr/local/bin/page"]
     severity = "crit"
