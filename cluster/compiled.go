@@ -172,6 +172,10 @@ type ProcessSpec struct {
 	MemoryMax    int64             `json:"memory_max"`
 	FilesMax     int               `json:"files_max"`
 
+	Effect         string        `json:"effect,omitempty"`          // OCF: an AgentEffect; "": as in the table of agents
+	MonitorEvery   time.Duration `json:"monitor_every,omitempty"`   // OCF; 0: as the metadata advises
+	MonitorTimeout time.Duration `json:"monitor_timeout,omitempty"` // OCF; 0: as the metadata advises
+
 	AllowUnfenced bool `json:"allow_unfenced,omitempty"` // it may hand work to another daemon
 }
 
@@ -184,7 +188,7 @@ type Account struct {
 // CheckSpec is a check block. Exactly one kind is set; Target or Argv goes with it.
 type CheckSpec struct {
 	Name      string        `json:"name"`
-	Kind      string        `json:"kind"`             // tcp, http, postgres, mysql, dns, smtp, rpc, ping, exec, systemd, ocf, heartbeat
+	Kind      string        `json:"kind"`             // tcp, http, postgres, mysql, dns, smtp, rpc, ping, exec, systemd, ocf, heartbeat, plugin, file, disk, raid
 	Target    string        `json:"target,omitempty"` // tcp "host:port", http URL, ...
 	Argv      []string      `json:"argv,omitempty"`   // exec
 	Every     time.Duration `json:"every"`
@@ -194,6 +198,13 @@ type CheckSpec struct {
 	From      []string      `json:"from"`
 	OnFailure *OnFailure    `json:"on_failure,omitempty"`
 	Account                 // exec
+
+	Params       map[string]string `json:"params,omitempty"`        // ocf
+	Depth        int               `json:"depth,omitempty"`         // ocf: OCF_CHECK_LEVEL
+	PasswordFile string            `json:"password_file,omitempty"` // mysql
+	Program      string            `json:"program,omitempty"`       // rpc: a name or number; "": rpcbind
+	MaxAge       time.Duration     `json:"max_age,omitempty"`       // file
+	MinFree      int64             `json:"min_free,omitempty"`      // disk
 
 	AllowUnfenced bool `json:"allow_unfenced,omitempty"` // exec: it may hand work to another daemon
 }

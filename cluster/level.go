@@ -39,6 +39,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 		need(LevelMachines, keys, true)
 	}
 	need(LevelMachines, "drills and backups", s.usesJobs())
+	need(LevelMachines, "OCF agents and checks of type mysql, rpc, plugin, file, disk or raid", s.usesAgents())
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
 	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
 	return out

@@ -135,6 +135,10 @@ service "db" {
   process "agent" {
     ocf    = "heartbeat:pgsql"
     params = { pgctl = "/usr/bin/pg_ctl" }
+
+    effect          = "processes"
+    monitor_every   = "5s"
+    monitor_timeout = "30s"
   }
 
   check "tcp" {
