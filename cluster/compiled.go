@@ -20,6 +20,8 @@ type Spec struct {
 	Witnesses       map[string]NodeSpec `json:"witnesses,omitempty"`
 	Services        []ServiceSpec       `json:"services"`
 	Alerts          []AlertSpec         `json:"alerts,omitempty"` // for alarms of the cluster and of every service
+
+	FenceDevices []FenceDeviceSpec `json:"fence_devices,omitempty"`
 }
 
 // NodeSpec is a node or witness block.
@@ -27,6 +29,9 @@ type NodeSpec struct {
 	Site     string `json:"site"`
 	Capacity int    `json:"capacity"` // % units of load
 	Vote     bool   `json:"vote"`
+
+	Watchdog        string        `json:"watchdog,omitempty"`
+	WatchdogTimeout time.Duration `json:"watchdog_timeout,omitempty"` // 0: DefaultWatchdogTimeout
 }
 
 // ServiceSpec is a service block. Durations are nanoseconds in JSON.
@@ -56,6 +61,7 @@ type ServiceSpec struct {
 	Home          string        `json:"home,omitempty"`     // the site whose nodes the block lists; "": this one
 	DNS           []DNSSpec     `json:"dns,omitempty"`
 	Volumes       []VolumeSpec  `json:"volumes,omitempty"`
+	Disks         []DiskSpec    `json:"disks,omitempty"`
 	Remotes       []RemoteSpec  `json:"remotes,omitempty"`
 	Memories      []MemorySpec  `json:"memories,omitempty"`
 	Processes     []ProcessSpec `json:"processes,omitempty"`

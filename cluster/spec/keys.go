@@ -23,6 +23,7 @@ func Root() *Block {
 		clusterBlock(),
 		memberBlock("node", func(s *cluster.Spec) *map[string]cluster.NodeSpec { return &s.Nodes }),
 		memberBlock("witness", func(s *cluster.Spec) *map[string]cluster.NodeSpec { return &s.Witnesses }),
+		fenceDeviceBlock(),
 		serviceBlock(),
 		alertBlock(func(s *cluster.Spec) *[]cluster.AlertSpec { return &s.Alerts }),
 	}}
@@ -88,6 +89,7 @@ func memberBlock(name string, of func(*cluster.Spec) *map[string]cluster.NodeSpe
 				field: at(func(n *member) any { return &n.Capacity })},
 			Key{Name: "vote", Type: Bool, Default: true, Class: Live, Doc: "Whether the node may vote. A node without a vote still runs services. At least three other members must be able to vote; if fewer remain later, the node votes again.",
 				field: at(func(n *member) any { return &n.Vote })})
+		b.Keys = append(b.Keys, watchdogKeys()...)
 	}
 	return b
 }
@@ -147,11 +149,11 @@ func serviceBlock() *Block {
 			{Name: "witness_lost", Type: Word, Default: "protect", Values: []string{"protect", "hold"}, Class: Live,
 				Doc:   "What to do while the witness is unreachable. With protect, the active node stops depending on a quorum, so it keeps serving if the standby also fails, but no other node can take over. With hold, it always needs a quorum.",
 				field: at(func(s *S) any { return &s.WitnessLost })},
-			{Name: "fence", Type: Word, Default: "none", Values: []string{"none", "try", "required"}, Class: Live, Doc: "Whether to use power fencing (STONITH) before a failover.",
+			{Name: "fence", Type: Word, Default: "none", Values: []string{"none", "try", "required"}, Class: Live, Doc: "Power fencing (STONITH), in addition to the leases. With try, an unreachable active node is powered off, but the failover does not wait for that. With required, another node takes over only after the previous one has cleaned up or is confirmed to be off.",
 				field: at(func(s *S) any { return &s.Fence })},
 		},
 		Blocks: []*Block{
-			vipBlock(), dnsBlock(), volumeBlock(), remoteBlock(), memoryBlock(), processBlock(), checkBlock(),
+			vipBlock(), dnsBlock(), volumeBlock(), diskBlock(), remoteBlock(), memoryBlock(), processBlock(), checkBlock(),
 			{
 				Name: "on_failure", Always: true, Class: Live, Doc: "What to do when a process exits or a check fails.",
 				Keys: onFailureKeys(NeedsStop), done: onFailureDone,

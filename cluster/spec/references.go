@@ -51,6 +51,7 @@ func (d *decoder) references(s *cluster.Spec) {
 	d.macs(s)
 	d.domains(s)
 	d.paths(s)
+	d.fencing(s)
 	d.bounds(s)
 	d.keepOwnVIPs(s)
 }
