@@ -101,12 +101,14 @@ func onShelf(dir string, words []string) ([]byte, error) {
 	var err error
 	switch {
 	case len(words) == 1 && words[0] == "all":
-		files, err := filepath.Glob(filepath.Join(dir, "on-*"))
+		files, err := os.ReadDir(dir) // filepath.Glob would report a fenced volume as empty
 		var out bytes.Buffer
 		for _, f := range files {
-			b, e := os.ReadFile(f)
-			err = errors.Join(err, e)
-			fmt.Fprintf(&out, "%s %s\n", strings.TrimPrefix(filepath.Base(f), "on-"), b)
+			if name, ok := strings.CutPrefix(f.Name(), "on-"); ok {
+				b, e := os.ReadFile(filepath.Join(dir, f.Name()))
+				err = errors.Join(err, e)
+				fmt.Fprintf(&out, "%s %s\n", name, b)
+			}
 		}
 		return append(out.Bytes(), ".\n"...), err
 	case len(words) == 3 && words[0] == "put":

@@ -111,3 +111,12 @@ func TestTheSilenceOfAServiceIsReadFromItsClients(t *testing.T) {
 		t.Errorf("%d answers, silent for %v; want 3 and 500 ms", p.answers, p.silence)
 	}
 }
+
+// A fenced volume returns errors. The file service must not report it to its clients as a directory without files.
+func TestAnUnreadableShelfIsNotReportedAsEmpty(t *testing.T) {
+	notADirectory := filepath.Join(t.TempDir(), "file")
+	must(t, os.WriteFile(notADirectory, nil, 0o600))
+	if answer, err := onShelf(notADirectory, []string{"all"}); err == nil {
+		t.Errorf("got %q, want an error", answer)
+	}
+}

@@ -123,12 +123,15 @@ func (s *Store) open() error {
 	case le.Uint64(s.state[16:]) != s.identity:
 		return errors.New("the images belong to another service or cluster: remove the directory if it is no longer needed")
 	}
-	names, err := filepath.Glob(filepath.Join(s.dir, "*.image"))
+	files, err := os.ReadDir(s.dir) // filepath.Glob would report an unreadable directory as empty
 	if err != nil {
 		return err
 	}
-	for _, path := range names {
-		name := strings.TrimSuffix(filepath.Base(path), ".image")
+	for _, file := range files {
+		name, ok := strings.CutSuffix(file.Name(), ".image")
+		if !ok {
+			continue
+		}
 		if strings.HasSuffix(name, aside) { // the process ended before it took its place
 			s.remove(name)
 			continue
