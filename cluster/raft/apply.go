@@ -23,7 +23,10 @@ func (e ErrNotLeader) Error() string {
 
 // ErrUnknownOutcome says that a command may or may not be committed, now or later. Only a Barrier on a leader, followed
 // by a look at the state machine, tells.
-type ErrUnknownOutcome struct{ Why error }
+type ErrUnknownOutcome struct {
+	Why   error
+	Index uint64 // where a leader appended the command before it lost the leadership; 0 if that is not known
+}
 
 func (e ErrUnknownOutcome) Error() string {
 	return fmt.Sprintf("the command may or may not have been committed (%v); check the current state before retrying", e.Why)
@@ -64,7 +67,9 @@ func (g *Group) apply(ctx context.Context, in *instance, data []byte) (any, uint
 		return nil, 0, err
 	}
 	f := in.raft.Apply(data, wait)
-	if err := g.await(ctx, in, f); err != nil {
+	if err := g.await(ctx, in, f); errors.Is(err, hraft.ErrLeadershipLost) {
+		return nil, 0, ErrUnknownOutcome{Why: hraft.ErrLeadershipLost, Index: f.Index()}
+	} else if err != nil {
 		return nil, 0, err
 	}
 	return f.Response(), f.Index(), nil
@@ -102,16 +107,16 @@ func (g *Group) await(ctx context.Context, in *instance, f hraft.Future) error {
 	case err := <-done:
 		return g.outcome(in, err)
 	case <-ctx.Done():
-		return ErrUnknownOutcome{context.Cause(ctx)}
+		return ErrUnknownOutcome{Why: context.Cause(ctx)}
 	case <-in.over.Done():
 	}
 	select { // the answer may be there as well
 	case err := <-done:
 		return g.outcome(in, err)
 	case <-in.down:
-		return ErrUnknownOutcome{ErrStalled}
+		return ErrUnknownOutcome{Why: ErrStalled}
 	case <-ctx.Done():
-		return ErrUnknownOutcome{context.Cause(ctx)}
+		return ErrUnknownOutcome{Why: context.Cause(ctx)}
 	}
 }
 
@@ -127,5 +132,5 @@ func (g *Group) outcome(in *instance, err error) error {
 	case errors.Is(err, hraft.ErrEnqueueTimeout):
 		return fmt.Errorf("timed out submitting the command to Raft on %s: %w", g.cfg.ServerID, context.DeadlineExceeded)
 	}
-	return ErrUnknownOutcome{err}
+	return ErrUnknownOutcome{Why: err}
 }

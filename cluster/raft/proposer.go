@@ -74,7 +74,7 @@ func (p *Proposer) once(ctx context.Context, data []byte, hops uint8) ([]byte, u
 		}
 		b, err := p.encode(r)
 		if err != nil {
-			return nil, 0, ErrUnknownOutcome{fmt.Errorf("the command was committed at index %d, but its result cannot be encoded: %w", index, err)}
+			return nil, 0, ErrUnknownOutcome{Why: fmt.Errorf("the command was committed at index %d, but its result cannot be encoded: %w", index, err)}
 		}
 		return b, index, nil
 	}
@@ -122,7 +122,7 @@ func (p *Proposer) pass(ctx context.Context, serverID string, q relayRequest) ([
 		p.log().Debug("relay", "to", serverID, "err", err)
 		return nil, 0, notReached{ErrNotLeader{}, err}
 	case err != nil:
-		return nil, 0, ErrUnknownOutcome{fmt.Errorf("%s did not respond: %w", serverID, err)}
+		return nil, 0, ErrUnknownOutcome{Why: fmt.Errorf("%s did not respond: %w", serverID, err)}
 	}
 	switch a.code {
 	case codeDone:
@@ -132,7 +132,7 @@ func (p *Proposer) pass(ctx context.Context, serverID string, q relayRequest) ([
 	case codeRefused:
 		return nil, 0, ErrRefused{fmt.Errorf("%s: %s", serverID, a.data)}
 	}
-	return nil, 0, ErrUnknownOutcome{errors.New(string(a.data))}
+	return nil, 0, ErrUnknownOutcome{Why: errors.New(string(a.data)), Index: a.index}
 }
 
 // refusedOnTheWay is an ErrRefused that came through a member that does not lead, as far as is known here.

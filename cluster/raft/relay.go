@@ -263,6 +263,7 @@ func (p *Proposer) position() relayAnswer {
 func (p *Proposer) answer(ctx context.Context, q relayRequest) relayAnswer {
 	result, index, err := p.once(ctx, q.data, min(q.hops, 1))
 	var not ErrNotLeader
+	var unknown ErrUnknownOutcome
 	switch {
 	case err == nil && len(result) > MaxCommand:
 		return relayAnswer{code: codeUnknown, data: []byte("the result is too large to send")}
@@ -270,8 +271,8 @@ func (p *Proposer) answer(ctx context.Context, q relayRequest) relayAnswer {
 		return relayAnswer{index: index, leader: p.group.cfg.ServerID, data: result}
 	case errors.As(err, &not):
 		return relayAnswer{code: codeNotLeader, leader: not.Leader, data: []byte(err.Error())}
-	case errors.As(err, new(ErrUnknownOutcome)):
-		return relayAnswer{code: codeUnknown, data: []byte(unwrapOutcome(err).Error())} // the code says the doubt
+	case errors.As(err, &unknown):
+		return relayAnswer{code: codeUnknown, index: unknown.Index, data: []byte(unwrapOutcome(err).Error())} // the code says the doubt
 	}
 	p.log().Debug("relayed command was refused", "err", err)
 	return relayAnswer{code: codeRefused, data: []byte(err.Error())}

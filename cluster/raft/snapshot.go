@@ -78,6 +78,7 @@ type machine struct {
 	applied   atomic.Uint64 // the last command or configuration that fsm has seen
 	confIndex atomic.Uint64
 	snapIndex atomic.Uint64
+	watches   watches
 }
 
 // replayer is the hashicorp FSM and ConfigurationStore of one Raft instance. A new instance over the same machine reads
@@ -94,6 +95,7 @@ func (r *replayer) Apply(l *hraft.Log) interface{} {
 		return nil
 	}
 	result := r.m.fsm.Apply(l.Index, l.Data)
+	r.m.watches.applied(l.Index, l.Data, result)
 	r.m.applied.Store(l.Index)
 	return result
 }
@@ -137,6 +139,7 @@ func (r *replayer) Restore(rc io.ReadCloser) error {
 	if f.index <= r.m.applied.Load() && f.index != 0 {
 		return nil
 	}
+	r.m.watches.restored()
 	if err := r.m.fsm.Restore(f.state); err != nil {
 		return fmt.Errorf("cannot restore the state machine at index %d: %w", f.index, err)
 	}

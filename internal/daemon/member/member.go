@@ -394,8 +394,17 @@ func (m *Member) Commit(ctx context.Context, cmd *state.Command) (state.Outcome,
 	return m.commit(ctx, cmd)
 }
 
+// CommitSettled is like Commit, but if the leader changes during the commit, it waits for the next leader and finds out what happened to the command.
+func (m *Member) CommitSettled(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
+	cmd.At = m.wall()
+	return outcomeOf(m.proposer.ProposeSettled(ctx, cmd.Encode(), (&state.Command{Nop: &state.Nop{}}).Encode()))
+}
+
 func (m *Member) commit(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
-	b, index, err := m.proposer.Propose(ctx, cmd.Encode())
+	return outcomeOf(m.proposer.Propose(ctx, cmd.Encode()))
+}
+
+func outcomeOf(b []byte, index uint64, err error) (state.Outcome, error) {
 	if err != nil {
 		return state.Outcome{Result: lock.Unknown}, err
 	}

@@ -123,7 +123,7 @@ func DecisionID(id uint64) string { return "D-" + strconv.FormatUint(id, 10) }
 
 // Commit has a command committed and turns what went wrong into words for the operator.
 func (b *Desk) Commit(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
-	o, err := b.Member.Commit(ctx, cmd)
+	o, err := b.Member.CommitSettled(ctx, cmd)
 	switch {
 	case err != nil && errors.Is(err, context.DeadlineExceeded):
 		if e := b.NoQuorum(); e != nil {
