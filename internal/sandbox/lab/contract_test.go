@@ -18,7 +18,7 @@ func TestContract(t *testing.T) {
 	s := &stage{t: t, dir: programs(t)}
 	defer s.close()
 	for _, x := range contractPlays() {
-		t.Run(x.name, func(t *testing.T) { s.play(t, x) })
+		s.run(t, x)
 	}
 }
 

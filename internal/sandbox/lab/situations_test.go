@@ -27,7 +27,7 @@ func TestSituations(t *testing.T) {
 	s := &stage{t: t, dir: programs(t)}
 	defer s.close()
 	for _, x := range situations() {
-		t.Run(x.name, func(t *testing.T) { s.play(t, x) })
+		s.run(t, x)
 	}
 }
 
@@ -118,6 +118,8 @@ type stage struct {
 	dir  string
 	cur  *session
 	good bool
+
+	stalls *stallExcuse // of the situation that is being played; nil: every failure counts
 }
 
 func (s *stage) close() {
@@ -159,7 +161,7 @@ func (s *stage) play(t *testing.T, x situation) {
 	}
 	s.good = false
 	began := time.Now()
-	p := &play{T: t, ctx: ctx, product: s.cur.prod, logs: map[string]int64{}}
+	p := &play{T: t, ctx: ctx, product: s.cur.prod, logs: map[string]int64{}, stalls: s.stalls}
 	defer func() {
 		if t.Failed() {
 			p.showLogs()
@@ -171,6 +173,7 @@ func (s *stage) play(t *testing.T, x situation) {
 	played := time.Now()
 	p.finish(x)
 	t.Logf("mended and judged in %v", time.Since(played).Round(time.Millisecond))
+	p.skipIfExcused()
 	s.good = !t.Failed() && !x.own
 }
 
@@ -184,6 +187,7 @@ type play struct {
 	begin           cluster.Instant  // just before the first fault
 	logs            map[string]int64 // how long the daemons' logs were at the beginning
 	more            []string         // clients beside the three that the bed has
+	stalls          *stallExcuse
 }
 
 func (p *play) must(err error) {
@@ -316,7 +320,7 @@ func (p *play) unserved(from, to cluster.Instant) {
 	for _, c := range append([]string{client, clientOfA, clientOfB}, p.more...) {
 		for _, r := range p.bed.coll.Since(c, from) {
 			if r.Start >= from && r.End <= to && r.Why == probe.OK {
-				p.Fatalf("%s answered %s %v after the begin of a time in which nobody may, in epoch %d", r.Node, c, r.End.Sub(from), r.Epoch)
+				p.T.Fatalf("%s answered %s %v after the begin of a time in which nobody may, in epoch %d", r.Node, c, r.End.Sub(from), r.Epoch)
 			}
 		}
 	}
@@ -433,8 +437,12 @@ func (p *play) finish(x situation) {
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	p.wait(250 * time.Millisecond)
 	f := p.view(p.begin, probe.Now())
-	p.check(f.Dual == 0, "two nodes answered at the same time for %v, from %v to %v", f.Dual, f.DualFrom, f.DualTo)
-	p.check(f.Stale == 0, "%d answers came from an epoch that had been succeeded", f.Stale)
+	if f.Dual != 0 { // no stall excuses these two
+		p.T.Errorf("two nodes answered at the same time for %v, from %v to %v", f.Dual, f.DualFrom, f.DualTo)
+	}
+	if f.Stale != 0 {
+		p.T.Errorf("%d answers came from an epoch that had been succeeded", f.Stale)
+	}
 	p.check(f.Served(), "the service does not answer at the end: %+v", f)
 	want := p.active
 	if x.moves {

@@ -97,6 +97,18 @@ func (m *Meter) Between(from, to time.Time) (worst time.Duration) {
 	return worst
 }
 
+// Longest returns the longest single stall that has ended since the meter was started.
+func (m *Meter) Longest() (longest time.Duration) {
+	for _, c := range m.controls {
+		c.mu.Lock()
+		for _, s := range c.stalls {
+			longest = max(longest, s[1].Sub(s[0]))
+		}
+		c.mu.Unlock()
+	}
+	return longest
+}
+
 // Since is time.Since without the stalls.
 func (m *Meter) Since(start time.Time) time.Duration {
 	now := time.Now()
