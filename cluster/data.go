@@ -56,6 +56,9 @@ type Facts struct {
 	MaxLag     time.Duration `json:"max_lag,omitempty"`     // of the volumes in mode async; 0: there are none
 	LogTime    int64         `json:"log_time"`              // wall clock of the newest entry, ms: certificates are not judged by an earlier one
 
+	Rewind   PendingRewind `json:"rewind,omitzero"`
+	Archived bool          `json:"archived,omitempty"` // the service has a rewind block, so its replicas may receive a patch
+
 	Away     bool    `json:"away,omitempty"`      // this site has released the ticket, or the other site holds it
 	Source   *Source `json:"source,omitempty"`    // what the other site's log says; the daemon adds it while Away
 	HoldFrom Instant `json:"hold_from,omitempty"` // new writes wait from then on; 0: never

@@ -16,6 +16,9 @@ func (s *State) Apply(index uint64, c *Command) (Outcome, error) {
 	if !known {
 		return o, ErrUnknownCommand
 	}
+	if o.Result == lock.Accepted {
+		s.followRewind(index, c, &o)
+	}
 	o.Index = index
 	s.LogTime = max(s.LogTime, c.At)
 	if o.Result == lock.Accepted && c.Decision != nil {

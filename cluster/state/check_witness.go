@@ -36,6 +36,10 @@ func FromWitness(c *Command, name string) error {
 	if t := c.Ticket; t != nil && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon || t.Op == ticket.Disarm) {
 		rest.Ticket = nil
 	}
+	// The record of a rewind accepts a result only from the latest tenure.
+	if r := c.Rewind; r != nil && r.Request == nil {
+		rest.Rewind = nil
+	}
 	if len(rest.Encode()) == 0 {
 		return nil
 	}

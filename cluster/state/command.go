@@ -57,6 +57,8 @@ type Command struct {
 
 	Job *Job `pb:"70"` // level 5
 
+	Rewind *Rewind `pb:"80"` // level 5
+
 	Fork *Fork `pb:"60"` // never proposed: see fork.go
 
 	Decision *Decision `pb:"40"`
@@ -205,7 +207,8 @@ type Outcome struct {
 	Service  cluster.ServiceNo `pb:"7"`
 	Index    uint64            `pb:"8"`
 
-	TicketRev uint64 `pb:"9"` // the revision of the service's ticket after the command
+	TicketRev uint64 `pb:"9"`  // the revision of the service's ticket after the command
+	Rewinding bool   `pb:"10"` // the Grant belongs to a rewind
 }
 
 // Err is nil for an accepted command.
@@ -230,7 +233,7 @@ func (c *Command) OnlyTells() bool {
 		c.Pin == nil && c.AckAlarm == nil && c.Grant == nil && c.Force == nil && c.Bump == nil && c.Degrade == nil && c.InSync == nil && c.Sticky == nil && c.Confirm == nil &&
 		c.Settle == nil && c.Level == nil && c.Nop == nil && c.CheckPause == nil && c.Approval == nil && c.KeyChange == nil && c.OperatorSet == nil && c.GuestSet == nil && c.Avoid == nil && c.Appointment == nil && c.Fork == nil &&
 		c.Job == nil &&
-		c.Ticket == nil && c.Vacate == nil && c.ArbiterSet == nil
+		c.Ticket == nil && c.Vacate == nil && c.ArbiterSet == nil && c.Rewind == nil
 }
 
 // Encode is the command as bytes of the log.

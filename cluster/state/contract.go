@@ -44,6 +44,9 @@ const maxKeys = 2
 
 // Needs is the feature level that the cluster must have for a command to be proposed: a member of an older version would halt at it.
 func (c *Command) Needs() uint64 {
+	if c.Rewind != nil {
+		return KnowsMachines
+	}
 	if c.MemberAdd != nil && len(c.MemberAdd.Member.ReachedAt) > 0 || c.MemberSet != nil && len(c.MemberSet.ReachedAt) > 0 {
 		return KnowsMachines
 	}
@@ -83,6 +86,8 @@ func (s *State) contract(index uint64, c *Command) (Outcome, bool) {
 		return s.arbiterSet(index, c), true
 	case c.Job != nil:
 		return s.job(index, c), true
+	case c.Rewind != nil:
+		return s.rewind(index, c), true
 	case c.Avoid != nil:
 		return s.avoid(index, c), true
 	case c.Appointment != nil:

@@ -114,6 +114,7 @@ type Service struct {
 	Appointment *Appointment      `pb:"24"` // a switchover at a time
 	SiteMove    SiteMove          `pb:"25" json:",omitzero"`
 	Jobs        []JobRecord       `pb:"40" json:",omitempty"` // drills and backups
+	Rewind      *RewindRecord     `pb:"50" json:",omitempty"`
 	MAC         string            `pb:"30" json:",omitempty"` // what mac = "virtual" stands for; "": a VRRP address (see MACOf)
 	VRID        uint32            `pb:"31" json:",omitempty"` // the last byte of that VRRP address after a restore, which renumbers services
 	Unknown     []byte            `pb:"unknown"`

@@ -69,6 +69,8 @@ func (s *State) changeTicket(index uint64, c *Command) Outcome {
 		return Outcome{Result: lock.Unknown, Text: "there is no service named " + c.Ticket.Service}
 	case v.Lock.Ticket.NeverShared():
 		return Outcome{Result: lock.Unknown, Text: c.Ticket.Service + " has no second site"}
+	case c.Ticket.Op == ticket.Give && v.Rewind.Running():
+		return Outcome{Result: lock.Conflict, Text: c.Ticket.Service + " is being rewound; wait until the rewind has finished"}
 	}
 	before := v.Lock.Ticket
 	if result := v.Lock.ChangeTicket(&s.Group, c.Ticket.Command); result != lock.Accepted {

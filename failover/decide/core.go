@@ -126,6 +126,7 @@ type service struct {
 	termsOf   *cluster.Spec
 	data      data
 	sites     sites
+	rewind    rewinding
 
 	// Leader side.
 	move     *move

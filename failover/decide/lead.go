@@ -80,6 +80,7 @@ func (c *Core) facts(v *service) *plan.Service {
 	if r, ok := v.released[s.Lock.Epoch]; ok {
 		out.Released, out.Target, out.Kind, out.Why, out.By = true, r.To, r.What, r.Why, r.By
 	}
+	rewindFacts(s.Rewind, out)
 	return out
 }
 
@@ -120,7 +121,7 @@ func (c *Core) planAgain() cluster.Instant {
 	}
 	for _, v := range c.svcs {
 		s := c.rec(v)
-		if s == nil || (s.Stopped && v.move == nil) || s.Lock.Ticket.Bars() && s.Lock.Holder.Node == 0 {
+		if s == nil || (s.Stopped && v.move == nil && !s.Rewind.Running()) || s.Lock.Ticket.Bars() && s.Lock.Holder.Node == 0 {
 			continue
 		}
 		age := c.age(s.Lock.Holder.Node)
@@ -314,8 +315,10 @@ func (c *Core) tellGranted(v *service, m *move, g lock.Grant, o state.Outcome) {
 	if s := c.rec(v); s != nil && s.Lock.Epoch == o.Epoch && s.Lock.Data {
 		f.Gen = s.Lock.Gen
 	}
-	c.sendAll(f)
-	c.onGranted(f)
+	if !o.Rewinding { // a node must not be promoted before its own log has the rewind (R2)
+		c.sendAll(f)
+		c.onGranted(f)
+	}
 	if o.Decision != 0 {
 		step := state.Step{Us: c.now.Sub(m.zero).Microseconds(), Kind: state.StepGrant, What: fmt.Sprintf("epoch %d granted to %s", o.Epoch, c.st.MemberName(g.To.Node)), Who: c.st.MemberName(c.self),
 			Detail: fmt.Sprintf("log index %d", o.Index)}

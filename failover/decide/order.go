@@ -55,7 +55,7 @@ func (c *Core) moveAway(v *service, o *Order) {
 
 func (c *Core) prepare(v *service) {
 	v.askAgain = 0
-	c.do(Prepare{Service: v.no, Epoch: v.holder.Epoch, Try: v.tries, Stop: v.order.What == "stop"})
+	c.do(Prepare{Service: v.no, Epoch: v.holder.Epoch, Try: v.tries, Stop: v.order.What == "stop" || v.order.What == plan.KindRewind})
 }
 
 // prepareEvery is how often a service is asked to make itself ready while it is being made anew.
@@ -101,10 +101,8 @@ func (c *Core) goOn(v *service) {
 		return
 	}
 	if o.to != 0 {
-		view := c.view()
-		c.neighbours(view)
-		if _, refusal := view.Switchover(c.facts(v), c.st.MemberName(o.to)); refusal != nil {
-			c.abort(v, refusal)
+		if err := c.mayRelease(v, o); err != nil {
+			c.abort(v, err)
 			return
 		}
 	}
@@ -128,6 +126,7 @@ func (c *Core) abort(v *service, err error) {
 	if r := c.ticketOf(v); o.What == siteMove {
 		c.proposeTicket(v, ticket.Command{Op: ticket.TakeBack, Rev: r.Rev}, err.Error())
 	}
+	c.abortRewind(v, o, err)
 	c.do(Restore{Service: v.no, Epoch: v.holder.Epoch})
 	c.do(OrderDone{Service: v.no, ID: o.ID, Err: err})
 	d := &state.Decision{Kind: o.What, Service: c.name(v), From: c.st.MemberName(c.self), To: c.st.MemberName(o.to), EpochFrom: v.holder.Epoch, EpochTo: v.holder.Epoch,
@@ -242,7 +241,10 @@ func (c *Core) tendOrder(v *service) {
 		c.leaveSite(v, s)
 		return
 	}
-	if s.Stopped {
+	if c.tendRewind(v, s) {
+		return
+	}
+	if s.Stopped && !s.Rewind.Running() {
 		if c.now >= v.rests {
 			c.moveAway(v, &Order{Service: v.no, What: "stop", By: s.StoppedBy, Reason: "stopped on request"})
 		}

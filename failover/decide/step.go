@@ -79,6 +79,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onAsked(e)
 	case Answered:
 		c.onAnswered(e)
+	case Rewound:
+		c.onRewound(e)
 	case Lapsed:
 		c.onLapsed(e)
 	}

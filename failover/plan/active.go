@@ -117,6 +117,8 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	}
 	self := v.Member(v.Self)
 	switch {
+	case s.Rewind != nil:
+		return no("the service is being rewound to "+s.Rewind.Point, "wait until the rewind has finished; see hanode explain "+s.Name)
 	case s.Stopped:
 		return no("the service is stopped", "hanode service start "+s.Name)
 	case s.Lock.Held:

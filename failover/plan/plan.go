@@ -67,6 +67,7 @@ type Service struct {
 	Durable   []lock.Durable             // what they have found
 	Approved  bool                       // an approver agreed to the failover from this epoch
 	Approver  string                     // who said so, or declined it; "": nobody has said anything
+	Rewind    *Rewind                    // nil: none is in progress
 }
 
 // hasRun says whether the lock names a run that has held the service, so that the next Grant is a takeover. It is
@@ -164,7 +165,7 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Sentence: "the service runs on all of its nodes and needs no lease"}
 	case s.Lock.Ticket.Bars():
 		return v.vacate(s)
-	case s.Stopped:
+	case s.Stopped && !s.needsPromotion():
 		return Verdict{Sentence: "the service was stopped on request"}
 	}
 	h := s.Lock.Holder
@@ -172,7 +173,7 @@ func (v *View) Decide(s *Service) Verdict {
 	if h.Node != 0 && !s.Released && holder != nil && holder.Inc == h.Inc && !v.Silent(h.Node) && !v.Idle(s) {
 		return Verdict{Sentence: v.name(h.Node) + " is active and reachable"}
 	}
-	planned := s.Released && s.Kind != "" && s.Kind != "stop"
+	planned := s.Released && s.Kind != "" && s.Kind != "stop" || s.needsPromotion()
 	switch {
 	case s.Lock.Held:
 		return Verdict{Sentence: "held: " + s.HeldWhy + ". To reset the limit, run hanode service clear " + s.Name}
@@ -207,6 +208,7 @@ func (v *View) Decide(s *Service) Verdict {
 	if s.Released && s.By != "" {
 		out.By = s.By
 	}
+	v.tellRewind(&out, s, to)
 	if s.Approved && to.No != h.Node {
 		out.By = s.Approver
 		out.Sentence += ". " + s.Approver + " approved the failover"
