@@ -63,6 +63,7 @@ type ServiceSpec struct {
 	Volumes       []VolumeSpec  `json:"volumes,omitempty"`
 	Disks         []DiskSpec    `json:"disks,omitempty"`
 	Remotes       []RemoteSpec  `json:"remotes,omitempty"`
+	Rewind        *RewindSpec   `json:"rewind,omitempty"`
 	Memories      []MemorySpec  `json:"memories,omitempty"`
 	Processes     []ProcessSpec `json:"processes,omitempty"`
 	Checks        []CheckSpec   `json:"checks,omitempty"`

@@ -40,6 +40,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	}
 	need(LevelMachines, "drills and backups", s.usesJobs())
 	need(LevelMachines, "OCF agents and checks of type mysql, rpc, plugin, file, disk or raid", s.usesAgents())
+	need(LevelMachines, "rewind blocks", s.Rewind != nil)
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
 	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
 	return out

@@ -153,7 +153,7 @@ func serviceBlock() *Block {
 				field: at(func(s *S) any { return &s.Fence })},
 		},
 		Blocks: []*Block{
-			vipBlock(), dnsBlock(), volumeBlock(), diskBlock(), remoteBlock(), memoryBlock(), processBlock(), checkBlock(),
+			vipBlock(), dnsBlock(), volumeBlock(), diskBlock(), remoteBlock(), rewindBlock(), memoryBlock(), processBlock(), checkBlock(),
 			{
 				Name: "on_failure", Always: true, Class: Live, Doc: "What to do when a process exits or a check fails.",
 				Keys: onFailureKeys(NeedsStop), done: onFailureDone,

@@ -173,7 +173,7 @@ func onFailureKeys(class Class) []Key {
 func hookBlock() *Block {
 	type H = cluster.HookSpec
 	var moments []string
-	for _, m := range []string{"start", "stop", "announce", "failover", "site"} {
+	for _, m := range []string{"start", "stop", "announce", "failover", "site", "mark"} {
 		moments = append(moments, "before-"+m, "after-"+m)
 	}
 	return listed(&Block{

@@ -37,6 +37,7 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.hooks(sv)
 		d.jobs(sv)
 		d.regions(sv)
+		d.rewind(s, sv)
 		d.siteFailover(sv)
 		if len(sv.Remotes) > 0 && len(sv.Volumes) == 0 && sv.Run != "everywhere" {
 			d.refer(sv, "/remote/"+sv.Remotes[0].Site, "the service has no volume to replicate to another site", "add a volume, or remove the remote block")

@@ -161,6 +161,7 @@ type Service struct {
 	Identity          List[Identity]   `json:"identity"`
 	Names             List[DNSName]    `json:"names,omitempty"`
 	Volumes           List[Volume]     `json:"volumes"`
+	Archives          List[Archive]    `json:"archives,omitempty"` // with a rewind block: one for each archiving node, without ranges, gaps and bookmarks
 	Regions           List[Region]     `json:"regions"`
 	Processes         List[Process]    `json:"processes"`
 	Listens           List[string]     `json:"listens,omitempty"` // the ports of its processes, from its active: ":80" for all addresses

@@ -24,6 +24,8 @@ type Start struct {
 	Volumes   []cluster.VolumeSpec `json:"volumes"`
 	Memory    *Memory              `json:"memory,omitempty"` // nil: the service has no regions
 	Facts     cluster.Facts        `json:"facts"`
+	Feed      string               `json:"feed,omitempty"`     // socket on which the recorder reads the journal and the trees
+	Recorder  string               `json:"recorder,omitempty"` // socket of the recorder, on which nothing listens unless this node keeps an archive
 
 	CachedWriters bool `json:"cached_writers,omitempty"` // for tests, see volume.Config
 }

@@ -101,7 +101,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/witness":  {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/admin/cli", "internal/base/logpipe", "internal/daemon/member", "internal/base/pki", "internal/base/rt", "internal/admin/ui"},
 
 	"internal/daemon/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate"},
-	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
+	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/recorder", "replication/server", "internal/api", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
 	"internal/daemon/operate/report":   {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk"},
 	"internal/daemon/operate/services": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/members":  {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services"},
@@ -249,7 +249,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strconv", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
-		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/insync", "replication/loss", "replication/memory/image":
+		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
 		default:
 			continue
 		}

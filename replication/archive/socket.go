@@ -1,0 +1,42 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+)
+
+// Listen creates a Unix socket, in place of any earlier one. Its directory must be accessible only to root.
+func Listen(path string) (l *net.UnixListener, err error) {
+	err = withShortPath(path, func(short string) error {
+		os.Remove(short) // if it stays, the next call reports why
+		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: short, Net: "unix"})
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cannot listen on %s: %w", path, err)
+	}
+	l.SetUnlinkOnClose(false)
+	return l, nil
+}
+
+// Dial connects to a socket that Listen has created.
+func Dial(ctx context.Context, path string) (c net.Conn, err error) {
+	err = withShortPath(path, func(short string) error {
+		c, err = new(net.Dialer).DialContext(ctx, "unix", short)
+		return err
+	})
+	return c, err
+}
+
+// withShortPath works around the limit of 107 bytes on the address of a socket.
+func withShortPath(path string, use func(string) error) error {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return use(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
+}
