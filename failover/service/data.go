@@ -58,7 +58,7 @@ func (s *Runner) leadData(ctx context.Context, e cluster.Epoch) bool {
 	for _, x := range steps {
 		s.AddStepOf(x.Kind, x.What, x.Detail)
 	}
-	return s.active.Load()
+	return !s.staysStopped(ctx) && s.active.Load()
 }
 
 // fenceWait bounds how long a Release waits for the volume server's word that nothing is in flight (rule H6); goneWait, for the end of its process.

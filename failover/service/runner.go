@@ -82,11 +82,12 @@ type Runner struct {
 
 // wishes is what the spec and the operators want of the service. The node writes it, and the runner when it has exchanged the processes.
 type wishes struct {
-	terms    atomic.Pointer[cluster.ServiceSpec] // replaced whole, never changed: see Spec
-	next     atomic.Pointer[cluster.ServiceSpec] // that the runner is to take over; nil: it has the newest
-	paused   atomic.Pointer[[]state.CheckPause]
-	rechecks chan struct{} // the checks of the spec have changed
-	probeNow chan struct{} // the processes have just been started
+	terms     atomic.Pointer[cluster.ServiceSpec] // replaced whole, never changed: see Spec
+	next      atomic.Pointer[cluster.ServiceSpec] // that the runner is to take over; nil: it has the newest
+	paused    atomic.Pointer[[]state.CheckPause]
+	rewinding atomic.Bool   // see NoteRewind
+	rechecks  chan struct{} // the checks of the spec have changed
+	probeNow  chan struct{} // the processes have just been started
 }
 
 // course is how far the runner is. Its own goroutine writes it.

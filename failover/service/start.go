@@ -75,7 +75,7 @@ func (s *Runner) startStandby(ctx context.Context) {
 		return
 	}
 	s.becomeStandby()
-	if s.w.IsStopped(s.No) {
+	if s.w.IsStopped(s.No) || s.rewinding.Load() && s.Spec().Hot() {
 		s.stopByOrder(ctx)
 		return
 	}
@@ -85,7 +85,7 @@ func (s *Runner) startStandby(ctx context.Context) {
 	}
 	if s.Spec().Hot() {
 		if s.data != nil {
-			if err := s.unlessStopped(ctx, s.data.Ready); err != nil {
+			if err := s.unlessStopped(ctx, s.data.Ready); err != nil || s.rewinding.Load() {
 				return
 			}
 		}
@@ -144,6 +144,9 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 		if !s.data.Leads() && !s.leadData(ctx, o.epoch) { // the move came before they were led
 			return
 		}
+		if !s.claimIfMissing(ctx) {
+			return
+		}
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {
 		s.noteFailure(err.Error(), s.Spec().OnFailure.Then)
@@ -164,7 +167,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 	if s.moving.Load() || role != s.role() {
 		return
 	}
-	if s.data != nil && role == supervise.Active && !s.data.Leads() && !s.leadData(ctx, cluster.Epoch(s.epoch.Load())) {
+	if s.data != nil && role == supervise.Active && !s.data.Leads() && !(s.leadData(ctx, cluster.Epoch(s.epoch.Load())) && s.claimIfMissing(ctx)) {
 		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {

@@ -51,7 +51,7 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 		s.noteFall(o.why)
 	}
 	role := s.role()
-	if role == supervise.Standby && (!s.Spec().Hot() || s.w.IsStopped(s.No)) {
+	if role == supervise.Standby && (!s.Spec().Hot() || s.w.IsStopped(s.No) || s.rewinding.Load()) {
 		s.startStandby(ctx) // nothing runs here: neither processes nor hooks begin anything
 		return
 	}

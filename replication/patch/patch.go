@@ -10,6 +10,7 @@ package patch
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -102,6 +103,13 @@ func inStaging(t *tree.Tree, name string) (ID, error) {
 func Held(first *tree.Tree) bool {
 	id, _ := inStaging(first, patchName) // whoever reads the files meets the same error
 	return id != 0
+}
+
+// HeldIn is Held for a volume that no server has open. root is the root directory of its files.
+func HeldIn(root string) bool {
+	var st unix.Stat_t
+	dir := filepath.Join(root, replication.RewindDir)
+	return unix.Lstat(dir, &st) == nil && st.Uid == 0 && st.Mode == stagingMode && unix.Lstat(filepath.Join(dir, patchName), &st) == nil
 }
 
 // Find returns the state of the volumes of a service.

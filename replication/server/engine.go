@@ -38,10 +38,11 @@ type works struct {
 	ended   chan struct{} // closed when the stream's Run has returned
 	halt    context.CancelFunc
 
-	copying  copying
-	checking checking
-	asides   asides
-	disk     calls // on the journal and the trees
+	copying   copying
+	checking  checking
+	asides    asides
+	promotion promotion
+	disk      calls // on the journal and the trees
 
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
 	suspended atomic.Uint64
@@ -145,7 +146,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if w.h.kernel == nil { // else nothing is mounted
 		w.h.wg.Go(func() { w.watchMounts(run) })
 	}
-	ready.Pos = w.journal.Last()
+	ready.Pos, ready.Patch = w.journal.Last(), w.holdsPatch()
 	if st.Inconsistent {
 		ready.Inconsistent = "the resync of this replica has not finished"
 		if st.Why != "" {
@@ -160,7 +161,7 @@ func (w *works) config(st journal.State, volumes []stream.Volume) stream.Config 
 	return stream.Config{
 		Self: s.Self, Cluster: s.Cluster, Service: s.Service, Volumes: volumes, AloneDisk: s.AloneDisk, Journal: w.journal,
 		State: st, Store: w.store, Serves: func() bool { return w.gate() == nil }, Dirty: w.dirty, Now: boottime, Rest: rest, Log: w.h.log, Resync: &w.copying, Compare: w.copying.compare, SetAside: w.setAside, Explain: w.worded,
-		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees),
+		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees), MayRewind: w.mayRewind,
 		Events: stream.Events{
 			CaughtUp: func(r cluster.Run, e cluster.Epoch, g cluster.Generation) {
 				w.h.event(message{Kind: kindCaughtUp, Caught: &cluster.CaughtUp{Run: r, Epoch: e, Gen: g}})
@@ -211,12 +212,8 @@ func (w *works) failed(err error) {
 func (w *works) mount() error {
 	for i := range w.start.Volumes {
 		v := &w.start.Volumes[i]
-		slow := w.farBrake.take
-		if v.Mode == "async" {
-			slow = func(n int) { w.brake.take(n); w.farBrake.take(n) }
-		}
 		fs, err := volume.New(volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
-			Log: &log{w.stream.Log(uint8(i + 1)), w}, Slow: slow, Gate: w.gate, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
+			Log: w.logOf(i), Slow: w.slowOf(i), Gate: w.gate, Busy: w.holdsPatch, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
 			Kernel: w.h.kernel, CachedWriters: w.start.CachedWriters})
 		if err != nil {
 			return err
@@ -263,7 +260,12 @@ func (w *works) follow(t *cluster.Tenure, f *cluster.Facts) bool {
 	if t.Place(f.Epoch) != cluster.Ahead {
 		return true
 	}
+	w.promotion.roles.Lock()
+	defer w.promotion.roles.Unlock()
 	w.tenure.CompareAndSwap(t, &cluster.Tenure{Grant: t.Grant, Epoch: f.Epoch}) // unless its lease has run out
+	if !w.promotion.writable {
+		return true
+	}
 	for _, fs := range w.mounts {
 		if err := fs.SetRole(volume.Active, f.Epoch); err != nil {
 			w.h.log.Warn("cannot switch the volume to the new epoch", "epoch", f.Epoch, "err", err)
@@ -296,6 +298,11 @@ func saidHere(ctx context.Context, e cluster.Epoch, known func() (cluster.Facts,
 
 // Lead is the promotion.
 func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
+	w.promotion.running.Lock()
+	defer w.promotion.running.Unlock()
+	if w.promotion.led != nil && w.tenure.Load() != nil {
+		return w.openMounts(ctx)
+	}
 	began := time.Now()
 	f, err := saidHere(ctx, e, w.known)
 	if err != nil {
@@ -315,11 +322,6 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 		w.mu.Unlock()
 		return Led{Spent: errors.Is(err, insync.ErrLed)}, err
 	}
-	for _, fs := range w.mounts {
-		if err := fs.SetRole(volume.Active, e); err != nil {
-			return Led{}, err
-		}
-	}
 	t := &cluster.Tenure{Grant: f.Grant, Epoch: e}
 	w.tenure.Store(t)
 	w.mu.Lock()
@@ -334,7 +336,8 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 	} else if pos.Seq > before.Applied {
 		led.Applied = pos.Seq - before.Applied
 	}
-	return led, nil
+	w.promotion.led = &led
+	return w.openMounts(ctx)
 }
 
 func (w *works) Drain(ctx context.Context) error {
@@ -443,6 +446,8 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 		return nil, nil
 	case OrderHandTo:
 		return w.handTo(ctx, o)
+	case OrderPlanRewind:
+		return w.planRewind(ctx, o)
 	case OrderVerify:
 		return w.verify(ctx, o)
 	}

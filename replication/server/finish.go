@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/patch"
 	"github.com/hanode/hanode/replication/stream"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -42,7 +43,7 @@ func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeS
 	case st.Inconsistent:
 		return fmt.Errorf("this replica is inconsistent: %s", st.Why)
 	case st.Whole:
-		return nil
+		return refusePatch(dir)
 	case slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Name == "" }):
 		return errors.New("its journal may contain operations for a volume that was released")
 	}
@@ -75,5 +76,16 @@ func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeS
 	if err = errors.Join(err, <-ended); err != nil {
 		return err
 	}
-	return w.Shutdown()
+	if err := w.Shutdown(); err != nil {
+		return err
+	}
+	return refusePatch(dir)
+}
+
+// refusePatch fails for a replica in the middle of a rewind (R5). dir is the backing directory of its first volume.
+func refusePatch(dir string) error {
+	if patch.HeldIn(filepath.Join(dir, "tree")) {
+		return errors.New("this replica is in the middle of a rewind, so its files are a mixture of two states. Add the volume to the spec again and let the service start, which finishes the rewind")
+	}
+	return nil
 }

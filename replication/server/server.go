@@ -33,6 +33,7 @@ type Events struct {
 	Higher   func(cluster.Epoch)
 	Failed   func(text string)
 	Deposed  func(text string)
+	Rewound  func(cluster.RewindResult)
 	Closed   func(conn uint64)
 	Alarm    func(code, text string) // text empty: over
 }
@@ -213,6 +214,8 @@ func (s *Server) event(m message) {
 		e.Dial(m.Member, ch)
 	case m.Kind == kindSaid && m.Said != nil && e.Said != nil:
 		e.Said(*m.Said)
+	case m.Kind == kindRewound && m.Rewound != nil && e.Rewound != nil:
+		e.Rewound(*m.Rewound)
 	case m.Kind == kindHigher && e.Higher != nil:
 		e.Higher(m.Epoch)
 	case m.Kind == kindFailed && e.Failed != nil:

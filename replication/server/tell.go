@@ -133,6 +133,7 @@ func (w *works) Status() Status {
 		SentBytes: st.Sent, WireBytes: st.Wire,
 		BehindMs: st.Behind.Milliseconds(), HeldBackMs: st.HeldBack.Milliseconds()}
 	out.Promotable, out.Preserved, out.Unverified, out.RollbackSteps = st.Promotable, st.Preserved, st.Unverified, st.RollbackSteps
+	out.Patch, out.RewindSteps = w.holdsPatch(), w.promotion.steps.Load()
 	if st.NoSpace {
 		out.RepairWaits = w.room()
 	}

@@ -27,21 +27,22 @@ type message struct {
 	Err  string `json:"err,omitempty"` // of an answer
 	gone bool   // never sent: the volume server exited before it answered
 
-	Start   *Start            `json:"start,omitempty"`
-	Ready   *Ready            `json:"ready,omitempty"`
-	Facts   *cluster.Facts    `json:"facts,omitempty"`
-	Epoch   cluster.Epoch     `json:"epoch,omitempty"`
-	Led     *Led              `json:"led,omitempty"`
-	Conn    *Conn             `json:"conn,omitempty"`
-	Status  *Status           `json:"status,omitempty"`
-	Order   *Order            `json:"order,omitempty"`
-	Result  json.RawMessage   `json:"result,omitempty"`
-	Replica *cluster.Copy     `json:"replica,omitempty"`
-	Caught  *cluster.CaughtUp `json:"caught,omitempty"`
-	Member  cluster.MemberNo  `json:"member,omitempty"`
-	Said    *Said             `json:"said,omitempty"`
-	Text    string            `json:"text,omitempty"`
-	Big     bool              `json:"big,omitempty"` // the message itself is in the memory file that comes along
+	Start   *Start                `json:"start,omitempty"`
+	Ready   *Ready                `json:"ready,omitempty"`
+	Facts   *cluster.Facts        `json:"facts,omitempty"`
+	Epoch   cluster.Epoch         `json:"epoch,omitempty"`
+	Led     *Led                  `json:"led,omitempty"`
+	Conn    *Conn                 `json:"conn,omitempty"`
+	Status  *Status               `json:"status,omitempty"`
+	Order   *Order                `json:"order,omitempty"`
+	Result  json.RawMessage       `json:"result,omitempty"`
+	Replica *cluster.Copy         `json:"replica,omitempty"`
+	Caught  *cluster.CaughtUp     `json:"caught,omitempty"`
+	Member  cluster.MemberNo      `json:"member,omitempty"`
+	Said    *Said                 `json:"said,omitempty"`
+	Rewound *cluster.RewindResult `json:"rewound,omitempty"`
+	Text    string                `json:"text,omitempty"`
+	Big     bool                  `json:"big,omitempty"` // the message itself is in the memory file that comes along
 
 	files []*os.File
 	part  part // of the server, whose word an event is
@@ -75,6 +76,7 @@ const (
 	kindDeposed  = "deposed"
 	kindClosed   = "closed" // a dialled connection is over
 	kindAlarm    = "alarm"
+	kindRewound  = "rewound"
 	kindSaid     = "said" // by an application, about itself
 )
 

@@ -47,6 +47,7 @@ type Ready struct {
 	Warnings     []string         `json:"warnings,omitempty"`
 	Made         bool             `json:"made"` // the backing directories are new
 	TookMs       int64            `json:"took_ms"`
+	Patch        bool             `json:"patch,omitempty"` // see Status
 }
 
 // Led is the answer to Lead.
@@ -58,6 +59,8 @@ type Led struct {
 	TookUs     int64            `json:"took_us"`
 	Regions    []memory.Region  `json:"regions,omitempty"`
 	Left       []string         `json:"left,omitempty"` // images that were newer than the files, and are not used
+
+	Rewinds []cluster.RewindResult `json:"rewinds,omitempty"` // that the promotion has ended, or has failed to apply
 }
 
 // Said is what an application tells about itself.
@@ -143,6 +146,9 @@ type Status struct {
 	RepairWaits   string            `json:"repair_waits,omitempty"`   // the repair has no space to preserve that state, and how much is free
 	Unverified    bool              `json:"unverified,omitempty"`     // all content has to be compared before it follows
 	RollbackSteps uint64            `json:"rollback_steps,omitempty"` // grows while a promotion rolls back
+
+	Patch       bool   `json:"patch,omitempty"`        // a rewind is committed and not fully applied
+	RewindSteps uint64 `json:"rewind_steps,omitempty"` // grows while a promotion works on a rewind
 }
 
 // Aside is a set of operations that were set aside from this copy.

@@ -156,7 +156,17 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 		if err != nil {
 			return 0, fmt.Errorf("operation %d: %w", h.Pos.Seq, err)
 		}
-		if err := s.applyOne(&op); err != nil {
+		if op.Flags&replication.FlagDurable != 0 {
+			if h.Pos.Seq > from { // the barrier checkpoints only what earlier chunks have applied
+				a.close()
+				return h.Pos.Seq - 1, nil
+			}
+			err = s.disk.barrier()
+		}
+		if err == nil {
+			err = s.applyOne(&op)
+		}
+		if err != nil {
 			a.close() // it is tried again from its chunk's beginning
 			return 0, fmt.Errorf("operation %d (%v): %w", h.Pos.Seq, op.Kind, err)
 		}

@@ -117,6 +117,7 @@ type Config struct {
 	Compare          Comparer                    // nil: a follower that wants to verify its copy is refused
 	SetAside         func(from, to uint64) error // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from
 	Explain          func(error) string          // what people are told of an error of this copy, as how much room its disk has; nil: the error
+	MayRewind        func() bool                 // other replicas may get a patch from this one; nil: they cannot
 	Events           Events
 	Checkpoint       time.Duration // how often; 0: 10 s
 	Buffer           int           // bytes of records that may wait to be flushed; 0: 1 MiB

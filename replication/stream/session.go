@@ -109,9 +109,10 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 }
 
 func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
+	oldest := s.cfg.minVersion()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := hello{Min: protoMin, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
+	h := hello{Min: oldest, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
 		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: s.copy.dirty || s.disk.state.Inconsistent || s.copy.tries.GivenUp(), Mode: s.cfg.strictest(),
 		Origin: s.disk.state.Origin}
 	if h.Leads {
@@ -126,8 +127,8 @@ func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 
 func (s *Stream) fits(mine, p *hello) error {
 	switch {
-	case p.Max < protoMin || p.Min > protoMax:
-		return fmt.Errorf("the peer supports replication protocol versions %d to %d, but this node supports %d to %d: upgrade the older node", p.Min, p.Max, protoMin, protoMax)
+	case p.Max < mine.Min || p.Min > protoMax:
+		return fmt.Errorf("the peer supports replication protocol versions %d to %d, but this node supports %d to %d: upgrade the older node", p.Min, p.Max, mine.Min, protoMax)
 	case p.Cluster != mine.Cluster || p.Service != s.cfg.Service:
 		return fmt.Errorf("the peer replicates service %s of cluster %s, but this is service %s of cluster %s", p.Service, p.Cluster, s.cfg.Service, mine.Cluster)
 	case !slices.Equal(p.Volumes, s.cfg.volumeNames()):

@@ -36,10 +36,12 @@ const (
 
 	// Versions of what is said in frames. 2: a follower may ask for a comparison (frameVerify), which ends the connection to one that speaks 1. 3: frames may be compressed.
 	// 4: a copy at another site tells its time (frameClock), and hears how old it is.
-	protoMin, protoMax = 1, 4
+	// 5: a replica honors replication.FlagDurable, and finishes a patch when it is promoted.
+	protoMin, protoMax = 1, 5
 	protoVerify        = 2
 	protoPacked        = 3
 	protoReach         = 4
+	protoRewind        = 5
 )
 
 type frameType uint8

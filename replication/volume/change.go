@@ -30,6 +30,9 @@ func (v *FS) create(c *creation) (replication.FileID, tree.Stat, fuse.Status) {
 	if st := v.mayChange(); st != fuse.OK {
 		return 0, tree.Stat{}, st
 	}
+	if reserved(c.dir, c.name) {
+		return 0, tree.Stat{}, fuse.EPERM
+	}
 	h := v.nodes.hold(c.dir)
 	defer h.free()
 	if c.name != "" {
@@ -99,6 +102,9 @@ func (v *FS) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.Ent
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
 	dir, id := replication.FileID(in.NodeId), replication.FileID(in.Oldnodeid)
+	if reserved(dir, name) {
+		return fuse.EPERM
+	}
 	h := v.nodes.hold(dir)
 	defer h.free()
 	n := h.add(id)
@@ -223,6 +229,9 @@ func (v *FS) Rename(_ <-chan struct{}, in *fuse.RenameIn, oldName, newName strin
 		return st
 	}
 	from, to := replication.FileID(in.NodeId), replication.FileID(in.Newdir)
+	if reserved(to, newName) || in.Flags&renameExchange != 0 && reserved(from, oldName) {
+		return fuse.EPERM
+	}
 	held := v.nodes.hold(min(from, to), max(from, to))
 	defer held.free()
 	id, st, err := v.tree.Lookup(from, oldName)

@@ -39,6 +39,8 @@ type Config struct {
 	Log     Log
 	// Gate returns nil while this member may act in its epoch. It is asked before and after each request on the active.
 	Gate func() error
+	// Busy reports whether a rewind is changing the files. A standby then answers EBUSY. nil: none is.
+	Busy func() bool
 	// Suid and Dev leave out nosuid and nodev.
 	Suid, Dev bool
 	// Disk runs what may wait for the backing disk, and can tell how long it does. nil: nobody looks.
@@ -277,6 +279,9 @@ func status(err error) fuse.Status {
 func (v *FS) mayRead() fuse.Status {
 	switch v.role.Load().Role {
 	case Standby:
+		if v.busy() {
+			return fuse.EBUSY
+		}
 		return fuse.OK
 	case Active:
 		if err := v.cfg.Gate(); err != nil {

@@ -91,7 +91,7 @@ func (v *FS) Forget(uint64, uint64) {}
 func (v *FS) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	id := replication.FileID(in.NodeId)
 	st, err := v.tree.Stat(id)
-	if s := v.mayRead(); s != fuse.OK {
+	if s := v.mayRead(); s != fuse.OK && (s != fuse.EBUSY || id != replication.RootID) { // the mount point must stay visible
 		return s
 	}
 	if err != nil {

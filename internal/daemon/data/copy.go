@@ -119,6 +119,7 @@ func (v *Copy) SetFacts(f decide.Facts) {
 	defer v.mu.Unlock()
 	v.facts = f
 	v.far.noteFacts(&f)
+	v.noteRewind()
 	if v.server != nil {
 		v.server.SetFacts(v.wireFacts())
 	}
@@ -134,6 +135,7 @@ func (v *Copy) wireFacts() cluster.Facts {
 	if vols := v.Spec().Volumes; len(vols) > 0 { // a service may have memory alone
 		f.ResyncRate = vols[0].ResyncRate
 	}
+	f.Archived = v.Spec().Rewind != nil
 	f.MaxLag, _ = mostLag(atWork(v.Spec(), v.terms))
 	f.Compress = slices.ContainsFunc(v.Spec().Volumes, func(d cluster.VolumeSpec) bool { return d.Compress })
 	return f
@@ -299,6 +301,8 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	v.mu.Lock()
 	v.server, v.why, v.since, v.terms = srv, "", time.Time{}, terms
+	v.last.Patch = ready.Patch
+	v.noteRewind()
 	srv.SetFacts(v.wireFacts())
 	v.changed()
 	v.mu.Unlock()

@@ -15,6 +15,7 @@ import (
 func (v *Copy) Lead(ctx context.Context, e cluster.Epoch, current func() bool) ([]state.Step, error) {
 	led, err := v.promote(ctx, e, current)
 	if err != nil {
+		v.raiseRewindFailed(&led)
 		return nil, err
 	}
 	return stepsOf(&led, len(v.Spec().Volumes) > 0), nil
@@ -28,6 +29,7 @@ func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
 	if led.RolledBack {
 		step(state.StepOther, "incomplete resync rolled back to the last consistent state", "")
 	}
+	out = append(out, rewindSteps(led)...)
 	if volumes {
 		step(state.StepData, "volumes writable ("+api.Counted(int64(led.Applied), "operation")+" replayed)", fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
 	}

@@ -25,6 +25,7 @@ func (v *Copy) events() server.Events {
 	return server.Events{
 		Replica:  func(r cluster.Copy) { step(decide.Replica{Service: no, Copy: r}) },
 		CaughtUp: func(c cluster.CaughtUp) { step(decide.CaughtUp{Service: no, CaughtUp: c}) },
+		Rewound:  func(r cluster.RewindResult) { step(decide.Rewound{Service: no, Result: r}) },
 		Dial:     v.dial,
 		Said: func(said server.Said) {
 			v.Programs.Hear(service.Report{PID: said.Pid, Healthy: said.Healthy, Ready: said.Ready != 0, Text: said.Text})
@@ -165,6 +166,9 @@ func (v *Copy) watchAlarms(st *server.Status) {
 		counted += fmt.Sprintf(" (%d earlier operations could not be saved)", lost)
 	}
 	v.set(len(st.Aside) > 0, alarm.Divergent, v.Dir.Identity.Name, counted)
+	if !st.Patch {
+		v.set(false, alarm.RewindFailed)
+	}
 	behind, late, room, far := "", "", "", ""
 	if st.Role == "active" {
 		v.mu.Lock()

@@ -70,9 +70,9 @@ type stallTimer struct {
 }
 
 // stalled takes the volume server's latest status, and reports whether the limit has passed since
-// it last applied an operation or rolled something back.
+// it last applied an operation, rolled something back, or worked on a rewind.
 func (s *stallTimer) stalled(now time.Time, st *server.Status) bool {
-	if done := st.Applied + st.RollbackSteps; done != s.done || s.since.IsZero() {
+	if done := st.Applied + st.RollbackSteps + st.RewindSteps; done != s.done || s.since.IsZero() {
 		s.done, s.since = done, now
 	}
 	return now.Sub(s.since) > s.limit

@@ -23,6 +23,7 @@ func (v *Copy) poll(ctx context.Context, srv *server.Server) {
 	v.mu.Lock()
 	v.last, v.lastAt = st, time.Now()
 	v.pace.note(v.lastAt, st.Volumes)
+	v.noteRewind()
 	v.mu.Unlock()
 	v.watchAlarms(&st)
 }

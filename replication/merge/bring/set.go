@@ -55,6 +55,10 @@ func OpenSet(fetch Fetch, volume uint8) (*Set, error) {
 			s.Close()
 			return nil, err
 		}
+		if err == nil && op.Flags&replication.FlagRewind != 0 {
+			s.Close()
+			return nil, fmt.Errorf("set %s contains a part of a rewind, which cannot be merged into other data. Recover single files with `hanode volume divergent restore`, or run `hanode rewind to` again", s.Name)
+		}
 		if err == nil && op.Volume == volume {
 			s.Theirs.Note(&op, at)
 		}

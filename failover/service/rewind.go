@@ -1,0 +1,34 @@
+package service
+
+import (
+	"context"
+	"time"
+)
+
+// NoteRewind says whether a rewind is changing the files. Meanwhile a hot standby's processes do not run.
+func (s *Runner) NoteRewind(now bool) {
+	if s.rewinding.Swap(now) != now && s.Spec().Hot() {
+		s.postOrder(orderStandby{})
+	}
+}
+
+// staysStopped holds back the start of a stopped service, which is promoted only for a rewind. It returns true when the
+// tenure is about to end, and false if the service is not stopped, or an operator starts it first.
+func (s *Runner) staysStopped(ctx context.Context) bool {
+	for s.w.IsStopped(s.No) {
+		if s.stops.Load() > 0 || !s.active.Load() {
+			return true
+		}
+		select {
+		case <-ctx.Done():
+			return true
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	return false
+}
+
+// claimIfMissing takes the addresses of a tenure whose first start did not get that far.
+func (s *Runner) claimIfMissing(ctx context.Context) bool {
+	return s.announcesLate() || s.HasAddresses() || s.claimAddresses(ctx, s.presentMove(ctx, s.Epoch())) == nil
+}

@@ -1,0 +1,23 @@
+package stream
+
+// Barrier makes the journal durable, and checkpoints everything that is applied. Every replica passes it before it applies an operation with
+// replication.FlagDurable (R4).
+//
+// After a power failure the files may be ahead of the journal. The sync ensures that the journal then still has that operation.
+// The checkpoint ensures that no earlier operation is replayed over files that later ones have rearranged.
+func (s *Stream) Barrier() error { return s.disk.barrier() }
+
+func (d *ownDisk) barrier() error {
+	if err := d.syncJournal(); err != nil {
+		return err
+	}
+	return d.checkpoint()
+}
+
+// minVersion is the oldest protocol version that a peer may speak. An older one would serve files that a patch has only partly changed (R8).
+func (c *Config) minVersion() int {
+	if c.MayRewind != nil && c.MayRewind() {
+		return protoRewind
+	}
+	return protoMin
+}
