@@ -200,6 +200,9 @@ test-forecast: ## Compare switchover forecasts with the outages of real programs
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_FORECAST=$(or $(PROGRAMS),all) $(GO) test ./internal/sandbox/lab -run TestForecastsOfRealPrograms -count=1 -timeout 1h -v
 
+test-simulate: ## Compare hanode simulate with real faults (RUNS=21, PROFILE=fast, SITUATIONS=regexp)
+	HANODE_SIMULATE=$(or $(RUNS),21) HANODE_SIMULATE_PROFILE=$(PROFILE) $(GO) test ./internal/sandbox/lab -run '^TestSimulatePredicts/$(SITUATIONS)' -parallel 1 -count=1 -timeout 1h -v
+
 test-converters: ## Run the converters on Debian's unit and keepalived files
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/sandbox/lab -run '^TestCorpus' -count=1 -timeout 1h -v

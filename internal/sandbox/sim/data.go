@@ -216,7 +216,7 @@ func (w *world) volumeLoop() {
 			if !v.live() || v.leads == 0 {
 				continue
 			}
-			if v.open() && len(v.ops) < 40_000 && w.chance(2) && v.takesWrite() {
+			if v.open() && len(v.ops) < w.maxOps() && w.chance(2) && v.takesWrite() {
 				w.lastOp++
 				seq := uint64(1)
 				if n := len(v.ops); n > 0 {
@@ -232,6 +232,14 @@ func (w *world) volumeLoop() {
 			v.settle()
 		}
 	}
+}
+
+// maxOps bounds a replica, because every frame carries all of it.
+func (w *world) maxOps() int {
+	if w.script != nil {
+		return 500
+	}
+	return 40_000
 }
 
 // feed sends a follower what it lacks, or connects to it.
@@ -377,7 +385,7 @@ func (v *volume) settle() {
 	}
 	for _, m := range f.Peers {
 		s := v.conns[m.Member]
-		if s == nil || !s.open || s.dead || f.InSync.Has(m.Member) {
+		if s == nil || !s.open || s.dead || f.InSync.Has(m.Member) || w.script != nil && w.script.behind[v.no].Has(m.Member) {
 			continue
 		}
 		if s.durable < v.acked {

@@ -108,7 +108,7 @@ func (h *host) clock(t int64) cluster.Instant {
 	return cluster.Instant(h.offset + d + d/1000*h.ppm/1000)
 }
 
-func (h *host) wall() int64 { return 1_700_000_000_000 + h.w.t/1e6 + h.wallOff }
+func (h *host) wall() int64 { return h.w.wallBase + h.w.t/1e6 + h.wallOff }
 
 // reboot begins a new boot: the clock starts afresh.
 func (h *host) reboot() {
@@ -301,7 +301,7 @@ func (h *host) again() {
 		return
 	}
 	r += w.rng.Int64N(int64(200 * time.Microsecond))
-	if w.chance(500) {
+	if w.mishap(500) {
 		r += w.rng.Int64N(int64(30 * time.Millisecond))
 	}
 	h.tickAt = max(r, w.t)
@@ -311,7 +311,7 @@ func (h *host) again() {
 // carry does the actions in order. A pause may come between any two.
 func (h *host) carry(acts []decide.Action) {
 	w := h.w
-	if len(acts) > 600 {
+	if len(acts) > 600 && w.script == nil {
 		w.fail("%s answers %d actions to one event", h.name, len(acts))
 	}
 	if h.paused {
@@ -416,11 +416,11 @@ func (h *host) local(a decide.Action) {
 		h.close(a)
 	case decide.Prepare:
 		d := w.between(0, 20*time.Millisecond) + h.slow
-		if w.chance(4) {
+		if w.mishap(4) {
 			d += w.between(0, 800*time.Millisecond)
 		}
 		var err error
-		if w.chance(8) {
+		if w.mishap(8) {
 			err = errLocal
 		}
 		d = h.gate(a.Service).orderly(w.t, d)
@@ -432,7 +432,11 @@ func (h *host) local(a decide.Action) {
 		} else {
 			n = a.(decide.Restore).Service
 		}
-		h.later(h.gate(n).orderly(w.t, w.between(time.Millisecond, 200*time.Millisecond)), func() { h.step(decide.Health{Service: n, Ready: true}) })
+		_, restart := a.(decide.Restart)
+		if restart && w.script != nil {
+			w.script.restarted(h, n)
+		}
+		h.later(h.gate(n).orderly(w.t, w.between(time.Millisecond, 200*time.Millisecond)), func() { h.reportHealth(n) })
 	case decide.Joined, decide.SpecChanged:
 		if h.role == cluster.RoleNode {
 			h.later(w.between(0, 100*time.Millisecond), h.ready)
@@ -455,8 +459,17 @@ func (h *host) ready() {
 		if !h.up || h.paused {
 			return
 		}
-		h.step(decide.Health{Service: st.Services[i].No, Ready: true})
+		h.reportHealth(st.Services[i].No)
 	}
+}
+
+// reportHealth reports a service as ready, unless a script knows better.
+func (h *host) reportHealth(n cluster.ServiceNo) {
+	if s := h.w.script; s != nil {
+		h.step(s.healthOf(h, n))
+		return
+	}
+	h.step(decide.Health{Service: n, Ready: true})
 }
 
 func (h *host) extend(a decide.Extend) {
@@ -473,6 +486,9 @@ func (h *host) extend(a decide.Extend) {
 	if !a.First && !h.late && a.Deadline > now && (!g.open || now >= g.deadline) && w.o.Plant == "" {
 		w.fail("%s opens %s again in epoch %d, %v after its gate had closed", h.name, g.name, a.Epoch, now.Sub(g.deadline))
 	}
+	if a.First && w.script != nil {
+		w.script.opens(h, a)
+	}
 	g.epoch, g.deadline, g.open, g.failed = a.Epoch, a.Deadline, true, false
 	if w.o.Plant == "serve-past-deadline" {
 		g.deadline = g.deadline.Add(a.TTL / 2)
@@ -483,13 +499,13 @@ func (h *host) extend(a decide.Extend) {
 	}
 	if a.First && w.o.Machines == nil {
 		h.volume(a.Service).lead(a.Epoch)
-		h.later(w.between(0, 100*time.Millisecond), func() { h.step(decide.Health{Service: a.Service, Ready: true}) })
+		h.later(w.between(0, 100*time.Millisecond), func() { h.reportHealth(a.Service) })
 	}
 }
 
 // lower takes back what a gate was given, at once or, where that fails, not at all.
 func (h *host) lower(a decide.Lower) error {
-	if h.w.chance(10) {
+	if h.w.mishap(10) {
 		return errLocal
 	}
 	if g := h.gate(a.Service); g.open && g.epoch == a.Epoch && a.Deadline < g.deadline {
@@ -516,10 +532,13 @@ func (h *host) close(a decide.Close) {
 	if w.o.Plant == "sticky-relied-on" && g.open && h.sticks(a.Service) {
 		return // the plant keeps it open
 	}
+	if w.script != nil {
+		w.script.interrupted(h, a.Service)
+	}
 	g.closing++
 	g.failed, g.closeOf = false, a.Epoch
 	d := w.between(0, 5*time.Millisecond) + h.slow
-	if w.chance(5) {
+	if w.mishap(5) {
 		d += w.between(0, 3*time.Second)
 	}
 	shut := func() { g.open, g.deadline, g.until = false, 0, min(g.until, w.t) }
@@ -537,7 +556,7 @@ func (h *host) close(a decide.Close) {
 	d = g.orderly(w.t, d)
 	var err error
 	kill := time.Duration(0)
-	if w.chance(12) {
+	if w.mishap(12) {
 		err = errLocal
 		kill = g.orderly(w.t, w.between(time.Millisecond, 2*time.Second)) - d // what could not be stopped is killed
 	}
@@ -562,7 +581,7 @@ func (h *host) close(a decide.Close) {
 		}
 		h.step(decide.Shut{Service: a.Service, Epoch: a.Epoch, Err: err})
 		if h.up && !h.paused {
-			h.later(w.between(time.Millisecond, 300*time.Millisecond), func() { h.step(decide.Health{Service: a.Service, Ready: true}) })
+			h.later(w.between(time.Millisecond, 300*time.Millisecond), func() { h.reportHealth(a.Service) })
 		}
 	})
 }

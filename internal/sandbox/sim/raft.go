@@ -2,8 +2,10 @@ package sim
 
 import (
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 )
@@ -33,6 +35,7 @@ type proposal struct {
 	done    bool
 	ready   int64
 	outcome state.Outcome
+	reached cluster.MemberSet // the members to which the leader could send it
 }
 
 // part is one host's part in Raft.
@@ -210,6 +213,10 @@ func (w *world) candidate(h *host, force bool) {
 		}
 	}
 	w.raft.limbo = nil
+	// Run lets any entry survive, which is more than Raft allows. A prediction must not include such outcomes.
+	if i := slices.IndexFunc(left, func(p *proposal) bool { return !p.reached.Has(no(h.i)) }); i >= 0 && w.script != nil {
+		left = left[:i]
+	}
 	if n := len(left); n > 0 {
 		left = left[:w.rng.IntN(n+1)]
 	}
@@ -253,7 +260,7 @@ func (w *world) lead(h *host, term uint64) {
 
 // disk is how long an fsync takes.
 func (w *world) disk() time.Duration {
-	if w.chance(50) {
+	if w.mishap(50) {
 		return w.between(10*time.Millisecond, 200*time.Millisecond)
 	}
 	return w.between(300*time.Microsecond, 4*time.Millisecond)
@@ -314,7 +321,7 @@ func (w *world) commit(h *host, p *proposal) {
 			continue
 		}
 		d := w.latency(h.i, f.i) + w.between(0, 15*time.Millisecond)
-		if w.chance(20) {
+		if w.mishap(20) {
 			d += w.between(0, 200*time.Millisecond)
 		}
 		life := f.life
@@ -346,7 +353,7 @@ func (w *world) learn(f, from *host, upto int) {
 	if !f.up || f.paused || f.raft.applied >= upto || f.gone || w.t < f.behind {
 		return
 	}
-	if upto-f.raft.applied > 12 && w.chance(4) {
+	if upto-f.raft.applied > 12 && w.mishap(4) {
 		st, err := state.Restore(from.core.State().Snapshot())
 		if err != nil {
 			w.fail("restore: %v", err)
@@ -405,7 +412,7 @@ func (w *world) apply(h *host, upto int) (out state.Outcome) {
 func (w *world) propose(h *host, data []byte, voters []int, reply func(state.Outcome, error)) {
 	p := &proposal{data: data, voters: voters, by: h, life: h.life, reply: reply}
 	h.proposals++
-	if h.proposals > 300 {
+	if h.proposals > 300 && w.script == nil {
 		w.fail("%s has more than 300 proposals under way", h.name)
 	}
 	was := p.reply
@@ -474,6 +481,11 @@ func (w *world) arrive(p *proposal, l *host, life uint32, until int64, again fun
 		// its certificate is no longer taken: the time-out answers
 	default:
 		p.ready = w.t + int64(w.disk()+w.latency(l.i, p.by.i))
+		for _, f := range w.hosts {
+			if w.alike(l, f) {
+				p.reached = p.reached.With(no(f.i))
+			}
+		}
 		l.raft.pending = append(l.raft.pending, p)
 		w.after(time.Duration(p.ready-w.t), func() {
 			if l.life == life {

@@ -2,6 +2,8 @@
 // simulated networks, clocks, disks and machines. It models the contract of Raft (one log, terms, lost leadership, unknown outcomes), not an
 // implementation. It uses no clock and no socket, and the same seed and options give the same events.
 //
+// Play is hanode simulate. It copies the state of a live cluster, and applies given events to it without any random faults.
+//
 // Run is for tests, and has two phases. In the first, everything fails at random, and safety is checked at every instant: at most one open gate per
 // service, no Release before the node is fenced, nothing served before an acknowledgment, and the same state on all members. In the second, all faults
 // end, and every service must get exactly one active node within a bound. The tests of this package add a second site.
@@ -96,6 +98,9 @@ type world struct {
 	lastOp  uint64
 	site    site // nil unless it is one of two sites
 
+	script   *script // nil unless Play drives it
+	wallBase int64   // the wall clock at the start, ms
+
 	// With machines only.
 	linked bool // as they were last told
 	tardy  bool // the next deadline is to be written late
@@ -106,7 +111,7 @@ type world struct {
 type violation struct{ text string }
 
 func newWorld(o Options, rng *rand.Rand) *world {
-	return &world{o: o, rng: rng, top: map[cluster.ServiceNo]lock.Service{}, res: Result{Hash: 14695981039346656037}}
+	return &world{wallBase: 1_700_000_000_000, o: o, rng: rng, top: map[cluster.ServiceNo]lock.Service{}, res: Result{Hash: 14695981039346656037}}
 }
 
 // Run simulates one seed.
@@ -219,7 +224,7 @@ func (w *world) push(e event) {
 		i = p
 	}
 	w.queue = q
-	if len(q) > 100_000 {
+	if len(q) > 100_000 && w.script == nil {
 		w.fail("more than 100,000 events wait")
 	}
 }
@@ -254,6 +259,9 @@ func (w *world) pop() event {
 
 // chance is true once in n times.
 func (w *world) chance(n int) bool { return n > 0 && w.rng.IntN(n) == 0 }
+
+// mishap is chance for a random fault. Play has only the faults of its events.
+func (w *world) mishap(n int) bool { return w.script == nil && w.chance(n) }
 
 // between is a duration in [a, b).
 func (w *world) between(a, b time.Duration) time.Duration {

@@ -137,14 +137,14 @@ var mayImport = map[string][]string{
 	"internal/test/model":      {},
 	"internal/test/mutation":   {},
 	"internal/test/faultfs":    {"replication/journal/disk"},
-	"internal/sandbox/sim":     {"cluster", "failover/decide"},
+	"internal/sandbox/sim":     {"cluster", "failover/decide", "internal/api"},
 	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
 	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product
 	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
-		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/lab"}, // the last for hanode demo
+		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim", "internal/sandbox/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 }
 
