@@ -70,10 +70,10 @@ func (s *Spec) FenceLevels(node string) (levels [][]*FenceDeviceSpec) {
 	return levels
 }
 
-// FenceTime bounds one attempt to fence a node. Each device may use its timeout for off, for status and for on.
+// FenceTime bounds one attempt to fence a node. Each device may use its timeout for off and for status.
 func (s *Spec) FenceTime(node string) (d time.Duration) {
 	for _, dev := range slices.Concat(s.FenceLevels(node)...) {
-		d += 3 * dev.Timeout
+		d += 2 * dev.Timeout
 	}
 	return d
 }
@@ -133,5 +133,20 @@ func (s *ServiceSpec) CleanupTime() time.Duration {
 			d += s.Processes[i].StopTimeout
 		}
 	}
+	for i := range s.Hooks {
+		if s.Hooks[i].At == "after-stop" {
+			d += s.Hooks[i].Timeout
+		}
+	}
 	return d
+}
+
+// usesFencing reports whether the spec has a fence device or a watchdog.
+func (s *Spec) usesFencing() bool {
+	for _, n := range s.Nodes {
+		if n.Watchdog != "" {
+			return true
+		}
+	}
+	return len(s.FenceDevices) > 0
 }

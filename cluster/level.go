@@ -20,6 +20,9 @@ func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
 	for i := range s.Services {
 		out = append(out, s.Services[i].NeedsLevel(have)...)
 	}
+	if have < LevelMachines && s.usesFencing() {
+		out = append(out, LevelNeed{What: "fence devices and watchdogs", Level: LevelMachines})
+	}
 	if have < LevelMachines && alertsHaveAccounts(s.Alerts) {
 		out = append(out, LevelNeed{What: alertAccountKeys, Level: LevelMachines})
 	}
@@ -43,5 +46,6 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "rewind blocks", s.Rewind != nil)
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
 	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
+	need(LevelMachines, "fence keys and disk blocks", s.PowerFenced())
 	return out
 }

@@ -31,7 +31,7 @@ func (d Durable) position() cluster.Position {
 // ForceGrant is a Grant that an operator orders to a member that may lack acknowledged operations.
 type ForceGrant struct {
 	Grant
-	Off bool `pb:"6"` // power fencing has confirmed, or the operator has typed, that the old active is off
+	Off bool `pb:"6"` // the operator has typed that the old active is off; it does not satisfy required fencing
 }
 
 // Bump gives the holder its next epoch without an interruption, after a promise that led to no takeover.
@@ -106,6 +106,8 @@ func (s *Service) MayHold(g *Group, to Holder) Result {
 		return NotAdmitted
 	case !s.Eligible.Has(to.Node):
 		return NotEligible
+	case g.AttemptOn(to.Node) != nil:
+		return BeingFenced
 	case !s.Data:
 		return Accepted
 	case !s.InSync.Has(to.Node):
@@ -187,6 +189,9 @@ func (s *Service) Grant(g *Group, c Grant) Result {
 	if r := s.Enough(g, c.Promises); r != Accepted {
 		return r
 	}
+	if s.AwaitsFence(c.To.Node) {
+		return NotFenced
+	}
 	if may == Rebooted || s.Epoch == 0 && s.Data {
 		s.setBoot(c.To.Node, g.Admission(c.To.Node).Boot)
 	}
@@ -205,6 +210,8 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 		return IsHeld
 	case r != Accepted && r != NotInSync && r != Rebooted:
 		return r
+	case s.AwaitsFence(c.To.Node):
+		return NotFenced
 	}
 	if r := s.Enough(g, c.Promises); r != Accepted && !(r == NoMajority && c.Off) {
 		return r
@@ -224,6 +231,9 @@ func (s *Service) grant(g *Group, c Grant) {
 	s.Sticky = false
 	s.TTL, s.TTLMax = c.TTL, c.TTL
 	s.Confirmed = g.C()
+	if s.Required {
+		s.Unclean = c.To
+	}
 }
 
 // Bump applies c. The in-sync set and the generation stay: pending operations are sent again in the new epoch.
@@ -363,6 +373,7 @@ func (g *Group) Join(n cluster.MemberNo, inc cluster.Incarnation, boot cluster.B
 		g.Admitted = append(g.Admitted, Admission{})
 	}
 	g.Admitted[n] = Admission{Inc: inc, Boot: boot}
+	g.dropAttempts(func(a Attempt) bool { return a.By.Node == n }) // a new run has killed the agents of the previous one (V0)
 	return Accepted
 }
 

@@ -10,6 +10,7 @@ const ForkEpochs cluster.Epoch = 1 << 32
 // becomes admissible again.
 func (g *Group) Fork(keep cluster.MemberNo) {
 	g.Sets = []VoterSet{{C: g.C() + 1, Set: cluster.SetOf(keep)}}
+	g.Attempts = nil
 }
 
 // Fork makes s the record of a cluster in which only keep is left, after g was forked: nobody holds it, only keep holds its data, and what anybody else holds beyond
@@ -22,6 +23,9 @@ func (s *Service) Fork(g *Group, keep cluster.MemberNo) {
 	s.InSync = cluster.SetOf(keep)
 	s.Boots = []MemberBoot{{Node: keep}}
 	s.Sticky = false
+	if s.AwaitsFence(keep) {
+		s.Unclean = Holder{} // the operator has confirmed that all other members are off (F7)
+	}
 	s.Forced = s.Epoch
 	s.Confirmed = g.C()
 	s.Ticket.Recover()

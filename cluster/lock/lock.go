@@ -56,11 +56,13 @@ type Group struct {
 	// Sets are the voter sets that count: the settled one first, then each that a change has brought and that is not yet
 	// settled. Between a change and its settling a Grant, and a lease, needs a majority of every one of them.
 	Sets []VoterSet `pb:"2"`
+	// Attempts are the open attempts to power off a node, at most one for each.
+	Attempts []Attempt `pb:"3" json:",omitempty"`
 }
 
 // Clone returns a copy that shares nothing with g.
 func (g *Group) Clone() Group {
-	return Group{Admitted: append([]Admission(nil), g.Admitted...), Sets: append([]VoterSet(nil), g.Sets...)}
+	return Group{Admitted: append([]Admission(nil), g.Admitted...), Sets: append([]VoterSet(nil), g.Sets...), Attempts: append([]Attempt(nil), g.Attempts...)}
 }
 
 // Admission returns what is known of a member; the zero Admission for one that never joined.
@@ -125,6 +127,10 @@ type Service struct {
 	Confirmed uint64 `pb:"13"`
 	// Ticket says whether this site may grant the service at all.
 	Ticket ticket.Record `pb:"14" json:",omitzero"`
+	// Required says that the service has fence = "required". Unclean is then the run that was last granted it, until that node has
+	// cleaned up or is confirmed to be off.
+	Required bool   `pb:"15" json:",omitempty"`
+	Unclean  Holder `pb:"16" json:",omitzero"`
 }
 
 // Clone returns a copy that shares nothing with s.
@@ -155,6 +161,8 @@ const (
 	Unknown                // no such member, service or voter set
 	Conflict               // the name is taken, or the command contradicts the state
 	NoTicket               // another site may be serving
+	NotFenced              // the previous node has neither cleaned up nor been confirmed to be off
+	BeingFenced            // a fence agent may power the node off at any moment
 )
 
 var resultText = [...]string{
@@ -163,7 +171,8 @@ var resultText = [...]string{
 	NotEligible: "not in the service's node list", Rebooted: "rebooted since it was last in sync", IsHeld: "held",
 	IsSticky: "the active node may be serving alone", NotSticky: "the active node was not serving alone", NoMajority: "a majority of the voters has not agreed",
 	LowerTTL: "a shorter lease requires a new grant", NotSettled: "a change of voters is in progress", Unknown: "unknown", Conflict: "conflict",
-	NoTicket: "another site may be running the service; see hanode site status",
+	NoTicket:  "another site may be running the service; see hanode site status",
+	NotFenced: "the previous active node has neither cleaned up nor been powered off; see hanode fence status", BeingFenced: "it is being fenced",
 }
 
 func (r Result) String() string {

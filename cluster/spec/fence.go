@@ -3,6 +3,7 @@ package spec
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -130,6 +131,7 @@ func (d *decoder) fencing(s *cluster.Spec) {
 	for i := range s.Services {
 		d.fenced(s, &s.Services[i])
 		d.disks(s, i)
+		d.lastingAgents(&s.Services[i])
 	}
 }
 
@@ -226,4 +228,43 @@ func diskConflict(s *cluster.Spec, service, disk int) string {
 		}
 	}
 	return ""
+}
+
+// lastingAgents requires fencing for OCF agents whose effect outlives their processes, as for a shared disk.
+func (d *decoder) lastingAgents(sv *cluster.ServiceSpec) {
+	if sv.RequiresFence() || sv.Run == "everywhere" {
+		return
+	}
+	for _, p := range sv.PersistentProcesses() {
+		what, remedy := fmt.Sprintf("%s leaves %s behind when a lease expires, so it needs power fencing", p.OCF, p.AgentClass().Leaves), `write fence = "required" in the service, and add a fence_device for each node`
+		if !p.AgentClass().Known {
+			what = p.OCF + " may have effects that outlive its processes, so it needs power fencing"
+			remedy += `; if killing its processes stops it completely, write effect = "processes" instead`
+		}
+		d.refer(sv, "/process/"+p.Name+"/ocf", what, remedy)
+	}
+}
+
+// disks checks that this node could mount the shared disks of a service.
+func (c *inspection) disks(sv *cluster.ServiceSpec) {
+	for i := range sv.Disks {
+		k := &sv.Disks[i]
+		where := "disk " + quote(k.Name)
+		if dir := c.env.StateDir; dir != "" && (within(k.Path, dir) || within(dir, k.Path)) {
+			c.say(where, fmt.Sprintf("%s overlaps with hanode's directory %s", k.Path, dir), "choose another directory")
+		} else if c.env.Disk != nil {
+			if err := c.env.Disk(sv.Name, k); err != nil {
+				c.say(where, err.Error(), "connect the disk to that node, unmount it there and remove it from /etc/fstab")
+			}
+		}
+	}
+}
+
+// withDisks returns the volumes of a service and, as further volumes, its disks. What is in either is known only where it is mounted.
+func withDisks(sv *cluster.ServiceSpec) []cluster.VolumeSpec {
+	out := slices.Clone(sv.Volumes)
+	for _, k := range sv.Disks {
+		out = append(out, cluster.VolumeSpec{Name: k.Name, Path: k.Path})
+	}
+	return out
 }

@@ -51,7 +51,7 @@ func (d *decoder) find(p Problem) (hcl.Range, bool) {
 	root := "/cluster"
 	if p.Service != "" {
 		root = "/service/" + p.Service
-	} else if len(words) > 1 && (words[0] == "node" || words[0] == "witness" || words[0] == "alert") {
+	} else if len(words) > 1 && (words[0] == "node" || words[0] == "witness" || words[0] == "alert" || words[0] == "fence_device") {
 		root = "" // a block next to the cluster block
 	}
 	for n := len(words); n >= 0; n-- {

@@ -27,6 +27,8 @@ type NodeEnv struct {
 	Timezone    func(name string) error           // is the time zone known
 	File        func(path string) (string, error) // a digest of the file's content
 
+	Disk func(service string, d *cluster.DiskSpec) error // why a shared disk cannot be mounted
+
 	// Mountable says why a volume cannot be mounted at its path with its bytes in its backing directory, each cause with its own remedy: What and Remedy are taken.
 	Mountable func(*cluster.ServiceSpec, *cluster.VolumeSpec) []Problem
 }
@@ -57,9 +59,10 @@ func Validate(s *cluster.Spec, env NodeEnv) []Problem {
 			c.vips(sv)
 			c.volumes(sv)
 			c.regions(sv)
+			c.disks(sv)
 			c.jobs(sv)
 			for j := range sv.Processes {
-				c.process(&sv.Processes[j], sv.Volumes)
+				c.process(&sv.Processes[j], withDisks(sv))
 			}
 			for _, h := range sv.Hooks {
 				c.program("hook "+quote(h.Name), h.Exec, h.Account)

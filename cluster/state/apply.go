@@ -177,6 +177,9 @@ func (s *State) memberAdd(index uint64, c *Command) Outcome {
 	if have := s.MemberByID(m.ID); have != nil {
 		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("this state directory already belongs to %s", have.Name)}
 	}
+	if why := s.WhyNotRemovable(s.MemberByName(replace)); why != "" {
+		return Outcome{Result: lock.Conflict, Text: why}
+	}
 	if s.full() {
 		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the cluster has reached its lifetime limit of %d members; create a new cluster", cluster.MaxMembers)}
 	}
@@ -238,6 +241,9 @@ func (s *State) memberRemove(index uint64, c *Command) Outcome {
 	if m == nil {
 		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("there is no member named %s", c.MemberRemove.Name)}
 	}
+	if why := s.WhyNotRemovable(m); why != "" {
+		return Outcome{Result: lock.Conflict, Text: why}
+	}
 	s.remove(m)
 	s.event(index, c, "member-removed", m.Name, "warn", m.Name+" was removed")
 	return Outcome{Member: m.No}
@@ -260,6 +266,7 @@ func (s *State) join(index uint64, c *Command) Outcome {
 		return o
 	}
 	m.Version, m.Level = c.Join.Version, c.Join.Level
+	m.Fencing.Failures, m.Fencing.Error = 0, ""
 	for i := range s.Services {
 		s.Services[i].Lock.FirstBoot(m.No, c.Join.Boot)
 		s.Services[i].Lock.Ticket.Restarted(m.No)

@@ -25,6 +25,8 @@ func (c *Command) known() bool {
 	switch {
 	case c.Level != nil:
 		return c.Level.Level <= FeatureLevel
+	case c.Fence != nil:
+		return true
 	case c.CheckPause != nil, c.Approval != nil, c.KeyChange != nil, c.OperatorSet != nil, c.GuestSet != nil, c.Avoid != nil, c.Appointment != nil,
 		c.Ticket != nil, c.Vacate != nil, c.ArbiterSet != nil,
 		c.Init != nil, c.MemberAdd != nil, c.MemberSet != nil, c.MemberRemove != nil, c.Join != nil, c.TokenCreate != nil, c.SpecApply != nil, c.Desired != nil,

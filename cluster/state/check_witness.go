@@ -40,6 +40,9 @@ func FromWitness(c *Command, name string) error {
 	if r := c.Rewind; r != nil && r.Request == nil {
 		rest.Rewind = nil
 	}
+	if f := c.Fence; f != nil && f.Op != FenceConfirm {
+		rest.Fence = nil
+	}
 	if len(rest.Encode()) == 0 {
 		return nil
 	}

@@ -53,6 +53,9 @@ func (c *Command) Needs() uint64 {
 	if c.Job != nil {
 		return KnowsMachines
 	}
+	if c.Fence != nil {
+		return KnowsMachines
+	}
 	if c.GuestSet != nil || c.Avoid != nil || c.Appointment != nil || c.Ticket != nil || c.Vacate != nil || c.ArbiterSet != nil {
 		return KnowsGuests
 	}
@@ -88,6 +91,8 @@ func (s *State) contract(index uint64, c *Command) (Outcome, bool) {
 		return s.job(index, c), true
 	case c.Rewind != nil:
 		return s.rewind(index, c), true
+	case c.Fence != nil:
+		return s.fence(index, c), true
 	case c.Avoid != nil:
 		return s.avoid(index, c), true
 	case c.Appointment != nil:

@@ -27,6 +27,9 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	if len(gone) > 0 {
 		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the file omits existing services (%s); to delete them, list them with --remove", joinNames(gone))}
 	}
+	if why := s.WhyUnprotected(spec); why != "" {
+		return Outcome{Result: lock.Conflict, Text: why}
+	}
 	if s.Spec.N > 0 {
 		s.Specs = append(s.Specs, s.Spec)
 		if len(s.Specs) > maxSpecs {
@@ -81,6 +84,7 @@ func (s *State) bury(v Service) {
 		oldest := max(slices.IndexFunc(s.Gone, func(g Service) bool { return !g.Lock.Ticket.Holds() }), 0) // a ticket goes last (T14)
 		s.Gone = slices.Delete(slices.Clone(s.Gone), oldest, oldest+1)
 	}
+	v.Lock.Require(false)
 	v.Files += v.Files % 2
 	if s.FeatureLevel < countsFiles {
 		v.Files = 0
@@ -163,6 +167,7 @@ func (s *State) refreshEligible() {
 		}
 		v.Lock.Data = spec.HasData()
 		s.countFiles(v)
+		s.requireFence(v, spec)
 		v.Lock.Eligible = 0
 		for _, name := range spec.Nodes {
 			if m := s.MemberByName(name); m != nil && m.Role == cluster.RoleNode {

@@ -88,6 +88,8 @@ type Member struct {
 	Unknown []byte           `pb:"unknown"`
 
 	ReachedAt []string `pb:"30" json:",omitempty"` // behind NAT: the public address for each of Addrs; "" or missing: none
+
+	Fencing Fencing `pb:"40" json:",omitzero"`
 }
 
 // ServerID is the member's name in the Raft configuration.

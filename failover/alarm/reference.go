@@ -108,6 +108,7 @@ func Reference() []Section {
 			{DeadMount, "A container still has a volume mounted from before a move, and gets `Transport endpoint is not connected`.",
 				"Restart the container. See [Containers](../guides/containers.md#containers-that-hanode-does-not-run).", ""},
 		}},
+		fenceReference(),
 		{"Two sites", []Entry{
 			{SiteLost, "The site that owns the service is unreachable, or neither site owns it.", "See [A site is lost](" + sites + "a-site-is-lost).", ""},
 			{SiteSilent, "The site that stores the remote replicas is unreachable.", "Check that site and the WAN link.", ""},

@@ -73,6 +73,8 @@ type Core struct {
 	turnOf    int             // the service whose report came last in its turn, see parts
 	followed  bool            // beats go out with the answers to renewals, see withRenewal
 
+	fences [cluster.MaxMembers + 1]fencing // by target
+
 	shuttingDown bool // the daemon is handing its services over before it exits
 
 	proposals map[uint64]func(*Core, state.Outcome, error)
@@ -126,6 +128,7 @@ type service struct {
 	termsOf   *cluster.Spec
 	data      data
 	sites     sites
+	cleanup   cleanup
 	rewind    rewinding
 
 	// Leader side.
@@ -327,7 +330,7 @@ func about(cmd *state.Command, o state.Outcome) (no cluster.ServiceNo, narrow bo
 	case cmd.Confirm != nil:
 		return cmd.Confirm.Service, true
 	}
-	return 0, cmd.Nop != nil || cmd.OnlyTells()
+	return 0, cmd.Nop != nil || cmd.OnlyTells() || cmd.Fence != nil && cmd.Fence.Op == state.FenceTested
 }
 
 // Voters passes on the voters of the Raft configuration, in the order of the log.
@@ -372,6 +375,8 @@ func (c *Core) applied(cmd *state.Command) {
 	case cmd.Join != nil && cmd.Join.ID == c.cfg.ID && cmd.Join.Inc == c.cfg.Inc:
 		c.joined = true
 		c.do(Joined{})
+	case cmd.Fence != nil:
+		c.tendFences()
 	case cmd.Settle != nil:
 		for _, v := range c.svcs {
 			v.holder.SetVoters(c.now, c.st.Group.Sets)

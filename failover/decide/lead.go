@@ -275,7 +275,11 @@ func (c *Core) grant(v *service, m *move) {
 		c.vacate(v, m, g)
 		return
 	}
-	lost := "no acknowledged writes"
+	if c.awaitsFence(v, g) {
+		m.coord.Proposed = false
+		return
+	}
+	from, lost := s.Lock.Holder.Node, "no acknowledged writes"
 	if writes := c.facts(v).Unreplicated(); writes != "" && m.verdict.Kind == "failover" {
 		lost = "possibly " + writes
 	}
@@ -305,6 +309,7 @@ func (c *Core) grant(v *service, m *move) {
 			return
 		}
 		c.tellGranted(v, m, g, o)
+		c.tryFence(v, from, g.To, o.Epoch)
 	})
 }
 

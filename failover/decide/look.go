@@ -22,6 +22,8 @@ type Look struct {
 	Grant    cluster.Epoch   // with which its tenure began
 	TTL      time.Duration
 	Moving   bool
+
+	FenceNote string // why required fencing may prevent the next failover
 }
 
 // View is this moment as this member sees it. It is the caller's own, except for what it says of the agreed state.
@@ -61,8 +63,10 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 		verdict = view.Decide(f).Sentence
 	}
 	_, _, _, quorum := c.Quorum() // without it nobody can take up what was released
-	return Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
-		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop"}, true
+	look := Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
+		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop"}
+	c.lookAtFencing(view, v, &look)
+	return look, true
 }
 
 // Holds says whether this member holds a service, or is about to release it.

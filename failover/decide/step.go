@@ -81,6 +81,10 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onAnswered(e)
 	case Rewound:
 		c.onRewound(e)
+	case CleanedUp:
+		c.onCleanedUp(e)
+	case PoweredOff:
+		c.onPoweredOff(e)
 	case Lapsed:
 		c.onLapsed(e)
 	}
@@ -167,7 +171,9 @@ func (c *Core) tick() {
 	c.join()
 	for _, v := range c.svcs {
 		c.tend(v)
+		c.tendCleanup(v)
 	}
+	c.tendFences()
 	if c.now >= c.nextRenew {
 		c.nextRenew = c.now.Add(c.renewEvery() - time.Duration(c.now)%c.renewEvery())
 		c.renew()
@@ -361,6 +367,9 @@ func (c *Core) onGranted(g *Granted) {
 	if g.To == c.me() {
 		if c.st.Group.C() < g.VoterSets {
 			return // it would count under voters of before the Grant: its log tells it soon
+		}
+		if c.rec(v).Lock.Required {
+			return // it must not mount the disks of a spec that is older than the Grant (F1)
 		}
 		c.pushed(v, g)
 		c.granted(v, g.Epoch, g.TTL, g.Since)

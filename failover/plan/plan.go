@@ -419,7 +419,7 @@ func (v *View) coldWait(s *Service) time.Duration {
 		return 0
 	}
 	wait := s.Spec.ColdStartWait
-	if !s.Lock.Data {
+	if !s.Lock.Data && !s.Lock.Required { // a node that is still booting would be powered off
 		wait = min(wait, coldSettle)
 	}
 	return max(wait-v.Up, 0)

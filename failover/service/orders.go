@@ -55,6 +55,7 @@ type queue struct {
 func (s *Runner) Run(ctx context.Context) error {
 	defer close(s.ended)
 	defer s.endOffer()
+	defer s.releaseShared()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	checks := make(chan struct{})

@@ -38,6 +38,7 @@ type World struct {
 	ArrivedAt func(service string, e cluster.Epoch) string                  // this site's name if HasArrived; else ""
 	IsStopped func(cluster.ServiceNo) bool                                  // by order of an operator
 
+	Residue     Residue // nil: no service has lasting effects
 	Gate        Gate
 	Addresses   AddressKeeper
 	Sever       func([]netip.Addr) (int, error) // destroys the sockets on addresses

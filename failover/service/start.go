@@ -20,6 +20,9 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	if s.data != nil && !s.leadData(ctx, o.epoch) {
 		return
 	}
+	if !s.acquireShared(ctx) {
+		return
+	}
 	move := s.presentMove(ctx, o.epoch)
 	if s.arrival = s.arrivalEnv(o.epoch); s.arrival != nil {
 		s.runHooks(ctx, "before-site", move)
@@ -147,6 +150,9 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 		if !s.claimIfMissing(ctx) {
 			return
 		}
+	}
+	if !s.acquireShared(ctx) {
+		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {
 		s.noteFailure(err.Error(), s.Spec().OnFailure.Then)

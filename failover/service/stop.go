@@ -105,6 +105,7 @@ const freezeWait = 50 * time.Millisecond
 
 // endTenure makes sure that nothing of the service acts any more, says so, and then clears up.
 func (s *Runner) endTenure(ctx context.Context, o orderClose) {
+	defer s.releaseShared()
 	s.prepared = false
 	err := errors.Join(s.fenceEverything(ctx, o), o.gate)
 	s.w.Step(decide.Shut{Service: s.No, Epoch: o.epoch, Err: err})
@@ -149,6 +150,7 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 		s.w.Step(decide.Shut{Service: s.No, Epoch: o.epoch})
 	}
 	s.runHooks(ctx, "after-stop", nil)
+	s.releaseShared()
 	s.startStandby(ctx)
 }
 
@@ -204,6 +206,9 @@ func (s *Runner) stopForGood() {
 func (s *Runner) StopTime() time.Duration {
 	d := 5 * time.Second
 	spec := s.Spec()
+	if spec.RequiresFence() {
+		d += spec.CleanupTime()
+	}
 	for i := range spec.Processes {
 		d += spec.Processes[i].StopTimeout
 	}

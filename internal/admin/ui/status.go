@@ -470,6 +470,10 @@ func reasonText(r string, v *api.Service) string {
 		return "site-degraded: the service is not protected at " + v.Site
 	case api.ReasonSiteDown:
 		return "site-down: the service is not running at either site"
+	case api.ReasonFenceDeviceFailed:
+		return "a fence device failed its test, so a failover may need hanode fence confirm"
+	case api.ReasonFenceDeviceUntested:
+		return "a fence device has not been tested yet"
 	case api.ReasonFenceUnverified:
 		return "fence-unverified: after a failover, the service may run on two nodes"
 	case api.ReasonOneVote:

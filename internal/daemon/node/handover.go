@@ -86,7 +86,7 @@ func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) 
 			ctx, cancel := context.WithCancelCause(ctx)
 			defer cancel(nil)
 			go func() {
-				if awaitTaken(ctx, s.IsActive) {
+				if awaitTaken(ctx, func() bool { return s.IsActive() || n.ledger.Has(s.Name) }) {
 					cancel(fmt.Errorf("no node took over within %s after the service stopped on this node", takenTime))
 				}
 			}()

@@ -21,6 +21,8 @@ func (n *Node) Do(a decide.Action) {
 		n.specChanged()
 	case decide.SpecChanged:
 		n.specChanged()
+	case decide.CleanUp, decide.PowerOff, decide.PowerOn:
+		n.doFencing(a)
 	case decide.OrderDone:
 		n.orderDone(a)
 	case decide.Alarm:

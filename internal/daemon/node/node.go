@@ -68,6 +68,7 @@ type Node struct {
 	life
 	signals
 	roster
+	fencing
 
 	late       *rt.Histogram // of the loop's timer
 	metrics    *metrics
@@ -218,6 +219,10 @@ func (n *Node) Run(ctx context.Context) error {
 	if err := n.clean(ctx); err != nil {
 		return err
 	}
+	if err := n.openLedger(); err != nil {
+		return err
+	}
+	defer n.closeLedger()
 	// Two contexts: services and links go on while the services are handed over at the end.
 	ctx, n.stop = context.WithCancel(ctx)
 	defer n.stop()
@@ -237,6 +242,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
 		n.watchHealth, n.examine, n.hurry, // this node itself
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
+		n.watchFencing, n.feedWatchdog, // power
 		n.m.Run,
 	} {
 		g.Go(func() error { return part(gctx) })

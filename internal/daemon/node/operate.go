@@ -19,8 +19,9 @@ import (
 
 func (n *Node) newOperator() *operate.Backend {
 	return operate.New(desk.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Tickets: n.tickets,
-		NoCgroups: n.root.Report().NoCgroups,
-		Untracked: n.whyUntracked,
+		NoCgroups:  n.root.Report().NoCgroups,
+		Untracked:  n.whyUntracked,
+		ProbeFence: n.probeFence,
 		Move: func(ctx context.Context, o *decide.Order) (decide.OrderDone, error) {
 			return n.orders.give(ctx, n.m, o)
 		},

@@ -39,6 +39,8 @@ type Config struct {
 	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again
 	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet
 
+	ProbeFence func(ctx context.Context, d *cluster.FenceDeviceSpec, target string) error // queries a node's power status
+
 	Untracked func() error // why this node cannot follow processes that leave their cgroup; may be nil
 }
 

@@ -90,6 +90,10 @@ func (b *Orders) canLose(what, name string, first bool) error {
 			}
 			return
 		}
+		if unfenced := c.State().WhyNotRemovable(m); !first && unfenced != "" {
+			why, do = unfenced, "hanode fence status"
+			return
+		}
 		var alive cluster.MemberSet
 		rest := c.State().Group.Voters().Without(m.No)
 		for _, n := range rest.List() {

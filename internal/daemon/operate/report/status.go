@@ -323,6 +323,8 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		out.Note = "the service is about to be started"
 	case out.State != api.StateActive:
 		out.Note = look.Verdict
+	case look.FenceNote != "":
+		out.Note = look.FenceNote
 	case o.Spent:
 		out.Note = spentText(s, c.State().Compiled())
 	case out.StandbyState == "down" && o.Protected:

@@ -37,6 +37,10 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 		case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
 			refusal = api.Refusal(what, c.State().MemberName(s.Lock.Holder.Node)+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
 			return
+		case s.Lock.AwaitsFence(to.No):
+			unclean := c.State().MemberName(s.Lock.Unclean.Node)
+			refusal = api.Refusal(what, "the service requires fencing, and "+unclean+" is not confirmed to be off", "power "+unclean+" off, then run hanode fence confirm "+unclean)
+			return
 		case s.Lock.Holder.Node == to.No && b.serves(c, s):
 			refusal = api.Refusal(what, r.To+" is already running the service", "hanode status")
 			return

@@ -59,6 +59,9 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := b.addressesFree(ctx, now, next, file); err != nil {
 		return nil, err
 	}
+	if err := b.keepsProtection(now, next, r.Remove); err != nil {
+		return nil, err
+	}
 	siteWarnings, err := b.checkNewSites(ctx, &in, next)
 	if err != nil {
 		return nil, err
@@ -83,6 +86,10 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if len(problems) == 0 {
 		there := b.checkThere(ctx, next, r.Text, changed, p)
 		problems, warnings = there.Problems, append(warnings, there.Warnings...)
+	}
+	if len(problems) == 0 {
+		refused, warned := b.checkFencing(ctx, now, next, &r, p)
+		problems, warnings = refused, append(warnings, warned...)
 	}
 	if len(problems) > 0 {
 		return nil, unusable(file, r.Text, problems)
@@ -119,6 +126,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := b.stopRemoved(ctx, next, r, p); err != nil {
 		return nil, err
 	}
+	b.awaitCleanup(ctx, now, next, r.Remove)
 	o, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
 		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/failover/residue"
 	systemd "github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -25,6 +26,7 @@ import (
 // Environment is this machine as the spec asks about it, but for what may be mounted on it.
 func Environment(d *member.Dir) spec.NodeEnv {
 	return spec.NodeEnv{Name: d.Identity.Name, Role: cluster.RoleNode, StateDir: d.Path, LookupUser: lookupUser, LookupGroup: lookupGroup,
+		Disk:       func(service string, k *cluster.DiskSpec) error { return residue.CheckDisk(d.Path, service, k) },
 		Executable: executable, Interfaces: interfaces, Directory: directory, Regions: disks.RoomForRegions, File: digest, Unit: systemd.Exists, Startable: startable}
 }
 
