@@ -26,6 +26,7 @@ func specs() *rapid.Generator[*cluster.Spec] {
 		for i := range s.Services {
 			g.settle(&s.Services[i], s.Services[:i])
 		}
+		settleFencing(s)
 		return s
 	})
 }

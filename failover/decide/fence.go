@@ -338,5 +338,7 @@ func (c *Core) explainWait(view *plan.View, m *state.Member, possible bool, look
 	default:
 		look.Verdict = m.Name + " is unreachable, and will be powered off when its lease has expired"
 	}
-	look.Moving = look.Awaits == ""
+	if look.Moving = look.Awaits != confirm; !look.Moving {
+		look.Unfenced = m.Name
+	}
 }

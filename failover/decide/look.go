@@ -24,6 +24,7 @@ type Look struct {
 	Moving   bool
 
 	FenceNote string // why required fencing may prevent the next failover
+	Unfenced  string // the node that an operator must confirm to be off, because it cannot be fenced
 }
 
 // View is this moment as this member sees it. It is the caller's own, except for what it says of the agreed state.

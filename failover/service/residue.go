@@ -33,7 +33,12 @@ func (s *Runner) acquireShared(ctx context.Context) bool {
 	case err == context.Canceled || !s.active.Load():
 		return false
 	case err != nil:
-		s.noteFailure(err.Error(), "failover")
+		s.mu.Lock()
+		news := s.outage.why != err.Error()
+		s.mu.Unlock()
+		if s.noteFailure(err.Error(), "failover"); news { // retries are not recorded
+			s.RecordSteps()
+		}
 		return false
 	}
 	var paths []string

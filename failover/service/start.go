@@ -20,9 +20,6 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	if s.data != nil && !s.leadData(ctx, o.epoch) {
 		return
 	}
-	if !s.acquireShared(ctx) {
-		return
-	}
 	move := s.presentMove(ctx, o.epoch)
 	if s.arrival = s.arrivalEnv(o.epoch); s.arrival != nil {
 		s.runHooks(ctx, "before-site", move)
@@ -37,6 +34,9 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	}
 	if !s.isCurrent(o.epoch) {
 		return // closed meanwhile: the order to close is next in line and takes the addresses away
+	}
+	if !s.acquireShared(ctx) {
+		return
 	}
 	hot := s.Spec().Hot()
 	if err := s.runHooks(ctx, "before-start", move); !s.isCurrent(o.epoch) {
@@ -174,6 +174,9 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 		return
 	}
 	if s.data != nil && role == supervise.Active && !s.data.Leads() && !(s.leadData(ctx, cluster.Epoch(s.epoch.Load())) && s.claimIfMissing(ctx)) {
+		return
+	}
+	if role == supervise.Active && !s.acquireShared(ctx) {
 		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {

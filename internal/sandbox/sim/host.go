@@ -402,6 +402,9 @@ func (h *host) local(a decide.Action) {
 	if e, ok := a.(decide.Extend); w.o.Trace && !(ok && !e.First) {
 		w.log(h, "does %s", showAction(a))
 	}
+	if h.fence(a) {
+		return
+	}
 	if w.o.Machines != nil && h.role == cluster.RoleNode {
 		h.command(a)
 		return

@@ -72,6 +72,8 @@ var mayImport = map[string][]string{
 	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "internal/base/pbwire"},
 	"failover/supervise": {"cluster", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},
 	"failover/agent":     {"cluster", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
+	"failover/power":     {"cluster", "failover/supervise", "internal/base/cgroup"},
+	"failover/residue":   {"cluster", "failover/supervise", "internal/base/cgroup", "internal/base/mounts"},
 	"failover/notify":    {"cluster", "failover/alarm"},
 	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/supervise", "internal/base/cgroup",
 		"internal/base/page", "internal/base/rt"},

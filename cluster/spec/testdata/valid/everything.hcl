@@ -11,6 +11,9 @@ cluster {
 node "a" {
   site     = "paris"
   capacity = 200
+
+  watchdog         = "/dev/watchdog"
+  watchdog_timeout = "30s"
 }
 
 node "b" {
@@ -234,4 +237,29 @@ service "db" {
 
   alert "mail" { mail = "oncall@example.org" }
   alert "log" { syslog = "udp://10.0.0.9:514" }
+}
+
+fence_device "pdu" {
+  agent        = "fence_apc"
+  nodes        = ["a", "b"]
+  plugs        = ["1", "2"]
+  params       = { ip = "10.0.9.1" }
+  secrets_file = "/etc/hanode/pdu.secrets"
+  level        = 2
+  action       = "reboot"
+  timeout      = "20s"
+  test_every   = "1h"
+}
+
+service "shared" {
+  nodes = ["a", "b"]
+  fence = "required"
+
+  disk "data" {
+    device  = "/dev/disk/by-label/shared"
+    path    = "/srv/shared"
+    type    = "xfs"
+    options = ["noatime"]
+    timeout = "30s"
+  }
 }

@@ -68,6 +68,8 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 	switch {
 	case s.Lock.Held:
 		o.unblockWith("Reset the failover limit", "service", "clear", s.Name)
+	case look.Unfenced != "":
+		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", "fence", "confirm", look.Unfenced)
 	case look.Awaits == "" || view.Decide(f).Move:
 	case f.Paused:
 		o.unblockWith("Resume automatic failover", "resume", s.Name)
