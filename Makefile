@@ -213,9 +213,10 @@ test-sites: ## Test two sites under rare faults
 sim-sites: ## Simulate two sites (DAYS=100)
 	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/sandbox/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
 
+# ARCHIVE=always or never says whether scenarios use rewind, drill, backup and simulate. By default, a quarter of the seeds do.
 # SEED alone replays one scenario. PROGRAMS=DIR tests the hanode and witness in DIR. OUT receives transcripts and the logs of failed scenarios.
 test-operator: ## Run random faults and commands at two sites (DURATION, SEED)
-	HANODE_OPERATOR_SEED=$(or $(SEED),1) HANODE_OPERATOR_DURATION=$(DURATION) HANODE_OPERATOR_EPISODES=$(EPISODES) HANODE_OPERATOR_PARALLEL=$(PARALLEL) \
+	HANODE_OPERATOR_SEED=$(or $(SEED),1) HANODE_OPERATOR_DURATION=$(DURATION) HANODE_OPERATOR_EPISODES=$(EPISODES) HANODE_OPERATOR_PARALLEL=$(PARALLEL) HANODE_OPERATOR_ARCHIVE=$(ARCHIVE) \
 	  HANODE_OPERATOR_PROGRAMS=$(abspath $(PROGRAMS)) HANODE_OPERATOR_OUT=$(abspath $(or $(OUT),bin/operator)) \
 	  $(GO) test ./internal/test/operator -run '^TestRandomOperator$$' -count=1 -timeout 0 -v
 

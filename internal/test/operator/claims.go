@@ -31,6 +31,7 @@ func (s *scenario) serves(within time.Duration) bool {
 	}) {
 		return false
 	}
+	s.judge.endRewinds(time.Now())
 	for _, l := range s.judge.losses {
 		if l.until.IsZero() && (l.maxLoss == 0 || !s.faulty()) {
 			l.until = time.Now()

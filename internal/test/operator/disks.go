@@ -13,6 +13,9 @@ import (
 // backingTree is where the manual says that a node keeps the files of the volume, below its /srv.
 const backingTree = ".hanode-db/tree"
 
+// archiveDir has the restore points. They expire, so they do not count as a replica.
+const archiveDir = ".hanode-db.rewind"
+
 // readAcks passes the service's new reports to the judge, and ends the scenario if they show a violation.
 func (s *scenario) readAcks() {
 	all, err := os.ReadFile(filepath.Join(s.Dir, acksFile))
@@ -56,6 +59,9 @@ func absentFrom(machines []*machine, want []ack) []ack {
 			return nil
 		}
 		_ = filepath.WalkDir(m.srv(), func(path string, d fs.DirEntry, err error) error {
+			if err == nil && d.IsDir() && d.Name() == archiveDir {
+				return fs.SkipDir
+			}
 			if err == nil && d.Type().IsRegular() {
 				content, _ := os.ReadFile(path) // the product may have moved it; callers look again
 				for _, match := range writePattern.FindAllSubmatch(content, -1) {

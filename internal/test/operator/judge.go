@@ -16,6 +16,8 @@ const (
 	noTakeover     = "no-takeover"      // the announced standby did not take over
 	noSiteFailover = "no-site-failover" // a usable remote replica could not be promoted
 	noWayForward   = "no-way-forward"   // the service stays down next to complete data
+	wrongPoint     = "wrong-point"      // a restore, a backup or a rewind did not produce its restore point
+	wrongForecast  = "wrong-forecast"   // simulate did not predict what happened
 	crash          = "crash"            // a program of the product panicked
 )
 
@@ -44,11 +46,12 @@ type statedLoss struct {
 
 // judge knows every acknowledged write and every stated loss. It does no I/O.
 type judge struct {
-	siteOf func(node string) string
-	runs   []*run // in the order of their first writes
-	acked  map[string]ack
-	gone   set // destroyed by a fault or by a confirmed discard
-	losses []*statedLoss
+	siteOf  func(node string) string
+	runs    []*run // in the order of their first writes
+	acked   map[string]ack
+	gone    set // destroyed by a fault or by a confirmed discard
+	losses  []*statedLoss
+	rewinds []*rewind
 }
 
 func newJudge(siteOf func(string) string) *judge {
@@ -84,13 +87,14 @@ func (j *judge) history(r *run) []ack {
 
 // owed is what the next run has to find, unless a loss is stated.
 func (j *judge) owed() []ack {
-	return slices.DeleteFunc(j.history(j.current()), func(a ack) bool { return j.gone[a.name()] })
+	r := j.current()
+	return slices.DeleteFunc(j.history(r), func(a ack) bool { return j.gone[a.name()] || j.discarded(a, r.first().Began) })
 }
 
-// kept is what has to exist on some disk. It includes writes that were left behind by a stated loss.
+// kept is what has to exist on some disk. It includes writes that were left behind by a stated loss, but not those that a rewind has discarded.
 func (j *judge) kept() (all []ack) {
 	for name, a := range j.acked {
-		if !j.gone[name] {
+		if !j.gone[name] && !j.discarded(a, time.Time{}) {
 			all = append(all, a)
 		}
 	}
@@ -126,7 +130,7 @@ func (j *judge) verdict() *violation {
 		if why := j.damage(r); why != "" {
 			return &violation{inconsistent, fmt.Sprintf("the service started on %s at %s: %s", r.node, clock(r.first().At), why)}
 		}
-		if i > 0 {
+		if i > 0 && !slices.ContainsFunc(j.rewinds, func(w *rewind) bool { return j.startsAt(r, w) && w.pendingAfter(j.runs[i-1]) }) {
 			if why := j.uncovered(j.runs[i-1], r); why != "" {
 				return &violation{writeLost, fmt.Sprintf("the service started on %s at %s without %s", r.node, clock(r.first().At), why)}
 			}
@@ -169,7 +173,8 @@ func (j *judge) uncovered(old, next *run) string {
 			}
 			after = old.last().At.Add(-l.maxLoss)
 		}
-		if lost[0].At.After(after) && (l.operations == 0 || len(lost) <= l.operations) {
+		recent := !slices.ContainsFunc(lost, func(a ack) bool { return !j.writtenAt(a, next.first().Began).After(after) })
+		if recent && (l.operations == 0 || len(lost) <= l.operations) {
 			return ""
 		}
 		if l.maxLoss == 0 {

@@ -89,3 +89,41 @@ func TestATornBulkFileIsNoticed(t *testing.T) {
 		}
 	}
 }
+
+func TestTheJudgeKnowsWhatARewindDiscards(t *testing.T) {
+	all := []string{"x.1", "x.2", "x.3", "x.4"}
+	rewound := func(found ...string) *judge {
+		j := newJudge(func(string) string { return "" })
+		serve(j, "a", "x", 1, 4)
+		at := second(2).Add(500 * time.Millisecond)
+		j.expectRewind(restorePoint{run: j.current(), from: at, until: at}, second(8))
+		if owed := j.owed(); len(owed) != 2 {
+			t.Errorf("during the rewind, %d writes are owed", len(owed))
+		}
+		serve(j, "a", "y", 10, 11, found...)
+		j.endRewinds(second(12))
+		return j
+	}
+	for n, accepted := range []bool{false, false, true, false, true} { // only the restore point, or the previous state
+		if v := rewound(all[:n]...).verdict(); (v == nil) != accepted {
+			t.Errorf("a start with %d writes: %+v", n, v)
+		}
+	}
+
+	j := rewound(all[:2]...)
+	if kept := missingFrom(set{"x.1": true, "x.2": true}, j.kept()); len(kept) != 2 || kept[0].Run != "y" {
+		t.Errorf("after the rewind, these writes must be kept in addition to its restore point: %+v", kept)
+	}
+	serve(j, "b", "z", 20, 21, all[:2]...)
+	if v := j.verdict(); v == nil || v.kind != writeLost {
+		t.Errorf("one rewind excused a second loss: %+v", v)
+	}
+
+	j = rewound(all[:2]...)
+	j.expectRewind(restorePoint{run: j.runs[0], from: second(10), until: second(10)}, second(15))
+	serve(j, "a", "z", 20, 21, all...)
+	j.endRewinds(second(22))
+	if v := j.verdict(); v != nil || len(j.owed()) != 6 {
+		t.Errorf("after the rewind was undone: %+v, and %d writes are owed", v, len(j.owed()))
+	}
+}

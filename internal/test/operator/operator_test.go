@@ -39,6 +39,7 @@ func must[T any](v T, err error) T {
 //	DURATION  how long further seeds are started; by default only SEED is run
 //	EPISODES  situations in each scenario (2)
 //	PARALLEL  scenarios at a time (3)
+//	ARCHIVE   always or never: whether scenarios use rewind, drill, backup and simulate; by default a quarter of the seeds do
 //	PROGRAMS  a directory with hanode and witness; by default they are built from this tree
 //	OUT       a directory in which transcripts and logs are kept
 func TestRandomOperator(t *testing.T) {
@@ -49,6 +50,7 @@ func TestRandomOperator(t *testing.T) {
 		Duration: must(time.ParseDuration(setting("DURATION", "0s"))),
 		Episodes: must(strconv.Atoi(setting("EPISODES", "2"))),
 		Parallel: must(strconv.Atoi(setting("PARALLEL", "3"))),
+		Archive:  setting("ARCHIVE", ""),
 	}
 	for seed := range strings.SplitSeq(setting("SEED", ""), ",") {
 		cfg.Seeds = append(cfg.Seeds, must(strconv.ParseUint(seed, 10, 64)))

@@ -37,6 +37,7 @@ type Config struct {
 	Duration time.Duration // then, for this long, the seeds that follow the last one
 	Episodes int           // situations in each scenario
 	Parallel int           // scenarios at a time
+	Archive  string        // whether the service has a rewind block: "always", "never", or "" to let the seed decide
 }
 
 // Result is the outcome of one scenario.

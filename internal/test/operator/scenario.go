@@ -44,6 +44,10 @@ type scenario struct {
 	stopped       bool       // by "service stop"
 	moveTried     bool       // the other site may have taken the service since it last started
 	dataDestroyed bool
+
+	archived  bool // the service has the blocks rewind, drill and backup
+	marks     int
+	bookmarks []restorePoint
 }
 
 // end unwinds a scenario. The result says why.
@@ -56,6 +60,7 @@ func TranscriptPath(out string, seed uint64) string {
 
 func play(j job) Result {
 	s := &scenario{job: j, ctx: context.Background(), result: Result{Seed: j.Seed, Counts: map[string]int{}}}
+	s.archived = j.Archive == "always" || j.Archive == "" && hasArchive(j.Seed)
 	s.judge = newJudge(func(node string) string { return s.machine(node).site.name })
 	began := time.Now()
 	untilEnd(func() {

@@ -27,6 +27,9 @@ func (s *scenario) specText(sp spec) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%sservice %q {\n  nodes = %s\n  cold_start_wait = \"5s\"\n", clusterBlock, service, quoted(sp.nodes))
 	fmt.Fprintf(&b, "  volume \"data\" {\n    path = %q\n    journal_size = \"16MiB\"\n  }\n", volumePath)
+	if s.archived {
+		b.WriteString(s.archiveBlocks())
+	}
 	if sp.remote {
 		fmt.Fprintf(&b, "  remote %q {\n", s.other(sp.home).name)
 		if len(sp.remoteNodes) > 0 {

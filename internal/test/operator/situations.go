@@ -40,6 +40,7 @@ func (s *scenario) episode(in situation) {
 	s.result.Situations = append(s.result.Situations, in.name)
 	s.count("situation: " + in.name)
 	s.note("SITUATION %s", in.name)
+	s.useArchiveWhileHealthy()
 	in.arrange(s)
 	s.letNotice()
 	first(s)
@@ -47,6 +48,7 @@ func (s *scenario) episode(in situation) {
 		s.letRun(s.upTo(3 * time.Second))
 		pick(s, anyAction)(s)
 	}
+	s.useArchive()
 	switch check {
 	case 0, 1:
 		s.checkTakeover()
