@@ -18,7 +18,8 @@ const (
 // well says whether there is nothing that a person has to do or to know about a service.
 func well(v *api.Service) bool {
 	sick := func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }
-	return v.State == api.StateActive && v.Protection == api.Protected && v.Operator == nil && v.PausedUntil.IsZero() && len(v.Avoids) == 0 && v.SwitchoverAt == nil && v.Note == "" && !slices.ContainsFunc(v.Checks, sick)
+	return v.State == api.StateActive && v.Protection == api.Protected && v.Operator == nil && v.PausedUntil.IsZero() && len(v.Avoids) == 0 && v.SwitchoverAt == nil && v.Note == "" && !slices.ContainsFunc(v.Checks, sick) &&
+		!recoveryNeedsAttention(v)
 }
 
 // foremost is the status of many services as a person reads it, and what is left out of it.
@@ -109,6 +110,7 @@ func foldAlike(s *api.Status) (shown *api.Status, groups []*alike) {
 // problemOf is equal for services with the same problem. It is empty for a healthy one, and for one with details that must not be hidden.
 func problemOf(v *api.Service) string {
 	if well(v) || v.Operator != nil || v.Remedy != nil || v.SwitchoverAt != nil || len(v.Avoids) > 0 ||
+		slices.ContainsFunc(v.Jobs, func(j api.Job) bool { return j.Failing || j.Overdue }) ||
 		slices.ContainsFunc(v.Checks, func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }) ||
 		slices.ContainsFunc(v.Volumes, func(x api.Volume) bool { return len(x.SetAside) > 0 }) {
 		return ""

@@ -247,6 +247,7 @@ func beside(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	why(w, v, o)
 	remedy(w, v.Remedy, o)
 	parts(w, s, v, o)
+	recovery(w, s, v, o)
 }
 
 func label(name string) string { return fmt.Sprintf("  %-8s ", name) }
