@@ -102,6 +102,27 @@ func checkBlock() *Block {
 			kind("systemd", `"app.service"`, "Succeeds if the systemd unit is active or reloading.", unitSyntax),
 			kind("ocf", `"heartbeat:pgsql"`, "Succeeds if the monitor action of the OCF resource agent succeeds.", ocfSyntax),
 			kind("heartbeat", `"app"`, "Succeeds if the named process sends a heartbeat at least once per `timeout`.", nameSyntax),
+			{Name: "plugin", Kind: true, Type: Argv, Class: Live, Example: `["/usr/lib/nagios/plugins/check_load", "-w", "8", "-c", "32"]`,
+				Doc:   "Runs a monitoring plug-in. WARNING raises an alarm, CRITICAL is a failure, and UNKNOWN counts as not run.",
+				field: at(func(c *C) any { return &c.Argv })},
+			kind("file", `"/srv/app/ready"`, "Succeeds if the file exists and can be read.", pathSyntax),
+			kind("disk", `"/srv/app"`, "Succeeds if the file system of this directory is writable, or if this block device can be read.", diskCheckSyntax),
+			kind("raid", `"/dev/md0"`, "Succeeds if the Linux software RAID array is active. A degraded array raises an alarm.", pathSyntax),
+			{Name: "params", Type: Map, Class: Live, Example: `{ pgdata = "/srv/db" }`, Only: &Cond{"ocf", nil}, syntax: textSyntax,
+				Doc:   "Parameters of the OCF resource agent. Defaults to those of the service's process with the same agent.",
+				field: at(func(c *C) any { return &c.Params })},
+			{Name: "depth", Type: Int, Max: 100, Class: Live, Example: "10", Only: &Cond{"ocf", nil}, Doc: "How thorough the monitor action is (OCF_CHECK_LEVEL), usually 0, 10 or 20.",
+				field: at(func(c *C) any { return &c.Depth })},
+			{Name: "password_file", Type: String, Class: Live, Example: `"/etc/hanode/mysql.password"`, Only: &Cond{"mysql", nil}, syntax: pathSyntax,
+				Doc:   "File on each node whose first line is the password. It is read at each run.",
+				field: at(func(c *C) any { return &c.PasswordFile })},
+			{Name: "program", Type: String, Class: Live, Example: `"nfs"`, Only: &Cond{"rpc", nil}, syntax: rpcProgramSyntax,
+				Doc:   "RPC program that must answer, as a name or a number. If host:port is rpcbind, the check calls the port that is registered there.",
+				field: at(func(c *C) any { return &c.Program })},
+			{Name: "max_age", Type: Duration, Min: 1000 * ms, Max: 365 * day, Class: Live, Example: `"5m"`, Only: &Cond{"file", nil}, Doc: "The check fails if the file was last modified longer ago than this.",
+				field: at(func(c *C) any { return &c.MaxAge })},
+			{Name: "min_free", Type: Size, Min: 1, Max: 1 << 50, Class: Live, Example: `"1GiB"`, Only: &Cond{"disk", nil}, Doc: "The check raises an alarm if the file system has less free space than this.",
+				field: at(func(c *C) any { return &c.MinFree })},
 			{Name: "every", Type: Duration, Default: time.Second, Min: 10 * ms, Max: day, Class: Live, Doc: "Interval between runs of the check.",
 				field: at(func(c *C) any { return &c.Every })},
 			{Name: "timeout", Type: Duration, Default: time.Second, Min: ms, Max: hour, Class: Live, Doc: "Time limit for one run of the check.",
@@ -110,7 +131,7 @@ func checkBlock() *Block {
 				field: at(func(c *C) any { return &c.Failures })},
 			{Name: "for", Type: Duration, Min: ms, Max: day, NotWith: []string{"failures"}, Class: Live, Example: `"30s"`, Doc: "Marks the check as failed after it has been failing for this long. Use it instead of `failures`.",
 				field: at(func(c *C) any { return &c.For })},
-			{Name: "from", Type: List, Default: []string{"active"}, Values: []string{"active", "standby", "witness", cluster.FromDrill}, Class: Live, Example: `["active", "witness"]`,
+			{Name: "from", Type: List, Default: []string{"active"}, Values: []string{"active", "standby", "witness", cluster.FromDrill}, Class: Live, Example: `["active", "standby"]`,
 				Doc:   "Members that run the check. A drill runs the checks of the active node, and also those that list drill. Use drill alone for a check that writes.",
 				field: at(func(c *C) any { return &c.From })},
 		},
@@ -126,9 +147,9 @@ func checkBlock() *Block {
 		}},
 	}
 	allow := allowUnfencedKey(func(c *C) any { return &c.AllowUnfenced })
-	allow.Only = &Cond{"exec", nil}
+	allow.Only = &Cond{"exec or plugin", nil}
 	b.Keys = append(b.Keys, allow)
-	b.Keys = append(b.Keys, accountKeys(&Cond{"exec", nil}, func(c *C) *cluster.Account { return &c.Account })...)
+	b.Keys = append(b.Keys, accountKeys(allow.Only, func(c *C) *cluster.Account { return &c.Account })...)
 	return listed(b, func(s *cluster.ServiceSpec) *[]C { return &s.Checks }, func(c *C) *string { return &c.Name })
 }
 

@@ -280,7 +280,7 @@ func (c *Cond) String() string {
 // example is a line that makes c hold.
 func (c *Cond) example(b *Block) string {
 	if len(c.Values) == 0 {
-		return c.Key + " = " + b.key(c.Key).example()
+		return c.keys()[0] + " = " + b.key(c.keys()[0]).example()
 	}
 	if len(c.Values) > 1 {
 		return c.Key + " with one of these values"

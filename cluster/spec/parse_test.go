@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -198,7 +199,7 @@ func TestTheTableIsWellFormed(t *testing.T) {
 		if k.Default == nil && k.Example == "" && k.Type != Word {
 			t.Errorf("%s: an example or a default is needed", where)
 		}
-		if k.Only != nil && b.key(k.Only.Key) == nil {
+		if k.Only != nil && slices.ContainsFunc(k.Only.keys(), func(name string) bool { return b.key(name) == nil }) {
 			t.Errorf("%s: depends on %s, which is no key", where, k.Only.Key)
 		}
 		for _, n := range k.NotWith {

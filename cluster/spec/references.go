@@ -34,6 +34,7 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.nodes(sv)
 		d.run(sv)
 		d.checks(sv)
+		d.agents(sv)
 		d.hooks(sv)
 		d.jobs(sv)
 		d.regions(sv)

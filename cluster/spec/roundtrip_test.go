@@ -208,6 +208,12 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 			c.Target = sv.Processes[0].Name
 		}
 	}
+	for i := range sv.Processes {
+		if p := &sv.Processes[i]; p.OCF != "" {
+			p.Standby, p.Promote, p.Ready = "cold", nil, "started"
+			p.Effect = strings.Replace(p.Effect, "persistent", "", 1) // it would need fencing
+		}
+	}
 	for i := range sv.Hooks {
 		if h := &sv.Hooks[i]; h.Process != "" && len(sv.Processes) > 0 && sv.Processes[0].Start != nil {
 			h.Process = sv.Processes[0].Name

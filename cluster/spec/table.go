@@ -1,6 +1,8 @@
 package spec
 
 import (
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -67,11 +69,14 @@ type Key struct {
 	field  func(block any) any           // pointer to the compiled field
 }
 
-// Cond holds where the other key has one of the values; without values, where it is given at all.
+// Cond holds where the other key has one of the values; without values, where it is given at all. Without values, Key may
+// name alternatives, as in "exec or plugin".
 type Cond struct {
 	Key    string
 	Values []string
 }
+
+func (c *Cond) keys() []string { return strings.Split(c.Key, " or ") }
 
 // Label says what stands between a block's type and its brace.
 type Label string
@@ -150,10 +155,10 @@ func (b *Block) given(k *Key, v any) bool {
 
 // holds says whether c holds in v.
 func (b *Block) holds(c *Cond, v any) bool {
-	k := b.key(c.Key)
 	if len(c.Values) == 0 {
-		return b.given(k, v)
+		return slices.ContainsFunc(c.keys(), func(name string) bool { return b.given(b.key(name), v) })
 	}
+	k := b.key(c.Key)
 	if k.Kind && b.kind != nil && !b.given(k, v) {
 		return false
 	}

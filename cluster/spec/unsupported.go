@@ -20,10 +20,6 @@ type Limit struct {
 // NotYet is what this version reads in a spec and cannot run. Refusals, warnings and the description of the language all follow it.
 func NotYet() []Limit {
 	l := []Limit{{Block: "remote", Key: "mode", Why: "remove the key; replication to another site is always asynchronous"}}
-	l = append(l, Limit{Block: "process", Key: "ocf", Why: "use start = [...] or systemd = \"...\" instead of an OCF agent"})
-	for _, kind := range []string{"mysql", "rpc", "ocf"} {
-		l = append(l, Limit{Block: "check", Key: kind, Why: "use a tcp check, or an exec check with a client program"})
-	}
 	for _, block := range []string{"node", "witness"} {
 		l = append(l, Limit{Block: block, Key: "site", Idle: true, Why: "remove the key; the site of a member is set with --site in hanode init or hanode join"})
 	}

@@ -208,6 +208,10 @@ func (c *inspection) check(k *cluster.CheckSpec) {
 	switch k.Kind {
 	case "exec":
 		c.program("check "+quote(k.Name), k.Argv, k.Account)
+	case "plugin":
+		if c.account("check "+quote(k.Name), k.User, k.Group) {
+			c.executable(where, k.Argv, k.User)
+		}
 	case "systemd":
 		c.unit(where, k.Target)
 	case "ocf":

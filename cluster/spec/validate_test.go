@@ -57,7 +57,7 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		"group": {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|cannot find group www-data`,
 			`db|process "app" groups|cannot find group ssl-cert`, `db|hook "migrate" group|www-data`, `db|check "exec" group|www-data`, `db|alert "page" group|www-data`}},
 		"unit":      {func(e *NodeEnv) { e.Unit = func(string) error { return no } }, []string{`proxy|process "nginx" systemd|nginx.service`, `db|check "systemd" systemd|app.service`}},
-		"agent":     {func(e *NodeEnv) { e.Agent = func(string, string) error { return no } }, []string{`db|process "agent" ocf|heartbeat:pgsql`, `db|check "ocf" ocf|heartbeat:pgsql`}},
+		"agent":     {func(e *NodeEnv) { e.Agent = func(string, string) error { return no } }, []string{`db|process "agent" ocf|heartbeat:pgsql`, `db|check "ocf" ocf|heartbeat:pgsql`, `db|check "deep" ocf|heartbeat:pgsql`}},
 		"directory": {func(e *NodeEnv) { e.Directory = func(string, string) error { return no } }, []string{`db|process "app" dir|app cannot use /srv as the working directory`}},
 		"mount": {func(e *NodeEnv) {
 			e.Mountable = func(*cluster.ServiceSpec, *cluster.VolumeSpec) []Problem {
@@ -76,7 +76,8 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		}, []string{`db|vip "2001:db8::50/64"|more than one interface has an address in 2001:db8::/64: eth0, eth1`}},
 		"executables": {func(e *NodeEnv) { e.Executable = func(string, string) error { return no } }, []string{
 			`db|hook "tell" exec|/usr/local/bin/tell cannot be executed by root`, `db|process "app" start|/usr/bin/app cannot be executed by app`, `db|process "app" stop|by app`,
-			`db|process "app" promote|by app`, `db|hook "migrate" exec|by app`, `db|check "exec" exec|/usr/local/bin/check`, `db|alert "page" exec|/usr/local/bin/page`}},
+			`db|process "app" promote|by app`, `db|hook "migrate" exec|by app`, `db|check "exec" exec|/usr/local/bin/check`, `db|check "plugin" plugin|/usr/local/bin/check`,
+			`db|alert "page" exec|/usr/local/bin/page`}},
 	} {
 		env := goodNode("a")
 		c.spoil(&env)

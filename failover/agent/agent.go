@@ -1,5 +1,6 @@
 // Package agent runs the checks of one service on one node and judges them: connect to a port (tcp), ask for a page
-// (http), ask a database, name server or mail server (postgres, dns, smtp), an address (ping), run a program (exec), or see whether a process
+// (http), ask a database, name server or mail server (postgres, mysql, dns, smtp), an RPC server (rpc) or an address (ping), run a program (exec),
+// a monitoring plug-in (plugin) or a resource agent's monitor (ocf), inspect storage (file, disk, raid), or see whether a process
 // reports that it is well (heartbeat).
 //
 // It never decides what follows from a failed check, never restarts or moves anything, and never reads the lease: it
@@ -56,7 +57,18 @@ type Result struct {
 	At     cluster.Instant // when it began
 
 	Starved bool // it failed by its timeout because the node was too busy to run it: that says nothing of the service
+	Warning bool // with OK: something needs attention
+	NotRun  bool // the check could not determine the state of the service
 }
+
+// warning and notRun are errors of a probe that are not failures.
+type (
+	warning string
+	notRun  string
+)
+
+func (w warning) Error() string { return string(w) }
+func (n notRun) Error() string  { return string(n) }
 
 // Deps is what the checks need of their surroundings. Log, Now, Group, Life and Env are optional.
 type Deps struct {
@@ -69,6 +81,8 @@ type Deps struct {
 
 	Heard  func(process string) cluster.Instant // when a process last reported that it is well; 0: never. nil: nobody can. Must not block
 	Paused func(check string) bool              // an operator has paused it: it is not run. nil: none is. Must not block
+
+	Service func() *cluster.ServiceSpec // for ocf checks, which may monitor one of its processes; may be nil
 
 	Group *cgroup.Group // of the service, for exec checks; nil: they are killed by process group only
 	Env   []string      // added to the environment of exec checks, such as HANODE_SERVICE=db
@@ -214,6 +228,18 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		r.Output, err = pingHost(ctx, spec.Target)
 	case "exec":
 		r.Output, err = runExec(ctx, spec, d)
+	case "mysql":
+		r.Output, err = queryMySQL(ctx, spec)
+	case "rpc":
+		r.Output, err = callRPC(ctx, spec.Target, spec.Program)
+	case "plugin":
+		r.Output, err = runPlugin(ctx, spec, d)
+	case "ocf":
+		r.Output, err = runMonitor(ctx, spec, d)
+	case "file", "disk":
+		r.Output, err = inspectStorage(ctx, spec, d)
+	case "raid":
+		r.Output, err = raidState(sysBlock, spec.Target)
 	case "heartbeat":
 		r.Output, err = heartbeat(spec, d)
 	case "systemd":
@@ -225,6 +251,10 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 	r.Took = d.Now().Sub(r.At)
 	if s := (starved{}); errors.As(err, &s) {
 		r.Starved, r.Output = true, s.Error()
+	} else if errors.As(err, new(warning)) {
+		r.Warning, r.Output, err = true, "warning: "+err.Error(), nil
+	} else if errors.As(err, new(notRun)) {
+		r.NotRun, r.Output = true, "not run: "+err.Error()
 	} else if err != nil {
 		r.Output = explain(ctx, err, r.Output, min(spec.Timeout, r.Took))
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/hanode/hanode/cluster"
@@ -15,7 +16,7 @@ import (
 
 // Kinds are the kinds of checks that this version can run.
 func Kinds() []string {
-	return []string{"tcp", "http", "exec", "heartbeat", "postgres", "dns", "smtp", "ping", "systemd"}
+	return []string{"tcp", "http", "exec", "heartbeat", "postgres", "dns", "smtp", "ping", "systemd", "mysql", "rpc", "ocf", "plugin", "file", "disk", "raid"}
 }
 
 // Check says whether this version can run a check of the spec; it names everything that is wrong. Whether the program of
@@ -50,9 +51,24 @@ func Check(spec cluster.CheckSpec) error {
 		if spec.Target == "" {
 			bad("ping is empty; specify an address")
 		}
-	case "exec":
+	case "exec", "plugin":
 		if len(spec.Argv) == 0 || spec.Argv[0] == "" {
-			bad("exec is empty; specify the program and its arguments as a list")
+			bad("%s is empty; specify the program and its arguments as a list", spec.Kind)
+		}
+	case "mysql":
+		if _, err := mysql.ParseDSN(spec.Target); err != nil {
+			bad("invalid value of mysql: %v", err)
+		}
+	case "rpc":
+		if _, _, err := net.SplitHostPort(spec.Target); err != nil {
+			bad("invalid value rpc = %q: expected host:port, such as 127.0.0.1:111", spec.Target)
+		}
+		if _, ok := cluster.RPCProgram(spec.Program); !ok && spec.Program != "" {
+			bad("unknown RPC program %q; use its number", spec.Program)
+		}
+	case "ocf", "file", "disk", "raid":
+		if spec.Target == "" {
+			bad("%s is empty; specify what to check", spec.Kind)
 		}
 	case "systemd":
 		if spec.Target == "" {

@@ -18,7 +18,19 @@ const checksGroup = "_checks"
 type place struct {
 	group *cgroup.Group
 	again bool // a program has been there
+
+	blocked chan struct{} // closed when the last run of a file or disk check has exited; nil: there was none
 }
+
+// runsProgram reports whether each run of a check starts a program.
+func runsProgram(s cluster.CheckSpec) bool {
+	return slices.Contains([]string{"exec", "plugin", "ocf", "file", "disk"}, s.Kind)
+}
+
+// exitStatus is the error of a program that exited with a status other than 0.
+type exitStatus int
+
+func (e exitStatus) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
 // runExec succeeds if the program exits with 0. At the end of ctx it is killed with everything that it started.
 func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, error) {
@@ -63,7 +75,7 @@ func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, err
 	case r.Code < 0:
 		return text, fmt.Errorf("%s was killed by a signal", spec.Argv[0])
 	case r.Code != 0:
-		return text, fmt.Errorf("exit status %d", r.Code)
+		return text, exitStatus(r.Code)
 	}
 	return text, nil
 }
@@ -86,7 +98,7 @@ func (s starved) Error() string {
 
 // sweep removes the empty group of the exec checks.
 func sweep(d *Deps, specs []cluster.CheckSpec) {
-	if d.Group == nil || !slices.ContainsFunc(specs, func(s cluster.CheckSpec) bool { return s.Kind == "exec" }) {
+	if d.Group == nil || !slices.ContainsFunc(specs, runsProgram) {
 		return
 	}
 	g, err := d.Group.Sub(checksGroup)

@@ -29,6 +29,8 @@ type Status struct {
 	Since    cluster.Instant // when State began
 	Failures int             // that counted, in a row
 	LastOK   cluster.Instant // end of the last successful run in this role and life; 0: none
+	Warning  bool            // the last run succeeded with a warning
+	NotRun   bool            // the last run could not determine the state of the service
 }
 
 // Judge is the pure state machine of one check: results and times go in, states come out. The zero value is not usable.
@@ -54,7 +56,7 @@ func (j *Judge) Status() Status { return j.status }
 
 // Reset starts anew, as at a change of role or epoch; changed says that the state was another one than unknown.
 func (j *Judge) Reset(now cluster.Instant) (changed bool) {
-	changed = j.status.State != StateUnknown
+	changed = j.status.State != StateUnknown || j.status.NotRun
 	*j = NewJudge(j.spec)
 	j.status.Since = now
 	return changed
@@ -73,18 +75,23 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	if !r.Starved {
 		j.starved = 0
 	}
+	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun
+	j.status.Warning, j.status.NotRun = r.Warning, r.NotRun
+	if r.NotRun { // it neither adds to the failures nor clears them
+		return j.status.State != StateFailed && j.become(now, StateUnknown) || news
+	}
 	if r.OK {
 		j.status.Failures, j.failedAt, j.counted, j.status.LastOK = 0, 0, 0, now
-		return j.become(now, StateOK) || j.results == 1
+		return j.become(now, StateOK) || news
 	}
 	if j.status.Failures == 0 {
 		j.failedAt = now
 	} else if j.status.LastOK == 0 && r.At.Sub(j.counted) < j.spec.Every-min(j.spec.Every/8, slack) {
-		return j.Tick(now)
+		return j.Tick(now) || news
 	}
 	j.status.Failures++
 	j.counted = r.At
-	return j.Tick(now) || j.results == 1
+	return j.Tick(now) || news
 }
 
 // slack is how much too early a run may begin and yet count as the next one: a run may be late, and the one after it not.
@@ -93,7 +100,7 @@ const slack = 20 * time.Millisecond
 // Tick takes the passing of time: with `for`, a check that fails is failed when that time is over, see Due.
 func (j *Judge) Tick(now cluster.Instant) (changed bool) {
 	switch {
-	case j.status.Failures == 0:
+	case j.status.Failures == 0 || j.status.NotRun:
 		return false
 	case j.spec.For > 0 && now.Sub(j.failedAt) >= j.spec.For, j.spec.For <= 0 && j.status.Failures >= j.spec.Failures:
 		return j.become(now, StateFailed)
@@ -119,13 +126,14 @@ func (j *Judge) become(now cluster.Instant, s State) bool {
 
 // Ready says whether a service has become ready by its checks: each check of specs that runs in role has succeeded once
 // and is not failed now (healthy = "all"), or one of them ("any"), or N. Without checks in that role it is ready. st holds
-// the last Status of each check by its name; one that is missing has not run yet. Ready and Failed are never both true.
+// the last Status of each check by its name; one that is missing has not run yet. One that cannot determine a result does not delay
+// readiness. Ready and Failed are never both true.
 func Ready(st map[string]Status, specs []cluster.CheckSpec, healthy, role string) bool {
 	good, all := 0, 0
 	for i := range specs {
 		if slices.Contains(specs[i].From, role) {
 			all++
-			if s := st[specs[i].Name]; s.LastOK != 0 && s.State != StateFailed {
+			if s := st[specs[i].Name]; (s.LastOK != 0 || s.NotRun) && s.State != StateFailed {
 				good++
 			}
 		}

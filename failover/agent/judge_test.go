@@ -229,7 +229,7 @@ func TestChecksThatThisVersionCannotRunAreRefusedByName(t *testing.T) {
 		says   string
 	}{
 		{func(s *cluster.CheckSpec) {}, ""},
-		{func(s *cluster.CheckSpec) { s.Kind = "mysql" }, "mysql checks are not supported by this version; use one of [tcp http exec"},
+		{func(s *cluster.CheckSpec) { s.Kind = "ldap" }, "ldap checks are not supported by this version; use one of [tcp http exec"},
 		{func(s *cluster.CheckSpec) { s.Target = "5432" }, "expected host:port"},
 		{func(s *cluster.CheckSpec) { s.Kind, s.Target = "http", "127.0.0.1/x" }, "expected a full URL"},
 		{func(s *cluster.CheckSpec) { s.Kind, s.Target = "http", "https://localhost/x" }, ""},

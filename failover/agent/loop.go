@@ -130,7 +130,7 @@ func (l *loop) every(now cluster.Instant) time.Duration {
 		return l.spec.Every
 	}
 	fast := fastEvery
-	if l.spec.Kind == "exec" {
+	if runsProgram(l.spec) {
 		fast = fastExec
 	}
 	switch since := now.Sub(l.began); {

@@ -254,9 +254,9 @@ func TestOnChangeIsCalledByOneAtATime(t *testing.T) {
 
 func TestRunRefusesBeforeItStartsAnything(t *testing.T) {
 	bad := spec3()
-	bad.Name, bad.Kind = "sql", "mysql"
+	bad.Name, bad.Kind = "sql", "ldap"
 	err := Run(t.Context(), []cluster.CheckSpec{spec3(), bad}, Deps{}, func(Status) { t.Error("a check ran") })
-	if err == nil || !strings.Contains(err.Error(), `check "sql": mysql checks are not supported`) {
+	if err == nil || !strings.Contains(err.Error(), `check "sql": ldap checks are not supported`) {
 		t.Errorf("Run: %v", err)
 	}
 }

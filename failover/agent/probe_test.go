@@ -222,7 +222,7 @@ func TestThePasswordOfAURLIsNotShown(t *testing.T) {
 }
 
 func TestOnceRefusesWhatItCannotRun(t *testing.T) {
-	wantResult(t, once(t, "mysql", "127.0.0.1:25", time.Second), false, "mysql checks are not supported")
+	wantResult(t, once(t, "ldap", "127.0.0.1:25", time.Second), false, "ldap checks are not supported")
 }
 
 func TestALineIsOneBoundedHarmlessLine(t *testing.T) {

@@ -111,17 +111,7 @@ func queryPostgres(ctx context.Context, target string) (string, error) {
 		return "", err
 	}
 	cfg.RuntimeParams["application_name"] = "hanode-check"
-	if os.Geteuid() == 0 {
-		if u, err := user.Lookup(cfg.User); err == nil {
-			plain := cfg.DialFunc
-			cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if network != "unix" {
-					return plain(ctx, network, addr)
-				}
-				return dialAs(ctx, u, addr)
-			}
-		}
-	}
+	cfg.DialFunc = dialLocallyAs(cfg.User, cfg.DialFunc)
 	c, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return "", err
@@ -131,6 +121,20 @@ func queryPostgres(ctx context.Context, target string) (string, error) {
 		return "", err
 	}
 	return "PostgreSQL " + c.ParameterStatus("server_version") + " is responding", nil
+}
+
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// dialLocallyAs returns a dialer that connects to Unix sockets as the named user, if this machine has one and the daemon is root.
+func dialLocallyAs(name string, plain dialFunc) dialFunc {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if network == "unix" && os.Geteuid() == 0 {
+			if u, err := user.Lookup(name); err == nil {
+				return dialAs(ctx, u, addr)
+			}
+		}
+		return plain(ctx, network, addr)
+	}
 }
 
 // dialAs connects to a Unix socket as a user: the kernel tells the server who the connecting thread was (SO_PEERCRED). That thread ends with the

@@ -26,7 +26,20 @@ func (s *Runner) onCheck(c agent.Status) {
 	s.checks[c.Name] = c
 	s.mu.Unlock()
 	s.Needs.noteStandbyCheck(c)
+	s.raiseCheckAlarms(c)
 	s.judgeChecks("check " + c.Name + " " + string(c.State))
+}
+
+// raiseCheckAlarms raises or clears the alarms for results that are neither a success nor a failure.
+func (s *Runner) raiseCheckAlarms(c agent.Status) {
+	object := s.Name + "/" + c.Name
+	for kind, active := range map[*alarm.Kind]bool{alarm.CheckWarning: c.Warning, alarm.CheckNotRun: c.NotRun} {
+		if active {
+			s.w.Raise(kind, object, s.w.Node, c.Output)
+		} else {
+			s.w.Clear(kind, object)
+		}
+	}
 }
 
 // judgeEvery is how often the checks are judged even if none has changed: the time to become ready may have ended meanwhile.
@@ -191,8 +204,11 @@ func (s *Runner) runChecks(ctx context.Context) {
 		s.keepJudging(ctx)
 	}()
 	defer func() { cancel(); <-judging }()
-	err := agent.Run(ctx, checks, agent.Deps{Log: s.w.Log, Turn: s.w.Turn, Wake: s.probeNow, Now: s.w.Now, Role: s.role, Life: s.life.Load, Paused: s.checkPaused, Heard: s.Heartbeats(), Group: s.Group,
+	err := agent.Run(ctx, checks, agent.Deps{Log: s.w.Log, Turn: s.w.Turn, Wake: s.probeNow, Now: s.w.Now, Role: s.role, Life: s.life.Load, Paused: s.checkPaused, Heard: s.Heartbeats(), Group: s.Group, Service: s.Spec,
 		Env: []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node}}, s.onCheck)
+	for _, c := range checks {
+		s.raiseCheckAlarms(agent.Status{Name: c.Name})
+	}
 	if err != nil && ctx.Err() == nil {
 		s.w.Raise(alarm.Checks, s.Name, err)
 		<-ctx.Done() // until the spec has others

@@ -204,8 +204,8 @@ func (s *Runner) onProcess(e supervise.Event) {
 		}
 		log.Warn("a process will not be restarted", "why", e.Reason, "then", e.Then)
 		s.noteFailureAs(e.Role, fmt.Sprintf("process %s: %s%s", e.Process, e.Reason, lastWords(&e)), e.Then)
-	case supervise.Exited, supervise.Restarting, supervise.StopKilled:
-		if e.Kind == supervise.Restarting && e.Role == s.role() {
+	case supervise.Exited, supervise.Restarting, supervise.StopKilled, supervise.Failed:
+		if (e.Kind == supervise.Restarting || e.Kind == supervise.Failed) && e.Role == s.role() {
 			s.noteFall(fmt.Sprintf("process %s: %s%s", e.Process, e.Reason, lastWords(&e)))
 		}
 		log.Info("process "+e.Kind.String(), "pid", e.Pid, "code", e.Code, "signal", e.Signal.String(), "why", e.Reason)

@@ -68,7 +68,7 @@ func (s *Runner) judgeStandbyChecks() {
 		switch c := d.checks[k.Name]; {
 		case c.State == agent.StateFailed, c.State == agent.StateFailing && c.LastOK == 0:
 			failed = append(failed, "check "+k.Name+" is failing: "+c.Output)
-		case c.LastOK == 0:
+		case c.LastOK == 0 && !c.NotRun:
 			v.pending = true
 		}
 	}

@@ -52,7 +52,7 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 		if errors.Is(err, context.Canceled) {
 			return
 		}
-		s.noteFailure("cannot start the processes: "+err.Error(), s.Spec().OnFailure.Then)
+		s.noteFailure("cannot start the processes: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
 		s.RecordSteps()
 		return
 	}
@@ -164,7 +164,7 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 		return s.procs.Start(ctx, supervise.Active, cluster.Epoch(s.epoch.Load()))
 	})
 	if err != nil && !errors.Is(err, context.Canceled) {
-		s.noteFailure("cannot restart the processes after an aborted move: "+err.Error(), s.Spec().OnFailure.Then)
+		s.noteFailure("cannot restart the processes after an aborted move: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
 	}
 }
 
@@ -186,7 +186,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 	s.halted.Store(false)
 	if err := s.unlessStopped(ctx, func(ctx context.Context) error { return s.procs.Start(ctx, role, cluster.Epoch(s.epoch.Load())) }); err != nil {
 		if !errors.Is(err, context.Canceled) {
-			s.noteFailure("cannot restart the processes: "+err.Error(), s.Spec().OnFailure.Then)
+			s.noteFailure("cannot restart the processes: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
 		}
 		return
 	}

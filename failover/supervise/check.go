@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/failover/supervise/ocf"
 	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/cgroup"
 )
@@ -24,7 +25,12 @@ func Check(spec *cluster.ProcessSpec, group *cgroup.Group) error {
 	}
 	switch {
 	case spec.OCF != "":
-		bad("ocf = %q is not supported by this version; use start = [argv] and an exec check", spec.OCF)
+		if _, err := ocf.Find(spec.OCF); err != nil {
+			bad("cannot find OCF agent %s: %w", spec.OCF, err)
+		}
+		if spec.Standby == "hot" || spec.Ready == "notify" {
+			bad("ocf = %q cannot be combined with standby = \"hot\" or ready = \"notify\"", spec.OCF)
+		}
 	case spec.Systemd != "":
 		if err := unit.Usable(); err != nil {
 			bad("cannot use systemd = %q: %w; use start = [argv] instead", spec.Systemd, err)

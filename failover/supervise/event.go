@@ -21,10 +21,11 @@ const (
 	Stopped                         // it ended because it was told to, and nothing of it is left
 	StopKilled                      // it did not stop in time and was killed
 	Promoted                        // it was told that it is active now
+	Failed                          // its agent reported a failure; Exited follows after the stop action
 )
 
 func (k EventKind) String() string {
-	names := [...]string{"", "started", "ready", "exited", "restarting", "failed permanently", "stopped", "killed after the stop timeout", "promoted"}
+	names := [...]string{"", "started", "ready", "exited", "restarting", "failed permanently", "stopped", "killed after the stop timeout", "promoted", "failed"}
 	if k < 1 || int(k) >= len(names) {
 		return fmt.Sprintf("event(%d)", int(k))
 	}

@@ -23,6 +23,8 @@ type decision struct {
 	Nth     int             // how many restarts there were within the window, this one included
 	Why     string
 	Killed  bool // see Event.Killed
+
+	Misconfigured bool // no other node can run it either
 }
 
 // maxRestarts bounds what is remembered.

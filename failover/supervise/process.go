@@ -63,12 +63,15 @@ type proc struct {
 	queued    bool // for a turn to begin
 	called    bool // it has one
 	waited    bool // since the order to start
+
+	notStopped error // the last stop action of its agent failed; see ErrNotStopped
 }
 
 // run is one life of the program.
 type run struct {
 	*launch.Running
 	unit    *unit.Unit // instead; then only the Pid of Running is of use
+	agent   *agentRun  // instead; then Running is empty
 	started cluster.Instant
 	execErr error
 	ready   bool
@@ -140,6 +143,7 @@ func (p *proc) loop(stop <-chan struct{}) {
 			f()
 		case <-stop:
 			p.cancelTimers()
+			p.abortAgent()
 			p.unwant("the supervisor is shutting down")
 			return
 		}
@@ -221,6 +225,10 @@ func (p *proc) spawn() {
 	p.wg.Go(func() {
 		if r.unit != nil {
 			p.followUnit(r, end)
+			return
+		}
+		if r.agent != nil {
+			p.followAgent(r, end)
 			return
 		}
 		execErr := r.Exec(execWait)
@@ -330,6 +338,10 @@ func (p *proc) exited(r *run, code int, sig syscall.Signal, err error, at cluste
 		p.giveUp(decision{Why: r.execErr.Error()})
 		return
 	}
+	if d, final := r.agent.final(e.Reason); final {
+		p.giveUp(d)
+		return
+	}
 	d := p.restarts.exited(at)
 	d.Why, d.Killed = e.Reason+"; "+d.Why, e.Killed
 	if !d.Restart {
@@ -360,8 +372,12 @@ func (p *proc) due() {
 func (p *proc) giveUp(d decision) {
 	p.restartAt, p.failed = nil, true
 	p.show(func(v *ProcessState) { v.State, v.PID, v.Status = "failed", 0, d.Why })
-	p.emit(Event{Kind: GaveUp, At: rt.Now(), Then: p.s.cfg.OnFailure.Then, Reason: d.Why, Killed: d.Killed})
-	p.answer(&p.starting, errors.New(d.Why))
+	err := errors.New(d.Why)
+	if d.Misconfigured {
+		err = errMisconfigured{err}
+	}
+	p.emit(Event{Kind: GaveUp, At: rt.Now(), Then: Then(err, p.s.cfg.OnFailure.Then), Reason: d.Why, Killed: d.Killed})
+	p.answer(&p.starting, err)
 }
 
 // clear kills what the program left behind in its group, and then frees what belonged to this run.
@@ -392,7 +408,7 @@ func (p *proc) cleared(err error) {
 	if !p.want {
 		p.show(func(v *ProcessState) { v.State, v.Role = "stopped", "" })
 		p.emit(Event{Kind: Stopped, At: rt.Now(), Reason: p.killedBy})
-		p.answer(&p.stopping, err)
+		p.answer(&p.stopping, errors.Join(err, p.notStopped))
 	} else if p.restartAt != nil && p.timers.restart == nil {
 		p.spawn() // it was due before its predecessor was gone
 	}

@@ -155,6 +155,9 @@ func (p *proc) launch() (*run, error) {
 	if p.unit != nil {
 		return p.launchUnit()
 	}
+	if p.spec.OCF != "" {
+		return p.launchAgent()
+	}
 	if err := p.furnish(); err != nil {
 		return nil, err
 	}

@@ -15,9 +15,13 @@ import (
 // stop is the actor's part of Supervisor.Stop.
 func (p *proc) stop(done chan error) {
 	p.unwant("it was stopped before it became ready")
+	p.retryStop()
 	if p.run == nil && !p.clearing {
 		p.show(func(v *ProcessState) { v.State, v.Role = "stopped", "" })
-		done <- nil
+		if p.s.killGen.Load() > p.gen {
+			p.notStopped = nil // what a Kill leaves behind is the caller's to remove
+		}
+		done <- p.notStopped
 		return
 	}
 	p.stopping = append(p.stopping, done)
@@ -27,6 +31,10 @@ func (p *proc) stop(done chan error) {
 	p.killedBy = ""
 	r := p.run
 	p.show(func(v *ProcessState) { v.State = "stopping" })
+	if r.agent != nil {
+		r.agent.stop() // its actions have their own timeouts
+		return
+	}
 	p.timers.stop = p.after(p.stopTimeout(), func() { p.killHung(r) })
 	if len(p.spec.Stop) == 0 {
 		p.sendStop(r)
@@ -80,6 +88,7 @@ func (p *proc) killHung(r *run) {
 func (p *proc) killed() {
 	p.unwant("it was killed before it became ready")
 	p.killedBy = "killed"
+	p.abortAgent()
 	if p.run == nil && !p.clearing {
 		p.show(func(v *ProcessState) { v.State, v.Role = "stopped", "" })
 	} else {

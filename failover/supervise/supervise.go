@@ -48,6 +48,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/failover/supervise/storage"
 	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/page"
@@ -258,6 +259,7 @@ func (s *Supervisor) finish(ctx context.Context, p *proc, done chan error) error
 	case <-ctx.Done():
 	}
 	p.group.Kill()
+	p.post(p.abortAgent)
 	select {
 	case err := <-done:
 		return err
@@ -355,6 +357,9 @@ func (s *Supervisor) notRunning() error {
 func ExecChild(args []string) error {
 	if len(args) > 0 && args[0] == unit.Condition {
 		return unit.MayStart(args[1:])
+	}
+	if len(args) > 0 && args[0] == storage.Flag {
+		os.Exit(storage.Main(args[1:], os.Stdout))
 	}
 	return launch.Child(args)
 }

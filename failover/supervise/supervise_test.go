@@ -322,14 +322,14 @@ func TestWhatCannotBeStartedSaysWhyAndIsGivenUpAtOnce(t *testing.T) {
 func TestSpecsThatCannotRunHereAreRefusedAllAtOnce(t *testing.T) {
 	w := newWorld(t, nil)
 	_, err := New(Config{Service: "s", Group: w.group, Specs: []cluster.ProcessSpec{
-		{Name: "ocf", OCF: "ocf:heartbeat:pgsql"},
+		{Name: "ocf", OCF: "nobody:nothing"},
 		{Name: "none"},
 		{Name: "prog", Start: []string{"/no/such/program"}},
 		{Name: "user", Start: []string{"/bin/true"}, User: "nobody-at-all"},
 		{Name: "sig", Start: []string{"/bin/true"}, StopSignal: "TREM"},
 		{Name: "word", Start: []string{"true"}, Standby: "warm"},
 	}})
-	for _, want := range []string{`"ocf"`, "not supported by this version", `"none"`, "/no/such/program", "/etc/passwd", `stop_signal = "TREM"`, "[cold hot]"} {
+	for _, want := range []string{`"ocf"`, "cannot find OCF agent nobody:nothing", `"none"`, "/no/such/program", "/etc/passwd", `stop_signal = "TREM"`, "[cold hot]"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in: %v", want, err)
 		}

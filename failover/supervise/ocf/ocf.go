@@ -132,6 +132,21 @@ func Of(service string, p *cluster.ProcessSpec) Resource {
 	return Resource{Agent: p.OCF, Instance: service + "." + p.Name, Params: p.Params}
 }
 
+// OfCheck returns the resource of an ocf check. A check without params monitors the resource of a process with the same agent: the one with the
+// check's name, or else the first.
+func OfCheck(sv *cluster.ServiceSpec, k *cluster.CheckSpec) Resource {
+	name, _, _ := strings.Cut(k.Name, ".") // a manual run has a suffix
+	if len(k.Params) == 0 {
+		if p := sv.Process(name); p != nil && p.OCF == k.Target {
+			return Of(sv.Name, p)
+		}
+		if i := slices.IndexFunc(sv.Processes, func(p cluster.ProcessSpec) bool { return p.OCF == k.Target }); i >= 0 {
+			return Of(sv.Name, &sv.Processes[i])
+		}
+	}
+	return Resource{Agent: k.Target, Instance: sv.Name + "." + name, Params: k.Params}
+}
+
 // env is the complete environment of an action.
 func (r Resource) env(c *Call) []string {
 	provider, name, _ := strings.Cut(r.Agent, ":")

@@ -52,8 +52,8 @@ func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
 		switch c := &sv.Checks[i]; {
 		case c.Kind == "systemd":
 			return "check " + c.Name + " needs systemd, which the sandbox does not have"
-		case slices.Contains([]string{"mysql", "rpc", "ocf"}, c.Kind):
-			return fmt.Sprintf("the type of check %s is not supported by this version", c.Name)
+		case slices.Contains([]string{"ocf", "raid"}, c.Kind):
+			return fmt.Sprintf("the sandbox cannot run the %s check %s", c.Kind, c.Name)
 		case len(c.Argv) > 0 && !has(c.Argv[0]):
 			return c.Argv[0] + " is not installed on this machine"
 		case c.User != "" && !knows(c.User):

@@ -179,6 +179,35 @@ service "db" {
 
   check "systemd" { systemd = "app.service" }
   check "ocf" { ocf = "heartbeat:pgsql" }
+  check "plugin" { plugin = ["/usr/local/bin/check", "-w", "1"] }
+  check "raid" { raid = "/dev/md0" }
+
+  check "file" {
+    file    = "/srv/ready"
+    max_age = "5m"
+  }
+
+  check "disk" {
+    disk     = "/srv"
+    min_free = "1GiB"
+  }
+
+  check "deep" {
+    ocf    = "heartbeat:pgsql"
+    params = { pgdata = "/srv/db" }
+    depth  = 10
+  }
+
+  check "login" {
+    mysql         = "check@tcp(127.0.0.1:3306)/"
+    password_file = "/etc/hanode/mysql.password"
+  }
+
+  check "nfs" {
+    rpc     = "127.0.0.1:111"
+    program = "nfs"
+  }
+
   check "heartbeat" { heartbeat = "app" }
 
   on_failure {

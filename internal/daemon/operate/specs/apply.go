@@ -75,6 +75,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := b.Member.On(func(c *decide.Core) {
 		refused, warned := checkVotes(c.State(), next)
 		problems, idle = append(problems, refused...), append(idle, warned...)
+		problems = append(problems, newWitnessChecks(next, c.State().Compiled())...)
 	}); err != nil {
 		return nil, err
 	}

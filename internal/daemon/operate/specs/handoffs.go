@@ -103,7 +103,7 @@ func (m machine) findUnfenced(sv *cluster.ServiceSpec, h Host) (out []Unfenced) 
 	}
 	for _, c := range sv.Checks {
 		if !c.AllowUnfenced {
-			examine(fmt.Sprintf("check %q exec", c.Name), handoff.Command{Argv: c.Argv, Hook: true, Unprivileged: isUnprivileged(c.User)})
+			examine(fmt.Sprintf("check %q %s", c.Name, c.Kind), handoff.Command{Argv: c.Argv, Hook: true, Unprivileged: isUnprivileged(c.User)})
 		}
 	}
 	return out

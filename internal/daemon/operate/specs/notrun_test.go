@@ -19,7 +19,7 @@ func TestACheckThatNobodyWouldRunIsAWarning(t *testing.T) {
 	}{
 		{"  check \"port\" {\n    tcp  = \"10.0.0.50:80\"\n    from = [\"active\", \"witness\"]\n  }\n", 0, 1},
 		{"  check \"port\" {\n    tcp  = \"10.0.0.50:80\"\n    from = [\"active\", \"standby\"]\n  }\n", 0, 0},
-		{"  process \"p\" {\n    ocf = \"heartbeat:pgsql\"\n  }\n", 1, 0},
+		{"  process \"p\" {\n    ocf = \"heartbeat:pgsql\"\n  }\n", 0, 0},
 	} {
 		s, ds := spec.Parse("new.hcl", text(x.block))
 		if len(ds) > 0 {

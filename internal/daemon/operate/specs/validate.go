@@ -127,6 +127,8 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 		return nil, err
 	}
 	env := b.environment()
+	agents := make(chan agentReport, 1) // agents and address probes both take time, and validateTime covers both
+	go func() { agents <- validateAgents(ctx, next, now, env.Name, b.whyUntracked) }()
 	out := &api.Validation{Node: env.Name}
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
@@ -137,6 +139,8 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	out.Users, out.Files, out.Warnings = f.Users, f.Files, thisMachine.besideSystemd(next, env.Name)
 	problems, warnings := platformGaps(ctx, next, now, env.Name, b.Cfg.NoCgroups)
 	out.Problems, out.Warnings = append(out.Problems, problems...), append(out.Warnings, warnings...)
+	report := <-agents
+	out.Problems, out.Warnings = append(out.Problems, report.problems...), append(out.Warnings, report.warnings...)
 	for _, p := range doubtful {
 		out.Warnings = append(out.Warnings, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}

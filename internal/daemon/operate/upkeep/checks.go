@@ -153,11 +153,14 @@ func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.Che
 	deps := agent.Deps{Log: b.Log, Now: b.Member.Now, Env: []string{"HANODE_SERVICE=" + r.Service, "HANODE_NODE=" + b.Self}}
 	if s := b.Cfg.Services.Service(r.Service); s != nil {
 		s.CheckWith(&deps)
+		deps.Service = s.Spec
 	}
 	k.Name += ".once" // the scheduled run of the same check has a cgroup of that name
 	res := agent.Once(ctx, k, deps)
 	verdict := "succeeded"
-	if !res.OK {
+	if res.NotRun {
+		verdict = "had no result"
+	} else if !res.OK {
 		verdict = "failed"
 	}
 	text := fmt.Sprintf("check %s/%s %s on %s after %v: %s", r.Service, r.Check, verdict, b.Self, res.Took.Round(100*time.Microsecond), res.Output)
