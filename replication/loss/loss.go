@@ -59,6 +59,15 @@ type Replica struct {
 	Holder      bool `json:"holder,omitempty"` // the log names it as the last active; never used as evidence
 
 	Divergent []DivergentSet `json:"divergent,omitempty"`
+
+	Disks []Disk `json:"disks,omitempty"` // of each volume; none: unknown
+}
+
+// Disk is the file system that holds a volume.
+type Disk struct {
+	Device    uint64 `json:"device"` // the same for volumes that share a file system
+	SizeBytes int64  `json:"size_bytes"`
+	FreeBytes int64  `json:"free_bytes"`
 }
 
 // DivergentSet is a saved set of writes that the service's history does not contain.

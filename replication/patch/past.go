@@ -122,7 +122,7 @@ func (e *Estimate) add(volume int, p *pair, ranges []Range) {
 	if p.kept() {
 		e.Space[0] += n
 		e.Space[volume] += p.growth(n)
-		if p.want.Type != unix.S_IFDIR && (n > 0 || !sameAttributes(&p.want, &p.have)) {
+		if p.want.Type != unix.S_IFDIR && (n > 0 || p.Whole && p.want.Type == unix.S_IFREG || !sameAttributes(&p.want, &p.have)) {
 			e.Changed++
 		}
 		return

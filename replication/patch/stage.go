@@ -22,8 +22,10 @@ const (
 // stage writes the patch and commits it. Before the commit it changes nothing outside the staging directories (R3).
 func (w *writer) stage(past []Past) error {
 	h := header{number: w.Pending.Number, attempt: w.Pending.Attempt}
+	var stagers []*stager
 	for i, v := range w.Volumes {
-		if err := checkNameFree(v.Tree); err != nil {
+		changes, err := past[i].Changes() // before the staging directory is one of them
+		if err := errors.Join(err, checkNameFree(v.Tree)); err != nil {
 			return err
 		}
 		dir, err := w.create(uint8(i+1), replication.RootID, replication.RewindDir, stagingMode)
@@ -31,14 +33,14 @@ func (w *writer) stage(past []Past) error {
 			return err
 		}
 		h.staging = append(h.staging, dir)
+		stagers = append(stagers, &stager{writer: w, volume: uint8(i + 1), tree: v.Tree, past: past[i], changes: changes, dir: dir, recreated: map[ID]ID{}})
 	}
 	d, err := newDraft(w, h)
 	if err != nil {
 		return err
 	}
-	var stagers []*stager
-	for i, v := range w.Volumes {
-		stagers = append(stagers, &stager{writer: w, draft: d, volume: uint8(i + 1), tree: v.Tree, past: past[i], dir: h.staging[i], recreated: map[ID]ID{}})
+	for _, s := range stagers {
+		s.draft = d
 	}
 	for _, step := range []func(*stager) error{(*stager).recreate, (*stager).names, (*stager).inodes, (*stager).reserve} {
 		for _, s := range stagers {
@@ -62,6 +64,7 @@ type stager struct {
 	past   Past
 	dir    ID // the staging directory
 
+	changes   []Change
 	pairs     []pair
 	recreated map[ID]ID   // the new ID of each inode that no longer exists
 	renamed   map[ID]bool // directories whose entries differ, which gives them a new mtime
@@ -75,12 +78,8 @@ func (s *stager) now(id ID) ID { return cmp.Or(s.recreated[id], id) }
 
 // recreate makes an empty inode in the staging directory for each one that was deleted. IDs are never reused (D12).
 func (s *stager) recreate() error {
-	changes, err := s.past.Changes()
-	if err != nil {
-		return err
-	}
 	listed, reused := map[ID]bool{}, false
-	for _, c := range changes {
+	for _, c := range s.changes {
 		s.Progress()
 		p, err := pairOf(s.past, s.tree, c)
 		if err := errors.Join(err, s.ctx.Err()); err != nil {

@@ -1,0 +1,92 @@
+package state
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+)
+
+// withVolume is a cluster whose service web has a volume, and is active on a in epoch 1.
+func withVolume(t *testing.T, change func(*cluster.ServiceSpec)) *State {
+	s := group(t)
+	s.FeatureLevel = FeatureLevel
+	spec := &cluster.Spec{Profile: "fast", Services: []cluster.ServiceSpec{{Name: "web", Nodes: []string{"a", "b"}, Volumes: []cluster.VolumeSpec{{Name: "data"}}}}}
+	change(&spec.Services[0])
+	compiled, err := spec.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	must(t, s, &Command{SpecApply: &SpecApply{Base: 1, Compiled: compiled}})
+	grantWeb(t, s, 1)
+	return s
+}
+
+func grantWeb(t *testing.T, s *State, to cluster.MemberNo) Outcome {
+	t.Helper()
+	l := &s.Services[0].Lock
+	return must(t, s, &Command{Grant: &Grant{Service: 1, Grant: lock.Grant{Epoch: l.Epoch, To: lock.Holder{Node: to, Inc: 1}, TTL: 1e9,
+		Promises: []lock.Promise{{Node: 1, Inc: 1}, {Node: 2, Inc: 1}}}}})
+}
+
+func rewindRequest(number uint64, epoch cluster.Epoch, node cluster.MemberNo) *Command {
+	return &Command{Who: "alice", Rewind: &Rewind{Service: "web", Request: &RewindRequest{Number: number, Epoch: epoch, Node: node, ToSeq: 5}}}
+}
+
+func rewindResult(attempt, grant cluster.Epoch, outcome cluster.RewindOutcome) *Command {
+	return &Command{Rewind: &Rewind{Service: "web", Result: &cluster.RewindResult{Number: 1, Attempt: attempt, Grant: grant, Outcome: outcome, Why: "disk full"}}}
+}
+
+func TestARewindIsRefusedWithItsReason(t *testing.T) {
+	plain := func(*cluster.ServiceSpec) {}
+	for _, x := range []struct {
+		want    string
+		spec    func(*cluster.ServiceSpec)
+		before  func(*State)
+		request *Command
+	}{
+		{"no volumes", func(v *cluster.ServiceSpec) { v.Volumes = nil }, nil, rewindRequest(1, 1, 1)},
+		{"memory regions", func(v *cluster.ServiceSpec) { v.Memories = []cluster.MemorySpec{{Name: "m"}} }, nil, rewindRequest(1, 1, 1)},
+		{"hanode upgrade finish", plain, func(s *State) { s.FeatureLevel = 4 }, rewindRequest(1, 1, 1)},
+		{"requested by alice, is still in progress", plain, func(s *State) { must(t, s, rewindRequest(1, 1, 1)) }, rewindRequest(2, 1, 1)},
+		{"has moved", plain, func(s *State) { grantWeb(t, s, 1) }, rewindRequest(1, 1, 1)},
+		{"b cannot take over", plain, nil, rewindRequest(1, 1, 2)},
+		{"could not be applied: disk full", plain, func(s *State) {
+			must(t, s, rewindRequest(1, 1, 1))
+			grantWeb(t, s, 1)
+			must(t, s, rewindResult(2, 2, cluster.RewindFailed))
+		}, rewindRequest(2, 2, 1)},
+	} {
+		s := withVolume(t, x.spec)
+		if x.before != nil {
+			x.before(s)
+		}
+		if o := apply(t, s, x.request); o.Err() == nil || !strings.Contains(o.Text, x.want) {
+			t.Errorf("%+v, want %q", o, x.want)
+		}
+	}
+}
+
+func TestOnlyTheLatestTenureReportsTheResultOfARewind(t *testing.T) {
+	s := withVolume(t, func(*cluster.ServiceSpec) {})
+	must(t, s, rewindRequest(1, 1, 1))
+	if o := grantWeb(t, s, 1); !o.Rewinding || !s.Services[0].Rewind.Pending().MayStage() {
+		t.Fatalf("the first grant is not the attempt: %+v", s.Services[0].Rewind)
+	}
+	grantWeb(t, s, 1)
+	s = s.Clone()
+	if r := s.Services[0].Rewind; r.Pending().MayStage() || apply(t, s, rewindResult(2, 2, cluster.NotRewound)).Err() == nil {
+		t.Fatalf("after the second grant: %+v", r)
+	}
+	must(t, s, rewindResult(2, 3, cluster.Rewound))
+	if text := s.Events[len(s.Events)-1].Text; !strings.Contains(text, "before-rewind-1") || grantWeb(t, s, 1).Rewinding {
+		t.Errorf("after the result: %s", text)
+	}
+}
+
+func TestAWitnessCannotRequestARewind(t *testing.T) {
+	if FromWitness(rewindRequest(1, 1, 1), "w") == nil {
+		t.Error("it was accepted")
+	}
+}

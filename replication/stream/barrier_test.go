@@ -1,0 +1,73 @@
+package stream
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/tree"
+)
+
+// watchedTree calls before for each operation that it is about to apply.
+type watchedTree struct {
+	Tree
+	before func(*replication.Op)
+}
+
+func (t watchedTree) Apply(op *replication.Op) (tree.Applied, error) {
+	t.before(op)
+	return t.Tree.Apply(op)
+}
+
+// In mode async nothing else makes a standby sync its journal.
+func TestAStandbyPassesTheBarrierBeforeItAppliesADurableOperation(t *testing.T) {
+	g := newGroup(t, 2, insync.Async)
+	var durable, checkpoint atomic.Uint64
+	var seen atomic.Bool
+	standby := g.nodes[1]
+	standby.stop()
+	standby.tweak = func(c *Config) {
+		j := c.Journal
+		c.Volumes[0].Tree = watchedTree{c.Volumes[0].Tree, func(op *replication.Op) {
+			if op.Flags&replication.FlagDurable != 0 {
+				durable.Store(j.Durable())
+				checkpoint.Store(j.Applied())
+				seen.Store(true)
+			}
+		}}
+	}
+	standby.start()
+	l := g.lead(1).Log(1)
+	var seq uint64
+	for _, flags := range []uint32{0, 0, replication.FlagDurable} {
+		var err error
+		if seq, err = l.Submit(&replication.Op{Kind: replication.Write, ID: 5, Flags: flags, Data: []byte("x")}); err != nil {
+			t.Fatal(err)
+		}
+		l.Done(seq, l.Wait(seq))
+	}
+	eventually(t, "the standby applies it", seen.Load)
+	if durable.Load() < seq || checkpoint.Load() != seq-1 {
+		t.Errorf("operation %d was applied with the journal durable through %d, and the checkpoint at %d", seq, durable.Load(), checkpoint.Load())
+	}
+}
+
+func TestAReplicaThatMayGetAPatchRefusesAnOlderPeer(t *testing.T) {
+	g := newGroup(t, 2)
+	var mayRewind atomic.Bool
+	g.nodes[0].stop()
+	g.nodes[0].tweak = func(c *Config) { c.MayRewind = mayRewind.Load }
+	g.nodes[0].start()
+	s, old := g.nodes[0].s, g.nodes[1].s.hello(1, false)
+	old.Max = protoRewind - 1
+	if mine := s.hello(2, false); mine.Min != protoMin || s.fits(&mine, &old) != nil {
+		t.Errorf("without a rewind block it demands version %d", mine.Min)
+	}
+	mayRewind.Store(true)
+	mine := s.hello(2, false)
+	if err := s.fits(&mine, &old); mine.Min != protoRewind || err == nil || !strings.Contains(err.Error(), "upgrade the older node") {
+		t.Errorf("it demands version %d: %v", mine.Min, err)
+	}
+}
