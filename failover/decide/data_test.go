@@ -37,7 +37,7 @@ func TestFactsAreToldOncePerChange(t *testing.T) {
 		t.Error("the same facts count as a change")
 	}
 	// What the spec says is told with the spec, and the time of the log is no news.
-	silent := []string{"ResyncRate", "Compress", "MaxLag", "LogTime"}
+	silent := []string{"ResyncRate", "Compress", "MaxLag", "Archived", "LogTime"}
 	for _, part := range []func(*Facts) reflect.Value{func(g *Facts) reflect.Value { return reflect.ValueOf(g).Elem() }, func(g *Facts) reflect.Value { return reflect.ValueOf(&g.Facts).Elem() }} {
 		for i := range part(f).NumField() {
 			g := facts()
@@ -47,6 +47,8 @@ func TestFactsAreToldOncePerChange(t *testing.T) {
 				continue
 			case name == "Peers":
 				g.Peers[0].Inc = 2
+			case name == "Rewind":
+				g.Rewind.Attempt = 9
 			case v.Kind() == reflect.Struct:
 				v.Set(reflect.ValueOf(cluster.Run{Member: 9, Inc: 9}))
 			case v.Kind() == reflect.Bool:
