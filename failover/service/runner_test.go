@@ -41,7 +41,8 @@ func (d slowData) Lead(context.Context, cluster.Epoch, func() bool) ([]state.Ste
 // bare is a service whose runner is called by the test itself.
 func bare(t *testing.T, p Supervisor, told func(decide.Event)) *Runner {
 	s := &Runner{No: 1, Name: "db", procs: p, queue: queue{orders: make(chan any, 2)}, w: World{Now: func() cluster.Instant { return 1 }, Step: told, Log: slog.New(slog.DiscardHandler),
-		Record: func(string, state.Decision) {}, MoveOf: func(context.Context, cluster.ServiceNo, cluster.Epoch) *Move { return nil }, Clear: func(*alarm.Kind, string) {}}}
+		Record: func(string, state.Decision) {}, MoveOf: func(context.Context, cluster.ServiceNo, cluster.Epoch) *Move { return nil }, Clear: func(*alarm.Kind, string) {},
+		IsStopped: func(cluster.ServiceNo) bool { return false }}}
 	var err error
 	if s.Page, err = page.Create("db"); err != nil {
 		t.Fatal(err)

@@ -40,6 +40,10 @@ func TestAStandbyPassesTheBarrierBeforeItAppliesADurableOperation(t *testing.T) 
 	}
 	standby.start()
 	l := g.lead(1).Log(1)
+	eventually(t, "the standby follows", func() bool {
+		st := standby.s.Status()
+		return g.nodes[0].write(1, 1, 0, "x") == nil && st.Source != 0 && !st.Inconsistent && st.Applied > 1
+	})
 	var seq uint64
 	for _, flags := range []uint32{0, 0, replication.FlagDurable} {
 		var err error

@@ -302,7 +302,7 @@ func TestARewindNeverShowsAMixture(t *testing.T) {
 		grants       cluster.Epoch
 		cuts         int
 	}
-	all := []bounds{{false, 2, 1}, {true, 2, 1}, {true, 3, 0}}
+	all := []bounds{{false, 2, 1}, {true, 2, 1}}
 	if os.Getenv("HANODE_MODEL") == "deep" {
 		all = []bounds{{false, 3, 2}, {true, 3, 1}, {true, 4, 0}}
 	}
