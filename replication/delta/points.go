@@ -22,7 +22,7 @@ type Point struct {
 	Pos         cluster.Position
 	From, Until int64
 	Bookmark    string `json:",omitempty"`
-	MarkedAt    int64  `json:",omitempty"` // nanoseconds
+	MarkedAt    int64  `json:",omitempty"` // when a bookmark was set or the latest state was selected, in nanoseconds
 	Diverged    bool   `json:",omitempty"` // it is beyond a fork, on the side that did not survive
 	Gap         string `json:",omitempty"` // why recording was interrupted after it
 }
@@ -38,9 +38,9 @@ type Found struct {
 	Diverged bool
 }
 
-// Found describes the point by its bookmark's time, or else by its last second.
+// Found describes the point by the time at which it was marked, or else by its last second.
 func (p *Point) Found() Found {
-	if p.Bookmark != "" {
+	if p.MarkedAt != 0 {
 		return Found{p.Place, p.Pos, time.Unix(0, p.MarkedAt), p.Bookmark, p.Diverged}
 	}
 	return p.at(max(p.Until, p.From-1))

@@ -21,7 +21,9 @@ const BlockSize = 4096
 // File types, as in st_mode.
 const (
 	TypeMask    = 0o170000
+	TypeChar    = 0o020000
 	TypeDir     = 0o040000
+	TypeBlock   = 0o060000
 	TypeRegular = 0o100000
 	TypeSymlink = 0o120000
 )
@@ -153,7 +155,7 @@ type Store interface {
 	State
 	SetInode(Ref, *Inode) error              // nil deletes it
 	SetEntry(Name, replication.FileID) error // 0 deletes it
-	SetBlock(Block, []byte) error            // nil is a block of zeros; the store copies the data
+	SetBlock(Block, []byte) error            // the store copies the data
 	NewContent() uint64                      // returns an unused number, whose blocks are all zero
 }
 

@@ -1,0 +1,334 @@
+package archive
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/delta"
+)
+
+// Config of an archive.
+type Config struct {
+	Dir     string
+	Service string
+	Boot    string // identifies the present boot of the host
+	Limits  Limits
+	Log     *slog.Logger
+
+	// Tests set these.
+	now        func() time.Time
+	uptime     func() time.Duration
+	space      func() (free, total int64, err error)
+	flushBytes int64
+	step       func(name string) error // is called after each step of a flush
+}
+
+// Limits are the settings that can change while the recorder runs.
+type Limits struct {
+	Keep     time.Duration
+	MaxSize  int64         // 0: a quarter of the file system
+	MinFree  int64         // 0: a tenth of the file system
+	Shared   bool          // a volume is on the same file system
+	Scrub    time.Duration // 0: never
+	ReadRate int64         // bytes per second that a comparison may read; 0: it rests for a third of the time
+}
+
+const (
+	flushEvery = 10 * time.Second
+	flushBytes = 64 << 20
+	// commitEvery is how often the running time is saved while nothing is written.
+	commitEvery = 10 * time.Minute
+)
+
+// state is saved with every flush.
+type state struct {
+	Volumes []string
+	Pos     cluster.Position
+	History replication.History
+	Lineage uint64 // of the journal
+	Boot    string
+	Clean   bool // the recorder stopped gracefully
+
+	Started   bool // a comparison has finished once
+	Comparing bool
+	Full      bool // the next comparison must read all content
+	Partial   bool // the operation after Pos is partly applied
+	Rewinding bool // a volume has a staging directory
+	Held      bool // the last restore point is the state before that directory was created
+
+	Clock   delta.Clock
+	Current int64 // see Status.Current, in nanoseconds
+
+	NextFile, NextContent uint64
+	MirrorBytes           int64
+	Running, Scrubbed     time.Duration // running time of the recorder: in total, and at the last scrub
+	Damaged               string
+}
+
+// fileInfo describes a delta file.
+type fileInfo struct {
+	No    uint64
+	Bytes int64         // including the contents in Freed
+	Ended time.Duration // running time
+	Freed []uint64      `json:",omitempty"` // contents that are deleted with the file
+}
+
+// Archive is the archive of one service on one node. Its methods may be called concurrently.
+type Archive struct {
+	cfg Config
+
+	// mu protects the state of the recorder. It is held while records are applied and during a flush, but never while waiting for the feed.
+	mu           sync.Mutex
+	st           state
+	mirror       *mirror
+	pending      *pending
+	written      bool // the delta file for pending exists, and the flush has to be completed
+	files        []fileInfo
+	historyBytes int64
+	points       delta.Timeline
+	firstPoint   uint64 // serial number of points[0]
+	savedPoints  int    // how many of points are unchanged in meta
+	flushed      time.Duration
+	counted      time.Duration // uptime that st.Running includes
+	space        space
+	resets       int   // how often the mirror was deleted
+	broken       error // meta could not be reopened
+
+	// view is held for reading by every read of a snapshot, and for writing to change one.
+	view      sync.RWMutex
+	snapshots map[*Snapshot]bool // changed with both mu and view held
+
+	board board
+}
+
+// Names in the directory of an archive.
+const (
+	markerName = "format"
+	metaName   = "meta"
+	dataName   = "data"
+	deltasName = "deltas"
+)
+
+func marker(service string) string { return "hanode rewind archive 1\nservice " + service + "\n" }
+
+// CheckDir reports whether a directory can hold the archive of a service: it does not exist, is empty, or holds that archive already.
+func CheckDir(dir, service string) (exists bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, markerName))
+	switch {
+	case string(text) == marker(service):
+		return true, nil
+	case len(text) > 0:
+		return false, fmt.Errorf("%s contains an archive of another service or of a newer version (%.100q)", dir, text)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return false, err
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	for _, e := range entries {
+		if e.Name() != "lost+found" && e.Name() != markerName {
+			return false, fmt.Errorf("%s is not empty and is not an archive (it contains %q)", dir, e.Name())
+		}
+	}
+	return false, nil
+}
+
+// Delete removes the archive of a service. It leaves a directory alone that holds anything else.
+func Delete(dir, service string) error {
+	if exists, _ := CheckDir(dir, service); !exists {
+		return nil
+	}
+	if err := deleteContent(dir); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(dir, markerName)); err != nil {
+		return err
+	}
+	os.Remove(dir) // it stays if it is a mount point, or if somebody has added files
+	return nil
+}
+
+// deleteContent begins with meta, without which the next start discards the rest.
+func deleteContent(dir string) error {
+	for _, name := range []string{metaName, deltasName, dataName} {
+		if err := errors.Join(os.RemoveAll(filepath.Join(dir, name)), syncDir(dir)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func claim(dir, service string) error {
+	if exists, err := CheckDir(dir, service); exists || err != nil {
+		return err
+	}
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(filepath.Join(dir, markerName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(marker(service))
+	return errors.Join(err, f.Sync(), f.Close(), syncDir(dir), syncDir(filepath.Dir(dir)))
+}
+
+// Open opens an archive, or creates it. It rolls back a flush that was interrupted.
+func Open(cfg Config) (*Archive, error) {
+	if cfg.now == nil {
+		began := time.Now()
+		cfg.now, cfg.uptime = time.Now, func() time.Duration { return time.Since(began) }
+	}
+	if cfg.space == nil {
+		cfg.space = func() (int64, int64, error) { return Space(cfg.Dir) }
+	}
+	cfg.Log, cfg.flushBytes = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.flushBytes, flushBytes)
+	a := &Archive{cfg: cfg, snapshots: map[*Snapshot]bool{}, counted: cfg.uptime()}
+	a.board.init(cfg)
+	err := claim(cfg.Dir, cfg.Service)
+	if err == nil {
+		err = a.load()
+	}
+	if err != nil {
+		if a.mirror != nil {
+			a.mirror.db.Close()
+		}
+		return nil, fmt.Errorf("cannot open the archive in %s: %w", cfg.Dir, err)
+	}
+	a.publish()
+	return a, nil
+}
+
+func (a *Archive) path(name string) string { return filepath.Join(a.cfg.Dir, name) }
+
+func (a *Archive) deltaPath(no uint64) string {
+	return filepath.Join(a.cfg.Dir, deltasName, strconv.FormatUint(no, 10))
+}
+
+// createMeta starts an empty archive. The file gets its name only when it is complete.
+func (a *Archive) createMeta() error {
+	temporary := filepath.Join(a.path(deltasName), metaName)
+	if err := errors.Join(deleteContent(a.cfg.Dir), os.Mkdir(a.path(dataName), 0o700), os.Mkdir(a.path(deltasName), 0o700)); err != nil {
+		return err
+	}
+	db, err := bolt.Open(temporary, 0o600, nil)
+	if err != nil {
+		return err
+	}
+	err = db.Update(func(tx *bolt.Tx) error {
+		for _, name := range [][]byte{bucketInodes, bucketEntries, bucketNames, bucketFiles, bucketPoints, bucketState} {
+			if _, err := tx.CreateBucket(name); err != nil {
+				return err
+			}
+		}
+		return putJSON(tx.Bucket(bucketState), bucketState, state{NextFile: 1, NextContent: 1})
+	})
+	if err := errors.Join(err, db.Close()); err != nil {
+		return err
+	}
+	return errors.Join(os.Rename(temporary, a.path(metaName)), syncDir(a.cfg.Dir))
+}
+
+func (a *Archive) load() error {
+	if _, err := os.Stat(a.path(metaName)); errors.Is(err, fs.ErrNotExist) {
+		if err := a.createMeta(); err != nil {
+			return err
+		}
+	}
+	db, err := bolt.Open(a.path(metaName), 0o600, &bolt.Options{Timeout: 5 * time.Second, FreelistType: bolt.FreelistMapType})
+	if err != nil {
+		return err
+	}
+	a.mirror = &mirror{contents(a.path(dataName)), db}
+	a.st, a.files, a.points, a.historyBytes, a.firstPoint, a.written = state{}, nil, nil, 0, 0, false
+	err = db.View(func(tx *bolt.Tx) error {
+		return errors.Join(json.Unmarshal(tx.Bucket(bucketState).Get(bucketState), &a.st),
+			tx.Bucket(bucketFiles).ForEach(func(_, v []byte) error {
+				var f fileInfo
+				err := json.Unmarshal(v, &f)
+				a.files, a.historyBytes = append(a.files, f), a.historyBytes+f.Bytes
+				return err
+			}),
+			tx.Bucket(bucketPoints).ForEach(func(k, v []byte) error {
+				if len(a.points) == 0 {
+					a.firstPoint = binary.BigEndian.Uint64(k)
+				}
+				a.points = append(a.points, delta.Point{})
+				return json.Unmarshal(v, &a.points[len(a.points)-1])
+			}))
+	})
+	if err != nil {
+		return err
+	}
+	a.savedPoints, a.flushed = len(a.points), a.st.Running
+	a.pending = newPending(a.mirror, a.st.NextContent)
+	if err := a.rollBack(); err != nil {
+		return err
+	}
+	for i := len(a.files) - 1; i >= 0; i-- { // expired after the last commit
+		if _, err := os.Stat(a.deltaPath(a.files[i].No)); errors.Is(err, fs.ErrNotExist) {
+			if err := a.expireThrough(a.files[i].No); err != nil {
+				return err
+			}
+			break
+		}
+	}
+	// After a power failure, the replica can contain writes whose records were lost.
+	a.st.Full = a.st.Full || a.st.Comparing || a.st.Boot != a.cfg.Boot && !a.st.Clean
+	a.st.Boot, a.st.Clean = a.cfg.Boot, false
+	if err := a.commit(); err != nil {
+		a.cfg.Log.Warn("cannot write to the archive", "err", err) // it can still be read, and can free space
+	}
+	return nil
+}
+
+// reset deletes the mirror and all restore points. mu is held.
+func (a *Archive) reset(why string) error {
+	a.cfg.Log.Warn("deleting the archive", "why", why)
+	a.closeSnapshots(errors.New("the archive was deleted because "+why), func(*Snapshot) bool { return true })
+	a.resets++
+	a.mirror.db.Close()
+	if err := errors.Join(deleteContent(a.cfg.Dir), a.load()); err != nil {
+		a.broken = fmt.Errorf("cannot recreate the archive in %s: %w", a.cfg.Dir, err)
+	}
+	return a.broken
+}
+
+// Close flushes and closes the archive. Run must have returned.
+func (a *Archive) Close() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.closeSnapshots(errors.New("the recorder is stopping"), func(*Snapshot) bool { return true })
+	a.st.Clean = true
+	return errors.Join(a.flush(), a.mirror.db.Close())
+}
+
+// SetLimits changes the limits.
+func (a *Archive) SetLimits(l Limits) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.cfg.Limits = l
+}
+
+func putJSON(b *bolt.Bucket, key []byte, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return b.Put(key, text)
+}

@@ -1,0 +1,149 @@
+package archive
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/replication/delta"
+)
+
+// Find lists the latest changes of a path. It steps back through the restore points, and reads no file content.
+func (a *Archive) Find(ctx context.Context, volume uint8, path []string, limit int) (h History, err error) {
+	// Two views of the same state. older is taken back to each restore point, and newer follows one point behind.
+	older, err := a.Open(ctx, delta.When{})
+	if err != nil {
+		return h, err
+	}
+	defer older.Close()
+	newer, err := a.Open(ctx, delta.AtPosition(older.Point.Pos))
+	if err != nil {
+		return h, err
+	}
+	defer newer.Close()
+	a.mu.Lock()
+	points := slices.Clone(a.points)
+	a.mu.Unlock()
+	_, n, err := delta.Lookup(newer, volume, path)
+	h.Exists = n != nil
+	back := walker{a: a, at: older.Point.Place}
+	for i := len(points) - 1; i >= 0 && err == nil && ctx.Err() == nil; i-- {
+		sections, ok := back.to(points[i].Place)
+		if !ok {
+			break
+		}
+		if len(sections) == 0 {
+			continue
+		}
+		older.revert(sections)
+		var c Change
+		if c, err = changeOf(older, newer, volume, path); c.Kind != "" {
+			if h.More = len(h.Changes) == limit; h.More {
+				break
+			}
+			c.Before = points[i].Found()
+			h.Changes = append(h.Changes, c)
+		}
+		newer.revert(sections)
+	}
+	if err == nil {
+		err = ctx.Err()
+	}
+	return h, err
+}
+
+// walker reads sections from the newest to the oldest.
+type walker struct {
+	a     *Archive
+	at    delta.Place
+	index *index // of the file at.File
+}
+
+// to returns the sections between a place and the previous one, newest first. ok is false if a file has expired or is damaged.
+func (w *walker) to(p delta.Place) (sections []section, ok bool) {
+	for w.at.File > p.File || w.at.File == p.File && w.at.Section > p.Section {
+		previous := w.at.Section == 0
+		if previous {
+			w.at.File, w.index = w.at.File-1, nil
+		}
+		if w.index == nil {
+			var err error
+			if w.index, err = readIndex(w.a.deltaPath(w.at.File), w.at.File); err != nil {
+				w.a.damaged(w.at.File, err)
+				return nil, false
+			}
+		}
+		if previous {
+			w.at.Section = len(w.index.sections)
+		}
+		w.at.Section--
+		sections = append(sections, w.index.sections[w.at.Section])
+	}
+	return sections, true
+}
+
+// revert takes the names and attributes of a snapshot further back.
+func (s *Snapshot) revert(newestFirst []section) {
+	s.a.view.Lock()
+	defer s.a.view.Unlock()
+	if s.err != nil {
+		return
+	}
+	for _, sec := range newestFirst {
+		for _, o := range sec.inodes {
+			s.layer.PutInode(o.Ref, o.was)
+		}
+		for _, o := range sec.entries {
+			s.layer.PutEntry(o.Name, o.was)
+		}
+	}
+}
+
+func changeOf(older, newer delta.State, volume uint8, path []string) (Change, error) {
+	wasRef, was, err := delta.Lookup(older, volume, path)
+	if err != nil {
+		return Change{}, err
+	}
+	isRef, is, err := delta.Lookup(newer, volume, path)
+	switch {
+	case err != nil || was == nil && is == nil:
+		return Change{}, err
+	case was == nil:
+		return Change{Kind: "created", Size: -1}, nil
+	}
+	c := Change{Size: was.Size}
+	switch {
+	case is == nil:
+		c.Kind = "deleted"
+		if to, ok := pathOf(newer, wasRef); ok {
+			if before, _, _ := delta.Lookup(older, volume, to); before != wasRef { // otherwise it is another hard link
+				c.Kind, c.MovedTo = "moved", joinPath(to)
+			}
+		}
+	case isRef != wasRef:
+		c.Kind = "replaced"
+	case is.Mtime != was.Mtime || is.Size != was.Size || is.Content != was.Content:
+		c.Kind = "modified"
+	case !is.SameAccess(was) || is.Ctime != was.Ctime:
+		c.Kind = "attributes"
+	}
+	return c, nil
+}
+
+// maxDepth limits a path, in case a state is not a tree.
+const maxDepth = 4096
+
+// pathOf returns one path of an inode.
+func pathOf(s delta.State, r delta.Ref) (path []string, ok bool) {
+	for r.ID != delta.Root(r.Volume).ID {
+		names, _ := s.Names(r)
+		if len(names) == 0 || len(path) == maxDepth {
+			return nil, false
+		}
+		path, r = append(path, names[0].Name), names[0].Dir
+	}
+	slices.Reverse(path)
+	return path, true
+}
+
+func joinPath(path []string) string { return strings.Join(path, "/") }
