@@ -124,5 +124,6 @@ func Reference() []Section {
 			{ResyncNoSpace, "A replica at the second site does not have enough disk space to [stay promotable during its resync](../internals/replication.md#a-replica-in-repair-stays-promotable). " +
 				"It keeps its last consistent state, which falls further behind.", "Free up disk space there, and the resync continues. Alternatively, discard that state with `hanode volume replace SERVICE/VOLUME --node NODE`.", ""},
 		}},
+		archiveSection(),
 	}
 }

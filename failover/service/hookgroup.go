@@ -25,13 +25,13 @@ func (s *Runner) groupOfHook(h *cluster.HookSpec) (*cgroup.Group, error) {
 		return nil, err
 	}
 	defer all.Close()
-	s.hooksRan = true
+	s.hooksRan.Store(true)
 	return all.Sub(h.Name)
 }
 
 // killHookLeftovers ends what hooks have left running, and leaves the processes of a hot service alone.
 func (s *Runner) killHookLeftovers(ctx context.Context) error {
-	if !s.hooksRan {
+	if !s.hooksRan.Load() {
 		return nil
 	}
 	all, err := s.Group.Sub(hooksGroup)
@@ -44,6 +44,6 @@ func (s *Runner) killHookLeftovers(ctx context.Context) error {
 	if err := errors.Join(all.Kill(), all.WaitEmpty(ctx)); err != nil {
 		return err
 	}
-	s.hooksRan = false
+	s.hooksRan.Store(false)
 	return nil
 }

@@ -65,7 +65,7 @@ func (s *Runner) runHooks(ctx context.Context, at string, m *Move) error {
 	return errors.Join(errs...)
 }
 
-func (s *Runner) runOneHook(ctx context.Context, sv *cluster.ServiceSpec, h *cluster.HookSpec, m *Move) error {
+func (s *Runner) runOneHook(ctx context.Context, sv *cluster.ServiceSpec, h *cluster.HookSpec, m *Move, more ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	env := []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node, "HANODE_HOOK=" + h.Name, "HANODE_AT=" + h.At,
@@ -76,7 +76,7 @@ func (s *Runner) runOneHook(ctx context.Context, sv *cluster.ServiceSpec, h *clu
 	if h.OfSiteMove() {
 		env = append(env, s.arrival...)
 	}
-	p, err := supervise.HookProgram(sv, h, env)
+	p, err := supervise.HookProgram(sv, h, append(env, more...))
 	if err != nil {
 		return err
 	}

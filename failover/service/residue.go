@@ -26,7 +26,7 @@ func (s *Runner) acquireShared(ctx context.Context) bool {
 		if !s.active.Load() {
 			return context.Canceled
 		}
-		s.hooksRan = s.hooksRan || len(sv.Disks) > 0 // mount(8) runs in the service's cgroup, as a hook does
+		s.hooksRan.Store(s.hooksRan.Load() || len(sv.Disks) > 0) // mount(8) runs in the service's cgroup, as a hook does
 		return s.w.Residue.Acquire(ctx, sv, s.Group)
 	})
 	switch {

@@ -98,7 +98,8 @@ type course struct {
 	life      atomic.Uint64 // counts the starts of the processes, for the checks
 	rested    atomic.Int64  // Instant at which the service began to stop under its lease; 0: it did not
 	arrival   []string      // see arrivalEnv; nil once the hooks after-site have run
-	hooksRan  bool          // a hook has run in the service's cgroup, and may have left processes there
+	hooksRan  atomic.Bool   // a hook has run in the service's cgroup, and may have left processes there
+	marking   sync.Mutex    // held while a bookmark is set
 	prepared  bool          // prepare has begun, and neither the end nor restore has followed
 }
 

@@ -156,7 +156,7 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 
 // freezeProcesses freezes the application, or kills it where it cannot be frozen in time.
 func (s *Runner) freezeProcesses(ctx context.Context) error {
-	if len(s.Spec().Processes) == 0 && !s.hooksRan {
+	if len(s.Spec().Processes) == 0 && !s.hooksRan.Load() {
 		return nil
 	}
 	c, cancel := context.WithTimeout(ctx, freezeWait)

@@ -106,6 +106,8 @@ func (a *Archive) Status() Status {
 	s := b.status
 	if s.Phase != Recording {
 		s.For = a.cfg.uptime() - b.since
+	} else {
+		s.Stalled = a.cfg.uptime() - b.caughtUp
 	}
 	return s
 }

@@ -26,6 +26,7 @@ type Status struct {
 	Phase   Phase
 	Why     string        // why it is not recording
 	For     time.Duration // how long it has not been recording
+	Stalled time.Duration // while recording: how long ago it last had everything that the replica had
 	Pos     cluster.Position
 	Current time.Time // the archive has everything that was acknowledged before this time; zero: unknown
 
@@ -48,7 +49,7 @@ func (s *Status) Lag(now time.Time) (lag time.Duration, ok bool) {
 // Follows reports whether the archive is recording, from a replica that follows the active node, and is at most maxLag behind.
 func (s *Status) Follows(now time.Time, maxLag time.Duration) bool {
 	lag, ok := s.Lag(now)
-	return s.Phase == Recording && ok && lag <= maxLag
+	return s.Phase == Recording && s.Stalled <= maxLag && ok && lag <= maxLag
 }
 
 // Change is a change of a path between two restore points.

@@ -41,6 +41,7 @@ type works struct {
 	copying   copying
 	checking  checking
 	asides    asides
+	feed      feed
 	promotion promotion
 	disk      calls // on the journal and the trees
 
@@ -145,6 +146,9 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	}
 	if w.h.kernel == nil { // else nothing is mounted
 		w.h.wg.Go(func() { w.watchMounts(run) })
+	}
+	if err := w.startFeed(); err != nil {
+		ready.Warnings = append(ready.Warnings, "no restore points can be recorded: "+err.Error())
 	}
 	ready.Pos, ready.Patch = w.journal.Last(), w.holdsPatch()
 	if st.Inconsistent {
@@ -373,6 +377,7 @@ func (w *works) shut(orderly bool) error {
 		return nil
 	}
 	w.halt()
+	w.feed.stop()
 	<-w.ended
 	w.segments.stop()
 	var errs []error
@@ -448,6 +453,8 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 		return w.handTo(ctx, o)
 	case OrderPlanRewind:
 		return w.planRewind(ctx, o)
+	case OrderBookmark:
+		return w.setBookmark(o)
 	case OrderVerify:
 		return w.verify(ctx, o)
 	}

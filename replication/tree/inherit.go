@@ -33,38 +33,42 @@ func (t *Tree) Inherit(parent FileID, mode, umask, uid, gid uint32) (Born, error
 	if err != nil {
 		return Born{}, fail("stat", parent, err)
 	}
+	inherits, err := t.inherits(p, fd)
+	if err != nil {
+		return Born{}, err
+	}
+	var acl []byte
+	if inherits {
+		acl = make([]byte, 1<<16)
+		n, err := t.getxattr(p, aclDefault, acl)
+		if err != nil && !errors.Is(err, unix.ENODATA) {
+			return Born{}, fail("read the default ACL", parent, err)
+		}
+		acl = acl[:max(n, 0)]
+	}
+	return InheritFrom(st.Mode, st.Gid, acl, mode, umask, uid, gid), nil
+}
+
+// InheritFrom is Inherit for a directory with the given mode, group and default ACL, which may be empty.
+func InheritFrom(dirMode, dirGID uint32, acl []byte, mode, umask, uid, gid uint32) Born {
 	b := Born{Mode: mode, GID: gid}
 	typ := mode & unix.S_IFMT
-	if st.Mode&unix.S_ISGID != 0 {
-		b.GID = st.Gid
+	if dirMode&unix.S_ISGID != 0 {
+		b.GID = dirGID
 		if typ == unix.S_IFDIR {
 			b.Mode |= unix.S_ISGID
-		} else if b.Mode&(unix.S_ISGID|unix.S_IXGRP) == unix.S_ISGID|unix.S_IXGRP && uid != 0 && gid != st.Gid {
+		} else if b.Mode&(unix.S_ISGID|unix.S_IXGRP) == unix.S_ISGID|unix.S_IXGRP && uid != 0 && gid != dirGID {
 			b.Mode &^= unix.S_ISGID
 		}
 	}
 	if typ == unix.S_IFLNK {
 		b.Mode = unix.S_IFLNK | 0o777
-		return b, nil
+		return b
 	}
-	inherits, err := t.inherits(p, fd)
-	if err != nil {
-		return Born{}, err
-	}
-	if !inherits {
+	if len(acl) == 0 {
 		b.Mode &^= umask & 0o777
-		return b, nil
+		return b
 	}
-	acl := make([]byte, 1<<16)
-	n, err := t.getxattr(p, aclDefault, acl)
-	if errors.Is(err, unix.ENODATA) {
-		b.Mode &^= umask & 0o777
-		return b, nil
-	}
-	if err != nil {
-		return Born{}, fail("read the default ACL", parent, err)
-	}
-	acl = acl[:n:n]
 	access, perm, extended := maskACL(acl, b.Mode)
 	b.Mode = b.Mode&^0o777 | perm
 	if extended {
@@ -73,7 +77,7 @@ func (t *Tree) Inherit(parent FileID, mode, umask, uid, gid uint32) (Born, error
 	if typ == unix.S_IFDIR {
 		b.Data = replication.AppendXattr(b.Data, aclDefault, acl)
 	}
-	return b, nil
+	return b
 }
 
 // Tags of an access list's entries (linux/posix_acl.h); an entry is tag, permissions and id, after a version of 4 bytes.

@@ -37,6 +37,10 @@ type Config struct {
 	Mount   string     // the mount point: an empty directory
 	Tree    *tree.Tree // settled before the volume becomes active
 	Log     Log
+	// Snapshot is served in place of Tree. Its mount point is left as it is, and sync(2) does not wait for it.
+	Snapshot Tree
+	// ReadOnly sets the mount's flag.
+	ReadOnly bool
 	// Gate returns nil while this member may act in its epoch. It is asked before and after each request on the active.
 	Gate func() error
 	// Busy reports whether a rewind is changing the files. A standby then answers EBUSY. nil: none is.
@@ -69,7 +73,7 @@ type Kernel interface {
 // check returns all that is wrong with the configuration.
 func (c *Config) check() error {
 	var errs []error
-	if c.Tree == nil || c.Log == nil || c.Gate == nil {
+	if c.Tree == nil && c.Snapshot == nil || c.Log == nil || c.Gate == nil {
 		errs = append(errs, errors.New("a volume requires a file tree, a log and a gate"))
 	}
 	if c.Index == 0 {
@@ -92,7 +96,7 @@ type role struct {
 type FS struct {
 	fuse.RawFileSystem // answers ENOSYS to what is not implemented here
 	cfg                Config
-	tree               *tree.Tree
+	tree               Tree
 	log                Log
 	logger             *slog.Logger
 	role               atomic.Pointer[role]
@@ -127,10 +131,14 @@ func New(cfg Config) (*FS, error) {
 	if cfg.MaxHandles == 0 {
 		cfg.MaxHandles = 1 << 20
 	}
-	if err := preparePoint(cfg.Mount); err != nil {
-		return nil, err
+	files := cfg.Snapshot
+	if files == nil {
+		if err := preparePoint(cfg.Mount); err != nil {
+			return nil, err
+		}
+		files = backingTree{cfg.Tree}
 	}
-	v := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), cfg: cfg, tree: cfg.Tree, log: cfg.Log, logger: cfg.Logger.With("volume", cfg.Volume),
+	v := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), cfg: cfg, tree: files, log: cfg.Log, logger: cfg.Logger.With("volume", cfg.Volume),
 		served: make(chan struct{})}
 	v.role.Store(&role{Role: Standby})
 	var err error
@@ -171,6 +179,13 @@ func (v *FS) options() *fuse.MountOptions {
 	if v.cfg.Dev {
 		flags &^= syscall.MS_NODEV
 	}
+	if v.cfg.ReadOnly {
+		flags |= syscall.MS_RDONLY
+	}
+	name := "hanode"
+	if v.cfg.Snapshot != nil {
+		name = SnapshotType
+	}
 	if flags == 0 {
 		flags = syscall.MS_MGC_VAL
 	}
@@ -180,7 +195,7 @@ func (v *FS) options() *fuse.MountOptions {
 		DirectMountStrict:        true,
 		DirectMountFlags:         flags,
 		FsName:                   "hanode:" + v.cfg.Service + "/" + v.cfg.Volume,
-		Name:                     "hanode",
+		Name:                     name,
 		MaxWrite:                 replication.MaxData,
 		MaxReadAhead:             replication.MaxData,
 		MaxBackground:            maxBackground,

@@ -6,7 +6,6 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
-	"github.com/hanode/hanode/replication/tree"
 )
 
 // node is an inode that somebody has open or that an operation is at work on. It exists while refs > 0.
@@ -118,7 +117,7 @@ func (h *held) free() {
 // handle is an open file or directory of a client.
 type handle struct {
 	node   *node
-	file   *tree.File    // for reading
+	file   File          // for reading
 	epoch  cluster.Epoch // in which it was opened: a write on one of an older tenure gets EIO
 	write  bool
 	cached bool // it reads through the kernel's cache

@@ -30,6 +30,9 @@ func (v *FS) mount(o *fuse.MountOptions) (Kernel, error) {
 		v.noSyncfs = "the volume is not mounted through FUSE"
 		return v.cfg.Kernel(v, v.cfg.Mount, o)
 	}
+	if v.cfg.Snapshot != nil {
+		return v.mountDevice("fuse", o.FsName, o)
+	}
 	d, err := v.mountWithSyncfs(*o)
 	if err == nil {
 		return d, nil

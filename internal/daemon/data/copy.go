@@ -263,6 +263,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	start := server.Start{Cluster: v.Dir.Identity.ClusterID, Data: data, Service: v.Service, No: v.No, Self: f.Self, Name: v.Dir.Identity.Name,
 		PKI: v.Dir.Path, Boot: bootID(), AloneDisk: terms.AloneAck != "memory", Volumes: terms.Volumes, Facts: wire}
+	start.Feed, start.Recorder = feedSocket(v.Dir, v.Service), Recorder(v.Dir, v.Service).Socket
 	start.Found = k.Files == 0 || f.Away && k.Files != f.Files // the history of an earlier service here may look like the other site's
 	start.Make = k.Makes(start.Volumes, f.Files, f.InSync.Has(f.Self.Member))
 	if start.Memory, err = v.memory(&k); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/replication/recorder"
 )
 
 // leadsTo says whether a path leads to the mount of that number, and not to what somebody has mounted over it: unmounting takes the uppermost. What serves the
@@ -52,7 +53,7 @@ func CleanMounts(stateDir string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	var errs []error
+	errs := []error{recorder.RemoveMounts(stateDir)}
 	for _, f := range files {
 		var k disks.Kept
 		b, err := os.ReadFile(f)

@@ -33,6 +33,8 @@ type hosted struct {
 
 // roster is the services of this node. The goroutine that reconciles writes it, but for what is said of services that are down.
 type roster struct {
+	archives *data.Archives
+
 	mu       sync.Mutex
 	services map[cluster.ServiceNo]*hosted
 	stopping map[cluster.ServiceNo]context.CancelFunc
@@ -43,7 +45,7 @@ type roster struct {
 }
 
 func newRoster() roster {
-	return roster{services: map[cluster.ServiceNo]*hosted{}, stopping: map[cluster.ServiceNo]context.CancelFunc{}, ending: map[cluster.ServiceNo]*hosted{},
+	return roster{archives: data.NewArchives(), services: map[cluster.ServiceNo]*hosted{}, stopping: map[cluster.ServiceNo]context.CancelFunc{}, ending: map[cluster.ServiceNo]*hosted{},
 		unmade: map[cluster.ServiceNo]error{}, down: map[string]cluster.Instant{}, downTold: map[string]cluster.Instant{}}
 }
 

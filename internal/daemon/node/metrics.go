@@ -149,6 +149,7 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 			f.gauge(serviceRole, yes(one == role), v.Name, one)
 		}
 		n.siteFigures(f, v)
+		n.archiveFigures(f, v)
 		if v.State == api.StateAway { // a rule over both sites must see the holder's figures only
 			continue
 		}

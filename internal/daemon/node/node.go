@@ -243,6 +243,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.watchHealth, n.examine, n.hurry, // this node itself
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power
+		n.keepArchives,
 		n.m.Run,
 	} {
 		g.Go(func() error { return part(gctx) })

@@ -18,7 +18,7 @@ import (
 // What the operator's side (internal/daemon/operate) is given of this node.
 
 func (n *Node) newOperator() *operate.Backend {
-	return operate.New(desk.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Tickets: n.tickets,
+	return operate.New(desk.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Archives: n.archives, Tickets: n.tickets,
 		NoCgroups:  n.root.Report().NoCgroups,
 		Untracked:  n.whyUntracked,
 		ProbeFence: n.probeFence,

@@ -116,6 +116,7 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	for i := range want {
 		specs[i] = want[i].spec
 	}
+	n.archives.Set(specs)
 	if err := supervise.TellSystemd(ctx, n.root, specs); err != nil {
 		errs = errors.Join(errs, err)
 	}

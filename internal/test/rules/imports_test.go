@@ -103,7 +103,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/witness":  {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/admin/cli", "internal/base/logpipe", "internal/daemon/member", "internal/base/pki", "internal/base/rt", "internal/admin/ui"},
 
 	"internal/daemon/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate"},
-	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/recorder", "replication/server", "internal/api", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
+	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/delta", "replication/recorder", "replication/server", "internal/api", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
 	"internal/daemon/operate/report":   {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk"},
 	"internal/daemon/operate/services": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/members":  {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services"},
@@ -145,7 +145,7 @@ var mayImport = map[string][]string{
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product
 	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
-	"cmd/hanode": {"cluster", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
+	"cmd/hanode": {"cluster", "replication/recorder", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
 		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim", "internal/sandbox/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 }

@@ -31,6 +31,7 @@ type Config struct {
 	Alerts   *notify.Notifier
 	Alarms   func() []notify.Standing // that this node has raised
 	Sites    *site.Sites
+	Archives *data.Archives
 	Tickets  *tickets.Keeper
 
 	NoCgroups string // why the daemon cannot use cgroups; "" if it can
@@ -65,8 +66,9 @@ type Service interface {
 	OrderRestart(decide.Restart)               // of its processes
 	RestartsDone() uint64                      // how many such orders were carried out, well or not
 	CheckWith(*agent.Deps)                     // what its checks need of it
-	Copies() Copies                            // nil: it has no data
-	WhyUnready() string                        // "": this node has what a takeover needs
+	AroundMark(ctx context.Context, name string, mark func() error) (marked bool, err error)
+	Copies() Copies     // nil: it has no data
+	WhyUnready() string // "": this node has what a takeover needs
 }
 
 // Copies are this node's copies of a service's volumes and regions.

@@ -40,6 +40,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	for i := range st.Services {
 		b.ofThisNode(&st.Services[i])
 	}
+	b.addArchives(st, nil)
 	b.alarms(st)
 	if st.Cluster.NotAdmitted != "" {
 		st.Cluster.NotAdmitted = whyNotAdmitted(st)
@@ -72,6 +73,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 // addOtherNodes adds what only the other nodes of this site know.
 func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) {
 	others := b.otherVolumes(ctx, st)
+	b.addArchives(st, others)
 	for _, m := range st.Members {
 		alarmsOf(st, m.Name, others[m.Name])
 	}

@@ -139,6 +139,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	out.Users, out.Files, out.Warnings = f.Users, f.Files, thisMachine.besideSystemd(next, env.Name)
 	problems, warnings := platformGaps(ctx, next, now, env.Name, b.Cfg.NoCgroups)
 	out.Problems, out.Warnings = append(out.Problems, problems...), append(out.Warnings, warnings...)
+	b.checkArchives(out, now, next)
 	report := <-agents
 	out.Problems, out.Warnings = append(out.Problems, report.problems...), append(out.Warnings, report.warnings...)
 	for _, p := range doubtful {

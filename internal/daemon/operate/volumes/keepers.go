@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/replication/resync"
@@ -70,6 +71,7 @@ func (b *Orders) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest) (
 
 // AnswerOtherSites lets nodes of another site read the sets of services of which they keep a copy.
 func (b *Orders) AnswerOtherSites(s *site.Sites) {
+	site.Answer(s, desk.CallArchive, b.archiveForSite)
 	site.Answer(s, callSets, func(_ context.Context, from site.Caller, q api.VolumeRequest) (*api.VolumeAnswer, error) {
 		d, err := b.DataOf(q.Service)
 		if err != nil {

@@ -1,0 +1,267 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/replication/delta"
+	"github.com/hanode/hanode/replication/recorder"
+	"github.com/hanode/hanode/replication/server"
+)
+
+const (
+	openDefault, openMax = 4 * time.Hour, 7 * 24 * time.Hour
+	findDefault, findMax = 50, 1000
+	// markWait limits the wait for the bookmark's record, and then for this node's recorder.
+	markWait = 30 * time.Second
+)
+
+// RewindList lists the restore points of a service.
+func (b *Orders) RewindList(ctx context.Context, q api.RewindQuery) (*api.Archives, error) {
+	if !q.Local {
+		return b.Archives(ctx, q.Service)
+	}
+	sv, err := b.ArchivedService(q.Service)
+	if err != nil {
+		return nil, err
+	}
+	out := &api.Archives{Service: q.Service, KeepMs: api.Ms(sv.Rewind.Keep)}
+	if sv.ArchivesOn(b.Self) {
+		out.Nodes = append(out.Nodes, b.OwnArchive(ctx, q.Service))
+	}
+	return out, nil
+}
+
+func (b *Orders) archiveForSite(ctx context.Context, from site.Caller, q api.RewindQuery) (api.Archive, error) {
+	sv, err := b.ArchivedService(q.Service)
+	if err != nil || sv.RemoteOf(from.Node, from.Site) == nil {
+		return api.Archive{}, api.Errorf(api.CodeNotFound, "%s keeps no archive of %s", b.Self, q.Service)
+	}
+	return b.OwnArchive(ctx, q.Service), nil
+}
+
+// RewindResolve returns the restore point that a query selects on this node.
+func (b *Orders) RewindResolve(ctx context.Context, q api.PointQuery) (*api.RestorePoint, error) {
+	f, err := b.ResolvePoint(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	p := b.PointOf(f)
+	return &p, nil
+}
+
+// RewindMark sets a bookmark. It runs on the active node, and then waits a moment for the recorder of the node that was asked.
+func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.RestorePoint, error) {
+	sv, err := b.ArchivedService(r.Service)
+	if err != nil {
+		return nil, err
+	}
+	if err := delta.CheckBookmark(r.Name); err != nil {
+		return nil, api.Errorf(api.CodeUsage, "%w", err)
+	}
+	if strings.HasPrefix(r.Name, "before-rewind-") {
+		return nil, api.Errorf(api.CodeUsage, "names that start with before-rewind- are reserved for hanode rewind to; choose another name")
+	}
+	if err := b.HeldHere("a bookmark", r.Service); err != nil {
+		return nil, err
+	}
+	var point *api.RestorePoint
+	switch t, s := b.TenantOf(r.Service), b.Cfg.Services.Service(r.Service); {
+	case t.Holder != nil && !t.Here && r.Via == "" && !t.Stopped:
+		c := b.Forward(t.Holder)
+		defer c.Close()
+		point, err = api.OpRewindMark.Get(ctx, c, r)
+	case s == nil || s.Copies() == nil || !s.Copies().Leads():
+		return nil, api.Refusal("cannot set a bookmark of "+r.Service, "the service is not running, or is being moved", "try again when it is active, or note the time instead")
+	case r.Plan:
+		return &api.RestorePoint{Node: b.Self, Bookmark: r.Name}, nil
+	default:
+		point, err = b.mark(ctx, s, r)
+	}
+	if err == nil && !r.Plan && r.Via == "" && sv.ArchivesOn(b.Self) && b.ArchiveSummary(r.Service).State == api.ArchiveRecording {
+		ctx, cancel := context.WithTimeout(ctx, markWait)
+		defer cancel()
+		at := point.Position // the bookmark is set even if this recorder misses it
+		b.Recorder(r.Service).WaitFor(ctx, cluster.Position{Epoch: cluster.Epoch(at.Epoch), Gen: cluster.Generation(at.Generation), Seq: at.Sequence})
+	}
+	return point, err
+}
+
+func (b *Orders) mark(ctx context.Context, s desk.Service, r api.MarkRequest) (*api.RestorePoint, error) {
+	var found server.Bookmarked
+	marked, err := s.AroundMark(ctx, r.Name, func() error {
+		ctx, cancel := context.WithTimeout(ctx, markWait)
+		defer cancel()
+		name, _ := json.Marshal(r.Name) // a string cannot fail
+		result, err := s.Copies().Order(ctx, server.Order{What: server.OrderBookmark, Args: name})
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(result, &found)
+	})
+	point := b.PointOf(found)
+	if marked {
+		b.Cfg.Log.Info("set a bookmark", "service", r.Service, "name", r.Name, "position", point.When, "by", r.Who, "reason", r.Reason)
+	}
+	switch {
+	case err == nil:
+		return &point, nil
+	case marked:
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("the bookmark %s was set at position %s, but a hook failed afterwards", r.Name, point.When), Why: err.Error(),
+			Do: "check that " + r.Service + " has resumed whatever the before-mark hooks suspended"}
+	}
+	return nil, &api.Error{Code: api.CodeFailed, What: "the bookmark " + r.Name + " was not set", Why: err.Error(), Do: "fix the cause, and repeat the command"}
+}
+
+// RewindOpen mounts a restore point.
+func (b *Orders) RewindOpen(ctx context.Context, r api.OpenRequest) (*api.OpenSnapshot, error) {
+	limit := cmp.Or(r.ForMs.D(), openDefault)
+	if limit < time.Second || limit > openMax {
+		return nil, api.Errorf(api.CodeUsage, "a snapshot can stay mounted for 1s to 168h, not for %v", limit)
+	}
+	f, err := b.ResolvePoint(ctx, r.PointQuery)
+	if err != nil {
+		return nil, err
+	}
+	if r.Plan {
+		return &api.OpenSnapshot{Point: b.PointOf(f)}, nil
+	}
+	w, err := desk.ParseWhen(r.PointQuery)
+	if err != nil {
+		return nil, err
+	}
+	m, err := b.Recorder(r.Service).Mount(ctx, recorder.MountRequest{When: w, Purpose: "rewind open", For: limit})
+	if err != nil {
+		return nil, b.RecorderError(ctx, r.PointQuery, err)
+	}
+	m.Close()
+	b.Cfg.Log.Info("mounted a snapshot", "service", r.Service, "id", m.ID, "by", r.Who, "reason", r.Reason)
+	out := b.SnapshotOf(m.MountInfo)
+	return &out, nil
+}
+
+// RewindClose unmounts what RewindOpen has mounted.
+func (b *Orders) RewindClose(ctx context.Context, r api.CloseRequest) (api.List[api.OpenSnapshot], error) {
+	if _, err := b.ArchivedHere(ctx, r.Service); err != nil {
+		return nil, err
+	}
+	var out []api.OpenSnapshot
+	if r.Plan {
+		out = slices.DeleteFunc(b.OwnArchive(ctx, r.Service).Snapshots, func(s api.OpenSnapshot) bool { return s.Until.IsZero() || r.ID != "" && s.ID != r.ID })
+	} else {
+		closed, err := b.Recorder(r.Service).Unmount(ctx, r.ID)
+		if err != nil {
+			return nil, b.RecorderError(ctx, api.PointQuery{Service: r.Service}, err)
+		}
+		for _, m := range closed {
+			out = append(out, b.SnapshotOf(m))
+		}
+	}
+	if r.ID != "" && len(out) == 0 {
+		return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("no snapshot %.60q of %s is open on %s", r.ID, r.Service, b.Self), Do: "hanode rewind list " + r.Service}
+	}
+	return out, nil
+}
+
+// pathIn finds the volume of a path, and splits the path into its names.
+func pathIn(sv *cluster.ServiceSpec, volume, p string) (index uint8, names []string, err error) {
+	var all []string
+	at := -1
+	for i, v := range sv.Volumes {
+		all = append(all, v.Name)
+		rest, below := strings.CutPrefix(path.Clean(p)+"/", v.Path+"/")
+		if below && (volume == "" || volume == v.Name) {
+			at, p = i, rest
+			break
+		}
+		if volume == v.Name || volume == "" && len(sv.Volumes) == 1 {
+			at = i
+		}
+	}
+	switch p = path.Clean(p); {
+	case at < 0 && volume != "":
+		return 0, nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("%s has no volume %.60q", sv.Name, volume), Why: "its volumes are " + strings.Join(all, ", ")}
+	case at < 0:
+		return 0, nil, &api.Error{Code: api.CodeUsage, What: sv.Name + " has several volumes: " + strings.Join(all, ", "), Do: "name one, as in " + sv.Name + "/" + all[0]}
+	case path.IsAbs(p) || p == ".." || strings.HasPrefix(p, "../") || len(p) > 4096 || strings.ContainsRune(p, 0):
+		return 0, nil, &api.Error{Code: api.CodeUsage, What: fmt.Sprintf("%.200q is not a path in the volume %s", p, sv.Volumes[at].Name),
+			Do: "use a path below " + sv.Volumes[at].Path + ", or one that is relative to it"}
+	case p != ".":
+		names = strings.Split(p, "/")
+	}
+	return uint8(at + 1), names, nil
+}
+
+// RewindFind lists the changes of a path.
+func (b *Orders) RewindFind(ctx context.Context, q api.FindQuery) (*api.PathHistory, error) {
+	if q.Limit < 0 || q.Limit > findMax {
+		return nil, api.Errorf(api.CodeUsage, "the limit must be between 1 and %d, not %d", findMax, q.Limit)
+	}
+	sv, err := b.ArchivedHere(ctx, q.Service)
+	if err != nil {
+		return nil, err
+	}
+	volume, names, err := pathIn(sv, q.Volume, q.Path)
+	if err != nil {
+		return nil, err
+	}
+	h, err := b.Recorder(q.Service).Find(ctx, volume, names, cmp.Or(q.Limit, findDefault))
+	if err != nil {
+		return nil, b.RecorderError(ctx, api.PointQuery{Service: q.Service}, err)
+	}
+	out := &api.PathHistory{Node: b.Self, Volume: sv.Volumes[volume-1].Name, Path: cmp.Or(path.Join(names...), "."), Exists: h.Exists, More: h.More}
+	for _, c := range h.Changes {
+		out.Changes = append(out.Changes, api.PathChange{Change: c.Kind, MovedTo: c.MovedTo, Before: b.PointOf(c.Before), SizeBytes: c.Size})
+	}
+	return out, nil
+}
+
+// RewindRestore copies a file or a directory out of a restore point.
+func (b *Orders) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.Restored, error) {
+	sv, err := b.ArchivedHere(ctx, r.Service)
+	if err != nil {
+		return nil, err
+	}
+	volume, names, err := pathIn(sv, r.Volume, r.Path)
+	if err != nil {
+		return nil, err
+	}
+	w, err := desk.ParseWhen(r.PointQuery)
+	if err != nil {
+		return nil, err
+	}
+	to := path.Clean(r.To)
+	if !path.IsAbs(to) {
+		return nil, api.Errorf(api.CodeUsage, "the destination must be an absolute path, not %.200q", r.To)
+	}
+	below := func(dir string) bool { return strings.HasPrefix(to+"/", dir+"/") }
+	for _, v := range sv.Volumes {
+		if s := b.Cfg.Services.Service(r.Service); below(v.Path) && (s == nil || !s.IsActive()) {
+			return nil, api.Refusal("cannot restore into "+to, "the volume is read-only on "+b.Self+", which is not the active node", "run the command on the active node, or choose another directory")
+		}
+		if below(v.Backing) || below(sv.RewindDir()) {
+			return nil, api.Refusal("cannot restore into "+to, "only hanode may write to a backing directory or an archive", "choose a directory below "+v.Path+", or another one")
+		}
+	}
+	if r.Plan {
+		to = ""
+	}
+	done, err := b.Recorder(r.Service).Restore(ctx, w, volume, names, to)
+	if err != nil {
+		return nil, b.RecorderError(ctx, r.PointQuery, err)
+	}
+	if !r.Plan {
+		b.Cfg.Log.Info("restored from the archive", "service", r.Service, "to", done.Path, "position", delta.FormatPosition(done.Point.Pos), "by", r.Who, "reason", r.Reason)
+	}
+	return &api.Restored{Point: b.PointOf(done.Point), Path: done.Path, Files: done.Files, Bytes: done.Bytes}, nil
+}
