@@ -178,10 +178,14 @@ test-machines: bin/$(RELEASE)/hanode ## Test units, installation and upgrades in
 	HANODE_MACHINES=1 HANODE_SUITE=trixie $(GO) test ./internal/test/machine -run 'Systemd' -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/sandbox/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
+.PHONY: test-fence
+test-fence: ## Test fence agents that fail, hang or lie against the real programs
+	HANODE_FENCE=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -v -run 'TestASharedDisk|TestFencing'
+
 UPGRADE_FROM ?= 34251dde
 test-vms: packages ## Test power cuts, reboots and disks on qemu machines (SCENARIOS=a,b, CUTS=20)
 	$(MAKE) RELEASE=$(UPGRADE_FROM) bin/$(UPGRADE_FROM)/hanode
-	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_SCENARIOS=$(SCENARIOS) HANODE_VMS_CUTS=$(CUTS) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath $(or $(OUT),bin/vms)) \
+	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_SCENARIOS=$(SCENARIOS) HANODE_VMS_CUTS=$(CUTS) HANODE_VMS_FAULTS=$(FAULTS) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath $(or $(OUT),bin/vms)) \
 	  HANODE_RELEASED=$(abspath bin/$(UPGRADE_FROM)) $(GO) test ./internal/test/vm -count=1 -timeout 0 -v
 
 KERNELS ?= 5.10,6.1,6.12

@@ -115,6 +115,7 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 // moved notes when a service was granted, and which automatic failovers it had of late.
 func (s *State) moved(v *Service, before lock.Holder, index uint64, c *Command) {
 	v.Since = c.At
+	s.forgetFenceFailures(v.Lock.Holder.Node)
 	if c.Grant != nil && c.Grant.Automatic {
 		v.Moves = append(v.Moves, c.At)
 		if len(v.Moves) > 32 {
@@ -266,7 +267,7 @@ func (s *State) join(index uint64, c *Command) Outcome {
 		return o
 	}
 	m.Version, m.Level = c.Join.Version, c.Join.Level
-	m.Fencing.Failures, m.Fencing.Error = 0, ""
+	s.forgetFenceFailures(m.No)
 	for i := range s.Services {
 		s.Services[i].Lock.FirstBoot(m.No, c.Join.Boot)
 		s.Services[i].Lock.Ticket.Restarted(m.No)

@@ -43,8 +43,6 @@ type Fencing struct {
 	OffAt    int64       `pb:"3"` // when the node was last confirmed to be off; wall clock, ms
 	OffBy    string      `pb:"4"`
 	Tests    []FenceTest `pb:"5"`
-
-	OffInc cluster.Incarnation `pb:"6"` // the run that the last confirmation was about
 }
 
 // FenceTest is the latest status query from one node to one device.
@@ -83,7 +81,8 @@ func (s *State) fence(index uint64, c *Command) Outcome {
 	case FenceCancel:
 		o.Result = s.Group.EndFence(m.No, f.ID, false)
 	case FenceFail:
-		if o.Result = s.Group.EndFence(m.No, f.ID, true); o.Result == lock.Accepted && s.stillToFence(m, f.Target) {
+		matters := s.stillToFence(m.No)
+		if o.Result = s.Group.EndFence(m.No, f.ID, true); o.Result == lock.Accepted && matters {
 			if m.Fencing.Failures == 0 { // retries would displace all other events
 				s.event(index, c, "fence-failed", m.Name, "crit", fmt.Sprintf("cannot power off %s: %s", m.Name, f.Text))
 			}
@@ -92,9 +91,8 @@ func (s *State) fence(index uint64, c *Command) Outcome {
 	case FenceOff, FenceConfirm:
 		o.Result = s.poweredOff(index, c, m)
 	case FenceCleaned:
-		if o.Result = v.Lock.Cleaned(&s.Group, f.Epoch, f.By); o.Result == lock.Accepted && len(s.UncleanOn(f.By.Node)) == 0 {
-			own := &s.Member(f.By.Node).Fencing
-			own.Failures, own.Error = 0, ""
+		if o.Result = v.Lock.Cleaned(&s.Group, f.Epoch, f.By); o.Result == lock.Accepted {
+			s.forgetFenceFailures(f.By.Node)
 		}
 	case FenceTested:
 		s.fenceTested(c, m)
@@ -104,9 +102,18 @@ func (s *State) fence(index uint64, c *Command) Outcome {
 	return o
 }
 
-// stillToFence reports whether the failure of an attempt matters: the node has not started again, and has not been confirmed to be off since.
-func (s *State) stillToFence(m *Member, target lock.Holder) bool {
-	return s.Group.Admission(m.No).Inc == target.Inc && m.Fencing.OffInc != target.Inc
+// stillToFence reports whether the failure of the attempt on a node matters. It does not if the node has cleaned up, has started again or has
+// been confirmed to be off in the meantime.
+func (s *State) stillToFence(n cluster.MemberNo) bool {
+	a := s.Group.AttemptOn(n)
+	return a != nil && s.Service(a.Service) != nil && s.Group.FenceWanted(&s.Service(a.Service).Lock, a)
+}
+
+// forgetFenceFailures is for a node that has shown that it works.
+func (s *State) forgetFenceFailures(n cluster.MemberNo) {
+	if m := s.Member(n); m != nil {
+		m.Fencing.Failures, m.Fencing.Error = 0, ""
+	}
 }
 
 func (s *State) poweredOff(index uint64, c *Command, m *Member) lock.Result {
@@ -122,7 +129,6 @@ func (s *State) poweredOff(index uint64, c *Command, m *Member) lock.Result {
 		s.Services[i].Lock.PoweredOff(f.Target)
 	}
 	m.Fencing.Failures, m.Fencing.Error, m.Fencing.OffAt, m.Fencing.OffBy = 0, "", c.At, by
-	m.Fencing.OffInc = f.Target.Inc
 	s.event(index, c, "fenced", m.Name, "warn", fmt.Sprintf("%s is powered off, confirmed by %s", m.Name, by))
 	return lock.Accepted
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -22,12 +23,13 @@ const cards = 3
 type Machine struct {
 	Name    string
 	Address string
-	CPUs    int // takes effect at the next PowerOn
+	CPUs    int      // takes effect at the next PowerOn
+	Devices []string // further arguments of qemu
 
 	net       *Network
 	number    int
 	memoryMiB int
-	qemu      *process
+	qemu      atomic.Pointer[process]
 
 	mu     sync.Mutex
 	master *process // the ssh connection that all commands share
@@ -55,7 +57,7 @@ func (m *Machine) PowerOn() {
 		args = append(args, "-netdev", fmt.Sprintf("tap,id=eth%d,ifname=%s,script=no,downscript=no", card, m.tap(card)),
 			"-device", fmt.Sprintf("virtio-net-pci,netdev=eth%d,mac=52:54:00:00:%02d:%02d,romfile=,speed=1000,duplex=full", card, card, m.number))
 	}
-	m.qemu = start(n.Client.Command("qemu-system-x86_64", args...))
+	m.qemu.Store(start(n.Client.Command("qemu-system-x86_64", append(args, m.Devices...)...)))
 }
 
 // Boot powers the machines on and waits until they accept commands.
@@ -73,8 +75,8 @@ func Boot(t testing.TB, machines ...*Machine) {
 func (m *Machine) AwaitBoot(t testing.TB) {
 	t.Helper()
 	Await(t, 10*time.Minute, m.Name+" to boot", func() error {
-		if !m.qemu.running() {
-			t.Fatalf("qemu of %s exited: %v\n%s", m.Name, m.qemu.err, &m.qemu.output)
+		if !m.qemu.Load().running() {
+			t.Fatalf("qemu of %s exited: %v\n%s", m.Name, m.qemu.Load().err, &m.qemu.Load().output)
 		}
 		_, err := m.Try(time.Minute, "true")
 		return err
@@ -84,16 +86,16 @@ func (m *Machine) AwaitBoot(t testing.TB) {
 // PowerOff cuts the power of the machines at the same instant. They lose their page cache.
 func PowerOff(machines ...*Machine) {
 	for _, m := range machines {
-		m.qemu.signal(syscall.SIGKILL)
+		m.qemu.Load().signal(syscall.SIGKILL)
 	}
 	for _, m := range machines {
-		m.qemu.kill()
+		m.qemu.Load().kill()
 		m.Disconnect()
 	}
 }
 
 // Running reports whether the machine is powered on.
-func (m *Machine) Running() bool { return m.qemu.running() }
+func (m *Machine) Running() bool { return m.qemu.Load().running() }
 
 // Pause stops the machine's CPU and its clocks, as a hypervisor does for a snapshot.
 func (m *Machine) Pause(t testing.TB) { t.Helper(); m.monitor(t, "stop", nil) }

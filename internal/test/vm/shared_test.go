@@ -1,0 +1,285 @@
+package vm
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// sharedSpec has a writer that reports each file after it is on the disk, and a hook that reports each mount before anything is written.
+const sharedSpec = `service "store" {
+  nodes = ["a", "b"]
+  fence = "required"
+  disk "data" {
+    device  = "/dev/vde"
+    path    = "/srv/shared"
+    timeout = "20s"
+  }
+  hook "mounted" {
+    at      = "before-start"
+    exec    = ["/bin/sh", "-c", "busybox wget -q -O /dev/null http://10.0.0.1:8080/mounted/$HANODE_NODE"]
+    timeout = "2m"
+  }
+  process "writer" {
+    start = ["/bin/sh", "-c", "cd /srv/shared; while read id </proc/sys/kernel/random/uuid; do echo $id >$id && sync $id . && busybox wget -q -O /dev/null http://10.0.0.1:8080/written/$HANODE_NODE/$id; echo unsynced >>scratch; sleep 1; done"]
+  }
+}
+`
+
+// sharedDisk is a cluster whose two nodes have the same disk, and what its service has reported.
+type sharedDisk struct {
+	*cluster
+	bmc *bmc
+
+	mu      sync.Mutex
+	owner   *Machine // the last one to mount the disk,
+	power   *process // and its qemu at that time
+	mounts  int
+	written []string
+	writer  string // of the last file
+}
+
+// sharedFault ends when the service has a reason to run on the returned node. The caller boots whichever machine is off.
+type sharedFault struct {
+	name   string
+	fenced bool // the agent must power off the active node; otherwise, it must power off none
+	inject func(t *testing.T, s *sharedDisk, active, standby *Machine)
+}
+
+var sharedFaults = []sharedFault{
+	{"network partition", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+		active.net.IP(t, "link set "+active.tap(0)+" down")
+		// The node unmounts when its lease expires, but cannot report that.
+	}},
+	{"switchover with a shell in the mount", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+		active.Run(t, "(cd /srv/shared; exec setsid sleep 1000) </dev/null >/dev/null 2>&1 &\nhanode switchover store --yes --timeout 4m")
+	}},
+	{"stopped daemon", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+		active.Run(t, "systemctl kill --kill-whom=main -s STOP hanode")
+	}},
+	{"killed daemon, broken BMC", false, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
+		s.bmc.broken.Store(true) // until the next fault, so that only the new daemon's cleanup can unblock the service
+		active.Run(t, "systemctl kill --kill-whom=main -s KILL hanode")
+		awaitStatus(t, standby, "a new epoch", newerThan(t, standby))
+	}},
+	{"paused machine", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Pause(t) }},
+	{"switchover", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+		active.Run(t, "hanode switchover store --yes --timeout 4m")
+	}},
+	{"switchover with a mount that cannot be released", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+		active.Run(t, `setsid unshare --mount --propagation private sh -c 'touch /run/pinned; exec sleep 1000' </dev/null >/dev/null 2>&1 &
+			until test -e /run/pinned; do sleep 1; done
+			setsid hanode switchover store --yes </dev/null >/dev/null 2>&1 &`)
+	}},
+	{"restart of the daemon", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Run(t, "systemctl restart hanode") }},
+	{"paused machine, broken BMC", false, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
+		s.bmc.broken.Store(true)
+		active.Pause(t)
+		awaitStatus(t, standby, "the alarm fence-failed", func(st status) bool {
+			return slices.ContainsFunc(st.Alarms, func(a struct{ Code, Text string }) bool { return a.Code == "fence-failed" })
+		})
+		PowerOff(active) // a mount on the standby before this point fails the test
+		standby.Run(t, "hanode fence confirm --yes "+active.Name)
+	}},
+	{"power cut", false, func(_ *testing.T, _ *sharedDisk, active, _ *Machine) { PowerOff(active) }},
+}
+
+func newerThan(t *testing.T, m *Machine) func(status) bool {
+	now, err := statusOn(m)
+	must(t, err)
+	return func(s status) bool { return s.service("store").Epoch > now.service("store").Epoch }
+}
+
+// TestSharedDisk moves an ext4 file system between two machines through $HANODE_VMS_FAULTS faults, with Debian's fence_redfish. It must never
+// be mounted twice, lose no synced file and pass fsck. Then a watchdog must reset a machine whose kernel has crashed.
+func TestSharedDisk(t *testing.T) {
+	if !selected(t, "shared-disk") {
+		t.Skip("not selected")
+	}
+	faults, err := strconv.Atoi(cmp.Or(os.Getenv("HANODE_VMS_FAULTS"), "20"))
+	must(t, err)
+	s, image := bootSharedDisk(t)
+	for i := range faults {
+		f := sharedFaults[i%len(sharedFaults)]
+		began := time.Now()
+		s.survive(t, f)
+		t.Logf("fault %d of %d (%s): PROTECTED after %.0f s", i+1, faults, f.name, time.Since(began).Seconds())
+	}
+	s.a.Run(t, "hanode service stop store --yes")
+	for _, m := range []*Machine{s.a, s.b} {
+		Await(t, patience, m.Name+" to unmount", func() error { return unmountedOn(m) })
+	}
+	run(t, exec.Command("e2fsck", "-f", "-n", image))
+	files, err := exec.Command("debugfs", "-R", "ls -p /", image).Output()
+	must(t, err)
+	s.mu.Lock()
+	for _, id := range s.written {
+		if !strings.Contains(string(files), fmt.Sprintf("/%s/%d/", id, len(id)+1)) {
+			t.Errorf("the synced file %s is missing or incomplete", id)
+		}
+	}
+	t.Logf("%d mounts, %d synced files, clean under fsck", s.mounts, len(s.written))
+	s.mu.Unlock()
+	s.watchdogResets(t)
+}
+
+func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
+	dir := t.TempDir()
+	program, image := filepath.Join(dir, "hanode"), filepath.Join(dir, "shared.img")
+	n := New(t, Config{Packages: []string{"fence-agents"}, Files: []string{buildHanode(t, program)}})
+	run(t, exec.Command("mke2fs", "-q", "-t", "ext4", "-N", "20000", image, "256M"))
+	s = &sharedDisk{cluster: &cluster{Network: n, a: n.Add("a", 768), b: n.Add("b", 768), w: n.Add("w", 384)}}
+	for _, m := range []*Machine{s.a, s.b} {
+		m.Devices = []string{"-drive", "if=virtio,format=raw,cache=unsafe,file.locking=off,file=" + image, "-device", "i6300esb"}
+	}
+	s.bmc = startBMC(t, n, s.a, s.b)
+	mux := http.NewServeMux()
+	mux.HandleFunc("/mounted/{node}", func(_ http.ResponseWriter, r *http.Request) { s.mounted(t, r.PathValue("node")) })
+	mux.HandleFunc("/written/{node}/{id}", func(_ http.ResponseWriter, r *http.Request) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.written, s.writer = append(s.written, r.PathValue("id")), r.PathValue("node")
+	})
+	n.serve(t, "8080", mux, (*httptest.Server).Start)
+	Boot(t, s.a, s.b, s.w)
+	for _, m := range []*Machine{s.a, s.b} {
+		m.Run(t, "umask 077; echo password="+bmcPassword+" >/root/bmc.secrets")
+	}
+	s.a.Run(t, `/mnt/hanode init --name a --advertise 10.0.0.11 --cluster shop --start
+		hanode node add b --ssh root@10.0.0.12
+		hanode node add w --ssh root@10.0.0.13 --witness`)
+	for _, m := range []*Machine{s.a, s.b} {
+		m.Run(t, "sync")
+	}
+	s.applyShared(t, "")
+	return s, image
+}
+
+func buildHanode(t *testing.T, program string) string {
+	build := exec.Command("go", "build", "-ldflags", "-s -w -X main.version=0.1.0", "-o", program, "../../../cmd/hanode")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	run(t, build)
+	return program
+}
+
+func (s *sharedDisk) applyShared(t *testing.T, more string) {
+	t.Helper()
+	lease := cmp.Or(os.Getenv("HANODE_VMS_LEASE"), "8s")
+	s.a.Write(t, "shop.hcl", fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n", lease)+s.bmc.device(s.a)+s.bmc.device(s.b)+sharedSpec+more)
+	s.a.Run(t, "hanode apply --yes --timeout 8m shop.hcl")
+}
+
+// unmountedOn asks the kernel, which lists a file system in sysfs while it is mounted in any namespace.
+func unmountedOn(m *Machine) error {
+	_, err := m.Try(time.Minute, "test -d /sys/fs/ext4/vda; test ! -e /sys/fs/ext4/vde")
+	return err
+}
+
+// mounted checks that the machine that had the disk before has lost power since, or has unmounted it. One that does not answer counts as
+// still having it.
+func (s *sharedDisk) mounted(t *testing.T, node string) {
+	m := map[string]*Machine{"a": s.a, "b": s.b}[node]
+	s.mu.Lock()
+	owner, power := s.owner, s.power
+	s.owner, s.power = m, m.qemu.Load()
+	s.mounts++
+	s.mu.Unlock()
+	if owner != nil && owner != m && power.running() {
+		if err := unmountedOn(owner); err != nil {
+			t.Errorf("%s mounted the disk while %s may still have it: %v", node, owner.Name, err)
+		}
+	}
+}
+
+// awaitWrite waits for a new file from one of the nodes.
+func (s *sharedDisk) awaitWrite(t *testing.T, nodes ...string) {
+	t.Helper()
+	s.mu.Lock()
+	before := len(s.written)
+	s.mu.Unlock()
+	Await(t, 2*patience, fmt.Sprint("a write from ", nodes), func() error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if len(s.written) == before || !slices.Contains(nodes, s.writer) {
+			return fmt.Errorf("the last write came from %q", s.writer)
+		}
+		return nil
+	})
+}
+
+func (s *sharedDisk) survive(t *testing.T, f sharedFault) {
+	active, standby := s.roles(t, "store")
+	s.awaitWrite(t, active.Name)
+	offs, spared := s.bmc.poweredOff(active), s.bmc.poweredOff(standby)
+	f.inject(t, s, active, standby)
+	if f.fenced {
+		offs++
+		s.awaitWrite(t, standby.Name)
+	} else {
+		s.awaitWrite(t, "a", "b")
+	}
+	if s.bmc.broken.Load() { // an attempt that is still running must not find a working device
+		Await(t, patience, "the last attempt to end", func() error {
+			_, err := standby.Try(time.Minute, `! hanode fence status | grep "is powering off"`)
+			return err
+		})
+	}
+	wasBroken := s.bmc.broken.Swap(false)
+	if s.bmc.poweredOff(active) != offs || s.bmc.poweredOff(standby) != spared || t.Failed() {
+		t.Fatalf("%s: %s was powered off %d times, want %d; %s %d times, want %d", f.name, active.Name, s.bmc.poweredOff(active), offs, standby.Name, s.bmc.poweredOff(standby), spared)
+	}
+	if !active.Running() {
+		PowerOff(active) // closes the ssh connection
+		s.IP(t, "link set "+active.tap(0)+" up")
+		Boot(t, active)
+	}
+	if wasBroken {
+		standby.Try(patience, "hanode fence test") // sooner than the automatic retest; the status below has the result
+	}
+	s.awaitProtected(t)
+}
+
+// watchdogResets crashes the kernel of b. The service is stopped, so only the watchdog can bring b back.
+func (s *sharedDisk) watchdogResets(t *testing.T) {
+	const bootID = "cat /proc/sys/kernel/random/boot_id"
+	is := func(state string) {
+		Await(t, patience, "the watchdog to be "+state, func() error {
+			_, err := s.b.Try(time.Minute, "grep -x "+state+" /sys/class/watchdog/watchdog0/state")
+			return err
+		})
+	}
+	before, offs := s.b.Run(t, bootID), s.bmc.poweredOff(s.b)
+	s.b.Run(t, "modprobe i6300esb")
+	s.applyShared(t, "node \"b\" {\n  watchdog = \"/dev/watchdog\"\n  watchdog_timeout = \"20s\"\n}\n")
+	is("active")
+	s.b.Run(t, "systemctl stop hanode")
+	is("inactive")
+	s.b.Run(t, "systemctl start hanode")
+	is("active")
+	if id := s.b.Run(t, "sleep 25; sync; "+bootID); id != before {
+		t.Fatal("the watchdog reset a healthy machine")
+	}
+	s.b.Try(5*time.Second, "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger") // it never replies
+	Await(t, 2*patience, "the watchdog to reset b", func() error {
+		s.b.Disconnect()
+		id, err := s.b.Try(20*time.Second, bootID)
+		if id == before {
+			return fmt.Errorf("b is still running")
+		}
+		return err
+	})
+	if s.bmc.poweredOff(s.b) != offs {
+		t.Error("b was fenced, not reset by its watchdog")
+	}
+	t.Log("the watchdog reset b after its kernel had crashed")
+}
