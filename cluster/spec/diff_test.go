@@ -178,7 +178,7 @@ func TestWhatThisVersionCannotRunIsToldByTheTableOfLimits(t *testing.T) {
 		{Block: "check", Key: "postgres", Why: "use tcp or exec"},
 		{Block: "check", Key: "tcp", Why: "never"},
 		{Block: "alert", Key: "mail", Why: "use exec"},
-		{Block: "service", Key: "fence", Value: "required", Why: "use none"}, // the sample says try
+		{Block: "service", Key: "fence", Value: "required", Why: "use none"}, // db has try
 		{Block: "service", Key: "witness_lost", Value: "hold", Why: "use protect"},
 		{Block: "check", Key: "from", Why: "checks run on the active only"},
 		{Block: "cluster", Key: "lease", Why: "use a profile"},
@@ -189,7 +189,7 @@ func TestWhatThisVersionCannotRunIsToldByTheTableOfLimits(t *testing.T) {
 	}
 	want := map[string]string{
 		`db|volume "data"`: limits[0].Why, `db|volume "log"`: limits[0].Why, `db|check "postgres" postgres`: limits[1].Why, `db|check "tcp" tcp`: limits[2].Why, `db|alert "mail" mail`: limits[3].Why,
-		`db|service witness_lost`: limits[5].Why, `db|check "tcp" from`: limits[6].Why, `|cluster lease`: limits[7].Why,
+		`db|service witness_lost`: limits[5].Why, `db|check "tcp" from`: limits[6].Why, `|cluster lease`: limits[7].Why, `shared|service fence`: limits[4].Why,
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)

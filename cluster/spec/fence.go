@@ -152,7 +152,9 @@ func (d *decoder) fenceDevice(f *cluster.FenceDeviceSpec) {
 		say("/agent", name+" does not control the power of a node", "use an agent for a management controller, a power switch or a hypervisor")
 	}
 	for _, k := range sortedKeys(f.Params) {
-		switch {
+		switch _, bad := lineSyntax(f.Params[k]); {
+		case bad != nil:
+			say("/params", k+": "+bad.what, bad.remedy)
 		case cluster.IsFenceSecret(k):
 			say("/params", k+" is a secret, and every user who can read the spec would see it", "move it to the file that secrets_file names, as a line "+k+"=...")
 		case k == "action" || k == "option":

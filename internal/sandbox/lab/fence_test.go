@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 )
@@ -303,5 +304,19 @@ func TestFencingNeverReplacesTheLease(t *testing.T) {
 		if f := p.view(p.begin, probe.Now()); f.Dual != 0 || f.Stale != 0 {
 			t.Errorf("split brain for %v, with %d stale answers", f.Dual, f.Stale)
 		}
+	}
+}
+
+func TestATrialLeavesOutFencingAndSharedDisks(t *testing.T) {
+	text := []byte("node \"a\" { watchdog = \"/dev/watchdog\" }\nfence_device \"pdu\" {\n  agent = \"fence_apc\"\n  nodes = [\"a\", \"b\"]\n  plugs = [\"1\", \"2\"]\n}\n" + storeService)
+	s, wrong := spec.Parse("x.hcl", text)
+	must(t, wrong.Err())
+	why := whyStandIn(s.Service("store"), isProgram, isUser)
+	text, err := forTrial(text, s, map[string]string{"store": why}, []string{"/bin/true"})
+	must(t, err)
+	s, wrong = spec.Parse("x.hcl", text)
+	must(t, wrong.Err())
+	if sv := s.Service("store"); why == "" || len(s.FenceDevices)+len(sv.Disks) > 0 || sv.PowerFenced() || s.Nodes["a"].Watchdog != "" {
+		t.Errorf("stand-in: %q; spec of the trial:\n%s", why, text)
 	}
 }

@@ -36,6 +36,9 @@ func parseForChange(text []byte) (*hclwrite.File, hcl.Diagnostics) {
 
 // whyStandIn says why a service's programs cannot run on the lab's hosts, "" if nothing speaks against it. has finds programs, knows users.
 func whyStandIn(sv *cluster.ServiceSpec, has, knows func(string) bool) string {
+	if len(sv.Disks) > 0 {
+		return "the sandbox does not mount the shared disk " + sv.Disks[0].Name
+	}
 	for i := range sv.Processes {
 		switch p := &sv.Processes[i]; {
 		case p.Systemd != "":
@@ -164,8 +167,12 @@ func forTrial(text []byte, s *cluster.Spec, standIns map[string]string, self []s
 	}
 	nets := networksOf(s)
 	for _, b := range f.Body().Blocks() {
-		if b.Type() == "alert" {
+		// A trial must never reach a real power switch, watchdog or shared disk.
+		if b.Type() == "alert" || b.Type() == "fence_device" {
 			f.Body().RemoveBlock(b)
+		}
+		for _, key := range []string{"fence", "watchdog", "watchdog_timeout"} {
+			b.Body().RemoveAttribute(key)
 		}
 		if b.Type() != "service" || len(b.Labels()) != 1 {
 			continue
@@ -208,7 +215,7 @@ func onlyService(text []byte, service, node string) ([]byte, error) {
 func hostService(body *hclwrite.Body, sv *cluster.ServiceSpec, nets []*network, standIn bool) {
 	for _, b := range body.Blocks() {
 		switch b.Type() {
-		case "alert":
+		case "alert", "disk":
 			body.RemoveBlock(b)
 		case "process", "check", "hook", "memory", "on_failure":
 			if standIn {
