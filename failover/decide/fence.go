@@ -340,5 +340,6 @@ func (c *Core) explainWait(view *plan.View, m *state.Member, possible bool, look
 	}
 	if look.Moving = look.Awaits != confirm; !look.Moving {
 		look.Unfenced = m.Name
+		view.WithoutFencing(&look.Outlook, m.No, true)
 	}
 }

@@ -82,11 +82,16 @@ func (d *pdu) has(name string) bool {
 	return err == nil
 }
 
-// powerOn starts a node again, and runs prepare on it before its daemon.
-func (d *pdu) powerOn(node string, prepare func(string)) {
+// forget drops what the agent has recorded about a node.
+func (d *pdu) forget(node string) {
 	for _, flag := range []string{".off", ".on", ".claimed"} {
 		os.Remove(d.file(node + flag))
 	}
+}
+
+// powerOn starts a node again, and runs prepare on it before its daemon.
+func (d *pdu) powerOn(node string, prepare func(string)) {
+	d.forget(node)
 	d.p.must(d.p.host(node).Start(d.p.ctx))
 	prepare(node)
 	d.p.must(d.p.startDaemon(d.p.ctx, node))
@@ -223,10 +228,15 @@ func TestFencingWaitsForProof(t *testing.T) {
 	p.killDaemon(nodeA)
 	p.alarmed(nodeB, "fence-failed", time.Minute)
 	p.check(p.mounted(nodeA) && !p.mounted(nodeB), "want the disk on a only")
-	p.Log(p.prints(nodeB, []string{"hanode fence confirm a"}, "status"))
+	p.Log(p.prints(nodeB, []string{"hanode fence confirm a", "DOWN until a is confirmed off"}, "status"))
 	p.refused(nodeB, api.ExitRefused, "fence confirm a", "force", "store", "--to", nodeB, "--accept-loss", "--i-have-verified-off", nodeA, "--yes")
 	p.refused(nodeB, api.ExitRefused, "refused", "member", "remove", nodeA, "--yes")
 	p.must(p.startDaemon(p.ctx, nodeA))
+	p.until("the cleanup on a", time.Minute, func() bool { return strings.Contains(p.said(nodeA), "shared resources released") })
+	p.until("store on b", time.Minute, func() bool { // it may first return to a
+		_, _ = p.command(p.ctx, nodeB, "switchover", "store", "--to", nodeB, "--yes")
+		return p.mounted(nodeB)
+	})
 	p.awaitStore(nodeB)
 
 	p.Log("no takeover while the agent hangs or has no effect, until an operator confirms")
@@ -300,7 +310,7 @@ func TestFencingNeverReplacesTheLease(t *testing.T) {
 			out, err := p.command(p.ctx, p.standby, "fence", "status")
 			return err == nil && !strings.Contains(string(out), "is powering off") && p.ask(p.standby).alarm("fence-failed") == ""
 		})
-		os.Remove(d.file(p.active + ".claimed"))
+		d.forget(p.active)
 		if f := p.view(p.begin, probe.Now()); f.Dual != 0 || f.Stale != 0 {
 			t.Errorf("split brain for %v, with %d stale answers", f.Dual, f.Stale)
 		}
