@@ -33,10 +33,11 @@ func (s *Runner) acquireShared(ctx context.Context) bool {
 	case err == context.Canceled || !s.active.Load():
 		return false
 	case err != nil:
+		why := err.Error()
 		s.mu.Lock()
-		news := s.outage.why != err.Error()
+		news := s.outage.why != why
 		s.mu.Unlock()
-		if s.noteFailure(err.Error(), "failover"); news { // retries are not recorded
+		if s.noteFailure(why, "failover"); news { // retries are not recorded
 			s.RecordSteps()
 		}
 		return false

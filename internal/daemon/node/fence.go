@@ -174,9 +174,9 @@ func (n *Node) lookAtFencing(c *decide.Core) (tests []fenceTest) {
 		case m.Fencing.Failures > 0 && !c.Alive(m.No):
 			found.raise(alarm.FenceTryFailed, m.Name, m.Fencing.Error)
 		}
-		kind := alarm.FenceTestFailed
+		severity := alarm.Warn
 		if r, _ := st.FenceReadiness(m.Name, self); r == state.FenceBroken && len(unclean) > 0 {
-			kind = kind.At(alarm.Crit)
+			severity = alarm.Crit
 		}
 		for _, d := range slices.Concat(spec.FenceLevels(m.Name)...) {
 			t := fenceTest{device: d, target: m.Name, every: d.TestEvery, result: state.TestResult(d, m, c.Self())}
@@ -185,7 +185,7 @@ func (n *Node) lookAtFencing(c *decide.Core) (tests []fenceTest) {
 				t.every = min(t.every, retestAfter)
 			}
 			if last != nil && last.Error != "" {
-				found.raise(kind, d.Name+"/"+m.Name, self, m.Name, d.Name, last.Error)
+				found.raise(alarm.FenceTestFailed.At(severity), d.Name+"/"+m.Name, self, m.Name, d.Name, last.Error)
 			}
 			if st.Group.AttemptOn(m.No) == nil { // many devices allow only one session
 				tests = append(tests, t)

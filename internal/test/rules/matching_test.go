@@ -18,6 +18,7 @@ var foreignText = map[string]string{
 	"cluster/spec/parse.go":                         "diagnostics of the HCL parser",
 	"cluster/spec/fromunit_commands.go":             "command lines in systemd units",
 	"cluster/spec/handoff/":                         "shell scripts and command lines",
+	"failover/power/agent.go":                       "output of fence agents",
 	"failover/supervise/furnish.go":                 "environment files",
 	"internal/admin/import/":                        "keepalived configuration and scripts",
 	"internal/admin/ssh/":                           "output of ssh and of the remote shell",
