@@ -41,7 +41,9 @@ func atMostOne(name string) cobra.PositionalArgs {
 }
 
 // readFile reads a spec; "-" is stdin.
-func (e *env) readFile(path string) ([]byte, error) {
+func (e *env) readFile(path string) ([]byte, error) { return e.readFileUpTo(path, api.MaxRequest) }
+
+func (e *env) readFileUpTo(path string, limit int) ([]byte, error) {
 	in := e.Stdin
 	if path != "-" {
 		f, err := os.Open(path)
@@ -51,12 +53,12 @@ func (e *env) readFile(path string) ([]byte, error) {
 		defer f.Close()
 		in = f
 	}
-	b, err := io.ReadAll(io.LimitReader(in, api.MaxRequest+1))
+	b, err := io.ReadAll(io.LimitReader(in, int64(limit)+1))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("cannot read %s: %w", path, err)
-	case len(b) > api.MaxRequest:
-		return nil, api.Errorf(api.CodeUsage, "%s is larger than %d bytes", path, api.MaxRequest)
+	case len(b) > limit:
+		return nil, api.Errorf(api.CodeUsage, "%s is larger than %d bytes", path, limit)
 	}
 	return b, nil
 }

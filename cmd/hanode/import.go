@@ -16,7 +16,7 @@ import (
 )
 
 func importCmd(e *env) *cobra.Command {
-	return cli.Group("import", "Convert a keepalived configuration to a spec", importKeepalivedCmd(e))
+	return cli.Group("import", "Convert a keepalived or Pacemaker configuration to a spec", importKeepalivedCmd(e), importPacemakerCmd(e))
 }
 
 type importOptions struct {
@@ -74,22 +74,46 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 	for _, n := range nodes {
 		names = append(names, n.Name)
 	}
-	var wrong []api.Diagnostic
 	machine := importMachine(o.scriptUser)
-	for _, f := range convert.Diagnose(nodes, machine) {
-		d := api.Diagnostic{File: f.At.File, Line: f.At.Line, Column: 1, Severity: "error", Text: f.What, Do: f.Do}
-		if f.Warning {
-			d.Severity = "warning"
-		}
-		wrong = append(wrong, d)
-	}
+	wrong := findingDiagnostics(convert.Diagnose(nodes, machine))
 	if o.diagnose {
-		return e.diagnosed(files, names, wrong)
+		return e.diagnosed(names, wrong, func() {
+			if len(files) == 1 && len(names) == 2 {
+				e.Say("most problems come from differences between nodes, so specify the other node's file as well")
+			}
+			e.Next("hanode import keepalived " + strings.Join(files, " "))
+		})
 	}
 	r := convert.Keepalived(nodes, machine)
 	if r.Spec == "" {
 		return &api.Error{Code: api.CodeInvalid, What: strings.Join(files, ", ") + ": no vrrp_instance found", Do: "specify the keepalived.conf of each node", Problems: wrong}
 	}
+	return e.imported(r, wrong, map[string]any{"nodes": names}, func() {
+		if len(nodes) > len(files) && nodes[1].File == nil {
+			e.Say("the second node was named %s, but its settings are unknown: specify its keepalived.conf as well", nodes[1].Name)
+		}
+		e.sayNodeNames(names)
+		e.Next("save the spec to a file, then run hanode apply --plan FILE", "on each node, before you apply the spec: systemctl disable --now keepalived")
+	})
+}
+
+func (e *env) sayNodeNames(names []string) {
+	e.Say("the spec uses the node names %s; use --nodes if the cluster members have other names", strings.Join(names, ", "))
+}
+
+func findingDiagnostics(findings []convert.Finding) (out []api.Diagnostic) {
+	for _, f := range findings {
+		d := api.Diagnostic{File: f.At.File, Line: f.At.Line, Column: 1, Severity: "error", Text: f.What, Do: f.Do}
+		if f.Warning {
+			d.Severity = "warning"
+		}
+		out = append(out, d)
+	}
+	return out
+}
+
+// imported prints a spec and its report. The keys of document are added to the JSON output, and closing ends the text output.
+func (e *env) imported(r *convert.Result, wrong []api.Diagnostic, document map[string]any, closing func()) error {
 	told, lost := []toldLine{}, 0
 	for _, t := range r.Told {
 		told = append(told, toldLine{t.At.File, t.At.Line, string(t.Kind), t.What, t.How})
@@ -97,7 +121,8 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 			lost++
 		}
 	}
-	err = e.Print(map[string]any{"nodes": names, "text": r.Spec, "told": told, "problems": api.List[api.Diagnostic](wrong)}, func(w io.Writer) {
+	document["text"], document["told"], document["problems"] = r.Spec, told, api.List[api.Diagnostic](wrong)
+	err := e.Print(document, func(w io.Writer) {
 		if len(wrong) > 0 {
 			e.Say("problems in the existing setup:")
 			ui.Problems(e.Stderr, wrong, e.Side())
@@ -105,11 +130,7 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 		}
 		e.tellLines(told)
 		io.WriteString(w, r.Spec)
-		if len(nodes) > len(files) && nodes[1].File == nil {
-			e.Say("the second node was named %s, but its settings are unknown: specify its keepalived.conf as well", nodes[1].Name)
-		}
-		e.Say("the spec uses the node names %s; use --nodes if the cluster members have other names", strings.Join(names, ", "))
-		e.Next("save the spec to a file, then run hanode apply --plan FILE", "on each node, before you apply the spec: systemctl disable --now keepalived")
+		closing()
 	})
 	if err == nil && lost > 0 {
 		return &cli.Quiet{Status: api.ExitFailed}
@@ -117,17 +138,14 @@ func runImportKeepalived(e *env, files []string, o importOptions) error {
 	return err
 }
 
-// diagnosed prints what is wrong in a set-up.
-func (e *env) diagnosed(files, names []string, wrong []api.Diagnostic) error {
+// diagnosed prints the problems of an existing setup.
+func (e *env) diagnosed(names []string, wrong []api.Diagnostic, closing func()) error {
 	err := e.Print(map[string]any{"nodes": names, "problems": api.List[api.Diagnostic](wrong)}, func(w io.Writer) {
 		ui.Problems(w, wrong, e.Screen())
 		if len(wrong) == 0 {
 			fmt.Fprintln(w, "no problems found in the configuration files")
 		}
-		if len(files) == 1 && len(names) == 2 {
-			e.Say("most problems come from differences between nodes, so specify the other node's file as well")
-		}
-		e.Next("hanode import keepalived " + strings.Join(files, " "))
+		closing()
 	})
 	if err == nil && len(wrong) > 0 {
 		return &cli.Quiet{Status: api.ExitFailed}

@@ -22,6 +22,7 @@ func specPlays() []situation {
 		{name: "the address is announced when the service is ready", moves: true, play: playAnnounce},
 		{name: "a failed check restarts before it fails over", play: playCheckRestart},
 		{name: "what keepalived has served is served after an import", play: playImport},
+		{name: "a Pacemaker group on DRBD runs after an import", play: playImportPacemaker},
 	}
 }
 

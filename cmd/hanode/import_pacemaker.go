@@ -1,0 +1,161 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/import/cib"
+	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/drbd"
+	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/admin/import/pacemaker"
+	"github.com/hanode/hanode/internal/api"
+)
+
+func importPacemakerCmd(e *env) *cobra.Command {
+	var o importOptions
+	cmd := &cobra.Command{
+		Use:   "pacemaker CIB [DRBD-FILE...]",
+		Short: "Convert or diagnose a Pacemaker and DRBD configuration",
+		Long: `Prints a spec for the resources of a Pacemaker cluster, and reports whether each setting was
+converted, converted with changes, not needed or not converted. CIB is the output of "pcs cluster
+cib" or "cibadmin --query", or - for stdin. Add drbd.conf or DRBD's resource files if the cluster
+uses DRBD. The command changes nothing and does not need the daemon.
+
+A service that cannot run as it does under Pacemaker is written as a comment. Passwords are never
+printed. The report ends with the commands that copy the data of DRBD devices into volumes.
+
+With --diagnose, the command only reports problems in the existing setup. The exit status is 1 if a
+setting was not converted or if --diagnose found a problem.`,
+		Example: "  pcs cluster cib | hanode import pacemaker - /etc/drbd.conf > ha.hcl\n  hanode import pacemaker --diagnose cib.xml r0.res\n  hanode import pacemaker --nodes a=db1.example.org,b=db2.example.org cib.xml",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return errors.New("expected a CIB, as written by pcs cluster cib")
+			}
+			return nil
+		},
+		RunE: cli.Run(func(_ context.Context, args []string) error { return runImportPacemaker(e, args, o) }),
+	}
+	cmd.Flags().StringSliceVar(&o.nodes, "nodes", nil, "member names, as NAME=PACEMAKER-NODE (default: the host name without its domain)")
+	cmd.Flags().BoolVar(&o.diagnose, "diagnose", false, "only report problems in the existing setup")
+	return cmd
+}
+
+var memberName = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
+
+const exportCIB = "export the whole CIB with pcs cluster cib > cib.xml, or cibadmin --query > cib.xml"
+
+func runImportPacemaker(e *env, files []string, o importOptions) error {
+	in := pacemaker.Input{Names: map[string]string{}}
+	for _, pair := range o.nodes {
+		name, uname, _ := strings.Cut(pair, "=")
+		if !memberName.MatchString(name) || uname == "" {
+			return api.Errorf(api.CodeUsage, "invalid --nodes %s: expected NAME=PACEMAKER-NODE, where NAME has 1 to 32 characters from a-z, 0-9 and -", pair)
+		}
+		in.Names[uname] = name
+	}
+	if err := e.readPacemakerFiles(files, &in); err != nil {
+		return err
+	}
+	r, err := pacemaker.Import(in)
+	if err != nil {
+		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, and " + exportCIB}
+	}
+	if o.diagnose {
+		return e.diagnosed(r.Nodes, findingDiagnostics(r.Findings), func() { e.Next("hanode import pacemaker " + strings.Join(files, " ")) })
+	}
+	return e.imported(&r.Result, findingDiagnostics(r.Findings), map[string]any{"nodes": r.Nodes, "steps": api.List[pacemaker.Step](r.Steps)}, func() {
+		e.sayNodeNames(r.Nodes)
+		if len(r.Steps) > 0 {
+			e.Say("\nsteps of the migration:")
+		}
+		for i, s := range r.Steps {
+			e.Say("  %d. %s\n       %s", i+1, s.What, strings.Join(s.Commands, "\n       "))
+		}
+		e.Next("save the spec to a file, then run hanode spec check FILE")
+	})
+}
+
+// readPacemakerFiles reads one CIB and any number of DRBD files, in any order.
+func (e *env) readPacemakerFiles(files []string, in *pacemaker.Input) error {
+	texts := map[string][]byte{}
+	for _, file := range files {
+		text, err := e.readFileUpTo(file, cib.MaxFile)
+		if err != nil {
+			return err
+		}
+		if texts[file] = cib.Decode(text); !cib.IsXML(texts[file]) {
+			continue
+		}
+		if in.CIB != nil {
+			return api.Errorf(api.CodeUsage, "%s and %s are both XML files: specify one CIB, which is the same on all nodes", in.File, file)
+		}
+		if in.CIB, err = cib.Read(texts[file]); err != nil {
+			return &api.Error{Code: api.CodeInvalid, What: "cannot read " + file, Why: err.Error(), Do: exportCIB}
+		}
+		in.File = file
+	}
+	if in.CIB == nil {
+		return &api.Error{Code: api.CodeInvalid, What: files[0] + " is not a CIB", Why: "it does not start with XML, and the text formats of pcs and crm are not supported", Do: exportCIB}
+	}
+	r := drbdReader{seen: map[string]bool{}}
+	for _, file := range files {
+		if file != in.File {
+			if err := r.read(filepath.Dir(file), file, texts[file]); err != nil {
+				return err
+			}
+		}
+	}
+	in.DRBD = r.statements
+	return nil
+}
+
+// drbdReader collects the statements of DRBD's files. It reads each file once, and follows includes only below the directory of a given file.
+type drbdReader struct {
+	seen       map[string]bool
+	size       int
+	statements []*drbd.Statement
+}
+
+func (r *drbdReader) read(dir, file string, text []byte) error {
+	path, _ := filepath.Abs(file)
+	if r.seen[path] {
+		return nil
+	}
+	r.seen[path] = true
+	if r.size += len(text); r.size > drbd.MaxFile || len(r.seen) > pacemaker.MaxResources {
+		return api.Errorf(api.CodeUsage, "cannot read %s: one import accepts at most %d DRBD files and %d bytes in total", file, pacemaker.MaxResources, drbd.MaxFile)
+	}
+	statements, err := drbd.Read(convert.Printable(file), string(text))
+	if err != nil {
+		return &api.Error{Code: api.CodeInvalid, What: "cannot read " + convert.Printable(file) + " as a DRBD configuration", Why: err.Error(), Do: "check the file with drbdadm dump"}
+	}
+	for _, s := range statements {
+		if s.Name() == "include" {
+			pattern := s.Arg(1)
+			if _, err := os.Stat(filepath.Join(dir, "drbd.d")); err == nil {
+				pattern = strings.Replace(pattern, "/etc/drbd.d/", "drbd.d/", 1) // also in a copy of /etc from another machine
+			}
+			var failed error
+			unread := eachIncluded(dir, file, pattern, func(src keepalived.Source) bool {
+				failed = r.read(dir, src.Name, cib.Decode(src.Text))
+				return failed == nil
+			})
+			if failed != nil {
+				return failed
+			}
+			if unread == nil {
+				continue
+			}
+		}
+		r.statements = append(r.statements, s)
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+)
+
+const cibSamples = "../../internal/admin/import/pacemaker/testdata/"
+
+func TestImportPacemaker(t *testing.T) {
+	w := newWorld(t)
+	cib, err := os.ReadFile(cibSamples + "drbd-web.xml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(`<?xml version="1.0" encoding="UTF-16"?>` + strings.ReplaceAll(string(cib), "\n", "\r\n"))
+	f := w.keepalivedFiles("cib.xml", utf16, "drbd.conf", `include "/etc/drbd.d/*.res"; include "drbd.conf";`, "drbd.d/pages.res", "resource pages { protocol A; device /dev/drbd1; }",
+		"outside.conf", `include "../../etc/passwd";`, "broken.res", "resource r {\n", "crm.txt", "primitive ip IPaddr2")
+
+	w.want(0, `mode = "async"`, "hanode volume adopt website/html --from /var/www/html", "import", "pacemaker", f[1], f[0], f[2])
+	w.want(0, `nodes = ["b", "web1", "spare"]`, "assumes protocol C", "import", "pacemaker", "--nodes", "b=web2.example.org", f[0])
+	w.want(1, `service "website"`, "the file was not read", "import", "pacemaker", f[0], f[3])
+	w.want(1, "fencing is disabled", "", "import", "pacemaker", "--diagnose", f[0])
+	w.want(2, "", "line 1: this section is not closed", "import", "pacemaker", f[0], f[4])
+	w.want(2, "", "is not a CIB", "import", "pacemaker", f[5])
+	w.want(2, "", "no node named c", "import", "pacemaker", "--nodes", "b=c", f[0])
+	if r := w.run("import", "pacemaker", "--json", cibSamples+"shared-disk.xml"); !strings.Contains(r.out, `"steps"`) || strings.Contains(r.out+r.errOut, "SECRET") {
+		t.Errorf("want steps and no secret:\n%s%s", r.out, r.errOut)
+	}
+}

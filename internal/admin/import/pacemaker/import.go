@@ -1,0 +1,185 @@
+// Package pacemaker converts a CIB and DRBD's configuration to a spec, and reports problems in the existing setup.
+//
+// Every element and attribute is either converted or reported. The converter marks what it has handled, and a final pass reports the rest, so
+// an unknown setting cannot be lost. A service that would run without something that it needs is written as a comment. Passwords reach
+// neither the spec nor the report. The package opens no files.
+package pacemaker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/admin/import/cib"
+	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/drbd"
+)
+
+// MaxResources is the number of primitives in one import.
+const MaxResources = 2000
+
+// Input is an existing setup.
+type Input struct {
+	File  string
+	CIB   *cib.Element
+	DRBD  []*drbd.Statement // the top level of all files, with includes replaced by their content
+	Names map[string]string // member names by Pacemaker node name, where they differ from the default
+}
+
+// Result is the outcome of an import.
+type Result struct {
+	convert.Result
+	Nodes    []string
+	Findings []convert.Finding
+	Steps    []Step
+}
+
+// Step is manual work that precedes or follows "hanode apply".
+type Step struct {
+	What     string   `json:"what"`
+	Commands []string `json:"commands"`
+}
+
+type element = cib.Element
+
+type node struct {
+	uname, name string
+	attributes  options
+}
+
+type converter struct {
+	report
+	config      *element
+	ids         map[string]*element
+	nodes       []*node
+	properties  options
+	defaults    options // rsc_defaults
+	opDefaults  options
+	resources   map[string]*resource // including groups and clones
+	primitives  []*resource
+	relations   []*relation
+	services    []*service
+	drbd        drbdConfig
+	fenceBlocks []string
+	fenced      map[*node]bool
+	steps       []Step
+	work        int // see spend
+}
+
+// Import converts a setup.
+func Import(in Input) (*Result, error) {
+	c := &converter{report: newReport(in.File), config: cmp.Or(in.CIB.Child("configuration"), in.CIB), ids: map[string]*element{},
+		resources: map[string]*resource{}, fenced: map[*node]bool{}}
+	c.config.Walk(func(e *element) bool {
+		if id := e.Get("id"); id != "" && c.ids[id] == nil && !slices.Contains([]string{"resource_ref", "obj_ref", "role", "node"}, e.Name) {
+			c.ids[id] = e
+		}
+		return true
+	})
+	if err := c.readNodes(in.Names); err != nil {
+		return nil, err
+	}
+	c.properties = c.options("cluster_property_set", c.config.Child("crm_config"))
+	c.defaults = c.options("meta_attributes", c.config.Child("rsc_defaults"))
+	c.opDefaults = c.options("meta_attributes", c.config.Child("op_defaults"))
+	c.readDRBD(in.DRBD)
+	c.readResources(c.config.Child("resources"), nil)
+	if len(c.primitives) > MaxResources {
+		return nil, fmt.Errorf("it has more than %d resources, which is the limit of one import", MaxResources)
+	}
+	c.readConstraints()
+	if c.work > maxWork {
+		return nil, errTooComplex
+	}
+	c.formServices()
+	c.fenceDevices()
+	for _, s := range c.services {
+		c.storage(s)
+	}
+	c.relate()
+	c.locations()
+	for _, s := range c.services {
+		c.convert(s)
+	}
+	c.diagnose()
+	if c.work > maxWork {
+		return nil, errTooComplex
+	}
+	text, err := c.writeSpec()
+	if err != nil {
+		return nil, err
+	}
+	c.migrationSteps()
+	c.reportRest(in.CIB)
+	c.reportDRBD(in.DRBD)
+	r := &Result{Result: convert.Result{Spec: text, Told: convert.InOrder(c.told)}, Nodes: names(c.nodes), Findings: c.findings, Steps: c.steps}
+	slices.SortStableFunc(r.Findings, func(a, b convert.Finding) int {
+		return cmp.Or(cmp.Compare(a.At.File, b.At.File), cmp.Compare(a.At.Line, b.At.Line))
+	})
+	return r, nil
+}
+
+// maxWork bounds what references can multiply a small file into.
+const maxWork = 2_000_000
+
+var errTooComplex = errors.New("its templates, references and constraint sets expand to more than one import can handle")
+
+// spend counts n units of work, and reports whether the import can continue.
+func (c *converter) spend(n int) bool {
+	c.work += n
+	return c.work <= maxWork
+}
+
+func (c *converter) readNodes(given map[string]string) error {
+	for _, e := range c.config.Child("nodes").All("node") {
+		uname := e.Get("uname")
+		if kind := e.Get("type"); kind == "remote" || kind == "ping" {
+			c.tellAll(e, convert.Missing, "hanode has no equivalent of Pacemaker Remote or quorum-only nodes. Join the machine as a node or witness")
+			continue
+		}
+		if uname == "" || c.node(uname) != nil {
+			c.tellAll(e, convert.Missing, "the node has no name, or the name of another node")
+			continue
+		}
+		if len(c.nodes) == cluster.MaxMembers-1 {
+			return fmt.Errorf("it has more than %d nodes, which is the limit of a cluster with a witness", cluster.MaxMembers-1)
+		}
+		taken := func(name string) bool { return slices.Contains(names(c.nodes), name) }
+		host, _, _ := strings.Cut(uname, ".")
+		n := &node{uname: uname, name: cmp.Or(given[uname], convert.Name(host, "node", taken)), attributes: c.options("instance_attributes", e)}
+		if taken(n.name) {
+			return fmt.Errorf("two nodes would be named %s", convert.Printable(n.name))
+		}
+		c.nodes = append(c.nodes, n)
+		c.tell(e, convert.Carried, "node "+convert.Quote(n.name))
+	}
+	if len(c.nodes) == 0 {
+		return errors.New("it lists no cluster nodes")
+	}
+	for uname := range given {
+		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uname == uname }) {
+			return fmt.Errorf("it has no node named %s", convert.Printable(uname))
+		}
+	}
+	return nil
+}
+
+// node finds a node as Pacemaker does, without regard to case.
+func (c *converter) node(uname string) *node {
+	for _, n := range c.nodes {
+		if strings.EqualFold(n.uname, uname) {
+			return n
+		}
+	}
+	return nil
+}
+
+func names(nodes []*node) (out []string) {
+	for _, n := range nodes {
+		out = append(out, n.name)
+	}
+	return out
+}

@@ -1,0 +1,261 @@
+package pacemaker
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/internal/admin/import/convert"
+)
+
+// resource is a primitive, a group, a clone or a bundle.
+type resource struct {
+	*element
+	id       string
+	parent   *resource
+	leaves   []*resource // its primitives, in order
+	own      options     // meta attributes, without inherited ones
+	meta     options
+	params   options
+	template *element
+
+	// Of a primitive:
+	class, provider, agent string
+	kind                   kind
+	why                    string // why it cannot be converted
+	after                  []*resource
+	service                *service
+	leader                 *resource // see together
+	replica                *resource // of a file system or volume group: the DRBD resource below it
+	name                   string    // of its block
+	checked                bool      // of a ping resource: it has become a check
+}
+
+// kind is what a primitive becomes.
+type kind int
+
+const (
+	kindProcess kind = iota
+	kindAddress
+	kindFilesystem
+	kindVolumeGroup
+	kindDRBD
+	kindFence
+	kindPing
+)
+
+func (r *resource) isClone() bool { return r.Name == "clone" || r.Name == "master" }
+
+// clone returns the clone that r is or belongs to, or nil.
+func (r *resource) clone() *resource {
+	for ; r != nil && !r.isClone(); r = r.parent {
+	}
+	return r
+}
+
+// outermost returns the highest of r and its parents that contains no other primitive.
+func (r *resource) outermost() *resource {
+	for r.parent != nil && len(r.parent.leaves) == 1 {
+		r = r.parent
+	}
+	return r
+}
+
+func (r *resource) promotable() bool {
+	k := r.clone()
+	return k != nil && (k.Name == "master" || isTrue(k.own.value("promotable")))
+}
+
+// everywhere reports whether a primitive runs on several nodes. The promoted role of DRBD runs on one.
+func (r *resource) everywhere() bool { return r.clone() != nil && r.kind != kindDRBD }
+
+func (r *resource) refuse(why string) { r.why = cmp.Or(r.why, why) }
+
+func (c *converter) readResources(in *element, parent *resource) {
+	for _, e := range in.All("primitive", "group", "clone", "master", "bundle") {
+		r := &resource{element: e, id: e.Get("id"), parent: parent, own: options{}, params: options{}}
+		if r.id == "" || c.resources[r.id] != nil {
+			c.tellAll(e, convert.Missing, "the resource has no ID, or the ID of another resource")
+			continue
+		}
+		c.resources[r.id] = r
+		if e.Name != "bundle" {
+			r.own, r.params = c.options("meta_attributes", e), c.options("instance_attributes", e)
+		}
+		if id := e.Get("template"); id != "" {
+			if t := c.ids[id]; t == nil || t.Name != "template" {
+				r.refuse("its template " + id + " does not exist")
+			} else {
+				r.template = t
+				r.own, r.params = r.own.inherit(c.options("meta_attributes", t)), r.params.inherit(c.options("instance_attributes", t))
+				c.tell(t, convert.Carried, "its settings apply to each resource that uses it")
+			}
+		}
+		inherited := c.defaults
+		if parent != nil {
+			inherited, r.params = parent.meta, r.params.inherit(parent.params)
+		}
+		if !c.spend(len(inherited) + len(r.params)) {
+			return
+		}
+		r.meta = r.own.inherit(inherited)
+		if e.Name != "primitive" && e.Name != "bundle" {
+			c.readResources(e, r)
+			continue
+		}
+		c.classify(r)
+		c.primitives = append(c.primitives, r)
+		for p := r; p != nil; p = p.parent {
+			p.leaves = append(p.leaves, r)
+		}
+	}
+}
+
+func (c *converter) classify(r *resource) {
+	get := func(name string) string { return cmp.Or(r.template.Get(name), r.Get(name)) }
+	r.class, r.provider, r.agent, r.leader = strings.ToLower(get("class")), get("provider"), get("type"), r
+	switch name := r.provider + ":" + r.agent; {
+	case r.Name == "bundle":
+		r.refuse(otherElements["bundle"].how)
+	case r.class == "stonith":
+		r.kind = kindFence
+	case r.class != "ocf":
+	case oneOf(name, "heartbeat:IPaddr2 heartbeat:IPaddr heartbeat:IPv6addr"):
+		r.kind = kindAddress
+	case name == "heartbeat:Filesystem":
+		r.kind = kindFilesystem
+	case oneOf(name, "heartbeat:LVM heartbeat:LVM-activate"):
+		r.kind = kindVolumeGroup
+	case oneOf(name, "linbit:drbd heartbeat:drbd"):
+		r.kind = kindDRBD
+	case oneOf(name, "pacemaker:ping pacemaker:pingd heartbeat:pingd"):
+		r.kind = kindPing
+	}
+	if r.own["remote-node"] != nil {
+		r.refuse("hanode has no equivalent of Pacemaker Remote guest nodes")
+	}
+	if r.promotable() && r.kind != kindDRBD {
+		r.refuse("hanode does not call the promote action of an agent. Keep the data on a volume, or write a process with standby = \"hot\" and promote")
+	}
+	for _, owner := range []*element{r.element, r.template} {
+		if slices.ContainsFunc(owner.All("instance_attributes"), func(set *element) bool { return c.covered[set] }) {
+			r.refuse("some of its parameters depend on a rule, or refer to an element that does not exist")
+		}
+	}
+}
+
+// together puts two primitives into one service.
+func together(a, b *resource) { b.root().leader = a.root() }
+
+func (r *resource) root() *resource {
+	for r.leader != r {
+		r.leader = r.leader.leader
+		r = r.leader
+	}
+	return r
+}
+
+// members returns the primitives of r that belong in a service.
+func (r *resource) members() []*resource {
+	return slices.DeleteFunc(slices.Clone(r.leaves), func(p *resource) bool { return p.kind == kindFence || p.kind == kindPing })
+}
+
+// formServices combines the primitives that must run on one node, and orders them.
+func (c *converter) formServices() {
+	var groups []*resource
+	for _, id := range keys(c.resources) {
+		if g := c.resources[id]; g.Name == "group" {
+			groups = append(groups, g)
+		}
+	}
+	for _, g := range groups {
+		members := g.members()
+		for i := 1; i < len(members); i++ {
+			if !isFalse(g.own.value("collocated")) {
+				together(members[0], members[i])
+			}
+			if !isFalse(g.own.value("ordered")) {
+				members[i].after = append(members[i].after, members[i-1])
+			}
+		}
+	}
+	for _, rel := range c.relations {
+		a, b := rel.first.members(), rel.then.members()
+		switch {
+		case len(a) == 0 || len(b) == 0:
+		case rel.merges():
+			together(a[0], b[0])
+		case rel.order && rel.unsupported == "":
+			b[0].after = append(b[0].after, a[len(a)-1])
+		}
+	}
+	c.matchDevices()
+	byRoot, used := map[*resource]*service{}, map[string]bool{}
+	for _, r := range c.primitives {
+		if r.kind == kindFence || r.kind == kindPing {
+			continue
+		}
+		if byRoot[r.root()] == nil {
+			byRoot[r.root()] = &service{scores: map[*node]int{}, labels: map[string]bool{}}
+			c.services = append(c.services, byRoot[r.root()])
+		}
+		r.service = byRoot[r.root()]
+		r.service.members = append(r.service.members, r)
+	}
+	for _, s := range c.services {
+		s.sortMembers()
+		s.origin = s.namesake()
+		s.name = convert.Name(s.origin.id, "service", func(name string) bool { return used[name] })
+		used[s.name] = true
+	}
+}
+
+// sortMembers puts each member after those that must start before it, and otherwise keeps the order of the file.
+func (s *service) sortMembers() {
+	var sorted []*resource
+	const visiting, done = 1, 2
+	state := map[*resource]int{}
+	var visit func(r *resource)
+	visit = func(r *resource) {
+		if state[r] == visiting {
+			s.block(r.element, "the order constraints of "+r.id+" form a cycle")
+		}
+		if state[r] != 0 || r.service != s {
+			return
+		}
+		state[r] = visiting
+		for _, earlier := range r.after {
+			visit(earlier)
+		}
+		state[r], sorted = done, append(sorted, r)
+	}
+	for _, r := range s.members {
+		visit(r)
+	}
+	s.members = sorted
+}
+
+// namesake returns the resource that names the service: its first group, or else its last process.
+func (s *service) namesake() *resource {
+	best := s.members[len(s.members)-1]
+	for _, r := range s.members {
+		if r.parent != nil && r.parent.Name == "group" {
+			return r.parent
+		}
+		if r.kind == kindProcess {
+			best = r
+		}
+	}
+	return best
+}
+
+// earlier returns the members of r's service that must start before r.
+func (r *resource) earlier() (out []*resource) {
+	seen := map[*resource]bool{r: true}
+	for queue := slices.Clone(r.after); len(queue) > 0; queue = queue[1:] {
+		if p := queue[0]; !seen[p] && p.service == r.service {
+			seen[p], out, queue = true, append(out, p), append(queue, p.after...)
+		}
+	}
+	return out
+}

@@ -1,0 +1,362 @@
+package pacemaker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/admin/import/convert"
+)
+
+// service is a set of primitives that run on one node.
+type service struct {
+	name    string
+	origin  *resource
+	members []*resource // in start order
+
+	scores         map[*node]int
+	withoutReplica []*node
+	nodes          []*node
+	requires       []*service
+	apart          []*service
+	needs          []dependency
+	pings          []string
+	needsFence     *resource
+	processes      map[*resource]bool
+	onFail         string // the strictest on-fail of a monitor: "", "failover" or "stop"
+
+	keys, body strings.Builder
+	labels     map[string]bool
+	blocked    string // why the service is written as a comment
+	blockedAt  *element
+}
+
+// dependency is a service without which Pacemaker would not start another.
+type dependency struct {
+	on         *service
+	constraint *element
+}
+
+func (s *service) block(at *element, why string) {
+	if s.blocked == "" {
+		s.blocked, s.blockedAt = why, at
+	}
+}
+
+func (s *service) label(kind, name string) string {
+	name = convert.Name(name, kind, func(n string) bool { return s.labels[kind+" "+n] })
+	s.labels[kind+" "+name] = true
+	return name
+}
+
+func (s *service) write(r *resource, block string) {
+	fmt.Fprintf(&s.body, "\n# %s\n%s\n", convert.Printable(r.id), block)
+}
+
+func (c *converter) convert(s *service) {
+	s.processes = map[*resource]bool{}
+	fmt.Fprintf(&s.keys, "nodes = %s\n", convert.QuoteList(names(s.nodes)))
+	for _, r := range s.members {
+		c.cloneOptions(s, r)
+		switch {
+		case r.why != "":
+		case r.kind == kindDRBD:
+			c.tell(r.element, convert.Carried, "hanode replicates the volumes of service "+convert.Quote(s.name))
+			c.tell(r.params["drbd_resource"], convert.Carried, "it selects the DRBD resource")
+			for _, name := range keys(r.params) {
+				if name != "drbd_resource" {
+					c.tell(r.params[name], convert.NotNeeded, "it configures the DRBD agent")
+				}
+			}
+			c.skipOperations(r, "hanode promotes and monitors replicas itself")
+		case r.kind == kindVolumeGroup && r.replica != nil:
+			c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Its mounted file systems become volumes, and other logical volumes are not replicated")
+		case r.kind == kindFilesystem && r.replica != nil:
+			c.volume(s, r)
+		case r.kind == kindFilesystem && c.disk(s, r):
+		case r.kind == kindAddress:
+			c.address(s, r)
+		default:
+			c.process(s, r)
+		}
+		if r.why != "" {
+			c.tellAll(r.element, convert.Missing, r.why)
+			s.block(r.element, "its resource "+r.id+" was not converted")
+		}
+		c.enabled(s, r)
+		for p := r.parent; p != nil; p = p.parent {
+			c.tell(p.element, convert.Carried, "service "+convert.Quote(s.name))
+			if p.Name == "group" {
+				c.tell(p.own["ordered"], convert.Otherwise, "the processes of a service always start one after another")
+				c.tell(p.own["collocated"], convert.Carried, "it decides whether the members form one service")
+			}
+		}
+	}
+	for _, host := range s.pings {
+		fmt.Fprintf(&s.body, "\ncheck %q {\nping = %s\nfrom = [\"active\", \"standby\"]\non_failure {\nrestarts = 0\n}\n}\n", s.label("check", "ping"), convert.Quote(host))
+	}
+	if s.members[0].everywhere() {
+		s.keys.WriteString("run = \"everywhere\"\n")
+	} else {
+		c.failback(s)
+		c.fenceMode(s)
+	}
+	c.priority(s)
+	c.onFailure(s)
+}
+
+// enabled keeps the spec from starting what Pacemaker would not start.
+func (c *converter) enabled(s *service, r *resource) {
+	check := func(e *element, off bool, why string) {
+		if off {
+			s.block(e, why)
+			c.tell(e, convert.Otherwise, "the service is written as a comment")
+		} else {
+			c.tell(e, convert.NotNeeded, "hanode starts and manages every service in the spec")
+		}
+	}
+	role, managed, all := r.meta["target-role"], cmp.Or(r.meta["is-managed"], c.properties["is-managed-default"]), c.properties["stop-all-resources"]
+	check(role, oneOf(strings.ToLower(role.Get("value")), "stopped slave unpromoted"), r.id+" is disabled in Pacemaker")
+	if top := r.parent; top != nil && strings.EqualFold(top.meta.value("target-role"), "stopped") {
+		check(top.meta["target-role"], true, top.id+" is disabled in Pacemaker")
+	}
+	check(managed, isFalse(managed.Get("value")), "Pacemaker does not manage "+r.id+", so it may be running")
+	check(r.meta["maintenance"], isTrue(r.meta.value("maintenance")), r.id+" is in maintenance, so it may be running")
+	check(all, isTrue(all.Get("value")), "all resources are disabled in Pacemaker")
+}
+
+func (c *converter) cloneOptions(s *service, r *resource) {
+	if !r.everywhere() {
+		if r.kind == kindDRBD && r.clone() != nil {
+			for _, name := range strings.Fields("promotable clone-max clone-node-max master-max promoted-max master-node-max promoted-node-max globally-unique") {
+				c.tell(r.clone().own[name], convert.NotNeeded, "a volume has one active node, and a replica on each other node of its service")
+			}
+		}
+		return
+	}
+	meta := r.clone().meta
+	if n, _ := score(meta.value("clone-node-max")); n > 1 || isTrue(meta.value("globally-unique")) {
+		r.refuse("hanode runs one identical instance of a clone on each node")
+	}
+	if n, ok := score(meta.value("clone-max")); ok && n < len(s.nodes) {
+		s.block(meta["clone-max"], "clone-max allows fewer instances than it has nodes. Choose its nodes")
+		c.tell(meta["clone-max"], convert.Missing, "hanode runs an instance on each of the service's nodes")
+	} else {
+		c.tell(meta["clone-max"], convert.Carried, `run = "everywhere"`)
+	}
+	if isTrue(r.clone().own.value("ordered")) {
+		c.tell(r.clone().own["ordered"], convert.Missing, "the instances start independently of each other")
+	}
+}
+
+func (c *converter) address(s *service, r *resource) {
+	ip, length, nic := r.params.get("ip", "ipv6addr"), r.params.get("cidr_netmask", "netmask"), r.params["nic"]
+	addr, err := netip.ParseAddr(strings.TrimSpace(ip.Get("value")))
+	device, label, _ := strings.Cut(nic.Get("value"), ":")
+	bits, badLength := strconv.Atoi(length.Get("value"))
+	if mask := net.ParseIP(length.Get("value")).To4(); mask != nil {
+		if ones, total := net.IPMask(mask).Size(); total != 0 {
+			bits, badLength = ones, nil
+		}
+	}
+	switch {
+	case r.everywhere():
+		r.refuse("a virtual IP is on one node at a time, so it cannot be cloned")
+	case err != nil || addr.Zone() != "":
+		r.refuse("its ip parameter is not an IP address")
+	case r.params.value("network_namespace") != "":
+		r.refuse("hanode cannot add an address in another network namespace")
+	case length.Get("value") != "" && (badLength != nil || bits < 1 || bits > addr.BitLen()):
+		r.refuse("its netmask is not valid")
+	}
+	if r.why != "" {
+		return
+	}
+	f := fate{kind: convert.Carried}
+	if length.Get("value") == "" {
+		// The agent takes the length from the node's routes. A wrong guess cannot match a node's subnet, so apply refuses it.
+		bits, f = map[bool]int{true: 24, false: 64}[addr.Is4()], fate{convert.Otherwise, ". The CIB has no netmask, so the prefix length is a guess, which hanode apply checks"}
+		if device != "" {
+			bits, f.how = addr.BitLen(), ". The CIB has no netmask, so the address gets no subnet route"
+		}
+	}
+	vip := "vip " + convert.Quote(netip.PrefixFrom(addr, bits).String())
+	var keys string
+	if device != "" {
+		keys = "\ninterface = " + convert.Quote(device)
+	}
+	if slices.ContainsFunc(r.earlier(), func(p *resource) bool { return s.processes[p] }) {
+		keys += "\nannounce = \"ready\""
+		f = fate{convert.Otherwise, ", which is announced when the processes before it are ready" + f.how}
+	}
+	if keys != "" {
+		keys += "\n"
+	}
+	s.write(r, vip+" {"+keys+"}")
+	c.tell(r.element, f.kind, vip+f.how)
+	for _, e := range []*element{ip, length, nic} {
+		c.tell(e, convert.Carried, vip)
+	}
+	if label != "" {
+		c.tell(nic, convert.Missing, addressParameters["iflabel"].how)
+	}
+	c.parameterFates(r, addressParameters)
+	c.skipOperations(r, "hanode adds and monitors virtual IPs itself")
+}
+
+// parameterFates reports the parameters that have not been converted.
+func (c *converter) parameterFates(r *resource, fates map[string]fate) {
+	for _, name := range keys(r.params) {
+		if e := r.params[name]; !c.handled[e] {
+			f := cmp.Or(fates[name], missing("hanode has no equivalent of this parameter"))
+			c.tell(e, f.kind, f.how)
+		}
+	}
+}
+
+// failback compares the preference for the first node with the stickiness of all members, as Pacemaker does after a failover.
+func (c *converter) failback(s *service) {
+	stickiness := 0
+	var sources []*element
+	for _, r := range s.members {
+		e := cmp.Or(r.meta["resource-stickiness"], c.properties["default-resource-stickiness"])
+		if n, ok := score(e.Get("value")); ok {
+			stickiness, sources = addScores(stickiness, n), append(sources, e)
+		} else {
+			c.tell(e, convert.Missing, "the value is not a score")
+		}
+	}
+	f := fate{convert.Carried, `failback = "manual" (the default) in service ` + convert.Quote(s.name)}
+	if len(s.nodes) > 1 && addScores(s.scores[s.nodes[1]], stickiness) < s.scores[s.nodes[0]] {
+		s.keys.WriteString("failback = \"automatic\"\n")
+		f = fate{convert.Otherwise, `failback = "automatic" in service ` + convert.Quote(s.name) + ", because its preference for " + s.nodes[0].name +
+			" exceeds its stickiness. It returns after 10 minutes (failback_after), not immediately"}
+		c.tell(s.origin.element, f.kind, f.how)
+	}
+	for _, e := range sources {
+		c.tell(e, f.kind, f.how)
+	}
+}
+
+func (c *converter) priority(s *service) {
+	const hanodeDefault = 100 // Pacemaker's is 0
+	highest := -infinity
+	for _, r := range s.members {
+		n, ok := score(r.meta.value("priority"))
+		if highest = max(highest, n); ok {
+			c.tell(r.meta["priority"], convert.Otherwise, "priority of service "+convert.Quote(s.name)+", which is 100 plus the highest of its resources")
+		}
+	}
+	if highest != 0 {
+		fmt.Fprintf(&s.keys, "priority = %d\n", min(max(highest+hanodeDefault, 0), infinity))
+	}
+}
+
+// onFailure takes the lowest migration-threshold of the processes. The failure that reaches it moves the service, so it allows one restart less.
+func (c *converter) onFailure(s *service) {
+	const longest = 30 * day
+	var strictest *resource
+	threshold := infinity
+	for _, r := range s.members {
+		if n, _ := score(r.meta.value("migration-threshold")); s.processes[r] && n > 0 && n < threshold {
+			strictest, threshold = r, n
+		}
+	}
+	where := " in on_failure of service " + convert.Quote(s.name)
+	switch {
+	case s.onFail != "":
+		fmt.Fprintf(&s.body, "\non_failure {\nrestarts = 0\nthen = %q\n}\n", s.onFail)
+	case strictest != nil:
+		restarts, f := min(threshold-1, 1000), fate{kind: convert.Carried}
+		if len(s.processes) > 1 || restarts != threshold-1 {
+			f = fate{convert.Otherwise, ", which applies to all of its processes"}
+		}
+		c.tell(strictest.meta["migration-threshold"], f.kind, "restarts = "+strconv.Itoa(restarts)+where+f.how)
+		within, _ := duration(strictest.meta.value("failure-timeout"))
+		if within == 0 {
+			within = longest
+		}
+		within = min(max(within, time.Second), longest)
+		c.tell(strictest.meta["failure-timeout"], convert.Otherwise, "within = "+convert.Duration(within)+where+". Each failure expires separately")
+		fmt.Fprintf(&s.body, "\non_failure {\nrestarts = %d\nwithin = %s\n}\n", restarts, convert.Duration(within))
+	case len(s.processes) > 0:
+		c.tell(s.origin.element, convert.Otherwise, "without a migration-threshold, Pacemaker restarts a resource in place forever. hanode fails over after 2 restarts in 10 minutes (on_failure)")
+	}
+}
+
+// writeSpec assembles the spec. A service that the parser rejects, or that needs a service that is a comment, becomes a comment itself.
+func (c *converter) writeSpec() (string, error) {
+	for {
+		for changed := true; changed; {
+			changed = false
+			for _, s := range c.services {
+				for _, d := range s.needs {
+					if s.blocked == "" && d.on.blocked != "" {
+						s.block(d.constraint, "it depends on "+d.on.name+", which is written as a comment")
+						changed = true
+					}
+				}
+			}
+		}
+		text := strings.Join(c.fenceBlocks, "\n")
+		owners := make([]*service, strings.Count(text, "\n")+1) // by line number
+		for _, s := range c.services {
+			part := s.text()
+			text, owners = text+part, append(owners, slices.Repeat([]*service{s}, strings.Count(part, "\n"))...)
+		}
+		_, problems := spec.Parse("", []byte(text))
+		if len(problems) == 0 {
+			c.reportBlocked()
+			return strings.TrimLeft(string(spec.Format([]byte(text))), "\n"), nil
+		}
+		progress := false
+		for _, p := range problems {
+			if p.Line < len(owners) && owners[p.Line] != nil && owners[p.Line].blocked == "" {
+				owners[p.Line].block(owners[p.Line].origin.element, "the spec does not accept it: "+p.What+" ("+p.Remedy+")")
+				progress = true
+			}
+		}
+		if !progress {
+			return "", errors.New("it does not fit into one spec: " + oneLine(problems[0].What))
+		}
+	}
+}
+
+func (c *converter) reportBlocked() {
+	for _, s := range c.services {
+		if s.blocked != "" {
+			c.add(c.at(s.blockedAt), convert.Missing, "service "+convert.Quote(s.name), "it is written as a comment, because "+s.blocked)
+		}
+	}
+}
+
+func (s *service) text() string {
+	keys := s.keys.String()
+	for i, list := range [][]*service{s.requires, s.apart} {
+		var names []string
+		for _, other := range list {
+			if other.blocked == "" || s.blocked != "" {
+				names = append(names, other.name)
+			}
+		}
+		if len(names) > 0 {
+			keys += []string{"requires", "apart"}[i] + " = " + convert.QuoteList(names) + "\n"
+		}
+	}
+	text := fmt.Sprintf("service %q {\n%s%s}\n", s.name, keys, s.body.String())
+	if s.blocked == "" {
+		return "\n" + text
+	}
+	out := "\n# Not converted, because " + oneLine(s.blocked) + ".\n"
+	for line := range strings.Lines(string(spec.Format([]byte(text)))) {
+		out += strings.TrimSpace("# "+line) + "\n"
+	}
+	return out
+}
