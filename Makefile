@@ -182,6 +182,9 @@ test-machines: bin/$(RELEASE)/hanode ## Test units, installation and upgrades in
 test-fence: ## Test fence agents that fail, hang or lie against the real programs
 	HANODE_FENCE=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -v -run 'TestASharedDisk|TestFencing'
 
+test-ansible: ## Run the Ansible role against containers with systemd
+	HANODE_MACHINES=1 HANODE_ANSIBLE=1 $(GO) test ./internal/test/machine -run Ansible -count=1 -timeout 1h -v
+
 UPGRADE_FROM ?= 34251dde
 test-vms: packages ## Test power cuts, reboots and disks on qemu machines (SCENARIOS=a,b, CUTS=20)
 	$(MAKE) RELEASE=$(UPGRADE_FROM) bin/$(UPGRADE_FROM)/hanode
@@ -210,6 +213,9 @@ test-simulate: ## Compare hanode simulate with real faults (RUNS=21, PROFILE=fas
 test-converters: ## Run the converters on Debian's unit and keepalived files
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/sandbox/lab -run '^TestCorpus' -count=1 -timeout 1h -v
+
+test-cibs: ## Import every *.xml and *.res file in the directory CIBS
+	HANODE_CIBS=$(abspath $(or $(CIBS),$(error set CIBS to a directory))) $(GO) test ./internal/admin/import/pacemaker -run TestCorpus -count=1 -timeout 1h -v
 
 test-sites: ## Test two sites under rare faults
 	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/sandbox/lab -run 'Site|AsyncReplica|IsGivenUpOnly' -count=1 -timeout 1h -v
