@@ -52,6 +52,9 @@ func newControlNode(t *testing.T, names ...string) (*controlNode, []*Machine) {
 	ms := StartWith(t, []string{"python3", "python3-apt"}, names...)
 	c := &controlNode{t: t, ns: ms[0].Neighbour("10.77.0.200/24"), dir: t.TempDir(),
 		vars: map[string]any{"hanode_cluster": "shop", "hanode_binary": filepath.Join(bin, "hanode"), "ansible_python_interpreter": "/usr/bin/python3"}}
+	if err := os.CopyFS(filepath.Join(c.dir, "ansible"), os.DirFS(contrib+"ansible")); err != nil {
+		t.Fatal(err)
+	}
 	c.write("key", ms[0].Sh("cat /root/.ssh/id_ecdsa"), 0o600)
 	c.write("ansible.cfg", fmt.Sprintf("[defaults]\nhome=%[1]s\nlog_path=%[1]s/ansible.log\nprivate_key_file=%[1]s/key\nremote_user=root\ntimeout=20\n"+
 		"[ssh_connection]\npipelining=True\ncontrol_path_dir=%[1]s\nssh_args=-F none -o ControlMaster=auto -o ControlPersist=10s -o UserKnownHostsFile=%[1]s/known -o StrictHostKeyChecking=accept-new\n", c.dir), 0o600)
@@ -86,7 +89,7 @@ func (c *controlNode) inventory(witness *Machine, nodes ...*Machine) {
 
 func (c *controlNode) run(args ...string) (string, error) {
 	vars, _ := json.Marshal(c.vars)
-	playbook, _ := filepath.Abs(contrib + "ansible/site.yml")
+	playbook := filepath.Join(c.dir, "ansible/site.yml")
 	cmd := c.ns.Command("ansible-playbook", append([]string{"-i", filepath.Join(c.dir, "inventory"), "-e", "@" + c.write("vars.json", string(vars), 0o600), playbook}, args...)...)
 	cmd.Env = append(os.Environ(), "ANSIBLE_CONFIG="+filepath.Join(c.dir, "ansible.cfg"), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1")
 	cmd.WaitDelay = time.Second
