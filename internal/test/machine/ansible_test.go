@@ -152,6 +152,10 @@ service "web" {
 }`
 }
 
+func joinToken(node *Machine, role string) string {
+	return strings.TrimSpace(node.Await(time.Minute, "hanode token create --role "+role+" 2>/dev/null"))
+}
+
 const ansibleState = "hanode spec log --json; systemctl show -p MainPID hanode; pgrep -x sleep"
 
 func TestAnsibleInstallsACluster(t *testing.T) {
@@ -248,11 +252,8 @@ func TestAnsibleResumesAnInterruptedRunAndAddsANode(t *testing.T) {
 	a.Copy(contrib+"systemd/hanode.service", "/etc/systemd/system/hanode.service")
 	a.Sh("systemctl daemon-reload; systemctl start hanode")
 	// b is interrupted after the cluster has accepted it but before it has saved its identity, and w before its daemon starts.
-	token := func(role string) string {
-		return strings.TrimSpace(a.Await(time.Minute, "hanode token create --role "+role+" 2>/dev/null"))
-	}
-	b.Sh("hanode join --name b --advertise " + b.Addr.String() + " --token " + token("node") + "; rm /var/lib/hanode/identity.json")
-	w.Sh("hanode-witness join --name w --advertise " + w.Addr.String() + " --token " + token("witness"))
+	b.Sh("hanode join --name b --advertise " + b.Addr.String() + " --token " + joinToken(a, "node") + "; rm /var/lib/hanode/identity.json")
+	w.Sh("hanode-witness join --name w --advertise " + w.Addr.String() + " --token " + joinToken(a, "witness"))
 	c.converges(true)
 	a.Sh("systemctl is-enabled hanode")
 	a.Await(time.Minute, "hanode status | grep PROTECTED | grep -q 3/3")
@@ -272,8 +273,14 @@ func TestAnsibleNeverCreatesASecondCluster(t *testing.T) {
 	c, ms := newControlNode(t, "a", "b", "w")
 	a, b, w := ms[0], ms[1], ms[2]
 	c.inventory(w, a, b)
-	c.vars["hanode_spec"] = `cluster { profile = "wan" }`
-	c.converges(true)
+	// The cluster was created without Ansible.
+	for m, program := range map[*Machine]string{a: "hanode", b: "hanode", w: "hanode-witness"} {
+		m.Copy(c.vars["hanode_binary"].(string), "/usr/bin/"+program)
+	}
+	a.Sh("hanode init --cluster shop --name a --start --advertise " + a.Addr.String())
+	b.Sh("hanode join --name b --start --advertise " + b.Addr.String() + " --token " + joinToken(a, "node"))
+	w.Sh("hanode-witness join --name w --start --advertise " + w.Addr.String() + " --token " + joinToken(a, "witness"))
+	a.Await(time.Minute, `hanode status | grep -q 3/3 && echo 'cluster { profile = "wan" }' | hanode apply --yes -`)
 
 	a.Sh("systemctl disable --now hanode; rm -r /var/lib/hanode")
 	b.Cut()

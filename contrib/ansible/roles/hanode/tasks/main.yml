@@ -10,18 +10,20 @@
       It cannot run in a play with "serial".
 
 # Members outside --limit are inspected too. Otherwise a new host could not know that the cluster exists.
+# The task does not use run_once, which would end the play if one member is unreachable.
 - name: Inspect all members
   hanode_info:
     role: "{{ 'witness' if item in hanode_witness_hosts else 'node' }}"
   delegate_to: "{{ item }}"
   loop: "{{ hanode_node_hosts + hanode_witness_hosts }}"
-  run_once: true
+  when: inventory_hostname == ansible_play_hosts[0]
   ignore_unreachable: true
+  failed_when: false
   register: _hanode_inspected
 
 - name: Decide what each host needs
   ansible.builtin.set_fact:
-    _hanode: "{{ _hanode_inspected.results | hanode_plan(inventory_hostname, hanode_name, hanode_cluster, ansible_play_hosts) }}"
+    _hanode: "{{ hostvars[ansible_play_hosts[0]]._hanode_inspected.results | hanode_plan(inventory_hostname, hanode_name, hanode_cluster, ansible_play_hosts) }}"
 
 - name: Stop if the hosts do not match the inventory
   ansible.builtin.fail:
