@@ -21,6 +21,10 @@ type Spec struct {
 	Services        []ServiceSpec       `json:"services"`
 	Alerts          []AlertSpec         `json:"alerts,omitempty"` // for alarms of the cluster and of every service
 
+	VerifyEvery  time.Duration `json:"verify_every,omitempty"` // 0: DefaultVerifyEvery
+	VerifyIgnore []string      `json:"verify_ignore,omitempty"`
+	Verifies     []VerifySpec  `json:"verifies,omitempty"`
+
 	FenceDevices []FenceDeviceSpec `json:"fence_devices,omitempty"`
 }
 
@@ -69,6 +73,7 @@ type ServiceSpec struct {
 	Checks        []CheckSpec   `json:"checks,omitempty"`
 	OnFailure     OnFailure     `json:"on_failure"`
 	Hooks         []HookSpec    `json:"hooks,omitempty"`
+	Verifies      []VerifySpec  `json:"verifies,omitempty"`
 	Drill         *DrillSpec    `json:"drill,omitempty"`
 	Backups       []BackupSpec  `json:"backups,omitempty"`
 	Alerts        []AlertSpec   `json:"alerts,omitempty"`

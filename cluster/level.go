@@ -16,7 +16,7 @@ type LevelNeed struct {
 
 // NeedsLevel lists the parts of the spec that a cluster of the given feature level cannot use.
 func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
-	var out []LevelNeed
+	out := s.verifyNeeds(have)
 	for i := range s.Services {
 		out = append(out, s.Services[i].NeedsLevel(have)...)
 	}
@@ -38,6 +38,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 		}
 	}
 	need(LevelSites, "dns blocks and sites", s.UsesSites())
+	need(LevelMachines, "verify blocks", len(s.Verifies) > 0)
 	for _, keys := range s.privilegeKeys() {
 		need(LevelMachines, keys, true)
 	}

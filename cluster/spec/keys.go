@@ -26,6 +26,7 @@ func Root() *Block {
 		fenceDeviceBlock(),
 		serviceBlock(),
 		alertBlock(func(s *cluster.Spec) *[]cluster.AlertSpec { return &s.Alerts }),
+		clusterVerifyBlock(),
 	}}
 }
 
@@ -52,6 +53,7 @@ func clusterBlock() *Block {
 			{Name: "apply_needs_admin", Type: Bool, Class: Live, Example: "true",
 				Doc:   "Requires the administrator role to apply a spec, and for any operation that replaces or destroys a replica of a volume.",
 				field: at(func(s *cluster.Spec) any { return &s.ApplyNeedsAdmin })},
+			verifyEveryKey(), verifyIgnoreKey(),
 		},
 	}
 }
@@ -162,6 +164,7 @@ func serviceBlock() *Block {
 				each: func(parent any, f func(any)) { f(&parent.(*S).OnFailure) },
 			},
 			hookBlock(), drillBlock(), backupBlock(),
+			serviceVerifyBlock(),
 			alertBlock(func(s *S) *[]cluster.AlertSpec { return &s.Alerts }),
 		},
 	}

@@ -10,6 +10,7 @@ import (
 func (d *decoder) bounds(s *cluster.Spec) {
 	for i := range s.Services {
 		sv := &s.Services[i]
+		d.verifies(sv)
 		if n := len(sv.VIPs); n > cluster.MaxAddresses {
 			d.refer(sv, "/vip/"+sv.VIPs[cluster.MaxAddresses].Prefix.String(), fmt.Sprintf("too many virtual IPs: %d", n),
 				fmt.Sprintf("a service can have at most %d; move the others to a separate service", cluster.MaxAddresses))

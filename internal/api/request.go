@@ -12,6 +12,8 @@ type Order struct {
 
 	// Discard names the services whose data the command may give up although it exists nowhere else.
 	Discard []string `json:"discard,omitempty" doc:"Services whose data may be lost even though no other replica has it."`
+	// SkipVerify overrides the checks of the target that precede a planned move.
+	SkipVerify bool `json:"skip_verify,omitempty" doc:"Planned moves only: do not verify the target first."`
 }
 
 // ordered is a request that embeds Order.
