@@ -1,0 +1,185 @@
+package collect
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/verify"
+)
+
+func TestAHealthyClusterPassesEveryCheck(t *testing.T) {
+	b := newBed(t)
+	twoSites(b)
+	recoverable(b)
+	withName(b)
+	r := b.report()
+	if found := slices.Concat(r.Findings(fail), r.Findings(warn), r.Findings(api.VerifySkipped)); len(found) > 0 || r.Counts.OK < 120 || len(b.refusals()) > 0 {
+		t.Errorf("%+v: %+v", r.Counts, found)
+	}
+}
+
+// nodeChecks are the results of the checks that run for each node, or for each node of a service.
+func nodeChecks(b *bed, r *api.VerifyReport) (out []api.VerifyCheck) {
+	for _, c := range verify.Table() {
+		if result := b.result(r, c.ID); strings.HasPrefix(c.Scope.Name, "each node") && result.NotApplicable == "" {
+			out = append(out, result)
+		}
+	}
+	return out
+}
+
+func skippedOn(c api.VerifyCheck, node, reason string) bool {
+	return c.State == api.VerifySkipped && slices.ContainsFunc(c.Findings, func(f api.VerifyFinding) bool { return f.Member == node && strings.Contains(f.Text, reason) })
+}
+
+func TestANodeThatDoesNotAnswerIsSkippedAndRefusesNothing(t *testing.T) {
+	b := newBed(t)
+	postgres(b)
+	b.sv.Hooks[0].At = "before-start"
+	b.report()
+	b.f.Nodes[1] = &verify.Node{Name: "b", Why: "b runs an older version", Services: map[string]*verify.Deployment{"db": {}}}
+	r := verify.Evaluate(b.f)
+	for _, c := range nodeChecks(b, r) {
+		if !skippedOn(c, "b", "older version") {
+			t.Errorf("%+v", c)
+		}
+	}
+	for _, id := range []string{"parity.kernel", "program.same-files", "program.same-build", "volume.scrub-clean", "member.authority-key"} {
+		if c := b.result(r, id); !skippedOn(c, "", "older version") {
+			t.Errorf("%+v", c)
+		}
+	}
+	if slices.ContainsFunc(verify.BeforeMove(b.f, "b"), func(f api.VerifyFinding) bool { return f.State != api.VerifySkipped }) || r.Counts.Fail > 0 {
+		t.Errorf("%+v", r.Findings(fail))
+	}
+}
+
+func TestFactsThatANodeDoesNotSendAreNeverOK(t *testing.T) {
+	b := newBed(t)
+	b.report()
+	b.f.Nodes[1] = &verify.Node{Name: "b", Services: map[string]*verify.Deployment{"db": {}}}
+	fromStatus := []string{"network.connected", "network.redundant", "network.round-trip", "host.packet-gate"}
+	for _, c := range nodeChecks(b, verify.Evaluate(b.f)) {
+		if !skippedOn(c, "b", "") && !slices.Contains(fromStatus, c.ID) {
+			t.Errorf("%+v", c)
+		}
+	}
+}
+
+func TestMissingAndMalformedKernelFilesAreSkipped(t *testing.T) {
+	for name, damage := range map[string]func(*bed, string){
+		"missing":   func(b *bed, path string) { b.remove("b" + path) },
+		"malformed": func(b *bed, path string) { b.put(b.b, path, "\xff\x00 ?") },
+	} {
+		b := newBed(t)
+		for path := range healthyRoot {
+			if strings.HasPrefix(path, "/proc/") || strings.HasPrefix(path, "/sys/class/") {
+				damage(b, path)
+			}
+		}
+		r := b.report()
+		for _, id := range []string{"host.kernel", "host.load", "host.steal-time", "host.memory-available", "host.io-pressure", "host.oom-kills", "host.open-files", "host.unit-enabled",
+			"network.mtu", "network.duplex", "network.errors", "network.conntrack", "volume.writable", "program.noexec"} {
+			if c := b.result(r, id); !skippedOn(c, "b", "") {
+				t.Errorf("%s: %+v", name, c)
+			}
+		}
+		if len(b.refusals()) > 0 {
+			t.Errorf("%s: %v", name, b.refusals())
+		}
+	}
+}
+
+func TestAHungFileSystemSkipsItsChecksAndDelaysNothing(t *testing.T) {
+	b := newBed(t)
+	b.report()
+	hung := make(chan struct{})
+	defer close(hung)
+	b.b.Statfs = func(string, *unix.Statfs_t) error { <-hung; return unix.EIO }
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	b.f.Nodes[1] = b.b.Collect(ctx, Request{Spec: b.f.Spec, Services: []Service{b.b.services}})
+	r := verify.Evaluate(b.f)
+	for _, id := range []string{"volume.writable", "host.state-inodes"} {
+		if c := b.result(r, id); !skippedOn(c, "b", "took too long") {
+			t.Errorf("%+v", c)
+		}
+	}
+}
+
+func TestUserChecksThatCannotRunAreSkipped(t *testing.T) {
+	b := newBed(t)
+	block := func(name, on string, timeout time.Duration, argv ...string) cluster.VerifySpec {
+		return cluster.VerifySpec{Name: name, On: on, Timeout: timeout, Exec: argv, BeforeMove: true}
+	}
+	b.sv.Verifies = []cluster.VerifySpec{block("slow", "standby", 50*time.Millisecond, "/bin/sleep", "60"), block("absent", "all", time.Minute, b.dir+"/none"),
+		block("declines", "all", time.Minute, b.script("declines", `printf 'not for a \033[31m%s\nsecond line' $HANODE_ROLE; exit 77`)),
+		block("killed", "all", time.Minute, b.script("killed", "kill -9 $$")), block("role", "standby", time.Minute, b.script("role", `test $HANODE_NODE/$HANODE_SERVICE = b/db`))}
+	r := b.report()
+	for name, reason := range map[string]string{"slow": "did not finish within 50ms", "absent": "no such file", "declines": "not for a  [31mstandby", "killed": "killed by a signal"} {
+		if c := b.result(r, "user.db."+name); !skippedOn(c, "b", reason) {
+			t.Errorf("%+v", c)
+		}
+	}
+	if c := b.result(r, "user.db.role"); c.State != api.VerifyOK || c.Passed != 1 || len(b.refusals()) > 0 {
+		t.Errorf("%+v, and the move is refused by %v", c, b.refusals())
+	}
+}
+
+func TestAnIgnoredCheckIsSkippedOnlyWhereTheSpecSays(t *testing.T) {
+	b := newBed(t)
+	b.report()
+	b.remove("env")
+	for entry, ignored := range map[string]bool{"": true, "@b": true, "@db": true, "@a": false} {
+		b.f.Spec.VerifyIgnore = []string{"program.environment-file" + entry}
+		if c := b.result(b.report(), "program.environment-file"); skippedOn(c, "b", "verify_ignore") != ignored || len(b.refusals()) == 0 != ignored {
+			t.Errorf("%q: %+v", entry, c)
+		}
+	}
+}
+
+func TestSecretsStayOnTheNode(t *testing.T) {
+	for _, setup := range []func(*bed){redis, podman, func(b *bed) { b.file("env", "PASSWORD=hunter2") }} {
+		b := newBed(t)
+		setup(b)
+		if facts, _ := json.Marshal(b.collect(b.a, false)); strings.Contains(string(facts), "hunter2") {
+			t.Errorf("the facts contain the password: %s", facts)
+		}
+	}
+}
+
+func TestHostileFilesDoNotBlockOrRefuse(t *testing.T) {
+	for name, plant := range map[string]func(*bed){
+		"a file that includes itself": configured("include 'main'\ninclude 'main'"),
+		"a FIFO":                      func(b *bed) { b.remove("etc/main"); b.must(unix.Mkfifo(b.dir+"/etc/main", 0o600)) },
+		"a loop of links":             func(b *bed) { b.remove("etc/main"); b.must(os.Symlink("main", b.dir+"/etc/main")) },
+		"a huge file":                 func(b *bed) { b.must(os.Truncate(b.dir+"/etc/main", 1<<32)) },
+	} {
+		b := newBed(t)
+		postgres(b)
+		b.report()
+		plant(b)
+		if c := b.result(b.report(), "postgres.durability"); !skippedOn(c, "b", "") || len(b.refusals()) > 0 {
+			t.Errorf("%s: %+v, refused by %v", name, c, b.refusals())
+		}
+	}
+}
+
+func TestFilesOnASharedDiskAreNotMissingOnTheStandby(t *testing.T) {
+	b := newBed(t)
+	postgres(b)
+	b.sv.Disks = []cluster.DiskSpec{{Name: "san", Path: b.dir + "/etc"}}
+	b.report()
+	if b.remove("etc"); len(b.refusals()) > 0 {
+		t.Errorf("the move is refused by %v", b.refusals())
+	}
+}
