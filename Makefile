@@ -106,7 +106,7 @@ man: bin/hanode ## Write the manual pages to bin/man
 	./bin/hanode man bin/man
 
 docs: ## Regenerate the reference pages in docs/reference
-	$(GO) test ./cluster/spec ./cmd/hanode ./internal/api ./internal/test/rules -run 'ReferenceIsCurrent|TheManualHasEveryKey' -update
+	$(GO) test ./cluster/spec ./cmd/hanode ./internal/api ./internal/daemon/verify ./internal/test/rules -run 'ReferenceIsCurrent|TheManualHasEveryKey' -update
 
 clean: ## Remove build output and reports
 	$(MAKE) -C contrib/c clean
@@ -202,6 +202,10 @@ test-packages: ## Build and inspect the packages of both architectures
 test-examples: ## Run each example spec with Debian's packages (EXAMPLES=a,b)
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/sandbox/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
+
+test-verify: ## Test hanode verify with real faults and programs, and measure it (SERVICES=20, HANODE_RELEASED=path)
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_VERIFY=$(or $(SERVICES),20) $(GO) test ./internal/sandbox/lab -run '^TestVerify' -parallel 1 -count=1 -timeout 1h -v
 
 test-forecast: ## Compare switchover forecasts with the outages of real programs (PROGRAMS=a,b)
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \

@@ -61,7 +61,7 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.req.Name = args[0]
 			return e.carryOut(ctx, order{flags: o.orderFlags, what: o.what + " " + args[0],
-				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down"),
+				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down", "skip-verify"),
 				next:    []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req)})
 		}),
 	}
@@ -119,6 +119,7 @@ func drainCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "drain", what: "move all services off", timeout: moveTimeout, next: "hanode status", which: api.OpDrain}
 	cmd := o.cmd(e, "Move all services off a node for maintenance", `Moves all services off a node without data loss. The node stays drained, even after a reboot, until
 you run "hanode node undrain".`)
+	o.registerSkipVerify(cmd)
 	cmd.Flags().BoolVar(&o.req.AllowDown, "allow-down", false, "stop services that cannot run on any other node")
 	return cmd
 }

@@ -32,6 +32,9 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 	if o.waitSync {
 		command += " --wait-sync"
 	}
+	if o.skipVerify {
+		command += " --skip-verify"
+	}
 	next := "hanode status"
 	if service != "" {
 		next = "hanode explain " + service
@@ -89,6 +92,7 @@ lost. With --all, stopped services are skipped.`,
 		}),
 	}
 	moveFlags(cmd, &o)
+	o.registerSkipVerify(cmd)
 	cmd.Flags().BoolVar(&o.all, "all", false, "apply to all services")
 	cmd.Flags().BoolVar(&o.waitSync, "wait-sync", false, "wait for the preferred node to be in sync instead of refusing")
 	return cmd

@@ -19,13 +19,14 @@ import (
 
 // orderFlags are the flags of every command that changes something.
 type orderFlags struct {
-	yes     bool
-	plan    bool
-	base    uint64
-	timeout time.Duration
-	reason  string
-	discard []string
-	cmd     *cobra.Command
+	yes        bool
+	plan       bool
+	base       uint64
+	timeout    time.Duration
+	reason     string
+	discard    []string
+	skipVerify bool
+	cmd        *cobra.Command
 }
 
 func (f *orderFlags) register(cmd *cobra.Command, timeout time.Duration) {
@@ -85,7 +86,7 @@ func (f *orderFlags) takesBase(command string) bool {
 }
 
 func (f *orderFlags) order() api.Order {
-	return api.Order{Reason: f.reason, Base: f.base, Discard: f.discard}
+	return api.Order{Reason: f.reason, Base: f.base, Discard: f.discard, SkipVerify: f.skipVerify}
 }
 
 // order is one changing request.

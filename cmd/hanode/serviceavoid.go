@@ -35,6 +35,7 @@ affected. The command is refused if no other node can run the service.`,
 	}
 	o.register(cmd, moveTimeout)
 	o.registerBase(cmd)
+	o.registerSkipVerify(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&node, "node", "", "`NODE` to avoid")
 	fl.DurationVar(&during, "for", 0, "how long to avoid the node (default: until --clear)")
@@ -53,6 +54,9 @@ func runServiceAvoid(ctx context.Context, e *env, service, node string, d time.D
 	}
 	if d < 0 || d != 0 && d < time.Minute {
 		return api.Errorf(api.CodeUsage, "invalid --for %v: must be at least 1m", d)
+	}
+	if o.skipVerify {
+		command += " --skip-verify"
 	}
 	if d > 0 {
 		command += " --for " + d.String()

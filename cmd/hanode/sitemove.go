@@ -98,6 +98,8 @@ func (s siteOrder) command(e *env) *cobra.Command {
 	}
 	if s.declares {
 		cmd.Flags().StringSliceVar((*[]string)(&req.VerifiedOff), "i-have-verified-off", nil, "the site that you have verified to be powered off; add \"arbiter\" if the arbiter is also off")
+	} else {
+		o.registerSkipVerify(cmd)
 	}
 	return cmd
 }
@@ -110,6 +112,9 @@ func (s siteOrder) order(e *env, flags orderFlags, req *api.SiteMoveRequest) ord
 	}
 	if req.AcceptLoss {
 		o.command += " --accept-loss"
+	}
+	if flags.skipVerify {
+		o.command += " --skip-verify"
 	}
 	if req.ConcededTerm != "" {
 		o.command += " --conceded-term=" + req.ConcededTerm

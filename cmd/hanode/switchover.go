@@ -38,6 +38,7 @@ time, the service stays where it is, and the cluster logs an event and raises an
 	}
 	moveFlags(cmd, &o)
 	toFlag(cmd, e, &o.to)
+	o.registerSkipVerify(cmd)
 	cmd.Flags().StringVar(&at, "at", "", "schedule the switchover for this `TIME`: 02:00 (next occurrence) or '2026-12-31 02:00'")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the scheduled switchover")
 	return cmd
@@ -50,6 +51,9 @@ func runSwitchoverAt(ctx context.Context, e *env, service, at string, cancel boo
 		}
 		return e.carryOut(ctx, order{flags: o.orderFlags, command: "hanode switchover " + service + " --cancel", next: []string{"hanode status"},
 			do: send(e, api.OpService, &api.ServiceRequest{Service: service, Action: api.ActionMoveCancel})})
+	}
+	if o.skipVerify {
+		return api.Errorf(api.CodeUsage, "--skip-verify cannot be combined with --at; add the failing check to verify_ignore instead")
 	}
 	when, err := clockTime(at, e.Now(), e.Zone)
 	if err != nil {

@@ -30,6 +30,8 @@ func (s *Server) pagesOf() map[string]http.HandlerFunc {
 		"GET /c/{cluster}/alarms":         s.alarms,
 		"GET /c/{cluster}/members":        s.members,
 		"GET /c/{cluster}/data":           s.data,
+		"GET /c/{cluster}/verify":         s.verify,
+		"POST /c/{cluster}/verify":        s.verify,
 		"GET /c/{cluster}/spec":           s.spec,
 		"GET /c/{cluster}/spec/edit":      s.editSpec,
 		"POST /c/{cluster}/spec/check":    s.checkSpec,

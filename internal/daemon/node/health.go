@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
 // healthEvery is how often the members' health is looked at for alarms.
@@ -21,11 +22,9 @@ const healthEvery = 5 * time.Second
 
 // What raises an alarm, and, by half, what ends it. An election takes some eight syncs, one after the other; a spec names times by the wall clock.
 const (
-	slowFsync = 10 * time.Millisecond
-	clockOff  = 500 * time.Millisecond
+	slowFsync = verify.SlowFsync
+	clockOff  = verify.MaxClockOffset
 	linkDown  = 10 * time.Second
-	lowDisk   = 1 << 30 // bytes, if it is also less than lowRatio percent
-	lowRatio  = 10
 	noDisk    = 128 << 20
 )
 
@@ -68,7 +67,7 @@ func (n *Node) forgetMembers(members []string) {
 // judge compares what one member says of itself with the bounds.
 func (n *Node) judge(name string, h member.Health) {
 	n.bound(alarm.SlowLog, name, h.FsyncP99 > slowFsync, h.FsyncP99 < slowFsync/2, h.FsyncP99.Round(time.Millisecond), slowFsync)
-	full := h.FreeDisk < lowDisk && h.FreeRatio < lowRatio && h.FreeDisk > 0
+	full := verify.LowOnSpace(h.FreeDisk, h.FreeRatio) && h.FreeDisk > 0
 	severity := alarm.Warn
 	if h.FreeDisk < noDisk {
 		severity = alarm.Crit

@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/operate/sites"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/operate/upkeep"
+	"github.com/hanode/hanode/internal/daemon/operate/verification"
 	"github.com/hanode/hanode/internal/daemon/operate/volumes"
 )
 
@@ -32,6 +33,7 @@ type Backend struct {
 	*specOrders
 	*upkeepOrders
 	*siteOrders
+	*verification.Verifier
 }
 
 // An embedded field has the name of its type, and these six types have the same one.
@@ -53,10 +55,13 @@ func New(cfg desk.Config) *Backend {
 	b.memberOrders = members.New(r, b.serviceOrders)
 	b.specOrders = specs.New(r, b.serviceOrders, b.volumeOrders)
 	b.siteOrders = sites.New(r, b.serviceOrders)
+	b.Verifier = verification.New(r, b)
+	r.Targets = b.VerifyTargets
 	if cfg.Sites != nil {
 		b.siteOrders.AnswerOtherSites(cfg.Sites)
 		b.specOrders.AnswerOtherSites(cfg.Sites)
 		b.volumeOrders.AnswerOtherSites(cfg.Sites)
+		b.Verifier.AnswerOtherSites(cfg.Sites)
 	}
 	return b
 }

@@ -35,6 +35,7 @@ type Config struct {
 	Tickets  *tickets.Keeper
 
 	NoCgroups string // why the daemon cannot use cgroups; "" if it can
+	Group     string // of the operators
 
 	Move   func(context.Context, *decide.Order) (decide.OrderDone, error) // gives a planned move to the core, and waits for what comes of it
 	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again

@@ -25,6 +25,8 @@ type Desk struct {
 	Log    *slog.Logger
 	Self   string // this node's name
 
+	Targets TargetVerifier // nil: planned moves are not verified
+
 	warm warmClients
 }
 

@@ -34,17 +34,22 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 	if len(stuck) > 0 && !r.AllowDown {
 		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
 	}
+	var moves []desk.Move
+	for _, l := range leaving {
+		if l.to != "" {
+			moves = append(moves, desk.Move{Service: l.service, From: r.Name, To: l.to})
+		}
+	}
+	warnings, err := b.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, moves...)
+	if err != nil {
+		return nil, err
+	}
 	if r.Plan {
 		if err := b.CheckBase(ctx, r.Order); err != nil {
 			return nil, err
 		}
 		plan := drainPlan(r, leaving, b.services.History())
-		var moves []desk.Move
-		for _, l := range leaving {
-			if l.to != "" {
-				moves = append(moves, desk.Move{Service: l.service, From: r.Name, To: l.to})
-			}
-		}
+		plan.Warnings = append(plan.Warnings, warnings...)
 		plan.Risk, plan.Warnings = b.MoveRisk(ctx, moves...), append(plan.Warnings, b.StopWarnings(ctx, stuck...)...)
 		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}

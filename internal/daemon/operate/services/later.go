@@ -110,13 +110,18 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	if there {
 		took := AddOutage(steps, r.Service, forecast.Of(b.History(), r.Service, forecast.Switchover))
 		steps.Steps = []api.Step{{N: 1, Of: 2, Text: "move " + r.Service + " to " + m.to.Name, Who: []string{r.Node, m.to.Name}, TookMs: took}}
+		warnings, err := b.verifyTarget(ctx, "move", api.MoveRequest{Order: r.Order, Service: r.Service}, m, p)
+		if err != nil {
+			return nil, err
+		}
+		steps.Warnings = append(steps.Warnings, warnings...)
 		if r.Plan {
 			steps.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: r.Node, To: m.to.Name})
 		}
 	}
 	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: steps.Order})
 	if len(left) == 1 {
-		steps.Warnings = []string{"only " + left[0] + " is left to run " + r.Service + ", so no failover is possible during that time"}
+		steps.Warnings = append(steps.Warnings, "only "+left[0]+" is left to run "+r.Service+", so no failover is possible during that time")
 	}
 	out, err := b.done(ctx, r, steps, text, &state.Command{Avoid: &state.Avoid{Service: r.Service, Node: r.Node, Until: until, Who: r.Who}})
 	if err != nil || r.Plan || !there {
@@ -204,6 +209,8 @@ func (b *Orders) keep(ctx context.Context, a state.Appointment) {
 		why := "no active node was available at the scheduled time"
 		if m.refusal != nil {
 			why = m.refusal.Why
+		} else if _, err := b.verifyTarget(ctx, "switchover", api.MoveRequest{Service: a.Service}, m, nil); err != nil {
+			why = cmp.Or(api.AsError(err).Why, why)
 		}
 		end(why)
 	case plan.ArrangedNow:

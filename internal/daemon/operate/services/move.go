@@ -77,6 +77,11 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 		return nil, api.Refusal(kind+" of "+r.Service+" refused", "the service has no active node", "hanode explain "+r.Service)
 	case r.Plan:
 		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
+		warnings, err := b.verifyTarget(ctx, kind, r, m, p)
+		if err != nil {
+			return nil, err
+		}
+		plan.Warnings = append(plan.Warnings, warnings...)
 		if m.cold {
 			plan.Warnings = append(plan.Warnings, "the hot standby on "+m.to.Name+" is not ready, so the outage also includes the time that it needs to start")
 		}
@@ -87,6 +92,9 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 	case !m.Here:
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	}
+	if _, err := b.verifyTarget(ctx, kind, r, m, p); err != nil {
+		return nil, err
+	}
 	if p != nil {
 		p(api.Step{N: 1, Of: 2, Text: "moving " + r.Service + " from " + m.Holder.Name + " to " + m.to.Name})
 	}
@@ -95,6 +103,14 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 		return nil, err
 	}
 	return b.moved(ctx, r.Service, m.to.Name, m.epoch, d, began, startsWhile, p)
+}
+
+// verifyTarget runs the checks of hanode verify that can refuse a move. A failover is not verified, because its active node is unhealthy.
+func (b *Orders) verifyTarget(ctx context.Context, kind string, r api.MoveRequest, m moving, p api.Progress) (warnings []string, _ error) {
+	if kind == "failover" || m.Holder == nil || m.to == nil {
+		return nil, nil
+	}
+	return b.VerifyMoves(ctx, r.Order, kind+" of "+r.Service+" to "+m.to.Name, p, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
 }
 
 func moveError(err error, service string) error {
@@ -217,6 +233,7 @@ func (b *Orders) Settled(ctx context.Context, service string, starting time.Dura
 func (b *Orders) passOn(ctx context.Context, m *state.Member, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	c := b.Forward(m)
 	defer c.Close()
+	r.SkipVerify = r.SkipVerify && m.Level >= state.KnowsMachines // an older member verifies nothing, and refuses the key
 	switch kind {
 	case "failover":
 		return api.OpFailover.Call(ctx, c, r, p)

@@ -155,8 +155,14 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	if err := m.checkSetup(ctx, m.what(), m.s, heir.Node, m.p); err != nil {
 		return nil, err
 	}
+	warnings, err := m.VerifyMoves(ctx, m.r.Order, m.what(), m.p, desk.Move{Service: m.s.Name, From: m.s.Active, To: heir.Node})
+	if err != nil {
+		return nil, err
+	}
 	if m.r.Plan {
-		return &api.Outcome{Service: m.s.Name, Plan: m.plan(heir, trip)}, nil
+		plan := m.plan(heir, trip)
+		plan.Warnings = append(plan.Warnings, warnings...)
+		return &api.Outcome{Service: m.s.Name, Plan: plan}, nil
 	}
 	if _, busy := m.handing.LoadOrStore(m.s.Name, true); busy {
 		return nil, api.Refusal(m.what()+" refused", "another command is already moving the service", "hanode site status")

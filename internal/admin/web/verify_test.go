@@ -1,0 +1,51 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/apitest"
+)
+
+// verifying is a cluster whose verification finds a failure with markup in its text.
+type verifying struct {
+	*apitest.Fake
+	last atomic.Pointer[api.VerifyReport]
+}
+
+func (v *verifying) Verify(context.Context, api.VerifyRequest) (*api.VerifyReport, error) {
+	v.last.Store(&api.VerifyReport{At: api.At(apitest.Epoch0), Cluster: "lab", Node: "a", Counts: api.VerifyCounts{Fail: 1}, Checks: []api.VerifyCheck{{ID: "user.x", State: api.VerifyFail,
+		Findings: []api.VerifyFinding{{Check: "user.x", State: api.VerifyFail, Member: "b", Text: "<img src=x>", Remedy: "repair it"}}}}})
+	return v.last.Load(), nil
+}
+
+func (v *verifying) LastVerify(context.Context, api.StatusQuery) (*api.VerifyReport, error) {
+	if r := v.last.Load(); r != nil {
+		return r, nil
+	}
+	return new(api.VerifyReport), nil
+}
+
+func TestOnlyAnOperatorRunsVerifyAndFindingsStayText(t *testing.T) {
+	const page = "/c/lab/verify"
+	cluster := &verifying{Fake: apitest.New()}
+	reader, operator := run(t, Config{Clusters: oneCluster(cluster)}, "read"), run(t, Config{Clusters: oneCluster(cluster)}, "operate")
+	if status, _ := answered(t, reader.request(t, http.MethodPost, page, "")); status != http.StatusForbidden {
+		t.Errorf("a reader gets %d", status)
+	}
+	if _, body := operator.get(t, page); !strings.Contains(body, "has not been verified yet") {
+		t.Errorf("before the first run: %s", body)
+	}
+	if status, body := answered(t, operator.request(t, http.MethodPost, page, "")); status != http.StatusSeeOther {
+		t.Fatalf("an operator gets %d: %s", status, body)
+	}
+	for _, path := range []string{page, page + "?format=html"} {
+		if _, body := operator.get(t, path); !strings.Contains(body, "1 check failed") || !strings.Contains(body, "&lt;img src=x&gt;") || !strings.Contains(body, "repair it") {
+			t.Errorf("%s: %s", path, body)
+		}
+	}
+}

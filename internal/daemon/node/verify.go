@@ -1,0 +1,20 @@
+package node
+
+import (
+	"context"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// keepVerifying runs the scheduled verifications, and keeps one alarm for each failure that they have found.
+func (n *Node) keepVerifying(ctx context.Context) error {
+	n.operator.KeepVerifying(ctx, func(open []api.VerifyFinding) {
+		look := n.look()
+		for _, f := range open {
+			look.raise(alarm.VerifyFailed, f.Key(), f.Subject(), f.Text, f.Remedy)
+		}
+		look.clearOthers(alarm.VerifyFailed)
+	})
+	return nil
+}
