@@ -161,7 +161,14 @@ test-race: ## Run the concurrent packages under the race detector (needs a C com
 test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(GO) test ./replication/server -run CrashThroughTheMount -count=1 -v -timeout 0 -crash-time 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
-	$(MAKE) test-crash-memory
+	$(MAKE) test-crash-memory test-crash-rewind
+
+test-crash-rewind: ## Interrupt rewinds with kills, power cuts and site failovers (KILLS=200, SEED)
+	$(GO) test ./replication/server -run InterruptedRewinds -count=1 -v -timeout 0 -rewind-kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/patch -count=1 -timeout 0 -seeds $(or $(KILLS),200)
+
+test-rewind-databases: ## Rewind PostgreSQL, MariaDB and SQLite to random seconds under load (POINTS=20)
+	HANODE_REWIND_POINTS=$(or $(POINTS),20) $(GO) test ./internal/sandbox/lab -run DatabasesOpenEveryRestorePoint -count=1 -v -timeout 0
 
 test-crash-memory: ## The same for replicated memory only
 	$(GO) test ./replication/memory -run RandomKills -count=1 -v -timeout 0 -crash.kills $(or $(KILLS),200) -crash.time 0 $(if $(SEED),-crash.seed $(SEED))

@@ -22,9 +22,11 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/replication/recorder"
 )
 
 var (
@@ -41,6 +43,8 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		case Subcommand:
 			os.Exit(Main(os.Args[2:]))
+		case recorder.Subcommand:
+			os.Exit(recorder.Main(os.Args[2:]))
 		}
 	}
 	if lane, err := strconv.Atoi(os.Getenv(clientLane)); err == nil {
@@ -115,6 +119,7 @@ type crashWorld struct {
 	svc    lock.Service
 	grp    lock.Group
 	grant  cluster.Epoch
+	rewind *state.RewindRecord
 	conns  uint64
 	cables []*cable
 	failed []string
@@ -169,6 +174,7 @@ func (w *crashWorld) facts() cluster.Facts {
 	for _, n := range w.nodes[1:] {
 		f.Peers = append(f.Peers, cluster.Peer{Run: cluster.Run{Member: n.no, Inc: 1}, ID: n.id, Name: n.name})
 	}
+	f.Rewind = w.rewind.Pending()
 	w.site.addFacts(&f)
 	return f
 }
@@ -237,6 +243,13 @@ func (w *crashWorld) events(n *crashNode) Events {
 				go w.callHost(n)
 			} else if int(m) < len(w.nodes) {
 				go w.connect(n, w.nodes[m], ch)
+			}
+		},
+		Rewound: func(r cluster.RewindResult) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if w.rewind.Report(&r) {
+				w.spread()
 			}
 		},
 		Closed: func(id uint64) { n.call.CompareAndSwap(id, 0) },

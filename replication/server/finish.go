@@ -82,10 +82,12 @@ func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeS
 	return refusePatch(dir)
 }
 
+var errMidRewind = errors.New("this replica is in the middle of a rewind, so its files are a mixture of two states. Release the volume on a node that has finished the rewind, or restore it from the archive")
+
 // refusePatch fails for a replica in the middle of a rewind (R5). dir is the backing directory of its first volume.
 func refusePatch(dir string) error {
 	if patch.HeldIn(filepath.Join(dir, "tree")) {
-		return errors.New("this replica is in the middle of a rewind, so its files are a mixture of two states. Add the volume to the spec again and let the service start, which finishes the rewind")
+		return errMidRewind
 	}
 	return nil
 }
