@@ -168,7 +168,7 @@ test-crash-rewind: ## Interrupt rewinds with kills, power cuts and site failover
 	$(GO) test ./replication/patch -count=1 -timeout 0 -seeds $(or $(KILLS),200)
 
 test-rewind-databases: ## Rewind PostgreSQL, MariaDB and SQLite to random seconds under load (POINTS=20)
-	HANODE_REWIND_POINTS=$(or $(POINTS),20) $(GO) test ./internal/sandbox/lab -run DatabasesOpenEveryRestorePoint -count=1 -v -timeout 0
+	HANODE_REWIND_POINTS=$(or $(POINTS),20) $(GO) test ./internal/sandbox/lab -run 'DatabasesOpenEveryRestorePoint|ARewindThatFails' -count=1 -v -timeout 0
 
 test-crash-memory: ## The same for replicated memory only
 	$(GO) test ./replication/memory -run RandomKills -count=1 -v -timeout 0 -crash.kills $(or $(KILLS),200) -crash.time 0 $(if $(SEED),-crash.seed $(SEED))

@@ -20,7 +20,7 @@ bookmark, a position such as 7.2.1234, or "now".`
 
 func rewindCmd(e *env) *cobra.Command {
 	return cli.Group("rewind", "Browse and recover past states of a service's volumes",
-		rewindListCmd(e), rewindMarkCmd(e), rewindFindCmd(e), rewindOpenCmd(e), rewindCloseCmd(e), rewindRestoreCmd(e))
+		rewindListCmd(e), rewindMarkCmd(e), rewindFindCmd(e), rewindOpenCmd(e), rewindCloseCmd(e), rewindRestoreCmd(e), rewindToCmd(e))
 }
 
 // pointQuery passes on the user's time zone, in which a time without an offset is meant.

@@ -131,6 +131,8 @@ type Plan struct {
 	Discard []string `json:"discard,omitempty"` // services that Order.Discard must name, because their data is or may be lost
 
 	Forecasts []Forecast `json:"forecasts,omitempty"` // of each service that is interrupted
+
+	Rewind *RewindPlan `json:"rewind,omitempty"`
 }
 
 // Verdicts of a Risk.
@@ -216,6 +218,7 @@ type Outcome struct {
 	TookMs    Millis           `json:"took_ms"`
 	NoVIP     bool             `json:"no_vip,omitempty"` // the service has no VIP, so OutageMs ends when the new node took over
 	Lost      *Risk            `json:"lost,omitempty"`   // of a site failover: at most so much
+	Rewound   *Rewound         `json:"rewound,omitempty"`
 	Plan      *Plan            `json:"plan"`
 	Token     *Token           `json:"token"`
 	Spec      uint64           `json:"spec_version"`

@@ -110,17 +110,23 @@ func (w *works) setBookmark(o Order) (json.RawMessage, error) {
 	if err := delta.CheckBookmark(name); err != nil {
 		return nil, err
 	}
-	l, now := &log{w.stream.Log(1), w}, time.Now()
+	mark, err := w.bookmark(name)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(mark)
+}
+
+// bookmark returns when the bookmark is as durable as an fsync.
+func (w *works) bookmark(name string) (Bookmarked, error) {
+	l, now := w.logOf(0), time.Now()
 	seq, err := l.Submit(replication.BookmarkOf(name, now.UnixNano()))
 	if err == nil {
 		err = l.Wait(seq)
 	}
 	if err != nil {
-		return nil, err
+		return Bookmarked{}, err
 	}
 	l.Done(seq, nil)
-	if err := l.Sync(); err != nil {
-		return nil, err
-	}
-	return json.Marshal(Bookmarked{Pos: w.stream.Progress().History.Last(seq), Time: now, Bookmark: name})
+	return Bookmarked{Pos: w.stream.Progress().History.Last(seq), Time: now, Bookmark: name}, l.Sync()
 }

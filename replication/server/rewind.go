@@ -190,41 +190,14 @@ func (w *works) awaitQuiet(ctx context.Context, rec recorder.Client) error {
 
 // setUndoBookmark returns when the archive has the present state on disk, so that the rewind can be undone (R3).
 func (w *works) setUndoBookmark(ctx context.Context, rec recorder.Client, number uint64) error {
-	l := w.logOf(0)
-	seq, err := l.Submit(replication.BookmarkOf(cluster.UndoBookmark(number), time.Now().UnixNano()))
+	mark, err := w.bookmark(cluster.UndoBookmark(number))
 	if err == nil {
-		err = l.Wait(seq)
-	}
-	if err != nil {
-		return err
-	}
-	l.Done(seq, nil)
-	if err := l.Sync(); err != nil {
-		return err
-	}
-	pos, err := w.positionOf(seq)
-	if err == nil {
-		err = rec.WaitFor(ctx, pos)
+		err = rec.WaitFor(ctx, mark.Pos)
 	}
 	if err != nil {
 		return fmt.Errorf("the archive on %s has not recorded the present state, so the rewind could not be undone: %w", w.start.Name, err)
 	}
 	return nil
-}
-
-// positionOf reads the position of an operation from the journal.
-func (w *works) positionOf(seq uint64) (cluster.Position, error) {
-	r, err := w.journal.Read(seq)
-	if err != nil {
-		return cluster.Position{}, err
-	}
-	defer r.Close()
-	b, err := r.Next(make([]byte, 0, 4096))
-	if err != nil {
-		return cluster.Position{}, err
-	}
-	h, err := replication.ParseHead(b)
-	return h.Pos, err
 }
 
 func (w *works) pastOf(snap *recorder.Snapshot) ([]patch.Past, error) {

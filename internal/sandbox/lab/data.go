@@ -187,6 +187,9 @@ func (s *session) dataTour(ctx context.Context, r *Report, out io.Writer) error 
 			return nil // the cluster is of no more use; the report says so
 		}
 	}
+	if err := p.rewindAct(ctx, r, out); err != nil {
+		return fmt.Errorf("point-in-time recovery: %w", err)
+	}
 	return nil
 }
 

@@ -26,6 +26,7 @@ type Report struct {
 	Faults      []Measurement      `json:"faults"`
 	Data        []DataMeasurement  `json:"data,omitempty"` // the service with data
 	DataService string             `json:"data_service,omitempty"`
+	Rewind      *RewindMeasurement `json:"rewind,omitempty"`
 	Calls       []CallsMeasurement `json:"calls,omitempty"` // the service with replicated memory
 	Sites       []SiteRun          `json:"sites,omitempty"` // the loss of a whole site
 	NotShown    []string           `json:"not_shown"`       // what this machine or user does not allow

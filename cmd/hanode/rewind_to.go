@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hanode/hanode/internal/admin/cli"
+	"github.com/hanode/hanode/internal/admin/ui"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// rewindTimeout allows for a patch of many gigabytes, and for the crash recovery that follows.
+const rewindTimeout = 6 * time.Hour
+
+type rewindToOptions struct {
+	orderFlags
+	node string
+}
+
+func rewindToCmd(e *env) *cobra.Command {
+	var o rewindToOptions
+	cmd := &cobra.Command{
+		Use:   "to SERVICE WHEN",
+		Short: "Return all volumes of a service to a restore point",
+		Long: `Stops the service, returns its volumes to a restore point on all nodes, and starts it again. A
+stopped service stays stopped. WHEN is a time, a duration followed by "ago", a bookmark or a position.
+
+The command first shows the files, bytes and disk space involved. To confirm, type the service's
+name, or use --yes in a script. The present state gets the bookmark before-rewind-N. To undo the
+rewind, rewind to that bookmark.
+
+If a node fails during a rewind, the service starts with either the present state or the restore
+point, never with a mixture. Interrupting this command does not cancel the rewind.`,
+		Example:           "  hanode rewind to db \"5m ago\" --plan\n  hanode rewind to db 14:30:05\n  hanode rewind to db before-rewind-1",
+		Args:              cli.Args("SERVICE", "WHEN"),
+		ValidArgsFunction: e.completeServices,
+		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runRewindTo(ctx, e, args[0], args[1], o) }),
+	}
+	o.register(cmd, rewindTimeout)
+	o.registerBase(cmd)
+	cmd.Flags().StringVar(&o.node, "node", "", "use the archive on this node, and run the service there (default: the active node if it has the restore point)")
+	return cmd
+}
+
+func runRewindTo(ctx context.Context, e *env, service, when string, o rewindToOptions) error {
+	req := &api.RewindToRequest{Service: service, When: when, Timezone: e.pointQuery(service, when).Timezone, Node: o.node}
+	// "5m ago" must not advance while the user reads the plan.
+	pin := func(p *api.Plan) {
+		if p.Rewind != nil {
+			req.When, req.Node = p.Rewind.When, p.Rewind.Point.Node
+		}
+	}
+	ord := order{flags: o.orderFlags, what: "rewind " + service + " to this restore point", do: send(e, api.OpRewindTo, req), accept: pin}
+	if !o.plan {
+		return e.carryOut(ctx, ord)
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	defer cancel()
+	p, err := e.plan(ctx, ord)
+	if err != nil {
+		return err
+	}
+	pin(p)
+	return e.Print(p, func(w io.Writer) {
+		ui.Plan(w, p, "hanode rewind to "+service+" "+req.When+" --node "+req.Node, e.Screen())
+	})
+}

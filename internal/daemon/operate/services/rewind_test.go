@@ -1,0 +1,42 @@
+package services
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication/delta"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+func TestARewindThatDoesNotFitIsRefusedWithTheMissingAmount(t *testing.T) {
+	const mib = 1 << 20
+	spec := &cluster.ServiceSpec{Name: "db", Volumes: []cluster.VolumeSpec{{Name: "data"}, {Name: "wal"}}, Rewind: &cluster.RewindSpec{Nodes: []string{"a"}}}
+	plan := &api.RewindPlan{Bytes: 50 * mib, SpaceBytes: []int64{60 * mib, 40 * mib}}
+	replica := func(node string, free int64, second uint64) loss.Replica {
+		return loss.Replica{Node: node, Reachable: true, Disks: []loss.Disk{{Device: 1, SizeBytes: 1000 * mib, FreeBytes: free * mib}, {Device: second, SizeBytes: 1000 * mib, FreeBytes: free * mib}}}
+	}
+	for _, x := range []struct {
+		replica loss.Replica
+		want    string
+	}{
+		{replica("b", 200, 1), ""},
+		{replica("b", 170, 1), "b is short of 30 MiB for volume data"},
+		{replica("b", 170, 2), ""},
+		{replica("a", 200, 1), "a is short of 150 MiB"}, // its archive shares the file system
+		{loss.Replica{Node: "c"}, ""},
+	} {
+		err := checkRewindSpace(spec, plan, loss.Inventory{Replicas: []loss.Replica{x.replica}})
+		if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
+			t.Errorf("%+v: %v, want %q", x.replica, err, x.want)
+		}
+	}
+}
+
+func TestTheNumberOfARewindFollowsThoseOfBothSites(t *testing.T) {
+	marks := []delta.Found{{Bookmark: "before-rewind-4"}, {Bookmark: "before-upgrade"}, {Bookmark: "before-rewind-2"}}
+	if a, b := nextRewindNumber(1, marks), nextRewindNumber(9, marks); a != 5 || b != 10 {
+		t.Errorf("got %d and %d", a, b)
+	}
+}

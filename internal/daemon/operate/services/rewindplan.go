@@ -1,0 +1,320 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/replication/archive"
+	"github.com/hanode/hanode/replication/delta"
+	"github.com/hanode/hanode/replication/loss"
+	"github.com/hanode/hanode/replication/patch"
+	"github.com/hanode/hanode/replication/server"
+)
+
+// rewindable is a service for which a rewind is requested, as this node sees it.
+type rewindable struct {
+	desk.Tenant
+	spec     *cluster.ServiceSpec
+	epoch    cluster.Epoch
+	last     state.RewindRecord
+	refusal  error
+	obstacle map[string]string // why each node with an archive cannot be promoted; "": it can
+}
+
+func refuseRewind(service, why, do string) error {
+	return api.Refusal("rewind of "+service+" refused", why, do)
+}
+
+func (b *Orders) rewindable(service string) rewindable {
+	return member.Ask(b.Member, func(c *decide.Core) rewindable {
+		st := c.State()
+		out, s := rewindable{Tenant: desk.TenantOf(c, service), obstacle: map[string]string{}}, st.ServiceByName(service)
+		if s == nil {
+			out.refusal = desk.NoService(service)
+			return out
+		}
+		out.spec, out.epoch = st.Compiled().Service(service), s.Lock.Epoch
+		if s.Rewind != nil {
+			out.last = *s.Rewind
+		}
+		view := c.View(b.Member.Now(), time.Now().UnixMilli())
+		look, _ := c.Look(view, s.No)
+		switch why, do := st.RewindRefusal(s); {
+		case why != "":
+			out.refusal = refuseRewind(service, why, do)
+		case out.spec.Rewind == nil:
+			out.refusal = refuseRewind(service, "the service has no rewind block, so it has no restore points", "add a rewind block and run hanode apply; restore points begin then")
+		case look.Moving:
+			out.refusal = refuseRewind(service, "the service is being moved or stopped", "wait until that has finished; see hanode status")
+		case !s.Stopped && !out.Here && !out.Heard:
+			out.refusal = refuseRewind(service, "the service has no active node, or its active node is unreachable", "hanode explain "+service)
+		default:
+			for _, name := range out.spec.ArchiveNodes() {
+				if m := st.MemberByName(name); m != nil {
+					out.obstacle[name] = view.RewindOn(look.Facts, m.No)
+				}
+			}
+		}
+		return out
+	})
+}
+
+// planRewind chooses the node and estimates the rewind. The active node does that, because it alone knows of a move that is being prepared.
+func (b *Orders) planRewind(ctx context.Context, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
+	r.Plan = true
+	if r.Local {
+		return b.planRewindHere(ctx, r, s)
+	}
+	if s.Heard && !s.Here && r.Via == "" {
+		return askPlan(ctx, b.Forward(s.Holder), r)
+	}
+	nodes := s.spec.ArchiveNodes()
+	if r.Node != "" && !slices.Contains(nodes, r.Node) {
+		return nil, api.Errorf(api.CodeNotFound, "%s keeps no archive of %s at this site; see hanode rewind list %s", r.Node, r.Service, r.Service)
+	}
+	if r.Node != "" {
+		nodes = []string{r.Node}
+	} else if i := slices.Index(nodes, s.Name()); i > 0 {
+		nodes[0], nodes[i] = nodes[i], nodes[0]
+	}
+	var miss error
+	var obstacles []string
+	r.Local = true
+	for _, node := range nodes {
+		plan, err := b.planRewindOn(ctx, node, r, s)
+		var e *api.Error
+		switch why, known := s.obstacle[node]; {
+		case errors.As(err, &e) && (e.Code == api.CodeUsage || e.Code == api.CodeInvalid):
+			return nil, err
+		case e != nil && e.Code == api.CodeNotFound:
+			miss = cmp.Or(miss, err)
+		case e != nil:
+			obstacles = append(obstacles, node+": "+cmp.Or(e.Why, e.What))
+		case err != nil:
+			obstacles = append(obstacles, node+": "+err.Error())
+		case why != "" || !known:
+			obstacles = append(obstacles, node+" has the restore point, but "+cmp.Or(why, "has not joined the cluster"))
+		default:
+			return plan, b.completeRewindPlan(ctx, plan, r.Service, s)
+		}
+	}
+	if miss != nil && !slices.ContainsFunc(nodes, func(n string) bool { return s.obstacle[n] != "" && b.IsHeard(n) }) && len(obstacles) == 0 {
+		return nil, miss
+	}
+	if e := (*api.Error)(nil); errors.As(miss, &e) {
+		obstacles = append(obstacles, strings.TrimSuffix(e.What+": "+e.Why, ": "))
+	}
+	return nil, refuseRewind(r.Service, cmp.Or(strings.Join(obstacles, "; "), "no node at this site keeps an archive"), "see hanode rewind list "+r.Service+" and hanode status")
+}
+
+func askPlan(ctx context.Context, c *api.Client, r api.RewindToRequest) (*api.Plan, error) {
+	defer c.Close()
+	out, err := api.OpRewindTo.Get(ctx, c, r)
+	if err != nil {
+		return nil, err
+	}
+	if out.Plan == nil || out.Plan.Rewind == nil {
+		return nil, api.Errorf(api.CodeFailed, "the other node did not return a plan; compare the versions with hanode version")
+	}
+	return out.Plan, nil
+}
+
+func (b *Orders) planRewindOn(ctx context.Context, node string, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
+	if node == b.Self {
+		return b.planRewindHere(ctx, r, s)
+	}
+	if !b.IsHeard(node) {
+		return nil, errors.New("the node is unreachable")
+	}
+	c, err := b.Peer(node)
+	if err != nil {
+		return nil, err
+	}
+	return askPlan(ctx, c, r)
+}
+
+// planRewindHere compares a restore point in this node's archive with its replica.
+func (b *Orders) planRewindHere(ctx context.Context, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
+	found, err := b.ResolvePoint(ctx, api.PointQuery{Service: r.Service, When: r.When, Timezone: r.Timezone})
+	if err != nil {
+		return nil, err
+	}
+	st, err := b.Recorder(r.Service).Status(ctx)
+	if err == nil && st.Phase != archive.Recording {
+		err = errors.New("its archive is not recording, so the rewind could not be undone: " + cmp.Or(st.Why, string(st.Phase)))
+	}
+	sv := b.Cfg.Services.Service(r.Service)
+	if err == nil && (sv == nil || sv.Copies() == nil) {
+		err = errors.New("it has no replica of the service")
+	}
+	var e patch.Estimate
+	if err == nil {
+		args, _ := json.Marshal(found.Pos) // three numbers
+		var answer json.RawMessage
+		if answer, err = sv.Copies().Order(ctx, server.Order{What: server.OrderPlanRewind, Args: args}); err == nil {
+			err = json.Unmarshal(answer, &e)
+		}
+	}
+	if err != nil {
+		return nil, refuseRewind(r.Service, err.Error(), "hanode rewind list "+r.Service)
+	}
+	number := nextRewindNumber(s.last.Request.Number, st.Bookmarks)
+	return &api.Plan{Rewind: &api.RewindPlan{Point: b.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
+		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space}}, nil
+}
+
+// nextRewindNumber avoids the numbers of the other site's rewinds, which this site's log does not know.
+func nextRewindNumber(logged uint64, bookmarks []delta.Found) uint64 {
+	for _, m := range bookmarks {
+		if digits, ok := strings.CutPrefix(m.Bookmark, cluster.UndoPrefix); ok {
+			if n, err := strconv.ParseUint(digits, 10, 32); err == nil {
+				logged = max(logged, n)
+			}
+		}
+	}
+	return logged + 1
+}
+
+// pinned returns a WHEN that selects the same restore point at any later time.
+func pinned(when string, found delta.Found) string {
+	if w, _ := delta.ParseWhen(when, time.Now()); len(w.Times) > 0 { // it was resolved before
+		return found.Time.UTC().Format(time.RFC3339)
+	} else if w.Bookmark != "" {
+		return w.Bookmark
+	}
+	return delta.FormatPosition(found.Pos)
+}
+
+func pointText(p *api.RestorePoint) string {
+	text := delta.FormatTime(p.Time.Time.Local())
+	switch {
+	case p.Bookmark != "":
+		return fmt.Sprintf("%s (bookmark %s)", text, p.Bookmark)
+	case p.Diverged:
+		return fmt.Sprintf("%s (position %s, diverged)", text, p.When)
+	}
+	return text
+}
+
+// completeRewindPlan adds the steps, the outage and the risk, and refuses a rewind that does not fit on a replica.
+func (b *Orders) completeRewindPlan(ctx context.Context, p *api.Plan, service string, s *rewindable) error {
+	r := p.Rewind
+	node, point := r.Point.Node, pointText(&r.Point)
+	inv := b.Inventory(ctx, service)
+	if err := checkRewindSpace(s.spec, r, inv); err != nil {
+		return err
+	}
+	p.Order = fmt.Sprintf("rewind of %s to %s, from the archive on %s", service, point, node)
+	step := func(who, format string, args ...any) {
+		p.Steps = append(p.Steps, api.Step{Text: fmt.Sprintf(format, args...), Who: []string{who}})
+	}
+	if !s.Stopped {
+		step(s.Name(), "stop %s", service)
+	}
+	step(node, "bookmark the present state as %s", r.Undo)
+	step(node, "revert %s, recreate %d and remove %d", api.Counted(r.ChangedFiles, "file"), r.RecreatedFiles, r.RemovedFiles)
+	step(node, "write up to %s, using up to %s of disk space", sizeText(r.Bytes), sizeText(sum(r.SpaceBytes)))
+	if s.Stopped {
+		p.Warnings = append(p.Warnings, service+" is stopped, and stays stopped")
+	} else {
+		step(node, "start %s", service)
+		AddOutage(p, service, rewindOutage(forecast.Of(b.History(), service, forecast.Restart), &s.last.Result))
+	}
+	for i := range p.Steps {
+		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
+	}
+	p.ExpectedMs = api.NotKnown
+	p.Risk = api.Risk{Unknown: true, Verdict: api.RiskLost,
+		Text: fmt.Sprintf("all changes since %s are taken out of service. Until that bookmark expires, hanode rewind to %s %s brings them back", point, service, r.Undo)}
+	if s.spec.Rewind.Keep == 0 {
+		p.Risk.Text = "all changes since " + point + " are lost. The rewind cannot be undone, because keep is 0s"
+	}
+	if !s.Stopped && node != s.Name() {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("%s moves from %s to %s", service, s.Name(), node))
+	}
+	if r.RecreatedFiles > 0 {
+		p.Warnings = append(p.Warnings, "recreated files get new inode numbers, so NFS clients must open them again")
+	}
+	for _, x := range inv.Replicas {
+		if !x.Reachable {
+			p.Warnings = append(p.Warnings, x.Node+" is unreachable, so its disk space is unknown. It gets the rewind when it returns")
+		}
+	}
+	return nil
+}
+
+// rewindOutage bounds the outage from below by a measured restart. The time to write depends on the files, so an earlier rewind is only quoted.
+func rewindOutage(restart forecast.Forecast, last *cluster.RewindResult) forecast.Forecast {
+	writing := "No rewind of this service has been measured yet"
+	if last.Outcome == cluster.Rewound && last.TookMs > 0 {
+		writing = fmt.Sprintf("The last rewind took %v for %s in %s", time.Duration(last.TookMs)*time.Millisecond, sizeText(last.Bytes), api.Counted(last.Files, "file"))
+	}
+	if restart.Basis == forecast.Unknown {
+		return forecast.Forecast{Text: restart.Text + ". " + writing}
+	}
+	return forecast.Forecast{Basis: forecast.Partial, Outage: restart.Outage, Decision: restart.Decision,
+		Text: fmt.Sprintf("at least %v to stop and start (D-%d), plus the time to write and any crash recovery. %s", restart.Outage.Round(time.Millisecond), restart.Decision, writing)}
+}
+
+// checkRewindSpace refuses a rewind that would take a reachable replica below min_free.
+func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inventory) error {
+	var short []string
+	for _, x := range inv.Replicas {
+		if !x.Reachable || len(x.Disks) != len(r.SpaceBytes) {
+			continue
+		}
+		need := map[uint64]int64{}
+		for i, d := range x.Disks {
+			need[d.Device] += r.SpaceBytes[i]
+		}
+		if spec.Rewind.Dir == "" && (len(spec.Rewind.Nodes) == 0 || slices.Contains(spec.Rewind.Nodes, x.Node)) {
+			need[x.Disks[0].Device] += sum(r.SpaceBytes) + r.Bytes // the archive records the patch, and keeps what it overwrites
+		}
+		for i, d := range x.Disks {
+			reserve := cmp.Or(spec.Rewind.MinFree, d.SizeBytes/10)
+			if n := need[d.Device]; n > 0 && n+reserve > d.FreeBytes {
+				short = append(short, fmt.Sprintf("%s is short of %s for volume %s (%s free, %s needed, and min_free is %s)",
+					x.Node, sizeText(n+reserve-d.FreeBytes), spec.Volumes[i].Name, sizeText(d.FreeBytes), sizeText(n), sizeText(reserve)))
+			}
+			delete(need, d.Device)
+		}
+	}
+	if len(short) > 0 {
+		return refuseRewind(spec.Name, strings.Join(short, "; "), "free up disk space or lower min_free, or restore single files with hanode rewind restore")
+	}
+	return nil
+}
+
+func sum(all []int64) (n int64) {
+	for _, x := range all {
+		n += x
+	}
+	return n
+}
+
+// sizeText rounds up, so that a missing amount is never understated.
+func sizeText(n int64) string {
+	for _, u := range []struct {
+		name  string
+		shift int
+	}{{"GiB", 30}, {"MiB", 20}, {"KiB", 10}} {
+		if n >= 10<<u.shift {
+			return fmt.Sprintf("%d %s", (n-1)>>u.shift+1, u.name)
+		}
+	}
+	return api.Counted(n, "byte")
+}
