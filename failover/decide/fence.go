@@ -132,6 +132,7 @@ func (c *Core) awaitsFence(v *service, g lock.Grant) bool {
 		}
 		return false
 	}
+	v.verdict = "the failover waits until " + c.st.MemberName(l.Unclean.Node) + " has cleaned up or is confirmed to be off"
 	if !waited {
 		v.cleanup.epoch, v.cleanup.since = l.Epoch, c.now
 	}

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -218,11 +219,25 @@ func TestFencingWaitsForProof(t *testing.T) {
 	p.applySpec()
 
 	p.Log("a failed test changes the forecast")
+	predicts := func(result string) {
+		p.Helper()
+		var out api.Simulation
+		p.until("a simulation", time.Minute, func() bool {
+			b, err := p.command(p.ctx, nodeB, "simulate", "--json", "--runs", "3", "a dies")
+			return err == nil && json.Unmarshal(b, &out) == nil
+		})
+		store := out.Services[len(out.Services)-1]
+		p.check(len(store.Outcomes) > 0, "no outcome: %+v", store)
+		for _, o := range store.Outcomes {
+			p.check(o.Result == result, "want %s, got %+v", result, o)
+		}
+	}
+	predicts(api.SimulatedFailover)
 	p.pdu.mode("fails")
 	p.refused(nodeB, api.ExitFailed, "fence tests did not pass", "fence", "test")
 	p.awaitOutput(nodeB, "DOWN until a is confirmed off", "status", "--json")
 	p.alarmed(nodeB, "fence-test-failed", time.Minute)
-	p.Log(p.prints(nodeB, nil, "status"))
+	predicts(api.SimulatedDown)
 
 	p.Log("a new daemon removes the mount of the one that was killed")
 	p.killDaemon(nodeA)
@@ -242,6 +257,12 @@ func TestFencingWaitsForProof(t *testing.T) {
 	p.Log("no takeover while the agent hangs or has no effect, until an operator confirms")
 	p.pdu.mode("hangs")
 	p.must(p.signalDaemon(p.ctx, nodeB, syscall.SIGSTOP))
+	p.awaitOutput(nodeA, "a is powering off b", "fence", "status")
+	next := map[bool]string{true: nodeA, false: witnessHost}[p.ask(nodeA).Cluster.Leader == witnessHost]
+	p.until("a new leader during the attempt", time.Minute, func() bool {
+		_, _ = p.command(p.ctx, nodeA, "leader", "--to", next, "--yes", "--timeout", "5s")
+		return p.ask(nodeA).Cluster.Leader == next
+	})
 	p.awaitOutput(nodeA, "off timed out", "fence", "status")
 	p.pdu.mode("careless")
 	p.awaitOutput(nodeA, "the status is still on", "fence", "status")

@@ -49,7 +49,7 @@ type sharedDisk struct {
 	writer  string // of the last file
 }
 
-// sharedFault ends when the service has a reason to run on the returned node. The caller boots whichever machine is off.
+// sharedFault is one fault of the active node. Afterward, the scenario boots that node if it is off.
 type sharedFault struct {
 	name   string
 	fenced bool // the agent must power off the active node; otherwise, it must power off none
@@ -68,9 +68,10 @@ var sharedFaults = []sharedFault{
 		active.Run(t, "systemctl kill --kill-whom=main -s STOP hanode")
 	}},
 	{"killed daemon, broken BMC", false, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
-		s.bmc.broken.Store(true) // until the next fault, so that only the new daemon's cleanup can unblock the service
+		s.bmc.broken.Store(true) // so that only the new daemon's cleanup can unblock the service
+		moved := newerThan(t, standby)
 		active.Run(t, "systemctl kill --kill-whom=main -s KILL hanode")
-		awaitStatus(t, standby, "a new epoch", newerThan(t, standby))
+		awaitStatus(t, standby, "a new epoch", moved)
 	}},
 	{"paused machine", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Pause(t) }},
 	{"switchover", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
@@ -155,10 +156,10 @@ func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
 	for _, m := range []*Machine{s.a, s.b} {
 		m.Run(t, "umask 077; echo password="+bmcPassword+" >/root/bmc.secrets")
 	}
-	s.a.Run(t, `/mnt/hanode init --name a --advertise 10.0.0.11 --cluster shop --start
-		hanode node add b --ssh root@10.0.0.12
-		hanode node add w --ssh root@10.0.0.13 --witness`)
-	for _, m := range []*Machine{s.a, s.b} {
+	s.a.Run(t, "/mnt/hanode init --name a --advertise 10.0.0.11 --cluster shop --start")
+	awaitStatus(t, s.a, "the first daemon", func(st status) bool { return len(st.Members) > 0 })
+	s.a.Run(t, "hanode node add b --ssh root@10.0.0.12\nhanode node add w --ssh root@10.0.0.13 --witness")
+	for _, m := range []*Machine{s.a, s.b, s.w} {
 		m.Run(t, "sync")
 	}
 	s.applyShared(t, "")
@@ -230,7 +231,7 @@ func (s *sharedDisk) survive(t *testing.T, f sharedFault) {
 	}
 	if s.bmc.broken.Load() { // an attempt that is still running must not find a working device
 		Await(t, patience, "the last attempt to end", func() error {
-			_, err := standby.Try(time.Minute, `! hanode fence status | grep "is powering off"`)
+			_, err := standby.Try(time.Minute, `out=$(hanode fence status); case $out in *"is powering off"*) exit 1; esac`)
 			return err
 		})
 	}
