@@ -30,7 +30,7 @@ cib" or "cibadmin --query", or - for stdin. Add drbd.conf or DRBD's resource fil
 uses DRBD. The command changes nothing and does not need the daemon.
 
 A service that cannot run as it does under Pacemaker is written as a comment. Passwords are never
-printed. The report ends with the commands that copy the data of DRBD devices into volumes.
+printed. The report ends with the commands for copying the data of DRBD devices into volumes.
 
 With --diagnose, the command only reports problems in the existing setup. The exit status is 1 if a
 setting was not converted or if --diagnose found a problem.`,

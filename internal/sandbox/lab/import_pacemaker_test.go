@@ -38,8 +38,7 @@ func playImportPacemaker(p *play) {
 		}
 	}
 	p.must(os.WriteFile(p.file("cib.xml"), []byte(importedCIB), 0o644))
-	out, err := p.shell(nodeA, "hanode import pacemaker --json %s", p.file("cib.xml"))
-	p.must(err)
+	out := p.prints(nodeA, nil, "import", "pacemaker", "--json", p.file("cib.xml"))
 	var imported struct {
 		Text  string
 		Steps []struct{ Commands []string }
@@ -47,9 +46,13 @@ func playImportPacemaker(p *play) {
 	p.must(json.Unmarshal([]byte(out), &imported))
 
 	p.sh(nodeA, "mkdir -p /srv/device/lost+found /srv/old; echo from DRBD >/srv/device/page; chown 33 /srv/device/page")
-	here := strings.NewReplacer("pcs ", ": ", "/dev/drbd0", "--bind /srv/device", "/mnt/", "/srv/mnt/", "volume adopt", "volume adopt --yes")
+	here := strings.NewReplacer("pcs ", ": ", "/dev/drbd0", "--bind /srv/device", "/mnt/", "/srv/mnt/")
 	for _, command := range imported.Steps[0].Commands {
-		p.sh(nodeA, "%s", here.Replace(command))
+		if args, ok := strings.CutPrefix(command, "hanode "); ok {
+			p.prints(nodeA, nil, append(strings.Fields(args), "--yes")...)
+		} else {
+			p.sh(nodeA, "%s", here.Replace(command))
+		}
 	}
 	p.applyWith("service \""+serviceName+"\" {", imported.Text+"\nservice \""+serviceName+"\" {")
 	p.prints(nodeA, nil, "wait", "old", "--for", "protected", "--timeout", "60s")

@@ -99,6 +99,7 @@ func TestMeaning(t *testing.T) {
 			stonith("g", "password=SECRET") + ocf("db", "heartbeat:mysql", "test_passwd=SECRET"), res: "resource r { net { sharedsecret SECRET; shared_secrte SECRET; cram-hmac-alg sha1 shared-secret SECRET; } }",
 			want: []string{"secrets_file", comment + `"db"`}, not: []string{"SECRET"}},
 		{name: "an agent that needs Pacemaker", resources: ocf("db", "heartbeat:galera"), want: []string{comment, "crm_attribute"}},
+		{name: "a host address without an interface", resources: ocf("x", "heartbeat:IPaddr2", "ip=192.0.2.5", "cidr_netmask=32"), want: []string{`vip "192.0.2.5/24"`, "is a guess"}, not: []string{comment}},
 		{name: "one address twice", resources: ocf("x", "heartbeat:IPaddr2", "ip=192.0.2.5") + ocf("y", "heartbeat:IPaddr2", "ip=192.0.2.5"), want: []string{"\nservice \"x\"", comment + `"y"`}},
 		{name: "text stays text", resources: ocf("x&#10;y", "heartbeat:Dummy", "state=${a}&quot;&#10;}"), want: []string{`"$${a}\"\n}"`}},
 	} {

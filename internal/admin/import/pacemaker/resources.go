@@ -132,7 +132,7 @@ func (c *converter) classify(r *resource) {
 		r.kind = kindPing
 	}
 	if r.own["remote-node"] != nil {
-		r.refuse("hanode has no equivalent of Pacemaker Remote guest nodes")
+		r.refuse("hanode has no equivalent of nodes that run inside a resource (remote-node)")
 	}
 	if r.promotable() && r.kind != kindDRBD {
 		r.refuse("hanode does not call the promote action of an agent. Keep the data on a volume, or write a process with standby = \"hot\" and promote")
@@ -218,7 +218,7 @@ func (s *service) sortMembers() {
 	var visit func(r *resource)
 	visit = func(r *resource) {
 		if state[r] == visiting {
-			s.block(r.element, "the order constraints of "+r.id+" form a cycle")
+			s.block(r.element, "the start sequence of "+r.id+" contains a cycle")
 		}
 		if state[r] != 0 || r.service != s {
 			return

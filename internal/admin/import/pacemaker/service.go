@@ -180,14 +180,15 @@ func (c *converter) address(s *service, r *resource) {
 		return
 	}
 	f := fate{kind: convert.Carried}
-	if length.Get("value") == "" {
-		// The agent takes the length from the node's routes. A wrong guess cannot match a node's subnet, so apply refuses it.
-		bits, f = map[bool]int{true: 24, false: 64}[addr.Is4()], fate{convert.Otherwise, ". The CIB has no netmask, so the prefix length is a guess, which hanode apply checks"}
+	if length.Get("value") == "" || bits == addr.BitLen() && device == "" {
+		// The agent finds the subnet in the node's routes. A wrong guess cannot match a node's subnet, so apply refuses it.
+		bits, f = map[bool]int{true: 24, false: 64}[addr.Is4()], fate{convert.Otherwise, ". The CIB does not give its subnet, so the prefix length is a guess, which hanode apply checks"}
 		if device != "" {
 			bits, f.how = addr.BitLen(), ". The CIB has no netmask, so the address gets no subnet route"
 		}
 	}
 	vip := "vip " + convert.Quote(netip.PrefixFrom(addr, bits).String())
+	c.tell(length, f.kind, vip+f.how)
 	var keys string
 	if device != "" {
 		keys = "\ninterface = " + convert.Quote(device)
@@ -201,9 +202,8 @@ func (c *converter) address(s *service, r *resource) {
 	}
 	s.write(r, vip+" {"+keys+"}")
 	c.tell(r.element, f.kind, vip+f.how)
-	for _, e := range []*element{ip, length, nic} {
-		c.tell(e, convert.Carried, vip)
-	}
+	c.tell(ip, convert.Carried, vip)
+	c.tell(nic, convert.Carried, vip)
 	if label != "" {
 		c.tell(nic, convert.Missing, addressParameters["iflabel"].how)
 	}
