@@ -27,25 +27,26 @@ type AgentClass struct {
 
 // The tables describe the provider "heartbeat" of the resource-agents project, version 4.12. Names are separated by spaces.
 
-const processAgents = `AudibleAlarm CTDB Delay Dummy Evmsd ICP MailTo Pure-FTPd SAPDatabase SendArp SphinxSearchDaemon Squid WAS WAS6 WinPopup
+const processAgents = `AudibleAlarm Delay Dummy Evmsd MailTo Pure-FTPd SendArp SphinxSearchDaemon Squid WAS WAS6 WinPopup
 	anything apache asterisk azure-lb corosync-qnetd dhcpd dovecot dummypy eDir88 fio garbd gcp-ilb ids jboss jira kamailio minio mysql mysql-proxy
 	nagios named nfsnotify nginx oracle oralsnr pgagent pgsql postfix pound proftpd redis rsyncd rsyslog slapd sybaseASE syslog-ng tomcat varnish
 	vsftpd zabbixserver`
 
 var persistentAgents = map[string]string{
-	"a mount":                           "Filesystem smb-share",
-	"an active volume group":            "LVM LVM-activate EvmsSCC",
-	"an imported storage pool":          "ZFS",
-	"an active block device":            "ManageRAID Raid1 mdraid crypt vdo-vol ServeRAID LinuxSCSI iscsi",
-	"a disk reservation":                "scsi2reservation sfex",
-	"an export":                         "exportfs AoEtarget iSCSITarget iSCSILogicalUnit nvmet-namespace nvmet-port nvmet-subsystem",
-	"an IP address":                     "IPaddr IPaddr2 IPv6addr VIPArip",
-	"a route":                           "Route IPsrcaddr",
-	"a network interface":               "iface-bridge iface-macvlan iface-vlan",
-	"rules in the kernel":               "portblock ldirectord ipsec",
-	"a symbolic link":                   "symlink",
-	"a DNS record":                      "dnsupdate aws-vpc-route53",
-	"an entry in another daemon":        "Xinetd",
+	"a mount":                    "Filesystem smb-share",
+	"an active volume group":     "LVM LVM-activate EvmsSCC",
+	"an imported storage pool":   "ZFS",
+	"an active block device":     "ManageRAID Raid1 mdraid crypt vdo-vol ServeRAID LinuxSCSI iscsi",
+	"a disk reservation":         "ICP scsi2reservation sfex",
+	"an export":                  "exportfs AoEtarget iSCSITarget iSCSILogicalUnit nvmet-namespace nvmet-port nvmet-subsystem",
+	"an IP address":              "CTDB IPaddr IPaddr2 IPv6addr VIPArip",
+	"a route":                    "Route IPsrcaddr",
+	"a network interface":        "iface-bridge iface-macvlan iface-vlan",
+	"rules in the kernel":        "portblock ldirectord ipsec",
+	"a symbolic link":            "symlink",
+	"a DNS record":               "dnsupdate aws-vpc-route53",
+	"an entry in another daemon": "Xinetd",
+	"a database that another daemon has started": "SAPDatabase",
 	"a container":                       "docker docker-compose podman rkt lxc ManageVE",
 	"a virtual machine":                 "VirtualDomain Xen vmware",
 	"an assignment at a cloud provider": "aliyun-vpc-move-ip aws-vpc-move-ip awseip awsvip gcp-pd-move gcp-vpc-move-ip gcp-vpc-move-route gcp-vpc-move-vip ocivip",
