@@ -218,7 +218,7 @@ func (l *Ledger) remove(service string) error {
 		return fmt.Errorf("cannot read %s; release the resources manually, then delete that file: %w", file, err)
 	}
 	for _, p := range slices.Backward(r.Agents) {
-		if err := stopAgent(l.ctx, service, &p); err != nil {
+		if err := ocf.EnsureStopped(l.ctx, service, &p); err != nil {
 			return fmt.Errorf("cannot stop process %s: %w", p.Name, err)
 		}
 	}
@@ -228,23 +228,6 @@ func (l *Ledger) remove(service string) error {
 		}
 	}
 	return os.Remove(file) // if a power loss undoes this, the cleanup is repeated
-}
-
-// stopAgent stops a resource unless a probe shows that it is stopped. Only a probe counts as confirmation.
-func stopAgent(ctx context.Context, service string, p *cluster.ProcessSpec) error {
-	run := func(action string) ocf.Result {
-		return ocf.Of(service, p).Run(ctx, ocf.Call{Action: action, Timeout: p.StopTimeout})
-	}
-	if run(ocf.Monitor).Stopped() {
-		return nil
-	}
-	if err := run(ocf.Stop).Err(); err != nil {
-		return err
-	}
-	if res := run(ocf.Monitor); !res.Stopped() {
-		return fmt.Errorf("%s reported success for stop, but its monitor does not report it as stopped", p.OCF)
-	}
-	return nil
 }
 
 // write replaces the file of a service durably.

@@ -166,7 +166,7 @@ func TestEnsureStoppedBelievesOnlyTheProbe(t *testing.T) {
 		stop, monitor int
 		want          string
 	}{{0, 7, ""}, {5, 7, ""}, {0, 0, "still running"}, {0, 1, "cannot confirm"}, {1, 7, "stop returned 1"}, {6, 6, "stop returned 6"}} {
-		install(t, fmt.Sprintf("[ $1 = stop ] && exit %d; exit %d", c.stop, c.monitor))
+		install(t, fmt.Sprintf("[ $1 = stop ] && touch $0.stopped && exit %d; [ -e $0.stopped ] || exit 0; exit %d", c.stop, c.monitor))
 		if err := EnsureStopped(t.Context(), "svc", &cluster.ProcessSpec{Name: "p", OCF: "test:x"}); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -1,7 +1,6 @@
 package ocf
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -22,13 +21,15 @@ func ConfirmStopped(stop, probe Result) error {
 	return nil
 }
 
-// EnsureStopped removes what the agent of a process has left behind, after the caller has killed the processes. It runs stop and confirms the
-// result with a probe, outside the service's cgroup. For an agent whose effect is only processes it does nothing.
+// EnsureStopped removes what the agent of a process has left behind, after the caller has killed the processes. Unless a probe finds the
+// resource stopped, it runs stop and probes again, outside the service's cgroup.
 func EnsureStopped(ctx context.Context, service string, p *cluster.ProcessSpec) error {
-	if p.AgentClass().Effect != cluster.EffectPersistent {
+	run := func(action string) Result {
+		return Of(service, p).Run(ctx, Call{Action: action, Timeout: p.StopTimeout})
+	}
+	if run(Monitor).Stopped() {
 		return nil
 	}
-	r := Of(service, p)
-	stop := r.Run(ctx, Call{Action: Stop, Timeout: p.StopTimeout})
-	return ConfirmStopped(stop, r.Run(ctx, Call{Action: Monitor, Timeout: cmp.Or(p.MonitorTimeout, p.StopTimeout)}))
+	stop := run(Stop)
+	return ConfirmStopped(stop, run(Monitor))
 }
