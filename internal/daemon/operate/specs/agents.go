@@ -94,13 +94,14 @@ func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, u
 	}
 	reports := make([]agentReport, len(uses))
 	turns := make(chan struct{}, agentsAtOnce)
+	describe := map[string]func() (*ocf.Metadata, error){}
 	var wg sync.WaitGroup
-	for i := range uses {
-		wg.Go(func() {
-			turns <- struct{}{}
-			defer func() { <-turns }()
-			reports[i] = uses[i].validate(ctx, untracked)
-		})
+	for i, u := range uses {
+		if describe[u.Agent] == nil {
+			describe[u.Agent] = sync.OnceValues(func() (*ocf.Metadata, error) { return ocf.Describe(ctx, u.Agent) })
+		}
+		metadata := describe[u.Agent]
+		wg.Go(func() { reports[i] = u.validate(ctx, metadata, turns, untracked) })
 	}
 	wg.Wait()
 	for _, r := range reports {
@@ -109,7 +110,8 @@ func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, u
 	return out
 }
 
-func (u *agentUse) validate(ctx context.Context, untracked func() error) (out agentReport) {
+// validate takes one of turns only for validate-all, so that slow agents cannot use up the time for the metadata of others.
+func (u *agentUse) validate(ctx context.Context, metadata func() (*ocf.Metadata, error), turns chan struct{}, untracked func() error) (out agentReport) {
 	add := func(key string, f ocf.Finding) {
 		list := &out.problems
 		if f.Warning {
@@ -130,7 +132,7 @@ func (u *agentUse) validate(ctx context.Context, untracked func() error) (out ag
 				Remedy: "use start with user instead of ocf, or set allow_unfenced = true if " + login + " does not use pam_systemd"})
 		}
 	}
-	meta, err := ocf.Describe(ctx, u.Agent)
+	meta, err := metadata()
 	if err != nil {
 		add("ocf", ocf.Finding{What: err.Error(), Remedy: "fix the agent on that node; hanode agent show " + u.Agent + " tests its metadata"})
 		return out
@@ -150,6 +152,8 @@ func (u *agentUse) validate(ctx context.Context, untracked func() error) (out ag
 	if _, ok := meta.Action(ocf.ValidateAll, 0); !ok || len(out.problems) > 0 {
 		return out
 	}
+	turns <- struct{}{}
+	defer func() { <-turns }()
 	switch res := u.Run(ctx, ocf.Call{Action: ocf.ValidateAll, Timeout: agentsTime - time.Second}); {
 	case res.Code == ocf.Success || res.Code == ocf.Unimplemented:
 	case res.Code == ocf.NoCode:
