@@ -88,6 +88,8 @@ func Reference() []Section {
 			{Processes, "Process supervision for the service failed on this node.", "Check the log on that node, then run `systemctl restart hanode`.", ""},
 			{OldCode, "A process of the service is still running an executable or library that has been replaced.", "Run the command in the alarm. See [Package upgrades](../guides/systemd.md#package-upgrades).", ""},
 			{Checks, "The checks of the service cannot be run.", "Fix the check in the spec.", ""},
+			{CheckWarning, "A check reports a [warning](../guides/checks.md#warnings-and-missing-results), such as a degraded RAID array.", "Fix the cause. The service keeps running.", ""},
+			{CheckNotRun, "A check ran but could not determine the state of the service, so it may miss a failure.", "Fix the check, and test it with `hanode check run`.", ""},
 		}},
 		{"Volumes and memory regions", []Entry{
 			{Volume, "The volumes of the service are not available on this node. The alarm gives the reason.", "Fix the reported problem. hanode retries automatically.", ""},

@@ -33,12 +33,15 @@ func (s *Runner) onCheck(c agent.Status) {
 // raiseCheckAlarms raises or clears the alarms for results that are neither a success nor a failure.
 func (s *Runner) raiseCheckAlarms(c agent.Status) {
 	object := s.Name + "/" + c.Name
-	for kind, active := range map[*alarm.Kind]bool{alarm.CheckWarning: c.Warning, alarm.CheckNotRun: c.NotRun} {
-		if active {
-			s.w.Raise(kind, object, s.w.Node, c.Output)
-		} else {
-			s.w.Clear(kind, object)
-		}
+	if c.Warning {
+		s.w.Raise(alarm.CheckWarning, object, s.w.Node, c.Output)
+	} else {
+		s.w.Clear(alarm.CheckWarning, object)
+	}
+	if c.NotRun {
+		s.w.Raise(alarm.CheckNotRun, object, s.w.Node, c.Output)
+	} else {
+		s.w.Clear(alarm.CheckNotRun, object)
 	}
 }
 

@@ -130,6 +130,7 @@ params = { configfile = "/srv/apache.conf", statusurl = "http://127.0.0.1/server
 	{name: "nginx", deb: "nginx", program: "/usr/bin/curl", pidFile: "/run/nginx.pid", read: curl4242,
 		setUp: staticPage + `mkdir -p /var/lib/nginx /var/log/nginx; cat > /srv/nginx.conf <<END
 pid /run/nginx.pid;
+error_log /var/log/nginx/error.log; # with stderr, the agent waits for the daemon to close it
 events {}
 http {
   server {
