@@ -213,6 +213,7 @@ test-examples: ## Run each example spec with Debian's packages (EXAMPLES=a,b)
 test-verify: ## Test hanode verify with real faults and programs, and measure it (SERVICES=20, HANODE_RELEASED=path)
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_VERIFY=$(or $(SERVICES),20) $(GO) test ./internal/sandbox/lab -run '^TestVerify' -parallel 1 -count=1 -timeout 1h -v
+
 # AGENTS also takes metadata, checks and faulty.
 test-agents: ## Run Debian's OCF agents and the checks against real programs (AGENTS=apache,mysql)
 	HANODE_AGENTS=all $(GO) test ./failover/agent -run AgainstMariaDB -count=1
