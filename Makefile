@@ -237,6 +237,9 @@ test-cibs: ## Import every *.xml and *.res file in the directory CIBS
 test-sites: ## Test two sites under rare faults
 	HANODE_SITES=1 HANODE_SITE_TROUBLES=1 $(GO) test ./internal/sandbox/lab -run 'Site|AsyncReplica|IsGivenUpOnly' -count=1 -timeout 1h -v
 
+test-jobs: ## Test backups and drills with PostgreSQL, tar and restic (SCALE=1 of pgbench)
+	HANODE_JOBS=1 HANODE_JOBS_SCALE=$(SCALE) $(GO) test ./internal/sandbox/lab -run '^TestJobs' -count=1 -timeout 1h -v
+
 sim-sites: ## Simulate two sites (DAYS=100)
 	HANODE_SIM_DAYS=$(or $(DAYS),100) $(GO) test ./internal/sandbox/sim -run 'TwoSitesNever|OfTheTicket' -count=1 -timeout 0 -v
 

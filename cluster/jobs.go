@@ -87,6 +87,17 @@ func (s *ServiceSpec) Backup(name string) *BackupSpec {
 	return nil
 }
 
+// WhyNoDrill says why the service cannot be started in a sandbox with its data, or returns "".
+func (s *ServiceSpec) WhyNoDrill() string {
+	if len(s.Disks) > 0 {
+		return "a drill cannot use the shared disk " + s.Disks[0].Name + " of " + s.Name + ", which has no snapshot"
+	}
+	if all := s.PersistentProcesses(); len(all) > 0 {
+		return "a drill cannot run the OCF agent " + all[0].OCF + " of " + s.Name + ", which manages something outside the sandbox"
+	}
+	return ""
+}
+
 // OnlyInDrills reports whether the check never runs against the real service.
 func (c *CheckSpec) OnlyInDrills() bool { return len(c.From) == 1 && c.From[0] == FromDrill }
 

@@ -8,9 +8,7 @@ package schedule
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -30,7 +28,6 @@ type Schedule struct {
 
 var (
 	weekdays = []string{"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"}
-	atRE     = regexp.MustCompile(`^(?:([A-Za-z]{3}) )?([01]?[0-9]|2[0-3]):([0-5][0-9])$`)
 
 	// origin is the Sunday from which runs are counted, so that all nodes agree on the days of a longer interval.
 	origin = time.Date(1970, 1, 4, 0, 0, 0, 0, time.UTC)
@@ -51,17 +48,17 @@ func CanonicalAt(at string) (string, error) {
 
 // parseAt returns the weekday -1 if at has none.
 func parseAt(at string) (weekday int, clock time.Duration, err error) {
-	m := atRE.FindStringSubmatch(at)
-	if m == nil {
+	weekday, text := -1, at
+	if name, rest, found := strings.Cut(at, " "); found && name != "" && name[0] > '9' {
+		if weekday, text = slices.IndexFunc(weekdays, func(d string) bool { return strings.EqualFold(d, name) }), rest; weekday < 0 {
+			return 0, 0, fmt.Errorf("%.40q is not a day of the week (%s)", name, strings.Join(weekdays, ", "))
+		}
+	}
+	t, err := time.Parse("15:04", text)
+	if err != nil {
 		return 0, 0, fmt.Errorf("%.40q is not a time of day", at)
 	}
-	weekday = slices.IndexFunc(weekdays, func(d string) bool { return strings.EqualFold(d, m[1]) })
-	if m[1] != "" && weekday < 0 {
-		return 0, 0, fmt.Errorf("%q is not a day of the week", m[1])
-	}
-	hour, _ := strconv.Atoi(m[2])
-	minute, _ := strconv.Atoi(m[3])
-	return weekday, time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute, nil
+	return weekday, time.Duration(t.Hour())*time.Hour + time.Duration(t.Minute())*time.Minute, nil
 }
 
 // New returns the schedule for an interval and an optional time of day in a zone. An interval of 0 is never due.

@@ -113,9 +113,17 @@ func (d *decoder) jobs(sv *cluster.ServiceSpec) {
 		if j.Kind == cluster.JobBackup && len(sv.Volumes) == 0 {
 			d.refer(sv, path, "the service has no volume to back up", "add a volume, or remove the backup block")
 		}
+		if len(sv.Volumes) > 0 && sv.Rewind == nil {
+			d.refer(sv, path, fmt.Sprintf("a %s runs on a snapshot, which requires a rewind block", j.Kind), `add rewind {}, or rewind { keep = "0s" } to keep no history`)
+		}
+		if why := sv.WhyNoDrill(); j.Kind == cluster.JobDrill && why != "" {
+			d.refer(sv, path, why, "remove the drill block")
+		}
 		for i, n := range j.Nodes {
 			if !d.mayHaveReplica(sv, n) {
 				d.refer(sv, path+"/nodes/"+strconv.Itoa(i), n+" is not a node of this service", "list nodes of the service, or of the site in its remote block")
+			} else if sv.Rewind != nil && len(sv.Rewind.Nodes) > 0 && !contains(sv.Rewind.Nodes, n) {
+				d.refer(sv, path+"/nodes/"+strconv.Itoa(i), n+" keeps no archive, so it has no snapshot", "add it to nodes in the rewind block, or remove it here")
 			}
 		}
 	}

@@ -21,6 +21,15 @@ const (
 // maxJobReason bounds JobRun.Reason, in bytes.
 const maxJobReason = 512
 
+// ShortJobReason shortens a reason to what the log keeps of it. The report has the whole text.
+func ShortJobReason(reason string) string {
+	const more = " ..."
+	if len(reason) <= maxJobReason {
+		return reason
+	}
+	return strings.ToValidUTF8(reason[:maxJobReason-len(more)], "") + more
+}
+
 // JobRun is one run of a job. Times are wall-clock times in ms.
 type JobRun struct {
 	ID      string    `pb:"1"` // names the report on Node
@@ -35,6 +44,8 @@ type JobRun struct {
 	// Historic marks a run on an earlier restore point or on restored files. It says nothing about the current data, so it
 	// counts neither for the schedule nor as the last result.
 	Historic bool `pb:"9"`
+	// Retry marks a run that was interrupted by accident, so the schedule repeats it without waiting for the next interval.
+	Retry bool `pb:"10"`
 }
 
 // JobRecord is what the log knows about one job of a service.
@@ -114,10 +125,7 @@ func (s *State) job(index uint64, c *Command) Outcome {
 }
 
 func (s *State) endJob(index uint64, c *Command, r *JobRecord, run JobRun, title string) {
-	if len(run.Reason) > maxJobReason {
-		run.Reason = strings.ToValidUTF8(run.Reason[:maxJobReason], "") + " ..."
-	}
-	r.Running = nil
+	run.Reason, r.Running = ShortJobReason(run.Reason), nil
 	severity, text := "info", fmt.Sprintf("the %s succeeded on %s", title, run.Node)
 	switch run.Result {
 	case JobFailed:

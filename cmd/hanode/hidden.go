@@ -1,6 +1,9 @@
 package main
 
-import "github.com/hanode/hanode/replication/recorder"
+import (
+	"github.com/hanode/hanode/internal/daemon/sandbox"
+	"github.com/hanode/hanode/replication/recorder"
+)
 
 // child returns the hidden command that args name. They are no part of the contract with operators, and start as little
 // as possible: the guard allocates nothing once it runs, and exec-child becomes another program at once.
@@ -11,7 +14,7 @@ func (e *env) child(args []string) (func() int, bool) {
 	if args[0] == "demo" && e.demoMain != nil {
 		return func() int { return e.demoMain(args[1:]) }, true
 	}
-	f := map[string]func([]string) int{"exec-child": e.execChild, "guard": e.guard, "volume-server": e.volumeServer, recorder.Subcommand: recorder.Main}[args[0]]
+	f := map[string]func([]string) int{"exec-child": e.execChild, "guard": e.guard, "volume-server": e.volumeServer, recorder.Subcommand: recorder.Main, sandbox.Command: sandbox.Main}[args[0]]
 	if f == nil {
 		return nil, false
 	}

@@ -75,7 +75,7 @@ func commands(e *env) *cobra.Command {
 		{"services", "Manage services:", []*cobra.Command{applyCmd(e), specCmd(e), serviceCmd(e), volumeCmd(e), pauseCmd(e), resumeCmd(e), tryCmd(e), importCmd(e), agentCmd(e)}},
 		{"move", "Switchover and failover:", []*cobra.Command{switchoverCmd(e), failoverCmd(e), failbackCmd(e), approveCmd(e), declineCmd(e)}},
 		{"cluster", "Manage the cluster:", []*cobra.Command{initCmd(e), nodeCmd(e), memberCmd(e), tokenCmd(e), joinCmd(e), leaveCmd(e), witnessCmd(e), siteCmd(e)}},
-		{"recovery", "Backup and recovery:", []*cobra.Command{rewindCmd(e), backupCmd(e), restoreCmd(e), fenceCmd(e), forceCmd(e), recoverCmd(e)}},
+		{"recovery", "Backup and recovery:", []*cobra.Command{rewindCmd(e), backupCmd(e), restoreCmd(e), drillCmd(e), fenceCmd(e), forceCmd(e), recoverCmd(e)}},
 		{"maintenance", "Maintenance and security:", []*cobra.Command{upgradeCmd(e), operatorCmd(e), certCmd(e), keyCmd(e), alertCmd(e), debugCmd(e)}},
 		{"other", "Other commands:", []*cobra.Command{runCmd(e), demoCmd(e), versionCmd(e), manCmd(e)}},
 	} {

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/node"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/platform"
+	"github.com/hanode/hanode/internal/daemon/sandbox"
 	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/sandbox/lab"
 	"github.com/hanode/hanode/replication/server"
@@ -48,7 +49,7 @@ type seams struct {
 	trySpec func(ctx context.Context, text []byte, out io.Writer) (report any, well bool, err error)
 
 	// rehearse starts a service of a spec on this node, apart from everything.
-	rehearse func(ctx context.Context, c lab.Trial, service, node string) (lab.Rehearsal, error)
+	rehearse func(ctx context.Context, c sandbox.Trial, service, node string) (sandbox.Rehearsal, error)
 
 	// execChild, guard and volumeServer are the hidden commands by which the daemon starts its children. They get the arguments after
 	// their name, run before anything of the command line is built, and return the exit status.
@@ -64,7 +65,7 @@ type seams struct {
 
 func wire() seams {
 	return seams{
-		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: lab.Rehearse,
+		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: sandbox.Rehearse,
 		probe:        platform.Probe,
 		execChild:    func(args []string) int { return status(supervise.ExecChild(args)) },
 		guard:        func([]string) int { return status(guard.Main()) },

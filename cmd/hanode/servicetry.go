@@ -9,8 +9,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
-	"github.com/hanode/hanode/internal/sandbox/lab"
+	"github.com/hanode/hanode/internal/daemon/sandbox"
 )
 
 func serviceTryCmd(e *env) *cobra.Command {
@@ -19,11 +18,12 @@ func serviceTryCmd(e *env) *cobra.Command {
 		Short: "Test-start a service in a sandbox on this node",
 		Long: `Starts a service on this node as it would start after a failover, with its hooks, users, limits and
 checks, and prints its output. The test runs in a private network with the service's addresses, on a
-temporary copy of this machine's files. The real service is not affected.
+temporary copy of this machine's files. Units run under a systemd of their own. The real service is
+not affected.
 
 Volumes start empty, so a database may exit with an error about missing data. That error still shows
-that its program, user and configuration were found. The command requires root. The exit status is 0
-if the service became ready.`,
+that its program, user and configuration were found. To test with the data, use "hanode drill run".
+The command requires root and user namespaces. The exit status is 0 if the service became ready.`,
 		Example:           "  hanode service try web",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
@@ -49,7 +49,7 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 	if err != nil {
 		return err
 	}
-	r, err := e.rehearse(ctx, lab.Trial{Text: []byte(now.Text), FromUnit: specs.FromUnit}, service, st.Node)
+	r, err := e.rehearse(ctx, sandbox.Trial{Text: []byte(now.Text), Hide: []string{daemonStateDir(e.socket)}}, service, st.Node)
 	if err != nil {
 		return &api.Error{Code: api.CodeFailed, What: service + " could not be tested", Why: err.Error()}
 	}

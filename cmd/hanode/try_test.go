@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/sandbox/lab"
+	"github.com/hanode/hanode/internal/daemon/sandbox"
 )
 
 func TestASpecIsTriedOnlyIfItIsValid(t *testing.T) {
@@ -36,8 +36,8 @@ func TestASpecIsTriedOnlyIfItIsValid(t *testing.T) {
 
 func TestARehearsalSaysWhetherAServiceWouldStart(t *testing.T) {
 	w := newWorld(t)
-	r, err := lab.Rehearsal{Output: []string{"db: hello"}, Left: []string{"its volumes are empty here"}, Ready: true, TookMS: 120}, error(nil)
-	w.seams.rehearse = func(_ context.Context, c lab.Trial, service, node string) (lab.Rehearsal, error) {
+	r, err := sandbox.Rehearsal{Output: []string{"db: hello"}, Left: []string{"its volumes are empty here"}, Ready: true, TookMS: 120}, error(nil)
+	w.seams.rehearse = func(_ context.Context, c sandbox.Trial, service, node string) (sandbox.Rehearsal, error) {
 		if service != "db" || node != "a" || len(c.Text) == 0 {
 			t.Errorf("%s on %s: %s", service, node, c.Text)
 		}

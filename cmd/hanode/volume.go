@@ -16,7 +16,7 @@ import (
 
 func volumeCmd(e *env) *cobra.Command {
 	return cli.Group("volume", "Inspect and repair replicated volumes",
-		volumeListCmd(e), volumeStatusCmd(e),
+		volumeListCmd(e), volumeStatusCmd(e), volumeBackupCmd(e), volumeBackupsCmd(e),
 		volumeOrderCmd(e, api.VolumeVerify, "Verify replicas against the active node while the service runs",
 			`Compares every file of each replica with the active node, including content, metadata, extended
 attributes and link counts. The command changes nothing. The exit status is 1 if there are

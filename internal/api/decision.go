@@ -220,6 +220,7 @@ type Outcome struct {
 	Lost      *Risk            `json:"lost,omitempty"`   // of a site failover: at most so much
 	Rewound   *Rewound         `json:"rewound,omitempty"`
 	Plan      *Plan            `json:"plan"`
+	Job       *JobReport       `json:"job,omitempty"` // of a drill or backup
 	Token     *Token           `json:"token"`
 	Spec      uint64           `json:"spec_version"`
 	Problems  List[Diagnostic] `json:"problems"` // warnings of apply

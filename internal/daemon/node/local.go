@@ -23,6 +23,9 @@ func (n *Node) Do(a decide.Action) {
 		n.specChanged()
 	case decide.CleanUp, decide.PowerOff, decide.PowerOn:
 		n.doFencing(a)
+	case decide.Begin:
+		dispatch.Do(dispatchNode{n}, a)
+		n.operator.InterruptDrills()
 	case decide.OrderDone:
 		n.orderDone(a)
 	case decide.Alarm:

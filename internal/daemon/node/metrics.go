@@ -150,6 +150,7 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 		}
 		n.siteFigures(f, v)
 		n.archiveFigures(f, v)
+		jobFigures(f, v)
 		if v.State == api.StateAway { // a rule over both sites must see the holder's figures only
 			continue
 		}

@@ -241,6 +241,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.reconcile, n.tendServices, n.lookAround, n.watchEscapes, n.watchOldCode, n.watchDeadMounts, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
 		n.watchHealth, n.keepVerifying, n.examine, n.hurry, // this node itself
+		n.keepJobs,                                                            // drills and backups
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power
 		n.keepArchives,

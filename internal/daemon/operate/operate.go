@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/operate/jobs"
 	"github.com/hanode/hanode/internal/daemon/operate/members"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
@@ -27,6 +28,7 @@ import (
 // Backend answers the operator.
 type Backend struct {
 	*report.Reporter
+	*jobOrders
 	*serviceOrders
 	*memberOrders
 	*volumeOrders
@@ -36,8 +38,9 @@ type Backend struct {
 	*verification.Verifier
 }
 
-// An embedded field has the name of its type, and these six types have the same one.
+// An embedded field has the name of its type, and these types have the same one.
 type (
+	jobOrders     = jobs.Orders
 	serviceOrders = services.Orders
 	memberOrders  = members.Orders
 	volumeOrders  = volumes.Orders
@@ -52,6 +55,7 @@ var _ api.Backend = (*Backend)(nil)
 func New(cfg desk.Config) *Backend {
 	r := &report.Reporter{Desk: desk.New(cfg)}
 	b := &Backend{Reporter: r, serviceOrders: services.New(r), volumeOrders: volumes.New(r), upkeepOrders: upkeep.New(r)}
+	b.jobOrders = jobs.New(r, b)
 	b.memberOrders = members.New(r, b.serviceOrders)
 	b.specOrders = specs.New(r, b.serviceOrders, b.volumeOrders)
 	b.siteOrders = sites.New(r, b.serviceOrders)

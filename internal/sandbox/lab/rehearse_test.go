@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/daemon/sandbox"
 )
 
 func TestAServiceIsRehearsedApartFromEverything(t *testing.T) {
@@ -45,9 +47,9 @@ service "absent" {
 `
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	rehearse := func(service string) Rehearsal {
+	rehearse := func(service string) sandbox.Rehearsal {
 		t.Helper()
-		r, err := Rehearse(ctx, Trial{Text: []byte(text), Self: []string{filepath.Join(programs(t), "hanode"), "demo"}}, service, "b")
+		r, err := sandbox.Rehearse(ctx, sandbox.Trial{Text: []byte(text), Program: filepath.Join(programs(t), "hanode")}, service, "b")
 		must(t, err)
 		t.Logf("%+v", r)
 		return r
@@ -55,10 +57,10 @@ service "absent" {
 	if r := rehearse("page"); !r.Ready || r.Why != "" || !slices.Contains(r.Output, "http: begins as root") {
 		t.Error("it would start")
 	}
-	if r := rehearse("dead"); r.Ready || !strings.Contains(r.Why, "PG_VERSION: No such file") || len(r.Left) != 1 {
+	if r := rehearse("dead"); r.Ready || !strings.Contains(r.Why, "PG_VERSION: No such file") || !strings.Contains(strings.Join(r.Left, "\n"), "volumes of dead started empty") {
 		t.Error("it has no data here, and says so")
 	}
-	if r := rehearse("absent"); r.Ready || r.Why != "/no/such/program is not installed on this machine" {
+	if r := rehearse("absent"); r.Ready || !strings.Contains(r.Why, "/no/such/program cannot be executed") {
 		t.Error("its program is not there")
 	}
 	if _, err := os.Lstat("/etc/hanode-rehearsal"); err == nil {

@@ -190,28 +190,6 @@ func forTrial(text []byte, s *cluster.Spec, standIns map[string]string, self []s
 	return f.Bytes(), nil
 }
 
-// onlyService leaves one service in the text, on one node.
-func onlyService(text []byte, service, node string) ([]byte, error) {
-	f, diags := parseForChange(text)
-	if diags.HasErrors() {
-		return nil, diags
-	}
-	for _, b := range f.Body().Blocks() {
-		if b.Type() == "cluster" {
-			continue
-		}
-		if b.Type() != "service" || !slices.Equal(b.Labels(), []string{service}) {
-			f.Body().RemoveBlock(b)
-			continue
-		}
-		b.Body().SetAttributeValue("nodes", cty.ListVal([]cty.Value{cty.StringVal(node)}))
-		for _, others := range []string{"requires", "apart", "approvers", "same_files"} {
-			b.Body().RemoveAttribute(others)
-		}
-	}
-	return f.Bytes(), nil
-}
-
 func hostService(body *hclwrite.Body, sv *cluster.ServiceSpec, nets []*network, standIn bool) {
 	for _, b := range body.Blocks() {
 		switch b.Type() {

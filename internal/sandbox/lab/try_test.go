@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/daemon/sandbox"
 )
 
 func parsed(t *testing.T, text string) *cluster.Spec {
@@ -73,11 +74,6 @@ service "web" {
 			t.Errorf("%s", out)
 		}
 	}
-	out, err := onlyService([]byte(text), "web", "lb2")
-	must(t, err)
-	if one := parsed(t, string(out)); len(one.Services) != 1 || !slices.Equal(one.Services[0].Nodes, []string{"lb2"}) {
-		t.Errorf("%s", out)
-	}
 }
 
 func TestAHookWhoseProgramIsAbsentBringsAStandIn(t *testing.T) {
@@ -106,9 +102,10 @@ func TestAUnitIsRehearsedWithItsOwnProgram(t *testing.T) {
 `, "\n", "\r\n")
 	c := Trial{Text: []byte(text), Self: []string{filepath.Join(programs(t), "hanode"), "demo"},
 		FromUnit: func(name string) (string, error) { return spec.FromUnit(name, []string{unit}, os.ReadFile) }}
-	r, err := Rehearse(t.Context(), c, "web", "b")
+	inlined, notes := c.withoutSystemd()
+	r, err := sandbox.Rehearse(t.Context(), sandbox.Trial{Text: inlined, Program: c.Self[0]}, "web", "b")
 	must(t, err)
-	if !r.Ready || !slices.Contains(r.Output, "p: well") || len(r.Left) != 2 || r.Decision == nil {
+	if !r.Ready || !slices.Contains(r.Output, "p: well") || len(notes) != 2 || r.Decision == nil {
 		t.Errorf("%+v", r)
 	}
 }

@@ -111,7 +111,9 @@ var mayImport = map[string][]string{
 	"internal/daemon/operate/report":   {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk"},
 	"internal/daemon/operate/services": {"cluster", "failover", "replication", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/members":  {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services"},
-	"internal/daemon/operate/upkeep":   {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
+	"internal/daemon/operate/jobs": {"cluster", "cluster/state", "failover/decide", "failover/supervise", "replication", "internal/api", "internal/base/cgroup", "internal/base/smallfile", "internal/daemon/data", "internal/daemon/member",
+		"internal/daemon/sandbox", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
+	"internal/daemon/operate/upkeep": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/volumes": {"cluster", "failover/decide", "replication", "internal/api", "internal/base/boottime", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/site",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/specs": {"cluster", "failover", "netid", "replication/loss", "internal/api", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/platform", "internal/daemon/site",
@@ -119,6 +121,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/operate/sites": {"cluster", "failover/decide", "failover/forecast", "replication/loss", "replication/server", "internal/api", "internal/daemon/arbiter", "internal/daemon/member", "internal/base/pki", "internal/daemon/site", "internal/daemon/tickets",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services", "internal/daemon/operate/specs"},
 
+	"internal/daemon/sandbox":  {"cluster", "cluster/spec", "failover/alarm", "failover/supervise", "internal/api", "internal/base/mounts"},
 	"internal/daemon/site":     {"cluster", "failover/decide", "internal/daemon/member", "internal/base/pki", "internal/base/smallfile"},
 	"internal/daemon/tickets":  {"cluster", "failover/decide", "internal/daemon/member", "internal/daemon/site"},
 	"internal/daemon/arbiter":  {"cluster", "internal/base/boottime", "internal/base/pki", "internal/base/smallfile"},
@@ -150,7 +153,7 @@ var mayImport = map[string][]string{
 	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "replication/recorder", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
-		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim", "internal/sandbox/lab"}, // the last for hanode demo
+		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim", "internal/daemon/sandbox", "internal/sandbox/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 }
 

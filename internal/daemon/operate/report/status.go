@@ -301,6 +301,7 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 	}
 	b.operator(&out, s)
 	later(&out, s)
+	addJobs(&out, c.State(), s)
 	for _, v := range f.Spec.VIPs {
 		id := api.Identity{Address: v.Prefix.String(), Interface: v.Interface, State: map[bool]string{true: "announced", false: "absent"}[alive]}
 		if mac := s.MACOf(&v); !mac.IsZero() {

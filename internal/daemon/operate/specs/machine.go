@@ -27,7 +27,7 @@ import (
 func Environment(d *member.Dir) spec.NodeEnv {
 	return spec.NodeEnv{Name: d.Identity.Name, Role: cluster.RoleNode, StateDir: d.Path, LookupUser: lookupUser, LookupGroup: lookupGroup,
 		Disk:       func(service string, k *cluster.DiskSpec) error { return residue.CheckDisk(d.Path, service, k) },
-		Executable: executable, Interfaces: interfaces, Directory: directory, Regions: disks.RoomForRegions, File: digest, Unit: systemd.Exists, Startable: startable, Agent: findAgent}
+		Executable: executable, Interfaces: interfaces, Directory: directory, Regions: disks.RoomForRegions, File: digest, Unit: systemd.Exists, Startable: startable, Timezone: knownTimezone, Agent: findAgent}
 }
 
 // startable says why hanode cannot run a unit of this machine.

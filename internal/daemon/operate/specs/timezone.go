@@ -1,0 +1,8 @@
+package specs
+
+import "time"
+
+func knownTimezone(name string) error {
+	_, err := time.LoadLocation(name)
+	return err
+}

@@ -1,0 +1,325 @@
+// Package sandbox starts a service in isolation on this machine, and reports whether it became healthy. Drills and `hanode service try` use it.
+//
+// Run builds a copy-on-write root file system on a thread with a private mount namespace. It then starts the first process of the
+// sandbox in new user, mount, PID, network, IPC, UTS and cgroup namespaces. The user namespace maps every ID to itself, so files keep
+// their owners while root has no capability outside. Mounts that Run made are locked inside it.
+//
+// The first process becomes systemd if the service has units. Its child, the driver, runs a one-node cluster and watches the service.
+// Killing the first process ends everything, and the kernel kills it when Run's process exits. Only empty cgroups can be left behind,
+// which Sweep removes.
+//
+// The sandbox guards against accidents, not against a hostile program: its root is still UID 0 of the same kernel.
+package sandbox
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// Command is the hidden command of the hanode binary that leads to Main.
+const Command = "sandbox"
+
+// Config describes one trial.
+type Config struct {
+	Node       string
+	Services   []cluster.ServiceSpec // the one under test, then those that it requires
+	Volumes    []Volume              // a volume that is not listed starts empty
+	Hide       []string              // directories that appear empty
+	Interfaces []spec.Interface      // recreated without a connection to anything; see HostInterfaces
+	Timeout    time.Duration
+
+	MemoryMax      int64
+	LimitsOptional bool // run even if this machine cannot enforce MemoryMax
+
+	Scratch string // directory for writes to volumes with CopyOnWrite
+	MinFree int64  // bytes that must stay free on its file system
+
+	Program string // the hanode binary; "": this one
+}
+
+// Volume is a directory of this machine that is mounted at the path of a volume.
+type Volume struct {
+	Path, Source string
+	CopyOnWrite  bool // Source must not change
+}
+
+// Result is the outcome of a trial that could be set up.
+type Result struct {
+	Passed   bool
+	Reason   string        // why it did not pass
+	Took     time.Duration // from applying the spec until the service was healthy, or had failed
+	Checks   []api.Check
+	Output   []string // the last lines of the service's programs
+	Untested []string // what this trial could not show
+	Decision *api.Decision
+}
+
+// Message is one line of JSON from the driver to Run, or from an exported stage to its caller.
+type Message struct {
+	Step   string  `json:",omitempty"`
+	Result *Result `json:",omitempty"`
+	Error  string  `json:",omitempty"` // the trial could not be set up
+}
+
+// plan is what the processes inside need to know.
+type plan struct {
+	Node, Service string
+	Spec          []byte
+	Units         []string
+	Systemd       string // its path, if it is needed
+	Interfaces    []spec.Interface
+	Deadline      time.Duration // for the service to become healthy
+}
+
+const (
+	home       = "/run/hanode-sandbox"
+	binary     = home + "/hanode"
+	planFile   = home + "/plan.json"
+	messagesFD = 3
+
+	// reportGrace is how long the driver gets after its deadline to say what it was waiting for.
+	reportGrace = 15 * time.Second
+)
+
+// Run carries out a trial and removes everything that it created. progress may be nil. An error means that there is no result.
+func Run(ctx context.Context, c Config, progress func(string)) (*Result, error) {
+	if os.Geteuid() != 0 {
+		return nil, errors.New("the sandbox requires root")
+	}
+	p, untested, err := newPlan(c)
+	if err != nil {
+		return nil, err
+	}
+	Sweep()
+	box, err := start(c, p)
+	if err != nil {
+		return nil, err
+	}
+	limits := new(limits)
+	defer func() {
+		box.stop()
+		limits.remove()
+	}()
+	if err := limits.apply(ctx, box.first.Process.Pid, c.MemoryMax); errors.Is(err, errNoMemoryLimit) && c.LimitsOptional {
+		untested = append(untested, "the sandbox ran without a memory limit: "+err.Error())
+	} else if err != nil {
+		return nil, err
+	}
+	box.release.Close()
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	late := time.AfterFunc(c.Timeout+reportGrace, func() { cancel(errNoAnswer) })
+	defer late.Stop()
+	go watchFreeSpace(ctx, c, cancel)
+	defer context.AfterFunc(ctx, func() { _ = box.first.Process.Kill() })()
+
+	r, err := ReadMessages(box.messages, progress)
+	switch cause := context.Cause(ctx); {
+	case limits.outOfMemory():
+		r = cmp.Or(r, &Result{})
+		r.Passed, r.Reason = false, fmt.Sprintf("the sandbox exceeded its memory limit of %d MiB, and the kernel killed a process", c.MemoryMax>>20)
+	case r != nil:
+	case errors.Is(cause, errNoAnswer):
+		r = &Result{Reason: fmt.Sprintf("the sandbox did not respond within %v", c.Timeout)}
+	case cause != nil:
+		return nil, cause
+	case errors.Is(err, io.EOF):
+		box.stop()
+		return nil, fmt.Errorf("the sandbox exited unexpectedly (%v): %s", box.first.ProcessState, strings.Join(box.output.Lines(), "; "))
+	default:
+		return nil, err
+	}
+	r.Untested = untested
+	return r, nil
+}
+
+var errNoAnswer = errors.New("no answer")
+
+// ReadMessages reads until a result or an error arrives. It returns io.EOF if the stream ends first.
+func ReadMessages(from io.Reader, progress func(string)) (*Result, error) {
+	lines := bufio.NewScanner(from)
+	lines.Buffer(nil, 1<<20)
+	for lines.Scan() {
+		var m Message
+		switch err := json.Unmarshal(lines.Bytes(), &m); {
+		case err != nil:
+			return nil, fmt.Errorf("cannot read the report of the sandbox: %w", err)
+		case m.Result != nil:
+			return m.Result, nil
+		case m.Error != "":
+			return nil, errors.New(m.Error)
+		case progress != nil:
+			progress(m.Step)
+		}
+	}
+	return nil, cmp.Or(lines.Err(), io.EOF)
+}
+
+func watchFreeSpace(ctx context.Context, c Config, cancel context.CancelCauseFunc) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for c.Scratch != "" && ctx.Err() == nil {
+		var fs unix.Statfs_t
+		if err := unix.Statfs(c.Scratch, &fs); err == nil && int64(fs.Bavail)*int64(fs.Bsize) < c.MinFree {
+			cancel(fmt.Errorf("less than %d MiB is free in %s", c.MinFree>>20, c.Scratch))
+		}
+		<-tick.C
+	}
+}
+
+// instance is a started first process. It runs nothing until release is closed.
+type instance struct {
+	first    *exec.Cmd
+	release  io.Closer
+	messages *os.File
+	output   *Tail
+	exited   chan struct{}
+}
+
+func start(c Config, p *plan) (*instance, error) {
+	messages, theirs, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer theirs.Close()
+	b := &instance{first: exec.Command(binary, Command, stageInit), messages: messages, output: &Tail{Max: 5}, exited: make(chan struct{})}
+	b.first.Env, b.first.Dir = []string{"PATH=" + searchPath}, "/"
+	b.first.Stdout, b.first.Stderr, b.first.ExtraFiles, b.first.WaitDelay = b.output, b.output, []*os.File{theirs}, time.Second
+	b.first.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
+		UidMappings: identityMap("/proc/self/uid_map"), GidMappings: identityMap("/proc/self/gid_map"), GidMappingsEnableSetgroups: true,
+		Setsid: true, Pdeathsig: unix.SIGKILL,
+	}
+	started := make(chan error)
+	// The thread gets its own root. It stays until the sandbox exits, because Pdeathsig follows the thread.
+	onOwnThread(func() {
+		defer close(b.exited)
+		err := enterRoot(c, p)
+		if err == nil {
+			b.release, err = b.first.StdinPipe()
+		}
+		if err == nil {
+			if err = b.first.Start(); err != nil {
+				err = fmt.Errorf("cannot create the namespaces of the sandbox: %w; it requires user namespaces (sysctl user.max_user_namespaces)", err)
+			}
+		}
+		if started <- err; err == nil {
+			_ = b.first.Wait() // it is always killed
+		}
+	})
+	if err := <-started; err != nil {
+		messages.Close()
+		return nil, err
+	}
+	return b, nil
+}
+
+// onOwnThread starts f on a thread that ends with it. That is never the main thread, whose mounts /proc/self shows to all others.
+func onOwnThread(f func()) {
+	locked := make(chan struct{})
+	go func() {
+		runtime.LockOSThread()
+		if unix.Gettid() == os.Getpid() {
+			onOwnThread(f) // cannot get this thread while it is locked
+			runtime.UnlockOSThread()
+			close(locked)
+			return
+		}
+		close(locked)
+		f()
+	}()
+	<-locked
+}
+
+func (b *instance) stop() {
+	_ = b.first.Process.Kill()
+	<-b.exited
+	b.messages.Close()
+}
+
+// identityMap maps every ID that exists in this user namespace to itself.
+func identityMap(file string) (out []syscall.SysProcIDMap) {
+	text, _ := os.ReadFile(file) // without it, the kernel has no user namespaces, which the start reports
+	for line := range strings.Lines(string(text)) {
+		var first, outside, count uint64
+		if _, err := fmt.Sscan(line, &first, &outside, &count); err == nil {
+			out = append(out, syscall.SysProcIDMap{ContainerID: int(first), HostID: int(first), Size: int(min(count, math.MaxInt))})
+		}
+	}
+	return out
+}
+
+// The stages of Command. The exported ones read their input as JSON from descriptor 3, write Messages to stdout, and are canceled
+// when descriptor 3 is closed.
+const (
+	StageRun    = "run"    // takes a Config
+	StageBackup = "backup" // takes a Backup
+	stageInit   = "init"
+	stageDrive  = "drive"
+)
+
+// Main runs a stage of Command and returns its exit status.
+func Main(args []string) int {
+	var r *Result
+	var err error
+	to := os.Stdout
+	say := func(m Message) { _ = json.NewEncoder(to).Encode(m) } // if the reader is gone, this process is about to be stopped
+	step := func(text string) { say(Message{Step: text}) }
+	switch strings.Join(args, " ") {
+	case StageRun:
+		r, err = withInput(func(ctx context.Context, c Config) (*Result, error) { return Run(ctx, c, step) })
+	case StageBackup:
+		r, err = withInput(runBackup)
+	case stageInit:
+		to = os.NewFile(messagesFD, "messages")
+		err = becomeInit(to)
+	case stageDrive:
+		syscall.CloseOnExec(messagesFD)
+		to = os.NewFile(messagesFD, "messages")
+		r, err = drive(step)
+	default:
+		fmt.Fprintln(os.Stderr, "hanode: sandbox is an internal command")
+		return 2
+	}
+	if err != nil {
+		say(Message{Error: err.Error()})
+		return 1
+	}
+	say(Message{Result: r})
+	return 0
+}
+
+func withInput[T any](run func(context.Context, T) (*Result, error)) (*Result, error) {
+	syscall.CloseOnExec(3)
+	input := os.NewFile(3, "input")
+	var c T
+	if err := json.NewDecoder(input).Decode(&c); err != nil {
+		return nil, fmt.Errorf("cannot read the configuration of the sandbox: %w", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go func() {
+		_, _ = io.Copy(io.Discard, input)
+		cancel()
+	}()
+	return run(ctx, c)
+}
