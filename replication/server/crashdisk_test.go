@@ -81,7 +81,10 @@ func (d *crashDisk) cut(r *rand.Rand) error {
 		}
 		pause()
 	}
-	return errors.Join(err, d.mount())
+	// A mount namespace that was created meanwhile keeps the dead file system alive, and mount would attach to it again through the same image.
+	old := d.image
+	d.image = fmt.Sprintf("%s/image-%d", filepath.Dir(old), r.Uint64())
+	return errors.Join(err, run("cp", "--sparse=always", old, d.image), os.Remove(old), d.mount())
 }
 
 // syncThrough makes everything durable that was written to a volume.

@@ -112,7 +112,7 @@ func (b *Orders) planRewind(ctx context.Context, r api.RewindToRequest, s *rewin
 			return plan, b.completeRewindPlan(ctx, plan, r.Service, s)
 		}
 	}
-	if miss != nil && !slices.ContainsFunc(nodes, func(n string) bool { return s.obstacle[n] != "" && b.IsHeard(n) }) && len(obstacles) == 0 {
+	if miss != nil && len(obstacles) == 0 {
 		return nil, miss
 	}
 	if e := (*api.Error)(nil); errors.As(miss, &e) {
