@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	generatedPages = []string{"commands", "http-api", "alarms", "metrics", "spec-keys"}
+	generatedPages = []string{"commands", "http-api", "alarms", "metrics", "spec-keys", "verify-checks"}
 	internalPages  = []string{"docs/architecture.md", "docs/protocol.md", "docs/internals", "docs/decisions"}
 )
 

@@ -14,6 +14,7 @@ import (
 
 // foreignText lists the files and folders that may match prose, each with the source of that text.
 var foreignText = map[string]string{
+	"internal/daemon/verify/collect/":               "configuration files, and the output of the dynamic loader and of configuration tests",
 	"cluster/link/dial.go":                          "alerts of crypto/tls, which exports no type for them",
 	"cluster/spec/parse.go":                         "diagnostics of the HCL parser",
 	"cluster/spec/fromunit_commands.go":             "command lines in systemd units",
