@@ -7,7 +7,7 @@ const (
 	DefaultVerifyEvery = 7 * 24 * time.Hour
 	// MaxVerifyTimeout bounds a user-defined check, so that a whole verification takes less than 10 s.
 	MaxVerifyTimeout = 5 * time.Second
-	// MaxVerifies bounds the verify blocks of a service, and those of the cluster.
+	// MaxVerifies bounds the verify blocks of a service.
 	MaxVerifies = 32
 )
 

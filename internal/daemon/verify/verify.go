@@ -170,7 +170,11 @@ func (c *Check) finding(s *Subject) api.VerifyFinding {
 		f.Text = strings.ToValidUTF8(f.Text[:maxText], "") + " ..."
 	}
 	if severity[r.State] > severity[api.VerifySkipped] {
-		f.Remedy = cmp.Or(r.Remedy, c.Remedy)
+		remedy := c.Remedy
+		if !IsUserCheck(c.ID) {
+			remedy = strings.NewReplacer("SERVICE", cmp.Or(f.Service, "SERVICE"), "NODE", cmp.Or(f.Member, "NODE")).Replace(remedy)
+		}
+		f.Remedy = cmp.Or(r.Remedy, remedy)
 	}
 	return f
 }

@@ -70,7 +70,7 @@ func TestEachCheckFindsItsFault(t *testing.T) {
 				t.Fatalf("want %s, got %+v", f.want, c)
 			}
 			for _, found := range c.Findings {
-				if t.Log(found.Subject(), found.Text); found.Text == "" || strings.Contains(found.Text, "%!") || found.Remedy == "" && found.State != api.VerifySkipped {
+				if t.Log(found.Subject(), found.Text); found.Text == "" || strings.Contains(found.Text, "%!") || strings.Contains(found.Remedy, "SERVICE") || found.Remedy == "" && found.State != api.VerifySkipped {
 					t.Errorf("the finding has no proper text or no remedy: %+v", found)
 				}
 			}
