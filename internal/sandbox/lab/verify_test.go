@@ -103,10 +103,7 @@ func (o *office) findsNoFailure(host, args string, ok ...string) {
 // isRefused waits until the plan of a command is refused, and expects the same of the command.
 func (o *office) isRefused(host, command, words string) {
 	o.Helper()
-	o.until(command+" is refused", time.Minute, func() bool {
-		out, _ := o.sh(host, command+" --plan")
-		return strings.Contains(wordsOf(out), words)
-	})
+	o.Log(o.sees(host, command+` --plan 2>&1 | tr -s ' \n' ' '`, words, 30*time.Second))
 	o.tells(host, command+" --yes", api.ExitRefused, words)
 }
 
@@ -140,7 +137,7 @@ func TestVerifyRunsOnScheduleAndNeverStopsAFailover(t *testing.T) {
 	o.types(nodeB, "rm /etc/app-license")
 	o.Log(o.sees(nodeB, "hanode alarm list", "verify-failed", time.Minute))
 	o.types(nodeB, "touch /etc/app-license; hanode verify")
-	o.until("the alarm is cleared", time.Minute, func() bool { return !strings.Contains(o.types(nodeB, "hanode alarm list"), "verify-failed") })
+	o.sees(nodeB, "hanode alarm list | grep -q verify-failed || echo cleared", "cleared", time.Minute)
 
 	o.types(nodeB, "rm /etc/app-license")
 	o.isRefused(nodeA, "hanode service avoid app --node a", "install the license file")
