@@ -214,6 +214,10 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 			p.Effect = strings.Replace(p.Effect, "persistent", "", 1) // it would need fencing
 		}
 	}
+	for i := range sv.Verifies {
+		v := &sv.Verifies[i]
+		v.BeforeMove = v.BeforeMove && v.On != "active" && v.Severity != "warn"
+	}
 	for i := range sv.Hooks {
 		if h := &sv.Hooks[i]; h.Process != "" && len(sv.Processes) > 0 && sv.Processes[0].Start != nil {
 			h.Process = sv.Processes[0].Name

@@ -6,6 +6,9 @@ cluster {
   failovers_within = "1h"
 
   apply_needs_admin = true
+
+  verify_every  = "24h"
+  verify_ignore = ["network.redundant"]
 }
 
 node "a" {
@@ -217,6 +220,21 @@ service "db" {
     then     = "stop"
   }
 
+  verify "license" {
+    exec        = ["/usr/bin/test", "-r", "/etc/license"]
+    timeout     = "1s"
+    remedy      = "install the license"
+    user        = "nobody"
+    group       = "nogroup"
+    on          = "standby"
+    before_move = true
+  }
+
+  verify "dump" {
+    exec     = ["/usr/local/bin/check-dump"]
+    severity = "warn"
+  }
+
   hook "tell" {
     at      = "after-start"
     exec    = ["/usr/local/bin/tell", "up"]
@@ -291,4 +309,13 @@ service "shared" {
     options = ["noatime"]
     timeout = "30s"
   }
+}
+
+verify "san" {
+  exec     = ["/usr/local/bin/check-paths"]
+  timeout  = "5s"
+  severity = "warn"
+  remedy   = "check the cables"
+  user     = "nobody"
+  group    = "nogroup"
 }
