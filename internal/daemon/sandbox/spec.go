@@ -19,8 +19,8 @@ func newPlan(c Config) (p *plan, untested []string, err error) {
 	if len(c.Services) == 0 {
 		return nil, nil, errors.New("no service to start")
 	}
-	// The sandbox has a low CPU weight. A long lease keeps a busy host from fencing the service.
-	s, wrong := spec.Parse("sandbox", fmt.Appendf(nil, "cluster {\nprofile = \"wan\"\nlease = \"30s\"\n}\nservice \"defaults\" {\nnodes = [%q]\n}\n", c.Node))
+	// The sandbox has a low CPU weight. A longer lease keeps a busy host from fencing the service, but the first start waits for one lease.
+	s, wrong := spec.Parse("sandbox", fmt.Appendf(nil, "cluster {\nprofile = \"wan\"\nlease = \"5s\"\n}\nservice \"defaults\" {\nnodes = [%q]\n}\n", c.Node))
 	if len(wrong) > 0 {
 		return nil, nil, errors.New(wrong[0].What)
 	}
