@@ -166,30 +166,44 @@ func kindOf(e ast.Expr) string {
 	return ""
 }
 
-// declaredAlarms are the alarms by the names of their variables: those stand in the table in the order in which they are declared.
+// declaredAlarms maps the names of the variables in failover/alarm to their alarms. alarm.All is in the order of initialization: by file name and position,
+// except that a variable waits for the one that it is derived from.
 func declaredAlarms(t *testing.T) map[string]*alarm.Kind {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), "../../../failover/alarm/table.go", nil, parser.SkipObjectResolution)
+	files, err := filepath.Glob("../../../failover/alarm/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
-	for _, d := range file.Decls {
-		if g, ok := d.(*ast.GenDecl); ok && g.Tok == token.VAR {
-			for _, s := range g.Specs {
-				if v := s.(*ast.ValueSpec); len(v.Values) == 1 {
-					names = append(names, v.Names[0].Name)
+	type variable struct{ name, after string }
+	var pending []variable
+	for _, path := range files {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) == 1 {
+				if call, ok := v.Values[0].(*ast.CallExpr); ok {
+					switch fmt.Sprint(call.Fun) {
+					case "declare":
+						pending = append(pending, variable{name: v.Names[0].Name})
+					case "alike":
+						pending = append(pending, variable{v.Names[0].Name, fmt.Sprint(call.Args[0])})
+					}
 				}
 			}
-		}
+			return true
+		})
 	}
 	kinds := alarm.All()
-	if len(names) != len(kinds) || len(names) < 40 {
-		t.Fatalf("%d alarms are declared, and %d variables stand in the table", len(kinds), len(names))
+	if len(pending) != len(kinds) || len(pending) < 40 {
+		t.Fatalf("%d alarms are declared, but %d variables were found", len(kinds), len(pending))
 	}
 	out := map[string]*alarm.Kind{}
-	for i, name := range names {
-		out[name] = kinds[i]
+	for _, kind := range kinds {
+		i := slices.IndexFunc(pending, func(v variable) bool { return v.after == "" || out[v.after] != nil })
+		out[pending[i].name] = kind
+		pending = slices.Delete(pending, i, i+1)
 	}
 	return out
 }
