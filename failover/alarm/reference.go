@@ -105,6 +105,8 @@ func Reference() []Section {
 			{CheckpointLate, "An application has stopped checkpointing a `timed` memory region. A failover would lose the changes since the last checkpoint.",
 				"Check whether the process is hung, and whether it [marks its changes](../guides/replicated-memory.md#checkpoint-modes).", ""},
 			{ReplicaHeld, "A replica has stopped replicating from the active node, because continuing would destroy writes that exist nowhere else.", "[Keep or discard those writes](" + storage + "a-replica-is-held).", ""},
+			{RewindFailed, "A rewind is committed, but this node cannot apply it, so the service stays down.",
+				"See [Point-in-time recovery](../guides/point-in-time-recovery.md#the-alarm-rewind-failed).", "When the rewind has finished"},
 			{Divergent, "Writes that no other node has were saved as a divergent set.", "Run `hanode volume divergent list SERVICE/VOLUME`. See [Divergent writes](../troubleshooting/divergent-writes.md).", "When the node has no divergent sets left"},
 			{CopiesDiffer, "A scrub found files that differ from those on the active node. No data was changed.",
 				"List them with `hanode volume verify SERVICE/VOLUME`. Check the disks and memory of both nodes to find out which side is correct, then run `hanode volume disconnect`, `resync` and `connect` for the other side.", ""},

@@ -259,3 +259,8 @@ var (
 		Text:   "a container on {node} has a stale mount of a volume of {object} and cannot access its files: {holders}",
 		Remedy: "restart that container; to prevent this, run it as a process of {object}, or mount the parent directory with rslave propagation"})
 )
+
+// RewindFailed is raised by a node whose promotion cannot apply a committed patch.
+var RewindFailed = declare(Kind{Code: "rewind-failed", Severity: Crit,
+	Text:   "{object} is down because its rewind cannot be completed: {why}",
+	Remedy: "fix the cause on this node, for example by freeing disk space; hanode retries automatically. To see the attempts, run hanode explain {object}"})

@@ -167,7 +167,7 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	}
 	v.set(len(st.Aside) > 0, alarm.Divergent, v.Dir.Identity.Name, counted)
 	if !st.Patch {
-		v.set(false, alarm.RewindFailed)
+		v.Clear(alarm.RewindFailed, v.Service)
 	}
 	behind, late, room, far := "", "", "", ""
 	if st.Role == "active" {

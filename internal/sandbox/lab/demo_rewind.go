@@ -69,7 +69,7 @@ func (k *keeper) rewindAct(ctx context.Context, r *Report, out io.Writer) error 
 			return fmt.Sprintf("%s -h %s -p %d -U postgres -qAtXc '%s'", filepath.Join(k.bin, "psql"), ledgerVIP, ledgerPort, text)
 		}
 		m.Mistake = "a table is dropped by mistake"
-		create, count, mistake = sql("create table orders as select generate_series(1, 10000) as id"), sql("select count(*) from orders"), sql("drop table orders")
+		create, count, mistake = sql("create table invoices as select generate_series(1, 10000) as id"), sql("select count(*) from invoices"), sql("drop table invoices")
 		vip := fmt.Sprintf("  vip \"%s/24\"", ledgerVIP)
 		k.more = strings.Replace(k.more, vip, rewindBlock+"\n"+vip, 1)
 	}
