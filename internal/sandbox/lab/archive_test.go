@@ -1,0 +1,225 @@
+package lab
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// archiveSpec is a service with an archive on a small file system of its own. more goes into the service block.
+func archiveSpec(more string) string {
+	return `cluster { profile = "wan" }
+service "db" {
+  nodes = ["a", "b"]
+  volume "data" { path = "/srv/db" }
+  rewind {
+    keep     = "24h"
+    dir      = "/srv/archive/db"
+    min_free = "4MiB"
+  }
+` + more + "\n}\n"
+}
+
+func (o *office) appliesArchiveSpec(text string, hosts ...string) {
+	o.Helper()
+	for _, h := range hosts {
+		o.types(h, "mkdir -p /srv/archive && mount -t tmpfs -o size=256m archive /srv/archive")
+	}
+	o.types(nodeA, "cat > db.hcl <<'EOF'\n"+text+"EOF\nhanode apply --yes db.hcl")
+	o.until("all nodes have restore points", siteWait, func() bool {
+		all := o.archives(nodeA)
+		return len(all) == len(hosts) && !slices.ContainsFunc(all, func(a api.Archive) bool { return a.State != api.ArchiveRecording || len(a.Ranges) == 0 })
+	})
+}
+
+func (o *office) archives(host string) []api.Archive {
+	var list api.Archives
+	out, _ := o.sh(host, "hanode rewind list db --json")
+	json.Unmarshal([]byte(out), &list) // the caller waits for a list
+	return list.Nodes
+}
+
+// signalRecorder finds the recorder through the socket on which it listens.
+func (o *office) signalRecorder(host, signal string) {
+	o.Helper()
+	o.types(host, `kill -`+signal+` $(ss -xlpH | sed -n '/recorder.sock/s/.*pid=\([0-9]*\).*/\1/p')`)
+}
+
+// TestThePageAboutRewind follows docs/guides/rewind.md. It then stops a recorder and fills an archive's disk while the service writes.
+func TestThePageAboutRewind(t *testing.T) {
+	alongside(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	t.Cleanup(cancel)
+	o := openOffice(t, ctx, programs(t))
+	o.types(nodeA, initParis)
+	o.opens("Joining without ssh").rest()
+	o.appliesArchiveSpec(archiveSpec(`
+  hook "freeze" {
+    at   = "before-mark"
+    exec = ["/bin/sh", "-c", "test $HANODE_BOOKMARK != refused && echo frozen > /srv/db/state"]
+  }
+  hook "thaw" {
+    at   = "after-mark"
+    exec = ["/bin/sh", "-c", "echo thawed after $HANODE_BOOKMARK > /srv/db/state"]
+  }`), nodeA, nodeB)
+	active := o.dbActive()
+	standby := otherNode(active)
+	done := func(host, line, words string) {
+		t.Helper()
+		o.tells(host, line, api.ExitDone, words)
+	}
+	o.types(active, `cd /srv/db && mkdir reports && echo figures > reports/q3.csv && chown 7:8 reports/q3.csv && chmod 640 reports/q3.csv &&
+		ln reports/q3.csv reports/same && ln -s q3.csv reports/latest && truncate -s 1G reports/sparse && echo end >> reports/sparse`)
+	done(standby, "hanode rewind mark db before-cleanup", "bookmark before-cleanup")
+	o.types(active, "rm -r /srv/db/reports")
+	o.sees(standby, "hanode rewind find db/data reports/q3.csv", "deleted", siteWait)
+	t.Log(o.types(standby, "hanode rewind find db /srv/db/reports/q3.csv; hanode rewind list db"))
+
+	done(standby, "hanode rewind open db before-cleanup", "read-only")
+	const snapshot = "cd /var/lib/hanode/rewind/db/snapshots/*/data && "
+	done(standby, snapshot+"cat state reports/latest && stat -c '%u:%g %a %h' reports/q3.csv", "frozen figures 7:8 640 2")
+	o.tells(standby, snapshot+"touch new", 1, "Read-only file system")
+	done(standby, "grep hanode-snapshot /proc/mounts", "ro,nosuid,nodev")
+	done(standby, "hanode rewind close db && ! grep hanode-snapshot /proc/mounts", "Closed")
+
+	const restore = "hanode rewind restore db/data reports before-cleanup --to /srv/db"
+	o.tells(standby, restore, api.ExitRefused, "not the active node")
+	done(active, restore, "Restored 4 files")
+	done(active, "cd /srv/db && ls -A && cat reports/latest && stat -c '%u:%g %a %h' reports/same && tail -c 4 reports/sparse && du -m reports", "reports state figures 7:8 640 2 end 1 reports")
+	o.tells(active, restore, api.ExitRefused, "already exists")
+	o.tells(active, "hanode rewind restore db nothing now --to /root", api.ExitRefused, "did not exist")
+	o.tells(active, "hanode rewind restore db ../x now --to /root", api.ExitUsage, "is not a path in the volume")
+	o.tells(active, "hanode rewind open db '3h ago'", api.ExitUsage, "is before the earliest restore point")
+	o.tells(active, "hanode rewind open db '2200-01-01 00:00'", api.ExitUsage, "; b has 2")
+	o.tells(active, "hanode rewind open db 'half past'", api.ExitUsage, "is not a time")
+	o.tells(active, "hanode rewind mark db refused", api.ExitFailed, "was not set")
+	done(active, "cat /srv/db/state", "thawed after refused")
+	done(active, "hanode status --json || true", `"state":"recording"`)
+
+	const write = "dd if=/dev/urandom of=/srv/db/load bs=1M count=8 conv=notrunc,fsync"
+	o.signalRecorder(active, "STOP")
+	o.types(active, write)
+	o.signalRecorder(active, "KILL")
+	o.sh(standby, "cat /dev/zero > /srv/archive/filler")
+	o.types(active, write)
+	o.sees(standby, "hanode alarm list", "rewind-gap", siteWait)
+	o.types(standby, "rm /srv/archive/filler")
+	o.sees(standby, "hanode rewind list db --local", "recording", siteWait)
+	o.sees(active, "hanode rewind list db --local", "recording", siteWait)
+	o.types(active, "hanode rewind mark db after")
+	for _, h := range []string{active, standby} {
+		o.sees(h, "hanode rewind restore db load after --to /root/$RANDOM && cmp /root/*/load /srv/db/load && echo same", "same", siteWait)
+	}
+
+	moved := "hanode spec show | sed 's,/srv/archive/db,/srv/archive/new,; s/4MiB/%s/' > x.hcl && hanode apply x.hcl "
+	o.tells(nodeA, fmt.Sprintf(moved, "1GiB")+"--yes", api.ExitUsage, "is missing for the archive")
+	done(nodeA, fmt.Sprintf(moved, "4MiB")+"--plan", "this change deletes the archive")
+	o.types(nodeA, fmt.Sprintf(moved, "4MiB")+"--yes")
+	o.sees(nodeB, "echo $(ls /srv/archive) only", "new only", siteWait)
+	o.types(nodeB, "test ! -e /srv/archive/db")
+}
+
+// counterProgram appends a line ten times a second: its number, the time before this write, and the time after the previous one.
+const counterProgram = `#!/bin/bash
+cd /srv/db
+n=$(cat counter 2> /dev/null | wc -l)
+while :; do
+  before=${EPOCHREALTIME/./}
+  echo "$((++n)) $before ${after:-0}" >> counter || exit 1
+  after=${EPOCHREALTIME/./}
+  sleep 0.1
+done
+`
+
+// TestTheCounterIsRightAtEverySecond opens every second of a run with a failover and a site move, on every node that has it.
+func TestTheCounterIsRightAtEverySecond(t *testing.T) {
+	duration, err := time.ParseDuration(os.Getenv("HANODE_REWIND"))
+	if err != nil {
+		t.Skip("run by: make test-rewind")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*duration+15*time.Minute)
+	t.Cleanup(cancel)
+	o := openOffice(t, ctx, programs(t))
+	o.types(nodeA, initParis)
+	o.opens("Joining without ssh").rest()
+	o.opensAt(lyon, "lyon")
+	o.opens("Link two sites").rest()
+	nodes := []string{nodeA, nodeB, lyon}
+	for _, h := range nodes {
+		o.types(h, "cat > /root/counter <<'EOF'\n"+counterProgram+"EOF\nchmod +x /root/counter")
+	}
+	o.appliesArchiveSpec(archiveSpec(`
+  remote "lyon" {}
+  process "counter" {
+    start = ["/root/counter"]
+    ready = "started"
+  }`), nodes...)
+	o.followed()
+	first := time.Now().Unix() + 1
+	must(t, sleep(ctx, duration/3))
+
+	failed := o.dbActive()
+	survivor := otherNode(failed)
+	o.switchesOff(failed)
+	o.sees(survivor, "hanode wait db --for active --json", `"to":"`+survivor+`"`, siteWait)
+	must(t, sleep(ctx, duration/6))
+	o.switchesOn(failed)
+	o.followed()
+	must(t, sleep(ctx, duration/6))
+	o.types(survivor, "hanode site switchover db --to lyon --yes")
+	must(t, sleep(ctx, duration/3))
+	last := time.Now().Unix()
+	o.until("all archives have the last second", siteWait, func() bool {
+		all := o.archives(lyon)
+		return len(all) == len(nodes) && !slices.ContainsFunc(all, func(a api.Archive) bool { return a.Latest.Unix() <= last })
+	})
+	t.Log(o.types(lyon, "hanode rewind list db"))
+
+	type entry struct{ begun, acknowledged int64 } // in microseconds; 0: unknown
+	var entries []entry
+	final := o.types(lyon, "cat /srv/db/counter")
+	sizes := []int{0}
+	for line := range strings.Lines(final) {
+		var n int
+		var e entry
+		var previous int64
+		if _, err := fmt.Sscan(line, &n, &e.begun, &previous); err != nil || n != len(entries)+1 {
+			t.Fatalf("line %d of the counter is %q", len(entries)+1, line)
+		}
+		if n > 1 {
+			entries[n-2].acknowledged = previous
+		}
+		entries, sizes = append(entries, e), append(sizes, sizes[n-1]+len(line))
+	}
+	for _, h := range nodes {
+		checked := 0
+		for second := first; second <= last; second++ {
+			when := time.Unix(second, 0).UTC().Format(time.RFC3339)
+			out, exit := o.sh(h, "hanode rewind open db "+when+" > /dev/null && cd /var/lib/hanode/rewind/db/snapshots/*/data && n=$(wc -c < counter) && "+
+				"cmp -n $n counter /srv/db/counter && cd / && hanode rewind close db > /dev/null && echo $n")
+			if exit == api.ExitUsage && h == failed && strings.Contains(out, "gap") {
+				continue // it was off
+			}
+			size, err := strconv.Atoi(strings.TrimSpace(strings.SplitAfter(strings.TrimSpace(out), "\n")[strings.Count(strings.TrimSpace(out), "\n")]))
+			count := slices.Index(sizes, size)
+			switch at := second * 1e6; {
+			case exit != 0 || err != nil || count < 0:
+				t.Fatalf("%s at %s: %s", h, when, out)
+			case count > 0 && entries[count-1].begun >= at:
+				t.Errorf("%s at %s has write %d, which began later", h, when, count)
+			case count < len(entries) && entries[count].acknowledged != 0 && entries[count].acknowledged < at:
+				t.Errorf("%s at %s lacks write %d, which was acknowledged earlier", h, when, count+1)
+			}
+			checked++
+		}
+		t.Logf("%s: the counter is right at %d of %d seconds", h, checked, last-first+1)
+	}
+}
