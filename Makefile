@@ -173,6 +173,10 @@ test-rewind-databases: ## Rewind PostgreSQL, MariaDB and SQLite to random second
 test-crash-memory: ## The same for replicated memory only
 	$(GO) test ./replication/memory -run RandomKills -count=1 -v -timeout 0 -crash.kills $(or $(KILLS),200) -crash.time 0 $(if $(SEED),-crash.seed $(SEED))
 
+test-rewind: ## Check every restore point of random histories and of a counter (DURATION=1h, SEEDS=50)
+	$(GO) test ./replication/archive -run EverySnapshot -count=1 -v -timeout 0 -rounds 80 -seeds $(or $(SEEDS),50)
+	HANODE_REWIND=$(or $(DURATION),1h) $(GO) test ./internal/sandbox/lab -run '^TestTheCounterIsRightAtEverySecond$$' -count=1 -v -timeout 0
+
 test-repair: ## Lose the source during a resync and a rollback (LOSSES=50, SEED)
 	$(GO) test ./replication/server -run LostDuringARepair -count=1 -v -timeout 0 -repair-losses=$(or $(LOSSES),50) $(if $(SEED),-crash-seed=$(SEED))
 	$(GO) test ./replication/resync -run Rollback -count=1 -timeout 0 -seeds 400
@@ -285,6 +289,9 @@ idle: build ## CPU and memory use of an idle cluster
 bench-volume: ## Volumes, compared with ext4, GlusterFS and PostgreSQL's replication (QUICK=1)
 	$(GO) build -trimpath -o bin/volbench ./internal/test/volbench
 	./bin/volbench run $(if $(QUICK),--quick) --out $(or $(OUT),volume-bench.json) --systems "$(SYSTEMS)" --workloads "$(WORKLOADS)" $(if $(ROUNDS),--rounds $(ROUNDS))
+
+bench-rewind: ## The cost of an archive to writers, in alternating turns (RUNS=5, MIB=1024)
+	HANODE_BENCH_REWIND="$(or $(RUNS),5) $(or $(MIB),1024)" $(GO) test ./internal/sandbox/lab -run '^TestMeasureRewind$$' -count=1 -v -timeout 0
 
 bench-resync: ## Resync, compared with rsync (MIB=1024, MANY=1000000)
 	$(GO) test ./replication/resync -run '^TestMeasure$$' -timeout 60m -v -measure $(abspath $(or $(OUT),bench-resync.json)) -rounds $(or $(RUNS),5) -mib $(or $(MIB),1024) -many $(or $(MANY),1000000)

@@ -167,8 +167,8 @@ func rewindRestoreCmd(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore SERVICE[/VOLUME] PATH WHEN --to DIR",
 		Short: "Copy a file or a directory out of a restore point",
-		Long: `Copies a file or a directory, as it was at a restore point, into a directory on this node. The copy
-keeps its name, owner, permissions, times and extended attributes. Nothing is overwritten.
+		Long: `Copies a file or a directory, as it was at a restore point, into a directory on this node. Files
+keep their name, owner, permissions, times and extended attributes. Nothing is overwritten.
 
 ` + whenHelp,
 		Example:           "  hanode rewind restore db/data reports/q3.csv \"10m ago\" --to /root/recovered",
@@ -195,7 +195,7 @@ keeps its name, owner, permissions, times and extended attributes. Nothing is ov
 		}),
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.To, "to", "", "`DIR` that receives the copy; it is created if necessary")
+	f.StringVar(&r.To, "to", "", "destination `DIR`, which is created if necessary")
 	f.BoolVar(&r.Plan, "plan", false, "show what would be restored without copying it")
 	f.StringVar(&r.Reason, "reason", "", "reason to record in the daemon's log")
 	return cmd

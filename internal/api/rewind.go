@@ -140,7 +140,7 @@ type RestoreRequest struct {
 	PointQuery
 	Volume string `json:"volume" doc:"Volume name. Optional if the service has only one."`
 	Path   string `json:"path" doc:"Path relative to the volume, or an absolute path below its mount point."`
-	To     string `json:"to" doc:"Absolute path of the directory that receives the copy. Nothing in it is overwritten."`
+	To     string `json:"to" doc:"Absolute path of the destination directory. Nothing in it is overwritten."`
 }
 
 // Restored is the result of a RestoreRequest.

@@ -48,7 +48,7 @@ func (p *process) restore(ctx context.Context, q request) (out archive.Restored,
 	if free, _, err := archive.Space(q.To); err != nil {
 		return out, Refusal(err.Error())
 	} else if c.needs > free {
-		return out, Refusal(fmt.Sprintf("the copy needs %s in %s, which is %s more than is free", archive.Size(c.needs), q.To, archive.Size(c.needs-free)))
+		return out, Refusal(fmt.Sprintf("the restore needs %s in %s, which is %s more than is free", archive.Size(c.needs), q.To, archive.Size(c.needs-free)))
 	}
 	if err := c.copyTo(ref, q.To, name); err != nil {
 		return out, fmt.Errorf("cannot create %s: %w", out.Path, err)

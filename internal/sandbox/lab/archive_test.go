@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-// archiveSpec is a service with an archive on a small file system of its own. more goes into the service block.
+// archiveSpec is a service with an archive. more goes into the service block.
 func archiveSpec(more string) string {
 	return `cluster { profile = "wan" }
 service "db" {
@@ -30,9 +30,6 @@ service "db" {
 
 func (o *office) appliesArchiveSpec(text string, hosts ...string) {
 	o.Helper()
-	for _, h := range hosts {
-		o.types(h, "mkdir -p /srv/archive && mount -t tmpfs -o size=256m archive /srv/archive")
-	}
 	o.types(nodeA, "cat > db.hcl <<'EOF'\n"+text+"EOF\nhanode apply --yes db.hcl")
 	o.until("all nodes have restore points", siteWait, func() bool {
 		all := o.archives(nodeA)
@@ -47,10 +44,12 @@ func (o *office) archives(host string) []api.Archive {
 	return list.Nodes
 }
 
-// signalRecorder finds the recorder through the socket on which it listens.
+// recorderPID is a shell word for the process id of a machine's only recorder, which it finds through its socket.
+const recorderPID = `$(ss -xlpH | sed -n '/recorder.sock/s/.*pid=\([0-9]*\).*/\1/p')`
+
 func (o *office) signalRecorder(host, signal string) {
 	o.Helper()
-	o.types(host, `kill -`+signal+` $(ss -xlpH | sed -n '/recorder.sock/s/.*pid=\([0-9]*\).*/\1/p')`)
+	o.types(host, "kill -"+signal+" "+recorderPID)
 }
 
 // TestThePageAboutRewind follows docs/guides/rewind.md. It then stops a recorder and fills an archive's disk while the service writes.
@@ -61,6 +60,9 @@ func TestThePageAboutRewind(t *testing.T) {
 	o := openOffice(t, ctx, programs(t))
 	o.types(nodeA, initParis)
 	o.opens("Joining without ssh").rest()
+	for _, h := range []string{nodeA, nodeB} {
+		o.types(h, "mkdir -p /srv/archive && mount -t tmpfs -o size=128m archive /srv/archive")
+	}
 	o.appliesArchiveSpec(archiveSpec(`
   hook "freeze" {
     at   = "before-mark"
@@ -208,7 +210,8 @@ func TestTheCounterIsRightAtEverySecond(t *testing.T) {
 			if exit == api.ExitUsage && h == failed && strings.Contains(out, "gap") {
 				continue // it was off
 			}
-			size, err := strconv.Atoi(strings.TrimSpace(strings.SplitAfter(strings.TrimSpace(out), "\n")[strings.Count(strings.TrimSpace(out), "\n")]))
+			firstLine, _, _ := strings.Cut(out, "\n") // standard error follows
+			size, err := strconv.Atoi(firstLine)
 			count := slices.Index(sizes, size)
 			switch at := second * 1e6; {
 			case exit != 0 || err != nil || count < 0:

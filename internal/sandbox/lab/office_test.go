@@ -27,6 +27,11 @@ type office struct {
 func openOffice(t *testing.T, ctx context.Context, bin string) *office {
 	dir, err := chooseDir()
 	must(t, err)
+	return openOfficeIn(t, ctx, bin, dir)
+}
+
+// openOfficeIn keeps the machines' files in dir, which it removes at the end.
+func openOfficeIn(t *testing.T, ctx context.Context, bin, dir string) *office {
 	w, err := world.Up(ctx, world.Config{Self: testSelf(t), Dir: dir, Links: 1, Log: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	o := &office{T: t, ctx: ctx, world: w}
