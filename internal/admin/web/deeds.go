@@ -89,6 +89,10 @@ var customDeeds = map[string]deed{
 	"replace":    {"Replace", "volume replace {service} --node {node}", onVolume(api.VolumeReplace)},
 	"discard":    {"Discard", "volume divergent discard {service}/{volume} {set} --node {node}", onVolume(api.VolumeDiscard)},
 
+	"drill":      {"Run a drill", "drill run {service} --at {when} --node {node}", send(api.OpDrillRun, call.drill)},
+	"drill-stop": {"Stop the drill", "drill stop {service}", send(api.OpDrillStop, call.stopDrill)},
+	"backup":     {"Back up", "volume backup {service} {name}", send(api.OpVolumeBackup, call.backup)},
+
 	"apply":  {"Apply the spec", "apply FILE --base {version} --remove {remove}", send(api.OpApply, call.apply)},
 	"revert": {"Revert to version", "spec revert {back} --base {version}", revertSpec()},
 

@@ -39,6 +39,9 @@ func (s *Server) pagesOf() map[string]http.HandlerFunc {
 		"GET /c/{cluster}/order":          s.askOrder,
 		"POST /c/{cluster}/order":         s.giveOrder,
 		"GET /c/{cluster}/order/{no}":     s.order,
+
+		"GET /c/{cluster}/service/{name}/recovery":      s.recovery,
+		"GET /c/{cluster}/service/{name}/recovery/{id}": s.jobReport,
 	}
 }
 

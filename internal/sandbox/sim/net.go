@@ -74,7 +74,7 @@ func (w *world) send(h *host, to int, f decide.Frame) {
 	if dst.deaf || l.cut > 0 || w.rng.IntN(1000) < l.loss || !dst.up {
 		return
 	}
-	if w.coarse() {
+	if w.coarse() || w.script != nil {
 		h.lastSent = f
 	} else if h.lastFrame != f {
 		b := decide.EncodeFrame(f)

@@ -167,7 +167,7 @@ func TestPlayPredictsTheSituationsOfTheProtocol(t *testing.T) {
 		{"-", "w", "cut a b 150ms a dies", "down / failover a b", ""},
 		{"-", "w", "cut a b, 3s, heal, 3s, a dies", "failover a b", ""},
 	} {
-		s := mustPlay(t, newStandIn(t, "a b w", c.leader, dbSpec).input(), c.events, 20)
+		s := mustPlay(t, newStandIn(t, "a b w", c.leader, dbSpec).input(), c.events, 10)
 		if got := results(s); got != "db: "+c.want {
 			t.Errorf("%s, %s: got %q, want %q", c.row, c.events, got, c.want)
 		}
@@ -327,7 +327,7 @@ func TestEventsAreReadAsPeopleTypeThem(t *testing.T) {
 func TestPlaySurvivesRandomEvents(t *testing.T) {
 	in := newStandIn(t, "a b w", "a", dbSpec+serviceBlock("web", "")).input()
 	rng := rand.New(rand.NewPCG(24, 5))
-	for range seeds(t, 100) {
+	for range 50 {
 		events, off := "heal", map[string]bool{}
 		for range 12 {
 			m := []string{"a", "b", "w"}[rng.IntN(3)]

@@ -190,6 +190,15 @@
     tip.style.top = e.y + 16 + "px";
   });
 
+  // A click on the timeline selects that second, or a bookmark. The form below it does the same by keyboard.
+  document.addEventListener("click", (e) => {
+    const lane = e.target.closest(".timeline > svg");
+    if (!lane) return;
+    const box = lane.getBoundingClientRect(), from = +lane.dataset.from, second = Math.round(from + (lane.dataset.until - from) * (e.x - box.x) / box.width);
+    const when = e.target.closest("[data-when]")?.dataset.when ?? new Date(second * 1000).toISOString();
+    location.assign("?" + new URLSearchParams({ when, window: byId("point").elements.window.value }) + "#point");
+  });
+
   // Single keys. None gives an order: a capital letter opens its dialog.
   let keysOn = recall("keys") !== "false";
   document.addEventListener("change", ({ target }) => { if (target.id === "keys-on") keep("keys", keysOn = target.checked); });
