@@ -83,7 +83,7 @@ type parser struct {
 // parseEvents reads events as people type them. Quotes and commas are optional, so the words alone decide where an event ends.
 func parseEvents(text string, l *live) ([]step, error) {
 	p := &parser{live: l, off: l.summary.Unreachable}
-	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`,;?"'`, r) }) {
+	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`,;?"'“”‘’`, r) }) {
 		p.words = append(p.words, strings.TrimSuffix(word, "."))
 	}
 	for len(p.words) > 0 {
