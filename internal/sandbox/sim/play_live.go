@@ -49,6 +49,11 @@ func load(in *api.SimulationInput) (*live, error) {
 	case l.summary.Leader == 0 || l.summary.Unreachable.Has(l.summary.Leader):
 		return nil, api.Refusal("simulation refused", "the cluster is electing a leader", "try again in a few seconds")
 	}
+	for i := range st.Services {
+		if s := &st.Services[i]; s.Rewind.Running() {
+			return nil, api.Refusal("simulation refused", s.Name+" is being rewound, which is not simulated", "try again when the rewind has finished")
+		}
+	}
 	st.Guests, st.Arbiter = nil, nil
 	st.Services = slices.DeleteFunc(st.Services, func(s state.Service) bool {
 		if s.Lock.Ticket.Elsewhere() {

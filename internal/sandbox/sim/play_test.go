@@ -250,6 +250,19 @@ func TestPlayRefusesAStatusThatItCannotReproduce(t *testing.T) {
 	}
 }
 
+func TestPlayRefusesDuringARewind(t *testing.T) {
+	in := newStandIn(t, "a b w", "b", dbSpec).input()
+	st, err := state.Restore(in.State)
+	if err != nil {
+		t.Fatal(err)
+	}
+	st.Services[0].Rewind = &state.RewindRecord{Request: state.RewindRequest{Number: 1, Node: 1}}
+	in.State = st.Snapshot()
+	if _, err := Play(t.Context(), in, PlayOptions{Events: "a dies", Runs: 1}); err == nil || !strings.Contains(api.AsError(err).Why, "db is being rewound") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestPlayAppliesAnotherSpecFirst(t *testing.T) {
 	in := newStandIn(t, "a b w", "w", dbSpec+serviceBlock("old", "")).input()
 	in.Spec = compile(t, serviceBlock("db", dataBlock+"\nfailover = \"manual\"")+serviceBlock("new", `failback = "automatic"`))
