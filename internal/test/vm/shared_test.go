@@ -49,41 +49,51 @@ type sharedDisk struct {
 	writer  string // of the last file
 }
 
+// sharedResult is what must follow a fault.
+type sharedResult int
+
+const (
+	fencedAndMoved sharedResult = iota // the agent powers off the active node
+	moved                              // the agent powers off no node
+	movedOrResumed                     // the same, but the service may return to its node
+)
+
+// The checks of hanode verify are slow under emulation, and have tests of their own.
+const switchStore = "hanode switchover store --yes --skip-verify --timeout 4m"
+
 // sharedFault is one fault of the active node. Afterward, the scenario boots that node if it is off.
 type sharedFault struct {
 	name   string
-	fenced bool // the agent must power off the active node; otherwise, it must power off none
+	want   sharedResult
 	inject func(t *testing.T, s *sharedDisk, active, standby *Machine)
 }
 
 var sharedFaults = []sharedFault{
-	{"network partition", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+	{"network partition", fencedAndMoved, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
 		active.net.IP(t, "link set "+active.tap(0)+" down")
 		// The node unmounts when its lease expires, but cannot report that.
 	}},
-	{"switchover with a shell in the mount", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
-		active.Run(t, "(cd /srv/shared; exec setsid sleep 1000) </dev/null >/dev/null 2>&1 &\nhanode switchover store --yes --timeout 4m")
+	{"switchover with a shell in the mount", moved, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+		active.Run(t, "(cd /srv/shared; exec setsid sleep 1000) </dev/null >/dev/null 2>&1 &\n"+switchStore)
 	}},
-	{"stopped daemon", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+	{"stopped daemon", fencedAndMoved, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
 		active.Run(t, "systemctl kill --kill-whom=main -s STOP hanode")
 	}},
-	{"killed daemon, broken BMC", false, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
+	{"killed daemon, broken BMC", movedOrResumed, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
 		s.bmc.broken.Store(true) // so that only the new daemon's cleanup can unblock the service
-		moved := newerThan(t, standby)
+		granted := newerThan(t, standby)
 		active.Run(t, "systemctl kill --kill-whom=main -s KILL hanode")
-		awaitStatus(t, standby, "a new epoch", moved)
+		awaitStatus(t, standby, "a new epoch", granted)
 	}},
-	{"paused machine", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Pause(t) }},
-	{"switchover", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
-		active.Run(t, "hanode switchover store --yes --timeout 4m")
-	}},
-	{"switchover with a mount that cannot be released", true, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
+	{"paused machine", fencedAndMoved, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Pause(t) }},
+	{"switchover", moved, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Run(t, switchStore) }},
+	{"switchover with a mount that cannot be released", fencedAndMoved, func(t *testing.T, _ *sharedDisk, active, _ *Machine) {
 		active.Run(t, `setsid unshare --mount --propagation private sh -c 'touch /run/pinned; exec sleep 1000' </dev/null >/dev/null 2>&1 &
 			until test -e /run/pinned; do sleep 1; done
-			setsid hanode switchover store --yes </dev/null >/dev/null 2>&1 &`)
+			setsid `+switchStore+` </dev/null >/run/switchover.out 2>&1 &`)
 	}},
-	{"restart of the daemon", false, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Run(t, "systemctl restart hanode") }},
-	{"paused machine, broken BMC", false, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
+	{"restart of the daemon", movedOrResumed, func(t *testing.T, _ *sharedDisk, active, _ *Machine) { active.Run(t, "systemctl restart hanode") }},
+	{"paused machine, broken BMC", moved, func(t *testing.T, s *sharedDisk, active, standby *Machine) {
 		s.bmc.broken.Store(true)
 		active.Pause(t)
 		awaitStatus(t, standby, "the alarm fence-failed", func(st status) bool {
@@ -92,7 +102,7 @@ var sharedFaults = []sharedFault{
 		PowerOff(active) // a mount on the standby before this point fails the test
 		standby.Run(t, "hanode fence confirm --yes "+active.Name)
 	}},
-	{"power cut", false, func(_ *testing.T, _ *sharedDisk, active, _ *Machine) { PowerOff(active) }},
+	{"power cut", moved, func(_ *testing.T, _ *sharedDisk, active, _ *Machine) { PowerOff(active) }},
 }
 
 func newerThan(t *testing.T, m *Machine) func(status) bool {
@@ -109,12 +119,14 @@ func TestSharedDisk(t *testing.T) {
 	}
 	faults, err := strconv.Atoi(cmp.Or(os.Getenv("HANODE_VMS_FAULTS"), "20"))
 	must(t, err)
+	began := time.Now()
 	s, image := bootSharedDisk(t)
+	s.awaitWrite(t, "a", "b")
+	s.awaitStandby(t)
+	t.Logf("the cluster is PROTECTED after %.0f s", time.Since(began).Seconds())
 	for i := range faults {
 		f := sharedFaults[i%len(sharedFaults)]
-		began := time.Now()
-		s.survive(t, f)
-		t.Logf("fault %d of %d (%s): PROTECTED after %.0f s", i+1, faults, f.name, time.Since(began).Seconds())
+		s.survive(t, fmt.Sprintf("fault %d of %d (%s)", i+1, faults, f.name), f)
 	}
 	s.a.Run(t, "hanode service stop store --yes")
 	for _, m := range []*Machine{s.a, s.b} {
@@ -153,6 +165,8 @@ func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
 	})
 	n.serve(t, "8080", mux, (*httptest.Server).Start)
 	Boot(t, s.a, s.b, s.w)
+	t.Log("the machines have booted")
+	t.Cleanup(func() { s.logFailure(t) })
 	for _, m := range []*Machine{s.a, s.b} {
 		m.Run(t, "umask 077; echo password="+bmcPassword+" >/root/bmc.secrets")
 	}
@@ -162,8 +176,23 @@ func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
 	for _, m := range []*Machine{s.a, s.b, s.w} {
 		m.Run(t, "sync")
 	}
+	t.Log("all members have joined")
 	s.applyShared(t, "")
 	return s, image
+}
+
+// logFailure logs what hanode reports on each node if the test has failed.
+func (s *sharedDisk) logFailure(t *testing.T) {
+	if !t.Failed() {
+		return
+	}
+	for _, m := range []*Machine{s.a, s.b} {
+		out, err := m.Try(time.Minute, "set +e; hanode status; hanode fence status; hanode events -n 40; cat /run/switchover.out 2>/dev/null; true")
+		if err != nil {
+			out = err.Error()
+		}
+		t.Logf("on %s:\n%s", m.Name, out)
+	}
 }
 
 func buildHanode(t *testing.T, program string) string {
@@ -208,7 +237,7 @@ func (s *sharedDisk) awaitWrite(t *testing.T, nodes ...string) {
 	s.mu.Lock()
 	before := len(s.written)
 	s.mu.Unlock()
-	Await(t, 2*patience, fmt.Sprint("a write from ", nodes), func() error {
+	Await(t, patience, fmt.Sprint("a write from ", nodes), func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if len(s.written) == before || !slices.Contains(nodes, s.writer) {
@@ -218,16 +247,40 @@ func (s *sharedDisk) awaitWrite(t *testing.T, nodes ...string) {
 	})
 }
 
-func (s *sharedDisk) survive(t *testing.T, f sharedFault) {
-	active, standby := s.roles(t, "store")
-	s.awaitWrite(t, active.Name)
+// nodes returns the node that wrote last, and the other one.
+func (s *sharedDisk) nodes() (active, standby *Machine) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writer == "a" {
+		return s.a, s.b
+	}
+	return s.b, s.a
+}
+
+// awaitStandby waits until the cluster is protected. It asks the active node, so that a machine that is booting keeps its CPU.
+func (s *sharedDisk) awaitStandby(t *testing.T) {
+	t.Helper()
+	active, _ := s.nodes()
+	awaitStatus(t, active, "PROTECTED on "+active.Name, func(st status) bool {
+		return st.Cluster.Protection == "protected" && st.service("store").Active == active.Name
+	})
+}
+
+// survive injects a fault into a protected cluster, checks the result, and leaves the cluster protected.
+func (s *sharedDisk) survive(t *testing.T, title string, f sharedFault) {
+	active, standby := s.nodes()
 	offs, spared := s.bmc.poweredOff(active), s.bmc.poweredOff(standby)
+	t.Logf("%s: injecting it on %s", title, active.Name)
+	began := time.Now()
 	f.inject(t, s, active, standby)
-	if f.fenced {
-		offs++
-		s.awaitWrite(t, standby.Name)
-	} else {
+	if f.want == movedOrResumed {
 		s.awaitWrite(t, "a", "b")
+	} else {
+		s.awaitWrite(t, standby.Name)
+	}
+	resumed := time.Since(began)
+	if f.want == fencedAndMoved {
+		offs++
 	}
 	if s.bmc.broken.Load() { // an attempt that is still running must not find a working device
 		Await(t, patience, "the last attempt to end", func() error {
@@ -237,17 +290,18 @@ func (s *sharedDisk) survive(t *testing.T, f sharedFault) {
 	}
 	wasBroken := s.bmc.broken.Swap(false)
 	if s.bmc.poweredOff(active) != offs || s.bmc.poweredOff(standby) != spared || t.Failed() {
-		t.Fatalf("%s: %s was powered off %d times, want %d; %s %d times, want %d", f.name, active.Name, s.bmc.poweredOff(active), offs, standby.Name, s.bmc.poweredOff(standby), spared)
+		t.Fatalf("%s: %s was powered off %d times, want %d; %s %d times, want %d", title, active.Name, s.bmc.poweredOff(active), offs, standby.Name, s.bmc.poweredOff(standby), spared)
 	}
 	if !active.Running() {
 		PowerOff(active) // closes the ssh connection
 		s.IP(t, "link set "+active.tap(0)+" up")
 		Boot(t, active)
-	}
-	if wasBroken {
+	} else if wasBroken { // the new daemon has tested the broken device
 		standby.Try(patience, "hanode fence test") // sooner than the automatic retest; the status below has the result
 	}
-	s.awaitProtected(t)
+	s.awaitStandby(t)
+	now, _ := s.nodes()
+	t.Logf("%s: passed; fenced: %t, writes resumed on %s after %.0f s, PROTECTED after %.0f s", title, f.want == fencedAndMoved, now.Name, resumed.Seconds(), time.Since(began).Seconds())
 }
 
 // watchdogResets crashes the kernel of b. The service is stopped, so only the watchdog can bring b back.
@@ -267,10 +321,11 @@ func (s *sharedDisk) watchdogResets(t *testing.T) {
 	is("inactive")
 	s.b.Run(t, "systemctl start hanode")
 	is("active")
+	t.Log("the watchdog stops and starts with the daemon")
 	if id := s.b.Run(t, "sleep 25; sync; "+bootID); id != before {
 		t.Fatal("the watchdog reset a healthy machine")
 	}
-	s.b.Try(5*time.Second, "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger") // it never replies
+	s.b.Try(10*time.Second, "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger") // it never replies
 	Await(t, 2*patience, "the watchdog to reset b", func() error {
 		s.b.Disconnect()
 		id, err := s.b.Try(20*time.Second, bootID)
