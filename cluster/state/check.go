@@ -28,7 +28,7 @@ func (c *Command) known() bool {
 	case c.Fence != nil:
 		return true
 	case c.CheckPause != nil, c.Approval != nil, c.KeyChange != nil, c.OperatorSet != nil, c.GuestSet != nil, c.Avoid != nil, c.Appointment != nil,
-		c.Ticket != nil, c.Vacate != nil, c.ArbiterSet != nil, c.Rewind != nil,
+		c.Ticket != nil, c.Vacate != nil, c.ArbiterSet != nil, c.Rewind != nil, c.Job != nil,
 		c.Init != nil, c.MemberAdd != nil, c.MemberSet != nil, c.MemberRemove != nil, c.Join != nil, c.TokenCreate != nil, c.SpecApply != nil, c.Desired != nil,
 		c.Pin != nil, c.AckAlarm != nil, c.Fork != nil, c.Settle != nil, c.Event != nil, c.Nop != nil,
 		c.Grant != nil, c.Force != nil, c.Bump != nil, c.Degrade != nil, c.InSync != nil, c.Sticky != nil, c.Confirm != nil:

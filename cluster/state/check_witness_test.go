@@ -17,7 +17,7 @@ var (
 	witnessCommands = strings.Fields("Join Event Decision Nop Grant Bump Degrade InSync Sticky Confirm Settle Vacate Fence Rewind")
 	// MemberSet, Desired and Ticket have exceptions, which are tested below.
 	nodeCommands = strings.Fields(`Init MemberAdd MemberSet MemberRemove TokenCreate SpecApply Desired Pin AckAlarm Force Level
-		CheckPause Approval KeyChange OperatorSet GuestSet Avoid Appointment Ticket ArbiterSet Fork`)
+		CheckPause Approval KeyChange OperatorSet GuestSet Avoid Appointment Ticket ArbiterSet Fork Job`)
 
 	witnessTicketOps = strings.Fields("TakeBack Abandon Disarm")
 	nodeTicketOps    = strings.Fields(`Nothing Hear HearHolder Acknowledge SiteAcked SiteLacks ArbiterAcked Inherit
