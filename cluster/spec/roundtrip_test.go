@@ -27,6 +27,10 @@ func specs() *rapid.Generator[*cluster.Spec] {
 			g.settle(&s.Services[i], s.Services[:i])
 		}
 		settleFencing(s)
+		for i := range s.Services {
+			settleRewind(&s.Services[i])
+			settleJobs(&s.Services[i])
+		}
 		return s
 	})
 }
@@ -262,6 +266,57 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 		case !apart && (sv.Run == "active" && len(sv.Remotes)+len(o.Remotes) == 0 || o.Run == "everywhere") && !anyApart(earlier):
 			sv.Requires = append(sv.Requires, o.Name)
 		}
+	}
+}
+
+// settleRewind makes the rewind block fit the volumes, nodes and hooks of its service.
+func settleRewind(sv *cluster.ServiceSpec) {
+	if len(sv.Volumes) == 0 {
+		sv.Rewind = nil
+	}
+	r := sv.Rewind
+	if r == nil {
+		for i := range sv.Hooks {
+			if h := &sv.Hooks[i]; h.At == cluster.BeforeMark || h.At == cluster.AfterMark {
+				h.At = "after-start"
+			}
+		}
+		return
+	}
+	r.Nodes = r.Nodes[:copy(r.Nodes, sv.Nodes)]
+	if r.Dir != "" {
+		r.Dir = "/srv/rewind/" + sv.Name
+	}
+}
+
+// settleJobs removes the jobs that a service cannot have, and gives the others a valid schedule and valid nodes.
+func settleJobs(sv *cluster.ServiceSpec) {
+	if sv.Rewind == nil {
+		sv.Backups = nil
+	}
+	if sv.Rewind == nil && len(sv.Volumes) > 0 || sv.WhyNoDrill() != "" {
+		sv.Drill = nil
+	}
+	nodes := sv.Nodes
+	if sv.Rewind != nil && len(sv.Rewind.Nodes) > 0 {
+		nodes = sv.Rewind.Nodes
+	}
+	settle := func(j *cluster.JobSpec) {
+		if j.At != "" {
+			j.Every = max(j.Every.Truncate(24*time.Hour), 24*time.Hour)
+		} else if j.Every > 0 {
+			j.Every = max(j.Every, minJobInterval)
+		}
+		j.Nodes = j.Nodes[:copy(j.Nodes, nodes)]
+	}
+	if sv.Drill != nil {
+		settle(&sv.Drill.JobSpec)
+	}
+	for i := range sv.Backups {
+		settle(&sv.Backups[i].JobSpec)
+	}
+	if _, err := strconv.Atoi(sv.Healthy); err == nil && !slices.ContainsFunc(sv.Checks, func(c cluster.CheckSpec) bool { return !c.OnlyInDrills() }) {
+		sv.Healthy = "any"
 	}
 }
 

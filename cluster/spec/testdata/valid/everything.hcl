@@ -252,6 +252,14 @@ service "db" {
     allow_unfenced = true
   }
 
+  rewind {
+    keep     = "48h"
+    max_size = "100GiB"
+    min_free = "10GiB"
+    nodes    = ["b"]
+    dir      = "/srv/rewind/db"
+  }
+
   drill {
     every      = "168h"
     at         = "Sun 03:30"
