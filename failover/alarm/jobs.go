@@ -9,3 +9,13 @@ var (
 		Text:   "the {job} has not succeeded for more than twice its interval ({since})",
 		Remedy: "run {run}, which reports why no node can run it"})
 )
+
+func jobsSection() Section {
+	return Section{"Drills and backups", []Entry{
+		{JobFailed, "A drill or backup failed, and has not succeeded since. The service is not affected.",
+			"Read the report that the alarm names, fix the cause, and run the job again. See [Drills](../guides/drills.md#running-a-drill) and [Backing up volumes](../guides/backup.md#backing-up-volumes).",
+			"When the job succeeds"},
+		{JobOverdue, "A scheduled drill or backup has not succeeded for more than twice its interval.",
+			"Run the job by hand. The command reports why no node can run it. See [Schedules](../guides/drills.md#schedules).", "When the job succeeds"},
+	}}
+}

@@ -131,5 +131,6 @@ func Reference() []Section {
 				"It keeps its last consistent state, which falls further behind.", "Free up disk space there, and the resync continues. Alternatively, discard that state with `hanode volume replace SERVICE/VOLUME --node NODE`.", ""},
 		}},
 		archiveSection(),
+		jobsSection(),
 	}
 }

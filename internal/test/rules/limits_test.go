@@ -13,17 +13,25 @@ import (
 	"testing"
 )
 
-// rooms are the packages whose constants docs/reference/limits.md names.
+// rooms are the packages whose constants docs/reference/limits*.md name.
 var rooms = map[string]string{"cluster": "cluster", "spec": "cluster/spec", "member": "internal/daemon/member", "store": "replication/memory/store", "api": "internal/api",
 	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "ocf": "failover/supervise/ocf", "supervise": "failover/supervise", "logpipe": "internal/base/logpipe",
 	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/admin/import/keepalived", "convert": "internal/admin/import/convert",
 	"cib": "internal/admin/import/cib", "drbd": "internal/admin/import/drbd", "pacemaker": "internal/admin/import/pacemaker",
-	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web"}
+	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web", "sandbox": "internal/daemon/sandbox"}
 
 func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/reference/limits.md")
+	pages, err := filepath.Glob("../../../docs/reference/limits*.md")
 	if err != nil {
 		t.Fatal(err)
+	}
+	var doc []byte
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		doc = append(doc, text...)
 	}
 	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| (\\d+)( KiB| MiB| bytes)? \\| .* \\| `(\\w+)\\.(\\w+)` \\|$").FindAllStringSubmatch(string(doc), -1)
 	if all := strings.Count(string(doc), "\n| ") - 2; len(rows) != all || all < 20 {

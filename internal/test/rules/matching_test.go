@@ -29,6 +29,7 @@ var foreignText = map[string]string{
 	"internal/daemon/data/end.go":                   "errno texts and wait statuses of the volume server",
 	"internal/daemon/operate/specs/dependencies.go": "cgroup.events",
 	"internal/daemon/operate/specs/units.go":        "cgroup.events",
+	"internal/daemon/sandbox/limits.go":             "memory.events",
 	"replication/delta/when.go":                     "times that users type",
 	"internal/sandbox/lab/scale.go":                 "cpu.stat",
 }
