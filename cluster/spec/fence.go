@@ -127,6 +127,7 @@ func (d *decoder) fencing(s *cluster.Spec) {
 			return
 		}
 		d.fenceDevice(f)
+		d.sameOutlet(f, s.FenceDevices[:i])
 	}
 	for i := range s.Services {
 		d.fenced(s, &s.Services[i])
@@ -163,6 +164,28 @@ func (d *decoder) fenceDevice(f *cluster.FenceDeviceSpec) {
 			say("/params", k+" conflicts with plugs", "remove it from params")
 		case k == "missing_as_off":
 			say("/params", "with missing_as_off, a wrong plug would count as a node that is off", "remove it")
+		}
+	}
+}
+
+// sameOutlet refuses a block that was copied for another node without a change of its address or plug. It would power off the wrong machine
+// and report success, and no status query can detect that while both machines are running.
+func (d *decoder) sameOutlet(f *cluster.FenceDeviceSpec, earlier []cluster.FenceDeviceSpec) {
+	if f.Params["ip"] == "" && f.Params["ipaddr"] == "" {
+		return // the agent may use nodename, or an address from its secrets file
+	}
+	outlets := map[string]string{}
+	for _, n := range f.Nodes {
+		outlets[f.Digest(n)] = n
+	}
+	for i := range earlier {
+		for _, other := range earlier[i].Nodes {
+			if n, same := outlets[earlier[i].Digest(other)]; same && n != other {
+				base := "/fence_device/" + f.Name
+				d.add(d.position(base+"/params", base), "fence_device "+quote(f.Name),
+					fmt.Sprintf("the settings for %s are the same as those of %s for %s, so both would power off the same machine", n, earlier[i].Name, other), "correct the address or the plug")
+				return
+			}
 		}
 	}
 }

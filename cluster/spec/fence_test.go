@@ -74,6 +74,7 @@ service "db" {
 		{`ip =`, `action =`, "hanode sets the parameter"},
 		{`ip =`, `missing_as_off =`, "would count as a node that is off"},
 		{`10.0.9.1`, `x\naction=on`, "line break"},
+		{`service "db"`, "fence_device \"copy\" {\nagent = \"fence_apc\"\nnodes = [\"c\"]\nplugs = [\"2\"]\nparams = { ip = \"10.0.9.1\" }\n}\nservice \"db\"", "power off the same machine"},
 		{`fence_apc`, `fence_scsi`, "does not control the power"},
 		{`fence_apc`, `../bin/sh`, "not the name of a fence agent"},
 		{`/dev/sdb`, `/root/image`, "not a device"},

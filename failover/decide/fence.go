@@ -50,6 +50,10 @@ type PowerOn struct {
 	Devices []*cluster.FenceDeviceSpec
 }
 
+// Exiting reports that the daemon has handed over what it could, and will exit as soon as OwesCleanup is false.
+type Exiting struct{}
+
+func (Exiting) event()    {}
 func (CleanUp) action()   {}
 func (PowerOff) action()  {}
 func (PowerOn) action()   {}
@@ -69,8 +73,11 @@ type cleanup struct {
 	asked bool // CleanUp or Cleaned is in flight
 	next  cluster.Instant
 
-	epoch cluster.Epoch // in which this member, as the leader, has waited
-	since cluster.Instant
+	exiting bool // the tenure ends with the daemon, and without a Release
+
+	epoch cluster.Epoch   // in which this member, as the leader, has waited
+	run   lock.Holder     // for this run of the unclean node,
+	since cluster.Instant // which has been reachable since then
 }
 
 // fencing is what the core keeps about attempts to power off one node.
@@ -103,6 +110,25 @@ func (c *Core) tendCleanup(v *service) {
 	c.do(CleanUp{Service: v.no, Epoch: s.Lock.Epoch, Spec: c.spec(v)})
 }
 
+// onExiting stops the services with required fencing that no node has taken, so that this node reports its cleanup before it becomes
+// unreachable. Otherwise, a later takeover would power off a healthy machine. No Release is sent, because the leader could answer it with a
+// Grant to this node, which would make it unclean again.
+func (c *Core) onExiting() {
+	for _, v := range c.svcs {
+		if l := &c.rec(v).Lock; l.Required && !l.Sticky && v.holder.Phase == lease.Serving && v.order == nil && !v.closing {
+			v.cleanup.exiting = true
+			c.moveAway(v, &Order{Service: v.no, What: "stop", By: "policy", Reason: "the daemon is shutting down"})
+		}
+	}
+}
+
+// OwesCleanup reports whether a service is stopping or has stopped here, and the log still lists this node as unclean.
+func (c *Core) OwesCleanup() bool {
+	return slices.ContainsFunc(c.svcs, func(v *service) bool {
+		return c.rec(v).Lock.Unclean.Node == c.self && c.self != 0 && (!v.holder.Renews() || v.order != nil)
+	})
+}
+
 func (c *Core) onCleanedUp(e CleanedUp) {
 	v := c.find(e.Service)
 	if v == nil {
@@ -121,8 +147,8 @@ func (c *Core) onCleanedUp(e CleanedUp) {
 	c.propose(&state.Command{Fence: &state.Fence{Op: state.FenceCleaned, Service: v.no, Epoch: e.Epoch, By: c.me()}}, done)
 }
 
-// awaitsFence reports whether a Grant whose promises suffice must still wait. It has the previous node powered off if that is unreachable,
-// or has not cleaned up in time (F4).
+// awaitsFence reports whether a Grant whose promises suffice must still wait. It has the previous node powered off if that has been
+// unreachable for a lease, or has not cleaned up in time (F4). A node that comes back gets the whole cleanup time again.
 func (c *Core) awaitsFence(v *service, g lock.Grant) bool {
 	l := &c.rec(v).Lock
 	waited := v.cleanup.since != 0 && v.cleanup.epoch == l.Epoch
@@ -133,10 +159,11 @@ func (c *Core) awaitsFence(v *service, g lock.Grant) bool {
 		return false
 	}
 	v.verdict = "the failover waits until " + c.st.MemberName(l.Unclean.Node) + " has cleaned up or is confirmed to be off"
-	if !waited {
-		v.cleanup.epoch, v.cleanup.since = l.Epoch, c.now
+	run, lost := c.runOf(l.Unclean.Node), c.age(l.Unclean.Node) >= c.timing.TTL
+	if !waited || lost || run != v.cleanup.run {
+		v.cleanup.epoch, v.cleanup.run, v.cleanup.since = l.Epoch, run, c.now
 	}
-	if c.age(l.Unclean.Node) >= c.timing.Kick || c.now.Sub(v.cleanup.since) >= c.spec(v).CleanupTime() {
+	if lost || c.now.Sub(v.cleanup.since) >= c.spec(v).CleanupTime() {
 		c.requestFence(v, l.Epoch, l.Unclean.Node, g.To.Node, g.Promises)
 	}
 	return true
@@ -154,6 +181,16 @@ func (c *Core) fenceStep(v *service, l *lock.Service) {
 	}
 }
 
+// failedHolder returns the holder of a service if this member has seen it fail, or 0. A node that has released the service has not failed,
+// and one that was never reachable may still be booting.
+func (c *Core) failedHolder(v *service) cluster.MemberNo {
+	l := &c.rec(v).Lock
+	if _, released := v.released[l.Epoch]; released || c.age(l.Holder.Node) == never {
+		return 0
+	}
+	return l.Holder.Node
+}
+
 // tryFence makes one attempt to power off the unreachable node from which a service with fence = "try" has just been taken.
 func (c *Core) tryFence(v *service, from cluster.MemberNo, to lock.Holder, e cluster.Epoch) {
 	if spec := c.spec(v); spec != nil && spec.Fence == cluster.FenceTry && from != 0 && c.age(from) >= c.timing.Kick {
@@ -163,8 +200,13 @@ func (c *Core) tryFence(v *service, from cluster.MemberNo, to lock.Holder, e clu
 
 func (c *Core) requestFence(v *service, e cluster.Epoch, target, next cluster.MemberNo, promises []lock.Promise) {
 	f, m := &c.fences[target], c.st.Member(target)
-	if f.proposing || m.Removed || c.st.Group.AttemptOn(target) != nil || c.now < c.retryAt(m) {
+	if m.Removed || c.st.Group.AttemptOn(target) != nil || c.now < c.retryAt(m) {
 		return
+	}
+	for i := range c.fences {
+		if c.fences[i].proposing && (promises != nil || &c.fences[i] == f) {
+			return // the check of the quorum must see the other request; an attempt with fence = "try" is never repeated, so it does not wait
+		}
 	}
 	fencers := c.fencers(c.view(), v, m, next)
 	if len(fencers) == 0 {

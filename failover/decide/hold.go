@@ -244,7 +244,7 @@ func (c *Core) fencedByBump(v *service) {
 }
 
 func (c *Core) sendRelease(v *service) {
-	if v.releasing == nil || v.holder.Phase != lease.Released {
+	if v.releasing == nil || v.holder.Phase != lease.Released || v.cleanup.exiting {
 		return
 	}
 	v.nextRel = c.now.Add(c.renewEvery())

@@ -277,7 +277,7 @@ func (c *Core) grant(v *service, m *move) {
 		m.coord.Proposed = false
 		return
 	}
-	from, lost := s.Lock.Holder.Node, "no acknowledged writes"
+	from, lost := c.failedHolder(v), "no acknowledged writes"
 	if writes := c.facts(v).Unreplicated(); writes != "" && m.verdict.Kind == "failover" {
 		lost = "possibly " + writes
 	}

@@ -81,6 +81,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onAnswered(e)
 	case Rewound:
 		c.onRewound(e)
+	case Exiting:
+		c.onExiting()
 	case CleanedUp:
 		c.onCleanedUp(e)
 	case PoweredOff:

@@ -5,11 +5,19 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 )
 
-// Fencers returns the nodes of a service that could power off target now. Each must keep a quorum without the target, or the attempt would
-// stop all services and its result could not be recorded.
+// Fencers returns the nodes of a service that could power off target now. Each must keep a quorum without the target and the targets of all
+// open attempts, or the attempt would stop all services and its result could not be recorded.
 func (v *View) Fencers(l *lock.Service, target cluster.MemberNo) (nodes []cluster.MemberNo) {
 	for _, n := range l.Eligible.Without(target).List() {
-		if m := v.Member(n); m != nil && m.Own < v.Timing.Kick && !m.Deaf && v.Group.AttemptOn(n) == nil && v.carries(m, target) {
+		m := v.Member(n)
+		if m == nil || m.Own >= v.Timing.Kick || m.Deaf || v.Group.AttemptOn(n) != nil {
+			continue
+		}
+		after := *m
+		for _, a := range v.Group.Attempts {
+			after.Cut = after.Cut.With(a.Target.Node)
+		}
+		if v.carries(&after, target) {
 			nodes = append(nodes, n)
 		}
 	}

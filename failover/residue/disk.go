@@ -2,7 +2,6 @@ package residue
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,6 +18,9 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/mounts"
 )
+
+// ErrForeignMount is in the error about a mount that the ledger does not list.
+var ErrForeignMount = errors.New("not by hanode for this service")
 
 // deviceNumber returns major:minor of a block device.
 func deviceNumber(path string) (string, error) {
@@ -69,7 +71,7 @@ func CheckDisk(stateDir, service string, d *cluster.DiskSpec) error {
 		return err
 	}
 	if len(found) > 0 {
-		return fmt.Errorf("%s is mounted on %s, but not by hanode for this service", found[0].Source, found[0].Point)
+		return fmt.Errorf("%s is mounted on %s, but %w", found[0].Source, found[0].Point, ErrForeignMount)
 	}
 	if info, err := os.Lstat(d.Path); err == nil && !info.IsDir() {
 		return fmt.Errorf("%s is not a directory", d.Path)
@@ -79,9 +81,8 @@ func CheckDisk(stateDir, service string, d *cluster.DiskSpec) error {
 
 // recorded reports whether the ledger lists the device of a disk.
 func recorded(stateDir, service string, d *cluster.DiskSpec) bool {
-	var r record
-	text, err := os.ReadFile(fileOf(stateDir, service))
-	return err == nil && json.Unmarshal(text, &r) == nil && slices.ContainsFunc(r.Disks, func(e cluster.DiskSpec) bool { return e.Device == d.Device })
+	r, err := read(stateDir, service)
+	return err == nil && slices.ContainsFunc(r.Disks, func(e cluster.DiskSpec) bool { return e.Device == d.Device })
 }
 
 // mount mounts a disk unless it is mounted. It returns only when mount(8) has exited, so nothing is mounted later.
@@ -106,6 +107,14 @@ func mount(ctx context.Context, d *cluster.DiskSpec, group *cgroup.Group) error 
 	return launch.Succeed(ctx, p)
 }
 
+// ownMounts returns the mounts that a cleanup may remove. Those outside the disk's path count only while the disk is mounted there. After a
+// reboot, a name such as /dev/sdb can belong to another disk, whose users must not be killed.
+func ownMounts(found []mounts.Mount, point string) []mounts.Mount {
+	return slices.DeleteFunc(slices.Clone(found), func(m mounts.Mount) bool {
+		return !within(point, m.Point) && !slices.ContainsFunc(found, func(at mounts.Mount) bool { return at.Point == point && at.Dev == m.Dev })
+	})
+}
+
 // unmount removes all mounts of a disk, and confirms that the kernel has released the device.
 func unmount(ctx context.Context, d *cluster.DiskSpec, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
@@ -114,7 +123,7 @@ func unmount(ctx context.Context, d *cluster.DiskSpec, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	for _, m := range slices.Backward(found) {
+	for _, m := range slices.Backward(ownMounts(found, mountPoint(d))) {
 		if err := launch.Succeed(ctx, launch.Program{Argv: []string{"umount", "--no-canonicalize", m.Point}, Env: launch.BaseEnv("", "")}); err != nil {
 			killUsers(m.Point, log)
 			return err

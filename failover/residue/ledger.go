@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -90,10 +91,14 @@ func (l *Ledger) Acquire(ctx context.Context, sv *cluster.ServiceSpec, group *cg
 	for _, p := range sv.PersistentProcesses() {
 		r.Agents = append(r.Agents, *p)
 	}
-	if len(r.Disks)+len(r.Agents) == 0 {
-		return nil
-	}
-	if !l.used(sv.Name) {
+	if l.used(sv.Name) {
+		if err := l.stopDropped(ctx, sv.Name, r); err != nil {
+			return err
+		}
+	} else {
+		if len(r.Disks)+len(r.Agents) == 0 {
+			return nil
+		}
 		if err := l.WaitClean(ctx, sv); err != nil {
 			return err
 		}
@@ -115,6 +120,44 @@ func (l *Ledger) Acquire(ctx context.Context, sv *cluster.ServiceSpec, group *cg
 		}
 	}
 	return nil
+}
+
+// stopDropped stops the recorded agents that a new spec no longer has, because the next record will not list them.
+func (l *Ledger) stopDropped(ctx context.Context, service string, next record) error {
+	old, err := read(l.cfg.StateDir, service)
+	if err != nil {
+		return err
+	}
+	return stopAgents(ctx, service, slices.DeleteFunc(old.Agents, func(p cluster.ProcessSpec) bool {
+		return slices.ContainsFunc(next.Agents, func(q cluster.ProcessSpec) bool {
+			return p.Name == q.Name && p.OCF == q.OCF && maps.Equal(p.Params, q.Params)
+		})
+	}))
+}
+
+func stopAgents(ctx context.Context, service string, agents []cluster.ProcessSpec) error {
+	for _, p := range slices.Backward(agents) {
+		if err := ocf.EnsureStopped(ctx, service, &p); err != nil {
+			return fmt.Errorf("cannot stop process %s: %w", p.Name, err)
+		}
+	}
+	return nil
+}
+
+// read returns the record of a service, which is empty if there is no file.
+func read(stateDir, service string) (r record, err error) {
+	file := fileOf(stateDir, service)
+	text, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("cannot read %s; release the resources manually, then delete that file: %w", file, err)
+	}
+	return r, nil
 }
 
 func (l *Ledger) used(service string) bool {
@@ -185,7 +228,7 @@ func (l *Ledger) Confirm(ctx context.Context, sv *cluster.ServiceSpec) error {
 		if found, err := mountsOf(&sv.Disks[i], false); err != nil {
 			return err
 		} else if len(found) > 0 {
-			return fmt.Errorf("%s is mounted on %s", sv.Disks[i].Device, found[0].Point)
+			return fmt.Errorf("%s is mounted on %s, but %w", sv.Disks[i].Device, found[0].Point, ErrForeignMount)
 		}
 	}
 	return nil
@@ -205,29 +248,23 @@ func (l *Ledger) Close(ctx context.Context) {
 
 // remove stops the agents and unmounts the disks in reverse order, and deletes the file when all of that is confirmed.
 func (l *Ledger) remove(service string) error {
-	file := fileOf(l.cfg.StateDir, service)
-	text, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	var r record
-	if err == nil {
-		err = json.Unmarshal(text, &r)
-	}
+	r, err := read(l.cfg.StateDir, service)
 	if err != nil {
-		return fmt.Errorf("cannot read %s; release the resources manually, then delete that file: %w", file, err)
+		return err
 	}
-	for _, p := range slices.Backward(r.Agents) {
-		if err := ocf.EnsureStopped(l.ctx, service, &p); err != nil {
-			return fmt.Errorf("cannot stop process %s: %w", p.Name, err)
-		}
+	if err := stopAgents(l.ctx, service, r.Agents); err != nil {
+		return err
 	}
 	for _, d := range slices.Backward(r.Disks) {
 		if err := unmount(l.ctx, &d, l.cfg.Log); err != nil {
 			return fmt.Errorf("cannot unmount disk %s: %w", d.Name, err)
 		}
 	}
-	return os.Remove(file) // if a power loss undoes this, the cleanup is repeated
+	// If a power loss undoes this, the cleanup is repeated.
+	if err := os.Remove(fileOf(l.cfg.StateDir, service)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // write replaces the file of a service durably.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/power"
 	"github.com/hanode/hanode/failover/residue"
+	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
@@ -46,6 +48,40 @@ func (n *Node) closeLedger() {
 	n.ledger.Close(ctx)
 }
 
+// reportCleanup stops the services with required fencing that the handover has left here, and waits until the log knows that their shared
+// resources are released. Without a quorum, it gives up shortly after the release.
+func (n *Node) reportCleanup() {
+	fenced := slices.DeleteFunc(n.list(), func(s *hosted) bool { return !s.Spec().RequiresFence() })
+	if len(fenced) == 0 {
+		return
+	}
+	var limit time.Duration
+	for _, s := range fenced {
+		limit = max(limit, s.StopTime())
+	}
+	member.Stopping(limit + n.stopsWithin() + service.DrainWait)
+	ctx, cancel := context.WithTimeout(n.ctx, limit)
+	defer cancel()
+	_ = n.m.On(func(*decide.Core) { n.m.StepNow(decide.Exiting{}) }) // if the loop has ended, nothing can be reported
+	awaitTaken(ctx, func() bool {
+		if !member.Ask(n.m, (*decide.Core).OwesCleanup) {
+			cancel()
+		}
+		return slices.ContainsFunc(fenced, func(s *hosted) bool { return s.IsActive() || n.ledger.Has(s.Name) })
+	})
+}
+
+// confirmCleanup waits for the ledger. The ledger reports its own failures, but not a disk that somebody else has mounted.
+func (n *Node) confirmCleanup(sv *cluster.ServiceSpec) error {
+	err := n.ledger.Confirm(n.ctx, sv)
+	if errors.Is(err, residue.ErrForeignMount) {
+		n.raise(alarm.CleanupFailed, sv.Name, n.dir.Identity.Name, oneLine(err))
+	} else if err == nil {
+		n.clear(alarm.CleanupFailed, sv.Name)
+	}
+	return err
+}
+
 // fenceAgents creates the agents' cgroup at first use.
 func (n *Node) fenceAgents() *power.Agents {
 	n.agentsOnce.Do(func() {
@@ -62,7 +98,7 @@ func (n *Node) doFencing(a decide.Action) {
 	n.run.Go(func() error {
 		switch a := a.(type) {
 		case decide.CleanUp:
-			n.m.Step(decide.CleanedUp{Service: a.Service, Epoch: a.Epoch, Err: n.ledger.Confirm(n.ctx, a.Spec)})
+			n.m.Step(decide.CleanedUp{Service: a.Service, Epoch: a.Epoch, Err: n.confirmCleanup(a.Spec)})
 		case decide.PowerOff:
 			n.powerOff(a)
 		case decide.PowerOn:

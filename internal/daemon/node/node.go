@@ -253,6 +253,7 @@ func (n *Node) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			n.handOver()
+			n.reportCleanup()
 			n.restAll(gctx, n.list()) // what nobody takes ends in good order, under its lease
 			n.keepStatus(gctx)
 			stop()

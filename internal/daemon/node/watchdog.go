@@ -3,6 +3,9 @@ package node
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -10,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/power"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/base/smallfile"
 )
 
 // watchdog is the node's watchdog and the settings with which it was opened.
@@ -19,17 +23,31 @@ type watchdog struct {
 }
 
 // feedWatchdog feeds the watchdog each second in which the event loop responds. It stops the watchdog when the daemon exits gracefully.
+//
+// A daemon knows the current spec only after it has joined, which needs a quorum. Until then it uses the settings of its previous run, because
+// the device is still running if that run has crashed.
 func (n *Node) feedWatchdog(ctx context.Context) error {
 	var w watchdog
 	name := n.dir.Identity.Name
+	file := filepath.Join(n.dir.Path, "watchdog.json")
+	var want cluster.NodeSpec
+	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &want) != nil {
+		want = cluster.NodeSpec{}
+	}
 	rt.Every(ctx, time.Second, func() {
-		var want cluster.NodeSpec
+		before := want
 		if n.m.On(func(c *decide.Core) {
-			if s := c.State().Compiled(); s != nil {
+			if s := c.State().Compiled(); s != nil && c.Joined() {
 				want = cluster.NodeSpec{Watchdog: s.Nodes[name].Watchdog, WatchdogTimeout: s.Nodes[name].WatchdogTimeout}
 			}
 		}) != nil {
 			return
+		}
+		if want != before {
+			text, _ := json.Marshal(want) // a compiled spec always encodes
+			if err := smallfile.Replace(file, text, 0o600); err != nil {
+				n.log.Warn("cannot save the settings of the watchdog", "err", err)
+			}
 		}
 		if err := n.tendWatchdog(&w, want); err != nil {
 			n.raise(alarm.WatchdogFailed, name, oneLine(err))

@@ -128,7 +128,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/data":     {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/base/boottime", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/member", "internal/base/mounts"},
 	"internal/daemon/dispatch": {"cluster", "failover/decide", "failover/service", "internal/daemon/data"},
 	"internal/daemon/node": {"cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data", "internal/daemon/dispatch", "internal/daemon/guard", "internal/daemon/member", "internal/daemon/operate",
-		"internal/daemon/platform", "internal/daemon/verify", "internal/base/rt", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/arbiter"},
+		"internal/daemon/platform", "internal/daemon/verify", "internal/base/rt", "internal/base/smallfile", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/arbiter"},
 	"internal/admin/examples": {},
 	"internal/test/rules":     {},
 	"internal/admin/ssh":      {},

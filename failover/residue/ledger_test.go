@@ -1,0 +1,145 @@
+package residue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/base/mounts"
+)
+
+// The test binary is its own exec step.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == launch.Subcommand {
+		fmt.Fprintln(os.Stderr, launch.Child(os.Args[2:]))
+		os.Exit(127)
+	}
+	os.Exit(m.Run())
+}
+
+// testAgent manages a file. While the file "stuck" exists, its stop action reports success without any effect.
+const testAgent = `#!/bin/sh
+cd "$OCF_ROOT"
+case $1 in
+  monitor) test -e "$OCF_RESKEY_file" || exit 7 ;;
+  stop) test -e stuck || { rm "$OCF_RESKEY_file"; printf '%s ' "$OCF_RESKEY_file" >>stops; } ;;
+esac
+`
+
+type bed struct {
+	*testing.T
+	dir      string
+	failures chan error
+}
+
+func newBed(t *testing.T) *bed {
+	b := &bed{t, t.TempDir(), make(chan error, 1)}
+	t.Setenv("OCF_ROOT", b.dir)
+	b.must(errors.Join(os.MkdirAll(b.dir+"/resource.d/test", 0o755), os.WriteFile(b.dir+"/resource.d/test/file", []byte(testAgent), 0o755)))
+	return b
+}
+
+func (b *bed) must(err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
+
+func (b *bed) open() *Ledger {
+	l, err := Open(Config{StateDir: b.dir, Log: slog.New(slog.DiscardHandler), Report: func(_ string, err error) {
+		if err != nil {
+			select {
+			case b.failures <- err:
+			default:
+			}
+		}
+	}})
+	b.must(err)
+	b.Cleanup(func() { l.Close(b.Context()) })
+	return l
+}
+
+func (b *bed) create(files ...string) {
+	for _, name := range files {
+		b.must(os.WriteFile(filepath.Join(b.dir, name), nil, 0o644))
+	}
+}
+
+func (b *bed) stopped(want string) {
+	b.Helper()
+	if got, _ := os.ReadFile(b.dir + "/stops"); strings.TrimSpace(string(got)) != want {
+		b.Errorf("stopped %q, want %q", got, want)
+	}
+}
+
+func withAgents(files ...string) *cluster.ServiceSpec {
+	sv := &cluster.ServiceSpec{Name: "db", Fence: cluster.FenceRequired}
+	for _, name := range files {
+		sv.Processes = append(sv.Processes, cluster.ProcessSpec{Name: name, OCF: "test:file", Params: map[string]string{"file": name}, StopTimeout: time.Minute})
+	}
+	return sv
+}
+
+func TestTheNextRunStopsTheAgentsInReverseOrder(t *testing.T) {
+	b, sv := newBed(t), withAgents("volume", "mount", "export")
+	b.must(b.open().Acquire(t.Context(), sv, nil))
+	b.create("volume", "mount") // the daemon crashes before the last agent starts
+	l := b.open()
+	b.must(l.Confirm(t.Context(), withAgents("other"))) // the spec has changed in the meantime
+	b.stopped("mount volume")
+	if l.Has("db") || b.open().Has("db") {
+		t.Error("the ledger still lists the service")
+	}
+}
+
+func TestAStopCountsOnlyIfTheProbeConfirmsIt(t *testing.T) {
+	b, sv := newBed(t), withAgents("mount")
+	l := b.open()
+	b.must(l.Acquire(t.Context(), sv, nil))
+	b.create("mount", "stuck")
+	l.Release("db")
+	if err := <-b.failures; !strings.Contains(err.Error(), "still running") {
+		t.Errorf("got %v", err)
+	}
+	soon, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if l.Confirm(soon, sv) == nil || l.Acquire(soon, sv, nil) == nil {
+		t.Error("the cleanup counts as finished")
+	}
+	b.must(os.Remove(b.dir + "/stuck"))
+	b.must(l.Confirm(t.Context(), sv))
+	b.stopped("mount")
+}
+
+func TestAnAgentLeavesTheRecordOnlyAfterItsStop(t *testing.T) {
+	b := newBed(t)
+	l := b.open()
+	b.must(l.Acquire(t.Context(), withAgents("kept", "dropped"), nil))
+	b.create("kept", "dropped", "stuck")
+	if l.Acquire(t.Context(), withAgents("kept"), nil) == nil {
+		t.Error("the ledger has forgotten a resource that is still running")
+	}
+	b.must(os.Remove(b.dir + "/stuck"))
+	b.must(l.Acquire(t.Context(), withAgents("kept"), nil))
+	b.stopped("dropped")
+}
+
+func TestACleanupLeavesOtherDisksAlone(t *testing.T) {
+	root, disk, bind := mounts.Mount{Dev: "8:16", Point: "/"}, mounts.Mount{Dev: "8:32", Point: "/srv/db"}, mounts.Mount{Dev: "8:32", Point: "/export"}
+	if got := ownMounts([]mounts.Mount{root}, "/srv/db"); len(got) > 0 {
+		t.Errorf("the device's name now belongs to the root disk, but the cleanup would unmount %v", got)
+	}
+	if got := ownMounts([]mounts.Mount{root, disk, bind}, "/srv/db"); !slices.Equal(got, []mounts.Mount{disk, bind}) {
+		t.Errorf("got %v, want the disk and its bind mount", got)
+	}
+}
