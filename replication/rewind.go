@@ -1,8 +1,14 @@
 package replication
 
-// RewindDir is the staging directory of a rewind, in the root of a volume. It counts only if root owns it.
+// RewindDir is the staging directory of a rewind, in the root of a volume. It counts only if IsStaging accepts it.
 // While it exists, the volume is not in a state that a service has written, so it has no restore point.
 const RewindDir = ".hanode-rewind"
+
+// StagingMode is the st_mode of a staging directory.
+const StagingMode = 0o040700
+
+// IsStaging reports whether an inode with the name RewindDir is a staging directory (R6).
+func IsStaging(mode, uid uint32) bool { return mode == StagingMode && uid == 0 }
 
 // Flags of the operations of a rewind.
 const (

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
@@ -179,6 +180,12 @@ func claim(dir, service string) error {
 	}
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil {
 		return err
+	}
+	var st unix.Stat_t
+	if err := unix.Stat(dir, &st); err != nil || int(st.Uid) != os.Geteuid() { // its owner could read all files, and change restore points
+		if err := os.Chown(dir, os.Geteuid(), os.Getegid()); err != nil {
+			return err
+		}
 	}
 	f, err := os.OpenFile(filepath.Join(dir, markerName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

@@ -58,8 +58,11 @@ func (a *Archive) setPhase(p Phase, why string) {
 // head returns the present state as a restore point, if it is one. mu is held.
 func (a *Archive) head() (delta.Point, bool) {
 	st := &a.st
-	return delta.Point{Place: delta.Place{File: st.NextFile, Section: a.pending.here()}, Pos: st.Pos, From: st.Clock.From(), Until: st.Current / int64(time.Second)},
-		st.Started && !st.Comparing && !st.Partial && !st.Rewinding && !a.written
+	p := delta.Point{Place: delta.Place{File: st.NextFile, Section: a.pending.here()}, Pos: st.Pos, From: st.Clock.From(), Until: st.Current / int64(time.Second)}
+	if n := len(st.History); n > 0 {
+		p.Turn = st.History[n-1].ID
+	}
+	return p, st.Started && !st.Comparing && !st.Partial && !st.Rewinding && !a.written
 }
 
 // timeline returns all restore points. The result is valid while mu is held.

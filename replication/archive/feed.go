@@ -27,6 +27,7 @@ type Replica struct {
 	Unusable      string // why the trees are not a state of the stream
 	Unverified    bool   // their content is in doubt, so they will be compared byte for byte
 	Current       int64  // the journal has everything that was acknowledged before this time, in nanoseconds; 0: unknown
+	Assumed       bool   // Current is true only if no records are arriving
 }
 
 // Source is the volume server's end of the feed. It only reads, and keeps nothing for the recorder.
@@ -111,7 +112,7 @@ func (s *Source) answer(q feedRequest, buf []byte) *feedResponse {
 	}
 	a.Replica = s.Replica()
 	a.Replica.Volumes, a.Replica.History, a.Replica.Applied, a.Replica.Current = nil, nil, before.Applied, before.Current
-	if before.Applied < before.Last {
+	if before.Applied < before.Last || before.Assumed && len(a.Data) > 0 {
 		a.Replica.Current = 0
 	}
 	return a

@@ -237,6 +237,8 @@ func (a *Archive) reconcile(r *Replica) (why string, err error) {
 	case !related && st.Pos.Seq > 0:
 		st.Full = true
 		return "the replica was replaced", nil
+	case st.Pos.Seq == 0: // adopting a directory changes the files without a record
+		return "the service had not run yet", nil
 	case st.Comparing:
 		return "a comparison with the replica was interrupted", nil
 	case st.Full:
@@ -367,7 +369,7 @@ func (s *session) apply(op *replication.Op) (err error) {
 	staging := op.Parent == replication.RootID && op.Name == replication.RewindDir || op.NewParent == replication.RootID && op.NewName == replication.RewindDir
 	p, whole := a.head()
 	clock, until, ends, stepped := st.Clock.Next(stamp)
-	switch begins := staging && op.Kind == replication.Create && op.UID == 0; {
+	switch begins := staging && op.Kind == replication.Create && replication.IsStaging(op.Mode, op.UID); {
 	case st.Rewinding && stepped: // a rewind may write with old times
 		clock = st.Clock
 	case whole && (ends || begins):
@@ -399,7 +401,7 @@ func (s *session) apply(op *replication.Op) (err error) {
 func (a *Archive) rewinding() (bool, error) {
 	for i := range a.st.Volumes {
 		_, n, err := delta.Lookup(a.pending, uint8(i+1), []string{replication.RewindDir})
-		if err != nil || n != nil && n.Type() == delta.TypeDir && n.UID == 0 {
+		if err != nil || n != nil && replication.IsStaging(n.Mode, n.UID) {
 			return err == nil, err
 		}
 	}

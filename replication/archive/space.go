@@ -190,3 +190,18 @@ func (a *Archive) expireThrough(no uint64) error {
 	}
 	return nil
 }
+
+// Spare returns how much can be written to the archive's file system before min_free takes this snapshot's restore point.
+func (s *Snapshot) Spare() (int64, error) {
+	a := s.a
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	free, total, err := a.cfg.space()
+	_, minFree := a.cfg.Limits.Effective(total)
+	for _, f := range a.files {
+		if f.No < s.Point.File {
+			free += f.Bytes
+		}
+	}
+	return max(free-minFree, 0), err
+}

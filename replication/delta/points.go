@@ -20,6 +20,7 @@ type Place struct {
 type Point struct {
 	Place
 	Pos         cluster.Position
+	Turn        replication.TurnID `json:",omitempty"` // tells equal positions of different data apart; 0: unknown
 	From, Until int64
 	Bookmark    string `json:",omitempty"`
 	MarkedAt    int64  `json:",omitempty"` // when a bookmark was set or the latest state was selected, in nanoseconds
@@ -180,6 +181,9 @@ func (m *Miss) Text(zone *time.Location) string {
 	case InGap:
 		return fmt.Sprintf("%s is in a gap; the nearest restore points are %s", asked, list)
 	case Ambiguous:
+		if m.When.Pos != nil {
+			return "the position occurs in two different histories of the volumes: " + list
+		}
 		return "the time occurs more than once: " + list
 	case NoBookmark:
 		if list != "" {
@@ -203,14 +207,7 @@ func (t Timeline) Resolve(w When) (Found, error) {
 	case len(w.Times) > 0:
 		return t.resolveTime(w)
 	case w.Pos != nil:
-		miss.Kind = NoPosition
-		for i := range t {
-			if c := t[i].Pos.Compare(*w.Pos); c == 0 {
-				return t[i].Found(), nil
-			} else if c < 0 {
-				miss.Near = append(miss.Near[:0], t[i].Found())
-			}
-		}
+		return t.resolvePosition(w)
 	default:
 		if w.Bookmark != "" {
 			miss.Kind = NoBookmark
@@ -226,6 +223,27 @@ func (t Timeline) Resolve(w When) (Found, error) {
 		}
 	}
 	return Found{}, miss
+}
+
+// resolvePosition refuses a position that two histories have used. An archive can outlive its cluster, and a site can be restored from a snapshot.
+func (t Timeline) resolvePosition(w When) (Found, error) {
+	var hit *Point
+	miss := &Miss{Kind: NoPosition, When: w}
+	for i := range t {
+		switch p := &t[i]; {
+		case p.Pos.Compare(*w.Pos) < 0:
+			miss.Near = append(miss.Near[:0], p.Found())
+		case p.Pos != *w.Pos:
+		case hit == nil:
+			hit = p
+		case p.Turn != hit.Turn && p.Turn != 0 && hit.Turn != 0:
+			return Found{}, &Miss{Ambiguous, w, []Found{hit.Found(), p.Found()}}
+		}
+	}
+	if hit == nil {
+		return Found{}, miss
+	}
+	return hit.Found(), nil
 }
 
 func (t Timeline) resolveTime(w When) (Found, error) {

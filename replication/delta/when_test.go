@@ -91,3 +91,16 @@ func TestResolveExplainsEveryMiss(t *testing.T) {
 		t.Errorf("gaps: %+v", gaps)
 	}
 }
+
+func TestAPositionOfTwoHistoriesIsAmbiguous(t *testing.T) {
+	pos := cluster.Position{Epoch: 1, Gen: 1, Seq: 5}
+	line := Timeline{{Pos: pos, Turn: 7, From: 100, Until: 110, Gap: "replaced"}, {Pos: pos, Turn: 7, From: 200, Until: 210}}
+	if _, err := line.Resolve(AtPosition(pos)); err != nil {
+		t.Errorf("the same state twice: %v", err)
+	}
+	line[1].Turn = 8
+	var miss *Miss
+	if _, err := line.Resolve(AtPosition(pos)); !errors.As(err, &miss) || miss.Kind != Ambiguous {
+		t.Errorf("two states: %v", err)
+	}
+}

@@ -29,7 +29,7 @@ const (
 	reserveName = "reserve" // occupies the space by which files will grow
 )
 
-const stagingMode = unix.S_IFDIR | 0o700
+const stagingMode = replication.StagingMode
 
 // State is how far the volumes have come in a rewind.
 type State uint8
@@ -74,7 +74,7 @@ func Next(found State, mayStage, unreported bool) Step {
 // staging returns the staging directory of a volume, or 0. taken: something else has its name.
 func staging(t *tree.Tree) (id ID, taken bool, err error) {
 	id, st, err := lookup(t, replication.RootID, replication.RewindDir)
-	if id != 0 && (st.UID != 0 || st.Mode != stagingMode) {
+	if id != 0 && !replication.IsStaging(st.Mode, st.UID) {
 		return 0, true, nil
 	}
 	return id, false, err
@@ -109,7 +109,7 @@ func Held(first *tree.Tree) bool {
 func HeldIn(root string) bool {
 	var st unix.Stat_t
 	dir := filepath.Join(root, replication.RewindDir)
-	return unix.Lstat(dir, &st) == nil && st.Uid == 0 && st.Mode == stagingMode && unix.Lstat(filepath.Join(dir, patchName), &st) == nil
+	return unix.Lstat(dir, &st) == nil && replication.IsStaging(st.Mode, st.Uid) && unix.Lstat(filepath.Join(dir, patchName), &st) == nil
 }
 
 // Find returns the state of the volumes of a service.

@@ -73,13 +73,19 @@ func (w *works) replicaForFeed() archive.Replica {
 	if !p.Consistent {
 		r.Unusable = "the replica on this node is starting or needs a resync"
 	} else if age, known := w.replicaAge(&p); known {
-		r.Current = now.Add(-age).UnixNano()
+		r.Current, r.Assumed = now.Add(-age).UnixNano(), w.mayLag(&p)
 	}
 	return r
 }
 
-// asyncMargin is assumed to cover what is on its way to a standby that is connected, has applied everything, and is not in sync.
+// asyncMargin is assumed to cover what is on its way to a standby that may lag, once no more records arrive.
 const asyncMargin = 2 * time.Second
+
+// mayLag reports whether this is a connected standby for which the active node does not wait, and which does not know how far behind it is.
+func (w *works) mayLag(p *stream.Progress) bool {
+	f, _ := w.known()
+	return !p.Leads && p.Reach == nil && p.Follows && (!f.InSync.Has(w.start.Self.Member) || f.MaxLag > 0)
+}
 
 // replicaAge returns how long ago this replica had every acknowledged write.
 func (w *works) replicaAge(p *stream.Progress) (age time.Duration, known bool) {
@@ -90,7 +96,7 @@ func (w *works) replicaAge(p *stream.Progress) (age time.Duration, known bool) {
 		return 0, w.tenure.Load() != nil && w.h.page.Load().MayAct(boottime())
 	case p.Reach != nil:
 		return p.Reach.Age(boottime())
-	case p.Follows && !inSync:
+	case w.mayLag(p):
 		return asyncMargin, true
 	}
 	return 0, inSync && (p.Follows || f.Holder.Member == 0 || f.Holder == w.start.Self)

@@ -136,28 +136,36 @@ func (w *works) reportRewind(ctx context.Context, r cluster.RewindResult) error 
 // recorderWait bounds how long a rewind waits for a recorder that makes no progress. The service is down meanwhile.
 const recorderWait = 30 * time.Second
 
+// snapshotWait is how long opening and comparing a restore point count as progress. They read the indexes of all later points, and report none.
+const snapshotWait = 10 * time.Minute
+
 // openRestorePoint opens the restore point of a rewind, and sets the bookmark that undoes it.
 func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (past []patch.Past, done func(), err error) {
 	if w.start.Memory != nil {
 		return nil, nil, errors.New("the service has memory regions, which have no restore points")
 	}
 	rec := recorder.Client{Socket: w.start.Recorder}
-	wait, cancel := UntilStalled(ctx, recorderWait, func() uint64 {
+	progress := func() uint64 {
 		ask, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		w.promotion.steps.Add(1)
 		st, _ := rec.Status(ask) // no answer is no progress
 		return st.Pos.Seq
-	})
-	defer cancel()
-	if err := w.awaitQuiet(wait, rec); err != nil {
+	}
+	quiet, cancel := UntilStalled(ctx, recorderWait, progress)
+	err = w.awaitQuiet(quiet, rec)
+	if cancel(); err != nil {
 		return nil, nil, err
 	}
+	_, opened := UntilStalled(ctx, snapshotWait, progress) // keeps the daemon from giving up on the promotion
+	defer opened()
 	snap, err := rec.Open(ctx, delta.AtPosition(r.To))
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot open the restore point on %s: %w", w.start.Name, err)
 	}
-	if err = w.setUndoBookmark(wait, rec, r.Number); err == nil {
+	marked, cancel := UntilStalled(ctx, recorderWait, progress)
+	defer cancel()
+	if err = w.setUndoBookmark(marked, rec, r.Number); err == nil {
 		past, err = w.pastOf(snap)
 	}
 	if err != nil {

@@ -222,6 +222,8 @@ func (b *Desk) RecorderError(ctx context.Context, q api.PointQuery, err error) e
 		return api.Refusal(err.Error(), "", "")
 	case !errors.As(err, &miss):
 		return err
+	case miss.Kind == delta.Ambiguous && miss.When.Pos != nil:
+		return &api.Error{Code: api.CodeUsage, What: miss.Text(zone), Do: "select the restore point by its time, or use another node's archive"}
 	case miss.Kind == delta.Ambiguous:
 		return &api.Error{Code: api.CodeUsage, What: miss.Text(zone), Do: "repeat the command with one of these positions"}
 	}
