@@ -50,6 +50,10 @@ func (p *process) restore(ctx context.Context, q request) (out archive.Restored,
 	} else if c.needs > free {
 		return out, Refusal(fmt.Sprintf("the restore needs %s in %s, which is %s more than is free", archive.Size(c.needs), q.To, archive.Size(c.needs-free)))
 	}
+	if spare, err := s.Spare(); err == nil && c.needs > spare && sharesFileSystem(p.config(), q.To) {
+		return out, Refusal(fmt.Sprintf("the copy would take the archive's file system %s below min_free, which would delete this restore point; "+
+			"free that much space, lower min_free, or restore to another file system", archive.Size(c.needs-spare)))
+	}
 	if err := c.copyTo(ref, q.To, name); err != nil {
 		return out, fmt.Errorf("cannot create %s: %w", out.Path, err)
 	}
@@ -108,10 +112,7 @@ func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 const openDir = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC
 
 func (c *copier) copyTo(r delta.Ref, to, name string) error {
-	if err := os.MkdirAll(to, 0o700); err != nil {
-		return err
-	}
-	dest, err := unix.Open(to, openDir, 0)
+	dest, err := openDestination(to)
 	if err != nil {
 		return err
 	}

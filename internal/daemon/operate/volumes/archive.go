@@ -6,12 +6,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/replication/delta"
@@ -249,9 +252,9 @@ func (b *Orders) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.
 		if s := b.Cfg.Services.Service(r.Service); below(v.Path) && (s == nil || !s.IsActive()) {
 			return nil, api.Refusal("cannot restore into "+to, "the volume is read-only on "+b.Self+", which is not the active node", "run the command on the active node, or choose another directory")
 		}
-		if below(v.Backing) || below(sv.RewindDir()) {
-			return nil, api.Refusal("cannot restore into "+to, "only hanode may write to a backing directory or an archive", "choose a directory below "+v.Path+", or another one")
-		}
+	}
+	if spec := member.Ask(b.Member, func(c *decide.Core) *cluster.Spec { return c.State().Compiled() }); inDataDirectory(spec, b.Self, to) {
+		return nil, api.Refusal("cannot restore into "+to, "only hanode may write to a backing directory or an archive", "choose a directory below "+sv.Volumes[volume-1].Path+", or another one")
 	}
 	if r.Plan {
 		to = ""
@@ -264,4 +267,23 @@ func (b *Orders) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.
 		b.Cfg.Log.Info("restored from the archive", "service", r.Service, "to", done.Path, "position", delta.FormatPosition(done.Point.Pos), "by", r.Who, "reason", r.Reason)
 	}
 	return &api.Restored{Point: b.PointOf(done.Point), Path: done.Path, Files: done.Files, Bytes: done.Bytes}, nil
+}
+
+// inDataDirectory reports whether a path is in a backing directory or an archive of any service on a node.
+func inDataDirectory(spec *cluster.Spec, node, p string) bool {
+	p = realPath(p) + "/"
+	below := func(dir string) bool { return dir != "" && strings.HasPrefix(p, realPath(dir)+"/") }
+	return slices.ContainsFunc(spec.Services, func(s cluster.ServiceSpec) bool {
+		return slices.Contains(s.Nodes, node) && (below(s.RewindDir()) || slices.ContainsFunc(s.Volumes, func(v cluster.VolumeSpec) bool { return below(v.Backing) }))
+	})
+}
+
+// realPath resolves the symbolic links in the part of a path that exists.
+func realPath(p string) string {
+	if resolved, err := filepath.EvalSymlinks(p); err == nil {
+		return resolved
+	} else if path.Dir(p) == p {
+		return p
+	}
+	return path.Join(realPath(path.Dir(p)), path.Base(p))
 }
