@@ -51,6 +51,7 @@ func (s *State) fork(index uint64, c *Command) Outcome {
 	for i := range s.Gone {
 		s.Gone[i].Lock.Fork(&s.Group, keep.No)
 	}
+	s.dropRewindRequests(index, c)
 	s.event(index, c, "recovered", keep.Name, "crit", fmt.Sprintf("the cluster was recovered on %s by %s, who verified that these members are powered off: %s", keep.Name, c.Who, strings.Join(f.Off, ", ")))
 	return Outcome{Member: keep.No}
 }

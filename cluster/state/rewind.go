@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
@@ -110,15 +111,42 @@ func (s *State) RewindRefusal(v *Service) (why, do string) {
 		return fmt.Sprintf("rewind %d, requested by %s, is still in progress", r.Request.Number, r.Who), "wait until it has finished; see hanode explain " + v.Name
 	case r.Failed():
 		return fmt.Sprintf("rewind %d is committed but could not be applied: %s", r.Request.Number, r.Result.Why),
-			"fix the cause, and hanode will finish that rewind; see hanode alarm list"
+			"fix the cause, and start the service if it is stopped; hanode then finishes that rewind"
 	case v.Lock.Ticket.Elsewhere():
 		return "the service is owned by site " + v.Lock.Ticket.Other, "run the command on a node of that site"
 	case v.Lock.Ticket.Bars():
 		return "the service is moving to site " + v.Lock.Ticket.Other, "wait until the move has finished; see hanode site status"
 	case v.Lock.Held:
-		return "the service is held: " + v.HeldWhy, "hanode service clear " + v.Name
+		return "the service is held: " + v.HeldWhy, fmt.Sprintf("run hanode service stop %s and hanode service clear %[1]s, then rewind it", v.Name)
 	}
 	return "", ""
+}
+
+// whyRewindBlocks refuses a spec that changes the volumes or the archive of a service that is being rewound (R9). Without its volumes,
+// no promotion would ever report a result. Without its archive, the rewind could not be undone.
+func (s *State) whyRewindBlocks(next *cluster.Spec) string {
+	same := func(a, b cluster.VolumeSpec) bool { return a.Name == b.Name && a.Backing == b.Backing }
+	for i := range s.Services {
+		v := &s.Services[i]
+		if !v.Rewind.Running() {
+			continue
+		}
+		was, is := s.compiled.Service(v.Name), next.Service(v.Name)
+		if was != nil && is != nil && (!slices.EqualFunc(was.Volumes, is.Volumes, same) || was.RewindDir() != is.RewindDir()) {
+			return v.Name + " is being rewound, so its volumes and its archive cannot be changed; wait until the rewind has finished"
+		}
+	}
+	return ""
+}
+
+// dropRewindRequests ends the rewinds that wait for their Grant when a cluster is recovered. The lost part of the log may have ended them long ago (R2).
+func (s *State) dropRewindRequests(index uint64, c *Command) {
+	for i := range s.Services {
+		if v := &s.Services[i]; v.Rewind.Requested() {
+			v.Rewind.Result = cluster.RewindResult{Number: v.Rewind.Request.Number, Outcome: cluster.NotRewound, Why: "the cluster was recovered, and its log has no record that the rewind began"}
+			s.rewindEnded(index, c, v)
+		}
+	}
 }
 
 func (s *State) rewind(index uint64, c *Command) Outcome {

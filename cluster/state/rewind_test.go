@@ -90,3 +90,32 @@ func TestAWitnessCannotRequestARewind(t *testing.T) {
 		t.Error("it was accepted")
 	}
 }
+
+func TestARecoveredClusterDoesNotCarryOutAnOldRequest(t *testing.T) {
+	s := withVolume(t, func(*cluster.ServiceSpec) {})
+	must(t, s, rewindRequest(1, 1, 1))
+	must(t, s, &Command{Fork: &Fork{ClusterID: "new", Keep: s.Members[0].ID}})
+	if r := s.Services[0].Rewind; r.Running() {
+		t.Errorf("the next grant would rewind the service: %+v", r)
+	}
+}
+
+func TestTheVolumesAndTheArchiveStayDuringARewind(t *testing.T) {
+	for _, x := range []struct {
+		change  func(*cluster.ServiceSpec)
+		refused bool
+	}{
+		{func(v *cluster.ServiceSpec) { v.Volumes = nil }, true},
+		{func(v *cluster.ServiceSpec) { v.Rewind = nil }, true},
+		{func(v *cluster.ServiceSpec) { v.Rewind = &cluster.RewindSpec{MaxSize: 1 << 30} }, false},
+	} {
+		s := withVolume(t, func(v *cluster.ServiceSpec) { v.Rewind = &cluster.RewindSpec{} })
+		must(t, s, rewindRequest(1, 1, 1))
+		next := cluster.Spec{Profile: "fast", Services: []cluster.ServiceSpec{*s.Compiled().Service("web")}}
+		x.change(&next.Services[0])
+		compiled, _ := next.Encode()
+		if o := apply(t, s, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled}}); strings.Contains(o.Text, "being rewound") != x.refused || (o.Err() != nil) != x.refused {
+			t.Errorf("%+v: %+v", next.Services[0], o)
+		}
+	}
+}

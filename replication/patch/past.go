@@ -81,6 +81,7 @@ type Estimate struct {
 	Removed   int64   `json:"removed"`   // files that were created since then
 	Bytes     int64   `json:"bytes"`     // of content to write
 	Space     []int64 `json:"space"`     // bytes that each volume needs until the rewind has finished
+	History   int64   `json:"history"`   // bytes that an archive must keep so that the rewind can be undone
 }
 
 // inodeSpace is what an inode is counted for, in the patch and in a directory.
@@ -119,8 +120,10 @@ func (e *Estimate) add(volume int, p *pair, ranges []Range) {
 	}
 	e.Bytes += n
 	e.Space[0] += inodeSpace
+	e.History += inodeSpace + p.displaced(n)
 	if p.kept() {
 		e.Space[0] += n
+		e.History += n // the patch is archived too
 		e.Space[volume] += p.growth(n)
 		if p.want.Type != unix.S_IFDIR && (n > 0 || p.Whole && p.want.Type == unix.S_IFREG || !sameAttributes(&p.want, &p.have)) {
 			e.Changed++
@@ -139,4 +142,16 @@ func (e *Estimate) add(volume int, p *pair, ranges []Range) {
 // growth bounds by how much a file's disk usage grows if so many bytes are written to it.
 func (p *pair) growth(written int64) int64 {
 	return max(0, min(written, p.want.Stat.Size-min(p.have.Stat.Size, p.have.Stat.Blocks*512)))
+}
+
+// displaced bounds how much of a file's present content is lost if so many bytes are written to it.
+func (p *pair) displaced(written int64) int64 {
+	if !p.exists || p.have.Type != unix.S_IFREG {
+		return 0
+	}
+	all := min(p.have.Stat.Size, p.have.Stat.Blocks*512)
+	if p.Whole || !p.kept() {
+		return all
+	}
+	return min(all, written+max(0, p.have.Stat.Size-p.want.Stat.Size))
 }

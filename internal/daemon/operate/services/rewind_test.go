@@ -3,11 +3,14 @@ package services
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/loss"
+	"github.com/hanode/hanode/replication/patch"
 )
 
 func TestARewindThatDoesNotFitIsRefusedWithTheMissingAmount(t *testing.T) {
@@ -38,5 +41,43 @@ func TestTheNumberOfARewindFollowsThoseOfBothSites(t *testing.T) {
 	marks := []delta.Found{{Bookmark: "before-rewind-4"}, {Bookmark: "before-upgrade"}, {Bookmark: "before-rewind-2"}}
 	if a, b := nextRewindNumber(1, marks), nextRewindNumber(9, marks); a != 5 || b != 10 {
 		t.Errorf("got %d and %d", a, b)
+	}
+}
+
+func TestARewindThatWouldExpireItsUndoIsRefused(t *testing.T) {
+	const mib = 1 << 20
+	e := &patch.Estimate{Bytes: 50 * mib, Space: []int64{50 * mib}, History: 100 * mib}
+	for _, x := range []struct {
+		spec   cluster.RewindSpec
+		status archive.Status
+		want   string
+	}{
+		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 100 * mib}, ""},
+		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 60 * mib}, "raise max_size by 40 MiB"},
+		{cluster.RewindSpec{}, archive.Status{MaxBytes: 60 * mib}, ""},
+		{cluster.RewindSpec{Keep: time.Hour, Dir: "/r"}, archive.Status{MaxBytes: 100 * mib, FreeBytes: 50 * mib, HistoryBytes: 30 * mib, MinFreeBytes: 10 * mib}, "/r is short of 30 MiB"},
+	} {
+		if err := checkUndoSpace(&x.spec, &x.status, e); (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
+			t.Errorf("%+v: %v, want %q", x.spec, err, x.want)
+		}
+	}
+}
+
+func TestEveryNodeSelectsTheRestorePointThatWasMeant(t *testing.T) {
+	if got, err := absoluteWhen("01:00", delta.At(0), ""); err != nil || got != "1970-01-01T00:00:00Z" {
+		t.Errorf("a local time is passed on as %q, %v", got, err)
+	}
+	if _, err := absoluteWhen("02:30", delta.When{Times: []int64{0, 3600}}, ""); err == nil {
+		t.Error("an ambiguous local time is passed on without its zone")
+	}
+	if got := pinned("nightly", delta.Found{Bookmark: "nightly", Pos: cluster.Position{Epoch: 7, Gen: 2, Seq: 9}}); got != "7.2.9" {
+		t.Errorf("a bookmark is pinned as %q", got)
+	}
+	mark := func(name string, seq uint64, diverged bool) api.RestorePoint {
+		return api.RestorePoint{Bookmark: name, Position: api.Position{Epoch: 1, Sequence: seq}, Diverged: diverged}
+	}
+	all := &api.Archives{Nodes: []api.Archive{{Bookmarks: []api.RestorePoint{mark("nightly", 5, false), mark("other", 6, false), mark("nightly", 7, true)}}}}
+	if old, latest := mark("nightly", 2, false), mark("nightly", 5, false); !newerBookmark(all, &old) || newerBookmark(all, &latest) {
+		t.Error("the newest bookmark is not recognized")
 	}
 }

@@ -79,8 +79,21 @@ func (b *Orders) planRewind(ctx context.Context, r api.RewindToRequest, s *rewin
 	if r.Local {
 		return b.planRewindHere(ctx, r, s)
 	}
+	when, err := desk.ParseWhen(api.PointQuery{Service: r.Service, When: r.When, Timezone: r.Timezone})
+	if err == nil {
+		r.When, err = absoluteWhen(r.When, when, r.Timezone)
+	}
+	if err != nil {
+		return nil, err
+	}
 	if s.Heard && !s.Here && r.Via == "" {
 		return askPlan(ctx, b.Forward(s.Holder), r)
+	}
+	archives := new(api.Archives)
+	if when.Bookmark != "" {
+		if archives, err = b.Archives(ctx, r.Service); err != nil {
+			return nil, err
+		}
 	}
 	nodes := s.spec.ArchiveNodes()
 	if r.Node != "" && !slices.Contains(nodes, r.Node) {
@@ -106,6 +119,8 @@ func (b *Orders) planRewind(ctx context.Context, r api.RewindToRequest, s *rewin
 			obstacles = append(obstacles, node+": "+cmp.Or(e.Why, e.What))
 		case err != nil:
 			obstacles = append(obstacles, node+": "+err.Error())
+		case newerBookmark(archives, &plan.Rewind.Point):
+			obstacles = append(obstacles, node+" has only an older bookmark with that name")
 		case why != "" || !known:
 			obstacles = append(obstacles, node+" has the restore point, but "+cmp.Or(why, "has not joined the cluster"))
 		default:
@@ -169,12 +184,55 @@ func (b *Orders) planRewindHere(ctx context.Context, r api.RewindToRequest, s *r
 			err = json.Unmarshal(answer, &e)
 		}
 	}
+	if err == nil {
+		err = checkUndoSpace(s.spec.Rewind, &st.Status, &e)
+	}
 	if err != nil {
 		return nil, refuseRewind(r.Service, err.Error(), "hanode rewind list "+r.Service)
 	}
 	number := nextRewindNumber(s.last.Request.Number, st.Bookmarks)
-	return &api.Plan{Rewind: &api.RewindPlan{Point: b.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
-		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space}}, nil
+	p := &api.Plan{Rewind: &api.RewindPlan{Point: b.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
+		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space}}
+	if st.Damaged != "" {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the archive on %s is damaged: %s. To use another node's archive, add --node", b.Self, st.Damaged))
+	}
+	return p, nil
+}
+
+// checkUndoSpace fails if the rewind's own writes would expire the bookmark that undoes it. All older restore points can make way.
+func checkUndoSpace(spec *cluster.RewindSpec, st *archive.Status, e *patch.Estimate) error {
+	if spec.Keep == 0 {
+		return nil
+	}
+	if st.MaxBytes > 0 && e.History > st.MaxBytes {
+		return fmt.Errorf("the rewind could not be undone, because the archive would have to keep up to %s; raise max_size by %s", sizeText(e.History), sizeText(e.History-st.MaxBytes))
+	}
+	// In the default directory, checkRewindSpace counts the archive with the first volume.
+	if missing := sum(e.Space) + e.Bytes + st.MinFreeBytes - st.FreeBytes - st.HistoryBytes; spec.Dir != "" && missing > 0 {
+		return fmt.Errorf("the rewind could not be undone, because %s is short of %s; free that much space, or lower min_free", spec.Dir, sizeText(missing))
+	}
+	return nil
+}
+
+// absoluteWhen replaces a time by the instant that it means on this node, now. Another node may have another time zone.
+func absoluteWhen(when string, w delta.When, timezone string) (string, error) {
+	switch {
+	case len(w.Times) == 1:
+		return time.Unix(w.Times[0], 0).UTC().Format(time.RFC3339), nil
+	case len(w.Times) > 1 && timezone == "":
+		return "", &api.Error{Code: api.CodeUsage, Do: "repeat the command with one of these times",
+			What: fmt.Sprintf("the time occurs more than once: %q and %q", delta.FormatTime(time.Unix(w.Times[0], 0)), delta.FormatTime(time.Unix(w.Times[1], 0)))}
+	}
+	return when, nil
+}
+
+// newerBookmark reports whether any node has a later bookmark with the name of a restore point. A node misses those that were set during its gaps.
+func newerBookmark(all *api.Archives, p *api.RestorePoint) bool {
+	return slices.ContainsFunc(all.Nodes, func(a api.Archive) bool {
+		return slices.ContainsFunc(a.Bookmarks, func(m api.RestorePoint) bool {
+			return m.Bookmark == p.Bookmark && !m.Diverged && cmp.Or(cmp.Compare(m.Position.Epoch, p.Position.Epoch), cmp.Compare(m.Position.Sequence, p.Position.Sequence)) > 0
+		})
+	})
 }
 
 // nextRewindNumber avoids the numbers of the other site's rewinds, which this site's log does not know.
@@ -193,10 +251,8 @@ func nextRewindNumber(logged uint64, bookmarks []delta.Found) uint64 {
 func pinned(when string, found delta.Found) string {
 	if w, _ := delta.ParseWhen(when, time.Now()); len(w.Times) > 0 { // it was resolved before
 		return found.Time.UTC().Format(time.RFC3339)
-	} else if w.Bookmark != "" {
-		return w.Bookmark
 	}
-	return delta.FormatPosition(found.Pos)
+	return delta.FormatPosition(found.Pos) // a bookmark can be set again
 }
 
 func pointText(p *api.RestorePoint) string {
