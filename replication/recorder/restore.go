@@ -51,7 +51,7 @@ func (p *process) restore(ctx context.Context, q request) (out archive.Restored,
 		return out, Refusal(fmt.Sprintf("the restore needs %s in %s, which is %s more than is free", archive.Size(c.needs), q.To, archive.Size(c.needs-free)))
 	}
 	if spare, err := s.Spare(); err == nil && c.needs > spare && sharesFileSystem(p.config(), q.To) {
-		return out, Refusal(fmt.Sprintf("the copy would take the archive's file system %s below min_free, which would delete this restore point; "+
+		return out, Refusal(fmt.Sprintf("the restored files would take the archive's file system %s below min_free, which would delete this restore point; "+
 			"free that much space, lower min_free, or restore to another file system", archive.Size(c.needs-spare)))
 	}
 	if err := c.copyTo(ref, q.To, name); err != nil {
