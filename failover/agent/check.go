@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/hanode/hanode/cluster"
@@ -56,7 +55,7 @@ func Check(spec cluster.CheckSpec) error {
 			bad("%s is empty; specify the program and its arguments as a list", spec.Kind)
 		}
 	case "mysql":
-		if _, err := mysql.ParseDSN(spec.Target); err != nil {
+		if err := checkDSN(spec.Target); err != nil {
 			bad("invalid value of mysql: %v", err)
 		}
 	case "rpc":

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -22,7 +23,8 @@ var (
 
 // queryMySQL succeeds if a MySQL or MariaDB server answers a query. On a Unix socket it connects as the system user with the name of the
 // database user, as socket authentication requires.
-func queryMySQL(ctx context.Context, spec *cluster.CheckSpec) (string, error) {
+func queryMySQL(ctx context.Context, spec *cluster.CheckSpec) (_ string, err error) {
+	defer survivePanic(&err)
 	cfg, err := mysql.ParseDSN(spec.Target)
 	if err != nil {
 		return "", err
@@ -51,6 +53,19 @@ func queryMySQL(ctx context.Context, spec *cluster.CheckSpec) (string, error) {
 		return "", notRun(err.Error())
 	}
 	return "", err
+}
+
+func checkDSN(dsn string) (err error) {
+	defer survivePanic(&err)
+	_, err = mysql.ParseDSN(dsn)
+	return err
+}
+
+// survivePanic turns a panic of the driver into an error. The option "strict" causes one, and so can a malformed reply.
+func survivePanic(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("the MySQL driver failed: %v", p)
+	}
 }
 
 func firstLine(path string) (string, error) {

@@ -68,6 +68,21 @@ func (u *agentUse) same(o agentUse) bool {
 	return u.block == o.block && u.Agent == o.Agent && maps.Equal(u.Params, o.Params) && slices.Equal(u.timeouts, o.timeouts) && u.allowUnfenced == o.allowUnfenced
 }
 
+// withoutNewAgents omits the services whose validation would run an agent with parameters that no apply has accepted. Agents run as root, and
+// many of them execute or source the files that their parameters name.
+func withoutNewAgents(next, now *cluster.Spec, services []string) (kept []string, warnings []spec.Problem) {
+	for _, name := range services {
+		inForce := agentUses(now.Service(name))
+		if !slices.ContainsFunc(agentUses(next.Service(name)), func(u agentUse) bool { return !slices.ContainsFunc(inForce, u.same) }) {
+			kept = append(kept, name)
+			continue
+		}
+		warnings = append(warnings, spec.Problem{Service: name, Where: "ocf", Remedy: "apply validates it",
+			What: "while apply_needs_admin is set, a plan does not validate a service with a new or changed OCF agent on its nodes"})
+	}
+	return kept, warnings
+}
+
 // validateAgents checks the agents that are new or changed on this node against their metadata, and runs their validate-all action. untracked
 // says why the node cannot follow processes that leave their cgroup.
 func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, untracked func() error) (out agentReport) {

@@ -69,3 +69,24 @@ func TestOnlyNewChecksOnAWitnessAreRefused(t *testing.T) {
 		t.Error("want a refusal unless the spec in force has the check")
 	}
 }
+
+func TestARestrictedPlanRunsNoAgentWithNewParameters(t *testing.T) {
+	with := func(block, httpd string) *cluster.Spec {
+		return serviceWith(t, block+" \"p\" {\nocf = \"heartbeat:apache\"\nparams = { httpd = \""+httpd+"\" }\n}")
+	}
+	for _, block := range []string{"process", "check"} {
+		next := with(block, "/tmp/mine")
+		for now, validated := range map[*cluster.Spec]bool{new(cluster.Spec): false, with(block, "/usr/sbin/apache2"): false, next: true} {
+			if kept, warnings := withoutNewAgents(next, now, []string{"web"}); (len(kept) == 1) != validated || (len(warnings) == 0) != validated {
+				t.Errorf("%s after %+v: validates %v, warns %v", block, now.Services, kept, warnings)
+			}
+		}
+	}
+}
+
+func TestApplyRefusesADataSourceNameAtWhichTheDriverPanics(t *testing.T) {
+	s := serviceWith(t, "check \"sql\" {\nmysql = \"u@tcp(127.0.0.1:3306)/?strict=true\"\n}")
+	if r := validateAgents(t.Context(), s, nil, "a", nil); !strings.Contains(fmt.Sprint(r.problems), "strict") {
+		t.Errorf("%+v", r)
+	}
+}

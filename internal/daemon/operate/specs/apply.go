@@ -79,6 +79,11 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	}); err != nil {
 		return nil, err
 	}
+	if r.Plan && now != nil && now.ApplyNeedsAdmin { // a role that may not apply may still plan, and must not run programs that way
+		var omitted []spec.Problem
+		changed, omitted = withoutNewAgents(next, now, changed)
+		idle = append(idle, omitted...)
+	}
 	var warnings []spec.Problem
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
