@@ -62,7 +62,7 @@ func (a *appProcess) settingIs(key string, values ...string) bool {
 func (a *appProcess) direct() bool { return len(a.process.Start) > 0 }
 
 // uncertain reports whether something that precedes the start may provide what is missing now.
-func (a *appProcess) uncertain() bool { return !a.direct() || a.prepared() }
+func (a *appProcess) uncertain() bool { return !a.direct() || a.preparedFor(a.process) }
 
 func (s *Subject) apps(kinds []string) (out []appProcess) {
 	for i := range s.Service.Processes {
@@ -70,7 +70,7 @@ func (s *Subject) apps(kinds []string) (out []appProcess) {
 		p := s.program(spec.Name)
 		a := appProcess{s, p.App, spec, p.Argv}
 		if a.App == nil {
-			a.App = &App{Kind: AppOf(spec.Start)} // all of its facts are unknown
+			a.App = &App{Kind: s.appOf(spec)} // all of its facts are unknown
 			a.argv = spec.Start
 		}
 		if slices.Contains(kinds, a.Kind) {
@@ -78,6 +78,18 @@ func (s *Subject) apps(kinds []string) (out []appProcess) {
 		}
 	}
 	return out
+}
+
+// appOf returns the application of a process. Only the nodes know the program of a unit.
+func (s *Subject) appOf(p *cluster.ProcessSpec) string {
+	if p.Systemd != "" {
+		for _, d := range s.deployments() {
+			if app := d.program(p.Name).App; app != nil {
+				return app.Kind
+			}
+		}
+	}
+	return AppOf(p.Start)
 }
 
 // pack makes a row for the processes of some applications.
@@ -140,7 +152,11 @@ var appChecks = []Check{
 	}, MariaDB, Postgres, Redis),
 	pack("app.socket-directory", "The directory of the Unix socket exists, or is created before the start", "set runtime_directory, or create it in a before-start hook", Blocking, func(a *appProcess) Result {
 		dir := need(a.Subject, a.NoRunDir)
-		return failIf(dir != "" && !a.uncertain() && a.process.RuntimeDir == "", "%s does not exist, so %s cannot create its socket", dir, a.Kind)
+		missing := dir != "" && a.process.RuntimeDir == ""
+		if missing && a.uncertain() {
+			return skip("%s does not exist, but it may be created before %s starts", dir, a.Kind)
+		}
+		return failIf(missing, "%s does not exist, so %s cannot create its socket", dir, a.Kind)
 	}, MariaDB, Postgres),
 
 	pack("postgres.data-replicated", "The data directory, WAL and tablespaces are in a volume", moveData, Advisory, dataOnVolume, Postgres),

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
@@ -13,6 +14,7 @@ func hasProcess(matches func(cluster.ProcessSpec) bool) func(*Subject) bool {
 
 var (
 	startsCommand = hasProcess(func(p cluster.ProcessSpec) bool { return len(p.Start) > 0 })
+	hasProgram    = hasProcess(func(p cluster.ProcessSpec) bool { return p.OCF == "" })
 	hasEnvFile    = hasProcess(func(p cluster.ProcessSpec) bool { return p.EnvFile != "" })
 	commandNodes  = eachDeployment.where("with a start command", startsCommand)
 	unitNodes     = eachDeployment.where("with a systemd unit", hasProcess(func(p cluster.ProcessSpec) bool { return p.Systemd != "" }))
@@ -40,12 +42,12 @@ func (s *Subject) program(process string) *Program {
 	return new(Program)
 }
 
-// defect is a check that fails with the text of a fact. It only warns if a hook could repair the defect before the start.
+// defect is a check that fails with the text of a fact. With hooksRepair, it only warns if something that runs earlier could repair the defect.
 func defect(of func(*Program) Fact[string], hooksRepair bool) func(*Subject) Result {
 	return func(s *Subject) Result {
 		return s.eachCommand(func(spec *cluster.ProcessSpec, p *Program) Result {
 			what := need(s, of(p))
-			return failIf(what != "", "process %s: %s", spec.Name, what).onlyWarnIf(hooksRepair && s.prepared())
+			return failIf(what != "", "process %s: %s", spec.Name, what).onlyWarnIf(hooksRepair && s.preparedFor(spec))
 		})
 	}
 }
@@ -88,8 +90,8 @@ var programChecks = []Check{
 	{"program.directories", "Working directories exist", "create the directory on that node", Blocking, commandNodes, fromApply(fail, Directories)},
 	{"program.units", "systemd units are installed", "install the package on that node", Blocking, unitNodes, fromApply(fail, Units)},
 	{"program.unit-control", "hanode can start and fence each unit", "correct the unit", Advisory, unitNodes, fromApply(fail, UnitFencing)},
-	{"program.agents", "OCF resource agents are installed and usable", "install the agent on that node", Advisory, eachDeployment.where("with a resource agent", hasAgent), fromApply(fail, Agents)},
-	{"program.other-requirements", "Everything else that apply validates still holds", "see hanode apply --plan", Advisory, eachDeployment, fromApply(fail, Others)},
+	{"program.agents", "OCF resource agents are installed", "install the agent on that node", Advisory, eachDeployment.where("with a resource agent", hasAgent), fromApply(fail, Agents)},
+	{"program.other-requirements", "The other requirements of the spec on the node are met", "see hanode apply --plan", Advisory, eachDeployment, fromApply(fail, Others)},
 	{"program.kernel-features", "The kernel and systemd have the required features", "see hanode node check", Blocking, eachDeployment, fromApply(fail, Features)},
 	{"program.kernel-limits", "The kernel weakens no guarantee of the service", "see hanode node check", Advisory, eachDeployment, fromApply(warn, Limits)},
 	{"program.not-started-twice", "systemd does not also start the program", "disable the distribution's unit", Advisory, commandNodes, fromApply(fail, Rivals)},
@@ -121,15 +123,25 @@ var programChecks = []Check{
 			})
 		}},
 	{"program.same-ids", "Users have the same UID and GID as on the active node", "use the same UID and GID on all nodes", Blocking, commandNodes, func(s *Subject) Result {
-		// Only replicated files carry the numbers to another node.
-		return s.compared([]*Subject{s.active(), s}, func(f spec.Facts) spec.Facts { return spec.Facts{Users: f.Users} }).onlyWarnIf(!hasVolumes(s))
+		// Only replicated or shared files carry the numbers to another node.
+		return s.compared([]*Subject{s.active(), s}, func(f spec.Facts) spec.Facts { return spec.Facts{Users: f.Users} }).onlyWarnIf(len(s.Service.Volumes)+len(s.Service.Disks) == 0)
 	}},
 	{"program.same-files", "The files in same_files are identical", "copy the correct version to the other nodes", Advisory,
 		eachService.where("with same_files", func(s *Subject) bool { return len(s.Service.SameFiles) > 0 }), func(s *Subject) Result {
 			return s.compared(s.deployments(), func(f spec.Facts) spec.Facts { return spec.Facts{Files: f.Files} })
 		}},
-	{"program.same-build", "All nodes have the same build of each program", "install the same package version on all nodes", Advisory, severalNodes.where("and a process", hasProcesses),
+	{"program.same-build", "All nodes have the same build of each program", "install the same package version on all nodes", Advisory, severalNodes.where("and a start command or a unit", hasProgram),
 		sameProgram("the build", func(p *Program) Fact[string] { return p.Build })},
 	{"program.same-environment", "Environment files are identical", "compare the files; they may differ on purpose", Advisory, severalNodes.where("and an environment file", hasEnvFile),
-		sameProgram("the environment file", func(p *Program) Fact[string] { return p.EnvDigest })},
+		func(s *Subject) Result {
+			var digests []string // they stay out of the report, because they would let a reader guess a password
+			return sameProgram("the environment file", func(p *Program) Fact[string] {
+				f := p.EnvDigest
+				if f.Known && !slices.Contains(digests, f.Value) {
+					digests = append(digests, f.Value)
+				}
+				f.Value = fmt.Sprint("variant ", slices.Index(digests, f.Value)+1)
+				return f
+			})(s)
+		}},
 }

@@ -137,6 +137,11 @@ func (s *Subject) prepared() bool {
 	return hasAgent(s) || slices.ContainsFunc(s.Service.Hooks, func(h cluster.HookSpec) bool { return strings.HasPrefix(h.At, "before-") && h.At != "before-stop" })
 }
 
+// preparedFor is prepared for one process. An earlier process, or a service that this one requires, may also create its files.
+func (s *Subject) preparedFor(p *cluster.ProcessSpec) bool {
+	return s.prepared() || len(s.Service.Requires) > 0 || p.Name != s.Service.Processes[0].Name
+}
+
 // kernel returns a field of one of KernelFiles as a number.
 func (s *Subject) kernel(file string, field int) float64 {
 	fields := strings.FieldsFunc(need(s, s.Node.Host.Kernel[file]), func(r rune) bool { return r == ' ' || r == '\t' || r == '/' })

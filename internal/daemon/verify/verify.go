@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/hanode/hanode/internal/api"
 )
@@ -151,6 +152,14 @@ func each[T any](s *Subject, items []T, f func(*T) Result) Result {
 // maxText bounds a finding, which may quote the output of a program.
 const maxText = 1000
 
+// printable replaces control characters. A finding may quote a file name, and it becomes part of refusals and alarms.
+func printable(r rune) rune {
+	if unicode.IsControl(r) {
+		return ' '
+	}
+	return r
+}
+
 func (c *Check) finding(s *Subject) api.VerifyFinding {
 	f := api.VerifyFinding{Check: c.ID, Member: s.name()}
 	if s.Service != nil {
@@ -165,7 +174,7 @@ func (c *Check) finding(s *Subject) api.VerifyFinding {
 	default:
 		r = s.judge(func() Result { return c.run(s) })
 	}
-	f.State, f.Text = r.State, r.Text
+	f.State, f.Text = r.State, strings.Map(printable, r.Text)
 	if len(f.Text) > maxText {
 		f.Text = strings.ToValidUTF8(f.Text[:maxText], "") + " ..."
 	}
@@ -201,7 +210,9 @@ func (c *Check) evaluate(facts *Facts) api.VerifyCheck {
 		}
 		if s := subjects[i]; c.Kind == Blocking && f.State == api.VerifyFail && !s.Here.Active {
 			// A problem that the active node also has evidently does not stop the service, and a hot standby has started already.
-			f.BlocksMove = IsUserCheck(c.ID) || !runsDespiteIt[f.Service] && !s.Service.Hot() && s.Service.Run != "everywhere"
+			// A move cannot harm a service that is down.
+			harmless := runsDespiteIt[f.Service] || s.Service.Hot() || s.Service.Run == "everywhere" || s.State.ProtectionWithinSite() == api.Down
+			f.BlocksMove = IsUserCheck(c.ID) || !harmless
 		}
 		if severity[f.State] > severity[out.State] {
 			out.State = f.State

@@ -34,12 +34,7 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 	if len(stuck) > 0 && !r.AllowDown {
 		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
 	}
-	var moves []desk.Move
-	for _, l := range leaving {
-		if l.to != "" {
-			moves = append(moves, desk.Move{Service: l.service, From: r.Name, To: l.to})
-		}
-	}
+	moves := movesOf(r.Name, leaving)
 	warnings, err := b.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, moves...)
 	if err != nil {
 		return nil, err
@@ -96,6 +91,15 @@ func drainProgress(node string, left []string, total int) string {
 
 // leaver is a service that is active on a member which shall carry none; to is "" if no other node can take it now.
 type leaver struct{ service, to string }
+
+func movesOf(from string, l []leaver) (out []desk.Move) {
+	for _, s := range l {
+		if s.to != "" {
+			out = append(out, desk.Move{Service: s.service, From: from, To: s.to})
+		}
+	}
+	return out
+}
 
 func stuck(l []leaver) []string {
 	var out []string

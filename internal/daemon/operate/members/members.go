@@ -188,18 +188,24 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
+	unverified, err := b.VerifyMoves(ctx, r.Order, "removal of "+name, p, movesOf(name, leaving)...)
+	if err != nil {
+		return nil, err
+	}
 	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" is leaving the cluster"), Plan: r.Plan, Discard: r.Discard},
 		Name: name, AllowDown: r.Force}
 	if r.Plan {
 		plan := drainPlan(of, leaving, b.services.History())
-		plan.Warnings = slices.Concat(b.votesLeft(name), plan.Warnings, removal.warnings, b.stillNamed(name))
+		plan.Warnings = slices.Concat(b.votesLeft(name), plan.Warnings, unverified, removal.warnings, b.stillNamed(name))
 		removal.Fill(plan, r.Order)
 		plan.Order = "removal of " + name
 		plan.Steps[len(plan.Steps)-1].Text = "remove " + name + " from the cluster and stop its daemon"
 		return &api.Outcome{Plan: b.Based(plan)}, nil
 	}
 	if len(leaving) > 0 {
-		_, err = b.Drain(ctx, of, p)
+		drain := of
+		drain.SkipVerify = true // it has been done above
+		_, err = b.Drain(ctx, drain, p)
 	}
 	var out *api.Outcome
 	if err == nil {

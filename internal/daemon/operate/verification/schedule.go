@@ -24,7 +24,7 @@ const (
 	scheduleFile = "verify-schedule.json"
 
 	peerTime = 900 * time.Millisecond // for the exchange of schedules and reports
-	// settleTime passes after a start before a scheduled run, so that it does not report the start itself.
+	// settleTime passes after the start of the daemon or of the first service, so that a scheduled run does not report the start itself.
 	settleTime = 10 * time.Minute
 	recheck    = time.Hour // between scheduled runs while a failure has an alarm
 )
@@ -140,7 +140,7 @@ func (v *Verifier) responsible() bool {
 	})
 }
 
-// due reports whether a scheduled run should start. up is the time since the daemon started.
+// due reports whether a scheduled run should start. up is the time for which the daemon has had something to verify.
 func due(s api.VerifySchedule, every, up time.Duration, now time.Time) bool {
 	if len(s.Open) > 0 {
 		every = min(every, recheck)
@@ -154,7 +154,10 @@ func (v *Verifier) KeepVerifying(ctx context.Context, alarms func([]api.VerifyFi
 	for began, merged := time.Now(), false; ; {
 		sp := v.spec()
 		every := cmp.Or(sp.VerifyEvery, cluster.DefaultVerifyEvery)
-		isDue := func() bool { return len(sp.Services) > 0 && due(v.current(), every, time.Since(began), time.Now()) }
+		if len(sp.Services) == 0 && len(v.current().Open) == 0 { // the alarm of a deleted service still needs a run to clear it
+			began = time.Now()
+		}
+		isDue := func() bool { return due(v.current(), every, time.Since(began), time.Now()) }
 		var open []api.VerifyFinding
 		if v.responsible() {
 			if !merged && len(v.current().Open) > 0 || isDue() {

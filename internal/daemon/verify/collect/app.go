@@ -214,7 +214,7 @@ func (a *app) test(argv ...string) {
 	exit, err := a.run(a.ctx, commandTime, cmd)
 	if a.out.Rejected = verify.Of("", err); err == nil && exit.Code != 0 {
 		lines := slices.DeleteFunc(strings.Split(exit.Output, "\n"), func(line string) bool {
-			return strings.HasPrefix(line, "[NOTICE]") || strings.HasPrefix(line, "Load smb")
+			return strings.HasPrefix(line, "[NOTICE]") || strings.HasPrefix(line, "Load smb") || strings.HasPrefix(line, "Loaded services") || strings.HasPrefix(line, "Weak crypto")
 		})
 		a.out.Rejected.Value = firstLine(strings.Join(lines, "\n") + fmt.Sprintf("\nexit status %d", exit.Code))
 	}

@@ -183,3 +183,92 @@ func TestFilesOnASharedDiskAreNotMissingOnTheStandby(t *testing.T) {
 		t.Errorf("the move is refused by %v", b.refusals())
 	}
 }
+
+func TestMovesThatMaySucceedAreNotRefused(t *testing.T) {
+	for name, change := range map[string]func(*bed){
+		"an earlier process may write the files": func(b *bed) {
+			b.sv.Processes = slices.Insert(b.sv.Processes, 0, cluster.ProcessSpec{Name: "first", Start: []string{"/bin/true"}, Dir: "/"})
+		},
+		"a required service may write them": func(b *bed) { b.sv.Requires = []string{"files"} },
+		"the service is down":               func(b *bed) { b.st.State, b.st.Protection = api.StateFailed, api.Down },
+	} {
+		b := newBed(t)
+		postgres(b)
+		b.p.EnvFile = b.dir + "/env"
+		b.report()
+		for _, file := range []string{"env", "etc/pg_hba.conf"} {
+			b.remove(file)
+		}
+		if got := b.refusals(); len(got) != 2 {
+			t.Fatalf("without a reason for doubt, the move is refused by %v", got)
+		}
+		if change(b); len(b.refusals()) > 0 {
+			t.Errorf("%s: the move is refused by %v", name, b.refusals())
+		}
+	}
+}
+
+func TestALibraryInAVolumeIsNotMissingOnTheStandby(t *testing.T) {
+	b := newBed(t)
+	b.p.Start, b.p.EnvFile = []string{"/bin/true"}, ""
+	b.report()
+	b.b.Run = func(context.Context, Command) (verify.Exit, error) {
+		return verify.Exit{Code: 127, Output: "libapp.so.1: cannot open shared object file: not found"}, nil
+	}
+	if len(b.refusals()) != 1 {
+		t.Fatalf("the move is refused by %v", b.refusals())
+	}
+	if b.put(b.b, "/etc/ld.so.conf.d/app.conf", "@DIR@/vol/lib"); len(b.refusals()) > 0 {
+		t.Errorf("the move is refused by %v", b.refusals())
+	}
+}
+
+// startedByUnit has systemd start the process with the same command.
+func startedByUnit(b *bed) {
+	argv := b.p.Start
+	b.p.Start, b.p.User, b.p.Systemd = nil, "", "app.service"
+	for _, m := range []*machine{b.a, b.b} {
+		m.UnitCommand = func(string) []string { return argv }
+	}
+}
+
+func TestTheProgramOfAUnitNeverRunsAsRoot(t *testing.T) {
+	b := newBed(t)
+	postgres(b)
+	b.remove("bin/postgres")
+	b.must(os.Symlink("/bin/true", b.p.Start[0])) // it has a dynamic loader
+	startedByUnit(b)
+	var users []string
+	b.b.Run = func(_ context.Context, c Command) (verify.Exit, error) {
+		users = append(users, c.User)
+		return verify.Exit{}, nil
+	}
+	if b.collect(b.b, false); !slices.Equal(users, []string{"nobody"}) {
+		t.Errorf("commands ran as %q", users)
+	}
+}
+
+func TestTheApplicationOfAUnitIsSkippedOnANodeThatDoesNotAnswer(t *testing.T) {
+	b := newBed(t)
+	postgres(b)
+	startedByUnit(b)
+	b.report()
+	b.f.Nodes[1] = &verify.Node{Name: "b", Why: "b is unreachable", Services: map[string]*verify.Deployment{"db": {}}}
+	if c := b.result(verify.Evaluate(b.f), "postgres.version"); !skippedOn(c, "b", "unreachable") {
+		t.Errorf("%+v", c)
+	}
+}
+
+func TestAReportHasNoDigestOfSecretsAndNoControlCharacters(t *testing.T) {
+	b := newBed(t)
+	postgres(b)
+	b.p.EnvFile = b.dir + "/env"
+	b.report()
+	b.file("env", "PASSWORD=hunter2")
+	configured("include '\x1b[2Jgone'")(b)
+	r := b.report()
+	text, _ := json.Marshal(r)
+	if b.result(r, "program.same-environment").State != warn || strings.Contains(string(text), digest("PASSWORD=hunter2")) || !strings.Contains(string(text), " [2Jgone") || strings.Contains(string(text), `\u001b`) {
+		t.Errorf("%+v", slices.Concat(r.Findings(fail), r.Findings(warn)))
+	}
+}

@@ -106,7 +106,14 @@ func (a *app) postgresVersions(data string) (v [2]string, _ error) {
 	if err != nil || !dataVersion.MatchString(text) {
 		return v, cmp.Or(err, errors.New("PG_VERSION does not contain a version"))
 	}
-	exit, err := a.run(a.ctx, commandTime, Command{Argv: []string{a.argv[0], "--version"}, Account: cluster.Account{User: a.process.User, Group: a.process.Group}})
+	if a.volumeOf(a.resolve(a.argv[0])) != nil {
+		return v, fmt.Errorf("%s is in a volume", a.argv[0])
+	}
+	as := cluster.Account{User: a.process.User, Group: a.process.Group}
+	if a.process.Systemd != "" { // the program may belong to the unit's user, so it must not run as root
+		as = cluster.Account{User: "nobody"}
+	}
+	exit, err := a.run(a.ctx, commandTime, Command{Argv: []string{a.argv[0], "--version"}, Account: as})
 	m := serverVersion.FindStringSubmatch(exit.Output)
 	if m == nil {
 		return v, cmp.Or(err, fmt.Errorf("%s --version prints no version", a.argv[0]))

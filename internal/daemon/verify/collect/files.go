@@ -143,7 +143,7 @@ func (c *collection) assignments(patterns ...string) (map[string]string, error) 
 
 func unquote(s string) string { return strings.Trim(strings.TrimSpace(s), `"'`) }
 
-// digest is long enough to compare files, and too short to confirm a guess at their content.
+// digest compares files. It can confirm a guess at their content, so a report must not show the digest of a file with secrets.
 func digest(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:4])

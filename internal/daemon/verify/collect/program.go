@@ -50,8 +50,9 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 	path := c.resolve(argv[0])
 	b := once(c, "executable "+path, func() executable { return c.executable(path) })
 	out.Build, out.Format, out.Interpreter = b.build, b.format, b.interpreter
-	if b.err != nil {
-		unknown := verify.Of("", b.err)
+	// The program of a unit may belong to the unit's user, and it names its own loader, which would run as root here.
+	if b.err != nil || p.Systemd != "" {
+		unknown := verify.Of("", cmp.Or(b.err, errors.New("systemd starts the program")))
 		out.Libraries, out.NoExec, out.Access, out.WorkDir, out.Writable = unknown, unknown, unknown, unknown, unknown
 		return out
 	}
@@ -228,7 +229,7 @@ func (c *collection) tool(name string) string {
 	return ""
 }
 
-// libraries asks the program's dynamic loader, as ldd does. This runs none of the program's own code.
+// libraries asks the program's dynamic loader, as ldd does, with the account of the process.
 func (c *collection) libraries(ctx context.Context, path string, b executable, p *cluster.ProcessSpec) (string, error) {
 	if b.loader == "" {
 		return "", nil
@@ -250,6 +251,9 @@ func (c *collection) libraries(ctx context.Context, path string, b executable, p
 	for line := range strings.Lines(exit.Output) {
 		// glibc exits with 0 after "version `GLIBC_2.38' not found".
 		if strings.Contains(line, "not found") && !strings.Contains(line, "weak version") || exit.Code != 0 && strings.Contains(line, "shared librar") {
+			if c.loaderSearchesVolume() {
+				return "", fmt.Errorf("%s may load libraries from a volume that ld.so.conf names", path)
+			}
 			return firstLine(line), nil
 		}
 	}
@@ -257,6 +261,13 @@ func (c *collection) libraries(ctx context.Context, path string, b executable, p
 		err = fmt.Errorf("%s --list failed: %s", b.loader, firstLine(exit.Output))
 	}
 	return "", err
+}
+
+func (c *collection) loaderSearchesVolume() bool {
+	all, _ := c.files("/etc/ld.so.conf", "/etc/ld.so.conf.d/*.conf") // a file that cannot be read names no volume
+	return slices.ContainsFunc(all, func(f file) bool {
+		return slices.ContainsFunc(f.lines, func(dir string) bool { return filepath.IsAbs(dir) && c.volumeOf(c.resolve(dir)) != nil })
+	})
 }
 
 // account is the identity with which a process opens files.
