@@ -23,7 +23,7 @@ not affected.
 
 Volumes start empty, so a database may exit with an error about missing data. That error still shows
 that its program, user and configuration were found. To test with the data, use "hanode drill run".
-The command requires root and user namespaces. The exit status is 0 if the service became ready.`,
+The command requires root. The exit status is 0 if the service became ready.`,
 		Example:           "  hanode service try web",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,

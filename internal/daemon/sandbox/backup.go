@@ -29,11 +29,16 @@ func runBackup(ctx context.Context, c Backup) (*Result, error) {
 	b.mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "") // automounts still arrive, and nothing mounted here leaves
 	for _, v := range c.Volumes {
 		// This namespace must not keep the live volume mounted.
+		layers := 1
 		for b.err == nil && unix.Unmount(v.Path, unix.MNT_DETACH) == nil {
+			layers++
 		}
 		b.mkdir(v.Path)
-		b.bindReadOnly(v.Source, v.Path, unix.MS_NOSUID|unix.MS_NODEV)
-		b.mount("", v.Path, "", unix.MS_PRIVATE, "")
+		// When the node unmounts the volume, the kernel also removes the lowest mount at this path here. The snapshot must outlast that.
+		for range layers {
+			b.bindReadOnly(v.Source, v.Path, unix.MS_NOSUID|unix.MS_NODEV)
+			b.mount("", v.Path, "", unix.MS_PRIVATE, "")
+		}
 	}
 	if b.err != nil {
 		return nil, fmt.Errorf("cannot mount the snapshot: %w", b.err)

@@ -127,10 +127,15 @@ func (d *driver) try(ctx context.Context) *Result {
 	for {
 		st, err := d.client.Status(ctx, api.StatusQuery{})
 		if err == nil {
-			waitingFor, r.Reason = judge(st)
-			r.Checks = nil
+			waitingFor, r.Reason = judge(st, d.Try)
+			var checks []api.Check
 			for i := range st.Services {
-				r.Checks = append(r.Checks, st.Services[i].Checks...)
+				checks = append(checks, st.Services[i].Checks...)
+			}
+			if why := d.whyStopped(ctx, st); why != "" {
+				r.Reason = why // and the checks keep their last results
+			} else {
+				r.Checks = checks
 			}
 		}
 		switch {
@@ -157,6 +162,25 @@ func (d *driver) try(ctx context.Context) *Result {
 	}
 }
 
+// whyStopped returns the failure for which the daemon has stopped a service, or "".
+func (d *driver) whyStopped(ctx context.Context, st *api.Status) string {
+	for i := range st.Services {
+		if sv := &st.Services[i]; sv.State == api.StateStopped {
+			e, err := api.OpExplain.Get(ctx, d.client, sv.Name)
+			if err != nil || e.Decision == nil || e.Decision.Kind != "stop" {
+				continue
+			}
+			// The on_failure policy is the sandbox's own, so naming it would mislead.
+			why := strings.NewReplacer(sv.Name+" was stopped by its on_failure policy: ", "", "; on_failure does not allow restarts", "").Replace(e.Decision.Sentence)
+			if len(st.Services) > 1 {
+				why = sv.Name + ": " + why
+			}
+			return why
+		}
+	}
+	return ""
+}
+
 // whyRefused leaves out the line numbers of a spec that the user has never seen.
 func whyRefused(err error) string {
 	var e *api.Error
@@ -171,8 +195,9 @@ func whyRefused(err error) string {
 }
 
 // judge returns what the services are still waiting for, and why they have failed. Both are empty if all are healthy.
-func judge(st *api.Status) (waitingFor, failure string) {
-	if i := slices.IndexFunc(st.Alarms, func(a api.Alarm) bool { return a.Code == alarm.HookFailed.Code }); i >= 0 {
+// If readyIsEnough, a hook or check counts only if it keeps the service from becoming ready.
+func judge(st *api.Status, readyIsEnough bool) (waitingFor, failure string) {
+	if i := slices.IndexFunc(st.Alarms, func(a api.Alarm) bool { return a.Code == alarm.HookFailed.Code }); i >= 0 && !readyIsEnough {
 		return "", st.Alarms[i].Text
 	}
 	if len(st.Services) == 0 {
@@ -187,21 +212,21 @@ func judge(st *api.Status) (waitingFor, failure string) {
 		if sv.State == api.StateFailed && sv.Note != "" || sv.State == api.StateHeld {
 			return "", prefix + cmp.Or(sv.Note, "it has failed")
 		}
-		if why := whyUnhealthy(sv); why != "" {
+		if why := whyUnhealthy(sv, readyIsEnough); why != "" {
 			waitingFor = cmp.Or(waitingFor, prefix+why)
 		}
 	}
 	return waitingFor, ""
 }
 
-func whyUnhealthy(sv *api.Service) string {
+func whyUnhealthy(sv *api.Service, readyIsEnough bool) string {
 	for _, p := range sv.Processes {
 		if p.State != "running" {
 			return fmt.Sprintf("process %s is %s", p.Name, p.State)
 		}
 	}
 	for _, c := range sv.Checks {
-		if c.State != "ok" {
+		if c.State != "ok" && (!readyIsEnough || sv.State != api.StateActive) {
 			return strings.TrimSuffix(fmt.Sprintf("check %s is %s: %s", c.Name, c.State, c.Output), ": ")
 		}
 	}

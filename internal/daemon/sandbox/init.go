@@ -29,7 +29,7 @@ func readPlan() (*plan, error) {
 }
 
 // becomeInit is the first process of the sandbox. It returns only if the sandbox cannot be set up.
-func becomeInit(messages *os.File) error {
+func becomeInit(messages *os.File, privileged bool) error {
 	// The cgroup namespace and the system call filter belong to this thread, which starts all other processes.
 	runtime.LockOSThread()
 	p, err := readPlan()
@@ -48,6 +48,11 @@ func becomeInit(messages *os.File) error {
 	b.do(func() error { return createNetwork(p.Interfaces) })
 	b.do(func() error { return unix.Setrlimit(unix.RLIMIT_RTPRIO, &unix.Rlimit{}) })
 	b.do(refuseVsock)
+	if privileged {
+		for _, c := range []uintptr{unix.CAP_SYS_MODULE, unix.CAP_SYS_TIME, unix.CAP_SYS_BOOT, unix.CAP_SYS_RAWIO, unix.CAP_MKNOD, unix.CAP_SYSLOG} {
+			b.do(func() error { return os.NewSyscallError("prctl", unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)) })
+		}
+	}
 	// Controllers can be enabled only in a cgroup without processes of its own.
 	b.joinCgroup("driver")
 	var driver int

@@ -24,8 +24,8 @@ const (
 
 	// MaxTasks bounds the processes and threads of a sandbox.
 	MaxTasks = 4096
-	// weight is its share of CPU and I/O under contention. Other cgroups have 100.
-	weight = 10
+	// A weight is a share of CPU and I/O under contention.
+	drillWeight, normalWeight = 10, 100
 )
 
 var errNoMemoryLimit = errors.New("the cgroup memory controller is not available")
@@ -38,7 +38,7 @@ type limits struct {
 
 // apply moves a process into new cgroups. The limits are set above the root of its cgroup namespace, where it cannot change them.
 // The process is confined even if the result is errNoMemoryLimit.
-func (l *limits) apply(ctx context.Context, pid int, memoryMax int64) error {
+func (l *limits) apply(ctx context.Context, pid int, memoryMax int64, weight int) error {
 	own, err := cgroupsOf("self")
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (l *limits) apply(ctx context.Context, pid int, memoryMax int64) error {
 	name, limit := groupPrefix+strings.ToLower(rand.Text()[:10]), strconv.FormatInt(memoryMax, 10)
 	group := filepath.Join(own[""], name)
 	if own["memory"] == "" && isBootedWithSystemd() {
-		group, err = startScope(ctx, name+".scope", pid, memoryMax)
+		group, err = startScope(ctx, name+".scope", pid, memoryMax, weight)
 	} else {
 		if parent := nearestWithMemory(own[""]); parent != "" {
 			group = filepath.Join(parent, name)
@@ -94,13 +94,28 @@ func (l *limits) apply(ctx context.Context, pid int, memoryMax int64) error {
 	return nil
 }
 
+// raiseLimits raises the hard limits of this process, which the sandbox inherits. Root in a user namespace can only lower them, but
+// files_max and units may ask for more. If this process cannot raise a limit, neither can the real service.
+func raiseLimits() {
+	for resource, most := range map[int]uint64{unix.RLIMIT_NOFILE: 1 << 20, unix.RLIMIT_MEMLOCK: unix.RLIM_INFINITY, unix.RLIMIT_NPROC: unix.RLIM_INFINITY, unix.RLIMIT_NICE: 40} {
+		var limit unix.Rlimit
+		if unix.Getrlimit(resource, &limit) != nil || limit.Max >= most {
+			continue
+		}
+		if limit.Max = most; resource == unix.RLIMIT_NICE { // for Nice= of a unit, which counts only within the sandbox's CPU weight
+			limit.Cur = most
+		}
+		_ = unix.Setrlimit(resource, &limit)
+	}
+}
+
 func isBootedWithSystemd() bool {
 	_, err := os.Stat("/run/systemd/private")
 	return err == nil
 }
 
 // startScope has systemd create the cgroup. The caller's own cgroup has processes, so it cannot pass controllers to a child.
-func startScope(ctx context.Context, name string, pid int, memoryMax int64) (string, error) {
+func startScope(ctx context.Context, name string, pid int, memoryMax int64, weight int) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	conn, err := dbus.NewSystemdConnectionContext(ctx)

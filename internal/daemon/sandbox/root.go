@@ -47,7 +47,7 @@ func enterRoot(c Config, p *plan) error {
 	b.mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")
 	b.mount("tmpfs", staging, "tmpfs", 0, "mode=700")
 	b.tmpfs(b.root, 0, "mode=755")
-	b.overlayMachine(mounted)
+	b.overlayMachine(mounted, c.Hide)
 	b.kernelFiles()
 	b.copyDirectories("/run", 3)
 	b.install(program, p)
@@ -129,7 +129,11 @@ func (b *builder) overlay(lower, at, scratch string) {
 	b.mkdir(at)
 	b.do(func() error { return copyOwnerAndMode(lower, upper) })
 	escape := strings.NewReplacer(`\`, `\\`, ":", `\:`, ",", `\,`).Replace
-	b.mount("overlay", at, "overlay", unix.MS_NODEV, "lowerdir="+escape(lower)+",upperdir="+escape(upper)+",workdir="+escape(work)+",index=off,redirect_dir=on")
+	options := "lowerdir=" + escape(lower) + ",upperdir=" + escape(upper) + ",workdir=" + escape(work) + ",index=off"
+	// Without redirect_dir, which the kernel refuses in a container, renaming a directory fails with EXDEV.
+	if b.err == nil && unix.Mount("overlay", at, "overlay", unix.MS_NODEV, options+",redirect_dir=on") != nil {
+		b.mount("overlay", at, "overlay", unix.MS_NODEV, options)
+	}
 }
 
 func copyOwnerAndMode(from, to string) error {
@@ -142,7 +146,19 @@ func copyOwnerAndMode(from, to string) error {
 }
 
 // overlayMachine shows the machine's disks. Writes go to memory, and count toward the limit of the sandbox.
-func (b *builder) overlayMachine(mounted []mounts.Mount) {
+//
+// An overlay keeps its disk mounted, even after the machine has unmounted it. Hidden directories get none, because a shared disk
+// must be free when its service moves to another node.
+func (b *builder) overlayMachine(mounted []mounts.Mount, hide []string) {
+	hide = slices.Clone(hide)
+	for i, dir := range hide {
+		if real, err := filepath.EvalSymlinks(dir); err == nil {
+			hide[i] = real
+		}
+	}
+	hidden := func(path string) bool {
+		return slices.ContainsFunc(hide, func(dir string) bool { return filepath.IsAbs(dir) && strings.HasPrefix(path+"/", dir+"/") })
+	}
 	var top []os.DirEntry
 	b.do(func() (err error) { top, err = os.ReadDir("/"); return err })
 	var shown []string
@@ -157,7 +173,7 @@ func (b *builder) overlayMachine(mounted []mounts.Mount) {
 				return cmp.Or(err, os.Symlink(target, b.root+path))
 			})
 		case !e.IsDir():
-		case own >= 0 && !slices.Contains(diskTypes, mounted[own].Type) && mounted[own].Type != "tmpfs":
+		case hidden(path), own >= 0 && !slices.Contains(diskTypes, mounted[own].Type) && mounted[own].Type != "tmpfs":
 			b.mkdir(b.root + path) // a network file system or a volume, which may hang
 		default:
 			b.overlay(path, b.root+path, staging)
@@ -166,7 +182,8 @@ func (b *builder) overlayMachine(mounted []mounts.Mount) {
 	}
 	var below []string
 	for _, m := range mounted {
-		if slices.Contains(diskTypes, m.Type) && m.Type != "overlay" && slices.ContainsFunc(shown, func(dir string) bool { return strings.HasPrefix(m.Point, dir) }) {
+		if slices.Contains(diskTypes, m.Type) && m.Type != "overlay" && !hidden(m.Point) &&
+			slices.ContainsFunc(shown, func(dir string) bool { return strings.HasPrefix(m.Point, dir) }) {
 			below = append(below, m.Point)
 		}
 	}

@@ -45,9 +45,11 @@ type Config struct {
 	Hide       []string              // directories that appear empty
 	Interfaces []spec.Interface      // recreated without a connection to anything; see HostInterfaces
 	Timeout    time.Duration
+	MemoryMax  int64
 
-	MemoryMax      int64
-	LimitsOptional bool // run even if this machine cannot enforce MemoryMax
+	// Try selects the rules of `hanode service try`. The service only has to become ready, as in the real cluster. The sandbox has a
+	// normal CPU weight, and starts even on a machine without the memory controller or user namespaces.
+	Try bool
 
 	Scratch string // directory for writes to volumes with CopyOnWrite
 	MinFree int64  // bytes that must stay free on its file system
@@ -87,6 +89,7 @@ type plan struct {
 	Systemd       string // its path, if it is needed
 	Interfaces    []spec.Interface
 	Deadline      time.Duration // for the service to become healthy
+	Try           bool
 }
 
 const (
@@ -109,6 +112,7 @@ func Run(ctx context.Context, c Config, progress func(string)) (*Result, error) 
 		return nil, err
 	}
 	Sweep()
+	raiseLimits()
 	box, err := start(c, p)
 	if err != nil {
 		return nil, err
@@ -118,7 +122,15 @@ func Run(ctx context.Context, c Config, progress func(string)) (*Result, error) 
 		box.stop()
 		limits.remove()
 	}()
-	if err := limits.apply(ctx, box.first.Process.Pid, c.MemoryMax); errors.Is(err, errNoMemoryLimit) && c.LimitsOptional {
+	weight := drillWeight
+	if c.Try {
+		weight = normalWeight
+	}
+	if box.privileged {
+		untested = append(untested, "the sandbox ran without a user namespace, so its root had privileges on this machine")
+	}
+	setOptional(fmt.Sprintf("/proc/%d", box.first.Process.Pid), "oom_score_adj", "0") // it could not lower that itself
+	if err := limits.apply(ctx, box.first.Process.Pid, c.MemoryMax, weight); errors.Is(err, errNoMemoryLimit) && c.Try {
 		untested = append(untested, "the sandbox ran without a memory limit: "+err.Error())
 	} else if err != nil {
 		return nil, err
@@ -193,6 +205,8 @@ type instance struct {
 	messages *os.File
 	output   *Tail
 	exited   chan struct{}
+
+	privileged bool // it has no user namespace
 }
 
 func start(c Config, p *plan) (*instance, error) {
@@ -201,24 +215,18 @@ func start(c Config, p *plan) (*instance, error) {
 		return nil, err
 	}
 	defer theirs.Close()
-	b := &instance{first: exec.Command(binary, Command, stageInit), messages: messages, output: &Tail{Max: 5}, exited: make(chan struct{})}
-	b.first.Env, b.first.Dir = []string{"PATH=" + searchPath}, "/"
-	b.first.Stdout, b.first.Stderr, b.first.ExtraFiles, b.first.WaitDelay = b.output, b.output, []*os.File{theirs}, time.Second
-	b.first.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
-		UidMappings: identityMap("/proc/self/uid_map"), GidMappings: identityMap("/proc/self/gid_map"), GidMappingsEnableSetgroups: true,
-		Setsid: true, Pdeathsig: unix.SIGKILL,
-	}
+	b := &instance{messages: messages, output: &Tail{Max: 5}, exited: make(chan struct{})}
 	started := make(chan error)
 	// The thread gets its own root. It stays until the sandbox exits, because Pdeathsig follows the thread.
 	onOwnThread(func() {
 		defer close(b.exited)
 		err := enterRoot(c, p)
 		if err == nil {
-			b.release, err = b.first.StdinPipe()
-		}
-		if err == nil {
-			if err = b.first.Start(); err != nil {
+			if err = b.startFirst(theirs); err != nil && c.Try {
+				b.privileged = true
+				err = b.startFirst(theirs)
+			}
+			if err != nil {
 				err = fmt.Errorf("cannot create the namespaces of the sandbox: %w; it requires user namespaces (sysctl user.max_user_namespaces)", err)
 			}
 		}
@@ -231,6 +239,23 @@ func start(c Config, p *plan) (*instance, error) {
 		return nil, err
 	}
 	return b, nil
+}
+
+func (b *instance) startFirst(messages *os.File) (err error) {
+	stage := stageInitPrivileged
+	attr := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS, Setsid: true, Pdeathsig: unix.SIGKILL}
+	if !b.privileged {
+		stage = stageInit
+		attr.Cloneflags |= unix.CLONE_NEWUSER
+		attr.UidMappings, attr.GidMappings, attr.GidMappingsEnableSetgroups = identityMap("/proc/self/uid_map"), identityMap("/proc/self/gid_map"), true
+	}
+	b.first = exec.Command(binary, Command, stage)
+	b.first.Env, b.first.Dir, b.first.SysProcAttr = []string{"PATH=" + searchPath}, "/", attr
+	b.first.Stdout, b.first.Stderr, b.first.ExtraFiles, b.first.WaitDelay = b.output, b.output, []*os.File{messages}, time.Second
+	if b.release, err = b.first.StdinPipe(); err != nil {
+		return err
+	}
+	return b.first.Start()
 }
 
 // onOwnThread starts f on a thread that ends with it. That is never the main thread, whose mounts /proc/self shows to all others.
@@ -275,6 +300,8 @@ const (
 	StageBackup = "backup" // takes a Backup
 	stageInit   = "init"
 	stageDrive  = "drive"
+
+	stageInitPrivileged = "init-privileged" // without a user namespace
 )
 
 // Main runs a stage of Command and returns its exit status.
@@ -284,14 +311,14 @@ func Main(args []string) int {
 	to := os.Stdout
 	say := func(m Message) { _ = json.NewEncoder(to).Encode(m) } // if the reader is gone, this process is about to be stopped
 	step := func(text string) { say(Message{Step: text}) }
-	switch strings.Join(args, " ") {
+	switch stage := strings.Join(args, " "); stage {
 	case StageRun:
 		r, err = withInput(func(ctx context.Context, c Config) (*Result, error) { return Run(ctx, c, step) })
 	case StageBackup:
 		r, err = withInput(runBackup)
-	case stageInit:
+	case stageInit, stageInitPrivileged:
 		to = os.NewFile(messagesFD, "messages")
-		err = becomeInit(to)
+		err = becomeInit(to, stage == stageInitPrivileged)
 	case stageDrive:
 		syscall.CloseOnExec(messagesFD)
 		to = os.NewFile(messagesFD, "messages")

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
@@ -27,7 +28,7 @@ func newPlan(c Config) (p *plan, untested []string, err error) {
 	defaults := s.Services[0]
 	defaults.OnFailure.Restarts, defaults.OnFailure.Then = 0, "stop"
 	s.Services = nil
-	p = &plan{Node: c.Node, Service: c.Services[0].Name, Interfaces: c.Interfaces, Deadline: c.Timeout}
+	p = &plan{Node: c.Node, Service: c.Services[0].Name, Interfaces: c.Interfaces, Deadline: c.Timeout, Try: c.Try}
 	untested = []string{"the real network, other machines and network file systems are not available in the sandbox"}
 	systemd := false
 	for i := range c.Services {
@@ -55,9 +56,18 @@ func newPlan(c Config) (p *plan, untested []string, err error) {
 			case c.isRemote(&check):
 				untested = append(untested, fmt.Sprintf("check %s of %s was skipped because its target is another machine", check.Name, sv.Name))
 			default:
-				check.From, check.OnFailure, check.AllowUnfenced = []string{"active"}, nil, check.Kind == "exec"
+				check.From, check.AllowUnfenced = []string{"active"}, check.Kind == "exec"
+				if !c.Try || check.OnFailure != nil && check.OnFailure.Then != "ignore" {
+					check.OnFailure = nil
+				}
 				sv.Checks, systemd = append(sv.Checks, check), systemd || check.Kind == "systemd"
 			}
+		}
+		if n, _ := strconv.Atoi(from.Healthy); c.Try && len(sv.Checks) > 0 && n <= len(sv.Checks) {
+			sv.Healthy = from.Healthy
+		}
+		if len(from.Disks) > 0 {
+			untested = append(untested, "the shared disks of "+sv.Name+" were not mounted, so a program that needs its data will exit")
 		}
 		if len(sv.Checks) == 0 {
 			untested = append(untested, sv.Name+" has no check, so only the start of its processes was tested")
@@ -118,6 +128,14 @@ func DataDirs(services []cluster.ServiceSpec) (out []string) {
 		}
 		if dir := services[i].RewindDir(); dir != "" {
 			out = append(out, dir)
+		}
+		for _, disk := range services[i].Disks {
+			out = append(out, disk.Path)
+		}
+		for _, p := range services[i].PersistentProcesses() {
+			if strings.HasSuffix(p.OCF, ":Filesystem") {
+				out = append(out, p.Params["directory"])
+			}
 		}
 	}
 	return out

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -57,7 +59,7 @@ func Rehearse(ctx context.Context, c Trial, service, node string) (Rehearsal, er
 		return r, err
 	}
 	cfg := Config{Node: node, Services: []cluster.ServiceSpec{sv}, Hide: append(DataDirs(s.Services), c.Hide...), Interfaces: addMissingNetworks(interfaces, &sv),
-		Timeout: rehearsalTakes, MemoryMax: cluster.DefaultDrillMemory, LimitsOptional: true, Program: c.Program}
+		Timeout: rehearsalTakes, MemoryMax: max(cluster.DefaultDrillMemory, availableMemory()), Try: true, Program: c.Program}
 	if sv.Drill != nil {
 		cfg.MemoryMax = sv.Drill.MemoryMax
 	}
@@ -68,6 +70,15 @@ func Rehearse(ctx context.Context, c Trial, service, node string) (Rehearsal, er
 	r.Ready, r.TookMS, r.Why, r.Decision = result.Passed, float64(result.Took.Microseconds())/1000, result.Reason, result.Decision
 	r.Output, r.Left = append(r.Output, result.Output...), append(r.Left, result.Untested...)
 	return r, nil
+}
+
+// availableMemory returns how many bytes the machine can spare without swapping, or 0 if that is unknown.
+func availableMemory() int64 {
+	text, _ := os.ReadFile("/proc/meminfo")
+	_, rest, _ := strings.Cut(string(text), "MemAvailable:")
+	var kib int64
+	_, _ = fmt.Sscan(rest, &kib)
+	return kib << 10
 }
 
 // addMissingNetworks gives each virtual IP an interface. The spec may have addresses that only the other site uses.

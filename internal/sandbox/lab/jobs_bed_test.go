@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
@@ -39,6 +41,9 @@ func newJobBed(t *testing.T, needs ...string) *jobBed {
 		}
 	}
 	alongside(t)
+	if fs := new(unix.Statfs_t); unix.Statfs("/usr", fs) == nil && fs.Type == unix.OVERLAYFS_SUPER_MAGIC {
+		t.Skip("a sandbox in a lab host would be a third layer of overlayfs, which the kernel refuses")
+	}
 	self := []string{filepath.Join(programs(t), "hanode"), "demo"}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute) // cleanups use it too
 	t.Cleanup(cancel)
@@ -163,7 +168,10 @@ func (j *jobBed) runJob(host string, args ...string) *api.JobReport {
 	j.Helper()
 	if out, err := j.command(j.ctx, host, append(args, "--json")...); err != nil {
 		shown, _ := j.command(j.ctx, host, "drill", "show", args[2])
-		j.Fatalf("%s\n%s", out, shown)
+		if e, ok := err.(*commandError); ok {
+			out = []byte(e.said)
+		}
+		j.Fatalf("%v\n%s\n%s", err, out, shown)
 	} else {
 		var o api.Outcome
 		must(j.T, json.Unmarshal(out, &o))

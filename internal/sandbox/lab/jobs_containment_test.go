@@ -92,6 +92,31 @@ func (j *jobBed) limitHostMemory(host string, limit int64) {
 	must(j.T, os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(strconv.Itoa(h.PID())), 0))
 }
 
+// requireIsolation ends the test unless a hole in the sandbox would reach no further than the lab host.
+func (j *jobBed) requireIsolation(host string, memory int64) {
+	j.Helper()
+	for _, kind := range []string{"mnt", "pid", "net", "ipc", "uts"} {
+		own, err := os.Readlink("/proc/self/ns/" + kind)
+		must(j.T, err)
+		if j.sh(host, "readlink /proc/self/ns/"+kind) == own {
+			j.Fatalf("%s shares the %s namespace of this machine", host, kind)
+		}
+	}
+	for _, dir := range []string{"/etc", "/usr", "/var/lib", "/opt", "/root", "/srv", "/run", "/tmp", "/dev/shm"} {
+		var own syscall.Stat_t
+		must(j.T, syscall.Stat(dir, &own))
+		if j.sh(host, "stat -c %d:%i "+dir) == fmt.Sprintf("%d:%d", own.Dev, own.Ino) {
+			j.Fatalf("%s shares %s with this machine", host, dir)
+		}
+	}
+	// The daemon's own limit counts, because the sandbox is created below its cgroup.
+	limit := j.sh(host, `v1=$(sed -n 's/^[0-9]*:memory://p' /proc/$(pgrep -of 'run --data /plain/stat[e]')/cgroup)
+if test -n "$v1"; then cat /sys/fs/cgroup/memory$v1/memory.limit_in_bytes; else cat $HANODE_CGROUP/memory.max; fi`)
+	if limit != strconv.FormatInt(memory, 10) {
+		j.Fatalf("the memory limit of %s is %s", host, limit)
+	}
+}
+
 func TestJobsDrillContainsACarelessService(t *testing.T) {
 	j := newLongJobBed(t, "python3", "systemctl", "chrt", "pkill")
 	b := j.bed.world.Host(hostB)
@@ -103,6 +128,7 @@ func TestJobsDrillContainsACarelessService(t *testing.T) {
 	j.sh(hostB, "mv "+j.dataDir(hostB)+" /plain/state; mkdir "+j.dataDir(hostB))
 	j.background(hostB, "exec $HANODE run --data /plain/state")
 	j.until("b is back", func() bool { _, err := j.command(j.ctx, hostB, "status"); return err == nil })
+	j.requireIsolation(hostB, 2<<30)
 
 	script := fmt.Sprintf("SHARED=%s HOST_CGROUP=%s\n%s", j.shared, b.Cgroup(), careless)
 	must(t, os.WriteFile(filepath.Join(j.shared, "careless"), []byte(script), 0o644))

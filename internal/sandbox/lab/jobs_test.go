@@ -1,12 +1,17 @@
 package lab
 
 import (
+	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/sandbox"
 )
 
 // notes is a service that starts only on intact data, with a check that writes.
@@ -29,9 +34,40 @@ func backupOf(name, script, more string) string {
 	return fmt.Sprintf("backup %q {\n exec = [\"/bin/sh\", \"-ec\", %q]\n%s\n}\n", name, script, more)
 }
 
+func TestADrillAndABackupRunOnASnapshot(t *testing.T) {
+	j := newJobBed(t)
+	j.applyService("notes", "/srv/notes", `
+  process "app" {
+    start         = ["/bin/sh", "-c", "exec sleep infinity"]
+    start_timeout = "3m"
+  }
+  check "write" {
+    exec    = ["/bin/sh", "-c", "grep -qx -e first -e drill /srv/notes/state && echo drill >/srv/notes/state"]
+    from    = ["drill"]
+    timeout = "1m"
+  }
+`+backupOf("cat", "if touch /srv/notes/x 2>/dev/null; then exit 1; fi; cat /srv/notes/state", `every = "0s"`))
+	j.sh(hostA, "echo first >/srv/notes/state; $HANODE rewind mark notes first; echo second >/srv/notes/state")
+	j.until("the bookmark has reached b", func() bool {
+		_, err := j.command(j.ctx, hostB, "drill", "run", "notes", "--at", "first", "--node", "b", "--plan")
+		return err == nil
+	})
+
+	if r := j.runJob(hostA, "drill", "run", "notes", "--at", "first"); r.Node != "b" || len(r.Checks) != 1 || r.Checks[0].State != "ok" {
+		t.Errorf("the standby did not run the drill's check: %+v", r)
+	}
+	if r := j.runJob(hostA, "volume", "backup", "notes", "cat", "--at", "first"); r.Node != "b" || strings.Join(r.Output, "") != "first" {
+		t.Errorf("the standby did not back up the bookmark: %+v", r)
+	}
+	if got := j.sh(hostA, "cat /srv/notes/state"); got != "second" {
+		t.Errorf("the real volume has %q", got)
+	}
+	j.awaitNoLeftovers(hostB)
+}
+
 func TestJobsBackUpASnapshotAndProveTheBackupInADrill(t *testing.T) {
 	j := newLongJobBed(t, "tar")
-	j.applyService("notes", "/srv/notes", notes+backupOf("tar", "! touch /srv/notes/x; tar -C /srv/notes -cf "+j.shared+"/$HANODE_NODE.tar .", `every = "0s"`))
+	j.applyService("notes", "/srv/notes", notes+backupOf("tar", "if touch /srv/notes/x; then exit 1; fi; tar -C /srv/notes -cf "+j.shared+"/$HANODE_NODE.tar .", `every = "0s"`))
 	j.sh(hostA, "echo first >/srv/notes/state; $HANODE rewind mark notes first; echo second >/srv/notes/state")
 
 	if r := j.runJob(hostA, "volume", "backup", "notes", "tar", "--at", "first"); r.Node != "b" || j.sh(hostA, "tar -xOf $SHARED/b.tar ./state") != "first" {
@@ -59,6 +95,24 @@ func TestJobsBackUpASnapshotAndProveTheBackupInADrill(t *testing.T) {
 	j.sh(hostA, "test ! -e /srv/notes/written")
 	if list := decodeInto[api.JobReports](j, hostA, "drill", "list").Reports; len(list) != 2 || list[0].ID != r.ID || list[1].Result != api.JobFailed {
 		t.Errorf("%+v", list)
+	}
+}
+
+// With shared mounts, as under systemd, an unmount on the node propagates into the namespace of a backup.
+func TestJobsBackupKeepsItsSnapshotWhenTheVolumeIsRemounted(t *testing.T) {
+	j := newLongJobBed(t)
+	input, err := json.Marshal(sandbox.Backup{Volumes: []sandbox.Volume{{Path: "/tmp/m/volume", Source: "/tmp/snapshot"}}, Program: launch.Program{Argv: []string{"/bin/sh", "-c",
+		"touch /tmp/begun; until test -e /tmp/go; do sleep 0.1; done; cat /tmp/m/volume/state"}}})
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(j.shared, "backup.json"), input, 0o600))
+	got := j.sh(hostB, `cd /tmp; mkdir m snapshot; echo snapshot >snapshot/state; mount -t tmpfs tmpfs m; mount --make-shared m; mkdir m/volume
+live() { mount -t tmpfs tmpfs m/volume; echo live >m/volume/state; }
+live; mkfifo input; exec 3<>input; cat $SHARED/backup.json >&3
+$HANODE sandbox backup 2>&1 >/dev/null &
+until test -e begun; do sleep 0.1; done
+umount -l m/volume; live; umount -l m/volume; live; touch go; wait`)
+	if got != "snapshot" {
+		t.Errorf("the backup has read %q", got)
 	}
 }
 

@@ -28,6 +28,19 @@ func TestAServiceIsRehearsedApartFromEverything(t *testing.T) {
   check "page" {
     http = "http://192.0.2.50/hanode-rehearsal"
   }
+
+  # None of these keeps the real service from starting.
+  healthy = "any"
+  check "closed" {
+    tcp = "127.0.0.1:81"
+  }
+  hook "notify" {
+    at   = "after-start"
+    exec = ["/bin/false"]
+  }
+  memory "cache" {
+    size = "1MiB"
+  }
 }
 service "dead" {
   nodes = ["a", "b"]
