@@ -97,6 +97,10 @@ service %q {
 	j.ok(hostA, "apply", file, "--yes")
 	j.ok(hostA, "wait", name, "--for", "protected", "--timeout", "120s")
 	j.awaitArchive(hostB, name, "b")
+	j.until("b has recorded a whole second", func() bool {
+		_, err := j.command(j.ctx, hostB, "drill", "run", name, "--node", "b", "--at", "1s ago", "--plan")
+		return err == nil
+	})
 }
 
 func (j *jobBed) awaitArchive(host, service, node string) {
