@@ -5,7 +5,7 @@ import "strings"
 // Order is the part that all changing requests have in common.
 type Order struct {
 	Reason string `json:"reason" doc:"Why you run the operation. The first 1 KiB is recorded in the log."`
-	Plan   bool   `json:"plan" doc:"Return the plan and change nothing. 'token create', 'operator create', 'site invite' and 'site join' have no plan, and refuse this field."`
+	Plan   bool   `json:"plan" doc:"Return the plan and change nothing. Operations that have no plan, such as 'token create' and 'rewind mark', refuse this field."`
 	Base   uint64 `json:"base" doc:"The 'base' of a plan. The operation fails with 'moved' if the state has changed since then. 0 skips this check."`
 	Who    string `json:"who" doc:"Ignored. The daemon sets it to the caller's name."`       // who ordered it; set by the server on the Unix socket, whatever the client says
 	Via    string `json:"via" doc:"Ignored. The daemon sets it when it forwards a request."` // the member that passed it on; set by the server. Not "": it must not be passed on again
