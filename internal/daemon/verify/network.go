@@ -199,7 +199,7 @@ var (
 )
 
 var addressChecks = []Check{
-	{"vip.subnet", "Each virtual IP belongs to the subnet of an interface", "give the node an address in that subnet, or set interface", Blocking, vipNodes, func(s *Subject) Result {
+	{"vip.subnet", "Each virtual IP belongs to the subnet of an interface", "give the node an address in that subnet, or set interface", Advisory, vipNodes, func(s *Subject) Result {
 		return s.problems(fail, Subnets)
 	}},
 	{"vip.only-on-active", "No standby has a virtual IP", "remove the address with ip address del, and find what added it", Advisory, vipNodes, func(s *Subject) Result {

@@ -206,7 +206,7 @@ var networkFaults = []fault{
 		sys(eth1+"bonding/slaves", "p1 p2", "/sys/class/net/p1/bonding_slave/mii_status", "up", "/sys/class/net/p2/bonding_slave/mii_status", "up")),
 	planted("network.reverse-path", warn, func(b *bed) { b.b.addresses = map[string][]string{"eth0": {"10.0.0.12/8"}, "eth1": {"10.1.0.12/8"}} }),
 	planted("network.conntrack", warn, sys(verify.Conntracks, "65000")),
-	planted("vip.subnet", refuse, func(b *bed) { b.b.addresses["eth0"] = []string{"10.0.0.12/24"} }),
+	planted("vip.subnet", fail, func(b *bed) { b.b.addresses["eth0"] = []string{"10.0.0.12/24"} }),
 	planted("vip.only-on-active", fail, func(b *bed) { b.b.addresses["lo"] = []string{"10.0.0.50/32"} }, func(b *bed) { b.a.addresses["lo"] = []string{"10.0.0.50/32"} }),
 	planted("vip.not-configured", fail, sys("/etc/netplan/50.yaml", "addresses: [10.0.0.12/24, 10.0.0.50/24]")),
 	planted("vip.not-configured", fail, sys("/etc/network/interfaces.d/vip", "iface eth0:1 inet static\n address 10.0.0.50")),
