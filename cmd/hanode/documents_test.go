@@ -85,7 +85,7 @@ func parseAsTyped(root *cobra.Command, line string, whole bool) error {
 }
 
 // noCommand begins like a command: the first two are processes that the daemon starts of itself, the last is a sentence of a screen.
-var noCommand = regexp.MustCompile(`^hanode (volume-server|exec-child|does not answer)\b`)
+var noCommand = regexp.MustCompile(`^hanode (volume-server|rewind-server|exec-child|does not answer)\b`)
 
 // documents are the README and all below docs/, by their names.
 func documents(t *testing.T) map[string]string {

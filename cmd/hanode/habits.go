@@ -26,7 +26,7 @@ var habits = map[string]string{
 	"list": "hanode status", "monitor": "hanode status --watch", "topology": "hanode status",
 	"cleanup": "hanode service clear SERVICE", "refresh": "hanode service clear SERVICE",
 	"disable": "hanode service stop SERVICE", "enable": "hanode service start SERVICE",
-	"verify": "hanode spec check FILE", "config": "hanode spec show", "cib": "hanode spec show",
+	"config": "hanode spec show", "cib": "hanode spec show",
 	"resource": "hanode status", "configure": "hanode spec edit", "constraint": "hanode spec edit",
 	"create": "hanode service add NAME --vip 10.0.0.50/24 --systemd nginx", "update": "hanode spec edit",
 	"restart": "hanode service restart SERVICE", "unmaintenance": "hanode resume --all", "online": "hanode node undrain NODE",
