@@ -121,14 +121,37 @@ func (b *Orders) checkArchive(ctx context.Context, sv *cluster.ServiceSpec, late
 	switch lag, known := st.Lag(time.Now()); {
 	case err != nil:
 		return err
-	case !latest || st.Follows(time.Now(), maxLag):
+	case !latest:
 		return nil
+	case st.Follows(time.Now(), maxLag):
+		if b.advances(ctx, sv.Name, st.Current) {
+			return nil
+		}
 	case st.Why != "":
 		return fmt.Errorf("its archive of %s is not up to date: %s", sv.Name, st.Why)
 	case known:
 		return fmt.Errorf("its archive of %s is %v behind the active node", sv.Name, lag.Round(time.Second))
 	}
 	return fmt.Errorf("its replica of %s does not follow an active node", sv.Name)
+}
+
+// advances waits until the archive has moved past a time. That of a disconnected replica stands still, although it is not yet maxLag behind.
+func (b *Orders) advances(ctx context.Context, service string, from time.Time) bool {
+	const step = 100 * time.Millisecond
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(step):
+		}
+		st, err := b.Recorder(service).Status(ctx)
+		if err != nil || !st.Follows(time.Now(), maxLag) {
+			return false
+		}
+		if st.Current.Sub(from) > step {
+			return true
+		}
+	}
 }
 
 // start claims a job and runs it in the background. ctx bounds only the claim.
