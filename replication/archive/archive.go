@@ -58,6 +58,7 @@ const (
 // state is saved with every flush.
 type state struct {
 	Volumes []string
+	Removed []removedVolume `json:",omitempty"`
 	Pos     cluster.Position
 	History replication.History
 	Lineage uint64 // of the journal
@@ -78,6 +79,13 @@ type state struct {
 	MirrorBytes           int64
 	Running, Scrubbed     time.Duration // running time of the recorder: in total, and at the last scrub
 	Damaged               string
+}
+
+// removedVolume is a volume that older restore points still contain.
+type removedVolume struct {
+	Index int // in Volumes
+	Name  string
+	File  uint64 // the last delta file with such a restore point
 }
 
 // fileInfo describes a delta file.

@@ -32,6 +32,9 @@ func (s *session) compare(r *Replica, why string) error {
 		a.interrupt(why)
 		st := &a.st
 		c.full, st.Full = c.full || st.Full, true // until it has finished
+		for i := len(r.Volumes); i < len(st.Volumes); i++ {
+			st.Removed = append(st.Removed, removedVolume{i, st.Volumes[i], st.NextFile})
+		}
 		st.Volumes, st.Lineage, st.Pos, st.History = r.Volumes, r.Lineage, r.History.Last(r.Applied), r.History.Cut(r.Applied)
 		st.Partial, st.Current = false, 0
 		defer a.publish()

@@ -162,6 +162,9 @@ func (s *session) change(f func() error) error {
 		if sleep(s.ctx, redialGap, nil); s.ctx.Err() != nil {
 			return err
 		}
+		if err := s.skipDeleted(); err != nil {
+			return err
+		}
 	}
 }
 
@@ -174,6 +177,9 @@ func (a *Archive) ready() error {
 		return a.flush()
 	}
 	if sp := &a.space; sp.needs > 0 || sp.free-a.pending.bytes <= sp.minFree || a.historyBytes > sp.maxSize {
+		if err := a.makeSpace(0); err != nil || a.shortfall(a.pending.bytes) == 0 {
+			return err // only a flush deletes restore points for the pending writes, which may yet outgrow the disk
+		}
 		return a.makeSpace(a.pending.bytes)
 	}
 	return nil
@@ -219,6 +225,9 @@ func (a *Archive) reconcile(r *Replica) (why string, err error) {
 	if n := min(len(st.Volumes), len(r.Volumes)); !slices.Equal(st.Volumes[:n], r.Volumes[:n]) {
 		return "", errors.Join(a.reset("the service has other volumes now"), errRestart)
 	}
+	if err := a.expireReplaced(r.Volumes); err != nil {
+		return "", pause{err}
+	}
 	// The replica's last turn has not ended, so the replica may still receive records that the archive already has.
 	fork, related := replication.Fork(st.History, st.Pos.Seq, r.History, max(r.Last, st.Pos.Seq))
 	switch {
@@ -249,6 +258,21 @@ func (a *Archive) reconcile(r *Replica) (why string, err error) {
 		return "a volume was added or removed", nil
 	}
 	return "", nil
+}
+
+// expireReplaced deletes the restore points that would show a removed volume under the name of a new one. mu is held.
+func (a *Archive) expireReplaced(volumes []string) error {
+	for _, v := range a.st.Removed {
+		if v.Index >= len(volumes) || volumes[v.Index] == v.Name {
+			continue
+		}
+		a.closeSnapshots(errors.New("the service has other volumes now"), func(s *Snapshot) bool { return s.Point.File <= v.File })
+		if err := a.expireThrough(v.File); err != nil {
+			return err
+		}
+	}
+	a.st.Removed = slices.DeleteFunc(a.st.Removed, func(v removedVolume) bool { return v.Index < len(volumes) })
+	return nil
 }
 
 // addPoint makes the present state a restore point. mu is held.

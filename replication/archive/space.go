@@ -119,11 +119,11 @@ func (a *Archive) makeSpace(need int64) error {
 	if sp.free = free; free < sp.minFree && a.closeSnapshots(lowError(), (*Snapshot).writable) {
 		return pause{lowError()} // their scratch space may be enough
 	}
-	before := len(a.files)
+	before, fits := len(a.files), a.shortfall(need) == 0
 	for len(a.files) > 0 && !(a.written && len(a.files) == 1) {
 		f := a.files[0]
 		due := len(a.points) == 0 || a.points[0].File > f.No || a.st.Running-f.Ended >= a.cfg.Limits.Keep
-		low, over := sp.free-need < sp.minFree, a.historyBytes > sp.maxSize
+		low, over := sp.free < sp.minFree || fits && sp.free-need < sp.minFree, a.historyBytes > sp.maxSize
 		if !due && !low && !over {
 			break
 		}
@@ -136,13 +136,15 @@ func (a *Archive) makeSpace(need int64) error {
 		if err := a.expireThrough(f.No); err != nil {
 			return pause{err}
 		}
-		sp.free += f.Bytes // a file system may report the space only later
 		if !due {
 			sp.short, sp.shortUntil = fmt.Sprintf("the archive has reached max_size (%s)", Size(sp.maxSize)), a.counted+shortLasts
-			if low {
+			if !over && sp.free < sp.minFree {
 				sp.short = fmt.Sprintf("the free space in %s has fallen to min_free (%s)", a.cfg.Dir, Size(sp.minFree))
+			} else if !over {
+				sp.short = fmt.Sprintf("recording %s would have taken the free space in %s below min_free (%s)", Size(need), a.cfg.Dir, Size(sp.minFree))
 			}
 		}
+		sp.free += f.Bytes // a file system may report the space only later
 	}
 	if len(a.files) < before && free-need < sp.minFree {
 		syncDir(a.path(deltasName)) // ext4 reports freed space only after a commit of its journal
@@ -153,6 +155,9 @@ func (a *Archive) makeSpace(need int64) error {
 	if a.counted >= sp.retry {
 		sp.needs = 0
 	}
+	if missing := a.shortfall(need); missing > 0 && need > sp.needs {
+		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s) after recording the next %s", a.cfg.Dir, Size(missing), Size(sp.minFree), Size(need))}
+	}
 	if missing := sp.minFree + max(need, sp.needs) - sp.free; missing > 0 {
 		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s)", a.cfg.Dir, Size(missing), Size(sp.minFree))}
 	}
@@ -161,6 +166,18 @@ func (a *Archive) makeSpace(need int64) error {
 		return pause{fmt.Errorf("the archive has reached max_size (%s), and an open snapshot needs its oldest restore point", Size(sp.maxSize))}
 	}
 	return nil
+}
+
+// shortfall returns how much space is missing to write need bytes, even if all delta files that no snapshot needs are deleted. mu is held.
+func (a *Archive) shortfall(need int64) int64 {
+	missing := a.space.minFree + need - a.space.free
+	for _, f := range a.files {
+		if missing <= 0 || a.anySnapshot(func(s *Snapshot) bool { return s.Point.File <= f.No }) {
+			break
+		}
+		missing -= f.Bytes
+	}
+	return max(missing, 0)
 }
 
 // expireThrough deletes the delta files up to a number, and the restore points that need them. meta follows with the next commit.
