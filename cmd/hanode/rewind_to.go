@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"io"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -55,6 +57,9 @@ func runRewindTo(ctx context.Context, e *env, service, when string, o rewindToOp
 	}
 	ord := order{flags: o.orderFlags, what: "rewind " + service + " to this restore point", do: send(e, api.OpRewindTo, req), accept: pin}
 	if !o.plan {
+		if err := e.checkWorkingDirectory(ctx, service); err != nil {
+			return err
+		}
 		return e.carryOut(ctx, ord)
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
@@ -67,4 +72,29 @@ func runRewindTo(ctx context.Context, e *env, service, when string, o rewindToOp
 	return e.Print(p, func(w io.Writer) {
 		ui.Plan(w, p, "hanode rewind to "+service+" "+req.When+" --node "+req.Node, e.Screen())
 	})
+}
+
+// checkWorkingDirectory refuses a rewind that would kill this command and the user's shell. The rewind itself reports an unreachable daemon.
+func (e *env) checkWorkingDirectory(ctx context.Context, service string) error {
+	dir, err := os.Readlink("/proc/self/cwd")
+	if err != nil {
+		return nil
+	}
+	st, err := ask(ctx, e, api.OpStatus)
+	if err != nil {
+		return nil
+	}
+	return refuseInsideVolume(st.Service(service), dir)
+}
+
+func refuseInsideVolume(sv *api.Service, dir string) error {
+	if sv == nil {
+		return nil
+	}
+	for _, v := range sv.Volumes {
+		if rel, err := filepath.Rel(v.Path, dir); err == nil && filepath.IsLocal(rel) {
+			return api.Refusal("rewind of "+sv.Name+" refused", "your working directory is in "+v.Path+", so the rewind could kill your shell", "run cd /, then repeat the command")
+		}
+	}
+	return nil
 }

@@ -13,7 +13,7 @@ var (
 		Remedy: "check the device, its network and the secrets file on {node}, then run hanode fence test"})
 	CleanupFailed = declare(Kind{Code: "cleanup-failed", Severity: Crit,
 		Text:   "{node} cannot release the shared resources of {object}, so no other node can run it: {error}",
-		Remedy: "stop whatever still uses them on {node}. If another node is waiting for the service, {node} will be powered off"})
+		Remedy: "stop whatever still uses them on {node}. If another node is waiting for the service, {node} will be powered off. To gain time, run hanode service stop {object}"})
 	WatchdogFailed = declare(Kind{Code: "watchdog-failed", Severity: Warn,
 		Text:   "the watchdog of {object} does not work: {error}",
 		Remedy: "load its driver and make sure that no other program uses it, or remove watchdog from the node block"})

@@ -48,7 +48,7 @@ func Reference() []Section {
 				"Fix the cause given in the alarm, or set a slower `profile` in the spec.", ""},
 			{Unwell, "A member reports that it is unhealthy.", "Run `hanode status` on that member.", ""},
 			{OldDaemon, "A member's executable was replaced, but its daemon has not been restarted.", "Follow `hanode upgrade status`.", "When the daemon has been restarted"},
-			{VerifyFailed, "A [scheduled verification](../guides/verify.md#scheduled-runs) found a failure. The object names the check, the service and the member.",
+			{VerifyFailed, "A [scheduled verification](../guides/verify.md#scheduled-runs) found a failure, or a manual one found a failure that blocks a move. The object names the check, the service and the member.",
 				"Follow the remedy in the alarm. To accept the finding, add the check to `verify_ignore`.", "When a later verification no longer finds the failure"},
 			{CertExpires, "A member's certificate was not renewed in time. The severity is `info` with less than 29 days left, `warn` with less than 7 days, and `crit` on the last day.",
 				"See [Certificates](../guides/access-control.md#certificates).", "When the certificate is renewed"},

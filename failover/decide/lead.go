@@ -280,6 +280,8 @@ func (c *Core) grant(v *service, m *move) {
 	from, lost := c.failedHolder(v), "no acknowledged writes"
 	if writes := c.facts(v).Unreplicated(); writes != "" && m.verdict.Kind == "failover" {
 		lost = "possibly " + writes
+	} else if spec := c.facts(v).Spec; spec != nil && len(spec.Disks) > 0 && m.verdict.Kind == "failover" {
+		lost = "possibly writes that were not fsynced"
 	}
 	if reports, all := c.afterPowerLoss(v); all && s.Lock.Data {
 		g.Reports = reports

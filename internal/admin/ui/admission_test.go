@@ -27,3 +27,11 @@ func TestAMoveWithoutAVIPMentionsNone(t *testing.T) {
 		t.Errorf("%q, want %q", &b, want)
 	}
 }
+
+func TestTheUndoOfARewindHasItsOwnLine(t *testing.T) {
+	var b strings.Builder
+	Outcome(&b, &api.Outcome{Service: "db", Text: "db was rewound", Decision: "D-9", Rewound: &api.Rewound{Undo: "before-rewind-1"}}, Options{})
+	if want := "db was rewound (D-9)\nTo undo the rewind, run:\n  hanode rewind to db before-rewind-1\n"; b.String() != want {
+		t.Error(b.String())
+	}
+}

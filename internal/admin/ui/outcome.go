@@ -17,6 +17,13 @@ func Outcome(w io.Writer, out *api.Outcome, o Options) {
 	if out.Decision != "" {
 		text += " (" + out.Decision + ")"
 	}
+	if r := out.Rewound; r != nil { // the command has a line of its own, so that it can be copied
+		if out.OutageMs > 0 && out.ReadyMs >= 0 {
+			text += "; ready after " + span(out.ReadyMs.D())
+		}
+		fmt.Fprintf(w, "%s\nTo undo the rewind, run:\n  hanode rewind to %s %s\n", clean(text), clean(out.Service), clean(r.Undo))
+		return
+	}
 	if out.To != "" && out.OutageMs > 0 { // what was measured is at least 1 ms
 		what := "VIP reachable"
 		if out.NoVIP {

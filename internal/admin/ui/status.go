@@ -472,6 +472,9 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonSiteDown:
 		return "site-down: the service is not running at either site"
 	case api.ReasonFenceDeviceFailed:
+		if v.Protection == api.Down && v.Active == "" {
+			return "fencing does not work, so the failover waits until the previous active node is confirmed to be off"
+		}
 		return "a fence device failed its test, so a failover may need hanode fence confirm"
 	case api.ReasonFenceDeviceUntested:
 		return "a fence device has not been tested yet"

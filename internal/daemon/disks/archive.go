@@ -63,11 +63,19 @@ func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary string,
 			archive.Size(missing), dir, archive.Size(needs), archive.Size(minFree), archive.Size(free)),
 			"free that much space, lower min_free, set dir to another file system, or limit nodes in the rewind block to other nodes")
 	}
-	mirror := archive.Size(needs)
-	if ctx.Err() != nil {
+	return archiveNeeds(needs, ctx.Err() == nil, maxSize, free-minFree), nil
+}
+
+// archiveNeeds describes the disk space of a new archive. A node without data may get any amount from another node.
+func archiveNeeds(measured int64, complete bool, maxSize, available int64) string {
+	mirror := archive.Size(measured) + " for its mirror"
+	switch {
+	case !complete:
 		mirror = "more than " + mirror
+	case measured == 0:
+		mirror = "as much space as the volumes for its mirror (unknown, because this node has no data yet)"
 	}
-	return fmt.Sprintf("%s for its mirror and up to %s for history, of %s that is free above min_free", mirror, archive.Size(maxSize), archive.Size(free-minFree)), nil
+	return fmt.Sprintf("%s and up to %s for history; %s is free above min_free", mirror, archive.Size(min(maxSize, available-measured)), archive.Size(available))
 }
 
 func inside(path, dir string) bool {

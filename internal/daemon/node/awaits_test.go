@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -18,5 +19,12 @@ func TestTheAlarmOfAServiceThatWaitsForAPersonSaysSoAndNamesTheOrder(t *testing.
 	}
 	if text, do := downText(lost, ""); strings.Contains(text, "confirmation") || do != "hanode explain db" {
 		t.Errorf("nobody is waited for: %s; %s", text, do)
+	}
+}
+
+func TestTheDownAlarmSaysToPowerANodeOffBeforeConfirmingIt(t *testing.T) {
+	text, do := downAlarm(&api.Service{Name: "san"}, decide.Look{Awaits: "hanode fence confirm b", Unfenced: "b"})
+	if !strings.Contains(text, "may still be running") || !strings.HasPrefix(do, "power b off") || !strings.HasSuffix(do, "hanode fence confirm b") {
+		t.Errorf("%s; do: %s", text, do)
 	}
 }

@@ -83,7 +83,7 @@ func (n *Node) callDown(ctx context.Context, sv *api.Service, look look) {
 	if !n.alerts.Stands(alarm.Down.Code, sv.Name) && sv.Outlook != api.OutlookFailsEverywhere { // the log has its moves
 		n.recordDown(ctx, sv)
 	}
-	text, remedy := downText(sv, n.awaits(sv.Name))
+	text, remedy := downAlarm(sv, n.lookAtService(sv.Name))
 	look.raise(alarm.Down, sv.Name, text, remedy)
 }
 
@@ -153,16 +153,25 @@ func (n *Node) downFor(sv *api.Service, self string) time.Duration {
 	return n.m.Now().Sub(n.down[sv.Name])
 }
 
-// awaits is the order of a person without which nobody takes over a service that is down; "": it waits for none.
-func (n *Node) awaits(service string) (order string) {
-	return member.Ask(n.m, func(c *decide.Core) string {
+// lookAtService returns what this node knows about a service, such as the confirmation that its failover needs.
+func (n *Node) lookAtService(service string) decide.Look {
+	return member.Ask(n.m, func(c *decide.Core) decide.Look {
 		s := c.State().ServiceByName(service)
 		if s == nil {
-			return ""
+			return decide.Look{}
 		}
 		look, _ := c.Look(c.View(n.m.Now(), time.Now().UnixMilli()), s.No)
-		return look.Awaits
+		return look
 	})
+}
+
+// downAlarm never gives fence confirm as the whole remedy. The alarm may be read on its own, and confirming a running node can destroy a shared disk.
+func downAlarm(sv *api.Service, look decide.Look) (text, remedy string) {
+	if look.Unfenced == "" {
+		return downText(sv, look.Awaits)
+	}
+	return fmt.Sprintf("%s is down and its failover needs confirmation. %s could not be powered off, and may still be running and using the service's shared resources", sv.Name, look.Unfenced),
+		fmt.Sprintf("power %[1]s off manually, and only then run hanode fence confirm %[1]s", look.Unfenced)
 }
 
 // downText says that a service is down, and what to do. Whoever is woken by it learns first whether the cluster waits for his word, for then nothing

@@ -266,8 +266,8 @@ func BeforeMove(f *Facts, target string) (out []api.VerifyFinding) {
 // maxOpen bounds the failures that have an alarm.
 const maxOpen = 100
 
-// StillOpen returns the failures that have an alarm after a report. Only a scheduled verification adds
-// failures, but any verification that covers one can clear it. A skipped check clears nothing.
+// StillOpen returns the failures that have an alarm after a report. A manual verification adds only those that
+// block a move, because a failover would fail too. Any verification that covers a failure can clear it. A skipped check clears nothing.
 func StillOpen(open []api.VerifyFinding, r *api.VerifyReport, ignore []string) (out []api.VerifyFinding) {
 	now := map[string]api.VerifyFinding{}
 	for _, f := range slices.Concat(r.Findings(api.VerifySkipped), r.Findings(api.VerifyFail)) {
@@ -283,13 +283,10 @@ func StillOpen(open []api.VerifyFinding, r *api.VerifyReport, ignore []string) (
 			out = append(out, again)
 		}
 	}
-	if !r.Scheduled {
-		return out
-	}
 	table := Table()
 	for _, f := range r.Findings(api.VerifyFail) {
 		monitored := slices.ContainsFunc(table, func(c Check) bool { return c.ID == f.Check && c.Kind == Monitored })
-		if !monitored && len(out) < maxOpen && !slices.ContainsFunc(out, func(o api.VerifyFinding) bool { return o.Key() == f.Key() }) {
+		if (r.Scheduled || f.BlocksMove) && !monitored && len(out) < maxOpen && !slices.ContainsFunc(out, func(o api.VerifyFinding) bool { return o.Key() == f.Key() }) {
 			out = append(out, f)
 		}
 	}

@@ -29,6 +29,8 @@ func TestWhichFailuresHaveAnAlarm(t *testing.T) {
 	raid := api.VerifyFinding{Check: "host.raid", Member: "b", State: fail}
 	library := api.VerifyFinding{Check: "program.libraries", Member: "b", Service: "db", State: fail}
 	as := func(state string, f api.VerifyFinding) api.VerifyFinding { f.State = state; return f }
+	blocking := library
+	blocking.BlocksMove = true
 	type findings = []api.VerifyFinding
 	for _, c := range []struct {
 		name              string
@@ -37,7 +39,7 @@ func TestWhichFailuresHaveAnAlarm(t *testing.T) {
 		ignore            []string
 	}{
 		{name: "a scheduled run adds a failure once", open: findings{raid}, found: findings{raid, library}, want: findings{raid, library}, report: api.VerifyReport{Scheduled: true}},
-		{name: "a manual run adds none", found: findings{raid}},
+		{name: "a manual run adds only what blocks a move", found: findings{raid, blocking}, want: findings{blocking}},
 		{name: "warnings and monitored conditions have none", found: findings{as(warn, raid), {Check: "member.reachable", State: fail}}, report: api.VerifyReport{Scheduled: true}},
 		{name: "a manual run clears one", open: findings{raid, library}, found: findings{library, as(warn, raid)}, want: findings{library}},
 		{name: "a skipped check clears none", open: findings{raid}, found: findings{as(api.VerifySkipped, raid)}, want: findings{raid}},

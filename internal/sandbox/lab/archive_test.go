@@ -124,7 +124,8 @@ func TestThePageAboutRewind(t *testing.T) {
 	moved := "hanode spec show | sed 's,/srv/archive/db,/srv/archive/new,; s/4MiB/%s/' > x.hcl && hanode apply x.hcl "
 	o.tells(nodeA, fmt.Sprintf(moved, "1GiB")+"--yes", api.ExitUsage, "is missing for the archive")
 	done(nodeA, fmt.Sprintf(moved, "4MiB")+"--plan", "this change deletes the archive")
-	o.types(nodeA, fmt.Sprintf(moved, "4MiB")+"--yes")
+	o.tells(nodeA, fmt.Sprintf(moved, "4MiB")+"--yes", api.ExitRefused, "apply refused")
+	o.types(nodeA, fmt.Sprintf(moved, "4MiB")+"--yes --discard db")
 	o.sees(nodeB, "echo $(ls /srv/archive) only", "new only", siteWait)
 	o.types(nodeB, "test ! -e /srv/archive/db")
 }

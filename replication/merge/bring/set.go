@@ -32,6 +32,9 @@ type Fetch func(part string) (string, error)
 var fileTypes = map[string]uint32{"file": unix.S_IFREG, "directory": unix.S_IFDIR, "link": unix.S_IFLNK,
 	"pipe": unix.S_IFIFO, "socket": unix.S_IFSOCK}
 
+// ErrRewind is the error for a set that can never be merged.
+var ErrRewind = errors.New("the set contains a part of a rewind, which cannot be merged into other data")
+
 // OpenSet reads the listing of a set, and checks all its records.
 func OpenSet(fetch Fetch, volume uint8) (*Set, error) {
 	s := &Set{Theirs: merge.NewTheirs(), fetch: fetch, listed: map[merge.ID]*resync.AsideFile{}, buf: make([]byte, replication.MaxRecord)}
@@ -57,7 +60,7 @@ func OpenSet(fetch Fetch, volume uint8) (*Set, error) {
 		}
 		if err == nil && op.Flags&replication.FlagRewind != 0 {
 			s.Close()
-			return nil, fmt.Errorf("set %s contains a part of a rewind, which cannot be merged into other data. Recover single files with `hanode volume divergent restore`, or run `hanode rewind to` again", s.Name)
+			return nil, ErrRewind
 		}
 		if err == nil && op.Volume == volume {
 			s.Theirs.Note(&op, at)

@@ -41,6 +41,9 @@ func (c *converter) locations() {
 		for n, points := range c.nodeScores(e, services) {
 			for _, s := range services {
 				s.scores[n] = addScores(s.scores[n], points)
+				if id := e.Get("id"); points < 0 && strings.HasPrefix(id, "cli-") {
+					s.keys.WriteString("# Review nodes: " + n.name + " is excluded by " + oneLine(id) + ", which is left over from a manual ban.\n")
+				}
 			}
 			for _, r := range members {
 				if allowed[r] == nil {

@@ -65,6 +65,10 @@ func TestMeaning(t *testing.T) {
 	}{
 		{name: "a negative score bans", resources: unit("x"), constraints: location("x", "a", "-1") + location("x", "c", "5"), want: []string{`nodes = ["c", "b"]`, `failback = "automatic"`}},
 		{name: "a ban overrides INFINITY", resources: unit("x"), constraints: location("x", "a", "INFINITY") + location("x", "a", "-INFINITY"), want: []string{`nodes = ["b", "c"]`}},
+		{name: "a forgotten ban", resources: unit("x"), constraints: `<rsc_location id="cli-ban-x" rsc="x" node="a" score="-INFINITY"/>`,
+			want: []string{"# Review nodes: a is excluded by cli-ban-x", `nodes = ["b", "c"]`}},
+		{name: "the monitor of a shared disk", resources: allFenced + strings.Replace(mount("device=/dev/sdb", "fstype=xfs"), "</primitive>",
+			`<operations><op id="fm" name="monitor" interval="20" on-fail="fence"/></operations></primitive>`, 1), want: []string{"not-carried op fm: hanode does not notice I/O errors", "on-fail=fence"}},
 		{name: "opt-in", property: "symmetric-cluster=false", resources: unit("x"), constraints: location("x", "c", "0") + location("x", "b", "0"), want: []string{`nodes = ["b", "c"]`}},
 		{name: "stickiness adds up in a group", resources: wrap("group", "g", meta("resource-stickiness=60"), unit("x"), unit("y")), constraints: location("g", "b", "100"), not: []string{`"automatic"`}},
 		{name: "too little stickiness", resources: unit("x", meta("resource-stickiness=60")), constraints: location("x", "b", "100"), want: []string{`failback = "automatic"`}},

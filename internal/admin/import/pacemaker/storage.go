@@ -228,7 +228,16 @@ func (c *converter) disk(s *service, fs *resource) bool {
 		c.tell(fs.params[name], convert.Carried, "a key of "+disk)
 	}
 	c.parameterFates(fs, filesystemParameters)
-	c.skipOperations(fs, "hanode mounts and monitors disks itself, within the timeout of the disk block")
+	for _, o := range c.operations(fs) {
+		f := fate{convert.NotNeeded, "hanode mounts and unmounts disks itself, within the timeout of the disk block"}
+		if o.monitors() {
+			f = missing("hanode does not notice I/O errors on a shared disk. Add a check that uses the disk")
+			if onFail, _ := o.setting("on-fail"); onFail != "" {
+				f.how += ", and use on_failure instead of on-fail=" + onFail
+			}
+		}
+		c.tellAll(o.element, f.kind, f.how)
+	}
 	return true
 }
 

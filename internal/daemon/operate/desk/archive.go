@@ -34,6 +34,8 @@ func (b *Desk) ArchivedService(service string) (*cluster.ServiceSpec, error) {
 	switch {
 	case sv == nil:
 		return nil, NoService(service)
+	case sv.Rewind == nil && len(sv.Volumes) == 0:
+		return nil, &api.Error{Code: api.CodeNotFound, What: service + " has no restore points", Why: "it has no volumes, and no rewind block", Do: "keep its data in a volume, and add a rewind block"}
 	case sv.Rewind == nil:
 		return nil, &api.Error{Code: api.CodeNotFound, What: service + " has no restore points", Why: "its spec has no rewind block", Do: "add rewind {} to the service with hanode spec edit"}
 	}
@@ -228,11 +230,14 @@ func (b *Desk) RecorderError(ctx context.Context, q api.PointQuery, err error) e
 		return &api.Error{Code: api.CodeUsage, What: miss.Text(zone), Do: "repeat the command with one of these positions"}
 	}
 	what := miss.Text(zone)
+	do := "choose a time within a range; for a range on another node, run the command there. hanode rewind list " + q.Service + " also shows gaps and bookmarks"
+	if miss.Kind == delta.NoBookmark {
+		do = "see the bookmarks with hanode rewind list " + q.Service
+	}
 	if t := miss.When.Times; len(t) > 0 && t[0] > time.Now().Unix() {
 		what = delta.FormatTime(time.Unix(t[0], 0).In(zone)) + " is in the future"
 	}
-	return &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("%s has no such restore point of %s: %s", b.Self, q.Service, what), Why: b.rangesText(ctx, q.Service, zone),
-		Do: "choose a time within a range, and run the command on that node; hanode rewind list " + q.Service + " also shows gaps and bookmarks"}
+	return &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("%s has no such restore point of %s: %s", b.Self, q.Service, what), Why: b.rangesText(ctx, q.Service, zone), Do: do}
 }
 
 // rangesText says which node has which restore points.

@@ -87,6 +87,9 @@ func (b *Orders) canLose(what, name string, first bool) error {
 			why, do = name+" has active services", "move its services away first with hanode member drain "+name
 			if m.No != c.Self() && !c.Alive(m.No) {
 				do = "wait for the failover. If there is none, hanode status shows the command that starts the services on another node"
+				if unfenced := c.State().WhyNotRemovable(m); unfenced != "" {
+					why, do = why+". "+unfenced, "hanode fence status"
+				}
 			}
 			return
 		}

@@ -27,6 +27,7 @@ type outage struct {
 	up      []string // those of members that are reachable
 	hasData bool
 	async   bool // a failover can lose acknowledged writes
+	hasDisk bool // a shared disk, whose cached writes are lost with the node
 
 	quorumLost time.Duration // 0: there is a quorum
 	automatic  bool          // a node starts it without an operator
@@ -44,7 +45,7 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 	if f == nil || f.Spec == nil || f.Spec.Run == "everywhere" || s.Stopped {
 		return nil
 	}
-	o := &outage{service: s.Name, self: b.Self, nodes: f.Spec.Nodes, hasData: s.Lock.Data,
+	o := &outage{service: s.Name, self: b.Self, nodes: f.Spec.Nodes, hasData: s.Lock.Data, hasDisk: len(f.Spec.Disks) > 0,
 		async: slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })}
 	for i := range st.Members {
 		m := &st.Members[i]
@@ -116,6 +117,8 @@ func (o *outage) unblocking() *api.Remedy {
 	r := &api.Remedy{Command: append([]string{"hanode"}, o.unblock...), Node: o.self, CanLoseData: o.async, Text: o.unblocks + ". No acknowledged write is lost."}
 	if o.async {
 		r.Text = o.unblocks + ". The volume is asynchronous, so the newest writes may be lost."
+	} else if o.hasDisk {
+		r.Text = o.unblocks + ". Writes that were not fsynced may be lost."
 	}
 	return r
 }

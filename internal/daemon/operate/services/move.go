@@ -190,12 +190,27 @@ func (b *Orders) moved(ctx context.Context, service, to string, before cluster.E
 
 // endedOtherwise says of a move that was carried out why the service is not where it was to go.
 func endedOtherwise(service, to string, now *api.Service, last *state.Decision) error {
+	if to == "" {
+		return withoutActiveNode(service, now, last)
+	}
 	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not running on %s", service, to), Why: now.Note, Do: "hanode explain " + service}
 	if now.Active != "" && now.Active != to {
 		e.What = fmt.Sprintf("%s failed to start on %s and is now on %s", service, to, now.Active)
 	}
 	if last != nil && last.To != to {
 		e.Why, e.Decision = last.Sentence, desk.DecisionID(last.ID)
+	}
+	return e
+}
+
+// withoutActiveNode explains a move without a chosen target, after which no node runs the service.
+func withoutActiveNode(service string, now *api.Service, last *state.Decision) error {
+	e := &api.Error{Code: api.CodeFailed, What: service + " is not running", Why: cmp.Or(now.Note, "it has no active node"), Do: "hanode explain " + service}
+	if last != nil {
+		e.Decision = desk.DecisionID(last.ID)
+	}
+	if now.State == api.StateHeld {
+		e.Why, e.Do = "it has no active node, and has reached its failover limit", "check hanode status, then run hanode service clear "+service
 	}
 	return e
 }

@@ -3,6 +3,7 @@ package services
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -102,7 +103,6 @@ func (b *Orders) rewindResult(ctx context.Context, service string, number uint64
 // afterRewind waits until the service runs or is stopped again, and until the replicas have the rewind.
 func (b *Orders) afterRewind(ctx context.Context, service string, plan *api.RewindPlan, result *cluster.RewindResult, p api.Progress) (*api.Outcome, error) {
 	done := fmt.Sprintf("%s was rewound to %s", service, pointText(&plan.Point))
-	undo := fmt.Sprintf("hanode rewind to %s %s", service, plan.Undo)
 	out := &api.Outcome{Service: service, OutageMs: api.NotKnown, ReadyMs: api.NotKnown,
 		Rewound: &api.Rewound{Point: plan.Point, Undo: plan.Undo, Files: result.Files, Bytes: result.Bytes}}
 	var err error
@@ -116,13 +116,22 @@ func (b *Orders) afterRewind(ctx context.Context, service string, plan *api.Rewi
 		out.Text, out.Next = done+" and is active on "+out.To, []string{"hanode explain " + service}
 	}
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, What: done + ", but it is not running", Why: err.Error(), Do: "see hanode explain " + service + ". To undo the rewind, run " + undo}
+		return nil, downAfterRewind(service, done, plan.Undo, err)
 	}
-	out.Text += ". To undo this, run " + undo
 	if out.Rewound.Missing = b.awaitRewindOnReplicas(ctx, service, result, p); len(out.Rewound.Missing) > 0 {
 		out.Text += ". The rewind has not reached " + strings.Join(out.Rewound.Missing, ", ") + " yet, so a failover there could bring back the previous state"
 	}
 	return out, nil
+}
+
+// downAfterRewind reports a service that was rewound but has not started. It keeps the remedy of the cause.
+func downAfterRewind(service, done, undo string, cause error) *api.Error {
+	out := &api.Error{Code: api.CodeFailed, What: done + ", but it is not running", Why: cause.Error(), Do: "hanode explain " + service}
+	if e := (*api.Error)(nil); errors.As(cause, &e) {
+		out.Why, out.Do = strings.TrimSuffix(e.What+": "+e.Why, ": "), cmp.Or(e.Do, out.Do)
+	}
+	out.Do += ". The previous state has the bookmark " + undo
+	return out
 }
 
 // replicaStall is how long the command waits for replicas that do not advance. They have to reconnect after the promotion.

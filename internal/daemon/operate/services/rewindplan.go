@@ -295,12 +295,16 @@ func (b *Orders) completeRewindPlan(ctx context.Context, p *api.Plan, service st
 	}
 	p.ExpectedMs = api.NotKnown
 	p.Risk = api.Risk{Unknown: true, Verdict: api.RiskLost,
-		Text: fmt.Sprintf("all changes since %s are taken out of service. Until that bookmark expires, hanode rewind to %s %s brings them back", point, service, r.Undo)}
+		Text: fmt.Sprintf("all changes since %s are taken out of service. Until the bookmark %s expires, hanode rewind to %s %s brings them back", point, r.Undo, service, r.Undo)}
 	if s.spec.Rewind.Keep == 0 {
 		p.Risk.Text = "all changes since " + point + " are lost. The rewind cannot be undone, because keep is 0s"
 	}
 	if !s.Stopped && node != s.Name() {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("%s moves from %s to %s", service, s.Name(), node))
+	}
+	p.Warnings = append(p.Warnings, "any other process that has a file open in the volumes, or its working directory there, may be killed")
+	if len(s.spec.Disks) > 0 {
+		p.Warnings = append(p.Warnings, "shared disks have no restore points, so they keep their present state")
 	}
 	if r.RecreatedFiles > 0 {
 		p.Warnings = append(p.Warnings, "recreated files get new inode numbers, so NFS clients must open them again")

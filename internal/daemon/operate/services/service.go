@@ -36,7 +36,9 @@ func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progre
 	}
 	switch r.Action {
 	case api.ActionStop:
-		err = b.stopped(ctx, r.Service, out.Decision, p)
+		if err = b.stopped(ctx, r.Service, out.Decision, p); err == nil {
+			err = b.awaitRelease(ctx, r.Service, p)
+		}
 		out.Text, out.Next = r.Service+" is stopped on all nodes", []string{"hanode service start " + r.Service}
 	case api.ActionStart:
 		var now *api.Service

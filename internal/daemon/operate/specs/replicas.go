@@ -22,6 +22,7 @@ func (b *Orders) guardReplicas(ctx context.Context, in *inForce, next *cluster.S
 	if in.spec == nil {
 		return g, nil
 	}
+	g.Answers = b.restorePointsAtRisk(ctx, in.spec, next)
 	var services []string
 	for i := range in.spec.Services {
 		if was := &in.spec.Services[i]; dropsReplicas(was, next.Service(was.Name)) {

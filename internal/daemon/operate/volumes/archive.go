@@ -78,6 +78,13 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 	if err := b.HeldHere("a bookmark", r.Service); err != nil {
 		return nil, err
 	}
+	if r.Via == "" && b.ArchiveSummary(r.Service).State != api.ArchiveRecording {
+		if list, err := b.Archives(ctx, r.Service); err == nil {
+			if err := refuseUnrecordedMark(list); err != nil {
+				return nil, err
+			}
+		}
+	}
 	var point *api.RestorePoint
 	switch t, s := b.TenantOf(r.Service), b.Cfg.Services.Service(r.Service); {
 	case t.Holder != nil && !t.Here && r.Via == "" && !t.Stopped:
@@ -98,6 +105,23 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 		b.Recorder(r.Service).WaitFor(ctx, cluster.Position{Epoch: cluster.Epoch(at.Epoch), Gen: cluster.Generation(at.Generation), Seq: at.Sequence})
 	}
 	return point, err
+}
+
+// refuseUnrecordedMark refuses a bookmark while an archive is paused and none is recording. A script would continue without a restore point.
+func refuseUnrecordedMark(list *api.Archives) error {
+	var paused []string
+	for _, a := range list.Nodes {
+		switch a.State {
+		case api.ArchiveRecording:
+			return nil
+		case api.ArchivePaused:
+			paused = append(paused, "the archive on "+a.Node+" is paused: "+a.Why)
+		}
+	}
+	if len(paused) == 0 {
+		return nil
+	}
+	return api.Refusal("cannot set a bookmark of "+list.Service+", because no node is recording", strings.Join(paused, "; "), "fix the cause, and wait until hanode rewind list "+list.Service+" shows recording")
 }
 
 func (b *Orders) mark(ctx context.Context, s desk.Service, r api.MarkRequest) (*api.RestorePoint, error) {

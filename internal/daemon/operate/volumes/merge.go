@@ -63,6 +63,8 @@ func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.D
 	switch err = b.mergeHere(ctx, r, d, fetch, out); {
 	case errors.As(err, new(bring.ChoiceError)):
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
+	case errors.Is(err, bring.ErrRewind):
+		return nil, desk.Refused(what, bring.ErrRewind.Error(), "recover any files that you need with hanode volume divergent restore, then discard the set")
 	case errors.As(err, new(*api.Error)):
 		return nil, err
 	case err != nil:

@@ -1,0 +1,69 @@
+package specs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// restorePointsAtRisk returns one answer for each service whose restore points the next spec would delete.
+func (b *Orders) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spec) (out []loss.Answer) {
+	for i := range next.Services {
+		is := &next.Services[i]
+		was := now.Service(is.Name)
+		if !shrinksArchives(was, is) {
+			continue
+		}
+		list, err := b.Archives(ctx, is.Name)
+		if err != nil {
+			continue // the spec has changed meanwhile, so the log will refuse this one
+		}
+		if a := lostRestorePoints(was, is, list.Nodes, time.Now()); !a.Safe() {
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
+// shrinksArchives reports whether a change may delete restore points. A service that loses its volumes leaves its archives on disk.
+func shrinksArchives(was, is *cluster.ServiceSpec) bool {
+	if was == nil || was.Rewind == nil || was.Rewind.Keep == 0 || len(is.Volumes) == 0 {
+		return false
+	}
+	return is.Rewind == nil || is.Rewind.Keep < was.Rewind.Keep || is.RewindDir() != was.RewindDir() || !slices.Equal(is.Rewind.Nodes, was.Rewind.Nodes)
+}
+
+func lostRestorePoints(was, is *cluster.ServiceSpec, archives []api.Archive, now time.Time) loss.Answer {
+	out := loss.Answer{Service: is.Name, Verdict: loss.Nothing}
+	const layout = "2006-01-02 15:04:05 MST"
+	var lost []string
+	for _, a := range archives {
+		until := now
+		switch {
+		case a.Site == "" && !slices.Contains(is.Nodes, a.Node):
+			continue // it leaves the service, which guardReplicas assesses
+		case is.Rewind == nil, is.RewindDir() != was.RewindDir(), len(is.Rewind.Nodes) > 0 && !slices.Contains(is.Rewind.Nodes, a.Node):
+		case is.Rewind.Keep < was.Rewind.Keep:
+			until = now.Add(-is.Rewind.Keep)
+		default:
+			continue
+		}
+		switch {
+		case a.State == api.ArchiveUnknown:
+			lost = append(lost, "on "+a.Node+", whose archive could not be examined")
+			if out.Safe() {
+				out.Verdict = loss.Unknown
+			}
+		case !a.Earliest.IsZero() && a.Earliest.Before(until):
+			lost, out.Verdict = append(lost, fmt.Sprintf("on %s from %s to %s", a.Node, a.Earliest.Local().Format(layout), until.Format(layout))), loss.Lost
+		}
+	}
+	out.Sentence = fmt.Sprintf("the restore points and bookmarks of %s would be deleted %s", is.Name, strings.Join(lost, ", and "))
+	return out
+}
