@@ -20,6 +20,7 @@ type instance struct {
 	built atomic.Pointer[hraft.Raft] // raft, for those whom it starts itself
 	trans transport
 	gate  *gate
+	sends sends
 	over  context.Context // ends when it must not take part any more
 	cut   context.CancelFunc
 	wg    sync.WaitGroup // watch, probeAsLeader and examine
@@ -93,7 +94,7 @@ func (g *Group) build(in *instance) (err error) {
 		return err
 	}
 	calls := &recorder{transport: in.trans, g: g, raft: in.built.Load, in: make(chan hraft.RPC)}
-	in.raft, err = hraft.NewRaft(g.cfg.hashicorp(), &replayer{m: g.machine}, logs, g.store, g.snaps, &patient{recorder: calls, over: in.over, beat: g.cfg.Beat, pace: beatWithin, stay: g.cfg.HeartbeatTimeout / 4})
+	in.raft, err = hraft.NewRaft(g.cfg.hashicorp(), &replayer{m: g.machine}, logs, g.store, g.snaps, &patient{recorder: calls, sends: &in.sends, over: in.over, beat: g.cfg.Beat, pace: beatWithin, stay: g.cfg.HeartbeatTimeout / 4})
 	if err == nil {
 		in.built.Store(in.raft)
 		in.wg.Add(1)

@@ -140,8 +140,14 @@ func (g *Group) TransferTo(ctx context.Context, serverID string) error {
 		if in == nil {
 			return ErrNotLeader{}
 		}
+		if in.sends.blocksTransfer(hraft.ServerID(serverID)) {
+			return fmt.Errorf("cannot transfer leadership to %s: it is not accepting log entries; this member remains the leader", serverID)
+		}
 		f := in.raft.LeadershipTransferToServer(hraft.ServerID(serverID), hraft.ServerAddress(serverID))
 		err := g.await(ctx, in, f)
+		if err != nil {
+			in.sends.transferFailed(hraft.ServerID(serverID))
+		}
 		if err == nil || errors.As(err, new(ErrNotLeader)) || ctx.Err() != nil || try == 2 {
 			if err != nil && !errors.As(err, new(ErrNotLeader)) {
 				err = fmt.Errorf("cannot transfer leadership to %s: %w; this member remains the leader", serverID, unwrapOutcome(err))

@@ -13,7 +13,8 @@ import (
 // comes back would wait for the log, and be no standby. Heartbeats are left alone: their pauses are bounded by the heartbeat time-out.
 type patient struct {
 	*recorder
-	over context.Context
+	over  context.Context
+	sends *sends
 
 	beat *Beat         // nil: heartbeats do not wait
 	pace time.Duration // the longest that one waits, counted from the one before
@@ -69,6 +70,7 @@ func (t *patient) AppendEntries(id hraft.ServerID, to hraft.ServerAddress, q *hr
 			}
 		}
 	}
+	defer t.sends.begin(id)()
 	err := t.recorder.AppendEntries(id, to, q, a)
 	pause := time.NewTimer(0)
 	defer pause.Stop()
