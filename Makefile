@@ -134,6 +134,11 @@ CONCURRENT = ./cluster/gossip ./cluster/link ./cluster/link/linktest ./cluster/r
 # These are left out of test-short.
 SLOW = $(COMPUTING) ./cluster/raft ./failover/supervise ./internal/daemon/guard ./internal/daemon/node ./internal/sandbox/% ./internal/test/% ./netid/conns ./netid/gate \
   ./replication/memory ./replication/server ./replication/stream ./replication/volume
+# These lab tests take about a minute each, and run in test-long instead of test.
+LONG = TestCopiesAreVerifiedMendedAndGivenBack TestTenThousandCallsAreKeptWhateverDies TestAForecastComesFromTheMeasuredStopsAndStarts \
+  TestAClusterWithASecondSiteMovesToNewAddresses TestNodesWitnessAndSitesBehindNAT TestADivergentSetOfAnySizeCanBeHandledFromEveryNode \
+  TestASiteWithoutQuorumIsNotSaidToHaveEndedTheLink
+LONG_PATTERN = '^($(shell echo $(LONG) | tr ' ' '|'))$$'
 # One package at a time, because many tests measure time. The result cache is off: it cannot see the programs and kernel state that tests depend on.
 GOTEST = env MAKEFLAGS= $(GO) test -p 1 -count=1 -vet=off -timeout 45m
 
@@ -144,7 +149,7 @@ test: ## Run everything that a change must pass (about 35 minutes)
 
 .PHONY: test-timed test-computing
 test-timed:
-	$(GOTEST) $(filter-out $(COMPUTING) $(CONCURRENT) ./internal/test/rules,$(PACKAGES))
+	$(GOTEST) -skip $(LONG_PATTERN) $(filter-out $(COMPUTING) $(CONCURRENT) ./internal/test/rules,$(PACKAGES))
 test-computing:
 	nice -n 19 $(GOTEST) $(COMPUTING)
 
@@ -157,6 +162,9 @@ test-race: ## Run the concurrent packages under the race detector (needs a C com
 	$(GOTEST) -run Alloc ./cluster/link ./replication/stream # the race detector adds allocations
 
 ##@ Long tests
+
+test-long: ## Run the slowest tests of real daemons, which make test leaves out
+	$(GOTEST) -run $(LONG_PATTERN) ./internal/sandbox/lab
 
 test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(GO) test ./replication/server -run CrashThroughTheMount -count=1 -v -timeout 0 -crash-time 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
