@@ -39,8 +39,8 @@ func openOfficeIn(t *testing.T, ctx context.Context, bin, dir string) *office {
 		if t.Failed() {
 			for _, h := range []string{nodeA, nodeB, witnessHost} {
 				for _, log := range []string{"hanode", "hanode-witness"} {
-					if text := w.Host(h).Tail(log, 3000); text != "" && !strings.Contains(text, "no such file") {
-						t.Logf("%s on %s: %s", log, h, text)
+					if _, err := os.Stat(w.Host(h).Log(log)); err == nil {
+						t.Logf("%s on %s: %s", log, h, w.Host(h).Tail(log, 6000))
 					}
 				}
 			}
