@@ -101,7 +101,7 @@ func inStaging(t *tree.Tree, name string) (ID, error) {
 
 // Held reports whether a replica has a committed patch that is not fully applied. first is its first volume.
 func Held(first *tree.Tree) bool {
-	id, _ := inStaging(first, patchName) // whoever reads the files meets the same error
+	id, _ := inStaging(first, patchName) // a later read of the files reports the same error
 	return id != 0
 }
 

@@ -340,7 +340,7 @@ func rewindSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// Volume servers are killed, and disks lose power, at random instants of a rewind. Whoever serves next has the old state or the wanted one.
+// Volume servers are killed, and disks lose power, at random instants of a rewind. The next active node has the old state or the wanted one.
 func TestInterruptedRewinds(t *testing.T) {
 	seed := rewindSeed(t)
 	for i, mode := range []string{"sync", "sync-on-fsync", "async"} {
