@@ -87,6 +87,7 @@ func (s *Runner) Extend(a decide.Extend) {
 	if !a.First && s.active.Load() {
 		return
 	}
+	s.awaitTimeline()
 	s.active.Store(true)
 	s.w.Log.Info("active", "service", s.Name, "epoch", a.Epoch)
 	now := s.w.Now()

@@ -3,8 +3,11 @@ package service
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/page"
 )
@@ -34,5 +37,32 @@ func TestALateDeadlineIsReportedToTheCore(t *testing.T) {
 	s.w.Now = func() cluster.Instant { return 300 }
 	if s.ExtendPage(decide.Extend{Service: 1, Epoch: 1, Deadline: 400}); !slices.Equal(told, []decide.Event{decide.Lapsed{Service: 1, Epoch: 1}}) {
 		t.Errorf("a program may have seen the deadline pass, and the core is told %+v", told)
+	}
+}
+
+func TestChecksDoNotJudgeATenureThatTheRunnerHasNotBegun(t *testing.T) {
+	var told decide.Health
+	s := bare(t, new(started), func(e decide.Event) { told = e.(decide.Health) })
+	s.w.Look, s.w.Raise = func() {}, func(*alarm.Kind, string, ...any) {}
+	s.terms.Store(&cluster.ServiceSpec{
+		Processes: []cluster.ProcessSpec{{Name: "p", StartTimeout: time.Minute}},
+		Checks:    []cluster.CheckSpec{{Name: "alive", From: []string{"active"}}},
+		OnFailure: cluster.OnFailure{Then: "failover"},
+	})
+	failed := agent.Status{Name: "alive", State: agent.StateFailed}
+	start := func(epoch cluster.Epoch) {
+		s.beginTimeline(orderOpen{epoch: epoch, at: 1})
+		s.onCheck(agent.Status{Name: "alive", State: agent.StateOK, LastOK: 1})
+	}
+	s.Extend(decide.Extend{Service: 1, Epoch: 1, Deadline: 100, First: true})
+	start(1)
+	s.active.Store(false) // fenced; the runner is still killing the processes when the next lease is granted
+	s.Extend(decide.Extend{Service: 1, Epoch: 2, Deadline: 200, First: true})
+	if s.onCheck(failed); told.Unhealthy || told.GaveUp != "" {
+		t.Fatalf("the service has not been started in this tenure, but is reported as %+v", told)
+	}
+	start(2)
+	if s.onCheck(failed); !told.Unhealthy {
+		t.Errorf("a check failed after the service had been ready, but it is reported as %+v", told)
 	}
 }

@@ -15,6 +15,14 @@ type timeline struct {
 	readyAt   cluster.Instant // the checks succeeded
 	steps     []state.Step    // that the log was not told yet
 	told      state.Decision  // what it was told last, without steps
+	pending   bool            // the lease has been granted, but the runner has not begun to start the service
+}
+
+// awaitTimeline discards the readiness of the previous tenure. The runner may still be ending that tenure when the next lease is granted.
+func (s *Runner) awaitTimeline() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.openedAt, s.readyAt, s.pending = 0, 0, true
 }
 
 // beginTimeline begins it anew for a tenure.
@@ -25,7 +33,7 @@ func (s *Runner) beginTimeline(o orderOpen) {
 	s.openedAt, s.readyAt, s.steps, s.claimedAt, s.told = o.at, 0, nil, 0, state.Decision{}
 	s.zero = o.at.Add(-o.since)
 	s.health = healthState{up: s.health.up && s.Spec().Hot()}
-	s.checks, s.outage = nil, outage{}
+	s.checks, s.outage, s.pending = nil, outage{}, false
 }
 
 // AddStep adds what has happened just now.
@@ -44,7 +52,7 @@ func (s *Runner) AddStepOf(kind state.StepKind, what, detail string) {
 // noteReady notes that the service has become ready in this tenure, once.
 func (s *Runner) noteReady(how string) {
 	s.mu.Lock()
-	if s.readyAt != 0 || !s.serving() {
+	if s.readyAt != 0 || s.pending || !s.serving() {
 		s.mu.Unlock()
 		return
 	}
