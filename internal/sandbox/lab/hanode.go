@@ -28,6 +28,7 @@ type product struct {
 	bed             *bed
 	hanode, witness string // binaries
 	profile         string
+	fastLease       string                     // replaces the lease of the profile fast; "": the profile's own
 	daemons         map[string]int             // pid of the daemon within its host
 	started         map[string]time.Time       // when it was started
 	slowDisks       bool                       // the Raft logs' disks can be made slow, by the file slowDisk(host)
@@ -243,9 +244,13 @@ func (p *product) spec() string {
 	if max == 0 {
 		max = 1000
 	}
+	lease := ""
+	if p.profile == "fast" && p.fastLease != "" {
+		lease = fmt.Sprintf("  lease         = %q\n", p.fastLease)
+	}
 	return p.ledger.spec(p.bed.self) + fmt.Sprintf(`cluster {
   profile       = %q
-  max_failovers = %d
+%s  max_failovers = %d
 }
 
 service %q {
@@ -266,7 +271,7 @@ service %q {
     restarts = 0
   }
 }
-`, p.profile, max, serviceName, nodeA, nodeB, VIP, volume, strings.Join(argv, ", "), Port) + p.more
+`, p.profile, lease, max, serviceName, nodeA, nodeB, VIP, volume, strings.Join(argv, ", "), Port) + p.more
 }
 
 func (p *product) apply(ctx context.Context) error {

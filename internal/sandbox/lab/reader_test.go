@@ -67,7 +67,7 @@ func (r *reader) next(steps int) (out string) {
 		s := r.left[0]
 		r.left = r.left[1:]
 		if s.on == nil {
-			must(r.T, os.WriteFile(r.at(nodeA, "/root/"+s.line), []byte(s.shown), 0o644))
+			must(r.T, os.WriteFile(r.at(nodeA, "/root/"+s.line), []byte(withTolerantLease(s.shown)), 0o644))
 			continue
 		}
 		for _, host := range s.on {

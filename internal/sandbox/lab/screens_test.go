@@ -59,24 +59,22 @@ func TestTheScreensOfTheDocumentAreThosePrinted(t *testing.T) {
 		return cmp.Compare(fmt.Sprint(a.Moves), fmt.Sprint(b.Moves))
 	})
 	for _, f := range faults {
-		t.Run(f.Name, func(t *testing.T) {
-			doc := &docs[0]
-			if !strings.Contains(*doc, heading(f.Title)) {
-				doc = &docs[1]
+		doc := &docs[0]
+		if !strings.Contains(*doc, heading(f.Title)) {
+			doc = &docs[1]
+		}
+		s.run(t, situation{name: f.Name, moves: f.Moves, play: func(p *play) {
+			shown, facts := p.screens(f)
+			if *updateScreens {
+				p.must(os.WriteFile(filepath.Join(consoleScreens, f.Name+".json"), facts, 0o644))
+				*doc = replaceScreens(p.T, *doc, f.Title, shown)
+				return
 			}
-			s.play(t, situation{name: f.Name, moves: f.Moves, play: func(p *play) {
-				shown, facts := p.screens(f)
-				if *updateScreens {
-					must(t, os.WriteFile(filepath.Join(consoleScreens, f.Name+".json"), facts, 0o644))
-					*doc = replaceScreens(t, *doc, f.Title, shown)
-					return
-				}
-				want, got := screensOf(t, *doc, f.Title), shown
-				if plainScreen(want) != plainScreen(got) {
-					t.Errorf("the document shows other screens than are printed (go test ./internal/sandbox/lab -run Screens -update-screens). Printed:\n%s\nas compared: %s\nand in the document: %s", got, plainScreen(got), plainScreen(want))
-				}
-			}})
-		})
+			want, got := screensOf(p.T, *doc, f.Title), shown
+			if plainScreen(want) != plainScreen(got) {
+				p.Errorf("the document shows other screens than are printed (go test ./internal/sandbox/lab -run Screens -update-screens). Printed:\n%s\nas compared: %s\nand in the document: %s", got, plainScreen(got), plainScreen(want))
+			}
+		}})
 	}
 	if *updateScreens && !t.Failed() {
 		for i, f := range screensFiles {

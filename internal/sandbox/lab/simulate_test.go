@@ -89,7 +89,9 @@ func openForSimulation(t *testing.T, volume bool) (*play, int) {
 	if runs == 0 {
 		t.Skip("run by: make test-simulate")
 	}
-	p := openCluster(t, time.Hour, func(p *product) { p.profile, p.volume = cmp.Or(os.Getenv("HANODE_SIMULATE_PROFILE"), "fast"), volume })
+	p := openCluster(t, time.Hour, func(p *product) {
+		p.profile, p.fastLease, p.volume = cmp.Or(os.Getenv("HANODE_SIMULATE_PROFILE"), "fast"), "", volume
+	})
 	p.start()
 	return p, runs
 }

@@ -100,6 +100,7 @@ func openCluster(t *testing.T, within time.Duration, with func(*product)) *play 
 	})
 	err := s.openWith(ctx, func(p *product) {
 		p.hanode, p.witness = filepath.Join(dir, "hanode"), filepath.Join(dir, "witness")
+		p.fastLease = tolerantLease
 		with(p)
 	})
 	p := &play{T: t, ctx: ctx, product: s.prod, logs: map[string]int64{}}

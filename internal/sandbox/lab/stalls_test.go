@@ -2,6 +2,7 @@ package lab
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +12,16 @@ import (
 
 // machineStall is a pause of the whole machine that the profile fast is not meant to tolerate: with one heartbeat interval added, it reaches the kick time.
 const machineStall = 100 * time.Millisecond
+
+// tolerantLease replaces the lease of the profile fast in tests that are not about timing. A pause of the machine of up to 400 ms then causes no election,
+// and one of up to 600 ms no failover. It is below a second so that screens show it in milliseconds, as the manual does.
+const tolerantLease = "990ms"
+
+// withTolerantLease adds tolerantLease to a spec from the manual that uses the profile fast.
+func withTolerantLease(spec string) string {
+	const fast = "  profile = \"fast\"\n"
+	return strings.Replace(spec, fast, fmt.Sprintf("%s  lease   = %q\n", fast, tolerantLease), 1)
+}
 
 // stallExcuse decides whether a failure can be blamed on the machine. A paused virtual machine is a second fault that the situation did not plan for, and the
 // cluster rightly answers it with an election or a failover.
