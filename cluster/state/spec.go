@@ -45,6 +45,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 			v.Lock.InSync = 0
 		}
 	}
+	s.degradeForVolumes(spec)
 	s.Spec = SpecVersion{N: s.Spec.N + 1, Source: a.Source, Compiled: a.Compiled, Who: c.Who, Reason: c.Reason, At: c.At}
 	before := s.compiled
 	s.compiled = spec

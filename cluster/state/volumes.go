@@ -1,0 +1,20 @@
+package state
+
+import (
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+)
+
+// degradeForVolumes leaves only the holder in sync for each service whose set of volumes the next spec changes. An added volume may
+// already have files on the holder, which no other replica has (D16).
+func (s *State) degradeForVolumes(next *cluster.Spec) {
+	if s.FeatureLevel < KnowsMachines {
+		return
+	}
+	for i := range s.Services {
+		v := &s.Services[i]
+		if l := &v.Lock; cluster.ChangesVolumes(s.compiled.Service(v.Name), next.Service(v.Name)) && l.Holder.Node != 0 && l.InSync.Has(l.Holder.Node) {
+			l.Degrade(lock.Degrade{Epoch: l.Epoch, Gen: l.Gen, Out: l.InSync})
+		}
+	}
+}
