@@ -63,6 +63,7 @@ type ServiceSpec struct {
 	VIPs          []VIPSpec     `json:"vips,omitempty"`     // of this site
 	FarVIPs       []VIPSpec     `json:"far_vips,omitempty"` // that only the other site takes
 	Home          string        `json:"home,omitempty"`     // the site whose nodes the block lists; "": this one
+	Hostname      string        `json:"hostname,omitempty"` // that its programs see; "": the node's
 	DNS           []DNSSpec     `json:"dns,omitempty"`
 	Volumes       []VolumeSpec  `json:"volumes,omitempty"`
 	Disks         []DiskSpec    `json:"disks,omitempty"`
@@ -110,6 +111,10 @@ type VIPSpec struct {
 	MAC       string       `json:"mac"`      // own, virtual
 	Announce  string       `json:"announce"` // start, ready
 	Sites     []string     `json:"sites,omitempty"`
+
+	Alternates []string `json:"alternate_interfaces,omitempty"` // used, in this order, while Interface has no link
+	Routes     []string `json:"routes,omitempty"`               // see cluster/iproute
+	Rules      []string `json:"rules,omitempty"`
 }
 
 // VolumeSpec is a volume block.

@@ -46,6 +46,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "OCF agents and checks of type mysql, rpc, plugin, file, disk or raid", s.usesAgents())
 	need(LevelMachines, "rewind blocks", s.Rewind != nil)
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
+	need(LevelMachines, "routes, rules, alternate interfaces and host names", s.usesIdentityKeys())
 	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
 	need(LevelMachines, "fence keys and disk blocks", s.PowerFenced())
 	return out

@@ -136,6 +136,7 @@ func serviceBlock() *Block {
 				field: at(func(s *S) any { return &s.Apart })},
 			{Name: "same_files", Type: List, Class: Live, Example: `["/etc/nginx/nginx.conf"]`, Doc: "Files that must have identical content on all nodes, such as configuration files. hanode compares them to detect configuration drift, but does not replicate them.", syntax: pathSyntax,
 				field: at(func(s *S) any { return &s.SameFiles })},
+			hostnameKey(),
 			{Name: "priority", Type: Int, Default: 100, Max: 1_000_000, Class: Live, Doc: "Decides which service runs when `capacity` or `apart` does not allow all of them to. A higher number takes precedence.",
 				field: at(func(s *S) any { return &s.Priority })},
 			{Name: "load", Type: Int, Max: 1_000_000, Class: Live, Example: "40", Doc: "How much of a node's `capacity` the service uses.",
@@ -186,6 +187,7 @@ func vipBlock() *Block {
 				field: at(func(v *V) any { return &v.Announce })},
 			{Name: "sites", Type: List, Class: Live, Example: `["paris"]`, Doc: "Sites at which the address is used. Defaults to all sites.", syntax: siteSyntax,
 				field: at(func(v *V) any { return &v.Sites })},
+			alternatesKey(), routesKey(), rulesKey(),
 		},
 	}, func(s *cluster.ServiceSpec) *[]V { return &s.VIPs }, func(*V) *string { return nil })
 	b.label = func(v any) string { return v.(*V).Prefix.String() }

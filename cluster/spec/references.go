@@ -51,6 +51,7 @@ func (d *decoder) references(s *cluster.Spec) {
 	d.sites(s)
 	d.vips(s)
 	d.macs(s)
+	d.identities(s)
 	d.domains(s)
 	d.paths(s)
 	d.fencing(s)

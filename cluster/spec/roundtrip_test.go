@@ -27,6 +27,7 @@ func specs() *rapid.Generator[*cluster.Spec] {
 			g.settle(&s.Services[i], s.Services[:i])
 		}
 		settleFencing(s)
+		settleIdentities(s)
 		for i := range s.Services {
 			settleRewind(&s.Services[i])
 			settleJobs(&s.Services[i])

@@ -244,6 +244,7 @@ func (c *inspection) vips(sv *cluster.ServiceSpec) {
 		if _, err := InterfaceFor(v, c.interfaces); err != nil {
 			c.say("vip "+quote(v.Prefix.String()), err.Error(), "correct the address or its prefix length, give the node an address in that subnet, or set interface")
 		}
+		c.routing(sv, v)
 	}
 }
 

@@ -82,7 +82,7 @@ type Deps struct {
 	Heard  func(process string) cluster.Instant // when a process last reported that it is well; 0: never. nil: nobody can. Must not block
 	Paused func(check string) bool              // an operator has paused it: it is not run. nil: none is. Must not block
 
-	Service func() *cluster.ServiceSpec // for ocf checks, which may monitor one of its processes; may be nil
+	Service func() *cluster.ServiceSpec // for its host name, and for ocf checks, which may monitor one of its processes; may be nil
 
 	Group *cgroup.Group // of the service, for exec checks; nil: they are killed by process group only
 	Env   []string      // added to the environment of exec checks, such as HANODE_SERVICE=db

@@ -38,6 +38,9 @@ func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, err
 	if spec.Account != (cluster.Account{}) {
 		p.User, p.Group, p.Env = spec.User, spec.Group, append(launch.BaseEnv(spec.User, spec.Group), p.Env...)
 	}
+	if d.Service != nil {
+		p.Hostname = d.Service().Hostname
+	}
 	if d.Group != nil && d.place == nil {
 		// A run on demand has a group of its own, so that it and one by the clock do not kill each other.
 		g, err := groupOf(d, fmt.Sprintf("%s.%d", spec.Name, d.Now()))

@@ -81,7 +81,7 @@ func runMonitor(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, 
 	if d.Service != nil {
 		sv = d.Service()
 	}
-	call := ocf.Call{Action: ocf.Monitor, Timeout: spec.Timeout, Interval: spec.Every, Depth: spec.Depth,
+	call := ocf.Call{Action: ocf.Monitor, Timeout: spec.Timeout, Interval: spec.Every, Depth: spec.Depth, Hostname: sv.Hostname,
 		Env: append(d.Env[:len(d.Env):len(d.Env)], "HANODE_CHECK="+spec.Name, "HANODE_ROLE="+d.Role())}
 	if d.Group != nil {
 		g, err := groupOf(d, fmt.Sprintf("%s.%d", spec.Name, d.Now()))

@@ -35,6 +35,8 @@ func Reference() []Section {
 			{LinkDown, "A link to a member has been down for 10 s. The member is still reachable over another link.", "Check the cable, switch and firewall of that network.", ""},
 			{DuplicateAddress, "Another machine responds for a virtual IP.", "Locate the MAC address in the alarm with `ip neigh` or on the switch, and remove the IP address from that machine.", ""},
 			{MACConflict, "Another cluster or a VRRP router uses the virtual MAC of a service.", "Set `mac` to the value that the alarm suggests. See [Virtual MACs](../guides/networks.md#virtual-macs).", ""},
+			{AlternateInterface, "The interface of a virtual IP has lost its link, and an alternate interface replaces it.", "Check the cable and the switch port. The address returns after the link has been up for 10 s.", ""},
+			{RouteFailed, "The kernel of the active node refuses a route or rule of the service. hanode retries every second.", "Correct the spec or the node's network configuration. See [Gateways](../guides/gateways.md).", ""},
 			{AddressMissing, "None of the addresses that the node listens on is configured on an interface.", "Restore the address, or [move the cluster](../guides/networks.md#moving-a-whole-cluster).", ""},
 			{MoreAlarms, "The services on a node have more alarms than the node lists, and this alarm counts the rest. Alarms about the cluster and its members are always listed.",
 				"Fix the listed alarms. The others then appear automatically.", ""},

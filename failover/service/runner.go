@@ -171,7 +171,7 @@ func (s *Runner) Discard() {
 func (s *Runner) supervisor(spec *cluster.ServiceSpec) (*supervise.Supervisor, error) {
 	output := func(process string, line []byte) { s.w.Output(s.Name, process, line) }
 	return supervise.New(supervise.Config{Service: spec.Name, Specs: spec.Processes, OnFailure: spec.OnFailure, Priority: func() int { return s.Spec().Priority }, Group: s.Group, Page: s.Page.File(),
-		Log: s.w.Log, Env: s.w.Env(spec), Output: output, Events: s.onProcess})
+		Log: s.w.Log, Env: s.w.Env(spec), Hostname: spec.Hostname, Output: output, Events: s.onProcess})
 }
 
 // WaitEnded waits until none of the service's processes is left.

@@ -216,6 +216,7 @@ func (a *agentRun) run(ctx context.Context, c ocf.Call) ocf.Result {
 	if a.killed() { // the actor may not know yet
 		a.abort()
 	}
+	c.Hostname = a.p.s.cfg.Hostname
 	if c.Env, c.Output = a.env, io.Discard; a.output != nil {
 		c.Output = a.output
 	}

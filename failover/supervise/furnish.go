@@ -75,7 +75,9 @@ func HookProgram(sv *cluster.ServiceSpec, h *cluster.HookSpec, env []string) (la
 	if h.Group != "" {
 		spec.Group = h.Group
 	}
-	return programOf(&spec, h.Exec, fileEnv, env), nil
+	program := programOf(&spec, h.Exec, fileEnv, env)
+	program.Hostname = sv.Hostname
+	return program, nil
 }
 
 // environmentOf reads NAME=value lines. A value may stand in quotes.

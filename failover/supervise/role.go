@@ -146,7 +146,7 @@ func (p *proc) program(argv []string) launch.Program {
 		"HANODE_ROLE=" + p.role,
 		"HANODE_EPOCH=" + strconv.FormatUint(uint64(p.epoch), 10),
 	})
-	prog.Cgroup = p.group
+	prog.Cgroup, prog.Hostname = p.group, p.s.cfg.Hostname
 	return prog
 }
 

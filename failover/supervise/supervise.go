@@ -69,6 +69,7 @@ type Config struct {
 	Group     *cgroup.Group // of the service; belongs to the caller
 	Page      *os.File      // the deadline page; nil: the service has no lease
 	Env       []string      // added to every process, before the env of its spec
+	Hostname  string        // that every process sees; "": the node's
 	Log       *slog.Logger  // nil: none
 	Output    func(process string, line []byte)
 	Events    func(Event)

@@ -31,10 +31,18 @@ func (k *Keeper) Clean(ctx context.Context) error {
 	for _, ip := range listed {
 		extra = append(extra, Address{Prefix: netip.PrefixFrom(ip, ip.BitLen())})
 	}
-	if err := k.clear(extra); err != nil {
+	if err := errors.Join(k.clear(extra), k.cleanRouting()); err != nil {
 		return fmt.Errorf("cannot clean up VIPs left by a previous run: %w", err)
 	}
 	return writeList(k.cfg.StateDir, addrsOf(k.known))
+}
+
+// cleanRouting removes the routes and rules that a crash left behind. prep is held.
+func (k *Keeper) cleanRouting() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	clear(k.routed)
+	return errors.Join(flushRouting(k.lists), k.keepRouting())
 }
 
 // clear removes what is ours, or one of these, and not wanted. prep is held.
@@ -89,7 +97,7 @@ func (k *Keeper) compare(withLinks bool) error {
 		for _, c := range reconcile(k.wants(), snap.addrs, k.isOurs()) {
 			_ = k.apply(c, &snap) // an event tells of it
 		}
-		return true, errors.Join(errs...)
+		return true, errors.Join(append(errs, k.keepRouting())...)
 	})
 }
 
@@ -140,16 +148,22 @@ func (k *Keeper) apply(c change, snap *snapshot) error {
 		return nil // its Drop is on the way
 	}
 	s := k.slotOf(c.prefix.Addr())
+	moving := k.tenures[e.Service] != nil && k.tenures[e.Service].moving[c.prefix]
 	var err error
 	switch c.op {
 	case remove:
-		e.Kind = Removed
+		if !moving {
+			e.Kind = Removed
+		}
 		if err = k.route.Do(deleteRequest(c.link, c.prefix))[0]; gone(err) {
 			return nil
 		}
 	case add:
 		e.Kind = Restored
-		if !k.tenures[s.Service].on[c.prefix] {
+		if moving {
+			e.Kind = Moved
+			delete(k.tenures[s.Service].moving, c.prefix)
+		} else if !k.tenures[s.Service].on[c.prefix] {
 			e.Kind = Added
 		}
 		err = k.addAll([]*slot{s})[0]

@@ -17,7 +17,7 @@ func withMAC(a Address, mac cluster.MAC) Address {
 
 func TestAnotherClusterWithOurMACIsReported(t *testing.T) {
 	t.Parallel()
-	for ours, theirs := range map[Address]string{vip4(): "10.0.0.60/24", vip6(): "fd00::60/64"} {
+	for theirs, ours := range map[string]Address{"10.0.0.60/24": vip4(), "fd00::60/64": vip6()} {
 		_, ns := lan(t, 2)
 		other := Address{Service: svc, Prefix: netip.MustParsePrefix(theirs), MAC: testMAC}
 		a, b := keep(t, ns[0], Config{}, withMAC(ours, testMAC)).run(), keep(t, ns[1], Config{}, other).run()

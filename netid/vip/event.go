@@ -17,6 +17,7 @@ const (
 	Added     Kind = "added"     // a VIP of a tenure that had begun was added: its interface was not there or down, or the spec is new
 	Restored  Kind = "restored"  // a VIP that this node holds had vanished from the kernel and is back
 	Removed   Kind = "removed"   // an address of ours was in the kernel outside a tenure and is gone
+	Moved     Kind = "moved"     // a VIP that this node holds changed to another of its interfaces
 	LinkUp    Kind = "link-up"   // an interface with a VIP that this node holds came up; it was announced again
 	LinkDown  Kind = "link-down" // such an interface went down
 	Failing   Kind = "failing"   // the kernel refuses what is wanted; Err says why; it is tried again at each tick
@@ -50,6 +51,8 @@ func (e Event) String() string {
 		return fmt.Sprintf("the virtual MAC %v of VIP %v is also used by %s %v on %s, so traffic to both is disrupted", e.MAC, e.Prefix.Addr(), who, e.Other, e.Interface)
 	case Added:
 		return fmt.Sprintf("VIP %v added to %s and announced", e.Prefix, e.Interface)
+	case Moved:
+		return fmt.Sprintf("VIP %v moved to %s and was announced", e.Prefix, e.Interface)
 	case Restored:
 		return fmt.Sprintf("VIP %v had disappeared from %s; it was restored and announced", e.Prefix, e.Interface)
 	case Removed:

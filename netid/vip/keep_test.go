@@ -435,7 +435,7 @@ func TestHoldingIsWhatTheKernelHas(t *testing.T) {
 	}
 	want := vip4()
 	want.Interface = "eth0"
-	if len(got) != 1 || got[0] != want {
+	if len(got) != 1 || !got[0].same(want) {
 		t.Errorf("Holding: %+v, want %+v", got, want)
 	}
 }

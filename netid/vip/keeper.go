@@ -32,15 +32,18 @@ type Keeper struct {
 	known  []Address // the spec's
 	links  []link    // as last listed
 
+	linkSince map[int]time.Time // by index, since when an interface has had a link
+
 	mu      sync.Mutex
 	route   *nlmsg.Socket
 	slots   []*slot
 	ours    map[netip.Addr]cluster.ServiceNo // the VIPs that we know, for those whose mark the kernel did not keep
 	retired map[netip.Addr]time.Time         // VIPs that recently left the spec, and when
 	tenures map[cluster.ServiceNo]*tenure
-	state   map[int]link // by index, as last listed
-	gen     uint64       // changes with each Claim, Drop and SetKnown
-	news    []Event      // to be told when mu is free
+	routed  map[entryKey]outcome // the routes and rules that may be in the kernel
+	state   map[int]link         // by index, as last listed
+	gen     uint64               // changes with each Claim, Drop and SetKnown
+	news    []Event              // to be told when mu is free
 	limiter seldom
 	closed  bool
 
@@ -54,6 +57,7 @@ type tenure struct {
 	next  time.Time             // when the next one is due
 	on    map[netip.Prefix]bool // the VIPs that were in the kernel
 
+	moving  map[netip.Prefix]bool  // those that are about to change to another of their interfaces
 	refused map[netip.Prefix]error // those that the kernel did not take when they were added last
 }
 
@@ -70,6 +74,7 @@ func New(cfg Config) (*Keeper, error) {
 		cfg: cfg, log: cfg.Log, ns: ns,
 		wires:   map[wireKey]*wire{},
 		tenures: map[cluster.ServiceNo]*tenure{},
+		routed:  map[entryKey]outcome{},
 		retired: map[netip.Addr]time.Time{},
 		poke:    make(chan struct{}, 1),
 		claims:  make(chan claim, 64),
@@ -130,7 +135,7 @@ func (k *Keeper) Claim(svc cluster.ServiceNo) (map[netip.Prefix]string, error) {
 	}
 	now := time.Now()
 	k.gen++
-	t := &tenure{start: now, next: k.cfg.nextAfter(now, now), on: map[netip.Prefix]bool{}, refused: map[netip.Prefix]error{}}
+	t := &tenure{start: now, next: k.cfg.nextAfter(now, now), on: map[netip.Prefix]bool{}, moving: map[netip.Prefix]bool{}, refused: map[netip.Prefix]error{}}
 	k.tenures[svc] = t
 	slots, errs := k.placed(svc)
 	on := make(map[netip.Prefix]string, len(slots))
@@ -143,6 +148,7 @@ func (k *Keeper) Claim(svc cluster.ServiceNo) (map[netip.Prefix]string, error) {
 		on[slots[i].Prefix] = slots[i].at.name
 		t.on[slots[i].Prefix] = true
 	}
+	k.addRouting(svc) // before the announcements attract traffic; see RoutingError
 	late := now.Add(localWait)
 	for _, v6 := range []bool{false, true} { // IPv4 does not wait for IPv6
 		for _, s := range slots {
@@ -171,8 +177,8 @@ func (k *Keeper) Drop(svc cluster.ServiceNo) error {
 	for _, s := range slots {
 		reqs = append(reqs, s.del)
 	}
+	errs := []error{k.dropRouting()}
 	answers := k.route.Do(reqs...)
-	var errs []error
 	for i, err := range answers {
 		if err != nil && !gone(err) {
 			errs = append(errs, fmt.Errorf("cannot remove VIP %v from %s: %w", slots[i].Prefix, slots[i].at.name, err))
@@ -201,7 +207,7 @@ func (k *Keeper) Announce(svcs ...cluster.ServiceNo) {
 	k.wake()
 }
 
-// Deletions returns the requests that take the service's VIPs from the kernel, for a process that must do it without
+// Deletions returns the requests that take the service's VIPs, routes and rules from the kernel, for a process that must do it without
 // the daemon; see DeleteMessage. They change with SetKnown and when interfaces come and go.
 func (k *Keeper) Deletions(svc cluster.ServiceNo) [][]byte {
 	k.mu.Lock()
@@ -209,9 +215,9 @@ func (k *Keeper) Deletions(svc cluster.ServiceNo) [][]byte {
 	slots, _ := k.placed(svc)
 	var out [][]byte
 	for _, s := range slots {
-		out = append(out, DeleteMessage(s.at.index, s.Prefix))
+		out = append(out, k.addressDeletions(s)...)
 	}
-	return out
+	return append(out, k.routingDeletions(svc)...)
 }
 
 // placed returns the service's VIPs that have an interface, and the reasons of those that have none.
@@ -390,17 +396,19 @@ func (k *Keeper) Reach(svc cluster.ServiceNo) (all bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var errs []error
-	vips := 0
+	vips, lost := 0, 0
 	for _, s := range k.slots {
 		if s.Service != svc {
 			continue
 		}
 		vips++
 		if e := k.unreachable(s); e != nil {
+			errs, lost = append(errs, e), lost+1
+		} else if e := k.routingTrouble(s); e != nil {
 			errs = append(errs, e)
 		}
 	}
-	return len(errs) > 0 && len(errs) == vips, errors.Join(errs...)
+	return lost > 0 && lost == vips, errors.Join(errs...)
 }
 
 // unreachable says why nobody reaches a VIP here. mu is held.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/netid/arp"
@@ -26,6 +27,7 @@ type slot struct {
 	macWatch        *wire // nil without a virtual MAC
 	incomplete      bool  // something beside the address itself could not be made; tried again
 	unset           error // what that was
+	routing         []*entry
 }
 
 // place is where a VIP goes.
@@ -99,6 +101,7 @@ func (k *Keeper) place(snap *snapshot) error {
 		return ok || a.proto == Proto
 	}
 	snap.theirs = slices.DeleteFunc(slices.Clone(snap.addrs), mine) // each VIP looks for its network among them
+	k.noteLinks(snap, time.Now())
 	var errs []error
 	slots := make([]*slot, 0, len(k.known))
 	for _, a := range k.known {
@@ -108,10 +111,10 @@ func (k *Keeper) place(snap *snapshot) error {
 		case err != nil:
 			errs = append(errs, err)
 			slots = append(slots, &slot{Address: a, err: err})
-		case before != nil && before.err == nil && !before.incomplete && before.at == at:
+		case before != nil && before.err == nil && !before.incomplete && before.at == at && slices.Equal(before.Alternates, a.Alternates) && before.routingIsCurrent(snap, a):
 			slots = append(slots, before)
 		default:
-			s, err := k.build(a, at)
+			s, err := k.build(snap, a, at)
 			if err != nil {
 				errs = append(errs, err)
 			}
@@ -126,7 +129,7 @@ func (k *Keeper) place(snap *snapshot) error {
 // slotFor returns the slot of the same VIP in a list.
 func slotFor(slots []*slot, a Address) *slot {
 	for _, s := range slots {
-		if s.Address == a {
+		if s.same(a) {
 			return s
 		}
 	}
@@ -135,6 +138,9 @@ func slotFor(slots []*slot, a Address) *slot {
 
 // find returns where a VIP goes. It stays where it was when the network's own address is missing for now.
 func (k *Keeper) find(snap *snapshot, a Address, before *slot, ours isOurs) (place, error) {
+	if len(a.Alternates) > 0 {
+		a.Interface = k.chooseInterface(snap, a, before, time.Now())
+	}
 	parent, _, err := snap.find(a, ours)
 	if err != nil {
 		if before == nil || before.err != nil || snap.byIndex(before.at.parent) == nil {
@@ -159,12 +165,14 @@ func (k *Keeper) find(snap *snapshot, a Address, before *slot, ours isOurs) (pla
 }
 
 // build makes everything for a VIP at its place. The address itself can be added even if there is an error.
-func (k *Keeper) build(a Address, at place) (*slot, error) {
+func (k *Keeper) build(snap *snapshot, a Address, at place) (*slot, error) {
 	s := &slot{
 		Address: a, at: at,
 		add:   addMessage(at.index, a.Prefix, at.noPrefixRoute),
 		del:   deleteRequest(at.index, a.Prefix),
 		raise: linkMessage(at.index, true),
+
+		routing: planRouting(snap, a, at),
 	}
 	if a.Prefix.Addr().Is6() {
 		s.local = routeMessage(a.Prefix.Addr())
@@ -174,7 +182,7 @@ func (k *Keeper) build(a Address, at place) (*slot, error) {
 		if at.virtual {
 			err = errors.Join(err, setSysctls(at.parentName, carrierSysctls[:]))
 		}
-		return errors.Join(err, k.buildFrames(s))
+		return errors.Join(err, prepareAlternates(snap, a), k.buildFrames(s))
 	})
 	if err != nil {
 		s.incomplete, s.unset = true, fmt.Errorf("VIP %v: %w", a.Prefix, err)
@@ -250,11 +258,14 @@ func (k *Keeper) swap(slots []*slot, ours map[netip.Addr]cluster.ServiceNo, link
 			}
 			k.news = append(k.news, Event{Kind: kind, Service: s.Service, Prefix: s.Prefix, Interface: s.at.parentName})
 		}
+		if old := k.slotOf(s.Prefix.Addr()); old != nil && old.err == nil && len(s.Alternates)+len(old.Alternates) > 0 && old.at.parent != s.at.parent {
+			k.tenures[s.Service].moving[s.Prefix] = true
+		}
 		if !slices.Contains(k.slots, s) || known && after.Up && !before.Up {
 			again[s.Service] = true
 		}
 	}
-	if !slices.EqualFunc(k.slots, slots, func(a, b *slot) bool { return a.Address == b.Address }) {
+	if !slices.EqualFunc(k.slots, slots, func(a, b *slot) bool { return a.same(b.Address) }) {
 		k.gen++
 	}
 	k.retire(func(ip netip.Addr) bool { _, ok := ours[ip]; return ok })

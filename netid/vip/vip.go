@@ -31,6 +31,9 @@
 // With a virtual MAC the address lives on a macvlan interface made beforehand and kept down without address until
 // Claim. It must be down: an interface that is up sends frames by itself, and a switch would learn its MAC at the
 // standby's port.
+//
+// The routes and policy rules of a VIP have the same protocol number, and are added and removed with it (routing.go). A VIP with
+// alternate interfaces uses the first one that has a link (alternate.go).
 package vip
 
 import (
@@ -57,6 +60,14 @@ type Address struct {
 	Prefix    netip.Prefix // the address itself with its network's length
 	Interface string       // "": the one that has an address in a network that contains the VIP
 	MAC       cluster.MAC  // the virtual MAC that moves with the VIP; zero: the interface's own
+
+	Alternates    []string // interfaces that are used, in this order, while Interface has no link
+	Routes, Rules []string // in the kernel together with the VIP; see cluster/iproute
+}
+
+// same reports whether two addresses differ at most in what can change while they are claimed.
+func (a Address) same(b Address) bool {
+	return a.Service == b.Service && a.Prefix == b.Prefix && a.Interface == b.Interface && a.MAC == b.MAC
 }
 
 func (a Address) virtual() bool { return !a.MAC.IsZero() }
@@ -67,6 +78,9 @@ type Config struct {
 	StateDir string          // holds the list of our addresses, for the clean-up after a crash
 	Tick     time.Duration   // between two comparisons with the kernel; 0: 1 s
 	Burst    []time.Duration // offsets from a takeover at which its VIPs are announced, rising; nil: see usualBurst
+
+	ReturnAfter time.Duration // how long a preferred interface must have its link before a VIP returns to it; 0: see usualReturnAfter
+
 	// MayServe says whether the lease of a claimed service lasts still. Once it has run out, the guard takes the addresses away, perhaps before the
 	// daemon can call Drop: they are not put back. It must not wait. nil: it lasts until Drop.
 	MayServe func(cluster.ServiceNo) bool
@@ -79,6 +93,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Tick == 0 {
 		c.Tick = time.Second
+	}
+	if c.ReturnAfter == 0 {
+		c.ReturnAfter = usualReturnAfter
 	}
 	if c.OnEvent == nil {
 		c.OnEvent = func(Event) {}
@@ -140,7 +157,7 @@ func validateOne(a Address) error {
 	if ip.Is4() && a.Prefix.Bits() < 31 && (ip == a.Prefix.Masked().Addr() || ip == broadcast(a.Prefix)) {
 		return fmt.Errorf("VIP %v is the network or broadcast address; choose a host address", a.Prefix)
 	}
-	return nil
+	return validateRouting(a)
 }
 
 func broadcast(p netip.Prefix) netip.Addr {

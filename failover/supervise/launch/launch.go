@@ -55,6 +55,7 @@ type Program struct {
 	Groups     []string // supplementary groups, in addition to those of User
 	Umask      string   // octal; "": 0022
 	NoNewPrivs bool     // PR_SET_NO_NEW_PRIVS
+	Hostname   string   // set in a UTS namespace of its own; "": the machine's
 
 	Cgroup    *cgroup.Group // may be nil
 	Again     bool          // programs ran in Cgroup before, and nobody else kills there
@@ -86,6 +87,7 @@ type step struct {
 	Caps       []int    `json:"caps,omitempty"`
 	Umask      int      `json:"umask"`
 	NoNewPrivs bool     `json:"nnp,omitempty"`
+	Hostname   string   `json:"hostname,omitempty"`
 	Join       int      `json:"join,omitempty"` // descriptor of cgroup.procs; 0: none
 	Status     int      `json:"status"`         // descriptor for errors
 }
@@ -96,7 +98,7 @@ func Start(p Program) (*Running, error) {
 	if len(p.Argv) == 0 || p.Argv[0] == "" {
 		return nil, errors.New("cannot start a program with an empty argument list")
 	}
-	st := step{Dir: p.Dir, FilesMax: p.FilesMax, Caps: p.Caps, Umask: 0o022, NoNewPrivs: p.NoNewPrivs, Status: 3 + len(p.Files)}
+	st := step{Dir: p.Dir, FilesMax: p.FilesMax, Caps: p.Caps, Umask: 0o022, NoNewPrivs: p.NoNewPrivs, Hostname: p.Hostname, Status: 3 + len(p.Files)}
 	if st.Dir == "" {
 		st.Dir = "/"
 	}
@@ -287,6 +289,9 @@ func become(st step, argv []string) error {
 		}
 	} // if the service is frozen, we wait here
 	if err := rt.Reset(); err != nil {
+		return err
+	}
+	if err := setHostname(st.Hostname); err != nil {
 		return err
 	}
 	unix.Umask(st.Umask)

@@ -238,7 +238,7 @@ func (n *nursery) answer(got <-chan born) (born, error) {
 
 // start starts what Start has made ready. The program is born where it runs: nobody waits for its exec, so it may freeze before.
 func (n *nursery) start(st step, p *Program, env []string, files []*os.File) (int, error) {
-	if len(st.Caps) > 0 {
+	if len(st.Caps) > 0 || st.Hostname != "" {
 		return 0, errUnfit // it has one thread for all programs
 	}
 	cgroup := -1

@@ -38,6 +38,7 @@ type Call struct {
 	Interval time.Duration // of a recurring monitor; 0 makes a monitor a probe
 	Depth    int           // OCF_CHECK_LEVEL
 	Env      []string
+	Hostname string // that the agent sees; "": the node's
 
 	// Cgroup is where the action runs. It is killed at the timeout, and after every action other than start, so nothing else may live in it.
 	// With nil, the action's process group is killed instead.
@@ -112,7 +113,7 @@ func (r Resource) Run(ctx context.Context, c Call) Result {
 		return res
 	}
 	child, err := launch.Start(launch.Program{Argv: []string{path, c.Action}, Env: r.env(&c), Cgroup: c.Cgroup, MemoryMax: c.MemoryMax, FilesMax: c.FilesMax,
-		Stdout: cmp.Or(c.stdout, w), Stderr: w})
+		Hostname: c.Hostname, Stdout: cmp.Or(c.stdout, w), Stderr: w})
 	w.Close()
 	if err != nil {
 		out.Close()

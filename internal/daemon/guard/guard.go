@@ -1,7 +1,7 @@
 // Package guard is the fence that does not need the daemon (gate G3 of docs/protocol.md): a small
 // process of its own that watches the deadline page of each service, freezes the service's cgroup when 84 % of the lease
 // have passed without a renewal, thaws it if the renewal still comes, and at the deadline kills the cgroup and removes
-// the service's addresses, whether the daemon is well, hangs, is stopped, or has been killed.
+// the service's addresses, routes and rules, whether the daemon is well, hangs, is stopped, or has been killed.
 //
 // It never decides who is active, never extends anything, and talks to nobody but the daemon and the kernel.
 //

@@ -31,10 +31,12 @@ const (
 const (
 	headerLen   = 16
 	answerLen   = 40
-	maxMessage  = 8192
-	maxNetlink  = cluster.MaxAddresses // messages per service
-	maxNetlinkN = 256                  // bytes per message
+	maxMessage  = headerLen + maxNetlink*(4+maxNetlinkN)
+	maxNetlinkN = 256 // bytes per message
 	maxFDs      = 8
+
+	// maxNetlink is the number of messages per service: each address on each of its interfaces, its route for an alternate interface, and the routes and rules.
+	maxNetlink = cluster.MaxAddresses*(cluster.MaxAlternates+2) + cluster.MaxRoutes
 )
 
 var order = binary.NativeEndian
@@ -81,7 +83,7 @@ type Event struct {
 
 func encodeRequest(kind, seq uint32, no cluster.ServiceNo, netlink [][]byte) ([]byte, error) {
 	if len(netlink) > maxNetlink {
-		return nil, fmt.Errorf("the service has %d addresses, but the guard supports at most %d", len(netlink), maxNetlink)
+		return nil, fmt.Errorf("the service has %d addresses, routes and rules, but the guard supports at most %d", len(netlink), maxNetlink)
 	}
 	b := make([]byte, headerLen, 256)
 	order.PutUint32(b[0:], kind)

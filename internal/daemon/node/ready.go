@@ -98,6 +98,7 @@ func (n *Node) tendServices(ctx context.Context) error {
 			given[s] = n.tellGuard(s, before[s])
 			s.Tend(n.m.Now())
 		}
+		n.raiseRoutingAlarms()
 	})
 	return nil
 }

@@ -123,7 +123,7 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	var known []vip.Address
 	for _, w := range want {
 		for i, v := range w.spec.VIPs {
-			known = append(known, vip.Address{Service: w.no, Prefix: v.Prefix, Interface: v.Interface, MAC: w.macs[i]})
+			known = append(known, vip.Address{Service: w.no, Prefix: v.Prefix, Interface: v.Interface, MAC: w.macs[i], Alternates: v.Alternates, Routes: v.Routes, Rules: v.Rules})
 		}
 	}
 	var pending *vip.Pending // concerns the services whose addresses these are, and nobody else: see needs

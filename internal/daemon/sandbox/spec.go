@@ -34,8 +34,12 @@ func newPlan(c Config) (p *plan, untested []string, err error) {
 	for i := range c.Services {
 		from, sv := &c.Services[i], defaults
 		sv.Name, sv.Run, sv.Requires, sv.Memories = from.Name, from.Run, from.Requires, from.Memories
+		sv.Hostname = from.Hostname
+		if slices.ContainsFunc(from.VIPs, cluster.VIPSpec.HasRouting) {
+			untested = append(untested, "the routes and rules of "+sv.Name+" were not added, because the sandbox has no gateways")
+		}
 		for _, v := range from.VIPs {
-			v.Sites = nil
+			v.Sites, v.Alternates, v.Routes, v.Rules = nil, nil, nil, nil
 			sv.VIPs = append(sv.VIPs, v)
 		}
 		// Nothing can escape the sandbox, and its daemon cannot track processes to verify that.

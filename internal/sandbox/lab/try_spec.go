@@ -200,6 +200,9 @@ func hostService(body *hclwrite.Body, sv *cluster.ServiceSpec, nets []*network, 
 				body.RemoveBlock(b)
 			}
 		case "vip":
+			for _, key := range []string{"alternate_interfaces", "routes", "rules"} { // the sandbox has neither their interfaces nor their gateways
+				b.Body().RemoveAttribute(key)
+			}
 			if p, err := netip.ParsePrefix(b.Labels()[0]); err == nil {
 				b.Body().SetAttributeValue("interface", cty.StringVal(fmt.Sprintf("eth%d", 1+slices.Index(nets, netOf(nets, p)))))
 			}

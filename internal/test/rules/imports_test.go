@@ -60,7 +60,8 @@ var mayImport = map[string][]string{
 	"cluster/lock":      {"cluster", "cluster/ticket"},
 	"cluster/lease":     {"cluster", "cluster/lock"},
 	"cluster/state":     {"cluster", "cluster/lock", "cluster/ticket", "internal/base/pbwire"},
-	"cluster/spec":      {"cluster", "cluster/schedule"},
+	"cluster/spec":      {"cluster", "cluster/iproute", "cluster/schedule"},
+	"cluster/iproute":   {},
 	"cluster/link":      {"cluster", "internal/base/boottime"},
 	"cluster/raft":      {},
 	"cluster/gossip":    {"cluster"},
@@ -78,7 +79,7 @@ var mayImport = map[string][]string{
 	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/supervise", "internal/base/cgroup",
 		"internal/base/page", "internal/base/rt"},
 
-	"netid":              {"cluster", "internal/base/boottime", "internal/base/smallfile"},
+	"netid":              {"cluster", "cluster/iproute", "internal/base/boottime", "internal/base/smallfile"},
 	"replication":        {"cluster", "cluster/ticket", "internal/base/boottime", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
 	"replication/server": {"cluster", "cluster/link", "replication", "failover/supervise", "internal/base/cgroup", "internal/base/page", "internal/base/pki", "internal/base/rt"},
 

@@ -71,7 +71,14 @@ service "db" {
     sites     = ["paris"]
   }
 
-  vip "2001:db8::50/64" {}
+  hostname = "db.example.org"
+
+  vip "2001:db8::50/64" {
+    interface            = "eth0"
+    alternate_interfaces = ["eth1"]
+    routes               = ["default via 2001:db8::1 table 100"]
+    rules                = ["priority 100 from 2001:db8::50 table 100"]
+  }
 
   volume "data" {
     path         = "/srv/data"
