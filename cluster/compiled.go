@@ -43,6 +43,7 @@ type ServiceSpec struct {
 	Name          string        `json:"name"`
 	Nodes         []string      `json:"nodes"` // order of preference
 	Run           string        `json:"run"`   // active, everywhere
+	OnPartition   string        `json:"on_partition,omitempty"`
 	Failover      string        `json:"failover"`
 	Failback      string        `json:"failback"`
 	SiteFailover  string        `json:"site_failover"`
@@ -251,7 +252,7 @@ type HookSpec struct {
 // AlertSpec is an alert block.
 type AlertSpec struct {
 	Name     string        `json:"name"`
-	Kind     string        `json:"kind"` // exec, mail, webhook, syslog
+	Kind     string        `json:"kind"` // exec, mail, webhook, syslog, console
 	Target   string        `json:"target,omitempty"`
 	Argv     []string      `json:"argv,omitempty"`
 	Severity string        `json:"severity"` // info, warn, crit

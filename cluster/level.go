@@ -23,6 +23,9 @@ func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
 	if have < LevelMachines && s.usesFencing() {
 		out = append(out, LevelNeed{What: "fence devices and watchdogs", Level: LevelMachines})
 	}
+	if have < LevelMachines && alertsUseConsole(s.Alerts) {
+		out = append(out, LevelNeed{What: consoleAlerts, Level: LevelMachines})
+	}
 	if have < LevelMachines && alertsHaveAccounts(s.Alerts) {
 		out = append(out, LevelNeed{What: alertAccountKeys, Level: LevelMachines})
 	}
@@ -44,6 +47,8 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	}
 	need(LevelMachines, "drills and backups", s.usesJobs())
 	need(LevelMachines, "OCF agents and checks of type mysql, rpc, plugin, file, disk or raid", s.usesAgents())
+	need(LevelMachines, "on_partition keys", s.StopsOnPartition())
+	need(LevelMachines, consoleAlerts, alertsUseConsole(s.Alerts))
 	need(LevelMachines, "rewind blocks", s.Rewind != nil)
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
 	need(LevelMachines, "routes, rules, alternate interfaces and host names", s.usesIdentityKeys())

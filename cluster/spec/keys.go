@@ -113,6 +113,7 @@ func serviceBlock() *Block {
 			{Name: "run", Type: Word, Default: "active", Values: []string{"active", "everywhere"}, Class: NeedsStop,
 				Doc:   "With active, the service runs on one node at a time. With everywhere, it runs on all of its nodes, like a Pacemaker clone, and has no lease, virtual IP or volume.",
 				field: at(func(s *S) any { return &s.Run })},
+			onPartitionKey(),
 			{Name: "failover", Type: Word, Default: "automatic", Values: auto, Class: Live, Doc: "Whether the service fails over automatically or waits for an operator.",
 				field: at(func(s *S) any { return &s.Failover })},
 			{Name: "failback", Type: Word, Default: "manual", Values: auto, Class: Live, Doc: "Whether the service moves back to its preferred node automatically.",

@@ -228,6 +228,7 @@ func alertBlock[P any](slice func(*P) *[]cluster.AlertSpec) *Block {
 			{Name: "mail", Kind: true, Type: String, Class: Live, Example: `"oncall@example.org"`, Doc: "Email address to notify.", syntax: mailSyntax, field: target},
 			{Name: "webhook", Kind: true, Type: String, Class: Live, Example: `"https://example.org/alarm"`, Doc: "URL that receives each notification as an HTTP POST request.", syntax: httpSyntax, field: target},
 			{Name: "syslog", Kind: true, Type: String, Class: Live, Example: `"local"`, Doc: "Syslog destination: local, udp://HOST:PORT or tcp://HOST:PORT.", syntax: syslogSyntax, field: target},
+			{Name: "console", Kind: true, Type: String, Class: Live, Example: `"/dev/console"`, Doc: "System console or other terminal device on which each notification is displayed.", syntax: consoleSyntax, field: target},
 			{Name: "severity", Type: Word, Default: "warn", Values: []string{"info", "warn", "crit"}, Class: Live, Doc: "Minimum severity of the alarms to send.",
 				field: at(func(a *A) any { return &a.Severity })},
 			{Name: "repeat", Type: Duration, Default: time.Hour, Min: 1000 * ms, Max: 30 * day, Class: Live, Doc: "Interval at which the notification is repeated until the alarm is acknowledged.",

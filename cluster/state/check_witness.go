@@ -24,6 +24,8 @@ func FromWitness(c *Command, name string) error {
 	rest.Grant, rest.Bump, rest.Degrade, rest.InSync = nil, nil, nil, nil
 	rest.Sticky, rest.Confirm, rest.Settle, rest.Vacate = nil, nil, nil, nil
 
+	rest.Partition = nil // a decision of the leader, which always leaves one side running
+
 	if m := c.MemberSet; m != nil && bytes.Equal(pbwire.Marshal(m), pbwire.Marshal(&MemberSet{Name: name, Serial: m.Serial, CertEnd: m.CertEnd})) {
 		rest.MemberSet = nil
 	}

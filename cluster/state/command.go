@@ -63,6 +63,8 @@ type Command struct {
 
 	Fork *Fork `pb:"60"` // never proposed: see fork.go
 
+	Partition *Partition `pb:"130"` // level 5
+
 	Decision *Decision `pb:"40"`
 	Unknown  []byte    `pb:"unknown"`
 }
@@ -232,7 +234,7 @@ var ErrUnknownCommand = errors.New("the log contains a command that this version
 func (c *Command) OnlyTells() bool {
 	return (c.Decision != nil || c.Event != nil) && len(c.Unknown) == 0 &&
 		c.Init == nil && c.MemberAdd == nil && c.MemberSet == nil && c.MemberRemove == nil && c.Join == nil && c.TokenCreate == nil && c.SpecApply == nil && c.Desired == nil &&
-		c.Fence == nil &&
+		c.Fence == nil && c.Partition == nil &&
 		c.Pin == nil && c.AckAlarm == nil && c.Grant == nil && c.Force == nil && c.Bump == nil && c.Degrade == nil && c.InSync == nil && c.Sticky == nil && c.Confirm == nil &&
 		c.Settle == nil && c.Level == nil && c.Nop == nil && c.CheckPause == nil && c.Approval == nil && c.KeyChange == nil && c.OperatorSet == nil && c.GuestSet == nil && c.Avoid == nil && c.Appointment == nil && c.Fork == nil &&
 		c.Job == nil &&

@@ -50,7 +50,7 @@ func (c *Command) Needs() uint64 {
 	if c.MemberAdd != nil && len(c.MemberAdd.Member.ReachedAt) > 0 || c.MemberSet != nil && len(c.MemberSet.ReachedAt) > 0 {
 		return KnowsMachines
 	}
-	if c.Job != nil {
+	if c.Job != nil || c.Partition != nil {
 		return KnowsMachines
 	}
 	if c.Fence != nil {
@@ -87,6 +87,8 @@ func (s *State) contract(index uint64, c *Command) (Outcome, bool) {
 		return s.vacate(c.Vacate), true
 	case c.ArbiterSet != nil:
 		return s.arbiterSet(index, c), true
+	case c.Partition != nil:
+		return s.partition(index, c), true
 	case c.Job != nil:
 		return s.job(index, c), true
 	case c.Rewind != nil:

@@ -178,6 +178,7 @@ func (s *State) refreshEligible() {
 				v.Lock.Eligible = v.Lock.Eligible.With(m.No)
 			}
 		}
+		v.Side.follow(spec, v.Lock.Eligible)
 	}
 }
 
@@ -209,6 +210,7 @@ func (s *State) desired(index uint64, c *Command) Outcome {
 		text = fmt.Sprintf("%s is held: %s", v.Name, c.Reason)
 	case "clear":
 		v.Lock.Held, v.HeldWhy, v.Moves = false, "", nil
+		v.Side.set(0)
 		text = fmt.Sprintf("failover count of %s reset", v.Name)
 	default:
 		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("unknown service action %q", d.Want)}

@@ -119,6 +119,7 @@ type Service struct {
 	Rewind      *RewindRecord     `pb:"50" json:",omitempty"`
 	MAC         string            `pb:"30" json:",omitempty"` // what mac = "virtual" stands for; "": a VRRP address (see MACOf)
 	VRID        uint32            `pb:"31" json:",omitempty"` // the last byte of that VRRP address after a restore, which renumbers services
+	Side        Side              `pb:"130" json:",omitzero"`
 	Unknown     []byte            `pb:"unknown"`
 }
 

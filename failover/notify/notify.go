@@ -1,4 +1,4 @@
-// Package notify keeps the alarms that stand on a node, and tells people of them as the spec's alerts say: it runs a program, posts to a URL (webhook), writes to a syslog or sends mail.
+// Package notify keeps the alarms that stand on a node, and tells people of them as the spec's alerts say: it runs a program, posts to a URL (webhook), writes to a syslog or a console, or sends mail.
 //
 // It never raises an alarm by itself and never decides what is one; it keeps nothing over a restart of the daemon, after
 // which alarms that still stand are told again.
@@ -95,7 +95,7 @@ func Check(a cluster.AlertSpec) error {
 		return fmt.Errorf("alert %q: exec is empty; specify the program and its arguments as a list", a.Name)
 	case a.Kind != "exec" && a.Target == "":
 		return fmt.Errorf("alert %q: %s is empty; specify a destination", a.Name, a.Kind)
-	case !slices.Contains([]string{"exec", "mail", "webhook", "syslog"}, a.Kind):
+	case !slices.Contains([]string{"exec", "mail", "webhook", "syslog", "console"}, a.Kind):
 		return fmt.Errorf("alert %q: this version does not support %s; use exec = [argv] with a program that sends the notification", a.Name, a.Kind)
 	}
 	return nil

@@ -27,6 +27,8 @@ func (n *Notifier) tell(ctx context.Context, j *Job) error {
 		return post(ctx, j.Spec.Target, &m)
 	case "syslog":
 		return write(ctx, j.Spec.Target, &m)
+	case "console":
+		return display(ctx, j.Spec.Target, &m)
 	case "mail":
 		return send(ctx, mailServer, j.Spec.Target, &m)
 	}

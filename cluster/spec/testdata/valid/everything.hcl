@@ -35,6 +35,8 @@ service "proxy" {
   nodes = ["a", "b"]
   run   = "everywhere"
 
+  on_partition = "stop"
+
   process "nginx" {
     systemd = "nginx.service"
   }
@@ -298,6 +300,7 @@ service "db" {
   }
 
   alert "mail" { mail = "oncall@example.org" }
+  alert "screen" { console = "/dev/ttyS0" }
   alert "log" { syslog = "udp://10.0.0.9:514" }
 }
 
