@@ -53,6 +53,8 @@ type ServiceSpec struct {
 	Approvers     []string      `json:"approvers,omitempty"`
 	Requires      []string      `json:"requires,omitempty"`
 	Apart         []string      `json:"apart,omitempty"`
+	Group         string        `json:"group,omitempty"` // also set where After or Requires implies a group
+	After         []string      `json:"after,omitempty"`
 	SameFiles     []string      `json:"same_files,omitempty"`
 	Priority      int           `json:"priority"`
 	Load          int           `json:"load"`

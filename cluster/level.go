@@ -49,6 +49,8 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "OCF agents and checks of type mysql, rpc, plugin, file, disk or raid", s.usesAgents())
 	need(LevelMachines, "on_partition keys", s.StopsOnPartition())
 	need(LevelMachines, consoleAlerts, alertsUseConsole(s.Alerts))
+	need(LevelMachines, "groups", s.Group != "")
+	need(LevelMachines, "remote blocks in services without a volume", len(s.Remotes) > 0 && len(s.Volumes) == 0)
 	need(LevelMachines, "rewind blocks", s.Rewind != nil)
 	need(LevelMachines, "allow_unfenced keys", s.allowsUnfenced())
 	need(LevelMachines, "routes, rules, alternate interfaces and host names", s.usesIdentityKeys())

@@ -135,6 +135,12 @@ func serviceBlock() *Block {
 				field: at(func(s *S) any { return &s.Requires })},
 			{Name: "apart", Type: List, Class: NextGrant, Example: `["batch"]`, Doc: "Anti-affinity: services that must not run on the same node as this service.", syntax: nameSyntax,
 				field: at(func(s *S) any { return &s.Apart })},
+			{Name: "group", Type: String, Class: Live, Example: `"shop"`, syntax: nameSyntax,
+				Doc:   "Name of the group that the service belongs to. A group starts and stops in the order that `after` and `requires` define, and moves between sites as a unit.",
+				field: at(func(s *S) any { return &s.Group })},
+			{Name: "after", Type: List, Class: Live, Example: `["db"]`, syntax: nameSyntax,
+				Doc:   "Start order: services that must be ready, on any node, before this service starts. When the group stops or leaves its site, they stop after it. They are in the same group as this service.",
+				field: at(func(s *S) any { return &s.After })},
 			{Name: "same_files", Type: List, Class: Live, Example: `["/etc/nginx/nginx.conf"]`, Doc: "Files that must have identical content on all nodes, such as configuration files. hanode compares them to detect configuration drift, but does not replicate them.", syntax: pathSyntax,
 				field: at(func(s *S) any { return &s.SameFiles })},
 			hostnameKey(),
@@ -240,7 +246,7 @@ func volumeBlock() *Block {
 func remoteBlock() *Block {
 	type R = cluster.RemoteSpec
 	return listed(&Block{
-		Name: "remote", Label: SiteLabel, Class: Live, Doc: "Asynchronous replication of the service's volumes to a remote site, for disaster recovery.",
+		Name: "remote", Label: SiteLabel, Class: Live, Doc: "A second site that can run the service, for disaster recovery. The service's volumes are replicated to it asynchronously. Memory regions are not.",
 		Keys: []Key{
 			{Name: "nodes", Type: List, Class: Live, Example: `["c"]`, Doc: "Remote nodes that keep a replica. Defaults to all nodes of that site.", syntax: nameSyntax,
 				field: at(func(r *R) any { return &r.Nodes })},

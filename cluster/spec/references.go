@@ -3,6 +3,7 @@ package spec
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -40,12 +41,11 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.regions(sv)
 		d.rewind(s, sv)
 		d.siteFailover(sv)
-		if len(sv.Remotes) > 0 && len(sv.Volumes) == 0 && sv.Run != "everywhere" {
-			d.refer(sv, "/remote/"+sv.Remotes[0].Site, "the service has no volume to replicate to another site", "add a volume, or remove the remote block")
-		}
 		d.named(s, sv, "requires", sv.Requires)
 		d.named(s, sv, "apart", sv.Apart)
+		d.named(s, sv, "after", sv.After)
 	}
+	d.groups(s)
 	d.circles(s)
 	d.apartness(s)
 	d.sites(s)
@@ -283,8 +283,6 @@ func (d *decoder) named(s *cluster.Spec, sv *cluster.ServiceSpec, key string, li
 			d.refer(sv, path, fmt.Sprintf("there is no service %q", n), remedy)
 		case key == "apart" && (o.Run == "everywhere" || sv.Run == "everywhere"):
 			d.refer(sv, path, fmt.Sprintf("%s and %s cannot be kept apart, because one of them runs everywhere", sv.Name, n), "remove it from apart")
-		case key == "requires" && o.Run == "active" && len(sv.Remotes)+len(o.Remotes) > 0:
-			d.refer(sv, path, fmt.Sprintf("%s requires %s, but services move between sites independently", sv.Name, n), "merge the two services, or remove it from requires")
 		case key == "requires" && len(sv.Nodes) > 0 && len(o.Nodes) > 0 && !meet(sv.Nodes, o.Nodes):
 			d.refer(sv, path, fmt.Sprintf("%s requires %s, but they have no node in common", sv.Name, n), fmt.Sprintf("%s can run on %s; add one of these to nodes", n, strings.Join(o.Nodes, ", ")))
 		case key == "requires" && sv.Run == "everywhere" && o.Run == "active":
@@ -311,7 +309,11 @@ func (d *decoder) circles(s *cluster.Spec) {
 	visit = func(sv *cluster.ServiceSpec) {
 		state[sv.Name] = walking
 		trail = append(trail, sv.Name)
-		for i, n := range sv.Requires {
+		for i, n := range slices.Concat(sv.Requires, sv.After) {
+			key := "requires"
+			if i >= len(sv.Requires) {
+				key, i = "after", i-len(sv.Requires)
+			}
 			o := s.Service(n)
 			switch {
 			case o == nil || n == sv.Name:
@@ -321,7 +323,7 @@ func (d *decoder) circles(s *cluster.Spec) {
 					from++
 				}
 				circle := append(append([]string{}, trail[from:]...), n)
-				d.refer(sv, "/requires/"+strconv.Itoa(i), "circular dependency in requires: "+strings.Join(circle, " -> "), "remove one of these dependencies, so that one service can start first")
+				d.refer(sv, "/"+key+"/"+strconv.Itoa(i), "circular dependency in "+key+": "+strings.Join(circle, " -> "), "remove one of these dependencies, so that one service can start first")
 			case state[n] == 0:
 				visit(o)
 			}

@@ -183,7 +183,7 @@ func (g *drawing) word(k *Key) string {
 		return rapid.StringMatching(`[a-z]{1,5}`).Draw(g.t, k.Name) // labels end with a digit: never a witness's name
 	case "site", "sites", "heartbeat", "interface", "group", "user", "approvers":
 		return rapid.StringMatching(`[a-z][a-z0-9-]{0,7}`).Draw(g.t, k.Name)
-	case "requires", "apart":
+	case "requires", "apart", "after":
 		return "none" // settled later
 	}
 	s, err := strconv.Unquote(strings.Trim(k.Example, "[]"))
@@ -200,9 +200,6 @@ func (g *drawing) word(k *Key) string {
 // settle makes what sv says of others true.
 func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec) {
 	sv.Nodes = append([]string{"common"}, sv.Nodes...)
-	if len(sv.Volumes) == 0 {
-		sv.Remotes = nil // there is nothing to copy
-	}
 	if !slices.ContainsFunc(sv.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode != "async" }) && len(sv.Volumes) > 0 {
 		sv.Memories = nil // nobody would be in sync
 	}
@@ -257,6 +254,7 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 			sv.Checks[i].From = []string{"standby"}
 		}
 	}
+	g.settleGroup(sv, earlier)
 	apart := rapid.Bool().Draw(g.t, "apart")
 	for i := range earlier {
 		o := &earlier[i]

@@ -97,6 +97,9 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 	if v == nil {
 		return Outcome{Result: lock.Unknown, Text: fmt.Sprintf("service number %d is not in the spec", no)}, true
 	}
+	if !s.groupAllows(v, c) {
+		return Outcome{Result: lock.NoTicket, Service: no, Epoch: v.Lock.Epoch}, true
+	}
 	before := v.Lock.Holder
 	o := Outcome{Result: f(v), Service: no, Epoch: v.Lock.Epoch, TicketRev: v.Lock.Ticket.Rev}
 	if o.Result == lock.Accepted && (c.Grant != nil || c.Force != nil) {

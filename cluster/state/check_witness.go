@@ -35,7 +35,7 @@ func FromWitness(c *Command, name string) error {
 	}
 	// These only cancel a move, a takeover or automatic mode, and leave the ticket where it is. An active
 	// that cannot send Disarm stops when it loses the arbiter.
-	if t := c.Ticket; t != nil && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon || t.Op == ticket.Disarm) {
+	if t := c.Ticket; t != nil && len(t.With) == 0 && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon || t.Op == ticket.Disarm) {
 		rest.Ticket = nil
 	}
 	// The record of a rewind accepts a result only from the latest tenure.

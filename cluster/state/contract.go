@@ -53,7 +53,7 @@ func (c *Command) Needs() uint64 {
 	if c.Job != nil || c.Partition != nil {
 		return KnowsMachines
 	}
-	if c.Fence != nil {
+	if c.Fence != nil || c.Ticket != nil && len(c.Ticket.With) > 0 {
 		return KnowsMachines
 	}
 	if c.GuestSet != nil || c.Avoid != nil || c.Appointment != nil || c.Ticket != nil || c.Vacate != nil || c.ArbiterSet != nil {

@@ -30,6 +30,9 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	if why := s.WhyUnprotected(spec); why != "" {
 		return Outcome{Result: lock.Conflict, Text: why}
 	}
+	if why := s.whyGroupDivides(spec, a.Away); why != "" {
+		return Outcome{Result: lock.Conflict, Text: why}
+	}
 	if why := s.whyRewindBlocks(spec); why != "" {
 		return Outcome{Result: lock.Conflict, Text: why}
 	}

@@ -13,6 +13,8 @@ import (
 type Ticket struct {
 	ticket.Command
 	Service string `pb:"9"`
+	// With has the same operation for other members of the service's group. The log accepts all of them or none (G2).
+	With []TicketPart `pb:"10" json:",omitempty"`
 }
 
 // Vacate is lock.Vacate for one service.
@@ -72,6 +74,13 @@ func (s *State) changeTicket(index uint64, c *Command) Outcome {
 	case c.Ticket.Op == ticket.Give && v.Rewind.Running():
 		return Outcome{Result: lock.Conflict, Text: c.Ticket.Service + " is being rewound; wait until the rewind has finished"}
 	}
+	if members := s.GroupOf(v); members != nil || len(c.Ticket.With) > 0 {
+		return s.changeGroupTickets(index, c, members)
+	}
+	return s.changeOneTicket(index, c, v)
+}
+
+func (s *State) changeOneTicket(index uint64, c *Command, v *Service) Outcome {
 	before := v.Lock.Ticket
 	if result := v.Lock.ChangeTicket(&s.Group, c.Ticket.Command); result != lock.Accepted {
 		return Outcome{Result: result, Service: v.No, TicketRev: before.Rev}

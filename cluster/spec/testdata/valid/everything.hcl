@@ -44,6 +44,8 @@ service "proxy" {
 
 service "batch" {
   nodes = ["b"]
+  group = "office"
+  after = ["shared"]
 }
 
 service "db" {
