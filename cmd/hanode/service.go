@@ -26,27 +26,33 @@ again.`))
 
 func serviceActionCmd(e *env, action, short, long string) *cobra.Command {
 	var o orderFlags
+	req := api.ServiceRequest{Action: action}
 	cmd := &cobra.Command{
-		Use:               action + " SERVICE",
+		Use:               action + " SERVICE|GROUP",
 		Short:             short,
-		Long:              long,
+		Long:              long + "\n\nFor a group, the command applies to each of its services: in start order, or in reverse order to stop.",
 		Example:           "  hanode service " + action + " db",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			return runService(ctx, e, action, args[0], o)
+			req.Service = args[0]
+			return runService(ctx, e, &req, o)
 		}),
 	}
 	o.register(cmd, moveTimeout)
 	o.registerBase(cmd)
+	cmd.Flags().BoolVar(&req.WholeGroup, "group", false, "apply to the whole group that the service belongs to")
 	return cmd
 }
 
-func runService(ctx context.Context, e *env, action, service string, o orderFlags) error {
-	next := "hanode wait " + service + " --for active"
-	if action == api.ActionStop {
-		next = "hanode service start " + service
+func runService(ctx context.Context, e *env, req *api.ServiceRequest, o orderFlags) error {
+	what, flag, next := req.Service, "", "hanode wait "+req.Service+" --for active"
+	if req.WholeGroup {
+		what, flag = "the group of "+req.Service, " --group"
 	}
-	return e.carryOut(ctx, order{flags: o, what: action + " " + service, command: "hanode service " + action + " " + service,
-		next: []string{next}, do: send(e, api.OpService, &api.ServiceRequest{Service: service, Action: action})})
+	if req.Action == api.ActionStop {
+		next = "hanode service start " + req.Service + flag
+	}
+	return e.carryOut(ctx, order{flags: o, what: req.Action + " " + what, command: "hanode service " + req.Action + " " + req.Service + flag,
+		next: []string{next}, do: send(e, api.OpService, req)})
 }

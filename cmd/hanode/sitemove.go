@@ -72,7 +72,7 @@ func (s siteOrder) command(e *env) *cobra.Command {
 	var o orderFlags
 	var req api.SiteMoveRequest
 	cmd := &cobra.Command{
-		Use: s.verb + " SERVICE|--all", Short: s.short, Long: s.long, Example: s.example,
+		Use: s.verb + " SERVICE|GROUP|--all", Short: s.short, Long: s.long + "\n\nIf the service is in a group, the command applies to the whole group.", Example: s.example,
 		Args:              atMostOne("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

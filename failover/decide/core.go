@@ -130,6 +130,7 @@ type service struct {
 	sites     sites
 	cleanup   cleanup
 	rewind    rewinding
+	group     grouping
 
 	// Leader side.
 	move     *move
@@ -309,7 +310,9 @@ func (c *Core) Apply(now cluster.Instant, wall int64, index uint64, cmd *state.C
 	case o.Result == lock.Accepted && no != 0:
 		c.nextPlan = min(c.nextPlan, c.soon())
 		if v := c.find(no); v != nil {
-			c.follow(v)
+			if c.follow(v); cmd.Ticket != nil {
+				c.followGroup(v)
+			}
 		}
 	}
 	return o, c.take(), nil

@@ -443,7 +443,7 @@ func (c *Core) onHealth(h Health) {
 	if v == nil {
 		return
 	}
-	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready, h.Unhealthy, h.Leave
+	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready && !(h.Standby && v.holder.Renews()), h.Unhealthy, h.Leave
 	v.report.FenceDoubt = h.FenceDoubt
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return

@@ -79,6 +79,7 @@ func (c *Core) facts(v *service) *plan.Service {
 		out.Released, out.Target, out.Kind, out.Why, out.By = true, r.To, r.What, r.Why, r.By
 	}
 	rewindFacts(s.Rewind, out)
+	out.Siblings = c.siblings(v)
 	return out
 }
 

@@ -377,6 +377,7 @@ type Health struct {
 	Leave     string // not empty: it runs here and should go to a node that is ready for it, and why
 
 	FenceDoubt bool // this node cannot be sure to fence it
+	Standby    bool // Ready is about a standby, and says nothing of a tenure that has just begun
 }
 
 // Order is an operator's order to move a service that this member holds.

@@ -245,7 +245,7 @@ func (c *Core) tendOrder(v *service) {
 		return
 	}
 	if s.Stopped && !s.Rewind.Running() {
-		if c.now >= v.rests {
+		if c.now >= v.rests && !c.stopsLater(v) {
 			c.moveAway(v, &Order{Service: v.no, What: "stop", By: s.StoppedBy, Reason: "stopped on request"})
 		}
 		return

@@ -33,6 +33,19 @@ func (c *Core) WhyNoTakeover(service string) string {
 	if v == nil || !c.ticketOf(v).Elsewhere() {
 		return ""
 	}
+	why := c.whyNoTakeover(v)
+	for _, o := range c.group(v).siblings {
+		if why != "" || !c.rec(o).Lock.Eligible.Has(c.self) { // the nodes of that member answer for it
+			continue
+		}
+		if theirs := c.whyNoTakeover(o); theirs != "" {
+			why = fmt.Sprintf("%s, which is in the same group, cannot fail over (%s)", c.name(o), theirs)
+		}
+	}
+	return why
+}
+
+func (c *Core) whyNoTakeover(v *service) string {
 	s, spec, self := c.rec(v), c.spec(v), c.st.Member(c.self)
 	if spec == nil || self == nil || spec.SiteFailover != "automatic" {
 		return ""

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/plan"
 )
 
 // Errand is a round of questions about tickets to one party: another site, or the arbiter.
@@ -34,7 +35,7 @@ func (Answered) event() {}
 func (Asked) event()    {}
 
 // siteMove is the kind of the order that ends a tenure for a move to another site.
-const siteMove = "site-switchover"
+const siteMove = plan.KindSiteMove
 
 // ticketRetry is the time before the same command about a ticket is proposed again.
 const ticketRetry = 250 * time.Millisecond
@@ -201,6 +202,8 @@ func (c *Core) keepToTicket(v *service) {
 	case r.Phase == ticket.None || !v.holder.Renews():
 	case !r.Holds() || v.sites.Rival > r.Term:
 		c.end(v, r.Other+" has taken over the service", false)
+	case c.lostSibling(v) != "":
+		c.end(v, r.Other+" has taken over "+c.lostSibling(v)+", which is in the same group", false)
 	case c.now >= v.sites.Deadline(r):
 		c.end(v, "neither the arbiter nor "+r.Other+" responded within site_timeout", false)
 	case v.holder.Epoch < ticket.InTerm(v.holder.Epoch, r.Term): // T3
@@ -237,13 +240,13 @@ func (c *Core) tendTicket(v *service) {
 	s, spec := c.rec(v), c.spec(v)
 	r, holder := &s.Lock.Ticket, s.Lock.Holder.Node
 	c.proposeTicket(v, v.sites.Tend(c.now, r, ticket.Situation{
-		Automatic: spec.SiteFailover == "automatic" && !s.Stopped && !s.Lock.Held && s.PausedUntil <= c.wall,
+		Automatic: spec.SiteFailover == "automatic" && !c.groupResting(v),
 		Time:      spec.TicketTime(),
 		MaxLoss:   spec.MaxLoss,
 		Arbiter:   c.st.ArbiterID(),
 		OneSite:   spec.OtherSite() != r.Other,
 		Gates:     c.gates(v),
-		Served:    c.peers[holder].said[v.no].Serving,
+		Served:    c.peers[holder].said[v.no].Serving || c.groupStopping(v),
 	}), "")
 }
 
@@ -278,7 +281,9 @@ func (c *Core) leaveSite(v *service, s *state.Service) {
 		c.proposeTicket(v, last.Command, "it could not be stopped gracefully")
 		return
 	}
-	c.moveAway(v, &Order{Service: v.no, What: siteMove, By: s.SiteMove.By, Reason: s.SiteMove.Reason})
+	if !c.stopsLater(v) {
+		c.moveAway(v, &Order{Service: v.no, What: siteMove, By: s.SiteMove.By, Reason: s.SiteMove.Reason})
+	}
 }
 
 // vacate proposes the end of an epoch that no other follows at this site.

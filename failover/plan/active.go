@@ -223,6 +223,9 @@ func (v *View) Outlook(s *Service) Outlook {
 	if s.Lock.Held {
 		o.Reasons = append(o.Reasons, "held")
 	}
+	if best != nil && s.awaited(true) != "" {
+		o.Reasons = append(o.Reasons, ReasonStartOrder)
+	}
 	if best == nil && len(o.Reasons) == 0 {
 		o.Reasons = append(o.Reasons, "no-standby")
 	}
@@ -241,6 +244,8 @@ func (v *View) Outlook(s *Service) Outlook {
 		o.Fate, o.Spent, o.Text, o.Reasons = FateHeld, true, fmt.Sprintf("held: %d recent failovers", s.Moves), []string{"held"}
 	case best != nil && len(o.Reasons) == 0:
 		o.Fate, o.Protected, o.Text = FateFailover, true, "automatic failover to "+best.Name
+	case best != nil && len(o.Reasons) == 1 && o.Reasons[0] == ReasonStartOrder:
+		o.Fate, o.Text = FateDown, "DOWN until "+s.awaited(true)+" is ready"
 	default:
 		o.Fate, o.Text = FateDown, "DOWN until "+name+" returns"
 	}

@@ -68,6 +68,7 @@ type Service struct {
 	Approved  bool                       // an approver agreed to the failover from this epoch
 	Approver  string                     // who said so, or declined it; "": nobody has said anything
 	Rewind    *Rewind                    // nil: none is in progress
+	Siblings  []Sibling                  // the other members of its group
 }
 
 // hasRun says whether the lock names a run that has held the service, so that the next Grant is a takeover. It is
@@ -194,6 +195,9 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
 	}
 	if why := s.lacksTicket(to); why != "" {
+		return Verdict{Sentence: why}
+	}
+	if why := s.waitsForTurn(planned && s.Kind != KindSiteMove); why != "" {
 		return Verdict{Sentence: why}
 	}
 	out := Verdict{Move: true, To: lock.Holder{Node: to.No, Inc: to.Inc}, Automatic: automatic && to.No != h.Node, WhyNot: whyNot, By: "policy"}
@@ -368,6 +372,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return fmt.Sprintf("%s is set to avoid %s (to undo, run hanode service avoid %s --clear)", s.Name, name, s.Name), 0
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can
+	case h.Node == 0 && !s.Lock.Data && s.Lock.InSync.Has(m.No):
+		return "", rank + 4000 // a move between sites chose it, possibly for the replica of a service that requires this one
 	case !s.hasRun():
 		return "", rank + 3000 // a first start keeps nobody waiting, and who has spoken first is chance
 	case !known:

@@ -39,5 +39,5 @@ func (s *Service) lacksTicket(m *Member) string {
 	case s.Reports[m.No].NoTicket:
 		return fmt.Sprintf("%s has no valid lease from the arbiter, so site %s may take over (see hanode site status)", m.Name, r.Other)
 	}
-	return ""
+	return s.lacksGroupTicket(m)
 }

@@ -163,7 +163,7 @@ func (s *Runner) TellHealth() {
 	}
 	// A standby is ready when its processes run and nothing is missing that a takeover needs; the active when its checks have succeeded, too: until then it is starting.
 	active, now := s.active.Load(), s.w.Now()
-	h := decide.Health{Service: s.No, Unhealthy: s.health.unhealthy != "" || s.outage.why != "", GaveUp: s.health.gaveUp, Then: s.health.then}
+	h := decide.Health{Service: s.No, Unhealthy: s.health.unhealthy != "" || s.outage.why != "", GaveUp: s.health.gaveUp, Then: s.health.then, Standby: !active}
 	switch cut, all := s.Needs.CutOff(now); {
 	case s.RunsEverywhere():
 	case active:

@@ -130,6 +130,8 @@ type ServiceRequest struct {
 	Node    string `json:"node,omitempty" doc:"Node name. For a scheduled switchover it defaults to the standby."`
 	ForMs   Millis `json:"for_ms,omitempty" doc:"How long to avoid the node."`
 	At      Time   `json:"at,omitzero" doc:"Time of the scheduled switchover."`
+
+	WholeGroup bool `json:"whole_group,omitempty" doc:"Apply the action to the whole group of the service. Not needed if 'service' is the name of a group and of no service."`
 }
 
 // PauseRequest pauses or resumes the automatic actions.

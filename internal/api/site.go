@@ -38,6 +38,11 @@ type SiteService struct {
 	Outlook  Outlook      `json:"outlook,omitempty"` // absent from older daemons: see EffectiveOutlook
 	Notes    List[string] `json:"notes"`
 
+	Group        string       `json:"group,omitempty"`         // with which it moves between the sites
+	GroupMembers List[string] `json:"group_members,omitempty"` // in start order
+	NoVolumes    bool         `json:"no_volumes,omitempty"`
+	LosesMemory  bool         `json:"loses_memory,omitempty"` // a move between the sites also loses its memory regions, whatever LossMs says
+
 	Serving      *Serving     `json:"serving,omitempty"`       // absent if no node of Holder has reported it
 	Unheld       bool         `json:"unheld,omitempty"`        // each site takes the other one for the holder
 	NotAutomatic string       `json:"not_automatic,omitempty"` // why Other would not take over automatically although the spec says so
@@ -46,6 +51,14 @@ type SiteService struct {
 	Remedy       *Remedy      `json:"remedy,omitempty"`        // it is down, or may be; status also knows remedies within one site
 	Setup        *NodeSetup   `json:"setup,omitempty"`         // only with SiteQuery.Local
 	Lock         *SiteLock    `json:"lock,omitempty"`          // nil: the node runs a version that does not report it
+}
+
+// Unit names what a site command moves: the service's group, or else the service.
+func (s *SiteService) Unit() string {
+	if s.Group != "" {
+		return s.Group
+	}
+	return s.Name
 }
 
 // SiteRequest is an order about another site.
@@ -128,7 +141,8 @@ type SiteCopy struct {
 	SetAside  List[SiteAside] `json:"set_aside,omitempty"`
 	Why       string          `json:"why"`
 
-	LagKnown bool            `json:"lag_known"`          // false: LagBytes and LagOps are only lower bounds
-	Silent   bool            `json:"silent,omitempty"`   // its node did not answer
-	Progress *ResyncProgress `json:"progress,omitempty"` // of a first copy or resync, once it is measured
+	LagKnown  bool            `json:"lag_known"`            // false: LagBytes and LagOps are only lower bounds
+	NoVolumes bool            `json:"no_volumes,omitempty"` // the service has nothing to replicate, and only Unable and Silent matter
+	Silent    bool            `json:"silent,omitempty"`     // its node did not answer
+	Progress  *ResyncProgress `json:"progress,omitempty"`   // of a first copy or resync, once it is measured
 }

@@ -24,6 +24,7 @@ const (
 	ReasonPaused         = "paused"
 	ReasonHeld           = "held"
 	ReasonSiteSilent     = "site-silent" // it is away, and its site does not say that it holds it
+	ReasonStartOrder     = "start-order" // a failover would wait for another member of its group
 	ReasonOneVote        = "one-vote"    // the votes have not gone from 1 to 3 yet: any loss stops all
 
 	ReasonFenceUnverified = "fence-unverified" // a node cannot be sure to fence it: after a failover it may run on two nodes
@@ -150,6 +151,8 @@ type Service struct {
 	StandbyState      string           `json:"standby_state"`             // in-sync, resync, behind, down, ""
 	Nodes             List[string]     `json:"nodes"`
 	Site              string           `json:"site,omitempty"` // that holds it, if it has two
+	Group             string           `json:"group,omitempty"`
+	GroupMembers      List[string]     `json:"group_members,omitempty"` // in start order
 	Epoch             uint64           `json:"epoch"`
 	Since             Time             `json:"since"` // of the state
 	PausedUntil       Time             `json:"paused_until"`

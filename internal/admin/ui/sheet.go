@@ -133,7 +133,10 @@ func MemberWords(s *api.Status, m *api.Member) MemberCells {
 
 // Notes is what a person must know of a service beside its row, without its last move.
 func Notes(s *api.Status, v *api.Service, o Options) []Piece {
-	return On(o, func(w io.Writer, o Options) { beside(w, s, v, o) }).Pieces
+	return On(o, func(w io.Writer, o Options) {
+		groupNote(w, v, o)
+		beside(w, s, v, o)
+	}).Pieces
 }
 
 // Move is a service's last move in words.

@@ -27,17 +27,19 @@ func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
 	}
 	var rows [][]cell
 	for _, v := range s.Services {
-		state, loss := cell{clean(v.State), amber}, "unknown"
+		state, loss := cell{clean(v.State), amber}, SiteLoss(&v)
 		if v.State == api.SiteHere || v.State == api.SiteAway {
 			state.style = green
-		}
-		if v.LossMs >= 0 {
-			loss = span(v.LossMs.D())
 		}
 		rows = append(rows, []cell{c(clean(v.Name)), state, c(clean(v.Holder)), c(orDash(clean(v.Active))), c(clean(v.Failover)), c(loss)})
 	}
 	fmt.Fprintln(w)
 	table(w, o, []column{{"SERVICE", 12}, {"STATE", 8}, {"OWNER", 8}, {"ACTIVE", 8}, {"FAILOVER", 9}, {"POTENTIAL DATA LOSS", 0}}, rows)
+	for _, v := range s.Services {
+		if len(v.GroupMembers) > 0 && v.Name == v.GroupMembers[0] {
+			wrap(w, o, "  ", SiteGroupText(&v))
+		}
+	}
 	for _, v := range s.Services {
 		for _, note := range slices.Concat(v.Notes, SiteFindings(&v), []string{"if " + v.Holder + " fails: " + v.IfLost}) {
 			wrap(w, o, "  "+clean(v.Name)+"  ", clean(note))
@@ -138,6 +140,9 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 			if k.MaxLagMs > 0 && k.AgeMs > k.MaxLagMs {
 				old.style = red
 			}
+		}
+		if k.NoVolumes && k.AgeMs >= 0 {
+			state.text, old, lacks = "-", c("-"), "no volumes"
 		}
 		rows = append(rows, []cell{c(clean(k.Service)), c(clean(k.From)), c(clean(k.Node) + " (" + clean(k.Site) + ")"), state, old, c(lacks)})
 	}

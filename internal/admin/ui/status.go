@@ -221,6 +221,7 @@ func stateStyle(state string) style {
 
 // details tells, for each service, what a person must know beside its row. Nothing is told of a service that is well.
 func details(w io.Writer, s *api.Status, o Options) {
+	groups(w, s.Services, o)
 	for i := range s.Services {
 		v := &s.Services[i]
 		var b strings.Builder
@@ -458,6 +459,8 @@ func reasonText(r string, v *api.Service) string {
 		return "witness-lost: the service keeps running, but cannot fail over automatically"
 	case api.ReasonApprovalNeeded:
 		return "approval-needed: an operator must confirm the next failover"
+	case api.ReasonStartOrder:
+		return "start-order: a failover would wait for a service of group " + clean(v.Group) + " that is not ready"
 	case api.ReasonPaused:
 		return "paused: automatic actions are disabled"
 	case api.ReasonHeld:

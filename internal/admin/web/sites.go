@@ -60,11 +60,24 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	if sv.LossMs >= 0 {
 		out.Link.Text = ui.Span(sv.LossMs.D()) + " behind"
 	}
+	if sv.NoVolumes {
+		out.Link.Text, out.Sites[1].State.Text = "no volumes", "is the standby site"
+	}
+	if sv.LosesMemory {
+		out.Link.Text += ", memory not replicated"
+	}
+	if sv.Group != "" {
+		out.Notes = append(out.Notes, "This service is in a group: "+ui.SiteGroupText(&sv)+". A site operation applies to all of it.")
+	}
 	for _, c := range st.Copies {
 		if c.Service != sv.Name {
 			continue
 		}
-		out.Sites[1].Nodes = append(out.Sites[1].Nodes, place{c.Node, ui.ReplicaState(c.State), toneOf(c.State)})
+		at := place{c.Node, ui.ReplicaState(c.State), toneOf(c.State)}
+		if c.NoVolumes && c.Unable == "" {
+			at = place{c.Node, "ready", "good"}
+		}
+		out.Sites[1].Nodes = append(out.Sites[1].Nodes, at)
 		if text := ui.ResyncText(&c); text != "" {
 			out.Notes = append(out.Notes, c.Node+": "+text)
 		}

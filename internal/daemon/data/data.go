@@ -42,6 +42,8 @@ type World struct {
 
 	// IsStopped says whether an operator has stopped a service.
 	IsStopped func(cluster.ServiceNo) bool
+	// IsLeaving says whether a planned move of a service to the other site has begun. It may be nil.
+	IsLeaving func(cluster.ServiceNo) bool
 }
 
 // Member is this node's part in the cluster: a *member.Member.

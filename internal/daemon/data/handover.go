@@ -128,10 +128,17 @@ func (v *Copy) ResyncProgress() (sum int64) {
 // active will feed them afterwards. A move within the site never waits for this. A replica that
 // stalls or is in a resync stays behind, which site status shows.
 func (v *Copy) sendLastWrites(ctx context.Context, srv volumeServer) {
-	if len(v.Spec().Remotes) == 0 || !v.IsStopped(v.No) {
+	if len(v.Spec().Remotes) == 0 {
 		return
 	}
-	asking, cancel := context.WithTimeout(ctx, lastWritesStall)
+	stall, ending := lastWritesStall, v.IsStopped
+	if v.IsLeaving != nil && v.IsLeaving(v.No) { // with its group, whose move compares the replicas afterward
+		stall, ending = handOverStall, v.IsLeaving
+	}
+	if !ending(v.No) {
+		return
+	}
+	asking, cancel := context.WithTimeout(ctx, stall)
 	defer cancel()
 	st, err := srv.Status(asking)
 	if err != nil {
@@ -139,7 +146,7 @@ func (v *Copy) sendLastWrites(ctx context.Context, srv volumeServer) {
 	}
 	for _, far := range st.Remotes {
 		if far.Connected && far.Resync == nil {
-			_, _ = v.awaitReplica(ctx, srv, far.Member, lastWritesStall, func(int64) bool { return v.IsStopped(v.No) })
+			_, _ = v.awaitReplica(ctx, srv, far.Member, stall, func(int64) bool { return ending(v.No) })
 		}
 	}
 }

@@ -86,7 +86,7 @@ func (n *Node) world() service.World {
 
 // data is what the copies on this node need of it.
 func (n *Node) data() *data.World {
-	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites, IsStopped: n.isStopped,
+	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites, IsStopped: n.isStopped, IsLeaving: n.isLeaving,
 		Inventory: func(ctx context.Context, service string) loss.Inventory { return n.operator.Inventory(ctx, service) }}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/alarm"
@@ -23,9 +24,16 @@ func (n *Node) openSites() {
 		Arbiter: arbiter.NewClient(func() *state.Arbiter {
 			return member.Ask(n.m, func(c *decide.Core) *state.Arbiter { return c.State().Arbiter })
 		}),
-		Candidate: func(ctx context.Context, service string) (string, time.Duration, string) {
-			return n.operator.Candidate(ctx, service)
+		Candidates: func(ctx context.Context, services []string) ([]tickets.Candidate, string) {
+			return n.operator.Candidates(ctx, services)
 		}})
+}
+
+func (n *Node) isLeaving(no cluster.ServiceNo) bool {
+	return member.Ask(n.m, func(c *decide.Core) bool {
+		s := c.State().Service(no)
+		return s != nil && s.Lock.Ticket.Phase == ticket.Leaving
+	})
 }
 
 func (n *Node) copySpecs(ctx context.Context) error {

@@ -34,9 +34,9 @@ type Config struct {
 	Sites   *site.Sites    // only for New
 	Log     *slog.Logger
 	Arbiter Arbiter // nil: none can be reached
-	// Candidate names the node of this site that would take a service over, with an upper bound of
-	// its copy's age, or says why none can.
-	Candidate func(ctx context.Context, service string) (node string, age time.Duration, whyNot string)
+	// Candidates chooses a node of this site for each service of a group, or for a single service, or
+	// says why they cannot be taken over.
+	Candidates func(ctx context.Context, services []string) (_ []Candidate, whyNot string)
 }
 
 // Keeper runs the tickets of one node.
@@ -127,19 +127,21 @@ func (k *Keeper) ask(ctx context.Context, e decide.Errand, node string) (answers
 	return answers, err
 }
 
-// askOne puts one question: for News to the other site, for a vote to the arbiter.
-func (k *Keeper) askOne(ctx context.Context, v *view, want ticket.Want) (ticket.Answer, error) {
-	q := v.Question(want)
-	q.Service = v.name
-	e := decide.Errand{Site: v.Other, Sent: k.env.Now(), Questions: []ticket.Question{q}}
+// askAbout puts one question for each view, in one message: for News to the other site, for a vote to the arbiter.
+func (k *Keeper) askAbout(ctx context.Context, views []*view, want ticket.Want) ([]ticket.Answer, error) {
+	e := decide.Errand{Site: views[0].Other, Sent: k.env.Now()}
 	if want != ticket.News {
-		e.Site, e.Arbiter = "", v.Arbiter
+		e.Site, e.Arbiter = "", views[0].Arbiter
 	}
-	answers, err := k.ask(ctx, e, "")
-	if err != nil {
-		return ticket.Answer{}, err
+	for _, v := range views {
+		if v.Other != views[0].Other || want != ticket.News && v.Arbiter != e.Arbiter {
+			return nil, errChanged // the members of a group are in the middle of a reconfiguration
+		}
+		q := v.Question(want)
+		q.Service = v.name
+		e.Questions = append(e.Questions, q)
 	}
-	return answers[0], nil
+	return k.ask(ctx, e, "")
 }
 
 // Answer answers the questions of a node of the site from.

@@ -53,8 +53,8 @@ func runLyon(t *testing.T, lag func(*lyon) time.Duration, test func(*testing.T, 
 		l.register = ticket.OpenRegister(ticket.Kept{}, l.Now(), 7)
 		l.parisRenews()
 		l.keeper = NewIn(l, Config{Log: slog.New(slog.DiscardHandler), Arbiter: l,
-			Candidate: func(context.Context, string) (string, time.Duration, string) {
-				return "c", time.Since(l.began) + lag(l), ""
+			Candidates: func(context.Context, []string) ([]Candidate, string) {
+				return []Candidate{{"c", time.Since(l.began) + lag(l)}}, ""
 			}})
 		go l.keeper.Run(t.Context())
 		test(t, l)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster/lock"
@@ -29,14 +30,18 @@ type Basis struct {
 
 var errChanged = refuse(seeStatus+", then run the command again", "the ticket changed while the command was running")
 
-// commit commits a command that rests on v, and waits until this node's log has come so far.
-func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command) (*view, error) {
-	c.Rev, c.By = v.Rev, v.agent.Self
-	o.Decision = v.completed(o.Decision, c)
+// commit commits changes in one log entry, and waits until this node's log has come so far. It returns the new view of the first.
+func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, err error) {
+	var parts []state.TicketPart
+	for _, c := range changes {
+		c.Rev, c.By = c.on.Rev, c.on.agent.Self
+		parts = append(parts, state.TicketPart{Command: c.Command, Service: c.Service, Decision: c.on.completed(c.Decision, c.Command)})
+	}
+	o := changes[0].Order
 	ctx, cancel := k.env.WithTimeout(ctx, ticket.VoteLasts)
 	defer cancel()
-	out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
-		Ticket: &state.Ticket{Service: o.Service, Command: c}})
+	out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: parts[0].Decision,
+		Ticket: &state.Ticket{Service: o.Service, Command: parts[0].Command, With: parts[1:]}})
 	if err == nil {
 		v, err = k.await(ctx, o.Service, func(v *view) bool { return v.Rev >= out.TicketRev })
 	}
@@ -46,7 +51,7 @@ func (k *Keeper) commit(ctx context.Context, o Order, v *view, c ticket.Command)
 	case out.Result == lock.Conflict:
 		return nil, errChanged
 	case out.Err() != nil:
-		return nil, refuse("check hanode status", "the node chosen for %s was rejected: %v", o.Service, out.Err())
+		return nil, refuse("check hanode status", "the node chosen for %s was rejected: %v", changes[0].on.unit(), out.Err())
 	}
 	return v, nil
 }
@@ -62,6 +67,9 @@ func (v *view) completed(d *state.Decision, c ticket.Command) *state.Decision {
 		return d
 	}
 	out := *d
+	if v.spec.Group != "" {
+		out.Sentence += fmt.Sprintf(". It moved with all of group %s", v.spec.Group)
+	}
 	if len(v.spec.Memories) > 0 {
 		out.Lost = LostWithRegions(d.Lost)
 	}
@@ -76,20 +84,25 @@ func LostWithRegions(volumes string) string {
 	return RegionsStay + ". On volumes: " + volumes
 }
 
-// step commits a command for a ticket in the phase from. A change of the mode may get in between.
-func (k *Keeper) step(ctx context.Context, o Order, from ticket.Phase, c ticket.Command) (v *view, err error) {
-	for range 5 {
-		if v, err = k.look(o.Service); err != nil {
-			return nil, err
+// step commits op for tickets in the phase from. A change of the mode may get in between.
+func (k *Keeper) step(ctx context.Context, parts []Part, from ticket.Phase, op ticket.Op) error {
+	for range 5 * len(parts) {
+		views, err := k.lookAll(parts)
+		if err != nil {
+			return err
 		}
-		if v.Phase != from {
-			return nil, v.wrongPhase()
+		var changes []change
+		for i, v := range views {
+			if v.Phase != from {
+				return v.wrongPhase()
+			}
+			changes = append(changes, change{parts[i].Order, v, ticket.Command{Op: op, Word: ticket.Word{Heir: parts[i].Node}}})
 		}
-		if v, err = k.commit(ctx, o, v, c); !errors.Is(err, errChanged) {
-			break
+		if _, err = k.commit(ctx, changes...); !errors.Is(err, errChanged) {
+			return err
 		}
 	}
-	return v, err
+	return errChanged
 }
 
 func (v *view) wrongPhase() error {
@@ -104,26 +117,32 @@ func (v *view) wrongPhase() error {
 	return refuse(seeStatus, "%s is at %s", v.name, v.Other)
 }
 
-// Give begins a planned move to the other site. It returns when everything is shut here.
-func (k *Keeper) Give(ctx context.Context, o Order) error {
-	if _, err := k.step(ctx, o, ticket.Here, ticket.Command{Op: ticket.Give}); err != nil {
+// Give begins a planned move of a service, or of all members of a group. It returns when everything is shut here.
+func (k *Keeper) Give(ctx context.Context, orders ...Order) error {
+	var parts []Part
+	for _, o := range orders {
+		parts = append(parts, Part{Order: o})
+	}
+	if err := k.step(ctx, parts, ticket.Here, ticket.Give); err != nil {
 		return err
 	}
-	v, err := k.await(ctx, o.Service, func(v *view) bool { return v.Phase != ticket.Leaving || v.active == "" })
-	switch {
-	case err != nil:
-		return fmt.Errorf("%s has not stopped at this site yet: %w", o.Service, err)
-	case v.Phase == ticket.Here:
-		return refuse("see hanode explain "+o.Service, "%s remains at this site: %s", o.Service, v.move.Reason)
-	case v.Phase != ticket.Leaving:
-		return v.wrongPhase()
+	for _, o := range orders {
+		v, err := k.await(ctx, o.Service, func(v *view) bool { return v.Phase != ticket.Leaving || v.active == "" })
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s has not stopped at this site yet: %w", o.Service, err)
+		case v.Phase == ticket.Here:
+			return refuse("see hanode explain "+o.Service, "%s remains at this site: %s", v.unit(), v.move.Reason)
+		case v.Phase != ticket.Leaving:
+			return v.wrongPhase()
+		}
 	}
 	return nil
 }
 
-// TakeBack gives a planned move up before its Release. One that was given up already is no error.
+// TakeBack gives a planned move up before its Release, for the service's whole group. One that was given up already is no error.
 func (k *Keeper) TakeBack(ctx context.Context, o Order) error {
-	_, err := k.step(ctx, o, ticket.Leaving, ticket.Command{Op: ticket.TakeBack})
+	err := k.step(ctx, []Part{{Order: o}}, ticket.Leaving, ticket.TakeBack)
 	if v, _ := k.look(o.Service); v != nil && v.Phase == ticket.Here {
 		return nil
 	}
@@ -132,55 +151,105 @@ func (k *Keeper) TakeBack(ctx context.Context, o Order) error {
 
 // Release ends this site's term after Give. heir is the node of the other site that has all data.
 func (k *Keeper) Release(ctx context.Context, o Order, heir string) (ticket.Word, error) {
-	v, err := k.step(ctx, o, ticket.Leaving, ticket.Command{Op: ticket.Release, Word: ticket.Word{Heir: heir}})
+	words, err := k.ReleaseAll(ctx, []Part{{Order: o, Node: heir}})
 	if err != nil {
 		return ticket.Word{}, err
 	}
-	return v.Word(), nil
+	return words[0], nil
+}
+
+// ReleaseAll is Release for the members of a group. The Node of each part is its heir.
+func (k *Keeper) ReleaseAll(ctx context.Context, parts []Part) (words []ticket.Word, _ error) {
+	if err := k.step(ctx, parts, ticket.Leaving, ticket.Release); err != nil {
+		return nil, err
+	}
+	views, err := k.lookAll(parts)
+	for _, v := range views {
+		words = append(words, v.Word())
+	}
+	return words, err
 }
 
 // Take begins a term at this site with the copy of a node, and returns the number of its decision.
 // The Grant follows by itself.
 func (k *Keeper) Take(ctx context.Context, o Order, node string, b Basis) (uint64, error) {
-	v, err := k.look(o.Service)
-	switch {
-	case err != nil:
+	return k.TakeAll(ctx, []Part{{o, node, b}})
+}
+
+// TakeAll is Take for the members of a group, and returns the decision of the first. A declaration has to
+// list all members. Otherwise the parts are those whose tickets are not at this site.
+func (k *Keeper) TakeAll(ctx context.Context, parts []Part) (uint64, error) {
+	views, err := k.lookAll(parts)
+	if err != nil {
 		return 0, err
-	case v.inherited(b.Released):
-		return v.move.Decision, nil
-	case v.Holds(), v.Phase == ticket.Blank && b.Released == nil:
-		return 0, v.wrongPhase()
-	case v.active != "":
-		return 0, refuse("start that node, or remove it: hanode member remove "+v.active, "%s was the last active node of %s at this site and has not confirmed that it stopped", v.active, v.name)
-	case (b.SiteOff || b.Conceded.Term != 0) && b.Released == nil:
-		return k.declare(ctx, o, v, k.runOf(node), b)
-	case b.Released == nil:
-		a, err := k.askOne(ctx, v, ticket.News)
-		if err != nil {
-			return 0, v.mustDeclare()
-		}
-		if a.Holds() {
-			return 0, refuse("run this at that site: hanode site switchover "+v.name, "%s is reachable and owns the ticket for %s", v.Other, v.name)
-		}
-		if v.Phase == ticket.Away && v.Heir == "" && v.Word().After(a.Word) {
-			return 0, v.mustDeclare() // the node that answered knows less than this one
-		}
-		if b.Released = &a.Word; !a.Word.After(v.Word()) {
-			a.Word = v.Word()
+	}
+	if inherited(parts, views) {
+		return views[0].move.Decision, nil
+	}
+	b := parts[0].Basis
+	declared := (b.SiteOff || b.Conceded.Term != 0) && b.Released == nil
+	for _, v := range views {
+		switch {
+		case v.Holds() && declared && !every(views, (*view).Holds):
+		case v.Holds(), v.Phase == ticket.Blank && b.Released == nil:
+			return 0, v.wrongPhase()
+		case v.active != "":
+			return 0, refuse("start that node, or remove it: hanode member remove "+v.active, "%s was the last active node of %s at this site and has not confirmed that it stopped", v.active, v.name)
 		}
 	}
-	_, err = k.commit(ctx, o, v, ticket.Command{Op: ticket.Inherit, Word: *b.Released, Node: k.runOf(node)})
-	if v, _ := k.look(o.Service); v != nil && v.inherited(b.Released) {
-		return v.move.Decision, nil
+	if declared {
+		return k.declare(ctx, parts, views)
+	}
+	if b.Released == nil {
+		if parts, err = k.askReleased(ctx, parts, views); err != nil {
+			return 0, err
+		}
+	}
+	var changes []change
+	for i, p := range parts {
+		changes = append(changes, change{p.Order, views[i], ticket.Command{Op: ticket.Inherit, Word: *p.Basis.Released, Node: k.runOf(p.Node)}})
+	}
+	_, err = k.commit(ctx, changes...)
+	if views, _ := k.lookAll(parts); views != nil && inherited(parts, views) {
+		return views[0].move.Decision, nil
 	}
 	return 0, err
 }
 
-// inherited says whether this site holds a term after the one that w ended.
-func (v *view) inherited(w *ticket.Word) bool { return w != nil && v.Holds() && v.Term > w.Term }
+// askReleased asks the other site whether it holds none of the tickets, and returns the parts with its words.
+func (k *Keeper) askReleased(ctx context.Context, parts []Part, views []*view) ([]Part, error) {
+	answers, err := k.askAbout(ctx, views, ticket.News)
+	if err != nil {
+		return nil, views[0].mustDeclare()
+	}
+	parts = slices.Clone(parts)
+	for i, a := range answers {
+		v := views[i]
+		if a.Holds() {
+			return nil, refuse("run this at that site: hanode site switchover "+v.unit(), "%s is reachable and owns the ticket for %s", v.Other, v.name)
+		}
+		if v.Phase == ticket.Away && v.Heir == "" && v.Word().After(a.Word) {
+			return nil, v.mustDeclare() // the node that answered knows less than this one
+		}
+		if parts[i].Basis.Released = &a.Word; !a.Word.After(v.Word()) {
+			a.Word = v.Word()
+		}
+	}
+	return parts, nil
+}
+
+// inherited says whether this site holds, for each part, a term after the one that was released.
+func inherited(parts []Part, views []*view) bool {
+	for i, v := range views {
+		if w := parts[i].Basis.Released; w == nil || !v.Holds() || v.Term <= w.Term {
+			return false
+		}
+	}
+	return true
+}
 
 func (v *view) mustDeclare() error {
-	return refuse("if all of its nodes are powered off, add --i-have-verified-off="+v.Other, "%s may still be running %s", v.Other, v.name)
+	return refuse("if all of its nodes are powered off, add --i-have-verified-off="+v.Other, "%s may still be running %s", v.Other, v.unit())
 }
 
 // runOf is the admitted run of a node of this site. The log refuses the zero Run.
@@ -195,18 +264,27 @@ func (k *Keeper) runOf(node string) ticket.Run {
 
 // Claim lets a site serve that holds the ticket and reaches nobody who confirms it.
 func (k *Keeper) Claim(ctx context.Context, o Order, b Basis) (uint64, error) {
-	v, err := k.look(o.Service)
-	switch {
-	case err != nil:
+	return k.ClaimAll(ctx, []Part{{Order: o, Basis: b}})
+}
+
+// ClaimAll is Claim for all members of a group.
+func (k *Keeper) ClaimAll(ctx context.Context, parts []Part) (uint64, error) {
+	views, err := k.lookAll(parts)
+	if err != nil {
 		return 0, err
-	case v.Phase != ticket.Here:
-		return 0, v.wrongPhase()
-	case v.waits() == "" && v.Mode != ticket.Disarming:
-		return 0, refuse("check hanode status", "this site is already allowed to run %s", v.name)
-	case !b.SiteOff && b.Conceded.Term == 0:
-		return 0, v.mustDeclare()
 	}
-	return k.declare(ctx, o, v, ticket.Run{}, b)
+	for _, v := range views {
+		if v.Phase != ticket.Here {
+			return 0, v.wrongPhase()
+		}
+	}
+	switch b := parts[0].Basis; {
+	case every(views, func(v *view) bool { return v.waits() == "" && v.Mode != ticket.Disarming }):
+		return 0, refuse("check hanode status", "this site is already allowed to run %s", views[0].unit())
+	case !b.SiteOff && b.Conceded.Term == 0:
+		return 0, views[0].mustDeclare()
+	}
+	return k.declare(ctx, parts, views)
 }
 
 // Retire ends the ticket of a service that has one site again, on a person's word that the other site
@@ -237,37 +315,47 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 }
 
 // declare begins a term on a person's word that the other site is off (T7), or has conceded the term (T16).
-func (k *Keeper) declare(ctx context.Context, o Order, v *view, node ticket.Run, b Basis) (uint64, error) {
-	if !b.SiteOff && !v.MayUse(b.Conceded, v.unused) {
-		return 0, refuse("run hanode site status at "+v.Other+" again. If it shows the same code, restore the WAN link, or power off that site and use --i-have-verified-off",
-			"the code for term %d is outdated or has been used: %s is in term %d (%s) at this site", b.Conceded.Term, v.name, v.Term, v.Phase)
+func (k *Keeper) declare(ctx context.Context, parts []Part, views []*view) (uint64, error) {
+	var changes []change
+	var arbitrated []*view
+	for i, v := range views {
+		if b := parts[i].Basis; !b.SiteOff && !v.MayUse(b.Conceded, v.unused) {
+			return 0, refuse("run hanode site status at "+v.Other+" again. If it shows the same code, restore the WAN link, or power off that site and use --i-have-verified-off",
+				"the code for term %d is outdated or has been used: %s is in term %d (%s) at this site", b.Conceded.Term, v.name, v.Term, v.Phase)
+		}
+		if v.Arbiter != "" {
+			arbitrated = append(arbitrated, v)
+		}
+		changes = append(changes, change{parts[i].Order, v, ticket.Command{Op: ticket.Declare, Node: k.runOf(parts[i].Node)}})
 	}
-	if v.Arbiter != "" {
-		if err := k.declaredVote(ctx, v, b.ArbiterOff); err != nil {
+	if len(arbitrated) > 0 {
+		if err := k.declaredVote(ctx, arbitrated, parts[0].Basis.ArbiterOff); err != nil {
 			return 0, err
 		}
 	}
-	v, err := k.commit(ctx, o, v, ticket.Command{Op: ticket.Declare, Node: node})
+	v, err := k.commit(ctx, changes...)
 	if err != nil {
 		return 0, err
 	}
 	return v.move.Decision, nil
 }
 
-// declaredVote gets the arbiter's vote. An arbiter that was declared off is asked as well, briefly.
-func (k *Keeper) declaredVote(ctx context.Context, v *view, off bool) error {
-	asking := ctx
+// declaredVote gets the arbiter's votes. An arbiter that was declared off is asked as well, briefly.
+func (k *Keeper) declaredVote(ctx context.Context, views []*view, off bool) error {
+	v, asking := views[0], ctx
 	if off && !v.agent.Arbiter.Lately(v.now) {
 		var cancel func()
 		asking, cancel = k.env.WithTimeout(ctx, ticket.AskEvery)
 		defer cancel()
 	}
-	a, err := k.askOne(asking, v, ticket.DeclaredVote)
+	a, err := k.vote(asking, views, ticket.DeclaredVote)
 	if err == nil && a.Wait > 0 { // the other site may have died a moment ago
 		k.sleep(ctx, min(a.Wait, ticket.Silence)+ticket.AskEvery/2)
-		a, err = k.askOne(ctx, v, ticket.DeclaredVote)
+		a, err = k.vote(ctx, views, ticket.DeclaredVote)
 	}
 	switch {
+	case errors.Is(err, errChanged):
+		return err
 	case a.Yes, err != nil && off:
 		return nil
 	case err != nil:
@@ -275,5 +363,5 @@ func (k *Keeper) declaredVote(ctx context.Context, v *view, off bool) error {
 	case a.Wait > 0:
 		return refuse("power off its nodes first, or restore the WAN link", "%s is still running: the arbiter last saw it %s ago", v.Other, a.Silent.Round(time.Millisecond))
 	}
-	return refuse(seeStatus, "the arbiter has recorded a more recent move of %s than this site has", v.name)
+	return refuse(seeStatus, "the arbiter has recorded a more recent move of %s than this site has", v.unit())
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
@@ -48,10 +49,10 @@ func (k *Keeper) considerTakeovers(ctx context.Context, errands []decide.Errand)
 func (k *Keeper) attempt(ctx context.Context, v *view, take func(context.Context, *view) error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	t := k.takeovers[v.name]
+	t := k.takeovers[v.unit()]
 	if t == nil {
 		t = new(takeover)
-		k.takeovers[v.name] = t
+		k.takeovers[v.unit()] = t
 	}
 	if t.busy {
 		return
@@ -62,11 +63,11 @@ func (k *Keeper) attempt(ctx context.Context, v *view, take func(context.Context
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		if err == nil || errors.Is(err, errChanged) {
-			delete(k.takeovers, v.name)
+			delete(k.takeovers, v.unit())
 			return
 		}
 		if t.whyNot == "" {
-			k.cfg.Log.Warn("automatic failover to this site is not possible", "service", v.name, "why", err)
+			k.cfg.Log.Warn("automatic failover to this site is not possible", "service", v.unit(), "why", err)
 		}
 		t.busy, t.whyNot = false, err.Error()
 	})
@@ -80,14 +81,61 @@ func (k *Keeper) inherit(ctx context.Context, v *view) error {
 	if _, err := k.await(waiting, v.name, func(v *view) bool { return v.Word() != word }); err == nil {
 		return nil
 	}
-	d := k.decision(v, "site-switchover", "%s had started a switchover to %s, but the final step of that command did not arrive", v.Other, v.self)
-	d.Lost = "nothing acknowledged"
-	_, err := k.Take(ctx, Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v.self, Basis{Released: &word})
+	views, err := k.lookAtGroup(v)
+	if err != nil {
+		return err
+	}
+	var parts []Part
+	for _, v := range views {
+		word := v.Word()
+		switch {
+		case v.Holds():
+		case v.Phase != ticket.Away || v.Heir == "":
+			return fmt.Errorf("this site has not heard that %s has released %s", v.Other, v.name)
+		default:
+			d := k.decision(v, "site-switchover", "%s had started a switchover to %s, but the final step of that command did not arrive", v.Other, v.Heir)
+			d.Lost = "nothing acknowledged"
+			parts = append(parts, Part{Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v.Heir, Basis{Released: &word}})
+		}
+	}
+	if len(parts) > 0 {
+		_, err = k.TakeAll(ctx, parts)
+	}
 	return err
 }
 
-// seize takes a service over whose holder's time has run out (T9).
-func (k *Keeper) seize(ctx context.Context, v *view) error {
+// seize takes a service over whose holder's time has run out (T9), together with its group.
+func (k *Keeper) seize(ctx context.Context, due *view) error {
+	views, err := k.lookAtGroup(due)
+	if err != nil {
+		return err
+	}
+	silent := time.Duration(math.MaxInt64)
+	for _, v := range views {
+		if err := k.maySeize(v); err != nil {
+			return err
+		}
+		silent = min(silent, v.agent.Arbiter.Silent+v.now.Sub(v.agent.Arbiter.At))
+	}
+	// A vote keeps the holder out, so it is asked for only when it is likely to be used.
+	if _, err := k.takeover(ctx, views, silent); err != nil {
+		return err
+	}
+	vote, err := k.vote(ctx, views, ticket.Vote)
+	if err != nil {
+		return errors.New("the arbiter is unreachable")
+	}
+	if !vote.Yes {
+		return errChanged
+	}
+	changes, err := k.takeover(ctx, views, vote.Silent)
+	if err == nil {
+		_, err = k.commit(ctx, changes...)
+	}
+	return err
+}
+
+func (k *Keeper) maySeize(v *view) error {
 	switch last := time.UnixMilli(v.move.SeizedAt); {
 	case v.spec.SiteFailover != "automatic":
 		return errors.New("the spec at this site does not enable automatic site failover")
@@ -95,48 +143,39 @@ func (k *Keeper) seize(ctx context.Context, v *view) error {
 		return fmt.Errorf("the service is %s at this site", v.resting)
 	case k.env.Wall().Sub(last) < ticket.SeizeOnceIn:
 		return fmt.Errorf("the last automatic site failover was at %s, and only one per day is allowed", last.Format(time.DateTime))
+	case !v.due():
+		return fmt.Errorf("group %s fails over as a unit, and the arbiter does not allow an automatic failover of %s", v.unit(), v.name)
 	}
-	// A vote keeps the holder out, so it is asked for only when it is likely to be used.
-	heard := v.agent.Arbiter
-	if _, _, err := k.candidate(ctx, v, heard.Silent+v.now.Sub(heard.At)); err != nil {
-		return err
-	}
-	vote, err := k.askOne(ctx, v, ticket.Vote)
-	if err != nil {
-		return errors.New("the arbiter is unreachable")
-	}
-	if !vote.Yes {
-		return errChanged
-	}
-	node, loss, err := k.candidate(ctx, v, vote.Silent)
-	if err != nil {
-		return err
-	}
-	d := k.decision(v, "site-failover", "the arbiter had no contact with %s for %s, and the replica on %s was within max_loss (%s)",
-		v.Other, vote.Silent.Round(100*time.Millisecond), node, v.spec.MaxLoss)
-	d.Lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
-	d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
-	d.Steps = []state.Step{
-		{Kind: state.StepLastSeen, What: "last heartbeat from " + v.Other, Who: "arbiter"},
-		{Us: vote.Silent.Microseconds(), Kind: state.StepUnreachable, What: v.Other + " is unreachable", Who: "arbiter"},
-	}
-	_, err = k.commit(ctx, Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v, ticket.Command{Op: ticket.Seize, Node: k.runOf(node)})
-	return err
+	return nil
 }
 
-// candidate names the node that may take over from a holder that has been silent for so long.
-func (k *Keeper) candidate(ctx context.Context, v *view, silent time.Duration) (node string, loss time.Duration, err error) {
-	ctx, cancel := k.env.WithTimeout(ctx, callWithin)
-	defer cancel()
-	node, age, whyNot := k.cfg.Candidate(ctx, v.name)
+// takeover prepares the takeover from a holder that has been silent for so long. Each service has to be within its own max_loss.
+func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Duration) (changes []change, _ error) {
+	candidates, whyNot := k.candidates(ctx, views)
 	if whyNot != "" {
-		return "", 0, errors.New(whyNot)
+		return nil, errors.New(whyNot)
 	}
 	const unit = 100 * time.Millisecond
-	if loss = (ticket.PossibleLoss(age, silent) + unit - 1).Truncate(unit); loss > v.spec.MaxLoss {
-		return "", 0, fmt.Errorf("the replica on %s may be missing %s of writes, which exceeds max_loss (%s)", node, loss, v.spec.MaxLoss)
+	for i, v := range views {
+		node, loss := candidates[i].Node, (ticket.PossibleLoss(candidates[i].Age, silent) + unit - 1).Truncate(unit)
+		if loss > v.spec.MaxLoss {
+			return nil, fmt.Errorf("the replica of %s on %s may be missing %s of writes, which exceeds max_loss (%s)", v.name, node, loss, v.spec.MaxLoss)
+		}
+		because := fmt.Sprintf("the arbiter had no contact with %s for %s", v.Other, silent.Round(unit))
+		lost := "nothing"
+		if len(v.spec.Volumes) > 0 || loss > 0 {
+			because += fmt.Sprintf(", and the replica on %s was within max_loss (%s)", node, v.spec.MaxLoss)
+			lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
+		}
+		d := k.decision(v, "site-failover", "%s", because)
+		d.Lost, d.Values = lost, map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
+		d.Steps = []state.Step{
+			{Kind: state.StepLastSeen, What: "last heartbeat from " + v.Other, Who: "arbiter"},
+			{Us: silent.Microseconds(), Kind: state.StepUnreachable, What: v.Other + " is unreachable", Who: "arbiter"},
+		}
+		changes = append(changes, change{Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v, ticket.Command{Op: ticket.Seize, Node: k.runOf(node)}})
 	}
-	return node, loss, nil
+	return changes, nil
 }
 
 func (k *Keeper) decision(v *view, kind, because string, words ...any) *state.Decision {

@@ -26,7 +26,7 @@ type view struct {
 	unable  string // why this node would not take over automatically
 	epoch   cluster.Epoch
 	unused  bool   // no node was granted the service since the ticket arrived
-	resting string // "stopped", "paused", "held", or ""
+	resting string // completes "the service is", such as "stopped"; "": it may fail over
 }
 
 func refuse(do, why string, words ...any) error {
@@ -36,33 +36,63 @@ func refuse(do, why string, words ...any) error {
 const seeStatus = "check hanode site status"
 
 func (k *Keeper) look(service string) (*view, error) {
-	v := read(k, func(c *decide.Core) *view {
-		agent, ok := c.Agent(service)
-		if !ok {
-			return nil
-		}
-		st := c.State()
-		s := st.ServiceByName(service)
-		v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
-			spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
-		v.unable, v.epoch, v.unused = c.WhyNoTakeover(service), s.Lock.Epoch, st.NeverServed(s)
-		if n := s.Lock.Holder.Node; n != 0 {
-			v.active = st.MemberName(n)
-		}
-		switch {
-		case s.Stopped:
-			v.resting = "stopped"
-		case s.Lock.Held:
-			v.resting = "held"
-		case s.PausedUntil > k.env.Wall().UnixMilli():
-			v.resting = "paused"
-		}
-		return v
-	})
-	if v == nil {
-		return nil, refuse("check hanode status", "%s is not replicated between sites, or this node has not connected to its cluster yet", service)
+	views, err := k.lookAt(service)
+	if err != nil {
+		return nil, err
 	}
-	return v, nil
+	return views[0], nil
+}
+
+// lookAt returns views of the same moment.
+func (k *Keeper) lookAt(services ...string) ([]*view, error) {
+	views := read(k, func(c *decide.Core) (views []*view) {
+		for _, service := range services {
+			v := k.viewOf(c, service)
+			if v == nil {
+				break
+			}
+			views = append(views, v)
+		}
+		return views
+	})
+	if len(views) < len(services) {
+		return nil, refuse("check hanode status", "%s is not replicated between sites, or this node has not connected to its cluster yet", services[len(views)])
+	}
+	return views, nil
+}
+
+func (k *Keeper) viewOf(c *decide.Core, service string) *view {
+	agent, ok := c.Agent(service)
+	if !ok {
+		return nil
+	}
+	st := c.State()
+	s := st.ServiceByName(service)
+	v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
+		spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
+	v.unable, v.epoch, v.unused = c.WhyNoTakeover(service), s.Lock.Epoch, st.NeverServed(s)
+	if n := s.Lock.Holder.Node; n != 0 {
+		v.active = st.MemberName(n)
+	}
+	v.resting = k.resting(s)
+	for _, m := range st.GroupOf(s) {
+		if how := k.resting(m); v.resting == "" && how != "" {
+			v.resting = fmt.Sprintf("in a group with %s, which is %s", m.Name, how)
+		}
+	}
+	return v
+}
+
+func (k *Keeper) resting(s *state.Service) string {
+	switch {
+	case s.Stopped:
+		return "stopped"
+	case s.Lock.Held:
+		return "held"
+	case s.PausedUntil > k.env.Wall().UnixMilli():
+		return "paused"
+	}
+	return ""
 }
 
 // await returns the first view for which done is true.
@@ -105,7 +135,7 @@ func (k *Keeper) Standing(service string) Standing {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if t := k.takeovers[service]; t != nil && v.due() {
+	if t := k.takeovers[v.unit()]; t != nil && v.due() {
 		s.NoTakeover = t.whyNot
 	} else if v.Phase == ticket.Away && v.Mode == ticket.Automatic && v.now.Sub(max(v.agent.Site.At, v.agent.Started)) > v.spec.TicketTime() {
 		s.NoTakeover = v.noVote()

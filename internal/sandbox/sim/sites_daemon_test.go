@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -33,7 +34,7 @@ type daemon struct {
 
 func (h *host) startDaemon() {
 	d := &daemon{h: h, ctx: &timeout{Context: context.Background(), w: h.w, deadline: math.MaxInt64}}
-	d.keeper = tickets.NewIn(d, tickets.Config{Log: slog.New(slog.DiscardHandler), Arbiter: d, Candidate: d.candidate})
+	d.keeper = tickets.NewIn(d, tickets.Config{Log: slog.New(slog.DiscardHandler), Arbiter: d, Candidates: d.candidates})
 	h.daemon = d
 	d.Go(func() { _ = d.keeper.Run(d.ctx) }) // Run returns no error
 }
@@ -111,9 +112,9 @@ func (d *daemon) Commit(ctx context.Context, cmd *state.Command) (state.Outcome,
 	return out, failed
 }
 
-// candidate offers this node's replica for a takeover. The search is sometimes slow, and sometimes
+// candidates offers this node's replicas for a takeover. The search is sometimes slow, and sometimes
 // finds nothing, so that a vote comes late or is not used.
-func (d *daemon) candidate(ctx context.Context, _ string) (node string, age time.Duration, whyNot string) {
+func (d *daemon) candidates(ctx context.Context, services []string) (_ []tickets.Candidate, whyNot string) {
 	w := d.h.w
 	if w.chance(3) {
 		search, cancel := d.WithTimeout(ctx, w.between(0, 3*time.Second))
@@ -121,17 +122,17 @@ func (d *daemon) candidate(ctx context.Context, _ string) (node string, age time
 		_ = d.Wait(search, nil) // always the timeout
 	}
 	if d.stopped || w.chance(8) {
-		return "", 0, "no replica is usable"
+		return nil, "no replica is usable"
 	}
 	// Replication ended at about the time when the arbiter last heard the holder, or long before.
 	x := &w.place().arbiter
-	age = x.now().Sub(x.register.LastAck)
+	age := x.now().Sub(x.register.LastAck)
 	if w.chance(6) {
 		age += w.between(2*maxLoss, 4*maxLoss)
 		w.place().res.TooOld++
 	}
 	d.replicaUpTo = w.t - int64(age)
-	return d.h.name, age * (100 + 2*cluster.DriftPercent) / 100, ""
+	return slices.Repeat([]tickets.Candidate{{Node: d.h.name, Age: age * (100 + 2*cluster.DriftPercent) / 100}}, len(services)), ""
 }
 
 // checkLoss returns the check of an automatic takeover that is being proposed, for when the log accepts it.

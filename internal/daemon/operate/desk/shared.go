@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -46,6 +47,8 @@ func SharedOf(c *decide.Core) (all []Shared) {
 		}
 		s.SiteService = api.SiteService{Name: v.Name, State: api.SiteHere, Holder: own, Other: s.Peer, Home: cmp.Or(spec.Home, own),
 			Term: uint64(t.Term), Failover: "manual", LossMs: UnknownTime}
+		s.Group, s.GroupMembers = spec.Group, cluster.NamesOf(st.Compiled().Members(spec.Group))
+		s.NoVolumes, s.LosesMemory = len(spec.Volumes) == 0, len(spec.Memories) > 0
 		if t.Mode == ticket.Automatic {
 			s.Failover = "automatic"
 		}
@@ -90,7 +93,11 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)
 	}
 	powerLoss := l.AllRebooted(&st.Group) && !slices.ContainsFunc(l.InSync.List(), func(n cluster.MemberNo) bool { return !up(n) })
-	for _, n := range l.InSync.List() {
+	able := l.InSync
+	if !l.Data {
+		able = l.Eligible
+	}
+	for _, n := range able.List() {
 		may := l.MayHold(&st.Group, lock.Holder{Node: n, Inc: st.Group.Admission(n).Inc}) == lock.Accepted
 		if up(n) && (may || powerLoss) && (!l.Sticky || n == l.Holder.Node) {
 			out.Candidates = append(out.Candidates, st.MemberName(n))
@@ -143,10 +150,26 @@ func (b *Desk) SharedNow() []Shared {
 			s.Lock.PeerHeardMs = api.Ms(time.Since(heard))
 		}
 		if l := s.Lock; l.ConcededTerm != "" && l.Release != nil && (l.Released && s.Term == l.Release.Term || !l.Released && s.Term == l.Release.Term+1) && time.Since(heard) > SilentAfter {
-			s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Name, s.Lock.ConcededTerm))
+			s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Unit(), concededCodes(all, s)))
 		}
 	}
 	return all
+}
+
+// concededCodes joins the codes of all members of a service's group.
+func concededCodes(all []Shared, s *Shared) string {
+	var codes []string
+	for i := range all {
+		if all[i].Unit() == s.Unit() {
+			codes = append(codes, all[i].Lock.ConcededTerm)
+		}
+	}
+	return strings.Join(codes, ",")
+}
+
+// GroupNamed returns the members of a group in start order, or nil if there is no such group.
+func (b *Desk) GroupNamed(group string) []string {
+	return member.Ask(b.Member, func(c *decide.Core) []string { return cluster.NamesOf(c.State().Compiled().Members(group)) })
 }
 
 // HeldHere refuses an order on a service that another site holds.

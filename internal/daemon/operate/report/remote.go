@@ -133,6 +133,8 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 		return best
 	}
 	switch s := e.service; {
+	case s.Group != "" && s.Outlook == api.OutlookDown:
+		best.State, best.Text = api.ReasonRemoteUnable, fmt.Sprintf("%s cannot take over all of group %s. See hanode site status.", site, s.Group)
 	case len(s.Differences) > 0:
 		best.State, best.Text = api.ReasonRemoteDiffers, fmt.Sprintf("%s might fail to start at %s: %s.", s.Name, site, strings.Join(s.Differences, "; "))
 	case len(s.NotCompared) > 0:
@@ -155,6 +157,10 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 	switch {
 	case k.Silent:
 		set(api.ReasonRemoteUnreachable, "is unreachable")
+	case k.NoVolumes && k.Unable != "":
+		r.State, r.Text = api.ReasonRemoteUnable, fmt.Sprintf("%s at %s cannot take over: %s.", k.Node, k.Site, k.Unable)
+	case k.NoVolumes:
+		r.State, r.LagMs, r.Text = api.RemoteInSync, 0, fmt.Sprintf("%s at %s can take over. The service has no volumes to replicate.", k.Node, k.Site)
 	case k.State == "resync" && k.Unable == "":
 		set(api.ReasonRemoteResync, "is being resynchronized%s. Its previous state can still be promoted", percentDone(k.Progress))
 	case k.State == "resync" && k.Fed:
@@ -177,6 +183,9 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 		set(api.ReasonRemoteUnable, "cannot take over: %s", k.Unable)
 	default:
 		set(api.RemoteInSync, "is at most %v behind", lag)
+	}
+	if e.shared.LosesMemory {
+		r.Text += " Memory regions are not replicated to " + k.Site + "."
 	}
 	return r
 }

@@ -226,6 +226,7 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		return out
 	}
 	out.Run, out.Nodes = f.Spec.Run, f.Spec.Nodes
+	out.Group, out.GroupMembers = f.Spec.Group, cluster.NamesOf(c.State().Compiled().Members(f.Spec.Group))
 	if f.Spec.Run == "everywhere" {
 		b.serviceEverywhere(c, view, s, f, &out)
 		return out

@@ -16,6 +16,16 @@ import (
 
 // Service starts, stops, restarts or clears a service, and returns when that is done.
 func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	if members := b.namedGroup(r); members != nil {
+		return b.group(ctx, r, members, p)
+	}
+	if r.WholeGroup && b.TenantOf(r.Service).No != 0 {
+		return nil, api.Errorf(api.CodeUsage, "%s is not in a group; run the command without --group", r.Service)
+	}
+	return b.oneService(ctx, r, p)
+}
+
+func (b *Orders) oneService(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
 	switch r.Action {
 	case api.ActionAvoid, api.ActionAllow, api.ActionMoveAt, api.ActionMoveCancel:
 		return b.later(ctx, r, p)

@@ -49,7 +49,7 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
-	desk.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, m.s.Name)
+	desk.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, subject(m.s))
 	id := rand.Text()
 	var relaying sync.WaitGroup
 	relaying.Go(func() { m.relaySteps(ctx, id) })
@@ -66,7 +66,7 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	case far.Err != nil:
 		return nil, far.Err
 	case far.Out.Decision != "":
-		far.Out.Decision = m.LastSiteMove(m.s.Name)
+		far.Out.Decision, far.Out.Decisions = m.LastSiteMove(m.s.Name), nil // the other site's numbers mean nothing here
 	}
 	return far.Out, nil
 }

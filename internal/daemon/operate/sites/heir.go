@@ -26,7 +26,7 @@ type heir struct {
 // feeds says whether this node serves the service's data, and so can hand the last writes over.
 func (m *siteMove) feeds() bool {
 	run := m.Cfg.Services.Service(m.s.Name)
-	return run != nil && run.Copies() != nil && run.IsActive() && run.Copies().Leads()
+	return hasVolumes(m.s) && run != nil && run.Copies() != nil && run.IsActive() && run.Copies().Leads()
 }
 
 // chooseHeir waits for a replica that can take the service. It prefers one that loses nothing.
@@ -105,7 +105,7 @@ func (m *siteMove) unfedHeir(all survey, asked time.Time, only string) (*heir, e
 	if s.Lock.Resting {
 		do = fmt.Sprintf("the replica receives writes only while the service is running (hanode service start %s); %s", s.Name, do)
 	}
-	refusal := api.Refusal(m.what()+" refused", fmt.Sprintf("the replica on %s may be missing the latest writes. Potential data loss: %s", k.Node, h.risk.Text), do)
+	refusal := api.Refusal(m.what()+" refused", fmt.Sprintf("the replica of %s on %s may be missing the latest writes. Potential data loss: %s", s.Name, k.Node, h.risk.Text), do)
 	return nil, desk.Passing(refusal, "the volume server to restart", desk.PassesWithin)
 }
 

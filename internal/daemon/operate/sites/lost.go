@@ -34,11 +34,10 @@ type declaration struct {
 	what  string
 	r     *api.SiteMoveRequest
 	s     *desk.Shared
+	unit  unit
 	p     api.Progress
 	all   survey
 	began time.Time // before the survey: an age that counts from here is never too small
-
-	conceded ticket.Concession
 }
 
 func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress, do func(*declaration, context.Context) (*api.Outcome, error)) (*api.Outcome, error) {
@@ -58,16 +57,28 @@ func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveReques
 	if r.ConcededTerm != "" && (r.All || verb != "claim") {
 		return nil, api.Errorf(api.CodeUsage, "--conceded-term can only be used with site claim for a single service")
 	}
-	conceded, ok := ticket.ParseConcession(r.Service, r.ConcededTerm)
-	if r.ConcededTerm != "" && !ok {
-		return nil, api.Refusal("site claim of "+r.Service+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
-			fmt.Sprintf("run hanode site status at %s, and copy the command that it shows for %s", list[0].Peer, r.Service))
+	shared := b.SharedNow()
+	for _, s := range unitOf(shared, &list[0]) {
+		if r.ConcededTerm != "" && conceded(s, r.ConcededTerm).Term == 0 {
+			return nil, api.Refusal("site claim of "+subject(s)+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
+				fmt.Sprintf("run hanode site status at %s, and copy the command that it shows for %s", s.Peer, s.Name))
+		}
 	}
 	began := time.Now()
 	all := b.survey(ctx)
 	return eachShared(list, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
-		return do(&declaration{Orders: b, what: "site " + verb + " of " + s.Name, r: &r, s: s, p: p, all: all, began: began, conceded: conceded}, ctx)
+		return do(&declaration{Orders: b, what: "site " + verb + " of " + subject(s), r: &r, s: s, unit: unitOf(shared, s), p: p, all: all, began: began}, ctx)
 	})
+}
+
+// conceded finds the concession for a service among codes, which has one for each member of a group.
+func conceded(s *desk.Shared, codes string) ticket.Concession {
+	for code := range strings.SplitSeq(codes, ",") {
+		if c, ok := ticket.ParseConcession(s.Name, code); ok {
+			return c
+		}
+	}
+	return ticket.Concession{}
 }
 
 // silentParties are those whose word the person has to replace.
@@ -100,7 +111,7 @@ func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis,
 		}
 	}
 	declares := off || d.r.ConcededTerm != ""
-	return tickets.Basis{SiteOff: off, ArbiterOff: declares && slices.Contains(d.r.VerifiedOff, arbiterParty), Conceded: d.conceded}, nil
+	return tickets.Basis{SiteOff: off, ArbiterOff: declares && slices.Contains(d.r.VerifiedOff, arbiterParty)}, nil
 }
 
 // lastHeard says when this site last heard the other one.
@@ -117,33 +128,24 @@ func (d *declaration) lastHeard() (at time.Time, text string) {
 }
 
 func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
-	s := d.s
-	switch {
-	case s.State == api.SiteUnconfirmed:
-		return nil, api.Refusal(d.what+" refused", "this site was the last owner and is waiting for confirmation from "+s.Peer, "hanode site claim "+s.Name+" --plan")
-	case s.State != api.SiteAway:
+	away := d.unit.in(api.SiteAway)
+	switch s := d.s; {
+	case len(away) > 0:
+		d.s = away[0]
+	case len(d.unit.in(api.SiteUnconfirmed)) > 0:
+		return nil, api.Refusal(d.what+" refused", "this site was the last owner and is waiting for confirmation from "+s.Peer, "hanode site claim "+s.Unit()+" --plan")
+	default:
 		return alreadyAt(s, d.r.Plan), nil
 	}
-	for _, node := range d.all.nodesAt(s.Peer) {
-		if d.all.serviceOf(node, s.Name).State != api.SiteAway {
-			return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, node),
-				fmt.Sprintf("use hanode site switchover %s, which loses no data. If %s cannot run the service, add --accept-loss to that command. If it has no quorum, stop hanode on every node there and run this command again", s.Name, s.Peer))
-		}
-	}
-	heir, whyNot := d.all.taker(s, true)
-	if heir == nil {
-		return nil, api.Refusal(d.what+" refused", "no node at this site can take over: "+whyNot, "fix the cause and run the command again; see hanode site status")
-	}
-	risk := d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer))
-	if better := newest(d.all.usableAt(s.Peer, s.Name)); !risk.None() && !d.r.AcceptLoss && better != nil && positionOf(better).Compare(positionOf(heir)) > 0 {
-		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("the replica on %s at %s has writes that are missing on %s", better.Node, s.Peer, heir.Node),
-			fmt.Sprintf("run this command on %s, or add --accept-loss", better.Node))
+	s := d.s
+	heirs, risks, err := d.chooseHeirs(away)
+	if err != nil {
+		return nil, err
 	}
 	heard, heardText := d.lastHeard()
-	there := []string{heir.Node}
-	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: desk.UnknownTime, Risk: withRegions(risk, s.Spec), VerifiedOff: d.silentParties(),
+	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: desk.UnknownTime, Risk: away.loss(risks), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText, "writes that only " + s.Peer + " has are saved there as divergent writes when it returns"},
-		Steps:    numbered([]api.Step{{Text: "take over " + s.Name + " from " + s.Peer, Who: there}, {Text: "start " + s.Name + " from the newest replica at this site", Who: there}})}
+		Steps:    numbered(append([]api.Step{{Text: "take over " + subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, away.startSteps(heirs, "from the newest replica at this site")...))}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Based(plan)}, nil
 	}
@@ -151,24 +153,74 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	desk.TellStep(d.p, "potential data loss for %s: %s", s.Name, plan.Risk.Text)
-	o := d.ticketOrder("site-failover", s.Peer, s.Other, plan)
-	o.Decision.Lost = risk.Text // the ticket keeper adds the memory regions
-	o.Decision.Values = possibleLossValue(risk)
-	o.Decision.Seen = []state.Seen{seenCopies(d.all.spares(s))}
-	if !heard.IsZero() && basis.SiteOff {
-		o.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last heartbeat from " + s.Peer + " received", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared powered off", Who: d.r.Who}}
+	desk.TellStep(d.p, "potential data loss for %s: %s", subject(s), plan.Risk.Text)
+	var parts []tickets.Part
+	for _, m := range d.unit {
+		i := slices.Index(away, m)
+		if i < 0 {
+			if basis.SiteOff || d.r.ConcededTerm != "" { // a declaration covers the whole group (G2)
+				parts = append(parts, d.part(m, "site-claim", m.Holder, m.Holder, plan, basis))
+			}
+			continue
+		}
+		p := d.part(m, "site-failover", m.Peer, m.Other, plan, basis)
+		p.Node, p.Decision.Lost = heirs[i].Node, risks[i].Text // the ticket keeper adds the memory regions
+		if p.Decision.Values = possibleLossValue(risks[i]); hasVolumes(m) {
+			p.Decision.Seen = []state.Seen{seenCopies(d.all.spares(m))}
+		}
+		if !heard.IsZero() && basis.SiteOff {
+			p.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last heartbeat from " + s.Peer + " received", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared powered off", Who: d.r.Who}}
+		}
+		parts = append(parts, p)
 	}
-	if _, err := d.Cfg.Tickets.Take(ctx, o, heir.Node, basis); err != nil {
-		return nil, siteRefusal(d.what, err)
-	}
-	out, err := d.arrived(ctx, o.Decision, d.began, d.p)
+	out, err := d.commit(ctx, d.Cfg.Tickets.TakeAll, parts)
 	if err != nil {
 		return nil, err
 	}
-	lost := withRegions(d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer)), s.Spec)
+	for i, m := range away {
+		risks[i] = d.all.lossOf(m, heirs[i], d.began, d.clockOf(s.Peer))
+	}
+	lost := away.loss(risks)
 	out.Lost, out.Text = &lost, out.Text+". Potential data loss: "+lost.Text
 	return out, nil
+}
+
+// chooseHeirs returns the replica that each service starts from, and what its volumes may lose.
+func (d *declaration) chooseHeirs(away unit) (heirs []*api.SiteCopy, risks []api.Risk, _ error) {
+	for _, s := range away {
+		for _, node := range d.all.nodesAt(s.Peer) {
+			if d.all.serviceOf(node, s.Name).State != api.SiteAway {
+				return nil, nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, node),
+					fmt.Sprintf("use hanode site switchover %s, which loses no data. If %s cannot run the service, add --accept-loss to that command. If it has no quorum, stop hanode on every node there and run this command again", s.Unit(), s.Peer))
+			}
+		}
+	}
+	heirs, whyNot := d.all.takers(away, always)
+	if heirs == nil {
+		return nil, nil, api.Refusal(d.what+" refused", "no node at this site can take over: "+whyNot, "fix the cause and run the command again; see hanode site status")
+	}
+	for i, s := range away {
+		heir := heirs[i]
+		risk := d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer))
+		if better := newest(d.all.usableAt(s.Peer, s.Name)); !risk.None() && !d.r.AcceptLoss && better != nil && positionOf(better).Compare(positionOf(heir)) > 0 {
+			return nil, nil, api.Refusal(d.what+" refused", fmt.Sprintf("the replica on %s at %s has writes that are missing on %s", better.Node, s.Peer, heir.Node),
+				fmt.Sprintf("run this command on %s, or add --accept-loss", better.Node))
+		}
+		risks = append(risks, risk)
+	}
+	return heirs, risks, nil
+}
+
+// commit changes the tickets, and waits until the services run.
+func (d *declaration) commit(ctx context.Context, change func(context.Context, []tickets.Part) (uint64, error), parts []tickets.Part) (*api.Outcome, error) {
+	if _, err := change(ctx, parts); err != nil {
+		return nil, siteRefusal(d.what, err)
+	}
+	var decisions []*state.Decision
+	for _, p := range parts {
+		decisions = append(decisions, p.Decision)
+	}
+	return d.allArrived(ctx, d.s, decisions, d.began, d.p)
 }
 
 // seenCopies is the row of a decision that shows why one copy was chosen.
@@ -180,18 +232,21 @@ func seenCopies(copies []api.SiteCopy) state.Seen {
 	return row
 }
 
-func (d *declaration) ticketOrder(kind, from, to string, plan *api.Plan) tickets.Order {
+// part is one service's share of the declaration.
+func (d *declaration) part(s *desk.Shared, kind, from, to string, plan *api.Plan, basis tickets.Basis) tickets.Part {
 	why := d.r.Who + " requested it while neither site owned the service"
 	if d.r.ConcededTerm != "" {
 		why = fmt.Sprintf("%s reported that %s had conceded term %s", d.r.Who, d.s.Peer, d.r.ConcededTerm)
 	} else if len(plan.VerifiedOff) > 0 {
 		why = fmt.Sprintf("%s declared %s powered off", d.r.Who, strings.Join(plan.VerifiedOff, " and the "))
 	}
-	return tickets.Order{Service: d.s.Name, Who: d.r.Who, Reason: d.r.Reason, Decision: &state.Decision{Kind: kind, Service: d.s.Name, From: from, To: to,
-		OrderedBy: d.r.Who, Reason: d.r.Reason, Outcome: "done", Lost: plan.Risk.Text, Sentence: fmt.Sprintf("%s took over %s because %s", to, d.s.Name, why)}}
+	basis.Conceded = conceded(s, d.r.ConcededTerm)
+	return tickets.Part{Basis: basis, Order: tickets.Order{Service: s.Name, Who: d.r.Who, Reason: d.r.Reason, Decision: &state.Decision{Kind: kind, Service: s.Name, From: from, To: to,
+		OrderedBy: d.r.Who, Reason: d.r.Reason, Outcome: "done", Lost: plan.Risk.Text, Sentence: fmt.Sprintf("%s took over %s because %s", to, s.Name, why)}}}
 }
 
 func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
+	d.s = cmp.Or(append(slices.Concat(d.unit.in(api.SiteAway), d.unit.in(api.SiteUnconfirmed)), d.s)...)
 	s := d.s
 	switch answer := d.all.nodesAt(s.Peer); {
 	case s.State == api.SiteAway && d.r.ConcededTerm != "" && len(answer) == 0: // the release has not arrived
@@ -205,8 +260,8 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	}
 	_, heardText := d.lastHeard()
 	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: desk.UnknownTime, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
-		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, s.Name)},
-		Steps: numbered([]api.Step{{Text: "start " + s.Name + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
+		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, subject(s))},
+		Steps: numbered([]api.Step{{Text: "start " + subject(s) + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
 	if d.r.ConcededTerm != "" {
 		plan.Risk = noLoss
 	}
@@ -217,27 +272,35 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := d.ticketOrder("site-claim", s.Holder, s.Holder, plan)
-	if _, err := d.Cfg.Tickets.Claim(ctx, o, basis); err != nil {
-		return nil, siteRefusal(d.what, err)
+	var parts []tickets.Part
+	for _, m := range d.unit {
+		parts = append(parts, d.part(m, "site-claim", s.Holder, s.Holder, plan, basis))
 	}
-	return d.arrived(ctx, o.Decision, d.began, d.p)
+	return d.commit(ctx, d.Cfg.Tickets.ClaimAll, parts)
 }
 
-// Candidate is the node here that would take a service from a lost site, and the age of its copy.
-func (b *Orders) Candidate(ctx context.Context, service string) (node string, age time.Duration, whyNot string) {
-	s := desk.SharedNamed(b.SharedNow(), service)
-	if s == nil || s.State != api.SiteAway {
-		return "", 0, "no other site owns the service"
+// Candidates are the nodes here that would take services from a lost site, with the replication lag of each.
+func (b *Orders) Candidates(ctx context.Context, services []string) (all []tickets.Candidate, whyNot string) {
+	var u unit
+	shared := b.SharedNow()
+	for _, name := range services {
+		s := desk.SharedNamed(shared, name)
+		if s == nil || s.State != api.SiteAway {
+			return nil, "no other site owns the service"
+		}
+		u = append(u, s)
 	}
 	asked := time.Now()
-	heir, whyNot := b.surveyHere(ctx).taker(s, true)
-	if heir == nil {
-		return "", 0, whyNot
+	heirs, whyNot := b.surveyHere(ctx).takers(u, always)
+	for _, heir := range heirs {
+		loss := noLoss
+		if !heir.NoVolumes {
+			loss = possibleLoss(heir, asked, time.Now(), b.clockOf(u[0].Peer))
+		}
+		if loss.AgeMs < 0 {
+			return nil, loss.Text
+		}
+		all = append(all, tickets.Candidate{Node: heir.Node, Age: loss.AgeMs.D()})
 	}
-	loss := possibleLoss(heir, asked, time.Now(), b.clockOf(s.Peer))
-	if loss.AgeMs < 0 {
-		return "", 0, loss.Text
-	}
-	return heir.Node, loss.AgeMs.D(), ""
+	return all, whyNot
 }

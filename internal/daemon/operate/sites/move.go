@@ -58,11 +58,19 @@ func (b *Orders) moveShared(ctx context.Context, verb string, r api.SiteMoveRequ
 		return nil, err
 	}
 	out, err := eachShared(all, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
-		m := siteMove{Orders: b, verb: verb, r: r, s: s, p: p}
-		m.r.Service, m.r.All, m.r.Base, m.r.To = s.Name, false, 0, cmp.Or(r.To, s.Other)
-		if verb == "failback" {
-			m.r.To = s.Home
+		m, u := siteMove{Orders: b, verb: verb, r: r, s: s, p: p}, unitOf(b.SharedNow(), s)
+		m.r.All, m.r.Base, m.r.To = false, 0, cmp.Or(r.To, s.Other)
+		switch {
+		case verb == "failback":
+			m.r.To = u[0].Home
+		case r.To == "" && u.divided():
+			return nil, api.Refusal(m.what()+" refused", "each site owns some of its services", "specify the site that is to run the group with --to")
 		}
+		// The member that is least ready decides how the command continues.
+		if left := slices.Concat(u.in(api.SiteMoving), u.in(api.SiteUnconfirmed), u.where(func(s *desk.Shared) bool { return s.Holder != m.r.To })); len(left) > 0 {
+			m.s = left[0]
+		}
+		m.r.Service = m.s.Name
 		return m.route(ctx)
 	})
 	if err == nil && out.Plan != nil {
@@ -80,11 +88,11 @@ type siteMove struct {
 	p    api.Progress
 }
 
-func (m *siteMove) what() string { return "site " + m.verb + " of " + m.s.Name }
+func (m *siteMove) what() string { return "site " + m.verb + " of " + subject(m.s) }
 
 // alreadyAt answers an order that has nothing left to do.
 func alreadyAt(s *desk.Shared, plan bool) *api.Outcome {
-	text := fmt.Sprintf("%s is already at %s", s.Name, s.Holder)
+	text := fmt.Sprintf("%s is already at %s", subject(s), s.Holder)
 	if plan {
 		return &api.Outcome{Service: s.Name, Plan: &api.Plan{Order: text, Risk: api.NoReplicaAffected}}
 	}
@@ -102,6 +110,8 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 		return alreadyAt(s, m.r.Plan), nil
 	case s.State == api.SiteAway:
 		return m.askHolder(ctx)
+	case s.Group != "":
+		return m.runGroup(ctx)
 	case s.Active == "" || s.Active == m.Self:
 		return m.run(ctx)
 	case m.r.Via != "":
@@ -147,11 +157,10 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, asked := specs.BlockOf(m.specText(), m.s.Name), time.Now()
-	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callExpect, site.Block{Service: m.s.Name, Text: block}, nil); err != nil {
-		return nil, siteRefusal(m.what(), err)
+	trip, err := m.expectBlock(ctx, heir.Node)
+	if err != nil {
+		return nil, err
 	}
-	trip := time.Since(asked)
 	if err := m.checkSetup(ctx, m.what(), m.s, heir.Node, m.p); err != nil {
 		return nil, err
 	}
@@ -180,24 +189,47 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
 	defer cancel()
-	take.Elapsed, take.Running = take.Elapsed+trip/2, heir.fed
+	take.Elapsed, take.Running = take.Elapsed+trip/2, heir.fed || !hasVolumes(m.s) && m.s.Active != ""
 	desk.TellStep(m.p, "%s is released; %s is starting it on %s", m.s.Name, m.s.Peer, heir.Node)
+	out, err := m.callHeir(ctx, heir.Node, callTake, take)
+	if err != nil {
+		return nil, err
+	}
+	if take.Running {
+		m.noteOutage(ctx, m.s.Name, m.s.Peer, out.ReadyMs)
+	}
+	return m.completed(out, lost, began), nil
+}
+
+// expectBlock makes sure that the heir has the current block of the service, and returns how long the call took.
+func (m *siteMove) expectBlock(ctx context.Context, heir string) (time.Duration, error) {
+	block, asked := specs.BlockOf(m.specText(), m.s.Name), time.Now()
+	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir, callExpect, site.Block{Service: m.s.Name, Text: block}, nil); err != nil {
+		return 0, siteRefusal(m.what(), err)
+	}
+	return time.Since(asked), nil
+}
+
+// callHeir asks the other site to start what was released, and waits until it runs.
+func (m *siteMove) callHeir(ctx context.Context, heir, kind string, request any) (*api.Outcome, error) {
 	var far farOutcome
-	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir.Node, callTake, take, &far); err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s was released to %s, which has not confirmed the takeover", m.s.Name, m.s.Peer), Why: err.Error(),
+	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir, kind, request, &far); err != nil {
+		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s was released to %s, which has not confirmed the takeover", subject(m.s), m.s.Peer), Why: err.Error(),
 			Do: fmt.Sprintf("%s starts the service when it learns of the release. If the service stays down, hanode status shows the command that starts it", m.s.Peer)}
 	}
 	if far.Err != nil {
 		return nil, far.Err
 	}
-	if heir.fed {
-		m.noteOutage(ctx, m.s.Name, m.s.Peer, far.Out.ReadyMs)
-	}
-	far.Out.Decision, far.Out.TookMs = m.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
-	if !lost.None() {
-		far.Out.Lost, far.Out.Text = &lost, far.Out.Text+". Potential data loss: "+lost.Text
-	}
 	return far.Out, nil
+}
+
+// completed adds to the other site's outcome what only this site knows.
+func (m *siteMove) completed(out *api.Outcome, lost api.Risk, began time.Time) *api.Outcome {
+	out.Decision, out.TookMs = m.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
+	if !lost.None() {
+		out.Lost, out.Text = &lost, out.Text+". Potential data loss: "+lost.Text
+	}
+	return out
 }
 
 // handed is what the heir has of a service that has stopped.
@@ -287,31 +319,61 @@ func (m *siteMove) release(ctx context.Context, heir string, complete func(conte
 		return nil, lost, siteRefusal(m.what(), err)
 	}
 	has, err := complete(ctx)
-	d := state.Decision{Kind: "site-" + m.verb, Service: s.Name, From: s.Holder, To: s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason, Outcome: "done", Lost: has.risk.Text,
-		Sentence: fmt.Sprintf("%s moved %s from %s to %s after %s had received every write", m.r.Who, s.Name, s.Holder, s.Peer, heir),
-		Steps:    []state.Step{{Kind: state.StepOther, What: "stop started", Who: m.Self}, {Us: time.Since(began).Microseconds(), Kind: state.StepReleased, What: "service stopped", Who: m.Self}}}
-	o.Decision = &d
 	var word ticket.Word
 	if err == nil {
-		if has.risk.None() {
-			d.NoteRelease(s.Term, has.last)
-		} else {
-			d.Sentence = fmt.Sprintf("%s moved %s from %s to %s, and accepted that %s may be missing acknowledged writes", m.r.Who, s.Name, s.Holder, s.Peer, heir)
-			d.Values = possibleLossValue(has.risk)
-		}
+		o.Decision = m.decision(heir, has, began)
 		word, err = m.Cfg.Tickets.Release(ctx, o, heir)
 	}
-	if err == nil {
-		d.Steps = append(d.Steps, state.Step{Us: time.Since(began).Microseconds(), Kind: state.StepOther, What: "released to " + s.Peer, Who: m.Self})
-		return &released{Word: word, Decision: d, Elapsed: time.Since(began)}, withRegions(has.risk, s.Spec), nil
+	if err != nil {
+		return nil, lost, m.takeBack(ctx, o, began, err)
 	}
-	d.Outcome, d.Lost, d.Values = "restored", "nothing", nil
-	d.Sentence = fmt.Sprintf("%s stays at %s, because the move that %s requested to %s failed: %v", s.Name, s.Holder, m.r.Who, s.Peer, err)
+	take := m.released(word, *o.Decision, began)
+	return &take, withRegions(has.risk, s.Spec), nil
+}
+
+// stopped is the part of a decision that is the same however the move ends.
+func (m *siteMove) stopped(began time.Time) *state.Decision {
+	return &state.Decision{Kind: "site-" + m.verb, Service: m.s.Name, From: m.s.Holder, To: m.s.Peer, OrderedBy: m.r.Who, Reason: m.r.Reason,
+		Steps: []state.Step{{Kind: state.StepOther, What: "stop started", Who: m.Self}, {Us: time.Since(began).Microseconds(), Kind: state.StepReleased, What: "service stopped", Who: m.Self}}}
+}
+
+// decision records the release of a service that has stopped.
+func (m *siteMove) decision(heir string, has handed, began time.Time) *state.Decision {
+	s, d := m.s, m.stopped(began)
+	d.Outcome, d.Lost, d.Sentence = "done", has.risk.Text, fmt.Sprintf("%s moved %s from %s to %s", m.r.Who, s.Name, s.Holder, s.Peer)
+	if !has.risk.None() {
+		d.Sentence += fmt.Sprintf(", and accepted that %s may be missing acknowledged writes", heir)
+		d.Values = possibleLossValue(has.risk)
+		return d
+	}
+	if d.NoteRelease(s.Term, has.last); hasVolumes(s) {
+		d.Sentence += fmt.Sprintf(" after %s had received every write", heir)
+	}
+	return d
+}
+
+func (m *siteMove) released(word ticket.Word, d state.Decision, began time.Time) released {
+	d.Steps = append(d.Steps, state.Step{Us: time.Since(began).Microseconds(), Kind: state.StepOther, What: "released to " + m.s.Peer, Who: m.Self})
+	return released{Word: word, Decision: d, Elapsed: time.Since(began)}
+}
+
+// takeBack cancels a move that has failed before its release, and returns the error for the operator.
+func (m *siteMove) takeBack(ctx context.Context, o tickets.Order, began time.Time, cause error) error {
+	s, d := m.s, m.stopped(began)
+	d.Service, d.Outcome, d.Lost = o.Service, "restored", "nothing"
+	d.Sentence = fmt.Sprintf("%s stays at %s, because the move that %s requested to %s failed: %v", subject(s), s.Holder, m.r.Who, s.Peer, cause)
+	o.Decision = d
 	if back := m.Cfg.Tickets.TakeBack(ctx, o); back != nil {
-		return nil, lost, &api.Error{Code: api.CodeFailed, What: m.what() + " failed partway through", Why: fmt.Sprintf("%v; the rollback also failed: %v", err, back),
+		return &api.Error{Code: api.CodeFailed, What: m.what() + " failed partway through", Why: fmt.Sprintf("%v; the rollback also failed: %v", cause, back),
 			Do: "one of the sites should start the service automatically. If it stays down, hanode status shows the command that starts it"}
 	}
-	return nil, lost, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: err.Error(), Do: "check hanode site status, then run the command again"}
+	return &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s failed, and %s keeps the service", m.what(), s.Holder), Why: cause.Error(), Do: "check hanode site status, then run the command again"}
+}
+
+// takeOrder continues the other site's decision at this site.
+func (b *Orders) takeOrder(d *state.Decision, zero time.Time) tickets.Order {
+	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), Kind: state.StepOther, What: "taken over by " + d.To, Who: b.Self})
+	return tickets.Order{Service: d.Service, Who: d.OrderedBy, Reason: d.Reason, Decision: d}
 }
 
 // takeReleased starts a service that the other site has released to this node.
@@ -321,9 +383,7 @@ func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released)
 	if err != nil {
 		return farOutcome{}, err
 	}
-	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), Kind: state.StepOther, What: "taken over by " + d.To, Who: b.Self})
-	o := tickets.Order{Service: s.Name, Who: d.OrderedBy, Reason: d.Reason, Decision: &d}
-	if _, err := b.Cfg.Tickets.Take(ctx, o, b.Self, tickets.Basis{Released: &q.Word}); err != nil {
+	if _, err := b.Cfg.Tickets.Take(ctx, b.takeOrder(&d, zero), b.Self, tickets.Basis{Released: &q.Word}); err != nil {
 		return farOutcome{}, err
 	}
 	out, err := b.arrived(ctx, &d, zero, nil)
@@ -378,6 +438,12 @@ func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 		Risk: withRegions(heir.risk, s.Spec), Warnings: heir.warnings}
 	if heir.Why != "" {
 		p.Warnings = append(p.Warnings, heir.Why)
+	}
+	if !hasVolumes(s) && s.Active != "" {
+		p.OutageMs = 0
+		services.AddOutage(p, s.Name, forecast.Of(m.services.History(), s.Name, forecast.SiteSwitchover))
+		p.Steps = numbered([]api.Step{{Text: "stop " + s.Name + " gracefully", Who: here}, release, start})
+		return p
 	}
 	if !heir.fed {
 		p.Steps = numbered([]api.Step{{Text: "make sure that " + s.Name + " is stopped at " + s.Holder, Who: here}, release, start})

@@ -74,6 +74,9 @@ func (s survey) lossOf(sv *desk.Shared, k *api.SiteCopy, asked time.Time, source
 // complete says that a replica is proven to have every acknowledged write: it equals the replicas in
 // sync of a service that does not run, or nobody has served since the release that it has reached.
 func (s survey) complete(sv *desk.Shared, k *api.SiteCopy) bool {
+	if k.NoVolumes {
+		return true
+	}
 	if sv.State != api.SiteAway && sv.State != api.SiteUnconfirmed && sv.Active == "" && s.hasAll(sv, k.Node) {
 		return true
 	}

@@ -95,6 +95,9 @@ func (s survey) failoverRemedy(sv *desk.Shared, v *api.SiteService, f peerFacts,
 	}
 	r := declare("failover", sv, heir.Node, sv.Other, sv.Holder, f)
 	r.Text = fmt.Sprintf("%s Then start %s from the replica on %s. The newest writes may be lost: add --plan to see how many.", first, sv.Name, heir.Node)
+	if sv.Group != "" || sv.NoVolumes {
+		r.Text = fmt.Sprintf("%s Then start %s at %s. Add --plan to see the potential data loss.", first, subject(sv), sv.Other)
+	}
 	return r
 }
 
@@ -131,6 +134,6 @@ func declare(verb string, sv *desk.Shared, node, site, off string, f peerFacts) 
 	if f.arbiterSilent {
 		parties = append(parties, arbiterParty)
 	}
-	return &api.Remedy{Command: []string{"hanode", "site", verb, sv.Name, "--i-have-verified-off=" + strings.Join(parties, ",")},
+	return &api.Remedy{Command: []string{"hanode", "site", verb, sv.Unit(), "--i-have-verified-off=" + strings.Join(parties, ",")},
 		Node: node, Site: site, CanLoseData: true, VerifyOff: parties}
 }

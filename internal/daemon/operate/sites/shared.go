@@ -15,19 +15,22 @@ import (
 	"github.com/hanode/hanode/internal/daemon/site"
 )
 
-// sharedFor are the services that an order names.
+// sharedFor are the services that an order names. One member stands for each group.
 func (b *Orders) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]desk.Shared, error) {
 	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.NoQuorum()); err != nil {
 		return nil, err
 	}
 	all := b.SharedNow()
-	if !r.All {
-		all = slices.DeleteFunc(all, func(s desk.Shared) bool { return s.Name != r.Service })
-	}
+	all = slices.DeleteFunc(all, func(s desk.Shared) bool {
+		if s.Group != "" && (r.All || r.Service == s.Group) {
+			return s.Name != s.GroupMembers[0]
+		}
+		return !r.All && s.Name != r.Service
+	})
 	switch {
 	case r.All == (r.Service != ""):
 		return nil, api.Errorf(api.CodeUsage, "specify either one service or --all")
-	case !r.All && b.TenantOf(r.Service).No == 0:
+	case !r.All && b.TenantOf(r.Service).No == 0 && len(b.GroupNamed(r.Service)) == 0:
 		return nil, desk.NoService(r.Service)
 	case len(all) == 0 && r.All:
 		return nil, api.Errorf(api.CodeNotFound, "no service has a second site; add a remote block to configure one")
@@ -155,6 +158,7 @@ func (b *Orders) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, callStatus, b.viewFor)
 	site.Answer(s, callExpect, b.expect)
 	site.Answer(s, callTake, b.takeReleased)
+	site.Answer(s, callTakeGroup, b.takeGroup)
 	site.Answer(s, callMove, b.moveFor)
 	site.Answer(s, callMoveSteps, b.stepsFor)
 }

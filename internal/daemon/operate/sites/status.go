@@ -130,6 +130,10 @@ func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.SiteCopy {
 	out := copyOn(s, own, b.Self)
 	run := b.Cfg.Services.Service(s.Name)
+	if run != nil && out.NoVolumes {
+		out.State, out.AgeMs, out.Unable = "follows", 0, cmp.Or(s.Barred, run.WhyUnready())
+		return out
+	}
 	if run == nil || run.Copies() == nil {
 		out.Unable = cmp.Or(b.Cfg.Services.Unmade(s.Name), "the service is not set up there yet")
 		return out
@@ -158,7 +162,7 @@ func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.Si
 // fedCopies are the other site's copies as this node sees them, if it is the active.
 func (b *Orders) fedCopies(ctx context.Context, s *desk.Shared, guests []state.Guest) (copies []api.SiteCopy) {
 	run := b.Cfg.Services.Service(s.Name)
-	if run == nil || run.Copies() == nil || !run.IsActive() {
+	if run == nil || run.Copies() == nil || !run.IsActive() || !hasVolumes(s) {
 		return nil
 	}
 	run.Copies().Refresh(ctx)
@@ -198,6 +202,7 @@ func copyState(partial, connected bool, age api.Millis) string {
 // copyOn is a copy of which nothing is known yet.
 func copyOn(s *desk.Shared, site, node string) api.SiteCopy {
 	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: desk.UnknownTime, MaxLagMs: api.Ms(s.Remote.MaxLag)}
+	k.NoVolumes = s.NoVolumes
 	for _, v := range s.Spec.Volumes {
 		k.Paths = append(k.Paths, v.Path)
 	}
@@ -273,15 +278,17 @@ func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
 	for i := range out.Links {
 		out.Links[i].Clock = b.links.clockOf(out.Links[i].Guest) // the survey has just measured it
 	}
-	for _, s := range b.SharedNow() {
+	shared := b.SharedNow()
+	for _, s := range shared {
 		out.Copies = append(out.Copies, all.spares(&s)...)
 		v := all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard))
 		v.Remedy = all.remedy(&s, &v, b.peerFactsOf(&s))
 		out.Services = append(out.Services, v)
-		if next := all.nextFor(&s); next != "" {
+		if next := all.nextFor(&s); next != "" && !slices.Contains(out.Next, next) {
 			out.Next = append(out.Next, next)
 		}
 	}
+	all.joinGroups(shared, out.Services)
 	if len(out.SetAside) > 0 {
 		out.Next = append(out.Next, "hanode volume divergent list "+out.SetAside[0].Service)
 	}
@@ -295,7 +302,7 @@ func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
 func (s survey) addAge(took time.Duration) {
 	for _, view := range s {
 		for i := range view.Copies {
-			if k := &view.Copies[i]; k.AgeMs >= 0 {
+			if k := &view.Copies[i]; k.AgeMs >= 0 && !k.NoVolumes {
 				k.AgeMs += api.Ms(took)
 			}
 		}
@@ -329,7 +336,7 @@ func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteServi
 	if len(s.nodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
 		lag -= min(lag, peerSilent)
 	}
-	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Name, sv.Other); {
+	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Unit(), sv.Other); {
 	case len(s.nodesAt(sv.Other)) == 0:
 		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
 	case heir == nil:
@@ -388,13 +395,13 @@ func (s survey) nextFor(sv *desk.Shared) string {
 	heir, _ := s.taker(sv, false)
 	switch silent := len(s.nodesAt(sv.Peer)) == 0; {
 	case silent && sv.State == api.SiteAway, s.unheld(sv):
-		return "hanode site failover " + sv.Name + " --plan"
+		return "hanode site failover " + sv.Unit() + " --plan"
 	case silent && sv.State == api.SiteUnconfirmed:
-		return "hanode site claim " + sv.Name + " --plan"
+		return "hanode site claim " + sv.Unit() + " --plan"
 	case silent && sv.Remote.Site == "":
 		return "hanode site remove " + sv.Peer + " --plan"
 	case !silent && heir != nil && sv.Holder != sv.Home && s.activeOf(sv) != "":
-		return "hanode site failback " + sv.Name + " --plan"
+		return "hanode site failback " + sv.Unit() + " --plan"
 	}
 	return ""
 }

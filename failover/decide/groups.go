@@ -1,0 +1,112 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/plan"
+)
+
+// grouping is a service's place in its group, looked up once for each version of the spec.
+type grouping struct {
+	of         *cluster.Spec
+	siblings   []*service // the other members, in start order
+	dependents []*service // those that stop before it
+}
+
+func (c *Core) group(v *service) *grouping {
+	g, all := &v.group, c.st.Compiled()
+	if g.of == all {
+		return g
+	}
+	*g = grouping{of: all}
+	spec := c.spec(v)
+	if spec == nil {
+		return g
+	}
+	members := all.Members(spec.Group)
+	dependents := cluster.Dependents(members, spec)
+	for _, m := range members {
+		if s := c.st.ServiceByName(m.Name); s != nil && m != spec && c.find(s.No) != nil {
+			g.siblings = append(g.siblings, c.find(s.No))
+			if slices.Contains(dependents, m) {
+				g.dependents = append(g.dependents, c.find(s.No))
+			}
+		}
+	}
+	return g
+}
+
+// activeReport is what the active node says of a service. running is false if there is no such node,
+// if it is unreachable, or if it has stopped the service.
+func (c *Core) activeReport(v *service) (ready, running bool) {
+	l := &c.rec(v).Lock
+	_, released := v.released[l.Epoch]
+	switch p := &c.peers[l.Holder.Node]; {
+	case l.Holder.Node == 0 || released:
+	case l.Holder == c.me():
+		r := c.ownReport(v)
+		return r.Ready && r.Serving && r.Epoch == l.Epoch, r.Serving
+	case p.inc == l.Holder.Inc && c.age(l.Holder.Node) < c.timing.Kick:
+		r := p.said[v.no]
+		return r.Ready && r.Serving && r.Epoch == l.Epoch, r.Serving || r.Epoch < l.Epoch
+	}
+	return false, false
+}
+
+func (c *Core) running(v *service) bool {
+	_, running := c.activeReport(v)
+	return running
+}
+
+// siblings tells the plan of the other members of a service's group.
+func (c *Core) siblings(v *service) (out []plan.Sibling) {
+	for _, o := range c.group(v).siblings {
+		s := c.rec(o)
+		ready, _ := c.activeReport(o)
+		out = append(out, plan.Sibling{Name: s.Name, Ticket: s.Lock.Ticket, First: c.spec(v).StartsAfter(c.spec(o)), Ready: ready && !s.Stopped, Stopped: s.Stopped})
+	}
+	return out
+}
+
+// stopsLater says whether a member that starts after this service is about to stop too, and still runs.
+func (c *Core) stopsLater(v *service) bool {
+	return slices.ContainsFunc(c.group(v).dependents, func(o *service) bool {
+		s := c.rec(o)
+		return (s.Stopped || s.Lock.Ticket.Phase == ticket.Leaving) && c.running(o)
+	})
+}
+
+// groupStopping says whether a planned move to the other site is still waiting for another member to stop.
+func (c *Core) groupStopping(v *service) bool {
+	return c.ticketOf(v).Phase == ticket.Leaving && slices.ContainsFunc(c.group(v).siblings, c.running)
+}
+
+// lostSibling names a member of the group whose ticket has gone to the other site (G3), or returns "".
+func (c *Core) lostSibling(v *service) string {
+	for _, o := range c.group(v).siblings {
+		if r := c.ticketOf(o); r.Elsewhere() || r.Holds() && o.sites.Rival > r.Term {
+			return c.name(o)
+		}
+	}
+	return ""
+}
+
+// resting says whether an operator or the failover limit keeps a service from failing over.
+func (c *Core) resting(s *state.Service) bool {
+	return s.Stopped || s.Lock.Held || s.PausedUntil > c.wall
+}
+
+// groupResting says whether any member of a service's group is resting. None of them can change sites automatically then.
+func (c *Core) groupResting(v *service) bool {
+	return c.resting(c.rec(v)) || slices.ContainsFunc(c.group(v).siblings, func(o *service) bool { return c.resting(c.rec(o)) })
+}
+
+// followGroup reacts to a change of tickets, which may have involved every member.
+func (c *Core) followGroup(v *service) {
+	for _, o := range c.group(v).siblings {
+		c.follow(o)
+	}
+}

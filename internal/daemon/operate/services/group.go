@@ -1,0 +1,84 @@
+package services
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+// namedGroup returns the members of the group that a request names, in start order. A name that a service has too means
+// the service, unless the request asks for the whole group.
+func (b *Orders) namedGroup(r api.ServiceRequest) []*cluster.ServiceSpec {
+	return member.Ask(b.Member, func(c *decide.Core) []*cluster.ServiceSpec {
+		switch spec := c.State().Compiled(); {
+		case spec.Service(r.Service) == nil:
+			return spec.Members(r.Service)
+		case r.WholeGroup:
+			return spec.GroupOf(r.Service)
+		}
+		return nil
+	})
+}
+
+// group starts, stops, restarts or clears all members of a group.
+func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*cluster.ServiceSpec, p api.Progress) (*api.Outcome, error) {
+	if err := b.CheckBase(ctx, r.Order); err != nil {
+		return nil, err
+	}
+	group, names := members[0].Group, cluster.NamesOf(members)
+	subject := fmt.Sprintf("group %s (%s)", group, strings.Join(names, ", "))
+	actions, done := []string{r.Action}, ""
+	switch r.Action {
+	case api.ActionStart:
+		done = "is active"
+	case api.ActionStop:
+		done = "is stopped on all nodes"
+	case api.ActionRestart:
+		actions, done = []string{api.ActionStop, api.ActionStart}, "was stopped and started again"
+	case api.ActionClear:
+		done = "is no longer held, and its failover counts are reset"
+	default:
+		return nil, api.Errorf(api.CodeUsage, "%s applies to a single service, but %s is a group; its services are %s", r.Action, group, strings.Join(names, ", "))
+	}
+	out := &api.Outcome{Service: r.Service, Text: subject + " " + done, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode status"}}
+	plan := &api.Plan{Order: r.Action + " of " + subject, Risk: api.NoReplicaAffected, ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime}
+	for _, action := range actions {
+		ordered := slices.Clone(names)
+		if action == api.ActionStop {
+			slices.Reverse(ordered)
+		}
+		for _, name := range ordered {
+			one := r
+			one.Service, one.Action, one.Base, one.WholeGroup = name, action, 0, false
+			if !r.Plan {
+				desk.TellStep(p, "%s %s", action, name)
+			}
+			o, err := b.oneService(ctx, one, p)
+			if err != nil {
+				return nil, err
+			}
+			if o.Plan != nil {
+				plan.Steps, plan.Warnings = append(plan.Steps, o.Plan.Steps...), append(plan.Warnings, o.Plan.Warnings...)
+			} else {
+				out.Decisions = append(out.Decisions, o.Decision)
+			}
+			if action == api.ActionStart && b.HeldHere(action, name) != nil {
+				out.Text = subject + " may start when it moves to this site"
+			}
+		}
+	}
+	if !r.Plan {
+		return out, nil
+	}
+	for i := range plan.Steps {
+		plan.Steps[i].N, plan.Steps[i].Of = i+1, len(plan.Steps)
+	}
+	return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
+}
