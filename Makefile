@@ -313,6 +313,9 @@ bench-memory: ## Checkpoints of replicated memory, compared with plain TCP
 bench-sites: build bin/$(RELEASE)/hanode ## Failover between two sites (ROWS, FLAGS)
 	./bin/hanode demo sites --runs $(or $(RUNS),20) --rows "$(ROWS)" --released bin/$(RELEASE) --out $(or $(OUT),sites.jsonl) $(FLAGS)
 
+bench-groups: build ## Apache, an application and PostgreSQL as one group through nine site faults (RUNS, FLAGS)
+	./bin/hanode demo sites --group --runs $(or $(RUNS),1) --rows $(or $(ROWS),faults) --out $(or $(OUT),groups.jsonl) $(FLAGS)
+
 bench-console: ## Load time and cost of the console (needs Chromium)
 	HANODE_CONSOLE=$(or $(DURATION),60s) $(GO) test ./internal/sandbox/lab -run '^TestMeasureConsole$$' -count=1 -timeout 1h -v
 

@@ -61,6 +61,8 @@ func Child(args []string, stderr io.Writer) (status int, ok bool) {
 		return postgres.LoadMain(args[1:], stderr), true
 	case pourCommand, lookupCommand:
 		return sitesChildMain(args, stderr), true
+	case shopCommand:
+		return shopMain(args[1:], stderr), true
 	case knockCommand:
 		return knockMain(args[1:], stderr), true
 	case standInCommand:

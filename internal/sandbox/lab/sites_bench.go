@@ -28,6 +28,7 @@ type siteBench struct {
 	first, worlds     int
 	mib               int64
 	postgres, farPair bool
+	group             bool
 	released          string
 	progress, file    io.Writer
 
@@ -51,6 +52,7 @@ func runSites(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	fs.Int64Var(&b.mib, "mib", 1024, "amount of data to write before a failback, in MiB")
 	fs.BoolVar(&b.postgres, "postgres", true, "also run PostgreSQL under load from pgbench")
 	fs.BoolVar(&b.farPair, "pair", false, "give the site lyon two nodes and a witness instead of one node")
+	fs.BoolVar(&b.group, "group", false, "make the services one group, with Apache and an application server in front of PostgreSQL (only with --rows faults, or rows of that kind)")
 	fs.StringVar(&b.released, "released", "", "directory with the hanode and witness binaries of a release that predates sites")
 	fs.StringVar(&b.Profile, "profile", "", "timing profile (default fast for the group local, otherwise normal)")
 	fs.StringVar(&b.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
@@ -110,6 +112,10 @@ func (b *siteBench) check(rows []*siteRow) (err error) {
 		return errors.New("this command must be run as root")
 	case b.postgres && postgres.Find() == "":
 		return errors.New("PostgreSQL is not installed; install it, or use --postgres=false")
+	case b.group && (!b.postgres || slices.ContainsFunc(rows, func(r *siteRow) bool { return r.stage.group != "faults" })):
+		return errors.New("--group requires PostgreSQL, and supports only the rows that --rows faults selects")
+	case b.group && daemons.Missing(apacheProgram) != "":
+		return errors.New("--group requires " + apacheProgram + "; install Apache (Debian package: apache2)")
 	case missing != "" && slices.ContainsFunc(rows, func(r *siteRow) bool { return r.stage.names }):
 		return errors.New(missing + "; install it, or use --rows to skip the row \"names\"")
 	case b.released == "" && slices.Contains(rows, quietRow):
@@ -172,6 +178,7 @@ func (b *siteBench) measure(ctx context.Context, rows []*siteRow) {
 // inOneWorld does jobs until one fails or none is left. It says whether the world came up.
 func (b *siteBench) inOneWorld(ctx context.Context, job siteJob, jobs <-chan siteJob) (cameUp bool) {
 	set := job.row.stage.siteSetting
+	set.group = b.group
 	if set.farPair, set.profile = b.farPair, cmp.Or(b.Profile, set.profile); b.postgres {
 		set.postgres = postgres.Find()
 	}

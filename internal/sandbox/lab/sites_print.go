@@ -57,8 +57,9 @@ func printSiteTable(out io.Writer, rows []*siteRow, runs []SiteRun, wanted int) 
 				values[name] = append(values[name], v)
 			}
 			for service, l := range r.Loss {
-				s := sums[service]
-				s.Acked, s.Lost, s.Aside = s.Acked+l.Acked, s.Lost+l.Lost, s.Aside+l.Aside
+				if s := sums[service]; s != nil {
+					s.Acked, s.Lost, s.Aside = s.Acked+l.Acked, s.Lost+l.Lost, s.Aside+l.Aside
+				}
 			}
 		}
 		hot, db := sums[serviceName], sums[ledgerName]

@@ -108,7 +108,9 @@ func (p *sitePlay) kill(hosts ...string) {
 
 func (p *sitePlay) lyonTakesOver() {
 	p.figure(outageFigure, p.firstAnswer(p.lyon.name, p.fault, p.lyon.nodes...))
-	if p.serves(p.lyon); p.postgres != "" {
+	if p.serves(p.lyon); p.group {
+		p.figure(shopFigure, ms(probe.Now().Sub(p.fault)))
+	} else if p.postgres != "" {
 		p.figure(databaseFigure, ms(probe.Now().Sub(p.fault)))
 	}
 }

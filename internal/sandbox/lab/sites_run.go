@@ -68,6 +68,7 @@ func (w *siteWorld) play(row *siteRow, run int, bulk int64) SiteRun {
 		row.play(p)
 		p.comeHome()
 		p.judgeAnswers()
+		p.judgeShop()
 		p.judgeWrites()
 		p.discardSets()
 	}

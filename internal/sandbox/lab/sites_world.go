@@ -48,6 +48,7 @@ type siteSetting struct {
 	ticket   time.Duration // the site_timeout of an automatic failover; 0: by order, without an arbiter
 	names    bool          // the service has a name in named, and an address that BIRD announces
 	postgres string        // the directory of its programs; "": there is no database
+	group    bool          // the services are one group with a web front end and an application server; it needs postgres
 	farPair  bool          // lyon has two nodes and a witness, instead of one node
 	writes   time.Duration // between two writes of a measuring client
 	profile  string
@@ -97,7 +98,7 @@ func openSites(ctx context.Context, cfg Config, set siteSetting) *siteWorld {
 	if set.names {
 		w.startNames()
 	}
-	w.applySpec(nodeA, w.clusterBlock()+w.serviceBlocks())
+	w.applySpec(nodeA, w.clusterBlock()+w.serviceBlocks()+w.shopBlocks())
 	w.startClients()
 	w.settle()
 	return w
@@ -120,6 +121,9 @@ func (w *siteWorld) places() []place {
 func (w *siteWorld) services() []string {
 	if w.postgres == "" {
 		return []string{serviceName}
+	}
+	if w.group {
+		return []string{serviceName, ledgerName, appName, webName}
 	}
 	return []string{serviceName, ledgerName}
 }
@@ -263,14 +267,7 @@ func (w *siteWorld) serviceBlocks() string {
 	}
 	begin := func(name, path, mode, here, there string) {
 		line("service %q {\nnodes = [%q, %q]\nvolume \"data\" {\n  path = %q\n  mode = %q\n}", name, nodeA, nodeB, path, mode)
-		if w.alone {
-			line(`vip "%s/24" {}`, here)
-			return
-		}
-		line("vip \"%s/24\" { sites = [%q] }\nvip \"%s/24\" { sites = [%q] }\nremote %[4]q {}", here, w.paris.name, there, w.lyon.name)
-		if w.ticket > 0 {
-			line("site_failover = \"automatic\"\nmax_loss = \"15s\"\nsite_timeout = %q", w.ticket)
-		}
+		b.WriteString(w.siteKeys(here, there) + w.shopKeys(name))
 	}
 	begin(serviceName, echoPath, "sync", w.paris.vip, w.lyon.vip)
 	process("writes", `standby = "hot"`, demoapp.Command, "--listen", fmt.Sprint(":", Port), "--log", echoPath+"/answers")
@@ -285,6 +282,18 @@ func (w *siteWorld) serviceBlocks() string {
 		line("}")
 	}
 	return b.String()
+}
+
+// siteKeys give a service an address at each site, and its second site.
+func (w *siteWorld) siteKeys(here, there string) string {
+	if w.alone {
+		return fmt.Sprintf("vip \"%s/24\" {}\n", here)
+	}
+	keys := fmt.Sprintf("vip \"%s/24\" { sites = [%q] }\nvip \"%s/24\" { sites = [%q] }\nremote %[4]q {}\n", here, w.paris.name, there, w.lyon.name)
+	if w.ticket > 0 {
+		keys += fmt.Sprintf("site_failover = \"automatic\"\nmax_loss = \"15s\"\nsite_timeout = %q\n", w.ticket)
+	}
+	return keys
 }
 
 // startOther starts a program of package daemons.
@@ -332,6 +341,7 @@ func (w *siteWorld) startClients() {
 		w.sql(w.paris, postgres.LoadTable)
 	}
 	for _, at := range w.places() {
+		w.watchShop(at)
 		asks(at.client, at.name, at.vip, Port, w.writes)
 		asks(at.client, at.client, at.vip, readPort, probe.MergeWithin/2)
 		if w.postgres != "" {
@@ -376,6 +386,7 @@ func (w *siteWorld) serves(at place) string {
 	if w.postgres != "" {
 		w.sql(at, "insert into marks values (null)")
 	}
+	w.shopServes(at)
 	return node
 }
 
