@@ -23,6 +23,8 @@ var specLimits = []struct {
 		"The memory checkpoints of %s. Regions are simulated as synchronous volumes."},
 	{func(s *cluster.ServiceSpec) bool { return len(s.Hooks) > 0 },
 		"The hooks of %s. They take no time and never fail here."},
+	{func(s *cluster.ServiceSpec) bool { return len(s.After) > 0 },
+		"How long the services before %s take to start. The start order applies here, but each start takes almost no time."},
 	{(*cluster.ServiceSpec).PowerFenced,
 		"The time that power fencing and unmounting take for %s. A fence device works here unless it failed its last test, and never powers a node on."},
 	{func(s *cluster.ServiceSpec) bool { return len(s.Approvers) > 0 },

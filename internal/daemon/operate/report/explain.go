@@ -28,7 +28,7 @@ func (b *Reporter) Explain(ctx context.Context, target string) (*api.Explanation
 			return &api.Explanation{Target: target, Kind: "alarm", Sentence: a.Text, Alarm: &a, Next: []string{"hanode alarm ack " + a.Code}}, nil
 		}
 	}
-	out := &api.Explanation{Target: target}
+	out := &api.Explanation{Target: memberToExplain(st, target)}
 	found := false
 	var gone error
 	_ = b.Member.On(func(c *decide.Core) {

@@ -388,7 +388,7 @@ func serviceState(s *state.Service, look decide.Look, alive bool) string {
 		return api.StateMoving
 	case alive:
 		return api.StateActive
-	case s.Lock.Epoch == 0:
+	case s.Lock.Epoch == 0, slices.ContainsFunc(look.Facts.Siblings, func(o plan.Sibling) bool { return o.First && !o.Ready && !o.Stopped }):
 		return api.StateStarting
 	}
 	return api.StateFailed

@@ -49,28 +49,26 @@ func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*clu
 	}
 	out := &api.Outcome{Service: r.Service, Text: subject + " " + done, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode status"}}
 	plan := &api.Plan{Order: r.Action + " of " + subject, Risk: api.NoReplicaAffected, ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime}
+	if err := b.HeldHere(r.Action, names[0]); err != nil {
+		if r.Action != api.ActionStart && r.Action != api.ActionClear {
+			return nil, err
+		}
+		out.Text = subject + " may start when it moves to this site"
+	}
 	for _, action := range actions {
 		ordered := slices.Clone(names)
 		if action == api.ActionStop {
 			slices.Reverse(ordered)
 		}
-		for _, name := range ordered {
-			one := r
-			one.Service, one.Action, one.Base, one.WholeGroup = name, action, 0, false
-			if !r.Plan {
-				desk.TellStep(p, "%s %s", action, name)
-			}
-			o, err := b.oneService(ctx, one, p)
-			if err != nil {
-				return nil, err
-			}
+		outcomes, err := b.eachMember(ctx, r, action, ordered, p)
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range outcomes {
 			if o.Plan != nil {
 				plan.Steps, plan.Warnings = append(plan.Steps, o.Plan.Steps...), append(plan.Warnings, o.Plan.Warnings...)
 			} else {
 				out.Decisions = append(out.Decisions, o.Decision)
-			}
-			if action == api.ActionStart && b.HeldHere(action, name) != nil {
-				out.Text = subject + " may start when it moves to this site"
 			}
 		}
 	}
@@ -81,4 +79,28 @@ func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*clu
 		plan.Steps[i].N, plan.Steps[i].Of = i+1, len(plan.Steps)
 	}
 	return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
+}
+
+// eachMember records an action for all members before it waits for any, so that an interrupted command still takes
+// effect for the whole group. The cluster keeps the order.
+func (b *Orders) eachMember(ctx context.Context, r api.ServiceRequest, action string, names []string, p api.Progress) (outcomes []*api.Outcome, _ error) {
+	r.Action, r.Base = action, 0
+	for _, name := range names {
+		out, err := b.Desire(ctx, r.Order, name, wants[action], 0)
+		if err != nil {
+			return nil, err
+		}
+		outcomes = append(outcomes, out)
+	}
+	for i, name := range names {
+		if r.Service = name; r.Plan || b.HeldHere(action, name) != nil {
+			continue
+		}
+		out, err := b.awaitAction(ctx, r, outcomes[i], p)
+		if err != nil {
+			return nil, err
+		}
+		desk.TellStep(p, "%s", out.Text)
+	}
+	return outcomes, nil
 }

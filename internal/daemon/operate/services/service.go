@@ -25,12 +25,15 @@ func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progre
 	return b.oneService(ctx, r, p)
 }
 
+// wants are the words of the log for the actions.
+var wants = map[string]string{api.ActionStart: "run", api.ActionStop: "stop", api.ActionRestart: "restart", api.ActionClear: "clear"}
+
 func (b *Orders) oneService(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
 	switch r.Action {
 	case api.ActionAvoid, api.ActionAllow, api.ActionMoveAt, api.ActionMoveCancel:
 		return b.later(ctx, r, p)
 	}
-	want := map[string]string{api.ActionStart: "run", api.ActionStop: "stop", api.ActionRestart: "restart", api.ActionClear: "clear"}[r.Action]
+	want := wants[r.Action]
 	if err := b.HeldHere(r.Action, r.Service); err != nil {
 		if r.Action == api.ActionClear || r.Action == api.ActionStart && b.TenantOf(r.Service).Stopped {
 			return b.Desire(ctx, r.Order, r.Service, want, 0) // so that it can come back
@@ -44,6 +47,11 @@ func (b *Orders) oneService(ctx context.Context, r api.ServiceRequest, p api.Pro
 	if err != nil || r.Plan {
 		return out, err
 	}
+	return b.awaitAction(ctx, r, out, p)
+}
+
+// awaitAction waits for the effect of a recorded action, and completes its outcome.
+func (b *Orders) awaitAction(ctx context.Context, r api.ServiceRequest, out *api.Outcome, p api.Progress) (_ *api.Outcome, err error) {
 	switch r.Action {
 	case api.ActionStop:
 		if err = b.stopped(ctx, r.Service, out.Decision, p); err == nil {
