@@ -257,6 +257,9 @@ sim-sites: ## Simulate two sites (DAYS=100)
 
 # ARCHIVE=always or never says whether scenarios use rewind, drill, backup and simulate. By default, a quarter of the seeds do.
 # SEED alone replays one scenario. PROGRAMS=DIR tests the hanode and witness in DIR. OUT receives transcripts and the logs of failed scenarios.
+test-groups: ## Commands on groups and on services without volumes, at two sites
+	HANODE_GROUPS=1 $(GO) test ./internal/sandbox/lab -run '^Test(CommandsApplyToAWholeGroup|ServicesWithoutVolumesHaveASecondSite)$$' -count=1 -timeout 20m -v
+
 test-operator: ## Run random faults and commands at two sites (DURATION, SEED)
 	HANODE_OPERATOR_SEED=$(or $(SEED),1) HANODE_OPERATOR_DURATION=$(DURATION) HANODE_OPERATOR_EPISODES=$(EPISODES) HANODE_OPERATOR_PARALLEL=$(PARALLEL) HANODE_OPERATOR_ARCHIVE=$(ARCHIVE) \
 	  HANODE_OPERATOR_PROGRAMS=$(abspath $(PROGRAMS)) HANODE_OPERATOR_OUT=$(abspath $(or $(OUT),bin/operator)) \

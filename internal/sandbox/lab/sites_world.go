@@ -77,6 +77,9 @@ func openSites(ctx context.Context, cfg Config, set siteSetting) *siteWorld {
 		product: &product{hanode: cfg.Hanode, witness: cfg.Witness, around: set.wrapped, daemons: map[string]int{}, started: map[string]time.Time{}},
 		paris:   place{"paris", []string{nodeA, nodeB}, []string{nodeA, nodeB, witnessHost}, client, VIP, ledgerVIP},
 		lyon:    place{"lyon", []string{nodeD}, []string{nodeD}, farClient, "10.77.0.200", "10.77.0.201"}}
+	if set.group { // four services start one after another
+		w.patience = 3 * sitePatience
+	}
 	if set.farPair {
 		w.lyon.nodes, w.lyon.hosts = []string{nodeD, nodeE}, []string{nodeD, nodeE, farWitness}
 	}
@@ -278,7 +281,7 @@ func (w *siteWorld) serviceBlocks() string {
 	}
 	if line("}"); w.postgres != "" {
 		begin(ledgerName, ledgerPath, "sync-on-fsync", w.paris.dbVIP, w.lyon.dbVIP)
-		process("postgres", "stop_signal = \"INT\"\n  start_timeout = \"2m\"", postgres.ServerCommand, "--bin", w.postgres, "--data", ledgerPath+"/pg", "--port", fmt.Sprint(ledgerPort))
+		process("postgres", "stop_signal = \"INT\"\n  start_timeout = \"6m\"", postgres.ServerCommand, "--bin", w.postgres, "--data", ledgerPath+"/pg", "--port", fmt.Sprint(ledgerPort))
 		line("}")
 	}
 	return b.String()

@@ -266,7 +266,8 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 		// These reasons need two sites: see TestThePageAboutTwoSites and site_status_test.go.
 		twoSites := strings.HasPrefix(w.state, "reason site-") || strings.HasPrefix(w.state, "reason remote-")
 		fencing := strings.HasPrefix(w.state, "reason fence-device-") // needs a fence device: see make test-fence
-		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && !twoSites && !fencing {
+		group := w.state == "reason start-order"                      // needs a group: see make test-groups
+		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && !twoSites && !fencing && !group {
 			t.Errorf("the table has %q, and nobody has tried the way out", w.state)
 		}
 		known[w.state] = true

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -227,6 +228,9 @@ func (w *world) aliveService(leader *host, s *state.Service) {
 			w.fail("liveness: %s is stopped and runs on %s", s.Name, at.name)
 		}
 		return
+	}
+	if st := leader.core.State(); at == nil && slices.ContainsFunc(st.Compiled().Service(s.Name).After, func(name string) bool { return st.ServiceByName(name).Stopped }) {
+		return // it waits for a stopped member of its group
 	}
 	if at == nil {
 		w.fail("liveness: %s has no active node: %s", s.Name, leader.why(s.No))

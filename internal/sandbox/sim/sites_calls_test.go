@@ -22,8 +22,9 @@ const (
 // arbiter is the process at the third place.
 type arbiter struct {
 	*host
-	id       string // "": the sites have none
-	register *ticket.Register
+	id       string           // "": the sites have none
+	register *ticket.Register // of the shared service
+	front    *ticket.Register // of the front end
 }
 
 // SitePlants are mistakes that a run of two sites can be given. Each must lead to two active sites.
@@ -37,7 +38,7 @@ func (p *pair) planted(name string) bool { return p.third.o.Plant == name }
 // newArbiter puts an arbiter with an empty disk in the place of the old one.
 func (p *pair) newArbiter() {
 	x := &p.arbiter
-	x.id, x.register, x.up = fmt.Sprint("x", p.third.t), new(ticket.Register), false
+	x.id, x.register, x.front, x.up = fmt.Sprint("x", p.third.t), new(ticket.Register), new(ticket.Register), false
 	p.startArbiter()
 }
 
@@ -55,6 +56,7 @@ func (p *pair) startArbiter() {
 	}
 	x.reboot()
 	x.up, x.register = true, ticket.OpenRegister(kept, x.now(), random)
+	x.front = ticket.OpenRegister(x.front.Kept, x.now(), random)
 	p.third.log(x.host, "starts")
 }
 
@@ -161,13 +163,21 @@ func (d *daemon) Ask(ctx context.Context, id string, questions []ticket.Question
 		if p.planted("vote-does-not-wait") {
 			x.register.Until = min(x.register.Until, x.register.LastAck.Add(p.timeout*9/10))
 		}
-		a := x.register.Answer(x.now(), q)
-		if q.Want >= ticket.Vote {
-			p.third.log(x.host, "answers %+v with %+v", q, a)
+		var answers []ticket.Answer
+		for _, q := range questions {
+			register := x.register
+			if q.Service == frontEnd {
+				register = x.front
+			}
+			a := register.Answer(x.now(), q)
+			if q.Want >= ticket.Vote {
+				p.third.log(x.host, "answers %+v with %+v", q, a)
+			}
+			if q.Want == ticket.Vote && !a.Yes {
+				p.res.VotesRefused++
+			}
+			answers = append(answers, a)
 		}
-		if q.Want == ticket.Vote && !a.Yes {
-			p.res.VotesRefused++
-		}
-		reply([]ticket.Answer{a})
+		reply(answers)
 	})
 }

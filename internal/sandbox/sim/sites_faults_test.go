@@ -113,6 +113,9 @@ func (p *pair) spoil(a, b func(end int) bool, d time.Duration) {
 
 // respecSite changes site_timeout at one site.
 func (w *world) respecSite(h *host) {
-	w.specs.spec.Services[0].SiteTimeout = w.place().timeout * time.Duration(1+w.rng.IntN(4)/3)
+	timeout := w.place().timeout * time.Duration(1+w.rng.IntN(4)/3)
+	for i := range w.specs.spec.Services {
+		w.specs.spec.Services[i].SiteTimeout = timeout
+	}
 	w.order(h, w.specCommand(h.core.State().Spec.N))
 }

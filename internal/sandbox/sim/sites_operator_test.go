@@ -35,25 +35,25 @@ func (p *pair) operator() {
 		d.command("take back", func(ctx context.Context) error { return k.TakeBack(ctx, byOperator) })
 	case r.Phase == ticket.Leaving:
 		d.command("release", func(ctx context.Context) error {
-			_, err := k.Release(ctx, byOperator, "a")
+			_, err := k.ReleaseAll(ctx, d.parts("a", nil))
 			return err
 		})
 	case r.Phase == ticket.Away && r.Heir != "" && x.chance(2): // or the heir completes the move
-		word := r.Word()
-		d.take(tickets.Basis{Released: &word})
+		d.take(released)
 	case time.Duration(x.t)+commandWithin > x.o.Faults:
 	case x.chance(p.patience) && w.otherSite().off() && d.proposed == nil:
 		d.declare(r)
-	case x.chance(5) && (service.Stopped || service.Lock.Held):
-		w.again(shared, "run")
-		w.again(shared, "clear")
+	case x.chance(5) && anyService(h.core.State(), func(s *state.Service) bool { return s.Stopped || s.Lock.Held }):
+		for _, s := range w.specs.spec.Services {
+			w.again(s.Name, "run")
+			w.again(s.Name, "clear")
+		}
 	case r.Phase == ticket.Here && x.chance(100):
-		d.command("give", func(ctx context.Context) error { return k.Give(ctx, byOperator) })
+		d.command("give", d.give)
 	case r.Elsewhere() && x.chance(300): // with an answer of the other site that is out of date
-		word := r.Word()
-		d.take(tickets.Basis{Released: &word})
+		d.take(released)
 	case r.Elsewhere() && x.chance(100):
-		d.take(tickets.Basis{})
+		d.take(nil)
 	case p.arbiter.id != "" && x.chance(1500):
 		x.log(nil, "OPERATOR: a new arbiter")
 		p.newArbiter()
@@ -70,9 +70,10 @@ func (d *daemon) command(name string, f func(context.Context) error) {
 	})
 }
 
-func (d *daemon) take(b tickets.Basis) {
+func (d *daemon) take(basis func(ticket.Record) tickets.Basis) {
+	parts := d.parts(d.h.name, basis)
 	d.command("take", func(ctx context.Context) error {
-		_, err := d.keeper.Take(ctx, byOperator, d.h.name, b)
+		_, err := d.keeper.TakeAll(ctx, parts)
 		return err
 	})
 }
@@ -99,10 +100,11 @@ func (d *daemon) declare(r ticket.Record) {
 	hold(1)
 	d.proposed = sync.OnceFunc(func() { hold(-1) })
 	d.command("declare", func(ctx context.Context) (err error) {
-		if r.Holds() {
-			_, err = d.keeper.Claim(ctx, byOperator, b)
+		declared := func(ticket.Record) tickets.Basis { return b }
+		if !anyService(d.h.core.State(), func(s *state.Service) bool { return s.Lock.Ticket.Elsewhere() }) {
+			_, err = d.keeper.ClaimAll(ctx, d.parts("", declared))
 		} else {
-			_, err = d.keeper.Take(ctx, byOperator, d.h.name, b)
+			_, err = d.keeper.TakeAll(ctx, d.parts(d.h.name, declared))
 		}
 		d.proposed()
 		d.proposed = nil

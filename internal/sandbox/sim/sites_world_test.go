@@ -160,6 +160,9 @@ func (w *world) siteSpec() {
 	if p.automatic {
 		v.SiteFailover, v.MaxLoss = "automatic", maxLoss
 	}
+	if p.grouped() {
+		addFrontEnd(s)
+	}
 }
 
 func (w *world) otherSite() *world { return w.place().sites[1-w.place().side] }
@@ -201,18 +204,34 @@ func (p *pair) heal() {
 
 // alive wants one site to serve after everything has healed, in the mode of its spec.
 func (p *pair) alive() {
-	var at [2]*state.Service
-	for i, w := range p.sites {
+	for _, w := range p.sites {
 		w.alive()
-		at[i] = w.leader().core.State().ServiceByName(shared)
+	}
+	for _, spec := range p.sites[0].specs.spec.Services {
+		p.settled(spec.Name)
+	}
+}
+
+func (p *pair) settled(service string) {
+	var at [2]*state.Service
+	stopped, mayTakeOver := false, false
+	for i, w := range p.sites {
+		st := w.leader().core.State()
+		if at[i] = st.ServiceByName(service); at[i].Lock.Ticket.Holds() {
+			stopped = anyService(st, func(s *state.Service) bool { return s.Stopped })
+		} else { // a site takes over once a day, by the clock of any of its nodes (T15)
+			seized := at[i].SiteMove.SeizedAt
+			mayTakeOver = seized == 0 || slices.ContainsFunc(w.hosts, func(h *host) bool {
+				return h.up && h.role == cluster.RoleNode && h.wall()-seized >= ticket.SeizeOnceIn.Milliseconds()
+			})
+		}
 	}
 	if at[1].Lock.Ticket.Holds() {
 		at[0], at[1] = at[1], at[0]
 	}
 	here, away := at[0].Lock.Ticket, at[1].Lock.Ticket
-	mayTakeOver := at[1].SiteMove.SeizedAt == 0 // once a day, and a run is shorter (T15)
 	if here.Phase != ticket.Here || away.Phase != ticket.Away || here.Word() != away.Word() || at[1].Lock.Holder.Node != 0 ||
-		here.Word().Automatic != (p.automatic && !at[0].Stopped && mayTakeOver) {
+		here.Word().Automatic != (p.automatic && !stopped && mayTakeOver) {
 		p.third.fail("liveness: the sites have not settled: %+v and %+v; the arbiter has %+v", here, away, p.arbiter.register)
 	}
 }

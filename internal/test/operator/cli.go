@@ -47,7 +47,7 @@ type (
 		}
 		Copies []siteCopy
 	}
-	siteCopy struct{ Node, State, Unable string }
+	siteCopy struct{ Service, Node, State, Unable string }
 	plan     struct {
 		Risk        risk
 		Discard     []string

@@ -181,7 +181,7 @@ func (s *scenario) startService() {
 		}
 		sv, quorum, _ := s.status(on)
 		if sv.Operator.State == "stopped" || sv.State == "stopped" {
-			s.counted("service start", s.show(on, "service", "start", service, "--yes", "--timeout", "10s").Exit)
+			s.counted("service start", s.show(on, s.wholeGroup("service", "start", service, "--yes", "--timeout", "10s")...).Exit)
 			s.changed = time.Now()
 			sv, quorum, _ = s.status(on)
 		}

@@ -65,6 +65,7 @@ func (s *scenario) repair() {
 	if s.audit(); !up {
 		panic(end{})
 	}
+	s.checkGroup()
 }
 
 func (s *scenario) bootAll() {

@@ -68,6 +68,8 @@ func Child(args []string) (status int, ok bool) {
 		return world.RunChild(args[0]), true
 	case writerCommand:
 		err = runWriter(args[1])
+	case frontCommand:
+		err = runFront(args[1])
 	case scenarioCommand:
 		var j job
 		if err = json.Unmarshal([]byte(args[1]), &j); err == nil {

@@ -30,17 +30,25 @@ func (s *scenario) specText(sp spec) string {
 	if s.archived {
 		b.WriteString(s.archiveBlocks())
 	}
-	if sp.remote {
-		fmt.Fprintf(&b, "  remote %q {\n", s.other(sp.home).name)
-		if len(sp.remoteNodes) > 0 {
-			fmt.Fprintf(&b, "    nodes = %s\n", quoted(sp.remoteNodes))
-		}
-		b.WriteString("  }\n")
-		if sp.automatic {
-			fmt.Fprintf(&b, "  site_failover = \"automatic\"\n  max_loss = %q\n  site_timeout = \"8s\"\n", maxLoss)
-		}
-	}
+	b.WriteString(s.siteKeys(sp))
 	fmt.Fprintf(&b, "  process \"writer\" {\n    start = %s\n    ready = \"started\"\n  }\n}\n", quoted([]string{s.Self, writerCommand, s.Dir}))
+	return b.String() + s.frontBlock(sp)
+}
+
+// siteKeys give a service its second site, if the spec has one.
+func (s *scenario) siteKeys(sp spec) string {
+	if !sp.remote {
+		return ""
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "  remote %q {\n", s.other(sp.home).name)
+	if len(sp.remoteNodes) > 0 {
+		fmt.Fprintf(&b, "    nodes = %s\n", quoted(sp.remoteNodes))
+	}
+	b.WriteString("  }\n")
+	if sp.automatic {
+		fmt.Fprintf(&b, "  site_failover = \"automatic\"\n  max_loss = %q\n  site_timeout = \"8s\"\n", maxLoss)
+	}
 	return b.String()
 }
 

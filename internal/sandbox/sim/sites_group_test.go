@@ -1,0 +1,62 @@
+package sim
+
+import (
+	"context"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/daemon/tickets"
+)
+
+// In one seed of groupedEvery, the shared service is in a group with a front end that starts after it.
+// checkOneSite looks at the gates of all services, so it finds a split group too.
+const (
+	groupedEvery = 3
+	frontEnd     = "front"
+)
+
+func (p *pair) grouped() bool { return p.third.o.Seed%groupedEvery == 0 }
+
+// addFrontEnd makes a group of the shared service and one without a volume.
+func addFrontEnd(s *cluster.Spec) {
+	s.Services[0].Group = "shop"
+	front := s.Services[0]
+	front.Name, front.Volumes, front.After, front.Load = frontEnd, nil, []string{shared}, 0
+	s.Services = append(s.Services, front)
+}
+
+// parts are an operator's command for all members, with a node of this site or an heir.
+func (d *daemon) parts(node string, basis func(ticket.Record) tickets.Basis) (parts []tickets.Part) {
+	for _, s := range d.h.core.State().Services {
+		p := tickets.Part{Order: tickets.Order{Service: s.Name, Who: "operator"}, Node: node}
+		if basis != nil {
+			p.Basis = basis(s.Lock.Ticket)
+		}
+		parts = append(parts, p)
+	}
+	return parts
+}
+
+func released(r ticket.Record) tickets.Basis {
+	word := r.Word()
+	return tickets.Basis{Released: &word}
+}
+
+func (d *daemon) give(ctx context.Context) error {
+	var orders []tickets.Order
+	for _, p := range d.parts("", nil) {
+		orders = append(orders, p.Order)
+	}
+	return d.keeper.Give(ctx, orders...)
+}
+
+// anyService says whether f is true for a service of a site.
+func anyService(st *state.State, f func(*state.Service) bool) bool {
+	for i := range st.Services {
+		if f(&st.Services[i]) {
+			return true
+		}
+	}
+	return false
+}
