@@ -64,7 +64,7 @@ func (n *node) address(i *instance, s *statement, plain bool) {
 		case "home", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin", "no_track", "track_group":
 			n.tell(s.At, Otherwise, s.Name()+" "+option, "a vip has no such option: hanode adds the address with its own flags, and monitors it and its interface")
 		case "peer":
-			n.tell(s.At, Missing, with, "a vip has no peer, so the route to the peer is missing. Add it in a hook")
+			n.tell(s.At, Missing, with, "a vip has no peer, so the route to the peer is missing. Add it to routes")
 		default:
 			n.tell(s.At, Missing, s.Name()+" "+option, "it is not a valid address option. keepalived reads one address per line")
 			n.find(s.At, broken, "keepalived does not accept "+strconv.Quote(printable(option))+" after an address", "write one address on each line")
@@ -222,6 +222,7 @@ func (s *service) vip(lines []placed) {
 		}
 		keys = append(keys, "mac = "+quote(mac))
 	}
+	keys = append(keys, s.routingKeys(ip)...)
 	if s.follows != "" {
 		differences = append(differences, fmt.Sprintf("A service can have at most %d addresses, so this one is in service %s, which moves shortly after %s. hanode status shows such a service as degraded (no-standby)", cluster.MaxAddresses, quote(s.name), quote(s.follows)))
 	}

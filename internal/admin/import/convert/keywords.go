@@ -74,7 +74,7 @@ var globalWords = table("in global_defs",
 const watching = "track_script track_process track_interface smtp_alert notify notify_master notify_backup notify_fault notify_stop"
 
 var instanceWords = table("in vrrp_instance",
-	fate{words: watching + " state priority interface virtual_router_id virtual_ipaddress virtual_ipaddress_excluded nopreempt preempt preempt_delay use_vmac use_vmac_addr"},
+	fate{words: watching + " state priority interface virtual_router_id virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules nopreempt preempt preempt_delay use_vmac use_vmac_addr"},
 	fate{"authentication auth_hmac unicast_src_ip unicast_peer mcast_src_ip mcast_dst_ip version native_ipv6 check_unicast_src unicast_fault_no_peer unicast_ttl old_unicast_checksum " +
 		"track_src_ip skip_check_adv_addr lower_prio_no_advert higher_prio_send_advert v3_checksum_as_v2 owner_ignore_adverts timer_expired_backup thread_timer_expired vmac_xmit_base", NotNeeded, noVRRP},
 	fate{"advert_int down_timer_adverts", Otherwise, "the cluster's profile determines how quickly a failed node is detected. The default is the fastest profile that all members can sustain"},
@@ -86,7 +86,6 @@ var instanceWords = table("in vrrp_instance",
 	fate{"dont_track_primary", Otherwise, "hanode moves the service when the interface of one of its addresses loses its link"},
 	fate{"strict_mode", Otherwise, strict},
 	fate{"lvs_sync_daemon_interface", Otherwise, ipvsSync},
-	fate{"virtual_routes virtual_rules", Missing, `a spec does not support routes, so nothing in this block is applied. Add them in a hook with at = "after-announce", and remove them in a hook with at = "after-stop"`},
 	fate{"track_file", Missing, noFile},
 	fate{"track_bfd", Missing, noBFD},
 	fate{"no_accept", Missing, "the addresses accept connections on every port that a program listens on. Use the firewall to block them"},

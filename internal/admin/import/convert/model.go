@@ -37,6 +37,7 @@ type node struct {
 	byName        map[string]*instance
 	groups        []*group
 	servers       []*statement
+	unnumbered    map[bool]int // rules without a priority so far, by whether they are IPv6
 	told          []Told
 	findings      []Finding
 }
@@ -69,6 +70,7 @@ type instance struct {
 	source    string  // unicast_src_ip
 	peers     []string
 	addresses []address
+	routing   []*routing
 	family    netip.Addr // the first address in virtual_ipaddress
 	strict    *statement
 	third     bool // VRRP version 3
@@ -152,7 +154,7 @@ func models(in []Node, m Machine) (out []*node) {
 }
 
 func model(in Node, ins *inspector) *node {
-	n := &node{inspector: ins, name: in.Name, known: in.File != nil, tracked: map[string]*tracked{}, byName: map[string]*instance{}}
+	n := &node{inspector: ins, name: in.Name, known: in.File != nil, tracked: map[string]*tracked{}, byName: map[string]*instance{}, unnumbered: map[bool]int{}}
 	if in.File == nil {
 		return n
 	}
@@ -368,6 +370,8 @@ func (n *node) instance(b *statement) {
 			for _, a := range s.Block {
 				n.address(i, a, name == "virtual_ipaddress")
 			}
+		case "virtual_routes", "virtual_rules":
+			n.routingBlock(i, s)
 		case "version":
 			i.third = s.Arg(1) == "3"
 		case "strict_mode":

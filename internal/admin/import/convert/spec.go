@@ -33,6 +33,8 @@ type writer struct {
 	mailed    map[*node]bool
 	usedUsers map[*statement]bool
 	badMail   map[string]bool
+
+	allRouting []*routing // of all services
 }
 
 // service is one that is being written.
@@ -45,6 +47,9 @@ type service struct {
 	devices map[string]bool // the interfaces that its addresses name
 	follows string          // the service whose further addresses it has
 	vips    int
+
+	routing     []*routing
+	routingFrom int // the node whose routes and rules are used
 }
 
 var notInName = regexp.MustCompile(`[^a-z0-9-]+`)
@@ -189,7 +194,10 @@ func (w *writer) unit(u *unit) {
 		w.tell(i.at, Carried, "vrrp_instance "+i.name, "service "+quote(s.name))
 	}
 	head := "nodes = " + quoteList(w.names(s.order)) + "\n" + s.failback(u)
-	rest := s.fill(s.addressesOf(u))
+	addresses := s.addressesOf(u)
+	s.assignRouting(u, addresses)
+	rest := s.fill(addresses)
+	s.reportRouting(u)
 	s.checks(u)
 	s.hooks(u)
 	s.alerts(u)

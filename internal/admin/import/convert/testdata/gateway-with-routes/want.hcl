@@ -12,6 +12,7 @@ service "gateway" {
   # gw1.conf:35
   vip "203.0.113.2/28" {
     interface = "eth0"
+    routes    = ["default via 203.0.113.1 dev eth0"]
   }
 
   # gw1.conf:38
