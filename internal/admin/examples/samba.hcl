@@ -12,6 +12,8 @@
 #     install -d -o alice /srv/files
 #     hanode volume adopt samba/files --from /srv/files
 #     hanode volume adopt samba/accounts --from /var/lib/samba
+#
+# After a failover, a Linux client reconnects and opens its files again. Mount with the option hard, so that it waits instead of failing.
 
 service "samba" {
   nodes      = ["a", "b"]

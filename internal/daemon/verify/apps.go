@@ -206,6 +206,10 @@ var appChecks = []Check{
 		return warnIf(a.setting("netbiosname") == "", "netbios name defaults to the host name, so the server's SID changes with each move")
 	}, Samba),
 	pack("nfs.data-replicated", "The exports and the client recovery records are in a volume", "move the exports into a volume, and set RecoveryRoot to a directory in it", Advisory, dataOnVolume, Ganesha),
+	pack("nfs.stable-handles", "File handles stay valid on another node", "set fsid_type = Major64 in the FSAL block and Filesystem_Id in the export; clients must then mount again once", Advisory, func(a *appProcess) Result {
+		return warnIf(hasVolumes(a.Subject) && (!a.settingIs("fsid_type", "major64") || a.setting("filesystem_id") == ""),
+			"file handles contain the device number of the volume, so clients get stale file handles after a failover")
+	}, Ganesha),
 	pack("nfs.grace-period", "Clients have time to reclaim their locks", "set Grace_Period to at least Lease_Lifetime, and remove Graceless", Advisory, func(a *appProcess) Result {
 		seconds := func(key string, standard int) int {
 			if n, err := strconv.Atoi(a.setting(key)); err == nil {

@@ -58,7 +58,7 @@ var (
 	named   = runs("named", "", "options { directory \"@DIR@/vol\"; }; /* zone \"x\" {\n file \"/x\"; allow-update { any; }; }; */\n"+
 		"zone \"a\" { file \"a.zone\"; allow-update { key k; }; }; // comment\nzone \"b\" { allow-update { none; }; file \"/etc/b.zone\"; };", "-f", "-c", mainConfig)
 	samba    = runs("smbd", "", "[files]\n path = @DIR@/vol/files\n read only = no\n[docs]\n path = /usr/share\n[global]\n NetBIOS Name = files\n private dir = @DIR@/vol/private", "-s", mainConfig)
-	ganesha  = runs("ganesha.nfsd", "", "NFSv4 { Grace_Period = 15; Lease_Lifetime = 10; RecoveryRoot = @DIR@/vol/.ganesha; }\nEXPORT { Path = @DIR@/vol; FSAL { Name = VFS; } }", "-f", mainConfig)
+	ganesha  = runs("ganesha.nfsd", "", "NFSv4 { Grace_Period = 15; Lease_Lifetime = 10; RecoveryRoot = @DIR@/vol/.ganesha; }\nEXPORT { Path = @DIR@/vol; Filesystem_Id = 1.1; FSAL { Name = VFS; fsid_type = Major64; } }", "-f", mainConfig)
 	asterisk = runs("asterisk", "", "[directories]\nastdbdir => @DIR@/vol/lib\nastspooldir => @DIR@/vol/spool ; comment\n[options]\nlockmode = flock", "-f", "-C", mainConfig)
 	podman   = runs("podman", "", "", "run", "--name=site", "--env=PASSWORD=hunter2", "--pull", "never", "--replace")
 )
@@ -99,6 +99,7 @@ var appFaults = []fault{
 	planted("samba.data-replicated", warn, configured("[docs]\nwritable = yes"), samba),
 	planted("samba.server-name", warn, configured("netbios name ="), samba),
 	planted("nfs.data-replicated", fail, configured("NFSv4 { RecoveryRoot = /var/lib/nfs; }"), ganesha),
+	planted("nfs.stable-handles", warn, configured("EXPORT { FSAL { fsid_type = Device; } }"), ganesha),
 	planted("nfs.grace-period", warn, configured("NFSv4 { Lease_Lifetime = 60; }"), ganesha),
 	planted("asterisk.data-replicated", fail, configured("[directories]\nastspooldir => /var/spool/asterisk"), asterisk),
 	planted("asterisk.lock-mode", warn, configured("lockmode = lockfile"), asterisk),
