@@ -222,6 +222,10 @@ test-examples: ## Run each example spec with Debian's packages (EXAMPLES=a,b)
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_EXAMPLES=$(or $(EXAMPLES),all) $(GO) test ./internal/sandbox/lab -run TestEveryExampleServes -count=1 -timeout 1h -v
 
+test-identity: ## Move routes, host names, file servers and cloud addresses (SCENARIOS=gateway,mounts,cloud)
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_IDENTITY=$(or $(SCENARIOS),all) $(GO) test ./internal/sandbox/lab -run '^TestIdentity' -parallel 1 -count=1 -timeout 1h -v
+
 test-verify: ## Test hanode verify with real faults and programs, and measure it (SERVICES=20, HANODE_RELEASED=path)
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
 	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_VERIFY=$(or $(SERVICES),20) $(GO) test ./internal/sandbox/lab -run '^TestVerify' -parallel 1 -count=1 -timeout 1h -v
