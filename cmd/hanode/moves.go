@@ -18,6 +18,8 @@ type moveOptions struct {
 	to       string
 	all      bool
 	waitSync bool
+
+	restartFirst time.Duration // 0: no restart
 }
 
 // runMove is switchover, failover and failback alike; which says which operation it is.
@@ -32,6 +34,9 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 	if o.waitSync {
 		command += " --wait-sync"
 	}
+	if o.restartFirst != 0 {
+		command += " --restart-first=" + o.restartFirst.String()
+	}
 	if o.skipVerify {
 		command += " --skip-verify"
 	}
@@ -40,7 +45,7 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 		next = "hanode explain " + service
 	}
 	return e.carryOut(ctx, order{flags: o.orderFlags, what: "start the " + what, command: command, next: []string{next},
-		do: untilMoved(send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync}), service)})
+		do: untilMoved(send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync, RestartFirstMs: api.Ms(o.restartFirst)}), service)})
 }
 
 func moveFlags(cmd *cobra.Command, o *moveOptions) {
@@ -63,10 +68,13 @@ service gracefully, so no data is lost. If the node is unreachable, a standby th
 promoted once the lease has expired, and it has every write that the volume's replication mode
 guarantees.
 
+With --restart-first, a reachable node first restarts the service. The service moves only if it is
+not healthy there within a minute, or within the time given as in --restart-first=30s.
+
 This command also confirms a pending failover for a service with failover = "manual". It does not
 repair the old node. Run "hanode explain" to see why that node is unhealthy. If no standby is in
 sync, the command is refused (exit status 3); see "hanode force".`,
-		Example:           "  hanode failover db\n  hanode failover db --to b --yes",
+		Example:           "  hanode failover db\n  hanode failover db --to b --yes\n  hanode failover db --restart-first=30s",
 		Args:              cli.Args("SERVICE"),
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
@@ -75,6 +83,8 @@ sync, the command is refused (exit status 3); see "hanode force".`,
 	}
 	moveFlags(cmd, &o)
 	toFlag(cmd, e, &o.to)
+	cmd.Flags().DurationVar(&o.restartFirst, "restart-first", 0, "first try a restart on the active node, for at most this `DURATION`")
+	cmd.Flags().Lookup("restart-first").NoOptDefVal = "1m"
 	return cmd
 }
 

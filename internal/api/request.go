@@ -90,6 +90,8 @@ type MoveRequest struct {
 	All      bool   `json:"all" doc:"Failback only: all services."`
 	To       string `json:"to" doc:"Target node. Defaults to the standby, or to the preferred node for a failback."`
 	WaitSync bool   `json:"wait_sync" doc:"Failback only: wait until the target is in sync instead of failing."`
+
+	RestartFirstMs Millis `json:"restart_first_ms,omitempty" doc:"Failover only: first restart the service on its active node, and move it only if it is not healthy within this time."`
 }
 
 // ForceRequest promotes a member that is not in sync.

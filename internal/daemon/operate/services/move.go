@@ -272,6 +272,9 @@ func (b *Orders) Failover(ctx context.Context, r api.MoveRequest, p api.Progress
 	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere("failover", r.Service)); err != nil {
 		return nil, err
 	}
+	if r.RestartFirstMs != 0 {
+		return b.failoverAfterRestart(ctx, r, p)
+	}
 	began := time.Now()
 	out, lost, err := b.failoverLost(ctx, r, p)
 	if err == nil && !lost {
