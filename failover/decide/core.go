@@ -75,6 +75,8 @@ type Core struct {
 
 	fences [cluster.MaxMembers + 1]fencing // by target
 
+	lastApplied uint64 // index of the last command
+
 	shuttingDown bool // the daemon is handing its services over before it exits
 
 	proposals map[uint64]func(*Core, state.Outcome, error)
@@ -129,6 +131,7 @@ type service struct {
 	data      data
 	sites     sites
 	cleanup   cleanup
+	side      side
 	rewind    rewinding
 	group     grouping
 
@@ -300,6 +303,7 @@ func (c *Core) Apply(now cluster.Instant, wall int64, index uint64, cmd *state.C
 	if err != nil {
 		return o, nil, err
 	}
+	c.lastApplied = index
 	switch no, narrow := about(cmd, o); {
 	case !narrow:
 		c.refresh()
@@ -450,6 +454,7 @@ func (c *Core) follow(v *service) {
 	}
 	c.followSticky(v, l)
 	c.followTicket(v)
+	c.followSide(v)
 }
 
 func (c *Core) followSticky(v *service, l *lock.Service) {

@@ -477,7 +477,7 @@ func (c *Core) ownReport(v *service) plan.Report {
 	r := v.report
 	r.Serving, r.Epoch = c.tenure(v), v.holder.Epoch
 	r.NoTicket = c.ticketOf(v).Holds() && c.now >= c.ticketDeadline(v)
-	if !r.Serving && v.data.replicas[c.self].Failed != "" {
+	if !r.Serving && v.data.replicas[c.self].Failed != "" || v.side.barred != "" {
 		r.Ready, r.Unhealthy = false, true
 	}
 	return r

@@ -80,6 +80,7 @@ func (c *Core) facts(v *service) *plan.Service {
 	}
 	rewindFacts(s.Rewind, out)
 	out.Siblings = c.siblings(v)
+	c.sideFacts(v, out)
 	return out
 }
 

@@ -248,7 +248,10 @@ type Restart struct {
 }
 
 // Standby orders the node to run what a standby runs, or to stop it, because an operator has started or stopped the service.
-type Standby struct{ Service cluster.ServiceNo }
+type Standby struct {
+	Service cluster.ServiceNo
+	Barred  bool // the cause is a partition, and the processes must be killed: see Core.Barred
+}
 
 // Kick makes this member a candidate for the leadership at once.
 type Kick struct{ Why string }

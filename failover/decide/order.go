@@ -266,6 +266,7 @@ func (c *Core) tendOrder(v *service) {
 			a.Heard[cluster.MemberNo(n)] = c.now.Sub(p.since)
 		}
 	}
+	c.limitToRequired(v, a.Heard)
 	to, what, why := view.Leave(c.facts(v), a)
 	switch {
 	case to != nil && c.now >= v.rests:

@@ -174,6 +174,7 @@ func (c *Core) tick() {
 	for _, v := range c.svcs {
 		c.tend(v)
 		c.tendCleanup(v)
+		c.tendSide(v)
 	}
 	c.tendFences()
 	if c.now >= c.nextRenew {

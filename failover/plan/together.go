@@ -110,7 +110,7 @@ func (v *View) clash(s *Service, m *Member) string {
 		switch {
 		case n == nil || n.Stopped:
 		case n.Spec.Run == "everywhere":
-			if r, ok := n.Reports[m.No]; ok && r.Unhealthy {
+			if r, ok := n.Reports[m.No]; ok && (r.Unhealthy || !r.Ready && n.Spec.StopsOnPartition()) {
 				return fmt.Sprintf("%[2]s requires %[1]s, which is not healthy on %[3]s", name, s.Name, m.Name)
 			}
 		case n.Active != 0 && n.Active != m.No:

@@ -16,6 +16,10 @@ func (s *Runner) noteFall(cause string) {
 	s.mu.Lock()
 	s.outage.fall(cause, s.w.Now(), s.wasReady())
 	s.health.up = false
+	if s.awaitsChecks() { // their results are about the process that has ended
+		s.life.Add(1)
+		s.checks = nil
+	}
 	s.mu.Unlock()
 	s.TellHealth()
 }
@@ -31,7 +35,7 @@ func (s *Runner) Tend(now cluster.Instant) {
 	if s.moving.Load() || s.halted.Load() {
 		return
 	}
-	runs := len(s.procs.Processes()) > 0 && s.allRunning()
+	runs := len(s.procs.Processes()) > 0 && s.allRunning() && !s.awaitsChecks()
 	s.mu.Lock()
 	change := runs && !s.health.up && s.outage.fell != 0 && s.health.unhealthy == ""
 	if change { // what had ended runs again
@@ -125,7 +129,7 @@ type healthState struct {
 // noteUp notes that the processes of the present role run.
 func (s *Runner) noteUp() {
 	s.mu.Lock()
-	if !s.health.up {
+	if !s.health.up && !s.awaitsChecks() {
 		s.health.up, s.outage.rose = true, s.w.Now()
 	}
 	s.mu.Unlock()

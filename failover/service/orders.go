@@ -39,6 +39,7 @@ type (
 		ordered bool // by an operator: what was said of it before is over
 	}
 	orderStandby struct{}
+	orderKill    struct{}
 	orderReady   struct{ epoch cluster.Epoch } // the service has become ready: what waits for that
 )
 
@@ -123,6 +124,8 @@ func (s *Runner) carryOut(ctx context.Context, o any) {
 		s.restartProcesses(ctx, o)
 	case orderStandby:
 		s.startStandby(ctx)
+	case orderKill:
+		s.killEverywhere(ctx)
 	case orderReady:
 		s.doWhatWaitedForReady(ctx, o.epoch)
 	}
@@ -166,7 +169,7 @@ func (s *Runner) orderOnLoop(o any) {
 // stopsFirst says whether an order begins by stopping the processes: one that is being started need not become ready for that.
 func stopsFirst(o any) bool {
 	switch o.(type) {
-	case orderPrepare, orderRest, orderChange:
+	case orderPrepare, orderRest, orderChange, orderKill:
 		return true
 	}
 	return false

@@ -37,6 +37,7 @@ type World struct {
 	MoveOf    func(context.Context, cluster.ServiceNo, cluster.Epoch) *Move // what the log says of the move that made an epoch; nil: nothing
 	ArrivedAt func(service string, e cluster.Epoch) string                  // this site's name if HasArrived; else ""
 	IsStopped func(cluster.ServiceNo) bool                                  // by order of an operator
+	Barred    func(cluster.ServiceNo) string                                // see decide.Core.Barred
 
 	Residue     Residue // nil: no service has lasting effects
 	Gate        Gate

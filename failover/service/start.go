@@ -107,6 +107,10 @@ func (s *Runner) startStandby(ctx context.Context) {
 
 // startEverywhere starts it; what runs already is left alone.
 func (s *Runner) startEverywhere(ctx context.Context) {
+	if s.isBarred() {
+		s.killEverywhere(ctx)
+		return
+	}
 	if len(s.procs.Processes()) > 0 && s.allRunning() {
 		s.noteUp()
 		return
@@ -120,8 +124,8 @@ func (s *Runner) startEverywhere(ctx context.Context) {
 		return
 	}
 	s.halted.Store(false)
-	if err := s.procs.Start(ctx, supervise.Active, 0); err != nil {
-		if ctx.Err() == nil {
+	if err := s.unlessStopped(ctx, func(ctx context.Context) error { return s.procs.Start(ctx, supervise.Active, 0) }); err != nil {
+		if !errors.Is(err, context.Canceled) {
 			s.noteFailure("cannot start the processes: "+err.Error(), "ignore")
 		}
 		return
@@ -170,7 +174,7 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 
 // startAgain starts the processes in the role in which they were stopped, unless what is next in line says otherwise.
 func (s *Runner) startAgain(ctx context.Context, role string) {
-	if s.moving.Load() || role != s.role() {
+	if s.moving.Load() || role != s.role() || s.RunsEverywhere() && (s.isBarred() || s.w.IsStopped(s.No)) {
 		return
 	}
 	if s.data != nil && role == supervise.Active && !s.data.Leads() && !(s.leadData(ctx, cluster.Epoch(s.epoch.Load())) && s.claimIfMissing(ctx)) {

@@ -91,6 +91,9 @@ func (s *Runner) restUnderLease(ctx context.Context) {
 
 // stopByOrder stops the processes by order of an operator.
 func (s *Runner) stopByOrder(ctx context.Context) {
+	if s.RunsEverywhere() {
+		s.haltEverywhere()
+	}
 	if s.allRunning() && len(s.procs.Processes()) > 0 {
 		s.runHooks(ctx, "before-stop", nil)
 		defer s.runHooks(ctx, "after-stop", nil)

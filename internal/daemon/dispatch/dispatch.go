@@ -67,7 +67,9 @@ func Do(n Node, a decide.Action) {
 			r.OrderRestart(a)
 		}
 	case decide.Standby:
-		if r := n.Service(a.Service).Runner; r != nil {
+		if r := n.Service(a.Service).Runner; r != nil && a.Barred {
+			r.OrderKill()
+		} else if r != nil {
 			r.OrderStandby()
 		}
 	case decide.FactsChanged:

@@ -81,7 +81,7 @@ func (r *roster) byName(name string) *hosted {
 func (n *Node) world() service.World {
 	return service.World{Node: n.dir.Identity.Name, Log: n.log, Now: n.m.Now, Turn: n.m.NextBeat, Step: n.m.Step, StepNow: n.m.StepNow, OnLoop: func(f func()) { _ = n.m.On(func(*decide.Core) { f() }) },
 		Record: n.record, MoveOf: n.moved, ArrivedAt: n.arrivedAt, IsStopped: n.isStopped, Gate: n.gate, Addresses: n.vips, Sever: conns.Destroy, TellClients: n.tellClients, Look: n.guardLook, Env: n.environmentOf, Output: n.output,
-		Raise: n.raise, Clear: n.clear, Residue: n.ledger}
+		Raise: n.raise, Clear: n.clear, Residue: n.ledger, Barred: n.barred}
 }
 
 // data is what the copies on this node need of it.
@@ -96,6 +96,11 @@ func (n *Node) isStopped(no cluster.ServiceNo) bool {
 		s := c.State().Service(no)
 		return s != nil && s.Stopped
 	})
+}
+
+// barred returns why a partition keeps a service from running on this node, or "".
+func (n *Node) barred(no cluster.ServiceNo) string {
+	return member.Ask(n.m, func(c *decide.Core) string { return c.Barred(no) })
 }
 
 // environmentOf is what the processes of a service find in their environment.

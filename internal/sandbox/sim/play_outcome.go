@@ -89,7 +89,7 @@ func (t *track) result() string {
 func (s *script) everywhere(v *state.Service, o *outcome) {
 	o.Result, o.Outlook = api.SimulatedUninterrupted, api.OutlookOthersContinue
 	for _, n := range v.Lock.Eligible.List() {
-		if h := s.w.hosts[n-1]; h.up && !h.paused && !s.healthOf(h, v.No).Unhealthy {
+		if h := s.w.hosts[n-1]; h.up && !h.paused && !s.healthOf(h, v.No).Unhealthy && h.core.Barred(v.No) == "" {
 			o.ServedBy = append(o.ServedBy, h.name)
 		}
 	}

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -13,6 +14,10 @@ import (
 func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.Service, f *plan.Service, out *api.Service) {
 	var well, ill []string
 	reachable := false
+	kept := slices.DeleteFunc(slices.Clone(f.Spec.Nodes), func(name string) bool {
+		m := c.State().MemberByName(name)
+		return m != nil && s.Side.Excluded.Has(m.No)
+	})
 	for _, name := range f.Spec.Nodes {
 		m := c.State().MemberByName(name)
 		switch {
@@ -20,6 +25,10 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 			ill = append(ill, name+" has not joined the cluster")
 		case view.Silent(m.No):
 			ill = append(ill, name+" is unreachable")
+		case s.Side.Excluded.Has(m.No):
+			ill = append(ill, name+" is excluded until it can reach "+strings.Join(kept, " or "))
+		case m.No == c.Self() && c.Barred(s.No) != "":
+			ill, reachable = append(ill, name+" is isolated from the quorum"), true
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
 			well = append(well, name)
 		default:
@@ -37,7 +46,10 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		out.State, out.Protection = api.StateFailed, api.Down
 		out.SetOutlook(api.OutlookDown, notServed)
 		if !reachable {
-			out.SetOutlook(api.OutlookDown, api.DownUntil(strings.Join(f.Spec.Nodes, " or ")))
+			out.SetOutlook(api.OutlookDown, api.DownUntil(strings.Join(kept, " or ")))
+			if s.Side.Excluded != 0 {
+				ill = append(ill, "to continue with the older data of an excluded node, run hanode service clear "+s.Name)
+			}
 		}
 	case len(ill) == 0 && len(well) > 1:
 		out.State, out.Protection = api.StateActive, api.Protected

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
 
@@ -75,6 +76,8 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 	switch t := b.TenantOf(r.Service); {
 	case t.No == 0:
 		return nil, desk.NoService(r.Service)
+	case t.Everywhere && t.Stopped:
+		return nil, api.Refusal("restart of "+r.Service+" refused", "the service is stopped", "hanode service start "+r.Service)
 	case t.Everywhere:
 		return b.restartEverywhere(ctx, r, p)
 	case t.Stopped || !t.Heard:
@@ -157,7 +160,9 @@ func (b *Orders) restored(service, kind, since string) (out *state.Decision) {
 // restartEverywhere restarts the processes node by node: the next one begins when the one before is well again.
 func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
 	self := b.Self
-	if s := b.Cfg.Services.Service(r.Service); s != nil {
+	no := b.TenantOf(r.Service).No
+	barred := member.Ask(b.Member, func(c *decide.Core) string { return c.Barred(no) })
+	if s := b.Cfg.Services.Service(r.Service); s != nil && barred == "" {
 		before := s.RestartsDone()
 		if p != nil {
 			p(api.Step{Text: "restarting " + r.Service + " on " + self, State: "running"})
