@@ -70,6 +70,7 @@ install: $(BUILT)/hanode $(BUILT)/witness $(NATIVE)/hanode ## Install below DEST
 	$(NATIVE)/hanode spec schema > $(DESTDIR)$(PREFIX)/share/hanode/spec.schema.json
 	install -m 644 docs/monitoring/* $(DESTDIR)$(PREFIX)/share/hanode
 	for f in README.md $$(find docs -name '*.md' -o -name '*.png' -o -name '*.svg'); do install -D -m 644 $$f $(DESTDIR)$(PREFIX)/share/doc/hanode/$$f || exit 1; done
+	install -D -m 644 -t $(DESTDIR)$(PREFIX)/share/hanode/galera contrib/galera/*
 	$(MAKE) install-libraries
 
 # The default suits Debian. Elsewhere: PYTHONDIR=$(python3 -c 'import site; print(site.getsitepackages()[0])')
@@ -200,6 +201,13 @@ test-machines: bin/$(RELEASE)/hanode ## Test units, installation and upgrades in
 .PHONY: test-fence
 test-fence: ## Test fence agents that fail, hang or lie against the real programs
 	HANODE_FENCE=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -v -run 'TestASharedDisk|TestFencing'
+
+.PHONY: test-galera test-long-guides
+test-galera: ## Run MariaDB with Galera on both nodes under writes and faults (PROFILE=wan)
+	HANODE_GALERA=$(or $(PROFILE),wan) $(GO) test ./internal/sandbox/lab -count=1 -timeout 40m -v -run TestGalera
+
+test-long-guides: ## Follow the guides for a stretched pair, for running both sites, and for five-minute timeouts
+	HANODE_LONG_GUIDES=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -parallel 4 -v -run '^TestGuide'
 
 test-ansible: ## Run the Ansible role against containers with systemd
 	HANODE_MACHINES=1 HANODE_ANSIBLE=1 $(GO) test ./internal/test/machine -run Ansible -count=1 -timeout 1h -v
