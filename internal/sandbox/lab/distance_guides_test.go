@@ -155,8 +155,9 @@ func TestGuideFiveMinutesForASite(t *testing.T) {
 	for _, site := range []int{0, 1} {
 		must(t, o.world.Join(o.ctx, world.Wire{A: site, B: link, Delay: far}))
 	}
-	o.types(arbiter, "./bin/witness arbiter add shop --advertise 10.0.0.15 --start")
-	o.types(nodeA, "hanode site arbiter join --token TOKEN")
+	token, err := tokenIn([]byte(o.types(arbiter, "./bin/witness arbiter add shop --advertise 10.0.0.15 --start --json 2> /dev/null")))
+	must(t, err)
+	o.types(nodeA, "hanode site arbiter join --token "+token)
 	_, keys, _ := strings.Cut(o.opens("Five minutes for a site").page.text, "```text\n")
 	keys, _, _ = strings.Cut(keys, "\n```")
 	o.types(nodeA, changedSpec(`/^service "db"/a `+strings.ReplaceAll(keys, "\n", `\n`)))

@@ -91,6 +91,7 @@ func openGalera(t *testing.T, profile string) *galera {
 			printf '[mariadbd]\ninnodb_log_file_size = 16M\ninnodb_buffer_pool_size = 32M\n' > /etc/mysql/mariadb.conf.d/70-small.cnf
 			mariadb-install-db --user=mysql --skip-test-db --skip-name-resolve`)
 	}
+	o.must(witnessHost, "groupadd -f nobody") // the lab's systemctl expects a group with the name of the unit's user
 	g := &galera{office: o, groups: []*userGroup{{service: "users-a", address: "10.0.0.61", home: nodeA}, {service: "users-b", address: "10.0.0.62", home: nodeB}}}
 	g.follows(o.opens("Setting up Galera"))
 	o.must(nodeA, `mariadb -e "create database app; create user app identified by 'secret'; grant all on app.* to app;
