@@ -56,13 +56,17 @@ func TestGaleraServesBothGroupsThroughFaults(t *testing.T) {
 		{"stop-start", (*galera).stopsAndStarts},
 		{"bootstrap", (*galera).bootstraps},
 	} {
-		if !t.Run(s.name, func(t *testing.T) {
+		recovered := true // stays so if the step is skipped
+		t.Run(s.name, func(t *testing.T) {
 			at := *g.office
 			at.T = t
 			g := &galera{&at, g.groups}
+			recovered = false
 			s.run(g)
 			g.recovers()
-		}) {
+			recovered = true
+		})
+		if !recovered {
 			return
 		}
 	}
