@@ -162,13 +162,15 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 			return nil, fmt.Errorf("the replica of %s on %s may be missing %s of writes, which exceeds max_loss (%s)", v.name, node, loss, v.spec.MaxLoss)
 		}
 		because := fmt.Sprintf("the arbiter had no contact with %s for %s", v.Other, silent.Round(unit))
-		lost := "nothing"
-		if len(v.spec.Volumes) > 0 || loss > 0 {
+		replicated := len(v.spec.Volumes) > 0 || loss > 0
+		if replicated {
 			because += fmt.Sprintf(", and the replica on %s was within max_loss (%s)", node, v.spec.MaxLoss)
-			lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
 		}
 		d := k.decision(v, "site-failover", "%s", because)
-		d.Lost, d.Values = lost, map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
+		if d.Lost = "nothing"; replicated {
+			d.Lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
+			d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
+		}
 		d.Steps = []state.Step{
 			{Kind: state.StepLastSeen, What: "last heartbeat from " + v.Other, Who: "arbiter"},
 			{Us: silent.Microseconds(), Kind: state.StepUnreachable, What: v.Other + " is unreachable", Who: "arbiter"},

@@ -169,6 +169,20 @@ func (b *Orders) allArrived(ctx context.Context, s *desk.Shared, decisions []*st
 	return out, nil
 }
 
+// widen turns the remedy for one member into that for its group, if it is a site command. Such a remedy promises no loss
+// only if no other member has data.
+func (u unit) widen(sv *desk.Shared, r *api.Remedy) *api.Remedy {
+	if r == nil || len(r.Command) < 2 || r.Command[1] != "site" {
+		return r
+	}
+	wide := *r
+	if !r.CanLoseData && slices.ContainsFunc(u, func(o *desk.Shared) bool { return o != sv && o.Spec.HasData() }) {
+		wide.CanLoseData, wide.Text = true, fmt.Sprintf("Start %s at %s. Add --plan to see the potential data loss.", sv.Name, r.Site)
+	}
+	wide.Text += fmt.Sprintf(" The command applies to all of group %s.", sv.Group)
+	return &wide
+}
+
 // outlooks lists the outlooks of a site's loss from best to worst.
 var outlooks = []api.Outlook{api.OutlookFailover, api.OutlookManual, api.OutlookUnknown, api.OutlookDown}
 
@@ -187,6 +201,7 @@ func (s survey) joinGroups(shared []desk.Shared, views []api.SiteService) {
 			}
 		}
 		u := unitOf(shared, sv)
+		v.Remedy = u.widen(sv, v.Remedy)
 		if !u.divided() {
 			if heirs, whyNot := s.takers(u, always); heirs == nil && len(s.nodesAt(sv.Other)) > 0 {
 				v.Outlook, v.IfLost = api.OutlookDown, fmt.Sprintf("DOWN, because %s cannot take over group %s: %s", sv.Other, sv.Group, whyNot)

@@ -165,8 +165,8 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		}
 		p := d.part(m, "site-failover", m.Peer, m.Other, plan, basis)
 		p.Node, p.Decision.Lost = heirs[i].Node, risks[i].Text // the ticket keeper adds the memory regions
-		if p.Decision.Values = possibleLossValue(risks[i]); hasVolumes(m) {
-			p.Decision.Seen = []state.Seen{seenCopies(d.all.spares(m))}
+		if hasVolumes(m) {
+			p.Decision.Values, p.Decision.Seen = possibleLossValue(risks[i]), []state.Seen{seenCopies(d.all.spares(m))}
 		}
 		if !heard.IsZero() && basis.SiteOff {
 			p.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last heartbeat from " + s.Peer + " received", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared powered off", Who: d.r.Who}}
