@@ -28,6 +28,8 @@ func Reference() []Section {
 			{NodeSilent, "No member has received a heartbeat from a node for 5 s.", "See [A node is unreachable](" + nodes + "a-node-is-unreachable).", "When the node is reachable again"},
 			{WitnessLost, "No member has received a heartbeat from the witness for 5 s. One more failure will stop the services.",
 				"See [The witness is unreachable](" + nodes + "the-witness-is-unreachable).", "When the witness is reachable again"},
+			{WitnessUnreachable, "No member has received a heartbeat from a witness for 5 s. Enough other voters are reachable for a failover.",
+				"See [The witness is unreachable](" + nodes + "the-witness-is-unreachable).", "When the witness is reachable again, or `witness-lost` replaces the alarm"},
 			{SetBack, "A member's Raft log is missing entries that it had acknowledged. Its disk or machine was rolled back, or the disk loses fsynced data. The member is isolated.",
 				"Move its state directory out of the way and run `hanode member replace MEMBER`. See [The state directory is lost](" + nodes + "the-state-directory-is-lost).", "When the member is replaced"},
 			{NotAdmitted, "The cluster refuses this member. It was removed, or a newer instance of it has joined, which happens when a state directory is restored or copied.",

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/plan"
 )
 
 // begin announces a tenure to the node; sinceZero is filled in by a Granted frame.
@@ -379,6 +380,9 @@ func (c *Core) stick(v *service, off bool) {
 	text := "the witness is unreachable, so the service stays on its active node and automatic failover is disabled"
 	if off {
 		text = "the witness is reachable again, and automatic failover is enabled"
+		if c.st.Group.Voters().Len() > state.MinVoters {
+			text = "enough voters are reachable again, and automatic failover is enabled"
+		}
 	}
 	cmd.Decision = &state.Decision{Kind: "witness", Service: c.name(v), From: c.st.MemberName(c.self), To: c.st.MemberName(c.self), OrderedBy: "policy",
 		EpochFrom: l.Epoch, EpochTo: l.Epoch, Sentence: text, Outcome: "done", Seen: c.seen(v)}
@@ -389,23 +393,29 @@ func (c *Core) stick(v *service, off bool) {
 	})
 }
 
-// witness says whether a voting witness was lost, and whether all voting witnesses are back.
+// witness reports whether this node should serve without a witness, and whether that can end. It should when a voting witness is lost and the
+// other voters are too few for a takeover, so that the sticky state gives up no failover that was possible.
 func (c *Core) witness() (lost, back bool) {
-	back = true
+	var reachable, steady cluster.MemberSet
+	witnessesBack := true
 	for i := range c.st.Members {
 		m := &c.st.Members[i]
-		if m.Removed || m.Role != cluster.RoleWitness || !c.st.Group.IsVoter(m.No) {
+		if m.Removed || m.No == c.self || !c.st.Group.IsVoter(m.No) {
 			continue
 		}
-		p := &c.peers[m.No]
+		p, witness := &c.peers[m.No], m.Role == cluster.RoleWitness
 		if max(c.age(m.No), c.hearsNobody(m.No)) >= witnessLost && c.now.Sub(max(c.started, p.met)) >= witnessLost {
-			lost = true
+			lost = lost || witness
+		} else {
+			reachable = reachable.With(m.No)
 		}
-		if p.since == 0 || c.now.Sub(p.since) < witnessBack {
-			back = false
+		if p.since != 0 && c.now.Sub(p.since) >= witnessBack && reachable.Has(m.No) {
+			steady = steady.With(m.No)
+		} else if witness {
+			witnessesBack = false
 		}
 	}
-	return lost, back && !lost
+	return lost && !plan.Survives(&c.st.Group, reachable, c.self), witnessesBack || plan.Survives(&c.st.Group, steady, c.self)
 }
 
 func (c *Core) desired(d *state.Desired) {

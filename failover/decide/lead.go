@@ -502,8 +502,8 @@ func (c *Core) hearsNobody(n cluster.MemberNo) time.Duration {
 	return nobody
 }
 
-// standAside hands the leadership to a witness when this leader no longer hears an active that the witness hears: the active's
-// commands would not reach it.
+// standAside transfers the leadership when this leader cannot reach an active node that another voter can reach, because the active
+// node's commands would not arrive.
 func (c *Core) standAside(view *plan.View) {
 	if c.now < c.nextKick {
 		return
@@ -523,15 +523,33 @@ func (c *Core) standAside(view *plan.View) {
 		if h == 0 || h == c.self || c.own(h) < view.Timing.Kick || c.age(h) >= view.Timing.Kick {
 			continue
 		}
-		for _, n := range c.st.Group.Voters().List() {
-			m := c.st.Member(n)
-			if m != nil && n != c.self && n != h && c.own(n) < view.Timing.Kick && m.Role == cluster.RoleWitness && c.hears(n).Has(h) && !c.deaf(n) {
-				c.nextKick = c.now.Add(500 * time.Millisecond)
-				c.do(Transfer{To: n, Why: fmt.Sprintf("the active node %s can reach %s but not the current leader", c.st.MemberName(h), m.Name)})
-				return
-			}
+		if m := c.goBetween(h); m != nil {
+			c.nextKick = c.now.Add(500 * time.Millisecond)
+			c.do(Transfer{To: m.No, Why: fmt.Sprintf("the active node %s can reach %s but not the current leader", c.st.MemberName(h), m.Name)})
+			return
 		}
 	}
+}
+
+// goBetween returns a voter that reaches both this leader and an active node, or nil. A witness is preferred. A node must reach all active
+// nodes, or it would pass the leadership on in turn.
+func (c *Core) goBetween(active cluster.MemberNo) (node *state.Member) {
+	var all cluster.MemberSet
+	for i := range c.st.Services {
+		if h := c.st.Services[i].Lock.Holder.Node; h != 0 && c.age(h) < c.timing.Kick {
+			all = all.With(h)
+		}
+	}
+	for _, n := range c.st.Group.Voters().List() {
+		switch m := c.st.Member(n); {
+		case m == nil || n == c.self || n == active || !c.Alive(n) || !c.hears(n).Has(active) || c.deaf(n):
+		case m.Role == cluster.RoleWitness:
+			return m
+		case node == nil && all&^c.hears(n) == 0:
+			node = m
+		}
+	}
+	return node
 }
 
 // Alive says whether this member has heard another one of late.

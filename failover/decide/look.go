@@ -23,6 +23,8 @@ type Look struct {
 	TTL      time.Duration
 	Moving   bool
 
+	Proposal string // a switchover of another service after which a node could take this one
+
 	FenceNote string // why required fencing may prevent the next failover
 	Unfenced  string // the node that an operator must confirm to be off, because it cannot be fenced
 }
@@ -66,6 +68,9 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 	_, _, _, quorum := c.Quorum() // without it nobody can take up what was released
 	look := Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
 		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop"}
+	if look.Outlook.Standby == 0 {
+		look.Proposal = view.Proposal(f)
+	}
 	c.lookAtFencing(view, v, &look)
 	return look, true
 }

@@ -40,6 +40,7 @@ func (c *Core) neighbours(view *plan.View) {
 			view.Others = append(view.Others, n)
 			continue
 		}
+		n.Facts = f
 		h := f.Lock.Holder
 		m := view.Member(h.Node)
 		if m != nil && m.Inc == h.Inc && !f.Released && !view.Silent(h.Node) && !view.Idle(f) {
@@ -47,6 +48,8 @@ func (c *Core) neighbours(view *plan.View) {
 		}
 		if v.move != nil {
 			n.Coming = v.move.coord.To.Node
+		} else if v.order != nil { // so that the services of a drained node do not all choose the same target
+			n.Coming = v.order.to
 		}
 		view.Others = append(view.Others, n)
 	}

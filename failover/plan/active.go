@@ -91,7 +91,7 @@ func (v *View) other(s *Service) *Member {
 	bestRank := -1
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
-		why, rank := v.rank(s, m, name, i)
+		why, rank := v.score(s, m, name, i)
 		if why != "" || m.No == v.Self || s.Reports[m.No].Unhealthy {
 			continue
 		}
@@ -180,7 +180,7 @@ type Outlook struct {
 	Protected bool
 	Spent     bool     // a standby could take over, and would not: the next failover holds the service
 	Text      string   // "b takes over by itself", "DOWN until a returns"
-	Reasons   []string // no-standby, standby-behind, witness-lost, approval-needed, paused, held
+	Reasons   []string // no-standby, standby-behind, witness-lost, no-spare-vote, approval-needed, paused, held
 	Standby   cluster.MemberNo
 	Unable    cluster.MemberNo // where there is no standby: who would be one, and says that something is missing there or has failed
 }
@@ -194,13 +194,13 @@ func (v *View) Outlook(s *Service) Outlook {
 		return Outlook{Fate: FateNone, Text: "-", Reasons: []string{"no-standby"}}
 	}
 	var best *Member
-	bestRank := -1
+	bestRank, behind, then := -1, false, v.atTurnOf(s)
 	for i, n := range s.Spec.Nodes {
 		m := v.byName(n)
 		if m == nil || m.No == h.Node {
 			continue
 		}
-		if why, rank := v.rank(s, m, n, i); why == "" && !v.able(s, m) {
+		if why, rank := then.score(s, m, n, i); why == "" && !v.able(s, m) {
 			if s.Reports[m.No].Unhealthy {
 				o.Unable = m.No
 			}
@@ -208,14 +208,18 @@ func (v *View) Outlook(s *Service) Outlook {
 		} else if why == "" && rank > bestRank {
 			best, bestRank = m, rank
 		} else if m.Own < v.Timing.Kick && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync {
-			o.Reasons = append(o.Reasons, "standby-behind")
+			behind = true
 		}
 	}
 	if best != nil {
 		o.Standby, o.Unable = best.No, 0
+	} else if behind {
+		o.Reasons = append(o.Reasons, "standby-behind")
 	}
-	if s.Lock.Sticky || v.witnessSilent() || (best != nil && !v.carries(best, h.Node)) {
+	if s.Lock.Sticky {
 		o.Reasons = append(o.Reasons, "witness-lost")
+	} else if why := v.whyNoQuorum(best, h.Node); why != "" {
+		o.Reasons = append(o.Reasons, why)
 	}
 	if s.Paused {
 		o.Reasons = append(o.Reasons, "paused")
@@ -249,6 +253,9 @@ func (v *View) Outlook(s *Service) Outlook {
 	default:
 		o.Fate, o.Text = FateDown, "DOWN until "+name+" returns"
 	}
+	if best != nil && behind { // a further replica is catching up, which does not prevent the failover
+		o.Protected, o.Reasons = false, append(o.Reasons, "standby-behind")
+	}
 	return o
 }
 
@@ -256,16 +263,6 @@ func (v *View) Outlook(s *Service) Outlook {
 func (v *View) able(s *Service, m *Member) bool {
 	r, said := s.Reports[m.No]
 	return said && !r.Unhealthy
-}
-
-// witnessSilent says whether a witness that votes is heard by nobody.
-func (v *View) witnessSilent() bool {
-	for i := range v.Members {
-		if m := &v.Members[i]; m.Role == cluster.RoleWitness && v.Group.IsVoter(m.No) && v.Silent(m.No) {
-			return true
-		}
-	}
-	return false
 }
 
 // carries says whether a standby would have a majority without the active: with it, the voters that are heard and from which it is not cut.

@@ -107,6 +107,9 @@ type View struct {
 
 	Others   []Neighbour              // all services, if any of them says something of another one, or of its load; else none
 	Capacity map[cluster.MemberNo]int // of the nodes for which the spec says it
+
+	failovers map[cluster.MemberNo][]placement // the results of failoversOf so far
+	trials    int                              // how many moves Proposal has tried
 }
 
 // Verdict is what to do with one service: a move, or to leave it and why.
@@ -290,7 +293,7 @@ func (v *View) choose(s *Service) (*Member, []string) {
 	var whyNot []string
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
-		why, rank := v.rank(s, m, name, i)
+		why, rank := v.score(s, m, name, i)
 		if why != "" {
 			whyNot = append(whyNot, why)
 			continue

@@ -16,6 +16,7 @@ type Neighbour struct {
 	Coming  cluster.MemberNo // whom it is being granted to
 	Stopped bool
 	Reports map[cluster.MemberNo]Report // of a service that runs everywhere
+	Facts   *Service                    // of a service that needs a lease; nil: the forecast does not move it
 }
 
 // fullCapacity is the capacity of a node that the spec does not name, in % units of load.
@@ -68,21 +69,23 @@ func (v *View) full(s *Service, m *Member) string {
 	if s.Spec.Load == 0 {
 		return ""
 	}
-	capacity := fullCapacity
-	if c, ok := v.Capacity[m.No]; ok {
-		capacity = c
+	competes := func(n *Neighbour) bool {
+		return n.on(m) && n.Spec.Load > 0 && n.Spec.Priority >= s.Spec.Priority && n.Name != s.Name
 	}
-	used := 0
-	var by []string
+	capacity, used := v.capacity(m), 0
 	for i := range v.Others {
-		n := &v.Others[i]
-		if n.Name != s.Name && n.on(m) && n.Spec.Load > 0 && n.Spec.Priority >= s.Spec.Priority {
+		if n := &v.Others[i]; competes(n) {
 			used += n.Spec.Load
-			by = append(by, fmt.Sprintf("%s %d", n.Name, n.Spec.Load))
 		}
 	}
 	if used+s.Spec.Load <= capacity {
 		return ""
+	}
+	var by []string
+	for i := range v.Others {
+		if n := &v.Others[i]; competes(n) {
+			by = append(by, fmt.Sprintf("%s %d", n.Name, n.Spec.Load))
+		}
 	}
 	if len(by) == 0 {
 		return fmt.Sprintf("%s has a capacity of %d, but %s has a load of %d", m.Name, capacity, s.Name, s.Spec.Load)

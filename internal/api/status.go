@@ -20,6 +20,7 @@ const (
 	ReasonNoStandby      = "no-standby"
 	ReasonStandbyBehind  = "standby-behind"
 	ReasonWitnessLost    = "witness-lost"
+	ReasonNoSpareVote    = "no-spare-vote" // without the active node, the reachable voters would have no quorum
 	ReasonApprovalNeeded = "approval-needed"
 	ReasonPaused         = "paused"
 	ReasonHeld           = "held"

@@ -74,7 +74,7 @@ func nextForMembers(members []api.Member) []string {
 	switch {
 	case nodes < 2:
 		return []string{"hanode token create --role node"}
-	case !witness:
+	case !witness && nodes%2 == 0:
 		return []string{"hanode token create --role witness"}
 	}
 	return []string{"hanode status"}

@@ -453,7 +453,12 @@ func reasonText(r string, v *api.Service) string {
 	switch r {
 	case api.ReasonNoStandby:
 		return "no-standby: no other node can take over"
+	case api.ReasonNoSpareVote:
+		return "no-spare-vote: without the active node, the reachable voters would have no quorum"
 	case api.ReasonStandbyBehind:
+		if v.StandbyState == "in-sync" {
+			return "standby-behind: a further replica is not in sync yet"
+		}
 		return "standby-behind: " + cmp.Or(clean(v.Standby), "the standby") + " is not in sync yet"
 	case api.ReasonWitnessLost:
 		return "witness-lost: the service keeps running, but cannot fail over automatically"

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
@@ -160,20 +161,26 @@ const witnessGone = 5 * time.Second
 func (n *Node) watchMembers() {
 	var nodes, witnesses []string
 	held, missed := map[string]string{}, map[string]state.Appointment{}
-	quorum, awaits := true, ""
+	quorum, awaits, witnessAlarm := true, "", alarm.WitnessLost
 	_ = n.m.On(func(c *decide.Core) {
 		var needed, total int
 		_, total, needed, quorum = c.Quorum()
 		quorum = quorum || total == 0
 		awaits = report.Awaiting(c, needed, total)
+		var reachable cluster.MemberSet
 		for i := range c.State().Members {
 			switch m := &c.State().Members[i]; {
-			case m.Removed || m.No == c.Self() || c.Age(m.No) < witnessGone:
+			case m.Removed:
+			case m.No == c.Self() || c.Age(m.No) < witnessGone:
+				reachable = reachable.With(m.No)
 			case m.Role == cluster.RoleNode:
 				nodes = append(nodes, m.Name)
 			case m.Role == cluster.RoleWitness && c.State().Group.IsVoter(m.No) && n.m.Now().Sub(n.begun) >= witnessGone:
 				witnesses = append(witnesses, m.Name)
 			}
+		}
+		if plan.SurvivesAny(&c.State().Group, reachable) {
+			witnessAlarm = alarm.WitnessUnreachable
 		}
 		for i := range c.State().Services {
 			if s := &c.State().Services[i]; s.Lock.Held {
@@ -189,7 +196,7 @@ func (n *Node) watchMembers() {
 		look.raise(alarm.NodeSilent, name)
 	}
 	for _, name := range witnesses {
-		look.raise(alarm.WitnessLost, name)
+		look.raise(witnessAlarm, name)
 	}
 	for name, why := range held {
 		look.raise(alarm.Held, name, why)
@@ -197,7 +204,7 @@ func (n *Node) watchMembers() {
 	for name, a := range missed {
 		look.raise(alarm.SwitchoverMissed, name, a.To, time.UnixMilli(a.At).Format("2006-01-02 15:04"), a.Missed)
 	}
-	look.clearOthers(alarm.NodeSilent, alarm.WitnessLost, alarm.Held, alarm.SwitchoverMissed)
+	look.clearOthers(alarm.NodeSilent, alarm.WitnessLost, alarm.WitnessUnreachable, alarm.Held, alarm.SwitchoverMissed)
 	n.bound(alarm.NoQuorum, n.dir.Identity.Cluster, !quorum, quorum, awaits)
 }
 

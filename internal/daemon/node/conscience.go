@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
@@ -156,7 +157,7 @@ func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64,
 	to := member.Ask(n.m, func(c *decide.Core) standby {
 		view := c.View(n.m.Now(), time.Now().UnixMilli())
 		look, ok := c.Look(view, no)
-		if !ok || look.Facts.Spec == nil || look.Facts.Paused || look.Facts.Lock.Held || look.Facts.Spec.Failover == "manual" || look.Moving || !look.Outlook.Protected && !look.Outlook.Spent {
+		if !ok || look.Facts.Spec == nil || look.Facts.Paused || look.Facts.Lock.Held || look.Facts.Spec.Failover == "manual" || look.Moving || look.Outlook.Fate != plan.FateFailover && !look.Outlook.Spent {
 			return standby{}
 		}
 		return standby{look.Outlook.Standby, c.State().MemberName(look.Outlook.Standby)}

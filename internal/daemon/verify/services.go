@@ -120,7 +120,7 @@ var serviceChecks = []Check{
 		}},
 }
 
-// fitsElsewhere warns if no other node of the service has the capacity for it, next to what runs there now.
+// fitsElsewhere warns if no other node of the service has the capacity for it, next to what runs there now and what would fail over with it.
 func fitsElsewhere(s *Subject) Result {
 	for _, node := range s.Service.Nodes {
 		free := 100
@@ -128,7 +128,11 @@ func fitsElsewhere(s *Subject) Result {
 			free = n.Capacity
 		}
 		for _, other := range s.Spec.Services {
-			if st := s.Status.Service(other.Name); st != nil && st.Active == node && other.Priority >= s.Service.Priority {
+			st := s.Status.Service(other.Name)
+			if st == nil || other.Name == s.Service.Name || other.Priority < s.Service.Priority {
+				continue
+			}
+			if st.Active == node || st.Active == s.State.Active && st.Standby == node && s.State.Standby != node {
 				free -= other.Load
 			}
 		}

@@ -267,7 +267,8 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 		twoSites := strings.HasPrefix(w.state, "reason site-") || strings.HasPrefix(w.state, "reason remote-")
 		fencing := strings.HasPrefix(w.state, "reason fence-device-") // needs a fence device: see make test-fence
 		group := w.state == "reason start-order"                      // needs a group: see make test-groups
-		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && !twoSites && !fencing && !group {
+		larger := w.state == "reason no-spare-vote"                   // needs three nodes: see make test-topologies
+		if ways[w.state] == nil && !known[w.state] && w.state != "reason standby-behind" && !twoSites && !fencing && !group && !larger {
 			t.Errorf("the table has %q, and nobody has tried the way out", w.state)
 		}
 		known[w.state] = true

@@ -34,6 +34,16 @@ func sticking() config {
 	return c
 }
 
+// stickingAmongFour has more voters than two nodes and a witness. The holder may propose Sticky at any moment, so the result does not
+// depend on which voters the real one considers lost.
+func stickingAmongFour() config {
+	c := sticking()
+	c.name_, c.members, c.nodes, c.crashes, c.epochs = "sticky with four voters", 4, cluster.SetOf(1, 2, 3), 0, 2
+	c.sets = []lock.VoterSet{{Set: cluster.SetOf(1, 2, 3, 4)}}
+	c.names = [maxNo + 1]string{"nobody", "A", "B", "C", "W"}
+	return c
+}
+
 func stickingAndBumping() config {
 	c := sticking()
 	c.name_, c.bumps, c.bumpTTLs, c.crashes = "sticky and Bump", true, []uint8{1}, 0
@@ -119,7 +129,7 @@ func TestNoOrderOfEventsBreaksARule(t *testing.T) {
 	for _, x := range []struct {
 		in   func() config
 		most int
-	}{{base, 8_000_000}, {bumping, 800_000}, {outside, 800_000}, {sticking, 800_000}, {aStickyUnaware, 800_000}, {stickingAndBumping, 500_000}, {witnessReplaced, 400_000}, {aStale, 500_000},
+	}{{base, 8_000_000}, {bumping, 800_000}, {outside, 800_000}, {sticking, 800_000}, {stickingAmongFour, 100_000}, {aStickyUnaware, 800_000}, {stickingAndBumping, 500_000}, {witnessReplaced, 400_000}, {aStale, 500_000},
 		{aPushed, 400_000}, {votersAdded, 800_000}, {holderDemoted, 400_000}, {data, 800_000}, {dataSticky, 500_000}, {dataBump, 800_000},
 		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}} {
 		c := x.in()

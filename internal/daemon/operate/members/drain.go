@@ -167,6 +167,7 @@ func (b *Orders) leavingNow(name string) ([]leaver, error) {
 			switch to, refusal := view.Switchover(look.Facts, ""); {
 			case refusal == nil && to != nil:
 				one.to = to.Name
+				view.Expect(s.Name, to.No)
 			case refusal != nil && refusal.Soon:
 				soon = refusal
 			}

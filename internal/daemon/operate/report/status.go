@@ -283,6 +283,7 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		out.Protection = api.Down
 		out.SetOutlook(api.OutlookDown, "DOWN: failed on "+out.Active)
 	case total < 3:
+		out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonNoSpareVote })
 		if !witnessVotes(c.State()) { // none is lost that has never been there
 			out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonWitnessLost })
 		}
@@ -333,6 +334,9 @@ func (b *Reporter) ServiceStatus(c *decide.Core, view *plan.View, s *state.Servi
 		out.Note = spentText(s, c.State().Compiled())
 	case out.StandbyState == "down" && o.Protected:
 		out.Note = "the standby on " + out.Standby + " is not ready, so a failover would have to wait for it to start"
+	}
+	if look.Proposal != "" && quorum && !look.Moving {
+		out.Note = strings.TrimPrefix(strings.TrimSuffix(out.Note, ".")+". "+look.Proposal, ". ")
 	}
 	if nodes := view.FenceDoubts(f); nodes != "" && out.State != api.StateStopped && out.Protection != api.Down {
 		out.Protection, out.ProtectionReasons = api.Degraded, append(out.ProtectionReasons, api.ReasonFenceUnverified)
