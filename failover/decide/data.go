@@ -71,6 +71,7 @@ type Replica struct {
 type CaughtUp struct {
 	Service cluster.ServiceNo
 	cluster.CaughtUp
+	Terms *cluster.ServiceSpec // with which the volume server was started; nil: the current spec
 }
 
 // HigherEpoch says that a follower refused with an epoch that it knows.
@@ -389,7 +390,7 @@ func (c *Core) onCaughtUp(e CaughtUp) {
 		return
 	}
 	d.waits = d.waits.With(e.Member) // the source waits for it, whatever comes of this
-	if e.Part || !s.Lock.Eligible.Has(e.Member) || d.entering.Has(e.Member) || d.degrading {
+	if e.Part || cluster.ChangesVolumes(e.Terms, c.spec(v)) || !s.Lock.Eligible.Has(e.Member) || d.entering.Has(e.Member) || d.degrading {
 		return
 	}
 	d.entering = d.entering.With(e.Member)

@@ -20,6 +20,9 @@ const (
 
 // EffectOf compares two specs of a service. The regions of a standby begin anew for the next grant.
 func EffectOf(old, new *cluster.ServiceSpec, active bool) Effect {
+	if cluster.ChangesVolumes(old, new) {
+		return NeedsNewService
+	}
 	out := TakesOver
 	units := supervise.HasUnits(old.Processes) || supervise.HasUnits(new.Processes) // the guard gets their slice with the service
 	for _, c := range spec.DiffService(old, new) {

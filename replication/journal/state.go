@@ -50,6 +50,9 @@ type State struct {
 	Origin       string              `json:"origin,omitempty"`    // random name of these data, given by their first active
 	Discard      *cluster.Position   `json:"discard,omitempty"`   // an operator has given up the data, as long as the journal ends here
 	Preserved    *Preserved          `json:"preserved,omitempty"` // only while it is inconsistent
+
+	Volumes []Volume      `json:"volumes,omitempty"` // empty if an older version wrote the state
+	Changes VolumeChanges `json:"changes,omitempty"` // since the last resync
 }
 
 // Preserved is the last consistent state of a replica that is being repaired. The trees have a

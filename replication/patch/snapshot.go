@@ -2,6 +2,7 @@ package patch
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	"github.com/hanode/hanode/replication/tree"
 )
 
+var errOtherVolumes = errors.New("a service cannot be rewound past a change of its volumes. Choose a later point, or copy files with hanode rewind restore")
+
 // FromSnapshot returns each volume of a restore point. diff compares it with the present state.
 func FromSnapshot(s delta.State, diff delta.Diff, volumes int) ([]Past, error) {
 	all := make([]*snapshot, volumes)
@@ -19,7 +22,7 @@ func FromSnapshot(s delta.State, diff delta.Diff, volumes int) ([]Past, error) {
 	}
 	of := func(r delta.Ref) (*snapshot, error) {
 		if r.Volume == 0 || int(r.Volume) > volumes {
-			return nil, fmt.Errorf("the restore point has a volume number %d, which the service does not have", r.Volume)
+			return nil, fmt.Errorf("volume number %d was removed after the restore point: %w", r.Volume, errOtherVolumes)
 		}
 		return all[r.Volume-1], nil
 	}
@@ -39,6 +42,9 @@ func FromSnapshot(s delta.State, diff delta.Diff, volumes int) ([]Past, error) {
 	}
 	out := make([]Past, volumes)
 	for i, v := range all {
+		if root, changed := v.inodes[replication.RootID]; changed && root == nil {
+			return nil, fmt.Errorf("volume number %d was added after the restore point: %w", i+1, errOtherVolumes)
+		}
 		out[i] = v
 	}
 	return out, nil

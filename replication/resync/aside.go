@@ -45,8 +45,9 @@ type AsideOptions struct {
 	Journal  *journal.Journal
 	From, To uint64 // sequences, both included; those before the journal's first are counted as lost
 	Trees    []*Tree
-	Names    []string // of the volumes
-	Most     int64    // bytes of content kept in all; what does not fit is listed as omitted; 0: 10 GiB. Records are always kept
+	Names    []string              // of the volumes
+	Changes  journal.VolumeChanges // of the volumes, if the records may precede one
+	Most     int64                 // bytes of content kept in all; what does not fit is listed as omitted; 0: 10 GiB. Records are always kept
 	Now      time.Time
 	Why      string
 }
@@ -199,6 +200,13 @@ func (a *aside) records(ctx context.Context) error {
 				a.set.From = h.Pos
 			}
 			a.set.To = h.Pos
+			if err == nil && a.renumber(&op, h.Pos.Epoch) {
+				record, err := replication.AppendRecord(nil, h.Pos, &op)
+				if err != nil || len(record) != h.Len {
+					return fmt.Errorf("cannot renumber record %d: %w", next, cmp.Or(err, replication.ErrFormat))
+				}
+				copy(b[n:], record)
+			}
 			a.note(&op)
 			n, next = n+h.Len, next+1
 		}
@@ -307,6 +315,7 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	t := a.tree(k.volume)
 	if t == nil {
 		f.Kind = "unknown volume"
+		f.Omitted = "its volume was removed from the service; the file is in that volume's backing directory"
 		return nil
 	}
 	i, err := t.Inode(k.id)

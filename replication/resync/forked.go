@@ -31,6 +31,7 @@ func (a *aside) noteFork() {
 		if rest = rest[h.Len:]; op.Kind == replication.Mark || op.Kind == replication.Forget {
 			continue
 		}
+		a.renumber(&op, h.Pos.Epoch)
 		if quiet == 0 {
 			quiet = op.ChangeTime()
 		}

@@ -36,6 +36,16 @@ type DiffPage struct {
 
 // Diff compares one page of a set with the trees as they are now. Cursor 0 is the first page.
 func Diff(ctx context.Context, dir, set string, cursor int64, trees []*Tree) (page DiffPage, err error) {
+	return DiffWith(ctx, dir, set, cursor, func(f *AsideFile) *Tree {
+		if int(f.Number) > len(trees) || f.Number == 0 {
+			return nil
+		}
+		return trees[f.Number-1]
+	})
+}
+
+// DiffWith is Diff for a service whose volumes may have changed since the set was made. treeOf returns nil for a removed volume.
+func DiffWith(ctx context.Context, dir, set string, cursor int64, treeOf func(*AsideFile) *Tree) (page DiffPage, err error) {
 	s, err := Summarize(dir, set)
 	if err != nil {
 		return page, err
@@ -46,9 +56,9 @@ func Diff(ctx context.Context, dir, set string, cursor int64, trees []*Tree) (pa
 	}
 	for _, f := range files {
 		c := Compared{AsideFile: f}
-		if int(f.Number) > len(trees) || f.Number == 0 {
+		if t := treeOf(&f); t == nil {
 			c.Now = "its volume no longer exists"
-		} else if c.Now, c.First, err = compare(ctx, &f, f.content(dir, set), trees[f.Number-1]); err != nil {
+		} else if c.Now, c.First, err = compare(ctx, &f, f.content(dir, set), t); err != nil {
 			return page, fmt.Errorf("cannot compare file id %x of set %s: %w", uint64(f.ID), set, err)
 		}
 		page.Files = append(page.Files, c)

@@ -55,7 +55,8 @@ func (w *works) setAside(from, to uint64) error {
 	for i := range w.start.Volumes {
 		names = append(names, w.start.Volumes[i].Name)
 	}
-	set, err := resync.SetAside(w.h.ctx, resync.AsideOptions{Dir: w.asideDir(), Journal: w.journal, From: from, To: to, Trees: w.trees, Names: names, Now: time.Now(),
+	set, err := resync.SetAside(w.h.ctx, resync.AsideOptions{Dir: w.asideDir(), Journal: w.journal, From: from, To: to, Trees: w.trees, Names: names,
+		Changes: w.stream.VolumeChanges(), Now: time.Now(),
 		Why: "the service continued on another node without these operations"})
 	if err != nil {
 		return err
@@ -85,7 +86,7 @@ func (w *works) divergent(ctx context.Context, o Order) (json.RawMessage, error)
 	var err error
 	switch o.What {
 	case "divergent-diff":
-		v, err = resync.Diff(ctx, w.asideDir(), d.Set, d.Cursor, w.trees)
+		v, err = resync.DiffWith(ctx, w.asideDir(), d.Set, d.Cursor, func(f *resync.AsideFile) *resync.Tree { return w.treeOf(f.Volume) })
 	case "divergent-restore":
 		if !filepath.IsAbs(d.To) {
 			return nil, fmt.Errorf("the destination %q is not an absolute path", d.To)

@@ -21,9 +21,16 @@ func (s *Start) header(i int) journal.Header {
 }
 
 // prepare makes sure that every backing directory is this volume's, and makes those that may be made. It says whether it made any.
-func (s *Start) prepare() (made bool, err error) {
+// A volume that is added to the set is always made, and does not count.
+func (s *Start) prepare(set volumeSet) (made bool, err error) {
 	for i := range s.Volumes {
 		dir := s.Volumes[i].Backing
+		added := slices.Contains(set.added, s.Volumes[i].Name)
+		if set.known {
+			if err := journal.Renumber(disk.OS{}, dir, s.header(i)); err != nil {
+				return made, err
+			}
+		}
 		err := journal.CheckHeader(disk.OS{}, dir, s.header(i))
 		if err == nil {
 			continue
@@ -37,12 +44,14 @@ func (s *Start) prepare() (made bool, err error) {
 			return made, e
 		case !empty:
 			return made, fmt.Errorf("%w (the directory contains other files)", err)
-		case !s.Make:
+		case !s.Make && !added:
 			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, although this node had a replica: mount the disk that belongs there, or rebuild the replica with: hanode volume replace %s/%s --node %s",
 				dir, s.Service, s.Volumes[i].Name, s.Service, s.Volumes[i].Name, s.Name)
 		}
-		if err := s.lost(i); err != nil {
-			return made, err
+		if !added {
+			if err := s.lost(i); err != nil {
+				return made, err
+			}
 		}
 		if err := tree.Make(dir); err != nil {
 			return made, fmt.Errorf("cannot create the backing directory of volume %s/%s: %w", s.Service, s.Volumes[i].Name, err)
@@ -58,7 +67,7 @@ func (s *Start) prepare() (made bool, err error) {
 		if err := journal.WriteHeader(disk.OS{}, dir, s.header(i)); err != nil {
 			return made, err
 		}
-		made = true
+		made = made || !added
 	}
 	return made, nil
 }

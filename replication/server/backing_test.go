@@ -16,7 +16,7 @@ func TestACopyOfWhichAVolumeWasMadeAnewIsCompared(t *testing.T) {
 	for _, served := range []bool{true, false} {
 		dir := t.TempDir()
 		s := Start{Data: "c", Service: "s", Make: true, Volumes: []cluster.VolumeSpec{{Name: "a", Backing: dir + "/a"}, {Name: "b", Backing: dir + "/b"}}}
-		if made, err := s.prepare(); err != nil || !made {
+		if made, err := s.prepare(volumeSet{}); err != nil || !made {
 			t.Fatalf("made: %v, %v", made, err)
 		}
 		was := journal.State{Cluster: "c", Clean: true}
@@ -29,7 +29,7 @@ func TestACopyOfWhichAVolumeWasMadeAnewIsCompared(t *testing.T) {
 		if err := os.RemoveAll(dir + "/b"); err != nil {
 			t.Fatal(err)
 		}
-		if made, err := s.prepare(); err != nil || !made {
+		if made, err := s.prepare(volumeSet{}); err != nil || !made {
 			t.Fatalf("made again: %v, %v", made, err)
 		}
 		if st, err := s.loadState(nil, false); err != nil || st.Inconsistent != served {
@@ -48,10 +48,10 @@ func TestANewCopyIsWholeWhereverItsMakingEnds(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if made, err := s.prepare(); err != nil || !made {
+		if made, err := s.prepare(volumeSet{}); err != nil || !made {
 			t.Fatalf("made: %v, %v", made, err)
 		}
-		if made, err := s.prepare(); err != nil || made {
+		if made, err := s.prepare(volumeSet{}); err != nil || made {
 			t.Fatalf("made again: %v, %v", made, err)
 		}
 		if st, err := s.loadState(nil, false); err != nil || st.Inconsistent {

@@ -83,7 +83,8 @@ func newWorks(h *host, s Start) (*works, error) {
 // Open opens the copy and mounts it, as standby.
 func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	s := &w.start
-	if ready.Made, err = s.prepare(); err != nil {
+	set := s.volumeSet()
+	if ready.Made, err = s.prepare(set); err != nil {
 		return ready, err
 	}
 	first := s.Volumes[0]
@@ -98,8 +99,10 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if err != nil {
 		return ready, err
 	}
+	if s.hasOldFiles(set) {
+		st.Clean, st.Boot = false, ""
+	}
 	w.dirty = s.doubts(&st)
-	w.bad = st.Inconsistent
 	var volumes []stream.Volume
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
@@ -115,7 +118,12 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		}
 		volumes = append(volumes, stream.Volume{Name: v.Name, Mode: mode, Tree: t})
 	}
-	warnings, err := w.resumeSnapshots(&st)
+	warnings, err := w.convert(ctx, &st, set)
+	if err != nil {
+		return ready, err
+	}
+	ready.Warnings, w.bad = append(ready.Warnings, warnings...), st.Inconsistent
+	warnings, err = w.resumeSnapshots(&st, set.added)
 	if err != nil {
 		return ready, err
 	}

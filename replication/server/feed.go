@@ -34,7 +34,7 @@ func (w *works) startFeed() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	w.feed.cancel = cancel
 	context.AfterFunc(ctx, func() { l.Close() })
-	source := &archive.Source{Replica: w.replicaForFeed, Trees: w.trees, Records: func(from uint64) (archive.Records, error) { return w.journal.Read(from) }}
+	source := &archive.Source{Replica: w.replicaForFeed, Trees: w.trees, Records: func(from uint64) (archive.Records, error) { return w.readForArchive(from) }}
 	w.feed.wg.Go(func() {
 		for ctx.Err() == nil {
 			c, err := l.Accept()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -63,8 +64,11 @@ func (s snapshots) Drop() error {
 
 // resumeSnapshots opens the snapshots that the state records, and deletes any others. If one is
 // missing or damaged, the state loses its record and the operator gets a warning.
-func (w *works) resumeSnapshots(st *journal.State) (warnings []string, err error) {
+func (w *works) resumeSnapshots(st *journal.State, added []string) (warnings []string, err error) {
 	for i := 0; i < len(w.trees) && st.Preserved != nil; i++ {
+		if slices.Contains(added, w.start.Volumes[i].Name) {
+			continue // convert has just taken its snapshot
+		}
 		if err := w.trees[i].OpenSnapshot(); errors.Is(err, tree.ErrSnapshotDamaged) || errors.Is(err, unix.ENOENT) {
 			st.Preserved = nil
 			warnings = []string{fmt.Sprintf("this replica cannot be promoted until its resync is complete: %v", err)}

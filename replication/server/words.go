@@ -22,7 +22,8 @@ type Start struct {
 	Make      bool                 `json:"make"`            // backing directories that are not there are made; otherwise they are refused
 	Found     bool                 `json:"found,omitempty"` // a copy that is there was made before this node was a member: it has to be compared from end to end
 	Volumes   []cluster.VolumeSpec `json:"volumes"`
-	Memory    *Memory              `json:"memory,omitempty"` // nil: the service has no regions
+	Adopted   []string             `json:"adopted,omitempty"` // volumes that were adopted on this node and have not been served yet
+	Memory    *Memory              `json:"memory,omitempty"`  // nil: the service has no regions
 	Facts     cluster.Facts        `json:"facts"`
 	Feed      string               `json:"feed,omitempty"`     // socket on which the recorder reads the journal and the trees
 	Recorder  string               `json:"recorder,omitempty"` // socket of the recorder, on which nothing listens unless this node keeps an archive

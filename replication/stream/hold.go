@@ -93,6 +93,9 @@ func (s *standbyCopy) judgeSourceLocked(mine, source *hello, toHost bool) {
 	if why == "" && !deposed {
 		why = s.whyHeldLocked(source.asReplica("active"), forced)
 	}
+	if why == "" && !deposed {
+		why = s.whyAdoptedHeldLocked(mine, source)
+	}
 	if why == "" && s.repeated.epoch == source.Epoch {
 		why = s.repeated.why
 	}

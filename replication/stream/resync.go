@@ -159,7 +159,7 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 		s.whole.fail(err)
 		return err
 	}
-	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved = false, "", nil }); err != nil {
+	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved, x.Changes = false, "", nil, nil }); err != nil {
 		return err
 	}
 	s.dropUnrecordedSnapshot()

@@ -114,7 +114,7 @@ func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 	defer s.mu.Unlock()
 	h := hello{Min: oldest, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
 		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: s.copy.dirty || s.disk.state.Inconsistent || s.copy.tries.GivenUp(), Mode: s.cfg.strictest(),
-		Origin: s.disk.state.Origin}
+		Origin: s.disk.state.Origin, Changed: s.disk.state.Changes.Epoch()}
 	if h.Leads {
 		h.Epoch, h.Gen, h.Last = s.log.epoch, s.log.gen, s.log.last
 	} else {

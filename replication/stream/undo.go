@@ -43,6 +43,9 @@ func (s *standbyCopy) offerUndoLocked(h *hello, relay cluster.MemberNo) {
 func (run *copyRun) planLocked(peer *hello, tenure cluster.Tenure, last, applied uint64) (plan insync.Plan, fork uint64, undo bool) {
 	reach := run.cfg.Journal.First()
 	plan, fork = insync.Compare(run.disk.state.History.Cut(last), last, reach, peer.History, peer.Last, peer.Applied, peer.Dirty)
+	if run.forksBeforeChangeLocked(peer, fork) {
+		return insync.PlanResync, fork, false
+	}
 	goesOn := peer.Undoing != 0 && tenure.Place(peer.Undoing) == cluster.Within && fork == peer.Last
 	undo = plan == insync.PlanResync && (fork <= applied || goesOn) && insync.MayUndo(fork, reach, peer.First, peer.Dirty && !goesOn)
 	return plan, fork, undo

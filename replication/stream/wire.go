@@ -153,6 +153,8 @@ type hello struct {
 	Dirty   bool                `json:"dirty"`   // its trees may hold what its journal does not say
 	Mode    insync.Mode         `json:"mode"`    // the strictest of its volumes; 0, from older versions: taken for sync
 
+	Changed cluster.Epoch `json:"changed,omitempty"` // the last epoch before its set of volumes changed
+
 	// Of a service with two sites.
 	Origin    string        `json:"origin,omitempty"`     // journal.State.Origin
 	First     uint64        `json:"first,omitempty"`      // record of its journal: it can undo a tail from there on

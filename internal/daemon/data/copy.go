@@ -265,11 +265,12 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		PKI: v.Dir.Path, Boot: bootID(), AloneDisk: terms.AloneAck != "memory", Volumes: terms.Volumes, Facts: wire}
 	start.Feed, start.Recorder = feedSocket(v.Dir, v.Service), Recorder(v.Dir, v.Service).Socket
 	start.Found = k.Files == 0 || f.Away && k.Files != f.Files // the history of an earlier service here may look like the other site's
+	start.Adopted = k.AdoptedNames()
 	start.Make = k.Makes(start.Volumes, f.Files, f.InSync.Has(f.Self.Member))
 	if start.Memory, err = v.memory(&k); err != nil {
 		return nil, err
 	}
-	srv, ready, err := v.Launch(ctx, server.Config{Group: v.Group, Page: v.Page, Log: v.Log, Start: start, Events: v.events(), Opening: &v.opening})
+	srv, ready, err := v.Launch(ctx, server.Config{Group: v.Group, Page: v.Page, Log: v.Log, Start: start, Events: v.events(terms), Opening: &v.opening})
 	if err != nil {
 		return nil, err
 	}
@@ -288,6 +289,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		if k.Had == nil {
 			k.Had = map[string]disks.Place{}
 		}
+		k.NoteRemoved(start.Volumes)
 		for i, vol := range start.Volumes {
 			k.Files = files
 			k.Had[vol.Name] = disks.Place{Path: vol.Path, Backing: vol.Backing, Number: uint8(i + 1), Journal: vol.JournalSize, Files: files, Disk: disks.DiskAt(vol.Backing)}

@@ -19,12 +19,12 @@ import (
 )
 
 // events carries what the volume server says to the core.
-func (v *Copy) events() server.Events {
+func (v *Copy) events(terms *cluster.ServiceSpec) server.Events {
 	step := v.Member.Step
 	no := v.No
 	return server.Events{
 		Replica:  func(r cluster.Copy) { step(decide.Replica{Service: no, Copy: r}) },
-		CaughtUp: func(c cluster.CaughtUp) { step(decide.CaughtUp{Service: no, CaughtUp: c}) },
+		CaughtUp: func(c cluster.CaughtUp) { step(decide.CaughtUp{Service: no, CaughtUp: c, Terms: terms}) },
 		Rewound:  func(r cluster.RewindResult) { step(decide.Rewound{Service: no, Result: r}) },
 		Dial:     v.dial,
 		Said: func(said server.Said) {

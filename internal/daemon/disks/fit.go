@@ -146,8 +146,13 @@ func FirstBacking(sv *cluster.ServiceSpec) string {
 // Misfit finds volumes whose backing directory here is another's, or has another number: they were in the spec in another order, or beside others.
 func Misfit(sv *cluster.ServiceSpec, data string) []spec.Problem {
 	var out []spec.Problem
+	st, _ := journal.LoadState(disk.OS{}, FirstBacking(sv), data) // without a state, no volume is renumbered
 	for i, v := range sv.Volumes {
-		err := journal.CheckHeader(disk.OS{}, v.Backing, journal.Header{Cluster: data, Service: sv.Name, Volume: v.Name, Number: uint8(i + 1)})
+		want := journal.Header{Cluster: data, Service: sv.Name, Volume: v.Name, Number: uint8(i + 1)}
+		if have, err := journal.ReadHeader(disk.OS{}, v.Backing); err == nil && len(st.Volumes) > 0 && want.Renumbers(have) {
+			continue
+		}
+		err := journal.CheckHeader(disk.OS{}, v.Backing, want)
 		if foreign := (*journal.Foreign)(nil); errors.As(err, &foreign) {
 			remedy := fmt.Sprintf("restore all volume blocks in their original order, or release this replica first: hanode volume release %s/%s", sv.Name, v.Name)
 			if h, err := journal.ReadHeader(disk.OS{}, v.Backing); err == nil && h.Cluster != data { // no order of this cluster reaches it

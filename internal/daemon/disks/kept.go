@@ -45,6 +45,31 @@ type Place struct {
 	Files   uint32 `json:"files,omitempty"`   // state.Service.Files: volumes with the same one were served together and share a journal
 	Disk    string `json:"disk,omitempty"`    // the file system of its backing directory
 	Leaving string `json:"leaving,omitempty"` // it is being given back as this directory
+	Removed bool   `json:"removed,omitempty"` // the service has continued without it, so the journal has nothing left for it
+}
+
+// AdoptedNames returns the volumes that were adopted and have not been served yet.
+func (k *Kept) AdoptedNames() (names []string) {
+	for name, p := range k.Had {
+		if p.Adopted {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// NoteRemoved marks the volumes that shared a journal with those that a volume server has just opened, but are no longer among them.
+func (k *Kept) NoteRemoved(served []cluster.VolumeSpec) {
+	if len(served) == 0 {
+		return
+	}
+	first, known := k.Had[served[0].Name]
+	for name, p := range k.Had {
+		if known && !first.Adopted && !p.Adopted && p.Files == first.Files && !slices.Contains(cluster.VolumeNames(served), name) {
+			p.Removed = true
+			k.Had[name] = p
+		}
+	}
 }
 
 // mayMake says whether backing directories that are not there may be made empty. files is what the log says now, inSync that it calls this member's copy in sync.

@@ -43,7 +43,7 @@ func GiveBack(file, volume, to string, finish func(map[string]Place) error) (lef
 	}
 	at := k.Had[volume]
 	if _, moved := at.leftFor(); !moved {
-		if !at.Adopted && at.Leaving == "" {
+		if !at.Adopted && !at.Removed && at.Leaving == "" {
 			if err := finish(k.servedWith(at.Files)); err != nil {
 				return false, err
 			}
@@ -75,7 +75,7 @@ func GiveBack(file, volume, to string, finish func(map[string]Place) error) (lef
 func (k *Kept) servedWith(files uint32) map[string]Place {
 	out := map[string]Place{}
 	for name, p := range k.Had {
-		if p.Files == files {
+		if p.Files == files && !p.Removed {
 			out[name] = p
 		}
 	}

@@ -37,6 +37,22 @@ var ErrRewind = errors.New("the set contains a part of a rewind, which cannot be
 
 // OpenSet reads the listing of a set, and checks all its records.
 func OpenSet(fetch Fetch, volume uint8) (*Set, error) {
+	return openSet(fetch, func(*resync.Set) uint8 { return volume })
+}
+
+// OpenSetOf is OpenSet for the volume of a name. Its number may have changed since the set was made.
+func OpenSetOf(fetch Fetch, volume string) (*Set, error) {
+	return openSet(fetch, func(s *resync.Set) uint8 {
+		for i := range s.Files {
+			if s.Files[i].Volume == volume {
+				return s.Files[i].Number
+			}
+		}
+		return 0 // no record has it
+	})
+}
+
+func openSet(fetch Fetch, numberIn func(*resync.Set) uint8) (*Set, error) {
 	s := &Set{Theirs: merge.NewTheirs(), fetch: fetch, listed: map[merge.ID]*resync.AsideFile{}, buf: make([]byte, replication.MaxRecord)}
 	path, err := fetch(resync.ListingPart)
 	if err != nil {
@@ -46,6 +62,7 @@ func OpenSet(fetch Fetch, volume uint8) (*Set, error) {
 		return nil, err
 	}
 	s.Name = filepath.Base(filepath.Dir(path))
+	volume := numberIn(&s.Set)
 	if path, err = fetch(resync.RecordsPart); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,8 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 			plan.Warnings = append(plan.Warnings, warning)
 		}
 	}
-	if err := sameVolumes(now, next); err != nil {
+	notes, err := b.checkVolumeChanges(&in, next)
+	if err != nil {
 		return nil, err
 	}
 	if err := b.addressesFree(ctx, now, next, file); err != nil {
@@ -112,8 +113,14 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := cmp.Or(err, guard.Check(named)); err != nil {
 		return nil, err
 	}
+	moves := b.announceMoves(next)
+	for _, m := range moves {
+		notes = append(notes, m.String())
+	}
+	notes = append(siteWarnings, notes...)
 	if r.Plan {
-		plan.Warnings = append(plan.Warnings, siteWarnings...)
+		plan.Warnings = append(plan.Warnings, notes...)
+		b.addMoves(plan, moves)
 		guard.Fill(plan, named)
 		b.services.AddRestarts(plan, now, next)
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
@@ -138,7 +145,7 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, siteWarnings...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
 
 // inForce is what a new spec is compared with.

@@ -2,16 +2,13 @@ package specs
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
 )
 
@@ -24,38 +21,11 @@ func (b *Orders) mountable(sv *cluster.ServiceSpec, v *cluster.VolumeSpec) []spe
 	return append(disks.PointFree(sv, v, b.Self, begins), disks.BackingFit(v.Backing)...)
 }
 
-// sameVolumes refuses other volumes for a service that has some. They share one journal, whose records carry the number of their volume, and each backing
-// directory carries it too: with another set no copy would fit any more, on any node.
-func sameVolumes(now, next *cluster.Spec) error {
-	if now == nil {
-		return nil
-	}
-	for i := range next.Services {
-		is := &next.Services[i]
-		was := now.Service(is.Name)
-		if was == nil || len(was.Volumes) == 0 || len(is.Volumes) == 0 {
-			continue
-		}
-		if a, b := volumeNames(was.Volumes), volumeNames(is.Volumes); !slices.Equal(a, b) {
-			return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change from %s to %s: they share a journal, so volumes cannot be added, removed or reordered", is.Name,
-				strings.Join(a, ", "), strings.Join(b, ", ")), "keep the volume blocks and their order; put new data in a directory of an existing volume, or in a separate service")
-		}
-	}
-	return nil
-}
-
-func volumeNames(l []cluster.VolumeSpec) (out []string) {
-	for i := range l {
-		out = append(out, l[i].Name)
-	}
-	return out
-}
-
 // filesOf is what the log says of a service's volumes, also of one that was removed, and whether the data of new ones would begin on this node.
 func (b *Orders) filesOf(sv *cluster.ServiceSpec, self string) (files uint32, begins bool) {
 	begins = sv.Nodes[0] == self
 	if d, err := b.DataOf(sv.Name); err == nil && len(d.Spec.Volumes) > 0 {
-		begins = d.SelfIn
+		begins = d.SelfIn && (!cluster.ChangesVolumes(&d.Spec, sv) || d.Active == "" || d.Active == self)
 	} else if err == nil && d.Active != "" {
 		begins = d.Active == self
 	}
@@ -91,6 +61,7 @@ func (b *Orders) unfit(next *cluster.Spec, self string) []spec.Problem {
 		if err == nil || errors.Is(err, os.ErrNotExist) {
 			files, begins := b.filesOf(sv, self)
 			out = append(out, disks.Misadopted(sv, &k)...)
+			out = append(out, b.unfitAdditions(sv, &k)...)
 			out = append(out, disks.Unmakeable(sv, &k, self, files, begins)...)
 		}
 	}

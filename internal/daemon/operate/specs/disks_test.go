@@ -7,30 +7,34 @@ import (
 	"github.com/hanode/hanode/cluster"
 )
 
-func specOf(volumes ...string) *cluster.Spec {
-	sv := cluster.ServiceSpec{Name: "db"}
-	for _, v := range volumes {
+func withVolumes(names string) *cluster.ServiceSpec {
+	sv := &cluster.ServiceSpec{Name: "db"}
+	for _, v := range strings.Fields(names) {
 		sv.Volumes = append(sv.Volumes, cluster.VolumeSpec{Name: v})
 	}
-	return &cluster.Spec{Services: []cluster.ServiceSpec{sv}}
+	return sv
 }
 
-// The volumes of a service share a journal and have a number in it: with one less, or one more, no node could open its copy.
-func TestTheVolumesOfAServiceStayTheSame(t *testing.T) {
-	now := specOf("data", "wal")
-	for _, next := range []*cluster.Spec{specOf("wal"), specOf("data"), specOf("wal", "data"), specOf("data", "wal", "more")} {
-		if err := sameVolumes(now, next); err == nil || !strings.Contains(err.Error(), "db") {
-			t.Errorf("data and wal become %v: %v", volumeNames(next.Services[0].Volumes), err)
+func TestWhichChangesOfVolumesAreRefused(t *testing.T) {
+	now := withVolumes("data wal logs")
+	for next, refusal := range map[string]string{
+		"data wal logs more": "", "data more wal logs": "", "data logs": "", "data": "", "data other": "",
+		"wal logs": "must remain the first", "more data wal logs": "must remain the first", "data logs wal": "cannot be reordered",
+	} {
+		err := whyVolumesCannotChange(now, withVolumes(next), cluster.LevelMachines)
+		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%s: got %v, want %q", next, err, refusal)
 		}
 	}
-	for _, next := range []*cluster.Spec{now, specOf(), {}} {
-		if err := sameVolumes(now, next); err != nil {
-			t.Error(err)
-		}
+	if err := whyVolumesCannotChange(now, withVolumes("data"), cluster.LevelSites); err == nil {
+		t.Error("the change is accepted although older members could not follow it")
 	}
-	for _, was := range []*cluster.Spec{nil, {}, specOf()} {
-		if err := sameVolumes(was, now); err != nil {
-			t.Error(err)
+}
+
+func TestWhichChangesOfVolumesRenumberAnArchive(t *testing.T) {
+	for next, want := range map[string]bool{"data wal logs more": false, "data wal": false, "data logs": true, "data wal other": true, "data more wal logs": true} {
+		if got := renumbers(withVolumes("data wal logs"), withVolumes(next), 0); got != want {
+			t.Errorf("%s: got %v, want %v", next, got, want)
 		}
 	}
 }

@@ -17,14 +17,18 @@ func (b *Orders) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spe
 	for i := range next.Services {
 		is := &next.Services[i]
 		was := now.Service(is.Name)
-		if !shrinksArchives(was, is) {
+		var replaced time.Time
+		if cluster.ChangesVolumes(was, is) && was.Rewind != nil && was.Rewind.Keep != 0 {
+			replaced = b.removedFromArchives(is, len(was.Volumes))
+		}
+		if !shrinksArchives(was, is) && replaced.IsZero() {
 			continue
 		}
 		list, err := b.Archives(ctx, is.Name)
 		if err != nil {
 			continue // the spec has changed meanwhile, so the log will refuse this one
 		}
-		if a := lostRestorePoints(was, is, list.Nodes, time.Now()); !a.Safe() {
+		if a := lostRestorePoints(was, is, list.Nodes, time.Now(), replaced); !a.Safe() {
 			out = append(out, a)
 		}
 	}
@@ -36,10 +40,11 @@ func shrinksArchives(was, is *cluster.ServiceSpec) bool {
 	if was == nil || was.Rewind == nil || was.Rewind.Keep == 0 || len(is.Volumes) == 0 {
 		return false
 	}
-	return is.Rewind == nil || is.Rewind.Keep < was.Rewind.Keep || is.RewindDir() != was.RewindDir() || !slices.Equal(is.Rewind.Nodes, was.Rewind.Nodes)
+	return is.Rewind == nil || renumbers(was, is, 0) || is.Rewind.Keep < was.Rewind.Keep || is.RewindDir() != was.RewindDir() || !slices.Equal(is.Rewind.Nodes, was.Rewind.Nodes)
 }
 
-func lostRestorePoints(was, is *cluster.ServiceSpec, archives []api.Archive, now time.Time) loss.Answer {
+// lostRestorePoints assesses a change. Unless replaced is zero, the restore points before it have a volume whose number a new one takes.
+func lostRestorePoints(was, is *cluster.ServiceSpec, archives []api.Archive, now, replaced time.Time) loss.Answer {
 	out := loss.Answer{Service: is.Name, Verdict: loss.Nothing}
 	const layout = "2006-01-02 15:04:05 MST"
 	var lost []string
@@ -48,7 +53,9 @@ func lostRestorePoints(was, is *cluster.ServiceSpec, archives []api.Archive, now
 		switch {
 		case a.Site == "" && !slices.Contains(is.Nodes, a.Node):
 			continue // it leaves the service, which guardReplicas assesses
-		case is.Rewind == nil, is.RewindDir() != was.RewindDir(), len(is.Rewind.Nodes) > 0 && !slices.Contains(is.Rewind.Nodes, a.Node):
+		case is.Rewind == nil, renumbers(was, is, 0), is.RewindDir() != was.RewindDir(), len(is.Rewind.Nodes) > 0 && !slices.Contains(is.Rewind.Nodes, a.Node):
+		case !replaced.IsZero() && replaced.After(now.Add(-is.Rewind.Keep)):
+			until = replaced
 		case is.Rewind.Keep < was.Rewind.Keep:
 			until = now.Add(-is.Rewind.Keep)
 		default:

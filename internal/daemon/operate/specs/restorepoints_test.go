@@ -34,7 +34,7 @@ func TestWhichChangesDeleteRestorePoints(t *testing.T) {
 	} {
 		got := loss.Answer{Verdict: loss.Nothing}
 		if is := with(c.next); shrinksArchives(was, is) {
-			got = lostRestorePoints(was, is, []api.Archive{c.archive}, now)
+			got = lostRestorePoints(was, is, []api.Archive{c.archive}, now, time.Time{})
 		}
 		if got.Verdict != c.want {
 			t.Errorf("%+v: %v, want %v: %s", c.next, got.Verdict, c.want, got.Sentence)

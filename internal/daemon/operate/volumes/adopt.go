@@ -50,7 +50,7 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	number := k.NextNumber(r.Volume)
+	number, joins := k.NextNumber(r.Volume), false
 	if d, err := b.DataOf(r.Service); err == nil {
 		if i := slices.IndexFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }); i >= 0 {
 			v := &d.Spec.Volumes[i]
@@ -58,9 +58,19 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 				return nil, hasVolume(&r, &d, v.Path)
 			}
 			number, backing = uint8(i+1), v.Backing
+		} else if len(d.Spec.Volumes) > 0 {
+			number, joins = uint8(min(len(d.Spec.Volumes)+1, 255)), true // the volume server corrects it
 		}
 	}
-	id, err := b.Cfg.DataID("")
+	first := ""
+	if d, err := b.DataOf(r.Service); joins && err == nil {
+		first = disks.FirstBacking(&d.Spec)
+		if len(d.Spec.Remotes) > 0 {
+			return nil, desk.Refused("adoption of "+r.Dir+" refused", r.Service+" has a second site, whose replication lag would not account for the adopted files",
+				"move the directory aside, add an empty volume, and copy the files into it")
+		}
+	}
+	id, err := b.Cfg.DataID(first)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +115,11 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 			out.Text = append(out.Text, l.Block)
 		}
 	}
-	out.Next = append(out.Next, adoptionSteps(r.Service, r.Volume, r.Dir, backing, b.Self)...)
+	node := b.Self
+	if joins {
+		node = ""
+	}
+	out.Next = append(out.Next, adoptionSteps(r.Service, r.Volume, r.Dir, backing, node)...)
 	return out, nil
 }
 
@@ -119,6 +133,9 @@ func contents(files, dirs int64) string {
 // adoptionSteps says how to add an adopted volume to the spec. HCL allows only one key in a block on one line.
 func adoptionSteps(service, name, path, backing, node string) []string {
 	rest := fmt.Sprintf("to service %q, list %s first in its nodes, and run hanode apply", service, node)
+	if node == "" { // the service has volumes already
+		rest = fmt.Sprintf("to service %q, after its other volumes, and run hanode apply", service)
+	}
 	if backing == disks.Besides(path) {
 		return []string{fmt.Sprintf("add  volume %q { path = %q }  %s", name, path, rest)}
 	}
@@ -132,9 +149,9 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 	}
 	name, self := r.Service+"/"+r.Volume, b.Self
 	what := "release of " + name + " on " + self + " refused"
-	if d, err := b.DataOf(r.Service); err == nil && len(d.Spec.Volumes) > 0 {
-		return nil, desk.Refused(what, "the spec still has this volume, or another volume of the service that shares its journal",
-			fmt.Sprintf("run hanode service stop %s, remove its volume blocks from the spec, run hanode apply, and run the command again", r.Service))
+	d, err := b.DataOf(r.Service)
+	if err == nil && slices.Contains(cluster.VolumeNames(d.Spec.Volumes), r.Volume) {
+		return nil, desk.Refused(what, "the spec still has this volume", "remove its volume block from the spec, run hanode apply, and run the command again")
 	}
 	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
@@ -177,6 +194,9 @@ func (b *Orders) giveBack(ctx context.Context, file string, r *api.VolumeRequest
 	to := at.GoesTo(r.Dir)
 	return desk.Persist(ctx, p, func() (bool, error) {
 		left, err := disks.GiveBack(file, r.Volume, to, func(had map[string]disks.Place) error {
+			if b.sharesServedJournal(r.Service, had) {
+				return unix.EWOULDBLOCK // the next volume server applies the journal, and marks the volume as removed
+			}
 			data, err := b.Cfg.DataID(at.Backing)
 			if err == nil {
 				err = b.finish(ctx, data, r.Service, had)
@@ -192,6 +212,12 @@ func (b *Orders) giveBack(ctx context.Context, file string, r *api.VolumeRequest
 		}
 		return left, err
 	})
+}
+
+// sharesServedJournal reports whether this node is to serve the first of some volumes, which has their journal.
+func (b *Orders) sharesServedJournal(service string, had map[string]disks.Place) bool {
+	d, err := b.DataOf(service)
+	return err == nil && len(d.Spec.Volumes) > 0 && slices.Contains(d.Spec.Nodes, b.Self) && had[d.Spec.Volumes[0].Name].Number == 1
 }
 
 // finish brings the files to where the journal of their service ends. After the first volume of a service was given back there is no journal any more, nor a need.

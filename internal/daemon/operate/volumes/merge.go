@@ -128,7 +128,7 @@ func (b *Orders) mergeHere(ctx context.Context, r *api.VolumeRequest, d *report.
 	for path, v := range choices.Files {
 		opt.Choices.ByPath[strings.TrimPrefix(filepath.Clean(path), d.Spec.Volumes[number].Path+"/")] = merge.Verdict(v)
 	}
-	if opt.Set, err = bring.OpenSet(fetch, uint8(number+1)); err != nil {
+	if opt.Set, err = bring.OpenSetOf(fetch, d.Spec.Volumes[number].Name); err != nil {
 		return err
 	}
 	defer opt.Set.Close()

@@ -1,0 +1,205 @@
+package specs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
+	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/services"
+)
+
+// This file checks and announces changes to the volumes and the nodes of a service that already has data.
+
+// onlyIn returns the names that are in a but not in b.
+func onlyIn(a, b []string) []string {
+	return slices.DeleteFunc(slices.Clone(a), func(name string) bool { return slices.Contains(b, name) })
+}
+
+// whyVolumesCannotChange refuses the changes to a set of volumes that no state of the cluster allows.
+func whyVolumesCannotChange(was, is *cluster.ServiceSpec, level uint64) error {
+	before, after := cluster.VolumeNames(was.Volumes), cluster.VolumeNames(is.Volumes)
+	switch {
+	case level < cluster.LevelMachines:
+		return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change from %s to %s at feature level %d", is.Name, strings.Join(before, ", "), strings.Join(after, ", "), level),
+			"upgrade all members, and raise the feature level with hanode upgrade --finish")
+	case before[0] != after[0]:
+		return api.Refusal("apply refused", fmt.Sprintf("volume %s must remain the first volume of service %s, because its backing directory contains the journal of all volumes", before[0], is.Name),
+			"keep that block first; the volume may be empty. To do without it, stop the service, remove and release all its volumes, and adopt the others again")
+	case !slices.Equal(onlyIn(before, onlyIn(before, after)), onlyIn(after, onlyIn(after, before))):
+		return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot be reordered", is.Name), "keep the existing volume blocks in the order "+strings.Join(before, ", "))
+	}
+	return nil
+}
+
+// checkVolumeChanges refuses volume changes that cannot work now, and returns what the others will do.
+func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []string, _ error) {
+	for i := range next.Services {
+		is := &next.Services[i]
+		was := in.spec.Service(is.Name)
+		if !cluster.ChangesVolumes(was, is) {
+			continue
+		}
+		if err := whyVolumesCannotChange(was, is, in.level); err != nil {
+			return nil, err
+		}
+		type holder struct {
+			name string
+			lost bool
+		}
+		h := member.Ask(b.Member, func(c *decide.Core) holder {
+			s := c.State().ServiceByName(is.Name)
+			if s == nil || s.Lock.Holder.Node == 0 {
+				return holder{}
+			}
+			return holder{c.State().MemberName(s.Lock.Holder.Node), c.View(b.Member.Now(), time.Now().UnixMilli()).Silent(s.Lock.Holder.Node)}
+		})
+		switch {
+		case h.name == "":
+			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change, because no node has been active for it at this site", is.Name),
+				fmt.Sprintf("start the service first (hanode service start %s), then apply this file again", is.Name))
+		case h.lost:
+			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change while %s, its last active node, is unreachable", is.Name, h.name),
+				fmt.Sprintf("bring %s back, or start the service on another node, then apply this file again", h.name))
+		case !slices.Contains(is.Nodes, h.name):
+			return nil, api.Refusal("apply refused", fmt.Sprintf("service %s cannot change its volumes and leave %s in one step, because only that node is in sync after the change", is.Name, h.name),
+				"apply one change, wait until the service is protected, and then apply the other")
+		}
+		notes = append(notes, fmt.Sprintf("%s cannot fail over from %s until another replica has been compared with it; files that the replica already has are not copied again", is.Name, h.name))
+		for _, name := range onlyIn(cluster.VolumeNames(was.Volumes), cluster.VolumeNames(is.Volumes)) {
+			notes = append(notes, fmt.Sprintf("the files of %s/%s remain on each node, and are no longer replicated; hanode volume release %[1]s/%[2]s converts them to a plain directory", is.Name, name))
+		}
+	}
+	return notes, nil
+}
+
+// unfitAdditions finds the added volumes whose files on this node would be lost or not be protected.
+func (b *Orders) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []spec.Problem) {
+	d, err := b.DataOf(is.Name)
+	if err != nil || !cluster.ChangesVolumes(&d.Spec, is) {
+		return nil
+	}
+	holder := member.Ask(b.Member, func(c *decide.Core) string {
+		if s := c.State().ServiceByName(is.Name); s != nil && s.Lock.Holder.Node != 0 {
+			return c.State().MemberName(s.Lock.Holder.Node)
+		}
+		return ""
+	})
+	for _, v := range is.Volumes {
+		if slices.Contains(cluster.VolumeNames(d.Spec.Volumes), v.Name) {
+			continue
+		}
+		_, err := os.Lstat(filepath.Join(v.Backing, "header"))
+		had, missing := k.Had[v.Name], errors.Is(err, os.ErrNotExist)
+		p := spec.Problem{Service: is.Name, Where: fmt.Sprintf("volume %q", v.Name)}
+		switch {
+		case missing && had.Backing == v.Backing && had.Disk != "" && had.Disk != disks.DiskAt(v.Backing):
+			p.What = v.Backing + " contained its files, but a different file system is mounted there now"
+			p.Remedy = "mount the disk that has the files, or choose another name for the volume"
+		case missing:
+			continue
+		case had.Adopted && holder != b.Self:
+			p.What = fmt.Sprintf("its files were adopted on %s, but the volume would start with the files of the active node", b.Self)
+			p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first", is.Name, b.Self)
+		case holder == b.Self && len(is.Remotes) > 0:
+			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
+			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
+		default:
+			continue
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+// removedFromArchives returns until when restore points would be deleted because an added volume takes the number of a removed one.
+func (b *Orders) removedFromArchives(is *cluster.ServiceSpec, had int) (until time.Time) {
+	_ = b.Member.On(func(c *decide.Core) { // if the daemon is exiting, the spec is not applied
+		st := c.State()
+		versions := append(slices.Clone(st.Specs), st.Spec)
+		for i := len(versions) - 2; i >= 0 && until.IsZero(); i-- {
+			if old, err := cluster.DecodeSpec(versions[i].Compiled); err == nil && renumbers(old.Service(is.Name), is, had) {
+				until = time.UnixMilli(versions[i+1].At)
+			}
+		}
+	})
+	return until
+}
+
+// renumbers reports whether a position, from the given one on, has different volumes in two specs of a service.
+func renumbers(was, is *cluster.ServiceSpec, from int) bool {
+	if was == nil {
+		return false
+	}
+	n := min(len(was.Volumes), len(is.Volumes))
+	return from < n && !slices.Equal(cluster.VolumeNames(was.Volumes[from:n]), cluster.VolumeNames(is.Volumes[from:n]))
+}
+
+// announceMoves says where the running services go whose active node the next spec removes from their list.
+func (b *Orders) announceMoves(next *cluster.Spec) (moves []plannedMove) {
+	_ = b.Member.On(func(c *decide.Core) {
+		view := c.View(b.Member.Now(), time.Now().UnixMilli())
+		for i := range c.State().Services {
+			s := &c.State().Services[i]
+			is, from := next.Service(s.Name), c.State().MemberName(s.Lock.Holder.Node)
+			if is == nil || is.Run == "everywhere" || s.Stopped || s.Lock.Holder.Node == 0 || slices.Contains(is.Nodes, from) {
+				continue
+			}
+			if look, ok := c.Look(view, s.No); ok && !look.Facts.Released && !view.Silent(s.Lock.Holder.Node) {
+				moves = append(moves, plannedMove{s.Name, from, targetsOf(view, look.Facts, is), look.Facts.Paused || s.Lock.Held})
+			}
+		}
+	})
+	return moves
+}
+
+// plannedMove is a move that a change of the node list causes.
+type plannedMove struct {
+	service, from string
+	to            []string // the new nodes that could take the service now
+	pinned        bool     // it is paused or held
+}
+
+func targetsOf(view *plan.View, s *plan.Service, is *cluster.ServiceSpec) (names []string) {
+	for _, name := range is.Nodes {
+		i := slices.IndexFunc(view.Members, func(m plan.Member) bool { return m.Name == name })
+		if i >= 0 && !view.Silent(view.Members[i].No) && !view.Members[i].Drained && (!s.Lock.Data || s.Lock.InSync.Has(view.Members[i].No)) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// addMoves adds the outages of the moves to a plan.
+func (b *Orders) addMoves(p *api.Plan, moves []plannedMove) {
+	if len(moves) == 0 {
+		return
+	}
+	history := b.services.History()
+	for _, m := range moves {
+		if !m.pinned {
+			services.AddOutage(p, m.service, forecast.Of(history, m.service, forecast.Switchover))
+		}
+	}
+}
+
+func (m plannedMove) String() string {
+	switch {
+	case m.pinned:
+		return fmt.Sprintf("%s is no longer a node of %s, but the service stays there while it is paused or held", m.from, m.service)
+	case len(m.to) == 0:
+		return fmt.Sprintf("%s is no longer a node of %s, but the service stays there until one of its nodes can take it", m.from, m.service)
+	}
+	return fmt.Sprintf("%s moves from %s to %s, because %[2]s is no longer in its node list", m.service, m.from, strings.Join(m.to, " or "))
+}
