@@ -198,6 +198,11 @@ test-machines: bin/$(RELEASE)/hanode ## Test units, installation and upgrades in
 	HANODE_MACHINES=1 HANODE_SUITE=trixie $(GO) test ./internal/test/machine -run 'Systemd' -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_RELEASED=$(abspath bin/$(RELEASE)) $(GO) test ./internal/sandbox/lab -run 'TestTheFirstHour|TestAReleasedCluster' -count=1 -timeout 1h -v
 
+.PHONY: test-topologies
+test-topologies: ## Compare the status with node failures in larger clusters, and change volumes and nodes
+	HANODE_TOPOLOGIES=1 $(GO) test ./internal/sandbox/sim -count=1 -v -run TestStatusPredicts
+	HANODE_TOPOLOGIES=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 1h -parallel 2 -v -run TestTopologies
+
 .PHONY: test-fence
 test-fence: ## Test fence agents that fail, hang or lie against the real programs
 	HANODE_FENCE=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -v -run 'TestASharedDisk|TestFencing'

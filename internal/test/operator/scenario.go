@@ -44,6 +44,7 @@ type scenario struct {
 	stopped       bool       // by "service stop"
 	moveTried     bool       // the other site may have taken the service since it last started
 	dataDestroyed bool
+	volumesAdded  int
 
 	archived  bool // the service has the blocks rewind, drill and backup
 	marks     int

@@ -17,6 +17,7 @@ type spec struct {
 	remote      bool
 	remoteNodes []string // empty: all
 	automatic   bool
+	extra       []string // volumes after the first
 }
 
 const clusterBlock = "cluster {\n  profile = \"wan\"\n  max_failovers = 1000\n}\n"
@@ -27,6 +28,7 @@ func (s *scenario) specText(sp spec) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%sservice %q {\n  nodes = %s\n  cold_start_wait = \"5s\"\n", clusterBlock, service, quoted(sp.nodes))
 	fmt.Fprintf(&b, "  volume \"data\" {\n    path = %q\n    journal_size = \"16MiB\"\n  }\n", volumePath)
+	b.WriteString(sp.extraBlocks())
 	if s.archived {
 		b.WriteString(s.archiveBlocks())
 	}

@@ -40,6 +40,7 @@ func (s *scenario) episode(in situation) {
 	s.result.Situations = append(s.result.Situations, in.name)
 	s.count("situation: " + in.name)
 	s.note("SITUATION %s", in.name)
+	s.changeVolumesWhileHealthy()
 	s.useArchiveWhileHealthy()
 	in.arrange(s)
 	s.letNotice()
@@ -48,6 +49,7 @@ func (s *scenario) episode(in situation) {
 		s.letRun(s.upTo(3 * time.Second))
 		pick(s, anyAction)(s)
 	}
+	s.changeVolumes()
 	s.useArchive()
 	switch check {
 	case 0, 1:

@@ -69,8 +69,16 @@ func runWriter(dir string) error {
 	if err := os.MkdirAll(filepath.Join(volumePath, writesDir), 0o755); err != nil {
 		return err
 	}
+	extras, err := mountedExtras()
+	if err != nil {
+		return err
+	}
+	a.Damage += checkExtras(extras)
 	write := func() error {
 		a.N, a.Began = a.N+1, time.Now()
+		if err := writeExtras(extras, a.name()); err != nil {
+			return err
+		}
 		if err := writeSynced(filepath.Join(volumePath, writesDir, a.name()), fmt.Appendf(nil, "acknowledged-write %s bulk %d\n", a.name(), generation)); err != nil {
 			return err
 		}
