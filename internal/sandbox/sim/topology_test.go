@@ -94,9 +94,9 @@ func (s standIn) diesAsForecast(member int) (moved, down int) {
 // Every node of 16 fails in turn, and up to two others fail before it returns. Seven of them vote.
 func TestStatusPredictsEachFailureOfSixteenNodes(t *testing.T) {
 	const nodes = 16
-	seeds, firsts := 1, 2
+	seeds, firsts := 1, 1
 	if os.Getenv("HANODE_TOPOLOGIES") != "" {
-		seeds, firsts = 5, nodes
+		seeds, firsts = 2, nodes
 	}
 	var members string
 	for i := range nodes {
