@@ -3,6 +3,7 @@ package lab
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,7 +52,12 @@ func (d *changingDB) changesTo(active, flags string, volumes ...string) {
 // servesAll waits until a node has exactly the current volumes, checks their files, and writes one more to each.
 func (d *changingDB) servesAll(node string) {
 	d.Helper()
-	probe := fmt.Sprintf("test $(grep -c ^hanode:db/ /proc/mounts) = %d", len(d.volumes))
+	probe := "true"
+	for _, f := range d.files {
+		if v := strings.Split(f, "/")[2]; !slices.Contains(d.volumes, v) && !strings.Contains(probe, "/srv/"+v+" ") {
+			probe += fmt.Sprintf(" && ! grep -q ' /srv/%s ' /proc/mounts", v)
+		}
+	}
 	for _, v := range d.volumes {
 		probe += fmt.Sprintf(" && grep -q ' /srv/%[1]s ' /proc/mounts && touch /srv/%[1]s/probe", v)
 	}
