@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -128,102 +125,4 @@ func TestThePageAboutRewind(t *testing.T) {
 	o.types(nodeA, fmt.Sprintf(moved, "4MiB")+"--yes --discard db")
 	o.sees(nodeB, "echo $(ls /srv/archive) only", "new only", siteWait)
 	o.types(nodeB, "test ! -e /srv/archive/db")
-}
-
-// counterProgram appends a line ten times a second: its number, the time before this write, and the time after the previous one.
-const counterProgram = `#!/bin/bash
-cd /srv/db
-n=$(cat counter 2> /dev/null | wc -l)
-while :; do
-  before=${EPOCHREALTIME/./}
-  echo "$((++n)) $before ${after:-0}" >> counter || exit 1
-  after=${EPOCHREALTIME/./}
-  sleep 0.1
-done
-`
-
-// TestTheCounterIsRightAtEverySecond opens every second of a run with a failover and a site move, on every node that has it.
-func TestTheCounterIsRightAtEverySecond(t *testing.T) {
-	duration, err := time.ParseDuration(os.Getenv("HANODE_REWIND"))
-	if err != nil {
-		t.Skip("run by: make test-rewind")
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*duration+15*time.Minute)
-	t.Cleanup(cancel)
-	o := openOffice(t, ctx, programs(t))
-	o.types(nodeA, initParis)
-	o.opens("Joining without ssh").rest()
-	o.opensAt(lyon, "lyon")
-	o.opens("Link two sites").rest()
-	nodes := []string{nodeA, nodeB, lyon}
-	for _, h := range nodes {
-		o.types(h, "cat > /root/counter <<'EOF'\n"+counterProgram+"EOF\nchmod +x /root/counter")
-	}
-	o.appliesArchiveSpec(archiveSpec(`
-  remote "lyon" {}
-  process "counter" {
-    start = ["/root/counter"]
-    ready = "started"
-  }`), nodes...)
-	o.followed()
-	first := time.Now().Unix() + 1
-	must(t, sleep(ctx, duration/3))
-
-	failed := o.dbActive()
-	survivor := otherNode(failed)
-	o.switchesOff(failed)
-	o.sees(survivor, "hanode wait db --for active --json", `"to":"`+survivor+`"`, siteWait)
-	must(t, sleep(ctx, duration/6))
-	o.switchesOn(failed)
-	o.followed()
-	must(t, sleep(ctx, duration/6))
-	o.types(survivor, "hanode site switchover db --to lyon --yes")
-	must(t, sleep(ctx, duration/3))
-	last := time.Now().Unix()
-	o.until("all archives have the last second", siteWait, func() bool {
-		all := o.archives(lyon)
-		return len(all) == len(nodes) && !slices.ContainsFunc(all, func(a api.Archive) bool { return a.Latest.Unix() <= last })
-	})
-	t.Log(o.types(lyon, "hanode rewind list db"))
-
-	type entry struct{ begun, acknowledged int64 } // in microseconds; 0: unknown
-	var entries []entry
-	final := o.types(lyon, "cat /srv/db/counter")
-	sizes := []int{0}
-	for line := range strings.Lines(final) {
-		var n int
-		var e entry
-		var previous int64
-		if _, err := fmt.Sscan(line, &n, &e.begun, &previous); err != nil || n != len(entries)+1 {
-			t.Fatalf("line %d of the counter is %q", len(entries)+1, line)
-		}
-		if n > 1 {
-			entries[n-2].acknowledged = previous
-		}
-		entries, sizes = append(entries, e), append(sizes, sizes[n-1]+len(line))
-	}
-	for _, h := range nodes {
-		checked := 0
-		for second := first; second <= last; second++ {
-			when := time.Unix(second, 0).UTC().Format(time.RFC3339)
-			out, exit := o.sh(h, "hanode rewind open db "+when+" > /dev/null && cd /var/lib/hanode/rewind/db/snapshots/*/data && n=$(wc -c < counter) && "+
-				"cmp -n $n counter /srv/db/counter && cd / && hanode rewind close db > /dev/null && echo $n")
-			if exit == api.ExitUsage && h == failed && strings.Contains(out, "gap") {
-				continue // it was off
-			}
-			firstLine, _, _ := strings.Cut(out, "\n") // standard error follows
-			size, err := strconv.Atoi(firstLine)
-			count := slices.Index(sizes, size)
-			switch at := second * 1e6; {
-			case exit != 0 || err != nil || count < 0:
-				t.Fatalf("%s at %s: %s", h, when, out)
-			case count > 0 && entries[count-1].begun >= at:
-				t.Errorf("%s at %s has write %d, which began later", h, when, count)
-			case count < len(entries) && entries[count].acknowledged != 0 && entries[count].acknowledged < at:
-				t.Errorf("%s at %s lacks write %d, which was acknowledged earlier", h, when, count+1)
-			}
-			checked++
-		}
-		t.Logf("%s: the counter is right at %d of %d seconds", h, checked, last-first+1)
-	}
 }

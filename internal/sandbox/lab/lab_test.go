@@ -32,6 +32,8 @@ func TestMain(m *testing.M) {
 			os.Exit(chatMain(os.Args[3]))
 		case systemctlCommand:
 			os.Exit(systemctlMain(os.Args[3:]))
+		case counterCommand:
+			os.Exit(counterMain(os.Args[3]))
 		case keeperCommand:
 			os.Exit(keeperMain(os.Args[3]))
 		}
