@@ -43,8 +43,9 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		case Subcommand:
 			os.Exit(Main(os.Args[2:]))
-		case recorder.Subcommand:
-			os.Exit(recorder.Main(os.Args[2:]))
+		case recorder.Subcommand: // at normal priority, or every round would wait for it on a busy machine
+			fmt.Fprintln(os.Stderr, "the recorder has stopped:", recorder.Serve(os.NewFile(3, "control"), slog.Default()))
+			os.Exit(0)
 		}
 	}
 	if lane, err := strconv.Atoi(os.Getenv(clientLane)); err == nil {

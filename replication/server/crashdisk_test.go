@@ -81,6 +81,12 @@ func (d *crashDisk) cut(r *rand.Rand) error {
 		}
 		pause()
 	}
+	for try := 0; err == nil && try < 5; try++ {
+		if loops, err := exec.Command("losetup", "--associated", d.image).Output(); err == nil && len(loops) == 0 {
+			return d.mount()
+		}
+		pause()
+	}
 	// A mount namespace that was created meanwhile keeps the dead file system alive, and mount would attach to it again through the same image.
 	old := d.image
 	d.image = fmt.Sprintf("%s/image-%d", filepath.Dir(old), r.Uint64())

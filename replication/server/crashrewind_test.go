@@ -40,8 +40,8 @@ type rewindWorld struct {
 	counts   map[string]int
 }
 
-func newRewindWorld(t *testing.T, w *crashWorld, counts map[string]int) *rewindWorld {
-	r := &rewindWorld{crashWorld: w, a: w.nodes[1], b: w.nodes[2], disks: map[*crashNode]*crashDisk{}, sockets: t.TempDir(), took: 100 * time.Millisecond, counts: counts}
+func newRewindWorld(t *testing.T, w *crashWorld) *rewindWorld {
+	r := &rewindWorld{crashWorld: w, a: w.nodes[1], b: w.nodes[2], disks: map[*crashNode]*crashDisk{}, sockets: t.TempDir(), took: 100 * time.Millisecond, counts: map[string]int{}}
 	w.idle = true
 	w.kill(r.a, r.b)
 	for _, n := range w.nodes[1:] {
@@ -99,8 +99,8 @@ func (r *rewindWorld) must(err error) {
 // eventually polls something that takes the world's lock itself.
 func (r *rewindWorld) eventually(what string, ok func() bool) {
 	r.t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !ok(); pause() {
-		if time.Now().After(end) {
+	for began := time.Now(); !ok(); time.Sleep(min(10*time.Millisecond+time.Since(began)/4, 200*time.Millisecond)) {
+		if time.Since(began) > 2*time.Minute {
 			r.must(fmt.Errorf("not in time: %s\na: %+v\nb: %+v", what, r.statusOf(r.a), r.statusOf(r.b)))
 		}
 	}
@@ -342,14 +342,21 @@ func rewindSeed(t *testing.T) uint64 {
 
 // Volume servers are killed, and disks lose power, at random instants of a rewind. The next active node has the old state or the wanted one.
 func TestInterruptedRewinds(t *testing.T) {
-	seed := rewindSeed(t)
-	for i, mode := range []string{"sync", "sync-on-fsync", "async"} {
+	modes := []string{"sync", "sync-on-fsync", "async"}
+	seed, worlds := rewindSeed(t), len(modes)*min(1+*rewindKills/30, 2)
+	for i := range worlds {
+		mode := modes[i%len(modes)]
 		t.Run(mode, func(t *testing.T) {
-			r := newRewindWorld(t, newCrashWorld(t, seed+uint64(i), mode), map[string]int{})
-			for range max(1, (*rewindKills+2)/3) {
-				r.round()
+			if *rewindKills > 0 {
+				t.Parallel() // a round mostly waits for processes and mounts
 			}
-			t.Log(r.counts)
+			r := newRewindWorld(t, newCrashWorld(t, seed+uint64(i), mode))
+			began, rounds := time.Now(), max(1, (*rewindKills+worlds-1-i)/worlds)
+			for n := 1; n <= rounds; n++ {
+				if r.round(); n%5 == 0 || n == rounds {
+					t.Logf("%d of %d rewinds after %v: %v", n, rounds, time.Since(began).Round(time.Second), r.counts)
+				}
+			}
 		})
 	}
 }
@@ -359,15 +366,16 @@ func TestInterruptedRewindsAtTwoSites(t *testing.T) {
 	if *rewindKills == 0 {
 		t.Skip("run make test-crash-rewind")
 	}
-	seed, counts := rewindSeed(t), map[string]int{}
+	seed := rewindSeed(t)
 	for i := range max(2, *rewindKills/10) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
 			first, second, line := newSites(t, seed+uint64(2*i))
 			second.idle = true
 			second.kill(second.nodes[1], second.nodes[2])
 			second.start(second.nodes[1])
 			second.start(second.nodes[2])
-			r := newRewindWorld(t, first, counts)
+			r := newRewindWorld(t, first)
 			bookmark, wanted, old := r.prepare()
 			first.awaitGuests(r.a)
 			ended := r.request(bookmark)
@@ -382,10 +390,9 @@ func TestInterruptedRewindsAtTwoSites(t *testing.T) {
 			if got != wanted && got != old {
 				t.Fatalf("the other site serves a mixture:\n%s\nthe old state:\n%s\nthe wanted state:\n%s", got, old, wanted)
 			}
-			counts[fmt.Sprintf("rewound=%v, with a patch to finish=%v", got == wanted, len(second.led.Rewinds) > 0)]++
+			t.Logf("rewound=%v, with a patch to finish=%v", got == wanted, len(second.led.Rewinds) > 0)
 		})
 	}
-	t.Log(counts)
 }
 
 // While a replica has a patch, nobody may read or release its files. A client can never make one.
