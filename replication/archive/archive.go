@@ -61,6 +61,7 @@ type state struct {
 	Removed []removedVolume `json:",omitempty"`
 	Pos     cluster.Position
 	History replication.History
+	Leads   []lead `json:",omitempty"`
 	Lineage uint64 // of the journal
 	Boot    string
 	Clean   bool // the recorder stopped gracefully
@@ -104,6 +105,7 @@ type Archive struct {
 	mu           sync.Mutex
 	st           state
 	mirror       *mirror
+	reader       openMirror
 	pending      *pending
 	written      bool // the delta file for pending exists, and the flush has to be completed
 	files        []fileInfo
@@ -270,6 +272,7 @@ func (a *Archive) load() error {
 		return err
 	}
 	a.mirror = &mirror{contents(a.path(dataName)), db}
+	a.reader = openMirror{a.mirror, map[uint64]*os.File{}}
 	a.st, a.files, a.points, a.historyBytes, a.firstPoint, a.written = state{}, nil, nil, 0, 0, false
 	err = db.View(func(tx *bolt.Tx) error {
 		return errors.Join(json.Unmarshal(tx.Bucket(bucketState).Get(bucketState), &a.st),
@@ -291,7 +294,7 @@ func (a *Archive) load() error {
 		return err
 	}
 	a.savedPoints, a.flushed = len(a.points), a.st.Running
-	a.pending = newPending(a.mirror, a.st.NextContent)
+	a.pending = newPending(&a.reader, a.st.NextContent)
 	if err := a.rollBack(); err != nil {
 		return err
 	}
@@ -317,6 +320,7 @@ func (a *Archive) reset(why string) error {
 	a.cfg.Log.Warn("deleting the archive", "why", why)
 	a.closeSnapshots(errors.New("the archive was deleted because "+why), func(*Snapshot) bool { return true })
 	a.resets++
+	a.reader.closeFiles()
 	a.mirror.db.Close()
 	if err := errors.Join(deleteContent(a.cfg.Dir), a.load()); err != nil {
 		a.broken = fmt.Errorf("cannot recreate the archive in %s: %w", a.cfg.Dir, err)
@@ -330,6 +334,7 @@ func (a *Archive) Close() error {
 	defer a.mu.Unlock()
 	a.closeSnapshots(errors.New("the recorder is stopping"), func(*Snapshot) bool { return true })
 	a.st.Clean = true
+	a.reader.closeFiles()
 	return errors.Join(a.flush(), a.mirror.db.Close())
 }
 

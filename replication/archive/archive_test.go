@@ -310,3 +310,23 @@ func TestAnArchiveNeverTouchesOtherFiles(t *testing.T) {
 		t.Errorf("after Delete: %v", err)
 	}
 }
+
+func TestFindFollowsAMovedDirectory(t *testing.T) {
+	w, _ := withFile(t)
+	dir := w.create(root, "reports", unix.S_IFDIR|0o755)
+	id := w.create(dir, "q3", unix.S_IFREG|0o644)
+	for _, op := range []replication.Op{
+		{Kind: replication.Rename, ID: dir, Parent: root, Name: "reports", NewParent: root, NewName: "old"},
+		{Kind: replication.Unlink, ID: id, Parent: dir, Name: "q3"},
+	} {
+		w.tick(1200 * time.Millisecond)
+		w.do(op)
+	}
+	w.do(replication.Op{Kind: replication.Rmdir, ID: dir, Parent: root, Name: "old"})
+	w.must(w.follow())
+	w.a.setPhase(Waiting, "")
+	h, err := w.a.Find(t.Context(), 1, []string{"reports", "q3"}, 10)
+	if w.must(err); len(h.Changes) == 0 || h.Changes[0].Kind != "moved" || h.Changes[0].MovedTo != "old/q3" {
+		t.Errorf("%+v", h)
+	}
+}

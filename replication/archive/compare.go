@@ -35,6 +35,10 @@ func (s *session) compare(r *Replica, why string) error {
 		for i := len(r.Volumes); i < len(st.Volumes); i++ {
 			st.Removed = append(st.Removed, removedVolume{i, st.Volumes[i], st.NextFile})
 		}
+		if r.Applied < st.Pos.Seq {
+			a.keepLead()
+		}
+		a.markDiverged(r.History, r.Last)
 		st.Volumes, st.Lineage, st.Pos, st.History = r.Volumes, r.Lineage, r.History.Last(r.Applied), r.History.Cut(r.Applied)
 		st.Partial, st.Current = false, 0
 		defer a.publish()

@@ -52,6 +52,10 @@ func (c contents) Read(first delta.Block, buf []byte) error {
 		return err
 	}
 	defer f.Close()
+	return readBlocks(f, first, buf)
+}
+
+func readBlocks(f *os.File, first delta.Block, buf []byte) error {
 	n, err := f.ReadAt(buf, first.No*delta.BlockSize)
 	clear(buf[n:])
 	if err == io.EOF {

@@ -62,7 +62,9 @@ func (a *Archive) write() error {
 	if err := a.commit(); err != nil {
 		return err
 	}
-	a.pending, a.written, a.flushed = newPending(a.mirror, a.st.NextContent), false, a.st.Running
+	a.reader.closeFiles()
+	a.pending.release()
+	a.pending, a.written, a.flushed = newPending(&a.reader, a.st.NextContent), false, a.st.Running
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"os"
 	"slices"
 
 	bolt "go.etcd.io/bbolt"
@@ -162,4 +163,36 @@ func (b batch) store(bucket *bolt.Bucket) (err error) {
 		}
 	}
 	return nil
+}
+
+// openMirror is the mirror as the recorder reads it. It keeps files open from one flush to the next, because opening one costs
+// more than reading a block. The archive's mu protects it.
+type openMirror struct {
+	*mirror
+	files map[uint64]*os.File
+}
+
+const maxOpenFiles = 64
+
+func (r *openMirror) Read(first delta.Block, buf []byte) (err error) {
+	f := r.files[first.Content]
+	if f == nil {
+		if f, err = r.open(first.Content); f == nil {
+			clear(buf)
+			return err
+		}
+		if len(r.files) == maxOpenFiles {
+			r.closeFiles()
+		}
+		r.files[first.Content] = f
+	}
+	return readBlocks(f, first, buf)
+}
+
+// closeFiles must be called before a content is deleted, or its disk space would not be freed.
+func (r *openMirror) closeFiles() {
+	for _, f := range r.files {
+		f.Close()
+	}
+	clear(r.files)
 }

@@ -2,7 +2,7 @@ package archive
 
 import (
 	"bytes"
-	"slices"
+	"sync"
 
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/delta"
@@ -42,9 +42,22 @@ func (p *pending) keep(block []byte) delta.Slot {
 	if delta.IsZero(block) {
 		return delta.Zeros
 	}
-	p.data = append(p.data, slices.Clone(block))
+	b := spareBlocks.Get().(*[delta.BlockSize]byte)[:]
+	clear(b[copy(b, block):])
+	p.data = append(p.data, b)
 	p.bytes += delta.BlockSize
 	return delta.Slot(len(p.data))
+}
+
+// spareBlocks saves a page fault and garbage collection for each block that is recorded.
+var spareBlocks = sync.Pool{New: func() any { return new([delta.BlockSize]byte) }}
+
+// release gives up the blocks after a flush.
+func (p *pending) release() {
+	for _, b := range p.data {
+		spareBlocks.Put((*[delta.BlockSize]byte)(b))
+	}
+	p.data = nil
 }
 
 func (p *pending) last() *section { return &p.sections[len(p.sections)-1] }
@@ -154,7 +167,8 @@ func (s store) SetBlock(b delta.Block, data []byte) error {
 	case b.Content >= p.firstContent:
 		p.blocks[b] = true
 	default:
-		var old [delta.BlockSize]byte
+		old := spareBlocks.Get().(*[delta.BlockSize]byte)
+		defer spareBlocks.Put(old)
 		if err := p.Read(b, old[:]); err != nil || bytes.Equal(old[:], data) {
 			return err
 		}

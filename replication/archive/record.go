@@ -219,7 +219,7 @@ func (s *session) begin() error {
 	return nil
 }
 
-// reconcile marks the restore points beyond a fork, and returns why the archive cannot continue from its position. mu is held.
+// reconcile moves the archive back to a fork, and returns why the archive cannot continue from its position. mu is held.
 func (a *Archive) reconcile(r *Replica) (why string, err error) {
 	st := &a.st
 	if n := min(len(st.Volumes), len(r.Volumes)); !slices.Equal(st.Volumes[:n], r.Volumes[:n]) {
@@ -236,11 +236,7 @@ func (a *Archive) reconcile(r *Replica) (why string, err error) {
 	case related && fork < st.Pos.Seq:
 		why = "a failover discarded writes that this node had"
 		a.interrupt(why)
-		for i := len(a.points) - 1; i >= 0; i-- {
-			if p := &a.points[i]; p.Pos.Seq > fork && !p.Diverged {
-				p.Diverged, a.savedPoints = true, min(a.savedPoints, i)
-			}
-		}
+		a.keepLead()
 		st.Pos, st.History = st.History.Last(fork), st.History.Cut(fork)
 		return why, nil
 	case !related && st.Pos.Seq > 0:
@@ -371,6 +367,7 @@ func (s *session) pullBatch() (applied uint64, err error) {
 				a.addPoint(p)
 			}
 		}
+		a.markDiverged(a.st.History, a.st.Pos.Seq)
 		if a.st.Pos.Seq >= r.Replica.Applied && r.Replica.Current != 0 {
 			a.st.Current, a.board.stale = r.Replica.Current, true
 		}

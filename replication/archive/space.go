@@ -198,6 +198,7 @@ func (a *Archive) expireThrough(no uint64) error {
 				return err
 			}
 		}
+		a.reader.closeFiles()
 		for _, content := range f.Freed {
 			if err := a.mirror.remove(content); err != nil {
 				return err

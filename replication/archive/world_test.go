@@ -116,6 +116,11 @@ func (w *world) tick(d time.Duration) { w.now, w.uptime = w.now.Add(d), w.uptime
 
 // fork discards the last operations, as a failover to a replica that is behind does. File ids are then used again.
 func (w *world) fork(lost int) {
+	w.cut(lost)
+	w.turn()
+}
+
+func (w *world) cut(lost int) {
 	w.tree.Close()
 	w.newTree()
 	w.ops, w.lastID = w.ops[:max(len(w.ops)-lost, 2)], 1
@@ -126,7 +131,6 @@ func (w *world) fork(lost int) {
 	}
 	w.history, w.first = w.history.Cut(uint64(len(w.ops))), min(w.first, uint64(len(w.ops)+1))
 	w.lineage++
-	w.turn()
 }
 
 type oneRecord []byte
