@@ -1,5 +1,11 @@
 package stream
 
+import (
+	"errors"
+
+	"github.com/hanode/hanode/replication"
+)
+
 // Barrier makes the journal durable, and checkpoints everything that is applied. Every replica passes it before it applies an operation with
 // replication.FlagDurable (R4).
 //
@@ -20,4 +26,22 @@ func (c *Config) minVersion() int {
 		return protoRewind
 	}
 	return protoMin
+}
+
+var errOldNeighbour = errors.New("the service is being rewound, and the other node's version does not support that: upgrade the older node")
+
+// hasRewind reports whether a series of records contains an operation of a rewind.
+func hasRewind(records []byte) bool {
+	var op replication.Op
+	for len(records) > 0 {
+		h, err := replication.Parse(records, &op)
+		if err == nil && op.Flags&replication.FlagRewind != 0 {
+			return true
+		}
+		if h.Len <= 0 || h.Len > len(records) {
+			break // the receiver refuses a damaged record
+		}
+		records = records[h.Len:]
+	}
+	return false
 }

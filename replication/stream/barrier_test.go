@@ -1,6 +1,9 @@
 package stream
 
 import (
+	"errors"
+	"io"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -73,5 +76,29 @@ func TestAReplicaThatMayGetAPatchRefusesAnOlderPeer(t *testing.T) {
 	mine := s.hello(2, false)
 	if err := s.fits(&mine, &old); mine.Min != protoRewind || err == nil || !strings.Contains(err.Error(), "upgrade the older node") {
 		t.Errorf("it demands version %d: %v", mine.Min, err)
+	}
+}
+
+// The session began when this replica knew of no rewind, so the handshake let the older node pass.
+func TestARelayEndsBeforeItSendsARewindToAnOlderNode(t *testing.T) {
+	g := newGroup(t, 2)
+	l, s := g.lead(1).Log(1), g.nodes[1].s
+	eventually(t, "the standby follows", func() bool {
+		st := s.Status()
+		return g.nodes[0].write(1, 1, 0, "x") == nil && st.Source != 0 && !st.Inconsistent && st.Applied > 1
+	})
+	seq, err := l.Submit(&replication.Op{Kind: replication.Write, ID: 5, Flags: replication.FlagRewind, Data: []byte("x")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Done(seq, l.Wait(seq))
+	eventually(t, "the standby has the operation", func() bool { return s.Status().Applied >= seq })
+	for old, want := range map[bool]error{true: errOldNeighbour, false: io.ErrClosedPipe} {
+		conn, other := net.Pipe()
+		other.Close() // so that the attempt to send ends the relay
+		r := &relay{wire: newWire(conn, s.lately), copy: s.copy, up: &source{have: ack{whole: true, accepted: seq}}, old: old}
+		if err := r.feed(seq); !errors.Is(err, want) {
+			t.Errorf("older node %v: got %v, want %v", old, err, want)
+		}
 	}
 }

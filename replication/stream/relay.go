@@ -20,6 +20,7 @@ type relay struct {
 	copy *standbyCopy
 	up   *source
 	mux  *channel
+	old  bool // the neighbour does not know rewinds (R8)
 
 	// With copyRun.mu held.
 	acked ack
@@ -32,7 +33,7 @@ var errNoRelay = errors.New("this replica is not currently replicating from the 
 // relayTo serves a neighbour until it is near the active.
 func (s *standbyCopy) relayTo(ctx context.Context, w *wire, peer *hello) error {
 	s.mu.Lock()
-	r := &relay{wire: w, copy: s, up: s.source, mux: newChannel(w)}
+	r := &relay{wire: w, copy: s, up: s.source, mux: newChannel(w), old: peer.Max < protoRewind}
 	may := s.away != nil && r.up != nil && r.up.relay == 0 && s.cfg.Resync != nil
 	s.mu.Unlock()
 	if !may {
@@ -151,6 +152,9 @@ func (r *relay) feed(next uint64) error {
 		if err != nil {
 			return err
 		}
+		if r.old && hasRewind(got) {
+			return errOldNeighbour
+		}
 		b = append(b[:frameHead], got...)
 		last := lastOf(got)
 		if err := r.await(func() bool {
@@ -174,6 +178,9 @@ func (r *relay) serveResync(ctx context.Context, peer *hello) error {
 			return err
 		}
 		end := s.cfg.Journal.Last().Seq
+		if r.old && s.cfg.minVersion() >= protoRewind { // if a patch is gone by now, feed meets the operation that removed it
+			return errOldNeighbour
+		}
 		if _, err := r.have(); err != nil {
 			return err
 		}
