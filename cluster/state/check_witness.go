@@ -38,10 +38,6 @@ func FromWitness(c *Command, name string) error {
 	if t := c.Ticket; t != nil && len(t.With) == 0 && (t.Op == ticket.TakeBack || t.Op == ticket.Abandon || t.Op == ticket.Disarm) {
 		rest.Ticket = nil
 	}
-	// The record of a rewind accepts a result only from the latest tenure.
-	if r := c.Rewind; r != nil && r.Request == nil {
-		rest.Rewind = nil
-	}
 	if f := c.Fence; f != nil && f.Op != FenceConfirm {
 		rest.Fence = nil
 	}
