@@ -66,6 +66,9 @@ func JobReport(w io.Writer, r *api.JobReport, o Options) {
 	for _, volume := range slices.Sorted(maps.Keys(r.From)) {
 		field("Volume", volume+" from "+r.From[volume])
 	}
+	if r.SetupMs > 0 {
+		field("Sandbox setup", span(r.SetupMs.D()))
+	}
 	if r.ReadyMs > 0 {
 		field("Healthy after", span(r.ReadyMs.D()))
 	}

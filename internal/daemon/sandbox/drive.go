@@ -118,9 +118,12 @@ func (d *driver) startDaemon(ctx context.Context) error {
 
 // try applies the spec, and waits until the service has been healthy for a while or has failed.
 func (d *driver) try(ctx context.Context) *Result {
-	r, began := new(Result), time.Now()
+	began := time.Now()
+	r := &Result{Began: began}
 	if _, err := api.OpApply.Get(ctx, d.client, api.ApplyRequest{File: "sandbox", Text: string(d.Spec)}); err != nil {
-		r.Reason, r.Took = whyRefused(err), time.Since(began)
+		if r.Reason, r.Took = whyRefused(err), time.Since(began); ctx.Err() != nil {
+			r.Reason = d.tooLate(ctx, "it has not started", began)
+		}
 		return r
 	}
 	waitingFor := "it has not started"
@@ -152,7 +155,7 @@ func (d *driver) try(ctx context.Context) *Result {
 		}
 		select {
 		case <-ctx.Done():
-			r.Reason = fmt.Sprintf("it was not healthy within %v: %s", d.Deadline, cmp.Or(waitingFor, "it had only just started"))
+			r.Reason = d.tooLate(ctx, cmp.Or(waitingFor, fmt.Sprintf("its checks had passed for less than %v", staysHealthy)), began)
 			return r
 		case <-d.exited:
 			r.Reason = "the daemon in the sandbox exited: " + strings.Join(d.log.Lines(), "; ")
@@ -160,6 +163,17 @@ func (d *driver) try(ctx context.Context) *Result {
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
+}
+
+// tooLate says how the time was spent, because starting the sandbox can take most of it on a busy node.
+func (d *driver) tooLate(ctx context.Context, waitingFor string, began time.Time) string {
+	end, _ := ctx.Deadline()
+	setup := (d.Deadline - end.Sub(began)).Round(100 * time.Millisecond)
+	why := fmt.Sprintf("it was not healthy within %v, of which starting the sandbox took %v: %s", d.Deadline, setup, waitingFor)
+	if !d.Try {
+		why += ". A drill has a low CPU weight; if it only needs more time, raise timeout in the drill block"
+	}
+	return why
 }
 
 // whyStopped returns the failure for which the daemon has stopped a service, or "".

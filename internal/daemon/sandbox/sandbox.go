@@ -67,6 +67,7 @@ type Volume struct {
 type Result struct {
 	Passed   bool
 	Reason   string        // why it did not pass
+	Began    time.Time     // when the sandbox was ready, and the spec was applied
 	Took     time.Duration // from applying the spec until the service was healthy, or had failed
 	Checks   []api.Check
 	Output   []string // the last lines of the service's programs

@@ -67,7 +67,9 @@ func (b *Orders) runSomewhere(ctx context.Context, q request, r api.JobRequest, 
 		if !errors.As(err, &e) || !slices.Contains([]api.Code{api.CodeRefused, api.CodeNotFound, api.CodeUsage}, e.Code) {
 			return out, err
 		}
-		refusals = append(refusals, e)
+		if refusals = append(refusals, e); len(refusals) < len(nodes) {
+			desk.TellStep(p, "skipping %s: %s", node, cmp.Or(e.Why, e.What))
+		}
 	}
 	if len(refusals) == 1 || !slices.ContainsFunc(refusals, func(e *api.Error) bool { return e.Code == api.CodeRefused }) {
 		return nil, refusals[0]
@@ -190,6 +192,9 @@ func outcomeOf(r *run) (*api.Outcome, error) {
 	text := fmt.Sprintf("the %s succeeded on %s", r.key, report.Node)
 	if !report.Point.IsZero() {
 		text += ", at the restore point " + delta.FormatTime(report.Point.Time)
+	}
+	if r.onActive {
+		text += ". " + report.Node + " is the active node, so no standby was tested"
 	}
 	return &api.Outcome{Service: r.Service, Text: text, Job: report, OutageMs: api.NotKnown, ReadyMs: api.NotKnown, TookMs: api.Ms(report.Ended.Sub(report.Started.Time)),
 		Next: []string{r.key.ShowCommand(r.id)}}, nil

@@ -48,6 +48,7 @@ type run struct {
 	steps    chan string
 	output   *sandbox.Tail
 	report   api.JobReport // belongs to the run's goroutine until done is closed
+	onActive bool          // a drill ran on the active node, although there are others; like report
 	done     chan struct{}
 }
 

@@ -156,6 +156,12 @@ func (b *Orders) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 		return nil, err
 	}
 	r.report.Checks, r.report.Output, r.report.Untested = result.Checks, result.Output, result.Untested
+	if !result.Began.IsZero() {
+		r.report.SetupMs = api.Ms(result.Began.Sub(r.report.Started.Time).Round(time.Millisecond))
+	}
+	if r.onActive = b.TenantOf(own.Name).Here && len(own.Nodes) > 1; r.onActive {
+		r.report.Untested = append(r.report.Untested, "a standby, because the drill ran on the active node")
+	}
 	if result.Passed {
 		r.report.ReadyMs = api.Ms(result.Took)
 	}
