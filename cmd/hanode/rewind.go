@@ -75,6 +75,9 @@ after-mark hooks always run afterwards. A name that is used again refers to the 
 			r.Service, r.Name = args[0], args[1]
 			_, err := rewindCall(ctx, e, api.OpRewindMark, r, func(w io.Writer, p *api.RestorePoint) {
 				fmt.Fprintf(w, "Marked %s at %s.\n", r.Service, ui.PointText(*p, e.Screen()))
+				for _, node := range p.NotRecording {
+					fmt.Fprintf(w, "Warning: the archive on %s was not recording, so it may never get this bookmark. See hanode rewind list %s.\n", ui.Clean(node), r.Service)
+				}
 			})
 			return err
 		}),

@@ -62,6 +62,8 @@ type RestorePoint struct {
 	When     string   `json:"when"` // the position in the form that selects this point, such as "7.2.1234"
 	Bookmark string   `json:"bookmark,omitempty"`
 	Diverged bool     `json:"diverged,omitempty"`
+
+	NotRecording []string `json:"not_recording,omitempty"` // of a new bookmark: the nodes whose archives may never get it
 }
 
 // OpenSnapshot is a restore point that is mounted on a node.

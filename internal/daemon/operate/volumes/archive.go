@@ -78,11 +78,13 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 	if err := b.HeldHere("a bookmark", r.Service); err != nil {
 		return nil, err
 	}
-	if r.Via == "" && b.ArchiveSummary(r.Service).State != api.ArchiveRecording {
+	var missing []string
+	if r.Via == "" { // before the bookmark is set, because an archive that starts to record afterwards does not get it
 		if list, err := b.Archives(ctx, r.Service); err == nil {
 			if err := refuseUnrecordedMark(list); err != nil {
 				return nil, err
 			}
+			missing = notRecording(list)
 		}
 	}
 	var point *api.RestorePoint
@@ -104,7 +106,19 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 		at := point.Position // the bookmark is set even if this recorder misses it
 		b.Recorder(r.Service).WaitFor(ctx, cluster.Position{Epoch: cluster.Epoch(at.Epoch), Gen: cluster.Generation(at.Generation), Seq: at.Sequence})
 	}
+	if err == nil {
+		point.NotRecording = missing
+	}
 	return point, err
+}
+
+func notRecording(list *api.Archives) (nodes []string) {
+	for _, a := range list.Nodes {
+		if a.State != api.ArchiveRecording {
+			nodes = append(nodes, a.Node)
+		}
+	}
+	return nodes
 }
 
 // refuseUnrecordedMark refuses a bookmark while an archive is paused and none is recording. A script would continue without a restore point.
