@@ -132,7 +132,7 @@ func runRestore(ctx context.Context, e *env, file string, o restoreOptions) erro
 		return err
 	}
 	res.Unit = unit
-	res.Next = append(next, "hanode token create", "hanode join --token TOKEN --name b --advertise IP     on the second node, with an empty state directory")
+	res.Next = append(next, "hanode token create", "hanode join --token TOKEN --name NAME --advertise IP     on each other node, with an empty state directory")
 	if len(res.Stopped) > 0 {
 		res.Next = append(res.Next, "hanode service start "+res.Stopped[0]+"     after you verify that its old active node is powered off")
 	}

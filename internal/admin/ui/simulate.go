@@ -72,8 +72,13 @@ func simulatedOutcome(w io.Writer, v *api.SimulatedService, x *api.SimulatedOutc
 	if x.DataLoss != "" {
 		line("lost", x.DataLoss)
 	}
-	for i, why := range x.Why {
-		line(map[bool]string{true: "why"}[i == 0], why)
+	name := "why"
+	if x.Result == api.SimulatedUninterrupted { // the decisions are not the cause of that
+		name = "note"
+	}
+	for _, why := range x.Why {
+		line(name, why)
+		name = ""
 	}
 	if x.Active != "" {
 		line("then", "if "+x.Active+" fails: "+x.IfActiveFails)

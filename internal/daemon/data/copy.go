@@ -117,6 +117,9 @@ func (v *Copy) wait(ctx context.Context, ok func() bool) error {
 func (v *Copy) SetFacts(f decide.Facts) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if f.InSync&^v.facts.InSync != 0 {
+		go v.Refresh(context.Background()) // so that standby-behind does not outlast its cause
+	}
 	v.facts = f
 	v.far.noteFacts(&f)
 	v.noteRewind()

@@ -78,6 +78,7 @@ type parser struct {
 	steps []step
 	at    time.Duration
 	off   cluster.MemberSet // members that are down or hang after steps
+	dead  cluster.MemberSet // members that lost power in the events read so far
 }
 
 // parseEvents reads events as people type them. Quotes and commas are optional, so the words alone decide where an event ends.
@@ -179,8 +180,11 @@ func (p *parser) wait(d time.Duration) error {
 	if err := p.endGroup(); err != nil {
 		return err
 	}
-	if d < 0 || d > maxDuration-p.at {
-		return api.Errorf(api.CodeUsage, "invalid duration %v: durations must be positive, and add up to at most %v", d, maxDuration)
+	if d < 0 {
+		return api.Errorf(api.CodeUsage, "a duration cannot be negative")
+	}
+	if d > maxDuration-p.at {
+		return api.Errorf(api.CodeUsage, "the durations add up to more than the limit of %.0f minutes", maxDuration.Minutes())
 	}
 	p.at += d
 	return nil
@@ -338,6 +342,15 @@ func (p *parser) add(v verb, subjects []subject) error {
 			e := step{verb: v, member: int(n) - 1}
 			if v == fails {
 				e.verb = dies
+			}
+			switch name := p.live.state.MemberName(n); e.verb {
+			case dies, isDown:
+				if p.dead.Has(n) && s.members.Len() == 1 {
+					return &api.Error{Code: api.CodeUsage, What: name + " is already down at that point", Do: fmt.Sprintf(`put "%s returns" in between, or name another member`, name)}
+				}
+				p.dead = p.dead.With(n)
+			case returns:
+				p.dead = p.dead.Without(n)
 			}
 			e.text = p.live.state.MemberName(n) + map[verb]string{dies: " loses power", isDown: " loses power", hangs: " hangs", returns: " returns", isolates: " is isolated"}[e.verb]
 			p.group = append(p.group, e)

@@ -37,7 +37,7 @@ func (s *script) outcomes() map[string]outcome {
 		o := outcome{before: t.before, outage: -1}
 		o.ServedBy, o.Outlook = t.servedBy, api.OutlookNone
 		for _, d := range st.Decisions {
-			if d.ID <= s.firstDecision || d.Service != v.Name {
+			if d.ID <= s.firstDecision || d.Service != v.Name || d.Kind == "hold" && v.Lock.Held && !s.serving(v.No) { // whyDown repeats that
 				continue
 			}
 			o.Why = append(o.Why, d.Sentence)

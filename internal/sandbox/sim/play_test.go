@@ -318,8 +318,9 @@ func TestEventsAreReadAsPeopleTypeThem(t *testing.T) {
 		"cut a a":                                  "error: a network partition needs two different members",
 		"db hangs":                                 "error: db is a service, and this event needs a member",
 		"a returns":                                "error: a cannot return because it is running at that point",
-		"a dies 20m 20m":                           "error: invalid duration 20m0s: durations must be positive, and add up to at most 30m0s",
-		"a dies -1s":                               "error: invalid duration -1s: durations must be positive, and add up to at most 30m0s",
+		"a dies 20m 20m":                           "error: the durations add up to more than the limit of 30 minutes",
+		"a dies, a dies":                           "error: a is already down at that point",
+		"a dies -1s":                               "error: a duration cannot be negative",
 		strings.Repeat("heal ", 201):               "error: too many events: the limit is 200",
 	} {
 		steps, err := parseEvents(text, l)

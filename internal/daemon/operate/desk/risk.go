@@ -28,7 +28,7 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	const mostListed = 3
 	switch {
 	case len(unsafe) > 0:
-		risk.Text = strings.Join(unsafe, "; ")
+		risk.Text = strings.Join(unsafe, ". Also ")
 	case len(safe) == 0:
 		risk.Text = "nothing, because no replica is affected"
 	case len(safe) > mostListed:

@@ -41,6 +41,9 @@ func (b *Reporter) UntilService(ctx context.Context, name string, p api.Progress
 			return true, "" // it was deleted meanwhile
 		}
 		now := name + " is " + s.State
+		if s.State == api.StateFailed {
+			now = name + " is not running"
+		}
 		if s.Note != "" {
 			now += ": " + s.Note
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
 
@@ -18,7 +19,15 @@ func (b *Orders) Pause(ctx context.Context, r api.PauseRequest, _ api.Progress) 
 }
 
 func (b *Orders) Resume(ctx context.Context, r api.PauseRequest, _ api.Progress) (*api.Outcome, error) {
-	return b.each(ctx, r, "resume", 0)
+	paused := member.Ask(b.Member, func(c *decide.Core) bool {
+		s := c.State().ServiceByName(r.Service)
+		return s != nil && s.PausedUntil != 0
+	})
+	out, err := b.each(ctx, r, "resume", 0)
+	if err == nil && !r.All && !r.Plan && !paused {
+		out.Text = r.Service + " was not paused"
+	}
+	return out, err
 }
 
 func (b *Orders) each(ctx context.Context, r api.PauseRequest, want string, until int64) (*api.Outcome, error) {
