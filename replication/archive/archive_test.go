@@ -315,6 +315,7 @@ func TestFindFollowsAMovedDirectory(t *testing.T) {
 	w, _ := withFile(t)
 	dir := w.create(root, "reports", unix.S_IFDIR|0o755)
 	id := w.create(dir, "q3", unix.S_IFREG|0o644)
+	w.do(replication.Op{Kind: replication.Link, ID: id, Parent: root, Name: "link"})
 	for _, op := range []replication.Op{
 		{Kind: replication.Rename, ID: dir, Parent: root, Name: "reports", NewParent: root, NewName: "old"},
 		{Kind: replication.Unlink, ID: id, Parent: dir, Name: "q3"},

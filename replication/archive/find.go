@@ -115,9 +115,16 @@ func changeOf(older, newer delta.State, volume uint8, path []string) (Change, er
 	switch {
 	case is == nil:
 		c.Kind = "deleted"
-		if to, ok := pathOf(newer, wasRef); ok {
-			if before, _, _ := delta.Lookup(older, volume, to); before != wasRef { // otherwise it is another hard link
+		names, err := newer.Names(wasRef)
+		if err != nil {
+			return c, err
+		}
+		for _, name := range names {
+			dir, ok := pathOf(newer, name.Dir)
+			to := append(dir, name.Name)
+			if before, _, _ := delta.Lookup(older, volume, to); ok && before != wasRef { // otherwise it is another hard link
 				c.Kind, c.MovedTo = "moved", joinPath(to)
+				break
 			}
 		}
 	case isRef != wasRef:
