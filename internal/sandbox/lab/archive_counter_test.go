@@ -137,6 +137,7 @@ type counterReading struct {
 
 func (o *office) readsCounter(host string, first, last int64) (all []counterReading) {
 	o.Helper()
+	o.types(host, "renice -n 0 -p $(ls /proc/"+recorderPID+"/task) || true") // on a busy machine, its low priority would make this take hours
 	argv := []string{filepath.Join(o.world.Dir(), "lab.test"), "demo", counterCommand, fmt.Sprint(first, last)}
 	res, err := o.world.Host(host).Exec(o.ctx, world.Cmd{Argv: argv, Dir: "/root"})
 	if err != nil || res.Exit != 0 {

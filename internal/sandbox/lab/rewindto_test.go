@@ -173,7 +173,7 @@ func TestDatabasesOpenEveryRestorePoint(t *testing.T) {
 	points := rewindPoints(t)
 	for i, name := range []string{"postgresql", "mariadb", "sqlite"} {
 		t.Run(name, func(t *testing.T) {
-			p := openCluster(t, time.Duration(5+points)*time.Minute, func(p *product) { p.profile = "wan" })
+			p := openCluster(t, time.Duration(5+points)*time.Minute, func(p *product) { p.profile, p.bed.every = "wan", 200*time.Millisecond })
 			db := databases(p.product)[i]
 			if _, err := os.Stat(db.needs); err != nil {
 				t.Skipf("%s is not installed", name)

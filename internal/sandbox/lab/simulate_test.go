@@ -84,13 +84,13 @@ var simulatedSituations = []struct{ name, leader, events string }{
 }
 
 // openForSimulation opens a cluster for the tests of make test-simulate, and returns the value of RUNS.
-func openForSimulation(t *testing.T, volume bool) (*play, int) {
+func openForSimulation(t *testing.T, volume bool, probeEvery time.Duration) (*play, int) {
 	runs, _ := strconv.Atoi(os.Getenv("HANODE_SIMULATE"))
 	if runs == 0 {
 		t.Skip("run by: make test-simulate")
 	}
 	p := openCluster(t, time.Hour, func(p *product) {
-		p.profile, p.fastLease, p.volume = cmp.Or(os.Getenv("HANODE_SIMULATE_PROFILE"), "fast"), "", volume
+		p.profile, p.fastLease, p.volume, p.bed.every = cmp.Or(os.Getenv("HANODE_SIMULATE_PROFILE"), "fast"), "", volume, probeEvery
 	})
 	p.start()
 	return p, runs
@@ -130,7 +130,7 @@ func (p *play) perform(event string) {
 func TestSimulatePredictsTheLab(t *testing.T) {
 	for _, x := range simulatedSituations {
 		t.Run(x.name, func(t *testing.T) {
-			p, _ := openForSimulation(t, !strings.Contains(x.events, "hangs")) // a cgroup cannot freeze a process that waits for its frozen volume server
+			p, _ := openForSimulation(t, !strings.Contains(x.events, "hangs"), 200*time.Millisecond) // a cgroup cannot freeze a process that waits for its frozen volume server
 			roles := strings.NewReplacer("A", p.active, "B", p.standby)
 			p.lead(roles.Replace(x.leader))
 			events := strings.Split(roles.Replace(x.events), ", ")
@@ -162,7 +162,7 @@ func TestSimulatePredictsTheLab(t *testing.T) {
 
 // The targets are 5 s for the command and 25 ms for the error of the median. They need an idle machine.
 func TestSimulatePredictsTheOutage(t *testing.T) {
-	p, runs := openForSimulation(t, false)
+	p, runs := openForSimulation(t, false, 10*time.Millisecond)
 	began := time.Now()
 	predicted := p.simulate("active dies").Outcomes[0].Outage.MedianMs.D()
 	took := time.Since(began)
