@@ -173,7 +173,7 @@ test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(MAKE) test-crash-memory test-crash-rewind
 
 test-crash-rewind: ## Interrupt rewinds with kills, power cuts and site failovers (KILLS=200, SEED)
-	$(GO) test ./replication/server -run InterruptedRewinds -count=1 -v -timeout 0 -rewind-kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/server -run InterruptedRewinds -parallel 6 -count=1 -v -timeout 0 -rewind-kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(GO) test ./replication/patch -count=1 -timeout 0 -seeds $(or $(KILLS),200)
 
 test-rewind-databases: ## Rewind PostgreSQL, MariaDB and SQLite to random seconds under load (POINTS=20)
@@ -318,8 +318,9 @@ bench-volume: ## Volumes, compared with ext4, GlusterFS and PostgreSQL's replica
 	$(GO) build -trimpath -o bin/volbench ./internal/test/volbench
 	./bin/volbench run $(if $(QUICK),--quick) --out $(or $(OUT),volume-bench.json) --systems "$(SYSTEMS)" --workloads "$(WORKLOADS)" $(if $(ROUNDS),--rounds $(ROUNDS))
 
-bench-rewind: ## The cost of an archive to writers, in alternating turns (RUNS=5, MIB=1024)
-	HANODE_BENCH_REWIND="$(or $(RUNS),5) $(or $(MIB),1024)" $(GO) test ./internal/sandbox/lab -run '^TestMeasureRewind$$' -count=1 -v -timeout 0
+bench-rewind: ## Archives, drills and rewinds of PostgreSQL (TURN=30 seconds, MIB=1024)
+	$(GO) test ./replication/archive -run '^TestMeasureOpen$$' -count=1 -v -timeout 0 -measure 24h
+	HANODE_JOBS=1 HANODE_BENCH_REWIND="$(or $(TURN),30) $(or $(MIB),1024)" $(GO) test ./internal/sandbox/lab -run '^TestMeasureRewind$$' -count=1 -v -timeout 0
 
 bench-resync: ## Resync, compared with rsync (MIB=1024, MANY=1000000)
 	$(GO) test ./replication/resync -run '^TestMeasure$$' -timeout 60m -v -measure $(abspath $(or $(OUT),bench-resync.json)) -rounds $(or $(RUNS),5) -mib $(or $(MIB),1024) -many $(or $(MANY),1000000)

@@ -164,8 +164,12 @@ func (s *Snapshot) add(x *index) {
 				s.layer.PutEntry(o.Name, o.was)
 			}
 		}
-		for _, o := range sec.blocks {
-			if _, ok := s.layer.Slot(o.Block); ok {
+		var known map[int64]delta.Slot // saves a lookup for each block of the same content
+		for i, o := range sec.blocks {
+			if known == nil || o.Content != sec.blocks[i-1].Content {
+				known = s.layer.Slots(o.Content)
+			}
+			if _, ok := known[o.No]; ok {
 				continue
 			}
 			if o.slot != delta.Zeros {

@@ -1,89 +1,229 @@
 package lab
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/api"
 )
 
-// fsyncWriter overwrites random pages of 8 KiB with random data at up to 4 MB/s, and prints the microseconds of each fdatasync.
-const fsyncWriter = `
+// fsyncProbe overwrites random pages of 8 KiB in a file with random data, a given number of times per second. It calls fdatasync
+// after each group of pages, and prints the microseconds of each call. It stops when the file $SHARED/stop exists.
+const fsyncProbe = `
 import os, random, sys, time
-fd = os.open(sys.argv[1], os.O_WRONLY)
+fd, group, rate = os.open(sys.argv[1], os.O_WRONLY), int(sys.argv[2]), float(sys.argv[3])
 pages, took, due = os.fstat(fd).st_size // 8192, [], time.monotonic()
-end = due + float(sys.argv[2])
-while time.monotonic() < end:
-    for _ in range(4):
+while not os.path.exists(os.environ["SHARED"] + "/stop"):
+    for _ in range(group):
         os.pwrite(fd, os.urandom(8192), random.randrange(pages) * 8192)
     began = time.monotonic()
     os.fdatasync(fd)
     took.append(round((time.monotonic() - began) * 1e6))
-    due += 4 * 8192 / 4e6
+    due += 1 / rate
     time.sleep(max(due - time.monotonic(), 0))
 print(*took)
 `
 
-// TestMeasureRewind compares the fsync latency of two services, of which one has an archive, in alternating turns.
-// Both nodes and both archives share the disk of the temporary directory. It reports, and fails only if a step does.
+// rewindBench is PostgreSQL under pgbench. Both nodes and both archives share the disk of the temporary directory.
+type rewindBench struct {
+	*debianPostgres
+	turn     time.Duration
+	with     string  // the spec with a rewind block
+	tps      float64 // that makes the service write 4 MB/s
+	fsyncsUs map[string][]int
+}
+
+// TestMeasureRewind reports, and fails only if a step does. HANODE_BENCH_REWIND has the seconds of a turn, and the database's MiB.
 func TestMeasureRewind(t *testing.T) {
-	var turns, mib int
-	if _, err := fmt.Sscan(os.Getenv("HANODE_BENCH_REWIND"), &turns, &mib); err != nil {
+	var seconds, mib int
+	if _, err := fmt.Sscan(os.Getenv("HANODE_BENCH_REWIND"), &seconds, &mib); err != nil {
 		t.Skip("run by: make bench-rewind")
 	}
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip(err)
+	// The subtests must not run at the same time, so each has a parent that waits for it.
+	alone := func(name string, f func(*testing.T)) { t.Run(name, func(t *testing.T) { t.Run("on", f) }) }
+	alone("postgresql", func(t *testing.T) {
+		b := &rewindBench{debianPostgres: newDebianPostgres(t, func(*debianPostgres) string { return "" }, "python3", "curl"), turn: time.Duration(seconds) * time.Second, fsyncsUs: map[string][]int{}}
+		b.fill(mib)
+		b.measureWriters()
+		b.measureRewindTo(mib)
+	})
+	alone("takeover", measureTakeover)
+}
+
+func (b *rewindBench) setArchive(on bool) {
+	text := b.with
+	if !on {
+		text = strings.Replace(text, "rewind {", "/* rewind {", 1)
+		text = strings.Replace(text, "# rewind\n", "*/\n", 1)
 	}
-	const turn, flushed, bytesPerSync = 30 * time.Second, 12 * time.Second, 4 * 8192
-	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(turns)*4*turn+15*time.Minute)
-	t.Cleanup(cancel)
-	dir, err := os.MkdirTemp("", fmt.Sprintf("hanode-lab-%d-", os.Getpid()))
-	must(t, err)
-	must(t, os.Chmod(dir, 0o755))
-	o := openOfficeIn(t, ctx, programs(t), dir)
-	o.types(nodeA, initParis)
-	o.opens("Joining without ssh").rest()
-	o.appliesArchiveSpec(archiveSpec("}\nservice \"plain\" {\n  nodes = [\"a\", \"b\"]\n  volume \"data\" { path = \"/srv/plain\" }"), nodeA, nodeB)
-	o.types(nodeA, "cat > writer.py <<'EOF'"+fsyncWriter+"EOF")
-	for _, service := range []string{"plain", "db"} {
-		o.types(nodeA, "hanode wait "+service+" --for protected")
-		for at := 0; at < mib; at += 64 {
-			o.types(nodeA, fmt.Sprintf("dd if=/dev/urandom of=/srv/%s/file bs=1M seek=%d count=64 conv=notrunc,fsync", service, at))
+	file := filepath.Join(b.shared, "bench.hcl")
+	must(b.T, os.WriteFile(file, []byte(text), 0o644))
+	args := []string{"apply", file, "--yes"}
+	if !on {
+		args = append(args, "--discard", "db")
+	}
+	b.ok(hostA, args...)
+	for began := time.Now(); on; time.Sleep(time.Second) {
+		all := decodeInto[api.Archives](b.jobBed, hostA, "rewind", "list", "db").Nodes
+		if !slices.ContainsFunc(all, func(a api.Archive) bool { return a.State != api.ArchiveRecording }) {
+			b.Logf("initial copy of %d MiB into both archives: %v", all[0].MirrorBytes>>20, time.Since(began).Round(time.Second))
+			return
 		}
 	}
-	must(t, sleep(ctx, flushed))
-	o.types(nodeA, "hanode rewind mark db start")
-	ticks := func() float64 {
-		n, err := strconv.ParseFloat(strings.TrimSpace(o.types(nodeA, "awk '{print $14 + $15}' /proc/"+recorderPID+"/stat")), 64)
-		must(t, err)
-		return n
+}
+
+// fill creates the database without an archive, and finds the rate of transactions.
+func (b *rewindBench) fill(mib int) {
+	spec, err := os.ReadFile(filepath.Join(b.shared, "spec.hcl"))
+	must(b.T, err)
+	b.with = strings.Replace(string(spec), "rewind {}", `rewind { min_free = "1GiB" } # rewind`, 1)
+	b.setArchive(false)
+	must(b.T, os.WriteFile(filepath.Join(b.shared, "probe.py"), []byte(fsyncProbe), 0o644))
+	began := time.Now()
+	b.sh(hostA, fmt.Sprintf("cd %s; head -c 1M /dev/urandom >probe; head -c 128M /dev/urandom >random; ", b.dir)+asPostgres(b.bin+"/pgbench -q -i -s "+strconv.Itoa(max(mib/15, 1))))
+	b.Logf("created a database of %s in %v", b.psql("select pg_size_pretty(pg_database_size('postgres'))"), time.Since(began).Round(time.Second))
+	b.tps = 150
+	b.psql("checkpoint")
+	b.tps *= 4e6 / b.load("", func() { time.Sleep(b.turn / 4) })
+}
+
+func (b *rewindBench) psql(sql string) string { return b.sh(hostA, asPostgres(`psql -Atc "`+sql+`"`)) }
+
+func (b *rewindBench) number(script string) float64 {
+	n, err := strconv.ParseFloat(b.sh(hostA, script), 64)
+	must(b.T, err)
+	return n
+}
+
+func (b *rewindBench) written() float64 {
+	return b.number(`curl -s --unix-socket $HANODE_SOCKET http://localhost/metrics | awk '/^hanode_volume_written_bytes_total/ {print $2}'`)
+}
+
+// probe runs fsyncProbe while during runs, and returns its times.
+func (b *rewindBench) probe(args string, during func()) (us []int) {
+	b.background(hostA, "rm -f $SHARED/stop $SHARED/took; python3 $SHARED/probe.py "+b.dir+"/"+args+" >$SHARED/taking; mv $SHARED/taking $SHARED/took")
+	during()
+	b.sh(hostA, "touch $SHARED/stop")
+	b.until("the probe has ended", func() bool { return b.exists("took") })
+	for word := range strings.FieldsSeq(b.sh(hostA, "cat $SHARED/took")) {
+		n, err := strconv.Atoi(word)
+		must(b.T, err)
+		us = append(us, n)
 	}
-	began, ticksBefore, historyBefore := time.Now(), ticks(), o.archives(nodeA)[0].HistoryBytes
-	all := map[string][]int{}
-	p99 := func(us []int) float64 { return float64(slices.Sorted(slices.Values(us))[len(us)*99/100]) / 1000 }
-	for i := range turns {
-		for _, service := range []string{"plain", "db"} {
-			var took []int
-			for word := range strings.FieldsSeq(o.types(nodeA, fmt.Sprintf("python3 writer.py /srv/%s/file %g", service, turn.Seconds()))) {
-				us, err := strconv.Atoi(word)
-				must(t, err)
-				took = append(took, us)
-			}
-			all[service] = append(all[service], took...)
-			t.Logf("turn %d, %-5s: %d fsyncs, p99 %.2f ms", i+1, service, len(took), p99(took))
-			must(t, sleep(ctx, flushed)) // the last flush must not fall into the other service's turn
+	return us
+}
+
+// load runs pgbench and a probe of 50 fsyncs per second while during runs. It returns the bytes written per second.
+func (b *rewindBench) load(name string, during func()) float64 {
+	began, before := time.Now(), b.written()
+	b.background(hostA, "echo $$ >$SHARED/pgbench; "+strings.Replace(asPostgres(fmt.Sprintf("%s/pgbench -n -c 2 -R %.0f -T 600", b.bin, b.tps)), "setpriv", "exec setpriv", 1))
+	us := b.probe("probe 1 50", during)
+	b.sh(hostA, "kill $(cat $SHARED/pgbench)")
+	rate := (b.written() - before) / time.Since(began).Seconds()
+	if name != "" {
+		b.fsyncsUs[name] = append(b.fsyncsUs[name], us...)
+		b.Logf("%s: %.1f MB/s for %v, %d fsyncs, median %.2f ms, p99 %.2f ms", name, rate/1e6, time.Since(began).Round(time.Second), len(us), percentileMs(us, 50), percentileMs(us, 99))
+	}
+	return rate
+}
+
+func percentileMs(us []int, percent int) float64 {
+	return float64(slices.Sorted(slices.Values(us))[len(us)*percent/100]) / 1000
+}
+
+// recorded flushes the archive on a, and returns its history in bytes, the recorder's CPU seconds, and the bytes written to the volume.
+func (b *rewindBench) recorded(bookmark string) (history, cpu, written float64) {
+	b.ok(hostA, "rewind", "mark", "db", bookmark)
+	own := decodeInto[api.Archives](b.jobBed, hostA, "rewind", "list", "db", "--local").Nodes[0]
+	return float64(own.HistoryBytes), b.number("awk '{print ($14 + $15) / 100}' /proc/" + recorderPID + "/stat"), b.written()
+}
+
+func (b *rewindBench) measureWriters() {
+	const without, with, drill = "no archive", "recorder", "recorder and drill"
+	turn := func() { time.Sleep(b.turn) }
+	b.psql("checkpoint") // every turn begins with the same share of full-page writes
+	b.load(without, turn)
+	b.psql("checkpoint")
+	b.setArchive(true)
+
+	history, cpu, written := b.recorded("start")
+	rate := b.load(with, turn)
+	history2, cpu2, written2 := b.recorded("pgbench")
+	b.Logf("RESULT recorder: %.1f %% of a core at %.1f MB/s, or %.1f %% at 4 MB/s (target 5 %%)", 100*(cpu2-cpu)*rate/(written2-written), rate/1e6, 100*(cpu2-cpu)*4e6/(written2-written))
+	b.Logf("RESULT history per byte written by pgbench and the probe: %.2f (target 0.25)", (history2-history)/(written2-written))
+
+	b.psql("checkpoint")
+	b.load(drill, func() {
+		for end := time.Now().Add(b.turn); time.Now().Before(end); {
+			r := b.runJob(hostA, "drill", "run", "db", "--node", "b")
+			b.Logf("RESULT drill of PostgreSQL: its start begins after %v (target 5 s), and it has recovered %v later", r.SetupMs.D(), r.ReadyMs.D())
+		}
+	})
+	base := percentileMs(b.fsyncsUs[without], 99)
+	for _, name := range []string{with, drill} {
+		p99 := percentileMs(b.fsyncsUs[name], 99)
+		b.Logf("RESULT fsync p99 with %s: %.2f ms, compared with %.2f ms: %+.0f %% (target +10 %%)", name, p99, base, 100*(p99/base-1))
+	}
+
+	b.psql("checkpoint")
+	history, _, written = b.recorded("random")
+	b.probe("random 4 120", func() { time.Sleep(b.turn / 5) })
+	history2, _, written2 = b.recorded("overwritten")
+	b.Logf("RESULT history per byte of random overwrites: %.2f (target 1.05)", (history2-history)/(written2-written))
+}
+
+// measureRewindTo undoes 500 MB of changes to a database of 1 GiB, which is what five minutes at 4 MB/s leave.
+func (b *rewindBench) measureRewindTo(mib int) {
+	const sum = "select sum(abalance) from pgbench_accounts"
+	want, step := b.psql(sum), 100*mib
+	b.recorded("before-update")
+	for from := 0; ; from += step {
+		b.psql(fmt.Sprintf("update pgbench_accounts set abalance = abalance + 1 where aid > %d and aid <= %d; checkpoint", from, from+step))
+		plan := decodeInto[api.Outcome](b.jobBed, hostA, "rewind", "to", "db", "before-update", "--plan").Plan
+		if plan.Rewind.Bytes >= int64(mib)*500e6/1024 {
+			break
 		}
 	}
-	written := float64(len(all["db"]) * bytesPerSync)
-	t.Logf("fsync p99: %.2f ms without the recorder, %.2f ms with it: %+.0f %% (target +10 %%)", p99(all["plain"]), p99(all["db"]), 100*(p99(all["db"])/p99(all["plain"])-1))
-	t.Logf("recorder: %.1f %% of a core at %.1f MB/s (target 5 %% at 4 MB/s)", (ticks()-ticksBefore)/(float64(turns)*turn.Seconds()), written/1e6/(float64(turns)*turn.Seconds()))
-	t.Logf("history per byte of random overwrites: %.2f (target 1.05)", float64(o.archives(nodeA)[0].HistoryBytes-historyBefore)/written)
-	opening := time.Now()
-	o.types(nodeA, "hanode rewind open db start")
-	t.Logf("opening a snapshot %v and %.0f MB of writes back: %v (target 1 s for 1200 MB)", opening.Sub(began).Round(time.Second), written/1e6, time.Since(opening).Round(time.Millisecond))
+	began := time.Now()
+	b.ok(hostA, "rewind", "open", "db", "start")
+	b.Logf("RESULT rewind open, back to the start of the archive: %v", time.Since(began).Round(time.Millisecond))
+	b.ok(hostA, "rewind", "close", "db")
+	began = time.Now()
+	out := decodeInto[api.Outcome](b.jobBed, hostA, "rewind", "to", "db", "before-update", "--yes")
+	b.Logf("RESULT rewind to, %d MB in %d files: %v until the service has started (target 30 s for 500 MB)", out.Rewound.Bytes/1e6, out.Rewound.Files, time.Since(began).Round(100*time.Millisecond))
+	b.until("PostgreSQL accepts connections", func() bool { return b.sh(hostA, b.bin+"/pg_isready -q && echo up || true") == "up" })
+	if got := b.psql(sum); got != want {
+		b.Errorf("the sum of the accounts is %s after the rewind, want %s", got, want)
+	}
+}
+
+// measureTakeover switches a small service over to a node that is idle, and to one that runs a drill, in turns.
+func measureTakeover(t *testing.T) {
+	j := newLongJobBed(t)
+	j.applyService("notes", "/srv/notes", notes)
+	j.sh(hostA, "touch /srv/notes/state /srv/notes/slow")
+	outagesUs := map[bool][]int{}
+	for i := range 10 {
+		host, node, drill := []string{hostB, hostA}[i%2], []string{"b", "a"}[i%2], (i+1)/2%2 == 1
+		j.ok(hostA, "wait", "notes", "--for", "protected", "--timeout", "120s")
+		if j.awaitArchive(host, "notes", node); drill {
+			j.background(host, "$HANODE drill run notes --node "+node)
+			j.until("the service runs in the sandbox", func() bool { return j.sh(host, "pgrep -xf 'sleep infinity' || true") != "" })
+		}
+		out := decodeInto[api.Outcome](j, hostA, "switchover", "notes", "--yes")
+		outagesUs[drill] = append(outagesUs[drill], int(out.OutageMs.D().Microseconds()))
+		j.until("the drill has ended", func() bool { return j.job(host, "notes", "").Running == nil })
+	}
+	t.Logf("RESULT median outage of a switchover: %.0f ms to a node with a drill, %.0f ms otherwise (target +50 ms); all in microseconds: %v",
+		percentileMs(outagesUs[true], 50), percentileMs(outagesUs[false], 50), outagesUs)
+	j.ok(hostA, "wait", "notes", "--for", "protected", "--timeout", "120s")
+	began := time.Now()
+	j.ok(hostA, "simulate", "a dies")
+	t.Logf("RESULT simulate: %v (target 5 s)", time.Since(began).Round(10*time.Millisecond))
 }

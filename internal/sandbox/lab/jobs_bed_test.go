@@ -3,6 +3,7 @@ package lab
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -45,7 +46,7 @@ func newJobBed(t *testing.T, needs ...string) *jobBed {
 		t.Skip("a sandbox in a lab host would be a third layer of overlayfs, which the kernel refuses")
 	}
 	self := []string{filepath.Join(programs(t), "hanode"), "demo"}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute) // cleanups use it too
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Minute) // cleanups use it too
 	t.Cleanup(cancel)
 	s := parsed(t, "service \"s\" {\n nodes = [\"a\", \"b\"]\n vip \""+jobVIP+"/24\" {}\n}\n")
 	j := &jobBed{T: t, ctx: ctx, tryout: &tryout{Trial: Trial{Self: self, Out: io.Discard}, spec: s, nets: networksOf(s)}}
@@ -61,6 +62,11 @@ func newJobBed(t *testing.T, needs ...string) *jobBed {
 		}
 		must(t, j.bed.world.Close())
 	})
+	if os.Getenv("HANODE_BENCH_REWIND") != "" { // it measures fsync, so it needs a real disk
+		var err error
+		j.dir, err = os.MkdirTemp("", fmt.Sprintf("hanode-lab-%d-", os.Getpid()))
+		must(t, errors.Join(err, os.Chmod(j.dir, 0o755)))
+	}
 	must(t, j.open(ctx))
 	j.shared = filepath.Join(j.bed.world.Dir(), "shared")
 	must(t, os.Mkdir(j.shared, 0o755))

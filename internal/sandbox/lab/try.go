@@ -66,6 +66,7 @@ type tryout struct {
 	members []trialMember
 	nets    []*network
 	report  TrialReport
+	dir     string // for the hosts' files; "": chooseDir decides
 }
 
 type trialMember struct {
@@ -165,9 +166,11 @@ func (t *tryout) open(ctx context.Context) error {
 		names = append(names, m.name)
 	}
 	fmt.Fprintf(t.Out, "Starting %s and a client in network namespaces. Each has a private copy of this machine's files.\n", strings.Join(names, ", "))
-	dir, err := chooseDir()
-	if err != nil {
-		return err
+	dir := t.dir
+	if dir == "" {
+		if dir, err = chooseDir(); err != nil {
+			return err
+		}
 	}
 	w, err := world.Up(ctx, world.Config{Self: t.Self, Dir: dir, Links: 1 + len(t.nets)})
 	if err != nil {
