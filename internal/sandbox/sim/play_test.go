@@ -342,14 +342,17 @@ func TestPlaySurvivesRandomEvents(t *testing.T) {
 	in := newStandIn(t, "a b w", "a", dbSpec+serviceBlock("web", "")).input()
 	rng := rand.New(rand.NewPCG(24, 5))
 	for range 50 {
-		events, off := "heal", map[string]bool{}
+		events, off, dead := "heal", map[string]bool{}, map[string]bool{}
 		for range 12 {
 			m := []string{"a", "b", "w"}[rng.IntN(3)]
 			e := []string{m + " dies", m + " hangs", "isolate " + m, "cut a b", "cut b w", "heal", "db fails", "web fails", "40ms", "300ms", "2s"}[rng.IntN(11)]
 			if off[m] && rng.IntN(2) == 0 {
 				e, off[m] = m+" returns", false
+				dead[m] = false
+			} else if e == m+" dies" && dead[m] {
+				continue // that is refused
 			} else if e == m+" dies" || e == m+" hangs" {
-				off[m] = true
+				off[m], dead[m] = true, dead[m] || e == m+" dies"
 			}
 			events += ", " + e
 		}
