@@ -3,14 +3,11 @@ package agent
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
 	"net/textproto"
 	"os"
 	"os/user"
-	"runtime"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,7 +16,6 @@ import (
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
-	"golang.org/x/sys/unix"
 )
 
 // pingHost succeeds if an address answers an echo request (RFC 792, RFC 4443) that carries a word of its own.
@@ -137,33 +133,3 @@ func dialLocallyAs(name string, plain dialFunc) dialFunc {
 	}
 }
 
-// dialAs connects to a Unix socket as a user: the kernel tells the server who the connecting thread was (SO_PEERCRED). That thread ends with the
-// goroutine, because it is never unlocked: nothing else ever runs as that user.
-func dialAs(ctx context.Context, u *user.User, path string) (net.Conn, error) {
-	uid, err := strconv.Atoi(u.Uid)
-	gid, err2 := strconv.Atoi(u.Gid)
-	if err := errors.Join(err, err2); err != nil {
-		return nil, err
-	}
-	type result struct {
-		c   net.Conn
-		err error
-	}
-	done := make(chan result, 1)
-	go func() {
-		runtime.LockOSThread()
-		// By the system call itself: syscall.Setresuid would change every thread of the process.
-		if _, _, e := unix.RawSyscall(unix.SYS_SETRESGID, ^uintptr(0), uintptr(gid), ^uintptr(0)); e != 0 {
-			done <- result{nil, fmt.Errorf("cannot switch to the group of user %s: %w", u.Username, e)}
-			return
-		}
-		if _, _, e := unix.RawSyscall(unix.SYS_SETRESUID, ^uintptr(0), uintptr(uid), ^uintptr(0)); e != 0 {
-			done <- result{nil, fmt.Errorf("cannot switch to user %s: %w", u.Username, e)}
-			return
-		}
-		c, err := new(net.Dialer).DialContext(ctx, "unix", path)
-		done <- result{c, err}
-	}()
-	r := <-done
-	return r.c, r.err
-}
