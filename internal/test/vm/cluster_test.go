@@ -20,7 +20,7 @@ const (
 )
 
 // patience bounds every wait. The scenarios check what happens, not how fast an emulated machine does it.
-const patience = 4 * time.Minute
+const patience = 8 * time.Minute
 
 // cluster is the README's cluster: the nodes a and b, the witness w, and a client outside.
 type cluster struct {
@@ -87,8 +87,7 @@ func (c *cluster) create(t *testing.T, program string) {
 // apply puts the database and the given services in force, and waits until all are protected.
 func (c *cluster) apply(t *testing.T, services ...string) {
 	t.Helper()
-	lease := cmp.Or(os.Getenv("HANODE_VMS_LEASE"), "8s")
-	c.a.Write(t, "shop.hcl", fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n%s%s", lease, c.db, strings.Join(services, "")))
+	c.a.Write(t, "shop.hcl", slowCluster()+c.db+strings.Join(services, ""))
 	c.a.Run(t, "hanode apply --yes shop.hcl"+c.removals)
 	c.removals = ""
 	for _, block := range services {

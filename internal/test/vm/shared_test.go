@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -112,7 +113,8 @@ func newerThan(t *testing.T, m *Machine) func(status) bool {
 }
 
 // TestSharedDisk moves an ext4 file system between two machines through $HANODE_VMS_FAULTS faults, with Debian's fence_redfish. It must never
-// be mounted twice, lose no synced file and pass fsck. Then a watchdog must reset a machine whose kernel has crashed.
+// be mounted twice, lose no synced file and pass fsck. Then a watchdog must reset a machine whose kernel has crashed, and a check
+// must read the state of a RAID array.
 func TestSharedDisk(t *testing.T) {
 	if !selected(t, "shared-disk") {
 		t.Skip("not selected")
@@ -143,13 +145,14 @@ func TestSharedDisk(t *testing.T) {
 	}
 	t.Logf("%d mounts, %d synced files, clean under fsck", s.mounts, len(s.written))
 	s.mu.Unlock()
-	s.watchdogResets(t)
+	t.Run("watchdog", s.watchdogResets)
+	t.Run("raid", s.readsARAIDArray)
 }
 
 func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
 	dir := t.TempDir()
-	program, image := filepath.Join(dir, "hanode"), filepath.Join(dir, "shared.img")
-	n := New(t, Config{Packages: []string{"fence-agents"}, Files: []string{buildHanode(t, program)}})
+	image = filepath.Join(dir, "shared.img")
+	n := New(t, Config{Packages: []string{"fence-agents"}, Files: buildPrograms(t, dir)})
 	run(t, exec.Command("mke2fs", "-q", "-t", "ext4", "-N", "20000", image, "256M"))
 	s = &sharedDisk{cluster: &cluster{Network: n, a: n.Add("a", 768), b: n.Add("b", 768), w: n.Add("w", 384)}}
 	for _, m := range []*Machine{s.a, s.b} {
@@ -170,9 +173,12 @@ func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
 	for _, m := range []*Machine{s.a, s.b} {
 		m.Run(t, "umask 077; echo password="+bmcPassword+" >/root/bmc.secrets")
 	}
-	s.a.Run(t, "/mnt/hanode init --name a --advertise 10.0.0.11 --cluster shop --start")
+	s.a.Run(t, "/mnt/hanode init --name a --advertise 10.0.0.11 --cluster shop --start --timeout 8m")
 	awaitStatus(t, s.a, "the first daemon", func(st status) bool { return len(st.Members) > 0 })
-	s.a.Run(t, "hanode node add b --ssh root@10.0.0.12\nhanode node add w --ssh root@10.0.0.13 --witness")
+	s.a.Write(t, "slow.hcl", slowCluster()) // first, because the heartbeats of the default profile saturate an emulated CPU
+	s.a.Run(t, "hanode apply --yes --timeout 8m slow.hcl")
+	s.join(t, s.b, "hanode", "node")
+	s.join(t, s.w, "witness", "witness")
 	for _, m := range []*Machine{s.a, s.b, s.w} {
 		m.Run(t, "sync")
 	}
@@ -195,17 +201,26 @@ func (s *sharedDisk) logFailure(t *testing.T) {
 	}
 }
 
-func buildHanode(t *testing.T, program string) string {
-	build := exec.Command("go", "build", "-ldflags", "-s -w -X main.version=0.1.0", "-o", program, "../../../cmd/hanode")
+// join uses a token, because an upload over SSH takes minutes under emulation.
+func (s *sharedDisk) join(t *testing.T, m *Machine, program, role string) {
+	token := regexp.MustCompile(`hn1-[\w-]+`).FindString(s.a.Run(t, "hanode token create --role "+role))
+	m.Run(t, fmt.Sprintf("/mnt/%s join --token %s --name %s --advertise %s --start --timeout 8m", program, token, m.Name, m.Address))
+}
+
+func buildPrograms(t *testing.T, dir string) []string {
+	build := exec.Command("go", "build", "-ldflags", "-s -w -X main.version=0.1.0", "-o", dir, "../../../cmd/hanode", "../../../cmd/witness")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	run(t, build)
-	return program
+	return []string{filepath.Join(dir, "hanode"), filepath.Join(dir, "witness")}
+}
+
+func slowCluster() string {
+	return fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n", cmp.Or(os.Getenv("HANODE_VMS_LEASE"), "8s"))
 }
 
 func (s *sharedDisk) applyShared(t *testing.T, more string) {
 	t.Helper()
-	lease := cmp.Or(os.Getenv("HANODE_VMS_LEASE"), "8s")
-	s.a.Write(t, "shop.hcl", fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n", lease)+s.bmc.device(s.a)+s.bmc.device(s.b)+sharedSpec+more)
+	s.a.Write(t, "shop.hcl", slowCluster()+s.bmc.device(s.a)+s.bmc.device(s.b)+sharedSpec+more)
 	s.a.Run(t, "hanode apply --yes --timeout 8m shop.hcl")
 }
 
@@ -328,7 +343,7 @@ func (s *sharedDisk) watchdogResets(t *testing.T) {
 	s.b.Try(10*time.Second, "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger") // it never replies
 	Await(t, 2*patience, "the watchdog to reset b", func() error {
 		s.b.Disconnect()
-		id, err := s.b.Try(20*time.Second, bootID)
+		id, err := s.b.Try(time.Minute, bootID)
 		if id == before {
 			return fmt.Errorf("b is still running")
 		}
