@@ -146,7 +146,8 @@ func (d *decoder) fenceDevice(f *cluster.FenceDeviceSpec) {
 			say("/nodes/"+strconv.Itoa(i), n+" is not a node of this cluster", "nodes of this cluster: "+strings.Join(d.memberNames(cluster.RoleNode), ", "))
 		}
 	}
-	if len(f.Plugs) != len(f.Nodes) && len(f.Nodes) > 0 && (len(f.Plugs) > 0 || len(f.Nodes) > 1) {
+	complete := !slices.ContainsFunc(d.found, func(x Diagnostic) bool { return x.Where == "fence_device "+quote(f.Name) }) // a rejected item is missing from its list
+	if complete && len(f.Plugs) != len(f.Nodes) && len(f.Nodes) > 0 && (len(f.Plugs) > 0 || len(f.Nodes) > 1) {
 		say("/plugs", fmt.Sprintf("the numbers of nodes (%d) and plugs (%d) differ", len(f.Nodes), len(f.Plugs)), "list the outlet or virtual machine of each node in plugs, in the order of nodes")
 	}
 	if name := f.Agent[strings.LastIndexByte(f.Agent, '/')+1:]; contains([]string{"fence_scsi", "fence_mpath", "fence_kdump", "fence_sbd", "fence_watchdog", "fence_heuristics_ping"}, name) {
@@ -279,7 +280,11 @@ func (c *inspection) disks(sv *cluster.ServiceSpec) {
 			c.say(where, fmt.Sprintf("%s overlaps with hanode's directory %s", k.Path, dir), "choose another directory")
 		} else if c.env.Disk != nil {
 			if err := c.env.Disk(sv.Name, k); err != nil {
-				c.say(where, err.Error(), "connect the disk to that node, unmount it there and remove it from /etc/fstab")
+				remedy := "connect the disk to that node, unmount it there and remove it from /etc/fstab"
+				if e, ok := err.(interface{ Remedy() string }); ok {
+					remedy = e.Remedy()
+				}
+				c.say(where, err.Error(), remedy)
 			}
 		}
 	}

@@ -66,6 +66,9 @@ service "db" {
 	if got := mustParse(t, good).NeedsLevel(cluster.LevelSites); len(got) != 2 {
 		t.Errorf("the device and the service must each need a newer feature level: %v", got)
 	}
+	if _, ds := Parse("x.hcl", []byte(strings.Replace(good, `"2"`, `"1"`, 1))); len(ds) != 1 {
+		t.Errorf("a duplicate plug must be reported once: %v", ds)
+	}
 	for _, x := range []struct{ old, new, want string }{
 		{`"required"`, `"try"`, "needs power fencing"},
 		{`["b", "a"]`, `["b", "c"]`, "no fence device can power off c"},

@@ -97,7 +97,7 @@ func describeAgent(ctx context.Context, name string) (*api.Agent, error) {
 	if a.Support == api.AgentRefused {
 		return &a, nil
 	}
-	m, err := ocf.Describe(ctx, name)
+	m, err := ocf.Describe(ctx, name, nil)
 	if err != nil {
 		return nil, &api.Error{Code: api.CodeFailed, What: "cannot read the metadata of " + name, Why: err.Error(), Do: "fix or reinstall the agent"}
 	}

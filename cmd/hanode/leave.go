@@ -34,6 +34,7 @@ refused if this node has data that no other replica has, unless --discard names 
 	}
 	o.register(cmd, 10*time.Minute)
 	o.registerDiscard(cmd)
+	o.registerSkipVerify(cmd)
 	cmd.Flags().BoolVar(&o.wipe, "wipe", false, "empty the state directory after leaving")
 	cmd.Flags().BoolVar(&o.force, "force", false, "leave even if services would stop or lose protection")
 	cmd.Flags().StringVar(&o.data, "data", dataDir, "state directory for --wipe")
@@ -43,7 +44,7 @@ refused if this node has data that no other replica has, unless --discard names 
 func runLeave(ctx context.Context, e *env, o leaveOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
-	err := e.carryOut(ctx, order{flags: o.orderFlags, what: "remove this node from the cluster", command: "hanode leave" + o.given("wipe", "force", "data"),
+	err := e.carryOut(ctx, order{flags: o.orderFlags, what: "remove this node from the cluster", command: "hanode leave" + o.given("wipe", "force", "data", "skip-verify"),
 		next: []string{"systemctl disable --now hanode"},
 		do: sendWith(api.OpLeave, &api.LeaveRequest{}, func(ctx context.Context, ord api.Order, p api.Progress) (*api.Outcome, error) {
 			out, err := api.OpLeave.Call(ctx, b, api.LeaveRequest{Order: ord, Wipe: o.wipe, Force: o.force}, p)

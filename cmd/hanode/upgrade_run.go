@@ -24,6 +24,7 @@ import (
 
 type upgradeOptions struct {
 	ssh, plan           bool
+	skipVerify          bool
 	machines            []string
 	pkg, binary, reason string
 	timeout             time.Duration
@@ -53,6 +54,7 @@ each member's values. An argument such as b=admin@10.1.0.12 applies to one membe
 	fl.StringVar(&o.pkg, "package", "", "deb or rpm package to install; the witness package must be in the same directory")
 	fl.StringVar(&o.binary, "binary", "", "hanode binary to install")
 	fl.BoolVar(&o.plan, "plan", false, "show the plan without making changes")
+	fl.BoolVar(&o.skipVerify, "skip-verify", false, skipVerifyHelp)
 	fl.Bool("yes", false, "accepted for use in scripts; this command never prompts")
 	fl.StringVar(&o.reason, "reason", "", "reason to record in the log")
 	fl.DurationVar(&o.timeout, "timeout", time.Hour, "maximum time for the whole upgrade, including waiting for replicas to catch up")
@@ -86,7 +88,7 @@ func runUpgrade(ctx context.Context, e *env, o upgradeOptions) error {
 	b, hangUp := e.daemon()
 	defer hangUp()
 	r := rollout{upgradeOptions: o, e: e, b: b, began: time.Now()}
-	st, err := calm(ctx, b)
+	st, err := calm(ctx, b, r.skipVerify)
 	if err != nil {
 		return err
 	}
@@ -123,6 +125,9 @@ func (r *rollout) command() string {
 			words = append(words, f.flag, ssh.Word(f.value))
 		}
 	}
+	if r.skipVerify {
+		words = append(words, "--skip-verify")
+	}
 	return strings.Join(words, " ")
 }
 
@@ -147,7 +152,7 @@ func (r *rollout) look(ctx context.Context, st *api.Status) error {
 	say := func(who string, t ssh.Trouble) {
 		found = append(found, api.Diagnostic{Severity: "error", Node: who, Text: t.Text, Do: t.Do})
 	}
-	if t := unready(st); t.Text != "" {
+	if t := unready(st, r.skipVerify); t.Text != "" {
 		say("", t)
 	}
 	var mu sync.Mutex
@@ -174,7 +179,7 @@ func (r *rollout) look(ctx context.Context, st *api.Status) error {
 }
 
 // calm returns the status of a cluster in which nothing is on its way: what has just been started or moved has a moment.
-func calm(ctx context.Context, b api.Backend) (*api.Status, error) {
+func calm(ctx context.Context, b api.Backend, skipVerify bool) (*api.Status, error) {
 	st, err := decided(ctx, b)
 	if err != nil {
 		return nil, err
@@ -185,7 +190,7 @@ func calm(ctx context.Context, b api.Backend) (*api.Status, error) {
 		if now, err := b.Status(ctx, api.StatusQuery{}); err == nil {
 			st = now
 		}
-		return unready(st).Text == ""
+		return unready(st, skipVerify).Text == ""
 	})
 	return st, nil
 }
@@ -360,7 +365,7 @@ func (r *rollout) ready(ctx context.Context, name, version string) error {
 		st, err := r.b.Status(ctx, api.StatusQuery{})
 		if err != nil {
 			t = ssh.Trouble{Text: "the local daemon is not responding: " + err.Error()}
-		} else if t = unready(st); t.Text == "" && version != "" && st.Member(name).Version != version {
+		} else if t = unready(st, r.skipVerify); t.Text == "" && version != "" && st.Member(name).Version != version {
 			t = ssh.Trouble{Text: name + " has not yet reported version " + version}
 		}
 		if t.Text != "" && t.Text != last {
@@ -376,7 +381,7 @@ func (r *rollout) ready(ctx context.Context, name, version string) error {
 }
 
 // unready says why no member may be restarted now; an empty text: one may.
-func unready(st *api.Status) ssh.Trouble {
+func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 	if !st.Cluster.Quorum {
 		return ssh.Trouble{Text: "the cluster has no quorum", Do: "hanode status"}
 	}
@@ -400,8 +405,13 @@ func unready(st *api.Status) ssh.Trouble {
 		if s.State == api.StateStopped || s.State == api.StateAway || s.ProtectionWithinSite() == api.Protected {
 			continue
 		}
-		why := s.State
-		if reasons := s.ReasonsWithinSite(); len(reasons) > 0 {
+		why, reasons := s.State, s.ReasonsWithinSite()
+		if i := slices.Index(reasons, api.ReasonVerifyFailed); i >= 0 && skipVerify {
+			if reasons = slices.Delete(reasons, i, i+1); len(reasons) == 0 && s.State == api.StateActive && s.StandbyState == "ready" {
+				continue
+			}
+		}
+		if len(reasons) > 0 {
 			why = strings.Join(reasons, ", ")
 		}
 		if s.State == api.StateActive && why == api.ReasonApprovalNeeded {
@@ -412,7 +422,9 @@ func unready(st *api.Status) ssh.Trouble {
 			continue // a planned move stops the service gracefully, and a node without cgroup v2 must remain upgradable
 		}
 		do := "hanode explain " + s.Name
-		if len(s.Nodes) == 1 {
+		if why == api.ReasonVerifyFailed {
+			do = "fix what hanode verify reports and run it again, or add --skip-verify"
+		} else if len(s.Nodes) == 1 {
 			do = "add a second node to the service, or stop it during the upgrade: hanode service stop " + s.Name
 		}
 		return ssh.Trouble{Text: s.Name + " would not survive the restart of a member: " + why, Do: do}
@@ -443,7 +455,7 @@ func (r *rollout) handOver(ctx context.Context, m *upgrading) error {
 				return true
 			}
 			// The services start in parallel. The next restart waits until all are protected.
-			_, refused = api.OpSwitchover.Call(api.WithoutWaitForReady(ctx), r.b, api.MoveRequest{Order: api.Order{Reason: reason}, Service: s.Name}, func(api.Step) {})
+			_, refused = api.OpSwitchover.Call(api.WithoutWaitForReady(ctx), r.b, api.MoveRequest{Order: api.Order{Reason: reason, SkipVerify: r.skipVerify}, Service: s.Name}, func(api.Step) {})
 			return refused == nil || api.AsError(refused).Code != api.CodeRefused
 		})
 		cancel()

@@ -13,16 +13,16 @@ func TestAMemberWithoutAVoteHoldsUpAnUpgradeOnlyWhereItsVoteIsNeeded(t *testing.
 		{Name: "w", State: api.MemberJoining},
 	}}
 	st.Cluster.Quorum = true
-	if got := unready(st).Text; got != "w is joining" {
+	if got := unready(st, false).Text; got != "w is joining" {
 		t.Errorf("two voters: %q", got)
 	}
 	st.Members[2].State = api.MemberSilent
-	if got := unready(st).Text; got != "w is unreachable" {
+	if got := unready(st, false).Text; got != "w is unreachable" {
 		t.Errorf("an unreachable member: %q", got)
 	}
 	st.Members[2].State = api.MemberJoining
 	st.Members = append(st.Members, api.Member{Name: "c", State: api.MemberUp, Vote: true})
-	if got := unready(st).Text; got != "" {
+	if got := unready(st, false).Text; got != "" {
 		t.Errorf("three voters: %q", got)
 	}
 }
@@ -41,8 +41,20 @@ func TestReasonsThatDoNotConcernASwitchoverDoNotStopAnUpgrade(t *testing.T) {
 	} {
 		st := &api.Status{Services: api.List[api.Service]{{Name: "web", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: c.reasons, StandbyState: c.standby}}}
 		st.Cluster.Quorum = true
-		if got := unready(st).Text; (got == "") != c.ready {
+		if got := unready(st, false).Text; (got == "") != c.ready {
 			t.Errorf("standby %s, reasons %v: %q", c.standby, c.reasons, got)
 		}
+	}
+}
+
+func TestSkipVerifyLetsAnUpgradePassOnlyAFailedVerification(t *testing.T) {
+	st := &api.Status{Cluster: api.Cluster{Quorum: true}, Services: api.List[api.Service]{
+		{Name: "web", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: []string{api.ReasonVerifyFailed}, StandbyState: "ready"}}}
+	if unready(st, false).Text == "" || unready(st, true).Text != "" {
+		t.Errorf("without the flag: %+v; with it: %+v", unready(st, false), unready(st, true))
+	}
+	st.Services[0].ProtectionReasons = []string{api.ReasonWitnessLost, api.ReasonVerifyFailed}
+	if unready(st, true).Text == "" {
+		t.Error("the flag also ignores a lost witness")
 	}
 }

@@ -84,7 +84,9 @@ func runVerify(ctx context.Context, e *env, service string, o verifyOptions) err
 	return &cli.Quiet{Status: api.ExitFailed}
 }
 
+const skipVerifyHelp = "move even if the checks of hanode verify fail on the target"
+
 // registerSkipVerify is for the commands that begin a planned move.
 func (f *orderFlags) registerSkipVerify(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.skipVerify, "skip-verify", false, "move even if the checks of hanode verify fail on the target")
+	cmd.Flags().BoolVar(&f.skipVerify, "skip-verify", false, skipVerifyHelp)
 }

@@ -7,6 +7,7 @@
 package residue
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -36,7 +37,8 @@ type record struct {
 type Config struct {
 	StateDir string
 	Log      *slog.Logger
-	Report   func(service string, err error) // called after each attempt to clean up
+	Report   func(service string, attempt int, err error) // called after each attempt to clean up; the first is 1
+	Group    func() *cgroup.Group                         // below which the agents run; may be nil, or return nil
 }
 
 // Ledger is the lasting effects on one node.
@@ -53,6 +55,8 @@ type Ledger struct {
 type entry struct {
 	used  bool          // by a tenure; otherwise a worker is cleaning up
 	clean chan struct{} // closed when the entry is gone
+
+	starts map[string]*cgroup.Group // by process: where its agent's start action has run in this run of the daemon
 }
 
 // retryEvery is the pause between attempts to clean up.
@@ -111,6 +115,9 @@ func (l *Ledger) Acquire(ctx context.Context, sv *cluster.ServiceSpec, group *cg
 			return fmt.Errorf("disk %s: %w", r.Disks[i].Name, err)
 		}
 	}
+	if err := l.noteStarts(sv.Name, r.Agents, group); err != nil {
+		return err
+	}
 	if err := l.write(sv.Name, r); err != nil {
 		return fmt.Errorf("cannot record the shared resources: %w", err)
 	}
@@ -128,16 +135,57 @@ func (l *Ledger) stopDropped(ctx context.Context, service string, next record) e
 	if err != nil {
 		return err
 	}
-	return stopAgents(ctx, service, slices.DeleteFunc(old.Agents, func(p cluster.ProcessSpec) bool {
+	return l.stopAgents(ctx, service, slices.DeleteFunc(old.Agents, func(p cluster.ProcessSpec) bool {
 		return slices.ContainsFunc(next.Agents, func(q cluster.ProcessSpec) bool {
 			return p.Name == q.Name && p.OCF == q.OCF && maps.Equal(p.Params, q.Params)
 		})
 	}))
 }
 
-func stopAgents(ctx context.Context, service string, agents []cluster.ProcessSpec) error {
+// noteStarts remembers the cgroups in which the supervisor runs the start actions.
+func (l *Ledger) noteStarts(service string, agents []cluster.ProcessSpec, group *cgroup.Group) error {
+	if group == nil {
+		return nil
+	}
+	starts := map[string]*cgroup.Group{}
+	for _, p := range agents {
+		g, err := group.Sub(p.Name)
+		if err != nil {
+			return err
+		}
+		g.Close() // it is only inspected
+		starts[p.Name] = g
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.services[service].starts = starts
+	return nil
+}
+
+// startHasEnded returns an error while a process of an agent's start action exists. One that is blocked in the kernel survives SIGKILL, and
+// can still complete a mount after a probe has found none (F2). The processes of an earlier run of the daemon are gone before Open.
+func (l *Ledger) startHasEnded(service, process string) error {
+	l.mu.Lock()
+	g := l.services[service].starts[process]
+	l.mu.Unlock()
+	if g == nil {
+		return nil
+	}
+	lives, err := g.Lives()
+	if lives {
+		return fmt.Errorf("a process in the cgroup %s has not exited, and may still create the resource", g.Path())
+	}
+	return err
+}
+
+func (l *Ledger) stopAgents(ctx context.Context, service string, agents []cluster.ProcessSpec) error {
 	for _, p := range slices.Backward(agents) {
-		if err := ocf.EnsureStopped(ctx, service, &p); err != nil {
+		var parent *cgroup.Group
+		if l.cfg.Group != nil {
+			parent = l.cfg.Group()
+		}
+		stuck := l.startHasEnded(service, p.Name) // before the probe. The stop runs anyway, because it may unblock that process.
+		if err := cmp.Or(ocf.EnsureStopped(ctx, service, &p, parent), stuck); err != nil {
 			return fmt.Errorf("cannot stop process %s: %w", p.Name, err)
 		}
 	}
@@ -183,9 +231,9 @@ func (l *Ledger) Release(service string) {
 	}
 	e.used = false
 	l.workers.Go(func() {
-		for {
+		for attempt := 1; ; attempt++ {
 			err := l.remove(service)
-			if l.cfg.Report(service, err); err == nil {
+			if l.cfg.Report(service, attempt, err); err == nil {
 				break
 			}
 			select {
@@ -252,7 +300,7 @@ func (l *Ledger) remove(service string) error {
 	if err != nil {
 		return err
 	}
-	if err := stopAgents(l.ctx, service, r.Agents); err != nil {
+	if err := l.stopAgents(l.ctx, service, r.Agents); err != nil {
 		return err
 	}
 	for _, d := range slices.Backward(r.Disks) {

@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/mounts"
 )
 
@@ -56,7 +58,7 @@ func (b *bed) must(err error) {
 }
 
 func (b *bed) open() *Ledger {
-	l, err := Open(Config{StateDir: b.dir, Log: slog.New(slog.DiscardHandler), Report: func(_ string, err error) {
+	l, err := Open(Config{StateDir: b.dir, Log: slog.New(slog.DiscardHandler), Report: func(_ string, _ int, err error) {
 		if err != nil {
 			select {
 			case b.failures <- err:
@@ -118,6 +120,45 @@ func TestAStopCountsOnlyIfTheProbeConfirmsIt(t *testing.T) {
 	}
 	b.must(os.Remove(b.dir + "/stuck"))
 	b.must(l.Confirm(t.Context(), sv))
+	b.stopped("mount")
+}
+
+// The process stands for a start action that is blocked in the kernel, and completes after SIGKILL.
+func TestTheRecordOutlivesAStartThatCannotBeKilled(t *testing.T) {
+	b, sv := newBed(t), withAgents("mount")
+	root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprint("residue-test-", os.Getpid())})
+	b.must(err)
+	all, _ := root.Self()
+	defer all.Remove()
+	group, err := root.Group("db")
+	b.must(err)
+	l := b.open()
+	b.must(l.Acquire(t.Context(), sv, group))
+	own, err := group.Sub("mount")
+	b.must(err)
+	start, err := launch.Start(launch.Program{Argv: []string{"/bin/sleep", "60"}, Cgroup: own})
+	b.must(err)
+	defer start.Signal(syscall.SIGKILL)
+	b.must(start.Exec(time.Minute))
+
+	l.Release("db")
+	select {
+	case err := <-b.failures:
+		if !strings.Contains(err.Error(), "has not exited") {
+			t.Errorf("got %v", err)
+		}
+	case <-time.After(30 * time.Second):
+		t.Fatal("the cleanup counts as finished")
+	}
+	stopped, cancel := context.WithCancel(t.Context())
+	cancel()
+	l.Close(stopped)
+	l.workers.Wait()
+
+	b.create("mount")
+	b.must(start.Signal(syscall.SIGKILL))
+	start.Wait()
+	b.must(b.open().Confirm(t.Context(), sv))
 	b.stopped("mount")
 }
 

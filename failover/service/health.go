@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise"
@@ -212,7 +213,14 @@ func (s *Runner) onProcess(e supervise.Event) {
 		if (e.Kind == supervise.Restarting || e.Kind == supervise.Failed) && e.Role == s.role() {
 			s.noteFall(fmt.Sprintf("process %s: %s%s", e.Process, e.Reason, lastWords(&e)))
 		}
-		log.Info("process "+e.Kind.String(), "pid", e.Pid, "code", e.Code, "signal", e.Signal.String(), "why", e.Reason)
+		if e.Kind == supervise.Restarting && e.Role == s.role() && s.w.Event != nil {
+			s.w.Event(state.Event{Kind: "process-restarted", Object: s.Name, Severity: "warn",
+				Text: fmt.Sprintf("process %s of %s is being restarted on %s: %s", e.Process, s.Name, s.w.Node, e.Reason)})
+		}
+		if e.Pid != 0 { // an OCF agent has no main process
+			log = log.With("pid", e.Pid, "code", e.Code, "signal", e.Signal.String())
+		}
+		log.Info("process "+e.Kind.String(), "why", e.Reason)
 	case supervise.Ready, supervise.Started:
 		log.Debug("process "+e.Kind.String(), "pid", e.Pid)
 	}

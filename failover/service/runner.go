@@ -39,6 +39,8 @@ type World struct {
 	IsStopped func(cluster.ServiceNo) bool                                  // by order of an operator
 	Barred    func(cluster.ServiceNo) string                                // see decide.Core.Barred
 
+	Event func(state.Event) // adds to the cluster's events, without blocking; may be nil
+
 	Residue     Residue // nil: no service has lasting effects
 	Gate        Gate
 	Addresses   AddressKeeper

@@ -145,7 +145,7 @@ func (a *agentRun) monitor(r *run) (failure string) {
 	var meta *ocf.Metadata
 	if p.spec.MonitorEvery == 0 || p.spec.MonitorTimeout == 0 {
 		var err error
-		if meta, err = ocf.Describe(a.wanted, p.spec.OCF); err != nil && a.wanted.Err() == nil {
+		if meta, err = ocf.Describe(a.wanted, p.spec.OCF, p.s.cfg.Group); err != nil && a.wanted.Err() == nil {
 			p.s.log.Warn("cannot read the metadata of an agent; using the default monitor times", "process", p.spec.Name, "error", err)
 		}
 	}

@@ -21,6 +21,8 @@ type SimulationInput struct {
 	Spec    json.RawMessage   `json:"spec,omitempty"` // the compiled Text of the request
 	RTTMs   map[string]Millis `json:"rtt_ms"`         // from Node, by member
 	StartMs map[string]Millis `json:"start_ms"`       // the last measured start of the application, by service
+
+	VerifyFailures List[VerifyFinding] `json:"verify_failures,omitempty"` // those that would refuse a planned move
 }
 
 // Results of a simulated run for one service.

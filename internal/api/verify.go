@@ -112,3 +112,6 @@ func (r *VerifyReport) Findings(state string) (out []VerifyFinding) {
 	}
 	return out
 }
+
+// ReasonVerifyFailed is the reason for which a service is not protected if its standby has failed a check that refuses moves.
+const ReasonVerifyFailed = "verify-failed"

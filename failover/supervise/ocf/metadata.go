@@ -17,6 +17,7 @@ import (
 	"unicode"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/drain"
 )
 
@@ -83,7 +84,8 @@ type description struct {
 }
 
 // Describe runs the meta-data action of an agent and parses its output. The error names the agent. Callers must not modify the result.
-func Describe(ctx context.Context, agent string) (*Metadata, error) {
+// parent is Call.Parent.
+func Describe(ctx context.Context, agent string, parent *cgroup.Group) (*Metadata, error) {
 	path, err := Find(agent)
 	if err != nil {
 		return nil, err
@@ -97,7 +99,7 @@ func Describe(ctx context.Context, agent string) (*Metadata, error) {
 			return d.meta, nil
 		}
 	}
-	text, err := runMetadata(ctx, agent)
+	text, err := runMetadata(ctx, agent, parent)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +111,7 @@ func Describe(ctx context.Context, agent string) (*Metadata, error) {
 	return m, nil
 }
 
-func runMetadata(ctx context.Context, agent string) ([]byte, error) {
+func runMetadata(ctx context.Context, agent string, parent *cgroup.Group) ([]byte, error) {
 	out, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -126,7 +128,7 @@ func runMetadata(ctx context.Context, agent string) ([]byte, error) {
 		}
 		read <- text
 	}()
-	res := Resource{Agent: agent}.Run(ctx, Call{Action: MetaData, Timeout: metadataTimeout, stdout: w})
+	res := Resource{Agent: agent}.Run(ctx, Call{Action: MetaData, Timeout: metadataTimeout, Parent: parent, stdout: w})
 	out.SetReadDeadline(time.Now())
 	text := <-read
 	if len(text) > maxMetadata {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // The test binary is its own exec step.
@@ -89,7 +90,7 @@ func TestBrokenMetadataNamesTheAgent(t *testing.T) {
 		"echo 'no python module' >&2; exit 1": "no python module",
 	} {
 		install(t, script)
-		if _, err := Describe(t.Context(), "test:x"); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "test:x") {
+		if _, err := Describe(t.Context(), "test:x", nil); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "test:x") {
 			t.Errorf("%s: %v", script, err)
 		}
 	}
@@ -167,7 +168,7 @@ func TestEnsureStoppedBelievesOnlyTheProbe(t *testing.T) {
 		want          string
 	}{{0, 7, ""}, {5, 7, ""}, {0, 0, "still running"}, {0, 1, "cannot confirm"}, {1, 7, "stop returned 1"}, {6, 6, "stop returned 6"}} {
 		install(t, fmt.Sprintf("[ $1 = stop ] && touch $0.stopped && exit %d; [ -e $0.stopped ] || exit 0; exit %d", c.stop, c.monitor))
-		if err := EnsureStopped(t.Context(), "svc", &cluster.ProcessSpec{Name: "p", OCF: "test:x"}); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+		if err := EnsureStopped(t.Context(), "svc", &cluster.ProcessSpec{Name: "p", OCF: "test:x"}, nil); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -183,7 +184,7 @@ func TestTheSkeletonPassesItsTestAndTheTestFindsABug(t *testing.T) {
 	if out, err := exec.Command(test).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if m, err := Describe(t.Context(), "test:app"); err != nil || len(m.CheckParams(Resource{})) != 1 || Classify("test:app", nil, false).Refused != "" {
+	if m, err := Describe(t.Context(), "test:app", nil); err != nil || len(m.CheckParams(Resource{})) != 1 || Classify("test:app", nil, false).Refused != "" {
 		t.Errorf("%+v, %v", m, err)
 	}
 	text, _ := os.ReadFile(agent)
@@ -199,6 +200,35 @@ func TestTheSkeletonPassesItsTestAndTheTestFindsABug(t *testing.T) {
 	for _, name := range []string{"a:../x", "a:$(x)", "a:-x", "heartbeat:x", "x"} {
 		if _, _, err := WriteSkeleton(dir, name); !errors.Is(err, ErrSkeletonName) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestADaemonThatAnAuxiliaryActionStartsIsKilled(t *testing.T) {
+	root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprint("ocf-test-", os.Getpid())})
+	if err != nil {
+		t.Fatal(err)
+	}
+	all, _ := root.Self()
+	defer all.Remove()
+	parent, err := root.Group("agents")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := install(t, `setsid sh -c 'echo $$ >"$OCF_ROOT/pid"; exec sleep 60' </dev/null >/dev/null 2>&1 &
+until test -s "$OCF_ROOT/pid"; do sleep 0.01; done; exit 7`)
+	for name, run := range map[string]func(){
+		MetaData:    func() { Describe(t.Context(), r.Agent, parent) },
+		ValidateAll: func() { r.Run(t.Context(), Call{Action: ValidateAll, Parent: parent}) },
+		"cleanup":   func() { EnsureStopped(t.Context(), "svc", &cluster.ProcessSpec{Name: "p", OCF: r.Agent}, parent) },
+	} {
+		run()
+		pid, err := os.ReadFile(Root() + "/pid")
+		if err = errors.Join(err, os.Remove(Root()+"/pid")); err != nil {
+			t.Fatal(err)
+		}
+		if cmdline, _ := os.ReadFile("/proc/" + strings.TrimSpace(string(pid)) + "/cmdline"); len(cmdline) > 0 {
+			t.Errorf("%s has left %q running", name, cmdline)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -41,8 +42,9 @@ type Call struct {
 	Hostname string // that the agent sees; "": the node's
 
 	// Cgroup is where the action runs. It is killed at the timeout, and after every action other than start, so nothing else may live in it.
-	// With nil, the action's process group is killed instead.
+	// With nil, the action runs in a temporary cgroup below Parent. If that is nil too, only the action's process group is killed.
 	Cgroup    *cgroup.Group
+	Parent    *cgroup.Group
 	MemoryMax int64
 	FilesMax  int
 
@@ -90,6 +92,9 @@ func (r Result) Err() error {
 	return errors.New(r.String())
 }
 
+// temporaries numbers the temporary cgroups.
+var temporaries atomic.Uint64
+
 // Run runs one action as root. It returns at most a few seconds after the timeout or the end of ctx, whatever the agent does.
 func (r Resource) Run(ctx context.Context, c Call) Result {
 	began := time.Now()
@@ -103,6 +108,13 @@ func (r Resource) Run(ctx context.Context, c Call) Result {
 	if ctx.Err() != nil {
 		res.Failure = fmt.Errorf("was not run: %w", context.Cause(ctx))
 		return res
+	}
+	if c.Cgroup == nil && c.Parent != nil {
+		if c.Cgroup, err = c.Parent.Sub(fmt.Sprint("@agent-", temporaries.Add(1))); err != nil { // no process can have this name
+			res.Failure = fmt.Errorf("could not start: %w", err)
+			return res
+		}
+		defer c.Cgroup.Remove() // fails only if a process of the action did not die
 	}
 	if c.Action == Start {
 		os.Mkdir(stateDir, 0o755) // Pacemaker creates it too. An agent that needs it reports its absence.

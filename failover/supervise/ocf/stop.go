@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 // ConfirmStopped judges a stop action by the probe that followed it. A stop that failed counts only if the agent rejected its configuration,
@@ -22,10 +23,10 @@ func ConfirmStopped(stop, probe Result) error {
 }
 
 // EnsureStopped removes what the agent of a process has left behind, after the caller has killed the processes. Unless a probe finds the
-// resource stopped, it runs stop and probes again, outside the service's cgroup.
-func EnsureStopped(ctx context.Context, service string, p *cluster.ProcessSpec) error {
+// resource stopped, it runs stop and probes again. The actions run below parent, which must not be the service's cgroup, because that may be frozen.
+func EnsureStopped(ctx context.Context, service string, p *cluster.ProcessSpec, parent *cgroup.Group) error {
 	run := func(action string) Result {
-		return Of(service, p).Run(ctx, Call{Action: action, Timeout: p.StopTimeout})
+		return Of(service, p).Run(ctx, Call{Action: action, Timeout: p.StopTimeout, Parent: parent})
 	}
 	if run(Monitor).Stopped() {
 		return nil

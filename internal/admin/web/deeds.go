@@ -100,6 +100,13 @@ var customDeeds = map[string]deed{
 	"site-claim":    {"Claim", "site claim {service} --i-have-verified-off {off}", send(api.OpSiteClaim, call.siteMove)},
 }
 
+// verified lists the planned moves, whose target is verified unless the form has checks=skip.
+var verified = []string{"switchover", "failback", "drain", "avoid", "site-switchover", "site-failback"}
+
+func skipsVerify(form url.Values) bool {
+	return form.Get("checks") == "skip" && slices.Contains(verified, form.Get("do"))
+}
+
 // call is one order on its way to a cluster, with the fields of its form.
 type call struct {
 	url.Values
@@ -137,6 +144,7 @@ func (d deed) carryOut(c call, zone *time.Location) (*result, error) {
 		}
 		c.at = api.At(at)
 	}
+	c.order.SkipVerify = skipsVerify(c.Values)
 	return d.run(c)
 }
 
@@ -243,7 +251,11 @@ var shellField = regexp.MustCompile(`( --[a-z-]+ )?\{(\w+)\}`)
 
 // command is the same order in a shell, after the program's name.
 func (d deed) command(form url.Values) string {
-	return shellField.ReplaceAllStringFunc(d.Shell, func(place string) (out string) {
+	shell := d.Shell
+	if skipsVerify(form) {
+		shell += " --skip-verify"
+	}
+	return shellField.ReplaceAllStringFunc(shell, func(place string) (out string) {
 		m := shellField.FindStringSubmatch(place)
 		for _, value := range form[m[2]] {
 			if value != "" {
@@ -258,7 +270,7 @@ func (d deed) command(form url.Values) string {
 func (d deed) fields(form url.Values) url.Values {
 	out := url.Values{}
 	for name, values := range form {
-		if !strings.Contains(d.Shell, "{"+name+"}") && !slices.Contains([]string{"do", "text", "risk"}, name) || len(values) == 0 {
+		if !strings.Contains(d.Shell, "{"+name+"}") && !slices.Contains([]string{"do", "text", "risk", "checks"}, name) || len(values) == 0 {
 			continue
 		}
 		if out[name] = values; name != "off" && name != "remove" {

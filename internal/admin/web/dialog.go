@@ -176,6 +176,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request, sent url.Values) {
 		if form.Has("version") {
 			p.compareSpecs(ctx, v.feed, form)
 		}
+		if slices.Contains(verified, form.Get("do")) && (form.Has("checks") || p.Refused != nil && p.Refused.Code == api.CodeRefused) {
+			p.Choices = append(p.Choices, choice{"checks", "Checks of the target (hanode verify)", cmp.Or(form.Get("checks"), "run"), []string{"run", "skip"}})
+		}
 	}
 	p.Title, p.Confirm, p.Command = titleOf(d, form), d.confirmation(form), v.feed.Command+" "+d.command(form)
 	for _, c := range p.Choices {

@@ -49,3 +49,24 @@ func TestOnlyAnOperatorRunsVerifyAndFindingsStayText(t *testing.T) {
 		}
 	}
 }
+
+// unverified is a cluster whose standby fails the checks before a move.
+type unverified struct{ *apitest.Fake }
+
+func (u unverified) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	if !r.SkipVerify {
+		return nil, api.Refusal("switchover refused", "db would fail on b", "repair it")
+	}
+	return u.Fake.Switchover(ctx, r, p)
+}
+
+func TestARefusedMoveCanSkipTheChecksOfItsTarget(t *testing.T) {
+	const dialog = "/c/lab/order?do=switchover&service=db"
+	c := run(t, Config{Clusters: oneCluster(unverified{apitest.New()})}, "operate")
+	if _, body := c.get(t, dialog); !strings.Contains(body, "db would fail on b") || !strings.Contains(body, "<option selected>run</option><option>skip</option>") {
+		t.Errorf("the refusal offers no way to skip the checks: %s", body)
+	}
+	if _, body := c.get(t, dialog+"&checks=skip"); !strings.Contains(body, "hanode switchover db --skip-verify") || !strings.Contains(body, "<option selected>skip</option>") {
+		t.Errorf("with the checks skipped: %s", body)
+	}
+}

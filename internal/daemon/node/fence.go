@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/power"
 	"github.com/hanode/hanode/failover/residue"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
@@ -25,14 +26,35 @@ type fencing struct {
 
 	agentsOnce sync.Once
 	agents     power.Agents
+
+	ocfOnce sync.Once
+	ocf     *cgroup.Group
+}
+
+// cleanupEventAfter is the failed attempt that is recorded as an event. The first one also fails if it only has to kill a shell in the mount.
+const cleanupEventAfter = 3
+
+// ocfGroup returns the cgroup for OCF actions that belong to no running service. It is created at first use, and is nil if that fails.
+func (n *Node) ocfGroup() *cgroup.Group {
+	n.ocfOnce.Do(func() {
+		if g, err := n.root.Group("ocf.agents"); err != nil { // no service can have this name
+			n.log.Warn("OCF agents will be validated and cleaned up without a cgroup", "err", err)
+		} else {
+			n.ocf = g
+		}
+	})
+	return n.ocf
 }
 
 // openLedger begins to remove the shared resources that an earlier run has left. The daemon does not wait for that, so a disk that hangs
 // affects only its own service.
 func (n *Node) openLedger() (err error) {
-	n.ledger, err = residue.Open(residue.Config{StateDir: n.dir.Path, Log: n.log, Report: func(service string, err error) {
+	n.ledger, err = residue.Open(residue.Config{StateDir: n.dir.Path, Log: n.log, Group: n.ocfGroup, Report: func(service string, attempt int, err error) {
 		if err != nil {
-			n.raise(alarm.CleanupFailed, service, n.dir.Identity.Name, oneLine(err))
+			a := alarm.CleanupFailed.Of(service, n.dir.Identity.Name, oneLine(err))
+			if n.raiseAlarm(a); attempt == cleanupEventAfter {
+				n.recordEvent(state.Event{Kind: a.Code, Object: service, Severity: a.Severity, Text: a.Text})
+			}
 			return
 		}
 		n.clear(alarm.CleanupFailed, service)

@@ -78,6 +78,7 @@ type Node struct {
 	alerts     *notify.Notifier // keeps the alarms that stand, and tells people of them
 	orders     orders
 	news       news
+	events     recentEvents
 	conns      *conns.Exchange // clients hear of a takeover by it
 	sites      *site.Sites     // clusters at other places
 	tickets    *tickets.Keeper // which site may serve

@@ -23,6 +23,7 @@ func (n *Node) newOperator() *operate.Backend {
 		NoCgroups:  n.root.Report().NoCgroups,
 		Untracked:  n.whyUntracked,
 		ProbeFence: n.probeFence,
+		AgentGroup: n.ocfGroup,
 		Move: func(ctx context.Context, o *decide.Order) (decide.OrderDone, error) {
 			return n.orders.give(ctx, n.m, o)
 		},

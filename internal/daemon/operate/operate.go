@@ -60,7 +60,7 @@ func New(cfg desk.Config) *Backend {
 	b.specOrders = specs.New(r, b.serviceOrders, b.volumeOrders)
 	b.siteOrders = sites.New(r, b.serviceOrders)
 	b.Verifier = verification.New(r, b)
-	r.Targets = b.VerifyTargets
+	r.Targets, r.Verified = b.VerifyTargets, b.OpenFailures
 	if cfg.Sites != nil {
 		b.siteOrders.AnswerOtherSites(cfg.Sites)
 		b.specOrders.AnswerOtherSites(cfg.Sites)

@@ -238,6 +238,7 @@ func (o *office) survives(a debianAgent) {
 	o.types(nodeA, a.write)
 	serves("the apply", nodeA, "")
 	serves("SIGKILL", nodeA, signal("KILL"))
+	o.sees(nodeA, "hanode events", "is being restarted on a", agentWait)
 	protected()
 	hung := signal("STOP")
 	serves("SIGSTOP", nodeA, hung)

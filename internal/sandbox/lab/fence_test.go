@@ -192,6 +192,8 @@ func TestASharedDiskMovesAfterAnUnmountOrAFence(t *testing.T) {
 	p.refused(nodeB, api.ExitRefused, "reachable", "fence", "confirm", nodeA, "--yes")
 	p.refused(nodeB, api.ExitRefused, "service stop store", "apply", p.specFile(strings.Replace(p.spec(), "/dev/shm/shared", "/dev/shm/other", 1)), "--yes")
 
+	p.refused(nodeB, api.ExitUsage, "not xfs", "apply", p.specFile(strings.Replace(p.spec(), `timeout = "5s"`, `type = "xfs"`, 1)), "--plan")
+
 	p.sh(nodeA, "(cd /srv/shared; exec setsid sleep 1000) </dev/null >/dev/null 2>&1 &")
 	p.prints(nodeA, nil, "switchover", "store", "--yes")
 	p.awaitStore(nodeB)
@@ -280,12 +282,17 @@ func TestFencingWaitsForProof(t *testing.T) {
 	p.Log("a planned move fences a node that cannot release the disk, and notices an agent that lies about it")
 	p.pdu.mode("lies")
 	p.sh(nodeA, "setsid unshare --mount sh -c 'touch /run/pinned; exec sleep 1000' </dev/null >/dev/null 2>&1 &\nuntil test -e /run/pinned; do sleep 0.1; done")
-	p.sh(nodeB, "setsid %s switchover store --yes </dev/null >/dev/null 2>&1 &", p.hanode)
+	p.sh(nodeB, "setsid %s switchover store --yes </dev/null >/run/switchover.out 2>&1 &", p.hanode)
 	p.alarmed(nodeA, "cleanup-failed", time.Minute)
 	p.awaitOutput(nodeB, "still sends heartbeats", "fence", "status")
 	p.pdu.mode("works")
 	p.awaitStore(nodeB)
 	p.check(!p.host(nodeA).Alive(), "b took over while a had the disk")
+	p.until("the result of the switchover", time.Minute, func() bool {
+		out, _ := p.shell(nodeB, "cat /run/switchover.out")
+		return strings.Contains(out, "a was powered off") && strings.Contains(out, "store is active on b")
+	})
+	p.Log(p.prints(nodeB, []string{"requested a switchover", "cannot release"}, "events"))
 
 	bundle := filepath.Join(p.bed.world.Dir(), "bundle.tgz")
 	p.prints(nodeB, nil, "debug", "bundle", "--output", bundle)

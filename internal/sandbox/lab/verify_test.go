@@ -128,12 +128,19 @@ func TestVerifyFindsFaultsAndRefusesAMove(t *testing.T) {
 	o.isRefused(nodeB, "hanode switchover app", "libq.so.6")
 	o.isRefused(nodeA, "hanode member drain a", "libq.so.6")
 	o.sees(nodeA, `hanode leave --plan 2>&1 | tr -s ' \n' ' '`, "libq.so.6", 30*time.Second)
+	o.sees(nodeA, `hanode leave --plan --skip-verify 2>&1`, "move app to b", 30*time.Second)
+	for _, host := range []string{nodeA, nodeB} {
+		o.sees(host, "hanode status app", "verify-failed: b failed a check", 30*time.Second)
+	}
+	o.Log(o.sees(nodeB, "hanode status", "DEGRADED", 30*time.Second))
+	o.sees(nodeB, "hanode simulate --runs 2 a dies", "b reports a problem", time.Minute)
 
 	o.types(nodeB, "install /bin/sleep /usr/local/bin/app && sed -i s/:4243:4242:/:4242:4242:/ /etc/passwd")
 	o.isRefused(nodeA, "hanode switchover app", "install the license file")
-	o.protects("app")
+	o.sees(nodeB, "hanode switchover app --plan --skip-verify", "promote b", time.Minute)
 	o.types(nodeB, "hanode switchover app --yes --skip-verify")
 	o.types(nodeB, "ls /srv/app/outside")
+	o.protects("app") // the failures of b do not concern the new standby
 }
 
 func TestVerifyRunsOnScheduleAndNeverStopsAFailover(t *testing.T) {
@@ -147,7 +154,7 @@ func TestVerifyRunsOnScheduleAndNeverStopsAFailover(t *testing.T) {
 
 	o.types(nodeB, "rm /etc/app-license")
 	o.isRefused(nodeA, "hanode service avoid app --node a", "install the license file")
-	o.protects("app")
+	o.sees(nodeA, "hanode status app", "b ready", time.Minute)
 	o.switchesOff(nodeA)
 	o.sees(nodeB, "touch /srv/app/written && ls /srv/.hanode-app/tree", "written", time.Minute)
 	o.finds(nodeB, api.VerifyFail, "member.reachable/a", "member.quorum-margin")
@@ -174,8 +181,8 @@ func TestVerifyFindsFaultsOfARealMachine(t *testing.T) {
 		o.finds(nodeA, f.state, f.key)
 		o.types(nodeB, f.undo)
 	}
-	o.protects("app")
 	o.findsNoFailure(nodeA, "app")
+	o.protects("app")
 }
 
 func TestVerifyCoversTheOtherSite(t *testing.T) {

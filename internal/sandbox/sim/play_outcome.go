@@ -61,6 +61,9 @@ func (s *script) outcomes() map[string]outcome {
 			}
 			after := findService(summaries[h], v.Name)
 			o.Result, o.Active, o.Unhealthy = t.result(), h.name, s.healthOf(h, v.No).Unhealthy
+			if o.Result == api.SimulatedFailover && slices.ContainsFunc(s.live.in.VerifyFailures, func(f api.VerifyFinding) bool { return f.Service == v.Name && f.Member == h.name }) {
+				o.Unhealthy = true
+			}
 			o.Outlook, o.IfActiveFails = api.Outlook(after.Fate), after.Outlook
 			if t.outages > 0 {
 				o.outage = t.outage

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/site"
@@ -42,6 +43,7 @@ type Config struct {
 	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet
 
 	ProbeFence func(ctx context.Context, d *cluster.FenceDeviceSpec, target string) error // queries a node's power status
+	AgentGroup func() *cgroup.Group                                                       // see Desk.AgentGroup
 
 	Untracked func() error // why this node cannot follow processes that leave their cgroup; may be nil
 }
@@ -99,4 +101,12 @@ type Copies interface {
 type News interface {
 	Wait(ctx context.Context, yes func() bool) bool // asks until the answer is yes, anew whenever the log has moved
 	Reached(index uint64) bool
+}
+
+// AgentGroup returns the cgroup for OCF actions that belong to no running service, or nil.
+func (b *Desk) AgentGroup() *cgroup.Group {
+	if b.Cfg.AgentGroup == nil {
+		return nil
+	}
+	return b.Cfg.AgentGroup()
 }

@@ -27,6 +27,8 @@ type Desk struct {
 
 	Targets TargetVerifier // nil: planned moves are not verified
 
+	Verified func() []api.VerifyFinding // the failures that have an alarm; may be nil
+
 	warm warmClients
 }
 

@@ -2,6 +2,7 @@ package desk
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hanode/hanode/internal/api"
 )
@@ -22,4 +23,12 @@ func (b *Desk) VerifyMoves(ctx context.Context, o api.Order, what string, p api.
 		}
 	}
 	return warnings, err
+}
+
+// BlockingFailures returns the failures of the last verifications that would refuse a planned move. A failover would probably fail too.
+func (b *Desk) BlockingFailures() []api.VerifyFinding {
+	if b.Verified == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(b.Verified()), func(f api.VerifyFinding) bool { return !f.BlocksMove })
 }

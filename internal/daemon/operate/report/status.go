@@ -40,6 +40,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	for i := range st.Services {
 		b.ofThisNode(&st.Services[i])
 	}
+	addVerifyFailures(st, b.BlockingFailures())
 	b.addArchives(st, nil)
 	b.alarms(st)
 	if st.Cluster.NotAdmitted != "" {

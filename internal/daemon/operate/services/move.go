@@ -27,6 +27,7 @@ type moving struct {
 	to      *plan.Member
 	refusal *plan.Refusal
 	cold    bool // the target is a hot standby that is not ready
+	fenced  bool // the service requires fencing
 }
 
 func (b *Orders) moving(service, to string) moving {
@@ -36,7 +37,7 @@ func (b *Orders) moving(service, to string) moving {
 		if s == nil {
 			return m
 		}
-		m.epoch = s.Lock.Epoch
+		m.epoch, m.fenced = s.Lock.Epoch, s.Lock.Required
 		view := c.View(b.Member.Now(), time.Now().UnixMilli())
 		view.Self = s.Lock.Holder.Node
 		if l, ok := c.Look(view, s.No); ok {
@@ -69,6 +70,8 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 		return nil, desk.NoService(r.Service)
 	case r.To != "" && !slices.Contains(m.Nodes, r.To):
 		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s; choose one of %s", r.To, r.Service, strings.Join(m.Nodes, ", "))
+	case m.Heard && !m.Here && !r.Plan && r.Via == "" && m.fenced:
+		return b.passOnToFenceable(ctx, m, kind, r, began, p)
 	case m.Heard && !m.Here && !r.Plan && r.Via == "":
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	case m.refusal != nil:
@@ -82,6 +85,9 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 			return nil, err
 		}
 		plan.Warnings = append(plan.Warnings, warnings...)
+		if m.fenced {
+			plan.Warnings = append(plan.Warnings, m.Holder.Name+" is powered off if it cannot release the shared resources of "+r.Service+" in time")
+		}
 		if m.cold {
 			plan.Warnings = append(plan.Warnings, "the hot standby on "+m.to.Name+" is not ready, so the outage also includes the time that it needs to start")
 		}
@@ -97,6 +103,9 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 	}
 	if p != nil {
 		p(api.Step{N: 1, Of: 2, Text: "moving " + r.Service + " from " + m.Holder.Name + " to " + m.to.Name})
+	}
+	if m.fenced {
+		b.recordRequest(ctx, m, kind, r)
 	}
 	d, err := b.Cfg.Move(ctx, &decide.Order{Service: m.No, To: m.to.Name, What: kind, By: r.Who, Reason: r.Reason})
 	if err != nil {

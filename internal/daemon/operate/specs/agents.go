@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/supervise/ocf"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
 const (
@@ -84,8 +85,8 @@ func withoutNewAgents(next, now *cluster.Spec, services []string) (kept []string
 }
 
 // validateAgents checks the agents that are new or changed on this node against their metadata, and runs their validate-all action. untracked
-// says why the node cannot follow processes that leave their cgroup.
-func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, untracked func() error) (out agentReport) {
+// says why the node cannot follow processes that leave their cgroup. The agents run below parent.
+func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, untracked func() error, parent *cgroup.Group) (out agentReport) {
 	ctx, cancel := context.WithTimeout(ctx, agentsTime)
 	defer cancel()
 	var uses []agentUse
@@ -113,10 +114,10 @@ func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, u
 	var wg sync.WaitGroup
 	for i, u := range uses {
 		if describe[u.Agent] == nil {
-			describe[u.Agent] = sync.OnceValues(func() (*ocf.Metadata, error) { return ocf.Describe(ctx, u.Agent) })
+			describe[u.Agent] = sync.OnceValues(func() (*ocf.Metadata, error) { return ocf.Describe(ctx, u.Agent, parent) })
 		}
 		metadata := describe[u.Agent]
-		wg.Go(func() { reports[i] = u.validate(ctx, metadata, turns, untracked) })
+		wg.Go(func() { reports[i] = u.validate(ctx, metadata, turns, untracked, parent) })
 	}
 	wg.Wait()
 	for _, r := range reports {
@@ -126,7 +127,7 @@ func validateAgents(ctx context.Context, next, now *cluster.Spec, node string, u
 }
 
 // validate takes one of turns only for validate-all, so that slow agents cannot use up the time for the metadata of others.
-func (u *agentUse) validate(ctx context.Context, metadata func() (*ocf.Metadata, error), turns chan struct{}, untracked func() error) (out agentReport) {
+func (u *agentUse) validate(ctx context.Context, metadata func() (*ocf.Metadata, error), turns chan struct{}, untracked func() error, parent *cgroup.Group) (out agentReport) {
 	add := func(key string, f ocf.Finding) {
 		list := &out.problems
 		if f.Warning {
@@ -169,7 +170,7 @@ func (u *agentUse) validate(ctx context.Context, metadata func() (*ocf.Metadata,
 	}
 	turns <- struct{}{}
 	defer func() { <-turns }()
-	switch res := u.Run(ctx, ocf.Call{Action: ocf.ValidateAll, Timeout: agentsTime - time.Second}); {
+	switch res := u.Run(ctx, ocf.Call{Action: ocf.ValidateAll, Timeout: agentsTime - time.Second, Parent: parent}); {
 	case res.Code == ocf.Success || res.Code == ocf.Unimplemented:
 	case res.Code == ocf.NoCode:
 		add("params", ocf.Finding{What: "the parameters were not validated: " + res.String(), Remedy: "test the agent on that node", Warning: true})

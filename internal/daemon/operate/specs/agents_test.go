@@ -52,12 +52,12 @@ echo '<resource-agent><parameters><parameter name="code"/></parameters><actions>
 		}
 		s := serviceWith(t, c.before+"process \"p\" {\nocf = \"test:x\"\neffect = \"processes\"\n"+c.keys+"\n}")
 		untracked := func() error { return errors.New("no BPF") }
-		r := validateAgents(t.Context(), s, nil, "a", untracked)
+		r := validateAgents(t.Context(), s, nil, "a", untracked, nil)
 		if (len(r.problems) == 0) != (c.problem == "") || !strings.Contains(fmt.Sprint(r.problems), c.problem) ||
 			(len(r.warnings) == 0) != (c.warning == "") || !strings.Contains(fmt.Sprint(r.warnings), c.warning) {
 			t.Errorf("%s: %+v, want problem %q and warning %q", c.keys, r, c.problem, c.warning)
 		}
-		if r := validateAgents(t.Context(), s, s, "a", untracked); r.problems != nil {
+		if r := validateAgents(t.Context(), s, s, "a", untracked, nil); r.problems != nil {
 			t.Errorf("an unchanged agent blocks other changes: %+v", r)
 		}
 	}
@@ -86,7 +86,7 @@ func TestARestrictedPlanRunsNoAgentWithNewParameters(t *testing.T) {
 
 func TestApplyRefusesADataSourceNameAtWhichTheDriverPanics(t *testing.T) {
 	s := serviceWith(t, "check \"sql\" {\nmysql = \"u@tcp(127.0.0.1:3306)/?strict=true\"\n}")
-	if r := validateAgents(t.Context(), s, nil, "a", nil); !strings.Contains(fmt.Sprint(r.problems), "strict") {
+	if r := validateAgents(t.Context(), s, nil, "a", nil, nil); !strings.Contains(fmt.Sprint(r.problems), "strict") {
 		t.Errorf("%+v", r)
 	}
 }

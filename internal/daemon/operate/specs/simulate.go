@@ -13,7 +13,7 @@ import (
 
 // SimulationInput returns the replicated state and this node's view of the cluster, both taken at the same instant.
 func (b *Orders) SimulationInput(_ context.Context, r api.SimulationRequest) (*api.SimulationInput, error) {
-	out := &api.SimulationInput{Node: b.Self, RTTMs: map[string]api.Millis{}, StartMs: map[string]api.Millis{}}
+	out := &api.SimulationInput{Node: b.Self, RTTMs: map[string]api.Millis{}, StartMs: map[string]api.Millis{}, VerifyFailures: b.BlockingFailures()}
 	var err error
 	if r.Text != "" {
 		in := b.inForce()

@@ -128,7 +128,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	}
 	env := b.environment()
 	agents := make(chan agentReport, 1) // agents and address probes both take time, and validateTime covers both
-	go func() { agents <- validateAgents(ctx, next, now, env.Name, b.whyUntracked) }()
+	go func() { agents <- validateAgents(ctx, next, now, env.Name, b.whyUntracked, b.AgentGroup()) }()
 	out := &api.Validation{Node: env.Name}
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
@@ -140,6 +140,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	problems, warnings := platformGaps(ctx, next, now, env.Name, b.Cfg.NoCgroups)
 	out.Problems, out.Warnings = append(out.Problems, problems...), append(out.Warnings, warnings...)
 	b.checkArchives(out, now, next)
+	out.Warnings = append(out.Warnings, disksOutsideRewind(next, now, env.Name)...)
 	report := <-agents
 	out.Problems, out.Warnings = append(out.Problems, report.problems...), append(out.Warnings, report.warnings...)
 	for _, p := range doubtful {
@@ -149,7 +150,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 }
 
 func (b *Orders) environment() spec.NodeEnv {
-	env := Environment(b.Dir)
+	env := WithDiskTypes(Environment(b.Dir))
 	env.Mountable = b.mountable
 	return env
 }

@@ -21,7 +21,7 @@ import (
 )
 
 func thisMachine(d *desk.Desk) *collect.Machine {
-	return &collect.Machine{Env: specs.Environment(d.Dir), Group: cmp.Or(d.Cfg.Group, api.DefaultGroup), NoCgroups: d.Cfg.NoCgroups,
+	return &collect.Machine{Env: specs.WithDiskTypes(specs.Environment(d.Dir)), Group: cmp.Or(d.Cfg.Group, api.DefaultGroup), NoCgroups: d.Cfg.NoCgroups,
 		Run: run, UnitCommand: specs.UnitCommand, Statfs: unix.Statfs, Adjtimex: unix.Adjtimex,
 		Inspect: func(ctx context.Context, services []cluster.ServiceSpec, beforeMove bool) map[verify.Aspect][]spec.Problem {
 			out := map[verify.Aspect][]spec.Problem{verify.Features: nil}

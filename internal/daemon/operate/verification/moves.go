@@ -89,5 +89,5 @@ func refusal(what string, blocking []api.VerifyFinding) error {
 	if more := len(blocking) - len(why); more > 0 {
 		why = append(why, fmt.Sprintf("hanode verify lists %d more", more))
 	}
-	return api.Refusal(what+" refused", strings.Join(why, "; "), blocking[0].Remedy+". To move anyway, run the switchover or drain with --skip-verify")
+	return api.Refusal(what+" refused", strings.Join(why, "; "), blocking[0].Remedy+". To move anyway, add --skip-verify")
 }

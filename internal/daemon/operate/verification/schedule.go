@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -35,15 +36,17 @@ type store struct {
 	dir     string
 	changed chan struct{}
 
-	mu       sync.Mutex
-	schedule api.VerifySchedule
+	mu       sync.Mutex // held while a new schedule is saved. Readers do not take it, so the status does not wait for the disk.
+	schedule atomic.Pointer[api.VerifySchedule]
 }
 
 func (s *store) open(dir string) {
 	s.dir, s.changed = dir, make(chan struct{}, 1)
-	if !s.load(scheduleFile, &s.schedule) {
-		s.schedule = api.VerifySchedule{} // another node's replaces it, or the next run does
+	saved := new(api.VerifySchedule)
+	if !s.load(scheduleFile, saved) {
+		saved = new(api.VerifySchedule) // another node's replaces it, or the next run does
 	}
+	s.schedule.Store(saved)
 }
 
 func (s *store) load(name string, into any) bool {
@@ -61,36 +64,37 @@ func (v *Verifier) save(name string, value any) {
 	}
 }
 
-func (s *store) current() api.VerifySchedule {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.schedule
-}
+func (s *store) current() api.VerifySchedule { return *s.schedule.Load() }
+
+// OpenFailures returns the failures that have an alarm. Callers must not modify them.
+func (v *Verifier) OpenFailures() []api.VerifyFinding { return v.current().Open }
 
 // MergeVerifySchedule keeps the later of two schedules, and returns it.
 func (v *Verifier) MergeVerifySchedule(_ context.Context, other api.VerifySchedule) (*api.VerifySchedule, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if cmp.Or(cmp.Compare(other.Revision, v.schedule.Revision), other.LastRun.Compare(v.schedule.LastRun.Time)) > 0 {
-		v.schedule = other
+	if own := v.current(); cmp.Or(cmp.Compare(other.Revision, own.Revision), other.LastRun.Compare(own.LastRun.Time)) > 0 {
+		v.schedule.Store(&other)
 		v.save(scheduleFile, other)
 		select {
 		case v.changed <- struct{}{}:
 		default:
 		}
 	}
-	out := v.schedule
+	out := v.current()
 	return &out, nil
 }
 
-// exchange leaves this node with the latest schedule of all reachable nodes, and gives them this node's.
-func (v *Verifier) exchange(ctx context.Context) {
+// exchange leaves this node with the latest schedule of all reachable nodes, and gives them this node's. It reports whether any answered.
+func (v *Verifier) exchange(ctx context.Context) (answered bool) {
 	own := v.current()
 	for _, other := range desk.AskNodes(ctx, v.Desk, peerTime, v.OtherNames(), func(ctx context.Context, c *api.Client) (*api.VerifySchedule, error) {
 		return api.OpVerifySchedule.Get(ctx, c, own)
 	}) {
 		_, _ = v.MergeVerifySchedule(ctx, *other) // it cannot fail
+		answered = true
 	}
+	return answered
 }
 
 // record stores a report, and updates the failures that have an alarm.
@@ -158,11 +162,13 @@ func (v *Verifier) KeepVerifying(ctx context.Context, alarms func([]api.VerifyFi
 			began = time.Now()
 		}
 		isDue := func() bool { return due(v.current(), every, time.Since(began), time.Now()) }
+		if !merged && len(v.current().Open) > 0 {
+			merged = v.exchange(ctx) // another node may have verified while this one was down
+		}
 		var open []api.VerifyFinding
 		if v.responsible() {
-			if !merged && len(v.current().Open) > 0 || isDue() {
-				v.exchange(ctx) // another node may have verified while this one was down
-				merged = true
+			if isDue() {
+				v.exchange(ctx)
 			}
 			if isDue() {
 				if _, err := v.verify(ctx, "", true); err != nil && ctx.Err() == nil {

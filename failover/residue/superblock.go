@@ -1,0 +1,86 @@
+package residue
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+// superblockWait bounds the read of a superblock, which blocks while a SAN has no path.
+const superblockWait = time.Second
+
+// TypeError says that a disk does not have the type of file system that the spec names.
+type TypeError struct {
+	Device, Want string
+	Found        string // "": none that a disk block supports
+}
+
+func (e *TypeError) Error() string {
+	if e.Found == "" {
+		return fmt.Sprintf("%s has no %s file system", e.Device, e.Want)
+	}
+	return fmt.Sprintf("%s has a file system of type %s, not %s", e.Device, e.Found, e.Want)
+}
+
+// Remedy says what to do about it.
+func (e *TypeError) Remedy() string {
+	if e.Found == "" {
+		return "check that the spec names the right device. If it does, create the file system on one node"
+	}
+	return fmt.Sprintf("write type = %q, or correct the device", e.Found)
+}
+
+// CheckType compares the type of a disk with its superblock. It returns nil if the device cannot be read, because the standby of an
+// active/passive array may not be allowed to read it.
+func CheckType(d *cluster.DiskSpec) *TypeError {
+	read := make(chan []byte, 1)
+	go func() {
+		defer close(read)
+		f, err := os.Open(d.Device)
+		if err != nil {
+			return
+		}
+		defer f.Close()
+		head := make([]byte, 68<<10)
+		if _, err := io.ReadFull(f, head); err == nil {
+			read <- head
+		}
+	}()
+	var head []byte
+	select {
+	case head = <-read:
+	case <-time.After(superblockWait):
+	}
+	if head == nil {
+		return nil
+	}
+	types := mountableAs(head)
+	if slices.Contains(types, d.Type) {
+		return nil
+	}
+	return &TypeError{Device: d.Device, Want: d.Type, Found: append(types, "")[0]}
+}
+
+// mountableAs returns the types with which the file system that begins with head can be mounted.
+func mountableAs(head []byte) (types []string) {
+	if bytes.HasPrefix(head, []byte("XFSB")) {
+		types = append(types, "xfs")
+	}
+	if bytes.HasPrefix(head[64<<10+0x40:], []byte("_BHRfS_M")) {
+		types = append(types, "btrfs")
+	}
+	if super := head[1024:]; binary.LittleEndian.Uint16(super[0x38:]) == 0xef53 {
+		const hasJournal, ext3Incompatible = 0x4, 0x2 | 0x4 | 0x10 // filetype, needs_recovery, meta_bg
+		types = append(types, "ext4")
+		if binary.LittleEndian.Uint32(super[0x5c:])&hasJournal != 0 && binary.LittleEndian.Uint32(super[0x60:])&^ext3Incompatible == 0 {
+			types = append(types, "ext3")
+		}
+	}
+	return types
+}

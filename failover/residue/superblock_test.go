@@ -1,0 +1,31 @@
+package residue
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+func TestTheTypeIsComparedWithTheSuperblock(t *testing.T) {
+	for program, accepted := range map[string][]string{"true": nil, "mkfs.ext4": {"ext4"}, "mkfs.ext3": {"ext4", "ext3"}, "mkfs.xfs": {"xfs"}, "mkfs.btrfs": {"btrfs"}} {
+		t.Run(program, func(t *testing.T) {
+			if _, err := exec.LookPath(program); err != nil {
+				t.Skip(err)
+			}
+			b := newBed(t)
+			image := b.dir + "/image"
+			b.create("image")
+			b.must(os.Truncate(image, 320<<20))
+			b.must(exec.Command(program, "-q", image).Run())
+			for _, name := range []string{"ext3", "ext4", "xfs", "btrfs"} {
+				err := CheckType(&cluster.DiskSpec{Device: image, Type: name})
+				if (err == nil) != slices.Contains(accepted, name) || err != nil && err.Found != append(accepted, "")[0] {
+					t.Errorf("type = %q: got %v", name, err)
+				}
+			}
+		})
+	}
+}
