@@ -108,7 +108,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/witness": {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/admin/cli", "internal/base/logpipe", "internal/daemon/member", "internal/base/pki", "internal/base/rt", "internal/admin/ui"},
 
 	"internal/daemon/operate":          {"cluster", "failover/decide", "netid/client", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate"},
-	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/delta", "replication/recorder", "replication/server", "internal/api", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
+	"internal/daemon/operate/desk":     {"cluster", "failover", "replication/loss", "replication/delta", "replication/recorder", "replication/server", "internal/api", "internal/base/cgroup", "internal/daemon/data", "internal/daemon/member", "internal/daemon/site", "internal/base/smallfile", "internal/daemon/tickets"},
 	"internal/daemon/operate/report":   {"cluster", "failover", "replication/loss", "replication/server", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk"},
 	"internal/daemon/operate/services": {"cluster", "failover", "replication", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/members":  {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services"},
@@ -117,7 +117,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/operate/upkeep": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/volumes": {"cluster", "failover/decide", "replication", "internal/api", "internal/base/boottime", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/site",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report"},
-	"internal/daemon/operate/specs": {"cluster", "failover", "netid", "replication/loss", "internal/api", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/platform", "internal/daemon/site",
+	"internal/daemon/operate/specs": {"cluster", "failover", "netid", "replication/loss", "internal/api", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/platform", "internal/daemon/site",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services", "internal/daemon/operate/volumes"},
 	"internal/daemon/operate/sites": {"cluster", "failover/decide", "failover/forecast", "replication/loss", "replication/server", "internal/api", "internal/daemon/arbiter", "internal/daemon/member", "internal/base/pki", "internal/daemon/site", "internal/daemon/tickets",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services", "internal/daemon/operate/specs"},
