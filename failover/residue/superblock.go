@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 )
@@ -40,18 +40,7 @@ func (e *TypeError) Remedy() string {
 // active/passive array may not be allowed to read it.
 func CheckType(d *cluster.DiskSpec) *TypeError {
 	read := make(chan []byte, 1)
-	go func() {
-		defer close(read)
-		f, err := os.Open(d.Device)
-		if err != nil {
-			return
-		}
-		defer f.Close()
-		head := make([]byte, 68<<10)
-		if _, err := io.ReadFull(f, head); err == nil {
-			read <- head
-		}
-	}()
+	go func() { read <- readHead(d.Device) }()
 	var head []byte
 	select {
 	case head = <-read:
@@ -65,6 +54,25 @@ func CheckType(d *cluster.DiskSpec) *TypeError {
 		return nil
 	}
 	return &TypeError{Device: d.Device, Want: d.Type, Found: append(types, "")[0]}
+}
+
+// readHead returns the beginning of a device, or nil. It bypasses the page cache: while another node writes to the disk, cached blocks become
+// stale, and a later mount on this node must not find them.
+func readHead(device string) []byte {
+	fd, err := unix.Open(device, unix.O_RDONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil
+	}
+	defer unix.Close(fd)
+	aligned, err := unix.Mmap(-1, 0, 128<<10, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return nil
+	}
+	defer unix.Munmap(aligned)
+	if n, _ := unix.Pread(fd, aligned, 0); n != len(aligned) {
+		return nil
+	}
+	return bytes.Clone(aligned)
 }
 
 // mountableAs returns the types with which the file system that begins with head can be mounted.

@@ -20,6 +20,9 @@ func TestTheTypeIsComparedWithTheSuperblock(t *testing.T) {
 			b.create("image")
 			b.must(os.Truncate(image, 320<<20))
 			b.must(exec.Command(program, "-q", image).Run())
+			if readHead(image) == nil {
+				t.Skip("the temporary directory does not support O_DIRECT")
+			}
 			for _, name := range []string{"ext3", "ext4", "xfs", "btrfs"} {
 				err := CheckType(&cluster.DiskSpec{Device: image, Type: name})
 				if (err == nil) != slices.Contains(accepted, name) || err != nil && err.Found != append(accepted, "")[0] {

@@ -11,6 +11,7 @@ echo raid1 >level
 echo 2 >raid_disks
 for i in 0 1; do
   cat /sys/block/ram$i/dev >new_dev
+  echo 4096 >dev-ram$i/size
   echo $i >dev-ram$i/slot
 done
 echo 4096 >component_size
@@ -47,5 +48,5 @@ func (s *sharedDisk) readsARAIDArray(t *testing.T) {
 	prints("check list --json", "/dev/md0 (raid1) has 2 of 2 disks")
 	s.a.Run(t, "echo faulty >/sys/block/md0/md/dev-ram1/state")
 	prints("alarm list --json", "degraded array: /dev/md0 (raid1) has 1 of 2 disks")
-	prints("verify", "host.raid")
+	prints("verify", "md0 is degraded")
 }
