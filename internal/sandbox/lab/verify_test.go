@@ -154,7 +154,7 @@ func TestVerifyRunsOnScheduleAndNeverStopsAFailover(t *testing.T) {
 
 	o.types(nodeB, "rm /etc/app-license")
 	o.isRefused(nodeA, "hanode service avoid app --node a", "install the license file")
-	o.sees(nodeA, "hanode status app", "b ready", time.Minute)
+	o.sees(nodeA, "hanode switchover app --plan --skip-verify", "promote b", time.Minute)
 	o.switchesOff(nodeA)
 	o.sees(nodeB, "touch /srv/app/written && ls /srv/.hanode-app/tree", "written", time.Minute)
 	o.finds(nodeB, api.VerifyFail, "member.reachable/a", "member.quorum-margin")
