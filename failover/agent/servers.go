@@ -132,4 +132,3 @@ func dialLocallyAs(name string, plain dialFunc) dialFunc {
 		return plain(ctx, network, addr)
 	}
 }
-
