@@ -77,6 +77,8 @@ func Reference() []Section {
 				"Check the cable, switch and interface. If the node has moved to another network, change the virtual IP in the spec.", ""},
 			{NotReady, "A node would be unable to take over the service. A program, user, directory, kernel setting or the network of a virtual IP is missing, another program uses its port, " +
 				"or the disk of a volume is full, read-only or not mounted.", "Fix the cause on that node. hanode checks again automatically.", ""},
+			{Excluded, "A service with `on_partition = \"stop\"` is stopped on this node, because the node is isolated or the other side of a network partition was kept.",
+				"Restore the network. If the other side is permanently lost, see [Active/active services](../guides/active-active.md#what-is-guaranteed).", "When the node reaches the kept side again"},
 			{Held, "The service has reached its failover limit.", "See [Failover limit reached](" + services + "failover-limit-reached).", "After `hanode service clear`"},
 			{FailedOver, "The service was moved to another node because of a fault. A drain, a failback or a graceful stop of the daemon does not raise this alarm.", "Review `hanode explain`, then run `hanode alarm ack failed-over`.", "When it is acknowledged"},
 			{SwitchoverMissed, "A [scheduled switchover](../guides/maintenance.md#scheduling-a-switchover) did not take place.", "Run the switchover now, or reschedule it.", "After `hanode switchover SERVICE --cancel`, or when it is rescheduled"},
