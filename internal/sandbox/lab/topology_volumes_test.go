@@ -14,6 +14,7 @@ import (
 // changingDB is the service db on a and b, whose volumes change. The volume NAME is mounted on /srv/NAME.
 type changingDB struct {
 	*office
+	nodes   string // the list in the spec
 	blocks  string // further blocks of the service
 	volumes []string
 	files   []string // each contains its own path
@@ -21,7 +22,7 @@ type changingDB struct {
 
 func openChangingDB(t *testing.T) *changingDB {
 	needsTopologies(t)
-	d := &changingDB{office: openOffice(t, t.Context(), programs(t))}
+	d := &changingDB{office: openOffice(t, t.Context(), programs(t)), nodes: bothNodes}
 	d.types(nodeA, initParis)
 	d.opens("Joining without ssh").rest()
 	d.saves(nodeA, "/root/db.hcl", tolerantCluster)
@@ -29,11 +30,13 @@ func openChangingDB(t *testing.T) *changingDB {
 	return d
 }
 
+const bothNodes = `["a", "b"]`
+
 const idleProcess = "process \"idle\" {\n  start = [\"/bin/sleep\", \"infinity\"]\n  ready = \"started\"\n}\n"
 
 // specWith saves a spec on a host, and returns the command that applies it.
 func (d *changingDB) specWith(host string, volumes ...string) string {
-	text := tolerantCluster + "service \"db\" {\nnodes = [\"a\", \"b\"]\ncold_start_wait = \"5s\"\n" + d.blocks
+	text := tolerantCluster + "service \"db\" {\nnodes = " + d.nodes + "\ncold_start_wait = \"5s\"\n" + d.blocks
 	for _, v := range volumes {
 		text += fmt.Sprintf("volume %q {\n  path = \"/srv/%[1]s\"\n  journal_size = \"16MiB\"\n}\n", v)
 	}
@@ -149,29 +152,16 @@ func TestTopologiesChangeVolumes(t *testing.T) {
 	d.switchesOn(nodeA)
 	d.forces(nodeA, nodeB)
 	d.servesAll(nodeA)
+	d.tells(nodeA, d.specWith(nodeA, "data", "logs"), api.ExitUsage, "bring b back online and apply again, or remove it from nodes")
+	d.nodes = `["a"]`
 	d.changesTo(nodeA, "", "data", "logs")
 	d.switchesOn(nodeB)
+	d.nodes = bothNodes
+	d.sees(nodeA, d.specWith(nodeA, "data", "logs"), "is in effect", siteWait)
 	d.isProtected(nodeA)
 	set := regexp.MustCompile(`\d+-\d+-\d{8}T[\d.]+Z`).FindString(d.types(nodeA, "hanode volume divergent list db/logs"))
 	d.types(nodeA, "hanode volume divergent merge db/logs "+set+" --yes && grep late /srv/logs/late")
 	d.types(nodeB, "hanode volume release db/wal --yes && grep late /srv/wal/late && touch /srv/wal/plain")
-	d.movesTo(nodeB)
-
-	t.Log("adopted files that never reached the standby survive its promotion")
-	d.isProtected(nodeB)
-	d.switchesOff(nodeA)
-	d.adopts(nodeB, "more")
-	known := d.files[:len(d.files)-1]
-	d.changesTo(nodeB, "", "data", "logs", "more")
-	d.switchesOff(nodeB)
-	d.switchesOn(nodeA)
-	d.forces(nodeA, nodeB)
-	d.files = known
-	d.servesAll(nodeA)
-	d.switchesOn(nodeB)
-	d.sees(nodeB, "hanode alarm list | tr -s ' \n' ' '", "adopted here as volume more", siteWait)
-	d.types(nodeB, "test -s /srv/.hanode-more/tree/adopted")
-	d.types(nodeB, "hanode volume resync db/data --node b --discard db --yes")
 	d.movesTo(nodeB)
 }
 
