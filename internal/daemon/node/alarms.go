@@ -161,7 +161,7 @@ const witnessGone = 5 * time.Second
 func (n *Node) watchMembers() {
 	var nodes, witnesses []string
 	held, missed := map[string]string{}, map[string]state.Appointment{}
-	quorum, awaits, witnessAlarm := true, "", alarm.WitnessLost
+	quorum, awaits, spareVote := true, "", false
 	_ = n.m.On(func(c *decide.Core) {
 		var needed, total int
 		_, total, needed, quorum = c.Quorum()
@@ -179,9 +179,7 @@ func (n *Node) watchMembers() {
 				witnesses = append(witnesses, m.Name)
 			}
 		}
-		if plan.SurvivesAny(&c.State().Group, reachable) {
-			witnessAlarm = alarm.WitnessUnreachable
-		}
+		spareVote = plan.SurvivesAny(&c.State().Group, reachable)
 		for i := range c.State().Services {
 			if s := &c.State().Services[i]; s.Lock.Held {
 				held[s.Name] = s.HeldWhy
@@ -196,7 +194,11 @@ func (n *Node) watchMembers() {
 		look.raise(alarm.NodeSilent, name)
 	}
 	for _, name := range witnesses {
-		look.raise(witnessAlarm, name)
+		if spareVote {
+			look.raise(alarm.WitnessUnreachable, name)
+		} else {
+			look.raise(alarm.WitnessLost, name)
+		}
 	}
 	for name, why := range held {
 		look.raise(alarm.Held, name, why)

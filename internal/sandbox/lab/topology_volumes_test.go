@@ -229,7 +229,7 @@ func TestTopologiesChangeVolumesWithASecondSiteAndAnArchive(t *testing.T) {
 	d.blocks = idleProcess + "remote \"lyon\" {}\nrewind {\n  min_free = \"16MiB\"\n}\n"
 	d.begins()
 	marks := func(name string) {
-		d.sees(nodeA, "hanode rewind mark db "+name+" --yes && echo marked-$?", "marked-0", siteWait)
+		d.sees(nodeA, "hanode rewind mark db "+name+" && echo marked-$?", "marked-0", siteWait)
 		d.sees(nodeA, "hanode rewind list db", name, siteWait)
 	}
 	marks("one-volume")
@@ -240,8 +240,8 @@ func TestTopologiesChangeVolumesWithASecondSiteAndAnArchive(t *testing.T) {
 	d.tells(nodeA, "mkdir /srv/old && hanode volume adopt db/old --from /srv/old --yes", api.ExitRefused, "add an empty volume")
 	marks("three-volumes")
 	d.sees(nodeA, "hanode rewind to db one-volume --yes 2>&1 | tr -s ' \n' ' '", "cannot be rewound past a change of its volumes", siteWait)
-	d.types(nodeA, "hanode rewind restore db/data file-0 one-volume --to /root/restored --yes && grep -r file-0 /root/restored")
-	d.types(nodeA, "hanode rewind open db one-volume --yes && hanode rewind close db --yes")
+	d.types(nodeA, "hanode rewind restore db/data file-0 one-volume --to /root/restored && grep -r file-0 /root/restored")
+	d.types(nodeA, "hanode rewind open db one-volume && hanode rewind close db")
 	d.types(nodeA, "rm /srv/logs/file-* && hanode rewind to db three-volumes --yes")
 	d.servesAll(nodeA)
 

@@ -67,7 +67,7 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 		first = disks.FirstBacking(&d.Spec)
 		if len(d.Spec.Remotes) > 0 {
 			return nil, desk.Refused("adoption of "+r.Dir+" refused", r.Service+" has a second site, whose replication lag would not account for the adopted files",
-				"move the directory aside, add an empty volume, and copy the files into it")
+				"rename the directory, add an empty volume, and copy the files into it")
 		}
 	}
 	id, err := b.Cfg.DataID(first)
