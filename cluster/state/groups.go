@@ -34,7 +34,7 @@ func TicketsOf(members []*Service) (g ticket.Group) {
 	return g
 }
 
-// groupAllows applies G1 to a Grant or a ForceGrant. It is true for other commands.
+// groupAllows applies A1 to a Grant or a ForceGrant. It is true for other commands.
 func (s *State) groupAllows(v *Service, c *Command) bool {
 	switch {
 	case v.Lock.Ticket.Phase == ticket.None:
@@ -61,7 +61,7 @@ func partOf(parts []TicketPart, v *Service) int {
 	return slices.IndexFunc(parts, func(p TicketPart) bool { return p.Service == v.Name })
 }
 
-// changeGroupTickets applies all parts of c, or none (G2).
+// changeGroupTickets applies all parts of c, or none (A2).
 func (s *State) changeGroupTickets(index uint64, c *Command, members []*Service) Outcome {
 	parts, named := ticketParts(c, members), s.ServiceByName(c.Ticket.Service)
 	refuse := func(result lock.Result, format string, args ...any) Outcome {
@@ -99,8 +99,8 @@ func (s *State) changeGroupTickets(index uint64, c *Command, members []*Service)
 	return s.changeOneTicket(index, c, named)
 }
 
-// whyGroupDivides refuses a spec that joins services whose tickets are at different sites, because G1
-// would keep all of them from starting (G4). copied are the services that come from the other site.
+// whyGroupDivides refuses a spec that joins services whose tickets are at different sites, because A1
+// would keep all of them from starting (A4). copied are the services that come from the other site.
 func (s *State) whyGroupDivides(next *cluster.Spec, copied []string) string {
 	away := func(spec *cluster.ServiceSpec) bool {
 		if v := s.ServiceByName(spec.Name); v != nil {

@@ -13,7 +13,7 @@ import (
 type Ticket struct {
 	ticket.Command
 	Service string `pb:"9"`
-	// With has the same operation for other members of the service's group. The log accepts all of them or none (G2).
+	// With has the same operation for other members of the service's group. The log accepts all of them or none (A2).
 	With []TicketPart `pb:"10" json:",omitempty"`
 }
 

@@ -10,7 +10,7 @@ import (
 // change of membership cannot make it active at both sites. The rules here only refuse more.
 type Group []Record
 
-// Allows says whether the present run of a member may be granted any service of the group (G1).
+// Allows says whether the present run of a member may be granted any service of the group (A1).
 func (g Group) Allows(n cluster.MemberNo) bool {
 	return !slices.ContainsFunc(g, func(r Record) bool { return !r.Allows(n) })
 }
@@ -21,7 +21,7 @@ func (g Group) Divided() bool {
 }
 
 // Needs says whether a log entry with op for any service of a group must have it for the service with
-// this record too (G2). A move leaves out tickets that are at its destination already, so it also
+// this record too (A2). A move leaves out tickets that are at its destination already, so it also
 // reunites a divided group. A takeover leaves out none: this site may be wrong about one that it holds.
 func (r Record) Needs(op Op) bool {
 	switch op {

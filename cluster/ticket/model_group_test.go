@@ -34,7 +34,7 @@ func (m *groupModel) reach(g groupWorld, side int, what string) {
 	allowed := [2]bool{g.tickets(0).Allows(theRun.Node), g.tickets(1).Allows(theRun.Node)}
 	for i := range g {
 		for s := range allowed { // a dropped service is not granted
-			g[i].sites[s].dropped = !allowed[s] && !strings.Contains(m.plant, "G1")
+			g[i].sites[s].dropped = !allowed[s] && !strings.Contains(m.plant, "A1")
 		}
 		m.settle(&g[i])
 		g[i].sites[0].dropped, g[i].sites[1].dropped = false, false
@@ -120,7 +120,7 @@ func (m *groupModel) joint(g groupWorld, side int, op Op, members []int) {
 	accepted := true
 	for i, r := range g.tickets(side) {
 		if !slices.Contains(members, i) {
-			accepted = accepted && (!r.Needs(op) || strings.Contains(m.plant, "G2"))
+			accepted = accepted && (!r.Needs(op) || strings.Contains(m.plant, "A2"))
 			continue
 		}
 		what += []string{" db", " web"}[i]
@@ -190,7 +190,7 @@ func TestModelNeverSplitsAGroup(t *testing.T) {
 				t.Fatalf("the group is split:\n%s", strings.Join(way, "\n"))
 			}
 			t.Logf("never split in %d states", worlds)
-			if _, way = exploreGroup(s, "without G1 and G2"); way == nil {
+			if _, way = exploreGroup(s, "without A1 and A2"); way == nil {
 				t.Fatal("the model finds no split even without the rules for groups")
 			}
 			t.Log("without the rules: " + strings.Join(way, " / "))

@@ -84,7 +84,7 @@ func (c *Core) groupStopping(v *service) bool {
 	return c.ticketOf(v).Phase == ticket.Leaving && slices.ContainsFunc(c.group(v).siblings, c.running)
 }
 
-// lostSibling names a member of the group whose ticket has gone to the other site (G3), or returns "".
+// lostSibling names a member of the group whose ticket has gone to the other site (A3), or returns "".
 func (c *Core) lostSibling(v *service) string {
 	for _, o := range c.group(v).siblings {
 		if r := c.ticketOf(o); r.Elsewhere() || r.Holds() && o.sites.Rival > r.Term {

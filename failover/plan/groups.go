@@ -41,7 +41,7 @@ func (s *Service) waitsForTurn(planned bool) string {
 	return fmt.Sprintf("%s starts after %s, which is not ready (see hanode explain %[2]s)", s.Name, name)
 }
 
-// lacksGroupTicket says why the ticket of another member of the group does not let a node serve (G1), or returns "".
+// lacksGroupTicket says why the ticket of another member of the group does not let a node serve (A1), or returns "".
 func (s *Service) lacksGroupTicket(m *Member) string {
 	for _, o := range s.Siblings {
 		switch {

@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 )
 
-// The tickets of a group change sites in one log entry (G2). A service without a group is treated as a group of one.
+// The tickets of a group change sites in one log entry (A2). A service without a group is treated as a group of one.
 
 // Part is one service's share of an operation on a group.
 type Part struct {

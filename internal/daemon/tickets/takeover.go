@@ -91,7 +91,7 @@ func (k *Keeper) inherit(ctx context.Context, v *view) error {
 		switch {
 		case v.Holds():
 		case v.Phase != ticket.Away || v.Heir == "":
-			return fmt.Errorf("this site has not heard that %s has released %s", v.Other, v.name)
+			return fmt.Errorf("%s has not reported that it released %s", v.Other, v.name)
 		default:
 			d := k.decision(v, "site-switchover", "%s had started a switchover to %s, but the final step of that command did not arrive", v.Other, v.Heir)
 			d.Lost = "nothing acknowledged"

@@ -85,7 +85,7 @@ func (w *siteWorld) watchShop(at place) {
 // shopServes waits until an order passes through all three tiers of a site.
 func (w *siteWorld) shopServes(at place) {
 	if w.group {
-		w.until("the shop to take an order at "+at.name, func() error {
+		w.until("all tiers of the shop to respond at "+at.name, func() error {
 			_, err := w.exec(at.client, w.selfWith(shopCommand, "order", at.name)...)
 			return err
 		})

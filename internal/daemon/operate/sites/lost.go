@@ -158,7 +158,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	for _, m := range d.unit {
 		i := slices.Index(away, m)
 		if i < 0 {
-			if basis.SiteOff || d.r.ConcededTerm != "" { // a declaration covers the whole group (G2)
+			if basis.SiteOff || d.r.ConcededTerm != "" { // a declaration covers the whole group (A2)
 				parts = append(parts, d.part(m, "site-claim", m.Holder, m.Holder, plan, basis))
 			}
 			continue
