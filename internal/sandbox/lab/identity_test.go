@@ -177,7 +177,7 @@ func TestIdentityOfAGateway(t *testing.T) {
 	g.build()
 	gateway := fencedBlocks(t, "gateways.md", "Routes and rules", "hcl")[0]
 	g.putFile(nodeA, "/root/wrong.hcl", strings.Replace(gateway, "via 203.0.113.1", "via 192.0.2.1", 1))
-	g.tells(nodeA, "hanode apply --yes wrong.hcl", 3, "is not in a subnet of this node")
+	g.tells(nodeA, "hanode apply --yes wrong.hcl", 2, "is not in a subnet of this node")
 	g.applies(gateway)
 	g.onlyOnActive()
 	g.usesAlternate()
