@@ -2,6 +2,7 @@ package decide
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -14,7 +15,13 @@ type grouping struct {
 	of         *cluster.Spec
 	siblings   []*service // the other members, in start order
 	dependents []*service // those that stop before it
+
+	ranAt cluster.Instant // when a member last ran during the present move to the other site; 0: there is no such move
 }
+
+// GroupComparesFor is how long the move of a group may compare replicas after its last member has stopped, before
+// ticket.LeavingLasts begins. The volume servers restart when a tenure ends, and report no position until then.
+const GroupComparesFor = 30 * time.Second
 
 func (c *Core) group(v *service) *grouping {
 	g, all := &v.group, c.st.Compiled()
@@ -79,9 +86,17 @@ func (c *Core) stopsLater(v *service) bool {
 	})
 }
 
-// groupStopping says whether a planned move to the other site is still waiting for another member to stop.
+// groupStopping says whether a planned move of a group to the other site is still stopping members or comparing replicas.
 func (c *Core) groupStopping(v *service) bool {
-	return c.ticketOf(v).Phase == ticket.Leaving && slices.ContainsFunc(c.group(v).siblings, c.running)
+	g := c.group(v)
+	if c.ticketOf(v).Phase != ticket.Leaving || c.spec(v).Group == "" {
+		g.ranAt = 0
+		return false
+	}
+	if g.ranAt == 0 || c.running(v) || slices.ContainsFunc(g.siblings, c.running) {
+		g.ranAt = c.now
+	}
+	return c.now.Sub(g.ranAt) < GroupComparesFor
 }
 
 // lostSibling names a member of the group whose ticket has gone to the other site (A3), or returns "".

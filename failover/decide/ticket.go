@@ -246,7 +246,7 @@ func (c *Core) tendTicket(v *service) {
 		Arbiter:   c.st.ArbiterID(),
 		OneSite:   spec.OtherSite() != r.Other,
 		Gates:     c.gates(v),
-		Served:    c.peers[holder].said[v.no].Serving || c.groupStopping(v),
+		Served:    c.groupStopping(v) || c.peers[holder].said[v.no].Serving,
 	}), "")
 }
 

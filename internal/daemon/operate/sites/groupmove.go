@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
@@ -212,12 +213,23 @@ func (g *groupMove) compare(ctx context.Context) ([]handed, error) {
 		all := g.survey(ctx)
 		for i, s := range g.unit {
 			h, err := g.member(s).unfedHeir(all, asked, g.heirs[i].Node)
+			if _, passes := desk.Passes(err); passes && all.restarting(s) {
+				err = desk.Passing(err, "the volume server of "+s.Name+" to restart", decide.GroupComparesFor)
+			}
 			if err != nil {
 				return nil, err
 			}
 			has = append(has, handed{last: positionOf(h.SiteCopy), risk: h.risk})
 		}
 		return has, nil
+	})
+}
+
+// restarting says that a node of the owning site answers, and has no position of its replica yet.
+func (s survey) restarting(sv *desk.Shared) bool {
+	return hasVolumes(sv) && slices.ContainsFunc(s.nodesAt(sv.Holder), func(node string) bool {
+		k := s.copyOf(node, sv.Name, node)
+		return k != nil && k.Position.Sequence == 0
 	})
 }
 
