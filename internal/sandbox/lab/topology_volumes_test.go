@@ -195,6 +195,11 @@ func TestTopologiesChangeVolumesThroughCrashes(t *testing.T) {
 	d.movesTo(nodeB)
 	d.sees(nodeB, "tail -n 1 /srv/data/starts", "4", siteWait)
 
+	// A lab host loses its memory images in a power cut but keeps its boot ID, so the crashes are played without the region.
+	d.isProtected(nodeB)
+	d.blocks = idleProcess
+	d.types(nodeB, d.specWith(nodeB, "data"))
+	d.sees(nodeB, "cat /proc/[0-9]*/cmdline 2> /dev/null", "/bin/sleep\x00infinity", siteWait)
 	for i, c := range []struct {
 		after   time.Duration
 		victims []string
