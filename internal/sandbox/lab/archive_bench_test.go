@@ -181,11 +181,11 @@ func (b *rewindBench) measureWriters() {
 // measureRewindTo undoes 500 MB of changes to a database of 1 GiB, which is what five minutes at 4 MB/s leave.
 func (b *rewindBench) measureRewindTo(mib int) {
 	const sum = "select sum(abalance) from pgbench_accounts"
-	want, step := b.psql(sum), 100*mib
+	want, step := b.psql(sum), 250*mib
 	b.recorded("before-update")
 	for from := 0; ; from += step {
 		b.psql(fmt.Sprintf("update pgbench_accounts set abalance = abalance + 1 where aid > %d and aid <= %d; checkpoint", from, from+step))
-		plan := decodeInto[api.Outcome](b.jobBed, hostA, "rewind", "to", "db", "before-update", "--plan").Plan
+		plan := decodeInto[api.Plan](b.jobBed, hostA, "rewind", "to", "db", "before-update", "--plan")
 		if plan.Rewind.Bytes >= int64(mib)*500e6/1024 {
 			break
 		}
