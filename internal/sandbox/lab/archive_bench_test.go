@@ -172,10 +172,10 @@ func (b *rewindBench) measureWriters() {
 	}
 
 	b.psql("checkpoint")
-	history, _, written = b.recorded("random")
-	b.probe("random 4 120", func() { time.Sleep(b.turn / 5) })
-	history2, _, written2 = b.recorded("overwritten")
-	b.Logf("RESULT history per byte of random overwrites: %.2f (target 1.05)", (history2-history)/(written2-written))
+	history, _, _ = b.recorded("random")
+	groups := len(b.probe("random 4 120", func() { time.Sleep(b.turn / 5) })) // the metric may still be counting the checkpoint
+	history2, _, _ = b.recorded("overwritten")
+	b.Logf("RESULT history per byte of random overwrites: %.2f (target 1.05)", (history2-history)/float64(groups*4*8192))
 }
 
 // measureRewindTo undoes 500 MB of changes to a database of 1 GiB, which is what five minutes at 4 MB/s leave.
