@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
@@ -55,12 +56,18 @@ func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*clu
 		}
 		out.Text = subject + " may start when it moves to this site"
 	}
+	if i := slices.IndexFunc(names, func(name string) bool { return b.TenantOf(name).Stopped }); i >= 0 && r.Action == api.ActionRestart {
+		return nil, api.Refusal("restart of "+subject+" refused", names[i]+" is stopped, and a restart would start it", "hanode service start "+names[i]+", or restart the services one by one")
+	}
 	for _, action := range actions {
 		ordered := slices.Clone(names)
 		if action == api.ActionStop {
 			slices.Reverse(ordered)
 		}
 		outcomes, err := b.eachMember(ctx, r, action, ordered, p)
+		if err != nil && r.Action == api.ActionRestart && action == api.ActionStop && !r.Plan {
+			return nil, b.abandonRestart(ctx, r, names, err)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -81,16 +88,42 @@ func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*clu
 	return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
 }
 
-// eachMember records an action for all members before it waits for any, so that an interrupted command still takes
-// effect for the whole group. The cluster keeps the order.
-func (b *Orders) eachMember(ctx context.Context, r api.ServiceRequest, action string, names []string, p api.Progress) (outcomes []*api.Outcome, _ error) {
-	r.Action, r.Base = action, 0
+// abandonRestart starts a group again after the stop of its restart has failed or was interrupted. The stop itself can
+// interrupt the command, if the operator is connected through a virtual IP of the group.
+func (b *Orders) abandonRestart(ctx context.Context, r api.ServiceRequest, names []string, cause error) error {
+	failure := *api.AsError(cause)
+	failure.Do = "the restart was canceled, and the services that had stopped are starting again; see hanode status"
+	if _, err := b.recordForAll(ctx, r.Order, api.ActionStart, names); err != nil {
+		failure.Do = fmt.Sprintf("the group may stay stopped; see hanode status, and run hanode service start %s --group", names[0])
+	}
+	return &failure
+}
+
+// recordWithin bounds the recording of an action for all members of a group.
+const recordWithin = time.Minute
+
+// recordForAll records an action for each member, even if the command is interrupted. The cluster keeps the order.
+func (b *Orders) recordForAll(ctx context.Context, o api.Order, action string, names []string) (outcomes []*api.Outcome, _ error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordWithin)
+	defer cancel()
+	o.Base = 0 // it was checked, and the first entry changes it
 	for _, name := range names {
-		out, err := b.Desire(ctx, r.Order, name, wants[action], 0)
+		out, err := b.Desire(ctx, o, name, wants[action], 0)
 		if err != nil {
 			return nil, err
 		}
 		outcomes = append(outcomes, out)
+	}
+	return outcomes, nil
+}
+
+// eachMember records an action for all members before it waits for any, so that an interrupted command still takes
+// effect for the whole group.
+func (b *Orders) eachMember(ctx context.Context, r api.ServiceRequest, action string, names []string, p api.Progress) ([]*api.Outcome, error) {
+	r.Action, r.Base = action, 0
+	outcomes, err := b.recordForAll(ctx, r.Order, action, names)
+	if err != nil {
+		return nil, err
 	}
 	for i, name := range names {
 		if r.Service = name; r.Plan || b.HeldHere(action, name) != nil {
