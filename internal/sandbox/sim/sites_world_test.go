@@ -230,6 +230,9 @@ func (p *pair) settled(service string) {
 		at[0], at[1] = at[1], at[0]
 	}
 	here, away := at[0].Lock.Ticket, at[1].Lock.Ticket
+	if mayTakeOver && at[1].SiteMove.SeizedAt != 0 { // the clocks of its nodes may disagree, so either mode is possible
+		mayTakeOver = here.Word().Automatic
+	}
 	if here.Phase != ticket.Here || away.Phase != ticket.Away || here.Word() != away.Word() || at[1].Lock.Holder.Node != 0 ||
 		here.Word().Automatic != (p.automatic && !stopped && mayTakeOver) {
 		p.third.fail("liveness: the sites have not settled: %+v and %+v; the arbiter has %+v", here, away, p.arbiter.register)
