@@ -292,7 +292,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		if k.Had == nil {
 			k.Had = map[string]disks.Place{}
 		}
-		k.NoteRemoved(start.Volumes)
+		k.NoteRemoved(start.Volumes, f.Holder.Member == f.Self.Member)
 		for i, vol := range start.Volumes {
 			k.Files = files
 			k.Had[vol.Name] = disks.Place{Path: vol.Path, Backing: vol.Backing, Number: uint8(i + 1), Journal: vol.JournalSize, Files: files, Disk: disks.DiskAt(vol.Backing)}

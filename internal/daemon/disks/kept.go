@@ -46,6 +46,7 @@ type Place struct {
 	Disk    string `json:"disk,omitempty"`    // the file system of its backing directory
 	Leaving string `json:"leaving,omitempty"` // it is being given back as this directory
 	Removed bool   `json:"removed,omitempty"` // the service has continued without it, so the journal has nothing left for it
+	Latest  bool   `json:"latest,omitempty"`  // this node was active when it was removed, so no other node is certain to have all its writes
 }
 
 // AdoptedNames returns the volumes that were adopted and have not been served yet.
@@ -59,14 +60,15 @@ func (k *Kept) AdoptedNames() (names []string) {
 }
 
 // NoteRemoved marks the volumes that shared a journal with those that a volume server has just opened, but are no longer among them.
-func (k *Kept) NoteRemoved(served []cluster.VolumeSpec) {
+// holder says that the log names this node as the active one.
+func (k *Kept) NoteRemoved(served []cluster.VolumeSpec, holder bool) {
 	if len(served) == 0 {
 		return
 	}
 	first, known := k.Had[served[0].Name]
 	for name, p := range k.Had {
-		if known && !first.Adopted && !p.Adopted && p.Files == first.Files && !slices.Contains(cluster.VolumeNames(served), name) {
-			p.Removed = true
+		if known && !first.Adopted && !p.Adopted && !p.Removed && p.Files == first.Files && !slices.Contains(cluster.VolumeNames(served), name) {
+			p.Removed, p.Latest = true, holder
 			k.Had[name] = p
 		}
 	}

@@ -215,6 +215,12 @@ func TestTopologiesChangeVolumesThroughCrashes(t *testing.T) {
 		if i == 0 {
 			d.adopts(active, "three")
 		}
+		if i == 2 { // "two" was removed while the other node was active
+			d.tells(active, d.specWith(active, c.volumes...)+" || echo refused", 0, "has its latest files")
+			active = otherNode(active)
+			d.movesTo(active)
+			d.isProtected(active)
+		}
 		d.types(active, d.specWith(active, c.volumes...))
 		must(t, sleep(d.ctx, c.after)) // chooses the moment of the fault
 		d.switchesOff(c.victims...)

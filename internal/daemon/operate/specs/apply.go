@@ -136,6 +136,9 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
 		return nil, err
 	}
+	if _, err := b.checkVolumeChanges(&in, next); err != nil { // the active node may have failed or changed during the checks
+		return nil, err
+	}
 	if err := b.stopRemoved(ctx, next, r, p); err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 )
 
 func withVolumes(names string) *cluster.ServiceSpec {
@@ -35,6 +36,31 @@ func TestWhichChangesOfVolumesRenumberAnArchive(t *testing.T) {
 	for next, want := range map[string]bool{"data wal logs more": false, "data wal": false, "data logs": true, "data wal other": true, "data more wal logs": true} {
 		if got := renumbers(withVolumes("data wal logs"), withVolumes(next), 0); got != want {
 			t.Errorf("%s: got %v, want %v", next, got, want)
+		}
+	}
+}
+
+func TestVolumesCannotChangeWhileTheHolderMayBeBehind(t *testing.T) {
+	const a, b = 1, 2
+	for _, c := range []struct {
+		name             string
+		inSync, rebooted cluster.MemberSet
+		want             bool
+	}{
+		{"healthy", cluster.SetOf(a, b), 0, false},
+		{"the holder has rebooted", cluster.SetOf(a, b), cluster.SetOf(a), true},
+		{"the standby has rebooted", cluster.SetOf(a, b), cluster.SetOf(b), false},
+		{"both have rebooted", cluster.SetOf(a, b), cluster.SetOf(a, b), false},
+		{"the only replica in sync has rebooted", cluster.SetOf(a), cluster.SetOf(a), false},
+		{"only the standby is in sync", cluster.SetOf(b), 0, true},
+	} {
+		l := lock.Service{Epoch: 3, Data: true, Holder: lock.Holder{Node: a, Inc: 1}, Eligible: cluster.SetOf(a, b), InSync: c.inSync, Boots: []lock.MemberBoot{{Node: a}, {Node: b}}}
+		g := lock.Group{Admitted: []lock.Admission{a: {Inc: 2}, b: {Inc: 2}}}
+		for _, n := range c.rebooted.List() {
+			g.Admitted[n].Boot = cluster.BootID{1}
+		}
+		if got := holderMayBeBehind(&l, &g); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
@@ -43,6 +44,14 @@ func whyVolumesCannotChange(was, is *cluster.ServiceSpec, level uint64) error {
 	return nil
 }
 
+// holderMayBeBehind reports whether another replica may have acknowledged writes that the holder has lost, as after a power failure of the
+// holder alone. A change of the volumes would remove that replica from the in-sync set.
+func holderMayBeBehind(l *lock.Service, g *lock.Group) bool {
+	node := l.Holder.Node
+	verdict := l.MayHold(g, lock.Holder{Node: node, Inc: g.Admission(node).Inc})
+	return l.InSync.Without(node) != 0 && (verdict == lock.NotInSync || verdict == lock.Rebooted && !l.AllRebooted(g))
+}
+
 // checkVolumeChanges refuses volume changes that cannot work now, and returns what the others will do.
 func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []string, _ error) {
 	for i := range next.Services {
@@ -55,15 +64,17 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 			return nil, err
 		}
 		type holder struct {
-			name string
-			lost bool
+			name   string
+			lost   bool
+			behind bool
 		}
 		h := member.Ask(b.Member, func(c *decide.Core) holder {
 			s := c.State().ServiceByName(is.Name)
 			if s == nil || s.Lock.Holder.Node == 0 {
 				return holder{}
 			}
-			return holder{c.State().MemberName(s.Lock.Holder.Node), c.View(b.Member.Now(), time.Now().UnixMilli()).Silent(s.Lock.Holder.Node)}
+			return holder{c.State().MemberName(s.Lock.Holder.Node), c.View(b.Member.Now(), time.Now().UnixMilli()).Silent(s.Lock.Holder.Node),
+				holderMayBeBehind(&s.Lock, &c.State().Group)}
 		})
 		switch {
 		case h.name == "":
@@ -72,6 +83,9 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 		case h.lost:
 			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change while %s, its last active node, is unreachable", is.Name, h.name),
 				fmt.Sprintf("bring %s back, or start the service on another node, then apply this file again", h.name))
+		case h.behind:
+			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change, because %s, its last active node, may be missing writes that another replica has", is.Name, h.name),
+				fmt.Sprintf("start the service or confirm its failover (hanode explain %s shows how), then apply this file again", is.Name))
 		case !slices.Contains(is.Nodes, h.name):
 			return nil, api.Refusal("apply refused", fmt.Sprintf("service %s cannot change its volumes and leave %s in one step, because only that node is in sync after the change", is.Name, h.name),
 				"apply one change, wait until the service is protected, and then apply the other")
@@ -112,6 +126,12 @@ func (b *Orders) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []s
 		case had.Adopted && holder != b.Self:
 			p.What = fmt.Sprintf("its files were adopted on %s, but the volume would start with the files of the active node", b.Self)
 			p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first", is.Name, b.Self)
+		case had.Latest && holder != b.Self:
+			p.What = fmt.Sprintf("%s has its latest files from before it was removed, but the volume would start with the files of the active node, which would overwrite them", b.Self)
+			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s to keep them as a plain directory", is.Name, v.Name, b.Self)
+			if len(is.Remotes) == 0 {
+				p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first, or %s", is.Name, b.Self, p.Remedy)
+			}
 		case holder == b.Self && len(is.Remotes) > 0:
 			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
 			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
