@@ -179,6 +179,10 @@ func (k *Keeper) dropRouting() error {
 	}
 	var errs []error
 	for i, err := range k.route.Do(reqs...) {
+		// The kernel may have deleted a more specific rule of ours instead. addRouting restores that one if it is still wanted.
+		for n := 0; err == nil && stale[i].rank == rankRule && n < cluster.MaxRoutes; n++ {
+			err = k.route.Do(reqs[i])[0]
+		}
 		if err != nil && !absent(err) {
 			errs = append(errs, fmt.Errorf("cannot remove the %s: %w", stale[i].what, err))
 		} else {

@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"errors"
 	"os/exec"
 	"slices"
 	"strings"
@@ -205,5 +206,25 @@ func TestAVIPUsesItsAlternateInterfaceWhileTheFirstHasNoLink(t *testing.T) {
 				t.Error("the guard could not remove the VIP from the alternate interface")
 			}
 		})
+	}
+}
+
+func TestARemovedRuleIsDeletedBehindAMoreSpecificOne(t *testing.T) {
+	t.Parallel()
+	_, ns := lan(t, 1)
+	v := vip4()
+	v.Rules = []string{"priority 100 from 10.1.0.0/16 fwmark 5 table 7", "priority 100 from 10.1.0.0/16 table 7"}
+	h := keep(t, ns[0], Config{}, v)
+	h.claim()
+	v.Rules = v.Rules[:1]
+	if err := errors.Join(h.k.SetKnown([]Address{v}), h.k.compare(true)); err != nil {
+		t.Fatal(err)
+	}
+	if got := routingOfHost(t, ns[0]); got != "100: from 10.1.0.0/16 fwmark 0x5 lookup 7 proto 104" {
+		t.Errorf("after the change, the node has %q", got)
+	}
+	h.drop()
+	if got := routingOfHost(t, ns[0]); got != "" {
+		t.Errorf("after Drop, the node has %q", got)
 	}
 }
