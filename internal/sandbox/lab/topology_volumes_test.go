@@ -104,7 +104,7 @@ const bulkMiB = 24 // more than the journal holds
 func (d *changingDB) receivesLittle(node string, f func()) {
 	d.Helper()
 	received := func() (n int64) {
-		_, err := fmt.Sscan(d.types(node, `awk '/eth0:/ {print $2}' /proc/net/dev`), &n)
+		_, err := fmt.Sscan(d.types(node, `awk '/eth[0-9]+:/ {print $2}' /proc/net/dev`), &n)
 		must(d.T, err)
 		return n
 	}
