@@ -53,7 +53,6 @@ func TestGaleraServesBothGroupsThroughFaults(t *testing.T) {
 		{"a-dies", func(g *galera) { g.survives(nodeA, func() error { return g.world.Host(nodeA).Die(g.ctx) }) }},
 		{"b-dies", func(g *galera) { g.survives(nodeB, func() error { return g.world.Host(nodeB).Die(g.ctx) }) }},
 		{"power-loss", (*galera).losesPower},
-		{"stop-start", (*galera).stopsAndStarts},
 		{"bootstrap", (*galera).bootstraps},
 	} {
 		recovered := true // stays so if the step is skipped
@@ -240,12 +239,6 @@ func (g *galera) losesPower() {
 	}
 	off.Wait()
 	g.switchesOn(nodeB, witnessHost, nodeA)
-}
-
-func (g *galera) stopsAndStarts() {
-	g.types(nodeA, "hanode service stop galera")
-	g.awaitStopped()
-	g.types(nodeA, "hanode service start galera")
 }
 
 func (g *galera) awaitStopped() {

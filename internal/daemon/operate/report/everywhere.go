@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
@@ -13,7 +14,7 @@ import (
 // serviceEverywhere tells of a service that each node of its list runs for itself.
 func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.Service, f *plan.Service, out *api.Service) {
 	var well, ill []string
-	reachable := false
+	reachable, starting := false, false
 	kept := slices.DeleteFunc(slices.Clone(f.Spec.Nodes), func(name string) bool {
 		m := c.State().MemberByName(name)
 		return m != nil && s.Side.Excluded.Has(m.No)
@@ -31,6 +32,8 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 			ill, reachable = append(ill, name+" is isolated from the quorum"), true
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
 			well = append(well, name)
+		case isStarting(f, m.No):
+			ill, reachable, starting = append(ill, name+" is starting"), true, true
 		default:
 			ill, reachable = append(ill, name+" is unhealthy"), true
 		}
@@ -44,6 +47,9 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		return
 	case len(well) == 0:
 		out.State, out.Protection = api.StateFailed, api.Down
+		if starting {
+			out.State = api.StateStarting
+		}
 		out.SetOutlook(api.OutlookDown, notServed)
 		if !reachable {
 			out.SetOutlook(api.OutlookDown, api.DownUntil(strings.Join(kept, " or ")))
@@ -65,4 +71,10 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 	if len(ill) > 0 {
 		out.Note = strings.Join(ill, "; ")
 	}
+}
+
+// isStarting reports whether a node has reported on the service, which is neither ready nor failed there.
+func isStarting(f *plan.Service, n cluster.MemberNo) bool {
+	r, reported := f.Reports[n]
+	return reported && !r.Ready && !r.Unhealthy && !f.Stopped
 }

@@ -63,6 +63,9 @@ func (b *Orders) awaitAction(ctx context.Context, r api.ServiceRequest, out *api
 		var now *api.Service
 		if now, err = b.Settled(ctx, r.Service, 0, p); err == nil {
 			out.Text, out.To = fmt.Sprintf("%s is active on %s", r.Service, now.Active), now.Active
+			if now.Run == "everywhere" {
+				out.Text = r.Service + " is running on at least one node"
+			}
 			err = notRunning(now, "start")
 		}
 	default:

@@ -33,7 +33,7 @@ func (w *settling) over(s *api.Service, now time.Time) bool {
 	case api.StateActive, api.StateStopped, api.StateHeld:
 		return true
 	}
-	if s.Active == "" {
+	if s.Active == "" && s.Run != "everywhere" {
 		w.failed, w.begun = time.Time{}, time.Time{}
 		return lasts(&w.vacant, w.vacancy)
 	}
