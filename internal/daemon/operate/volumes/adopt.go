@@ -153,6 +153,10 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 	if err == nil && slices.Contains(cluster.VolumeNames(d.Spec.Volumes), r.Volume) {
 		return nil, desk.Refused(what, "the spec still has this volume", "remove its volume block from the spec, run hanode apply, and run the command again")
 	}
+	served := ""
+	if err == nil && len(d.Spec.Volumes) > 0 && slices.Contains(d.Spec.Nodes, self) {
+		served = d.Spec.Volumes[0].Name
+	}
 	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
 	at, ok := k.Had[r.Volume]
@@ -167,7 +171,7 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 	}
 	left := false
 	err = b.ordered(ctx, &r, out.Text[0], out, func() (err error) {
-		left, err = b.giveBack(ctx, file, &r, at, p)
+		left, err = b.giveBack(ctx, file, served, &r, at, p)
 		return err
 	})
 	if e := (*api.Error)(nil); errors.As(err, &e) {
@@ -189,12 +193,13 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 // serverEnds bounds the wait for a volume server, which makes everything durable before it ends.
 const serverEnds = 30 * time.Second
 
-// giveBack waits for the end of the server that had the volume: an apply that takes the volume out does not.
-func (b *Orders) giveBack(ctx context.Context, file string, r *api.VolumeRequest, at disks.Place, p api.Progress) (left bool, err error) {
+// giveBack waits for the end of the server that had the volume: an apply that takes the volume out does not. served is the first
+// volume of the service that this node still serves, if there is one.
+func (b *Orders) giveBack(ctx context.Context, file, served string, r *api.VolumeRequest, at disks.Place, p api.Progress) (left bool, err error) {
 	to := at.GoesTo(r.Dir)
 	return desk.Persist(ctx, p, func() (bool, error) {
 		left, err := disks.GiveBack(file, r.Volume, to, func(had map[string]disks.Place) error {
-			if b.sharesServedJournal(r.Service, had) {
+			if had[served].Number == 1 { // it has the journal of all these volumes
 				return unix.EWOULDBLOCK // the next volume server applies the journal, and marks the volume as removed
 			}
 			data, err := b.Cfg.DataID(at.Backing)
@@ -212,12 +217,6 @@ func (b *Orders) giveBack(ctx context.Context, file string, r *api.VolumeRequest
 		}
 		return left, err
 	})
-}
-
-// sharesServedJournal reports whether this node is to serve the first of some volumes, which has their journal.
-func (b *Orders) sharesServedJournal(service string, had map[string]disks.Place) bool {
-	d, err := b.DataOf(service)
-	return err == nil && len(d.Spec.Volumes) > 0 && slices.Contains(d.Spec.Nodes, b.Self) && had[d.Spec.Volumes[0].Name].Number == 1
 }
 
 // finish brings the files to where the journal of their service ends. After the first volume of a service was given back there is no journal any more, nor a need.

@@ -53,7 +53,7 @@ func TestAReleaseWaitsForTheEndOfTheVolumesServer(t *testing.T) {
 			}
 			told := 0
 			b := New(&report.Reporter{Desk: &desk.Desk{Cfg: desk.Config{DataID: func(string) (string, error) { return "c", nil }}, Log: slog.New(slog.DiscardHandler), Self: "a"}})
-			_, err = b.giveBack(t.Context(), file, &api.VolumeRequest{Service: "s", Volume: "v"}, at, func(s api.Step) {
+			_, err = b.giveBack(t.Context(), file, "", &api.VolumeRequest{Service: "s", Volume: "v"}, at, func(s api.Step) {
 				told++
 				if err := end(); err != nil {
 					t.Errorf("%s: %v", s.Text, err)
