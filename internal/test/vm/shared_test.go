@@ -221,7 +221,10 @@ func slowCluster() string {
 func (s *sharedDisk) applyShared(t *testing.T, more string) {
 	t.Helper()
 	s.a.Write(t, "shop.hcl", slowCluster()+s.bmc.device(s.a)+s.bmc.device(s.b)+sharedSpec+more)
-	s.a.Run(t, "hanode apply --yes --timeout 8m shop.hcl")
+	Await(t, patience, "the spec to be applied", func() error { // under emulation, a node can need more than the time allowed for its validation
+		_, err := s.a.Try(10*time.Minute, "hanode apply --yes --timeout 8m shop.hcl")
+		return err
+	})
 }
 
 // unmountedOn asks the kernel, which lists a file system in sysfs while it is mounted in any namespace.
