@@ -268,9 +268,9 @@ func TestTopologiesChangeVolumesWithASecondSiteAndAnArchive(t *testing.T) {
 	marks("two-volumes")
 	d.types(nodeA, "hanode site switchover db --to lyon --yes")
 	d.servesAll(lyon)
-	d.isProtected(lyon)
+	d.sees(lyon, "hanode wait db --for remote-in-sync --timeout 20s && echo synced-$?", "synced-0", siteWait)
 	d.changesTo(lyon, "", "data")
-	d.isProtected(lyon)
+	d.sees(lyon, "hanode wait db --for remote-in-sync --timeout 20s && echo synced-$?", "synced-0", siteWait)
 	d.types(lyon, "hanode site switchover db --to paris --yes")
 	d.servesAll(d.dbActive())
 }
