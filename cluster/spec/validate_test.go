@@ -27,7 +27,7 @@ func goodNode(name string) NodeEnv {
 		Unit:        func(string) error { return nil },
 		Agent:       func(string, string) error { return nil },
 		Interfaces: func() ([]Interface, error) {
-			return []Interface{{"lo", prefixes("127.0.0.1/8", "::1/128")}, {"eth0", prefixes("10.0.0.1/24", "2001:db8::1/64")}}, nil
+			return []Interface{{"lo", prefixes("127.0.0.1/8", "::1/128")}, {"eth0", prefixes("10.0.0.1/24", "2001:db8::1/64")}, {"eth1", nil}}, nil
 		},
 		Directory: func(string, string) error { return nil },
 		Mountable: func(*cluster.ServiceSpec, *cluster.VolumeSpec) []Problem { return nil },
@@ -47,6 +47,8 @@ func TestAGoodNodeHasNoProblemsAndAnAbsentFunctionIsNotAsked(t *testing.T) {
 
 func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 	s := mustParse(t, string(validFile(t, "everything")))
+	v6 := &s.Service("db").VIPs[1]
+	v6.Interface, v6.Alternates = "", nil // so that its interface is found by subnet
 	no := errors.New("no such thing")
 	for name, c := range map[string]struct {
 		spoil func(*NodeEnv)

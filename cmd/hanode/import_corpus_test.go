@@ -75,7 +75,7 @@ var (
 	specComment = regexp.MustCompile(`(?m)^\s*#.*`)
 	quotedText  = regexp.MustCompile(`"[^"]*"`)
 	// containers only open a block, or produce other lines; those lines are judged.
-	containers = regexp.MustCompile(`^(global_defs|notification_email|group|virtual_ipaddress(_excluded)?|track_(script|process|interface))?[\s{}]*$|^(include\s|\$\w+=)`)
+	containers = regexp.MustCompile(`^(global_defs|notification_email|group|virtual_ipaddress(_excluded)?|virtual_routes|virtual_rules|track_(script|process|interface))?[\s{}]*$|^(include\s|\$\w+=)`)
 	// descended are the blocks for which a reported difference does not cover their lines.
 	descended = regexp.MustCompile(`^(@\S+\s+)?vrrp_(instance|script|sync_group|track_process)`)
 )

@@ -64,7 +64,7 @@ func TestWhatIsWrongOrNotCarriedIsExitStatus1(t *testing.T) {
 	w := newWorld(t)
 	w.want(1, "the check proxy_lives cannot trigger a failover of front", "", "import", "keepalived", "--diagnose", shapesDir+"proxy-on-three-nodes/n1.conf", shapesDir+"proxy-on-three-nodes/n2.conf")
 	w.want(1, "nopreempt does not work with state MASTER", "", "import", "keepalived", "--diagnose", shapesDir+"secrets-that-return-at-once/v1.conf", shapesDir+"secrets-that-return-at-once/v2.conf")
-	w.want(1, `service "gateway"`, "a spec does not support routes", "import", "keepalived", shapesDir+"gateway-with-routes/gw1.conf", shapesDir+"gateway-with-routes/gw2.conf")
+	w.want(1, `service "uplink"`, `"nexthop" is not supported`, "import", "keepalived", shapesDir+"policy-routing/fw1.conf", shapesDir+"policy-routing/fw2.conf")
 	r := w.run("import", "keepalived", "--json", shapesDir+"broken-pair/p.conf", shapesDir+"broken-pair/q.conf")
 	var got struct {
 		Nodes    []string
