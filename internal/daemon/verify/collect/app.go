@@ -37,7 +37,7 @@ var packs = map[string]func(*app){verify.Postgres: (*app).postgres, verify.Maria
 
 // reported are the settings that checks read. No other setting leaves the node.
 var reported = []string{"wildcard", "fsync", "full_page_writes", "synchronous_commit", "innodb_flush_log_at_trx_commit", "appendonly", "appendfsync", "daemonize", "daemon",
-	"netbiosname", "graceless", "grace_period", "lease_lifetime", "lockmode"}
+	"netbiosname", "graceless", "grace_period", "lease_lifetime", "fsid_type", "filesystem_id", "lockmode"}
 
 func (a *app) collect(kind string) *verify.App {
 	a.out.Kind, a.set = kind, map[string]string{}
