@@ -85,6 +85,17 @@ func programs(t *testing.T) string {
 	return dir
 }
 
+// visibleInDrills copies the test binary, which is also the service's program, out of /tmp. The sandbox of a drill has its own /tmp.
+func visibleInDrills(t *testing.T) string {
+	dir := must(os.MkdirTemp("/var/tmp", "hanode-operator-"))
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	self := filepath.Join(dir, "operator.test")
+	if err := os.WriteFile(self, must(os.ReadFile(must(os.Executable()))), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return self
+}
+
 func runAndJudge(t *testing.T, cfg Config) (totals map[string]int) {
 	nstest.NeedRoot(t)
 	for _, device := range []string{"/dev/fuse", "/dev/net/tun"} {
@@ -92,7 +103,7 @@ func runAndJudge(t *testing.T, cfg Config) (totals map[string]int) {
 			t.Skipf("needs %s: %v", device, err)
 		}
 	}
-	cfg.Self, cfg.Programs, cfg.Out = must(os.Executable()), programs(t), must(filepath.Abs(setting("OUT", t.TempDir())))
+	cfg.Self, cfg.Programs, cfg.Out = visibleInDrills(t), programs(t), must(filepath.Abs(setting("OUT", t.TempDir())))
 	if err := os.MkdirAll(cfg.Out, 0o755); err != nil {
 		t.Fatal(err)
 	}
