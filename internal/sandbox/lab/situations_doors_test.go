@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -141,11 +142,14 @@ func (p *play) flip(file, after string) {
 	p.must(os.WriteFile(file, b, 0o600))
 }
 
+// rewrittenRE matches the files of a state directory that a running daemon can write at any time, and their temporary files.
+var rewrittenRE = regexp.MustCompile(`^/raft/|/ballast$|/\.?(last-|verify-|peers\.json)`)
+
 // digest is a sum over the names and contents of a tree, without what a running daemon changes all the time.
 func digest(dir string) string {
 	h := sha256.New()
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() || strings.Contains(path, "status") || d.Name() == "last-moves.json" || d.Name() == "raft.db" && !strings.Contains(dir, "raft") || d.Name() == "ballast" {
+		if err != nil || !d.Type().IsRegular() || rewrittenRE.MatchString(strings.TrimPrefix(path, dir)) {
 			return nil
 		}
 		b, _ := os.ReadFile(path)
