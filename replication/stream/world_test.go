@@ -152,6 +152,8 @@ type group struct {
 	asked []string
 	pipe  func() (a, b net.Conn)
 
+	degraded [64]bool // by member: it has been removed from the in-sync set at some time
+
 	remote cluster.MemberSet // at another site
 	far    *slowLine         // ... on this line; nil: by pipe
 }
@@ -248,6 +250,7 @@ func (g *group) grantTo(no cluster.MemberNo) lock.Result {
 func (g *group) degrade(no cluster.MemberNo) {
 	g.mu.Lock()
 	g.svc.Degrade(lock.Degrade{Epoch: g.svc.Epoch, Gen: g.svc.Gen, Out: cluster.SetOf(no)})
+	g.degraded[no] = true
 	g.snapshot()
 	g.mu.Unlock()
 	g.spread()
@@ -363,9 +366,19 @@ func (g *group) caughtUp(r insync.Run, e cluster.Epoch, gen cluster.Generation) 
 	if ok {
 		g.snapshot()
 	}
+	again := g.degraded[r.Member]
 	g.mu.Unlock()
-	if ok {
-		g.spread()
+	if !ok {
+		return
+	}
+	g.spread()
+	// An active that has not yet noticed the end of a connection adds a stopped node again. A real leader would then remove it again.
+	n := g.nodes[r.Member-1]
+	n.mu.Lock()
+	stopped := n.s == nil
+	n.mu.Unlock()
+	if again && stopped {
+		g.degrade(r.Member)
 	}
 }
 
