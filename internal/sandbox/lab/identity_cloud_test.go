@@ -30,7 +30,7 @@ const (
 // cloudNodes maps the names that the providers have for a node to its address.
 var cloudNodes = map[string]string{"eni-0aaaaaaaaaaaaaaaa": "10.0.0.11", "eni-0bbbbbbbbbbbbbbbb": "10.0.0.12", "europe-west1-b/web-a": "10.0.0.11", "europe-west1-c/web-b": "10.0.0.12"}
 
-// cloudAPI stands in for the parts of the providers' APIs that contrib/cloud uses. It also sets the route of its own host, which is the client.
+// cloudAPI simulates the parts of the providers' APIs that contrib/cloud uses. It also sets the route of its own host, which is the client.
 type cloudAPI struct {
 	*office
 	mu        sync.Mutex
