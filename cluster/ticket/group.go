@@ -1,7 +1,9 @@
 package ticket
 
 import (
+	"hash/fnv"
 	"slices"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
 )
@@ -35,4 +37,24 @@ func (r Record) Needs(op Op) bool {
 		return r.Phase != None
 	}
 	return false
+}
+
+// Membership is a digest of the names in a group. It is 0 for a service without a group.
+type Membership uint64
+
+// MembershipOf returns the digest of some names, in any order.
+func MembershipOf(names []string) Membership {
+	if len(names) == 0 {
+		return 0
+	}
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(strings.Join(slices.Sorted(slices.Values(names)), "\x00"))) // never fails
+	return Membership(h.Sum64() | 1)
+}
+
+// SharesDeadline says whether the deadlines of all members of its group limit this service (A5). They do until
+// the other site has reported the membership that this run has had since changed, because that site could
+// take over the earlier group without this service.
+func (a *Agent) SharesDeadline(m Membership, changed cluster.Instant) bool {
+	return m != 0 && (a.Site.Members != m || a.Site.At <= changed)
 }

@@ -20,6 +20,16 @@ type groupModel struct {
 	queue []groupWorld
 	at    uint64
 	split uint64 // the first world in which both sites run a member
+
+	joined bool // web has just joined the group at site A, in manual mode, and site B has not received that
+}
+
+// known is the group as the log of a site has it.
+func (m *groupModel) known(g *groupWorld, side int) Group {
+	if m.joined && side == 1 {
+		return g.tickets(side)[:1]
+	}
+	return g.tickets(side)
 }
 
 func (g *groupWorld) tickets(side int) Group {
@@ -31,13 +41,22 @@ func (g *groupWorld) runs(side int) bool {
 }
 
 func (m *groupModel) reach(g groupWorld, side int, what string) {
-	allowed := [2]bool{g.tickets(0).Allows(theRun.Node), g.tickets(1).Allows(theRun.Node)}
+	allowed := [2]bool{m.known(&g, 0).Allows(theRun.Node), m.known(&g, 1).Allows(theRun.Node)}
+	db, web := &g[0].sites[0], &g[1].sites[0]
+	before := web.gates
 	for i := range g {
 		for s := range allowed { // a dropped service is not granted
 			g[i].sites[s].dropped = !allowed[s] && !strings.Contains(m.plant, "A1")
 		}
 		m.settle(&g[i])
 		g[i].sites[0].dropped, g[i].sites[1].dropped = false, false
+	}
+	if m.joined && web.agent().SharesDeadline(MembershipOf([]string{"db", "web"}), present) && !strings.Contains(m.plant, "A5") {
+		if deadline := db.agent().Deadline(&db.view); deadline <= present {
+			web.gates = before
+		} else {
+			web.gates = max(before, min(web.gates, deadline))
+		}
 	}
 	key := maphash.Comparable(m.seed, g)
 	if _, known := m.ways[key]; known {
@@ -118,7 +137,11 @@ func (m *groupModel) single(g groupWorld, i, side int) {
 func (m *groupModel) joint(g groupWorld, side int, op Op, members []int) {
 	what := map[Op]string{Give: "gives", TakeBack: "takes back", Release: "releases", Inherit: "inherits", Seize: "seizes", Declare: "declares the other site off for"}[op]
 	accepted := true
-	for i, r := range g.tickets(side) {
+	known := m.known(&g, side)
+	if slices.Max(members) >= len(known) {
+		return
+	}
+	for i, r := range known {
 		if !slices.Contains(members, i) {
 			accepted = accepted && (!r.Needs(op) || strings.Contains(m.plant, "A2"))
 			continue
@@ -158,9 +181,13 @@ func (m *groupModel) joint(g groupWorld, side int, op Op, members []int) {
 }
 
 // exploreGroup returns the number of worlds, and the shortest way to a split if there is one. plant names the rules to leave out.
-func exploreGroup(s scene, plant string) (worlds int, way []string) {
-	m := &groupModel{model: model{scene: s, plant: plant, seed: maphash.MakeSeed()}, ways: map[uint64]origin{}}
-	m.reach(groupWorld{s.first(), s.first()}, 0, "holds both tickets")
+func exploreGroup(s scene, joined bool, plant string) (worlds int, way []string) {
+	m := &groupModel{model: model{scene: s, plant: plant, seed: maphash.MakeSeed()}, ways: map[uint64]origin{}, joined: joined}
+	web := s
+	if joined {
+		web.mode = Manual
+	}
+	m.reach(groupWorld{s.first(), web.first()}, 0, "holds both tickets")
 	for len(m.queue) > 0 && m.split == 0 {
 		g := m.queue[0]
 		m.queue, m.at = m.queue[1:], maphash.Comparable(m.seed, g)
@@ -185,15 +212,25 @@ func TestModelNeverSplitsAGroup(t *testing.T) {
 	}
 	for name, s := range scenes {
 		t.Run(name, func(t *testing.T) {
-			worlds, way := exploreGroup(s, "")
+			worlds, way := exploreGroup(s, false, "")
 			if way != nil {
 				t.Fatalf("the group is split:\n%s", strings.Join(way, "\n"))
 			}
 			t.Logf("never split in %d states", worlds)
-			if _, way = exploreGroup(s, "without A1 and A2"); way == nil {
+			if _, way = exploreGroup(s, false, "without A1 and A2"); way == nil {
 				t.Fatal("the model finds no split even without the rules for groups")
 			}
 			t.Log("without the rules: " + strings.Join(way, " / "))
 		})
+	}
+}
+
+func TestModelNeverSplitsAGroupThatOneSiteHasExtended(t *testing.T) {
+	s := scene{arbiter: true, mode: Automatic, terms: 1, budget: budget{outages: 1}}
+	if _, way := exploreGroup(s, true, ""); way != nil {
+		t.Fatalf("the group is split:\n%s", strings.Join(way, "\n"))
+	}
+	if _, way := exploreGroup(s, true, "without A5"); way == nil {
+		t.Fatal("the model finds no split even without A5")
 	}
 }

@@ -39,6 +39,8 @@ type Answer struct {
 	// Unable is why the answering node would not take over automatically. It is empty if the node
 	// would, and if it runs a version that does not say.
 	Unable string `json:"unable,omitempty"`
+	// Members identifies the service's group, as the answering node's log has it.
+	Members Membership `json:"members,omitempty"`
 
 	// From the arbiter.
 	Nonce  uint64        `json:"nonce,omitempty"`

@@ -16,6 +16,9 @@ type grouping struct {
 	siblings   []*service // the other members, in start order
 	dependents []*service // those that stop before it
 
+	members ticket.Membership
+	changed cluster.Instant // when members last changed
+
 	ranAt cluster.Instant // when a member last ran during the present move to the other site; 0: there is no such move
 }
 
@@ -28,12 +31,15 @@ func (c *Core) group(v *service) *grouping {
 	if g.of == all {
 		return g
 	}
-	*g = grouping{of: all}
+	*g = grouping{of: all, members: g.members, changed: g.changed}
 	spec := c.spec(v)
 	if spec == nil {
 		return g
 	}
 	members := all.Members(spec.Group)
+	if m := ticket.MembershipOf(cluster.NamesOf(members)); m != g.members {
+		g.members, g.changed = m, c.now
+	}
 	dependents := cluster.Dependents(members, spec)
 	for _, m := range members {
 		if s := c.st.ServiceByName(m.Name); s != nil && m != spec && c.find(s.No) != nil {
@@ -97,6 +103,21 @@ func (c *Core) groupStopping(v *service) bool {
 		g.ranAt = c.now
 	}
 	return c.now.Sub(g.ranAt) < GroupComparesFor
+}
+
+// ticketDeadline is when the service's ticket expires (T8), or that of another member which it depends on (A5).
+func (c *Core) ticketDeadline(v *service) cluster.Instant {
+	r := c.ticketOf(v)
+	deadline := v.sites.Deadline(r)
+	if r.Phase == ticket.None {
+		return deadline
+	}
+	if g := c.group(v); v.sites.SharesDeadline(g.members, g.changed) {
+		for _, o := range g.siblings {
+			deadline = min(deadline, o.sites.Deadline(c.ticketOf(o)))
+		}
+	}
+	return deadline
 }
 
 // lostSibling names a member of the group whose ticket has gone to the other site (A3), or returns "".

@@ -65,8 +65,6 @@ func (c *Core) ticketOf(v *service) *ticket.Record {
 	return &noTicket
 }
 
-func (c *Core) ticketDeadline(v *service) cluster.Instant { return v.sites.Deadline(c.ticketOf(v)) }
-
 // runsTicket says whether this member takes part in a service's ticket.
 func (c *Core) runsTicket(v *service) bool {
 	return c.joined && c.cfg.Role == cluster.RoleNode && c.ticketOf(v).Phase != ticket.None
@@ -137,6 +135,9 @@ func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Comm
 	}
 	a, cmd := r.Answer(q, ticket.Run(c.me()))
 	a.Unable = c.WhyNoTakeover(q.Service)
+	if v := c.ticketed(q.Service); v != nil {
+		a.Members = c.group(v).members
+	}
 	if cmd.Op == ticket.Nothing {
 		return a, nil
 	}
@@ -147,7 +148,7 @@ func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Comm
 func Acknowledged(q ticket.Question, a ticket.Answer, o state.Outcome) ticket.Answer {
 	switch o.Result {
 	case lock.Accepted:
-		return ticket.Answer{Yes: true, Phase: ticket.Away, Word: q.Word}
+		return ticket.Answer{Yes: true, Phase: ticket.Away, Word: q.Word, Members: a.Members}
 	case lock.Unknown: // the log has no such service, or only one of its own
 		return ticket.Answer{Yes: true, Phase: ticket.None}
 	}
@@ -204,7 +205,7 @@ func (c *Core) keepToTicket(v *service) {
 		c.end(v, r.Other+" has taken over the service", false)
 	case c.lostSibling(v) != "":
 		c.end(v, r.Other+" has taken over "+c.lostSibling(v)+", which is in the same group", false)
-	case c.now >= v.sites.Deadline(r):
+	case c.now >= c.ticketDeadline(v):
 		c.end(v, "neither the arbiter nor "+r.Other+" responded within site_timeout", false)
 	case v.holder.Epoch < ticket.InTerm(v.holder.Epoch, r.Term): // T3
 		c.end(v, "it needs a higher epoch than any used at site "+r.Other, false)

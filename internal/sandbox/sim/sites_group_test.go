@@ -2,6 +2,8 @@ package sim
 
 import (
 	"context"
+	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -59,4 +61,46 @@ func anyService(st *state.State, f func(*state.Service) bool) bool {
 		}
 	}
 	return false
+}
+
+// The other site takes over the group as it knows it. The new member is in manual mode, so only A5 stops it.
+func TestAMemberThatJoinsDuringAWANOutageStopsBeforeTheTakeover(t *testing.T) {
+	takeovers := 0
+	for seed := uint64(1); seed <= 40; seed++ {
+		r := playSites(Options{Seed: seed}, func(p *pair, all [3]*world) {
+			for _, w := range all {
+				w.healed = true // no random faults or commands
+			}
+			if p.build(); p.grouped() || !p.automatic {
+				return
+			}
+			paris := p.sites[0]
+			cutOff := func(from int) {
+				for i := range parties {
+					for j := range parties {
+						if i/perSite == 0 && j/perSite == from {
+							p.lines[i][j].cut++
+							p.lines[j][i].cut++
+						}
+					}
+				}
+			}
+			runTogether(all, int64(time.Minute))
+			cutOff(1)
+			addFrontEnd(&paris.specs.spec)
+			paris.order(paris.leader(), paris.specCommand(paris.leader().core.State().Spec.N))
+			runTogether(all, int64(time.Minute+2*time.Second))
+			cutOff(2)
+			runTogether(all, int64(3*time.Minute))
+			if p.sites[1].acting() != nil && paris.leader().core.State().ServiceByName(frontEnd).Lock.Epoch != 0 {
+				takeovers++
+			}
+		})
+		if r.Err != nil {
+			t.Errorf("seed %d: %v", seed, r.Err)
+		}
+	}
+	if takeovers < 5 {
+		t.Errorf("the other site took over after the new member had started in only %d seeds", takeovers)
+	}
 }

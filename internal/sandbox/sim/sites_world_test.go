@@ -69,8 +69,20 @@ type place struct {
 // RunSites simulates two sites and an arbiter for one seed. Each site fails as in Run. Whole sites,
 // the arbiter and the lines between all of them fail too, and operators move the service. Their
 // declarations are true. No two gates of the service may ever be open at once.
-func RunSites(o Options) (res SitesResult) {
-	o.Faults, o.Calm, o.Drift = cmp.Or(o.Faults, 8*time.Minute), cmp.Or(o.Calm, 2*time.Minute), cmp.Or(o.Drift, 10_000)
+func RunSites(o Options) SitesResult {
+	o.Faults, o.Calm = cmp.Or(o.Faults, 8*time.Minute), cmp.Or(o.Calm, 2*time.Minute)
+	return playSites(o, func(p *pair, all [3]*world) {
+		p.build()
+		runTogether(all, int64(o.Faults))
+		p.heal()
+		runTogether(all, int64(o.Faults+o.Calm))
+		p.alive()
+	})
+}
+
+// playSites runs a script on two empty sites, and returns the first violation.
+func playSites(o Options, script func(*pair, [3]*world)) (res SitesResult) {
+	o.Drift = cmp.Or(o.Drift, 10_000)
 	p := new(pair)
 	rng := rand.New(rand.NewPCG(o.Seed, 0x7369746573))
 	all := [3]*world{}
@@ -95,11 +107,7 @@ func RunSites(o Options) (res SitesResult) {
 			res.Err = fmt.Errorf("at %v: panic: %v\n%s", res.Simulated, r, debug.Stack())
 		}
 	}()
-	p.build()
-	runTogether(all, int64(o.Faults))
-	p.heal()
-	runTogether(all, int64(o.Faults+o.Calm))
-	p.alive()
+	script(p, all)
 	return res
 }
 
