@@ -15,7 +15,7 @@ import (
 // TestContract does on a cluster of the real programs what the contract with operators promises beside moves and faults.
 func TestContract(t *testing.T) {
 	alongside(t)
-	s := &stage{t: t, dir: programs(t)}
+	s := &stage{t: t, dir: programs(t), lease: tolerantLease}
 	defer s.close()
 	for _, x := range contractPlays() {
 		s.run(t, x)

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/stall"
 )
 
 // TestSituations lets every situation of docs/protocol.md that needs no volume happen to one cluster of the real programs, one after the
@@ -120,6 +121,10 @@ type stage struct {
 	cur  *session
 	good bool
 
+	lease string // replaces the lease of the profile fast; "": the profile's own
+
+	opened time.Time // when cur was started
+	meter  *stall.Meter
 	stalls *stallExcuse // of the situation that is being played; nil: every failure counts
 }
 
@@ -138,9 +143,11 @@ const sideClient = "c3"
 func (s *stage) open(t *testing.T, ctx context.Context) {
 	t.Helper()
 	s.close()
+	s.opened = time.Now()
 	s.cur = &session{cfg: Config{Self: testSelf(t), Profile: "fast", every: 10 * time.Millisecond}}
 	err := s.cur.openWith(ctx, func(p *product) {
 		p.hanode, p.witness, p.slowDisks = filepath.Join(s.dir, "hanode"), filepath.Join(s.dir, "witness"), true
+		p.fastLease = s.lease
 	})
 	if err != nil {
 		(&play{T: t, ctx: ctx, product: s.cur.prod}).showLogs()

@@ -10,8 +10,12 @@ import (
 	"github.com/hanode/hanode/internal/test/stall"
 )
 
-// machineStall is a pause of the whole machine that the profile fast is not meant to tolerate: with one heartbeat interval added, it reaches the kick time.
-const machineStall = 100 * time.Millisecond
+// machineStall is the shortest pause of the whole machine that a daemon with the profile fast reacts to: a fifth of the lease. Repeated pauses of that length
+// make a node hand its services over, and it remembers a longer one for ten minutes.
+const machineStall = 50 * time.Millisecond
+
+// maxAttempts is how often a situation is played on a machine that keeps stalling.
+const maxAttempts = 3
 
 // tolerantLease replaces the lease of the profile fast in tests that are not about timing. A pause of the machine of up to 400 ms then causes no election,
 // and one of up to 600 ms no failover. It is below a second so that screens show it in milliseconds, as the manual does.
@@ -30,18 +34,32 @@ type stallExcuse struct {
 	used    atomic.Bool
 }
 
-// run plays a situation. If it fails after a measured stall of the machine, it is played once more on a new cluster, and then every failure counts.
+// run plays a situation. If it fails on a cluster that has been through a measured stall of the machine, it is played again on a new cluster. In the last
+// attempt, every failure counts.
 func (s *stage) run(t *testing.T, x situation) {
-	excuse := new(stallExcuse)
-	t.Run(x.name, func(t *testing.T) {
-		excuse.longest = stall.Start(t, stall.Options{Priority: 99}).Longest // above the daemons, so that they cannot cause a stall
-		s.stalls = excuse
-		defer func() { s.stalls = nil }()
-		s.play(t, x)
-	})
-	if excuse.used.Load() {
-		t.Run(x.name+" again", func(t *testing.T) { s.play(t, x) })
+	if s.meter == nil {
+		s.meter = stall.Start(t, stall.Options{Priority: 99}) // above the daemons, so that they cannot cause a stall
 	}
+	defer func() { s.stalls = nil }()
+	for attempt, name := 1, x.name; ; attempt, name = attempt+1, name+" again" {
+		s.stalls = nil
+		if attempt < maxAttempts {
+			s.stalls = &stallExcuse{longest: s.longestStall}
+		}
+		t.Run(name, func(t *testing.T) { s.play(t, x) })
+		if s.stalls == nil || !s.stalls.used.Load() {
+			return
+		}
+	}
+}
+
+// longestStall covers the whole life of the cluster, because a stall during one situation changes what the daemons do in the next.
+func (s *stage) longestStall() time.Duration {
+	longest := s.meter.Longest(s.opened)
+	if s.lease != "" && longest < 4*machineStall { // tolerantLease is four times as long
+		return 0
+	}
+	return longest
 }
 
 // excused reports whether a failure is set aside because the machine has stalled, and logs it if so.
@@ -89,6 +107,6 @@ func TestOnlyAMeasuredStallExcusesAFailure(t *testing.T) {
 		}
 	}
 	if (&play{T: t}).excused("a failure") {
-		t.Error("a failure of the second attempt was excused")
+		t.Error("a failure of the last attempt was excused")
 	}
 }

@@ -97,12 +97,14 @@ func (m *Meter) Between(from, to time.Time) (worst time.Duration) {
 	return worst
 }
 
-// Longest returns the longest single stall that has ended since the meter was started.
-func (m *Meter) Longest() (longest time.Duration) {
+// Longest returns the longest single stall that has ended after an instant.
+func (m *Meter) Longest(after time.Time) (longest time.Duration) {
 	for _, c := range m.controls {
 		c.mu.Lock()
 		for _, s := range c.stalls {
-			longest = max(longest, s[1].Sub(s[0]))
+			if s[1].After(after) {
+				longest = max(longest, s[1].Sub(s[0]))
+			}
 		}
 		c.mu.Unlock()
 	}
