@@ -89,8 +89,24 @@ func (b *rewindBench) fill(mib int) {
 	b.sh(hostA, fmt.Sprintf("cd %s; head -c 1M /dev/urandom >probe; head -c 128M /dev/urandom >random; ", b.dir)+asPostgres(b.bin+"/pgbench -q -i -s "+strconv.Itoa(max(mib/15, 1))))
 	b.Logf("created a database of %s in %v", b.psql("select pg_size_pretty(pg_database_size('postgres'))"), time.Since(began).Round(time.Second))
 	b.tps = 150
+	for _, d := range []time.Duration{b.turn / 3, b.turn} { // full-page writes make the rate depend on the length of a turn
+		b.checkpoint()
+		b.tps *= 4e6 / b.load("", func() { time.Sleep(d) })
+	}
+}
+
+// checkpoint makes every turn begin with the same share of full-page writes. It returns when the metric has counted the checkpoint's writes.
+func (b *rewindBench) checkpoint() {
 	b.psql("checkpoint")
-	b.tps *= 4e6 / b.load("", func() { time.Sleep(b.turn / 4) })
+	for last, tries := -1e9, 0; tries < 30; tries++ {
+		now := b.written()
+		if now-last < 1e6 {
+			return
+		}
+		last = now
+		time.Sleep(2 * time.Second)
+	}
+	b.Fatal("the service is still writing a minute after a checkpoint")
 }
 
 func (b *rewindBench) psql(sql string) string { return b.sh(hostA, asPostgres(`psql -Atc "`+sql+`"`)) }
@@ -147,10 +163,13 @@ func (b *rewindBench) recorded(bookmark string) (history, cpu, written float64) 
 func (b *rewindBench) measureWriters() {
 	const without, with, drill = "no archive", "recorder", "recorder and drill"
 	turn := func() { time.Sleep(b.turn) }
-	b.psql("checkpoint") // every turn begins with the same share of full-page writes
-	b.load(without, turn)
-	b.psql("checkpoint")
+	for range 2 { // the difference between them is the noise
+		b.checkpoint()
+		b.load(without, turn)
+	}
+	b.checkpoint()
 	b.setArchive(true)
+	b.checkpoint()
 
 	history, cpu, written := b.recorded("start")
 	rate := b.load(with, turn)
@@ -158,7 +177,7 @@ func (b *rewindBench) measureWriters() {
 	b.Logf("RESULT recorder: %.1f %% of a core at %.1f MB/s, or %.1f %% at 4 MB/s (target 5 %%)", 100*(cpu2-cpu)*rate/(written2-written), rate/1e6, 100*(cpu2-cpu)*4e6/(written2-written))
 	b.Logf("RESULT history per byte written by pgbench and the probe: %.2f (target 0.25)", (history2-history)/(written2-written))
 
-	b.psql("checkpoint")
+	b.checkpoint()
 	b.load(drill, func() {
 		for end := time.Now().Add(b.turn); time.Now().Before(end); {
 			r := b.runJob(hostA, "drill", "run", "db", "--node", "b")
@@ -171,9 +190,9 @@ func (b *rewindBench) measureWriters() {
 		b.Logf("RESULT fsync p99 with %s: %.2f ms, compared with %.2f ms: %+.0f %% (target +10 %%)", name, p99, base, 100*(p99/base-1))
 	}
 
-	b.psql("checkpoint")
+	b.checkpoint()
 	history, _, _ = b.recorded("random")
-	groups := len(b.probe("random 4 120", func() { time.Sleep(b.turn / 5) })) // the metric may still be counting the checkpoint
+	groups := len(b.probe("random 4 120", func() { time.Sleep(b.turn / 5) }))
 	history2, _, _ = b.recorded("overwritten")
 	b.Logf("RESULT history per byte of random overwrites: %.2f (target 1.05)", (history2-history)/float64(groups*4*8192))
 }
