@@ -110,6 +110,9 @@ func (s *State) whyGroupDivides(next *cluster.Spec, copied []string) string {
 	}
 	for i := range next.Services {
 		a := &next.Services[i]
+		if why := s.whyNoSharedTicket(next, a); why != "" {
+			return why
+		}
 		if a.Group == "" || !away(a) {
 			continue
 		}
@@ -118,6 +121,21 @@ func (s *State) whyGroupDivides(next *cluster.Spec, copied []string) string {
 				return fmt.Sprintf("group %s would join %s, which is at site %s, and %s, which is at this site; move both to one site first (hanode site switchover), and apply the spec there",
 					a.Group, a.Name, a.OtherSite(), b.Name)
 			}
+		}
+	}
+	return ""
+}
+
+// whyNoSharedTicket refuses to join a service without a second site to a, while the other site could still take a over (A4).
+func (s *State) whyNoSharedTicket(next *cluster.Spec, a *cluster.ServiceSpec) string {
+	v := s.ServiceByName(a.Name)
+	if v == nil || v.Lock.Ticket.Phase == ticket.None {
+		return ""
+	}
+	for _, b := range next.Members(a.Group) {
+		if b != a && b.OtherSite() == "" && !slices.Contains(cluster.NamesOf(s.compiled.GroupOf(a.Name)), b.Name) {
+			return fmt.Sprintf("group %s would join %s, which has no second site, and %s, which site %s could still take over; remove the remote block of %[3]s first, and join them when hanode site status no longer lists it",
+				a.Group, b.Name, a.Name, v.Lock.Ticket.Other)
 		}
 	}
 	return ""

@@ -93,3 +93,17 @@ func TestServicesAtDifferentSitesCannotBeGrouped(t *testing.T) {
 	s.want(lock.Conflict, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled}})
 	s.want(lock.Accepted, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled, Away: []string{"web"}}})
 }
+
+func TestAServiceWithoutASecondSiteCannotJoinOneThatStillHasATicket(t *testing.T) {
+	s := newSite(t)
+	db, web := shop()
+	db.Remotes, web.Remotes = nil, nil
+	compiled, err := (&cluster.Spec{Services: []cluster.ServiceSpec{db, web}}).Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.want(lock.Conflict, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled}})
+
+	s = newShop(t) // members of a group may give up their second site together
+	s.want(lock.Accepted, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled}})
+}

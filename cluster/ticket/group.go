@@ -52,9 +52,32 @@ func MembershipOf(names []string) Membership {
 	return Membership(h.Sum64() | 1)
 }
 
-// SharesDeadline says whether the deadlines of all members of its group limit this service (A5). They do until
-// the other site has reported the membership that this run has had since changed, because that site could
-// take over the earlier group without this service.
-func (a *Agent) SharesDeadline(m Membership, changed cluster.Instant) bool {
-	return m != 0 && (a.Site.Members != m || a.Site.At <= changed)
+// Agreement is what one run knows about the other site's view of a service's group (A5). That site could take over an earlier
+// group without the service, so the deadline of each member limits the service until the site has reported them together.
+type Agreement struct {
+	members Membership
+	names   []string
+	changed cluster.Instant
+	agreed  []string
 }
+
+// Follow takes the names in the group from this site's log.
+func (a *Agreement) Follow(now cluster.Instant, names []string) {
+	if m := MembershipOf(names); m != a.members {
+		a.members, a.names, a.changed = m, names, now
+		a.agreed = slices.DeleteFunc(slices.Clone(a.agreed), func(name string) bool { return !slices.Contains(names, name) })
+	}
+}
+
+// Hear takes the other site's answer to a question that was sent at sent. A node with an old log cannot undo an agreement.
+func (a *Agreement) Hear(sent cluster.Instant, ans Answer) {
+	if ans.Members == a.members && sent > a.changed {
+		a.agreed = a.names
+	}
+}
+
+// Members is the digest that this site reports.
+func (a *Agreement) Members() Membership { return a.members }
+
+// SharesDeadline says whether the deadline of another member limits the service.
+func (a *Agreement) SharesDeadline(member string) bool { return !slices.Contains(a.agreed, member) }

@@ -51,7 +51,7 @@ func (m *groupModel) reach(g groupWorld, side int, what string) {
 		m.settle(&g[i])
 		g[i].sites[0].dropped, g[i].sites[1].dropped = false, false
 	}
-	if m.joined && web.agent().SharesDeadline(MembershipOf([]string{"db", "web"}), present) && !strings.Contains(m.plant, "A5") {
+	if m.joined && new(Agreement).SharesDeadline("db") && !strings.Contains(m.plant, "A5") {
 		if deadline := db.agent().Deadline(&db.view); deadline <= present {
 			web.gates = before
 		} else {

@@ -16,8 +16,7 @@ type grouping struct {
 	siblings   []*service // the other members, in start order
 	dependents []*service // those that stop before it
 
-	members ticket.Membership
-	changed cluster.Instant // when members last changed
+	agreement ticket.Agreement
 
 	ranAt cluster.Instant // when a member last ran during the present move to the other site; 0: there is no such move
 }
@@ -31,15 +30,13 @@ func (c *Core) group(v *service) *grouping {
 	if g.of == all {
 		return g
 	}
-	*g = grouping{of: all, members: g.members, changed: g.changed}
+	*g = grouping{of: all, agreement: g.agreement}
 	spec := c.spec(v)
 	if spec == nil {
 		return g
 	}
 	members := all.Members(spec.Group)
-	if m := ticket.MembershipOf(cluster.NamesOf(members)); m != g.members {
-		g.members, g.changed = m, c.now
-	}
+	g.agreement.Follow(c.now, cluster.NamesOf(members))
 	dependents := cluster.Dependents(members, spec)
 	for _, m := range members {
 		if s := c.st.ServiceByName(m.Name); s != nil && m != spec && c.find(s.No) != nil {
@@ -112,12 +109,18 @@ func (c *Core) ticketDeadline(v *service) cluster.Instant {
 	if r.Phase == ticket.None {
 		return deadline
 	}
-	if g := c.group(v); v.sites.SharesDeadline(g.members, g.changed) {
-		for _, o := range g.siblings {
+	g := c.group(v)
+	for _, o := range g.siblings {
+		if g.agreement.SharesDeadline(c.name(o)) {
 			deadline = min(deadline, o.sites.Deadline(c.ticketOf(o)))
 		}
 	}
 	return deadline
+}
+
+// servesGroup says whether this node serves a service, or another member of its group.
+func (c *Core) servesGroup(v *service) bool {
+	return v.deadline != 0 || slices.ContainsFunc(c.group(v).siblings, func(o *service) bool { return o.deadline != 0 })
 }
 
 // lostSibling names a member of the group whose ticket has gone to the other site (A3), or returns "".

@@ -96,7 +96,7 @@ func (c *Core) MayBeFollowed(s *state.Service) bool {
 func (c *Core) Errands(now cluster.Instant) (out []Errand) {
 	add := func(site, arbiter string, v *service, q ticket.Question) {
 		q.Service = c.name(v)
-		if _, _, _, quorum := c.Quorum(); !quorum && (site != "" || v.deadline == 0) {
+		if _, _, _, quorum := c.Quorum(); !quorum && (site != "" || !c.servesGroup(v)) {
 			q.Want = ticket.News // a node that can do nothing does not keep the ticket at its site
 		}
 		for i := range out {
@@ -136,7 +136,7 @@ func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Comm
 	a, cmd := r.Answer(q, ticket.Run(c.me()))
 	a.Unable = c.WhyNoTakeover(q.Service)
 	if v := c.ticketed(q.Service); v != nil {
-		a.Members = c.group(v).members
+		a.Members = c.group(v).agreement.Members()
 	}
 	if cmd.Op == ticket.Nothing {
 		return a, nil
@@ -175,6 +175,7 @@ func (c *Core) onAnswered(e Answered) {
 		}
 		switch r := c.ticketOf(v); {
 		case e.Site == r.Other:
+			c.group(v).agreement.Hear(e.Sent, e.Answers[i])
 			c.proposeTicket(v, v.sites.FromSite(c.now, r, q, e.Answers[i]), "")
 		case e.Site == "" && e.Arbiter == r.Arbiter:
 			c.proposeTicket(v, v.sites.FromArbiter(c.now, e.Sent, r, q, e.Answers[i]), "")
