@@ -21,7 +21,7 @@ start".`),
 not count toward the failover limit.`),
 		serviceActionCmd(e, api.ActionClear, "Reset a service's failure counters",
 			`Resets a service's failover and restart counters. A service in the held or failed state is started
-again.`))
+again. With --discard, nodes that a network partition has excluded may run the service again.`))
 }
 
 func serviceActionCmd(e *env, action, short, long string) *cobra.Command {
@@ -41,6 +41,9 @@ func serviceActionCmd(e *env, action, short, long string) *cobra.Command {
 	}
 	o.register(cmd, moveTimeout)
 	o.registerBase(cmd)
+	if action == api.ActionClear {
+		o.registerDiscard(cmd)
+	}
 	cmd.Flags().BoolVar(&req.WholeGroup, "group", false, "apply to the whole group that the service belongs to")
 	return cmd
 }

@@ -99,7 +99,7 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	v.clash = 0
 	o := &Order{Service: v.no, What: "stop", By: "policy", Reason: why}
 	if to != nil {
-		o.to, o.To, o.What = to.No, to.Name, "failover"
+		o.to, o.To, o.What = to.No, to.Name, c.facts(v).GivesWayAs()
 	}
 	c.moveAway(v, o)
 	return true

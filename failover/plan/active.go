@@ -117,6 +117,8 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	}
 	self := v.Member(v.Self)
 	switch {
+	case s.Spec != nil && s.Spec.Run == "everywhere":
+		return no(`the service has run = "everywhere", so it cannot be moved`, "move the services that require it, or run hanode service restart "+s.Name)
 	case s.Rewind != nil:
 		return no("the service is being rewound to "+s.Rewind.Point, "wait until the rewind has finished; see hanode explain "+s.Name)
 	case s.Stopped:

@@ -166,7 +166,7 @@ func (v *View) Idle(s *Service) bool {
 func (v *View) Decide(s *Service) Verdict {
 	switch {
 	case s.Spec == nil || s.Spec.Run == "everywhere":
-		return Verdict{Sentence: "the service runs on all of its nodes and needs no lease"}
+		return Verdict{Sentence: "the service has no single active node; hanode status shows where it is healthy"}
 	case s.Lock.Ticket.Bars():
 		return v.vacate(s)
 	case s.Stopped && !s.needsPromotion():

@@ -106,6 +106,15 @@ func (v *View) GiveWay(s *Service) (to *Member, why string) {
 	return v.other(s.unstuck()), why
 }
 
+// GivesWayAs is the kind of the move after GiveWay. A service that is only an address has not failed itself, so it follows
+// the services that it requires without using up its failover limit.
+func (s *Service) GivesWayAs() string {
+	if len(s.Spec.Requires) > 0 && len(s.Spec.Processes) == 0 && !s.Lock.Data && !s.Lock.Required {
+		return "switchover"
+	}
+	return "failover"
+}
+
 // clash is together for a service that is active on the node: what is worth the same was there as early, and stays.
 func (v *View) clash(s *Service, m *Member) string {
 	for _, name := range s.Spec.Requires {

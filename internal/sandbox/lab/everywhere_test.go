@@ -70,7 +70,12 @@ func TestRestartFirstAndOnPartition(t *testing.T) {
 	if out := o.types(nodeA, app) + o.types(nodeB, app); strings.Join(strings.Fields(out), " ") != "running stopped" {
 		t.Errorf("app on a and b: %s", out)
 	}
+	o.sees(nodeB, "hanode status app | tr -s '[:space:]' ' '", "this node cannot reach a, so its state is unknown here", time.Minute)
+	o.tells(nodeA, "hanode service clear app --yes", api.ExitRefused, "without the writes that the other nodes have accepted")
+	o.tells(nodeA, "hanode service clear app --plan", api.ExitDone, "--discard app")
+	o.tells(nodeA, "hanode switchover app --yes", api.ExitRefused, "cannot be moved")
 	must(t, o.world.Heal(o.ctx))
 	o.sees(nodeB, address, "1", time.Minute)
 	o.tells(nodeB, app, 0, "running")
+	o.tells(nodeA, "hanode service restart app --plan", api.ExitDone, "users requires app")
 }

@@ -100,3 +100,23 @@ func TestUsersReturnOnlyAfterTheApplicationHasBeenHealthyForAWhile(t *testing.T)
 		t.Errorf("after 5 s: %s", got)
 	}
 }
+
+func TestRestartsOfTheApplicationDoNotHoldItsAddresses(t *testing.T) {
+	s := activeActive(t, "a b w", "w")
+	spec := *s.newest().Compiled()
+	spec.MaxFailovers, spec.Services = 3, slices.Clone(spec.Services)
+	for i := 1; i < len(spec.Services); i++ {
+		spec.Services[i].Processes = nil
+	}
+	compiled, err := spec.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s = s.command(&state.Command{SpecApply: &state.SpecApply{Base: s.newest().Spec.N, Compiled: compiled}}).after(5 * time.Second)
+	for restart := range 5 {
+		if got := s.reports(1, decide.Health{}).after(3 * time.Second).placement(); got != "a b / a a" {
+			t.Fatalf("during restart %d on b: %s", restart+1, got)
+		}
+		s.reports(1, decide.Health{Ready: true}).after(10 * time.Second)
+	}
+}

@@ -14,7 +14,7 @@ import (
 // serviceEverywhere tells of a service that each node of its list runs for itself.
 func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.Service, f *plan.Service, out *api.Service) {
 	var well, ill []string
-	reachable, starting := false, false
+	reachable, starting, unknown := false, false, false
 	kept := slices.DeleteFunc(slices.Clone(f.Spec.Nodes), func(name string) bool {
 		m := c.State().MemberByName(name)
 		return m != nil && s.Side.Excluded.Has(m.No)
@@ -32,6 +32,8 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 			ill, reachable = append(ill, name+" is isolated from the quorum"), true
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
 			well = append(well, name)
+		case m.No != c.Self() && !c.Alive(m.No):
+			ill, unknown = append(ill, "this node cannot reach "+name+", so its state is unknown here (run hanode status on "+name+")"), true
 		case isStarting(f, m.No):
 			ill, reachable, starting = append(ill, name+" is starting"), true, true
 		default:
@@ -45,6 +47,10 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		out.State, out.Protection = api.StateStopped, api.Protected
 		out.SetOutlook(api.OutlookNone, "-")
 		return
+	case len(well) == 0 && unknown: // the other members still reach a node that was not excluded
+		out.State, out.Protection = api.StateActive, api.Degraded
+		out.SetOutlook(api.OutlookUnknown, "unknown")
+		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)
 	case len(well) == 0:
 		out.State, out.Protection = api.StateFailed, api.Down
 		if starting {
@@ -54,7 +60,7 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		if !reachable {
 			out.SetOutlook(api.OutlookDown, api.DownUntil(strings.Join(kept, " or ")))
 			if s.Side.Excluded != 0 {
-				ill = append(ill, "to continue with the older data of an excluded node, run hanode service clear "+s.Name)
+				ill = append(ill, "to continue with the older data of an excluded node, run hanode service clear "+s.Name+" --discard "+s.Name)
 			}
 		}
 	case len(ill) == 0 && len(well) > 1:

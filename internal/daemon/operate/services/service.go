@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -241,11 +242,22 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 	case t.Holder != nil:
 		on = []string{t.Name()}
 	}
+	readmitted := ""
+	if want == "clear" {
+		readmitted = b.excludedFrom(service)
+	}
 	if o.Plan {
 		if err := b.NoQuorum(); err != nil {
 			return nil, err
 		}
 		plan := desirePlan(want, service, on)
+		if readmitted != "" {
+			plan.Risk, plan.Discard = api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: readmissionRisk(service, readmitted)}, []string{service}
+			plan.Warnings = []string{"to readmit " + readmitted + " anyway, add --discard " + service}
+		}
+		if want == "restart" && t.Everywhere {
+			plan.Warnings = b.dependentsMove(service)
+		}
 		if want == "stop" {
 			plan.Warnings = b.StopWarnings(ctx, service)
 		}
@@ -253,6 +265,10 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 			plan.ExpectedMs = AddOutage(plan, service, forecast.Of(b.History(), service, forecast.Restart))
 		}
 		return &api.Outcome{Service: service, Plan: b.Based(plan)}, nil
+	}
+	if readmitted != "" && !slices.Contains(o.Discard, service) {
+		return nil, api.Refusal("clear of "+service+" refused", readmissionRisk(service, readmitted),
+			"restore the connection, and the exclusion ends by itself. If the other nodes are permanently lost, add --discard "+service)
 	}
 	cmd := b.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
 		Decision: &state.Decision{Kind: want, Service: service, From: t.Name(), OrderedBy: o.Who, Reason: o.Reason, Outcome: "done",
