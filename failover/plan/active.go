@@ -128,6 +128,10 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	case self != nil && to == self.Name:
 		return no(to+" is already the active node", "no action is needed; see hanode status")
 	}
+	if NeverInSync(s.Spec) && s.Lock.InSync.Without(v.Self) == 0 {
+		return no("its volumes are in mode async, so no standby is ever in sync",
+			fmt.Sprintf(`apply mode = "sync-on-fsync", run hanode service stop %[1]s and hanode service start %[1]s, and switch over when the service is protected`, s.Name))
+	}
 	s = s.unstuck()
 	if to == "" {
 		m := v.other(s)

@@ -81,6 +81,11 @@ func (s *Service) Async() bool {
 	return s.Spec != nil && slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
 }
 
+// NeverInSync reports whether all volumes of a service are asynchronous. Waiting for a standby to be in sync would never end.
+func NeverInSync(spec *cluster.ServiceSpec) bool {
+	return spec != nil && len(spec.Volumes) > 0 && !slices.ContainsFunc(spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode != "async" })
+}
+
 // Unreplicated describes the writes that a failover can lose even though the standby is in sync. It is empty if there are none.
 func (s *Service) Unreplicated() string {
 	switch {

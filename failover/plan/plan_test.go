@@ -279,6 +279,9 @@ func TestASwitchoverIsRefusedWithAWayOn(t *testing.T) {
 		{"to a silent node", func(v *View, s *Service) { v.silent(b) }, "b", "", "b is unreachable"},
 		{"to the best node when there is none", func(v *View, s *Service) { v.silent(b) }, "", "", "no other node can take over now"},
 		{"to a node that is behind", func(v *View, s *Service) { s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a) }, "b", "", "not in sync"},
+		{"in mode async", func(v *View, s *Service) {
+			s.Lock.Data, s.Lock.InSync, s.Spec.Volumes = true, cluster.SetOf(a), []cluster.VolumeSpec{{Name: "data", Mode: "async"}}
+		}, "b", "", "no standby is ever in sync"},
 		{"to a node where it has failed", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, "b", "", "b is not ready, because"},
 		{"(e) without the witness, which the active ends before its Release", func(v *View, s *Service) { s.Lock.Sticky = true }, "b", "b", ""},
 		{"stopped", func(v *View, s *Service) { s.Stopped = true }, "b", "", "the service is stopped"},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
 
@@ -17,7 +18,7 @@ const syncTime = time.Minute
 func (n *Node) lastCopies() map[string]string {
 	out := map[string]string{}
 	for _, s := range n.list() {
-		if s.vol == nil || !s.IsActive() {
+		if s.vol == nil || !s.IsActive() || plan.NeverInSync(s.Spec()) {
 			continue
 		}
 		if coming := s.vol.Coming(); coming != "" {
