@@ -73,8 +73,11 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	}
 	problems, idle := notRun(next)
 	problems = append(problems, mixed(next)...)
+	attached := attachedSubnets()
 	if err := b.Member.On(func(c *decide.Core) {
 		refused, warned := checkVotes(c.State(), next)
+		problems, idle = append(problems, refused...), append(idle, warned...)
+		refused, warned = checkRoutes(c.State(), next, attached)
 		problems, idle = append(problems, refused...), append(idle, warned...)
 		problems = append(problems, newWitnessChecks(next, c.State().Compiled())...)
 	}); err != nil {
