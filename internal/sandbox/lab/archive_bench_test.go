@@ -85,8 +85,6 @@ func (b *rewindBench) fill(mib int) {
 	b.with = strings.Replace(string(spec), "rewind {}", `rewind { min_free = "1GiB" } # rewind`, 1)
 	b.setArchive(false)
 	must(b.T, os.WriteFile(filepath.Join(b.shared, "probe.py"), []byte(fsyncProbe), 0o644))
-	b.psql("alter system set autovacuum = off") // it would rewrite the new table during the first turns
-	b.psql("select pg_reload_conf()")
 	began := time.Now()
 	b.sh(hostA, fmt.Sprintf("cd %s; head -c 1M /dev/urandom >probe; head -c 128M /dev/urandom >random; ", b.dir)+asPostgres(b.bin+"/pgbench -q -i -s "+strconv.Itoa(max(mib/15, 1))))
 	b.Logf("created a database of %s in %v", b.psql("select pg_size_pretty(pg_database_size('postgres'))"), time.Since(began).Round(time.Second))
@@ -97,7 +95,7 @@ func (b *rewindBench) fill(mib int) {
 	}
 }
 
-// checkpoint makes every turn begin with the same share of full-page writes. It returns when the metric has counted the checkpoint's writes.
+// checkpoint makes every turn begin with the same share of full-page writes. It fails if a writer of an earlier turn is still running.
 func (b *rewindBench) checkpoint() {
 	b.psql("checkpoint")
 	var counts []float64
@@ -107,7 +105,7 @@ func (b *rewindBench) checkpoint() {
 		}
 		time.Sleep(2 * time.Second)
 	}
-	b.Logf("the service is still writing after a checkpoint; bytes so far: %.0f", counts)
+	b.Fatalf("the service is still writing after a checkpoint; bytes so far: %.0f", counts)
 }
 
 func (b *rewindBench) psql(sql string) string { return b.sh(hostA, asPostgres(`psql -Atc "`+sql+`"`)) }
@@ -139,9 +137,9 @@ func (b *rewindBench) probe(args string, during func()) (us []int) {
 // load runs pgbench and a probe of 50 fsyncs per second while during runs. It returns the bytes written per second.
 func (b *rewindBench) load(name string, during func()) float64 {
 	began, before := time.Now(), b.written()
-	b.background(hostA, "echo $$ >$SHARED/pgbench; "+strings.Replace(asPostgres(fmt.Sprintf("%s/pgbench -n -c 2 -R %.0f -T 600", b.bin, b.tps)), "setpriv", "exec setpriv", 1))
+	b.background(hostA, asPostgres(fmt.Sprintf("%s/pgbench -n -c 2 -R %.0f -T 600", b.bin, b.tps)))
 	us := b.probe("probe 1 50", during)
-	b.sh(hostA, "kill $(cat $SHARED/pgbench)")
+	b.sh(hostA, "pkill -KILL -x pgbench") // the host has its own PID namespace
 	rate := (b.written() - before) / time.Since(began).Seconds()
 	if name != "" {
 		b.fsyncsUs[name] = append(b.fsyncsUs[name], us...)
