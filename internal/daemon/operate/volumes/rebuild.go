@@ -134,12 +134,14 @@ func (x *rebuild) refuse(out *api.VolumeAnswer, why, do string) error {
 func (x *rebuild) advice() string {
 	service := x.r.Service
 	otherSiteAnswers := slices.ContainsFunc(x.inv.Replicas, func(k loss.Replica) bool { return k.Site != x.own.Site && (k.Reachable || k.Why != "") })
+	// A site switchover prefers a replica that follows the active node.
+	neighborFollows := slices.ContainsFunc(x.inv.Replicas, func(k loss.Replica) bool { return k.Site == x.own.Site && k.Node != x.Self && k.Following })
 	switch newest := x.inv.Newest(); {
 	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
+	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
+		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
 	case x.HeldHere("", service) != nil && otherSiteAnswers:
 		return fmt.Sprintf("to continue from this replica, run hanode site switchover %s --to %s --accept-loss", service, x.own.Site)
-	case x.active != nil && x.active.Site == x.own.Site:
-		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
 	}
 	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"
 }
