@@ -1,7 +1,8 @@
 package ticket
 
 import (
-	"hash/fnv"
+	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 	"strings"
 
@@ -47,9 +48,8 @@ func MembershipOf(names []string) Membership {
 	if len(names) == 0 {
 		return 0
 	}
-	h := fnv.New64a()
-	_, _ = h.Write([]byte(strings.Join(slices.Sorted(slices.Values(names)), "\x00"))) // never fails
-	return Membership(h.Sum64() | 1)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Sorted(slices.Values(names)), "\x00")))
+	return Membership(binary.BigEndian.Uint64(sum[:]) | 1)
 }
 
 // Agreement is what one run knows about the other site's view of a service's group (A5). That site could take over an earlier

@@ -268,7 +268,7 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 	}
 	if readmitted != "" && !slices.Contains(o.Discard, service) {
 		return nil, api.Refusal("clear of "+service+" refused", readmissionRisk(service, readmitted),
-			"restore the connection, and the exclusion ends by itself. If the other nodes are permanently lost, add --discard "+service)
+			"restore the connection, and the exclusion ends automatically. If the other nodes are permanently lost, add --discard "+service)
 	}
 	cmd := b.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
 		Decision: &state.Decision{Kind: want, Service: service, From: t.Name(), OrderedBy: o.Who, Reason: o.Reason, Outcome: "done",
