@@ -258,7 +258,7 @@ const maxSteps = 64
 
 func (d *Decision) add(n Decision) {
 	if len(d.Steps)+len(n.Steps) <= maxSteps {
-		d.Steps = append(d.Steps, n.Steps...)
+		d.Steps = slices.Concat(d.Steps, n.Steps) // a new array: copies of the decision may still be in use
 		slices.SortStableFunc(d.Steps, func(a, b Step) int { return int(a.Us - b.Us) })
 	}
 	if n.Sentence != "" {

@@ -250,10 +250,14 @@ func TestTheStandbyTakesOverWhenTheActiveDies(t *testing.T) {
 	a.stop()
 	eventually(t, "b active", func() bool { return b.active() == 2 })
 	t.Logf("b active %v after the end of a", time.Since(began))
-	var d *state.Decision
+	var d state.Decision // a copy, because the state may only be read on the loop
 	eventually(t, "the decision is in the log", func() bool {
-		_ = b.m.On(func(c *decide.Core) { d = c.State().Decision(c.State().Services[0].LastMove) })
-		return d != nil && d.EpochTo == 2 && len(d.Steps) > 1
+		_ = b.m.On(func(c *decide.Core) {
+			if last := c.State().Decision(c.State().Services[0].LastMove); last != nil {
+				d = *last
+			}
+		})
+		return d.EpochTo == 2 && len(d.Steps) > 1
 	})
 	if d.Kind != "failover" || !strings.Contains(d.Sentence, "b took over because a") {
 		t.Errorf("the decision: %+v", d)

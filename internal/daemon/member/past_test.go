@@ -2,6 +2,7 @@ package member
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,9 +36,10 @@ func (h *host) copied() (setBack func()) {
 
 func (h *host) degrade(n int) {
 	h.t.Helper()
-	for range n {
+	for i := range n {
+		text := fmt.Sprintf("event %d of %d", i, n) // a retry may commit an event twice
 		eventually(h.t, "an event is committed", func() bool { // a slow disk may cost the leader its lead
-			o, err := h.m.Commit(h.t.Context(), &state.Command{Who: "test", Event: &state.Event{Kind: "degraded", Text: "a goes on without b"}})
+			o, err := h.m.Commit(h.t.Context(), &state.Command{Who: "test", Event: &state.Event{Kind: "degraded", Text: text}})
 			return errors.Join(err, o.Err()) == nil
 		})
 	}
@@ -93,14 +95,14 @@ func TestWhatWasCommittedIsNotForgottenWithAMemberThatWasSetBack(t *testing.T) {
 	a.start()
 	eventually(t, "a and b are a cluster again", func() bool { return a.joined() && b.joined() })
 	eventually(t, "b has all that was committed", func() bool {
-		n := 0
+		texts := map[string]bool{}
 		_ = b.m.On(func(c *decide.Core) {
 			for _, e := range c.State().Events {
 				if e.Kind == "degraded" {
-					n++
+					texts[e.Text] = true
 				}
 			}
 		})
-		return n == 22
+		return len(texts) == 22
 	})
 }
