@@ -347,7 +347,7 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 			audit.Info("action completed", "took", took, "decision", r.Outcome.Decision)
 		})
 		if one.Failed = api.AsError(err); err == nil {
-			http.Redirect(w, r, "/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
+			http.Redirect(w, r, s.root(r)+"/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
 			return
 		}
 	}

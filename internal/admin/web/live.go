@@ -33,6 +33,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	}
 	rc := http.NewResponseController(w)
 	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the ticks back
 	send := func(event string, data []byte) bool {
 		_ = rc.SetWriteDeadline(time.Now().Add(10 * time.Second)) // fails only on a connection that is gone
 		var b bytes.Buffer

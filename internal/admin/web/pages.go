@@ -55,7 +55,7 @@ func (s *Server) routes() {
 
 func (s *Server) first(w http.ResponseWriter, r *http.Request) {
 	if len(s.feeds) == 1 {
-		http.Redirect(w, r, "/c/"+url.PathEscape(s.feeds[0].Key)+"/", http.StatusSeeOther)
+		http.Redirect(w, r, s.root(r)+"/c/"+url.PathEscape(s.feeds[0].Key)+"/", http.StatusSeeOther)
 		return
 	}
 	s.clusters(w, r)

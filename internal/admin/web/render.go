@@ -165,12 +165,13 @@ func (s *Server) show(w http.ResponseWriter, status int, v *view, name string, d
 		s.failed(w, err)
 		return
 	}
+	html := rooted(s.root(v.request), b.Bytes())
 	if again {
-		g.body, g.live = b, v.At != ""
+		g.body, g.live = *bytes.NewBuffer(html), v.At != ""
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	deliver(w, v.request, status, b.Bytes())
+	deliver(w, v.request, status, html)
 }
 
 func (s *Server) failed(w http.ResponseWriter, err error) {
@@ -179,7 +180,7 @@ func (s *Server) failed(w http.ResponseWriter, err error) {
 }
 
 // bare answers with a page for those who are not logged in.
-func (s *Server) bare(w http.ResponseWriter, status int, name string, data any) {
+func (s *Server) bare(w http.ResponseWriter, r *http.Request, status int, name string, data any) {
 	var b bytes.Buffer
 	if err := templates().ExecuteTemplate(&b, name, data); err != nil {
 		s.failed(w, err)
@@ -187,7 +188,20 @@ func (s *Server) bare(w http.ResponseWriter, status int, name string, data any) 
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = w.Write(b.Bytes())
+	_, _ = w.Write(rooted(s.root(r), b.Bytes()))
+}
+
+// rooted puts root in front of every absolute link of a rendered page. Templates write links as if the console were served
+// at "/". Text of users cannot match, because templates escape its quotation marks.
+func rooted(root string, html []byte) []byte {
+	if root == "" {
+		return html
+	}
+	for _, name := range []string{"href", "src", "action", "data-root", "data-running", "data-applied"} {
+		start := " " + name + `="`
+		html = bytes.ReplaceAll(html, []byte(start+"/"), []byte(start+template.HTMLEscapeString(root)+"/"))
+	}
+	return html
 }
 
 // view is the frame of a page about one cluster; nil: there is none of that name, and the browser was told.

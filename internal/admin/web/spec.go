@@ -182,7 +182,7 @@ func (s *Server) marks(text string) (out []mark) {
 // checkSpec is asked while somebody types.
 func (s *Server) checkSpec(w http.ResponseWriter, r *http.Request) {
 	if wholeForm(w, r) {
-		s.bare(w, http.StatusOK, "marks", s.marks(unixLines(r.PostFormValue("text"))))
+		s.bare(w, r, http.StatusOK, "marks", s.marks(unixLines(r.PostFormValue("text"))))
 	}
 }
 

@@ -52,7 +52,7 @@ func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
 		s.cfg.Log.Info("verification requested", "who", v.user(), "cluster", v.Key)
 		if _, err = api.OpVerify.Get(ctx, v.feed.As(v.user(), v.role), api.VerifyRequest{}); err == nil {
 			v.feed.drop(lastVerification)
-			http.Redirect(w, r, "/c/"+v.Key+"/verify", http.StatusSeeOther)
+			http.Redirect(w, r, s.root(r)+"/c/"+v.Key+"/verify", http.StatusSeeOther)
 			return
 		}
 	}

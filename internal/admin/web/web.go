@@ -169,7 +169,7 @@ func (s *Server) known(next http.HandlerFunc) http.HandlerFunc {
 			http.Error(w, "Your session has expired. To log in again, run: "+loginCommand, http.StatusUnauthorized)
 			return
 		}
-		s.bare(w, http.StatusUnauthorized, "login", loginPage{Command: loginCommand})
+		s.bare(w, r, http.StatusUnauthorized, "login", loginPage{Command: loginCommand})
 	}
 }
 
@@ -179,13 +179,13 @@ type loginPage struct{ Code, Command, Wrong string }
 
 // showLogin asks to go on: a program that only looks at addresses, to preview them say, uses no code up.
 func (s *Server) showLogin(w http.ResponseWriter, r *http.Request) {
-	s.bare(w, http.StatusOK, "login", loginPage{Code: r.URL.Query().Get("code"), Command: loginCommand})
+	s.bare(w, r, http.StatusOK, "login", loginPage{Code: r.URL.Query().Get("code"), Command: loginCommand})
 }
 
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	id := s.sessions.enter(r.PostFormValue("code"))
 	if id == "" {
-		s.bare(w, http.StatusForbidden, "login", loginPage{Command: loginCommand, Wrong: "This login link has expired or has already been used."})
+		s.bare(w, r, http.StatusForbidden, "login", loginPage{Command: loginCommand, Wrong: "This login link has expired or has already been used."})
 		return
 	}
 	setSession(w, id)
@@ -198,7 +198,7 @@ func (s *Server) loggedIn(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 		return
 	}
-	s.bare(w, http.StatusUnauthorized, "login", loginPage{Command: loginCommand,
+	s.bare(w, r, http.StatusUnauthorized, "login", loginPage{Command: loginCommand,
 		Wrong: "The browser did not accept the login cookie. Safari accepts it only over HTTPS. Allow cookies, use Firefox or Chrome, or start the console with --cert and --key."})
 }
 
@@ -210,5 +210,5 @@ func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	setSession(w, "")
-	s.bare(w, http.StatusOK, "login", loginPage{Command: loginCommand, Wrong: "You have logged out."})
+	s.bare(w, r, http.StatusOK, "login", loginPage{Command: loginCommand, Wrong: "You have logged out."})
 }

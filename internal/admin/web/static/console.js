@@ -43,7 +43,7 @@
   function listen() {
     const at = document.body.dataset.at;
     if (!at || source || document.hidden) return;
-    source = new EventSource("/live?at=" + encodeURIComponent(at));
+    source = new EventSource(document.body.dataset.root + "live?at=" + encodeURIComponent(at));
     source.addEventListener("page", (e) => {
       heard = Date.now();
       const fresh = parse(e.data).querySelector(".region");
@@ -74,6 +74,7 @@
     const box = parse('<section id="box" class="ask"><h1 id="dialog-title"></h1><p id="dialog-text"></p><p class="choices"><a class="button" href="/" data-close autofocus>Close</a></p></section>').getElementById("box");
     box.children[0].textContent = title;
     box.children[1].textContent = text;
+    box.querySelector("a").href = document.body.dataset.root;
     return box;
   }
   async function fetchBox(address, body) {
