@@ -31,6 +31,8 @@ type Job struct {
 	Spec  cluster.AlertSpec
 	State string // raised, repeated, over
 	Alarm Alarm
+
+	Incident string // the ID of the incident that the alarm is part of, or ""
 }
 
 // alert is an alert of the cluster (service "") or of a service.

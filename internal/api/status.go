@@ -72,6 +72,9 @@ type Status struct {
 	Services List[Service] `json:"services"`
 	Alarms   List[Alarm]   `json:"alarms"`
 	Next     List[string]  `json:"next"` // commands that an operator would want now; may be empty
+
+	Headline  *Headline  `json:"headline,omitempty"`  // for scripts; screens call incident.Headline, which also works with older daemons
+	Incidents []Incident `json:"incidents,omitempty"` // active or not yet acknowledged, the most important first, without Services and Timeline
 }
 
 // Cluster is the group as a whole.
@@ -91,6 +94,9 @@ type Cluster struct {
 
 	MissingAddresses []string `json:"missing_addresses,omitempty"` // without quorum: the node's own addresses, if none of them is on an interface
 	NotAdmitted      string   `json:"not_admitted,omitempty"`      // with quorum: why the cluster has not admitted this node since its daemon started
+
+	QuorumLostAt Time        `json:"quorum_lost_at,omitzero"` // without quorum: when this node lost it, or started
+	Partitions   [][2]string `json:"partitions,omitempty"`    // pairs of reachable members that cannot reach each other
 }
 
 // Votes counts the voters.
@@ -301,7 +307,8 @@ type Alarm struct {
 	Remedy   string `json:"remedy"`
 	Decision string `json:"decision"`
 	AckedBy  string `json:"acked_by"`
-	Member   string `json:"member,omitempty"` // which node told it
+	Member   string `json:"member,omitempty"`   // which node told it
+	Incident string `json:"incident,omitempty"` // the ID of the incident that it is part of
 }
 
 // What happens if the active dies: the values of if_active_fails.

@@ -96,6 +96,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/guard":          {"cluster", "internal/base/cgroup", "internal/base/page", "internal/base/rt"},
 	"internal/api":                   {"internal/base/smallfile"},
 	"internal/daemon/disks":          {"cluster", "internal/base/smallfile", "replication"},
+	"internal/api/incident":          {"failover/alarm", "internal/api"},
 	"internal/daemon/platform":       {"cluster", "failover/supervise/unit", "netid/gate", "replication/memory/region", "replication/volume", "internal/api", "internal/base/cgroup"},
 	"internal/daemon/verify":         {"cluster", "failover/alarm", "internal/api"},
 	"internal/daemon/verify/collect": {"cluster", "netid/name", "internal/api", "internal/base/mounts", "internal/daemon/verify"},
