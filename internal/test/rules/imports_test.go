@@ -103,6 +103,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/operate/verification": {"cluster", "failover/decide", "failover/supervise/launch", "internal/api", "internal/base/smallfile", "internal/daemon/member", "internal/daemon/platform", "internal/daemon/site",
 		"internal/daemon/verify", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/specs"},
 	"internal/admin/ui":       {"internal/api"},
+	"internal/admin/action":   {"internal/api"},
 	"internal/admin/cli":      {"internal/api", "internal/admin/ui"},
 	"internal/admin/web":      {"internal/api", "internal/admin/ui"},
 	"internal/daemon/member":  {"cluster", "failover/decide", "internal/base/boottime", "internal/base/pki", "internal/base/rt"},
