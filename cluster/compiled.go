@@ -26,6 +26,8 @@ type Spec struct {
 	Verifies     []VerifySpec  `json:"verifies,omitempty"`
 
 	FenceDevices []FenceDeviceSpec `json:"fence_devices,omitempty"`
+
+	ConsoleURL string `json:"console_url,omitempty"` // without a trailing slash
 }
 
 // NodeSpec is a node or witness block.

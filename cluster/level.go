@@ -26,6 +26,9 @@ func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
 	if have < LevelMachines && alertsUseConsole(s.Alerts) {
 		out = append(out, LevelNeed{What: consoleAlerts, Level: LevelMachines})
 	}
+	if have < LevelMachines && s.ConsoleURL != "" {
+		out = append(out, LevelNeed{What: "links to the console (console_url)", Level: LevelMachines})
+	}
 	if have < LevelMachines && alertsHaveAccounts(s.Alerts) {
 		out = append(out, LevelNeed{What: alertAccountKeys, Level: LevelMachines})
 	}

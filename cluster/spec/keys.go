@@ -53,7 +53,7 @@ func clusterBlock() *Block {
 			{Name: "apply_needs_admin", Type: Bool, Class: Live, Example: "true",
 				Doc:   "Requires the administrator role to apply a spec, and for any operation that replaces or destroys a replica of a volume.",
 				field: at(func(s *cluster.Spec) any { return &s.ApplyNeedsAdmin })},
-			verifyEveryKey(), verifyIgnoreKey(),
+			verifyEveryKey(), verifyIgnoreKey(), consoleURLKey(),
 		},
 	}
 }

@@ -9,6 +9,8 @@ cluster {
 
   verify_every  = "24h"
   verify_ignore = ["network.redundant"]
+
+  console_url = "https://ops.example.org/hanode"
 }
 
 node "a" {

@@ -1,0 +1,32 @@
+package spec
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+const maxConsoleURL = 512
+
+func consoleURLKey() Key {
+	return Key{Name: "console_url", Type: String, Class: Live, Example: `"https://ops.example.org/hanode"`, syntax: consoleURLSyntax,
+		Doc:   "Address at which browsers reach the web console. If it is set, each alert links to its incident.",
+		field: at(func(s *cluster.Spec) any { return &s.ConsoleURL })}
+}
+
+// consoleURLSyntax accepts a URL to which a path can be appended, and removes its trailing slash.
+func consoleURLSyntax(s string) (string, *wrong) {
+	const remedy = `write the address of the console's first page, such as "https://ops.example.org/hanode"`
+	if len(s) > maxConsoleURL {
+		return "", &wrong{fmt.Sprintf("the URL is longer than %d bytes", maxConsoleURL), remedy}
+	}
+	if _, w := httpSyntax(s); w != nil {
+		return "", &wrong{fmt.Sprintf("%q is not a complete http or https URL", short(s)), remedy}
+	}
+	if u, _ := url.Parse(s); u.User != nil || strings.ContainsAny(s, "?#<>\"'|\\`") { // httpSyntax has parsed it
+		return "", &wrong{"the URL may contain only a scheme, a host, a port and a path", remedy}
+	}
+	return strings.TrimRight(s, "/"), nil
+}
