@@ -157,7 +157,8 @@ type Service struct {
 	Standby           string           `json:"standby"`                   // "" when none
 	StandbyState      string           `json:"standby_state"`             // in-sync, resync, behind, down, ""
 	Nodes             List[string]     `json:"nodes"`
-	Site              string           `json:"site,omitempty"` // that holds it, if it has two
+	ServedBy          []string         `json:"served_by,omitempty"` // if it runs everywhere: the nodes on which it is ready
+	Site              string           `json:"site,omitempty"`      // that holds it, if it has two
 	Group             string           `json:"group,omitempty"`
 	GroupMembers      List[string]     `json:"group_members,omitempty"` // in start order
 	Epoch             uint64           `json:"epoch"`

@@ -27,6 +27,8 @@ type Options struct {
 	Colour bool
 	Zone   *time.Location // of the times on the screen
 	Now    time.Time      // decides whether a time needs its date; zero: it never does
+
+	ShowZone bool // each time ends with the name of its zone
 }
 
 func (o Options) width() int {
@@ -51,6 +53,9 @@ func (o Options) clock(t time.Time, layout string) string {
 	l := o.in(t)
 	if !o.Now.IsZero() && l.Format(time.DateOnly) != o.in(o.Now).Format(time.DateOnly) {
 		layout = time.DateOnly + " " + layout
+	}
+	if o.ShowZone {
+		layout += " MST"
 	}
 	return l.Format(layout)
 }

@@ -74,6 +74,7 @@ func (b *Reporter) serviceEverywhere(c *decide.Core, view *plan.View, s *state.S
 		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)
 	}
+	out.ServedBy = well
 	if len(ill) > 0 {
 		out.Note = strings.Join(ill, "; ")
 	}
