@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hanode/hanode/internal/admin/web"
+	"github.com/hanode/hanode/internal/admin/action"
 )
 
 func TestTheConsoleListensOnlyWhereNobodyCanReadAlong(t *testing.T) {
@@ -35,7 +35,7 @@ func TestTheConsoleListensOnlyWhereNobodyCanReadAlong(t *testing.T) {
 // What the console shows to be typed is taken by the command line.
 func TestTheCommandsOfTheConsoleExist(t *testing.T) {
 	e := newWorld(t).env(strings.NewReader(""), nil, nil)
-	for _, line := range web.Commands() {
+	for _, line := range action.Commands() {
 		args := strings.Fields(line)[1:]
 		cmd, rest, err := commands(e).Find(args)
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -59,17 +60,11 @@ func (v *view) copyView(sv *api.Service, n api.VolumeNode) copyView {
 		}
 	}
 	out := copyView{VolumeNode: n, Word: ui.Word{Text: ui.ReplicaState(n.State), Tone: "warn"}}
-	orders := []string{"connect", "disconnect", "resync", "replace"}
-	if n.State == "all" {
-		orders = []string{"verify", "disconnect"}
-		if n.Why == "" {
-			out.Word.Tone = "good"
-		}
+	if n.State == "all" && n.Why == "" {
+		out.Word.Tone = "good"
 	}
-	for _, name := range orders {
-		if n.Node != sv.Active && (len(sv.Volumes) > 0 || name == "connect" || name == "disconnect") {
-			out.Buttons = append(out.Buttons, v.button(name, "service", sv.Name, "node", n.Node))
-		}
+	for _, name := range action.ForReplica(sv, n.Node, n.State) {
+		out.Buttons = append(out.Buttons, v.button(name, "service", sv.Name, "node", n.Node))
 	}
 	return out
 }

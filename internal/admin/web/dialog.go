@@ -1,9 +1,7 @@
 package web
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -38,7 +37,7 @@ var orderKeys = map[string]string{"switchover": "S", "failback": "B", "pause": "
 
 // button makes one; args are the fields of its form and their values.
 func (v *view) button(name string, args ...string) button {
-	d := deeds()[name]
+	d := action.All()[name]
 	q := url.Values{"do": {name}}
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i+1] != "" {
@@ -46,7 +45,7 @@ func (v *view) button(name string, args ...string) button {
 		}
 	}
 	// The dialog, not the button, says when a more recent login is needed.
-	return button{Verb: d.Verb, About: about(q), Href: v.dialogOf(q), Why: v.lacksRole(d.op.Role), Loses: d.confirmation(q).Level >= api.ConfirmRequired, Key: orderKeys[name]}
+	return button{Verb: d.Verb, About: action.About(q), Href: v.dialogOf(q), Why: v.lacksRole(d.Op.Role), Loses: d.Confirmation(q).Level >= api.ConfirmRequired, Key: orderKeys[name]}
 }
 
 // Button is button for templates.
@@ -54,32 +53,6 @@ func (v *view) Button(name string, args ...string) button { return v.button(name
 
 func (v *view) dialogOf(form url.Values) string {
 	return "/c/" + url.PathEscape(v.Key) + "/order?" + form.Encode()
-}
-
-// subject is the one name that an order is about.
-func subject(form url.Values) string {
-	return cmp.Or(form.Get("service"), form.Get("member"), form.Get("site"), form.Get("code"), form.Get("back"))
-}
-
-// about is the subject with what narrows it: "db/sql", "db on b".
-func about(form url.Values) string {
-	text := subject(form)
-	if part := cmp.Or(form.Get("check"), form.Get("set")); part != "" {
-		text += "/" + part
-	}
-	if node := form.Get("node"); node != "" {
-		text += " on " + node
-	}
-	return text
-}
-
-// titleOf names an order: "Drain b", "Avoid a node: db on b".
-func titleOf(d deed, form url.Values) string {
-	command, _, _ := strings.Cut(d.Shell, " ")
-	if what := about(form); (strings.Count(d.Verb, " ") > 1 || command == "site") && what != "" && !form.Has("back") {
-		return d.Verb + ": " + what
-	}
-	return words(d.Verb, about(form))
 }
 
 // lacksRole returns why the visitor cannot run operations that require a role, or "".
@@ -91,9 +64,9 @@ func (v *view) lacksRole(needs api.Role) string {
 }
 
 // mayNot returns why the visitor cannot submit a form now, or "".
-func (v *view) mayNot(d deed, form url.Values) string {
-	why := v.lacksRole(d.op.Role)
-	if why == "" && d.confirmation(form).Level == api.ConfirmTyped && !v.fresh {
+func (v *view) mayNot(d action.Action, form url.Values) string {
+	why := v.lacksRole(d.Op.Role)
+	if why == "" && d.Confirmation(form).Level == api.ConfirmTyped && !v.fresh {
 		return "this action requires a login within the last " + ui.Span(freshFor) + ". Log in again: " + loginCommand
 	}
 	return why
@@ -117,7 +90,7 @@ type askPage struct {
 	Title, Verb string
 	Confirm     api.Confirmation
 	Hidden      url.Values
-	Choices     []choice // what the person may still decide
+	Choices     []action.Choice // what the person may still decide
 	Command     string
 	Plan        []ui.Piece
 	Gap, Risk   string // in large letters: how long clients would wait, and what may be lost
@@ -129,16 +102,10 @@ type askPage struct {
 // Loses reports whether the action stops or discards something. Its button is then red.
 func (p askPage) Loses() bool { return p.Confirm.Level >= api.ConfirmRequired }
 
-// choice is a list to choose from or, without Values, a point in time.
-type choice struct {
-	Name, Label, Chosen string
-	Values              []string
-}
-
 // deedOf finds the order of a form, and the fields that it takes.
-func deedOf(sent url.Values) (d deed, form url.Values, ok bool) {
-	d, ok = deeds()[sent.Get("do")]
-	return d, d.fields(sent), ok
+func deedOf(sent url.Values) (d action.Action, form url.Values, ok bool) {
+	d, ok = action.All()[sent.Get("do")]
+	return d, d.Fields(sent), ok
 }
 
 // askOrder shows what an order would do. It changes nothing.
@@ -165,22 +132,20 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request, sent url.Values) {
 		return
 	}
 	form.Del("off") // the plan says who has to be off
-	p := askPage{Verb: words(d.Verb, form.Get("back")), Choices: v.choices(d, form), Hidden: form}
+	p := askPage{Verb: words(d.Verb, form.Get("back")), Choices: d.Choices(v.Sight.Status, form, time.Now().In(v.opts.Zone)), Hidden: form}
 	ctx, cancel := context.WithTimeout(r.Context(), planTime)
 	defer cancel()
 	if why := v.mayNot(d, form); why != "" {
 		p.Refused = &api.Error{What: why}
-	} else if d.op != api.OpAckAlarm.Operation { // older daemons acknowledge the alarm when asked for the plan
+	} else if d.HasPlan() {
 		form.Set("seen", decimal(v.feed.lastEvent()))
-		p.take(d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(v.user(), v.role), order: api.Order{Plan: true}, progress: func(api.Step) {}}, s.cfg.Zone))
+		p.take(runAction(ctx, d, action.Call{Values: form, Backend: v.feed.As(v.user(), v.role), Order: api.Order{Plan: true}, Zone: s.cfg.Zone}))
 		if form.Has("version") {
 			p.compareSpecs(ctx, v.feed, form)
 		}
-		if slices.Contains(verified, form.Get("do")) && (form.Has("checks") || p.Refused != nil && p.Refused.Code == api.CodeRefused) {
-			p.Choices = append(p.Choices, choice{"checks", "Checks of the target (hanode verify)", cmp.Or(form.Get("checks"), "run"), []string{"run", "skip"}})
-		}
+		p.Choices = append(p.Choices, action.SkipChoice(form, p.Refused)...)
 	}
-	p.Title, p.Confirm, p.Command = titleOf(d, form), d.confirmation(form), v.feed.Command+" "+d.command(form)
+	p.Title, p.Confirm, p.Command = d.Title(form), d.Confirmation(form), v.feed.Command+" "+d.Command(form)
 	for _, c := range p.Choices {
 		p.Hidden.Del(c.Name)
 	}
@@ -208,10 +173,7 @@ func (p *askPage) take(out *result, err error) {
 		p.Hidden.Set("base", decimal(plan.Base))
 		p.Hidden.Del("seen")
 	}
-	p.Hidden["off"] = plan.VerifiedOff
-	if risk, err := json.Marshal(plan.Risk); err == nil {
-		p.Hidden.Set("risk", string(risk))
-	}
+	action.Accept(p.Hidden, plan)
 	p.Gap = outage(plan)
 	all := pieces(func(w io.Writer, o ui.Options) { ui.Plan(w, plan, "", o) })
 	for _, piece := range slices.Backward(all) {
@@ -259,44 +221,12 @@ func problems(all []api.Diagnostic) []ui.Piece {
 	return pieces(func(w io.Writer, o ui.Options) { ui.Problems(w, all, o) })
 }
 
-// choices are what a person may decide in the dialog: where, when, and how long. The form gets
-// their defaults.
-func (v *view) choices(d deed, form url.Values) (out []choice) {
-	offer := func(name, label, usual string, values []string) {
-		if !strings.Contains(d.Shell, "{"+name+"}") {
-			return
-		}
-		if !form.Has(name) || values != nil && !slices.Contains(values, form.Get(name)) {
-			form.Set(name, usual)
-		}
-		out = append(out, choice{name, label, form.Get(name), values})
-	}
-	if st := v.Sight.Status; st != nil && st.Service(form.Get("service")) != nil {
-		sv := st.Service(form.Get("service"))
-		others := slices.DeleteFunc(slices.Clone(sv.Nodes), func(n string) bool { return n == sv.Active })
-		switch {
-		case len(others) == 0:
-		case form.Get("do") == "avoid":
-			offer("node", "Node", others[0], sv.Nodes)
-		case form.Get("do") == "force":
-			heard := slices.IndexFunc(sv.Nodes, func(n string) bool { return st.Member(n) != nil && st.Member(n).State == api.MemberUp })
-			offer("to", "To", sv.Nodes[max(0, heard)], sv.Nodes)
-		case len(others) > 1:
-			offer("to", "To", cmp.Or(sv.Standby, others[0]), others)
-		}
-	}
-	soon := time.Now().In(v.opts.Zone).Add(2 * time.Hour).Truncate(time.Hour)
-	offer("at", "At ("+soon.Format("MST")+")", soon.Format(formTime), nil)
-	offer("for", "For", "1h", []string{"15m", "1h", "4h", "24h"})
-	return out
-}
-
 // refusal is why the console does not pass an order on; nil: it does.
-func (v *view) refusal(d deed, form, sent url.Values) *api.Error {
+func (v *view) refusal(d action.Action, form, sent url.Values) *api.Error {
 	if why := v.mayNot(d, form); why != "" {
 		return api.Denied(why, "")
 	}
-	for i, want := range d.confirmation(form).Phrases {
+	for i, want := range d.Confirmation(form).Phrases {
 		if got := sent["typed"]; i >= len(got) || strings.TrimSpace(got[i]) != want {
 			return api.Refusal("nothing was changed", fmt.Sprintf("you must type %q to confirm", want), "")
 		}
@@ -329,7 +259,7 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o := api.Order{Reason: r.PostForm.Get("reason"), Base: number(r.PostForm.Get("base"))}
-	one := running{Title: titleOf(d, form), Based: o.Base != 0, Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.command(form)}
+	one := running{Title: d.Title(form), Based: o.Base != 0, Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.Command(form)}
 	if !form.Has("text") { // the editor is still open behind the dialog
 		one.Again = v.dialogOf(form)
 	}
@@ -337,7 +267,7 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 	if one.Failed = v.refusal(d, form, r.PostForm); one.Failed == nil {
 		no, err := v.feed.orders.give(one, func(ctx context.Context, p api.Progress) (*result, error) {
 			defer v.feed.forget()
-			return d.carryOut(call{Values: form, ctx: ctx, backend: v.feed.As(one.Who, v.role), order: o, progress: p}, s.cfg.Zone)
+			return runAction(ctx, d, action.Call{Values: form, Backend: v.feed.As(one.Who, v.role), Order: o, Progress: p, Zone: s.cfg.Zone})
 		}, func(r running) {
 			took := r.Ended.Sub(r.Began).Round(time.Millisecond).String()
 			if r.Failed != nil {

@@ -252,17 +252,3 @@ func (s *Server) jobReport(w http.ResponseWriter, r *http.Request) {
 	}
 	s.show(w, http.StatusOK, v, "job-report", p)
 }
-
-func (c call) job() api.JobRequest {
-	return api.JobRequest{Order: c.order, Service: c.Get("service"), Node: c.Get("node"), When: c.Get("when")}
-}
-
-func (c call) drill() api.DrillRequest { return api.DrillRequest{JobRequest: c.job()} }
-
-func (c call) backup() api.VolumeBackupRequest {
-	return api.VolumeBackupRequest{JobRequest: c.job(), Name: c.Get("name")}
-}
-
-func (c call) stopDrill() api.JobStopRequest {
-	return api.JobStopRequest{Order: c.order, Service: c.Get("service")}
-}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -107,23 +108,8 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	case sv.EffectiveOutlook() == api.OutlookFailover && len(sv.Differences) == 0:
 		out.Fate.Tone = "good"
 	}
-	for _, name := range siteOrders(sv, heard) {
-		out.Buttons = append(out.Buttons, v.button(name, "service", sv.Name))
-	}
+	out.Buttons = []button{v.button(action.BetweenSites(&sv, heard), "service", sv.Name)}
 	return out
-}
-
-// siteOrders are the orders that make sense between the sites. The cluster judges each.
-func siteOrders(sv api.SiteService, otherHeard bool) []string {
-	switch {
-	case sv.State == api.SiteUnconfirmed:
-		return []string{"site-claim"}
-	case sv.State != api.SiteHere && !otherHeard:
-		return []string{"site-failover"}
-	case sv.Holder != sv.Home:
-		return []string{"site-failback"}
-	}
-	return []string{"site-switchover"}
 }
 
 // siteOf is a service between its sites; nil: it has one, or the cluster does not tell.

@@ -8,12 +8,10 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
-
-// specFile is how the daemon calls a text that was written here.
-const specFile = "spec.hcl"
 
 // unixLines undoes what browsers do to the ends of lines.
 func unixLines(s string) string { return strings.ReplaceAll(s, "\r\n", "\n") }
@@ -167,7 +165,7 @@ func (s *Server) marks(text string) (out []mark) {
 	if s.cfg.CheckSpec == nil {
 		return nil
 	}
-	for _, d := range s.cfg.CheckSpec(specFile, []byte(text)) {
+	for _, d := range s.cfg.CheckSpec(action.SpecFile, []byte(text)) {
 		m := mark{Line: d.Line, Column: d.Column, Word: ui.Word{Text: ui.Clean(d.Text), Tone: "bad"}, Do: ui.Clean(d.Do)}
 		if d.Severity == "warning" {
 			m.Tone = "warn"

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -137,7 +138,7 @@ type selectedPoint struct {
 }
 
 // fieldTime is how browsers write a point in time with seconds.
-const fieldTime = formTime + ":05"
+const fieldTime = action.FormTime + ":05"
 
 // selectPoint reads a time, a bookmark, or the last position of a diverged range on a node.
 func (v *view) selectPoint(archives []api.Archive, when, node string) *selectedPoint {
@@ -145,7 +146,7 @@ func (v *view) selectPoint(archives []api.Archive, when, node string) *selectedP
 		return nil
 	}
 	p := &selectedPoint{When: when, Title: fmt.Sprintf("%.80s", when)}
-	for _, layout := range []string{time.RFC3339, fieldTime, formTime} {
+	for _, layout := range []string{time.RFC3339, fieldTime, action.FormTime} {
 		if at, err := time.ParseInLocation(layout, when, v.opts.Zone); err == nil {
 			p.at, p.When, p.Title = at.Truncate(time.Second), at.In(v.opts.Zone).Format(time.RFC3339), ""
 		}

@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 )
@@ -51,7 +52,7 @@ func (c *console) addresses() (out []string) {
 			out = append(out, fill.Replace(path))
 		}
 	}
-	for name := range deeds() {
+	for name := range action.All() {
 		out = append(out, "/c/lab/order?do="+name+"&service=db&member=b&code=clock-skew&for=1h&check=sql&node=b&site=lyon&back=1&version=1")
 	}
 	slices.Sort(out)

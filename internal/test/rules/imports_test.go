@@ -105,7 +105,7 @@ var mayImport = map[string][]string{
 	"internal/admin/ui":       {"internal/api"},
 	"internal/admin/action":   {"internal/api"},
 	"internal/admin/cli":      {"internal/api", "internal/admin/ui"},
-	"internal/admin/web":      {"internal/api", "internal/admin/ui"},
+	"internal/admin/web":      {"internal/api", "internal/admin/action", "internal/admin/ui"},
 	"internal/daemon/member":  {"cluster", "failover/decide", "internal/base/boottime", "internal/base/pki", "internal/base/rt"},
 	"internal/daemon/witness": {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/admin/cli", "internal/base/logpipe", "internal/daemon/member", "internal/base/pki", "internal/base/rt", "internal/admin/ui"},
 
