@@ -59,6 +59,7 @@ func custom() map[string]Action {
 		"check-pause":  {"Pause", "check pause {service}/{check} --for {for}", onCheck(api.CheckPause)},
 		"check-resume": {"Resume", "check resume {service}/{check}", onCheck(api.CheckResume)},
 		"ack":          {"Acknowledge", "alarm ack {code} --object {object}", send(api.OpAckAlarm, Call.ack)},
+		"incident-ack": {"Acknowledge", "incident ack {incident}", send(api.OpAckIncident, Call.ackIncident)},
 
 		"drain":   {"Drain", "member drain {member}", send(api.OpDrain, Call.member)},
 		"undrain": {"Undrain", "member undrain {member}", send(api.OpUndrain, Call.member)},
@@ -144,7 +145,7 @@ func (a Action) Fields(form url.Values) url.Values {
 
 // About names what a form refers to: "db", "db/sql" or "db on b".
 func About(form url.Values) string {
-	text := cmp.Or(form.Get("service"), form.Get("member"), form.Get("site"), form.Get("code"), form.Get("back"))
+	text := cmp.Or(form.Get("service"), form.Get("member"), form.Get("site"), form.Get("code"), form.Get("incident"), form.Get("back"))
 	if part := cmp.Or(form.Get("check"), form.Get("set")); part != "" {
 		text += "/" + part
 	}

@@ -105,6 +105,10 @@ func (c Call) ack() api.AckRequest {
 	return api.AckRequest{Order: c.Order, Code: c.Get("code"), Object: c.Get("object")}
 }
 
+func (c Call) ackIncident() api.IncidentAckRequest {
+	return api.IncidentAckRequest{Order: c.Order, ID: c.Get("incident")}
+}
+
 func (c Call) member() api.MemberRequest {
 	return api.MemberRequest{Order: c.Order, Name: c.Get("member")}
 }
