@@ -95,7 +95,7 @@ func TestATypoGetsASuggestion(t *testing.T) {
 		"status --nonsense":    "unknown flag: --nonsense\n",
 		"volume nonsense":      "choose one of list,",
 		"stop db":              "do:   hanode service stop db\n",
-		"logs":                 "do:   hanode events\n",
+		"log":                  "do:   hanode events\n",
 	} {
 		w.want(2, "", want, strings.Fields(line)...)
 	}

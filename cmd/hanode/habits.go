@@ -30,7 +30,7 @@ var habits = map[string]string{
 	"resource": "hanode status", "configure": "hanode spec edit", "constraint": "hanode spec edit",
 	"create": "hanode service add NAME --vip 10.0.0.50/24 --systemd nginx", "update": "hanode spec edit",
 	"restart": "hanode service restart SERVICE", "unmaintenance": "hanode resume --all", "online": "hanode node undrain NODE",
-	"history": "hanode events", "log": "hanode events", "logs": "hanode events",
+	"history": "hanode events", "log": "hanode events", "uptime": "hanode availability",
 	"stop": "hanode service stop SERVICE", "start": "hanode service start SERVICE", "promote": "hanode switchover SERVICE",
 	"report": "hanode debug bundle", "snapshot": "hanode debug bundle",
 }
@@ -75,6 +75,7 @@ func addSynonyms(e *env, root *cobra.Command) {
 	add("spec", "try", "try", tryCmd(e))
 	add("alarm", "test", "alert test", alertTestCmd(e))
 	add("", "alarms", "alarm list", alarmListCmd(e))
+	add("", "logs", "service logs", serviceLogsCmd(e))
 	add("", "drain", "member drain", drainCmd(e))
 	add("", "undrain", "member undrain", undrainCmd(e))
 }

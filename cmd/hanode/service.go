@@ -10,7 +10,7 @@ import (
 )
 
 func serviceCmd(e *env) *cobra.Command {
-	return cli.Group("service", "Add, start, stop and restart services", serviceAddCmd(e), serviceAvoidCmd(e), serviceTryCmd(e),
+	return cli.Group("service", "Add, start, stop and restart services", serviceAddCmd(e), serviceAvoidCmd(e), serviceTryCmd(e), serviceLogsCmd(e),
 		serviceActionCmd(e, api.ActionStart, "Start a stopped service",
 			`Starts a service that an operator stopped, on the best node that is in sync.`),
 		serviceActionCmd(e, api.ActionStop, "Stop a service on all nodes",

@@ -114,6 +114,7 @@ func (n *Node) environmentOf(spec *cluster.ServiceSpec) []string {
 
 // output receives what the processes of services print.
 func (n *Node) output(service, process string, line []byte) {
+	n.operator.KeepOutput(service, process, line)
 	if n.cfg.Output != nil {
 		n.cfg.Output(service, process, line)
 		return

@@ -162,6 +162,7 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 			f.gauge(leaseRemaining, v.LeaseRemainingMs.D().Seconds(), v.Name)
 		}
 	}
+	n.availabilityFigures(f)
 	bySeverity := map[string]int{"info": 0, "warn": 0, "crit": 0}
 	for _, a := range st.Alarms {
 		bySeverity[a.Severity]++

@@ -246,6 +246,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power
 		n.keepArchives,
+		n.operator.RecordAvailability,
 		n.m.Run,
 	} {
 		g.Go(func() error { return part(gctx) })

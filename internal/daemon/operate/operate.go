@@ -13,9 +13,11 @@ import (
 	"context"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/operate/availability"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/operate/jobs"
 	"github.com/hanode/hanode/internal/daemon/operate/members"
+	"github.com/hanode/hanode/internal/daemon/operate/output"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/operate/sites"
@@ -36,6 +38,8 @@ type Backend struct {
 	*upkeepOrders
 	*siteOrders
 	*verification.Verifier
+	*availability.History
+	*output.Collector
 }
 
 // An embedded field has the name of its type, and these types have the same one.
@@ -55,6 +59,7 @@ var _ api.Backend = (*Backend)(nil)
 func New(cfg desk.Config) *Backend {
 	r := &report.Reporter{Desk: desk.New(cfg)}
 	b := &Backend{Reporter: r, serviceOrders: services.New(r), volumeOrders: volumes.New(r), upkeepOrders: upkeep.New(r)}
+	b.History, b.Collector = availability.New(r.Desk), output.New(r.Desk)
 	b.jobOrders = jobs.New(r, b)
 	b.memberOrders = members.New(r, b.serviceOrders)
 	b.specOrders = specs.New(r, b.serviceOrders, b.volumeOrders)

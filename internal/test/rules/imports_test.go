@@ -69,8 +69,9 @@ var mayImport = map[string][]string{
 
 	"failover/alarm":     {},
 	"failover/forecast":  {"cluster"},
+	"failover/uptime":    {},
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
-	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "internal/base/pbwire"},
+	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "failover/uptime", "internal/base/pbwire"},
 	"failover/supervise": {"cluster", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},
 	"failover/agent":     {"cluster", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
 	"failover/power":     {"cluster", "failover/supervise", "internal/base/cgroup"},
@@ -116,6 +117,9 @@ var mayImport = map[string][]string{
 	"internal/daemon/operate/members":  {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/services"},
 	"internal/daemon/operate/jobs": {"cluster", "failover/decide", "failover/supervise", "replication", "internal/api", "internal/base/cgroup", "internal/base/smallfile", "internal/daemon/member",
 		"internal/daemon/sandbox", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
+	"internal/daemon/operate/availability": {"failover/decide", "failover/uptime", "internal/api", "internal/base/rt", "internal/base/smallfile", "internal/daemon/member", "internal/daemon/operate/desk"},
+	"internal/daemon/operate/output":       {"cluster", "failover/decide", "failover/supervise/launch", "internal/api", "internal/daemon/member", "internal/daemon/operate/desk"},
+
 	"internal/daemon/operate/upkeep": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/member", "internal/base/pki", "internal/daemon/operate/desk", "internal/daemon/operate/report"},
 	"internal/daemon/operate/volumes": {"cluster", "failover/decide", "replication", "internal/api", "internal/base/boottime", "internal/daemon/disks", "internal/daemon/member", "internal/daemon/site",
 		"internal/daemon/operate/desk", "internal/daemon/operate/report"},
@@ -261,7 +265,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strconv", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
-		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
+		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
 		default:
 			continue
 		}
