@@ -41,6 +41,8 @@ type webOptions struct {
 	cert, key string
 	readOnly  bool
 	door      string
+	url       string
+	oidc      oidcOptions
 }
 
 func webCmd(e *env) *cobra.Command {
@@ -53,10 +55,14 @@ privileges, and services do not depend on it.
 
 On a workstation, use --open with --credential to open a browser that is already logged in. Repeat
 --credential to show several clusters. On a node, the console uses the daemon's socket, and "hanode
-web login" prints a single-use login URL.`,
-		Example: "  hanode web --open --credential alice.credential\n  hanode web --listen 10.0.0.11:7443 --cert console.pem --key console.key --host console.example.org",
-		Args:    cli.Args(),
-		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runWeb(ctx, e, o) }),
+web login" prints a single-use login URL.
+
+Behind a reverse proxy, set --url to the address that browsers use. With the --oidc flags, users log
+in at an OpenID Connect provider, which must allow the redirect URI URL/login/oidc/callback.`,
+		Example: "  hanode web --open --credential alice.credential\n  hanode web --listen 10.0.0.11:7443 --cert console.pem --key console.key --host console.example.org\n" +
+			"  hanode web --url https://ops.example.org/hanode --oidc-issuer https://id.example.org \\\n    --oidc-client-id hanode --oidc-client-secret-file secret --oidc-role operate:groups=oncall",
+		Args: cli.Args(),
+		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runWeb(ctx, e, o) }),
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.listen, "listen", "", "address and port to listen on (default "+webListen+", or a free loopback address with --open)")
@@ -67,13 +73,16 @@ web login" prints a single-use login URL.`,
 	f.StringVar(&o.cert, "cert", "", "TLS certificate file; required unless the console listens on a loopback address")
 	f.StringVar(&o.key, "key", "", "TLS private key file")
 	f.BoolVar(&o.readOnly, "read-only", false, "disable all operations that change the cluster")
+	f.StringVar(&o.url, "url", "", "`URL` at which browsers reach the console through a reverse proxy; may include a path")
+	o.oidc.register(f)
 	cmd.PersistentFlags().StringVar(&o.door, "login-socket", "", "socket that hanode web login connects to")
 	cmd.AddCommand(webLoginCmd(e, &o))
 	return cmd
 }
 
 func webLoginCmd(e *env, o *webOptions) *cobra.Command {
-	return &cobra.Command{
+	var direct bool
+	cmd := &cobra.Command{
 		Use:     "login",
 		Short:   "Print a single-use login URL that is valid for one minute",
 		Example: "  hanode web login",
@@ -81,7 +90,7 @@ func webLoginCmd(e *env, o *webOptions) *cobra.Command {
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
 			var first error
 			for _, door := range doors(e, o.door) {
-				url, err := web.Knock(ctx, door)
+				url, err := web.Knock(ctx, door, direct)
 				if err == nil {
 					return e.Print(map[string]string{"url": url}, func(w io.Writer) { fmt.Fprintln(w, url) })
 				}
@@ -90,6 +99,8 @@ func webLoginCmd(e *env, o *webOptions) *cobra.Command {
 			return first
 		}),
 	}
+	cmd.Flags().BoolVar(&direct, "direct", false, "print the address that the console listens on instead of its --url, for use with an SSH tunnel")
+	return cmd
 }
 
 // doors are the sockets at which a console may be asked for a login: the one that was named, or that of the unit and that of this user.
@@ -115,6 +126,10 @@ func runWeb(ctx context.Context, e *env, o webOptions) error {
 	if e.Getenv("GOMEMLIMIT") == "" {
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(webHeap))
 	}
+	provider, err := o.oidc.config()
+	if err != nil {
+		return err
+	}
 	clusters, hangUp, err := e.shown(o.passes)
 	if err != nil {
 		return err
@@ -125,17 +140,20 @@ func runWeb(ctx context.Context, e *env, o webOptions) error {
 		return err
 	}
 	defer ln.Close()
-	s, err := web.New(web.Config{Clusters: clusters, Hosts: o.hosts, ReadOnly: o.readOnly, Zone: e.Zone, Log: slog.New(slog.NewJSONHandler(e.Stderr, nil)), Version: e.Version.Version, CheckSpec: e.checkSpec})
+	s, err := web.New(web.Config{Clusters: clusters, Hosts: o.hosts, URL: o.url, OIDC: provider, ReadOnly: o.readOnly, Zone: e.Zone,
+		Log: slog.New(slog.NewJSONHandler(e.Stderr, nil)), Version: e.Version.Version, CheckSpec: e.checkSpec})
 	if err != nil {
-		return err
+		return api.Errorf(api.CodeUsage, "%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
+	listening := url
+	url = cmp.Or(s.URL(), url)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var door sync.WaitGroup
 	defer door.Wait()
 	defer stop()
 	me := web.Visitor{User: cmp.Or(clusters[0].User, userName()), Role: "admin", How: "This console runs on your machine under your user account"} // each cluster narrows the role
-	d := web.Door{Path: ownDoor(e, o.door), URL: url, Mode: 0o600, Who: func(net.Conn) (web.Visitor, error) { return me, nil }}
+	d := web.Door{Path: ownDoor(e, o.door), URL: url, Direct: listening, Mode: 0o600, Who: func(net.Conn) (web.Visitor, error) { return me, nil }}
 	if clusters[0].User == "" && !o.open { // a console for everybody who may operate this node
 		d.Mode, d.Who = 0o666, func(c net.Conn) (web.Visitor, error) {
 			name, role, err := api.SocketUser(c, api.DefaultGroup)
@@ -146,6 +164,8 @@ func runWeb(ctx context.Context, e *env, o webOptions) error {
 	switch {
 	case err == nil:
 		door.Go(func() { serve(ctx) })
+	case provider != nil:
+		e.Say("Cannot create the login socket (%v). Users can log in only with single sign-on.", err)
 	case !o.open: // nobody could log in
 		return &api.Error{Code: api.CodeFailed, What: "cannot create the login socket", Why: err.Error(), Do: "specify a path with --login-socket PATH"}
 	}
@@ -156,7 +176,10 @@ func runWeb(ctx context.Context, e *env, o webOptions) error {
 			e.Say("Cannot start a browser (%v). Open the URL manually.", err)
 		}
 	} else {
-		e.Say("The console is listening on %s", url)
+		e.Say("The console is listening on %s", listening)
+		if url != listening {
+			e.Say("Browsers reach it at %s", url)
+		}
 		e.Next("hanode web login")
 	}
 	_, _ = systemd.SdNotify(false, systemd.SdNotifyReady) // without systemd nobody waits for it

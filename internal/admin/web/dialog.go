@@ -67,7 +67,7 @@ func (v *view) lacksRole(needs api.Role) string {
 func (v *view) mayNot(d action.Action, form url.Values) string {
 	why := v.lacksRole(d.Op.Role)
 	if why == "" && d.Confirmation(form).Level == api.ConfirmTyped && !v.fresh {
-		return "this action requires a login within the last " + ui.Span(freshFor) + ". Log in again: " + loginCommand
+		return "this action requires a login within the last " + ui.Span(freshFor) + ". " + v.Visitor.loginHint()
 	}
 	return why
 }
@@ -259,6 +259,9 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o := api.Order{Reason: r.PostForm.Get("reason"), Base: number(r.PostForm.Get("base"))}
+	if v.user() != v.Visitor.User && v.Visitor.sso { // the cluster knows only the console's credential
+		o.Reason = strings.TrimSuffix("requested by "+v.Visitor.User+": "+o.Reason, ": ")
+	}
 	one := running{Title: d.Title(form), Based: o.Base != 0, Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.Command(form)}
 	if !form.Has("text") { // the editor is still open behind the dialog
 		one.Again = v.dialogOf(form)

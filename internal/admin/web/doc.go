@@ -8,6 +8,6 @@
 // so does the server when a cluster does not answer: what is old is never shown as if it were true.
 //
 // What keeps others out: only known names of the host are answered, requests of other origins that could change something are refused, a session begins with a
-// code that works once, nothing is changed by a GET, and pages may load nothing but what is in this binary. Text of users is escaped by html/template; no other
-// way leads to a page.
+// code that works once or with OpenID Connect (package sso), nothing is changed by a GET, and pages may load nothing but what is in this binary. Text of users is
+// escaped by html/template; no other way leads to a page. Headers that a proxy adds are never trusted.
 package web

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,14 +17,17 @@ import (
 type Door struct {
 	Path string
 	Mode os.FileMode
-	URL  string // of the console, without a path
+	URL  string // of the console
+	// Direct is the address that the console listens on, if a proxy serves URL.
+	Direct string
 	// Who says who is at the other end, or why that one may not log in.
 	Who func(net.Conn) (Visitor, error)
 }
 
 type invitation struct {
-	URL   string     `json:"url"`
-	Error *api.Error `json:"error,omitempty"`
+	URL    string     `json:"url"`
+	Direct string     `json:"direct,omitempty"`
+	Error  *api.Error `json:"error,omitempty"`
 }
 
 // knockTime bounds a visit at the door.
@@ -76,14 +80,15 @@ func (s *Server) invite(c net.Conn, d Door) {
 		in.Error = api.AsError(err)
 		s.cfg.Log.Warn("login refused", "who", v.User, "why", err.Error())
 	} else {
-		in.URL = d.URL + s.Code(v)
+		path := s.Code(v)
+		in.URL, in.Direct = d.URL+path, cmp.Or(d.Direct, d.URL)+path
 		s.cfg.Log.Info("login link issued", "who", v.User, "role", v.Role)
 	}
 	_ = json.NewEncoder(c).Encode(in) // whoever asked is gone
 }
 
-// Knock asks the console behind a door for an address that logs in once.
-func Knock(ctx context.Context, path string) (string, error) {
+// Knock asks the console behind a door for an address that logs in once. A direct address bypasses the proxy.
+func Knock(ctx context.Context, path string, direct bool) (string, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
@@ -97,6 +102,9 @@ func Knock(ctx context.Context, path string) (string, error) {
 	}
 	if in.Error != nil {
 		return "", in.Error
+	}
+	if direct {
+		return cmp.Or(in.Direct, in.URL), nil
 	}
 	return in.URL, nil
 }

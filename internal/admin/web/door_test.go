@@ -27,7 +27,7 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 		}
 		return Visitor{User: "bob", Role: "operate"}, nil
 	}}
-	if _, err := Knock(t.Context(), d.Path); api.AsError(err).Code != api.CodeUnreachable {
+	if _, err := Knock(t.Context(), d.Path, false); api.AsError(err).Code != api.CodeUnreachable {
 		t.Errorf("without a console: %v", err)
 	}
 	serve, err := c.OpenDoor(d)
@@ -37,7 +37,7 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { serve(ctx); close(done) }()
-	url, err := Knock(ctx, d.Path)
+	url, err := Knock(ctx, d.Path, false)
 	if err != nil || !strings.HasPrefix(url, c.url+"/login?code=") {
 		t.Errorf("%q, %v", url, err)
 	}
@@ -45,7 +45,7 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 		t.Errorf("a second console: %v", err)
 	}
 	refuse.Store(true)
-	if url, err := Knock(ctx, d.Path); url != "" || api.AsError(err).Code != api.CodeDenied {
+	if url, err := Knock(ctx, d.Path, false); url != "" || api.AsError(err).Code != api.CodeDenied {
 		t.Errorf("eve: %q, %v", url, err)
 	}
 	cancel()

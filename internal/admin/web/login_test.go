@@ -15,7 +15,6 @@ import (
 	"github.com/hanode/hanode/internal/api/apitest"
 )
 
-// Safari discards a Secure cookie that arrives over HTTP, even from 127.0.0.1.
 func TestABrowserThatDropsTheCookieIsToldWhy(t *testing.T) {
 	c := run(t, Config{Clusters: oneCluster(apitest.New())}, "read")
 	_, code, _ := strings.Cut(c.Code(Visitor{User: "bob", Role: "read"}), "code=")

@@ -160,7 +160,7 @@ func (s *Server) roleOf(v *session, f *feed) string {
 	case s.cfg.ReadOnly:
 		return "read"
 	case f.Role != "":
-		return f.Role
+		return lesserRole(f.Role, v.Role)
 	}
 	return v.Role
 }

@@ -214,7 +214,7 @@ func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view
 	v := s.frame(r, here)
 	v.feed, v.Key, v.Name, v.Sight = f, f.Key, f.Name, f.lookAfresh(r.Context())
 	v.role = s.roleOf(v.Visitor, f)
-	v.fresh = s.cfg.Now().Sub(v.Visitor.Began) < freshFor
+	v.fresh = s.cfg.Now().Sub(v.Visitor.authenticated) < freshFor
 	v.Age = ui.Age(v.Sight.Age)
 	v.Orders = f.orders.recent()
 	if st := v.Sight.Status; st != nil {

@@ -29,12 +29,16 @@ type session struct {
 	Visitor
 	Began time.Time
 	used  time.Time
+
+	authenticated time.Time // with single sign-on, this can be long before Began
+	sso           bool
 }
 
 // sessions are the logins, and the codes that become one. The names of both are random and never shown again.
 type sessions struct {
 	mu    sync.Mutex
 	now   func() time.Time
+	jar   cookieJar
 	open  map[string]*session
 	codes map[string]*session // Began: when the code was made
 }
@@ -59,18 +63,26 @@ func (s *sessions) code(v Visitor) string {
 // enter makes a session of a code, which is used up by it; "": there is no such code.
 func (s *sessions) enter(code string) string {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.tidy()
 	c := s.codes[code]
 	delete(s.codes, code)
+	s.mu.Unlock()
 	if c == nil {
 		return ""
 	}
+	return s.begin(c.Visitor, s.now(), false)
+}
+
+// begin opens a session, and returns its name.
+func (s *sessions) begin(v Visitor, authenticated time.Time, sso bool) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tidy()
 	if len(s.open) >= maxSessions {
 		s.dropOldest()
 	}
 	id := rand.Text() + rand.Text()
-	s.open[id] = &session{Visitor: c.Visitor, Began: s.now(), used: s.now()}
+	s.open[id] = &session{Visitor: v, Began: s.now(), used: s.now(), authenticated: authenticated, sso: sso}
 	return id
 }
 
@@ -139,17 +151,6 @@ func (s *sessions) dropOldest() {
 	delete(s.open, oldest)
 }
 
-// cookieName begins with __Host-: browsers then take it only for this very host, and only with Secure. They count 127.0.0.0/8 as secure.
-const cookieName = "__Host-hanode"
-
-func setSession(w http.ResponseWriter, id string) {
-	c := &http.Cookie{Name: cookieName, Value: id, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode}
-	if id == "" {
-		c.MaxAge = -1
-	}
-	http.SetCookie(w, c)
-}
-
 type sessionKey struct{}
 
 func sessionOf(r *http.Request) *session {
@@ -159,13 +160,10 @@ func sessionOf(r *http.Request) *session {
 
 // visited is r with whoever asks, and the name of the session; nil: nobody has logged in.
 func (s *sessions) visited(r *http.Request) (*http.Request, string) {
-	c, err := r.Cookie(cookieName)
-	if err != nil {
-		return nil, ""
+	for _, id := range s.jar.values(r, sessionCookie) {
+		if v := s.find(id); v != nil {
+			return r.WithContext(context.WithValue(r.Context(), sessionKey{}, v)), id
+		}
 	}
-	v := s.find(c.Value)
-	if v == nil {
-		return nil, ""
-	}
-	return r.WithContext(context.WithValue(r.Context(), sessionKey{}, v)), c.Value
+	return nil, ""
 }

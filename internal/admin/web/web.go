@@ -7,20 +7,24 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/web/sso"
 	"github.com/hanode/hanode/internal/api"
 )
 
 // Config is what a Server needs.
 type Config struct {
 	Clusters []Cluster
-	Hosts    []string // names by which browsers may ask for it, beside the address on which it listens
-	ReadOnly bool     // nobody may order anything
+	Hosts    []string    // names by which browsers may ask for it, beside the address on which it listens
+	URL      string      // at which browsers reach it, for example through a proxy; may have a path, and may be ""
+	OIDC     *sso.Config // nil: users log in only from a shell; requires URL
+	ReadOnly bool        // nobody may order anything
 	Zone     *time.Location
 	Log      *slog.Logger // each order is a line of it
 	Version  string
@@ -36,6 +40,8 @@ type Server struct {
 	sessions *sessions
 	pages    *http.ServeMux // what stands below a login
 	hosts    []string
+	url      url.URL      // Config.URL, parsed
+	sso      *sso.Client  // nil without Config.OIDC
 	streams  atomic.Int32 // open ones of live
 }
 
@@ -54,6 +60,9 @@ func New(cfg Config) (*Server, error) {
 		cfg.Zone = time.Local
 	}
 	s := &Server{cfg: cfg, sessions: newSessions(cfg.Now)}
+	if err := s.configureAccess(); err != nil {
+		return nil, err
+	}
 	for _, c := range cfg.Clusters {
 		if s.feed(c.Key) != nil || c.Key == "" || strings.ContainsAny(c.Key, "/?#%") {
 			return nil, fmt.Errorf("the cluster key %q is invalid or not unique", c.Key)
@@ -64,6 +73,28 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
+// configureAccess checks the console's address and its OpenID provider.
+func (s *Server) configureAccess() (err error) {
+	if s.cfg.URL != "" {
+		u, err := s.parseURL(s.cfg.URL)
+		if err != nil {
+			return err
+		}
+		s.url, s.cfg.URL, s.cfg.Hosts, s.sessions.jar = *u, u.String(), append(slices.Clone(s.cfg.Hosts), u.Hostname()), cookieJar{u.Path}
+	}
+	switch {
+	case s.cfg.OIDC == nil:
+	case s.cfg.URL == "":
+		err = errors.New("a login with OpenID Connect requires --url, the address at which browsers reach the console")
+	default:
+		s.sso, err = sso.New(*s.cfg.OIDC, s.cfg.URL+callbackPath)
+	}
+	return err
+}
+
+// URL is Config.URL in its normal form.
+func (s *Server) URL() string { return s.cfg.URL }
+
 func (s *Server) feed(key string) *feed {
 	for _, f := range s.feeds {
 		if f.Key == key {
@@ -73,7 +104,7 @@ func (s *Server) feed(key string) *feed {
 	return nil
 }
 
-// Code is a login that works once, for a minute. Path is where a browser takes it.
+// Code makes a login that works once, for a minute. The path is relative to the console's URL.
 func (s *Server) Code(v Visitor) (path string) { return "/login?code=" + s.sessions.code(v) }
 
 // Run serves ln, and asks the clusters, until ctx ends. Orders that run then are given up.
@@ -127,7 +158,15 @@ func (s *Server) Handler() http.Handler {
 	outer.HandleFunc("POST /logout", s.logout)
 	outer.HandleFunc("GET /live", s.known(s.live))
 	outer.HandleFunc("/", s.known(s.pages.ServeHTTP))
-	return s.guard(http.NewCrossOriginProtection().Handler(outer))
+	if s.sso != nil {
+		outer.HandleFunc("GET "+ssoPath, s.beginSSO)
+		outer.HandleFunc("GET "+callbackPath, s.finishSSO)
+	}
+	sameOrigin := http.NewCrossOriginProtection()
+	if s.cfg.URL != "" { // older browsers are checked against the Host header, which a proxy replaces
+		_ = sameOrigin.AddTrustedOrigin(s.url.Scheme + "://" + s.url.Host) // parseURL has checked both
+	}
+	return s.guard(s.belowRoot(sameOrigin.Handler(outer)))
 }
 
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
@@ -141,7 +180,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
-		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Referrer-Policy", "same-origin") // with no-referrer, forms would not send their Origin
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
@@ -156,59 +195,4 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		next.ServeHTTP(w, r)
 	})
-}
-
-// known lets in who has logged in.
-func (s *Server) known(next http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if v, _ := s.sessions.visited(r); v != nil {
-			next(w, v)
-			return
-		}
-		if r.Method != http.MethodGet || r.URL.Path == "/live" {
-			http.Error(w, "Your session has expired. To log in again, run: "+loginCommand, http.StatusUnauthorized)
-			return
-		}
-		s.bare(w, r, http.StatusUnauthorized, "login", loginPage{Command: loginCommand})
-	}
-}
-
-const loginCommand = "hanode web login"
-
-type loginPage struct{ Code, Command, Wrong string }
-
-// showLogin asks to go on: a program that only looks at addresses, to preview them say, uses no code up.
-func (s *Server) showLogin(w http.ResponseWriter, r *http.Request) {
-	s.bare(w, r, http.StatusOK, "login", loginPage{Code: r.URL.Query().Get("code"), Command: loginCommand})
-}
-
-func (s *Server) login(w http.ResponseWriter, r *http.Request) {
-	id := s.sessions.enter(r.PostFormValue("code"))
-	if id == "" {
-		s.bare(w, r, http.StatusForbidden, "login", loginPage{Command: loginCommand, Wrong: "This login link has expired or has already been used."})
-		return
-	}
-	setSession(w, id)
-	http.Redirect(w, r, "/login/done", http.StatusSeeOther)
-}
-
-// loggedIn checks that the browser has kept the cookie of the login.
-func (s *Server) loggedIn(w http.ResponseWriter, r *http.Request) {
-	if v, _ := s.sessions.visited(r); v != nil {
-		http.Redirect(w, r, "/", http.StatusSeeOther)
-		return
-	}
-	s.bare(w, r, http.StatusUnauthorized, "login", loginPage{Command: loginCommand,
-		Wrong: "The browser did not accept the login cookie. Safari accepts it only over HTTPS. Allow cookies, use Firefox or Chrome, or start the console with --cert and --key."})
-}
-
-func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
-	if known, id := s.sessions.visited(r); id != "" {
-		s.sessions.leave(id)
-		if r.PostFormValue("everywhere") != "" {
-			s.sessions.leaveAll(sessionOf(known).User)
-		}
-	}
-	setSession(w, "")
-	s.bare(w, r, http.StatusOK, "login", loginPage{Command: loginCommand, Wrong: "You have logged out."})
 }

@@ -119,7 +119,7 @@ func TestALoginWorksOnceAndEndsByItself(t *testing.T) {
 		}
 	}
 	status, cookie := enter(path)
-	for _, want := range []string{"__Host-hanode=", "Path=/", "HttpOnly", "Secure", "SameSite=Strict"} {
+	for _, want := range []string{"hanode=", "Path=/", "HttpOnly", "SameSite=Lax"} {
 		if status != http.StatusSeeOther || !strings.Contains(cookie, want) {
 			t.Errorf("%d, cookie %q lacks %s", status, cookie, want)
 		}
