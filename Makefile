@@ -298,6 +298,15 @@ shots: $(AXE) ## Take screenshots of the console and check accessibility (needs 
 	mkdir -p $(SHOTS)
 	HANODE_SHOTS=$(abspath $(SHOTS)) HANODE_AXE=$(AXE) $(GO) test -p 1 -parallel 1 ./internal/test/browser ./internal/admin/web ./internal/sandbox/lab -run '^Test(Shots|EachScreenOfTheManual|Console)' -count=1 -timeout 1h -v
 
+OIDC_VERSION = 9.16.1
+OIDC_CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/hanode/oidc-provider-$(OIDC_VERSION)
+OIDC = $(OIDC_CACHE)/node_modules/oidc-provider/lib/index.js
+$(OIDC):
+	npm install --no-audit --no-fund --ignore-scripts --prefix $(OIDC_CACHE) oidc-provider@$(OIDC_VERSION)
+test-access: $(OIDC) ## Single sign-on behind nginx, login in WebKit, and availability across restarts (needs Chromium, nginx and npm)
+	HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$(OIDC) $(GO) test -parallel 1 ./internal/sandbox/lab \
+	  -run '^Test(SingleSignOnBehindNginx|LoginOverPlainHTTPInWebKit|AvailabilityAcrossRestarts)$$' -count=1 -timeout 30m -v
+
 ##@ Benchmarks
 
 bench-failover: build ## Outage after each kind of fault (RUNS=20, FAULTS, PROFILE, PEER)

@@ -21,14 +21,14 @@ type webConsole struct {
 	hanode, dir, pages string
 }
 
-func startConsole(t *testing.T, socket string) *webConsole {
+func startConsole(t *testing.T, socket string, flags ...string) *webConsole {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "console") // t.TempDir is too long for a socket
 	must(t, err)
 	c := &webConsole{hanode: filepath.Join(programs(t), "hanode"), dir: dir}
 	log, err := os.Create(filepath.Join(dir, "log"))
 	must(t, err)
-	cmd := exec.Command(c.hanode, "web", "--socket", socket, "--listen", "127.0.0.1:0", "--login-socket", filepath.Join(dir, "door"))
+	cmd := exec.Command(c.hanode, append([]string{"web", "--socket", socket, "--listen", "127.0.0.1:0", "--login-socket", filepath.Join(dir, "door")}, flags...)...)
 	cmd.Stderr = log
 	must(t, cmd.Start())
 	c.process = cmd.Process
