@@ -1,6 +1,17 @@
 package api
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
+
+// Kinds of events that report what a node has observed. They do not change the state of the cluster.
+const (
+	EventAlarmRaised   = "alarm-raised"
+	EventAlarmCleared  = "alarm-cleared"
+	EventIncidentBegan = "incident-began"
+	EventIncidentEnded = "incident-ended"
+)
 
 // Incidents.
 var (
@@ -127,6 +138,12 @@ type Incident struct {
 
 // Active reports whether the incident has not ended.
 func (i *Incident) Active() bool { return i.Ended.IsZero() }
+
+// HasID reports whether id is the ID of the incident, or one of its aliases.
+func (i *Incident) HasID(id string) bool {
+	id = strings.ToUpper(id)
+	return i.ID == id || slices.Contains(i.Aliases, id)
+}
 
 // IncidentAlarm counts the alarms of one code.
 type IncidentAlarm struct {

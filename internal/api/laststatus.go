@@ -65,7 +65,7 @@ func LoadLastStatus(dir string, now time.Time) (*Status, error) {
 	}
 	s.Source = SourceLastKnown
 	s.AgeMs = Ms(max(0, now.Sub(s.At.Time).Truncate(time.Millisecond)))
-	s.Cluster.Quorum, s.Cluster.Leader = false, ""
+	s.Cluster.Quorum, s.Cluster.Leader, s.Headline = false, "", nil
 	return s, nil
 }
 

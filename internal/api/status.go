@@ -97,6 +97,14 @@ type Cluster struct {
 
 	QuorumLostAt Time        `json:"quorum_lost_at,omitzero"` // without quorum: when this node lost it, or started
 	Partitions   [][2]string `json:"partitions,omitempty"`    // pairs of reachable members that cannot reach each other
+
+	UnreachableSites []UnreachableSite `json:"unreachable_sites,omitempty"` // among those that share a service with this one
+}
+
+// UnreachableSite is another site that does not respond.
+type UnreachableSite struct {
+	Name     string `json:"name"`
+	LastSeen Time   `json:"last_seen"` // null: not since the daemon started
 }
 
 // Votes counts the voters.
@@ -186,6 +194,8 @@ type Service struct {
 	LocalProtection   string           `json:"local_protection,omitempty"` // with two sites: within the site that holds it
 	Remote            *RemoteReplica   `json:"remote,omitempty"`           // with two sites, unless it is stopped
 	Remedy            *Remedy          `json:"remedy,omitempty"`           // it is down, or may be, and does not start without this command
+
+	OwnerState string `json:"owner_state,omitempty"` // if it is away: its state at the site that owns it, if that site has reported one
 }
 
 // Avoided is a node that a service is kept off.

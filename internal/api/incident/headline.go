@@ -1,35 +1,406 @@
 package incident
 
-import "github.com/hanode/hanode/internal/api"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
 
-// ClientsOf reports whether the clients of a service are served. Holding the address or the lease is not enough.
-func ClientsOf(s *api.Status, v *api.Service) api.Clients {
-	switch {
-	case s.Source == api.SourceLastKnown, v.State == api.StateAway:
-		return api.ClientsUnknown
-	case v.State == api.StateStopped || v.State == api.StateStopping:
-		return api.ClientsNone
-	case v.State == api.StateActive && v.Protection != api.Down:
-		return api.ClientsServed
-	}
-	return api.ClientsDown
-}
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
 
-// Headline names the most important cause in a status, and says whether clients are served.
+// newsFor is how long the headline mentions a planned move, or an incident that affected no service.
+const newsFor = 5 * time.Minute
+
+// Headline names the most important cause in a status, and says whether clients are served. It also works with a
+// last known status and with the status of an older daemon.
 func Headline(s *api.Status) api.Headline {
-	return api.Headline{Level: api.LevelUnknown, Cause: api.CauseNone, Title: "The cluster is " + s.Cluster.Protection + "."}
+	if s.Source == api.SourceLastKnown {
+		return api.Headline{Level: api.LevelUnknown, Cause: api.CauseDaemon, Object: s.Node,
+			Title:  "The daemon on " + cmp.Or(s.Node, "this node") + " is not responding.",
+			Impact: "Whether clients are served is unknown.",
+			Action: "Run hanode status on another node."}
+	}
+	r := reading{Status: s, tally: tallyOf(s)}
+	h := &api.Headline{Level: api.LevelOK, Cause: api.CauseNone, Title: "All members are up."}
+	for _, find := range []func() *api.Headline{r.noQuorum, r.notAdmitted, r.faults, r.unreviewed, r.critical, r.news, r.inTransit, r.maintenance, r.degraded, r.warning, r.stoppedByOperator} {
+		if found := find(); found != nil {
+			h = found
+			break
+		}
+	}
+	h.Clients, h.Impact = r.clients(), r.impact()
+	switch {
+	case len(s.Services) == 0 && (!s.Cluster.Quorum || s.Cluster.NotAdmitted != ""): // it may not have the spec yet
+		h.Clients, h.Impact = api.ClientsUnknown, "Whether clients are served is unknown."
+	case len(r.down) > 0:
+		h.Level = api.LevelCrit
+	case h.Level == api.LevelWarn || h.Level == api.LevelCrit:
+	case len(r.unknown) > 0:
+		h.Level = api.LevelUnknown
+	case len(r.starting) > 0 || s.Cluster.Protection != api.Protected:
+		h.Level = api.LevelWarn
+	case h.Level == api.LevelOK && len(r.served) == 0:
+		h.Level = api.LevelInfo
+	}
+	return *h
 }
 
 // Standalone returns the alarms that are not part of an incident in the status.
 func Standalone(s *api.Status) []api.Alarm {
-	var out []api.Alarm
-	for _, a := range s.Alarms {
-		if a.Incident == "" {
-			out = append(out, a)
+	return slices.DeleteFunc(slices.Clone(s.Alarms), func(a api.Alarm) bool {
+		return a.Incident != "" && slices.ContainsFunc(s.Incidents, func(in api.Incident) bool { return in.HasID(a.Incident) })
+	})
+}
+
+// reading is a status that is being searched for a cause. Each method returns nil if its cause is absent.
+type reading struct {
+	*api.Status
+	tally
+}
+
+// named returns the services that match.
+func (r *reading) named(match func(*api.Service) bool) (out []string) {
+	for i := range r.Services {
+		if v := &r.Services[i]; match(v) {
+			out = append(out, v.Name)
 		}
 	}
 	return out
 }
 
-// Markdown renders the report of an incident.
-func Markdown(cluster string, in *api.Incident) string { return "# " + in.Title + "\n" }
+// activeIncident is the ID of the first active incident with the cause, and with the object unless that is empty.
+func (r *reading) activeIncident(cause api.Cause, object string) string {
+	for i := range r.Incidents {
+		if in := &r.Incidents[i]; in.Active() && in.Cause == cause && (object == "" || in.Object == object) {
+			return in.ID
+		}
+	}
+	return ""
+}
+
+func (r *reading) noQuorum() *api.Headline {
+	if r.Cluster.Quorum {
+		return nil
+	}
+	missing := unreachableVoters(r.Status)
+	h := &api.Headline{Level: api.LevelCrit, Cause: api.CauseQuorum, Object: r.Node, Incident: r.activeIncident(api.CauseQuorum, ""),
+		Title:  noQuorumTitle(r.Node, missing),
+		Detail: "Nothing can fail over or be changed until the quorum is restored.", Action: restoreQuorum(missing)}
+	if lost := r.Cluster.MissingAddresses; len(lost) > 0 {
+		h.Title, h.Action = "No quorum: "+r.Node+" has lost its address "+lost[0]+".", "Restore the address, or see hanode member readdress --help."
+	}
+	return h
+}
+
+func noQuorumTitle(node string, missing []string) string {
+	if len(missing) == 0 {
+		return "No quorum: " + node + " cannot reach a majority."
+	}
+	return "No quorum: " + list(missing, "and") + agree(missing, " is", " are") + " unreachable."
+}
+
+func (r *reading) notAdmitted() *api.Headline {
+	if r.Cluster.NotAdmitted == "" {
+		return nil
+	}
+	return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDaemon, Object: r.Node, Title: r.Node + " has not been admitted to the cluster.",
+		Action: "Run hanode status on another node."}
+}
+
+// faults names all faults that persist. The first one determines the cause and the action.
+func (r *reading) faults() *api.Headline {
+	var h *api.Headline
+	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.lostWitnesses, r.partition} {
+		switch next := find(); {
+		case next == nil:
+		case h == nil:
+			h = next
+		default:
+			h.Title, h.Detail = h.Title+" "+next.Title, sentences(h.Detail, next.Detail)
+			if next.Level == api.LevelCrit {
+				h.Level = next.Level
+			}
+		}
+	}
+	if h == nil {
+		return nil
+	}
+	if i := slices.IndexFunc(r.Services, func(v api.Service) bool { return v.Remedy != nil }); i >= 0 {
+		h.Action = sentences(h.Action, r.Services[i].Remedy.Sentence())
+	}
+	return h
+}
+
+func (r *reading) lostMembers(role string) (out []string) {
+	for i := range r.Members {
+		if m := &r.Members[i]; m.Role == role && isUnreachable(m) {
+			out = append(out, m.Name)
+		}
+	}
+	return out
+}
+
+func (r *reading) lostNodes() *api.Headline {
+	lost := r.lostMembers("node")
+	if len(lost) == 0 {
+		return nil
+	}
+	var targets []string
+	moved := r.named(func(v *api.Service) bool {
+		m := v.LastMove
+		if m == nil || m.Kind != "failover" || !slices.Contains(lost, m.From) {
+			return false
+		}
+		if seen := r.Member(m.From).HeardMs; seen >= 0 && m.At.Before(r.At.Add(-seen.D()-time.Second)) { // an earlier fault
+			return false
+		}
+		targets = addOnce(targets, m.To)
+		return true
+	})
+	return &api.Headline{Level: api.LevelWarn, Cause: api.CauseNode, Object: lost[0], Incident: r.activeIncident(api.CauseNode, lost[0]),
+		Title:  list(lost, "and") + agree(lost, " is", " are") + " unreachable.",
+		Detail: sentences(failedOver(moved, targets), r.withoutFailover()), Action: checkMembers(lost)}
+}
+
+func failedOver(moved, targets []string) string {
+	if len(moved) == 0 {
+		return ""
+	}
+	return services(moved) + " failed over to " + list(targets, "and") + "."
+}
+
+// withoutFailover counts the running services that the loss of their node would stop.
+func (r *reading) withoutFailover() string {
+	exposed := r.named(func(v *api.Service) bool { return v.State == api.StateActive && v.EffectiveOutlook().IsDown() })
+	if len(exposed) == 0 {
+		return ""
+	}
+	return services(exposed) + " would not survive another node failure."
+}
+
+func (r *reading) siteIsLost(name string) bool {
+	return slices.ContainsFunc(r.Cluster.UnreachableSites, func(s api.UnreachableSite) bool { return s.Name == name })
+}
+
+func (r *reading) lostSites() *api.Headline {
+	var lost []string
+	for _, s := range r.Cluster.UnreachableSites {
+		lost = append(lost, s.Name)
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseSite, Object: lost[0], Incident: r.activeIncident(api.CauseSite, lost[0]),
+		Title: agree(lost, "Site ", "Sites ") + list(lost, "and") + agree(lost, " is", " are") + " unreachable.", Action: checkSite(lost[0]),
+		Detail: "Nothing is being replicated there."}
+	if owned := r.named(func(v *api.Service) bool { return v.State == api.StateAway && r.siteIsLost(v.Site) }); len(owned) > 0 {
+		h.Level, h.Detail = api.LevelCrit, "That site owns "+services(owned)+". Either the site or the WAN link is down."
+	}
+	return h
+}
+
+// failedServices covers the services that are down for a reason other than an unreachable node.
+func (r *reading) failedServices() *api.Headline {
+	var failed, places []string
+	held := true
+	for _, name := range r.down {
+		v := r.Service(name)
+		place := lastActive(r.Status, v)
+		if v.State == api.StateAway {
+			place = "site " + v.Site
+		}
+		if !isUnreachable(r.Member(place)) {
+			failed, places, held = append(failed, name), addOnce(places, place), held && v.State == api.StateHeld
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	first := r.Service(failed[0])
+	h := &api.Headline{Level: api.LevelCrit, Cause: api.CauseService, Object: first.Name, Action: explainService(first.Name),
+		Incident: cmp.Or(r.activeIncident(api.CauseService, first.Name), r.activeIncident(api.CauseService, ""))}
+	switch {
+	case held:
+		h.Title = services(failed) + " reached the failover limit."
+	case len(failed) == 1 && first.EffectiveOutlook() == api.OutlookFailsEverywhere:
+		h.Title = first.Name + " fails on every node."
+	case len(places) == 0:
+		h.Title = "No node is running " + services(failed) + "."
+	default:
+		h.Title = services(failed) + " failed on " + list(places, "and") + "."
+	}
+	if first.Note != "" {
+		h.Detail = first.Name + ": " + period(clip(first.Note))
+	}
+	return h
+}
+
+func (r *reading) lostWitnesses() *api.Headline {
+	lost := r.lostMembers("witness")
+	if len(lost) == 0 {
+		return nil
+	}
+	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseWitness, Object: lost[0], Incident: r.activeIncident(api.CauseWitness, lost[0]),
+		Title: agree(lost, "Witness ", "Witnesses ") + list(lost, "and") + agree(lost, " is", " are") + " unreachable.", Action: checkMembers(lost)}
+	if r.Cluster.Votes.Heard <= r.Cluster.Votes.Needed {
+		h.Level, h.Detail = api.LevelCrit, "Automatic failover is suspended until it returns."
+	}
+	return h
+}
+
+func (r *reading) partition() *api.Headline {
+	if len(r.Cluster.Partitions) == 0 {
+		return nil
+	}
+	a, b := r.Cluster.Partitions[0][0], r.Cluster.Partitions[0][1]
+	return &api.Headline{Level: api.LevelWarn, Cause: api.CausePartition, Object: a, Incident: r.activeIncident(api.CausePartition, ""),
+		Title: a + " and " + b + " cannot reach each other.", Detail: r.withoutFailover(), Action: checkPartition(a, b)}
+}
+
+func ofIncident(in *api.Incident, level string) *api.Headline {
+	return &api.Headline{Level: level, Cause: in.Cause, Object: in.Object, Incident: in.ID, Title: in.Title, Detail: in.Summary}
+}
+
+// unreviewed is a fault that is over, but interrupted services and has not been acknowledged.
+func (r *reading) unreviewed() *api.Headline {
+	var newest *api.Incident
+	for i := range r.Incidents {
+		if in := &r.Incidents[i]; in.AckedBy == "" && in.Affected > 0 && (newest == nil || in.Began.After(newest.Began.Time)) {
+			newest = in
+		}
+	}
+	if newest != nil {
+		h := ofIncident(newest, api.LevelWarn)
+		h.Action = "Review incident " + newest.ID + ", then acknowledge it."
+		return h
+	}
+	var moved []string // older daemons have no incidents
+	for _, a := range Standalone(r.Status) {
+		if a.Code == alarm.FailedOver.Code && a.AckedBy == "" {
+			moved = addOnce(moved, a.Object)
+		}
+	}
+	if len(moved) == 0 {
+		return nil
+	}
+	return &api.Headline{Level: api.LevelWarn, Cause: api.CauseService, Object: moved[0], Title: services(moved) + " failed over.", Action: explainService(moved[0])}
+}
+
+func (r *reading) critical() *api.Headline { return r.alarmOf(alarm.Crit, api.LevelCrit) }
+func (r *reading) warning() *api.Headline  { return r.alarmOf(alarm.Warn, api.LevelWarn) }
+
+func (r *reading) alarmOf(severity, level string) *api.Headline {
+	i := slices.IndexFunc(r.Alarms, func(a api.Alarm) bool { return a.Severity == severity && a.AckedBy == "" })
+	if i < 0 {
+		return nil
+	}
+	a := &r.Alarms[i]
+	return &api.Headline{Level: level, Cause: api.CauseAlarm, Object: a.Object, Incident: a.Incident,
+		Title: "The alarm " + a.Code + " is active for " + cmp.Or(a.Object, a.Member, r.Node) + ".", Detail: period(clip(a.Text)), Action: instruction(a.Remedy)}
+}
+
+// news is the latest of the recent planned moves and the harmless incidents.
+func (r *reading) news() (h *api.Headline) {
+	newest := r.At.Add(-newsFor)
+	for i := range r.Incidents {
+		if in := &r.Incidents[i]; in.AckedBy == "" && in.Ended.After(newest) {
+			newest, h = in.Ended.Time, ofIncident(in, api.LevelInfo)
+		}
+	}
+	var last *api.LastMove
+	planned := func(m *api.LastMove) bool {
+		return m != nil && slices.Contains([]string{"switchover", "failback", "drain"}, m.Kind) && r.At.Sub(m.At.Time) < newsFor
+	}
+	for i := range r.Services {
+		if m := r.Services[i].LastMove; planned(m) && m.At.After(newest) {
+			newest, last = m.At.Time, m
+		}
+	}
+	if last == nil {
+		return h
+	}
+	moved := r.named(func(v *api.Service) bool {
+		return planned(v.LastMove) && v.LastMove.Kind == last.Kind && v.LastMove.From == last.From && v.LastMove.To == last.To
+	})
+	title := fmt.Sprintf("Planned %s of %s from %s to %s.", last.Kind, services(moved), last.From, last.To)
+	if last.Kind == "drain" {
+		title = fmt.Sprintf("The drain of %s moved %s to %s.", last.From, services(moved), last.To)
+	}
+	return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: moved[0], Title: title, Detail: r.withoutFailover()}
+}
+
+func (r *reading) inTransit() *api.Headline {
+	if len(r.starting) == 0 {
+		return nil
+	}
+	state := api.StateStarting
+	if r.Service(r.starting[0]).State == api.StateMoving {
+		state = api.StateMoving
+	}
+	return &api.Headline{Level: api.LevelWarn, Cause: api.CauseService, Object: r.starting[0], Title: services(r.starting) + agree(r.starting, " is ", " are ") + state + ".",
+		Action: "Run hanode wait " + r.starting[0] + " --for active."}
+}
+
+func (r *reading) maintenance() *api.Headline {
+	var drained []string
+	for _, m := range r.Members {
+		if m.State == api.MemberDrained || m.State == api.MemberDraining {
+			drained = append(drained, m.Name)
+		}
+	}
+	if len(drained) > 0 {
+		return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: drained[0], Title: list(drained, "and") + agree(drained, " is", " are") + " drained.",
+			Detail: r.withoutFailover(), Action: "After the maintenance, run hanode member undrain " + drained[0] + "."}
+	}
+	paused := r.named(func(v *api.Service) bool { return !v.PausedUntil.IsZero() })
+	if len(paused) == 0 {
+		return nil
+	}
+	return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: paused[0], Title: "Automatic failover is paused for " + services(paused) + ".",
+		Action: "After the maintenance, run hanode resume " + paused[0] + "."}
+}
+
+// reasonTitles say why services are degraded. The verb is replaced by the services.
+var reasonTitles = map[string]string{
+	api.ReasonNoStandby:         "No standby can take over %s.",
+	api.ReasonStandbyBehind:     "A replica of %s is not in sync.",
+	api.ReasonWitnessLost:       "Automatic failover is suspended for %s.",
+	api.ReasonNoSpareVote:       "There are too few voters to fail over %s.",
+	api.ReasonApprovalNeeded:    "A failover of %s needs confirmation.",
+	api.ReasonHeld:              "The failover limit is reached for %s.",
+	api.ReasonFenceUnverified:   "Fencing is not verified for %s.",
+	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
+	api.ReasonSiteSilent:        "The other site has not reported on %s.",
+	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
+	api.ReasonRemoteBehind:      "The remote replica of %s is behind.",
+	api.ReasonRemoteUnreachable: "The remote replica of %s is unreachable.",
+}
+
+func (r *reading) degraded() *api.Headline {
+	if votes := r.Cluster.Votes.Total; votes > 0 && votes < 3 {
+		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: r.Cluster.Name, Title: "The cluster has too few voters to fail over."}
+	}
+	all := r.named(func(v *api.Service) bool { return v.Protection != api.Protected })
+	if len(all) == 0 {
+		return nil
+	}
+	first := r.Service(all[0])
+	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: first.Name, Title: services(all) + agree(all, " is", " are") + " degraded.", Action: explainService(first.Name)}
+	for _, reason := range first.ProtectionReasons {
+		if title := reasonTitles[reason]; title != "" {
+			h.Title = strings.Replace(title, "%s", services(r.named(func(v *api.Service) bool { return slices.Contains(v.ProtectionReasons, reason) })), 1)
+			break
+		}
+	}
+	return h
+}
+
+func (r *reading) stoppedByOperator() *api.Headline {
+	if len(r.stopped) == 0 {
+		return nil
+	}
+	return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: r.stopped[0], Title: services(r.stopped) + agree(r.stopped, " is", " are") + " stopped."}
+}

@@ -1,0 +1,189 @@
+package incident
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// ClientsOf reports whether the clients of a service are served. Holding the address or the lease is not enough:
+// the service must be ready on a node that the answering node can reach.
+func ClientsOf(s *api.Status, v *api.Service) api.Clients {
+	switch {
+	case s.Source == api.SourceLastKnown:
+		return api.ClientsUnknown
+	case v.State == api.StateAway:
+		return clientsAtOtherSite(v)
+	case v.State == api.StateStopped || v.State == api.StateStopping:
+		return api.ClientsNone
+	case s.Cluster.NotAdmitted != "" || partitioned(s, s.Node, v.Active): // what this node knows may be out of date
+		return api.ClientsUnknown
+	case v.State == api.StateActive && v.Protection != api.Down:
+		return api.ClientsServed
+	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0:
+		return api.ClientsUnknown
+	}
+	return api.ClientsDown
+}
+
+func clientsAtOtherSite(v *api.Service) api.Clients {
+	switch {
+	case v.Protection == api.Down:
+		return api.ClientsDown
+	case v.OwnerState == "":
+		return api.ClientsUnknown
+	case v.OwnerState == api.StateActive:
+		return api.ClientsServed
+	case v.OwnerState == api.StateStopped || v.OwnerState == api.StateStopping:
+		return api.ClientsNone
+	}
+	return api.ClientsDown
+}
+
+func partitioned(s *api.Status, a, b string) bool {
+	return slices.Contains(s.Cluster.Partitions, [2]string{a, b}) || slices.Contains(s.Cluster.Partitions, [2]string{b, a})
+}
+
+func isUnreachable(m *api.Member) bool {
+	return m != nil && (m.State == api.MemberSilent || m.State == api.MemberDown)
+}
+
+// unreachableNodes are those among the nodes of a service.
+func unreachableNodes(s *api.Status, v *api.Service) (out []string) {
+	for _, name := range v.Nodes {
+		if isUnreachable(s.Member(name)) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+func unreachableVoters(s *api.Status) (out []string) {
+	for i := range s.Members {
+		if m := &s.Members[i]; m.Vote && isUnreachable(m) {
+			out = append(out, m.Name)
+		}
+	}
+	return out
+}
+
+// lastActive is the node that has the service, or had it last. It is empty if that is unknown.
+func lastActive(s *api.Status, v *api.Service) string {
+	switch {
+	case v.Active != "":
+		return v.Active
+	case v.LastMove != nil:
+		return v.LastMove.To
+	}
+	if lost := unreachableNodes(s, v); len(lost) > 0 && len(lost) == len(v.Nodes) {
+		return lost[0]
+	}
+	return ""
+}
+
+// inTransit reports whether a service is expected to serve soon.
+func inTransit(v *api.Service) bool {
+	state := v.State
+	if state == api.StateAway {
+		state = v.OwnerState
+	}
+	return state == api.StateStarting || state == api.StateMoving
+}
+
+// AwaitsItsTurn reports whether a member of a group is only waiting for an earlier member that is starting.
+func AwaitsItsTurn(s *api.Status, v *api.Service) bool {
+	first := awaited(s, v)
+	return first != nil && inTransit(first)
+}
+
+// awaited returns the earlier member of its group for which a service is waiting, or nil.
+func awaited(s *api.Status, v *api.Service) *api.Service {
+	if v.State != api.StateStarting || v.Active != "" {
+		return nil
+	}
+	for _, name := range v.GroupMembers[:max(0, slices.Index(v.GroupMembers, v.Name))] {
+		if earlier := s.Service(name); earlier != nil && earlier.State != api.StateActive && earlier.State != api.StateStopped {
+			return earlier
+		}
+	}
+	return nil
+}
+
+// tally sorts the services of a status by what their clients get.
+type tally struct {
+	served, unknown, stopped []string
+	down                     []string // failed or held
+	starting                 []string // not ready yet, or moving
+	perhapsOn                []string // without quorum: the nodes that may be running the unknown services
+}
+
+func tallyOf(s *api.Status) (t tally) {
+	for i := range s.Services {
+		v := &s.Services[i]
+		switch c := ClientsOf(s, v); {
+		case c == api.ClientsServed:
+			t.served = append(t.served, v.Name)
+		case c == api.ClientsNone:
+			t.stopped = append(t.stopped, v.Name)
+		case c == api.ClientsUnknown:
+			t.unknown = append(t.unknown, v.Name)
+			if !s.Cluster.Quorum && v.State != api.StateAway {
+				for _, name := range unreachableNodes(s, v) {
+					t.perhapsOn = addOnce(t.perhapsOn, name)
+				}
+			}
+		case inTransit(v):
+			t.starting = append(t.starting, v.Name)
+		default:
+			t.down = append(t.down, v.Name)
+		}
+	}
+	return t
+}
+
+func (t *tally) clients() api.Clients {
+	notServed := len(t.down) + len(t.starting)
+	switch {
+	case len(t.served) > 0 && notServed+len(t.unknown) > 0:
+		return api.ClientsPartial
+	case len(t.served) > 0:
+		return api.ClientsServed
+	case len(t.unknown) > 0:
+		return api.ClientsUnknown
+	case notServed > 0:
+		return api.ClientsDown
+	}
+	return api.ClientsNone
+}
+
+// impact says whether clients are served, the worst first.
+func (t *tally) impact() string {
+	running := len(t.served) + len(t.down) + len(t.starting) + len(t.unknown)
+	if running == 0 {
+		return "No service is running."
+	}
+	var out []string
+	say := func(names []string, predicate string) {
+		switch {
+		case len(names) == 0:
+		case len(names) == 1:
+			out = append(out, names[0]+" is "+predicate)
+		case len(names) < running:
+			out = append(out, services(names)+" are "+predicate)
+		case len(t.stopped) > 0:
+			out = append(out, fmt.Sprintf("All %d enabled services are %s", running, predicate))
+		default:
+			out = append(out, fmt.Sprintf("All %d services are %s", running, predicate))
+		}
+	}
+	say(t.down, "down.")
+	if len(t.perhapsOn) > 0 {
+		say(t.unknown, "down here, but may be running on "+list(t.perhapsOn, "or")+".")
+	} else if len(t.unknown) > 0 {
+		out = append(out, "It is unknown whether "+services(t.unknown)+agree(t.unknown, " is", " are")+" serving clients.")
+	}
+	say(t.starting, "not serving clients yet.")
+	say(t.served, "serving clients.")
+	return sentences(out...)
+}

@@ -1,0 +1,168 @@
+package incident
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
+
+const (
+	// MaxPending is how many events a node keeps while it has no quorum. Beyond that, it drops the oldest about alarms.
+	MaxPending = 100
+
+	// An alarm that flaps is logged at most maxFlaps times within flapWindow, so that it cannot displace all other events.
+	maxFlaps   = 3
+	flapWindow = 10 * time.Minute
+
+	lateAfter     = 10 * time.Second // an event that is recorded later than this states when it happened
+	topicIncident = "incident "
+)
+
+// Event is an entry for the cluster's event log.
+type Event struct {
+	At                     time.Time
+	Kind, Object, Severity string
+	Topic                  string // Text begins with it, as does the text of the event that another node records about the same thing
+	Text                   string
+}
+
+// TextAt is the text of an event that is recorded at now. The log stamps an event with that time.
+func (e *Event) TextAt(now time.Time) string {
+	if now.Sub(e.At) < lateAfter {
+		return e.Text
+	}
+	return fmt.Sprintf("%s (happened at %s, recorded %s later)", e.Text, e.At.UTC().Format("2006-01-02 15:04:05 MST"), Duration(now.Sub(e.At)))
+}
+
+// Duplicates reports whether another node has just recorded the same. log is the end of the cluster's log, oldest first.
+func (e *Event) Duplicates(log []Event) bool {
+	for _, other := range slices.Backward(log) {
+		if other.Object == e.Object && strings.HasPrefix(other.Text, e.Topic) {
+			return other.Kind == e.Kind && other.At.Sub(e.At).Abs() < relapse
+		}
+	}
+	return false
+}
+
+// journal turns the changes of alarms and incidents into events, and keeps them until they are in the log.
+type journal struct {
+	pending []Event
+	logged  map[Key]loggedAlarm
+	raises  map[Key][]time.Time
+}
+
+type loggedAlarm struct {
+	Alarm
+	incident *record
+}
+
+func newJournal() journal {
+	return journal{logged: map[Key]loggedAlarm{}, raises: map[Key][]time.Time{}}
+}
+
+func (t *Tracker) record(e Event) {
+	if len(t.pending) >= MaxPending {
+		i := max(0, slices.IndexFunc(t.pending, func(old Event) bool { return old.Topic != topicIncident }))
+		t.pending = slices.Delete(t.pending, i, i+1)
+	}
+	t.pending, t.changed = append(t.pending, e), true
+}
+
+// NextEvent returns the oldest event that is not in the log yet.
+func (t *Tracker) NextEvent() (Event, bool) {
+	if len(t.pending) == 0 {
+		return Event{}, false
+	}
+	return t.pending[0], true
+}
+
+// Recorded says that an event is in the log.
+func (t *Tracker) Recorded(e Event) {
+	if i := slices.Index(t.pending, e); i >= 0 {
+		t.pending, t.changed = slices.Delete(t.pending, i, i+1), true
+	}
+}
+
+// LogAlarms compares the active alarms with those that have been logged. Call it after Assign.
+func (t *Tracker) LogAlarms(alarms []Alarm, now time.Time) {
+	maps.DeleteFunc(t.raises, func(_ Key, at []time.Time) bool { return now.Sub(at[len(at)-1]) >= flapWindow })
+	var raised, cleared []loggedAlarm
+	active := map[Key]bool{}
+	for _, a := range alarms {
+		k := a.key()
+		active[k] = true
+		r := t.attached[k]
+		if old, ok := t.logged[k]; ok && compareSeverity(a.Severity, old.Severity) >= 0 || r != nil && !r.Confirmed || a.Code == alarm.MoreAlarms.Code {
+			continue
+		}
+		earlier := t.raises[k]
+		if len(earlier) == maxFlaps && now.Sub(earlier[0]) < flapWindow {
+			continue
+		}
+		t.raises[k] = append(earlier[max(0, len(earlier)-maxFlaps+1):], now)
+		t.logged[k] = loggedAlarm{a, r}
+		raised = append(raised, t.logged[k])
+	}
+	for k, a := range t.logged {
+		if !active[k] {
+			cleared = append(cleared, a)
+			delete(t.logged, k)
+		}
+	}
+	t.recordAlarms(cleared, api.EventAlarmCleared, now)
+	t.recordAlarms(raised, api.EventAlarmRaised, now)
+}
+
+// recordAlarms writes one event for each alarm, or one for all alarms of a code if there are many.
+func (t *Tracker) recordAlarms(all []loggedAlarm, kind string, now time.Time) {
+	slices.SortFunc(all, func(a, b loggedAlarm) int {
+		return cmp.Or(compareBool(b.namesCause(), a.namesCause()), cmp.Compare(a.Code, b.Code), a.Since.Compare(b.Since), cmp.Compare(a.Object, b.Object))
+	})
+	for len(all) > 0 {
+		n := 1
+		for n < len(all) && all[n].Code == all[0].Code {
+			n++
+		}
+		if n <= maxNames {
+			n = 1
+		}
+		t.recordBatch(all[:n], kind, now)
+		all = all[n:]
+	}
+}
+
+func (t *Tracker) recordBatch(batch []loggedAlarm, kind string, now time.Time) {
+	a := batch[0]
+	e := Event{At: a.Since, Kind: kind, Object: a.Object, Severity: a.Severity, Topic: "alarm " + a.Code + " "}
+	if !alarm.OfMember(a.Code) && a.Code != alarm.FailedOver.Code && a.Code != alarm.Held.Code { // all nodes raise those alike
+		e.Topic += "on " + t.self + " "
+	}
+	objects := make([]string, len(batch))
+	for i := range batch {
+		objects[i] = batch[i].Object
+	}
+	verb, detail := "raised", ": "+clip(a.Text)
+	if len(batch) > 1 {
+		detail = ". The first: " + clip(a.Text)
+	}
+	if kind == api.EventAlarmCleared {
+		e.At, e.Severity = now, alarm.Info
+		verb, detail = "cleared", " after "+Duration(max(0, now.Sub(a.Since)))
+	}
+	e.Text = e.Topic + verb + detail
+	if len(batch) > 1 {
+		e.Object, e.Topic = "", e.Topic+verb+" for "+list(objects, "and")
+		e.Text = e.Topic + detail
+	}
+	if r := a.incident; r != nil {
+		e.Text += " (incident " + r.ID + ")"
+		r.note(e.At, "The alarm "+a.Code+" was "+verb+" for "+list(objects, "and")+".")
+	}
+	t.record(e)
+}

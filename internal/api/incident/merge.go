@@ -1,0 +1,95 @@
+package incident
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// mergeSlack allows for the intervals at which nodes observe, and for their clocks.
+const mergeSlack = 3 * time.Second
+
+// sameIncident reports whether two records describe one fault. An isolated node records a lost quorum where the
+// others record that node as unreachable.
+func sameIncident(a, b *api.Incident, slack time.Duration) bool {
+	before := func(x, y *api.Incident) bool { return !x.Active() && x.Ended.Add(slack).Before(y.Began.Time) }
+	isolated := func(x, y *api.Incident) bool { return x.Cause == api.CauseQuorum && y.Cause == api.CauseNode }
+	switch {
+	case before(a, b) || before(b, a):
+		return false
+	case a.Cause == api.CauseQuorum && b.Cause == api.CauseQuorum:
+		return true
+	}
+	return a.Object == b.Object && (a.Cause == b.Cause || isolated(a, b) || isolated(b, a))
+}
+
+// Merge combines the records of several nodes into one incident for each fault, the newest first. The result does not
+// depend on which node merges.
+func Merge(records ...[]api.Incident) []api.Incident {
+	all := slices.Concat(records...)
+	slices.SortStableFunc(all, compareKnowledge)
+	var out []api.Incident
+	for _, in := range all {
+		best := -1
+		for i := range out {
+			have := &out[i]
+			if !sameIncident(have, &in, mergeSlack) || slices.ContainsFunc(in.RecordedBy, func(node string) bool { return slices.Contains(have.RecordedBy, node) }) {
+				continue
+			}
+			if best < 0 || have.Began.Sub(in.Began.Time).Abs() < out[best].Began.Sub(in.Began.Time).Abs() {
+				best = i
+			}
+		}
+		if best < 0 {
+			out = append(out, in)
+		} else {
+			absorb(&out[best], &in)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b api.Incident) int { return b.Began.Compare(a.Began.Time) })
+	return out
+}
+
+// compareKnowledge sorts the best informed record first. A node knows least about its own absence.
+func compareKnowledge(a, b api.Incident) int {
+	ofItself := func(in *api.Incident) bool {
+		return in.Cause != api.CauseService && slices.Contains(in.RecordedBy, in.Object)
+	}
+	return cmp.Or(compareBool(ofItself(&a), ofItself(&b)), cmp.Compare(b.Affected, a.Affected), compareSeverity(a.Severity, b.Severity), slices.Compare(a.RecordedBy, b.RecordedBy))
+}
+
+func absorb(into, other *api.Incident) {
+	if other.ID != into.ID {
+		into.Aliases = addOnce(slices.Clone(into.Aliases), other.ID)
+	}
+	into.RecordedBy = slices.Concat(into.RecordedBy, other.RecordedBy)
+	into.Alarms = slices.Clone(into.Alarms)
+	for _, a := range other.Alarms {
+		if i := slices.IndexFunc(into.Alarms, func(have api.IncidentAlarm) bool { return have.Code == a.Code }); i >= 0 {
+			into.Alarms[i].Count = max(into.Alarms[i].Count, a.Count)
+		} else {
+			into.Alarms = append(into.Alarms, a)
+		}
+	}
+	// An urgent alarm that only the other node has must not hide behind an earlier acknowledgment.
+	if other.AckedBy == "" && slices.ContainsFunc(other.Alarms, func(a api.IncidentAlarm) bool { return a.Severity == alarm.Crit || a.Code == alarm.Divergent.Code }) {
+		into.AckedBy, into.AckedAt = "", api.Time{}
+	}
+}
+
+// MergeInto adds the incidents of other nodes to a status, sorts them by importance, and makes its alarms refer to them.
+func MergeInto(s *api.Status, others ...[]api.Incident) {
+	s.Incidents = Merge(append(others, s.Incidents)...)
+	slices.SortStableFunc(s.Incidents, func(a, b api.Incident) int {
+		return cmp.Or(compareBool(a.AckedBy != "", b.AckedBy != ""), compareBool(b.Active(), a.Active()), compareSeverity(a.Severity, b.Severity))
+	})
+	for i := range s.Alarms {
+		a := &s.Alarms[i]
+		if j := slices.IndexFunc(s.Incidents, func(in api.Incident) bool { return a.Incident != "" && in.HasID(a.Incident) }); j >= 0 {
+			a.Incident = s.Incidents[j].ID
+		}
+	}
+}

@@ -1,0 +1,384 @@
+package incident
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// record is one node's record of an incident. Its exported fields are saved.
+type record struct {
+	ID       string
+	Cause    api.Cause
+	Object   string   // for failed services: their node, which may be unknown
+	Missing  []string `json:",omitempty"` // for a lost quorum: the voters that were unreachable
+	Severity string
+	lifetime
+	evidence
+	attention
+	Services []*outage           `json:",omitempty"`
+	Timeline []api.IncidentEntry `json:",omitempty"`
+	Digest   *api.Incident       `json:",omitempty"` // replaces Services once they have been dropped to save space
+
+	byService map[string]*outage
+}
+
+type lifetime struct {
+	Began   time.Time // when the fault occurred, as far as that is known
+	Opened  time.Time // when this node noticed
+	Cleared time.Time `json:",omitzero"` // when the cause was gone
+	Ended   time.Time `json:",omitzero"` // when its services were served again, too
+}
+
+type evidence struct {
+	Confirmed   bool `json:",omitempty"` // it is more than a blip, so it is kept and logged
+	AtStart     bool `json:",omitempty"` // it was there from the start of the daemon or the service, which may be all that it is
+	Observed    bool `json:",omitempty"` // the cause was in a status, and not only inferred from a failover
+	Restarted   bool `json:",omitempty"` // the member's daemon was restarted
+	Overloaded  bool `json:",omitempty"` // the node handed over its services because it was too slow
+	Interrupted bool `json:",omitempty"` // this daemon was restarted meanwhile, so it does not know the duration
+}
+
+// attention is the state of an incident's notification and acknowledgment.
+type attention struct {
+	AckedBy   string    `json:",omitempty"`
+	AckedAt   time.Time `json:",omitzero"`
+	Escalated time.Time `json:",omitzero"`  // an earlier acknowledgment does not count
+	Urgent    []string  `json:",omitempty"` // the codes that have escalated it
+	Notified  bool      `json:",omitempty"`
+	LastMove  time.Time `json:",omitzero"`
+
+	alarms   []Alarm
+	lead     Key       // the alarm that carries the notification
+	leadSeen time.Time // when there last was one
+	progress time.Time // when a service last joined, moved or became ready
+}
+
+// outage is what an incident did to one service. It may have been down several times; Since and Until are the latest.
+type outage struct {
+	Name, From string
+	To         string   `json:",omitempty"`
+	Decision   string   `json:",omitempty"`
+	Note       string   `json:",omitempty"`
+	Lost       []string `json:",omitempty"`
+	Epoch      uint64   `json:",omitempty"` // a status with an older one is out of date
+	Clients    api.Clients
+
+	Began, Since time.Time
+	Until        time.Time     `json:",omitzero"`
+	Earlier      time.Duration `json:",omitempty"` // the sum of the previous times
+	Zero         time.Time     `json:",omitzero"`  // what the times of Decision count from
+	Measured     bool          `json:",omitempty"` // Since and Until both come from Decision
+	Estimated    bool          `json:",omitempty"` // Earlier includes an estimate
+	Unknown      bool          `json:",omitempty"`
+}
+
+func (o *outage) isOpen() bool { return o != nil && o.Until.IsZero() }
+
+// reopen starts another period of downtime.
+func (o *outage) reopen(since time.Time) {
+	o.Earlier += max(0, o.Until.Sub(o.Since))
+	o.Estimated = o.Estimated || !o.Measured
+	o.Since, o.Until, o.Zero, o.Measured, o.Clients = since, time.Time{}, time.Time{}, false, api.ClientsDown
+}
+
+func (o *outage) view(now time.Time) api.IncidentService {
+	out := api.IncidentService{Name: o.Name, From: o.From, To: o.To, Decision: o.Decision, Clients: o.Clients, Began: api.At(o.Began), OutageMs: api.NotKnown,
+		Lost: strings.Join(o.Lost, "; later, "), Note: o.Note}
+	if !o.Unknown && o.Clients != api.ClientsUnknown {
+		out.OutageMs, out.Measured = api.Ms(o.Earlier+max(0, cmp.Or(o.Until, now).Sub(o.Since))), o.Measured && !o.Estimated
+	}
+	return out
+}
+
+// newID depends only on the fault, so the nodes that observe it usually choose the same one.
+func newID(cause api.Cause, object string, began time.Time) string {
+	return fmt.Sprintf("I-%s-%03d", began.UTC().Format("20060102-150405"), crc32.ChecksumIEEE([]byte(string(cause)+" "+object))%1000)
+}
+
+func (r *record) active() bool { return r.Ended.IsZero() }
+
+// causeWithin reports whether the cause persists, or was gone at most d before now.
+func (r *record) causeWithin(now time.Time, d time.Duration) bool {
+	return r.Cleared.IsZero() || now.Sub(r.Cleared) <= d
+}
+
+func (r *record) outageOf(service string) *outage {
+	if r == nil {
+		return nil
+	}
+	return r.byService[service]
+}
+
+// maxTimeline bounds the entries that a record stores. The latest entry is always kept.
+const maxTimeline = 50
+
+func (r *record) note(at time.Time, text string) {
+	r.Timeline = append(r.Timeline[:min(len(r.Timeline), maxTimeline-1)], api.IncidentEntry{At: api.At(at), Text: text})
+}
+
+func (r *record) names(match func(*outage) bool) (out []string) {
+	for _, o := range r.Services {
+		if match == nil || match(o) {
+			out = append(out, o.Name)
+		}
+	}
+	return out
+}
+
+// object is the Object that the API shows.
+func (r *record) object() string {
+	switch {
+	case r.Digest != nil:
+		return r.Digest.Object
+	case r.Cause == api.CauseService && len(r.Services) > 0 && (len(r.Services) == 1 || r.Object == ""):
+		return r.Services[0].Name
+	}
+	return r.Object
+}
+
+// presentTitle describes the cause while it persists.
+func (r *record) presentTitle() string {
+	switch r.Cause {
+	case api.CauseService:
+		if r.Object == "" {
+			return "No node could run " + services(r.names(nil)) + "."
+		}
+		return services(r.names(nil)) + " failed on " + r.Object + "."
+	case api.CauseQuorum:
+		return noQuorumTitle(r.Object, r.Missing)
+	case api.CausePartition:
+		return strings.Replace(r.Object, "/", " and ", 1) + " cannot reach each other."
+	}
+	switch {
+	case r.Overloaded && !r.Observed:
+		return r.subject() + " was overloaded."
+	case r.Restarted && !r.Observed:
+		return r.subject() + " restarted."
+	case r.Cause == api.CauseSite && !r.Observed:
+		return r.subject() + " stopped serving."
+	case !r.Observed:
+		return r.subject() + " stopped responding."
+	}
+	return r.subject() + " is unreachable."
+}
+
+func (r *record) subject() string {
+	return map[api.Cause]string{api.CauseWitness: "Witness ", api.CauseSite: "Site "}[r.Cause] + r.Object
+}
+
+func (r *record) title() string {
+	lasted := " for " + Duration(max(0, r.Cleared.Sub(r.Began))) + "."
+	if r.Interrupted || r.AtStart {
+		lasted = "."
+	}
+	switch {
+	case r.Cleared.IsZero() || r.Cause == api.CauseService:
+		return r.presentTitle()
+	case r.Cause == api.CauseQuorum:
+		return r.Object + " had no quorum" + lasted
+	case r.Cause == api.CausePartition:
+		return strings.Replace(r.Object, "/", " and ", 1) + " could not reach each other" + lasted
+	case r.Restarted:
+		return r.subject() + " restarted and has rejoined the cluster."
+	case !r.Observed:
+		return r.presentTitle()
+	}
+	return r.subject() + " was unreachable" + lasted
+}
+
+// view is the incident as the API shows it.
+func (r *record) view(self string, now time.Time, full bool) api.Incident {
+	in := api.Incident{ID: r.ID, Cause: r.Cause, Object: r.object(), Began: api.At(r.Began), Ended: api.At(r.Ended), RecordedBy: []string{self}}
+	if r.Digest != nil {
+		in = *r.Digest
+	} else {
+		in.Title = r.title()
+		for _, o := range r.Services {
+			in.Services = append(in.Services, o.view(now))
+		}
+		summarize(&in)
+	}
+	in.Severity, in.AckedBy, in.AckedAt = r.Severity, r.AckedBy, api.At(r.AckedAt)
+	in.Alarms, in.Actions = countAlarms(r.alarms), r.actions()
+	if !full {
+		in.Services = nil
+		return in
+	}
+	in.Timeline = append(r.milestones(), r.Timeline...)
+	slices.SortStableFunc(in.Timeline, func(a, b api.IncidentEntry) int { return a.At.Compare(b.At.Time) })
+	slices.SortStableFunc(in.Services, func(a, b api.IncidentService) int { // the worst first
+		return cmp.Or(compareBool(stillDown(b), stillDown(a)), cmp.Compare(b.OutageMs, a.OutageMs))
+	})
+	return in
+}
+
+func stillDown(v api.IncidentService) bool {
+	return v.Clients != api.ClientsServed && v.Clients != api.ClientsNone
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// summarize says what moved, for how long services were down, and what was lost.
+func summarize(in *api.Incident) {
+	var moved, targets, down, unknown, recovered, losses []string
+	var longest *api.IncidentService
+	lostBy, allKnown := map[string][]string{}, true
+	for i := range in.Services {
+		v := &in.Services[i]
+		if v.To != "" && v.To != v.From {
+			moved, targets = append(moved, v.Name), addOnce(targets, v.To)
+		}
+		if v.To != "" {
+			lost := cmp.Or(v.Lost, "unknown")
+			losses, lostBy[lost] = addOnce(losses, lost), append(lostBy[lost], v.Name)
+		}
+		switch v.Clients {
+		case api.ClientsDown:
+			down = append(down, v.Name)
+		case api.ClientsUnknown:
+			unknown = append(unknown, v.Name)
+		default:
+			recovered = append(recovered, v.Name)
+		}
+		if allKnown = allKnown && v.OutageMs >= 0; longest == nil || v.OutageMs > longest.OutageMs {
+			longest = v
+		}
+	}
+	in.Affected, in.Down, in.LongestOutageMs = len(in.Services), len(down)+len(unknown), api.NotKnown
+	if longest != nil && allKnown {
+		in.LongestOutageMs = longest.OutageMs
+	}
+	text := []string{failedOver(moved, targets)}
+	if len(down) > 0 {
+		text = append(text, services(down)+agree(down, " is", " are")+" still down.")
+	}
+	if len(unknown) > 0 {
+		text = append(text, services(unknown)+" may be down.")
+	}
+	switch {
+	case longest == nil:
+		text = append(text, "No service was moved or seen to be down.")
+	case in.Down > 0:
+	case !allKnown:
+		text = append(text, "The length of the outage is unknown.")
+	case len(recovered) == 1:
+		text = append(text, longest.Name+" was down for "+Outage(*longest)+".")
+	default:
+		text = append(text, "The longest of "+fmt.Sprint(len(recovered))+" outages lasted "+Outage(*longest)+".")
+	}
+	in.Summary = sentences(text...)
+	if len(losses) > 1 {
+		for i, lost := range losses {
+			losses[i] = strings.TrimSuffix(lost, ".") + " (" + services(lostBy[lost]) + ")"
+		}
+	}
+	if len(losses) > maxNames {
+		losses = []string{"it differs between the services"}
+	}
+	if len(losses) > 0 {
+		in.Lost = "Data lost: " + period(strings.Join(losses, "; "))
+	}
+}
+
+// Outage says for how long a service was down, and marks an estimate as one.
+func Outage(v api.IncidentService) string {
+	if v.OutageMs < 0 || v.Measured {
+		return Duration(v.OutageMs.D())
+	}
+	d := max(time.Second, v.OutageMs.D().Round(time.Second))
+	if d < 10*time.Second {
+		return fmt.Sprintf("about %d s", d/time.Second)
+	}
+	return "about " + Duration(d)
+}
+
+// milestones are the entries of the timeline that follow from the cause and the services.
+func (r *record) milestones() (out []api.IncidentEntry) {
+	add := func(at time.Time, text string) {
+		if !at.IsZero() {
+			out = append(out, api.IncidentEntry{At: api.At(at), Text: text})
+		}
+	}
+	if r.Digest != nil {
+		add(r.Began, r.Digest.Title)
+	} else {
+		add(r.Began, r.presentTitle())
+	}
+	back := slices.DeleteFunc(slices.Clone(r.Services), func(o *outage) bool { return o.Clients != api.ClientsServed })
+	slices.SortStableFunc(back, func(a, b *outage) int { return a.Until.Compare(b.Until) })
+	for i, o := range back {
+		text := o.Name + " is serving clients again."
+		if o.To != "" {
+			text = o.Name + " is serving clients again, on " + o.To + "."
+		}
+		switch {
+		case len(back) <= maxNames:
+			add(o.Until, text)
+		case i == 0:
+			add(o.Until, text+" It is the first to recover.")
+		case i == len(back)-1:
+			add(o.Until, fmt.Sprintf("%s %d of %d services have recovered.", text, len(back), len(r.Services)))
+		}
+	}
+	switch {
+	case r.Cause == api.CauseQuorum:
+		add(r.Cleared, "The quorum is restored.")
+	case r.Cause == api.CausePartition:
+		add(r.Cleared, "The partition has ended.")
+	case r.Observed:
+		add(r.Cleared, r.subject()+" is no longer unreachable.")
+	}
+	add(r.Ended, "The incident has ended.")
+	return out
+}
+
+// actions says what to do about the cause, and then about consequences that do not end with it.
+func (r *record) actions() (out []string) {
+	persists := r.Cleared.IsZero()
+	switch {
+	case r.Cause == api.CauseService && len(r.Services) > 0:
+		out = append(out, explainService(r.Services[0].Name))
+	case r.Cause == api.CauseService:
+	case r.Cause == api.CauseQuorum && persists:
+		return []string{restoreQuorum(r.Missing)}
+	case r.Cause == api.CauseQuorum:
+		out = append(out, "Find out why "+r.Object+" could not reach "+cmp.Or(list(r.Missing, "and"), "a majority")+".")
+	case r.Cause == api.CausePartition && persists:
+		a, b, _ := strings.Cut(r.Object, "/")
+		out = append(out, checkPartition(a, b))
+	case r.Cause == api.CausePartition:
+	case r.Cause == api.CauseSite && persists:
+		out = append(out, checkSite(r.Object))
+	case r.Cause == api.CauseSite:
+		out = append(out, "Check the replicas with hanode site status.")
+	case persists:
+		out = append(out, checkMembers([]string{r.Object}), "If it is permanently lost, run hanode member replace "+r.Object+".")
+	default:
+		out = append(out, "Look for the cause in the system log of "+r.Object+".")
+	}
+	var codes []string
+	for i := range r.alarms {
+		if a := &r.alarms[i]; a.urgent() && !a.namesCause() && !slices.Contains(codes, a.Code) && a.Code != alarm.MoreAlarms.Code {
+			codes, out = append(codes, a.Code), addOnce(out, instruction(a.Remedy))
+		}
+	}
+	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From }); len(moved) > 0 && !r.active() && r.Cause != api.CauseSite {
+		out = append(out, "To move "+services(moved)+" back, run hanode failback "+agree(moved, moved[0], "--all")+".")
+	}
+	return out
+}

@@ -1,0 +1,519 @@
+package incident
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// Limits of a node's history.
+const (
+	MaxIncidents = 200
+	MaxAge       = 90 * 24 * time.Hour
+	maxOutages   = 5000 // in all incidents together; older incidents keep only their summary
+)
+
+const (
+	blip        = 5 * time.Second         // a shorter fault without consequences is no incident
+	startGrace  = time.Minute             // members and services may take this long to start
+	downAfter   = 2500 * time.Millisecond // a service that is down for less may be between two nodes
+	sameFault   = 10 * time.Second        // services that fail on one node within this time share an incident
+	relapse     = time.Minute             // a service that fails again within this time continues its incident
+	showAtMost  = 24 * time.Hour          // how long the status shows an ended incident that was not acknowledged
+	maxLostKept = 3
+)
+
+// Tracker records the incidents that one node observes. It is not safe for concurrent use.
+type Tracker struct {
+	self    string
+	records []*record // in the sequence in which they were opened
+	changed bool      // since the last Save
+
+	observed  time.Time
+	hadQuorum bool
+	runs      map[string]uint64
+	services  map[string]*known
+	readiness map[string]*outage // by decision, until it reports that the service is ready
+	attached  map[Key]*record
+	journal
+}
+
+// known is what the tracker remembers about a service.
+type known struct {
+	partners  []string // its nodes, and its other site
+	downSince time.Time
+	latest    *record // the last incident that affected it
+	moved     *record // the last incident in which it failed over
+}
+
+// NewTracker returns the tracker of a node. saved is the result of an earlier Save, or nil. If it cannot be read,
+// the tracker is usable but has no history.
+func NewTracker(self string, saved []byte) (*Tracker, error) {
+	t := &Tracker{self: self, runs: map[string]uint64{}, services: map[string]*known{}, readiness: map[string]*outage{}, journal: newJournal()}
+	var file savedFile
+	if saved != nil {
+		if err := json.Unmarshal(saved, &file); err != nil {
+			return t, err
+		}
+	}
+	t.pending = file.Events
+	t.records = slices.DeleteFunc(file.Incidents, func(r *record) bool { return r == nil })
+	for _, r := range t.records {
+		r.Services = slices.DeleteFunc(r.Services, func(o *outage) bool { return o == nil })
+		r.byService, r.Interrupted = map[string]*outage{}, r.Interrupted || r.Cleared.IsZero()
+		for _, o := range r.Services {
+			r.byService[o.Name], t.service(o.Name).latest = o, r
+			o.Unknown = o.Unknown || o.isOpen()
+		}
+	}
+	return t, nil
+}
+
+type savedFile struct {
+	Incidents []*record
+	Events    []Event // not yet in the cluster's log
+}
+
+// Save returns what NewTracker needs after a restart, or nil if that has not changed.
+func (t *Tracker) Save() ([]byte, error) {
+	if !t.changed {
+		return nil, nil
+	}
+	t.changed = false
+	return json.Marshal(savedFile{slices.DeleteFunc(slices.Clone(t.records), func(r *record) bool { return !r.Confirmed }), t.pending})
+}
+
+// SaveFailed makes the next Save return the state again.
+func (t *Tracker) SaveFailed() { t.changed = true }
+
+func (t *Tracker) service(name string) *known {
+	if t.services[name] == nil {
+		t.services[name] = new(known)
+	}
+	return t.services[name]
+}
+
+// find returns the newest record that matches.
+func (t *Tracker) find(match func(*record) bool) *record {
+	for _, r := range slices.Backward(t.records) {
+		if match(r) {
+			return r
+		}
+	}
+	return nil
+}
+
+// recent returns the newest record of a cause that persists, or was gone at most d before now.
+func (t *Tracker) recent(cause api.Cause, object string, now time.Time, d time.Duration) *record {
+	return t.find(func(r *record) bool { return r.Cause == cause && r.Object == object && r.causeWithin(now, d) })
+}
+
+func (t *Tracker) persisting(cause api.Cause, object string) *record {
+	return t.find(func(r *record) bool { return r.Cause == cause && r.Object == object && r.Cleared.IsZero() })
+}
+
+// open starts a record. name goes into its ID.
+func (t *Tracker) open(cause api.Cause, object, name string, began, now time.Time) *record {
+	r := &record{Cause: cause, Object: object, Severity: alarm.Warn, byService: map[string]*outage{}}
+	r.Began, r.Opened, r.progress = began, now, now
+	for at := began; r.ID == "" || t.find(func(other *record) bool { return other.ID == r.ID }) != nil; at = at.Add(time.Second) {
+		r.ID = newID(cause, name, at)
+	}
+	if cause == api.CauseQuorum {
+		r.Severity = alarm.Crit
+	}
+	t.records = append(t.records, r)
+	return r
+}
+
+// Observe takes a status of this node. runs identifies the current run of each member's daemon, as its heartbeats
+// state it. A status that is older than the previous one is ignored.
+func (t *Tracker) Observe(s *api.Status, runs map[string]uint64) {
+	if s.At.Before(t.observed) || s.Cluster.Votes.Total == 0 { // without votes, the daemon has not loaded the cluster's state
+		return
+	}
+	t.observeCauses(s)
+	t.observeRestarts(s, runs)
+	if s.Cluster.NotAdmitted == "" {
+		t.observeServices(s)
+	}
+	t.observed = s.At.Time
+	t.advance(s.At.Time)
+}
+
+func memberCause(m *api.Member) api.Cause {
+	if m.Role == "witness" {
+		return api.CauseWitness
+	}
+	return api.CauseNode
+}
+
+// observeCauses opens a record for each new fault, and notes which faults are gone.
+func (t *Tracker) observeCauses(s *api.Status) {
+	now, present := s.At.Time, map[*record]bool{}
+	see := func(cause api.Cause, object string, since time.Time, atStart bool) *record {
+		r := t.persisting(cause, object)
+		if r == nil && !s.Cluster.Quorum && cause != api.CauseQuorum { // it is part of the lost quorum
+			return nil
+		}
+		if r == nil {
+			r = t.open(cause, object, object, cmp.Or(since, now), now)
+			r.AtStart = atStart
+		}
+		present[r], r.Observed = true, true
+		return r
+	}
+	if !s.Cluster.Quorum {
+		neverSeen := slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Vote && m.HeardMs < 0 })
+		r := see(api.CauseQuorum, t.self, s.Cluster.QuorumLostAt.Time, neverSeen && !t.hadQuorum)
+		r.Missing = unreachableVoters(s)
+	}
+	t.hadQuorum = t.hadQuorum || s.Cluster.Quorum
+	for i := range s.Members {
+		if m := &s.Members[i]; isUnreachable(m) && m.Version != "" { // without a version, it has never started
+			see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0)
+		}
+	}
+	for _, site := range s.Cluster.UnreachableSites {
+		see(api.CauseSite, site.Name, site.LastSeen.Time, site.LastSeen.IsZero())
+	}
+	for _, pair := range s.Cluster.Partitions {
+		see(api.CausePartition, pair[0]+"/"+pair[1], now, false)
+	}
+	for _, r := range t.records {
+		if r.Cleared.IsZero() && !present[r] && r.Cause != api.CauseService && !r.Opened.After(now) {
+			r.Cleared, t.changed = now, t.changed || r.Confirmed
+		}
+	}
+}
+
+// observeRestarts notices a daemon that was restarted, even between two samples.
+func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
+	now := s.At.Time
+	for i := range s.Members {
+		m := &s.Members[i]
+		before, run := t.runs[m.NodeID], runs[m.Name]
+		if run == 0 || run == before {
+			continue
+		}
+		if t.runs[m.NodeID] = run; before == 0 {
+			continue
+		}
+		r := t.recent(memberCause(m), m.Name, now, sameFault)
+		if q := t.recent(api.CauseQuorum, t.self, now, sameFault); r == nil && q != nil {
+			q.note(now, m.Name+" has restarted.")
+			continue
+		}
+		if r == nil {
+			r = t.open(memberCause(m), m.Name, m.Name, cmp.Or(t.observed, now), now)
+			r.Cleared = now
+		}
+		r.Restarted, t.changed = true, true
+	}
+}
+
+func (t *Tracker) observeServices(s *api.Status) {
+	now, exists := s.At.Time, make(map[string]bool, len(s.Services))
+	for i := range s.Services {
+		v := &s.Services[i]
+		exists[v.Name] = true
+		k, clients := t.service(v.Name), ClientsOf(s, v)
+		k.partners = v.Nodes
+		if v.Remote != nil {
+			k.partners = append(slices.Clone(v.Nodes), v.Remote.Site, v.Site)
+		}
+		o := k.latest.outageOf(v.Name)
+		fine := clients == api.ClientsServed || clients == api.ClientsNone
+		if fine || v.Protection != api.Down || AwaitsItsTurn(s, v) {
+			k.downSince = time.Time{}
+		} else if k.downSince.IsZero() {
+			k.downSince = now
+		}
+		switch {
+		case o != nil && v.State != api.StateAway && (v.Epoch < o.Epoch || now.Before(o.Until)): // a later move is known already
+		case o.isOpen() && fine:
+			t.recover(k.latest, o, v, clients, now)
+		case o.isOpen():
+			if o.Clients = clients; v.Note != "" && !inTransit(v) {
+				o.Note = clip(v.Note)
+			}
+		case !fine:
+			t.attribute(s, v, k, clients)
+		}
+	}
+	for name, k := range t.services {
+		if exists[name] {
+			continue
+		}
+		if o := k.latest.outageOf(name); o.isOpen() {
+			o.Until, o.Clients, o.Note = now, api.ClientsNone, "the service was removed"
+		}
+		delete(t.services, name)
+	}
+}
+
+// recover ends an outage. A service that was only out of sight, and has not moved, had none as far as is known.
+func (t *Tracker) recover(r *record, o *outage, v *api.Service, clients api.Clients, now time.Time) {
+	r.progress, t.changed = now, t.changed || r.Confirmed
+	if o.Clients == api.ClientsUnknown && o.Decision == "" && o.Earlier == 0 && v.Epoch == o.Epoch {
+		r.Services = slices.DeleteFunc(r.Services, func(other *outage) bool { return other == o })
+		delete(r.byService, o.Name)
+		return
+	}
+	o.Until, o.Clients = now, clients
+}
+
+// attribute finds the cause of a service that is not being served, and has no open outage.
+func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api.Clients) {
+	now, node := s.At.Time, lastActive(s, v)
+	var r *record
+	switch {
+	case v.State == api.StateAway:
+		r, node = t.persisting(api.CauseSite, v.Site), v.Site
+	case !s.Cluster.Quorum:
+		r = t.persisting(api.CauseQuorum, t.self)
+	case isUnreachable(s.Member(node)):
+		r = t.persisting(api.CauseNode, node)
+	}
+	if first := awaited(s, v); r == nil && first != nil && t.service(first.Name).latest.outageOf(first.Name).isOpen() {
+		r = t.service(first.Name).latest
+	}
+	since := now
+	switch {
+	case r != nil && r.Opened.Equal(now):
+		since = r.Began
+	case r != nil:
+	case v.State == api.StateAway || clients != api.ClientsDown: // the site that owns it records its failures
+		return
+	case v.State == api.StateHeld || !k.downSince.IsZero() && now.Sub(k.downSince) >= downAfter:
+		since = cmp.Or(k.downSince, now)
+		r = t.serviceIncident(v.Name, node, since, now)
+		r.AtStart = !r.Confirmed && (v.Epoch == 0 || inTransit(v))
+	default:
+		return
+	}
+	o := t.affect(r, v.Name, node, since, now)
+	o.Epoch, o.Clients, o.Note = v.Epoch, clients, cmp.Or(clip(v.Note), o.Note)
+}
+
+// serviceIncident returns the incident for a service that failed on a reachable node.
+func (t *Tracker) serviceIncident(service, node string, at, now time.Time) *record {
+	last := t.service(service).latest
+	if o := last.outageOf(service); o != nil && last.AckedBy == "" {
+		if since := at.Sub(o.Until); since < blip || since < relapse && last.Cause == api.CauseService {
+			return last
+		}
+	}
+	r := t.find(func(r *record) bool {
+		return r.Cause == api.CauseService && r.Object == node && r.AckedBy == "" && r.Digest == nil && at.Sub(r.Began).Abs() <= sameFault
+	})
+	if r == nil {
+		r = t.open(api.CauseService, node, service, at, now)
+	}
+	return r
+}
+
+// affect makes sure that a service has an open outage in an incident.
+func (t *Tracker) affect(r *record, service, from string, since, now time.Time) *outage {
+	o := r.outageOf(service)
+	switch {
+	case o == nil:
+		o = &outage{Name: service, From: from, Began: since, Since: since, Clients: api.ClientsDown}
+		r.Services, r.byService[service] = append(r.Services, o), o
+	case !o.isOpen():
+		o.reopen(since)
+	}
+	t.service(service).latest = r
+	r.Ended, r.progress, t.changed = time.Time{}, now, t.changed || r.Confirmed
+	return o
+}
+
+// Reason says why a service moved.
+type Reason int
+
+const (
+	Planned        Reason = iota // by an operator or a policy, or a start
+	NodeLost                     // its node stopped renewing the lease
+	NodeOverloaded               // its node handed it over because it was too slow
+	ServiceFailed                // its node handed it over because it failed there
+	SiteLost                     // this site took it over from the other one
+)
+
+// Move is a grant in the cluster's log, or a site failover.
+type Move struct {
+	Service, From, To string
+	Reason            Reason
+	Decision          string
+	Epoch             uint64
+	Zero              time.Time // when the service was last served
+	Sentence, Lost    string
+}
+
+// Moved takes a move. A planned one matters only if it ends an outage.
+func (t *Tracker) Moved(m Move, now time.Time) {
+	k := t.service(m.Service)
+	r := k.latest
+	if !r.outageOf(m.Service).isOpen() {
+		if r = t.causeOf(m, now); r == nil {
+			return
+		}
+	}
+	o := t.affect(r, m.Service, m.From, m.Zero, now)
+	if o.Decision == "" && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
+		o.Began, o.Since = m.Zero, m.Zero
+	}
+	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
+	delete(t.readiness, o.Decision)
+	if r.Cause != api.CauseSite || m.Reason != Planned { // the start after a site failover knows nothing of the loss
+		o.Decision, o.Note = m.Decision, clip(m.Sentence)
+		if len(o.Lost) < maxLostKept {
+			o.Lost = addOnce(o.Lost, m.Lost)
+		}
+	}
+	t.readiness[m.Decision] = o
+	if m.Reason != Planned {
+		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
+		t.confirm(r, now)
+	}
+}
+
+func (t *Tracker) causeOf(m Move, now time.Time) *record {
+	cause := api.CauseNode
+	switch m.Reason {
+	case Planned:
+		return nil
+	case ServiceFailed:
+		return t.serviceIncident(m.Service, m.From, m.Zero, now)
+	case SiteLost:
+		cause = api.CauseSite
+	}
+	r := t.recent(cause, m.From, m.Zero, 0)
+	if r == nil && m.From == t.self {
+		r = t.recent(api.CauseQuorum, t.self, m.Zero, 0)
+	}
+	if r == nil && m.Reason == NodeOverloaded { // it hands over one service after the other
+		r = t.find(func(r *record) bool { return r.Overloaded && r.Object == m.From && now.Sub(r.LastMove) < sameFault })
+	}
+	if r == nil || r.Digest != nil {
+		r = t.open(cause, m.From, m.From, m.Zero, now)
+	}
+	r.Overloaded = r.Overloaded || m.Reason == NodeOverloaded
+	return r
+}
+
+// Ready takes the time that the service of a decision needed to become ready, counted from Move.Zero.
+func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
+	o := t.readiness[decision]
+	delete(t.readiness, decision)
+	if o == nil || o.Zero.IsZero() {
+		return
+	}
+	o.Until, o.Measured, o.Clients = o.Zero.Add(after), o.Since.Equal(o.Zero), api.ClientsServed
+	if r := t.service(o.Name).latest; r != nil {
+		r.progress = now
+	}
+	t.changed = true
+}
+
+func (t *Tracker) confirm(r *record, now time.Time) {
+	if !r.Confirmed {
+		r.Confirmed = true
+		t.record(Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: topicIncident, Text: topicIncident + r.ID + " began: " + r.presentTitle()})
+	}
+	t.changed = true
+}
+
+// advance confirms and ends incidents, and forgets those that were blips.
+func (t *Tracker) advance(now time.Time) {
+	ended := false
+	t.records = slices.DeleteFunc(t.records, func(r *record) bool {
+		if !r.active() {
+			return false
+		}
+		age := cmp.Or(r.Cleared, now).Sub(r.Began)
+		interrupted := r.Cause == api.CauseService || slices.ContainsFunc(r.Services, func(o *outage) bool { return o.Decision != "" })
+		if !r.Confirmed && (age >= startGrace || !r.AtStart && (age >= blip || r.Restarted || interrupted)) {
+			t.confirm(r, now)
+		}
+		if r.Cleared.IsZero() && r.Cause != api.CauseService || slices.ContainsFunc(r.Services, (*outage).isOpen) {
+			return false
+		}
+		r.Ended = r.Cleared
+		for _, o := range r.Services {
+			if o.Until.After(r.Ended) {
+				r.Ended = o.Until
+			}
+		}
+		if r.Ended = cmp.Or(r.Ended, now); r.Cause == api.CauseService {
+			r.Cleared = r.Ended
+		}
+		if !r.Confirmed {
+			clear(r.byService)
+			return true
+		}
+		ended, t.changed = true, true
+		in := r.view(t.self, now, false)
+		t.record(Event{At: r.Ended, Kind: api.EventIncidentEnded, Object: in.Object, Severity: alarm.Info, Topic: topicIncident,
+			Text: topicIncident + r.ID + " ended: " + sentences(in.Title, in.Summary, in.Lost)})
+		return false
+	})
+	if ended {
+		t.prune(now)
+	}
+}
+
+// prune enforces the limits of the history. It never drops an active incident.
+func (t *Tracker) prune(now time.Time) {
+	excess := len(t.records) - MaxIncidents
+	t.records = slices.DeleteFunc(t.records, func(r *record) bool {
+		if r.active() || excess <= 0 && now.Sub(r.Ended) <= MaxAge {
+			return false
+		}
+		excess--
+		r.byService, r.Services, r.Confirmed = nil, nil, false
+		return true
+	})
+	kept := 0
+	for _, r := range slices.Backward(t.records) {
+		if kept += len(r.Services); kept > maxOutages && len(r.Services) > 0 && !r.active() {
+			digest := r.view(t.self, now, false)
+			r.Digest, r.Services, r.byService = &digest, nil, map[string]*outage{}
+		}
+	}
+	for decision, o := range t.readiness {
+		if !o.isOpen() && now.Sub(o.Until) > relapse {
+			delete(t.readiness, decision)
+		}
+	}
+}
+
+// List returns the incidents that match, the newest first.
+func (t *Tracker) List(q api.IncidentQuery, now time.Time) (out []api.Incident) {
+	for _, r := range slices.Backward(t.records) {
+		if !r.Confirmed && len(r.alarms) == 0 || !r.active() && now.Sub(r.Ended) > MaxAge || q.Service != "" && r.outageOf(q.Service) == nil {
+			continue
+		}
+		if q.ID == "" || (&api.Incident{ID: r.ID}).HasID(q.ID) {
+			out = append(out, r.view(t.self, now, q.Full))
+		}
+	}
+	return out
+}
+
+// Current returns the incidents that the status shows.
+func (t *Tracker) Current(now time.Time) (out []api.Incident) {
+	for _, r := range slices.Backward(t.records) {
+		shownFor := newsFor
+		if len(r.Services) > 0 {
+			shownFor = showAtMost
+		}
+		if len(r.alarms) > 0 || r.Confirmed && (r.active() || r.AckedBy == "" && now.Sub(r.Ended) < shownFor) {
+			out = append(out, r.view(t.self, now, false))
+		}
+	}
+	return out
+}
