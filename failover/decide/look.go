@@ -92,6 +92,9 @@ func (c *Core) Leader() cluster.MemberNo { return c.leader }
 // Age is how long ago anybody heard a member; plan.Never: nobody has.
 func (c *Core) Age(n cluster.MemberNo) time.Duration { return c.age(n) }
 
+// RunOf is the incarnation in a member's latest heartbeat, or 0. It changes when that member's daemon is restarted.
+func (c *Core) RunOf(n cluster.MemberNo) cluster.Incarnation { return c.peers[n].inc }
+
 // QuorumLost is for how long no majority of the voters has been heard here, counted from the start of this run at most; 0: it is.
 func (c *Core) QuorumLost(now cluster.Instant) time.Duration {
 	if _, _, _, ok := c.Quorum(); ok {

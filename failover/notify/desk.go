@@ -32,7 +32,8 @@ type Job struct {
 	State string // raised, repeated, over
 	Alarm Alarm
 
-	Incident string // the ID of the incident that the alarm is part of, or ""
+	Incident, URL string  // of the incident that the alarm is part of, if any
+	Counts        []Count // the alarms that this message replaces
 }
 
 // alert is an alert of the cluster (service "") or of a service.
@@ -75,10 +76,11 @@ func rank(severity string) int {
 // Desk is the pure core: it knows what stands, what was told to whom, and so what has to be told when. The zero value
 // has no alerts.
 type Desk struct {
-	alerts []alert
-	alarms []*standing             // in the order in which they came
-	known  map[[2]string]*standing // the same, by code and object
-	busy   map[string]bool
+	alerts  []alert
+	alarms  []*standing             // in the order in which they came
+	known   map[[2]string]*standing // the same, by code and object
+	busy    map[string]bool
+	holding bool // alarms wait for Fold
 	places
 }
 
@@ -88,6 +90,7 @@ type standing struct {
 	placed      bool // it is listed and told
 	over, acked bool
 	calls       map[string]*call // by alert
+	folding
 }
 
 // call is what one alert knows of one alarm.
@@ -132,6 +135,9 @@ func (d *Desk) Raise(a Alarm) (fresh, kept bool) {
 					c.retry = 0 // what was given up for the old alarm gets a new chance
 				}
 			}
+		}
+		if fresh {
+			s.folding = folding{}
 		}
 		s.Alarm, s.over = a, false
 		d.enter(s, had)
@@ -202,6 +208,7 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 	first := slices.Clone(d.alarms)
 	slices.SortStableFunc(first, func(a, b *standing) int { return b.weight() - a.weight() })
 	for _, s := range first {
+		held := d.heldUntil(s, now)
 		for i := range d.alerts {
 			a := &d.alerts[i]
 			id := a.id()
@@ -210,6 +217,9 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 				c = new(call)
 			}
 			state, at := c.wants(s, a)
+			if a.service == "" {
+				at = max(at, held)
+			}
 			switch {
 			case state == "" || d.busy[id] || at <= now && len(d.busy) >= maxCalls: // the end of a call brings us back
 			case at > now:
@@ -218,7 +228,7 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 				}
 			default:
 				s.calls[id], d.busy[id], c.running = c, true, true
-				jobs = append(jobs, Job{Alert: id, Spec: a.spec, State: state, Alarm: s.Alarm})
+				jobs = append(jobs, s.job(a, state))
 			}
 		}
 	}
@@ -227,16 +237,17 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 
 // wants says which message is next, if any, and when.
 func (c *call) wants(s *standing, a *alert) (state string, at cluster.Instant) {
+	al, folded := s.as(a)
 	switch {
 	case s.over && c.told > 0:
 		return Over, max(c.quiet, c.retry)
-	case s.over || !s.placed || !a.hears(&s.Alarm):
+	case s.over || !s.placed || folded || !a.hears(&al):
 		return "", 0
 	case c.told == 0:
 		return Raised, max(c.quiet, c.retry)
-	case rank(s.Severity) > c.told:
+	case rank(al.Severity) > c.told:
 		return Raised, c.retry
-	case a.spec.Repeat > 0 && !s.acked:
+	case a.spec.Repeat > 0 && !s.acked && (s.fold == nil || !s.fold.Acked):
 		return Repeated, max(c.at.Add(a.spec.Repeat), c.retry)
 	}
 	return "", 0

@@ -12,6 +12,8 @@
 //
 // A webhook is posted the same JSON; an answer of 200 to 299 means told. A syslog gets one line, mail goes to the machine's own mail server.
 //
+// The alarms of one incident are sent as one message, as the caller of Fold specifies (fold.go).
+//
 // # Why it is correct
 //
 // The core (Desk) is pure and level-triggered: for each alarm and alert it compares what was told with what is true, so
@@ -60,6 +62,8 @@ type Config struct {
 	Exec func(ctx context.Context, as cluster.Account, argv, env []string, input []byte) error
 	// Broken is told when an alert was given up for now (err), and when it works again or was removed (nil). Optional.
 	Broken func(alert string, err error)
+	// Folds makes the alarms that can be part of an incident wait until Fold has seen them.
+	Folds bool
 }
 
 // Notifier runs alerts.
@@ -85,7 +89,7 @@ func New(cfg Config) *Notifier {
 	if cfg.Broken == nil {
 		cfg.Broken = func(string, error) {}
 	}
-	return &Notifier{cfg: cfg, wake: make(chan struct{}, 1), broken: map[string]bool{}}
+	return &Notifier{cfg: cfg, wake: make(chan struct{}, 1), broken: map[string]bool{}, desk: Desk{holding: cfg.Folds}}
 }
 
 // Check says whether this version can run an alert.
@@ -225,6 +229,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 		running += n.start(calls, done, timer)
 		select {
 		case <-ctx.Done():
+			n.with(func() { n.desk.holding = false })
 			running += n.start(calls, done, timer)
 			kill := time.AfterFunc(lastWords, cancel)
 			defer kill.Stop()

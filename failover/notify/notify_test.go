@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -217,7 +218,7 @@ func TestAProgramReadsTheAlarmFromStdinAndEnvironment(t *testing.T) {
 	if err := json.Unmarshal([]byte(input), &m); err != nil {
 		t.Fatalf("%q: %v", input, err)
 	}
-	if want := (Message{"raised", "disk", "crit", "db/data", `99 % full  [2J next "line"`, "make room", "2030-01-02T03:04:05Z", "shop", "a", "page"}); m != want {
+	if want := (Message{"raised", "disk", "crit", "db/data", `99 % full  [2J next "line"`, "make room", "2030-01-02T03:04:05Z", "shop", "a", "page", "", "", nil}); !reflect.DeepEqual(m, want) {
 		t.Errorf("%+v", m)
 	}
 	want := `HANODE_ALARM_CODE=disk

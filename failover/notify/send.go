@@ -100,7 +100,16 @@ func (m *Message) priority() int {
 }
 
 func (m *Message) sentence() string {
-	return fmt.Sprintf("%s %s %s: %s; do: %s", m.Severity, m.Code, m.Object, m.Text, m.Remedy)
+	text := fmt.Sprintf("%s %s %s: %s; do: %s", m.Severity, m.Code, m.Object, m.Text, m.Remedy)
+	if m.Incident != "" {
+		text += " [" + m.incident() + "]"
+	}
+	return text
+}
+
+// incident names the incident, with its link.
+func (m *Message) incident() string {
+	return strings.TrimSpace("incident " + m.Incident + " " + m.URL)
 }
 
 // write sends one syslog message: to the machine's own syslog as that expects it (RFC 3164), over the network as RFC 5424, in one datagram or, on TCP,
@@ -181,7 +190,11 @@ func send(ctx context.Context, server, to string, m *Message) error {
 	msg.Subject(fmt.Sprintf("[hanode %s] %s %s: %s", m.Cluster, strings.ToUpper(m.Severity), m.Code, m.Text))
 	msg.SetDate()
 	msg.SetMessageID()
-	msg.SetBodyString(mail.TypeTextPlain, fmt.Sprintf("%s\n\ndo:          %s\nobject:      %s\nsince:       %s\nreported by: %s (%s)\n", m.Text, m.Remedy, m.Object, m.Since, m.Node, m.State))
+	body := fmt.Sprintf("%s\n\ndo:          %s\nobject:      %s\nsince:       %s\nreported by: %s (%s)\n", m.Text, m.Remedy, m.Object, m.Since, m.Node, m.State)
+	if m.Incident != "" {
+		body += "part of:     " + m.incident() + "\n"
+	}
+	msg.SetBodyString(mail.TypeTextPlain, body)
 	addr, err := net.ResolveTCPAddr("tcp", server)
 	if err != nil {
 		return err
@@ -214,12 +227,16 @@ type Message struct {
 	Cluster  string `json:"cluster,omitempty"`
 	Node     string `json:"node,omitempty"` // that tells
 	Alert    string `json:"alert"`
+
+	Incident string  `json:"incident,omitempty"` // its ID, if the alarm is part of one
+	URL      string  `json:"url,omitempty"`      // of the incident in the console, if the spec has console_url
+	Alarms   []Count `json:"alarms,omitempty"`   // all alarms of the incident, if this message replaces theirs
 }
 
 // message is what an alert is told.
 func message(cfg *Config, j *Job) Message {
 	m := Message{State: j.State, Code: plain(j.Alarm.Code), Severity: plain(j.Alarm.Severity), Object: plain(j.Alarm.Object), Text: plain(j.Alarm.Text), Remedy: plain(j.Alarm.Remedy),
-		Cluster: cfg.Cluster, Node: cfg.Node, Alert: j.Alert}
+		Cluster: cfg.Cluster, Node: cfg.Node, Alert: j.Alert, Incident: j.Incident, URL: plain(j.URL), Alarms: j.Counts}
 	if j.State == Over {
 		m.Text = "over: " + m.Text
 	}
@@ -234,6 +251,9 @@ func (m *Message) env() (out []string) {
 	for _, kv := range [][2]string{{"STATE", m.State}, {"CODE", m.Code}, {"SEVERITY", m.Severity}, {"OBJECT", m.Object}, {"TEXT", m.Text}, {"REMEDY", m.Remedy}} {
 		out = append(out, "HANODE_ALARM_"+kv[0]+"="+kv[1])
 	}
+	if m.Incident != "" {
+		out = append(out, "HANODE_ALARM_INCIDENT="+m.Incident, "HANODE_ALARM_URL="+m.URL)
+	}
 	return out
 }
 
@@ -241,7 +261,7 @@ func (m *Message) env() (out []string) {
 func (m *Message) json() []byte {
 	b, err := json.Marshal(m)
 	if err != nil {
-		panic("notify: " + err.Error()) // strings only
+		panic("notify: " + err.Error()) // strings and numbers only
 	}
 	return append(b, '\n')
 }

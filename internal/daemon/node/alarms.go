@@ -132,8 +132,11 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 			}
 		}
 	}
-	d := cmd.Decision
-	if cmd.Grant != nil && d != nil && unplanned(d) && n.m.Now().Sub(n.begun) > settleTime {
+	if !n.admitted.Load() { // the log replays what happened before this run
+		return
+	}
+	n.noteDecision(cmd, o)
+	if d := cmd.Decision; cmd.Grant != nil && d != nil && unplanned(d) {
 		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, desk.DecisionID(o.Decision))
 	}
 }
@@ -149,9 +152,6 @@ func unplanned(d *state.Decision) bool {
 	}
 	return d.Kind != "drain" && d.Kind != "failback"
 }
-
-// settleTime is for how long moves are no news after a start: the log replays them.
-const settleTime = 10 * time.Second
 
 // witnessGone is how long a member must have been silent for the alarm: as long as the active waits until it goes on without its witness.
 const witnessGone = 5 * time.Second

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
 
@@ -46,7 +47,7 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		if cut != "" {
 			look.raise(alarm.Unreachable, sv.Name, self, cut)
 		}
-		if n.downFor(sv, self) >= downLasts && cut == "" {
+		if n.downFor(sv, self, incident.AwaitsItsTurn(st, sv)) >= downLasts && cut == "" {
 			n.callDown(ctx, sv, look)
 		}
 		if s == nil || s.RunsEverywhere() {
@@ -140,10 +141,10 @@ func (n *Node) unmadeWhy(name string) string {
 }
 
 // downFor is for how long a service has been down. Its active speaks of it, if it has one that lasts; else all who see it.
-func (n *Node) downFor(sv *api.Service, self string) time.Duration {
+func (n *Node) downFor(sv *api.Service, self string, awaitsItsTurn bool) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if sv.Protection != api.Down || sv.Active != "" && sv.Active != self && sv.Outlook != api.OutlookFailsEverywhere {
+	if sv.Protection != api.Down || awaitsItsTurn || sv.Active != "" && sv.Active != self && sv.Outlook != api.OutlookFailsEverywhere {
 		delete(n.down, sv.Name)
 		return 0
 	}

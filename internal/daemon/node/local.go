@@ -17,6 +17,7 @@ func (n *Node) Do(a decide.Action) {
 	case decide.Announce: // members came back: the network is told again who has the addresses
 		wake(n.announceNow)
 	case decide.Joined:
+		n.admitted.Store(true)
 		wake(n.urgent)
 		n.specChanged()
 	case decide.SpecChanged:

@@ -74,6 +74,7 @@ type Node struct {
 	metrics    *metrics
 	operator   *operate.Backend // answers people
 	moves      *desk.Moves
+	incidents  *desk.Incidents
 	conscience conscience
 	alerts     *notify.Notifier // keeps the alarms that stand, and tells people of them
 	orders     orders
@@ -105,6 +106,8 @@ type life struct {
 	ctx   context.Context    // of them
 	stop  context.CancelFunc // ends the daemon in good order
 	again atomic.Bool        // and then it starts anew
+
+	admitted atomic.Bool // the log has admitted this run, so further commands are news
 }
 
 // signals wake the goroutines that do what the loop must not wait for.
@@ -113,6 +116,7 @@ type signals struct {
 	announceNow  chan struct{}
 	reconcileNow chan struct{}
 	lookNow      chan struct{} // a service has failed here
+	recordNow    chan struct{} // events may be waiting for the log
 	recording    chan struct{} // holds those that tell the log of a time line
 }
 
@@ -125,7 +129,7 @@ func wake(ch chan struct{}) {
 }
 
 func newSignals() signals {
-	return signals{urgent: make(chan struct{}, 1), announceNow: make(chan struct{}, 1), reconcileNow: make(chan struct{}, 1), lookNow: make(chan struct{}, 1), recording: make(chan struct{}, 8)}
+	return signals{urgent: make(chan struct{}, 1), announceNow: make(chan struct{}, 1), reconcileNow: make(chan struct{}, 1), lookNow: make(chan struct{}, 1), recordNow: make(chan struct{}, 1), recording: make(chan struct{}, 8)}
 }
 
 // New opens everything. It must be called on a fresh process: it makes the process punctual (locked memory here, real-time scheduling when Run has begun).
@@ -146,7 +150,8 @@ func New(cfg Config) (_ *Node, err error) {
 			n.close()
 		}
 	}()
-	n.alerts = notify.New(notify.Config{Cluster: n.dir.Identity.Cluster, Node: n.dir.Identity.Name, Now: rt.Now, Log: cfg.Log, Exec: launch.Do, Broken: n.alertBroken})
+	n.alerts = notify.New(notify.Config{Cluster: n.dir.Identity.Cluster, Node: n.dir.Identity.Name, Now: rt.Now, Log: cfg.Log, Exec: launch.Do, Broken: n.alertBroken, Folds: true})
+	n.incidents = n.openIncidents()
 	if n.root, err = cgroup.Open(cgroup.Options{Name: n.dir.Identity.Name}); err != nil {
 		return nil, err
 	}
@@ -245,6 +250,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.keepJobs,                                                            // drills and backups
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power
+		n.recordEvents,
 		n.keepArchives,
 		n.operator.RecordAvailability,
 		n.m.Run,

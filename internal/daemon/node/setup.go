@@ -129,7 +129,8 @@ func (n *Node) keepStatus(ctx context.Context) {
 	st, err := n.operator.Status(ctx, api.StatusQuery{Local: true})
 	if err == nil {
 		n.watchServices(ctx, st)
-		err = errors.Join(api.SaveLastStatus(n.dir.Path, st), api.SaveLastDecisions(n.dir.Path, n.operator.Newest(maxLeft)))
+		n.foldAlarms()
+		err = errors.Join(n.incidents.Save(), api.SaveLastStatus(n.dir.Path, st), api.SaveLastDecisions(n.dir.Path, n.operator.Newest(maxLeft)))
 	}
 	if err != nil && ctx.Err() == nil {
 		n.log.Debug("cannot save the last known state", "err", err)

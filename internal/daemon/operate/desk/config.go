@@ -22,18 +22,19 @@ import (
 
 // Config is what the operator's side needs of its node.
 type Config struct {
-	Member   *member.Member
-	Dir      *member.Dir
-	Version  string
-	Log      *slog.Logger
-	Services Services
-	News     News
-	Moves    *Moves
-	Alerts   *notify.Notifier
-	Alarms   func() []notify.Standing // that this node has raised
-	Sites    *site.Sites
-	Archives *data.Archives
-	Tickets  *tickets.Keeper
+	Member    *member.Member
+	Dir       *member.Dir
+	Version   string
+	Log       *slog.Logger
+	Services  Services
+	News      News
+	Moves     *Moves
+	Incidents *Incidents // nil: none are recorded
+	Alerts    *notify.Notifier
+	Alarms    func() []notify.Standing // that this node has raised
+	Sites     *site.Sites
+	Archives  *data.Archives
+	Tickets   *tickets.Keeper
 
 	NoCgroups string // why the daemon cannot use cgroups; "" if it can
 	Group     string // of the operators

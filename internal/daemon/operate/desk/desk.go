@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -91,16 +92,35 @@ const catchUp = 5 * time.Second
 
 // CheckBase refuses an order whose plan rests on a state that is no longer the present one. A daemon that has just started does not know the present one yet, and would refuse, say, a
 // spec because its nodes have not joined: it waits until the log has admitted it.
-func (b *Desk) CheckBase(ctx context.Context, o api.Order) error {
+func (b *Desk) CheckBase(ctx context.Context, o api.Order) error { return b.CheckBaseOf(ctx, o, "") }
+
+// CheckBaseOf is CheckBase for an operation that does not depend on any service but the named one.
+func (b *Desk) CheckBaseOf(ctx context.Context, o api.Order, service string) error {
 	wait, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
 	if err := b.Member.WaitJoined(wait); err != nil {
 		return cmp.Or(b.NoQuorum(), error(&api.Error{Code: api.CodeNoQuorum, What: "command refused", Why: err.Error(), Do: "check hanode status, or run the command on another node"}))
 	}
-	if now := b.base(); o.Base != 0 && o.Base != now && !o.Plan {
+	if now := b.base(); o.Base != 0 && o.Base != now && !o.Plan && member.Ask(b.Member, func(c *decide.Core) bool { return changedSince(c.State(), o.Base, service) }) {
 		return &api.Error{Code: api.CodeMoved, What: "command refused", Why: fmt.Sprintf("the cluster has changed since the plan was made (state %d then, %d now)", o.Base, now), Do: "review the plan again with --plan"}
 	}
 	return nil
+}
+
+// changedSince reports whether anything has happened since a base that could invalidate a plan. Reports of alarms and
+// incidents cannot. If service is not empty, events about other services cannot either.
+func changedSince(s *state.State, base uint64, service string) bool {
+	if base > s.LastEvent+1 || len(s.Events) == 0 || base < s.Events[0].ID {
+		return true
+	}
+	return slices.ContainsFunc(s.Events, func(e state.Event) bool {
+		switch e.Kind {
+		case api.EventAlarmRaised, api.EventAlarmCleared, api.EventIncidentBegan, api.EventIncidentEnded:
+			return false
+		}
+		ofOtherService := service != "" && e.Object != service && s.ServiceByName(e.Object) != nil && s.MemberByName(e.Object) == nil
+		return e.ID >= base && !ofOtherService
+	})
 }
 
 func NoMember(name string) error {

@@ -86,7 +86,11 @@ func (e *bothSites) judgeHolder(v *api.Service) {
 	set := func(protection, reason, note string) {
 		v.Protection, v.ProtectionReasons, v.Note = protection, []string{reason}, note
 	}
-	switch there := e.serving(); {
+	there := e.serving()
+	if !e.silent && e.heldThere {
+		v.OwnerState = there.State
+	}
+	switch {
 	case e.silent:
 		set(api.Degraded, api.ReasonSiteSilent, "Site "+v.Site+" is unreachable. See hanode site status.")
 	case e.service != nil && e.service.Unheld && !e.heldThere:

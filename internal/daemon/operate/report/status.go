@@ -22,7 +22,11 @@ import (
 
 func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, error) {
 	st := &api.Status{At: api.At(time.Now()), Node: b.Self, Source: api.SourceLive}
-	err := b.Member.On(func(c *decide.Core) { b.status(c, st) })
+	var runs map[string]uint64
+	err := b.Member.On(func(c *decide.Core) {
+		b.status(c, st)
+		runs = runsOf(c)
+	})
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
@@ -46,8 +50,9 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	if st.Cluster.NotAdmitted != "" {
 		st.Cluster.NotAdmitted = whyNotAdmitted(st)
 	}
+	var others map[string]*api.Status
 	if !q.Local {
-		b.addOtherNodes(ctx, st)
+		others = b.addOtherNodes(ctx, st)
 	}
 	if survey != nil {
 		survey.await(ctx, surveyWait)
@@ -55,6 +60,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	var sites map[string]*bothSites
 	if twoSites {
 		sites = b.sitesOf()
+		st.Cluster.UnreachableSites = b.unreachableSites(sites)
 	}
 	for i := range st.Services {
 		v := &st.Services[i]
@@ -68,11 +74,12 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 		}
 	}
 	b.addRemedies(ctx, st, sites, q.Local)
+	b.addIncidents(st, runs, others)
 	return st, nil
 }
 
-// addOtherNodes adds what only the other nodes of this site know.
-func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) {
+// addOtherNodes adds what only the other nodes of this site know, and returns their answers.
+func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) map[string]*api.Status {
 	others := b.otherVolumes(ctx, st)
 	b.addArchives(st, others)
 	for _, m := range st.Members {
@@ -85,6 +92,7 @@ func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) {
 			}
 		}
 	}
+	return others
 }
 
 // alarmsOf adds the alarms that stand on another node, and says which one told them. What several tell is shown once.
@@ -104,15 +112,14 @@ func alarmsOf(st *api.Status, node string, other *api.Status) {
 }
 
 func (b *Reporter) alarms(st *api.Status) {
-	var acks []state.AlarmAck
-	_ = b.Member.On(func(c *decide.Core) { acks = append(acks, c.State().Acks...) })
+	acks := member.Ask(b.Member, desk.AcksOf)
 	for _, a := range b.Cfg.Alarms() {
 		if !a.Listed {
 			continue
 		}
 		out := api.Alarm{Code: a.Code, Severity: a.Severity, Object: a.Object, Since: api.At(a.Since), Text: a.Text, Remedy: a.Remedy, Member: b.Self}
 		for _, k := range acks {
-			if k.Code == a.Code && (k.Object == "" || k.Object == a.Object) && k.At >= a.Since.UnixMilli() {
+			if k.Covers(a.Code, a.Object, a.Since) {
 				out.AckedBy = k.Who
 			}
 		}
@@ -142,11 +149,16 @@ func (b *Reporter) status(c *decide.Core, out *api.Status) {
 	}
 	if !ok {
 		out.Cluster.Protection, out.Cluster.Awaiting = api.Degraded, Awaiting(c, needed, total)
+		out.Cluster.QuorumLostAt = api.At(out.At.Add(-c.QuorumLost(b.Member.Now())).Round(100 * time.Millisecond))
 	} else if !c.Joined() {
 		out.Cluster.Protection, out.Cluster.NotAdmitted = api.Degraded, notAdmitted
 	}
+	out.Cluster.Partitions = partitionsOf(view)
 	for i := range s.Services {
 		sv := b.ServiceStatus(c, view, &s.Services[i])
+		if lost := out.Cluster.QuorumLostAt; sv.State == api.StateFailed && sv.Active == "" && lost.After(sv.Since.Time) {
+			sv.Since = lost
+		}
 		siteOfService(s, &s.Services[i], &sv)
 		out.Services = append(out.Services, sv)
 	}

@@ -227,7 +227,11 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 	if want == "" {
 		return nil, api.Errorf(api.CodeUsage, "unknown action for service %s; choose start, stop, restart or clear", service)
 	}
-	if err := b.CheckBase(ctx, o); err != nil {
+	only := ""
+	if want == "pause" || want == "resume" { // a start or a stop may depend on the rest of a group
+		only = service
+	}
+	if err := b.CheckBaseOf(ctx, o, only); err != nil {
 		return nil, err
 	}
 	t := b.TenantOf(service)

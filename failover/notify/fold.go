@@ -1,0 +1,98 @@
+package notify
+
+import (
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
+)
+
+// maxHold is how long an alarm waits for its incident at most, in case whatever calls Fold is stuck.
+const maxHold = 30 * time.Second
+
+// Key identifies an alarm.
+type Key struct{ Code, Object string }
+
+// Count is the number of an incident's active alarms with one code.
+type Count struct {
+	Code  string `json:"code"`
+	Count int    `json:"count"`
+}
+
+// Fold combines the alarms of one incident into one notification. It applies to the alerts of the cluster.
+// The alerts of a service still receive each alarm of that service.
+type Fold struct {
+	Incident string
+	URL      string // of the incident in the console; may be empty
+	Alarms   []Key
+	Counts   []Count
+	Acked    bool
+	Wait     bool // nothing is sent yet
+	Separate bool // the alarms are sent as they are, and only name the incident
+
+	// Lead is the alarm that is sent, with the following in place of its own. Without one, nothing is sent.
+	Lead                   Key
+	Severity, Text, Remedy string
+}
+
+// folding is what an alarm knows of its incident.
+type folding struct {
+	fold   *Fold
+	judged bool            // Fold has seen the alarm since it was raised
+	limit  cluster.Instant // until when it may be held; 0: Due has not seen it yet
+}
+
+// Fold replaces the folds. seen lists the alarms that the caller has considered, including those without an incident.
+func (d *Desk) Fold(seen []Key, folds []Fold) {
+	for _, k := range seen {
+		if s := d.find(k.Code, k.Object); s.stands() {
+			s.fold, s.judged = nil, true
+		}
+	}
+	for i := range folds {
+		for _, k := range folds[i].Alarms {
+			if s := d.find(k.Code, k.Object); s.stands() {
+				s.fold = &folds[i]
+			}
+		}
+	}
+}
+
+// heldUntil is the time before which the alerts of the cluster do not receive an alarm, or 0.
+func (d *Desk) heldUntil(s *standing, now cluster.Instant) cluster.Instant {
+	if s.limit == 0 {
+		s.limit = now.Add(maxHold)
+	}
+	if d.holding && !s.over && alarm.PartOf(s.Code) != alarm.Unrelated && (!s.judged || s.fold != nil && s.fold.Wait) {
+		return s.limit
+	}
+	return 0
+}
+
+// as returns the alarm as an alert receives it. folded means that another alarm is sent in its place.
+func (s *standing) as(a *alert) (out Alarm, folded bool) {
+	f, out := s.fold, s.Alarm
+	switch {
+	case f == nil || f.Separate || a.service != "":
+		return out, false
+	case f.Lead != Key{s.Code, s.Object}:
+		return out, true
+	}
+	out.Severity, out.Text, out.Remedy = f.Severity, f.Text, f.Remedy
+	return out, false
+}
+
+func (s *standing) job(a *alert, state string) Job {
+	j := Job{Alert: a.id(), Spec: a.spec, State: state}
+	j.Alarm, _ = s.as(a)
+	if f := s.fold; f != nil {
+		j.Incident, j.URL = f.Incident, f.URL
+		if !f.Separate && a.service == "" && state != Over {
+			j.Counts = f.Counts
+		}
+	}
+	return j
+}
+
+// Fold says which alarms belong to incidents. With Config.Folds, call it every few seconds.
+func (n *Notifier) Fold(seen []Key, folds []Fold) { n.with(func() { n.desk.Fold(seen, folds) }) }

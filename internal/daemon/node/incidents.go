@@ -1,0 +1,132 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/notify"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
+	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/operate/desk"
+)
+
+func (n *Node) openIncidents() *desk.Incidents {
+	return desk.OpenIncidents(desk.IncidentsConfig{Dir: n.dir.Path, Self: n.dir.Identity.Name, Log: n.log, Alarms: n.standing, Clear: n.end,
+		Acks: func() []incident.Ack { return member.Ask(n.m, desk.AcksOf) }})
+}
+
+// noteDecision passes the moves of services to the incidents, and then the time until each was ready. It runs on the loop.
+func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
+	d := cmd.Decision
+	switch {
+	case d == nil:
+	case d.ID != 0:
+		if d.ReadyMs > 0 {
+			n.incidents.Ready(desk.DecisionID(d.ID), time.Duration(d.ReadyMs)*time.Millisecond)
+		}
+	case cmd.Grant != nil || cmd.Force != nil || d.Kind == "site-failover":
+		zero := time.UnixMilli(min(cmd.At, time.Now().UnixMilli()))
+		if len(d.Steps) > 0 { // the last step was taken when the command was proposed
+			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
+		}
+		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: desk.DecisionID(o.Decision), Zero: zero, Sentence: d.Sentence, Lost: d.Lost}
+		if m.Reason != incident.SiteLost {
+			m.Epoch = uint64(o.Epoch)
+		}
+		n.incidents.Moved(m)
+	}
+}
+
+func reasonOf(d *state.Decision) incident.Reason {
+	switch {
+	case d.Kind == "site-failover":
+		return incident.SiteLost
+	case !unplanned(d):
+		return incident.Planned
+	case d.Kind == "switchover":
+		return incident.NodeOverloaded
+	case d.Cause() == state.CauseGaveUp || d.Cause() == "" && api.LegacyGaveUp(d.Sentence):
+		return incident.ServiceFailed
+	}
+	return incident.NodeLost
+}
+
+// foldAlarms tells the notifier which alarms belong to incidents.
+func (n *Node) foldAlarms() {
+	seen, notices := n.incidents.Review()
+	wake(n.recordNow)
+	url := member.Ask(n.m, func(c *decide.Core) string {
+		if spec := c.State().Compiled(); spec != nil {
+			return spec.ConsoleURL
+		}
+		return ""
+	})
+	folds := make([]notify.Fold, len(notices))
+	for i, x := range notices {
+		folds[i] = notify.Fold{Incident: x.Incident.ID, URL: api.IncidentLink(url, n.dir.Identity.Cluster, x.Incident.ID), Alarms: notifyKeys(x.Alarms), Acked: x.Incident.AckedBy != "",
+			Wait: x.Wait, Separate: x.Separate, Lead: notify.Key(x.Lead), Severity: x.Severity, Text: x.Text, Remedy: x.Remedy}
+		for _, a := range x.Incident.Alarms {
+			folds[i].Counts = append(folds[i].Counts, notify.Count{Code: a.Code, Count: a.Count})
+		}
+	}
+	n.alerts.Fold(notifyKeys(seen), folds)
+}
+
+func notifyKeys(keys []incident.Key) []notify.Key {
+	out := make([]notify.Key, len(keys))
+	for i, k := range keys {
+		out[i] = notify.Key(k)
+	}
+	return out
+}
+
+// recordEvents adds the events about alarms and incidents to the cluster's log, one at a time. Without a quorum they
+// wait, and each review of the alarms tries again.
+func (n *Node) recordEvents(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.recordNow:
+		}
+		for n.recordNextEvent(ctx) {
+		}
+	}
+}
+
+// recordNextEvent reports whether it has disposed of an event.
+func (n *Node) recordNextEvent(ctx context.Context) bool {
+	var e incident.Event
+	var waiting, possible bool
+	n.incidents.With(func(t *incident.Tracker) { e, waiting = t.NextEvent() })
+	if !waiting {
+		return false
+	}
+	var log []incident.Event
+	_ = n.m.On(func(c *decide.Core) { // fails only when the daemon exits
+		_, _, _, quorum := c.Quorum()
+		possible = quorum && c.Joined()
+		for _, old := range c.State().Events {
+			if old.Object == e.Object {
+				log = append(log, incident.Event{At: time.UnixMilli(old.At), Kind: old.Kind, Object: old.Object, Text: old.Text})
+			}
+		}
+	})
+	if !possible {
+		return false
+	}
+	if !e.Duplicates(log) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		cmd := &state.Command{Who: "policy", Event: &state.Event{Kind: e.Kind, Object: e.Object, Severity: e.Severity, Text: e.TextAt(time.Now())}}
+		if _, err := n.m.Commit(ctx, cmd); err != nil {
+			n.log.Debug("cannot record an event; will retry", "kind", e.Kind, "object", e.Object, "err", err)
+			return false
+		}
+	}
+	n.incidents.With(func(t *incident.Tracker) { t.Recorded(e) })
+	return true
+}
