@@ -17,7 +17,8 @@ func alarmCmd(e *env) *cobra.Command {
 }
 
 func alarmListCmd(e *env) *cobra.Command {
-	return &cobra.Command{
+	var all bool
+	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List active alarms, including acknowledged ones",
 		Example: "  hanode alarm list",
@@ -27,9 +28,15 @@ func alarmListCmd(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.Print(map[string]any{"alarms": api.List[api.Alarm](l)}, func(w io.Writer) { ui.Alarms(w, l, e.Screen()) })
+			draw := ui.Alarms
+			if all {
+				draw = ui.AllAlarms
+			}
+			return e.Print(map[string]any{"alarms": api.List[api.Alarm](l)}, func(w io.Writer) { draw(w, l, e.Screen()) })
 		}),
 	}
+	cmd.Flags().BoolVar(&all, "all", false, "list every alarm of an incident instead of counting similar ones")
+	return cmd
 }
 
 func alarmAckCmd(e *env) *cobra.Command {
@@ -39,7 +46,7 @@ func alarmAckCmd(e *env) *cobra.Command {
 		Use:   "ack CODE",
 		Short: "Acknowledge an alarm",
 		Long: `Acknowledges an alarm. The alarm remains active until its cause is fixed, but no longer asks for
-attention.`,
+attention. Acknowledging the alarm that names the cause of an incident acknowledges the whole incident.`,
 		Example: "  hanode alarm ack node-silent --object b --reason 'waiting for a new disk'",
 		Args:    cli.Args("CODE"),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

@@ -74,6 +74,7 @@ func addSynonyms(e *env, root *cobra.Command) {
 	add("spec", "apply", "apply", applyCmd(e))
 	add("spec", "try", "try", tryCmd(e))
 	add("alarm", "test", "alert test", alertTestCmd(e))
+	add("", "incidents", "incident list", incidentListCmd(e))
 	add("", "alarms", "alarm list", alarmListCmd(e))
 	add("", "logs", "service logs", serviceLogsCmd(e))
 	add("", "drain", "member drain", drainCmd(e))

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 )
 
 // dataDir is the default state directory of a node.
@@ -35,9 +36,10 @@ func statusCmd(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status [SERVICE]",
 		Short: "Show the state of the cluster or of one service",
-		Long: `Shows the members, the services, and what would happen if an active node failed. Without a quorum or
-a running daemon, the command shows the last known state, its age and what the cluster is waiting
-for, and exits with status 4.
+		Long: `Shows the members, the services, and what would happen if an active node failed. If something is wrong,
+the first line names the cause and says whether clients are served. Without a quorum or a running
+daemon, the command shows the last known state, its age and what the cluster is waiting for, and exits
+with status 4.
 
 With SERVICE, other services and their alarms are omitted, and the exit status is 1 if that service
 is down, or stopped at this site. A degraded service counts as running; use --nagios to distinguish
@@ -137,7 +139,14 @@ func narrow(s *api.Status, service string) error {
 		owner, _, _ := strings.Cut(a.Object, "/")
 		return owner != service && s.Service(owner) != nil && s.Member(a.Object) == nil
 	})
+	s.Incidents = slices.DeleteFunc(s.Incidents, func(in api.Incident) bool {
+		return in.Cause == api.CauseService && in.Object != service && !slices.ContainsFunc(s.Alarms, func(a api.Alarm) bool { return a.Incident == in.ID })
+	})
 	s.Services, s.Next = api.List[api.Service]{*v}, nil
+	if s.Headline != nil {
+		headline := incident.Headline(s)
+		s.Headline = &headline
+	}
 	return nil
 }
 

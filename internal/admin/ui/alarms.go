@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 )
 
 func worstFirst(alarms []api.Alarm) []api.Alarm {
@@ -50,25 +51,45 @@ func severityStyle(s string) style {
 	return plain
 }
 
-// alarmsOnStatus draws the alarms that nobody has acknowledged, and says whether there are any.
-func alarmsOnStatus(w io.Writer, alarms []api.Alarm, o Options) bool {
-	open := slices.DeleteFunc(worstFirst(alarms), func(a api.Alarm) bool { return a.AckedBy != "" })
+// alarmsOnStatus draws the unacknowledged alarms that are not part of an incident, and says whether there are any.
+func alarmsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
+	open := slices.DeleteFunc(worstFirst(incident.Standalone(s)), func(a api.Alarm) bool { return a.AckedBy != "" })
 	if len(open) > 0 {
 		fmt.Fprintln(w)
 	}
-	total, seen := countByCode(open), map[string]int{}
+	var omitted []api.Alarm
+	total, seen, drawn := countByCode(open), map[string]int{}, 0
 	for _, a := range open {
-		switch seen[a.Code]++; {
-		case total[a.Code] <= fewServices || seen[a.Code] <= examples:
-			alarm(w, a, o)
-		case seen[a.Code] == examples+1:
-			wrap(w, o, "      ", fmt.Sprintf("and %d more %s alarms (see hanode alarm list)", total[a.Code]-examples, a.Code))
+		limit := l.alarms
+		if a.Severity == "crit" {
+			limit = l.critical
 		}
+		if seen[a.Code]++; drawn >= limit || total[a.Code] > fewServices && seen[a.Code] > examples {
+			omitted = append(omitted, a)
+			continue
+		}
+		alarm(w, a, o)
+		drawn++
 	}
-	if acked := len(alarms) - len(open); acked > 0 {
+	if len(omitted) > 0 {
+		wrap(w, o, "", "Other alarms (see hanode alarm list): "+short(alarmCounts(omitted), o.width()))
+	}
+	if acked := len(slices.DeleteFunc(slices.Clone(s.Alarms), func(a api.Alarm) bool { return a.AckedBy == "" })); acked > 0 {
 		fmt.Fprintf(w, "\n%s acknowledged (see hanode alarm list)\n", count(int64(acked), "alarm"))
 	}
 	return len(open) > 0
+}
+
+func alarmCounts(alarms []api.Alarm) string {
+	var kinds []api.IncidentAlarm
+	total := countByCode(alarms)
+	for _, a := range alarms {
+		if total[a.Code] > 0 {
+			kinds = append(kinds, api.IncidentAlarm{Code: a.Code, Count: total[a.Code]})
+			delete(total, a.Code)
+		}
+	}
+	return incident.AlarmCounts(kinds)
 }
 
 func alarm(w io.Writer, a api.Alarm, o Options) {
@@ -85,26 +106,63 @@ func alarm(w io.Writer, a api.Alarm, o Options) {
 	}
 }
 
-// Alarms draws the list, the acknowledged ones too.
-func Alarms(w io.Writer, alarms []api.Alarm, o Options) {
+// Alarms draws the list, including the acknowledged alarms. Those of an incident are listed together, the cause first,
+// and of many with the same code only one is shown.
+func Alarms(w io.Writer, alarms []api.Alarm, o Options) { alarmList(w, alarms, examples, o) }
+
+// AllAlarms is Alarms without leaving any out.
+func AllAlarms(w io.Writer, alarms []api.Alarm, o Options) { alarmList(w, alarms, noLimit, o) }
+
+func alarmList(w io.Writer, alarms []api.Alarm, foldAbove int, o Options) {
 	if len(alarms) == 0 {
 		fmt.Fprintln(w, "no alarms")
 		next(w, o, []string{"hanode status"})
 		return
 	}
-	for _, a := range worstFirst(alarms) {
-		alarm(w, a, o)
-		line := "      since " + o.clock(a.Since.Time, toSecond)
-		if a.Decision != "" {
-			line += ", decision " + a.Decision
+	var ids []string
+	sorted, byIncident := worstFirst(alarms), map[string][]api.Alarm{}
+	for _, a := range sorted {
+		if byIncident[a.Incident] = append(byIncident[a.Incident], a); a.Incident != "" && !slices.Contains(ids, a.Incident) {
+			ids = append(ids, a.Incident)
 		}
-		if a.Member != "" {
-			line += ", reported by " + clean(a.Member)
-		}
-		if a.AckedBy != "" {
-			line += ", acknowledged by " + clean(a.AckedBy)
-		}
-		fmt.Fprintln(w, line)
 	}
-	next(w, o, []string{"hanode explain " + clean(worstFirst(alarms)[0].Code)})
+	for _, id := range ids {
+		fmt.Fprintln(w, o.paint(bold, "INCIDENT "+clean(id)))
+		var folded []api.Alarm
+		total, seen := countByCode(byIncident[id]), map[string]int{}
+		for _, a := range incident.CauseFirst(byIncident[id]) {
+			if seen[a.Code]++; seen[a.Code] > 1 && total[a.Code] > foldAbove {
+				folded = append(folded, a)
+			} else {
+				listedAlarm(w, a, o)
+			}
+		}
+		if len(folded) > 0 {
+			wrap(w, o, indent, "and more of the same: "+alarmCounts(folded)+". Use --all to list them.")
+		}
+		fmt.Fprintln(w)
+	}
+	for _, a := range byIncident[""] {
+		listedAlarm(w, a, o)
+	}
+	if len(ids) > 0 {
+		next(w, o, []string{"hanode incident show " + ids[0]})
+	} else {
+		next(w, o, []string{"hanode explain " + sorted[0].Code})
+	}
+}
+
+func listedAlarm(w io.Writer, a api.Alarm, o Options) {
+	alarm(w, a, o)
+	line := indent + "since " + o.clock(a.Since.Time, toSecond)
+	if a.Decision != "" {
+		line += ", decision " + a.Decision
+	}
+	if a.Member != "" {
+		line += ", reported by " + clean(a.Member)
+	}
+	if a.AckedBy != "" {
+		line += ", acknowledged by " + clean(a.AckedBy)
+	}
+	fmt.Fprintln(w, line)
 }

@@ -1,10 +1,13 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/hanode/hanode/internal/api"
 )
@@ -67,64 +70,143 @@ func counted(w io.Writer, o Options, rest []api.Service, sick int) {
 		which = "other services are"
 	}
 	wrap(w, o, "", fmt.Sprintf("%d %s active and protected: %s", len(rest), which, strings.Join(nodes, ", ")))
-	fmt.Fprintln(w, "Use hanode status NAME for one service, or hanode status --json for all.")
+	fmt.Fprintln(w, forMore)
 }
 
-// examples is how many services or alarms are shown of a large group that has the same problem.
+const forMore = "Use hanode status NAME for one service, or hanode status --json for all."
+
+// examples is how many alarms are shown of a large group with the same code.
 const examples = 3
 
-// alike is a group of services with the same problem, of which only the first ones are shown.
+const (
+	screenLines = 40 // a status is shortened to this many lines when something is wrong
+	neverFolded = 5  // up to this many services are always shown in full
+	noLimit     = math.MaxInt
+)
+
+// layout says how much of each section a status shows.
+type layout struct {
+	grouped            bool // services with the same problem share a row
+	rows, details      int  // of those groups
+	members, incidents int
+	alarms, critical   int // of the alarms that are not part of an incident
+}
+
+// layoutsFor lists the layouts to try, the most detailed first.
+func layoutsFor(s *api.Status, h api.Headline) []layout {
+	full := layout{members: noLimit, incidents: noLimit, alarms: noLimit, critical: noLimit}
+	calm := h.Cause == api.CauseNone || h.Cause == api.CauseAlarm || h.Cause == api.CauseOperator
+	switch {
+	case calm && len(s.Services) <= manyWell:
+		return []layout{full}
+	case len(s.Services) <= neverFolded:
+		return []layout{full, {members: noLimit, incidents: 1, critical: noLimit}}
+	}
+	return []layout{
+		full,
+		{grouped: true, rows: 8, details: 4, members: noLimit, incidents: 2, alarms: 3, critical: 3},
+		{grouped: true, rows: 8, details: 2, members: noLimit, incidents: 1, alarms: 1, critical: 2},
+		{grouped: true, rows: 5, details: 1, members: 5, incidents: 1, critical: 1},
+		{grouped: true, rows: 5, members: 4, incidents: 1, critical: 1},
+		{grouped: true, rows: 3, members: 3, incidents: 1},
+	}
+}
+
+// someMembers draws up to limit members. If there are more, those that are not up come first.
+func someMembers(w io.Writer, s *api.Status, limit int, o Options) {
+	shown := s.Members
+	if len(shown) > limit {
+		isUp := func(m api.Member) bool { return m.State == api.MemberUp }
+		up := slices.DeleteFunc(slices.Clone(shown), func(m api.Member) bool { return !isUp(m) })
+		shown = append(slices.DeleteFunc(slices.Clone(shown), isUp), up...)[:limit]
+	}
+	memberTable(w, shown, s.Node, s.Source == api.SourceLastKnown, o)
+	if more := len(s.Members) - len(shown); more > 0 {
+		fmt.Fprintf(w, "and %d more (see hanode member list)\n", more)
+	}
+}
+
+// alike is a group of services with the same problem. The first one represents the others.
 type alike struct {
 	first *api.Service
-	more  int
+	size  int
 }
 
-// foldAlike leaves out most services of each large group with the same problem, as after the loss of a node.
-func foldAlike(s *api.Status) (shown *api.Status, groups []*alike) {
-	if len(s.Services) <= fewServices || s.Source == api.SourceLastKnown {
-		return s, nil
-	}
-	size := map[string]int{}
-	for i := range s.Services {
-		size[problemOf(&s.Services[i])]++
-	}
-	out, byProblem := *s, map[string]*alike{}
-	out.Services = nil
+// groupServices returns the groups with the worst and rarest problem first, and the services that have none.
+func groupServices(s *api.Status) (groups []*alike, healthy []api.Service) {
+	byProblem := map[string]*alike{}
 	for i := range s.Services {
 		v := &s.Services[i]
-		if p := problemOf(v); p != "" && size[p] > fewServices {
-			g := byProblem[p]
-			if g == nil {
-				g = &alike{first: v, more: -examples}
-				byProblem[p], groups = g, append(groups, g)
-			}
-			if g.more++; g.more > 0 {
-				continue
-			}
+		if well(v) && s.Source != api.SourceLastKnown {
+			healthy = append(healthy, *v)
+			continue
 		}
-		out.Services = append(out.Services, *v)
+		problem := problemOf(v)
+		if byProblem[problem] == nil {
+			byProblem[problem] = &alike{first: v}
+			groups = append(groups, byProblem[problem])
+		}
+		byProblem[problem].size++
 	}
-	return &out, groups
+	badness := func(g *alike) int { return slices.Index([]string{api.Degraded, api.Down}, g.first.Protection) }
+	slices.SortStableFunc(groups, func(a, b *alike) int { return cmp.Or(cmp.Compare(badness(b), badness(a)), cmp.Compare(a.size, b.size)) })
+	return groups, healthy
 }
 
-// problemOf is equal for services with the same problem. It is empty for a healthy one, and for one with details that must not be hidden.
+// problemOf is equal for services whose status differs only in names and numbers.
 func problemOf(v *api.Service) string {
-	if well(v) || v.Operator != nil || v.Remedy != nil || v.SwitchoverAt != nil || len(v.Avoids) > 0 ||
-		slices.ContainsFunc(v.Jobs, func(j api.Job) bool { return j.Failing || j.Overdue }) ||
-		slices.ContainsFunc(v.Checks, func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }) ||
-		slices.ContainsFunc(v.Volumes, func(x api.Volume) bool { return len(x.SetAside) > 0 }) {
-		return ""
+	operator := ""
+	if v.Operator != nil {
+		operator = v.Operator.State
 	}
-	return fmt.Sprintf("%q %q", []string{v.State, v.Protection, v.Active, v.Standby, v.StandbyState, v.IfActiveFails, v.Note}, []string(v.ProtectionReasons))
+	note := strings.Map(func(r rune) rune {
+		if unicode.IsDigit(r) {
+			return -1
+		}
+		return r
+	}, strings.ReplaceAll(v.Note, v.Name, ""))
+	return fmt.Sprintf("%q %q %v", []string{v.State, v.Site, v.Protection, v.Active, v.Standby, v.StandbyState, v.IfActiveFails, operator, note}, []string(v.ProtectionReasons), []bool{
+		v.Remedy != nil, v.SwitchoverAt != nil, len(v.Avoids) > 0,
+		slices.ContainsFunc(v.Jobs, func(j api.Job) bool { return j.Failing || j.Overdue }),
+		slices.ContainsFunc(v.Checks, func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }),
+		slices.ContainsFunc(v.Volumes, func(x api.Volume) bool { return len(x.SetAside) > 0 })})
 }
 
-func countedAlike(w io.Writer, o Options, groups []*alike) {
-	for _, g := range groups {
-		state := g.first.State
-		if g.first.Active != "" {
-			state += " on " + g.first.Active
+// groupedServices draws one row for each problem, and the details of the first ones.
+func groupedServices(w io.Writer, s *api.Status, l layout, o Options) {
+	groups, healthy := groupServices(s)
+	var rows [][]cell
+	hidden := 0
+	for i, g := range groups {
+		if i >= l.rows {
+			hidden += g.size
+			continue
 		}
+		row := serviceRow(s, g.first)
+		if g.size > 1 {
+			row[0].text += fmt.Sprintf(" +%d", g.size-1)
+		}
+		rows = append(rows, row)
+	}
+	if len(rows) > 0 {
 		fmt.Fprintln(w)
-		wrap(w, o, "", fmt.Sprintf("%d more services have the same status as %s: %s, %s. To list all services, run hanode status --json.", g.more, g.first.Name, state, g.first.Protection))
+		table(w, o, serviceColumns, rows)
+	}
+	if hidden > 0 {
+		fmt.Fprintf(w, "and %s with other problems\n", count(int64(hidden), "service"))
+	}
+	for _, g := range groups[:min(l.details, len(groups))] {
+		name := clean(g.first.Name)
+		if g.size > 1 {
+			name += fmt.Sprintf(" (%d more have the same status)", g.size-1)
+		}
+		fmt.Fprintf(w, "\n%s\n", o.paint(bold, name))
+		beside(w, s, g.first, o)
+	}
+	fmt.Fprintln(w)
+	if len(healthy) > 0 {
+		counted(w, o, healthy, len(groups))
+	} else {
+		fmt.Fprintln(w, forMore)
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestTheSickOneOfHundredsOfServicesStandsFirst(t *testing.T) {
-	s := &api.Status{Node: "a"}
+	s := &api.Status{Node: "a", Cluster: api.Cluster{Quorum: true}}
 	for i := range 500 {
 		s.Services = append(s.Services, api.Service{Name: fmt.Sprintf("s%d", i), State: api.StateActive, Active: []string{"a", "b"}[i%2], Protection: api.Protected,
 			LastMove: &api.LastMove{Kind: "failover", From: "b", To: "a"}})
@@ -19,15 +19,15 @@ func TestTheSickOneOfHundredsOfServicesStandsFirst(t *testing.T) {
 	var b strings.Builder
 	Status(&b, s, Options{Width: 80})
 	lines := strings.Split(b.String(), "\n")
-	if len(lines) > 15 || !strings.Contains(b.String(), "its disk is full") || !strings.Contains(b.String(), "499 other services are active and protected: 250 on a, 249 on b") {
+	if len(lines) > 17 || !strings.Contains(b.String(), "its disk is full") || !strings.Contains(b.String(), "499 other services are active and protected: 250 on a, 249 on b") {
 		t.Errorf("%d lines:\n%s", len(lines), b.String())
 	}
-	s.Services = s.Services[300:330]
+	s.Services = s.Services[300:325]
 	b.Reset()
 	Status(&b, s, Options{Width: 80})
-	at := func(name string) int { return strings.Index(b.String(), name+" ") }
-	if n := strings.Count(b.String(), "\n"); n > 45 || at("s321") < 0 || at("s321") > at("s300") || at("s329") < 0 {
-		t.Errorf("30 services, %d lines:\n%s", n, b.String())
+	at := func(name string) int { return strings.Index(b.String(), "\n"+name+" ") }
+	if n := strings.Count(b.String(), "\n"); n > screenLines || at("s300") < 0 || strings.LastIndex(b.String(), "\ns321 ") > at("s300") || at("s324") < 0 {
+		t.Errorf("25 services, %d lines:\n%s", n, b.String())
 	}
 }
 
@@ -43,7 +43,7 @@ func TestHundredsOfServicesWithTheSameProblemAreCounted(t *testing.T) {
 	var b strings.Builder
 	Status(&b, s, Options{Width: 200})
 	got := b.String()
-	for _, want := range []string{"196 more services have the same status as s0: active on a, degraded", "its disk is full", "and 197 more failed-over alarms"} {
+	for _, want := range []string{"s0 (198 more have the same status)", "its disk is full", "node b is unreachable", "failed-over (199)"} {
 		if !strings.Contains(got, want) || strings.Count(got, "\n") > 40 {
 			t.Errorf("want %q on a short screen:\n%s", want, got)
 		}

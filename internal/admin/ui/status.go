@@ -8,31 +8,53 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 )
 
 // Status draws the whole cluster. Its last column is the product: what happens if one more thing is lost.
 func Status(w io.Writer, s *api.Status, o Options) {
+	h := incident.Headline(s)
+	layouts := layoutsFor(s, h)
+	for _, l := range layouts[:len(layouts)-1] {
+		var trial strings.Builder
+		if drawStatus(&trial, s, h, l, o); strings.Count(trial.String(), "\n") <= screenLines {
+			drawStatus(w, s, h, l, o)
+			return
+		}
+	}
+	drawStatus(w, s, h, layouts[len(layouts)-1], o)
+}
+
+func drawStatus(w io.Writer, s *api.Status, h api.Headline, l layout, o Options) {
+	headline(w, h, o)
 	statusHead(w, s, o)
 	if len(s.Members) > 0 {
 		fmt.Fprintln(w)
-		memberTable(w, s.Members, s.Node, s.Source == api.SourceLastKnown, o)
+		someMembers(w, s, l.members, o)
 	}
+	if l.grouped {
+		groupedServices(w, s, l, o)
+	} else {
+		listedServices(w, s, o)
+	}
+	open := incidentsOnStatus(w, s, l.incidents, o)
+	open = alarmsOnStatus(w, s, l, o) || open
+	if cmds := NextFor(s); len(cmds) > 0 && !open {
+		fmt.Fprintln(w)
+		next(w, o, cmds)
+	}
+}
+
+func listedServices(w io.Writer, s *api.Status, o Options) {
 	shown, rest := foremost(s)
-	shown, groups := foldAlike(shown)
 	if len(shown.Services) > 0 {
 		fmt.Fprintln(w)
 		serviceTable(w, shown, o)
 		details(w, shown, o)
-		countedAlike(w, o, groups)
 	}
 	if len(rest) > 0 {
 		fmt.Fprintln(w)
 		counted(w, o, rest, len(shown.Services))
-	}
-	open := alarmsOnStatus(w, s.Alarms, o)
-	if cmds := NextFor(s); len(cmds) > 0 && !open {
-		fmt.Fprintln(w)
-		next(w, o, cmds)
 	}
 }
 
@@ -40,7 +62,7 @@ func statusHead(w io.Writer, s *api.Status, o Options) {
 	cl := &s.Cluster
 	stale := s.Source == api.SourceLastKnown
 	if stale {
-		fmt.Fprintln(w, o.paint(red, fmt.Sprintf("LAST KNOWN STATE, saved %s. The local daemon is not responding.", since(s.AgeMs.D()))))
+		fmt.Fprintln(w, o.paint(red, fmt.Sprintf("LAST KNOWN STATE, saved %s.", since(s.AgeMs.D()))))
 		fmt.Fprintln(w, "For the current state, run hanode status on another member.")
 		fmt.Fprintln(w)
 	}
@@ -273,7 +295,9 @@ func lastMove(w io.Writer, s *api.Status, v *api.Service, o Options) {
 		hang(w, o, "  "+head+" ", len(label("")), rest)
 		fmt.Fprintln(w, label("")+strings.TrimSpace(hint))
 	}
-	wrap(w, o, label(""), measured(v))
+	if text := measured(v); text != "" {
+		wrap(w, o, label(""), text)
+	}
 }
 
 func wayOf(m *api.LastMove) string {
@@ -283,22 +307,20 @@ func wayOf(m *api.LastMove) string {
 	return m.From + " to " + m.To
 }
 
-// measured is how long the clients of v waited at its last move.
+// measured is how long the clients of v waited at its last move. An address that answers is no news if nothing serves behind it.
 func measured(v *api.Service) string {
 	m := v.LastMove
-	answered, ready := "VIP not reachable yet", orDash(m.ReadyBy)+" not ready yet"
-	if len(v.Identity) == 0 {
-		answered = ""
-	} else if m.OutageMs >= 0 {
-		answered = "VIP reachable after " + span(m.OutageMs.D())
+	if m.ReadyMs < 0 && v.State != api.StateActive {
+		return clean(cmp.Or(m.ReadyBy, v.Name)) + " not ready yet"
 	}
-	if m.ReadyMs >= 0 {
-		ready = orDash(m.ReadyBy) + " ready after " + span(m.ReadyMs.D())
+	var out []string
+	if len(v.Identity) > 0 && m.OutageMs >= 0 {
+		out = append(out, "VIP reachable after "+span(m.OutageMs.D()))
 	}
-	if m.ReadyBy == "" {
-		ready = ""
+	if m.ReadyBy != "" && m.ReadyMs >= 0 {
+		out = append(out, clean(m.ReadyBy)+" ready after "+span(m.ReadyMs.D()))
 	}
-	return strings.Trim(answered+", "+ready, ", ")
+	return strings.Join(out, ", ")
 }
 
 // operator tells what a person has ordered: paused, stopped, held.
