@@ -167,6 +167,9 @@ test-race: ## Run the concurrent packages under the race detector (needs a C com
 test-long: ## Run the slowest tests of real daemons, which make test leaves out
 	$(GOTEST) -run $(LONG_PATTERN) ./internal/sandbox/lab
 
+test-terminal: ## Drive the terminal console through tmux against real daemons (needs tmux)
+	HANODE_TERMINAL=1 $(GO) test ./internal/sandbox/lab -run '^TestTerminalConsole' -parallel 1 -count=1 -timeout 30m -v
+
 test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(GO) test ./replication/server -run CrashThroughTheMount -count=1 -v -timeout 0 -crash-time 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))

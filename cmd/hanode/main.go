@@ -71,7 +71,7 @@ func commands(e *env) *cobra.Command {
 		id, title string
 		cmds      []*cobra.Command
 	}{
-		{"inspect", "Inspect:", []*cobra.Command{statusCmd(e), explainCmd(e), simulateCmd(e), eventsCmd(e), availabilityCmd(e), incidentCmd(e), alarmCmd(e), checkCmd(e), verifyCmd(e), waitCmd(e), leaderCmd(e), webCmd(e)}},
+		{"inspect", "Inspect:", []*cobra.Command{statusCmd(e), explainCmd(e), simulateCmd(e), eventsCmd(e), availabilityCmd(e), incidentCmd(e), alarmCmd(e), checkCmd(e), verifyCmd(e), waitCmd(e), leaderCmd(e), consoleCmd(e), webCmd(e)}},
 		{"services", "Manage services:", []*cobra.Command{applyCmd(e), specCmd(e), serviceCmd(e), volumeCmd(e), pauseCmd(e), resumeCmd(e), tryCmd(e), importCmd(e), agentCmd(e)}},
 		{"move", "Switchover and failover:", []*cobra.Command{switchoverCmd(e), failoverCmd(e), failbackCmd(e), approveCmd(e), declineCmd(e)}},
 		{"cluster", "Manage the cluster:", []*cobra.Command{initCmd(e), nodeCmd(e), memberCmd(e), tokenCmd(e), joinCmd(e), leaveCmd(e), witnessCmd(e), siteCmd(e)}},

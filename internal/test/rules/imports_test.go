@@ -105,6 +105,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/verify", "internal/daemon/operate/desk", "internal/daemon/operate/report", "internal/daemon/operate/specs"},
 	"internal/admin/ui":       {"internal/api"},
 	"internal/admin/action":   {"internal/api"},
+	"internal/admin/terminal": {"internal/api", "internal/admin/action", "internal/admin/ui"},
 	"internal/admin/cli":      {"internal/api", "internal/admin/ui"},
 	"internal/admin/web":      {"internal/api", "internal/admin/action", "internal/admin/ui"},
 	"internal/daemon/member":  {"cluster", "failover/decide", "internal/base/boottime", "internal/base/pki", "internal/base/rt"},
@@ -160,7 +161,7 @@ var mayImport = map[string][]string{
 	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
 	"cmd/hanode": {"cluster", "replication/recorder", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli", "internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node", "internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile",
-		"internal/daemon/platform", "internal/admin/ssh", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim", "internal/daemon/sandbox", "internal/sandbox/lab"}, // the last for hanode demo
+		"internal/daemon/platform", "internal/admin/action", "internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim", "internal/daemon/sandbox", "internal/sandbox/lab"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 }
 
