@@ -177,7 +177,7 @@ func (s *Runner) TellHealth() {
 		h.Unhealthy = h.Unhealthy || s.Needs.ForTakeover(now) != ""
 	}
 	h.FenceDoubt = !s.RunsEverywhere() && len(s.Needs.Doubts()) > 0
-	h.Ready = s.health.up && !h.Unhealthy && !s.isRestarting() && (!active || s.readyAt != 0) && (active || !s.Needs.awaitsChecks())
+	h.Ready = s.health.up && !h.Unhealthy && !s.isRestarting() && !s.cycling.Load() && (!active || s.readyAt != 0) && (active || !s.Needs.awaitsChecks())
 	s.mu.Unlock()
 	s.w.Step(h)
 }

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -101,5 +102,31 @@ func TestAHotStandbyIsReadyAgainWhenItsProcessHasBeenRestarted(t *testing.T) {
 	}
 	if s.Tend(2); !told.Ready {
 		t.Error("its process runs again, and it is not ready")
+	}
+}
+
+// slowToStop calls a function while its processes stop.
+type slowToStop struct {
+	ended
+	during func()
+}
+
+func (p *slowToStop) Stop(context.Context) error {
+	p.during()
+	return nil
+}
+
+func TestAServiceIsNotReadyWhileItStopsForARestart(t *testing.T) {
+	var told, during decide.Health
+	s := bare(t, &slowToStop{during: func() { during = told }}, func(e decide.Event) { told = e.(decide.Health) })
+	s.active.Store(true)
+	for range 2 {
+		s.noteUp()
+		if s.noteReady("processes run"); !told.Ready {
+			t.Fatalf("it runs, and its node says %+v", told)
+		}
+		if s.stopForRestart(t.Context()); during.Ready || during.Unhealthy {
+			t.Errorf("it is stopping, and its node says %+v", during)
+		}
 	}
 }

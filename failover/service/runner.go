@@ -97,6 +97,7 @@ type wishes struct {
 // course is how far the runner is. Its own goroutine writes it.
 type course struct {
 	halted    atomic.Bool   // the processes were stopped by order, or are being so
+	cycling   atomic.Bool   // the processes of the active node are being stopped for a restart
 	restarted atomic.Uint64 // counts the orders to restart that were carried out, well or not
 	life      atomic.Uint64 // counts the starts of the processes, for the checks
 	rested    atomic.Int64  // Instant at which the service began to stop under its lease; 0: it did not

@@ -62,6 +62,11 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 
 // stopForRestart stops the processes, and begins their health anew.
 func (s *Runner) stopForRestart(ctx context.Context) bool {
+	if s.active.Load() && !s.RunsEverywhere() && s.WhyUnwell() == "" { // a failure has been reported already
+		s.cycling.Store(true)
+		defer s.cycling.Store(false)
+		s.TellHealth()
+	}
 	if err := s.stopProcesses(ctx); err != nil {
 		s.noteFailure("cannot stop the processes for a restart: "+err.Error(), s.Spec().OnFailure.Then)
 		return false
