@@ -22,9 +22,6 @@ import (
 // downLasts is how long a service may be without an active before somebody is called: most failures are over by then.
 const downLasts = 3 * time.Second
 
-// moreOf is the command that shows what a service has printed.
-func moreOf(service string) string { return "journalctl -u hanode -g service=" + service }
-
 // watchServices raises and ends the alarms of services, from a status of this node.
 func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 	self := n.dir.Identity.Name
@@ -196,7 +193,7 @@ func downText(sv *api.Service, awaits string) (text, remedy string) {
 		return fmt.Sprintf("%s is down%s. No reachable node is serving it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
-	mend := fmt.Sprintf("check the log on %s with %s; after fixing the cause, run hanode service restart %s", sv.Active, moreOf(sv.Name), sv.Name)
+	mend := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
 	if awaits != "" {
 		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, mend)
 	}
