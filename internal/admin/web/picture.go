@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -19,15 +18,11 @@ type picture struct {
 	Phases   []phase
 	Zero     string // what the times count from
 	Rows     []momentRow
+	Keys     []pictureKey
 }
 
 // phase is a part of the time that a move took.
 type phase struct{ Took, For string }
-
-type momentRow struct {
-	No                  int
-	At, What, Who, Note string
-}
 
 // sketch is the picture in one width. Its figures are units of the drawing.
 type sketch struct {
@@ -53,7 +48,7 @@ type lane struct {
 type bar struct {
 	X, W  float64
 	Y, H  float64
-	Class string // served, gap, starting, active
+	Class string // served, gap, starting, before
 	Text  string // "" where it has no room
 	Title string
 }
@@ -93,8 +88,10 @@ type story struct {
 	measured bool       // the gap has an end
 	lease    float64    // 0: not to be drawn
 	members  []string
-	ready    float64 // when the application was; below the end of the gap: not told
-	even     bool    // no time may be left out
+	ready    float64 // when the application was ready
+	isReady  bool    // without it, nothing shows that clients were served again
+	marks    []momentRow
+	even     bool // no time may be left out
 }
 
 // maxMoments and maxLanes bound a picture. Its table has every moment.
@@ -111,18 +108,28 @@ func draw(d *api.Decision, end float64) *picture {
 	}
 	s := tell(d)
 	s.end, s.even = max(s.end, end), end > 0
-	p := &picture{Summary: s.summary(), Phases: s.phases(), Zero: ui.TimeLineTitle(d)}
-	for i, m := range d.TimeLine {
-		p.Rows = append(p.Rows, momentRow{i + 1, fmt.Sprint(m.OffsetMs.D().Milliseconds()), ui.Clean(m.What), strings.Join(m.Who, ", "), ui.Clean(m.Note)})
-	}
-	if d.To != "" && d.Failed != "restored" && len(d.TimeLine) <= maxMoments && len(s.members) <= maxLanes {
-		p.Sketches = []sketch{s.sketch("wide", 1040, 110), s.sketch("middle", 660, 80), s.sketch("narrow", 300, 0)}
+	p := &picture{Summary: s.summary(), Phases: s.phases(), Zero: ui.TimeLineTitle(d), Rows: s.marks}
+	if d.To != "" && d.Failed != "restored" && len(s.marks) <= maxMoments && len(s.members) <= maxLanes {
+		p.Sketches = []sketch{s.sketch("wide", 1040, s.labelWidth(280)), s.sketch("middle", 660, s.labelWidth(140)), s.sketch("narrow", 300, 0)}
+		p.Keys = keysOf(s.marks)
 	}
 	return p
 }
 
+// labelWidth is the space that the names of the lanes need on the left. It is 0 if they need more than most, and then stand above their lanes.
+func (s *story) labelWidth(most float64) float64 {
+	width := 70.0
+	for _, who := range s.members {
+		width = max(width, float64(len(who))*letter+12)
+	}
+	if width > most {
+		return 0
+	}
+	return width
+}
+
 func tell(d *api.Decision) *story {
-	s := &story{d: d}
+	s := &story{d: d, marks: momentRows(d.TimeLine)}
 	shut := -1.0
 	for _, m := range d.TimeLine {
 		at := millis(m.OffsetMs)
@@ -132,8 +139,8 @@ func tell(d *api.Decision) *story {
 			shut = at
 		case m.Kind == api.MomentAddress && !s.measured:
 			s.gap[1], s.measured = at, true
-		case m.Kind == api.MomentReady:
-			s.ready = at
+		case m.Kind == api.MomentReady && !s.isReady:
+			s.ready, s.isReady = at, true
 		}
 		for _, who := range m.Who {
 			if who != "" && len(s.members) <= maxLanes && !slices.Contains(s.members, who) {
@@ -187,12 +194,14 @@ func (s *story) hasOld() bool { return s.d.From != "" && s.d.From != "nobody" }
 func millis(m api.Millis) float64 { return float64(max(0, m.D())) / float64(time.Millisecond) }
 
 func (s *story) summary() string {
-	text := fmt.Sprintf("%s took over", s.d.To)
+	text := "Started on " + s.d.To
 	if s.hasOld() {
-		text = fmt.Sprintf("Served by %s, then by %s", s.d.From, s.d.To)
+		text = fmt.Sprintf("Moved from %s to %s", s.d.From, s.d.To)
 	}
-	if s.measured {
-		text += ", after an outage of " + s.gapText()
+	if s.isReady {
+		text += ", and served after an outage of " + spanOf(max(s.ready, s.gap[1])-s.gap[0])
+	} else {
+		text += ", but not reported ready"
 	}
 	return text + ". The table below lists every step."
 }
@@ -316,7 +325,7 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 	}
 	g0, g1 := sc.x(s.gap[0]), sc.x(s.gap[1])
 	if s.hasOld() {
-		add(&clients, "served", "served by "+s.d.From, s.d.From, "clients are served by "+s.d.From, left, k.X0, barHeight)
+		add(&clients, "before", "", "", s.d.From+" was the active node", left, k.X0, barHeight)
 		add(&clients, "starting", "stopping for "+spanOf(s.gap[0]), spanOf(s.gap[0]), s.d.From+" is stopping the service, so clients may have to wait", k.X0, g0, barHeight)
 	} else {
 		g0 = left
@@ -331,17 +340,21 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 		class, gap = "starting", "continued at "+s.d.To
 	}
 	add(&clients, class, gap, short, gap, g0, max(g1, g0+3), barHeight)
-	if s.measured {
-		g1 = max(g1, g0+3)
-		ready := max(g1, sc.x(s.ready))
-		add(&clients, "starting", "not ready for "+spanOf(s.ready-s.gap[1]), spanOf(s.ready-s.gap[1]), "the virtual IP responds, but the application has not reported that it is ready", g1, ready, barHeight)
-		add(&clients, "served", "served by "+s.d.To, s.d.To, "clients are served by "+s.d.To, ready, right, barHeight)
+	g1 = max(g1, g0+3)
+	served := right // from where the new active node is drawn in green
+	switch {
+	case s.isReady:
+		served = max(g1, sc.x(s.ready))
+		add(&clients, "starting", "not ready for "+spanOf(s.ready-s.gap[1]), spanOf(s.ready-s.gap[1]), "the virtual IP responds, but the application has not reported that it is ready", g1, served, barHeight)
+		add(&clients, "served", "served by "+s.d.To, "served", "clients are served by "+s.d.To, served, right, barHeight)
+	case s.measured:
+		add(&clients, "gap", "not served: the application has not become ready", "not ready", s.d.To+" has the virtual IP, but the application has not become ready", g1, right, barHeight)
 	}
 	k.Lanes = append(k.Lanes, clients)
 	y += barHeight + 16
 
 	for _, who := range s.members {
-		l := lane{Name: shorten(who, int(cmp.Or(label, right)/10))}
+		l := lane{Name: shorten(who, int(right/letter))}
 		head(&l, 0)
 		l.Points, l.Y = s.points(who, sc, y, k.X0, right)
 		if label > 0 {
@@ -356,9 +369,10 @@ func (s *story) sketch(name string, width int, label float64) sketch {
 					Points: fmt.Sprintf("%.1f,%.1f %.1f,%.1f %.1f,%.1f", k.X0, l.Y-9, to, l.Y+5, k.X0, l.Y+5)}
 				to = k.X0
 			}
-			add(&l, "active", "", "", who+" is active", left, max(to, left+1), 10)
+			add(&l, "before", "", "", who+" was active", left, max(to, left+1), 10)
 		case who == s.d.To:
-			add(&l, "active", "", "", who+" is active", sc.x(s.granted()), right, 10)
+			add(&l, "starting", "", "", who+" is starting the service", sc.x(s.granted()), served, 10)
+			add(&l, "served", "", "", who+" is serving", served, right, 10)
 		}
 		for i := range l.Bars {
 			l.Bars[i].Y = l.Y - 5
@@ -390,10 +404,10 @@ func (s *story) granted() float64 {
 // points are the moments of one member, and where its line lies below their numbers. Numbers that
 // fall together stand side by side, in as many rows as they need.
 func (s *story) points(who string, sc scale, top, left, right float64) (out []point, line float64) {
-	for i, m := range s.d.TimeLine {
-		if slices.Contains(m.Who, who) {
-			x := sc.x(millis(m.OffsetMs))
-			out = append(out, point{No: i + 1, X: round(x), BX: x, Kind: m.Kind, Title: fmt.Sprintf("%d ms: %s", m.OffsetMs.D().Milliseconds(), ui.Clean(m.What))})
+	for _, m := range s.marks {
+		if slices.Contains(m.members, who) {
+			x := sc.x(m.ms)
+			out = append(out, point{No: m.No, X: round(x), BX: x, Kind: m.kind, Title: m.At + " ms: " + m.What})
 		}
 	}
 	for row := range slices.Chunk(out, int((right-left)/badgeStep)) {

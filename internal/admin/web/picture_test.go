@@ -1,7 +1,9 @@
 package web
 
 import (
+	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -68,12 +70,12 @@ func TestThePictureTellsHowLongClientsWaited(t *testing.T) {
 		d             api.Decision
 		lease, breaks bool
 	}{
-		{"a failover", "Served by a, then by b, after an outage of 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(299, api.MomentReady, "b")}}, true, false},
-		{"a planned move", "Served by a, then by b, after an outage of 3 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(2, api.MomentShut, "a"), at(3, api.MomentGrant, "w"), at(5, api.MomentAddress, "b")}}, false, false},
-		{"another lease then than now", "Served by a, then by b, after an outage of 900 ms", api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 800 ms"}}, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(900, api.MomentAddress, "b")}}, true, false},
-		{"a database that starts for long", "Served by a, then by b, after an outage of 274 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(41000, api.MomentReady, "b")}}, true, true},
-		{"without an address", "b took over, after an outage of 40 ms", api.Decision{From: "nobody", To: "b", TimeLine: []api.Moment{at(0, api.MomentQuorum, "w"), at(2, api.MomentGrant, "w"), at(40, api.MomentReady, "b")}}, false, false},
-		{"from members that know no kinds", "Served by a, then by b. The", api.Decision{From: "a", To: "b", TimeLine: []api.Moment{at(0, "", "w"), at(300, "", "b")}}, false, false},
+		{"a failover", "Moved from a to b, and served after an outage of 299 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(299, api.MomentReady, "b")}}, true, false},
+		{"a planned move", "Moved from a to b, and served after an outage of 4 ms", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(2, api.MomentShut, "a"), at(3, api.MomentGrant, "w"), at(5, api.MomentAddress, "b"), at(6, api.MomentReady, "b")}}, false, false},
+		{"another lease then than now", "Moved from a to b, but not reported ready", api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 800 ms"}}, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(900, api.MomentAddress, "b")}}, true, false},
+		{"a database that starts for long", "Moved from a to b, and served after an outage of 41 s", api.Decision{From: "a", To: "b", WhyNot: lease, TimeLine: []api.Moment{at(0, api.MomentHeard, "w"), at(150, api.MomentMissed, "w"), at(272, api.MomentGrant, "w"), at(274, api.MomentAddress, "b"), at(41000, api.MomentReady, "b")}}, true, true},
+		{"without an address", "Started on b, and served after an outage of 40 ms", api.Decision{From: "nobody", To: "b", TimeLine: []api.Moment{at(0, api.MomentQuorum, "w"), at(2, api.MomentGrant, "w"), at(40, api.MomentReady, "b")}}, false, false},
+		{"from members that know no kinds", "Moved from a to b, but not reported ready", api.Decision{From: "a", To: "b", TimeLine: []api.Moment{at(0, "", "w"), at(300, "", "b")}}, false, false},
 	} {
 		p := draw(&c.d, 0)
 		if !strings.HasPrefix(p.Summary, c.summary) {
@@ -92,6 +94,35 @@ func TestThePictureTellsHowLongClientsWaited(t *testing.T) {
 	}
 	if draw(&api.Decision{Kind: "apply"}, 0) != nil {
 		t.Error("a decision without a time line has a picture")
+	}
+}
+
+func TestAServiceThatNeverBecameReadyIsNotDrawnAsServed(t *testing.T) {
+	const from, to = "fra-prod-database-01", "fra-prod-database-02"
+	d := api.Decision{From: from, To: to, OrderedBy: "policy", TimeLine: []api.Moment{
+		{Kind: api.MomentGrant, OffsetMs: api.Ms(3 * time.Millisecond), Who: []string{"w"}},
+		{Kind: api.MomentAddress, OffsetMs: api.Ms(4 * time.Millisecond), Who: []string{to}},
+	}}
+	for i := range 120 {
+		d.TimeLine = append(d.TimeLine, api.Moment{OffsetMs: api.Ms(time.Duration(i+1) * time.Second), What: fmt.Sprint("restart ", i+1), Who: []string{to}})
+	}
+	p := draw(&d, 0)
+	if last := p.Rows[len(p.Rows)-1]; len(p.Rows) != 3 || last.What != "restart 120" || len(last.Folded) != 119 || len(p.Sketches) != 3 {
+		t.Fatalf("%d rows and %d sketches; the last row is %q", len(p.Rows), len(p.Sketches), last.What)
+	}
+	for _, k := range p.Sketches {
+		overlaps(t, "never ready", k)
+		if k.Lanes[1].Name != from || k.Lanes[2].Name != to {
+			t.Errorf("%s: the lanes are called %q and %q", k.Name, k.Lanes[1].Name, k.Lanes[2].Name)
+		}
+		for _, l := range k.Lanes {
+			if i := slices.IndexFunc(l.Bars, func(b bar) bool { return b.Class == "served" }); i >= 0 {
+				t.Errorf("%s, lane %s: %q is green", k.Name, l.Name, l.Bars[i].Title)
+			}
+		}
+		if end := k.Lanes[0].Bars[len(k.Lanes[0].Bars)-1]; end.Class != "gap" || end.X+end.W < k.X1 {
+			t.Errorf("%s: the clients' lane does not end in red: %+v", k.Name, end)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 )
 
 // pair is two members and the links between them, as one of the two sees them.
@@ -70,10 +71,33 @@ type topology struct {
 }
 
 type memberBox struct {
-	X, Y              int
-	Name, Short, Role string
-	Serves            string
-	State             ui.Word
+	X, Y, H    int
+	Name, Role string
+	Lines      []nameLine
+	Serves     string
+	State      ui.Word
+}
+
+// nameLine is one line of a member's name in its box.
+type nameLine struct {
+	Y    int
+	Text string
+}
+
+// wrapName breaks a host name into lines of at most the given length, after a hyphen or a dot if possible.
+func wrapName(name string, letters int) (lines []string) {
+	rest := []rune(name)
+	for len(rest) > letters {
+		end := letters
+		for i := letters; i > letters/2; i-- {
+			if rest[i-1] == '-' || rest[i-1] == '.' {
+				end = i
+				break
+			}
+		}
+		lines, rest = append(lines, string(rest[:end])), rest[end:]
+	}
+	return append(lines, string(rest))
 }
 
 type edge struct {
@@ -91,17 +115,26 @@ func (v *view) Topology() *topology {
 	}
 	members := slices.Clone(st.Members)
 	slices.SortStableFunc(members, func(a, b api.Member) int { return cmp.Compare(a.Role, b.Role) })
-	const width, height, row = 126, 66, 78
+	const width, letters, lineHeight = 126, 14, 17
+	more := 0 // height of the further lines of the longest name
+	for _, m := range members {
+		more = max(more, lineHeight*(len(wrapName(m.Name, letters))-1))
+	}
+	height, row := 66+more, 78+more
 	few := len(members) <= 3
 	t := &topology{}
 	place := map[string]int{}
 	for i, m := range members {
-		b := memberBox{X: 2, Y: 2 + i*row, Name: m.Name, Short: shorten(m.Name, 11), Role: m.Role, Serves: servedBy(st, m.Name), State: ui.MemberWords(st, &m).State}
+		b := memberBox{X: 2, Y: 2 + i*row, H: height, Name: m.Name, Role: m.Role, Serves: servedBy(st, m.Name), State: ui.MemberWords(st, &m).State}
+		lines := wrapName(m.Name, letters)
+		for j, text := range lines {
+			b.Lines = append(b.Lines, nameLine{20 + (more-lineHeight*(len(lines)-1))/2 + j*lineHeight, text})
+		}
 		if m.Leader {
 			b.Role += ", leader"
 		}
 		if few {
-			b.X, b.Y = []int{2, 212, 107}[i], []int{2, 2, 132}[i]
+			b.X, b.Y = []int{2, 212, 107}[i], []int{2, 2, 132 + more}[i]
 		}
 		place[m.Name], t.H = i, b.Y+height+2
 		t.Boxes = append(t.Boxes, b)
@@ -116,9 +149,9 @@ func (v *view) Topology() *topology {
 		case j == 1:
 			e.Path, e.X, e.Y, e.Anchor = "M128 54H212", 170, 28, "middle"
 		case i == 0:
-			e.Path, e.X, e.Y, e.Anchor = "M75 68L140 132", 94, 106, "end"
+			e.Path, e.X, e.Y, e.Anchor = fmt.Sprintf("M75 %dl65 64", 68+more), 94, 106+more, "end"
 		default:
-			e.Path, e.X, e.Y, e.Anchor = "M265 68L200 132", 246, 106, "start"
+			e.Path, e.X, e.Y, e.Anchor = fmt.Sprintf("M265 %dl-65 64", 68+more), 246, 106+more, "start"
 		}
 		t.Edges = append(t.Edges, e)
 	}
@@ -129,7 +162,7 @@ func (v *view) Topology() *topology {
 func servedBy(st *api.Status, member string) string {
 	var names []string
 	for i := range st.Services {
-		if st.Services[i].Active == member && st.Source != api.SourceLastKnown {
+		if sv := &st.Services[i]; sv.Active == member && incident.ClientsOf(st, sv) == api.ClientsServed {
 			names = append(names, st.Services[i].Name)
 		}
 	}
@@ -137,7 +170,7 @@ func servedBy(st *api.Status, member string) string {
 	case 0:
 		return ""
 	case 1:
-		return "runs " + shorten(names[0], 10)
+		return "serves " + shorten(names[0], 10)
 	}
 	return fmt.Sprint(len(names), " services")
 }
