@@ -8,10 +8,10 @@ import (
 	"github.com/hanode/hanode/internal/api/incident"
 )
 
-// ServingNodes returns the nodes that are known to serve the clients of a service.
+// ServingNodes returns the nodes of this site that are known to serve the clients of a service.
 func ServingNodes(s *api.Status, v *api.Service) []string {
 	switch {
-	case incident.ClientsOf(s, v) != api.ClientsServed:
+	case v.State == api.StateAway || incident.ClientsOf(s, v) != api.ClientsServed:
 		return nil
 	case v.Run != "everywhere":
 		return []string{v.Active}
@@ -40,6 +40,8 @@ func RoleOn(s *api.Status, v *api.Service, node string) Word {
 		return Word{MemberState(m.State), "bad"}
 	case v.State == api.StateStopped || v.State == api.StateAway:
 		return Word{"idle", ""}
+	case node == v.Active && incident.ClientsOf(s, v) == api.ClientsUnknown:
+		return Word{"unknown", "warn"}
 	case node == v.Active && (v.State == api.StateStarting || v.State == api.StateMoving || v.State == api.StateStopping):
 		return Word{v.State, "warn"}
 	case node == v.Active, v.Run == "everywhere" && (len(v.ServedBy) > 0 || v.Protection == api.Down):
@@ -201,6 +203,8 @@ func effectOfLoss(s *api.Status, v *api.Service, m *api.Member, spareVotes int) 
 		return plainly("at another site", "")
 	case clients == api.ClientsNone:
 		return plainly("stopped", "")
+	case clients == api.ClientsUnknown:
+		return lossEffect{Word: Word{"unknown", "warn"}, unsure: true}
 	case clients != api.ClientsServed:
 		return plainly("not serving now", "")
 	case everywhere && slices.Equal(ServingNodes(s, v), []string{m.Name}):

@@ -67,12 +67,12 @@ func (v *view) pictureOf(ctx context.Context, id string) *picture {
 
 type decisionPage struct {
 	*api.Decision
-	Title, Clock, Measured string
-	Picture                *picture
-	Older, Newer           string        // the decisions around it
-	Previous               string        // the same service's move before it
-	Other                  *api.Decision // that it is compared with
-	OtherPicture           *picture
+	Headline, Title, Clock, Measured string
+	Picture                          *picture
+	Older, Newer                     string        // the decisions around it
+	Previous                         string        // the same service's move before it
+	Other                            *api.Decision // that it is compared with
+	OtherPicture                     *picture
 }
 
 func (s *Server) decision(w http.ResponseWriter, r *http.Request) {
@@ -87,7 +87,7 @@ func (s *Server) decision(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v.Title, v.Facts = d.ID+" "+d.Kind+" · "+v.Name, d
-	p := decisionPage{Decision: d, Title: ui.DecisionTitle(d), Clock: v.Clock(d.At), Picture: draw(d, 0)}
+	p := decisionPage{Decision: d, Headline: decisionHeadline(d), Title: ui.DecisionTitle(d), Clock: v.Clock(d.At), Picture: draw(d, 0)}
 	if p.Picture != nil && p.Picture.Sketches != nil && r.URL.Query().Get("format") == "svg" {
 		s.download(w, r, p.Picture)
 		return
@@ -103,6 +103,18 @@ func (s *Server) decision(w http.ResponseWriter, r *http.Request) {
 		p.Picture, p.OtherPicture = draw(d, both), draw(p.Other, both)
 	}
 	s.show(w, http.StatusOK, v, "decision", p)
+}
+
+// decisionHeadline names a move and its service in a few words. Other decisions have only their sentence.
+func decisionHeadline(d *api.Decision) string {
+	if d.Service == "" || d.Kind == "" || d.To == "" || d.To == api.NoMember {
+		return d.Sentence
+	}
+	text := strings.ToUpper(d.Kind[:1]) + strings.ReplaceAll(d.Kind[1:], "-", " ") + " of " + d.Service
+	if d.From == "" || d.From == api.NoMember || d.From == d.To {
+		return text + " on " + d.To
+	}
+	return text + " from " + d.From + " to " + d.To
 }
 
 func (p *decisionPage) findNeighbours(newestFirst []api.Decision) {

@@ -16,6 +16,19 @@ type result struct {
 	*api.Outcome
 	Pieces  []ui.Piece // of an action on a volume, which has its own text
 	Differs bool       // a verified replica differs from the active node
+
+	Incomplete bool // of a bulk action: some services were left out
+}
+
+// Tone is green only if the action is complete and, after a move, the service has reported that it is ready.
+func (r *result) Tone() string {
+	switch {
+	case r.Differs:
+		return "bad"
+	case r.Incomplete || r.To != "" && r.ReadyMs < 0:
+		return "warn"
+	}
+	return "good"
 }
 
 func runAction(ctx context.Context, a action.Action, c action.Call) (*result, error) {
@@ -30,7 +43,9 @@ func runAction(ctx context.Context, a action.Action, c action.Call) (*result, er
 	return out, nil
 }
 
-func pieces(draw func(io.Writer, ui.Options)) []ui.Piece { return ui.On(ui.Options{}, draw).Pieces }
+func pieces(draw func(io.Writer, ui.Options)) []ui.Piece {
+	return ui.On(ui.Options{ShowZone: true}, draw).Pieces
+}
 
 func words(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(p string) bool { return p == "" }), " ")

@@ -18,6 +18,7 @@ import (
 
 // button is an order on a page. Whoever may not give it sees why.
 type button struct {
+	Do    string // the name of its action
 	Verb  string
 	About string // what it is about, for those who hear the page
 	Href  string // of its dialog
@@ -33,7 +34,14 @@ func (b button) Named() button {
 }
 
 // orderKeys are the capital letters that open a dialog.
-var orderKeys = map[string]string{"switchover": "S", "failback": "B", "pause": "P", "drain": "D", "restart": "R", "clear": "C", "ack": "A"}
+var orderKeys = map[string]string{"switchover": "S", "failback": "B", "pause": "P", "drain": "D", "restart": "R", "clear": "C", "ack": "A", "incident-ack": "A"}
+
+// localActions work without a quorum.
+var localActions = []string{"alert-test", "check-run", "verify", "drill-stop"}
+
+const noQuorum = "the cluster has no quorum"
+
+func (v *view) lacksQuorum() bool { return v.Sight.Status != nil && !v.Sight.Status.Cluster.Quorum }
 
 // button makes one; args are the fields of its form and their values.
 func (v *view) button(name string, args ...string) button {
@@ -44,8 +52,12 @@ func (v *view) button(name string, args ...string) button {
 			q.Set(args[i], args[i+1])
 		}
 	}
+	why := v.lacksRole(d.Op.Role)
+	if why == "" && v.lacksQuorum() && !slices.Contains(localActions, name) {
+		why = noQuorum
+	}
 	// The dialog, not the button, says when a more recent login is needed.
-	return button{Verb: d.Verb, About: action.About(q), Href: v.dialogOf(q), Why: v.lacksRole(d.Op.Role), Loses: d.Confirmation(q).Level >= api.ConfirmRequired, Key: orderKeys[name]}
+	return button{Do: name, Verb: d.Verb, About: action.About(q), Href: v.dialogOf(q), Why: why, Loses: d.Confirmation(q).Level >= api.ConfirmRequired, Key: orderKeys[name]}
 }
 
 // Button is button for templates.
@@ -84,6 +96,14 @@ func (v *view) user() string {
 
 // MayNot is why the visitor can order nothing here, for a page to say it once.
 func (v *view) MayNot() string { return v.lacksRole(api.RoleOperate) }
+
+// NoActions is MayNot for pages whose actions all need a quorum.
+func (v *view) NoActions() string {
+	if why := v.MayNot(); why != "" || !v.lacksQuorum() {
+		return why
+	}
+	return noQuorum
+}
 
 // askPage is the dialog before an order.
 type askPage struct {
@@ -258,29 +278,66 @@ func (s *Server) giveOrder(w http.ResponseWriter, r *http.Request) {
 		s.missing(w, r, "This action does not exist.")
 		return
 	}
-	o := api.Order{Reason: r.PostForm.Get("reason"), Base: number(r.PostForm.Get("base"))}
-	if v.user() != v.Visitor.User && v.Visitor.sso { // the cluster knows only the console's credential
-		o.Reason = strings.TrimSuffix("requested by "+v.Visitor.User+": "+o.Reason, ": ")
+	o := api.Order{Reason: v.reasonOf(r.PostForm), Base: number(r.PostForm.Get("base"))}
+	if d.Confirmation(form).Level <= api.ConfirmPrompt {
+		o.Base = v.baseFor(form.Get("service"), o.Base)
 	}
 	one := running{Title: d.Title(form), Based: o.Base != 0, Who: v.user(), Reason: fmt.Sprintf("%.*s", api.MaxReason, o.Reason), Command: v.feed.Command + " " + d.Command(form)}
 	if !form.Has("text") { // the editor is still open behind the dialog
 		one.Again = v.dialogOf(form)
 	}
+	one.Failed = v.refusal(d, form, r.PostForm)
+	s.launch(w, v, one, func(ctx context.Context, p api.Progress) (*result, error) {
+		return runAction(ctx, d, action.Call{Values: form, Backend: v.feed.As(one.Who, v.role), Order: o, Progress: p, Zone: s.cfg.Zone})
+	})
+}
+
+// reasonOf returns the reason of a form. It names the visitor if the cluster knows only the console's credential.
+func (v *view) reasonOf(form url.Values) string {
+	if v.user() != v.Visitor.User && v.Visitor.sso {
+		return strings.TrimSuffix("requested by "+v.Visitor.User+": "+form.Get("reason"), ": ")
+	}
+	return form.Get("reason")
+}
+
+// baseFor advances the base of a service's plan past the events that concern only other services, so that a busy cluster does
+// not refuse the action. The base of a plan is the number of the next event. The daemon still refuses if a later one has occurred.
+func (v *view) baseFor(service string, base uint64) uint64 {
+	st := v.Sight.Status
+	if base == 0 || st == nil || st.Service(service) == nil {
+		return base
+	}
+	group := st.Service(service).GroupMembers
+	since, _ := v.feed.newest(maxEvents, func(e *api.Event) bool { return e.Seq >= base })
+	for _, e := range slices.Backward(since) {
+		if e.Seq != base || e.Service == service || slices.Contains(group, e.Service) || st.Service(e.Service) == nil || st.Member(e.Service) != nil {
+			break
+		}
+		base++
+	}
+	return base
+}
+
+// launch runs an action in the background and redirects to its page, unless one.Failed says why it is refused. Both are logged.
+func (s *Server) launch(w http.ResponseWriter, v *view, one running, run func(context.Context, api.Progress) (*result, error)) {
 	audit := s.cfg.Log.With("who", one.Who, "cluster", v.Name, "command", one.Command, "reason", one.Reason)
-	if one.Failed = v.refusal(d, form, r.PostForm); one.Failed == nil {
+	if one.Failed == nil {
 		no, err := v.feed.orders.give(one, func(ctx context.Context, p api.Progress) (*result, error) {
 			defer v.feed.forget()
-			return runAction(ctx, d, action.Call{Values: form, Backend: v.feed.As(one.Who, v.role), Order: o, Progress: p, Zone: s.cfg.Zone})
+			return run(ctx, p)
 		}, func(r running) {
 			took := r.Ended.Sub(r.Began).Round(time.Millisecond).String()
 			if r.Failed != nil {
 				audit.Warn("action failed", "took", took, "why", r.Failed.Error())
 				return
 			}
+			if r.Parts > 0 {
+				audit = audit.With("result", r.Outcome.Text)
+			}
 			audit.Info("action completed", "took", took, "decision", r.Outcome.Decision)
 		})
 		if one.Failed = api.AsError(err); err == nil {
-			http.Redirect(w, r, s.root(r)+"/c/"+url.PathEscape(v.Key)+"/order/"+strconv.Itoa(no), http.StatusSeeOther)
+			http.Redirect(w, v.request, s.root(v.request)+v.Path("order", strconv.Itoa(no)), http.StatusSeeOther)
 			return
 		}
 	}
@@ -320,6 +377,9 @@ func (s *Server) order(w http.ResponseWriter, r *http.Request) {
 	}
 	v.Title = one.Title + " · " + v.Name
 	p := orderPage{running: one, For: ui.Span(time.Since(one.Began).Truncate(100 * time.Millisecond))}
+	if one.Parts > 0 {
+		one.Steps = one.Steps[max(0, len(one.Steps)-bulkPlans):]
+	}
 	for _, st := range one.Steps {
 		p.Lines = append(p.Lines, strings.TrimSpace(ui.Step(st, ui.Options{})))
 	}

@@ -60,13 +60,41 @@ func TestTheDialogShowsFullStepsAndTheRiskOnce(t *testing.T) {
 	}
 }
 
-func TestTheOverviewShowsTheWordsOfTheStatus(t *testing.T) {
-	r := readReplay(t, "node-dead")
-	_, body := run(t, Config{Clusters: oneCluster(r)}, "read").get(t, "/c/lab/")
-	outlook := ui.ServiceWords(r.status, &r.status.Services[0]).Outlook.Text
-	for _, want := range []string{`role="status">` + outlook + "<", "<b>a</b> unreachable"} {
-		if outlook != r.status.Services[0].IfActiveFails || !strings.Contains(body, want) {
-			t.Errorf("outlook %q; the page does not contain %q:\n%s", outlook, want, body)
+func TestAMoveIsGreenOnlyOnceTheServiceIsReady(t *testing.T) {
+	moved := &api.Outcome{To: "b", OutageMs: api.Ms(4 * time.Millisecond), ReadyMs: api.NotKnown}
+	if tone := (&result{Outcome: moved}).Tone(); tone != "warn" {
+		t.Errorf("not ready: %s", tone)
+	}
+	moved.ReadyMs = api.Ms(time.Second)
+	if tone := (&result{Outcome: moved}).Tone(); tone != "good" {
+		t.Errorf("ready: %s", tone)
+	}
+}
+
+func TestOnlyEventsOfOtherServicesLeaveAPlanValid(t *testing.T) {
+	st := fleet(3)
+	st.Services[0].GroupMembers = []string{"web1", "web3"}
+	for _, c := range []struct {
+		name     string
+		subjects []string // of the events 10, 11, ...; "?" is one that the console has not received
+		want     uint64
+	}{
+		{"nothing happened", nil, 10},
+		{"another service moved", []string{"web2", "web2"}, 12},
+		{"then the service itself", []string{"web2", "web1", "web2"}, 11},
+		{"a service of its group", []string{"web3"}, 10},
+		{"a member", []string{nodeOne}, 10},
+		{"the cluster", []string{""}, 10},
+		{"an event is missing", []string{"?", "web2"}, 10},
+	} {
+		f := newFeed(Cluster{})
+		for i, subject := range c.subjects {
+			if subject != "?" {
+				f.events = append(f.events, api.Event{Seq: uint64(10 + i), Service: subject})
+			}
+		}
+		if got := (&view{feed: f, Sight: sight{Status: &st}}).baseFor("web1", 10); got != c.want {
+			t.Errorf("%s: base %d, want %d", c.name, got, c.want)
 		}
 	}
 }

@@ -1,10 +1,10 @@
 package web
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -18,8 +18,8 @@ const (
 // maxStreams is how many pages are kept up to date at a time.
 const maxStreams = 200
 
-// live sends a page again whenever it has changed, and a tick each second: a browser that hears none for three seconds knows that what it shows is old. There is no
-// replay: whoever connects gets the page as it is.
+// live sends the changes of a page as they happen, and a tick each second: a browser that gets none for three seconds knows that its page is out of date.
+// There is no replay. The first patch of each connection contains the whole page.
 func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	at, err := url.ParseRequestURI(r.URL.Query().Get("at"))
 	if err != nil || at.Host != "" || at.Path == "/live" {
@@ -36,13 +36,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the ticks back
 	send := func(event string, data []byte) bool {
 		_ = rc.SetWriteDeadline(time.Now().Add(10 * time.Second)) // fails only on a connection that is gone
-		var b bytes.Buffer
-		fmt.Fprintf(&b, "event: %s\n", event)
-		for line := range bytes.Lines(bytes.ReplaceAll(data, []byte("\r"), nil)) { // a lone CR would begin a field
-			fmt.Fprintf(&b, "data: %s\n", bytes.TrimRight(line, "\n"))
-		}
-		b.WriteString("\n")
-		_, err := w.Write(b.Bytes())
+		_, err := fmt.Fprintf(w, "event: %s\ndata: %s\n\n", event, data)
 		return err == nil && rc.Flush() == nil
 	}
 	asked := r.Clone(r.Context())
@@ -54,7 +48,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	}
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
-	var last []byte
+	var sent []string
 	for {
 		var news <-chan struct{}
 		var ages <-chan time.Time
@@ -69,11 +63,11 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 		if !g.live {
 			return
 		}
-		if !bytes.Equal(g.body.Bytes(), last) {
-			last = g.body.Bytes()
-			if !send("page", last) {
+		if chunks := chunksOf(g.body.String()); !slices.Equal(chunks, sent) {
+			if !send("patch", patchFor(sent, chunks)) {
 				return
 			}
+			sent = chunks
 		}
 		soonest := time.Now().Add(atMostEvery)
 		select {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -31,6 +32,17 @@ type running struct {
 	Based        bool   // it was submitted with the state of its plan
 	Again        string // the address of its dialog
 	Failed       *api.Error
+
+	Parts int          // of a bulk action: the number of services
+	halt  *atomic.Bool // of a bulk action: set it to cancel the rest
+}
+
+// Finished is the number of steps that are done.
+func (r *running) Finished() int {
+	if r.Parts > 0 && len(r.Steps) > 0 {
+		return r.Steps[len(r.Steps)-1].N
+	}
+	return len(r.Steps)
 }
 
 // Done says whether it has ended.
@@ -68,14 +80,14 @@ func (o *orders) give(r running, do func(context.Context, api.Progress) (*result
 		o.all = slices.Delete(o.all, i, i+1)
 	}
 	o.work.Go(func() {
-		ctx, cancel := context.WithTimeout(o.ctx, orderTime)
+		ctx, cancel := context.WithTimeout(o.ctx, orderTime*time.Duration(max(1, r.Parts)))
 		defer cancel()
 		out, err := do(ctx, func(s api.Step) {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			s.AtMs = api.Ms(time.Since(one.Began)) // most steps come without a time
-			if len(one.Steps) < keptSteps {
-				one.Steps = append(one.Steps, s)
+			if one.Steps = append(one.Steps, s); len(one.Steps) > keptSteps {
+				one.Steps = one.Steps[1:]
 			}
 		})
 		o.mu.Lock()

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 )
 
 // pagesOf are all pages, by method and path. A GET changes nothing: a test walks through them.
@@ -23,7 +25,7 @@ func (s *Server) pagesOf() map[string]http.HandlerFunc {
 		"GET /c/{cluster}/sites":          s.sites,
 		"GET /c/{cluster}/decisions":      s.decisionList,
 		"GET /me":                         s.me,
-		"GET /c/{cluster}/{$}":            s.now,
+		"GET /c/{cluster}/{$}":            s.overview,
 		"GET /c/{cluster}/service/{name}": s.service,
 		"GET /c/{cluster}/decision/{id}":  s.decision,
 		"GET /c/{cluster}/log":            s.log,
@@ -42,6 +44,15 @@ func (s *Server) pagesOf() map[string]http.HandlerFunc {
 
 		"GET /c/{cluster}/service/{name}/recovery":      s.recovery,
 		"GET /c/{cluster}/service/{name}/recovery/{id}": s.jobReport,
+		"GET /c/{cluster}/service/{name}/output":        s.output,
+
+		"GET /incidents/{id}":                 s.findIncident,
+		"GET /c/{cluster}/incidents":          s.incidentList,
+		"GET /c/{cluster}/incidents/{id}":     s.incident,
+		"GET /c/{cluster}/bulk/plan":          s.planBulk,
+		"POST /c/{cluster}/bulk/plan":         s.planBulk,
+		"POST /c/{cluster}/bulk":              s.runBulk,
+		"POST /c/{cluster}/order/{no}/cancel": s.haltBulk,
 	}
 }
 
@@ -63,14 +74,14 @@ func (s *Server) first(w http.ResponseWriter, r *http.Request) {
 
 // clusterLine is a cluster among many.
 type clusterLine struct {
-	Key, Name string
-	Head      ui.Head
-	Age       string
-	Old       bool
-	Why       string // it does not answer
-	Lead      *lead
-	Alarms    int
-	rank      int
+	Key, Name         string
+	Head              ui.Head
+	Age               string
+	Old               bool
+	Why               string // it does not answer
+	Headline          ui.Word
+	Alarms, Incidents badgeCount
+	rank              int
 }
 
 func (s *Server) clusters(w http.ResponseWriter, r *http.Request) {
@@ -95,43 +106,13 @@ func (f *feed) line() clusterLine {
 		return l
 	}
 	l.Name, l.Head = at.Status.Cluster.Name, ui.HeadOf(at.Status)
-	l.rank = protectionRank(at.Status.Cluster.Protection)
-	if l.Old {
+	h := incident.Headline(at.Status)
+	l.Headline = ui.Word{Text: h.Line(), Tone: levelTone(h.Level)}
+	l.Incidents, l.Alarms = openProblems(at.Status)
+	if l.rank = max(protectionRank(at.Status.Cluster.Protection), ui.ToneRank(l.Headline.Tone)-1); l.Old {
 		l.rank = 3
 	}
-	if all := worstFirst(at.Status); len(all) > 0 {
-		l.Lead = leadOf(at.Status, all[0])
-	}
-	for _, a := range at.Status.Alarms {
-		if a.AckedBy == "" {
-			l.Alarms++
-		}
-	}
 	return l
-}
-
-func protectionRank(p string) int {
-	return slices.Index([]string{api.Protected, api.Degraded, api.Down}, p)
-}
-
-// worstFirst are the services of st, those first that a person has to look at.
-func worstFirst(st *api.Status) []*api.Service {
-	var out []*api.Service
-	for i := range st.Services {
-		out = append(out, &st.Services[i])
-	}
-	sick := func(v *api.Service) int {
-		n := 2 * protectionRank(v.Protection)
-		if n == 0 && !serves(v) { // stopped by order, or at its other site: nothing of it can die here
-			return -1
-		}
-		if !ui.Well(v) {
-			n++
-		}
-		return n
-	}
-	slices.SortStableFunc(out, func(a, b *api.Service) int { return cmp.Compare(sick(b), sick(a)) })
-	return out
 }
 
 func (s *Server) me(w http.ResponseWriter, r *http.Request) {
@@ -177,8 +158,9 @@ func (s *Server) log(w http.ResponseWriter, r *http.Request) {
 	service, severity, text := q.Get("service"), q.Get("severity"), strings.ToLower(q.Get("text"))
 	before := number(q.Get("before"))
 	type line struct {
-		Day, Clock, Object, Text, Decision string
-		Severity                           ui.Word
+		Day, Clock, Object, Decision string
+		Text                         []phrase
+		Severity                     ui.Word
 	}
 	events, more := v.feed.newest(logPage, func(e *api.Event) bool {
 		return (before == 0 || e.Seq < before) && (service == "" || e.Service == service || e.Node == service) && (severity == "" || e.Severity == severity || severity == "warn" && e.Severity == "crit") &&
@@ -189,8 +171,8 @@ func (s *Server) log(w http.ResponseWriter, r *http.Request) {
 	for i := range events {
 		e := &events[i]
 		object, what := ui.EventWords(e)
-		l := line{Clock: e.At.In(s.cfg.Zone).Format("15:04:05"), Object: object, Text: what, Decision: e.Decision, Severity: ui.Severity(e.Severity)}
-		if d := e.At.In(s.cfg.Zone).Format("Monday, 2 January 2006"); d != day {
+		l := line{Clock: e.At.In(s.cfg.Zone).Format("15:04:05"), Object: object, Text: v.Phrases(what), Decision: e.Decision, Severity: ui.Severity(e.Severity)}
+		if d := e.At.In(s.cfg.Zone).Format("Monday, 2 January 2006 (MST)"); d != day {
 			l.Day, day = d, d
 		}
 		lines = append(lines, l)
@@ -224,56 +206,15 @@ func (s *Server) decisionList(w http.ResponseWriter, r *http.Request) {
 	})})
 }
 
-type alarmView struct {
-	Severity ui.Word
-	Code     string
-	Object   string
-	Text     string
-	Remedies []string
-	Since    string
-	Decision string
-	Member   string
-	AckedBy  string
-	Ack      button
-}
-
-func (s *Server) alarmViews(v *view) (open, acked []alarmView) {
-	if v.Sight.Status == nil {
-		return nil, nil
-	}
-	for _, a := range ui.WorstFirst(v.Sight.Status.Alarms) {
-		one := alarmView{Severity: ui.Severity(a.Severity), Code: a.Code, Object: a.Object, Text: ui.Clean(a.Text), Remedies: ui.Remedies(&a), Since: v.Clock(a.Since), Decision: a.Decision, Member: a.Member, AckedBy: a.AckedBy}
-		if a.AckedBy != "" {
-			acked = append(acked, one)
-			continue
-		}
-		one.Ack = v.button("ack", "code", a.Code, "object", a.Object)
-		open = append(open, one)
-	}
-	return open, acked
-}
-
-func (s *Server) alarms(w http.ResponseWriter, r *http.Request) {
-	v := s.view(w, r, "alarms")
-	if v == nil {
-		return
-	}
-	v.Title = "Alarms · " + v.Name
-	open, acked := s.alarmViews(v)
-	s.show(w, http.StatusOK, v, "alarms", struct{ Open, Acked []alarmView }{open, acked})
-}
-
 // slowly is for what seldom changes.
 const slowly = 10 * time.Second
 
 type memberView struct {
 	api.Member
-	Words  ui.MemberCells
-	Cert   string
-	Drain  button
-	Lead   button
-	Remove button
-	IsSelf bool
+	Words   ui.MemberCells
+	Cert    string
+	Buttons []button
+	IsSelf  bool
 }
 
 func (v *view) memberViews() (out []memberView) {
@@ -284,17 +225,10 @@ func (v *view) memberViews() (out []memberView) {
 	for i := range st.Members {
 		m := &st.Members[i]
 		one := memberView{Member: *m, Words: ui.MemberWords(st, m), IsSelf: m.Name == st.Node}
-		switch {
-		case m.Operator != nil:
-			one.Drain = v.button("undrain", "member", m.Name)
-		case m.Role == "node":
-			one.Drain = v.button("drain", "member", m.Name)
-		}
-		if m.Vote && !m.Leader && m.State == api.MemberUp {
-			one.Lead = v.button("lead", "member", m.Name)
-		}
-		if !one.IsSelf {
-			one.Remove = v.button("remove", "member", m.Name)
+		for _, name := range action.ForMember(st, m) {
+			if st.Cluster.Quorum {
+				one.Buttons = append(one.Buttons, v.button(name, "member", m.Name))
+			}
 		}
 		out = append(out, one)
 	}

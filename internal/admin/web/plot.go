@@ -116,7 +116,7 @@ func drawPlot(m measure, lines map[string][]float32, moves []api.Decision, now t
 	}
 	top := m.roundUp(highest)
 	p := plot{Title: plotWords[m][0], About: plotWords[m][1], Empty: plotWords[m][2], Top: m.text(top), Half: m.text(top / 2),
-		Times: [3]string{clock(0), clock(columns / 2), "now"}}
+		Times: [3]string{clock(0) + first.Format(" MST"), clock(columns / 2), "now"}}
 	const perRow = columns / plotRows
 	for i := range plotRows {
 		p.Rows = append(p.Rows, plotRow{From: clock(i * perRow)})

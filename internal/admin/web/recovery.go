@@ -79,23 +79,8 @@ func (v *view) recoveryPath(service string) string {
 	return "/c/" + url.PathEscape(v.Key) + "/service/" + url.PathEscape(service) + "/recovery"
 }
 
-// serviceOf returns the service that the path names. If there is none, it has answered the request.
-func (s *Server) serviceOf(w http.ResponseWriter, r *http.Request) (*view, *api.Service) {
-	v := s.view(w, r, "data")
-	switch {
-	case v == nil:
-	case v.Sight.Status == nil:
-		s.show(w, http.StatusOK, v, "service", nil)
-	case v.Sight.Status.Service(r.PathValue("name")) == nil:
-		s.missing(w, r, v.Name+" has no service with that name.")
-	default:
-		return v, v.Sight.Status.Service(r.PathValue("name"))
-	}
-	return nil, nil
-}
-
 func (s *Server) recovery(w http.ResponseWriter, r *http.Request) {
-	v, sv := s.serviceOf(w, r)
+	v, sv := s.serviceOf(w, r, "data")
 	if sv == nil {
 		return
 	}
@@ -230,7 +215,7 @@ func (r reportRow) Job() string { return jobName(r.Kind, r.Name) }
 
 // jobReport shows one run of a drill or backup.
 func (s *Server) jobReport(w http.ResponseWriter, r *http.Request) {
-	v, sv := s.serviceOf(w, r)
+	v, sv := s.serviceOf(w, r, "data")
 	if sv == nil {
 		return
 	}

@@ -87,15 +87,15 @@ var templates = sync.OnceValue(func() *template.Template {
 		"static": func(name string) string { return assetNames[name] },
 		"span":   func(m api.Millis) string { return ui.Span(m.D()) },
 		"size":   ui.Size, "counted": api.Counted,
-		"lower": strings.ToLower,
-		"join":  func(l []string) string { return strings.Join(l, ", ") },
-		"clean": ui.Clean,
-		"path":  url.PathEscape,
-		"tone":  toneOf,
-		"plus":  func(a, b int) int { return a + b },
-		"command": func(s string) bool { // a text that can be typed
-			return strings.HasPrefix(s, "hanode ") || strings.HasPrefix(s, "systemctl ") || strings.HasPrefix(s, "journalctl ")
-		},
+		"lower":     strings.ToLower,
+		"join":      func(l []string) string { return strings.Join(l, ", ") },
+		"clean":     ui.Clean,
+		"path":      url.PathEscape,
+		"tone":      toneOf,
+		"plus":      func(a, b int) int { return a + b },
+		"phrases":   func(text string) []phrase { return phrasesOf("", text) },
+		"highlight": highlight,
+		"output":    ui.OutputText,
 	}).ParseFS(files, "templates/*.html"))
 })
 
@@ -109,21 +109,21 @@ type view struct {
 	Facts    any // the cluster's own answer behind the page, for ?format=json
 	request  *http.Request
 	Clusters int
+	NavKey   string // the cluster whose pages the navigation bar lists
 
 	// Of a page about one cluster:
-	Key    string
-	Name   string
-	Sight  sight
-	Head   ui.Head
-	Age    string
-	Why    string // nobody may press a button now; "": who may, may
-	Alarms int    // that nobody has acknowledged
-	Worst  string // how the worst of them is meant
-	Orders []*running
-	opts   ui.Options
-	feed   *feed
-	role   string
-	fresh  bool // the login is recent enough for typed orders
+	Key               string
+	Name              string
+	Sight             sight
+	Head              ui.Head
+	Age               string
+	Why               string     // nobody may press a button now; "": who may, may
+	Alarms, Incidents badgeCount // that are not acknowledged
+	Orders            []*running
+	opts              ui.Options
+	feed              *feed
+	role              string
+	fresh             bool // the login is recent enough for typed orders
 
 	Body template.HTML
 }
@@ -212,7 +212,7 @@ func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view
 		return nil
 	}
 	v := s.frame(r, here)
-	v.feed, v.Key, v.Name, v.Sight = f, f.Key, f.Name, f.lookAfresh(r.Context())
+	v.feed, v.Key, v.NavKey, v.Name, v.Sight = f, f.Key, f.Key, f.Name, f.lookAfresh(r.Context())
 	v.role = s.roleOf(v.Visitor, f)
 	v.fresh = s.cfg.Now().Sub(v.Visitor.authenticated) < freshFor
 	v.Age = ui.Age(v.Sight.Age)
@@ -220,13 +220,7 @@ func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view
 	if st := v.Sight.Status; st != nil {
 		v.Facts = st
 		v.Name, v.Head, v.opts.Now = st.Cluster.Name, ui.HeadOf(st), st.At.Time
-		for _, a := range ui.WorstFirst(st.Alarms) {
-			if a.AckedBy == "" {
-				if v.Alarms++; v.Alarms == 1 {
-					v.Worst = ui.Severity(a.Severity).Tone
-				}
-			}
-		}
+		v.Incidents, v.Alarms = openProblems(st)
 	}
 	if v.Sight.Old {
 		v.Why = "the connection to the cluster is lost"
@@ -239,7 +233,21 @@ func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view
 }
 
 func (s *Server) frame(r *http.Request, here string) *view {
-	return &view{request: r, Here: here, At: r.URL.RequestURI(), Visitor: sessionOf(r), Version: s.cfg.Version, Clusters: len(s.feeds), opts: ui.Options{Zone: s.cfg.Zone, Now: time.Now()}}
+	v := &view{request: r, Here: here, At: r.URL.RequestURI(), Visitor: sessionOf(r), Version: s.cfg.Version, Clusters: len(s.feeds), opts: ui.Options{Zone: s.cfg.Zone, Now: time.Now(), ShowZone: true}}
+	if len(s.feeds) == 1 {
+		line := s.feeds[0].line()
+		v.NavKey, v.Name, v.Incidents, v.Alarms = line.Key, line.Name, line.Incidents, line.Alarms
+	}
+	return v
+}
+
+// Path is the address of a page of this cluster.
+func (v *view) Path(segments ...string) string {
+	path := "/c/" + url.PathEscape(v.Key)
+	for _, segment := range segments {
+		path += "/" + url.PathEscape(segment)
+	}
+	return path
 }
 
 // still is for a page that is not sent again: somebody types on it, or it was made by a form.
@@ -257,10 +265,12 @@ func (v *view) Clock(t api.Time) string { return v.opts.Clock(t.Time) }
 // Refused is why the cluster does not answer, in the words of a terminal.
 func (v *view) Refused() *api.Error { return v.Sight.Failed }
 
-// With is the address of this page with one value of its query set.
+// With is the address of this page with one value of its query set, or removed if it is empty.
 func (v *view) With(name, value string) string {
 	q := v.request.URL.Query()
-	q.Set(name, value)
+	if q.Set(name, value); value == "" {
+		q.Del(name)
+	}
 	return "?" + q.Encode()
 }
 

@@ -38,6 +38,8 @@ func TestShots(t *testing.T) {
 		{"members-five", five, "/c/lab/members", "operate", nil},
 		{"data-resync", shop, "/c/lab/data", "operate", nil},
 		{"order-refused", shop, "/c/lab/service/db", "operate", open("a[href*='do=switchover']")},
+		{"service-ninety-days", ninetyDays, "/c/lab/service/web1", "operate", nil},
+		{"spec-colors", shop, "/c/lab/spec", "operate", nil},
 		{"clusters", many, "/", "operate", nil},
 		{"me", many, "/me", "operate", nil},
 		{"login", shop, "/login?code=", "operate", nil},
@@ -97,6 +99,9 @@ func shop() *replay {
 	_, _ = f.Apply(context.Background(), api.ApplyRequest{Order: order, Text: text}, nil)
 	return &replay{Fake: f, explain: &api.Explanation{Kind: "decision", Sentence: d.Sentence, Decision: d}}
 }
+
+// ninetyDays has a longer history than a cluster in the lab.
+func ninetyDays(*testing.T) []Cluster { return oneCluster(withHistory{fakeWith(fleet(1))}) }
 
 // five has more members than a triangle has corners, and long names.
 func five(*testing.T) []Cluster {

@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 )
 
 func hasSites(st *api.Status) bool {
@@ -95,7 +96,7 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		}
 	}
 	if sv.Active != "" && (heard || out.Sites[0].Here) {
-		out.Sites[0].Nodes = []place{{sv.Active, "active", "good"}}
+		out.Sites[0].Nodes = []place{v.activeAtSite(&sv)}
 	}
 	if out.If, out.Lost = "If "+sv.Holder+" fails", !heard && !out.Sites[0].Here; out.Lost {
 		out.If = sv.Holder + " owns " + sv.Name + " and is unreachable. If it has failed"
@@ -110,6 +111,19 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	}
 	out.Buttons = []button{v.button(action.BetweenSites(&sv, heard), "service", sv.Name)}
 	return out
+}
+
+// activeAtSite is the active node of the site that owns a service. It is green only if that site reports that it serves.
+func (v *view) activeAtSite(sv *api.SiteService) place {
+	if st := v.Sight.Status; st != nil && st.Service(sv.Name) != nil {
+		switch incident.ClientsOf(st, st.Service(sv.Name)) {
+		case api.ClientsServed:
+			return place{sv.Active, "serving", "good"}
+		case api.ClientsDown:
+			return place{sv.Active, "not serving", "bad"}
+		}
+	}
+	return place{sv.Active, "active", ""}
 }
 
 // siteOf is a service between its sites; nil: it has one, or the cluster does not tell.
@@ -165,14 +179,6 @@ func withStart(move, start *api.Decision) *api.Decision {
 		}
 	}
 	return &whole
-}
-
-// lostLead is the headline for a service that no site is known to serve; nil: one is.
-func (s *siteService) lostLead() *lead {
-	if s == nil || !s.Lost {
-		return nil
-	}
-	return &lead{s.If, s.Fate}
 }
 
 type sitesPage struct {

@@ -193,6 +193,8 @@ func TestTextOfUsersStaysText(t *testing.T) {
 		db.Operator = &api.OperatorState{State: "held", By: markup, Reason: markup}
 		s.Cluster.Name, s.Members[1].Site, s.Members[1].Version = markup, markup, markup
 		s.Alarms = []api.Alarm{{Code: markup, Severity: "crit", Object: markup, Text: markup, Remedy: markup, Member: markup}, {Code: "x", Severity: markup, Text: markup, AckedBy: markup}}
+		s.Incidents = []api.Incident{{ID: "D-1", Severity: markup, Title: markup, Summary: markup, Lost: markup, Actions: []string{markup, "hanode status " + markup}, AckedBy: markup,
+			Alarms: []api.IncidentAlarm{{Code: markup}}, Services: []api.IncidentService{{Name: markup, To: markup, Decision: markup, Note: markup}}, Timeline: []api.IncidentEntry{{Text: markup}}}}
 		evil := *db
 		evil.Name = markup
 		s.Services = append(s.Services, evil)
@@ -207,7 +209,7 @@ func TestTextOfUsersStaysText(t *testing.T) {
 	c := run(t, Config{Clusters: oneCluster(f), CheckSpec: func(string, []byte) []api.Diagnostic { return []api.Diagnostic{{Line: 1, Text: markup, Do: markup}} }}, "admin")
 	seen := 0
 	raw := regexp.MustCompile(`(?i)<img|<script>|\sonerror="?=|javascript:|style=`)
-	for _, a := range append(c.addresses(), "/c/lab/service/"+url.PathEscape(markup), "/c/lab/log?text="+url.QueryEscape(markup), "/c/lab/spec?version=2&with=1", "/c/lab/decision/D-1?format=svg", "/c/lab/decision/D-1?with=D-1", "/c/lab/order?do=drain&member="+url.QueryEscape(markup)) {
+	for _, a := range append(c.addresses(), "/c/lab/service/"+url.PathEscape(markup), "/c/lab/log?text="+url.QueryEscape(markup), "/c/lab/?q="+url.QueryEscape(markup)+"&node="+url.QueryEscape(markup), "/c/lab/bulk/plan?do=pause&all=yes", "/c/lab/spec?version=2&with=1", "/c/lab/decision/D-1?format=svg", "/c/lab/decision/D-1?with=D-1", "/c/lab/order?do=drain&member="+url.QueryEscape(markup)) {
 		_, body := c.get(t, a)
 		if found := raw.FindString(body); found != "" {
 			t.Errorf("%s has %q", a, found)

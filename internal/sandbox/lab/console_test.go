@@ -109,7 +109,7 @@ func (c *webConsole) orders(hand func(selector string), button string, typed ...
 				c.Type("seen in the lab")
 			}
 			hand("#box .main")
-			if c.within(time.Minute, "#box [role=alert]") && c.within(0, "#box .banner.good") {
+			if c.within(time.Minute, "#box [role=alert]") && c.within(0, "#box .banner[role=alert]:is(.good, .warn)") {
 				return
 			}
 		}
@@ -142,7 +142,7 @@ func TestConsoleOrdersByMouseAndByKeyboard(t *testing.T) {
 	for name, hand := range map[string]func(string){"mouse": c.Click, "keyboard": c.Press} {
 		for _, order := range []string{"switchover", "drain&member="} {
 			p.start()
-			c.Sees("h1", "automatic failover to "+p.standby)
+			c.Sees("#table .outlook", "automatic failover to "+p.standby)
 			if order != "switchover" {
 				order += p.active
 			}

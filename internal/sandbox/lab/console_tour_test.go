@@ -121,7 +121,7 @@ func (c *webConsole) forces(p *play) {
 	c.orders(c.Press, orderButton("force"), serviceName, "a is off")
 	p.servedBy(nodeB, p.begin, time.Minute)
 	c.Visit(c.pages + "alarms")
-	c.orders(c.Click, orderButton("ack"))
+	c.orders(c.Click, orderButton("incident-ack"))
 }
 
 // TestConsoleAfterALoss gives the orders that only a loss asks for, and looks at what each has done.
@@ -188,7 +188,7 @@ func TestConsoleDrawsARehearsal(t *testing.T) {
 		t.Fatalf("hanode try: %v: %s", err, out)
 	}
 	must(t, os.WriteFile(report, out, 0o644))
-	c.Click("nav a[href='/rehearsal']")
+	c.Click("footer a[href='/rehearsal']")
 	c.Sees("main button", "Show report")
 	c.Choose("[name=report]", report)
 	c.Press("form .main")

@@ -1,4 +1,4 @@
-// The pages are made by the server. This sends for them again when they change, opens orders in a dialog, and says when nothing has been heard for too long.
+// The pages are made by the server. This applies their changes, opens actions in a dialog, and says when the connection is lost.
 "use strict";
 (() => {
   const root = document.documentElement;
@@ -18,6 +18,7 @@
       if (old.nodeValue !== want.nodeValue) old.nodeValue = want.nodeValue;
       return;
     }
+    if (old.isEqualNode(want)) return;
     for (const a of [...old.attributes]) if (!want.hasAttribute(a.name) && a.name !== "open") old.removeAttribute(a.name);
     for (const a of want.attributes) if (old.getAttribute(a.name) !== a.value) old.setAttribute(a.name, a.value);
     if (old === document.activeElement && /^(INPUT|TEXTAREA|SELECT)$/.test(old.nodeName)) return;
@@ -44,12 +45,15 @@
     const at = document.body.dataset.at;
     if (!at || source || document.hidden) return;
     source = new EventSource(document.body.dataset.root + "live?at=" + encodeURIComponent(at));
-    source.addEventListener("page", (e) => {
+    let chunks = []; // a patch lists new chunks and ranges of these; the first of a connection has no ranges
+    source.addEventListener("patch", (e) => {
       heard = Date.now();
-      const fresh = parse(e.data).querySelector(".region");
+      chunks = JSON.parse(e.data).flatMap((step) => typeof step === "string" ? step : chunks.slice(...step));
+      const fresh = parse(chunks.join("")).querySelector(".region");
       if (!fresh) return;
       document.title = fresh.dataset.title;
       morph(document.querySelector("#live .region"), fresh);
+      showSelection();
       watch();
     });
     source.addEventListener("tick", () => { heard = Date.now(); });
@@ -65,6 +69,42 @@
     if (banner.hidden === lost) banner.hidden = !lost;
     if (lost) banner.lastElementChild.textContent = Math.round(silent / 1000);
   }
+
+  // view changes the query of the page without loading it again, so that the focus and the selection stay.
+  function view(query) {
+    history.replaceState(null, "", query === "?" ? location.pathname : query);
+    document.body.dataset.at = document.body.dataset.at.split("?")[0] + query;
+    source?.close();
+    source = undefined;
+    listen();
+  }
+  const search = (form) => view("?" + new URLSearchParams([...new FormData(form)].filter(([, value]) => value)));
+  let searching;
+  document.addEventListener("input", ({ target }) => {
+    if (!target.form?.matches("[data-view]")) return;
+    clearTimeout(searching);
+    searching = setTimeout(search, 150, target.form);
+  });
+
+  // The selection is kept by name, because rows come and go. "All" includes the matches that are not shown.
+  const selected = new Set();
+  const boxes = () => [...document.querySelectorAll("#selection [name=service]")];
+  function showSelection() {
+    const all = document.querySelector("#selection [name=all]");
+    if (!all) return;
+    for (const box of boxes()) box.checked = all.checked || selected.has(box.value);
+    const count = all.checked ? +all.dataset.count : boxes().filter((box) => box.checked).length;
+    byId("selected-count").textContent = count + " selected";
+  }
+  document.addEventListener("change", ({ target }) => {
+    if (!target.matches("#selection [type=checkbox]")) return;
+    selected.clear();
+    if (target.name === "service") {
+      target.form.elements.all.checked = false;
+      for (const box of boxes()) if (box.checked) selected.add(box.value);
+    }
+    showSelection();
+  });
 
   // Orders.
   const dialog = () => byId("dialog");
@@ -115,6 +155,10 @@
       e.preventDefault();
       await show(on.href);
       if ("again" in has && byId("reason")) byId("reason").control.value = reason;
+    } else if ("view" in has && !e.ctrlKey && !e.metaKey && !e.shiftKey) {
+      e.preventDefault();
+      view(on.getAttribute("href"));
+      if (on.closest("th.node")) byId("members").scrollIntoView();
     } else if (on.matches(".copy")) {
       const copied = () => { on.classList.add("copied"); setTimeout(() => on.classList.remove("copied"), 900); };
       navigator.clipboard.writeText(on.textContent).then(copied, () => getSelection().selectAllChildren(on));
@@ -128,14 +172,17 @@
   });
   document.addEventListener("submit", (e) => {
     const form = e.target;
-    if (!form.matches("[data-give], [data-plan]")) return;
+    if (!form.matches("[data-give], [data-plan], [data-view]")) return;
     e.preventDefault();
+    if (form.matches("[data-view]")) { search(form); return; }
+    const fields = new URLSearchParams(new FormData(form));
+    if (e.submitter?.name) fields.set(e.submitter.name, e.submitter.value);
     if (form.matches("[data-give]")) {
       if (!e.submitter) return; // Enter in a dialog whose plan was refused
       e.submitter.disabled = true;
       reason = form.elements.reason.value;
     }
-    show(form.action, new URLSearchParams(new FormData(form)));
+    show(form.action, fields);
   });
   // Choosing where, when or how long asks for the plan anew. Until it is there, nothing can be ordered.
   document.addEventListener("change", (e) => {
@@ -206,7 +253,7 @@
   document.addEventListener("keydown", (e) => {
     if (!dialog()) return;
     byId("tip").hidden = true;
-    if (!keysOn || e.ctrlKey || e.metaKey || e.altKey || e.target.matches("input, textarea, select")) return;
+    if (!keysOn || e.ctrlKey || e.metaKey || e.altKey || e.target.matches("input:not([type=checkbox]), textarea, select")) return;
     const stepping = e.key === "j" || e.key === "k";
     const selector = stepping ? "main :is(a, button, summary)" : /^[1-9]$/.test(e.key) ? `nav li:nth-child(${e.key}) a` : `[data-key="${CSS.escape(e.key)}"]`;
     const all = [...(dialog().open ? dialog() : document).querySelectorAll(selector)].filter((n) => n.checkVisibility?.({ visibilityProperty: true }) ?? true);
