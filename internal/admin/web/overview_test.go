@@ -247,7 +247,7 @@ func TestTheAvailabilityBarIsGreenOnlyWhereTheServiceWasSeenServing(t *testing.T
 type printing struct{ *apitest.Fake }
 
 func (printing) Output(context.Context, api.OutputQuery) (*api.Output, error) {
-	return &api.Output{Lines: []api.OutputLine{{At: api.At(apitest.Epoch0), Node: nodeTwo, Process: "nginx", Text: "secret \x1b[2J" + markup}},
+	return &api.Output{Lines: []api.OutputLine{{At: api.At(apitest.Epoch0), Node: nodeTwo, Process: "nginx", Text: "secret \x1b[31m" + markup}},
 		Missing: []api.MissingOutput{{Node: nodeOne, Why: nodeOne + " is unreachable."}}}, nil
 }
 
