@@ -311,8 +311,8 @@ OIDC = $(OIDC_CACHE)/node_modules/oidc-provider/lib/index.js
 $(OIDC):
 	npm install --no-audit --no-fund --ignore-scripts --prefix $(OIDC_CACHE) oidc-provider@$(OIDC_VERSION)
 test-access: $(OIDC) ## Single sign-on behind nginx, login in WebKit, and availability across restarts (needs Chromium, nginx and npm)
-	HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$(OIDC) $(GO) test -parallel 1 ./internal/sandbox/lab \
-	  -run '^Test(SingleSignOnBehindNginx|LoginOverPlainHTTPInWebKit|AvailabilityAcrossRestarts)$$' -count=1 -timeout 30m -v
+	HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$(OIDC) $(GO) test -p 1 -parallel 1 ./internal/daemon/operate/output ./internal/sandbox/lab \
+	  -run '^Test(AUnitIsFollowedInARealJournal|SingleSignOnBehindNginx|LoginOverPlainHTTPInWebKit|AvailabilityAcrossRestarts)$$' -count=1 -timeout 30m -v
 
 ##@ Benchmarks
 
