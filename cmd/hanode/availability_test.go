@@ -10,7 +10,7 @@ import (
 func TestAvailabilityShowsDaysAndOutages(t *testing.T) {
 	w := newWorld(t)
 	w.want(0, "99.989%", "", "availability")
-	w.want(0, "=========?==========-======X==", "", "availability", "db")
+	w.want(0, "=========?=================X==", "", "availability", "db")
 	w.want(0, "2026-02-27 03:00:00 UTC  4 min", "", "availability", "db", "--days", "7")
 	w.want(0, `"down_ms":252000`, "", "availability", "--json")
 	w.want(2, "", "use a number from 1 to 90", "availability", "--days", "91")

@@ -59,10 +59,9 @@ web login" prints a single-use login URL.
 
 Behind a reverse proxy, set --url to the address that browsers use. With the --oidc flags, users log
 in at an OpenID Connect provider, which must allow the redirect URI URL/login/oidc/callback.`,
-		Example: "  hanode web --open --credential alice.credential\n  hanode web --listen 10.0.0.11:7443 --cert console.pem --key console.key --host console.example.org\n" +
-			"  hanode web --url https://ops.example.org/hanode --oidc-issuer https://id.example.org \\\n    --oidc-client-id hanode --oidc-client-secret-file secret --oidc-role operate:groups=oncall",
-		Args: cli.Args(),
-		RunE: cli.Run(func(ctx context.Context, _ []string) error { return runWeb(ctx, e, o) }),
+		Example: "  hanode web --open --credential alice.credential\n  hanode web --listen 10.0.0.11:7443 --cert console.pem --key console.key --host console.example.org\n  hanode web --url https://ops.example.org/hanode",
+		Args:    cli.Args(),
+		RunE:    cli.Run(func(ctx context.Context, _ []string) error { return runWeb(ctx, e, o) }),
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.listen, "listen", "", "address and port to listen on (default "+webListen+", or a free loopback address with --open)")

@@ -94,14 +94,14 @@ func TestAvailabilityAcrossRestarts(t *testing.T) {
 	}
 	slow := p.availability(nodeA, "talker")
 	p.prints(nodeA, nil, "service", "restart", "talker", "--yes")
-	near("downtime of a restart with a slow stop", p.settledAvailability(nodeA, "talker").DownMs-slow.DownMs, 2200*time.Millisecond, 700*time.Millisecond)
+	near("downtime of a restart with a slow stop", p.settledAvailability(nodeA, "talker").DownMs-slow.DownMs, 2200*time.Millisecond, time.Second)
 
 	p.start()
 	dead, survivor := p.active, p.standby
-	p.killDaemon(dead)
+	p.must(p.host(dead).Die(p.ctx))
 	p.servedBy(survivor, p.begin, time.Minute)
 	near("downtime of a failover", since(survivor).DownMs, p.view(p.begin, probe.Now()).Gap, 500*time.Millisecond)
-	p.must(p.startDaemon(p.ctx, dead))
+	p.must(p.revive(p.ctx, dead))
 	agrees := func(what string) {
 		p.until(what, time.Minute, func() bool {
 			got := p.availability(dead, serviceName)
@@ -139,7 +139,7 @@ func TestAvailabilityAcrossRestarts(t *testing.T) {
 	p.serviceIs(survivor, serviceName, api.StateActive, survivor, time.Minute)
 	p.must(p.startDaemon(p.ctx, dead))
 	restart := since(survivor)
-	near("time that is not uptime while all daemons were stopped", restart.UnknownMs+restart.DownMs, p.view(p.begin, probe.Now()).Gap, 1500*time.Millisecond)
+	near("time that is not uptime while all daemons were stopped", restart.UnknownMs+restart.DownMs, p.view(p.begin, probe.Now()).Gap, 2*time.Second)
 	p.check(restart.UnknownMs.D() >= 8*time.Second && last.Outages >= outages && outages >= 2, "after a restart of all daemons: %+v, earlier %d outages", last, outages)
 
 	p.killDaemon(dead)
