@@ -80,7 +80,7 @@ const examples = 3
 
 const (
 	screenLines = 40 // a status is shortened to this many lines when something is wrong
-	neverFolded = 5  // up to this many services are always shown in full
+	neverFolded = 8  // up to this many services are always shown in full
 	noLimit     = math.MaxInt
 )
 

@@ -21,15 +21,24 @@ const (
 	flapWindow = 10 * time.Minute
 
 	lateAfter     = 10 * time.Second // an event that is recorded later than this states when it happened
-	topicIncident = "incident "
+	topicIncident = "incident"
 )
 
 // Event is an entry for the cluster's event log.
 type Event struct {
 	At                     time.Time
 	Kind, Object, Severity string
-	Topic                  string // Text begins with it, as does the text of the event that another node records about the same thing
+	Topic                  string // what other nodes may record an event about as well: an alarm code, or topicIncident; "" if they cannot
 	Text                   string
+}
+
+// StoredKind is the kind under which the log keeps the event. The log has no other field for the topic.
+func (e *Event) StoredKind() string { return strings.TrimSpace(e.Kind + " " + e.Topic) }
+
+// SplitKind reverses StoredKind. It returns the kind of any other event unchanged.
+func SplitKind(stored string) (kind, topic string) {
+	kind, topic, _ = strings.Cut(stored, " ")
+	return kind, topic
 }
 
 // TextAt is the text of an event that is recorded at now. The log stamps an event with that time.
@@ -43,7 +52,7 @@ func (e *Event) TextAt(now time.Time) string {
 // Duplicates reports whether another node has just recorded the same. log is the end of the cluster's log, oldest first.
 func (e *Event) Duplicates(log []Event) bool {
 	for _, other := range slices.Backward(log) {
-		if other.Object == e.Object && strings.HasPrefix(other.Text, e.Topic) {
+		if e.Topic != "" && other.Object == e.Object && other.Topic == e.Topic {
 			return other.Kind == e.Kind && other.At.Sub(e.At).Abs() < relapse
 		}
 	}
@@ -139,9 +148,10 @@ func (t *Tracker) recordAlarms(all []loggedAlarm, kind string, now time.Time) {
 
 func (t *Tracker) recordBatch(batch []loggedAlarm, kind string, now time.Time) {
 	a := batch[0]
-	e := Event{At: a.Since, Kind: kind, Object: a.Object, Severity: a.Severity, Topic: "alarm " + a.Code + " "}
-	if !alarm.OfMember(a.Code) && a.Code != alarm.FailedOver.Code && a.Code != alarm.Held.Code { // all nodes raise those alike
-		e.Topic += "on " + t.self + " "
+	e := Event{At: a.Since, Kind: kind, Object: a.Object, Severity: a.Severity}
+	subject := "alarm " + a.Code + " on " + t.self + " "
+	if alarm.OfMember(a.Code) || a.Code == alarm.FailedOver.Code || a.Code == alarm.Held.Code { // all nodes raise these alike
+		subject, e.Topic = "alarm "+a.Code+" ", a.Code
 	}
 	objects := make([]string, len(batch))
 	for i := range batch {
@@ -155,10 +165,9 @@ func (t *Tracker) recordBatch(batch []loggedAlarm, kind string, now time.Time) {
 		e.At, e.Severity = now, alarm.Info
 		verb, detail = "cleared", " after "+Duration(max(0, now.Sub(a.Since)))
 	}
-	e.Text = e.Topic + verb + detail
+	e.Text = subject + verb + detail
 	if len(batch) > 1 {
-		e.Object, e.Topic = "", e.Topic+verb+" for "+list(objects, "and")
-		e.Text = e.Topic + detail
+		e.Object, e.Topic, e.Text = "", "", subject+verb+" for "+list(objects, "and")+detail
 	}
 	if r := a.incident; r != nil {
 		e.Text += " (incident " + r.ID + ")"

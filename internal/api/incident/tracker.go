@@ -24,6 +24,7 @@ const (
 	sameFault   = 10 * time.Second        // services that fail on one node within this time share an incident
 	relapse     = time.Minute             // a service that fails again within this time continues its incident
 	showAtMost  = 24 * time.Hour          // how long the status shows an ended incident that was not acknowledged
+	maxShown    = 10                      // the status omits older incidents, unless they or their alarms are active
 	maxLostKept = 3
 )
 
@@ -422,7 +423,7 @@ func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
 func (t *Tracker) confirm(r *record, now time.Time) {
 	if !r.Confirmed {
 		r.Confirmed = true
-		t.record(Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: topicIncident, Text: topicIncident + r.ID + " began: " + r.presentTitle()})
+		t.record(Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: topicIncident, Text: "incident " + r.ID + " began: " + r.presentTitle()})
 	}
 	t.changed = true
 }
@@ -458,7 +459,7 @@ func (t *Tracker) advance(now time.Time) {
 		ended, t.changed = true, true
 		in := r.view(t.self, now, false)
 		t.record(Event{At: r.Ended, Kind: api.EventIncidentEnded, Object: in.Object, Severity: alarm.Info, Topic: topicIncident,
-			Text: topicIncident + r.ID + " ended: " + sentences(in.Title, in.Summary, in.Lost)})
+			Text: "incident " + r.ID + " ended: " + sentences(in.Title, in.Summary, in.Lost)})
 		return false
 	})
 	if ended {
@@ -511,7 +512,7 @@ func (t *Tracker) Current(now time.Time) (out []api.Incident) {
 		if len(r.Services) > 0 {
 			shownFor = showAtMost
 		}
-		if len(r.alarms) > 0 || r.Confirmed && (r.active() || r.AckedBy == "" && now.Sub(r.Ended) < shownFor) {
+		if len(r.alarms) > 0 || r.Confirmed && (r.active() || r.AckedBy == "" && now.Sub(r.Ended) < shownFor && len(out) < maxShown) {
 			out = append(out, r.view(t.self, now, false))
 		}
 	}

@@ -45,6 +45,7 @@ func TestAFailoverWhoseNodeReturnsAtOnceIsStillSentOnce(t *testing.T) {
 	w := newWorld(t, "b", 30)
 	w.each(func(v *api.Service) { w.move(v, NodeLost, "b", time.Second) })
 	w.runs["a"]++
+	w.pass(2 * time.Second)
 	w.pass(time.Hour)
 	equal(t, "title", w.only().Title, "a restarted and has rejoined the cluster.")
 	if len(w.sent) != 1 || w.sent[0].Lead.Code != "failed-over" {
@@ -242,8 +243,8 @@ func TestADamagedHistoryLeavesAUsableTracker(t *testing.T) {
 }
 
 func TestAnEventOfAnotherNodeIsNotRepeated(t *testing.T) {
-	e := Event{At: start, Kind: api.EventAlarmRaised, Object: "a", Topic: "alarm node-silent ", Text: "alarm node-silent raised"}
-	cleared := Event{At: start, Kind: api.EventAlarmCleared, Object: "a", Text: "alarm node-silent cleared"}
+	e := Event{At: start, Kind: api.EventAlarmRaised, Object: "a", Topic: "node-silent"}
+	cleared := Event{At: start, Kind: api.EventAlarmCleared, Object: "a", Topic: "node-silent"}
 	old := e
 	old.At = start.Add(-time.Hour)
 	equal(t, "after the same", e.Duplicates([]Event{e}), true)

@@ -42,10 +42,10 @@ func newWorld(t *testing.T, self string, n int) *world {
 	return w
 }
 
-// pass advances the time in the daemon's steps of 2 s.
+// pass advances the time in the daemon's steps of 2 s, or in 30 steps if it is long.
 func (w *world) pass(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
-		w.now = w.now.Add(2 * time.Second)
+		w.now = w.now.Add(max(2*time.Second, d/30))
 		w.status.At = api.At(w.now)
 		for name, at := range w.lastSeen {
 			w.status.Member(name).HeardMs = api.Ms(w.now.Sub(at))

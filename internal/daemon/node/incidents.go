@@ -111,7 +111,8 @@ func (n *Node) recordNextEvent(ctx context.Context) bool {
 		possible = quorum && c.Joined()
 		for _, old := range c.State().Events {
 			if old.Object == e.Object {
-				log = append(log, incident.Event{At: time.UnixMilli(old.At), Kind: old.Kind, Object: old.Object, Text: old.Text})
+				kind, topic := incident.SplitKind(old.Kind)
+				log = append(log, incident.Event{At: time.UnixMilli(old.At), Kind: kind, Object: old.Object, Topic: topic})
 			}
 		}
 	})
@@ -121,7 +122,7 @@ func (n *Node) recordNextEvent(ctx context.Context) bool {
 	if !e.Duplicates(log) {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		cmd := &state.Command{Who: "policy", Event: &state.Event{Kind: e.Kind, Object: e.Object, Severity: e.Severity, Text: e.TextAt(time.Now())}}
+		cmd := &state.Command{Who: "policy", Event: &state.Event{Kind: e.StoredKind(), Object: e.Object, Severity: e.Severity, Text: e.TextAt(time.Now())}}
 		if _, err := n.m.Commit(ctx, cmd); err != nil {
 			n.log.Debug("cannot record an event; will retry", "kind", e.Kind, "object", e.Object, "err", err)
 			return false

@@ -66,6 +66,9 @@ func (c firstLineCheck) expect(t *testing.T, want string) {
 	t.Run("consoles", func(t *testing.T) {
 		page := startConsole(t, c.socket).logIn(t, c.browser)
 		await("the web console", "^"+want+"$", func() string { return page.JS(`document.getElementById("headline")?.textContent ?? ""`) })
+		terminal := openPane(t)
+		terminal.press("hanode console --socket "+c.socket, "Enter")
+		await("the terminal console", "^"+want, func() string { return strings.Join(strings.Fields(terminal.text()), " ") })
 	})
 }
 
@@ -85,6 +88,7 @@ type incidentLab struct {
 
 func openIncidentLab(t *testing.T, n int) *incidentLab {
 	browser.Need(t)
+	needsTmux(t)
 	p := openCluster(t, 30*time.Minute, func(p *product) {
 		p.profile, p.bed.every = "wan", 100*time.Millisecond
 		p.more = "alert \"page\" {\n  exec = [\"/bin/sh\", \"-c\", \"cat >> /run/pages\"]\n}\n"
@@ -276,6 +280,7 @@ func (l *incidentLab) losesQuorum() {
 func TestIncidentOfALostSite(t *testing.T) {
 	forEachSize(t, func(t *testing.T, n int) {
 		browser.Need(t)
+		needsTmux(t)
 		o := twoOffices(t)
 		o.opens("Link two sites").rest()
 		spec := "cluster {\n  profile = \"wan\"\n}\n"

@@ -92,13 +92,16 @@ func (p *play) screens(f Fault) (shown string, facts []byte) {
 		p.now()
 		p.wait(500 * time.Millisecond) // ten beats: what the members know at the next decision is of after this move
 	}
-	if f.Moves && p.epoch == 1 {
-		p.wait(11 * time.Second) // a daemon tells of failovers only when it has run for ten seconds
-	}
 	if f.Name != "witness-dead" {
 		p.lead(witnessHost)
 	}
-	_, _ = p.command(p.ctx, p.standby, "alarm", "ack", "failed-over") // there may be none
+	p.until("all incidents are acknowledged", 30*time.Second, func() bool {
+		open := p.fullStatus(p.standby).Incidents
+		for _, in := range open {
+			_, _ = p.command(p.ctx, p.standby, "incident", "ack", in.ID) // the next round checks the result
+		}
+		return len(open) == 0
+	})
 	sc := &scene{product: p.product, active: p.active, standby: p.standby}
 	if f.prepare != nil {
 		p.must(f.prepare(p.ctx, sc))
@@ -122,6 +125,9 @@ func (p *play) screens(f Fault) (shown string, facts []byte) {
 		silent = "node-silent"
 	}
 	p.until("the alarm "+silent, 30*time.Second, func() bool { return silent == "" || p.ask(on).alarm(silent) != "" })
+	if f.Name == "nodes-cut" {
+		p.until("the incident", 30*time.Second, func() bool { return p.fullStatus(on).Headline.Incident != "" })
+	}
 	shown = withoutMachine(p.typed(on, "status")) + "\n" + p.typed(on, "explain", serviceName)
 	p.agrees(on, f, shown)
 	if *updateScreens {

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
 
@@ -114,7 +115,7 @@ func changedSince(s *state.State, base uint64, service string) bool {
 		return true
 	}
 	return slices.ContainsFunc(s.Events, func(e state.Event) bool {
-		switch e.Kind {
+		switch kind, _ := incident.SplitKind(e.Kind); kind {
 		case api.EventAlarmRaised, api.EventAlarmCleared, api.EventIncidentBegan, api.EventIncidentEnded:
 			return false
 		}

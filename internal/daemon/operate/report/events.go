@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
@@ -35,7 +36,8 @@ func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.
 			if !q.Since.IsZero() && at.Before(q.Since.Time) || !q.Until.IsZero() && at.After(q.Until.Time) || q.Service != "" && q.Service != e.Object {
 				continue
 			}
-			ev := api.Event{Seq: e.ID, At: desk.Stamp(e.At), Severity: e.Severity, Kind: e.Kind, Service: e.Object, Text: e.Text}
+			kind, _ := incident.SplitKind(e.Kind)
+			ev := api.Event{Seq: e.ID, At: desk.Stamp(e.At), Severity: e.Severity, Kind: kind, Service: e.Object, Text: e.Text}
 			if e.Decision != 0 {
 				ev.Decision = desk.DecisionID(e.Decision)
 			}
