@@ -208,7 +208,7 @@ test-topologies: ## Compare the status with node failures in larger clusters, an
 
 .PHONY: test-incidents
 test-incidents: ## Check the headline, incident and notification of each fault (SERVICES=1,500)
-	HANODE_INCIDENTS=$(or $(SERVICES),1,500) $(GO) test ./internal/sandbox/lab -count=1 -timeout 1h -parallel 1 -v -run '^TestIncident'
+	HANODE_TERMINAL=1 HANODE_INCIDENTS=$(or $(SERVICES),1,500) $(GO) test ./internal/sandbox/lab -count=1 -timeout 1h -parallel 1 -v -run '^TestIncident'
 
 .PHONY: test-fence
 test-fence: ## Test fence agents that fail, hang or lie against the real programs

@@ -101,6 +101,8 @@ type call struct {
 	retry   cluster.Instant // no attempt before
 	tries   int             // that failed, of the present message
 	running bool
+
+	incident string // that the last message named
 }
 
 // Set replaces the alerts. What an alert of the same name was told still counts.
@@ -243,7 +245,7 @@ func (c *call) wants(s *standing, a *alert) (state string, at cluster.Instant) {
 		return Over, max(c.quiet, c.retry)
 	case s.over || !s.placed || folded || !a.hears(&al):
 		return "", 0
-	case c.told == 0:
+	case c.told == 0, c.incident != "" && s.fold != nil && s.fold.Incident != c.incident: // the alarm returned before its end was sent
 		return Raised, max(c.quiet, c.retry)
 	case rank(al.Severity) > c.told:
 		return Raised, c.retry
@@ -268,7 +270,7 @@ func (d *Desk) Done(now cluster.Instant, j Job, ok bool) (gaveUp bool, retry tim
 		delete(s.calls, j.Alert)
 		return false, 0
 	case ok:
-		*c = call{told: rank(j.Alarm.Severity), at: now, quiet: now.Add(gap)}
+		*c = call{told: rank(j.Alarm.Severity), at: now, quiet: now.Add(gap), incident: j.Incident}
 		if j.State == Over {
 			c.told = 0
 		}

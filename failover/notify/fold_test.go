@@ -50,3 +50,15 @@ func TestAlarmsAreSentSeparatelyIfNothingFoldsThemInTime(t *testing.T) {
 	s.at(sec, 31*sec, "page raised disk-space")
 	s.at(31*sec, 0, "page raised failed-over", "page raised failed-over", "page raised node-silent")
 }
+
+func TestASecondIncidentRightAfterTheFirstIsSent(t *testing.T) {
+	s := newScript(t, on("", "page", "warn", 0))
+	keys, f := deadNode(s)
+	s.d.Fold(keys, []Fold{f})
+	s.at(sec, 0, "page raised node-silent")
+	s.d.Clear("node-silent", "a")
+	s.d.Raise(al("node-silent", "a", "warn"))
+	f.Incident = "I-2"
+	s.d.Fold(keys, []Fold{f})
+	s.at(11*sec, 0, "page raised node-silent")
+}

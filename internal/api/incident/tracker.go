@@ -239,7 +239,7 @@ func (t *Tracker) observeServices(s *api.Status) {
 		case o.isOpen() && fine:
 			t.recover(k.latest, o, v, clients, now)
 		case o.isOpen():
-			if o.Clients = clients; v.Note != "" && !inTransit(v) {
+			if o.Clients = clients; v.Note != "" && !inTransit(v) && k.latest.Cause != api.CauseSite {
 				o.Note = clip(v.Note)
 			}
 		case !fine:
