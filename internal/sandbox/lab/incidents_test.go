@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/browser"
@@ -93,8 +94,8 @@ func openIncidentLab(t *testing.T, n int) *incidentLab {
 		p.profile, p.bed.every = "wan", 100*time.Millisecond
 		p.more = "alert \"page\" {\n  exec = [\"/bin/sh\", \"-c\", \"cat >> /run/pages\"]\n}\n"
 		for i := range n - 1 {
-			p.more += fmt.Sprintf("service %q {\n  nodes = [%q, %q]\n  vip \"%s/16\" { interface = \"eth0\" }\n  process \"p\" {\n    start = [\"/bin/sleep\", \"infinity\"]\n    ready = \"started\"\n  }\n}\n",
-				scaleName(i), nodeA, nodeB, scaleVIP(i))
+			p.more += fmt.Sprintf("service %q {\n  nodes = [%q, %q]\n  process \"p\" {\n    start = [\"/bin/sleep\", \"infinity\"]\n    ready = \"started\"\n  }\n}\n",
+				scaleName(i), nodeA, nodeB)
 		}
 	})
 	return &incidentLab{play: p, n: n, browser: browser.Start(t)}
@@ -115,12 +116,12 @@ func (l *incidentLab) incidents(host string) []api.Incident {
 	return out.Incidents
 }
 
-// pages are the notifications about incidents that a node has sent since reset.
+// pages are the notifications that a node has sent since reset, without those about the machine that runs the lab.
 func (l *incidentLab) pages(host string) (out []notify.Message) {
 	b, _ := os.ReadFile(filepath.Join(l.host(host).Dir(), "run", "pages")) // it does not exist before the first one
 	for line := range strings.Lines(string(b)) {
 		var m notify.Message
-		if json.Unmarshal([]byte(line), &m) == nil && m.State == notify.Raised && !slices.Contains(ofMachine, m.Code) {
+		if json.Unmarshal([]byte(line), &m) == nil && m.State == notify.Raised && alarm.PartOf(m.Code) != alarm.Unrelated {
 			out = append(out, m)
 		}
 	}
@@ -226,7 +227,7 @@ func (l *incidentLab) oneIncident(before int) {
 	var st api.Status
 	l.read(nodeB, &st, "status")
 	for _, a := range st.Alarms {
-		l.check(a.AckedBy != "" || slices.Contains(ofMachine, a.Code), "the alarm %s of %s is not acknowledged", a.Code, a.Object)
+		l.check(a.AckedBy != "" || alarm.PartOf(a.Code) == alarm.Unrelated, "the alarm %s of %s is not acknowledged", a.Code, a.Object)
 	}
 	pages := l.pages(nodeB)
 	l.check(len(pages) == 1 && pages[0].Code == "node-silent" && pages[0].Incident == in.ID, "notifications: %+v", pages)
