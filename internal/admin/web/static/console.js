@@ -18,7 +18,7 @@
       if (old.nodeValue !== want.nodeValue) old.nodeValue = want.nodeValue;
       return;
     }
-    if (old.isEqualNode(want)) return;
+    if (old.isEqualNode(want) || old.id === "selected-count") return;
     for (const a of [...old.attributes]) if (!want.hasAttribute(a.name) && a.name !== "open") old.removeAttribute(a.name);
     for (const a of want.attributes) if (old.getAttribute(a.name) !== a.value) old.setAttribute(a.name, a.value);
     if (old === document.activeElement && /^(INPUT|TEXTAREA|SELECT)$/.test(old.nodeName)) return;
@@ -94,7 +94,8 @@
     if (!all) return;
     for (const box of boxes()) box.checked = all.checked || selected.has(box.value);
     const count = all.checked ? +all.dataset.count : boxes().filter((box) => box.checked).length;
-    byId("selected-count").textContent = count + " selected";
+    const label = byId("selected-count");
+    if (label.textContent !== count + " selected") label.textContent = count + " selected"; // screen readers announce every write
   }
   document.addEventListener("change", ({ target }) => {
     if (!target.matches("#selection [type=checkbox]")) return;
