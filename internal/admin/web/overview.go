@@ -144,7 +144,8 @@ func (v *view) memberTiles(st *api.Status, loss *ui.Loss) (tiles []memberTile) {
 		if loss != nil && loss.Member == m.Name {
 			tile.Selected, tile.Href = true, v.With("node", "")
 		}
-		if st.Cluster.Quorum && m.State == api.MemberUp && slices.Contains(action.ForMember(st, m), "drain") {
+		hasPeer := slices.ContainsFunc(st.Members, func(o api.Member) bool { return o.Role == "node" && o.State == api.MemberUp && o.Name != m.Name })
+		if st.Cluster.Quorum && m.State == api.MemberUp && hasPeer && slices.Contains(action.ForMember(st, m), "drain") {
 			tile.Drain = v.button("drain", "member", m.Name)
 		}
 		tiles = append(tiles, tile)

@@ -270,7 +270,7 @@ func TestCommandsAndDecisionsAreFoundInSentences(t *testing.T) {
 	for _, want := range []string{
 		"[systemctl start hanode], then [hanode status] (or choose the daemon with --socket)",
 		"review [hanode explain D-27], then run [hanode alarm ack failed-over]",
-		"Failed over (<D-27>). See <D-3>.",
+		"Failed over (<D-27>). See <D-3> (incident <" + incidentID + ">).",
 		"hanode retries every 5 s, so restart hanode on this node",
 		"run [hanode site switchover db --to lyon --accept-loss] on a",
 		"[systemctl status hanode]     on the unreachable members",
@@ -281,7 +281,7 @@ func TestCommandsAndDecisionsAreFoundInSentences(t *testing.T) {
 			switch {
 			case p.Command:
 				got += "[" + p.Text + "]"
-			case p.Href == "/c/lab/decision/"+p.Text:
+			case p.Href == "/c/lab/decision/"+p.Text, p.Href == "/c/lab/incidents/"+incidentID:
 				got += "<" + p.Text + ">"
 			default:
 				got += p.Text

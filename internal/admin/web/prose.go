@@ -31,9 +31,9 @@ var subcommands = sync.OnceValue(func() []string {
 // proseWords end a command in a sentence. The empty word is a run of spaces, which separates a command from its comment.
 var proseWords = append(strings.Fields("after again and are as at because before but by first for from has if in instead is lists now of on once or shows so that then there to until when which will with"), "")
 
-var decisionID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^D-\d+$`) })
+var recordID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(D-\d+|I-\d{8}-[0-9A-Z-]+)$`) })
 
-// phrasesOf finds the commands in a text, and the decisions if the key of their cluster is given. It only affects how the text is displayed.
+// phrasesOf finds the commands in a text, and the decisions and incidents if the key of their cluster is given. It only affects how the text is displayed.
 func phrasesOf(cluster, text string) (out []phrase) {
 	add := func(plain string) {
 		if n := len(out) - 1; n >= 0 && !out[n].Command && out[n].Href == "" {
@@ -50,9 +50,10 @@ func phrasesOf(cluster, text string) (out []phrase) {
 		switch id := strings.TrimPrefix(core, "("); {
 		case n > 0:
 			out = append(out, phrase{Text: core, Command: true})
-		case cluster != "" && decisionID().MatchString(id):
+		case cluster != "" && recordID().MatchString(id):
 			add(strings.TrimSuffix(core, id))
-			out = append(out, phrase{Text: id, Href: "/c/" + url.PathEscape(cluster) + "/decision/" + id})
+			page := map[byte]string{'D': "/decision/", 'I': "/incidents/"}[id[0]]
+			out = append(out, phrase{Text: id, Href: "/c/" + url.PathEscape(cluster) + page + id})
 		default:
 			add(core)
 		}

@@ -143,7 +143,7 @@ func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	v.Title = name + " · " + v.Name
 	p := servicePage{serviceView: v.serviceView(sv), Headline: serviceHeadline(st, sv), Processes: processLines(st, sv), Uptime: v.uptimeOf(name)}
 	if servedHere(st, sv) {
-		p.Outlook = ui.ServiceWords(st, sv).Outlook
+		p.Outlook = outlookWord(st, sv)
 	}
 	p.Picture = v.lastPicture(r.Context(), sv)
 	checks, _ := ask(r.Context(), v.feed, "checks", slowly/2, func(ctx context.Context, b api.Backend) ([]api.CheckLine, error) {

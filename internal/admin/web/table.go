@@ -66,6 +66,15 @@ func servedHere(st *api.Status, sv *api.Service) bool {
 	return sv.State != api.StateAway && incident.ClientsOf(st, sv) == api.ClientsServed
 }
 
+// outlookWord is what happens to a served service if its active node fails. It is never red, so that it is not taken for an outage.
+func outlookWord(st *api.Status, sv *api.Service) ui.Word {
+	w := ui.ServiceWords(st, sv).Outlook
+	if sv.EffectiveOutlook().IsDown() {
+		w = ui.Word{Text: "would be " + w.Text, Tone: "warn"}
+	}
+	return w
+}
+
 func isDown(st *api.Status, sv *api.Service) bool {
 	return sv.Protection == api.Down || incident.ClientsOf(st, sv) == api.ClientsDown
 }
@@ -161,7 +170,7 @@ func (v *view) serviceRow(st *api.Status, sv *api.Service, nodes []tableLink) se
 		row.Cells = append(row.Cells, ui.RoleOn(st, sv, node.Text))
 	}
 	if servedHere(st, sv) {
-		row.Outlook = ui.ServiceWords(st, sv).Outlook
+		row.Outlook = outlookWord(st, sv)
 	}
 	if st.Cluster.Quorum && !v.Sight.Old { // otherwise the headline says the same for every service
 		row.Remark = remarkOn(st, sv, v.opts)

@@ -70,6 +70,13 @@ func openFleet(t *testing.T, n int) *play {
 	return p
 }
 
+// reviveInFleet powers a on again, with its address in the network of the services.
+func (p *play) reviveInFleet() {
+	p.must(p.host(nodeA).Start(p.ctx))
+	p.must(p.host(nodeA).AddAddr(p.ctx, "eth0", "10.79.0.1/16"))
+	p.must(p.startDaemon(p.ctx, nodeA))
+}
+
 // TestConsoleWith500Services measures and reviews the first page before and after the death of the node that serves everything.
 func TestConsoleWith500Services(t *testing.T) {
 	onlyForShots(t)
@@ -89,7 +96,8 @@ func TestConsoleWith500Services(t *testing.T) {
 
 	p.must(p.host(nodeA).Die(p.ctx))
 	c.Visit(c.pages)
-	c.Sees("#headline", a+" is unreachable. mail is down. 499 services are serving clients.")
+	c.Sees("#headline", "mail is down. 499 services are serving clients.")
+	p.check(strings.HasPrefix(c.Text("main"), a+" is unreachable."), "the page begins with: %.200s", c.Text("main"))
 	c.Sees("#cause", "failed-over × ")
 	c.isFastAndQuiet("after the death of a node")
 	c.Review("many-node-dead")
@@ -104,9 +112,9 @@ func TestConsoleWith500Services(t *testing.T) {
 	c.closeDialog()
 	c.Sees(".folded", "acknowledged by root (web)")
 
-	p.must(p.revive(p.ctx, nodeA))
+	p.reviveInFleet()
 	c.Visit(c.pages + "?q=storefront")
-	c.Sees(orderButton("failback")+"[href*=bulk]", "Fail back 499 services")
+	c.Sees("a[href*='bulk/plan']", "Fail back 499 services")
 	c.Visit(c.pages + "?q=storefront-4")
 	c.Until("document.querySelectorAll('#table .outlook .good').length === 50")
 	c.Click("a[href*='bulk/plan']")
@@ -173,7 +181,7 @@ func TestConsoleWithAProgramThatNeverStarts(t *testing.T) {
 	c.Visit(c.pages + "service/mail")
 	c.Sees("h1", "mail is down.")
 	c.Sees(".keys", "events, the last")
-	c.Sees("#availability", "Outages: ")
+	c.Sees("#availability", "Latest outages")
 	p.check(!c.within(0, ".picture .served rect, .places .good, .hero.good"), "mail is drawn as served")
 	c.Review("never-starts-service")
 	c.Click("#move a[href*='/decision/']")
@@ -193,7 +201,7 @@ func TestConsoleWithAProgramThatNeverStarts(t *testing.T) {
 	c.Visit(c.pages + "service/storefront-1")
 	c.Review("no-quorum-service")
 	p.must(p.revive(p.ctx, witnessHost))
-	p.must(p.revive(p.ctx, nodeA))
+	p.reviveInFleet()
 	c.Visit(c.pages + "incidents")
 	c.Sees(".incidents", "ended")
 	c.Review("incidents")
