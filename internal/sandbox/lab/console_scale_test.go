@@ -145,6 +145,7 @@ func (c *webConsole) isFastAndQuiet(when string) {
 		ms, err := strconv.ParseFloat(c.JS("performance.getEntriesByName('first-contentful-paint')[0].startTime"), 64)
 		must(c.T, err)
 		painted = append(painted, ms)
+		c.Log(c.JS("(n => `requested after ${n.requestStart | 0} ms, answered after ${n.responseEnd | 0} ms, ${n.transferSize} bytes`)(performance.getEntriesByType('navigation')[0])"))
 	}
 	written := func() float64 { // includes the console's requests to the daemon
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", c.process.Pid))
