@@ -62,18 +62,12 @@ func (v *view) alarmViews(alarms []api.Alarm) (open, acked []alarmView) {
 	return open, v.foldAlarms(slices.DeleteFunc(slices.Clone(alarms), func(a api.Alarm) bool { return !isAcked(a) }))
 }
 
-// alarmGroup is the active alarms of an incident.
-type alarmGroup struct {
-	Count  int64
-	Alarms []alarmView
-}
-
-func (v *view) alarmsOf(in *api.Incident) alarmGroup {
+// alarmsOf returns the active alarms of an incident.
+func (v *view) alarmsOf(in *api.Incident) []alarmView {
 	if v.Sight.Status == nil {
-		return alarmGroup{}
+		return nil
 	}
-	own := slices.DeleteFunc(slices.Clone(v.Sight.Status.Alarms), func(a api.Alarm) bool { return !in.HasID(a.Incident) })
-	return alarmGroup{int64(len(own)), v.foldAlarms(own)}
+	return v.foldAlarms(slices.DeleteFunc(slices.Clone(v.Sight.Status.Alarms), func(a api.Alarm) bool { return !in.HasID(a.Incident) }))
 }
 
 // openProblems counts what is not acknowledged, with each incident as one, and returns the tone of the worst.
@@ -106,7 +100,7 @@ func (b *badgeCount) add(severity string) {
 
 type foldedIncident struct {
 	incidentView
-	Folded alarmGroup
+	Folded []alarmView
 }
 
 func (s *Server) alarms(w http.ResponseWriter, r *http.Request) {

@@ -110,7 +110,7 @@ type incidentPage struct {
 	Lines   []incidentLine
 	More    int // services that are not shown
 	ShowAll string
-	Folded  alarmGroup
+	Folded  []alarmView
 	Failed  *api.Error
 }
 

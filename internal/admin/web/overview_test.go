@@ -99,7 +99,7 @@ func TestADeadNodeWithManyServicesIsOneProblem(t *testing.T) {
 		t.Errorf("the overview has %d bytes, or offers a move to the dead node", len(page))
 	}
 	_, alarms := c.get(t, "/c/lab/alarms")
-	contains(t, "the alarms", alarms, "node-silent", "501 alarms", "499 more like this")
+	contains(t, "the alarms", alarms, "node-silent", "499 more like this")
 	for name, page := range map[string]string{"overview": page, "alarms": alarms} {
 		if acks, others := strings.Count(page, "do=incident-ack"), strings.Count(page, "do=ack"); acks != 1 || others != 1 {
 			t.Errorf("%s: %d buttons acknowledge the incident, and %d an alarm", name, acks, others)
@@ -120,7 +120,7 @@ func TestAnIncidentHasAPageAReportAndOneAcknowledgment(t *testing.T) {
 		t.Errorf("the link of an alert leads to %q", resp.Header.Get("Location"))
 	}
 	_, page := c.get(t, path)
-	contains(t, "the incident", page, nodeOne+" is unreachable.", "1.8 s", `href="/c/lab/decision/D-7"`, "Show 150 more", `title="Copy">hanode member replace `+nodeOne+"</button>.", "do=incident-ack")
+	contains(t, "the incident", page, nodeOne+" is unreachable.", "1.8 s", `href="/c/lab/decision/D-7"`, "Show 150 more", `title="Copy">hanode member replace `+nodeOne+"</button>", "do=incident-ack")
 	if _, report := c.get(t, path+"?format=md"); report != incident.Markdown("shop", &st.Incidents[0]) {
 		t.Errorf("the report: %.500s", report)
 	}

@@ -57,7 +57,9 @@ func phrasesOf(cluster, text string) (out []phrase) {
 		default:
 			add(core)
 		}
-		add(whole[len(core):])
+		if end := whole[len(core):]; n != len(words) || end != "." { // a final period could wrap onto a line of its own
+			add(end)
+		}
 		if words = words[max(n, 1):]; len(words) > 0 {
 			add(" ")
 		}

@@ -70,7 +70,8 @@ func shop() *replay {
 	db := &s.Services[0]
 	web, mail := *db, *db
 	db.Active, db.Standby, db.StandbyState, db.Epoch, db.Since, db.InSync = "b", "a", "resync", 8, ago(41*time.Second), []string{"b"}
-	db.Protection, db.ProtectionReasons, db.IfActiveFails = api.Degraded, []string{api.ReasonStandbyBehind}, api.DownUntil("b")
+	db.Protection, db.ProtectionReasons = api.Degraded, []string{api.ReasonStandbyBehind}
+	db.SetOutlook(api.OutlookDown, api.DownUntil("b"))
 	db.Volumes = []api.Volume{{Name: "data", Path: "/var/lib/postgresql", Mode: "sync", Copies: []api.Copy{{Member: "b", State: "all"},
 		{Member: "a", State: "resync", DoneBytes: 192 << 20, TotalBytes: 310 << 20, RateBytes: 48 << 20, EtaMs: ms(3000)}}, SetAside: []api.SetAside{{Member: "a", Operations: 3}}}}
 	db.LastMove = &api.LastMove{Decision: "D-231", Kind: "failover", From: "a", To: "b", At: db.Since, OutageMs: ms(268), ReadyMs: ms(4100), ReadyBy: "postgres", Reason: "b took over because a, the active, was heard by nobody for 150 ms"}

@@ -136,8 +136,10 @@ func (c *webConsole) isFastAndQuiet(when string) {
 	c.Do("Network.setCacheDisabled", browser.Object{"cacheDisabled": true})
 	defer c.Do("Network.disable", nil)
 	var painted []float64
+	account := c.JS("location.origin") + "/me"
 	for i := range 5 {
-		if c.Visit("about:blank"); i%2 == 0 {
+		// The account page does not keep the cluster polled. A blank page would add the start of a browser process.
+		if c.Visit(account); i%2 == 0 {
 			time.Sleep(6 * time.Second) // without visitors the console polls rarely, so this visit waits for a new status
 		}
 		c.Visit(c.pages)
