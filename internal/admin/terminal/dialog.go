@@ -79,6 +79,9 @@ func (m *model) ask(forms []url.Values) tea.Cmd {
 	}
 	if a.Takes("when") {
 		d.choices = append(d.choices, action.Choice{Name: "when", Label: "Restore point", Chosen: forms[0].Get("when")})
+		if a.Op == api.OpRewindTo.Operation { // it has no default
+			d.focus = "choice when"
+		}
 	}
 	m.dialog = d
 	return d.plan(m)

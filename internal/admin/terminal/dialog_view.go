@@ -69,6 +69,13 @@ func (d *dialog) text(f *frame) []string {
 
 func (p pen) stepText(s api.Step) []string {
 	const indent = 10 // the width of the step's time
+	switch s.State {
+	case "", "done":
+	case "waiting": // its text says so
+		s.State = ""
+	default:
+		s.Text, s.State, s.TookMs = s.Text+" ("+s.State+")", "", 0
+	}
 	line := ui.Step(s, ui.Options{})
 	narrow := p
 	narrow.Width -= indent

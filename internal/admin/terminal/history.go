@@ -31,7 +31,7 @@ func logPage(service string) *page {
 		return events[max(0, len(events)-maxEvents):], err
 	}
 	p := &page{title: "Log", command: "events -f", source: source{every: often, fetch: fetch}, draw: func(f *frame, p *page) content {
-		c := content{details: 3, empty: "There are no events.", columns: []column{{title: "TIME"}, {title: "LEVEL"}, {title: "OBJECT", least: 10, cut: cutMiddle}, {title: "EVENT", least: 44}}}
+		c := content{details: 3, empty: "There are no events.", columns: []column{{title: "TIME"}, {title: "LEVEL"}, {title: "OBJECT", least: 10, cut: f.cutHost()}, {title: "EVENT", least: 44}}}
 		for _, e := range slices.Backward(p.value.([]api.Event)) {
 			if p.mode == 1 && e.Severity == "info" {
 				continue

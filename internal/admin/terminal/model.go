@@ -1,11 +1,13 @@
 package terminal
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
 	"slices"
 	"time"
+	"unicode"
 
 	tea "charm.land/bubbletea/v2"
 
@@ -58,7 +60,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case tea.PasteMsg: // pasted text is never interpreted as keys
 		cmd = m.input(key{text: ui.Clean(msg.Content)})
 	case tea.KeyPressMsg:
-		cmd = m.press(key{name: msg.String(), text: msg.Text})
+		cmd = m.pressKey(msg)
 	}
 	return m, tea.Batch(cmd, m.poll())
 }
@@ -84,6 +86,19 @@ func (m *model) poll() tea.Cmd {
 type key struct {
 	name string // "j", "enter", "ctrl+c"; "" for pasted text
 	text string // what it inserts in a text field
+}
+
+// pressKey undoes what a slow link does to Esc: if the next key arrives with it, the two look like one key with Alt.
+func (m *model) pressKey(msg tea.KeyPressMsg) tea.Cmd {
+	var first tea.Cmd
+	if msg.Mod.Contains(tea.ModAlt) {
+		first = m.press(key{name: "esc"})
+		msg.Mod &^= tea.ModAlt
+		if r := cmp.Or(msg.ShiftedCode, msg.Code); msg.Mod&^tea.ModShift == 0 && r < unicode.MaxRune && unicode.IsPrint(r) {
+			msg.Text = string(r)
+		}
+	}
+	return tea.Batch(first, m.press(key{name: msg.String(), text: msg.Text}))
 }
 
 func (m *model) press(k key) tea.Cmd {

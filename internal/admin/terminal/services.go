@@ -100,6 +100,8 @@ func servicesPage() *page {
 			w := ui.ServiceWords(f.st, v)
 			if v.Run == "everywhere" {
 				w.Active = word("everywhere")
+			} else if ui.StandbyState(f.st, v) == "ready" {
+				w.Standby = word(v.Standby)
 			}
 			if w.State.Tone == good { // the column CLIENTS has the evidence
 				w.State.Tone = plain
@@ -162,7 +164,7 @@ func (f *frame) situation() []string {
 	}
 	for _, in := range f.st.Incidents {
 		if in.AckedBy == "" {
-			note(in.Severity, "incident on "+in.Object)
+			note(in.Severity, string(in.Cause)+" incident")
 		}
 	}
 	for _, a := range ui.WorstFirst(incident.Standalone(f.st)) {
@@ -255,9 +257,7 @@ func (f *frame) serviceOptions(v *api.Service) (o options) {
 		f.link("x", "explain", func() *page { return f.explainPage(name) }),
 		f.link("l", "log", func() *page { return logPage(name) }),
 		f.link("a", "availability", func() *page { return uptimePage(name) }),
-	}
-	if len(v.Checks) > 0 {
-		o.keys = append(o.keys, f.link("c", "checks", func() *page { return checksPage(name) }))
+		f.link("c", "checks", func() *page { return checksPage(name) }), // the status has only the checks of the node that reports it
 	}
 	if len(v.Volumes)+len(v.Regions) > 0 {
 		o.keys = append(o.keys, f.link("d", "data", func() *page { return dataPage(name) }))
@@ -303,12 +303,12 @@ func servicePage(name string) *page {
 		// The notes have the processes and checks that are not healthy.
 		for _, process := range v.Processes {
 			if process.State == "running" && f.current {
-				text = append(text, f.field("process", process.Name+" running, "+api.Counted(int64(process.Restarts), "restart"))...)
+				text = append(text, f.field("process", process.Name+" running on "+f.st.Node+", "+api.Counted(int64(process.Restarts), "restart"))...)
 			}
 		}
 		for _, check := range v.Checks {
 			if check.State == "ok" && f.current {
-				text = append(text, f.field("check", check.Name+" ok")...)
+				text = append(text, f.field("check", check.Name+" ok on "+cmp.Or(check.From, f.st.Node))...)
 			}
 		}
 		if move := ui.MoveOf(f.st, v); move != nil {

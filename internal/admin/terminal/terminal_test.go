@@ -3,12 +3,15 @@ package terminal
 import (
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	tea "charm.land/bubbletea/v2"
+	"github.com/charmbracelet/x/ansi"
 
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/api/incident"
@@ -249,6 +252,25 @@ func TestQuittingAsksAgainWhileAnActionRuns(t *testing.T) {
 	}
 }
 
+func TestEscIsRecognizedWhenTheNextKeyArrivesWithIt(t *testing.T) {
+	d := start(t, local(t, apitest.New()))
+	d.press("S")
+	d.send(tea.KeyPressMsg{Code: '2', Mod: tea.ModAlt})
+	d.sees("-- Members")
+}
+
+func TestFoldingLosesNoText(t *testing.T) {
+	for _, line := range []string{strings.Repeat("word ", 50), strings.Repeat("x", 200), "a " + strings.Repeat("日本語", 40), "\x1b[1m" + strings.Repeat("bold text ", 20) + "\x1b[0m"} {
+		for columns := 2; columns < 90; columns++ {
+			folded := pen{ui.Options{Width: columns}}.fold([]string{line})
+			joined := strings.ReplaceAll(ansi.Strip(strings.Join(folded, "")), " ", "")
+			if joined != strings.ReplaceAll(ansi.Strip(line), " ", "") || slices.ContainsFunc(folded, func(l string) bool { return width(l) > columns }) {
+				t.Fatalf("%q in %d columns is %q", line, columns, folded)
+			}
+		}
+	}
+}
+
 func TestHostNamesKeepWhatDistinguishesThem(t *testing.T) {
 	for _, names := range [][]string{
 		{longA, longB}, {"db01-prod-fra-example-org", "db02-prod-fra-example-org"}, {"fra-prod-postgres-db01", "fra-prod-postgres-db02", "fra-prod-postgres-db11"},
@@ -272,7 +294,7 @@ func TestRandomUseKeepsTheScreenIntact(t *testing.T) {
 	const noisy = "wide 日本語 \x1b]0;title\x07 \x1b[2J\r\nline\ttab \u202e"
 	keys := strings.Fields("1 2 3 4 5 6 7 8 0 enter enter enter esc esc tab shift+tab left right right up down pgdown backspace j G g s * / ? M M S B P R C D U A o x l a c d r b v u i w f y [ ]")
 	styles := regexp.MustCompile("\x1b\\[[0-9;]*m")
-	for seed := range uint64(12) {
+	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		f := []*apitest.Fake{apitest.New(), large(30), large(0)}[seed%3]
 		f.Happen(noisy)

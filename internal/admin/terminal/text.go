@@ -2,6 +2,7 @@ package terminal
 
 import (
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/charmbracelet/x/ansi"
@@ -75,15 +76,22 @@ func (p pen) render(draw func(io.Writer, ui.Options)) []string {
 	return strings.Split(strings.ReplaceAll(strings.TrimRight(b.String(), "\n"), "\t", "    "), "\n")
 }
 
-// fold continues each line that is too wide on the next, so that no text is hidden.
+// fold continues each line that is too wide on the next, at a space if possible, so that no text is hidden.
 func (p pen) fold(lines []string) []string {
+	const continued = "    "
 	out := make([]string, 0, len(lines))
 	for _, line := range lines {
-		if len(line) <= p.Width || width(line) <= p.Width {
-			out = append(out, line)
-			continue
+		for len(line) > p.Width && width(line) > p.Width {
+			head, margin := ansi.Strip(ansi.Truncate(line, p.Width, "")), ""
+			if space := strings.LastIndex(head, " "); space > 0 && width(head[:space]) > p.Width/2+len(continued) {
+				head, margin = head[:space+1], continued
+			}
+			if head == "" { // the screen is narrower than one character
+				break
+			}
+			out, line = append(out, ansi.Truncate(line, width(head), "")), margin+ansi.TruncateLeft(line, width(head), "")
 		}
-		out = append(out, strings.Split(ansi.Hardwrap(line, p.Width, true), "\n")...)
+		out = append(out, line)
 	}
 	return out
 }
@@ -123,7 +131,7 @@ func cutAmong(names []string) func(string, int) string {
 		prefix, suffix = min(prefix, p), min(suffix, s)
 	}
 	return func(name string, n int) string {
-		if len(name) <= n || len(names) < 2 || prefix+suffix > len(name) || !strings.HasPrefix(name, names[0][:prefix]) || width(name) != len(name) {
+		if len(name) <= n || len(names) < 2 || prefix+suffix > len(name) || !slices.Contains(names, name) || width(name) != len(name) {
 			return cutMiddle(name, n)
 		}
 		head, tail, excess := "", "", len(name)-n

@@ -72,12 +72,17 @@ func TestTerminalConsoleRunsActions(t *testing.T) {
 	p.start()
 
 	for _, page := range []struct{ keys, shows string }{
-		{"1 Enter", "address"}, {"c", "port"}, {"Escape", "address"}, {"d", "in sync"}, {"1 o", "following"}, {"1 a", "AVAILABLE"}, {"1 M", "Schedule switchover"}, {"1 ?", "Everywhere"},
-		{"2 Enter", "voter"}, {"2 c", "Certificates"}, {"5", "EVENT"}, {"d", "DECISION"}, {"6", "DOWNTIME"}, {"7", "No service has a second site"}, {"8", "CHANGE"}, {"Enter", "max_failovers"},
+		{"1 Enter", "address"}, {"c", "OUTPUT"}, {"Escape d", "in sync"}, {"1 o", "following"}, {"1 a", "AVAILABLE"}, {"1 M", "Schedule switchover"}, {"1 ?", "Everywhere"},
+		{"2 Enter", "voter"}, {"2 c", "Certificates"}, {"5", "EVENT"}, {"d", "DECISION"}, {"6", "DOWNTIME"}, {"7", "No service has a second site"}, {"8", "CHANGE"}, {"Enter", "-- Spec version 1"},
 	} {
 		c.press(strings.Fields(page.keys)...)
 		c.shows(page.shows)
 	}
+
+	c.press("1", "d")
+	c.sees("in sync", "Data of echo")
+	c.press("M", "Enter")
+	c.confirm("Verify")
 
 	c.press("1", ":", "paus", "Tab")
 	c.sees("hanode pause")
@@ -88,7 +93,10 @@ func TestTerminalConsoleRunsActions(t *testing.T) {
 	c.press("Enter")
 	c.shows("1:Services", "P resume")
 	c.press(":", "events -f", "Enter")
-	c.sees("$ hanode events -f", "paused")
+	c.await("the events", time.Minute, func(screen string) bool {
+		last := screen[strings.LastIndex(screen, "$ hanode")+1:]
+		return strings.Contains(last, "paus") && !strings.Contains(last, "Press Enter")
+	})
 	c.press("C-c") // it stops the command, and not the console
 	c.await("the end of the command", time.Minute, func(screen string) bool { return strings.HasSuffix(screen, "Press Enter to return to the console.") })
 	c.press("Enter")
@@ -114,12 +122,13 @@ func TestTerminalConsoleRunsActions(t *testing.T) {
 	c.press("y", "Enter")
 	c.sees("Press Enter to return")
 	c.press("Enter")
-	c.sees("1 of 2", "d diff")
+	c.shows("999", "d diff")
 	c.press("d")
 	c.shows("+ max_failovers = 999")
 	c.press("8", "j", "M", "Enter")
 	c.confirm("Revert to version")
-	c.shows("of 3")
+	spec, err := p.command(p.ctx, nodeA, "spec", "show")
+	p.check(err == nil && strings.Contains(string(spec), "max_failovers = 1000"), "the spec was not reverted: %v\n%s", err, spec)
 }
 
 func TestTerminalConsoleDuringFaults(t *testing.T) {
@@ -129,7 +138,17 @@ func TestTerminalConsoleDuringFaults(t *testing.T) {
 	c := p.terminalOn(nodeB)
 	c.sees("echo served active a b protected")
 
+	credential := p.file("alice.credential")
+	_, err := p.command(p.ctx, nodeA, "operator", "create", "alice", "--role", "read", "-o", credential)
+	p.must(err)
+	remote := openPane(t)
+	remote.press(fmt.Sprintf("nsenter --net --target %d hanode console --credential %s", p.host(client).PID(), credential), "Enter")
+	remote.shows("echo served", "read-only")
+	remote.press("S")
+	remote.sees("requires the role operate")
+
 	p.must(p.host(nodeA).Die(p.ctx))
+	p.Logf("the remote console has the headline from b after %v", remote.sees("a is unreachable.", "via b"))
 	c.shows("a is unreachable.", "echo served active b", "1 unacknowledged", "A acknowledge")
 	p.headlinesAgree(c, nodeB)
 	c.press("3")
@@ -155,17 +174,17 @@ func TestTerminalConsoleDuringFaults(t *testing.T) {
 
 	p.must(p.host(witnessHost).Die(p.ctx))
 	c.press("1")
-	c.shows("No quorum", "NO QUORUM 1/3", "echo DOWN")
+	c.shows("No quorum", "NO QUORUM 1/3", "echo unknown failed")
 	p.headlinesAgree(c, nodeB)
 	p.check(!c.hasGreen(), "something is green without a quorum")
 	c.press("S")
 	c.sees("Actions are disabled without a quorum")
-	for _, page := range [][2]string{{"2", "witness unreachable"}, {"4", "No quorum"}, {"5", "EVENT"}, {"6", "DOWNTIME"}, {"8", "CHANGE"}} {
+	for _, page := range [][2]string{{"2", "witness unreachable"}, {"4", "BEGAN"}, {"5", "EVENT"}, {"6", "DOWNTIME"}, {"8", "CHANGE"}} {
 		c.press(page[0])
 		c.shows(page[1])
 	}
-	c.press("1", ":", "recover --keep b --plan", "Enter")
-	c.shows("powered off", "Press Enter to return")
+	c.press("1", ":", "recover --keep b --i-have-verified-off=a,w --plan", "Enter")
+	c.shows("recover refused", "in case a member returns", "Press Enter to return") // the quorum was lost only seconds ago
 	c.press("Enter")
 	p.must(p.heal())
 	c.sees("quorum 3/3", "echo served")

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,35 +68,42 @@ func (c *pane) text() string {
 	return strings.Join(strings.Fields(c.tmux("capture-pane", "-p")), " ")
 }
 
+func (c *pane) reaches(within time.Duration, ok func(text string) bool) bool {
+	for end := time.Now().Add(within); !ok(c.text()); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			return false
+		}
+	}
+	return true
+}
+
 // await waits for a screen, and returns how long that took.
 func (c *pane) await(what string, within time.Duration, ok func(text string) bool) time.Duration {
 	c.Helper()
 	began := time.Now()
-	for !ok(c.text()) {
-		if time.Since(began) > within {
-			c.Fatalf("the screen does not show %s within %v:\n%s", what, within, c.tmux("capture-pane", "-p"))
-		}
-		time.Sleep(50 * time.Millisecond)
+	if !c.reaches(within, ok) {
+		c.Fatalf("the screen does not show %s within %v:\n%s", what, within, c.tmux("capture-pane", "-p"))
 	}
 	return time.Since(began).Round(10 * time.Millisecond)
 }
 
-func (c *pane) sees(texts ...string) time.Duration {
-	c.Helper()
-	return c.await(fmt.Sprintf("%q", texts), time.Minute, func(screen string) bool {
-		for _, want := range texts {
-			if !strings.Contains(screen, want) {
-				return false
-			}
-		}
-		return true
-	})
+func screenWith(texts []string) func(string) bool {
+	return func(screen string) bool {
+		return !slices.ContainsFunc(texts, func(want string) bool { return !strings.Contains(screen, want) })
+	}
 }
 
-// shows is sees, and writes the screen to the log of the test.
+func (c *pane) sees(texts ...string) time.Duration {
+	c.Helper()
+	return c.await(fmt.Sprintf("%q", texts), time.Minute, screenWith(texts))
+}
+
+// shows is like sees, but it writes the screen to the log, and the test continues after a failure.
 func (c *pane) shows(texts ...string) {
 	c.Helper()
-	c.sees(texts...)
+	if !c.reaches(30*time.Second, screenWith(texts)) {
+		c.Errorf("the screen does not show %q", texts)
+	}
 	c.Logf("\n%s", c.tmux("capture-pane", "-p"))
 }
 
