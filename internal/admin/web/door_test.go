@@ -21,7 +21,7 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 	}
 	defer os.RemoveAll(dir)
 	var refuse atomic.Bool
-	d := Door{Path: filepath.Join(dir, "s"), Mode: 0o600, URL: c.url, Who: func(net.Conn) (Visitor, error) {
+	d := Door{Path: filepath.Join(dir, "s"), Mode: 0o600, URL: c.url, Direct: "http://127.0.0.1:7443", Who: func(net.Conn) (Visitor, error) {
 		if refuse.Load() {
 			return Visitor{User: "eve"}, api.Denied("eve is neither root nor in the group hanode", "ask root")
 		}
@@ -40,6 +40,9 @@ func TestAShellOfTheMachineIsGivenALogin(t *testing.T) {
 	url, err := Knock(ctx, d.Path, false)
 	if err != nil || !strings.HasPrefix(url, c.url+"/login?code=") {
 		t.Errorf("%q, %v", url, err)
+	}
+	if url, err := Knock(ctx, d.Path, true); err != nil || !strings.HasPrefix(url, d.Direct+"/login?code=") {
+		t.Errorf("the direct address: %q, %v", url, err)
 	}
 	if _, err := c.OpenDoor(d); err == nil || !strings.Contains(err.Error(), "another console") {
 		t.Errorf("a second console: %v", err)

@@ -59,8 +59,7 @@ func TestOutputAndAvailabilityOfAServiceThatMoves(t *testing.T) {
 	})
 	p.must(p.await(p.ctx, "talker", "protected", time.Minute))
 	p.until("b has recorded uptime", time.Minute, func() bool { return p.availability(nodeB, "talker").UpMs > 0 })
-	active := p.ask(nodeB).service("talker").Active
-	p.must(p.switchover(p.ctx, "talker", active, otherNode(active)))
+	p.prints(nodeB, nil, "switchover", "talker", "--yes")
 	p.until("a shows the output of both nodes", time.Minute, func() bool {
 		out := p.prints(nodeA, nil, "service", "logs", "talker")
 		return strings.Contains(out, "a  main: started on a") && strings.Contains(out, "b  main: started on b") && strings.Count(out, "main: a warning") >= 2
