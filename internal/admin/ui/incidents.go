@@ -28,6 +28,9 @@ func incidentsOnStatus(w io.Writer, s *api.Status, limit int, o Options) bool {
 	open := slices.DeleteFunc(slices.Clone(s.Incidents), func(in api.Incident) bool {
 		return in.AckedBy != "" || !in.Active() && in.Affected == 0 && len(in.Alarms) == 0
 	})
+	for len(s.Services) <= neverFolded && limit < len(open) && open[limit].Active() { // the active ones are sorted first
+		limit++
+	}
 	for i := range open[:min(limit, len(open))] {
 		fmt.Fprintln(w)
 		incidentOnStatus(w, s, &open[i], o)
@@ -64,6 +67,9 @@ func incidentOnStatus(w io.Writer, s *api.Status, in *api.Incident, o Options) {
 func keyAlarms(s *api.Status, in *api.Incident) (shown []api.Alarm, folded []api.IncidentAlarm) {
 	for _, kind := range in.Alarms {
 		i := slices.IndexFunc(s.Alarms, func(a api.Alarm) bool { return a.Incident == in.ID && a.Code == kind.Code })
+		if i < 0 { // of an alarm that several nodes raise, the status keeps one, and its node may have grouped it differently
+			i = slices.IndexFunc(s.Alarms, func(a api.Alarm) bool { return a.Object == in.Object && a.Code == kind.Code })
+		}
 		if i >= 0 && incident.IsKeyAlarm(in, kind) && len(shown) < examples {
 			shown = append(shown, s.Alarms[i])
 			kind.Count--

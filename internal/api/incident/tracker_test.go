@@ -28,6 +28,7 @@ func TestADeadNodeIsOneIncidentWithOneNotificationAndOneAcknowledgment(t *testin
 		equal(t, a.Object+" acknowledged by", by, "alice")
 	}
 	w.regain("a")
+	w.pass(2 * time.Second)
 	w.pass(10 * time.Minute)
 	equal(t, "title", w.only().Title, "a was unreachable for 12 s.")
 	if len(w.sent) != 1 || w.sent[0].Lead != (Key{"node-silent", "a"}) || len(w.sent[0].Alarms) != 201 {
