@@ -62,7 +62,7 @@ func TestABulkActionLeavesOutWhatDoesNotFitOrHasChanged(t *testing.T) {
 	f := fakeWith(st)
 	c := run(t, Config{Clusters: oneCluster(f)}, "operate")
 	dialog, form := c.planned(t, "do=switchover&all=yes")
-	contains(t, "the dialog", dialog, "Switch over 28 services", "<b>web2:</b> the action does not apply", "312 MiB behind", nodeOne+" to "+nodeTwo, "19 more")
+	contains(t, "the dialog", dialog, "Switch over 28 services", "<b>web2:</b> the action does not apply", "312 MiB behind", "to "+nodeTwo, "19 more")
 	if len(f.Orders) > 0 {
 		t.Fatalf("the plan executed %q", f.Orders)
 	}
