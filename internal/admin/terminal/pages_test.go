@@ -137,3 +137,20 @@ func TestAnIncidentIsExportedAndAcknowledged(t *testing.T) {
 		t.Errorf("the daemon ran %q", f.Orders)
 	}
 }
+
+func TestAResponseThatIsOutOfDateLosesItsColors(t *testing.T) {
+	f := apitest.New()
+	d := start(t, local(t, f))
+	p := checksPage("db")
+	p.fetch = func(context.Context, api.Backend, any) (any, error) {
+		return []api.CheckLine{{Service: "db", Name: "sql", State: "ok"}}, nil
+	}
+	d.m.open(p)
+	if d.wait(time.Second); !strings.Contains(d.raw(), "\x1b["+sgr[good]+"mok") {
+		t.Fatalf("the check is not green:\n%q", d.raw())
+	}
+	f.Fail = refused
+	if d.wait(time.Second); d.hasGreen() {
+		t.Errorf("something is green without the daemon:\n%q", d.raw())
+	}
+}
