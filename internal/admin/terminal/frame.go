@@ -136,6 +136,11 @@ func (f *frame) content(p *page) content {
 		return content{text: f.problem(p.err), empty: "Waiting for a response."}
 	}
 	c := p.draw(&inner, p)
+	for i := 0; !inner.Colour && i < len(c.rows); i++ { // rows are painted later, with the pen of the frame
+		for j := range c.rows[i].cells {
+			c.rows[i].cells[j].Tone = plain
+		}
+	}
 	if old {
 		note := "This page was last updated at " + f.Clock(p.got) + "."
 		if p.err != nil && f.failure == nil {

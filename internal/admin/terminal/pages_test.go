@@ -2,6 +2,7 @@ package terminal
 
 import (
 	"context"
+	"io"
 	"net/url"
 	"os"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/admin/action"
+	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 )
@@ -152,5 +154,31 @@ func TestAResponseThatIsOutOfDateLosesItsColors(t *testing.T) {
 	f.Fail = refused
 	if d.wait(time.Second); d.hasGreen() {
 		t.Errorf("something is green without the daemon:\n%q", d.raw())
+	}
+}
+
+// verbose is a service that prints lines of the maximum length.
+type verbose struct{ *apitest.Fake }
+
+func (verbose) Output(context.Context, api.OutputQuery) (*api.Output, error) {
+	line := api.OutputLine{Node: "a", Process: "app", Text: strings.Repeat("wörd ", 1365)}
+	return &api.Output{Nodes: []string{"a"}, Lines: slices.Repeat([]api.OutputLine{line}, 30)}, nil
+}
+
+func TestLongLinesOfOutputDoNotAccumulate(t *testing.T) {
+	d := start(t, local(t, verbose{apitest.New()}))
+	d.press("o")
+	d.wait(often)
+	d.wait(often)
+	d.sees("wörd wörd", "following")
+	if kept := d.m.page().value.(*api.Output).Lines; len(kept) != maxOutputBytes/len(kept[0].Text) {
+		t.Errorf("%d lines of %d bytes are kept", len(kept), len(kept[0].Text))
+	}
+}
+
+func TestARendererCannotPassControlSequencesOn(t *testing.T) {
+	got := pen{}.render(func(w io.Writer, _ ui.Options) { io.WriteString(w, "\x1b[1mbold\x1b[0m \x1b]0;title\a\n\x1b[2J\u009b") })
+	if want := []string{"\x1b[1mbold\x1b[0m ?]0;title?", "?[2J?"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
 	}
 }

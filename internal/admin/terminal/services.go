@@ -368,8 +368,22 @@ func dataPage(name string) *page {
 	})}
 }
 
-// maxOutput is how many lines of a service's output the console keeps.
-const maxOutput = api.MaxOutputLines
+// How much of a service's output the console keeps. All of it is laid out for each screen.
+const (
+	maxOutput      = api.MaxOutputLines
+	maxOutputBytes = 256 << 10
+)
+
+// newestOutput returns the end of the lines that is within both limits.
+func newestOutput(lines []api.OutputLine) []api.OutputLine {
+	size := 0
+	for i, l := range slices.Backward(lines) {
+		if size += len(l.Text); size > maxOutputBytes || len(lines)-i > maxOutput {
+			return slices.Clone(lines[i+1:])
+		}
+	}
+	return lines
+}
 
 func outputPage(name string) *page {
 	fetch := func(ctx context.Context, b api.Backend, previous any) (any, error) {
@@ -381,8 +395,7 @@ func outputPage(name string) *page {
 		if err != nil {
 			return nil, err
 		}
-		lines := slices.Concat(old.Lines, out.Lines)
-		out.Lines = lines[max(0, len(lines)-maxOutput):]
+		out.Lines = newestOutput(slices.Concat(old.Lines, out.Lines))
 		return out, nil
 	}
 	return &page{title: "Output of " + name, command: "service logs " + name + " -f", live: true, source: source{every: often, fetch: fetch}, draw: func(f *frame, p *page) content {

@@ -260,7 +260,7 @@ func TestEscIsRecognizedWhenTheNextKeyArrivesWithIt(t *testing.T) {
 }
 
 func TestFoldingLosesNoText(t *testing.T) {
-	for _, line := range []string{strings.Repeat("word ", 50), strings.Repeat("x", 200), "a " + strings.Repeat("日本語", 40), "\x1b[1m" + strings.Repeat("bold text ", 20) + "\x1b[0m"} {
+	for _, line := range []string{strings.Repeat("word ", 50), strings.Repeat("x", 200), "a " + strings.Repeat("日本語", 40), strings.Repeat("e\u0301", 200), "\x1b[1m" + strings.Repeat("bold text ", 20) + "\x1b[0m"} {
 		for columns := 2; columns < 90; columns++ {
 			folded := pen{ui.Options{Width: columns}}.fold([]string{line})
 			joined := strings.ReplaceAll(ansi.Strip(strings.Join(folded, "")), " ", "")

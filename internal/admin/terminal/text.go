@@ -1,9 +1,12 @@
 package terminal
 
 import (
+	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/charmbracelet/x/ansi"
 
@@ -73,7 +76,24 @@ func (p pen) render(draw func(io.Writer, ui.Options)) []string {
 	if b.Len() == 0 {
 		return nil
 	}
-	return strings.Split(strings.ReplaceAll(strings.TrimRight(b.String(), "\n"), "\t", "    "), "\n")
+	lines := strings.Split(strings.ReplaceAll(strings.TrimRight(b.String(), "\n"), "\t", "    "), "\n")
+	for i := range lines {
+		lines[i] = onlyStyles(lines[i])
+	}
+	return lines
+}
+
+var styleCode = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("\x1b\\[[0-9;]*m") })
+
+// onlyStyles keeps the colors of a line and replaces all other control characters, in case a renderer has missed one.
+func onlyStyles(line string) string {
+	var b strings.Builder
+	end := 0
+	for _, at := range styleCode().FindAllStringIndex(line, -1) {
+		b.WriteString(ui.Clean(line[end:at[0]]) + line[at[0]:at[1]])
+		end = at[1]
+	}
+	return b.String() + ui.Clean(line[end:])
 }
 
 // fold continues each line that is too wide on the next, at a space if possible, so that no text is hidden.
@@ -81,15 +101,29 @@ func (p pen) fold(lines []string) []string {
 	const continued = "    "
 	out := make([]string, 0, len(lines))
 	for _, line := range lines {
-		for len(line) > p.Width && width(line) > p.Width {
-			head, margin := ansi.Strip(ansi.Truncate(line, p.Width, "")), ""
+		styled := strings.Contains(line, "\x1b")
+		for len(line) > p.Width {
+			start := line
+			if !styled { // measuring the whole rest each time would take quadratic time
+				start = fmt.Sprintf("%.*s", p.Width+8, line)
+			}
+			if width(start) <= p.Width {
+				if start = line; width(line) <= p.Width {
+					break
+				}
+			}
+			head, margin := ansi.Strip(ansi.Truncate(start, p.Width, "")), ""
 			if space := strings.LastIndex(head, " "); space > 0 && width(head[:space]) > p.Width/2+len(continued) {
 				head, margin = head[:space+1], continued
 			}
 			if head == "" { // the screen is narrower than one character
 				break
 			}
-			out, line = append(out, ansi.Truncate(line, width(head), "")), margin+ansi.TruncateLeft(line, width(head), "")
+			if styled {
+				out, line = append(out, ansi.Truncate(line, width(head), "")), margin+ansi.TruncateLeft(line, width(head), "")
+			} else {
+				out, line = append(out, head), margin+line[len(head):]
+			}
 		}
 		out = append(out, line)
 	}
