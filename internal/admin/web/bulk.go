@@ -255,9 +255,12 @@ func (b *batch) runOne(ctx context.Context, item bulkItem) (string, error) {
 	if changed(b.feed.look().Status) {
 		return "", nil
 	}
-	out, err := b.action.Run(ctx, action.Call{Values: item.form(b.action, b.form), Backend: b.backend, Order: b.order})
+	err := b.checkRisk(ctx, item)
 	if err == nil {
-		return words(item.Service+":", out.Text), nil
+		var out *action.Result
+		if out, err = b.action.Run(ctx, action.Call{Values: item.form(b.action, b.form), Backend: b.backend, Order: b.order}); err == nil {
+			return words(item.Service+":", out.Text), nil
+		}
 	}
 	if api.AsError(err).Code == api.CodeRefused { // it may have just moved with the previous service
 		if st, statusErr := b.backend.Status(ctx, api.StatusQuery{}); statusErr == nil && changed(st) {
@@ -265,6 +268,17 @@ func (b *batch) runOne(ctx context.Context, item bulkItem) (string, error) {
 		}
 	}
 	return "", err
+}
+
+// checkRisk refuses an item whose plan puts data at risk. The dialog has checked only the first items, and that may be long ago.
+func (b *batch) checkRisk(ctx context.Context, item bulkItem) error {
+	form := item.form(b.action, b.form)
+	form.Set("checks", "skip") // the action itself verifies the target
+	out, err := b.action.Run(ctx, action.Call{Values: form, Backend: b.backend, Order: api.Order{Plan: true}})
+	if err == nil && out.Plan != nil && !out.Plan.Risk.None() {
+		return api.Refusal("data may be at risk", out.Plan.Risk.Text, "run the action for "+item.Service+" alone, and review its plan")
+	}
+	return err
 }
 
 // haltBulk cancels the services of a bulk action whose turn has not come yet.

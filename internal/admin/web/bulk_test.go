@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/apitest"
 )
 
 // submit posts a form, and returns the address of the action that it has started.
@@ -114,4 +116,24 @@ func TestBulkActionsNeedTheRoleAndExcludeTheDangerousOnes(t *testing.T) {
 			t.Errorf("%s as %s: %d, executed %q", do, role, status, f.Orders)
 		}
 	}
+}
+
+// risky is a daemon whose plan for a switchover of web20 puts data at risk.
+type risky struct{ *apitest.Fake }
+
+func (d risky) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	out, err := d.Fake.Switchover(ctx, r, p)
+	if err == nil && r.Plan && r.Service == "web20" {
+		out.Plan.Risk = api.Risk{Unknown: true}
+	}
+	return out, err
+}
+
+func TestABulkActionStopsAtARiskThatItsDialogDidNotShow(t *testing.T) {
+	f := fakeWith(fleet(30))
+	clusters := oneCluster(f)
+	clusters[0].As = func(string, string) api.Backend { return risky{f} }
+	c := run(t, Config{Clusters: clusters}, "operate")
+	_, form := c.planned(t, "do=switchover&all=yes")
+	contains(t, "the result", c.finish(t, "/c/lab/bulk", form), "Done for 19 of 30 services. Stopped at web20: data may be at risk")
 }
