@@ -1,5 +1,10 @@
 package cluster
 
+import (
+	"slices"
+	"strings"
+)
+
 // Feature levels that a spec can need. A member of an older version decodes the compiled spec without the keys that it does not know,
 // so a spec may use a key only when the cluster's level guarantees that every member knows it.
 const (
@@ -52,6 +57,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "OCF agents and checks of type mysql, rpc, plugin, file, disk or raid", s.usesAgents())
 	need(LevelMachines, "on_partition keys", s.StopsOnPartition())
 	need(LevelMachines, consoleAlerts, alertsUseConsole(s.Alerts))
+	need(LevelMachines, "email addresses in approvers", slices.ContainsFunc(s.Approvers, IsEmailUser))
 	need(LevelMachines, "groups", s.Group != "")
 	need(LevelMachines, "remote blocks in services without a volume", len(s.Remotes) > 0 && len(s.Volumes) == 0)
 	need(LevelMachines, "rewind blocks", s.Rewind != nil)
@@ -61,3 +67,6 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "fence keys and disk blocks", s.PowerFenced())
 	return out
 }
+
+// IsEmailUser reports whether a user name is an email address. Such a user logs in with single sign-on, and needs no account on the nodes.
+func IsEmailUser(name string) bool { return strings.Contains(name, "@") }

@@ -129,7 +129,7 @@ func serviceBlock() *Block {
 			{Name: "site_timeout", Type: Duration, Min: 5000 * ms, Max: 600_000 * ms, Class: Live, Example: `"10s"`, Only: &Cond{"site_failover", []string{"automatic"}},
 				Doc:   "How long a site keeps serving when it can reach neither the other site nor the arbiter. After this time, the other site may take over. Defaults to 30s.",
 				field: at(func(s *S) any { return &s.SiteTimeout })},
-			{Name: "approvers", Type: List, Class: Live, Example: `["alice"]`, Doc: "Users who can approve a failover. If set, each failover waits until one of them approves it.", syntax: userSyntax,
+			{Name: "approvers", Type: List, Class: Live, Example: `["alice"]`, Doc: "Users who can approve a failover. If set, each failover waits until one of them approves it.", syntax: approverSyntax,
 				field: at(func(s *S) any { return &s.Approvers })},
 			{Name: "requires", Type: List, Class: NextGrant, Example: `["nginx"]`, Doc: "Colocation: services that must run on the same node as this service.", syntax: nameSyntax,
 				field: at(func(s *S) any { return &s.Requires })},

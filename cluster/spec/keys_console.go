@@ -4,11 +4,15 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"unicode"
 
 	"github.com/hanode/hanode/cluster"
 )
 
-const maxConsoleURL = 512
+const (
+	maxConsoleURL  = 512
+	maxConsoleUser = 64
+)
 
 func consoleURLKey() Key {
 	return Key{Name: "console_url", Type: String, Class: Live, Example: `"https://ops.example.org/hanode"`, syntax: consoleURLSyntax,
@@ -29,4 +33,18 @@ func consoleURLSyntax(s string) (string, *wrong) {
 		return "", &wrong{"the URL may contain only a scheme, a host, a port and a path", remedy}
 	}
 	return strings.TrimRight(s, "/"), nil
+}
+
+// approverSyntax accepts a local user, or the email address of a user of single sign-on as the console writes it.
+func approverSyntax(s string) (string, *wrong) {
+	if !cluster.IsEmailUser(s) {
+		return userSyntax(s)
+	}
+	invalid := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-@", r)
+	}
+	if len(s) > maxConsoleUser || strings.ContainsFunc(s, invalid) {
+		return "", &wrong{fmt.Sprintf("%q is not a valid user name", short(s)), "write the name as the web console shows it after the login"}
+	}
+	return s, nil
 }

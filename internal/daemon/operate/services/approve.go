@@ -49,9 +49,10 @@ func (b *Orders) lost(service string) (lost, error) {
 }
 
 // mayApprove says whether an operator is one of the approvers: under the name that asks, or the one that logged in: "root (alice)".
+// In "alice (web)", the parenthesis names the web console and not a user.
 func mayApprove(approvers []string, who string) bool {
 	name, login, _ := strings.Cut(strings.TrimSuffix(who, ")"), " (")
-	return len(approvers) == 0 || slices.Contains(approvers, name) || login != "" && slices.Contains(approvers, login)
+	return len(approvers) == 0 || slices.Contains(approvers, name) || login != "" && login != "web" && slices.Contains(approvers, login)
 }
 
 // Approve takes an approver's word on the loss of the present active.

@@ -251,7 +251,7 @@ var serviceFaults = []fault{
 	planted("alert.failover-rate", warn, func(b *bed) {
 		b.f.Decisions.Value = slices.Repeat([]api.Decision{{Service: "db", Kind: "failover", At: api.At(b.f.Now)}}, 3)
 	}),
-	planted("access.approvers", warn, func(b *bed) { b.sv.Approvers = []string{"bob"} }, func(b *bed) { b.sv.Approvers = []string{"app", "alice"} }),
+	planted("access.approvers", warn, func(b *bed) { b.sv.Approvers = []string{"bob"} }, func(b *bed) { b.sv.Approvers = []string{"app", "alice", "ann@example.org"} }),
 	planted("access.administrators", warn, sys("/etc/group", "hanode:x:900:alice,bob")),
 	planted("access.state-directory", fail, func(b *bed) { b.chmod("b/state/ca.key", 0o644) }),
 	planted("access.credentials", warn, func(b *bed) { b.f.Operators.Value[0].Until = api.At(b.f.Now.Add(day)) }),

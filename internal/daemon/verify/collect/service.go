@@ -50,6 +50,9 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 	d.VIPDevices, d.HeldVIPs = c.vips(sv)
 	d.StaticVIPs, d.CronJobs, d.ExposedKeys = verify.Of(c.staticVIPs(sv)), verify.Of(c.cronJobs(sv)), verify.Of(exposedKeys(sv))
 	d.Approvers = verify.Known(slices.DeleteFunc(slices.Clone(sv.Approvers), func(user string) bool {
+		if cluster.IsEmailUser(user) {
+			return true
+		}
 		_, _, err := c.Env.LookupUser(user)
 		return err == nil
 	}))
