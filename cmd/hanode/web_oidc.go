@@ -6,6 +6,7 @@ import (
 	"os"
 	"reflect"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/pflag"
 
@@ -53,20 +54,20 @@ func (o oidcOptions) config() (*sso.Config, error) {
 	return &o.Config, nil
 }
 
-// readClientSecret refuses a file that every user can read. A group may read it, so that root can own the file.
+// readClientSecret refuses a file that every user can read or change. A group may read it, so that root can own the file.
 func readClientSecret(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o004 != 0 {
-		return "", fmt.Errorf("every user can read %s; restrict it with chmod o-r", path)
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o006 != 0 {
+		return "", fmt.Errorf("every user can read or change %s; restrict it with chmod o-rw", path)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxClientSecret+1))
 	secret := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
-	if err == nil && (secret == "" || len(text) > maxClientSecret || strings.ContainsAny(secret, "\r\n")) {
-		err = fmt.Errorf("%s must contain only the secret, on one line of at most %d bytes", path, maxClientSecret)
+	if err == nil && (secret == "" || len(text) > maxClientSecret || strings.ContainsFunc(secret, unicode.IsControl)) {
+		err = fmt.Errorf("%s must contain only the secret, as one line of UTF-8 text of at most %d bytes", path, maxClientSecret)
 	}
 	return secret, err
 }

@@ -31,7 +31,8 @@ func TestTheClientSecretIsOneLineInAPrivateFile(t *testing.T) {
 		text string
 		mode os.FileMode
 		ok   bool
-	}{{"s3cret", 0o600, true}, {"\ufeffs3cret\r\n", 0o640, true}, {"s3cret", 0o644, false}, {"\n", 0o600, false}, {"id\ns3cret", 0o600, false}, {strings.Repeat("s", 5000), 0o600, false}} {
+	}{{"s3cret", 0o600, true}, {"\ufeffs3cret\r\n", 0o640, true}, {"s3cret", 0o644, false}, {"s3cret", 0o602, false}, {"\xff\xfes\x003\x00", 0o600, false},
+		{"\n", 0o600, false}, {"id\ns3cret", 0o600, false}, {strings.Repeat("s", 5000), 0o600, false}} {
 		if os.WriteFile(file, []byte(c.text), 0o600) != nil || os.Chmod(file, c.mode) != nil {
 			t.Fatal("cannot write", file)
 		}

@@ -271,3 +271,18 @@ func TestTheShellLoginWorksWhileTheProviderIsDown(t *testing.T) {
 		t.Errorf("the login from the shell: %d", status)
 	}
 }
+
+func TestOnlyALoopbackAddressGetsACookieThatWorksWithoutHTTPS(t *testing.T) {
+	s := new(Server)
+	for origin, want := range map[string]bool{"http://127.0.0.1:7443": false, "http://localhost:8000": false, "http://[::1]:7443": false,
+		"http://ops.example.org": true, "http://192.0.2.1": true, "https://localhost": true, "null": true} {
+		if got := s.needsSecure(&http.Request{Header: http.Header{"Origin": {origin}}}); got != want {
+			t.Errorf("%s: Secure is %v", origin, got)
+		}
+	}
+	r := httptest.NewRequest(http.MethodGet, "https://ops.example.org/", nil)
+	r.Header.Set("Cookie", sessionCookie+"=plain; "+cookieName+"=secure")
+	if got := (cookieJar{}).values(r, sessionCookie); len(got) != 1 || got[0] != "secure" {
+		t.Errorf("over HTTPS, the cookies %q count", got)
+	}
+}

@@ -2,8 +2,10 @@ package web
 
 import (
 	"net/http"
-	"strings"
+	"net/url"
 	"time"
+
+	"github.com/hanode/hanode/internal/admin/web/sso"
 )
 
 // The console's cookies, without their prefix.
@@ -46,15 +48,25 @@ func (j cookieJar) set(w http.ResponseWriter, name, value string, secure bool, l
 }
 
 // values returns every cookie with a name, Secure ones first. Another console on the same host may have set one too.
+// Any host of the domain can set a cookie without the prefix, so it does not count where the console itself terminates TLS.
 func (j cookieJar) values(r *http.Request, name string) (out []string) {
-	for _, c := range append(r.CookiesNamed(j.secureName(name)), r.CookiesNamed(name)...) {
+	cookies := r.CookiesNamed(j.secureName(name))
+	if r.TLS == nil {
+		cookies = append(cookies, r.CookiesNamed(name)...)
+	}
+	for _, c := range cookies {
 		out = append(out, c.Value)
 	}
 	return out
 }
 
-// overHTTPS reports whether the browser sent a form over HTTPS. A plain proxy adds no header that says so, but it passes the Origin on.
-func (s *Server) overHTTPS(r *http.Request) bool {
+// needsSecure reports whether the response to a form must set a Secure cookie. It must, unless the browser uses plain HTTP on its own machine,
+// so that a login through a proxy without HTTPS fails. A plain proxy adds no header about the browser's address, but it passes the Origin on.
+func (s *Server) needsSecure(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
-	return r.TLS != nil || strings.HasPrefix(origin, "https://") || s.url.Scheme == "https" && !strings.HasPrefix(origin, "http://")
+	if r.TLS != nil || origin == "" {
+		return r.TLS != nil || s.url.Scheme == "https"
+	}
+	u, err := url.Parse(origin)
+	return err != nil || u.Scheme != "http" || !sso.Private(u)
 }

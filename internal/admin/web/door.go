@@ -35,6 +35,9 @@ const knockTime = 5 * time.Second
 
 // OpenDoor makes the socket. Whoever calls serve answers at it, until its context ends.
 func (s *Server) OpenDoor(d Door) (serve func(context.Context), err error) {
+	if d.Path == "" {
+		return nil, errors.New("XDG_RUNTIME_DIR is not set")
+	}
 	if c, err := net.DialTimeout("unix", d.Path, time.Second); err == nil {
 		c.Close()
 		return nil, errors.New("another console is already listening on " + d.Path)
@@ -49,6 +52,7 @@ func (s *Server) OpenDoor(d Door) (serve func(context.Context), err error) {
 	ln.SetUnlinkOnClose(false)
 	if err := errors.Join(os.Chmod(fresh, d.Mode), os.Rename(fresh, d.Path)); err != nil {
 		ln.Close()
+		_ = os.Remove(fresh) // it may have been renamed
 		return nil, err
 	}
 	return func(ctx context.Context) { s.answerAt(ctx, ln, d) }, nil

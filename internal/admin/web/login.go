@@ -86,7 +86,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		s.askToLogIn(w, r, http.StatusForbidden, sso.Attempt{}, "This login link has expired or has already been used.")
 		return
 	}
-	s.replaceSession(w, r, id, s.overHTTPS(r))
+	s.replaceSession(w, r, id, s.needsSecure(r))
 	http.Redirect(w, r, s.root(r)+"/login/done", http.StatusSeeOther)
 }
 
@@ -101,7 +101,8 @@ func (s *Server) replaceSession(w http.ResponseWriter, r *http.Request, id strin
 // loggedIn checks that the browser has kept the cookie, and continues with the page that it first asked for.
 func (s *Server) loggedIn(w http.ResponseWriter, r *http.Request) {
 	if v, _ := s.sessions.visited(r); v == nil {
-		s.askToLogIn(w, r, http.StatusUnauthorized, sso.Attempt{}, "The browser did not accept the login cookie. Allow cookies for this site, and log in again.")
+		s.askToLogIn(w, r, http.StatusUnauthorized, sso.Attempt{},
+			"The browser did not accept the login cookie. Allow cookies for this site, use HTTPS or an SSH tunnel, and log in again.")
 		return
 	}
 	next := ""
@@ -116,7 +117,7 @@ func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
 	if known, _ := s.sessions.visited(r); known != nil && r.PostFormValue("everywhere") != "" {
 		s.sessions.leaveAll(sessionOf(known).User)
 	}
-	s.replaceSession(w, r, "", s.overHTTPS(r))
+	s.replaceSession(w, r, "", s.needsSecure(r))
 	s.askToLogIn(w, r, http.StatusOK, sso.Attempt{Again: true}, "You have logged out.")
 }
 

@@ -16,6 +16,7 @@ type Rule struct{ Role, Claim, Value string }
 func ParseRule(text string) (Rule, error) {
 	role, rest, _ := strings.Cut(text, ":")
 	claim, value, _ := strings.Cut(rest, "=")
+	role, claim, value = strings.TrimSpace(role), strings.TrimSpace(claim), strings.TrimSpace(value)
 	switch {
 	case claim == "" || value == "":
 		return Rule{}, fmt.Errorf("%.80q does not have the form ROLE:CLAIM=VALUE, such as operate:groups=oncall", text)
@@ -38,6 +39,24 @@ func (c claims) find(name string) any {
 		return claims(nested).find(inner)
 	}
 	return nil
+}
+
+// lacks reports whether a claim is missing. Some providers put the email address in the ID token, but not whether it is verified.
+func (c claims) lacks(name string) bool {
+	return c.find(name) == nil || name == "email" && c["email_verified"] == nil
+}
+
+// complete adds the missing claims from a second source. The claim email_verified counts only for the address that it came with.
+func (c claims) complete(more claims) {
+	email, ok := c["email"].(string)
+	if !ok {
+		delete(c, "email_verified")
+	}
+	for name, value := range more {
+		if c[name] == nil && (name != "email_verified" || !ok || more.has("email", email)) {
+			c[name] = value
+		}
+	}
 }
 
 // has reports whether a claim is the value, or lists it. Some providers send booleans as strings.

@@ -16,7 +16,7 @@ func parse(t *testing.T, text string) (c claims) {
 
 func TestTheHighestMatchingRoleApplies(t *testing.T) {
 	var rules []Rule
-	for _, text := range []string{"admin:email=ann@example.org", "read:groups=staff", "operate:groups=cn=oncall,dc=example", "operate:realm_access.roles=ha", "admin:https://example.org/roles=ha"} {
+	for _, text := range []string{"admin:email=ann@example.org", "read: groups = staff", "operate:groups=cn=oncall,dc=example", "operate:realm_access.roles=ha", "admin:https://example.org/roles=ha"} {
 		rule, err := ParseRule(text)
 		if err != nil {
 			t.Fatal(err)
@@ -52,6 +52,29 @@ func TestAUserNameIsOneThatTheAPIAccepts(t *testing.T) {
 	} {
 		if got, err := parse(t, text).user("email"); got != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v", text, got, err)
+		}
+	}
+}
+
+func TestAnAddressIsVerifiedOnlyByItsOwnSource(t *testing.T) {
+	const ann = `"email":"ann@example.org"`
+	for _, c := range []struct {
+		token, userInfo string
+		verified        bool
+	}{
+		{ann, ann + `,"email_verified":true`, true},
+		{``, ann + `,"email_verified":true`, true},
+		{ann, `"email":"bob@example.org","email_verified":true`, false},
+		{`"email_verified":true`, ann + `,"email_verified":false`, false},
+		{`"email_verified":true`, ann, false},
+	} {
+		said := parse(t, "{"+c.token+"}")
+		if !said.lacks("email") {
+			t.Errorf("%+v: UserInfo is not requested", c)
+		}
+		said.complete(parse(t, "{"+c.userInfo+"}"))
+		if got := said.role([]Rule{{"admin", "email", "ann@example.org"}}); (got == "admin") != c.verified {
+			t.Errorf("%+v: the role is %q", c, got)
 		}
 	}
 }

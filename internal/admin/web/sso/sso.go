@@ -134,7 +134,7 @@ func (c *Client) Finish(ctx context.Context, secret string, query url.Values) (a
 		return a, id, api.Denied(id.User+" has no role in this console", "ask an administrator for access")
 	}
 	if seconds, ok := said["auth_time"].(float64); ok {
-		id.Authenticated = time.Unix(int64(seconds), 0)
+		id.Authenticated = time.Unix(min(int64(seconds), time.Now().Unix()), 0) // the provider's clock may be ahead
 	} else if a.Again { // some providers never send the time
 		id.Authenticated = time.Now()
 	}
@@ -163,7 +163,7 @@ func (c *Client) redeem(ctx context.Context, code, verifier, nonce string) (clai
 	case idToken.Nonce != nonce || idToken.Subject == "" || said["azp"] != nil && !said.has("azp", c.cfg.ClientID):
 		return nil, errors.New("the ID token was issued for another login")
 	}
-	incomplete := said.find(c.cfg.UserClaim) == nil || slices.ContainsFunc(c.cfg.Rules, func(r Rule) bool { return said.find(r.Claim) == nil })
+	incomplete := said.lacks(c.cfg.UserClaim) || slices.ContainsFunc(c.cfg.Rules, func(r Rule) bool { return said.lacks(r.Claim) })
 	if !incomplete || provider.UserInfoEndpoint() == "" {
 		return said, nil
 	}
@@ -178,14 +178,7 @@ func (c *Client) redeem(ctx context.Context, code, verifier, nonce string) (clai
 	case info.Subject != idToken.Subject:
 		return nil, errors.New("the UserInfo response is about another user than the ID token")
 	}
-	if email, ok := said["email"].(string); ok && !more.has("email", email) {
-		delete(more, "email_verified") // it refers to another address
-	}
-	for name, value := range more {
-		if said[name] == nil {
-			said[name] = value
-		}
-	}
+	said.complete(more)
 	return said, nil
 }
 
