@@ -162,7 +162,17 @@ func (l *incidentLab) expect(host, want string) {
 func (l *incidentLab) run(t *testing.T, name string, test func()) {
 	t.Run(name, func(sub *testing.T) {
 		l.T = sub
-		defer func() { l.T = t }()
+		defer func() {
+			if sub.Failed() {
+				for _, host := range []string{nodeA, nodeB} {
+					for _, args := range [][]string{{"status"}, {"incident", "list"}, {"events"}} {
+						out, _ := l.command(l.ctx, host, args...)
+						sub.Logf("%s# hanode %s\n%s", host, strings.Join(args, " "), out)
+					}
+				}
+			}
+			l.T = t
+		}()
 		l.reset()
 		test()
 	})
