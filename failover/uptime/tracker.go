@@ -80,6 +80,10 @@ func (t *Tracker) Observe(now int64, samples []Sample, complete bool) {
 		}
 		if s.State == Unknown && !s.Elsewhere {
 			t.lastGap = now
+			// When a node dies, other members may have received a later heartbeat than this one. That must not turn the failover into a gap.
+			if complete && k.last.State == Up && now-k.at < maxPause {
+				continue
+			}
 		}
 		before := k.last.State
 		if k.observe(now, s); k.last.State != before {

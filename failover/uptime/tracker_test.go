@@ -111,3 +111,21 @@ func TestADeletedServiceIsForgottenAfterAWeek(t *testing.T) {
 		t.Errorf("%v is still kept", w.Services())
 	}
 }
+
+func TestAFailoverCountsAlthoughAnotherMemberHadALaterHeartbeat(t *testing.T) {
+	for indirect, want := range map[int64]Totals{
+		Interval: {Up: 1500, Down: 1500, Outages: 1, Longest: 1500},
+		10_000:   {Up: 1500}, // a partition
+	} {
+		w := new(watcher)
+		w.sees(onA, 1000)
+		for end := w.now + indirect; w.now < end; w.now += Interval {
+			w.Observe(start+w.now, []Sample{{Service: "db", Epoch: 1, Move: 1}}, true)
+		}
+		w.sees(down, 1000)
+		w.sees(onB, 1000)
+		if got := w.Timeline("db").Sum(0, lastTime); got != want {
+			t.Errorf("reachable only by others for %d ms: %+v", indirect, got)
+		}
+	}
+}

@@ -11,16 +11,20 @@ import (
 )
 
 // Percent formats the availability of a period. It rounds down, so only a period without downtime is 100%.
+// If part of the period is unknown, it gives the lower bound, which counts that part as downtime.
 func Percent(u api.Uptime) string {
 	ratio, known := u.Ratio()
+	bound := ""
 	switch {
 	case !known:
 		return "unknown"
+	case u.UnknownMs.D() >= time.Second:
+		bound, ratio = "≥", float64(u.UpMs)/float64(u.UpMs+u.DownMs+u.UnknownMs)
 	case u.DownMs == 0:
 		return "100%"
 	}
 	const roundingError = 1e-7
-	return fmt.Sprintf("%.3f%%", min(99.999, math.Floor(ratio*1e5+roundingError)/1e3))
+	return fmt.Sprintf("%s%.3f%%", bound, min(99.999, math.Floor(ratio*1e5+roundingError)/1e3))
 }
 
 // Availability shows one row for each service. If the answer has days or outages, it shows them too.
@@ -42,7 +46,7 @@ func Availability(w io.Writer, a *api.Availability, o Options) {
 	}
 	table(w, o, []column{{"SERVICE", 8}, {"AVAILABLE", 9}, {"UP", 7}, {"DOWN", 7}, {"STOPPED", 7}, {"UNKNOWN", 7}, {"OUTAGES", 7}, {"LONGEST", 0}}, rows)
 	fmt.Fprintln(w)
-	wrap(w, o, "", "AVAILABLE is UP divided by UP plus DOWN. It ignores stopped and unknown time.")
+	wrap(w, o, "", "AVAILABLE is UP divided by UP plus DOWN. With ≥, UNKNOWN is counted as DOWN.")
 	if len(a.Services) == 1 {
 		availabilityBar(w, a.Services[0].Days, o)
 		latestOutages(w, &a.Services[0], o)

@@ -14,7 +14,7 @@ func TestAvailabilityIsNeverRoundedUpOrGuessed(t *testing.T) {
 		{UnknownMs: day}:             {"unknown", "."},
 		{StoppedMs: day}:             {"unknown", "-"},
 		{UpMs: day}:                  {"100%", "="},
-		{UpMs: day, UnknownMs: day}:  {"100%", "?"},
+		{UpMs: day, UnknownMs: day}:  {"≥50.000%", "?"},
 		{UpMs: 90 * day, DownMs: 1}:  {"99.999%", "x"},
 		{UpMs: 2 * day, DownMs: day}: {"66.666%", "X"},
 		{UpMs: 999, DownMs: 1}:       {"99.900%", "x"},
