@@ -16,7 +16,7 @@ const (
 )
 
 const (
-	MaxAlarms  = 256              // that a node lists and tells, of each of its three kinds
+	MaxAlarms  = 1024             // that a node lists and sends, of each of its three classes: two for each service
 	maxCalls   = 8                // at once
 	maxTries   = 8                // per message: about three minutes
 	retryFirst = time.Second      // doubling
@@ -33,7 +33,7 @@ type Job struct {
 	Alarm Alarm
 
 	Incident, URL string  // of the incident that the alarm is part of, if any
-	Counts        []Count // the alarms that this message replaces
+	Counts        []Count // all active alarms of that incident
 }
 
 // alert is an alert of the cluster (service "") or of a service.
@@ -211,8 +211,12 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 	slices.SortStableFunc(first, func(a, b *standing) int { return b.weight() - a.weight() })
 	for _, s := range first {
 		held := d.heldUntil(s, now)
+		owner, _, _ := strings.Cut(s.Object, "/")
 		for i := range d.alerts {
 			a := &d.alerts[i]
+			if a.service != "" && a.service != owner { // skipped early, because a failover raises its alarms under the same lock
+				continue
+			}
 			id := a.id()
 			c := s.calls[id]
 			if c == nil {
@@ -243,7 +247,7 @@ func (c *call) wants(s *standing, a *alert) (state string, at cluster.Instant) {
 	switch {
 	case s.over && c.told > 0:
 		return Over, max(c.quiet, c.retry)
-	case s.over || !s.placed || folded || !a.hears(&al):
+	case s.over || !s.placed && a.service == "" || folded || !a.hears(&al):
 		return "", 0
 	case c.told == 0, c.incident != "" && s.fold != nil && s.fold.Incident != c.incident: // the alarm returned before its end was sent
 		return Raised, max(c.quiet, c.retry)

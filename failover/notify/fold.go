@@ -7,8 +7,11 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 )
 
-// maxHold is how long an alarm waits for its incident at most, in case whatever calls Fold is stuck.
-const maxHold = 30 * time.Second
+// How long an alarm waits for its incident at most, in case whatever calls Fold is stuck.
+const (
+	maxHold     = 30 * time.Second
+	maxHoldCrit = 10 * time.Second
+)
 
 // Key identifies an alarm.
 type Key struct{ Code, Object string }
@@ -28,25 +31,27 @@ type Fold struct {
 	Counts   []Count
 	Acked    bool
 	Wait     bool // nothing is sent yet
-	Separate bool // the alarms are sent as they are, and only name the incident
 
-	// Lead is the alarm that is sent, with the following in place of its own. Without one, nothing is sent.
-	Lead                   Key
-	Severity, Text, Remedy string
+	// Lead is the alarm that is sent with the following in place of its own. It keeps its code, object and severity.
+	Lead         Key
+	Text, Remedy string
+
+	Also []Key // the alarms that are sent as they are, and only name the incident
 }
 
 // folding is what an alarm knows of its incident.
 type folding struct {
 	fold   *Fold
 	judged bool            // Fold has seen the alarm since it was raised
-	limit  cluster.Instant // until when it may be held; 0: Due has not seen it yet
+	also   bool            // it is in fold.Also
+	seen   cluster.Instant // when Due first saw it
 }
 
 // Fold replaces the folds. seen lists the alarms that the caller has considered, including those without an incident.
 func (d *Desk) Fold(seen []Key, folds []Fold) {
 	for _, k := range seen {
 		if s := d.find(k.Code, k.Object); s.stands() {
-			s.fold, s.judged = nil, true
+			s.fold, s.judged, s.also = nil, true, false
 		}
 	}
 	for i := range folds {
@@ -55,16 +60,24 @@ func (d *Desk) Fold(seen []Key, folds []Fold) {
 				s.fold = &folds[i]
 			}
 		}
+		for _, k := range folds[i].Also {
+			if s := d.find(k.Code, k.Object); s.stands() {
+				s.also = true
+			}
+		}
 	}
 }
 
 // heldUntil is the time before which the alerts of the cluster do not receive an alarm, or 0.
 func (d *Desk) heldUntil(s *standing, now cluster.Instant) cluster.Instant {
-	if s.limit == 0 {
-		s.limit = now.Add(maxHold)
+	if s.seen == 0 {
+		s.seen = now
 	}
 	if d.holding && !s.over && alarm.PartOf(s.Code) != alarm.Unrelated && (!s.judged || s.fold != nil && s.fold.Wait) {
-		return s.limit
+		if s.Severity == alarm.Crit {
+			return s.seen.Add(maxHoldCrit)
+		}
+		return s.seen.Add(maxHold)
 	}
 	return 0
 }
@@ -73,12 +86,12 @@ func (d *Desk) heldUntil(s *standing, now cluster.Instant) cluster.Instant {
 func (s *standing) as(a *alert) (out Alarm, folded bool) {
 	f, out := s.fold, s.Alarm
 	switch {
-	case f == nil || f.Separate || a.service != "":
+	case f == nil || s.also || a.service != "":
 		return out, false
 	case f.Lead != Key{s.Code, s.Object}:
 		return out, true
 	}
-	out.Severity, out.Text, out.Remedy = f.Severity, f.Text, f.Remedy
+	out.Text, out.Remedy = f.Text, f.Remedy
 	return out, false
 }
 
@@ -87,7 +100,7 @@ func (s *standing) job(a *alert, state string) Job {
 	j.Alarm, _ = s.as(a)
 	if f := s.fold; f != nil {
 		j.Incident, j.URL = f.Incident, f.URL
-		if !f.Separate && a.service == "" && state != Over {
+		if a.service == "" && state != Over {
 			j.Counts = f.Counts
 		}
 	}

@@ -14,7 +14,7 @@ func deadNode(s *script) ([]Key, Fold) {
 	for _, k := range keys {
 		s.d.Raise(al(k.Code, k.Object, "warn"))
 	}
-	return keys, Fold{Incident: "I-1", URL: "https://console.example/I-1", Alarms: keys, Counts: []Count{{"failed-over", 2}}, Lead: keys[2], Severity: "warn", Text: "a is unreachable."}
+	return keys, Fold{Incident: "I-1", URL: "https://console.example/I-1", Alarms: keys, Counts: []Count{{"failed-over", 2}}, Lead: keys[2], Text: "a is unreachable."}
 }
 
 func TestAnIncidentIsOneMessageButAServiceKeepsItsOwn(t *testing.T) {
@@ -36,11 +36,27 @@ func TestAnIncidentIsOneMessageButAServiceKeepsItsOwn(t *testing.T) {
 	}
 	s.at(5*sec, 5*sec+cluster.Instant(time.Hour), "page raised node-silent")
 
-	f.Severity, f.Acked = "crit", true
+	s.ok = func(j Job) bool {
+		if j.Incident != "I-1" || j.Alarm.Code == "down" && (j.Alarm.Text != "text of down" || j.Alarm.Severity != "crit") {
+			t.Errorf("message: %+v", j)
+		}
+		return true
+	}
+	s.d.Raise(al("down", "web", "crit"))
+	keys = append(keys, Key{"down", "web"})
+	f.Alarms, f.Also, f.Acked = keys, keys[3:], true
 	s.d.Fold(keys, []Fold{f})
-	s.at(20*sec, 0, "page raised node-silent", "wake raised node-silent")
+	s.at(20*sec, 0, "page raised down", "wake raised down")
 	s.d.Clear("node-silent", "a")
-	s.at(40*sec, 0, "page over node-silent", "wake over node-silent")
+	s.at(40*sec, 0, "page over node-silent")
+}
+
+func TestACriticalAlarmDoesNotWaitLongForItsIncident(t *testing.T) {
+	s := newScript(t, on("", "page", "warn", 0))
+	s.d.holding = true
+	s.d.Raise(al("down", "db", "crit"))
+	s.at(sec, 11*sec)
+	s.at(11*sec, 0, "page raised down")
 }
 
 func TestAlarmsAreSentSeparatelyIfNothingFoldsThemInTime(t *testing.T) {

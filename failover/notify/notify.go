@@ -12,7 +12,7 @@
 //
 // A webhook is posted the same JSON; an answer of 200 to 299 means told. A syslog gets one line, mail goes to the machine's own mail server.
 //
-// The alarms of one incident are sent as one message, as the caller of Fold specifies (fold.go).
+// The alarms of one incident are combined, as the caller of Fold specifies (fold.go).
 //
 // # Why it is correct
 //

@@ -10,7 +10,7 @@ import (
 )
 
 // Each class of alarms has places of its own, so that hundreds of services that fail keep no alarm about the cluster away. Who finds none is remembered, counted in the
-// alarm MoreAlarms, and gets the next place that becomes free. What has no place is neither listed nor told.
+// alarm MoreAlarms, and gets the next place that becomes free. An alarm without a place is not listed, and is sent only to the alerts of its service.
 
 // The classes, the most important first.
 const (
@@ -21,6 +21,9 @@ const (
 
 // maxKnown bounds what is remembered beyond the places: some for each service.
 const maxKnown = 4096
+
+// reserved is how many alarms of each code get a place even if their class is full, so that one code cannot hide another.
+const reserved = 8
 
 func (a *Alarm) class() int {
 	switch {
@@ -34,23 +37,31 @@ func (a *Alarm) class() int {
 
 // places counts the alarms that stand.
 type places struct {
-	taken [minor + 1]int // how many of each class have a place
-	left  int            // how many have none
-	told  int            // of those, when MoreAlarms was raised last
+	taken  [minor + 1]int // how many of each class have a place
+	ofCode map[string]int // the same by code
+	left   int            // how many have none
+	told   int            // of those, when MoreAlarms was raised last
 }
 
-func (p *places) room(s *standing) bool { return p.taken[s.class()] < MaxAlarms }
+func (p *places) room(s *standing) bool {
+	return p.taken[s.class()] < MaxAlarms || p.ofCode[s.Code] < reserved
+}
 
 func (p *places) place(s *standing) {
 	s.placed = true
 	p.left--
 	p.taken[s.class()]++
+	if p.ofCode == nil {
+		p.ofCode = map[string]int{}
+	}
+	p.ofCode[s.Code]++
 }
 
 // leave takes an alarm out of the counts.
 func (p *places) leave(s *standing) {
 	if s.placed {
 		p.taken[s.class()]--
+		p.ofCode[s.Code]--
 	} else {
 		p.left--
 	}

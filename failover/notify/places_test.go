@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 )
 
@@ -19,7 +20,7 @@ func TestHundredsOfServicesThatFailKeepNoAlarmOfTheClusterAway(t *testing.T) {
 		}
 		return b.find(k.Code, object)
 	}
-	const services = 500
+	const services = MaxAlarms - 10
 	for i := range services {
 		for _, k := range []*alarm.Kind{alarm.FailedOver, alarm.NotReady} {
 			put(k, fmt.Sprint("s", i))
@@ -39,7 +40,7 @@ func TestHundredsOfServicesThatFailKeepNoAlarmOfTheClusterAway(t *testing.T) {
 	if again := put(alarm.FailedOver, "s0"); !again.placed || b.left != left {
 		t.Errorf("an alarm that is raised again loses its place: %+v, %d are left", again, b.left)
 	}
-	next := b.find("failed-over", "s128")
+	next := b.find("failed-over", fmt.Sprint("s", MaxAlarms/2))
 	waited := !next.placed
 	if b.Clear("failed-over", "s0"); !waited || !next.placed || b.left != left-1 {
 		t.Errorf("the oldest one without a place does not get the free one: %+v", next)
@@ -50,5 +51,29 @@ func TestHundredsOfServicesThatFailKeepNoAlarmOfTheClusterAway(t *testing.T) {
 	}
 	if _, some := b.rest("a"); some || b.left != 0 || b.taken != [minor + 1]int{1, 1, 0} {
 		t.Errorf("in the end %d are left, %v have places", b.left, b.taken)
+	}
+}
+
+func TestAFullListHidesNoCodeAndSilencesNoService(t *testing.T) {
+	last := fmt.Sprint("s", MaxAlarms)
+	s := newScript(t, on(last, "own", "warn", 0))
+	for i := range MaxAlarms + 1 {
+		s.d.Raise(Alarm{Alarm: alarm.FailedOver.Of(fmt.Sprint("s", i))})
+	}
+	s.d.Raise(Alarm{Alarm: alarm.StandbyBehind.Of("s1")})
+	if s.d.find("failed-over", last).placed || !s.d.find("standby-behind", "s1").placed {
+		t.Errorf("places: %+v", s.d.places)
+	}
+	s.at(sec, 0, last+"/own raised failed-over")
+}
+
+func TestAllAlarmsOfTheLargestFailoverAreListed(t *testing.T) {
+	var d Desk
+	for i := range cluster.MaxServices {
+		d.Raise(Alarm{Alarm: alarm.FailedOver.Of(fmt.Sprint("s", i))})
+		d.Raise(Alarm{Alarm: alarm.StandbyBehind.Of(fmt.Sprint("s", i))})
+	}
+	if rest, some := d.rest("b"); some {
+		t.Error(rest.Text)
 	}
 }

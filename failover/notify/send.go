@@ -230,7 +230,7 @@ type Message struct {
 
 	Incident string  `json:"incident,omitempty"` // its ID, if the alarm is part of one
 	URL      string  `json:"url,omitempty"`      // of the incident in the console, if the spec has console_url
-	Alarms   []Count `json:"alarms,omitempty"`   // all alarms of the incident, if this message replaces theirs
+	Alarms   []Count `json:"alarms,omitempty"`   // all active alarms of the incident
 }
 
 // message is what an alert is told.

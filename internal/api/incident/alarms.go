@@ -65,14 +65,8 @@ func ackedIncident(object string) (in api.Incident, ok bool) {
 }
 
 const (
-	alarmLag    = 10 * time.Second // an alarm may outlast its cause by this much
-	replicaLag  = time.Minute      // an alarm about a replica may begin this long after the cause is gone
-	quietFor    = 3 * time.Second  // without progress for this long, an incident has settled
-	settleLimit = 20 * time.Second // its notification is sent after this time at the latest
-
-	// After the alarm that carried the notification has cleared, the remaining ones get this long to clear too.
-	urgentGrace = 15 * time.Second
-	normalGrace = 5 * time.Minute
+	alarmLag   = 10 * time.Second // an alarm may outlast its cause by this much
+	replicaLag = time.Minute      // an alarm about a replica may begin this long after the cause is gone
 )
 
 // Assign finds the incident of each active alarm, and applies the acknowledgments.
@@ -189,6 +183,10 @@ func (r *record) findAck(acks []Ack) *Ack {
 		return nil
 	}
 	self := api.Incident{Cause: r.Cause, Object: r.object(), Began: api.At(r.Began), Ended: api.At(r.Ended)}
+	var slack time.Duration
+	if !r.active() { // Merge may list it under the ID of another node's record, and the acknowledgment then describes that one
+		slack = mergeSlack
+	}
 	var ofAlarm *Ack
 	covered := map[Key]bool{}
 	for i := range acks {
@@ -197,7 +195,7 @@ func (r *record) findAck(acks []Ack) *Ack {
 			continue
 		}
 		if k.Code == AckCode {
-			if in, ok := ackedIncident(k.Object); ok && sameIncident(&in, &self, 0) {
+			if in, ok := ackedIncident(k.Object); ok && sameIncident(&in, &self, slack) {
 				return k
 			}
 			continue
@@ -249,82 +247,6 @@ func countAlarms(alarms []Alarm) (out []api.IncidentAlarm) {
 func compareAlarms(a, b Alarm) int {
 	return cmp.Or(compareBool(b.namesCause(), a.namesCause()), compareSeverity(a.Severity, b.Severity), compareBool(b.urgent(), a.urgent()),
 		compareBool(b.Code == alarm.NoQuorum.Code, a.Code == alarm.NoQuorum.Code))
-}
-
-// Notice says how the alarms of an incident are to be sent.
-type Notice struct {
-	Incident api.Incident
-	Alarms   []Key
-	Wait     bool // the incident is still developing, so nothing is to be sent yet
-	Separate bool // it is about one service, whose few alarms are sent as they are
-
-	// Lead is the one alarm that is sent, with the following in place of its own. Without one, nothing is sent.
-	Lead                   Key
-	Severity, Text, Remedy string
-}
-
-// Notices returns one for each incident with active alarms, as of the last Assign.
-func (t *Tracker) Notices(now time.Time) (out []Notice) {
-	for _, r := range t.records {
-		if len(r.alarms) == 0 {
-			continue
-		}
-		n := Notice{Incident: r.view(t.self, now, false), Wait: !r.Notified && !r.settled(now), Separate: r.Cause == api.CauseService && len(r.Services) == 1, Severity: alarm.Info}
-		for i := range r.alarms {
-			a := &r.alarms[i]
-			if n.Alarms = append(n.Alarms, a.key()); compareSeverity(a.Severity, n.Severity) < 0 {
-				n.Severity = a.Severity
-			}
-		}
-		if lead := r.chooseLead(t.self, now); lead != nil {
-			n.Lead, n.Text, n.Remedy = lead.key(), sentences(n.Incident.Title, n.Incident.Summary, n.Incident.Lost), sentences(slices.Clone(n.Incident.Actions)...)
-			if !lead.namesCause() && lead.Code != alarm.FailedOver.Code {
-				n.Text = sentences(n.Text, period(lead.Text))
-			}
-			n.Remedy = sentences(n.Remedy, "For details, run hanode incident show "+r.ID+".")
-			if !n.Wait {
-				t.changed = t.changed || !r.Notified && r.Confirmed
-				r.lead, r.leadSeen, r.Notified = n.Lead, now, true
-			}
-		}
-		out = append(out, n)
-	}
-	return out
-}
-
-// settled reports whether a notification would now describe the whole incident.
-func (r *record) settled(now time.Time) bool {
-	named := slices.ContainsFunc(r.alarms, func(a Alarm) bool { return a.namesCause() || a.Code == alarm.SiteLost.Code })
-	switch {
-	case now.Sub(r.Opened) >= settleLimit:
-		return true
-	case r.Cause == api.CauseQuorum && named:
-		return true
-	case r.Cleared.IsZero() && !named && r.Cause != api.CauseService && r.Cause != api.CausePartition: // the alarm about the cause is still to come
-		return false
-	}
-	return now.Sub(r.progress) >= quietFor
-}
-
-func (r *record) chooseLead(self string, now time.Time) *Alarm {
-	var best *Alarm
-	for i := range r.alarms {
-		a := &r.alarms[i]
-		grace := normalGrace
-		if a.urgent() {
-			grace = urgentGrace
-		}
-		switch {
-		case a.key() == r.lead:
-			return a
-		case !a.Listed || a.Code == alarm.MoreAlarms.Code:
-		case a.Code == alarm.FailedOver.Code && (r.Notified || r.Object == self && r.Cause != api.CauseService): // the node that took over reports those
-		case r.Notified && !(a.namesCause() && r.Cleared.IsZero()) && now.Sub(r.leadSeen) < grace:
-		case best == nil || compareAlarms(*a, *best) < 0:
-			best = a
-		}
-	}
-	return best
 }
 
 // IsKeyAlarm reports whether a short screen shows one alarm of this kind in full, because it names the cause of the

@@ -115,7 +115,7 @@ type tally struct {
 	served, unknown, stopped []string
 	down                     []string // failed or held
 	starting                 []string // not ready yet, or moving
-	perhapsOn                []string // without quorum: the nodes that may be running the unknown services
+	isolated                 bool     // there is no quorum, and unreachable nodes may be running the unknown services
 }
 
 func tallyOf(s *api.Status) (t tally) {
@@ -128,11 +128,7 @@ func tallyOf(s *api.Status) (t tally) {
 			t.stopped = append(t.stopped, v.Name)
 		case c == api.ClientsUnknown:
 			t.unknown = append(t.unknown, v.Name)
-			if !s.Cluster.Quorum && v.State != api.StateAway {
-				for _, name := range unreachableNodes(s, v) {
-					t.perhapsOn = addOnce(t.perhapsOn, name)
-				}
-			}
+			t.isolated = t.isolated || !s.Cluster.Quorum && v.State != api.StateAway && len(unreachableNodes(s, v)) > 0
 		case inTransit(v):
 			t.starting = append(t.starting, v.Name)
 		default:
@@ -178,8 +174,8 @@ func (t *tally) impact() string {
 		}
 	}
 	say(t.down, "down.")
-	if len(t.perhapsOn) > 0 {
-		say(t.unknown, "down here, but may be running on "+list(t.perhapsOn, "or")+".")
+	if t.isolated {
+		say(t.unknown, "down here. Whether clients are served elsewhere is unknown.")
 	} else if len(t.unknown) > 0 {
 		out = append(out, "It is unknown whether "+services(t.unknown)+agree(t.unknown, " is", " are")+" serving clients.")
 	}

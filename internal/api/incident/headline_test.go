@@ -27,7 +27,7 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 		{1, func(w *world) { w.lose("a") }, "crit", api.ClientsDown, "a is unreachable. s1 is down."},
 		{1, func(w *world) { w.lose("a"); w.move(&w.status.Services[0], NodeLost, "b", 0) }, "crit", api.ClientsDown, "a is unreachable. s1 failed on b. s1 is down."},
 		{1, func(w *world) { w.lose("w") }, "crit", api.ClientsServed, "Witness w is unreachable. s1 is serving clients."},
-		{4, func(w *world) { w.lose("a", "w") }, "crit", api.ClientsUnknown, "No quorum: a and w are unreachable. All 4 services are down here, but may be running on a."},
+		{4, func(w *world) { w.lose("a", "w") }, "crit", api.ClientsUnknown, "No quorum: a and w are unreachable. All 4 services are down here. Whether clients are served elsewhere is unknown."},
 		{0, func(w *world) { w.lose("a", "w") }, "crit", api.ClientsUnknown, "No quorum: a and w are unreachable. Whether clients are served is unknown."},
 		{1, func(w *world) { w.status.Cluster.Partitions = [][2]string{{"a", "b"}} }, "warn", api.ClientsUnknown, "a and b cannot reach each other. It is unknown whether s1 is serving clients."},
 		{1, func(w *world) { w.status.Source = api.SourceLastKnown }, "unknown", api.ClientsUnknown, "The daemon on b is not responding. Whether clients are served is unknown."},

@@ -55,8 +55,7 @@ type attention struct {
 	LastMove  time.Time `json:",omitzero"`
 
 	alarms   []Alarm
-	lead     Key       // the alarm that carries the notification
-	leadSeen time.Time // when there last was one
+	delivery delivery
 	progress time.Time // when a service last joined, moved or became ready
 }
 

@@ -24,6 +24,7 @@ const (
 	sameFault   = 10 * time.Second        // services that fail on one node within this time share an incident
 	relapse     = time.Minute             // a service that fails again within this time continues its incident
 	showAtMost  = 24 * time.Hour          // how long the status shows an ended incident that was not acknowledged
+	clockStep   = 30 * time.Second        // a status that is older than the previous one by more than this shows that the clock was set back
 	maxShown    = 10                      // the status omits older incidents, unless they or their alarms are active
 	maxLostKept = 3
 )
@@ -36,6 +37,7 @@ type Tracker struct {
 
 	observed  time.Time
 	hadQuorum bool
+	reachable []string // the nodes that are up, or none without a quorum
 	runs      map[string]uint64
 	services  map[string]*known
 	readiness map[string]*outage // by decision, until it reports that the service is ready
@@ -67,7 +69,10 @@ func NewTracker(self string, saved []byte) (*Tracker, error) {
 		r.Services = slices.DeleteFunc(r.Services, func(o *outage) bool { return o == nil })
 		r.byService, r.Interrupted = map[string]*outage{}, r.Interrupted || r.Cleared.IsZero()
 		for _, o := range r.Services {
-			r.byService[o.Name], t.service(o.Name).latest = o, r
+			if k := t.service(o.Name); !k.latest.outageOf(o.Name).isOpen() { // an older incident may have affected it last
+				k.latest = r
+			}
+			r.byService[o.Name] = o
 			o.Unknown = o.Unknown || o.isOpen()
 		}
 	}
@@ -134,6 +139,9 @@ func (t *Tracker) open(cause api.Cause, object, name string, began, now time.Tim
 // Observe takes a status of this node. runs identifies the current run of each member's daemon, as its heartbeats
 // state it. A status that is older than the previous one is ignored.
 func (t *Tracker) Observe(s *api.Status, runs map[string]uint64) {
+	if back := t.observed.Round(0).Sub(s.At.Time); back > clockStep { // Round drops the monotonic reading
+		t.rewind(back)
+	}
 	if s.At.Before(t.observed) || s.Cluster.Votes.Total == 0 { // without votes, the daemon has not loaded the cluster's state
 		return
 	}
@@ -144,6 +152,31 @@ func (t *Tracker) Observe(s *api.Status, runs map[string]uint64) {
 	}
 	t.observed = s.At.Time
 	t.advance(s.At.Time)
+}
+
+// rewind follows a clock that was set back. Otherwise no incident could end or be acknowledged until it has caught up.
+func (t *Tracker) rewind(by time.Duration) {
+	shift := func(times ...*time.Time) {
+		for _, at := range times {
+			if !at.IsZero() {
+				*at = at.Add(-by).Round(0)
+			}
+		}
+	}
+	for _, r := range t.records {
+		shift(&r.Began, &r.Opened, &r.Cleared, &r.Ended, &r.AckedAt, &r.Escalated, &r.LastMove, &r.progress)
+		for _, o := range r.Services {
+			shift(&o.Began, &o.Since, &o.Until, &o.Zero)
+		}
+		for i := range r.Timeline {
+			shift(&r.Timeline[i].At.Time)
+		}
+	}
+	for _, k := range t.services {
+		shift(&k.downSince)
+	}
+	shift(&t.observed)
+	t.changed = true
 }
 
 func memberCause(m *api.Member) api.Cause {
@@ -173,9 +206,13 @@ func (t *Tracker) observeCauses(s *api.Status) {
 		r := see(api.CauseQuorum, t.self, s.Cluster.QuorumLostAt.Time, neverSeen && !t.hadQuorum)
 		r.Missing = unreachableVoters(s)
 	}
-	t.hadQuorum = t.hadQuorum || s.Cluster.Quorum
+	t.hadQuorum, t.reachable = t.hadQuorum || s.Cluster.Quorum, nil
 	for i := range s.Members {
-		if m := &s.Members[i]; isUnreachable(m) && m.Version != "" { // without a version, it has never started
+		m := &s.Members[i]
+		if s.Cluster.Quorum && m.Role == "node" && m.State == api.MemberUp {
+			t.reachable = append(t.reachable, m.Name)
+		}
+		if isUnreachable(m) && m.Version != "" { // without a version, it has never started
 			see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0)
 		}
 	}

@@ -27,6 +27,7 @@ func TestADeadNodeIsOneIncidentWithOneNotificationAndOneAcknowledgment(t *testin
 		_, by := w.Lookup(a.key())
 		equal(t, a.Object+" acknowledged by", by, "alice")
 	}
+	w.alarms = w.alarms[200:] // the daemon clears failed-over
 	w.regain("a")
 	w.pass(2 * time.Second)
 	w.pass(10 * time.Minute)
@@ -73,9 +74,7 @@ func TestAServiceThatDoesNotStartAfterTheFailoverEscalatesTheIncident(t *testing
 		t.Errorf("%+v", in)
 	}
 	contains(t, in.Summary, "s1 is still down.")
-	if last := w.sent[len(w.sent)-1]; last.Lead.Code != "down" || !strings.Contains(last.Remedy, "Fix s1.") {
-		t.Errorf("the outage that remains was not sent: %+v", w.sent)
-	}
+	equal(t, "notifications", w.codes(), "node-silent failed-over down")
 }
 
 func TestAnUnrelatedFailureIsNotHiddenUnderAnAcknowledgedIncident(t *testing.T) {
@@ -90,7 +89,7 @@ func TestAnUnrelatedFailureIsNotHiddenUnderAnAcknowledgedIncident(t *testing.T) 
 	w.raise(alarm.DiskSpace, "b")
 	w.pass(6 * time.Second)
 	id, by := w.Lookup(Key{"down", "s2"})
-	if in := w.all()[0]; id != in.ID || by != "" || in.Title != "s2 failed on b." || !w.sent[len(w.sent)-1].Separate {
+	if in := w.all()[0]; id != in.ID || by != "" || in.Title != "s2 failed on b." || w.sent[len(w.sent)-1].Key != (Key{"down", "s2"}) {
 		t.Errorf("alarm of %q, acknowledged by %q; newest incident %+v", id, by, in)
 	}
 	id, _ = w.Lookup(Key{"disk-space", "b"})
@@ -106,7 +105,7 @@ func TestAnOutageWithoutQuorumIsLoggedLaterEvenAfterARestart(t *testing.T) {
 	w.raise(alarm.NoQuorum, "shop", "a or w")
 	w.each(func(v *api.Service) { w.raise(alarm.Down, v.Name) })
 	w.pass(28 * time.Second)
-	equal(t, "notifications", len(w.sent), 2)
+	equal(t, "notifications", w.codes(), "node-silent no-quorum down down down down")
 	equal(t, "alarms", AlarmCounts(w.all()[0].Alarms), "no-quorum, down (4)")
 
 	saved, err := w.Save()
@@ -274,4 +273,41 @@ func TestAMemberOfAGroupThatWaitsIsDownOnlyIfTheEarlierOneIs(t *testing.T) {
 	w.pass(10 * time.Second)
 	equal(t, "waits", AwaitsItsTurn(&w.status, second), false)
 	equal(t, "summary", w.only().Summary, "2 services are still down.")
+}
+
+func TestIncidentsContinueAfterTheClockWasSetBack(t *testing.T) {
+	w := newWorld(t, "b", 2)
+	w.nodeDies()
+	w.now = w.now.Add(-time.Hour)
+	w.regain("a")
+	w.pass(4 * time.Second)
+	w.ack(w.only())
+	if in := w.only(); in.Active() || in.AckedBy == "" || in.Ended.Sub(in.Began.Time) > time.Minute {
+		t.Errorf("%+v", in)
+	}
+}
+
+func TestAnOutageInAnOlderIncidentEndsAfterARestart(t *testing.T) {
+	const saved = `{"Incidents":[
+		{"ID":"I-1","Cause":"node","Object":"a","Confirmed":true,"Began":"2030-03-14T03:00:00Z","Services":[{"Name":"s1","Clients":"down"}]},
+		{"ID":"I-2","Cause":"service","Confirmed":true,"Ended":"2030-03-14T03:02:00Z","Services":[{"Name":"s1","Until":"2030-03-14T03:02:00Z"}]}]}`
+	w := newWorld(t, "b", 1)
+	w.Tracker, _ = NewTracker("b", []byte(saved))
+	w.pass(2 * time.Second)
+	equal(t, "active", w.all()[1].Active(), false)
+}
+
+func TestOneAcknowledgmentCoversAllRecordsThatAreMerged(t *testing.T) {
+	a, b := newWorld(t, "a", 1), newWorld(t, "b", 1)
+	b.pass(2 * time.Second) // as if its clock were ahead
+	for _, w := range []*world{a, b} {
+		w.move(&w.status.Services[0], ServiceFailed, "b", 100*time.Millisecond)
+		w.pass(10 * time.Second)
+	}
+	merged := Merge(a.all(), b.all())
+	equal(t, "incidents", len(merged), 1)
+	for _, w := range []*world{a, b} {
+		w.ack(&merged[0])
+		equal(t, "acknowledged on "+w.self+" by", w.only().AckedBy, "alice")
+	}
 }

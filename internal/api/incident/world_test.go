@@ -23,8 +23,23 @@ type world struct {
 	runs     map[string]uint64
 	alarms   []Alarm
 	acks     []Ack
-	sent     []Notice // each time that another alarm leads, or its severity rises
+	sent     []message
 	decision int
+}
+
+// message is what an alert of the cluster receives.
+type message struct {
+	Key
+	Notice
+}
+
+// codes lists the codes that have been sent.
+func (w *world) codes() string {
+	var all []string
+	for _, m := range w.sent {
+		all = append(all, m.Code)
+	}
+	return strings.Join(all, " ")
 }
 
 func newWorld(t *testing.T, self string, n int) *world {
@@ -54,8 +69,10 @@ func (w *world) pass(d time.Duration) {
 		w.Assign(w.alarms, w.acks, w.now)
 		w.LogAlarms(w.alarms, w.now)
 		for _, n := range w.Notices(w.now) {
-			if !n.Wait && n.Lead != (Key{}) && !slices.ContainsFunc(w.sent, func(old Notice) bool { return old.Lead == n.Lead && old.Severity == n.Severity }) {
-				w.sent = append(w.sent, n)
+			for _, k := range append([]Key{n.Lead}, n.Also...) {
+				if !n.Wait && k != (Key{}) && !slices.ContainsFunc(w.sent, func(old message) bool { return old.Key == k }) {
+					w.sent = append(w.sent, message{k, n})
+				}
 			}
 		}
 		w.status.Incidents = w.Current(w.now)

@@ -204,7 +204,7 @@ func (n *Node) watchMembers() {
 		look.raise(alarm.Held, name, why)
 	}
 	for name, a := range missed {
-		look.raise(alarm.SwitchoverMissed, name, a.To, time.UnixMilli(a.At).Format("2006-01-02 15:04"), a.Missed)
+		look.raise(alarm.SwitchoverMissed, name, a.To, time.UnixMilli(a.At).Format("2006-01-02 15:04 MST"), a.Missed)
 	}
 	look.clearOthers(alarm.NodeSilent, alarm.WitnessLost, alarm.WitnessUnreachable, alarm.Held, alarm.SwitchoverMissed)
 	n.bound(alarm.NoQuorum, n.dir.Identity.Cluster, !quorum, quorum, awaits)

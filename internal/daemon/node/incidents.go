@@ -67,7 +67,7 @@ func (n *Node) foldAlarms() {
 	folds := make([]notify.Fold, len(notices))
 	for i, x := range notices {
 		folds[i] = notify.Fold{Incident: x.Incident.ID, URL: api.IncidentLink(url, n.dir.Identity.Cluster, x.Incident.ID), Alarms: notifyKeys(x.Alarms), Acked: x.Incident.AckedBy != "",
-			Wait: x.Wait, Separate: x.Separate, Lead: notify.Key(x.Lead), Severity: x.Severity, Text: x.Text, Remedy: x.Remedy}
+			Wait: x.Wait, Lead: notify.Key(x.Lead), Text: x.Text, Remedy: x.Remedy, Also: notifyKeys(x.Also)}
 		for _, a := range x.Incident.Alarms {
 			folds[i].Counts = append(folds[i].Counts, notify.Count{Code: a.Code, Count: a.Count})
 		}

@@ -19,6 +19,9 @@ func (b *Orders) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress)
 	if err != nil {
 		return nil, err
 	}
+	for _, a := range b.Cfg.Alarms() { // a node may have more alarms than it lists
+		all = append(all, api.Alarm{Code: a.Code, Object: a.Object})
+	}
 	if !slices.ContainsFunc(all, func(a api.Alarm) bool { return a.Code == r.Code && (r.Object == "" || r.Object == a.Object) }) {
 		return nil, api.Errorf(api.CodeNotFound, "there is no alarm %s on %s; see hanode alarm list", r.Code, b.Self)
 	}
