@@ -154,7 +154,7 @@ func alarmList(w io.Writer, alarms []api.Alarm, foldAbove int, o Options) {
 
 func listedAlarm(w io.Writer, a api.Alarm, o Options) {
 	alarm(w, a, o)
-	line := indent + "since " + o.clock(a.Since.Time, toSecond)
+	line := indent + "since " + o.clock(a.Since.Time, toSecond+" MST")
 	if a.Decision != "" {
 		line += ", decision " + a.Decision
 	}

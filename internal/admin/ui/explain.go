@@ -91,11 +91,14 @@ func decision(w io.Writer, x *api.Explanation, o Options) {
 
 func decisionTitle(d *api.Decision) string {
 	t := d.Kind
+	if t == "down" {
+		t = "outage"
+	}
 	if d.Service != "" {
 		t += " of " + clean(d.Service)
 	}
 	switch {
-	case d.From != "" && d.From != api.NoMember && d.To != "":
+	case d.From != "" && d.From != api.NoMember && d.To != "" && d.To != d.From:
 		t += fmt.Sprintf(", %s to %s", clean(d.From), clean(d.To))
 	case d.To != "":
 		t += " on " + clean(d.To)

@@ -78,7 +78,7 @@ func statusHead(w io.Writer, s *api.Status, o Options) {
 	if cl.Profile != "" {
 		parts = append(parts, profileText(cl))
 	}
-	fmt.Fprintf(w, "%s    %s\n", strings.Join(parts, "  "), o.clock(s.At.Time, toSecond))
+	fmt.Fprintf(w, "%s  %s\n", strings.Join(parts, "  "), o.clock(s.At.Time, toSecond+" MST")) // the zone of all times on the screen
 	headNotes(w, s, o)
 }
 
@@ -301,7 +301,7 @@ func lastMove(w io.Writer, s *api.Status, v *api.Service, o Options) {
 }
 
 func wayOf(m *api.LastMove) string {
-	if m.From == "" || m.From == api.NoMember {
+	if m.From == "" || m.From == api.NoMember || m.From == m.To {
 		return "on " + m.To
 	}
 	return m.From + " to " + m.To

@@ -50,3 +50,9 @@ func TestEventsKeepTheirColumnAfterALongName(t *testing.T) {
 		t.Error(b.String())
 	}
 }
+
+func TestTheTitleOfADecisionThatMovedNothingNamesOneNode(t *testing.T) {
+	if got := decisionTitle(&api.Decision{Kind: "down", Service: "mail", From: "b", To: "b"}); got != "outage of mail on b" {
+		t.Error(got)
+	}
+}

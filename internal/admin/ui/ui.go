@@ -54,7 +54,7 @@ func (o Options) clock(t time.Time, layout string) string {
 	if !o.Now.IsZero() && l.Format(time.DateOnly) != o.in(o.Now).Format(time.DateOnly) {
 		layout = time.DateOnly + " " + layout
 	}
-	if o.ShowZone {
+	if o.ShowZone && !strings.HasSuffix(layout, "MST") {
 		layout += " MST"
 	}
 	return l.Format(layout)

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
@@ -382,9 +383,9 @@ func withoutQuorumText(view *plan.View, f *plan.Service) string {
 func spentText(s *state.Service, spec *cluster.Spec) string {
 	until := ""
 	if n := len(s.Moves) - spec.MaxFailovers; n >= 0 && n < len(s.Moves) {
-		until = " The limit resets automatically at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05") + "."
+		until = " The limit resets automatically at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05 MST") + "."
 	}
-	return fmt.Sprintf("Failover limit reached (%d within %s). The service is running, but the next failure will leave it down.%s To reset it now, run hanode service clear %s", spec.MaxFailovers, spec.FailoversWithin, until, s.Name)
+	return fmt.Sprintf("Failover limit reached (%d within %s). The service is running, but the next failure will leave it down.%s To reset it now, run hanode service clear %s", spec.MaxFailovers, incident.Duration(spec.FailoversWithin), until, s.Name)
 }
 
 func witnessVotes(s *state.State) bool {
