@@ -9,7 +9,7 @@ import (
 
 func TestAvailabilityShowsDaysAndOutages(t *testing.T) {
 	w := newWorld(t)
-	w.want(0, "99.989%", "", "availability")
+	w.want(0, "≥99.560%", "", "availability")
 	w.want(0, "=========?=================X==", "", "availability", "db")
 	w.want(0, "2026-02-27 03:00:00 UTC  4 min", "", "availability", "db", "--days", "7")
 	w.want(0, `"down_ms":252000`, "", "availability", "--json")
