@@ -56,3 +56,10 @@ func TestTheTitleOfADecisionThatMovedNothingNamesOneNode(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestALineDoesNotBreakBetweenANumberAndItsUnit(t *testing.T) {
+	var b strings.Builder
+	if wrap(&b, Options{Width: 25}, "", "a was unreachable for 6.7 s."); b.String() != "a was unreachable for\n6.7 s.\n" {
+		t.Errorf("%q", b.String())
+	}
+}

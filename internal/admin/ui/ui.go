@@ -13,6 +13,7 @@ package ui
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -158,7 +159,7 @@ func hang(w io.Writer, o Options, head string, by int, text string) {
 	}
 	indent := strings.Repeat(" ", by)
 	line, empty := head, true
-	for _, word := range strings.Fields(clean(text)) {
+	for _, word := range wrapUnits(clean(text)) {
 		gap := " "
 		if empty {
 			gap = ""
@@ -171,6 +172,19 @@ func hang(w io.Writer, o Options, head string, by int, text string) {
 		empty = false
 	}
 	fmt.Fprintln(w, strings.TrimRight(line, " "))
+}
+
+// wrapUnits splits text at the places where a line may break. A duration keeps its unit.
+func wrapUnits(text string) (out []string) {
+	for _, word := range strings.Fields(text) {
+		n := len(out) - 1
+		if n >= 0 && slices.Contains([]string{"ms", "s", "min", "h"}, strings.TrimRight(word, ".,:;)")) && strings.TrimRight(out[n], "0123456789") != out[n] {
+			out[n] += " " + word
+		} else {
+			out = append(out, word)
+		}
+	}
+	return out
 }
 
 // clean makes text harmless for a terminal: one line, no control characters (CVE-2003-0063 and its many successors).
