@@ -103,6 +103,7 @@ type call struct {
 	running bool
 
 	incident string // that the last message named
+	returned bool   // the alarm has cleared and returned since then
 }
 
 // Set replaces the alerts. What an alert of the same name was told still counts.
@@ -133,7 +134,7 @@ func (d *Desk) Raise(a Alarm) (fresh, kept bool) {
 		if fresh || rank(a.Severity) > rank(s.Severity) {
 			s.acked = false
 			for _, c := range s.calls {
-				if c.tries == 0 {
+				if c.returned = c.returned || fresh; c.tries == 0 {
 					c.retry = 0 // what was given up for the old alarm gets a new chance
 				}
 			}
@@ -249,7 +250,7 @@ func (c *call) wants(s *standing, a *alert) (state string, at cluster.Instant) {
 		return Over, max(c.quiet, c.retry)
 	case s.over || !s.placed && a.service == "" || folded || !a.hears(&al):
 		return "", 0
-	case c.told == 0, c.incident != "" && s.fold != nil && s.fold.Incident != c.incident: // the alarm returned before its end was sent
+	case c.told == 0, (c.returned || c.incident != "") && s.fold != nil && s.fold.Incident != c.incident: // the alarm returned before its end was sent
 		return Raised, max(c.quiet, c.retry)
 	case rank(al.Severity) > c.told:
 		return Raised, c.retry

@@ -78,3 +78,13 @@ func TestASecondIncidentRightAfterTheFirstIsSent(t *testing.T) {
 	s.d.Fold(keys, []Fold{f})
 	s.at(11*sec, 0, "page raised node-silent")
 }
+
+func TestAnIncidentRightAfterABlipIsSent(t *testing.T) {
+	s := newScript(t, on("", "page", "warn", 0))
+	s.d.Raise(al("node-silent", "a", "warn"))
+	s.at(sec, 0, "page raised node-silent")
+	s.d.Clear("node-silent", "a")
+	keys, f := deadNode(s)
+	s.d.Fold(keys, []Fold{f})
+	s.at(11*sec, 0, "page raised node-silent")
+}

@@ -118,6 +118,9 @@ func (t *Tracker) incidentOf(a *Alarm, now time.Time) *record {
 		if a.Code != alarm.NoQuorum.Code {
 			r = cmp.Or(t.recent(api.CauseNode, a.Object, now, alarmLag), t.recent(api.CauseWitness, a.Object, now, alarmLag))
 		}
+		if r != nil && !r.causeWithin(a.Since, time.Second) { // the member had returned before this alarm was raised
+			r = nil
+		}
 		return cmp.Or(r, t.recent(api.CauseQuorum, t.self, now, alarmLag))
 	case a.Code == alarm.LinkDown.Code: // its object begins with a member
 		return t.find(func(r *record) bool {

@@ -21,16 +21,18 @@ const (
 	flapWindow = 10 * time.Minute
 
 	lateAfter     = 10 * time.Second // an event that is recorded later than this states when it happened
-	topicIncident = "incident"
+	topicIncident = "incident-"      // followed by the cause
 )
 
 // Event is an entry for the cluster's event log.
 type Event struct {
 	At                     time.Time
 	Kind, Object, Severity string
-	Topic                  string // what other nodes may record an event about as well: an alarm code, or topicIncident; "" if they cannot
+	Topic                  string // what other nodes may record an event about as well: an alarm code, or that of an incident; "" if they cannot
 	Text                   string
 }
+
+func (r *record) topic() string { return topicIncident + string(r.Cause) }
 
 // StoredKind is the kind under which the log keeps the event. The log has no other field for the topic.
 func (e *Event) StoredKind() string { return strings.TrimSpace(e.Kind + " " + e.Topic) }
@@ -77,7 +79,7 @@ func newJournal() journal {
 
 func (t *Tracker) record(e Event) {
 	if len(t.pending) >= MaxPending {
-		i := max(0, slices.IndexFunc(t.pending, func(old Event) bool { return old.Topic != topicIncident }))
+		i := max(0, slices.IndexFunc(t.pending, func(old Event) bool { return !strings.HasPrefix(old.Topic, topicIncident) }))
 		t.pending = slices.Delete(t.pending, i, i+1)
 	}
 	t.pending, t.changed = append(t.pending, e), true

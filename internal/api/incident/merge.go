@@ -16,7 +16,9 @@ const mergeSlack = 3 * time.Second
 // others record that node as unreachable.
 func sameIncident(a, b *api.Incident, slack time.Duration) bool {
 	before := func(x, y *api.Incident) bool { return !x.Active() && x.Ended.Add(slack).Before(y.Began.Time) }
-	isolated := func(x, y *api.Incident) bool { return x.Cause == api.CauseQuorum && y.Cause == api.CauseNode }
+	isolated := func(x, y *api.Incident) bool { // a quorum that is lost later has another cause
+		return x.Cause == api.CauseQuorum && y.Cause == api.CauseNode && x.Began.Sub(y.Began.Time) <= mergeSlack
+	}
 	switch {
 	case before(a, b) || before(b, a):
 		return false

@@ -203,7 +203,7 @@ func (t *Tracker) observeCauses(s *api.Status) {
 	}
 	if !s.Cluster.Quorum {
 		neverSeen := slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Vote && m.HeardMs < 0 })
-		r := see(api.CauseQuorum, t.self, s.Cluster.QuorumLostAt.Time, neverSeen && !t.hadQuorum)
+		r := see(api.CauseQuorum, t.self, quorumLostAt(s), neverSeen && !t.hadQuorum)
 		r.Missing = unreachableVoters(s)
 	}
 	t.hadQuorum, t.reachable = t.hadQuorum || s.Cluster.Quorum, nil
@@ -227,6 +227,20 @@ func (t *Tracker) observeCauses(s *api.Status) {
 			r.Cleared, t.changed = now, t.changed || r.Confirmed
 		}
 	}
+}
+
+// quorumLostAt is the last heartbeat of the voter that was lost last. The other nodes date their records in the same
+// way, and unlike Cluster.QuorumLostAt it is also correct after this daemon was paused.
+func quorumLostAt(s *api.Status) (at time.Time) {
+	if votes := s.Cluster.Votes; votes.Total-len(unreachableVoters(s)) >= votes.Needed { // other members can still reach one of them
+		return s.Cluster.QuorumLostAt.Time
+	}
+	for i := range s.Members {
+		if m := &s.Members[i]; m.Vote && isUnreachable(m) && m.HeardMs >= 0 && s.At.Add(-m.HeardMs.D()).After(at) {
+			at = s.At.Add(-m.HeardMs.D())
+		}
+	}
+	return cmp.Or(at, s.Cluster.QuorumLostAt.Time)
 }
 
 // observeRestarts notices a daemon that was restarted, even between two samples.
@@ -460,7 +474,7 @@ func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
 func (t *Tracker) confirm(r *record, now time.Time) {
 	if !r.Confirmed {
 		r.Confirmed = true
-		t.record(Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: topicIncident, Text: "incident " + r.ID + " began: " + r.presentTitle()})
+		t.record(Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: r.topic(), Text: "incident " + r.ID + " began: " + r.presentTitle()})
 	}
 	t.changed = true
 }
@@ -495,7 +509,7 @@ func (t *Tracker) advance(now time.Time) {
 		}
 		ended, t.changed = true, true
 		in := r.view(t.self, now, false)
-		t.record(Event{At: r.Ended, Kind: api.EventIncidentEnded, Object: in.Object, Severity: alarm.Info, Topic: topicIncident,
+		t.record(Event{At: r.Ended, Kind: api.EventIncidentEnded, Object: in.Object, Severity: alarm.Info, Topic: r.topic(),
 			Text: "incident " + r.ID + " ended: " + sentences(in.Title, in.Summary, in.Lost)})
 		return false
 	})

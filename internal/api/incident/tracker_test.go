@@ -311,3 +311,36 @@ func TestOneAcknowledgmentCoversAllRecordsThatAreMerged(t *testing.T) {
 		equal(t, "acknowledged on "+w.self+" by", w.only().AckedBy, "alice")
 	}
 }
+
+func TestAQuorumThatIsLostAfterARestartIsAnotherIncident(t *testing.T) {
+	a, b := newWorld(t, "a", 1), newWorld(t, "b", 1)
+	a.lose("b")
+	a.pass(6 * time.Second)
+	a.regain("b")
+	b.pass(8 * time.Second)
+	b.lose("a", "w")
+	b.pass(6 * time.Second)
+	b.regain("a", "w")
+	b.each(func(v *api.Service) { b.move(v, Planned, "a", time.Second) })
+	a.pass(2 * time.Second)
+	b.pass(2 * time.Second)
+	equal(t, "incidents", len(Merge(a.all(), b.all())), 2)
+	equal(t, "the end of one is taken for that of the other", b.pending[len(b.pending)-1].Duplicates(a.pending), false)
+}
+
+func TestAPausedNodeDatesItsLostQuorumBackAndReopensNoIncident(t *testing.T) {
+	w := newWorld(t, "a", 1)
+	w.runs["w"]++
+	w.pass(2 * time.Second)
+	w.ack(w.only())
+	paused := w.now
+	w.lose("b", "w")
+	w.now = w.now.Add(4 * time.Second)
+	w.status.Cluster.QuorumLostAt = api.At(w.now)
+	w.raise(alarm.WitnessLost, "w")
+	w.pass(2 * time.Second)
+	all := w.all()
+	equal(t, "the quorum was lost at", all[0].Began.Time, paused)
+	equal(t, "its alarms", AlarmCounts(all[0].Alarms), "witness-lost")
+	equal(t, "the restart is acknowledged by", all[1].AckedBy, "alice")
+}

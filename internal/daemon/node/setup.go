@@ -110,8 +110,12 @@ func Wipe(ctx context.Context, dataDir string) error {
 
 // saveStatus leaves the last known state for the time when this daemon does not run, and looks whether the members are there.
 func (n *Node) saveStatus(ctx context.Context) error {
+	var last time.Time
 	rt.Every(ctx, 2*time.Second, func() {
-		n.watchMembers()
+		defer func() { last = time.Now() }()
+		if time.Since(last) < witnessGone { // after this daemon was started or paused, all members look unreachable until their next heartbeat
+			n.watchMembers()
+		}
 		n.watchOwnAddresses()
 		n.keepStatus(ctx)
 		if err := n.operator.SaveMoves(); err != nil {

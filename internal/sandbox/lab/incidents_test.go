@@ -218,7 +218,7 @@ func TestIncidentsOfTheDemo(t *testing.T) {
 // oneIncident checks what the loss of a must cause on b: one incident, one notification and one acknowledgment.
 func (l *incidentLab) oneIncident(before int) {
 	l.Helper()
-	l.until("a notification", incidentWait, func() bool { return len(l.pages(nodeB)) > 0 })
+	l.until("the notification", incidentWait, func() bool { return len(l.pages(nodeB)) >= len(l.pagesOfADeadNode()) })
 	var in api.Incident
 	l.until("all outages are measured", incidentWait, func() bool {
 		in = api.Incident{}
@@ -239,8 +239,26 @@ func (l *incidentLab) oneIncident(before int) {
 	for _, a := range st.Alarms {
 		l.check(a.AckedBy != "" || alarm.PartOf(a.Code) == alarm.Unrelated, "the alarm %s of %s is not acknowledged", a.Code, a.Object)
 	}
-	pages := l.pages(nodeB)
-	l.check(len(pages) == 1 && pages[0].Code == "node-silent" && pages[0].Incident == in.ID, "notifications: %+v", pages)
+	for _, m := range l.pages(nodeB) {
+		l.check(m.Incident == in.ID, "a notification of another incident: %+v", m)
+	}
+}
+
+// pagesOfADeadNode are the codes that b must send. Only the alarms about several services are combined.
+func (l *incidentLab) pagesOfADeadNode() []string {
+	if l.n == 1 {
+		return []string{"failed-over", "node-silent"}
+	}
+	return []string{"node-silent"}
+}
+
+// codesOf returns the sorted codes of some notifications.
+func codesOf(pages []notify.Message) (codes []string) {
+	for _, m := range pages {
+		codes = append(codes, m.Code)
+	}
+	slices.Sort(codes)
+	return codes
 }
 
 // staysOneIncident checks that the return of a adds no incident and no notification, whichever node is asked.
@@ -254,7 +272,9 @@ func (l *incidentLab) staysOneIncident(before int) {
 	for _, host := range []string{nodeA, nodeB} {
 		l.check(len(l.incidents(host)) == before+1, "%s lists %+v", host, l.incidents(host))
 	}
-	l.check(len(l.pages(nodeB)) == 1 && len(l.pages(nodeA)) <= 1, "notifications from b: %+v, and from a: %+v", l.pages(nodeB), l.pages(nodeA)) // an isolated a reports its lost quorum
+	l.check(slices.Equal(codesOf(l.pages(nodeB)), l.pagesOfADeadNode()), "notifications from b: %+v", l.pages(nodeB))
+	fromA := codesOf(l.pages(nodeA)) // an isolated a reports its lost quorum and its own outage
+	l.check(len(slices.Compact(slices.Clone(fromA))) == len(fromA), "a has sent a code more than once: %q", fromA)
 }
 
 func (l *incidentLab) losesQuorum() {
@@ -264,12 +284,16 @@ func (l *incidentLab) losesQuorum() {
 	if l.n > 1 {
 		down = fmt.Sprintf("All %d services are down", l.n)
 	}
-	l.expect(nodeB, `No quorum: a and w are unreachable\. `+down+` here, but may be running on a\.`)
+	l.expect(nodeB, `No quorum: a and w are unreachable\. `+down+` here\. Whether clients are served elsewhere is unknown\.`)
 	l.until("a notification", incidentWait, func() bool { return len(l.pages(nodeB)) > 0 })
-	l.wait(10 * time.Second) // for the alarms that follow, which must not be sent
+	l.wait(10 * time.Second) // for the alarms that follow
 	l.expect(nodeB, `No quorum: .*`)
 	pages := l.pages(nodeB)
-	l.check(len(pages) == 1 && pages[0].Code == "no-quorum", "notifications: %+v", pages)
+	want := []string{"down", "no-quorum", "witness-lost"} // one for each critical code
+	if l.n == 1 {
+		want = []string{"down", "no-quorum", "node-silent", "witness-lost"}
+	}
+	l.check(slices.Equal(codesOf(pages), want) && pages[0].Code == "no-quorum", "notifications: %+v", pages)
 
 	// The record of the outage must survive a restart of the only node that saw it.
 	l.killDaemon(nodeB)
