@@ -85,6 +85,13 @@ func (t *Tracker) record(e Event) {
 	t.pending, t.changed = append(t.pending, e), true
 }
 
+// recordIncident leaves the events about this node's own absence to the nodes that observed it.
+func (t *Tracker) recordIncident(r *record, e Event) {
+	if r.Cause != api.CauseNode || r.Object != t.self {
+		t.record(e)
+	}
+}
+
 // NextEvent returns the oldest event that is not in the log yet.
 func (t *Tracker) NextEvent() (Event, bool) {
 	if len(t.pending) == 0 {

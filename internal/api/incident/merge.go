@@ -38,7 +38,10 @@ func Merge(records ...[]api.Incident) []api.Incident {
 		best := -1
 		for i := range out {
 			have := &out[i]
-			if !sameIncident(have, &in, mergeSlack) || slices.ContainsFunc(in.RecordedBy, func(node string) bool { return slices.Contains(have.RecordedBy, node) }) {
+			// Two records of one node are two faults. But a node that was paused may record both its lost quorum and its failovers.
+			distinct := slices.ContainsFunc(in.RecordedBy, func(node string) bool { return slices.Contains(have.RecordedBy, node) }) &&
+				!(ofItself(&in) && have.Began.Sub(in.Began.Time).Abs() <= mergeSlack)
+			if distinct || !sameIncident(have, &in, mergeSlack) {
 				continue
 			}
 			if best < 0 || have.Began.Sub(in.Began.Time).Abs() < out[best].Began.Sub(in.Began.Time).Abs() {
@@ -55,11 +58,13 @@ func Merge(records ...[]api.Incident) []api.Incident {
 	return out
 }
 
+// ofItself reports whether a record is about the node that made it.
+func ofItself(in *api.Incident) bool {
+	return in.Cause != api.CauseService && slices.Contains(in.RecordedBy, in.Object)
+}
+
 // compareKnowledge sorts the best informed record first. A node knows least about its own absence.
 func compareKnowledge(a, b api.Incident) int {
-	ofItself := func(in *api.Incident) bool {
-		return in.Cause != api.CauseService && slices.Contains(in.RecordedBy, in.Object)
-	}
 	return cmp.Or(compareBool(ofItself(&a), ofItself(&b)), cmp.Compare(b.Affected, a.Affected), compareSeverity(a.Severity, b.Severity), slices.Compare(a.RecordedBy, b.RecordedBy))
 }
 
@@ -67,7 +72,9 @@ func absorb(into, other *api.Incident) {
 	if other.ID != into.ID {
 		into.Aliases = addOnce(slices.Clone(into.Aliases), other.ID)
 	}
-	into.RecordedBy = slices.Concat(into.RecordedBy, other.RecordedBy)
+	for _, node := range other.RecordedBy {
+		into.RecordedBy = addOnce(slices.Clone(into.RecordedBy), node)
+	}
 	into.Alarms = slices.Clone(into.Alarms)
 	for _, a := range other.Alarms {
 		if i := slices.IndexFunc(into.Alarms, func(have api.IncidentAlarm) bool { return have.Code == a.Code }); i >= 0 {

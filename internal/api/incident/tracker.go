@@ -474,7 +474,7 @@ func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
 func (t *Tracker) confirm(r *record, now time.Time) {
 	if !r.Confirmed {
 		r.Confirmed = true
-		t.record(Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: r.topic(), Text: "incident " + r.ID + " began: " + r.presentTitle()})
+		t.recordIncident(r, Event{At: r.Began, Kind: api.EventIncidentBegan, Object: r.object(), Severity: r.Severity, Topic: r.topic(), Text: "incident " + r.ID + " began: " + r.presentTitle()})
 	}
 	t.changed = true
 }
@@ -509,7 +509,7 @@ func (t *Tracker) advance(now time.Time) {
 		}
 		ended, t.changed = true, true
 		in := r.view(t.self, now, false)
-		t.record(Event{At: r.Ended, Kind: api.EventIncidentEnded, Object: in.Object, Severity: alarm.Info, Topic: r.topic(),
+		t.recordIncident(r, Event{At: r.Ended, Kind: api.EventIncidentEnded, Object: in.Object, Severity: alarm.Info, Topic: r.topic(),
 			Text: "incident " + r.ID + " ended: " + sentences(in.Title, in.Summary, in.Lost)})
 		return false
 	})

@@ -344,3 +344,15 @@ func TestAPausedNodeDatesItsLostQuorumBackAndReopensNoIncident(t *testing.T) {
 	equal(t, "its alarms", AlarmCounts(all[0].Alarms), "witness-lost")
 	equal(t, "the restart is acknowledged by", all[1].AckedBy, "alice")
 }
+
+func TestAPausedNodeThatLearnsOfFailoversFirstAddsNoIncident(t *testing.T) {
+	a, b := newWorld(t, "a", 2), newWorld(t, "b", 2)
+	b.nodeDies()
+	a.move(&a.status.Services[0], NodeLost, "b", time.Second)
+	equal(t, "events about its own absence", len(a.events()), 0)
+	a.lose("b", "w")
+	a.pass(6 * time.Second)
+	if merged := Merge(a.all(), b.all()); len(a.all()) != 2 || len(merged) != 1 || strings.Join(merged[0].RecordedBy, " ") != "b a" {
+		t.Errorf("%+v", merged)
+	}
+}

@@ -137,7 +137,10 @@ func (l *incidentLab) reset() {
 		switch {
 		case st.Cluster.Protection != api.Protected:
 		case slices.ContainsFunc(st.Services, func(v api.Service) bool { return v.Active != nodeA }):
-			_, _ = l.command(l.ctx, nodeB, "failback", "--all", "--yes") // the next round checks the result
+			// A drain is much faster than failback --all, which moves one service at a time. The next round checks the result.
+			_, _ = l.command(l.ctx, nodeB, "member", "drain", nodeB, "--yes")
+			_, err := l.command(l.ctx, nodeB, "member", "undrain", nodeB, "--yes")
+			l.must(err)
 		case len(st.Incidents) > 0:
 			_, _ = l.command(l.ctx, nodeB, "incident", "ack", st.Incidents[0].ID)
 		default:
