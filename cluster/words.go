@@ -156,3 +156,15 @@ func (r Role) String() string {
 	}
 	return fmt.Sprintf("role(%d)", uint8(r))
 }
+
+// FormatDuration writes d as operators write it: 10m, not 10m0s.
+func FormatDuration(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}

@@ -182,7 +182,7 @@ func (c *converter) timeouts() {
 		}
 		if most := time.Duration(processBlock().key(key).Max); d > most {
 			d = most
-			c.record(from, UnitDiffers, fmt.Sprintf("%s is limited to %s", key, formatDuration(most)))
+			c.record(from, UnitDiffers, fmt.Sprintf("%s is limited to %s", key, cluster.FormatDuration(most)))
 			c.capped = append(c.capped, from)
 		}
 		return max(d, time.Millisecond)

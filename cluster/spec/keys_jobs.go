@@ -106,7 +106,7 @@ func (d *decoder) jobs(sv *cluster.ServiceSpec) {
 			path += "/" + j.Name
 		}
 		if j.Every > 0 && j.Every < minJobInterval {
-			d.refer(sv, path+"/every", fmt.Sprintf("every = %q is too short", formatDuration(j.Every)), fmt.Sprintf(`use at least %q, or "0s" to run it only on request`, minJobInterval))
+			d.refer(sv, path+"/every", fmt.Sprintf("every = %q is too short", cluster.FormatDuration(j.Every)), fmt.Sprintf(`use at least %q, or "0s" to run it only on request`, minJobInterval))
 		} else if _, err := schedule.New(j.Every, j.At, time.UTC); err != nil {
 			d.refer(sv, path+"/at", err.Error(), "change every, or remove at")
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 // Schema is the language as a JSON schema (draft 2020-12) for editors: blocks with labels are objects by label.
@@ -102,7 +104,7 @@ func (k *Key) schema() object {
 	switch d := k.Default.(type) {
 	case nil:
 	case time.Duration:
-		s["default"] = formatDuration(d)
+		s["default"] = cluster.FormatDuration(d)
 	case int64:
 		s["default"] = formatSize(d)
 	default:

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 // parseDuration reads "250ms", "1m30s": what time.ParseDuration reads, but nothing negative.
@@ -40,18 +42,6 @@ func parseDuration(s string) (time.Duration, *wrong) {
 		w.remedy = fmt.Sprintf(`did you mean "%dms"?`, n)
 	}
 	return 0, w
-}
-
-// formatDuration writes d as operators write it: 10m, not 10m0s.
-func formatDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
 }
 
 var units = []struct {
@@ -133,7 +123,7 @@ func literalOf(k *Key, field any) string {
 	case *bool:
 		return strconv.FormatBool(*p)
 	case *time.Duration:
-		return quote(formatDuration(*p))
+		return quote(cluster.FormatDuration(*p))
 	case *[]string:
 		return quoteList(*p)
 	case *map[string]string:
@@ -173,7 +163,7 @@ func (k *Key) bounds() string {
 	show := func(n int64) string {
 		switch k.Type {
 		case Duration:
-			return formatDuration(time.Duration(n))
+			return cluster.FormatDuration(time.Duration(n))
 		case Size:
 			return formatSize(n)
 		}

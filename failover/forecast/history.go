@@ -61,7 +61,7 @@ func (h *History) starts(spec *cluster.ServiceSpec) (valid []Move, whyNone strin
 		case !since.precedes(m):
 			return valid, since.why
 		case m.Ready == 0 && newest: // older measurements would promise what the service may no longer do
-			return nil, "the service has not become ready since its last start"
+			return nil, "the last start of the service was not measured or has not finished"
 		case m.Ready == 0:
 		case h.interrupted(spec.Name, m):
 			whyNone = "the last start of the service was interrupted"

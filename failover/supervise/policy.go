@@ -48,7 +48,7 @@ func (l *restartLog) exited(now cluster.Instant) decision {
 	}
 	n := len(l.past)
 	if n >= l.rule.Restarts {
-		why := fmt.Sprintf("restart limit reached (%d in %v)", n, l.rule.Within)
+		why := fmt.Sprintf("restart limit reached (%d in %s)", n, cluster.FormatDuration(l.rule.Within))
 		if l.rule.Restarts == 0 {
 			why = "on_failure does not allow restarts"
 		}
