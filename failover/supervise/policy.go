@@ -64,7 +64,7 @@ func (l *restartLog) exited(now cluster.Instant) decision {
 	l.past = append(l.past, now)
 	return decision{
 		Restart: true, At: now.Add(delay), Nth: n + 1,
-		Why: fmt.Sprintf("restart %d of %d allowed in %v, after a delay of %v", n+1, l.rule.Restarts, l.rule.Within, delay),
+		Why: fmt.Sprintf("restart %d of %d allowed in %s, after a delay of %v", n+1, l.rule.Restarts, cluster.FormatDuration(l.rule.Within), delay),
 	}
 }
 

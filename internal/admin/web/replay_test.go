@@ -103,7 +103,7 @@ func run(t *testing.T, cfg Config, role string) *console {
 		}
 	})
 	c := &console{Server: s, url: "http://" + ln.Addr().String()}
-	_, code, _ := strings.Cut(s.Code(Visitor{User: "alice", Role: role, How: "The kernel of a says so"}), "code=")
+	_, code, _ := strings.Cut(s.Code(Visitor{User: "alice", Role: role, How: "Logged in from a shell on a"}), "code=")
 	c.cookie = s.sessions.enter(code)
 	for end := time.Now().Add(5 * time.Second); ; time.Sleep(5 * time.Millisecond) {
 		ready := true

@@ -31,7 +31,8 @@ func (f *feed) sites(ctx context.Context) (*api.SiteStatus, error) {
 // siteService is a service with its two sites.
 type siteService struct {
 	api.SiteService
-	Lost    bool // the site that holds it is not heard
+	Lost    bool    // the site that holds it is not heard
+	Now     ui.Word // the present state, which the page shows before the forecast
 	If      string
 	Fate    ui.Word    // if the site that holds it is lost
 	Sites   [2]siteBox // the holder first
@@ -100,6 +101,14 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 	}
 	if out.If, out.Lost = "If "+sv.Holder+" fails", !heard && !out.Sites[0].Here; out.Lost {
 		out.If = sv.Holder + " owns " + sv.Name + " and is unreachable. If it has failed"
+	}
+	switch status := v.Sight.Status; {
+	case out.Lost:
+		out.Now = ui.Word{Text: "It is unknown whether " + sv.Name + " is serving clients.", Tone: "bad"}
+	case status != nil && status.Service(sv.Name) != nil && !v.Sight.Old:
+		out.Now = serviceHeadline(status, status.Service(sv.Name))
+	default:
+		out.Now = ui.Word{Text: sv.Name}
 	}
 	switch {
 	case v.Sight.Old:

@@ -211,6 +211,7 @@ func TestConsoleMovesBetweenSites(t *testing.T) {
 	c.closeDialog()
 	c.Sees(".picture", "served by lyon")
 	c.Sees(".legend", "at paris")
+	c.Sees("#service-db h2", "db is serving clients") // the forecast of an outage must not be the heading
 	c.Review("sites-moved")
 	c.orders(c.Press, orderButton("site-failback"))
 	o.servedAt(nodeA, "first")
