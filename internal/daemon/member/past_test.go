@@ -37,7 +37,7 @@ func (h *host) copied() (setBack func()) {
 func (h *host) degrade(n int) {
 	h.t.Helper()
 	for i := range n {
-		text := fmt.Sprintf("event %d of %d", i, n) // a retry may commit an event twice
+		text := fmt.Sprintf("event %d of %d", i, n)            // a retry may commit an event twice
 		eventually(h.t, "an event is committed", func() bool { // a slow disk may cost the leader its lead
 			o, err := h.m.Commit(h.t.Context(), &state.Command{Who: "test", Event: &state.Event{Kind: "degraded", Text: text}})
 			return errors.Join(err, o.Err()) == nil
