@@ -175,15 +175,15 @@ func (p *product) applyScale(ctx context.Context, n, checked int) (float64, erro
 	return ms(time.Since(begin)), err
 }
 
-// awaitAll waits until a node says that all services are active.
-func (p *product) awaitAll(ctx context.Context, n int, host string) (st status, err error) {
+// awaitAll waits until host reports that all n services are active, and none of them on a lost node.
+func (p *product) awaitAll(ctx context.Context, n int, host string, lost ...string) (st status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, scaleWithin)
 	defer cancel()
 	for {
 		active := 0
 		if st, err = p.status(ctx, host); err == nil {
 			for _, sv := range st.Services {
-				if sv.State == "active" {
+				if sv.State == "active" && !slices.Contains(lost, sv.Active) {
 					active++
 				}
 			}
@@ -296,7 +296,7 @@ func (p *product) scaleTakeover(ctx context.Context, row *ScaleRow, heard string
 	if err := p.bed.world.Host(nodeA).Die(ctx); err != nil {
 		return err
 	}
-	if _, err := p.awaitAll(ctx, row.Services, nodeB); err != nil {
+	if _, err := p.awaitAll(ctx, row.Services, nodeB, nodeA); err != nil {
 		row.Problems = append(row.Problems, err.Error())
 	}
 	claims, err := claimsOf(heard, mac(nodeB, 0), died)
