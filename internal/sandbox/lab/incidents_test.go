@@ -327,10 +327,20 @@ func TestIncidentOfALostSite(t *testing.T) {
 		}
 		must(t, os.WriteFile(o.at(nodeA, "/root/many.hcl"), []byte(spec), 0o644))
 		o.types(nodeA, "hanode apply many.hcl --yes")
-		o.until("lyon knows that paris serves all services", 3*incidentWait, func() bool {
+		headlineAtLyon := func() (h api.Headline) {
 			var st api.Status
-			out, _ := o.sh(lyon, "hanode status --json")
-			return json.Unmarshal([]byte(out), &st) == nil && len(st.Services) == n && st.Headline.Clients == api.ClientsServed
+			if out, _ := o.sh(lyon, "hanode status --json"); json.Unmarshal([]byte(out), &st) == nil && len(st.Services) == n {
+				h = *st.Headline
+			}
+			return h
+		}
+		var last api.Headline
+		o.until("lyon knows that paris serves all services", 3*incidentWait, func() bool {
+			if h := headlineAtLyon(); h != last {
+				t.Log(h.Line(), h.Detail)
+				last = h
+			}
+			return last.Clients == api.ClientsServed
 		})
 		check := firstLineCheck{browser.Start(t), o.at(lyon, api.DefaultSocket), func() string {
 			out, _ := o.sh(lyon, "hanode status")
@@ -341,7 +351,13 @@ func TestIncidentOfALostSite(t *testing.T) {
 		check.expect(t, unknown)
 		o.sees(lyon, "hanode alarm list", "site-lost", siteWait)
 		check.expect(t, unknown)
-		o.types(lyon, "hanode site failover --all --i-have-verified-off=paris --yes")
+		o.until("lyon has taken over all services", 3*incidentWait, func() bool { // if its disk stalls, the command asks to be run again
+			out, exit := o.sh(lyon, "hanode site failover --all --i-have-verified-off=paris --yes")
+			if exit != 0 {
+				t.Logf("site failover exited with status %d: %s", exit, out[max(0, len(out)-300):])
+			}
+			return exit == 0 || headlineAtLyon().Clients == api.ClientsServed
+		})
 		check.expect(t, `Site paris is unreachable\. `+allServed("s1", n))
 		var list struct{ Incidents []api.Incident }
 		must(t, json.Unmarshal([]byte(o.types(lyon, "hanode incident list --json")), &list))
