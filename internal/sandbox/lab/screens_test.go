@@ -258,14 +258,16 @@ func replaceScreens(t *testing.T, doc, title, shown string) string {
 }
 
 var (
-	numberRE = regexp.MustCompile(`\d[\d.:]*( ?(ms|s|min|h|µs)\b)?`)
-	spaceRE  = regexp.MustCompile(`\s+`)
-	nextRE   = regexp.MustCompile(`next:  hanode (events -f|explain \w+)`) // left out when an alarm stands, be it one of the machine
-	leaderRE = regexp.MustCompile(`\(leader \w+\)`)
-	toldRE   = regexp.MustCompile(`(?m)^.*(client connections? reset|so that clients reconnect).*\n`) // only where clients had connections open
-	clockRE  = regexp.MustCompile(`(?m)(ok|[+-]#)\s+#$`)                                              // of the machine that runs the lab, behind masked numbers
-	laterRE  = regexp.MustCompile(`(?m)^See also: .*\n`)                                              // what an earlier fault has left in the log of the same service
-	knownRE  = regexp.MustCompile(`(?m)^  (seen by|health) .*$`)
+	numberRE  = regexp.MustCompile(`\d[\d.:]*( ?(ms|s|min|h|µs)\b)?`)
+	spaceRE   = regexp.MustCompile(`\s+`)
+	nextRE    = regexp.MustCompile(`next:  hanode (events -f|explain \w+)`) // left out when an alarm stands, be it one of the machine
+	leaderRE  = regexp.MustCompile(`\(leader \w+\)`)
+	toldRE    = regexp.MustCompile(`(?m)^.*(client connections? reset|so that clients reconnect).*\n`)                                       // only where clients had connections open
+	clockRE   = regexp.MustCompile(`(?m)(ok|[+-]#)\s+#$`)                                                                                    // of the machine that runs the lab, behind masked numbers
+	laterRE   = regexp.MustCompile(`(?m)^See also: .*\n`)                                                                                    // what an earlier fault has left in the log of the same service
+	deciderRE = regexp.MustCompile(`(last heartbeat from \w+|missed, \w+ is unreachable|safe to grant the next epoch|granted to \w+)  +\w+`) // the member is the leader
+	zoneRE    = regexp.MustCompile(`(\d\d:\d\d:\d\d) ([A-Z]{3,5}|[+-]\d+)\b`)
+	knownRE   = regexp.MustCompile(`(?m)^  (seen by|health) .*$`)
 )
 
 // plainScreen is what must be the same: the words, without numbers, times and where lines break. What happened in one moment stands in any order, who
@@ -276,6 +278,7 @@ func plainScreen(s string) string {
 	}
 	s = laterRE.ReplaceAllString(toldRE.ReplaceAllString(s, ""), "")
 	s = leaderRE.ReplaceAllString(nextRE.ReplaceAllString(s, ""), "")
+	s = deciderRE.ReplaceAllString(zoneRE.ReplaceAllString(s, "$1"), "$1")
 	lines := strings.Split(clockRE.ReplaceAllString(numberRE.ReplaceAllString(s, "#"), "#"), "\n")
 	for i, l := range lines {
 		if !strings.HasPrefix(l, "Timeline") {
