@@ -135,10 +135,10 @@ CONCURRENT = ./cluster/gossip ./cluster/link ./cluster/link/linktest ./cluster/r
 # These are left out of test-short.
 SLOW = $(COMPUTING) ./cluster/raft ./failover/supervise ./internal/daemon/guard ./internal/daemon/node ./internal/sandbox/% ./internal/test/% ./netid/conns ./netid/gate \
   ./replication/memory ./replication/server ./replication/stream ./replication/volume
-# These lab tests take about a minute each, and run in test-long instead of test.
+# These lab tests are slow or need an idle machine, and run in test-long instead of test.
 LONG = TestCopiesAreVerifiedMendedAndGivenBack TestTenThousandCallsAreKeptWhateverDies TestAForecastComesFromTheMeasuredStopsAndStarts \
   TestAClusterWithASecondSiteMovesToNewAddresses TestNodesWitnessAndSitesBehindNAT TestADivergentSetOfAnySizeCanBeHandledFromEveryNode \
-  TestASiteWithoutQuorumIsNotSaidToHaveEndedTheLink
+  TestASiteWithoutQuorumIsNotSaidToHaveEndedTheLink TestTheScreensOfTheDocumentAreThosePrinted TestAHungNginxFailsOverWithoutItsStopTimeout
 LONG_PATTERN = '^($(shell echo $(LONG) | tr ' ' '|'))$$'
 # One package at a time, because many tests measure time. The result cache is off: it cannot see the programs and kernel state that tests depend on.
 GOTEST = env MAKEFLAGS= $(GO) test -p 1 -count=1 -vet=off -timeout 45m

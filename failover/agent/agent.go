@@ -59,6 +59,7 @@ type Result struct {
 	Starved bool // it failed by its timeout because the node was too busy to run it: that says nothing of the service
 	Warning bool // with OK: something needs attention
 	NotRun  bool // the check could not determine the state of the service
+	Hung    bool // it failed because the application did not respond in time
 }
 
 // warning and notRun are errors of a probe that are not failures.
@@ -257,16 +258,25 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		r.NotRun, r.Output = true, "not run: "+err.Error()
 	} else if err != nil {
 		r.Output = explain(ctx, err, r.Output, min(spec.Timeout, r.Took))
+		r.Hung = timedOut(ctx, err) && slices.Contains(queriesApplication, spec.Kind)
 	}
 	r.OK, r.Output = err == nil, line(r.Output)
 	return r
 }
 
+// queriesApplication lists the kinds of checks that wait for a reply from the application. A timeout of any other kind
+// may be caused by the network, a disk or the check itself.
+var queriesApplication = []string{"http", "postgres", "mysql", "dns", "smtp", "rpc"}
+
+func timedOut(ctx context.Context, err error) bool {
+	var slow interface{ Timeout() bool } // a dial may give up some microseconds before ctx does
+	return errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.As(err, &slow) && slow.Timeout()
+}
+
 // explain says why a run failed in the words of an operator.
 func explain(ctx context.Context, err error, output string, took time.Duration) string {
 	why := err.Error()
-	var slow interface{ Timeout() bool } // a dial may give up some microseconds before ctx does
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.As(err, &slow) && slow.Timeout() {
+	if timedOut(ctx, err) {
 		why = "no response within " + took.Round(time.Millisecond).String()
 	}
 	if output != "" {

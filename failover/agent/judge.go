@@ -31,6 +31,7 @@ type Status struct {
 	LastOK   cluster.Instant // end of the last successful run in this role and life; 0: none
 	Warning  bool            // the last run succeeded with a warning
 	NotRun   bool            // the last run could not determine the state of the service
+	Hung     bool            // the last run got no response from the application
 }
 
 // Judge is the pure state machine of one check: results and times go in, states come out. The zero value is not usable.
@@ -75,8 +76,8 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	if !r.Starved {
 		j.starved = 0
 	}
-	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun
-	j.status.Warning, j.status.NotRun = r.Warning, r.NotRun
+	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun || j.status.State == StateFailed && j.status.Hung != r.Hung
+	j.status.Warning, j.status.NotRun, j.status.Hung = r.Warning, r.NotRun, r.Hung
 	if r.NotRun { // it neither adds to the failures nor clears them
 		return j.status.State != StateFailed && j.become(now, StateUnknown) || news
 	}

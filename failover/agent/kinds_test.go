@@ -205,3 +205,21 @@ func TestMySQLCheckAgainstMariaDB(t *testing.T) {
 	server.Wait()
 	verdict(t, check("root", ""), Deps{}, "failed", "refused")
 }
+
+func TestOnlyAnUnansweredQueryCountsAsAHang(t *testing.T) {
+	silent, closed := listen(t).Addr().String(), listen(t)
+	closed.Close()
+	for _, c := range []struct {
+		spec cluster.CheckSpec
+		hung bool
+	}{
+		{cluster.CheckSpec{Kind: "http", Target: "http://" + silent + "/", Timeout: 50 * time.Millisecond}, true},
+		{cluster.CheckSpec{Kind: "http", Target: "http://" + closed.Addr().String() + "/", Timeout: time.Minute}, false},
+		{script(50*time.Millisecond, "exec sleep 100"), false},
+	} {
+		d := Deps{}.filled()
+		if r := probe(t.Context(), &c.spec, &d); r.OK || r.Hung != c.hung {
+			t.Errorf("%s %s: %+v", c.spec.Kind, c.spec.Target, r)
+		}
+	}
+}

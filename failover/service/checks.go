@@ -112,6 +112,18 @@ func (s *Runner) noteCondemned(why, then string) {
 	s.noteFailure(why, then)
 }
 
+// isHung reports whether the service has been given up because of its checks, and one of them gets no response.
+func (s *Runner) isHung() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.checks {
+		if s.health.byCheck && c.State == agent.StateFailed && c.Hung && !s.checkPaused(c.Name) {
+			return true
+		}
+	}
+	return false
+}
+
 // pastStart says whether the processes have had their time to become ready. Called with mu held.
 func (s *Runner) pastStart() bool {
 	if s.openedAt == 0 {

@@ -15,6 +15,7 @@ type Supervisor interface {
 	Start(ctx context.Context, role string, epoch cluster.Epoch) error
 	Demote(ctx context.Context, epoch cluster.Epoch) error
 	Stop(context.Context) error
+	StopHung(context.Context) error
 	Kill(context.Context) error
 	Freeze(context.Context) error
 	Thaw() error
@@ -87,6 +88,7 @@ func (c *crew) Start(ctx context.Context, role string, e cluster.Epoch) error {
 }
 func (c *crew) Demote(ctx context.Context, e cluster.Epoch) error { return c.present().Demote(ctx, e) }
 func (c *crew) Stop(ctx context.Context) error                    { return c.present().Stop(ctx) }
+func (c *crew) StopHung(ctx context.Context) error                { return c.present().StopHung(ctx) }
 func (c *crew) Kill(ctx context.Context) error                    { return c.present().Kill(ctx) }
 func (c *crew) Freeze(ctx context.Context) error                  { return c.present().Freeze(ctx) }
 func (c *crew) Thaw() error                                       { return c.present().Thaw() }

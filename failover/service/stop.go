@@ -13,11 +13,13 @@ import (
 )
 
 // stopProcesses stops the processes in good order; one that hangs is killed after its stop_timeout (failover/supervise). Until they are started again, checks that fail say nothing.
-func (s *Runner) stopProcesses(ctx context.Context) error {
+func (s *Runner) stopProcesses(ctx context.Context) error { return s.stopUsing(ctx, s.procs.Stop) }
+
+func (s *Runner) stopUsing(ctx context.Context, stop func(context.Context) error) error {
 	if !s.halted.Swap(true) {
 		s.runHooks(ctx, "before-stop", nil)
 	}
-	return s.procs.Stop(ctx)
+	return stop(ctx)
 }
 
 // makeReadyToMove stops, in good order, what must not run on two nodes: everything cold; everything at all when the service is to stop.
@@ -27,7 +29,11 @@ func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 	}
 	s.prepared = true
 	if !s.Spec().Hot() || o.stop {
-		if err := s.stopProcesses(ctx); err != nil {
+		stop := s.procs.Stop
+		if !o.stop && s.isHung() {
+			stop = s.procs.StopHung
+		}
+		if err := s.stopUsing(ctx, stop); err != nil {
 			return fmt.Errorf("cannot stop the processes of %s: %w", s.Name, err)
 		}
 	} else if !s.halted.Load() {

@@ -12,8 +12,25 @@ import (
 	"github.com/hanode/hanode/internal/base/rt"
 )
 
+// HungGrace is how long a process that is known to hang may take to stop. It lets the parts that still work exit cleanly.
+const HungGrace = 250 * time.Millisecond
+
+// StopHung is Stop for an application that has stopped responding. Each process is killed after HungGrace instead of its
+// stop_timeout. An OCF agent keeps its full time, because its stop action may have to release more than processes.
+func (s *Supervisor) StopHung(ctx context.Context) error {
+	s.gen.Add(1)
+	return s.reverse(ctx, func(p *proc, done chan error) {
+		p.stopWithin(min(HungGrace, p.stopTimeout()), "killed because it was not responding", done)
+	})
+}
+
 // stop is the actor's part of Supervisor.Stop.
 func (p *proc) stop(done chan error) {
+	p.stopWithin(p.stopTimeout(), fmt.Sprintf("killed because it did not stop within stop_timeout = %v", p.stopTimeout()), done)
+}
+
+// stopWithin asks the process to stop, and kills it after limit with the given reason.
+func (p *proc) stopWithin(limit time.Duration, reason string, done chan error) {
 	p.unwant("it was stopped before it became ready")
 	p.retryStop()
 	if p.run == nil && !p.clearing {
@@ -35,12 +52,12 @@ func (p *proc) stop(done chan error) {
 		r.agent.stop() // its actions have their own timeouts
 		return
 	}
-	p.timers.stop = p.after(p.stopTimeout(), func() { p.killHung(r) })
+	p.timers.stop = p.after(limit, func() { p.killHung(r, reason) })
 	if len(p.spec.Stop) == 0 {
 		p.sendStop(r)
 		return
 	}
-	p.command("stop", p.spec.Stop, p.stopTimeout(), func(err error) {
+	p.command("stop", p.spec.Stop, limit, func(err error) {
 		if err != nil {
 			p.s.log.Warn("the stop command failed; sending the stop signal instead", "process", p.spec.Name, "error", err)
 			p.sendStop(r)
@@ -72,12 +89,12 @@ func (p *proc) sendStop(r *run) {
 	}
 }
 
-// killHung ends a process that hangs: it has not stopped within its stop_timeout.
-func (p *proc) killHung(r *run) {
+// killHung ends a process that hangs: it has not stopped in time.
+func (p *proc) killHung(r *run, reason string) {
 	if p.run != r || p.want {
 		return
 	}
-	p.killedBy = fmt.Sprintf("killed because it did not stop within stop_timeout = %v", p.stopTimeout())
+	p.killedBy = reason
 	p.emit(Event{Kind: StopKilled, Pid: r.Pid, At: rt.Now(), Reason: p.killedBy})
 	if err := p.group.Kill(); err != nil {
 		p.s.log.Error("cannot kill a process that failed to stop", "process", p.spec.Name, "error", err)

@@ -73,6 +73,8 @@ func (p *seamPrograms) running() bool {
 	return a != nil && !a.over()
 }
 
+func (p *seamPrograms) StopHung(ctx context.Context) error { return p.Stop(ctx) }
+
 func (p *seamPrograms) Stop(ctx context.Context) error {
 	if a := p.app.Load(); a != nil {
 		a.stop()

@@ -1,0 +1,43 @@
+package service
+
+import (
+	"context"
+	"testing"
+
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/decide"
+)
+
+// stopRecorder records whether the processes were stopped as hung ones.
+type stopRecorder struct {
+	ended
+	hung bool
+}
+
+func (p *stopRecorder) StopHung(context.Context) error {
+	p.hung = true
+	return nil
+}
+
+func TestOnlyAFailoverOfAHungServiceShortensTheStop(t *testing.T) {
+	for _, c := range []struct {
+		name                       string
+		noResponse, givenUp, toEnd bool
+		want                       bool
+	}{
+		{name: "failover without a response", noResponse: true, givenUp: true, want: true},
+		{name: "failover after an error response", givenUp: true},
+		{name: "switchover while restarts remain", noResponse: true},
+		{name: "stop by an operator", noResponse: true, givenUp: true, toEnd: true},
+	} {
+		procs := new(stopRecorder)
+		s := bare(t, procs, func(decide.Event) {})
+		s.active.Store(true)
+		s.epoch.Store(1)
+		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: c.noResponse}}
+		s.health.byCheck = c.givenUp
+		if err := s.makeReadyToMove(t.Context(), orderPrepare{epoch: 1, stop: c.toEnd}); err != nil || procs.hung != c.want {
+			t.Errorf("%s: stopped as hung: %v, %v", c.name, procs.hung, err)
+		}
+	}
+}
