@@ -69,6 +69,13 @@ func (k *Kind) At(severity string) *Kind {
 	return &out
 }
 
+// Saying is the same alarm with a text that fits the case better.
+func (k *Kind) Saying(text string) *Kind {
+	out := *k
+	out.Text = text
+	return &out
+}
+
 // Do is the same alarm with a remedy that fits the case better; "": there is none.
 func (k *Kind) Do(remedy string) *Kind {
 	out := *k

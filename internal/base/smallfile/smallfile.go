@@ -52,3 +52,9 @@ func SyncDir(dir string) error {
 	}
 	return errors.Join(d.Sync(), d.Close())
 }
+
+// KeepDamaged renames a file that cannot be read, so that the next Replace does not destroy it. It returns the new path.
+func KeepDamaged(path string) (string, error) {
+	kept := path + ".damaged"
+	return kept, os.Rename(path, kept)
+}

@@ -56,6 +56,9 @@ func (l look) raise(k *alarm.Kind, object string, words ...any) {
 	l.n.raise(k, object, words...)
 }
 
+// keep leaves an alarm as it is, whether it is active or not.
+func (l look) keep(k *alarm.Kind, object string) { l.found[[2]string{k.Code, object}] = true }
+
 // clearOthers ends the alarms of these kinds that the look has not found again.
 func (l look) clearOthers(kinds ...*alarm.Kind) {
 	for _, a := range l.n.standing() {
@@ -194,9 +197,12 @@ func (n *Node) watchMembers() {
 		look.raise(alarm.NodeSilent, name)
 	}
 	for _, name := range witnesses {
-		if spareVote {
+		switch {
+		case spareVote:
 			look.raise(alarm.WitnessUnreachable, name)
-		} else {
+		case !quorum:
+			look.raise(alarm.WitnessLost.Saying("witness {object} is unreachable, and this node has no quorum"), name)
+		default:
 			look.raise(alarm.WitnessLost, name)
 		}
 	}

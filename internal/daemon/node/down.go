@@ -47,6 +47,9 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		if n.downFor(sv, self, incident.AwaitsItsTurn(st, sv)) >= downLasts && cut == "" {
 			n.callDown(ctx, sv, look)
 		}
+		if sv.Active == self && cut == "" && incident.ClientsOf(st, sv) == api.ClientsDown { // another attempt to start does not end an outage
+			look.keep(alarm.Down, sv.Name)
+		}
 		if s == nil || s.RunsEverywhere() {
 			continue
 		}

@@ -51,7 +51,8 @@ func New(d *desk.Desk) *History { return &History{desk: d} }
 func (h *History) RecordAvailability(ctx context.Context) error {
 	path := filepath.Join(h.desk.Dir.Path, fileName)
 	if err := h.load(path); err != nil {
-		h.desk.Log.Warn("cannot read all of the availability history; it will be copied from the other nodes", "file", path, "err", err)
+		kept, keepErr := smallfile.KeepDamaged(path)
+		h.desk.Log.Warn("cannot read all of the availability history; it will be copied from the other nodes", "file", path, "renamed_to", kept, "err", errors.Join(err, keepErr))
 	}
 	var parts sync.WaitGroup
 	parts.Go(func() {

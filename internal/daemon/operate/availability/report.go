@@ -37,14 +37,22 @@ func (h *History) Availability(_ context.Context, q api.AvailabilityQuery) (*api
 	return out, nil
 }
 
-// serviceNames lists the services of the cluster in alphabetical order.
+// serviceNames lists the services of the cluster in alphabetical order. A daemon that was started without a quorum
+// may not know the cluster's state, and lists the services of its history.
 func (h *History) serviceNames() []string {
+	joined := false
 	names := member.Ask(h.desk.Member, func(c *decide.Core) (names []string) {
+		joined = c.Joined()
 		for i := range c.State().Services {
 			names = append(names, c.State().Services[i].Name)
 		}
 		return names
 	})
+	if len(names) == 0 && !joined {
+		h.mu.Lock()
+		names = h.tracker.Services()
+		h.mu.Unlock()
+	}
 	slices.Sort(names)
 	return names
 }

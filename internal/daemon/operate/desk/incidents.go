@@ -60,7 +60,8 @@ func OpenIncidents(cfg IncidentsConfig) *Incidents {
 	saved, readErr := os.ReadFile(in.path)
 	var err error
 	if in.tracker, err = incident.NewTracker(cfg.Self, saved); err != nil || readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
-		cfg.Log.Warn("cannot read the incident history; starting a new one", "file", in.path, "err", errors.Join(readErr, err))
+		kept, keepErr := smallfile.KeepDamaged(in.path)
+		cfg.Log.Warn("cannot read the incident history; starting a new one", "file", in.path, "renamed_to", kept, "err", errors.Join(readErr, err, keepErr))
 	}
 	return in
 }
