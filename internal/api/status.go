@@ -12,7 +12,7 @@ const (
 	Degraded  = "degraded"  // serving, but would not
 	Down      = "down"      // not serving
 
-	ProtectionUnknown = "unknown" // only in a last known status: see Status.Unconfirmed
+	ProtectionUnknown = "unknown" // in a last known status (see Status.Unconfirmed), and until a daemon without a quorum has the cluster's state
 )
 
 // Reasons of Degraded.

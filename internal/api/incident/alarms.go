@@ -146,6 +146,9 @@ func (t *Tracker) incidentOf(a *Alarm, now time.Time) *record {
 		if !r.causeWithin(now, replicaLag) || a.Since.Before(r.Began) {
 			return false
 		}
+		if r.Interrupted && a.Code == alarm.Divergent.Code { // this node has missed the takeover that caused it
+			return false
+		}
 		x, y, _ := strings.Cut(r.Object, "/")
 		switch betweenSites := a.Code == alarm.SiteLag.Code || a.Code == alarm.SiteManual.Code; r.Cause {
 		case api.CauseQuorum:

@@ -49,6 +49,7 @@ type Tracker struct {
 type known struct {
 	partners  []string // its nodes, and its other site
 	downSince time.Time
+	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
 	latest    *record // the last incident that affected it
 	moved     *record // the last incident in which it failed over
 }
@@ -285,6 +286,11 @@ func (t *Tracker) observeServices(s *api.Status) {
 		} else if k.downSince.IsZero() {
 			k.downSince = now
 		}
+		if clients != api.ClientsDown {
+			k.unserved = time.Time{}
+		} else if k.unserved.IsZero() {
+			k.unserved = now.Add(-min(now.Sub(t.observed), downAfter) / 2) // between this sample and the previous one
+		}
 		switch {
 		case o != nil && v.State != api.StateAway && (v.Epoch < o.Epoch || now.Before(o.Until)): // a later move is known already
 		case o.isOpen() && fine:
@@ -408,13 +414,18 @@ type Move struct {
 // Moved takes a move. A planned one matters only if it ends an outage.
 func (t *Tracker) Moved(m Move, now time.Time) {
 	k := t.service(m.Service)
-	r := k.latest
+	r, since := k.latest, m.Zero
 	if !r.outageOf(m.Service).isOpen() {
 		if r = t.causeOf(m, now); r == nil {
 			return
 		}
+		if m.Reason == ServiceFailed && !k.unserved.IsZero() && k.unserved.Before(since) { // the failed restarts before the move
+			if since = k.unserved; since.Before(r.Began) {
+				r.Began = since
+			}
+		}
 	}
-	o := t.affect(r, m.Service, m.From, m.Zero, now)
+	o := t.affect(r, m.Service, m.From, since, now)
 	if o.Decision == "" && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
 		o.Began, o.Since = m.Zero, m.Zero
 	}
@@ -465,8 +476,10 @@ func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
 		return
 	}
 	o.Until, o.Measured, o.Clients = o.Zero.Add(after), o.Since.Equal(o.Zero), api.ClientsServed
-	if r := t.service(o.Name).latest; r != nil {
-		r.progress = now
+	k := t.service(o.Name)
+	k.unserved = time.Time{}
+	if k.latest != nil {
+		k.latest.progress = now
 	}
 	t.changed = true
 }

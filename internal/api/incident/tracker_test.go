@@ -356,3 +356,27 @@ func TestAPausedNodeThatLearnsOfFailoversFirstAddsNoIncident(t *testing.T) {
 		t.Errorf("%+v", merged)
 	}
 }
+
+func TestFailedRestartsCountTowardTheOutage(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	v := &w.status.Services[0]
+	v.State = api.StateStarting
+	w.pass(6 * time.Second)
+	w.move(v, ServiceFailed, "b", 100*time.Millisecond)
+	w.pass(2 * time.Second)
+	in := w.only()
+	equal(t, "summary", in.Summary, "s1 failed over to b. s1 was down for about 5 s.")
+	equal(t, "duration", in.Ended.Sub(in.Began.Time), 5100*time.Millisecond)
+}
+
+func TestDivergentWritesAreNotBlamedOnAFaultBeforeARestart(t *testing.T) {
+	w := newWorld(t, "a", 1)
+	w.status.Cluster.Partitions = [][2]string{{"a", "b"}}
+	w.pass(10 * time.Second)
+	saved, _ := w.Save()
+	w.Tracker, _ = NewTracker("a", saved)
+	w.status.Cluster.Partitions = nil
+	w.raise(alarm.Divergent, "s1", make([]any, len(alarm.Divergent.Words()))...)
+	w.pass(2 * time.Second)
+	equal(t, "alarms of the partition", len(w.only().Alarms), 0)
+}

@@ -159,6 +159,9 @@ func unplanned(d *state.Decision) bool {
 // witnessGone is how long a member must have been silent for the alarm: as long as the active waits until it goes on without its witness.
 const witnessGone = 5 * time.Second
 
+// startWithoutQuorum is how long a daemon that has just started may wait for a quorum without an alarm.
+const startWithoutQuorum = time.Minute
+
 // watchMembers raises an alarm for each silent node, for each voting witness that nobody has heard for long (the next failure is not survived), for a lost
 // quorum, and for each service that is held: nothing moves that until an operator says so.
 func (n *Node) watchMembers() {
@@ -168,8 +171,10 @@ func (n *Node) watchMembers() {
 	_ = n.m.On(func(c *decide.Core) {
 		var needed, total int
 		_, total, needed, quorum = c.Quorum()
-		quorum = quorum || total == 0
 		awaits = report.Awaiting(c, needed, total)
+		if total == 0 { // the state is loaded only once there is a leader
+			quorum, awaits = n.m.Now().Sub(n.begun) < startWithoutQuorum, "the other members"
+		}
 		var reachable cluster.MemberSet
 		for i := range c.State().Members {
 			switch m := &c.State().Members[i]; {

@@ -35,7 +35,7 @@ service "mail" {
 
 func TestIncidentAcrossRestarts(t *testing.T) {
 	if os.Getenv("HANODE_INCIDENTS") == "" {
-		t.Skip("takes a minute; run make test-incidents")
+		t.Skip("takes two minutes; run make test-incidents")
 	}
 	p := openCluster(t, 10*time.Minute, func(p *product) { p.profile, p.bed.every, p.more = "wan", 250*time.Millisecond, breakable })
 	alarms := func(code string) []api.Alarm {
@@ -75,4 +75,7 @@ func TestIncidentAcrossRestarts(t *testing.T) {
 	})
 	_, err := os.Stat(history + ".damaged")
 	p.must(err)
+	out, _ := p.command(p.ctx, nodeA, "status")
+	p.check(strings.Contains(string(out), "UNKNOWN  NO QUORUM"), "the status claims to know the protection:\n%s", out)
+	p.until("the alarm no-quorum", 2*time.Minute, func() bool { return len(alarms("no-quorum")) > 0 })
 }

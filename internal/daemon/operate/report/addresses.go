@@ -20,7 +20,7 @@ func (b *Reporter) withoutQuorum(cl *api.Cluster) {
 	if cl.Votes.Total > 0 {
 		return
 	}
-	cl.Profile, cl.LeaseMs = "", desk.UnknownTime // the empty state has only the defaults
+	cl.Protection, cl.Profile, cl.LeaseMs = api.ProtectionUnknown, "", desk.UnknownTime // the empty state has only the defaults
 	if self := b.Member.Dir().Identity; cl.Name == "" {
 		cl.Name = self.Cluster
 	}
