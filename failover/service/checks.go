@@ -74,7 +74,12 @@ func (s *Runner) judgeChecks(news string) {
 	if s.readyAt == 0 {
 		why = s.notInTime(why)
 	}
+	confirmed := ready && s.health.unchecked
+	s.health.unchecked = s.health.unchecked && !ready
 	s.mu.Unlock()
+	if confirmed {
+		s.TellHealth()
+	}
 	active := s.serving()
 	if s.noteExcused(failed && judging && active && !ill && s.unitsExcuse(all)) {
 		return

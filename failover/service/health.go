@@ -17,7 +17,8 @@ func (s *Runner) noteFall(cause string) {
 	s.mu.Lock()
 	s.outage.fall(cause, s.w.Now(), s.wasReady())
 	s.health.up = false
-	if s.awaitsChecks() { // their results are about the process that has ended
+	s.health.unchecked = s.serving() && !s.RunsEverywhere() && len(s.Spec().Checks) > 0
+	if s.awaitsChecks() || s.health.unchecked { // their results are about the process that has ended
 		s.life.Add(1)
 		s.checks = nil
 	}
@@ -119,6 +120,7 @@ func (s *Runner) Processes() []supervise.ProcessState { return s.procs.Processes
 type healthState struct {
 	up        bool // the processes of the present role run
 	unhealthy string
+	unchecked bool // a process was restarted, and the checks have not passed since
 	byCheck   bool
 	gaveUp    string
 	then      string
@@ -178,6 +180,7 @@ func (s *Runner) TellHealth() {
 	}
 	h.FenceDoubt = !s.RunsEverywhere() && len(s.Needs.Doubts()) > 0
 	h.Ready = s.health.up && !h.Unhealthy && !s.isRestarting() && !s.cycling.Load() && (!active || s.readyAt != 0) && (active || !s.Needs.awaitsChecks())
+	h.Ready = h.Ready && !(active && s.health.unchecked && len(s.Spec().Checks) > 0)
 	s.mu.Unlock()
 	s.w.Step(h)
 }

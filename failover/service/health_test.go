@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise"
 )
@@ -128,5 +129,25 @@ func TestAServiceIsNotReadyWhileItStopsForARestart(t *testing.T) {
 		if s.stopForRestart(t.Context()); during.Ready || during.Unhealthy {
 			t.Errorf("it is stopping, and its node says %+v", during)
 		}
+	}
+}
+
+func TestARestartedProcessIsReadyOnlyWhenItsCheckPassesAgain(t *testing.T) {
+	var told decide.Health
+	s := bare(t, new(ended), func(e decide.Event) { told = e.(decide.Health) })
+	s.terms.Store(&cluster.ServiceSpec{Healthy: "all", Processes: []cluster.ProcessSpec{{Name: "p"}}, Checks: []cluster.CheckSpec{{Name: "port", From: []string{"active"}}}})
+	s.active.Store(true)
+	passed := agent.Status{Name: "port", State: agent.StateOK, LastOK: 1}
+	s.noteUp()
+	if s.onCheck(passed); !told.Ready {
+		t.Fatalf("after the start: %+v", told)
+	}
+	s.noteFall("process p: killed")
+	s.Tend(2)
+	if s.judgeChecks("checks ok"); told.Ready {
+		t.Error("the result from before the restart counts")
+	}
+	if s.onCheck(passed); !told.Ready {
+		t.Errorf("after the check has passed: %+v", told)
 	}
 }
