@@ -34,7 +34,7 @@ func Reference() []Section {
 				"Move its state directory out of the way and run `hanode member replace MEMBER`. See [The state directory is lost](" + nodes + "the-state-directory-is-lost).", "When the member is replaced"},
 			{NotAdmitted, "The cluster refuses this member. It was removed, or a newer instance of it has joined, which happens when a state directory is restored or copied.",
 				"Stop the member and [replace it](../guides/members.md#replacing-a-member). If the member works and its state is `up`, the alarm was caused by a repeated join request, and you can acknowledge it.", ""},
-			{LinkDown, "A link to a member has been down for 10 s. The member is still reachable over another link.", "Check the cable, switch and firewall of that network.", ""},
+			{LinkDown, "A link to a member has been down for 10 s. The member is still reachable over another link, or by other members.", "Check the cable, switch and firewall of that network.", ""},
 			{DuplicateAddress, "Another machine responds for a virtual IP.", "Locate the MAC address in the alarm with `ip neigh` or on the switch, and remove the IP address from that machine.", ""},
 			{MACConflict, "Another cluster or a VRRP router uses the virtual MAC of a service.", "Set `mac` to the value that the alarm suggests. See [Virtual MACs](../guides/networks.md#virtual-macs).", ""},
 			{AlternateInterface, "The interface of a virtual IP has lost its link, and an alternate interface replaces it.", "Check the cable and the switch port. The address returns after the link has been up for 10 s.", ""},

@@ -139,11 +139,20 @@ func (t *Tracker) incidentOf(a *Alarm, now time.Time) *record {
 		}
 		return nil
 	}
-	if r := t.attached[a.key()]; r != nil && r.Confirmed {
-		return r
+	old, r := t.attached[a.key()], t.causeOfReplicaAlarm(a, k, now)
+	if old != nil && old.Confirmed && (old.active() || r == nil || !r.active()) {
+		return old
 	}
+	return r
+}
+
+func (t *Tracker) causeOfReplicaAlarm(a *Alarm, k *known, now time.Time) *record {
 	return t.find(func(r *record) bool {
-		if !r.causeWithin(now, replicaLag) || a.Since.Before(r.Began) {
+		began := r.Began
+		if r.Cause == api.CausePartition { // it is dated when it was noticed, and replication may have failed earlier
+			began = began.Add(-alarmLag)
+		}
+		if !r.causeWithin(now, replicaLag) || a.Since.Before(began) {
 			return false
 		}
 		if r.Interrupted && a.Code == alarm.Divergent.Code { // this node has missed the takeover that caused it

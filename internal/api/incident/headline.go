@@ -319,12 +319,18 @@ func (r *reading) news() (h *api.Headline) {
 			newest, last = m.At.Time, m
 		}
 	}
+	if last == nil && len(r.starting) > 0 {
+		return nil
+	}
 	if last == nil {
 		return h
 	}
 	moved := r.named(func(v *api.Service) bool {
 		return planned(v.LastMove) && v.LastMove.Kind == last.Kind && v.LastMove.From == last.From && v.LastMove.To == last.To
 	})
+	if slices.ContainsFunc(r.starting, func(name string) bool { return !slices.Contains(moved, name) }) { // the move does not explain that
+		return nil
+	}
 	title := fmt.Sprintf("Planned %s of %s from %s to %s.", last.Kind, services(moved), last.From, last.To)
 	if last.Kind == "drain" {
 		title = fmt.Sprintf("The drain of %s moved %s to %s.", last.From, services(moved), last.To)

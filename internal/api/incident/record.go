@@ -41,6 +41,7 @@ type evidence struct {
 	AtStart     bool `json:",omitempty"` // it was there from the start of the daemon or the service, which may be all that it is
 	Observed    bool `json:",omitempty"` // the cause was in a status, and not only inferred from a failover
 	Restarted   bool `json:",omitempty"` // the member's daemon was restarted
+	Removed     bool `json:",omitempty"` // the member did not return, but was removed from the cluster
 	Overloaded  bool `json:",omitempty"` // the node handed over its services because it was too slow
 	Interrupted bool `json:",omitempty"` // this daemon was restarted meanwhile, so it does not know the duration
 }
@@ -184,6 +185,8 @@ func (r *record) title() string {
 		return r.Object + " had no quorum" + lasted
 	case r.Cause == api.CausePartition:
 		return strings.Replace(r.Object, "/", " and ", 1) + " could not reach each other" + lasted
+	case r.Removed:
+		return r.subject() + " was unreachable and has been removed from the cluster."
 	case r.Restarted:
 		return r.subject() + " restarted and has rejoined the cluster."
 	case !r.Observed:
@@ -339,8 +342,10 @@ func (r *record) milestones() (out []api.IncidentEntry) {
 		add(r.Cleared, "The quorum is restored.")
 	case r.Cause == api.CausePartition:
 		add(r.Cleared, "The partition has ended.")
+	case r.Removed:
+		add(r.Cleared, r.subject()+" was removed from the cluster.")
 	case r.Observed:
-		add(r.Cleared, r.subject()+" is no longer unreachable.")
+		add(r.Cleared, r.subject()+" is reachable again.")
 	}
 	add(r.Ended, "The incident has ended.")
 	return out
@@ -365,6 +370,7 @@ func (r *record) actions() (out []string) {
 		out = append(out, checkSite(r.Object))
 	case r.Cause == api.CauseSite:
 		out = append(out, "Check the replicas with hanode site status.")
+	case r.Removed:
 	case persists:
 		out = append(out, checkMembers([]string{r.Object}), "If it is permanently lost, run hanode member replace "+r.Object+".")
 	default:
@@ -376,7 +382,7 @@ func (r *record) actions() (out []string) {
 			codes, out = append(codes, a.Code), addOnce(out, instruction(a.Remedy))
 		}
 	}
-	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From }); len(moved) > 0 && !r.active() && r.Cause != api.CauseSite {
+	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite {
 		out = append(out, "To move "+services(moved)+" back, run hanode failback "+agree(moved, moved[0], "--all")+".")
 	}
 	return out

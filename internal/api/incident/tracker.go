@@ -37,7 +37,7 @@ type Tracker struct {
 
 	observed  time.Time
 	hadQuorum bool
-	reachable []string // the nodes that are up, or none without a quorum
+	reachable []string // the nodes that are up and run this version, or none without a quorum
 	runs      map[string]uint64
 	services  map[string]*known
 	readiness map[string]*outage // by decision, until it reports that the service is ready
@@ -50,8 +50,8 @@ type known struct {
 	partners  []string // its nodes, and its other site
 	downSince time.Time
 	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
-	latest    *record // the last incident that affected it
-	moved     *record // the last incident in which it failed over
+	latest    *record   // the last incident that affected it
+	moved     *record   // the last incident in which it failed over
 }
 
 // NewTracker returns the tracker of a node. saved is the result of an earlier Save, or nil. If it cannot be read,
@@ -208,9 +208,10 @@ func (t *Tracker) observeCauses(s *api.Status) {
 		r.Missing = unreachableVoters(s)
 	}
 	t.hadQuorum, t.reachable = t.hadQuorum || s.Cluster.Quorum, nil
+	self := s.Member(t.self)
 	for i := range s.Members {
 		m := &s.Members[i]
-		if s.Cluster.Quorum && m.Role == "node" && m.State == api.MemberUp {
+		if s.Cluster.Quorum && m.Role == "node" && m.State == api.MemberUp && self != nil && m.Version == self.Version { // an older one announces no incidents
 			t.reachable = append(t.reachable, m.Name)
 		}
 		if isUnreachable(m) && m.Version != "" { // without a version, it has never started
@@ -226,6 +227,7 @@ func (t *Tracker) observeCauses(s *api.Status) {
 	for _, r := range t.records {
 		if r.Cleared.IsZero() && !present[r] && r.Cause != api.CauseService && !r.Opened.After(now) {
 			r.Cleared, t.changed = now, t.changed || r.Confirmed
+			r.Removed = (r.Cause == api.CauseNode || r.Cause == api.CauseWitness) && s.Member(r.Object) == nil
 		}
 	}
 }

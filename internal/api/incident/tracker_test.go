@@ -380,3 +380,21 @@ func TestDivergentWritesAreNotBlamedOnAFaultBeforeARestart(t *testing.T) {
 	w.pass(2 * time.Second)
 	equal(t, "alarms of the partition", len(w.only().Alarms), 0)
 }
+
+func TestARemovedNodeHasNotReturned(t *testing.T) {
+	w := newWorld(t, "b", 2)
+	w.nodeDies()
+	w.regain("a")
+	w.status.Members = w.status.Members[1:]
+	w.pass(2 * time.Second)
+	equal(t, "title", w.only().Title, "a was unreachable and has been removed from the cluster.")
+	equal(t, "actions", len(w.only().Actions), 0)
+}
+
+func TestASurvivorDoesNotLeaveTheAnnouncementToAnOlderVersion(t *testing.T) {
+	w := newWorld(t, "b", 2)
+	w.status.Members = append(w.status.Members, api.Member{Name: "a2", NodeID: "a2", Role: "node", State: api.MemberUp, Version: "0"})
+	w.nodeDies()
+	w.pass(4 * time.Second)
+	equal(t, "sent", w.codes(), "node-silent")
+}

@@ -33,11 +33,13 @@ func (n *Node) watchHealth(ctx context.Context) error {
 	downSince := map[string]time.Time{}
 	rt.Every(ctx, healthEvery, func() {
 		names := map[cluster.MemberNo]string{}
-		heard := map[cluster.NodeID]bool{}
+		heard := map[cluster.NodeID]bool{}    // by any member
+		direct := map[cluster.MemberNo]bool{} // by this node
 		if n.m.On(func(c *decide.Core) {
 			for i := range c.State().Members {
 				if m := &c.State().Members[i]; !m.Removed {
-					names[m.No], heard[m.ID] = m.Name, c.Alive(m.No)
+					names[m.No], direct[m.No] = m.Name, c.Alive(m.No)
+					heard[m.ID] = direct[m.No] || c.Age(m.No) < witnessGone
 				}
 			}
 		}) != nil {
@@ -45,7 +47,7 @@ func (n *Node) watchHealth(ctx context.Context) error {
 		}
 		for _, h := range n.m.Health() {
 			if name := names[h.Member]; h.Known && name != "" {
-				n.judge(name, h)
+				n.judge(name, h, direct[h.Member])
 			}
 		}
 		n.judgeLinks(n.m.Mesh().Links(), heard, downSince)
@@ -64,8 +66,9 @@ func (n *Node) forgetMembers(members []string) {
 	}
 }
 
-// judge compares what one member says of itself with the bounds.
-func (n *Node) judge(name string, h member.Health) {
+// judge compares what one member says of itself with the bounds. Unless the member is reached directly, its time
+// arrives too late to show that its clock is wrong.
+func (n *Node) judge(name string, h member.Health, direct bool) {
 	n.bound(alarm.SlowLog, name, h.FsyncP99 > slowFsync, h.FsyncP99 < slowFsync/2, h.FsyncP99.Round(time.Millisecond), slowFsync)
 	full := verify.LowOnSpace(h.FreeDisk, h.FreeRatio) && h.FreeDisk > 0
 	severity := alarm.Warn
@@ -74,7 +77,7 @@ func (n *Node) judge(name string, h member.Health) {
 	}
 	n.bound(alarm.DiskSpace.At(severity), name, full, !full, h.FreeDisk>>20, h.FreeRatio)
 	off := h.ClockOffset.Abs()
-	n.bound(alarm.Clock, name, off > clockOff, off < clockOff/2, n.dir.Identity.Name, h.ClockOffset.Round(time.Millisecond))
+	n.bound(alarm.Clock, name, direct && off > clockOff, off < clockOff/2, n.dir.Identity.Name, h.ClockOffset.Round(time.Millisecond))
 	n.keeps(name, h)
 	n.judgeOldDaemon(name, h)
 	n.bound(alarm.Unwell, name, h.Degraded, !h.Degraded, h.Note)
@@ -116,7 +119,11 @@ func (n *Node) judgeLinks(links []link.LinkState, heard map[cluster.NodeID]bool,
 			since[object] = time.Now()
 		}
 		if age := time.Since(since[object]); age >= linkDown {
-			n.raise(alarm.LinkDown, object, l.Local, l.Remote, l.Name)
+			if slices.ContainsFunc(links, func(other link.LinkState) bool { return other.Peer == l.Peer && other.Up }) {
+				n.raise(alarm.LinkDown, object, l.Local, l.Remote, l.Name)
+			} else {
+				n.raise(alarm.LinkDown.Saying("the link from {local} to {remote} is down, and only other members can reach {member}"), object, l.Local, l.Remote, l.Name)
+			}
 		}
 	}
 	for object := range since {

@@ -206,6 +206,11 @@ func TestIncidentsOfTheDemo(t *testing.T) {
 				if !named {
 					l.oneIncident(before)
 				}
+				if f.Name == "nodes-cut" {
+					l.until("the partition is announced", incidentWait, func() bool {
+						return slices.ContainsFunc(l.pages(nodeA), func(m notify.Message) bool { return strings.HasPrefix(m.Text, "a and b cannot reach each other.") })
+					})
+				}
 				if f.heal != nil {
 					l.must(f.heal(l.ctx, s))
 				}

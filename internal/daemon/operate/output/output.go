@@ -129,6 +129,9 @@ func (o *Collector) ofNode(ctx context.Context, node string, sv *cluster.Service
 	q.Node = node
 	out, err := api.OpOutput.Get(ctx, c, q)
 	done(err == nil)
+	if err != nil && api.AsError(err).Code == api.CodeNotFound {
+		return missing(node + " may run an older version, which cannot return output. Run journalctl -u hanode there")
+	}
 	if err != nil {
 		return missing(fmt.Sprintf("%s did not return its output (%s)", node, api.AsError(err).What))
 	}

@@ -69,13 +69,17 @@ func (b *Reporter) unreachableSites(sites map[string]*bothSites) (out []api.Unre
 
 // Incidents lists the incidents of all reachable nodes, with one entry for each fault.
 func (b *Reporter) Incidents(ctx context.Context, q api.IncidentQuery) ([]api.Incident, error) {
-	if _, err := b.Status(ctx, api.StatusQuery{Local: true}); err != nil { // brings this node's records up to date
+	st, err := b.Status(ctx, api.StatusQuery{Local: true}) // brings this node's records up to date
+	if err != nil {
 		return nil, err
 	}
 	if q.Local {
 		return b.ownIncidents(q), nil
 	}
 	all := b.allIncidents(ctx, api.IncidentQuery{Service: q.Service, Full: q.Full})
+	if len(all) == 0 && q.Service != "" && st.Cluster.Quorum && st.Service(q.Service) == nil {
+		return nil, desk.NoService(q.Service)
+	}
 	return slices.DeleteFunc(all, func(in api.Incident) bool { return q.ID != "" && !in.HasID(q.ID) }), nil
 }
 
