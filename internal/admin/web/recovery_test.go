@@ -133,7 +133,12 @@ func TestARestorePointIsChosenByMouseOrKeyboard(t *testing.T) {
 	p.Press("#dialog .main")
 	received("drill db release-41 b")
 	p.Sees("#dialog", "done")
+	// The browser reports the closing of a dialog late. That must not cancel the request for the next one.
+	p.JS(`window.fetch = (real => async (...args) => (await new Promise(done => setTimeout(done, 200)), real(...args)))(fetch.bind(window)), ""`)
+	p.JS(`document.getElementById("dialog").close(), document.querySelector("#selected a[href*='do=rewind-to']").click(), ""`)
+	p.Sees("#dialog", "To confirm, type db")
 	p.Key("Escape")
+	p.Until(`!document.querySelector("#dialog #box")`)
 
 	p.Press("#selected a[href*='do=rewind-to']")
 	p.Sees("#dialog", "To confirm, type db")

@@ -129,11 +129,11 @@
   }
   // show puts a page into the dialog. inPlace keeps the focus and what was typed.
   async function show(address, body, inPlace) {
-    const mine = ++turn;
+    const mine = ++turn, wasOpen = dialog().open;
     root.style.cursor = "progress";
     const page = await fetchBox(address, body);
     root.style.cursor = "";
-    if (mine !== turn) return;
+    if (mine !== turn || wasOpen && !dialog().open) return;
     const d = dialog(), box = d.querySelector("#box"), running = page.dataset.running;
     if (box && (inPlace || box.dataset.running && running)) morph(box, page);
     else {
@@ -272,7 +272,6 @@
     dialog().addEventListener("close", () => {
       if (dialog().open) return; // the next one is there already
       const applied = dialog().querySelector("#box")?.dataset.applied;
-      turn++;
       dialog().replaceChildren();
       if (applied && byId("gutter")) { byId("text").defaultValue = byId("text").value; location.assign(applied); }
     });
