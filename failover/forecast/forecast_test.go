@@ -56,7 +56,7 @@ func TestAForecastIsAValidMeasurementOrUnknown(t *testing.T) {
 		{name: "switched over", specs: first(), moves: []Move{switched, started}, basis: Measured, outage: 4600 * ms, text: "about 4.6 s, measured at the last switchover (D-5)"},
 		{name: "a later failover", specs: first(), moves: []Move{failed, switched}, basis: Measured, outage: 4600 * ms},
 		{name: "only a failover", specs: first(), moves: []Move{failed}, text: "after the last failure took 40 s"},
-		{name: "the last start never became ready", specs: first(), moves: []Move{unready, switched}, text: "has not become ready"},
+		{name: "the last start never became ready", specs: first(), moves: []Move{unready, switched}, text: "has not finished"},
 		{name: "an earlier start never became ready", specs: first(), moves: []Move{failed, unready, switched}, basis: Measured, outage: 4600 * ms},
 		{name: "ready only after a repair", specs: first(), moves: []Move{switched}, failures: []int64{61_000}, text: "interrupted"},
 		{name: "a failure after it was ready", specs: first(), moves: []Move{switched}, failures: []int64{64_000}, basis: Measured, outage: 4600 * ms},
