@@ -361,7 +361,8 @@ func (t *tryout) settle(ctx context.Context, within time.Duration) (down map[str
 			failed := sv.State == "failed" || sv.State == "held"
 			if t.spec.Services[i].Run != "everywhere" && sv.Protection != "protected" || failed {
 				down[t.spec.Services[i].Name] = sv.Note
-				waiting = waiting || !failed || sv.Note == ""
+				_, replaced := t.report.StandIns[t.spec.Services[i].Name] // the failure may still be that of the original program
+				waiting = waiting || !failed || sv.Note == "" || replaced
 			}
 		}
 		if len(down) > 0 {
