@@ -141,6 +141,19 @@ func Parse(b []byte, op *Op) (h Head, err error) {
 	if h, err = Check(b); err != nil {
 		return h, err
 	}
+	return parseFields(b, h, op)
+}
+
+// ParseVerified is Parse without the checksum, for a record that has passed Check.
+func ParseVerified(b []byte, op *Op) (Head, error) {
+	h, err := ParseHead(b)
+	if err != nil {
+		return h, err
+	}
+	return parseFields(b, h, op)
+}
+
+func parseFields(b []byte, h Head, op *Op) (Head, error) {
 	le := binary.LittleEndian
 	data := int(le.Uint32(b[40:]))
 	f := b[HeaderSize:h.Len]

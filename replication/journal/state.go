@@ -53,6 +53,11 @@ type State struct {
 
 	Volumes []Volume      `json:"volumes,omitempty"` // empty if an older version wrote the state
 	Changes VolumeChanges `json:"changes,omitempty"` // since the last resync
+
+	// For a bounded resync after a power failure (D17). Older versions drop these fields when they start.
+	IntentID  string `json:"intent_id,omitempty"`  // of the write-intent log that covers all changes of the files
+	Suspect   bool   `json:"suspect,omitempty"`    // the files may contain writes that the journal has lost, in the ranges of that log
+	ExactFrom uint64 `json:"exact_from,omitempty"` // from this record on, the files have changed only by the records and in those ranges; 0: unknown
 }
 
 // Preserved is the last consistent state of a replica that is being repaired. The trees have a

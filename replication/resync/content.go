@@ -23,6 +23,7 @@ type waiting struct {
 	ctime        int64
 	fresh        bool // made by this run: all zeros
 	sparse       bool // on the source
+	partly       bool // only the ranges of TargetOptions.Only are compared
 }
 
 // comparing is one whose content is being compared.
@@ -107,11 +108,11 @@ func (c *contents) start(wg *sync.WaitGroup, cancel func(error)) {
 const capability = "security.capability"
 
 // add queues a file. here is what this copy has of it; nil: it was made by this run.
-func (c *contents) add(i, here *tree.Item) {
+func (c *contents) add(i, here *tree.Item, partly bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &i.Stat
-	w, more := waiting{i.ID, s.Size, s.Mtime, s.Atime, s.Ctime, here == nil, s.Blocks*512+chunkBlocks*blockSize < s.Size}, takes(i)
+	w, more := waiting{i.ID, s.Size, s.Mtime, s.Atime, s.Ctime, here == nil, s.Blocks*512+chunkBlocks*blockSize < s.Size, partly}, takes(i)
 	if here != nil {
 		more -= takes(here)
 	}
@@ -252,7 +253,7 @@ func (a *asker) ask(f *comparing) error {
 	defer file.Close()
 	holes := f.fresh || here.Blocks*512 < f.size
 	left := f.size
-	for _, s := range a.t.spansOf(f.id) {
+	for _, s := range a.t.spansOf(&f.waiting) {
 		end := min(s.to, f.size)
 		if err := a.askSpan(f, file, holes, s.from, end); err != nil {
 			return err

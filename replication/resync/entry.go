@@ -89,9 +89,9 @@ func (t *target) visit(i, here *tree.Item, created bool) error {
 		t.stack = append(t.stack, found{i.ID, created})
 		return nil
 	case i.Type == unix.S_IFREG && created && i.Stat.Size > 0:
-		t.content.add(i, nil)
+		t.content.add(i, nil, false)
 		return nil
-	case i.Type == unix.S_IFREG && !created && max(i.Stat.Size, here.Stat.Size) > 0 && (t.opt.Full || !equal || here.Stat.Size != i.Stat.Size):
+	case i.Type == unix.S_IFREG && !created && max(i.Stat.Size, here.Stat.Size) > 0 && t.mayDiffer(i, here):
 		return t.compareLater(i, here)
 	case !equal:
 		if err := t.times(i); err != nil {
@@ -101,10 +101,27 @@ func (t *target) visit(i, here *tree.Item, created bool) error {
 	return t.change(i.ID, i.Stat.Ctime)
 }
 
+func looksEqual(i, here *tree.Item) bool {
+	return here.Stat.Mtime == i.Stat.Mtime && here.Stat.Size == i.Stat.Size
+}
+
+// partly reports whether an existing file can differ only in the ranges of TargetOptions.Only.
+func (t *target) partly(i, here *tree.Item) bool {
+	return t.opt.Only != nil && (!t.opt.Only.Incomplete || looksEqual(i, here))
+}
+
+// mayDiffer reports whether the size or the content of an existing file needs attention.
+func (t *target) mayDiffer(i, here *tree.Item) bool {
+	if t.partly(i, here) {
+		return here.Stat.Size != i.Stat.Size || len(t.opt.Only.In(t.opt.Volume, i.ID)) > 0
+	}
+	return t.opt.Full || !looksEqual(i, here)
+}
+
 // compareLater queues an existing file. If it will shrink, a snapshot saves its end now, so that
 // many files share one sync.
 func (t *target) compareLater(i, here *tree.Item) error {
-	t.content.add(i, here)
+	t.content.add(i, here, t.partly(i, here))
 	return t.t.Prepare(replication.Op{Kind: replication.SetAttr, ID: i.ID, Valid: replication.ValidSize, Len: i.Stat.Size})
 }
 

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -61,10 +62,11 @@ type SourceOptions struct {
 // TargetOptions are of the side that is changed.
 type TargetOptions struct {
 	Volume   uint8
-	Full     bool  // compare all content; else files of equal id, size and mtime are taken for equal, which only a consistent copy allows
-	Tail     *Tail // not nil: the tree is that of S0 with this applied, and nothing else is compared (undo.go)
-	Workers  int   // 0: 2
-	Window   int64 // bytes under way; 0: 16 MiB
+	Full     bool            // compare all content; else files of equal id, size and mtime are taken for equal, which only a consistent copy allows
+	Tail     *Tail           // not nil: the tree is that of S0 with this applied, and nothing else is compared (undo.go)
+	Only     *intent.Changes // not nil: all other content of the files that exist here is known to be that of S0
+	Workers  int             // 0: 2
+	Window   int64           // bytes under way; 0: 16 MiB
 	Progress func(Progress)
 }
 

@@ -122,9 +122,15 @@ func (t *target) restoreInode(i *tree.Item) error {
 }
 
 // spansOf are the parts of a file that are compared.
-func (t *target) spansOf(id FileID) []span {
-	if t.opt.Tail == nil {
+func (t *target) spansOf(f *waiting) (spans []span) {
+	switch {
+	case t.opt.Tail != nil:
+		return t.opt.Tail.inodes[f.id].spans
+	case !f.partly:
 		return []span{{0, math.MaxInt64}}
 	}
-	return t.opt.Tail.inodes[id].spans
+	for _, r := range t.opt.Only.In(t.opt.Volume, f.id) {
+		spans = append(spans, span{r.From, r.To})
+	}
+	return spans
 }

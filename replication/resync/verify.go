@@ -166,7 +166,7 @@ func (v *verifier) look(dir FileID, i *tree.Item) {
 		v.stack = append(v.stack, found{id: i.ID})
 	case unix.S_IFREG:
 		if i.Stat.Size > 0 {
-			v.content.add(i, i)
+			v.content.add(i, i, false)
 		}
 	}
 }
@@ -334,7 +334,7 @@ func (v *verifier) contentAgain(id FileID) error {
 				first = off
 			}
 		}
-		v.content.add(&before, &before)
+		v.content.add(&before, &before, false)
 		if err := v.content.wait(v.ctx); err != nil {
 			return err
 		}

@@ -5,13 +5,15 @@ import (
 	"io"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/intent"
 )
 
 // Volumes are the volumes of a service, as a stream resynchronises them: one after the other over one channel (stream.Resyncer).
 type Volumes struct {
-	Trees    []*Tree // in the order of their numbers, from 1
-	Tails    []Tail  // of each tree, for a Fetch that undoes them; nil: it walks
-	Rate     int64   // resync_rate; 0: as fast as Busy allows
+	Trees    []*Tree         // in the order of their numbers, from 1
+	Tails    []Tail          // of each tree, for a Fetch that undoes them; nil: it walks
+	Only     *intent.Changes // as in TargetOptions
+	Rate     int64           // resync_rate; 0: as fast as Busy allows
 	Busy     func() bool
 	Position func() uint64
 	Carried  func(context.Context)        // as in SourceOptions; only Compare needs it
@@ -34,7 +36,7 @@ func (v *Volumes) Serve(ctx context.Context, _ cluster.MemberNo, rw io.ReadWrite
 func (v *Volumes) Fetch(ctx context.Context, _ cluster.MemberNo, rw io.ReadWriter, full bool) error {
 	ch := Conn(rw)
 	for i, t := range v.Trees {
-		opt := TargetOptions{Volume: uint8(i + 1), Full: full}
+		opt := TargetOptions{Volume: uint8(i + 1), Full: full, Only: v.Only}
 		if v.Tails != nil {
 			opt.Tail = &v.Tails[i]
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/resync"
 )
 
@@ -52,6 +53,13 @@ func (c *copying) Serve(ctx context.Context, peer cluster.MemberNo, ch io.ReadWr
 // Fetch is the follower's side.
 func (c *copying) Fetch(ctx context.Context, _ cluster.MemberNo, ch io.ReadWriter, full bool) error {
 	return c.fetch(ctx, c.volumes(), ch, full)
+}
+
+// fetchBounded is the follower's side of a bounded resync (stream.BoundedFetcher).
+func (c *copying) fetchBounded(ctx context.Context, ch io.ReadWriter, changes *intent.Changes) error {
+	v := c.volumes()
+	v.Only = changes
+	return c.fetch(ctx, v, ch, false)
 }
 
 // undo is the follower's side of a resync without a walk (stream.Undoer).

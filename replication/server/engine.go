@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/stream"
@@ -32,6 +33,7 @@ type works struct {
 	mine    *os.File // the lock on the copy
 	journal *journal.Journal
 	state   journal.StateFile
+	intent  *intent.Log // nil: it could not be created
 	trees   []*tree.Tree
 	stream  *stream.Stream
 	mounts  []*volume.FS
@@ -128,11 +130,13 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		return ready, err
 	}
 	ready.Warnings = append(ready.Warnings, warnings...)
+	suspect := w.openIntent(&st)
 	st.Whole = false
 	if err := w.store(st); err != nil { // before anything is changed: this boot, and not ended in good order
 		return ready, err
 	}
 	cfg := w.config(st, volumes)
+	cfg.Intent, cfg.Suspect, cfg.Bounded = w.intent, suspect, w.copying.fetchBounded
 	if !ready.Made { // what is noted there is of a copy that was replaced
 		cfg.Complete = s.keptAge()
 	}
@@ -173,7 +177,7 @@ func (w *works) config(st journal.State, volumes []stream.Volume) stream.Config 
 	return stream.Config{
 		Self: s.Self, Cluster: s.Cluster, Service: s.Service, Volumes: volumes, AloneDisk: s.AloneDisk, Journal: w.journal,
 		State: st, Store: w.store, Serves: func() bool { return w.gate() == nil }, Dirty: w.dirty, Now: boottime, Rest: rest, Log: w.h.log, Resync: &w.copying, Compare: w.copying.compare, SetAside: w.setAside, Explain: w.worded,
-		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees), MayRewind: w.mayRewind,
+		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees), MayRewind: w.mayRewind, Checkpoint: s.Checkpoint,
 		Events: stream.Events{
 			CaughtUp: func(r cluster.Run, e cluster.Epoch, g cluster.Generation) {
 				w.h.event(message{Kind: kindCaughtUp, Caught: &cluster.CaughtUp{Run: r, Epoch: e, Gen: g}})
@@ -397,6 +401,9 @@ func (w *works) shut(orderly bool) error {
 		errs = append(errs, t.Close())
 	}
 	w.state.Close()
+	if w.intent != nil {
+		errs = append(errs, w.intent.Close())
+	}
 	w.halt = nil
 	return errors.Join(append(errs, w.journal.Close(), w.mine.Close())...)
 }

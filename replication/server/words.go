@@ -2,6 +2,7 @@ package server
 
 import (
 	"encoding/json"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
@@ -28,7 +29,8 @@ type Start struct {
 	Feed      string               `json:"feed,omitempty"`     // socket on which the recorder reads the journal and the trees
 	Recorder  string               `json:"recorder,omitempty"` // socket of the recorder, on which nothing listens unless this node keeps an archive
 
-	CachedWriters bool `json:"cached_writers,omitempty"` // for tests, see volume.Config
+	CachedWriters bool          `json:"cached_writers,omitempty"` // for tests, see volume.Config
+	Checkpoint    time.Duration `json:"checkpoint,omitempty"`     // for tests, see stream.Config
 }
 
 // Memory says where the regions of a service are kept and who may use them.

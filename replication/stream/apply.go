@@ -123,7 +123,7 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 		a.at = from
 	}
 	s.mu.Lock()
-	preserved := s.disk.state.Preserved != nil
+	preserved, repairing := s.disk.state.Preserved != nil, s.disk.state.Inconsistent
 	s.mu.Unlock()
 	if size := chunkSize(preserved); cap(a.buf) != size {
 		a.buf = make([]byte, 0, size)
@@ -131,6 +131,9 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	b, err := a.r.Next(a.buf)
 	if err == nil && preserved {
 		err = s.prepareChunk(b)
+	}
+	if err == nil && !repairing { // a repair ends with a checkpoint
+		err = s.disk.intendAll(b)
 	}
 	if errors.Is(err, journal.ErrGone) {
 		a.close()

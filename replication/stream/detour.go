@@ -22,10 +22,10 @@ type detour struct {
 	count int
 }
 
-// neighbourLocked is the name of the copy from which f is to get what it lacks; "": from here.
+// neighbourLocked is the name of the copy from which f is to get what it lacks; "": from here. A neighbour cannot serve a bounded resync.
 func (fs *followers) neighbourLocked(f *follower, peer *hello) string {
 	lacks := fs.cfg.Journal.Beyond(f.fork)
-	if f.remote == nil || !peer.Detours || !f.walks() && lacks <= int64(fs.cfg.Window) {
+	if f.remote == nil || !peer.Detours || f.bounded || !f.walks() && lacks <= int64(fs.cfg.Window) {
 		return ""
 	}
 	for _, p := range fs.active.Facts().Peers {
@@ -69,6 +69,7 @@ func (s *standbyCopy) offerLocked(h *hello, to cluster.MemberNo, toHost bool) {
 		h.AsksRelay, relay, s.detour.via = true, to, 0
 	}
 	h.Detours = toHost && s.detour.count < mostDetours && (s.undoing == nil || s.undoing.relay != 0)
+	h.ExactFrom = s.offerBoundedLocked()
 	s.offerUndoLocked(h, relay)
 }
 

@@ -51,6 +51,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -112,6 +113,9 @@ type Config struct {
 	Rest             func(time.Duration)         // sleeps for a moment; nil: in the kernel
 	Resync           Resyncer                    // nil: a copy that needs one is refused
 	Undo             Undoer                      // nil: every resync walks
+	Intent           *intent.Log                 // nil: a resync after a power failure compares all content
+	Suspect          []intent.Range              // what Intent contained at the start, if State.Suspect
+	Bounded          BoundedFetcher              // nil: this replica offers no bounded resync
 	Snapshots        Snapshots                   // nil: a replica cannot be promoted during a repair
 	Room             func() int64                // bytes that the journal may keep for another site, beyond its size; nil: none
 	Compare          Comparer                    // nil: a follower that wants to verify its copy is refused

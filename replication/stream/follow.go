@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
 )
 
@@ -59,6 +60,11 @@ type sourceWalks struct {
 	verifying bool
 	again     chan start
 	undo      *undoing // nil: the resync walks
+
+	bounded   bool            // the source sends its changes before the next walk
+	changes   *intent.Changes // this replica's, for that walk; nil: it compares all content
+	exactFrom uint64          // the source's State.ExactFrom
+	firstCopy bool            // this replica had no data
 
 	ownOrigin string             // of this replica's data before the session
 	interrupt context.CancelFunc // ends the taking of a snapshot; may be nil
@@ -243,7 +249,8 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	s.mu.Lock()
 	last, inconsistent := s.cfg.Journal.Last(), s.disk.state.Inconsistent || s.tries.GivenUp()
 	began := s.cfg.Now()
-	src.ownOrigin = s.disk.state.Origin
+	src.ownOrigin, src.firstCopy = s.disk.state.Origin, len(s.disk.state.History) == 0
+	src.bounded, src.exactFrom = st.Bounded, st.ExactFrom
 	s.mu.Unlock()
 	if err != nil {
 		return err
@@ -254,7 +261,12 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	if err := s.checkSharedRecord(h.epoch, &st); err != nil {
 		return err
 	}
-	if err := s.disk.store(func(x *journal.State) { x.Epoch, x.Clean, x.Origin = max(x.Epoch, h.epoch), false, st.Origin }); err != nil {
+	if err := s.disk.store(func(x *journal.State) {
+		x.Epoch, x.Clean, x.Origin = max(x.Epoch, h.epoch), false, st.Origin
+		if !st.Bounded && !insync.SameAtFork(st.shared(), x.ExactFrom, st.ExactFrom) {
+			x.ExactFrom = 0 // until the content has been compared
+		}
+	}); err != nil {
 		return err
 	}
 	switch st.Plan {

@@ -54,6 +54,7 @@ type followerWalks struct {
 	again     int // further walks asked for
 	comparing bool
 	undo      bool // the resync needs no walk
+	bounded   bool // the resync compares only the content that has changed
 }
 
 // serve is a session of the active.
@@ -73,6 +74,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 		f.remote, w.line = &remote{window: uint64(fs.cfg.Window)}, fs.lineLocked(f.run.Member)
 	}
 	f.plan, f.fork, f.undo = fs.planLocked(peer, fs.active.Facts().Tenure(), fs.log.last, fs.log.applied.low)
+	f.bounded = fs.boundedLocked(f, peer)
 	if f.remote != nil {
 		fs.far.note(f.run.Member, ack{accepted: f.fork, durable: f.fork})
 	}
@@ -95,7 +97,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 	f.spare.Store(!fs.active.Needed(f.run.Member))
 	level := fs.levelLocked(f.run.Member)
 	fs.mu.Unlock()
-	fs.cfg.Log.Log(ctx, level, "replica connected", "member", f.run.Member, "its_last", peer.Last, "fork", f.fork, "plan", f.plan, "undo", f.undo)
+	fs.cfg.Log.Log(ctx, level, "replica connected", "member", f.run.Member, "its_last", peer.Last, "fork", f.fork, "plan", f.plan, "undo", f.undo, "bounded", f.bounded)
 
 	var wg sync.WaitGroup
 	wg.Go(func() { fs.beats(ctx, w, nil) })
@@ -151,11 +153,11 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 		if st = fs.resyncFromLocked(f); f.undo {
 			st = resyncAfter(fs.disk.state.History, f.fork)
 		}
-		st.Common, st.Undo = f.fork, f.undo
+		st.Common, st.Undo, st.Bounded = f.fork, f.undo, f.bounded
 		f.mux = newChannel(f.wire)
 	}
 	epoch, gen := fs.log.epoch, fs.log.gen
-	f.sent, st.Origin = st.Fork.Seq, fs.disk.state.Origin
+	f.sent, st.Origin, st.ExactFrom = st.Fork.Seq, fs.disk.state.Origin, fs.disk.state.ExactFrom
 	fs.mu.Unlock()
 	st.SharedSum = fs.cfg.recordSum(st.shared())
 	if err := f.begin(epoch, gen, st); err != nil {
@@ -170,7 +172,7 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 	}()
 	if f.plan == insync.PlanResync {
 		wg.Go(func() {
-			if err := fs.serveResync(ctx, f); err != nil {
+			if err := fs.serveResync(ctx, f, st.Fork.Seq); err != nil {
 				if ctx.Err() == nil { // else the end of the session says why
 					fs.cfg.Log.Warn("the resync of a replica was interrupted", "member", f.run.Member, "why", err)
 				}
@@ -203,8 +205,13 @@ func (f *follower) begin(epoch cluster.Epoch, gen cluster.Generation, st start) 
 	return f.write(b)
 }
 
-// serveResync is the source's part of a resync: walks until the follower misses nothing.
-func (fs *followers) serveResync(ctx context.Context, f *follower) error {
+// serveResync is the source's part of a resync: walks until the follower misses nothing. Its replay begins after the record at.
+func (fs *followers) serveResync(ctx context.Context, f *follower, at uint64) error {
+	if f.bounded {
+		if err := fs.sendChanges(ctx, f, at); err != nil {
+			return err
+		}
+	}
 	for {
 		if err := fs.cfg.Resync.Serve(ctx, f.run.Member, f.mux); err != nil {
 			return err

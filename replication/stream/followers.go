@@ -31,6 +31,8 @@ type followers struct {
 	batch    batch
 	dialAt   map[cluster.MemberNo]dialing
 	refused  map[cluster.MemberNo]resting // see again.go
+
+	exactBefore uint64 // State.ExactFrom before the promotion, if that made Config.Suspect part of the data; else 0
 }
 
 type dialing struct {

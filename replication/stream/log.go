@@ -20,7 +20,11 @@ func (s *Stream) Log(volume uint8) *Log {
 // Submit gives op its position and takes its record. An error: nothing happened.
 func (l *Log) Submit(op *replication.Op) (uint64, error) {
 	op.Volume = l.volume
-	return l.log.submit(op)
+	seq, err := l.log.submit(op)
+	if err == nil {
+		_ = l.log.disk.intend(op, seq) // an error ends the run, so Wait reports it
+	}
+	return seq, err
 }
 
 // Wait returns nil when the operation may be applied. EIO: it may never be applied or acknowledged.

@@ -134,6 +134,9 @@ func (d *ownDisk) checkpoint() error {
 		d.whole.fail(err)
 		return err
 	}
+	if err := d.retireIntents(); err != nil {
+		return err
+	}
 	d.keepForSites()
 	return d.cfg.Journal.Release(pos)
 }

@@ -216,7 +216,7 @@ func (s *standbyCopy) rollBack(p *journal.Preserved) error {
 	s.mu.Lock()
 	s.redoFromLocked(at)
 	s.mu.Unlock()
-	if err := s.disk.store(func(x *journal.State) { x.History, x.Origin = p.History, p.Origin }); err != nil {
+	if err := s.disk.store(func(x *journal.State) { x.History, x.Origin, x.ExactFrom = p.History, p.Origin, 0 }); err != nil {
 		return err
 	}
 	if err := s.cfg.Snapshots.Rollback(s.ctx, func() { s.rollbackSteps.Add(1) }); err != nil {

@@ -103,7 +103,7 @@ func (r *relay) begin(peer *hello) (st start, err error) {
 		default:
 			st = start{Plan: plan, Fork: history.Last(fork)}
 		}
-		st.Common, st.Undo, st.Origin = fork, undo, s.disk.state.Origin
+		st.Common, st.Undo, st.Origin, st.ExactFrom = fork, undo, s.disk.state.Origin, s.disk.state.ExactFrom
 		return true
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
 )
 
@@ -46,6 +47,10 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 	if s.cfg.Resync == nil {
 		return errRefused{"this replica needs a resync, but resync is not configured", true}
 	}
+	var changes *intent.Changes
+	if st.Bounded {
+		changes = s.ownChanges(ctx, st.Common, last)
+	}
 	preserved, err := s.takeSnapshot(ctx, src, st)
 	if err != nil {
 		return err
@@ -54,6 +59,9 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 	s.mu.Lock()
 	fresh := len(s.disk.state.History) == 0
 	s.undoing = nil
+	if from := s.offerBoundedLocked(); from != 0 && from <= st.Common { // the replay may have failed since the hello
+		src.changes = changes
+	}
 	s.mu.Unlock()
 	if from := max(st.Common+1, s.cfg.Journal.First()); from <= last && !fresh { // with nothing in common, all that the journal still has
 		if st.Common > 0 {
@@ -159,7 +167,12 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 		s.whole.fail(err)
 		return err
 	}
-	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved, x.Changes = false, "", nil, nil }); err != nil {
+	if err := s.disk.store(func(x *journal.State) {
+		x.Inconsistent, x.Why, x.Preserved, x.Changes, x.Suspect = false, "", nil, nil, false
+		if src.undo == nil && (src.full || src.firstCopy) {
+			x.ExactFrom = src.exactFrom
+		}
+	}); err != nil {
 		return err
 	}
 	s.dropUnrecordedSnapshot()

@@ -50,6 +50,10 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	}
 	s.mu.Lock()
 	gen, last, next := s.active.Facts().Gen, s.cfg.Journal.Last().Seq, s.disk.state.NextID
+	dirty := s.copy.dirty
+	if s.followers.exactBefore = 0; s.disk.state.Suspect {
+		s.followers.exactBefore = s.disk.state.ExactFrom
+	}
 	s.mu.Unlock()
 	base := replication.FirstID(max(top, next), epoch)
 	for _, v := range s.cfg.Volumes {
@@ -58,6 +62,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	id := newTurnID()
 	err := s.disk.store(func(st *journal.State) {
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
+		st.ExactFrom, st.Suspect = exactFromAtPromotion(st, dirty, last+1), false
 		st.Origin = cmp.Or(st.Origin, rand.Text())
 		st.History = st.History.Begin(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1}, id)
 	})

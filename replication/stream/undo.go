@@ -106,6 +106,10 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 
 // fetch brings the trees to where the redo of a resync can begin, or go on.
 func (s *standbyCopy) fetch(ctx context.Context, src *source, full bool) error {
+	if src.bounded {
+		src.bounded = false
+		return s.fetchBounded(ctx, src)
+	}
 	u := src.undo
 	if u == nil {
 		return s.cfg.Resync.Fetch(ctx, src.run.Member, src.mux, full)

@@ -155,6 +155,8 @@ type hello struct {
 
 	Changed cluster.Epoch `json:"changed,omitempty"` // the last epoch before its set of volumes changed
 
+	ExactFrom uint64 `json:"exact_from,omitempty"` // journal.State.ExactFrom of a replica that offers a bounded resync
+
 	// Of a service with two sites.
 	Origin    string        `json:"origin,omitempty"`     // journal.State.Origin
 	First     uint64        `json:"first,omitempty"`      // record of its journal: it can undo a tail from there on
@@ -175,6 +177,9 @@ type start struct {
 	Origin  string              `json:"origin,omitempty"` // which the copy takes on
 
 	SharedSum uint32 `json:"shared_sum,omitempty"` // see repeated.go; 0: unknown
+
+	ExactFrom uint64 `json:"exact_from,omitempty"` // the source's journal.State.ExactFrom
+	Bounded   bool   `json:"bounded,omitempty"`    // resync: the channel begins with the source's intent.Changes
 }
 
 // refusal is why a session ends.

@@ -26,6 +26,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/memory/socket"
@@ -115,12 +116,16 @@ func node(args []string) error {
 	if err != nil {
 		return err
 	}
+	intents, err := intent.Create(disk.OS{}, filepath.Join(*back, "journal"))
+	if err != nil {
+		return err
+	}
 	facts := insync.Facts{Epoch: 1, Grant: 1, Gen: 1, Holder: insync.Run{Member: 1, Inc: 1}, InSync: cluster.SetOf(1),
 		Peers: []cluster.Peer{{Run: insync.Run{Member: 1, Inc: 1}}, {Run: insync.Run{Member: 2, Inc: 1}}}}
 	lg := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var s *stream.Stream
 	s, err = stream.New(stream.Config{Self: insync.Run{Member: cluster.MemberNo(*member), Inc: 1}, Cluster: "bench", Service: "bench",
-		Volumes: []stream.Volume{{Name: "data", Mode: mode, Tree: t}}, AloneDisk: true, Journal: j, State: st, Log: lg, Now: boottime.Now, Resync: alike{},
+		Volumes: []stream.Volume{{Name: "data", Mode: mode, Tree: t}}, AloneDisk: true, Journal: j, Intent: intents, State: st, Log: lg, Now: boottime.Now, Resync: alike{},
 		Store: func(x journal.State) error { return journal.StoreState(disk.OS{}, *back, x) },
 		Events: stream.Events{
 			CaughtUp:    func(insync.Run, cluster.Epoch, cluster.Generation) { fmt.Println("caughtup") },
