@@ -173,7 +173,10 @@ test-terminal: ## Drive the terminal console through tmux against real daemons (
 test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(GO) test ./replication/server -run CrashThroughTheMount -count=1 -v -timeout 0 -crash-time 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
-	$(MAKE) test-crash-memory test-crash-rewind
+	$(MAKE) test-crash-memory test-crash-rewind test-crash-power
+
+test-crash-power: ## Cut the power of replicas, and compare them after their resync (KILLS=200, SEED)
+	$(GO) test ./replication/server -run 'RandomPowerCuts|AfterAPowerFailure' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 
 test-crash-rewind: ## Interrupt rewinds with kills, power cuts and site failovers (KILLS=200, SEED)
 	$(GO) test ./replication/server -run InterruptedRewinds -parallel 6 -count=1 -v -timeout 0 -rewind-kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
@@ -343,6 +346,9 @@ bench-resync: ## Resync, compared with rsync (MIB=1024, MANY=1000000)
 
 bench-files: ## A volume with many files (FILES=1000000)
 	HANODE_FILES=$(or $(FILES),1000000) $(GO) test ./replication/server -run '^TestManyFiles$$' -count=1 -timeout 3h -v
+
+bench-recovery: ## Bytes read by the resync after a power cut; needs 8 GiB of memory (GIB="10 20")
+	$(GO) test ./replication/server -run RecoveryOfALargeVolume -count=1 -timeout 3h -v -recovery-gib="$(or $(GIB),10 20)"
 
 bench-memory: ## Checkpoints of replicated memory, compared with plain TCP
 	$(GO) test ./replication/memory -run '^TestMeasure$$' -count=1 -v -measure $(abspath $(or $(OUT),memory-bench.json)) $(if $(TIME),-measure.time $(TIME))

@@ -107,7 +107,7 @@ const MaxRanges = 1 << 19
 
 // Changes is the content in which two replicas may differ. The zero value is empty. It is not safe for concurrent use, except for In after Merge.
 type Changes struct {
-	// Incomplete means that some operations of the source are not listed. A file whose size or mtime differs must then be compared completely.
+	// Incomplete means that some operations of the source are not listed. A file whose size, mtime or ctime differs must then be compared completely.
 	Incomplete bool
 
 	files  []Range // of one file each
@@ -124,6 +124,13 @@ func (c *Changes) Add(ranges ...Range) {
 			c.Merge()
 		}
 	}
+}
+
+// Include adds all of other.
+func (c *Changes) Include(other *Changes) {
+	c.Add(other.files...)
+	c.Add(other.groups...)
+	c.Incomplete = c.Incomplete || other.Incomplete
 }
 
 // Merge prepares c for In.

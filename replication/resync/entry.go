@@ -107,7 +107,7 @@ func looksEqual(i, here *tree.Item) bool {
 
 // partly reports whether an existing file can differ only in the ranges of TargetOptions.Only.
 func (t *target) partly(i, here *tree.Item) bool {
-	return t.opt.Only != nil && (!t.opt.Only.Incomplete || looksEqual(i, here))
+	return t.opt.Only != nil && (!t.opt.Only.Incomplete || looksEqual(i, here) && here.Stat.Ctime == i.Stat.Ctime)
 }
 
 // mayDiffer reports whether the size or the content of an existing file needs attention.

@@ -366,10 +366,17 @@ func TestFailbackAfterAPowerFailure(t *testing.T) {
 	g.cut(a, b)
 	lyon.take(c)
 	g.write(lyon, c)
+	const written = 3 << 20
+	lyon.scribble(c, "table", 20<<20, written)
+	line.bytes.Store(0)
 	line.down.Store(false)
 	paris.start(a)
 	paris.start(b)
 	lyon.awaitGuests(c)
+	t.Logf("%d bytes crossed the WAN link", line.bytes.Load())
+	if !strings.Contains(a.log.String()+b.log.String(), "is catching up from this replica") {
+		t.Log("both nodes were served over the WAN link") // the first was done before the second connected
+	}
 	for _, n := range []*crashNode{a, b} {
 		requireEqual(t, c, n)
 		if !wasBounded(n) {

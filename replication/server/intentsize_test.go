@@ -16,7 +16,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 )
 
-var recoveryGiB = flag.String("recovery-gib", "", "volume sizes for TestRecoveryOfALargeVolume, in ascending order with commas; empty: it is skipped")
+var recoveryGiB = flag.String("recovery-gib", "", "volume sizes for TestRecoveryOfALargeVolume, in ascending order with spaces; empty: it is skipped")
 
 // The volume is one file. A node loses power after 10 MiB of unsynced writes at random offsets, and neither node may read more than 1 GiB until it is in sync.
 func TestRecoveryOfALargeVolume(t *testing.T) {
@@ -31,7 +31,7 @@ func TestRecoveryOfALargeVolume(t *testing.T) {
 	g := newPowerRig(t, w, 64<<30)
 	g.checkpoint = 0 // the default
 	var size int64
-	for text := range strings.SplitSeq(*recoveryGiB, ",") {
+	for text := range strings.FieldsSeq(*recoveryGiB) {
 		gib, err := strconv.ParseInt(text, 10, 64)
 		noErr(t, err)
 		g.scribble(g.active, "table", gib<<30-1, 1)

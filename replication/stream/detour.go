@@ -22,10 +22,10 @@ type detour struct {
 	count int
 }
 
-// neighbourLocked is the name of the copy from which f is to get what it lacks; "": from here. A neighbour cannot serve a bounded resync.
+// neighbourLocked is the name of the copy from which f is to get what it lacks; "": from here.
 func (fs *followers) neighbourLocked(f *follower, peer *hello) string {
 	lacks := fs.cfg.Journal.Beyond(f.fork)
-	if f.remote == nil || !peer.Detours || f.bounded || !f.walks() && lacks <= int64(fs.cfg.Window) {
+	if f.remote == nil || !peer.Detours || !f.walks() && lacks <= int64(fs.cfg.Window) {
 		return ""
 	}
 	for _, p := range fs.active.Facts().Peers {

@@ -61,9 +61,9 @@ type sourceWalks struct {
 	again     chan start
 	undo      *undoing // nil: the resync walks
 
-	bounded   bool            // the source sends its changes before the next walk
-	changes   *intent.Changes // this replica's, for that walk; nil: it compares all content
-	exactFrom uint64          // the source's State.ExactFrom
+	start     start           // how the session began
+	changes   *intent.Changes // this replica's, for a bounded resync; nil: it compares all content
+	missed    *missedChanges  // the source's, once they have arrived
 	firstCopy bool            // this replica had no data
 
 	ownOrigin string             // of this replica's data before the session
@@ -250,7 +250,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	last, inconsistent := s.cfg.Journal.Last(), s.disk.state.Inconsistent || s.tries.GivenUp()
 	began := s.cfg.Now()
 	src.ownOrigin, src.firstCopy = s.disk.state.Origin, len(s.disk.state.History) == 0
-	src.bounded, src.exactFrom = st.Bounded, st.ExactFrom
+	src.start = st
 	s.mu.Unlock()
 	if err != nil {
 		return err

@@ -172,7 +172,7 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 	}()
 	if f.plan == insync.PlanResync {
 		wg.Go(func() {
-			if err := fs.serveResync(ctx, f, st.Fork.Seq); err != nil {
+			if err := fs.serveResync(ctx, f, st); err != nil {
 				if ctx.Err() == nil { // else the end of the session says why
 					fs.cfg.Log.Warn("the resync of a replica was interrupted", "member", f.run.Member, "why", err)
 				}
@@ -205,10 +205,10 @@ func (f *follower) begin(epoch cluster.Epoch, gen cluster.Generation, st start) 
 	return f.write(b)
 }
 
-// serveResync is the source's part of a resync: walks until the follower misses nothing. Its replay begins after the record at.
-func (fs *followers) serveResync(ctx context.Context, f *follower, at uint64) error {
-	if f.bounded {
-		if err := fs.sendChanges(ctx, f, at); err != nil {
+// serveResync is the source's part of a resync: walks until the follower misses nothing.
+func (fs *followers) serveResync(ctx context.Context, f *follower, first start) error {
+	if first.Bounded {
+		if err := fs.sendChanges(ctx, f.mux, first); err != nil {
 			return err
 		}
 	}

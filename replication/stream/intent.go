@@ -117,28 +117,52 @@ func (s *standbyCopy) offerBoundedLocked() uint64 {
 	return 0
 }
 
-// boundedLocked reports whether the active node can list everything that it has changed since the fork with a replica that offers a bounded resync.
-func (fs *followers) boundedLocked(f *follower, peer *hello) bool {
-	if f.plan != insync.PlanResync || f.undo || peer.Origin != fs.disk.state.Origin || fs.forksBeforeChangeLocked(peer, f.fork) {
-		return false
-	}
-	return insync.SameAtFork(f.fork, peer.ExactFrom, fs.disk.state.ExactFrom) || insync.SameAtFork(f.fork, peer.ExactFrom, fs.exactBefore)
+// mayBoundLocked reports whether a replica that needs a walk had the same files at the fork as this source, whose files are exact from a record on.
+func (run *copyRun) mayBoundLocked(peer *hello, fork, exactFrom uint64) bool {
+	return insync.SameAtFork(fork, peer.ExactFrom, exactFrom) && peer.Origin == run.disk.state.Origin && !run.forksBeforeChangeLocked(peer, fork)
 }
 
-// sendChanges tells a replica what the active node has changed between their fork and the record at which the resync begins.
-func (fs *followers) sendChanges(ctx context.Context, f *follower, upTo uint64) error {
+// boundedLocked reports whether the active node serves a bounded resync.
+func (fs *followers) boundedLocked(f *follower, peer *hello) bool {
+	return f.plan == insync.PlanResync && !f.undo && (fs.mayBoundLocked(peer, f.fork, fs.disk.state.ExactFrom) || fs.mayBoundLocked(peer, f.fork, fs.exactBefore))
+}
+
+// sendChanges is the active node's first step of a bounded resync.
+func (fs *followers) sendChanges(ctx context.Context, w io.Writer, st start) error {
 	var changes intent.Changes
-	fs.mu.Lock()
-	if f.fork < fs.disk.state.ExactFrom { // this node was promoted after a power failure
+	if st.Common < st.ExactFrom { // this node was promoted after a power failure
 		changes.Add(fs.cfg.Suspect...)
 	}
-	fs.mu.Unlock()
-	if err := addRecords(ctx, &changes, fs.cfg.Journal, f.fork+1, upTo); err != nil {
-		fs.cfg.Log.Info("cannot list the operations that a replica has missed; its resync compares every file whose size or mtime differs", "member", f.run.Member, "why", err)
+	return fs.sendWithRecords(ctx, w, &changes, st.Common, st.Fork.Seq)
+}
+
+// missedChanges is what the source of a bounded resync has sent: its changes after the record fork, up to the record last.
+type missedChanges struct {
+	intent.Changes
+	fork, last uint64
+}
+
+// sendChanges is a relay's first step of a bounded resync. Its own resync has emptied its journal, so it passes on what the active node sent for that.
+func (r *relay) sendChanges(ctx context.Context, st start) error {
+	var changes intent.Changes
+	r.copy.mu.Lock()
+	missed, after := r.up.missed, st.Common
+	r.copy.mu.Unlock()
+	if missed != nil && missed.fork <= after && after < missed.last {
+		changes.Include(&missed.Changes)
+		after = missed.last
+	}
+	return r.copy.sendWithRecords(ctx, r.mux, &changes, after, st.Fork.Seq)
+}
+
+// sendWithRecords adds the records after one sequence number and up to another, and sends the result.
+func (run *copyRun) sendWithRecords(ctx context.Context, w io.Writer, changes *intent.Changes, after, upTo uint64) error {
+	if err := addRecords(ctx, changes, run.cfg.Journal, after+1, upTo); err != nil {
+		run.cfg.Log.Info("cannot list the operations that a replica has missed; its resync compares every file whose size or timestamps differ", "why", err)
 		changes.Incomplete = true
 	}
 	changes.Merge()
-	return changes.Send(f.mux)
+	return changes.Send(w)
 }
 
 // ownChanges returns where this replica may differ from its state at the fork, or nil if that is not known. It includes the records since the last
@@ -155,17 +179,19 @@ func (s *standbyCopy) ownChanges(ctx context.Context, fork, last uint64) *intent
 
 // fetchBounded is the first walk of a resync for which the source sends its changes.
 func (s *standbyCopy) fetchBounded(ctx context.Context, src *source) error {
-	changes := src.changes
-	if src.changes = nil; changes == nil {
-		if err := new(intent.Changes).Receive(src.mux); err != nil {
-			return err
-		}
-		return s.cfg.Resync.Fetch(ctx, src.run.Member, src.mux, true)
-	}
-	if err := changes.Receive(src.mux); err != nil {
+	missed := &missedChanges{fork: src.start.Common, last: src.start.Fork.Seq}
+	if err := missed.Receive(src.mux); err != nil {
 		return err
 	}
+	s.mu.Lock()
+	changes := src.changes
+	src.changes, src.missed = nil, missed
+	s.mu.Unlock()
+	if changes == nil {
+		return s.cfg.Resync.Fetch(ctx, src.run.Member, src.mux, true)
+	}
+	changes.Include(&missed.Changes)
 	changes.Merge()
-	s.cfg.Log.Info("the resync compares only the content that was recently written", "ranges", changes.Len(), "and_files_with_another_mtime", changes.Incomplete)
+	s.cfg.Log.Info("the resync compares only the content that was recently written", "ranges", changes.Len(), "and_modified_files", changes.Incomplete)
 	return s.cfg.Bounded(ctx, src.mux, changes)
 }

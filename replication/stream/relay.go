@@ -47,7 +47,7 @@ func (s *standbyCopy) relayTo(ctx context.Context, w *wire, peer *hello) error {
 	wg.Go(func() {
 		st, err := r.begin(peer)
 		if err == nil && st.Plan == insync.PlanResync {
-			wg.Go(func() { end(r.serveResync(ctx, peer)) })
+			wg.Go(func() { end(r.serveResync(ctx, peer, st)) })
 		}
 		if err == nil {
 			err = r.feed(st.Fork.Seq + 1)
@@ -100,6 +100,7 @@ func (r *relay) begin(peer *hello) (st start, err error) {
 			st = resyncAfter(history, fork)
 		case plan == insync.PlanResync:
 			st = resyncAfter(history, applied)
+			st.Bounded = s.mayBoundLocked(peer, fork, s.disk.state.ExactFrom)
 		default:
 			st = start{Plan: plan, Fork: history.Last(fork)}
 		}
@@ -171,8 +172,13 @@ func (r *relay) feed(next uint64) error {
 }
 
 // serveResync walks until the neighbour misses nothing.
-func (r *relay) serveResync(ctx context.Context, peer *hello) error {
+func (r *relay) serveResync(ctx context.Context, peer *hello, first start) error {
 	s := r.copy
+	if first.Bounded {
+		if err := r.sendChanges(ctx, first); err != nil {
+			return err
+		}
+	}
 	for walks := 1; ; walks++ {
 		if err := s.cfg.Resync.Serve(ctx, peer.Run.Member, r.mux); err != nil {
 			return err

@@ -106,8 +106,7 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 
 // fetch brings the trees to where the redo of a resync can begin, or go on.
 func (s *standbyCopy) fetch(ctx context.Context, src *source, full bool) error {
-	if src.bounded {
-		src.bounded = false
+	if src.start.Bounded && src.missed == nil {
 		return s.fetchBounded(ctx, src)
 	}
 	u := src.undo

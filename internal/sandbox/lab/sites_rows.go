@@ -94,7 +94,7 @@ func siteRows() []*siteRow {
 		{"late-packets", "all packets from paris are delayed until lyon has taken over", faults, 100 * milli, (*sitePlay).latePackets, nil},
 		{"failback", "paris fails, lyon writes 1 GiB, and paris recovers without a reboot", bulk, 50 * milli, func(p *sitePlay) { p.failback(false) },
 			[]siteTarget{{lineFigure, false, 110}, {walksFigure, false, 0}}},
-		{"failback-boot", "failback after a power loss, which compares every file; runs only if named in --rows", extra, 50 * milli, func(p *sitePlay) { p.failback(true) },
+		{"failback-boot", "failback after a power loss, which scans all directories; runs only if named in --rows", extra, 50 * milli, func(p *sitePlay) { p.failback(true) },
 			[]siteTarget{{lineFigure, false, 110}}},
 	}
 }
