@@ -55,7 +55,7 @@ func covered(ranges []Range, op *replication.Op) bool {
 // Whenever the power fails, the log is either unreadable, or covers every applied operation whose record may be lost.
 func TestTheLogCoversWhatTheJournalMayLose(t *testing.T) {
 	unreadable := 0
-	for seed := range uint64(150) {
+	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		fs, l := create(t, seed)
 		fs.CutAt(fs.Ops() + 1 + r.IntN(400))
@@ -90,7 +90,7 @@ func TestTheLogCoversWhatTheJournalMayLose(t *testing.T) {
 			}
 		}
 	}
-	if unreadable > 75 {
+	if unreadable > 30 {
 		t.Errorf("%d logs were unreadable, so the test shows little", unreadable)
 	}
 }

@@ -115,7 +115,7 @@ func (t *target) mayDiffer(i, here *tree.Item) bool {
 	if t.partly(i, here) {
 		return here.Stat.Size != i.Stat.Size || len(t.opt.Only.In(t.opt.Volume, i.ID)) > 0
 	}
-	return t.opt.Full || !looksEqual(i, here)
+	return t.opt.Full || t.opt.Only != nil || !looksEqual(i, here)
 }
 
 // compareLater queues an existing file. If it will shrink, a snapshot saves its end now, so that

@@ -21,7 +21,7 @@ import (
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
-var powerCuts = flag.Int("power-cuts", 0, "how many random rounds TestRandomPowerCuts runs in each mode; 0: it is skipped")
+var powerCuts = flag.Int("power-cuts", 0, "how many random rounds TestRandomPowerCuts runs in each mode; 0: it is skipped, and TestResyncAfterAPowerFailure is shortened")
 
 // tableSize is the size of the file "table", of which the tests write only two extents.
 const tableSize = 24 << 20
@@ -320,8 +320,11 @@ func (g *powerRig) survive(f powerFailure) (small bool) {
 // After each kind of power failure the replicas are equal, and have all synced data. Only a replica in doubt compares all content.
 func TestResyncAfterAPowerFailure(t *testing.T) {
 	g := newTableRig(t, newCrashWorld(t, cmp.Or(*crashSeed, 1), "sync-on-fsync"))
-	small := 0
-	for _, f := range powerFailures[:len(powerFailures)-1] { // the last one is slow
+	failures, small := powerFailures, 0
+	if *powerCuts == 0 {
+		failures = failures[:3]
+	}
+	for _, f := range failures {
 		if g.survive(f) {
 			small++
 		}
