@@ -23,7 +23,7 @@ import (
 
 var powerCuts = flag.Int("power-cuts", 0, "how many random rounds TestRandomPowerCuts runs in each mode; 0: it is skipped, and TestResyncAfterAPowerFailure is shortened")
 
-// tableSize is the size of the file "table", of which the tests write only two extents.
+// tableSize is the size of the file "table", of which the tests write only some extents.
 const tableSize = 24 << 20
 
 // powerRig is a crashWorld whose nodes have ext4 file systems that can lose power.
@@ -159,6 +159,7 @@ func (g *powerRig) loseActive(standbyToo bool) {
 	}
 	if g.mode != "sync" {
 		g.write(g.crashWorld, g.active)
+		g.scribble(g.active, "table", int64(g.active.no-1)<<24+100_000, 100) // in an extent that only this node's log has
 	}
 	g.cut(g.active)
 	g.start(g.standby)
