@@ -153,8 +153,18 @@ func (l *Log) write(b []byte) error {
 // ID identifies this log. The replica's state stores it.
 func (l *Log) ID() string { return l.id }
 
-// Close closes the file.
-func (l *Log) Close() error { return l.file.Close() }
+// Close waits for a flush in progress, and closes the file. Later flushes fail, because the descriptor may belong to another file by then.
+func (l *Log) Close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.flushing {
+		l.flushed.Wait()
+	}
+	if l.err == nil {
+		l.err = errors.New("the write-intent log is closed")
+	}
+	return l.file.Close()
+}
 
 // Add registers the operation with sequence number seq. It may be applied once Flush has returned nil for the result. Version 0 needs no Flush.
 func (l *Log) Add(op *replication.Op, seq uint64) Version {
