@@ -58,6 +58,7 @@ type State struct {
 	IntentID  string `json:"intent_id,omitempty"`  // of the write-intent log that covers all changes of the files
 	Suspect   bool   `json:"suspect,omitempty"`    // the files may contain writes that the journal has lost, in the ranges of that log
 	ExactFrom uint64 `json:"exact_from,omitempty"` // from this record on, the files have changed only by the records and in those ranges; 0: unknown
+	UncleanAt uint64 `json:"unclean_at,omitempty"` // the first record after the latest promotion that followed a power failure; 0: none is known
 }
 
 // Preserved is the last consistent state of a replica that is being repaired. The trees have a

@@ -69,7 +69,7 @@ func (s *standbyCopy) offerLocked(h *hello, to cluster.MemberNo, toHost bool) {
 		h.AsksRelay, relay, s.detour.via = true, to, 0
 	}
 	h.Detours = toHost && s.detour.count < mostDetours && (s.undoing == nil || s.undoing.relay != 0)
-	h.ExactFrom = s.offerBoundedLocked()
+	h.ExactFrom, h.UncleanAt = s.offerBoundedLocked(), s.disk.state.UncleanAt
 	s.offerUndoLocked(h, relay)
 }
 

@@ -251,6 +251,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	began := s.cfg.Now()
 	src.ownOrigin, src.firstCopy = s.disk.state.Origin, len(s.disk.state.History) == 0
 	src.start = st
+	src.full = src.full || s.uncleanAfterLocked(st.shared(), st.UncleanAt)
 	s.mu.Unlock()
 	if err != nil {
 		return err

@@ -158,6 +158,7 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 	}
 	epoch, gen := fs.log.epoch, fs.log.gen
 	f.sent, st.Origin, st.ExactFrom = st.Fork.Seq, fs.disk.state.Origin, fs.disk.state.ExactFrom
+	st.UncleanAt = fs.disk.state.UncleanAt
 	fs.mu.Unlock()
 	st.SharedSum = fs.cfg.recordSum(st.shared())
 	if err := f.begin(epoch, gen, st); err != nil {

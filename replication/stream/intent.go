@@ -109,9 +109,15 @@ func exactFromAtPromotion(st *journal.State, dirty bool, first uint64) uint64 {
 	return st.ExactFrom
 }
 
+// uncleanAfterLocked reports whether this replica or its peer has the files of a node that was promoted after a power failure, and the other does not.
+// Those files can contain writes that are in no journal, so the content must be compared. peer is the peer's State.UncleanAt.
+func (run *copyRun) uncleanAfterLocked(fork, peer uint64) bool {
+	return fork < max(run.disk.state.UncleanAt, peer)
+}
+
 // offerBoundedLocked returns hello.ExactFrom.
 func (s *standbyCopy) offerBoundedLocked() uint64 {
-	if st := &s.disk.state; s.cfg.Bounded != nil && st.Suspect && !st.Inconsistent && !s.tries.GivenUp() {
+	if st := &s.disk.state; s.cfg.Bounded != nil && (st.Suspect || !s.dirty) && !st.Inconsistent && !s.tries.GivenUp() {
 		return st.ExactFrom
 	}
 	return 0
@@ -119,6 +125,9 @@ func (s *standbyCopy) offerBoundedLocked() uint64 {
 
 // mayBoundLocked reports whether a replica that needs a walk had the same files at the fork as this source, whose files are exact from a record on.
 func (run *copyRun) mayBoundLocked(peer *hello, fork, exactFrom uint64) bool {
+	if !peer.Dirty && !run.uncleanAfterLocked(fork, peer.UncleanAt) {
+		return false // no power failure is involved
+	}
 	return insync.SameAtFork(fork, peer.ExactFrom, exactFrom) && peer.Origin == run.disk.state.Origin && !run.forksBeforeChangeLocked(peer, fork)
 }
 

@@ -105,6 +105,7 @@ func (r *relay) begin(peer *hello) (st start, err error) {
 			st = start{Plan: plan, Fork: history.Last(fork)}
 		}
 		st.Common, st.Undo, st.Origin, st.ExactFrom = fork, undo, s.disk.state.Origin, s.disk.state.ExactFrom
+		st.UncleanAt = s.disk.state.UncleanAt
 		return true
 	})
 	if err != nil {

@@ -170,7 +170,7 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 	if err := s.disk.store(func(x *journal.State) {
 		x.Inconsistent, x.Why, x.Preserved, x.Changes, x.Suspect = false, "", nil, nil, false
 		if src.undo == nil && (src.full || src.firstCopy) {
-			x.ExactFrom = src.start.ExactFrom
+			x.ExactFrom, x.UncleanAt = src.start.ExactFrom, src.start.UncleanAt
 		}
 	}); err != nil {
 		return err

@@ -62,6 +62,9 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	id := newTurnID()
 	err := s.disk.store(func(st *journal.State) {
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
+		if dirty || st.UncleanAt > last { // a rollback can leave it beyond the journal
+			st.UncleanAt = last + 1
+		}
 		st.ExactFrom, st.Suspect = exactFromAtPromotion(st, dirty, last+1), false
 		st.Origin = cmp.Or(st.Origin, rand.Text())
 		st.History = st.History.Begin(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1}, id)

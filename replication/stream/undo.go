@@ -43,7 +43,7 @@ func (s *standbyCopy) offerUndoLocked(h *hello, relay cluster.MemberNo) {
 func (run *copyRun) planLocked(peer *hello, tenure cluster.Tenure, last, applied uint64) (plan insync.Plan, fork uint64, undo bool) {
 	reach := run.cfg.Journal.First()
 	plan, fork = insync.Compare(run.disk.state.History.Cut(last), last, reach, peer.History, peer.Last, peer.Applied, peer.Dirty)
-	if run.forksBeforeChangeLocked(peer, fork) {
+	if run.forksBeforeChangeLocked(peer, fork) || run.uncleanAfterLocked(fork, peer.UncleanAt) {
 		return insync.PlanResync, fork, false
 	}
 	goesOn := peer.Undoing != 0 && tenure.Place(peer.Undoing) == cluster.Within && fork == peer.Last

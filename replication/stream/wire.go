@@ -156,6 +156,7 @@ type hello struct {
 	Changed cluster.Epoch `json:"changed,omitempty"` // the last epoch before its set of volumes changed
 
 	ExactFrom uint64 `json:"exact_from,omitempty"` // journal.State.ExactFrom of a replica that offers a bounded resync
+	UncleanAt uint64 `json:"unclean_at,omitempty"` // journal.State.UncleanAt
 
 	// Of a service with two sites.
 	Origin    string        `json:"origin,omitempty"`     // journal.State.Origin
@@ -179,6 +180,7 @@ type start struct {
 	SharedSum uint32 `json:"shared_sum,omitempty"` // see repeated.go; 0: unknown
 
 	ExactFrom uint64 `json:"exact_from,omitempty"` // the source's journal.State.ExactFrom
+	UncleanAt uint64 `json:"unclean_at,omitempty"` // the source's journal.State.UncleanAt
 	Bounded   bool   `json:"bounded,omitempty"`    // resync: the channel begins with the source's intent.Changes
 }
 
