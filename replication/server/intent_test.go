@@ -357,6 +357,9 @@ func TestRandomPowerCuts(t *testing.T) {
 
 // Both nodes of a site lose power with writes that the other site never got. Some of them are in the journals, and some only in the files.
 func TestFailbackAfterAPowerFailure(t *testing.T) {
+	if *powerCuts == 0 {
+		t.Skip("run by make test-crash-power")
+	}
 	paris, lyon, line := newSites(t, cmp.Or(*crashSeed, 1))
 	lyon.idle = true
 	g := newTableRig(t, paris)
