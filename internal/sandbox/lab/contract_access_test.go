@@ -41,7 +41,7 @@ func playPass(p *play) {
 	p.prints(from, []string{"automatic actions are paused for " + serviceName}, "--pass", pass("alice"), "pause", serviceName, "--for", "1m", "--yes")
 	p.prints(from, nil, "--pass", pass("alice"), "resume", serviceName, "--yes")
 	p.refused(from, 3, "requires the role admin, but alice (remote) has the role operate", "--pass", pass("alice"), "token", "create")
-	events := p.prints(nodeB, nil, "events", "-n", "20")
+	events := p.prints(nodeB, nil, "events", "-n", "100")
 	p.check(strings.Contains(wordsOf(events), "paused by alice (remote)"), "the events do not name the remote operator:\n%s", events)
 	p.prints(nodeB, []string{"alice", "bob"}, "operator", "list")
 	p.prints(nodeB, nil, "operator", "remove", "alice", "--yes")

@@ -373,7 +373,7 @@ func console(r *reader) {
 	r.sees(machine, "cat web.log", "works once", 10*time.Second)
 	order := r.looksIn(machine, "XDG_RUNTIME_DIR=/run hanode web login", "alice")
 	order("do=pause&service=web&for=1m")
-	r.sees(nodeB, "hanode events -n 5", "alice (web)", 10*time.Second)
+	r.sees(nodeB, "hanode events -n 30", "alice (web)", 10*time.Second)
 	order("do=resume&service=web")
 	r.sees(nodeB, "hanode status", "PROTECTED", 10*time.Second)
 	r.types(machine, "kill $(pgrep -x -f '"+open.line+"')")

@@ -3,6 +3,7 @@ package report
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -16,7 +17,6 @@ import (
 // Events calls yield for each event that the log keeps, and then for new ones.
 func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.Event) error) error {
 	var after uint64
-	first := true
 	for {
 		var batch []state.Event
 		_ = b.Member.On(func(c *decide.Core) {
@@ -26,16 +26,12 @@ func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.
 				}
 			}
 		})
-		if first && q.Limit > 0 && len(batch) > q.Limit {
-			batch = batch[len(batch)-q.Limit:]
+		if len(batch) > 0 {
+			after = batch[len(batch)-1].ID
 		}
-		first = false
+		batch = selectEvents(batch, q)
+		q.Limit = 0 // it applies only to past events
 		for _, e := range batch {
-			after = e.ID
-			at := time.UnixMilli(e.At)
-			if !q.Since.IsZero() && at.Before(q.Since.Time) || !q.Until.IsZero() && at.After(q.Until.Time) || q.Service != "" && q.Service != e.Object {
-				continue
-			}
 			kind, _ := incident.SplitKind(e.Kind)
 			ev := api.Event{Seq: e.ID, At: desk.Stamp(e.At), Severity: e.Severity, Kind: kind, Service: e.Object, Text: e.Text}
 			if e.Decision != 0 {
@@ -54,6 +50,18 @@ func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.
 			return nil
 		}
 	}
+}
+
+// selectEvents returns the events that match, or the last q.Limit of those. It modifies all.
+func selectEvents(all []state.Event, q api.EventQuery) []state.Event {
+	all = slices.DeleteFunc(all, func(e state.Event) bool {
+		at := time.UnixMilli(e.At)
+		return !q.Since.IsZero() && at.Before(q.Since.Time) || !q.Until.IsZero() && at.After(q.Until.Time) || q.Service != "" && q.Service != e.Object
+	})
+	if q.Limit > 0 && len(all) > q.Limit {
+		return all[len(all)-q.Limit:]
+	}
+	return all
 }
 
 // Decisions are the newest n, or all that the log keeps.
