@@ -41,6 +41,7 @@ func (b *Orders) reachable(name string, addrs []netip.AddrPort) error {
 				continue
 			}
 			if !l.Up {
+				fresh = fresh || slices.Contains(addrs, here) // the daemon may have been restarted a moment ago, unnoticed so far
 				continue
 			}
 			if !keep.IsValid() {
