@@ -240,6 +240,7 @@ func (s *standbyCopy) noteMissingLocked(op *replication.Op, r tree.Applied) {
 
 // settle ends the redo after a start.
 func (a *applier) settle() error {
+	a.s.dropInterruptedCreates()
 	for _, v := range a.s.cfg.Volumes {
 		if err := v.Tree.Settle(); err != nil {
 			return fmt.Errorf("volume %s: %w", v.Name, err)
@@ -283,5 +284,17 @@ func (a *applier) failed(ctx context.Context, err error) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(wait):
+	}
+}
+
+// dropInterruptedCreates removes what a power failure has left of creates that the journal has lost.
+func (s *standbyCopy) dropInterruptedCreates() {
+	s.mu.Lock()
+	dirty := s.dirty
+	s.mu.Unlock()
+	if dirty {
+		for _, v := range s.cfg.Volumes {
+			v.Tree.DropEmptyStrays()
+		}
 	}
 }

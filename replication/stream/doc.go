@@ -60,6 +60,7 @@ import (
 type Tree interface {
 	Apply(op *replication.Op) (tree.Applied, error)
 	Settle() error
+	DropEmptyStrays()
 	Unsettle()
 	InLimbo() []replication.FileID // settled: what is without a name and open on the active
 	Sync() error

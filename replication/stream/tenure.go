@@ -41,6 +41,7 @@ func (s *Stream) Lead(ctx context.Context, epoch cluster.Epoch) (cluster.Positio
 func (s *Stream) ready(epoch cluster.Epoch) error {
 	var top replication.FileID
 	left := make([][]replication.FileID, len(s.cfg.Volumes))
+	s.copy.dropInterruptedCreates()
 	for i, v := range s.cfg.Volumes {
 		if err := v.Tree.Settle(); err != nil {
 			return fmt.Errorf("volume %s: %w", v.Name, err)

@@ -466,3 +466,5 @@ func (g *group) sameTrees(a, b cluster.MemberNo) {
 func keys(m map[replication.FileID]string) []replication.FileID {
 	return slices.Sorted(maps.Keys(m))
 }
+
+func (t *memTree) DropEmptyStrays() {}

@@ -309,6 +309,18 @@ func TestBackingDirectoriesThatAreRefused(t *testing.T) {
 			must(t, os.WriteFile(dir+"/tree/byhand", nil, 0o600))
 			return nil
 		})
+		for _, content := range []string{"", "data"} { // after a power failure, only an empty stray is removed
+			dir := filepath.Join(disk, "stray"+content)
+			must(t, Make(dir))
+			must(t, os.WriteFile(dir+"/tree/stray", []byte(content), 0o600))
+			tr, err := Open(dir, Options{})
+			must(t, err)
+			tr.DropEmptyStrays()
+			if err := tr.Settle(); (err == nil) != (content == "") {
+				t.Errorf("a stray with the content %q: %v", content, err)
+			}
+			tr.Close()
+		}
 		refuse("inside another volume", "inside another volume", func(dir string, _ *Options) func() {
 			must(t, unix.Setxattr(filepath.Dir(dir), idXattr, idBytes(1), 0))
 			return func() { unix.Removexattr(filepath.Dir(dir), idXattr) }

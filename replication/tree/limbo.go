@@ -316,6 +316,36 @@ func (t *Tree) Unsettle() {
 	t.ns.Unlock()
 }
 
+// DropEmptyStrays removes the empty files and directories that have no id. After a power failure they are what is left of
+// a create whose record was lost, so no redo removes them. Call it before Settle, which reports whatever remains.
+func (t *Tree) DropEmptyStrays() {
+	t.ns.Lock()
+	defer t.ns.Unlock()
+	for _, s := range t.strays {
+		n, err := t.acquireDir(s.dir)
+		if err != nil {
+			continue
+		}
+		if fd, err := t.fd(n, pathFd); err == nil {
+			dropIfEmptyStray(fd, s.name)
+		}
+		t.release(n)
+	}
+}
+
+func dropIfEmptyStray(dir int, name string) {
+	var st unix.Stat_t
+	if id, err := idAt(dir, name); err != nil || id != noID || unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil {
+		return
+	}
+	switch typ := st.Mode & unix.S_IFMT; {
+	case typ == unix.S_IFDIR:
+		_ = unix.Unlinkat(dir, name, unix.AT_REMOVEDIR) // fails unless it is empty
+	case typ == unix.S_IFREG && st.Size == 0:
+		_ = unix.Unlinkat(dir, name, 0)
+	}
+}
+
 // checkStrays refuses files that have no id: a create that a crash cut short was made good by the redo, so somebody laid them there.
 func (t *Tree) checkStrays() error {
 	for _, s := range t.strays {
