@@ -196,9 +196,9 @@ func downText(sv *api.Service, awaits string) (text, remedy string) {
 		return fmt.Sprintf("%s is down%s. No reachable node is serving it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
-	mend := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
+	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
 	if awaits != "" {
-		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, mend)
+		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, repair)
 	}
-	return text, mend
+	return text, repair
 }
