@@ -39,6 +39,8 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.hooks(sv)
 		d.jobs(sv)
 		d.regions(sv)
+		d.caches(sv)
+		d.layouts(sv)
 		d.rewind(s, sv)
 		d.siteFailover(sv)
 		d.named(s, sv, "requires", sv.Requires)

@@ -101,8 +101,16 @@ service "db" {
   }
 
   volume "log" {
-    path = "/srv/log"
-    mode = "sync-on-fsync"
+    path  = "/srv/log"
+    mode  = "sync-on-fsync"
+    cache = "writeback"
+  }
+
+  volume "spool" {
+    path   = "/srv/spool"
+    mode   = "sync-on-fsync"
+    layout = "image"
+    size   = "10GiB"
   }
 
   dns "db.example.org" {
