@@ -295,6 +295,9 @@ test-operator: ## Run random faults and commands at two sites (DURATION, SEED)
 soak-cpu soak-fsync: build ## Run a cluster under CPU or disk load (DURATION=10m)
 	./bin/hanode demo soak $(@:soak-%=%) --for $(or $(DURATION),10m) --profile "$(or $(PROFILE),normal)"
 
+soak-rest: build ## Count failovers, gaps and the machine's own stalls without load (DURATION=1h, PROFILE=ultrafast)
+	./bin/hanode demo soak rest --for $(or $(DURATION),1h) --profile "$(or $(PROFILE),ultrafast)" $(if $(OUT),--out $(OUT))
+
 storm: build ## Inject random faults while programs write (DURATION=2h, SEED)
 	./bin/hanode demo storm --for $(or $(DURATION),2h) --seed $(or $(SEED),0) --profile "$(or $(PROFILE),normal)" --out $(or $(OUT),storm.json) $(if $(GO_ON),--go-on)
 
@@ -322,6 +325,9 @@ test-access: $(OIDC) ## Single sign-on behind nginx, login in WebKit, and availa
 bench-failover: build ## Outage after each kind of fault (RUNS=20, FAULTS, PROFILE, PEER)
 	./bin/hanode demo bench --runs $(or $(RUNS),20) --out $(or $(OUT),bench.json) --faults "$(FAULTS)" --profile "$(PROFILE)" $(if $(VOLUME),--volume) \
 	  --peer "$(PEER)" --peers-dir "$(or $(PEERS_DIR),contrib/peers)"
+
+bench-ultrafast: ## A dead node with the profile ultrafast, compared with keepalived at 10 ms (RUNS=5)
+	$(MAKE) bench-failover PROFILE=ultrafast PEER=keepalived FAULTS=leader-dead,follower-dead RUNS=$(or $(RUNS),5)
 
 CLUSTERS ?= hanode,pacemaker
 bench-units: ## Six programs under four faults, compared with Pacemaker

@@ -11,7 +11,7 @@ import (
 // defaults filled in. It is what the replicated state machine keeps and what every member decides by; its JSON keys are
 // only ever added to.
 type Spec struct {
-	Profile         string              `json:"profile"`         // auto, fastest, fast, normal, wan
+	Profile         string              `json:"profile"`         // auto, ultrafast, fastest, fast, normal, wan
 	Lease           time.Duration       `json:"lease,omitempty"` // overrides the profile's TTL; 0: the profile's
 	MaxFailovers    int                 `json:"max_failovers"`
 	FailoversWithin time.Duration       `json:"failovers_within"`
@@ -60,7 +60,8 @@ type ServiceSpec struct {
 	SameFiles     []string      `json:"same_files,omitempty"`
 	Priority      int           `json:"priority"`
 	Load          int           `json:"load"`
-	Healthy       string        `json:"healthy"` // all, any, N
+	Healthy       string        `json:"healthy"`             // all, any, N
+	Detection     string        `json:"detection,omitempty"` // normal, fast; "": normal
 	ColdStartWait time.Duration `json:"cold_start_wait"`
 	AloneAck      string        `json:"alone_ack"`
 	WitnessLost   string        `json:"witness_lost"` // protect, hold

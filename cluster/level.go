@@ -25,6 +25,9 @@ func (s *Spec) NeedsLevel(have uint64) []LevelNeed {
 	for i := range s.Services {
 		out = append(out, s.Services[i].NeedsLevel(have)...)
 	}
+	if have < LevelMachines && s.Profile == Ultrafast {
+		out = append(out, LevelNeed{What: "leases of the profile " + Ultrafast, Level: LevelMachines})
+	}
 	if have < LevelMachines && s.usesFencing() {
 		out = append(out, LevelNeed{What: "fence devices and watchdogs", Level: LevelMachines})
 	}
@@ -58,6 +61,7 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "on_partition keys", s.StopsOnPartition())
 	need(LevelMachines, consoleAlerts, alertsUseConsole(s.Alerts))
 	need(LevelMachines, "email addresses in approvers", slices.ContainsFunc(s.Approvers, IsEmailUser))
+	need(LevelMachines, "detection presets", s.DetectsFast())
 	need(LevelMachines, "groups", s.Group != "")
 	need(LevelMachines, "remote blocks in services without a volume", len(s.Remotes) > 0 && len(s.Volumes) == 0)
 	need(LevelMachines, "rewind blocks", s.Rewind != nil)

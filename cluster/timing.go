@@ -50,8 +50,22 @@ func (t Timing) Call() time.Duration {
 // Dial: see Call.
 func (t Timing) Dial() time.Duration { return min(max(t.TTL, 200*time.Millisecond), 3*time.Second) }
 
+// Ultrafast is the profile with the shortest lease. It needs feature level 5. Its margin is the one that earlier versions compute for its TTL.
+const Ultrafast = "ultrafast"
+
+const (
+	// ShortestTTL is the shortest lease that exists. A fixed time that must fit into every lease is derived from it.
+	ShortestTTL = 40 * time.Millisecond
+	// MinLease is the shortest lease that a spec can set. Only the profile Ultrafast has a shorter one.
+	MinLease = 100 * time.Millisecond
+)
+
+// Short reports whether the lease is so short that a single stall of an otherwise punctual machine can end it.
+func (t Timing) Short() bool { return t.TTL < MinLease }
+
 // Profiles, fastest first.
 var profiles = []Timing{
+	{Ultrafast, ShortestTTL, 8 * time.Millisecond, 10 * time.Millisecond, 24 * time.Millisecond},
 	{"fastest", 140 * time.Millisecond, 25 * time.Millisecond, 10 * time.Millisecond, 75 * time.Millisecond},
 	{"fast", 250 * time.Millisecond, 50 * time.Millisecond, 20 * time.Millisecond, 150 * time.Millisecond},
 	{"normal", 600 * time.Millisecond, 100 * time.Millisecond, 30 * time.Millisecond, 300 * time.Millisecond},
@@ -80,7 +94,7 @@ func Profile(name string) (Timing, error) {
 // WithLease returns t with another TTL, the other timings in the same proportion as in t. It refuses a TTL that t's
 // own rules cannot carry.
 func (t Timing) WithLease(ttl time.Duration) (Timing, error) {
-	if ttl < 100*time.Millisecond || ttl > 60*time.Second {
+	if ttl < MinLease || ttl > 60*time.Second {
 		return t, fmt.Errorf("invalid lease %v: must be between 100ms and 60s", ttl)
 	}
 	scale := func(d time.Duration) time.Duration {

@@ -13,6 +13,8 @@ type Health struct {
 	Load      float64       // 1-minute load average, per CPU; kept to a hundredth
 	FsyncP99  time.Duration // of the Raft log
 	Lateness  time.Duration // p99.9 of how late a timer fires
+	Stall     time.Duration // the most that a heartbeat of another member arrived late in the last hour
+	Observed  time.Duration // for how long Stall has been measured; 0: it is not
 	FreeDisk  uint64        // bytes on the file system with the least room
 	FreeRatio uint8         // the same in percent
 	LinksUp   uint8
@@ -44,9 +46,11 @@ const (
 	tagEBPF      = 12
 	tagLasting   = 13
 	tagOldCode   = 14
+	tagStall     = 15
+	tagObserved  = 16
 )
 
-// Encode returns at most 343 bytes: texts that are too long are cut.
+// Encode returns at most 363 bytes: texts that are too long are cut.
 func (h Health) Encode() []byte {
 	b := []byte{healthFormat}
 	number := func(tag byte, v uint64) {
@@ -63,6 +67,8 @@ func (h Health) Encode() []byte {
 	number(tagLoad, uint64(max(h.Load, 0)*100))
 	number(tagFsync, uint64(max(h.FsyncP99, 0)))
 	number(tagLateness, uint64(max(h.Lateness, 0)))
+	number(tagStall, uint64(max(h.Stall, 0)))
+	number(tagObserved, uint64(max(h.Observed, 0)))
 	number(tagFreeDisk, h.FreeDisk)
 	number(tagFreeRatio, uint64(h.FreeRatio))
 	b = append(b, tagLinks, 2, h.LinksUp, h.LinksDown)
@@ -113,7 +119,7 @@ func DecodeHealth(b []byte) (h Health, err error) {
 func (h *Health) set(tag byte, v []byte) bool {
 	var n uint64
 	switch tag {
-	case tagLoad, tagFsync, tagLateness, tagFreeDisk, tagFreeRatio, tagWall:
+	case tagLoad, tagFsync, tagLateness, tagStall, tagObserved, tagFreeDisk, tagFreeRatio, tagWall:
 		if len(v) != 8 {
 			return false
 		}
@@ -128,6 +134,10 @@ func (h *Health) set(tag byte, v []byte) bool {
 		h.FsyncP99 = time.Duration(n &^ (1 << 63))
 	case tagLateness:
 		h.Lateness = time.Duration(n &^ (1 << 63))
+	case tagStall:
+		h.Stall = time.Duration(n &^ (1 << 63))
+	case tagObserved:
+		h.Observed = time.Duration(n &^ (1 << 63))
 	case tagFreeDisk:
 		h.FreeDisk = n
 	case tagFreeRatio:

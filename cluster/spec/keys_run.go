@@ -87,7 +87,8 @@ func checkBlock() *Block {
 	}
 	b := &Block{
 		Name: "check", Label: NameLabel, Class: Live, Doc: "A health check of the service.",
-		kind: func(v any) *string { return &v.(*C).Kind },
+		kind:   func(v any) *string { return &v.(*C).Kind },
+		preset: checkPreset,
 		Keys: []Key{
 			kind("tcp", `"127.0.0.1:5432"`, "Succeeds if a TCP connection to host:port is accepted.", hostPortSyntax),
 			kind("http", `"http://127.0.0.1/health"`, "Succeeds if the URL returns a successful HTTP status.", httpSyntax),

@@ -341,6 +341,14 @@ func (d *decoder) block(b *Block, v any, hb *hclsyntax.Block, seen map[string]hc
 		d.pos[inPath] = at
 	}
 	d.body(c, child, hb.Body, inPath, inWhere)
+	if c.preset != nil {
+		for name, value := range c.preset(v, child) {
+			if k := *c.key(name); hb.Body.Attributes[name] == nil {
+				k.Default = value
+				setDefault(&k, k.field(child))
+			}
+		}
+	}
 	if ok {
 		c.put(v, label, child)
 	}

@@ -21,8 +21,9 @@ func Render(s *cluster.Spec) []byte {
 func render(b *strings.Builder, blk *Block, parent any, indent string) {
 	blk.each(parent, func(v any) {
 		var in strings.Builder
-		for i := range blk.Keys {
-			k := &blk.Keys[i]
+		keys := blk.presetKeys(parent, v)
+		for i := range keys {
+			k := &keys[i]
 			if f := k.field(v); blk.given(k, v) || k.Required && !equalsDefault(k, f) {
 				in.WriteString(indent + "  " + k.Name + " = " + literalOf(k, f) + "\n")
 			}

@@ -99,15 +99,16 @@ type Block struct {
 	Always bool  // exists with its defaults where the file does not have it
 	Class  Class // of adding or removing one
 
-	make     func(parent any) any              // a new one for parent, not yet in it
-	put      func(parent any, l string, v any) // puts what make returned into parent
-	each     func(parent any, f func(any))     // walks those in parent, in order
-	label    func(v any) string                // reads the label of a compiled one
-	name     func(v any, l string)             // sets it
-	kind     func(v any) *string               // where the chosen kind key's name is kept, if it is kept
-	done     func(v any)                       // sets what follows from the keys and has none of its own
-	order    bool                              // their order means something
-	implicit bool                              // one that does not stand there is one with the defaults
+	make     func(parent any) any               // a new one for parent, not yet in it
+	put      func(parent any, l string, v any)  // puts what make returned into parent
+	each     func(parent any, f func(any))      // walks those in parent, in order
+	label    func(v any) string                 // reads the label of a compiled one
+	name     func(v any, l string)              // sets it
+	kind     func(v any) *string                // where the chosen kind key's name is kept, if it is kept
+	done     func(v any)                        // sets what follows from the keys and has none of its own
+	preset   func(parent, v any) map[string]any // defaults that a key of the parent replaces, by key
+	order    bool                               // their order means something
+	implicit bool                               // one that does not stand there is one with the defaults
 }
 
 // key returns the named key, or nil.

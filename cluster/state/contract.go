@@ -44,7 +44,7 @@ const maxKeys = 2
 
 // Needs is the feature level that the cluster must have for a command to be proposed: a member of an older version would halt at it.
 func (c *Command) Needs() uint64 {
-	if c.Rewind != nil {
+	if c.Rewind != nil || c.Pin != nil && c.Pin.Profile == cluster.Ultrafast {
 		return KnowsMachines
 	}
 	if c.MemberAdd != nil && len(c.MemberAdd.Member.ReachedAt) > 0 || c.MemberSet != nil && len(c.MemberSet.ReachedAt) > 0 {

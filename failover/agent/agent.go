@@ -258,15 +258,11 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		r.NotRun, r.Output = true, "not run: "+err.Error()
 	} else if err != nil {
 		r.Output = explain(ctx, err, r.Output, min(spec.Timeout, r.Took))
-		r.Hung = timedOut(ctx, err) && slices.Contains(queriesApplication, spec.Kind)
+		r.Hung = timedOut(ctx, err) && spec.QueriesApplication()
 	}
 	r.OK, r.Output = err == nil, line(r.Output)
 	return r
 }
-
-// queriesApplication lists the kinds of checks that wait for a reply from the application. A timeout of any other kind
-// may be caused by the network, a disk or the check itself.
-var queriesApplication = []string{"http", "postgres", "mysql", "dns", "smtp", "rpc"}
 
 func timedOut(ctx context.Context, err error) bool {
 	var slow interface{ Timeout() bool } // a dial may give up some microseconds before ctx does

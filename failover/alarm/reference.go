@@ -48,7 +48,7 @@ func Reference() []Section {
 			{SlowLog, "Writes to the Raft log take more than 10 ms (99th percentile).", "Move the state directory to a dedicated or faster disk.", "When writes take less than 5 ms"},
 			{DiskSpace, "The file system of the state directory has less than 10 % and less than 1 GiB free. The alarm is critical below 128 MiB.", "Free up disk space.", ""},
 			{Clock, "The clocks of two members differ by more than 500 ms. Leases do not depend on these clocks.", "Check time synchronization on both members.", "When the difference is below 250 ms"},
-			{ProfileNotKept, "A member's timers are too imprecise for the current timing profile, or a feature that the profile requires is missing.",
+			{ProfileNotKept, "A member's timers or heartbeats are too late for the current timing profile, or a feature that the profile requires is missing.",
 				"Fix the cause given in the alarm, or set a slower `profile` in the spec.", ""},
 			{Unwell, "A member reports that it is unhealthy.", "Run `hanode status` on that member.", ""},
 			{OldDaemon, "A member's executable was replaced, but its daemon has not been restarted.", "Follow `hanode upgrade status`.", "When the daemon has been restarted"},

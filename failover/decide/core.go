@@ -101,6 +101,7 @@ type service struct {
 	lost      cluster.Instant // when the tenure here last served, or the zero of the time line that brought it: what follows it counts from there
 	releasing *Release
 	nextRel   cluster.Instant
+	nextBump  cluster.Instant // see lengthen
 	order     *Order          // a planned move under way
 	drained   cluster.Instant // when the order's preparation was done; 0: it is not
 	askAgain  cluster.Instant // when to ask again for it, because the service was being made anew; 0: it was asked for
@@ -419,6 +420,9 @@ func (c *Core) follow(v *service) {
 	mine := c.joined && l.Holder == c.me() && l.Epoch > 0
 	bumped := mine && l.Gen == v.gen && l.Epoch == v.holder.Epoch+1 && v.holder.Phase != lease.Idle
 	v.gen = l.Gen
+	if bumped && v.holder.TTL < cluster.MinLease {
+		c.nextRenew = c.now // the voters may already be refusing the old epoch
+	}
 	serves := bumped && v.holder.Bumped(l.Epoch, l.TTL)
 	if serves { // the page first: nobody who goes by it and by the facts may take the old epoch there for the end of the tenure
 		c.do(Bumped{Service: v.no, Epoch: l.Epoch})

@@ -258,7 +258,7 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 		return fmt.Sprintf("%s cannot store further writes: %s", name, r.Failed)
 	case own >= beats && (wait > 0 || own >= lostStream):
 		return fmt.Sprintf("%s has been unreachable from %s for %s and its replica is not responding", name, c.st.MemberName(c.self), min(own, time.Hour).Round(time.Millisecond))
-	case wait >= c.streamLimit():
+	case wait >= c.streamLimit(v):
 		return fmt.Sprintf("the replica on %s has not responded for %s", name, wait.Round(time.Millisecond))
 	}
 	return ""
@@ -331,7 +331,7 @@ func (c *Core) slowAlarm(v *service, n cluster.MemberNo, wait time.Duration) {
 	case wait >= slowStream:
 		if d.slowAt[n] = c.now; !d.slow.Has(n) {
 			d.slow = d.slow.With(n)
-			c.raise(alarm.StandbySlow, c.slowObject(v, n), c.name(v), c.st.MemberName(n), c.streamLimit())
+			c.raise(alarm.StandbySlow, c.slowObject(v, n), c.name(v), c.st.MemberName(n), c.streamLimit(v))
 		}
 	case d.slow.Has(n) && c.now.Sub(d.slowAt[n]) >= calmStream:
 		c.endSlowAlarms(v, cluster.SetOf(n))

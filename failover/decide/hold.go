@@ -140,9 +140,29 @@ func (c *Core) refused(v *service, l Lease) {
 	if !v.holder.WantBump(c.now, l.Highest) || v.closing {
 		return
 	}
+	c.bump(v, v.holder.TTL)
+}
+
+// lengthenAgain is the pause between two attempts to lengthen a lease.
+const lengthenAgain = time.Second
+
+// lengthen gives a short lease the TTL of a slower profile without waiting for the next Grant (V6). The profile has changed because the lease is at risk.
+func (c *Core) lengthen(v *service) {
+	h := &v.holder
+	if h.TTL >= cluster.MinLease || h.TTL >= c.timing.TTL || h.Bumping != 0 || v.closing || c.now < v.nextBump {
+		return
+	}
+	if s := c.rec(v); s != nil && s.Lock.Epoch == h.Epoch && !s.Lock.Held {
+		v.nextBump = c.now.Add(lengthenAgain)
+		c.bump(v, c.timing.TTL)
+	}
+}
+
+// bump proposes that the tenure continues in the next epoch.
+func (c *Core) bump(v *service, ttl time.Duration) {
 	e := v.holder.Epoch
 	v.holder.Bumping = e
-	b := lock.Bump{Epoch: e, Holder: c.me(), TTL: v.holder.TTL}
+	b := lock.Bump{Epoch: e, Holder: c.me(), TTL: ttl}
 	c.propose(&state.Command{Bump: &state.Bump{Bump: b, Service: v.no}}, func(c *Core, o state.Outcome, err error) {
 		if v.holder.Bumping == e && (err != nil || o.Err() != nil) {
 			v.holder.Bumping = 0 // an accepted one counts as under way until it is applied here
@@ -292,6 +312,7 @@ func (c *Core) tend(v *service) {
 	c.tendSticky(v)
 	c.tendData(v)
 	c.tendVoters(v)
+	c.lengthen(v)
 }
 
 // tendVoters tells the log under which voter sets this holder counts.

@@ -19,9 +19,12 @@ const lostStreamAtShutdown = 20 * time.Second
 // streamLimit is how long writes may wait for a reachable standby before it is dropped from the in-sync set.
 // A shutdown loads the machine, so the delay is often on this side. Dropping the standby then would turn slow writes
 // into an outage that lasts until this node is back.
-func (c *Core) streamLimit() time.Duration {
-	if c.shuttingDown {
+func (c *Core) streamLimit(v *service) time.Duration {
+	switch {
+	case c.shuttingDown:
 		return lostStreamAtShutdown
+	case c.spec(v).DetectsFast():
+		return cluster.FastStreamLost
 	}
 	return lostStream
 }

@@ -120,9 +120,17 @@ func (s *Runner) noteCondemned(why, then string) {
 // isHung reports whether the service has been given up because of its checks, and one of them gets no response.
 func (s *Runner) isHung() bool {
 	s.mu.Lock()
+	givenUp := s.health.byCheck
+	s.mu.Unlock()
+	return givenUp && s.checkHangs()
+}
+
+// checkHangs reports whether a check has failed because it gets no response.
+func (s *Runner) checkHangs() bool {
+	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.checks {
-		if s.health.byCheck && c.State == agent.StateFailed && c.Hung && !s.checkPaused(c.Name) {
+		if c.State == agent.StateFailed && c.Hung && !s.checkPaused(c.Name) {
 			return true
 		}
 	}

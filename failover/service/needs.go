@@ -31,6 +31,7 @@ type Needs struct {
 	all     bool            // any of them
 	cutAt   cluster.Instant // since when
 	wellAt  cluster.Instant // since when they would again
+	fast    bool            // the service has the fast detection preset
 	taken   string          // which of the ports that it needs another program has here
 	full    string          // the disk of a volume that is active here
 	fullAt  cluster.Instant // since when
@@ -47,6 +48,12 @@ func (d *Needs) SetMissing(now cluster.Instant, missing string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.due, d.missing, d.looked = false, missing, now
+}
+
+func (d *Needs) setFast(fast bool) {
+	d.mu.Lock()
+	d.fast = fast
+	d.mu.Unlock()
 }
 
 // SetTaken takes note of which of its ports another program has here; "": none.
@@ -108,7 +115,11 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 func (d *Needs) CutOff(now cluster.Instant) (why string, all bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.cut == "" || d.wellAt != 0 || now.Sub(d.cutAt) < cutLasts {
+	lasts := cutLasts
+	if d.fast {
+		lasts = cluster.FastLinkLost
+	}
+	if d.cut == "" || d.wellAt != 0 || now.Sub(d.cutAt) < lasts {
 		return "", false
 	}
 	return d.cut, d.all

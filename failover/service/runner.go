@@ -138,6 +138,7 @@ func New(c Config) (*Runner, error) {
 	s.probeNow = make(chan struct{}, 1)
 	s.shut, s.ended = make(chan struct{}), make(chan struct{})
 	s.terms.Store(&c.Spec)
+	s.Needs.setFast(c.Spec.DetectsFast())
 	s.PauseChecks(c.PausedChecks)
 	var err error
 	if s.Page, err = page.Create(s.Name); err != nil {
@@ -213,6 +214,7 @@ func (s *Runner) Spec() *cluster.ServiceSpec { return s.terms.Load() }
 // setSpec takes over changes of policy, which need no stop.
 func (s *Runner) setSpec(spec cluster.ServiceSpec) {
 	old := s.terms.Swap(&spec)
+	s.Needs.setFast(spec.DetectsFast())
 	s.offer.change(func() {})
 	if reflect.DeepEqual(old.Checks, spec.Checks) {
 		return

@@ -73,7 +73,11 @@ func (s *Runner) stopForRestart(ctx context.Context) bool {
 		defer s.cycling.Store(false)
 		s.TellHealth()
 	}
-	if err := s.stopProcesses(ctx); err != nil {
+	stop := s.procs.Stop
+	if s.Spec().DetectsFast() && s.checkHangs() {
+		stop = s.procs.StopHung
+	}
+	if err := s.stopUsing(ctx, stop); err != nil {
 		s.noteFailure("cannot stop the processes for a restart: "+err.Error(), s.Spec().OnFailure.Then)
 		return false
 	}

@@ -51,6 +51,7 @@ type works struct {
 	suspended atomic.Uint64
 	fenced    atomic.Bool
 	holdFrom  atomic.Int64 // Facts.HoldFrom
+	hungAfter atomic.Int64 // Facts.DiskHung
 
 	mu      sync.Mutex
 	facts   cluster.Facts
@@ -262,6 +263,7 @@ func (w *works) SetFacts(f cluster.Facts) {
 		w.follow(t, &f)
 	}
 	w.holdFrom.Store(int64(f.HoldFrom))
+	w.hungAfter.Store(int64(f.DiskHung))
 	w.stream.SetCompress(f.Compress)
 	w.stream.SetLines(far(&f, w.start.Self.Member))
 	w.stream.SetFacts(f)

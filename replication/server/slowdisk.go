@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ const (
 	diskTick = 100 * time.Millisecond
 	diskSlow = 200 * time.Millisecond // an alarm
 	diskCalm = 5 * time.Second        // without a slow call, until the alarm ends
-	diskHung = 2 * time.Second        // the service is given to a standby that holds everything, if there is one
+	diskHung = 2 * time.Second        // the service is given to a standby that holds everything, if there is one; Facts.DiskHung replaces it
 )
 
 // To remove or cut off a large file takes a sound disk long, and the standby's just as long. The clock of such a call starts later.
@@ -123,7 +124,7 @@ func (w *works) watchDisk(ctx context.Context) {
 	t := time.NewTicker(diskTick)
 	defer t.Stop()
 	var slow slowness
-	next := diskHung
+	var next time.Duration // the age at which a call that was reported as hung is reported again
 	for {
 		select {
 		case <-ctx.Done():
@@ -139,8 +140,8 @@ func (w *works) watchDisk(ctx context.Context) {
 			}
 			w.h.event(message{Kind: kindAlarm, Err: "disk-slow", Text: text})
 		}
-		if d < diskHung {
-			next = diskHung
+		if d < cmp.Or(time.Duration(w.hungAfter.Load()), diskHung) {
+			next = 0
 		} else if d >= next && w.tenure.Load() != nil {
 			w.failed(errors.New(w.unanswered(d)))
 			next = d + diskHung // again: a standby that was not heard may be back by then

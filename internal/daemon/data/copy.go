@@ -138,6 +138,9 @@ func (v *Copy) wireFacts() cluster.Facts {
 	if vols := v.Spec().Volumes; len(vols) > 0 { // a service may have memory alone
 		f.ResyncRate = vols[0].ResyncRate
 	}
+	if v.Spec().DetectsFast() {
+		f.DiskHung = cluster.FastDiskHung
+	}
 	f.Archived = v.Spec().Rewind != nil
 	f.MaxLag, _ = mostLag(atWork(v.Spec(), v.terms))
 	f.Compress = slices.ContainsFunc(v.Spec().Volumes, func(d cluster.VolumeSpec) bool { return d.Compress })

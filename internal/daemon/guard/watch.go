@@ -9,8 +9,8 @@ import (
 
 const (
 	// look is between two looks at a page that promises nothing for now, while the guard is alert. A daemon says so before and after a page changes its state (Guard.Look);
-	// should it die between the two, the guard sees a first deadline before 84 % of the shortest lease, 100 ms, have passed.
-	look       = 80 * time.Millisecond
+	// should it die between the two, the guard sees a first deadline before 84 % of the shortest lease have passed.
+	look       = cluster.ShortestTTL * 4 / 5
 	killAgain  = 50 * time.Millisecond  // between two kills while a deadline is past: somebody may have been started meanwhile
 	abortAfter = 100 * time.Millisecond // after the deadline: a volume server that still holds its callers is silent
 	freezePart = 16                     // % of the TTL before the deadline at which the processes are frozen (84 % of the lease)

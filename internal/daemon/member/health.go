@@ -43,6 +43,11 @@ type Health struct {
 	ClockOffset time.Duration // its wall clock minus ours, about; 0 for this member
 }
 
+// Fitness returns what the health says about the profiles that the member can sustain.
+func (h Health) Fitness(name string, role cluster.Role) Fitness {
+	return Fitness{Name: name, Role: role, Known: h.Known, Realtime: h.Realtime, EBPF: h.EBPF, Lateness: h.Lateness, Stall: h.Stall, Observed: h.Observed, Fsync: h.FsyncP99}
+}
+
 // healthEvery is how often a member measures itself and tells the others.
 const healthEvery = 2 * time.Second
 
@@ -256,6 +261,7 @@ func (h *health) measure() gossip.Health {
 			out.Lateness = late
 		}
 	}
+	out.Stall, out.Observed = m.loop.stalls.worst(m.now())
 	out.Realtime, out.EBPF = m.cfg.Realtime, m.cfg.EBPF != nil && m.cfg.EBPF()
 	exe, _ := os.Readlink("/proc/self/exe")
 	out.OldCode = h.exe.isOld(exe, time.Now())

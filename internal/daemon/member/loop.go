@@ -21,19 +21,21 @@ import (
 // core by the goroutine that read it, if nobody else is on the loop just then, because to wake up another one would cost more than the frame does.
 // Nothing on the loop ever waits.
 type loop struct {
-	m     *Member
-	in    chan func()
-	done  chan struct{} // closed when the loop has ended
-	drops atomic.Uint64
-	clock *rt.Alarm
+	m      *Member
+	in     chan func()
+	done   chan struct{} // closed when the loop has ended
+	drops  atomic.Uint64
+	clock  *rt.Alarm
+	stalls *stalls
 
-	mu    sync.Mutex
-	over  bool
-	due   cluster.Instant // when time passes next
-	armed cluster.Instant // what the clock is set to
-	own   []decide.Event  // what the loop's own callees have for the core; it cannot wait for itself
-	mail  []letter        // frames of the event at hand; they leave together when it has been carried out
-	beats bool            // a beat is among them
+	mu     sync.Mutex
+	over   bool
+	due    cluster.Instant // when time passes next
+	armed  cluster.Instant // what the clock is set to
+	own    []decide.Event  // what the loop's own callees have for the core; it cannot wait for itself
+	mail   []letter        // frames of the event at hand; they leave together when it has been carried out
+	beats  bool            // a beat is among them
+	beaten bool            // a beat was sent for the datagram at hand
 }
 
 // letter is what goes to one member.
@@ -48,7 +50,7 @@ func newLoop(m *Member) (*loop, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &loop{m: m, in: make(chan func(), 1024), done: make(chan struct{}), clock: clock}, nil
+	return &loop{m: m, in: make(chan func(), 1024), done: make(chan struct{}), clock: clock, stalls: newStalls()}, nil
 }
 
 var errStopped = errors.New("the daemon is stopping")
@@ -144,13 +146,23 @@ func (l *loop) late(now cluster.Instant, d time.Duration) {
 	if c := l.m.cfg.Lateness; c != nil && l.m.core.Joined() { // before that nothing is urgent
 		c.Record(now, d)
 	}
-	const never = 20 * time.Millisecond // less than a fifth of any lease
+	const never = cluster.ShortestTTL / 5
 	if d < never || l.m.cfg.OnLate == nil || !l.m.core.Joined() {
 		return
 	}
 	if ttl := l.m.core.State().Timing().TTL; d > ttl/5 {
 		l.m.cfg.OnLate(d, ttl)
 	}
+}
+
+// punctual counts a turn that a frame has started before the timer was due. The timer of a voter that follows renewals rings only when something
+// is late, so without these turns it would have too few samples, and only bad ones. A frame that is handled after the due time is counted by turn.
+func (l *loop) punctual() {
+	now := l.m.now()
+	if l.beaten && now < l.due {
+		l.late(now, time.Microsecond) // zero would mean that nothing was measured
+	}
+	l.beaten = false
 }
 
 // drain takes what has come meanwhile, up to a bound, so that a flood does not keep the clock waiting.
@@ -253,7 +265,7 @@ func (l *loop) dispatch() {
 	clear(l.mail)
 	l.mail = l.mail[:0]
 	if l.beats {
-		l.beats = false
+		l.beats, l.beaten = false, true
 		l.m.beaten()
 	}
 }
@@ -286,9 +298,14 @@ func (l *loop) receive(d link.Datagram) {
 	from := d.From
 	take := func() {
 		if p := l.m.core.State().MemberByID(from); p != nil {
+			l.beaten = false
 			for _, f := range frames {
+				if b, ok := f.(*decide.Beat); ok && l.m.core.Joined() {
+					l.stalls.heartbeat(l.m.now(), p.No, b.Inc, l.m.core.State().Timing().Renew)
+				}
 				l.step(decide.Received{From: p.No, Frame: f})
 			}
+			l.punctual()
 		}
 	}
 	if !l.mu.TryLock() {

@@ -482,6 +482,9 @@ func (m *Member) applied(index uint64, cmd *state.Command, o state.Outcome) {
 	if cmd.Nop == nil {
 		m.tellFollowers()
 	}
+	if cmd.Pin != nil {
+		m.followTiming()
+	}
 	m.local.Applied(index, cmd, o)
 }
 

@@ -22,6 +22,11 @@ type Fitness struct {
 	Lateness time.Duration
 	Fsync    time.Duration
 	RTT      time.Duration
+
+	// A short lease needs evidence, so for these fields zero stands against it.
+	Stall    time.Duration // the worst delay of a heartbeat within stallWindow
+	Observed time.Duration // for how long Stall has been measured
+	Level    uint64        // the cluster's feature level
 }
 
 // How much shorter than a lease everything must be that may delay a renewal or a takeover: a lease is ten times the
@@ -32,20 +37,51 @@ const (
 	fsyncPart    = 5
 )
 
+// The worst stall that a short lease allows, in percent of it. It is given up at 40%, where writes pause and elections begin, which is half of
+// what ends the lease. auto selects it only below half of that again.
+const (
+	stallToKeep   = 40
+	stallToSelect = 20
+)
+
 // Unfit says why a member cannot keep a profile; "": it can. It looks at what is the machine's own: lateness, scheduling, gate.
 func Unfit(t cluster.Timing, f Fitness) string {
-	quick := t.Profile == "fastest" || t.Profile == "fast"
+	ebpf := t.Profile == cluster.Ultrafast || t.Profile == "fastest"
+	quick := ebpf || t.Profile == "fast"
 	switch {
 	case !f.Known:
 		return ""
 	case quick && !f.Realtime:
 		return fmt.Sprintf("%s cannot use real-time scheduling, which profile %s requires; the fastest usable profile is normal", f.Name, t.Profile)
-	case t.Profile == "fastest" && f.Role == cluster.RoleNode && !f.EBPF:
-		return fmt.Sprintf("%s cannot use the eBPF gate, which profile fastest requires; use profile fast or a slower one", f.Name)
+	case ebpf && f.Role == cluster.RoleNode && !f.EBPF:
+		return fmt.Sprintf("%s cannot use the eBPF gate, which profile %s requires; use profile fast or a slower one", f.Name, t.Profile)
 	case latenessPart*f.Lateness > t.TTL:
 		return fmt.Sprintf("timers on %s fire up to %v late (p99.9 over 5 minutes), but a lease of %v allows only %v", f.Name, f.Lateness.Round(100*time.Microsecond), t.TTL, t.TTL/latenessPart)
+	case t.Short():
+		return stalled(t, f, stallToKeep)
 	}
 	return ""
+}
+
+func stalled(t cluster.Timing, f Fitness, percent time.Duration) string {
+	limit := t.TTL * percent / 100
+	if f.Stall <= limit {
+		return ""
+	}
+	return fmt.Sprintf("heartbeats reached %s up to %v late in the last hour, but a lease of %v allows only %v", f.Name, f.Stall.Round(100*time.Microsecond), t.TTL, limit)
+}
+
+// unproven says which evidence is missing before auto may select a short lease; "": none.
+func unproven(t cluster.Timing, f Fitness) string {
+	switch {
+	case !t.Short():
+		return ""
+	case f.Level < state.KnowsMachines:
+		return fmt.Sprintf("profile %s requires feature level %d", t.Profile, state.KnowsMachines)
+	case f.Observed < stallWindow:
+		return fmt.Sprintf("profile %s is selected only after heartbeats were measured for an hour with profile fastest", t.Profile)
+	}
+	return stalled(t, f, stallToSelect)
 }
 
 // slowFor is Unfit and, beside the machine, its disk and network: for the choice among profiles, where all of it costs time.
@@ -63,7 +99,10 @@ func slowFor(t cluster.Timing, f Fitness) string {
 }
 
 // Fastest is the fastest profile that all members can keep, and why not the next faster one.
-func Fastest(members []Fitness) (profile, why string) {
+func Fastest(members []Fitness) (profile, why string) { return fastestFrom("", members) }
+
+// fastestFrom is Fastest for a cluster that uses the profile pinned, which needs no new evidence to stay.
+func fastestFrom(pinned string, members []Fitness) (profile, why string) {
 	for _, name := range cluster.ProfileNames() {
 		t, err := cluster.Profile(name)
 		if err != nil {
@@ -71,7 +110,11 @@ func Fastest(members []Fitness) (profile, why string) {
 		}
 		var against []string
 		for _, f := range members {
-			if w := slowFor(t, f); w != "" {
+			w := slowFor(t, f)
+			if w == "" && name != pinned {
+				w = unproven(t, f)
+			}
+			if w != "" && !slices.Contains(against, w) {
 				against = append(against, w)
 			}
 		}
@@ -118,8 +161,8 @@ func (m *Member) Fitness() []Fitness {
 			if p.Removed {
 				continue
 			}
-			h := heard[p.No]
-			f := Fitness{Name: p.Name, Role: p.Role, Known: h.Known, Realtime: h.Realtime, EBPF: h.EBPF, Lateness: h.Lateness, Fsync: h.FsyncP99}
+			f := heard[p.No].Fitness(p.Name, p.Role)
+			f.Level = c.State().FeatureLevel
 			out = append(out, f)
 		}
 	})
@@ -148,6 +191,11 @@ func (a *auto) step(now cluster.Instant, pinned string, members []Fitness) (stri
 	if a.began == 0 {
 		a.began = now
 	}
+	want, why := fastestFrom(pinned, members)
+	if pinned == cluster.Ultrafast && want != pinned { // at once: the next stall may end the lease
+		a.want, a.since = want, now
+		return want, why
+	}
 	for _, f := range members {
 		if !f.Known || f.Lateness == 0 || f.Fsync == 0 {
 			a.settled = 0
@@ -157,7 +205,6 @@ func (a *auto) step(now cluster.Instant, pinned string, members []Fitness) (stri
 	if a.settled == 0 {
 		a.settled = now
 	}
-	want, why := Fastest(members)
 	if want != a.want {
 		a.want, a.since = want, now
 	}

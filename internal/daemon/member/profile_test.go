@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 )
 
 func fit(change func(*Fitness)) []Fitness {
@@ -23,7 +24,7 @@ func TestTheFastestProfileIsTheOneThatEveryMemberCanKeep(t *testing.T) {
 		want   string
 		why    string
 	}{
-		{nil, "fastest", ""},
+		{nil, "fastest", "profile ultrafast requires feature level 5"},
 		{func(f *Fitness) { f.EBPF = false }, "fast", "eBPF"},
 		{func(f *Fitness) { f.Realtime = false }, "normal", "real-time"},
 		{func(f *Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14ms late"},
@@ -87,5 +88,59 @@ func TestTheRemedyForARefusedProfileIsOneThatIsAccepted(t *testing.T) {
 		if got := ProfileRemedy([]Fitness{{Name: "a", Known: true, Lateness: lateness}}); !strings.Contains(got, want) {
 			t.Errorf("%v late: %q, want %q", lateness, got, want)
 		}
+	}
+}
+
+// proven are members with all the evidence that the profile ultrafast needs. change applies to b.
+func proven(change func(*Fitness)) []Fitness {
+	members := fit(nil)
+	for i := range members {
+		members[i].Level, members[i].Observed, members[i].Stall = state.KnowsMachines, stallWindow, 8*time.Millisecond
+	}
+	change(&members[2])
+	return members
+}
+
+func TestUltrafastIsSelectedOnlyOnEvidence(t *testing.T) {
+	if got, why := Fastest(proven(func(*Fitness) {})); got != cluster.Ultrafast || why != "" {
+		t.Errorf("with all evidence: %s, because %q", got, why)
+	}
+	for why, change := range map[string]func(*Fitness){
+		"feature level 5":                   func(f *Fitness) { f.Level-- },
+		"measured for an hour":              func(f *Fitness) { f.Observed -= time.Second },
+		"heartbeats reached b up to 9ms":    func(f *Fitness) { f.Stall = 9 * time.Millisecond },
+		"timers on b fire up to 5ms late":   func(f *Fitness) { f.Lateness = 5 * time.Millisecond },
+		"the round-trip time to b is 5ms":   func(f *Fitness) { f.RTT = 5 * time.Millisecond },
+		"the disk of b takes 9ms":           func(f *Fitness) { f.Fsync = 9 * time.Millisecond },
+		"is selected only after heartbeats": func(f *Fitness) { *f = Fitness{Name: "b", Level: f.Level} },
+	} {
+		if got, text := Fastest(proven(change)); got != "fastest" || !strings.Contains(text, why) {
+			t.Errorf("got %s because %q, want fastest because of %q", got, text, why)
+		}
+	}
+}
+
+func TestUltrafastIsLeftAtTheFirstContraryEvidence(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Fitness)
+		want   string
+	}{
+		"a stall that only prevents selection": {func(f *Fitness) { f.Stall = 16 * time.Millisecond }, ""},
+		"a member that has restarted":          {func(f *Fitness) { f.Observed, f.Lateness = 0, 0 }, ""},
+		"one long stall":                       {func(f *Fitness) { f.Stall = 17 * time.Millisecond }, "fastest"},
+		"a stall soon after a restart":         {func(f *Fitness) { f.Stall, f.Lateness = time.Second, 0 }, "fastest"},
+		"the loss of the eBPF gate":            {func(f *Fitness) { f.EBPF = false }, "fast"},
+	} {
+		var newLeader auto
+		if got, _ := newLeader.step(cluster.Instant(time.Hour), cluster.Ultrafast, proven(c.change)); got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestTheRemedyForUltrafastIsAnotherProfile(t *testing.T) {
+	got := ProfileRemedy(proven(func(f *Fitness) { f.Stall = 20 * time.Millisecond }))
+	if !strings.Contains(got, "use profile fastest") {
+		t.Error(got)
 	}
 }

@@ -58,11 +58,7 @@ func (m *Member) membersChanged() {
 	if me.Removed {
 		m.outcast()
 	}
-	t := st.Timing()
-	m.mesh.SetBeat(t.Renew)
-	if m.core.Joined() {
-		m.timing.Store(&t)
-	}
+	m.followTiming()
 	m.mesh.SetRemoved(removed)
 	m.tellFormer(removed)
 	if st.LastDecision < m.asOf && !m.core.Joined() {
@@ -79,6 +75,15 @@ func (m *Member) membersChanged() {
 	}
 	m.unsaved.Store(save)
 	go m.savePeers()
+}
+
+// followTiming gives the links the timeouts of the current profile. Only on the loop.
+func (m *Member) followTiming() {
+	t := m.core.State().Timing()
+	m.mesh.SetBeat(t.Renew)
+	if m.core.Joined() {
+		m.timing.Store(&t)
+	}
 }
 
 // savePeers remembers the members as they are now. Several changes may come at once, and the file must end as the last of them: after a long time without power it

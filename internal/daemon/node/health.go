@@ -93,7 +93,7 @@ func (n *Node) keeps(name string, h member.Health) {
 			role = m.Role
 		}
 	})
-	why := member.Unfit(t, member.Fitness{Name: name, Role: role, Known: h.Known, Realtime: h.Realtime, EBPF: h.EBPF, Lateness: h.Lateness})
+	why := member.Unfit(t, h.Fitness(name, role))
 	n.bound(alarm.ProfileNotKept, name, why != "", why == "", t.Profile, why)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -87,6 +88,9 @@ func (n *Node) lookAround(ctx context.Context) error {
 // tendServices looks at the network of each service and at what has become of it here.
 func (n *Node) tendServices(ctx context.Context) error {
 	given := map[*hosted][][]byte{} // to the guard
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { n.watchLinks(ctx) })
 	rt.Every(ctx, tendEvery, func() {
 		before := given
 		given = map[*hosted][][]byte{}
@@ -101,6 +105,29 @@ func (n *Node) tendServices(ctx context.Context) error {
 		n.raiseRoutingAlarms()
 	})
 	return nil
+}
+
+// watchLinks checks the network more often for the services with the fast detection preset. Without any, it wakes up together with tendServices.
+func (n *Node) watchLinks(ctx context.Context) {
+	usual, fast := rt.NewTicker(tendEvery), rt.NewTicker(cluster.FastLinkEvery)
+	defer usual.Stop()
+	defer fast.Stop()
+	for t := usual; ; t.Next() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+		t = usual
+		for _, s := range n.list() {
+			if !s.Spec().DetectsFast() {
+				continue
+			}
+			if t = fast; n.lookAtNetwork(s) {
+				s.TellHealth()
+			}
+		}
+	}
 }
 
 // lookAtNetwork asks whether clients reach a service here, or would, and says whether anything is to be told.

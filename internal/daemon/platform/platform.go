@@ -85,7 +85,7 @@ func gateOf(form gate.Form, err error) api.Feature {
 			Do:     "use Linux 5.8 or later with the modules sch_ingress and cls_bpf, or load the module nf_tables"}
 	case form == gate.NFT:
 		return api.Feature{Name: Gate, State: api.FeatureLimited, Found: "only nftables works",
-			Effect: "The profile fastest is not available, and flushing the ruleset disables fencing of virtual IPs for up to half a second.",
+			Effect: "The profiles fastest and ultrafast are not available, and flushing the ruleset disables fencing of virtual IPs for up to half a second.",
 			Do:     "use Linux 5.8 or later, and allow eBPF"}
 	}
 	return ok(Gate, "eBPF on "+string(form))

@@ -191,6 +191,13 @@ func printRows(rows []Row, out io.Writer) {
 			num(r.Dual.Max), num(r.AfterHeal.Max), num(r.PlainGap.Median), r.Missed)
 	}
 	_ = w.Flush() // out's errors are the caller's to find
+	for _, ours := range rows {
+		for _, r := range rows {
+			if ours.Peer == "hanode" && r.Peer != "hanode" && r.Fault == ours.Fault && ours.Runs > 0 && r.Outage.Median > 0 {
+				fmt.Fprintf(out, "%s: the median outage of hanode is %.2f times that of %s\n", r.Fault, ours.Outage.Median/r.Outage.Median, r.Peer)
+			}
+		}
+	}
 	for _, r := range rows {
 		for _, p := range r.Problems {
 			fmt.Fprintf(out, "%s, %s: %s\n", r.Peer, r.Fault, p)

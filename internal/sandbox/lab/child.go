@@ -73,6 +73,9 @@ func Child(args []string, stderr io.Writer) (status int, ok bool) {
 			return 1, true
 		}
 		return 0, true
+	case stallsCommand:
+		fmt.Fprintln(stderr, printStalls(os.Stdout))
+		return 1, true
 	case hogCommand:
 		hog(8, time.Minute)
 		return 0, true

@@ -110,7 +110,7 @@ func (c Config) prepare() (Config, []string, error) {
 		if err := world.SettleIn(); err != nil {
 			return c, nil, err
 		}
-		not = append(not, "the profiles fast and fastest (real-time scheduling requires root)",
+		not = append(not, "the profiles fast, fastest and ultrafast (real-time scheduling requires root)",
 			"the eBPF gate (requires root; the nftables gate was used instead)")
 		if c.Profile == "" {
 			c.Profile = "normal"

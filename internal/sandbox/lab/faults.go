@@ -118,7 +118,24 @@ func Faults() []Fault {
 		{Name: "standby-dead", Title: "standby down", Watch: watch,
 			inject: func(ctx context.Context, s *scene) error { return s.bed.world.Host(s.standby).Die(ctx) },
 			heal:   func(ctx context.Context, s *scene) error { return s.revive(ctx, s.standby) }},
+		nodeDeadWith("leader-dead", "active node down, which was the Raft leader", func(s *scene) string { return s.active }),
+		nodeDeadWith("follower-dead", "active node down, while the witness is the Raft leader", func(*scene) string { return witnessHost }),
 	}
+}
+
+// nodeDeadWith is the fault node-dead with a given Raft leader.
+func nodeDeadWith(name, title string, leader func(*scene) string) Fault {
+	return Fault{Name: name, Title: title, Moves: true, Watch: watch,
+		prepare: func(ctx context.Context, s *scene) error {
+			for try := 0; ; try++ { // an election may be in progress
+				_, err := s.command(ctx, s.active, "leader", "--to", leader(s), "--yes")
+				if err == nil || try == 5 || sleep(ctx, 500*time.Millisecond) != nil {
+					return err
+				}
+			}
+		},
+		inject: func(ctx context.Context, s *scene) error { return s.bed.world.Host(s.active).Die(ctx) },
+		heal:   func(ctx context.Context, s *scene) error { return s.revive(ctx, s.active) }}
 }
 
 // demoFaults is how many of Faults the demonstration shows when none are named; benchFaults, the benchmark.

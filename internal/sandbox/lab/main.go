@@ -57,7 +57,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	var asJSON bool
 	fs := flag.NewFlagSet(name, flag.ContinueOnError)
 	fs.StringVar(&faults, "faults", "", "comma-separated faults to inject (see hanode demo faults); also accepts data (replicated volume), calls (replicated memory) and sites (loss of a site)")
-	fs.StringVar(&cfg.Profile, "profile", "", "timing profile: fastest, fast, normal, wan or auto (default fast for root, otherwise normal)")
+	fs.StringVar(&cfg.Profile, "profile", "", "timing profile: ultrafast, fastest, fast, normal, wan or auto (default fast for root, otherwise normal)")
 	fs.StringVar(&cfg.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
 	fs.StringVar(&cfg.Witness, "witness", "", "witness binary to test (default: the one in the same directory as hanode)")
 	fs.StringVar(&cfg.Dir, "dir", "", "directory to create for the state of the simulated hosts (default: a temporary directory)")
@@ -83,7 +83,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return status
 	}
 	if soak && load == "" {
-		fmt.Fprintln(stderr, "demo soak: missing load type: expected cpu or fsync")
+		fmt.Fprintln(stderr, "demo soak: missing load type: expected cpu, fsync or rest")
 		return 2
 	}
 	cfg.Peers = words(peers)

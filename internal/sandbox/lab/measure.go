@@ -51,7 +51,7 @@ type limits struct {
 
 // limitsOf doubles the 99th percentile that the profile promises, because the machine may be busy with other things.
 func limitsOf(profile string) limits {
-	p99 := map[string]time.Duration{"fastest": 350, "fast": 500, "normal": 1000, "wan": 2500}[profile]
+	p99 := map[string]time.Duration{"ultrafast": 150, "fastest": 350, "fast": 500, "normal": 1000, "wan": 2500}[profile]
 	if p99 == 0 {
 		p99 = 1000 // auto: whatever the machine can keep
 	}

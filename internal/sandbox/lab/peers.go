@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,13 +30,13 @@ var peerKinds = []struct {
 	modes map[string]string
 }{
 	{peer{name: "keepalived", script: "run_keepalived.sh", faults: map[string]string{
-		"app-killed": "e_app", "daemon-killed": "b_kill9", "daemon-stopped": "c_stop", "node-dead": "a_node",
+		"app-killed": "e_app", "daemon-killed": "b_kill9", "daemon-stopped": "c_stop", "node-dead": "a_node", "leader-dead": "a_node", "follower-dead": "a_node",
 		"node-isolated": "d2_part", "nodes-cut": "d1_part", "host-frozen": "g_freeze", "switchover": "f_prio", "cpu-load": "h_cpu"}},
-		map[string]string{"fastest": "fast10", "fast": "fast50", "normal": "default", "wan": "default", "auto": "fast50"}},
+		map[string]string{"ultrafast": "fast10", "fastest": "fast10", "fast": "fast50", "normal": "default", "wan": "default", "auto": "fast50"}},
 	{peer{name: "pacemaker", script: "run_pacemaker.sh", faults: map[string]string{
-		"app-killed": "e_app", "daemon-killed": "b_all", "daemon-stopped": "c_all", "node-dead": "a_node",
+		"app-killed": "e_app", "daemon-killed": "b_all", "daemon-stopped": "c_all", "node-dead": "a_node", "leader-dead": "a_node", "follower-dead": "a_node",
 		"node-isolated": "d2_part", "nodes-cut": "d1_part", "host-frozen": "g_freeze", "switchover": "f_standby", "cpu-load": "h_cpu"}},
-		map[string]string{"fastest": "fast", "fast": "fast", "normal": "default", "wan": "default", "auto": "fast"}},
+		map[string]string{"ultrafast": "fast", "fastest": "fast", "fast": "fast", "normal": "default", "wan": "default", "auto": "fast"}},
 }
 
 func parsePeers(cfg Config) ([]peer, error) {
@@ -71,10 +72,10 @@ func parsePeers(cfg Config) ([]peer, error) {
 func (p peer) bench(ctx context.Context, cfg Config, faults []Fault, out io.Writer) ([]Row, error) {
 	args := []string{p.script, p.mode, strconv.Itoa(cfg.Runs)}
 	for _, f := range faults {
-		if theirs := p.faults[f.Name]; theirs != "" {
-			args = append(args, theirs)
-		} else {
+		if theirs := p.faults[f.Name]; theirs == "" {
 			fmt.Fprintf(out, "%s has no equivalent of fault %s\n", p.name, f.Name)
+		} else if !slices.Contains(args, theirs) {
+			args = append(args, theirs)
 		}
 	}
 	if len(args) == 3 {

@@ -403,7 +403,7 @@ func runScale(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	fs := flag.NewFlagSet("demo scale", flag.ContinueOnError)
 	fs.StringVar(&sizes, "services", "10,500", "comma-separated numbers of services; each is measured in a separate cluster")
 	fs.DurationVar(&d, "for", 10*time.Second, "how long to measure the idle cluster")
-	fs.StringVar(&cfg.Profile, "profile", "", "timing profile: fastest, fast, normal or wan (default normal)")
+	fs.StringVar(&cfg.Profile, "profile", "", "timing profile: ultrafast, fastest, fast, normal or wan (default normal)")
 	fs.BoolVar(&cfg.Hot, "hot", false, "run the processes as hot standbys")
 	fs.StringVar(&cfg.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
 	fs.StringVar(&cfg.Dir, "dir", "", "directory to create for the state of the simulated hosts (default: a temporary directory)")

@@ -21,7 +21,7 @@ import (
 // SoakReport is what a long load did to a cluster.
 type SoakReport struct {
 	Verdict     string   `json:"verdict"`
-	Kind        string   `json:"kind"` // cpu, fsync
+	Kind        string   `json:"kind"` // cpu, fsync, rest
 	Profile     string   `json:"profile"`
 	Load        string   `json:"load"` // what made it
 	Seconds     float64  `json:"seconds"`
@@ -30,10 +30,14 @@ type SoakReport struct {
 	EpochAfter  uint64   `json:"epoch_after"`
 	GapMS       float64  `json:"gap_ms"` // of the client: its own want of processor time is in it
 	Problems    []string `json:"problems"`
+
+	// Of the kind rest.
+	Interrupted int            `json:"periods_with_gaps,omitempty"` // periods of 5 s with a gap over probe.Blink
+	Stalls      *MachineStalls `json:"machine_stalls,omitempty"`
 }
 
 // Soak loads the machine for d, by processes of no privilege on every processor, and demands that nothing moves: kind cpu keeps all processors busy, kind fsync has files written
-// and synced without a pause on the file system that holds the Raft logs.
+// and synced without a pause on the file system that holds the Raft logs. Kind rest has no load, and measures the stalls of the machine.
 func Soak(ctx context.Context, cfg Config, kind string, d time.Duration, out io.Writer) (r SoakReport, err error) {
 	if cfg.Profile == "" {
 		cfg.Profile = "normal"
@@ -51,6 +55,9 @@ func Soak(ctx context.Context, cfg Config, kind string, d time.Duration, out io.
 			return r, err
 		}
 	}
+	if kind == restKind {
+		cfg.every = restProbeEvery
+	}
 	s := &session{cfg: cfg}
 	defer func() { err = errors.Join(err, s.close()) }()
 	fmt.Fprintf(out, "Starting two nodes, a witness and three clients, with profile %s.\n", cfg.Profile)
@@ -65,6 +72,11 @@ func Soak(ctx context.Context, cfg Config, kind string, d time.Duration, out io.
 		return r, err
 	}
 	r.EpochBefore = before.epoch()
+	if kind == restKind {
+		fmt.Fprintf(out, "Watching the cluster without load for %v. The service is active on %s in epoch %d.\n", d, before.active(), r.EpochBefore)
+		err = s.rest(ctx, d, before, &r, out)
+		return r, err
+	}
 	stop, err := s.load(ctx, kind, &r)
 	if err != nil {
 		return r, err
@@ -137,7 +149,7 @@ func (s *session) load(ctx context.Context, kind string, r *SoakReport) (func(),
 	case kind == "fsync":
 		r.Load = "two writers that call fsync continuously on each node"
 	default:
-		return nil, fmt.Errorf("unknown load %q: expected cpu or fsync", kind)
+		return nil, fmt.Errorf("unknown load %q: expected cpu, fsync or rest", kind)
 	}
 	if err := s.bed.world.Favour(false); err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func runStorm(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	fs.StringVar(&how.Evidence, "evidence", "", "directory in which to save logs, status and state after a violation (default: a temporary directory)")
 	fs.StringVar(&faults, "faults", "", "comma-separated faults to inject (default: all)")
 	fs.StringVar(&file, "out", "", "file to write the report to")
-	fs.StringVar(&cfg.Profile, "profile", "normal", "timing profile: fastest, fast, normal, wan or auto")
+	fs.StringVar(&cfg.Profile, "profile", "normal", "timing profile: ultrafast, fastest, fast, normal, wan or auto")
 	fs.StringVar(&cfg.Hanode, "hanode", "", "hanode binary to test (default: this binary)")
 	fs.StringVar(&cfg.Witness, "witness", "", "witness binary to test (default: the one in the same directory as hanode)")
 	fs.StringVar(&cfg.Dir, "dir", "", "directory to create for the state of the simulated hosts (default: a temporary directory)")

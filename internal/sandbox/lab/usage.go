@@ -36,10 +36,10 @@ Usage:
 Usage:
   hanode demo scale [flags]
 `,
-	"soak": `Check that sustained CPU or disk load does not cause a failover.
+	"soak": `Check that no failover happens under sustained CPU or disk load, or at rest. At rest, the stalls of the machine are reported too.
 
 Usage:
-  hanode demo soak cpu|fsync [flags]
+  hanode demo soak cpu|fsync|rest [flags]
 `,
 	"storm": `Inject random faults while clients write, and check for split brain and data loss.
 

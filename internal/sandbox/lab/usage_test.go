@@ -23,7 +23,7 @@ func TestDemoHelpHidesDeveloperCommandsThatStillHaveTheirOwn(t *testing.T) {
 			t.Errorf("demo %s --help: status %d, stdout:\n%s", name, status, own)
 		}
 	}
-	for want, args := range map[string][]string{`unexpected argument "typo"`: {"typo"}, "hanode demo scale --help": {"scale", "--typo"}, "expected cpu or fsync": {"soak"}} {
+	for want, args := range map[string][]string{`unexpected argument "typo"`: {"typo"}, "hanode demo scale --help": {"scale", "--typo"}, "expected cpu, fsync or rest": {"soak"}} {
 		if status, stdout, stderr := run(args...); status != 2 || stdout != "" || !strings.Contains(stderr, want) {
 			t.Errorf("demo %v: status %d, stdout %q, stderr %q", args, status, stdout, stderr)
 		}

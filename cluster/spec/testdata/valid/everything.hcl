@@ -65,6 +65,7 @@ service "db" {
   priority        = 200
   load            = 40
   healthy         = 2
+  detection       = "fast"
   cold_start_wait = "2m"
   alone_ack       = "memory"
   witness_lost    = "hold"

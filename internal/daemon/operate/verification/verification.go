@@ -157,7 +157,7 @@ func (v *Verifier) readState(f *verify.Facts) {
 			default:
 				h := health[at]
 				one := verify.Health{Fsync: h.FsyncP99, Lateness: h.Lateness, ClockOffset: h.ClockOffset, FreeBytes: h.FreeDisk, FreePercent: h.FreeRatio, Realtime: h.Realtime, EBPF: h.EBPF, OldCode: h.OldCode,
-					Unfit: member.Unfit(st.Timing(), member.Fitness{Name: m.Name, Role: m.Role, Known: true, Realtime: h.Realtime, EBPF: h.EBPF, Lateness: h.Lateness})}
+					Unfit: member.Unfit(st.Timing(), h.Fitness(m.Name, m.Role))}
 				if h.Degraded {
 					one.Unhealthy = h.Note
 				}
