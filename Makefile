@@ -233,6 +233,10 @@ test-vms: packages ## Test power cuts, reboots and disks on qemu machines (SCENA
 	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_SCENARIOS=$(SCENARIOS) HANODE_VMS_CUTS=$(CUTS) HANODE_VMS_FAULTS=$(FAULTS) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath $(or $(OUT),bin/vms)) \
 	  HANODE_RELEASED=$(abspath bin/$(UPGRADE_FROM)) $(GO) test ./internal/test/vm -count=1 -timeout 0 -v
 
+test-vms-volumes: build ## Test each volume setting under power cuts on qemu machines (CUTS=4, SYSTEMS=a,b)
+	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_PROGRAMS=$(abspath bin) HANODE_VMS_SLOWDOWN=$(SLOWDOWN) HANODE_VMS_CUTS=$(CUTS) HANODE_VMS_SYSTEMS=$(SYSTEMS) HANODE_VMS_LEASE=$(LEASE) \
+	  HANODE_VMS_OUT=$(abspath $(or $(OUT),bin/vms)) $(GO) test ./internal/test/vm -run TestVolumePowerCuts -count=1 -timeout 0 -v
+
 KERNELS ?= 5.10,6.1,6.12
 test-kernels: ## Run the kernel-dependent tests on Debian's kernels (KERNELS)
 	CGO_ENABLED=0 HANODE_VMS=$(or $(ACCEL),1) HANODE_KERNELS=$(KERNELS) $(GO) test ./internal/test/vm -run TestKernels -count=1 -timeout 0 -v
@@ -342,6 +346,11 @@ idle: build ## CPU and memory use of an idle cluster
 bench-volume: ## Volumes, compared with ext4, GlusterFS and PostgreSQL's replication (QUICK=1)
 	$(GO) build -trimpath -o bin/volbench ./internal/test/volbench
 	./bin/volbench run $(if $(QUICK),--quick) --out $(or $(OUT),volume-bench.json) --systems "$(SYSTEMS)" --workloads "$(WORKLOADS)" $(if $(ROUNDS),--rounds $(ROUNDS))
+
+bench-drbd: build ## Volumes, compared with DRBD on qemu machines (SYSTEMS, WORKLOADS, DISKS=fast,slow, ROUNDS=5, SCALE=1)
+	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_PROGRAMS=$(abspath bin) HANODE_VMS_SLOWDOWN=$(SLOWDOWN) HANODE_VMS_SYSTEMS=$(SYSTEMS) HANODE_VMS_WORKLOADS=$(WORKLOADS) HANODE_VMS_DISKS=$(DISKS) \
+	  HANODE_VMS_ROUNDS=$(ROUNDS) HANODE_VMS_SCALE=$(SCALE) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath bin/vms) \
+	  HANODE_BENCH_DRBD=$(abspath $(or $(OUT),bin/drbd-bench.json)) $(GO) test ./internal/test/vm -run TestBenchDRBD -count=1 -timeout 0 -v
 
 bench-rewind: ## Archives, drills and rewinds of PostgreSQL (TURN=30 seconds, MIB=1024)
 	$(GO) test ./replication/archive -run '^TestMeasureOpen$$' -count=1 -v -timeout 0 -measure 24h

@@ -84,10 +84,27 @@ func (c *cluster) create(t *testing.T, program string) {
 	c.apply(t)
 }
 
+// initSlow creates a cluster on a, with the program /mnt/hanode.
+func (c *cluster) initSlow(t *testing.T, address string) {
+	t.Helper()
+	c.a.Run(t, "/mnt/hanode init --name a --advertise "+address+" --cluster shop --start --timeout 8m")
+	awaitStatus(t, c.a, "the first daemon", func(st status) bool { return len(st.Members) > 0 })
+	if c.Slowdown == 1 {
+		c.applySpec(t, c.slowCluster()) // first, because the heartbeats of the default profile saturate an emulated CPU
+	}
+}
+
+// join uses a token, because an upload over SSH takes minutes under emulation.
+func (c *cluster) join(t *testing.T, m *Machine, program, role, address string) {
+	t.Helper()
+	token := regexp.MustCompile(`hn1-[\w-]+`).FindString(c.a.Run(t, "hanode token create --role "+role))
+	m.Run(t, fmt.Sprintf("/mnt/%s join --token %s --name %s --advertise %s --start --timeout 8m", program, token, m.Name, address))
+}
+
 // apply puts the database and the given services in force, and waits until all are protected.
 func (c *cluster) apply(t *testing.T, services ...string) {
 	t.Helper()
-	c.a.Write(t, "shop.hcl", slowCluster()+c.db+strings.Join(services, ""))
+	c.a.Write(t, "shop.hcl", c.slowCluster()+c.db+strings.Join(services, ""))
 	c.a.Run(t, "hanode apply --yes shop.hcl"+c.removals)
 	c.removals = ""
 	for _, block := range services {
@@ -192,4 +209,14 @@ func (c *cluster) saveDiagnostics(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, m.Name+".status"), []byte(out), 0o644))
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "acknowledged"), []byte(strings.Join(c.client.acknowledged(), "\n")), 0o644))
+}
+
+// logStatus logs what hanode reports on each node if the test has failed.
+func (c *cluster) logStatus(t *testing.T) {
+	for _, m := range []*Machine{c.a, c.b} {
+		if t.Failed() && m.Running() {
+			out, err := m.Try(time.Minute, "hanode status || true; hanode events -n 40")
+			t.Logf("on %s:\n%s", m.Name, cmp.Or(out, fmt.Sprint(err)))
+		}
+	}
 }

@@ -29,6 +29,7 @@ type Machine struct {
 	net       *Network
 	number    int
 	memoryMiB int
+	disks     int // from AddDisk
 	qemu      atomic.Pointer[process]
 
 	mu     sync.Mutex
@@ -57,7 +58,7 @@ func (m *Machine) PowerOn() {
 		args = append(args, "-netdev", fmt.Sprintf("tap,id=eth%d,ifname=%s,script=no,downscript=no", card, m.tap(card)),
 			"-device", fmt.Sprintf("virtio-net-pci,netdev=eth%d,mac=52:54:00:00:%02d:%02d,romfile=,speed=1000,duplex=full", card, card, m.number))
 	}
-	m.qemu.Store(start(n.Client.Command("qemu-system-x86_64", append(args, m.Devices...)...)))
+	m.qemu.Store(start(n.qemu(append(args, m.Devices...))))
 }
 
 // Boot powers the machines on and waits until they accept commands.

@@ -20,6 +20,10 @@ type Config struct {
 	Kernel   Kernel   // Linux61 by default
 	Packages []string // Debian packages to install in addition to the default ones
 	Files    []string // files and directories of the host, which each machine finds read-only in /mnt
+
+	// Slowdown makes the clocks of emulated machines run that many times slower, so that their CPUs appear faster.
+	// At normal speed, the periodic timers of a daemon and four volume servers saturate an emulated CPU.
+	Slowdown int
 }
 
 // Network is a set of machines and the switches between them.
@@ -27,13 +31,16 @@ type Config struct {
 // The bridge br0 connects eth0 of every machine and the client, 10.0.0.1. The bridge br1 connects eth1 and eth2 of
 // every machine, which are not configured.
 type Network struct {
-	Client *nstest.NS // the namespace of the bridges
+	Client   *nstest.NS // the namespace of the bridges
+	Slowdown int        // of the clocks; 1 with KVM
 
 	t             testing.TB
 	dir           string // disks and sockets
 	disks, kernel string // in the cache
 	accelerator   []string
 	bootArgs      string
+	preload       string    // the library that slows down the clocks,
+	created       time.Time // and when they had the date of the host
 	machines      []*Machine
 }
 
@@ -80,7 +87,7 @@ func New(t testing.TB, c Config) *Network {
 
 	n.IP(t, "link add br0 address 52:54:00:00:00:01 up type bridge", "link add br1 address 52:54:00:00:01:01 up type bridge",
 		"address add 10.0.0.1/24 dev br0")
-	n.chooseAccelerator()
+	n.chooseAccelerator(c.Slowdown)
 	return n
 }
 

@@ -35,7 +35,7 @@ func selected(t *testing.T, name string) bool {
 	if os.Getenv("HANODE_VMS") == "" {
 		t.Skip("boots virtual machines: run make test-vms")
 	}
-	known := []string{"page-cache", "podman", "shared-disk", "upgrade"}
+	known := []string{"page-cache", "podman", "shared-disk", "upgrade", "volume-power-cuts"}
 	for _, s := range scenarios {
 		known = append(known, s.name)
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -173,12 +172,9 @@ func bootSharedDisk(t *testing.T) (s *sharedDisk, image string) {
 	for _, m := range []*Machine{s.a, s.b} {
 		m.Run(t, "umask 077; echo password="+bmcPassword+" >/root/bmc.secrets")
 	}
-	s.a.Run(t, "/mnt/hanode init --name a --advertise 10.0.0.11 --cluster shop --start --timeout 8m")
-	awaitStatus(t, s.a, "the first daemon", func(st status) bool { return len(st.Members) > 0 })
-	s.a.Write(t, "slow.hcl", slowCluster()) // first, because the heartbeats of the default profile saturate an emulated CPU
-	s.a.Run(t, "hanode apply --yes --timeout 8m slow.hcl")
-	s.join(t, s.b, "hanode", "node")
-	s.join(t, s.w, "witness", "witness")
+	s.initSlow(t, s.a.Address)
+	s.join(t, s.b, "hanode", "node", s.b.Address)
+	s.join(t, s.w, "witness", "witness", s.w.Address)
 	for _, m := range []*Machine{s.a, s.b, s.w} {
 		m.Run(t, "sync")
 	}
@@ -201,12 +197,6 @@ func (s *sharedDisk) logFailure(t *testing.T) {
 	}
 }
 
-// join uses a token, because an upload over SSH takes minutes under emulation.
-func (s *sharedDisk) join(t *testing.T, m *Machine, program, role string) {
-	token := regexp.MustCompile(`hn1-[\w-]+`).FindString(s.a.Run(t, "hanode token create --role "+role))
-	m.Run(t, fmt.Sprintf("/mnt/%s join --token %s --name %s --advertise %s --start --timeout 8m", program, token, m.Name, m.Address))
-}
-
 func buildPrograms(t *testing.T, dir string) []string {
 	build := exec.Command("go", "build", "-ldflags", "-s -w -X main.version=0.1.0", "-o", dir, "../../../cmd/hanode", "../../../cmd/witness")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -214,13 +204,15 @@ func buildPrograms(t *testing.T, dir string) []string {
 	return []string{filepath.Join(dir, "hanode"), filepath.Join(dir, "witness")}
 }
 
-func slowCluster() string {
-	return fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n", cmp.Or(os.Getenv("HANODE_VMS_LEASE"), "8s"))
+// slowCluster returns a cluster block with a lease of 8 s in real time, or at least that of the profile wan.
+func (n *Network) slowCluster() string {
+	lease := max(8*time.Second/time.Duration(n.Slowdown), 1500*time.Millisecond).Round(time.Millisecond)
+	return fmt.Sprintf("cluster {\n  profile = \"wan\"\n  lease = %q\n  max_failovers = 1000\n}\n", cmp.Or(os.Getenv("HANODE_VMS_LEASE"), lease.String()))
 }
 
 func (s *sharedDisk) applyShared(t *testing.T, more string) {
 	t.Helper()
-	s.a.Write(t, "shop.hcl", slowCluster()+s.bmc.device(s.a)+s.bmc.device(s.b)+sharedSpec+more)
+	s.a.Write(t, "shop.hcl", s.slowCluster()+s.bmc.device(s.a)+s.bmc.device(s.b)+sharedSpec+more)
 	Await(t, patience, "the spec to be applied", func() error { // under emulation, a node can need more than the time allowed for its validation
 		_, err := s.a.Try(10*time.Minute, "hanode apply --yes --timeout 8m shop.hcl")
 		return err
