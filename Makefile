@@ -175,6 +175,11 @@ test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(MAKE) test-crash-memory test-crash-rewind test-crash-power
 
+test-image: ## Volumes with the image layout: random kills with e2fsck, real daemons, and two sites (KILLS=200, SEED)
+	$(GO) test ./replication/server ./replication/volume -run AnImage -count=1 -v -timeout 0 -skip CrashThroughTheMount
+	$(GO) test ./replication/server -run CrashThroughTheMountWithAnImage -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	HANODE_IMAGE=1 $(GO) test ./internal/sandbox/lab -run 'AnImage' -count=1 -v -timeout 0
+
 test-crash-power: ## Cut the power of replicas, and compare them after their resync (KILLS=200, SEED)
 	$(GO) test ./replication/server -run 'RandomPowerCuts|AfterAPowerFailure' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 
@@ -351,6 +356,9 @@ bench-drbd: build ## Volumes, compared with DRBD on qemu machines (SYSTEMS, WORK
 	HANODE_VMS=$(or $(ACCEL),1) HANODE_VMS_PROGRAMS=$(abspath bin) HANODE_VMS_SLOWDOWN=$(SLOWDOWN) HANODE_VMS_SYSTEMS=$(SYSTEMS) HANODE_VMS_WORKLOADS=$(WORKLOADS) HANODE_VMS_DISKS=$(DISKS) \
 	  HANODE_VMS_ROUNDS=$(ROUNDS) HANODE_VMS_SCALE=$(SCALE) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath bin/vms) \
 	  HANODE_BENCH_DRBD=$(abspath $(or $(OUT),bin/drbd-bench.json)) $(GO) test ./internal/test/vm -run TestBenchDRBD -count=1 -timeout 0 -v
+
+bench-image: ## Creating small files until they are durable: the image layout, the default and ext4 (ROUNDS=5)
+	$(MAKE) bench-volume QUICK=1 SYSTEMS=local,hanode-image,hanode-sync-on-fsync WORKLOADS=create_4k_durable,untar_durable ROUNDS=$(or $(ROUNDS),5)
 
 bench-rewind: ## Archives, drills and rewinds of PostgreSQL (TURN=30 seconds, MIB=1024)
 	$(GO) test ./replication/archive -run '^TestMeasureOpen$$' -count=1 -v -timeout 0 -measure 24h

@@ -137,7 +137,7 @@ func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion,
 		out.Text = c.systemdText(blocks)
 	}
 	if len(out.Text) > maxSource {
-		return nil, fmt.Errorf("the conversion of %s exceeds %s, the size limit of a spec", name, formatSize(maxSource))
+		return nil, fmt.Errorf("the conversion of %s exceeds %s, the size limit of a spec", name, FormatSize(maxSource))
 	}
 	return out, nil
 }

@@ -158,7 +158,7 @@ func (c *converter) environment() {
 		case strings.ContainsAny(name, "*?[") || !path.IsAbs(name):
 			c.record(a, UnitNeedsSystemd, "environment_file must be a single absolute path without wildcards")
 		case size > MaxUnitBytes:
-			c.record(a, UnitNeedsSystemd, "the environment files are larger than "+formatSize(MaxUnitBytes))
+			c.record(a, UnitNeedsSystemd, "the environment files are larger than "+FormatSize(MaxUnitBytes))
 		case optional && errors.Is(err, fs.ErrNotExist):
 			c.record(a, UnitDiffers, "the file does not exist on this machine, and is not read if you create it later")
 		case err != nil:

@@ -37,7 +37,7 @@ func readUnit(files []UnitFile) (out []*assignment, err error) {
 	size := 0
 	for _, f := range files {
 		if size += len(f.Text); size > MaxUnitBytes {
-			return nil, fmt.Errorf("%s: the unit and its drop-ins are larger than %s", f.Path, formatSize(MaxUnitBytes))
+			return nil, fmt.Errorf("%s: the unit and its drop-ins are larger than %s", f.Path, FormatSize(MaxUnitBytes))
 		}
 		if strings.Contains(f.Text, "\x00") {
 			return nil, fmt.Errorf("%s contains NUL bytes: it is a binary file or UTF-16. Save it as UTF-8", f.Path)

@@ -113,7 +113,9 @@ func (d *decoder) jobs(sv *cluster.ServiceSpec) {
 		if j.Kind == cluster.JobBackup && len(sv.Volumes) == 0 {
 			d.refer(sv, path, "the service has no volume to back up", "add a volume, or remove the backup block")
 		}
-		if len(sv.Volumes) > 0 && sv.Rewind == nil {
+		if slices.ContainsFunc(sv.Volumes, cluster.VolumeSpec.Image) {
+			d.refer(sv, path, fmt.Sprintf(`a %s runs on a snapshot, and a volume with layout = "image" has none`, j.Kind), fmt.Sprintf("remove the %s block, or use the default layout", j.Kind))
+		} else if len(sv.Volumes) > 0 && sv.Rewind == nil {
 			d.refer(sv, path, fmt.Sprintf("a %s runs on a snapshot, which requires a rewind block", j.Kind), `add rewind {}, or rewind { keep = "0s" } to keep no history`)
 		}
 		if why := sv.WhyNoDrill(); j.Kind == cluster.JobDrill && why != "" {

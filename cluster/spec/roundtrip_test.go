@@ -201,7 +201,7 @@ func (g *drawing) word(k *Key) string {
 func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec) {
 	sv.Nodes = append([]string{"common"}, sv.Nodes...)
 	for i := range sv.Volumes {
-		settleLayout(&sv.Volumes[i])
+		settleLayout(sv, &sv.Volumes[i])
 		settleCache(&sv.Volumes[i])
 	}
 	if !slices.ContainsFunc(sv.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode != "async" }) && len(sv.Volumes) > 0 {

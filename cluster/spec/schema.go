@@ -106,7 +106,7 @@ func (k *Key) schema() object {
 	case time.Duration:
 		s["default"] = cluster.FormatDuration(d)
 	case int64:
-		s["default"] = formatSize(d)
+		s["default"] = FormatSize(d)
 	default:
 		s["default"] = d
 	}

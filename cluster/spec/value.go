@@ -82,8 +82,8 @@ func parseSize(s string) (int64, *wrong) {
 	return 0, w
 }
 
-// formatSize writes n with the largest unit that divides it.
-func formatSize(n int64) string {
+// FormatSize writes n with the largest unit that divides it.
+func FormatSize(n int64) string {
 	if n == 0 {
 		return "0"
 	}
@@ -119,7 +119,7 @@ func literalOf(k *Key, field any) string {
 	case *int:
 		return strconv.Itoa(*p)
 	case *int64:
-		return quote(formatSize(*p))
+		return quote(FormatSize(*p))
 	case *bool:
 		return strconv.FormatBool(*p)
 	case *time.Duration:
@@ -165,7 +165,7 @@ func (k *Key) bounds() string {
 		case Duration:
 			return cluster.FormatDuration(time.Duration(n))
 		case Size:
-			return formatSize(n)
+			return FormatSize(n)
 		}
 		return strconv.FormatInt(n, 10)
 	}

@@ -200,6 +200,9 @@ var (
 	DiskFull = declare(Kind{Code: "disk-full", Severity: Crit, Ends: WithCopy,
 		Text:   "writes to {object} are failing because {disk}",
 		Remedy: "free up space on that file system or enlarge it; see hanode volume status {object}"})
+	ImageGrowthFailed = declare(Kind{Code: "image-growth-failed", Severity: Warn, Ends: WithCopy,
+		Text:   "{what}",
+		Remedy: "check the kernel log of the active node; the volume keeps its size, and the attempt is repeated"})
 	StandbySlow = declare(Kind{Code: "standby-slow", Severity: Warn, Ends: WithService,
 		Text:   "writes to {service} are waiting for the replica on {node}",
 		Remedy: "check the disk of {node} and the links to it; after {time}, the service continues without that replica"})

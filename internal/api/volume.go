@@ -185,6 +185,18 @@ type VolumeOne struct {
 	NoSyncfs string `json:"no_syncfs,omitempty"`
 	// CachedWriters says that files opened for reading and writing use the page cache, as they must before Linux 6.6 to be mapped.
 	CachedWriters bool `json:"cached_writers,omitempty"`
+	// Layout is "image" or empty. Image is the space in that image, which only the active node knows. Files and FreeBytes describe the backing directory.
+	Layout string      `json:"layout,omitempty"`
+	Image  *ImageSpace `json:"image,omitempty"`
+}
+
+// ImageSpace is the space in the file system of a volume with the image layout.
+type ImageSpace struct {
+	SizeBytes  int64 `json:"size_bytes"`
+	UsedBytes  int64 `json:"used_bytes"`
+	FreeBytes  int64 `json:"free_bytes"`
+	UsedInodes int64 `json:"used_inodes"`
+	FreeInodes int64 `json:"free_inodes"`
 }
 
 // Took is how many took so long: at least half of BelowUs, and less than it. 0: longer than all others.

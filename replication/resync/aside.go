@@ -50,6 +50,9 @@ type AsideOptions struct {
 	Most     int64                 // bytes of content kept in all; what does not fit is listed as omitted; 0: 10 GiB. Records are always kept
 	Now      time.Time
 	Why      string
+
+	// Omit returns why the files of a volume need not be copied into a set that begins in an epoch, or "". It may be nil.
+	Omit func(volume uint8, epoch cluster.Epoch) string
 }
 
 // Set is one that was set aside.
@@ -332,6 +335,12 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 		return nil
 	}
 	f.Size = s.Size
+	if a.opt.Omit != nil && a.set.Lost == 0 {
+		if f.Omitted = a.opt.Omit(k.volume, a.set.From.Epoch); f.Omitted != "" {
+			a.set.Omitted++
+			return nil
+		}
+	}
 	if used := min(s.Blocks*512, s.Size); a.set.Kept+used > a.opt.Most {
 		f.Omitted = fmt.Sprintf("its %d bytes would make the set exceed the limit of %d bytes", used, a.opt.Most)
 		a.set.Omitted++

@@ -56,7 +56,7 @@ func (w *works) setAside(from, to uint64) error {
 		names = append(names, w.start.Volumes[i].Name)
 	}
 	set, err := resync.SetAside(w.h.ctx, resync.AsideOptions{Dir: w.asideDir(), Journal: w.journal, From: from, To: to, Trees: w.trees, Names: names,
-		Changes: w.stream.VolumeChanges(), Now: time.Now(),
+		Changes: w.stream.VolumeChanges(), Now: time.Now(), Omit: w.omitFromSet,
 		Why: "the service continued on another node without these operations"})
 	if err != nil {
 		return err

@@ -26,6 +26,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/recorder"
 )
 
@@ -129,6 +130,9 @@ type crashWorld struct {
 	clients []*exec.Cmd
 	said    []*strings.Builder
 	known   known
+
+	mayForce bool        // a replica that is not in sync may be promoted
+	loops    [][2]string // see noteLoop
 }
 
 func (w *crashWorld) changed() {
@@ -175,7 +179,7 @@ func (w *crashWorld) facts() cluster.Facts {
 	for _, n := range w.nodes[1:] {
 		f.Peers = append(f.Peers, cluster.Peer{Run: cluster.Run{Member: n.no, Inc: 1}, ID: n.id, Name: n.name})
 	}
-	f.Rewind = w.rewind.Pending()
+	f.Rewind, f.Forced = w.rewind.Pending(), w.svc.Forced
 	w.site.addFacts(&f)
 	return f
 }
@@ -296,6 +300,9 @@ func (w *crashWorld) kill(nodes ...*crashNode) {
 // unmountLeft takes away what a server that has ended left mounted, as the daemon does before it starts the next one.
 func (w *crashWorld) unmountLeft(n *crashNode) {
 	w.t.Helper()
+	if err := image.RemoveStale(n.base + "/mnt"); err != nil {
+		w.t.Fatal(err)
+	}
 	if err := unix.Unmount(n.base+"/mnt", unix.MNT_DETACH); err != nil && err != unix.EINVAL && err != unix.ENOENT {
 		w.t.Fatalf("unmount what is left of %s: %v", n.name, err)
 	}
@@ -303,24 +310,31 @@ func (w *crashWorld) unmountLeft(n *crashNode) {
 
 const longLease = time.Hour
 
+func (w *crashWorld) grantTo(n *crashNode) cluster.Epoch {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	promises := []lock.Promise{{Node: 1, Inc: 1}, {Node: 2, Inc: 1}, {Node: 3, Inc: 1}}
+	grant := lock.Grant{Epoch: w.svc.Epoch, To: lock.Holder{Node: n.no, Inc: 1}, TTL: time.Second, Promises: promises}
+	r := w.svc.Grant(&w.grp, grant)
+	if r == lock.NotInSync && w.mayForce {
+		r = w.svc.Force(&w.grp, lock.ForceGrant{Grant: grant})
+	}
+	if r != lock.Accepted {
+		w.t.Fatalf("no grant to %s: %v", n.name, r)
+	}
+	w.grant = w.svc.Epoch
+	n.page.Set(w.grant, boottime().Add(longLease), page.Active)
+	w.spread()
+	return w.grant
+}
+
 // promote grants the service to a node that the log allows, and has it lead. early: it is killed meanwhile.
 func (w *crashWorld) promote(n *crashNode, early bool) bool {
 	w.t.Helper()
-	w.mu.Lock()
-	promises := []lock.Promise{{Node: 1, Inc: 1}, {Node: 2, Inc: 1}, {Node: 3, Inc: 1}}
-	if r := w.svc.Grant(&w.grp, lock.Grant{Epoch: w.svc.Epoch, To: lock.Holder{Node: n.no, Inc: 1}, TTL: time.Second, Promises: promises}); r != lock.Accepted {
-		w.mu.Unlock()
-		w.t.Fatalf("no grant to %s: %v", n.name, r)
-	}
-	e := w.svc.Epoch
-	w.grant = e
-	n.page.Set(e, boottime().Add(longLease), page.Active)
-	w.spread()
-	srv := n.srv
-	w.mu.Unlock()
+	e, srv := w.grantTo(n), n.srv
 	if early {
 		go srv.Lead(w.t.Context(), e)
-		time.Sleep(time.Duration(w.r.IntN(6000)) * time.Microsecond)
+		time.Sleep(time.Duration(w.r.IntN(6000+60_000*int(get(&w.board.Image)))) * time.Microsecond)
 		w.kill(n)
 		return false
 	}
@@ -482,8 +496,12 @@ func TestCrashThroughTheMount(t *testing.T) {
 }
 
 func crashThroughTheMount(t *testing.T, seed uint64, mode string, n int) {
-	w := newCrashWorld(t, seed, mode)
-	active, standby := w.nodes[1], w.nodes[2]
+	newCrashWorld(t, seed, mode).crash(n)
+}
+
+// crash kills so many volume servers while the clients work.
+func (w *crashWorld) crash(n int) {
+	t, active, standby := w.t, w.nodes[1], w.nodes[2]
 	w.promote(active, false)
 	w.awaitInSync()
 	began, killed, total := time.Now(), map[string]int{}, 0

@@ -35,6 +35,10 @@ func (w *crashWorld) must(lane int) int64 {
 // check: everything that was acknowledged is on the mount of the new active, and what is there is a prefix of what was done.
 func (w *crashWorld) check(n *crashNode) {
 	w.t.Helper()
+	if get(&w.board.Image) != 0 {
+		w.checkImage(n)
+		return
+	}
 	dir := n.base + "/mnt"
 	var have [lanes]int64
 	var logs [appenders][]byte
@@ -259,6 +263,10 @@ func (w *crashWorld) checkDocument(dir string) int64 {
 // alike ends the clients' work and compares both mounts: names, numbers, kinds, modes, sizes, times, links and content.
 func (w *crashWorld) alike(active, standby *crashNode) {
 	w.t.Helper()
+	if get(&w.board.Image) != 0 {
+		w.imagesAreAlike(active, standby)
+		return
+	}
 	w.dismiss()
 	look := func(n *crashNode) string {
 		var out strings.Builder

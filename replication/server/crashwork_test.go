@@ -40,6 +40,7 @@ type board struct {
 	Common [appenders]int64
 	Base   [lanes]int64 // what the copy held when the clients began
 	Mend   int64        // lane 5 is still clearing up after the last crash
+	Image  int64        // 1: the volume has the image layout, and other lanes
 }
 
 func openBoard(path string) (*board, error) {
@@ -63,6 +64,9 @@ func set(p *int64, v int64) { atomic.StoreInt64(p, v) }
 
 // work is one lane, until something fails: then the active is gone.
 func work(lane int, dir string, b *board) error {
+	if get(&b.Image) != 0 {
+		return b.imageWork(lane, dir)
+	}
 	switch lane {
 	case laneSparse:
 		return b.sparse(dir)

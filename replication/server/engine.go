@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
@@ -37,7 +38,8 @@ type works struct {
 	trees   []*tree.Tree
 	stream  *stream.Stream
 	mounts  []*volume.FS
-	ended   chan struct{} // closed when the stream's Run has returned
+	images  []*image.Image // by volume; nil for the default layout
+	ended   chan struct{}  // closed when the stream's Run has returned
 	halt    context.CancelFunc
 
 	copying   copying
@@ -50,6 +52,7 @@ type works struct {
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
 	suspended atomic.Uint64
 	fenced    atomic.Bool
+	endDrain  atomic.Pointer[context.CancelFunc]
 	holdFrom  atomic.Int64 // Facts.HoldFrom
 	hungAfter atomic.Int64 // Facts.DiskHung
 
@@ -79,6 +82,7 @@ func newWorks(h *host, s Start) (*works, error) {
 	}
 	w := &works{h: h, start: s, news: make(chan struct{}), wants: map[cluster.MemberNo]string{}, paces: map[cluster.MemberNo]*taking{}, ended: make(chan struct{})}
 	w.copying.w, w.brake.free.L, w.farBrake.free.L = w, &w.brake.mu, &w.farBrake.mu
+	w.images = newImages(s.Volumes)
 	w.state = journal.StateFile{FS: disk.OS{}, Dir: s.Volumes[0].Backing}
 	return w, nil
 }
@@ -90,6 +94,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if ready.Made, err = s.prepare(set); err != nil {
 		return ready, err
 	}
+	ready.Warnings = w.prepareForImages()
 	first := s.Volumes[0]
 	if w.mine, err = take(first.Backing); err != nil {
 		return ready, err
@@ -229,9 +234,9 @@ func (w *works) failed(err error) {
 func (w *works) mount() error {
 	for i := range w.start.Volumes {
 		v := &w.start.Volumes[i]
-		fs, err := volume.New(volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
+		fs, err := volume.New(w.withImage(i, volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
 			Log: w.logOf(i), Slow: w.slowOf(i), Gate: w.gate, Busy: w.holdsPatch, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
-			Kernel: w.h.kernel, CachedWriters: w.start.CachedWriters})
+			Kernel: w.h.kernel, CachedWriters: w.start.CachedWriters}))
 		if err != nil {
 			return err
 		}
@@ -359,11 +364,28 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 }
 
 func (w *works) Drain(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	w.endDrain.Store(&cancel)
+	if err := w.freezeImages(ctx); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	_, err := w.stream.Drain(ctx)
 	return err
 }
 
-func (w *works) Undrain() { w.stream.Undrain() }
+// Undrain also ends a Drain that is still flushing an image, which would otherwise hold the writes afterward.
+func (w *works) Undrain() {
+	if cancel := w.endDrain.Load(); cancel != nil {
+		(*cancel)()
+	}
+	w.stream.Undrain()
+	w.thawImages()
+}
+
 func (w *works) GoAlone() { w.stream.GoAlone() }
 
 // Fence ends what was being done: nothing is acknowledged after it.
@@ -377,8 +399,8 @@ func (w *works) Fence(why string) {
 
 // Abort answers whatever is asked of the mounts with errors. Holders are killed: they would read on from the kernel's cache.
 func (w *works) Abort() {
-	for _, fs := range w.mounts {
-		if _, err := fs.Shut(true); err != nil {
+	for i := range w.mounts {
+		if err := w.abortMount(i); err != nil {
 			w.h.log.Warn("cannot abort the mount", "err", err)
 		}
 	}
@@ -440,8 +462,10 @@ func (w *works) Close(ctx context.Context) error {
 			w.h.log.Info("the journal of this replica is not fully applied; the rest will be applied at the next start", "why", err)
 		}
 	}
-	for _, fs := range w.mounts {
-		if err := fs.Close(); err != nil {
+	for i, fs := range w.mounts {
+		if w.images[i] != nil && w.tenure.Load() != nil { // its promotion failed
+			errs = append(errs, w.abortMount(i))
+		} else if err := fs.Close(); err != nil {
 			_, err = fs.Abort(true)
 			errs = append(errs, err)
 		}
@@ -472,6 +496,8 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 		return w.planRewind(ctx, o)
 	case OrderBookmark:
 		return w.setBookmark(o)
+	case OrderGrow:
+		return nil, w.growImage(o)
 	case OrderVerify:
 		return w.verify(ctx, o)
 	}

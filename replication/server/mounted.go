@@ -30,6 +30,10 @@ func (w *works) watchMounts(ctx context.Context) {
 	defer woken.Close()
 	defer context.AfterFunc(ctx, func() { wake.Close() })()
 	defer wake.Close()
+	waitMs := 10_000
+	if w.hasImages() { // nothing announces an error in their file systems
+		waitMs = 1000
+	}
 	for ctx.Err() == nil {
 		if err := w.putBack(); err != nil {
 			w.unreachable(err)
@@ -39,15 +43,15 @@ func (w *works) watchMounts(ctx context.Context) {
 		case <-ctx.Done():
 		case <-time.After(lookAgain):
 			change := []unix.PollFd{{Fd: int32(list), Events: unix.POLLPRI}, {Fd: int32(woken.Fd()), Events: unix.POLLIN}}
-			_, _ = unix.Poll(change, 10_000)
+			_, _ = unix.Poll(change, waitMs)
 		}
 	}
 }
 
 // putBack mounts again what somebody has unmounted.
 func (w *works) putBack() error {
-	for i, fs := range w.mounts {
-		again, err := fs.PutBack()
+	for i := range w.mounts {
+		again, err := w.keepInPlace(i)
 		if again {
 			w.h.log.Warn("remounted a volume that another process had unmounted", "volume", w.start.Volumes[i].Name, "path", w.start.Volumes[i].Path)
 		}

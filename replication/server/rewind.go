@@ -54,21 +54,34 @@ func (w *works) openMounts(ctx context.Context) (Led, error) {
 		}
 		return Led{Rewinds: led.Rewinds}, err
 	}
+	if err := w.makeWritable(); err != nil {
+		return Led{Spent: errors.Is(err, errGate)}, err
+	}
+	if led.Images, err = w.mountImages(); err != nil {
+		return Led{Spent: w.tenure.Load() == nil, Rewinds: led.Rewinds}, err
+	}
 	w.promotion.led = nil
+	led.TookUs += time.Since(began).Microseconds()
+	return led, nil
+}
+
+func (w *works) makeWritable() error {
 	w.promotion.roles.Lock()
 	defer w.promotion.roles.Unlock()
 	t := w.tenure.Load()
 	if t == nil {
-		return Led{Spent: true}, errGate
+		return errGate
+	}
+	if w.promotion.writable {
+		return nil
 	}
 	for _, fs := range w.mounts {
 		if err := fs.SetRole(volume.Active, t.Epoch); err != nil {
-			return Led{}, err
+			return err
 		}
 	}
 	w.promotion.writable = true
-	led.TookUs += time.Since(began).Microseconds()
-	return led, nil
+	return nil
 }
 
 func (w *works) rewind(ctx context.Context) ([]cluster.RewindResult, error) {

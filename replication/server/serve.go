@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/volume"
 )
 
@@ -67,6 +68,9 @@ func Main(args []string) int {
 		}
 		return a
 	}}))
+	if len(args) == 2 && args[0] == imageHelper {
+		return image.Helper(args[1])
+	}
 	if len(args) != 1 {
 		fmt.Fprintln(os.Stderr, "volume-server is an internal command that only the daemon runs")
 		return 2

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/memory"
 )
 
@@ -63,6 +64,7 @@ type Led struct {
 	Regions    []memory.Region  `json:"regions,omitempty"`
 	Left       []string         `json:"left,omitempty"` // images that were newer than the files, and are not used
 
+	Images  []string               `json:"images,omitempty"`  // what happened to the file systems of volumes with the image layout
 	Rewinds []cluster.RewindResult `json:"rewinds,omitempty"` // that the promotion has ended, or has failed to apply
 }
 
@@ -112,6 +114,9 @@ type Volume struct {
 
 	NoSyncfs      string `json:"no_syncfs,omitempty"`      // why sync and syncfs do not reach the volume
 	CachedWriters bool   `json:"cached_writers,omitempty"` // see volume.FS.CachedWriters
+
+	Layout string       `json:"layout,omitempty"`
+	Image  *image.Usage `json:"image,omitempty"` // nil: no image is mounted; the space above is that of the backing disk
 }
 
 // Status is everything that a volume server shows.

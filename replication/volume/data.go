@@ -41,6 +41,9 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 	}
 	op.Data = nil
 	if err != nil {
+		if v.cfg.WriteFailed != nil {
+			v.cfg.WriteFailed(err)
+		}
 		return 0, gone(err)
 	}
 	v.stats.Writes.Add(1)

@@ -53,6 +53,8 @@ type Config struct {
 	Bulk func(bytes int64, f func() error) error
 	// Slow waits while writers are to be slowed: before a write takes anything, and before any other operation reserves room or is submitted. nil: nobody is.
 	Slow func(bytes int)
+	// WriteFailed is called before a write is answered with an error. It may be nil.
+	WriteFailed func(error)
 	// MaxHandles is how many files clients may have open, of all processes together: one more is refused with ENFILE. 0: a million, which cost this process half a GiB.
 	MaxHandles int
 	// CachedWriters makes the volume behave as on a kernel before 6.6, whatever the kernel offers. It is for tests.

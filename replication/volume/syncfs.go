@@ -10,6 +10,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/loopdev"
 )
 
 // The kernel passes sync(2) and syncfs(2) only to FUSE servers that it trusts:
@@ -132,42 +134,12 @@ var offeredCapabilities = sync.OnceValue(func() uint64 {
 	return in.Flags64()
 })
 
-// attachLoop returns a loop device with an empty file behind it. The kernel detaches the device when
-// the returned file is closed and nothing is mounted from it, so a killed server leaks none.
+// attachLoop returns a loop device with an empty file behind it.
 func attachLoop() (*os.File, error) {
-	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer control.Close()
 	empty, err := unix.MemfdCreate("hanode-volume", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("memfd_create", err)
 	}
 	defer unix.Close(empty)
-	// Another process can take the free device first, for example when all volume servers start at once.
-	const attempts = 1000
-	for range attempts {
-		var loop *os.File
-		if loop, err = openFreeLoop(control); err != nil {
-			return nil, err
-		}
-		err = unix.IoctlLoopConfigure(int(loop.Fd()), &unix.LoopConfig{Fd: uint32(empty), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}})
-		if err == nil {
-			return loop, nil
-		}
-		loop.Close()
-		if err != unix.EBUSY {
-			break
-		}
-	}
-	return nil, os.NewSyscallError("LOOP_CONFIGURE", err)
-}
-
-func openFreeLoop(control *os.File) (*os.File, error) {
-	n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
-	if err != nil {
-		return nil, os.NewSyscallError("LOOP_CTL_GET_FREE", err)
-	}
-	return os.OpenFile("/dev/loop"+strconv.Itoa(n), os.O_RDWR, 0)
+	return loopdev.Attach(unix.LoopConfig{Fd: uint32(empty)})
 }

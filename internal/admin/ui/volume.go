@@ -69,6 +69,11 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 				}
 			}
 			fmt.Fprintln(w)
+			if m := v.Image; m != nil {
+				fmt.Fprintf(w, "%simage of %s: %s used, %s and %s free\n", label(""), size(m.SizeBytes), size(m.UsedBytes), size(m.FreeBytes), count(m.FreeInodes, "inode"))
+			} else if v.Layout == "image" {
+				fmt.Fprintf(w, "%simage, not mounted on this node\n", label(""))
+			}
 			if v.NoSyncfs != "" {
 				wrap(w, o, label(""), "sync and syncfs have no effect on this volume, so use fsync: "+clean(v.NoSyncfs))
 			}

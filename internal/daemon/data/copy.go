@@ -31,6 +31,8 @@ type Copy struct {
 	keeping sync.Mutex
 	opening atomic.Uint64 // changes while a volume server makes progress in its start
 
+	imageStatus chan struct{} // see noteImages
+
 	mu     sync.Mutex
 	server *server.Server       // nil: none that has opened its copy
 	grant  cluster.Epoch        // of the tenure that it leads; 0: standby
@@ -69,7 +71,7 @@ func New(c Config) *Copy {
 	if c.Launch == nil {
 		c.Launch = server.Launch
 	}
-	return &Copy{Config: c, told: make(chan struct{}), raws: map[uint64]*link.Raw{}, dials: map[dialled]bool{}}
+	return &Copy{Config: c, told: make(chan struct{}), imageStatus: make(chan struct{}, 1), raws: map[uint64]*link.Raw{}, dials: map[dialled]bool{}}
 }
 
 // CatchUp takes what the log says now. From when the service is known to the daemon, each change is told.
@@ -169,6 +171,7 @@ func (v *Copy) Run(ctx context.Context) {
 	beside.Go(func() { v.scrub(ctx) })
 	beside.Go(func() { v.watchSource(ctx) })
 	beside.Go(func() { v.watchRepairSpace(ctx) })
+	beside.Go(func() { v.growImages(ctx) })
 	defer beside.Wait()
 	defer func() {
 		if err := v.unmount(context.Background()); err != nil {

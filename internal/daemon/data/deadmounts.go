@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/hanode/hanode/internal/base/mounts"
+	"github.com/hanode/hanode/replication/image"
 )
 
 // DeadMounts finds mounts of volumes that containers still hold after the volume server has exited. Every access to
@@ -40,7 +41,7 @@ func (d *DeadMounts) Find(services map[string]string) (map[string][]mounts.Forei
 	}
 	devices, gone := map[string]string{}, maps.Clone(d.devices)
 	for _, m := range own {
-		if service := services[m.Point]; service != "" && isVolume(m) {
+		if service := services[m.Point]; service != "" && (isVolume(m) || image.IsMount(m)) {
 			devices[m.Dev] = service
 			delete(gone, m.Dev)
 		}
@@ -61,7 +62,7 @@ func (d *DeadMounts) Find(services map[string]string) (map[string][]mounts.Forei
 			}
 		}
 		for _, m := range foreign {
-			if service := gone[m.Dev]; service != "" && isVolume(m.Mount) {
+			if service := gone[m.Dev]; service != "" && (isVolume(m.Mount) || image.IsMount(m.Mount)) {
 				devices[m.Dev] = service
 				dead[service] = append(dead[service], m)
 			}

@@ -30,6 +30,9 @@ func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
 		step(state.StepOther, "incomplete resync rolled back to the last consistent state", "")
 	}
 	out = append(out, rewindSteps(led)...)
+	for _, note := range led.Images {
+		step(state.StepOther, note, "")
+	}
 	if volumes {
 		step(state.StepData, "volumes writable ("+api.Counted(int64(led.Applied), "operation")+" replayed)", fmt.Sprintf("position %d,%d,%d", led.Pos.Epoch, led.Pos.Gen, led.Pos.Seq))
 	}

@@ -200,7 +200,11 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	v.set(missed != "", alarm.CheckpointLate, missed)
 	full := fullDisk(st)
 	v.Programs.NoteFull(full)
-	v.set(full != "", alarm.DiskFull, full)
+	if image := fullImage(st); full == "" && image != "" {
+		v.set(true, alarm.DiskFull.Do("delete files in the volume, or raise its size and apply the spec"), image)
+	} else {
+		v.set(full != "", alarm.DiskFull, full)
+	}
 	v.watchCopy(st)
 }
 

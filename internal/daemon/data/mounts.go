@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/recorder"
 )
 
@@ -37,7 +38,11 @@ func Unmount(paths []string) error {
 	}
 	var errs []error
 	for _, m := range all {
-		if !isVolume(m) || !slices.Contains(paths, m.Point) || !leadsTo(m.Point, m.ID) {
+		if !isVolume(m) || !slices.Contains(paths, m.Point) {
+			continue
+		}
+		errs = append(errs, image.RemoveStale(m.Point))
+		if !leadsTo(m.Point, m.ID) {
 			continue
 		}
 		if err := unix.Unmount(m.Point, unix.MNT_DETACH|unix.MNT_FORCE); err != nil && err != unix.EINVAL {

@@ -26,6 +26,7 @@ func (v *Copy) poll(ctx context.Context, srv *server.Server) {
 	v.noteRewind()
 	v.mu.Unlock()
 	v.watchAlarms(&st)
+	v.noteImages(&st)
 }
 
 // Refresh queries the volume server again, so that the status is current.

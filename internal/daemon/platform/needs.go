@@ -27,6 +27,9 @@ func Obstacles(ctx context.Context, sv *cluster.ServiceSpec) []Gap {
 	if len(sv.Volumes) > 0 {
 		needs = append(needs, need{block("volume", sv.Volumes[0].Name), fuse})
 	}
+	if at := slices.IndexFunc(sv.Volumes, cluster.VolumeSpec.Image); at >= 0 {
+		needs = append(needs, need{block("volume", sv.Volumes[at].Name), images})
+	}
 	if at := slices.IndexFunc(sv.Processes, func(p cluster.ProcessSpec) bool { return p.Systemd != "" }); at >= 0 {
 		needs = append(needs, need{block("process", sv.Processes[at].Name), func() api.Feature { return systemd(ctx) }})
 	}
@@ -39,6 +42,9 @@ func Limits(sv *cluster.ServiceSpec, noCgroups string) []Gap {
 	var needs []need
 	if len(sv.Volumes) > 0 {
 		needs = append(needs, need{block("volume", sv.Volumes[0].Name), mappings})
+	}
+	if at := slices.IndexFunc(sv.Volumes, cluster.VolumeSpec.Image); at >= 0 {
+		needs = append(needs, need{block("volume", sv.Volumes[at].Name), imagePrivileges})
 	}
 	if len(sv.Memories) > 0 {
 		needs = append(needs, need{block("memory", sv.Memories[0].Name), tracking})

@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/cgroup/lineage"
 	"github.com/hanode/hanode/netid/gate"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/volume"
 )
@@ -36,6 +37,7 @@ const (
 	Mappings   = "shared-mappings"
 	Syncfs     = "syncfs"
 	Tracking   = "write-tracking"
+	Images     = "image-layout" // tested only for services that use it
 )
 
 // Probe tests every feature. It leaves nothing behind, and may run next to a daemon.
@@ -192,6 +194,27 @@ func syncfs() api.Feature {
 		return api.Feature{Name: Syncfs, State: api.FeatureLimited, Found: "sync and syncfs have no effect on volumes: " + err.Error(),
 			Effect: "Only fsync, fdatasync and msync make writes to a volume durable."}
 	}
+}
+
+func images() api.Feature { return imagesOf(image.Supported()) }
+
+func imagesOf(err error) api.Feature {
+	if err == nil {
+		return ok(Images, "available")
+	}
+	do := "run modprobe loop; in a container, use the default layout"
+	if errors.Is(err, image.ErrNoTool) {
+		do = "install the package e2fsprogs"
+	}
+	return api.Feature{Name: Images, State: api.FeatureMissing, Found: err.Error(), Effect: "Volumes with the image layout cannot be mounted on this machine.", Do: do}
+}
+
+func imagePrivileges() api.Feature {
+	if image.Privileged() {
+		return ok(Images, "available")
+	}
+	return api.Feature{Name: Images, State: api.FeatureLimited, Found: "the daemon lacks the capability CAP_SYS_RESOURCE",
+		Effect: "An image cannot grow, and writes to it can stall when the machine is short of memory.", Do: "grant that capability to the daemon"}
 }
 
 func tracking() api.Feature { return trackingOf(region.KernelTracking()) }

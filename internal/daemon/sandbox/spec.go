@@ -129,6 +129,9 @@ func DataDirs(services []cluster.ServiceSpec) (out []string) {
 	for i := range services {
 		for _, v := range services[i].Volumes {
 			out = append(out, v.Backing)
+			if v.Image() {
+				out = append(out, v.Path)
+			}
 		}
 		if dir := services[i].RewindDir(); dir != "" {
 			out = append(out, dir)

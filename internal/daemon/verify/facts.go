@@ -219,6 +219,8 @@ type Volume struct {
 	Unlisted  Fact[bool]     // its file system is in neither fstab nor a mount unit
 	Links     Fact[[]string] // symbolic links to directories outside the volumes
 	WriteRate Fact[int64]    // bytes per second, on the active node
+
+	ImageBytes Fact[int64] // disk space that its image occupies
 }
 
 // Exit is the result of a command.

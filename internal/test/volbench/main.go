@@ -11,6 +11,8 @@ package main
 import (
 	"fmt"
 	"os"
+
+	"github.com/hanode/hanode/replication/image"
 )
 
 func main() {
@@ -29,6 +31,8 @@ func main() {
 		err = serve(args)
 	case "node":
 		err = node(args)
+	case "image":
+		os.Exit(image.Helper(args[0]))
 	case "echo":
 		err = echo(args)
 	case "ask":

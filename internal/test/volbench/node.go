@@ -157,6 +157,9 @@ func node(args []string) error {
 	}
 	go func() {
 		for sc := bufio.NewScanner(os.Stdin); sc.Scan(); {
+			if sc.Text() == "image" {
+				fmt.Println("image:", mountImage(*mount))
+			}
 			if sc.Text() == "insync" {
 				facts.InSync = cluster.SetOf(1, 2)
 				s.SetFacts(facts)

@@ -53,7 +53,7 @@ type bench struct {
 	live map[*proc]bool
 }
 
-var allSystems = []string{"local", "loopback", "hanode-sync", "hanode-sync-on-fsync", "hanode-async", "gluster"}
+var allSystems = []string{"local", "loopback", "hanode-sync", "hanode-sync-on-fsync", "hanode-async", imageSystem, "gluster"}
 
 func run(args []string) error {
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)
@@ -393,6 +393,9 @@ func (b *bench) system(name string, use func(dir string) error) error {
 	if !ok {
 		return errors.New("no such system")
 	}
+	if name == imageSystem {
+		mode = "sync-on-fsync"
+	}
 	standby, err := b.start(true, "node", "--member", "2", "--mode", mode, "--backing", back(1), "--mount", mnt+"s", "--if", ifName("vb"), "--addr", addrB+"/24")
 	if err != nil {
 		return err
@@ -424,6 +427,12 @@ func (b *bench) system(name string, use func(dir string) error) error {
 			if _, err := p.await("insync"); err != nil {
 				return err
 			}
+		}
+	}
+	if name == imageSystem {
+		fmt.Fprintln(active.in, "image")
+		if line, err := active.await("image:"); line != "image: <nil>" {
+			return fmt.Errorf("%s %v", line, err)
 		}
 	}
 	return use(mnt)

@@ -129,6 +129,9 @@ func untilTerm(v *volume.FS, t *tree.Tree) error {
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
 	go func() {
 		<-stop
+		if mountedImage != nil {
+			mountedImage.Abort(func() { v.Abort(false) })
+		}
 		v.Abort(false)
 	}()
 	v.Serve()

@@ -40,6 +40,8 @@ var targets = []target{
 	{system: "hanode-sync-on-fsync", workload: "sqlite_delete", of: "gluster", times: 10},
 	{system: "hanode-sync-on-fsync", workload: "create_4k", of: "loopback", times: 0.8},
 	{system: "hanode-sync-on-fsync", workload: "untar", of: "loopback", times: 0.8},
+	{system: imageSystem, workload: "create_4k_durable", of: "local", times: 0.7},
+	{system: imageSystem, workload: "untar_durable", of: "local", times: 0.7},
 	{system: "hanode-sync-on-fsync", workload: "pgbench", of: "postgres-own-sync", times: 0.85},
 }
 

@@ -47,7 +47,8 @@ var workloads = []struct {
 	run  func(*job) error
 }{
 	{"write_seq", writeSeq}, {"read_seq", readSeq}, {"write_rand_4k", writeRand}, {"fdatasync_4k", fdatasync}, {"fdatasync_4k_4jobs", fdatasync4},
-	{"create_4k", create4k}, {"untar", untar}, {"sqlite_wal", func(j *job) error { return sqlite(j, "WAL") }},
+	{"create_4k", create4k}, {"untar", untar}, {"create_4k_durable", createDurable}, {"untar_durable", untarDurable},
+	{"sqlite_wal", func(j *job) error { return sqlite(j, "WAL") }},
 	{"sqlite_delete", func(j *job) error { return sqlite(j, "DELETE") }}, {"pgbench", pgbench},
 }
 

@@ -107,13 +107,6 @@ service "db" {
     cache = "writeback"
   }
 
-  volume "spool" {
-    path   = "/srv/spool"
-    mode   = "sync-on-fsync"
-    layout = "image"
-    size   = "10GiB"
-  }
-
   dns "db.example.org" {
     server    = "10.0.0.2"
     key       = "/etc/hanode/db.key"
@@ -349,4 +342,15 @@ verify "san" {
   remedy   = "check the cables"
   user     = "nobody"
   group    = "nogroup"
+}
+
+service "spool" {
+  nodes = ["a", "b"]
+
+  volume "spool" {
+    path   = "/srv/spool"
+    mode   = "sync-on-fsync"
+    layout = "image"
+    size   = "10GiB"
+  }
 }

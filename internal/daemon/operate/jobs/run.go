@@ -111,6 +111,8 @@ func (r *run) needsSnapshot(sv *cluster.ServiceSpec) bool {
 // checkArchive refuses an archive that has fallen behind, because the job would report success for old data.
 func (b *Orders) checkArchive(ctx context.Context, sv *cluster.ServiceSpec, latest bool) error {
 	switch {
+	case slices.ContainsFunc(sv.Volumes, cluster.VolumeSpec.Image):
+		return fmt.Errorf("%s has a volume with the image layout, so there is no snapshot; a drill needs restored files, see --from", sv.Name)
 	case sv.Rewind == nil:
 		return fmt.Errorf(`%s has no rewind block, so there is no snapshot; add rewind { keep = "0s" }`, sv.Name)
 	case !sv.ArchivesOn(b.Self):

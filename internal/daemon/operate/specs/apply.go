@@ -41,6 +41,9 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
 		return nil, err
 	}
+	if err := checkLayouts(now, next); err != nil {
+		return nil, err
+	}
 	changed, same := touched(next, changes)
 	plan := &api.Plan{Order: fmt.Sprintf("apply %s", file), SpecVersion: version, Unchanged: same}
 	for _, c := range changes {

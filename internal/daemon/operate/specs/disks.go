@@ -57,6 +57,7 @@ func (b *Orders) unfit(next *cluster.Spec, self string) []spec.Problem {
 			return nil
 		}
 		out = append(out, disks.Misfit(sv, data)...)
+		out = append(out, b.unfitLayouts(sv)...)
 		k, err := disks.Read(filepath.Join(b.Dir.Path, "volumes", sv.Name+".json"))
 		if err == nil || errors.Is(err, os.ErrNotExist) {
 			files, begins := b.filesOf(sv, self)

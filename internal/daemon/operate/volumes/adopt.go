@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/server"
@@ -187,6 +188,11 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 		out.Text = append(out.Text, "the divergent writes of this replica remain in "+filepath.Join(at.Backing, "divergent"))
 	}
 	out.Next = append(out.Next, "ls "+to)
+	file = filepath.Join(to, image.FileName)
+	if _, err := os.Lstat(file); err == nil {
+		out.Text = append(out.Text, fmt.Sprintf("the volume had the image layout, so its files are in the directory %s inside %s", image.RootName, file))
+		out.Next = append(out.Next, "mount -o loop "+file+" /mnt")
+	}
 	return out, nil
 }
 

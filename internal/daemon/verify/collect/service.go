@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/daemon/verify"
 	"github.com/hanode/hanode/netid/name"
+	"github.com/hanode/hanode/replication/image"
 )
 
 func (c *collection) deployment(ctx context.Context, s Service) verify.Deployment {
@@ -38,6 +39,9 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 		}
 		if one.Unlisted.Why = one.FS.Why; one.FS.Known && !c.BeforeMove {
 			one.Unlisted = verify.Of(c.unlisted(one.FS.Value))
+		}
+		if v.Image() {
+			one.ImageBytes = verify.Of(image.Allocated(v.Backing + "/tree"))
 		}
 		if s.Active && !c.BeforeMove {
 			one.Links = verify.Of(c.linksOut(v))
@@ -140,9 +144,9 @@ func (c *collection) volumeOf(path string) *cluster.VolumeSpec {
 	return nil
 }
 
-// stored returns where this node keeps a path. In a volume, that is the backing directory.
+// stored returns where this node keeps a path. In a volume, that is the backing directory, unless the files are in an image.
 func (c *collection) stored(path string) string {
-	if v := c.volumeOf(path); v != nil && v.Backing != "" {
+	if v := c.volumeOf(path); v != nil && v.Backing != "" && !v.Image() {
 		return v.Backing + "/tree" + strings.TrimPrefix(path, v.Path)
 	}
 	return path
