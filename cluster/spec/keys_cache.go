@@ -4,7 +4,7 @@ import "github.com/hanode/hanode/cluster"
 
 func cacheKey() Key {
 	return Key{Name: "cache", Type: Word, Values: []string{"none", "writeback"}, Class: NextGrant, Example: `"writeback"`,
-		Doc:   "With none, which is the default, every write is passed to replication before it returns. With writeback, the kernel keeps writes in its page cache until they are fsynced, as on a local disk. This is faster for databases, but a failover can lose the writes that were not fsynced, in any order. It requires mode sync-on-fsync or async.",
+		Doc:   "With none, which is the default, every write is passed to replication before it returns. With writeback, the kernel keeps writes in its page cache until they are fsynced, as on a local disk. This is faster for databases, but a failover can lose the writes that were not fsynced, in any order. It requires mode sync-on-fsync or async, and cannot be used with a hot standby or a memory block.",
 		field: at(func(v *cluster.VolumeSpec) any { return &v.Cache })}
 }
 
@@ -25,6 +25,12 @@ func (d *decoder) caches(sv *cluster.ServiceSpec) {
 		case v.Mode == "sync":
 			d.refer(sv, at, `cache = "writeback" cannot be used with mode sync, because a cached write returns before it reaches the standby`,
 				`set mode = "sync-on-fsync" if the application calls fsync, as databases do; otherwise remove the cache key`)
+		case len(sv.Memories) > 0:
+			d.refer(sv, at, `cache = "writeback" cannot be used with a memory block, because a checkpoint could survive a failover without the writes that preceded it`,
+				"remove the cache key, or move the memory block to a separate service")
+		case sv.Hot():
+			d.refer(sv, at, `cache = "writeback" cannot be used with a hot standby, because files that were opened on the standby cannot be read after a takeover`,
+				`remove the cache key, or set standby = "cold"`)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // settleCache removes the cache from a generated volume that cannot have one.
-func settleCache(v *cluster.VolumeSpec) {
-	if v.Mode == "sync" || v.Image() {
+func settleCache(sv *cluster.ServiceSpec, v *cluster.VolumeSpec) {
+	if v.Mode == "sync" || v.Image() || sv.Hot() || len(sv.Memories) > 0 {
 		v.Cache = ""
 	}
 }

@@ -47,12 +47,12 @@ type works struct {
 	asides    asides
 	feed      feed
 	promotion promotion
+	drains    drains
 	disk      calls // on the journal and the trees
 
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
 	suspended atomic.Uint64
 	fenced    atomic.Bool
-	endDrain  atomic.Pointer[context.CancelFunc]
 	holdFrom  atomic.Int64 // Facts.HoldFrom
 	hungAfter atomic.Int64 // Facts.DiskHung
 
@@ -236,7 +236,7 @@ func (w *works) mount() error {
 		v := &w.start.Volumes[i]
 		fs, err := volume.New(w.withImage(i, volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
 			Log: w.logOf(i), Slow: w.slowOf(i), Gate: w.gate, Busy: w.holdsPatch, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
-			Kernel: w.h.kernel, CachedWriters: w.start.CachedWriters}))
+			Kernel: w.h.kernel, Flusher: w.start.flusherOf(v), CachedWriters: w.start.CachedWriters}))
 		if err != nil {
 			return err
 		}
@@ -363,27 +363,30 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 	return w.openMounts(ctx)
 }
 
+// Drain flushes the caches and images while the stream still accepts operations, and then drains the stream.
 func (w *works) Drain(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	w.endDrain.Store(&cancel)
-	if err := w.freezeImages(ctx); err != nil {
-		return err
+	ctx, end := w.drains.begin(ctx)
+	defer end()
+	for _, fs := range w.mounts {
+		if err := fs.HoldWrites(ctx); err != nil {
+			return err
+		}
 	}
-	if err := ctx.Err(); err != nil {
+	if err := w.freezeImages(ctx); err != nil {
 		return err
 	}
 	_, err := w.stream.Drain(ctx)
 	return err
 }
 
-// Undrain also ends a Drain that is still flushing an image, which would otherwise hold the writes afterward.
 func (w *works) Undrain() {
-	if cancel := w.endDrain.Load(); cancel != nil {
-		(*cancel)()
-	}
-	w.stream.Undrain()
-	w.thawImages()
+	w.drains.cancel(func() {
+		w.stream.Undrain()
+		w.thawImages()
+		for _, fs := range w.mounts {
+			fs.ReleaseWrites()
+		}
+	})
 }
 
 func (w *works) GoAlone() { w.stream.GoAlone() }
@@ -495,7 +498,7 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 	case OrderPlanRewind:
 		return w.planRewind(ctx, o)
 	case OrderBookmark:
-		return w.setBookmark(o)
+		return w.setBookmark(ctx, o)
 	case OrderGrow:
 		return nil, w.growImage(o)
 	case OrderVerify:

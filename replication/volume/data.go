@@ -28,7 +28,7 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 	op := ops.Get().(*replication.Op)
 	defer ops.Put(op)
 	*op = replication.Op{Kind: replication.Write, ID: n.id, Off: int64(in.Offset), Data: data}
-	if in.WriteFlags&fuse.WRITE_CACHE != 0 { // the kernel writes back only what was stored through mappings
+	if in.WriteFlags&fuse.WRITE_CACHE != 0 && v.cache == nil { // the kernel writes back only what was stored through mappings
 		op.Flags = replication.FlagMapped
 	}
 	var err error
@@ -44,6 +44,7 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 		if v.cfg.WriteFailed != nil {
 			v.cfg.WriteFailed(err)
 		}
+		v.writeFailed(n, in, op.Off+int64(len(data)), err)
 		return 0, gone(err)
 	}
 	v.stats.Writes.Add(1)
@@ -59,6 +60,9 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 // commitData takes an operation on the content of n through gate, log and tree, and what it made old out of the kernel's cache.
 func (v *FS) commitData(n *node, op *replication.Op) (tree.Applied, error) {
 	v.slow(op)
+	if v.cache != nil { // every handle uses the page cache, so the kernel keeps it up to date
+		return v.commitInTurn(n, op)
+	}
 	end := op.Off + max(op.Len, int64(len(op.Data)))
 	grows := v.beginGrowth(n)
 	a, err := v.commitInTurn(n, op)
@@ -177,6 +181,12 @@ func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) f
 			return fuse.EIO
 		}
 	}
+	if v.cache != nil {
+		if isTimeReport(in) {
+			return v.GetAttr(nil, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
+		}
+		dropKernelTimes(in)
+	}
 	id := replication.FileID(in.NodeId)
 	held := v.nodes.hold(id)
 	defer held.free()
@@ -200,7 +210,7 @@ func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) f
 	}
 	v.stats.Changes.Add(1)
 	v.setAttr(&out.Attr, id, &a.Stat)
-	out.SetTimeout(v.timeout())
+	out.SetTimeout(v.timeoutAfterChange())
 	return fuse.OK
 }
 

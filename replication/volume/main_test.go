@@ -148,6 +148,9 @@ func mountWith(t *testing.T, base string, maxOpen int, log volume.Log, role volu
 			return nil
 		}}
 	cfg.CachedWriters = strings.HasPrefix(t.Name(), "TestWithCachedWriters")
+	if withWriteback(t) {
+		cfg.Flusher = flusher
+	}
 	for _, c := range change {
 		c(&cfg)
 	}

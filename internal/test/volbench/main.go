@@ -4,6 +4,7 @@
 //
 //	volbench run [--quick] [--out FILE.json] [--systems a,b] [--workloads a,b] [--rounds n]
 //	volbench turns --other VOLBENCH                 this one's servers and another one's, in short turns
+//	volbench pgbench [--systems a,b] [--rounds n]   volumes and PostgreSQL's own synchronous standby, in short turns
 //	volbench serve --backing DIR --mount DIR        a loopback volume, until it is told to end by SIGTERM
 //	volbench node …, echo …, work …                 the processes that run starts
 package main
@@ -13,6 +14,7 @@ import (
 	"os"
 
 	"github.com/hanode/hanode/replication/image"
+	"github.com/hanode/hanode/replication/volume"
 )
 
 func main() {
@@ -27,6 +29,10 @@ func main() {
 		err = run(args)
 	case "turns":
 		err = turns(args)
+	case "pgbench":
+		err = pgTurns(args)
+	case "flusher":
+		err = volume.RunFlusher(os.Stdin, os.Stdout)
 	case "serve":
 		err = serve(args)
 	case "node":

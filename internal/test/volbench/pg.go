@@ -76,18 +76,27 @@ func (c pgCluster) psql(sql string) (string, error) {
 
 var tpsLine = regexp.MustCompile(`tps = ([0-9.]+)`)
 
+// prewarm loads the tables into the server's buffers, unless COLD is set.
+func (c pgCluster) prewarm() error {
+	if os.Getenv("COLD") != "" {
+		return nil
+	}
+	_, err := c.psql("CREATE EXTENSION pg_prewarm; SELECT sum(pg_prewarm(oid)) FROM pg_class WHERE relname LIKE 'pgbench%'")
+	return err
+}
+
 // bench runs pgbench on tables that are in the server's own buffers, as those of a database are that has run for a while: to load 150 MB by chance takes
 // longer than a run.
 func (c pgCluster) bench(d time.Duration) (float64, error) {
-	if os.Getenv("COLD") == "" {
-		if _, err := c.psql("CREATE EXTENSION pg_prewarm"); err != nil {
-			return 0, err
-		}
-		if _, err := c.psql("SELECT sum(pg_prewarm(oid)) FROM pg_class WHERE relname LIKE 'pgbench%'"); err != nil {
-			return 0, err
-		}
+	if err := c.prewarm(); err != nil {
+		return 0, err
 	}
-	out, err := postgres("pgbench", "-h", c.sock, "-n", "-c", "8", "-j", "2", "-T", fmt.Sprint(max(int(d.Seconds()), 3)), "postgres")
+	return c.transactions(max(int(d.Seconds()), 3))
+}
+
+// transactions runs pgbench, and returns its rate.
+func (c pgCluster) transactions(seconds int) (float64, error) {
+	out, err := postgres("pgbench", "-h", c.sock, "-n", "-c", "8", "-j", "2", "-T", fmt.Sprint(seconds), "postgres")
 	if err != nil {
 		return 0, err
 	}
@@ -98,12 +107,16 @@ func (c pgCluster) bench(d time.Duration) (float64, error) {
 	return strconv.ParseFloat(m[1], 64)
 }
 
+// clusters counts those of this process, to give each a socket.
+var clusters int
+
 // newCluster makes a cluster in dir/pg with pgbench's tables.
 func newCluster(dir string) (c pgCluster, err error) {
 	if pgBin() == "" {
 		return c, errNoPostgres
 	}
-	c = pgCluster{data: filepath.Join(dir, "pg", "data"), sock: filepath.Join(os.TempDir(), fmt.Sprint("volbench-pg-", os.Getpid()))}
+	c = pgCluster{data: filepath.Join(dir, "pg", "data"), sock: filepath.Join(os.TempDir(), fmt.Sprint("volbench-pg-", os.Getpid(), "-", clusters))}
+	clusters++
 	if err := os.MkdirAll(c.sock, 0o777); err != nil {
 		return c, err
 	}
@@ -151,7 +164,7 @@ func pgbench(j *job) error {
 }
 
 // pgOwnSync is PostgreSQL's own synchronous replication: a primary on one disk, a standby on the other, joined by a socket.
-func pgOwnSync(a, b string, d time.Duration) (float64, error) {
+func pgOwnSync(a, b string, use func(pgCluster) error) error {
 	c, err := newCluster(a)
 	defer func() {
 		c.stop()
@@ -159,7 +172,7 @@ func pgOwnSync(a, b string, d time.Duration) (float64, error) {
 		os.RemoveAll(filepath.Join(a, "pg"))
 	}()
 	if err != nil {
-		return 0, err
+		return err
 	}
 	s := pgCluster{data: filepath.Join(b, "pg", "data"), sock: c.sock + "-standby"}
 	os.RemoveAll(filepath.Join(b, "pg"))
@@ -170,18 +183,18 @@ func pgOwnSync(a, b string, d time.Duration) (float64, error) {
 	defer os.RemoveAll(s.sock)
 	defer os.RemoveAll(filepath.Join(b, "pg"))
 	if _, err := postgres("pg_basebackup", "-h", c.sock, "-D", s.data, "-R", "-c", "fast"); err != nil {
-		return 0, err
+		return err
 	}
 	if err := s.conf(fmt.Sprintf("primary_conninfo='host=%s application_name=s1'", c.sock)); err != nil {
-		return 0, err
+		return err
 	}
 	if err := s.start(); err != nil {
-		return 0, err
+		return err
 	}
 	defer s.stop()
 	for _, sql := range []string{"ALTER SYSTEM SET synchronous_standby_names='s1'", "SELECT pg_reload_conf()"} {
 		if _, err := c.psql(sql); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(100 * time.Millisecond) {
@@ -189,8 +202,8 @@ func pgOwnSync(a, b string, d time.Duration) (float64, error) {
 			break
 		}
 		if time.Now().After(deadline) {
-			return 0, fmt.Errorf("the standby of PostgreSQL is not synchronous after 20 s")
+			return fmt.Errorf("the standby of PostgreSQL is not synchronous after 20 s")
 		}
 	}
-	return c.bench(d)
+	return use(c)
 }

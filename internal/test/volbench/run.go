@@ -53,7 +53,7 @@ type bench struct {
 	live map[*proc]bool
 }
 
-var allSystems = []string{"local", "loopback", "hanode-sync", "hanode-sync-on-fsync", "hanode-async", imageSystem, "gluster"}
+var allSystems = []string{"local", "loopback", "hanode-sync", "hanode-sync-on-fsync", "hanode-async", writebackSystem, imageSystem, "gluster"}
 
 func run(args []string) error {
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)
@@ -144,11 +144,12 @@ func (b *bench) all(systems []string, rounds int) error {
 			}
 		}
 		if b.wants("pgbench") {
-			tps, err := pgOwnSync(b.disks[0], b.disks[1], 2*b.time)
+			var tps float64
+			err := pgOwnSync(b.disks[0], b.disks[1], func(c pgCluster) (err error) { tps, err = c.bench(2 * b.time); return err })
 			if err != nil {
 				return fmt.Errorf("PostgreSQL's own standby: %w", err)
 			}
-			b.note("postgres-own-sync", value{"pgbench", "tx/s", tps})
+			b.note(pgOwnSystem, value{"pgbench", "tx/s", tps})
 		}
 	}
 	return nil
@@ -474,12 +475,19 @@ func (b *bench) workloads(system, dir string) error {
 			continue
 		}
 		rest(b.time / 2)
+		var written [2]float64
+		if w.name == "write_seq" {
+			written = b.bytesWritten()
+		}
 		before := b.processorTime()
 		vs, err := b.workload(w.name, dir)
 		if err != nil {
 			return err
 		}
 		after := b.processorTime()
+		if w.name == "write_seq" {
+			vs = append(vs, b.amplification(system, written)...)
+		}
 		for _, v := range vs {
 			b.note(system, v)
 		}
@@ -551,7 +559,7 @@ func (b *bench) report(path string) error {
 		return err
 	}
 	for _, r := range all {
-		fmt.Printf("%-22s %-22s %12.1f %-5s  ×%.2f  %s\n", r.System, r.Workload, r.Median, r.Unit, r.Ratio, strings.Join(f.aims(r.System, r.Workload), "; "))
+		fmt.Printf("%-22s %-22s %12.2f %-5s (%.2f to %.2f)  ×%.2f  %s\n", r.System, r.Workload, r.Median, r.Unit, r.Min, r.Max, r.Ratio, strings.Join(f.aims(r.System, r.Workload), "; "))
 	}
 	return os.WriteFile(path, append(j, '\n'), 0o644)
 }

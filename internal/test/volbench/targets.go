@@ -42,7 +42,12 @@ var targets = []target{
 	{system: "hanode-sync-on-fsync", workload: "untar", of: "loopback", times: 0.8},
 	{system: imageSystem, workload: "create_4k_durable", of: "local", times: 0.7},
 	{system: imageSystem, workload: "untar_durable", of: "local", times: 0.7},
-	{system: "hanode-sync-on-fsync", workload: "pgbench", of: "postgres-own-sync", times: 0.85},
+	{system: "hanode-sync-on-fsync", workload: "pgbench", of: pgOwnSystem, times: 0.85},
+	{system: writebackSystem, workload: "pgbench", of: pgOwnSystem, times: pgTarget},
+	{system: "hanode-sync", workload: activeDisk, text: "bytes per byte", bound: mostAmplification},
+	{system: "hanode-sync", workload: standbyDisk, text: "bytes per byte", bound: mostAmplification},
+	{system: "hanode-sync-on-fsync", workload: activeDisk, text: "bytes per byte", bound: mostAmplification},
+	{system: "hanode-sync-on-fsync", workload: standbyDisk, text: "bytes per byte", bound: mostAmplification},
 }
 
 // judge says how a figure stands to the target; "" if a figure that it needs was not measured.

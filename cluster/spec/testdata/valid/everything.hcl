@@ -104,7 +104,7 @@ service "db" {
   volume "log" {
     path  = "/srv/log"
     mode  = "sync-on-fsync"
-    cache = "writeback"
+    cache = "none"
   }
 
   dns "db.example.org" {
