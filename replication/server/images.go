@@ -46,7 +46,7 @@ func (w *works) prepareForImages() []string {
 		return nil
 	}
 	if err := image.MarkIOFlusher(); err != nil {
-		return []string{fmt.Sprintf("writes to an image can stall when this node is short of memory, because the daemon lacks the capability CAP_SYS_RESOURCE (%v)", err)}
+		return []string{fmt.Sprintf("writes to an image can stall when this node is short of memory, because the daemon does not have the capability CAP_SYS_RESOURCE (%v)", err)}
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func LayoutFit(service string, was, is *cluster.VolumeSpec) []spec.Problem {
 			"choose a smaller size, or enlarge that file system")
 	}
 	if was != nil && !image.Privileged() {
-		return because("the image cannot grow, because the daemon lacks the capability CAP_SYS_RESOURCE", "grant that capability to the daemon and restart it, or keep size = "+fmt.Sprintf("%q", spec.FormatSize(was.Size)))
+		return because("the image cannot grow, because the daemon does not have the capability CAP_SYS_RESOURCE", "grant that capability to the daemon and restart it, or keep size = "+fmt.Sprintf("%q", spec.FormatSize(was.Size)))
 	}
 	return nil
 }

@@ -213,7 +213,7 @@ func imagePrivileges() api.Feature {
 	if image.Privileged() {
 		return ok(Images, "available")
 	}
-	return api.Feature{Name: Images, State: api.FeatureLimited, Found: "the daemon lacks the capability CAP_SYS_RESOURCE",
+	return api.Feature{Name: Images, State: api.FeatureLimited, Found: "the daemon does not have the capability CAP_SYS_RESOURCE",
 		Effect: "An image cannot grow, and writes to it can stall when the machine is short of memory.", Do: "grant that capability to the daemon"}
 }
 
