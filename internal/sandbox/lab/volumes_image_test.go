@@ -40,7 +40,7 @@ func TestAServiceWithAnImage(t *testing.T) {
 	said := func(host string, args ...string) string {
 		out, err := s.command(s.ctx, host, args...)
 		s.must(err)
-		return wordsOf(string(out))
+		return strings.Join(strings.Fields(string(out)), " ")
 	}
 	t.Run("first start", func(t *testing.T) {
 		s.T = t
@@ -91,7 +91,7 @@ func TestAServiceWithAnImage(t *testing.T) {
 		for keys, want := range refusals {
 			s.ledger.keys = keys
 			err := s.apply(s.ctx)
-			s.check(err != nil && strings.Contains(wordsOf(err.Error()), want), "apply with %q: %v, want %q", keys, err, want)
+			s.check(err != nil && strings.Contains(strings.Join(strings.Fields(err.Error()), " "), want), "apply with %q: %v, want %q", keys, err, want)
 		}
 		if image.Privileged() {
 			s.ledger.keys = larger
