@@ -223,6 +223,9 @@ test-topologies: ## Compare the status with node failures in larger clusters, an
 test-incidents: ## Check the headline, incident and notification of each fault (SERVICES=1,500)
 	HANODE_TERMINAL=1 HANODE_INCIDENTS=$(or $(SERVICES),1,500) $(GO) test ./internal/sandbox/lab -count=1 -timeout 1h -parallel 1 -v -run '^TestIncident'
 
+test-detection: ## Time the fast preset with hung nginx and PostgreSQL, a hung disk and a lost link (RUNS=3)
+	HANODE_DETECTION=$(or $(RUNS),3) $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -parallel 1 -v -run '^Test(DetectionOf|LeavingUltrafast)'
+
 .PHONY: test-fence
 test-fence: ## Test fence agents that fail, hang or lie against the real programs
 	HANODE_FENCE=1 $(GO) test ./internal/sandbox/lab -count=1 -timeout 30m -v -run 'TestASharedDisk|TestFencing'

@@ -41,3 +41,18 @@ func TestOnlyAFailoverOfAHungServiceShortensTheStop(t *testing.T) {
 		}
 	}
 }
+
+func TestFastDetectionAlsoShortensTheStopBeforeARestart(t *testing.T) {
+	for _, c := range []struct {
+		detection        string
+		noResponse, want bool
+	}{{"fast", true, true}, {"fast", false, false}, {"", true, false}} {
+		procs := new(stopRecorder)
+		s := bare(t, procs, func(decide.Event) {})
+		s.Spec().Detection = c.detection
+		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: c.noResponse}}
+		if !s.stopForRestart(t.Context()) || procs.hung != c.want {
+			t.Errorf("%+v: stopped as hung: %v", c, procs.hung)
+		}
+	}
+}

@@ -35,3 +35,15 @@ func TestANodeOnWhichAServiceFailsLooksAtOnceForWhatIsMissing(t *testing.T) {
 		t.Error("the node is not told")
 	}
 }
+
+func TestFastDetectionReportsALostLinkSooner(t *testing.T) {
+	for _, fast := range []bool{false, true} {
+		var d Needs
+		now := cluster.Instant(1e9)
+		d.setFast(fast)
+		d.SetNetwork(now, true, "no carrier")
+		if why, _ := d.CutOff(now.Add(cluster.FastLinkLost)); (why != "") != fast {
+			t.Errorf("fast %v: %q", fast, why)
+		}
+	}
+}

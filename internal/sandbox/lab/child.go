@@ -73,6 +73,8 @@ func Child(args []string, stderr io.Writer) (status int, ok bool) {
 			return 1, true
 		}
 		return 0, true
+	case answerCommand:
+		return answerMain(args[1:], os.Stdout, stderr), true
 	case stallsCommand:
 		fmt.Fprintln(stderr, printStalls(os.Stdout))
 		return 1, true

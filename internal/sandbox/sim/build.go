@@ -18,7 +18,7 @@ type specState struct {
 
 // build founds a cluster: its members, its first log, its spec.
 func (w *world) build() {
-	w.wan = w.chance(6)
+	w.wan = w.chance(6) && !w.o.Ultrafast
 	w.buggify = !w.chance(3)
 	w.quiet = w.chance(5)
 	sizes := [][2]int{{2, 1}, {2, 1}, {2, 1}, {2, 1}, {2, 3}, {3, 2}, {3, 0}, {3, 1}}
@@ -99,6 +99,9 @@ func (w *world) firstSpec(nodes int) {
 	s.Profile = []string{"fast", "normal", "normal", "wan"}[w.rng.IntN(4)]
 	if w.wan && s.Profile == "fast" {
 		s.Profile = "normal"
+	}
+	if w.o.Ultrafast {
+		s.Profile = cluster.Ultrafast
 	}
 	s.MaxFailovers, s.FailoversWithin = 3, 20*time.Second
 	if w.chance(2) {

@@ -127,6 +127,9 @@ func (w *world) respec(h *host) {
 		if w.wan && strings.HasPrefix(s.Profile, "fast") {
 			s.Profile = "normal"
 		}
+		if w.o.Ultrafast && w.chance(2) {
+			s.Profile = cluster.Ultrafast
+		}
 	case 2:
 		s.Lease = w.between(300*time.Millisecond, 2*time.Second).Round(time.Millisecond)
 	case 3:

@@ -30,6 +30,8 @@ type Options struct {
 	Plant  string        // a bug to plant; see Plants
 	Trace  bool          // keep a transcript
 
+	Ultrafast bool // begin with the profile ultrafast, and return to it often
+
 	Machines Machines // that carry out what nodes are ordered to do; nil: a model of them does
 }
 

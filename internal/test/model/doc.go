@@ -9,7 +9,7 @@
 //
 // What stands for what:
 //
-//   - Time goes in ticks of 50 ms. A lease is one to three ticks; the wait of a voter is what cluster.Wait says, so that the margin and the drift count.
+//   - Time goes in ticks of 40 ms, the shortest lease. A lease is one to three ticks; the wait of a voter is what cluster.Wait says, so that the margin and the drift count.
 //   - Drift: the clock by which a member judges its own lease runs 1 % slow, and the one by which it judges a promise runs 1 % fast, at every
 //     member at once. That contains every drift within the bound: a holder's clock that is not slow only ends the lease sooner, which it may do at any time
 //     in the model, and a voter's that is not fast only promises later, which it may do as well.

@@ -50,6 +50,19 @@ func stickingAndBumping() config {
 	return c
 }
 
+// stickyAndLonger and votersAndLonger lengthen the lease with a Bump, as a holder does that leaves the profile ultrafast.
+func stickyAndLonger() config {
+	c := stickingAndBumping()
+	c.name_, c.bumpTTLs = "sticky and a longer lease", []uint8{2}
+	return c
+}
+
+func votersAndLonger() config {
+	c := votersAdded()
+	c.name_, c.bumps, c.bumpTTLs = "more votes and a longer lease", true, []uint8{2}
+	return c
+}
+
 func witnessReplaced() config {
 	c := base()
 	c.name_, c.members, c.voterChange, c.epochs, c.crashes, c.lag = "another witness", 4, true, 3, 0, 2
@@ -131,7 +144,7 @@ func TestNoOrderOfEventsBreaksARule(t *testing.T) {
 		most int
 	}{{base, 8_000_000}, {bumping, 800_000}, {outside, 800_000}, {sticking, 800_000}, {stickingAmongFour, 100_000}, {aStickyUnaware, 800_000}, {stickingAndBumping, 500_000}, {witnessReplaced, 400_000}, {aStale, 500_000},
 		{aPushed, 400_000}, {votersAdded, 800_000}, {holderDemoted, 400_000}, {data, 800_000}, {dataSticky, 500_000}, {dataBump, 800_000},
-		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}} {
+		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}, {stickyAndLonger, 200_000}, {votersAndLonger, 200_000}} {
 		c := x.in()
 		t.Run(c.name_, func(t *testing.T) {
 			c.most = bound(x.most)

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	tick = 50 * time.Millisecond
+	tick = cluster.ShortestTTL
 	slow = tick * (100 - cluster.DriftPercent) / 100 // a tick by the clock of a holder
 	fast = tick * (100 + cluster.DriftPercent) / 100 // ... of a voter
 	now  = cluster.Instant(time.Hour)                // every clock's reading: ages are kept, not instants
