@@ -209,6 +209,11 @@ test-repair: ## Lose the source during a resync and a rollback (LOSSES=50, SEED)
 test-mutations: ## Plant known bugs and expect a test to fail (MUTATIONS=a,b)
 	HANODE_MUTATIONS=$(or $(MUTATIONS),all) $(GO) test ./internal/test/mutation -count=1 -timeout 3h -v
 
+test-resync-upgrade: ## Resync and verify between this tree and each release, in both directions
+	$(MAKE) RELEASE=5eec390 bin/5eec390/hanode && $(MAKE) RELEASE=34251dde bin/34251dde/hanode
+	HANODE_RELEASED=$(abspath bin/5eec390) $(GO) test ./internal/sandbox/lab -run WorksWithAReleasedNode -count=1 -timeout 1h -v
+	HANODE_RELEASED=$(abspath bin/34251dde) $(GO) test ./internal/sandbox/lab -run WorksWithAReleased -count=1 -timeout 1h -v
+
 test-machines: bin/$(RELEASE)/hanode ## Test units, installation and upgrades in containers with systemd
 	HANODE_MACHINES=1 $(GO) test ./internal/test/machine -count=1 -timeout 1h -v
 	HANODE_MACHINES=1 HANODE_SUITE=trixie $(GO) test ./internal/test/machine -run 'Systemd' -count=1 -timeout 1h -v
@@ -379,6 +384,10 @@ bench-rewind: ## Archives, drills and rewinds of PostgreSQL (TURN=30 seconds, MI
 bench-resync: ## Resync, compared with rsync (MIB=1024, MANY=1000000)
 	$(GO) test ./replication/resync -run '^TestMeasure$$' -timeout 60m -v -measure $(abspath $(or $(OUT),bench-resync.json)) -rounds $(or $(RUNS),5) -mib $(or $(MIB),1024) -many $(or $(MANY),1000000)
 
+bench-link: build ## First copy over a 150 ms round trip, compared with plain TCP (RUNS=3, MIB=256, KIB=16, MBIT=1000, BUFFERS, WORKLOADS)
+	HANODE_BENCH_LINK="$(abspath bin) $(or $(WORKLOADS),large+small) $(or $(RUNS),3) $(or $(MIB),256) $(or $(KIB),16) $(or $(MBIT),1000) $(or $(BUFFERS),0)" \
+	  $(GO) test ./internal/sandbox/lab -run '^TestMeasureLongLink$$' -count=1 -timeout 1h -v
+
 bench-files: ## A volume with many files (FILES=1000000)
 	HANODE_FILES=$(or $(FILES),1000000) $(GO) test ./replication/server -run '^TestManyFiles$$' -count=1 -timeout 3h -v
 
@@ -387,6 +396,9 @@ bench-recovery: ## Bytes read by the resync after a power cut; needs 8 GiB of me
 
 bench-memory: ## Checkpoints of replicated memory, compared with plain TCP
 	$(GO) test ./replication/memory -run '^TestMeasure$$' -count=1 -v -measure $(abspath $(or $(OUT),memory-bench.json)) $(if $(TIME),-measure.time $(TIME))
+
+bench-checkpoint: ## Only the synchronous checkpoint of 4 KiB, compared with a TCP round trip (RUNS=30)
+	$(GO) test ./replication/memory -run '^TestMeasureCheckpoint$$' -count=1 -v -measure.turns $(or $(RUNS),30)
 
 bench-sites: build bin/$(RELEASE)/hanode ## Failover between two sites (ROWS, FLAGS)
 	./bin/hanode demo sites --runs $(or $(RUNS),20) --rows "$(ROWS)" --released bin/$(RELEASE) --out $(or $(OUT),sites.jsonl) $(FLAGS)

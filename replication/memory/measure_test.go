@@ -25,8 +25,9 @@ import (
 )
 
 var (
-	measure     = flag.String("measure", "", "measure what checkpoints cost beside bare TCP, and write the figures to this file")
-	measureTime = flag.Duration("measure.time", 6*time.Second, "how long each is measured, in rounds")
+	measure      = flag.String("measure", "", "measure what checkpoints cost beside bare TCP, and write the figures to this file")
+	measureTime  = flag.Duration("measure.time", 6*time.Second, "how long each is measured, in rounds")
+	measureTurns = flag.Int("measure.turns", 0, "how many turns TestMeasureCheckpoint takes")
 )
 
 // The regions of the measurement.
@@ -170,6 +171,44 @@ func TestMeasure(t *testing.T) {
 	}
 }
 
+// TestMeasureCheckpoint measures only the synchronous checkpoint of 4 KiB, in many short turns with the round trip, and prints the ratios of the turns.
+func TestMeasureCheckpoint(t *testing.T) {
+	if *measureTurns == 0 {
+		t.Skip("measures for some seconds: make bench-checkpoint")
+	}
+	const each = 200 * time.Millisecond
+	f := openField(t)
+	tcp, r, c := f.bare(f.sink(), 4096), open(t, f.app, "mib", region.Options{Size: 1 << 20}), f.driver()
+	names, medians, n := []string{"TCP round trip", "Go (target 1.8)", "C"}, [3][]float64{}, uint64(0)
+	for range *measureTurns {
+		var turn [3]sample
+		turn[0].during(t, each, nil, tcp.send)
+		turn[1].during(t, each, func() { n++; put(r, int(n*37%256)*4096, n) }, r.Checkpoint)
+		if c != nil {
+			inC(c, &turn[2], fmt.Sprintf("time more %d", each.Milliseconds()))
+		}
+		for i := range turn {
+			if len(turn[i].took) > 0 {
+				medians[i] = append(medians[i], turn[i].figure().P50)
+			}
+		}
+	}
+	spread := func(v []float64) string {
+		v = slices.Sorted(slices.Values(v))
+		return fmt.Sprintf("%.2f (%.2f to %.2f)", v[len(v)/2], v[len(v)/4], v[len(v)*3/4])
+	}
+	fmt.Printf("\n%-16s %-26s %s\n", "4 KiB", "median us (quartiles)", "round trips")
+	for i, us := range medians {
+		ratios := make([]float64, len(us))
+		for turn := range us {
+			ratios[turn] = us[turn] / medians[0][turn]
+		}
+		if len(us) > 0 {
+			fmt.Printf("%-16s %-26s %s\n", names[i], spread(us), spread(ratios))
+		}
+	}
+}
+
 // stamp changes every block of a region.
 func stamp(r *region.Region, n uint64) {
 	r.Update(func(b []byte) {
@@ -183,7 +222,7 @@ func stamp(r *region.Region, n uint64) {
 var targets = map[string]func(row func(string) figure, f figure) (string, bool){
 	"checkpoint_4k_sync": func(row func(string) figure, f figure) (string, bool) {
 		x := f.P50 / row("tcp_round_trip").P50
-		return fmt.Sprintf("%.2f round trips of the same size; at most 2", x), x <= 2
+		return fmt.Sprintf("%.2f round trips of the same size; at most 1.8", x), x <= 1.8
 	},
 	"checkpoint_64k": func(_ func(string) figure, f figure) (string, bool) { return "at least 5000 a second", f.Rate >= 5000 },
 	"full_region": func(row func(string) figure, f figure) (string, bool) {

@@ -21,9 +21,9 @@ type waiting struct {
 	size         int64
 	mtime, atime int64
 	ctime        int64
-	fresh        bool // made by this run: all zeros
-	sparse       bool // on the source
-	partly       bool // only the ranges of TargetOptions.Only are compared
+	fresh        bool    // made by this run: all zeros
+	density      float32 // the part of the file that is allocated on the source
+	partly       bool    // only the ranges of TargetOptions.Only are compared
 }
 
 // comparing is one whose content is being compared.
@@ -37,7 +37,7 @@ type comparing struct {
 type request struct {
 	*comparing
 	off, len int64
-	next     chan int64 // gets the offset of the source's next data, if somebody waits for it
+	holeEnd  *atomic.Int64 // shared by the requests of a span: the highest offset that the source has named as that of its next data
 }
 
 // contents compares the content of files: workers read and hash the follower's and ask; writers write what comes back.
@@ -112,7 +112,7 @@ func (c *contents) add(i, here *tree.Item, partly bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &i.Stat
-	w, more := waiting{i.ID, s.Size, s.Mtime, s.Atime, s.Ctime, here == nil, s.Blocks*512+chunkBlocks*blockSize < s.Size, partly}, takes(i)
+	w, more := waiting{i.ID, s.Size, s.Mtime, s.Atime, s.Ctime, here == nil, float32(min(float64(s.Blocks*512)/float64(max(s.Size, 1)), 1)), partly}, takes(i)
 	if here != nil {
 		more -= takes(here)
 	}
@@ -266,9 +266,8 @@ func (a *asker) ask(f *comparing) error {
 
 // askSpan asks for the bytes from off to end. holes says that this copy of the file may have some.
 func (a *asker) askSpan(f *comparing, file *tree.File, holes bool, off, end int64) (err error) {
+	holeEnd := new(atomic.Int64)
 	for off < end {
-		n := min(end-off, chunkBlocks*blockSize)
-		m := message{kind: mBlocks, id: f.id, off: off, len: n}
 		data := off // where this copy has data next
 		if f.fresh {
 			data = f.size
@@ -279,6 +278,13 @@ func (a *asker) askSpan(f *comparing, file *tree.File, holes bool, off, end int6
 				return err
 			}
 		}
+		if next := min(holeEnd.Load(), data) / blockSize * blockSize; next > off { // both have a hole here: go where one of them has data
+			a.done.Add(min(next, end) - off)
+			off = next
+			continue
+		}
+		n := min(end-off, chunkBlocks*blockSize)
+		m := message{kind: mBlocks, id: f.id, off: off, len: n}
 		if data >= off+n {
 			m.flags = fZero
 		} else if m.data, err = a.hashes(file, off, n); err != nil {
@@ -287,29 +293,10 @@ func (a *asker) askSpan(f *comparing, file *tree.File, holes bool, off, end int6
 		if a.differs != nil {
 			m.flags |= fCompare
 		}
-		r := &request{comparing: f, off: off, len: n}
-		if f.sparse && m.flags&fZero != 0 {
-			r.next = make(chan int64, 1)
-		}
-		if err := a.post(m, r); err != nil {
+		if err := a.post(m, &request{comparing: f, off: off, len: n, holeEnd: holeEnd}); err != nil {
 			return err
 		}
 		off += n
-		if r.next != nil { // both have a hole here: go where one of them has data
-			select {
-			case next := <-r.next:
-				if next = min(next, data); next > off {
-					skipped := min(next/blockSize*blockSize, end)
-					if next >= end {
-						skipped = end
-					}
-					a.done.Add(skipped - off)
-					off = skipped
-				}
-			case <-a.t.ctx.Done():
-				return context.Cause(a.t.ctx)
-			}
-		}
 	}
 	return nil
 }
@@ -328,8 +315,10 @@ func (a *asker) hashes(file *tree.File, off, n int64) ([]byte, error) {
 	return a.sums, nil
 }
 
-// weight is what a request takes of the window: a small one costs memory too.
-func (c *contents) weight(r *request) int64 { return min(max(r.len, blockSize), c.t.opt.Window) }
+// weight is what a request takes of the window: the expected size of its answer. A small request costs memory too, and one for a hole costs time.
+func (c *contents) weight(r *request) int64 {
+	return min(max(int64(float32(r.len)*r.density), r.len/16, 2*blockSize), c.t.opt.Window)
+}
 
 // post sends a request as soon as the window has room for its answer.
 func (a *asker) post(m message, r *request) error {
@@ -385,7 +374,9 @@ func (c *contents) takeBatch(first answer, waiting chan answer) error {
 		return err
 	}
 	for _, a := range batch {
-		if err := c.take(a); err != nil {
+		err := c.take(a)
+		c.t.backlog.Release(a.memory())
+		if err != nil {
 			return err
 		}
 	}
@@ -411,8 +402,8 @@ func (c *contents) take(a answer) error {
 	}
 	c.done.Add(a.r.len)
 	c.window.Release(c.weight(a.r))
-	if a.r.next != nil {
-		a.r.next <- a.off
+	for end := a.r.holeEnd.Load(); end < a.off && !a.r.holeEnd.CompareAndSwap(end, a.off); {
+		end = a.r.holeEnd.Load()
 	}
 	return c.leave(a.r.comparing)
 }

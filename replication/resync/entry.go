@@ -205,36 +205,30 @@ func eachEntry(t *Tree, dir FileID, fn func(*tree.Entry) bool) error {
 	}
 }
 
-// batch is how many inodes are asked for by their ids at a time.
-const batch = 256
-
 // nodes asks for inodes by their ids and calls fn with those that the source has, and lost, if it is not nil, with the ids of the others.
 func (t *target) nodes(ids []FileID, fn func(*tree.Item) error, lost func(FileID)) error {
-	c := make(chan message, batch)
-	for len(ids) > 0 {
-		n := min(len(ids), batch)
-		for _, id := range ids[:n] {
-			if err := t.ask(message{kind: mInode, id: id}, c); err != nil {
+	c := make(chan *message, min(len(ids), mostAhead))
+	asked := 0
+	for answered := range ids {
+		for ; asked < min(len(ids), answered+mostAhead); asked++ {
+			if err := t.ask(message{kind: mInode, id: ids[asked]}, c); err != nil {
 				return err
 			}
 		}
-		for range n {
-			m, err := t.take(c)
-			if err != nil {
+		m, err := t.take(c)
+		if err != nil {
+			return err
+		}
+		if m.kind != mNode || m.flags&fGone == 0 && (len(m.items) != 1 || m.items[0].ID != m.id) {
+			return fmt.Errorf("%w: expected a reply about an inode", ErrFrame)
+		}
+		if m.flags&fGone == 0 {
+			if err := fn(&m.items[0]); err != nil {
 				return err
 			}
-			if m.kind != mNode || m.flags&fGone == 0 && (len(m.items) != 1 || m.items[0].ID != m.id) {
-				return fmt.Errorf("%w: expected a reply about an inode", ErrFrame)
-			}
-			if m.flags&fGone == 0 {
-				if err := fn(&m.items[0]); err != nil {
-					return err
-				}
-			} else if lost != nil {
-				lost(m.id)
-			}
+		} else if lost != nil {
+			lost(m.id)
 		}
-		ids = ids[n:]
 	}
 	return nil
 }
@@ -293,7 +287,7 @@ func (t *target) unvisited() error {
 
 // openOnes visits what is open on the source without a name.
 func (t *target) openOnes() (open []FileID, err error) {
-	c := make(chan message, 1)
+	c := make(chan *message, 1)
 	if err := t.ask(message{kind: mOpen}, c); err != nil {
 		return nil, err
 	}

@@ -17,8 +17,13 @@
 // # Bounds
 //
 // A follower keeps per run: a bit (in words of 64) for each id visited, 8 bytes for each directory found and not yet listed, 8 bytes for each name of the
-// directories that are being listed, 40 bytes for each file whose content is yet to be compared, and Window bytes of requests under way. Every length
-// read from the channel is checked before anything is allocated.
+// directories that are being listed, 40 bytes for each file whose content is yet to be compared, the requests that are under way, and at most maxBacklog
+// bytes of answers that wait to be processed. Every length read from the channel is checked before anything is allocated.
+//
+// # Long links
+//
+// No step waits for one answer before it sends the next request: listings, inodes and content are all pipelined. The windows for requests are large, because
+// a request costs little memory. The flow control of the channel and maxBacklog bound the answers.
 package resync
 
 import (
@@ -66,7 +71,7 @@ type TargetOptions struct {
 	Tail     *Tail           // not nil: the tree is that of S0 with this applied, and nothing else is compared (undo.go)
 	Only     *intent.Changes // not nil: all other content of the files that exist here is known to be that of S0
 	Workers  int             // 0: 2
-	Window   int64           // bytes under way; 0: 16 MiB
+	Window   int64           // bytes of content that are requested and not yet written; 0: 128 MiB
 	Progress func(Progress)
 }
 

@@ -31,14 +31,14 @@ type source struct {
 	changed bool // the follower wants change times
 }
 
-// queued bounds the requests that wait for a worker.
-const queued = 64
+// queued bounds the requests that wait for a worker. It exceeds what a follower has under way, so the source notices at once when the follower gives up.
+const queued = 32 << 10
 
 func (s *source) run() error {
 	ctx, cancel := context.WithCancelCause(s.ctx)
 	defer cancel(nil)
 	s.ctx = ctx
-	jobs := make(chan message, queued)
+	jobs := make(chan *message, queued)
 	var workers, sender sync.WaitGroup
 	sender.Go(func() {
 		if err := s.link.send(); err != nil {
@@ -54,7 +54,7 @@ func (s *source) run() error {
 			w := &worker{source: s}
 			defer w.close()
 			for m := range jobs {
-				if err := w.answer(m); err != nil {
+				if err := w.answer(*m); err != nil {
 					cancel(err)
 				}
 			}
@@ -78,7 +78,7 @@ func (s *source) run() error {
 		case mList, mInode, mLookup, mBlocks, mOpen:
 			m.data = append([]byte(nil), m.data...)
 			select {
-			case jobs <- m:
+			case jobs <- &m:
 				return false, nil
 			case <-ctx.Done():
 				return false, context.Cause(ctx)

@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/sys/unix"
+
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -32,10 +35,11 @@ func newTarget(ch Channel, t *Tree, opt TargetOptions) *target {
 		opt.Workers = 2
 	}
 	if opt.Window <= 0 {
-		opt.Window = 16 << 20
+		opt.Window = 128 << 20
 	}
 	// Requests never wait to be sent, so that answers are always taken: the window and the number of listings bound them.
-	tg := &target{t: t, opt: opt, link: newLink(ch, 1<<30), began: time.Now(), seed: maphash.MakeSeed(), calls: map[uint32]chan message{}, welcome: make(chan message, 1)}
+	tg := &target{t: t, opt: opt, link: newLink(ch, 1<<30), began: time.Now(), seed: maphash.MakeSeed(), calls: map[uint32]chan *message{}, welcome: make(chan message, 1),
+		backlog: semaphore.NewWeighted(maxBacklog)}
 	tg.content.init(tg)
 	return tg
 }
@@ -49,9 +53,11 @@ type target struct {
 	hash  *hasher
 	seed  maphash.Seed
 
+	backlog *semaphore.Weighted // memory of the answers that were received and not processed
+
 	mu    sync.Mutex
 	req   uint32
-	calls map[uint32]chan message // who waits for the answer to which request
+	calls map[uint32]chan *message // who waits for the answer to which request
 
 	content contents
 
@@ -176,7 +182,20 @@ func (t *target) work() error {
 	return t.content.wait(t.ctx)
 }
 
-// receive gives an answer to whoever asked.
+// maxBacklog bounds the memory of the answers that wait for the walker or a writer.
+const maxBacklog = 16 << 20
+
+// memory estimates the bytes that a received message occupies.
+func (m *message) memory() int64 {
+	const overhead = 256
+	n := overhead + len(m.data) + 8*len(m.ids) + len(m.self.Xattrs)
+	for i := range m.items {
+		n += overhead + itemLen(&m.items[i])
+	}
+	return int64(n)
+}
+
+// receive gives an answer to whoever asked. That goroutine releases its part of the backlog.
 func (t *target) receive(m message) (bool, error) {
 	switch m.kind {
 	case mBye:
@@ -198,13 +217,19 @@ func (t *target) receive(m message) (bool, error) {
 		if c == nil {
 			return false, fmt.Errorf("%w: received a reply without a request", ErrFrame)
 		}
+		if t.backlog.Acquire(t.ctx, m.memory()) != nil {
+			return true, nil
+		}
 		select {
-		case c <- m:
+		case c <- &m:
 			return false, nil
 		case <-t.ctx.Done():
 			return true, nil
 		}
 	case mData, mZero, mDiffers, mDone:
+		if t.backlog.Acquire(t.ctx, m.memory()) != nil {
+			return true, nil
+		}
 		m.data = append([]byte(nil), m.data...)
 		return false, t.content.answer(m)
 	}
@@ -212,7 +237,7 @@ func (t *target) receive(m message) (bool, error) {
 }
 
 // ask posts a request whose answer comes to c.
-func (t *target) ask(m message, c chan message) error {
+func (t *target) ask(m message, c chan *message) error {
 	t.mu.Lock()
 	t.req++
 	m.req = t.req
@@ -221,17 +246,23 @@ func (t *target) ask(m message, c chan message) error {
 	return t.link.post(m)
 }
 
-func (t *target) take(c chan message) (message, error) {
+func (t *target) take(c chan *message) (message, error) {
 	select {
 	case m := <-c:
-		return m, nil
+		t.backlog.Release(m.memory())
+		return *m, nil
 	case <-t.ctx.Done():
 		return message{}, context.Cause(t.ctx)
 	}
 }
 
-// ahead is how many directories are listed at a time.
-const ahead = 16
+// The walk requests as many directories at a time as have about filesAhead files, judging by those that it has seen. Answers arrive in order, so
+// more would keep the content of files waiting.
+const (
+	filesAhead = 32 << 10
+	leastAhead = 16
+	mostAhead  = 4096
+)
 
 // found is a directory that is not listed yet; fresh says that this run has made it.
 type found struct {
@@ -248,9 +279,30 @@ type dir struct {
 
 // walk lists what is on the stack, and what it finds.
 func (t *target) walk() error {
-	c := make(chan message, ahead)
+	return t.eachListing(func(d *dir, m *message) error {
+		if m.flags&fGone != 0 {
+			t.visited.drop(d.id) // it was removed after it was found: the redo removes it
+			return nil
+		}
+		for i := range m.items {
+			if err := t.entry(d.id, &m.items[i]); err != nil {
+				return err
+			}
+		}
+		if m.flags&fLast == 0 {
+			return nil
+		}
+		return t.finish(d)
+	})
+}
+
+// eachListing calls fn with each part of the listing of each directory on the stack, until the stack is empty. fn may add to it.
+func (t *target) eachListing(fn func(*dir, *message) error) error {
+	c := make(chan *message, mostAhead)
 	open := map[FileID]*dir{} // by id
+	listed, files := 0, 1
 	for len(t.stack) > 0 || len(open) > 0 {
+		ahead := min(max(int(filesAhead*float64(listed)/float64(files)), leastAhead), mostAhead)
 		for len(t.stack) > 0 && len(open) < ahead {
 			next := t.stack[len(t.stack)-1]
 			t.stack = t.stack[:len(t.stack)-1]
@@ -271,27 +323,24 @@ func (t *target) walk() error {
 		if d == nil || m.kind != mListing {
 			return fmt.Errorf("%w: received a directory listing that was not requested", ErrFrame)
 		}
-		if m.flags&fGone != 0 {
-			delete(open, d.id)
-			t.visited.drop(d.id) // it was removed after it was found: the redo removes it
-			continue
-		}
 		if m.flags&fFirst != 0 {
 			d.self = m.self
 		}
-		for i := range m.items {
-			if !d.fresh {
+		if !d.fresh {
+			for i := range m.items {
 				d.seen[maphash.String(t.seed, m.items[i].Name)] = struct{}{}
 			}
-			if err := t.entry(d.id, &m.items[i]); err != nil {
-				return err
+		}
+		if m.flags&(fLast|fGone) != 0 {
+			delete(open, d.id)
+			listed++
+		}
+		for i := range m.items {
+			if m.items[i].Type != unix.S_IFDIR {
+				files++
 			}
 		}
-		if m.flags&fLast == 0 {
-			continue
-		}
-		delete(open, d.id)
-		if err := t.finish(d); err != nil {
+		if err := fn(d, &m); err != nil {
 			return err
 		}
 	}

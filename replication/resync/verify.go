@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/replication"
@@ -48,6 +49,12 @@ type Report struct {
 const (
 	tries = 16
 	looks = 8
+)
+
+// Differences are checked again in groups that share their round trips. A group of files is small, so that a file is unlikely to change during the check.
+const (
+	atOnce      = 256
+	bytesAtOnce = 16 << 20
 )
 
 // Verify compares a tree with the source's: names, kinds, modes, owners, mtimes, link counts, extended attributes, and every byte. Nothing is repaired. Both may
@@ -100,13 +107,13 @@ func (v *verifier) work() error {
 	if err := v.content.wait(v.ctx); err != nil {
 		return err
 	}
-	for _, r := range v.names {
-		if err := v.again(r); err != nil {
+	for names := range slices.Chunk(v.names, atOnce) {
+		if err := v.allAgain(names); err != nil {
 			return err
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(v.contents)) {
-		if err := v.contentAgain(id); err != nil {
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(v.contents)), atOnce) {
+		if err := v.contentsAgain(ids); err != nil {
 			return err
 		}
 	}
@@ -115,40 +122,28 @@ func (v *verifier) work() error {
 
 // list looks at everything once.
 func (v *verifier) list() error {
-	c := make(chan message, 1)
-	for len(v.stack) > 0 {
-		d := v.stack[len(v.stack)-1]
-		v.stack = v.stack[:len(v.stack)-1]
-		seen := map[uint64]struct{}{} // hashes of its names, as in dir
-		if err := v.ask(message{kind: mList, id: d.id}, c); err != nil {
-			return err
+	return v.eachListing(func(d *dir, m *message) error {
+		if m.flags&fFirst != 0 {
+			if here, err := v.t.Inode(d.id); err != nil || inodesDiffer(&m.self, &here) != "" {
+				v.names = append(v.names, register{d.id, ""})
+			}
 		}
-		for last := false; !last; {
-			m, err := v.take(c)
-			if err != nil {
-				return err
-			}
-			last = m.flags&fLast != 0
-			if m.flags&fFirst != 0 {
-				if here, err := v.t.Inode(d.id); err != nil || inodesDiffer(&m.self, &here) != "" {
-					v.names = append(v.names, register{d.id, ""})
-				}
-			}
-			for i := range m.items {
-				seen[maphash.String(v.seed, m.items[i].Name)] = struct{}{}
-				v.look(d.id, &m.items[i])
-			}
+		for i := range m.items {
+			v.look(d.id, &m.items[i])
+		}
+		if m.flags&fLast == 0 {
+			return nil
 		}
 		if err := eachEntry(v.t, d.id, func(e *tree.Entry) bool {
-			if _, ok := seen[maphash.String(v.seed, e.Name)]; !ok {
+			if _, ok := d.seen[maphash.String(v.seed, e.Name)]; !ok {
 				v.names = append(v.names, register{d.id, e.Name})
 			}
 			return true
-		}); err != nil && !gone(err) {
+		}); !gone(err) {
 			return err
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // look compares one entry, and queues what hangs on it.
@@ -203,7 +198,7 @@ func describe(i *tree.Item, there bool) string {
 
 // fetch asks the source for an entry, or for an inode.
 func (v *verifier) fetch(r register) (i tree.Item, there bool, pos uint64, err error) {
-	c := make(chan message, 1)
+	c := make(chan *message, 1)
 	m := message{kind: mLookup, id: r.dir, text: r.name}
 	if r.name == "" {
 		m = message{kind: mInode, id: r.dir}
@@ -227,31 +222,61 @@ func (v *verifier) applied(pos uint64) error {
 	return v.opt.Applied(v.ctx, pos)
 }
 
+// verdict is what a repeated check has found about an entry.
+type verdict struct {
+	undecided, differs bool
+	source, here       side
+	what               string
+}
+
+// allAgain checks entries concurrently, and reports them in their order.
+func (v *verifier) allAgain(names []register) error {
+	verdicts := make([]verdict, len(names))
+	var all errgroup.Group
+	for i, r := range names {
+		all.Go(func() (err error) {
+			verdicts[i], err = v.again(r)
+			return err
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return err
+	}
+	for i, x := range verdicts {
+		if x.undecided {
+			v.report.Undecided++
+		} else if x.differs {
+			v.differs(names[i], x.source, x.here, x.what)
+		}
+	}
+	return nil
+}
+
 // again looks at an entry until it is equal, or surely is not.
-func (v *verifier) again(r register) error {
+func (v *verifier) again(r register) (verdict, error) {
 	before, there, pos, err := v.fetch(r)
 	if err != nil {
-		return err
+		return verdict{}, err
 	}
 	var was side
 	for n, stood := 0, 0; n < tries; n++ {
 		if err := v.applied(pos); err != nil {
-			return err
+			return verdict{}, err
 		}
 		here, err := v.here(r)
 		if err != nil {
-			return err
+			return verdict{}, err
 		}
 		diff := inodesDiffer(&before, &here.item)
 		if r.name != "" && before.Type == unix.S_IFDIR && before.ID == here.item.ID {
 			diff = "" // the directory is looked at by itself
 		}
 		if there == here.there && (!there || diff == "") {
-			return nil
+			return verdict{}, nil
 		}
 		after, thereAfter, now, err := v.fetch(r)
 		if err != nil {
-			return err
+			return verdict{}, err
 		}
 		if stood > 0 && !here.equals(was) {
 			stood = 0
@@ -260,13 +285,11 @@ func (v *verifier) again(r register) error {
 			stood = 0
 		}
 		if stood == looks || stood > 0 && now == pos {
-			v.differs(r, side{before, there}, here, diff)
-			return nil
+			return verdict{differs: true, source: side{before, there}, here: here, what: diff}, nil
 		}
 		before, there, pos, was = after, thereAfter, now, here
 	}
-	v.report.Undecided++
-	return nil
+	return verdict{undecided: true}, nil
 }
 
 // side is what one of the two has under a name.
@@ -315,48 +338,86 @@ func (v *verifier) note(d Difference) {
 	v.report.Differences = append(v.report.Differences, d)
 }
 
-// contentAgain compares a whole file once more.
-func (v *verifier) contentAgain(id FileID) error {
-	for range tries {
-		before, there, pos, err := v.fetch(register{dir: id})
-		if err == nil {
-			err = v.applied(pos)
-		}
-		if err != nil || !there {
-			return err
-		}
-		var first int64 = -1
-		var bytes int64
-		v.content.differs = func(_ FileID, off, n int64) {
+// inodesNow returns those of the inodes that the source has, and a position that none of them is newer than.
+func (v *verifier) inodesNow(ids []FileID) (items map[FileID]*tree.Item, pos uint64, err error) {
+	items = map[FileID]*tree.Item{}
+	var all errgroup.Group
+	for _, id := range ids {
+		all.Go(func() error {
+			i, there, at, err := v.fetch(register{dir: id})
 			v.lock.Lock()
 			defer v.lock.Unlock()
-			if bytes += n; first < 0 || off < first {
-				first = off
+			if pos = max(pos, at); there {
+				items[id] = &i
+			}
+			return err
+		})
+	}
+	err = all.Wait()
+	return items, pos, err
+}
+
+// contentsAgain compares whole files once more, in groups of bytesAtOnce.
+func (v *verifier) contentsAgain(ids []FileID) error {
+	for len(ids) > 0 {
+		n, bytes := 0, int64(0)
+		for ; n < len(ids); n++ {
+			here, _ := v.t.Stat(ids[n]) // a file that is gone has no size
+			if bytes += here.Size; bytes > bytesAtOnce && n > 0 {
+				break
 			}
 		}
-		v.content.add(&before, &before, false)
-		if err := v.content.wait(v.ctx); err != nil {
-			return err
+		changing := ids[:n]
+		for try := 0; try < tries && len(changing) > 0; try++ {
+			var err error
+			if changing, err = v.compareContents(changing); err != nil {
+				return err
+			}
 		}
+		v.report.Undecided += len(changing)
+		ids = ids[n:]
+	}
+	return nil
+}
+
+// compareContents reports the files that differ. It returns those that differed but also changed on the source during the comparison.
+func (v *verifier) compareContents(ids []FileID) (changing []FileID, err error) {
+	before, pos, err := v.inodesNow(ids)
+	if err == nil {
+		err = v.applied(pos)
+	}
+	if err != nil {
+		return nil, err
+	}
+	first, bytes := map[FileID]int64{}, map[FileID]int64{}
+	v.content.differs = func(id FileID, off, n int64) {
 		v.lock.Lock()
-		at, n := first, bytes
-		v.lock.Unlock()
-		if at < 0 {
-			return nil
+		defer v.lock.Unlock()
+		if at, ok := first[id]; !ok || off < at {
+			first[id] = off
 		}
-		after, thereAfter, _, err := v.fetch(register{dir: id})
-		if err != nil {
-			return err
-		}
-		if !thereAfter || inodesDiffer(&before, &after) != "" {
+		bytes[id] += n
+	}
+	for _, i := range before {
+		v.content.add(i, i, false)
+	}
+	if err := v.content.wait(v.ctx); err != nil {
+		return nil, err
+	}
+	ids = slices.Sorted(maps.Keys(first))
+	after, _, err := v.inodesNow(ids)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		if after[id] == nil || inodesDiffer(before[id], after[id]) != "" {
+			changing = append(changing, id)
 			continue
 		}
-		v.note(Difference{ID: id, Path: v.pathOf(id), What: "content", Source: describe(&before, true),
-			Here: fmt.Sprintf("%d bytes in differing blocks, starting at offset %d", n, at)})
-		return nil
+		v.note(Difference{ID: id, Path: v.pathOf(id), What: "content", Source: describe(before[id], true),
+			Here: fmt.Sprintf("%d bytes in differing blocks, starting at offset %d", bytes[id], first[id])})
 	}
-	v.report.Undecided++
-	return nil
+	return changing, nil
 }
 
 // pathOf is where a directory lies here.

@@ -4,10 +4,28 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
-// channelWindow bounds what one side of a resync may have sent that the other has not consumed: the connection's reader never waits for it.
-const channelWindow = 1 << 20
+// The window of a channel bounds what one side has sent and the other has not consumed, so the connection's reader never waits for the resync.
+//
+// The sender sizes it from the credits that it receives: leastWindow plus twice the bandwidth-delay product. That fills a long link, and records on the same
+// connection queue behind at most leastWindow and one round trip of resync data. It also keeps the receiver's buffer small if its disk is the bottleneck.
+//
+// Each credit states in its generation field how much the receiver can buffer. Older versions send 0 and ignore the field; they buffer leastWindow.
+const (
+	leastWindow = 1 << 20
+	creditEvery = leastWindow / 4
+)
+
+// sentChunk is a chunk that has not been credited completely.
+type sentChunk struct {
+	end      uint64 // the value of channel.sent after it
+	inFlight uint64 // including the chunk, when it was sent
+	at       time.Time
+}
 
 // channel is the resync's part of a connection.
 type channel struct {
@@ -15,20 +33,24 @@ type channel struct {
 	mu   sync.Mutex
 	cond sync.Cond
 
-	in           []byte
-	buf          []byte // of whoever reads the connection
-	ended        bool   // the other side has said that its walk is over
-	lost         bool   // the connection has ended
+	in           [][]byte // chunks that were received and not read
+	buffered     int      // bytes in them
+	ended        bool     // the other side has said that its walk is over
+	lost         bool     // the connection has ended
 	end          uint64
 	err          error
 	sent         uint64
 	credited     uint64 // of what was sent
 	read         uint64
 	readCredited uint64 // of what was read
+
+	window     uint64
+	uncredited []sentChunk
+	roundTrip  time.Duration // the shortest time from a chunk to its credit; 0: unknown
 }
 
 func newChannel(w *wire) *channel {
-	c := &channel{w: w}
+	c := &channel{w: w, window: leastWindow}
 	c.cond.L = &c.mu
 	return c
 }
@@ -37,13 +59,13 @@ func newChannel(w *wire) *channel {
 func (c *channel) Write(p []byte) (n int, err error) {
 	b := make([]byte, frameHead, frameHead+min(len(p), maxChunk))
 	for len(p) > 0 {
-		k := min(len(p), maxChunk)
+		k := min(len(p), maxChunk-frameHead) // with its head, a whole number of TLS records
 		c.mu.Lock()
-		for c.err == nil && !c.ended && c.sent-c.credited+uint64(k) > channelWindow {
+		for c.err == nil && !c.ended && c.sent-c.credited+uint64(k) > c.window {
 			c.cond.Wait()
 		}
 		err := c.err
-		if err == nil && c.sent-c.credited+uint64(k) > channelWindow {
+		if err == nil && c.sent-c.credited+uint64(k) > c.window {
 			err = io.ErrClosedPipe // nobody reads any more
 		}
 		if err != nil {
@@ -51,6 +73,7 @@ func (c *channel) Write(p []byte) (n int, err error) {
 			return n, err
 		}
 		c.sent += uint64(k)
+		c.uncredited = append(c.uncredited, sentChunk{c.sent, c.sent - c.credited, time.Now()})
 		c.mu.Unlock()
 		head{typ: frameChunk, n: k}.put(b[:frameHead])
 		b = append(b[:frameHead], p[:k]...)
@@ -78,19 +101,19 @@ func (c *channel) Read(p []byte) (int, error) {
 		c.mu.Unlock()
 		return 0, io.EOF
 	}
-	n := copy(p, c.in)
-	c.in = c.in[n:]
-	if len(c.in) == 0 {
-		c.in = nil
+	n := copy(p, c.in[0])
+	if c.in[0] = c.in[0][n:]; len(c.in[0]) == 0 {
+		c.in[0], c.in = nil, c.in[1:]
 	}
+	c.buffered -= n
 	c.read += uint64(n)
 	tell := uint64(0)
-	if c.read-c.readCredited >= channelWindow/4 {
+	if c.read-c.readCredited >= creditEvery || c.readCredited == 0 { // the first credit measures the round trip before a queue builds up
 		c.readCredited, tell = c.read, c.read
 	}
 	c.mu.Unlock()
 	if tell > 0 {
-		if err := c.w.frame(head{typ: frameCredit, seq: tell}); err != nil {
+		if err := c.w.frame(head{typ: frameCredit, gen: cluster.Generation(mostWindow), seq: tell}); err != nil {
 			return n, err
 		}
 	}
@@ -105,32 +128,51 @@ func (c *channel) receive(w *wire, h head) error {
 	var b []byte
 	if h.typ == frameChunk {
 		c.mu.Lock()
-		room := channelWindow - len(c.in)
+		room := mostWindow - c.buffered
 		c.mu.Unlock()
 		if w.plainLen(h) > room {
 			return fmt.Errorf("%w: the resync data exceeds the receive window", errFrame)
 		}
 		var err error
-		if b, err = w.payload(h, c.buf); err != nil {
+		if b, err = w.payload(h, nil); err != nil {
 			return err
 		}
-		c.buf = b
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch h.typ {
 	case frameChunk:
-		c.in = append(c.in, b...)
+		if len(b) > 0 && c.err == nil { // after Close, nobody reads it
+			c.in, c.buffered = append(c.in, b), c.buffered+len(b)
+		}
 	case frameCredit:
 		if h.seq > c.sent || h.seq < c.credited {
 			return fmt.Errorf("%w: received credit for data that was not sent", errFrame)
 		}
-		c.credited = h.seq
+		c.creditLocked(h.seq, uint64(h.gen))
 	case frameEnd:
 		c.ended, c.end = true, h.seq
 	}
 	c.cond.Broadcast()
 	return nil
+}
+
+// creditLocked notes that the other side has consumed the bytes up to an offset and can buffer limit bytes, and adjusts the window.
+func (c *channel) creditLocked(upTo, limit uint64) {
+	if upTo == c.credited {
+		return
+	}
+	c.credited = upTo
+	for c.uncredited[0].end < upTo {
+		c.uncredited = c.uncredited[1:]
+	}
+	chunk := c.uncredited[0]
+	took := max(time.Since(chunk.at), 1)
+	if c.roundTrip == 0 || took < c.roundTrip {
+		c.roundTrip = took
+	}
+	product := float64(chunk.inFlight) / took.Seconds() * c.roundTrip.Seconds()
+	c.window = max(leastWindow, min(leastWindow+uint64(2*product), limit, mostWindow))
 }
 
 // awaitEnd drops what comes until the source's walk has ended, and returns what it may have seen.
@@ -151,7 +193,7 @@ func (c *channel) awaitEnd() (uint64, error) {
 func (c *channel) rewind() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.in, c.ended = nil, false
+	c.in, c.buffered, c.ended = nil, 0, false
 }
 
 // awaitOther waits until the other side has ended too, or the connection has, whatever is still on its way.

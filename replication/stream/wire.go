@@ -55,7 +55,7 @@ const (
 	frameRefuse frameType = 6  // JSON: why the sender of this ends the session
 	frameBeat   frameType = 7  // both sides, so that a dead connection is noticed; seq: see keep.go
 	frameChunk  frameType = 8  // of the channel of the resync
-	frameCredit frameType = 9  // seq: bytes of that channel that were consumed
+	frameCredit frameType = 9  // seq: bytes of that channel that were consumed; generation: bytes that the receiver can buffer
 	frameEnd    frameType = 10 // the source's walk has ended; seq: what it may have seen
 	frameAgain  frameType = 11 // follower to source: another walk is needed, because ids are missing
 	frameVerify frameType = 12 // from version 2 on, follower to source: compare volume `generation`, reading at most `sequence` bytes/s; the channel is that of a resync

@@ -13,9 +13,16 @@ import (
 // twoSites builds a world of sites for a test, which fails with the world's first error.
 func twoSites(t *testing.T, set siteSetting) *siteWorld {
 	t.Helper()
-	alongside(t)
-	dir := programs(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	return twoSitesOf(t, "", set)
+}
+
+// twoSitesOf is twoSites with the programs in a directory; "": those of this tree.
+func twoSitesOf(t *testing.T, dir string, set siteSetting) *siteWorld {
+	t.Helper()
+	if alongside(t); dir == "" {
+		dir = programs(t)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	set.profile, set.writes = "normal", 50*time.Millisecond
 	w := openSites(ctx, Config{Self: testSelf(t), Hanode: filepath.Join(dir, "hanode"), Witness: filepath.Join(dir, "witness")}, set)
 	t.Cleanup(func() {
