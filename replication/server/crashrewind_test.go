@@ -439,7 +439,7 @@ func TestAPatchIsOutOfReach(t *testing.T) {
 	}
 	w.kill(b)
 	volumes := []cluster.VolumeSpec{{Name: "data", Path: b.base + "/mnt", Backing: b.base + "/back", JournalSize: 32 << 20}}
-	if err := Finish(t.Context(), w.ca, "db", volumes, nil); !errors.Is(err, errMidRewind) {
+	if err := Finish(t.Context(), w.ca, "db", fmt.Sprint("boot", b.boot), volumes, nil); !errors.Is(err, errMidRewind) {
 		t.Errorf("its release: %v", err)
 	}
 }

@@ -20,8 +20,10 @@ import (
 
 // Finish brings the files of a copy that no server uses any more to where its journal ends, so that the journal is not needed any more. It does nothing where
 // that is so already. A volume without a name was given back before, when all had been finished. Errors: the copy is in use, not whole, or somebody else's.
-func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeSpec, log *slog.Logger) error {
-	s := Start{Data: data, Service: service, Volumes: volumes}
+//
+// boot is the host's boot ID. A replica that has lost power is not marked as clean, because its files may contain writes that its journal has lost (D17).
+func Finish(ctx context.Context, data, service, boot string, volumes []cluster.VolumeSpec, log *slog.Logger) error {
+	s := Start{Data: data, Service: service, Boot: boot, Volumes: volumes}
 	dir := volumes[0].Backing
 	for i := range volumes {
 		if volumes[i].Name == "" {
@@ -52,8 +54,12 @@ func Finish(ctx context.Context, data, service string, volumes []cluster.VolumeS
 		return err
 	}
 	defer j.Close()
+	dirty := s.doubts(&st)
 	c := stream.Config{Self: insync.Run{Member: 1, Inc: 1}, Cluster: data, Service: service, Journal: j, State: st, Now: boottime, Log: log,
-		Store: func(st journal.State) error { return journal.StoreState(disk.OS{}, dir, st) }}
+		Store: func(st journal.State) error {
+			st.Clean = st.Clean && !dirty
+			return journal.StoreState(disk.OS{}, dir, st)
+		}}
 	for i := range volumes {
 		t, err := tree.Open(volumes[i].Backing, tree.Options{Mount: volumes[i].Path})
 		if err != nil {

@@ -231,5 +231,9 @@ func (b *Orders) finish(ctx context.Context, data, service string, had map[strin
 	if err != nil || all[0].Name == "" {
 		return err
 	}
-	return server.Finish(ctx, data, service, all, b.Log)
+	boot, err := boottime.BootID()
+	if err != nil {
+		return err
+	}
+	return server.Finish(ctx, data, service, boot, all, b.Log)
 }
