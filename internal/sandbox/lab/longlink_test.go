@@ -223,8 +223,10 @@ func TestAResyncWorksWithAReleasedNode(t *testing.T) {
 	for range 2 {
 		active := s.whoIsActive()
 		standby := otherNode(active)
-		_, err := s.command(s.ctx, standby, "volume", "replace", ledgerName+"/data", "--node", standby, "--yes")
-		s.must(err)
+		for _, action := range []string{"disconnect", "replace", "connect"} {
+			_, err := s.command(s.ctx, standby, "volume", action, ledgerName, "--node", standby, "--yes")
+			s.must(err)
+		}
 		s.until("the first copy has finished", time.Minute, func() bool {
 			_, err := s.command(s.ctx, standby, "volume", "verify", ledgerName+"/data")
 			return err == nil
@@ -248,7 +250,7 @@ func TestALongLinkWorksWithAReleasedSite(t *testing.T) {
 			l.catchUp("large", 32<<20)
 			t.Logf("the first copy of 32 MiB took %v", l.firstCopy())
 			l.until("lyon to be ready", func() error { return l.readyAt(l.paris) })
-			l.order(nodeD, "volume", "verify", serviceName+"/data")
+			l.sh(nodeD, "cmp /srv/.hanode-%s/tree/large %s", serviceName, filepath.Join(l.host(l.active).Dir(), "srv", ".hanode-"+serviceName, "tree", "large"))
 		})
 	}
 }
