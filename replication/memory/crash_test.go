@@ -2,6 +2,7 @@ package memory_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"flag"
@@ -47,7 +48,8 @@ type child struct {
 
 func spawn(t *testing.T, what string, args ...string) *child {
 	t.Helper()
-	c := &child{cmd: exec.Command("/proc/self/exe", "-test.run", "TestCrashChild$", "-test.timeout", "0")}
+	program := cmp.Or(os.Getenv("HANODE_OTHER_"+strings.ToUpper(what)), "/proc/self/exe") // the test program of a release may play the app or the server
+	c := &child{cmd: exec.Command(program, "-test.run", "TestCrashChild$", "-test.timeout", "0")}
 	c.cmd.Env = append(os.Environ(), "HANODE_CRASH_CHILD="+what+" "+strings.Join(args, " "), "GOMAXPROCS=2")
 	c.cmd.Stderr = os.Stderr
 	in, err := c.cmd.StdinPipe()

@@ -226,7 +226,7 @@ func (w *follower) define(p *peer, h *wire.Head) error {
 
 // pages takes blocks into the buffer of their image.
 func (w *follower) pages(p *peer, h *wire.Head) error {
-	var fixed [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte
+	fixed := &p.table
 	if _, err := io.ReadFull(p.in, fixed[:wire.PagesFixed]); err != nil {
 		return err
 	}

@@ -102,7 +102,10 @@ func (p *peer) recall() {
 func (c *session) hear(f *flight) {
 	s := c.s
 	s.mu.Lock()
-	_, peers := s.snapshot()
+	peers := make([]*peer, 0, 4)
+	for _, p := range s.peers {
+		peers = append(peers, p)
+	}
 	s.mu.Unlock()
 	for _, p := range peers {
 		app, ok := c.conn.(*socket.Eager)

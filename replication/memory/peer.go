@@ -49,6 +49,9 @@ type peer struct {
 	call  chan struct{} // the reader is to come back
 	short bool          // this member lacks memory for what comes by it (follow.mu)
 
+	head  [wire.FrameHeader]byte // of whoever reads
+	table [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte
+
 	wmu   sync.Mutex // writes
 	out   []byte
 	body  []byte
@@ -202,8 +205,7 @@ func (p *peer) greet() error {
 
 // readFrame reads a frame; of one with blocks only the head.
 func (p *peer) readFrame() (h wire.Head, err error) {
-	var b [wire.FrameHeader]byte
-	if h, err = wire.ReadHead(p.in, &b); err != nil || h.Kind == wire.PeerPages {
+	if h, err = wire.ReadHead(p.in, &p.head); err != nil || h.Kind == wire.PeerPages {
 		return h, err
 	}
 	h.Body = make([]byte, h.Len)

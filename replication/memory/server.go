@@ -487,7 +487,7 @@ func answer(done []*flight) {
 		if f.err != nil {
 			f.m.Status, f.m.Body = f.err.status, []byte(f.err.text)
 		}
-		f.c.send(&f.m)
+		f.c.respond(&f.m)
 		f.over.Store(true)
 	}
 }

@@ -65,6 +65,10 @@ type session struct {
 	wmu  sync.Mutex
 	out  []byte
 	open map[uint32]*opened // the reader's own
+
+	box       *socket.Mailbox // nil: none; the reader changes it, with wmu held
+	poller    socket.Poller
+	byMailbox bool // the last request that was polled for arrived there
 }
 
 // opened is a region of an application.
@@ -139,7 +143,7 @@ func (c *session) run() {
 	buf, oob := make([]byte, wire.MaxApp+1), make([]byte, 128)
 	greeted := false
 	for {
-		n, oobn, flags, err := c.conn.ReadMsg(buf, oob)
+		n, oobn, flags, err := c.next(buf, oob)
 		if err != nil || n == 0 {
 			return
 		}
@@ -300,6 +304,7 @@ func (s *Server) epoch() cluster.Epoch { return s.act.Facts().Epoch }
 // end is the end of the connection: the application's regions are free again. What it had sent completely is an image like any other.
 func (c *session) end() {
 	c.conn.Close()
+	c.closeMailbox()
 	s := c.s
 	for _, o := range c.open {
 		c.drop(o)
@@ -330,6 +335,8 @@ func (c *session) serve(m *wire.App, fd int) error {
 		return c.opens(m, fd)
 	case wire.Checkpoint:
 		return c.checkpoint(m)
+	case wire.Mailbox:
+		return c.openMailbox(m)
 	case wire.Heartbeat, wire.Fail:
 		return c.health(m)
 	case wire.Ready:

@@ -165,6 +165,7 @@ func (a *App) connect() (Role, uint64, error) {
 	ear, r, err := a.greet(wire.HelloNotices) // a notice that is quicker than the answer says the role too
 	if err != nil {
 		l.conn.Close()
+		l.box.close()
 		return Idle, 0, err
 	}
 	a.mu.Lock()
@@ -267,6 +268,11 @@ func (a *App) tell() {
 
 // start sends a question; the answer comes to the channel, which must have room for all of it.
 func (a *App) start(m *wire.App, room int, done func(error), fds ...int) (*answers, error) {
+	return a.submit(m, room, done, false, fds)
+}
+
+// submit is start. waits promises that the request is a checkpoint or a log record, and that the caller waits for the answer at once.
+func (a *App) submit(m *wire.App, room int, done func(error), waits bool, fds []int) (*answers, error) {
 	an := &answers{a: a, ch: make(chan reply, room)}
 	m.ID = a.nextID.Add(1)
 	a.mu.Lock()
@@ -279,10 +285,17 @@ func (a *App) start(m *wire.App, room int, done func(error), fds ...int) (*answe
 	}
 	a.asked[m.ID] = question{an.ch, done}
 	an.l = a.line
+	alone := len(a.asked) == 1 // so it cannot overtake a request on the socket
 	a.mu.Unlock()
 	a.wmu.Lock()
 	defer a.wmu.Unlock()
 	a.out = wire.AppendApp(a.out[:0], m)
+	if waits && alone && an.l.box.expect(m.ID) {
+		an.polled = m.ID
+		if an.l.box.shared.Post(a.out) {
+			return an, nil
+		}
+	}
 	var oob []byte
 	if len(fds) > 0 {
 		oob = unix.UnixRights(fds...)

@@ -2,6 +2,7 @@ package region
 
 import (
 	"errors"
+	"fmt"
 	"net"
 
 	"golang.org/x/sys/unix"
@@ -14,6 +15,7 @@ import (
 // answer. Notices come on a connection of their own, which a goroutine listens to.
 type line struct {
 	conn  *socket.Eager
+	box   mailbox
 	buf   []byte
 	turn  chan struct{} // has a token while nobody reads
 	loose chan struct{} // there are questions for whose answers perhaps nobody waits
@@ -25,20 +27,32 @@ type answers struct {
 	a  *App
 	l  *line
 	ch chan reply
+
+	polled uint64 // the ID of the request, while it has reserved the mailbox
 }
 
 func newLine(c *net.UnixConn) (*line, error) {
+	shared, err := requestMailbox(c)
+	if err != nil {
+		c.Close()
+		return nil, fmt.Errorf("%w: %w", ErrAway, err)
+	}
+	l := &line{box: mailbox{shared: shared}, buf: make([]byte, wire.MaxApp), turn: make(chan struct{}, 1), loose: make(chan struct{}, 1), over: make(chan struct{})}
 	conn, err := socket.Take(c)
 	if err != nil {
+		l.box.close()
 		return nil, err
 	}
-	l := &line{conn: socket.NewEager(conn), buf: make([]byte, wire.MaxApp), turn: make(chan struct{}, 1), loose: make(chan struct{}, 1), over: make(chan struct{})}
+	l.conn = socket.NewEager(conn)
 	l.turn <- struct{}{}
 	return l, nil
 }
 
 // wait returns the next one. It reads those of others too, until it is there.
 func (an *answers) wait() (reply, error) {
+	if an.polled != 0 {
+		an.poll()
+	}
 	var r reply
 	for got := false; !got; {
 		select {
@@ -66,6 +80,7 @@ func (an *answers) leave() {
 
 // drain reads the answers that were left, until the connection ends.
 func (a *App) drain(l *line) {
+	defer l.box.close()
 	for {
 		select {
 		case <-l.over:
@@ -104,6 +119,12 @@ func (a *App) next(l *line) bool {
 		return false
 	}
 	r.m.Body = append([]byte(nil), r.m.Body...)
+	a.deliver(r)
+	return true
+}
+
+// deliver gives an answer to whoever asked.
+func (a *App) deliver(r reply) {
 	a.mu.Lock()
 	q := a.asked[r.m.ID]
 	if r.m.Kind != wire.Record|wire.Answer {
@@ -114,10 +135,9 @@ func (a *App) next(l *line) bool {
 		for _, fd := range r.fds {
 			unix.Close(fd)
 		}
-		return true
+		return
 	}
 	q.answer(r)
-	return true
 }
 
 // parse makes a reply of a message.

@@ -266,11 +266,12 @@ func (h *Handle) Wait() (uint64, error) {
 // Checkpoint creates one atomic checkpoint of several regions and returns when it is replicated. If all of the regions are
 // async, it returns immediately, with the error of an earlier checkpoint if one failed.
 func (a *App) Checkpoint(regions ...*Region) error {
-	h, err := a.begin(regions...)
+	waits := slices.ContainsFunc(regions, func(r *Region) bool { return !r.async.Load() })
+	h, err := a.begin(waits, regions...)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(regions, func(r *Region) bool { return !r.async.Load() }) {
+	if waits {
 		_, err = h.Wait()
 		return err
 	}
@@ -283,14 +284,14 @@ func (a *App) Checkpoint(regions ...*Region) error {
 
 // Start begins one atomic checkpoint of several regions and returns immediately. The caller must wait for every handle.
 func (a *App) Start(regions ...*Region) (*Handle, error) {
-	h, err := a.begin(regions...)
+	h, err := a.begin(false, regions...)
 	if err == nil {
 		h.an.leave()
 	}
 	return h, err
 }
 
-func (a *App) begin(regions ...*Region) (*Handle, error) {
+func (a *App) begin(waits bool, regions ...*Region) (*Handle, error) {
 	if len(regions) == 0 || len(regions) > wire.MaxParts {
 		return nil, fmt.Errorf("cannot checkpoint %d regions: a checkpoint must include 1 to %d", len(regions), wire.MaxParts)
 	}
@@ -309,7 +310,7 @@ func (a *App) begin(regions ...*Region) (*Handle, error) {
 		h.parts = append(h.parts, p)
 		parts = append(parts, wire.Part{Region: r.no.Load(), Blocks: uint32(len(p.ids)), Offset: off})
 	}
-	an, err := a.start(&wire.App{Kind: wire.Checkpoint, Body: wire.AppendParts(make([]byte, 0, 64), parts)}, 1, h.answered)
+	an, err := a.submit(&wire.App{Kind: wire.Checkpoint, Body: wire.AppendParts(make([]byte, 0, 64), parts)}, 1, h.answered, waits, nil)
 	if err != nil {
 		h.answered(err)
 		return nil, err
@@ -439,7 +440,7 @@ func merge(ids []uint32, owed []uint64, size int) []uint32 {
 // Append adds a record to the region's message log and returns when it is replicated. A checkpoint empties the log, so apply
 // all logged changes to the region before creating one.
 func (r *Region) Append(record []byte) error {
-	h, err := r.append(record)
+	h, err := r.append(record, true)
 	if err == nil {
 		_, err = h.Wait()
 	}
@@ -448,18 +449,18 @@ func (r *Region) Append(record []byte) error {
 
 // StartAppend is like [Region.Append] but returns immediately.
 func (r *Region) StartAppend(record []byte) (*Handle, error) {
-	h, err := r.append(record)
+	h, err := r.append(record, false)
 	if err == nil {
 		h.an.leave()
 	}
 	return h, err
 }
 
-func (r *Region) append(record []byte) (*Handle, error) {
+func (r *Region) append(record []byte, waits bool) (*Handle, error) {
 	if len(record) > store.MaxRecord {
 		return nil, fmt.Errorf("region %s: the record is too large (%d bytes, limit %d)", r.name, len(record), store.MaxRecord)
 	}
-	an, err := r.app.start(&wire.App{Kind: wire.Append, Region: r.no.Load(), Body: record}, 1, nil)
+	an, err := r.app.submit(&wire.App{Kind: wire.Append, Region: r.no.Load(), Body: record}, 1, nil, waits, nil)
 	if err != nil {
 		return nil, err
 	}

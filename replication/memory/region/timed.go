@@ -44,7 +44,7 @@ func (r *Region) last() {
 }
 
 func (r *Region) timed() {
-	h, err := r.app.begin(r)
+	h, err := r.app.begin(false, r)
 	if err == nil {
 		if r.opt.Points {
 			r.app.wg.Go(func() { r.report(h) })

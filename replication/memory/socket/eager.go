@@ -14,6 +14,8 @@ const (
 	lookFor = 200 * time.Microsecond
 	// After n looks in vain it sleeps at once 2^n-1 times, at most so many.
 	mostMisses = 8
+	// RarelyEvery is how many attempts of a polling loop share one system call for a socket on which nothing is expected.
+	RarelyEvery = 4
 )
 
 // Eager is a Conn for one reader who is answered within microseconds, or is asked again so soon: he looks for the next message for a moment before he goes to sleep.
@@ -21,10 +23,10 @@ const (
 // the processor gets it meanwhile, and when nothing comes in time he looks less and less often.
 type Eager struct {
 	*Conn
-	misses, sleeps int
-	hurry          bool
-	beside         *Conn
-	out            gathered
+	Poller
+	hurry  bool
+	beside *Conn
+	out    gathered
 }
 
 // NewEager makes the reader of c eager.
@@ -66,12 +68,12 @@ func (e *Eager) look(b []byte, flags uintptr) (n int, err error) {
 	}
 	stop := false // no use in looking on
 	err = e.raw.Read(func(fd uintptr) bool {
-		for began := time.Now(); n == 0 && !stop && time.Since(began) < lookFor; {
+		for began, tries := time.Now(), 1; n == 0 && !stop && time.Since(began) < lookFor; tries++ {
 			// No call waits, so the runtime need not know of them.
 			r, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), unix.MSG_DONTWAIT|flags, 0, 0)
 			switch {
 			case errno == unix.EAGAIN:
-				if stop = e.beside != nil && e.beside.readable(); !stop {
+				if stop = e.beside != nil && tries%RarelyEvery == 0 && e.beside.Readable(); !stop {
 					unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
 				}
 			case errno != 0 || r == 0:
@@ -86,14 +88,13 @@ func (e *Eager) look(b []byte, flags uintptr) (n int, err error) {
 	case n > 0:
 		e.misses = 0
 	case err == nil && !stop && !e.hurry:
-		e.misses = min(e.misses+1, mostMisses)
-		e.sleeps = 1<<e.misses - 1
+		e.missed()
 	}
 	return n, err
 }
 
-// readable says whether somebody who reads now would hear something.
-func (s *Conn) readable() (yes bool) {
+// Readable says whether somebody who reads now would hear something.
+func (s *Conn) Readable() (yes bool) {
 	err := s.raw.Control(func(fd uintptr) {
 		var now unix.Timespec // do not wait
 		p := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}

@@ -37,6 +37,7 @@ const (
 	Ready      Kind = 10
 	Heartbeat  Kind = 11
 	Fail       Kind = 12
+	Mailbox    Kind = 13 // optional: see socket.Mailbox
 	Role       Kind = 20
 	Image      Kind = 21
 	Save       Kind = 22 // the service is about to move: a library that makes checkpoints by itself makes the last one now
