@@ -59,6 +59,7 @@ type Facts struct {
 
 	Rewind   PendingRewind `json:"rewind,omitzero"`
 	Archived bool          `json:"archived,omitempty"` // the service has a rewind block, so its replicas may receive a patch
+	Bulk     bool          `json:"bulk,omitempty"`     // no member can be downgraded to a version that cannot read detached records (D18)
 
 	Away     bool    `json:"away,omitempty"`      // this site has released the ticket, or the other site holds it
 	Source   *Source `json:"source,omitempty"`    // what the other site's log says; the daemon adds it while Away

@@ -42,6 +42,8 @@ const (
 	DelXattr  Kind = 10 // Name goes from ID
 	Forget    Kind = 11 // ID, unlinked and no longer open on the active, goes
 	Mark      Kind = 12 // no effect on the tree: the first record of a new epoch or generation; Off: its TurnID
+
+	Detached Kind = 128 // stands for a large Write inside a journal, and never leaves it; see package journal
 )
 
 var kindText = [...]string{Create: "create", Link: "link", Unlink: "unlink", Rmdir: "rmdir", Rename: "rename", Write: "write",

@@ -121,6 +121,9 @@ func ParseHead(b []byte) (Head, error) {
 	}, nil
 }
 
+// DataLen is the length of the data in a record whose header ParseHead has accepted.
+func DataLen(b []byte) int { return int(binary.LittleEndian.Uint32(b[40:])) }
+
 // Check reads the header and verifies the checksum of the record at the beginning of b. Errors: ErrShort, ErrSum, ErrFormat.
 func Check(b []byte) (Head, error) {
 	h, err := ParseHead(b)

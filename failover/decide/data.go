@@ -36,7 +36,7 @@ type Facts struct {
 func (f *Facts) same(g *Facts) bool {
 	return f.Service == g.Service && f.Epoch == g.Epoch && f.Grant == g.Grant && f.Closed == g.Closed && f.Gen == g.Gen && f.Holder == g.Holder && f.Self == g.Self &&
 		f.InSync == g.InSync && f.Sticky == g.Sticky && f.Alone == g.Alone && f.Rebooted == g.Rebooted && f.Forced == g.Forced && f.HasData == g.HasData && f.Files == g.Files &&
-		f.Rewind == g.Rewind && f.Away == g.Away && f.HoldFrom == g.HoldFrom && slices.EqualFunc(f.Peers, g.Peers, samePeer)
+		f.Rewind == g.Rewind && f.Bulk == g.Bulk && f.Away == g.Away && f.HoldFrom == g.HoldFrom && slices.EqualFunc(f.Peers, g.Peers, samePeer)
 }
 
 func samePeer(a, b cluster.Peer) bool {
@@ -145,7 +145,7 @@ func (c *Core) tellFacts(v *service) {
 		f.Closed = v.voter.Closed
 	}
 	f.Rebooted = l.InSync.Has(c.self) && l.MayHold(&c.st.Group, c.me()) == lock.Rebooted
-	f.LogTime, f.Rewind = c.st.LogTime, s.Rewind.Pending()
+	f.LogTime, f.Rewind, f.Bulk = c.st.LogTime, s.Rewind.Pending(), c.st.FeatureLevel >= state.KnowsMachines
 	if f.Away = l.Ticket.Elsewhere(); l.Holder == c.me() {
 		f.HoldFrom = v.sites.HoldFrom(&l.Ticket)
 	}

@@ -39,7 +39,7 @@ func Of(op *replication.Op) (r Range, changes bool) {
 	from, length := op.Off, op.Len
 	switch {
 	case op.Kind == replication.Write:
-		length = int64(len(op.Data))
+		length = max(op.Len, int64(len(op.Data))) // see journal.Reader.AcceptOutlines
 	case op.Kind == replication.Fallocate:
 	case op.Kind == replication.SetAttr && op.Valid&replication.ValidSize != 0:
 		from, length = op.Len, endOfFile

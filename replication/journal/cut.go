@@ -13,7 +13,7 @@ func (j *Journal) Cut(after uint64) error {
 	defer j.ckmu.Unlock()
 	j.wmu.Lock()
 	defer j.wmu.Unlock()
-	if err := j.Sync(); err != nil {
+	if err := j.syncAll(); err != nil {
 		return err
 	}
 	j.mu.Lock()
@@ -98,6 +98,7 @@ func (j *Journal) anew(f frame, keep int) error {
 		j.lineage = s.no
 	}
 	j.cuts++
+	j.restartBulk(f.kind == baseReset)
 	j.mu.Unlock()
 	if f.kind != base { // in both blocks: a position of before would count again if this segment were lost
 		for range 2 {

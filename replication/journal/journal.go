@@ -11,6 +11,7 @@
 //     fails before it has written anything.
 //   - After a failed write or Sync the journal is broken for good, in this process and, as far as a mark can be left, for the next one:
 //     the kernel may have dropped dirty pages, and a later fdatasync may succeed without them.
+//   - AppendBulk weakens one thing: the data of large writes can be read only until Discard lets it go (bulk.go).
 //
 // Why it is correct. A sector is written whole or not at all; no other order of writes between two syncs is relied on. A frame
 // (frame.go) is believed only where it was written: it carries the random salt of its segment, the segment's number and its own offset. So
@@ -43,6 +44,7 @@ type Limits struct {
 	Size             int64  // journal_size: records are kept for others up to this much
 	Segment          int64  // size of one file; 0: a 16th of Size, 8 to 64 MiB
 	Max              int64  // an Append beyond this much is refused with ErrFull; 0: twice Size
+	Bulk             Bulk
 }
 
 // withDefaults fills in what is 0 and checks the rest.
@@ -53,7 +55,11 @@ func (l Limits) withDefaults() (Limits, error) {
 	if l.Max == 0 {
 		l.Max = 2 * l.Size
 	}
+	l.Bulk = l.Bulk.withDefaults()
 	var errs []error
+	if l.Bulk.Boot != "" && l.Bulk.SyncFiles == nil {
+		errs = append(errs, errors.New("the bulk path requires a way to sync the files"))
+	}
 	if l.Segment < 2*headSize || l.Segment%headSize != 0 {
 		errs = append(errs, fmt.Errorf("invalid segment size of %d bytes: must be a multiple of %d", l.Segment, headSize))
 	}
@@ -88,7 +94,8 @@ type Journal struct {
 
 	wmu     sync.Mutex // held by whoever appends, cuts or resets
 	head    []byte     // of the frame that is being written
-	vec     [2][]byte
+	vec     [][]byte
+	mark    disk.File  // see slab.go; nil: there is none
 	ckmu    sync.Mutex // held by whoever writes the applied position; taken before wmu
 	slots   *slots
 	lineage uint64 // the newest segment that began with a cut or a reset
@@ -107,6 +114,7 @@ type Journal struct {
 	more    int64  // bytes that are allowed beyond Limits.Max, until it is that small again
 	tight   bool   // the disk had no room for another segment: one that only others may still want goes before its time
 	keep    keeping
+	bulk    bulk
 	syncing bool
 	broken  error
 	need    chan struct{} // a segment was used up or released
@@ -181,6 +189,11 @@ func (j *Journal) Beyond(seq uint64) (n int64) {
 	for i := len(j.segs) - 1; i >= 0 && j.segs[i].last > seq; i-- {
 		n += j.segs[i].beyond(seq)
 	}
+	for i := 0; i < slabCount && j.bulk.lastStub > seq; i++ {
+		if s := &j.bulk.slabs[i]; s.last > seq {
+			n += int64(s.size)
+		}
+	}
 	return n
 }
 
@@ -254,8 +267,12 @@ func (j *Journal) contiguous(first cluster.Position, b []byte) (cluster.Position
 	return last, nil
 }
 
-// append writes one frame. wmu is held.
-func (j *Journal) append(first uint64, last cluster.Position, b []byte) error {
+// append writes one frame with the records in parts. wmu is held.
+func (j *Journal) append(first uint64, last cluster.Position, parts ...[]byte) error {
+	size := 0
+	for _, p := range parts {
+		size += len(p)
+	}
 	j.mu.Lock()
 	s, durable, err := j.segs[len(j.segs)-1], j.durable, j.broken
 	based := s.based
@@ -263,24 +280,24 @@ func (j *Journal) append(first uint64, last cluster.Position, b []byte) error {
 	if err != nil {
 		return err
 	}
-	if s.end+frameSize+int64(len(b)) > s.size {
+	if s.end+frameSize+int64(size) > s.size {
 		if s, err = j.rotate(); err != nil {
 			return err
 		}
 		based = false
 	}
-	f := frame{kind: records, len: len(b), first: first, last: last, durable: durable, based: based}
+	f := frame{kind: records, len: size, first: first, last: last, durable: durable, based: based}
 	f.encode(j.head, s, s.end)
-	j.vec = [2][]byte{j.head, b}
-	err = s.f.WriteVec(j.vec[:], s.end)
-	j.vec = [2][]byte{}
+	j.vec = append(append(j.vec[:0], j.head), parts...)
+	err = s.f.WriteVec(j.vec, s.end)
+	clear(j.vec)
 	if err != nil {
 		return j.fail(fmt.Errorf("cannot append to the journal: %w", err))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s.mark(first, s.end)
-	s.end += frameSize + int64(len(b))
+	s.end += frameSize + int64(size)
 	s.last, s.dirty = last.Seq, true
 	j.last = last
 	return nil
@@ -328,13 +345,9 @@ func (j *Journal) writeBase(s *segment, f *frame) error {
 }
 
 // Sync makes everything durable that was appended before the call. Calls that meet while one is being carried out share the next one.
-func (j *Journal) Sync() error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.syncTo(j.last.Seq)
-}
+func (j *Journal) Sync() error { return j.SyncWith(j.lim.Bulk.SyncFiles) }
 
-// syncTo is Sync up to a sequence. mu is held.
+// syncTo is Sync up to a sequence, for which announceSync needed no checkpoint or got it. mu is held.
 func (j *Journal) syncTo(want uint64) error {
 	for j.durable < want || j.broken != nil {
 		switch {
@@ -353,8 +366,18 @@ func (j *Journal) syncTo(want uint64) error {
 
 // syncNow carries a sync out. mu is held, and let go meanwhile.
 func (j *Journal) syncNow() error {
-	j.syncing = true
 	upto := j.last.Seq
+	j.bulk.wanted = max(j.bulk.wanted, upto)
+	err := j.flush(j.slabSyncs())
+	if err == nil {
+		j.durable = max(j.durable, upto)
+	}
+	return err
+}
+
+// flush runs the given syncs and those of the segments. mu is held, and released meanwhile. No other flush is running.
+func (j *Journal) flush(syncs []func() error) error {
+	j.syncing = true
 	var buf [4]*segment
 	dirty := buf[:0]
 	for _, s := range j.segs {
@@ -365,15 +388,17 @@ func (j *Journal) syncNow() error {
 	}
 	j.mu.Unlock()
 	var err error
-	for _, s := range dirty {
-		if err = s.f.Sync(); err != nil {
-			err = j.fail(fmt.Errorf("cannot sync the journal to disk: %w", err))
-			break
-		}
+	for i := 0; i < len(syncs) && err == nil; i++ {
+		err = syncs[i]()
+	}
+	for i := 0; i < len(dirty) && err == nil; i++ {
+		err = dirty[i].f.Sync()
+	}
+	if err != nil {
+		err = j.fail(fmt.Errorf("cannot sync the journal to disk: %w", err))
 	}
 	j.mu.Lock()
 	if err == nil {
-		j.durable = max(j.durable, upto)
 		for _, s := range dirty {
 			s.based = true
 		}
@@ -416,7 +441,7 @@ func (j *Journal) Close() error {
 	defer j.ckmu.Unlock()
 	j.wmu.Lock()
 	defer j.wmu.Unlock()
-	err := j.Sync()
+	err := j.syncAll()
 	if err == nil && j.Durable() > j.slots.durable {
 		err = j.checkpoint(j.Applied()) // says how far everything was durable
 	}
@@ -433,6 +458,7 @@ func (j *Journal) Close() error {
 			}
 		}
 		j.slots.f.Close()
+		j.closeSlabs()
 		j.broken = ErrClosed
 	}
 	return err

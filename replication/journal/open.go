@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication"
 )
 
 // Damage is the error for bytes that had been durable and are not what was written.
@@ -88,6 +89,7 @@ func Open(dir string, fs FS, limits Limits) (*Journal, Recovered, error) {
 		if j.slots != nil {
 			j.slots.f.Close()
 		}
+		j.closeSlabs()
 		return nil, Recovered{}, fmt.Errorf("cannot open the journal: %w", err)
 	}
 	j.findKept()
@@ -129,6 +131,9 @@ func (o *opening) open() error {
 		return err
 	}
 	if err := o.lineages(); err != nil {
+		return err
+	}
+	if o.bulk.inFiles, err = o.openSlabs(names); err != nil {
 		return err
 	}
 	return o.recover()
@@ -334,6 +339,10 @@ func (o *opening) recover() error {
 		}
 		last = o.chain[i+1].base
 	}
+	if last.Seq < o.bulk.inFiles { // the page cache was lost without a reboot, so the mark proves nothing
+		o.bulk.inFiles = 0
+		return o.recover()
+	}
 	torn, err := o.judge(gap)
 	if err != nil {
 		return err
@@ -344,7 +353,7 @@ func (o *opening) recover() error {
 // scan reads the records of f up to limit. bad says that it met something else at end; last moves along.
 func (o *opening) scan(f *found, last *cluster.Position, limit uint64) (end int64, bad bool, err error) {
 	c := cursor{s: &f.segment, stop: f.size}
-	f.last, f.end = last.Seq, headSize+frameSize
+	f.last, f.end, f.marks = last.Seq, headSize+frameSize, nil
 	if last.Seq >= limit {
 		return f.end, false, nil
 	}
@@ -356,9 +365,14 @@ func (o *opening) scan(f *found, last *cluster.Position, limit uint64) (end int6
 		f.mark(fr.first, f.end)
 		pos, stop := f.end+frameSize, f.end+frameSize+int64(fr.len)
 		for pos < stop {
-			h, _, wrong, err := c.record(pos, stop)
+			h, b, wrong, err := c.record(pos, stop)
 			if err != nil || wrong != nil || h.Pos.Seq != last.Seq+1 {
 				return pos, true, err
+			}
+			if h.Kind == replication.Detached {
+				if ok, err := o.hasData(h.Pos.Seq, b); !ok {
+					return pos, true, err
+				}
 			}
 			*last, f.last = h.Pos, h.Pos.Seq
 			if pos += int64(h.Len); last.Seq >= limit {
@@ -415,6 +429,9 @@ func (o *opening) settle(head int, last cluster.Position, gap *hole, torn bool) 
 		return o.fail(err)
 	}
 	o.last, o.durable = last, last.Seq
+	if err := o.settleSlabs(last.Seq); err != nil {
+		return err
+	}
 	for _, f := range o.all {
 		if slices.Contains(kept, f) {
 			continue

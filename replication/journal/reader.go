@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sort"
 
 	"github.com/hanode/hanode/replication"
@@ -76,7 +77,14 @@ type Reader struct {
 	seq  uint64 // of the next record
 	off  int64  // where it, or the frame that begins with it, is
 	end  int64  // of the frame that off is in; 0: a frame's header is at off
+
+	outlines bool
+	large    []byte // a detached record that does not fit into the caller's buffer
 }
+
+// AcceptOutlines is for a caller that only needs to know what the records have changed. A write whose data was discarded is then returned without data,
+// and with their length in Len. Such a record must never be applied or replicated.
+func (r *Reader) AcceptOutlines() { r.outlines = true }
 
 // Read returns a reader of the records from from on. Errors: ErrGone.
 func (j *Journal) Read(from uint64) (*Reader, error) {
@@ -121,27 +129,69 @@ func (r *Reader) Close() {
 	r.leave()
 }
 
-// Next returns whole records, one behind the other, in buf as far as they fit; a record that does not fit into it comes alone, in memory of its own.
-// io.EOF at the end of the journal: a later call may find more. Errors: ErrGone after a Cut or Reset; *Damage.
+// Next returns whole, verified records, one behind the other, in buf as far as they fit. A record that does not fit into it comes alone, in memory that is
+// valid until the next call. io.EOF at the end of the journal: a later call may find more. Errors: ErrGone after a Cut or Reset, or at a write whose data was
+// discarded; *Damage.
 func (r *Reader) Next(buf []byte) ([]byte, error) {
 	out := buf[:0]
 	for {
 		h, b, err := r.peek()
+		size, d := len(b), detached{}
+		if err == nil && h.Kind == replication.Detached {
+			var ok bool
+			if d, ok = parseStub(b); !ok {
+				err = &Damage{r.c.s.path, r.off, fmt.Sprintf("record %d is invalid", r.seq)}
+			}
+			size = d.len
+		}
+		alone := len(out)+size > cap(buf)
 		switch {
-		case err != nil && len(out) > 0:
+		case len(out) > 0 && (err != nil || alone):
 			return out, nil // the same error comes with the next call
 		case err != nil:
 			return nil, err
-		case len(out) == 0 && len(b) > cap(buf):
-			out = append(make([]byte, 0, len(b)), b...)
-			r.skip(h)
-			return out, nil
-		case len(out)+len(b) > cap(buf):
+		case d.head == nil && alone:
+			out = b
+		case d.head == nil:
+			out = append(out, b...)
+		case alone:
+			r.large = slices.Grow(r.large[:0], size)
+			out, err = r.appendDetached(r.large, d)
+		default:
+			out, err = r.appendDetached(out, d)
+		}
+		if err != nil && len(out) == 0 {
+			return nil, err
+		} else if err != nil {
 			return out, nil
 		}
-		out = append(out, b...)
-		r.skip(h)
+		if r.skip(h); alone {
+			return out, nil
+		}
 	}
+}
+
+// appendDetached appends the record r.seq, for which out has the capacity. After an error it returns out unchanged.
+func (r *Reader) appendDetached(out []byte, d detached) ([]byte, error) {
+	end := len(out) + d.len
+	switch ok, err := r.j.restore(d, out[len(out):end]); {
+	case ok:
+		return out[:end], nil
+	case err != nil:
+		return out, err
+	}
+	r.j.mu.Lock()
+	defer r.j.mu.Unlock()
+	switch {
+	case r.cuts != r.j.cuts:
+	case r.seq > max(r.j.applied, r.j.bulk.gone):
+		return out, &Damage{r.j.slabPath(d.at.slab), int64(d.at.off), fmt.Sprintf("the data of record %d is missing or invalid", r.seq)}
+	case r.outlines:
+		return d.outline(out)
+	default:
+		r.j.bulk.gone = max(r.j.bulk.gone, r.seq)
+	}
+	return out, fmt.Errorf("cannot read the journal from record %d: its data is only in the volume's files: %w", r.seq, ErrGone)
 }
 
 func (r *Reader) next() (replication.Head, []byte, error) {

@@ -13,7 +13,7 @@ func NoRoom(err error) bool {
 // giveUpOldest lets the oldest segment's file be used again, although its records may not have been applied: all of them are about to go. Until then the journal
 // says that it is applied to its end, and so a crash leaves one that opens. ckmu and wmu are held.
 func (j *Journal) giveUpOldest() error {
-	if err := j.Sync(); err != nil {
+	if err := j.syncAll(); err != nil {
 		return err
 	}
 	j.mu.Lock()

@@ -144,12 +144,17 @@ func (j *Journal) Checkpoint(applied uint64) error {
 	if err == nil && applied > last {
 		err = fmt.Errorf("cannot checkpoint at record %d: the last record in the journal is %d", applied, last)
 	}
-	if err == nil && applied > old {
+	stubs := applied > old && j.bulk.lastStub > old
+	if err == nil && applied > old && !stubs {
+		j.bulk.wanted = max(j.bulk.wanted, applied)
 		err = j.syncTo(applied)
 	}
 	j.mu.Unlock()
 	if err != nil || nothing {
 		return err
+	}
+	if stubs {
+		return j.checkpointPastStubs(applied)
 	}
 	return j.checkpoint(applied)
 }

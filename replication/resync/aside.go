@@ -178,6 +178,7 @@ func (a *aside) records(ctx context.Context) error {
 		return err
 	}
 	defer r.Close()
+	r.AcceptOutlines() // the set has the current content of the files
 	out, err := os.OpenFile(filepath.Join(a.dir, recordsName), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ func (a *aside) noteFork() {
 		return
 	}
 	defer r.Close()
+	r.AcceptOutlines()
 	var quiet int64
 	var rest []byte
 	changed, buf := map[fileKey]int64{}, make([]byte, 1<<20)

@@ -32,6 +32,7 @@ type Start struct {
 
 	CachedWriters bool          `json:"cached_writers,omitempty"` // for tests, see volume.Config
 	Checkpoint    time.Duration `json:"checkpoint,omitempty"`     // for tests, see stream.Config
+	BulkScale     int           `json:"bulk_scale,omitempty"`     // for tests: divides the sizes of journal.Bulk
 }
 
 // Memory says where the regions of a service are kept and who may use them.

@@ -151,7 +151,7 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	s.mu.Unlock()
 	var op replication.Op
 	for len(b) > 0 {
-		h, err := replication.Parse(b, &op)
+		h, err := replication.ParseVerified(b, &op)
 		if errors.Is(err, replication.ErrUnknown) && h.Skip {
 			b, a.at, a.size = b[h.Len:], h.Pos.Seq+1, a.size+h.Len
 			continue

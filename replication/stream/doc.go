@@ -64,6 +64,9 @@ type Tree interface {
 	Unsettle()
 	InLimbo() []replication.FileID // settled: what is without a name and open on the active
 	Sync() error
+	SyncChanged() error // Sync, for a caller that a program waits for
+	StoreTimes() error  // what is applied survives the death of the process
+	WriteBehind()
 	MaxID() replication.FileID
 	SetIDBase(replication.FileID)
 }
@@ -123,6 +126,7 @@ type Config struct {
 	SetAside         func(from, to uint64) error // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from
 	Explain          func(error) string          // what people are told of an error of this copy, as how much room its disk has; nil: the error
 	MayRewind        func() bool                 // other replicas may get a patch from this one; nil: they cannot
+	Bulk             func() bool                 // no archive reads the journal, so it may discard the data of large writes; nil: it may not
 	Events           Events
 	Checkpoint       time.Duration // how often; 0: 10 s
 	Buffer           int           // bytes of records that may wait to be flushed; 0: 1 MiB

@@ -353,6 +353,9 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 			return err
 		}
 	}
+	if s.cfg.Journal.IsLarge(len(b)) {
+		s.disk.awaitSlab(true)
+	}
 	if err := s.disk.appendRecords(b); err != nil {
 		if !s.noteNoRoom(err) {
 			s.whole.fail(fmt.Errorf("cannot write to the journal: %w", err))
@@ -429,6 +432,7 @@ func (s *standbyCopy) syncPassingTurn(src *source, seq uint64) error {
 		upto := src.have.accepted
 		s.mu.Unlock()
 		began := time.Now()
+		s.applyBeforeSync(upto)
 		err := s.disk.syncJournal()
 		if err != nil {
 			s.mu.Lock()

@@ -294,10 +294,11 @@ func (fs *followers) feedRecords(f *follower) error {
 				r.Close()
 				r = nil
 			}
-			if n > feedChunk {
-				b = make([]byte, frameHead, frameHead+n)
+			if &got[0] == &b[:frameHead+1][frameHead] {
+				b = b[:frameHead+n]
+			} else { // a large record; the next one is read in place
+				b = append(make([]byte, frameHead, frameHead+replication.MaxRecord), got...)
 			}
-			b = append(b[:frameHead], got...)
 			head{frameData, n, epoch, gen, from}.put(b)
 		}
 		fs.mu.Lock()

@@ -78,6 +78,7 @@ func addRecords(ctx context.Context, changes *intent.Changes, j *journal.Journal
 		return err
 	}
 	defer r.Close()
+	r.AcceptOutlines()
 	var rest []byte
 	var op replication.Op
 	for buf := make([]byte, 1<<20); from <= to; from++ {

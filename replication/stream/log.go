@@ -20,6 +20,9 @@ func (s *Stream) Log(volume uint8) *Log {
 // Submit gives op its position and takes its record. An error: nothing happened.
 func (l *Log) Submit(op *replication.Op) (uint64, error) {
 	op.Volume = l.volume
+	if l.log.cfg.Journal.IsLarge(len(op.Data)) {
+		l.log.disk.awaitSlab(l.mode != insync.Async)
+	}
 	seq, err := l.log.submit(op)
 	if err == nil {
 		_ = l.log.disk.intend(op, seq) // an error ends the run, so Wait reports it

@@ -24,6 +24,7 @@ type ownDisk struct {
 	state         journal.State // written with storing and mu held
 	checkpointing sync.Mutex
 	inTrees       func() uint64 // up to where the trees hold everything
+	bulk          bulkPath
 }
 
 // store changes the durable state. Not with mu held.
@@ -50,8 +51,12 @@ func (d *ownDisk) appendRecords(b []byte) error {
 	if err != nil {
 		return err
 	}
+	write := d.cfg.Journal.Append
+	if d.cfg.Journal.IsLarge(len(b)) && d.bulk.use().detach {
+		write = d.cfg.Journal.AppendBulk
+	}
 	for try := 0; ; try++ {
-		err := d.cfg.Journal.Append(h.Pos, b)
+		err := write(h.Pos, b)
 		if !errors.Is(err, journal.ErrFull) || try == 100 {
 			return err
 		}
@@ -75,7 +80,10 @@ func (d *ownDisk) appendRecords(b []byte) error {
 
 // syncJournal makes durable what is journalled.
 func (d *ownDisk) syncJournal() error {
-	err := d.cfg.Journal.Sync()
+	if d.cfg.Journal.Detached() {
+		d.discard(d.bulk.use())
+	}
+	err := d.cfg.Journal.SyncWith(d.syncChanged)
 	if err != nil {
 		d.whole.fail(fmt.Errorf("journal sync failed: %w", err))
 	}
@@ -119,6 +127,10 @@ func (d *ownDisk) checkpoint() error {
 	d.mu.Lock()
 	skip := d.state.Inconsistent
 	d.mu.Unlock()
+	if used, _ := d.cfg.Journal.Slabs(); used {
+		d.discard(d.bulk.use())
+	}
+	d.cfg.Journal.DropFreeSlabs() // or the syncfs would write them
 	pos := d.inTrees()
 	applied := d.cfg.Journal.Applied()
 	if skip || pos < applied {

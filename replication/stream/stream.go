@@ -56,6 +56,7 @@ func New(c Config) (*Stream, error) {
 	s := &Stream{copyRun: run, conns: map[net.Conn]struct{}{}, running: make(chan struct{})}
 	run.whole = s
 	run.disk = ownDisk{copyRun: run, state: c.State, inTrees: s.inTrees}
+	run.disk.bulk.behind, run.disk.bulk.use = make(chan struct{}, 1), s.bulkUse
 	run.disk.state.History = c.State.History.Cut(last)
 	s.copy = newStandbyCopy(run, last)
 	s.log, s.followers = newActiveLog(run, last), newFollowers(run, last)
@@ -72,7 +73,7 @@ func (s *Stream) Run(ctx context.Context) error {
 	s.clock.Store(int64(s.cfg.Now()))
 	s.mu.Unlock()
 	close(s.running)
-	for _, f := range []func(context.Context){s.chores.Run, s.runEvents, s.log.runFlusher, s.copy.runApplier, s.disk.runCheckpoints, s.runTicks, s.followers.runBatches} {
+	for _, f := range []func(context.Context){s.chores.Run, s.runEvents, s.log.runFlusher, s.copy.runApplier, s.disk.runCheckpoints, s.disk.runWriteBehind, s.runTicks, s.followers.runBatches} {
 		s.wg.Go(func() { f(ctx) })
 	}
 	<-ctx.Done()
@@ -97,10 +98,10 @@ func (s *Stream) Shutdown() error {
 	if err := s.disk.syncTrees(); err != nil {
 		return err
 	}
-	if err := s.cfg.Journal.Sync(); err != nil {
+	if err := s.cfg.Journal.Checkpoint(pos); err != nil {
 		return err
 	}
-	if err := s.cfg.Journal.Checkpoint(pos); err != nil {
+	if err := s.cfg.Journal.Sync(); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -41,7 +41,7 @@ func (s *standbyCopy) offerUndoLocked(h *hello, relay cluster.MemberNo) {
 // planLocked compares a copy with this one, which is whole, ends at last, and has everything up to
 // applied in its trees.
 func (run *copyRun) planLocked(peer *hello, tenure cluster.Tenure, last, applied uint64) (plan insync.Plan, fork uint64, undo bool) {
-	reach := run.cfg.Journal.First()
+	reach := run.cfg.Journal.Whole()
 	plan, fork = insync.Compare(run.disk.state.History.Cut(last), last, reach, peer.History, peer.Last, peer.Applied, peer.Dirty)
 	if run.forksBeforeChangeLocked(peer, fork) || run.uncleanAfterLocked(fork, peer.UncleanAt) {
 		return insync.PlanResync, fork, false

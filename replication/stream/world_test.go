@@ -468,3 +468,7 @@ func keys(m map[replication.FileID]string) []replication.FileID {
 }
 
 func (t *memTree) DropEmptyStrays() {}
+
+func (t *memTree) SyncChanged() error { return t.Sync() }
+func (t *memTree) StoreTimes() error  { return nil }
+func (t *memTree) WriteBehind()       {}

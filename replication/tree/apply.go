@@ -59,6 +59,11 @@ func (t *Tree) Apply(op *replication.Op) (Applied, error) {
 	}
 	var lack lacks
 	settled := t.settled.Load()
+	if settled && err == nil {
+		t.unsynced.note(op)
+	} else {
+		t.unsynced.noteUnknown()
+	}
 	if errors.As(err, &lack) {
 		if settled {
 			return a, fmt.Errorf("%v: file id %x does not exist: %w", op.Kind, uint64(lack), ErrDiverged)

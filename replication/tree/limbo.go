@@ -288,6 +288,7 @@ func (t *Tree) Settle() error {
 	if t.settled.Load() {
 		return nil
 	}
+	t.unsynced.noteUnknown()
 	if err := t.retry(); err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@ package tree
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,6 +15,8 @@ type dirty struct {
 	mu   sync.Mutex
 	list []*inode
 	err  error // of a sweep that could not be reported
+
+	flushing atomic.Int32 // calls of FlushTimes that have taken a list and not written it yet
 }
 
 // touch makes the operation's time the mtime and ctime of an inode, now for readers and at the next FlushTimes for the disk.
@@ -47,6 +51,8 @@ func (t *Tree) FlushTimes() error {
 	list := t.times.list
 	t.times.list = nil
 	err := t.times.err
+	t.times.flushing.Add(1)
+	defer t.times.flushing.Add(-1)
 	t.times.mu.Unlock()
 	var errs []error
 	for _, n := range list {
@@ -61,6 +67,15 @@ func (t *Tree) FlushTimes() error {
 		t.times.mu.Lock()
 		t.times.err = err
 		t.times.mu.Unlock()
+	}
+	return err
+}
+
+// StoreTimes is FlushTimes, and also waits for the times that a concurrent call has taken over. A replay is then not needed to restore them.
+func (t *Tree) StoreTimes() error {
+	err := t.FlushTimes()
+	for t.times.flushing.Load() > 0 {
+		time.Sleep(50 * time.Microsecond)
 	}
 	return err
 }

@@ -72,10 +72,11 @@ type Tree struct {
 	stripes [256]sync.RWMutex
 	settled atomic.Bool
 
-	limbo  limbo
-	times  dirty
-	room   room
-	strays []stray // entries without an id, found by the scan; guarded by ns
+	limbo    limbo
+	times    dirty
+	unsynced unsynced
+	room     room
+	strays   []stray // entries without an id, found by the scan; guarded by ns
 
 	snapshot atomic.Pointer[snapshot] // nil except during a repair
 
@@ -217,12 +218,14 @@ func (t *Tree) sawID(id FileID) {
 // Sync writes pending times and everything else to the disk: what was applied before the call survives a power loss.
 // An error is final: after it nothing may be taken for durable (fsync(2) reports a lost page once).
 func (t *Tree) Sync() error {
-	if err := t.FlushTimes(); err != nil {
+	_, _, done := t.unsynced.begin()
+	if err := t.StoreTimes(); err != nil {
 		return err
 	}
 	if err := unix.Syncfs(t.rootfd); err != nil {
 		return fmt.Errorf("syncfs %s: %w; the disk may have lost writes, so check it before using this replica again", t.dir, err)
 	}
+	done()
 	return nil
 }
 

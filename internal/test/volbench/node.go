@@ -109,7 +109,8 @@ func node(args []string) error {
 	if err != nil {
 		return err
 	}
-	j, _, err := journal.Open(filepath.Join(*back, "journal"), disk.OS{}, journal.Limits{Cluster: "bench", Service: "bench", Size: 512 << 20})
+	j, _, err := journal.Open(filepath.Join(*back, "journal"), disk.OS{}, journal.Limits{Cluster: "bench", Service: "bench", Size: 512 << 20,
+		Bulk: journal.Bulk{Boot: "bench", SyncFiles: t.Sync}})
 	if err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func node(args []string) error {
 	lg := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var s *stream.Stream
 	s, err = stream.New(stream.Config{Self: insync.Run{Member: cluster.MemberNo(*member), Inc: 1}, Cluster: "bench", Service: "bench",
-		Volumes: []stream.Volume{{Name: "data", Mode: mode, Tree: t}}, AloneDisk: true, Journal: j, Intent: intents, State: st, Log: lg, Now: boottime.Now, Resync: alike{},
+		Volumes: []stream.Volume{{Name: "data", Mode: mode, Tree: t}}, AloneDisk: true, Bulk: func() bool { return true }, Journal: j, Intent: intents, State: st, Log: lg, Now: boottime.Now, Resync: alike{},
 		Store: func(x journal.State) error { return journal.StoreState(disk.OS{}, *back, x) },
 		Events: stream.Events{
 			CaughtUp:    func(insync.Run, cluster.Epoch, cluster.Generation) { fmt.Println("caughtup") },
