@@ -84,7 +84,7 @@ func (s *Runner) changeProcesses(ctx context.Context) {
 	s.w.Log.Info("restarting the processes", "service", s.Name, "why", "its spec was changed")
 	active := s.active.Load()
 	idle := !active && (s.w.IsStopped(s.No) || !s.Spec().Hot() && !s.RunsEverywhere())
-	if !idle && !s.stopForRestart(ctx) {
+	if !idle && !s.stopForRestart(ctx, s.procs.Stop) {
 		return
 	}
 	if err := s.exchangeProcesses(ctx, next); err != nil {

@@ -28,7 +28,7 @@ func TestAServiceThatEndsAgainAndAgainIsDownAndNotActiveByTurns(t *testing.T) {
 		s.noteReady("processes run")
 		now += 1e9
 		s.onProcess(supervise.Event{Kind: supervise.GaveUp, Role: supervise.Active, Process: "p", Reason: "exited with status 3", Then: "failover", Words: words})
-		s.stopForRestart(t.Context())
+		s.stopForRestart(t.Context(), s.procs.Stop)
 		s.Tend(now)
 		if !told.Unhealthy || told.Ready {
 			t.Fatalf("it is being started again, and its node says %+v", told)
@@ -126,7 +126,7 @@ func TestAServiceIsNotReadyWhileItStopsForARestart(t *testing.T) {
 		if s.noteReady("processes run"); !told.Ready {
 			t.Fatalf("it runs, and its node says %+v", told)
 		}
-		if s.stopForRestart(t.Context()); during.Ready || during.Unhealthy {
+		if s.stopForRestart(t.Context(), s.procs.Stop); during.Ready || during.Unhealthy {
 			t.Errorf("it is stopping, and its node says %+v", during)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/decide"
 )
@@ -18,6 +19,8 @@ func (p *stopRecorder) StopHung(context.Context) error {
 	p.hung = true
 	return nil
 }
+
+func (p *stopRecorder) Start(context.Context, string, cluster.Epoch) error { return context.Canceled }
 
 func TestOnlyAFailoverOfAHungServiceShortensTheStop(t *testing.T) {
 	for _, c := range []struct {
@@ -49,9 +52,10 @@ func TestFastDetectionAlsoShortensTheStopBeforeARestart(t *testing.T) {
 	}{{"fast", true, true}, {"fast", false, false}, {"", true, false}} {
 		procs := new(stopRecorder)
 		s := bare(t, procs, func(decide.Event) {})
-		s.Spec().Detection = c.detection
+		s.Spec().Detection, s.Spec().Checks = c.detection, []cluster.CheckSpec{{Name: "page"}}
+		s.active.Store(true)
 		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: c.noResponse}}
-		if !s.stopForRestart(t.Context()) || procs.hung != c.want {
+		if s.restartProcesses(t.Context(), orderRestart{why: "check page"}); procs.hung != c.want {
 			t.Errorf("%+v: stopped as hung: %v", c, procs.hung)
 		}
 	}

@@ -49,6 +49,10 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 		return // the move, or its end, starts what is to run
 	}
 	s.w.Log.Info("restarting the processes", "service", s.Name, "why", o.why)
+	stop := s.procs.Stop
+	if s.Spec().DetectsFast() && s.checkHangs() { // before noteFall discards the results of the checks
+		stop = s.procs.StopHung
+	}
 	if o.ordered {
 		s.mu.Lock()
 		s.outage = outage{}
@@ -61,21 +65,17 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 		s.startStandby(ctx) // nothing runs here: neither processes nor hooks begin anything
 		return
 	}
-	if s.stopForRestart(ctx) {
+	if s.stopForRestart(ctx, stop) {
 		s.startAgain(ctx, role)
 	}
 }
 
 // stopForRestart stops the processes, and begins their health anew.
-func (s *Runner) stopForRestart(ctx context.Context) bool {
+func (s *Runner) stopForRestart(ctx context.Context, stop func(context.Context) error) bool {
 	if s.active.Load() && !s.RunsEverywhere() && s.WhyUnwell() == "" { // a failure has been reported already
 		s.cycling.Store(true)
 		defer s.cycling.Store(false)
 		s.TellHealth()
-	}
-	stop := s.procs.Stop
-	if s.Spec().DetectsFast() && s.checkHangs() {
-		stop = s.procs.StopHung
 	}
 	if err := s.stopUsing(ctx, stop); err != nil {
 		s.noteFailure("cannot stop the processes for a restart: "+err.Error(), s.Spec().OnFailure.Then)

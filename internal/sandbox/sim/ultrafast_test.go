@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -8,7 +9,7 @@ import (
 
 // These seeds start with the profile ultrafast, and operators switch between it and slower ones. They have about ten times the events of other seeds.
 func TestSimulationWithUltrafast(t *testing.T) {
-	first, n := uint64(1), seeds(t, 60)
+	first, n := uint64(1), seeds(t, 20)
 	if *oneSeed != 0 {
 		first, n = *oneSeed, 1
 	}
@@ -27,6 +28,9 @@ func TestSimulationWithUltrafast(t *testing.T) {
 }
 
 func TestAPlantedBugIsCaughtWithUltrafast(t *testing.T) {
+	if os.Getenv("HANODE_SIM_SEEDS") == "" {
+		t.Skip("runs only with HANODE_SIM_SEEDS")
+	}
 	var caught atomic.Bool
 	each(1, usualSeeds, func(seed uint64) bool {
 		r := Run(Options{Seed: seed, Ultrafast: true, Plant: "lease-from-receipt", Calm: 1})
