@@ -157,7 +157,7 @@ var mayImport = map[string][]string{
 	"internal/test/faultfs":    {"replication/journal/disk"},
 	"internal/sandbox/sim":     {"cluster", "failover/decide", "internal/api"},
 	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
-	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
+	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/base/rt", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product
 	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
