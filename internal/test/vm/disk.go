@@ -20,9 +20,10 @@ import (
 // Disk is a virtual disk in the host's memory, which the test serves to qemu over the NBD protocol. The test
 // therefore sees each request from outside the machine. It can count requests, delay them, and lose a write cache.
 type Disk struct {
-	file   *os.File
-	size   int64
-	socket string
+	file     *os.File
+	size     int64
+	socket   string
+	listener net.Listener
 
 	mu      sync.Mutex
 	speed   DiskSpeed
@@ -49,9 +50,9 @@ const diskBlock = 4096
 // The disk appears at the next PowerOn.
 func (m *Machine) AddDisk(t testing.TB, image string) (d *Disk, device string) {
 	t.Helper()
-	device = fmt.Sprintf("vd%c", 'e'+m.disks)
-	m.disks++
+	device = fmt.Sprintf("vd%c", 'e'+len(m.disks))
 	d = newDisk(t, image, m.path(device))
+	m.disks = append(m.disks, d)
 	m.Devices = append(m.Devices, "-drive", "if=virtio,format=raw,cache=writeback,file="+d.url())
 	return d, "/dev/" + device
 }
@@ -64,12 +65,11 @@ func newDisk(t testing.TB, image, socket string) *Disk {
 	run(t, exec.Command("cp", "--sparse=always", image, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), fd)))
 	d.size, err = d.file.Seek(0, io.SeekEnd)
 	must(t, err)
-	listener, err := net.Listen("unix", socket)
+	d.listener, err = net.Listen("unix", socket)
 	must(t, err)
-	t.Cleanup(func() { listener.Close(); d.file.Close() })
 	go func() {
 		for {
-			conn, err := listener.Accept()
+			conn, err := d.listener.Accept()
 			if err != nil {
 				return
 			}
@@ -82,6 +82,8 @@ func newDisk(t testing.TB, image, socket string) *Disk {
 	}()
 	return d
 }
+
+func (d *Disk) close() { d.listener.Close(); d.file.Close() }
 
 func (d *Disk) url() string { return "nbd+unix:///?socket=" + d.socket }
 

@@ -20,6 +20,7 @@ func emptyDisk(t *testing.T) (*Disk, func(commands ...string) *exec.Cmd) {
 	image := filepath.Join(dir, "image")
 	must(t, os.WriteFile(image, make([]byte, 4<<20), 0o600))
 	d := newDisk(t, image, filepath.Join(dir, "socket"))
+	t.Cleanup(d.close)
 	return d, func(commands ...string) *exec.Cmd {
 		args := []string{"-f", "raw", "-t", "writeback", d.url()}
 		for _, c := range commands {

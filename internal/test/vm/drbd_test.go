@@ -211,8 +211,9 @@ func (b *bench) postgres(s *store, program string, args ...string) (string, erro
 
 var pgbenchSummary = regexp.MustCompile(`(?s)actually processed: ([1-9]\d*).*tps = ([\d.]+)`)
 
+// pgbench runs a fixed number of transactions, because its time limit would include the slow start of the connections.
 func (b *bench) pgbench(s *store) (r agent.Result, err error) {
-	out, err := b.postgres(s, "pgbench", "-n", "-M", "prepared", "-c", "4", "-T", fmt.Sprintf("%.0f", max(1, 2*b.scale)), "-f", b.script)
+	out, err := b.postgres(s, "pgbench", "-n", "-M", "prepared", "-c", "4", "-t", fmt.Sprintf("%.0f", max(1, 20*b.scale)), "-f", b.script)
 	m := pgbenchSummary.FindStringSubmatch(out)
 	if err != nil || m == nil {
 		return r, cmp.Or(err, fmt.Errorf("pgbench committed nothing:\n%s", out))

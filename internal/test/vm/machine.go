@@ -29,7 +29,7 @@ type Machine struct {
 	net       *Network
 	number    int
 	memoryMiB int
-	disks     int // from AddDisk
+	disks     []*Disk // from AddDisk
 	qemu      atomic.Pointer[process]
 
 	mu     sync.Mutex

@@ -74,6 +74,11 @@ func New(t testing.TB, c Config) *Network {
 			n.SaveLogs(t)
 		}
 		PowerOff(n.machines...)
+		for _, m := range n.machines {
+			for _, d := range m.disks {
+				d.close()
+			}
+		}
 		os.RemoveAll(n.dir)
 	})
 

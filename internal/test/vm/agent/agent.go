@@ -65,7 +65,9 @@ func (*Agent) Sync(dir string, _ *struct{}) error { return syncAll(dir) }
 
 // syncAll needs both calls. Before Linux 6.18, syncfs does not reach a FUSE server, but any fsync syncs a whole volume.
 func syncAll(dir string) error {
-	return with(dir, os.O_RDONLY, func(d *os.File) error { return errors.Join(unix.Syncfs(int(d.Fd())), d.Sync()) })
+	return with(dir, os.O_RDONLY, func(d *os.File) error {
+		return errors.Join(os.NewSyscallError("syncfs", unix.Syncfs(int(d.Fd()))), d.Sync())
+	})
 }
 
 func with(path string, flags int, use func(*os.File) error) error {
