@@ -198,8 +198,8 @@ test-rewind-databases: ## Rewind PostgreSQL, MariaDB and SQLite to random second
 test-crash-memory: ## The same for replicated memory only
 	$(GO) test ./replication/memory -run RandomKills -count=1 -v -timeout 0 -crash.kills $(or $(KILLS),200) -crash.time 0 $(if $(SEED),-crash.seed $(SEED))
 
-test-memory-upgrade: ## The same with the Go library or the server of RELEASE
-	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && git archive $(RELEASE) | tar -x -C $$d && $(GO) test -C $$d -c -o $$d/memory.test ./replication/memory && \
+test-memory-upgrade: ## The same with the Go library or the server of release 34251dde
+	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && git archive 34251dde | tar -x -C $$d && $(GO) test -C $$d -c -o $$d/memory.test ./replication/memory && \
 	  HANODE_OTHER_APP=$$d/memory.test $(MAKE) test-crash-memory && HANODE_OTHER_SERVER=$$d/memory.test $(MAKE) test-crash-memory
 
 test-rewind: ## Check every restore point of random histories and of a counter (DURATION=1h, SEEDS=50)
