@@ -16,6 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
@@ -111,7 +113,14 @@ func (l *longLink) firstCopy() time.Duration {
 			return err == nil && st.Inconsistent == want
 		}
 	}
-	l.until("lyon to be ready", func() error { return l.readyAt(l.paris) })
+	l.until("lyon to replicate", func() error {
+		var st api.SiteStatus
+		err := l.ask(&st, nodeD, "site", "status")
+		if err == nil && !slices.ContainsFunc(st.Copies, func(c api.SiteCopy) bool { return c.Node == nodeD && c.AgeMs >= 0 && c.AgeMs.D() < 3*time.Second }) {
+			err = fmt.Errorf("its replicas are %+v", st.Copies)
+		}
+		return err
+	})
 	must(l.t, l.err)
 	replaced := make(chan error, 1)
 	go func() {
@@ -224,7 +233,12 @@ func TestAResyncWorksWithAReleasedNode(t *testing.T) {
 		active := s.whoIsActive()
 		standby := otherNode(active)
 		for _, action := range []string{"disconnect", "replace", "connect"} {
-			_, err := s.command(s.ctx, standby, "volume", action, ledgerName, "--node", standby, "--yes")
+			args := []string{"volume", action, ledgerName, "--node", standby, "--yes"}
+			if action == "replace" && standby == nodeB { // a released node does not report the history that would show that nothing is lost
+				s.hanode, args = current, append(args, "--discard", ledgerName)
+			}
+			_, err := s.command(s.ctx, standby, args...)
+			s.hanode = released
 			s.must(err)
 		}
 		s.until("the first copy has finished", time.Minute, func() bool {
@@ -246,10 +260,14 @@ func TestALongLinkWorksWithAReleasedSite(t *testing.T) {
 	}
 	for name, upgraded := range map[string][]string{"source": {nodeA, nodeB}, "replica": {nodeD}} {
 		t.Run("new "+name, func(t *testing.T) {
-			l := openLongLink(t, released, siteSetting{wrapped: runInstead(filepath.Join(programs(t), "hanode"), upgraded...)})
+			current := filepath.Join(programs(t), "hanode")
+			l := openLongLink(t, released, siteSetting{})
+			l.around = runInstead(current, upgraded...)
+			l.each(upgraded, (*world.Host).Die)
+			l.boot(upgraded...)
+			l.active = l.serves(l.paris)
 			l.catchUp("large", 32<<20)
 			t.Logf("the first copy of 32 MiB took %v", l.firstCopy())
-			l.until("lyon to be ready", func() error { return l.readyAt(l.paris) })
 			l.sh(nodeD, "cmp /srv/.hanode-%s/tree/large %s", serviceName, filepath.Join(l.host(l.active).Dir(), "srv", ".hanode-"+serviceName, "tree", "large"))
 		})
 	}
