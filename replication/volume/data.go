@@ -173,6 +173,13 @@ func (v *FS) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 
 // SetAttr answers chmod, chown, truncate and utimensat.
 func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if v.cache != nil {
+		return v.changeCachedAttr(in, out)
+	}
+	return v.changeAttr(in, out)
+}
+
+func (v *FS) changeAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if st := v.mayChange(); st != fuse.OK {
 		return st
 	}
@@ -180,12 +187,6 @@ func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) f
 		if h := v.handles.get(fh); h != nil && h.epoch < v.role.Load().since {
 			return fuse.EIO
 		}
-	}
-	if v.cache != nil {
-		if isTimeReport(in) {
-			return v.GetAttr(nil, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
-		}
-		dropKernelTimes(in)
 	}
 	id := replication.FileID(in.NodeId)
 	held := v.nodes.hold(id)

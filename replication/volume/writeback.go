@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/replication/tree"
 )
 
-// With the write-back cache (D18), write(2) only changes the kernel's page cache. The kernel sends the
+// With the write-back cache (D19), write(2) only changes the kernel's page cache. The kernel sends the
 // dirty pages at fsync, at every close, when it has too many, and when the flusher asks (flusher.go).
 // They arrive as ordinary writes and pass the gate, so a page that is written back after the end of
 // the lease gets EIO and reaches no replica. A file can have dirty pages only while it is open for
@@ -72,9 +72,21 @@ func (v *FS) needsFlushRequests() bool {
 // same size and mtime to be equal, and the kernel's clock is too coarse for that: it can report one
 // time for two contents. The replicated mtime is therefore the time at which the data arrived.
 
-// isTimeReport recognizes such a report for an open file. utimensat(2) never names a handle.
-func isTimeReport(in *fuse.SetAttrIn) bool {
-	return in.Valid&^fuse.FATTR_CTIME == fuse.FATTR_MTIME|fuse.FATTR_FH
+// changeCachedAttr answers SETATTR. A report names a handle if the file is open for writing, which utimensat(2) never does.
+func (v *FS) changeCachedAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) (st fuse.Status) {
+	mayBeReport := in.Valid&^(fuse.FATTR_CTIME|fuse.FATTR_FH) == fuse.FATTR_MTIME
+	if mayBeReport && in.Valid&fuse.FATTR_FH != 0 {
+		st = v.GetAttr(nil, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
+	} else {
+		dropKernelTimes(in)
+		st = v.changeAttr(in, out)
+	}
+	if mayBeReport && st == fuse.Status(syscall.ESTALE) && !v.outdated(in.NodeId) {
+		// The kernel also reports the times of a file that it has just deleted. An error would make the next syncfs fail.
+		out.Attr = fuse.Attr{Ino: in.NodeId, Mode: syscall.S_IFREG}
+		return fuse.OK
+	}
+	return st
 }
 
 // dropKernelTimes makes a request look as it would without the cache.
@@ -87,7 +99,8 @@ func dropKernelTimes(in *fuse.SetAttrIn) {
 		// This is utimensat(2), or the report for a closed file after a rename. The time can be
 		// stored, unless the next write could still get the same one.
 		var tick unix.Timespec
-		if unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &tick) == nil && tick.Sec == int64(in.Mtime) && tick.Nsec == int64(in.Mtimensec) {
+		mtime, ok := replication.TimeOf(int64(in.Mtime), in.Mtimensec)
+		if ok && unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &tick) == nil && tick.Nano() <= mtime && mtime <= now() {
 			in.Valid |= fuse.FATTR_MTIME_NOW
 		}
 	}

@@ -229,6 +229,15 @@ func TestWritebackTrustsNoSizeFromBeforeThePromotion(t *testing.T) {
 	}
 }
 
+func TestWritebackSyncfsSucceedsAfterAFileWasDeleted(t *testing.T) {
+	m := mount(t, accept(), volume.Active)
+	sh(t, m.dir, "echo x >$D/f")
+	eventually(t, "the file is closed", func() bool { return m.Handles() == 0 })
+	if got := sh(t, m.dir, "rm $D/f; sync -f $D && echo synced"); got != "synced\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
 // A resync takes files with the same size and mtime to be equal.
 func TestWritebackGivesEachContentItsOwnMtime(t *testing.T) {
 	log := voltest.NewWithhold()
