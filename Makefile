@@ -172,6 +172,7 @@ test-terminal: ## Drive the terminal console through tmux against real daemons (
 
 test-crash: ## Kill volume servers and applications at random (KILLS=200, SEED)
 	$(GO) test ./replication/server -run CrashThroughTheMount -count=1 -v -timeout 0 -crash-time 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/server -run '^TestCrashThroughTheMount$$' -count=1 -v -timeout 0 -bulk-scale 4096 -crash-time 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(GO) test ./replication/stream -run Crash -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	$(MAKE) test-crash-memory test-crash-rewind test-crash-power
 
@@ -186,7 +187,7 @@ test-cache: ## The write-back cache: POSIX behavior, kills, and a failover and a
 	HANODE_CACHE=1 $(GO) test ./internal/sandbox/lab -run Writeback -count=1 -v -timeout 0
 
 test-crash-power: ## Cut the power of replicas, and compare them after their resync (KILLS=200, SEED)
-	$(GO) test ./replication/server -run 'RandomPowerCuts|AfterAPowerFailure' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/server -run 'RandomPowerCuts|AfterAPowerFailure|StreamsSurvive' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 
 test-crash-rewind: ## Interrupt rewinds with kills, power cuts and site failovers (KILLS=200, SEED)
 	$(GO) test ./replication/server -run InterruptedRewinds -parallel 6 -count=1 -v -timeout 0 -rewind-kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))

@@ -100,6 +100,8 @@ func (t *tail) String() string {
 
 // crashWorld is the log, two daemons and the clients round two volume servers that are killed.
 type crashWorld struct {
+	bulkScale int
+
 	t     *testing.T
 	r     *rand.Rand
 	mode  string
@@ -174,7 +176,7 @@ func (w *crashWorld) await(what string, ok func() bool) {
 
 // facts are told to everybody. mu is held.
 func (w *crashWorld) facts() cluster.Facts {
-	f := cluster.Facts{MaxLag: w.lag, Epoch: w.svc.Epoch, Grant: w.grant, Gen: w.svc.Gen, Holder: cluster.Run{Member: w.svc.Holder.Node, Inc: w.svc.Holder.Inc}, InSync: w.svc.InSync}
+	f := cluster.Facts{MaxLag: w.lag, Epoch: w.svc.Epoch, Grant: w.grant, Gen: w.svc.Gen, Holder: cluster.Run{Member: w.svc.Holder.Node, Inc: w.svc.Holder.Inc}, InSync: w.svc.InSync, Bulk: true}
 	f.Compress = !w.idle && (uint64(f.Epoch)+uint64(f.Gen))%2 == 1 // it changes all the time
 	for _, n := range w.nodes[1:] {
 		f.Peers = append(f.Peers, cluster.Peer{Run: cluster.Run{Member: n.no, Inc: 1}, ID: n.id, Name: n.name})
@@ -216,7 +218,7 @@ func (w *crashWorld) start(n *crashNode) {
 		w.terms(&vol)
 	}
 	start := Start{Cluster: w.ca, Data: w.ca, Service: "db", No: 1, Self: cluster.Run{Member: n.no, Inc: 1}, Name: n.name, PKI: n.pki, Boot: fmt.Sprint("boot", n.boot), AloneDisk: true, Make: true,
-		Volumes: []cluster.VolumeSpec{vol}, Facts: f}
+		Volumes: []cluster.VolumeSpec{vol}, Facts: f, BulkScale: max(w.bulkScale, *bulkScale)}
 	if w.more != nil {
 		w.more(n, &start)
 	}
