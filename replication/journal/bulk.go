@@ -170,6 +170,13 @@ func (j *Journal) Whole() uint64 {
 	return max(j.segs[0].base.Seq, j.bulk.gone) + 1
 }
 
+// FilesFailed is told that a sync of the files has failed. The kernel may have dropped their dirty pages, so the journal is broken if it cannot replay them.
+func (j *Journal) FilesFailed(err error) {
+	if j.Detached() {
+		_ = j.fail(fmt.Errorf("cannot sync the volume's files to disk: %w", err))
+	}
+}
+
 // SyncWith is Sync for a caller that has a faster way than Bulk.SyncFiles to make durable what it has reported to Discard.
 func (j *Journal) SyncWith(syncFiles func() error) error {
 	j.mu.Lock()

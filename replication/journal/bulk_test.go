@@ -2,11 +2,14 @@ package journal
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
@@ -245,5 +248,50 @@ func TestFrequentSyncsDetachNothing(t *testing.T) {
 	names, _ := w.fs.List("j")
 	if err != nil || strings.Contains(strings.Join(names, " "), "bulk") {
 		t.Errorf("the journal has the files %v: %v", names, err)
+	}
+}
+
+// Blocks that end in their own CRC-32C, such as those of ext4's metadata, all have the same checksum.
+func TestAnotherWriteInTheSlabIsNotTakenForTheData(t *testing.T) {
+	w := newBulkWorld(1)
+	err := w.open()
+	for seq := uint64(1); seq <= 40 && err == nil; seq++ {
+		data := bytes.Repeat([]byte{byte(seq)}, 1996)
+		data = binary.LittleEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
+		pos := cluster.Position{Epoch: 1, Gen: 1, Seq: seq}
+		b, _ := replication.AppendRecord(nil, pos, &replication.Op{Kind: replication.Write, Volume: 1, ID: 7, Data: data})
+		if err = w.j.AppendBulk(pos, b); err == nil {
+			_, err = w.j.Discard(seq, seq)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, _ := w.j.Read(20)
+	defer r.Close()
+	if _, err := r.Next(nil); !errors.Is(err, ErrGone) {
+		t.Errorf("reading a discarded write: %v", err)
+	}
+}
+
+// The kernel reports a failed writeback once, so the next sync of the files would succeed without the data.
+func TestAFailedSyncOfTheFilesBreaksAJournalThatCannotReplayThem(t *testing.T) {
+	w := streamed(t)
+	w.j.FilesFailed(syscall.EIO)
+	if err := w.recover(false); !errors.Is(err, ErrBroken) {
+		t.Errorf("the next start: %v", err)
+	}
+}
+
+func TestAJournalWithAMarkOpensOnAFullDisk(t *testing.T) {
+	w := streamed(t)
+	err := w.j.Sync()
+	if err == nil {
+		_, err = w.fs.Create("j/" + markName) // as a failed write leaves it
+	}
+	w.fs = w.fs.Kill()
+	w.fs.Room(0)
+	if err = errors.Join(err, w.open()); err != nil {
+		t.Error(err)
 	}
 }

@@ -206,6 +206,8 @@ func warm(f disk.File, size int64) error {
 // Release lets segments go whose records are all at or before upto and the checkpoint before the last one, oldest first, as long as the journal is larger than Limits.Size,
 // or the disk had no room for another one. See also Keep.
 func (j *Journal) Release(upto uint64) error {
+	j.ckmu.Lock()
+	defer j.ckmu.Unlock()
 	for {
 		j.mu.Lock()
 		if j.broken != nil {

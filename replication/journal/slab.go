@@ -12,12 +12,13 @@ import (
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
-// A slab is a file "bulk.N" with the data of detached records, one after the other. It has no header: the checksum of a record tells whether its data is
-// still there. A stub is a record of kind replication.Detached at the same position, whose data is, in little endian:
+// A slab is a file "bulk.N" with the data of detached records, one after the other. It has no header: checksums tell whether a record's data is
+// still there. The record's own is not enough, because all blocks that end in their CRC-32C have the same one. A stub is a record of kind replication.Detached at the same position, whose data is, in little endian:
 //
 //	  0  160  the original record up to its data
 //	160    4  N
 //	164    4  offset in the slab
+//	168    4  CRC-32 (IEEE) of the data
 //
 // The file "replay" holds the mark. It is never synced, and is valid only until the host reboots:
 //
@@ -29,7 +30,7 @@ import (
 const (
 	slabCount = 16
 	writeHead = 160
-	stubData  = writeHead + 8
+	stubData  = writeHead + 12
 
 	markName  = "replay"
 	markMagic = "HRep"
@@ -149,6 +150,7 @@ func stubOf(h replication.Head, record []byte, at place) []byte {
 	data := append(make([]byte, 0, stubData), record[:writeHead]...)
 	data = binary.LittleEndian.AppendUint32(data, uint32(at.slab))
 	data = binary.LittleEndian.AppendUint32(data, uint32(at.off))
+	data = binary.LittleEndian.AppendUint32(data, crc32.ChecksumIEEE(record[writeHead:]))
 	stub, _ := replication.AppendRecord(make([]byte, 0, writeHead+stubData), h.Pos, &replication.Op{Kind: replication.Detached, Volume: h.Volume, Data: data})
 	return stub
 }
@@ -158,6 +160,7 @@ type detached struct {
 	head []byte // of the original record
 	len  int    // of the original record
 	at   place
+	sum  uint32
 }
 
 func parseStub(stub []byte) (d detached, ok bool) {
@@ -167,6 +170,7 @@ func parseStub(stub []byte) (d detached, ok bool) {
 	le, data := binary.LittleEndian, stub[writeHead:]
 	h, err := replication.ParseHead(data)
 	d = detached{head: data[:writeHead], len: h.Len, at: place{int(le.Uint32(data[writeHead:])), int(le.Uint32(data[writeHead+4:]))}}
+	d.sum = le.Uint32(data[writeHead+8:])
 	return d, err == nil && d.at.slab < slabCount && replication.DataLen(data) == h.Len-writeHead
 }
 
@@ -183,7 +187,7 @@ func (j *Journal) restore(d detached, out []byte) (bool, error) {
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, iofs.ErrClosed) {
 		return false, fmt.Errorf("cannot read the journal: %w", err)
 	}
-	if n < len(out)-writeHead {
+	if n < len(out)-writeHead || crc32.ChecksumIEEE(out[writeHead:]) != d.sum {
 		return false, nil
 	}
 	_, bad := replication.Check(out)
@@ -279,26 +283,25 @@ func (o *opening) hasData(seq uint64, stub []byte) (bool, error) {
 // settleSlabs makes the detached records up to last durable. The segments have been synced.
 func (o *opening) settleSlabs(last uint64) error {
 	b := &o.bulk
-	if b.inFiles > o.applied {
-		if err := o.checkpointFiles(o.lim.Bulk.SyncFiles); err != nil {
-			return err
-		}
-	}
-	if o.mark != nil { // other records may get the positions that it names
-		if err := o.writeMark(replayMark{}); err != nil {
-			return o.fail(err)
-		}
-	}
-	b.inFiles, b.wanted, b.lastStub, b.unnamed = o.applied, last, min(b.lastStub, last), true
+	b.wanted, b.lastStub, b.unnamed = last, min(b.lastStub, last), true
 	for i := range b.slabs {
 		if s := &b.slabs[i]; s.f != nil { // which records it holds is unknown
 			s.last, s.dirty = last, true
 		}
 	}
-	for _, sync := range o.slabSyncs() {
+	for _, sync := range o.slabSyncs() { // before a checkpoint says that last is durable
 		if err := sync(); err != nil {
 			return o.fail(err)
 		}
 	}
-	return nil
+	if err := o.checkpointFiles(o.lim.Bulk.SyncFiles); err != nil {
+		return err
+	}
+	b.inFiles = o.applied
+	if o.mark == nil {
+		return nil
+	}
+	o.mark.Close() // other records may get the positions that it names
+	o.mark = nil
+	return o.fs.Remove(join(o.dir, markName))
 }

@@ -183,7 +183,7 @@ func (w *works) config(st journal.State, volumes []stream.Volume) stream.Config 
 	return stream.Config{
 		Self: s.Self, Cluster: s.Cluster, Service: s.Service, Volumes: volumes, AloneDisk: s.AloneDisk, Journal: w.journal,
 		State: st, Store: w.store, Serves: func() bool { return w.gate() == nil }, Dirty: w.dirty, Now: boottime, Rest: rest, Log: w.h.log, Resync: &w.copying, Compare: w.copying.compare, SetAside: w.setAside, Explain: w.worded,
-		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees), MayRewind: w.mayRewind, Bulk: w.mayDetach, Checkpoint: s.Checkpoint,
+		Undo: w.copying.undo, Room: w.roomForSites, Snapshots: snapshots(w.trees), MayRewind: w.mayRewind, Bulk: w.mayDetach, Watch: w.disk.duringBulk, Checkpoint: s.Checkpoint,
 		Events: stream.Events{
 			CaughtUp: func(r cluster.Run, e cluster.Epoch, g cluster.Generation) {
 				w.h.event(message{Kind: kindCaughtUp, Caught: &cluster.CaughtUp{Run: r, Epoch: e, Gen: g}})

@@ -20,6 +20,8 @@ const (
 	// slabWait bounds how long a large write waits for a free slab. It then goes into the journal, as do the next ones until a slab is free.
 	slabWait = 200 * time.Millisecond
 	slabPoll = 250 * time.Microsecond
+	// foreignDirty is how many bytes of other programs a sync of the trees may have to write before the disk counts as slow.
+	foreignDirty = 200 << 20
 )
 
 // bulkPath is the part of ownDisk that serves the journal's slabs.
@@ -28,6 +30,8 @@ type bulkPath struct {
 	checkpoint atomic.Bool   // the journal can discard nothing before a checkpoint
 	stalled    atomic.Bool   // slabWait has passed, and no slab was freed since
 	use        func() bulkUse
+
+	appended, synced atomic.Int64 // bytes in total, and as of the last sync of the trees
 }
 
 // bulkUse is what the other replicas allow.
@@ -145,12 +149,16 @@ func (d *ownDisk) runWriteBehind(ctx context.Context) {
 // syncChanged makes durable what is applied, without writing the slabs.
 func (d *ownDisk) syncChanged() error {
 	d.cfg.Journal.DropFreeSlabs()
-	for _, v := range d.cfg.Volumes {
-		if err := v.Tree.SyncChanged(); err != nil {
-			return err
+	appended := d.bulk.appended.Load()
+	return d.cfg.Watch(appended-d.bulk.synced.Load()+foreignDirty, func() error {
+		for _, v := range d.cfg.Volumes {
+			if err := v.Tree.SyncChanged(); err != nil {
+				return err
+			}
 		}
-	}
-	return nil
+		d.bulk.synced.Store(appended)
+		return nil
+	})
 }
 
 // applyBeforeSync lets the applier catch up before a sync, which would otherwise write the remaining slabs to the disk.

@@ -113,20 +113,21 @@ type Config struct {
 	Complete         cluster.Instant           // of a copy at another site: up to when it is known to be complete; 0: not known
 	Dirty            bool                      // the host was rebooted since an unclean end: the trees may hold more than the journal says
 	Now              func() cluster.Instant
-	Serves           func() bool                 // the lease of this tenure has not run out; nil: it never does
-	Rest             func(time.Duration)         // sleeps for a moment; nil: in the kernel
-	Resync           Resyncer                    // nil: a copy that needs one is refused
-	Undo             Undoer                      // nil: every resync walks
-	Intent           *intent.Log                 // nil: a resync after a power failure compares all content
-	Suspect          []intent.Range              // what Intent contained at the start, if State.Suspect
-	Bounded          BoundedFetcher              // nil: this replica offers no bounded resync
-	Snapshots        Snapshots                   // nil: a replica cannot be promoted during a repair
-	Room             func() int64                // bytes that the journal may keep for another site, beyond its size; nil: none
-	Compare          Comparer                    // nil: a follower that wants to verify its copy is refused
-	SetAside         func(from, to uint64) error // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from
-	Explain          func(error) string          // what people are told of an error of this copy, as how much room its disk has; nil: the error
-	MayRewind        func() bool                 // other replicas may get a patch from this one; nil: they cannot
-	Bulk             func() bool                 // no archive reads the journal, so it may discard the data of large writes; nil: it may not
+	Serves           func() bool                                // the lease of this tenure has not run out; nil: it never does
+	Rest             func(time.Duration)                        // sleeps for a moment; nil: in the kernel
+	Resync           Resyncer                                   // nil: a copy that needs one is refused
+	Undo             Undoer                                     // nil: every resync walks
+	Intent           *intent.Log                                // nil: a resync after a power failure compares all content
+	Suspect          []intent.Range                             // what Intent contained at the start, if State.Suspect
+	Bounded          BoundedFetcher                             // nil: this replica offers no bounded resync
+	Snapshots        Snapshots                                  // nil: a replica cannot be promoted during a repair
+	Room             func() int64                               // bytes that the journal may keep for another site, beyond its size; nil: none
+	Compare          Comparer                                   // nil: a follower that wants to verify its copy is refused
+	SetAside         func(from, to uint64) error                // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from
+	Explain          func(error) string                         // what people are told of an error of this copy, as how much room its disk has; nil: the error
+	MayRewind        func() bool                                // other replicas may get a patch from this one; nil: they cannot
+	Bulk             func() bool                                // no archive reads the journal, so it may discard the data of large writes; nil: it may not
+	Watch            func(bytes int64, sync func() error) error // runs a sync of so many bytes, and reports a disk that hangs; may be nil
 	Events           Events
 	Checkpoint       time.Duration // how often; 0: 10 s
 	Buffer           int           // bytes of records that may wait to be flushed; 0: 1 MiB
@@ -187,6 +188,9 @@ func (c *Config) check() error {
 	}
 	if need := max(c.Buffer, replication.MaxRecord) + frameHead; c.Journal != nil && c.Journal.MaxAppend() < need {
 		errs = append(errs, fmt.Errorf("journal segments accept at most %d bytes per write, but %d are required", c.Journal.MaxAppend(), need))
+	}
+	if c.Watch == nil {
+		c.Watch = func(_ int64, sync func() error) error { return sync() }
 	}
 	if c.Rest == nil {
 		c.Rest = rest

@@ -54,6 +54,7 @@ func (d *ownDisk) appendRecords(b []byte) error {
 	write := d.cfg.Journal.Append
 	if d.cfg.Journal.IsLarge(len(b)) && d.bulk.use().detach {
 		write = d.cfg.Journal.AppendBulk
+		d.bulk.appended.Add(int64(len(b)))
 	}
 	for try := 0; ; try++ {
 		err := write(h.Pos, b)
@@ -154,10 +155,13 @@ func (d *ownDisk) checkpoint() error {
 }
 
 func (d *ownDisk) syncTrees() error {
+	appended := d.bulk.appended.Load()
 	for _, v := range d.cfg.Volumes {
 		if err := v.Tree.Sync(); err != nil {
+			d.cfg.Journal.FilesFailed(err)
 			return err
 		}
 	}
+	d.bulk.synced.Store(appended)
 	return nil
 }

@@ -35,6 +35,9 @@ var fileTypes = map[string]uint32{"file": unix.S_IFREG, "directory": unix.S_IFDI
 // ErrRewind is the error for a set that can never be merged.
 var ErrRewind = errors.New("the set contains a part of a rewind, which cannot be merged into other data")
 
+// ErrNoData is the error for a set that can never be merged, because the journal had discarded the data of a large write (D18).
+var ErrNoData = errors.New("the set has the files that large writes have changed, but not the writes themselves, so it cannot be merged")
+
 // OpenSet reads the listing of a set, and checks all its records.
 func OpenSet(fetch Fetch, volume uint8) (*Set, error) {
 	return openSet(fetch, func(*resync.Set) uint8 { return volume })
@@ -78,6 +81,10 @@ func openSet(fetch Fetch, numberIn func(*resync.Set) uint8) (*Set, error) {
 		if err == nil && op.Flags&replication.FlagRewind != 0 {
 			s.Close()
 			return nil, ErrRewind
+		}
+		if err == nil && op.Volume == volume && op.Kind == replication.Write && op.Len > 0 {
+			s.Close()
+			return nil, ErrNoData
 		}
 		if err == nil && op.Volume == volume {
 			s.Theirs.Note(&op, at)

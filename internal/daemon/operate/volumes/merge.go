@@ -68,7 +68,9 @@ func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.D
 	case errors.As(err, new(bring.ChoiceError)):
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	case errors.Is(err, bring.ErrRewind):
-		return nil, desk.Refused(what, bring.ErrRewind.Error(), "recover any files that you need with hanode volume divergent restore, then discard the set")
+		return nil, desk.Refused(what, bring.ErrRewind.Error(), restoreInstead)
+	case errors.Is(err, bring.ErrNoData):
+		return nil, desk.Refused(what, bring.ErrNoData.Error(), restoreInstead)
 	case errors.As(err, new(*api.Error)):
 		return nil, err
 	case err != nil:
@@ -253,3 +255,6 @@ func listChanges(res *bring.Result, all bool) *api.Merged {
 	}
 	return out
 }
+
+// restoreInstead is the remedy for a set that can never be merged.
+const restoreInstead = "recover any files that you need with hanode volume divergent restore, then discard the set"
