@@ -315,24 +315,6 @@ func (w *crashWorld) unmountLeft(n *crashNode) {
 
 const longLease = time.Hour
 
-func (w *crashWorld) grantTo(n *crashNode) cluster.Epoch {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	promises := []lock.Promise{{Node: 1, Inc: 1}, {Node: 2, Inc: 1}, {Node: 3, Inc: 1}}
-	grant := lock.Grant{Epoch: w.svc.Epoch, To: lock.Holder{Node: n.no, Inc: 1}, TTL: time.Second, Promises: promises}
-	r := w.svc.Grant(&w.grp, grant)
-	if r == lock.NotInSync && w.mayForce {
-		r = w.svc.Force(&w.grp, lock.ForceGrant{Grant: grant})
-	}
-	if r != lock.Accepted {
-		w.t.Fatalf("no grant to %s: %v", n.name, r)
-	}
-	w.grant = w.svc.Epoch
-	n.page.Set(w.grant, boottime().Add(longLease), page.Active)
-	w.spread()
-	return w.grant
-}
-
 // promote grants the service to a node that the log allows, and has it lead. early: it is killed meanwhile.
 func (w *crashWorld) promote(n *crashNode, early bool) bool {
 	w.t.Helper()

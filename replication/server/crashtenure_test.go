@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/internal/base/page"
@@ -57,6 +58,25 @@ func (k *cable) carry(from, to *net.TCPConn) {
 			return
 		}
 	}
+}
+
+// grantTo grants the service to a node, and returns the epoch.
+func (w *crashWorld) grantTo(n *crashNode) cluster.Epoch {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	promises := []lock.Promise{{Node: 1, Inc: 1}, {Node: 2, Inc: 1}, {Node: 3, Inc: 1}}
+	grant := lock.Grant{Epoch: w.svc.Epoch, To: lock.Holder{Node: n.no, Inc: 1}, TTL: time.Second, Promises: promises}
+	r := w.svc.Grant(&w.grp, grant)
+	if r == lock.NotInSync && w.mayForce {
+		r = w.svc.Force(&w.grp, lock.ForceGrant{Grant: grant})
+	}
+	if r != lock.Accepted {
+		w.t.Fatalf("no grant to %s: %v", n.name, r)
+	}
+	w.grant = w.svc.Epoch
+	n.page.Set(w.grant, boottime().Add(longLease), page.Active)
+	w.spread()
+	return w.grant
 }
 
 // bump has the active go on in the next epoch, as its daemon does it: the page first, then the facts. The log of the standby's node is ahead of the active's, or behind.
