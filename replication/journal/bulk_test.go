@@ -295,3 +295,18 @@ func TestAJournalWithAMarkOpensOnAFullDisk(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAPowerCutWhileDetachedRecordsAreRecovered(t *testing.T) {
+	for n := 1; n < 40; n++ {
+		w := streamed(t)
+		if err := w.append(2000, 2000, 2000); err != nil {
+			t.Fatal(err)
+		}
+		w.fs = w.fs.Kill()
+		w.fs.CutAt(n)
+		_ = w.open() // it fails unless the cut comes later
+		if err := w.recover(true); err != nil {
+			t.Fatalf("cut in operation %d: %v", n, err)
+		}
+	}
+}

@@ -4,10 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/journal/disk"
 )
 
 // bulk configures the journal's bulk path (D18).
@@ -18,17 +21,27 @@ func (s *Start) bulk() journal.Bulk {
 // syncFiles syncs the file systems of all volumes. A volume that is being added has no directory yet.
 func (s *Start) syncFiles() error {
 	for _, v := range s.Volumes {
-		dir, err := os.Open(v.Backing)
-		if errors.Is(err, os.ErrNotExist) {
-			continue
-		} else if err != nil {
+		if err := syncFileSystem(v.Backing); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
-		err = unix.Syncfs(int(dir.Fd()))
-		dir.Close()
-		if err != nil {
-			return fmt.Errorf("syncfs %s: %w", v.Backing, err)
+	}
+	st, _ := journal.LoadState(disk.OS{}, s.Volumes[0].Backing, s.Data) // the caller reports a state that cannot be read
+	for _, v := range st.Volumes {
+		if !slices.Contains(cluster.VolumeNames(s.Volumes), v.Name) {
+			_ = syncFileSystem(v.Backing) // a failed disk may be the reason for its removal
 		}
+	}
+	return nil
+}
+
+func syncFileSystem(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := unix.Syncfs(int(dir.Fd())); err != nil {
+		return fmt.Errorf("syncfs %s: %w", path, err)
 	}
 	return nil
 }

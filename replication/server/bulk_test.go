@@ -21,7 +21,7 @@ var bulkScale = flag.Int("bulk-scale", 0, "divides the sizes of the bulk path in
 func sectorsWritten(t *testing.T, dir string) int64 {
 	var st unix.Stat_t
 	noErr(t, unix.Stat(dir, &st))
-	noErr(t, syncfsOf(dir))
+	noErr(t, syncFileSystem(dir))
 	b, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(st.Dev), unix.Minor(st.Dev)))
 	if err != nil {
 		t.Skip("needs the statistics of block devices:", err)
@@ -29,15 +29,6 @@ func sectorsWritten(t *testing.T, dir string) int64 {
 	n, err := strconv.ParseInt(strings.Fields(string(b))[6], 10, 64)
 	noErr(t, err)
 	return n
-}
-
-func syncfsOf(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return unix.Syncfs(int(d.Fd()))
 }
 
 // A stalled machine sends some writes through the journal, so the best of a few rounds counts. Without the bulk path, each round writes twice the data.

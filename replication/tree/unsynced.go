@@ -98,47 +98,53 @@ func (t *Tree) SyncChanged() error {
 	if err := t.StoreTimes(); err != nil {
 		return err
 	}
-	for _, id := range ids {
-		switch err := t.syncInode(id); {
-		case errors.Is(err, unix.ENXIO): // a symbolic link or a special file cannot be opened
-			return t.Sync()
-		case err != nil && !errors.Is(err, unix.ESTALE):
-			return fail("sync", id, err)
-		}
+	var err error
+	for i := 0; i < len(ids) && err == nil; i++ {
+		err = t.syncInode(ids[i])
 	}
-	if len(ids) > 0 {
-		if err := t.syncLimbo(); err != nil {
-			return fail("sync the directory "+limboName, rootID, err)
-		}
+	if len(ids) > 0 && err == nil {
+		err = t.syncLimbo()
 	}
-	done()
-	return nil
+	switch err {
+	case errNotOpened:
+		return t.Sync()
+	case nil:
+		done()
+	}
+	return err
 }
+
+// errNotOpened means that an inode cannot be synced on its own: it is a symbolic link or a special file, or no descriptor is free.
+var errNotOpened = errors.New("cannot open the inode")
 
 func (t *Tree) syncInode(id FileID) error {
 	n, err := t.acquire(id)
-	if err != nil {
-		return err
+	fd := -1
+	if err == nil {
+		defer t.release(n)
+		kind := readFd
+		if n.fds[writeFd].Load() >= 0 {
+			kind = writeFd // it has been open since the writes, and so reports their errors
+		}
+		fd, err = t.fd(n, kind)
 	}
-	defer t.release(n)
-	kind := readFd
-	if n.fds[writeFd].Load() >= 0 {
-		kind = writeFd // it has been open since the writes, and so reports their errors
+	switch {
+	case errors.Is(err, unix.ESTALE):
+		return nil // it was deleted
+	case err != nil:
+		return errNotOpened
 	}
-	fd, err := t.fd(n, kind)
-	if err != nil {
-		return err
+	if err := unix.Fsync(fd); err != nil {
+		return fail("sync", id, err)
 	}
-	return unix.Fsync(fd)
+	return nil
 }
 
 func (t *Tree) syncLimbo() error {
-	fd, err := unix.Openat(t.limbofd, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return err
+	if err := unix.Fsync(t.limbofd); err != nil {
+		return fail("sync the directory "+limboName, rootID, err)
 	}
-	defer unix.Close(fd)
-	return unix.Fsync(fd)
+	return nil
 }
 
 // WriteBehind starts the writeback of files that are being streamed, so that the disk works while more data arrives and a later sync has little left to do.
