@@ -102,9 +102,8 @@ service "db" {
   }
 
   volume "log" {
-    path  = "/srv/log"
-    mode  = "sync-on-fsync"
-    cache = "none"
+    path = "/srv/log"
+    mode = "sync-on-fsync"
   }
 
   dns "db.example.org" {
@@ -352,5 +351,11 @@ service "spool" {
     mode   = "sync-on-fsync"
     layout = "image"
     size   = "10GiB"
+  }
+
+  volume "index" {
+    path  = "/srv/index"
+    mode  = "sync-on-fsync"
+    cache = "writeback"
   }
 }
