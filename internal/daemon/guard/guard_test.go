@@ -139,7 +139,7 @@ func TestAGuardThatIsToldLooksAtOnce(t *testing.T) {
 		l.Look()
 		until(t, "empty", func() bool { p, _, _ := l.group.State(); return !p })
 	}
-	if best > look/4 {
+	if best > 20*time.Millisecond {
 		t.Errorf("killed %v after it was told, the best of 4", best)
 	}
 }
