@@ -63,6 +63,30 @@ func apply(t *testing.T, s *State, c *Command) Outcome {
 	return o
 }
 
+func TestAReturnToAutoDoesNotRestoreUltrafast(t *testing.T) {
+	s := group(t)
+	s.FeatureLevel = KnowsMachines
+	use := func(profile string) string {
+		compiled, err := (&cluster.Spec{Profile: profile, Services: s.Compiled().Services}).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		must(t, s, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled}})
+		return s.Timing().Profile
+	}
+	// Older versions keep the other pins, and all members must compute the same state.
+	for pinned, want := range map[string]string{cluster.Ultrafast: "normal", "fastest": "fastest"} {
+		must(t, s, &Command{Pin: &Pin{Profile: pinned}})
+		if got := use("auto"); got != pinned {
+			t.Errorf("another spec with auto changed the profile from %s to %s", pinned, got)
+		}
+		use("wan")
+		if got := use("auto"); got != want {
+			t.Errorf("after %s and wan, auto began with %s, want %s", pinned, got, want)
+		}
+	}
+}
+
 func TestASnapshotHoldsEverything(t *testing.T) {
 	s := group(t)
 	must(t, s, &Command{At: 7, Who: "policy", Grant: &Grant{Service: 1, Grant: lock.Grant{To: lock.Holder{Node: 1, Inc: 1}, TTL: time.Second}},

@@ -237,7 +237,8 @@ func rank(profile string) int {
 	return len(cluster.ProfileNames())
 }
 
-// pinProfile pins the profile for a spec that says auto. The leader calls it, in calm.
+// pinProfile pins the profile for a spec that says auto. The leader calls it. It waits while a service moves, except to leave ultrafast,
+// because a move can remain pending indefinitely.
 func (p *place) pinProfile(ctx context.Context) {
 	pinned, wanted, calm := "", false, false
 	err := p.m.On(func(c *decide.Core) {
@@ -249,7 +250,7 @@ func (p *place) pinProfile(ctx context.Context) {
 		p.auto = auto{}
 		return
 	}
-	if !calm {
+	if !calm && pinned != cluster.Ultrafast {
 		return
 	}
 	members := p.m.Fitness()

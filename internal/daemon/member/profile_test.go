@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
 )
 
 func fit(change func(*Fitness)) []Fitness {
@@ -135,6 +136,20 @@ func TestUltrafastIsLeftAtTheFirstContraryEvidence(t *testing.T) {
 		if got, _ := newLeader.step(cluster.Instant(time.Hour), cluster.Ultrafast, proven(c.change)); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestUltrafastIsLeftWhileAMoveIsPending(t *testing.T) {
+	a := single(t) // it has no real-time scheduling
+	a.apply(t, &cluster.Spec{Profile: "auto"})
+	if o, err := a.m.Commit(t.Context(), &state.Command{Pin: &state.Pin{Profile: cluster.Ultrafast}}); err != nil || o.Err() != nil {
+		t.Fatal(err, o.Err())
+	}
+	p := place{m: a.m}
+	p.view.Restless = true
+	p.pinProfile(t.Context())
+	if got := Ask(a.m, func(c *decide.Core) string { return c.State().Pinned }); got == cluster.Ultrafast {
+		t.Error("the profile is still ultrafast")
 	}
 }
 
