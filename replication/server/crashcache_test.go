@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -26,7 +27,9 @@ func TestCrashThroughTheMountWithTheWritebackCache(t *testing.T) {
 		for range 1 + *kills/10 {
 			w.awaitInSync()
 			w.busy()
-			if v := w.statusOf(active).Volumes[0]; !v.Writeback {
+			if v := w.statusOf(active).Volumes[0]; strings.Contains(v.NoWriteback, "CAP_DAC_READ_SEARCH") {
+				t.Skip(v.NoWriteback)
+			} else if !v.Writeback {
 				t.Fatalf("the cache is off: %s", v.NoWriteback)
 			}
 			if err := active.srv.Drain(t.Context()); err != nil {

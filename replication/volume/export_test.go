@@ -9,5 +9,7 @@ func (v *FS) SeenOnStandby() int {
 
 var (
 	FuseblkHasSyncfs    = fuseblkHasSyncfs
+	MayOpenByID         = mayOpenByID
+	MountPlain          = mountPlain
 	OfferedCapabilities = offeredCapabilities
 )

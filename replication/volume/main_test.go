@@ -149,6 +149,9 @@ func mountWith(t *testing.T, base string, maxOpen int, log volume.Log, role volu
 		}}
 	cfg.CachedWriters = strings.HasPrefix(t.Name(), "TestWithCachedWriters")
 	if withWriteback(t) {
+		if err := volume.MayOpenByID(); err != nil {
+			t.Skipf("the write-back cache needs CAP_DAC_READ_SEARCH: %v", err)
+		}
 		cfg.Flusher = flusher
 	}
 	for _, c := range change {

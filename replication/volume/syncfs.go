@@ -41,7 +41,24 @@ func (v *FS) mount(o *fuse.MountOptions) (Kernel, error) {
 	}
 	v.noSyncfs = err.Error()
 	v.logger.Info("sync and syncfs have no effect on this volume; use fsync", "why", err)
-	return fuse.NewServer(v, v.cfg.Mount, o)
+	return mountPlain(v, v.cfg.Mount, o)
+}
+
+// mountPlain mounts through the library, which opens /dev/fuse without O_CLOEXEC. A flusher or an image helper
+// that inherited the descriptor would keep the connection alive after the server was killed, and wait for it forever.
+func mountPlain(fs fuse.RawFileSystem, point string, o *fuse.MountOptions) (Kernel, error) {
+	server, err := fuse.NewServer(fs, point, o)
+	if err != nil {
+		return nil, err
+	}
+	open, _ := os.ReadDir("/proc/self/fd") // no child process can be started without /proc
+	for _, entry := range open {
+		target, _ := os.Readlink("/proc/self/fd/" + entry.Name())
+		if fd, err := strconv.Atoi(entry.Name()); err == nil && target == "/dev/fuse" {
+			unix.CloseOnExec(fd)
+		}
+	}
+	return server, nil
 }
 
 func (v *FS) mountWithSyncfs(o fuse.MountOptions) (*device, error) {

@@ -195,3 +195,18 @@ func TestKernelsThatPassSyncfsOnAreRecognized(t *testing.T) {
 		t.Errorf("the probe finds the capabilities %#x", got)
 	}
 }
+
+// A child with /dev/fuse keeps the connection of a killed server alive, so its own requests never end.
+func TestAChildProcessDoesNotInheritTheConnection(t *testing.T) {
+	for name, config := range map[string]func(*volume.Config){
+		"this kernel":       func(*volume.Config) {},
+		"before Linux 6.18": func(c *volume.Config) { c.Kernel = volume.MountPlain },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := mount(t, accept(), volume.Active, config)
+			if open := sh(t, m.dir, "ls -l /proc/self/fd/"); strings.Contains(open, "/dev/fuse") {
+				t.Errorf("a child process has these descriptors:\n%s", open)
+			}
+		})
+	}
+}
