@@ -112,8 +112,7 @@ func TestStreamsSurviveKillsAndPowerCuts(t *testing.T) {
 			w := newCrashWorld(t, seed, mode)
 			w.bulkScale = 32
 			g, detached := newPowerRig(t, w, 512<<20), 0
-			rounds := max(2, *powerCuts)
-			for round := range rounds {
+			for round := 0; round < max(2, *powerCuts) || detached == 0 && round < 20; round++ { // a stalled machine discards nothing
 				s, started := &streamer{round: uint64(round)}, make(chan struct{})
 				go s.run(g.active.base+"/mnt/stream", 60+g.r.IntN(100), started)
 				if _, ok := <-started; !ok {
