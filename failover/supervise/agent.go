@@ -50,6 +50,8 @@ type agentRun struct {
 	wanted, alive context.Context // end at a stop, and at a kill
 	stop, abort   context.CancelFunc
 
+	hadProcesses bool // just before the last monitor action
+
 	// The goroutine sets these before it reports the end of the run.
 	recovery   ocf.Recovery
 	notStopped error
@@ -132,7 +134,7 @@ func (a *agentRun) start() (failure string) {
 		a.recovery = res.Code.Recovery()
 		return res.String()
 	}
-	if res := a.run(a.wanted, ocf.Call{Action: ocf.Monitor, Timeout: a.probeTimeout(), Interval: cmp.Or(a.p.spec.MonitorEvery, ocf.DefaultInterval)}); !res.Running() {
+	if res := a.monitorOnce(a.probeTimeout(), cmp.Or(a.p.spec.MonitorEvery, ocf.DefaultInterval)); !res.Running() {
 		a.recovery = res.Code.Recovery()
 		return fmt.Sprintf("start reported success, but %v", res)
 	}
@@ -151,7 +153,7 @@ func (a *agentRun) monitor(r *run) (failure string) {
 	}
 	every, timeout := meta.MonitorTimes(&p.spec)
 	for a.awaitMonitor(every) {
-		res := a.run(a.wanted, ocf.Call{Action: ocf.Monitor, Timeout: timeout, Interval: every})
+		res := a.monitorOnce(timeout, every)
 		if !res.Running() {
 			a.recovery = res.Code.Recovery()
 			return res.String()
@@ -169,11 +171,17 @@ func (a *agentRun) monitor(r *run) (failure string) {
 	return ""
 }
 
+// monitorOnce runs a monitor action. It looks for processes first, because the last one may exit right after the agent has seen it.
+func (a *agentRun) monitorOnce(timeout, every time.Duration) ocf.Result {
+	a.hadProcesses, _ = a.p.group.Lives()
+	return a.run(a.wanted, ocf.Call{Action: ocf.Monitor, Timeout: timeout, Interval: every})
+}
+
 // awaitMonitor waits for the interval, or until the last process of the resource has exited. It returns false if the run is no longer wanted.
 func (a *agentRun) awaitMonitor(every time.Duration) bool {
 	due := time.After(every)
 	var look <-chan time.Time
-	if lives, _ := a.p.group.Lives(); lives {
+	if lives, _ := a.p.group.Lives(); lives || a.hadProcesses {
 		look = time.Tick(emptyEvery)
 	}
 	for {

@@ -85,6 +85,13 @@ func TestAnAgentIsRestartedWhenItsDaemonDies(t *testing.T) {
 	a.wantActions("probe start stop probe start stop")
 }
 
+func TestADaemonThatDiesDuringASuccessfulMonitorIsNoticed(t *testing.T) {
+	a := newAgentWorld(t, "processes", 1, nil)
+	a.replace("monitor", `[ $action = probe ] || { rm monitor; kill -9 $(cat pid); while grep -qs '^State:.[RSD]' /proc/$(cat pid)/status; do :; done; exit 0; }`)
+	a.start(Active)
+	a.event(Restarting, 1) // long before monitor_every
+}
+
 func TestAKillRunsNoActionAndEndsEverything(t *testing.T) {
 	a := newAgentWorld(t, "persistent", 1, nil)
 	a.start(Active)
