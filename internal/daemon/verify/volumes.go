@@ -89,10 +89,11 @@ var volumeChecks = []Check{
 		return failIf(LowOnSpace(uint64(fs.Free), percent) || percent < 5, "%s has only %d MiB (%d%%) free", fs.Point, fs.Free>>20, percent).onlyWarnIf(fs.Free > 64<<20)
 	})},
 	{"volume.image-space", "Each image can fill up before its backing file system does", "free up disk space on that node, or enlarge the disk", Advisory, volumeNodes, eachVolume(func(s *Subject, spec *cluster.VolumeSpec, v *Volume) Result {
+		fs := need(s, v.FS)
 		if !spec.Image() {
 			return pass
 		}
-		fs, more := need(s, v.FS), spec.Size-need(s, v.ImageBytes)
+		more := spec.Size - need(s, v.ImageBytes)
 		return warnIf(more > fs.Free, "the image of volume %s can take %d MiB more, but %s has only %d MiB free; the service fails on this node if that disk fills up", spec.Name, more>>20, fs.Point, fs.Free>>20)
 	})},
 	{"volume.free-inodes", "The backing file system has free inodes", "remove unused files from that file system", Advisory, volumeNodes, eachFileSystem(inodesLow)},

@@ -340,6 +340,7 @@ var volumeFaults = []fault{
 	planted("volume.no-divergence", warn, raised("divergent", "db")),
 	planted("volume.connected", warn, raised("disconnected", "db")),
 	planted("volume.no-stale-mounts", warn, raised("dead-mount", "db")),
+	planted("volume.image-space", warn, func(b *bed) { b.sv.Volumes[0].Layout, b.sv.Volumes[0].Size = "image", 1<<50 }),
 	planted("volume.scrub-enabled", warn, func(b *bed) { b.sv.Volumes[0].Scrub = 0 }),
 	planted("volume.mode", warn, func(b *bed) { b.sv.Volumes[0].Mode = "async" }),
 	planted("volume.alone-ack", warn, func(b *bed) { b.sv.AloneAck = "memory" }),
