@@ -14,9 +14,13 @@ func TestAVolumeThatSomebodyUnmountsIsMountedAgain(t *testing.T) {
 	w, a, b := quietWorld(t)
 	for _, flags := range []int{0, unix.MNT_DETACH} {
 		for _, n := range []*crashNode{a, b} {
-			if err := unix.Unmount(n.base+"/mnt", flags); err != nil {
-				t.Fatal(err)
-			}
+			within(t, "it is unmounted on "+n.name, func() bool { // the mount is busy for a moment whenever the server checks it
+				err := unix.Unmount(n.base+"/mnt", flags)
+				if err != nil && err != unix.EBUSY {
+					t.Fatal(err)
+				}
+				return err == nil
+			})
 			within(t, "it is mounted on "+n.name, func() bool {
 				var st unix.Statfs_t
 				return unix.Statfs(n.base+"/mnt", &st) == nil && st.Type == unix.FUSE_SUPER_MAGIC
