@@ -49,7 +49,7 @@ type peer struct {
 	call  chan struct{} // the reader is to come back
 	short bool          // this member lacks memory for what comes by it (follow.mu)
 
-	head  [wire.FrameHeader]byte // of whoever reads
+	head  [wire.FrameHeader]byte // used by the reading goroutine
 	table [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte
 
 	wmu   sync.Mutex // writes

@@ -195,7 +195,7 @@ func (m *message) memory() int64 {
 	return int64(n)
 }
 
-// receive gives an answer to whoever asked. That goroutine releases its part of the backlog.
+// receive passes a response to the goroutine that sent the request, which releases its part of the backlog.
 func (t *target) receive(m message) (bool, error) {
 	switch m.kind {
 	case mBye:

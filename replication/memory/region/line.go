@@ -123,7 +123,7 @@ func (a *App) next(l *line) bool {
 	return true
 }
 
-// deliver gives an answer to whoever asked.
+// deliver passes a response to the goroutine that sent the request.
 func (a *App) deliver(r reply) {
 	a.mu.Lock()
 	q := a.asked[r.m.ID]
