@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/sandbox/demoapp"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
@@ -128,6 +129,16 @@ func (b *bed) finding(t *testing.T, ctx context.Context, w probe.Window, d time.
 	return f
 }
 
+// answeredSince counts the replies to requests that began after an instant. Finding.Good also counts replies that were already on their way.
+func answeredSince(b *bed, since cluster.Instant) (n int) {
+	for _, r := range b.coll.Since(client, since) {
+		if r.Why == probe.OK && r.Start > since {
+			n++
+		}
+	}
+	return n
+}
+
 func between(t *testing.T, what string, got, lo, hi time.Duration) {
 	t.Helper()
 	if got < lo || got > hi {
@@ -243,9 +254,10 @@ func TestAHostFreezesThawsDiesAndComesBackWithItsDisk(t *testing.T) {
 	must(t, err)
 	t0 = probe.Now()
 	must(t, b.signal(ctx, nodeA, pid, syscall.SIGKILL))
+	killed := probe.Now()
 	f = b.finding(t, ctx, probe.Window{Fault: t0}, 200*time.Millisecond)
-	if f.Good > 2 || f.Whys["refused"] == 0 {
-		t.Errorf("the killed service still answers, or its port does: %+v", f)
+	if n := answeredSince(b, killed); n > 0 || f.Whys["refused"] == 0 {
+		t.Errorf("the killed service answered %d requests, or its port is still open: %+v", n, f)
 	}
 
 	must(t, a.Die(ctx))
@@ -388,7 +400,8 @@ func TestHelperUserWithoutRights(t *testing.T) {
 		t.Errorf("frozen by SIGSTOP and continued: %+v", f)
 	}
 	must(t, b.world.Isolate(ctx, nodeB))
-	if f := b.finding(t, ctx, probe.Window{Fault: probe.Now()}, 100*time.Millisecond); f.Good > 1 {
+	isolated := probe.Now()
+	if f := b.finding(t, ctx, probe.Window{Fault: isolated}, 100*time.Millisecond); answeredSince(b, isolated) > 0 || f.Fails == 0 {
 		t.Errorf("an isolated node answers: %+v", f)
 	}
 }
