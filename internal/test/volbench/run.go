@@ -199,6 +199,11 @@ func (b *bench) makeDisks(size int) error {
 		}
 		b.later(func() { syscall.Unmount(b.disks[i], syscall.MNT_DETACH) })
 	}
+	release, err := warmMemory(size) // for the page cache
+	if err != nil {
+		return err
+	}
+	b.later(release)
 	return os.Chmod(b.dir, 0o755)
 }
 
