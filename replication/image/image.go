@@ -30,6 +30,8 @@ type Mounted struct {
 	Size    int64  // of the file system
 	Created bool   // the image is new
 	Checked string // the result of e2fsck, if the file system had errors
+
+	Unlimited error `json:"-"` // why the kernel's cache of the image has no limit of its own
 }
 
 // Usage is the space in a mounted image.
@@ -91,7 +93,10 @@ func (m *Image) Mount() (Mounted, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.size = result.Size
-	return result, m.holdLocked()
+	if err = m.holdLocked(); err == nil {
+		result.Unlimited = limitDirtyPages(m.mount.Dev)
+	}
+	return result, err
 }
 
 // holdLocked opens the image that is mounted on the path.
@@ -240,6 +245,7 @@ func (m *Image) Abort(abortVolume func()) (mounts.Mount, error) {
 		abortVolume()
 		return mounts.Mount{}, nil
 	}
+	restoreDirtyPages(m.mount.Dev)
 	top, err := topMount(m.config.Path)
 	if top.ID == m.mount.ID {
 		err = os.NewSyscallError("umount", unix.Unmount(m.config.Path, unix.MNT_DETACH)) // no I/O, because root stays open

@@ -48,6 +48,7 @@ func RemoveStale(path string) error {
 	if err != nil || !IsMount(top) {
 		return err
 	}
+	restoreDirtyPages(top.Dev)
 	dir, err := unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err == nil {
 		defer unix.Close(dir)

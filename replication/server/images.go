@@ -86,6 +86,9 @@ func (w *works) mountImages() (notes []string, _ error) {
 		stop := w.countAsProgress(w.mounts[i].Stats())
 		mounted, err := m.Mount()
 		stop()
+		if mounted.Unlimited != nil {
+			w.h.log.Info("cannot limit the kernel's cache of an image, which requires Linux 6.2; a switchover can take longer", "volume", name, "err", mounted.Unlimited)
+		}
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("cannot mount the image of volume %s: %w", name, err)
