@@ -181,11 +181,6 @@ test-image: ## Volumes with the image layout: random kills with e2fsck, real dae
 	$(GO) test ./replication/server -run CrashThroughTheMountWithAnImage -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 	HANODE_IMAGE=1 $(GO) test ./internal/sandbox/lab -run 'AnImage' -count=1 -v -timeout 0
 
-test-cache: ## The write-back cache: POSIX behavior, kills, and a failover and a switchover with real daemons (KILLS=200, SEED)
-	$(GO) test ./replication/volume -run Writeback -count=1 -v
-	$(GO) test ./replication/server -run CrashThroughTheMountWithTheWritebackCache -count=1 -v -timeout 0 -kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
-	HANODE_CACHE=1 $(GO) test ./internal/sandbox/lab -run Writeback -count=1 -v -timeout 0
-
 test-crash-power: ## Cut the power of replicas, and compare them after their resync (KILLS=200, SEED)
 	$(GO) test ./replication/server -run 'RandomPowerCuts|AfterAPowerFailure|StreamsSurvive' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
 
@@ -378,7 +373,7 @@ bench-drbd: build ## Volumes, compared with DRBD on qemu machines (SYSTEMS, WORK
 bench-image: ## Creating small files until they are durable: the image layout, the default and ext4 (ROUNDS=5)
 	$(MAKE) bench-volume QUICK=1 SYSTEMS=local,hanode-image,hanode-sync-on-fsync WORKLOADS=create_4k_durable,untar_durable ROUNDS=$(or $(ROUNDS),5)
 
-bench-cache: ## pgbench on a volume with the write-back cache, compared with PostgreSQL's synchronous standby (ROUNDS=15)
+bench-pgbench: ## pgbench on a volume, compared with PostgreSQL's synchronous standby (ROUNDS=15, SYSTEMS=a,b)
 	$(GO) build -trimpath -o bin/volbench ./internal/test/volbench
 	./bin/volbench pgbench --rounds $(or $(ROUNDS),15) $(if $(SYSTEMS),--systems "$(SYSTEMS)")
 

@@ -137,13 +137,9 @@ type VolumeSpec struct {
 	Compress    bool          `json:"compress,omitempty"` // what goes to other nodes; one volume that asks for it is enough for all of the service
 	Suid        bool          `json:"suid,omitempty"`     // mounted without nosuid
 	Dev         bool          `json:"dev,omitempty"`      // mounted without nodev
-	Cache       string        `json:"cache,omitempty"`    // "writeback"; empty: none
 	Layout      string        `json:"layout,omitempty"`   // "image"; empty: files
 	Size        int64         `json:"size,omitempty"`     // of the image, in bytes
 }
-
-// Writeback reports whether the kernel keeps writes to the volume in its page cache until they are flushed.
-func (v VolumeSpec) Writeback() bool { return v.Cache == "writeback" }
 
 // Image reports whether the volume is a file system in one replicated image file.
 func (v VolumeSpec) Image() bool { return v.Layout == "image" }

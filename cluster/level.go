@@ -69,7 +69,6 @@ func (s *ServiceSpec) NeedsLevel(have uint64) []LevelNeed {
 	need(LevelMachines, "routes, rules, alternate interfaces and host names", s.usesIdentityKeys())
 	need(LevelMachines, "explicit MAC addresses", s.usesExplicitMAC())
 	need(LevelMachines, "fence keys and disk blocks", s.PowerFenced())
-	need(LevelMachines, "write-back caches", slices.ContainsFunc(s.Volumes, VolumeSpec.Writeback))
 	need(LevelMachines, "volumes with the image layout", slices.ContainsFunc(s.Volumes, VolumeSpec.Image))
 	return out
 }

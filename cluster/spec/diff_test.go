@@ -188,7 +188,7 @@ func TestWhatThisVersionCannotRunIsToldByTheTableOfLimits(t *testing.T) {
 		got[p.Service+"|"+p.Where] = p.Remedy
 	}
 	want := map[string]string{
-		`db|volume "data"`: limits[0].Why, `db|volume "log"`: limits[0].Why, `spool|volume "spool"`: limits[0].Why, `spool|volume "index"`: limits[0].Why, `db|check "postgres" postgres`: limits[1].Why, `db|check "tcp" tcp`: limits[2].Why, `db|alert "mail" mail`: limits[3].Why,
+		`db|volume "data"`: limits[0].Why, `db|volume "log"`: limits[0].Why, `spool|volume "spool"`: limits[0].Why, `db|check "postgres" postgres`: limits[1].Why, `db|check "tcp" tcp`: limits[2].Why, `db|alert "mail" mail`: limits[3].Why,
 		`db|service witness_lost`: limits[5].Why, `db|check "tcp" from`: limits[6].Why, `|cluster lease`: limits[7].Why, `shared|service fence`: limits[4].Why,
 	}
 	if !reflect.DeepEqual(got, want) {

@@ -207,7 +207,7 @@ func volumeBlock() *Block {
 	type V = cluster.VolumeSpec
 	return listed(&Block{
 		Name: "volume", Label: NameLabel, Class: NeedsStop, Doc: "A replicated directory tree.",
-		done: func(v any) { omitDefaultCache(v.(*V)); omitDefaultLayout(v.(*V)) },
+		done: func(v any) { omitDefaultLayout(v.(*V)) },
 		Keys: []Key{
 			{Name: "path", Type: String, Required: true, Class: NeedsStop, Example: `"/var/lib/app"`, Doc: "Mount point of the volume, the same on all nodes.", syntax: mountSyntax,
 				field: at(func(v *V) any { return &v.Path })},
@@ -221,7 +221,7 @@ func volumeBlock() *Block {
 			{Name: "mode", Type: Word, Default: "sync", Values: modes, Class: NextGrant,
 				Doc:   "Replication mode. With sync, every write reaches the standby before it is acknowledged. With sync-on-fsync, only fsync waits for the standby, so a failover can lose writes made since the last completed fsync. With async, nothing waits, so a failover can also lose fsynced writes. The system calls sync(2) and syncfs(2) count as an fsync only with Linux 6.18 and a loop device; `hanode volume status` reports when they do not.",
 				field: at(func(v *V) any { return &v.Mode })},
-			cacheKey(), layoutKey(), imageSizeKey(),
+			layoutKey(), imageSizeKey(),
 			{Name: "max_lag", Type: Duration, Default: 30 * time.Second, Min: ms, Max: 30 * day, Class: Live, Only: &Cond{"mode", []string{"async"}},
 				Doc:   "Maximum replication lag of the standby. Exceeding it raises an alarm. To stay below it, writers are throttled to half of the standby's throughput.",
 				field: at(func(v *V) any { return &v.MaxLag })},

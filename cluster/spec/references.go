@@ -39,7 +39,6 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.hooks(sv)
 		d.jobs(sv)
 		d.regions(sv)
-		d.caches(sv)
 		d.layouts(sv)
 		d.rewind(s, sv)
 		d.siteFailover(sv)

@@ -202,7 +202,6 @@ func (g *drawing) settle(sv *cluster.ServiceSpec, earlier []cluster.ServiceSpec)
 	sv.Nodes = append([]string{"common"}, sv.Nodes...)
 	for i := range sv.Volumes {
 		settleLayout(sv, &sv.Volumes[i])
-		settleCache(sv, &sv.Volumes[i])
 	}
 	if !slices.ContainsFunc(sv.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode != "async" }) && len(sv.Volumes) > 0 {
 		sv.Memories = nil // nobody would be in sync

@@ -65,7 +65,7 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 			e.Mountable = func(*cluster.ServiceSpec, *cluster.VolumeSpec) []Problem {
 				return []Problem{{What: "no such thing", Remedy: "make it"}}
 			}
-		}, []string{`db|volume "data"|/srv/data cannot be used`, `db|volume "log"|/srv/log cannot be used`, `spool|volume "spool"|/srv/spool cannot be used`, `spool|volume "index"|/srv/index cannot be used`}},
+		}, []string{`db|volume "data"|/srv/data cannot be used`, `db|volume "log"|/srv/log cannot be used`, `spool|volume "spool"|/srv/spool cannot be used`}},
 		"state":      {func(e *NodeEnv) { e.StateDir = "/srv/bytes/hanode" }, []string{`db|volume "data"|/srv/bytes overlaps with hanode's directory /srv/bytes/hanode`}},
 		"interfaces": {func(e *NodeEnv) { e.Interfaces = func() ([]Interface, error) { return nil, no } }, []string{`db|vip|cannot list the network interfaces: no such thing`}},
 		"interface": {func(e *NodeEnv) {

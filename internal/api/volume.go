@@ -185,9 +185,6 @@ type VolumeOne struct {
 	NoSyncfs string `json:"no_syncfs,omitempty"`
 	// CachedWriters says that files opened for reading and writing use the page cache, as they must before Linux 6.6 to be mapped.
 	CachedWriters bool `json:"cached_writers,omitempty"`
-	// Writeback says that the volume is mounted with the write-back cache, and NoWriteback why it is not although the spec has it.
-	Writeback   bool   `json:"writeback,omitempty"`
-	NoWriteback string `json:"no_writeback,omitempty"`
 	// Layout is "image" or empty. Image is the space in that image, which only the active node knows. Files and FreeBytes describe the backing directory.
 	Layout string      `json:"layout,omitempty"`
 	Image  *ImageSpace `json:"image,omitempty"`

@@ -211,9 +211,6 @@ func (w *crashWorld) start(n *crashNode) {
 	f := w.factsFor(n)
 	w.mu.Unlock()
 	vol := cluster.VolumeSpec{Name: "data", Path: n.base + "/mnt", Backing: n.base + "/back", Mode: w.mode, JournalSize: 32 << 20}
-	if get(&w.board.Cached) != 0 {
-		vol.Cache = "writeback"
-	}
 	if w.terms != nil {
 		w.terms(&vol)
 	}
@@ -423,10 +420,6 @@ func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
 	var err error
 	if w.board, err = openBoard(w.path); err != nil {
 		t.Fatal(err)
-	}
-	if mode == writebackMode {
-		w.mode = "sync-on-fsync"
-		set(&w.board.Cached, 1)
 	}
 	for no := cluster.MemberNo(1); no <= 3; no++ {
 		w.grp.Join(no, 1, cluster.BootID{1})

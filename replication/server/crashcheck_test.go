@@ -40,9 +40,6 @@ func (w *crashWorld) check(n *crashNode) {
 		return
 	}
 	dir := n.base + "/mnt"
-	if get(&w.board.Cached) != 0 {
-		w.recoverCached(dir)
-	}
 	var have [lanes]int64
 	var logs [appenders][]byte
 	for lane := range appenders {
@@ -104,8 +101,7 @@ func (w *crashWorld) checkLog(dir string, lane int) ([]byte, int64) {
 	}
 	have := w.count(lane, int64(len(b)/recordLen))
 	no, _ := strconv.ParseInt(strings.TrimPrefix(filepath.Base(names[0]), fmt.Sprintf("log%d-", lane)), 10, 64)
-	renamedAhead := get(&w.board.Cached) != 0 && no > have/renameEach              // of records that were still in the cache
-	if !renamedAhead && no != have/renameEach && no != max(have-1, 0)/renameEach { // the rename comes before the record
+	if no != have/renameEach && no != max(have-1, 0)/renameEach { // the rename comes before the record
 		w.t.Errorf("lane %d: %s with %d records", lane, names[0], have)
 	}
 	return b, have
@@ -282,9 +278,6 @@ func (w *crashWorld) alike(active, standby *crashNode) {
 			var st unix.Stat_t
 			if err := unix.Lstat(path, &st); err != nil {
 				return err
-			}
-			if d.Type().IsRegular() && get(&w.board.Cached) != 0 {
-				st.Mtim = unix.Timespec{} // the active's kernel shows its own
 			}
 			fmt.Fprintf(&out, "%s %x %o %d %d.%09d", strings.TrimPrefix(path, dir), st.Ino, st.Mode, st.Nlink, st.Mtim.Sec, st.Mtim.Nsec)
 			if d.Type().IsRegular() {

@@ -343,9 +343,6 @@ func rewindSeed(t *testing.T) uint64 {
 // Volume servers are killed, and disks lose power, at random instants of a rewind. The next active node has the old state or the wanted one.
 func TestInterruptedRewinds(t *testing.T) {
 	modes := []string{"sync", "sync-on-fsync", "async"}
-	if *rewindKills > 0 {
-		modes = append(modes, writebackMode)
-	}
 	seed, worlds := rewindSeed(t), len(modes)*min(1+*rewindKills/30, 2)
 	for i := range worlds {
 		mode := modes[i%len(modes)]

@@ -35,11 +35,7 @@ func (l *crashLine) passes(n int) bool {
 
 // newSites makes two sites of two nodes. The first has the service, and has not granted it yet.
 func newSites(t *testing.T, seed uint64) (first, second *crashWorld, line *crashLine) {
-	return newSitesIn(t, seed, "sync")
-}
-
-func newSitesIn(t *testing.T, seed uint64, mode string) (first, second *crashWorld, line *crashLine) {
-	first, second, line = newCrashWorld(t, seed, mode), newCrashWorld(t, seed+1, mode), new(crashLine)
+	first, second, line = newCrashWorld(t, seed, "sync"), newCrashWorld(t, seed+1, "sync"), new(crashLine)
 	second.board, second.path = first.board, first.path
 	for _, s := range []*crashSite{{own: second, other: first, line: line, away: true}, {own: first, other: second, line: line}} {
 		for _, n := range s.other.nodes[1:] {

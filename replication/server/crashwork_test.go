@@ -33,8 +33,6 @@ const (
 
 // board is what is known of the lanes. Numbers are counts: of records, operations, rounds.
 type board struct {
-	Cached int64 // 1: the volume has the write-back cache
-	Moved  int64 // 1: the last active was drained
 	Epoch  int64
 	Stop   int64
 	Acked  [lanes]int64
@@ -83,15 +81,11 @@ func work(lane int, dir string, b *board) error {
 // record names its lane and number, the epoch, and what of the others was acknowledged before: a copy that holds it must hold that too.
 func (b *board) record(lane int, n int64) []byte {
 	s := fmt.Sprintf("%d %08d %08d", lane, n, get(&b.Epoch))
-	before, common := &b.Acked, &b.Common
-	if get(&b.Cached) != 0 { // only an fsync orders writes
-		before, common = &b.Synced, new([appenders]int64)
+	for i := range b.Acked {
+		s += fmt.Sprintf(" %08d", get(&b.Acked[i]))
 	}
-	for i := range before {
-		s += fmt.Sprintf(" %08d", get(&before[i]))
-	}
-	for i := range common {
-		s += fmt.Sprintf(" %08d", get(&common[i]))
+	for i := range b.Common {
+		s += fmt.Sprintf(" %08d", get(&b.Common[i]))
 	}
 	return []byte(s + strings.Repeat(" ", recordLen-1-len(s)) + "\n")
 }

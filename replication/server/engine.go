@@ -236,7 +236,7 @@ func (w *works) mount() error {
 		v := &w.start.Volumes[i]
 		fs, err := volume.New(w.withImage(i, volume.Config{Service: w.start.Service, Volume: v.Name, Index: uint8(i + 1), Mount: v.Path, Tree: w.trees[i],
 			Log: w.logOf(i), Slow: w.slowOf(i), Gate: w.gate, Busy: w.holdsPatch, Logger: w.h.log, Disk: w.disk.during, Bulk: w.disk.duringBulk, Suid: v.Suid, Dev: v.Dev,
-			Kernel: w.h.kernel, Flusher: w.start.flusherOf(v), CachedWriters: w.start.CachedWriters}))
+			Kernel: w.h.kernel, CachedWriters: w.start.CachedWriters}))
 		if err != nil {
 			return err
 		}
@@ -363,15 +363,10 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 	return w.openMounts(ctx)
 }
 
-// Drain flushes the caches and images while the stream still accepts operations, and then drains the stream.
+// Drain flushes the images while the stream still accepts operations, and then drains the stream.
 func (w *works) Drain(ctx context.Context) error {
 	ctx, end := w.drains.begin(ctx)
 	defer end()
-	for _, fs := range w.mounts {
-		if err := fs.HoldWrites(ctx); err != nil {
-			return err
-		}
-	}
 	if err := w.freezeImages(ctx); err != nil {
 		return err
 	}
@@ -383,9 +378,6 @@ func (w *works) Undrain() {
 	w.drains.cancel(func() {
 		w.stream.Undrain()
 		w.thawImages()
-		for _, fs := range w.mounts {
-			fs.ReleaseWrites()
-		}
 	})
 }
 
@@ -498,7 +490,7 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 	case OrderPlanRewind:
 		return w.planRewind(ctx, o)
 	case OrderBookmark:
-		return w.setBookmark(ctx, o)
+		return w.setBookmark(o)
 	case OrderGrow:
 		return nil, w.growImage(o)
 	case OrderVerify:

@@ -108,15 +108,12 @@ const OrderBookmark = "bookmark"
 // Bookmarked is the position and time of a bookmark.
 type Bookmarked = delta.Found
 
-func (w *works) setBookmark(ctx context.Context, o Order) (json.RawMessage, error) {
+func (w *works) setBookmark(o Order) (json.RawMessage, error) {
 	var name string
 	if err := json.Unmarshal(o.Args, &name); err != nil {
 		return nil, err
 	}
 	if err := delta.CheckBookmark(name); err != nil {
-		return nil, err
-	}
-	if err := w.flushCaches(ctx); err != nil {
 		return nil, err
 	}
 	mark, err := w.bookmark(name)

@@ -345,7 +345,7 @@ func TestRandomPowerCuts(t *testing.T) {
 		t.Skip("run by make test-crash-power")
 	}
 	seed := cmp.Or(*crashSeed, uint64(time.Now().UnixNano()))
-	for _, mode := range []string{"sync", "sync-on-fsync", writebackMode} {
+	for _, mode := range []string{"sync", "sync-on-fsync"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Logf("seed: make test-crash-power KILLS=%d SEED=%d", *powerCuts, seed)
 			g, small := newTableRig(t, newCrashWorld(t, seed, mode)), 0

@@ -71,9 +71,6 @@ func Main(args []string) int {
 	if len(args) == 2 && args[0] == imageHelper {
 		return image.Helper(args[1])
 	}
-	if len(args) == 2 && args[0] == flusherRole {
-		return flusherMain()
-	}
 	if len(args) != 1 {
 		fmt.Fprintln(os.Stderr, "volume-server is an internal command that only the daemon runs")
 		return 2

@@ -177,7 +177,6 @@ func (w *works) Status() Status {
 		x.AckP50Us, x.AckP99Us = float64(n.Ack.Quantile(0.5))/1e3, float64(n.Ack.Quantile(0.99))/1e3
 		x.Acks, x.Syncs = timesOf(&n.Ack), timesOf(&n.Sync)
 		x.Divergent, x.NoSyncfs, x.CachedWriters = setsAside(v.Backing), fs.NoSyncfs(), fs.CachedWriters()
-		x.Writeback, x.NoWriteback = fs.Writeback()
 		if m := w.images[i]; m != nil {
 			x.Layout, x.Image, x.NoSyncfs, x.CachedWriters = v.Layout, m.Usage(), "", false // applications use ext4, not FUSE
 		}

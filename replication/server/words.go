@@ -115,8 +115,6 @@ type Volume struct {
 
 	NoSyncfs      string `json:"no_syncfs,omitempty"`      // why sync and syncfs do not reach the volume
 	CachedWriters bool   `json:"cached_writers,omitempty"` // see volume.FS.CachedWriters
-	Writeback     bool   `json:"writeback,omitempty"`      // the write-back cache is in use
-	NoWriteback   string `json:"no_writeback,omitempty"`   // why not, if the spec has it
 
 	Layout string       `json:"layout,omitempty"`
 	Image  *image.Usage `json:"image,omitempty"` // nil: no image is mounted; the space above is that of the backing disk

@@ -137,7 +137,6 @@ func (v *FS) abort(kill, unmount bool) ([]Holder, error) {
 	v.roleMu.Lock()
 	v.role.Store(&role{Role: fenced, epoch: v.role.Load().epoch, since: ^cluster.Epoch(0)})
 	v.roleMu.Unlock()
-	v.stopFlusher()
 	v.place.leave(v.cfg.Mount)
 	m, unpin, err := pin(v.cfg.Mount)
 	if m == nil {

@@ -19,7 +19,7 @@ import (
 //     the first part of such a write, which was never acknowledged.
 
 // CachedWriters reports whether descriptors opened with O_RDWR use the page cache.
-func (v *FS) CachedWriters() bool { return !v.directMaps && v.cache == nil }
+func (v *FS) CachedWriters() bool { return !v.directMaps }
 
 func (v *FS) directMapsWanted() uint64 {
 	if v.cfg.CachedWriters {

@@ -101,7 +101,7 @@ func (v *FS) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.Ent
 	if len(name) > replication.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
-	dir, id := replication.FileID(in.NodeId), v.fileOf(in.Oldnodeid)
+	dir, id := replication.FileID(in.NodeId), replication.FileID(in.Oldnodeid)
 	if reserved(dir, name) {
 		return fuse.EPERM
 	}
@@ -299,7 +299,7 @@ func (v *FS) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data 
 	if len(name) > replication.MaxName {
 		return fuse.ERANGE
 	}
-	id := v.fileOf(in.NodeId)
+	id := replication.FileID(in.NodeId)
 	held := v.nodes.hold(id)
 	defer held.free()
 	st, err := v.tree.Stat(id)
@@ -341,7 +341,7 @@ func (v *FS) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.
 	if hidden(name) {
 		return fuse.EPERM
 	}
-	id := v.fileOf(h.NodeId)
+	id := replication.FileID(h.NodeId)
 	held := v.nodes.hold(id)
 	defer held.free()
 	names, err := v.tree.Listxattr(id)

@@ -28,7 +28,7 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 	op := ops.Get().(*replication.Op)
 	defer ops.Put(op)
 	*op = replication.Op{Kind: replication.Write, ID: n.id, Off: int64(in.Offset), Data: data}
-	if in.WriteFlags&fuse.WRITE_CACHE != 0 && v.cache == nil { // the kernel writes back only what was stored through mappings
+	if in.WriteFlags&fuse.WRITE_CACHE != 0 { // the kernel writes back only what was stored through mappings
 		op.Flags = replication.FlagMapped
 	}
 	var err error
@@ -44,7 +44,6 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 		if v.cfg.WriteFailed != nil {
 			v.cfg.WriteFailed(err)
 		}
-		v.writeFailed(n, in, op.Off+int64(len(data)), err)
 		return 0, gone(err)
 	}
 	v.stats.Writes.Add(1)
@@ -60,9 +59,6 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 // commitData takes an operation on the content of n through gate, log and tree, and what it made old out of the kernel's cache.
 func (v *FS) commitData(n *node, op *replication.Op) (tree.Applied, error) {
 	v.slow(op)
-	if v.cache != nil { // every handle uses the page cache, so the kernel keeps it up to date
-		return v.commitInTurn(n, op)
-	}
 	end := op.Off + max(op.Len, int64(len(op.Data)))
 	grows := v.beginGrowth(n)
 	a, err := v.commitInTurn(n, op)
@@ -173,13 +169,6 @@ func (v *FS) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 
 // SetAttr answers chmod, chown, truncate and utimensat.
 func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	if v.cache != nil {
-		return v.changeCachedAttr(in, out)
-	}
-	return v.changeAttr(in, out)
-}
-
-func (v *FS) changeAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if st := v.mayChange(); st != fuse.OK {
 		return st
 	}
@@ -211,7 +200,7 @@ func (v *FS) changeAttr(in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	}
 	v.stats.Changes.Add(1)
 	v.setAttr(&out.Attr, id, &a.Stat)
-	out.SetTimeout(v.timeoutAfterChange())
+	out.SetTimeout(v.timeout())
 	return fuse.OK
 }
 

@@ -24,13 +24,12 @@
 //
 // Readers go through the kernel's cache, or past it while somebody can write the file. What a write makes old in that cache the server takes out (see pages.go).
 // Before Linux 6.6, descriptors that are open for reading and writing use the cache too, so that they can be mapped. That weakens D3 (see cached.go).
-// With the write-back cache, all descriptors use the cache, and only fsync acknowledges a write (see writeback.go).
 // FUSE passthrough is not used: it lets a writer map the backing file past the server.
 //
 // # What the kernel is told
 //
 // File ids are node ids, with one generation, so that st_ino and file handles are the same on every node and after every restart.
-// LOOKUP of "." and ".." is answered, and FORGET needs no work, except for the aliases in alias.go.
+// LOOKUP of "." and ".." is answered, and FORGET needs no work.
 //
 // On the active, attributes, names and absences are kept for a day, because every change comes by this mount. On a standby nothing is kept.
 // A close asks nothing: every write was answered when it was in the log.

@@ -9,7 +9,6 @@ func (v *FS) SeenOnStandby() int {
 
 var (
 	FuseblkHasSyncfs    = fuseblkHasSyncfs
-	MayOpenByID         = mayOpenByID
 	MountPlain          = mountPlain
 	OfferedCapabilities = offeredCapabilities
 )

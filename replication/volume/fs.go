@@ -7,7 +7,6 @@ import (
 	"log"
 	"log/slog"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -58,8 +57,6 @@ type Config struct {
 	WriteFailed func(error)
 	// MaxHandles is how many files clients may have open, of all processes together: one more is refused with ENFILE. 0: a million, which cost this process half a GiB.
 	MaxHandles int
-	// Flusher turns the write-back cache on (writeback.go). It returns a command whose process calls RunFlusher with its standard input and output.
-	Flusher func() *exec.Cmd
 	// CachedWriters makes the volume behave as on a kernel before 6.6, whatever the kernel offers. It is for tests.
 	CachedWriters bool
 	Logger        *slog.Logger
@@ -116,9 +113,7 @@ type FS struct {
 	stats              Stats
 	crowded            atomic.Int64 // the second in which an open was last refused
 	server             Kernel
-	noSyncfs           string     // why syncfs does not reach the volume
-	cache              *writeback // nil: the write-back cache is off
-	noCache            string     // why, if it was configured
+	noSyncfs           string // why syncfs does not reach the volume
 	place              place
 	serveOnce          sync.Once
 	served             chan struct{}
@@ -148,14 +143,11 @@ func New(cfg Config) (*FS, error) {
 	v := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), cfg: cfg, tree: files, log: cfg.Log, logger: cfg.Logger.With("volume", cfg.Volume),
 		served: make(chan struct{})}
 	v.role.Store(&role{Role: Standby})
-	options, cache := v.options(), v.requestWriteback()
-	options.ExtraCapabilities |= cache
 	var err error
-	if v.server, err = v.mount(options); err != nil {
+	if v.server, err = v.mount(v.options()); err != nil {
 		return nil, fmt.Errorf("cannot mount %s on %s: %w", cfg.Volume, cfg.Mount, err)
 	}
 	v.settle()
-	v.enableWriteback(cache)
 	v.readAhead()
 	v.directMaps = v.server.KernelSettings().Flags64()&v.directMapsWanted() != 0
 	return v, nil
@@ -247,7 +239,6 @@ func (v *FS) Serve() {
 
 // Close unmounts an idle volume. It fails while somebody uses it, and the caller must then call Abort.
 func (v *FS) Close() error {
-	v.stopFlusher()
 	v.place.leave(v.cfg.Mount)
 	if err := v.server.Unmount(); err != nil {
 		return fmt.Errorf("cannot unmount %s: %w", v.cfg.Mount, err)
@@ -279,9 +270,6 @@ func (v *FS) SetRole(r Role, epoch cluster.Epoch) error {
 	}
 	// What the kernel cached of files that were read on the standby may be older than the tree. Names and attributes were given no time-out.
 	v.role.Store(next)
-	if v.cache != nil {
-		go v.runFlusher()
-	}
 	for _, id := range v.seen.take() {
 		v.server.InodeNotify(uint64(id), 0, 0)
 	}

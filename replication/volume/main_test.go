@@ -148,12 +148,6 @@ func mountWith(t *testing.T, base string, maxOpen int, log volume.Log, role volu
 			return nil
 		}}
 	cfg.CachedWriters = strings.HasPrefix(t.Name(), "TestWithCachedWriters")
-	if withWriteback(t) {
-		if err := volume.MayOpenByID(); err != nil {
-			t.Skipf("the write-back cache needs CAP_DAC_READ_SEARCH: %v", err)
-		}
-		cfg.Flusher = flusher
-	}
 	for _, c := range change {
 		c(&cfg)
 	}

@@ -12,16 +12,6 @@ import (
 
 // Open answers open(2) of a file that exists.
 func (v *FS) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	st := v.open(in, out)
-	if st == fuse.OK {
-		if st = v.awaitRelease(out.Fh); st != fuse.OK { // a hold that began before the handle existed has not expired its attributes
-			v.drop(out.Fh)
-		}
-	}
-	return st
-}
-
-func (v *FS) open(in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	write := in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY
 	trunc := in.Flags&syscall.O_TRUNC != 0
 	check := v.mayRead
@@ -31,7 +21,7 @@ func (v *FS) open(in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	if st := check(); st != fuse.OK {
 		return st
 	}
-	n := v.nodes.get(v.fileOf(in.NodeId))
+	n := v.nodes.get(replication.FileID(in.NodeId))
 	if trunc {
 		if st := v.truncate(n, in.Mode&fuse.OPEN_KILL_SUIDGID != 0); st != fuse.OK {
 			v.nodes.put(n)
@@ -80,7 +70,7 @@ func (v *FS) newHandle(n *node, flags uint32, out *fuse.OpenOut) fuse.Status {
 		return gone(err)
 	}
 	h := &handle{node: n, file: file, epoch: role.epoch, write: flags&syscall.O_ACCMODE != syscall.O_RDONLY}
-	if role.Role == Standby && v.cache == nil {
+	if role.Role == Standby {
 		v.seen.add(n.id)
 	}
 	n.mu.Lock()
@@ -121,8 +111,6 @@ const closeWait = 200 * time.Microsecond
 // openFlags says how the kernel is to treat a new handle. Whatever can write goes past the kernel's cache, see the package comment, and so do readers beside it. n.mu is held.
 func (v *FS) openFlags(n *node, access uint32, active bool) uint32 {
 	switch {
-	case active && v.cache != nil:
-		return v.writebackOpenFlags(n)
 	case active && !v.directMaps:
 		return cachedOpenFlags(access)
 	case access != syscall.O_RDONLY:
@@ -187,12 +175,7 @@ func (r *recent) has(id replication.FileID) bool {
 
 // Flush answers close(2): there is nothing left to do, since every write was answered when it was in the log, and locks are the kernel's. With ENOSYS the kernel does
 // not ask again, which saves a request for each close; it still writes back what was stored through mappings.
-func (v *FS) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status {
-	if v.needsFlushRequests() {
-		return fuse.OK
-	}
-	return fuse.ENOSYS
-}
+func (v *FS) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
 
 // Release is told that a handle was closed for good.
 func (v *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) { v.drop(in.Fh) }
@@ -280,6 +263,5 @@ func (v *FS) createOpen(dir replication.FileID, name string, in *fuse.CreateIn, 
 		return code
 	}
 	v.entry(id, &st, &out.EntryOut)
-	out.SetAttrTimeout(v.timeoutAfterChange())
 	return fuse.OK
 }

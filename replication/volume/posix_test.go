@@ -45,7 +45,7 @@ func TestAVolumeBehavesAsExt4Does(t *testing.T) {
 				if i < len(g) {
 					y = g[i]
 				}
-				if x != y && !(withWriteback(t) && differsWithWriteback(x, y)) {
+				if x != y {
 					t.Errorf("line %d: ext4 %q, volume %q", i+1, x, y)
 				}
 			}

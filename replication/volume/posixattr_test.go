@@ -117,7 +117,7 @@ func posixTimes(p posix) {
 	p.later("ctime", "f", ctime, func() { unix.Unlink(p.at("l")) })
 	p.later("ctime", "f", ctime, func() { unix.Rename(p.at("f"), p.at("f2")); unix.Rename(p.at("f2"), p.at("f")) })
 	p.later("ctime", "f", ctime, func() { unix.Setxattr(p.at("f"), "user.a", []byte("1"), 0) })
-	p.later("at the same size, mtime", "f", mtime, func() { unix.Truncate(p.at("f"), 1) })
+	p.later("mtime", "f", mtime, func() { unix.Truncate(p.at("f"), 1) })
 	p.later("mtime", "f", mtime, func() { unix.Truncate(p.at("f"), 10) })
 	p.later("mtime", "g", mtime, func() { os.WriteFile(p.at("g"), []byte("yy"), 0) })
 	p.later("ctime", "g", ctime, func() { os.WriteFile(p.at("g"), []byte("yy"), 0) })

@@ -16,7 +16,7 @@ import (
 
 // timeout is how long the kernel may keep what it is told.
 func (v *FS) timeout() time.Duration {
-	if v.role.Load().Role == Active && !v.writesHeld() {
+	if v.role.Load().Role == Active {
 		return longTime
 	}
 	return 0
@@ -46,7 +46,7 @@ func (v *FS) entry(id replication.FileID, st *tree.Stat, out *fuse.EntryOut) {
 
 // Lookup answers for a name; "." and ".." are asked for by the kernel's NFS server and by open_by_handle_at.
 func (v *FS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	dir, aliased := replication.FileID(h.NodeId), v.usesAliases()
+	dir := replication.FileID(h.NodeId)
 	var id replication.FileID
 	var st tree.Stat
 	var err error
@@ -80,34 +80,22 @@ func (v *FS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.
 	if err != nil {
 		return status(err)
 	}
-	switch {
-	case !aliased || !isRegular(&st):
-		v.entry(id, &st, out)
-	case name == ".": // a file handle names the file's own node ID
-		return fuse.Status(syscall.ESTALE)
-	default:
-		v.aliasEntry(id, &st, out)
-	}
+	v.entry(id, &st, out)
 	return fuse.OK
 }
 
+// Forget has nothing to forget: node ids are file ids.
+func (v *FS) Forget(uint64, uint64) {}
+
 // GetAttr answers stat(2).
 func (v *FS) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
-		if st := v.awaitRelease(in.Fh()); st != fuse.OK {
-			return st
-		}
-	}
-	id := v.fileOf(in.NodeId)
+	id := replication.FileID(in.NodeId)
 	st, err := v.tree.Stat(id)
 	if s := v.mayRead(); s != fuse.OK && (s != fuse.EBUSY || id != replication.RootID) { // the mount point must stay visible
 		return s
 	}
 	if err != nil {
 		return gone(err)
-	}
-	if st.Blocks == 0 && v.mayBeDirty(id) {
-		st.Blocks = 1 // tar --sparse does not read a file without blocks
 	}
 	v.setAttr(&out.Attr, id, &st)
 	out.SetTimeout(v.timeout())
@@ -139,7 +127,7 @@ func (v *FS) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dest []b
 	if hidden(name) {
 		return 0, fuse.ENODATA
 	}
-	n, err := v.tree.Getxattr(v.fileOf(h.NodeId), name, dest)
+	n, err := v.tree.Getxattr(replication.FileID(h.NodeId), name, dest)
 	if st := v.mayRead(); st != fuse.OK {
 		return 0, st
 	}
@@ -151,7 +139,7 @@ func (v *FS) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dest []b
 
 // ListXAttr answers listxattr(2).
 func (v *FS) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
-	names, err := v.tree.Listxattr(v.fileOf(h.NodeId))
+	names, err := v.tree.Listxattr(replication.FileID(h.NodeId))
 	if st := v.mayRead(); st != fuse.OK {
 		return 0, st
 	}
@@ -217,15 +205,14 @@ func (v *FS) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList)
 
 // ReadDirPlus gives attributes too.
 func (v *FS) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	aliased := v.usesAliases()
 	return v.readDir(in, func(e *tree.Entry, off uint64) bool {
 		o := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.ID), Mode: e.Type, Off: off})
 		if o == nil {
 			return false
 		}
 		if e.Name != "." && e.Name != ".." {
-			// An entry that has gone meanwhile keeps node id 0: the kernel takes its name and no more. So does one that needs an alias.
-			if st, err := v.tree.Stat(e.ID); err == nil && !(aliased && isRegular(&st)) {
+			// An entry that has gone meanwhile keeps node id 0: the kernel takes its name and no more.
+			if st, err := v.tree.Stat(e.ID); err == nil {
 				v.entry(e.ID, &st, o)
 			}
 		}
@@ -266,9 +253,6 @@ func (v *FS) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResu
 	if h == nil {
 		return nil, fuse.EBADF
 	}
-	if v.outdated(in.NodeId) {
-		return nil, fuse.Status(syscall.ESTALE)
-	}
 	h.node.pages.filled(in)
 	n, err := h.file.ReadAt(buf, int64(in.Offset))
 	if st := v.mayRead(); st != fuse.OK {
@@ -284,9 +268,6 @@ func (v *FS) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResu
 
 // Lseek finds data and holes.
 func (v *FS) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fuse.Status {
-	if v.cache != nil {
-		return fuse.ENOSYS // dirty pages would look like holes; the kernel then reports a file without any
-	}
 	h := v.handles.get(in.Fh)
 	if h == nil {
 		return fuse.EBADF

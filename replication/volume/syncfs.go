@@ -44,7 +44,7 @@ func (v *FS) mount(o *fuse.MountOptions) (Kernel, error) {
 	return mountPlain(v, v.cfg.Mount, o)
 }
 
-// mountPlain mounts through the library, which opens /dev/fuse without O_CLOEXEC. A flusher or an image helper
+// mountPlain mounts through the library, which opens /dev/fuse without O_CLOEXEC. An image helper
 // that inherited the descriptor would keep the connection alive after the server was killed, and wait for it forever.
 func mountPlain(fs fuse.RawFileSystem, point string, o *fuse.MountOptions) (Kernel, error) {
 	server, err := fuse.NewServer(fs, point, o)

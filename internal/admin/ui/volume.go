@@ -77,12 +77,6 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 			if v.NoSyncfs != "" {
 				wrap(w, o, label(""), "sync and syncfs have no effect on this volume, so use fsync: "+clean(v.NoSyncfs))
 			}
-			if v.Writeback {
-				wrap(w, o, label(""), "the write-back cache is on, so a failover can lose any write that was not fsynced, and the lag does not include cached writes")
-			}
-			if v.NoWriteback != "" {
-				wrap(w, o, label(""), "the write-back cache is off on this node: "+clean(v.NoWriteback))
-			}
 			if v.CachedWriters {
 				wrap(w, o, label(""), "files opened for reading and writing use the page cache on this kernel, so local readers can see a write before it is acknowledged")
 			}

@@ -35,7 +35,7 @@ func TestAChangedKeyOfAVolumeStopsTheServiceOnlyIfThePlanSaysSo(t *testing.T) {
 		return s
 	}
 	for _, c := range [][2]string{{"", `mode = "async"`}, {`mode = "async"`, `mode = "sync-on-fsync"`}, {"", `journal_size = "64MiB"`}, {"", `resync_rate = "50MiB"`}, {"", `scrub = "48h"`}, {"", `alone_ack = "memory"`}, {"", `passthrough = true`},
-		{"", `suid = true`}, {"", `dev = true`}, {"", `compress = true`}, {`mode = "async"`, "mode = \"async\"\ncache = \"writeback\""},
+		{"", `suid = true`}, {"", `dev = true`}, {"", `compress = true`},
 		{`mode = "async"`, "mode = \"async\"\nmax_lag = \"5s\""}} {
 		old, next := text(c[0]), text(c[1])
 		class := spec.Strictest(spec.Diff(old, next))

@@ -22,7 +22,7 @@ type Config struct {
 	Files    []string // files and directories of the host, which each machine finds read-only in /mnt
 
 	// Slowdown makes the clocks of emulated machines run that many times slower, so that their CPUs appear faster.
-	// At normal speed, the periodic timers of a daemon and four volume servers saturate an emulated CPU.
+	// At normal speed, the periodic timers of a daemon and a few volume servers saturate an emulated CPU.
 	Slowdown int
 }
 

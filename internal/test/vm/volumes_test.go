@@ -32,11 +32,10 @@ func TestMain(m *testing.M) {
 var settings = map[string]string{
 	"sync":          `mode = "sync"`,
 	"sync-on-fsync": `mode = "sync-on-fsync"`,
-	"writeback":     `mode = "sync-on-fsync"` + "\n" + `cache = "writeback"`,
 	"image":         `mode = "sync-on-fsync"` + "\n" + `layout = "image"` + "\n" + `size = "2GiB"`,
 }
 
-var settingNames = []string{"sync", "sync-on-fsync", "writeback", "image"}
+var settingNames = []string{"sync", "sync-on-fsync", "image"}
 
 // chosen returns the names that a comma-separated environment variable lists, or all of them if it is empty.
 func chosen(t *testing.T, variable string, all []string) []string {

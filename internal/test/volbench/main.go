@@ -14,7 +14,6 @@ import (
 	"os"
 
 	"github.com/hanode/hanode/replication/image"
-	"github.com/hanode/hanode/replication/volume"
 )
 
 func main() {
@@ -31,8 +30,6 @@ func main() {
 		err = turns(args)
 	case "pgbench":
 		err = pgTurns(args)
-	case "flusher":
-		err = volume.RunFlusher(os.Stdin, os.Stdout)
 	case "serve":
 		err = serve(args)
 	case "node":

@@ -97,10 +97,6 @@ func node(args []string) error {
 	if *pprof != "" {
 		go http.ListenAndServe(*pprof, nil)
 	}
-	cache := "hanode-"+*modeName == writebackSystem
-	if cache {
-		*modeName = "sync-on-fsync"
-	}
 	mode, ok := insync.ParseMode(*modeName)
 	if !ok {
 		return fmt.Errorf("no such mode: %s", *modeName)
@@ -144,8 +140,7 @@ func node(args []string) error {
 	}
 	go j.Run(context.Background())
 	go s.Run(context.Background())
-	v, err := volume.New(volume.Config{Service: "bench", Volume: "data", Index: 1, Mount: *mount, Tree: t, Log: s.Log(1), Gate: func() error { return nil }, Logger: lg,
-		Flusher: flusher(cache)})
+	v, err := volume.New(volume.Config{Service: "bench", Volume: "data", Index: 1, Mount: *mount, Tree: t, Log: s.Log(1), Gate: func() error { return nil }, Logger: lg})
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ type bench struct {
 	live map[*proc]bool
 }
 
-var allSystems = []string{"local", "loopback", "hanode-sync", "hanode-sync-on-fsync", "hanode-async", writebackSystem, imageSystem, "gluster"}
+var allSystems = []string{"local", "loopback", "hanode-sync", "hanode-sync-on-fsync", "hanode-async", imageSystem, "gluster"}
 
 func run(args []string) error {
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)

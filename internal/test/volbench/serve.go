@@ -87,7 +87,6 @@ func serve(args []string) error {
 	fs := flag.NewFlagSet("serve", flag.ContinueOnError)
 	back := fs.String("backing", "", "the backing directory; made if it is not there")
 	mount := fs.String("mount", "", "the mount point")
-	cache := fs.Bool("writeback", false, "use the write-back cache")
 	pprof := fs.String("pprof", "", "address for net/http/pprof")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -102,7 +101,7 @@ func serve(args []string) error {
 		return err
 	}
 	v, err := volume.New(volume.Config{Service: "bench", Volume: "data", Index: 1, Mount: *mount, Tree: t, Log: &loopback{tree: t, dirty: map[replication.FileID]bool{}},
-		Gate: func() error { return nil }, Flusher: flusher(*cache), Logger: slog.New(slog.NewTextHandler(os.Stderr, nil))})
+		Gate: func() error { return nil }, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil))})
 	if err != nil {
 		return err
 	}

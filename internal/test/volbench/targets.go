@@ -43,7 +43,6 @@ var targets = []target{
 	{system: imageSystem, workload: "create_4k_durable", of: "local", times: 0.7},
 	{system: imageSystem, workload: "untar_durable", of: "local", times: 0.7},
 	{system: "hanode-sync-on-fsync", workload: "pgbench", of: pgOwnSystem, times: 0.85},
-	{system: writebackSystem, workload: "pgbench", of: pgOwnSystem, times: pgTarget},
 	{system: "hanode-sync", workload: activeDisk, text: "bytes per byte", bound: mostAmplification},
 	{system: "hanode-sync", workload: standbyDisk, text: "bytes per byte", bound: mostAmplification},
 	{system: "hanode-sync-on-fsync", workload: activeDisk, text: "bytes per byte", bound: mostAmplification},

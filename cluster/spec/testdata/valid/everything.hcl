@@ -352,10 +352,4 @@ service "spool" {
     layout = "image"
     size   = "10GiB"
   }
-
-  volume "index" {
-    path  = "/srv/index"
-    mode  = "sync-on-fsync"
-    cache = "writeback"
-  }
 }

@@ -188,7 +188,7 @@ func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
 	for i, x := range st.Volumes {
 		n.Volumes = append(n.Volumes, api.VolumeOne{Name: x.Name, Path: x.Path, Backing: x.Backing, Mode: x.Mode, Mounted: x.Mounted, Files: x.Files, FreeBytes: x.FreeBytes, FreeInodes: x.FreeInodes, Operations: x.Ops,
 			WriteBytes: x.WriteBytes, AckP50Us: x.AckP50Us, AckP99Us: x.AckP99Us, SetAside: x.Divergent, AckTimes: report.TookOf(x.Acks), Syncfs: x.NoSyncfs == "", NoSyncfs: x.NoSyncfs,
-			CachedWriters: x.CachedWriters, Writeback: x.Writeback, NoWriteback: x.NoWriteback})
+			CachedWriters: x.CachedWriters})
 		n.Volumes[i].Layout, n.Volumes[i].Image = x.Layout, (*api.ImageSpace)(x.Image)
 		n.Volumes[i].RateBytes, n.Volumes[i].RateOperations = v.Rate(i)
 	}

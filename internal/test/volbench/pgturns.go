@@ -4,31 +4,23 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
 )
 
 const (
-	writebackSystem = "hanode-writeback" // mode sync-on-fsync with the write-back cache
-	pgOwnSystem     = "postgres-own-sync"
+	pgOwnSystem = "postgres-own-sync"
 
-	pgTarget = 1.0 // times pgOwnSystem, for the best setting
+	pgTargetSystem = "hanode-sync-on-fsync"
+	pgTarget       = 1.0 // times pgOwnSystem
 )
-
-func flusher(writeback bool) func() *exec.Cmd {
-	if !writeback {
-		return nil
-	}
-	return func() *exec.Cmd { return exec.Command("/proc/self/exe", "flusher") }
-}
 
 // pgTurns runs a PostgreSQL server on each system, and one with its own synchronous standby, all on the
 // same disks. They take short turns, so that a machine whose speed changes affects them alike.
 func pgTurns(args []string) error {
 	fs := flag.NewFlagSet("pgbench", flag.ContinueOnError)
-	systems := fs.String("systems", writebackSystem, "with commas")
+	systems := fs.String("systems", pgTargetSystem, "with commas")
 	rounds := fs.Int("rounds", 15, "turns of each system, after one to warm up")
 	seconds := fs.Int("seconds", 2, "length of a turn")
 	if err := fs.Parse(args); err != nil {
@@ -90,7 +82,7 @@ func compareServers(names []string, servers []pgCluster, rounds, seconds int) er
 		if i > 0 {
 			fmt.Printf("  ×%.2f (%.2f to %.2f; quartiles %.2f and %.2f)", x[rounds/2], x[0], x[rounds-1], x[rounds/4], x[rounds-1-rounds/4])
 		}
-		if name == writebackSystem {
+		if name == pgTargetSystem {
 			fmt.Printf("  at least %.2f: %s", pgTarget, map[bool]string{true: "reached", false: "SHORT"}[x[rounds/2] >= pgTarget])
 		}
 		fmt.Println()
