@@ -289,6 +289,9 @@ func (j *Journal) append(first uint64, last cluster.Position, parts ...[]byte) e
 	f := frame{kind: records, len: size, first: first, last: last, durable: durable, based: based}
 	f.encode(j.head, s, s.end)
 	j.vec = append(append(j.vec[:0], j.head), parts...)
+	if pad := padding(s.end, frameSize+int64(size)); len(pad) > 0 {
+		j.vec = append(j.vec, pad)
+	}
 	err = s.f.WriteVec(j.vec, s.end)
 	clear(j.vec)
 	if err != nil {

@@ -192,6 +192,18 @@ func (j *Journal) zero(s *segment) error {
 	return nil
 }
 
+var zeroBlock [headSize]byte
+
+// padding returns the zeros that complete the last block of a write, unless an earlier write has begun that block. The kernel must read a block that is not
+// in its cache before it can change a part of it, and a segment that has been idle may have left the cache. Nothing after the last frame has a meaning.
+func padding(off, length int64) []byte {
+	used := (off + length) % headSize
+	if used == 0 || used > length {
+		return nil
+	}
+	return zeroBlock[used:]
+}
+
 // warm reads a file that is used again, so that writing a part of a page need not wait for the page.
 func warm(f disk.File, size int64) error {
 	b := make([]byte, min(1<<20, size))
