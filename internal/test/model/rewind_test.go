@@ -266,34 +266,15 @@ func (c *rewindRules) deliver(w *rewindWorld, result cluster.RewindResult) bool 
 
 // explore searches breadth-first. It returns a shortest counterexample, and the outcomes with which the service has started.
 func (c *rewindRules) explore() (states int, broken string, trace []string, outcomes map[cluster.RewindOutcome]bool) {
-	type visit struct {
-		world rewindWorld
-		from  int
-		event string
-	}
 	first := rewindWorld{both: true, record: state.RewindRecord{Request: state.RewindRequest{Number: 1, Node: 1}}}
-	queue, seen := []visit{{world: first}}, map[rewindWorld]bool{first: true}
 	outcomes = map[cluster.RewindOutcome]bool{}
-	for i := 0; i < len(queue); i++ {
-		w := queue[i].world
-		if w.broken != "" {
-			for ; i > 0; i = queue[i].from {
-				trace = append(trace, queue[i].event)
-			}
-			slices.Reverse(trace)
-			return len(queue), w.broken, trace, outcomes
-		}
-		if w.serving {
+	states, broken, trace = search(first, c.successors, func(w *rewindWorld) string {
+		if w.serving && w.broken == "" {
 			outcomes[w.record.Result.Outcome] = true
 		}
-		c.successors(w, func(event string, next rewindWorld) {
-			if !seen[next] {
-				seen[next] = true
-				queue = append(queue, visit{next, i, event})
-			}
-		})
-	}
-	return len(queue), "", nil, outcomes
+		return w.broken
+	})
+	return states, broken, trace, outcomes
 }
 
 func TestARewindNeverShowsAMixture(t *testing.T) {
