@@ -53,10 +53,19 @@ func containsPosition(other, r *Replica) bool {
 		return false
 	case r.Following && r.Consistent && other.Active && r.Position.Epoch == other.Position.Epoch:
 		return true
+	case other.Active && inLaterGeneration(other, r):
+		return true
 	case other.NoHistory:
 		return sameTurn(r, other) && (other.Active || r.Position.Seq <= other.Position.Seq)
 	}
 	return (r.Position.Seq <= other.Position.Seq || other.Active && sameTurn(r, other)) && other.History.Last(r.Position.Seq) == r.Position
+}
+
+// inLaterGeneration reports whether other has continued the epoch in which r ends. An epoch has one
+// writer, so each of its generations contains all operations of the earlier ones.
+func inLaterGeneration(other, r *Replica) bool {
+	a, b := r.Position, other.Position
+	return r.Site == other.Site && sameOrigin(r, other) && a.Epoch == b.Epoch && a.Gen < b.Gen && a.Seq < b.Seq
 }
 
 // operationsAfter counts the operations of r after a sequence. The first record of each turn is a

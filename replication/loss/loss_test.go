@@ -18,6 +18,29 @@ func following(r *Replica)    { r.Following = true }
 func inconsistent(r *Replica) { r.Consistent = false }
 func remote(r *Replica)       { r.Site = "lyon" }
 
+// A standby must leave the in-sync set before "volume replace", and the active then starts a new generation.
+func TestADisconnectedStandbyIsComparedWithAnActiveOfAnOlderVersion(t *testing.T) {
+	older := Replica{Site: "paris", Node: "b", Reachable: true, HasData: true, Consistent: true, NoHistory: true, Active: true,
+		Position: cluster.Position{Epoch: 2, Gen: 2, Seq: 21}}
+	for _, c := range []struct {
+		name    string
+		change  func(*Replica)
+		verdict Verdict
+	}{
+		{"a later generation of the same epoch", func(*Replica) {}, Nothing},
+		{"a later epoch", func(r *Replica) { r.Position.Epoch++ }, Unknown},
+		{"an earlier generation", func(r *Replica) { r.Position.Gen = 0 }, Unknown},
+		{"a later generation that cannot follow the standby's last operation", func(r *Replica) { r.Position.Seq = 20 }, Unknown},
+		{"another site", remote, Unknown},
+		{"another origin", func(r *Replica) { r.Origin = "y" }, Unknown},
+	} {
+		inv := Inventory{Service: "db", Replicas: []Replica{at("a", 20, 1, 1, 2, 11), with(older, c.change)}}
+		if got := Assess(inv, Action{Kind: Delete, Nodes: []string{"a"}}); got.Verdict != c.verdict {
+			t.Errorf("%s: %v (%s), want %v", c.name, got.Verdict, got.Sentence, c.verdict)
+		}
+	}
+}
+
 func TestAssess(t *testing.T) {
 	on := func(kind Kind) Action { return Action{Kind: kind, Nodes: []string{"a"}, Source: "b"} }
 	saving := Action{Kind: Overwrite, Nodes: []string{"a"}, Source: "b", SaveDivergent: true}

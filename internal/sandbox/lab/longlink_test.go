@@ -233,12 +233,7 @@ func TestAResyncWorksWithAReleasedNode(t *testing.T) {
 		active := s.whoIsActive()
 		standby := otherNode(active)
 		for _, action := range []string{"disconnect", "replace", "connect"} {
-			args := []string{"volume", action, ledgerName, "--node", standby, "--yes"}
-			if action == "replace" && standby == nodeB { // a released node does not report the history that would show that nothing is lost
-				s.hanode, args = current, append(args, "--discard", ledgerName)
-			}
-			_, err := s.command(s.ctx, standby, args...)
-			s.hanode = released
+			_, err := s.command(s.ctx, standby, "volume", action, ledgerName, "--node", standby, "--yes")
 			s.must(err)
 		}
 		s.until("the first copy has finished", time.Minute, func() bool {
