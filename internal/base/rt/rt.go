@@ -131,6 +131,7 @@ func Hurry(prio int) error {
 			changed++
 		}
 		if changed == 0 {
+			shareSingleCPU()
 			return nil
 		}
 	}

@@ -23,6 +23,9 @@ func TestMain(m *testing.M) {
 		case "be-realtime":
 			beRealtime()
 			return
+		case "spin":
+			spinAsTheSweeperDoes()
+			return
 		case "be-child":
 			runtime.LockOSThread()
 			if err := Reset(); err != nil {
