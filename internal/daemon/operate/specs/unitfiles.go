@@ -89,21 +89,49 @@ func (m machine) fragment(name string) (primary, path string) {
 	return name, path
 }
 
-// dropInDirs lists the directories with drop-ins of a unit, in order of precedence: those of its name, template and name prefixes,
-// the same for its aliases, and service.d.
-func (m machine) dropInDirs(primary string) (dirs []string) {
-	names := []string{primary}
+// unitLinks are the symbolic links in the search path. Any of them can be an alias of a unit.
+type unitLinks struct {
+	names   []string
+	primary map[string]string // by alias, as far as it has been looked up
+}
+
+func (m machine) readLinks() *unitLinks {
+	links := &unitLinks{primary: map[string]string{}}
 	for _, dir := range m.units {
 		entries, _ := os.ReadDir(dir) // most of the directories do not exist
 		for _, e := range entries {
-			if alias := instantiate(e.Name(), primary); e.Type()&fs.ModeSymlink != 0 && serviceName.MatchString(alias) && !slices.Contains(names, alias) {
-				if of, _ := m.fragment(alias); of == primary {
-					names = append(names, alias)
-				}
+			if e.Type()&fs.ModeSymlink != 0 && strings.HasSuffix(e.Name(), ".service") {
+				links.names = append(links.names, e.Name())
 			}
 		}
 	}
-	for _, name := range names {
+	return links
+}
+
+// namesOf returns the primary name of a unit, followed by its aliases.
+func (m machine) namesOf(primary string) []string {
+	names, links := []string{primary}, m.links
+	if links == nil {
+		links = m.readLinks()
+	}
+	for _, link := range links.names {
+		alias := instantiate(link, primary)
+		of, known := links.primary[alias]
+		if !known && serviceName.MatchString(alias) {
+			of, _ = m.fragment(alias)
+			links.primary[alias] = of
+		}
+		if of == primary && !slices.Contains(names, alias) {
+			names = append(names, alias)
+		}
+	}
+	return names
+}
+
+// dropInDirs lists the directories with drop-ins of a unit, in order of precedence: those of its name, template and name prefixes,
+// the same for its aliases, and service.d.
+func (m machine) dropInDirs(primary string) (dirs []string) {
+	for _, name := range m.namesOf(primary) {
 		related := []string{name, templateOf(name)}
 		prefix, _, templated := strings.Cut(strings.TrimSuffix(name, ".service"), "@")
 		for i := len(prefix) - 1; i > 0; i-- {

@@ -19,6 +19,8 @@ import (
 type machine struct {
 	units []string // directories
 	run   string   // the cgroups of what systemd runs
+
+	links *unitLinks // shared by the lookups of many units; nil: each reads them
 }
 
 var thisMachine = machine{units: unitPath, run: "/sys/fs/cgroup/system.slice"}
@@ -64,6 +66,7 @@ func (m machine) busy() []unit {
 			note(filepath.Base(g)).running = true
 		}
 	}
+	m.links = m.readLinks()
 	var out []unit
 	for _, u := range found {
 		if texts, err := m.text(u.name); err == nil {
