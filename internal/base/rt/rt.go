@@ -83,6 +83,11 @@ func Enter(o Options) Report {
 
 // Prepare does all of Enter but the scheduling. The Report says whether Hurry will get it.
 func Prepare(o Options) Report {
+	// The runtime's background sweeper waits for another sweeping thread in a busy loop. If the two must share a CPU under SCHED_RR, that takes a whole
+	// time slice of 100 ms. Only as many threads as there are CPUs may therefore run Go code.
+	if runtime.GOMAXPROCS(0) > runtime.NumCPU() {
+		runtime.GOMAXPROCS(runtime.NumCPU())
+	}
 	if o.GCPercent != 0 {
 		debug.SetGCPercent(o.GCPercent)
 	}
@@ -131,7 +136,6 @@ func Hurry(prio int) error {
 			changed++
 		}
 		if changed == 0 {
-			shareSingleCPU()
 			return nil
 		}
 	}

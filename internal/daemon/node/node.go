@@ -163,6 +163,7 @@ func New(cfg Config) (_ *Node, err error) {
 	}
 	// Two threads at a time are enough for what a daemon does, and leave the other processors to the services, however much there is to compute. With one alone, a page of the
 	// Raft log that a hanging disk does not deliver, or a long answer to an operator, would stop the renewals of the leases as well; an idle daemon costs the same.
+	// Prepare lowers the number on a machine with one CPU.
 	runtime.GOMAXPROCS(2)
 	n.rt = rt.Prepare(rt.Daemon())
 	if e := errors.Join(n.rt.Sched, n.rt.Memory); e != nil {

@@ -57,10 +57,10 @@ func printStalls(out io.Writer) error {
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
 		return err
 	}
-	runtime.GOMAXPROCS(allowed.Count() + 1)
 	if err := rt.Enter(rt.Options{Priority: stallPriority, GCPercent: -1, GCLimit: 64 << 20}).Sched; err != nil {
 		return err
 	}
+	runtime.GOMAXPROCS(allowed.Count() + 1)
 	failed := make(chan error)
 	for cpu, left := 0, allowed.Count(); left > 0; cpu++ {
 		if allowed.IsSet(cpu) {

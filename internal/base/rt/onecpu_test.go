@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spinAsTheSweeperDoes prints the mean CPU time that it takes to wait, in a busy loop, for a thread that is ready to run.
+// spinAsTheSweeperDoes prints the mean CPU time that it takes to wait, in a busy loop, for a goroutine whose thread has given up the CPU.
 func spinAsTheSweeperDoes() {
 	runtime.GOMAXPROCS(2)
 	if err := Enter(Daemon()).Sched; err != nil {
@@ -24,18 +24,21 @@ func spinAsTheSweeperDoes() {
 		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t)
 		return time.Duration(t.Nano())
 	}
-	var rounds, waiting atomic.Int64
-	go func() {
-		for {
-			unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // keeps its processor, as a sweeper does
-			rounds.Store(waiting.Load())
-		}
-	}()
-	time.Sleep(10 * time.Millisecond)
 	const waits = 5
 	began := cpuTime()
 	for range waits {
-		for round := waiting.Add(1); rounds.Load() < round; {
+		var started, done atomic.Bool
+		go func() {
+			started.Store(true)
+			for range 3 {
+				unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // keeps its processor, as a sweeper does at a contended lock
+			}
+			done.Store(true)
+		}()
+		for i := 0; i < 100 && !started.Load(); i++ { // another thread can take the goroutine
+			unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
+		}
+		for !done.Load() {
 			runtime.Gosched()
 		}
 	}
@@ -63,6 +66,6 @@ func TestABusyWaitOfTheRuntimeDoesNotStallASingleCPU(t *testing.T) {
 		t.Skip("needs real-time scheduling")
 	}
 	if t.Log(took); took > 40*time.Millisecond {
-		t.Errorf("a wait took %v of CPU time, want about %v", took, yieldEvery)
+		t.Errorf("a wait took %v of CPU time, want much less than a time slice", took)
 	}
 }
