@@ -141,6 +141,7 @@ func (b *Orders) Validate(ctx context.Context, r api.ValidateRequest) (*api.Vali
 	out.Problems, out.Warnings = append(out.Problems, problems...), append(out.Warnings, warnings...)
 	b.checkArchives(out, now, next)
 	out.Warnings = append(out.Warnings, disksOutsideRewind(next, now, env.Name)...)
+	out.Warnings = append(out.Warnings, undetectedHangs(next, now, env.Name)...)
 	report := <-agents
 	out.Problems, out.Warnings = append(out.Problems, report.problems...), append(out.Warnings, report.warnings...)
 	for _, p := range doubtful {
