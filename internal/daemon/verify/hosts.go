@@ -82,7 +82,7 @@ var hostChecks = []Check{
 	}},
 	{"host.raid", "No software RAID is degraded", "replace the failed disk; see /proc/mdstat", Advisory, eachNode, func(s *Subject) Result {
 		arrays := need(s, s.Node.Host.DegradedRAID)
-		return failIf(len(arrays) > 0, "%s is degraded", list(arrays))
+		return failIf(len(arrays) > 0, "%s degraded", listIs(arrays))
 	}},
 	{"host.filesystem-errors", "No ext4 file system has recorded an error", "drain the node and run e2fsck", Advisory, eachNode, func(s *Subject) Result {
 		devices := need(s, s.Node.Host.FSErrors)

@@ -207,7 +207,7 @@ var addressChecks = []Check{
 			return skip("the service is %s", s.State.State)
 		}
 		held := need(s, s.Here.HeldVIPs)
-		return failIf(len(held) > 0 && !s.Here.Active, "%s is on an interface, although the service is not active on this node", list(held))
+		return failIf(len(held) > 0 && !s.Here.Active, "%s on an interface, although the service is not active on this node", listIs(held))
 	}},
 	{"vip.not-configured", "No network configuration assigns a virtual IP", "remove the address from that file", Advisory, vipNodes, func(s *Subject) Result {
 		files := need(s, s.Here.StaticVIPs)

@@ -111,6 +111,14 @@ func worst(results ...Result) Result {
 
 func list(items []string) string { return enumerate(items, ", ") }
 
+// listIs lists items as the subject of a sentence: "a is" or "a, b are".
+func listIs(items []string) string {
+	if len(items) > 1 {
+		return list(items) + " are"
+	}
+	return list(items) + " is"
+}
+
 func enumerate(items []string, separator string) string {
 	const most = 5
 	if len(items) > most {

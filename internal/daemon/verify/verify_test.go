@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -49,6 +50,16 @@ func TestWhichFailuresHaveAnAlarm(t *testing.T) {
 		c.report.Checks = []api.VerifyCheck{{Findings: c.found}}
 		if got := StillOpen(c.open, &c.report, c.ignore); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %+v", c.name, got)
+		}
+	}
+}
+
+func TestSeveralReplicasAreNamedInThePlural(t *testing.T) {
+	check := volumeChecks[slices.IndexFunc(volumeChecks, func(c Check) bool { return c.ID == "volume.in-sync" })]
+	for want, inSync := range map[string][]string{"c is not in sync and cannot take over": {"a", "b"}, "b, c are not in sync and cannot take over": {"a"}} {
+		s := &Subject{Service: &cluster.ServiceSpec{Nodes: []string{"a", "b", "c"}}, State: &api.Service{InSync: inSync}}
+		if got := check.run(s).Text; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -46,7 +46,7 @@ var volumeChecks = []Check{
 	{"volume.in-sync", "Every replica at this site is in sync", "follow its progress with hanode volume status SERVICE", Monitored,
 		runningHere.where("and has data", func(s *Subject) bool { return s.Service.HasData() }), func(s *Subject) Result {
 			behind := slices.DeleteFunc(slices.Clone(s.Service.Nodes), func(n string) bool { return slices.Contains(s.State.InSync, n) })
-			return failIf(len(behind) > 0, "%s is not in sync and cannot take over", list(behind)).onlyWarnIf(len(s.State.InSync) > 1)
+			return failIf(len(behind) > 0, "%s not in sync and cannot take over", listIs(behind)).onlyWarnIf(len(s.State.InSync) > 1)
 		}},
 	{"volume.disk-healthy", "No disk of a replica has failed or is full", "see hanode alarm list", Monitored, withVolumes, fromAlarms(fail, alarm.DiskFailed, alarm.DiskFull, alarm.Volume)},
 	{"volume.keeps-up", "No replica slows down the writers", "check the disks and the links of the standby", Monitored, withVolumes, fromAlarms(warn, alarm.DiskSlow, alarm.StandbySlow, alarm.Lag)},

@@ -121,7 +121,7 @@ func (v *Verifier) gather(ctx context.Context, service string) (*verify.Facts, e
 	var err error
 	sources := v.sources(services, service == "")
 	all.Go(func() { f.Nodes = v.askAll(ctx, sources, false) })
-	all.Go(func() { f.Status, err = v.backend.Status(ctx, api.StatusQuery{}) })
+	all.Go(func() { f.Status, err = v.clusterStatus(ctx) })
 	all.Go(func() { f.Certs = verify.Of(api.OpCertStatus.Get(ctx, v.backend, api.None{})) })
 	all.Go(func() { f.Operators = verify.Of(api.OpOperators.Get(ctx, v.backend, api.None{})) })
 	all.Go(func() { f.Upgrade = verify.Of(api.OpUpgradeStatus.Get(ctx, v.backend, api.None{})) })
@@ -136,6 +136,42 @@ func (v *Verifier) gather(ctx context.Context, service string) (*verify.Facts, e
 	all.Wait()
 	f.Now = time.Now()
 	return f, err
+}
+
+// clusterStatus returns the status with the facts about each service that do not depend on which node runs the verification.
+func (v *Verifier) clusterStatus(ctx context.Context) (*api.Status, error) {
+	st, err := v.backend.Status(ctx, api.StatusQuery{})
+	if err != nil {
+		return nil, err
+	}
+	inSync := map[string][]string{}
+	var actives []string
+	for _, s := range st.Services {
+		if d, err := v.DataOf(s.Name); err == nil {
+			inSync[s.Name] = d.InSync
+		}
+		if s.Active != "" && s.Active != st.Node && !slices.Contains(actives, s.Active) {
+			actives = append(actives, s.Active)
+		}
+	}
+	completeStatus(st, inSync, desk.AskNodesBy(ctx, v.WarmPeer, report.AskCopies, actives, report.Knows))
+	return st, nil
+}
+
+// completeStatus adds what a node's status omits. It lists in-sync replicas only if the node has a replica, and only the node's own
+// processes and health checks. inSync is by service, and others holds the status of the other active nodes.
+func completeStatus(st *api.Status, inSync map[string][]string, others map[string]*api.Status) {
+	for i := range st.Services {
+		s := &st.Services[i]
+		if len(s.InSync) == 0 {
+			s.InSync = inSync[s.Name]
+		}
+		if other := others[s.Active]; other != nil {
+			if active := other.Service(s.Name); active != nil {
+				s.Processes, s.Checks = append(s.Processes, active.Processes...), append(s.Checks, active.Checks...)
+			}
+		}
+	}
 }
 
 // readState adds what the replicated state and the members' gossip say.
