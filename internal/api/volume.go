@@ -115,6 +115,8 @@ type VerifiedCopy struct {
 	More        int                    `json:"more"`      // differences beyond those
 	Undecided   int                    `json:"undecided"` // changed each time that they were looked at
 	TookMs      Millis                 `json:"took_ms"`
+
+	Image bool `json:"image,omitempty"` // the volume has the image layout, so one file holds all its data
 }
 
 // VolumeDifference is something that is not what the active has.

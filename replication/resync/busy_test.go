@@ -108,3 +108,27 @@ func TestADifferenceIsFoundInADirectoryThatChangesAllTheTime(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestALargeFileThatKeepsChangingIsReadThreeTimesAndCountedOnce(t *testing.T) {
+	const id, size = 2, 128 << 20
+	disk := scratch(t)
+	from, to := newTree(t, disk+"/a"), newTree(t, disk+"/b")
+	for _, tr := range []*Tree{from, to} {
+		do(t, tr, comes(id), replication.Op{Kind: replication.SetAttr, ID: id, Valid: replication.ValidSize, Len: size})
+	}
+	h := &busy{a: from, b: to}
+	write := func() {
+		n := len(h.log) + 1
+		h.submit(replication.Op{Kind: replication.Write, Volume: 1, ID: id, Data: []byte{byte(n)}, Time: int64(n) * 1e9})
+		h.carry(from, &h.from, n)
+	}
+	write()
+	r := h.compare(t, write, func() { // the follower is ahead of the version that was asked for, and behind the source
+		write()
+		h.carry(to, &h.to, len(h.log))
+		write()
+	})
+	if len(r.Differences) != 0 || r.Undecided != 1 || r.Bytes > 3*size {
+		t.Errorf("%+v", r)
+	}
+}

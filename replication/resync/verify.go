@@ -57,6 +57,11 @@ const (
 	bytesAtOnce = 16 << 20
 )
 
+// contentTries is how often a group of files is compared again. A large file that keeps changing, such as an image, is read only twice more.
+func contentTries(bytes int64) int {
+	return int(max(2, tries*bytesAtOnce/max(bytes, bytesAtOnce)))
+}
+
 // Verify compares a tree with the source's: names, kinds, modes, owners, mtimes, link counts, extended attributes, and every byte. Nothing is repaired. Both may
 // change meanwhile: what differs is looked at again after everything that the source had done by then is applied here, and is reported only if
 // both sides stayed the same while they were looked at. Access times and allocated blocks are not compared.
@@ -65,7 +70,7 @@ func Verify(ctx context.Context, ch Channel, t *Tree, opt VerifyOptions) (Report
 		opt.Most = 1000
 	}
 	tg := newTarget(ch, t, TargetOptions{Volume: opt.Volume, Progress: opt.Progress})
-	v := &verifier{target: tg, opt: opt, contents: map[FileID]struct{}{}, reported: map[FileID]bool{}}
+	v := &verifier{target: tg, opt: opt, contents: map[FileID]struct{}{}, reported: map[FileID]bool{}, changing: map[FileID]bool{}}
 	tg.content.differs = func(id FileID, _, _ int64) {
 		v.lock.Lock()
 		defer v.lock.Unlock()
@@ -89,6 +94,7 @@ type verifier struct {
 
 	names    []register // entries that differed at the first look, "" for the directory itself
 	reported map[FileID]bool
+	changing map[FileID]bool // files that are counted as undecided
 }
 
 type register struct {
@@ -244,7 +250,7 @@ func (v *verifier) allAgain(names []register) error {
 	}
 	for i, x := range verdicts {
 		if x.undecided {
-			v.report.Undecided++
+			v.undecided(x.source.item.ID)
 		} else if x.differs {
 			v.differs(names[i], x.source, x.here, x.what)
 		}
@@ -289,7 +295,15 @@ func (v *verifier) again(r register) (verdict, error) {
 		}
 		before, there, pos, was = after, thereAfter, now, here
 	}
-	return verdict{undecided: true}, nil
+	return verdict{undecided: true, source: side{before, there}}, nil
+}
+
+// undecided counts a file that kept changing, and counts it once if both its attributes and its content did. id is 0 if the source no longer has the file.
+func (v *verifier) undecided(id FileID) {
+	if id == 0 || !v.changing[id] {
+		v.report.Undecided++
+	}
+	v.changing[id] = true
 }
 
 // side is what one of the two has under a name.
@@ -363,18 +377,21 @@ func (v *verifier) contentsAgain(ids []FileID) error {
 		n, bytes := 0, int64(0)
 		for ; n < len(ids); n++ {
 			here, _ := v.t.Stat(ids[n]) // a file that is gone has no size
-			if bytes += here.Size; bytes > bytesAtOnce && n > 0 {
+			if bytes+here.Size > bytesAtOnce && n > 0 {
 				break
 			}
+			bytes += here.Size
 		}
 		changing := ids[:n]
-		for try := 0; try < tries && len(changing) > 0; try++ {
+		for try := 0; try < contentTries(bytes) && len(changing) > 0; try++ {
 			var err error
 			if changing, err = v.compareContents(changing); err != nil {
 				return err
 			}
 		}
-		v.report.Undecided += len(changing)
+		for _, id := range changing {
+			v.undecided(id)
+		}
 		ids = ids[n:]
 	}
 	return nil

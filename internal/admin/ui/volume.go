@@ -96,20 +96,35 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 
 // verified is one copy that was compared, and what differs in it.
 func verified(w io.Writer, c *api.VerifiedCopy, o Options) {
-	what := "identical to the active node"
-	if n := len(c.Differences) + c.More; n > 0 {
-		what = count(int64(n), "difference")
-	}
-	fmt.Fprintf(w, "%s  %s  %s, %s in %s: %s\n", clean(c.Member), clean(c.Volume), count(c.Files, "file"), size(c.Bytes), span(c.TookMs.D()), what)
+	fmt.Fprintf(w, "%s  %s  %s, %s in %s: %s\n", clean(c.Member), clean(c.Volume), count(c.Files, "file"), size(c.Bytes), span(c.TookMs.D()), verifyResult(c))
 	for _, d := range c.Differences {
 		wrap(w, o, label(""), fmt.Sprintf("%s: %s; active: %s; replica: %s", clean(d.Path), clean(d.What), clean(d.Active), clean(d.Here)))
 	}
 	if c.More > 0 {
 		fmt.Fprintf(w, "%sand %d more\n", label(""), c.More)
 	}
-	if c.Undecided > 0 {
+	switch {
+	case c.Undecided > 0 && c.Image:
+		wrap(w, o, label(""), "The image contains the whole volume, and it kept changing during the check. Run the command again while the service is idle and does not write to the volume.")
+	case c.Undecided > 0:
 		fmt.Fprintf(w, "%s%s kept changing during the check; retry when the load is lower\n", label(""), count(int64(c.Undecided), "file"))
 	}
+}
+
+// verifyResult summarizes a comparison. A replica is called identical only if every file was compared.
+func verifyResult(c *api.VerifiedCopy) string {
+	differences, skipped := int64(len(c.Differences)+c.More), count(int64(c.Undecided), "file")+" not compared"
+	switch {
+	case differences > 0 && c.Undecided > 0:
+		return count(differences, "difference") + ", " + skipped
+	case differences > 0:
+		return count(differences, "difference")
+	case c.Undecided > 0 && c.Image:
+		return "volume not verified, " + skipped
+	case c.Undecided > 0:
+		return skipped + ", no differences in the rest"
+	}
+	return "identical to the active node"
 }
 
 // copyOf is the copy as its line tells it: by the state that the log and the active give it.

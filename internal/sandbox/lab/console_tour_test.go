@@ -167,7 +167,9 @@ func TestConsoleAfterALoss(t *testing.T) {
 		c.orders(c.Click, orderButton("connect"))
 	}
 	p.must(p.await(p.ctx, serviceName, "protected", time.Minute))
-	p.prints(kept, []string{"identical to the active node"}, "volume", "verify", serviceName)
+	verified, err := p.command(p.ctx, kept, "volume", "verify", serviceName)
+	p.must(err)
+	p.check(strings.Contains(string(verified), "identical to the active node") || strings.Contains(string(verified), "no differences in the rest"), "verify says %s", verified)
 
 	p.must(p.host(witnessHost).Die(p.ctx))
 	c.logInAgain().Visit(c.pages + "members")

@@ -127,7 +127,8 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	s.sh(s.active, "mkdir %[1]s/papers; cp -r /etc/ssl /usr/share/common-licenses %[1]s/papers/ || true; head -c 3000000 /dev/urandom > %[1]s/papers/blob", ledgerPath)
 	out, err := s.command(s.ctx, s.active, "volume", "verify", volume)
 	s.must(err)
-	s.check(strings.Contains(string(out), "identical to the active node"), "verify says %s", out)
+	// The ledger is being written, so it may be left out of the comparison.
+	s.check(strings.Contains(string(out), "identical to the active node") || strings.Contains(string(out), "no differences in the rest"), "verify says %s", out)
 	s.refused(s.active, 3, "is the active", "volume", "verify", volume, "--node", s.active)
 
 	blob := s.backing(standby) + "/tree/papers/blob"

@@ -40,6 +40,9 @@ func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *rep
 		}
 		out.Text, out.Verified = append(out.Text, a.Text...), append(out.Verified, a.Verified...)
 	}
+	for i := range out.Verified {
+		out.Verified[i].Image = isImage(&d.Spec, out.Verified[i].Volume)
+	}
 	return nil
 }
 
