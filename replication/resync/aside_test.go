@@ -141,7 +141,7 @@ func TestContentBeyondTheBoundIsListedAsOmitted(t *testing.T) {
 	if s.Omitted != 1 || s.Records == 0 {
 		t.Errorf("%+v", s)
 	}
-	if _, err := Restore(context.Background(), opt.Dir, s.Name, "d/renamed", opt.Dir+"-x"); err == nil || !strings.Contains(err.Error(), "exceed the limit of 30") {
+	if _, err := Restore(context.Background(), opt.Dir, s.Name, "d/renamed", opt.Dir+"-x"); err == nil || !strings.Contains(err.Error(), "was not saved: its ") || !strings.Contains(err.Error(), "exceed the limit of 30") {
 		t.Error(err)
 	}
 }

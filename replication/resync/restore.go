@@ -2,6 +2,7 @@ package resync
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -179,7 +180,8 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 	case len(found) > 1:
 		return r, fmt.Errorf("set %s contains %d files with the path %q: specify one by its id (%x, %x, …)", set, len(found), which, uint64(found[0].ID), uint64(found[1].ID))
 	case !found[0].Kept:
-		return r, fmt.Errorf("the content of %q was not saved (%s); the operations on it are recorded in %s", which, found[0].Kind+" "+found[0].Omitted, filepath.Join(dir, set, recordsName))
+		why := cmp.Or(found[0].Omitted, "it is not a regular file ("+found[0].Kind+")")
+		return r, fmt.Errorf("the content of %q was not saved: %s. The operations on it are recorded in %s", which, why, filepath.Join(dir, set, recordsName))
 	}
 	f := found[0]
 	if st, err := os.Stat(to); err == nil && st.IsDir() {

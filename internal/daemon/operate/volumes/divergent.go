@@ -32,7 +32,8 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 		return b.nextPage(ctx, *r, keepers, p)
 	}
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
-	name := r.Service + "/" + cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
+	volume := cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
+	name := r.Service + "/" + volume
 	answers, errs := b.askKeepers(ctx, keepers, api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Volume: r.Volume, Page: &api.SetPage{}})
 	for i, k := range keepers {
 		if errs[i] != nil {
@@ -45,7 +46,7 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 	if r.Action == api.VolumeDivergent {
 		switch {
 		case len(out.Sets) > 0:
-			out.Next = append(out.Next, "hanode volume divergent diff "+name+" "+out.Sets[0].Set, "hanode volume divergent merge "+name+" "+out.Sets[0].Set+" --plan")
+			out.Next = afterList(&d.Spec, volume, &out.Sets[0])
 		case len(out.Text) == 0:
 			out.Text = append(out.Text, "there are no divergent sets on any replica of "+r.Service)
 		}
@@ -97,7 +98,8 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 		}
 		return err
 	}
-	name := r.Service + "/" + cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
+	volume := cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
+	name := r.Service + "/" + volume
 	set := fmt.Sprintf("set %s on %s", r.Set, d.Self)
 	ask := func(what string, v any) error {
 		args, err := json.Marshal(map[string]any{"set": r.Set, "file": r.File, "to": r.Dir, "cursor": cmp.Or(r.Page, &api.SetPage{}).Cursor})
@@ -128,11 +130,19 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 			f.Now, f.FirstDifference = c.Now, c.First
 			one.Files = append(one.Files, f)
 		}
+		if isImage(&d.Spec, volume) {
+			restore = cmp.Or(imageCommand(&d.Spec, volume, &one), restore)
+		}
 		out.Sets, out.Next = append(out.Sets, one), append(out.Next, restore)
 		return nil
 	case api.VolumeRestore:
 		if r.Dir == "" {
-			return api.Errorf(api.CodeUsage, "restore requires --to DIR, a directory on %s outside the volume: %s", d.Self, restore)
+			return api.Errorf(api.CodeUsage, "restore requires --to DIR, an existing directory on %s outside the volume, or the path of a new file: %s", d.Self, restore)
+		}
+		if totals := setOf(have, d.Self); omitsImages(&d.Spec, &totals) {
+			return &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("cannot restore %s from %s", r.File, set),
+				Why: "the set does not contain the image; " + setCommand("diff", r.Service, volume, r.Set) + " shows why",
+				Do:  "there is nothing to restore, so run " + setCommand("discard", r.Service, volume, r.Set)}
 		}
 		if r.Plan {
 			out.Text = append(out.Text, fmt.Sprintf("%s from %s will be written to %s on that node", r.File, set, r.Dir))

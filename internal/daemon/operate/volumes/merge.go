@@ -20,7 +20,6 @@ import (
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/replication"
-	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/merge"
@@ -40,12 +39,13 @@ func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.D
 		return nil, err
 	}
 	what := fmt.Sprintf("merge of set %s into %s refused", r.Set, r.Service)
+	volume := cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
 	switch s := b.Cfg.Services.Service(r.Service); {
 	case r.Volume == "" && len(d.Spec.Volumes) > 1:
 		return nil, api.Errorf(api.CodeUsage, "%s has several volumes, which are merged separately; specify one, for example %s/%s", r.Service, r.Service, d.Spec.Volumes[0].Name)
-	case slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Image() && cmp.Or(r.Volume, v.Name) == v.Name }):
+	case isImage(&d.Spec, volume):
 		return nil, desk.Refused(what, "the volume has the image layout, so the set contains disk blocks instead of file operations",
-			fmt.Sprintf("run hanode volume divergent restore %s %s %s --to DIR, mount that image, and copy the files that you need from its directory %s", r.Service, r.Set, image.FileName, image.RootName))
+			imageRemedy(&d.Spec, volume, b.totalsOf(ctx, r, d)))
 	case d.Active != "" && d.Active != d.Self && r.Via == "":
 		return b.orderOn(ctx, d.Active, *r, p)
 	case d.Active != d.Self || s == nil || !s.IsActive():
