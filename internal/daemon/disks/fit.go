@@ -52,6 +52,11 @@ func PointFree(sv *cluster.ServiceSpec, v *cluster.VolumeSpec, self string, begi
 	if !begins {
 		return because(what, fmt.Sprintf("this node receives the initial data of %s from another node: empty the directory on %s, and apply the spec again", sv.Name, self))
 	}
+	if v.Image() {
+		old := v.Path + ".old"
+		return because(what, fmt.Sprintf("a volume with the image layout starts empty. On %s, run mv -T %s %s, and apply the spec again. "+
+			"To keep the files, run cp -a %[3]s/. %[2]s/ there when the service is active", self, v.Path, old))
+	}
 	return because(what, fmt.Sprintf("to keep these files in the volume, run this on %s: %s; then apply the spec again. To start with an empty volume, move the files elsewhere", self, adoptLine(sv.Name, v)))
 }
 
