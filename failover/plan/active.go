@@ -146,7 +146,7 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	}
 	why, _ := v.rank(s, m, to, 0)
 	if why != "" && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync {
-		return notNow(why, "wait until "+to+" is in sync (hanode wait "+s.Name+" --for in-sync), or accept data loss with hanode force "+s.Name+" --to "+to+" --accept-loss")
+		return notNow(why, v.untilInSync(s, m))
 	}
 	if why != "" {
 		return notNow(why, "wait until hanode status shows that the node is ready, or choose another node")
@@ -159,6 +159,18 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 			"run hanode alarm list to see the cause on "+to+", then fix it or run hanode service clear "+s.Name)
 	}
 	return m, nil
+}
+
+// untilInSync is the remedy for a target that is not in sync. A forced failover is possible only if the target is reachable and the active node is not.
+func (v *View) untilInSync(s *Service, to *Member) string {
+	wait := "wait until " + to.Name + " is in sync (hanode wait " + s.Name + " --for in-sync)"
+	switch {
+	case to.Own >= v.Timing.Kick:
+		return "check power and network on " + to.Name + ", then " + wait
+	case !v.Silent(s.Lock.Holder.Node):
+		return wait
+	}
+	return wait + ", or accept data loss with hanode force " + s.Name + " --to " + to.Name + " --accept-loss"
 }
 
 // justStarted says whether a node that could be meant, to or any other one than the active, began its present run a moment ago.

@@ -302,6 +302,27 @@ func TestASwitchoverIsRefusedWithAWayOn(t *testing.T) {
 	}
 }
 
+func TestASwitchoverSuggestsForceOnlyIfTheActiveNodeIsLost(t *testing.T) {
+	for name, c := range map[string]struct {
+		unreachable []cluster.MemberNo
+		force       bool
+	}{
+		"the target is dead":      {[]cluster.MemberNo{b}, false},
+		"the target is behind":    {nil, false},
+		"both are dead":           {[]cluster.MemberNo{a, b}, false},
+		"the active node is dead": {[]cluster.MemberNo{a}, true},
+	} {
+		v, s := scene(a)
+		s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a)
+		for _, n := range c.unreachable {
+			v.silent(n)
+		}
+		if _, r := v.Switchover(s, "b"); r == nil || strings.Contains(r.Do, "hanode force") != c.force {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
+
 func TestTheOutlookSaysWhatHappensIfTheActiveDies(t *testing.T) {
 	tests := []struct {
 		name    string
