@@ -9,8 +9,8 @@ import (
 
 // Flapping is a service that fails on each node to which it goes. Each of them has it for a moment only, and none would call it down.
 type Flapping struct {
-	moves int    // since it was served last
-	why   string // the newest cause
+	failovers int    // that its own failures have caused since it last proved itself
+	why       string // the newest cause
 }
 
 // unrecordedAfter is how long a ready service waits for the log to say since when it is ready. That record can be lost.
@@ -24,6 +24,9 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		return Flapping{}, false
 	}
 	var f Flapping
+	var holder string
+	var tenures int
+	var failedHere, failedStart bool         // of the earlier tenures: one was on the present holder; one never became ready
 	until := svc.Since + held.Milliseconds() // of the tenure that is looked at
 	served := until                          // again
 	since := until                           // nobody is served
@@ -32,7 +35,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		if d.Service != svc.Name || d.EpochTo <= d.EpochFrom {
 			continue // it moved nothing
 		}
-		present := f.moves == 0
+		present := tenures == 0
 		lasted := d.ReadyMs != 0 && until-d.At-d.ReadyMs >= provesItself.Milliseconds()
 		switch {
 		case present && ready && (lasted || d.ReadyMs == 0 && held >= unrecordedAfter):
@@ -44,20 +47,27 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 			break
 		}
 		if present {
-			f.why = d.Sentence
+			f.why, holder = d.Sentence, d.To
+		} else {
+			failedHere, failedStart = failedHere || d.To == holder, failedStart || d.ReadyMs == 0
 		}
-		f.moves++
+		tenures++
 		since, until = d.At, d.At
-		if d.Kind == "drain" || d.Kind == "failback" {
+		if d.Kind == "switchover" || d.Kind == "drain" || d.Kind == "failback" {
 			break // the service did not fail on the previous node
 		}
 		if d.OrderedBy != "policy" || !gaveUp(d) {
 			break // an order begins anew, and a node that is lost says nothing of the service
 		}
+		f.failovers++
 	}
-	return f, f.moves > 1 && served-since >= shakyLasts.Milliseconds()
+	evident := tenures > 1 && (f.failovers > 1 || failedStart)
+	if ready { // it is distrusted only on a node where it has just failed right after a start
+		evident = failedHere
+	}
+	return f, evident && served-since >= shakyLasts.Milliseconds()
 }
 
 func (f Flapping) String() string {
-	return fmt.Sprintf("it fails on every node (%d failed starts since it was last available): %s", f.moves, f.why)
+	return fmt.Sprintf("it fails on every node (failovers since it last stayed ready for %d s: %d): %s", provesItself/time.Second, f.failovers, f.why)
 }

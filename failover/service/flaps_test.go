@@ -33,6 +33,10 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 		{"it lasts at last", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}, {66_000, 100, "policy"}}, 6 * time.Second, true, false},
 		{"it was drained right after a failover", []move{{0, 100, "policy"}, {60_000, 100, lost}, {63_000, 0, "drain"}}, 6 * time.Second, false, false},
 		{"it serves, and the record of its start was lost", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}}, 2 * time.Minute, true, false},
+		{"it was started, handed over at a shutdown, and failed once", []move{{0, 100, "joe"}, {3000, 100, "switchover"}, {7000, 168, "policy"}}, 4 * time.Second, true, false},
+		{"the same, just before it is ready", []move{{0, 100, "joe"}, {3000, 100, "switchover"}, {8000, 0, "policy"}}, 100 * time.Millisecond, false, false},
+		{"its first start failed slowly, and the next node serves", []move{{0, 0, "joe"}, {8000, 100, "policy"}}, time.Second, true, false},
+		{"it did not start on the standby, and serves on the first node again", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {68_000, 100, "policy"}}, time.Second, true, false},
 		{"somebody has moved it since", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}, {66_000, 0, "joe"}}, 10 * time.Second, false, false},
 	} {
 		s := &state.State{}
@@ -41,14 +45,14 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 			svc.Since, svc.Moves = m.at, append(svc.Moves, m.at)
 			why, cause := "no licence", state.CauseGaveUp
 			kind := "failover"
-			if m.by == "drain" {
-				m.by, kind = "policy", "drain"
+			if m.by == "drain" || m.by == "switchover" {
+				m.by, kind = "policy", m.by
 			}
 			if m.by == lost {
 				m.by, why, cause = "policy", "a was unreachable", state.CauseOther
 			}
 			s.Decisions = append(s.Decisions,
-				state.Decision{Service: "web", Kind: kind, At: m.at, ReadyMs: m.ready, OrderedBy: m.by, EpochFrom: cluster.Epoch(i), EpochTo: cluster.Epoch(i + 1), Sentence: why},
+				state.Decision{Service: "web", Kind: kind, To: []string{"a", "b"}[i%2], At: m.at, ReadyMs: m.ready, OrderedBy: m.by, EpochFrom: cluster.Epoch(i), EpochTo: cluster.Epoch(i + 1), Sentence: why},
 				state.Decision{Service: "web", At: m.at, Kind: "in-sync", EpochFrom: cluster.Epoch(i + 1), EpochTo: cluster.Epoch(i + 1)})
 			s.Decisions[2*i].NoteGrant(cause, time.Second)
 		}
