@@ -143,7 +143,16 @@ func timeLine(w io.Writer, d *api.Decision, o Options) {
 	fmt.Fprintf(w, "\n%-*s  member\n", 9+wide, title)
 	for _, m := range d.TimeLine {
 		offset := fmt.Sprintf("%6d", m.OffsetMs.D().Milliseconds())
-		line := fmt.Sprintf("%s   %-*s  %-*s", offset, wide, short(m.What, wide), who, clean(strings.Join(m.Who, ", ")))
+		what, rest := breakAt(clean(m.What), wide)
+		line := fmt.Sprintf("%s   %-*s  %-*s", offset, wide, what, who, clean(strings.Join(m.Who, ", ")))
+		if rest != "" {
+			fmt.Fprintln(w, strings.TrimRight(line, " "))
+			wrap(w, o, strings.Repeat(" ", 11), rest)
+			if m.Note != "" {
+				wrap(w, o, strings.Repeat(" ", 11), m.Note)
+			}
+			continue
+		}
 		if m.Note != "" {
 			note := clean(m.Note)
 			if runes(line)+2+runes(note) > o.width() {
@@ -155,6 +164,18 @@ func timeLine(w io.Writer, d *api.Decision, o Options) {
 		}
 		fmt.Fprintln(w, strings.TrimRight(line, " "))
 	}
+}
+
+// breakAt splits text after the last word that fits in width, or inside a first word that does not fit.
+func breakAt(text string, width int) (head, rest string) {
+	all := []rune(text)
+	if len(all) <= width {
+		return text, ""
+	}
+	if i := strings.LastIndex(string(all[:width+1]), " "); i > 0 {
+		return text[:i], text[i+1:]
+	}
+	return string(all[:width]), string(all[width:])
 }
 
 func timeLineTitle(d *api.Decision) string {

@@ -368,3 +368,14 @@ func TestDurationsAreSaidAsPeopleDo(t *testing.T) {
 		}
 	}
 }
+
+func TestALongStepOfTheTimelineIsShownInFull(t *testing.T) {
+	const step = "volume extra: the file system had errors, and e2fsck repaired it: 11/4096 files, 2065/16384 blocks"
+	x := explained()
+	x.Decision.TimeLine[4].What, x.Decision.TimeLine[4].Who = step, nil
+	var out strings.Builder
+	Explain(&out, x, opts())
+	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), step) {
+		t.Errorf("the step is cut off:\n%s", &out)
+	}
+}

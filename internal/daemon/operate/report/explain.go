@@ -212,6 +212,8 @@ func countsFrom(d *state.Decision) string {
 	switch {
 	case slices.ContainsFunc(d.Steps, func(s state.Step) bool { return momentKind(s) == api.MomentHeard }):
 		return "after " + d.From + " was last seen"
+	case d.Kind == "failover" && d.OrderedBy == "policy" && gaveUp(d): // a hung service has stopped serving earlier
+		return "after " + d.From + " detected the failure"
 	case (d.Kind == "failover" || d.Kind == "return") && d.From != api.NoMember && d.OrderedBy == "policy":
 		return "after " + d.From + " last served"
 	}
@@ -253,7 +255,7 @@ func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 	for _, w := range d.WhyNot {
 		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Why not another node?", Answer: w})
 	}
-	if d.Policy != "" {
+	if d.Policy != "" && !gaveUp(d) { // nobody waits for heartbeats or for a lease that the active node has released
 		out.WhyNot = append(out.WhyNot, api.WhyNot{Question: "Why this timing?", Answer: d.Policy})
 	}
 	if d.Outcome == "failed" || d.Outcome == "restored" {
