@@ -53,12 +53,27 @@ func (e *Event) TextAt(now time.Time) string {
 
 // Duplicates reports whether another node has just recorded the same. log is the end of the cluster's log, oldest first.
 func (e *Event) Duplicates(log []Event) bool {
+	if slices.ContainsFunc(log, e.sameOccurrence) {
+		return true
+	}
 	for _, other := range slices.Backward(log) {
 		if e.Topic != "" && other.Object == e.Object && other.Topic == e.Topic {
 			return other.Kind == e.Kind && other.At.Sub(e.At).Abs() < relapse
 		}
 	}
 	return false
+}
+
+// sameOccurrence recognizes the repetitions that the latest event of a topic does not reveal. One node can record both the
+// beginning and the end of a short incident before the next records its beginning, and a line about many alarms has no topic.
+func (e *Event) sameOccurrence(other Event) bool {
+	switch {
+	case other.Kind != e.Kind || other.Object != e.Object || other.Topic != e.Topic || other.At.Sub(e.At).Abs() > mergeSlack:
+		return false
+	case e.Kind == api.EventIncidentBegan:
+		return e.Topic != topicIncident+string(api.CauseQuorum) // only the node itself records a lost quorum, possibly several at once
+	}
+	return e.Object == "" && other.Text == e.Text
 }
 
 // journal turns the changes of alarms and incidents into events, and keeps them until they are in the log.

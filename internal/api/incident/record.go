@@ -18,6 +18,8 @@ type record struct {
 	Cause    api.Cause
 	Object   string   // for failed services: their node, which may be unknown
 	Missing  []string `json:",omitempty"` // for a lost quorum: the voters that were unreachable
+	AlsoOn   []string `json:",omitempty"` // for failed services: the other nodes on which they failed afterwards
+	Handover string   `json:",omitempty"` // for a node: a sentence about the services that it handed over as its daemon stopped
 	Severity string
 	lifetime
 	evidence
@@ -68,6 +70,8 @@ type outage struct {
 	Note       string   `json:",omitempty"`
 	Lost       []string `json:",omitempty"`
 	Epoch      uint64   `json:",omitempty"` // a status with an older one is out of date
+	FailedOn   string   `json:",omitempty"` // the node of its latest failure, if it has failed more than once
+	Relapses   int      `json:",omitempty"` // how often it went down again after it had recovered
 	Clients    api.Clients
 
 	Began, Since time.Time
@@ -81,8 +85,19 @@ type outage struct {
 
 func (o *outage) isOpen() bool { return o != nil && o.Until.IsZero() }
 
+func (o *outage) lastFailedOn() string { return cmp.Or(o.FailedOn, o.From) }
+
+// recovery is the entry of the timeline for the end of the latest period of downtime.
+func (o *outage) recovery() string {
+	if o.To == "" {
+		return o.Name + " is serving clients again."
+	}
+	return o.Name + " is serving clients again, on " + o.To + "."
+}
+
 // reopen starts another period of downtime.
 func (o *outage) reopen(since time.Time) {
+	o.Relapses++
 	o.Earlier += max(0, o.Until.Sub(o.Since))
 	o.Estimated = o.Estimated || !o.Measured
 	o.Since, o.Until, o.Zero, o.Measured, o.Clients = since, time.Time{}, time.Time{}, false, api.ClientsDown
@@ -121,6 +136,21 @@ const maxTimeline = 50
 
 func (r *record) note(at time.Time, text string) {
 	r.Timeline = append(r.Timeline[:min(len(r.Timeline), maxTimeline-1)], api.IncidentEntry{At: api.At(at), Text: text})
+}
+
+// noteFailure records a further failure of a service that is already part of the incident. Call it before the outage is reopened.
+func (r *record) noteFailure(service, node string, at time.Time) {
+	o := r.outageOf(service)
+	if o == nil || node == "" || o.isOpen() && node == o.lastFailedOn() { // the first failure, or one that is known
+		return
+	}
+	o.FailedOn = node
+	if r.Cause == api.CauseService && node != r.Object {
+		r.AlsoOn = addOnce(r.AlsoOn, node)
+	}
+	if len(r.Services) <= maxNames {
+		r.note(at, service+" failed on "+node+".")
+	}
 }
 
 func (r *record) names(match func(*outage) bool) (out []string) {
@@ -179,6 +209,8 @@ func (r *record) title() string {
 		lasted = "."
 	}
 	switch {
+	case r.Object != "" && len(r.AlsoOn) > 0:
+		return services(r.names(nil)) + " failed on " + list(append([]string{r.Object}, r.AlsoOn...), "and") + "."
 	case r.Cleared.IsZero() || r.Cause == api.CauseService:
 		return r.presentTitle()
 	case r.Cause == api.CauseQuorum:
@@ -205,7 +237,7 @@ func (r *record) view(self string, now time.Time, full bool) api.Incident {
 		for _, o := range r.Services {
 			in.Services = append(in.Services, o.view(now))
 		}
-		summarize(&in)
+		r.summarize(&in)
 	}
 	in.Severity, in.AckedBy, in.AckedAt = r.Severity, r.AckedBy, api.At(r.AckedAt)
 	in.Alarms, in.Actions = countAlarms(r.alarms), r.actions()
@@ -236,7 +268,7 @@ func compareBool(a, b bool) int {
 }
 
 // summarize says what moved, for how long services were down, and what was lost.
-func summarize(in *api.Incident) {
+func (r *record) summarize(in *api.Incident) {
 	var moved, targets, down, unknown, recovered, losses []string
 	var longest *api.IncidentService
 	lostBy, allKnown := map[string][]string{}, true
@@ -265,23 +297,32 @@ func summarize(in *api.Incident) {
 	if longest != nil && allKnown {
 		in.LongestOutageMs = longest.OutageMs
 	}
-	text := []string{failedOver(moved, targets)}
+	text := []string{r.Handover, failedOver(moved, targets)}
 	if len(down) > 0 {
 		text = append(text, services(down)+agree(down, " is", " are")+" still down.")
 	}
 	if len(unknown) > 0 {
 		text = append(text, services(unknown)+" may be down.")
 	}
+	counted := "."
+	if r.Cause == api.CauseService { // clients may have been affected earlier, for example while a check was timing out
+		counted = " after the failure was detected."
+	}
 	switch {
+	case longest == nil && r.Handover != "":
+		text = append(text, "No other service was moved or seen to be down.")
 	case longest == nil:
 		text = append(text, "No service was moved or seen to be down.")
 	case in.Down > 0:
 	case !allKnown:
 		text = append(text, "The length of the outage is unknown.")
+	case len(recovered) == 1 && r.Services[0].Relapses > 0:
+		counted = strings.Replace(counted, "failure was", "failures were", 1)
+		text = append(text, fmt.Sprintf("%s was down %d times, for a total of %s%s", longest.Name, r.Services[0].Relapses+1, Outage(*longest), counted))
 	case len(recovered) == 1:
-		text = append(text, longest.Name+" was down for "+Outage(*longest)+".")
+		text = append(text, longest.Name+" was down for "+Outage(*longest)+counted)
 	default:
-		text = append(text, "The longest of "+fmt.Sprint(len(recovered))+" outages lasted "+Outage(*longest)+".")
+		text = append(text, "The longest of "+fmt.Sprint(len(recovered))+" outages lasted "+Outage(*longest)+counted)
 	}
 	in.Summary = sentences(text...)
 	if len(losses) > 1 {
@@ -324,11 +365,7 @@ func (r *record) milestones() (out []api.IncidentEntry) {
 	back := slices.DeleteFunc(slices.Clone(r.Services), func(o *outage) bool { return o.Clients != api.ClientsServed })
 	slices.SortStableFunc(back, func(a, b *outage) int { return a.Until.Compare(b.Until) })
 	for i, o := range back {
-		text := o.Name + " is serving clients again."
-		if o.To != "" {
-			text = o.Name + " is serving clients again, on " + o.To + "."
-		}
-		switch {
+		switch text := o.recovery(); {
 		case len(back) <= maxNames:
 			add(o.Until, text)
 		case i == 0:

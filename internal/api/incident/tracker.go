@@ -23,6 +23,7 @@ const (
 	downAfter   = 2500 * time.Millisecond // a service that is down for less may be between two nodes
 	sameFault   = 10 * time.Second        // services that fail on one node within this time share an incident
 	relapse     = time.Minute             // a service that fails again within this time continues its incident
+	stableAfter = 30 * time.Second        // unless it was served for this long and then fails on another node
 	showAtMost  = 24 * time.Hour          // how long the status shows an ended incident that was not acknowledged
 	clockStep   = 30 * time.Second        // a status that is older than the previous one by more than this shows that the clock was set back
 	maxShown    = 10                      // the status omits older incidents, unless they or their alarms are active
@@ -52,6 +53,7 @@ type known struct {
 	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
 	latest    *record   // the last incident that affected it
 	moved     *record   // the last incident in which it failed over
+	handover  *Move     // its last move, if a daemon that was stopping made it and no incident has mentioned it yet
 }
 
 // NewTracker returns the tracker of a node. saved is the result of an earlier Save, or nil. If it cannot be read,
@@ -132,6 +134,9 @@ func (t *Tracker) open(cause api.Cause, object, name string, began, now time.Tim
 	}
 	if cause == api.CauseQuorum {
 		r.Severity = alarm.Crit
+	}
+	if cause == api.CauseNode {
+		t.claimHandovers(r)
 	}
 	t.records = append(t.records, r)
 	return r
@@ -352,6 +357,7 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 	case v.State == api.StateHeld || !k.downSince.IsZero() && now.Sub(k.downSince) >= downAfter:
 		since = cmp.Or(k.downSince, now)
 		r = t.serviceIncident(v.Name, node, since, now)
+		r.noteFailure(v.Name, node, since)
 		r.AtStart = !r.Confirmed && (v.Epoch == 0 || inTransit(v))
 	default:
 		return
@@ -364,7 +370,11 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 func (t *Tracker) serviceIncident(service, node string, at, now time.Time) *record {
 	last := t.service(service).latest
 	if o := last.outageOf(service); o != nil && last.AckedBy == "" {
-		if since := at.Sub(o.Until); since < blip || since < relapse && last.Cause == api.CauseService {
+		limit := relapse
+		if node != "" && node != o.lastFailedOn() {
+			limit = stableAfter
+		}
+		if since := at.Sub(o.Until); since < blip || since < limit && last.Cause == api.CauseService {
 			return last
 		}
 	}
@@ -385,105 +395,14 @@ func (t *Tracker) affect(r *record, service, from string, since, now time.Time) 
 		o = &outage{Name: service, From: from, Began: since, Since: since, Clients: api.ClientsDown}
 		r.Services, r.byService[service] = append(r.Services, o), o
 	case !o.isOpen():
+		if o.Clients == api.ClientsServed && len(r.Services) <= maxNames { // the milestones have only the latest recovery
+			r.note(o.Until, o.recovery())
+		}
 		o.reopen(since)
 	}
 	t.service(service).latest = r
 	r.Ended, r.progress, t.changed = time.Time{}, now, t.changed || r.Confirmed
 	return o
-}
-
-// Reason says why a service moved.
-type Reason int
-
-const (
-	Planned        Reason = iota // by an operator or a policy, or a start
-	NodeLost                     // its node stopped renewing the lease
-	NodeOverloaded               // its node handed it over because it was too slow
-	ServiceFailed                // its node handed it over because it failed there
-	SiteLost                     // this site took it over from the other one
-)
-
-// Move is a grant in the cluster's log, or a site failover.
-type Move struct {
-	Service, From, To string
-	Reason            Reason
-	Decision          string
-	Epoch             uint64
-	Zero              time.Time // when the service was last served
-	Sentence, Lost    string
-}
-
-// Moved takes a move. A planned one matters only if it ends an outage.
-func (t *Tracker) Moved(m Move, now time.Time) {
-	k := t.service(m.Service)
-	r, since := k.latest, m.Zero
-	if !r.outageOf(m.Service).isOpen() {
-		if r = t.causeOf(m, now); r == nil {
-			return
-		}
-		if m.Reason == ServiceFailed && !k.unserved.IsZero() && k.unserved.Before(since) { // the failed restarts before the move
-			if since = k.unserved; since.Before(r.Began) {
-				r.Began = since
-			}
-		}
-	}
-	o := t.affect(r, m.Service, m.From, since, now)
-	if o.Decision == "" && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
-		o.Began, o.Since = m.Zero, m.Zero
-	}
-	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
-	delete(t.readiness, o.Decision)
-	if r.Cause != api.CauseSite || m.Reason != Planned { // the start after a site failover knows nothing of the loss
-		o.Decision, o.Note = m.Decision, clip(m.Sentence)
-		if len(o.Lost) < maxLostKept {
-			o.Lost = addOnce(o.Lost, m.Lost)
-		}
-	}
-	t.readiness[m.Decision] = o
-	if m.Reason != Planned {
-		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
-		t.confirm(r, now)
-	}
-}
-
-func (t *Tracker) causeOf(m Move, now time.Time) *record {
-	cause := api.CauseNode
-	switch m.Reason {
-	case Planned:
-		return nil
-	case ServiceFailed:
-		return t.serviceIncident(m.Service, m.From, m.Zero, now)
-	case SiteLost:
-		cause = api.CauseSite
-	}
-	r := t.recent(cause, m.From, m.Zero, 0)
-	if r == nil && m.From == t.self {
-		r = t.recent(api.CauseQuorum, t.self, m.Zero, 0)
-	}
-	if r == nil && m.Reason == NodeOverloaded { // it hands over one service after the other
-		r = t.find(func(r *record) bool { return r.Overloaded && r.Object == m.From && now.Sub(r.LastMove) < sameFault })
-	}
-	if r == nil || r.Digest != nil {
-		r = t.open(cause, m.From, m.From, m.Zero, now)
-	}
-	r.Overloaded = r.Overloaded || m.Reason == NodeOverloaded
-	return r
-}
-
-// Ready takes the time that the service of a decision needed to become ready, counted from Move.Zero.
-func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
-	o := t.readiness[decision]
-	delete(t.readiness, decision)
-	if o == nil || o.Zero.IsZero() {
-		return
-	}
-	o.Until, o.Measured, o.Clients = o.Zero.Add(after), o.Since.Equal(o.Zero), api.ClientsServed
-	k := t.service(o.Name)
-	k.unserved = time.Time{}
-	if k.latest != nil {
-		k.latest.progress = now
-	}
-	t.changed = true
 }
 
 func (t *Tracker) confirm(r *record, now time.Time) {

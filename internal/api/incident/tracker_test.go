@@ -168,7 +168,43 @@ func TestACrashLoopIsOneIncident(t *testing.T) {
 		w.move(&w.status.Services[0], ServiceFailed, to, 100*time.Millisecond)
 		w.pass(20 * time.Second)
 	}
-	equal(t, "summary", w.only().Title+" "+w.only().Summary, "s1 failed on a. s1 failed over to b. s1 was down for 300 ms.")
+	equal(t, "summary", w.only().Title+" "+w.only().Summary, "s1 failed on a and b. s1 failed over to b. s1 was down 3 times, for a total of 300 ms after the failures were detected.")
+	var timeline []string
+	for _, e := range w.only().Timeline {
+		if strings.HasPrefix(e.Text, "s1 ") {
+			timeline = append(timeline, fmt.Sprint(e.At.Sub(w.only().Began.Time), " ", e.Text))
+		}
+	}
+	equal(t, "timeline", strings.Join(timeline, " "), "0s s1 failed on a. 100ms s1 is serving clients again, on b. 20s s1 failed on b. 20.1s s1 is serving clients again, on a. "+
+		"40s s1 failed on a. 40.1s s1 is serving clients again, on b.")
+}
+
+func TestAFailureOnAnotherNodeAfterARecoveryIsANewIncident(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	for _, to := range []string{"b", "a"} {
+		w.move(&w.status.Services[0], ServiceFailed, to, 100*time.Millisecond)
+		w.pass(40 * time.Second)
+	}
+	all := w.all()
+	equal(t, "incidents", len(Merge(all, nil)), 2)
+	equal(t, "headline", Headline(&w.status).Line(), "s1 failed on b. s1 is serving clients.")
+	equal(t, "summary", all[0].Summary, "s1 failed over to a. s1 was down for 100 ms after the failure was detected.")
+	id, _ := w.Lookup(Key{"failed-over", "s1"})
+	equal(t, "incident of the alarm", id, all[0].ID)
+}
+
+func TestAGracefulStopNamesTheServicesThatWereHandedOver(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	w.Moved(Move{Service: "s1", From: "a", To: "b", Shutdown: true, Zero: w.now}, w.now)
+	w.status.Services[0].Active = "b"
+	for _, want := range []string{"a handed over s1 to b before its daemon stopped. No other service was moved or seen to be down.", "No service was moved or seen to be down."} {
+		w.lose("a")
+		w.pass(10 * time.Second)
+		equal(t, "summary", w.all()[0].Summary, want)
+		equal(t, "affected", w.all()[0].Affected, 0)
+		w.regain("a")
+		w.pass(10 * time.Second)
+	}
 }
 
 func TestTheIsolatedNodeAndTheOthersReportOneIncident(t *testing.T) {
@@ -365,7 +401,7 @@ func TestFailedRestartsCountTowardTheOutage(t *testing.T) {
 	w.move(v, ServiceFailed, "b", 100*time.Millisecond)
 	w.pass(2 * time.Second)
 	in := w.only()
-	equal(t, "summary", in.Summary, "s1 failed over to b. s1 was down for about 5 s.")
+	equal(t, "summary", in.Summary, "s1 failed over to b. s1 was down for about 5 s after the failure was detected.")
 	equal(t, "duration", in.Ended.Sub(in.Began.Time), 5100*time.Millisecond)
 }
 

@@ -33,6 +33,7 @@ func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
 			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
 		}
 		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: desk.DecisionID(o.Decision), Zero: zero, Sentence: d.Sentence, Lost: d.Lost}
+		m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
 		if m.Reason != incident.SiteLost {
 			m.Epoch = uint64(o.Epoch)
 		}
@@ -112,7 +113,7 @@ func (n *Node) recordNextEvent(ctx context.Context) bool {
 		for _, old := range c.State().Events {
 			if old.Object == e.Object {
 				kind, topic := incident.SplitKind(old.Kind)
-				log = append(log, incident.Event{At: time.UnixMilli(old.At), Kind: kind, Object: old.Object, Topic: topic})
+				log = append(log, incident.Event{At: time.UnixMilli(old.At), Kind: kind, Object: old.Object, Topic: topic, Text: old.Text})
 			}
 		}
 	})

@@ -20,15 +20,13 @@ func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.
 	for {
 		var batch []state.Event
 		_ = b.Member.On(func(c *decide.Core) {
-			for _, e := range c.State().Events {
-				if e.ID > after {
-					batch = append(batch, e)
-				}
-			}
+			batch = slices.Clone(c.State().Events)
 		})
+		sent := after
 		if len(batch) > 0 {
-			after = batch[len(batch)-1].ID
+			after = max(after, batch[len(batch)-1].ID)
 		}
+		batch = slices.DeleteFunc(withoutRepetitions(batch), func(e state.Event) bool { return e.ID <= sent })
 		batch = selectEvents(batch, q)
 		q.Limit = 0 // it applies only to past events
 		for _, e := range batch {
@@ -50,6 +48,24 @@ func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.
 			return nil
 		}
 	}
+}
+
+// withoutRepetitions keeps one event for each alarm or incident that several nodes have recorded. Each node checks the log
+// before it records one, but nodes that do so at the same moment all find nothing. It modifies all.
+func withoutRepetitions(all []state.Event) []state.Event {
+	kept := map[string][]incident.Event{} // by object
+	return slices.DeleteFunc(all, func(e state.Event) bool {
+		kind, topic := incident.SplitKind(e.Kind)
+		if topic == "" && kind != api.EventAlarmRaised && kind != api.EventAlarmCleared {
+			return false
+		}
+		observed := incident.Event{At: time.UnixMilli(e.At), Kind: kind, Object: e.Object, Topic: topic, Text: e.Text}
+		if observed.Duplicates(kept[e.Object]) {
+			return true
+		}
+		kept[e.Object] = append(kept[e.Object], observed)
+		return false
+	})
 }
 
 // selectEvents returns the events that match, or the last q.Limit of those. It modifies all.

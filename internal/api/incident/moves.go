@@ -1,0 +1,123 @@
+package incident
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// Reason says why a service moved.
+type Reason int
+
+const (
+	Planned        Reason = iota // by an operator or a policy, or a start
+	NodeLost                     // its node stopped renewing the lease
+	NodeOverloaded               // its node handed it over because it was too slow
+	ServiceFailed                // its node handed it over because it failed there
+	SiteLost                     // this site took it over from the other one
+)
+
+// Move is a grant in the cluster's log, or a site failover.
+type Move struct {
+	Service, From, To string
+	Reason            Reason
+	Decision          string
+	Epoch             uint64
+	Zero              time.Time // when the service was last served, or when its node detected that it had failed
+	Shutdown          bool      // From handed it over because its daemon was stopping
+	Sentence, Lost    string
+}
+
+// Moved takes a move. A planned one matters only if it ends an outage.
+func (t *Tracker) Moved(m Move, now time.Time) {
+	k := t.service(m.Service)
+	if k.handover = nil; m.Shutdown {
+		k.handover = &m
+	}
+	r, since := k.latest, m.Zero
+	if !r.outageOf(m.Service).isOpen() {
+		if r = t.causeOf(m, now); r == nil {
+			return
+		}
+		if m.Reason == ServiceFailed && !k.unserved.IsZero() && k.unserved.Before(since) { // the failed restarts before the move
+			if since = k.unserved; since.Before(r.Began) {
+				r.Began = since
+			}
+		}
+	}
+	if m.Reason == ServiceFailed {
+		r.noteFailure(m.Service, m.From, since)
+	}
+	o := t.affect(r, m.Service, m.From, since, now)
+	if o.Decision == "" && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
+		o.Began, o.Since = m.Zero, m.Zero
+	}
+	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
+	delete(t.readiness, o.Decision)
+	if r.Cause != api.CauseSite || m.Reason != Planned { // the start after a site failover knows nothing of the loss
+		o.Decision, o.Note = m.Decision, clip(m.Sentence)
+		if len(o.Lost) < maxLostKept {
+			o.Lost = addOnce(o.Lost, m.Lost)
+		}
+	}
+	t.readiness[m.Decision] = o
+	if m.Reason != Planned {
+		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
+		t.confirm(r, now)
+	}
+}
+
+func (t *Tracker) causeOf(m Move, now time.Time) *record {
+	cause := api.CauseNode
+	switch m.Reason {
+	case Planned:
+		return nil
+	case ServiceFailed:
+		return t.serviceIncident(m.Service, m.From, m.Zero, now)
+	case SiteLost:
+		cause = api.CauseSite
+	}
+	r := t.recent(cause, m.From, m.Zero, 0)
+	if r == nil && m.From == t.self {
+		r = t.recent(api.CauseQuorum, t.self, m.Zero, 0)
+	}
+	if r == nil && m.Reason == NodeOverloaded { // it hands over one service after the other
+		r = t.find(func(r *record) bool { return r.Overloaded && r.Object == m.From && now.Sub(r.LastMove) < sameFault })
+	}
+	if r == nil || r.Digest != nil {
+		r = t.open(cause, m.From, m.From, m.Zero, now)
+	}
+	r.Overloaded = r.Overloaded || m.Reason == NodeOverloaded
+	return r
+}
+
+// Ready takes the time that the service of a decision needed to become ready, counted from Move.Zero.
+func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
+	o := t.readiness[decision]
+	delete(t.readiness, decision)
+	if o == nil || o.Zero.IsZero() {
+		return
+	}
+	o.Until, o.Measured, o.Clients = o.Zero.Add(after), o.Since.Equal(o.Zero), api.ClientsServed
+	k := t.service(o.Name)
+	k.unserved = time.Time{}
+	if k.latest != nil {
+		k.latest.progress = now
+	}
+	t.changed = true
+}
+
+// claimHandovers notes the services that a node handed over as its daemon stopped. Those moves were planned, so the
+// services do not count as affected.
+func (t *Tracker) claimHandovers(r *record) {
+	var moved, targets []string
+	for name, k := range t.services {
+		if m := k.handover; m != nil && m.From == r.Object && r.Began.Sub(m.Zero) < newsFor {
+			moved, targets, k.handover = append(moved, name), addOnce(targets, m.To), nil
+		}
+	}
+	if slices.Sort(targets); len(moved) > 0 {
+		r.Handover = r.Object + " handed over " + services(moved) + " to " + list(targets, "and") + " before its daemon stopped."
+	}
+}
