@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
@@ -77,14 +78,14 @@ func (v *Copy) scrub(ctx context.Context) {
 		case <-time.After(look):
 		}
 		for _, vol := range v.Spec().Volumes {
-			v.scrubOne(ctx, vol.Name, vol.Scrub, vol.ResyncRate)
+			v.scrubOne(ctx, &vol)
 		}
 	}
 }
 
 // scrubOne compares one volume if its time has come and this copy follows. A difference is an alarm: nothing is repaired unasked.
-func (v *Copy) scrubOne(ctx context.Context, volume string, every time.Duration, rate int64) {
-	now := time.Now()
+func (v *Copy) scrubOne(ctx context.Context, vol *cluster.VolumeSpec) {
+	now, volume, every, rate := time.Now(), vol.Name, vol.Scrub, vol.ResyncRate
 	last, known := v.remember().Scrubbed[volume]
 	if every <= 0 || known && now.Sub(last) < every || !v.follows() {
 		return
@@ -98,7 +99,7 @@ func (v *Copy) scrubOne(ctx context.Context, volume string, every time.Duration,
 			v.Log.Info("a scrub was interrupted and will be restarted", "service", v.Service, "volume", volume, "why", err)
 			return
 		}
-		v.scrubbed(volume, &r)
+		v.scrubbed(vol, &r)
 	}
 	if _, err := v.keep(func(k *disks.Kept) {
 		if k.Scrubbed == nil {
@@ -110,15 +111,19 @@ func (v *Copy) scrubOne(ctx context.Context, volume string, every time.Duration,
 	}
 }
 
-func (v *Copy) scrubbed(volume string, r *server.Verified) {
-	name, node := v.Service+"/"+volume, v.Dir.Identity.Name
+func (v *Copy) scrubbed(vol *cluster.VolumeSpec, r *server.Verified) {
+	name := v.Service + "/" + vol.Name
+	if vol.Image() && r.Undecided > 0 && len(r.Differences) == 0 {
+		v.Log.Warn("the scrub could not verify an image that kept changing; run hanode volume verify while the service is idle", "volume", name)
+		return
+	}
 	v.Log.Info("verified a replica against the active node", "volume", name, "files", r.Files, "bytes", r.Bytes, "differences", len(r.Differences)+r.More, "took", time.Duration(r.TookMs)*time.Millisecond)
 	if len(r.Differences) == 0 {
 		v.Clear(alarm.CopiesDiffer, name)
 		return
 	}
 	d := r.Differences[0]
-	v.Raise(alarm.CopiesDiffer, name, len(r.Differences)+r.More, node, d.Path, d.What)
+	v.Raise(alarm.CopiesDiffer, name, len(r.Differences)+r.More, v.Dir.Identity.Name, d.Path, d.What)
 }
 
 // follows says whether this copy is a standby's that follows the active, whole.

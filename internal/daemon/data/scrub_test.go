@@ -1,0 +1,25 @@
+package data
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/replication/server"
+)
+
+func TestAScrubThatCouldNotCompareAnImageClearsNoAlarm(t *testing.T) {
+	for _, c := range []struct {
+		layout    string
+		undecided int
+		clears    bool
+	}{{"image", 1, false}, {"image", 0, true}, {"", 1, true}} {
+		cleared := false
+		v := &Copy{Config: Config{World: World{Log: slog.New(slog.DiscardHandler), Clear: func(*alarm.Kind, string) { cleared = true }}}}
+		v.scrubbed(&cluster.VolumeSpec{Name: "data", Layout: c.layout}, &server.Verified{Undecided: c.undecided})
+		if cleared != c.clears {
+			t.Errorf("layout %q with %d changing files: cleared is %v", c.layout, c.undecided, cleared)
+		}
+	}
+}
