@@ -370,8 +370,8 @@ bench-drbd: build ## Volumes, compared with DRBD on qemu machines (SYSTEMS, WORK
 	  HANODE_VMS_ROUNDS=$(ROUNDS) HANODE_VMS_SCALE=$(SCALE) HANODE_VMS_LEASE=$(LEASE) HANODE_VMS_OUT=$(abspath bin/vms) \
 	  HANODE_BENCH_DRBD=$(abspath $(or $(OUT),bin/drbd-bench.json)) $(GO) test ./internal/test/vm -run TestBenchDRBD -count=1 -timeout 0 -v
 
-bench-image: ## Creating small files until they are durable: the image layout, the default and ext4 (ROUNDS=5)
-	$(MAKE) bench-volume QUICK=1 SYSTEMS=local,hanode-image,hanode-sync-on-fsync WORKLOADS=create_4k_durable,untar_durable ROUNDS=$(or $(ROUNDS),5)
+bench-image: ## Creating small files until they are durable: the image layout, compared with ext4 (ROUNDS=9)
+	$(MAKE) bench-volume QUICK=1 SYSTEMS=local,hanode-image WORKLOADS=create_4k_durable,untar_durable ROUNDS=$(or $(ROUNDS),9)
 
 bench-pgbench: ## pgbench on a volume, compared with PostgreSQL's synchronous standby (ROUNDS=15, SYSTEMS=a,b)
 	$(GO) build -trimpath -o bin/volbench ./internal/test/volbench

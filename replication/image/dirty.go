@@ -11,7 +11,7 @@ import (
 //
 // By default the kernel collects up to a fifth of the memory first. Replication would then be idle while a program works, a planned move could not flush
 // in time, and a failover would lose all of it.
-const dirtyLimit = 64 << 20
+const dirtyLimit = 32 << 20
 
 // limitDirtyPages applies dirtyLimit to a device, given as major:minor. The settings exist from Linux 6.2 on (Documentation/ABI/testing/sysfs-class-bdi).
 func limitDirtyPages(device string) error {

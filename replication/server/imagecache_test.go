@@ -26,7 +26,7 @@ func TestTheCacheOfAnImageIsLimitedForItsTenure(t *testing.T) {
 	mustDo(t, err)
 	defer device.Close()
 
-	const written, mostCached = 128 << 20, 96 << 20
+	const written, mostCached = 128 << 20, 64 << 20
 	stored := func() int64 {
 		var st unix.Stat_t
 		mustDo(t, unix.Stat(a.base+"/back/tree/hanode-image.ext4", &st))
