@@ -36,6 +36,7 @@ vrrp_instance OLD {
 		return strings.Contains(out, "refused") // by the host that has the address
 	}
 	p.until("the address of before answers", 10*time.Second, answers)
+	p.prints(nodeA, nil, "wait", "old", "--for", "protected", "--timeout", "20s") // b reports its readiness after its own check
 	p.prints(nodeA, []string{"old is active on b"}, "switchover", "old", "--yes")
 	p.until("the address answers from the other node", 10*time.Second, answers)
 	p.until("the program was told of both", 10*time.Second, func() bool {
