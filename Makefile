@@ -143,7 +143,7 @@ LONG_PATTERN = '^($(shell echo $(LONG) | tr ' ' '|'))$$'
 # One package at a time, because many tests measure time. The result cache is off: it cannot see the programs and kernel state that tests depend on.
 GOTEST = env MAKEFLAGS= $(GO) test -p 1 -count=1 -vet=off -timeout 45m
 
-test: ## Run everything that a change must pass (about 33 minutes)
+test: ## Run everything that a change must pass (30 to 40 minutes)
 	$(MAKE) -j 2 check build
 	$(MAKE) -k test-race
 	$(MAKE) -k -j 2 test-timed test-computing
