@@ -14,7 +14,7 @@ import (
 func TestTheCacheOfAnImageIsLimitedForItsTenure(t *testing.T) {
 	t.Parallel()
 	w, a, _ := quietImage(t, func(w *crashWorld) {
-		w.terms = func(v *cluster.VolumeSpec) { v.Layout, v.Size = "image", 256<<20 }
+		w.terms = func(v *cluster.VolumeSpec) { v.Layout, v.Size = "image", 1<<30 } // ext4 starts writeback early if space is short
 	})
 	var root unix.Stat_t
 	mustDo(t, unix.Stat(a.base+"/mnt", &root))
