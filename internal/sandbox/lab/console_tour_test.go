@@ -138,8 +138,7 @@ func TestConsoleAfterALoss(t *testing.T) {
 	_, err := os.Stat(p.file("told"))
 	p.must(err)
 
-	p.sh(lost, "(while echo more >> %s/notes; do sleep 0.02; done) >/dev/null 2>&1 &", echoPath)
-	p.must(p.bed.world.Isolate(p.ctx, lost))
+	p.isolateThenWrite(lost, echoPath+"/notes")
 	c.Visit(c.pages)
 	c.orders(c.Click, orderButton("decline"))
 	p.check(p.ask(kept).service(serviceName).Active == "", "%s has taken over against the approver's word", kept)

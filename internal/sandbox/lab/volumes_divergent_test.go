@@ -2,6 +2,8 @@ package lab
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -9,15 +11,22 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
+// isolateThenWrite isolates the active node, and then appends "more" to a file of its volume before the lease expires.
+//
+// A writer that runs throughout would not do. It waits for each acknowledgement, so the standby may have received all that it wrote.
+func (p *play) isolateThenWrite(active, file string) {
+	p.Helper()
+	p.sh(active, "echo first > %[1]s; (until [ -e /run/isolated ]; do sleep 0.005; done; echo more >> %[1]s) >/dev/null 2>&1 &", file)
+	p.must(p.bed.world.Isolate(p.ctx, active))
+	p.must(os.WriteFile(filepath.Join(p.host(active).Dir(), "run", "isolated"), nil, 0o644))
+}
+
 // The active is cut off while it writes: what nobody else has is set aside from its copy when it returns, and a person on the new active is told, looks at it, takes a file
 // from it and discards it, without knowing which node has it.
 func TestWhatWasSetAsideIsSeenFromTheNewActive(t *testing.T) {
 	s := openStore(t, &ledger{mode: "sync", fsync: true})
 	old, now := s.active, otherNode(s.active)
-	// One that always waits for an acknowledgement may be cut off when the other node has what it wrote last.
-	s.sh(old, "(while echo more >> %s/notes; do sleep 0.02; done) >/dev/null 2>&1 &", ledgerPath)
-	s.entered(20)
-	s.must(s.bed.world.Isolate(s.ctx, old))
+	s.isolateThenWrite(old, ledgerPath+"/notes")
 	s.until("the ledger is active elsewhere", 30*time.Second, func() bool {
 		st, err := s.status(s.ctx, now)
 		return err == nil && st.service(ledgerName).Active == now
