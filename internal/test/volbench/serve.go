@@ -88,6 +88,7 @@ func serve(args []string) error {
 	back := fs.String("backing", "", "the backing directory; made if it is not there")
 	mount := fs.String("mount", "", "the mount point")
 	pprof := fs.String("pprof", "", "address for net/http/pprof")
+	withImage := fs.Bool("image", false, "use the image layout")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -112,7 +113,15 @@ func serve(args []string) error {
 	if err := v.SetRole(volume.Active, 1); err != nil {
 		return err
 	}
-	fmt.Println("ready")
+	go func() { // mounting an image needs a volume that is being served
+		if *withImage {
+			if err := mountImage(*mount); err != nil {
+				fmt.Fprintln(os.Stderr, "cannot mount the image:", err)
+				os.Exit(1)
+			}
+		}
+		fmt.Println("ready")
+	}()
 	return untilTerm(v, t)
 }
 
