@@ -90,10 +90,6 @@ func (t *Tree) need(id FileID) (*inode, error) {
 	return n, err
 }
 
-// writePiece bounds what is written at once, in bytes. The page cache of ext4 keeps what was written at once together, and each later write of a few
-// bytes into that walks over all of its blocks: 4 KiB into a file that was written by the MiB took 25 µs, and 4 µs into one written by pieces (Linux 6.18).
-const writePiece = 32 << 10
-
 // write is the live path: with the file open already, one look into a map and one pwrite.
 func (t *Tree) write(op *replication.Op) error {
 	n, err := t.need(op.ID)
@@ -106,7 +102,7 @@ func (t *Tree) write(op *replication.Op) error {
 		return err
 	}
 	for b, off := op.Data, op.Off; len(b) > 0; {
-		k, err := unix.Pwrite(fd, b[:min(int64(len(b)), writePiece-off%writePiece)], off)
+		k, err := unix.Pwrite(fd, b[:min(int64(len(b)), t.piece-off%t.piece)], off)
 		if err == unix.EINTR {
 			continue
 		}

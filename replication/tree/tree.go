@@ -64,6 +64,7 @@ type Tree struct {
 	rootfd  int // dir/tree: also the descriptor by which handles are opened
 	limbofd int
 	mnt     int32
+	piece   int64 // the most that is written at once, in bytes
 
 	index index
 	cache cache
@@ -162,6 +163,7 @@ func (t *Tree) open() (err error) {
 			return fmt.Errorf("cannot open %s: %w; a backing directory must contain %s and %s. Create it with `hanode volume adopt`, or rebuild the replica with `hanode volume replace`", path, err, treeName, limboName)
 		}
 	}
+	t.piece = pieceOn(t.rootfd)
 	if err := t.probe(); err != nil {
 		return err
 	}

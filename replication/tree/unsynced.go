@@ -157,7 +157,7 @@ func (t *Tree) WriteBehind() {
 	var due []stretch
 	t.unsynced.mu.Lock()
 	for id, n := range t.unsynced.inodes {
-		if end := n.to - n.to%writePiece; end-n.from >= streamed {
+		if end := n.to - n.to%t.piece; end-n.from >= streamed {
 			due, n.from = append(due, stretch{id, n.from, end}), end
 		}
 	}
