@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
@@ -34,6 +35,9 @@ const (
 
 	recordMagic   = "HRec"
 	recordVersion = 1
+
+	// copyPiece is small enough that the copy finds the data in the CPU's cache, where the checksum has put it.
+	copyPiece = 64 << 10
 )
 
 // Errors of Parse. Whoever reads a file takes ErrShort and ErrSum at its end for a torn tail, anywhere else for damage.
@@ -97,8 +101,13 @@ func AppendRecord(b []byte, pos cluster.Position, op *Op) ([]byte, error) {
 	b = append(b, op.Name...)
 	b = le.AppendUint16(b, uint16(len(op.NewName)))
 	b = append(b, op.NewName...)
-	b = append(b, op.Data...)
-	le.PutUint32(b[at+8:], crc32.Checksum(b[at+12:], castagnoli))
+	sum := crc32.Checksum(b[at+12:], castagnoli)
+	b = slices.Grow(b, len(op.Data))
+	for piece := range slices.Chunk(op.Data, copyPiece) {
+		sum = crc32.Update(sum, castagnoli, piece)
+		b = append(b, piece...)
+	}
+	le.PutUint32(b[at+8:], sum)
 	return b, nil
 }
 
