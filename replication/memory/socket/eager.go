@@ -27,6 +27,7 @@ type Eager struct {
 	hurry  bool
 	beside *Conn
 	out    gathered
+	in     readAhead
 }
 
 // NewEager makes the reader of c eager.
@@ -38,8 +39,8 @@ func (e *Eager) Hurry(beside *Conn) { e.hurry, e.beside = true, beside }
 // Rest see Hurry.
 func (e *Eager) Rest() { e.hurry, e.beside = false, nil }
 
-// Read reads as Conn does.
-func (e *Eager) Read(b []byte) (int, error) {
+// receive reads from the socket, and polls before it sleeps.
+func (e *Eager) receive(b []byte) (int, error) {
 	if len(b) > 0 {
 		if n, err := e.look(b, 0); n > 0 || err != nil {
 			return n, err
