@@ -39,6 +39,7 @@ type activeLog struct {
 	applied  window // what is applied of what was submitted
 	watched  int    // calls of awaitApplied
 	waiters  []*waiter
+	syncs    syncPredictor
 	syncing  bool      // a sync of the own journal is queued for waiters without a standby
 	space    sync.Cond // something may be submitted again
 	quiet    sync.Cond // something was done, or the state has changed
@@ -105,6 +106,9 @@ func (l *activeLog) submit(op *replication.Op) (uint64, error) {
 		return 0, fmt.Errorf("%v: %w", op.Kind, err)
 	}
 	l.recorded += uint64(n)
+	if l.syncs.submitted(op, seq) {
+		l.followers.requestSyncLocked(seq)
+	}
 	l.flushThenUnlock()
 	return seq, nil
 }
@@ -139,7 +143,7 @@ func (l *activeLog) flushRoundsThenUnlock(rounds int) {
 
 // flushOnceUnlocking takes everything that waits. Meanwhile others submit.
 func (l *activeLog) flushOnceUnlocking() {
-	b, last := l.buf, l.last
+	b, first, last := l.buf, l.written+1, l.last
 	n := len(b) - frameHead
 	l.buf, l.spare = l.spare[:frameHead], nil
 	l.space.Broadcast()
@@ -162,6 +166,9 @@ func (l *activeLog) flushOnceUnlocking() {
 	}
 	if l.followers.together && l.failed == nil {
 		l.followers.sendTogetherUnlocking(b[:frameHead+n], last)
+	}
+	if n > 0 && l.failed == nil && l.followers.feedingLocked() {
+		b = l.disk.recent.add(b, first, last)
 	}
 	if cap(b) <= 2*(l.cfg.Buffer+frameHead) {
 		l.spare = b

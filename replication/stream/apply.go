@@ -69,6 +69,13 @@ func (s *standbyCopy) runApplier(ctx context.Context) {
 	}
 }
 
+// applyDeferredLocked wakes the applier for records that were accepted without waking it.
+func (s *standbyCopy) applyDeferredLocked() {
+	if !s.active.Leads() && s.trees.applied < s.cfg.Journal.Last().Seq {
+		s.toApply.Signal()
+	}
+}
+
 type applier struct {
 	s    *standbyCopy
 	r    *journal.Reader
@@ -115,20 +122,19 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	if from > s.cfg.Journal.Last().Seq {
 		return from - 1, nil
 	}
-	if a.r == nil || a.at != from {
-		a.close()
-		if a.r, err = s.cfg.Journal.Read(from); err != nil {
-			return 0, err
-		}
-		a.at = from
-	}
 	s.mu.Lock()
 	preserved, repairing := s.disk.state.Preserved != nil, s.disk.state.Inconsistent
 	s.mu.Unlock()
-	if size := chunkSize(preserved); cap(a.buf) != size {
-		a.buf = make([]byte, 0, size)
+	var b []byte
+	if c, ok := a.fromMemory(from, preserved); ok {
+		defer s.disk.recent.release(c)
+		b = c.records()
+	} else {
+		if err := a.open(from, chunkSize(preserved)); err != nil {
+			return 0, err
+		}
+		b, err = a.r.Next(a.buf)
 	}
-	b, err := a.r.Next(a.buf)
 	if err == nil && preserved {
 		err = s.prepareChunk(b)
 	}
@@ -180,6 +186,30 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 		}
 	}
 	return end, nil
+}
+
+// fromMemory returns the next records if they need not be read. A replica with a snapshot reads larger chunks, because each one costs it a sync.
+func (a *applier) fromMemory(from uint64, preserved bool) (c chunk, ok bool) {
+	if !preserved {
+		c, ok = a.s.disk.recent.take(from, a.s.cfg.Journal.Last().Seq)
+	}
+	if ok {
+		a.close()
+	}
+	return c, ok
+}
+
+// open prepares to read the journal from a sequence on, in chunks of the given size.
+func (a *applier) open(from uint64, size int) (err error) {
+	if cap(a.buf) != size {
+		a.buf = make([]byte, 0, size)
+	}
+	if a.r == nil || a.at != from {
+		a.close()
+		a.r, err = a.s.cfg.Journal.Read(from)
+		a.at = from
+	}
+	return err
 }
 
 func chunkSize(preserved bool) int {

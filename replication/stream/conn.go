@@ -29,10 +29,11 @@ type wire struct {
 	packer
 }
 
-// gatherer is a connection that can send several writes at once (socket.Eager).
+// gatherer is a connection that can send and receive several TLS records at once (socket.Eager).
 type gatherer interface {
 	Gather()
 	Send() error
+	Expect(bytes int)
 }
 
 // deadConn is how long a connection lives without a frame from the other side, or with one that it does not take.
@@ -45,7 +46,7 @@ const record = 16 << 10
 const forSpare = 2 * time.Second
 
 func newWire(conn net.Conn, now func() cluster.Instant) *wire {
-	w := &wire{conn: conn, r: bufio.NewReaderSize(conn, 128<<10), now: now, packer: packer{all: new(packing)}}
+	w := &wire{conn: conn, r: bufio.NewReaderSize(conn, record), now: now, packer: packer{all: new(packing)}}
 	if t, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		w.below, _ = t.NetConn().(gatherer)
 	}
@@ -156,6 +157,16 @@ func (w *wire) next() (head, error) {
 	return readHead(w.r, &w.head)
 }
 
+// nextIs reports whether a frame of this type has already arrived and is the next one.
+func (w *wire) nextIs(typ frameType) bool {
+	b, _ := w.r.Peek(min(w.r.Buffered(), frameHead))
+	if len(b) < frameHead {
+		return false
+	}
+	h, err := parseHead(b)
+	return err == nil && h.typ == typ
+}
+
 // readOn moves the deadline for reading.
 func (w *wire) readOn() {
 	if now := w.now(); w.readBy.Sub(now) < deadConn/2 {
@@ -166,6 +177,9 @@ func (w *wire) readOn() {
 
 // readFull fills b. On a slow line that may take long, as long as something comes.
 func (w *wire) readFull(b []byte) error {
+	if w.below != nil && len(b) > linePiece {
+		w.below.Expect(len(b))
+	}
 	for len(b) > linePiece {
 		if _, err := io.ReadFull(w.r, b[:linePiece]); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,9 +39,10 @@ type source struct {
 	sourceSyncs
 	sourceWalks
 
-	turn chan struct{} // full while somebody reads: a channel, as he may wait for long
-	buf  []byte
-	gone error // what the reading has ended with
+	turn     chan struct{} // full while somebody reads: a channel, as he may wait for long
+	buf      []byte        // room for a frame's head, and the records of the latest data frame
+	deferred int64         // work that was accepted without waking the applier
+	gone     error         // what the reading has ended with
 
 	parting sync.Once     // the source is told why this copy cannot go on
 	hungUp  chan struct{} // closed when nothing is read any more
@@ -51,6 +53,15 @@ type sourceSyncs struct {
 	syncTo  uint64
 	syncing bool
 	slow    bool // the last one took so long that somebody else should read meanwhile
+	quiet   int  // consecutive syncs during which no record was accepted
+}
+
+// quietSyncs is after how many quiet syncs the second reader is woken only once in so many, to see whether that has changed.
+const quietSyncs = 8
+
+// readsDuringSync reports whether waking the second reader is worth its cost. A single committer sends nothing before it has the answer.
+func (src *source) readsDuringSync() bool {
+	return src.slow && (!src.together() || src.quiet < quietSyncs || src.quiet%quietSyncs == 0)
 }
 
 // sourceWalks are a resync or a comparison of this copy.
@@ -171,10 +182,13 @@ func (s *standbyCopy) readOnePassingTurn(ctx context.Context, src *source, wg *s
 	}
 	switch h.typ {
 	case frameData:
-		if src.buf, err = src.payload(h, src.buf); err != nil {
+		n := src.plainLen(h)
+		src.buf = slices.Grow(src.buf[:frameHead], n)[:frameHead+n]
+		b, err := src.payload(h, src.buf[frameHead:])
+		if err != nil {
 			return err
 		}
-		return s.acceptFrame(src, h, src.buf)
+		return s.acceptFrame(src, h, b)
 	case frameSync:
 		return s.syncPassingTurn(src, h.seq)
 	case frameBeat:
@@ -362,6 +376,11 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 		}
 		return err
 	}
+	if len(b) == len(src.buf)-frameHead && &b[0] == &src.buf[frameHead] {
+		src.buf = s.disk.recent.add(src.buf, h.seq, last.Seq)
+	} else {
+		s.disk.recent.addCopy(b, h.seq, last.Seq)
+	}
 	s.mu.Lock()
 	s.standby.Stored(h.epoch)
 	s.standby.Took(last.Seq)
@@ -373,8 +392,22 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 	if src.r.Buffered() < frameHead && !later { // else more is here: one acknowledgement for all
 		err = s.ack(src)
 	}
-	s.toApply.Signal() // the applier comes after the answer
+	if src.wakesApplier(work(last.Seq-h.seq+1, len(b))) {
+		s.toApply.Signal() // the applier comes after the answer
+	}
 	return err
+}
+
+// deferredWork is how much committed work may wait for the next tick. It is too little to hold back the source or delay a promotion noticeably.
+const deferredWork = leastWork / 2
+
+// wakesApplier reports whether to wake the applier for more work. For a small commit, waking it costs more than applying, and competes with the sync.
+func (src *source) wakesApplier(more int64) bool {
+	if src.deferred += more; src.deferred < deferredWork && src.nextIs(frameSync) {
+		return false
+	}
+	src.deferred = 0
+	return true
 }
 
 // ackBytes is how much may be accepted without a word where nobody waits for it: the applier says it when it has come that far, or the answer to the next Sync does.
@@ -415,7 +448,7 @@ func (s *standbyCopy) syncPassingTurn(src *source, seq uint64) error {
 	}
 	src.syncing = true
 	late := !src.together() && src.said.accepted < src.have.accepted // somebody may wait for no more than that
-	slow := src.slow
+	slow := src.readsDuringSync()
 	s.mu.Unlock()
 	if slow {
 		<-src.turn
@@ -440,6 +473,9 @@ func (s *standbyCopy) syncPassingTurn(src *source, seq uint64) error {
 		}
 		s.mu.Lock()
 		src.have.durable, src.slow = max(src.have.durable, upto), time.Since(began) > quickSync
+		if src.quiet++; src.have.accepted > upto {
+			src.quiet = 0
+		}
 		s.mu.Unlock()
 		err = s.ack(src)
 		s.mu.Lock()

@@ -245,14 +245,8 @@ func (fs *followers) serveResync(ctx context.Context, f *follower, first start) 
 
 // feedRecords sends from the journal whatever the flusher has not sent.
 func (fs *followers) feedRecords(f *follower) error {
-	var r *journal.Reader
-	defer func() {
-		if r != nil {
-			r.Close()
-		}
-	}()
-	b := make([]byte, frameHead, frameHead+feedChunk)
-	var at uint64 // the next record of r
+	r := feedReader{journal: fs.cfg.Journal}
+	defer r.close()
 	for {
 		fs.mu.Lock()
 		for !f.ended && !fs.feederHasWorkLocked(f) {
@@ -266,58 +260,40 @@ func (fs *followers) feedRecords(f *follower) error {
 		}
 		from, epoch, gen := f.sent+1, fs.log.epoch, fs.log.gen
 		upto := fs.uptoLocked(f)
-		have := f.sent < upto
 		fs.mu.Unlock()
 
-		n := 0
-		if have {
-			if r == nil || at != from {
-				if r != nil {
-					r.Close()
-				}
-				var err error
-				if r, err = fs.cfg.Journal.Read(from); err != nil {
-					return fmt.Errorf("the journal no longer contains operation %d: %w", from, err)
-				}
-			}
-			got, err := r.Next(b[frameHead:frameHead])
-			if err != nil {
+		var cached chunk
+		var frame []byte
+		if f.remote == nil {
+			cached, _ = fs.disk.recent.take(from, upto)
+		}
+		if cached.buf != nil {
+			frame = cached.frame()
+			r.close()
+		} else if from <= upto {
+			var err error
+			if frame, err = r.read(from, upto); err != nil {
 				return err
 			}
-			next := lastOf(got) + 1
-			got = got[:lengthTo(got, upto)] // the flusher sends what is beyond
-			n = len(got)
-			if at = lastOf(got) + 1; at == 1 {
-				return errFrame
-			}
-			if at != next {
-				r.Close()
-				r = nil
-			}
-			if &got[0] == &b[:frameHead+1][frameHead] {
-				b = b[:frameHead+n]
-			} else { // a large record; the next one is read in place
-				b = append(make([]byte, frameHead, frameHead+replication.MaxRecord), got...)
-			}
-			head{frameData, n, epoch, gen, from}.put(b)
+		}
+		var last uint64
+		if frame != nil {
+			last = lastOf(frame[frameHead:])
+			head{frameData, len(frame) - frameHead, epoch, gen, from}.put(frame)
 		}
 		fs.mu.Lock()
-		if n > 0 {
-			f.sent = at - 1
-			f.bytesSent += uint64(n)
-		}
-		frame := b[frameHead : frameHead+n]
-		if n > 0 {
-			frame = b
+		if frame != nil {
+			f.sent = last
+			f.bytesSent += uint64(len(frame) - frameHead)
 		}
 		if f.syncWant > f.syncSent && f.sent >= f.syncWant {
 			f.syncSent = f.sent
 			var h [frameHead]byte
 			head{frameSync, 0, epoch, gen, f.sent}.put(h[:])
-			frame = append(frame[:len(frame):len(frame)], h[:]...)
+			frame = append(frame, h[:]...)
 		}
 		if r, ok := fs.reachLocked(f); ok {
-			frame = r.append(frame[:len(frame):len(frame)], epoch, gen)
+			frame = r.append(frame, epoch, gen)
 		}
 		fs.mu.Unlock()
 		if len(frame) == 0 { // there was a Sync to send, and a later one was asked for meanwhile
@@ -326,7 +302,48 @@ func (fs *followers) feedRecords(f *follower) error {
 		if err := f.write(frame); err != nil {
 			return err
 		}
+		fs.disk.recent.release(cached)
 	}
+}
+
+// feedReader reads frames for a follower from the journal.
+type feedReader struct {
+	journal *journal.Journal
+	r       *journal.Reader
+	at      uint64 // the next record of r
+	buf     []byte
+}
+
+func (r *feedReader) close() {
+	if r.r != nil {
+		r.r.Close()
+		r.r = nil
+	}
+}
+
+// read returns room for a frame's head, followed by records that begin with from and end at or before upto. They are valid until the next call.
+func (r *feedReader) read(from, upto uint64) (frame []byte, err error) {
+	if r.r == nil || r.at != from {
+		r.close()
+		if r.r, err = r.journal.Read(from); err != nil {
+			return nil, fmt.Errorf("the journal no longer contains operation %d: %w", from, err)
+		}
+	}
+	if r.buf == nil {
+		r.buf = make([]byte, frameHead, frameHead+feedChunk)
+	}
+	got, err := r.r.Next(r.buf[frameHead:frameHead])
+	if err != nil {
+		return nil, err
+	}
+	r.at = lastOf(got) + 1
+	if got = got[:lengthTo(got, upto)]; len(got) == 0 { // the flusher sends what is beyond
+		return nil, errFrame
+	}
+	if &got[0] != &r.buf[:frameHead+1][frameHead] { // a large record; the next one is read in place
+		r.buf = append(make([]byte, frameHead, frameHead+replication.MaxRecord), got...)
+	}
+	return r.buf[:frameHead+len(got)], nil
 }
 
 // feederHasWorkLocked says whether the feeder has records to send that the follower has room for,

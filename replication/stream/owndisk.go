@@ -25,6 +25,7 @@ type ownDisk struct {
 	checkpointing sync.Mutex
 	inTrees       func() uint64 // up to where the trees hold everything
 	bulk          bulkPath
+	recent        recent
 }
 
 // store changes the durable state. Not with mu held.
@@ -95,6 +96,7 @@ func (d *ownDisk) syncJournal() error {
 func (d *ownDisk) cutJournal(after uint64) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
+	d.recent.forget()
 	return d.cfg.Journal.Cut(after)
 }
 
@@ -102,6 +104,7 @@ func (d *ownDisk) cutJournal(after uint64) error {
 func (d *ownDisk) resetJournal(after cluster.Position) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
+	d.recent.forget()
 	return d.cfg.Journal.Reset(after)
 }
 
@@ -112,6 +115,7 @@ func (d *ownDisk) runCheckpoints(ctx context.Context) {
 	for {
 		select {
 		case <-t.C:
+			d.recent.forget() // so that an idle server does not keep the memory
 			if err := d.checkpoint(); err != nil && ctx.Err() == nil {
 				d.cfg.Log.Error("checkpoint failed", "why", err)
 			}
@@ -128,10 +132,7 @@ func (d *ownDisk) checkpoint() error {
 	d.mu.Lock()
 	skip := d.state.Inconsistent
 	d.mu.Unlock()
-	if used, _ := d.cfg.Journal.Slabs(); used {
-		d.discard(d.bulk.use())
-	}
-	d.cfg.Journal.DropFreeSlabs() // or the syncfs would write them
+	d.dropSlabs()
 	pos := d.inTrees()
 	applied := d.cfg.Journal.Applied()
 	if skip || pos < applied {

@@ -17,7 +17,7 @@ const (
 	// Where at most so many operations lay between the last two Syncs, as many are sent at once: the next Sync will find them in the standby's journal.
 	fewBetween = 2
 	// restsInVain is how often the sender looks for something to send before he sleeps until there is.
-	restsInVain = 20
+	restsInVain = 2
 )
 
 // batch is what was journalled and waits to be sent together.
@@ -42,6 +42,11 @@ func (fs *followers) takesDirectLocked(f *follower) bool {
 func (fs *followers) wantSyncLocked(seq uint64) {
 	b := &fs.batch
 	b.syncSoon, b.lastSync = seq <= b.lastSync+fewBetween, seq
+	fs.requestSyncLocked(seq)
+}
+
+// requestSyncLocked makes the next frame to each needed follower carry a Sync.
+func (fs *followers) requestSyncLocked(seq uint64) {
 	for _, f := range fs.all {
 		if fs.active.Needed(f.run.Member) && f.syncWant < seq {
 			f.syncWant = seq
@@ -130,6 +135,16 @@ func (fs *followers) sendUnlocking(b []byte, last uint64) {
 	}
 }
 
+// feedingLocked reports whether a local follower gets its records from its feeder, because the flusher has left it behind.
+func (fs *followers) feedingLocked() bool {
+	for _, f := range fs.all {
+		if f.remote == nil && f.streaming && f.sent < fs.offered {
+			return true
+		}
+	}
+	return false
+}
+
 // wakeFeedersLocked has those served from the journal that the flusher has left behind.
 func (fs *followers) wakeFeedersLocked() {
 	for _, f := range fs.all {
@@ -145,16 +160,17 @@ func (fs *followers) sendTogetherUnlocking(records []byte, last uint64) {
 	if len(b.frame)+n <= togetherMost {
 		if n > 0 && b.empty() {
 			b.due = false
-			if b.idle {
-				b.idle = false
-				b.begun.Signal()
-			}
 		}
 		b.frame, b.last = append(b.frame, records[frameHead:]...), last
 		soon := b.syncSoon && last <= b.lastSync+fewBetween
 		if !fs.log.turning && (b.due || soon || fs.syncsWaitLocked()) {
-			fs.sendUnlocking(b.frame, last)
-			b.frame = b.frame[:frameHead]
+			frame := b.frame
+			b.frame = b.frame[:frameHead] // runBatches has nothing to do meanwhile, and only the flusher appends
+			fs.sendUnlocking(frame, last)
+		}
+		if b.idle && !b.empty() {
+			b.idle = false
+			b.begun.Signal()
 		}
 		fs.wakeFeedersLocked()
 		return

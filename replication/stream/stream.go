@@ -126,6 +126,7 @@ func (s *Stream) runTicks(ctx context.Context) {
 			s.followers.dialLocked()
 			s.followers.letGoLocked()
 			s.copy.callLocked(now)
+			s.copy.applyDeferredLocked()
 			s.mu.Unlock()
 		case <-ctx.Done():
 			return

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"sync"
+	"time"
 
 	"github.com/hanode/hanode/replication/insync"
 )
@@ -137,6 +138,7 @@ func (l *activeLog) sync(mode insync.Mode) error {
 	if mode != insync.Async {
 		kind = waitSync
 		l.active.Wanted(seq)
+		l.syncs.synced(seq)
 		l.followers.wantSyncLocked(seq)
 	}
 	if seq <= l.thresholdLocked(kind) {
@@ -147,6 +149,9 @@ func (l *activeLog) sync(mode insync.Mode) error {
 	if err := l.wait(seq, waitWritten); err != nil {
 		return err
 	}
+	if l.cfg.Journal.Detached() {
+		defer l.disk.dropSlabs()
+	}
 	if err := l.syncOwn(); err != nil {
 		return err
 	}
@@ -155,11 +160,13 @@ func (l *activeLog) sync(mode insync.Mode) error {
 
 // syncOwn makes the own journal durable; calls that meet share one.
 func (l *activeLog) syncOwn() error {
+	began := time.Now()
 	if err := l.disk.syncJournal(); err != nil {
 		return err
 	}
 	d := l.cfg.Journal.Durable()
 	l.mu.Lock()
+	l.syncs.timed(time.Since(began))
 	l.active.Durable(d)
 	l.wakeWaitersLocked()
 	l.mu.Unlock()
