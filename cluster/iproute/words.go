@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 var errMixed = errors.New("it mixes IPv4 and IPv6 addresses")
@@ -78,7 +79,7 @@ func (w *words) table(key string) uint32 {
 	return n
 }
 
-var deviceRE = regexp.MustCompile(`^[!-.0-9;-~]{1,15}$`)
+var deviceRE = lazyregexp.New(`^[!-.0-9;-~]{1,15}$`)
 
 func (w *words) device(key string) string {
 	name := w.value(key)

@@ -2,11 +2,12 @@ package spec
 
 import (
 	"fmt"
-	"regexp"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // terminalRE admits only terminals, because merely opening another device, such as a watchdog, can have an effect.
-var terminalRE = regexp.MustCompile(`^/dev/(console|(tty[A-Za-z]{0,8}|hvc|pts/)[0-9]{1,7})$`)
+var terminalRE = lazyregexp.New(`^/dev/(console|(tty[A-Za-z]{0,8}|hvc|pts/)[0-9]{1,7})$`)
 
 func consoleSyntax(s string) (string, *wrong) {
 	if !terminalRE.MatchString(s) {

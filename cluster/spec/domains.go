@@ -3,11 +3,11 @@ package spec
 import (
 	"fmt"
 	"net/netip"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 func dnsBlock() *Block {
@@ -31,7 +31,7 @@ func dnsBlock() *Block {
 	}, func(s *cluster.ServiceSpec) *[]D { return &s.DNS }, func(n *D) *string { return &n.Name })
 }
 
-var wholeNameRE = regexp.MustCompile(`^([a-z0-9_-]{1,63}\.)+[a-z0-9-]{1,63}$`)
+var wholeNameRE = lazyregexp.New(`^([a-z0-9_-]{1,63}\.)+[a-z0-9-]{1,63}$`)
 
 // maxDomain leaves room for the label of the guard record within the 253 characters of a name.
 const maxDomain = 253 - len("_hanode.")

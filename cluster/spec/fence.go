@@ -2,7 +2,6 @@ package spec
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // Limits of fence devices and disks.
@@ -77,8 +77,8 @@ func watchdogKeys() []Key {
 }
 
 var (
-	fenceAgentRE  = regexp.MustCompile(`^fence_[a-z0-9_-]{1,60}$`)
-	mountOptionRE = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.:=/+-]{0,200}$`)
+	fenceAgentRE  = lazyregexp.New(`^fence_[a-z0-9_-]{1,60}$`)
+	mountOptionRE = lazyregexp.New(`^[a-zA-Z][a-zA-Z0-9_.:=/+-]{0,200}$`)
 )
 
 func fenceAgentSyntax(s string) (string, *wrong) {

@@ -3,13 +3,14 @@ package spec
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 var (
-	yamlLine  = regexp.MustCompile(`^(---\s*$|[A-Za-z_][\w-]*:(\s|$))`)
-	bareLabel = regexp.MustCompile(`^\s*(\w+)\s+([^\s"'={}]+)\s*\{`)
+	yamlLine  = lazyregexp.New(`^(---\s*$|[A-Za-z_][\w-]*:(\s|$))`)
+	bareLabel = lazyregexp.New(`^\s*(\w+)\s+([^\s"'={}]+)\s*\{`)
 )
 
 // hclForm is what a spec looks like, for whoever has written something else.

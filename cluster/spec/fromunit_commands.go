@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // This file converts the environment and the Exec lines of a unit (systemd.service(5), "Command lines").
@@ -37,7 +37,7 @@ var searchPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/us
 var runtimeVariables = strings.Fields(`MAINPID MAINPIDFDID INVOCATION_ID NOTIFY_SOCKET SERVICE_RESULT EXIT_CODE EXIT_STATUS HOME SHELL PATH LANG USER LOGNAME PIDFILE
 	CREDENTIALS_DIRECTORY WATCHDOG_USEC WATCHDOG_PID LISTEN_FDS LISTEN_PID JOURNAL_STREAM SYSTEMD_EXEC_PID`)
 
-var variableRE = regexp.MustCompile(`\$\$|\$\{[^}:]*\}`)
+var variableRE = lazyregexp.New(`\$\$|\$\{[^}:]*\}`)
 
 // commands parses the lines of one Exec directive.
 func (c *converter) commands(key string) (out []unitCommand) {
@@ -234,7 +234,7 @@ func (c *converter) start() {
 	}
 }
 
-var killMain = regexp.MustCompile(`^-?(?:/usr)?(?:/bin/)?kill +(?:(?:-s +|-)(?:SIG)?([A-Z0-9]+) +)?\$(?:MAINPID|\{MAINPID\})$`)
+var killMain = lazyregexp.New(`^-?(?:/usr)?(?:/bin/)?kill +(?:(?:-s +|-)(?:SIG)?([A-Z0-9]+) +)?\$(?:MAINPID|\{MAINPID\})$`)
 
 // stop converts KillSignal= and ExecStop=.
 func (c *converter) stop() {

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // This file converts the account, directories and limits of a unit (systemd.exec(5)).
@@ -190,7 +190,7 @@ func (c *converter) timeouts() {
 	c.process.StartTimeout, c.process.StopTimeout = one("TimeoutStartSec", "start_timeout"), one("TimeoutStopSec", "stop_timeout")
 }
 
-var unitSize = regexp.MustCompile(`^(\d{1,15})([KMGT]?)$`)
+var unitSize = lazyregexp.New(`^(\d{1,15})([KMGT]?)$`)
 
 // limits converts LimitNOFILE= and MemoryMax=. Values that the spec cannot express are left for classify to report.
 func (c *converter) limits() {

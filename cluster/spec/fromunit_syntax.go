@@ -4,11 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // This file reads the syntax of systemd.syntax(7), systemd.time(7) and EnvironmentFile=. The parser of coreos/go-systemd does not fit: it
@@ -159,7 +160,7 @@ func cEscape(s string) (string, int) {
 // specifiers are the values of the % sequences of systemd.unit(5) that are the same on every machine.
 type specifiers map[byte]string
 
-var hexEscape = regexp.MustCompile(`\\x[0-9a-fA-F]{2}`)
+var hexEscape = lazyregexp.New(`\\x[0-9a-fA-F]{2}`)
 
 func specifiersOf(name string) specifiers {
 	unescape := func(s string) string {
@@ -210,7 +211,7 @@ func unitBool(s string) (value, ok bool) {
 const forever = time.Duration(math.MaxInt64)
 
 var (
-	timePart  = regexp.MustCompile(`^\s*(\d+\.?\d*|\.\d+)\s*([a-zA-Zµμ]*)`)
+	timePart  = lazyregexp.New(`^\s*(\d+\.?\d*|\.\d+)\s*([a-zA-Zµμ]*)`)
 	timeUnits = map[string]time.Duration{"us usec µs μs": time.Microsecond, "ms msec": time.Millisecond, " s sec second seconds": time.Second, "m min minute minutes": time.Minute,
 		"h hr hour hours": time.Hour, "d day days": 24 * time.Hour, "w week weeks": 7 * 24 * time.Hour, "M month months": 2629800 * time.Second, "y year years": 31557600 * time.Second}
 )

@@ -3,13 +3,13 @@ package spec
 import (
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/iproute"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // This file has the keys that move more than an address: routes, rules, alternate interfaces and the host name.
@@ -38,7 +38,7 @@ func rulesKey() Key {
 		field: at(func(v *cluster.VIPSpec) any { return &v.Rules })}
 }
 
-var hostnameRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*$`)
+var hostnameRE = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*$`)
 
 func hostnameSyntax(s string) (string, *wrong) {
 	const hostNameMax = 64 // HOST_NAME_MAX of Linux

@@ -2,13 +2,13 @@ package spec
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/schedule"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 func drillBlock() *Block {
@@ -76,7 +76,7 @@ func timeOfDaySyntax(s string) (string, *wrong) {
 	return canonical, nil
 }
 
-var zoneRE = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_+-]{0,30}(/[A-Za-z0-9_+-]{1,30}){0,2}$`)
+var zoneRE = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_+-]{0,30}(/[A-Za-z0-9_+-]{1,30}){0,2}$`)
 
 func zoneSyntax(s string) (string, *wrong) {
 	if !zoneRE.MatchString(s) {

@@ -1,13 +1,13 @@
 package spec
 
 import (
-	"regexp"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // Place finds where in the text of a spec, which Parse has accepted, each problem has its cause: the key, else its block, else the service. The
@@ -41,7 +41,7 @@ func (p Problem) place() string {
 	return strings.TrimSuffix("service "+quote(p.Service)+", "+p.Where, ", ")
 }
 
-var wordsOfWhere = regexp.MustCompile(`"[^"]*"|[^\s"]+`)
+var wordsOfWhere = lazyregexp.New(`"[^"]*"|[^\s"]+`)
 
 func (d *decoder) find(p Problem) (hcl.Range, bool) {
 	words := wordsOfWhere.FindAllString(p.Where, -1)

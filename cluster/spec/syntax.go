@@ -5,25 +5,26 @@ import (
 	"net/netip"
 	"net/url"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // The functions of this file check one string each and return its canonical form, or what is wrong with it.
 
 var (
-	nameRE      = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
-	notName     = regexp.MustCompile(`[^a-z0-9-]+`)
-	userRE      = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9._-]{0,31}$`)
-	interfaceRE = regexp.MustCompile(`^[!-.0-9;-~]{1,15}$`) // dev_valid_name of the kernel: no '/', ':' or space
-	unitRE      = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]{1,240}\.(service|socket|target|mount|timer|path|scope|slice)$`)
-	ocfRE       = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}:[A-Za-z0-9._-]{1,64}$`)
-	hostRE      = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?\.?$`)
-	dottedRE    = regexp.MustCompile(`^[0-9.]+$`)
-	domainRE    = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,253}$`)
-	envRE       = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+	nameRE      = lazyregexp.New(`^[a-z0-9-]{1,32}$`)
+	notName     = lazyregexp.New(`[^a-z0-9-]+`)
+	userRE      = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9._-]{0,31}$`)
+	interfaceRE = lazyregexp.New(`^[!-.0-9;-~]{1,15}$`) // dev_valid_name of the kernel: no '/', ':' or space
+	unitRE      = lazyregexp.New(`^[A-Za-z0-9:_.@\\-]{1,240}\.(service|socket|target|mount|timer|path|scope|slice)$`)
+	ocfRE       = lazyregexp.New(`^[A-Za-z0-9._-]{1,64}:[A-Za-z0-9._-]{1,64}$`)
+	hostRE      = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?\.?$`)
+	dottedRE    = lazyregexp.New(`^[0-9.]+$`)
+	domainRE    = lazyregexp.New(`^[A-Za-z0-9_.-]{1,253}$`)
+	envRE       = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 )
 
 func nameSyntax(s string) (string, *wrong) {
@@ -210,7 +211,7 @@ func postgresSyntax(s string) (string, *wrong) {
 	return s, nil
 }
 
-var pairRE = regexp.MustCompile(`^[a-z_]+ *= *('([^'\\]|\\.)*'|[^' ]*)( |$)`)
+var pairRE = lazyregexp.New(`^[a-z_]+ *= *('([^'\\]|\\.)*'|[^' ]*)( |$)`)
 
 // mysqlSyntax accepts the data source names of the Go driver: [user[:password]@][net[(addr)]]/db[?params].
 func mysqlSyntax(s string) (string, *wrong) {
@@ -220,7 +221,7 @@ func mysqlSyntax(s string) (string, *wrong) {
 	return "", &wrong{fmt.Sprintf("%q is not a valid data source name", short(s)), `write user[:password]@net(address)/[db], such as "check@unix(/run/mysqld/mysqld.sock)/" or "check@tcp(127.0.0.1:3306)/"`}
 }
 
-var mysqlRE = regexp.MustCompile(`^([^@]+@)?((tcp|unix)\([^()]+\))?/[^/ ]*$`)
+var mysqlRE = lazyregexp.New(`^([^@]+@)?((tcp|unix)\([^()]+\))?/[^/ ]*$`)
 
 // dnsSyntax accepts name, or name@server with or without a port.
 func dnsSyntax(s string) (string, *wrong) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // habits are the words of pcs, crm and keepalived that people type first, and the command that does it here.
@@ -53,7 +53,7 @@ func habitOf(args []string) (typed, command string) {
 }
 
 // placeholder finds where the object that the user named belongs in a command.
-var placeholder = regexp.MustCompile(`\b(SERVICE|NODE|FILE|NAME)\b`)
+var placeholder = lazyregexp.New(`\b(SERVICE|NODE|FILE|NAME)\b`)
 
 // addSynonyms adds commands in the other places where users look for them. Those at the top level are not listed in the help.
 func addSynonyms(e *env, root *cobra.Command) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
 	"github.com/hanode/hanode/internal/admin/import/pacemaker"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 func importPacemakerCmd(e *env) *cobra.Command {
@@ -48,7 +48,7 @@ setting was not converted or if --diagnose found a problem.`,
 	return cmd
 }
 
-var memberName = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
+var memberName = lazyregexp.New(`^[a-z0-9-]{1,32}$`)
 
 const exportCIB = "export the whole CIB with pcs cluster cib > cib.xml, or cibadmin --query > cib.xml"
 

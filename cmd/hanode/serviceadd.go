@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 func serviceAddCmd(e *env) *cobra.Command {
@@ -54,7 +54,7 @@ alerts or more processes, use "hanode spec edit".`,
 }
 
 // unitKind ends the whole name of a unit. Other names are services, as for systemctl: php8.2-fpm.
-var unitKind = regexp.MustCompile(`\.(service|socket|target|timer|path|mount|automount|swap|device|slice|scope)$`)
+var unitKind = lazyregexp.New(`\.(service|socket|target|timer|path|mount|automount|swap|device|slice|scope)$`)
 
 func runServiceAdd(ctx context.Context, e *env, s spec.NewService, o applyOptions) error {
 	if s.Port < 0 || s.Port > 65535 {

@@ -5,15 +5,16 @@ import (
 	"io"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 const maxSecrets = 16 << 10
 
-var paramRE = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_-]*$`)
+var paramRE = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_-]*$`)
 
 // readSecrets reads a file of name=value lines. No error contains any of its content.
 func readSecrets(path string) (map[string]string, error) {

@@ -2,13 +2,13 @@ package service
 
 import (
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/supervise"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // A check with from = ["standby"] tests something that a takeover needs, such as a container image. The standby is
@@ -82,7 +82,7 @@ func (s *Runner) judgeStandbyChecks() {
 }
 
 // addressLike matches the parts of a text that may be IPv4 or IPv6 addresses.
-var addressLike = regexp.MustCompile(`[0-9]+(\.[0-9]+){3}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:]*`)
+var addressLike = lazyregexp.New(`[0-9]+(\.[0-9]+){3}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:]*`)
 
 // namesVIP reports whether the target or the command of a check contains one of the addresses.
 func namesVIP(k *cluster.CheckSpec, vips []cluster.VIPSpec) bool {

@@ -1,10 +1,11 @@
 package api
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // This is the only file that matches the text of hanode's own messages. Releases 5eec390 and 34251dde wrote some facts
@@ -64,7 +65,7 @@ func LegacyMomentKind(what string) string {
 // failover/plan therefore keeps the phrase.
 func LegacyGaveUp(sentence string) bool { return strings.Contains(sentence, " gave it up: ") }
 
-var legacyLeaseText = regexp.MustCompile(`lease (\d{1,9}) ms`)
+var legacyLeaseText = lazyregexp.New(`lease (\d{1,9}) ms`)
 
 // legacyLease finds the length of the lease in a decision that has no lease_ms. It returns 0 if there is none.
 func legacyLease(d *Decision) time.Duration {

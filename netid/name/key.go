@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // maxKeyFile bounds the bytes of a key file.
@@ -21,7 +22,7 @@ type tsigKey struct{ name, algorithm, secret string }
 var algorithms = []string{dns.HmacSHA1, dns.HmacSHA224, dns.HmacSHA256, dns.HmacSHA384, dns.HmacSHA512}
 
 // keyToken matches a quoted text, a comment in one of BIND's three forms, a sign or a word.
-var keyToken = regexp.MustCompile(`"[^"]*"|(?:#|//)[^\r\n]*|/\*(?s:.*?)\*/|[{};"]|[^\s\x{a0}\x{feff}{};"#]+`)
+var keyToken = lazyregexp.New(`"[^"]*"|(?:#|//)[^\r\n]*|/\*(?s:.*?)\*/|[{};"]|[^\s\x{a0}\x{feff}{};"#]+`)
 
 func readKey(path string) (tsigKey, error) {
 	if st, err := os.Stat(path); err == nil && (!st.Mode().IsRegular() || st.Size() > maxKeyFile) {

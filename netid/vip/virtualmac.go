@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // vmacAlias marks the interfaces that we made; `ip link show` prints it.
@@ -31,7 +31,7 @@ func vmacName(parent int, mac cluster.MAC) string {
 	return fmt.Sprintf("hv-%x", sum[:6])
 }
 
-var vmacNames = regexp.MustCompile(`^hv([46]-[0-9a-f]{2}\.[0-9]+|-[0-9a-f]{12})$`)
+var vmacNames = lazyregexp.New(`^hv([46]-[0-9a-f]{2}\.[0-9]+|-[0-9a-f]{12})$`)
 
 // IsVirtualMACInterface reports whether this is the name of an interface that carries one of our virtual MACs.
 func IsVirtualMACInterface(name string) bool { return vmacNames.MatchString(name) }

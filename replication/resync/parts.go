@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // The parts of a set, beside the content of its files.
@@ -17,7 +18,7 @@ const (
 // PieceSize bounds what ReadPiece returns.
 const PieceSize = 512 << 10
 
-var partRE = regexp.MustCompile(`^\d[^/\s]*/(listing|journal|files/\d+/[0-9a-f]{16})$`)
+var partRE = lazyregexp.New(`^\d[^/\s]*/(listing|journal|files/\d+/[0-9a-f]{16})$`)
 
 // Part names the kept content of a file within its set.
 func (f *AsideFile) Part() string { return f.content("", "") }

@@ -1,16 +1,17 @@
 package handoff
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 var (
-	runsProgram = regexp.MustCompile(`\b(system|popen|Popen|call|check_call|check_output|getoutput|getstatusoutput|run|exec\w*|spawn\w*)\b`)
-	literal     = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
+	runsProgram = lazyregexp.New(`\b(system|popen|Popen|call|check_call|check_output|getoutput|getstatusoutput|run|exec\w*|spawn\w*)\b`)
+	literal     = lazyregexp.New(`"([^"]*)"|'([^']*)'`)
 	// startMethod matches the D-Bus methods of systemd that start a unit.
-	startMethod = regexp.MustCompile(`\b(Start|Restart|ReloadOrRestart|StartTransient)Unit(Replace|WithFlags)?\b|\bsystemd1\.Unit[. ](Start|Restart|ReloadOrRestart)\b`)
+	startMethod = lazyregexp.New(`\b(Start|Restart|ReloadOrRestart|StartTransient)Unit(Replace|WithFlags)?\b|\bsystemd1\.Unit[. ](Start|Restart|ReloadOrRestart)\b`)
 )
 
 // EmbeddedCommand guesses the shell command that a line of Python, Perl or a similar language runs, as in os.system("...")

@@ -6,11 +6,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // Finding is something that is wrong with a resource.
@@ -21,7 +21,7 @@ type Finding struct {
 
 var (
 	// Several standard agents declare times such as "20s" as integers.
-	integerRE = regexp.MustCompile(`^[-+]?[0-9]+(ms|s|m|h)?$`)
+	integerRE = lazyregexp.New(`^[-+]?[0-9]+(ms|s|m|h)?$`)
 	// The shell functions read these for every agent.
 	commonParams = []string{"trace_ra", "trace_file", "trace_dir"}
 )
@@ -74,11 +74,11 @@ type Calls struct {
 }
 
 var (
-	pacemakerRE = regexp.MustCompile(`\b(crm_(attribute|failcount|master|mon|node|resource|simulate|ticket)|attrd_updater|cibadmin|stonith_admin|ocf_promotion_score)\b`)
-	systemdRE   = regexp.MustCompile(`\b(systemctl( +-[-a-z]+)* +(start|restart|reload-or-restart)|systemd-run)\b`)
-	loginRE     = regexp.MustCompile(`(?m)(?:^|[\s=/"'` + "`" + `(])(su|runuser)(?:\s|"|$)`)
-	libraryRE   = regexp.MustCompile(`OCF_FUNCTIONS_DIR\}?/([-a-z0-9_]+\.sh)`)
-	proseRE     = regexp.MustCompile(`(?m)^\s*#.*$|(?s:<longdesc.*?</longdesc>)`)
+	pacemakerRE = lazyregexp.New(`\b(crm_(attribute|failcount|master|mon|node|resource|simulate|ticket)|attrd_updater|cibadmin|stonith_admin|ocf_promotion_score)\b`)
+	systemdRE   = lazyregexp.New(`\b(systemctl( +-[-a-z]+)* +(start|restart|reload-or-restart)|systemd-run)\b`)
+	loginRE     = lazyregexp.New(`(?m)(?:^|[\s=/"'` + "`" + `(])(su|runuser)(?:\s|"|$)`)
+	libraryRE   = lazyregexp.New(`OCF_FUNCTIONS_DIR\}?/([-a-z0-9_]+\.sh)`)
+	proseRE     = lazyregexp.New(`(?m)^\s*#.*$|(?s:<longdesc.*?</longdesc>)`)
 )
 
 // Scan reads an agent and the libraries that it names. It does not run anything, and it cannot see through variables.

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 var (
@@ -17,7 +18,7 @@ var (
 	skeletonTest string
 
 	// Names that match need no quoting in a shell script, in XML or in a path.
-	skeletonNameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}:[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+	skeletonNameRE = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}:[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
 // ErrSkeletonName is in the error of WriteSkeleton for a name that a new agent cannot have.

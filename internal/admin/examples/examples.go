@@ -5,8 +5,9 @@ package examples
 import (
 	"embed"
 	"path"
-	"regexp"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 //go:embed *.hcl
@@ -42,8 +43,8 @@ func Find(name string) *Example {
 }
 
 var (
-	nodesRE = regexp.MustCompile(`(?m)^(  nodes +=) .*$`)
-	vipRE   = regexp.MustCompile(`(?m)^  vip ".*$`)
+	nodesRE = lazyregexp.New(`(?m)^(  nodes +=) .*$`)
+	vipRE   = lazyregexp.New(`(?m)^  vip ".*$`)
 )
 
 // For is the text with nodes and addresses of the reader's own; what he does not name stays as it is.
@@ -77,7 +78,7 @@ const (
 // placeMarkers begin a comment line, and say where the commands below it are run. The text after a marker is only for the reader.
 var placeMarkers = map[string]Place{"[each node]": Each, "[first node]": First, "[other nodes]": Others}
 
-var markerRE = regexp.MustCompile(`^# (\[[^]]*\])`)
+var markerRE = lazyregexp.New(`^# (\[[^]]*\])`)
 
 // Steps returns the indented commands in the comments, in order, each with the place of the marker above it.
 func (e *Example) Steps() []Step {

@@ -13,9 +13,10 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
-	"regexp"
 	"strings"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // Machine is one on which scripts are run, as root.
@@ -247,7 +248,7 @@ func Explain(err error) Trouble {
 }
 
 // otherUser finds the user that cloud-init names when it turns root away.
-var otherUser = regexp.MustCompile(`login as the user "([\w.-]+)"`)
+var otherUser = lazyregexp.New(`login as the user "([\w.-]+)"`)
 
 func last(s string) string {
 	return s[strings.LastIndexByte(s, '\n')+1:]

@@ -3,15 +3,15 @@ package ui
 import (
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // colorCodes matches the escape sequences with which programs color their output.
-var colorCodes = regexp.MustCompile("\x1b\\[[0-9;]*m")
+var colorCodes = lazyregexp.New("\x1b\\[[0-9;]*m")
 
 // OutputText is a line of a program's output without its colors and control characters.
 func OutputText(text string) string {

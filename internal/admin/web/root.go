@@ -5,15 +5,15 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/web/sso"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // plainPath matches a path that needs no escaping in a URL, a page or a cookie.
-var plainPath = regexp.MustCompile(`^(/[A-Za-z0-9._~-]+)*$`)
+var plainPath = lazyregexp.New(`^(/[A-Za-z0-9._~-]+)*$`)
 
 // parseURL reads the address at which browsers reach the console. The result has no trailing slash and no default port.
 func (s *Server) parseURL(text string) (*url.URL, error) {

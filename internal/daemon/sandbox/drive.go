@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 const (
@@ -250,7 +250,7 @@ func whyUnhealthy(sv *api.Service, readyIsEnough bool) string {
 	return ""
 }
 
-var outputRE = regexp.MustCompile(`^time=\S+ level=INFO msg=("(?:[^"\\]|\\.)*"|\S+) service=\S+ process=(\S+)$`)
+var outputRE = lazyregexp.New(`^time=\S+ level=INFO msg=("(?:[^"\\]|\\.)*"|\S+) service=\S+ process=(\S+)$`)
 
 // programOutput returns what a program printed, if a line of the daemon's log is about that.
 func programOutput(line string) string {

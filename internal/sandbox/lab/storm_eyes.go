@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
@@ -193,7 +193,7 @@ func (s *storm) denied(ctx context.Context) {
 }
 
 // exitRecord matches the attributes that the daemon logs when a process of a service exits with a status, as opposed to being killed.
-var exitRecord = regexp.MustCompile(`\bpid=[1-9]\d*\scode=\d+\ssignal=`)
+var exitRecord = lazyregexp.New(`\bpid=[1-9]\d*\scode=\d+\ssignal=`)
 
 // listen reads the logs for panics and process exits, and looks whether each daemon that must run does.
 func (s *storm) listen(ctx context.Context) {

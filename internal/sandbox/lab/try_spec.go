@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // A person's spec is changed as little as its trial needs: addresses are on the cards of the lab's hosts, volumes begin empty on a disk of the lab's, alerts are left
@@ -26,7 +26,7 @@ import (
 const standInCommand = "stand-in"
 
 // oneLine is a block that stands on one line, where no second argument fits in.
-var oneLine = regexp.MustCompile(`(?m)^(\s*\w+(?:\s+"[^"\n]*")*\s*)\{(.*)\}[ \t]*(?:(?:#|//).*)?$`)
+var oneLine = lazyregexp.New(`(?m)^(\s*\w+(?:\s+"[^"\n]*")*\s*)\{(.*)\}[ \t]*(?:(?:#|//).*)?$`)
 
 // parseForChange reads a spec so that keys can be added to each block.
 func parseForChange(text []byte) (*hclwrite.File, hcl.Diagnostics) {

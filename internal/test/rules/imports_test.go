@@ -16,6 +16,9 @@ import (
 
 const module = "github.com/hanode/hanode/"
 
+// lazyRegexp replaces a package of the standard library, so every package may import it.
+const lazyRegexp = "internal/base/lazyregexp"
+
 type pkg struct {
 	ImportPath string
 	Dir        string
@@ -84,6 +87,7 @@ var mayImport = map[string][]string{
 	"replication":        {"cluster", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
 	"replication/server": {"cluster", "cluster/link", "cluster/ticket", "replication", "failover/supervise", "internal/base/cgroup", "internal/base/page", "internal/base/pki", "internal/base/rt"},
 
+	lazyRegexp:                       {},
 	"internal/base/pbwire":           {},
 	"internal/base/smallfile":        {},
 	"internal/base/mounts":           {},
@@ -186,7 +190,7 @@ func TestImportsPointDownOnly(t *testing.T) {
 			continue
 		}
 		for _, i := range p.Imports {
-			if room(i) == "" || room(i) == r {
+			if room(i) == "" || room(i) == r || i == lazyRegexp {
 				continue
 			}
 			at := slices.IndexFunc(mayImport[r], func(ok string) bool {

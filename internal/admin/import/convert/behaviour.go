@@ -3,11 +3,11 @@ package convert
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster/spec/handoff"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // sighting is where a script does something. It names programs only, because the rest of a line may hold a password.
@@ -68,15 +68,15 @@ var (
 	probes          = []string{"pidof", "pgrep", "ps", "killall", "pkill", "systemctl", "service"}
 	detaching       = []string{"setsid", "daemon", "daemonize", "start-stop-daemon", "mysqld_safe", "startup.sh"}
 	daemons         = []string{"nginx", "openresty", "haproxy", "httpd", "apache2", "redis-server", "mysqld", "named", "dnsmasq", "squid", "php-fpm", "varnishd", "unbound"}
-	assignment      = regexp.MustCompile(`^([A-Za-z_]\w*)=`)
-	variable        = regexp.MustCompile(`^\$\{?(\w+)\}?$`)
-	queryFlag       = regexp.MustCompile(`^(-[tTvVsh]|-vv|--(version|test|help|check\S*))$`)
-	probeFlag       = regexp.MustCompile(`(?i)^-?(0|1|(sig)?(hup|usr[12]))$`)
-	namesKeepalived = regexp.MustCompile(`keepalived(\.pid)?($|[^\w./-])`)
-	findsPID        = regexp.MustCompile(`keepalived\.pid|\b(pidof|pgrep|ps)\b.*keepalived`)
-	liveFile        = regexp.MustCompile(`\.(pid|sock|socket)\b|^/(proc|sys|dev)/`)
-	bashSyntax      = regexp.MustCompile(`^(&>|\[\[$|<<<|</dev/(tcp|udp)/|/dev/(tcp|udp)/)`)
-	setsRole        = regexp.MustCompile(`(?i)\b(slaveof|replicaof|read_only|change\s+master|change\s+replication|(start|stop)\s+(slave|replica)|pg_rewind|pg_promote|drbdadm)\b`)
+	assignment      = lazyregexp.New(`^([A-Za-z_]\w*)=`)
+	variable        = lazyregexp.New(`^\$\{?(\w+)\}?$`)
+	queryFlag       = lazyregexp.New(`^(-[tTvVsh]|-vv|--(version|test|help|check\S*))$`)
+	probeFlag       = lazyregexp.New(`(?i)^-?(0|1|(sig)?(hup|usr[12]))$`)
+	namesKeepalived = lazyregexp.New(`keepalived(\.pid)?($|[^\w./-])`)
+	findsPID        = lazyregexp.New(`keepalived\.pid|\b(pidof|pgrep|ps)\b.*keepalived`)
+	liveFile        = lazyregexp.New(`\.(pid|sock|socket)\b|^/(proc|sys|dev)/`)
+	bashSyntax      = lazyregexp.New(`^(&>|\[\[$|<<<|</dev/(tcp|udp)/|/dev/(tcp|udp)/)`)
+	setsRole        = lazyregexp.New(`(?i)\b(slaveof|replicaof|read_only|change\s+master|change\s+replication|(start|stop)\s+(slave|replica)|pg_rewind|pg_promote|drbdadm)\b`)
 )
 
 // maxCalls is the number of scripts that are followed from one script.

@@ -2,16 +2,16 @@ package convert
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 var (
-	nodeName  = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
-	ofProgram = regexp.MustCompile(`(?i)^keepalived[-_.]?|[-_.]?keepalived$|^conf$`)
+	nodeName  = lazyregexp.New(`^[a-z0-9-]{1,32}$`)
+	ofProgram = lazyregexp.New(`(?i)^keepalived[-_.]?|[-_.]?keepalived$|^conf$`)
 )
 
 // Names finds names for the nodes: those of their files, else of the files' directories, else their router_id, if these are different and may be names;

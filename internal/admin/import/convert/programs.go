@@ -2,9 +2,10 @@ package convert
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // places are where programs without a path lie, on Debian and on Red Hat alike; others are looked for by env.
@@ -12,10 +13,10 @@ var places = map[string]string{"killall": "/usr/bin/killall", "pgrep": "/usr/bin
 	"[": "/usr/bin/[", "sh": "/bin/sh", "bash": "/bin/bash", "grep": "/usr/bin/grep", "true": "/usr/bin/true", "ip": "/usr/sbin/ip", "service": "/usr/sbin/service", "python3": "/usr/bin/python3"}
 
 var (
-	shellWord = regexp.MustCompile("^(\\||\\|\\||\\|&|&|&&|;|[0-9&]?[<>].*)$|;$|\\$\\(|`")
-	bashOnly  = regexp.MustCompile(`&>|\|&|>& ?[^0-9 -]|\[\[|<<<|[<>]\(|/dev/(tcp|udp)/|\$'| == |(^|[ ;])source `)
-	devTCP    = regexp.MustCompile(`^<? */dev/tcp/([^/ ]+)/([0-9]+)$`)
-	plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:=@%+,-]+$`)
+	shellWord = lazyregexp.New("^(\\||\\|\\||\\|&|&|&&|;|[0-9&]?[<>].*)$|;$|\\$\\(|`")
+	bashOnly  = lazyregexp.New(`&>|\|&|>& ?[^0-9 -]|\[\[|<<<|[<>]\(|/dev/(tcp|udp)/|\$'| == |(^|[ ;])source `)
+	devTCP    = lazyregexp.New(`^<? */dev/tcp/([^/ ]+)/([0-9]+)$`)
+	plainWord = lazyregexp.New(`^[A-Za-z0-9_./:=@%+,-]+$`)
 )
 
 // forShell says whether a command was written for a shell, which keepalived does not run.

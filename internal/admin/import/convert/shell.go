@@ -1,8 +1,9 @@
 package convert
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // simple is a simple command of a shell script.
@@ -13,7 +14,7 @@ type simple struct {
 	background bool
 }
 
-var hereDocument = regexp.MustCompile(`^<<-?[ \t]*['"]?([A-Za-z_]\w{0,63})`)
+var hereDocument = lazyregexp.New(`^<<-?[ \t]*['"]?([A-Za-z_]\w{0,63})`)
 
 // splitter divides a shell script into simple commands in one pass. It knows enough of the syntax to tell
 // commands from comments, quoted text and here-documents. Nothing is expanded or run.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"sort"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // Result is the spec, and what became of each line.
@@ -52,7 +52,7 @@ type service struct {
 	routingFrom int // the node whose routes and rules are used
 }
 
-var notInName = regexp.MustCompile(`[^a-z0-9-]+`)
+var notInName = lazyregexp.New(`[^a-z0-9-]+`)
 
 // nameFor makes a name that the spec takes, and that none of the used ones is.
 func nameFor(s, otherwise string, used func(string) bool) string {

@@ -3,11 +3,12 @@ package convert
 import (
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // span is the range of a numeric keyword.
@@ -28,7 +29,7 @@ var spans = map[string]span{
 
 var (
 	choices   = map[string][]string{"state": {"MASTER", "BACKUP"}, "auth_type": {"PASS", "AH"}, "param_match": {"", "initial", "partial"}}
-	decimal   = regexp.MustCompile(`^[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)$`)
+	decimal   = lazyregexp.New(`^[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)$`)
 	valueless = []string{"interface", "script", "process", "user", "script_user", "smtp_server", "auth_pass", "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop"}
 )
 

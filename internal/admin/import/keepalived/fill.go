@@ -3,9 +3,10 @@ package keepalived
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // line is a line as it counts: without comment, conditions, definitions and sequences.
@@ -88,9 +89,9 @@ func (r *reader) file(src Source, depth int) {
 }
 
 var (
-	definesRE  = regexp.MustCompile(`^\$([A-Za-z_]\w*)=[ \t]*(.*)$`)
-	usesRE     = regexp.MustCompile(`\$(?:\{([A-Za-z_]\w*)((?: +\d+)*)\}|([A-Za-z_]\w*)([ \t,)]|$))`)
-	includesRE = regexp.MustCompile(`^include[rmwba]?[ \t]`)
+	definesRE  = lazyregexp.New(`^\$([A-Za-z_]\w*)=[ \t]*(.*)$`)
+	usesRE     = lazyregexp.New(`\$(?:\{([A-Za-z_]\w*)((?: +\d+)*)\}|([A-Za-z_]\w*)([ \t,)]|$))`)
+	includesRE = lazyregexp.New(`^include[rmwba]?[ \t]`)
 )
 
 // take reads one line. more: the next line of the file goes on with it, if it is a definition.
@@ -156,7 +157,7 @@ func (r *reader) take(at Place, text string, more bool, depth int) {
 	r.lines = append(r.lines, line{at, r.withoutPlaceholders(at, text)})
 }
 
-var placeholderRE = regexp.MustCompile(`"[^"]*"|\{\{[^{}]*\}\}|\{%[^{}]*%\}|\$\{[^{}]*\}`)
+var placeholderRE = lazyregexp.New(`"[^"]*"|\{\{[^{}]*\}\}|\{%[^{}]*%\}|\$\{[^{}]*\}`)
 
 // withoutPlaceholders reports the variables of a template, and replaces them so that their braces open no block.
 func (r *reader) withoutPlaceholders(at Place, text string) string {
@@ -238,8 +239,8 @@ func (r *reader) known(at Place, name, params string) (string, bool) {
 }
 
 var (
-	sequenceRE = regexp.MustCompile(`^~SEQ(x?)[ \t]*\([ \t]*([A-Za-z_]\w*)[ \t]*,([^)]*)\)[ \t]*(.*)$`)
-	listRE     = regexp.MustCompile(`^~LST[ \t]*\([ \t]*(\{[^}]*\}|[A-Za-z_]\w*)[ \t]*,([^)]*)\)[ \t]*(.*)$`)
+	sequenceRE = lazyregexp.New(`^~SEQ(x?)[ \t]*\([ \t]*([A-Za-z_]\w*)[ \t]*,([^)]*)\)[ \t]*(.*)$`)
+	listRE     = lazyregexp.New(`^~LST[ \t]*\([ \t]*(\{[^}]*\}|[A-Za-z_]\w*)[ \t]*,([^)]*)\)[ \t]*(.*)$`)
 )
 
 // repeat takes the rest of a line once for each value of a sequence or list.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // device is a STONITH resource.
@@ -160,7 +161,7 @@ func (d *device) covers(n *node) bool {
 	return ok
 }
 
-var hostMapEntry = regexp.MustCompile(`([^\s;:=,]+)\s*[:=]((?:\\.|[^\s;\\])+)`)
+var hostMapEntry = lazyregexp.New(`([^\s;:=,]+)\s*[:=]((?:\\.|[^\s;\\])+)`)
 
 // targets finds the nodes of a device. Pacemaker can also ask the agent, but a guess here could power off the wrong machine.
 func (c *converter) targets(d *device) {

@@ -1,12 +1,12 @@
 package pacemaker
 
 import (
-	"regexp"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // report records the outcome for each element.
@@ -55,7 +55,7 @@ func (r *report) find(at keepalived.Place, warning bool, what, do string) {
 	}
 }
 
-var notPrintable = regexp.MustCompile(`[\pC\p{Zl}\p{Zp}]`)
+var notPrintable = lazyregexp.New(`[\pC\p{Zl}\p{Zp}]`)
 
 func oneLine(s string) string {
 	if s = notPrintable.ReplaceAllString(s, " "); len(s) > 600 {
@@ -83,8 +83,8 @@ func describe(e *element) string {
 }
 
 var (
-	secretName  = regexp.MustCompile(`(?i)(^|[_-])(pass|pw|pwd|psk|key|kg|credentials?)$`)
-	secretValue = regexp.MustCompile(`(?i)://[^/@\s]*:[^/\s]*@|(passw(or)?d|secret|token|pwd)\s*[= ]\s*\S|(^|\s)(sshpass\s|-P\s*[^\s\d])`)
+	secretName  = lazyregexp.New(`(?i)(^|[_-])(pass|pw|pwd|psk|key|kg|credentials?)$`)
+	secretValue = lazyregexp.New(`(?i)://[^/@\s]*:[^/\s]*@|(passw(or)?d|secret|token|pwd)\s*[= ]\s*\S|(^|\s)(sshpass\s|-P\s*[^\s\d])`)
 )
 
 // isSecret reports whether a parameter is a password, or has one inside a URL or a command line.

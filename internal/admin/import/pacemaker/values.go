@@ -3,13 +3,13 @@ package pacemaker
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // options are the nvpair elements that are in effect, by name.
@@ -136,8 +136,8 @@ func addScores(a, b int) int {
 }
 
 var (
-	plainDuration = regexp.MustCompile(`^(\d{1,9}(?:\.\d+)?)\s*(ms|msec|us|usec|s|sec|m|min|h|hr|)$`)
-	isoDuration   = regexp.MustCompile(`^p(?:(\d{1,3})m)?(?:(\d{1,3})w)?(?:(\d{1,4})d)?(?:t(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)?)?$`)
+	plainDuration = lazyregexp.New(`^(\d{1,9}(?:\.\d+)?)\s*(ms|msec|us|usec|s|sec|m|min|h|hr|)$`)
+	isoDuration   = lazyregexp.New(`^p(?:(\d{1,3})m)?(?:(\d{1,3})w)?(?:(\d{1,4})d)?(?:t(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)?)?$`)
 	units         = map[string]time.Duration{"ms": time.Millisecond, "msec": time.Millisecond, "us": time.Microsecond, "usec": time.Microsecond,
 		"": time.Second, "s": time.Second, "sec": time.Second, "m": time.Minute, "min": time.Minute, "h": time.Hour, "hr": time.Hour}
 )
@@ -176,8 +176,8 @@ func quoteMap(m map[string]string) string {
 }
 
 var (
-	plainKey  = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-	plainWord = regexp.MustCompile(`^[A-Za-z0-9_/.:=@+][A-Za-z0-9_/.:=@+-]*$`)
+	plainKey  = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
+	plainWord = lazyregexp.New(`^[A-Za-z0-9_/.:=@+][A-Za-z0-9_/.:=@+-]*$`)
 )
 
 // shellWord quotes a word for a command that the user is asked to run.

@@ -9,13 +9,13 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // unitPath is the search path of the system manager, in order of precedence (systemd.unit(5)).
@@ -23,7 +23,7 @@ var unitPath = []string{"/etc/systemd/system.control", "/run/systemd/system.cont
 	"/etc/systemd/system", "/etc/systemd/system.attached", "/run/systemd/system", "/run/systemd/system.attached", "/run/systemd/generator",
 	"/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system", "/run/systemd/generator.late"}
 
-var serviceName = regexp.MustCompile(`^[A-Za-z0-9:_.\\-][A-Za-z0-9:_.@\\-]{0,239}\.service$`)
+var serviceName = lazyregexp.New(`^[A-Za-z0-9:_.\\-][A-Za-z0-9:_.@\\-]{0,239}\.service$`)
 
 // readLimited reads a regular file of at most limit bytes. /dev/null, with which systemd masks a file, is empty.
 func readLimited(path string, limit int) ([]byte, error) {

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
@@ -97,8 +97,8 @@ func (a *app) postgresFile(path string, required bool) {
 }
 
 var (
-	serverVersion = regexp.MustCompile(`\(PostgreSQL\) (9\.\d|\d+)`)
-	dataVersion   = regexp.MustCompile(`^(9\.\d|\d{2,3})\n?$`)
+	serverVersion = lazyregexp.New(`\(PostgreSQL\) (9\.\d|\d+)`)
+	dataVersion   = lazyregexp.New(`^(9\.\d|\d{2,3})\n?$`)
 )
 
 func (a *app) postgresVersions(data string) (v [2]string, _ error) {

@@ -7,7 +7,6 @@ import (
 	"math"
 	"os"
 	"path"
-	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
@@ -178,7 +178,7 @@ func (c *collection) memoryErrors() (sum int64, _ error) {
 	return sum, nil
 }
 
-var aptSetting = regexp.MustCompile(`(?i)^Unattended-Upgrade::(Automatic-Reboot(?:-Time)?)\s+"([^"]*)"`)
+var aptSetting = lazyregexp.New(`(?i)^Unattended-Upgrade::(Automatic-Reboot(?:-Time)?)\s+"([^"]*)"`)
 
 func (c *collection) autoReboot() (string, error) {
 	all, err := c.files("/etc/apt/apt.conf.d/*")
