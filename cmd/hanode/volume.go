@@ -20,7 +20,7 @@ func volumeCmd(e *env) *cobra.Command {
 		volumeOrderCmd(e, api.VolumeVerify, "Verify replicas against the active node while the service runs",
 			`Compares every file of each replica with the active node, including content, metadata, extended
 attributes and link counts. The command changes nothing. The exit status is 1 if there are
-differences.`),
+differences. Otherwise, it is 5 if an image volume kept changing and could not be verified.`),
 		volumeOrderCmd(e, api.VolumeResync, "Resynchronize a replica with a full comparison",
 			`Compares every byte of an out-of-sync replica with the active node and transfers only the
 differences. If the replica refuses to resynchronize because it has writes that exist nowhere else,
@@ -184,6 +184,11 @@ func runVolume(ctx context.Context, e *env, action, name string, o volumeOptions
 	for _, c := range a.Verified {
 		if len(c.Differences) > 0 {
 			return api.Errorf(api.CodeFailed, "the replica of %s/%s on %s differs from the active node", service, c.Volume, c.Member)
+		}
+	}
+	for _, c := range a.Verified {
+		if c.Unverified() {
+			return api.Errorf(api.CodeTimeout, "the replica of %s/%s on %s was not verified, because its image kept changing", service, c.Volume, c.Member)
 		}
 	}
 	return incompleteList(a)

@@ -119,6 +119,9 @@ type VerifiedCopy struct {
 	Image bool `json:"image,omitempty"` // the volume has the image layout, so one file holds all its data
 }
 
+// Unverified reports whether none of the volume's data could be compared, because its image kept changing.
+func (c VerifiedCopy) Unverified() bool { return c.Image && c.Undecided > 0 }
+
 // VolumeDifference is something that is not what the active has.
 type VolumeDifference struct {
 	Path   string `json:"path"`

@@ -49,6 +49,11 @@ func (r *Result) Differs() bool {
 	return r.Volume != nil && slices.ContainsFunc(r.Volume.Verified, func(v api.VerifiedCopy) bool { return len(v.Differences)+v.More > 0 })
 }
 
+// Unverified reports whether a verification could not compare a volume at all.
+func (r *Result) Unverified() bool {
+	return r.Volume != nil && slices.ContainsFunc(r.Volume.Verified, api.VerifiedCopy.Unverified)
+}
+
 // Run sends the request. With Order.Plan it only returns the plan.
 func (a Action) Run(ctx context.Context, c Call) (*Result, error) {
 	if a.Takes("for") {

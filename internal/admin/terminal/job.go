@@ -199,7 +199,9 @@ func samePlan(a, b *action.Result) bool {
 }
 
 // failed reports whether a task that has ended did not achieve its purpose.
-func (t *task) failed() bool { return t.err != nil || t.result != nil && t.result.Differs() }
+func (t *task) failed() bool {
+	return t.err != nil || t.result != nil && (t.result.Differs() || t.result.Unverified())
+}
 
 func errorText(e *api.Error) func(io.Writer, ui.Options) {
 	return func(w io.Writer, o ui.Options) { ui.Error(w, e, o) }

@@ -104,7 +104,7 @@ func verified(w io.Writer, c *api.VerifiedCopy, o Options) {
 		fmt.Fprintf(w, "%sand %d more\n", label(""), c.More)
 	}
 	switch {
-	case c.Undecided > 0 && c.Image:
+	case c.Unverified():
 		wrap(w, o, label(""), "The image contains the whole volume, and it kept changing during the check. Run the command again while the service is idle and does not write to the volume.")
 	case c.Undecided > 0:
 		fmt.Fprintf(w, "%s%s kept changing during the check; retry when the load is lower\n", label(""), count(int64(c.Undecided), "file"))
@@ -119,7 +119,7 @@ func verifyResult(c *api.VerifiedCopy) string {
 		return count(differences, "difference") + ", " + skipped
 	case differences > 0:
 		return count(differences, "difference")
-	case c.Undecided > 0 && c.Image:
+	case c.Unverified():
 		return "volume not verified, " + skipped
 	case c.Undecided > 0:
 		return skipped + ", no differences in the rest"

@@ -14,8 +14,9 @@ import (
 // result is the response to an action, or to the request for its plan.
 type result struct {
 	*api.Outcome
-	Pieces  []ui.Piece // of an action on a volume, which has its own text
-	Differs bool       // a verified replica differs from the active node
+	Pieces     []ui.Piece // of an action on a volume, which has its own text
+	Unverified bool       // a volume could not be compared
+	Differs    bool       // a verified replica differs from the active node
 
 	Incomplete bool // of a bulk action: some services were left out
 }
@@ -25,7 +26,7 @@ func (r *result) Tone() string {
 	switch {
 	case r.Differs:
 		return "bad"
-	case r.Incomplete || r.To != "" && r.ReadyMs < 0:
+	case r.Unverified || r.Incomplete || r.To != "" && r.ReadyMs < 0:
 		return "warn"
 	}
 	return "good"
@@ -36,7 +37,7 @@ func runAction(ctx context.Context, a action.Action, c action.Call) (*result, er
 	if err != nil {
 		return nil, err
 	}
-	out := &result{Outcome: r.Outcome, Differs: r.Differs()}
+	out := &result{Outcome: r.Outcome, Differs: r.Differs(), Unverified: r.Unverified()}
 	if r.Volume != nil {
 		out.Pieces = pieces(func(w io.Writer, o ui.Options) { ui.Volume(w, r.Volume, o) })
 	}

@@ -48,7 +48,8 @@ func TestAServiceWithAnImage(t *testing.T) {
 		status := said(s.active, "volume", "status", ledgerName)
 		s.check(strings.Contains(status, "image of 128") && strings.Contains(status, "image, not mounted on this node"), "volume status says: %s", status)
 		s.keptInImage()
-		t.Log(said(s.active, "volume", "verify", ledgerName+"/data", "--node", otherNode(s.active), "--yes"))
+		out, err := s.command(s.ctx, s.active, "volume", "verify", ledgerName+"/data", "--node", otherNode(s.active), "--yes")
+		s.check(err == nil || strings.Contains(string(out)+err.Error(), "not verified"), "volume verify: %v: %s", err, out) // the service may be writing
 	})
 	killServer := `kill -9 $(pgrep -f -x '\S+ volume-server ` + ledgerName + `' -P %d)`
 	for _, fault := range []struct {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/operate/report"
@@ -19,6 +20,9 @@ func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *rep
 	nodes := []string{r.Node}
 	if r.Node == "" {
 		nodes = slices.DeleteFunc(slices.Clone(d.Spec.Nodes), func(n string) bool { return n == d.Active })
+	}
+	if len(nodes) == 0 && slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Image() && (r.Volume == "" || r.Volume == v.Name) }) {
+		return desk.Refused("volume verify of "+r.Service+" refused", "this site has no other replica to compare with the active node", "hanode volume status "+r.Service)
 	}
 	for _, name := range nodes {
 		if name == d.Self {
