@@ -98,13 +98,29 @@ func describeData(c *decide.Core, st *state.State, s *state.Service) Data {
 	for i := range st.Members {
 		d.Names[st.Members[i].No] = st.Members[i].Name
 	}
-	for _, n := range s.Lock.InSync.List() {
-		d.InSync = append(d.InSync, st.MemberName(n))
-	}
+	d.InSync = inSyncNames(st, s)
 	if n := s.Lock.Holder.Node; n != 0 {
 		d.Active = st.MemberName(n)
 	}
 	return d
+}
+
+func inSyncNames(st *state.State, s *state.Service) (names []string) {
+	for _, n := range s.Lock.InSync.List() {
+		names = append(names, st.MemberName(n))
+	}
+	return names
+}
+
+// addInSync adds the in-sync set from the log, which every member has, whether or not it stores a replica.
+func addInSync(st *state.State, s *state.Service, out *api.Service) {
+	if !s.Lock.Data || out.State == api.StateAway {
+		return
+	}
+	out.InSync = inSyncNames(st, s)
+	if out.StandbyState == "ready" && slices.Contains(out.InSync, out.Standby) {
+		out.StandbyState = "in-sync"
+	}
 }
 
 // volumesOf fills in what this node knows of a service's copies.
@@ -116,7 +132,6 @@ func (b *Reporter) volumesOf(out *api.Service, s desk.Service) {
 	if err != nil {
 		return
 	}
-	out.InSync = d.InSync
 	st, age, why := s.Copies().Status()
 	if age > 5*time.Second || why != "" {
 		out.Note = cmp.Or(out.Note, why)
@@ -152,8 +167,6 @@ func (b *Reporter) volumesOf(out *api.Service, s desk.Service) {
 				break
 			}
 		}
-	} else if out.Standby != "" && out.StandbyState == "ready" && slices.Contains(d.InSync, out.Standby) {
-		out.StandbyState = "in-sync"
 	}
 }
 
@@ -238,6 +251,9 @@ func (b *Reporter) otherVolumes(ctx context.Context, st *api.Status) (others map
 		}
 		if o := of(s.Active); o != nil && s.Active != self && len(o.Volumes)+len(o.Regions) > 0 {
 			s.Volumes, s.Regions, s.Position, s.LagBytes, s.Suspensions = o.Volumes, o.Regions, o.Position, o.LagBytes, o.Suspensions
+			if s.Standby == "" && !slices.Contains(s.Nodes, self) { // only the service's nodes know of a standby that is catching up
+				s.Standby, s.StandbyState = o.Standby, o.StandbyState
+			}
 		}
 		if o := of(s.Active); o != nil && o.Epoch == s.Epoch {
 			s.LeaseRemainingMs = o.LeaseRemainingMs

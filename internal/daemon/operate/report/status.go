@@ -161,6 +161,7 @@ func (b *Reporter) status(c *decide.Core, out *api.Status) {
 			sv.Since = lost
 		}
 		siteOfService(s, &s.Services[i], &sv)
+		addInSync(s, &s.Services[i], &sv)
 		out.Services = append(out.Services, sv)
 	}
 }

@@ -67,3 +67,16 @@ func TestAnAlarmThatIsNotActiveIsExplained(t *testing.T) {
 		t.Errorf("%+v", x)
 	}
 }
+
+func TestTheInSyncSetComesFromTheLog(t *testing.T) {
+	st := &state.State{Members: []state.Member{{No: 1, Name: "a"}, {No: 2, Name: "b"}, {No: 3, Name: "c"}}}
+	s := &state.Service{Lock: lock.Service{Data: true, InSync: cluster.MemberSet(0).With(1).With(2)}}
+	v := api.Service{State: api.StateActive, Standby: "b", StandbyState: "ready"}
+	if addInSync(st, s, &v); strings.Join(v.InSync, ",") != "a,b" || v.StandbyState != "in-sync" {
+		t.Errorf("in sync: %v; the standby is %s", v.InSync, v.StandbyState)
+	}
+	v = api.Service{State: api.StateAway}
+	if addInSync(st, s, &v); len(v.InSync) > 0 {
+		t.Errorf("a service at the other site has this site's old set %v", v.InSync)
+	}
+}

@@ -144,28 +144,21 @@ func (v *Verifier) clusterStatus(ctx context.Context) (*api.Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	inSync := map[string][]string{}
 	var actives []string
 	for _, s := range st.Services {
-		if d, err := v.DataOf(s.Name); err == nil {
-			inSync[s.Name] = d.InSync
-		}
 		if s.Active != "" && s.Active != st.Node && !slices.Contains(actives, s.Active) {
 			actives = append(actives, s.Active)
 		}
 	}
-	completeStatus(st, inSync, desk.AskNodesBy(ctx, v.WarmPeer, report.AskCopies, actives, report.Knows))
+	completeStatus(st, desk.AskNodesBy(ctx, v.WarmPeer, report.AskCopies, actives, report.Knows))
 	return st, nil
 }
 
-// completeStatus adds what a node's status omits. It lists in-sync replicas only if the node has a replica, and only the node's own
-// processes and health checks. inSync is by service, and others holds the status of the other active nodes.
-func completeStatus(st *api.Status, inSync map[string][]string, others map[string]*api.Status) {
+// completeStatus adds what a node's status omits. It lists only the node's own processes and health checks.
+// others holds the status of the other active nodes.
+func completeStatus(st *api.Status, others map[string]*api.Status) {
 	for i := range st.Services {
 		s := &st.Services[i]
-		if len(s.InSync) == 0 {
-			s.InSync = inSync[s.Name]
-		}
 		if other := others[s.Active]; other != nil {
 			if active := other.Service(s.Name); active != nil {
 				s.Processes, s.Checks = append(s.Processes, active.Processes...), append(s.Checks, active.Checks...)

@@ -12,10 +12,10 @@ import (
 func TestANodeOutsideAServiceGetsTheSameResults(t *testing.T) {
 	sp := &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db", Nodes: []string{"a", "b"},
 		Volumes: []cluster.VolumeSpec{{Name: "data"}}, Processes: []cluster.ProcessSpec{{Name: "app"}}}}}
-	st := &api.Status{Node: "d", Services: []api.Service{{Name: "db", State: api.StateActive, Active: "a"}}}
+	st := &api.Status{Node: "d", Services: []api.Service{{Name: "db", State: api.StateActive, Active: "a", InSync: []string{"a", "b"}}}}
 	active := &api.Status{Node: "a", Services: []api.Service{{Name: "db",
 		Processes: []api.Process{{Name: "app", Restarts: 3}}, Checks: []api.Check{{Name: "port", State: "failing", From: "a"}}}}}
-	completeStatus(st, map[string][]string{"db": {"a", "b"}}, map[string]*api.Status{"a": active})
+	completeStatus(st, map[string]*api.Status{"a": active})
 
 	checks := verify.Evaluate(&verify.Facts{Spec: sp, Status: st}).Checks
 	for id, want := range map[string]string{"volume.in-sync": api.VerifyOK, "service.restarts": api.VerifyWarn, "service.checks-succeed": api.VerifyWarn} {
