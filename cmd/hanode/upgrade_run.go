@@ -405,9 +405,10 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		if s.State == api.StateStopped || s.State == api.StateAway || s.ProtectionWithinSite() == api.Protected {
 			continue
 		}
+		standbyReady := s.StandbyState == "ready" || s.StandbyState == "in-sync"
 		why, reasons := s.State, s.ReasonsWithinSite()
 		if i := slices.Index(reasons, api.ReasonVerifyFailed); i >= 0 && skipVerify {
-			if reasons = slices.Delete(reasons, i, i+1); len(reasons) == 0 && s.State == api.StateActive && s.StandbyState == "ready" {
+			if reasons = slices.Delete(reasons, i, i+1); len(reasons) == 0 && s.State == api.StateActive && standbyReady {
 				continue
 			}
 		}
@@ -417,7 +418,7 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		if s.State == api.StateActive && why == api.ReasonApprovalNeeded {
 			continue // a planned move asks nobody
 		}
-		if s.State == api.StateActive && s.StandbyState == "ready" &&
+		if s.State == api.StateActive && standbyReady &&
 			(why == api.ReasonFenceUnverified || why == api.ReasonApprovalNeeded+", "+api.ReasonFenceUnverified) {
 			continue // a planned move stops the service gracefully, and a node without cgroup v2 must remain upgradable
 		}

@@ -53,6 +53,10 @@ func TestSkipVerifyLetsAnUpgradePassOnlyAFailedVerification(t *testing.T) {
 	if unready(st, false).Text == "" || unready(st, true).Text != "" {
 		t.Errorf("without the flag: %+v; with it: %+v", unready(st, false), unready(st, true))
 	}
+	st.Services[0].StandbyState = "in-sync"
+	if got := unready(st, true); got.Text != "" {
+		t.Errorf("with a volume: %+v", got)
+	}
 	st.Services[0].ProtectionReasons = []string{api.ReasonWitnessLost, api.ReasonVerifyFailed}
 	if unready(st, true).Text == "" {
 		t.Error("the flag also ignores a lost witness")
