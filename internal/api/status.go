@@ -26,6 +26,7 @@ const (
 	ReasonHeld           = "held"
 	ReasonSiteSilent     = "site-silent" // it is away, and its site does not say that it holds it
 	ReasonStartOrder     = "start-order" // a failover would wait for another member of its group
+	ReasonDiskFull       = "disk-full"   // writes fail, because the active node's disk or the image of a volume is full
 	ReasonOneVote        = "one-vote"    // the votes have not gone from 1 to 3 yet: any loss stops all
 
 	ReasonFenceUnverified = "fence-unverified" // a node cannot be sure to fence it: after a failover it may run on two nodes

@@ -506,6 +506,8 @@ func reasonText(r string, v *api.Service) string {
 			return "fencing does not work, so the failover waits until the previous active node is confirmed to be off"
 		}
 		return "a fence device failed its test, so a failover may need hanode fence confirm"
+	case api.ReasonDiskFull:
+		return "disk-full: writes are failing because a volume is full"
 	case api.ReasonVerifyFailed:
 		return "verify-failed: " + clean(v.Standby) + " failed a check, so the service may not start there. Fix the cause, then run hanode verify"
 	case api.ReasonFenceDeviceUntested:

@@ -113,6 +113,7 @@ func awaited(s *api.Status, v *api.Service) *api.Service {
 // tally sorts the services of a status by what their clients get.
 type tally struct {
 	served, unknown, stopped []string
+	full                     []string // those of served whose writes fail for lack of space
 	down                     []string // failed or held
 	starting                 []string // not ready yet, or moving
 	isolated                 bool     // there is no quorum, and unreachable nodes may be running the unknown services
@@ -124,6 +125,9 @@ func tallyOf(s *api.Status) (t tally) {
 		switch c := ClientsOf(s, v); {
 		case c == api.ClientsServed:
 			t.served = append(t.served, v.Name)
+			if slices.Contains(v.ProtectionReasons, api.ReasonDiskFull) {
+				t.full = append(t.full, v.Name)
+			}
 		case c == api.ClientsNone:
 			t.stopped = append(t.stopped, v.Name)
 		case c == api.ClientsUnknown:
@@ -180,6 +184,7 @@ func (t *tally) impact() string {
 		out = append(out, "It is unknown whether "+services(t.unknown)+agree(t.unknown, " is", " are")+" serving clients.")
 	}
 	say(t.starting, "not serving clients yet.")
-	say(t.served, "serving clients.")
+	say(t.full, "running, but writes are failing.")
+	say(slices.DeleteFunc(slices.Clone(t.served), func(name string) bool { return slices.Contains(t.full, name) }), "serving clients.")
 	return sentences(out...)
 }

@@ -113,7 +113,7 @@ func (r *reading) notAdmitted() *api.Headline {
 // faults names all faults that persist. The first one determines the cause and the action.
 func (r *reading) faults() *api.Headline {
 	var h *api.Headline
-	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.lostWitnesses, r.partition} {
+	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.fullVolumes, r.lostWitnesses, r.partition} {
 		switch next := find(); {
 		case next == nil:
 		case h == nil:
@@ -234,6 +234,19 @@ func (r *reading) failedServices() *api.Headline {
 	}
 	if first.Note != "" {
 		h.Detail = first.Name + ": " + period(clip(first.Note))
+	}
+	return h
+}
+
+func (r *reading) fullVolumes() *api.Headline {
+	if len(r.full) == 0 {
+		return nil
+	}
+	h := &api.Headline{Level: api.LevelCrit, Cause: api.CauseAlarm, Object: r.full[0], Title: services(r.full) + " ran out of disk space."}
+	for _, a := range r.Alarms {
+		if a.Code == alarm.DiskFull.Code && a.Object == h.Object {
+			h.Incident, h.Detail, h.Action = a.Incident, period(clip(a.Text)), instruction(a.Remedy)
+		}
 	}
 	return h
 }

@@ -262,6 +262,7 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	for _, s := range needNone {
 		known[s] = true
 	}
+	known["reason disk-full"] = true     // see TestAServiceWithAFullVolumeIsNotProtected
 	known["reason verify-failed"] = true // see TestVerifyFindsFaultsAndRefusesAMove
 	for _, w := range rows {
 		// These reasons need two sites: see TestThePageAboutTwoSites and site_status_test.go.

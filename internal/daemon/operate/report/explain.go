@@ -183,6 +183,9 @@ func isAboutCopies(kind string) bool {
 // whyDegraded says why a service that is served would not survive the loss of its active: what keeps each of the others.
 func whyDegraded(st *api.Status, s *api.Service) string {
 	text := fmt.Sprintf("%s is active on %s. If that node fails: %s", s.Name, s.Active, s.IfActiveFails)
+	if slices.Contains(s.ProtectionReasons, api.ReasonDiskFull) {
+		text = "Writes are failing because a volume is full. " + text
+	}
 	var why []string
 	for _, m := range st.Members {
 		up := slices.ContainsFunc(m.Links, func(l api.Link) bool { return l.State == "up" })

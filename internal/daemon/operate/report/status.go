@@ -65,6 +65,7 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	}
 	for i := range st.Services {
 		v := &st.Services[i]
+		addFullVolume(v, st.Alarms)
 		if e := sites[v.Name]; e != nil && v.Site == e.shared.Holder {
 			e.cover(v)
 		} else if v.Site != "" && v.State != api.StateStopped && v.Protection == api.Protected { // it has just changed sites

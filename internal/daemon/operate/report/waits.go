@@ -198,5 +198,5 @@ func reached(v *api.Service, goal string) bool {
 	case api.WaitRemoteInSync:
 		return v.Remote != nil && v.Remote.State == api.RemoteInSync
 	}
-	return active && v.ProtectionWithinSite() == api.Protected
+	return active && (v.ProtectionWithinSite() == api.Protected || goal == api.WaitInSync && isOnlyFull(v))
 }
