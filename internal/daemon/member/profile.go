@@ -98,6 +98,33 @@ func slowFor(t cluster.Timing, f Fitness) string {
 	return ""
 }
 
+// Doubts lists why members that are not Unfit may still lose a lease shorter than that of the profile fast: measurements are missing, or
+// a disk is too slow.
+func Doubts(t cluster.Timing, members []Fitness) (doubts []string) {
+	if fast, _ := cluster.Profile("fast"); t.TTL >= fast.TTL {
+		return nil
+	}
+	var timers, heartbeats []string
+	for _, f := range members {
+		if !f.Known || f.Lateness == 0 {
+			timers = append(timers, f.Name)
+		}
+		if t.Short() && f.Observed < stallWindow {
+			heartbeats = append(heartbeats, f.Name)
+		}
+		if why := slowFor(t, f); why != "" {
+			doubts = append(doubts, why)
+		}
+	}
+	if len(timers) > 0 {
+		doubts = append(doubts, "timer lateness has not been measured yet on "+strings.Join(timers, ", "))
+	}
+	if len(heartbeats) > 0 {
+		doubts = append(doubts, "heartbeat delays have not been measured for an hour on "+strings.Join(heartbeats, ", "))
+	}
+	return doubts
+}
+
 // Fastest is the fastest profile that all members can keep, and why not the next faster one.
 func Fastest(members []Fitness) (profile, why string) { return fastestFrom("", members) }
 

@@ -94,7 +94,8 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	var warnings []spec.Problem
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
-		problems, warnings = append(b.unkept(next, now), problems...), append(idle, warnings...)
+		refused, warned := unkept(next, now, b.Member.Fitness())
+		problems, warnings = append(refused, problems...), slices.Concat(warned, idle, warnings)
 	}
 	if len(problems) == 0 {
 		there := b.checkThere(ctx, next, r.Text, changed, p)

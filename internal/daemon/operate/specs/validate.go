@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -61,26 +62,29 @@ func (b *Orders) validateEverywhere(ctx context.Context, next *cluster.Spec, com
 }
 
 // unkept says which members cannot keep a profile that the spec names anew. A profile that is in force already is not refused when something else
-// changes: that it is not kept is an alarm.
-func (b *Orders) unkept(next, now *cluster.Spec) []spec.Problem {
+// changes: that it is not kept is an alarm. Missing measurements cause only a warning, because collecting them takes up to an hour.
+func unkept(next, now *cluster.Spec, members []member.Fitness) (out, warnings []spec.Problem) {
 	if next.Profile == "auto" || now != nil && now.Profile == next.Profile && now.Lease == next.Lease {
-		return nil
+		return nil, nil
 	}
 	t, err := cluster.Profile(next.Profile)
 	if err == nil && next.Lease > 0 {
 		t, err = t.WithLease(next.Lease)
 	}
 	if err != nil {
-		return []spec.Problem{{Where: "profile", What: err.Error(), Remedy: "choose another profile"}}
+		return []spec.Problem{{Where: "profile", What: err.Error(), Remedy: "choose another profile"}}, nil
 	}
-	var out []spec.Problem
-	members := b.Member.Fitness()
 	for _, f := range members {
 		if why := member.Unfit(t, f); why != "" {
 			out = append(out, spec.Problem{Node: f.Name, Where: "profile", What: why, Remedy: member.ProfileRemedy(members)})
 		}
 	}
-	return out
+	if doubts := member.Doubts(t, members); len(out) == 0 && len(doubts) > 0 {
+		warnings = []spec.Problem{{Where: "profile",
+			What:   fmt.Sprintf("this cluster may be too slow for a lease of %v (profile %s), which would cause needless failovers: %s", t.TTL, t.Profile, strings.Join(doubts, "; ")),
+			Remedy: `use profile = "auto", which measures before it selects a profile, or watch for the alarm profile-not-kept`}}
+	}
+	return out, warnings
 }
 
 func nodesOf(s *cluster.Spec, services []string) []string {
