@@ -27,13 +27,15 @@ type Bulk struct {
 	Scale int // divides the sizes below, so that tests reach the bulk path with little data; 0: 1
 
 	large int   // the smallest write that is detached, in bytes
-	after int64 // bytes of large writes without a sync after which they are detached
+	after int64 // bytes of large writes between two syncs from which detaching them pays
+	trial int64 // bytes after which they are detached in the expectation of more
 	slab  int   // bytes in a slab
 }
 
 func (b Bulk) withDefaults() Bulk {
 	scale := max(b.Scale, 1)
 	b.large, b.after, b.slab = 32<<10/scale, int64(4<<20/scale), replication.MaxData/scale
+	b.trial = b.after / 4
 	return b
 }
 
@@ -49,6 +51,7 @@ type bulk struct {
 
 	unsynced int64 // bytes of large writes since the last sync
 	streak   bool  // they reached Bulk.after before that sync
+	cautious bool  // the last time that writes were detached on trial, the sync came too early
 }
 
 // IsLarge reports whether a write of so many bytes may be detached.
@@ -101,7 +104,10 @@ func (j *Journal) detach(h replication.Head, record []byte) []byte {
 }
 
 // inBulk reports whether syncs are rare enough. A sync of detached records needs several flushes instead of one. mu is held.
-func (j *Journal) inBulk() bool { return j.bulk.streak || j.bulk.unsynced >= j.lim.Bulk.after }
+func (j *Journal) inBulk() bool {
+	b := &j.bulk
+	return b.streak || b.unsynced >= j.lim.Bulk.after || !b.cautious && b.unsynced >= j.lim.Bulk.trial
+}
 
 // Slabs reports whether any slab is in use, and whether large writes are about to find none.
 func (j *Journal) Slabs() (used, scarce bool) {
@@ -216,6 +222,9 @@ func (j *Journal) announceSync(want uint64) bool {
 		return false
 	}
 	b.wanted = max(b.wanted, want)
+	if b.unsynced > j.lim.Bulk.trial {
+		b.cautious = b.unsynced < j.lim.Bulk.after
+	}
 	b.streak, b.unsynced = b.unsynced >= j.lim.Bulk.after, 0
 	return min(b.lastStub, b.inFiles) > j.applied
 }

@@ -239,6 +239,27 @@ func TestADamagedCheckpointBlockLosesNoDetachedRecord(t *testing.T) {
 	}
 }
 
+func TestTheBulkPathStartsEarlyUnlessThatWasWasted(t *testing.T) {
+	w := newBulkWorld(1)
+	if err := w.open(); err != nil {
+		t.Fatal(err)
+	}
+	for step, c := range []struct{ writes, detached int }{{2, 1}, {3, 0}, {5, 1}, {1, 1}, {1, 0}, {3, 2}} { // of a slab each, between two syncs
+		detached := 0
+		for range c.writes {
+			if err := w.append(w.j.lim.Bulk.slab); err != nil {
+				t.Fatal(err)
+			}
+			if w.j.bulk.lastStub == w.appended {
+				detached++
+			}
+		}
+		if err := w.j.Sync(); err != nil || detached != c.detached {
+			t.Fatalf("step %d: %d of %d writes were detached, want %d (sync: %v)", step, detached, c.writes, c.detached, err)
+		}
+	}
+}
+
 func TestFrequentSyncsDetachNothing(t *testing.T) {
 	w := newBulkWorld(1)
 	err := w.open()

@@ -33,7 +33,7 @@ func sectorsWritten(t *testing.T, dir string) int64 {
 
 // A stalled machine sends some writes through the journal, so the best of a few rounds counts. Without the bulk path, each round writes twice the data.
 func TestLargeWritesReachEachDiskOnce(t *testing.T) {
-	const size = 64 << 20
+	const size = 16 << 20
 	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 512<<20)
 	best := map[*crashNode]float64{g.active: 9, g.standby: 9}
 	for round := 0; round < 8 && max(best[g.active], best[g.standby]) > 1.2; round++ {

@@ -109,14 +109,6 @@ func (d *ownDisk) discard(use bulkUse) (scarce bool) {
 	return scarce
 }
 
-// dropSlabs removes the slabs that are not needed, so that a sync of the whole file system does not write them.
-func (d *ownDisk) dropSlabs() {
-	if used, _ := d.cfg.Journal.Slabs(); used {
-		d.discard(d.bulk.use())
-	}
-	d.cfg.Journal.DropFreeSlabs()
-}
-
 // awaitSlab frees slabs before a large write. If the caller may wait, it keeps the writer to the pace at which they become free. Not with mu held.
 func (d *ownDisk) awaitSlab(mayWait bool) {
 	var began time.Time

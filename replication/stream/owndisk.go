@@ -132,7 +132,10 @@ func (d *ownDisk) checkpoint() error {
 	d.mu.Lock()
 	skip := d.state.Inconsistent
 	d.mu.Unlock()
-	d.dropSlabs()
+	if used, _ := d.cfg.Journal.Slabs(); used {
+		d.discard(d.bulk.use())
+	}
+	d.cfg.Journal.DropFreeSlabs() // or the syncfs would write them
 	pos := d.inTrees()
 	applied := d.cfg.Journal.Applied()
 	if skip || pos < applied {

@@ -146,11 +146,12 @@ func (l *activeLog) sync(mode insync.Mode) error {
 		return nil
 	}
 	l.flushThenUnlock()
-	if err := l.wait(seq, waitWritten); err != nil {
-		return err
+	first := waitWritten
+	if kind == waitSync && l.cfg.Journal.Detached() {
+		first = waitAck // slabs are kept until then, and the sync might write them. A standby cannot start its own sync any earlier.
 	}
-	if l.cfg.Journal.Detached() {
-		defer l.disk.dropSlabs()
+	if err := l.wait(seq, first); err != nil {
+		return err
 	}
 	if err := l.syncOwn(); err != nil {
 		return err
