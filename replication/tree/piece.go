@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The page cache keeps what was written at once in one folio. Large folios save a third of the CPU time of a large write and its writeback. But on Linux 6.18,
-// each later small write walks all blocks of its folio: 4 KiB take 25 µs in a folio of 1 MiB, and 4 µs in one of 32 KiB. On Linux 7.3, both take 3 to 5 µs.
+// Where the page cache has large folios, it keeps what was written at once in one of them, and each later small write walks all of its blocks. On Linux 6.18,
+// 4 KiB take 25 µs in a folio of 1 MiB, and 4 µs in one of 32 KiB. On Linux 7.3, folios of 256 KiB make a sequential write to a volume about a tenth faster,
+// and later random writes a sixth slower. Without large folios, large pieces only save system calls.
 const (
 	writePiece = 32 << 10
 	largePiece = 256 << 10
@@ -27,7 +28,7 @@ func pieceOn(fd int) int64 {
 func ext4Piece(release string) int64 {
 	var major, minor int
 	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
-	if version := 100*major + minor; err != nil || version >= 616 && version < 703 {
+	if err != nil || major > 6 || major == 6 && minor >= 16 {
 		return writePiece
 	}
 	return largePiece
