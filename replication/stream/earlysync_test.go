@@ -3,11 +3,14 @@ package stream
 import (
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/journal/disk"
 )
 
 func TestSyncPredictor(t *testing.T) {
@@ -72,5 +75,66 @@ func TestTheStandbySyncsACommitBeforeTheProgramAsks(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+	}
+}
+
+// stallingDisk has slow syncs, which do not finish while stall is locked.
+type stallingDisk struct {
+	disk.OS
+	stall   sync.RWMutex
+	waiting atomic.Int32
+}
+
+type stallingFile struct {
+	disk.File
+	d *stallingDisk
+}
+
+func (d *stallingDisk) Open(name string) (disk.File, error) {
+	f, err := d.OS.Open(name)
+	return stallingFile{f, d}, err
+}
+
+func (d *stallingDisk) Create(name string) (disk.File, error) {
+	f, err := d.OS.Create(name)
+	return stallingFile{f, d}, err
+}
+
+func (f stallingFile) Sync() error {
+	time.Sleep(2 * quickSync)
+	f.d.waiting.Add(1)
+	defer f.d.waiting.Add(-1)
+	f.d.stall.RLock()
+	defer f.d.stall.RUnlock()
+	return nil
+}
+
+func TestAWriteThatCarriesASyncDoesNotWaitForAnEarlierOne(t *testing.T) {
+	g, d := newGroup(t, 2), new(stallingDisk)
+	g.nodes[1].disk = d
+	g.restartWithoutCheckpoints()
+	s := g.lead(1)
+	g.awaitInSync(1, 2)
+	commit := func() time.Duration {
+		s.mu.Lock()
+		s.log.syncs = syncPredictor{watched: writeRun{volume: 1, id: 10}, period: 1, confidence: mostConfidence}
+		s.mu.Unlock()
+		began := time.Now()
+		if err := g.nodes[0].write(1, 10, 0, "x"); err != nil {
+			t.Fatal(err)
+		}
+		return time.Since(began)
+	}
+	commit()
+	if err := s.Log(1).Sync(); err != nil { // the standby now knows that its disk is slow
+		t.Fatal(err)
+	}
+	d.stall.Lock()
+	defer d.stall.Unlock()
+	commit()
+	eventually(t, "the standby is syncing", func() bool { return d.waiting.Load() > 0 })
+	commit() // if it needs a heartbeat, the next ones wait for a whole interval
+	if took := min(commit(), commit()); took > beatEvery/2 || !g.inSync().Has(2) {
+		t.Errorf("a write took %v, and the in-sync set is %v", took, g.inSync())
 	}
 }

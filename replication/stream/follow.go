@@ -53,15 +53,7 @@ type sourceSyncs struct {
 	syncTo  uint64
 	syncing bool
 	slow    bool // the last one took so long that somebody else should read meanwhile
-	quiet   int  // consecutive syncs during which no record was accepted
-}
-
-// quietSyncs is after how many quiet syncs the second reader is woken only once in so many, to see whether that has changed.
-const quietSyncs = 8
-
-// readsDuringSync reports whether waking the second reader is worth its cost. A single committer sends nothing before it has the answer.
-func (src *source) readsDuringSync() bool {
-	return src.slow && (!src.together() || src.quiet < quietSyncs || src.quiet%quietSyncs == 0)
+	large   bool // a large frame was accepted since the last Sync
 }
 
 // sourceWalks are a resync or a comparison of this copy.
@@ -387,6 +379,7 @@ func (s *standbyCopy) acceptRecords(src *source, h head, b []byte) error {
 	src.have.epoch, src.have.gen, src.have.accepted = h.epoch, h.gen, last.Seq
 	src.have.consumed += uint64(len(b))
 	s.recorded += uint64(len(b))
+	src.large = src.large || s.cfg.Journal.IsLarge(len(b))
 	later := src.together() && s.trees.settled && !s.trees.paused && src.have.whole && src.have.consumed-src.said.consumed < ackBytes
 	s.mu.Unlock()
 	if src.r.Buffered() < frameHead && !later { // else more is here: one acknowledgement for all
@@ -442,13 +435,18 @@ const quickSync = 200 * time.Microsecond
 func (s *standbyCopy) syncPassingTurn(src *source, seq uint64) error {
 	s.mu.Lock()
 	src.syncTo = max(src.syncTo, min(seq, src.have.accepted))
+	// A write in mode sync waits only for its acceptance. So does the source before it syncs large writes.
+	late := (!src.together() || src.large) && src.said.accepted < src.have.accepted
+	src.large = false
 	if src.syncing || src.syncTo <= src.have.durable {
 		s.mu.Unlock()
+		if late {
+			return s.ack(src)
+		}
 		return nil
 	}
 	src.syncing = true
-	late := !src.together() && src.said.accepted < src.have.accepted // somebody may wait for no more than that
-	slow := src.readsDuringSync()
+	slow := src.slow
 	s.mu.Unlock()
 	if slow {
 		<-src.turn
@@ -473,9 +471,6 @@ func (s *standbyCopy) syncPassingTurn(src *source, seq uint64) error {
 		}
 		s.mu.Lock()
 		src.have.durable, src.slow = max(src.have.durable, upto), time.Since(began) > quickSync
-		if src.quiet++; src.have.accepted > upto {
-			src.quiet = 0
-		}
 		s.mu.Unlock()
 		err = s.ack(src)
 		s.mu.Lock()
