@@ -407,8 +407,9 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		}
 		standbyReady := s.StandbyState == "ready" || s.StandbyState == "in-sync"
 		why, reasons := s.State, s.ReasonsWithinSite()
-		if i := slices.Index(reasons, api.ReasonVerifyFailed); i >= 0 && skipVerify {
-			if reasons = slices.Delete(reasons, i, i+1); len(reasons) == 0 && s.State == api.StateActive && standbyReady {
+		harmless := func(r string) bool { return r == api.ReasonDiskFull || r == api.ReasonVerifyFailed && skipVerify }
+		if slices.ContainsFunc(reasons, harmless) {
+			if reasons = slices.DeleteFunc(reasons, harmless); len(reasons) == 0 && s.State == api.StateActive && standbyReady {
 				continue
 			}
 		}

@@ -57,6 +57,10 @@ func TestSkipVerifyLetsAnUpgradePassOnlyAFailedVerification(t *testing.T) {
 	if got := unready(st, true); got.Text != "" {
 		t.Errorf("with a volume: %+v", got)
 	}
+	st.Services[0].ProtectionReasons = []string{api.ReasonDiskFull}
+	if got := unready(st, false); got.Text != "" {
+		t.Errorf("with a full volume and a standby in sync: %+v", got)
+	}
 	st.Services[0].ProtectionReasons = []string{api.ReasonWitnessLost, api.ReasonVerifyFailed}
 	if unready(st, true).Text == "" {
 		t.Error("the flag also ignores a lost witness")
