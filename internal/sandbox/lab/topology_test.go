@@ -99,22 +99,10 @@ func (c *largeCluster) alive() []string {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n string) bool { return !c.world.Host(n).Alive() })
 }
 
-// status is that of the first running node. The in-sync replicas come from each service's active node, because only its nodes list them.
-func (c *largeCluster) status() api.Status {
-	ask := func(node string) (st api.Status) {
-		out, _ := c.sh(node, "hanode status --json 2> /dev/null")
-		_ = json.Unmarshal([]byte(out), &st) // callers wait for the content that they need
-		return st
-	}
-	alive := c.alive()
-	st := ask(alive[0])
-	for _, s := range c.services {
-		if v := st.Service(s.name); s.data && v != nil && !slices.Contains(s.nodes, alive[0]) && slices.Contains(alive, v.Active) {
-			if there := ask(v.Active); there.Service(s.name) != nil {
-				v.InSync = there.Service(s.name).InSync
-			}
-		}
-	}
+// status is that of the first running node.
+func (c *largeCluster) status() (st api.Status) {
+	out, _ := c.sh(c.alive()[0], "hanode status --json 2> /dev/null")
+	_ = json.Unmarshal([]byte(out), &st) // callers wait for the content that they need
 	return st
 }
 
