@@ -71,7 +71,7 @@ func TestRecentReturnsExactlyTheRequestedRecords(t *testing.T) {
 }
 
 func TestTruncatingTheJournalDropsRecentRecords(t *testing.T) {
-	d := newGroup(t, 1).nodes[0].s.disk
+	d := &newGroup(t, 1).nodes[0].s.disk
 	for name, truncate := range map[string]func() error{
 		"cut":   func() error { return d.cutJournal(0) },
 		"reset": func() error { return d.resetJournal(cluster.Position{}) },
