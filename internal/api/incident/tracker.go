@@ -340,7 +340,9 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 	case v.State == api.StateAway:
 		r, node = t.persisting(api.CauseSite, v.Site), v.Site
 	case !s.Cluster.Quorum:
-		r = t.persisting(api.CauseQuorum, t.self)
+		if r = t.persisting(api.CauseQuorum, t.self); r != nil && r.AtStart && now.Sub(r.Opened) < downAfter { // the daemon may still be connecting
+			return
+		}
 	case isUnreachable(s.Member(node)):
 		r = t.persisting(api.CauseNode, node)
 	}
@@ -349,7 +351,7 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 	}
 	since := now
 	switch {
-	case r != nil && r.Opened.Equal(now):
+	case r != nil && (r.Opened.Equal(now) || r.AtStart && r.Cause == api.CauseQuorum):
 		since = r.Began
 	case r != nil:
 	case v.State == api.StateAway || clients != api.ClientsDown: // the site that owns it records its failures

@@ -162,6 +162,19 @@ func TestBlipsAndStartsAreNoIncidents(t *testing.T) {
 	equal(t, "incidents after the start", len(w.all())+len(w.events()), 0)
 }
 
+func TestADaemonThatIsStillConnectingDoesNotBlameTheQuorum(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	w.Tracker, _ = NewTracker("b", nil)
+	w.lose("a", "w")
+	clear(w.lastSeen)
+	w.status.Member("a").HeardMs = api.NotKnown
+	w.pass(2 * time.Second)
+	w.regain("a", "w")
+	w.status.Services[0].State = api.StateHeld
+	w.pass(20 * time.Second)
+	equal(t, "cause", w.only().Cause, api.CauseService)
+}
+
 func TestACrashLoopIsOneIncident(t *testing.T) {
 	w := newWorld(t, "b", 2)
 	for _, to := range []string{"b", "a", "b"} {
