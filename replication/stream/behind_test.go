@@ -143,6 +143,9 @@ func TestASlowStandbyThatNobodyWaitsForDoesNotFillItsJournal(t *testing.T) {
 		if err := g.nodes[0].write(1, replication.FileID(10+i), 0, big); err != nil {
 			t.Fatal(err)
 		}
+		eventually(t, "it has the write, or has failed", func() bool { // if it fell behind the active node's journal, it would be resynced
+			return n.j.Last() == g.nodes[0].j.Last() || n.s.Status().Failed != ""
+		})
 	}
 	eventually(t, "it has everything, or has failed", func() bool {
 		st := n.s.Status()
@@ -192,5 +195,28 @@ func TestAResyncEndsHoweverMuchIsWrittenMeanwhile(t *testing.T) {
 		t.Fatalf("%+v", st)
 	}
 	g.awaitInSync(1, 2)
+	g.sameTrees(1, 2)
+}
+
+// The session begins with a resync, whose goroutine lasts as long as the session.
+func TestAReplicaThatFallsBehindTheJournalIsResynced(t *testing.T) {
+	g := newGroup(t, 2, insync.Async)
+	s, active := g.lead(1), g.nodes[0]
+	eventually(t, "the first resync is over", func() bool {
+		st := g.nodes[1].s.Status()
+		return st.Source == 1 && !st.Inconsistent && active.write(1, 9, 0, "x") == nil && st.Applied > 0
+	})
+	s.mu.Lock()
+	f := s.followers.all[0]
+	s.mu.Unlock()
+	func() {
+		f.wmu.Lock() // the link is congested
+		defer f.wmu.Unlock()
+		for i := range 40 { // more than the journal and the cache of recent records hold
+			if err := active.write(1, 10, 0, strings.Repeat(string(rune('A'+i)), 900_000)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}()
 	g.sameTrees(1, 2)
 }

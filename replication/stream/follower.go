@@ -102,7 +102,7 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { fs.beats(ctx, w, nil) })
 	wg.Go(func() {
-		if err := fs.feed(ctx, f); err != nil {
+		if err := fs.feed(ctx, f, &wg); err != nil {
 			fs.mu.Lock()
 			if f.why == "" {
 				f.why = err.Error()
@@ -139,7 +139,8 @@ func (fs *followers) serve(ctx context.Context, w *wire, peer *hello) error {
 }
 
 // feed sends what the flusher does not: the start, records from the journal, and what a resync needs.
-func (fs *followers) feed(ctx context.Context, f *follower) error {
+// The resync runs in wg until the session ends, so feed must not wait for it: its error is what ends the session.
+func (fs *followers) feed(ctx context.Context, f *follower, wg *sync.WaitGroup) error {
 	fs.mu.Lock()
 	for !f.goOn && !f.ended {
 		f.more.Wait()
@@ -164,13 +165,6 @@ func (fs *followers) feed(ctx context.Context, f *follower) error {
 	if err := f.begin(epoch, gen, st); err != nil {
 		return err
 	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer func() {
-		if f.mux != nil {
-			f.mux.close(io.ErrUnexpectedEOF)
-		}
-	}()
 	if f.plan == insync.PlanResync {
 		wg.Go(func() {
 			if err := fs.serveResync(ctx, f, st); err != nil {
