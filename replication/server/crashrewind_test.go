@@ -52,7 +52,7 @@ func newRewindWorld(t *testing.T, w *crashWorld) *rewindWorld {
 		r.killRecorder()
 	})
 	w.more = func(n *crashNode, s *Start) {
-		s.Volumes[0].Backing = r.disks[n].dir + "/back"
+		s.Volumes[0].Backing, s.Facts.Archived = r.disks[n].dir+"/back", true
 		if n == r.a {
 			s.Feed, s.Recorder = r.sockets+"/feed", r.client().Socket
 		}
