@@ -148,7 +148,9 @@ func isolated(p *play) {
 	for _, c := range []string{client, pinnedOf(p.active), side} {
 		p.check(p.answers(c, p.active, back) == 0, "%s was answered by %s again, without a new grant", c, p.active)
 	}
-	p.check(p.ask(p.active).active() == p.standby, "%s says that %s is active", p.active, p.ask(p.active).active())
+	// If the node returns with a newer Raft term, it gets the log only after an election, which starts within 1.2 s.
+	p.check(p.ask(p.active).active() != p.active, "%s says that it is still active", p.active)
+	p.until(p.active+" knows the new active node", 2*time.Second, func() bool { return p.ask(p.active).active() == p.standby })
 }
 
 // flapping isolates whoever is active again and again: after two automatic failovers the service is held, and an operator gets it going.
