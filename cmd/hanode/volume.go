@@ -20,7 +20,8 @@ func volumeCmd(e *env) *cobra.Command {
 		volumeOrderCmd(e, api.VolumeVerify, "Verify replicas against the active node while the service runs",
 			`Compares every file of each replica with the active node, including content, metadata, extended
 attributes and link counts. The command changes nothing. The exit status is 1 if there are
-differences. Otherwise, it is 5 if an image volume kept changing and could not be verified.`),
+differences. Otherwise, it is 5 if an image volume kept changing and could not be verified.
+Replicas at a second site are not compared.`),
 		volumeOrderCmd(e, api.VolumeResync, "Resynchronize a replica with a full comparison",
 			`Compares every byte of an out-of-sync replica with the active node and transfers only the
 differences. If the replica refuses to resynchronize because it has writes that exist nowhere else,

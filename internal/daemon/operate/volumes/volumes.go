@@ -103,7 +103,11 @@ func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, 
 	c, err := b.Peer(node)
 	if err != nil {
 		if site := b.siteOfGuest(node); site != "" {
-			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", node+" is a node of site "+site, "run the command on "+node)
+			why, do := node+" is a node of site "+site, "run the command on "+node
+			if r.Action == api.VolumeVerify && b.HeldHere("", r.Service) == nil {
+				why, do = why+", and only replicas at the site that owns the service can be verified", "omit --node; hanode site status shows the state of the remote replica"
+			}
+			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", why, do)
 		}
 		return nil, api.Errorf(api.CodeUnreachable, "%v", err)
 	}
