@@ -279,8 +279,9 @@ type SetAside struct {
 	Epoch        uint64 `json:"epoch"` // in which the last of the operations was done
 	Operations   int64  `json:"operations"`
 	Bytes        int64  `json:"bytes"`
-	Acknowledged bool   `json:"acknowledged"` // some may have been: the volume is async, or no lossless failover is on record
-	Do           string `json:"do"`           // the command that shows it; "" when there is none
+	Acknowledged bool   `json:"acknowledged"`           // some may have been: a volume is not in mode sync, or no lossless failover is on record
+	NeverSynced  bool   `json:"never_synced,omitempty"` // they may have been acknowledged, but no fsync had completed for them
+	Do           string `json:"do"`                     // the command that shows it; "" when there is none
 }
 
 // Region is a named piece of application memory.

@@ -389,7 +389,9 @@ func volumes(w io.Writer, v *api.Service, o Options) {
 		}
 		for i, a := range vol.SetAside {
 			what := "never acknowledged"
-			if a.Acknowledged {
+			if a.NeverSynced {
+				what = "never fsynced"
+			} else if a.Acknowledged {
 				what = "some possibly ACKNOWLEDGED (saved, not lost)"
 			}
 			wrap(w, o, head, fmt.Sprintf("divergent writes on %s: %s, %s", a.Member, count(a.Operations, "operation"), what))

@@ -20,14 +20,26 @@ func (b *Reporter) setAside(d *Data, sets []server.Aside) (out api.List[api.SetA
 	if len(sets) == 0 {
 		return nil
 	}
-	async := slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
 	_ = b.Member.On(func(c *decide.Core) {
 		for _, x := range sets {
-			out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes, Acknowledged: async || !endedWithoutLoss(c.State(), d.Spec.Name, x.To.Epoch),
+			acknowledged, unsynced := lossOf(d.Spec.Volumes, endedWithoutLoss(c.State(), d.Spec.Name, x.To.Epoch))
+			out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes, Acknowledged: acknowledged, NeverSynced: unsynced,
 				Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name})
 		}
 	})
 	return out
+}
+
+// lossOf reports whether programs may have been notified that divergent writes succeeded, and if so, whether it is certain that no fsync covered them.
+func lossOf(volumes []cluster.VolumeSpec, toInSyncReplica bool) (acknowledged, neverSynced bool) {
+	has := func(mode string) bool {
+		return slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Mode == mode })
+	}
+	if !toInSyncReplica || has("async") {
+		return true, false
+	}
+	early := has("sync-on-fsync")
+	return early, early
 }
 
 // endedWithoutLoss reports whether the log proves that an epoch was followed by a grant to an in-sync

@@ -3,8 +3,26 @@ package report
 import (
 	"testing"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 )
+
+func TestOnlyModeSyncLeavesUnacknowledgedDivergentWrites(t *testing.T) {
+	for _, c := range []struct {
+		mode                              string
+		inSync, acknowledged, neverSynced bool
+	}{
+		{"sync", true, false, false},
+		{"sync", false, true, false},
+		{"sync-on-fsync", true, true, true},
+		{"sync-on-fsync", false, true, false},
+		{"async", true, true, false},
+	} {
+		if a, n := lossOf([]cluster.VolumeSpec{{Mode: "sync"}, {Mode: c.mode}}, c.inSync); a != c.acknowledged || n != c.neverSynced {
+			t.Errorf("%+v: got %v and %v", c, a, n)
+		}
+	}
+}
 
 func TestDivergentWritesAreCalledUnacknowledgedOnlyWithProof(t *testing.T) {
 	start := state.Decision{Service: "db", Kind: "start", EpochTo: 1}

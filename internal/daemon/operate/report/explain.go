@@ -276,18 +276,21 @@ func tellAside(s *state.State, d *api.Decision, st *api.Status) {
 	if sv == nil {
 		return
 	}
-	n, acked := map[string]int64{}, false
+	n, acked, synced := map[string]int64{}, false, false
 	for _, v := range sv.Volumes {
 		for _, x := range v.SetAside {
 			if m := leftBehind(s, d.Service, x.Member, cluster.Epoch(x.Epoch)); m != nil && desk.DecisionID(m.ID) == d.ID {
 				n[x.Member] += x.Operations
-				acked = acked || x.Acknowledged
+				acked, synced = acked || x.Acknowledged, synced || x.Acknowledged && !x.NeverSynced
 			}
 		}
 	}
 	for _, name := range sv.Nodes {
 		if n[name] > 0 {
 			what := map[bool]string{false: "never acknowledged", true: "some possibly acknowledged"}[acked]
+			if acked && !synced {
+				what = "never fsynced"
+			}
 			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s: %s, %s", d.SetAside, name, api.Counted(n[name], "operation"), what), "; ")
 		}
 	}

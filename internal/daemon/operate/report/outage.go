@@ -20,14 +20,15 @@ const RecoverAfter = 60 * time.Second
 
 // outage is what keeps this site from starting a service that it holds. Its methods are pure.
 type outage struct {
-	service string
-	self    string
-	nodes   []string // that may run it
-	members []string // of this site, with witnesses
-	up      []string // those of members that are reachable
-	hasData bool
-	async   bool // a failover can lose acknowledged writes
-	hasDisk bool // a shared disk, whose cached writes are lost with the node
+	service  string
+	self     string
+	nodes    []string // that may run it
+	members  []string // of this site, with witnesses
+	up       []string // those of members that are reachable
+	hasData  bool
+	unsynced bool // a failover can lose writes that were not fsynced
+	async    bool // a failover can lose acknowledged writes
+	hasDisk  bool // a shared disk, whose cached writes are lost with the node
 
 	quorumLost time.Duration // 0: there is a quorum
 	automatic  bool          // a node starts it without an operator
@@ -46,7 +47,8 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 		return nil
 	}
 	o := &outage{service: s.Name, self: b.Self, nodes: f.Spec.Nodes, hasData: s.Lock.Data, hasDisk: len(f.Spec.Disks) > 0,
-		async: slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })}
+		unsynced: slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }),
+		async:    slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })}
 	for i := range st.Members {
 		m := &st.Members[i]
 		if m.Removed {
@@ -117,6 +119,8 @@ func (o *outage) unblocking() *api.Remedy {
 	r := &api.Remedy{Command: append([]string{"hanode"}, o.unblock...), Node: o.self, CanLoseData: o.async, Text: o.unblocks + ". No acknowledged write is lost."}
 	if o.async {
 		r.Text = o.unblocks + ". The volume is asynchronous, so the newest writes may be lost."
+	} else if o.unsynced {
+		r.Text = o.unblocks + ". No fsynced write is lost."
 	} else if o.hasDisk {
 		r.Text = o.unblocks + ". Writes that were not fsynced may be lost."
 	}
