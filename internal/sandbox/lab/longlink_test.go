@@ -233,8 +233,14 @@ func TestAResyncWorksWithAReleasedNode(t *testing.T) {
 		active := s.whoIsActive()
 		standby := otherNode(active)
 		for _, action := range []string{"disconnect", "replace", "connect"} {
-			_, err := s.command(s.ctx, standby, "volume", action, ledgerName, "--node", standby, "--yes")
-			s.must(err)
+			s.until("the replica is out of sync", 10*time.Second, func() bool { // in 5eec390, disconnect does not wait for that
+				_, err := s.command(s.ctx, standby, "volume", action, ledgerName, "--node", standby, "--yes")
+				if err != nil && strings.Contains(err.Error(), "this copy is in sync") {
+					return false
+				}
+				s.must(err)
+				return true
+			})
 		}
 		s.until("the first copy has finished", time.Minute, func() bool {
 			_, err := s.command(s.ctx, standby, "volume", "verify", ledgerName+"/data")
