@@ -157,7 +157,9 @@ func (x *trial) diskFails(host string) {
 	x.must(unix.IoctlSetPointerInt(int(f.Fd()), shutdown, 2)) // without writing what is under way
 }
 
+// diskAgain remounts a failed disk, which hanode must release within about 10 s. A standby retries a failed operation for 2 s before it closes its files.
+// A lazy unmount would not do: as long as a file is open, mounting the device again attaches the same failed file system.
 func (x *trial) diskAgain(host string) {
-	x.sh(host, "umount -l $disk")
+	x.sh(host, "n=0; until umount $disk; do n=$((n+1)); [ $n -lt 100 ]; sleep 0.1; done")
 	x.sh(host, "mount -o loop %s $disk", x.image(x.bed.world.Host(host)))
 }
