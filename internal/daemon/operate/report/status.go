@@ -90,7 +90,7 @@ func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) map[string
 	for i := range st.Services {
 		if sv := &st.Services[i]; sv.Note == "" && sv.Active != "" {
 			if o := others[sv.Active]; o != nil && o.Service(sv.Name) != nil && sv.State == api.StateFailed {
-				sv.Note = o.Service(sv.Name).Note
+				sv.Note = saidBy(sv.Active, o.Service(sv.Name).Note)
 			}
 		}
 	}
@@ -103,6 +103,7 @@ func alarmsOf(st *api.Status, node string, other *api.Status) {
 		return
 	}
 	for _, a := range other.Alarms {
+		a.Text, a.Remedy = saidBy(node, a.Text), saidBy(node, a.Remedy)
 		if a.Member != "" && a.Member != node || slices.ContainsFunc(st.Alarms, func(have api.Alarm) bool {
 			return have.Code == a.Code && have.Object == a.Object && (have.Text == a.Text || alarm.OfMember(a.Code))
 		}) {
@@ -111,6 +112,11 @@ func alarmsOf(st *api.Status, node string, other *api.Status) {
 		a.Member = node
 		st.Alarms = append(st.Alarms, a)
 	}
+}
+
+// saidBy names another node wherever its text refers to itself. The reader would take "this node" for the local one.
+func saidBy(node, text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(text, "this node", "node "+node), "this member", "member "+node)
 }
 
 func (b *Reporter) alarms(st *api.Status) {
