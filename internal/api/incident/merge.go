@@ -34,14 +34,11 @@ func Merge(records ...[]api.Incident) []api.Incident {
 	all := slices.Concat(records...)
 	slices.SortStableFunc(all, compareKnowledge)
 	var out []api.Incident
-	for _, in := range all {
-		best := -1
+	for _, group := range groupByID(all) {
+		in, best := group[0], -1
 		for i := range out {
 			have := &out[i]
-			// Two records of one node are two faults. But a node that was paused may record both its lost quorum and its failovers.
-			distinct := slices.ContainsFunc(in.RecordedBy, func(node string) bool { return slices.Contains(have.RecordedBy, node) }) &&
-				!(ofItself(&in) && have.Began.Sub(in.Began.Time).Abs() <= mergeSlack)
-			if distinct || !sameIncident(have, &in, mergeSlack) {
+			if !sameIncident(have, &in, mergeSlack) || slices.ContainsFunc(group, func(r api.Incident) bool { return distinct(have, &r) }) {
 				continue
 			}
 			if best < 0 || have.Began.Sub(in.Began.Time).Abs() < out[best].Began.Sub(in.Began.Time).Abs() {
@@ -49,13 +46,34 @@ func Merge(records ...[]api.Incident) []api.Incident {
 			}
 		}
 		if best < 0 {
-			out = append(out, in)
-		} else {
-			absorb(&out[best], &in)
+			best, out, group = len(out), append(out, in), group[1:]
+		}
+		for i := range group {
+			absorb(&out[best], &group[i])
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Incident) int { return b.Began.Compare(a.Began.Time) })
 	return out
+}
+
+// groupByID keeps the records with one ID together. Otherwise one of them could be merged with a neighboring fault, and
+// the ID would name two incidents.
+func groupByID(all []api.Incident) (groups [][]api.Incident) {
+	for _, in := range all {
+		if i := slices.IndexFunc(groups, func(g []api.Incident) bool { return g[0].ID == in.ID && sameIncident(&g[0], &in, mergeSlack) }); i >= 0 {
+			groups[i] = append(groups[i], in)
+		} else {
+			groups = append(groups, []api.Incident{in})
+		}
+	}
+	return groups
+}
+
+// distinct reports whether one node made both records, which makes them two faults. But a node that was paused may record
+// both its lost quorum and its failovers.
+func distinct(have, in *api.Incident) bool {
+	return slices.ContainsFunc(in.RecordedBy, func(node string) bool { return slices.Contains(have.RecordedBy, node) }) &&
+		!(ofItself(in) && have.Began.Sub(in.Began.Time).Abs() <= mergeSlack)
 }
 
 // ofItself reports whether a record is about the node that made it.

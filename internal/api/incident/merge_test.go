@@ -1,0 +1,27 @@
+package incident
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+func TestRecordsWithOneIDAreMergedWithEachOther(t *testing.T) {
+	record := func(id, node string, began time.Duration, affected int) api.Incident {
+		return api.Incident{ID: id, Cause: api.CauseService, Object: "b", Affected: affected, RecordedBy: []string{node},
+			Began: api.At(start.Add(began)), Ended: api.At(start.Add(began + time.Second))}
+	}
+	for _, affected := range []int{1, 2, 3} { // this decides which record is merged first
+		a := []api.Incident{record("first", "a", 0, 2)}
+		c := []api.Incident{record("second", "c", 2*time.Second, affected), record("first", "c", 0, 2)}
+		for _, merged := range [][]api.Incident{Merge(a, c), Merge(c, a)} {
+			var got []string
+			for _, in := range merged {
+				got = append(got, in.ID+" by "+strings.Join(in.RecordedBy, " "))
+			}
+			equal(t, "incidents", strings.Join(got, ", "), "second by c, first by a c")
+		}
+	}
+}
