@@ -213,6 +213,8 @@ func (r *record) title() string {
 		return services(r.names(nil)) + " failed on " + list(append([]string{r.Object}, r.AlsoOn...), "and") + "."
 	case r.Cleared.IsZero() || r.Cause == api.CauseService:
 		return r.presentTitle()
+	case r.Cause == api.CauseQuorum && len(r.Missing) > 0:
+		return r.Object + " had no quorum" + lasted + " It could not reach " + list(r.Missing, "or") + "."
 	case r.Cause == api.CauseQuorum:
 		return r.Object + " had no quorum" + lasted
 	case r.Cause == api.CausePartition:

@@ -119,7 +119,7 @@ func TestAnOutageWithoutQuorumIsLoggedLaterEvenAfterARestart(t *testing.T) {
 	w.pass(2 * time.Second)
 	equal(t, "summary", w.all()[0].Summary, "The longest of 4 outages lasted about 29 s.")
 	contains(t, strings.Join(w.events(), "\n"), "crit incident I-", "began: No quorum: a and w are unreachable. (happened at 2030-03-14 03:15:10 UTC, recorded 30 s later)",
-		"crit alarm no-quorum on b raised", "crit alarm down on b raised for s1, s2 and 2 others", "info alarm no-quorum on b cleared after 30 s", "ended: b had no quorum for 30 s.")
+		"crit alarm no-quorum on b raised", "crit alarm down on b raised for s1, s2 and 2 others", "info alarm no-quorum on b cleared after 30 s", "ended: b had no quorum for 30 s. It could not reach a or w.")
 }
 
 func TestAnOutageAcrossARestartOfTheDaemonHasNoInventedLength(t *testing.T) {
