@@ -211,6 +211,7 @@ func (o *office) moveRefusals() {
 	o.tells(nodeA, changedSpec("s/10.0.0.61/10.9.0.61/"), api.ExitUsage, "10.9.0.61") // only lyon can know that
 	o.tells(lyon, changedSpec("s/30s/40s/"), api.ExitRefused, "apply the change on a node at paris")
 	o.tells(nodeA, "hanode site switchover db --to oslo", api.ExitUsage, "oslo is not a site of db; choose paris or lyon")
+	o.tells(nodeA, "hanode volume verify db --node c", api.ExitRefused, "only replicas at the site that owns the service can be verified")
 	o.tells(nodeA, "hanode site switchover mail", api.ExitUsage, "there is no service mail")
 	o.tells(nodeA, "hanode site failover db --to lyon --yes", api.ExitRefused, "run it on a node at lyon")
 	o.tells(lyon, "hanode site failover db --i-have-verified-off=paris --yes", api.ExitRefused, "paris is not powered off")

@@ -49,3 +49,13 @@ func TestAFailoverOfAnAsynchronousVolumeCanLoseData(t *testing.T) {
 		}
 	}
 }
+
+func TestARemedyPromisesOnlyFsyncedWritesInSyncOnFsync(t *testing.T) {
+	for unsynced, want := range map[bool]string{false: "Approve. No acknowledged write is lost.", true: "Approve. No fsynced write is lost."} {
+		o := &outage{self: "b", unsynced: unsynced}
+		o.unblockWith("Approve", "approve", "db")
+		if got := o.unblocking().Text; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
