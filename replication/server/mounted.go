@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"errors"
 	"os"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,7 +16,7 @@ const lookAgain = 100 * time.Millisecond
 // endWithin is what a run of a copy that nobody reaches has for its end in good order.
 const endWithin = 5 * time.Second
 
-// watchMounts keeps the volumes where their paths are. The kernel tells of each change in the list of mounts.
+// watchMounts keeps the volumes where their paths are, and checks the backing file systems. The kernel tells of each change in the list of mounts.
 func (w *works) watchMounts(ctx context.Context) {
 	list, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0) // not by os: the runtime would take the news away
 	if err != nil {
@@ -39,6 +41,13 @@ func (w *works) watchMounts(ctx context.Context) {
 			w.unreachable(err)
 			return
 		}
+		if err := w.probeBackings(); err != nil {
+			if w.tenure.Load() == nil {
+				w.unreachable(err)
+				return
+			}
+			w.failed(err)
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(lookAgain):
@@ -46,6 +55,20 @@ func (w *works) watchMounts(ctx context.Context) {
 			_, _ = unix.Poll(change, waitMs)
 		}
 	}
+}
+
+// probeBackings detects a file system that has shut down, which a volume without writes would not notice. It only opens a file,
+// because a read could block on a hung disk.
+func (w *works) probeBackings() error {
+	for _, v := range w.start.Volumes {
+		f, err := os.Open(filepath.Join(v.Backing, "header"))
+		if err == nil {
+			f.Close()
+		} else if errors.Is(err, unix.EIO) {
+			return err
+		}
+	}
+	return nil
 }
 
 // putBack mounts again what somebody has unmounted.

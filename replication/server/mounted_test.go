@@ -54,3 +54,21 @@ func TestAVolumeServerWhosePathLeadsElsewhereEnds(t *testing.T) {
 	}
 	within(t, "it has said why", func() bool { return strings.Contains(b.log.String(), "another is mounted there instead; unmount it") })
 }
+
+func TestAnIdleServerNoticesThatItsFileSystemHasFailed(t *testing.T) {
+	g := newPowerRig(t, newCrashWorld(t, 1, "sync"), 256<<20)
+	g.settle()
+	for _, d := range g.disks {
+		d.Cut(func(string) bool { return false }, false)
+	}
+	select {
+	case <-g.standby.srv.Done():
+	case <-time.After(30 * time.Second):
+		t.Fatalf("the standby keeps running:\n%s", &g.standby.log)
+	}
+	within(t, "the active node reports its disk", func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return strings.Contains(strings.Join(g.failed, "\n"), g.backing(g.active))
+	})
+}

@@ -35,11 +35,14 @@ func (v *Copy) Unkeepable() string {
 
 // unfitDisk looks at the directory that holds a copy.
 func unfitDisk(backing string) string {
-	if _, err := os.Lstat(filepath.Join(backing, "header")); errors.Is(err, os.ErrNotExist) {
+	// Stat would still succeed on a file system that has shut down.
+	header, err := os.Open(filepath.Join(backing, "header"))
+	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Sprintf("its replica in %s is missing: either the disk is not mounted or the directory was deleted", backing)
 	} else if err != nil {
 		return "its replica cannot be read: " + err.Error()
 	}
+	header.Close()
 	var fs unix.Statfs_t
 	if err := unix.Statfs(backing, &fs); err != nil {
 		return fmt.Sprintf("statfs %s: %v", backing, err)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/faultfs"
 )
 
 func TestAStandbySaysWhatIsWrongWithTheDiskOfItsCopy(t *testing.T) {
@@ -36,5 +38,16 @@ func TestAStandbySaysWhatIsWrongWithTheDiskOfItsCopy(t *testing.T) {
 		if want == "" && said[i] != "" || !strings.Contains(said[i], want) {
 			t.Errorf("look %d: %q, want %q", i, said[i], want)
 		}
+	}
+}
+
+func TestAFileSystemThatHasShutDownIsUnfit(t *testing.T) {
+	disk := faultfs.NewExt4(t, 64<<20)
+	if err := os.WriteFile(filepath.Join(disk.Dir, "header"), []byte("x"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	disk.Cut(func(string) bool { return true }, true)
+	if why := unfitDisk(disk.Dir); !strings.Contains(why, unix.EIO.Error()) {
+		t.Errorf("got %q", why)
 	}
 }
