@@ -3,6 +3,7 @@ package decide
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -430,7 +431,7 @@ func (c *Core) onDiskFailed(e DiskFailed) {
 		v.data.failed = e.Text
 		return
 	}
-	c.failOver(v, news.Text, to)
+	c.failOver(v, strings.Replace(news.Text, "this node", "node "+c.State().MemberName(c.self), 1), to) // every member shows this reason
 }
 
 // afterPowerLoss says whether every member that was in sync has been rebooted since, and what each has reported to have found durable.

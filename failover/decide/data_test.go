@@ -4,6 +4,7 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -178,6 +179,15 @@ func TestAFailedDiskMovesTheServiceAtOnceWhereAStandbyIsInSync(t *testing.T) {
 				t.Errorf("released to %d, want b", r.To)
 			}
 		}
+	}
+}
+
+func TestTheReasonForAFailoverNamesTheNodeWithTheFailedDisk(t *testing.T) {
+	k := dataBench(t)
+	k.pass(100*time.Millisecond, b, w)
+	closed := find[Close](k.step(DiskFailed{Service: 1, Text: "EIO"}))
+	if closed == nil || !strings.HasPrefix(closed.Why, "node a cannot serve") {
+		t.Errorf("got %+v", closed)
 	}
 }
 

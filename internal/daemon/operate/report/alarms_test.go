@@ -12,7 +12,7 @@ func TestAnAlarmOfAnotherNodeNamesThatNode(t *testing.T) {
 	statusOf := func(node string) *api.Status {
 		return &api.Status{Alarms: []api.Alarm{
 			{Code: alarm.Volume.Code, Object: "db", Member: node, Text: "this node cannot read db", Remedy: "check this node's disk, and rejoin this member"},
-			{Code: alarm.Down.Code, Object: "db", Member: node, Text: "db is down", Remedy: "start it"},
+			{Code: alarm.Down.Code, Object: "db", Member: node, Text: "db failed on c: this node is full", Remedy: "start it"},
 		}}
 	}
 	st := statusOf("b")
@@ -23,7 +23,7 @@ func TestAnAlarmOfAnotherNodeNamesThatNode(t *testing.T) {
 	}
 	want := []string{
 		"this node cannot read db: check this node's disk, and rejoin this member",
-		"db is down: start it",
+		"db failed on c: this node is full: start it",
 		"node a cannot read db: check node a's disk, and rejoin member a",
 	}
 	if !slices.Equal(got, want) {

@@ -90,7 +90,7 @@ func (b *Reporter) addOtherNodes(ctx context.Context, st *api.Status) map[string
 	for i := range st.Services {
 		if sv := &st.Services[i]; sv.Note == "" && sv.Active != "" {
 			if o := others[sv.Active]; o != nil && o.Service(sv.Name) != nil && sv.State == api.StateFailed {
-				sv.Note = saidBy(sv.Active, o.Service(sv.Name).Note)
+				sv.Note = o.Service(sv.Name).Note
 			}
 		}
 	}
@@ -115,8 +115,10 @@ func alarmsOf(st *api.Status, node string, other *api.Status) {
 }
 
 // saidBy names another node wherever its text refers to itself. The reader would take "this node" for the local one.
+// What follows a colon is left unchanged, because it can be a quotation from any node or program.
 func saidBy(node, text string) string {
-	return strings.ReplaceAll(strings.ReplaceAll(text, "this node", "node "+node), "this member", "member "+node)
+	own, _, _ := strings.Cut(text, ": ")
+	return strings.NewReplacer("this node", "node "+node, "this member", "member "+node).Replace(own) + text[len(own):]
 }
 
 func (b *Reporter) alarms(st *api.Status) {
