@@ -354,6 +354,7 @@ func TestRandomPowerCuts(t *testing.T) {
 				if g.survive(powerFailures[g.r.IntN(len(powerFailures))]) {
 					small++
 				}
+				noErr(t, os.RemoveAll(g.backing(g.standby)+"/divergent")) // the sets of a long run would fill the disk
 			}
 			t.Logf("%d of %d resyncs compared less than the table, or were interrupted", small, *powerCuts)
 		})
