@@ -270,7 +270,9 @@ func (s *standbyCopy) noteMissingLocked(op *replication.Op, r tree.Applied) {
 
 // settle ends the redo after a start.
 func (a *applier) settle() error {
-	a.s.dropInterruptedCreates()
+	if err := a.s.repairLostOperations(); err != nil {
+		return err
+	}
 	for _, v := range a.s.cfg.Volumes {
 		if err := v.Tree.Settle(); err != nil {
 			return fmt.Errorf("volume %s: %w", v.Name, err)
@@ -317,14 +319,22 @@ func (a *applier) failed(ctx context.Context, err error) {
 	}
 }
 
-// dropInterruptedCreates removes what a power failure has left of creates that the journal has lost.
-func (s *standbyCopy) dropInterruptedCreates() {
+// repairLostOperations cleans up after a power failure, for the creates and renames that the journal has lost.
+func (s *standbyCopy) repairLostOperations() error {
 	s.mu.Lock()
-	dirty := s.dirty
+	dirty, resyncing := s.dirty, s.disk.state.Inconsistent
 	s.mu.Unlock()
-	if dirty {
-		for _, v := range s.cfg.Volumes {
-			v.Tree.DropEmptyStrays()
+	if !dirty {
+		return nil
+	}
+	for _, v := range s.cfg.Volumes {
+		v.Tree.DropEmptyStrays()
+		if resyncing { // the source decides where the files belong
+			continue
+		}
+		if err := v.Tree.ReturnDisplaced(); err != nil {
+			return fmt.Errorf("volume %s: %w", v.Name, err)
 		}
 	}
+	return nil
 }

@@ -61,6 +61,7 @@ type Tree interface {
 	Apply(op *replication.Op) (tree.Applied, error)
 	Settle() error
 	DropEmptyStrays()
+	ReturnDisplaced() error
 	Unsettle()
 	InLimbo() []replication.FileID // settled: what is without a name and open on the active
 	Sync() error

@@ -41,7 +41,9 @@ func (s *Stream) Lead(ctx context.Context, epoch cluster.Epoch) (cluster.Positio
 func (s *Stream) ready(epoch cluster.Epoch) error {
 	var top replication.FileID
 	left := make([][]replication.FileID, len(s.cfg.Volumes))
-	s.copy.dropInterruptedCreates()
+	if err := s.copy.repairLostOperations(); err != nil {
+		return err
+	}
 	for i, v := range s.cfg.Volumes {
 		if err := v.Tree.Settle(); err != nil {
 			return fmt.Errorf("volume %s: %w", v.Name, err)

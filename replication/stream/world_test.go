@@ -469,6 +469,8 @@ func keys(m map[replication.FileID]string) []replication.FileID {
 
 func (t *memTree) DropEmptyStrays() {}
 
+func (t *memTree) ReturnDisplaced() error { return nil }
+
 func (t *memTree) SyncChanged() error { return t.Sync() }
 func (t *memTree) StoreTimes() error  { return nil }
 func (t *memTree) WriteBehind()       {}

@@ -28,9 +28,13 @@ type limbo struct {
 	mu    sync.Mutex
 	why   map[FileID]byte
 	wants map[FileID]place // of parked ones
+
+	origins map[FileID]*place // see noteOrigin
 }
 
-func (l *limbo) init() { l.why, l.wants = map[FileID]byte{}, map[FileID]place{} }
+func (l *limbo) init() {
+	l.why, l.wants, l.origins = map[FileID]byte{}, map[FileID]place{}, map[FileID]*place{}
+}
 
 func (l *limbo) get(id FileID) byte {
 	l.mu.Lock()
@@ -296,7 +300,7 @@ func (t *Tree) Settle() error {
 	waiting := len(t.limbo.wants)
 	t.limbo.mu.Unlock()
 	if waiting > 0 {
-		return fmt.Errorf("%d directories of %s have no parent after the journal was replayed: %w", waiting, t.dir, ErrDiverged)
+		return fmt.Errorf("%d files or directories of %s have no parent after the journal was replayed: %w", waiting, t.dir, ErrDiverged)
 	}
 	if err := t.checkStrays(); err != nil {
 		return err
@@ -306,6 +310,7 @@ func (t *Tree) Settle() error {
 			return err
 		}
 	}
+	t.limbo.forgetOrigins()
 	t.settled.Store(true)
 	return nil
 }

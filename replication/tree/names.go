@@ -228,6 +228,7 @@ func (t *Tree) unlink(op *replication.Op) error {
 
 // removed takes the name from id, if the entry is that; if it is of a later state, and the operation says that id is open without a name, limbo says so too.
 func (t *Tree) removed(e *at, id FileID, open bool) error {
+	t.noteNoOrigin(id)
 	if e.n != nil && e.now == id {
 		if err := t.detach(e, open); err != nil {
 			return err
@@ -265,6 +266,8 @@ func (t *Tree) rename(op *replication.Op) error {
 	if err != nil {
 		return err
 	}
+	t.noteOrigin(op.ID, from)
+	t.noteNoOrigin(op.Before)
 	switch exact := from.n != nil && to.n != nil && from.now == op.ID && to.now == op.Before; {
 	case exact:
 		err = t.renameExact(op, from, to)
@@ -374,6 +377,8 @@ func (t *Tree) exchange(op *replication.Op) error {
 	if err != nil {
 		return err
 	}
+	t.noteOrigin(op.ID, from)
+	t.noteOrigin(op.Before, to)
 	exact := from.n != nil && to.n != nil && from.now == op.ID && to.now == op.Before
 	if exact {
 		err = unix.Renameat2(from.fd, from.name, to.fd, to.name, unix.RENAME_EXCHANGE)

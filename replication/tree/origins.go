@@ -1,0 +1,54 @@
+package tree
+
+// After a power failure, the files can be ahead of the journal. A replayed rename can then take an inode from a name that
+// a lost operation gave it, and find its target occupied. No record remains that would bring the inode back from limbo.
+
+// noteOrigin remembers where a replay has found an inode that it is about to move.
+func (t *Tree) noteOrigin(id FileID, e *at) {
+	if t.settled.Load() || e.n == nil || e.now != id {
+		return
+	}
+	t.limbo.mu.Lock()
+	defer t.limbo.mu.Unlock()
+	if _, known := t.limbo.origins[id]; !known {
+		t.limbo.origins[id] = &place{e.dir, e.name}
+	}
+}
+
+// noteNoOrigin marks an inode that the replay itself creates or removes, and that therefore must not be returned.
+func (t *Tree) noteNoOrigin(id FileID) {
+	if t.settled.Load() {
+		return
+	}
+	t.limbo.mu.Lock()
+	defer t.limbo.mu.Unlock()
+	t.limbo.origins[id] = nil
+}
+
+func (l *limbo) forgetOrigins() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.origins = map[FileID]*place{}
+}
+
+// ReturnDisplaced makes Settle return each inode that replayed renames have left in limbo to where they found it, instead
+// of deleting it. Settle fails if that name is occupied. Call it only if the files can be ahead of the journal.
+func (t *Tree) ReturnDisplaced() error {
+	t.ns.Lock()
+	defer t.ns.Unlock()
+	if err := t.retry(); err != nil { // the place that the journal names comes first
+		return err
+	}
+	for _, id := range t.limbo.all(isParked) {
+		t.limbo.mu.Lock()
+		origin := t.limbo.origins[id]
+		t.limbo.mu.Unlock()
+		if origin == nil {
+			continue
+		}
+		if err := t.wait(id, *origin); err != nil {
+			return fail("record the place of the file", id, err)
+		}
+	}
+	return nil
+}
