@@ -14,6 +14,7 @@ func TestAReplayKeepsWhatALostRenameHasMovedBack(t *testing.T) {
 		{"nesting", "mkdir d p; echo data >p/f; mv d e; mv e p/d", "mv p/d d; mv p d/p", "grep data d/p/f"},
 		{"symlink", "ln -s x a; mv a b", "mv b a; touch b", "test -L a"},
 		{"saved twice", "echo 1 >tmp; mv tmp f", "echo 2 >tmp; mv tmp f", "test ! -e tmp; grep 2 f"},
+		{"open", "echo 1 >tmp; mv tmp f", "exec 3<f; sleep 5 >/dev/null 2>&1 & echo 2 >tmp; mv tmp f", "test ! -e tmp; grep 2 f"},
 		{"deleted", "touch a; mv a b; rm b", "touch b", "test ! -e a"},
 		{"replaced", "touch a c; mv a b; mv c b", "mv b d; touch b", "test ! -e a -a ! -e c"},
 	}

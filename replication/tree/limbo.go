@@ -300,7 +300,7 @@ func (t *Tree) Settle() error {
 	waiting := len(t.limbo.wants)
 	t.limbo.mu.Unlock()
 	if waiting > 0 {
-		return fmt.Errorf("%d files or directories of %s have no parent after the journal was replayed: %w", waiting, t.dir, ErrDiverged)
+		return fmt.Errorf("%d directories of %s have no parent after the journal was replayed: %w", waiting, t.dir, ErrDiverged)
 	}
 	if err := t.checkStrays(); err != nil {
 		return err

@@ -144,6 +144,9 @@ func (t *Tree) place(id FileID, e *at) error {
 	}
 	defer t.release(n)
 	if t.limbo.has(id) {
+		if !t.settled.Load() {
+			t.limbo.origin(id) // a name that the replay gives it is not an origin
+		}
 		switch err := t.fromLimbo(id, e.fd, e.name); err {
 		case nil:
 			e.now = id

@@ -1,5 +1,7 @@
 package tree
 
+import "fmt"
+
 // After a power failure, the files can be ahead of the journal. A replayed rename can then take an inode from a name that
 // a lost operation gave it, and find its target occupied. No record remains that would bring the inode back from limbo.
 
@@ -31,24 +33,44 @@ func (l *limbo) forgetOrigins() {
 	l.origins = map[FileID]*place{}
 }
 
-// ReturnDisplaced makes Settle return each inode that replayed renames have left in limbo to where they found it, instead
-// of deleting it. Settle fails if that name is occupied. Call it only if the files can be ahead of the journal.
+// origin returns nil if an inode has none, and makes that final.
+func (l *limbo) origin(id FileID) *place {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	at := l.origins[id]
+	l.origins[id] = at
+	return at
+}
+
+// ReturnDisplaced returns each inode that replayed renames have left in limbo to where they found it, so that Settle does
+// not delete it. It fails with ErrDiverged if that name is occupied. Call it only if the files can be ahead of the journal.
 func (t *Tree) ReturnDisplaced() error {
 	t.ns.Lock()
 	defer t.ns.Unlock()
-	if err := t.retry(); err != nil { // the place that the journal names comes first
-		return err
-	}
-	for _, id := range t.limbo.all(isParked) {
-		t.limbo.mu.Lock()
-		origin := t.limbo.origins[id]
-		t.limbo.mu.Unlock()
-		if origin == nil {
-			continue
+	for {
+		if err := t.retry(); err != nil { // the place that the journal names comes first
+			return err
 		}
-		if err := t.wait(id, *origin); err != nil {
-			return fail("record the place of the file", id, err)
+		returned, left := 0, 0
+		for _, id := range t.limbo.all(isParked) {
+			origin := t.limbo.origin(id)
+			if origin == nil {
+				continue
+			}
+			switch done, err := t.placeWaiting(id, *origin); {
+			case err != nil:
+				return err
+			case done:
+				returned++
+			default:
+				left++
+			}
+		}
+		if left == 0 {
+			return nil
+		}
+		if returned == 0 {
+			return fmt.Errorf("%d renamed files of %s have no name after the journal was replayed: %w", left, t.dir, ErrDiverged)
 		}
 	}
-	return nil
 }
