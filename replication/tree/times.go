@@ -91,12 +91,18 @@ func (t *Tree) writeTime(n *inode) error {
 	if err != nil {
 		return err
 	}
-	if at := n.mtime.Load(); at != omit {
-		if err := setTimes(fd, omit, at); err != nil {
+	for {
+		mtime, ctime := n.mtime.Load(), n.ctime.Load()
+		if mtime != omit {
+			if err := setTimes(fd, omit, mtime); err != nil {
+				return err
+			}
+		}
+		// A concurrent flush may have written newer times, which this one has overwritten.
+		if err := t.keepChangeTime(n, fd); err != nil || n.waiting.Load() || n.mtime.Load() == mtime && n.ctime.Load() == ctime {
 			return err
 		}
 	}
-	return t.keepChangeTime(n, fd)
 }
 
 // SetChangeTime makes at the change time of an inode that a resync has brought to the source's state in all else.
