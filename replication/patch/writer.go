@@ -93,7 +93,7 @@ func (w *writer) flush() error {
 			}
 		}
 		err := w.Disk(bulk(v.Tree, op), func() error {
-			_, err := v.Tree.Apply(op)
+			_, err := v.Tree.ApplyRecord(op, seq)
 			return err
 		})
 		if v.Log.Done(seq, err); err != nil {

@@ -196,7 +196,7 @@ func (t snapshotTree) Reserve(op *replication.Op) error {
 	return t.scratch.Reserve(len(op.Data))
 }
 
-func (t snapshotTree) Apply(op *replication.Op) (a tree.Applied, err error) {
+func (t snapshotTree) ApplyRecord(op *replication.Op, _ volume.Ticket) (a tree.Applied, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	op.Volume = t.volume

@@ -110,7 +110,6 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if s.hasOldFiles(set) {
 		st.Clean, st.Boot = false, ""
 	}
-	w.dirty = s.doubts(&st)
 	var volumes []stream.Volume
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
@@ -119,7 +118,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 			return ready, fmt.Errorf("volume %s/%s: %w", s.Service, v.Name, err)
 		}
 		ready.Warnings = append(ready.Warnings, t.Warnings()...)
-		w.trees = append(w.trees, t)
+		w.trees, w.dirty = append(w.trees, t), s.beginReplay(t, w.journal, &st)
 		mode, ok := insync.ParseMode(v.Mode)
 		if !ok {
 			return ready, fmt.Errorf("volume %s/%s: unknown mode %q", s.Service, v.Name, v.Mode)

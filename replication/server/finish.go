@@ -54,7 +54,7 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 		return err
 	}
 	defer j.Close()
-	dirty := s.doubts(&st)
+	var dirty bool
 	c := stream.Config{Self: insync.Run{Member: 1, Inc: 1}, Cluster: data, Service: service, Journal: j, State: st, Now: boottime, Log: log,
 		Store: func(st journal.State) error {
 			st.Clean = st.Clean && !dirty
@@ -66,6 +66,7 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 			return err
 		}
 		defer t.Close()
+		dirty = s.beginReplay(t, j, &c.State)
 		c.Volumes = append(c.Volumes, stream.Volume{Name: volumes[i].Name, Mode: insync.Sync, Tree: t})
 	}
 	w, err := stream.New(c)

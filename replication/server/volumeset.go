@@ -76,7 +76,7 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 				continue
 			}
 			defer t.Close()
-			trees[i] = t
+			trees[i], w.dirty = t, w.start.beginReplay(t, w.journal, st)
 		}
 		if err := w.applyJournal(ctx, trees); errors.Is(err, tree.ErrDiverged) {
 			st.Inconsistent, st.Why = true, err.Error()
@@ -146,22 +146,30 @@ func (w *works) applyJournal(ctx context.Context, trees []*tree.Tree) error {
 		case op.Volume == 0 || int(op.Volume) > len(trees):
 			err = fmt.Errorf("volume %d does not belong to the service", op.Volume)
 		case trees[op.Volume-1] != nil:
-			_, err = trees[op.Volume-1].Apply(&op)
+			_, err = trees[op.Volume-1].ApplyRecord(&op, next)
 		}
 		if err != nil {
 			return fmt.Errorf("operation %d: %w", next, err)
 		}
 		rest = rest[h.Len:]
 	}
+	if err := eachTree(trees, (*tree.Tree).Sync); err != nil {
+		return err
+	}
+	if err := w.journal.Checkpoint(last); err != nil { // before Settle, in case a tree is ahead of the journal (D19)
+		return err
+	}
+	return eachTree(trees, func(t *tree.Tree) error { return errors.Join(t.Settle(), t.Sync()) })
+}
+
+// eachTree skips the trees that are nil.
+func eachTree(trees []*tree.Tree, do func(*tree.Tree) error) (err error) {
 	for _, t := range trees {
-		if t == nil {
-			continue
-		}
-		if err := errors.Join(t.Settle(), t.Sync()); err != nil {
-			return err
+		if t != nil && err == nil {
+			err = do(t)
 		}
 	}
-	return w.journal.Checkpoint(last)
+	return err
 }
 
 // snapshotAdded extends the snapshot of a replica in repair to the added volumes, so that it stays promotable.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/replication"
@@ -124,6 +125,7 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	}
 	s.mu.Lock()
 	preserved, repairing := s.disk.state.Preserved != nil, s.disk.state.Inconsistent
+	replaying, touched := !s.trees.settled && !repairing, s.trees.touched
 	s.mu.Unlock()
 	var b []byte
 	if c, ok := a.fromMemory(from, preserved); ok {
@@ -137,6 +139,9 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	}
 	if err == nil && preserved {
 		err = s.prepareChunk(b)
+	}
+	if err == nil && replaying && max(touched, lastOf(b)) > s.cfg.Journal.Durable() {
+		err = s.disk.syncJournal() // a replay moves names temporarily, and only its later records bring them back (D19)
 	}
 	if err == nil && !repairing { // a repair ends with a checkpoint
 		err = s.disk.intendAll(b)
@@ -173,7 +178,7 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 			err = s.disk.barrier()
 		}
 		if err == nil {
-			err = s.applyOne(&op)
+			err = s.applyOne(&op, h.Pos.Seq)
 		}
 		if err != nil {
 			a.close() // it is tried again from its chunk's beginning
@@ -219,14 +224,14 @@ func chunkSize(preserved bool) int {
 	return applyChunk
 }
 
-func (s *standbyCopy) applyOne(op *replication.Op) error {
+func (s *standbyCopy) applyOne(op *replication.Op, seq uint64) error {
 	if int(op.Volume) > len(s.cfg.Volumes) {
 		return fmt.Errorf("volume %d does not belong to the service", op.Volume)
 	}
 	if op.Kind == replication.Mark {
 		return nil
 	}
-	r, err := s.cfg.Volumes[op.Volume-1].Tree.Apply(op)
+	r, err := s.cfg.Volumes[op.Volume-1].Tree.ApplyRecord(op, seq)
 	if err != nil {
 		return err
 	}
@@ -270,13 +275,8 @@ func (s *standbyCopy) noteMissingLocked(op *replication.Op, r tree.Applied) {
 
 // settle ends the redo after a start.
 func (a *applier) settle() error {
-	if err := a.s.repairLostOperations(); err != nil {
+	if err := a.s.settleTrees(); err != nil {
 		return err
-	}
-	for _, v := range a.s.cfg.Volumes {
-		if err := v.Tree.Settle(); err != nil {
-			return fmt.Errorf("volume %s: %w", v.Name, err)
-		}
 	}
 	a.s.mu.Lock()
 	a.s.trees.settled = true
@@ -319,20 +319,15 @@ func (a *applier) failed(ctx context.Context, err error) {
 	}
 }
 
-// repairLostOperations cleans up after a power failure, for the creates and renames that the journal has lost.
-func (s *standbyCopy) repairLostOperations() error {
-	s.mu.Lock()
-	dirty, resyncing := s.dirty, s.disk.state.Inconsistent
-	s.mu.Unlock()
-	if !dirty {
-		return nil
+// settleTrees ends a replay. Trees that were ahead of the journal get a checkpoint first, so that it is never replayed over them again (D19).
+func (s *standbyCopy) settleTrees() error {
+	if slices.ContainsFunc(s.cfg.Volumes, func(v Volume) bool { return v.Tree.Ahead() }) {
+		if err := s.disk.checkpoint(); err != nil {
+			return err
+		}
 	}
 	for _, v := range s.cfg.Volumes {
-		v.Tree.DropEmptyStrays()
-		if resyncing { // the source decides where the files belong
-			continue
-		}
-		if err := v.Tree.ReturnDisplaced(); err != nil {
+		if err := v.Tree.Settle(); err != nil {
 			return fmt.Errorf("volume %s: %w", v.Name, err)
 		}
 	}

@@ -19,9 +19,9 @@ type watchedTree struct {
 	before func(*replication.Op)
 }
 
-func (t watchedTree) Apply(op *replication.Op) (tree.Applied, error) {
+func (t watchedTree) ApplyRecord(op *replication.Op, seq uint64) (tree.Applied, error) {
 	t.before(op)
-	return t.Tree.Apply(op)
+	return t.Tree.ApplyRecord(op, seq)
 }
 
 // In mode async nothing else makes a standby sync its journal.

@@ -58,10 +58,9 @@ import (
 
 // Tree is what the stream needs of a volume's backing directory.
 type Tree interface {
-	Apply(op *replication.Op) (tree.Applied, error)
+	ApplyRecord(op *replication.Op, seq uint64) (tree.Applied, error)
 	Settle() error
-	DropEmptyStrays()
-	ReturnDisplaced() error
+	Ahead() bool // of the journal: a checkpoint must precede Settle
 	Unsettle()
 	InLimbo() []replication.FileID // settled: what is without a name and open on the active
 	Sync() error

@@ -41,13 +41,10 @@ func (s *Stream) Lead(ctx context.Context, epoch cluster.Epoch) (cluster.Positio
 func (s *Stream) ready(epoch cluster.Epoch) error {
 	var top replication.FileID
 	left := make([][]replication.FileID, len(s.cfg.Volumes))
-	if err := s.copy.repairLostOperations(); err != nil {
+	if err := s.copy.settleTrees(); err != nil {
 		return err
 	}
 	for i, v := range s.cfg.Volumes {
-		if err := v.Tree.Settle(); err != nil {
-			return fmt.Errorf("volume %s: %w", v.Name, err)
-		}
 		left[i] = v.Tree.InLimbo()
 		top = max(top, v.Tree.MaxID())
 	}
@@ -110,7 +107,7 @@ func (s *Stream) forget(left [][]replication.FileID) {
 			if err != nil {
 				return
 			}
-			_, err = s.cfg.Volumes[i].Tree.Apply(&op)
+			_, err = s.cfg.Volumes[i].Tree.ApplyRecord(&op, seq)
 			l.Done(seq, err)
 		}
 	}

@@ -467,9 +467,9 @@ func keys(m map[replication.FileID]string) []replication.FileID {
 	return slices.Sorted(maps.Keys(m))
 }
 
-func (t *memTree) DropEmptyStrays() {}
+func (t *memTree) Ahead() bool { return false }
 
-func (t *memTree) ReturnDisplaced() error { return nil }
+func (t *memTree) ApplyRecord(op *replication.Op, _ uint64) (tree.Applied, error) { return t.Apply(op) }
 
 func (t *memTree) SyncChanged() error { return t.Sync() }
 func (t *memTree) StoreTimes() error  { return nil }

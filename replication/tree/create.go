@@ -76,7 +76,6 @@ func (t *Tree) createLater(op *replication.Op, e *at) (Stat, error) {
 		return Stat{}, err
 	}
 	if !t.index.has(op.ID) {
-		t.noteNoOrigin(op.ID)
 		if ok {
 			return t.make(op, e.n, e.fd, e.name)
 		}

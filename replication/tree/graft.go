@@ -167,7 +167,6 @@ func (t *Tree) unplaceAt(dir FileID, name string) error {
 	if e.now == noID {
 		err = t.removeAll(e.fd, name)
 	} else {
-		t.noteNoOrigin(e.now)
 		err = t.unplace(e)
 	}
 	t.stampTimes(e.n, s.Mtime, s.Ctime)

@@ -28,13 +28,9 @@ type limbo struct {
 	mu    sync.Mutex
 	why   map[FileID]byte
 	wants map[FileID]place // of parked ones
-
-	origins map[FileID]*place // see noteOrigin
 }
 
-func (l *limbo) init() {
-	l.why, l.wants, l.origins = map[FileID]byte{}, map[FileID]place{}, map[FileID]*place{}
-}
+func (l *limbo) init() { l.why, l.wants = map[FileID]byte{}, map[FileID]place{} }
 
 func (l *limbo) get(id FileID) byte {
 	l.mu.Lock()
@@ -310,7 +306,9 @@ func (t *Tree) Settle() error {
 			return err
 		}
 	}
-	t.limbo.forgetOrigins()
+	if err := t.clearMarker(); err != nil {
+		return err
+	}
 	t.settled.Store(true)
 	return nil
 }
@@ -319,10 +317,11 @@ func (t *Tree) Settle() error {
 func (t *Tree) Unsettle() {
 	t.ns.Lock()
 	t.settled.Store(false)
+	t.marker.replay.Store(nil)
 	t.ns.Unlock()
 }
 
-// DropEmptyStrays removes the empty files and directories that have no id. After a power failure they are what is left of
+// DropEmptyStrays removes the entries that have no id, except files and directories with content. After a power failure they are what is left of
 // a create whose record was lost, so no redo removes them. Call it before Settle, which reports whatever remains.
 func (t *Tree) DropEmptyStrays() {
 	t.ns.Lock()
@@ -347,7 +346,7 @@ func dropIfEmptyStray(dir int, name string) {
 	switch typ := st.Mode & unix.S_IFMT; {
 	case typ == unix.S_IFDIR:
 		_ = unix.Unlinkat(dir, name, unix.AT_REMOVEDIR) // fails unless it is empty
-	case typ == unix.S_IFREG && st.Size == 0:
+	case typ != unix.S_IFREG || st.Size == 0:
 		_ = unix.Unlinkat(dir, name, 0)
 	}
 }

@@ -144,9 +144,6 @@ func (t *Tree) place(id FileID, e *at) error {
 	}
 	defer t.release(n)
 	if t.limbo.has(id) {
-		if !t.settled.Load() {
-			t.limbo.origin(id) // a name that the replay gives it is not an origin
-		}
 		switch err := t.fromLimbo(id, e.fd, e.name); err {
 		case nil:
 			e.now = id
@@ -231,7 +228,6 @@ func (t *Tree) unlink(op *replication.Op) error {
 
 // removed takes the name from id, if the entry is that; if it is of a later state, and the operation says that id is open without a name, limbo says so too.
 func (t *Tree) removed(e *at, id FileID, open bool) error {
-	t.noteNoOrigin(id)
 	if e.n != nil && e.now == id {
 		if err := t.detach(e, open); err != nil {
 			return err
@@ -269,8 +265,6 @@ func (t *Tree) rename(op *replication.Op) error {
 	if err != nil {
 		return err
 	}
-	t.noteOrigin(op.ID, from)
-	t.noteNoOrigin(op.Before)
 	switch exact := from.n != nil && to.n != nil && from.now == op.ID && to.now == op.Before; {
 	case exact:
 		err = t.renameExact(op, from, to)
@@ -380,8 +374,6 @@ func (t *Tree) exchange(op *replication.Op) error {
 	if err != nil {
 		return err
 	}
-	t.noteOrigin(op.ID, from)
-	t.noteOrigin(op.Before, to)
 	exact := from.n != nil && to.n != nil && from.now == op.ID && to.now == op.Before
 	if exact {
 		err = unix.Renameat2(from.fd, from.name, to.fd, to.name, unix.RENAME_EXCHANGE)

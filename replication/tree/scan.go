@@ -66,7 +66,7 @@ func (t *Tree) scanLimbo() error {
 		return fmt.Errorf("cannot list %s: %w", filepath.Join(t.dir, limboName), err)
 	}
 	for _, name := range names {
-		if name == snapshotName {
+		if name == snapshotName || name == markerName {
 			continue
 		}
 		id, err := idAt(t.limbofd, name)

@@ -11,6 +11,9 @@
 // What makes this more than registers is that an inode must live until its last name is settled, that a directory has one place only, and that places must not
 // form a circle: an inode that has no place at the moment waits in limbo, and goes only when Settle says that the redo is complete.
 //
+// This argument requires the replay to reach the last operation that the tree contains. ApplyRecord and BeginReplay handle a journal that has lost
+// its end in a power failure.
+//
 // # What callers must do
 //
 // Operations on one inode or one directory are applied in the order of their positions (a rename is one on the inode, on what it replaces, and on both
@@ -65,6 +68,7 @@ type Tree struct {
 	limbofd int
 	mnt     int32
 	piece   int64 // the most that is written at once, in bytes
+	order   commitOrder
 
 	index index
 	cache cache
@@ -74,6 +78,7 @@ type Tree struct {
 	settled atomic.Bool
 
 	limbo    limbo
+	marker   marker
 	times    dirty
 	unsynced unsynced
 	room     room
@@ -141,7 +146,7 @@ func Open(dir string, opt Options) (*Tree, error) {
 	if err := check(dir, opt.Mount); err != nil {
 		return nil, err
 	}
-	t := &Tree{dir: dir, opt: opt.withDefaults(), rootfd: -1, limbofd: -1}
+	t := &Tree{dir: dir, opt: opt.withDefaults(), rootfd: -1, limbofd: -1, marker: marker{fd: -1}}
 	t.index.init()
 	t.cache.init(t)
 	t.limbo.init()
@@ -163,7 +168,10 @@ func (t *Tree) open() (err error) {
 			return fmt.Errorf("cannot open %s: %w; a backing directory must contain %s and %s. Create it with `hanode volume adopt`, or rebuild the replica with `hanode volume replace`", path, err, treeName, limboName)
 		}
 	}
-	t.piece = pieceOn(t.rootfd)
+	t.piece, t.order = pieceOn(t.rootfd), commitOrderOn(t.rootfd)
+	if err := t.openMarker(); err != nil {
+		return err
+	}
 	if err := t.probe(); err != nil {
 		return err
 	}
@@ -239,7 +247,7 @@ func (t *Tree) Close() error {
 	}
 	t.snapshot.Swap(nil).close()
 	t.cache.closeAll()
-	for _, fd := range []*int{&t.rootfd, &t.limbofd} {
+	for _, fd := range []*int{&t.rootfd, &t.limbofd, &t.marker.fd} {
 		if *fd >= 0 {
 			unix.Close(*fd)
 			*fd = -1

@@ -92,7 +92,7 @@ func (u *unsynced) begin() (ids []FileID, all bool, done func()) {
 // other programs on the same file system.
 func (t *Tree) SyncChanged() error {
 	ids, all, done := t.unsynced.begin()
-	if all || !t.settled.Load() {
+	if all || !t.settled.Load() || t.order == orderedExceptFsync { // no name may become durable before the marker
 		return t.Sync()
 	}
 	if err := t.StoreTimes(); err != nil {

@@ -368,7 +368,7 @@ func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err
 
 // apply brings an operation that the log has let go into the tree. bulk is how many bytes it frees or allots.
 func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, err error) {
-	do := func() (err error) { a, err = v.tree.Apply(op); return err }
+	do := func() (err error) { a, err = v.tree.ApplyRecord(op, t); return err }
 	switch {
 	case bulk > 0 && v.cfg.Bulk != nil:
 		err = v.cfg.Bulk(bulk, do)

@@ -25,7 +25,7 @@ type Tree interface {
 	Inherit(parent replication.FileID, mode, umask, uid, gid uint32) (tree.Born, error)
 	NextID() replication.FileID
 	Reserve(*replication.Op) error
-	Apply(*replication.Op) (tree.Applied, error)
+	ApplyRecord(*replication.Op, Ticket) (tree.Applied, error)
 }
 
 // File is a regular file of a Tree, for reading.

@@ -1,10 +1,12 @@
 package faultfs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -24,7 +26,8 @@ const (
 	noLogFlush    = 2
 )
 
-// NewExt4 mounts an empty file system of a size in bytes, or skips the test.
+// NewExt4 mounts an empty file system of a size in bytes, or skips the test. HANODE_MKFS replaces the command that
+// creates it, for example with "mkfs.xfs". That file system must support the shutdown ioctl.
 func NewExt4(t testing.TB, size int64) *Ext4 {
 	t.Helper()
 	base := t.TempDir()
@@ -35,8 +38,12 @@ func NewExt4(t testing.TB, size int64) *Ext4 {
 	t.Cleanup(func() { unix.Unmount(base, unix.MNT_DETACH) })
 	d.must(os.Mkdir(d.Dir, 0o700))
 	d.must(os.WriteFile(d.image, nil, 0o600))
+	mkfs := []string{"mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0"}
+	if other := strings.Fields(os.Getenv("HANODE_MKFS")); len(other) > 0 {
+		mkfs, size = other, max(size, 1<<30)
+	}
 	d.must(os.Truncate(d.image, size))
-	for _, cmd := range [][]string{{"mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", d.image}, d.mountCommand()} {
+	for _, cmd := range [][]string{append(mkfs, d.image), d.mountCommand()} {
 		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
 			t.Skipf("%s: %v: %s", cmd[0], err, out)
 		}
@@ -50,6 +57,14 @@ func (d *Ext4) must(err error) {
 	d.t.Helper()
 	if err != nil {
 		d.t.Error(err) // Cut may run on any goroutine
+	}
+}
+
+// Commit makes ext4 or XFS commit its metadata, as it does every few seconds, without writing back any file.
+func (d *Ext4) Commit() {
+	root, err := os.Open(d.Dir)
+	if d.must(err); err == nil {
+		d.must(errors.Join(root.Chmod(0o755), root.Sync(), root.Close()))
 	}
 }
 

@@ -1,0 +1,126 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+var lostOperations = []struct{ name, synced, unsynced, check string }{
+	{"file", "echo data >a; mv a b", "mv b a; touch b", "grep data a"},
+	{"directory", "mkdir a; echo data >a/f; mv a b", "mv b a; mkdir b", "grep data a/f"},
+	{"nesting", "mkdir d p; echo data >p/f; mv d e; mv e p/d", "mv p/d d; mv p d/p", "grep data d/p/f"},
+	{"symlink", "ln -s x a; mv a b", "mv b a; touch b", "test -L a"},
+	{"link and unlink", "echo data >a; ln a b; rm a", "mv b a; touch b", "grep data a"},
+	{"removed link", "echo data >a; ln a h; rm h; mv a b", "mv b a; touch b", "grep data a"},
+	{"replaced directory", "echo data >a; mkdir d; mv a d/a", "mv d/a a; rmdir d; mkdir d", "grep data a"},
+	{"occupied", "echo data >a; mv a b; touch a", "mv b a; touch b", "grep data a"},
+	{"recycled segment", "echo data >tmp; mv tmp 1", "mv 1 2", "test ! -e 1; grep data 2"},
+	{"saved twice", "echo 1 >tmp; mv tmp f", "echo 2 >tmp; mv tmp f", "test ! -e tmp; grep 2 f"},
+	{"open", "echo 1 >tmp; mv tmp f", "exec 3<f; sleep 5 >/dev/null 2>&1 & echo 2 >tmp; mv tmp f", "test ! -e tmp; grep 2 f"},
+	{"deleted", "touch a; mv a b; rm b", "touch b", "test ! -e a"},
+	{"replaced", "touch a c; mv a b; mv c b", "mv b d; touch b", "test ! -e a -a ! -e c"},
+}
+
+// Both nodes lose power after operations that have reached only the files. Every way to replay the journal must keep them.
+func TestAReplayKeepsTheNamesOfLostOperations(t *testing.T) {
+	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 256<<20)
+	for _, recovery := range []struct {
+		name string
+		run  func()
+	}{
+		{"active", func() {}},
+		{"standby", func() { g.active, g.standby = g.standby, g.active }},
+		{"second power failure", func() {
+			g.start(g.active)
+			g.promote(g.active, false)
+			g.cut(g.active)
+		}},
+		{"release", func() {
+			volumes := []cluster.VolumeSpec{{Name: "data", Backing: g.backing(g.active), JournalSize: 32 << 20}}
+			noErr(t, Finish(t.Context(), g.ca, "db", "another boot", volumes, slog.New(slog.DiscardHandler)))
+		}},
+	} {
+		sh := func(name, script string) {
+			dir := filepath.Join(g.active.base, "mnt", recovery.name, name)
+			if out, err := exec.Command("sh", "-ec", `mkdir -p "$0"; cd "$0"; `+script, dir).CombinedOutput(); err != nil {
+				t.Errorf("%s, %s: %s: %v: %s", recovery.name, name, script, err, out)
+			}
+		}
+		for _, c := range lostOperations {
+			sh(c.name, c.synced)
+		}
+		g.commit()
+		for _, c := range lostOperations {
+			sh(c.name, c.unsynced)
+		}
+		g.settle()
+		g.cut(g.active, g.standby)
+		recovery.run()
+		g.start(g.active)
+		g.promote(g.active, false)
+		for _, c := range lostOperations {
+			sh(c.name, c.check)
+		}
+		g.rejoin()
+	}
+}
+
+// namesBelow lists each path with its file ID.
+func namesBelow(t *testing.T, dir string) string {
+	var out strings.Builder
+	noErr(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		var st unix.Stat_t
+		if err == nil {
+			err = unix.Lstat(path, &st)
+		}
+		fmt.Fprintf(&out, "%s %x\n", path[len(dir):], st.Ino)
+		return err
+	}))
+	return out.String()
+}
+
+// The backing file system commits at a random point. The volume must have had the recovered names at or after its last sync.
+func TestNamesAfterAPowerFailureAreFromOneInstant(t *testing.T) {
+	g := newPowerRig(t, newCrashWorld(t, cmp.Or(*crashSeed, 1), "sync-on-fsync"), 512<<20)
+	g.writeBack = 0
+	for round := range max(3, *powerCuts/2) {
+		dir := g.active.base + "/mnt/misc"
+		noErr(t, os.MkdirAll(dir, 0o755))
+		noErr(t, scramble(g.r, dir, 40))
+		g.commit()
+		allowed := []string{namesBelow(t, dir)}
+		for range g.r.IntN(40) {
+			noErr(t, scramble(g.r, dir, 1))
+			allowed = append(allowed, namesBelow(t, dir))
+			if g.r.IntN(4) == 0 {
+				g.disks[g.nodes[1+g.r.IntN(2)]].Commit()
+			}
+		}
+		g.cut(g.active, g.standby)
+		if g.r.IntN(2) == 0 {
+			g.active, g.standby = g.standby, g.active
+		}
+		g.start(g.active)
+		g.promote(g.active, false)
+		if got := namesBelow(t, g.active.base+"/mnt/misc"); !slices.Contains(allowed, got) {
+			t.Fatalf("round %d: the volume never had these names:\n%s\nAt the sync:\n%s\nAt the end:\n%s", round, got, allowed[0], allowed[len(allowed)-1])
+		}
+		g.rejoin()
+		noErr(t, os.RemoveAll(g.backing(g.standby)+"/divergent"))
+		if round%5 == 4 { // a small tree uses its names again more often
+			noErr(t, os.RemoveAll(g.active.base+"/mnt/misc"))
+		}
+	}
+}
