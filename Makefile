@@ -182,7 +182,8 @@ test-image: ## Volumes with the image layout: random kills with e2fsck, real dae
 	HANODE_IMAGE=1 $(GO) test ./internal/sandbox/lab -run 'AnImage' -count=1 -v -timeout 0
 
 test-crash-power: ## Cut the power of replicas, and compare them after their resync (KILLS=200, SEED)
-	$(GO) test ./replication/server -run 'RandomPowerCuts|AfterAPowerFailure|StreamsSurvive' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/server -run 'RandomPowerCuts|APowerFailure|StreamsSurvive' -count=1 -v -timeout 0 -power-cuts=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))
+	$(GO) test ./replication/tree -run LostItsEnd -count=1 -v -timeout 0 -lost-tails=$(or $(KILLS),200)00 $(if $(SEED),-seed=$(SEED))
 
 test-crash-rewind: ## Interrupt rewinds with kills, power cuts and site failovers (KILLS=200, SEED)
 	$(GO) test ./replication/server -run InterruptedRewinds -parallel 6 -count=1 -v -timeout 0 -rewind-kills=$(or $(KILLS),200) $(if $(SEED),-crash-seed=$(SEED))

@@ -12,6 +12,7 @@ type Volume struct {
 	Name    string `json:"name"`
 	Backing string `json:"backing"`
 	Path    string `json:"path"`
+	Mount   uint64 `json:"mount,omitempty"` // identifies the mounted file system within State.Boot; 0: unknown
 }
 
 // VolumeChange records that a replica's set of volumes has changed. Records name a volume by its position in the set, so earlier records

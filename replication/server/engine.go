@@ -99,6 +99,9 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if w.mine, err = take(first.Backing); err != nil {
 		return ready, err
 	}
+	if err := s.noteRemount(); err != nil {
+		return ready, err
+	}
 	w.journal, _, err = journal.Open(filepath.Join(first.Backing, "journal"), watchedDisk{w.state.FS, &w.disk}, journal.Limits{Cluster: s.Data, Service: s.Service, Size: first.JournalSize, Bulk: s.bulk()})
 	if err != nil {
 		return ready, err

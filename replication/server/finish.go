@@ -38,6 +38,9 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 		return err
 	}
 	defer mine.Close()
+	if err := s.noteRemount(); err != nil {
+		return err
+	}
 	st, err := journal.LoadState(disk.OS{}, dir, data)
 	switch {
 	case err != nil:
