@@ -1,0 +1,57 @@
+package stream
+
+import (
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/tree"
+)
+
+// refusingTree applies a record only if check allows it.
+type refusingTree struct {
+	Tree
+	check func(op *replication.Op, seq uint64) error
+}
+
+func (t refusingTree) ApplyRecord(op *replication.Op, seq uint64) (tree.Applied, error) {
+	if err := t.check(op, seq); err != nil {
+		return tree.Applied{}, err
+	}
+	return t.Tree.ApplyRecord(op, seq)
+}
+
+// In mode async nothing else makes a standby sync its journal.
+func TestAStandbyRepeatsOnlyDurableRecords(t *testing.T) {
+	g := newGroup(t, 2, insync.Async)
+	var attempts atomic.Int32
+	standby := g.nodes[1]
+	standby.stop()
+	standby.tweak = func(c *Config) {
+		j := c.Journal
+		c.Checkpoint = time.Hour
+		c.Volumes[0].Tree = refusingTree{c.Volumes[0].Tree, func(op *replication.Op, seq uint64) error {
+			switch {
+			case string(op.Data) != "fails once":
+			case attempts.Add(1) == 1:
+				return syscall.EIO
+			case j.Durable() < seq:
+				t.Errorf("record %d is repeated with the journal durable through %d", seq, j.Durable())
+			}
+			return nil
+		}}
+	}
+	standby.start()
+	g.lead(1)
+	eventually(t, "the standby follows", func() bool {
+		st := standby.s.Status()
+		return g.nodes[0].write(1, 1, 0, "x") == nil && st.Source != 0 && !st.Inconsistent && st.Applied > 1
+	})
+	if err := g.nodes[0].write(1, 1, 0, "fails once"); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the standby tries again", func() bool { return attempts.Load() > 1 })
+}
