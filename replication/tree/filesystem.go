@@ -2,12 +2,11 @@ package tree
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 // commitOrder says whether a file system makes changes to its metadata durable in the order in which they were made.
@@ -26,7 +25,7 @@ func commitOrderOn(fd int) commitOrder {
 	}
 	switch uint32(fs.Type) {
 	case unix.EXT4_SUPER_MAGIC:
-		if !ext4LacksJournal(fd) {
+		if !mounts.Ext4LacksJournal("", deviceOf(fd)) {
 			return ordered
 		}
 	case unix.XFS_SUPER_MAGIC, unix.TMPFS_MAGIC:
@@ -35,16 +34,6 @@ func commitOrderOn(fd int) commitOrder {
 		return orderedExceptFsync
 	}
 	return unordered
-}
-
-// ext4LacksJournal is false if sysfs cannot tell, because a journal is the default.
-func ext4LacksJournal(fd int) bool {
-	dir, err := sysfsDir(fd)
-	if err != nil {
-		return false
-	}
-	task, err := os.ReadFile(filepath.Join(dir, "journal_task"))
-	return err == nil && strings.TrimSpace(string(task)) == "<none>"
 }
 
 // MountInstance identifies the file system that contains path, from its first mount to its last unmount, within one boot. That is the
@@ -72,10 +61,10 @@ func sysfsDir(fd int) (string, error) {
 	}
 	switch uint32(fs.Type) {
 	case unix.EXT4_SUPER_MAGIC:
-		name, err := deviceName(fd)
+		name, err := mounts.DeviceName("", deviceOf(fd))
 		return "/sys/fs/ext4/" + name, err
 	case unix.XFS_SUPER_MAGIC:
-		name, err := deviceName(fd)
+		name, err := mounts.DeviceName("", deviceOf(fd))
 		return "/sys/fs/xfs/" + name, err
 	case unix.BTRFS_SUPER_MAGIC:
 		name, err := btrfsUUID(fd)
@@ -84,13 +73,13 @@ func sysfsDir(fd int) (string, error) {
 	return "", unix.EOPNOTSUPP
 }
 
-func deviceName(fd int) (string, error) {
+// deviceOf returns major:minor, or "".
+func deviceOf(fd int) string {
 	st, err := fstat(fd)
 	if err != nil {
-		return "", err
+		return ""
 	}
-	device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)))
-	return filepath.Base(device), err
+	return fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
 }
 
 func btrfsUUID(fd int) (string, error) {

@@ -137,6 +137,7 @@ type FileSystem struct {
 	Options             []string // of the mount and of the superblock
 	Free, Size          int64
 	FreeInodes, Inodes  int64 // 0 inodes: no limit
+	NoJournal           bool  // it is known to be ext4 without a journal
 }
 
 // Aspect is one of the groups into which the validation of `apply` is divided.

@@ -70,8 +70,9 @@ var volumeChecks = []Check{
 	{"volume.writable", "The backing file system is writable", "check the kernel log for disk errors, and remount the file system", Blocking, volumeNodes, eachFileSystem(func(fs FileSystem) Result {
 		return failIf(fs.option("ro", "emergency_ro") != "", "%s is mounted read-only", fs.Point)
 	})},
-	{"volume.filesystem", "The backing file system is ext4, XFS or Btrfs", "set backing to a directory on ext4, XFS or Btrfs", Advisory, volumeNodes, eachFileSystem(func(fs FileSystem) Result {
+	{"volume.filesystem", "The backing file system is ext4, XFS or Btrfs", "set backing to a directory on ext4 with a journal, XFS or Btrfs", Advisory, volumeNodes, eachFileSystem(func(fs FileSystem) Result {
 		return worst(warnIf(volatile(fs), "%s is %s, so a reboot erases this replica", fs.Point, fs.Type),
+			warnIf(fs.NoJournal, "%s is ext4 without a journal, so a power loss can lose fsynced files", fs.Point),
 			warnIf(!volatile(fs) && !slices.Contains([]string{"ext4", "xfs", "btrfs"}, fs.Type), "%s is %s, which hanode is not tested with", fs.Point, fs.Type))
 	})},
 	{"volume.barriers", "The backing file system flushes the disk's cache", "remove that mount option", Advisory, volumeNodes, eachFileSystem(func(fs FileSystem) Result {

@@ -345,6 +345,7 @@ var volumeFaults = []fault{
 	planted("volume.mode", warn, func(b *bed) { b.sv.Volumes[0].Mode = "async" }),
 	planted("volume.alone-ack", warn, func(b *bed) { b.sv.AloneAck = "memory" }),
 	planted("volume.writable", refuse, mounted("ext4", "ro")),
+	planted("volume.filesystem", warn, sys("/sys/dev/block/8:2/uevent", "MAJOR=8\nDEVNAME=sdb", "/sys/fs/ext4/sdb/journal_task", "<none>"), mounted("ext4", "rw")),
 	planted("volume.filesystem", warn, mounted("tmpfs", "rw"), mounted("xfs", "rw")),
 	planted("volume.barriers", fail, mounted("ext4", "rw,nobarrier")),
 	planted("volume.ordered-data", warn, mounted("ext4", "rw,data=writeback")),

@@ -203,5 +203,6 @@ func (c *collection) fileSystem(path string) (verify.FileSystem, error) {
 	out, err := c.mountOf(path)
 	out.Free, out.Size = int64(st.Bavail)*int64(st.Bsize), int64(st.Blocks)*int64(st.Bsize)
 	out.FreeInodes, out.Inodes = int64(st.Ffree), int64(st.Files)
+	out.NoJournal = mounts.Ext4LacksJournal(c.Root, out.Device)
 	return out, err
 }
