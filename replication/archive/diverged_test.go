@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/delta"
 )
 
@@ -52,4 +55,15 @@ func TestPointsBeyondALostJournalDivergeOnlyIfTheStreamForks(t *testing.T) {
 			t.Errorf("the writes survive: %v; points are marked: %v; undecided: %v", survive, marked, w.a.st.Leads)
 		}
 	}
+}
+
+// The recorder's host keeps running, and the replica is promoted before the recorder has seen that it was in doubt.
+func TestTheArchiveGetsWritesWhoseRecordsWereLost(t *testing.T) {
+	w, id := withFile(t)
+	_, err := w.tree.Apply(&replication.Op{Kind: replication.Write, ID: id, Data: []byte("lost"), Time: w.ops[len(w.ops)-1].Time})
+	w.must(err)
+	w.turn()
+	w.unclean, w.session = w.pos().Seq, nil
+	w.must(w.follow())
+	w.wantPoint(delta.At(w.overwrite(w.create(root, "other", unix.S_IFREG|0o644), 3) + 1))
 }

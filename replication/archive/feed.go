@@ -26,6 +26,7 @@ type Replica struct {
 	Applied, Last uint64 // the trees contain every record up to Applied, and none after Last
 	Unusable      string // why the trees are not a state of the stream
 	Unverified    bool   // their content is in doubt, so they will be compared byte for byte
+	UncleanAt     uint64 // the first record after the latest promotion that followed a power failure; 0: none
 	Current       int64  // the journal has everything that was acknowledged before this time, in nanoseconds; 0: unknown
 	Assumed       bool   // Current is true only if no records are arriving
 }

@@ -230,6 +230,7 @@ func (a *Archive) reconcile(r *Replica) (why string, err error) {
 	}
 	// The replica's last turn has not ended, so the replica may still receive records that the archive already has.
 	fork, related := replication.Fork(st.History, st.Pos.Seq, r.History, max(r.Last, st.Pos.Seq))
+	st.Full = st.Full || r.UncleanAt > fork // the promoted replica had writes that no record describes (D17)
 	switch {
 	case !st.Started:
 		return "the initial copy is being made", nil

@@ -33,6 +33,7 @@ type world struct {
 	history replication.History
 	first   uint64 // the oldest record in the journal
 	lineage uint64
+	unclean uint64
 	extra   []string // names of further volumes, which show the same tree
 	lastID  replication.FileID
 	states  map[cluster.Position]string
@@ -145,7 +146,7 @@ func (w *world) feed(q feedRequest) (*feedResponse, error) {
 	last := uint64(len(w.ops))
 	source := Source{Trees: slices.Repeat([]*tree.Tree{w.tree}, 1+len(w.extra)),
 		Replica: func() Replica {
-			return Replica{Volumes: append([]string{"data"}, w.extra...), History: w.history, Lineage: w.lineage, Applied: last, Last: last, Current: w.now.UnixNano()}
+			return Replica{Volumes: append([]string{"data"}, w.extra...), History: w.history, Lineage: w.lineage, UncleanAt: w.unclean, Applied: last, Last: last, Current: w.now.UnixNano()}
 		},
 		Records: func(from uint64) (r Records, err error) {
 			if from < w.first {

@@ -66,7 +66,7 @@ func (f *feed) stop() {
 func (w *works) replicaForFeed() archive.Replica {
 	now := time.Now()
 	p := w.stream.Progress()
-	r := archive.Replica{History: p.History, Lineage: w.journal.Lineage(), Applied: p.Applied, Last: p.Last, Unverified: p.Unverified}
+	r := archive.Replica{History: p.History, Lineage: w.journal.Lineage(), Applied: p.Applied, Last: p.Last, Unverified: p.Unverified, UncleanAt: p.UncleanAt}
 	for i := range w.start.Volumes {
 		r.Volumes = append(r.Volumes, w.start.Volumes[i].Name)
 	}

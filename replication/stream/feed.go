@@ -10,6 +10,7 @@ type Progress struct {
 	Applied, Last uint64 // the trees contain every record up to Applied, and none after Last
 	Consistent    bool   // the trees are a state of the stream: no resync, redo or failure is under way
 	Unverified    bool   // all content has to be compared with the active node
+	UncleanAt     uint64 // see journal.State
 	Leads         bool
 	Follows       bool // it is connected to the active node
 	Reach         *Reach
@@ -20,7 +21,7 @@ func (s *Stream) Progress() Progress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.copy
-	p := Progress{History: s.disk.state.History, Leads: s.active.Leads(), Consistent: s.failed == nil && !s.disk.state.Inconsistent}
+	p := Progress{History: s.disk.state.History, UncleanAt: s.disk.state.UncleanAt, Leads: s.active.Leads(), Consistent: s.failed == nil && !s.disk.state.Inconsistent}
 	if p.Leads || c.promoted && s.log.applied.low > 0 {
 		p.Applied, p.Last = min(s.log.applied.low, s.log.written), s.log.last
 		return p
