@@ -403,6 +403,13 @@ func (w *crashWorld) busy() {
 
 func (w *crashWorld) awaitInSync() {
 	w.t.Helper()
+	if w.mode == "async" { // no standby is ever in sync
+		within(w.t, "the replicas are level", func() bool {
+			a, b := w.statusOf(w.nodes[1]), w.statusOf(w.nodes[2])
+			return a.Pos == b.Pos && a.Inconsistent+b.Inconsistent == ""
+		})
+		return
+	}
 	w.await("both are in sync", func() bool { return w.svc.InSync == cluster.SetOf(1, 2) })
 }
 

@@ -121,7 +121,10 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 			return ready, fmt.Errorf("volume %s/%s: %w", s.Service, v.Name, err)
 		}
 		ready.Warnings = append(ready.Warnings, t.Warnings()...)
-		w.trees, w.dirty = append(w.trees, t), s.beginReplay(t, w.journal, &st)
+		w.trees = append(w.trees, t)
+		if w.dirty, err = s.beginReplay(t, w.journal, &st); err != nil {
+			return ready, err
+		}
 		mode, ok := insync.ParseMode(v.Mode)
 		if !ok {
 			return ready, fmt.Errorf("volume %s/%s: unknown mode %q", s.Service, v.Name, v.Mode)

@@ -69,7 +69,9 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 			return err
 		}
 		defer t.Close()
-		dirty = s.beginReplay(t, j, &c.State)
+		if dirty, err = s.beginReplay(t, j, &c.State); err != nil {
+			return err
+		}
 		c.Volumes = append(c.Volumes, stream.Volume{Name: volumes[i].Name, Mode: insync.Sync, Tree: t})
 	}
 	w, err := stream.New(c)

@@ -5,23 +5,47 @@ import (
 	"testing"
 )
 
+// newRigWithDiscardedWrites returns once both journals have discarded the data of unsynced large writes. Small writes to "note" lie between them.
+func newRigWithDiscardedWrites(t *testing.T) *powerRig {
+	w := newCrashWorld(t, 1, "sync")
+	w.bulkScale = 32
+	g := newPowerRig(t, w, 512<<20)
+	g.commit()
+	discarded := func(n *crashNode) bool {
+		_, err := os.Stat(g.backing(n) + "/journal/replay")
+		return err == nil
+	}
+	for i := int64(0); i < 30 || !discarded(g.active) || !discarded(g.standby); i++ {
+		if i == 1000 {
+			t.Fatal("no data was discarded")
+		}
+		g.scribble(g.active, "note", 0, 10)
+		g.scribble(g.active, "stream", i<<18, 1<<17)
+		g.settle()
+	}
+	return g
+}
+
+func TestACleanRebootKeepsUnsyncedWrites(t *testing.T) {
+	g := newRigWithDiscardedWrites(t)
+	shellIn(t, g.active.base+"/mnt", "echo newest 1<>note")
+	last := g.statusOf(g.active).Pos
+	noErr(t, g.active.srv.Fence(t.Context(), "the daemon is stopping"))
+	g.active.srv.Wait()
+	g.kill(g.active, g.standby)
+	noErr(t, syncFileSystem(g.backing(g.active)))
+	g.cut(g.active)
+	shellIn(t, g.replayed(g.active), "grep newest note")
+	if g.start(g.active); g.statusOf(g.active).Pos.Seq < last.Seq {
+		t.Errorf("the journal ends at %v, not at %v", g.statusOf(g.active).Pos, last)
+	}
+}
+
 // A file system that fails and is mounted again loses its page cache, although the host keeps its boot ID.
 func TestARemountedFileSystemCountsAsAPowerFailure(t *testing.T) {
 	t.Run("the files have lost large writes", func(t *testing.T) {
-		w := newCrashWorld(t, 1, "sync")
-		w.bulkScale = 32
-		g := newPowerRig(t, w, 512<<20)
-		g.commit()
-		mark := g.backing(g.standby) + "/journal/replay"
-		for i := range int64(200) {
-			g.scribble(g.active, "stream", i<<18, 1<<17)
-			if _, err := os.Stat(mark); err == nil && i > 20 {
-				break
-			}
-		}
-		g.settle()
+		g := newRigWithDiscardedWrites(t)
 		g.kill(g.standby)
-		noErr(t, syncThrough(mark)) // fails if no data was discarded
 		files, err := os.ReadDir(g.backing(g.standby) + "/journal")
 		noErr(t, err)
 		for _, f := range files {

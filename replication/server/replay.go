@@ -35,15 +35,18 @@ func (s *Start) noteRemount() error {
 
 // beginReplay prepares a tree that was just opened for the replay of the journal (D19). Like doubts, it reports whether the
 // files may contain operations that the journal has lost, and notes that in st.
-func (s *Start) beginReplay(t *tree.Tree, j *journal.Journal, st *journal.State) (dirty bool) {
+func (s *Start) beginReplay(t *tree.Tree, j *journal.Journal, st *journal.State) (dirty bool, _ error) {
 	if !st.Inconsistent { // a repair has replaced the journal
 		t.BeginReplay(j.Last().Seq)
 	}
 	if t.Ahead() && !s.doubts(st) { // the disk lost writes although the host kept running
 		st.Clean, st.Boot = false, ""
+		if err := journal.StoreState(disk.OS{}, s.Volumes[0].Backing, *st); err != nil { // before the marker is reset
+			return true, err
+		}
 	}
 	if dirty = s.doubts(st); dirty {
 		t.DropEmptyStrays()
 	}
-	return dirty
+	return dirty, nil
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -33,6 +34,13 @@ var lostOperations = []struct{ name, synced, unsynced, check string }{
 	{"replaced", "touch a c; mv a b; mv c b", "mv b d; touch b", "test ! -e a -a ! -e c"},
 }
 
+func shellIn(t *testing.T, dir, script string) {
+	t.Helper()
+	if out, err := exec.Command("sh", "-ec", `mkdir -p "$0"; cd "$0"; `+script, dir).CombinedOutput(); err != nil {
+		t.Errorf("%s: %s: %v: %s", dir, script, err, out)
+	}
+}
+
 // Both nodes lose power after operations that have reached only the files. Every way to replay the journal must keep them.
 func TestAReplayKeepsTheNamesOfLostOperations(t *testing.T) {
 	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 256<<20)
@@ -53,10 +61,7 @@ func TestAReplayKeepsTheNamesOfLostOperations(t *testing.T) {
 		}},
 	} {
 		sh := func(name, script string) {
-			dir := filepath.Join(g.active.base, "mnt", recovery.name, name)
-			if out, err := exec.Command("sh", "-ec", `mkdir -p "$0"; cd "$0"; `+script, dir).CombinedOutput(); err != nil {
-				t.Errorf("%s, %s: %s: %v: %s", recovery.name, name, script, err, out)
-			}
+			shellIn(t, filepath.Join(g.active.base, "mnt", recovery.name, name), script)
 		}
 		for _, c := range lostOperations {
 			sh(c.name, c.synced)
@@ -75,6 +80,52 @@ func TestAReplayKeepsTheNamesOfLostOperations(t *testing.T) {
 		}
 		g.rejoin()
 	}
+}
+
+// replayed starts a replica alone, and returns its files once it has replayed its journal.
+func (g *powerRig) replayed(n *crashNode) string {
+	g.start(n)
+	within(g.t, "the journal is replayed", func() bool {
+		st := g.statusOf(n)
+		return st.Applied == st.Pos.Seq
+	})
+	g.kill(n)
+	return g.backing(n) + "/tree"
+}
+
+func TestWithoutAMarkerARenameIsSyncedFirst(t *testing.T) {
+	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 256<<20)
+	const immutable = 0x10 // FS_IMMUTABLE_FL, so that the marker cannot be created
+	flagLimbo := func(flags int) {
+		for _, n := range g.nodes[1:] {
+			f, err := os.Open(g.backing(n) + "/limbo")
+			noErr(t, err)
+			have, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+			noErr(t, errors.Join(err, unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(have)&^immutable|flags), f.Close()))
+		}
+	}
+	flagLimbo(immutable)
+	shellIn(t, g.active.base+"/mnt", "echo data >a; touch c; mv a b; sync .; mv b a; mv c b")
+	g.settle()
+	g.cut(g.active, g.standby)
+	flagLimbo(0)
+	for _, n := range g.nodes[1:] {
+		shellIn(t, g.replayed(n), "grep data a")
+	}
+}
+
+// The program deletes the old file only after it has synced the new one, but its sync does not reach this replica.
+func TestAnAsynchronousReplicaKeepsTheOrderOfSyncs(t *testing.T) {
+	g := newPowerRig(t, newCrashWorld(t, 1, "async"), 256<<20)
+	shellIn(t, g.active.base+"/mnt", "echo data >old")
+	g.settle()
+	noErr(t, syncFileSystem(g.backing(g.standby)))
+	shellIn(t, g.active.base+"/mnt", "echo data >new; sync new .; rm old")
+	g.settle()
+	g.writeBack = 0
+	g.disks[g.standby].Commit()
+	g.cut(g.active, g.standby)
+	shellIn(t, g.replayed(g.standby), "grep -r data .")
 }
 
 // namesBelow lists each path with its file ID.

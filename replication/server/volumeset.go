@@ -76,7 +76,11 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 				continue
 			}
 			defer t.Close()
-			trees[i], w.dirty = t, w.start.beginReplay(t, w.journal, st)
+			trees[i] = t
+			t.BeginReplay(w.journal.Last().Seq)
+			if w.dirty {
+				t.DropEmptyStrays()
+			}
 		}
 		if err := w.applyJournal(ctx, trees); errors.Is(err, tree.ErrDiverged) {
 			st.Inconsistent, st.Why = true, err.Error()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hanode/hanode/replication"
@@ -44,6 +43,7 @@ func (s *standbyCopy) runApplier(ctx context.Context) {
 			s.trees.applied = last
 		}
 		settle := err == nil && !s.trees.settled && s.trees.applied >= s.trees.settleAt && !s.disk.state.Inconsistent
+		s.trees.settling = settle
 		s.mu.Unlock()
 		if settle {
 			err = a.settle()
@@ -125,7 +125,7 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	}
 	s.mu.Lock()
 	preserved, repairing := s.disk.state.Preserved != nil, s.disk.state.Inconsistent
-	replaying, touched := !s.trees.settled && !repairing, s.trees.touched
+	durableOnly, touched := s.durableOnlyLocked(), s.trees.touched
 	s.mu.Unlock()
 	var b []byte
 	if c, ok := a.fromMemory(from, preserved); ok {
@@ -140,8 +140,8 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	if err == nil && preserved {
 		err = s.prepareChunk(b)
 	}
-	if err == nil && replaying && max(touched, lastOf(b)) > s.cfg.Journal.Durable() {
-		err = s.disk.syncJournal() // a replay moves names temporarily, and only its later records bring them back (D19)
+	if err == nil && durableOnly && !repairing && max(touched, lastOf(b)) > s.cfg.Journal.Durable() {
+		err = s.disk.syncJournal()
 	}
 	if err == nil && !repairing { // a repair ends with a checkpoint
 		err = s.disk.intendAll(b)
@@ -231,7 +231,13 @@ func (s *standbyCopy) applyOne(op *replication.Op, seq uint64) error {
 	if op.Kind == replication.Mark {
 		return nil
 	}
-	r, err := s.cfg.Volumes[op.Volume-1].Tree.ApplyRecord(op, seq)
+	v := &s.cfg.Volumes[op.Volume-1]
+	if v.lacksMarker(op) && seq > s.cfg.Journal.Durable() {
+		if err := s.disk.syncJournal(); err != nil {
+			return err
+		}
+	}
+	r, err := v.Tree.ApplyRecord(op, seq)
 	if err != nil {
 		return err
 	}
@@ -275,14 +281,14 @@ func (s *standbyCopy) noteMissingLocked(op *replication.Op, r tree.Applied) {
 
 // settle ends the redo after a start.
 func (a *applier) settle() error {
-	if err := a.s.settleTrees(); err != nil {
-		return err
-	}
+	err := a.s.settleTrees()
 	a.s.mu.Lock()
-	a.s.trees.settled = true
-	clear(a.s.trees.missing)
-	a.s.mu.Unlock()
-	return nil
+	defer a.s.mu.Unlock()
+	if a.s.trees.settling = false; err == nil {
+		a.s.trees.settled = true
+		clear(a.s.trees.missing)
+	}
+	return err
 }
 
 // failed keeps what could not be applied for a later try, or gives the copy up.
@@ -317,19 +323,4 @@ func (a *applier) failed(ctx context.Context, err error) {
 	case <-ctx.Done():
 	case <-time.After(wait):
 	}
-}
-
-// settleTrees ends a replay. Trees that were ahead of the journal get a checkpoint first, so that it is never replayed over them again (D19).
-func (s *standbyCopy) settleTrees() error {
-	if slices.ContainsFunc(s.cfg.Volumes, func(v Volume) bool { return v.Tree.Ahead() }) {
-		if err := s.disk.checkpoint(); err != nil {
-			return err
-		}
-	}
-	for _, v := range s.cfg.Volumes {
-		if err := v.Tree.Settle(); err != nil {
-			return fmt.Errorf("volume %s: %w", v.Name, err)
-		}
-	}
-	return nil
 }

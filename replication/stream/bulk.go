@@ -6,8 +6,6 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
-
-	"github.com/hanode/hanode/replication/insync"
 )
 
 // This file decides when the journal may detach large writes, and when it may discard their data (D18). See package journal for the mechanism.
@@ -55,10 +53,10 @@ func (s *Stream) bulkUse() bulkUse {
 	use := bulkUse{detach: true, unneeded: math.MaxUint64, pace: true}
 	if !s.active.Leads() {
 		src := s.copy.source
-		if src == nil || !src.begun || len(peers) > 2 {
+		if src == nil || !src.begun || len(peers) > 2 || s.copy.missesSyncsLocked() {
 			return bulkUse{}
 		}
-		use.pace = src.mode != insync.Async && !s.copy.trees.paused && s.copy.trees.err == nil
+		use.pace = !s.copy.trees.paused && s.copy.trees.err == nil
 		return use
 	}
 	for _, p := range peers {

@@ -60,7 +60,8 @@ import (
 type Tree interface {
 	ApplyRecord(op *replication.Op, seq uint64) (tree.Applied, error)
 	Settle() error
-	Ahead() bool // of the journal: a checkpoint must precede Settle
+	PrepareMarker() bool // false: links, unlinks and renames must be durable before they are applied
+	Ahead() bool         // of the journal: a checkpoint must precede Settle
 	Unsettle()
 	InLimbo() []replication.FileID // settled: what is without a name and open on the active
 	Sync() error

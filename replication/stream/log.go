@@ -26,6 +26,9 @@ func (l *Log) Submit(op *replication.Op) (uint64, error) {
 	seq, err := l.log.submit(op)
 	if err == nil {
 		_ = l.log.disk.intend(op, seq) // an error ends the run, so Wait reports it
+		if l.log.cfg.Volumes[l.volume-1].lacksMarker(op) && l.log.wait(seq, waitWritten) == nil {
+			_ = l.log.syncOwn()
+		}
 	}
 	return seq, err
 }

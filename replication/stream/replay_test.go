@@ -24,9 +24,8 @@ func (t refusingTree) ApplyRecord(op *replication.Op, seq uint64) (tree.Applied,
 	return t.Tree.ApplyRecord(op, seq)
 }
 
-// In mode async nothing else makes a standby sync its journal.
 func TestAStandbyRepeatsOnlyDurableRecords(t *testing.T) {
-	g := newGroup(t, 2, insync.Async)
+	g := newGroup(t, 2, insync.SyncOnFsync)
 	var attempts atomic.Int32
 	standby := g.nodes[1]
 	standby.stop()

@@ -15,7 +15,7 @@ func (s *standbyCopy) pauseApplier() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.trees.paused = true
-	for s.trees.busy {
+	for s.trees.busy || s.trees.settling {
 		s.news.Wait()
 	}
 }

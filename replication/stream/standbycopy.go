@@ -55,6 +55,7 @@ type treeProgress struct {
 	touched   uint64 // up to where operations may have been applied
 	settleAt  uint64 // up to there operations may have been applied before: then the trees settle
 	settled   bool
+	settling  bool // the applier is settling them
 	paused    bool // the applier must not touch the trees
 	busy      bool // it does
 	busySince cluster.Instant

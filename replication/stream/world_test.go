@@ -467,6 +467,8 @@ func keys(m map[replication.FileID]string) []replication.FileID {
 	return slices.Sorted(maps.Keys(m))
 }
 
+func (t *memTree) PrepareMarker() bool { return true }
+
 func (t *memTree) Ahead() bool { return false }
 
 func (t *memTree) ApplyRecord(op *replication.Op, _ uint64) (tree.Applied, error) { return t.Apply(op) }

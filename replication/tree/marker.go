@@ -24,6 +24,7 @@ type marker struct {
 	mu     sync.Mutex
 	fd     int // -1 until the file exists
 	seq    uint64
+	usable atomic.Bool
 	replay atomic.Pointer[replication.Replay] // nil unless the directories are ahead of the journal
 }
 
@@ -58,21 +59,34 @@ func (m *marker) store(seq uint64) error {
 	return err
 }
 
+// PrepareMarker creates the marker if necessary, and reports whether it can be used. If not, an operation that needs it must be
+// durable in the journal before it is applied.
+func (t *Tree) PrepareMarker() bool {
+	m := &t.marker
+	if m.usable.Load() || t.order == unordered {
+		return m.usable.Load()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var err error
+	if m.fd < 0 {
+		m.fd, err = unix.Openat(t.limbofd, markerName, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0o600)
+	}
+	m.usable.Store(err == nil && m.store(m.seq) == nil)
+	return m.usable.Load()
+}
+
 // raiseMarker never lowers the marker: operations on different directories are applied in any order.
-func (t *Tree) raiseMarker(seq uint64) (err error) {
+func (t *Tree) raiseMarker(seq uint64) error {
 	m := &t.marker
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if seq <= m.seq {
 		return nil
 	}
-	if m.fd < 0 {
-		m.fd, err = unix.Openat(t.limbofd, markerName, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0o600)
-	}
-	if err == nil {
-		err = m.store(seq)
-	}
-	if err == unix.ENOSPC || err == unix.EDQUOT { // it must remain possible to delete files from a full disk
+	err := m.store(seq)
+	if err == unix.ENOSPC || err == unix.EDQUOT { // Btrfs without space for metadata: it must remain possible to delete files
+		m.usable.Store(false)
 		return nil
 	}
 	return t.markerError("update", err)
@@ -111,7 +125,7 @@ func (t *Tree) ApplyRecord(op *replication.Op, seq uint64) (Applied, error) {
 	if r := t.marker.replay.Load(); r != nil && r.KeepsNames(op.Kind) {
 		return Applied{}, t.restoreTimes(op)
 	}
-	if op.Kind.NeedsMarker() && t.order != unordered {
+	if op.Kind.NeedsMarker() && t.PrepareMarker() {
 		if err := t.raiseMarker(seq); err != nil {
 			t.Unsettle() // as after any failed operation, the caller may repeat earlier ones
 			return Applied{}, err

@@ -72,7 +72,7 @@ var volumeChecks = []Check{
 	})},
 	{"volume.filesystem", "The backing file system is ext4, XFS or Btrfs", "set backing to a directory on ext4 with a journal, XFS or Btrfs", Advisory, volumeNodes, eachFileSystem(func(fs FileSystem) Result {
 		return worst(warnIf(volatile(fs), "%s is %s, so a reboot erases this replica", fs.Point, fs.Type),
-			warnIf(fs.NoJournal, "%s is ext4 without a journal, so a power loss can lose fsynced files", fs.Point),
+			warnIf(fs.NoJournal, "%s is ext4 without a journal, so a power loss can corrupt it, and deleting or renaming files is slow", fs.Point),
 			warnIf(!volatile(fs) && !slices.Contains([]string{"ext4", "xfs", "btrfs"}, fs.Type), "%s is %s, which hanode is not tested with", fs.Point, fs.Type))
 	})},
 	{"volume.barriers", "The backing file system flushes the disk's cache", "remove that mount option", Advisory, volumeNodes, eachFileSystem(func(fs FileSystem) Result {
