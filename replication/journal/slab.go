@@ -234,18 +234,6 @@ func (j *Journal) writeMark(m replayMark) (err error) {
 	return j.mark.WriteVec([][]byte{m.encode()}, 0)
 }
 
-// DropReplayMark makes the next Open of the journal in dir assume, as after a reboot, that the files have lost their unsynced data.
-func DropReplayMark(fs FS, dir string) error {
-	err := fs.Remove(join(dir, markName))
-	if err == nil {
-		err = fs.SyncDir(dir)
-	}
-	if errors.Is(err, iofs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
-
 // openSlabs opens the files of the bulk path, and returns the position of the mark if it is from this boot and this lineage, or else 0.
 func (o *opening) openSlabs(names []string) (from uint64, err error) {
 	for _, name := range names {

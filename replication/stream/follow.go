@@ -172,6 +172,9 @@ func (s *standbyCopy) readOnePassingTurn(ctx context.Context, src *source, wg *s
 	if err != nil {
 		return err
 	}
+	if h.typ != frameData && h.typ != frameSync && !src.together() {
+		s.ackRest(src, false) // acceptRecords leaves its acknowledgment to the next frame if that has already arrived
+	}
 	switch h.typ {
 	case frameData:
 		n := src.plainLen(h)
