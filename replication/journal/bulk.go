@@ -179,7 +179,7 @@ func (j *Journal) Whole() uint64 {
 // FilesFailed is told that a sync of the files has failed. The kernel may have dropped their dirty pages, so the journal is broken if it cannot replay them.
 func (j *Journal) FilesFailed(err error) {
 	if j.Detached() {
-		_ = j.fail(fmt.Errorf("cannot sync the volume's files to disk: %w", err))
+		_ = j.failFiles(err)
 	}
 }
 
@@ -244,7 +244,7 @@ func (j *Journal) checkpointFiles(syncFiles func() error) error {
 		return err
 	}
 	if err := syncFiles(); err != nil {
-		return j.fail(fmt.Errorf("cannot sync the volume's files to disk: %w", err))
+		return j.failFiles(err)
 	}
 	return j.checkpointPastStubs(pos)
 }

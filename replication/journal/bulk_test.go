@@ -302,6 +302,9 @@ func TestAFailedSyncOfTheFilesBreaksAJournalThatCannotReplayThem(t *testing.T) {
 	if err := w.recover(false); !errors.Is(err, ErrBroken) {
 		t.Errorf("the next start: %v", err)
 	}
+	if err := w.recover(true); err != nil {
+		t.Errorf("after a reboot: %v", err)
+	}
 }
 
 func TestAJournalWithAMarkOpensOnAFullDisk(t *testing.T) {

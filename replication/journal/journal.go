@@ -415,20 +415,22 @@ func (j *Journal) flush(syncs []func() error) error {
 const brokenName = "broken"
 
 // fail makes the journal broken for good and returns the error of everything that follows.
-func (j *Journal) fail(err error) error {
+func (j *Journal) fail(err error) error { return j.failWithMark(brokenName, err) }
+
+func (j *Journal) failWithMark(name string, err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.broken == nil {
 		j.broken = fmt.Errorf("%w: %w", ErrBroken, err)
-		j.leaveMark(err)
+		j.leaveMark(name, err)
 		j.cond.Broadcast()
 	}
 	return j.broken
 }
 
 // leaveMark tells the next Open what happened. It may fail too: the disk is what failed.
-func (j *Journal) leaveMark(why error) {
-	f, err := j.fs.Create(join(j.dir, brokenName))
+func (j *Journal) leaveMark(name string, why error) {
+	f, err := j.fs.Create(join(j.dir, name))
 	if err != nil {
 		return
 	}

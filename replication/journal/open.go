@@ -111,6 +111,9 @@ func (o *opening) open() error {
 		return fmt.Errorf("%w: see %s for details. Its contents may be corrupt. Rebuild this replica from the other node with `hanode volume replace`",
 			ErrBroken, join(o.dir, brokenName))
 	}
+	if err := o.checkFilesFailed(names); err != nil {
+		return err
+	}
 	if o.slots, err = openSlots(o.fs, o.dir); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"os"
 	"testing"
 )
@@ -46,6 +47,8 @@ func TestARemountedFileSystemCountsAsAPowerFailure(t *testing.T) {
 	t.Run("the files have lost large writes", func(t *testing.T) {
 		g := newRigWithDiscardedWrites(t)
 		g.kill(g.standby)
+		failed := fmt.Sprint(g.backing(g.standby), "/journal/files-failed.boot", g.standby.boot) // as if the server had noticed the failure
+		noErr(t, os.WriteFile(failed, nil, 0o600))
 		files, err := os.ReadDir(g.backing(g.standby) + "/journal")
 		noErr(t, err)
 		for _, f := range files {

@@ -22,7 +22,7 @@ func (s *Start) noteRemount() error {
 	if st.Clean || !slices.ContainsFunc(st.Volumes, remounted) {
 		return nil
 	}
-	err := journal.DropReplayMark(disk.OS{}, filepath.Join(dir, "journal"))
+	err := journal.ForgetPageCache(disk.OS{}, filepath.Join(dir, "journal"), s.Boot)
 	if err == nil && st.Boot == s.Boot {
 		st.Boot += " before a remount"
 		err = journal.StoreState(disk.OS{}, dir, st)
