@@ -33,11 +33,12 @@ func (s *standbyCopy) runApplier(ctx context.Context) {
 			return
 		}
 		began := time.Now()
+		a.syncing = 0
 		last, err := a.apply(from)
 		s.mu.Lock()
 		s.trees.busy = false
 		if err == nil && last >= from {
-			s.trees.speed.note(work(last-from+1, a.size), time.Since(began))
+			s.trees.speed.note(work(last-from+1, a.size), time.Since(began)-a.syncing)
 		}
 		if last >= s.trees.applied && err == nil {
 			s.trees.applied = last
@@ -65,7 +66,7 @@ func (s *standbyCopy) runApplier(ctx context.Context) {
 		case news:
 			s.ack(src) // an error has closed the connection
 		case src != nil && src.together():
-			s.ackRest(src, true)
+			s.ackRest(src, a.syncing == 0) // more records can arrive during every sync
 		}
 	}
 }
@@ -85,6 +86,9 @@ type applier struct {
 	size int // bytes of the last chunk
 	// The last chunk was large: there is no time to rest.
 	much bool
+
+	lastSync time.Time
+	syncing  time.Duration // spent on syncs in the last chunk; one sync covers any backlog
 }
 
 func (a *applier) close() {
@@ -140,8 +144,8 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 	if err == nil && preserved {
 		err = s.prepareChunk(b)
 	}
-	if err == nil && durableOnly && !repairing && max(touched, lastOf(b)) > s.cfg.Journal.Durable() {
-		err = s.disk.syncJournal()
+	if err == nil && durableOnly && !repairing {
+		err = a.makeDurable(max(touched, lastOf(b)))
 	}
 	if err == nil && !repairing { // a repair ends with a checkpoint
 		err = s.disk.intendAll(b)
@@ -176,6 +180,9 @@ func (a *applier) apply(from uint64) (last uint64, err error) {
 				return h.Pos.Seq - 1, nil
 			}
 			err = s.disk.barrier()
+		}
+		if err == nil && !repairing && s.mustBeDurable(&op) {
+			err = a.makeDurable(h.Pos.Seq)
 		}
 		if err == nil {
 			err = s.applyOne(&op, h.Pos.Seq)
@@ -231,13 +238,7 @@ func (s *standbyCopy) applyOne(op *replication.Op, seq uint64) error {
 	if op.Kind == replication.Mark {
 		return nil
 	}
-	v := &s.cfg.Volumes[op.Volume-1]
-	if v.lacksMarker(op) && seq > s.cfg.Journal.Durable() {
-		if err := s.disk.syncJournal(); err != nil {
-			return err
-		}
-	}
-	r, err := v.Tree.ApplyRecord(op, seq)
+	r, err := s.cfg.Volumes[op.Volume-1].Tree.ApplyRecord(op, seq)
 	if err != nil {
 		return err
 	}

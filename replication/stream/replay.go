@@ -3,6 +3,7 @@ package stream
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
@@ -15,16 +16,49 @@ func (v *Volume) lacksMarker(op *replication.Op) bool {
 	return op.Kind.NeedsMarker() && !v.Tree.PrepareMarker()
 }
 
-// missesSyncsLocked reports whether a program's fsync can return before this replica has synced. The replica's disk could then
-// store a later operation before the data that the program had synced.
+// missesSyncsLocked reports whether no program's fsync waits for this replica. Its disk could then store a later operation
+// before the data that the program had synced.
 func (s *standbyCopy) missesSyncsLocked() bool {
-	return s.guestLocked() || slices.ContainsFunc(s.cfg.Volumes, func(v Volume) bool { return v.Mode == insync.Async }) ||
-		s.source != nil && s.source.mode == insync.Async
+	return s.guestLocked() || s.source != nil && s.source.mode == insync.Async
 }
 
-// durableOnlyLocked reports whether the applier must sync the journal first. A replay must, because it moves names temporarily
-// and only its later records restore them.
+// durableOnlyLocked reports whether every record must be durable before it is applied. That includes a replay, because it
+// moves names temporarily and only its later records restore them.
 func (s *standbyCopy) durableOnlyLocked() bool { return !s.trees.settled || s.missesSyncsLocked() }
+
+// mustBeDurable reports whether an operation needs a durable record on any standby.
+func (s *standbyCopy) mustBeDurable(op *replication.Op) bool {
+	if op.Kind == replication.Mark || int(op.Volume) > len(s.cfg.Volumes) {
+		return false
+	}
+	v := &s.cfg.Volumes[op.Volume-1]
+	return v.Mode == insync.Async || v.lacksMarker(op)
+}
+
+// applierSyncGap limits the applier's syncs, so that a slow series of writes does not cost a flush each.
+const applierSyncGap = 25 * time.Millisecond
+
+// makeDurable syncs the journal if a record is not durable yet.
+func (a *applier) makeDurable(seq uint64) error {
+	s := a.s
+	if seq <= s.cfg.Journal.Durable() {
+		return nil
+	}
+	began := time.Now()
+	for wait := applierSyncGap - began.Sub(a.lastSync); wait > 0 && s.mayDelaySync(seq); wait -= applyPause {
+		s.cfg.Rest(applyPause)
+	}
+	a.lastSync = time.Now()
+	err := s.disk.syncJournal()
+	a.syncing += time.Since(began)
+	return err
+}
+
+func (s *standbyCopy) mayDelaySync(seq uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.missesSyncsLocked() && !s.promoted && !s.trees.paused && seq > s.cfg.Journal.Durable()
+}
 
 // settleTrees ends a replay. Trees that were ahead of the journal get a checkpoint first, so that it is never replayed over them again (D19).
 func (s *standbyCopy) settleTrees() error {
