@@ -22,7 +22,7 @@ func TestAnAlarmSaysWhatHappenedToWhatAndWhatToDo(t *testing.T) {
 		{LastCopy.Of("db", "a", time.Minute, "b: 3 KiB behind"), "last-copy", "db", "crit", "a is shutting down but has the only complete replica of db. It keeps running for up to 1m0s while another replica catches up (b: 3 KiB behind)",
 			"if the daemon exits before then, start hanode on a again, because no other node can run db"},
 		{DiskSpace.At(Crit).Of("b", 100, 1), "disk-space", "b", "crit", "the state directory of b has only 100 MiB (1 %) of disk space left", "free up disk space on b"},
-		{DiskFailed.Do("").Of("db", "EIO"), "disk-failed", "db", "crit", "this node cannot serve the data of db: EIO", "check the disk and the log on this node, then run hanode volume status db"},
+		{DiskFailed.Do("").Of("db", "EIO"), "disk-failed", "db", "crit", "this node cannot serve the data of db: EIO", "check the disk and the log on this node, remount its file system if that has shut down, then run hanode volume status db"},
 		{DiskFailed.Do("mount {it}").Of("db", errors.New("no {object} there")), "disk-failed", "db", "crit", "this node cannot serve the data of db: no {object} there", "mount {it}"},
 		{StandbySlow.Of("db on b", "db", "b", 2*time.Second), "standby-slow", "db on b", "warn", "writes to db are waiting for the replica on b", "check the disk of b and the links to it; after 2s, the service continues without that replica"},
 	} {

@@ -184,10 +184,10 @@ var (
 		Remedy: "fix the reported problem; hanode retries automatically"})
 	DiskFailed = declare(Kind{Code: "disk-failed", Severity: Crit, Ends: WithCopy,
 		Text:   "this node cannot serve the data of {object}: {why}",
-		Remedy: "check the disk and the log on this node, then run hanode volume status {object}"})
+		Remedy: "check the disk and the log on this node, remount its file system if that has shut down, then run hanode volume status {object}"})
 	CopyFailed = alike(DiskFailed,
 		"the replica of {object} on this node has failed: {why}",
-		"check the disk and the log on this node, then run hanode volume status {object}")
+		"check the disk and the log on this node, remount its file system if that has shut down, then run hanode volume status {object}")
 	WriteFailed = alike(DiskFailed,
 		"this node cannot write the data of {object}: {why}",
 		"check the disk on this node")

@@ -63,7 +63,7 @@ func (t *Tree) FlushTimes() error {
 		t.release(n)
 	}
 	if len(errs) > 0 {
-		err = errors.Join(errs[:min(len(errs), 3)]...)
+		err = errs[0] // the others almost always have the same cause
 		t.times.mu.Lock()
 		t.times.err = err
 		t.times.mu.Unlock()

@@ -39,11 +39,7 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 	}
 	fmt.Fprintf(w, "%s  in sync: %s\n\n", clean(a.Service), clean(in))
 	for _, n := range a.Nodes {
-		fmt.Fprintf(w, "%s  %s  %s  position %d,%d,%d", clean(n.Node), orDash(n.Role), copyText(copyOf(&n)), n.Position.Epoch, n.Position.Generation, n.Position.Sequence)
-		if len(n.Volumes) > 0 || len(n.Regions) == 0 {
-			fmt.Fprintf(w, "  durable %d  applied %d", n.Durable, n.Applied)
-		}
-		fmt.Fprintln(w)
+		fmt.Fprintf(w, "%s  %s  %s\n", clean(n.Node), orDash(n.Role), replicaSummary(&n))
 		if n.Why != "" {
 			wrap(w, o, label(""), n.Why)
 		}
@@ -143,4 +139,16 @@ func Risk(w io.Writer, r api.Risk, notes []string, o Options) {
 	for _, note := range notes {
 		wrap(w, o, "Note: ", note)
 	}
+}
+
+// replicaSummary omits the state and position of a replica without a volume server, because they are unknown.
+func replicaSummary(n *api.VolumeNode) string {
+	if n.Role == "" && n.Why != "" {
+		return "replica: unavailable"
+	}
+	text := fmt.Sprintf("%s  position %d,%d,%d", copyText(copyOf(n)), n.Position.Epoch, n.Position.Generation, n.Position.Sequence)
+	if len(n.Volumes) > 0 || len(n.Regions) == 0 {
+		text += fmt.Sprintf("  durable %d  applied %d", n.Durable, n.Applied)
+	}
+	return text
 }
