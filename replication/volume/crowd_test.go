@@ -79,8 +79,14 @@ func init() {
 			if n, _, e := syscall.Syscall(syscall.SYS_IO_SUBMIT, ctx, crowd, uintptr(unsafe.Pointer(&list[0]))); n != crowd {
 				return fmt.Errorf("io_submit took %d: %w", n, e)
 			}
-			if n, _, e := syscall.Syscall6(syscall.SYS_IO_GETEVENTS, ctx, crowd, crowd, uintptr(unsafe.Pointer(&events[0])), 0, 0); n != crowd {
-				return fmt.Errorf("io_getevents gave %d: %w", n, e)
+			for got := uintptr(0); got < crowd; { // a signal ends the wait early
+				switch n, _, e := syscall.Syscall6(syscall.SYS_IO_GETEVENTS, ctx, crowd-got, crowd-got, uintptr(unsafe.Pointer(&events[got])), 0, 0); e {
+				case 0:
+					got += n
+				case syscall.EINTR:
+				default:
+					return fmt.Errorf("io_getevents after %d events: %w", got, e)
+				}
 			}
 		}
 		return nil

@@ -120,7 +120,9 @@ func playRequires(p *play) {
 	p.applyWith("service \"echo\" {", "service \"side\" {\n  nodes = [\"a\", \"b\"]\n  run   = \"everywhere\"\n\n  process \"sleep\" {\n    start = [\"/bin/sleep\", \"100000\"]\n  }\n\n  on_failure {\n    restarts = 0\n  }\n}\n\nservice \"echo\" {\n  requires = [\"side\"]")
 	p.serviceIs(nodeA, "side", "active", "", 30*time.Second)
 	p.until("both run it", 30*time.Second, func() bool { return p.pid(nodeA, "side") != 0 && p.pid(nodeB, "side") != 0 })
-	p.prints(nodeA, []string{"other nodes keep serving"}, "status")
+	p.until("the status says that other nodes keep serving", 30*time.Second, func() bool { // b reports its health with its next heartbeat
+		return strings.Contains(p.prints(nodeA, nil, "status"), "other nodes keep serving")
+	})
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	p.must(p.bed.signal(p.ctx, p.active, p.pid(p.active, "side"), syscall.SIGKILL))
 	p.servedBy(p.standby, p.begin, 30*time.Second)
