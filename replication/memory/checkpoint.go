@@ -169,7 +169,7 @@ func (s *Server) fly(f *flight, t *taking) ([]*flight, error) {
 		defer s.mu.Unlock()
 		return nil, s.fencedError()
 	}
-	if len(s.flights) >= maxPending {
+	if s.tooManyPending(f.c) {
 		defer s.mu.Unlock()
 		return nil, refuse(wire.Busy, "service %s: %d checkpoints are waiting for the standby; wait for one to complete before starting another", s.cfg.Service, maxPending)
 	}

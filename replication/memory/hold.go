@@ -48,6 +48,20 @@ func (s *Server) enter(f *flight) {
 	s.flights = append(s.flights, f)
 }
 
+// tooManyPending reports whether an application has reached its own limit of unanswered requests (s.mu).
+func (s *Server) tooManyPending(c *session) bool {
+	if len(s.flights) < maxPending {
+		return false
+	}
+	own := 0
+	for _, f := range s.flights {
+		if f.c == c {
+			own++
+		}
+	}
+	return own >= maxPending
+}
+
 // mayLead says whether the tenure of this epoch may begin here, and its newest epoch (s.mu). Images that a process which led before has sent and did not keep are no harm, as operations on
 // files would be: copies of memory are compared by their content.
 func (s *Server) mayLead(e cluster.Epoch) (cluster.Epoch, error) {

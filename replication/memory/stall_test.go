@@ -456,3 +456,24 @@ func TestARecordThatWaitedForItsFilesKeepsNobodyFromTakingOver(t *testing.T) {
 	b.files.Store(7)
 	l.lead(t, b)
 }
+
+func TestTheLimitOfPendingCheckpointsAppliesToEachApplication(t *testing.T) {
+	_, a, b := pair(t)
+	other := open(t, dial(t, a), "more", region.Options{Size: 4096})
+	c := raw(t, a)
+	say(t, c, wire.AppendApp(nil, &wire.App{Kind: wire.Hello, Flags: wire.HelloQuestions, ID: 1, Value: wire.Version}))
+	o := wire.Opening{Name: "calls"}
+	m, _ := say(t, c, wire.AppendApp(nil, &wire.App{Kind: wire.Open, ID: 2, Value: 4096, Body: o.Append(nil)}))
+	b.end(t) // from now on, no checkpoint is answered
+	request := wire.AppendApp(nil, &wire.App{Kind: wire.Checkpoint, ID: 3, Body: wire.AppendParts(nil, []wire.Part{{Region: m.Region, Blocks: 1}})})
+	for range 1024 {
+		if _, err := c.Write(request); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if m, _ := say(t, c, request); m.Status != wire.Busy {
+		t.Fatalf("a checkpoint beyond the limit: %+v", m)
+	}
+	put(other, 0, 1)
+	unanswered(t, begin(t, other), "because of another application's checkpoints")
+}
