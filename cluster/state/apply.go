@@ -86,6 +86,8 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 		no, f = c.Degrade.Service, func(v *Service) lock.Result { return v.Lock.Degrade(c.Degrade.Degrade) }
 	case c.InSync != nil:
 		no, f = c.InSync.Service, func(v *Service) lock.Result { return v.Lock.AddInSync(&s.Group, c.InSync.InSync) }
+	case c.Remount != nil:
+		no, f = c.Remount.Service, func(v *Service) lock.Result { return v.Lock.Remount(&s.Group, c.Remount.Remount) }
 	case c.Sticky != nil:
 		no, f = c.Sticky.Service, func(v *Service) lock.Result { return v.Lock.Stick(c.Sticky.Sticky) }
 	case c.Confirm != nil:
@@ -104,6 +106,9 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 	o := Outcome{Result: f(v), Service: no, Epoch: v.Lock.Epoch, TicketRev: v.Lock.Ticket.Rev}
 	if o.Result == lock.Accepted && (c.Grant != nil || c.Force != nil) {
 		s.moved(v, before, index, c)
+	}
+	if o.Result == lock.Accepted && c.Remount != nil {
+		s.event(index, c, "remount", v.Name, "warn", fmt.Sprintf("the replica on %s may have lost writes that were not fsynced, because its backing file system was remounted after a failure", s.MemberName(c.Remount.Node.Node)))
 	}
 	if d := c.Decision; d != nil && o.Result == lock.Accepted && (c.Degrade != nil || c.InSync != nil || c.Sticky != nil) {
 		severity := "info"

@@ -25,7 +25,7 @@ func (c *Command) known() bool {
 	switch {
 	case c.Level != nil:
 		return c.Level.Level <= FeatureLevel
-	case c.Fence != nil, c.Partition != nil:
+	case c.Fence != nil, c.Partition != nil, c.Remount != nil:
 		return true
 	case c.CheckPause != nil, c.Approval != nil, c.KeyChange != nil, c.OperatorSet != nil, c.GuestSet != nil, c.Avoid != nil, c.Appointment != nil,
 		c.Ticket != nil, c.Vacate != nil, c.ArbiterSet != nil, c.Rewind != nil, c.Job != nil,

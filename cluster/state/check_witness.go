@@ -21,7 +21,7 @@ func FromWitness(c *Command, name string) error {
 	rest.Join, rest.Event, rest.Decision, rest.Nop = nil, nil, nil, nil
 
 	// The lock validates these against epochs and promises, regardless of the sender.
-	rest.Grant, rest.Bump, rest.Degrade, rest.InSync = nil, nil, nil, nil
+	rest.Grant, rest.Bump, rest.Degrade, rest.InSync, rest.Remount = nil, nil, nil, nil, nil
 	rest.Sticky, rest.Confirm, rest.Settle, rest.Vacate = nil, nil, nil, nil
 
 	rest.Partition = nil // a decision of the leader, which always leaves one side running

@@ -14,7 +14,7 @@ import (
 
 // Every command and every ticket operation must be on one of these lists.
 var (
-	witnessCommands = strings.Fields("Join Event Decision Nop Grant Bump Degrade InSync Sticky Confirm Settle Vacate Partition Fence")
+	witnessCommands = strings.Fields("Join Event Decision Nop Grant Bump Degrade InSync Remount Sticky Confirm Settle Vacate Partition Fence")
 	// MemberSet, Desired and Ticket have exceptions, which are tested below.
 	nodeCommands = strings.Fields(`Init MemberAdd MemberSet MemberRemove TokenCreate SpecApply Desired Pin AckAlarm Force Level
 		CheckPause Approval KeyChange OperatorSet GuestSet Avoid Appointment Ticket ArbiterSet Fork Job Rewind`)

@@ -66,7 +66,10 @@ type Command struct {
 	Partition *Partition `pb:"130"` // level 5
 
 	Decision *Decision `pb:"40"`
-	Unknown  []byte    `pb:"unknown"`
+
+	Remount *Remount `pb:"140"` // level 5
+
+	Unknown []byte `pb:"unknown"`
 }
 
 // Init is the first command of a cluster.
@@ -175,6 +178,12 @@ type InSync struct {
 	Service cluster.ServiceNo `pb:"9"`
 }
 
+// Remount is lock.Remount for one service.
+type Remount struct {
+	lock.Remount
+	Service cluster.ServiceNo `pb:"9"`
+}
+
 // Sticky is lock.Sticky for one service.
 type Sticky struct {
 	lock.Sticky
@@ -234,7 +243,7 @@ var ErrUnknownCommand = errors.New("the log contains a command that this version
 func (c *Command) OnlyTells() bool {
 	return (c.Decision != nil || c.Event != nil) && len(c.Unknown) == 0 &&
 		c.Init == nil && c.MemberAdd == nil && c.MemberSet == nil && c.MemberRemove == nil && c.Join == nil && c.TokenCreate == nil && c.SpecApply == nil && c.Desired == nil &&
-		c.Fence == nil && c.Partition == nil &&
+		c.Fence == nil && c.Partition == nil && c.Remount == nil &&
 		c.Pin == nil && c.AckAlarm == nil && c.Grant == nil && c.Force == nil && c.Bump == nil && c.Degrade == nil && c.InSync == nil && c.Sticky == nil && c.Confirm == nil &&
 		c.Settle == nil && c.Level == nil && c.Nop == nil && c.CheckPause == nil && c.Approval == nil && c.KeyChange == nil && c.OperatorSet == nil && c.GuestSet == nil && c.Avoid == nil && c.Appointment == nil && c.Fork == nil &&
 		c.Job == nil &&

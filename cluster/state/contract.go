@@ -50,7 +50,7 @@ func (c *Command) Needs() uint64 {
 	if c.MemberAdd != nil && len(c.MemberAdd.Member.ReachedAt) > 0 || c.MemberSet != nil && len(c.MemberSet.ReachedAt) > 0 {
 		return KnowsMachines
 	}
-	if c.Job != nil || c.Partition != nil {
+	if c.Job != nil || c.Partition != nil || c.Remount != nil {
 		return KnowsMachines
 	}
 	if c.Fence != nil || c.Ticket != nil && len(c.Ticket.With) > 0 {

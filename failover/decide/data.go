@@ -105,6 +105,7 @@ type replica struct {
 // data is what the core keeps of a service's data.
 type data struct {
 	told      Facts
+	own       OwnReplica
 	replicas  map[cluster.MemberNo]replica
 	waits     cluster.MemberSet // caught up, waited for again, and not in sync by the log yet
 	entering  cluster.MemberSet // an InSync of it is on its way
@@ -482,6 +483,7 @@ func (c *Core) ownReport(v *service) plan.Report {
 	if !r.Serving && v.data.replicas[c.self].Failed != "" || v.side.barred != "" {
 		r.Ready, r.Unhealthy = false, true
 	}
+	c.reportReplica(v, &r)
 	return r
 }
 
@@ -490,6 +492,7 @@ func (c *Core) dataFacts(v *service, out *plan.Service) {
 	if !out.Lock.Data {
 		return
 	}
+	out.AllReport = c.recordsRemounts()
 	for n, r := range v.data.replicas {
 		if n != c.self && v.holder.Phase == lease.Serving {
 			if out.Lag == nil {

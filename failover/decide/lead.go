@@ -72,7 +72,7 @@ func (c *Core) facts(v *service) *plan.Service {
 			continue
 		}
 		if r, ok := p.said[s.No]; ok {
-			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt}
+			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt, Replica: r.Replica}
 		}
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
@@ -287,7 +287,7 @@ func (c *Core) grant(v *service, m *move) {
 	}
 	if reports, all := c.afterPowerLoss(v); all && s.Lock.Data {
 		g.Reports = reports
-		lost = "possibly writes that were not fsynced, because all replicas lost power"
+		lost = "possibly writes that were not fsynced, because " + plan.WhyAllLostWrites(&s.Lock)
 	}
 	m.prop = true
 	d := m.verdict

@@ -35,6 +35,7 @@ func TestAStoppedOrRunningServiceIsPromotedOnceForARewind(t *testing.T) {
 		t.Fatalf("hot processes must stop too: %+v", p)
 	}
 	k.step(Drained{Service: 1, Epoch: 1})
+	k.step(OwnReplica{Service: 1, Seq: 1})
 	p := find[Propose](k.step(Shut{Service: 1, Epoch: 1}))
 	if p == nil || p.Command.Grant == nil || p.Command.Grant.To.Node != a || p.Command.Grant.Automatic || p.Command.Decision.Kind != "rewind" {
 		t.Fatalf("granted: %+v", p)

@@ -63,6 +63,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onOrder(e)
 	case Replica:
 		c.onReplica(e)
+	case OwnReplica:
+		c.onOwnReplica(e)
 	case CaughtUp:
 		c.onCaughtUp(e)
 	case HigherEpoch:

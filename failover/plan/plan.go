@@ -41,6 +41,7 @@ type Report struct {
 	Epoch     cluster.Epoch
 
 	FenceDoubt bool // it cannot be sure to fence the service
+	Replica    ReplicaState
 }
 
 // Service is everything that is known of one service.
@@ -65,6 +66,7 @@ type Service struct {
 	Lag       map[cluster.MemberNo]int64 // bytes that each other copy of the data lacks, on the active
 	PowerLost bool                       // every copy that was in sync was rebooted: the one that has found most durable goes on
 	Durable   []lock.Durable             // what they have found
+	AllReport bool                       // every node reports on every service, which older versions may not do
 	Approved  bool                       // an approver agreed to the failover from this epoch
 	Approver  string                     // who said so, or declined it; "": nobody has said anything
 	Rewind    *Rewind                    // nil: none is in progress
@@ -203,6 +205,9 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
 	}
 	if why := s.lacksTicket(to); why != "" {
+		return Verdict{Sentence: why}
+	}
+	if why := v.awaitsReplica(s, to); why != "" {
 		return Verdict{Sentence: why}
 	}
 	if why := s.waitsForTurn(planned && s.Kind != KindSiteMove); why != "" {
@@ -357,11 +362,16 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	switch r := s.Lock.MayHold(v.Group, to); {
 	case r == lock.Rebooted && s.PowerLost && s.Lock.Highest(v.Group, to, s.Durable):
 	case r == lock.Rebooted && s.PowerLost:
-		return fmt.Sprintf("%s must wait because all replicas lost power (%d of %d have reported so far, and the one with the most data will be promoted)", name, len(s.Durable), s.Lock.InSync.Len()), 0
+		return fmt.Sprintf("%s must wait because %s (%d of %d have reported so far, and the one with the most data will be promoted)", name, WhyAllLostWrites(s.Lock), len(s.Durable), s.Lock.InSync.Len()), 0
+	case r == lock.Rebooted && s.Lock.Remounted(m.No):
+		return remountedText(m), 0
 	case r == lock.NotInSync:
 		return v.behind(s, m), 0
 	case r != lock.Accepted:
 		return name + " cannot take over (" + r.String() + ")", 0
+	}
+	if why := s.unusableReplica(m); why != "" {
+		return why, 0
 	}
 	if why := v.together(s, m); why != "" {
 		return why, 0

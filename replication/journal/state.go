@@ -59,6 +59,8 @@ type State struct {
 	Suspect   bool   `json:"suspect,omitempty"`    // the files may contain writes that the journal has lost, in the ranges of that log
 	ExactFrom uint64 `json:"exact_from,omitempty"` // from this record on, the files have changed only by the records and in those ranges; 0: unknown
 	UncleanAt uint64 `json:"unclean_at,omitempty"` // the first record after the latest promotion that followed a power failure; 0: none is known
+
+	RemountedIn string `json:"remounted_in,omitempty"` // the boot in which the replica lost its page cache, until it is resynced or promoted (D21)
 }
 
 // Preserved is the last consistent state of a replica that is being repaired. The trees have a

@@ -53,6 +53,7 @@ type works struct {
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
 	suspended atomic.Uint64
 	fenced    atomic.Bool
+	remounted atomic.Bool  // Status.Remounted
 	holdFrom  atomic.Int64 // Facts.HoldFrom
 	hungAfter atomic.Int64 // Facts.DiskHung
 
@@ -173,7 +174,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if err := w.startFeed(); err != nil {
 		ready.Warnings = append(ready.Warnings, "no restore points can be recorded: "+err.Error())
 	}
-	ready.Pos, ready.Patch = w.journal.Last(), w.holdsPatch()
+	ready.Pos, ready.Patch, ready.Remounted = w.journal.Last(), w.holdsPatch(), w.remounted.Load()
 	if st.Inconsistent {
 		ready.Inconsistent = "the resync of this replica has not finished"
 		if st.Why != "" {
@@ -214,8 +215,9 @@ func (w *works) store(st journal.State) error {
 	}
 	w.bad = st.Inconsistent
 	if !w.dirty {
-		st.Boot = w.start.Boot
+		st.Boot, st.RemountedIn = w.start.Boot, ""
 	}
+	w.remounted.Store(st.RemountedIn != "" && st.RemountedIn == w.start.Boot)
 	if st.Clean && w.dirty {
 		st.Clean = false
 	}

@@ -23,8 +23,10 @@ func (s *Start) noteRemount() error {
 		return nil
 	}
 	err := journal.ForgetPageCache(disk.OS{}, filepath.Join(dir, "journal"), s.Boot)
-	if err == nil && st.Boot == s.Boot {
-		st.Boot += " before a remount"
+	if err == nil && (st.Boot == s.Boot || st.Boot == "") { // "": it awaits a full comparison, and may still be in sync
+		if st.RemountedIn = s.Boot; st.Boot != "" {
+			st.Boot += " before a remount"
+		}
 		err = journal.StoreState(disk.OS{}, dir, st)
 	}
 	if err != nil {
@@ -40,7 +42,7 @@ func (s *Start) beginReplay(t *tree.Tree, j *journal.Journal, st *journal.State)
 		t.BeginReplay(j.Last().Seq)
 	}
 	if t.Ahead() && !s.doubts(st) { // the disk lost writes although the host kept running
-		st.Clean, st.Boot = false, ""
+		st.Clean, st.Boot, st.RemountedIn = false, "", s.Boot
 		if err := journal.StoreState(disk.OS{}, s.Volumes[0].Backing, *st); err != nil { // before the marker is reset
 			return true, err
 		}

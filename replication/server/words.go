@@ -52,7 +52,8 @@ type Ready struct {
 	Warnings     []string         `json:"warnings,omitempty"`
 	Made         bool             `json:"made"` // the backing directories are new
 	TookMs       int64            `json:"took_ms"`
-	Patch        bool             `json:"patch,omitempty"` // see Status
+	Patch        bool             `json:"patch,omitempty"`     // see Status
+	Remounted    bool             `json:"remounted,omitempty"` // see Status
 }
 
 // Led is the answer to Lead.
@@ -153,6 +154,7 @@ type Status struct {
 	Promotable    bool              `json:"promotable"`               // a promotion would succeed, even if Failed or Inconsistent is set
 	Preserved     *cluster.Position `json:"preserved,omitempty"`      // the last consistent state, to which a promotion would roll back
 	RepairWaits   string            `json:"repair_waits,omitempty"`   // the repair has no space to preserve that state, and how much is free
+	Remounted     bool              `json:"remounted,omitempty"`      // it has lost its page cache in this boot, and was neither resynced nor promoted since
 	Unverified    bool              `json:"unverified,omitempty"`     // all content has to be compared before it follows
 	RollbackSteps uint64            `json:"rollback_steps,omitempty"` // grows while a promotion rolls back
 

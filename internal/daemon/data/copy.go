@@ -55,6 +55,8 @@ type Copy struct {
 	off    bool // disconnected by an operator
 	held   bool // its copy is being deleted: no server is to begin
 	far    farSide
+
+	remounted bool // see server.Status
 }
 
 // dialled is a connection that is being made.
@@ -202,6 +204,7 @@ func (v *Copy) Run(ctx context.Context) {
 			self := v.facts.Self.Member
 			v.mu.Unlock()
 			v.Member.Step(decide.Replica{Service: v.No, Copy: cluster.Copy{Member: self, Failed: err.Error()}})
+			v.reportReplica()
 			wait = min(max(2*wait, 250*time.Millisecond), 10*time.Second)
 			continue
 		}
@@ -313,7 +316,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	v.mu.Lock()
 	v.server, v.why, v.since, v.terms = srv, "", time.Time{}, terms
-	v.last.Patch = ready.Patch
+	v.last.Patch, v.remounted = ready.Patch, ready.Remounted
 	v.noteRewind()
 	srv.SetFacts(v.wireFacts())
 	v.changed()
@@ -321,6 +324,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	v.Log.Info("the volume server is ready", "service", v.Service, "pid", srv.Pid(), "epoch", ready.Pos.Epoch, "gen", ready.Pos.Gen, "seq", ready.Pos.Seq, "took", time.Duration(ready.TookMs)*time.Millisecond)
 	v.Member.Step(decide.Replica{Service: v.No, Copy: cluster.Copy{Member: f.Self.Member, Pos: ready.Pos, Good: ready.Inconsistent == "", Connected: true}})
 	v.renew() // the spec may have changed meanwhile
+	v.reportReplica()
 	v.poll(ctx, srv)
 	return srv, nil
 }
@@ -533,6 +537,7 @@ func (v *Copy) Fence(ctx context.Context, why string) error {
 	if srv == nil {
 		return nil
 	}
+	defer v.reportReplica()
 	err := srv.Fence(ctx, why)
 	if err != nil {
 		srv.Kill() // the kernel answers its callers then

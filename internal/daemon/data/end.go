@@ -53,6 +53,7 @@ func (v *Copy) over(srv *server.Server) (ordered bool) {
 	}
 	v.changed()
 	v.mu.Unlock()
+	v.reportReplica()
 	v.set(false, alarm.DiskSlow, "") // the next server knows nothing of this alarm, and would never end it
 	if v.Group != nil {
 		if err := v.Group.Kill(); err != nil { // nobody but it should be there

@@ -16,6 +16,9 @@ const pollWait = 500 * time.Millisecond
 func (v *Copy) poll(ctx context.Context, srv *server.Server) {
 	ctx, cancel := context.WithTimeout(ctx, pollWait)
 	defer cancel()
+	v.mu.Lock()
+	before := v.facts.Facts
+	v.mu.Unlock()
 	st, err := srv.Status(ctx)
 	if err != nil {
 		return
@@ -24,7 +27,13 @@ func (v *Copy) poll(ctx context.Context, srv *server.Server) {
 	v.last, v.lastAt = st, time.Now()
 	v.pace.note(v.lastAt, st.Volumes)
 	v.noteRewind()
+	current := v.server == srv
+	v.remounted = v.remounted && (st.Remounted || !current)
+	own := v.ownReplica(&before)
 	v.mu.Unlock()
+	if current {
+		v.Member.Step(own)
+	}
 	v.watchAlarms(&st)
 	v.noteImages(&st)
 }

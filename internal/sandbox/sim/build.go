@@ -70,6 +70,9 @@ func (w *world) build() {
 		return
 	}
 	w.after(w.between(time.Second, 3*time.Second), w.nemesis)
+	if w.o.Remounts {
+		w.after(3*time.Second, w.failFileSystems)
+	}
 	w.after(w.between(2*time.Second, 4*time.Second), w.operator)
 	if w.site == nil || w.site.hasData() {
 		w.after(time.Second, w.volumeLoop)

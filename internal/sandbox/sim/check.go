@@ -93,6 +93,8 @@ func (w *world) count(h *host, cmd *state.Command, o state.Outcome, before *lock
 		w.dataMade(st)
 	case cmd.Ticket != nil && w.site != nil:
 		w.site.ticketChanged(st.Service(o.Service), cmd.Ticket.Command)
+	case cmd.Remount != nil:
+		w.res.Remounts++
 	case cmd.Bump != nil:
 		w.res.Bumps++
 	case cmd.Sticky != nil && !cmd.Sticky.Off:

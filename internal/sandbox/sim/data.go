@@ -26,6 +26,7 @@ type volume struct {
 	no   cluster.ServiceNo
 	ops  []op
 	disk int // how many of them are durable
+	fs   backing
 
 	run     uint32 // the life of the daemon that it belongs to
 	facts   decide.Facts
@@ -74,7 +75,7 @@ func (v *volume) last() cluster.Position {
 }
 
 // live says whether the volume server of this run is there: it ends with its daemon.
-func (v *volume) live() bool { return v.h.up && v.run == v.h.life }
+func (v *volume) live() bool { return v.h.up && v.run == v.h.life && !v.fs.failed }
 
 // toldFacts takes what the log says.
 func (v *volume) toldFacts(f decide.Facts) {
@@ -98,7 +99,7 @@ func (v *volume) toldFacts(f decide.Facts) {
 		v.lead(f.Epoch) // it was opened before the log had come here
 	}
 	v.settle()
-	v.h.post(decide.Replica{Service: v.no, Copy: cluster.Copy{Member: no(v.h.i), Pos: v.last(), Good: true, Connected: true}})
+	v.reportOwn()
 }
 
 // depose ends the time as the active: nothing that is pending is ever acknowledged.
@@ -110,11 +111,18 @@ func (v *volume) depose() {
 // lead is the promotion: everything that was acknowledged must be here.
 func (v *volume) lead(e cluster.Epoch) {
 	w := v.h.w
+	if v.fs.failed {
+		v.giveUp()
+	}
 	if !v.live() || v.facts.Epoch != e || v.leads == e {
 		return
 	}
 	w.checkAcked(v, "")
 	v.leads, v.acked = e, len(v.ops)
+	if a := w.acked(v.no); a.promoting == v {
+		a.promoting = nil
+	}
+	v.verified()
 	w.log(v.h, "leads the data of service %d in epoch %d with %d operations", v.no, e, len(v.ops))
 	v.hangUp()
 }
@@ -143,7 +151,7 @@ func (w *world) checkAcked(v *volume, excuse string) {
 		case o.pos.Epoch <= a.floor:
 		case excuse == "force", excuse == "power" && !o.sync:
 			w.res.Lost++
-		case w.o.Plant == "" || slices.Contains(DataPlants(), w.o.Plant):
+		case w.o.Plant == "" || w.o.Remounts || slices.Contains(DataPlants(), w.o.Plant):
 			w.fail("I2: %s begins with service %d without operation %d at %v, which was acknowledged (fsync %v, %s)", v.h.name, v.no, o.id, o.pos, o.sync, excuse)
 		}
 	}
@@ -156,6 +164,7 @@ func (w *world) dataGranted(st *state.State, no cluster.ServiceNo, to cluster.Me
 	if w.o.Machines != nil {
 		return // they look for themselves
 	}
+	w.acked(no).promoting = h.volume(no)
 	if h.boot != st.Group.Admission(to).Boot {
 		return // it has lost its power since, and will not serve on this Grant
 	}
@@ -166,6 +175,8 @@ func (w *world) dataGranted(st *state.State, no cluster.ServiceNo, to cluster.Me
 	case reports > 0:
 		excuse = "power"
 		w.res.Powerless++
+	case w.t < h.volume(no).fs.racesUntil:
+		excuse = "power"
 	}
 	w.checkAcked(h.volume(no), excuse)
 }
@@ -189,6 +200,8 @@ type acks struct {
 	no    cluster.ServiceNo
 	ops   []op
 	floor cluster.Epoch // what was acknowledged up to this epoch was deleted with the service
+
+	promoting *volume // the target of the latest Grant, until it is promoted
 }
 
 func (w *world) acked(n cluster.ServiceNo) *acks {
@@ -311,7 +324,7 @@ func (v *volume) transmit(m cluster.Run, s *stream) {
 
 // take is the standby's side (D2, D5): what it knows of a higher epoch, how much of it is durable, and whether it took it.
 func (v *volume) take(from *host, e cluster.Epoch, ops []op, inc cluster.Incarnation, durably bool) (cluster.Epoch, int, bool) {
-	if !v.live() || v.h.inc != inc {
+	if !v.live() || v.h.inc != inc || v.mustLeaveSet(from.volume(v.no)) {
 		return 0, 0, false
 	}
 	known := max(v.facts.Epoch, v.highest)
@@ -333,6 +346,7 @@ func (v *volume) take(from *host, e cluster.Epoch, ops []op, inc cluster.Incarna
 			v.disk = max(v.disk, i+1)
 		}
 	}
+	v.verified()
 	return 0, v.disk, true
 }
 

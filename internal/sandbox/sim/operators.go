@@ -270,7 +270,7 @@ func (w *world) force(h *host, s *state.Service) {
 			}
 		}
 	}
-	if to.Node == 0 || (l.Holder.Node != 0 && st.Group.Admission(l.Holder.Node).Inc == l.Holder.Inc) {
+	if to.Node == 0 || !holderCannotReturn(l, &st.Group) {
 		return
 	}
 	w.log(h, "OPERATOR: force %s to member %d", s.Name, to.Node)

@@ -31,6 +31,7 @@ type Options struct {
 	Trace  bool          // keep a transcript
 
 	Ultrafast bool // begin with the profile ultrafast, and return to it often
+	Remounts  bool // backing file systems fail and are mounted again
 
 	Machines Machines // that carry out what nodes are ordered to do; nil: a model of them does
 }
@@ -52,6 +53,7 @@ type Result struct {
 	Lost       int // of these, given up by an operator or by a power loss of all
 	Alones     int // times that an active went on alone
 	Powerless  int // Grants after a power loss of all
+	Remounts   int // recorded in the log
 	Leaders    int // elected in the third phase
 	Simulated  time.Duration
 	Transcript []string

@@ -90,7 +90,12 @@ func (d *Ext4) Cut(flushed func(path string) bool, commit bool) {
 	if commit {
 		d.must(root.Sync())
 	}
-	d.must(unix.IoctlSetPointerInt(int(root.Fd()), shutdownIoctl, noLogFlush))
+	d.must(Shutdown(root))
+}
+
+// Shutdown makes the file system of an open file fail without flushing anything. The test must have mounted that file system itself.
+func Shutdown(f *os.File) error {
+	return unix.IoctlSetPointerInt(int(f.Fd()), shutdownIoctl, noLogFlush)
 }
 
 // Reboot mounts what the disk holds after a Cut. It uses a copy of the image, because another mount

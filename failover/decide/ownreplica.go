@@ -1,0 +1,60 @@
+package decide
+
+import (
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/plan"
+)
+
+// OwnReplica reports the state of this node's replica (D21). The node sends one at each change, and one every second while its
+// volume server runs.
+type OwnReplica struct {
+	Service cluster.ServiceNo
+	Seq     uint64 // orders the reports, which come from several goroutines
+	State   plan.ReplicaState
+
+	// Before is what the log said before the volume server was asked for State; nil: it was not asked.
+	// Only this order shows that a replica was in sync and remounted at the same time.
+	Before *cluster.Facts
+}
+
+func (OwnReplica) event() {}
+
+func (c *Core) onOwnReplica(e OwnReplica) {
+	v := c.find(e.Service)
+	if v == nil || c.rec(v) == nil || e.Seq <= v.data.own.Seq {
+		return
+	}
+	was := c.replicaState(v)
+	v.data.own = e
+	now, l := c.replicaState(v), &c.rec(v).Lock
+	if now != was && l.InSync.Has(c.self) { // a Grant may depend on it
+		c.nextBeat = min(c.nextBeat, c.soon())
+	}
+	if f := e.Before; now == plan.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
+		c.propose(&state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}}, nil)
+	}
+}
+
+func (c *Core) recordsRemounts() bool { return c.st.FeatureLevel >= state.KnowsMachines }
+
+// replicaState is ReplicaClosed during a tenure, so that a heartbeat from before its end cannot justify the next Grant.
+func (c *Core) replicaState(v *service) plan.ReplicaState {
+	switch {
+	case !v.data.told.HasData && c.joined:
+		return plan.ReplicaOpen
+	case v.data.own.State == plan.ReplicaFailed:
+	case v.data.own.Seq == 0, v.holder.Renews(), v.closing:
+		return plan.ReplicaClosed
+	}
+	return v.data.own.State
+}
+
+// reportReplica adds the state of the replica to this node's report. If the log cannot record a remount yet, the replica only
+// becomes the last choice.
+func (c *Core) reportReplica(v *service, r *plan.Report) {
+	if r.Replica = c.replicaState(v); r.Replica == plan.ReplicaRemounted && !c.recordsRemounts() {
+		r.Replica, r.Ready, r.Unhealthy = plan.ReplicaOpen, false, true
+	}
+}

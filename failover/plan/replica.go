@@ -1,0 +1,61 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/hanode/hanode/cluster/lock"
+)
+
+// ReplicaState is what a node knows about its own replica of a service's volumes. A Grant leaves only its target in sync, so it must wait
+// until the target has opened its replica and knows that no write is missing (D21).
+type ReplicaState uint8
+
+// The values are sent in heartbeats. Older versions send none, which counts as ReplicaOpen.
+const (
+	ReplicaOpen      ReplicaState = iota // it can be promoted
+	ReplicaClosed                        // its volume server is starting, or belongs to a tenure and exits with it
+	ReplicaFailed                        // it cannot be opened
+	ReplicaRemounted                     // it is open, but has lost the writes that were not synced
+)
+
+// VouchesForReplicas reports whether the in-sync set promises that its members have the writes of an earlier tenure. It does not before
+// the first start, or when a recovery or a move between sites has selected a single replica.
+func VouchesForReplicas(l *lock.Service) bool {
+	return l.Data && l.Epoch != 0 && (l.Holder.Node != 0 || l.InSync.Len() > 1)
+}
+
+func (s *Service) needsOpenReplica() bool {
+	return len(s.Spec.Volumes) > 0 && VouchesForReplicas(s.Lock)
+}
+
+// unusableReplica returns why another node must be chosen instead of m, or "".
+func (s *Service) unusableReplica(m *Member) string {
+	if s.needsOpenReplica() && s.Reports[m.No].Replica == ReplicaFailed {
+		return m.Name + " cannot open its replica (see hanode alarm list)"
+	}
+	return ""
+}
+
+// awaitsReplica returns why the Grant to the chosen node must wait, or "".
+func (v *View) awaitsReplica(s *Service, m *Member) string {
+	switch r, known := s.Reports[m.No]; {
+	case !s.needsOpenReplica():
+	case r.Replica == ReplicaClosed, !known && s.AllReport:
+		return "waiting for " + m.Name + " to open its replica"
+	case r.Replica == ReplicaRemounted && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted:
+		return remountedText(m)
+	}
+	return ""
+}
+
+func remountedText(m *Member) string {
+	return m.Name + " may be missing acknowledged writes, because its backing file system was remounted after a failure"
+}
+
+// WhyAllLostWrites names the event after which no in-sync replica has the writes that were not synced.
+func WhyAllLostWrites(l *lock.Service) string {
+	if slices.ContainsFunc(l.InSync.List(), l.Remounted) {
+		return "every in-sync replica was remounted after a failure or lost power"
+	}
+	return "all replicas lost power"
+}

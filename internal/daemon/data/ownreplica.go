@@ -1,0 +1,34 @@
+package data
+
+import (
+	"sync/atomic"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
+)
+
+// reportSeq is shared by all services, because a change of the spec can replace the Copy of one.
+var reportSeq atomic.Uint64
+
+// ownReplica returns the report for the core, which the caller sends after it has released mu. For before, see decide.OwnReplica.
+func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
+	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before}
+	switch {
+	case v.server == nil && !v.since.IsZero():
+		r.State = plan.ReplicaFailed
+	case !v.isOpen() || v.grant != 0:
+		r.State = plan.ReplicaClosed
+	case v.remounted:
+		r.State = plan.ReplicaRemounted
+	}
+	return r
+}
+
+// reportReplica notifies the core that a volume server has started, has failed to start or is exiting.
+func (v *Copy) reportReplica() {
+	v.mu.Lock()
+	r := v.ownReplica(nil)
+	v.mu.Unlock()
+	v.Member.Step(r)
+}

@@ -1,0 +1,38 @@
+package sim
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestNoGrantGoesToARemountedReplicaWhileAnotherIsIntact(t *testing.T) {
+	var remounts atomic.Int64
+	each(1, seeds(t, 100), func(seed uint64) bool {
+		r := Run(Options{Seed: seed, Remounts: true})
+		if remounts.Add(int64(r.Remounts)); r.Err != nil {
+			t.Errorf("seed %d: %v", seed, r.Err)
+		}
+		return r.Err != nil
+	})
+	if t.Logf("%d remounts were recorded", remounts.Load()); remounts.Load() == 0 {
+		t.Error("the runs do not exercise the rule")
+	}
+}
+
+func TestThePlantedBugsOfRemountsAreCaught(t *testing.T) {
+	for _, plant := range []string{"remount-unreported", "grant-before-open"} {
+		var caught atomic.Bool
+		each(1, usualSeeds, func(seed uint64) bool {
+			if err := Run(Options{Seed: seed, Remounts: true, Plant: plant, Calm: time.Millisecond}).Err; err != nil && strings.Contains(err.Error(), "I2") {
+				t.Logf("%s, seed %d: %s", plant, seed, firstLine(err))
+				caught.Store(true)
+			}
+			return caught.Load()
+		})
+		if !caught.Load() {
+			t.Errorf("%s lost no acknowledged write", plant)
+		}
+	}
+}
