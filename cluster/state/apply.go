@@ -108,7 +108,7 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 		s.moved(v, before, index, c)
 	}
 	if o.Result == lock.Accepted && c.Remount != nil {
-		s.event(index, c, "remount", v.Name, "warn", fmt.Sprintf("the replica on %s may have lost writes that were not fsynced, because its backing file system was remounted after a failure", s.MemberName(c.Remount.Node.Node)))
+		s.event(index, c, "remount", v.Name, "warn", fmt.Sprintf("the replica on %s may have lost writes that were not fsynced, because its backing file system was remounted", s.MemberName(c.Remount.Node.Node)))
 	}
 	if d := c.Decision; d != nil && o.Result == lock.Accepted && (c.Degrade != nil || c.InSync != nil || c.Sticky != nil) {
 		severity := "info"

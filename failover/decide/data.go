@@ -106,6 +106,8 @@ type replica struct {
 type data struct {
 	told      Facts
 	own       OwnReplica
+	closedAt  cluster.Instant  // since when the own replica has been closed outside a tenure; 0: it is not
+	awaited   cluster.MemberNo // on the leader: plan.Verdict.Awaited
 	replicas  map[cluster.MemberNo]replica
 	waits     cluster.MemberSet // caught up, waited for again, and not in sync by the log yet
 	entering  cluster.MemberSet // an InSync of it is on its way

@@ -157,7 +157,7 @@ func (c *Core) decide(view *plan.View, v *service) {
 	}
 	f := c.facts(v)
 	d := view.Decide(f)
-	v.verdict = d.Sentence
+	v.verdict, v.data.awaited = d.Sentence, d.Awaited
 	switch {
 	case d.Hold && !v.holding && !f.Lock.Held:
 		v.holding, v.move = true, nil
@@ -374,7 +374,7 @@ func (c *Core) policy() string {
 
 func (c *Core) dropMoves() {
 	for _, v := range c.svcs {
-		v.move, v.closer, v.holding, v.verdict = nil, nil, false, ""
+		v.move, v.closer, v.holding, v.verdict, v.data.awaited = nil, nil, false, "", 0
 	}
 	c.settling = false
 }

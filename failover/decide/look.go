@@ -67,7 +67,7 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 	}
 	_, _, _, quorum := c.Quorum() // without it nobody can take up what was released
 	look := Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
-		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop"}
+		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop" && !view.Decide(f).Blocked}
 	if look.Outlook.Standby == 0 {
 		look.Proposal = view.Proposal(f)
 	}

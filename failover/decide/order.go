@@ -185,9 +185,10 @@ func (c *Core) successor(v *service) *plan.Member {
 }
 
 // failOver ends a tenure without any preparation; to is who is to have the next one, if it is known.
+// If the failover needs approval, the Release names nobody, so that the leader waits for it.
 func (c *Core) failOver(v *service, why string, to *plan.Member) {
 	c.end(v, why, false)
-	if v.releasing != nil && to != nil {
+	if v.releasing != nil && to != nil && !c.view().NeedsApproval(c.facts(v)) {
 		v.releasing.To, v.releasing.What, v.releasing.By = to.No, "failover", "policy"
 	}
 }

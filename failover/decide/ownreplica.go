@@ -1,7 +1,10 @@
 package decide
 
 import (
+	"time"
+
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lease"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/plan"
@@ -35,6 +38,21 @@ func (c *Core) onOwnReplica(e OwnReplica) {
 	if f := e.Before; now == plan.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
 		c.propose(&state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}}, nil)
 	}
+	// Only the holder knows whether it has acknowledged writes alone. If it cannot resume the service, it lets a standby do so.
+	if lost := now == plan.ReplicaFailed || now == plan.ReplicaRemounted; lost && l.Sticky && l.Holder == c.me() && v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch {
+		c.propose(&state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true, Alone: v.data.alone != 0}}}, nil)
+	}
+}
+
+// openWithin is how long a Grant waits for a closed replica before another node is chosen.
+const openWithin = 2 * time.Minute
+
+func (c *Core) tendReplica(v *service) {
+	if v.holder.Renews() || c.replicaState(v) != plan.ReplicaClosed {
+		v.data.closedAt = 0
+	} else if v.data.closedAt == 0 {
+		v.data.closedAt = c.now
+	}
 }
 
 func (c *Core) recordsRemounts() bool { return c.st.FeatureLevel >= state.KnowsMachines }
@@ -51,10 +69,15 @@ func (c *Core) replicaState(v *service) plan.ReplicaState {
 	return v.data.own.State
 }
 
-// reportReplica adds the state of the replica to this node's report. If the log cannot record a remount yet, the replica only
-// becomes the last choice.
+// reportReplica adds the state of the replica to this node's report. If the log cannot record a remount yet, the node
+// reports itself as unhealthy, so that a failover prefers another in-sync replica.
 func (c *Core) reportReplica(v *service, r *plan.Report) {
-	if r.Replica = c.replicaState(v); r.Replica == plan.ReplicaRemounted && !c.recordsRemounts() {
-		r.Replica, r.Ready, r.Unhealthy = plan.ReplicaOpen, false, true
+	switch r.Replica = c.replicaState(v); {
+	case r.Replica == plan.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
+		r.Replica = plan.ReplicaFailed
+	case r.Replica == plan.ReplicaRemounted && !c.recordsRemounts():
+		if r.Replica = plan.ReplicaOpen; v.data.told.InSync.Without(c.self) != 0 {
+			r.Ready, r.Unhealthy = false, true
+		}
 	}
 }

@@ -175,6 +175,7 @@ func (c *Core) tick() {
 	c.join()
 	for _, v := range c.svcs {
 		c.tend(v)
+		c.tendReplica(v)
 		c.tendCleanup(v)
 		c.tendSide(v)
 	}

@@ -50,6 +50,8 @@ func (c *Core) neighbours(view *plan.View) {
 			n.Coming = v.move.coord.To.Node
 		} else if v.order != nil { // so that the services of a drained node do not all choose the same target
 			n.Coming = v.order.to
+		} else {
+			n.Coming = v.data.awaited
 		}
 		view.Others = append(view.Others, n)
 	}
@@ -110,6 +112,8 @@ func coming(view *plan.View, name string, v *service) {
 	for i := range view.Others {
 		if n := &view.Others[i]; n.Name == name && v.move != nil {
 			n.Coming = v.move.coord.To.Node
+		} else if n.Name == name && v.data.awaited != 0 {
+			n.Coming = v.data.awaited
 		}
 	}
 }

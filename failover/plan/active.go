@@ -310,6 +310,9 @@ func (v *View) asks(s *Service) string {
 	return ""
 }
 
+// NeedsApproval reports whether a failover must wait for an operator.
+func (v *View) NeedsApproval(s *Service) bool { return v.asks(s) != "" }
+
 // Awaits is the order without which nobody takes over a service that its active has lost or cannot run; "": it waits for no person, or nobody could take it.
 func (v *View) Awaits(s *Service) string {
 	switch {

@@ -128,6 +128,8 @@ type Verdict struct {
 	Automatic bool              // counts for the damping
 	GaveUp    bool              // the active node handed the service over on its own initiative
 	Hold      bool              // too many automatic failovers: hold the service
+	Blocked   bool              // it stays down until an operator acts or a replica is repaired
+	Awaited   cluster.MemberNo  // gets the service as soon as its replica is open
 	Sentence  string            // the reason, for people: why it moves, or why it does not
 	WhyNot    []string          // why not the other nodes
 	By        string
@@ -185,13 +187,16 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Sentence: v.name(h.Node) + " is active and reachable"}
 	}
 	planned := s.Released && s.Kind != "" && s.Kind != "stop" || s.needsPromotion()
+	if s.Kind == "restart" && s.holderLostReplica() {
+		planned = false // a restart on another node is a failover
+	}
 	switch {
 	case s.Lock.Held:
-		return Verdict{Sentence: "held: " + s.HeldWhy + ". To reset the limit, run hanode service clear " + s.Name}
+		return Verdict{Blocked: true, Sentence: "held: " + s.HeldWhy + ". To reset the limit, run hanode service clear " + s.Name}
 	case s.Paused && s.hasRun() && !planned && !s.Approved:
-		return Verdict{Sentence: "automatic failover is paused"}
+		return Verdict{Blocked: true, Sentence: "automatic failover is paused"}
 	case s.hasRun() && !planned && v.asks(s) != "" && !v.mayReturn(s):
-		return Verdict{Sentence: v.asks(s)}
+		return Verdict{Blocked: true, Sentence: v.asks(s)}
 	}
 	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
 	to, whyNot := v.choose(s)
@@ -202,13 +207,13 @@ func (v *View) Decide(s *Service) Verdict {
 		to, whyNot, automatic = v.Member(h.Node), nil, false
 	}
 	if to == nil {
-		return Verdict{WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
+		return Verdict{Blocked: s.holderLostReplica(), WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
 	}
 	if why := s.lacksTicket(to); why != "" {
 		return Verdict{Sentence: why}
 	}
 	if why := v.awaitsReplica(s, to); why != "" {
-		return Verdict{Sentence: why}
+		return Verdict{Awaited: to.No, Sentence: why}
 	}
 	if why := s.waitsForTurn(planned && s.Kind != KindSiteMove); why != "" {
 		return Verdict{Sentence: why}

@@ -14,7 +14,7 @@ type ReplicaState uint8
 const (
 	ReplicaOpen      ReplicaState = iota // it can be promoted
 	ReplicaClosed                        // its volume server is starting, or belongs to a tenure and exits with it
-	ReplicaFailed                        // it cannot be opened
+	ReplicaFailed                        // it cannot be opened, or that takes too long
 	ReplicaRemounted                     // it is open, but has lost the writes that were not synced
 )
 
@@ -28,10 +28,23 @@ func (s *Service) needsOpenReplica() bool {
 	return len(s.Spec.Volumes) > 0 && VouchesForReplicas(s.Lock)
 }
 
+// holderLostReplica reports whether the last active node's replica cannot be opened or was remounted.
+func (s *Service) holderLostReplica() bool {
+	n := s.Lock.Holder.Node
+	return s.Reports[n].Replica == ReplicaFailed || s.Lock.Remounted(n)
+}
+
+// HolderVerified reports whether the last active node is still serving, or has opened its replica and found it intact. Otherwise no
+// other replica may be dropped from the in-sync set.
+func (s *Service) HolderVerified() bool {
+	r, known := s.Reports[s.Lock.Holder.Node]
+	return known && (r.Replica == ReplicaOpen || r.Replica == ReplicaClosed && r.Serving && !s.Released)
+}
+
 // unusableReplica returns why another node must be chosen instead of m, or "".
 func (s *Service) unusableReplica(m *Member) string {
 	if s.needsOpenReplica() && s.Reports[m.No].Replica == ReplicaFailed {
-		return m.Name + " cannot open its replica (see hanode alarm list)"
+		return m.Name + " has not been able to open its replica (see hanode volume status " + s.Name + ")"
 	}
 	return ""
 }
@@ -49,13 +62,13 @@ func (v *View) awaitsReplica(s *Service, m *Member) string {
 }
 
 func remountedText(m *Member) string {
-	return m.Name + " may be missing acknowledged writes, because its backing file system was remounted after a failure"
+	return m.Name + " may be missing acknowledged writes, because its backing file system was remounted"
 }
 
 // WhyAllLostWrites names the event after which no in-sync replica has the writes that were not synced.
 func WhyAllLostWrites(l *lock.Service) string {
 	if slices.ContainsFunc(l.InSync.List(), l.Remounted) {
-		return "every in-sync replica was remounted after a failure or lost power"
+		return "every in-sync replica was remounted or lost power"
 	}
 	return "all replicas lost power"
 }

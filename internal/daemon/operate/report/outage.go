@@ -68,12 +68,12 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 	}
 	o.automatic = look.Moving || !c.Joined()
 	o.findCandidates(st, s, f)
-	switch {
+	switch verdict := view.Decide(f); {
 	case s.Lock.Held:
 		o.unblockWith("Reset the failover limit", "service", "clear", s.Name)
 	case look.Unfenced != "":
 		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", "fence", "confirm", look.Unfenced)
-	case look.Awaits == "" || view.Decide(f).Move:
+	case look.Awaits == "" || verdict.Move || verdict.Awaited != 0:
 	case f.Paused:
 		o.unblockWith("Resume automatic failover", "resume", s.Name)
 	case len(f.Spec.Approvers) > 0:

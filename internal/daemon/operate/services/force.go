@@ -35,7 +35,12 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 			refusal = api.Errorf(api.CodeUsage, "service %s or node %s does not exist; hanode status lists the services and nodes", r.Service, r.To)
 			return
 		case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
-			refusal = api.Refusal(what, c.State().MemberName(s.Lock.Holder.Node)+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
+			holder := c.State().MemberName(s.Lock.Holder.Node)
+			refusal = api.Refusal(what, holder+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
+			if !s.Stopped && !b.serves(c, s) {
+				refusal = api.Refusal(what, holder+" is reachable, so it may still resume the service",
+					"follow the remedy in hanode status. If "+holder+" cannot be repaired, power it off and repeat this command on "+r.To)
+			}
 			return
 		case s.Lock.AwaitsFence(to.No):
 			unclean := c.State().MemberName(s.Lock.Unclean.Node)
@@ -140,7 +145,7 @@ func (b *Orders) serves(c *decide.Core, s *state.Service) bool {
 		return false
 	}
 	r := look.Facts.Reports[s.Lock.Holder.Node]
-	return r.Serving && !r.Unhealthy
+	return r.Serving && !r.Unhealthy && !look.Facts.Released
 }
 
 // forceRisk says what a forced grant may lose. How much that is only the old active could say, and it cannot be asked: the log knows no more than since when

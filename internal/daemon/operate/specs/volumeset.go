@@ -52,6 +52,9 @@ func holderMayBeBehind(l *lock.Service, g *lock.Group) bool {
 	return l.InSync.Without(node) != 0 && (verdict == lock.NotInSync || verdict == lock.Rebooted && !l.AllRebooted(g))
 }
 
+// reopenWait is how long apply waits for the replica of a service that has just stopped to be opened again.
+const reopenWait = 5 * time.Second
+
 // checkVolumeChanges refuses volume changes that cannot work now, and returns what the others will do.
 func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []string, _ error) {
 	for i := range next.Services {
@@ -64,18 +67,26 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 			return nil, err
 		}
 		type holder struct {
-			name   string
-			lost   bool
-			behind bool
+			name       string
+			lost       bool
+			behind     bool
+			unverified bool
 		}
-		h := member.Ask(b.Member, func(c *decide.Core) holder {
+		ask := func(c *decide.Core) holder {
 			s := c.State().ServiceByName(is.Name)
 			if s == nil || s.Lock.Holder.Node == 0 {
 				return holder{}
 			}
-			return holder{c.State().MemberName(s.Lock.Holder.Node), c.View(b.Member.Now(), time.Now().UnixMilli()).Silent(s.Lock.Holder.Node),
-				holderMayBeBehind(&s.Lock, &c.State().Group)}
-		})
+			view := c.View(b.Member.Now(), time.Now().UnixMilli())
+			look, ok := c.Look(view, s.No)
+			unverified := ok && s.Lock.InSync.Len() > 1 && !look.Facts.HolderVerified()
+			return holder{c.State().MemberName(s.Lock.Holder.Node), view.Silent(s.Lock.Holder.Node),
+				holderMayBeBehind(&s.Lock, &c.State().Group), unverified}
+		}
+		h := member.Ask(b.Member, ask)
+		for end := time.Now().Add(reopenWait); h.unverified && !h.lost && !h.behind && time.Now().Before(end); h = member.Ask(b.Member, ask) {
+			time.Sleep(50 * time.Millisecond)
+		}
 		switch {
 		case h.name == "":
 			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change, because no node has been active for it at this site", is.Name),
@@ -83,7 +94,7 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 		case h.lost:
 			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change while %s, its last active node, is unreachable", is.Name, h.name),
 				fmt.Sprintf("bring %s back, or start the service on another node, then apply this file again", h.name))
-		case h.behind:
+		case h.behind || h.unverified:
 			return nil, api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change, because %s, its last active node, may be missing writes that another replica has", is.Name, h.name),
 				fmt.Sprintf("start the service or confirm its failover (hanode explain %s shows how), then apply this file again", is.Name))
 		case !slices.Contains(is.Nodes, h.name):

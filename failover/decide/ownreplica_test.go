@@ -1,0 +1,99 @@
+package decide
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/plan"
+)
+
+// remount ends the tenure of a with a disk error, reports a remount, and commits the resulting proposals.
+func (k *bench) remount() {
+	k.step(DiskFailed{Service: 1, Text: "EIO", Ended: true})
+	k.step(Shut{Service: 1, Epoch: 1})
+	facts, _ := k.c.Facts(1)
+	var commands []*state.Command
+	for _, act := range k.step(OwnReplica{Service: 1, Seq: 1, State: plan.ReplicaRemounted, Before: &facts.Facts}) {
+		if p, ok := act.(Propose); ok {
+			commands = append(commands, p.Command)
+		}
+	}
+	for _, c := range commands {
+		k.apply(c)
+	}
+}
+
+func TestAServiceIsNotMovingIfOnlyARemountedReplicaIsReachable(t *testing.T) {
+	k := dataBench(t)
+	k.remount()
+	k.pass(time.Second, w)
+	if look, _ := k.c.Look(k.c.View(k.now, 0), 1); look.Moving || !k.lock().Remounted(a) {
+		t.Errorf("moving: %v, verdict: %s", look.Moving, look.Verdict)
+	}
+}
+
+func TestARemountedHolderEndsTheStickyState(t *testing.T) {
+	for _, alone := range []bool{false, true} {
+		k := dataBench(t)
+		k.apply(&state.Command{Sticky: &state.Sticky{Service: 1, Sticky: lock.Sticky{Epoch: 1, Gen: k.lock().Gen, Holder: k.c.me()}}})
+		if alone {
+			k.c.goAlone(k.c.svcs[0], k.lock())
+		}
+		if k.remount(); k.lock().Sticky || k.lock().InSync.Has(b) == alone {
+			t.Errorf("alone %v: %+v", alone, k.lock())
+		}
+	}
+}
+
+func TestARemountIsReportedAsUnhealthyDuringAnUpgrade(t *testing.T) {
+	k := dataBench(t)
+	k.c.st.FeatureLevel = state.KnowsGuests
+	k.remount()
+	if r := k.c.report(k.c.svcs[0]); !r.Unhealthy || r.Replica != plan.ReplicaOpen {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestAReplicaThatStaysClosedCountsAsFailed(t *testing.T) {
+	k := dataBench(t)
+	k.grant(1, b, b, w)
+	k.step(Shut{Service: 1, Epoch: 1})
+	k.step(OwnReplica{Service: 1, Seq: 2, State: plan.ReplicaClosed})
+	k.step(OwnReplica{Service: 1, Seq: 1, State: plan.ReplicaOpen}) // outdated
+	for _, want := range []plan.ReplicaState{plan.ReplicaClosed, plan.ReplicaFailed} {
+		k.pass(openWithin*2/3, b, w)
+		if got := k.c.report(k.c.svcs[0]).Replica; got != want {
+			t.Errorf("the state is %d, want %d", got, want)
+		}
+	}
+}
+
+func TestAServiceKeepsItsNodeWhileItsReplicaOpens(t *testing.T) {
+	k := newBench(t, w)
+	spec := &cluster.Spec{Profile: "fast", Services: []cluster.ServiceSpec{
+		{Name: "web", Nodes: []string{"a", "b"}, Run: "active", Apart: []string{"worker"}, Volumes: []cluster.VolumeSpec{{Name: "data"}}},
+		{Name: "worker", Nodes: []string{"a"}, Run: "active"}}}
+	compiled, err := spec.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.apply(&state.Command{SpecApply: &state.SpecApply{Base: k.c.State().Spec.N, Compiled: compiled}})
+	k.grant(0, a)
+	beat := func(replica plan.ReplicaState) []Action {
+		k.now += 20 * ms
+		reports := []Report{{Service: 1, Epoch: 1, Serving: true, Ready: true, Replica: replica}, {Service: 2, Ready: true}}
+		return append(k.hear(a, &Beat{Inc: 1, Heard: []Heard{{No: w}}, Reports: reports}), k.step(Tick{})...)
+	}
+	beat(plan.ReplicaClosed)
+	k.step(Leadership{Leader: w, Mine: true})
+	released := k.hear(a, &Release{Service: 1, Epoch: 1, Inc: 1, To: a, What: "restart", By: "policy"})
+	if p := find[Propose](append(released, beat(plan.ReplicaClosed)...)); p != nil {
+		t.Fatalf("while the replica is closed: %+v", p.Command.Decision)
+	}
+	if p := find[Propose](beat(plan.ReplicaOpen)); p == nil || p.Command.Grant.Service != 1 {
+		t.Errorf("web was not granted: %s", k.c.svcs[0].verdict)
+	}
+}
