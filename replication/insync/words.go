@@ -61,6 +61,10 @@ func (m Mode) String() string {
 	return "?"
 }
 
+// AppliesOnlyDurable reports whether a replica must sync a record before it applies it (D20). If no fsync waits for the replica,
+// its disk could otherwise store a later operation before the data that the program had synced.
+func AppliesOnlyDurable(m Mode, remote bool) bool { return remote || m == Async }
+
 // ParseMode reads the word of the spec; ok is false for any other.
 func ParseMode(s string) (m Mode, ok bool) {
 	for i, t := range modeText {

@@ -12,10 +12,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/faultfs"
 )
 
 var lostOperations = []struct{ name, synced, unsynced, check string }{
@@ -126,6 +128,27 @@ func TestAnAsynchronousReplicaKeepsTheOrderOfSyncs(t *testing.T) {
 	g.disks[g.standby].Commit()
 	g.cut(g.active, g.standby)
 	shellIn(t, g.replayed(g.standby), "grep -r data .")
+}
+
+func TestARemoteReplicaKeepsTheOrderOfSyncs(t *testing.T) {
+	paris, lyon, _ := newSites(t, 1)
+	paris.idle, lyon.idle = true, true
+	active, remote := paris.nodes[1], lyon.nodes[1]
+	g := &powerRig{crashWorld: lyon, disks: map[*crashNode]*faultfs.Ext4{remote: faultfs.NewExt4(t, 256<<20)}}
+	lyon.kill(remote)
+	lyon.more = func(n *crashNode, s *Start) { s.Volumes[0].Backing, s.Checkpoint = g.backing(n), time.Hour }
+	lyon.start(remote)
+	paris.promote(active, false)
+	paris.awaitInSync()
+	shellIn(t, active.base+"/mnt", "echo data >old")
+	paris.awaitGuests(active)
+	noErr(t, syncFileSystem(g.backing(remote)))
+	shellIn(t, active.base+"/mnt", "echo data >new; sync new .; rm old")
+	paris.awaitGuests(active)
+	g.disks[remote].Commit()
+	g.cut(remote)
+	paris.kill(paris.nodes[1:]...)
+	shellIn(t, g.replayed(remote), "grep -r data .")
 }
 
 // namesBelow lists each path with its file ID.

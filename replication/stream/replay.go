@@ -16,10 +16,13 @@ func (v *Volume) lacksMarker(op *replication.Op) bool {
 	return op.Kind.NeedsMarker() && !v.Tree.PrepareMarker()
 }
 
-// missesSyncsLocked reports whether no program's fsync waits for this replica. Its disk could then store a later operation
-// before the data that the program had synced.
+// missesSyncsLocked reports whether no program's fsync waits for this replica.
 func (s *standbyCopy) missesSyncsLocked() bool {
-	return s.guestLocked() || s.source != nil && s.source.mode == insync.Async
+	mode := insync.Sync
+	if s.source != nil {
+		mode = s.source.mode
+	}
+	return insync.AppliesOnlyDurable(mode, s.guestLocked())
 }
 
 // durableOnlyLocked reports whether every record must be durable before it is applied. That includes a replay, because it
@@ -32,7 +35,7 @@ func (s *standbyCopy) mustBeDurable(op *replication.Op) bool {
 		return false
 	}
 	v := &s.cfg.Volumes[op.Volume-1]
-	return v.Mode == insync.Async || v.lacksMarker(op)
+	return insync.AppliesOnlyDurable(v.Mode, false) || v.lacksMarker(op)
 }
 
 // applierSyncGap limits the applier's syncs, so that a slow series of writes does not cost a flush each.
