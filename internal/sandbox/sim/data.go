@@ -168,6 +168,9 @@ func (w *world) dataGranted(st *state.State, no cluster.ServiceNo, to cluster.Me
 	if h.boot != st.Group.Admission(to).Boot {
 		return // it has lost its power since, and will not serve on this Grant
 	}
+	if h.volume(no).fs.remounted && (!h.up || h.inc != st.Group.Admission(to).Inc) {
+		return // the Grant names a run that has ended, so the next one is checked instead
+	}
 	excuse := ""
 	switch {
 	case forced:

@@ -8,6 +8,13 @@ import (
 )
 
 func TestNoGrantGoesToARemountedReplicaWhileAnotherIsIntact(t *testing.T) {
+	if *oneSeed != 0 {
+		r := Run(Options{Seed: *oneSeed, Remounts: true, Trace: true})
+		if t.Log(strings.Join(r.Transcript, "\n")); r.Err != nil {
+			t.Error(r.Err)
+		}
+		return
+	}
 	var remounts atomic.Int64
 	each(1, seeds(t, 100), func(seed uint64) bool {
 		r := Run(Options{Seed: seed, Remounts: true})
