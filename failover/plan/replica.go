@@ -36,9 +36,9 @@ func (s *Service) holderLostReplica() bool {
 
 // HolderVerified reports whether the last active node is still serving, or has opened its replica and found it intact. Otherwise no
 // other replica may be dropped from the in-sync set.
-func (s *Service) HolderVerified() bool {
+func (v *View) HolderVerified(s *Service) bool {
 	r, known := s.Reports[s.Lock.Holder.Node]
-	return known && (r.Replica == ReplicaOpen || r.Replica == ReplicaClosed && r.Serving && !s.Released)
+	return known && !v.predatesTenure(s) && (r.Replica == ReplicaOpen || r.Replica == ReplicaClosed && r.Serving && !s.Released)
 }
 
 // unusableReplica returns why another node must be chosen instead of m, or "".
@@ -53,12 +53,18 @@ func (s *Service) unusableReplica(m *Member) string {
 func (v *View) awaitsReplica(s *Service, m *Member) string {
 	switch r, known := s.Reports[m.No]; {
 	case !s.needsOpenReplica():
-	case r.Replica == ReplicaClosed, !known && s.AllReport:
+	case r.Replica == ReplicaClosed, !known && s.AllReport, known && m.No == s.Lock.Holder.Node && v.predatesTenure(s):
 		return "waiting for " + m.Name + " to open its replica"
 	case r.Replica == ReplicaRemounted && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted:
 		return remountedText(m)
 	}
 	return ""
+}
+
+// predatesTenure reports whether the holder's latest report is from before a tenure that it has begun. A Release can overtake heartbeats.
+func (v *View) predatesTenure(s *Service) bool {
+	h := s.Lock.Holder
+	return v.Group.Admission(h.Node).Inc == h.Inc && s.Reports[h.Node].Epoch < s.Lock.Epoch && (s.Released || s.Lock.InSync.Len() > 1)
 }
 
 func remountedText(m *Member) string {

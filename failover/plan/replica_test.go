@@ -12,9 +12,11 @@ func TestAGrantDependsOnTheStateOfTheReplica(t *testing.T) {
 	for name, c := range map[string]struct {
 		state                   ReplicaState
 		logged, manual, unknown bool
+		behind                  cluster.Epoch
 		to, awaited             cluster.MemberNo
 	}{
 		"open":                     {state: ReplicaOpen, to: a},
+		"open before the tenure":   {state: ReplicaOpen, behind: 1, awaited: a},
 		"closed":                   {state: ReplicaClosed, awaited: a},
 		"not reported":             {unknown: true, awaited: a},
 		"failed":                   {state: ReplicaFailed, to: b},
@@ -26,7 +28,7 @@ func TestAGrantDependsOnTheStateOfTheReplica(t *testing.T) {
 		v, s := scene(w)
 		s.Lock.Data, s.AllReport, s.Spec.Volumes = true, true, []cluster.VolumeSpec{{Mode: "sync"}}
 		s.Released, s.Kind, s.Target, s.By = true, "restart", a, "policy"
-		if s.Reports[a] = (Report{Epoch: s.Lock.Epoch, Serving: true, Replica: c.state}); c.unknown {
+		if s.Reports[a] = (Report{Epoch: s.Lock.Epoch - c.behind, Serving: true, Replica: c.state}); c.unknown {
 			delete(s.Reports, a)
 		}
 		if c.logged {
@@ -38,8 +40,8 @@ func TestAGrantDependsOnTheStateOfTheReplica(t *testing.T) {
 		if d := v.Decide(s); d.To.Node != c.to || d.Awaited != c.awaited || d.Blocked != c.manual {
 			t.Errorf("%s: %+v", name, d)
 		}
-		if s.HolderVerified() != (c.to == a) {
-			t.Errorf("%s: HolderVerified is %v", name, s.HolderVerified())
+		if v.HolderVerified(s) != (c.to == a) {
+			t.Errorf("%s: HolderVerified is %v", name, v.HolderVerified(s))
 		}
 	}
 }

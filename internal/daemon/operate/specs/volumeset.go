@@ -79,7 +79,7 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 			}
 			view := c.View(b.Member.Now(), time.Now().UnixMilli())
 			look, ok := c.Look(view, s.No)
-			unverified := ok && s.Lock.InSync.Len() > 1 && !look.Facts.HolderVerified()
+			unverified := ok && s.Lock.InSync.Len() > 1 && !view.HolderVerified(look.Facts)
 			return holder{c.State().MemberName(s.Lock.Holder.Node), view.Silent(s.Lock.Holder.Node),
 				holderMayBeBehind(&s.Lock, &c.State().Group), unverified}
 		}
