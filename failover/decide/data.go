@@ -117,6 +117,8 @@ type data struct {
 	slow      cluster.MemberSet                       // about which an alarm stands
 	slowAt    [cluster.MaxMembers + 1]cluster.Instant // when each follower was last slow
 	failed    string
+
+	reporting, unsticking bool // proposals of onOwnReplica are pending
 }
 
 // tellFacts passes on what the log says, if it has changed.

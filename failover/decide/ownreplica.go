@@ -36,11 +36,19 @@ func (c *Core) onOwnReplica(e OwnReplica) {
 		c.nextBeat = min(c.nextBeat, c.soon())
 	}
 	if f := e.Before; now == plan.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
-		c.propose(&state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}}, nil)
+		c.proposeOnce(&v.data.reporting, &state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}})
 	}
 	// Only the holder knows whether it has acknowledged writes alone. If it cannot resume the service, it lets a standby do so.
 	if lost := now == plan.ReplicaFailed || now == plan.ReplicaRemounted; lost && l.Sticky && l.Holder == c.me() && v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch {
-		c.propose(&state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true, Alone: v.data.alone != 0}}}, nil)
+		c.proposeOnce(&v.data.unsticking, &state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true, Alone: v.data.alone != 0}}})
+	}
+}
+
+// proposeOnce proposes a command unless its previous proposal is still pending.
+func (c *Core) proposeOnce(pending *bool, cmd *state.Command) {
+	if !*pending {
+		*pending = true
+		c.propose(cmd, func(*Core, state.Outcome, error) { *pending = false })
 	}
 }
 

@@ -201,7 +201,7 @@ func (c *Core) explainSide(v *service, sides *plan.Sides, excluded cluster.Membe
 func (c *Core) sideFacts(v *service, out *plan.Service) {
 	if excluded := c.rec(v).Side.Excluded; excluded != 0 {
 		for _, n := range excluded.List() {
-			out.Reports[n] = plan.Report{Unhealthy: true, Replica: out.Reports[n].Replica}
+			out.Reports[n] = plan.Report{Unhealthy: true}
 		}
 	}
 }

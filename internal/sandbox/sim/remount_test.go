@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,12 +17,13 @@ func TestNoGrantGoesToARemountedReplicaWhileAnotherIsIntact(t *testing.T) {
 		return
 	}
 	var remounts atomic.Int64
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	each(1, seeds(t, 100), func(seed uint64) bool {
 		r := Run(Options{Seed: seed, Remounts: true})
 		if remounts.Add(int64(r.Remounts)); r.Err != nil {
 			t.Errorf("seed %d: %v", seed, r.Err)
 		}
-		return r.Err != nil
+		return false
 	})
 	if t.Logf("%d remounts were recorded", remounts.Load()); remounts.Load() == 0 {
 		t.Error("the runs do not exercise the rule")
