@@ -299,6 +299,9 @@ func (c *Core) grant(v *service, m *move) {
 		cause = state.CauseGaveUp
 	}
 	dec.NoteGrant(cause, c.timing.TTL)
+	if len(g.Reports) > 0 {
+		dec.NoteCacheLost()
+	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
 		dec.Reason = r.Reason
 	}

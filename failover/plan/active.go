@@ -125,6 +125,8 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		return no("the service is stopped", "hanode service start "+s.Name)
 	case s.Lock.Held:
 		return no("the service is held: "+s.HeldWhy, "hanode service clear "+s.Name)
+	case self != nil && to == self.Name && (s.Released || self.Inc != s.Lock.Holder.Inc):
+		return no("the service has no active node", "hanode status "+s.Name)
 	case self != nil && to == self.Name:
 		return no(to+" is already the active node", "no action is needed; see hanode status")
 	}

@@ -196,6 +196,9 @@ func (v *View) Decide(s *Service) Verdict {
 	case s.Paused && s.hasRun() && !planned && !s.Approved:
 		return Verdict{Blocked: true, Sentence: "automatic failover is paused"}
 	case s.hasRun() && !planned && v.asks(s) != "" && !v.mayReturn(s):
+		if to, whyNot := v.choose(s); to == nil && s.holderLostReplica() { // an approval would not help
+			return Verdict{Blocked: true, WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
+		}
 		return Verdict{Blocked: true, Sentence: v.asks(s)}
 	}
 	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
@@ -213,7 +216,7 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Sentence: why}
 	}
 	if why := v.awaitsReplica(s, to); why != "" {
-		return Verdict{Awaited: to.No, Sentence: why}
+		return Verdict{Awaited: to.No, Blocked: !planned && s.Kind != "stop" && v.asks(s) != "", Sentence: why}
 	}
 	if why := s.waitsForTurn(planned && s.Kind != KindSiteMove); why != "" {
 		return Verdict{Sentence: why}
@@ -366,6 +369,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	to := lock.Holder{Node: m.No, Inc: m.Inc}
 	switch r := s.Lock.MayHold(v.Group, to); {
 	case r == lock.Rebooted && s.PowerLost && s.Lock.Highest(v.Group, to, s.Durable):
+	case r == lock.Rebooted && s.PowerLost && len(s.Durable) == s.Lock.InSync.Len():
+		return fmt.Sprintf("%s has less data than another replica, after %s", name, WhyAllLostWrites(s.Lock)), 0
 	case r == lock.Rebooted && s.PowerLost:
 		return fmt.Sprintf("%s must wait because %s (%d of %d have reported so far, and the one with the most data will be promoted)", name, WhyAllLostWrites(s.Lock), len(s.Durable), s.Lock.InSync.Len()), 0
 	case r == lock.Rebooted && s.Lock.Remounted(m.No):

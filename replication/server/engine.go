@@ -170,6 +170,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	}
 	if w.h.kernel == nil { // else nothing is mounted
 		w.h.wg.Go(func() { w.watchMounts(run) })
+		w.h.wg.Go(func() { w.watchBackings(run) })
 	}
 	if err := w.startFeed(); err != nil {
 		ready.Warnings = append(ready.Warnings, "no restore points can be recorded: "+err.Error())

@@ -16,7 +16,7 @@ const lookAgain = 100 * time.Millisecond
 // endWithin is what a run of a copy that nobody reaches has for its end in good order.
 const endWithin = 5 * time.Second
 
-// watchMounts keeps the volumes where their paths are, and checks the backing file systems. The kernel tells of each change in the list of mounts.
+// watchMounts keeps the volumes where their paths are. The kernel tells of each change in the list of mounts.
 func (w *works) watchMounts(ctx context.Context) {
 	list, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0) // not by os: the runtime would take the news away
 	if err != nil {
@@ -41,18 +41,31 @@ func (w *works) watchMounts(ctx context.Context) {
 			w.unreachable(err)
 			return
 		}
-		if err := w.probeBackings(); err != nil {
-			if w.tenure.Load() == nil {
-				w.unreachable(err)
-				return
-			}
-			w.failed(err)
-		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(lookAgain):
 			change := []unix.PollFd{{Fd: int32(list), Events: unix.POLLPRI}, {Fd: int32(woken.Fd()), Events: unix.POLLIN}}
 			_, _ = unix.Poll(change, waitMs)
+		}
+	}
+}
+
+// probeEvery is short, because an active node that has not noticed its failure can still drop a standby with the only intact replica.
+const probeEvery = 100 * time.Millisecond
+
+// watchBackings stops the volume server when a backing file system has shut down.
+func (w *works) watchBackings(ctx context.Context) {
+	t := time.NewTicker(probeEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+		if err := w.probeBackings(); err != nil {
+			w.unreachable(err)
+			return
 		}
 	}
 }

@@ -59,15 +59,24 @@ func TestARemountedReplicaIsNotPreferredToAnIntactOne(t *testing.T) {
 	s.remount(old)
 	s.untilOutput(standby, "the replica on "+old+" may have lost writes", "events", "--json")
 	s.refused(standby, api.ExitRefused, "may still resume", "force", ledgerName, "--to", standby, "--accept-loss", "--yes", "--i-have-verified-off", old)
+	s.refused(old, api.ExitRefused, "has no active node", "switchover", ledgerName, "--to", old, "--yes")
 	s.prints(standby, nil, "failover", ledgerName, "--yes")
 	s.until("the standby is active", 30*time.Second, func() bool { return s.whoIsActive() == standby })
 	s.entered(20)
-	s.until("the remounted replica is in sync", 60*time.Second, func() bool {
-		st := s.fullStatus(standby)
-		return len(st.Service(ledgerName).InSync) == 2
-	})
+	s.must(s.await(s.ctx, ledgerName, "in-sync", 60*time.Second))
 	s.kept()
 	s.alike()
+
+	// Both file systems fail while the volume is idle and failover is paused. No screen may promise that nothing is lost.
+	s.prints(standby, nil, "pause", ledgerName, "--for", "5m")
+	s.sh(standby, "echo unsynced > %s/note", ledgerPath)
+	s.sh(old, "sync -f %s", dataDisk) // so that this replica has more data
+	s.failFileSystem(standby)
+	s.remount(standby)
+	s.failFileSystem(old)
+	s.remount(old)
+	s.untilOutput(old, "No fsynced write is lost", "status", "--json")
+	s.untilOutput(old, "may already be lost", "failover", ledgerName, "--plan", "--json")
 }
 
 func TestAServiceRestartsAfterAllReplicasWereRemounted(t *testing.T) {

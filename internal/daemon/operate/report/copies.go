@@ -44,8 +44,13 @@ func lossOf(volumes []cluster.VolumeSpec, toInSyncReplica bool) (acknowledged, n
 
 // endedWithoutLoss reports whether the log proves that an epoch was followed by a grant to an in-sync
 // replica. A forced grant is no such proof. Neither is a leap of the epoch, which marks a recovery or a
-// term of the other site.
+// term of the other site. Any later grant that was forced or followed a power failure may also have dropped writes of that epoch.
 func endedWithoutLoss(s *state.State, service string, e cluster.Epoch) bool {
+	if slices.ContainsFunc(s.Decisions, func(d state.Decision) bool {
+		return d.Service == service && d.EpochTo > e && (d.Kind == "force" || d.CacheLost())
+	}) {
+		return false
+	}
 	reachesBack := false // old decisions are dropped, so the first later grant on record may not be the next one
 	for i := range s.Decisions {
 		d := &s.Decisions[i]
@@ -53,7 +58,7 @@ func endedWithoutLoss(s *state.State, service string, e cluster.Epoch) bool {
 			continue
 		}
 		if reachesBack = reachesBack || d.EpochFrom <= e; d.EpochTo > e {
-			return reachesBack && d.Kind != "force" && d.EpochTo-e < lock.ForkEpochs
+			return reachesBack && d.EpochTo-e < lock.ForkEpochs
 		}
 	}
 	return false

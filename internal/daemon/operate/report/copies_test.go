@@ -40,6 +40,15 @@ func TestDivergentWritesAreCalledUnacknowledgedOnlyWithProof(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, got, c.want)
 		}
 	}
+	failover := state.Decision{Service: "db", Kind: "failover", EpochFrom: 1, EpochTo: 2}
+	afterPowerLoss := state.Decision{Service: "db", Kind: "return", EpochFrom: 2, EpochTo: 3}
+	afterPowerLoss.NoteGrant(state.CauseOther, 0)
+	afterPowerLoss.NoteCacheLost()
+	for _, later := range []state.Decision{afterPowerLoss, {Service: "db", Kind: "force", EpochFrom: 2, EpochTo: 3}} {
+		if endedWithoutLoss(&state.State{Decisions: []state.Decision{start, failover, later}}, "db", 1) {
+			t.Errorf("no loss is assumed despite %+v", later)
+		}
+	}
 	if endedWithoutLoss(&state.State{Decisions: []state.Decision{{Service: "db", Kind: "failover", EpochFrom: 5, EpochTo: 6}}}, "db", 1) {
 		t.Error("a later failover counts although the decisions before it were dropped")
 	}

@@ -16,8 +16,3 @@ func addFullVolume(v *api.Service, alarms []api.Alarm) {
 		v.Protection, v.ProtectionReasons = api.Degraded, append([]string{api.ReasonDiskFull}, v.ProtectionReasons...)
 	}
 }
-
-// isOnlyFull reports whether a service would be protected within its site if it had free space.
-func isOnlyFull(v *api.Service) bool {
-	return v.StandbyState == "in-sync" && slices.Equal(v.ReasonsWithinSite(), []string{api.ReasonDiskFull})
-}

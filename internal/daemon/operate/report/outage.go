@@ -47,7 +47,7 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 		return nil
 	}
 	o := &outage{service: s.Name, self: b.Self, nodes: f.Spec.Nodes, hasData: s.Lock.Data, hasDisk: len(f.Spec.Disks) > 0,
-		unsynced: slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }),
+		unsynced: f.PowerLost || slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }),
 		async:    slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })}
 	for i := range st.Members {
 		m := &st.Members[i]
@@ -68,12 +68,12 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 	}
 	o.automatic = look.Moving || !c.Joined()
 	o.findCandidates(st, s, f)
-	switch verdict := view.Decide(f); {
+	switch {
 	case s.Lock.Held:
 		o.unblockWith("Reset the failover limit", "service", "clear", s.Name)
 	case look.Unfenced != "":
 		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", "fence", "confirm", look.Unfenced)
-	case look.Awaits == "" || verdict.Move || verdict.Awaited != 0:
+	case look.Awaits == "" || view.Decide(f).Move:
 	case f.Paused:
 		o.unblockWith("Resume automatic failover", "resume", s.Name)
 	case len(f.Spec.Approvers) > 0:

@@ -198,5 +198,12 @@ func reached(v *api.Service, goal string) bool {
 	case api.WaitRemoteInSync:
 		return v.Remote != nil && v.Remote.State == api.RemoteInSync
 	}
-	return active && (v.ProtectionWithinSite() == api.Protected || goal == api.WaitInSync && isOnlyFull(v))
+	return active && (v.ProtectionWithinSite() == api.Protected || goal == api.WaitInSync && hasInSyncStandby(v))
+}
+
+// hasInSyncStandby reports whether a service would be protected within its site if it had free space and needed no approval.
+func hasInSyncStandby(v *api.Service) bool {
+	reasons := v.ReasonsWithinSite()
+	return v.StandbyState == "in-sync" && len(reasons) > 0 &&
+		!slices.ContainsFunc(reasons, func(r string) bool { return r != api.ReasonDiskFull && r != api.ReasonApprovalNeeded })
 }

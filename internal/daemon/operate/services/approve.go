@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
@@ -23,7 +24,8 @@ type lost struct {
 	alive     bool // the active serves
 	unwell    bool // and says that the service is not well
 	held      bool
-	vacant    bool // no node holds it, so there is no failover to approve
+	vacant    bool   // no node holds it, so there is no failover to approve
+	cacheLost string // why no replica has the writes that were not fsynced; "": one has them
 }
 
 func (b *Orders) lost(service string) (lost, error) {
@@ -40,6 +42,9 @@ func (b *Orders) lost(service string) (lost, error) {
 		look, ok := c.Look(view, s.No)
 		out.epoch, out.holder, out.alive = s.Lock.Epoch, c.State().MemberName(s.Lock.Holder.Node), sv.Active != ""
 		out.vacant = s.Lock.Holder.Node == 0
+		if s.Lock.AllRebooted(&c.State().Group) {
+			out.cacheLost = plan.WhyAllLostWrites(&s.Lock)
+		}
 		if ok && look.Facts.Spec != nil {
 			out.approvers, out.held = look.Facts.Spec.Approvers, look.Facts.Lock.Held
 			out.unwell = look.Facts.Reports[s.Lock.Holder.Node].Unhealthy
@@ -93,6 +98,9 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 	if err == nil && o.Plan && yes {
 		out.Plan.OutageMs = api.NotKnown
 		out.Plan.Risk = b.MoveRisk(ctx, desk.Move{Service: service, From: l.holder})
+		if l.cacheLost != "" && out.Plan.Risk.None() {
+			out.Plan.Risk = api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: "writes that were not fsynced may already be lost, because " + l.cacheLost}
+		}
 	}
 	if err != nil || o.Plan || !yes {
 		return out, err
