@@ -10,7 +10,6 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
-	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/base/pbwire"
 )
 
@@ -68,7 +67,7 @@ type Report struct {
 
 	FenceDoubt bool `pb:"11"` // it cannot be sure to fence the service
 
-	Replica plan.ReplicaState `pb:"12"`
+	Replica cluster.ReplicaState `pb:"12"`
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.

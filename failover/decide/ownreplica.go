@@ -15,7 +15,7 @@ import (
 type OwnReplica struct {
 	Service cluster.ServiceNo
 	Seq     uint64 // orders the reports, which come from several goroutines
-	State   plan.ReplicaState
+	State   cluster.ReplicaState
 
 	// Before is what the log said before the volume server was asked for State; nil: it was not asked.
 	// Only this order shows that a replica was in sync and remounted at the same time.
@@ -35,11 +35,11 @@ func (c *Core) onOwnReplica(e OwnReplica) {
 	if now != was && l.InSync.Has(c.self) { // a Grant may depend on it
 		c.nextBeat = min(c.nextBeat, c.soon())
 	}
-	if f := e.Before; now == plan.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
+	if f := e.Before; now == cluster.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
 		c.proposeOnce(&v.data.reporting, &state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}})
 	}
 	// Only the holder knows whether it has acknowledged writes alone. If it cannot resume the service, it lets a standby do so.
-	if lost := now == plan.ReplicaFailed || now == plan.ReplicaRemounted; lost && l.Sticky && l.Holder == c.me() && v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch {
+	if lost := now == cluster.ReplicaFailed || now == cluster.ReplicaRemounted; lost && l.Sticky && l.Holder == c.me() && v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch {
 		c.proposeOnce(&v.data.unsticking, &state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true, Alone: v.data.alone != 0}}})
 	}
 }
@@ -56,7 +56,7 @@ func (c *Core) proposeOnce(pending *bool, cmd *state.Command) {
 const openWithin = 2 * time.Minute
 
 func (c *Core) tendReplica(v *service) {
-	if v.holder.Renews() || c.replicaState(v) != plan.ReplicaClosed {
+	if v.holder.Renews() || c.replicaState(v) != cluster.ReplicaClosed {
 		v.data.closedAt = 0
 	} else if v.data.closedAt == 0 {
 		v.data.closedAt = c.now
@@ -66,13 +66,13 @@ func (c *Core) tendReplica(v *service) {
 func (c *Core) recordsRemounts() bool { return c.st.FeatureLevel >= state.KnowsMachines }
 
 // replicaState is ReplicaClosed during a tenure, so that a heartbeat from before its end cannot justify the next Grant.
-func (c *Core) replicaState(v *service) plan.ReplicaState {
+func (c *Core) replicaState(v *service) cluster.ReplicaState {
 	switch {
 	case !v.data.told.HasData && c.joined:
-		return plan.ReplicaOpen
-	case v.data.own.State == plan.ReplicaFailed:
+		return cluster.ReplicaOpen
+	case v.data.own.State == cluster.ReplicaFailed:
 	case v.data.own.Seq == 0, v.holder.Renews(), v.closing:
-		return plan.ReplicaClosed
+		return cluster.ReplicaClosed
 	}
 	return v.data.own.State
 }
@@ -81,10 +81,10 @@ func (c *Core) replicaState(v *service) plan.ReplicaState {
 // reports itself as unhealthy, so that a failover prefers another in-sync replica.
 func (c *Core) reportReplica(v *service, r *plan.Report) {
 	switch r.Replica = c.replicaState(v); {
-	case r.Replica == plan.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
-		r.Replica = plan.ReplicaFailed
-	case r.Replica == plan.ReplicaRemounted && !c.recordsRemounts():
-		if r.Replica = plan.ReplicaOpen; v.data.told.InSync.Without(c.self) != 0 {
+	case r.Replica == cluster.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
+		r.Replica = cluster.ReplicaFailed
+	case r.Replica == cluster.ReplicaRemounted && !c.recordsRemounts():
+		if r.Replica = cluster.ReplicaOpen; v.data.told.InSync.Without(c.self) != 0 {
 			r.Ready, r.Unhealthy = false, true
 		}
 	}

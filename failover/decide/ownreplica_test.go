@@ -7,7 +7,6 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/plan"
 )
 
 // remount ends the tenure of a with a disk error, reports a remount, and commits the resulting proposals.
@@ -16,7 +15,7 @@ func (k *bench) remount() {
 	k.step(Shut{Service: 1, Epoch: 1})
 	facts, _ := k.c.Facts(1)
 	var commands []*state.Command
-	for _, act := range k.step(OwnReplica{Service: 1, Seq: 1, State: plan.ReplicaRemounted, Before: &facts.Facts}) {
+	for _, act := range k.step(OwnReplica{Service: 1, Seq: 1, State: cluster.ReplicaRemounted, Before: &facts.Facts}) {
 		if p, ok := act.(Propose); ok {
 			commands = append(commands, p.Command)
 		}
@@ -52,7 +51,7 @@ func TestARemountIsReportedAsUnhealthyDuringAnUpgrade(t *testing.T) {
 	k := dataBench(t)
 	k.c.st.FeatureLevel = state.KnowsGuests
 	k.remount()
-	if r := k.c.report(k.c.svcs[0]); !r.Unhealthy || r.Replica != plan.ReplicaOpen {
+	if r := k.c.report(k.c.svcs[0]); !r.Unhealthy || r.Replica != cluster.ReplicaOpen {
 		t.Errorf("%+v", r)
 	}
 }
@@ -61,9 +60,9 @@ func TestAReplicaThatStaysClosedCountsAsFailed(t *testing.T) {
 	k := dataBench(t)
 	k.grant(1, b, b, w)
 	k.step(Shut{Service: 1, Epoch: 1})
-	k.step(OwnReplica{Service: 1, Seq: 2, State: plan.ReplicaClosed})
-	k.step(OwnReplica{Service: 1, Seq: 1, State: plan.ReplicaOpen}) // outdated
-	for _, want := range []plan.ReplicaState{plan.ReplicaClosed, plan.ReplicaFailed} {
+	k.step(OwnReplica{Service: 1, Seq: 2, State: cluster.ReplicaClosed})
+	k.step(OwnReplica{Service: 1, Seq: 1, State: cluster.ReplicaOpen}) // outdated
+	for _, want := range []cluster.ReplicaState{cluster.ReplicaClosed, cluster.ReplicaFailed} {
 		k.pass(openWithin*2/3, b, w)
 		if got := k.c.report(k.c.svcs[0]).Replica; got != want {
 			t.Errorf("the state is %d, want %d", got, want)
@@ -82,18 +81,18 @@ func TestAServiceKeepsItsNodeWhileItsReplicaOpens(t *testing.T) {
 	}
 	k.apply(&state.Command{SpecApply: &state.SpecApply{Base: k.c.State().Spec.N, Compiled: compiled}})
 	k.grant(0, a)
-	beat := func(replica plan.ReplicaState) []Action {
+	beat := func(replica cluster.ReplicaState) []Action {
 		k.now += 20 * ms
 		reports := []Report{{Service: 1, Epoch: 1, Serving: true, Ready: true, Replica: replica}, {Service: 2, Ready: true}}
 		return append(k.hear(a, &Beat{Inc: 1, Heard: []Heard{{No: w}}, Reports: reports}), k.step(Tick{})...)
 	}
-	beat(plan.ReplicaClosed)
+	beat(cluster.ReplicaClosed)
 	k.step(Leadership{Leader: w, Mine: true})
 	released := k.hear(a, &Release{Service: 1, Epoch: 1, Inc: 1, To: a, What: "restart", By: "policy"})
-	if p := find[Propose](append(released, beat(plan.ReplicaClosed)...)); p != nil {
+	if p := find[Propose](append(released, beat(cluster.ReplicaClosed)...)); p != nil {
 		t.Fatalf("while the replica is closed: %+v", p.Command.Decision)
 	}
-	if p := find[Propose](beat(plan.ReplicaOpen)); p == nil || p.Command.Grant.Service != 1 {
+	if p := find[Propose](beat(cluster.ReplicaOpen)); p == nil || p.Command.Grant.Service != 1 {
 		t.Errorf("web was not granted: %s", k.c.svcs[0].verdict)
 	}
 }

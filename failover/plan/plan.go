@@ -41,7 +41,7 @@ type Report struct {
 	Epoch     cluster.Epoch
 
 	FenceDoubt bool // it cannot be sure to fence the service
-	Replica    ReplicaState
+	Replica    cluster.ReplicaState
 }
 
 // Service is everything that is known of one service.

@@ -3,19 +3,8 @@ package plan
 import (
 	"slices"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
-)
-
-// ReplicaState is what a node knows about its own replica of a service's volumes. A Grant leaves only its target in sync, so it must wait
-// until the target has opened its replica and knows that no write is missing (D21).
-type ReplicaState uint8
-
-// The values are sent in heartbeats. Older versions send none, which counts as ReplicaOpen.
-const (
-	ReplicaOpen      ReplicaState = iota // it can be promoted
-	ReplicaClosed                        // its volume server is starting, or belongs to a tenure and exits with it
-	ReplicaFailed                        // it cannot be opened, or that takes too long
-	ReplicaRemounted                     // it is open, but has lost the writes that were not synced
 )
 
 // VouchesForReplicas reports whether the in-sync set promises that its members have the writes of an earlier tenure. It does not before
@@ -31,19 +20,19 @@ func (s *Service) needsOpenReplica() bool {
 // holderLostReplica reports whether the last active node's replica cannot be opened or was remounted.
 func (s *Service) holderLostReplica() bool {
 	n := s.Lock.Holder.Node
-	return s.Reports[n].Replica == ReplicaFailed || s.Lock.Remounted(n)
+	return s.Reports[n].Replica == cluster.ReplicaFailed || s.Lock.Remounted(n)
 }
 
 // HolderVerified reports whether the last active node is still serving, or has opened its replica and found it intact. Otherwise no
 // other replica may be dropped from the in-sync set.
 func (v *View) HolderVerified(s *Service) bool {
 	r, known := s.Reports[s.Lock.Holder.Node]
-	return known && !v.predatesTenure(s) && (r.Replica == ReplicaOpen || r.Replica == ReplicaClosed && r.Serving && !s.Released)
+	return known && !v.predatesTenure(s) && (r.Replica == cluster.ReplicaOpen || r.Replica == cluster.ReplicaClosed && r.Serving && !s.Released)
 }
 
 // unusableReplica returns why another node must be chosen instead of m, or "".
 func (s *Service) unusableReplica(m *Member) string {
-	if s.needsOpenReplica() && s.Reports[m.No].Replica == ReplicaFailed {
+	if s.needsOpenReplica() && s.Reports[m.No].Replica == cluster.ReplicaFailed {
 		return m.Name + " has not been able to open its replica (see hanode volume status " + s.Name + ")"
 	}
 	return ""
@@ -53,9 +42,9 @@ func (s *Service) unusableReplica(m *Member) string {
 func (v *View) awaitsReplica(s *Service, m *Member) string {
 	switch r, known := s.Reports[m.No]; {
 	case !s.needsOpenReplica():
-	case r.Replica == ReplicaClosed, !known && s.AllReport, known && m.No == s.Lock.Holder.Node && v.predatesTenure(s):
+	case r.Replica == cluster.ReplicaClosed, !known && s.AllReport, known && m.No == s.Lock.Holder.Node && v.predatesTenure(s):
 		return "waiting for " + m.Name + " to open its replica"
-	case r.Replica == ReplicaRemounted && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted:
+	case r.Replica == cluster.ReplicaRemounted && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted:
 		return remountedText(m)
 	}
 	return ""

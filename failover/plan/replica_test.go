@@ -10,20 +10,20 @@ import (
 // In each case, a has released the service for a restart, and b is in sync.
 func TestAGrantDependsOnTheStateOfTheReplica(t *testing.T) {
 	for name, c := range map[string]struct {
-		state                   ReplicaState
+		state                   cluster.ReplicaState
 		logged, manual, unknown bool
 		behind                  cluster.Epoch
 		to, awaited             cluster.MemberNo
 	}{
-		"open":                     {state: ReplicaOpen, to: a},
-		"open before the tenure":   {state: ReplicaOpen, behind: 1, awaited: a},
-		"closed":                   {state: ReplicaClosed, awaited: a},
+		"open":                     {state: cluster.ReplicaOpen, to: a},
+		"open before the tenure":   {state: cluster.ReplicaOpen, behind: 1, awaited: a},
+		"closed":                   {state: cluster.ReplicaClosed, awaited: a},
 		"not reported":             {unknown: true, awaited: a},
-		"failed":                   {state: ReplicaFailed, to: b},
-		"failed, manual":           {state: ReplicaFailed, manual: true},
-		"remount not yet recorded": {state: ReplicaRemounted, awaited: a},
-		"remounted":                {state: ReplicaRemounted, logged: true, to: b},
-		"remounted, manual":        {state: ReplicaRemounted, logged: true, manual: true},
+		"failed":                   {state: cluster.ReplicaFailed, to: b},
+		"failed, manual":           {state: cluster.ReplicaFailed, manual: true},
+		"remount not yet recorded": {state: cluster.ReplicaRemounted, awaited: a},
+		"remounted":                {state: cluster.ReplicaRemounted, logged: true, to: b},
+		"remounted, manual":        {state: cluster.ReplicaRemounted, logged: true, manual: true},
 	} {
 		v, s := scene(w)
 		s.Lock.Data, s.AllReport, s.Spec.Volumes = true, true, []cluster.VolumeSpec{{Mode: "sync"}}

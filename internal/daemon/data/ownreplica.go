@@ -5,7 +5,6 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/failover/plan"
 )
 
 // reportSeq is shared by all services, because a change of the spec can replace the Copy of one.
@@ -16,11 +15,11 @@ func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
 	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before}
 	switch {
 	case v.server == nil && !v.since.IsZero():
-		r.State = plan.ReplicaFailed
+		r.State = cluster.ReplicaFailed
 	case !v.isOpen() || v.grant != 0:
-		r.State = plan.ReplicaClosed
+		r.State = cluster.ReplicaClosed
 	case v.remounted:
-		r.State = plan.ReplicaRemounted
+		r.State = cluster.ReplicaRemounted
 	}
 	return r
 }

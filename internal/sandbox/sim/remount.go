@@ -3,9 +3,9 @@ package sim
 import (
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/failover/plan"
 )
 
 // backing is the state of the file system below a replica (D21). If it fails, the volume server exits, and the replica loses
@@ -97,9 +97,9 @@ func (v *volume) reportOwn() {
 	switch {
 	case v.h.w.o.Plant == "remount-unreported":
 	case v.fs.failed && v.h.w.o.Plant != "grant-before-open":
-		r.State = plan.ReplicaFailed
+		r.State = cluster.ReplicaFailed
 	case v.fs.remounted && !v.fs.failed:
-		r.State = plan.ReplicaRemounted
+		r.State = cluster.ReplicaRemounted
 	}
 	own := decide.Replica{Service: v.no}
 	own.Member, own.Pos, own.Good, own.Connected = no(v.h.i), v.last(), !v.fs.failed, !v.fs.failed

@@ -47,7 +47,7 @@ func lossOf(volumes []cluster.VolumeSpec, toInSyncReplica bool) (acknowledged, n
 // term of the other site. Any later grant that was forced or followed a power failure may also have dropped writes of that epoch.
 func endedWithoutLoss(s *state.State, service string, e cluster.Epoch) bool {
 	if slices.ContainsFunc(s.Decisions, func(d state.Decision) bool {
-		return d.Service == service && d.EpochTo > e && (d.Kind == "force" || d.CacheLost())
+		return d.Service == service && d.EpochTo > e && (d.Kind == "force" || d.CacheLost() || api.LegacyCacheLost(d.Lost))
 	}) {
 		return false
 	}
