@@ -118,7 +118,8 @@ type data struct {
 	slowAt    [cluster.MaxMembers + 1]cluster.Instant // when each follower was last slow
 	failed    string
 
-	reporting, unsticking bool // proposals of onOwnReplica are pending
+	reporting, unsticking bool          // a proposal of Remount or Sticky is pending
+	suspectIn             cluster.Epoch // the Grant of a tenure that a disk fault has ended, while the failover needs approval
 }
 
 // tellFacts passes on what the log says, if it has changed.
@@ -435,6 +436,9 @@ func (c *Core) onDiskFailed(e DiskFailed) {
 	if to == nil && !e.Ended {
 		v.data.failed = e.Text
 		return
+	}
+	if !e.Ended && c.view().NeedsApproval(c.facts(v)) {
+		v.data.suspectIn = v.data.told.Grant
 	}
 	c.failOver(v, strings.Replace(news.Text, "this node", "node "+c.State().MemberName(c.self), 1), to) // every member shows this reason
 }

@@ -448,7 +448,7 @@ func (c *Core) desired(d *state.Desired) {
 	switch d.Want {
 	case "clear":
 		c.beginCleared(v, "an operator cleared the failure")
-		v.report.Unhealthy = false
+		v.report.Unhealthy, v.data.suspectIn = false, 0
 	case "run", "stop":
 		if d.Want == "run" {
 			c.beginCleared(v, "an operator started the service")

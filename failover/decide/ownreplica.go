@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -38,10 +39,27 @@ func (c *Core) onOwnReplica(e OwnReplica) {
 	if f := e.Before; now == cluster.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
 		c.proposeOnce(&v.data.reporting, &state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}})
 	}
-	// Only the holder knows whether it has acknowledged writes alone. If it cannot resume the service, it lets a standby do so.
-	if lost := now == cluster.ReplicaFailed || now == cluster.ReplicaRemounted; lost && l.Sticky && l.Holder == c.me() && v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch {
-		c.proposeOnce(&v.data.unsticking, &state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true, Alone: v.data.alone != 0}}})
+	if now == cluster.ReplicaRemounted { // D21 decides from now on
+		v.data.suspectIn = 0
 	}
+}
+
+// unstickForStandby ends the sticky state of a released service whose replica is lost, so that a standby can take over. Only the
+// holder knows that it has acknowledged nothing alone.
+func (c *Core) unstickForStandby(v *service) {
+	s := c.rec(v)
+	if s == nil || !s.Lock.Sticky || s.Lock.Holder != c.me() || v.holder.Epoch != s.Lock.Epoch || v.data.alone != 0 || c.now < v.data.retry {
+		return
+	}
+	if r := c.ownReport(v).Replica; r != cluster.ReplicaFailed && r != cluster.ReplicaRemounted {
+		return
+	}
+	l, me := &s.Lock, c.st.MemberName(c.self)
+	v.data.retry = c.now.Add(c.renewEvery())
+	c.proposeOnce(&v.data.unsticking, &state.Command{
+		Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true}},
+		Decision: &state.Decision{Kind: "witness", Service: s.Name, From: me, To: me, OrderedBy: "policy", EpochFrom: l.Epoch, EpochTo: l.Epoch, Outcome: "done",
+			Sentence: me + " cannot resume the service from its replica, so an in-sync standby may take over without the witness"}})
 }
 
 // proposeOnce proposes a command unless its previous proposal is still pending.
@@ -60,6 +78,9 @@ func (c *Core) tendReplica(v *service) {
 		v.data.closedAt = 0
 	} else if v.data.closedAt == 0 {
 		v.data.closedAt = c.now
+	}
+	if v.holder.Phase == lease.Released {
+		c.unstickForStandby(v)
 	}
 }
 
@@ -80,6 +101,10 @@ func (c *Core) replicaState(v *service) cluster.ReplicaState {
 // reportReplica adds the state of the replica to this node's report. If the log cannot record a remount yet, the node
 // reports itself as unhealthy, so that a failover prefers another in-sync replica.
 func (c *Core) reportReplica(v *service, r *plan.Report) {
+	// A return to a disk that has just failed would drop the healthy standby while its takeover waits for approval.
+	if f := &v.data.told; v.data.suspectIn != 0 && v.data.suspectIn == f.Grant && slices.ContainsFunc(f.InSync.Without(c.self).List(), c.Alive) {
+		r.Ready, r.Unhealthy = false, true
+	}
 	switch r.Replica = c.replicaState(v); {
 	case r.Replica == cluster.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
 		r.Replica = cluster.ReplicaFailed

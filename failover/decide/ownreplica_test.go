@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -15,7 +16,8 @@ func (k *bench) remount() {
 	k.step(Shut{Service: 1, Epoch: 1})
 	facts, _ := k.c.Facts(1)
 	var commands []*state.Command
-	for _, act := range k.step(OwnReplica{Service: 1, Seq: 1, State: cluster.ReplicaRemounted, Before: &facts.Facts}) {
+	acts := k.step(OwnReplica{Service: 1, Seq: 1, State: cluster.ReplicaRemounted, Before: &facts.Facts})
+	for _, act := range append(acts, k.step(Tick{})...) {
 		if p, ok := act.(Propose); ok {
 			commands = append(commands, p.Command)
 		}
@@ -34,16 +36,31 @@ func TestAServiceIsNotMovingIfOnlyARemountedReplicaIsReachable(t *testing.T) {
 	}
 }
 
-func TestARemountedHolderEndsTheStickyState(t *testing.T) {
+func TestARemountedHolderEndsTheStickyStateUnlessItWasAlone(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		k := dataBench(t)
 		k.apply(&state.Command{Sticky: &state.Sticky{Service: 1, Sticky: lock.Sticky{Epoch: 1, Gen: k.lock().Gen, Holder: k.c.me()}}})
 		if alone {
 			k.c.goAlone(k.c.svcs[0], k.lock())
 		}
-		if k.remount(); k.lock().Sticky || k.lock().InSync.Has(b) == alone {
+		if k.remount(); k.lock().Sticky != alone || !k.lock().InSync.Has(b) {
 			t.Errorf("alone %v: %+v", alone, k.lock())
 		}
+	}
+}
+
+func TestAManualFailoverStaysPossibleAfterTheDiskRecovers(t *testing.T) {
+	k := dataBench(t)
+	k.c.spec(k.c.svcs[0]).Failover = "manual"
+	k.step(DiskFailed{Service: 1, Text: "the disk does not respond"})
+	k.step(Shut{Service: 1, Epoch: 1})
+	k.step(OwnReplica{Service: 1, Seq: 1})
+	if look, _ := k.c.Look(k.c.View(k.now, 0), 1); look.Moving || !strings.Contains(look.Verdict, "hanode failover web") {
+		t.Errorf("it does not wait for an operator: %s", look.Verdict)
+	}
+	k.apply(&state.Command{Desired: &state.Desired{Service: "web", Want: "clear"}})
+	if d := k.c.view().Decide(k.c.facts(k.c.svcs[0])); d.To.Node != a {
+		t.Errorf("after clear: %s", d.Sentence)
 	}
 }
 

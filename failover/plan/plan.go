@@ -252,6 +252,8 @@ func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 		out.Kind, out.Sentence = "start", fmt.Sprintf("%s started %s because no node was active and its replica is in sync", to.Name, s.Name)
 	case !s.hasRun():
 		out.Kind, out.Sentence = "start", fmt.Sprintf("%s started %s because it is the first available node in the service's node list", to.Name, s.Name)
+	case s.Kind == "restart" && to.No != h.Node && s.holderLostReplica():
+		out.Kind, out.Sentence = "failover", fmt.Sprintf("%s took over because %s could not restart the service from its replica", to.Name, v.name(h.Node))
 	case s.Released && s.Kind != "" && s.Kind != "stop" && to.No != h.Node && s.By != "" && s.By != "policy":
 		out.Kind = s.Kind
 		out.Sentence = fmt.Sprintf("%s took over from %s at the request of %s", to.Name, v.name(h.Node), s.By)

@@ -37,7 +37,7 @@ func TestAGrantDependsOnTheStateOfTheReplica(t *testing.T) {
 		if c.manual {
 			s.Spec.Failover = "manual"
 		}
-		if d := v.Decide(s); d.To.Node != c.to || d.Awaited != c.awaited || d.Blocked != c.manual {
+		if d := v.Decide(s); d.To.Node != c.to || d.Awaited != c.awaited || d.Blocked != c.manual || (d.Kind == "failover") != (c.to == b) {
 			t.Errorf("%s: %+v", name, d)
 		}
 		if v.HolderVerified(s) != (c.to == a) {
