@@ -304,6 +304,9 @@ func (c *Core) tend(v *service) {
 	if v.holder.Phase == lease.Released && v.releasing != nil && c.now >= v.nextRel {
 		c.sendRelease(v)
 	}
+	if v.holder.Phase == lease.Released && v.order != nil && v.order.ID != 0 && c.rec(v) != nil && c.rec(v).Stopped { // no Grant will follow
+		c.dropOrder(v, errors.New("the service was stopped before the move had finished"))
+	}
 	if v.holder.Phase != lease.Serving {
 		c.endSlowAlarms(v, v.data.slow)
 		return

@@ -215,3 +215,15 @@ func TestAServiceThatBeginsAnewKeepsTheCauseOfItsFailure(t *testing.T) {
 	}
 	t.Error("it is not started again")
 }
+
+func TestASwitchoverEndsIfTheServiceIsStoppedBeforeItsGrant(t *testing.T) {
+	k := serve(t)
+	k.ready()
+	k.step(&Order{ID: 7, Service: 1, What: "switchover", By: "alice"})
+	k.step(Drained{Service: 1, Epoch: 1})
+	k.step(Shut{Service: 1, Epoch: 1})
+	k.apply(&state.Command{Desired: &state.Desired{Service: "web", Want: "stop"}})
+	if done := find[OrderDone](k.step(Tick{})); done == nil || done.ID != 7 || done.Err == nil {
+		t.Errorf("the command got %+v", done)
+	}
+}
