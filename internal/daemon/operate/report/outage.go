@@ -35,7 +35,8 @@ type outage struct {
 	unblock    []string      // the arguments of a command that lets an in-sync node start it
 	unblocks   string        // what that command does
 	failing    []string      // in-sync nodes that report that they cannot run it
-	lastActive string        // "": the log names none
+	inSync     []string
+	lastActive string // "": the log names none
 }
 
 // outageOf runs on the loop.
@@ -46,7 +47,7 @@ func (b *Reporter) outageOf(c *decide.Core, view *plan.View, s *state.Service) *
 	if f == nil || f.Spec == nil || f.Spec.Run == "everywhere" || s.Stopped {
 		return nil
 	}
-	o := &outage{service: s.Name, self: b.Self, nodes: f.Spec.Nodes, hasData: s.Lock.Data, hasDisk: len(f.Spec.Disks) > 0,
+	o := &outage{service: s.Name, self: b.Self, nodes: f.Spec.Nodes, inSync: inSyncNames(st, s), hasData: s.Lock.Data, hasDisk: len(f.Spec.Disks) > 0,
 		unsynced: f.PowerLost || slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }),
 		async:    slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })}
 	for i := range st.Members {
@@ -163,6 +164,13 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	if o.lastActive != "" && o.lastActive != node {
 		r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+o.lastActive), []string{o.lastActive}
 		r.Text = fmt.Sprintf("If %s cannot be repaired, make sure that it is powered off. %s", o.lastActive, r.Text)
+	}
+	missing := slices.DeleteFunc(slices.Clone(o.inSync), func(n string) bool {
+		replica := inv.Find(n)
+		return n == o.lastActive || replica == nil || replica.Usable()
+	})
+	if len(missing) > 0 {
+		r.Text = fmt.Sprintf("First try to start or repair %s, whose replica was in sync and may have more data. As a last resort: %s", strings.Join(missing, " or "), r.Text)
 	}
 	return r
 }

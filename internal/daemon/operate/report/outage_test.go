@@ -1,6 +1,7 @@
 package report
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -37,6 +38,15 @@ func TestTheLastResortUsesTheNewestConsistentReplica(t *testing.T) {
 		case r == nil || r.Line() != x.want || r.Node != "c" || !r.CanLoseData:
 			t.Errorf("%s: %+v, want %q", x.name, r, x.want)
 		}
+	}
+}
+
+func TestTheLastResortFirstNamesAnUnavailableInSyncStandby(t *testing.T) {
+	nodes := []string{"a", "b"}
+	o := &outage{service: "db", nodes: nodes, inSync: nodes, hasData: true, lastActive: "a"}
+	r := o.lastResort(loss.Inventory{Replicas: []loss.Replica{{Node: "a", Reachable: true, HasData: true, Consistent: true}, {Node: "b"}}})
+	if r == nil || !strings.HasPrefix(r.Text, "First try to start or repair b,") {
+		t.Errorf("got %+v", r)
 	}
 }
 
