@@ -61,13 +61,13 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 	own := *c.facts(v) // facts uses its memory again
 	own.Reports = maps.Clone(own.Reports)
 	f := &own
-	verdict := v.verdict
+	verdict, decided := v.verdict, view.Decide(f)
 	if verdict == "" { // the leader may be a witness, which nobody can ask: what it thinks is what this member would think
-		verdict = view.Decide(f).Sentence
+		verdict = decided.Sentence
 	}
 	_, _, _, quorum := c.Quorum() // without it nobody can take up what was released
 	look := Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
-		Moving: v.move != nil || v.order != nil || quorum && f.Released && f.Kind != "stop" && !view.Decide(f).Blocked}
+		Moving: v.move != nil || v.order != nil || quorum && !decided.Blocked && (f.Released && f.Kind != "stop" || decided.Awaited != 0)}
 	if look.Outlook.Standby == 0 {
 		look.Proposal = view.Proposal(f)
 	}

@@ -106,6 +106,8 @@ func (c *Core) reportReplica(v *service, r *plan.Report) {
 		r.Ready, r.Unhealthy = false, true
 	}
 	switch r.Replica = c.replicaState(v); {
+	case r.Replica == cluster.ReplicaFailed:
+		r.OpenError = v.data.replicas[c.self].Failed
 	case r.Replica == cluster.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
 		r.Replica = cluster.ReplicaFailed
 	case r.Replica == cluster.ReplicaRemounted && !c.recordsRemounts():

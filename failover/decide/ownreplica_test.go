@@ -36,6 +36,16 @@ func TestAServiceIsNotMovingIfOnlyARemountedReplicaIsReachable(t *testing.T) {
 	}
 }
 
+func TestAStartThatWaitsForItsReplicaHasNotFailed(t *testing.T) {
+	k := dataBench(t)
+	k.step(DiskFailed{Service: 1, Ended: true})
+	k.c.svcs[0].releasing.What, k.c.svcs[0].releasing.To = "stop", 0
+	k.step(Shut{Service: 1, Epoch: 1})
+	if look, _ := k.c.Look(k.c.View(k.now, 0), 1); !look.Moving {
+		t.Errorf("not moving: %s", look.Verdict)
+	}
+}
+
 func TestARemountedHolderEndsTheStickyStateUnlessItWasAlone(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		k := dataBench(t)

@@ -42,6 +42,7 @@ type Report struct {
 
 	FenceDoubt bool // it cannot be sure to fence the service
 	Replica    cluster.ReplicaState
+	OpenError  string // why the replica cannot be opened; heartbeats do not carry it
 }
 
 // Service is everything that is known of one service.

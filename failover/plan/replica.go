@@ -32,8 +32,8 @@ func (v *View) HolderVerified(s *Service) bool {
 
 // unusableReplica returns why another node must be chosen instead of m, or "".
 func (s *Service) unusableReplica(m *Member) string {
-	if s.needsOpenReplica() && s.Reports[m.No].Replica == cluster.ReplicaFailed {
-		return m.Name + " has not been able to open its replica (see hanode volume status " + s.Name + ")"
+	if r := s.Reports[m.No]; s.needsOpenReplica() && r.Replica == cluster.ReplicaFailed {
+		return m.Name + " has not been able to open its replica (" + orElse(r.OpenError, "see hanode volume status "+s.Name) + ")"
 	}
 	return ""
 }
