@@ -56,7 +56,8 @@ type Copy struct {
 	held   bool // its copy is being deleted: no server is to begin
 	far    farSide
 
-	remounted bool // see server.Status
+	remounted bool          // see server.Status
+	openedIn  cluster.Epoch // the latest Grant when the server opened its replica
 }
 
 // dialled is a connection that is being made.
@@ -316,7 +317,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	v.mu.Lock()
 	v.server, v.why, v.since, v.terms = srv, "", time.Time{}, terms
-	v.last.Patch, v.remounted = ready.Patch, ready.Remounted
+	v.last.Patch, v.remounted, v.openedIn = ready.Patch, ready.Remounted, v.facts.Grant
 	v.noteRewind()
 	srv.SetFacts(v.wireFacts())
 	v.changed()
@@ -459,6 +460,7 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 		}
 	}()
 	var srv *server.Server
+	var outdated cluster.Epoch
 	if err := v.wait(ctx, func() bool {
 		if hopeless = v.hopeless(began); hopeless != "" {
 			return true
@@ -466,11 +468,18 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 		if v.server == nil || v.ending || v.facts.Epoch < e || v.hasStaleImages() {
 			return false
 		}
+		if v.remountedSinceGrant() {
+			outdated, hopeless = v.facts.Grant, "its backing file system was remounted during the promotion"
+			return true
+		}
 		srv, e = v.server, v.facts.Epoch // a Bump may have come meanwhile
 		v.grant = v.facts.Grant
 		return true
 	}); err != nil {
 		return server.Led{}, fmt.Errorf("the volume server is not ready: %w", err)
+	}
+	if outdated != 0 {
+		v.regrant(outdated, hopeless)
 	}
 	if hopeless != "" {
 		return server.Led{}, errors.New(hopeless)

@@ -84,7 +84,6 @@ func TestAServiceRestartsAfterAllReplicasWereRemounted(t *testing.T) {
 	s.must(s.await(s.ctx, ledgerName, "protected", 60*time.Second))
 	s.failFileSystem(s.active)
 	s.failFileSystem(otherNode(s.active))
-	s.untilOutput(nodeA, "has not been able to open its replica", "status", "--json")
 	s.remount(nodeA)
 	s.remount(nodeB)
 	s.must(s.await(s.ctx, ledgerName, "protected", 90*time.Second))
