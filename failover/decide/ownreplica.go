@@ -92,7 +92,7 @@ func (c *Core) replicaState(v *service) cluster.ReplicaState {
 	case !v.data.told.HasData && c.joined:
 		return cluster.ReplicaOpen
 	case v.data.own.State == cluster.ReplicaFailed:
-	case v.data.own.Seq == 0, v.holder.Renews(), v.closing:
+	case v.data.own.Seq == 0, v.holder.Renews():
 		return cluster.ReplicaClosed
 	}
 	return v.data.own.State

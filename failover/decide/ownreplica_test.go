@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -43,6 +44,16 @@ func TestAStartThatWaitsForItsReplicaHasNotFailed(t *testing.T) {
 	k.step(Shut{Service: 1, Epoch: 1})
 	if look, _ := k.c.Look(k.c.View(k.now, 0), 1); !look.Moving {
 		t.Errorf("not moving: %s", look.Verdict)
+	}
+}
+
+func TestAFailedShutdownDoesNotHideAnOpenReplica(t *testing.T) {
+	k := dataBench(t)
+	k.step(DiskFailed{Service: 1, Ended: true})
+	k.step(Shut{Service: 1, Epoch: 1, Err: context.Canceled})
+	k.step(OwnReplica{Service: 1, Seq: 1})
+	if got := k.c.report(k.c.svcs[0]).Replica; got != cluster.ReplicaOpen {
+		t.Errorf("the state is %d", got)
 	}
 }
 

@@ -484,6 +484,7 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 	if hopeless != "" {
 		return server.Led{}, errors.New(hopeless)
 	}
+	v.reportReplica() // before the first write, so that the replica never counts as open when the tenure ends
 	led, err := srv.Lead(promotion, e)
 	if err != nil && context.Cause(promotion) == errStalled {
 		err = errStalled

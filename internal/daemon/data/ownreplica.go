@@ -24,7 +24,7 @@ func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
 	return r
 }
 
-// reportReplica notifies the core that a volume server has started, has failed to start or is exiting.
+// reportReplica notifies the core that a volume server has started, has failed to start, is being promoted or is exiting.
 func (v *Copy) reportReplica() {
 	v.mu.Lock()
 	r := v.ownReplica(nil)
