@@ -154,6 +154,7 @@ var mayImport = map[string][]string{
 	"internal/sandbox/daemons": {"contrib/routes"},
 	"internal/test/nstest":     {},
 	"internal/test/stall":      {},
+	"internal/test/tier":       {},
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
 	"internal/test/vm":         {"internal/test/nstest"},
 	"internal/test/model":      {},
