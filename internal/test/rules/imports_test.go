@@ -153,6 +153,7 @@ var mayImport = map[string][]string{
 	"internal/test/browser":    {},
 	"internal/sandbox/daemons": {"contrib/routes"},
 	"internal/test/nstest":     {},
+	"internal/test/seed":       {},
 	"internal/test/stall":      {},
 	"internal/test/tier":       {},
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
