@@ -159,7 +159,7 @@ var mayImport = map[string][]string{
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
 	"internal/test/vm":         {"internal/test/nstest"},
 	"internal/test/model":      {},
-	"internal/test/mutation":   {},
+	"internal/test/mutation":   {"internal/base/cgroup", "internal/base/mounts", "internal/test/tier"},
 	"internal/test/faultfs":    {"replication/journal/disk"},
 	"internal/sandbox/sim":     {"cluster", "failover/decide", "internal/api"},
 	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
