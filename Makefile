@@ -291,7 +291,7 @@ test-simulate: ## Compare hanode simulate with real faults (RUNS=21, PROFILE=fas
 
 test-converters: ## Run the converters on Debian's unit and keepalived files
 	d=$$(mktemp -d) && trap 'rm -rf $$d' EXIT && \
-	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/operate/specs ./cmd/hanode ./internal/sandbox/lab -run '^TestCorpus' -count=1 -timeout 1h -v
+	  HANODE_DEBS=$${HANODE_DEBS:-$$d} HANODE_CONVERTERS=1 $(GO) test -p 1 ./internal/daemon/preflight ./cmd/hanode ./internal/sandbox/lab -run '^TestCorpus' -count=1 -timeout 1h -v
 
 test-cibs: ## Import every *.xml and *.res file in the directory CIBS
 	HANODE_CIBS=$(abspath $(or $(CIBS),$(error set CIBS to a directory))) $(GO) test ./internal/admin/import/pacemaker -run TestCorpus -count=1 -timeout 1h -v
@@ -340,7 +340,7 @@ OIDC = $(OIDC_CACHE)/node_modules/oidc-provider/lib/index.js
 $(OIDC):
 	npm install --no-audit --no-fund --ignore-scripts --prefix $(OIDC_CACHE) oidc-provider@$(OIDC_VERSION)
 test-access: $(OIDC) ## Single sign-on behind nginx, login in WebKit, and availability across restarts (needs Chromium, nginx and npm)
-	HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$(OIDC) $(GO) test -p 1 -parallel 1 ./internal/daemon/operate/output ./internal/sandbox/lab \
+	HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$(OIDC) $(GO) test -p 1 -parallel 1 ./internal/daemon/output ./internal/sandbox/lab \
 	  -run '^Test(AUnitIsFollowedInARealJournal|SingleSignOnBehindNginx|LoginOverPlainHTTPInWebKit|AvailabilityAcrossRestarts)$$' -count=1 -timeout 30m -v
 
 ##@ Benchmarks

@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/terminal"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 type consoleOptions struct {
@@ -96,7 +96,7 @@ func (e *env) consoleClusters(o consoleOptions) (clusters []terminal.Cluster, ha
 	}
 	for _, file := range files {
 		c := terminal.Cluster{Name: filepath.Base(file), Command: "hanode --credential " + action.Quote(file), Env: []string{"HANODE_CREDENTIAL=" + file}}
-		if p, err := member.ReadPass(file); err == nil {
+		if p, err := membership.ReadPass(file); err == nil {
 			c.Name, c.Role = p.Cluster, p.Role
 		} else if named { // a saved credential that is broken shows its error in the console instead
 			return nil, hangUp, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "specify a file created by hanode operator create"}

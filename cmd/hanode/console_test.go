@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestTheTerminalConsoleRefusesWhatItCannotUse(t *testing.T) {
@@ -24,7 +24,7 @@ func TestTheTerminalConsoleListsSavedCredentials(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	valid := (&member.Pass{Cluster: "paris", ClusterID: "1", Role: "read"}).Encode()
+	valid := (&membership.Pass{Cluster: "paris", ClusterID: "1", Role: "read"}).Encode()
 	for name, text := range map[string][]byte{"a.credential": valid, "broken.credential": nil, "notes.txt": valid} {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			t.Fatal(err)

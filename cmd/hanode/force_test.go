@@ -36,6 +36,12 @@ type risky struct {
 	got *api.ForceRequest
 }
 
+func (r risky) Handlers() api.Handlers {
+	h := r.Fake.Handlers()
+	api.OpForce.Bind(h, r.Force)
+	return h
+}
+
 func (r risky) Force(ctx context.Context, req api.ForceRequest, p api.Progress) (*api.Outcome, error) {
 	*r.got = req
 	out, err := r.Fake.Force(ctx, req, p)

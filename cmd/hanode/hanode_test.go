@@ -57,6 +57,12 @@ func (w *world) env(in io.Reader, out, errOut io.Writer) *env {
 // operator orders as alice, as the server on the socket would record it.
 type operator struct{ *apitest.Fake }
 
+func (o operator) Handlers() api.Handlers {
+	h := o.Fake.Handlers()
+	api.OpSwitchover.Bind(h, o.Switchover)
+	return h
+}
+
 func (o operator) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	r.Who = "alice"
 	return o.Fake.Switchover(ctx, r, p)
@@ -113,6 +119,12 @@ func TestAPersonSeesThePlanAndIsAsked(t *testing.T) {
 
 // moving is a daemon whose state moves between the plan and the order.
 type moving struct{ *apitest.Fake }
+
+func (m moving) Handlers() api.Handlers {
+	h := m.Fake.Handlers()
+	api.OpSwitchover.Bind(h, m.Switchover)
+	return h
+}
 
 func (m moving) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	out, err := m.Fake.Switchover(ctx, r, p)

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/node"
 	"github.com/hanode/hanode/internal/daemon/witness"
 )
@@ -13,7 +14,7 @@ func memberReaddressCmd(e *env) *cobra.Command {
 	cmd := witness.Readdressing{
 		Unit: "hanode",
 		Dir:  func() (string, error) { return data, nil },
-		Write: func(d *member.Dir, to map[string]member.Location) ([]member.Move, error) {
+		Write: func(d *member.Dir, to map[string]membership.Location) ([]member.Move, error) {
 			if site != "" {
 				return node.ReaddressSite(d, site, to)
 			}

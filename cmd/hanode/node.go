@@ -21,6 +21,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/witness"
 )
 
@@ -76,7 +77,7 @@ type newcomer struct {
 	machine  ssh.Machine
 	cargo    *ssh.Manifest
 	place    ssh.Place
-	at       member.Location // place.Addrs, with their public addresses
+	at       membership.Location // place.Addrs, with their public addresses
 	facts    *ssh.Facts
 	warnings []string
 }
@@ -180,7 +181,7 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 		return n.refused(ssh.Explain(err))
 	}
 	if n.advertise != "" {
-		if n.place.Addrs, err = member.Addresses(n.advertise, n.links); err != nil {
+		if n.place.Addrs, err = membership.Addresses(n.advertise, n.links); err != nil {
 			return api.Errorf(api.CodeUsage, "%v", err)
 		}
 	} else if n.place.Addrs = n.facts.Facing(own); len(n.place.Addrs) == 0 {

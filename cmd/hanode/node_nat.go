@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // lookThere examines the machine. It has to reach each running member at one address: the private one or, behind NAT, the public one.
@@ -41,7 +41,7 @@ func (n *newcomer) locate() (err error) {
 		addrs = append(addrs, a.String())
 	}
 	if len(addrs) > 0 {
-		n.at, err = member.ParseLocation(addrs[0], addrs[1:], n.reachedAt)
+		n.at, err = membership.ParseLocation(addrs[0], addrs[1:], n.reachedAt)
 	}
 	return err
 }

@@ -19,19 +19,10 @@ import (
 	"github.com/hanode/hanode/internal/admin/web"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
-	"github.com/hanode/hanode/internal/daemon/operate"
 )
 
-func TestTheDaemonHasAHandlerForEveryOperation(t *testing.T) {
-	for _, op := range api.Operations() {
-		if handled := op.HandledBy(&operate.Backend{}); handled == (op == opDummy.Operation) {
-			t.Errorf("%s: operate.Backend has a method %s for %v and %v: %v", op.Name, op.Handler, op.Request, op.Response, handled)
-		}
-	}
-}
-
 // The dummy operation consists of one entry, one handler and its command.
-var opDummy = api.Define[dummyRequest, *api.Outcome](api.Operation{Name: "dummy", Route: "POST /v1/dummy", Handler: "Dummy", Role: api.RoleAdmin, Confirm: api.ConfirmTyped,
+var opDummy = api.Define[dummyRequest, *api.Outcome](api.Operation{Name: "dummy", Route: "POST /v1/dummy", Role: api.RoleAdmin, Confirm: api.ConfirmTyped,
 	Button: "Shred", Args: "{thing}", Summary: "Shreds a thing."},
 	func(r dummyRequest) []string { return []string{r.Thing} })
 
@@ -43,6 +34,12 @@ type dummyRequest struct {
 type dummyDaemon struct {
 	*apitest.Fake
 	shredded chan string
+}
+
+func (d dummyDaemon) Handlers() api.Handlers {
+	h := d.Fake.Handlers()
+	opDummy.BindQuiet(h, d.Dummy)
+	return h
 }
 
 func (d dummyDaemon) Dummy(_ context.Context, r dummyRequest) (*api.Outcome, error) {

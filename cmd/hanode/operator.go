@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func operatorCmd(e *env) *cobra.Command {
@@ -125,7 +126,7 @@ func operatorRemoveCmd(e *env) *cobra.Command {
 // dialRemote reaches the nodes from another machine, with a pass.
 func dialRemote(file string) (api.Backend, func()) {
 	c := api.Remote(func(ctx context.Context) (net.Conn, error) {
-		p, err := member.ReadPass(file)
+		p, err := membership.ReadPass(file)
 		if err != nil {
 			return nil, err
 		}

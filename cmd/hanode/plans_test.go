@@ -23,6 +23,12 @@ func TestTheCommandThatAPlanSuggestsKeepsItsFlags(t *testing.T) {
 // upgraded is a daemon that is at the highest feature level.
 type upgraded struct{ *apitest.Fake }
 
+func (u upgraded) Handlers() api.Handlers {
+	h := u.Fake.Handlers()
+	api.OpUpgradeFinish.Bind(h, u.UpgradeFinish)
+	return h
+}
+
 func (upgraded) UpgradeFinish(context.Context, api.UpgradeRequest, api.Progress) (*api.Outcome, error) {
 	return &api.Outcome{Text: "the cluster is already at feature level 5"}, nil
 }

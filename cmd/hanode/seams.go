@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/node"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/platform"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/sandbox"
 	"github.com/hanode/hanode/internal/daemon/witness"
 	"github.com/hanode/hanode/internal/sandbox/lab"
@@ -65,7 +66,7 @@ type seams struct {
 
 func wire() seams {
 	return seams{
-		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: specs.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: sandbox.Rehearse,
+		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: preflight.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: sandbox.Rehearse,
 		probe:        platform.Probe,
 		execChild:    func(args []string) int { return status(supervise.ExecChild(args)) },
 		guard:        func([]string) int { return status(guard.Main()) },
@@ -101,6 +102,6 @@ func runDemo(ctx context.Context, args []string, stdout, stderr io.Writer) error
 }
 
 func runTrial(ctx context.Context, text []byte, out io.Writer) (any, bool, error) {
-	r, err := lab.Try(ctx, lab.Trial{Text: text, FromUnit: specs.FromUnit, Out: out})
+	r, err := lab.Try(ctx, lab.Trial{Text: text, FromUnit: preflight.FromUnit, Out: out})
 	return r, r.Verdict == "pass", err
 }

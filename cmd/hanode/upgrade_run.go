@@ -19,7 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 type upgradeOptions struct {
@@ -213,7 +213,7 @@ func (r *rollout) lookAt(ctx context.Context, st *api.Status, m *upgrading) []ss
 			return []ssh.Trouble{{Text: err.Error()}}
 		}
 	}
-	if m.facts, err = m.machine.Look(ctx, member.DefaultPort, nil); err != nil {
+	if m.facts, err = m.machine.Look(ctx, membership.DefaultPort, nil); err != nil {
 		return []ssh.Trouble{ssh.Explain(err)}
 	}
 	program := m.facts.Programs[ssh.Unit(m.role)]

@@ -16,6 +16,13 @@ type comparingDaemon struct {
 	results []api.VerifiedCopy
 }
 
+func (d comparingDaemon) Handlers() api.Handlers {
+	h := d.Fake.Handlers()
+	api.OpVolumeStatus.Bind(h, d.Volume)
+	api.OpVolume.Bind(h, d.Volume)
+	return h
+}
+
 func (d comparingDaemon) Volume(_ context.Context, r api.VolumeRequest, _ api.Progress) (*api.VolumeAnswer, error) {
 	return &api.VolumeAnswer{Action: r.Action, Service: r.Service, Verified: d.results}, nil
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/web"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // webListen is where the console of a node listens.
@@ -235,7 +235,7 @@ func (e *env) shown(passes []string) ([]web.Cluster, func(), error) {
 	}
 	keys := map[string]int{}
 	for _, file := range passes {
-		p, err := member.ReadPass(file)
+		p, err := membership.ReadPass(file)
 		if err != nil {
 			hangUp()
 			return nil, nil, &api.Error{Code: api.CodeUsage, What: err.Error(), Do: "specify a file created by hanode operator create"}

@@ -296,6 +296,12 @@ type watched struct {
 	ended chan error
 }
 
+func (w watched) Handlers() api.Handlers {
+	h := w.Fake.Handlers()
+	api.OpEvents.Bind(h, w.Events)
+	return h
+}
+
 func (w watched) Events(ctx context.Context, q api.EventQuery, yield func(api.Event) error) error {
 	err := w.Fake.Events(ctx, q, yield)
 	w.ended <- err

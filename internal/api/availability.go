@@ -3,12 +3,12 @@ package api
 import "time"
 
 // OpAvailability reads the availability history.
-var OpAvailability = Define[AvailabilityQuery, *Availability](Operation{Name: "availability", Route: "GET /v1/availability", Handler: "Availability", Role: RoleRead,
+var OpAvailability = Define[AvailabilityQuery, *Availability](Operation{Name: "availability", Route: "GET /v1/availability", Role: RoleRead,
 	Query:   []string{"service", "days", "daily"},
 	Summary: "Returns how long each service was up, down, stopped or in an unknown state, over at most 90 days. Works without quorum."})
 
 // OpAvailabilityHistory lets a node fill the gaps in its own history.
-var OpAvailabilityHistory = Define[HistoryQuery, *History](Operation{Name: "availability history", Route: "POST /v1/members/availability", Handler: "AvailabilityHistory", Role: RoleMember,
+var OpAvailabilityHistory = Define[HistoryQuery, *History](Operation{Name: "availability history", Route: "POST /v1/members/availability", Role: RoleMember,
 	Summary: "Returns the periods that this node has recorded. Nodes call it on each other to cover the time in which they were down."})
 
 // AvailabilityDays is how many days of history a node keeps.

@@ -115,3 +115,13 @@ func ExitStatus(err error) int {
 	}
 	return AsError(err).Code.row().exit
 }
+
+// NoService is the error for a name that no service has.
+func NoService(name string) error {
+	return Errorf(CodeNotFound, "there is no service %s; hanode status lists the services", name)
+}
+
+// UnknownMember is the error for a name that no member has.
+func UnknownMember(name string) error {
+	return Errorf(CodeNotFound, "there is no member %s; see hanode member list", name)
+}

@@ -2,14 +2,14 @@ package api
 
 // Power fencing.
 var (
-	OpFenceStatus = Define[None, []FenceNode](Operation{Name: "fence status", Route: "GET /v1/fence", Handler: "FenceStatus", Role: RoleRead,
+	OpFenceStatus = Define[None, []FenceNode](Operation{Name: "fence status", Route: "GET /v1/fence", Role: RoleRead,
 		Summary: "Lists the fence devices of each node with their latest tests, and the state of fencing."})
-	OpFenceTest = Define[FenceRequest, *Outcome](Operation{Name: "fence test", Route: "POST /v1/fence/test", Handler: "FenceTest", Role: RoleOperate, Strict: true,
+	OpFenceTest = Define[FenceRequest, *Outcome](Operation{Name: "fence test", Route: "POST /v1/fence/test", Role: RoleOperate, Strict: true,
 		Summary: "Queries the power status of a node, or of all nodes, from each node that may have to fence it."})
-	OpFenceConfirm = Define[FenceRequest, *Outcome](Operation{Name: "fence confirm", Route: "POST /v1/fence/confirm", Handler: "FenceConfirm", Role: RoleAdmin, Confirm: ConfirmTyped,
+	OpFenceConfirm = Define[FenceRequest, *Outcome](Operation{Name: "fence confirm", Route: "POST /v1/fence/confirm", Role: RoleAdmin, Confirm: ConfirmTyped,
 		Summary: "Confirms that a node was powered off manually, so that services with required fencing can fail over."},
 		func(r FenceRequest) []string { return []string{OffPhrase(r.Node)} })
-	OpFenceProbe = Define[FenceProbeRequest, *FenceProbe](Operation{Name: "fence probe", Route: "POST /v1/fence/probe", Handler: "FenceProbe", Role: RoleMember,
+	OpFenceProbe = Define[FenceProbeRequest, *FenceProbe](Operation{Name: "fence probe", Route: "POST /v1/fence/probe", Role: RoleMember,
 		Summary: "Tests a fence device or a watchdog on this node. Nodes call it on each other during `apply` and `fence test`."})
 )
 

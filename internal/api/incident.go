@@ -15,12 +15,12 @@ const (
 
 // Incidents.
 var (
-	OpIncidents = Define[IncidentQuery, []Incident](Operation{Name: "incident list", Route: "GET /v1/incidents", Handler: "Incidents", Role: RoleRead,
+	OpIncidents = Define[IncidentQuery, []Incident](Operation{Name: "incident list", Route: "GET /v1/incidents", Role: RoleRead,
 		Query:   []string{"id", "service", "local", "full"},
 		Summary: "Lists the incidents that the reachable nodes have recorded, newest first. Works without quorum."})
-	OpIncident = Define[string, *Incident](Operation{Name: "incident show", Route: "GET /v1/incident", Handler: "Incident", Role: RoleRead, Query: []string{"id"},
+	OpIncident = Define[string, *Incident](Operation{Name: "incident show", Route: "GET /v1/incident", Role: RoleRead, Query: []string{"id"},
 		Summary: "Returns an incident with its services and timeline. Without `id`, returns the latest incident. Works without quorum."})
-	OpAckIncident = Define[IncidentAckRequest, *Outcome](Operation{Name: "incident ack", Route: "POST /v1/incidents/ack", Handler: "AckIncident", Role: RoleOperate,
+	OpAckIncident = Define[IncidentAckRequest, *Outcome](Operation{Name: "incident ack", Route: "POST /v1/incidents/ack", Role: RoleOperate,
 		Summary: "Acknowledges an incident and all of its alarms."})
 )
 

@@ -2,13 +2,13 @@ package api
 
 // Backups and drills. They run programs as root, so they need the same role as apply.
 var (
-	OpDrillRun = Define[DrillRequest, *Outcome](Operation{Name: "drill run", Route: "POST /v1/drills/run", Handler: "DrillRun", Role: RoleOperate, Strict: true,
+	OpDrillRun = Define[DrillRequest, *Outcome](Operation{Name: "drill run", Route: "POST /v1/drills/run", Role: RoleOperate, Strict: true,
 		Summary: "Starts a service on a snapshot in a sandbox, and waits for the result. The drill continues if the client disconnects."})
-	OpDrillStop = Define[JobStopRequest, *Outcome](Operation{Name: "drill stop", Route: "POST /v1/drills/stop", Handler: "DrillStop", Role: RoleOperate,
+	OpDrillStop = Define[JobStopRequest, *Outcome](Operation{Name: "drill stop", Route: "POST /v1/drills/stop", Role: RoleOperate,
 		Summary: "Stops the running drill of a service, or the backup named in `backup`."})
-	OpVolumeBackup = Define[VolumeBackupRequest, *Outcome](Operation{Name: "volume backup", Route: "POST /v1/volumes/backup", Handler: "VolumeBackup", Role: RoleOperate, Strict: true,
+	OpVolumeBackup = Define[VolumeBackupRequest, *Outcome](Operation{Name: "volume backup", Route: "POST /v1/volumes/backup", Role: RoleOperate, Strict: true,
 		Summary: "Runs a `backup` block on a snapshot, and waits for the result. The backup continues if the client disconnects."})
-	OpJobReports = Define[JobQuery, *JobReports](Operation{Name: "drill list", Route: "POST /v1/jobs/reports", Handler: "JobReports", Role: RoleRead,
+	OpJobReports = Define[JobQuery, *JobReports](Operation{Name: "drill list", Route: "POST /v1/jobs/reports", Role: RoleRead,
 		Summary: "Lists the reports of drills and backups that the nodes of this site keep, newest first."})
 )
 

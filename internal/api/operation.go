@@ -12,10 +12,7 @@ import (
 
 // Backend is a daemon, or a Client that is connected to one. Run an operation on it with Op.Call.
 //
-// A daemon has one method for each operation, named by Operation.Handler; this interface lists only the two
-// that nearly every caller needs. Handlers may be called concurrently and return *Error for anything that
-// an operator can act on. Their context ends when the client disconnects or times out, but an operation
-// that is past its point of no return continues.
+// This interface lists only the two operations that nearly every caller needs. A Daemon binds the others.
 type Backend interface {
 	Version(ctx context.Context) (*Version, error)
 	Status(ctx context.Context, q StatusQuery) (*Status, error)
@@ -26,7 +23,6 @@ type Backend interface {
 type Operation struct {
 	Name    string // as on the command line
 	Route   string // method and path
-	Handler string // the daemon's method; see Op for its signature
 	Role    Role   // the lowest role that may call it
 	Confirm Level
 	Summary string
@@ -53,9 +49,8 @@ type Operation struct {
 }
 
 // typedOperation is the Op, EventFeed or Download of an entry. Unlike function values, unused methods are dropped by
-// the linker. That keeps the lookup of handlers by reflection out of the witness, where it would add 4 MB.
+// the linker. That keeps the server out of the witness.
 type typedOperation interface {
-	handles(handler any) bool
 	serveHTTP(*Server, http.ResponseWriter, *http.Request)
 }
 
@@ -79,8 +74,7 @@ func Operations() []*Operation { return slices.Clone(table) }
 // None is the request of an operation without parameters.
 type None = struct{}
 
-// Op is an operation with request R and response A. Its handler takes a context, optionally followed
-// by R and then by Progress, and returns (A, error).
+// Op is an operation with request R and response A.
 type Op[R, A any] struct{ *Operation }
 
 // Define adds an operation to the table. Call it during package initialization. An operation that can
@@ -112,8 +106,8 @@ func (o Op[R, A]) Call(ctx context.Context, b Backend, r R, p Progress) (answer 
 		err = c.call(ctx, o.Operation, r, p, &answer)
 		return answer, err
 	}
-	handler := o.adapt(o.handlerOf(b))
-	if handler == nil {
+	handler, ok := o.handlerOf(b).(func(context.Context, R, Progress) (A, error))
+	if !ok {
 		return answer, unsupported(o.Route)
 	}
 	return handler(ctx, r, p)
@@ -129,22 +123,6 @@ func (o *Operation) Invoke(ctx context.Context, b Backend, request any, p Progre
 
 func (o Op[R, A]) invoke(ctx context.Context, b Backend, request any, p Progress) (any, error) {
 	return o.Call(ctx, b, request.(R), p)
-}
-
-func (o Op[R, A]) handles(handler any) bool { return o.adapt(handler) != nil }
-func (EventFeed) handles(handler any) bool  { return is[feedHandler](handler) }
-func (Download) handles(handler any) bool   { return is[downloadHandler](handler) }
-
-func (Op[R, A]) adapt(handler any) func(context.Context, R, Progress) (A, error) {
-	switch h := handler.(type) {
-	case func(context.Context, R, Progress) (A, error):
-		return h
-	case func(context.Context, R) (A, error):
-		return func(ctx context.Context, r R, _ Progress) (A, error) { return h(ctx, r) }
-	case func(context.Context) (A, error):
-		return func(ctx context.Context, _ R, _ Progress) (A, error) { return h(ctx) }
-	}
-	return nil
 }
 
 // EventFeed is an operation that streams events.
@@ -191,11 +169,6 @@ func (o Download) Call(ctx context.Context, b Backend, w io.Writer) error {
 	return unsupported(o.Route)
 }
 
-func is[T any](v any) bool {
-	_, ok := v.(T)
-	return ok
-}
-
 // Method is the HTTP method of the route.
 func (o *Operation) Method() string {
 	method, _, _ := strings.Cut(o.Route, " ")
@@ -206,16 +179,6 @@ func (o *Operation) Method() string {
 func (o *Operation) Path() string {
 	_, path, _ := strings.Cut(o.Route, " ")
 	return path
-}
-
-// HandledBy reports whether the daemon b has a handler with the right signature.
-func (o *Operation) HandledBy(b Backend) bool { return o.typed.handles(o.handlerOf(b)) }
-
-func (o *Operation) handlerOf(b Backend) any {
-	if m := reflect.ValueOf(b).MethodByName(o.Handler); m.IsValid() {
-		return m.Interface()
-	}
-	return nil
 }
 
 func unsupported(route string) *Error {

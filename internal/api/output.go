@@ -1,7 +1,7 @@
 package api
 
 // OpOutput reads what the processes of a service have printed. Such output often contains personal data or secrets, so the role read is not enough.
-var OpOutput = Define[OutputQuery, *Output](Operation{Name: "service logs", Route: "POST /v1/service/output", Handler: "Output", Role: RoleOperate,
+var OpOutput = Define[OutputQuery, *Output](Operation{Name: "service logs", Route: "POST /v1/service/output", Role: RoleOperate,
 	Summary: "Returns the latest output of a service's processes from all its nodes at this site, oldest first. Works without quorum."})
 
 // The default and the maximum of OutputQuery.Lines.

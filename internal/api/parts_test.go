@@ -13,6 +13,13 @@ type longAnswer struct {
 	text string
 }
 
+func (b longAnswer) Handlers() api.Handlers {
+	h := api.Handlers{}
+	api.OpVolumeStatus.Bind(h, b.Volume)
+	api.OpVolume.Bind(h, b.Volume)
+	return h
+}
+
 func (b longAnswer) Volume(context.Context, api.VolumeRequest, api.Progress) (*api.VolumeAnswer, error) {
 	return &api.VolumeAnswer{Text: []string{b.text}}, nil
 }

@@ -1,7 +1,7 @@
 package api
 
 // OpRewindTo is point-in-time recovery of a whole service.
-var OpRewindTo = Define[RewindToRequest, *Outcome](Operation{Name: "rewind to", Route: "POST /v1/rewind/to", Handler: "RewindTo", Role: RoleAdmin, Confirm: ConfirmTyped,
+var OpRewindTo = Define[RewindToRequest, *Outcome](Operation{Name: "rewind to", Route: "POST /v1/rewind/to", Role: RoleAdmin, Confirm: ConfirmTyped,
 	Button: "Rewind", Args: "{service} {when} --node {node}",
 	Summary: "Stops a service, returns its volumes to a restore point on all nodes, and starts it again. The previous state gets a bookmark."},
 	func(r RewindToRequest) []string { return []string{r.Service} })

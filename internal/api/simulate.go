@@ -3,7 +3,7 @@ package api
 import "encoding/json"
 
 // OpSimulationInput only collects the input. The simulation runs in the client, so that it cannot delay a daemon.
-var OpSimulationInput = Define[SimulationRequest, *SimulationInput](Operation{Name: "simulate", Route: "POST /v1/simulation/input", Handler: "SimulationInput", Role: RoleRead,
+var OpSimulationInput = Define[SimulationRequest, *SimulationInput](Operation{Name: "simulate", Route: "POST /v1/simulation/input", Role: RoleRead,
 	Summary: "Returns the state from which `hanode simulate` builds its simulated cluster. Changes nothing."})
 
 // SimulationRequest asks for the input of a simulation.

@@ -18,7 +18,7 @@ func TestEveryEntryIsComplete(t *testing.T) {
 		if op.Role != RoleMember && !slices.Contains(RemoteRoles, string(op.Role)) {
 			t.Errorf("%s has no role", op.Route)
 		}
-		if op.Name == "" || op.Handler == "" || op.Summary == "" || seen[op.Name] || seen[op.Route] {
+		if op.Name == "" || op.Summary == "" || seen[op.Name] || seen[op.Route] {
 			t.Errorf("%s needs a unique name and route, a handler and a summary", op.Route)
 		}
 		seen[op.Name], seen[op.Route] = true, true
@@ -57,7 +57,17 @@ func TestADryRunNeverReachesAHandlerWithoutAPlan(t *testing.T) {
 // recorder is a daemon that notes which of its handlers ran.
 type recorder struct {
 	Backend
-	ran []any
+	ran       []any
+	forgotten Op[None, *Outcome]
+}
+
+func (b *recorder) Handlers() Handlers {
+	h := Handlers{}
+	b.forgotten.BindQuiet(h, NoRequest(b.Forgotten))
+	OpAlarms.BindQuiet(h, NoRequest(b.Alarms))
+	OpVolumeStatus.BindQuiet(h, b.Volume)
+	OpVolume.BindQuiet(h, b.Volume)
+	return h
 }
 
 func (b *recorder) Forgotten(context.Context) (*Outcome, error) {
@@ -95,8 +105,7 @@ var callers = map[Role]peer{RoleRead: {who: "ann"}, RoleOperate: {who: "ann", ro
 
 func TestTheRouterRefusesAnEntryWithoutARole(t *testing.T) {
 	defer func(before []*Operation) { table = before }(Operations())
-	Define[None, *Outcome](Operation{Name: "forgotten", Route: "GET /v1/forgotten", Handler: "Forgotten"})
-	b := &recorder{}
+	b := &recorder{forgotten: Define[None, *Outcome](Operation{Name: "forgotten", Route: "GET /v1/forgotten"})}
 	for role, p := range callers {
 		if status, body := request(t, Config{Backend: b}, p, "GET /v1/forgotten", ""); status != http.StatusForbidden || !strings.Contains(body, "no role") || b.ran != nil {
 			t.Errorf("as %s: %d %s", role, status, body)

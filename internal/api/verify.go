@@ -7,13 +7,13 @@ import (
 
 // Verification.
 var (
-	OpVerify = Define[VerifyRequest, *VerifyReport](Operation{Name: "verify", Route: "POST /v1/verify", Handler: "Verify", Role: RoleOperate, Strict: true,
+	OpVerify = Define[VerifyRequest, *VerifyReport](Operation{Name: "verify", Route: "POST /v1/verify", Role: RoleOperate, Strict: true,
 		Summary: "Runs the read-only readiness checks on all members, and returns the report."})
-	OpLastVerify = Define[StatusQuery, *VerifyReport](Operation{Name: "verify last", Route: "GET /v1/verify", Handler: "LastVerify", Role: RoleRead, Query: []string{"local"},
+	OpLastVerify = Define[StatusQuery, *VerifyReport](Operation{Name: "verify last", Route: "GET /v1/verify", Role: RoleRead, Query: []string{"local"},
 		Summary: "Returns the latest report that covers the whole cluster. `at` is null if there is none."})
-	OpVerifyFacts = Define[VerifyFactsRequest, json.RawMessage](Operation{Name: "verify facts", Route: "POST /v1/members/verify-facts", Handler: "VerifyFacts", Role: RoleMember,
+	OpVerifyFacts = Define[VerifyFactsRequest, json.RawMessage](Operation{Name: "verify facts", Route: "POST /v1/members/verify-facts", Role: RoleMember,
 		Summary: "Collects the facts of this node. Nodes call it on each other during `verify` and before a planned move."})
-	OpVerifySchedule = Define[VerifySchedule, *VerifySchedule](Operation{Name: "verify schedule", Route: "POST /v1/members/verify-schedule", Handler: "MergeVerifySchedule", Role: RoleMember,
+	OpVerifySchedule = Define[VerifySchedule, *VerifySchedule](Operation{Name: "verify schedule", Route: "POST /v1/members/verify-schedule", Role: RoleMember,
 		Summary: "Exchanges the state of scheduled verifications between two nodes. Both keep the later revision."})
 )
 

@@ -214,7 +214,7 @@ type Took struct {
 // role read, and falls back to the forms that older daemons accept.
 func CallVolume(ctx context.Context, b Backend, r VolumeRequest, p Progress) (*VolumeAnswer, error) {
 	if r.Action == VolumeStatus && !r.Local && r.Node == "" {
-		a, err := opVolumeStatus.Call(ctx, b, r, p)
+		a, err := OpVolumeStatus.Call(ctx, b, r, p)
 		if hasCode(err, CodeNotFound) { // either the service or, in an older daemon, the route
 			if a, postErr := OpVolume.Call(ctx, b, r, p); !hasCode(postErr, CodeDenied) {
 				return a, postErr

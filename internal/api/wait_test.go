@@ -11,6 +11,12 @@ import (
 
 type reportsWaiting struct{ api.Backend }
 
+func (r reportsWaiting) Handlers() api.Handlers {
+	h := api.Handlers{}
+	api.OpSwitchover.BindQuiet(h, r.Switchover)
+	return h
+}
+
 func (reportsWaiting) Switchover(ctx context.Context, _ api.MoveRequest) (*api.Outcome, error) {
 	return &api.Outcome{Text: fmt.Sprint("waits=", api.WaitsUntilReady(ctx))}, nil
 }

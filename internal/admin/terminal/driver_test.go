@@ -170,6 +170,12 @@ func large(n int) *apitest.Fake {
 // baseless is a daemon whose plans for force have no base, as the real daemon's do.
 type baseless struct{ *apitest.Fake }
 
+func (b baseless) Handlers() api.Handlers {
+	h := b.Fake.Handlers()
+	api.OpForce.Bind(h, b.Force)
+	return h
+}
+
 func (b baseless) Force(ctx context.Context, r api.ForceRequest, p api.Progress) (*api.Outcome, error) {
 	out, err := b.Fake.Force(ctx, r, p)
 	if err == nil && out.Plan != nil {

@@ -66,6 +66,12 @@ type rewinder struct {
 	ran *string
 }
 
+func (r rewinder) Handlers() api.Handlers {
+	h := r.Fake.Handlers()
+	api.OpRewindTo.BindQuiet(h, r.RewindTo)
+	return h
+}
+
 func (r rewinder) RewindTo(_ context.Context, q api.RewindToRequest) (*api.Outcome, error) {
 	switch {
 	case q.When == "":
@@ -93,6 +99,12 @@ func TestARewindGoesToThePointThatItsPlanShowed(t *testing.T) {
 
 // printer is a service that prints one line between two requests.
 type printer struct{ *apitest.Fake }
+
+func (p printer) Handlers() api.Handlers {
+	h := p.Fake.Handlers()
+	api.OpOutput.BindQuiet(h, p.Output)
+	return h
+}
 
 func (printer) Output(_ context.Context, q api.OutputQuery) (*api.Output, error) {
 	n := q.After["a"] + 1
@@ -159,6 +171,12 @@ func TestAResponseThatIsOutOfDateLosesItsColors(t *testing.T) {
 
 // verbose is a service that prints lines of the maximum length.
 type verbose struct{ *apitest.Fake }
+
+func (v verbose) Handlers() api.Handlers {
+	h := v.Fake.Handlers()
+	api.OpOutput.BindQuiet(h, v.Output)
+	return h
+}
 
 func (verbose) Output(context.Context, api.OutputQuery) (*api.Output, error) {
 	line := api.OutputLine{Node: "a", Process: "app", Text: strings.Repeat("wörd ", 1365)}

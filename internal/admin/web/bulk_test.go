@@ -121,6 +121,12 @@ func TestBulkActionsNeedTheRoleAndExcludeTheDangerousOnes(t *testing.T) {
 // risky is a daemon whose plan for a switchover of web20 puts data at risk.
 type risky struct{ *apitest.Fake }
 
+func (d risky) Handlers() api.Handlers {
+	h := d.Fake.Handlers()
+	api.OpSwitchover.Bind(h, d.Switchover)
+	return h
+}
+
 func (d risky) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	out, err := d.Fake.Switchover(ctx, r, p)
 	if err == nil && r.Plan && r.Service == "web20" {

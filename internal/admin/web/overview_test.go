@@ -221,6 +221,12 @@ func TestOnlyChangesAreSentToTheBrowser(t *testing.T) {
 // withHistory has 90 days of availability: ten without data, an outage, a stop, and a day that is partly unknown.
 type withHistory struct{ *apitest.Fake }
 
+func (w withHistory) Handlers() api.Handlers {
+	h := w.Fake.Handlers()
+	api.OpAvailability.BindQuiet(h, w.Availability)
+	return h
+}
+
 func (withHistory) Availability(context.Context, api.AvailabilityQuery) (*api.Availability, error) {
 	first := apitest.Epoch0.Truncate(24*time.Hour).AddDate(0, 0, 1-api.AvailabilityDays)
 	sv := api.ServiceAvailability{Service: "web1", Since: api.At(first.AddDate(0, 0, 10)), Outages: 2, LongestMs: api.Ms(3 * time.Hour)}
@@ -245,6 +251,12 @@ func TestTheAvailabilityBarIsGreenOnlyWhereTheServiceWasSeenServing(t *testing.T
 
 // printing has output on one node, and does not reach the other.
 type printing struct{ *apitest.Fake }
+
+func (p printing) Handlers() api.Handlers {
+	h := p.Fake.Handlers()
+	api.OpOutput.BindQuiet(h, p.Output)
+	return h
+}
 
 func (printing) Output(context.Context, api.OutputQuery) (*api.Output, error) {
 	return &api.Output{Lines: []api.OutputLine{{At: api.At(apitest.Epoch0), Node: nodeTwo, Process: "nginx", Text: "secret \x1b[31m" + markup}},

@@ -21,6 +21,15 @@ type archived struct {
 	received chan string
 }
 
+func (f *archived) Handlers() api.Handlers {
+	h := f.Fake.Handlers()
+	api.OpDrillRun.BindQuiet(h, f.DrillRun)
+	api.OpJobReports.BindQuiet(h, f.JobReports)
+	api.OpRewindList.BindQuiet(h, f.RewindList)
+	api.OpRewindTo.BindQuiet(h, f.RewindTo)
+	return h
+}
+
 func archivedAgo(minutes int) api.Time {
 	return api.At(apitest.Healthy().At.Add(-time.Duration(minutes) * time.Minute).Truncate(time.Second))
 }

@@ -24,6 +24,14 @@ type replay struct {
 	events  []api.Event
 }
 
+func (r *replay) Handlers() api.Handlers {
+	h := r.Fake.Handlers()
+	api.OpExplain.BindQuiet(h, r.Explain)
+	api.OpEvents.Bind(h, r.Events)
+	api.OpDecisions.BindQuiet(h, r.Decisions)
+	return h
+}
+
 func readReplay(t testing.TB, name string) *replay {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("testdata", "screens", name+".json"))

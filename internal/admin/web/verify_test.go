@@ -17,6 +17,13 @@ type verifying struct {
 	last atomic.Pointer[api.VerifyReport]
 }
 
+func (v *verifying) Handlers() api.Handlers {
+	h := v.Fake.Handlers()
+	api.OpVerify.BindQuiet(h, v.Verify)
+	api.OpLastVerify.BindQuiet(h, v.LastVerify)
+	return h
+}
+
 func (v *verifying) Verify(context.Context, api.VerifyRequest) (*api.VerifyReport, error) {
 	v.last.Store(&api.VerifyReport{At: api.At(apitest.Epoch0), Cluster: "lab", Node: "a", Counts: api.VerifyCounts{Fail: 1}, Checks: []api.VerifyCheck{{ID: "user.x", State: api.VerifyFail,
 		Findings: []api.VerifyFinding{{Check: "user.x", State: api.VerifyFail, Member: "b", Text: "<img src=x>", Remedy: "repair it"}}}}})
@@ -52,6 +59,12 @@ func TestOnlyAnOperatorRunsVerifyAndFindingsStayText(t *testing.T) {
 
 // unverified is a cluster whose standby fails the checks before a move.
 type unverified struct{ *apitest.Fake }
+
+func (u unverified) Handlers() api.Handlers {
+	h := u.Fake.Handlers()
+	api.OpSwitchover.Bind(h, u.Switchover)
+	return h
+}
 
 func (u unverified) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	if !r.SkipVerify {

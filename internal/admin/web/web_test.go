@@ -312,6 +312,12 @@ func TestAMemberIsRemovedOnlyByWhoHasJustLoggedInAndTypesItsName(t *testing.T) {
 // hanging answers nothing.
 type hanging struct{ *apitest.Fake }
 
+func (d hanging) Handlers() api.Handlers {
+	h := d.Fake.Handlers()
+	api.OpEvents.Bind(h, d.Events)
+	return h
+}
+
 func (hanging) Status(ctx context.Context, _ api.StatusQuery) (*api.Status, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()

@@ -11,13 +11,14 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // Both name and id of a member stand in the certificate that it shows to whoever connects.
 func TestAUsedTokenIsWorthNothingToAnotherKey(t *testing.T) {
 	t.Parallel()
 	a := single(t)
-	tok, _, err := a.m.MakeToken(t.Context(), Invitation{Role: cluster.RoleNode, Name: "b", TTL: time.Minute, Who: "test"})
+	tok, _, err := a.m.MakeToken(t.Context(), membership.Invitation{Role: cluster.RoleNode, Name: "b", TTL: time.Minute, Who: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

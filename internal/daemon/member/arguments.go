@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // Misuse is what a person typed wrong at init, join or restore; nothing has been tried.
@@ -18,12 +19,12 @@ func (m Misuse) Error() string { return m.Err.Error() }
 func (m Misuse) Unwrap() error { return m.Err }
 
 // arguments checks what a new member is told of itself, and returns where it is.
-func arguments(name, advertise string, links, reachedAt []string) (Location, error) {
-	l, err := ParseLocation(advertise, links, reachedAt)
+func arguments(name, advertise string, links, reachedAt []string) (membership.Location, error) {
+	l, err := membership.ParseLocation(advertise, links, reachedAt)
 	if err := errors.Join(pki.CheckName(name), err); err != nil {
 		return l, Misuse{Err: err}
 	}
-	if absent := l.Absent(); len(absent) > 0 {
+	if absent := Absent(l); len(absent) > 0 {
 		flag := "--link"
 		if netip.MustParseAddrPort(l.Addrs[0]).Addr().String() == absent[0] {
 			flag = "--advertise"
@@ -35,30 +36,14 @@ func arguments(name, advertise string, links, reachedAt []string) (Location, err
 }
 
 // Absent lists the IP addresses of l at which this machine cannot listen.
-func (l Location) Absent() (out []string) {
-	addrs, _ := parseAddrs(l.Addrs) // they were checked when they were stored
+func Absent(l membership.Location) (out []string) {
+	addrs, _ := membership.ParseAddrs(l.Addrs) // they were checked when they were stored
 	for _, a := range addrs {
 		if !ours(a.Addr()) {
 			out = append(out, a.Addr().String())
 		}
 	}
 	return out
-}
-
-// parseAddress reads the value of a flag that takes IP or IP:PORT.
-func parseAddress(flag, s string, port uint16) (netip.AddrPort, error) {
-	ap, err := netip.ParseAddrPort(s)
-	if err != nil {
-		a, err := netip.ParseAddr(s)
-		if err != nil {
-			return ap, fmt.Errorf("invalid %s %q: expected the IP address or IP:PORT at which other members can reach this machine; host names are not supported", flag, s)
-		}
-		ap = netip.AddrPortFrom(a, port)
-	}
-	if a := ap.Addr(); a.IsUnspecified() || a.IsMulticast() || ap.Port() == 0 {
-		return ap, fmt.Errorf("invalid %s %s: expected an address of this machine that other members can reach", flag, s)
-	}
-	return ap, nil
 }
 
 // ours says whether this machine can listen at an address; the kernel knows best (ip_nonlocal_bind, routes of type local).

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // A member renews its certificate by itself when two thirds of its life are over, or when an operator wants it. A node that holds the authority
@@ -228,16 +229,6 @@ func (m *Member) answerRenewal(c net.Conn) renewal {
 	return renewal{Cert: der}
 }
 
-// FewClocks says that most clocks are not known yet. A member tells its time as soon as it is heard: this passes within seconds of a start.
-type FewClocks struct{ Told, Members int }
-
-func (e FewClocks) Error() string {
-	if e.Members == 0 {
-		return "this node does not have the member list yet; see hanode status"
-	}
-	return fmt.Sprintf("only %d of %d members have reported their time, and a majority must agree; start the other members and see hanode status", e.Told, e.Members)
-}
-
 var errClocksDiffer = errors.New("the members' clocks do not agree; see the `clock` alarm")
 
 // AgreedTime is the time by which the clocks of most members go; false: there is no majority that agrees, or too few are heard to tell.
@@ -284,7 +275,7 @@ func agreedOffset(offsets []time.Duration, members int) (time.Duration, error) {
 	case members > 0 && 2*most > members:
 		return offsets[first+most/2], nil
 	case members == 0 || len(offsets) < members:
-		return 0, FewClocks{len(offsets), members}
+		return 0, membership.FewClocks{len(offsets), members}
 	}
 	return 0, errClocksDiffer
 }

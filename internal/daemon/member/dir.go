@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // dirVersion is the format of a state directory. It is checked before anything in it is opened.
@@ -36,19 +37,7 @@ type Identity struct {
 func (i *Identity) ID() (cluster.NodeID, error) { return cluster.ParseNodeID(i.NodeID) }
 
 // Addrs are the advertised addresses.
-func (i *Identity) Addrs() ([]netip.AddrPort, error) { return parseAddrs(i.Advertise) }
-
-func parseAddrs(in []string) ([]netip.AddrPort, error) {
-	var out []netip.AddrPort
-	for _, s := range in {
-		a, err := netip.ParseAddrPort(s)
-		if err != nil {
-			return nil, fmt.Errorf("invalid address %q: expected IP:PORT: %w", s, err)
-		}
-		out = append(out, a)
-	}
-	return out, nil
-}
+func (i *Identity) Addrs() ([]netip.AddrPort, error) { return membership.ParseAddrs(i.Advertise) }
 
 // Peer is how another member was last known to be reachable, for the time before the log says so.
 type Peer struct {
@@ -353,7 +342,7 @@ func (d *Dir) Peers() []Peer {
 }
 
 // SaveAddrs remembers where this member is to listen from its next start on.
-func (d *Dir) SaveAddrs(at Location) error {
+func (d *Dir) SaveAddrs(at membership.Location) error {
 	var ident Identity
 	if err := readIdentityFile(d.Path, &ident); err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // A guest is a node of another site (state.Guest). It is no member, and the links do not know it: it comes with a certificate, as a remote operator does, and asks what concerns it
@@ -39,18 +40,10 @@ type HostNode struct {
 func HostNodes(st *state.State) (nodes []HostNode) {
 	for i := range st.Members {
 		if m := &st.Members[i]; !m.Removed && m.Role == cluster.RoleNode {
-			nodes = append(nodes, HostNode{No: m.No, Name: m.Name, Addrs: LocationOf(m).FromOutside()})
+			nodes = append(nodes, HostNode{No: m.No, Name: m.Name, Addrs: membership.LocationOf(m).FromOutside()})
 		}
 	}
 	return nodes
-}
-
-// SiteOf is what other sites call a cluster: the site of its founder, or else the cluster's name.
-func SiteOf(st *state.State) string {
-	if len(st.Members) > 0 && st.Members[0].Site != "" && st.Members[0].Site != "default" {
-		return st.Members[0].Site
-	}
-	return st.Name
 }
 
 // origin is what a joining guest says of its own cluster.
@@ -60,7 +53,7 @@ type origin struct {
 }
 
 func originOf(c *decide.Core) origin {
-	o := origin{Site: SiteOf(c.State()), Members: map[string]cluster.Role{}}
+	o := origin{Site: membership.SiteOf(c.State()), Members: map[string]cluster.Role{}}
 	for _, m := range c.State().Members {
 		if !m.Removed {
 			o.Members[m.Name] = m.Role
@@ -73,7 +66,7 @@ func originOf(c *decide.Core) origin {
 func mayLink(st *state.State, from origin, token []byte) error {
 	for _, t := range st.Tokens {
 		if bytes.Equal(t.Hash, token) && t.Site != from.Site {
-			return fmt.Errorf("the token was issued for site %s, but this site is named %s; at %s, run hanode site invite %s", t.Site, from.Site, SiteOf(st), from.Site)
+			return fmt.Errorf("the token was issued for site %s, but this site is named %s; at %s, run hanode site invite %s", t.Site, from.Site, membership.SiteOf(st), from.Site)
 		}
 	}
 	for _, m := range st.Members {
@@ -112,11 +105,11 @@ func (m *Member) IsGuest(p link.Peer) bool {
 
 // NodeAddrs are those at which nodes can be asked, this one's first. For a caller from outside, a node's public addresses come before its private ones.
 func (m *Member) NodeAddrs(outside bool) (all []netip.AddrPort) {
-	nodes := []Location{m.Location()}
+	nodes := []membership.Location{m.Location()}
 	_ = m.On(func(c *decide.Core) {
 		for i := range c.State().Members {
 			if p := &c.State().Members[i]; !p.Removed && p.Role == cluster.RoleNode && p.ID != m.id {
-				nodes = append(nodes, LocationOf(p))
+				nodes = append(nodes, membership.LocationOf(p))
 			}
 		}
 	})
@@ -162,7 +155,7 @@ func (m *Member) admitGuest(ctx context.Context, r link.JoinRequest) (link.JoinA
 		return link.JoinAnswer{}, err
 	}
 	data, err := json.Marshal(Ask(m, func(c *decide.Core) Hosted {
-		return Hosted{Cluster: m.ident.Cluster, Site: SiteOf(c.State()), Nodes: HostNodes(c.State())}
+		return Hosted{Cluster: m.ident.Cluster, Site: membership.SiteOf(c.State()), Nodes: HostNodes(c.State())}
 	}))
 	a := link.JoinAnswer{Cert: cert.Raw, Data: data}
 	for _, c := range m.cfg.Dir.PKI.CAs {

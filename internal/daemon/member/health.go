@@ -21,6 +21,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // A packet of memberlist must fit into a datagram of the links.
@@ -30,22 +31,6 @@ const _ = uint(link.MaxGossip - gossip.MaxPacket)
 type Lateness interface {
 	Record(now cluster.Instant, d time.Duration)
 	Quantile(now cluster.Instant, q float64) (time.Duration, int)
-}
-
-// Health is what is known of a member's health. It is hearsay (see cluster/gossip): it goes into status, alarms, the choice of a leader and
-// the profile that is chosen in calm, and never into a decision about a lease.
-type Health struct {
-	gossip.Health
-	Member      cluster.MemberNo
-	Alive       bool          // by memberlist's judgement
-	Known       bool          // it said something since this daemon started
-	Age         time.Duration // since it said so
-	ClockOffset time.Duration // its wall clock minus ours, about; 0 for this member
-}
-
-// Fitness returns what the health says about the profiles that the member can sustain.
-func (h Health) Fitness(name string, role cluster.Role) Fitness {
-	return Fitness{Name: name, Role: role, Known: h.Known, Realtime: h.Realtime, EBPF: h.EBPF, Lateness: h.Lateness, Stall: h.Stall, Observed: h.Observed, Fsync: h.FsyncP99}
 }
 
 // healthEvery is how often a member measures itself and tells the others.
@@ -156,15 +141,9 @@ func keysOf(st *state.State) [][]byte {
 	return out
 }
 
-// keysEvery is how often the ring is compared with the log.
-const keysEvery = 2 * time.Second
-
-// KeysFollow is how long to wait between two steps of a change of keys: every member that follows the log has then taken the first one.
-const KeysFollow = 2*keysEvery + time.Second
-
 // followKeys makes the ring what the log says: new keys are added before the first one encrypts, and old ones dropped after.
 func (h *health) followKeys(ctx context.Context, g *gossip.Gossip, have [][]byte) {
-	t := rt.NewTicker(keysEvery)
+	t := rt.NewTicker(membership.KeysEvery)
 	defer t.Stop()
 	for {
 		select {
@@ -304,7 +283,7 @@ func freeDisk(dir string) (bytes uint64, percent uint8) {
 }
 
 // Health is what is known of the health of every member, this one first.
-func (m *Member) Health() []Health {
+func (m *Member) Health() []membership.Health {
 	h := &m.health
 	no := map[cluster.NodeID]cluster.MemberNo{}
 	if m.On(func(c *decide.Core) {
@@ -316,7 +295,7 @@ func (m *Member) Health() []Health {
 	}) != nil {
 		return nil
 	}
-	out := []Health{{Health: h.measure(), Member: no[m.id], Alive: true, Known: true}}
+	out := []membership.Health{{Health: h.measure(), Member: no[m.id], Alive: true, Known: true}}
 	h.mu.Lock()
 	g := h.gossip
 	h.mu.Unlock()
@@ -327,7 +306,7 @@ func (m *Member) Health() []Health {
 		if no[p.Node] == 0 {
 			continue
 		}
-		one := Health{Health: p.Health, Member: no[p.Node], Alive: p.Alive, Known: p.Known, Age: p.Age}
+		one := membership.Health{Health: p.Health, Member: no[p.Node], Alive: p.Alive, Known: p.Known, Age: p.Age}
 		h.mu.Lock()
 		if c := h.clocks[p.Node]; c != nil {
 			one.ClockOffset = c.offset(m.ours(m.wall()))

@@ -30,6 +30,7 @@ type loop struct {
 
 	mu     sync.Mutex
 	over   bool
+	copied *state.State    // see stateCopy
 	due    cluster.Instant // when time passes next
 	armed  cluster.Instant // what the clock is set to
 	own    []decide.Event  // what the loop's own callees have for the core; it cannot wait for itself
@@ -325,7 +326,7 @@ type machine struct{ l *loop }
 
 func (f machine) Apply(index uint64, data []byte) any {
 	var out state.Outcome
-	err := f.l.call(func() {
+	err := f.l.change(func() {
 		cmd, err := state.Decode(data)
 		if state.Nonsense(err) {
 			f.l.m.log.Warn("skipping a log entry that is not a valid command; all members skip it", "index", index, "err", err)
@@ -358,7 +359,7 @@ func (f machine) Voters(index uint64, servers []hraft.Server) {
 			voters = append(voters, string(s.ID))
 		}
 	}
-	_ = f.l.call(func() {
+	_ = f.l.change(func() {
 		f.l.carryOut(f.l.m.core.Voters(f.l.m.now(), voters))
 		f.l.m.tellFollowers()
 	})
@@ -375,7 +376,7 @@ func (f machine) Restore(b []byte) error {
 	if err != nil {
 		return err
 	}
-	return f.l.call(func() {
+	return f.l.change(func() {
 		f.l.carryOut(f.l.m.core.Restore(f.l.m.now(), st))
 		f.l.m.membersChanged()
 	})

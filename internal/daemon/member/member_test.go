@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // TestMain lets more tests run at the same time than there are processors: they wait for leases and time-outs.
@@ -180,7 +181,7 @@ func trio(t *testing.T, change ...func(*host)) (a, b, w *host) {
 			role = cluster.RoleWitness
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-		tok, _, err := a.m.MakeToken(ctx, Invitation{Role: role, Name: h.name, TTL: time.Minute, Who: "test"})
+		tok, _, err := a.m.MakeToken(ctx, membership.Invitation{Role: role, Name: h.name, TTL: time.Minute, Who: "test"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -472,7 +473,7 @@ func TestAMemberListensWhereTheLogSaysFromItsNextStartOn(t *testing.T) {
 	for _, addrs := range [][]string{{old, other}, {other}, {third}} {
 		if addrs[0] == third { // its machine has moved: somebody has told it by hand
 			b.stop()
-			if err := (&Dir{Path: b.dir}).SaveAddrs(Location{Addrs: addrs}); err != nil {
+			if err := (&Dir{Path: b.dir}).SaveAddrs(membership.Location{Addrs: addrs}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -8,33 +8,34 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
-func fit(change func(*Fitness)) []Fitness {
-	f := Fitness{Name: "b", Role: cluster.RoleNode, Known: true, Realtime: true, EBPF: true, Lateness: time.Millisecond, Fsync: 2 * time.Millisecond, RTT: time.Millisecond}
+func fit(change func(*membership.Fitness)) []membership.Fitness {
+	f := membership.Fitness{Name: "b", Role: cluster.RoleNode, Known: true, Realtime: true, EBPF: true, Lateness: time.Millisecond, Fsync: 2 * time.Millisecond, RTT: time.Millisecond}
 	if change != nil {
 		change(&f)
 	}
-	return []Fitness{{Name: "a", Role: cluster.RoleNode, Known: true, Realtime: true, EBPF: true, Lateness: 500 * time.Microsecond, Fsync: time.Millisecond},
+	return []membership.Fitness{{Name: "a", Role: cluster.RoleNode, Known: true, Realtime: true, EBPF: true, Lateness: 500 * time.Microsecond, Fsync: time.Millisecond},
 		{Name: "w", Role: cluster.RoleWitness, Known: true, Realtime: true, Lateness: time.Millisecond, Fsync: time.Millisecond}, f}
 }
 
 func TestTheFastestProfileIsTheOneThatEveryMemberCanKeep(t *testing.T) {
 	for _, c := range []struct {
-		change func(*Fitness)
+		change func(*membership.Fitness)
 		want   string
 		why    string
 	}{
 		{nil, "fastest", "profile ultrafast requires feature level 5"},
-		{func(f *Fitness) { f.EBPF = false }, "fast", "eBPF"},
-		{func(f *Fitness) { f.Realtime = false }, "normal", "real-time"},
-		{func(f *Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14ms late"},
-		{func(f *Fitness) { f.Lateness = 26 * time.Millisecond }, "normal", "26ms"},
-		{func(f *Fitness) { f.Lateness = 400 * time.Millisecond }, "wan", "400ms"},
-		{func(f *Fitness) { f.RTT = 40 * time.Millisecond }, "normal", "round-trip time to b"},
-		{func(f *Fitness) { f.Fsync = 60 * time.Millisecond }, "normal", "disk of b"},
+		{func(f *membership.Fitness) { f.EBPF = false }, "fast", "eBPF"},
+		{func(f *membership.Fitness) { f.Realtime = false }, "normal", "real-time"},
+		{func(f *membership.Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14ms late"},
+		{func(f *membership.Fitness) { f.Lateness = 26 * time.Millisecond }, "normal", "26ms"},
+		{func(f *membership.Fitness) { f.Lateness = 400 * time.Millisecond }, "wan", "400ms"},
+		{func(f *membership.Fitness) { f.RTT = 40 * time.Millisecond }, "normal", "round-trip time to b"},
+		{func(f *membership.Fitness) { f.Fsync = 60 * time.Millisecond }, "normal", "disk of b"},
 	} {
-		got, why := Fastest(fit(c.change))
+		got, why := membership.Fastest(fit(c.change))
 		if got != c.want || !strings.Contains(why, c.why) || (c.why == "") != (why == "") {
 			t.Errorf("got %s because %q, want %s because of %q", got, why, c.want, c.why)
 		}
@@ -44,13 +45,13 @@ func TestTheFastestProfileIsTheOneThatEveryMemberCanKeep(t *testing.T) {
 func TestAutoIsSlowToGetFasterAndQuickerToGetSlower(t *testing.T) {
 	var a auto
 	now := cluster.Instant(time.Hour)
-	step := func(d time.Duration, pinned string, m []Fitness) string {
+	step := func(d time.Duration, pinned string, m []membership.Fitness) string {
 		now = now.Add(d)
 		got, _ := a.step(now, pinned, m)
 		return got
 	}
-	late := fit(func(f *Fitness) { f.Lateness = 20 * time.Millisecond })
-	if got := step(0, "", fit(func(f *Fitness) { f.Lateness = 0 })); got != "" {
+	late := fit(func(f *membership.Fitness) { f.Lateness = 20 * time.Millisecond })
+	if got := step(0, "", fit(func(f *membership.Fitness) { f.Lateness = 0 })); got != "" {
 		t.Fatalf("%s was chosen before b was measured", got)
 	}
 	if got := step(0, "", late); got != "" {
@@ -86,36 +87,36 @@ func TestTheRemedyForARefusedProfileIsOneThatIsAccepted(t *testing.T) {
 		5 * time.Second:        `lease = "60s"`,
 		7 * time.Second:        "no supported lease is long enough",
 	} {
-		if got := ProfileRemedy([]Fitness{{Name: "a", Known: true, Lateness: lateness}}); !strings.Contains(got, want) {
+		if got := membership.ProfileRemedy([]membership.Fitness{{Name: "a", Known: true, Lateness: lateness}}); !strings.Contains(got, want) {
 			t.Errorf("%v late: %q, want %q", lateness, got, want)
 		}
 	}
 }
 
 // proven are members with all the evidence that the profile ultrafast needs. change applies to b.
-func proven(change func(*Fitness)) []Fitness {
+func proven(change func(*membership.Fitness)) []membership.Fitness {
 	members := fit(nil)
 	for i := range members {
-		members[i].Level, members[i].Observed, members[i].Stall = state.KnowsMachines, stallWindow, 8*time.Millisecond
+		members[i].Level, members[i].Observed, members[i].Stall = state.KnowsMachines, membership.StallWindow, 8*time.Millisecond
 	}
 	change(&members[2])
 	return members
 }
 
 func TestUltrafastIsSelectedOnlyOnEvidence(t *testing.T) {
-	if got, why := Fastest(proven(func(*Fitness) {})); got != cluster.Ultrafast || why != "" {
+	if got, why := membership.Fastest(proven(func(*membership.Fitness) {})); got != cluster.Ultrafast || why != "" {
 		t.Errorf("with all evidence: %s, because %q", got, why)
 	}
-	for why, change := range map[string]func(*Fitness){
-		"feature level 5":                   func(f *Fitness) { f.Level-- },
-		"measured for an hour":              func(f *Fitness) { f.Observed -= time.Second },
-		"heartbeats reached b up to 9ms":    func(f *Fitness) { f.Stall = 9 * time.Millisecond },
-		"timers on b fire up to 5ms late":   func(f *Fitness) { f.Lateness = 5 * time.Millisecond },
-		"the round-trip time to b is 5ms":   func(f *Fitness) { f.RTT = 5 * time.Millisecond },
-		"the disk of b takes 9ms":           func(f *Fitness) { f.Fsync = 9 * time.Millisecond },
-		"is selected only after heartbeats": func(f *Fitness) { *f = Fitness{Name: "b", Level: f.Level} },
+	for why, change := range map[string]func(*membership.Fitness){
+		"feature level 5":                   func(f *membership.Fitness) { f.Level-- },
+		"measured for an hour":              func(f *membership.Fitness) { f.Observed -= time.Second },
+		"heartbeats reached b up to 9ms":    func(f *membership.Fitness) { f.Stall = 9 * time.Millisecond },
+		"timers on b fire up to 5ms late":   func(f *membership.Fitness) { f.Lateness = 5 * time.Millisecond },
+		"the round-trip time to b is 5ms":   func(f *membership.Fitness) { f.RTT = 5 * time.Millisecond },
+		"the disk of b takes 9ms":           func(f *membership.Fitness) { f.Fsync = 9 * time.Millisecond },
+		"is selected only after heartbeats": func(f *membership.Fitness) { *f = membership.Fitness{Name: "b", Level: f.Level} },
 	} {
-		if got, text := Fastest(proven(change)); got != "fastest" || !strings.Contains(text, why) {
+		if got, text := membership.Fastest(proven(change)); got != "fastest" || !strings.Contains(text, why) {
 			t.Errorf("got %s because %q, want fastest because of %q", got, text, why)
 		}
 	}
@@ -123,14 +124,14 @@ func TestUltrafastIsSelectedOnlyOnEvidence(t *testing.T) {
 
 func TestUltrafastIsLeftAtTheFirstContraryEvidence(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Fitness)
+		change func(*membership.Fitness)
 		want   string
 	}{
-		"a stall that only prevents selection": {func(f *Fitness) { f.Stall = 16 * time.Millisecond }, ""},
-		"a member that has restarted":          {func(f *Fitness) { f.Observed, f.Lateness = 0, 0 }, ""},
-		"one long stall":                       {func(f *Fitness) { f.Stall = 17 * time.Millisecond }, "fastest"},
-		"a stall soon after a restart":         {func(f *Fitness) { f.Stall, f.Lateness = time.Second, 0 }, "fastest"},
-		"the loss of the eBPF gate":            {func(f *Fitness) { f.EBPF = false }, "fast"},
+		"a stall that only prevents selection": {func(f *membership.Fitness) { f.Stall = 16 * time.Millisecond }, ""},
+		"a member that has restarted":          {func(f *membership.Fitness) { f.Observed, f.Lateness = 0, 0 }, ""},
+		"one long stall":                       {func(f *membership.Fitness) { f.Stall = 17 * time.Millisecond }, "fastest"},
+		"a stall soon after a restart":         {func(f *membership.Fitness) { f.Stall, f.Lateness = time.Second, 0 }, "fastest"},
+		"the loss of the eBPF gate":            {func(f *membership.Fitness) { f.EBPF = false }, "fast"},
 	} {
 		var newLeader auto
 		if got, _ := newLeader.step(cluster.Instant(time.Hour), cluster.Ultrafast, proven(c.change)); got != c.want {
@@ -154,7 +155,7 @@ func TestUltrafastIsLeftWhileAMoveIsPending(t *testing.T) {
 }
 
 func TestTheRemedyForUltrafastIsAnotherProfile(t *testing.T) {
-	got := ProfileRemedy(proven(func(f *Fitness) { f.Stall = 20 * time.Millisecond }))
+	got := membership.ProfileRemedy(proven(func(f *membership.Fitness) { f.Stall = 20 * time.Millisecond }))
 	if !strings.Contains(got, "use profile fastest") {
 		t.Error(got)
 	}

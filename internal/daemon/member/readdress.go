@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // The members' addresses are in the log, and changing the log takes a quorum. When all addresses change at once, the operator therefore
@@ -28,10 +29,10 @@ const movesFile = "readdress.json"
 
 // Move is a pending change of a member's addresses.
 type Move struct {
-	ID   string   `json:"id"`
-	Name string   `json:"name"`
-	From Location `json:"from"` // as this member last had it from the log
-	To   Location `json:"to"`
+	ID   string              `json:"id"`
+	Name string              `json:"name"`
+	From membership.Location `json:"from"` // as this member last had it from the log
+	To   membership.Location `json:"to"`
 }
 
 func readMoves(dir string) ([]Move, error) {
@@ -63,7 +64,7 @@ func writeMoves(dir string, moves []Move) error {
 }
 
 // moved returns where the member with this id is: at the target of its pending move, if it has one.
-func moved(moves []Move, id string, at Location) Location {
+func moved(moves []Move, id string, at membership.Location) membership.Location {
 	if i := slices.IndexFunc(moves, func(m Move) bool { return m.ID == id }); i >= 0 {
 		return moves[i].To
 	}
@@ -97,7 +98,7 @@ func WhileStopped(path string, f func(*Dir) error) error {
 
 // Readdress records new addresses for members, by name, and returns where every member will be looked for. It can be repeated, also to
 // correct or undo an earlier call.
-func (d *Dir) Readdress(to map[string]Location) ([]Move, error) {
+func (d *Dir) Readdress(to map[string]membership.Location) ([]Move, error) {
 	members, err := d.remembered()
 	if err != nil {
 		return nil, err
@@ -189,7 +190,7 @@ func (m *Member) settle(ctx context.Context, move Move) error {
 	if len(logged.Addrs) == 0 || logged.Removed {
 		return m.forget(move)
 	}
-	at, isNode := LocationOf(&logged), m.mesh.Self().Role == cluster.RoleNode
+	at, isNode := membership.LocationOf(&logged), m.mesh.Self().Role == cluster.RoleNode
 	works := id == m.id && isNode || m.reaches(id)
 	superseded := !at.Equal(move.From) && (!works || at.Addrs[0] == move.To.Addrs[0])
 	switch {
@@ -229,7 +230,7 @@ func (m *Member) forget(move Move) error {
 
 // Unreachable lists this member's addresses if none of them is on an interface, and is empty otherwise.
 func (m *Member) Unreachable() []string {
-	if absent := m.ident.Location().Absent(); len(absent) == len(m.ident.Advertise) {
+	if absent := Absent(m.ident.Location()); len(absent) == len(m.ident.Advertise) {
 		return absent
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestAllMembersMoveAndAnOldSnapshotDoesNotBringOldAddressesBack(t *testing.T) {
@@ -22,7 +23,7 @@ func TestAllMembersMoveAndAnOldSnapshotDoesNotBringOldAddressesBack(t *testing.T
 	}
 	snapshot := Ask(a.m, func(c *decide.Core) []byte { return c.State().Snapshot() })
 	_, port, _ := net.SplitHostPort(a.m.ident.Advertise[0])
-	to := map[string]Location{
+	to := map[string]membership.Location{
 		"a": {Addrs: []string{"127.0.8.1:" + port}},
 		"b": {Addrs: []string{"127.0.8.2:" + port, "127.0.8.12:" + port}, ReachedAt: []string{"", "127.0.8.22:" + port}},
 		"w": {Addrs: []string{"127.0.8.3:" + port}},
@@ -47,7 +48,7 @@ func TestAllMembersMoveAndAnOldSnapshotDoesNotBringOldAddressesBack(t *testing.T
 			_, err := os.Stat(filepath.Join(h.dir, movesFile))
 			return errors.Is(err, os.ErrNotExist)
 		})
-		if got := Ask(h.m, func(c *decide.Core) Location { return LocationOf(c.State().MemberByName(h.name)) }); !got.Equal(to[h.name]) {
+		if got := Ask(h.m, func(c *decide.Core) membership.Location { return membership.LocationOf(c.State().MemberByName(h.name)) }); !got.Equal(to[h.name]) {
 			t.Errorf("the log has %s at %v, want %v", h.name, got, to[h.name])
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 type cryptoSigner = crypto.Signer
@@ -28,7 +29,7 @@ func newGossipKey() []byte {
 // roster is what the log says of the members: the others, and where this one is to listen.
 type roster struct {
 	peers []Peer
-	own   Location
+	own   membership.Location
 }
 
 func peerOf(m *state.Member) Peer {
@@ -68,7 +69,7 @@ func (m *Member) membersChanged() {
 	m.setPeers(append(m.parting(st), peers...))
 	save := &roster{peers: peers}
 	if m.core.Joined() { // else the log may yet change its mind
-		save.own = LocationOf(me)
+		save.own = membership.LocationOf(me)
 		if _, public, err := moved(*m.moves.Load(), m.ident.NodeID, save.own).With(m.ident.Advertise).Parsed(); err == nil {
 			m.mesh.SetReachedAt(public)
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestAMemberWithoutAVoteWaitsOnlyWhileOneMayCome(t *testing.T) {
@@ -21,7 +22,7 @@ func TestAMemberWithoutAVoteWaitsOnlyWhileOneMayCome(t *testing.T) {
 				st.Group.Sets[0].Set = st.Group.Sets[0].Set.With(no)
 			}
 		}
-		if got := HasItsVoters(st); got != want {
+		if got := membership.HasItsVoters(st); got != want {
 			t.Errorf("%s: %v, want %v", members, got, want)
 		}
 	}

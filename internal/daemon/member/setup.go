@@ -20,10 +20,8 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
-
-// DefaultPort is the one port between members, tcp and udp.
-const DefaultPort = 7400
 
 // InitOptions make the first member of a new cluster.
 type InitOptions struct {
@@ -34,25 +32,6 @@ type InitOptions struct {
 	Advertise string   // IP or IP:PORT
 	Links     []string // further addresses, IP or IP:PORT
 	ReachedAt []string // behind NAT: the public addresses of Advertise and Links
-}
-
-// Addresses reads an advertised address and the further links; a port that is not given is that of the first, or 7400.
-func Addresses(advertise string, links []string) ([]netip.AddrPort, error) {
-	var out []netip.AddrPort
-	port := uint16(DefaultPort)
-	for i, s := range append([]string{advertise}, links...) {
-		what := "--advertise"
-		if i > 0 {
-			what = "--link"
-		}
-		ap, err := parseAddress(what, s, port)
-		if err != nil {
-			return nil, err
-		}
-		port = ap.Port()
-		out = append(out, ap)
-	}
-	return out, nil
 }
 
 // Init makes a new cluster's first member: its authority, identity and log. It starts nothing.
@@ -93,14 +72,6 @@ func Init(o InitOptions) (*Identity, error) {
 	return &ident, raft.Bootstrap(filepath.Join(o.Dir, "raft"), clusterID, cluster.ServerID(o.Name, node))
 }
 
-func addrStrings(in []netip.AddrPort) []string {
-	var out []string
-	for _, a := range in {
-		out = append(out, a.String())
-	}
-	return out
-}
-
 // JoinOptions make this machine a member of an existing cluster.
 type JoinOptions struct {
 	Dir       string
@@ -132,7 +103,7 @@ func ListensAt(o JoinOptions) ([]netip.AddrPort, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parseAddrs(at.Addrs)
+	return membership.ParseAddrs(at.Addrs)
 }
 
 // Join asks the cluster that the token names to take this machine in, and makes the state directory.
@@ -182,7 +153,7 @@ func Join(ctx context.Context, o JoinOptions) (*Identity, error) {
 	return finishJoin(o, sub, key, a, at)
 }
 
-func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAnswer, at Location) (*Identity, error) {
+func finishJoin(o JoinOptions, sub pki.Subject, key cryptoSigner, a link.JoinAnswer, at membership.Location) (*Identity, error) {
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("the cluster issued an invalid certificate: %w", err)
@@ -256,31 +227,8 @@ func (m *Member) found(ctx context.Context) error {
 	return nil
 }
 
-// Invitation is what a token is made for.
-type Invitation struct {
-	Role    cluster.Role
-	Site    string // of a guest
-	Name    string // "": any that is free
-	Replace string // the member whose place the newcomer takes
-	TTL     time.Duration
-	Who     string
-	Reason  string
-}
-
-// sentence says it for the log.
-func (i *Invitation) sentence() string {
-	text := "a join token for a " + pki.RoleWord(i.Role) + " was created by " + i.Who
-	if i.Site != "" {
-		text = "a node of site " + i.Site + " was invited as a remote node by " + i.Who
-	}
-	if i.Replace != "" {
-		text += " to replace " + i.Replace
-	}
-	return text
-}
-
 // MakeToken invites one new member, and returns the number of the decision.
-func (m *Member) MakeToken(ctx context.Context, i Invitation) (pki.Token, uint64, error) {
+func (m *Member) MakeToken(ctx context.Context, i membership.Invitation) (pki.Token, uint64, error) {
 	ca := m.cfg.Dir.CA
 	if ca == nil {
 		return pki.Token{}, 0, errors.New("this member cannot sign certificates; create the token on a node that has the cluster's CA key")
@@ -305,7 +253,7 @@ func (m *Member) MakeToken(ctx context.Context, i Invitation) (pki.Token, uint64
 	h := t.Record().Hash
 	o, err := m.Commit(ctx, &state.Command{Who: i.Who, Reason: i.Reason,
 		TokenCreate: &state.Token{Hash: h[:], Role: i.Role, Site: i.Site, Name: i.Name, Until: state.Millis(t.Expires), Replace: i.Replace, Who: i.Who},
-		Decision:    &state.Decision{Kind: "token", OrderedBy: i.Who, Reason: i.Reason, Outcome: "done", Sentence: i.sentence()}})
+		Decision:    &state.Decision{Kind: "token", OrderedBy: i.Who, Reason: i.Reason, Outcome: "done", Sentence: i.Sentence()}})
 	return t, o.Decision, errors.Join(err, o.Err())
 }
 
@@ -425,7 +373,7 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	}
 	if !known {
 		o, err := m.Commit(ctx, &state.Command{Who: "join", MemberAdd: &state.MemberAdd{TokenHash: h[:], Member: state.Member{ID: r.ID, Name: r.Name, Role: r.Role,
-			Site: cmp.Or(extra.Site, "default"), Addrs: addrStrings(r.Addrs), ReachedAt: locationOfAddrs(r.Addrs, r.ReachedAt).ReachedAt, Serial: pki.Serial(cert), CertEnd: state.Millis(cert.NotAfter), Asked: mark}}})
+			Site: cmp.Or(extra.Site, "default"), Addrs: membership.AddrStrings(r.Addrs), ReachedAt: membership.LocationOfAddrs(r.Addrs, r.ReachedAt).ReachedAt, Serial: pki.Serial(cert), CertEnd: state.Millis(cert.NotAfter), Asked: mark}}})
 		if err := errors.Join(err, o.Err()); err != nil {
 			return link.JoinAnswer{}, err
 		}

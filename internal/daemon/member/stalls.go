@@ -6,11 +6,10 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 const (
-	// stallWindow is how long a stall is remembered, and how long the heartbeats must have been observed before auto selects a short lease.
-	stallWindow = time.Hour
 	// stallInterval is the longest heartbeat interval that is useful as evidence. A stall can hide between heartbeats that are further apart.
 	stallInterval = 25 * time.Millisecond
 	// stallSettle is ignored after a member has started or the interval has changed, because the members may not use the same interval yet.
@@ -34,7 +33,7 @@ type stalls struct {
 	}
 }
 
-func newStalls() *stalls { return &stalls{late: rt.NewHistogram(stallWindow)} }
+func newStalls() *stalls { return &stalls{late: rt.NewHistogram(membership.StallWindow)} }
 
 // heartbeat records the arrival of a heartbeat. interval is that of the current profile.
 func (s *stalls) heartbeat(now cluster.Instant, from cluster.MemberNo, inc cluster.Incarnation, interval time.Duration) {
@@ -60,7 +59,7 @@ func (s *stalls) heartbeat(now cluster.Instant, from cluster.MemberNo, inc clust
 	}
 }
 
-// worst returns the longest delay within stallWindow, and for how long the heartbeats have been observed.
+// worst returns the longest delay within StallWindow, and for how long the heartbeats have been observed.
 func (s *stalls) worst(now cluster.Instant) (stall, observed time.Duration) {
 	stall, _ = s.late.Quantile(now, 1)
 	if since := cluster.Instant(s.since.Load()); since != 0 {

@@ -55,11 +55,3 @@ func (m *Member) changeVotes(ctx context.Context, v voteView) (err error) {
 	}
 	return err
 }
-
-// HasItsVoters says that a group survives a loss and gives no more votes. A member without one, as a
-// fourth is, then waits for nothing.
-func HasItsVoters(st *state.State) bool {
-	r := st.VoteRolesInForce()
-	all := r.Voters | r.Others
-	return r.Voters.Len() >= state.MinVoters && r.Next(all, all).Promote == nil
-}

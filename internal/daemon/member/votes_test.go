@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestTheLeadingActiveGivesUpItsVoteAndKeepsServing(t *testing.T) {
@@ -20,7 +21,7 @@ func TestTheLeadingActiveGivesUpItsVoteAndKeepsServing(t *testing.T) {
 	defer cancel()
 
 	d := newHost(t, "d")
-	token, _, err := a.m.MakeToken(ctx, Invitation{Role: cluster.RoleNode, Name: "d", TTL: time.Minute, Who: "test"})
+	token, _, err := a.m.MakeToken(ctx, membership.Invitation{Role: cluster.RoleNode, Name: "d", TTL: time.Minute, Who: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func TestTheLeadingActiveGivesUpItsVoteAndKeepsServing(t *testing.T) {
 			if sets[len(sets)-1].Set.Len() < 3 {
 				t.Errorf("only two voters: %+v", sets)
 			}
-			return len(sets) == 1 && sets[0].Set == cluster.SetOf(2, 3, 4) && HasItsVoters(c.State())
+			return len(sets) == 1 && sets[0].Set == cluster.SetOf(2, 3, 4) && membership.HasItsVoters(c.State())
 		})
 	})
 	if got := a.active(); got != epoch {

@@ -6,13 +6,14 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/site"
 )
 
 func sitesDir(d *member.Dir) string { return filepath.Join(d.Path, "sites") }
 
 // ReaddressSite changes where a stopped node looks for the nodes of another site.
-func ReaddressSite(d *member.Dir, name string, to map[string]member.Location) ([]member.Move, error) {
+func ReaddressSite(d *member.Dir, name string, to map[string]membership.Location) ([]member.Move, error) {
 	return site.Readdress(sitesDir(d), name, to)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // c has wrong addresses for the others, which still reach it: it sees a quorum, but its request for admission arrives nowhere.
@@ -29,7 +30,7 @@ func TestStatusOfANodeThatSeesAQuorumAndIsNotAdmitted(t *testing.T) {
 		return member.Ask(c.m, (*decide.Core).Joined) && status(c).Cluster.Protection == api.Protected
 	})
 	end()
-	wrong := map[string]member.Location{"a": {Addrs: []string{"127.0.9.11:" + port}}, "b": {Addrs: []string{"127.0.9.12:" + port}}, "w": {Addrs: []string{"127.0.9.13:" + port}}}
+	wrong := map[string]membership.Location{"a": {Addrs: []string{"127.0.9.11:" + port}}, "b": {Addrs: []string{"127.0.9.12:" + port}}, "w": {Addrs: []string{"127.0.9.13:" + port}}}
 	if err := member.WhileStopped(tr.data("c"), func(d *member.Dir) error { _, err := d.Readdress(wrong); return err }); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func TestStatusShowsNoProfileBeforeTheLogIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	// b looks for a, and a for b, at the wrong address.
-	wrong := map[string]member.Location{"a": {Addrs: []string{addr(11)}}, "b": {Addrs: []string{addr(12)}}}
+	wrong := map[string]membership.Location{"a": {Addrs: []string{addr(11)}}, "b": {Addrs: []string{addr(12)}}}
 	if err := member.WhileStopped(tr.data("b"), func(d *member.Dir) error { _, err := d.Readdress(wrong); return err }); err != nil {
 		t.Fatal(err)
 	}

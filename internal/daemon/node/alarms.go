@@ -10,12 +10,10 @@ import (
 	"github.com/hanode/hanode/cluster/raft"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/netid/vip"
 )
 
@@ -140,7 +138,7 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 	}
 	n.noteDecision(cmd, o)
 	if d := cmd.Decision; cmd.Grant != nil && d != nil && unplanned(d) {
-		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, desk.DecisionID(o.Decision))
+		n.raise(alarm.FailedOver, d.Service, d.From, d.To, d.Sentence, api.DecisionID(o.Decision))
 	}
 }
 
@@ -167,36 +165,37 @@ const startWithoutQuorum = time.Minute
 func (n *Node) watchMembers() {
 	var nodes, witnesses []string
 	held, missed := map[string]string{}, map[string]state.Appointment{}
-	quorum, awaits, spareVote := true, "", false
-	_ = n.m.On(func(c *decide.Core) {
-		var needed, total int
-		_, total, needed, quorum = c.Quorum()
-		awaits = report.Awaiting(c, needed, total)
-		if total == 0 { // the state is loaded only once there is a leader
-			quorum, awaits = n.m.Now().Sub(n.begun) < startWithoutQuorum, "the other members"
+	spareVote := false
+	c := n.m.Snapshot()
+	if c.Err() != nil {
+		return
+	}
+	_, total, needed, quorum := c.Quorum()
+	awaits := status.Awaiting(c, needed, total)
+	if total == 0 { // the state is loaded only once there is a leader
+		quorum, awaits = n.m.Now().Sub(n.begun) < startWithoutQuorum, "the other members"
+	}
+	var reachable cluster.MemberSet
+	for i := range c.State().Members {
+		switch m := &c.State().Members[i]; {
+		case m.Removed:
+		case m.No == c.Self() || c.Age(m.No) < witnessGone:
+			reachable = reachable.With(m.No)
+		case m.Role == cluster.RoleNode:
+			nodes = append(nodes, m.Name)
+		case m.Role == cluster.RoleWitness && c.State().Group.IsVoter(m.No) && n.m.Now().Sub(n.begun) >= witnessGone:
+			witnesses = append(witnesses, m.Name)
 		}
-		var reachable cluster.MemberSet
-		for i := range c.State().Members {
-			switch m := &c.State().Members[i]; {
-			case m.Removed:
-			case m.No == c.Self() || c.Age(m.No) < witnessGone:
-				reachable = reachable.With(m.No)
-			case m.Role == cluster.RoleNode:
-				nodes = append(nodes, m.Name)
-			case m.Role == cluster.RoleWitness && c.State().Group.IsVoter(m.No) && n.m.Now().Sub(n.begun) >= witnessGone:
-				witnesses = append(witnesses, m.Name)
-			}
+	}
+	spareVote = plan.SurvivesAny(&c.State().Group, reachable)
+	for i := range c.State().Services {
+		if s := &c.State().Services[i]; s.Lock.Held {
+			held[s.Name] = s.HeldWhy
 		}
-		spareVote = plan.SurvivesAny(&c.State().Group, reachable)
-		for i := range c.State().Services {
-			if s := &c.State().Services[i]; s.Lock.Held {
-				held[s.Name] = s.HeldWhy
-			}
-			if a := c.State().Services[i].Appointment; a != nil && a.Missed != "" {
-				missed[a.Service] = *a
-			}
+		if a := c.State().Services[i].Appointment; a != nil && a.Missed != "" {
+			missed[a.Service] = *a
 		}
-	})
+	}
 	look := n.look()
 	for _, name := range nodes {
 		look.raise(alarm.NodeSilent, name)
@@ -261,7 +260,7 @@ func (n *Node) watchCerts() {
 	if _, agreed := n.m.AgreedTime(); !agreed {
 		return // the alarm clock, or those about silent members, say what is wrong
 	}
-	certs, err := n.operator.CertStatus(n.ctx)
+	certs, err := n.operator.Members.CertStatus(n.ctx)
 	if err != nil {
 		return // the daemon ends
 	}

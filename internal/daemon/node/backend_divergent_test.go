@@ -18,7 +18,7 @@ func TestOrdersOnVolumesAreInTheLog(t *testing.T) {
 	b := tr.a.operator
 	dir := tr.dir + "/files"
 	adopt := func() (*api.VolumeAnswer, error) {
-		return b.Volume(ctx, api.VolumeRequest{Order: api.Order{Who: "alice", Reason: "it is to survive"}, Action: api.VolumeAdopt, Service: "shop", Volume: "data", Dir: dir}, nil)
+		return api.OpVolume.Call(ctx, b, api.VolumeRequest{Order: api.Order{Who: "alice", Reason: "it is to survive"}, Action: api.VolumeAdopt, Service: "shop", Volume: "data", Dir: dir}, nil)
 	}
 	if _, err := adopt(); err == nil {
 		t.Fatal("a directory that is not there was adopted")
@@ -31,7 +31,7 @@ func TestOrdersOnVolumesAreInTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	said := ""
-	if err := b.Events(ctx, api.EventQuery{Service: "shop"}, func(e api.Event) error {
+	if err := api.OpEvents.Call(ctx, b, api.EventQuery{Service: "shop"}, func(e api.Event) error {
 		said += e.Decision + " " + e.Severity + " " + e.Text + "\n"
 		return nil
 	}); err != nil {
@@ -42,7 +42,7 @@ func TestOrdersOnVolumesAreInTheLog(t *testing.T) {
 			t.Errorf("%s is not in the log: %s", want, said)
 		}
 	}
-	x, err := b.Explain(ctx, done.Decision)
+	x, err := api.OpExplain.Get(ctx, b, done.Decision)
 	if err != nil || x.Decision.OrderedBy != "alice" || x.Decision.Reason != "it is to survive" || x.Decision.Failed != "" {
 		t.Errorf("%+v, %v", x, err)
 	}

@@ -28,14 +28,14 @@ func TestTheDaemonAnswersAsEveryBackendMust(t *testing.T) {
 	b := tr.a.operator
 	apitest.Suite(t, func(t *testing.T) api.Backend {
 		// Back to how each of them begins.
-		if _, err := b.Resume(ctx, api.PauseRequest{Order: orderOf("test"), All: true}, nil); err != nil {
+		if _, err := api.OpResume.Call(ctx, b, api.PauseRequest{Order: orderOf("test"), All: true}, nil); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := b.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStart}, nil); err != nil {
+		if _, err := api.OpService.Call(ctx, b, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStart}, nil); err != nil {
 			t.Fatal(err)
 		}
 		tr.settled(ctx)
-		if _, err := b.Failback(ctx, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil {
+		if _, err := api.OpFailback.Call(ctx, b, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil {
 			t.Fatal(err)
 		}
 		tr.settled(ctx)
@@ -64,7 +64,7 @@ func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T)
 	defer cancel()
 	b := tr.a.operator
 	apply := func(text string) error {
-		_, err := b.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "f.hcl", Text: text}, nil)
+		_, err := api.OpApply.Call(ctx, b, api.ApplyRequest{Order: orderOf("test"), File: "f.hcl", Text: text}, nil)
 		return err
 	}
 	wantRefusal(t, apply(strings.Replace(hot, "/bin/sleep", "/no/such/program", 1)), api.CodeInvalid, "b: service \"db\"")
@@ -105,7 +105,7 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 	}
 	service := func(by *operate.Backend, action string) *api.Outcome {
 		t.Helper()
-		out, err := by.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: action}, nil)
+		out, err := api.OpService.Call(ctx, by, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: action}, nil)
 		if err != nil || out.Decision == "" {
 			t.Fatalf("%s: %+v, %v", action, out, err)
 		}
@@ -123,7 +123,7 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 		t.Fatalf("after start: %+v", s)
 	}
 	tr.settled(ctx)
-	if _, err := b.Failback(ctx, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil {
+	if _, err := api.OpFailback.Call(ctx, b, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil {
 		t.Fatal(err)
 	}
 	tr.settled(ctx)
@@ -135,34 +135,34 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 	service(a, api.ActionClear)
 
 	tr.settled(ctx)
-	if _, err := b.Drain(ctx, api.MemberRequest{Order: orderOf("test"), Name: "a"}, nil); err != nil {
+	if _, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "a"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if s := state(); s.Active != "b" {
 		t.Fatalf("a is drained, and db is active on %q", s.Active)
 	}
-	_, err := b.Drain(ctx, api.MemberRequest{Order: orderOf("test"), Name: "b"}, nil)
+	_, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "b"}, nil)
 	wantRefusal(t, err, api.CodeRefused, "no other node can take db")
-	_, err = a.MemberRemove(ctx, api.MemberRequest{Order: orderOf("test"), Name: "b"}, nil)
+	_, err = api.OpMemberRemove.Call(ctx, a, api.MemberRequest{Order: orderOf("test"), Name: "b"}, nil)
 	wantRefusal(t, err, api.CodeRefused, "active services")
-	if _, err := b.Undrain(ctx, api.MemberRequest{Order: orderOf("test"), Name: "a"}, nil); err != nil {
+	if _, err := api.OpUndrain.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "a"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	for _, to := range []string{"b", "a", "w", "b"} { // asked of a, whoever leads
-		if out, err := a.TransferLeader(ctx, api.LeaderRequest{Order: orderOf("test"), To: to}, nil); err != nil {
+		if out, err := api.OpTransferLeader.Call(ctx, a, api.LeaderRequest{Order: orderOf("test"), To: to}, nil); err != nil {
 			t.Fatalf("leader to %s: %v", to, err)
-		} else if l, err := a.Leader(ctx); err != nil || l.Leader != to {
+		} else if l, err := api.OpLeader.Get(ctx, a, api.None{}); err != nil || l.Leader != to {
 			t.Fatalf("leader to %s: %+v, and %+v leads, %v", to, out, l, err)
 		}
 	}
-	if _, err := b.MemberRemove(ctx, api.MemberRequest{Order: orderOf("test"), Name: "w"}, nil); err != nil {
+	if _, err := api.OpMemberRemove.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "w"}, nil); err != nil {
 		t.Fatal(err)
 	}
-	m, err := b.Members(ctx)
+	m, err := api.OpMembers.Get(ctx, b, api.None{})
 	if err != nil || len(m) != 2 {
 		t.Fatalf("%d members after the witness was removed, %v", len(m), err)
 	}
-	out, err := a.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "none.hcl", Text: "cluster {\n  profile = \"normal\"\n}\n", Remove: api.List[string]{"db"}}, nil)
+	out, err := api.OpApply.Call(ctx, a, api.ApplyRequest{Order: orderOf("test"), File: "none.hcl", Text: "cluster {\n  profile = \"normal\"\n}\n", Remove: api.List[string]{"db"}}, nil)
 	if err != nil || out.Spec != 2 {
 		t.Fatalf("delete the service: %+v, %v", out, err)
 	}
@@ -173,7 +173,7 @@ func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
 	tr.protected(ctx)
-	if _, err := tr.a.operator.Switchover(ctx, api.MoveRequest{Order: orderOf("test"), Service: "db", To: "b"}, nil); err != nil {
+	if _, err := tr.a.operator.Services.Switchover(ctx, api.MoveRequest{Order: orderOf("test"), Service: "db", To: "b"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	hc := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -224,7 +224,7 @@ func TestAMemberThatRunsStaysWithinReach(t *testing.T) {
 	old := tr.b.m.Mesh().Self().Addrs[0].String()
 	other := strings.Replace(old, "127.0.9.2:", "127.0.9.22:", 1)
 	set := func(n *Node, advertise string, links ...string) error {
-		_, err := n.operator.MemberSet(ctx, api.MemberRequest{Order: orderOf("test"), Name: "b", Advertise: advertise, Links: links}, nil)
+		_, err := n.operator.Members.MemberSet(ctx, api.MemberRequest{Order: orderOf("test"), Name: "b", Advertise: advertise, Links: links}, nil)
 		return err
 	}
 	for _, n := range []*Node{tr.a, tr.b} {
@@ -233,17 +233,5 @@ func TestAMemberThatRunsStaysWithinReach(t *testing.T) {
 	}
 	if err := set(tr.a, old, other); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// Nobody else can take the service, and this node does not serve it: status says why.
-func TestStatusSaysWhyANodeRefusesItsOwnService(t *testing.T) {
-	const why = "its image is gone"
-	const heard = "a is active and reachable"
-	for _, c := range []struct{ active, state, before, down, want string }{{"a", api.StateFailed, "", "", ""}, {"a", api.StateFailed, "", why, why}, {"b", api.StateFailed, "", why, ""}, {"a", api.StateFailed, "held", why, "held"},
-		{"a", api.StateStarting, heard, "", heard}, {"a", api.StateStarting, heard, why, why}, {"b", api.StateStarting, heard, why, heard}, {"a", api.StateStopping, heard, why, heard}} {
-		if got := noteHere(&api.Service{Active: c.active, State: c.state, Note: c.before}, "a", c.down); got != c.want {
-			t.Errorf("active %s, %s, note %q: %q, want %q", c.active, c.state, c.before, got, c.want)
-		}
 	}
 }

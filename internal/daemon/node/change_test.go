@@ -40,7 +40,7 @@ func said(file string) string {
 
 func (tr *trio) apply(ctx context.Context, text string) {
 	tr.t.Helper()
-	if _, err := tr.a.operator.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
 		var e *api.Error
 		errors.As(err, &e)
 		tr.t.Fatalf("%v: %+v", err, e)
@@ -119,7 +119,7 @@ func TestASwitchoverRightAfterAChangeOfTheProcessIsCarriedOut(t *testing.T) {
 		time.Sleep(300 * time.Millisecond) // for an order that does not wait to show it
 		os.WriteFile(file+".go", nil, 0o600)
 	}()
-	if out, err := tr.a.operator.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db", To: "b"}, nil); err != nil || out.To != "b" {
+	if out, err := tr.a.operator.Services.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db", To: "b"}, nil); err != nil || out.To != "b" {
 		t.Fatalf("%+v, %v", out, err)
 	}
 	eventually(t, "it runs on b", func() bool { return strings.HasSuffix(said(file), "began") })

@@ -143,7 +143,7 @@ func eventually(t *testing.T, what string, f func() bool) {
 
 func (tr *trio) token(ctx context.Context, role string) string {
 	tr.t.Helper()
-	tok, err := tr.a.operator.TokenCreate(ctx, api.TokenRequest{Role: role})
+	tok, err := tr.a.operator.Members.TokenCreate(ctx, api.TokenRequest{Role: role})
 	if err != nil {
 		tr.t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func newTrio(t *testing.T) *trio {
 	t.Cleanup(func() { // with nothing active, no daemon waits for another one to take over
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		_, _ = tr.a.operator.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStop}, nil)
+		_, _ = tr.a.operator.Services.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStop}, nil)
 	})
 	return tr
 }
@@ -227,7 +227,7 @@ service "db" {
 // protected puts hot in force and waits until b could take over.
 func (tr *trio) protected(ctx context.Context) {
 	tr.t.Helper()
-	if _, err := tr.a.operator.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "hot.hcl", Text: hot}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "hot.hcl", Text: hot}, nil); err != nil {
 		tr.t.Fatal(err)
 	}
 	tr.settled(ctx)
@@ -236,7 +236,7 @@ func (tr *trio) protected(ctx context.Context) {
 func (tr *trio) settled(ctx context.Context) {
 	tr.t.Helper()
 	for _, n := range []*Node{tr.a, tr.b} {
-		if _, err := n.operator.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitProtected}, nil); err != nil {
+		if _, err := n.operator.Reporter.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitProtected}, nil); err != nil {
 			tr.t.Fatal(err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // A node that is late accuses itself, before the others have to notice. Once late by more than half a lease, it came near to losing its services without
@@ -136,7 +137,7 @@ func (n *Node) examine(ctx context.Context) error {
 
 // better says whether a standby is better off than this node, by what it says of itself. Where it presses, something is wrong here right now: only what is
 // wrong there right now, too, weighs as much.
-func better(standby member.Health, presses bool) bool {
+func better(standby membership.Health, presses bool) bool {
 	if presses {
 		return standby.Known && !standby.Lasting
 	}

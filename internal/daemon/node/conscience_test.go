@@ -9,7 +9,7 @@ import (
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
@@ -18,7 +18,7 @@ func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
 	defer cancel()
 	tr.protected(ctx)
 	eventually(t, "a knows that b is well", func() bool {
-		return slices.ContainsFunc(tr.a.m.Health(), func(h member.Health) bool { return h.Member == 2 && h.Known && !h.Degraded })
+		return slices.ContainsFunc(tr.a.m.Health(), func(h membership.Health) bool { return h.Member == 2 && h.Known && !h.Degraded })
 	})
 	c := &tr.a.conscience
 	if err := tr.a.m.On(func(*decide.Core) { tr.a.onLate(400*time.Millisecond, 600*time.Millisecond) }); err != nil {
@@ -49,7 +49,7 @@ func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
 		st, err := tr.b.operator.Status(ctx, api.StatusQuery{})
 		return err == nil && st.Service("db").Active == "b" && st.Service("db").Epoch == 2
 	})
-	x, err := tr.b.operator.Explain(ctx, "db")
+	x, err := tr.b.operator.Reporter.Explain(ctx, "db")
 	if err != nil || !strings.Contains(x.Sentence, "a reported itself unhealthy: the daemon missed a timer by 400ms") {
 		t.Errorf("explain says %q, %v", x.Sentence, err)
 	}

@@ -46,7 +46,7 @@ func TestServiceWithDoubtfulFenceIsNotProtected(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if _, err := tr.b.operator.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitProtected}, nil); err == nil {
+	if _, err := tr.b.operator.Reporter.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitProtected}, nil); err == nil {
 		t.Error("wait --for protected succeeded")
 	}
 	if sv := tr.service("db"); sv.State != api.StateActive || sv.StandbyState != "ready" {

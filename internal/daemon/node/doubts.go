@@ -8,7 +8,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/rt"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 )
 
 // acceptNoGuard is the environment variable with which a node without cgroup v2 counts as able to fence. Labs of unprivileged users set it.
@@ -45,7 +45,7 @@ func (n *Node) lookAtCommands(s *hosted) {
 	if last.spec == sv && !last.doubted && rt.Now().Sub(last.at) < examineEvery {
 		return
 	}
-	host := specs.Host{Node: n.dir.Identity.Name, Untracked: n.whyUntracked}
+	host := preflight.Host{Node: n.dir.Identity.Name, Untracked: n.whyUntracked}
 	if err := n.m.On(func(c *decide.Core) {
 		if host.Level = c.State().FeatureLevel; c.State().Compiled() != nil {
 			host.Services = c.State().Compiled().Services
@@ -54,7 +54,7 @@ func (n *Node) lookAtCommands(s *hosted) {
 		return // the daemon is stopping
 	}
 	var doubts []service.Doubt
-	for _, u := range specs.FindUnfenced(sv, host) {
+	for _, u := range preflight.FindUnfenced(sv, host) {
 		if !u.Uncertain {
 			doubts = append(doubts, service.Doubt{Why: u.Where + ": " + u.What, Remedy: u.Remedy})
 		}

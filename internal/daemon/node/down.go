@@ -124,14 +124,15 @@ func notRunning(sv *api.Service) string {
 	return text + ": " + cmp.Or(sv.Note, "the cause is unknown")
 }
 
-// unmadeWhy is why a service that this node holds could not be made here.
+// unmadeWhy returns why a service cannot be set up here, or "".
 func (n *Node) unmadeWhy(name string) string {
-	no := member.Ask(n.m, func(c *decide.Core) cluster.ServiceNo {
-		if s := c.State().ServiceByName(name); s != nil {
-			return s.No
-		}
-		return 0
-	})
+	n.mu.Lock()
+	none := len(n.unmade) == 0
+	n.mu.Unlock()
+	if none { // the status asks about every service, and need not wait for the loop each time
+		return ""
+	}
+	no := n.m.Snapshot().Tenant(name).No
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if err := n.unmade[no]; err != nil {

@@ -53,7 +53,7 @@ func (e *escapee) runs(node, scope string) bool {
 
 func (tr *trio) applyText(text string) {
 	tr.t.Helper()
-	if _, err := tr.a.operator.Apply(tr.t.Context(), api.ApplyRequest{Order: api.Order{Who: "test"}, File: "test.hcl", Text: "cluster {\n  profile = \"wan\"\n}\n" + text}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(tr.t.Context(), api.ApplyRequest{Order: api.Order{Who: "test"}, File: "test.hcl", Text: "cluster {\n  profile = \"wan\"\n}\n" + text}, nil); err != nil {
 		tr.t.Fatal(err)
 	}
 }
@@ -88,7 +88,7 @@ func TestSwitchoverEndsProcessesThatLeftTheirCgroup(t *testing.T) {
 	if !e.runs(from, "process") || !e.runs(from, "hook") {
 		t.Fatal("a program did not survive in its scope")
 	}
-	if _, err := tr.a.operator.Switchover(t.Context(), api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db"}, nil); err != nil {
+	if _, err := tr.a.operator.Services.Switchover(t.Context(), api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "running on the new node only", func() bool {
@@ -112,7 +112,7 @@ func TestEscapeWithoutTrackerIsADoubt(t *testing.T) {
 		a := tr.alarm(alarm.FenceUnverified.Code, "db")
 		return strings.Contains(a.Text, "a-process.scope") && strings.Contains(a.Remedy, "user =")
 	})
-	if _, err := tr.a.operator.Service(t.Context(), api.ServiceRequest{Service: "db", Action: api.ActionStop}, nil); err != nil {
+	if _, err := tr.a.operator.Services.Service(t.Context(), api.ServiceRequest{Service: "db", Action: api.ActionStop}, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the child has ended too", func() bool { return !e.runs("a", "process") })

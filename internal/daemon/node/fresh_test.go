@@ -25,11 +25,11 @@ func TestOrdersWaitForAStandbyThatHasJustBeenStarted(t *testing.T) {
 		})
 	}
 	begins()
-	if out, err := from.operator.Drain(ctx, api.MemberRequest{Order: api.Order{Who: "test", Plan: true}, Name: from.dir.Identity.Name}, nil); err != nil || len(out.Plan.Warnings) > 0 {
+	if out, err := from.operator.Members.Drain(ctx, api.MemberRequest{Order: api.Order{Who: "test", Plan: true}, Name: from.dir.Identity.Name}, nil); err != nil || len(out.Plan.Warnings) > 0 {
 		t.Errorf("the plan of a drain: %+v, %v", out, err)
 	}
 	begins()
-	if _, err := to.operator.Switchover(ctx, api.MoveRequest{Order: orderOf("test"), Service: "db"}, nil); err != nil {
+	if _, err := to.operator.Services.Switchover(ctx, api.MoveRequest{Order: orderOf("test"), Service: "db"}, nil); err != nil {
 		t.Error(err)
 	}
 }

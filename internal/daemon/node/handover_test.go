@@ -25,7 +25,7 @@ func TestADaemonThatEndsHandsOverWhatRequiresOneAnother(t *testing.T) {
 	tr := newTrio(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	if _, err := tr.a.operator.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "pair.hcl", Text: pair}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "pair.hcl", Text: pair}, nil); err != nil {
 		t.Fatal(err)
 	}
 	active := func(n *Node) (names []string) {
@@ -49,7 +49,7 @@ func TestADaemonThatEndsHandsOverWhatRequiresOneAnother(t *testing.T) {
 	t.Cleanup(func() { // before the daemons end
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		_, _ = tr.a.operator.Service(ctx, api.ServiceRequest{Service: "web", Action: api.ActionStop}, nil)
+		_, _ = tr.a.operator.Services.Service(ctx, api.ServiceRequest{Service: "web", Action: api.ActionStop}, nil)
 	})
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/rt"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
@@ -68,7 +68,7 @@ func (n *Node) forgetMembers(members []string) {
 
 // judge compares what one member says of itself with the bounds. Unless the member is reached directly, its time
 // arrives too late to show that its clock is wrong.
-func (n *Node) judge(name string, h member.Health, direct bool) {
+func (n *Node) judge(name string, h membership.Health, direct bool) {
 	n.bound(alarm.SlowLog, name, h.FsyncP99 > slowFsync, h.FsyncP99 < slowFsync/2, h.FsyncP99.Round(time.Millisecond), slowFsync)
 	full := verify.LowOnSpace(h.FreeDisk, h.FreeRatio) && h.FreeDisk > 0
 	severity := alarm.Warn
@@ -84,7 +84,7 @@ func (n *Node) judge(name string, h member.Health, direct bool) {
 }
 
 // keeps says whether a member keeps the profile in force.
-func (n *Node) keeps(name string, h member.Health) {
+func (n *Node) keeps(name string, h membership.Health) {
 	var t cluster.Timing
 	role := cluster.RoleWitness
 	_ = n.m.On(func(c *decide.Core) {
@@ -93,7 +93,7 @@ func (n *Node) keeps(name string, h member.Health) {
 			role = m.Role
 		}
 	})
-	why := member.Unfit(t, h.Fitness(name, role))
+	why := membership.Unfit(t, h.Fitness(name, role))
 	n.bound(alarm.ProfileNotKept, name, why != "", why == "", t.Profile, why)
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/netid/conns"
 	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/memory/region"
@@ -87,7 +86,9 @@ func (n *Node) world() service.World {
 // data is what the copies on this node need of it.
 func (n *Node) data() *data.World {
 	return &data.World{Member: n.m, Dir: n.dir, Log: n.log, Raise: n.raise, Clear: n.clear, Sites: n.sites, IsStopped: n.isStopped, IsLeaving: n.isLeaving,
-		Inventory: func(ctx context.Context, service string) loss.Inventory { return n.operator.Inventory(ctx, service) }}
+		Inventory: func(ctx context.Context, service string) loss.Inventory {
+			return n.operator.Replicas.Inventory(ctx, service)
+		}}
 }
 
 // isStopped says whether a service is stopped by order of an operator.
@@ -114,7 +115,7 @@ func (n *Node) environmentOf(spec *cluster.ServiceSpec) []string {
 
 // output receives what the processes of services print.
 func (n *Node) output(service, process string, line []byte) {
-	n.operator.KeepOutput(service, process, line)
+	n.operator.Output.KeepOutput(service, process, line)
 	if n.cfg.Output != nil {
 		n.cfg.Output(service, process, line)
 		return
@@ -138,7 +139,7 @@ func (n *Node) moved(ctx context.Context, no cluster.ServiceNo, e cluster.Epoch)
 		if d == nil || d.EpochTo != e {
 			return nil
 		}
-		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: desk.DecisionID(d.ID), Sentence: d.Sentence}
+		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: api.DecisionID(d.ID), Sentence: d.Sentence}
 	}
 	var out *service.Move
 	n.news.Wait(ctx, func() bool {

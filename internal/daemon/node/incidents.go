@@ -10,12 +10,12 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
-func (n *Node) openIncidents() *desk.Incidents {
-	return desk.OpenIncidents(desk.IncidentsConfig{Dir: n.dir.Path, Self: n.dir.Identity.Name, Log: n.log, Alarms: n.standing, Clear: n.end,
-		Acks: func() []incident.Ack { return member.Ask(n.m, desk.AcksOf) }})
+func (n *Node) openIncidents() *status.Incidents {
+	return status.OpenIncidents(status.IncidentsConfig{Dir: n.dir.Path, Self: n.dir.Identity.Name, Log: n.log, Alarms: n.standing, Clear: n.end,
+		Acks: func() []incident.Ack { return status.AcksOf(n.m.Snapshot().State()) }})
 }
 
 // noteDecision passes the moves of services to the incidents, and then the time until each was ready. It runs on the loop.
@@ -25,14 +25,14 @@ func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
 	case d == nil:
 	case d.ID != 0:
 		if d.ReadyMs > 0 {
-			n.incidents.Ready(desk.DecisionID(d.ID), time.Duration(d.ReadyMs)*time.Millisecond)
+			n.incidents.Ready(api.DecisionID(d.ID), time.Duration(d.ReadyMs)*time.Millisecond)
 		}
 	case cmd.Grant != nil || cmd.Force != nil || d.Kind == "site-failover":
 		zero := time.UnixMilli(min(cmd.At, time.Now().UnixMilli()))
 		if len(d.Steps) > 0 { // the last step was taken when the command was proposed
 			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
 		}
-		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: desk.DecisionID(o.Decision), Zero: zero, Sentence: d.Sentence, Lost: d.Lost}
+		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Sentence: d.Sentence, Lost: d.Lost}
 		m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
 		if m.Reason != incident.SiteLost {
 			m.Epoch = uint64(o.Epoch)

@@ -6,17 +6,17 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
-	"github.com/hanode/hanode/internal/daemon/operate/jobs"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/jobs"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 func (n *Node) keepJobs(ctx context.Context) error {
-	n.operator.KeepJobs(ctx, n.root, n.watchJobs)
+	n.operator.Jobs.KeepJobs(ctx, n.root, n.watchJobs)
 	return nil
 }
 
 // watchJobs raises and clears the alarms of all drills and backups.
-func (n *Node) watchJobs(all []report.Job) {
+func (n *Node) watchJobs(all []status.Job) {
 	look := n.look()
 	for i := range all {
 		j := &all[i]

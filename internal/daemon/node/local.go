@@ -26,7 +26,7 @@ func (n *Node) Do(a decide.Action) {
 		n.doFencing(a)
 	case decide.Begin:
 		dispatch.Do(dispatchNode{n}, a)
-		n.operator.InterruptDrills()
+		n.operator.Jobs.InterruptDrills()
 	case decide.OrderDone:
 		n.orderDone(a)
 	case decide.Alarm:

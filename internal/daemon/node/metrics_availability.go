@@ -17,7 +17,7 @@ var (
 
 func (n *Node) availabilityFigures(f figures) {
 	for _, days := range []int{30, api.AvailabilityDays} {
-		all, err := n.operator.Availability(context.Background(), api.AvailabilityQuery{Days: days})
+		all, err := n.operator.History.Availability(context.Background(), api.AvailabilityQuery{Days: days})
 		if err != nil {
 			return
 		}

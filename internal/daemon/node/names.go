@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/netid/name"
 )
 
@@ -105,6 +106,6 @@ func (n *Node) arrivedAt(serviceName string, e cluster.Epoch) string {
 		if !service.HasArrived(c.State().Decisions, serviceName, e) {
 			return ""
 		}
-		return member.SiteOf(c.State())
+		return membership.SiteOf(c.State())
 	})
 }

@@ -17,21 +17,21 @@ func TestOneVoteProtectsNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
 	a := tr.a.operator
-	tok, err := a.TokenCreate(ctx, api.TokenRequest{Order: api.Order{Who: "alice", Reason: "a new machine"}, Role: "witness"}) // waits until the log has admitted a
+	tok, err := api.OpTokenCreate.Get(ctx, a, api.TokenRequest{Order: api.Order{Who: "alice", Reason: "a new machine"}, Role: "witness"}) // waits until the log has admitted a
 	if err != nil {
 		t.Fatal(err)
 	}
-	if x, err := a.Explain(ctx, tok.Decision); err != nil || x.Decision.Reason != "a new machine" || x.Decision.OrderedBy != "alice" {
+	if x, err := api.OpExplain.Get(ctx, a, tok.Decision); err != nil || x.Decision.Reason != "a new machine" || x.Decision.OrderedBy != "alice" {
 		t.Errorf("the token's decision %q: %+v, %v", tok.Decision, x, err)
 	}
 	if st, err := a.Status(ctx, api.StatusQuery{}); err != nil || st.Cluster.Protection != api.Degraded {
 		t.Fatalf("a cluster of one vote is %s, %v", st.Cluster.Protection, err)
 	}
 	alone := strings.Replace(hot, `["a", "b"]`, `["a"]`, 1)
-	if _, err := a.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "f.hcl", Text: alone}, nil); err != nil {
+	if _, err := api.OpApply.Call(ctx, a, api.ApplyRequest{Order: orderOf("test"), File: "f.hcl", Text: alone}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Wait(ctx, api.WaitRequest{Service: "db", For: api.WaitActive}, nil); err != nil {
+	if _, err := api.OpWait.Call(ctx, a, api.WaitRequest{Service: "db", For: api.WaitActive}, nil); err != nil {
 		t.Fatal(err)
 	}
 	st, err := a.Status(ctx, api.StatusQuery{})
@@ -41,11 +41,11 @@ func TestOneVoteProtectsNothing(t *testing.T) {
 	if why := st.Service("db").ProtectionReasons; !slices.Contains(why, api.ReasonOneVote) || slices.Contains(why, api.ReasonWitnessLost) {
 		t.Errorf("without a witness that ever joined: %q", why)
 	}
-	l, err := a.SpecLog(ctx)
+	l, err := api.OpSpecLog.Get(ctx, a, api.None{})
 	if err != nil || len(l) != 1 || l[0].Summary == "" {
 		t.Errorf("the first version of the spec changed nothing: %+v, %v", l, err)
 	}
-	_, _ = a.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStop}, nil)
+	_, _ = api.OpService.Call(ctx, a, api.ServiceRequest{Service: "db", Action: api.ActionStop}, nil)
 }
 
 func TestWhatIsTypedWrongIsNotRefusedForSafety(t *testing.T) {
@@ -81,7 +81,7 @@ func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
 			return out.Plan
 		}
 	}
-	show("replace")(a.MemberReplace(ctx, api.MemberRequest{Order: plan, Name: standby}, nil))
+	show("replace")(api.OpMemberReplace.Call(ctx, a, api.MemberRequest{Order: plan, Name: standby}, nil))
 	unused := 0
 	_ = tr.a.m.On(func(c *decide.Core) {
 		for _, k := range c.State().Tokens {
@@ -93,18 +93,18 @@ func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
 	if unused > 0 {
 		t.Error("the plan of a replacement has made a token")
 	}
-	if p := show("stop")(a.Service(ctx, api.ServiceRequest{Order: plan, Service: "db", Action: api.ActionStop}, nil)); p.OutageMs >= 0 {
+	if p := show("stop")(api.OpService.Call(ctx, a, api.ServiceRequest{Order: plan, Service: "db", Action: api.ActionStop}, nil)); p.OutageMs >= 0 {
 		t.Errorf("no client waits for a service that is stopped: %+v", p)
 	}
-	if p := show("drain")(a.Drain(ctx, api.MemberRequest{Order: plan, Name: active}, nil)); p.Steps[0].Text != "move db to "+standby {
+	if p := show("drain")(api.OpDrain.Call(ctx, a, api.MemberRequest{Order: plan, Name: active}, nil)); p.Steps[0].Text != "move db to "+standby {
 		t.Errorf("the drain of %s, where db is active: %+v", active, p.Steps)
 	}
-	for _, s := range show("switchover")(a.Switchover(ctx, api.MoveRequest{Order: plan, Service: "db"}, nil)).Steps {
+	for _, s := range show("switchover")(api.OpSwitchover.Call(ctx, a, api.MoveRequest{Order: plan, Service: "db"}, nil)).Steps {
 		if len(s.Who) != 1 || s.Who[0] == "" {
 			t.Errorf("who does the step %q?", s.Text)
 		}
 	}
-	_, err = a.Drain(ctx, api.MemberRequest{Order: orderOf("test"), Name: "w"}, nil)
+	_, err = api.OpDrain.Call(ctx, a, api.MemberRequest{Order: orderOf("test"), Name: "w"}, nil)
 	wantRefusal(t, err, api.CodeUsage, "w is a witness")
 }
 
@@ -115,7 +115,7 @@ func TestOfAServiceThatDoesNotGetReadyStatusDoesNotSayTwoThings(t *testing.T) {
 	defer cancel()
 	text := strings.Replace(strings.TrimSuffix(hot, "}\n"), "    standby = \"hot\"\n", "", 1) + "\n  check \"never\" {\n    exec = [\"/bin/false\"]\n  }\n}\n"
 	a := tr.a.operator
-	if _, err := a.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "f.hcl", Text: text}, nil); err != nil {
+	if _, err := api.OpApply.Call(ctx, a, api.ApplyRequest{Order: orderOf("test"), File: "f.hcl", Text: text}, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "starting, with a standby", func() bool {

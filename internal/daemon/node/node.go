@@ -32,8 +32,8 @@ import (
 	"github.com/hanode/hanode/internal/daemon/guard"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 	"github.com/hanode/hanode/netid/conns"
 	"github.com/hanode/hanode/netid/gate"
@@ -73,8 +73,8 @@ type Node struct {
 	late       *rt.Histogram // of the loop's timer
 	metrics    *metrics
 	operator   *operate.Backend // answers people
-	moves      *desk.Moves
-	incidents  *desk.Incidents
+	moves      *status.Moves
+	incidents  *status.Incidents
 	conscience conscience
 	alerts     *notify.Notifier // keeps the alarms that stand, and tells people of them
 	orders     orders
@@ -144,7 +144,7 @@ func New(cfg Config) (_ *Node, err error) {
 	if n.dir, err = member.OpenDir(cfg.DataDir); err != nil {
 		return nil, err
 	}
-	n.moves = desk.OpenMoves(n.dir.Path)
+	n.moves = status.OpenMoves(n.dir.Path)
 	defer func() {
 		if err != nil {
 			n.close()
@@ -253,7 +253,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.watchFencing, n.feedWatchdog, // power
 		n.recordEvents,
 		n.keepArchives,
-		n.operator.RecordAvailability,
+		n.operator.History.RecordAvailability,
 		n.m.Run,
 	} {
 		g.Go(func() error { return part(gctx) })

@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise/oldcode"
 	"github.com/hanode/hanode/internal/base/rt"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 const (
@@ -85,7 +85,7 @@ func (n *Node) renewCommand(s *hosted) string {
 }
 
 // judgeOldDaemon raises an alarm for a member that reports that its executable has been replaced.
-func (n *Node) judgeOldDaemon(name string, h member.Health) {
+func (n *Node) judgeOldDaemon(name string, h membership.Health) {
 	unit := "hanode"
 	if h.OldCode {
 		_ = n.m.On(func(c *decide.Core) {

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -11,14 +10,14 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/operate"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
 
 // What the operator's side (internal/daemon/operate) is given of this node.
 
 func (n *Node) newOperator() *operate.Backend {
-	return operate.New(desk.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Archives: n.archives, Tickets: n.tickets,
+	return operate.New(operate.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Archives: n.archives, Tickets: n.tickets,
 		Incidents:  n.incidents,
 		Group:      n.cfg.Group,
 		NoCgroups:  n.root.Report().NoCgroups,
@@ -39,7 +38,7 @@ func (n *Node) serveOperator(ctx context.Context) error {
 }
 
 func (n *Node) keepAppointments(ctx context.Context) error {
-	n.operator.KeepAppointments(ctx)
+	n.operator.Services.KeepAppointments(ctx)
 	return nil
 }
 
@@ -65,40 +64,23 @@ func (r running) Serves(v *cluster.VolumeSpec) bool {
 	})
 }
 
-func (r running) Service(name string) desk.Service {
+func (r running) Service(name string) local.Service {
 	if s := r.n.byName(name); s != nil {
 		return s
 	}
 	return nil
 }
 
-// Describe adds what only this node knows.
-func (s *hosted) Describe(out *api.Service, self string) {
+// Report returns what only this node knows about the service.
+func (s *hosted) Report(self string) local.Report {
+	out := local.Report{Checks: checksOf(s, self), Names: namesOf(s), Listens: s.listens(), Down: s.WhyDown()}
 	for _, p := range s.Processes() {
 		out.Processes = append(out.Processes, api.Process{Name: p.Name, State: p.State, PID: p.PID, Restarts: p.Restarts})
 	}
-	out.Checks = append(out.Checks, checksOf(s, self)...)
-	out.Names = namesOf(s)
-	down := s.WhyDown()
-	if down == "" && s.vol != nil {
-		down = s.vol.Unopened()
+	if out.Down == "" && s.vol != nil {
+		out.Down = s.vol.Unopened()
 	}
-	out.Note = noteHere(out, self, down)
-	if out.Active == self && out.State != api.StateStopping {
-		out.Listens = s.listens()
-	}
-}
-
-// noteHere adds why a service does not serve on this node, self, if that is its active and nothing else is said of it; down: why; "": it does. Of one that is starting the
-// cluster knows only who has it: what keeps it from that says more.
-func noteHere(out *api.Service, self, down string) string {
-	switch {
-	case out.Active != self || out.State == api.StateStopping:
-		return out.Note
-	case out.State == api.StateStarting && down != "":
-		return down
-	}
-	return cmp.Or(out.Note, down)
+	return out
 }
 
 // WhyUnready says what this node lacks to take the service over.
@@ -108,7 +90,7 @@ func (s *hosted) WhyUnready() string { return s.Needs.ForTakeover(rt.Now()) }
 func (s *hosted) CheckWith(d *agent.Deps) { d.Group, d.Heard = s.Group, s.Heartbeats() }
 
 // Copies are its data as the operator's side sees them.
-func (s *hosted) Copies() desk.Copies {
+func (s *hosted) Copies() local.Copies {
 	if s.vol == nil {
 		return nil
 	}

@@ -34,14 +34,14 @@ func TestPlansSayWhatWouldHappen(t *testing.T) {
 			t.Errorf("got %q, want %q", got, words)
 		}
 	}
-	want(says(op.MemberRemove(ctx, api.MemberRequest{Order: dry, Name: "w"}, nil)), "only 2 voters and no automatic failover. If a or b fails")
-	want(says(op.Undrain(ctx, api.MemberRequest{Order: dry, Name: "b"}, nil)), "allow services to run on b")
-	want(says(op.Resume(ctx, api.PauseRequest{Order: dry, All: true}, nil)), "resume db, solo")
-	want(says(op.Drain(ctx, api.MemberRequest{Order: dry, Name: "a"}, nil)), "drain of a refused")
-	if _, err := op.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "solo", Action: api.ActionStop}, nil); err != nil {
+	want(says(api.OpMemberRemove.Call(ctx, op, api.MemberRequest{Order: dry, Name: "w"}, nil)), "only 2 voters and no automatic failover. If a or b fails")
+	want(says(api.OpUndrain.Call(ctx, op, api.MemberRequest{Order: dry, Name: "b"}, nil)), "allow services to run on b")
+	want(says(api.OpResume.Call(ctx, op, api.PauseRequest{Order: dry, All: true}, nil)), "resume db, solo")
+	want(says(api.OpDrain.Call(ctx, op, api.MemberRequest{Order: dry, Name: "a"}, nil)), "drain of a refused")
+	if _, err := api.OpService.Call(ctx, op, api.ServiceRequest{Order: orderOf("test"), Service: "solo", Action: api.ActionStop}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := op.Failback(ctx, api.MoveRequest{Order: dry, All: true}, nil); err != nil {
+	if out, err := api.OpFailback.Call(ctx, op, api.MoveRequest{Order: dry, All: true}, nil); err != nil {
 		t.Errorf("failback --all with a stopped service: %+v, %v", out, err)
 	}
 }
@@ -64,7 +64,7 @@ func TestARestartWaitsForTheChecks(t *testing.T) {
 }
 `)
 	eventually(t, "db is ready", func() bool { return tr.service("db").State == api.StateActive })
-	if _, err := tr.a.operator.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionRestart}, nil); err != nil {
+	if _, err := tr.a.operator.Services.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionRestart}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(ready); err != nil {

@@ -79,7 +79,7 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 		}
 	}
 	for node, those := range unsure {
-		st := n.operator.StatusOf(ctx, node)
+		st := n.operator.Reporter.StatusOf(ctx, node)
 		for _, s := range those {
 			if st == nil || st.Service(s.Name) == nil || st.Service(s.Name).Active != node {
 				continue

@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/rt"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 )
 
 // A standby is ready when its node has looked at everything that a takeover needs, a moment ago. The active is told here when its clients' network is lost.
@@ -28,7 +28,7 @@ func (n *Node) lookAt(s *hosted) {
 	n.lookAtCommands(s)
 	sv := *s.Spec()
 	sv.Alerts = nil // nobody waits for them
-	env := specs.Environment(n.dir)
+	env := preflight.Environment(n.dir.Identity.Name, n.dir.Path)
 	executable := env.Executable
 	env.Interfaces, env.File = nil, nil
 	env.Startable = nil // a unit that systemd starts at boot as well is stopped then

@@ -50,7 +50,7 @@ func (tr *trio) service(name string) api.Service {
 
 func (tr *trio) alarm(code, object string) (out api.Alarm) {
 	tr.t.Helper()
-	all, err := tr.a.operator.Alarms(tr.t.Context())
+	all, err := tr.a.operator.Reporter.Alarms(tr.t.Context())
 	if err != nil {
 		tr.t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func TestAStandbyWithoutTheProgramIsNotReadyAndSaysSoEverywhere(t *testing.T) {
 	}
 	look()
 	eventually(t, "b is no standby", func() bool { sv := tr.service("db"); return sv.Standby == "" && sv.Protection == api.Degraded })
-	_, err := tr.a.operator.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db", To: "b"}, nil)
+	_, err := tr.a.operator.Services.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db", To: "b"}, nil)
 	if e := api.AsError(err); err == nil || e.Code != api.CodeRefused {
 		t.Errorf("a switchover to it: %v", err)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // What the released version left behind when its machine lost its power: see testdata/released.sh, which made it.
@@ -78,15 +78,15 @@ func TestTheStoresOfTheReleasedVersionAreOpenedWhole(t *testing.T) {
 	if s := st.Service("db"); st.Cluster.Name != "shop" || s == nil || s.Epoch == 0 || s.LastMove == nil {
 		t.Errorf("the status is %+v", st)
 	}
-	text, err := n.operator.Spec(ctx, 0)
+	text, err := n.operator.Specs.Spec(ctx, 0)
 	if err != nil || !strings.Contains(text.Text, "max_failovers = 7") || text.Reason != "the first day" {
 		t.Errorf("the spec is %+v, %v", text, err)
 	}
-	pass, err := member.ReadPass(at + "/alice.pass")
-	if err != nil || pass.Name != "alice" || n.operator.OperatorRole(passID(t, pass)) != "operate" {
+	pass, err := membership.ReadPass(at + "/alice.pass")
+	if err != nil || pass.Name != "alice" || n.operator.Members.OperatorRole(passID(t, pass)) != "operate" {
 		t.Errorf("the pass: %+v, %v", pass, err)
 	}
-	if _, err := n.operator.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStop}, nil); err != nil {
+	if _, err := n.operator.Services.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStop}, nil); err != nil {
 		t.Error(err)
 	}
 	end()
@@ -97,7 +97,7 @@ func TestTheStoresOfTheReleasedVersionAreOpenedWhole(t *testing.T) {
 	}
 	n, end = runs(t, at, "restored")
 	eventually(t, "the service is known", func() bool { return n.byNo(1) != nil })
-	if _, err := n.operator.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStart}, nil); err != nil {
+	if _, err := n.operator.Services.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStart}, nil); err != nil {
 		t.Fatal(err)
 	}
 	awaitActive()
@@ -183,7 +183,7 @@ func longOff(t *testing.T, dir string) {
 	}
 }
 
-func passID(t *testing.T, p *member.Pass) cluster.NodeID {
+func passID(t *testing.T, p *membership.Pass) cluster.NodeID {
 	t.Helper()
 	certs, err := pki.DecodeCerts([]byte(p.Cert + p.CA))
 	if err != nil {

@@ -87,7 +87,7 @@ func TestARestoredClusterServesTheVolumesThatAreOnItsMachine(t *testing.T) {
 	}
 	old, end := runs(t, dir, "old")
 	apply := func(n *Node, nodes string) error {
-		_, err := n.operator.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "s.hcl", Text: fmt.Sprintf(withVolume, nodes, at)}, nil)
+		_, err := n.operator.Specs.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "s.hcl", Text: fmt.Sprintf(withVolume, nodes, at)}, nil)
 		return err
 	}
 	eventually(t, "the service can be put in force", func() bool { return apply(old, `"keeper"`) == nil })
@@ -97,7 +97,7 @@ func TestARestoredClusterServesTheVolumesThatAreOnItsMachine(t *testing.T) {
 	file := filepath.Join(dir, "backup")
 	f, err := os.Create(file)
 	if err == nil {
-		err = errors.Join(old.operator.Backup(ctx, f), f.Close())
+		err = errors.Join(api.OpBackup.Call(ctx, old.operator, f), f.Close())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestARestoredClusterServesTheVolumesThatAreOnItsMachine(t *testing.T) {
 	}
 	next, _ := runs(t, dir, "new")
 	eventually(t, "the service is known", func() bool { return next.byNo(1) != nil })
-	if _, err := next.operator.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStart}, nil); err != nil {
+	if _, err := next.operator.Services.Service(ctx, api.ServiceRequest{Service: "db", Action: api.ActionStart}, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the data are served again", func() bool {

@@ -14,10 +14,9 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/data"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/upkeep"
 )
 
 // Init makes the first member of a new cluster, for the command of that name.
@@ -118,7 +117,7 @@ func (n *Node) saveStatus(ctx context.Context) error {
 		}
 		n.watchOwnAddresses()
 		n.keepStatus(ctx)
-		if err := n.operator.SaveMoves(); err != nil {
+		if err := n.operator.Reporter.SaveMoves(); err != nil {
 			n.log.Debug("cannot save the latest service moves", "err", err)
 		}
 	})
@@ -134,7 +133,7 @@ func (n *Node) keepStatus(ctx context.Context) {
 	if err == nil {
 		n.watchServices(ctx, st)
 		n.foldAlarms()
-		err = errors.Join(n.incidents.Save(), api.SaveLastStatus(n.dir.Path, st), api.SaveLastDecisions(n.dir.Path, n.operator.Newest(maxLeft)))
+		err = errors.Join(n.incidents.Save(), api.SaveLastStatus(n.dir.Path, st), api.SaveLastDecisions(n.dir.Path, n.operator.Reporter.Newest(maxLeft)))
 	}
 	if err != nil && ctx.Err() == nil {
 		n.log.Debug("cannot save the last known state", "err", err)
@@ -148,7 +147,7 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 		return nil, notMade(err)
 	}
 	out := new(api.RestoreResult)
-	if out.Risk, out.Warnings = upkeep.RestoreRisk(old, o.Name); o.Plan {
+	if out.Risk, out.Warnings = inventory.RestoreRisk(old, o.Name); o.Plan {
 		return out, nil
 	}
 	id, from, err := member.Restore(member.RestoreOptions{File: o.File, InitOptions: member.InitOptions{Dir: o.DataDir, Name: o.Name, Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links, ReachedAt: o.ReachedAt}})
@@ -159,7 +158,7 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	if err != nil {
 		return nil, err
 	}
-	out.InitResult, out.From, out.SpecVersion, out.BackupAt = *first, from.From, from.Spec.N, desk.Stamp(from.LogTime)
+	out.InitResult, out.From, out.SpecVersion, out.BackupAt = *first, from.From, from.Spec.N, api.Stamp(from.LogTime)
 	for _, s := range from.Services {
 		out.Stopped = append(out.Stopped, s.Name)
 	}

@@ -25,7 +25,7 @@ func (n *Node) openSites() {
 			return member.Ask(n.m, func(c *decide.Core) *state.Arbiter { return c.State().Arbiter })
 		}),
 		Candidates: func(ctx context.Context, services []string) ([]tickets.Candidate, string) {
-			return n.operator.Candidates(ctx, services)
+			return n.operator.Sites.Candidates(ctx, services)
 		}})
 }
 
@@ -37,7 +37,7 @@ func (n *Node) isLeaving(no cluster.ServiceNo) bool {
 }
 
 func (n *Node) copySpecs(ctx context.Context) error {
-	n.operator.CopySpecs(ctx, func(other string, err error) {
+	n.operator.Specs.CopySpecs(ctx, func(other string, err error) {
 		if err == nil {
 			n.clear(alarm.SiteSpec, other)
 		} else if ctx.Err() == nil {
@@ -65,7 +65,7 @@ func (n *Node) watchSites(ctx context.Context) error {
 		})
 		since = n.raiseSiteAlarms(shared, since)
 		if len(shared) > 0 {
-			n.operator.ReportReplicas(ctx)
+			n.operator.Sites.ReportReplicas(ctx)
 			changed, again = nil, time.After(2*time.Second)
 		}
 		select {

@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // revertedLasts is how long the alarm about a replaced spec change stays active.
@@ -26,7 +26,7 @@ func (n *Node) compareSites(ctx context.Context) error {
 			n.look().clearOthers(alarm.SiteDiffers, alarm.SiteClock, alarm.SpecReverted)
 		} else {
 			changed, again = nil, time.After(2*time.Second)
-			if st := n.operator.WatchSites(ctx); st != nil {
+			if st := n.operator.Reporter.WatchSites(ctx); st != nil {
 				n.raiseDifferences(st)
 			}
 		}
@@ -63,7 +63,7 @@ func (n *Node) raiseDifferences(st *api.SiteStatus) {
 func revertedChanges(c *decide.Core) map[string]state.Event {
 	found := map[string]state.Event{}
 	for _, e := range c.State().Events {
-		if e.Kind == specs.EventReverted && time.Since(time.UnixMilli(e.At)) < revertedLasts && c.State().ServiceByName(e.Object) != nil {
+		if e.Kind == status.EventReverted && time.Since(time.UnixMilli(e.At)) < revertedLasts && c.State().ServiceByName(e.Object) != nil {
 			found[e.Object] = e
 		}
 	}

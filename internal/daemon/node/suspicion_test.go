@@ -8,7 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/gossip"
 	"github.com/hanode/hanode/internal/base/rt"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestANodeSuspectsItselfBeforeItsLeasesEnd(t *testing.T) {
@@ -72,12 +72,12 @@ func TestWhatIsOverDoesNotOutweighWhatLasts(t *testing.T) {
 		{"late once, minutes ago", gossip.Health{Degraded: true}, true, false},
 		{"keeps missing its timers", gossip.Health{Degraded: true, Lasting: true}, false, false},
 	} {
-		h := member.Health{Health: x.standby, Known: true}
+		h := membership.Health{Health: x.standby, Known: true}
 		if better(h, true) != x.pressed || better(h, false) != x.calm {
 			t.Errorf("a standby that is %s: better %v where it presses, %v in calm", x.what, better(h, true), better(h, false))
 		}
 	}
-	if better(member.Health{}, true) || better(member.Health{}, false) {
+	if better(membership.Health{}, true) || better(membership.Health{}, false) {
 		t.Error("a standby of which nothing is known is taken for better")
 	}
 }

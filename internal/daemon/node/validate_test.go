@@ -23,7 +23,7 @@ func TestAnAddressGoesToAnotherServiceOnlyWhenItsOwnerIsStopped(t *testing.T) {
 		return err == nil && st.Service("web") != nil && st.Service("web").State == api.StateActive
 	})
 	apply := func(text string) error {
-		_, err := tr.a.operator.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "ha.hcl", Text: text}, nil)
+		_, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "ha.hcl", Text: text}, nil)
 		return err
 	}
 	if err := apply(spec("", vip)); err == nil || !strings.Contains(api.AsError(err).Do, "hanode service stop web ; hanode apply ha.hcl ; hanode service start web") {
@@ -35,7 +35,7 @@ func TestAnAddressGoesToAnotherServiceOnlyWhenItsOwnerIsStopped(t *testing.T) {
 	if err := apply(spec(vip, "")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := tr.a.operator.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "web", Action: api.ActionStop}, nil); err != nil {
+	if _, err := tr.a.operator.Services.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "web", Action: api.ActionStop}, nil); err != nil {
 		t.Fatalf("just after its spec has changed: %v", err)
 	}
 	if err := apply(spec("", vip)); err != nil {

@@ -9,7 +9,7 @@ import (
 
 // keepVerifying runs the scheduled verifications, and keeps one alarm for each failure that they have found.
 func (n *Node) keepVerifying(ctx context.Context) error {
-	n.operator.KeepVerifying(ctx, func(open []api.VerifyFinding) {
+	n.operator.Verifier.KeepVerifying(ctx, func(open []api.VerifyFinding) {
 		look := n.look()
 		for _, f := range open {
 			look.raise(alarm.VerifyFailed, f.Key(), f.Subject(), f.Text, f.Remedy)

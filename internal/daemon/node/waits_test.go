@@ -29,13 +29,13 @@ func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing
 	}
 	n, _ := runs(t, dir, "one")
 	eventually(t, "the service can be put in force", func() bool {
-		_, err := n.operator.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "s.hcl", Text: fmt.Sprintf(withVolume, `"one"`, at)}, nil)
+		_, err := n.operator.Specs.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "s.hcl", Text: fmt.Sprintf(withVolume, `"one"`, at)}, nil)
 		return err == nil
 	})
 	order := func(action string) error {
 		within, cancel := context.WithTimeout(ctx, 15*time.Second)
 		defer cancel()
-		_, err := n.operator.Service(within, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: action}, nil)
+		_, err := n.operator.Services.Service(within, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: action}, nil)
 		if within.Err() != nil {
 			t.Fatalf("%s has no answer of its own: %v", action, err)
 		}
@@ -59,11 +59,11 @@ func TestANodeThatLeavesGivesItsServicesAwayFirst(t *testing.T) {
 	if tr.b.byNo(1).IsActive() {
 		from, to = tr.b, tr.a
 	}
-	out, err := from.operator.Leave(ctx, api.LeaveRequest{Order: api.Order{Who: "test", Plan: true}}, nil)
+	out, err := from.operator.Members.Leave(ctx, api.LeaveRequest{Order: api.Order{Who: "test", Plan: true}}, nil)
 	if err != nil || len(out.Plan.Steps) != 2 || !from.byNo(1).IsActive() {
 		t.Errorf("the plan: %+v, %v", out, err)
 	}
-	if _, err := from.operator.Leave(ctx, api.LeaveRequest{Order: orderOf("test")}, nil); err != nil {
+	if _, err := from.operator.Members.Leave(ctx, api.LeaveRequest{Order: orderOf("test")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the other node serves, and is the only one", func() bool {
@@ -73,6 +73,6 @@ func TestANodeThatLeavesGivesItsServicesAwayFirst(t *testing.T) {
 	t.Cleanup(func() { // before the daemons end
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		_, _ = to.operator.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStop}, nil)
+		_, _ = to.operator.Services.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStop}, nil)
 	})
 }

@@ -1,85 +1,134 @@
-// Package operate is the operator's side of a node: it answers questions and carries out orders.
+// Package operate assembles the operator's side of a node, and serves it on the socket, to other members
+// and to load balancers.
 //
-// Each subject has a package below this one. All of them stand on report, which says how things are, and
-// that stands on desk, which reads the core and has commands committed. This package joins them to one
-// api.Backend, and serves it on the socket, to other members and to load balancers.
+// The handlers are in the packages below this one. Each declares what it needs in its Deps, reads the cluster
+// through snapshots, and is bound to its operations in bind.go. Only this package connects them to the member.
 //
-// Every order gets an answer: when what it asks for is there, when that was given up, or when it has taken
-// too long. What makes an order safe is decided in failover/plan and cluster/lock. Nothing here starts or
-// stops anything of a service itself.
+// Every operation ends with an answer: it has succeeded, was abandoned, or has taken too long. What makes it
+// safe is decided in failover/plan and cluster/lock. No handler starts or stops a service directly.
 package operate
 
 import (
 	"context"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/availability"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/jobs"
+	"github.com/hanode/hanode/internal/daemon/availability"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/data"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/jobs"
 	"github.com/hanode/hanode/internal/daemon/operate/members"
-	"github.com/hanode/hanode/internal/daemon/operate/output"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/operate/sites"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/operate/upkeep"
-	"github.com/hanode/hanode/internal/daemon/operate/verification"
 	"github.com/hanode/hanode/internal/daemon/operate/volumes"
+	"github.com/hanode/hanode/internal/daemon/output"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/preflight"
+	"github.com/hanode/hanode/internal/daemon/restorepoints"
+	"github.com/hanode/hanode/internal/daemon/status"
+	"github.com/hanode/hanode/internal/daemon/verification"
+	"github.com/hanode/hanode/replication/recorder"
 )
 
-// Backend answers the operator.
+// Backend is the API of a node. Its exported parts also have background work, or answer the node's own questions.
 type Backend struct {
-	*report.Reporter
-	*jobOrders
-	*serviceOrders
-	*memberOrders
-	*volumeOrders
-	*specOrders
-	*upkeepOrders
-	*siteOrders
-	*verification.Verifier
-	*availability.History
-	*output.Collector
+	Reporter *status.Reporter
+	Replicas *inventory.Surveyor
+	Verifier *verification.Verifier
+	Jobs     *jobs.Runner
+	History  *availability.History
+	Output   *output.Collector
+	Services *services.Handlers
+	Members  *members.Handlers
+	Specs    *specs.Handlers
+	Sites    *sites.Handlers
+
+	volumes   *volumes.Handlers
+	upkeep    *upkeep.Handlers
+	preflight *preflight.Checker
+	cfg       Config
+	handlers  api.Handlers
 }
 
-// An embedded field has the name of its type, and these types have the same one.
-type (
-	jobOrders     = jobs.Orders
-	serviceOrders = services.Orders
-	memberOrders  = members.Orders
-	volumeOrders  = volumes.Orders
-	specOrders    = specs.Orders
-	upkeepOrders  = upkeep.Orders
-	siteOrders    = sites.Orders
-)
+// New connects the parts in the order of their dependencies. It starts nothing.
+func New(cfg Config) *Backend {
+	self := cfg.Dir.Identity.Name
+	recorderOf := func(service string) recorder.Client { return data.Recorder(cfg.Dir, service) }
+	b := &Backend{cfg: cfg, Reporter: new(status.Reporter)} // the status and the verifier need each other
 
-var _ api.Backend = (*Backend)(nil)
+	commits := &commit.Committer{Deps: commit.Deps{Self: self, Cluster: cfg.Member, News: cfg.News, Member: cfg.Member}}
+	others := &peers.Directory{Deps: peers.Deps{Cluster: cfg.Member, Member: cfg.Member}}
+	points := &restorepoints.Catalog{Deps: restorepoints.Deps{Self: self, Cluster: cfg.Member, Peers: others, Sites: cfg.Sites,
+		Recorders: cfg.Archives, RecorderOf: recorderOf}}
+	b.Replicas = &inventory.Surveyor{Deps: inventory.Deps{Self: self, Cluster: cfg.Member, Local: cfg.Services, Peers: others,
+		Sites: cfg.Sites}}
+	b.preflight = &preflight.Checker{Deps: preflight.Deps{Self: self, StateDir: cfg.Dir.Path, NoCgroups: cfg.NoCgroups,
+		Cluster: cfg.Member, Local: cfg.Services, Peers: others, DataID: cfg.DataID, ProbeFence: cfg.ProbeFence,
+		AgentGroup: cfg.AgentGroup, Untracked: cfg.Untracked}}
+	b.Verifier = verification.New(verification.Deps{Self: self, StateDir: cfg.Dir.Path, Group: cfg.Group,
+		NoCgroups: cfg.NoCgroups, Log: cfg.Log, Cluster: cfg.Member, Local: cfg.Services, API: b, Peers: others,
+		Reporter: b.Reporter, Member: cfg.Member, Sites: cfg.Sites})
+	b.Reporter.Deps = status.Deps{Self: self, ClusterName: cfg.Dir.Identity.Cluster, Release: cfg.Version,
+		Cluster: cfg.Member, News: cfg.News, Local: cfg.Services, Moves: cfg.Moves, IncidentLog: cfg.Incidents,
+		Peers: others, Replicas: b.Replicas, Points: points, Verifier: b.Verifier, Member: cfg.Member,
+		Mesh: cfg.Member.Mesh(), Raft: cfg.Member.Group(), Sites: cfg.Sites, Tickets: cfg.Tickets,
+		ActiveAlarms: cfg.Alarms}
 
-// New makes the operator's side of a node.
-func New(cfg desk.Config) *Backend {
-	r := &report.Reporter{Desk: desk.New(cfg)}
-	b := &Backend{Reporter: r, serviceOrders: services.New(r), volumeOrders: volumes.New(r), upkeepOrders: upkeep.New(r)}
-	b.History, b.Collector = availability.New(r.Desk), output.New(r.Desk)
-	b.jobOrders = jobs.New(r, b)
-	b.memberOrders = members.New(r, b.serviceOrders)
-	b.specOrders = specs.New(r, b.serviceOrders, b.volumeOrders)
-	b.siteOrders = sites.New(r, b.serviceOrders)
-	b.Verifier = verification.New(r, b)
-	r.Targets, r.Verified = b.VerifyTargets, b.OpenFailures
-	if cfg.Sites != nil {
-		b.siteOrders.AnswerOtherSites(cfg.Sites)
-		b.specOrders.AnswerOtherSites(cfg.Sites)
-		b.volumeOrders.AnswerOtherSites(cfg.Sites)
-		b.Verifier.AnswerOtherSites(cfg.Sites)
-	}
+	b.History = &availability.History{Deps: availability.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
+		Peers: others, Member: cfg.Member}}
+	b.Output = &output.Collector{Deps: output.Deps{Self: self, Cluster: cfg.Member, Peers: others}}
+	b.Jobs = jobs.New(jobs.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
+		News: cfg.News, API: b, Commits: commits, Peers: others, Points: points, Member: cfg.Member})
+
+	b.Services = &services.Handlers{Deps: services.Deps{Self: self, Log: cfg.Log, Cluster: cfg.Member, News: cfg.News,
+		Local: cfg.Services, Moves: cfg.Moves, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points,
+		Reporter: b.Reporter, Verifier: b.Verifier, Member: cfg.Member, StartMove: cfg.Move}}
+	b.volumes = &volumes.Handlers{Deps: volumes.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
+		Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Sites: cfg.Sites,
+		DataID: cfg.DataID}}
+	b.upkeep = &upkeep.Handlers{Deps: upkeep.Deps{Self: self, Release: cfg.Version, Log: cfg.Log, Authority: cfg.Dir.CA,
+		Cluster: cfg.Member, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
+		Reporter: b.Reporter, Member: cfg.Member, Mesh: cfg.Member.Mesh(), Raft: cfg.Member.Group(), Sites: cfg.Sites,
+		Alerts: cfg.Alerts, ActiveAlarms: cfg.Alarms, End: cfg.End, RequestRecovery: cfg.Dir.OrderRecover}}
+	b.Members = &members.Handlers{Deps: members.Deps{Self: self, RootCert: cfg.Dir.PKI.CAs[0], Cluster: cfg.Member, News: cfg.News,
+		Commits: commits, Peers: others, Replicas: b.Replicas, Reporter: b.Reporter, Preflight: b.preflight,
+		Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Mesh: cfg.Member.Mesh(),
+		Raft: cfg.Member.Group(), End: cfg.End}}
+	b.Specs = &specs.Handlers{Deps: specs.Deps{Self: self, Log: cfg.Log, Cluster: cfg.Member, News: cfg.News,
+		Moves: cfg.Moves, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Reporter: b.Reporter,
+		Preflight: b.preflight, Verifier: b.Verifier, Services: b.Services, Volumes: b.volumes, Member: cfg.Member,
+		Mesh: cfg.Member.Mesh(), Sites: cfg.Sites}}
+	b.Sites = &sites.Handlers{Deps: sites.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
+		News: cfg.News, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
+		Reporter: b.Reporter, Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Sites: cfg.Sites,
+		Tickets: cfg.Tickets}}
+
+	b.handlers = b.bind()
+	b.Sites.AnswerOtherSites(cfg.Sites)
+	b.Specs.AnswerOtherSites(cfg.Sites)
+	b.volumes.AnswerOtherSites(cfg.Sites)
+	b.Verifier.AnswerOtherSites(cfg.Sites)
 	return b
 }
 
-// Explain adds to the report what only the other site knows.
-func (b *Backend) Explain(ctx context.Context, target string) (*api.Explanation, error) {
+// Version implements api.Backend.
+func (b *Backend) Version(ctx context.Context) (*api.Version, error) { return b.Reporter.Version(ctx) }
+
+// Status implements api.Backend.
+func (b *Backend) Status(ctx context.Context, q api.StatusQuery) (*api.Status, error) {
+	return b.Reporter.Status(ctx, q)
+}
+
+// Handlers implements api.Daemon.
+func (b *Backend) Handlers() api.Handlers { return b.handlers }
+
+// explain adds to an explanation what only the other site knows.
+func (b *Backend) explain(ctx context.Context, target string) (*api.Explanation, error) {
 	out, err := b.Reporter.Explain(ctx, target)
 	if err == nil {
-		b.TellSiteAside(ctx, out.Decision)
+		b.Sites.TellSiteAside(ctx, out.Decision)
 	}
 	return out, err
 }

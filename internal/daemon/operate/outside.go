@@ -12,10 +12,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/link"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/daemon/member"
 )
 
 // What load balancers and monitoring ask from outside: read-only, without a login, only where --health says so.
@@ -38,7 +36,7 @@ func (b *Backend) outside(metrics http.Handler) http.Handler {
 	}
 	service := func(pick func(s *api.Service, self string) bool, word string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
-			st, err := b.Status(r.Context(), api.StatusQuery{Local: true})
+			st, err := b.Reporter.Status(r.Context(), api.StatusQuery{Local: true})
 			if err != nil {
 				answer(w, false, "not known")
 				return
@@ -64,7 +62,7 @@ func (b *Backend) outside(metrics http.Handler) http.Handler {
 		return s.Standby == self && (s.StandbyState == "ready" || s.StandbyState == "in-sync") && s.Active != self
 	}, "standby"))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		st, err := b.Status(r.Context(), api.StatusQuery{Local: true})
+		st, err := b.Reporter.Status(r.Context(), api.StatusQuery{Local: true})
 		if err != nil {
 			answer(w, false, "not known")
 			return
@@ -112,16 +110,17 @@ func ServeHTTP(ctx context.Context, flag, addr string, h http.Handler) error {
 
 // strict says whether only administrators may apply a spec.
 func (b *Backend) strict() bool {
-	return member.Ask(b.Member, func(c *decide.Core) bool { return c.State().Compiled() != nil && c.State().Compiled().ApplyNeedsAdmin })
+	c := b.cfg.Member.Snapshot()
+	return c.State().Compiled() != nil && c.State().Compiled().ApplyNeedsAdmin
 }
 
 // Serve answers on the operators' socket, for root and the group, and to other members. metrics are the figures for Prometheus.
 func (b *Backend) Serve(ctx context.Context, socket, group string, metrics http.Handler) error {
-	srv, err := api.NewServer(api.Config{Backend: b, Socket: socket, Group: group, Log: b.Log, Metrics: metrics, Strict: b.strict})
+	srv, err := api.NewServer(api.Config{Backend: b, Socket: socket, Group: group, Log: b.cfg.Log, Metrics: metrics, Strict: b.strict})
 	if err != nil {
 		return err
 	}
-	l := b.Member.Mesh().Listener(link.API, func(p link.Peer) bool { return p.IsNode() || b.OperatorRole(p.ID) != "" })
+	l := b.cfg.Member.Mesh().Listener(link.API, func(p link.Peer) bool { return p.IsNode() || b.Members.OperatorRole(p.ID) != "" })
 	done := make(chan error, 1)
 	go func() {
 		done <- srv.ServeMembers(ctx, l, func(_ context.Context, c net.Conn) (api.Caller, error) {
@@ -130,8 +129,8 @@ func (b *Backend) Serve(ctx context.Context, socket, group string, metrics http.
 			case !ok:
 				return api.Caller{}, errors.New("the peer is not authenticated")
 			case p.Role == pki.RoleOperator:
-				b.Log.Info("a remote operator has connected", "who", p.Name, "from", c.RemoteAddr())
-				return api.Caller{Operator: p.Name, Role: func() string { return b.OperatorRole(p.ID) }}, nil
+				b.cfg.Log.Info("a remote operator has connected", "who", p.Name, "from", c.RemoteAddr())
+				return api.Caller{Operator: p.Name, Role: func() string { return b.Members.OperatorRole(p.ID) }}, nil
 			}
 			return api.Caller{Member: p.Name}, nil
 		})

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/netid/client"
 )
 
@@ -27,7 +27,7 @@ func (b *Backend) servingPage() http.HandlerFunc {
 			http.Error(w, "the parameter known must be a number (the epoch of the last response)", http.StatusBadRequest)
 			return
 		}
-		s := b.Cfg.Services.Service(r.PathValue("name"))
+		s := b.cfg.Services.Service(r.PathValue("name"))
 		if s == nil {
 			http.Error(w, "no such service on this node", http.StatusNotFound)
 			return
@@ -52,10 +52,10 @@ func (b *Backend) servingPage() http.HandlerFunc {
 	}
 }
 
-func (b *Backend) placeOf(s desk.Service) (client.Place, <-chan struct{}) {
-	place := client.Place{Node: b.Self, Addresses: []string{}}
+func (b *Backend) placeOf(s local.Service) (client.Place, <-chan struct{}) {
+	place := client.Place{Node: b.cfg.Dir.Identity.Name, Addresses: []string{}}
 	grant, changed := s.Serving()
-	if s.MayServe(b.Member.Now()) {
+	if s.MayServe(b.cfg.Member.Now()) {
 		place.Epoch = uint64(grant)
 	}
 	for _, v := range s.Spec().VIPs {
@@ -67,6 +67,6 @@ func (b *Backend) placeOf(s desk.Service) (client.Place, <-chan struct{}) {
 // mayServe asks the deadline that the kernel has. The log of a site that is cut off does not know
 // that its ticket has ended.
 func (b *Backend) mayServe(service string) bool {
-	s := b.Cfg.Services.Service(service)
-	return s != nil && s.MayServe(b.Member.Now())
+	s := b.cfg.Services.Service(service)
+	return s != nil && s.MayServe(b.cfg.Member.Now())
 }

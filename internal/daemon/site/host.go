@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // Host tells guests what the log says, on one node of their host.
@@ -231,7 +232,7 @@ func (h *Host) told(id cluster.NodeID) *Told {
 		}
 		source = st.Spec.Source
 		at := h.applied.Load()
-		t := &Told{Cluster: st.Name, Site: member.SiteOf(st), Index: at.Index, LogTime: at.Time, Self: cluster.Run{Member: g.No, Inc: g.Inc}, Nodes: member.HostNodes(st), Spec: st.Spec.N}
+		t := &Told{Cluster: st.Name, Site: membership.SiteOf(st), Index: at.Index, LogTime: at.Time, Self: cluster.Run{Member: g.No, Inc: g.Inc}, Nodes: member.HostNodes(st), Spec: st.Spec.N}
 		for i := range st.Gone {
 			t.Unshared = append(t.Unshared, st.Gone[i].Name)
 		}

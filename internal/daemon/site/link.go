@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // A person makes one node a guest. Each guest then invites those nodes of its host that are no
@@ -207,7 +208,7 @@ func (s *Sites) invite(ctx context.Context, v *visit, node string) error {
 	if v.id.Mutual && len(s.GuestsFrom(v.id.Site)) == 0 { // the link was ended meanwhile
 		return nil
 	}
-	t, _, err := s.m.MakeToken(ctx, member.Invitation{Role: cluster.RoleGuest, Site: v.id.Site, Name: node, TTL: 10 * time.Minute, Who: "policy"})
+	t, _, err := s.m.MakeToken(ctx, membership.Invitation{Role: cluster.RoleGuest, Site: v.id.Site, Name: node, TTL: 10 * time.Minute, Who: "policy"})
 	if err == nil {
 		err = v.call(ctx, node, callInvite, t.String(), nil)
 	}

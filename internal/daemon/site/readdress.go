@@ -7,11 +7,12 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // Readdress changes where a stopped node looks for the nodes of another site, and returns where it looks for each of them now. dir is
 // Config.Dir. The other site's own list replaces this one at the first connection.
-func Readdress(dir, site string, to map[string]member.Location) ([]member.Move, error) {
+func Readdress(dir, site string, to map[string]membership.Location) ([]member.Move, error) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*", toldFile)) // the pattern is a constant
 	for _, file := range files {
 		var t Told
@@ -24,7 +25,7 @@ func Readdress(dir, site string, to map[string]member.Location) ([]member.Move, 
 		var all []member.Move
 		var names []string
 		for i, n := range t.Nodes {
-			move := member.Move{Name: n.Name, From: member.Location{Addrs: n.Addrs}, To: member.Location{Addrs: n.Addrs}}
+			move := member.Move{Name: n.Name, From: membership.Location{Addrs: n.Addrs}, To: membership.Location{Addrs: n.Addrs}}
 			if at, ok := to[n.Name]; ok {
 				move.To, t.Nodes[i].Addrs = at, at.FromOutside()
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // Sites is what a node has to do with other sites: it tells the guests of its own cluster, and may be a guest of others.
@@ -43,9 +44,9 @@ func New(m *member.Member, cfg Config) *Sites {
 	return s
 }
 
-// Own is the name of this site. It asks the loop; on the loop, use member.SiteOf.
+// Own is the name of this site. It asks the loop; on the loop, use membership.SiteOf.
 func (s *Sites) Own() string {
-	return member.Ask(s.m, func(c *decide.Core) string { return member.SiteOf(c.State()) })
+	return member.Ask(s.m, func(c *decide.Core) string { return membership.SiteOf(c.State()) })
 }
 
 // Run works until ctx ends.

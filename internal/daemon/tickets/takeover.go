@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // heirWaits is how long the heir of a released ticket waits for the order that completes the move.
@@ -181,7 +181,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 }
 
 func (k *Keeper) decision(v *view, kind, because string, words ...any) *state.Decision {
-	own := read(k, func(c *decide.Core) string { return member.SiteOf(c.State()) })
+	own := read(k, func(c *decide.Core) string { return membership.SiteOf(c.State()) })
 	return &state.Decision{Kind: kind, Service: v.name, From: v.Other, To: own, OrderedBy: "policy", Outcome: "done",
 		Sentence: fmt.Sprintf("%s took over %s because %s", own, v.name, fmt.Sprintf(because, words...))}
 }

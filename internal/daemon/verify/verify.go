@@ -1,7 +1,7 @@
 // Package verify is the table of the checks of `hanode verify`, and the code that evaluates it.
 //
 // It is pure: each check is a function from Facts to a result. Package collect reads the facts from a
-// machine, and internal/daemon/operate/verification gathers them from all nodes. What `apply`, standby
+// machine, and internal/daemon/verification gathers them from all nodes. What `apply`, standby
 // readiness or an alarm already determines arrives here as a fact, and is not determined again.
 package verify
 

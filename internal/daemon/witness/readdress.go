@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // Readdressing is the command readdress, of a node and of a witness alike.
@@ -21,7 +22,7 @@ type Readdressing struct {
 	// Dir returns the state directory.
 	Dir func() (string, error)
 	// Write stores the addresses.
-	Write func(*member.Dir, map[string]member.Location) ([]member.Move, error)
+	Write func(*member.Dir, map[string]membership.Location) ([]member.Move, error)
 }
 
 // readdressed is the result of readdress.
@@ -57,7 +58,7 @@ by commas. You can repeat the command to correct a mistake or to return to the o
 	return cmd
 }
 
-func parseMoves(args, reachedAt []string) (map[string]member.Location, error) {
+func parseMoves(args, reachedAt []string) (map[string]membership.Location, error) {
 	if len(args) == 0 {
 		return nil, errors.New("specify the members and their new addresses, such as a=10.5.0.11 b=10.5.0.12")
 	}
@@ -74,9 +75,9 @@ func parseMoves(args, reachedAt []string) (map[string]member.Location, error) {
 			return nil, fmt.Errorf("--reached-at names %s, but its private address is missing: add %[1]s=IP", name)
 		}
 	}
-	to := map[string]member.Location{}
+	to := map[string]membership.Location{}
 	for name, addrs := range private {
-		if to[name], err = member.ParseLocation(addrs[0], addrs[1:], public[name]); err != nil {
+		if to[name], err = membership.ParseLocation(addrs[0], addrs[1:], public[name]); err != nil {
 			return nil, fmt.Errorf("%s: %s", name, strings.NewReplacer("--advertise", "address", "--link", "link").Replace(err.Error()))
 		}
 	}
@@ -98,7 +99,7 @@ func byName(args []string) (map[string][]string, error) {
 	return out, nil
 }
 
-func (r Readdressing) run(e *cli.Env, to map[string]member.Location) error {
+func (r Readdressing) run(e *cli.Env, to map[string]membership.Location) error {
 	dir, err := r.Dir()
 	if err != nil {
 		return err
@@ -107,7 +108,7 @@ func (r Readdressing) run(e *cli.Env, to map[string]member.Location) error {
 	err = member.WhileStopped(dir, func(d *member.Dir) (err error) {
 		out.Members, err = r.Write(d, to)
 		for _, m := range out.Members {
-			if absent := m.To.Absent(); m.Name == d.Identity.Name && len(absent) > 0 {
+			if absent := member.Absent(m.To); m.Name == d.Identity.Name && len(absent) > 0 {
 				out.Warnings = append(out.Warnings, fmt.Sprintf("%s is not assigned to this machine yet, so %s is unreachable at that address", strings.Join(absent, ", "), m.Name))
 			}
 			if len(m.From.ReachedAt) > 0 && len(m.To.ReachedAt) == 0 {

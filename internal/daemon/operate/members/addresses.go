@@ -6,28 +6,26 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // MemberSet changes the addresses of a member.
-func (b *Orders) MemberSet(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.KnownMember(r.Name); err != nil {
+func (b *Handlers) MemberSet(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.KnownMember(r.Name); err != nil {
 		return nil, err
 	}
 	var m state.Member
 	var level uint64
-	_ = b.Member.On(func(c *decide.Core) {
-		if have := c.State().MemberByName(r.Name); have != nil {
-			m, level = *have, c.State().FeatureLevel
-		}
-	})
-	if len(m.Addrs) == 0 {
-		return nil, desk.NoMember(r.Name)
+	c := b.Cluster.Snapshot()
+	if have := c.State().MemberByName(r.Name); have != nil {
+		m, level = *have, c.State().FeatureLevel
 	}
-	was, refused := member.LocationOf(&m), "change of "+r.Name+" refused"
+	if len(m.Addrs) == 0 {
+		return nil, api.UnknownMember(r.Name)
+	}
+	was, refused := membership.LocationOf(&m), "change of "+r.Name+" refused"
 	next, err := changed(was, r)
 	if err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
@@ -45,29 +43,29 @@ func (b *Orders) MemberSet(ctx context.Context, r api.MemberRequest, p api.Progr
 		text += "; its daemon listens on the new addresses after its next restart"
 		addrs, _, err := next.Parsed()
 		if err == nil {
-			_, err = desk.Persist(ctx, p, func() (any, error) { return nil, b.reachable(r.Name, addrs) })
+			_, err = commit.Persist(ctx, p, func() (any, error) { return nil, b.reachable(r.Name, addrs) })
 		}
 		if err != nil {
-			return nil, desk.RefusalOf(err)
+			return nil, commit.RefusalOf(err)
 		}
 	}
 	if via := b.onlyThrough(&m, next); via != "" {
 		return nil, api.Refusal(refused, fmt.Sprintf("%s reaches it only at %s, which --reached-at would remove", b.Self, via),
 			"change the NAT or stop hanode on "+r.Name+" first, then run this command again")
 	}
-	return b.CommitOne(ctx, r.Order, "member-set", "change the addresses of "+r.Name, "the addresses of "+r.Name+" were changed", text,
+	return b.Commits.CommitOne(ctx, r.Order, "member-set", "change the addresses of "+r.Name, "the addresses of "+r.Name+" were changed", text,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Addrs: next.Addrs, ReachedAt: next.ReachedAt}})
 }
 
 // changed applies a request to a location. --advertise replaces all addresses, and --link alone replaces all but the first.
-func changed(was member.Location, r api.MemberRequest) (member.Location, error) {
+func changed(was membership.Location, r api.MemberRequest) (membership.Location, error) {
 	advertise, links := r.Advertise, r.Links
 	if advertise == "" {
 		if advertise = was.Addrs[0]; !r.SetLinks && len(links) == 0 {
 			links = was.Addrs[1:]
 		}
 	}
-	next, err := member.ParseLocation(advertise, links, r.ReachedAt)
+	next, err := membership.ParseLocation(advertise, links, r.ReachedAt)
 	if len(r.ReachedAt) == 0 {
 		next = was.With(next.Addrs)
 	}
@@ -75,8 +73,8 @@ func changed(was member.Location, r api.MemberRequest) (member.Location, error) 
 }
 
 // onlyThrough returns a public address that next lacks, if all working paths from this node to the member use such addresses.
-func (b *Orders) onlyThrough(m *state.Member, next member.Location) (via string) {
-	for _, l := range b.Member.Mesh().Links() {
+func (b *Handlers) onlyThrough(m *state.Member, next membership.Location) (via string) {
+	for _, l := range b.Mesh.Links() {
 		if l.Peer != m.ID || !l.Up {
 			continue
 		}

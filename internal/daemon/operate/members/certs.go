@@ -7,30 +7,27 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
 
 // CertStatus says what the log knows of the members' certificates.
-func (b *Orders) CertStatus(context.Context) (*api.CertStatus, error) {
+func (b *Handlers) CertStatus(context.Context) (*api.CertStatus, error) {
 	now, _ := b.Member.AgreedTime()
-	ca := b.Dir.PKI.CAs[0]
+	ca := b.RootCert
 	out := &api.CertStatus{AuthorityTo: api.At(ca.NotAfter), Fingerprint: pki.FingerprintOf(ca).String()}
-	err := b.Member.On(func(c *decide.Core) {
-		for i := range c.State().Members {
-			if m := &c.State().Members[i]; !m.Removed {
-				one := certOf(m, now)
-				out.Members = append(out.Members, one)
-				if one.State == "due" || one.State == "expired" { // of itself it happens where the member runs
-					out.Next = []string{"hanode cert renew"}
-				}
+	c := b.Cluster.Snapshot()
+	if err := c.Err(); err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	for i := range c.State().Members {
+		if m := &c.State().Members[i]; !m.Removed {
+			one := certOf(m, now)
+			out.Members = append(out.Members, one)
+			if one.State == "due" || one.State == "expired" { // of itself it happens where the member runs
+				out.Next = []string{"hanode cert renew"}
 			}
 		}
-	})
-	if err != nil {
-		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
 	return out, nil
 }
@@ -55,25 +52,24 @@ func certOf(m *state.Member, now time.Time) api.Cert {
 }
 
 // CertRenew writes the wish into the log: each member follows it, a witness too, and one that is away when it is back.
-func (b *Orders) CertRenew(ctx context.Context, r api.CertRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) CertRenew(ctx context.Context, r api.CertRequest, p api.Progress) (*api.Outcome, error) {
 	var names []string
 	serials := map[string]string{}
-	_ = b.Member.On(func(c *decide.Core) {
-		for i := range c.State().Members {
-			if m := &c.State().Members[i]; !m.Removed && (r.Member == "" || r.Member == m.Name) {
-				names = append(names, m.Name)
-				serials[m.Name] = m.Serial
-			}
+	c := b.Cluster.Snapshot()
+	for i := range c.State().Members {
+		if m := &c.State().Members[i]; !m.Removed && (r.Member == "" || r.Member == m.Name) {
+			names = append(names, m.Name)
+			serials[m.Name] = m.Serial
 		}
-	})
+	}
 	if len(names) == 0 {
-		return nil, desk.NoMember(r.Member)
+		return nil, api.UnknownMember(r.Member)
 	}
 	began := time.Now()
 	var out *api.Outcome
 	for _, name := range names {
 		var err error
-		out, err = b.CommitOne(ctx, r.Order, "cert-renew", "renew the certificate of "+strings.Join(names, ", "),
+		out, err = b.Commits.CommitOne(ctx, r.Order, "cert-renew", "renew the certificate of "+strings.Join(names, ", "),
 			fmt.Sprintf("%s requested a new certificate for %s", r.Who, strings.Join(names, ", ")), "", &state.Command{MemberSet: &state.MemberSet{Name: name, Renew: true}})
 		if err != nil || r.Plan {
 			return out, err
@@ -81,21 +77,20 @@ func (b *Orders) CertRenew(ctx context.Context, r api.CertRequest, p api.Progres
 		r.Base = 0 // what was planned is under way
 	}
 	waiting := func() (away, late []string) {
-		_ = b.Member.On(func(c *decide.Core) {
-			for _, name := range names {
-				m := c.State().MemberByName(name)
-				switch {
-				case m == nil || m.Serial != serials[name]:
-				case m.No != c.Self() && !c.Alive(m.No):
-					away = append(away, name)
-				default:
-					late = append(late, name)
-				}
+		c := b.Cluster.Snapshot()
+		for _, name := range names {
+			m := c.State().MemberByName(name)
+			switch {
+			case m == nil || m.Serial != serials[name]:
+			case m.No != c.Self() && !c.Alive(m.No):
+				away = append(away, name)
+			default:
+				late = append(late, name)
 			}
-		})
+		}
 		return away, late
 	}
-	b.Cfg.News.Wait(ctx, func() bool { _, late := waiting(); return len(late) == 0 })
+	b.News.Wait(ctx, func() bool { _, late := waiting(); return len(late) == 0 })
 	away, late := waiting()
 	if len(late) > 0 {
 		return nil, &api.Error{Code: api.CodeTimeout, What: "certificates not renewed yet: " + strings.Join(late, ", "), Why: "each member checks every 10 seconds, and logs the reason if it cannot renew its certificate", Do: "hanode cert status"}

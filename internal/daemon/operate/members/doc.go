@@ -1,19 +1,6 @@
-// Package members carries out the operator's orders on members: who may join or operate, addresses,
-// drains, removals, the lead, and certificates.
+// Package members handles the operations on members: joining, remote operators, addresses, drains,
+// removals, leadership, fencing and certificates.
 package members
 
-import (
-	"github.com/hanode/hanode/internal/daemon/operate/report"
-	"github.com/hanode/hanode/internal/daemon/operate/services"
-)
-
-// Orders carries these orders out.
-type Orders struct {
-	*report.Reporter
-	services *services.Orders
-}
-
-// New starts nothing.
-func New(r *report.Reporter, s *services.Orders) *Orders {
-	return &Orders{Reporter: r, services: s}
-}
+// Handlers has one method for each operation.
+type Handlers struct{ Deps }

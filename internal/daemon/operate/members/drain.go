@@ -4,65 +4,64 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 )
 
 // Undrain lets a member carry services again.
-func (b *Orders) Undrain(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
-	if err := b.KnownMember(r.Name); err != nil {
+func (b *Handlers) Undrain(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.KnownMember(r.Name); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, r.Order, "undrain", "allow services to run on "+r.Name+" again", r.Name+" was undrained by "+r.Who, r.Name+" can run services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
+	return b.Commits.CommitOne(ctx, r.Order, "undrain", "allow services to run on "+r.Name+" again", r.Name+" was undrained by "+r.Who, r.Name+" can run services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
 }
 
 // Drain moves every service off a member, and returns when none is active there.
-func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
 	leaving, err := b.leaving(ctx, r.Name, p)
 	if err != nil {
 		return nil, err
 	}
 	stuck := stuck(leaving)
 	if len(stuck) > 0 && !r.AllowDown {
-		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+desk.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
+		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+commit.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
 	}
 	moves := movesOf(r.Name, leaving)
-	warnings, err := b.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, moves...)
+	warnings, err := b.Verifier.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, moves...)
 	if err != nil {
 		return nil, err
 	}
 	if r.Plan {
-		if err := b.CheckBase(ctx, r.Order); err != nil {
+		if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 			return nil, err
 		}
-		plan := drainPlan(r, leaving, b.services.History())
+		plan := drainPlan(r, leaving, b.Services.History())
 		plan.Warnings = append(plan.Warnings, warnings...)
-		plan.Risk, plan.Warnings = b.MoveRisk(ctx, moves...), append(plan.Warnings, b.StopWarnings(ctx, stuck...)...)
-		return &api.Outcome{Plan: b.Based(plan)}, nil
+		plan.Risk, plan.Warnings = b.Replicas.MoveRisk(ctx, moves...), append(plan.Warnings, b.Replicas.StopWarnings(ctx, stuck...)...)
+		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
-	out, err := b.CommitOne(ctx, r.Order, "drain", "drain "+r.Name, r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
+	out, err := b.Commits.CommitOne(ctx, r.Order, "drain", "drain "+r.Name, r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
 	if err != nil {
 		return out, err
 	}
 	for _, name := range stuck {
-		if _, err := b.services.Desire(ctx, api.Order{Who: r.Who, Reason: r.Reason, Via: r.Via}, name, "stop", 0); err != nil {
+		if _, err := b.Services.Desire(ctx, api.Order{Who: r.Who, Reason: r.Reason, Via: r.Via}, name, "stop", 0); err != nil {
 			return nil, err
 		}
 	}
-	within := b.Patience("")
+	within := b.Reporter.Patience("")
 	for _, l := range leaving {
-		within = max(within, b.Patience(l.service))
+		within = max(within, b.Reporter.Patience(l.service))
 	}
-	err = b.Until(ctx, within, p, func(st *api.Status) (bool, string) {
+	err = b.Reporter.Until(ctx, within, p, func(st *api.Status) (bool, string) {
 		m := st.Member(r.Name)
 		if m == nil || m.State == api.MemberSilent || m.State == api.MemberDrained {
 			return true, ""
@@ -75,7 +74,7 @@ func (b *Orders) Drain(ctx context.Context, r api.MemberRequest, p api.Progress)
 		}
 		return false, drainProgress(r.Name, left, len(leaving))
 	})
-	return out, desk.NotYet(err, out.Decision)
+	return out, commit.NotYet(err, out.Decision)
 }
 
 // drainProgress says how far a drain is. total services were active on the node when it began.
@@ -86,16 +85,16 @@ func drainProgress(node string, left []string, total int) string {
 	case total == 1:
 		return left[0] + " is still active on " + node
 	}
-	return fmt.Sprintf("%d of %d services have left %s; waiting for %s", total-len(left), total, node, desk.ServiceList(left))
+	return fmt.Sprintf("%d of %d services have left %s; waiting for %s", total-len(left), total, node, commit.ServiceList(left))
 }
 
 // leaver is a service that is active on a member which shall carry none; to is "" if no other node can take it now.
 type leaver struct{ service, to string }
 
-func movesOf(from string, l []leaver) (out []desk.Move) {
+func movesOf(from string, l []leaver) (out []inventory.Move) {
 	for _, s := range l {
 		if s.to != "" {
-			out = append(out, desk.Move{Service: s.service, From: from, To: s.to})
+			out = append(out, inventory.Move{Service: s.service, From: from, To: s.to})
 		}
 	}
 	return out
@@ -135,8 +134,8 @@ func drainPlan(r api.MemberRequest, l []leaver, h *forecast.History) *api.Plan {
 }
 
 // leaving names the services that are active on a node, and who would take each of them. A node that has just been started has a moment to say that it can.
-func (b *Orders) leaving(ctx context.Context, name string, p api.Progress) ([]leaver, error) {
-	out, err := desk.Persist(ctx, p, func() ([]leaver, error) { return b.leavingNow(name) })
+func (b *Handlers) leaving(ctx context.Context, name string, p api.Progress) ([]leaver, error) {
+	out, err := commit.Persist(ctx, p, func() ([]leaver, error) { return b.leavingNow(name) })
 	if errors.As(err, new(*plan.Refusal)) {
 		err = nil // it has not
 	}
@@ -144,44 +143,41 @@ func (b *Orders) leaving(ctx context.Context, name string, p api.Progress) ([]le
 }
 
 // leavingNow answers with the refusal beside what leaves where that may be another one in a moment.
-func (b *Orders) leavingNow(name string) ([]leaver, error) {
+func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 	var out []leaver
-	var m *state.Member
 	var soon *plan.Refusal
-	err := b.Member.On(func(c *decide.Core) {
-		if m = c.State().MemberByName(name); m == nil {
-			return
-		}
-		view := c.View(b.Member.Now(), time.Now().UnixMilli())
-		view.Self = m.No
-		for i := range c.State().Services {
-			s := &c.State().Services[i]
-			if s.Lock.Holder.Node != m.No || s.Stopped {
-				continue
-			}
-			look, ok := c.Look(view, s.No)
-			if !ok || look.Facts.Spec == nil {
-				continue
-			}
-			one := leaver{service: s.Name}
-			switch to, refusal := view.Switchover(look.Facts, ""); {
-			case refusal == nil && to != nil:
-				one.to = to.Name
-				view.Expect(s.Name, to.No)
-			case refusal != nil && refusal.Soon:
-				soon = refusal
-			}
-			out = append(out, one)
-		}
-	})
+	c := b.Cluster.DetailAll()
+	m := c.State().MemberByName(name)
 	switch {
-	case err != nil:
-		return nil, err
+	case c.Err() != nil:
+		return nil, c.Err()
 	case m == nil:
-		return nil, desk.NoMember(name)
+		return nil, api.UnknownMember(name)
 	case m.Role == cluster.RoleWitness:
 		return nil, &api.Error{Code: api.CodeUsage, What: name + " is a witness", Why: "a witness runs no services, so there is nothing to drain", Do: "to replace the witness, run hanode member replace " + name}
-	case soon != nil:
+	}
+	view := c.View()
+	view.Self = m.No
+	for i := range c.State().Services {
+		s := &c.State().Services[i]
+		if s.Lock.Holder.Node != m.No || s.Stopped {
+			continue
+		}
+		look, ok := c.Look(s.No)
+		if !ok || look.Facts.Spec == nil {
+			continue
+		}
+		one := leaver{service: s.Name}
+		switch to, refusal := view.Switchover(look.Facts, ""); {
+		case refusal == nil && to != nil:
+			one.to = to.Name
+			view.Expect(s.Name, to.No)
+		case refusal != nil && refusal.Soon:
+			soon = refusal
+		}
+		out = append(out, one)
+	}
+	if soon != nil {
 		return out, soon
 	}
 	return out, nil

@@ -6,27 +6,25 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
 
 // TransferLeader hands the leadership over. The leader does it if it is this member; one that another node holds is asked for there; and what a witness holds,
 // which takes no orders, the member that shall lead takes by becoming a candidate, as it does when a leader has gone silent.
-func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+func (b *Handlers) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	target, leads := "", ""
 	var leader, to state.Member
-	_ = b.Member.On(func(c *decide.Core) {
-		if m := c.State().MemberByName(r.To); m != nil && c.State().Group.IsVoter(m.No) {
-			target, to = m.ServerID(), *m
-		}
-		if m := c.State().Member(c.Leader()); m != nil {
-			leader, leads = *m, m.Name
-		}
-	})
-	_, mine, _ := b.Member.Group().Leader()
+	c := b.Cluster.Snapshot()
+	if m := c.State().MemberByName(r.To); m != nil && c.State().Group.IsVoter(m.No) {
+		target, to = m.ServerID(), *m
+	}
+	if m := c.State().Member(c.Leader()); m != nil {
+		leader, leads = *m, m.Name
+	}
+	_, mine, _ := b.Raft.Leader()
 	switch {
 	case target == "":
 		return nil, api.Errorf(api.CodeNotFound, "%s is not a voting member; see hanode member list", r.To)
@@ -35,14 +33,14 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 	case leads == r.To:
 		return &api.Outcome{Text: r.To + " is already the leader", Next: []string{"hanode leader"}}, nil
 	case r.Plan:
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "transfer leadership to " + r.To}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Commits.Based(&api.Plan{Order: "leader, " + leads + " to " + r.To, Steps: []api.Step{{N: 1, Of: 1, Text: "transfer leadership to " + r.To}}, Risk: api.NoReplicaAffected})}, nil
 	case mine:
-		if err := b.Member.Group().TransferTo(ctx, target); err != nil {
+		if err := b.Raft.TransferTo(ctx, target); err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
 		}
 	case leader.Role == cluster.RoleWitness && r.To == b.Self:
 		// A witness takes no orders: whoever is to lead makes itself a candidate.
-		if err := b.Member.Group().Kick(); err != nil {
+		if err := b.Raft.Kick(); err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
 		}
 	case r.Via != "":
@@ -51,7 +49,7 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 		if leader.Role == cluster.RoleWitness {
 			leader = to
 		}
-		c := b.Forward(&leader)
+		c := b.Peers.Forward(&leader)
 		defer c.Close()
 		return api.OpTransferLeader.Call(ctx, c, r, p)
 	}
@@ -62,11 +60,11 @@ func (b *Orders) TransferLeader(ctx context.Context, r api.LeaderRequest, p api.
 const leadsWithin = 20 * time.Second
 
 // led waits until the member leads, and records who ordered it.
-func (b *Orders) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.Until(ctx, leadsWithin, p, func(st *api.Status) (bool, string) {
+func (b *Handlers) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Reporter.Until(ctx, leadsWithin, p, func(st *api.Status) (bool, string) {
 		return st.Cluster.Leader == r.To, "waiting for " + r.To + " to become the leader"
 	}); err != nil {
 		return nil, err
 	}
-	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", "transfer leadership to "+r.To, r.To+" was made the leader by "+r.Who, r.To+" is now the leader", &state.Command{})
+	return b.Commits.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "leader", "transfer leadership to "+r.To, r.To+" was made the leader by "+r.Who, r.To+" is now the leader", &state.Command{})
 }

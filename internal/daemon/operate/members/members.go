@@ -12,46 +12,43 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // reachable refuses addresses with which no path to a running member would be left: the others send there from now on, the member listens there only after its next start.
-func (b *Orders) reachable(name string, addrs []netip.AddrPort) error {
-	var was []string
+func (b *Handlers) reachable(name string, addrs []netip.AddrPort) error {
 	left := map[cluster.NodeID]bool{} // by the member at the other end: does a path that works now stay one?
 	var keep netip.AddrPort
-	fresh := false // not all paths are up yet
-	_ = b.Member.On(func(c *decide.Core) {
-		fresh = slices.ContainsFunc(c.View(b.Member.Now(), time.Now().UnixMilli()).Members, func(m plan.Member) bool { return m.Fresh })
-		m := c.State().MemberByName(name)
-		if m == nil {
-			return
+	c := b.Cluster.Detail()
+	// While a member has just started, not all paths are up yet.
+	fresh := slices.ContainsFunc(c.View().Members, func(m plan.Member) bool { return m.Fresh })
+	m := c.State().MemberByName(name)
+	if m == nil {
+		return nil
+	}
+	was := m.Addrs
+	for _, l := range b.Mesh.Links() {
+		here, there, others := l.Remote, l.Local.String(), addrTexts(b.Mesh.Self().Addrs)
+		if o := c.State().MemberByID(l.Peer); m.No == c.Self() && o != nil {
+			here, there, others = l.Local, l.Remote.String(), o.Addrs
+		} else if l.Peer != m.ID {
+			continue
 		}
-		was = m.Addrs
-		for _, l := range b.Member.Mesh().Links() {
-			here, there, others := l.Remote, l.Local.String(), addrTexts(b.Member.Mesh().Self().Addrs)
-			if o := c.State().MemberByID(l.Peer); m.No == c.Self() && o != nil {
-				here, there, others = l.Local, l.Remote.String(), o.Addrs
-			} else if l.Peer != m.ID {
-				continue
-			}
-			if !l.Up {
-				fresh = fresh || slices.Contains(addrs, here) // the daemon may have been restarted a moment ago, unnoticed so far
-				continue
-			}
-			if !keep.IsValid() {
-				keep = here
-			}
-			i := slices.Index(addrs, here)
-			// Members with as many addresses as each other talk first to first, second to second.
-			left[l.Peer] = left[l.Peer] || i >= 0 && (len(addrs) != len(others) || i == slices.Index(others, there))
+		if !l.Up {
+			fresh = fresh || slices.Contains(addrs, here) // the daemon may have been restarted a moment ago, unnoticed so far
+			continue
 		}
-	})
+		if !keep.IsValid() {
+			keep = here
+		}
+		i := slices.Index(addrs, here)
+		// Members with as many addresses as each other talk first to first, second to second.
+		left[l.Peer] = left[l.Peer] || i >= 0 && (len(addrs) != len(others) || i == slices.Index(others, there))
+	}
 	if !slices.Contains(slices.Collect(maps.Values(left)), false) {
 		return nil
 	}
@@ -73,56 +70,47 @@ func addrTexts(in []netip.AddrPort) (out []string) {
 }
 
 // canLose refuses to take a voter away when those that remain and are heard would be no majority, or while it serves something. first: its services go before it does.
-func (b *Orders) canLose(what, name string, first bool) error {
-	if err := b.NoQuorum(); err != nil {
+func (b *Handlers) canLose(what, name string, first bool) error {
+	if err := b.Commits.NoQuorum(); err != nil {
 		return err
 	}
-	var why, do string
-	known := false
-	_ = b.Member.On(func(c *decide.Core) {
-		m := c.State().MemberByName(name)
-		if known = m != nil; !known {
-			return
-		}
-		if !first && servesHere(c, name) {
-			why, do = name+" has active services", "move its services away first with hanode member drain "+name
-			if m.No != c.Self() && !c.Alive(m.No) {
-				do = "wait for the failover. If there is none, hanode status shows the command that starts the services on another node"
-				if unfenced := c.State().WhyNotRemovable(m); unfenced != "" {
-					why, do = why+". "+unfenced, "hanode fence status"
-				}
-			}
-			return
-		}
-		if unfenced := c.State().WhyNotRemovable(m); !first && unfenced != "" {
-			why, do = unfenced, "hanode fence status"
-			return
-		}
-		var alive cluster.MemberSet
-		rest := c.State().Group.Voters().Without(m.No)
-		for _, n := range rest.List() {
-			if n == c.Self() || c.Alive(n) {
-				alive = alive.With(n)
-			}
-		}
-		if !c.State().Group.Majority(alive) || alive.Len() < rest.Majority() {
-			why, do = "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status"
-		}
-	})
-	if !known {
-		return desk.NoMember(name)
+	refused := what + " of " + name + " refused"
+	c := b.Cluster.Snapshot()
+	m := c.State().MemberByName(name)
+	if m == nil {
+		return api.UnknownMember(name)
 	}
-	if why != "" {
-		return api.Refusal(what+" of "+name+" refused", why, do)
+	if !first && servesHere(c, name) {
+		why, do := name+" has active services", "move its services away first with hanode member drain "+name
+		if m.No != c.Self() && !c.Alive(m.No) {
+			do = "wait for the failover. If there is none, hanode status shows the command that starts the services on another node"
+			if unfenced := c.State().WhyNotRemovable(m); unfenced != "" {
+				why, do = why+". "+unfenced, "hanode fence status"
+			}
+		}
+		return api.Refusal(refused, why, do)
+	}
+	if unfenced := c.State().WhyNotRemovable(m); !first && unfenced != "" {
+		return api.Refusal(refused, unfenced, "hanode fence status")
+	}
+	var alive cluster.MemberSet
+	rest := c.State().Group.Voters().Without(m.No)
+	for _, n := range rest.List() {
+		if n == c.Self() || c.Alive(n) {
+			alive = alive.With(n)
+		}
+	}
+	if !c.State().Group.Majority(alive) || alive.Len() < rest.Majority() {
+		return api.Refusal(refused, "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status")
 	}
 	return nil
 }
 
-func (b *Orders) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.canLose("removal", r.Name, false); err != nil {
 		return nil, err
 	}
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "removal", r.Name)
@@ -132,24 +120,22 @@ func (b *Orders) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Pr
 	warnings := slices.Concat(b.votesLeft(r.Name), removal.warnings, b.stillNamed(r.Name))
 	if r.Plan {
 		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
-		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
+		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
 	}
-	return b.CommitOne(ctx, r.Order, "member-remove", "remove "+r.Name, r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
+	return b.Commits.CommitOne(ctx, r.Order, "member-remove", "remove "+r.Name, r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
 		strings.Join(append([]string{r.Name + " was removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
 }
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
-func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.canLose("replacement", r.Name, false); err != nil {
 		return nil, err
 	}
 	role := ""
-	_ = b.Member.On(func(c *decide.Core) {
-		if m := c.State().MemberByName(r.Name); m != nil {
-			role = m.Role.String()
-		}
-	})
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+	if m := b.Cluster.Snapshot().State().MemberByName(r.Name); m != nil {
+		role = m.Role.String()
+	}
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "replacement", r.Name)
@@ -161,7 +147,7 @@ func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.P
 			{N: 1, Of: 3, Text: "create a token for the new " + role, Who: []string{b.Self}},
 			{N: 2, Of: 3, Text: "join the new member with the token (manual step)"},
 			{N: 3, Of: 3, Text: "remove the old " + r.Name + " from the voters"}}}
-		return &api.Outcome{Plan: b.Based(removal.Fill(plan, r.Order))}, nil
+		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+removal.Discarded(), "; ")
 	t, err := b.makeToken(ctx, api.TokenRequest{Order: r.Order, Role: role, Replace: r.Name})
@@ -172,9 +158,9 @@ func (b *Orders) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.P
 }
 
 // Leave takes this node out of the cluster when other nodes have its services. With force, those stop that nobody can take.
-func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) (*api.Outcome, error) {
 	name := b.Self
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	if err := b.canLose("removal", name, true); err != nil {
@@ -185,26 +171,26 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 		return nil, err
 	}
 	if left := stuck(leaving); len(left) > 0 && !r.Force {
-		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+desk.ServiceList(left), "see hanode status for the reason. To stop such services instead, run hanode leave --force")
+		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+commit.ServiceList(left), "see hanode status for the reason. To stop such services instead, run hanode leave --force")
 	}
 	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
 	removal := b.assessRemoval(ctx, "removal", name)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
-	unverified, err := b.VerifyMoves(ctx, r.Order, "removal of "+name, p, movesOf(name, leaving)...)
+	unverified, err := b.Verifier.VerifyMoves(ctx, r.Order, "removal of "+name, p, movesOf(name, leaving)...)
 	if err != nil {
 		return nil, err
 	}
 	of := api.MemberRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: cmp.Or(r.Reason, name+" is leaving the cluster"), Plan: r.Plan, Discard: r.Discard},
 		Name: name, AllowDown: r.Force}
 	if r.Plan {
-		plan := drainPlan(of, leaving, b.services.History())
+		plan := drainPlan(of, leaving, b.Services.History())
 		plan.Warnings = slices.Concat(b.votesLeft(name), plan.Warnings, unverified, removal.warnings, b.stillNamed(name))
 		removal.Fill(plan, r.Order)
 		plan.Order = "removal of " + name
 		plan.Steps[len(plan.Steps)-1].Text = "remove " + name + " from the cluster and stop its daemon"
-		return &api.Outcome{Plan: b.Based(plan)}, nil
+		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
 	if len(leaving) > 0 {
 		drain := of
@@ -221,12 +207,12 @@ func (b *Orders) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress) 
 		}
 		return nil, err
 	}
-	b.Cfg.End(false)
+	b.End(false)
 	return out, nil
 }
 
 // TokenCreate makes a token with which one machine can join. The use of a token that replaces a member removes that member.
-func (b *Orders) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
+func (b *Handlers) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
 	if r.Replace != "" {
 		removal := b.assessRemoval(ctx, "replacement", r.Replace)
 		removal.Command = "hanode member replace " + r.Replace
@@ -237,7 +223,7 @@ func (b *Orders) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.Toke
 	return b.makeToken(ctx, r)
 }
 
-func (b *Orders) makeToken(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
+func (b *Handlers) makeToken(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
 	role, err := pki.ParseRole(r.Role)
 	if err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
@@ -246,9 +232,9 @@ func (b *Orders) makeToken(ctx context.Context, r api.TokenRequest) (*api.Token,
 	if ttl == 0 {
 		ttl = 10 * time.Minute
 	}
-	t, decision, err := b.Member.MakeToken(ctx, member.Invitation{Role: role, Name: r.Replace, Replace: r.Replace, TTL: ttl, Who: r.Who, Reason: r.Reason})
+	t, decision, err := b.Member.MakeToken(ctx, membership.Invitation{Role: role, Name: r.Replace, Replace: r.Replace, TTL: ttl, Who: r.Who, Reason: r.Reason})
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
-	return &api.Token{Token: t.String(), Role: r.Role, Expires: api.At(t.Expires), Replace: r.Replace, Decision: desk.DecisionID(decision)}, nil
+	return &api.Token{Token: t.String(), Role: r.Role, Expires: api.At(t.Expires), Replace: r.Replace, Decision: api.DecisionID(decision)}, nil
 }

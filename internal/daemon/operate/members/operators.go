@@ -9,17 +9,16 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // OperatorRole is what the log lets a remote operator do now; "": nothing.
-func (b *Orders) OperatorRole(id cluster.NodeID) string {
+func (b *Handlers) OperatorRole(id cluster.NodeID) string {
 	now, _ := b.Member.AgreedTime()
-	return member.Ask(b.Member, func(c *decide.Core) string { return roleAt(c.State().OperatorByID(id), now) })
+	return roleAt(b.Cluster.Snapshot().State().OperatorByID(id), now)
 }
 
 // roleAt ends a pass with its time. The links do not: they also take a certificate that was valid when the log last changed, which may be long ago.
@@ -31,28 +30,27 @@ func roleAt(o *state.Operator, now time.Time) string {
 }
 
 // Operators lists who may ask from elsewhere.
-func (b *Orders) Operators(context.Context) ([]api.RemoteOperator, error) {
+func (b *Handlers) Operators(context.Context) ([]api.RemoteOperator, error) {
 	var out []api.RemoteOperator
-	err := b.Member.On(func(c *decide.Core) {
-		for _, o := range c.State().Operators {
-			out = append(out, api.RemoteOperator{Name: o.Name, Role: o.Role, Until: desk.Stamp(o.Until), By: o.Who})
-		}
-	})
-	return out, err
+	c := b.Cluster.Snapshot()
+	for _, o := range c.State().Operators {
+		out = append(out, api.RemoteOperator{Name: o.Name, Role: o.Role, Until: api.Stamp(o.Until), By: o.Who})
+	}
+	return out, c.Err()
 }
 
 // OperatorCreate makes a pass.
-func (b *Orders) OperatorCreate(ctx context.Context, r api.OperatorRequest, p api.Progress) (*api.Pass, error) {
+func (b *Handlers) OperatorCreate(ctx context.Context, r api.OperatorRequest, p api.Progress) (*api.Pass, error) {
 	if !slices.Contains(api.RemoteRoles, r.Role) {
 		return nil, api.Errorf(api.CodeUsage, "unknown role %q; choose one of %s", r.Role, strings.Join(api.RemoteRoles, ", "))
 	}
 	if err := pki.CheckName(r.Name); err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	}
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
-	pass, err := desk.Persist(ctx, p, func() (*member.Pass, error) { return b.Member.MakePass(ctx, r.Name, r.Role, r.Who) })
+	pass, err := commit.Persist(ctx, p, func() (*membership.Pass, error) { return b.Member.MakePass(ctx, r.Name, r.Role, r.Who) })
 	if err != nil {
 		return nil, api.Refusal("cannot create a credential for "+r.Name, err.Error(), "hanode status")
 	}
@@ -60,7 +58,7 @@ func (b *Orders) OperatorCreate(ctx context.Context, r api.OperatorRequest, p ap
 }
 
 // OperatorRemove takes a pass back: it is refused from the next request on.
-func (b *Orders) OperatorRemove(ctx context.Context, r api.OperatorRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) OperatorRemove(ctx context.Context, r api.OperatorRequest, _ api.Progress) (*api.Outcome, error) {
 	text := r.Name + " no longer has remote access"
-	return b.CommitOne(ctx, r.Order, "operator", "revoke the remote access of "+r.Name, fmt.Sprintf("%s (revoked by %s)", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
+	return b.Commits.CommitOne(ctx, r.Order, "operator", "revoke the remote access of "+r.Name, fmt.Sprintf("%s (revoked by %s)", text, r.Who), text, &state.Command{OperatorSet: &state.OperatorSet{Remove: true, Operator: state.Operator{Name: r.Name}}})
 }

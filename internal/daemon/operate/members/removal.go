@@ -8,24 +8,24 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // removal is what taking a member out of the cluster means for the data of its services.
 type removal struct {
-	desk.Guard
+	inventory.Guard
 	warnings []string
 }
 
 // assessRemoval asks the loss rule about every service that has a replica on a member.
-func (b *Orders) assessRemoval(ctx context.Context, what, name string) removal {
-	r := removal{Guard: desk.Guard{What: what + " of " + name}}
-	services := b.ServicesWithReplica(func(k loss.Replica) bool { return k.Node == name })
-	for _, inv := range b.Inventories(ctx, services) {
+func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal {
+	r := removal{Guard: inventory.Guard{What: what + " of " + name}}
+	services := b.Replicas.ServicesWithReplica(func(k loss.Replica) bool { return k.Node == name })
+	for _, inv := range b.Replicas.Inventories(ctx, services) {
 		answer := r.Assess(inv, loss.Action{Kind: loss.Remove, Nodes: []string{name}})
 		if warning := b.stranded(&inv, answer, name); warning != "" {
 			r.warnings = append(r.warnings, warning)
@@ -36,8 +36,8 @@ func (b *Orders) assessRemoval(ctx context.Context, what, name string) removal {
 
 // stranded warns when the member is the only in-sync replica of a service. The cluster never starts
 // a service on any other replica without an operator, even if that one has the same data.
-func (b *Orders) stranded(inv *loss.Inventory, answer loss.Answer, name string) string {
-	d, err := b.DataOf(inv.Service)
+func (b *Handlers) stranded(inv *loss.Inventory, answer loss.Answer, name string) string {
+	d, err := status.DataOf(b.Cluster.Snapshot(), inv.Service)
 	if err != nil || !slices.Equal(d.InSync, []string{name}) {
 		return ""
 	}
@@ -50,15 +50,13 @@ func (b *Orders) stranded(inv *loss.Inventory, answer loss.Answer, name string) 
 }
 
 // votesLeft warns when the removal of a member leaves too few voters to survive a failure.
-func (b *Orders) votesLeft(name string) []string {
-	return member.Ask(b.Member, func(c *decide.Core) []string {
-		st := c.State()
-		m := st.MemberByName(name)
-		if m == nil {
-			return nil
-		}
-		return tooFewVoters(st.VoteRolesInForce(), m.No, st.MemberName)
-	})
+func (b *Handlers) votesLeft(name string) []string {
+	st := b.Cluster.Snapshot().State()
+	m := st.MemberByName(name)
+	if m == nil {
+		return nil
+	}
+	return tooFewVoters(st.VoteRolesInForce(), m.No, st.MemberName)
 }
 
 // tooFewVoters counts members without a vote too, because one of them is given the vote that becomes free.
@@ -75,22 +73,21 @@ func tooFewVoters(roles state.VoteRoles, removed cluster.MemberNo, nameOf func(c
 }
 
 // stillNamed warns when the spec names a member that is removed: apply refuses such a spec.
-func (b *Orders) stillNamed(name string) (warnings []string) {
-	places := member.Ask(b.Member, func(c *decide.Core) (places []string) {
-		spec := c.State().Compiled()
-		if spec == nil {
-			return nil
+func (b *Handlers) stillNamed(name string) (warnings []string) {
+	var places []string
+	c := b.Cluster.Snapshot()
+	spec := c.State().Compiled()
+	if spec == nil {
+		return nil
+	}
+	for i := range spec.Services {
+		if slices.Contains(spec.Services[i].Nodes, name) {
+			places = append(places, "service "+spec.Services[i].Name)
 		}
-		for i := range spec.Services {
-			if slices.Contains(spec.Services[i].Nodes, name) {
-				places = append(places, "service "+spec.Services[i].Name)
-			}
-		}
-		if _, ok := spec.Nodes[name]; ok {
-			places = append(places, "a node block")
-		}
-		return places
-	})
+	}
+	if _, ok := spec.Nodes[name]; ok {
+		places = append(places, "a node block")
+	}
 	if len(places) == 0 {
 		return nil
 	}
@@ -100,7 +97,7 @@ func (b *Orders) stillNamed(name string) (warnings []string) {
 
 // servesHere reports whether a member is the active of a service that is to run at this site.
 // The last active of a service that has moved to the other site may be removed: that ends its tenure.
-func servesHere(c *decide.Core, name string) bool {
+func servesHere(c *snapshot.Snapshot, name string) bool {
 	st := c.State()
 	for i := range st.Services {
 		if s := &st.Services[i]; st.MemberName(s.Lock.Holder.Node) == name && s.Lock.Holder.Node != 0 && !s.Stopped && !s.Lock.Ticket.Elsewhere() {

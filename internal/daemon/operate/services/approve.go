@@ -13,7 +13,9 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // lost is what an approver is asked about: a service whose active is lost, or unwell for good.
@@ -28,29 +30,26 @@ type lost struct {
 	cacheLost string // why no replica has the writes that were not fsynced; "": one has them
 }
 
-func (b *Orders) lost(service string) (lost, error) {
+func (b *Handlers) lost(service string) (lost, error) {
 	var out lost
-	err := desk.NoService(service)
-	_ = b.Member.On(func(c *decide.Core) {
-		s := c.State().ServiceByName(service)
-		if s == nil {
-			return
-		}
-		err = nil
-		view := c.View(b.Member.Now(), time.Now().UnixMilli())
-		sv := b.ServiceStatus(c, view, s)
-		look, ok := c.Look(view, s.No)
-		out.epoch, out.holder, out.alive = s.Lock.Epoch, c.State().MemberName(s.Lock.Holder.Node), sv.Active != ""
-		out.vacant = s.Lock.Holder.Node == 0
-		if s.Lock.AllRebooted(&c.State().Group) {
-			out.cacheLost = plan.WhyAllLostWrites(&s.Lock)
-		}
-		if ok && look.Facts.Spec != nil {
-			out.approvers, out.held = look.Facts.Spec.Approvers, look.Facts.Lock.Held
-			out.unwell = look.Facts.Reports[s.Lock.Holder.Node].Unhealthy
-		}
-	})
-	return out, err
+	c := b.Cluster.Detail(service)
+	s := c.State().ServiceByName(service)
+	if s == nil {
+		return out, api.NoService(service)
+	}
+	view := c.View()
+	sv := status.ServiceStatus(c, view, s)
+	look, ok := c.Look(s.No)
+	out.epoch, out.holder, out.alive = s.Lock.Epoch, c.State().MemberName(s.Lock.Holder.Node), sv.Active != ""
+	out.vacant = s.Lock.Holder.Node == 0
+	if s.Lock.AllRebooted(&c.State().Group) {
+		out.cacheLost = plan.WhyAllLostWrites(&s.Lock)
+	}
+	if ok && look.Facts.Spec != nil {
+		out.approvers, out.held = look.Facts.Spec.Approvers, look.Facts.Lock.Held
+		out.unwell = look.Facts.Reports[s.Lock.Holder.Node].Unhealthy
+	}
+	return out, nil
 }
 
 // mayApprove says whether an operator is one of the approvers: under the name that asks, or the one that logged in: "root (alice)".
@@ -61,9 +60,9 @@ func mayApprove(approvers []string, who string) bool {
 }
 
 // Approve takes an approver's word on the loss of the present active.
-func (b *Orders) Approve(ctx context.Context, r api.ApproveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Approve(ctx context.Context, r api.ApproveRequest, p api.Progress) (*api.Outcome, error) {
 	l, err := b.lost(r.Service)
-	if err := cmp.Or(err, b.HeldHere("approval", r.Service)); err != nil {
+	if err := cmp.Or(err, b.Commits.HeldHere("approval", r.Service)); err != nil {
 		return nil, err
 	}
 	verb := map[bool]string{true: "approval", false: "rejection"}[r.Yes] + " of the failover"
@@ -84,7 +83,7 @@ func (b *Orders) Approve(ctx context.Context, r api.ApproveRequest, p api.Progre
 }
 
 // word has an approver's word committed, and waits for what follows from a yes.
-func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool, l lost, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) word(ctx context.Context, o api.Order, service string, yes bool, l lost, p api.Progress) (*api.Outcome, error) {
 	began := time.Now()
 	sentence := fmt.Sprintf("%s approved the failover of %s from %s", o.Who, service, l.holder)
 	text := "the failover of " + service + " is approved"
@@ -93,11 +92,11 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 		text = fmt.Sprintf("%s will not fail over until an approver approves it, and otherwise waits for %s to return", service, l.holder)
 	}
 	kind := map[bool]string{true: "approve", false: "decline"}[yes]
-	out, err := b.CommitOne(ctx, o, kind, fmt.Sprintf("%s the failover of %s from %s", kind, service, l.holder), sentence, text,
+	out, err := b.Commits.CommitOne(ctx, o, kind, fmt.Sprintf("%s the failover of %s from %s", kind, service, l.holder), sentence, text,
 		&state.Command{Approval: &state.Approval{Service: service, Epoch: l.epoch, Yes: yes, Who: o.Who, At: time.Now().UnixMilli()}})
 	if err == nil && o.Plan && yes {
 		out.Plan.OutageMs = api.NotKnown
-		out.Plan.Risk = b.MoveRisk(ctx, desk.Move{Service: service, From: l.holder})
+		out.Plan.Risk = b.Replicas.MoveRisk(ctx, inventory.Move{Service: service, From: l.holder})
 		if l.cacheLost != "" && out.Plan.Risk.None() {
 			out.Plan.Risk = api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: "writes that were not fsynced may already be lost, because " + l.cacheLost}
 		}
@@ -108,14 +107,14 @@ func (b *Orders) word(ctx context.Context, o api.Order, service string, yes bool
 	if p != nil {
 		p(api.Step{Text: text, State: "done"})
 	}
-	if err := b.UntilService(ctx, service, p, func(s *api.Service) bool { return cluster.Epoch(s.Epoch) > l.epoch && s.Active != "" }); err != nil {
-		return nil, desk.NotYet(err, out.Decision)
+	if err := b.Reporter.UntilService(ctx, service, p, func(s *api.Service) bool { return cluster.Epoch(s.Epoch) > l.epoch && s.Active != "" }); err != nil {
+		return nil, commit.NotYet(err, out.Decision)
 	}
 	return b.moved(ctx, service, "", l.epoch, decide.OrderDone{}, began, startsWhile, p)
 }
 
 // failoverLost is the order to fail over although the active cannot be asked: it is an approval, and the group takes over by the rules.
-func (b *Orders) failoverLost(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, bool, error) {
+func (b *Handlers) failoverLost(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, bool, error) {
 	l, err := b.lost(r.Service)
 	if err != nil || l.alive || l.vacant {
 		return nil, false, err
@@ -129,7 +128,7 @@ func (b *Orders) failoverLost(ctx context.Context, r api.MoveRequest, p api.Prog
 	if r.To == l.holder {
 		return nil, true, api.Refusal("failover of "+r.Service+" refused", l.holder+" is unreachable", "hanode status")
 	}
-	if st, err := b.Status(ctx, api.StatusQuery{}); err == nil {
+	if st, err := b.Reporter.Status(ctx, api.StatusQuery{}); err == nil {
 		if err := needsForce(st.Service(r.Service)); err != nil {
 			return nil, true, err
 		}

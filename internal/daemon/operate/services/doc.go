@@ -1,17 +1,6 @@
-// Package services carries out the operator's orders on services: start, stop, restart, switchover,
-// failover, force, approvals, pauses, and moves at a later time.
+// Package services handles the operations on services: start, stop, restart, switchover, failover,
+// force, rewind, approvals, pauses and scheduled moves.
 package services
 
-import (
-	"github.com/hanode/hanode/internal/daemon/operate/report"
-)
-
-// Orders carries these orders out.
-type Orders struct {
-	*report.Reporter
-}
-
-// New starts nothing.
-func New(r *report.Reporter) *Orders {
-	return &Orders{Reporter: r}
-}
+// Handlers has one method for each operation.
+type Handlers struct{ Deps }

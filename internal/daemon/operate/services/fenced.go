@@ -8,14 +8,13 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
 // With fence = "required", a planned move can power off the node that carries it out.
 
 // recordRequest adds an event for a planned move, so that a later fence has a visible cause. The move does not depend on it.
-func (b *Orders) recordRequest(ctx context.Context, m moving, kind string, r api.MoveRequest) {
+func (b *Handlers) recordRequest(ctx context.Context, m moving, kind string, r api.MoveRequest) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	text := fmt.Sprintf("%s requested a %s of %s from %s to %s", r.Who, kind, r.Service, m.Holder.Name, m.to.Name)
@@ -25,14 +24,13 @@ func (b *Orders) recordRequest(ctx context.Context, m moving, kind string, r api
 }
 
 // passOnToFenceable is passOn, but follows the move in the log if the active node is powered off before it has replied.
-func (b *Orders) passOnToFenceable(ctx context.Context, m moving, kind string, r api.MoveRequest, began time.Time, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) passOnToFenceable(ctx context.Context, m moving, kind string, r api.MoveRequest, began time.Time, p api.Progress) (*api.Outcome, error) {
 	from := m.Holder
 	var fenceTime time.Duration
 	offAt := func() int64 {
-		return member.Ask(b.Member, func(c *decide.Core) int64 {
-			fenceTime = c.State().Compiled().FenceTime(from.Name)
-			return c.State().Member(from.No).Fencing.OffAt
-		})
+		c := b.Cluster.Snapshot()
+		fenceTime = c.State().Compiled().FenceTime(from.Name)
+		return c.State().Member(from.No).Fencing.OffAt
 	}
 	before := offAt()
 	limit := fenceTime + time.Minute // for the lease to expire, and for the agent's result to be committed
@@ -40,7 +38,7 @@ func (b *Orders) passOnToFenceable(ctx context.Context, m moving, kind string, r
 	defer cancel()
 	off := make(chan bool, 1)
 	go func() {
-		off <- b.Cfg.News.Wait(call, func() bool { return offAt() > before })
+		off <- b.News.Wait(call, func() bool { return offAt() > before })
 		cancel() // a machine without power does not close its connections
 	}()
 	out, err := b.passOn(call, from, kind, r, p)
@@ -51,6 +49,6 @@ func (b *Orders) passOnToFenceable(ctx context.Context, m moving, kind string, r
 	if !<-off {
 		return nil, err
 	}
-	desk.TellStep(p, "%s was powered off, because it had not released the shared resources of %s", from.Name, r.Service)
+	commit.TellStep(p, "%s was powered off, because it had not released the shared resources of %s", from.Name, r.Service)
 	return b.moved(ctx, r.Service, r.To, m.epoch, decide.OrderDone{}, began, startsWhile, p)
 }

@@ -11,60 +11,49 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // Force gives a service to a node although the group may not: because the witness was lost and the active may be going on alone, or is
 // off. If the old active still runs, two serve: that is the operator's risk, who has typed that it is off.
-func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) (*api.Outcome, error) {
-	if err := b.HeldHere("force", r.Service); err != nil {
+func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.HeldHere("force", r.Service); err != nil {
 		return nil, err
 	}
 	what := fmt.Sprintf("forced failover of %s to %s refused", r.Service, r.To)
-	var cmd *state.ForceGrant
-	var refusal error
-	var old string // "": no node holds the service
-	var risk api.Risk
-	_ = b.Member.On(func(c *decide.Core) {
-		s, to := c.State().ServiceByName(r.Service), c.State().MemberByName(r.To)
-		switch {
-		case s == nil || to == nil:
-			refusal = api.Errorf(api.CodeUsage, "service %s or node %s does not exist; hanode status lists the services and nodes", r.Service, r.To)
-			return
-		case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
-			holder := c.State().MemberName(s.Lock.Holder.Node)
-			refusal = api.Refusal(what, holder+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
-			if !s.Stopped && !b.serves(c, s) {
-				refusal = api.Refusal(what, holder+" is reachable, so it may still resume the service",
-					"follow the remedy in hanode status. If "+holder+" cannot be repaired, power it off and repeat this command on "+r.To)
-			}
-			return
-		case s.Lock.AwaitsFence(to.No):
-			unclean := c.State().MemberName(s.Lock.Unclean.Node)
-			refusal = api.Refusal(what, "the service requires fencing, and "+unclean+" is not confirmed to be off", "power "+unclean+" off, then run hanode fence confirm "+unclean)
-			return
-		case s.Lock.Holder.Node == to.No && b.serves(c, s):
-			refusal = api.Refusal(what, r.To+" is already running the service", "hanode status")
-			return
-		case to.No != c.Self() && !c.Alive(to.No):
-			refusal = api.Refusal(what, r.To+" is unreachable. It could not run the service, and forcing it would invalidate all other replicas", "start "+r.To+", or choose a node that hanode status shows as up")
-			return
+	c := b.Cluster.Detail(r.Service)
+	s, to := c.State().ServiceByName(r.Service), c.State().MemberByName(r.To)
+	switch {
+	case s == nil || to == nil:
+		return nil, api.Errorf(api.CodeUsage, "service %s or node %s does not exist; hanode status lists the services and nodes", r.Service, r.To)
+	case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
+		holder := c.State().MemberName(s.Lock.Holder.Node)
+		if !s.Stopped && !serves(c, s) {
+			return nil, api.Refusal(what, holder+" is reachable, so it may still resume the service",
+				"follow the remedy in hanode status. If "+holder+" cannot be repaired, power it off and repeat this command on "+r.To)
 		}
-		if s.Lock.Holder.Node != 0 {
-			old = c.State().MemberName(s.Lock.Holder.Node)
-		}
-		cmd = &state.ForceGrant{Service: s.No, Loses: r.Loses.Text}
-		cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: c.State().Group.Admission(to.No).Inc}, TTL: c.State().Timing().TTL}
-		cmd.Off = old == "" || old == r.To || slices.Contains(r.VerifiedOff, old) // nobody but the target has the lease: it may take up what it has refused
-		risk = forceRisk(c.State(), s, to.No, time.Now())
-	})
-	if refusal != nil {
-		return nil, refusal
+		return nil, api.Refusal(what, holder+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
+	case s.Lock.AwaitsFence(to.No):
+		unclean := c.State().MemberName(s.Lock.Unclean.Node)
+		return nil, api.Refusal(what, "the service requires fencing, and "+unclean+" is not confirmed to be off", "power "+unclean+" off, then run hanode fence confirm "+unclean)
+	case s.Lock.Holder.Node == to.No && serves(c, s):
+		return nil, api.Refusal(what, r.To+" is already running the service", "hanode status")
+	case to.No != c.Self() && !c.Alive(to.No):
+		return nil, api.Refusal(what, r.To+" is unreachable. It could not run the service, and forcing it would invalidate all other replicas", "start "+r.To+", or choose a node that hanode status shows as up")
 	}
-	plan := forcePlan(&r, old, risk, b.Inventory(ctx, r.Service))
+	var old string // "": no node holds the service
+	if s.Lock.Holder.Node != 0 {
+		old = c.State().MemberName(s.Lock.Holder.Node)
+	}
+	cmd := &state.ForceGrant{Service: s.No, Loses: r.Loses.Text}
+	cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: c.State().Group.Admission(to.No).Inc}, TTL: c.State().Timing().TTL}
+	cmd.Off = old == "" || old == r.To || slices.Contains(r.VerifiedOff, old) // nobody but the target has the lease: it may take up what it has refused
+	risk := forceRisk(c.State(), s, to.No, time.Now())
+	plan := forcePlan(&r, old, risk, b.Replicas.Inventory(ctx, r.Service))
 	if r.Plan {
 		return &api.Outcome{Service: r.Service, Plan: plan}, nil
 	}
@@ -81,7 +70,7 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 	if plan.Risk.Verdict == api.RiskLost {
 		lost += "; " + plan.Risk.Text
 	}
-	out, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{Force: cmd, Decision: &state.Decision{Kind: "force", Service: r.Service, From: old, To: r.To, EpochFrom: cmd.Epoch,
+	out, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{Force: cmd, Decision: &state.Decision{Kind: "force", Service: r.Service, From: old, To: r.To, EpochFrom: cmd.Epoch,
 		OrderedBy: r.Who, Reason: r.Reason, Lost: lost, Sentence: sentence}}))
 	if err != nil {
 		return nil, err
@@ -91,7 +80,7 @@ func (b *Orders) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) 
 		text += ". Other replicas save the writes that " + r.To + " is missing as a divergent set. If they cannot, they stay unchanged and raise an alarm"
 		next = append(next, "hanode volume divergent list "+r.Service)
 	}
-	return &api.Outcome{Service: r.Service, From: old, To: r.To, Epoch: uint64(out.Epoch), Decision: desk.DecisionID(out.Decision), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
+	return &api.Outcome{Service: r.Service, From: old, To: r.To, Epoch: uint64(out.Epoch), Decision: api.DecisionID(out.Decision), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
 		Text: text, Next: next}, nil
 }
 
@@ -109,10 +98,10 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		notes = append(notes, "if "+old+" is still running, this causes split brain")
 	}
 	plan.Risk = logged
-	p := desk.PromotionOf(inv, r.To)
+	p := inventory.PromotionOf(inv, r.To)
 	// If no other replica has more, the writes that the log fears for may be gone already.
 	if len(inv.Replicas) > 0 && (!p.Safe() || logged.None()) {
-		plan.Risk = desk.RiskOf(p.Answer)
+		plan.Risk = inventory.RiskOf(p.Answer)
 		plan.Risk.AgeMs, plan.Risk.Unknown = logged.AgeMs, plan.Risk.Unknown || logged.Unknown
 		notes = slices.Insert(notes, 0, plan.Risk.Text)
 		if off := inv.Find(old); p.Verdict == loss.Lost && off != nil && !off.Reachable {
@@ -139,8 +128,8 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 }
 
 // serves says whether the active does what it should.
-func (b *Orders) serves(c *decide.Core, s *state.Service) bool {
-	look, _ := c.Look(c.View(b.Member.Now(), time.Now().UnixMilli()), s.No)
+func serves(c *snapshot.Detail, s *state.Service) bool {
+	look, _ := c.Look(s.No)
 	if look.Facts == nil {
 		return false
 	}

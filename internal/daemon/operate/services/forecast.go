@@ -7,37 +7,34 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // History collects what forecasts are made from. It comes from the replicated log, so every node has the same.
-func (b *Orders) History() *forecast.History {
+func (b *Handlers) History() *forecast.History {
 	h := &forecast.History{Moves: map[string][]forecast.Move{}, Failures: map[string][]int64{}}
 	var versions []state.SpecVersion
 	applied := map[int64]uint64{}
-	_ = b.Member.On(func(c *decide.Core) { // if the daemon is exiting, every forecast is unknown
-		s := c.State()
-		versions = append(slices.Clone(s.Specs), s.Spec)
-		for i := len(s.Decisions) - 1; i >= 0; i-- {
-			if d := &s.Decisions[i]; d.Kind == "apply" {
-				applied[d.At] = d.ID
-			} else {
+	s := b.Cluster.Snapshot().State()
+	versions = append(slices.Clone(s.Specs), s.Spec)
+	for i := len(s.Decisions) - 1; i >= 0; i-- {
+		if d := &s.Decisions[i]; d.Kind == "apply" {
+			applied[d.At] = d.ID
+		} else {
+			addDecision(h, d)
+		}
+	}
+	for i := range s.Services { // the log keeps a limited number of decisions
+		if sv := &s.Services[i]; s.Decision(sv.LastMove) == nil {
+			if d := b.Moves.Last(s, sv); d != nil {
 				addDecision(h, d)
 			}
 		}
-		for i := range s.Services { // the log keeps a limited number of decisions
-			if sv := &s.Services[i]; s.Decision(sv.LastMove) == nil {
-				if d := b.Cfg.Moves.Last(s, sv); d != nil {
-					addDecision(h, d)
-				}
-			}
-		}
-	})
+	}
 	for _, v := range slices.Backward(versions) {
 		spec, err := cluster.DecodeSpec(v.Compiled)
 		if err != nil {
@@ -70,7 +67,7 @@ func addDecision(h *forecast.History, d *state.Decision) {
 		return
 	}
 	for _, step := range d.Steps {
-		switch at := time.Duration(step.Us) * time.Microsecond; report.MomentKind(step) {
+		switch at := time.Duration(step.Us) * time.Microsecond; status.MomentKind(step) {
 		case api.MomentShut:
 			m.Stopped = cmp.Or(m.Stopped, at)
 		case api.MomentGrant:
@@ -85,16 +82,16 @@ func AddOutage(p *api.Plan, service string, f forecast.Forecast) api.Millis {
 	out := api.Forecast{Service: service, Basis: api.ForecastUnknown, OutageMs: api.NotKnown, Text: f.Text}
 	switch f.Basis {
 	case forecast.Measured:
-		out.Basis, out.OutageMs, out.Decision = api.ForecastMeasured, api.Ms(f.Outage), desk.DecisionID(f.Decision)
+		out.Basis, out.OutageMs, out.Decision = api.ForecastMeasured, api.Ms(f.Outage), api.DecisionID(f.Decision)
 	case forecast.Partial:
-		out.Basis, out.AtLeastMs, out.Decision = api.ForecastPartial, api.Ms(f.Outage), desk.DecisionID(f.Decision)
+		out.Basis, out.AtLeastMs, out.Decision = api.ForecastPartial, api.Ms(f.Outage), api.DecisionID(f.Decision)
 	}
 	p.AddForecast(out)
 	return out.OutageMs
 }
 
 // AddRestarts adds to the plan of a spec change the running services that it restarts or stops.
-func (b *Orders) AddRestarts(p *api.Plan, now, next *cluster.Spec) {
+func (b *Handlers) AddRestarts(p *api.Plan, now, next *cluster.Spec) {
 	if now == nil {
 		return
 	}
@@ -106,7 +103,7 @@ func (b *Orders) AddRestarts(p *api.Plan, now, next *cluster.Spec) {
 		if slices.Contains(p.Unchanged, old.Name) || changed != nil && service.EffectOf(old, changed, true) == service.TakesOver {
 			continue
 		}
-		if t := b.TenantOf(old.Name); t.Stopped || t.Holder == nil && !t.Everywhere {
+		if t := b.Cluster.Snapshot().Tenant(old.Name); t.Stopped || t.Holder == nil && !t.Everywhere {
 			continue
 		}
 		if changed == nil {
@@ -120,6 +117,6 @@ func (b *Orders) AddRestarts(p *api.Plan, now, next *cluster.Spec) {
 		restarted = append(restarted, old.Name)
 	}
 	if len(restarted) > 0 {
-		p.Warnings = append(p.Warnings, "applying this spec immediately restarts "+desk.ServiceList(restarted))
+		p.Warnings = append(p.Warnings, "applying this spec immediately restarts "+commit.ServiceList(restarted))
 	}
 }

@@ -8,29 +8,25 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
 // namedGroup returns the members of the group that a request names, in start order. A name that a service has too means
 // the service, unless the request asks for the whole group.
-func (b *Orders) namedGroup(r api.ServiceRequest) []*cluster.ServiceSpec {
-	return member.Ask(b.Member, func(c *decide.Core) []*cluster.ServiceSpec {
-		switch spec := c.State().Compiled(); {
-		case spec.Service(r.Service) == nil:
-			return spec.Members(r.Service)
-		case r.WholeGroup:
-			return spec.GroupOf(r.Service)
-		}
-		return nil
-	})
+func (b *Handlers) namedGroup(r api.ServiceRequest) []*cluster.ServiceSpec {
+	switch spec := b.Cluster.Snapshot().State().Compiled(); {
+	case spec.Service(r.Service) == nil:
+		return spec.Members(r.Service)
+	case r.WholeGroup:
+		return spec.GroupOf(r.Service)
+	}
+	return nil
 }
 
 // group starts, stops, restarts or clears all members of a group.
-func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*cluster.ServiceSpec, p api.Progress) (*api.Outcome, error) {
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+func (b *Handlers) group(ctx context.Context, r api.ServiceRequest, members []*cluster.ServiceSpec, p api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	group, names := members[0].Group, cluster.NamesOf(members)
@@ -48,15 +44,15 @@ func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*clu
 	default:
 		return nil, api.Errorf(api.CodeUsage, "%s applies to a single service, but %s is a group; its services are %s", r.Action, group, strings.Join(names, ", "))
 	}
-	out := &api.Outcome{Service: r.Service, Text: subject + " " + done, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode status"}}
-	plan := &api.Plan{Order: r.Action + " of " + subject, Risk: api.NoReplicaAffected, ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime}
-	if err := b.HeldHere(r.Action, names[0]); err != nil {
+	out := &api.Outcome{Service: r.Service, Text: subject + " " + done, OutageMs: api.NotKnown, ReadyMs: api.NotKnown, Next: []string{"hanode status"}}
+	plan := &api.Plan{Order: r.Action + " of " + subject, Risk: api.NoReplicaAffected, ExpectedMs: api.NotKnown, OutageMs: api.NotKnown}
+	if err := b.Commits.HeldHere(r.Action, names[0]); err != nil {
 		if r.Action != api.ActionStart && r.Action != api.ActionClear {
 			return nil, err
 		}
 		out.Text = subject + " may start when it moves to this site"
 	}
-	if i := slices.IndexFunc(names, func(name string) bool { return b.TenantOf(name).Stopped }); i >= 0 && r.Action == api.ActionRestart {
+	if i := slices.IndexFunc(names, func(name string) bool { return b.Cluster.Snapshot().Tenant(name).Stopped }); i >= 0 && r.Action == api.ActionRestart {
 		return nil, api.Refusal("restart of "+subject+" refused", names[i]+" is stopped, and a restart would start it", "hanode service start "+names[i]+", or restart the services one by one")
 	}
 	for _, action := range actions {
@@ -85,12 +81,12 @@ func (b *Orders) group(ctx context.Context, r api.ServiceRequest, members []*clu
 	for i := range plan.Steps {
 		plan.Steps[i].N, plan.Steps[i].Of = i+1, len(plan.Steps)
 	}
-	return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
+	return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 }
 
 // abandonRestart starts a group again after the stop of its restart has failed or was interrupted. The stop itself can
 // interrupt the command, if the operator is connected through a virtual IP of the group.
-func (b *Orders) abandonRestart(ctx context.Context, r api.ServiceRequest, names []string, cause error) error {
+func (b *Handlers) abandonRestart(ctx context.Context, r api.ServiceRequest, names []string, cause error) error {
 	failure := *api.AsError(cause)
 	failure.Do = "the restart was canceled, and the services that had stopped are starting again; see hanode status"
 	if _, err := b.recordForAll(ctx, r.Order, api.ActionStart, names); err != nil {
@@ -103,7 +99,7 @@ func (b *Orders) abandonRestart(ctx context.Context, r api.ServiceRequest, names
 const recordWithin = time.Minute
 
 // recordForAll records an action for each member, even if the command is interrupted. The cluster keeps the order.
-func (b *Orders) recordForAll(ctx context.Context, o api.Order, action string, names []string) (outcomes []*api.Outcome, _ error) {
+func (b *Handlers) recordForAll(ctx context.Context, o api.Order, action string, names []string) (outcomes []*api.Outcome, _ error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordWithin)
 	defer cancel()
 	o.Base = 0 // it was checked, and the first entry changes it
@@ -119,21 +115,21 @@ func (b *Orders) recordForAll(ctx context.Context, o api.Order, action string, n
 
 // eachMember records an action for all members before it waits for any, so that an interrupted command still takes
 // effect for the whole group.
-func (b *Orders) eachMember(ctx context.Context, r api.ServiceRequest, action string, names []string, p api.Progress) ([]*api.Outcome, error) {
+func (b *Handlers) eachMember(ctx context.Context, r api.ServiceRequest, action string, names []string, p api.Progress) ([]*api.Outcome, error) {
 	r.Action, r.Base = action, 0
 	outcomes, err := b.recordForAll(ctx, r.Order, action, names)
 	if err != nil {
 		return nil, err
 	}
 	for i, name := range names {
-		if r.Service = name; r.Plan || b.HeldHere(action, name) != nil {
+		if r.Service = name; r.Plan || b.Commits.HeldHere(action, name) != nil {
 			continue
 		}
 		out, err := b.awaitAction(ctx, r, outcomes[i], p)
 		if err != nil {
 			return nil, err
 		}
-		desk.TellStep(p, "%s", out.Text)
+		commit.TellStep(p, "%s", out.Text)
 	}
 	return outcomes, nil
 }

@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 )
 
 // What an operator wants of a service at a time, or for a time.
@@ -24,14 +23,14 @@ import (
 const farthest = 366 * 24 * time.Hour
 
 // later carries out the actions of a ServiceRequest that are about another time than now.
-func (b *Orders) later(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+func (b *Handlers) later(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	m := b.moving(r.Service, "")
 	switch {
 	case m.No == 0:
-		return nil, desk.NoService(r.Service)
+		return nil, api.NoService(r.Service)
 	case m.Everywhere:
 		return nil, api.Errorf(api.CodeUsage, "%s runs on all of its nodes; to change them, run hanode spec edit", r.Service)
 	case r.Node != "" && !slices.Contains(m.Nodes, r.Node):
@@ -54,13 +53,11 @@ func (b *Orders) later(ctx context.Context, r api.ServiceRequest, p api.Progress
 
 func clockTime(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04") }
 
-func (b *Orders) arranged(service string) *state.Appointment {
-	return member.Ask(b.Member, func(c *decide.Core) *state.Appointment {
-		if s := c.State().ServiceByName(service); s != nil {
-			return s.Appointment
-		}
-		return nil
-	})
+func (b *Handlers) arranged(service string) *state.Appointment {
+	if s := b.Cluster.Snapshot().State().ServiceByName(service); s != nil {
+		return s.Appointment
+	}
+	return nil
 }
 
 // oneStep is the plan of a command that does one thing.
@@ -69,29 +66,31 @@ func oneStep(text string) *api.Plan {
 }
 
 // done shows the plan, or has the command committed.
-func (b *Orders) done(ctx context.Context, r api.ServiceRequest, steps *api.Plan, text string, cmd *state.Command) (*api.Outcome, error) {
+func (b *Handlers) done(ctx context.Context, r api.ServiceRequest, steps *api.Plan, text string, cmd *state.Command) (*api.Outcome, error) {
 	if r.Plan {
 		steps.Risk = cmp.Or(steps.Risk, api.NoReplicaAffected)
-		return &api.Outcome{Service: r.Service, Plan: b.Based(steps)}, nil
+		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(steps)}, nil
 	}
-	if _, err := b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
+	if _, err := b.Commits.Commit(ctx, commit.Signed(r.Order, cmd)); err != nil {
 		return nil, err
 	}
 	return &api.Outcome{Service: r.Service, Text: text, Next: []string{"hanode status"}, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 }
 
 // avoid keeps a service off a node, and returns when it is not active there.
-func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p api.Progress) (*api.Outcome, error) {
-	left := member.Ask(b.Member, func(c *decide.Core) (out []string) {
-		s := c.State().ServiceByName(r.Service)
-		off := c.State().Avoids(s, time.Now().UnixMilli())
-		for _, n := range m.Nodes {
-			if o := c.State().MemberByName(n); n != r.Node && o != nil && !off.Has(o.No) {
-				out = append(out, n)
-			}
+func (b *Handlers) avoid(ctx context.Context, r api.ServiceRequest, m moving, p api.Progress) (*api.Outcome, error) {
+	var left []string
+	c := b.Cluster.Snapshot()
+	s := c.State().ServiceByName(r.Service)
+	if s == nil {
+		return nil, api.NoService(r.Service)
+	}
+	off := c.State().Avoids(s, time.Now().UnixMilli())
+	for _, n := range m.Nodes {
+		if o := c.State().MemberByName(n); n != r.Node && o != nil && !off.Has(o.No) {
+			left = append(left, n)
 		}
-		return out
-	})
+	}
 	there := m.Holder != nil && m.Holder.Name == r.Node && !m.Stopped
 	switch {
 	case r.Node == "":
@@ -116,7 +115,7 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 		}
 		steps.Warnings = append(steps.Warnings, warnings...)
 		if r.Plan {
-			steps.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: r.Node, To: m.to.Name})
+			steps.Risk = b.Replicas.MoveRisk(ctx, inventory.Move{Service: r.Service, From: r.Node, To: m.to.Name})
 		}
 	}
 	steps.Steps = append(steps.Steps, api.Step{N: len(steps.Steps) + 1, Of: len(steps.Steps) + 1, Text: steps.Order})
@@ -127,11 +126,11 @@ func (b *Orders) avoid(ctx context.Context, r api.ServiceRequest, m moving, p ap
 	if err != nil || r.Plan || !there {
 		return out, err
 	}
-	return out, b.UntilService(ctx, r.Service, p, func(s *api.Service) bool { return s.Active != "" && s.Active != r.Node })
+	return out, b.Reporter.UntilService(ctx, r.Service, p, func(s *api.Service) bool { return s.Active != "" && s.Active != r.Node })
 }
 
 // arrange notes a switchover for a time. It goes to a node by name, so that a move in between does not turn it round.
-func (b *Orders) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*api.Outcome, error) {
+func (b *Handlers) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*api.Outcome, error) {
 	to, ahead := r.Node, time.Until(r.At.Time)
 	for _, n := range m.Nodes {
 		if to == "" && m.to != nil {
@@ -157,10 +156,10 @@ func (b *Orders) arrange(ctx context.Context, r api.ServiceRequest, m moving) (*
 }
 
 // KeepAppointments carries out switchovers that were arranged for a time, until ctx ends: those of services that are active here. While none is arranged it sleeps.
-func (b *Orders) KeepAppointments(ctx context.Context) {
+func (b *Handlers) KeepAppointments(ctx context.Context) {
 	for ctx.Err() == nil {
 		var all []state.Appointment
-		b.Cfg.News.Wait(ctx, func() bool {
+		b.News.Wait(ctx, func() bool {
 			all = b.appointments()
 			return len(all) > 0
 		})
@@ -175,18 +174,18 @@ func (b *Orders) KeepAppointments(ctx context.Context) {
 }
 
 // appointments are those that nobody has kept or missed yet.
-func (b *Orders) appointments() []state.Appointment {
-	return member.Ask(b.Member, func(c *decide.Core) (out []state.Appointment) {
-		for i := range c.State().Services {
-			if a := c.State().Services[i].Appointment; a != nil && a.Missed == "" {
-				out = append(out, *a)
-			}
+func (b *Handlers) appointments() []state.Appointment {
+	var out []state.Appointment
+	c := b.Cluster.Snapshot()
+	for i := range c.State().Services {
+		if a := c.State().Services[i].Appointment; a != nil && a.Missed == "" {
+			out = append(out, *a)
 		}
-		return out
-	})
+	}
+	return out
 }
 
-func (b *Orders) keep(ctx context.Context, a state.Appointment) {
+func (b *Handlers) keep(ctx context.Context, a state.Appointment) {
 	m := b.moving(a.Service, a.To)
 	active := ""
 	if m.Heard && m.Holder != nil {
@@ -196,7 +195,7 @@ func (b *Orders) keep(ctx context.Context, a state.Appointment) {
 		return // it is the active's business; of one that nobody has, everybody says what became of it, and the first word counts
 	}
 	end := func(missed string) {
-		_, err := b.Commit(ctx, &state.Command{Who: "policy", Appointment: &state.Appointment{Service: a.Service, At: a.At, Missed: missed}})
+		_, err := b.Commits.Commit(ctx, &state.Command{Who: "policy", Appointment: &state.Appointment{Service: a.Service, At: a.At, Missed: missed}})
 		if e := (*api.Error)(nil); errors.As(err, &e) && e.Code != api.CodeRefused { // refused: another node has noted it
 			b.Log.Warn("cannot record the result of a scheduled switchover yet", "service", a.Service, "err", err)
 		}

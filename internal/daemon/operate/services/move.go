@@ -15,13 +15,14 @@ import (
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // moving is what a planned move begins with, as this node sees it.
 type moving struct {
-	desk.Tenant
+	snapshot.Tenant
 	epoch   cluster.Epoch
 	leads   string
 	to      *plan.Member
@@ -30,44 +31,43 @@ type moving struct {
 	fenced  bool // the service requires fencing
 }
 
-func (b *Orders) moving(service, to string) moving {
-	return member.Ask(b.Member, func(c *decide.Core) moving {
-		m := moving{Tenant: desk.TenantOf(c, service), leads: c.State().MemberName(c.Leader())}
-		s := c.State().ServiceByName(service)
-		if s == nil {
-			return m
-		}
-		m.epoch, m.fenced = s.Lock.Epoch, s.Lock.Required
-		view := c.View(b.Member.Now(), time.Now().UnixMilli())
-		view.Self = s.Lock.Holder.Node
-		if l, ok := c.Look(view, s.No); ok {
-			m.to, m.refusal = view.Switchover(l.Facts, to)
-			m.cold = m.to != nil && l.Facts.Spec != nil && l.Facts.Spec.Hot() && !l.Facts.Reports[m.to.No].Ready
-		}
+func (b *Handlers) moving(service, to string) moving {
+	c := b.Cluster.Detail(service)
+	m := moving{Tenant: c.Tenant(service), leads: c.State().MemberName(c.Leader())}
+	s := c.State().ServiceByName(service)
+	if s == nil {
 		return m
-	})
+	}
+	m.epoch, m.fenced = s.Lock.Epoch, s.Lock.Required
+	view := c.View()
+	view.Self = s.Lock.Holder.Node
+	if l, ok := c.Look(s.No); ok {
+		m.to, m.refusal = view.Switchover(l.Facts, to)
+		m.cold = m.to != nil && l.Facts.Spec != nil && l.Facts.Spec.Hot() && !l.Facts.Reports[m.to.No].Ready
+	}
+	return m
 }
 
 // move is a planned move: it is carried out by the active, which alone judges it if it can be asked.
-func (b *Orders) move(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere(kind, r.Service)); err != nil {
+func (b *Handlers) move(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	if err := cmp.Or(b.Commits.CheckBase(ctx, r.Order), b.Commits.HeldHere(kind, r.Service)); err != nil {
 		return nil, err
 	}
 	if r.Plan {
-		if err := b.NoQuorum(); err != nil {
+		if err := b.Commits.NoQuorum(); err != nil {
 			return nil, err
 		}
 	}
-	out, err := desk.Persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
+	out, err := commit.Persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
 	return out, moveError(err, r.Service)
 }
 
-func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	began := time.Now()
 	m := b.moving(r.Service, r.To)
 	switch {
 	case m.No == 0:
-		return nil, desk.NoService(r.Service)
+		return nil, api.NoService(r.Service)
 	case r.To != "" && !slices.Contains(m.Nodes, r.To):
 		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s; choose one of %s", r.To, r.Service, strings.Join(m.Nodes, ", "))
 	case m.Heard && !m.Here && !r.Plan && r.Via == "" && m.fenced:
@@ -91,8 +91,8 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 		if m.cold {
 			plan.Warnings = append(plan.Warnings, "the hot standby on "+m.to.Name+" is not ready, so the outage also includes the time that it needs to start")
 		}
-		plan.Risk = b.MoveRisk(ctx, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
-		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
+		plan.Risk = b.Replicas.MoveRisk(ctx, inventory.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
+		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	case !m.Here && r.Via != "":
 		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s; see hanode status", r.Service, b.Self)
 	case !m.Here:
@@ -107,7 +107,7 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 	if m.fenced {
 		b.recordRequest(ctx, m, kind, r)
 	}
-	d, err := b.Cfg.Move(ctx, &decide.Order{Service: m.No, To: m.to.Name, What: kind, By: r.Who, Reason: r.Reason})
+	d, err := b.StartMove(ctx, &decide.Order{Service: m.No, To: m.to.Name, What: kind, By: r.Who, Reason: r.Reason})
 	if err != nil {
 		return nil, err
 	}
@@ -115,17 +115,17 @@ func (b *Orders) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p
 }
 
 // verifyTarget runs the checks of hanode verify that can refuse a move. A failover is not verified, because its active node is unhealthy.
-func (b *Orders) verifyTarget(ctx context.Context, kind string, r api.MoveRequest, m moving, p api.Progress) (warnings []string, _ error) {
+func (b *Handlers) verifyTarget(ctx context.Context, kind string, r api.MoveRequest, m moving, p api.Progress) (warnings []string, _ error) {
 	if kind == "failover" || m.Holder == nil || m.to == nil {
 		return nil, nil
 	}
-	return b.VerifyMoves(ctx, r.Order, kind+" of "+r.Service+" to "+m.to.Name, p, desk.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
+	return b.Verifier.VerifyMoves(ctx, r.Order, kind+" of "+r.Service+" to "+m.to.Name, p, inventory.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
 }
 
 func moveError(err error, service string) error {
 	switch {
 	case err == nil, errors.As(err, new(*api.Error)), errors.As(err, new(*plan.Refusal)):
-		return desk.RefusalOf(err)
+		return commit.RefusalOf(err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return api.Errorf(api.CodeTimeout, "the move of %s has not finished yet; to see its state, run hanode explain %s", service, service)
 	}
@@ -147,39 +147,38 @@ const timeLine = 2 * time.Second
 
 // moved waits until the service is served by the node that it was given to (to; "": any), and its time line is in the log. One that ended elsewhere, or runs nowhere, is an error.
 // One that is still starting after the time starting is not.
-func (b *Orders) moved(ctx context.Context, service, to string, before cluster.Epoch, d decide.OrderDone, began time.Time, starting time.Duration, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) moved(ctx context.Context, service, to string, before cluster.Epoch, d decide.OrderDone, began time.Time, starting time.Duration, p api.Progress) (*api.Outcome, error) {
 	out := &api.Outcome{Service: service, Epoch: uint64(d.Epoch), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}
 	var last *state.Decision
 	told := func() (yes bool) {
-		_ = b.Member.On(func(c *decide.Core) {
-			s := c.State().ServiceByName(service)
-			if s == nil || s.Lock.Epoch <= before {
-				return
-			}
-			if sv := c.State().Compiled().Service(service); sv != nil {
-				out.NoVIP = len(sv.VIPs) == 0
-			}
-			if dec := c.State().Decision(s.LastMove); dec != nil {
-				one := *dec
-				last = &one
-				out.Decision, out.From, out.To, out.Epoch = desk.DecisionID(dec.ID), dec.From, dec.To, uint64(dec.EpochTo)
-				out.OutageMs, out.ReadyMs = desk.MillisOr(dec.OutageMs), desk.MillisOr(dec.ReadyMs)
-				yes = dec.OutageMs != 0 || dec.Outcome != ""
-			}
-		})
+		c := b.Cluster.Snapshot()
+		s := c.State().ServiceByName(service)
+		if s == nil || s.Lock.Epoch <= before {
+			return false
+		}
+		if sv := c.State().Compiled().Service(service); sv != nil {
+			out.NoVIP = len(sv.VIPs) == 0
+		}
+		if dec := c.State().Decision(s.LastMove); dec != nil {
+			one := *dec
+			last = &one
+			out.Decision, out.From, out.To, out.Epoch = api.DecisionID(dec.ID), dec.From, dec.To, uint64(dec.EpochTo)
+			out.OutageMs, out.ReadyMs = api.MillisOr(dec.OutageMs), api.MillisOr(dec.ReadyMs)
+			yes = dec.OutageMs != 0 || dec.Outcome != ""
+		}
 		return yes
 	}
 	wait, cancel := context.WithTimeout(ctx, timeLine)
 	defer cancel()
-	b.Cfg.News.Wait(wait, told)
+	b.News.Wait(wait, told)
 	ended, err := b.Settled(ctx, service, starting, p)
 	if err != nil {
-		return nil, desk.NotYet(err, out.Decision)
+		return nil, commit.NotYet(err, out.Decision)
 	}
 	if told(); ended.State == api.StateActive { // the time at which it became ready follows in a moment
 		wait, cancel := context.WithTimeout(ctx, timeLine)
 		defer cancel()
-		b.Cfg.News.Wait(wait, func() bool { return told() && out.ReadyMs >= 0 })
+		b.News.Wait(wait, func() bool { return told() && out.ReadyMs >= 0 })
 	} else if ended.State == api.StateStarting && ended.Active == out.To && out.ReadyMs >= 0 {
 		ended.State = api.StateActive // it became ready after the last look
 	}
@@ -207,7 +206,7 @@ func endedOtherwise(service, to string, now *api.Service, last *state.Decision) 
 		e.What = fmt.Sprintf("%s failed to start on %s and is now on %s", service, to, now.Active)
 	}
 	if last != nil && last.To != to {
-		e.Why, e.Decision = last.Sentence, desk.DecisionID(last.ID)
+		e.Why, e.Decision = last.Sentence, api.DecisionID(last.ID)
 	}
 	return e
 }
@@ -216,7 +215,7 @@ func endedOtherwise(service, to string, now *api.Service, last *state.Decision) 
 func withoutActiveNode(service string, now *api.Service, last *state.Decision) error {
 	e := &api.Error{Code: api.CodeFailed, What: service + " is not running", Why: cmp.Or(now.Note, "it has no active node"), Do: "hanode explain " + service}
 	if last != nil {
-		e.Decision = desk.DecisionID(last.ID)
+		e.Decision = api.DecisionID(last.ID)
 	}
 	if now.State == api.StateHeld {
 		e.Why, e.Do = "it has no active node, and has reached its failover limit", "check hanode status, then run hanode service clear "+service
@@ -228,25 +227,24 @@ func withoutActiveNode(service string, now *api.Service, last *state.Decision) e
 const startsWhile = 300 * time.Millisecond
 
 // Settled waits until a service runs, or has failed and stays so, or has been starting for a time; 0: for as long as it takes.
-func (b *Orders) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
+func (b *Handlers) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
 	var out *api.Service
 	w := settling{vacancy: vacantLasts, starting: starting}
-	_ = b.Member.On(func(c *decide.Core) {
-		w.vacancy += 2 * c.State().Timing().TTL
-		s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
-		if s != nil && spec != nil && s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != c.Self() && !c.Alive(s.Lock.Holder.Node) {
-			w.vacancy += spec.ColdStartWait // the group waits for it
-		}
-	})
-	err := b.UntilService(ctx, service, p, func(s *api.Service) bool {
+	c := b.Cluster.Snapshot()
+	w.vacancy += 2 * c.State().Timing().TTL
+	s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
+	if s != nil && spec != nil && s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != c.Self() && !c.Alive(s.Lock.Holder.Node) {
+		w.vacancy += spec.ColdStartWait // the group waits for it
+	}
+	err := b.Reporter.UntilService(ctx, service, p, func(s *api.Service) bool {
 		out = s
 		return w.over(s, time.Now())
 	})
 	if err == nil && out == nil {
-		return nil, desk.NoService(service) // it was deleted meanwhile
+		return nil, api.NoService(service) // it was deleted meanwhile
 	}
 	if err == nil && out.State == api.StateFailed && out.Note == "" { // its active knows why, and may be another node
-		if st, e := b.Status(ctx, api.StatusQuery{}); e == nil && st.Service(service) != nil {
+		if st, e := b.Reporter.Status(ctx, api.StatusQuery{}); e == nil && st.Service(service) != nil {
 			out = st.Service(service)
 		}
 	}
@@ -254,8 +252,8 @@ func (b *Orders) Settled(ctx context.Context, service string, starting time.Dura
 }
 
 // passOn asks the active to carry an order out.
-func (b *Orders) passOn(ctx context.Context, m *state.Member, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	c := b.Forward(m)
+func (b *Handlers) passOn(ctx context.Context, m *state.Member, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	c := b.Peers.Forward(m)
 	defer c.Close()
 	r.SkipVerify = r.SkipVerify && m.Level >= state.KnowsMachines // an older member verifies nothing, and refuses the key
 	switch kind {
@@ -267,7 +265,7 @@ func (b *Orders) passOn(ctx context.Context, m *state.Member, kind string, r api
 	return api.OpSwitchover.Call(ctx, c, r, p)
 }
 
-func (b *Orders) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	began := time.Now()
 	out, err := b.move(ctx, "switchover", r, p)
 	if err != nil {
@@ -277,8 +275,8 @@ func (b *Orders) Switchover(ctx context.Context, r api.MoveRequest, p api.Progre
 }
 
 // Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
-func (b *Orders) Failover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.HeldHere("failover", r.Service)); err != nil {
+func (b *Handlers) Failover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	if err := cmp.Or(b.Commits.CheckBase(ctx, r.Order), b.Commits.HeldHere("failover", r.Service)); err != nil {
 		return nil, err
 	}
 	if r.RestartFirstMs != 0 {
@@ -296,23 +294,22 @@ func (b *Orders) Failover(ctx context.Context, r api.MoveRequest, p api.Progress
 }
 
 // Failback returns a service, or all, to the first node of its list.
-func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	type home struct{ service, node string }
-	homes := member.Ask(b.Member, func(c *decide.Core) (out []home) {
-		for i := range c.State().Services {
-			s := &c.State().Services[i]
-			sp := c.State().Compiled().Service(s.Name)
-			if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && (s.Stopped || s.Lock.Ticket.Elsewhere()) {
-				continue
-			}
-			if !r.All || c.State().MemberName(s.Lock.Holder.Node) != sp.Nodes[0] {
-				out = append(out, home{s.Name, sp.Nodes[0]})
-			}
+	var homes []home
+	c := b.Cluster.Snapshot()
+	for i := range c.State().Services {
+		s := &c.State().Services[i]
+		sp := c.State().Compiled().Service(s.Name)
+		if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && (s.Stopped || s.Lock.Ticket.Elsewhere()) {
+			continue
 		}
-		return out
-	})
+		if !r.All || c.State().MemberName(s.Lock.Holder.Node) != sp.Nodes[0] {
+			homes = append(homes, home{s.Name, sp.Nodes[0]})
+		}
+	}
 	if len(homes) == 0 && !r.All {
-		return nil, desk.NoService(r.Service)
+		return nil, api.NoService(r.Service)
 	}
 	if len(homes) == 0 {
 		return &api.Outcome{Text: "every running service is already on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
@@ -331,12 +328,12 @@ func (b *Orders) Failback(ctx context.Context, r api.MoveRequest, p api.Progress
 	if r.Plan {
 		out := joinPlans(moves)
 		if len(moves) > 1 {
-			var all []desk.Move
+			var all []inventory.Move
 			for _, h := range homes {
-				t := b.TenantOf(h.service)
-				all = append(all, desk.Move{Service: h.service, From: t.Name(), To: h.node})
+				t := b.Cluster.Snapshot().Tenant(h.service)
+				all = append(all, inventory.Move{Service: h.service, From: t.Name(), To: h.node})
 			}
-			out.Plan.Risk = b.MoveRisk(ctx, all...)
+			out.Plan.Risk = b.Replicas.MoveRisk(ctx, all...)
 		}
 		return out, nil
 	}

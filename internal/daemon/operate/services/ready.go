@@ -17,7 +17,7 @@ const readyWithin = 10 * time.Minute
 //
 // A service that is still starting when its start_timeout or readyWithin has passed is not an error: the move is done, and
 // scripts follow it with "hanode wait". Only the node that took the command waits, so that several services start in parallel.
-func (b *Orders) untilReady(ctx context.Context, o api.Order, began time.Time, p api.Progress, moves ...*api.Outcome) (*api.Outcome, error) {
+func (b *Handlers) untilReady(ctx context.Context, o api.Order, began time.Time, p api.Progress, moves ...*api.Outcome) (*api.Outcome, error) {
 	last := moves[len(moves)-1]
 	if o.Plan || o.Via != "" || !api.WaitsUntilReady(ctx) {
 		return last, nil
@@ -39,7 +39,7 @@ func (b *Orders) untilReady(ctx context.Context, o api.Order, began time.Time, p
 			told = true
 		}
 		// UntilService fails after Patience, so the wait for a slow start has to end first.
-		bound := max(min(readyWithin-time.Since(began), b.Patience(m.Service)-30*time.Second), startsWhile)
+		bound := max(min(readyWithin-time.Since(began), b.Reporter.Patience(m.Service)-30*time.Second), startsWhile)
 		var err error
 		if last, err = b.moved(ctx, m.Service, m.To, cluster.Epoch(m.Epoch-1), decide.OrderDone{Epoch: cluster.Epoch(m.Epoch)}, began, bound, p); err != nil {
 			return nil, err

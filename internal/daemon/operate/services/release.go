@@ -4,34 +4,31 @@ import (
 	"context"
 	"time"
 
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
 // awaitRelease waits until no node may use the shared resources of a stopped service, because an operator will then consider its disks free.
-func (b *Orders) awaitRelease(ctx context.Context, service string, p api.Progress) error {
+func (b *Handlers) awaitRelease(ctx context.Context, service string, p api.Progress) error {
 	var node string
 	var limit time.Duration
 	released := func() bool {
-		node = member.Ask(b.Member, func(c *decide.Core) string {
-			s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
-			if s == nil || spec == nil || !s.Stopped || s.Lock.Unclean.Node == 0 {
-				return ""
-			}
-			limit = spec.CleanupTime()
-			return c.State().MemberName(s.Lock.Unclean.Node)
-		})
-		return node == ""
+		c := b.Cluster.Snapshot()
+		s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
+		if s == nil || spec == nil || !s.Stopped || s.Lock.Unclean.Node == 0 {
+			return true
+		}
+		limit = spec.CleanupTime()
+		node = c.State().MemberName(s.Lock.Unclean.Node)
+		return false
 	}
 	if released() {
 		return nil
 	}
-	desk.TellStep(p, "waiting until %s has released the shared resources of %s", node, service)
+	commit.TellStep(p, "waiting until %s has released the shared resources of %s", node, service)
 	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if b.Cfg.News.Wait(wait, released) {
+	if b.News.Wait(wait, released) {
 		return nil
 	}
 	return &api.Error{Code: api.CodeFailed, What: service + " is stopped, but " + node + " may still use its shared resources", Why: node + " has not reported that it has released them",

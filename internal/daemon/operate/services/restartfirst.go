@@ -9,14 +9,14 @@ import (
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
 // maxRestartFirst bounds the restart that precedes a failover.
 const maxRestartFirst = time.Hour
 
 // failoverAfterRestart restarts the service on its active node, and fails over only if it does not become healthy there in time.
-func (b *Orders) failoverAfterRestart(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) failoverAfterRestart(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	limit := r.RestartFirstMs.D()
 	if limit < time.Second || limit > maxRestartFirst {
 		return nil, api.Errorf(api.CodeUsage, "the time limit for the restart is %s, but must be between 1s and %s", limit, maxRestartFirst)
@@ -30,7 +30,7 @@ func (b *Orders) failoverAfterRestart(ctx context.Context, r api.MoveRequest, p 
 		return b.planRestartFirst(ctx, r, m, limit, p)
 	}
 	from := m.Name()
-	desk.TellStep(p, "restarting %s on %s", r.Service, from)
+	commit.TellStep(p, "restarting %s on %s", r.Service, from)
 	r.Base = 0 // it was checked, and the restart changes it
 	attempt, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -45,14 +45,14 @@ func (b *Orders) failoverAfterRestart(ctx context.Context, r api.MoveRequest, p 
 		out.Text = fmt.Sprintf("%s is healthy on %s after a restart, so it was not moved", r.Service, from)
 		return out, nil
 	case errors.Is(attempt.Err(), context.DeadlineExceeded):
-		desk.TellStep(p, "%s did not become healthy on %s within %s; failing over", r.Service, from, limit)
+		commit.TellStep(p, "%s did not become healthy on %s within %s; failing over", r.Service, from, limit)
 	default:
-		desk.TellStep(p, "the restart on %s did not help (%s); failing over", from, api.AsError(err).What)
+		commit.TellStep(p, "the restart on %s did not help (%s); failing over", from, api.AsError(err).What)
 	}
 	return b.Failover(ctx, r, p)
 }
 
-func (b *Orders) planRestartFirst(ctx context.Context, r api.MoveRequest, m moving, limit time.Duration, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) planRestartFirst(ctx context.Context, r api.MoveRequest, m moving, limit time.Duration, p api.Progress) (*api.Outcome, error) {
 	out, err := b.Failover(ctx, r, p)
 	if m.refusal != nil { // the restart is still possible
 		out, err = b.Desire(ctx, r.Order, r.Service, "restart", 0)

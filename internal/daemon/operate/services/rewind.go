@@ -12,13 +12,12 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // RewindTo plans a rewind, commits the request, and follows it to its end. The rewind does not depend on this call once the log has the request.
-func (b *Orders) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Progress) (*api.Outcome, error) {
 	began := time.Now()
 	switch {
 	case strings.TrimSpace(r.When) == "":
@@ -26,7 +25,7 @@ func (b *Orders) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Prog
 	case r.Local && (!r.Plan || r.Via == ""):
 		return nil, api.Errorf(api.CodeUsage, "the field local is only for requests between nodes; use the field node to choose an archive")
 	}
-	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.NoQuorum()); err != nil {
+	if err := cmp.Or(b.Commits.CheckBase(ctx, r.Order), b.Commits.NoQuorum()); err != nil {
 		return nil, err
 	}
 	s := b.rewindable(r.Service)
@@ -38,12 +37,12 @@ func (b *Orders) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Prog
 		return nil, err
 	}
 	if r.Plan {
-		return &api.Outcome{Service: r.Service, Plan: b.Based(plan)}, nil
+		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	}
 	if err := b.requestRewind(ctx, &r, &s, plan.Rewind); err != nil {
 		return nil, err
 	}
-	desk.TellStep(p, "rewinding %s to %s on %s", r.Service, pointText(&plan.Rewind.Point), plan.Rewind.Point.Node)
+	commit.TellStep(p, "rewinding %s to %s on %s", r.Service, pointText(&plan.Rewind.Point), plan.Rewind.Point.Node)
 	result, err := b.rewindResult(ctx, r.Service, plan.Rewind.Number)
 	if err != nil {
 		return nil, err
@@ -55,31 +54,27 @@ func (b *Orders) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Prog
 	return out, err
 }
 
-func (b *Orders) requestRewind(ctx context.Context, r *api.RewindToRequest, s *rewindable, plan *api.RewindPlan) error {
-	node := member.Ask(b.Member, func(c *decide.Core) cluster.MemberNo {
-		if m := c.State().MemberByName(plan.Point.Node); m != nil {
-			return m.No
-		}
-		return 0 // the log refuses it
-	})
+func (b *Handlers) requestRewind(ctx context.Context, r *api.RewindToRequest, s *rewindable, plan *api.RewindPlan) error {
+	var node cluster.MemberNo // the log refuses 0
+	if m := b.Cluster.Snapshot().State().MemberByName(plan.Point.Node); m != nil {
+		node = m.No
+	}
 	to := plan.Point.Position
-	_, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{Rewind: &state.Rewind{Service: r.Service, Request: &state.RewindRequest{
+	_, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{Rewind: &state.Rewind{Service: r.Service, Request: &state.RewindRequest{
 		Number: plan.Number, Epoch: s.epoch, Node: node, Point: pointText(&plan.Point),
 		ToEpoch: cluster.Epoch(to.Epoch), ToGen: cluster.Generation(to.Generation), ToSeq: to.Sequence}}}))
 	return err
 }
 
 // rewindResult waits for the result of a rewind, and returns an error unless the service was rewound.
-func (b *Orders) rewindResult(ctx context.Context, service string, number uint64) (cluster.RewindResult, error) {
+func (b *Handlers) rewindResult(ctx context.Context, service string, number uint64) (cluster.RewindResult, error) {
 	var now state.RewindRecord
-	ended := b.Cfg.News.Wait(ctx, func() bool {
-		return member.Ask(b.Member, func(c *decide.Core) bool {
-			s := c.State().ServiceByName(service)
-			if s != nil && s.Rewind != nil {
-				now = *s.Rewind
-			}
-			return s == nil || now.Request.Number > number || now.Request.Number == number && !now.Running()
-		})
+	ended := b.News.Wait(ctx, func() bool {
+		s := b.Cluster.Snapshot().State().ServiceByName(service)
+		if s != nil && s.Rewind != nil {
+			now = *s.Rewind
+		}
+		return s == nil || now.Request.Number > number || now.Request.Number == number && !now.Running()
 	})
 	explain := "hanode explain " + service
 	switch res := now.Result; {
@@ -101,13 +96,15 @@ func (b *Orders) rewindResult(ctx context.Context, service string, number uint64
 }
 
 // afterRewind waits until the service runs or is stopped again, and until the replicas have the rewind.
-func (b *Orders) afterRewind(ctx context.Context, service string, plan *api.RewindPlan, result *cluster.RewindResult, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) afterRewind(ctx context.Context, service string, plan *api.RewindPlan, result *cluster.RewindResult, p api.Progress) (*api.Outcome, error) {
 	done := fmt.Sprintf("%s was rewound to %s", service, pointText(&plan.Point))
 	out := &api.Outcome{Service: service, OutageMs: api.NotKnown, ReadyMs: api.NotKnown,
 		Rewound: &api.Rewound{Point: plan.Point, Undo: plan.Undo, Files: result.Files, Bytes: result.Bytes}}
 	var err error
-	if b.TenantOf(service).Stopped {
-		err = b.UntilService(ctx, service, nil, func(s *api.Service) bool { return s.State == api.StateStopped || !b.TenantOf(service).Stopped })
+	if b.Cluster.Snapshot().Tenant(service).Stopped {
+		err = b.Reporter.UntilService(ctx, service, nil, func(s *api.Service) bool {
+			return s.State == api.StateStopped || !b.Cluster.Snapshot().Tenant(service).Stopped
+		})
 		out.Text, out.Next = done+" and is still stopped", []string{"hanode service start " + service}
 	} else if moved, e := b.moved(ctx, service, "", result.Grant-1, decide.OrderDone{Epoch: result.Grant}, time.Now(), 0, p); e != nil {
 		err = e
@@ -138,13 +135,13 @@ func downAfterRewind(service, done, undo string, cause error) *api.Error {
 const replicaStall = 10 * time.Second
 
 // awaitRewindOnReplicas waits while reachable replicas catch up, and returns those that are not known to have the rewind.
-func (b *Orders) awaitRewindOnReplicas(ctx context.Context, service string, result *cluster.RewindResult, p api.Progress) (missing []string) {
+func (b *Handlers) awaitRewindOnReplicas(ctx context.Context, service string, result *cluster.RewindResult, p api.Progress) (missing []string) {
 	var furthest uint64
 	for since, told := time.Now(), false; ; told = true {
 		var waiting []string
 		var progress uint64
 		missing = nil
-		for _, r := range b.Inventory(ctx, service).Replicas {
+		for _, r := range b.Replicas.Inventory(ctx, service).Replicas {
 			if hasRewind(&r, result) {
 				continue
 			}
@@ -159,7 +156,7 @@ func (b *Orders) awaitRewindOnReplicas(ctx context.Context, service string, resu
 			return missing
 		}
 		if !told {
-			desk.TellStep(p, "waiting until the rewind has reached %s", strings.Join(waiting, ", "))
+			commit.TellStep(p, "waiting until the rewind has reached %s", strings.Join(waiting, ", "))
 		}
 		select {
 		case <-ctx.Done():

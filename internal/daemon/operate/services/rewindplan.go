@@ -13,11 +13,10 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/restorepoints"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/loss"
@@ -27,7 +26,7 @@ import (
 
 // rewindable is a service for which a rewind is requested, as this node sees it.
 type rewindable struct {
-	desk.Tenant
+	snapshot.Tenant
 	spec     *cluster.ServiceSpec
 	epoch    cluster.Epoch
 	last     state.RewindRecord
@@ -39,47 +38,46 @@ func refuseRewind(service, why, do string) error {
 	return api.Refusal("rewind of "+service+" refused", why, do)
 }
 
-func (b *Orders) rewindable(service string) rewindable {
-	return member.Ask(b.Member, func(c *decide.Core) rewindable {
-		st := c.State()
-		out, s := rewindable{Tenant: desk.TenantOf(c, service), obstacle: map[string]string{}}, st.ServiceByName(service)
-		if s == nil {
-			out.refusal = desk.NoService(service)
-			return out
-		}
-		out.spec, out.epoch = st.Compiled().Service(service), s.Lock.Epoch
-		if s.Rewind != nil {
-			out.last = *s.Rewind
-		}
-		view := c.View(b.Member.Now(), time.Now().UnixMilli())
-		look, _ := c.Look(view, s.No)
-		switch why, do := st.RewindRefusal(s); {
-		case why != "":
-			out.refusal = refuseRewind(service, why, do)
-		case out.spec.Rewind == nil:
-			out.refusal = refuseRewind(service, "the service has no rewind block, so it has no restore points", "add a rewind block and run hanode apply; restore points begin then")
-		case look.Moving:
-			out.refusal = refuseRewind(service, "the service is being moved or stopped", "wait until that has finished; see hanode status")
-		case !s.Stopped && !out.Here && !out.Heard:
-			out.refusal = refuseRewind(service, "the service has no active node, or its active node is unreachable", "hanode explain "+service)
-		default:
-			for _, name := range out.spec.ArchiveNodes() {
-				if m := st.MemberByName(name); m != nil {
-					out.obstacle[name] = view.RewindOn(look.Facts, m.No)
-				}
+func (b *Handlers) rewindable(service string) rewindable {
+	c := b.Cluster.Detail(service)
+	st := c.State()
+	out, s := rewindable{Tenant: c.Tenant(service), obstacle: map[string]string{}}, st.ServiceByName(service)
+	if s == nil {
+		out.refusal = api.NoService(service)
+		return out
+	}
+	out.spec, out.epoch = st.Compiled().Service(service), s.Lock.Epoch
+	if s.Rewind != nil {
+		out.last = *s.Rewind
+	}
+	view := c.View()
+	look, _ := c.Look(s.No)
+	switch why, do := st.RewindRefusal(s); {
+	case why != "":
+		out.refusal = refuseRewind(service, why, do)
+	case out.spec.Rewind == nil:
+		out.refusal = refuseRewind(service, "the service has no rewind block, so it has no restore points", "add a rewind block and run hanode apply; restore points begin then")
+	case look.Moving:
+		out.refusal = refuseRewind(service, "the service is being moved or stopped", "wait until that has finished; see hanode status")
+	case !s.Stopped && !out.Here && !out.Heard:
+		out.refusal = refuseRewind(service, "the service has no active node, or its active node is unreachable", "hanode explain "+service)
+	default:
+		for _, name := range out.spec.ArchiveNodes() {
+			if m := st.MemberByName(name); m != nil {
+				out.obstacle[name] = view.RewindOn(look.Facts, m.No)
 			}
 		}
-		return out
-	})
+	}
+	return out
 }
 
 // planRewind chooses the node and estimates the rewind. The active node does that, because it alone knows of a move that is being prepared.
-func (b *Orders) planRewind(ctx context.Context, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
+func (b *Handlers) planRewind(ctx context.Context, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
 	r.Plan = true
 	if r.Local {
 		return b.planRewindHere(ctx, r, s)
 	}
-	when, err := desk.ParseWhen(api.PointQuery{Service: r.Service, When: r.When, Timezone: r.Timezone})
+	when, err := restorepoints.ParseWhen(api.PointQuery{Service: r.Service, When: r.When, Timezone: r.Timezone})
 	if err == nil {
 		r.When, err = absoluteWhen(r.When, when, r.Timezone)
 	}
@@ -87,11 +85,11 @@ func (b *Orders) planRewind(ctx context.Context, r api.RewindToRequest, s *rewin
 		return nil, err
 	}
 	if s.Heard && !s.Here && r.Via == "" {
-		return askPlan(ctx, b.Forward(s.Holder), r)
+		return askPlan(ctx, b.Peers.Forward(s.Holder), r)
 	}
 	archives := new(api.Archives)
 	if when.Bookmark != "" {
-		if archives, err = b.Archives(ctx, r.Service); err != nil {
+		if archives, err = b.Points.Archives(ctx, r.Service); err != nil {
 			return nil, err
 		}
 	}
@@ -148,14 +146,14 @@ func askPlan(ctx context.Context, c *api.Client, r api.RewindToRequest) (*api.Pl
 	return out.Plan, nil
 }
 
-func (b *Orders) planRewindOn(ctx context.Context, node string, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
+func (b *Handlers) planRewindOn(ctx context.Context, node string, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
 	if node == b.Self {
 		return b.planRewindHere(ctx, r, s)
 	}
-	if !b.IsHeard(node) {
+	if !b.Peers.IsHeard(node) {
 		return nil, errors.New("the node is unreachable")
 	}
-	c, err := b.Peer(node)
+	c, err := b.Peers.Peer(node)
 	if err != nil {
 		return nil, err
 	}
@@ -163,16 +161,16 @@ func (b *Orders) planRewindOn(ctx context.Context, node string, r api.RewindToRe
 }
 
 // planRewindHere compares a restore point in this node's archive with its replica.
-func (b *Orders) planRewindHere(ctx context.Context, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
-	found, err := b.ResolvePoint(ctx, api.PointQuery{Service: r.Service, When: r.When, Timezone: r.Timezone})
+func (b *Handlers) planRewindHere(ctx context.Context, r api.RewindToRequest, s *rewindable) (*api.Plan, error) {
+	found, err := b.Points.ResolvePoint(ctx, api.PointQuery{Service: r.Service, When: r.When, Timezone: r.Timezone})
 	if err != nil {
 		return nil, err
 	}
-	st, err := b.Recorder(r.Service).Status(ctx)
+	st, err := b.Points.Recorder(r.Service).Status(ctx)
 	if err == nil && st.Phase != archive.Recording {
 		err = errors.New("its archive is not recording, so the rewind could not be undone: " + cmp.Or(st.Why, string(st.Phase)))
 	}
-	sv := b.Cfg.Services.Service(r.Service)
+	sv := b.Local.Service(r.Service)
 	if err == nil && (sv == nil || sv.Copies() == nil) {
 		err = errors.New("it has no replica of the service")
 	}
@@ -191,7 +189,7 @@ func (b *Orders) planRewindHere(ctx context.Context, r api.RewindToRequest, s *r
 		return nil, refuseRewind(r.Service, err.Error(), "hanode rewind list "+r.Service)
 	}
 	number := nextRewindNumber(s.last.Request.Number, st.Bookmarks)
-	p := &api.Plan{Rewind: &api.RewindPlan{Point: b.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
+	p := &api.Plan{Rewind: &api.RewindPlan{Point: b.Points.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
 		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space}}
 	if st.Damaged != "" {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the archive on %s is damaged: %s. To use another node's archive, add --node", b.Self, st.Damaged))
@@ -267,10 +265,10 @@ func pointText(p *api.RestorePoint) string {
 }
 
 // completeRewindPlan adds the steps, the outage and the risk, and refuses a rewind that does not fit on a replica.
-func (b *Orders) completeRewindPlan(ctx context.Context, p *api.Plan, service string, s *rewindable) error {
+func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, service string, s *rewindable) error {
 	r := p.Rewind
 	node, point := r.Point.Node, pointText(&r.Point)
-	inv := b.Inventory(ctx, service)
+	inv := b.Replicas.Inventory(ctx, service)
 	if err := checkRewindSpace(s.spec, r, inv); err != nil {
 		return err
 	}

@@ -12,16 +12,16 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/local"
 )
 
 // Service starts, stops, restarts or clears a service, and returns when that is done.
-func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Service(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
 	if members := b.namedGroup(r); members != nil {
 		return b.group(ctx, r, members, p)
 	}
-	if r.WholeGroup && b.TenantOf(r.Service).No != 0 {
+	if r.WholeGroup && b.Cluster.Snapshot().Tenant(r.Service).No != 0 {
 		return nil, api.Errorf(api.CodeUsage, "%s is not in a group; run the command without --group", r.Service)
 	}
 	return b.oneService(ctx, r, p)
@@ -30,14 +30,14 @@ func (b *Orders) Service(ctx context.Context, r api.ServiceRequest, p api.Progre
 // wants are the words of the log for the actions.
 var wants = map[string]string{api.ActionStart: "run", api.ActionStop: "stop", api.ActionRestart: "restart", api.ActionClear: "clear"}
 
-func (b *Orders) oneService(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) oneService(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
 	switch r.Action {
 	case api.ActionAvoid, api.ActionAllow, api.ActionMoveAt, api.ActionMoveCancel:
 		return b.later(ctx, r, p)
 	}
 	want := wants[r.Action]
-	if err := b.HeldHere(r.Action, r.Service); err != nil {
-		if r.Action == api.ActionClear || r.Action == api.ActionStart && b.TenantOf(r.Service).Stopped {
+	if err := b.Commits.HeldHere(r.Action, r.Service); err != nil {
+		if r.Action == api.ActionClear || r.Action == api.ActionStart && b.Cluster.Snapshot().Tenant(r.Service).Stopped {
 			return b.Desire(ctx, r.Order, r.Service, want, 0) // so that it can come back
 		}
 		return nil, err
@@ -53,7 +53,7 @@ func (b *Orders) oneService(ctx context.Context, r api.ServiceRequest, p api.Pro
 }
 
 // awaitAction waits for the effect of a recorded action, and completes its outcome.
-func (b *Orders) awaitAction(ctx context.Context, r api.ServiceRequest, out *api.Outcome, p api.Progress) (_ *api.Outcome, err error) {
+func (b *Handlers) awaitAction(ctx context.Context, r api.ServiceRequest, out *api.Outcome, p api.Progress) (_ *api.Outcome, err error) {
 	switch r.Action {
 	case api.ActionStop:
 		if err = b.stopped(ctx, r.Service, out.Decision, p); err == nil {
@@ -72,14 +72,14 @@ func (b *Orders) awaitAction(ctx context.Context, r api.ServiceRequest, out *api
 	default:
 		out.Text = r.Service + " is no longer held, and its failover count is reset"
 	}
-	return out, desk.NotYet(err, out.Decision)
+	return out, commit.NotYet(err, out.Decision)
 }
 
 // restart is carried out by the active, which alone knows when its processes run again.
-func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
-	switch t := b.TenantOf(r.Service); {
+func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+	switch t := b.Cluster.Snapshot().Tenant(r.Service); {
 	case t.No == 0:
-		return nil, desk.NoService(r.Service)
+		return nil, api.NoService(r.Service)
 	case t.Everywhere && t.Stopped:
 		return nil, api.Refusal("restart of "+r.Service+" refused", "the service is stopped", "hanode service start "+r.Service)
 	case t.Everywhere:
@@ -87,19 +87,19 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 	case t.Stopped || !t.Heard:
 		return nil, api.Refusal("restart of "+r.Service+" refused", "the service has no active node, or its active node is unreachable", "hanode explain "+r.Service)
 	case !t.Here && r.Via == "":
-		c := b.Forward(t.Holder)
+		c := b.Peers.Forward(t.Holder)
 		defer c.Close()
 		return api.OpService.Call(ctx, c, r, p)
 	}
-	s, err := desk.Persist(ctx, p, func() (desk.Service, error) {
-		if b.Cfg.Services.BeingMade(r.Service) {
+	s, err := commit.Persist(ctx, p, func() (local.Service, error) {
+		if b.Local.BeingMade(r.Service) {
 			return nil, decide.ErrMadeAnew
 		}
-		return b.Cfg.Services.Service(r.Service), nil
+		return b.Local.Service(r.Service), nil
 	})
 	if s == nil {
-		b.Cfg.Services.Retry() // it is tried at once
-		return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " cannot run on " + b.Self, Why: cmp.Or(b.Cfg.Services.Unmade(r.Service), cmp.Or(err, decide.ErrMadeAnew).Error()),
+		b.Local.Retry() // it is tried at once
+		return nil, &api.Error{Code: api.CodeFailed, What: r.Service + " cannot run on " + b.Self, Why: cmp.Or(b.Local.Unmade(r.Service), cmp.Or(err, decide.ErrMadeAnew).Error()),
 			Do: "fix the cause; hanode retries automatically. See hanode status"}
 	}
 	before := s.RestartsDone()
@@ -108,7 +108,7 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 		return nil, err
 	}
 	self := b.Self
-	err = b.UntilService(ctx, r.Service, p, func(st *api.Service) bool { return s.RestartsDone() > before || st.Active != self })
+	err = b.Reporter.UntilService(ctx, r.Service, p, func(st *api.Service) bool { return s.RestartsDone() > before || st.Active != self })
 	var now *api.Service
 	if err == nil {
 		now, err = b.Settled(ctx, r.Service, 0, p)
@@ -117,7 +117,7 @@ func (b *Orders) restart(ctx context.Context, r api.ServiceRequest, p api.Progre
 	if err == nil {
 		err = notRunning(now, "restart")
 	}
-	return out, desk.NotYet(err, out.Decision)
+	return out, commit.NotYet(err, out.Decision)
 }
 
 // notRunning is the error of an order after which the service does not run.
@@ -129,9 +129,9 @@ func notRunning(now *api.Service, order string) error {
 }
 
 // stopped waits for the end of a service that a decision has ordered to stop. An active that cannot stop it says so in the log, goes on, and tries again.
-func (b *Orders) stopped(ctx context.Context, service, ordered string, p api.Progress) error {
+func (b *Handlers) stopped(ctx context.Context, service, ordered string, p api.Progress) error {
 	var kept *state.Decision
-	err := b.UntilService(ctx, service, p, func(s *api.Service) bool {
+	err := b.Reporter.UntilService(ctx, service, p, func(s *api.Service) bool {
 		kept = b.restored(service, "stop", ordered)
 		return s.State == api.StateStopped || kept != nil
 	})
@@ -143,36 +143,32 @@ func (b *Orders) stopped(ctx context.Context, service, ordered string, p api.Pro
 }
 
 // restored is the decision by which a planned move of a service was given up since another decision; nil: there is none.
-func (b *Orders) restored(service, kind, since string) (out *state.Decision) {
+func (b *Handlers) restored(service, kind, since string) *state.Decision {
 	after, err := strconv.ParseUint(strings.TrimPrefix(since, "D-"), 10, 64)
 	if err != nil {
 		return nil
 	}
-	_ = b.Member.On(func(c *decide.Core) {
-		all := c.State().Decisions
-		for i := len(all) - 1; i >= 0 && all[i].ID > after; i-- {
-			if d := &all[i]; d.Service == service && d.Kind == kind && d.Outcome == "restored" {
-				one := *d
-				out = &one
-				return
-			}
+	all := b.Cluster.Snapshot().State().Decisions
+	for i := len(all) - 1; i >= 0 && all[i].ID > after; i-- {
+		if d := &all[i]; d.Service == service && d.Kind == kind && d.Outcome == "restored" {
+			return d
 		}
-	})
-	return out
+	}
+	return nil
 }
 
 // restartEverywhere restarts the processes node by node: the next one begins when the one before is well again.
-func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) restartEverywhere(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error) {
 	self := b.Self
-	no := b.TenantOf(r.Service).No
-	barred := member.Ask(b.Member, func(c *decide.Core) string { return c.Barred(no) })
-	if s := b.Cfg.Services.Service(r.Service); s != nil && barred == "" {
+	c := b.Cluster.Detail(r.Service)
+	barred := c.Barred(c.Tenant(r.Service).No)
+	if s := b.Local.Service(r.Service); s != nil && barred == "" {
 		before := s.RestartsDone()
 		if p != nil {
 			p(api.Step{Text: "restarting " + r.Service + " on " + self, State: "running"})
 		}
 		s.OrderRestart(decide.Restart{Why: "requested by " + r.Who, Ordered: true})
-		if err := b.Until(ctx, b.Patience(r.Service), nil, func(*api.Status) (bool, string) {
+		if err := b.Reporter.Until(ctx, b.Reporter.Patience(r.Service), nil, func(*api.Status) (bool, string) {
 			return s.RestartsDone() > before && s.IsSettled(), r.Service + " is not healthy on " + self + " yet"
 		}); err != nil {
 			return nil, err
@@ -184,15 +180,15 @@ func (b *Orders) restartEverywhere(ctx context.Context, r api.ServiceRequest, p 
 	if r.Via != "" {
 		return &api.Outcome{Service: r.Service, To: self, Text: "restarted on " + self}, nil
 	}
-	for _, m := range b.OtherNodes() {
-		cl := b.Forward(&m)
+	for _, m := range b.Peers.OtherNodes() {
+		cl := b.Peers.Forward(&m)
 		_, err := api.OpService.Call(ctx, cl, r, p)
 		cl.Close()
 		if err != nil {
 			return nil, err
 		}
 	}
-	return b.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", "restart "+r.Service, fmt.Sprintf("%s was restarted one node at a time by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one at a time", &state.Command{})
+	return b.Commits.CommitOne(ctx, api.Order{Who: r.Who, Reason: r.Reason}, "restart", "restart "+r.Service, fmt.Sprintf("%s was restarted one node at a time by %s", r.Service, r.Who), r.Service+" was restarted on all nodes, one at a time", &state.Command{})
 }
 
 // desirePlan is what stop, restart and the like do with a service that is served by on, if by anybody.
@@ -223,7 +219,7 @@ func recorded(want, services string) string {
 	return fmt.Sprintf("the request to %s %s was recorded", verbOf(want), services)
 }
 
-func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error) {
+func (b *Handlers) Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error) {
 	if want == "" {
 		return nil, api.Errorf(api.CodeUsage, "unknown action for service %s; choose start, stop, restart or clear", service)
 	}
@@ -231,12 +227,12 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 	if want == "pause" || want == "resume" { // a start or a stop may depend on the rest of a group
 		only = service
 	}
-	if err := b.CheckBaseOf(ctx, o, only); err != nil {
+	if err := b.Commits.CheckBaseOf(ctx, o, only); err != nil {
 		return nil, err
 	}
-	t := b.TenantOf(service)
+	t := b.Cluster.Snapshot().Tenant(service)
 	if t.No == 0 {
-		return nil, desk.NoService(service)
+		return nil, api.NoService(service)
 	}
 	var on []string // who serves it
 	switch {
@@ -251,7 +247,7 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 		readmitted = b.excludedFrom(service)
 	}
 	if o.Plan {
-		if err := b.NoQuorum(); err != nil {
+		if err := b.Commits.NoQuorum(); err != nil {
 			return nil, err
 		}
 		plan := desirePlan(want, service, on)
@@ -263,23 +259,23 @@ func (b *Orders) Desire(ctx context.Context, o api.Order, service, want string, 
 			plan.Warnings = b.dependentsMove(service)
 		}
 		if want == "stop" {
-			plan.Warnings = b.StopWarnings(ctx, service)
+			plan.Warnings = b.Replicas.StopWarnings(ctx, service)
 		}
 		if want == "restart" && len(on) > 0 {
 			plan.ExpectedMs = AddOutage(plan, service, forecast.Of(b.History(), service, forecast.Restart))
 		}
-		return &api.Outcome{Service: service, Plan: b.Based(plan)}, nil
+		return &api.Outcome{Service: service, Plan: b.Commits.Based(plan)}, nil
 	}
 	if readmitted != "" && !slices.Contains(o.Discard, service) {
 		return nil, api.Refusal("clear of "+service+" refused", readmissionRisk(service, readmitted),
 			"restore the connection, and the exclusion ends automatically. If the other nodes are permanently lost, add --discard "+service)
 	}
-	cmd := b.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
+	cmd := commit.Signed(o, &state.Command{Desired: &state.Desired{Service: service, Want: want, Until: until},
 		Decision: &state.Decision{Kind: want, Service: service, From: t.Name(), OrderedBy: o.Who, Reason: o.Reason, Outcome: "done",
 			Sentence: fmt.Sprintf("%s asked to %s %s", o.Who, verbOf(want), service)}})
-	out, err := b.Commit(ctx, cmd)
+	out, err := b.Commits.Commit(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Service: service, Decision: desk.DecisionID(out.Decision), Text: recorded(want, service), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Service: service, Decision: api.DecisionID(out.Decision), Text: recorded(want, service), Next: []string{"hanode status"}}, nil
 }

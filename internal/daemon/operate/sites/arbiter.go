@@ -8,13 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/site"
 )
 
@@ -35,7 +32,7 @@ type arbiterOrder struct {
 	Check       bool // only say whether it would be refused
 }
 
-func (b *Orders) answerAboutArbiter(s *site.Sites) {
+func (b *Handlers) answerAboutArbiter(s *site.Sites) {
 	site.Answer(s, callArbiterSet, func(ctx context.Context, from site.Caller, o arbiterOrder) (bool, error) {
 		o.Who += " at " + from.Site
 		return true, b.setArbiter(ctx, o)
@@ -45,25 +42,24 @@ func (b *Orders) answerAboutArbiter(s *site.Sites) {
 	})
 }
 
-func (b *Orders) ownArbiter() *state.Arbiter {
-	return member.Ask(b.Member, func(c *decide.Core) *state.Arbiter { return c.State().Arbiter })
+func (b *Handlers) ownArbiter() *state.Arbiter {
+	return b.Cluster.Snapshot().State().Arbiter
 }
 
 // arbitratedSites are this site and, after it, those that are linked with it.
-func (b *Orders) arbitratedSites() []string {
-	return member.Ask(b.Member, func(c *decide.Core) []string {
-		names := []string{member.SiteOf(c.State())}
-		for _, g := range c.State().Guests {
-			if !slices.Contains(names, g.Site) {
-				names = append(names, g.Site)
-			}
+func (b *Handlers) arbitratedSites() []string {
+	c := b.Cluster.Snapshot()
+	names := []string{membership.SiteOf(c.State())}
+	for _, g := range c.State().Guests {
+		if !slices.Contains(names, g.Site) {
+			names = append(names, g.Site)
 		}
-		return names
-	})
+	}
+	return names
 }
 
 // ArbiterJoin uses the token up only when all sites are ready to take the order.
-func (b *Orders) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (_ *api.Outcome, err error) {
+func (b *Handlers) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (_ *api.Outcome, err error) {
 	const refused = "arbiter join refused"
 	if err := b.mayLink(ctx, "arbiter join", r.Order); err != nil {
 		return nil, err
@@ -101,7 +97,7 @@ func (b *Orders) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Progr
 }
 
 // ArbiterRemove needs all sites, because a ticket leaves its arbiter only with the other site's word.
-func (b *Orders) ArbiterRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) ArbiterRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.mayLink(ctx, "arbiter remove", r.Order); err != nil {
 		return nil, err
 	}
@@ -115,37 +111,37 @@ func (b *Orders) ArbiterRemove(ctx context.Context, r api.SiteRequest, _ api.Pro
 	return b.orderArbiter(ctx, r.Order, state.Arbiter{}, text, "hanode-witness arbiter remove NAME     on the arbiter's machine")
 }
 
-func (b *Orders) arbiterPlan(verb, text string) *api.Outcome {
-	return &api.Outcome{Plan: b.Based(&api.Plan{Order: "site arbiter " + verb, Steps: []api.Step{{N: 1, Of: 1, Text: "record that " + text}}, Risk: api.NoReplicaAffected})}
+func (b *Handlers) arbiterPlan(verb, text string) *api.Outcome {
+	return &api.Outcome{Plan: b.Commits.Based(&api.Plan{Order: "site arbiter " + verb, Steps: []api.Step{{N: 1, Of: 1, Text: "record that " + text}}, Risk: api.NoReplicaAffected})}
 }
 
-func (b *Orders) orderArbiter(ctx context.Context, o api.Order, a state.Arbiter, text, next string) (*api.Outcome, error) {
+func (b *Handlers) orderArbiter(ctx context.Context, o api.Order, a state.Arbiter, text, next string) (*api.Outcome, error) {
 	if err := b.tellArbiter(ctx, arbiterOrder{Arbiter: a, Who: o.Who, Reason: o.Reason}); err != nil {
 		return nil, &api.Error{Code: api.CodeFailed, What: "not all sites have recorded that " + text, Why: err.Error(), Do: "repeat the command here when all sites are reachable"}
 	}
-	return &api.Outcome{Text: text, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode site arbiter status", next}}, nil
+	return &api.Outcome{Text: text, OutageMs: api.NotKnown, ReadyMs: api.NotKnown, Next: []string{"hanode site arbiter status", next}}, nil
 }
 
 // tellArbiter gives the order to this site first, so that it can be repeated here.
-func (b *Orders) tellArbiter(ctx context.Context, o arbiterOrder) error {
+func (b *Handlers) tellArbiter(ctx context.Context, o arbiterOrder) error {
 	ctx, cancel := context.WithTimeout(ctx, arbiterCallTime)
 	defer cancel()
 	if err := b.setArbiter(ctx, o); err != nil {
 		return err
 	}
 	for _, other := range b.arbitratedSites()[1:] {
-		if err := b.Cfg.Sites.Call(ctx, other, "", callArbiterSet, o, nil); err != nil {
+		if err := b.Sites.Call(ctx, other, "", callArbiterSet, o, nil); err != nil {
 			return fmt.Errorf("%s: %w", other, err)
 		}
 	}
 	return nil
 }
 
-func (b *Orders) setArbiter(ctx context.Context, o arbiterOrder) error {
-	if err := b.NoQuorum(); err != nil {
+func (b *Handlers) setArbiter(ctx context.Context, o arbiterOrder) error {
+	if err := b.Commits.NoQuorum(); err != nil {
 		return err
 	}
-	if spec := member.Ask(b.Member, func(c *decide.Core) *cluster.Spec { return c.State().Compiled() }); spec != nil && o.Arbiter.ID == "" {
+	if spec := b.Cluster.Snapshot().State().Compiled(); spec != nil && o.Arbiter.ID == "" {
 		for _, s := range spec.Services {
 			if s.SiteFailover == "automatic" {
 				return fmt.Errorf(`%s has site_failover = "automatic"`, s.Name)
@@ -155,19 +151,19 @@ func (b *Orders) setArbiter(ctx context.Context, o arbiterOrder) error {
 	if o.Check {
 		return nil
 	}
-	_, err := b.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, ArbiterSet: &o.Arbiter})
+	_, err := b.Commits.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, ArbiterSet: &o.Arbiter})
 	return err
 }
 
 // ArbiterStatus has this node, and one of each other site, call the arbiter.
-func (b *Orders) ArbiterStatus(ctx context.Context) (*api.ArbiterStatus, error) {
+func (b *Handlers) ArbiterStatus(ctx context.Context) (*api.ArbiterStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, arbiterCallTime)
 	defer cancel()
 	own := b.viewArbiter(ctx)
 	out := &api.ArbiterStatus{Sites: []api.ArbiterView{own}}
 	for _, other := range b.arbitratedSites()[1:] {
 		view := api.ArbiterView{Site: other}
-		if err := b.Cfg.Sites.Call(ctx, other, "", callArbiterView, nil, &view); err != nil {
+		if err := b.Sites.Call(ctx, other, "", callArbiterView, nil, &view); err != nil {
 			view.Problem = "could not be queried: " + err.Error()
 		} else if view.ID != own.ID {
 			view.Problem = "does not have the same arbiter as " + own.Site + "; run hanode site arbiter join at the site that has the correct one"
@@ -177,8 +173,8 @@ func (b *Orders) ArbiterStatus(ctx context.Context) (*api.ArbiterStatus, error) 
 	return out, nil
 }
 
-func (b *Orders) viewArbiter(ctx context.Context) api.ArbiterView {
-	view, a := api.ArbiterView{Site: b.Cfg.Sites.Own()}, b.ownArbiter()
+func (b *Handlers) viewArbiter(ctx context.Context) api.ArbiterView {
+	view, a := api.ArbiterView{Site: b.Sites.Own()}, b.ownArbiter()
 	if a == nil {
 		view.Problem = "has no arbiter; to add one, run hanode-witness arbiter add NAME --advertise IP at a third site"
 		return view

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // A planned move that is requested at the site without the ticket runs at the holder. It has no time
@@ -49,12 +51,12 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
-	desk.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, subject(m.s))
+	commit.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, subject(m.s))
 	id := rand.Text()
 	var relaying sync.WaitGroup
 	relaying.Go(func() { m.relaySteps(ctx, id) })
 	var far farOutcome
-	err := m.CallOne(ctx, m.s.Holder, callMove, farMove{m.verb, m.r, id}, &far)
+	err := peers.CallOne(ctx, m.Sites, m.s.Holder, callMove, farMove{m.verb, m.r, id}, &far)
 	cancel()
 	relaying.Wait()
 	switch {
@@ -66,13 +68,13 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	case far.Err != nil:
 		return nil, far.Err
 	case far.Out.Decision != "":
-		far.Out.Decision, far.Out.Decisions = m.LastSiteMove(m.s.Name), nil // the other site's numbers mean nothing here
+		far.Out.Decision, far.Out.Decisions = m.Reporter.LastSiteMove(m.s.Name), nil // the other site's numbers mean nothing here
 	}
 	return far.Out, nil
 }
 
 // withoutAcceptLoss names the nodes of the other site that would ignore AcceptLoss. They report no lock.
-func (s survey) withoutAcceptLoss(sv *desk.Shared) (nodes []string) {
+func (s survey) withoutAcceptLoss(sv *snapshot.Shared) (nodes []string) {
 	for _, node := range s.nodesAt(sv.Peer) {
 		if view := s.serviceOf(node, sv.Name); view.Name != "" && view.Lock == nil {
 			nodes = append(nodes, node)
@@ -92,8 +94,8 @@ func (m *siteMove) relaySteps(ctx context.Context, id string) {
 		case <-tick.C:
 		}
 		var steps []api.Step
-		asking, cancel := context.WithTimeout(ctx, desk.SilentAfter)
-		_ = m.Cfg.Sites.Call(asking, m.s.Holder, "", callMoveSteps, id, &steps)
+		asking, cancel := context.WithTimeout(ctx, peers.SilentAfter)
+		_ = m.Sites.Call(asking, m.s.Holder, "", callMoveSteps, id, &steps)
 		cancel()
 		for _, s := range steps {
 			m.p(s)
@@ -102,7 +104,7 @@ func (m *siteMove) relaySteps(ctx context.Context, id string) {
 }
 
 // moveFor answers askHolder.
-func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farOutcome, error) {
+func (b *Handlers) moveFor(ctx context.Context, from site.Caller, q farMove) (farOutcome, error) {
 	s, err := b.sharedWith(from, q.Request.Service)
 	if err != nil {
 		return farOutcome{}, err
@@ -110,7 +112,7 @@ func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farO
 	if s.State == api.SiteAway {
 		return farOutcome{}, &site.Refused{Why: "neither site owns the service", Do: "hanode status shows the command that starts it"}
 	}
-	m := siteMove{Orders: b, verb: q.Verb, r: q.Request, s: s}
+	m := siteMove{Handlers: b, verb: q.Verb, r: q.Request, s: s}
 	m.r.Who, m.r.Via = m.r.Who+" at "+from.Site, ""
 	if q.ID != "" {
 		var cancel func()
@@ -128,7 +130,7 @@ func (b *Orders) moveFor(ctx context.Context, from site.Caller, q farMove) (farO
 }
 
 // stepsFor answers relaySteps with the steps since its last call.
-func (b *Orders) stepsFor(_ context.Context, _ site.Caller, id string) ([]api.Step, error) {
+func (b *Handlers) stepsFor(_ context.Context, _ site.Caller, id string) ([]api.Step, error) {
 	found, ok := b.asked.Load(id)
 	if !ok {
 		return nil, errors.New("that move is not in progress on this node")

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 func TestNodesThatWouldIgnoreAcceptLossAreNamed(t *testing.T) {
@@ -15,7 +15,7 @@ func TestNodesThatWouldIgnoreAcceptLossAreNamed(t *testing.T) {
 		"e": {Site: "paris"}, // has not heard of the service
 		"c": {Site: "lyon", Services: []api.SiteService{{Name: "db"}}},
 	}
-	if got := all.withoutAcceptLoss(&desk.Shared{SiteService: api.SiteService{Name: "db"}, Peer: "paris"}); !slices.Equal(got, []string{"b"}) {
+	if got := all.withoutAcceptLoss(&snapshot.Shared{SiteService: api.SiteService{Name: "db"}, Peer: "paris"}); !slices.Equal(got, []string{"b"}) {
 		t.Errorf("got %v, want b", got)
 	}
 }

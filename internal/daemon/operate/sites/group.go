@@ -10,16 +10,16 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // unit is what moves between sites together, in start order: the members of a group, or one service.
-type unit []*desk.Shared
+type unit []*snapshot.Shared
 
 // unitOf returns the unit of a service among all shared ones.
-func unitOf(all []desk.Shared, s *desk.Shared) (u unit) {
+func unitOf(all []snapshot.Shared, s *snapshot.Shared) (u unit) {
 	for _, name := range s.GroupMembers {
-		if m := desk.SharedNamed(all, name); m != nil {
+		if m := snapshot.SharedNamed(all, name); m != nil {
 			u = append(u, m)
 		}
 	}
@@ -29,12 +29,12 @@ func unitOf(all []desk.Shared, s *desk.Shared) (u unit) {
 	return u
 }
 
-func (u unit) where(keep func(*desk.Shared) bool) unit {
-	return slices.DeleteFunc(slices.Clone(u), func(s *desk.Shared) bool { return !keep(s) })
+func (u unit) where(keep func(*snapshot.Shared) bool) unit {
+	return slices.DeleteFunc(slices.Clone(u), func(s *snapshot.Shared) bool { return !keep(s) })
 }
 
 func (u unit) in(state string) unit {
-	return u.where(func(s *desk.Shared) bool { return s.State == state })
+	return u.where(func(s *snapshot.Shared) bool { return s.State == state })
 }
 
 // divided says whether each site holds some of the tickets. No member can start then.
@@ -44,7 +44,7 @@ func (u unit) divided() bool {
 }
 
 // subject is what a command that names s concerns.
-func subject(s *desk.Shared) string {
+func subject(s *snapshot.Shared) string {
 	if s.Group == "" {
 		return s.Name
 	}
@@ -53,8 +53,8 @@ func subject(s *desk.Shared) string {
 
 // takers chooses a node for each member, as taker does for one service. Members that requires joins get
 // the same node, and those that must be apart get different ones if possible.
-func (s survey) takers(u unit, newest func(*desk.Shared) bool) (heirs []*api.SiteCopy, whyNot string) {
-	among := func(sv *desk.Shared, nodes ...string) *api.SiteCopy {
+func (s survey) takers(u unit, newest func(*snapshot.Shared) bool) (heirs []*api.SiteCopy, whyNot string) {
+	among := func(sv *snapshot.Shared, nodes ...string) *api.SiteCopy {
 		only := *sv
 		only.SpareNodes = slices.DeleteFunc(slices.Clone(sv.SpareNodes), func(n string) bool { return !slices.Contains(nodes, n) })
 		k, _ := s.taker(&only, newest(sv))
@@ -67,17 +67,17 @@ func (s survey) takers(u unit, newest func(*desk.Shared) bool) (heirs []*api.Sit
 			return nil, why
 		}
 	}
-	chosen := map[*desk.Shared]string{}
+	chosen := map[*snapshot.Shared]string{}
 	for _, sv := range append(u.where(hasVolumes), u...) { // the replicas decide, and services without one follow
 		if chosen[sv] != "" {
 			continue
 		}
 		set := u.colocatedWith(sv)
 		nodes := slices.DeleteFunc(slices.Clone(sv.SpareNodes), func(n string) bool {
-			return slices.ContainsFunc(set, func(o *desk.Shared) bool { return among(o, n) == nil })
+			return slices.ContainsFunc(set, func(o *snapshot.Shared) bool { return among(o, n) == nil })
 		})
 		free := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool {
-			return slices.ContainsFunc(u, func(o *desk.Shared) bool { return chosen[o] == n && set.apartFrom(o) })
+			return slices.ContainsFunc(u, func(o *snapshot.Shared) bool { return chosen[o] == n && set.apartFrom(o) })
 		})
 		k := cmp.Or(among(sv, free...), among(sv, nodes...))
 		if k == nil {
@@ -93,12 +93,12 @@ func (s survey) takers(u unit, newest func(*desk.Shared) bool) (heirs []*api.Sit
 	return heirs, ""
 }
 
-func hasVolumes(s *desk.Shared) bool { return len(s.Spec.Volumes) > 0 }
+func hasVolumes(s *snapshot.Shared) bool { return len(s.Spec.Volumes) > 0 }
 
-func always(*desk.Shared) bool { return true }
+func always(*snapshot.Shared) bool { return true }
 
 // colocatedWith returns a member and all that requires keeps on the same node.
-func (u unit) colocatedWith(s *desk.Shared) unit {
+func (u unit) colocatedWith(s *snapshot.Shared) unit {
 	set := unit{s}
 	for i := 0; i < len(set); i++ {
 		for _, o := range u {
@@ -110,8 +110,8 @@ func (u unit) colocatedWith(s *desk.Shared) unit {
 	return set
 }
 
-func (u unit) apartFrom(o *desk.Shared) bool {
-	return slices.ContainsFunc(u, func(s *desk.Shared) bool {
+func (u unit) apartFrom(o *snapshot.Shared) bool {
+	return slices.ContainsFunc(u, func(s *snapshot.Shared) bool {
 		return slices.Contains(s.Spec.Apart, o.Name) || slices.Contains(o.Spec.Apart, s.Name)
 	})
 }
@@ -151,7 +151,7 @@ func (u unit) startSteps(heirs []*api.SiteCopy, how string) (steps []api.Step) {
 }
 
 // allArrived waits until the members that this site has taken run, and joins their outcomes.
-func (b *Orders) allArrived(ctx context.Context, s *desk.Shared, decisions []*state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) allArrived(ctx context.Context, s *snapshot.Shared, decisions []*state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
 	var out *api.Outcome
 	var ids []string
 	for _, d := range decisions {
@@ -162,7 +162,7 @@ func (b *Orders) allArrived(ctx context.Context, s *desk.Shared, decisions []*st
 		ids = append(ids, out.Decision)
 	}
 	if s.Group != "" {
-		out.Service, out.Decisions, out.Decision, out.Epoch = s.Name, ids, b.LastSiteMove(s.Name), 0
+		out.Service, out.Decisions, out.Decision, out.Epoch = s.Name, ids, b.Reporter.LastSiteMove(s.Name), 0
 		out.Text = fmt.Sprintf("%s is active at %s, ready after %v", subject(s), out.To, out.ReadyMs.D().Round(time.Millisecond))
 		out.Next = []string{"hanode site status", "hanode explain " + s.Name}
 	}
@@ -171,12 +171,12 @@ func (b *Orders) allArrived(ctx context.Context, s *desk.Shared, decisions []*st
 
 // widen turns the remedy for one member into that for its group, if it is a site command. Such a remedy promises no loss
 // only if no other member has data.
-func (u unit) widen(sv *desk.Shared, r *api.Remedy) *api.Remedy {
+func (u unit) widen(sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 	if r == nil || len(r.Command) < 2 || r.Command[1] != "site" {
 		return r
 	}
 	wide := *r
-	if !r.CanLoseData && slices.ContainsFunc(u, func(o *desk.Shared) bool { return o != sv && o.Spec.HasData() }) {
+	if !r.CanLoseData && slices.ContainsFunc(u, func(o *snapshot.Shared) bool { return o != sv && o.Spec.HasData() }) {
 		wide.CanLoseData, wide.Text = true, fmt.Sprintf("Start %s at %s. Add --plan to see the potential data loss.", sv.Name, r.Site)
 	}
 	wide.Text += fmt.Sprintf(" The command applies to all of group %s.", sv.Group)
@@ -187,7 +187,7 @@ func (u unit) widen(sv *desk.Shared, r *api.Remedy) *api.Remedy {
 var outlooks = []api.Outlook{api.OutlookFailover, api.OutlookManual, api.OutlookUnknown, api.OutlookDown}
 
 // joinGroups gives every member the outlook of its group, which is that of its weakest member. views are in the order of shared.
-func (s survey) joinGroups(shared []desk.Shared, views []api.SiteService) {
+func (s survey) joinGroups(shared []snapshot.Shared, views []api.SiteService) {
 	own := slices.Clone(views)
 	for i := range shared {
 		sv, v := &shared[i], &views[i]

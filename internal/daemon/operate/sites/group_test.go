@@ -6,15 +6,15 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // shopAtLyon is a group that paris owns. db and files have volumes, whose newest replicas are on different nodes.
-func shopAtLyon() ([]desk.Shared, survey) {
-	var shared []desk.Shared
+func shopAtLyon() ([]snapshot.Shared, survey) {
+	var shared []snapshot.Shared
 	all := survey{"c": {Site: "lyon"}, "d": {Site: "lyon"}}
 	for _, name := range []string{"db", "files", "web"} {
-		s := desk.Shared{Spec: &cluster.ServiceSpec{Name: name}, Peer: "paris", SpareNodes: []string{"c", "d"}, SiteService: api.SiteService{Name: name, State: api.SiteAway,
+		s := snapshot.Shared{Spec: &cluster.ServiceSpec{Name: name}, Peer: "paris", SpareNodes: []string{"c", "d"}, SiteService: api.SiteService{Name: name, State: api.SiteAway,
 			Holder: "paris", Other: "lyon", Group: "shop", GroupMembers: []string{"db", "files", "web"}, Outlook: api.OutlookFailover}}
 		if name != "web" {
 			s.Spec.Volumes = []cluster.VolumeSpec{{Name: "data"}}

@@ -11,9 +11,11 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
@@ -33,7 +35,7 @@ type groupMove struct {
 }
 
 // member is the part of the move that concerns one service.
-func (g *groupMove) member(s *desk.Shared) *siteMove {
+func (g *groupMove) member(s *snapshot.Shared) *siteMove {
 	m := *g.siteMove
 	m.s = s
 	return &m
@@ -58,7 +60,7 @@ func (m *siteMove) runGroup(ctx context.Context) (*api.Outcome, error) {
 	defer m.handing.Delete(m.s.Group)
 	var patience time.Duration
 	for _, s := range g.unit {
-		patience += 2 * m.Patience(s.Name)
+		patience += 2 * m.Reporter.Patience(s.Name)
 	}
 	ctx = context.WithoutCancel(ctx) // from here on the move ends one way or the other, also if the operator hangs up
 	takes, lost, err := g.release(ctx, patience)
@@ -70,37 +72,37 @@ func (m *siteMove) runGroup(ctx context.Context) (*api.Outcome, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	desk.TellStep(m.p, "group %s is released; %s is starting it", m.s.Group, m.s.Peer)
+	commit.TellStep(m.p, "group %s is released; %s is starting it", m.s.Group, m.s.Peer)
 	out, err := m.callHeir(ctx, g.heirs[0].Node, callTakeGroup, takes)
 	if err != nil {
 		return nil, err
 	}
 	out.Service, out.Decisions = m.s.Name, nil
 	for i, s := range g.unit {
-		if out.Decisions = append(out.Decisions, m.LastSiteMove(s.Name)); takes[i].Running {
+		if out.Decisions = append(out.Decisions, m.Reporter.LastSiteMove(s.Name)); takes[i].Running {
 			m.noteOutage(ctx, s.Name, s.Peer, out.ReadyMs)
 		}
 	}
 	return m.completed(out, lost, began), nil
 }
 
-func notRunning(s *desk.Shared) bool { return s.Active == "" }
+func notRunning(s *snapshot.Shared) bool { return s.Active == "" }
 
 // chooseHeirs waits until the other site can take every member. It returns what the volumes of each may lose.
 func (g *groupMove) chooseHeirs(ctx context.Context) ([]api.Risk, error) {
 	began, within := time.Now(), takerWithin
-	return desk.Persist(ctx, g.p, func() ([]api.Risk, error) {
+	return commit.Persist(ctx, g.p, func() ([]api.Risk, error) {
 		asked := time.Now()
 		all := g.survey(ctx)
-		g.unit = unitOf(g.SharedNow(), g.s).where(func(s *desk.Shared) bool { return s.State != api.SiteAway })
+		g.unit = unitOf(g.sharedNow(), g.s).where(func(s *snapshot.Shared) bool { return s.State != api.SiteAway })
 		switch {
 		case len(g.unit) == 0:
 			return nil, api.Refusal(g.what()+" refused", "the group has left this site", "hanode site status")
 		case len(all.nodesAt(g.s.Peer)) == 0:
-			return nil, desk.Passing(api.Refusal(g.what()+" refused", g.s.Peer+" is unreachable", "hanode site status"), g.s.Peer, desk.PassesWithin)
+			return nil, commit.Passing(api.Refusal(g.what()+" refused", g.s.Peer+" is unreachable", "hanode site status"), g.s.Peer, commit.PassesWithin)
 		case g.r.Plan:
-			within = desk.PassesWithin
-		case slices.ContainsFunc(g.unit, func(s *desk.Shared) bool { return s.Active != "" && all.advancing(s) }):
+			within = commit.PassesWithin
+		case slices.ContainsFunc(g.unit, func(s *snapshot.Shared) bool { return s.Active != "" && all.advancing(s) }):
 			within = time.Since(began) + takerWithin
 		}
 		unfed := notRunning
@@ -109,7 +111,7 @@ func (g *groupMove) chooseHeirs(ctx context.Context) ([]api.Risk, error) {
 		}
 		var whyNot string
 		if g.heirs, whyNot = all.takers(g.unit, unfed); g.heirs == nil {
-			return nil, desk.Passing(api.Refusal(g.what()+" refused", fmt.Sprintf("%s cannot take over the group: %s", g.s.Peer, whyNot),
+			return nil, commit.Passing(api.Refusal(g.what()+" refused", fmt.Sprintf("%s cannot take over the group: %s", g.s.Peer, whyNot),
 				"fix the cause, or wait until hanode site status shows that all replicas there are replicating"), whyNot, within)
 		}
 		risks := make([]api.Risk, len(g.unit))
@@ -118,7 +120,7 @@ func (g *groupMove) chooseHeirs(ctx context.Context) ([]api.Risk, error) {
 			case s.Active != "" && (k.State == "follows" || g.r.Plan && k.State == "behind"):
 				risks[i] = noLoss
 			case !unfed(s):
-				return nil, desk.Passing(api.Refusal(g.what()+" refused", fmt.Sprintf("the replica of %s on %s has not caught up", s.Name, k.Node),
+				return nil, commit.Passing(api.Refusal(g.what()+" refused", fmt.Sprintf("the replica of %s on %s has not caught up", s.Name, k.Node),
 					"run the command again when the write load is lower, or give replication more WAN bandwidth (max_rate, compress)"), "the replica of "+s.Name+" to catch up", within)
 			default:
 				h, err := g.member(s).unfedHeir(all, asked, k.Node)
@@ -133,7 +135,7 @@ func (g *groupMove) chooseHeirs(ctx context.Context) ([]api.Risk, error) {
 }
 
 // advancing says that a remote replica is being copied, or is behind and receives data faster than the service writes.
-func (s survey) advancing(sv *desk.Shared) bool {
+func (s survey) advancing(sv *snapshot.Shared) bool {
 	return slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool {
 		return k.State == "resync" && k.Fed || k.State == "behind" && k.LineRate > k.WriteRate
 	})
@@ -142,7 +144,7 @@ func (s survey) advancing(sv *desk.Shared) bool {
 // check refuses the move if a member might not start at the other site. trip is the time of one call to that site.
 func (g *groupMove) check(ctx context.Context) (warnings []string, trip time.Duration, err error) {
 	all := g.surveyWith(ctx, api.SiteQuery{Fresh: true})
-	var moves []desk.Move
+	var moves []inventory.Move
 	for i, s := range g.unit {
 		node := g.heirs[i].Node
 		for k, o := range g.unit[:i] {
@@ -159,25 +161,25 @@ func (g *groupMove) check(ctx context.Context) (warnings []string, trip time.Dur
 			return nil, 0, err
 		}
 		if warning != "" {
-			desk.TellStep(g.p, "warning: %s", warning)
+			commit.TellStep(g.p, "warning: %s", warning)
 		}
-		moves = append(moves, desk.Move{Service: s.Name, From: s.Active, To: node})
+		moves = append(moves, inventory.Move{Service: s.Name, From: s.Active, To: node})
 	}
-	warnings, err = g.VerifyMoves(ctx, g.r.Order, g.what(), g.p, moves...)
+	warnings, err = g.Verifier.VerifyMoves(ctx, g.r.Order, g.what(), g.p, moves...)
 	return warnings, trip, err
 }
 
 // release stops the members and releases their tickets. After an error this site keeps all of them.
 func (g *groupMove) release(ctx context.Context, patience time.Duration) (takes []released, lost api.Risk, _ error) {
 	began := time.Now()
-	desk.TellStep(g.p, "stopping %s at %s in reverse order", subject(g.s), g.s.Holder)
+	commit.TellStep(g.p, "stopping %s at %s in reverse order", subject(g.s), g.s.Holder)
 	var orders []tickets.Order
 	for _, s := range g.unit {
 		orders = append(orders, tickets.Order{Service: s.Name, Who: g.r.Who, Reason: g.r.Reason})
 	}
 	stopping, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	err := g.Cfg.Tickets.Give(stopping, orders...)
+	err := g.Tickets.Give(stopping, orders...)
 	if err != nil && stopping.Err() == nil {
 		return nil, lost, siteRefusal(g.what(), err)
 	}
@@ -193,7 +195,7 @@ func (g *groupMove) release(ctx context.Context, patience time.Duration) (takes 
 	}
 	var words []ticket.Word
 	if err == nil {
-		words, err = g.Cfg.Tickets.ReleaseAll(ctx, parts)
+		words, err = g.Tickets.ReleaseAll(ctx, parts)
 	}
 	if err != nil {
 		return nil, lost, g.takeBack(ctx, orders[0], began, err)
@@ -208,13 +210,13 @@ func (g *groupMove) release(ctx context.Context, patience time.Duration) (takes 
 
 // compare says what each heir has, after all members have stopped. It refuses a loss that was not accepted.
 func (g *groupMove) compare(ctx context.Context) ([]handed, error) {
-	return desk.Persist(ctx, g.p, func() (has []handed, _ error) {
+	return commit.Persist(ctx, g.p, func() (has []handed, _ error) {
 		asked := time.Now()
 		all := g.survey(ctx)
 		for i, s := range g.unit {
 			h, err := g.member(s).unfedHeir(all, asked, g.heirs[i].Node)
-			if _, passes := desk.Passes(err); passes && all.restarting(s) {
-				err = desk.Passing(err, "the volume server of "+s.Name+" to restart", decide.GroupComparesFor)
+			if _, passes := commit.Passes(err); passes && all.restarting(s) {
+				err = commit.Passing(err, "the volume server of "+s.Name+" to restart", decide.GroupComparesFor)
 			}
 			if err != nil {
 				return nil, err
@@ -226,7 +228,7 @@ func (g *groupMove) compare(ctx context.Context) ([]handed, error) {
 }
 
 // restarting says that a node of the owning site answers, and has no position of its replica yet.
-func (s survey) restarting(sv *desk.Shared) bool {
+func (s survey) restarting(sv *snapshot.Shared) bool {
 	return hasVolumes(sv) && slices.ContainsFunc(s.nodesAt(sv.Holder), func(node string) bool {
 		k := s.copyOf(node, sv.Name, node)
 		return k != nil && k.Position.Sequence == 0
@@ -234,14 +236,14 @@ func (s survey) restarting(sv *desk.Shared) bool {
 }
 
 // takeGroup starts the members of a group that the other site has released.
-func (b *Orders) takeGroup(ctx context.Context, from site.Caller, takes []released) (farOutcome, error) {
+func (b *Handlers) takeGroup(ctx context.Context, from site.Caller, takes []released) (farOutcome, error) {
 	if len(takes) == 0 {
 		return farOutcome{}, &site.Refused{Why: "the request lists no services", Do: "run the same version at both sites"}
 	}
 	zero := time.Now().Add(-takes[0].Elapsed)
 	var parts []tickets.Part
 	var decisions []*state.Decision
-	var s *desk.Shared
+	var s *snapshot.Shared
 	for _, q := range takes {
 		var err error
 		if s, err = b.sharedWith(from, q.Decision.Service); err != nil {
@@ -250,7 +252,7 @@ func (b *Orders) takeGroup(ctx context.Context, from site.Caller, takes []releas
 		o := b.takeOrder(&q.Decision, zero)
 		parts, decisions = append(parts, tickets.Part{Order: o, Node: q.Word.Heir, Basis: tickets.Basis{Released: &q.Word}}), append(decisions, o.Decision)
 	}
-	if _, err := b.Cfg.Tickets.TakeAll(ctx, parts); err != nil {
+	if _, err := b.Tickets.TakeAll(ctx, parts); err != nil {
 		return farOutcome{}, err
 	}
 	out, err := b.allArrived(ctx, s, decisions, zero, nil)
@@ -264,7 +266,7 @@ func (b *Orders) takeGroup(ctx context.Context, from site.Caller, takes []releas
 
 func (g *groupMove) plan(risks []api.Risk, warnings []string) *api.Plan {
 	s := g.s
-	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", g.what(), s.Holder, s.Peer), ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime, Risk: g.unit.loss(risks), Warnings: warnings}
+	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", g.what(), s.Holder, s.Peer), ExpectedMs: api.NotKnown, OutageMs: api.NotKnown, Risk: g.unit.loss(risks), Warnings: warnings}
 	for i, m := range slices.Backward(g.unit) {
 		if why := g.heirs[i].Why; why != "" {
 			p.Warnings = append(p.Warnings, m.Name+": "+why)
@@ -281,7 +283,7 @@ func (g *groupMove) plan(risks []api.Risk, warnings []string) *api.Plan {
 	p.Steps = numbered(append(p.Steps, g.unit.startSteps(g.heirs, "from its replica at "+s.Peer)...))
 	if last := g.unit[len(g.unit)-1]; last.Active != "" { // it stops first and starts last
 		p.OutageMs = 0
-		services.AddOutage(p, last.Name, forecast.Of(g.services.History(), last.Name, forecast.SiteSwitchover))
+		services.AddOutage(p, last.Name, forecast.Of(g.Services.History(), last.Name, forecast.SiteSwitchover))
 	}
 	return p
 }

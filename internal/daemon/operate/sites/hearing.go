@@ -19,12 +19,12 @@ const (
 // heardBy names a node of this site that has heard another site since a command began; "": none has.
 // A site that is too busy to answer, or that only one direction connects, still sends its heartbeats.
 // If that site was heard just before, heardBy waits until the next heartbeat would have come.
-func (b *Orders) heardBy(ctx context.Context, other string, began time.Time) string {
+func (b *Handlers) heardBy(ctx context.Context, other string, began time.Time) string {
 	for {
 		asked := time.Now()
 		node, ago := b.surveyHere(ctx).lastHeard(other)
 		heard := asked.Add(-ago) // never later than the truth
-		if own := b.Cfg.Sites.Visit(other).Heard; !own.IsZero() && (node == "" || own.After(heard)) {
+		if own := b.Sites.Visit(other).Heard; !own.IsZero() && (node == "" || own.After(heard)) {
 			node, heard = b.Self, own
 		}
 		quiet := began.Add(inFlight + heartbeatGap)
@@ -43,7 +43,7 @@ func (b *Orders) heardBy(ctx context.Context, other string, began time.Time) str
 }
 
 // heardSince says whether any node of this site has heard another site since a command began.
-func (b *Orders) heardSince(other string, began time.Time) bool {
+func (b *Handlers) heardSince(other string, began time.Time) bool {
 	return b.heardBy(context.Background(), other, began) != ""
 }
 

@@ -11,44 +11,44 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
 // mayLink refuses a link while a member would not understand it.
-func (b *Orders) mayLink(ctx context.Context, what string, o api.Order) error {
-	if err := b.CheckBase(ctx, o); err != nil {
+func (b *Handlers) mayLink(ctx context.Context, what string, o api.Order) error {
+	if err := b.Commits.CheckBase(ctx, o); err != nil {
 		return err
 	}
-	if level := member.Ask(b.Member, func(c *decide.Core) uint64 { return c.State().FeatureLevel }); level < state.KnowsGuests {
+	if level := b.Cluster.Snapshot().State().FeatureLevel; level < state.KnowsGuests {
 		return api.Refusal(what+" refused", fmt.Sprintf("linking sites requires feature level %d, but the cluster is at level %d", state.KnowsGuests, level), "upgrade all members to this version, then run hanode upgrade finish")
 	}
 	return nil
 }
 
 // SiteInvite makes the token that links another site with this one.
-func (b *Orders) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Token, error) {
+func (b *Handlers) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Token, error) {
 	if err := pki.CheckName(r.Site); err != nil {
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	}
 	if err := b.mayLink(ctx, "invitation", r.Order); err != nil {
 		return nil, err
 	}
-	if r.Site == b.Cfg.Sites.Own() || r.Site == "default" {
-		return nil, api.Refusal("invitation refused", fmt.Sprintf("this site is named %s, and the other site needs a different name that is not \"default\"", b.Cfg.Sites.Own()),
+	if r.Site == b.Sites.Own() || r.Site == "default" {
+		return nil, api.Refusal("invitation refused", fmt.Sprintf("this site is named %s, and the other site needs a different name that is not \"default\"", b.Sites.Own()),
 			"run hanode site status at the other site to see its name. To add a node to this cluster instead, use hanode token create")
 	}
 	ttl := cmp.Or(r.TTLMs.D(), 10*time.Minute)
-	t, decision, err := b.Member.MakeToken(ctx, member.Invitation{Role: cluster.RoleGuest, Site: r.Site, TTL: ttl, Who: r.Who, Reason: r.Reason})
+	t, decision, err := b.Member.MakeToken(ctx, membership.Invitation{Role: cluster.RoleGuest, Site: r.Site, TTL: ttl, Who: r.Who, Reason: r.Reason})
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
-	return &api.Token{Token: t.String(), Role: pki.RoleWord(t.Role), Expires: api.At(t.Expires), Decision: desk.DecisionID(decision)}, nil
+	return &api.Token{Token: t.String(), Role: pki.RoleWord(t.Role), Expires: api.At(t.Expires), Decision: api.DecisionID(decision)}, nil
 }
 
 // siteRefusal words what went wrong with an order about another site.
@@ -61,20 +61,20 @@ func siteRefusal(what string, err error) error {
 }
 
 // SiteJoin links this cluster with the one that made the token.
-func (b *Orders) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.mayLink(ctx, "join", r.Order); err != nil {
 		return nil, err
 	}
-	host, err := b.Cfg.Sites.Join(ctx, r.Token)
+	host, err := b.Sites.Join(ctx, r.Token)
 	if err != nil {
 		return nil, siteRefusal("join", err)
 	}
-	own := b.Cfg.Sites.Own()
-	out := &api.Outcome{Text: fmt.Sprintf("%s and %s are linked", own, host), OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime,
+	own := b.Sites.Own()
+	out := &api.Outcome{Text: fmt.Sprintf("%s and %s are linked", own, host), OutageMs: api.NotKnown, ReadyMs: api.NotKnown,
 		Next: []string{fmt.Sprintf("hanode spec edit     at %s: add  remote %q {}  to a service", host, own), "hanode site status"}}
 	wait, cancel := context.WithTimeout(ctx, linkTime)
 	defer cancel()
-	if missing := b.Cfg.Sites.AwaitLinked(wait, host); len(missing) > 0 {
+	if missing := b.Sites.AwaitLinked(wait, host); len(missing) > 0 {
 		return nil, &api.Error{Code: api.CodeTimeout, What: fmt.Sprintf("the link between %s and %s is incomplete", own, host), Why: "still waiting for " + strings.Join(missing, ", "),
 			Do: "start these nodes, and open the cluster's TCP port between the sites in both directions. The nodes then connect automatically; see hanode site status"}
 	}
@@ -85,8 +85,8 @@ func (b *Orders) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress
 const linkTime = 45 * time.Second
 
 // SiteRemove ends the link with a site, or forgets one of its nodes.
-func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+func (b *Handlers) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	if err := b.knownSite(r.Site); err != nil {
@@ -110,25 +110,25 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 	}
 	if r.Plan {
 		plan := guard.Fill(&api.Plan{Order: what, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}}, r.Order)
-		plan.Risk = desk.RiskOf(append(reversible, guard.Answers...)...)
+		plan.Risk = inventory.RiskOf(append(reversible, guard.Answers...)...)
 		if len(ending) > 0 {
 			plan.Risk.Unknown = true
 			plan.Risk.Text += fmt.Sprintf(". However, if %s comes back before it is wiped, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
 		}
-		return &api.Outcome{Plan: b.Based(plan)}, nil
+		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+guard.Discarded(), "; ")
 	for _, service := range ending {
 		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
 			Sentence: fmt.Sprintf("%s has only one site again because %s declared %s permanently lost", service, r.Who, r.Site)}
-		if err := b.Cfg.Tickets.Retire(ctx, tickets.Order{Service: service, Who: r.Who, Reason: r.Reason, Decision: d}); err != nil {
+		if err := b.Tickets.Retire(ctx, tickets.Order{Service: service, Who: r.Who, Reason: r.Reason, Decision: d}); err != nil {
 			return nil, siteRefusal(what, err)
 		}
 	}
-	if err := b.Cfg.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
+	if err := b.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
 		return nil, siteRefusal(what, err)
 	}
-	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime, Next: []string{"hanode site status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: api.NotKnown, ReadyMs: api.NotKnown, Next: []string{"hanode site status"}}, nil
 }
 
 // leftShared says what the end of a link means for each service that still has a ticket with that site.
@@ -136,7 +136,7 @@ func (b *Orders) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Progre
 //
 // A ticket outlasts the link, because a silent site may still have its service. ending are those whose
 // tickets end on the person's word that the site is gone for good (T14).
-func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest) (warnings, ending []string, _ error) {
+func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteRequest) (warnings, ending []string, _ error) {
 	switch {
 	case r.Name != "" && r.GoneForGood:
 		return nil, nil, api.Errorf(api.CodeUsage, "--gone-for-good applies to a whole site and cannot be combined with --guest")
@@ -150,9 +150,9 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 		return nil, nil, api.Refusal(what+" refused", r.Site+" is still reachable", "run the command without --gone-for-good")
 	}
 	if len(answer) > 0 {
-		b.AwaitParted(ctx, func(s desk.Shared) bool { return s.Peer == r.Site })
+		b.Commits.AwaitParted(ctx, func(s snapshot.Shared) bool { return s.Peer == r.Site })
 	}
-	for _, s := range b.SharedNow() {
+	for _, s := range b.sharedNow() {
 		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
 		switch hasBlock := s.Remote.Site != ""; {
 		case s.Peer != r.Site:
@@ -174,9 +174,9 @@ func (b *Orders) leftShared(ctx context.Context, what string, r *api.SiteRequest
 }
 
 // knownSite refuses the name of a site that has neither a link nor a ticket with this one.
-func (b *Orders) knownSite(name string) error {
-	shares := slices.ContainsFunc(b.SharedNow(), func(s desk.Shared) bool { return s.Peer == name })
-	if !shares && len(b.Cfg.Sites.GuestsFrom(name)) == 0 && b.Cfg.Sites.Visit(name).Site == "" {
+func (b *Handlers) knownSite(name string) error {
+	shares := slices.ContainsFunc(b.sharedNow(), func(s snapshot.Shared) bool { return s.Peer == name })
+	if !shares && len(b.Sites.GuestsFrom(name)) == 0 && b.Sites.Visit(name).Site == "" {
 		return api.Errorf(api.CodeNotFound, "site %s is not linked to this site; hanode site status lists the linked sites", name)
 	}
 	return nil

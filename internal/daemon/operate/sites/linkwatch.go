@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
 )
 
@@ -60,7 +60,7 @@ func (w *linkWatch) clockOf(node string) *api.ClockOffset {
 // ClockOffset is the wall clock of another site minus this node's, and the most by which that can be
 // wrong for any node there. The last reading is kept while the site is unreachable.
 // known is false if this daemon has not read a clock of that site since it started.
-func (b *Orders) ClockOffset(site string) (offset, within time.Duration, known bool) {
+func (b *Handlers) ClockOffset(site string) (offset, within time.Duration, known bool) {
 	return b.links.offsetOf(site)
 }
 
@@ -129,8 +129,8 @@ func (w *linkWatch) portOpen(node string, addrs []string) bool {
 
 // whySilent is a hint for a node that sends nothing although its port accepts connections. The TCP
 // handshake uses small packets and the TLS handshake large ones, so that is how an MTU black hole looks.
-func (b *Orders) whySilent(v *site.Visit, node string) string {
-	if time.Since(v.Heard) <= desk.SilentAfter {
+func (b *Handlers) whySilent(v *site.Visit, node string) string {
+	if time.Since(v.Heard) <= peers.SilentAfter {
 		return ""
 	}
 	for _, n := range v.Told.Nodes {

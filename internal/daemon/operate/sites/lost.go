@@ -11,7 +11,9 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
@@ -19,45 +21,45 @@ import (
 const arbiterParty = "arbiter"
 
 // SiteFailover takes services from a site that a person has declared off.
-func (b *Orders) SiteFailover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) SiteFailover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	return b.declared(ctx, "failover", r, p, (*declaration).failover)
 }
 
 // SiteClaim lets this site serve what it held before it was off, on a person's word.
-func (b *Orders) SiteClaim(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) SiteClaim(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	return b.declared(ctx, "claim", r, p, (*declaration).claim)
 }
 
 // declaration is an order on one service that rests on a person's word that other parties are off.
 type declaration struct {
-	*Orders
+	*Handlers
 	what  string
 	r     *api.SiteMoveRequest
-	s     *desk.Shared
+	s     *snapshot.Shared
 	unit  unit
 	p     api.Progress
 	all   survey
 	began time.Time // before the survey: an age that counts from here is never too small
 }
 
-func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress, do func(*declaration, context.Context) (*api.Outcome, error)) (*api.Outcome, error) {
+func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress, do func(*declaration, context.Context) (*api.Outcome, error)) (*api.Outcome, error) {
 	list, err := b.sharedFor(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
-	if own := b.Cfg.Sites.Own(); r.To != "" && r.To != own {
+	if own := b.Sites.Own(); r.To != "" && r.To != own {
 		return nil, api.Refusal("site "+verb+" refused", fmt.Sprintf("this node is at %s, but the command must run at the site that takes over", own),
 			fmt.Sprintf("run it on a node at %s. While both sites are up, use hanode site switchover, which loses no data", r.To))
 	}
 	for _, name := range r.VerifiedOff {
-		if name != arbiterParty && !slices.ContainsFunc(list, func(s desk.Shared) bool { return s.Peer == name }) {
+		if name != arbiterParty && !slices.ContainsFunc(list, func(s snapshot.Shared) bool { return s.Peer == name }) {
 			return nil, api.Errorf(api.CodeNotFound, "--i-have-verified-off specifies %s, but the other site of %s is %s", name, list[0].Name, list[0].Peer)
 		}
 	}
 	if r.ConcededTerm != "" && (r.All || verb != "claim") {
 		return nil, api.Errorf(api.CodeUsage, "--conceded-term can only be used with site claim for a single service")
 	}
-	shared := b.SharedNow()
+	shared := b.sharedNow()
 	for _, s := range unitOf(shared, &list[0]) {
 		if r.ConcededTerm != "" && conceded(s, r.ConcededTerm).Term == 0 {
 			return nil, api.Refusal("site claim of "+subject(s)+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
@@ -66,13 +68,13 @@ func (b *Orders) declared(ctx context.Context, verb string, r api.SiteMoveReques
 	}
 	began := time.Now()
 	all := b.survey(ctx)
-	return eachShared(list, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
-		return do(&declaration{Orders: b, what: "site " + verb + " of " + subject(s), r: &r, s: s, unit: unitOf(shared, s), p: p, all: all, began: began}, ctx)
+	return eachShared(list, p, func(s *snapshot.Shared, p api.Progress) (*api.Outcome, error) {
+		return do(&declaration{Handlers: b, what: "site " + verb + " of " + subject(s), r: &r, s: s, unit: unitOf(shared, s), p: p, all: all, began: began}, ctx)
 	})
 }
 
 // conceded finds the concession for a service among codes, which has one for each member of a group.
-func conceded(s *desk.Shared, codes string) ticket.Concession {
+func conceded(s *snapshot.Shared, codes string) ticket.Concession {
 	for code := range strings.SplitSeq(codes, ",") {
 		if c, ok := ticket.ParseConcession(s.Name, code); ok {
 			return c
@@ -89,7 +91,7 @@ func (d *declaration) silentParties() (parties []string) {
 	if d.r.ConcededTerm == "" {
 		parties = append(parties, d.s.Peer)
 	}
-	if heard := d.Cfg.Tickets.Standing(d.s.Name).ArbiterHeard; d.s.Arbitrated && (heard < 0 || heard > desk.SilentAfter) {
+	if heard := d.Tickets.Standing(d.s.Name).ArbiterHeard; d.s.Arbitrated && (heard < 0 || heard > peers.SilentAfter) {
 		parties = append(parties, arbiterParty)
 	}
 	return parties
@@ -116,12 +118,12 @@ func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis,
 
 // lastHeard says when this site last heard the other one.
 func (d *declaration) lastHeard() (at time.Time, text string) {
-	at = d.Cfg.Sites.Visit(d.s.Peer).Heard
+	at = d.Sites.Visit(d.s.Peer).Heard
 	text = fmt.Sprintf("%s has had no contact with %s since the daemon started", d.Self, d.s.Peer)
 	if !at.IsZero() {
 		text = fmt.Sprintf("%s last had contact with %s %v ago", d.Self, d.s.Peer, time.Since(at).Round(100*time.Millisecond))
 	}
-	if silent := d.Cfg.Tickets.Standing(d.s.Name).HolderSilent; d.s.Arbitrated && d.s.State == api.SiteAway && silent >= 0 {
+	if silent := d.Tickets.Standing(d.s.Name).HolderSilent; d.s.Arbitrated && d.s.State == api.SiteAway && silent >= 0 {
 		text += fmt.Sprintf("; the arbiter last had contact with it %v ago", silent.Round(100*time.Millisecond))
 	}
 	return at, text
@@ -143,17 +145,17 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		return nil, err
 	}
 	heard, heardText := d.lastHeard()
-	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: desk.UnknownTime, Risk: away.loss(risks), VerifiedOff: d.silentParties(),
+	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.loss(risks), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText, "writes that only " + s.Peer + " has are saved there as divergent writes when it returns"},
 		Steps:    numbered(append([]api.Step{{Text: "take over " + subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, away.startSteps(heirs, "from the newest replica at this site")...))}
 	if d.r.Plan {
-		return &api.Outcome{Service: s.Name, Plan: d.Based(plan)}, nil
+		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
 	basis, err := d.basis(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
-	desk.TellStep(d.p, "potential data loss for %s: %s", subject(s), plan.Risk.Text)
+	commit.TellStep(d.p, "potential data loss for %s: %s", subject(s), plan.Risk.Text)
 	var parts []tickets.Part
 	for _, m := range d.unit {
 		i := slices.Index(away, m)
@@ -173,7 +175,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		}
 		parts = append(parts, p)
 	}
-	out, err := d.commit(ctx, d.Cfg.Tickets.TakeAll, parts)
+	out, err := d.commit(ctx, d.Tickets.TakeAll, parts)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +235,7 @@ func seenCopies(copies []api.SiteCopy) state.Seen {
 }
 
 // part is one service's share of the declaration.
-func (d *declaration) part(s *desk.Shared, kind, from, to string, plan *api.Plan, basis tickets.Basis) tickets.Part {
+func (d *declaration) part(s *snapshot.Shared, kind, from, to string, plan *api.Plan, basis tickets.Basis) tickets.Part {
 	why := d.r.Who + " requested it while neither site owned the service"
 	if d.r.ConcededTerm != "" {
 		why = fmt.Sprintf("%s reported that %s had conceded term %s", d.r.Who, d.s.Peer, d.r.ConcededTerm)
@@ -259,14 +261,14 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 		return nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, answer[0]), "the sites resolve this automatically as soon as both have a quorum; see hanode site status")
 	}
 	_, heardText := d.lastHeard()
-	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: desk.UnknownTime, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
+	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: api.NotKnown, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
 		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, subject(s))},
 		Steps: numbered([]api.Step{{Text: "start " + subject(s) + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
 	if d.r.ConcededTerm != "" {
 		plan.Risk = noLoss
 	}
 	if d.r.Plan {
-		return &api.Outcome{Service: s.Name, Plan: d.Based(plan)}, nil
+		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
 	basis, err := d.basis(ctx, plan)
 	if err != nil {
@@ -276,15 +278,15 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	for _, m := range d.unit {
 		parts = append(parts, d.part(m, "site-claim", s.Holder, s.Holder, plan, basis))
 	}
-	return d.commit(ctx, d.Cfg.Tickets.ClaimAll, parts)
+	return d.commit(ctx, d.Tickets.ClaimAll, parts)
 }
 
 // Candidates are the nodes here that would take services from a lost site, with the replication lag of each.
-func (b *Orders) Candidates(ctx context.Context, services []string) (all []tickets.Candidate, whyNot string) {
+func (b *Handlers) Candidates(ctx context.Context, services []string) (all []tickets.Candidate, whyNot string) {
 	var u unit
-	shared := b.SharedNow()
+	shared := b.sharedNow()
 	for _, name := range services {
-		s := desk.SharedNamed(shared, name)
+		s := snapshot.SharedNamed(shared, name)
 		if s == nil || s.State != api.SiteAway {
 			return nil, "no other site owns the service"
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 func TestTheStatedLossCoversEveryCopyHoweverLateItAnswered(t *testing.T) {
@@ -22,7 +22,7 @@ func TestTheStatedLossCoversEveryCopyHoweverLateItAnswered(t *testing.T) {
 			complete, read := asked.Add(-some()), asked.Add(some())
 			k := api.SiteCopy{AgeMs: api.Ms(read.Sub(complete).Truncate(time.Millisecond))}
 			if random.IntN(20) == 0 {
-				k.AgeMs, unknown = desk.UnknownTime, true
+				k.AgeMs, unknown = api.NotKnown, true
 			}
 			if complete.Before(oldest) {
 				oldest = complete
@@ -37,7 +37,7 @@ func TestTheStatedLossCoversEveryCopyHoweverLateItAnswered(t *testing.T) {
 }
 
 func TestWhichCopyTakesAService(t *testing.T) {
-	db := &desk.Shared{SiteService: api.SiteService{Name: "db", Active: "a"}, Spec: &cluster.ServiceSpec{}, SpareNodes: []string{"silent", "cut", "near", "newest", "partial"}}
+	db := &snapshot.Shared{SiteService: api.SiteService{Name: "db", Active: "a"}, Spec: &cluster.ServiceSpec{}, SpareNodes: []string{"silent", "cut", "near", "newest", "partial"}}
 	all := survey{}
 	for _, k := range []api.SiteCopy{
 		{Node: "cut", State: "away", Position: api.Position{Epoch: 1, Sequence: 90}},
@@ -60,7 +60,7 @@ func TestWhichCopyTakesAService(t *testing.T) {
 }
 
 func TestAStoppedServiceMovesOnlyToACopyThatHasAll(t *testing.T) {
-	db := &desk.Shared{SiteService: api.SiteService{Name: "db"}, InSync: []string{"a", "b"}}
+	db := &snapshot.Shared{SiteService: api.SiteService{Name: "db"}, InSync: []string{"a", "b"}}
 	for _, x := range []struct {
 		last map[string]uint64
 		want bool

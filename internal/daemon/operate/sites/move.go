@@ -11,14 +11,15 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
@@ -40,7 +41,7 @@ const (
 )
 
 // SiteSwitchover moves services to their other site without loss.
-func (b *Orders) SiteSwitchover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) SiteSwitchover(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	if r.All && r.To == "" {
 		return nil, api.Errorf(api.CodeUsage, "site switchover --all requires --to SITE")
 	}
@@ -48,17 +49,17 @@ func (b *Orders) SiteSwitchover(ctx context.Context, r api.SiteMoveRequest, p ap
 }
 
 // SiteFailback moves services to their first site without loss.
-func (b *Orders) SiteFailback(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) SiteFailback(ctx context.Context, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	return b.moveShared(ctx, "failback", r, p)
 }
 
-func (b *Orders) moveShared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) moveShared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress) (*api.Outcome, error) {
 	all, err := b.sharedFor(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
-	out, err := eachShared(all, p, func(s *desk.Shared, p api.Progress) (*api.Outcome, error) {
-		m, u := siteMove{Orders: b, verb: verb, r: r, s: s, p: p}, unitOf(b.SharedNow(), s)
+	out, err := eachShared(all, p, func(s *snapshot.Shared, p api.Progress) (*api.Outcome, error) {
+		m, u := siteMove{Handlers: b, verb: verb, r: r, s: s, p: p}, unitOf(b.sharedNow(), s)
 		m.r.All, m.r.Base, m.r.To = false, 0, cmp.Or(r.To, s.Other)
 		switch {
 		case verb == "failback":
@@ -67,36 +68,36 @@ func (b *Orders) moveShared(ctx context.Context, verb string, r api.SiteMoveRequ
 			return nil, api.Refusal(m.what()+" refused", "each site owns some of its services", "specify the site that is to run the group with --to")
 		}
 		// The member that is least ready decides how the command continues.
-		if left := slices.Concat(u.in(api.SiteMoving), u.in(api.SiteUnconfirmed), u.where(func(s *desk.Shared) bool { return s.Holder != m.r.To })); len(left) > 0 {
+		if left := slices.Concat(u.in(api.SiteMoving), u.in(api.SiteUnconfirmed), u.where(func(s *snapshot.Shared) bool { return s.Holder != m.r.To })); len(left) > 0 {
 			m.s = left[0]
 		}
 		m.r.Service = m.s.Name
 		return m.route(ctx)
 	})
 	if err == nil && out.Plan != nil {
-		b.Based(out.Plan)
+		b.Commits.Based(out.Plan)
 	}
 	return out, err
 }
 
 // siteMove is the planned move of one service.
 type siteMove struct {
-	*Orders
+	*Handlers
 	verb string
 	r    api.SiteMoveRequest
-	s    *desk.Shared
+	s    *snapshot.Shared
 	p    api.Progress
 }
 
 func (m *siteMove) what() string { return "site " + m.verb + " of " + subject(m.s) }
 
 // alreadyAt answers an order that has nothing left to do.
-func alreadyAt(s *desk.Shared, plan bool) *api.Outcome {
+func alreadyAt(s *snapshot.Shared, plan bool) *api.Outcome {
 	text := fmt.Sprintf("%s is already at %s", subject(s), s.Holder)
 	if plan {
 		return &api.Outcome{Service: s.Name, Plan: &api.Plan{Order: text, Risk: api.NoReplicaAffected}}
 	}
-	return &api.Outcome{Service: s.Name, Text: text, OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime}
+	return &api.Outcome{Service: s.Name, Text: text, OutageMs: api.NotKnown, ReadyMs: api.NotKnown}
 }
 
 // route brings the order to the active node.
@@ -117,7 +118,7 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 	case m.r.Via != "":
 		return nil, api.Refusal(m.what()+" refused", "the service has just moved to "+s.Active, "run the command again")
 	}
-	c, err := m.Desk.Peer(m.s.Active)
+	c, err := m.Peers.Peer(m.s.Active)
 	if err != nil {
 		return nil, siteRefusal(m.what(), err)
 	}
@@ -129,20 +130,20 @@ func (m *siteMove) route(ctx context.Context) (*api.Outcome, error) {
 }
 
 // expect tells the holder whether this site runs the same block of a service.
-func (b *Orders) expect(ctx context.Context, from site.Caller, k site.Block) (any, error) {
+func (b *Handlers) expect(ctx context.Context, from site.Caller, k site.Block) (any, error) {
 	if _, err := b.sharedWith(from, k.Service); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, desk.PassesWithin)
+	ctx, cancel := context.WithTimeout(ctx, commit.PassesWithin)
 	defer cancel()
-	if !b.Cfg.News.Wait(ctx, func() bool { return specs.BlockOf(b.specText(), k.Service) == k.Text }) {
-		return nil, &site.Refused{Why: b.Cfg.Sites.Own() + " has not received the latest spec of the service", Do: "run hanode alarm list on " + b.Self}
+	if !b.News.Wait(ctx, func() bool { return specs.BlockOf(b.specText(), k.Service) == k.Text }) {
+		return nil, &site.Refused{Why: b.Sites.Own() + " has not received the latest spec of the service", Do: "run hanode alarm list on " + b.Self}
 	}
 	return nil, nil
 }
 
-func (b *Orders) specText() string {
-	return string(member.Ask(b.Member, func(c *decide.Core) []byte { return c.State().Spec.Source }))
+func (b *Handlers) specText() string {
+	return string(b.Cluster.Snapshot().State().Spec.Source)
 }
 
 func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
@@ -164,7 +165,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	if err := m.checkSetup(ctx, m.what(), m.s, heir.Node, m.p); err != nil {
 		return nil, err
 	}
-	warnings, err := m.VerifyMoves(ctx, m.r.Order, m.what(), m.p, desk.Move{Service: m.s.Name, From: m.s.Active, To: heir.Node})
+	warnings, err := m.Verifier.VerifyMoves(ctx, m.r.Order, m.what(), m.p, inventory.Move{Service: m.s.Name, From: m.s.Active, To: heir.Node})
 	if err != nil {
 		return nil, err
 	}
@@ -187,10 +188,10 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	if stopped(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Patience(m.s.Name))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*m.Reporter.Patience(m.s.Name))
 	defer cancel()
 	take.Elapsed, take.Running = take.Elapsed+trip/2, heir.fed || !hasVolumes(m.s) && m.s.Active != ""
-	desk.TellStep(m.p, "%s is released; %s is starting it on %s", m.s.Name, m.s.Peer, heir.Node)
+	commit.TellStep(m.p, "%s is released; %s is starting it on %s", m.s.Name, m.s.Peer, heir.Node)
 	out, err := m.callHeir(ctx, heir.Node, callTake, take)
 	if err != nil {
 		return nil, err
@@ -204,7 +205,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 // expectBlock makes sure that the heir has the current block of the service, and returns how long the call took.
 func (m *siteMove) expectBlock(ctx context.Context, heir string) (time.Duration, error) {
 	block, asked := specs.BlockOf(m.specText(), m.s.Name), time.Now()
-	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir, callExpect, site.Block{Service: m.s.Name, Text: block}, nil); err != nil {
+	if err := m.Sites.Call(ctx, m.s.Peer, heir, callExpect, site.Block{Service: m.s.Name, Text: block}, nil); err != nil {
 		return 0, siteRefusal(m.what(), err)
 	}
 	return time.Since(asked), nil
@@ -213,7 +214,7 @@ func (m *siteMove) expectBlock(ctx context.Context, heir string) (time.Duration,
 // callHeir asks the other site to start what was released, and waits until it runs.
 func (m *siteMove) callHeir(ctx context.Context, heir, kind string, request any) (*api.Outcome, error) {
 	var far farOutcome
-	if err := m.Cfg.Sites.Call(ctx, m.s.Peer, heir, kind, request, &far); err != nil {
+	if err := m.Sites.Call(ctx, m.s.Peer, heir, kind, request, &far); err != nil {
 		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s was released to %s, which has not confirmed the takeover", subject(m.s), m.s.Peer), Why: err.Error(),
 			Do: fmt.Sprintf("%s starts the service when it learns of the release. If the service stays down, hanode status shows the command that starts it", m.s.Peer)}
 	}
@@ -225,7 +226,7 @@ func (m *siteMove) callHeir(ctx context.Context, heir, kind string, request any)
 
 // completed adds to the other site's outcome what only this site knows.
 func (m *siteMove) completed(out *api.Outcome, lost api.Risk, began time.Time) *api.Outcome {
-	out.Decision, out.TookMs = m.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
+	out.Decision, out.TookMs = m.Reporter.LastSiteMove(m.s.Name), api.Ms(time.Since(began))
 	if !lost.None() {
 		out.Lost, out.Text = &lost, out.Text+". Potential data loss: "+lost.Text
 	}
@@ -244,11 +245,11 @@ func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(con
 	if !heir.fed {
 		return func(ctx context.Context) (handed, error) { return m.compareAgain(ctx, heir.Node) }, nil
 	}
-	run := m.Cfg.Services.Service(m.s.Name)
+	run := m.Local.Service(m.s.Name)
 	if run == nil || run.Copies() == nil {
 		return nil, api.Refusal(m.what()+" refused", "the service is being restarted for a new spec", "run the command again")
 	}
-	desk.TellStep(m.p, "waiting for the replica of %s on %s to catch up", m.s.Name, heir.Node)
+	commit.TellStep(m.p, "waiting for the replica of %s on %s to catch up", m.s.Name, heir.Node)
 	for {
 		turn, cancel := context.WithTimeout(ctx, takerWithin)
 		err := run.Copies().Near(turn, heir.Node, nearEnough)
@@ -265,7 +266,7 @@ func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(con
 			}
 			return nil, api.Refusal(m.what()+" refused", err.Error(), do)
 		}
-		desk.TellStep(m.p, "%v", err)
+		commit.TellStep(m.p, "%v", err)
 	}
 	done := run.Copies().HandTo(heir.Node)
 	return func(context.Context) (handed, error) {
@@ -277,7 +278,7 @@ func (m *siteMove) bringNear(ctx context.Context, heir *heir) (complete func(con
 // watchHandOver reports the progress of the last writes. The context ends when nothing has advanced
 // for twice as long as the service may take to stop.
 func (m *siteMove) watchHandOver(ctx context.Context, heir string) (_ context.Context, stop func()) {
-	patience := 2 * m.Patience(m.s.Name)
+	patience := 2 * m.Reporter.Patience(m.s.Name)
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -290,10 +291,10 @@ func (m *siteMove) watchHandOver(ctx context.Context, heir string) (_ context.Co
 				return
 			case <-look.C:
 			}
-			if run := m.Cfg.Services.Service(m.s.Name); run != nil && run.Copies() != nil {
+			if run := m.Local.Service(m.s.Name); run != nil && run.Copies() != nil {
 				if left, running := run.Copies().HandOverLeft(); running && left != told {
 					advanced, told = time.Now(), left
-					desk.TellStep(m.p, "%s is stopped; sending its last writes to %s, %d KiB left", m.s.Name, heir, (left+1023)>>10)
+					commit.TellStep(m.p, "%s is stopped; sending its last writes to %s, %d KiB left", m.s.Name, heir, (left+1023)>>10)
 				}
 			}
 		}
@@ -312,9 +313,9 @@ type released struct {
 // release stops the service and releases its ticket. After an error this site keeps the service.
 func (m *siteMove) release(ctx context.Context, heir string, complete func(context.Context) (handed, error)) (_ *released, lost api.Risk, _ error) {
 	s, began := m.s, time.Now()
-	desk.TellStep(m.p, "stopping %s at %s", s.Name, s.Holder)
+	commit.TellStep(m.p, "stopping %s at %s", s.Name, s.Holder)
 	o := tickets.Order{Service: s.Name, Who: m.r.Who, Reason: m.r.Reason}
-	if err := m.Cfg.Tickets.Give(ctx, o); err != nil {
+	if err := m.Tickets.Give(ctx, o); err != nil {
 		_, _ = complete(ctx) // ends the hand-over
 		return nil, lost, siteRefusal(m.what(), err)
 	}
@@ -322,7 +323,7 @@ func (m *siteMove) release(ctx context.Context, heir string, complete func(conte
 	var word ticket.Word
 	if err == nil {
 		o.Decision = m.decision(heir, has, began)
-		word, err = m.Cfg.Tickets.Release(ctx, o, heir)
+		word, err = m.Tickets.Release(ctx, o, heir)
 	}
 	if err != nil {
 		return nil, lost, m.takeBack(ctx, o, began, err)
@@ -363,7 +364,7 @@ func (m *siteMove) takeBack(ctx context.Context, o tickets.Order, began time.Tim
 	d.Service, d.Outcome, d.Lost = o.Service, "restored", "nothing"
 	d.Sentence = fmt.Sprintf("%s stays at %s, because the move that %s requested to %s failed: %v", subject(s), s.Holder, m.r.Who, s.Peer, cause)
 	o.Decision = d
-	if back := m.Cfg.Tickets.TakeBack(ctx, o); back != nil {
+	if back := m.Tickets.TakeBack(ctx, o); back != nil {
 		return &api.Error{Code: api.CodeFailed, What: m.what() + " failed partway through", Why: fmt.Sprintf("%v; the rollback also failed: %v", cause, back),
 			Do: "one of the sites should start the service automatically. If it stays down, hanode status shows the command that starts it"}
 	}
@@ -371,19 +372,19 @@ func (m *siteMove) takeBack(ctx context.Context, o tickets.Order, began time.Tim
 }
 
 // takeOrder continues the other site's decision at this site.
-func (b *Orders) takeOrder(d *state.Decision, zero time.Time) tickets.Order {
+func (b *Handlers) takeOrder(d *state.Decision, zero time.Time) tickets.Order {
 	d.Steps = append(d.Steps, state.Step{Us: time.Since(zero).Microseconds(), Kind: state.StepOther, What: "taken over by " + d.To, Who: b.Self})
 	return tickets.Order{Service: d.Service, Who: d.OrderedBy, Reason: d.Reason, Decision: d}
 }
 
 // takeReleased starts a service that the other site has released to this node.
-func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released) (farOutcome, error) {
+func (b *Handlers) takeReleased(ctx context.Context, from site.Caller, q released) (farOutcome, error) {
 	zero, d := time.Now().Add(-q.Elapsed), q.Decision
 	s, err := b.sharedWith(from, d.Service)
 	if err != nil {
 		return farOutcome{}, err
 	}
-	if _, err := b.Cfg.Tickets.Take(ctx, b.takeOrder(&d, zero), b.Self, tickets.Basis{Released: &q.Word}); err != nil {
+	if _, err := b.Tickets.Take(ctx, b.takeOrder(&d, zero), b.Self, tickets.Basis{Released: &q.Word}); err != nil {
 		return farOutcome{}, err
 	}
 	out, err := b.arrived(ctx, &d, zero, nil)
@@ -394,29 +395,28 @@ func (b *Orders) takeReleased(ctx context.Context, from site.Caller, q released)
 }
 
 // noteOutage adds to the decision of a planned move how long the service was down. Both sites record it, for the forecast of the next move.
-func (b *Orders) noteOutage(ctx context.Context, service, to string, outage api.Millis) {
-	id := member.Ask(b.Member, func(c *decide.Core) uint64 {
-		for _, d := range slices.Backward(c.State().Decisions) {
-			if d.Service == service && (d.Kind == "site-switchover" || d.Kind == "site-failback") && d.To == to && d.Outcome == "done" {
-				return d.ID
-			}
+func (b *Handlers) noteOutage(ctx context.Context, service, to string, outage api.Millis) {
+	var id uint64
+	for _, d := range slices.Backward(b.Cluster.Snapshot().State().Decisions) {
+		if d.Service == service && (d.Kind == "site-switchover" || d.Kind == "site-failback") && d.To == to && d.Outcome == "done" {
+			id = d.ID
+			break
 		}
-		return 0
-	})
+	}
 	if id == 0 || outage <= 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if _, err := b.Commit(ctx, &state.Command{Who: "policy", Decision: &state.Decision{ID: id, OutageMs: max(1, outage.D().Milliseconds())}}); err != nil {
+	if _, err := b.Commits.Commit(ctx, &state.Command{Who: "policy", Decision: &state.Decision{ID: id, OutageMs: max(1, outage.D().Milliseconds())}}); err != nil {
 		b.Log.Warn("cannot record the outage of a site switchover", "service", service, "err", err)
 	}
 }
 
 // arrived waits until a service that this site has taken runs.
-func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
-	desk.TellStep(p, "starting %s at %s", d.Service, d.To)
-	now, err := b.services.Settled(ctx, d.Service, 0, nil)
+func (b *Handlers) arrived(ctx context.Context, d *state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
+	commit.TellStep(p, "starting %s at %s", d.Service, d.To)
+	now, err := b.Services.Settled(ctx, d.Service, 0, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -425,7 +425,7 @@ func (b *Orders) arrived(ctx context.Context, d *state.Decision, zero time.Time,
 			Do: fmt.Sprintf("on %s, run hanode explain %s. To move the service back, run hanode site switchover %[2]s", b.Self, d.Service)}
 	}
 	took := api.Ms(time.Since(zero))
-	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch, OutageMs: desk.UnknownTime, ReadyMs: took, TookMs: took, Decision: b.LastSiteMove(d.Service),
+	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch, OutageMs: api.NotKnown, ReadyMs: took, TookMs: took, Decision: b.Reporter.LastSiteMove(d.Service),
 		Text: fmt.Sprintf("%s is active on %s at %s, ready after %v", d.Service, now.Active, d.To, took.D().Round(time.Millisecond)),
 		Next: []string{"hanode site status", "hanode explain " + d.Service}}, nil
 }
@@ -434,14 +434,14 @@ func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	s, here, there := m.s, []string{m.Self}, []string{heir.Node}
 	release := api.Step{Text: "release the ticket (errors until here roll back)", Who: here, TookMs: api.Ms(trip)}
 	start := api.Step{Text: "start " + s.Name + " with the addresses of " + s.Peer, Who: there}
-	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", m.what(), s.Holder, s.Peer), ExpectedMs: desk.UnknownTime, OutageMs: desk.UnknownTime,
+	p := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", m.what(), s.Holder, s.Peer), ExpectedMs: api.NotKnown, OutageMs: api.NotKnown,
 		Risk: withRegions(heir.risk, s.Spec), Warnings: heir.warnings}
 	if heir.Why != "" {
 		p.Warnings = append(p.Warnings, heir.Why)
 	}
 	if !hasVolumes(s) && s.Active != "" {
 		p.OutageMs = 0
-		services.AddOutage(p, s.Name, forecast.Of(m.services.History(), s.Name, forecast.SiteSwitchover))
+		services.AddOutage(p, s.Name, forecast.Of(m.Services.History(), s.Name, forecast.SiteSwitchover))
 		p.Steps = numbered([]api.Step{{Text: "stop " + s.Name + " gracefully", Who: here}, release, start})
 		return p
 	}
@@ -451,11 +451,11 @@ func (m *siteMove) plan(heir *heir, trip time.Duration) *api.Plan {
 	}
 	send := api.Step{Text: fmt.Sprintf("send the %d KiB that the replica is missing", (heir.LagBytes+1023)>>10), Who: here}
 	last := api.Step{Text: "make the last write durable at " + s.Peer, Who: there}
-	behind, gain := heir.AgeMs < 0 || heir.AgeMs.D() > desk.SilentAfter, heir.LineRate-heir.WriteRate
+	behind, gain := heir.AgeMs < 0 || heir.AgeMs.D() > peers.SilentAfter, heir.LineRate-heir.WriteRate
 	if behind && gain > 0 {
 		send.TookMs = api.Ms(time.Duration(heir.LagBytes/gain) * time.Second)
 	}
-	f := forecast.Of(m.services.History(), s.Name, forecast.SiteSwitchover)
+	f := forecast.Of(m.Services.History(), s.Name, forecast.SiteSwitchover)
 	p.OutageMs = 0
 	if outage := services.AddOutage(p, s.Name, f); outage > 0 && (!behind || gain > 0) {
 		p.ExpectedMs = send.TookMs + outage

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
@@ -19,8 +19,8 @@ type siteClock struct {
 	least time.Duration // that clock minus this one is at least so much
 }
 
-func (b *Orders) clockOf(site string) siteClock {
-	if site == b.Cfg.Sites.Own() {
+func (b *Handlers) clockOf(site string) siteClock {
+	if site == b.Sites.Own() {
 		return siteClock{known: true}
 	}
 	offset, within, known := b.ClockOffset(site)
@@ -33,7 +33,7 @@ func (b *Orders) clockOf(site string) siteClock {
 // possibleLoss is the most that a copy can lack now, as a span and by the clock of the site that wrote
 // it. Its age was read after asked.
 func possibleLoss(k *api.SiteCopy, asked, now time.Time, source siteClock) api.Risk {
-	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: desk.UnknownTime,
+	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: api.NotKnown,
 		Text: fmt.Sprintf("the replication lag of %s is unknown, so any write made at %s may be missing", k.Node, k.From)}
 	if k.AgeMs < 0 {
 		return r
@@ -64,7 +64,7 @@ func withRegions(r api.Risk, s *cluster.ServiceSpec) api.Risk {
 }
 
 // lossOf is what the volumes may lose if a replica that gets no further writes is promoted.
-func (s survey) lossOf(sv *desk.Shared, k *api.SiteCopy, asked time.Time, source siteClock) api.Risk {
+func (s survey) lossOf(sv *snapshot.Shared, k *api.SiteCopy, asked time.Time, source siteClock) api.Risk {
 	if s.complete(sv, k) {
 		return noLoss
 	}
@@ -73,7 +73,7 @@ func (s survey) lossOf(sv *desk.Shared, k *api.SiteCopy, asked time.Time, source
 
 // complete says that a replica is proven to have every acknowledged write: it equals the replicas in
 // sync of a service that does not run, or nobody has served since the release that it has reached.
-func (s survey) complete(sv *desk.Shared, k *api.SiteCopy) bool {
+func (s survey) complete(sv *snapshot.Shared, k *api.SiteCopy) bool {
 	if k.NoVolumes {
 		return true
 	}
@@ -90,7 +90,7 @@ func (s survey) complete(sv *desk.Shared, k *api.SiteCopy) bool {
 }
 
 // lastServedTerm returns a term after which no site has served. ok is false if that is not proven.
-func (s survey) lastServedTerm(sv *desk.Shared) (term uint64, ok bool) {
+func (s survey) lastServedTerm(sv *snapshot.Shared) (term uint64, ok bool) {
 	if holder, found := s.holderView(sv); found {
 		return holder.Term - 1, holder.Lock.NeverServed && holder.State != api.SiteUnconfirmed
 	}
@@ -103,7 +103,7 @@ func (s survey) lastServedTerm(sv *desk.Shared) (term uint64, ok bool) {
 }
 
 // holderView is the service as a node with quorum sees it at the site that holds it.
-func (s survey) holderView(sv *desk.Shared) (view api.SiteService, found bool) {
+func (s survey) holderView(sv *snapshot.Shared) (view api.SiteService, found bool) {
 	if sv.State != api.SiteAway {
 		return sv.SiteService, sv.Lock != nil && sv.Lock.Quorum
 	}
@@ -116,7 +116,7 @@ func (s survey) holderView(sv *desk.Shared) (view api.SiteService, found bool) {
 }
 
 // usableSpares are the replicas that could take a service from its holder, the preferred one first.
-func (s survey) usableSpares(sv *desk.Shared) (usable []*api.SiteCopy) {
+func (s survey) usableSpares(sv *snapshot.Shared) (usable []*api.SiteCopy) {
 	for _, k := range s.spares(sv) {
 		if k.Unable == "" {
 			usable = append(usable, &k)
@@ -136,7 +136,7 @@ func (s survey) usableAt(site, service string) (usable []*api.SiteCopy) {
 }
 
 // best is the first replica that is proven complete, or else the newest one; nil: there is none.
-func (s survey) best(sv *desk.Shared, among []*api.SiteCopy) *api.SiteCopy {
+func (s survey) best(sv *snapshot.Shared, among []*api.SiteCopy) *api.SiteCopy {
 	if i := slices.IndexFunc(among, func(k *api.SiteCopy) bool { return s.complete(sv, k) }); i >= 0 {
 		return among[i]
 	}

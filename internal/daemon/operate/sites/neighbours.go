@@ -5,7 +5,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered time.Time) (waited bool, _ error) {
 	var w neighbourWait
 	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < neighbourWaitLimit; waited = true {
-		if now := desk.SharedNamed(m.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
+		if now := snapshot.SharedNamed(m.sharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
 			return waited, api.Refusal(m.what()+" refused", "the service moved away from "+m.s.Active+" while the command was waiting", "run the command again")
 		}
 		node := w.awaited(m.survey(ctx), m.s, heir, time.Now())
@@ -29,7 +30,7 @@ func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered tim
 			break
 		}
 		if !waited {
-			desk.TellStep(m.p, "waiting for the replica on %s, so that %s has a standby after the move", node, m.s.Name)
+			commit.TellStep(m.p, "waiting for the replica on %s, so that %s has a standby after the move", node, m.s.Name)
 		}
 		select {
 		case <-time.After(neighbourLook):
@@ -46,7 +47,7 @@ type neighbourWait struct {
 }
 
 // awaited takes a look, and names a node to wait for; "": there is none, or none that gains.
-func (w *neighbourWait) awaited(all survey, sv *desk.Shared, heir string, now time.Time) (node string) {
+func (w *neighbourWait) awaited(all survey, sv *snapshot.Shared, heir string, now time.Time) (node string) {
 	if sv.Active == "" { // nobody feeds any copy
 		return ""
 	}

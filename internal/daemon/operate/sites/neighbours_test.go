@@ -6,7 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // d serves at lyon, and b is to take the service at paris. Each look is 3 s after the one before.
@@ -35,7 +35,7 @@ func TestAMoveWaitsForTheSecondCopyWhileThatGains(t *testing.T) {
 			{near, stuck, "away", "a"}, {near, stuck, "away", ""}},
 		"the line is too slow for b": {{losing, stuck, "away", "a"}, {losing, stuck, "away", "a"}, {losing, stuck, "away", ""}},
 	} {
-		db := &desk.Shared{SiteService: api.SiteService{Name: "db", Active: "d"}, Spec: &cluster.ServiceSpec{}, SpareNodes: []string{"a", "b"}}
+		db := &snapshot.Shared{SiteService: api.SiteService{Name: "db", Active: "d"}, Spec: &cluster.ServiceSpec{}, SpareNodes: []string{"a", "b"}}
 		var w neighbourWait
 		for i, l := range looks {
 			l.a.Service, l.a.Node, l.b.Service, l.b.Node = "db", "a", "db", "b"

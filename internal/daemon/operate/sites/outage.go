@@ -6,7 +6,8 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // peerFacts is what this node knows about the other parties of a service, in addition to the survey.
@@ -15,23 +16,23 @@ type peerFacts struct {
 	rolledBack    bool // the holding site was restored from a snapshot, and the other site will not confirm it
 }
 
-func (b *Orders) peerFactsOf(sv *desk.Shared) peerFacts {
-	visit := b.Cfg.Sites.Visit(sv.Peer)
+func (b *Handlers) peerFactsOf(sv *snapshot.Shared) peerFacts {
+	visit := b.Sites.Visit(sv.Peer)
 	f := peerFacts{rolledBack: slices.Contains(visit.RolledBack, sv.Name) || slices.Contains(visit.Distrusts, sv.Name)}
 	if sv.Arbitrated {
-		heard := b.Cfg.Tickets.Standing(sv.Name).ArbiterHeard
-		f.arbiterSilent = heard < 0 || heard > desk.SilentAfter
+		heard := b.Tickets.Standing(sv.Name).ArbiterHeard
+		f.arbiterSilent = heard < 0 || heard > peers.SilentAfter
 	}
 	return f
 }
 
 // remedy is the command that starts a service, from the replicas of both sites; nil: it runs, it will
 // start automatically, or no reachable node has usable data. v is its outlook.
-func (s survey) remedy(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+func (s survey) remedy(sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
 	silent := len(s.nodesAt(sv.Peer)) == 0
 	by, ago := s.lastHeard(sv.Peer)
 	switch {
-	case silent && by != "" && ago < desk.SilentAfter:
+	case silent && by != "" && ago < peers.SilentAfter:
 		return nil
 	case silent && sv.State == api.SiteAway:
 		return s.failoverRemedy(sv, v, f, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
@@ -49,7 +50,7 @@ func (s survey) remedy(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Re
 }
 
 // withWarnings adds to a remedy which nodes have to be off, and names a newer replica that it cannot use.
-func (s survey) withWarnings(sv *desk.Shared, r *api.Remedy) *api.Remedy {
+func (s survey) withWarnings(sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 	if r == nil {
 		return nil
 	}
@@ -67,7 +68,7 @@ func (s survey) withWarnings(sv *desk.Shared, r *api.Remedy) *api.Remedy {
 }
 
 // whileUnconfirmed is the remedy for a holding site that waits for the other site's confirmation.
-func (s survey) whileUnconfirmed(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+func (s survey) whileUnconfirmed(sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
 	if !s.hasQuorum(sv.Other) {
 		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, f)
 		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has run the service in the meantime, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
@@ -84,11 +85,11 @@ func (s survey) whileUnconfirmed(sv *desk.Shared, v *api.SiteService, f peerFact
 
 // hasQuorum says whether a node of a site has answered and has not been without quorum for long.
 func (s survey) hasQuorum(site string) bool {
-	return slices.ContainsFunc(s.nodesAt(site), func(node string) bool { return s[node].NoQuorumMs.D() < desk.SilentAfter })
+	return slices.ContainsFunc(s.nodesAt(site), func(node string) bool { return s[node].NoQuorumMs.D() < peers.SilentAfter })
 }
 
 // failoverRemedy takes a service from its holder. It is nil while an automatic takeover is expected.
-func (s survey) failoverRemedy(sv *desk.Shared, v *api.SiteService, f peerFacts, first string) *api.Remedy {
+func (s survey) failoverRemedy(sv *snapshot.Shared, v *api.SiteService, f peerFacts, first string) *api.Remedy {
 	heir, _ := s.taker(sv, true)
 	if heir == nil || v.Failover == "automatic" && v.NotAutomatic == "" {
 		return nil
@@ -102,7 +103,7 @@ func (s survey) failoverRemedy(sv *desk.Shared, v *api.SiteService, f peerFacts,
 }
 
 // withoutQuorum chooses between the replicas of a holding site that has lost its quorum and those of the other site.
-func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+func (s survey) withoutQuorum(sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
 	fed := slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool { return k.State == "follows" })
 	if fed || s.hasQuorum(sv.Holder) { // the nodes that answer are a minority, or the quorum was lost only now
 		return nil
@@ -129,7 +130,7 @@ func (s survey) withoutQuorum(sv *desk.Shared, v *api.SiteService, f peerFacts) 
 }
 
 // declare is a site command that is run on node at site, and declares the site off as powered off.
-func declare(verb string, sv *desk.Shared, node, site, off string, f peerFacts) *api.Remedy {
+func declare(verb string, sv *snapshot.Shared, node, site, off string, f peerFacts) *api.Remedy {
 	parties := []string{off}
 	if f.arbiterSilent {
 		parties = append(parties, arbiterParty)

@@ -5,13 +5,13 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // wayForward names the command that starts a service while both of its sites answer. It returns nil
 // if the service runs, will start without an operator, was stopped or held, or has no usable replica.
 // It also returns nil if a site is silent or the holder has no quorum: that takes a declaration.
-func (s survey) wayForward(sv *desk.Shared) *api.Remedy {
+func (s survey) wayForward(sv *snapshot.Shared) *api.Remedy {
 	if len(s.nodesAt(sv.Peer)) == 0 {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (s survey) willServe(service string, l *api.SiteLock) bool {
 
 // takeUnheld chooses the site that takes a service after a release that its heir has not taken.
 // Among equal replicas it completes the move.
-func (s survey) takeUnheld(sv *desk.Shared) *api.Remedy {
+func (s survey) takeUnheld(sv *snapshot.Shared) *api.Remedy {
 	target, source := sv.Other, sv.Peer
 	if sv.Lock != nil && sv.Lock.Released {
 		target, source = source, target

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // downService is db in term 1, which paris has released to lyon at operation 100. c does not answer.
@@ -35,7 +35,7 @@ func (x *downService) remedyAt(site string) string {
 		}
 		all[node] = &api.SiteStatus{Site: k.Site, Services: []api.SiteService{views[k.Site]}, Copies: []api.SiteCopy{k}}
 	}
-	sv := &desk.Shared{SiteService: views[site], Spec: &cluster.ServiceSpec{}, Peer: map[string]string{"paris": "lyon", "lyon": "paris"}[site], SpareNodes: nodes[views[site].Other]}
+	sv := &snapshot.Shared{SiteService: views[site], Spec: &cluster.ServiceSpec{}, Peer: map[string]string{"paris": "lyon", "lyon": "paris"}[site], SpareNodes: nodes[views[site].Other]}
 	r := all.wayForward(sv)
 	switch {
 	case r == nil:
@@ -101,7 +101,7 @@ func TestTheLossIsStatedAsASpanAndByTheClockOfTheLostSite(t *testing.T) {
 }
 
 func TestASiteIsHeardByAnyNodeInEitherDirection(t *testing.T) {
-	silent := &api.SiteStatus{Links: []api.SiteLink{{Site: "paris", HeardMs: api.Ms(time.Minute)}, {Site: "nice", HeardMs: 0}, {Site: "paris", HeardMs: desk.UnknownTime}}}
+	silent := &api.SiteStatus{Links: []api.SiteLink{{Site: "paris", HeardMs: api.Ms(time.Minute)}, {Site: "nice", HeardMs: 0}, {Site: "paris", HeardMs: api.NotKnown}}}
 	for what, neighbour := range map[string]*api.SiteStatus{
 		"paris calls d": {Links: []api.SiteLink{{Site: "paris", HeardMs: api.Ms(time.Second)}}},
 		"d calls paris": {Services: []api.SiteService{{Holder: "paris", Lock: &api.SiteLock{PeerHeardMs: api.Ms(time.Second)}}}},

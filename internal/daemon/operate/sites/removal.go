@@ -7,14 +7,15 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // mayForget refuses to forget a node that is not linked, or the last linked node of a site: a site
 // without linked nodes is no longer linked at all.
-func (b *Orders) mayForget(what, site, node string) error {
-	guests := b.Cfg.Sites.GuestsFrom(site)
+func (b *Handlers) mayForget(what, site, node string) error {
+	guests := b.Sites.GuestsFrom(site)
 	switch {
 	case !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == node }):
 		return api.Errorf(api.CodeNotFound, "%s has no node %s; see hanode site status", site, node)
@@ -30,14 +31,14 @@ func (b *Orders) mayForget(what, site, node string) error {
 // reversible are the answers for services of which the other site is, or may be, the holder, when
 // only the link ends. That gives nothing up: both sites keep their replicas and the ticket, and
 // continue when they are linked again. The plan shows these answers, but they need no --discard.
-func (b *Orders) assessRemoval(ctx context.Context, what string, r *api.SiteRequest) (g desk.Guard, reversible []loss.Answer) {
+func (b *Handlers) assessRemoval(ctx context.Context, what string, r *api.SiteRequest) (g inventory.Guard, reversible []loss.Answer) {
 	g.What = what
-	shared := slices.DeleteFunc(b.SharedNow(), func(s desk.Shared) bool { return s.Peer != r.Site })
+	shared := slices.DeleteFunc(b.sharedNow(), func(s snapshot.Shared) bool { return s.Peer != r.Site })
 	var services []string
 	for i := range shared {
 		services = append(services, shared[i].Name)
 	}
-	for i, inv := range b.Inventories(ctx, services) {
+	for i, inv := range b.Replicas.Inventories(ctx, services) {
 		s, action := &shared[i], loss.Action{Kind: loss.Remove, Nodes: []string{r.Name}}
 		if r.Name == "" {
 			if len(inv.NodesAt(r.Site)) == 0 { // the ticket has outlived the remote block or the link, and so may the replicas

@@ -12,8 +12,9 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/preflight"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // Users, groups and same_files have to be equal on the nodes of both sites. Each node adds its own
@@ -39,11 +40,11 @@ type setupCache struct {
 }
 
 // ownSetup is this node's setup for those services for which it is known.
-func (b *Orders) ownSetup(ctx context.Context, services []*cluster.ServiceSpec, fresh bool) map[*cluster.ServiceSpec]*api.NodeSetup {
+func (b *Handlers) ownSetup(ctx context.Context, services []*cluster.ServiceSpec, fresh bool) map[*cluster.ServiceSpec]*api.NodeSetup {
 	read := func(r *setupReading) {
 		r.result = map[*cluster.ServiceSpec]*api.NodeSetup{}
 		for _, sv := range services {
-			r.result[sv] = specs.SetupOf(b.Dir, sv, fresh)
+			r.result[sv] = preflight.SetupOf(b.Self, b.StateDir, sv, fresh)
 		}
 	}
 	if !fresh {
@@ -108,7 +109,7 @@ func (c *setupCache) keep(r *setupReading) {
 
 // compareSetup compares the nodes of a service at both sites. notCompared names a site from which
 // no node has reported its setup.
-func (s survey) compareSetup(sv *desk.Shared) (differences []spec.Problem, notCompared []string) {
+func (s survey) compareSetup(sv *snapshot.Shared) (differences []spec.Problem, notCompared []string) {
 	var facts []spec.Facts
 	reported := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(s)) {
@@ -121,21 +122,21 @@ func (s survey) compareSetup(sv *desk.Shared) (differences []spec.Problem, notCo
 			notCompared = append(notCompared, site)
 		}
 	}
-	return specs.CompareAcrossSites(sv.Spec, facts), notCompared
+	return preflight.CompareAcrossSites(sv.Spec, facts), notCompared
 }
 
 // checkSetup refuses a planned move to a node on which the service may not start. It reads users,
 // programs and same_files again on all nodes. A service that does not run is never held back,
 // because the move may be the only way to start it.
-func (b *Orders) checkSetup(ctx context.Context, what string, sv *desk.Shared, heir string, p api.Progress) error {
+func (b *Handlers) checkSetup(ctx context.Context, what string, sv *snapshot.Shared, heir string, p api.Progress) error {
 	warning, err := b.surveyWith(ctx, api.SiteQuery{Fresh: true}).judgeSetup(what, sv, heir)
 	if warning != "" {
-		desk.TellStep(p, "warning: %s", warning)
+		commit.TellStep(p, "warning: %s", warning)
 	}
 	return err
 }
 
-func (s survey) judgeSetup(what string, sv *desk.Shared, heir string) (warning string, _ error) {
+func (s survey) judgeSetup(what string, sv *snapshot.Shared, heir string) (warning string, _ error) {
 	differences, notCompared := s.compareSetup(sv)
 	var found []string
 	remedy := "install or create what is missing on " + heir

@@ -10,18 +10,20 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // sharedFor are the services that an order names. One member stands for each group.
-func (b *Orders) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]desk.Shared, error) {
-	if err := cmp.Or(b.CheckBase(ctx, r.Order), b.NoQuorum()); err != nil {
+func (b *Handlers) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]snapshot.Shared, error) {
+	if err := cmp.Or(b.Commits.CheckBase(ctx, r.Order), b.Commits.NoQuorum()); err != nil {
 		return nil, err
 	}
-	all := b.SharedNow()
-	all = slices.DeleteFunc(all, func(s desk.Shared) bool {
+	all := b.sharedNow()
+	all = slices.DeleteFunc(all, func(s snapshot.Shared) bool {
 		if s.Group != "" && (r.All || r.Service == s.Group) {
 			return s.Name != s.GroupMembers[0]
 		}
@@ -30,15 +32,15 @@ func (b *Orders) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]desk.
 	switch {
 	case r.All == (r.Service != ""):
 		return nil, api.Errorf(api.CodeUsage, "specify either one service or --all")
-	case !r.All && b.TenantOf(r.Service).No == 0 && len(b.GroupNamed(r.Service)) == 0:
-		return nil, desk.NoService(r.Service)
+	case !r.All && b.Cluster.Snapshot().Tenant(r.Service).No == 0 && len(cluster.NamesOf(b.Cluster.Snapshot().State().Compiled().Members(r.Service))) == 0:
+		return nil, api.NoService(r.Service)
 	case len(all) == 0 && r.All:
 		return nil, api.Errorf(api.CodeNotFound, "no service has a second site; add a remote block to configure one")
 	case len(all) == 0:
 		return nil, api.Errorf(api.CodeNotFound, "%s has no second site; add a remote block to configure one", r.Service)
 	}
 	first := all[0]
-	if all = slices.DeleteFunc(all, func(s desk.Shared) bool { return r.To != "" && r.To != s.Holder && r.To != s.Other }); len(all) == 0 {
+	if all = slices.DeleteFunc(all, func(s snapshot.Shared) bool { return r.To != "" && r.To != s.Holder && r.To != s.Other }); len(all) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "%s is not a site of %s; choose %s or %s", r.To, first.Name, first.Holder, first.Other)
 	}
 	return all, nil
@@ -46,7 +48,7 @@ func (b *Orders) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]desk.
 
 // eachShared carries an order out for several services at the same time, and joins the outcomes.
 // The failure of one does not hold the others up.
-func eachShared(all []desk.Shared, p api.Progress, do func(*desk.Shared, api.Progress) (*api.Outcome, error)) (*api.Outcome, error) {
+func eachShared(all []snapshot.Shared, p api.Progress, do func(*snapshot.Shared, api.Progress) (*api.Outcome, error)) (*api.Outcome, error) {
 	p = timed(p)
 	if len(all) == 1 {
 		return do(&all[0], p)
@@ -64,7 +66,7 @@ func eachShared(all []desk.Shared, p api.Progress, do func(*desk.Shared, api.Pro
 		})
 	}
 	doing.Wait()
-	sum := &api.Outcome{OutageMs: desk.UnknownTime, ReadyMs: desk.UnknownTime}
+	sum := &api.Outcome{OutageMs: api.NotKnown, ReadyMs: api.NotKnown}
 	for i, o := range outs {
 		if errs[i] == nil {
 			addOutcome(sum, o)
@@ -101,7 +103,7 @@ func addOutcome(sum, o *api.Outcome) {
 // longerTime is the longer of two times. A time that is not known is longer than any.
 func longerTime(a, b api.Millis) api.Millis {
 	if a < 0 || b < 0 {
-		return desk.UnknownTime
+		return api.NotKnown
 	}
 	return max(a, b)
 }
@@ -151,10 +153,10 @@ func farOutcomeOf(out *api.Outcome, err error) (farOutcome, error) {
 }
 
 // AnswerOtherSites registers what the nodes of other sites may ask this one.
-func (b *Orders) AnswerOtherSites(s *site.Sites) {
-	site.Answer(s, desk.CallName, func(context.Context, site.Caller, any) (string, error) { return b.Self, b.NoQuorum() })
+func (b *Handlers) AnswerOtherSites(s *site.Sites) {
+	site.Answer(s, peers.CallName, func(context.Context, site.Caller, any) (string, error) { return b.Self, b.Commits.NoQuorum() })
 	b.answerAboutArbiter(s)
-	b.SurveySitesWith(b.bothSites)
+	b.Reporter.SurveySitesWith(b.bothSites)
 	site.Answer(s, callStatus, b.viewFor)
 	site.Answer(s, callExpect, b.expect)
 	site.Answer(s, callTake, b.takeReleased)
@@ -164,9 +166,40 @@ func (b *Orders) AnswerOtherSites(s *site.Sites) {
 }
 
 // sharedWith is a service that this site shares with the one that calls.
-func (b *Orders) sharedWith(from site.Caller, service string) (*desk.Shared, error) {
-	if s := desk.SharedNamed(b.SharedNow(), service); s != nil && s.Peer == from.Site {
+func (b *Handlers) sharedWith(from site.Caller, service string) (*snapshot.Shared, error) {
+	if s := snapshot.SharedNamed(b.sharedNow(), service); s != nil && s.Peer == from.Site {
 		return s, nil
 	}
-	return nil, &site.Refused{Why: fmt.Sprintf("%s does not share the service %s with %s", b.Cfg.Sites.Own(), service, from.Site), Do: "hanode site status"}
+	return nil, &site.Refused{Why: fmt.Sprintf("%s does not share the service %s with %s", b.Sites.Own(), service, from.Site), Do: "hanode site status"}
+}
+
+// sharedNow adds to SharedOf what this node knows of the tickets beside the log.
+func (b *Handlers) sharedNow() []snapshot.Shared {
+	all := b.Cluster.Shared()
+	for i := range all {
+		s, t := &all[i], b.Tickets.Standing(all[i].Name)
+		if t.Waits != "" && s.State == api.SiteHere {
+			s.State, s.Active = api.SiteUnconfirmed, ""
+		}
+		s.Notes = slices.DeleteFunc([]string{t.Waits, t.NotAutomatic, t.NoTakeover}, func(note string) bool { return note == "" })
+		heard := b.Sites.Visit(s.Peer).Heard
+		if !heard.IsZero() {
+			s.Lock.PeerHeardMs = api.Ms(time.Since(heard))
+		}
+		if l := s.Lock; l.ConcededTerm != "" && l.Release != nil && (l.Released && s.Term == l.Release.Term || !l.Released && s.Term == l.Release.Term+1) && time.Since(heard) > peers.SilentAfter {
+			s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Unit(), concededCodes(all, s)))
+		}
+	}
+	return all
+}
+
+// concededCodes joins the codes of all members of a service's group.
+func concededCodes(all []snapshot.Shared, s *snapshot.Shared) string {
+	var codes []string
+	for i := range all {
+		if all[i].Unit() == s.Unit() {
+			codes = append(codes, all[i].Lock.ConcededTerm)
+		}
+	}
+	return strings.Join(codes, ",")
 }

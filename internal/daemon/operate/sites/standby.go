@@ -11,13 +11,13 @@ import (
 
 // ReportReplicas tells the core the state of this node's replicas of the services that could fail
 // over to this site automatically. The holder learns it with the next answer about the ticket.
-func (b *Orders) ReportReplicas(ctx context.Context) {
+func (b *Handlers) ReportReplicas(ctx context.Context) {
 	var reporting sync.WaitGroup
-	for _, s := range b.SharedNow() {
+	for _, s := range b.sharedNow() {
 		if s.State == api.SiteAway && s.Spec.SiteFailover == "automatic" && slices.Contains(s.Spec.Nodes, b.Self) {
 			reporting.Go(func() {
 				k := b.ownCopy(ctx, &s, s.Other)
-				b.Member.Step(decide.SiteReplica{Service: b.TenantOf(s.Name).No, Age: k.AgeMs.D(), WhyNot: k.Unable})
+				b.Member.Step(decide.SiteReplica{Service: b.Cluster.Snapshot().Tenant(s.Name).No, Age: k.AgeMs.D(), WhyNot: k.Unable})
 			})
 		}
 	}

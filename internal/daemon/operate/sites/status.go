@@ -12,10 +12,9 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -49,22 +48,22 @@ func (s survey) serviceOf(node, name string) api.SiteService {
 }
 
 // ownView is what this node knows without asking anybody.
-func (b *Orders) ownView(ctx context.Context) *api.SiteStatus {
+func (b *Handlers) ownView(ctx context.Context) *api.SiteStatus {
 	return b.ownViewWith(ctx, api.SiteQuery{})
 }
 
 // askAtOnce bounds how many volume servers a view asks at the same time.
 const askAtOnce = 16
 
-func (b *Orders) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStatus {
-	out := &api.SiteStatus{At: api.At(time.Now()), Node: b.Self, Site: b.Cfg.Sites.Own()}
-	guests := member.Ask(b.Member, func(c *decide.Core) []state.Guest { return slices.Clone(c.State().Guests) })
+func (b *Handlers) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStatus {
+	out := &api.SiteStatus{At: api.At(time.Now()), Node: b.Self, Site: b.Sites.Own()}
+	guests := slices.Clone(b.Cluster.Snapshot().State().Guests)
 	out.Links = b.siteLinks(guests)
-	shared := b.SharedNow()
+	shared := b.sharedNow()
 	if len(shared) == 0 {
 		return out
 	}
-	out.NoQuorumMs = api.Ms(member.Ask(b.Member, func(c *decide.Core) time.Duration { return c.QuorumLost(b.Member.Now()) }))
+	out.NoQuorumMs = api.Ms(b.Cluster.Snapshot().QuorumLost())
 	var own []*cluster.ServiceSpec
 	var asking sync.WaitGroup
 	copies, slots := make([][]api.SiteCopy, len(shared)), make(chan struct{}, askAtOnce)
@@ -78,9 +77,9 @@ func (b *Orders) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStat
 			})
 		}
 	}
-	setups, serving := b.ownSetup(ctx, own, q.Fresh), b.ServingHere()
+	setups, serving := b.ownSetup(ctx, own, q.Fresh), b.Reporter.ServingHere()
 	for _, s := range shared {
-		v, t := s.SiteService, b.Cfg.Tickets.Standing(s.Name)
+		v, t := s.SiteService, b.Tickets.Standing(s.Name)
 		v.Setup, v.Serving, v.NotAutomatic = setups[s.Spec], serving[s.Name], cmp.Or(t.NoTakeover, t.NotAutomatic)
 		if v.Serving != nil && v.Serving.Protection == api.Down {
 			v.Serving.Note = cmp.Or(t.Waits, v.Serving.Note)
@@ -93,14 +92,14 @@ func (b *Orders) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteStat
 }
 
 // siteLinks are this node's connections with the nodes of other sites.
-func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
+func (b *Handlers) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 	for _, g := range guests {
-		v := b.Cfg.Sites.Visit(g.Site)
-		l := api.SiteLink{Site: g.Site, Cluster: v.Cluster, Guest: g.Name, State: "silent", HeardMs: desk.UnknownTime, Version: g.Version}
-		if at := b.Cfg.Sites.Heard(g.ID); !at.IsZero() {
+		v := b.Sites.Visit(g.Site)
+		l := api.SiteLink{Site: g.Site, Cluster: v.Cluster, Guest: g.Name, State: "silent", HeardMs: api.NotKnown, Version: g.Version}
+		if at := b.Sites.Heard(g.ID); !at.IsZero() {
 			l.HeardMs = api.Ms(time.Since(at))
 		}
-		calls, answers := l.HeardMs >= 0 && l.HeardMs.D() < desk.SilentAfter, slices.Contains(v.Connected, g.Name)
+		calls, answers := l.HeardMs >= 0 && l.HeardMs.D() < peers.SilentAfter, slices.Contains(v.Connected, g.Name)
 		switch {
 		case v.Out:
 			l.State, l.Why = "removed", fmt.Sprintf("%s has removed the link; run hanode site remove %[1]s", g.Site)
@@ -116,10 +115,10 @@ func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 		l.Clock = b.links.clockOf(g.Name)
 		links = append(links, l)
 	}
-	for _, v := range b.Cfg.Sites.Visits() {
+	for _, v := range b.Sites.Visits() {
 		for _, n := range v.Told.Nodes {
 			if !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == n.Name }) {
-				links = append(links, api.SiteLink{Site: v.Site, Cluster: v.Cluster, Guest: n.Name, State: "new", HeardMs: desk.UnknownTime, Why: n.Name + " has not connected to this site yet"})
+				links = append(links, api.SiteLink{Site: v.Site, Cluster: v.Cluster, Guest: n.Name, State: "new", HeardMs: api.NotKnown, Why: n.Name + " has not connected to this site yet"})
 			}
 		}
 	}
@@ -127,15 +126,15 @@ func (b *Orders) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 }
 
 // ownCopy is this node's copy of a service, and whether this node could take the service.
-func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.SiteCopy {
+func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) api.SiteCopy {
 	out := copyOn(s, own, b.Self)
-	run := b.Cfg.Services.Service(s.Name)
+	run := b.Local.Service(s.Name)
 	if run != nil && out.NoVolumes {
 		out.State, out.AgeMs, out.Unable = "follows", 0, cmp.Or(s.Barred, run.WhyUnready())
 		return out
 	}
 	if run == nil || run.Copies() == nil {
-		out.Unable = cmp.Or(b.Cfg.Services.Unmade(s.Name), "the service is not set up there yet")
+		out.Unable = cmp.Or(b.Local.Unmade(s.Name), "the service is not set up there yet")
 		return out
 	}
 	st := run.Copies().Standing(ctx)
@@ -147,7 +146,7 @@ func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.Si
 	}
 	out.State = copyState(st.WhyNot != "" || st.InRepair || st.Resync != nil, st.Following, out.AgeMs)
 	if p := st.Resync; p != nil && p.TotalBytes > 0 {
-		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, EtaMs: desk.UnknownTime}
+		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, EtaMs: api.NotKnown}
 		if p.Left > 0 {
 			out.Progress.EtaMs = api.Ms(p.Left)
 		}
@@ -160,8 +159,8 @@ func (b *Orders) ownCopy(ctx context.Context, s *desk.Shared, own string) api.Si
 }
 
 // fedCopies are the other site's copies as this node sees them, if it is the active.
-func (b *Orders) fedCopies(ctx context.Context, s *desk.Shared, guests []state.Guest) (copies []api.SiteCopy) {
-	run := b.Cfg.Services.Service(s.Name)
+func (b *Handlers) fedCopies(ctx context.Context, s *snapshot.Shared, guests []state.Guest) (copies []api.SiteCopy) {
+	run := b.Local.Service(s.Name)
 	if run == nil || run.Copies() == nil || !run.IsActive() || !hasVolumes(s) {
 		return nil
 	}
@@ -200,8 +199,8 @@ func copyState(partial, connected bool, age api.Millis) string {
 }
 
 // copyOn is a copy of which nothing is known yet.
-func copyOn(s *desk.Shared, site, node string) api.SiteCopy {
-	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: desk.UnknownTime, MaxLagMs: api.Ms(s.Remote.MaxLag)}
+func copyOn(s *snapshot.Shared, site, node string) api.SiteCopy {
+	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: api.NotKnown, MaxLagMs: api.Ms(s.Remote.MaxLag)}
 	k.NoVolumes = s.NoVolumes
 	for _, v := range s.Spec.Volumes {
 		k.Paths = append(k.Paths, v.Path)
@@ -211,7 +210,7 @@ func copyOn(s *desk.Shared, site, node string) api.SiteCopy {
 
 // spares are the copies at the site that does not hold a service. A copy knows its age best, and
 // the active knows best what it lacks.
-func (s survey) spares(sv *desk.Shared) (copies []api.SiteCopy) {
+func (s survey) spares(sv *snapshot.Shared) (copies []api.SiteCopy) {
 	active := s.activeOf(sv)
 	for _, node := range sv.SpareNodes {
 		k, own, fed := copyOn(sv, sv.Other, node), s.copyOf(node, sv.Name, node), s.copyOf(active, sv.Name, node)
@@ -237,7 +236,7 @@ func (s survey) spares(sv *desk.Shared) (copies []api.SiteCopy) {
 }
 
 // activeOf is the node that serves, at whichever site; "": none is known.
-func (s survey) activeOf(sv *desk.Shared) string {
+func (s survey) activeOf(sv *snapshot.Shared) string {
 	active := sv.Active
 	for _, node := range s.nodesAt(sv.Holder) {
 		active = cmp.Or(active, s.serviceOf(node, sv.Name).Active)
@@ -247,7 +246,7 @@ func (s survey) activeOf(sv *desk.Shared) string {
 
 // servingOf is the best report from the site that holds a service: that of the active, or else that of a
 // node with quorum. It is nil if no node there has reported.
-func (s survey) servingOf(sv *desk.Shared) (best *api.Serving) {
+func (s survey) servingOf(sv *snapshot.Shared) (best *api.Serving) {
 	active := s.activeOf(sv)
 	for _, node := range s.nodesAt(sv.Holder) {
 		r := s.serviceOf(node, sv.Name).Serving
@@ -259,9 +258,9 @@ func (s survey) servingOf(sv *desk.Shared) (best *api.Serving) {
 }
 
 // SiteStatus tells which site holds each service, and how the copies and the links are.
-func (b *Orders) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus, error) {
+func (b *Handlers) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStatus, error) {
 	if q.Replica != "" {
-		return b.ReplicaView(ctx, q.Replica)
+		return b.Replicas.ReplicaView(ctx, q.Replica)
 	}
 	if q.Local {
 		return b.ownViewWith(ctx, q), nil
@@ -269,7 +268,7 @@ func (b *Orders) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteStat
 	return b.bothSites(ctx), nil
 }
 
-func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
+func (b *Handlers) bothSites(ctx context.Context) *api.SiteStatus {
 	began := time.Now()
 	all := b.survey(ctx)
 	all.addAge(time.Since(began))
@@ -278,10 +277,10 @@ func (b *Orders) bothSites(ctx context.Context) *api.SiteStatus {
 	for i := range out.Links {
 		out.Links[i].Clock = b.links.clockOf(out.Links[i].Guest) // the survey has just measured it
 	}
-	shared := b.SharedNow()
+	shared := b.sharedNow()
 	for _, s := range shared {
 		out.Copies = append(out.Copies, all.spares(&s)...)
-		v := all.outlook(&s, time.Since(b.Cfg.Sites.Visit(s.Peer).Heard))
+		v := all.outlook(&s, time.Since(b.Sites.Visit(s.Peer).Heard))
 		v.Remedy = all.remedy(&s, &v, b.peerFactsOf(&s))
 		out.Services = append(out.Services, v)
 		if next := all.nextFor(&s); next != "" && !slices.Contains(out.Next, next) {
@@ -319,7 +318,7 @@ func (s survey) setAside() (sets []api.SiteAside) {
 }
 
 // outlook says what the loss of the holding site would mean for a service. peerSilent is the time since the other site was last heard.
-func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteService {
+func (s survey) outlook(sv *snapshot.Shared, peerSilent time.Duration) api.SiteService {
 	out := sv.SiteService
 	out.Active, out.Serving, out.Unheld = s.activeOf(sv), s.servingOf(sv), s.unheld(sv)
 	differences, notCompared := s.compareSetup(sv)
@@ -364,7 +363,7 @@ func (s survey) outlook(sv *desk.Shared, peerSilent time.Duration) api.SiteServi
 }
 
 // catchingUp says that a copy which the active feeds is on its way to be whole.
-func (s survey) catchingUp(sv *desk.Shared) bool {
+func (s survey) catchingUp(sv *snapshot.Shared) bool {
 	return slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool {
 		fed := s.copyOf(sv.Active, sv.Name, k.Node)
 		return fed != nil && fed.State != "away" && (fed.State == "resync" || k.State == "resync")
@@ -372,13 +371,13 @@ func (s survey) catchingUp(sv *desk.Shared) bool {
 }
 
 // unheld says that each site takes the other one for the holder.
-func (s survey) unheld(sv *desk.Shared) bool {
+func (s survey) unheld(sv *snapshot.Shared) bool {
 	there := s.nodesAt(sv.Peer)
 	return sv.State == api.SiteAway && len(there) > 0 && !slices.ContainsFunc(there, func(node string) bool { return s.serviceOf(node, sv.Name).State != api.SiteAway })
 }
 
 // hasAll says that a node's copy equals the newest copy in sync. Each of those has to answer.
-func (s survey) hasAll(sv *desk.Shared, node string) bool {
+func (s survey) hasAll(sv *snapshot.Shared, node string) bool {
 	var all []cluster.Position
 	for _, name := range sv.InSync {
 		here := s.copyOf(name, sv.Name, name)
@@ -391,7 +390,7 @@ func (s survey) hasAll(sv *desk.Shared, node string) bool {
 	return there != nil && len(all) > 0 && positionOf(there) == slices.MaxFunc(all, cluster.Position.Compare)
 }
 
-func (s survey) nextFor(sv *desk.Shared) string {
+func (s survey) nextFor(sv *snapshot.Shared) string {
 	heir, _ := s.taker(sv, false)
 	switch silent := len(s.nodesAt(sv.Peer)) == 0; {
 	case silent && sv.State == api.SiteAway, s.unheld(sv):
@@ -408,7 +407,7 @@ func (s survey) nextFor(sv *desk.Shared) string {
 
 // taker chooses the copy whose node takes a service from its holder, or says why none can.
 // With newest it is the copy that lacks least. Otherwise it is the first one that follows.
-func (s survey) taker(sv *desk.Shared, newest bool) (heir *api.SiteCopy, whyNot string) {
+func (s survey) taker(sv *snapshot.Shared, newest bool) (heir *api.SiteCopy, whyNot string) {
 	var whys []string
 	for _, k := range s.spares(sv) {
 		switch fed := s.copyOf(sv.Active, sv.Name, k.Node); {
@@ -430,7 +429,7 @@ func positionOf(k *api.SiteCopy) cluster.Position {
 }
 
 // TellSiteAside adds to a site failover what the lost site has set aside since it returned.
-func (b *Orders) TellSiteAside(ctx context.Context, d *api.Decision) {
+func (b *Handlers) TellSiteAside(ctx context.Context, d *api.Decision) {
 	if d == nil || d.Kind != "site-failover" {
 		return
 	}

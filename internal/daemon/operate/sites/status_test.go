@@ -10,12 +10,12 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // seenFromLyon is db at paris with a replica on c, as lyon sees it. Each node has the user postgres.
-func seenFromLyon() (survey, *desk.Shared) {
-	db := &desk.Shared{SiteService: api.SiteService{Name: "db", State: api.SiteAway, Holder: "paris", Other: "lyon", Failover: "manual"}, Peer: "paris", SpareNodes: []string{"c"},
+func seenFromLyon() (survey, *snapshot.Shared) {
+	db := &snapshot.Shared{SiteService: api.SiteService{Name: "db", State: api.SiteAway, Holder: "paris", Other: "lyon", Failover: "manual"}, Peer: "paris", SpareNodes: []string{"c"},
 		Spec: &cluster.ServiceSpec{Name: "db", MaxLoss: 5 * time.Second, Processes: []cluster.ProcessSpec{{Name: "pg", User: "postgres"}}}}
 	view := func(site, node, state string) *api.SiteStatus {
 		return &api.SiteStatus{Site: site, Node: node,
@@ -28,13 +28,13 @@ func seenFromLyon() (survey, *desk.Shared) {
 }
 
 func TestAReplicaFollowsOnlyWithAKnownAndSmallAge(t *testing.T) {
-	for age, want := range map[api.Millis]string{api.Ms(time.Second): "follows", api.Ms(8 * time.Second): "behind", desk.UnknownTime: "behind"} {
+	for age, want := range map[api.Millis]string{api.Ms(time.Second): "follows", api.Ms(8 * time.Second): "behind", api.NotKnown: "behind"} {
 		if got := copyState(false, true, age); got != want {
 			t.Errorf("age %v: %s, want %s", age.D(), got, want)
 		}
 	}
 	all, db := seenFromLyon()
-	all["c"].Copies[0].State, all["c"].Copies[0].AgeMs = "follows", desk.UnknownTime
+	all["c"].Copies[0].State, all["c"].Copies[0].AgeMs = "follows", api.NotKnown
 	if k := all.spares(db)[0]; k.State == "follows" || k.LagKnown {
 		t.Errorf("a replica of an older version that waits for its neighbour: %+v", k)
 	}
@@ -77,27 +77,27 @@ func TestTheRemedyWhenASiteIsUnreachableOrHasNoQuorum(t *testing.T) {
 	}
 	for _, x := range []struct {
 		name, node, want string
-		change           func(survey, *desk.Shared)
+		change           func(survey, *snapshot.Shared)
 	}{
-		{"served", "", "", func(survey, *desk.Shared) {}},
-		{"the holder is off", "c", failover, func(all survey, _ *desk.Shared) { delete(all, "a") }},
-		{"a neighbour hears the holder", "", "", func(all survey, _ *desk.Shared) {
+		{"served", "", "", func(survey, *snapshot.Shared) {}},
+		{"the holder is off", "c", failover, func(all survey, _ *snapshot.Shared) { delete(all, "a") }},
+		{"a neighbour hears the holder", "", "", func(all survey, _ *snapshot.Shared) {
 			delete(all, "a")
 			all["d"] = &api.SiteStatus{Site: "lyon", Links: []api.SiteLink{{Site: "paris", HeardMs: api.Ms(time.Second)}}}
 		}},
-		{"a takeover is expected", "", "", func(all survey, db *desk.Shared) { delete(all, "a"); db.Failover = "automatic" }},
-		{"the takeover was refused", "c", failover, func(all survey, db *desk.Shared) {
+		{"a takeover is expected", "", "", func(all survey, db *snapshot.Shared) { delete(all, "a"); db.Failover = "automatic" }},
+		{"the takeover was refused", "c", failover, func(all survey, db *snapshot.Shared) {
 			delete(all, "a")
 			db.Failover, all["c"].Services[0].NotAutomatic = "automatic", "max_loss"
 		}},
-		{"no usable replica", "", "", func(all survey, _ *desk.Shared) { delete(all, "a"); all["c"].Copies[0].Unable = "inconsistent" }},
-		{"the holder waits for an approval", "a", "hanode approve db", func(all survey, _ *desk.Shared) {
+		{"no usable replica", "", "", func(all survey, _ *snapshot.Shared) { delete(all, "a"); all["c"].Copies[0].Unable = "inconsistent" }},
+		{"the holder waits for an approval", "a", "hanode approve db", func(all survey, _ *snapshot.Shared) {
 			down(all).Unblock = &api.Remedy{Command: []string{"hanode", "approve", "db"}, Node: "a"}
 		}},
-		{"no quorum, equal replicas", "c", failover, func(all survey, _ *desk.Shared) { noQuorum(all) }},
-		{"no quorum, the holder has more", "a", "hanode recover", func(all survey, _ *desk.Shared) { noQuorum(all); all["a"].Copies[0].Position.Sequence++ }},
-		{"a minority answers", "", "", func(all survey, _ *desk.Shared) { noQuorum(all); all["c"].Copies[0].State = "follows" }},
-		{"unconfirmed, and the other site is off", "a", "hanode site claim db --i-have-verified-off=lyon", func(all survey, db *desk.Shared) {
+		{"no quorum, equal replicas", "c", failover, func(all survey, _ *snapshot.Shared) { noQuorum(all) }},
+		{"no quorum, the holder has more", "a", "hanode recover", func(all survey, _ *snapshot.Shared) { noQuorum(all); all["a"].Copies[0].Position.Sequence++ }},
+		{"a minority answers", "", "", func(all survey, _ *snapshot.Shared) { noQuorum(all); all["c"].Copies[0].State = "follows" }},
+		{"unconfirmed, and the other site is off", "a", "hanode site claim db --i-have-verified-off=lyon", func(all survey, db *snapshot.Shared) {
 			down(all)
 			delete(all, "c")
 			db.Peer, db.State, all["a"].Services[0].State = "lyon", api.SiteUnconfirmed, api.SiteUnconfirmed

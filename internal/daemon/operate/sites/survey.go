@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 const (
-	callStatus = desk.CallStatus
+	callStatus = inventory.CallStatus
 
 	surveyTime    = 1500 * time.Millisecond // bounds the wait for a node that shows no sign of life
 	surveyAtMost  = 8 * time.Second         // bounds the wait for a node behind a saturated WAN link
@@ -27,14 +27,14 @@ const (
 // A node that did not answer in time is missing.
 type survey map[string]*api.SiteStatus
 
-func (b *Orders) survey(ctx context.Context) survey { return b.surveyWith(ctx, api.SiteQuery{}) }
+func (b *Handlers) survey(ctx context.Context) survey { return b.surveyWith(ctx, api.SiteQuery{}) }
 
-func (b *Orders) surveyWith(ctx context.Context, q api.SiteQuery) survey {
+func (b *Handlers) surveyWith(ctx context.Context, q api.SiteQuery) survey {
 	all := survey{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	for _, v := range b.Cfg.Sites.Visits() {
-		if time.Since(v.Heard) > desk.SilentAfter {
+	for _, v := range b.Sites.Visits() {
+		if time.Since(v.Heard) > peers.SilentAfter {
 			continue
 		}
 		for _, node := range v.Connected {
@@ -54,17 +54,16 @@ func (b *Orders) surveyWith(ctx context.Context, q api.SiteQuery) survey {
 }
 
 // askFar asks one node of another site for its view; nil: it did not answer.
-func (b *Orders) askFar(ctx context.Context, other, node string, q api.SiteQuery) *api.SiteStatus {
+func (b *Handlers) askFar(ctx context.Context, other, node string, q api.SiteQuery) *api.SiteStatus {
 	ctx, cancel := context.WithTimeout(ctx, surveyAtMost)
 	defer cancel()
-	guest := member.Ask(b.Member, func(c *decide.Core) (g state.Guest) {
-		if i := slices.IndexFunc(c.State().Guests, func(g state.Guest) bool { return g.Name == node }); i >= 0 {
-			g = c.State().Guests[i]
-		}
-		return g
-	})
+	var guest state.Guest
+	c := b.Cluster.Snapshot()
+	if i := slices.IndexFunc(c.State().Guests, func(g state.Guest) bool { return g.Name == node }); i >= 0 {
+		guest = c.State().Guests[i]
+	}
 	view, sent, done := new(api.SiteStatus), time.Now(), make(chan error, 1)
-	go func() { done <- b.Cfg.Sites.Call(ctx, other, node, callStatus, q, view) }()
+	go func() { done <- b.Sites.Call(ctx, other, node, callStatus, q, view) }()
 	recheck := time.NewTicker(surveyRecheck)
 	defer recheck.Stop()
 	for {
@@ -76,7 +75,7 @@ func (b *Orders) askFar(ctx context.Context, other, node string, q api.SiteQuery
 			b.links.measured(other, node, sent, time.Now(), view.At.Time)
 			return view
 		case now := <-recheck.C:
-			if !stillAwaited(now.Sub(sent), now.Sub(b.Cfg.Sites.Heard(guest.ID)), b.links.roundTrip(node)) {
+			if !stillAwaited(now.Sub(sent), now.Sub(b.Sites.Heard(guest.ID)), b.links.roundTrip(node)) {
 				return nil
 			}
 		}
@@ -87,20 +86,20 @@ func (b *Orders) askFar(ctx context.Context, other, node string, q api.SiteQuery
 // still arrive is only slow: its answer is queued on the WAN link.
 func stillAwaited(waited, sinceHeard, lastRoundTrip time.Duration) bool {
 	if waited-sinceHeard > inFlight {
-		return sinceHeard < desk.SilentAfter
+		return sinceHeard < peers.SilentAfter
 	}
-	return waited < max(surveyTime, min(2*lastRoundTrip, desk.SilentAfter))
+	return waited < max(surveyTime, min(2*lastRoundTrip, peers.SilentAfter))
 }
 
 // surveyHere asks the nodes of this site only.
-func (b *Orders) surveyHere(ctx context.Context) survey {
+func (b *Handlers) surveyHere(ctx context.Context) survey {
 	return b.surveyHereWith(ctx, api.SiteQuery{})
 }
 
-func (b *Orders) surveyHereWith(ctx context.Context, q api.SiteQuery) survey {
+func (b *Handlers) surveyHereWith(ctx context.Context, q api.SiteQuery) survey {
 	own, all := b.ownViewWith(ctx, q), survey{}
 	if len(own.Services) > 0 {
-		all = desk.AskNodes(ctx, b.Desk, surveyTime, b.OtherNames(), func(ctx context.Context, c *api.Client) (*api.SiteStatus, error) {
+		all = peers.AskNodes(ctx, b.Peers, surveyTime, b.Peers.OtherNames(), func(ctx context.Context, c *api.Client) (*api.SiteStatus, error) {
 			return api.OpSiteStatus.Get(ctx, c, api.SiteQuery{Local: true, Fresh: q.Fresh})
 		})
 	}
@@ -109,10 +108,10 @@ func (b *Orders) surveyHereWith(ctx context.Context, q api.SiteQuery) survey {
 }
 
 // viewFor is the part of this node's view that concerns the site that asks.
-func (b *Orders) viewFor(ctx context.Context, from site.Caller, q api.SiteQuery) (*api.SiteStatus, error) {
+func (b *Handlers) viewFor(ctx context.Context, from site.Caller, q api.SiteQuery) (*api.SiteStatus, error) {
 	if q.Replica != "" {
-		if s := desk.SharedNamed(b.SharedNow(), q.Replica); s != nil && s.Peer == from.Site {
-			return b.ReplicaView(ctx, q.Replica)
+		if s := snapshot.SharedNamed(b.sharedNow(), q.Replica); s != nil && s.Peer == from.Site {
+			return b.Replicas.ReplicaView(ctx, q.Replica)
 		}
 	}
 	view := b.ownViewWith(ctx, q)

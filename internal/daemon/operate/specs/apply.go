@@ -11,18 +11,19 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/daemon/preflight"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // Apply validates and then commits. An unchanged service is not touched.
-func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
-	b.AwaitParted(ctx, func(s desk.Shared) bool { return slices.Contains(r.Remove, s.Name) })
+	b.Commits.AwaitParted(ctx, func(s snapshot.Shared) bool { return slices.Contains(r.Remove, s.Name) })
 	in := b.inForce()
 	now, version := in.spec, in.version
 	if r.SpecVersion != 0 && r.SpecVersion != version {
@@ -77,18 +78,18 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 	problems, idle := notRun(next)
 	problems = append(problems, mixed(next)...)
 	attached := attachedSubnets()
-	if err := b.Member.On(func(c *decide.Core) {
-		refused, warned := checkVotes(c.State(), next)
-		problems, idle = append(problems, refused...), append(idle, warned...)
-		refused, warned = checkRoutes(c.State(), next, attached)
-		problems, idle = append(problems, refused...), append(idle, warned...)
-		problems = append(problems, newWitnessChecks(next, c.State().Compiled())...)
-	}); err != nil {
+	c := b.Cluster.Snapshot()
+	if err := c.Err(); err != nil {
 		return nil, err
 	}
+	refused, warned := checkVotes(c.State(), next)
+	problems, idle = append(problems, refused...), append(idle, warned...)
+	refused, warned = checkRoutes(c.State(), next, attached)
+	problems, idle = append(problems, refused...), append(idle, warned...)
+	problems = append(problems, preflight.NewWitnessChecks(next, c.State().Compiled())...)
 	if r.Plan && now != nil && now.ApplyNeedsAdmin { // a role that may not apply may still plan, and must not run programs that way
 		var omitted []spec.Problem
-		changed, omitted = withoutNewAgents(next, now, changed)
+		changed, omitted = preflight.WithoutNewAgents(next, now, changed)
 		idle = append(idle, omitted...)
 	}
 	var warnings []spec.Problem
@@ -129,17 +130,17 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 		plan.Warnings = append(plan.Warnings, notes...)
 		b.addMoves(plan, moves)
 		guard.Fill(plan, named)
-		b.services.AddRestarts(plan, now, next)
+		b.Services.AddRestarts(plan, now, next)
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
 		for _, service := range released {
 			plan.Warnings = append(plan.Warnings, service+" will no longer have volumes. The files remain on disk; hanode volume release converts them to plain directories")
 		}
-		return &api.Outcome{Plan: b.Based(plan), Spec: version}, nil
+		return &api.Outcome{Plan: b.Commits.Based(plan), Spec: version}, nil
 	}
 	if len(changes) == 0 && version > 0 && in.source == r.Text {
 		return &api.Outcome{Text: fmt.Sprintf("no changes: spec version %d is already in effect", version), Spec: version, Next: []string{"hanode status"}}, nil
 	}
-	in.shared = member.Ask(b.Member, desk.SharedOf) // a service may have left during the checks
+	in.shared = b.Cluster.Shared() // a service may have left during the checks
 	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
 		return nil, err
 	}
@@ -150,12 +151,12 @@ func (b *Orders) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) 
 		return nil, err
 	}
 	b.awaitCleanup(ctx, now, next, r.Remove)
-	o, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
+	o, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
 		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: desk.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
 
 // inForce is what a new spec is compared with.
@@ -167,43 +168,42 @@ type inForce struct {
 	site    string
 	arbiter bool
 	level   uint64 // the cluster's feature level
-	shared  []desk.Shared
+	shared  []snapshot.Shared
 }
 
-func (b *Orders) inForce() inForce {
-	return member.Ask(b.Member, func(c *decide.Core) inForce {
-		in := inForce{spec: c.State().Compiled(), version: c.State().Spec.N, source: string(c.State().Spec.Source), level: c.State().FeatureLevel}
-		in.site, in.shared, in.arbiter = member.SiteOf(c.State()), desk.SharedOf(c), c.State().Arbiter != nil
-		for i := range c.State().Members {
-			m := &c.State().Members[i]
-			if m.Removed {
-				continue
-			}
-			sm := spec.Member{Name: m.Name, Role: m.Role, Site: m.Site}
-			for _, a := range m.Addrs {
-				if ap, err := netip.ParseAddrPort(a); err == nil {
-					sm.Addresses = append(sm.Addresses, ap.Addr())
-				}
-			}
-			in.members = append(in.members, sm)
+func (b *Handlers) inForce() inForce {
+	c := b.Cluster.Detail()
+	in := inForce{spec: c.State().Compiled(), version: c.State().Spec.N, source: string(c.State().Spec.Source), level: c.State().FeatureLevel}
+	in.site, in.shared, in.arbiter = membership.SiteOf(c.State()), c.Shared(), c.State().Arbiter != nil
+	for i := range c.State().Members {
+		m := &c.State().Members[i]
+		if m.Removed {
+			continue
 		}
-		for _, g := range c.State().Guests {
-			in.members = append(in.members, spec.Member{Name: g.Name, Role: cluster.RoleGuest, Site: g.Site})
+		sm := spec.Member{Name: m.Name, Role: m.Role, Site: m.Site}
+		for _, a := range m.Addrs {
+			if ap, err := netip.ParseAddrPort(a); err == nil {
+				sm.Addresses = append(sm.Addresses, ap.Addr())
+			}
 		}
-		in.members = append(in.members, unlinked(c.State(), in.shared)...)
-		in.members = append(in.members, awaited(in.spec, c.State().Was, in.members)...)
-		return in
-	})
+		in.members = append(in.members, sm)
+	}
+	for _, g := range c.State().Guests {
+		in.members = append(in.members, spec.Member{Name: g.Name, Role: cluster.RoleGuest, Site: g.Site})
+	}
+	in.members = append(in.members, unlinked(c.State(), in.shared)...)
+	in.members = append(in.members, awaited(in.spec, c.State().Was, in.members)...)
+	return in
 }
 
 // stopRemoved stops what is to be deleted, in good order and before it is: a service that is deleted while it runs ends with its lease, and what
 // takes its address or name meanwhile must wait for that.
-func (b *Orders) stopRemoved(ctx context.Context, next *cluster.Spec, r api.ApplyRequest, p api.Progress) error {
+func (b *Handlers) stopRemoved(ctx context.Context, next *cluster.Spec, r api.ApplyRequest, p api.Progress) error {
 	for _, name := range r.Remove {
-		if b.TenantOf(name).No == 0 || b.HeldHere("stop", name) != nil || next.Service(name) != nil {
+		if b.Cluster.Snapshot().Tenant(name).No == 0 || b.Commits.HeldHere("stop", name) != nil || next.Service(name) != nil {
 			continue
 		}
-		if _, err := b.services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "the service is being removed from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {
+		if _, err := b.Services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "the service is being removed from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {
 			return err
 		}
 	}
@@ -212,12 +212,12 @@ func (b *Orders) stopRemoved(ctx context.Context, next *cluster.Spec, r api.Appl
 
 // addressesFree refuses an address that goes from one service to another while the first one is served. Each node follows when its log does, and one that is behind would answer
 // at the address beside the new owner. A service that is to be deleted is stopped before (stopRemoved).
-func (b *Orders) addressesFree(ctx context.Context, now, next *cluster.Spec, file string) error {
+func (b *Handlers) addressesFree(ctx context.Context, now, next *cluster.Spec, file string) error {
 	moved := movedAddresses(now, next)
 	if len(moved) == 0 {
 		return nil
 	}
-	st, err := b.Status(ctx, api.StatusQuery{Local: true})
+	st, err := b.Reporter.Status(ctx, api.StatusQuery{Local: true})
 	if err != nil {
 		return err
 	}

@@ -10,15 +10,14 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 )
 
 // checkFencing tests the fence devices and watchdogs that are new or changed. Those already in effect have alarms, and do not block other
 // changes. A node that cannot be asked causes only a warning, so that a device can be corrected during an outage.
-func (b *Orders) checkFencing(ctx context.Context, now, next *cluster.Spec, r *api.ApplyRequest, p api.Progress) (problems, warnings []spec.Problem) {
+func (b *Handlers) checkFencing(ctx context.Context, now, next *cluster.Spec, r *api.ApplyRequest, p api.Progress) (problems, warnings []spec.Problem) {
 	note := func(node, where, failure string, notAsked error, remedy string) {
 		switch {
 		case notAsked != nil:
@@ -29,13 +28,13 @@ func (b *Orders) checkFencing(ctx context.Context, now, next *cluster.Spec, r *a
 	}
 	for _, name := range slices.Sorted(maps.Keys(next.Nodes)) {
 		if device := next.Nodes[name].Watchdog; device != "" && (now == nil || now.Nodes[name].Watchdog != device) {
-			failure, err := b.ProbeOn(ctx, name, api.FenceProbeRequest{Watchdog: device}, time.Second)
+			failure, err := b.Preflight.ProbeOn(ctx, name, api.FenceProbeRequest{Watchdog: device}, time.Second)
 			note(name, fmt.Sprintf("node %q watchdog", name), failure, err, "load the watchdog's driver on that node, or correct the path")
 		}
 	}
-	old := desk.FenceChecks(now)
-	checks := slices.DeleteFunc(desk.FenceChecks(next), func(k desk.FenceCheck) bool {
-		return slices.ContainsFunc(old, func(o desk.FenceCheck) bool {
+	old := preflight.FenceChecks(now)
+	checks := slices.DeleteFunc(preflight.FenceChecks(next), func(k preflight.FenceCheck) bool {
+		return slices.ContainsFunc(old, func(o preflight.FenceCheck) bool {
 			return o.Target == k.Target && o.By == k.By && o.Device.Digest(o.Target) == k.Device.Digest(k.Target)
 		})
 	})
@@ -45,8 +44,8 @@ func (b *Orders) checkFencing(ctx context.Context, now, next *cluster.Spec, r *a
 	if r.Plan && now != nil && now.ApplyNeedsAdmin { // a role that may not apply may still plan, and must not run programs that way
 		return problems, append(warnings, spec.Problem{Where: "fence_device", What: "a plan does not test fence devices while apply_needs_admin is set", Remedy: "apply tests them"})
 	}
-	desk.TellStep(p, "testing the fence devices")
-	b.RunFenceChecks(ctx, checks)
+	commit.TellStep(p, "testing the fence devices")
+	b.Preflight.RunFenceChecks(ctx, checks)
 	for _, k := range checks {
 		note(k.By, fmt.Sprintf("fence_device %q", k.Device.Name), k.Failure, k.NotAsked, "check the agent, its parameters and the secrets file on that node")
 	}
@@ -55,7 +54,7 @@ func (b *Orders) checkFencing(ctx context.Context, now, next *cluster.Spec, r *a
 
 // keepsProtection refuses a spec that the log would refuse because a node may still use a shared resource. Services that are to be deleted
 // are stopped first, so they count as unchanged.
-func (b *Orders) keepsProtection(now, next *cluster.Spec, remove []string) error {
+func (b *Handlers) keepsProtection(now, next *cluster.Spec, remove []string) error {
 	with := cluster.Spec{Services: slices.Clone(next.Services)}
 	for _, name := range remove {
 		if sv := now.Service(name); sv != nil {
@@ -68,18 +67,18 @@ func (b *Orders) keepsProtection(now, next *cluster.Spec, remove []string) error
 	return nil
 }
 
-func (b *Orders) whyUnprotected(next *cluster.Spec) string {
-	return member.Ask(b.Member, func(c *decide.Core) string { return c.State().WhyUnprotected(next) })
+func (b *Handlers) whyUnprotected(next *cluster.Spec) string {
+	return b.Cluster.Snapshot().State().WhyUnprotected(next)
 }
 
 // awaitCleanup waits until the stopped services that are to be deleted have released their shared resources. If they do not, the log refuses
 // the spec and says why.
-func (b *Orders) awaitCleanup(ctx context.Context, now, next *cluster.Spec, remove []string) {
+func (b *Handlers) awaitCleanup(ctx context.Context, now, next *cluster.Spec, remove []string) {
 	var limit time.Duration
 	for _, name := range remove {
 		limit = max(limit, cmp.Or(now.Service(name), new(cluster.ServiceSpec)).CleanupTime())
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	b.Cfg.News.Wait(ctx, func() bool { return b.whyUnprotected(next) == "" })
+	b.News.Wait(ctx, func() bool { return b.whyUnprotected(next) == "" })
 }

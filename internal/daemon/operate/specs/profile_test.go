@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 func TestAShortLeaseWithoutEvidenceCausesAWarning(t *testing.T) {
@@ -25,7 +25,7 @@ func TestAShortLeaseWithoutEvidenceCausesAWarning(t *testing.T) {
 		{"normal", 0, 0, 0, ""},
 	} {
 		next := &cluster.Spec{Profile: c.profile}
-		members := []member.Fitness{{Name: "a", Known: true, Realtime: true, EBPF: true, Lateness: c.lateness, Observed: c.observed, Fsync: c.fsync}}
+		members := []membership.Fitness{{Name: "a", Known: true, Realtime: true, EBPF: true, Lateness: c.lateness, Observed: c.observed, Fsync: c.fsync}}
 		refused, warned := unkept(next, nil, members)
 		if len(refused) > 0 || (len(warned) == 0) != (c.want == "") || len(warned) > 0 && !strings.Contains(warned[0].What, c.want) {
 			t.Errorf("%+v: refused %v, warned %v", c, refused, warned)

@@ -8,17 +8,18 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // guardReplicas asks the loss rule about every replica that the next spec takes out of its service.
 // It refuses at once, also for a plan, where the service could not move to its new nodes.
-func (b *Orders) guardReplicas(ctx context.Context, in *inForce, next *cluster.Spec, o api.Order) (desk.Guard, error) {
-	g := desk.Guard{What: "apply"}
+func (b *Handlers) guardReplicas(ctx context.Context, in *inForce, next *cluster.Spec, o api.Order) (inventory.Guard, error) {
+	g := inventory.Guard{What: "apply"}
 	if in.spec == nil {
 		return g, nil
 	}
@@ -29,9 +30,9 @@ func (b *Orders) guardReplicas(ctx context.Context, in *inForce, next *cluster.S
 			services = append(services, was.Name)
 		}
 	}
-	for _, inv := range b.Inventories(ctx, services) {
+	for _, inv := range b.Replicas.Inventories(ctx, services) {
 		was, is := in.spec.Service(inv.Service), next.Service(inv.Service)
-		shared := desk.SharedNamed(in.shared, inv.Service)
+		shared := snapshot.SharedNamed(in.shared, inv.Service)
 		away := shared != nil && shared.State == api.SiteAway
 		dropped := droppedReplicas(&inv, was, is, in.site, away)
 		switch {
@@ -104,8 +105,8 @@ func droppedReplicas(inv *loss.Inventory, was, is *cluster.ServiceSpec, site str
 
 // canMoveToNewNodes refuses a list of nodes that a service cannot reach with its data. Only the
 // listed nodes replicate with each other, so one of them has to be in sync before the active is dropped.
-func (b *Orders) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []string) error {
-	d, err := b.DataOf(is.Name)
+func (b *Handlers) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []string) error {
+	d, err := status.DataOf(b.Cluster.Snapshot(), is.Name)
 	if err != nil {
 		return err
 	}
@@ -124,10 +125,8 @@ func (b *Orders) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []strin
 			fmt.Sprintf(`change the nodes in two steps. First apply nodes = ["%s"], with %s running. %s. To give up the data instead, add --discard %[2]s`,
 				strings.Join(both, `", "`), is.Name, then))
 	}
-	pinned := member.Ask(b.Member, func(c *decide.Core) bool {
-		s := c.State().ServiceByName(is.Name)
-		return s != nil && (s.Lock.Held || s.PausedUntil > time.Now().UnixMilli())
-	})
+	s := b.Cluster.Snapshot().State().ServiceByName(is.Name)
+	pinned := s != nil && (s.Lock.Held || s.PausedUntil > time.Now().UnixMilli())
 	if pinned && !d.Stopped && leaves(d.Active) && slices.Contains(was.Nodes, d.Active) {
 		return api.Refusal("apply refused",
 			fmt.Sprintf("service %s is paused or held on %s, so it would stay there and stop replicating", is.Name, d.Active),
@@ -139,14 +138,14 @@ func (b *Orders) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []strin
 // checkNewSites refuses to give a service a new second site while its ticket is still shared with
 // the previous one and that site cannot release it. The new site would get a replica but could never
 // take over. Where the spec in force already has that fault, it returns a warning.
-func (b *Orders) checkNewSites(ctx context.Context, in *inForce, next *cluster.Spec) (warnings []string, _ error) {
+func (b *Handlers) checkNewSites(ctx context.Context, in *inForce, next *cluster.Spec) (warnings []string, _ error) {
 	for _, s := range in.shared {
 		site := next.Service(s.Name).OtherSite()
 		if site == "" || site == s.Peer {
 			continue
 		}
 		var node string
-		if b.CallOne(ctx, s.Peer, desk.CallName, nil, &node) == nil {
+		if peers.CallOne(ctx, b.Sites, s.Peer, peers.CallName, nil, &node) == nil {
 			continue // it drops the service as soon as it receives this spec
 		}
 		why := fmt.Sprintf("%s would not be able to take over %s, because the service still shares its ticket with %s, which is unreachable", site, s.Name, s.Peer)

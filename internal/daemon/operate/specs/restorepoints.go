@@ -13,7 +13,7 @@ import (
 )
 
 // restorePointsAtRisk returns one answer for each service whose restore points the next spec would delete.
-func (b *Orders) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spec) (out []loss.Answer) {
+func (b *Handlers) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spec) (out []loss.Answer) {
 	for i := range next.Services {
 		is := &next.Services[i]
 		was := now.Service(is.Name)
@@ -24,7 +24,7 @@ func (b *Orders) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spe
 		if !shrinksArchives(was, is) && replaced.IsZero() {
 			continue
 		}
-		list, err := b.Archives(ctx, is.Name)
+		list, err := b.Points.Archives(ctx, is.Name)
 		if err != nil {
 			continue // the spec has changed meanwhile, so the log will refuse this one
 		}

@@ -6,14 +6,12 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
 
 // SimulationInput returns the replicated state and this node's view of the cluster, both taken at the same instant.
-func (b *Orders) SimulationInput(_ context.Context, r api.SimulationRequest) (*api.SimulationInput, error) {
-	out := &api.SimulationInput{Node: b.Self, RTTMs: map[string]api.Millis{}, StartMs: map[string]api.Millis{}, VerifyFailures: b.BlockingFailures()}
+func (b *Handlers) SimulationInput(_ context.Context, r api.SimulationRequest) (*api.SimulationInput, error) {
+	out := &api.SimulationInput{Node: b.Self, RTTMs: map[string]api.Millis{}, StartMs: map[string]api.Millis{}, VerifyFailures: b.Verifier.BlockingFailures()}
 	var err error
 	if r.Text != "" {
 		in := b.inForce()
@@ -25,28 +23,19 @@ func (b *Orders) SimulationInput(_ context.Context, r api.SimulationRequest) (*a
 			return nil, err
 		}
 	}
-	var summary decide.Summary
-	var snapshot []byte
-	err = b.Member.On(func(c *decide.Core) {
-		out.At = api.At(time.Now())
-		summary = c.Summarize(b.Member.Now(), out.At.UnixMilli())
-		st := *c.State()
-		for i := range st.Services {
-			if d := b.Cfg.Moves.Last(c.State(), &st.Services[i]); d != nil && d.OutageMs > 0 && d.ReadyMs >= d.OutageMs {
-				out.StartMs[st.Services[i].Name] = api.Ms(time.Duration(d.ReadyMs-d.OutageMs) * time.Millisecond)
-			}
-		}
-		st.Decisions, st.Events, st.Specs, st.Spec.Source, st.Operators = nil, nil, nil, nil, nil
-		snapshot = st.Snapshot()
-	})
+	c, summary, err := b.Member.Summarize()
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
-	st, err := state.Restore(snapshot)
-	if err != nil {
-		return nil, err
+	out.At = api.At(c.Wall())
+	st := *c.State()
+	for i := range st.Services {
+		if d := b.Moves.Last(c.State(), &st.Services[i]); d != nil && d.OutageMs > 0 && d.ReadyMs >= d.OutageMs {
+			out.StartMs[st.Services[i].Name] = api.Ms(time.Duration(d.ReadyMs-d.OutageMs) * time.Millisecond)
+		}
 	}
-	for _, l := range b.Member.Mesh().Links() {
+	st.Decisions, st.Events, st.Specs, st.Spec.Source, st.Operators = nil, nil, nil, nil, nil
+	for _, l := range b.Mesh.Links() {
 		if m := st.MemberByID(l.Peer); m != nil && l.Up && l.RTT > 0 {
 			if best, ok := out.RTTMs[m.Name]; !ok || l.RTT < best.D() {
 				out.RTTMs[m.Name] = api.Ms(l.RTT)

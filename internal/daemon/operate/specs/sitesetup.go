@@ -3,57 +3,16 @@ package specs
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 )
-
-// digestShown is how much of a file's digest leaves the node in a status.
-const digestShown = 16
-
-// SetupOf reads what has to be equal on all nodes of a service. With missing it also looks for the
-// service's programs, users and directories. It takes as long as the file system and the user database take.
-func SetupOf(d *member.Dir, sv *cluster.ServiceSpec, missing bool) *api.NodeSetup {
-	env, one := Environment(d), &cluster.Spec{Services: []cluster.ServiceSpec{*sv}}
-	env.File = func(path string) (string, error) {
-		sum, err := digest(path)
-		return sum[:min(len(sum), digestShown)], err
-	}
-	facts := spec.Gather(one, env)
-	out := &api.NodeSetup{Users: facts.Users, Files: facts.Files}
-	if !missing {
-		return out
-	}
-	one.Services[0].Alerts = nil // a start does not need them
-	env.Interfaces, env.Startable, env.Regions = nil, nil, nil
-	env.Executable = func(path, user string) error {
-		if slices.ContainsFunc(sv.Volumes, func(v cluster.VolumeSpec) bool { return strings.HasPrefix(path, v.Path+"/") }) {
-			return nil // it is replicated with the volume
-		}
-		return executable(path, user)
-	}
-	for _, p := range spec.Validate(one, env) {
-		out.Missing = append(out.Missing, p.Where+": "+p.What)
-	}
-	return out
-}
-
-// CompareAcrossSites is spec.Compare for one service and the facts of its nodes at both sites.
-func CompareAcrossSites(sv *cluster.ServiceSpec, facts []spec.Facts) []spec.Problem {
-	both := *sv
-	both.Nodes = nil
-	for _, f := range facts {
-		both.Nodes = append(both.Nodes, f.Node)
-	}
-	return spec.Compare(&cluster.Spec{Services: []cluster.ServiceSpec{both}}, facts)
-}
 
 // factsOf asks this site's nodes for the users and same_files of some services of a new spec. The
 // result has an entry for each of those services. Nodes that do not answer are left out.
-func (b *Orders) factsOf(ctx context.Context, next *cluster.Spec, services []string) map[string][]spec.Facts {
+func (b *Handlers) factsOf(ctx context.Context, next *cluster.Spec, services []string) map[string][]spec.Facts {
 	reduced, out := new(cluster.Spec), map[string][]spec.Facts{}
 	for _, name := range services {
 		sv := next.Service(name)
@@ -66,7 +25,7 @@ func (b *Orders) factsOf(ctx context.Context, next *cluster.Spec, services []str
 		return out
 	}
 	for _, node := range nodesOf(next, services) {
-		if node != b.Self && !b.IsHeard(node) {
+		if node != b.Self && !b.Peers.IsHeard(node) {
 			continue
 		}
 		v, err := b.validateOn(ctx, node, api.ValidateRequest{Compiled: compiled, Services: services})
@@ -83,7 +42,7 @@ func (b *Orders) factsOf(ctx context.Context, next *cluster.Spec, services []str
 }
 
 // compareWith compares this site's nodes with the facts that another site has sent for its own.
-func (b *Orders) compareWith(ctx context.Context, next *cluster.Spec, other string, services []string, theirs map[string][]spec.Facts) (problems, warnings []spec.Problem) {
+func (b *Handlers) compareWith(ctx context.Context, next *cluster.Spec, other string, services []string, theirs map[string][]spec.Facts) (problems, warnings []spec.Problem) {
 	ours := b.factsOf(ctx, next, services)
 	for _, name := range services {
 		sv := next.Service(name)
@@ -91,7 +50,7 @@ func (b *Orders) compareWith(ctx context.Context, next *cluster.Spec, other stri
 			warnings = append(warnings, spec.Problem{Service: name, Where: remoteBlock(other), What: "users and same_files were not compared with " + other + ", whose nodes are unreachable or run an older version",
 				Remedy: "compare them manually; hanode status will report any difference once it can check them"})
 		}
-		problems = append(problems, CompareAcrossSites(sv, slices.Concat(ours[name], theirs[name]))...)
+		problems = append(problems, preflight.CompareAcrossSites(sv, slices.Concat(ours[name], theirs[name]))...)
 	}
 	return problems, warnings
 }

@@ -14,11 +14,12 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // A service with a remote block stands in the specs of both sites, as the same text. The site that
@@ -36,7 +37,7 @@ func (in *inForce) parse(file, text string) (*cluster.Spec, spec.Diagnostics) {
 
 // unlinked stands in for the nodes of sites whose link was ended while they shared a service.
 // So the rest of the spec can still be changed.
-func unlinked(st *state.State, all []desk.Shared) (guests []spec.Member) {
+func unlinked(st *state.State, all []snapshot.Shared) (guests []spec.Member) {
 	for _, s := range all {
 		if s.Remote.Site != "" && !st.Linked(s.Peer) {
 			for _, name := range append([]string{"nodes of " + s.Peer}, s.Remote.Nodes...) {
@@ -65,7 +66,7 @@ func (in *inForce) withAway(r *api.ApplyRequest) string {
 }
 
 // ownedHere refuses changes to services that another site holds, and says where to make them.
-func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes []spec.Change) error {
+func (b *Handlers) ownedHere(in *inForce, next *cluster.Spec, text string, changes []spec.Change) error {
 	elsewhere := func(service, holder string) error {
 		return api.Refusal("apply refused", fmt.Sprintf("the file changes service %s, which is owned by site %s", service, holder),
 			fmt.Sprintf("apply the change on a node at %s, and it is copied to this site automatically. You can omit %s from files that you apply here", holder, service))
@@ -77,7 +78,7 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 		case s.Followed && next.Service(s.Name) == nil:
 			return stillShared(&s)
 		case !changed, s.State == api.SiteHere:
-		case next.Service(s.Name) == nil && b.Cfg.Sites.Visit(s.Peer).Told.Block(s.Name) == nil: // nobody there could delete it
+		case next.Service(s.Name) == nil && b.Sites.Visit(s.Peer).Told.Block(s.Name) == nil: // nobody there could delete it
 		case s.State == api.SiteAway:
 			return elsewhere(s.Name, s.Holder)
 		default:
@@ -87,10 +88,10 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 	for i := range next.Services {
 		s := &next.Services[i]
 		other := s.OtherSite()
-		if was := desk.SharedNamed(in.shared, s.Name); other == "" || was != nil && was.Peer == other {
+		if was := snapshot.SharedNamed(in.shared, s.Name); other == "" || was != nil && was.Peer == other {
 			continue
 		}
-		told := b.Cfg.Sites.Visit(other).Told
+		told := b.Sites.Visit(other).Told
 		switch there := told.Block(s.Name); {
 		case s.Home != "" || there != nil && there.Held:
 			return elsewhere(s.Name, other)
@@ -103,7 +104,7 @@ func (b *Orders) ownedHere(in *inForce, next *cluster.Spec, text string, changes
 }
 
 // stillShared refuses to delete a service that the other site may still take over (T14).
-func stillShared(s *desk.Shared) error {
+func stillShared(s *snapshot.Shared) error {
 	remedy := "remove its remote block first (hanode spec edit), then delete the service"
 	if s.Remote.Site == "" {
 		remedy = fmt.Sprintf("%s releases the service once that site is linked, reachable and has a quorum (see hanode site status). If it is permanently lost: hanode site remove %[1]s --gone-for-good", s.Peer)
@@ -121,7 +122,7 @@ func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
 
 // checkThere asks the other sites whether they could run the changed services. A site that does
 // not answer gives a warning only: the loss of a line never stops the work of this one.
-func (b *Orders) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
+func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
 	all.Problems = b.tooSlow(ctx, next)
 	bySite := map[string][]site.Block{}
 	for _, name := range changed {
@@ -130,9 +131,9 @@ func (b *Orders) checkThere(ctx context.Context, next *cluster.Spec, text string
 		}
 	}
 	for _, other := range slices.Sorted(maps.Keys(bySite)) {
-		desk.TellStep(p, "validating the changes at %s", other)
+		commit.TellStep(p, "validating the changes at %s", other)
 		var found blockCheck
-		if err := b.CallOne(ctx, other, callCheckBlocks, bySite[other], &found); err != nil {
+		if err := peers.CallOne(ctx, b.Sites, other, callCheckBlocks, bySite[other], &found); err != nil {
 			found.Warnings = []spec.Problem{{Service: bySite[other][0].Service, Where: remoteBlock(other), What: fmt.Sprintf("cannot validate the change at %s: %v", other, err),
 				Remedy: "that site receives the change when it is reachable again. If it takes over the service before then, its older service block replaces this change (see hanode site status)"}}
 		} else if len(found.Problems) == 0 {
@@ -150,13 +151,13 @@ func (b *Orders) checkThere(ctx context.Context, next *cluster.Spec, text string
 
 // tooSlow finds a new max_rate that is below what the service writes now. Compression may make up
 // for that, and on_lag = "slow" asks for it.
-func (b *Orders) tooSlow(ctx context.Context, next *cluster.Spec) (problems []spec.Problem) {
+func (b *Handlers) tooSlow(ctx context.Context, next *cluster.Spec) (problems []spec.Problem) {
 	for _, s := range next.Services {
 		for _, r := range s.Remotes {
 			if r.MaxRate == 0 || r.Compress || r.OnLag == "slow" {
 				continue
 			}
-			now, err := b.DataOf(s.Name)
+			now, err := status.DataOf(b.Cluster.Snapshot(), s.Name)
 			if err != nil || slices.ContainsFunc(now.Spec.Remotes, func(was cluster.RemoteSpec) bool { return was.MaxRate == r.MaxRate }) {
 				continue
 			}
@@ -171,14 +172,14 @@ func (b *Orders) tooSlow(ctx context.Context, next *cluster.Spec) (problems []sp
 }
 
 // AnswerOtherSites registers what the nodes of other sites may ask about specs.
-func (b *Orders) AnswerOtherSites(s *site.Sites) {
+func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, callCheckBlocks, b.checkBlocks)
 	site.Answer(s, callLastCopied, b.lastCopied)
 }
 
 // writeRate is how many bytes a service has written each second of late; 0 if nobody says.
-func (b *Orders) writeRate(ctx context.Context, service string) (bytes int64) {
-	st, err := b.volumes.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: service}, nil)
+func (b *Handlers) writeRate(ctx context.Context, service string) (bytes int64) {
+	st, err := b.Volumes.Volume(ctx, api.VolumeRequest{Action: api.VolumeStatus, Service: service}, nil)
 	if err != nil {
 		return 0
 	}
@@ -193,7 +194,7 @@ func (b *Orders) writeRate(ctx context.Context, service string) (bytes int64) {
 }
 
 // checkBlocks answers checkThere.
-func (b *Orders) checkBlocks(ctx context.Context, from site.Caller, blocks []site.Block) (out blockCheck, _ error) {
+func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []site.Block) (out blockCheck, _ error) {
 	in := b.inForce()
 	text, names, err := in.withBlocks(from.Site, blocks)
 	var next *cluster.Spec
@@ -235,7 +236,7 @@ func (b *Orders) checkBlocks(ctx context.Context, from site.Caller, blocks []sit
 func (in *inForce) withBlocks(from string, blocks []site.Block) (text string, changed []string, taken error) {
 	text = in.source
 	for _, k := range blocks {
-		here := desk.SharedNamed(in.shared, k.Service)
+		here := snapshot.SharedNamed(in.shared, k.Service)
 		switch known := in.spec != nil && in.spec.Service(k.Service) != nil; {
 		case !k.Held:
 		case known && (here == nil || here.Peer != from):
@@ -291,18 +292,18 @@ func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
 // copyBlocks makes the services that another site holds what that site says. Every node does it,
 // and the log takes the first. The word that is copied is read after the version that it replaces.
 // Otherwise a node that hears late would undo the copy of one that has heard already.
-func (b *Orders) copyBlocks(ctx context.Context, v *site.Visit) error {
+func (b *Handlers) copyBlocks(ctx context.Context, v *site.Visit) error {
 	in := b.inForce()
 	if cmd, err := in.copyOf(v.Told); cmd == nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	fresh, err := b.Cfg.Sites.Fresh(ctx, v.Site)
+	fresh, err := b.Sites.Fresh(ctx, v.Site)
 	if err != nil {
 		return err
 	}
-	in.shared = member.Ask(b.Member, desk.SharedOf) // a service may have come here meanwhile
+	in.shared = b.Cluster.Shared() // a service may have come here meanwhile
 	cmd, leftOut := in.copyOf(fresh)
 	if cmd == nil {
 		return leftOut
@@ -320,17 +321,17 @@ func (b *Orders) copyBlocks(ctx context.Context, v *site.Visit) error {
 			b.Log.Warn(e.Text, "service", e.Object, "err", err)
 		}
 	}
-	b.Cfg.News.Wait(ctx, func() bool { return b.Cfg.News.Reached(o.Index) })
+	b.News.Wait(ctx, func() bool { return b.News.Reached(o.Index) })
 	return leftOut
 }
 
 // CopySpecs follows the specs of other sites until ctx ends, and reports how each attempt went.
-func (b *Orders) CopySpecs(ctx context.Context, report func(site string, err error)) {
+func (b *Handlers) CopySpecs(ctx context.Context, report func(site string, err error)) {
 	for {
-		changed := b.Cfg.Sites.Changed()
+		changed := b.Sites.Changed()
 		var again <-chan time.Time
-		for _, v := range b.Cfg.Sites.Visits() {
-			if len(v.Connected) == 0 || !member.Ask(b.Member, (*decide.Core).Joined) || len(b.Cfg.Sites.GuestsFrom(v.Site)) == 0 {
+		for _, v := range b.Sites.Visits() {
+			if len(v.Connected) == 0 || !b.Cluster.Snapshot().Joined() || len(b.Sites.GuestsFrom(v.Site)) == 0 {
 				continue
 			}
 			err := b.copyBlocks(ctx, &v)

@@ -6,16 +6,12 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // A block that is changed while the WAN link is down may never reach the other site. If that site
 // then takes the service over, its older block replaces the change. This file reports that.
-
-// EventReverted is the kind of the event that reports such a change. Its object is the service.
-const EventReverted = "spec-reverted"
 
 // callLastCopied asks for the block of a service as the other site last copied it from this one.
 const callLastCopied = "spec-last-copied"
@@ -36,14 +32,13 @@ func lastChange(versions []state.SpecVersion, service string, by func(*state.Spe
 	return nil
 }
 
-func (b *Orders) versions() []state.SpecVersion {
-	return member.Ask(b.Member, func(c *decide.Core) []state.SpecVersion {
-		return append(slices.Clone(c.State().Specs), c.State().Spec)
-	})
+func (b *Handlers) versions() []state.SpecVersion {
+	c := b.Cluster.Snapshot()
+	return append(slices.Clone(c.State().Specs), c.State().Spec)
 }
 
 // lastCopied answers callLastCopied; "": that version is no longer kept.
-func (b *Orders) lastCopied(_ context.Context, from site.Caller, service string) (string, error) {
+func (b *Handlers) lastCopied(_ context.Context, from site.Caller, service string) (string, error) {
 	v := lastChange(b.versions(), service, func(v *state.SpecVersion) bool { return v.Who == copiedBy(from.Site) })
 	if v == nil {
 		return "", nil
@@ -53,7 +48,7 @@ func (b *Orders) lastCopied(_ context.Context, from site.Caller, service string)
 
 // reverted returns an event for each of some services whose block is about to be replaced by that of
 // another site, although that site has never received this site's last change to it.
-func (b *Orders) reverted(ctx context.Context, other string, services []string) (events []*state.Event) {
+func (b *Handlers) reverted(ctx context.Context, other string, services []string) (events []*state.Event) {
 	versions := b.versions()
 	now := &versions[len(versions)-1]
 	for _, name := range services {
@@ -63,7 +58,7 @@ func (b *Orders) reverted(ctx context.Context, other string, services []string) 
 			continue
 		}
 		var theirs string
-		err := b.Cfg.Sites.Call(ctx, other, "", callLastCopied, name, &theirs)
+		err := b.Sites.Call(ctx, other, "", callLastCopied, name, &theirs)
 		if theirs == ours {
 			continue
 		}
@@ -71,7 +66,7 @@ func (b *Orders) reverted(ctx context.Context, other string, services []string) 
 		if err != nil || theirs == "" {
 			verdict = "may not have reached " + other + " and was replaced"
 		}
-		events = append(events, &state.Event{Kind: EventReverted, Object: name, Severity: "warn",
+		events = append(events, &state.Event{Kind: status.EventReverted, Object: name, Severity: "warn",
 			Text: fmt.Sprintf("The change that %s made to %s in spec version %d %s by the service block of %s. To see the replaced block, run on %s: hanode spec show %d",
 				change.Who, name, change.N, verdict, other, b.Self, now.N)})
 	}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 func TestOnlyTheHoldersBlockReplacesAService(t *testing.T) {
@@ -20,7 +20,7 @@ func TestOnlyTheHoldersBlockReplacesAService(t *testing.T) {
 		"paris has not heard of a move":  {api.SiteHere, "paris", true, false, false},
 		"it is shared with a third site": {api.SiteAway, "oslo", true, false, true},
 	} {
-		in := inForce{source: old, spec: &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db"}}}, shared: []desk.Shared{{SiteService: api.SiteService{Name: "db", State: x.state}, Peer: x.peer}}}
+		in := inForce{source: old, spec: &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db"}}}, shared: []snapshot.Shared{{SiteService: api.SiteService{Name: "db", State: x.state}, Peer: x.peer}}}
 		if text, _, taken := in.withBlocks("paris", []site.Block{{Service: "db", Text: newer, Held: x.held}}); (text == newer) != x.copied || (taken != nil) != x.taken {
 			t.Errorf("%s: %s, %v", name, text, taken)
 		}
@@ -28,7 +28,7 @@ func TestOnlyTheHoldersBlockReplacesAService(t *testing.T) {
 }
 
 func TestASiteThatWasBuiltAnewDeletesNoService(t *testing.T) {
-	in := inForce{source: `service "db" {}`, shared: []desk.Shared{{SiteService: api.SiteService{Name: "db", State: api.SiteAway}, Peer: "paris"}}}
+	in := inForce{source: `service "db" {}`, shared: []snapshot.Shared{{SiteService: api.SiteService{Name: "db", State: api.SiteAway}, Peer: "paris"}}}
 	if cmd, err := in.copyOf(&site.Told{Site: "paris"}); cmd != nil || err != nil {
 		t.Errorf("paris has never heard of db: %+v, %v", cmd, err)
 	}

@@ -11,52 +11,47 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
 )
 
 // Spec returns a version of the spec.
-func (b *Orders) Spec(_ context.Context, n uint64) (*api.SpecText, error) {
+func (b *Handlers) Spec(_ context.Context, n uint64) (*api.SpecText, error) {
 	var out *api.SpecText
-	_ = b.Member.On(func(c *decide.Core) {
-		for _, v := range append(c.State().Specs, c.State().Spec) {
-			if v.N != 0 && (v.N == n || (n == 0 && v.N == c.State().Spec.N)) {
-				out = &api.SpecText{Version: v.N, At: desk.Stamp(v.At), By: v.Who, Reason: v.Reason, Text: string(v.Source)}
-			}
+	c := b.Cluster.Snapshot()
+	for _, v := range append(c.State().Specs, c.State().Spec) {
+		if v.N != 0 && (v.N == n || (n == 0 && v.N == c.State().Spec.N)) {
+			out = &api.SpecText{Version: v.N, At: api.Stamp(v.At), By: v.Who, Reason: v.Reason, Text: string(v.Source)}
 		}
-	})
+	}
 	if out == nil {
 		return nil, api.Errorf(api.CodeNotFound, "there is no spec version %d; hanode spec log lists the available versions", n)
 	}
 	return out, nil
 }
 
-func (b *Orders) SpecLog(context.Context) ([]api.SpecChange, error) {
+func (b *Handlers) SpecLog(context.Context) ([]api.SpecChange, error) {
 	var out []api.SpecChange
-	_ = b.Member.On(func(c *decide.Core) {
-		var before *cluster.Spec
-		for _, v := range append(append([]state.SpecVersion(nil), c.State().Specs...), c.State().Spec) {
-			if v.N == 0 {
-				continue
-			}
-			now, err := cluster.DecodeSpec(v.Compiled)
-			if err != nil {
-				continue
-			}
-			ch := api.SpecChange{Version: v.N, At: desk.Stamp(v.At), By: v.Who, Reason: v.Reason}
-			if before != nil || v.N == 1 { // of the oldest that is kept nobody knows what it changed
-				all := []string{}
-				for _, d := range spec.Diff(before, now) {
-					all = append(all, changeText(d))
-				}
-				ch.Summary = strings.Join(all, "; ")
-			}
-			before = now
-			out = append(out, ch)
+	c := b.Cluster.Snapshot()
+	var before *cluster.Spec
+	for _, v := range append(append([]state.SpecVersion(nil), c.State().Specs...), c.State().Spec) {
+		if v.N == 0 {
+			continue
 		}
-	})
+		now, err := cluster.DecodeSpec(v.Compiled)
+		if err != nil {
+			continue
+		}
+		ch := api.SpecChange{Version: v.N, At: api.Stamp(v.At), By: v.Who, Reason: v.Reason}
+		if before != nil || v.N == 1 { // of the oldest that is kept nobody knows what it changed
+			all := []string{}
+			for _, d := range spec.Diff(before, now) {
+				all = append(all, changeText(d))
+			}
+			ch.Summary = strings.Join(all, "; ")
+		}
+		before = now
+		out = append(out, ch)
+	}
 	return out, nil
 }
 
@@ -110,8 +105,7 @@ func awaited(now *cluster.Spec, was []string, joined []spec.Member) (out []spec.
 }
 
 // isAwaited says whether a node of the spec in force has yet to join the cluster.
-func (b *Orders) isAwaited(name string) bool {
-	return member.Ask(b.Member, func(c *decide.Core) bool {
-		return c.State().MemberByName(name) == nil && slices.ContainsFunc(awaited(c.State().Compiled(), c.State().Was, nil), func(m spec.Member) bool { return m.Name == name })
-	})
+func (b *Handlers) isAwaited(name string) bool {
+	c := b.Cluster.Snapshot()
+	return c.State().MemberByName(name) == nil && slices.ContainsFunc(awaited(c.State().Compiled(), c.State().Was, nil), func(m spec.Member) bool { return m.Name == name })
 }

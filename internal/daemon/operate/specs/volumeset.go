@@ -1,23 +1,16 @@
 package specs
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
-	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/disks"
-	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 )
 
@@ -56,7 +49,7 @@ func holderMayBeBehind(l *lock.Service, g *lock.Group) bool {
 const reopenWait = 5 * time.Second
 
 // checkVolumeChanges refuses volume changes that cannot work now, and returns what the others will do.
-func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []string, _ error) {
+func (b *Handlers) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []string, _ error) {
 	for i := range next.Services {
 		is := &next.Services[i]
 		was := in.spec.Service(is.Name)
@@ -72,19 +65,20 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 			behind     bool
 			unverified bool
 		}
-		ask := func(c *decide.Core) holder {
+		ask := func() holder {
+			c := b.Cluster.Detail(is.Name)
 			s := c.State().ServiceByName(is.Name)
 			if s == nil || s.Lock.Holder.Node == 0 {
 				return holder{}
 			}
-			view := c.View(b.Member.Now(), time.Now().UnixMilli())
-			look, ok := c.Look(view, s.No)
+			view := c.View()
+			look, ok := c.Look(s.No)
 			unverified := ok && s.Lock.InSync.Len() > 1 && !view.HolderVerified(look.Facts)
 			return holder{c.State().MemberName(s.Lock.Holder.Node), view.Silent(s.Lock.Holder.Node),
 				holderMayBeBehind(&s.Lock, &c.State().Group), unverified}
 		}
-		h := member.Ask(b.Member, ask)
-		for end := time.Now().Add(reopenWait); h.unverified && !h.lost && !h.behind && time.Now().Before(end); h = member.Ask(b.Member, ask) {
+		h := ask()
+		for end := time.Now().Add(reopenWait); h.unverified && !h.lost && !h.behind && time.Now().Before(end); h = ask() {
 			time.Sleep(50 * time.Millisecond)
 		}
 		switch {
@@ -109,62 +103,15 @@ func (b *Orders) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []st
 	return notes, nil
 }
 
-// unfitAdditions finds the added volumes whose files on this node would be lost or not be protected.
-func (b *Orders) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []spec.Problem) {
-	d, err := b.DataOf(is.Name)
-	if err != nil || !cluster.ChangesVolumes(&d.Spec, is) {
-		return nil
-	}
-	holder := member.Ask(b.Member, func(c *decide.Core) string {
-		if s := c.State().ServiceByName(is.Name); s != nil && s.Lock.Holder.Node != 0 {
-			return c.State().MemberName(s.Lock.Holder.Node)
-		}
-		return ""
-	})
-	for _, v := range is.Volumes {
-		if slices.Contains(cluster.VolumeNames(d.Spec.Volumes), v.Name) {
-			continue
-		}
-		_, err := os.Lstat(filepath.Join(v.Backing, "header"))
-		had, missing := k.Had[v.Name], errors.Is(err, os.ErrNotExist)
-		p := spec.Problem{Service: is.Name, Where: fmt.Sprintf("volume %q", v.Name)}
-		switch {
-		case missing && had.Backing == v.Backing && had.Disk != "" && had.Disk != disks.DiskAt(v.Backing):
-			p.What = v.Backing + " contained its files, but a different file system is mounted there now"
-			p.Remedy = "mount the disk that has the files, or choose another name for the volume"
-		case missing:
-			continue
-		case had.Adopted && holder != b.Self:
-			p.What = fmt.Sprintf("its files were adopted on %s, but the volume would start with the files of the active node", b.Self)
-			p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first", is.Name, b.Self)
-		case had.Latest && holder != b.Self:
-			p.What = fmt.Sprintf("%s has its latest files from before it was removed, but the volume would start with the files of the active node, which would overwrite them", b.Self)
-			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s to keep them as a plain directory", is.Name, v.Name, b.Self)
-			if len(is.Remotes) == 0 {
-				p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first, or %s", is.Name, b.Self, p.Remedy)
-			}
-		case holder == b.Self && len(is.Remotes) > 0:
-			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
-			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
-		default:
-			continue
-		}
-		out = append(out, p)
-	}
-	return out
-}
-
 // removedFromArchives returns until when restore points would be deleted because an added volume takes the number of a removed one.
-func (b *Orders) removedFromArchives(is *cluster.ServiceSpec, had int) (until time.Time) {
-	_ = b.Member.On(func(c *decide.Core) { // if the daemon is exiting, the spec is not applied
-		st := c.State()
-		versions := append(slices.Clone(st.Specs), st.Spec)
-		for i := len(versions) - 2; i >= 0 && until.IsZero(); i-- {
-			if old, err := cluster.DecodeSpec(versions[i].Compiled); err == nil && renumbers(old.Service(is.Name), is, had) {
-				until = time.UnixMilli(versions[i+1].At)
-			}
+func (b *Handlers) removedFromArchives(is *cluster.ServiceSpec, had int) (until time.Time) {
+	st := b.Cluster.Snapshot().State()
+	versions := append(slices.Clone(st.Specs), st.Spec)
+	for i := len(versions) - 2; i >= 0 && until.IsZero(); i-- {
+		if old, err := cluster.DecodeSpec(versions[i].Compiled); err == nil && renumbers(old.Service(is.Name), is, had) {
+			until = time.UnixMilli(versions[i+1].At)
 		}
-	})
+	}
 	return until
 }
 
@@ -178,20 +125,19 @@ func renumbers(was, is *cluster.ServiceSpec, from int) bool {
 }
 
 // announceMoves says where the running services go whose active node the next spec removes from their list.
-func (b *Orders) announceMoves(next *cluster.Spec) (moves []plannedMove) {
-	_ = b.Member.On(func(c *decide.Core) {
-		view := c.View(b.Member.Now(), time.Now().UnixMilli())
-		for i := range c.State().Services {
-			s := &c.State().Services[i]
-			is, from := next.Service(s.Name), c.State().MemberName(s.Lock.Holder.Node)
-			if is == nil || is.Run == "everywhere" || s.Stopped || s.Lock.Holder.Node == 0 || slices.Contains(is.Nodes, from) {
-				continue
-			}
-			if look, ok := c.Look(view, s.No); ok && !look.Facts.Released && !view.Silent(s.Lock.Holder.Node) {
-				moves = append(moves, plannedMove{s.Name, from, targetsOf(view, look.Facts, is), look.Facts.Paused || s.Lock.Held})
-			}
+func (b *Handlers) announceMoves(next *cluster.Spec) (moves []plannedMove) {
+	c := b.Cluster.DetailAll()
+	view := c.View()
+	for i := range c.State().Services {
+		s := &c.State().Services[i]
+		is, from := next.Service(s.Name), c.State().MemberName(s.Lock.Holder.Node)
+		if is == nil || is.Run == "everywhere" || s.Stopped || s.Lock.Holder.Node == 0 || slices.Contains(is.Nodes, from) {
+			continue
 		}
-	})
+		if look, ok := c.Look(s.No); ok && !look.Facts.Released && !view.Silent(s.Lock.Holder.Node) {
+			moves = append(moves, plannedMove{s.Name, from, targetsOf(view, look.Facts, is), look.Facts.Paused || s.Lock.Held})
+		}
+	}
 	return moves
 }
 
@@ -213,11 +159,11 @@ func targetsOf(view *plan.View, s *plan.Service, is *cluster.ServiceSpec) (names
 }
 
 // addMoves adds the outages of the moves to a plan.
-func (b *Orders) addMoves(p *api.Plan, moves []plannedMove) {
+func (b *Handlers) addMoves(p *api.Plan, moves []plannedMove) {
 	if len(moves) == 0 {
 		return
 	}
-	history := b.services.History()
+	history := b.Services.History()
 	for _, m := range moves {
 		if !m.pinned {
 			services.AddOutage(p, m.service, forecast.Of(history, m.service, forecast.Switchover))

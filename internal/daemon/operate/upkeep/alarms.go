@@ -14,28 +14,28 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-func (b *Orders) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress) (*api.Outcome, error) {
-	all, err := b.Alarms(ctx)
+func (b *Handlers) AckAlarm(ctx context.Context, r api.AckRequest, _ api.Progress) (*api.Outcome, error) {
+	all, err := b.Reporter.Alarms(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, a := range b.Cfg.Alarms() { // a node may have more alarms than it lists
+	for _, a := range b.ActiveAlarms() { // a node may have more alarms than it lists
 		all = append(all, api.Alarm{Code: a.Code, Object: a.Object})
 	}
 	if !slices.ContainsFunc(all, func(a api.Alarm) bool { return a.Code == r.Code && (r.Object == "" || r.Object == a.Object) }) {
 		return nil, api.Errorf(api.CodeNotFound, "there is no alarm %s on %s; see hanode alarm list", r.Code, b.Self)
 	}
-	return b.CommitOne(ctx, r.Order, "ack", "acknowledge the alarm "+r.Code, fmt.Sprintf("%s acknowledged the alarm %s", r.Who, r.Code), "alarm "+r.Code+" is acknowledged",
+	return b.Commits.CommitOne(ctx, r.Order, "ack", "acknowledge the alarm "+r.Code, fmt.Sprintf("%s acknowledged the alarm %s", r.Who, r.Code), "alarm "+r.Code+" is acknowledged",
 		&state.Command{AckAlarm: &state.AlarmAck{Code: r.Code, Object: r.Object, Who: r.Who, At: time.Now().UnixMilli()}})
 }
 
 // AlertTest tells a trial alarm, on this node.
-func (b *Orders) AlertTest(ctx context.Context, r api.AlertRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) AlertTest(ctx context.Context, r api.AlertRequest, _ api.Progress) (*api.Outcome, error) {
 	self := b.Self
 	if r.Plan {
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "alert test " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "send a test alarm from " + self + ", then clear it"}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Commits.Based(&api.Plan{Order: "alert test " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "send a test alarm from " + self + ", then clear it"}}, Risk: api.NoReplicaAffected})}, nil
 	}
-	trials := b.Cfg.Alerts.Test(ctx, r.Name, notify.Alarm{Alarm: alarm.Alarm{Code: "test", Object: self, Severity: alarm.Info, Text: "this is a test alarm, requested by " + r.Who + " on " + self, Remedy: "no action is needed"}, Since: time.Now()})
+	trials := b.Alerts.Test(ctx, r.Name, notify.Alarm{Alarm: alarm.Alarm{Code: "test", Object: self, Severity: alarm.Info, Text: "this is a test alarm, requested by " + r.Who + " on " + self, Remedy: "no action is needed"}, Since: time.Now()})
 	if len(trials) == 0 {
 		if r.Name != "" {
 			return nil, api.Errorf(api.CodeNotFound, "there is no alert %s in the spec; see hanode spec show", r.Name)

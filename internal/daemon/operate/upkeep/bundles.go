@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
 )
@@ -17,22 +16,21 @@ import (
 const maxBundled = 50
 
 // DebugBundle writes what is needed to look into a problem elsewhere.
-func (b *Orders) DebugBundle(ctx context.Context, w io.Writer) error {
+func (b *Handlers) DebugBundle(ctx context.Context, w io.Writer) error {
 	var st []byte
 	var events []state.Event
-	decisions := b.Newest(maxBundled)
-	_ = b.Member.On(func(c *decide.Core) {
-		events = append(events, c.State().Events...)
-		st = c.State().Redacted().Snapshot()
-	})
-	status, err := b.Status(ctx, api.StatusQuery{})
+	decisions := b.Reporter.Newest(maxBundled)
+	c := b.Cluster.Snapshot()
+	events = append(events, c.State().Events...)
+	st = c.State().Redacted().Snapshot()
+	status, err := b.Reporter.Status(ctx, api.StatusQuery{})
 	if err != nil {
 		return err
 	}
 	bw := api.NewBundle(w, "hanode-"+b.Self, time.Now())
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
-	return errors.Join(bw.AddJSON("status.json", status), bw.AddJSON("decisions.json", decisions), bw.AddJSON("events.json", events), bw.AddJSON("health.json", b.Member.Health()), bw.Add("state.pb", st), bw.AddJSON("raft.json", b.Member.Group().Stats()), bw.Add("stacks.txt", stacks), bw.Close())
+	return errors.Join(bw.AddJSON("status.json", status), bw.AddJSON("decisions.json", decisions), bw.AddJSON("events.json", events), bw.AddJSON("health.json", b.Member.Health()), bw.Add("state.pb", st), bw.AddJSON("raft.json", b.Raft.Stats()), bw.Add("stacks.txt", stacks), bw.Close())
 }
 
 // The format of a backup, as backup.json in it says, and the file with the agreed state.
@@ -42,8 +40,8 @@ const (
 )
 
 // Backup writes what a cluster is made anew from: the agreed state, the spec as it was written, and the authority.
-func (b *Orders) Backup(_ context.Context, w io.Writer) error {
-	ca := b.Dir.CA
+func (b *Handlers) Backup(_ context.Context, w io.Writer) error {
+	ca := b.Authority
 	if ca == nil {
 		return api.Refusal("backup refused", "this node does not have the key of the cluster's certificate authority", "run the backup on a node that has ca.key")
 	}
@@ -52,11 +50,13 @@ func (b *Orders) Backup(_ context.Context, w io.Writer) error {
 		return err
 	}
 	var st *state.State
-	if err := b.Member.On(func(c *decide.Core) { st = c.State().Redacted() }); err != nil {
+	c := b.Cluster.Snapshot()
+	if err := c.Err(); err != nil {
 		return api.Errorf(api.CodeFailed, "%v", err)
 	}
+	st = c.State().Redacted()
 	bw := api.NewBundle(w, "hanode-backup-"+st.Name, time.Now())
 	return errors.Join(bw.AddJSON("backup.json", map[string]any{"format": backupFormat, "cluster": st.Name, "cluster_id": st.ClusterID, "fork_count": st.ForkCount, "node": b.Self,
-		"at": api.At(time.Now()), "version": b.Cfg.Version, "feature_level": st.FeatureLevel, "spec_version": st.Spec.N}),
+		"at": api.At(time.Now()), "version": b.Release, "feature_level": st.FeatureLevel, "spec_version": st.Spec.N}),
 		bw.Add(backupState, st.Snapshot()), bw.Add("spec.hcl", st.Spec.Source), bw.Add(pki.CAKeyFile, key), bw.Add(pki.CAFile, pki.EncodeCerts(ca.Cert)), bw.Close())
 }

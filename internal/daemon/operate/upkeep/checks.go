@@ -10,26 +10,26 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // askTime bounds one node's answer to a question that is asked of all.
 const askTime = 3 * time.Second
 
 // Checks asks every node that is heard what its checks say.
-func (b *Orders) Checks(ctx context.Context) ([]api.CheckLine, error) {
+func (b *Handlers) Checks(ctx context.Context) ([]api.CheckLine, error) {
 	var spec *cluster.Spec
 	pauses := map[string][]state.CheckPause{}
-	if err := b.Member.On(func(c *decide.Core) {
-		spec = c.State().Compiled()
-		for _, s := range c.State().Services {
-			pauses[s.Name] = slices.Clone(s.Paused)
-		}
-	}); err != nil {
+	c := b.Cluster.Snapshot()
+	if err := c.Err(); err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	spec = c.State().Compiled()
+	for _, s := range c.State().Services {
+		pauses[s.Name] = slices.Clone(s.Paused)
 	}
 	states := map[string][]api.Check{}
 	add := func(st *api.Status) {
@@ -40,13 +40,13 @@ func (b *Orders) Checks(ctx context.Context) ([]api.CheckLine, error) {
 			}
 		}
 	}
-	own, err := b.Status(ctx, api.StatusQuery{Local: true})
+	own, err := b.Reporter.Status(ctx, api.StatusQuery{Local: true})
 	if err != nil {
 		return nil, err
 	}
 	add(own)
-	names := b.OtherNames()
-	others := desk.AskNodesBy(ctx, b.WarmPeer, askTime, names, report.Knows)
+	names := b.Peers.OtherNames()
+	others := peers.AskNodesBy(ctx, b.Peers.WarmPeer, askTime, names, status.Knows)
 	for _, name := range names {
 		if st := others[name]; st != nil {
 			add(st)
@@ -62,7 +62,7 @@ func (b *Orders) Checks(ctx context.Context) ([]api.CheckLine, error) {
 			line := api.CheckLine{Service: s.Name, Name: k.Name, Kind: k.Kind, EveryMs: api.Ms(k.Every), From: k.From, State: "unknown"}
 			for _, p := range pauses[s.Name] {
 				if p.Check == k.Name && p.Until > time.Now().UnixMilli() {
-					line.State, line.PausedUntil, line.PausedBy = "paused", desk.Stamp(p.Until), p.Who
+					line.State, line.PausedUntil, line.PausedBy = "paused", api.Stamp(p.Until), p.Who
 				}
 			}
 			seen := states[s.Name+"/"+k.Name]
@@ -82,32 +82,26 @@ func (b *Orders) Checks(ctx context.Context) ([]api.CheckLine, error) {
 	return out, nil
 }
 
-// check finds a check of the spec in force.
-func (b *Orders) check(service, name string) (cluster.CheckSpec, error) {
-	var out cluster.CheckSpec
-	err := desk.NoService(service)
-	_ = b.Member.On(func(c *decide.Core) {
-		s := c.State().Compiled().Service(service)
-		if s == nil {
-			return
+// check finds a check in the spec.
+func (b *Handlers) check(service, name string) (none cluster.CheckSpec, _ error) {
+	s := b.Cluster.Snapshot().State().Compiled().Service(service)
+	if s == nil {
+		return none, api.NoService(service)
+	}
+	var names []string
+	for _, k := range s.Checks {
+		if names = append(names, k.Name); k.Name == name {
+			return k, nil
 		}
-		var names []string
-		for _, k := range s.Checks {
-			if names = append(names, k.Name); k.Name == name {
-				out, err = k, nil
-				return
-			}
-		}
-		err = api.Errorf(api.CodeNotFound, "%s has no check %s; choose one of %s", service, name, strings.Join(names, ", "))
-		if len(names) == 0 {
-			err = api.Errorf(api.CodeNotFound, "%s has no checks; hanode spec keys check describes how to add one", service)
-		}
-	})
-	return out, err
+	}
+	if len(names) == 0 {
+		return none, api.Errorf(api.CodeNotFound, "%s has no checks; hanode spec keys check describes how to add one", service)
+	}
+	return none, api.Errorf(api.CodeNotFound, "%s has no check %s; choose one of %s", service, name, strings.Join(names, ", "))
 }
 
 // Check runs a check where its service is active, or pauses it everywhere.
-func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Check(ctx context.Context, r api.CheckRequest, p api.Progress) (*api.Outcome, error) {
 	k, err := b.check(r.Service, r.Check)
 	if err != nil {
 		return nil, err
@@ -122,7 +116,7 @@ func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) 
 	case api.CheckPause:
 		d := r.ForMs.D()
 		if d <= 0 {
-			d = desk.DefaultPause
+			d = commit.DefaultPause
 		}
 		until := time.Now().Add(d)
 		cmd.Until = until.UnixMilli()
@@ -133,25 +127,25 @@ func (b *Orders) Check(ctx context.Context, r api.CheckRequest, p api.Progress) 
 	default:
 		return nil, api.Errorf(api.CodeUsage, "check %s: unknown action %q; choose run, pause or resume", name, r.Action)
 	}
-	out, err := b.CommitOne(ctx, r.Order, kind, step, sentence, text, &state.Command{CheckPause: cmd})
+	out, err := b.Commits.CommitOne(ctx, r.Order, kind, step, sentence, text, &state.Command{CheckPause: cmd})
 	if err == nil && !r.Plan {
 		out.Service, out.Next = r.Service, []string{"hanode check list " + r.Service}
 	}
 	return out, err
 }
 
-func (b *Orders) runCheck(ctx context.Context, r api.CheckRequest, k cluster.CheckSpec, p api.Progress) (*api.Outcome, error) {
-	t := b.TenantOf(r.Service)
+func (b *Handlers) runCheck(ctx context.Context, r api.CheckRequest, k cluster.CheckSpec, p api.Progress) (*api.Outcome, error) {
+	t := b.Cluster.Snapshot().Tenant(r.Service)
 	switch {
 	case r.Plan:
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run the check once on the active node, outside its schedule"}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Commits.Based(&api.Plan{Order: "check run " + r.Service + "/" + r.Check, Steps: []api.Step{{N: 1, Of: 1, Text: "run the check once on the active node, outside its schedule"}}, Risk: api.NoReplicaAffected})}, nil
 	case t.Heard && !t.Here && !r.Local && r.Via == "":
-		cl := b.Forward(t.Holder)
+		cl := b.Peers.Forward(t.Holder)
 		defer cl.Close()
 		return api.OpCheck.Call(ctx, cl, r, p)
 	}
 	deps := agent.Deps{Log: b.Log, Now: b.Member.Now, Env: []string{"HANODE_SERVICE=" + r.Service, "HANODE_NODE=" + b.Self}}
-	if s := b.Cfg.Services.Service(r.Service); s != nil {
+	if s := b.Local.Service(r.Service); s != nil {
 		s.CheckWith(&deps)
 		deps.Service = s.Spec
 	}

@@ -12,23 +12,23 @@ import (
 )
 
 // AckIncident acknowledges an incident on all nodes, with one entry in the log.
-func (b *Orders) AckIncident(ctx context.Context, r api.IncidentAckRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) AckIncident(ctx context.Context, r api.IncidentAckRequest, _ api.Progress) (*api.Outcome, error) {
 	in, err := b.toAcknowledge(ctx, r.ID)
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now()
 	r.Base = 0 // services move during an incident, and that must not get in the way
-	return b.CommitOne(ctx, r.Order, "ack", "acknowledge incident "+in.ID, fmt.Sprintf("%s acknowledged incident %s", r.Who, in.ID), "incident "+in.ID+" is acknowledged",
+	return b.Commits.CommitOne(ctx, r.Order, "ack", "acknowledge incident "+in.ID, fmt.Sprintf("%s acknowledged incident %s", r.Who, in.ID), "incident "+in.ID+" is acknowledged",
 		&state.Command{AckAlarm: &state.AlarmAck{Code: incident.AckCode, Object: incident.AckObject(in, now), Who: r.Who, At: now.UnixMilli()}})
 }
 
 // toAcknowledge finds an incident. Without an ID, the status must show exactly one that is not acknowledged.
-func (b *Orders) toAcknowledge(ctx context.Context, id string) (*api.Incident, error) {
+func (b *Handlers) toAcknowledge(ctx context.Context, id string) (*api.Incident, error) {
 	if id != "" {
-		return b.Incident(ctx, id)
+		return b.Reporter.Incident(ctx, id)
 	}
-	st, err := b.Status(ctx, api.StatusQuery{})
+	st, err := b.Reporter.Status(ctx, api.StatusQuery{})
 	if err != nil {
 		return nil, err
 	}

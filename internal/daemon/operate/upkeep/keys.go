@@ -7,33 +7,32 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
 // KeyRotate changes the key of gossip in three steps, each of which every member has followed before the next.
-func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress) (*api.Outcome, error) {
-	if err := b.CheckBase(ctx, r.Order); err != nil {
+func (b *Handlers) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress) (*api.Outcome, error) {
+	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
 	steps := []struct{ step, text string }{{state.KeyAdd, "all members accept the new key"}, {state.KeyUse, "all members encrypt with the new key"}, {state.KeyDrop, "all members stop accepting the old key"}}
 	if r.Plan {
-		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * member.KeysFollow), Risk: api.NoReplicaAffected}
+		pl := &api.Plan{Order: "key rotate", ExpectedMs: api.Ms(2 * membership.KeysFollow), Risk: api.NoReplicaAffected}
 		for i, s := range steps {
 			step := api.Step{N: i + 1, Of: len(steps), Text: s.text}
 			if i < len(steps)-1 {
-				step.Text, step.TookMs = s.text+" (fixed wait)", api.Ms(member.KeysFollow)
+				step.Text, step.TookMs = s.text+" (fixed wait)", api.Ms(membership.KeysFollow)
 			}
 			pl.Steps = append(pl.Steps, step)
 		}
-		return &api.Outcome{Plan: b.Based(pl)}, nil
+		return &api.Outcome{Plan: b.Commits.Based(pl)}, nil
 	}
 	var have []state.GossipKey
-	_ = b.Member.On(func(c *decide.Core) { have = slices.Clone(c.State().GossipKeys) })
+	have = slices.Clone(b.Cluster.Snapshot().State().GossipKeys)
 	if len(have) > 1 { // an earlier change was left half-way: what is in use stays
-		if _, err := b.Commit(ctx, b.Signed(r.Order, &state.Command{KeyChange: &state.KeyChange{Step: state.KeyDrop, Key: have[0].Key}})); err != nil {
+		if _, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{KeyChange: &state.KeyChange{Step: state.KeyDrop, Key: have[0].Key}})); err != nil {
 			return nil, err
 		}
 	}
@@ -47,7 +46,7 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 			cmd.Decision = &state.Decision{Kind: "key", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: "the gossip key was rotated by " + r.Who}
 		}
 		var err error
-		if last, err = b.Commit(ctx, b.Signed(r.Order, cmd)); err != nil {
+		if last, err = b.Commits.Commit(ctx, commit.Signed(r.Order, cmd)); err != nil {
 			return nil, err
 		}
 		if i < len(steps)-1 {
@@ -55,11 +54,11 @@ func (b *Orders) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progress
 				p(api.Step{N: i + 1, Of: len(steps), Text: s.text, AtMs: api.Ms(time.Since(began)), State: "waiting"})
 			}
 			select {
-			case <-time.After(member.KeysFollow):
+			case <-time.After(membership.KeysFollow):
 			case <-ctx.Done():
-				return nil, &api.Error{Code: api.CodeTimeout, What: "the key rotation is incomplete", Why: "a rotation takes " + (2 * member.KeysFollow).String(), Do: "run hanode key rotate again"}
+				return nil, &api.Error{Code: api.CodeTimeout, What: "the key rotation is incomplete", Why: "a rotation takes " + (2 * membership.KeysFollow).String(), Do: "run hanode key rotate again"}
 			}
 		}
 	}
-	return &api.Outcome{Decision: desk.DecisionID(last.Decision), Text: "the gossip key was rotated", OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(time.Since(began)), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Decision: api.DecisionID(last.Decision), Text: "the gossip key was rotated", OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), TookMs: api.Ms(time.Since(began)), Next: []string{"hanode status"}}, nil
 }

@@ -10,10 +10,9 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -22,9 +21,8 @@ const quorumLostFor = 60 * time.Second
 
 // Recover forks the cluster to this node. If another member lives, two clusters serve, and what one of them writes will be set aside: that is the operator's risk, who has
 // said that all others are off. What this node itself can see of that it checks.
-func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progress) (*api.Outcome, error) {
 	const what = "recover refused"
-	var refusal error
 	var others, missing []string
 	var age time.Duration
 	var services, withData []string
@@ -40,68 +38,59 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		return nil, api.Refusal(what, "the log on "+b.Self+" does not list it as a member", "run it on another node, or use hanode restore")
 	}
 	linked := func(m *state.Member) bool {
-		return slices.ContainsFunc(b.Member.Mesh().Links(), func(l link.LinkState) bool { return l.Peer == m.ID && l.Up })
+		return slices.ContainsFunc(b.Mesh.Links(), func(l link.LinkState) bool { return l.Peer == m.ID && l.Up })
 	}
-	now, joined := b.Member.Now(), false
-	err = b.Member.On(func(c *decide.Core) {
-		joined = c.Joined()
-		lost := c.QuorumLost(now)
-		heard, total, needed, ok := c.Quorum()
-		switch {
-		case ok:
-			refusal = api.Refusal(what, fmt.Sprintf("the cluster has a quorum (%d of %d voters are reachable, %d are needed)", heard, total, needed),
-				"see hanode status. To promote a replica that is not in sync, run hanode force SERVICE --to NODE")
-			return
-		case lost < quorumLostFor:
-			refusal = api.Refusal(what, fmt.Sprintf("this node lost the quorum only %v ago. recover waits %v in case a member returns", lost.Round(time.Second), quorumLostFor),
-				fmt.Sprintf("wait %v, and try to bring the other members back in the meantime", (quorumLostFor-lost).Round(time.Second)))
-			return
-		}
-		for i := range st.Members {
-			m := &st.Members[i]
-			if m.Removed || m.No == self.No {
-				continue
-			}
-			others = append(others, m.Name)
-			if c.Alive(m.No) || !joined && linked(m) {
-				refusal = api.Refusal(what, m.Name+" is still reachable, so it is not powered off", "power it off, or repair enough members to restore the quorum")
-				return
-			}
-			if !slices.Contains(r.VerifiedOff, m.Name) {
-				missing = append(missing, m.Name)
-			}
-		}
-		for _, name := range r.VerifiedOff {
-			if !slices.Contains(others, name) {
-				refusal = api.Errorf(api.CodeUsage, "%s is not one of the other members (%s)", name, strings.Join(others, ", "))
-				return
-			}
-		}
-		if st.LogTime != 0 {
-			age = time.Duration(time.Now().UnixMilli()-st.LogTime) * time.Millisecond
-		}
-		for i := range st.Services {
-			s := &st.Services[i]
-			if s.Lock.Ticket.Elsewhere() { // this site's replicas only follow
-				services = append(services, s.Name+" (owned by site "+s.Lock.Ticket.Other+")")
-				continue
-			}
-			held := "no active node"
-			if s.Lock.Holder.Node != 0 {
-				held = "last active on " + st.MemberName(s.Lock.Holder.Node)
-			}
-			if s.Lock.Data {
-				withData = append(withData, s.Name)
-				held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(self.No)]
-			}
-			services = append(services, s.Name+" ("+held+")")
-		}
-	})
-	if err == nil {
-		err = refusal
-	}
-	if err != nil {
+	c := b.Cluster.Snapshot()
+	if err := c.Err(); err != nil {
 		return nil, err
+	}
+	joined := c.Joined()
+	lost := c.QuorumLost()
+	heard, total, needed, ok := c.Quorum()
+	switch {
+	case ok:
+		return nil, api.Refusal(what, fmt.Sprintf("the cluster has a quorum (%d of %d voters are reachable, %d are needed)", heard, total, needed),
+			"see hanode status. To promote a replica that is not in sync, run hanode force SERVICE --to NODE")
+	case lost < quorumLostFor:
+		return nil, api.Refusal(what, fmt.Sprintf("this node lost the quorum only %v ago. recover waits %v in case a member returns", lost.Round(time.Second), quorumLostFor),
+			fmt.Sprintf("wait %v, and try to bring the other members back in the meantime", (quorumLostFor-lost).Round(time.Second)))
+	}
+	for i := range st.Members {
+		m := &st.Members[i]
+		if m.Removed || m.No == self.No {
+			continue
+		}
+		others = append(others, m.Name)
+		if c.Alive(m.No) || !joined && linked(m) {
+			return nil, api.Refusal(what, m.Name+" is still reachable, so it is not powered off", "power it off, or repair enough members to restore the quorum")
+		}
+		if !slices.Contains(r.VerifiedOff, m.Name) {
+			missing = append(missing, m.Name)
+		}
+	}
+	for _, name := range r.VerifiedOff {
+		if !slices.Contains(others, name) {
+			return nil, api.Errorf(api.CodeUsage, "%s is not one of the other members (%s)", name, strings.Join(others, ", "))
+		}
+	}
+	if st.LogTime != 0 {
+		age = time.Duration(time.Now().UnixMilli()-st.LogTime) * time.Millisecond
+	}
+	for i := range st.Services {
+		s := &st.Services[i]
+		if s.Lock.Ticket.Elsewhere() { // this site's replicas only follow
+			services = append(services, s.Name+" (owned by site "+s.Lock.Ticket.Other+")")
+			continue
+		}
+		held := "no active node"
+		if s.Lock.Holder.Node != 0 {
+			held = "last active on " + st.MemberName(s.Lock.Holder.Node)
+		}
+		if s.Lock.Data {
+			withData = append(withData, s.Name)
+			held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(self.No)]
+		}
+		services = append(services, s.Name+" ("+held+")")
 	}
 	plan := &api.Plan{Order: "recover: fork the cluster to " + r.Keep, VerifiedOff: others, OutageMs: api.Ms(-time.Millisecond),
 		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("this member's latest state is %v old. Services: %s. Anything that the other members wrote since then is saved as divergent writes. If one of them is still running, this causes split brain",
@@ -112,7 +101,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	if joined {
 		risk, plan.Warnings = b.examineReplicas(ctx, withData)
 	} else if len(withData) > 0 { // no volume server runs
-		risk, plan.Warnings = unexaminedRisk(st, b.Self, "", "first stop hanode on "+b.Self+" and run this at the other site")
+		risk, plan.Warnings = inventory.UnexaminedRisk(st, b.Self, "", "first stop hanode on "+b.Self+" and run this at the other site")
 	}
 	if !risk.None() { // the end of the log is at risk in any case
 		plan.Risk.Verdict, plan.Risk.Operations, plan.Risk.Text = risk.Verdict, risk.Operations, risk.Text+"; "+plan.Risk.Text
@@ -125,7 +114,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 	if len(missing) > 0 {
 		return nil, api.Refusal(what, "you have not confirmed that these members are powered off: "+strings.Join(missing, ", "), "make sure that they are, then run hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
 	}
-	id, err := b.Dir.OrderRecover(others, r.Who, r.Reason)
+	id, err := b.RequestRecovery(others, r.Who, r.Reason)
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "cannot write the recovery request to disk: %v", err)
 	}
@@ -135,7 +124,7 @@ func (b *Orders) Recover(ctx context.Context, r api.RecoverRequest, _ api.Progre
 		out.Text += ". At risk: " + plan.Risk.Text
 	}
 	out.Text = strings.Join(append([]string{out.Text}, relink...), ". Note: ")
-	b.Cfg.End(true)
+	b.End(true)
 	return out, nil
 }
 
@@ -153,17 +142,17 @@ func relinkNotes(st *state.State) (notes []string) {
 
 // examineReplicas asks the loss rule about a recover, and names every newer replica.
 // No other member is reachable, so such a replica is at the other site.
-func (b *Orders) examineReplicas(ctx context.Context, services []string) (_ api.Risk, notes []string) {
+func (b *Handlers) examineReplicas(ctx context.Context, services []string) (_ api.Risk, notes []string) {
 	var answers []loss.Answer
-	for _, inv := range b.Inventories(ctx, services) {
-		p := desk.PromotionOf(inv, b.Self)
+	for _, inv := range b.Replicas.Inventories(ctx, services) {
+		p := inventory.PromotionOf(inv, b.Self)
 		answers = append(answers, p.Answer)
 		if p.Newer != nil {
 			notes = append(notes, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: hanode site failover %s --i-have-verified-off=%s",
-				b.Self, p.Newer.Node, inv.Service, b.Cfg.Sites.Own())))
+				b.Self, p.Newer.Node, inv.Service, b.Sites.Own())))
 		}
 	}
-	return desk.RiskOf(answers...), notes
+	return inventory.RiskOf(answers...), notes
 }
 
 // rejoin is how each old member comes back: its state directory is put aside, never used again; its data stay where they are and are compared.
@@ -178,7 +167,7 @@ func rejoin(st *state.State, others []string) []string {
 		if m.Role == cluster.RoleWitness {
 			role, dir, join = "witness", "/var/lib/hanode-witness", "hanode-witness join"
 		}
-		line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s %s", role, name, dir, dir, join, name, strings.Join(member.LocationOf(m).Flags(), " "))
+		line := fmt.Sprintf("hanode token create --role %s   # then on %s: mv %s %s.before-recover && %s --token TOKEN --name %s %s", role, name, dir, dir, join, name, strings.Join(membership.LocationOf(m).Flags(), " "))
 		next = append(next, line)
 	}
 	return next

@@ -9,41 +9,38 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // UpgradeStatus says what runs where, in which order to go on, and whether the feature level can be raised.
-func (b *Orders) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) {
+func (b *Handlers) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) {
 	out := &api.UpgradeStatus{Known: state.FeatureLevel}
-	self := b.Cfg.Version
+	self := b.Release
 	var idle, remote []string
-	err := b.Member.On(func(c *decide.Core) {
-		out.Level = max(1, c.State().FeatureLevel)
-		for _, g := range c.State().Guests {
-			if g.Version != "" && g.Version != self {
-				remote = append(remote, fmt.Sprintf("%s at %s runs %s", g.Name, g.Site, g.Version))
-			}
-		}
-		for i := range c.State().Members {
-			m := &c.State().Members[i]
-			if m.Removed {
-				continue
-			}
-			st := b.MemberStatus(c, m)
-			one := api.UpgradeMember{Name: m.Name, Role: m.Role.String(), State: st.State, Version: m.Version, Level: max(1, m.Level)}
-			out.Members = append(out.Members, one)
-			out.Known = min(out.Known, one.Level)
-			if !b.HoldsAny(c, m.No) {
-				idle = append(idle, m.Name)
-			}
-		}
-	})
-	if err != nil {
+	c := b.Cluster.Snapshot()
+	if err := c.Err(); err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	out.Level = max(1, c.State().FeatureLevel)
+	for _, g := range c.State().Guests {
+		if g.Version != "" && g.Version != self {
+			remote = append(remote, fmt.Sprintf("%s at %s runs %s", g.Name, g.Site, g.Version))
+		}
+	}
+	for i := range c.State().Members {
+		m := &c.State().Members[i]
+		if m.Removed {
+			continue
+		}
+		st := status.MemberStatus(c, m)
+		one := api.UpgradeMember{Name: m.Name, Role: m.Role.String(), State: st.State, Version: m.Version, Level: max(1, m.Level)}
+		out.Members = append(out.Members, one)
+		out.Known = min(out.Known, one.Level)
+		if !status.HoldsAny(c, m.No) {
+			idle = append(idle, m.Name)
+		}
 	}
 	active := func(name string) bool { return !slices.Contains(idle, name) }
 	out.Order = api.UpgradeOrder(out.Members, self, active)
@@ -88,7 +85,7 @@ func (b *Orders) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) 
 }
 
 // UpgradeFinish raises the feature level. After it no member can go back to an older version.
-func (b *Orders) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.Progress) (*api.Outcome, error) {
 	st, err := b.UpgradeStatus(ctx)
 	if err != nil {
 		return nil, err
@@ -101,8 +98,8 @@ func (b *Orders) UpgradeFinish(ctx context.Context, r api.UpgradeRequest, _ api.
 		}
 		return &api.Outcome{Text: fmt.Sprintf("the cluster is already at feature level %d", st.Level), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond), Next: []string{"hanode status"}}, nil
 	}
-	votes := member.Ask(b.Member, func(c *decide.Core) []string { return votesAtLevel(c.State(), st.Known) })
-	out, err := b.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("raise the feature level from %d to %d, after which members cannot be downgraded", st.Level, st.Known),
+	votes := votesAtLevel(b.Cluster.Snapshot().State(), st.Known)
+	out, err := b.Commits.CommitOne(ctx, r.Order, "upgrade", fmt.Sprintf("raise the feature level from %d to %d, after which members cannot be downgraded", st.Level, st.Known),
 		fmt.Sprintf("%s finished the upgrade from feature level %d to %d; members can no longer be downgraded", r.Who, st.Level, st.Known),
 		strings.Join(append([]string{fmt.Sprintf("the cluster is now at feature level %d", st.Known)}, votes...), ". "), &state.Command{Level: &state.Level{Level: st.Known}})
 	if err == nil && out.Plan != nil {
@@ -144,12 +141,12 @@ func versionsOf(u *api.UpgradeStatus) string {
 }
 
 // waitingForRestart names the nodes that are heard and have another version installed than they run, and that version.
-func (b *Orders) waitingForRestart(ctx context.Context) map[string]string {
+func (b *Handlers) waitingForRestart(ctx context.Context) map[string]string {
 	out := map[string]string{}
-	if v := report.Installed(ctx); v != "" && v != b.Cfg.Version {
+	if v := status.Installed(ctx); v != "" && v != b.Release {
 		out[b.Self] = v
 	}
-	for name, v := range desk.AskNodes(ctx, b.Desk, 2*time.Second, b.OtherNames(), func(ctx context.Context, c *api.Client) (*api.Version, error) { return c.Version(ctx) }) {
+	for name, v := range peers.AskNodes(ctx, b.Peers, 2*time.Second, b.Peers.OtherNames(), func(ctx context.Context, c *api.Client) (*api.Version, error) { return c.Version(ctx) }) {
 		if v.Installed != "" {
 			out[name] = v.Installed
 		}

@@ -15,9 +15,9 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/disks"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
@@ -26,7 +26,7 @@ import (
 )
 
 // hasVolume refuses to adopt a directory as a volume that other nodes may have copies of already: they would not be copies of it. Its files can be copied into it.
-func hasVolume(r *api.VolumeRequest, d *report.Data, path string) error {
+func hasVolume(r *api.VolumeRequest, d *status.Data, path string) error {
 	into := fmt.Sprintf("copy its files into the volume, which replicates them. On %s, run cp -a %s/. %s/", cmp.Or(d.Active, "the active node"), r.Dir, path)
 	if filepath.Clean(r.Dir) == path {
 		into = "use the directory on the active node, where it already is the volume"
@@ -34,11 +34,11 @@ func hasVolume(r *api.VolumeRequest, d *report.Data, path string) error {
 	if d.Stopped {
 		into = fmt.Sprintf("run hanode service start %s, then %s", r.Service, into)
 	}
-	return desk.Refused("adoption of "+r.Dir+" refused", fmt.Sprintf("%s already has the volume %s. A directory can only be adopted before its volume is added to the spec", r.Service, r.Volume), into)
+	return commit.Refused("adoption of "+r.Dir+" refused", fmt.Sprintf("%s already has the volume %s. A directory can only be adopted before its volume is added to the spec", r.Service, r.Volume), into)
 }
 
 // adopt makes an existing directory the backing of a volume that is about to be in the spec: by a rename, nothing is copied.
-func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
+func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
 	if r.Dir == "" || r.Volume == "" {
 		return nil, api.Errorf(api.CodeUsage, "adopt requires SERVICE/VOLUME and --from DIR, the directory that becomes the volume and its mount point")
 	}
@@ -46,13 +46,13 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 		return nil, api.Errorf(api.CodeUsage, "adopt requires absolute paths")
 	}
 	backing := cmp.Or(r.Backing, disks.Besides(r.Dir))
-	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
+	file := filepath.Join(b.StateDir, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
 	number, joins := k.NextNumber(r.Volume), false
-	if d, err := b.DataOf(r.Service); err == nil {
+	if d, err := status.DataOf(b.Cluster.Snapshot(), r.Service); err == nil {
 		if i := slices.IndexFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }); i >= 0 {
 			v := &d.Spec.Volumes[i]
 			if d.Epoch > 0 || !d.Stopped {
@@ -64,14 +64,14 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 		}
 	}
 	first := ""
-	if d, err := b.DataOf(r.Service); joins && err == nil {
+	if d, err := status.DataOf(b.Cluster.Snapshot(), r.Service); joins && err == nil {
 		first = disks.FirstBacking(&d.Spec)
 		if len(d.Spec.Remotes) > 0 {
-			return nil, desk.Refused("adoption of "+r.Dir+" refused", r.Service+" has a second site, whose replication lag would not account for the adopted files",
+			return nil, commit.Refused("adoption of "+r.Dir+" refused", r.Service+" has a second site, whose replication lag would not account for the adopted files",
 				"rename the directory, add an empty volume, and copy the files into it")
 		}
 	}
-	id, err := b.Cfg.DataID(first)
+	id, err := b.DataID(first)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (b *Orders) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAns
 			return journal.WriteHeader(disk.OS{}, dir, h)
 		}})
 		if err != nil {
-			return desk.Refused("adoption of "+r.Dir+" refused", err.Error(), "fix the cause and run the command again")
+			return commit.Refused("adoption of "+r.Dir+" refused", err.Error(), "fix the cause and run the command again")
 		}
 		if r.Plan {
 			return nil
@@ -144,25 +144,25 @@ func adoptionSteps(service, name, path, backing, node string) []string {
 }
 
 // releaseVolume gives the files of a volume that is in no spec any more back as a plain directory, where they were mounted or elsewhere on that disk.
-func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
 	if r.Volume == "" {
 		return nil, api.Errorf(api.CodeUsage, "release requires SERVICE/VOLUME")
 	}
 	name, self := r.Service+"/"+r.Volume, b.Self
 	what := "release of " + name + " on " + self + " refused"
-	d, err := b.DataOf(r.Service)
+	d, err := status.DataOf(b.Cluster.Snapshot(), r.Service)
 	if err == nil && slices.Contains(cluster.VolumeNames(d.Spec.Volumes), r.Volume) {
-		return nil, desk.Refused(what, "the spec still has this volume", "remove its volume block from the spec, run hanode apply, and run the command again")
+		return nil, commit.Refused(what, "the spec still has this volume", "remove its volume block from the spec, run hanode apply, and run the command again")
 	}
 	served := ""
 	if err == nil && len(d.Spec.Volumes) > 0 && slices.Contains(d.Spec.Nodes, self) {
 		served = d.Spec.Volumes[0].Name
 	}
-	file := filepath.Join(b.Dir.Path, "volumes", r.Service+".json")
+	file := filepath.Join(b.StateDir, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
 	at, ok := k.Had[r.Volume]
 	if err != nil || !ok {
-		return nil, desk.Refused(what, self+" never had this volume, or has already released it", "specify a node that had the volume with --node NAME")
+		return nil, commit.Refused(what, self+" never had this volume, or has already released it", "specify a node that had the volume with --node NAME")
 	}
 	to := at.GoesTo(r.Dir)
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
@@ -178,11 +178,11 @@ func (b *Orders) releaseVolume(ctx context.Context, r api.VolumeRequest, p api.P
 	if e := (*api.Error)(nil); errors.As(err, &e) {
 		return nil, err
 	}
-	if _, soon := desk.Passes(err); soon {
-		return nil, desk.Refused(what, err.Error(), "run the command again when the volume server has exited")
+	if _, soon := commit.Passes(err); soon {
+		return nil, commit.Refused(what, err.Error(), "run the command again when the volume server has exited")
 	}
 	if err != nil {
-		return nil, desk.Refused(what, err.Error(), "fix the cause and run the command again")
+		return nil, commit.Refused(what, err.Error(), "fix the cause and run the command again")
 	}
 	if left {
 		out.Text = append(out.Text, "the divergent writes of this replica remain in "+filepath.Join(at.Backing, "divergent"))
@@ -201,32 +201,32 @@ const serverEnds = 30 * time.Second
 
 // giveBack waits for the end of the server that had the volume: an apply that takes the volume out does not. served is the first
 // volume of the service that this node still serves, if there is one.
-func (b *Orders) giveBack(ctx context.Context, file, served string, r *api.VolumeRequest, at disks.Place, p api.Progress) (left bool, err error) {
+func (b *Handlers) giveBack(ctx context.Context, file, served string, r *api.VolumeRequest, at disks.Place, p api.Progress) (left bool, err error) {
 	to := at.GoesTo(r.Dir)
-	return desk.Persist(ctx, p, func() (bool, error) {
+	return commit.Persist(ctx, p, func() (bool, error) {
 		left, err := disks.GiveBack(file, r.Volume, to, func(had map[string]disks.Place) error {
 			if had[served].Number == 1 { // it has the journal of all these volumes
 				return unix.EWOULDBLOCK // the next volume server applies the journal, and marks the volume as removed
 			}
-			data, err := b.Cfg.DataID(at.Backing)
+			data, err := b.DataID(at.Backing)
 			if err == nil {
 				err = b.finish(ctx, data, r.Service, had)
 			}
 			if err == nil || errors.Is(err, unix.EWOULDBLOCK) {
 				return err
 			}
-			return desk.Refused("release of "+r.Service+"/"+r.Volume+" on "+b.Self+" refused", err.Error(),
+			return commit.Refused("release of "+r.Service+"/"+r.Volume+" on "+b.Self+" refused", err.Error(),
 				"add the volume to the spec again, wait until this replica is in sync, stop the service, and then remove the volume")
 		})
 		if errors.Is(err, unix.EWOULDBLOCK) || to == at.Path && errors.Is(err, unix.EBUSY) { // what is mounted elsewhere is not the volume
-			err = desk.Passing(err, "the volume server to exit", serverEnds)
+			err = commit.Passing(err, "the volume server to exit", serverEnds)
 		}
 		return left, err
 	})
 }
 
 // finish brings the files to where the journal of their service ends. After the first volume of a service was given back there is no journal any more, nor a need.
-func (b *Orders) finish(ctx context.Context, data, service string, had map[string]disks.Place) error {
+func (b *Handlers) finish(ctx context.Context, data, service string, had map[string]disks.Place) error {
 	all, err := disks.InPlaces(had)
 	if err != nil || all[0].Name == "" {
 		return err

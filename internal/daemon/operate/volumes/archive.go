@@ -12,10 +12,9 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/restorepoints"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
@@ -30,42 +29,42 @@ const (
 )
 
 // RewindList lists the restore points of a service.
-func (b *Orders) RewindList(ctx context.Context, q api.RewindQuery) (*api.Archives, error) {
+func (b *Handlers) RewindList(ctx context.Context, q api.RewindQuery) (*api.Archives, error) {
 	if !q.Local {
-		return b.Archives(ctx, q.Service)
+		return b.Points.Archives(ctx, q.Service)
 	}
-	sv, err := b.ArchivedService(q.Service)
+	sv, err := b.Points.ArchivedService(q.Service)
 	if err != nil {
 		return nil, err
 	}
 	out := &api.Archives{Service: q.Service, KeepMs: api.Ms(sv.Rewind.Keep)}
 	if sv.ArchivesOn(b.Self) {
-		out.Nodes = append(out.Nodes, b.OwnArchive(ctx, q.Service))
+		out.Nodes = append(out.Nodes, b.Points.OwnArchive(ctx, q.Service))
 	}
 	return out, nil
 }
 
-func (b *Orders) archiveForSite(ctx context.Context, from site.Caller, q api.RewindQuery) (api.Archive, error) {
-	sv, err := b.ArchivedService(q.Service)
+func (b *Handlers) archiveForSite(ctx context.Context, from site.Caller, q api.RewindQuery) (api.Archive, error) {
+	sv, err := b.Points.ArchivedService(q.Service)
 	if err != nil || sv.RemoteOf(from.Node, from.Site) == nil {
 		return api.Archive{}, api.Errorf(api.CodeNotFound, "%s keeps no archive of %s", b.Self, q.Service)
 	}
-	return b.OwnArchive(ctx, q.Service), nil
+	return b.Points.OwnArchive(ctx, q.Service), nil
 }
 
 // RewindResolve returns the restore point that a query selects on this node.
-func (b *Orders) RewindResolve(ctx context.Context, q api.PointQuery) (*api.RestorePoint, error) {
-	f, err := b.ResolvePoint(ctx, q)
+func (b *Handlers) RewindResolve(ctx context.Context, q api.PointQuery) (*api.RestorePoint, error) {
+	f, err := b.Points.ResolvePoint(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	p := b.PointOf(f)
+	p := b.Points.PointOf(f)
 	return &p, nil
 }
 
 // RewindMark sets a bookmark. It runs on the active node, and then waits a moment for the recorder of the node that was asked.
-func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.RestorePoint, error) {
-	sv, err := b.ArchivedService(r.Service)
+func (b *Handlers) RewindMark(ctx context.Context, r api.MarkRequest) (*api.RestorePoint, error) {
+	sv, err := b.Points.ArchivedService(r.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -75,12 +74,12 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 	if strings.HasPrefix(r.Name, "before-rewind-") {
 		return nil, api.Errorf(api.CodeUsage, "names that start with before-rewind- are reserved for hanode rewind to; choose another name")
 	}
-	if err := b.HeldHere("a bookmark", r.Service); err != nil {
+	if err := b.Commits.HeldHere("a bookmark", r.Service); err != nil {
 		return nil, err
 	}
 	var missing []string
 	if r.Via == "" { // before the bookmark is set, because an archive that starts to record afterwards does not get it
-		if list, err := b.Archives(ctx, r.Service); err == nil {
+		if list, err := b.Points.Archives(ctx, r.Service); err == nil {
 			if err := refuseUnrecordedMark(list); err != nil {
 				return nil, err
 			}
@@ -88,9 +87,9 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 		}
 	}
 	var point *api.RestorePoint
-	switch t, s := b.TenantOf(r.Service), b.Cfg.Services.Service(r.Service); {
+	switch t, s := b.Cluster.Snapshot().Tenant(r.Service), b.Local.Service(r.Service); {
 	case t.Holder != nil && !t.Here && r.Via == "" && !t.Stopped:
-		c := b.Forward(t.Holder)
+		c := b.Peers.Forward(t.Holder)
 		defer c.Close()
 		point, err = api.OpRewindMark.Get(ctx, c, r)
 	case s == nil || s.Copies() == nil || !s.Copies().Leads():
@@ -100,11 +99,11 @@ func (b *Orders) RewindMark(ctx context.Context, r api.MarkRequest) (*api.Restor
 	default:
 		point, err = b.mark(ctx, s, r)
 	}
-	if err == nil && !r.Plan && r.Via == "" && sv.ArchivesOn(b.Self) && b.ArchiveSummary(r.Service).State == api.ArchiveRecording {
+	if err == nil && !r.Plan && r.Via == "" && sv.ArchivesOn(b.Self) && b.Points.ArchiveSummary(r.Service).State == api.ArchiveRecording {
 		ctx, cancel := context.WithTimeout(ctx, markWait)
 		defer cancel()
 		at := point.Position // the bookmark is set even if this recorder misses it
-		b.Recorder(r.Service).WaitFor(ctx, cluster.Position{Epoch: cluster.Epoch(at.Epoch), Gen: cluster.Generation(at.Generation), Seq: at.Sequence})
+		b.Points.Recorder(r.Service).WaitFor(ctx, cluster.Position{Epoch: cluster.Epoch(at.Epoch), Gen: cluster.Generation(at.Generation), Seq: at.Sequence})
 	}
 	if err == nil {
 		point.NotRecording = missing
@@ -138,7 +137,7 @@ func refuseUnrecordedMark(list *api.Archives) error {
 	return api.Refusal("cannot set a bookmark of "+list.Service+", because no node is recording", strings.Join(paused, "; "), "fix the cause, and wait until hanode rewind list "+list.Service+" shows recording")
 }
 
-func (b *Orders) mark(ctx context.Context, s desk.Service, r api.MarkRequest) (*api.RestorePoint, error) {
+func (b *Handlers) mark(ctx context.Context, s local.Service, r api.MarkRequest) (*api.RestorePoint, error) {
 	var found server.Bookmarked
 	marked, err := s.AroundMark(ctx, r.Name, func() error {
 		ctx, cancel := context.WithTimeout(ctx, markWait)
@@ -150,9 +149,9 @@ func (b *Orders) mark(ctx context.Context, s desk.Service, r api.MarkRequest) (*
 		}
 		return json.Unmarshal(result, &found)
 	})
-	point := b.PointOf(found)
+	point := b.Points.PointOf(found)
 	if marked {
-		b.Cfg.Log.Info("set a bookmark", "service", r.Service, "name", r.Name, "position", point.When, "by", r.Who, "reason", r.Reason)
+		b.Log.Info("set a bookmark", "service", r.Service, "name", r.Name, "position", point.When, "by", r.Who, "reason", r.Reason)
 	}
 	switch {
 	case err == nil:
@@ -165,47 +164,47 @@ func (b *Orders) mark(ctx context.Context, s desk.Service, r api.MarkRequest) (*
 }
 
 // RewindOpen mounts a restore point.
-func (b *Orders) RewindOpen(ctx context.Context, r api.OpenRequest) (*api.OpenSnapshot, error) {
+func (b *Handlers) RewindOpen(ctx context.Context, r api.OpenRequest) (*api.OpenSnapshot, error) {
 	limit := cmp.Or(r.ForMs.D(), openDefault)
 	if limit < time.Second || limit > openMax {
 		return nil, api.Errorf(api.CodeUsage, "a snapshot can stay mounted for 1s to 168h, not for %v", limit)
 	}
-	f, err := b.ResolvePoint(ctx, r.PointQuery)
+	f, err := b.Points.ResolvePoint(ctx, r.PointQuery)
 	if err != nil {
 		return nil, err
 	}
 	if r.Plan {
-		return &api.OpenSnapshot{Point: b.PointOf(f)}, nil
+		return &api.OpenSnapshot{Point: b.Points.PointOf(f)}, nil
 	}
-	w, err := desk.ParseWhen(r.PointQuery)
+	w, err := restorepoints.ParseWhen(r.PointQuery)
 	if err != nil {
 		return nil, err
 	}
-	m, err := b.Recorder(r.Service).Mount(ctx, recorder.MountRequest{When: w, Purpose: "rewind open", For: limit})
+	m, err := b.Points.Recorder(r.Service).Mount(ctx, recorder.MountRequest{When: w, Purpose: "rewind open", For: limit})
 	if err != nil {
-		return nil, b.RecorderError(ctx, r.PointQuery, err)
+		return nil, b.Points.RecorderError(ctx, r.PointQuery, err)
 	}
 	m.Close()
-	b.Cfg.Log.Info("mounted a snapshot", "service", r.Service, "id", m.ID, "by", r.Who, "reason", r.Reason)
-	out := b.SnapshotOf(m.MountInfo)
+	b.Log.Info("mounted a snapshot", "service", r.Service, "id", m.ID, "by", r.Who, "reason", r.Reason)
+	out := b.Points.SnapshotOf(m.MountInfo)
 	return &out, nil
 }
 
 // RewindClose unmounts what RewindOpen has mounted.
-func (b *Orders) RewindClose(ctx context.Context, r api.CloseRequest) (api.List[api.OpenSnapshot], error) {
-	if _, err := b.ArchivedHere(ctx, r.Service); err != nil {
+func (b *Handlers) RewindClose(ctx context.Context, r api.CloseRequest) (api.List[api.OpenSnapshot], error) {
+	if _, err := b.Points.ArchivedHere(ctx, r.Service); err != nil {
 		return nil, err
 	}
 	var out []api.OpenSnapshot
 	if r.Plan {
-		out = slices.DeleteFunc(b.OwnArchive(ctx, r.Service).Snapshots, func(s api.OpenSnapshot) bool { return s.Until.IsZero() || r.ID != "" && s.ID != r.ID })
+		out = slices.DeleteFunc(b.Points.OwnArchive(ctx, r.Service).Snapshots, func(s api.OpenSnapshot) bool { return s.Until.IsZero() || r.ID != "" && s.ID != r.ID })
 	} else {
-		closed, err := b.Recorder(r.Service).Unmount(ctx, r.ID)
+		closed, err := b.Points.Recorder(r.Service).Unmount(ctx, r.ID)
 		if err != nil {
-			return nil, b.RecorderError(ctx, api.PointQuery{Service: r.Service}, err)
+			return nil, b.Points.RecorderError(ctx, api.PointQuery{Service: r.Service}, err)
 		}
 		for _, m := range closed {
-			out = append(out, b.SnapshotOf(m))
+			out = append(out, b.Points.SnapshotOf(m))
 		}
 	}
 	if r.ID != "" && len(out) == 0 {
@@ -244,11 +243,11 @@ func pathIn(sv *cluster.ServiceSpec, volume, p string) (index uint8, names []str
 }
 
 // RewindFind lists the changes of a path.
-func (b *Orders) RewindFind(ctx context.Context, q api.FindQuery) (*api.PathHistory, error) {
+func (b *Handlers) RewindFind(ctx context.Context, q api.FindQuery) (*api.PathHistory, error) {
 	if q.Limit < 0 || q.Limit > findMax {
 		return nil, api.Errorf(api.CodeUsage, "the limit must be between 1 and %d, not %d", findMax, q.Limit)
 	}
-	sv, err := b.ArchivedHere(ctx, q.Service)
+	sv, err := b.Points.ArchivedHere(ctx, q.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -256,20 +255,20 @@ func (b *Orders) RewindFind(ctx context.Context, q api.FindQuery) (*api.PathHist
 	if err != nil {
 		return nil, err
 	}
-	h, err := b.Recorder(q.Service).Find(ctx, volume, names, cmp.Or(q.Limit, findDefault))
+	h, err := b.Points.Recorder(q.Service).Find(ctx, volume, names, cmp.Or(q.Limit, findDefault))
 	if err != nil {
-		return nil, b.RecorderError(ctx, api.PointQuery{Service: q.Service}, err)
+		return nil, b.Points.RecorderError(ctx, api.PointQuery{Service: q.Service}, err)
 	}
 	out := &api.PathHistory{Node: b.Self, Volume: sv.Volumes[volume-1].Name, Path: cmp.Or(path.Join(names...), "."), Exists: h.Exists, More: h.More}
 	for _, c := range h.Changes {
-		out.Changes = append(out.Changes, api.PathChange{Change: c.Kind, MovedTo: c.MovedTo, Before: b.PointOf(c.Before), SizeBytes: c.Size})
+		out.Changes = append(out.Changes, api.PathChange{Change: c.Kind, MovedTo: c.MovedTo, Before: b.Points.PointOf(c.Before), SizeBytes: c.Size})
 	}
 	return out, nil
 }
 
 // RewindRestore copies a file or a directory out of a restore point.
-func (b *Orders) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.Restored, error) {
-	sv, err := b.ArchivedHere(ctx, r.Service)
+func (b *Handlers) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.Restored, error) {
+	sv, err := b.Points.ArchivedHere(ctx, r.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +276,7 @@ func (b *Orders) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.
 	if err != nil {
 		return nil, err
 	}
-	w, err := desk.ParseWhen(r.PointQuery)
+	w, err := restorepoints.ParseWhen(r.PointQuery)
 	if err != nil {
 		return nil, err
 	}
@@ -287,24 +286,24 @@ func (b *Orders) RewindRestore(ctx context.Context, r api.RestoreRequest) (*api.
 	}
 	below := func(dir string) bool { return strings.HasPrefix(to+"/", dir+"/") }
 	for _, v := range sv.Volumes {
-		if s := b.Cfg.Services.Service(r.Service); below(v.Path) && (s == nil || !s.IsActive()) {
+		if s := b.Local.Service(r.Service); below(v.Path) && (s == nil || !s.IsActive()) {
 			return nil, api.Refusal("cannot restore into "+to, "the volume is read-only on "+b.Self+", which is not the active node", "run the command on the active node, or choose another directory")
 		}
 	}
-	if spec := member.Ask(b.Member, func(c *decide.Core) *cluster.Spec { return c.State().Compiled() }); inDataDirectory(spec, b.Self, to) {
+	if spec := b.Cluster.Snapshot().State().Compiled(); inDataDirectory(spec, b.Self, to) {
 		return nil, api.Refusal("cannot restore into "+to, "only hanode may write to a backing directory or an archive", "choose a directory below "+sv.Volumes[volume-1].Path+", or another one")
 	}
 	if r.Plan {
 		to = ""
 	}
-	done, err := b.Recorder(r.Service).Restore(ctx, w, volume, names, to)
+	done, err := b.Points.Recorder(r.Service).Restore(ctx, w, volume, names, to)
 	if err != nil {
-		return nil, b.RecorderError(ctx, r.PointQuery, err)
+		return nil, b.Points.RecorderError(ctx, r.PointQuery, err)
 	}
 	if !r.Plan {
-		b.Cfg.Log.Info("restored from the archive", "service", r.Service, "to", done.Path, "position", delta.FormatPosition(done.Point.Pos), "by", r.Who, "reason", r.Reason)
+		b.Log.Info("restored from the archive", "service", r.Service, "to", done.Path, "position", delta.FormatPosition(done.Point.Pos), "by", r.Who, "reason", r.Reason)
 	}
-	return &api.Restored{Point: b.PointOf(done.Point), Path: done.Path, Files: done.Files, Bytes: done.Bytes}, nil
+	return &api.Restored{Point: b.Points.PointOf(done.Point), Path: done.Path, Files: done.Files, Bytes: done.Bytes}, nil
 }
 
 // inDataDirectory reports whether a path is in a backing directory or an archive of any service on a node.

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/resync"
 	"github.com/hanode/hanode/replication/server"
@@ -21,7 +22,7 @@ import (
 const askSets = 10 * time.Second
 
 // divergentAnywhere lists what was set aside on all nodes, or has the node that holds a set carry an order out.
-func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress) (*api.VolumeAnswer, error) {
+func (b *Handlers) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d *status.Data, p api.Progress) (*api.VolumeAnswer, error) {
 	if r.Action == api.VolumeDivergent && r.Page == nil {
 		return api.CollectSets(ctx, *r, api.MaxLine, func(ctx context.Context, q api.VolumeRequest) (*api.VolumeAnswer, error) {
 			return b.divergentAnywhere(ctx, &q, d, p)
@@ -55,7 +56,7 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 	for _, s := range out.Sets {
 		if s.Set == r.Set {
 			if !slices.Contains(d.Spec.Nodes, s.Node) {
-				return nil, desk.Refused("set "+r.Set+" is stored at another site", "only list and merge work across sites", "run the command on "+s.Node)
+				return nil, commit.Refused("set "+r.Set+" is stored at another site", "only list and merge work across sites", "run the command on "+s.Node)
 			}
 			q := *r
 			q.Node = s.Node
@@ -70,7 +71,7 @@ func (b *Orders) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, d 
 }
 
 // nextPage forwards the request for a further page to the node that has the set.
-func (b *Orders) nextPage(ctx context.Context, r api.VolumeRequest, keepers []keeper, p api.Progress) (*api.VolumeAnswer, error) {
+func (b *Handlers) nextPage(ctx context.Context, r api.VolumeRequest, keepers []keeper, p api.Progress) (*api.VolumeAnswer, error) {
 	at := slices.IndexFunc(keepers, func(k keeper) bool { return k.node == r.Page.Node })
 	switch {
 	case at < 0:
@@ -87,7 +88,7 @@ func (b *Orders) nextPage(ctx context.Context, r api.VolumeRequest, keepers []ke
 }
 
 // divergentHere is about what was set aside from this node's copy.
-func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *report.Data, s desk.Service, out *api.VolumeAnswer) error {
+func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *status.Data, s local.Service, out *api.VolumeAnswer) error {
 	if r.Action == api.VolumeDiff && r.Page == nil {
 		all, err := api.CollectSets(ctx, *r, api.MaxLine, func(ctx context.Context, q api.VolumeRequest) (*api.VolumeAnswer, error) {
 			page := *out
@@ -173,7 +174,7 @@ func (b *Orders) divergentHere(ctx context.Context, r *api.VolumeRequest, d *rep
 // setOf returns the totals of a set, with the cursor of its first file.
 func setOf(s *resync.Summary, node string) api.AsideSet {
 	lost := s.Lost
-	return api.AsideSet{Set: s.Name, Node: node, Made: api.At(s.Made), Why: s.Why, From: report.PositionOf(s.From), To: report.PositionOf(s.To), Operations: int64(s.Operations), RecordsBytes: s.Records, KeptBytes: s.Kept,
+	return api.AsideSet{Set: s.Name, Node: node, Made: api.At(s.Made), Why: s.Why, From: status.PositionOf(s.From), To: status.PositionOf(s.To), Operations: int64(s.Operations), RecordsBytes: s.Records, KeptBytes: s.Kept,
 		Omitted: s.Omitted, FileCount: s.FileCount, NextCursor: s.First, LostOperations: &lost}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/image"
 )
 
@@ -66,7 +66,7 @@ func imageRemedy(sv *cluster.ServiceSpec, volume string, set *api.AsideSet) stri
 }
 
 // totalsOf returns the totals of the set that a request names. They are zero if no reachable node has the set.
-func (b *Orders) totalsOf(ctx context.Context, r *api.VolumeRequest, d *report.Data) *api.AsideSet {
+func (b *Handlers) totalsOf(ctx context.Context, r *api.VolumeRequest, d *status.Data) *api.AsideSet {
 	answers, errs := b.askKeepers(ctx, b.keepersOf(d), api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Page: &api.SetPage{}})
 	for i, a := range answers {
 		if errs[i] != nil {

@@ -7,12 +7,10 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/restorepoints"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/resync"
 )
 
@@ -25,24 +23,22 @@ type keeper struct {
 // callSets is the question about sets that goes to another site.
 const callSets = "sets"
 
-func asideDir(d *report.Data) string { return filepath.Join(d.Spec.Volumes[0].Backing, "divergent") }
+func asideDir(d *status.Data) string { return filepath.Join(d.Spec.Volumes[0].Backing, "divergent") }
 
-func (b *Orders) keepersOf(d *report.Data) (out []keeper) {
+func (b *Handlers) keepersOf(d *status.Data) (out []keeper) {
 	for _, node := range d.Spec.Nodes {
 		out = append(out, keeper{node: node})
 	}
-	return append(out, member.Ask(b.Member, func(c *decide.Core) (far []keeper) {
-		for _, g := range c.State().Guests {
-			if d.Spec.RemoteOf(g.Name, g.Site) != nil {
-				far = append(far, keeper{g.Name, g.Site})
-			}
+	for _, g := range b.Cluster.Snapshot().State().Guests {
+		if d.Spec.RemoteOf(g.Name, g.Site) != nil {
+			out = append(out, keeper{g.Name, g.Site})
 		}
-		return far
-	})...)
+	}
+	return out
 }
 
 // askKeepers puts a question about sets to nodes, all at the same time.
-func (b *Orders) askKeepers(ctx context.Context, keepers []keeper, q api.VolumeRequest) ([]*api.VolumeAnswer, []error) {
+func (b *Handlers) askKeepers(ctx context.Context, keepers []keeper, q api.VolumeRequest) ([]*api.VolumeAnswer, []error) {
 	ctx, cancel := context.WithTimeout(ctx, askSets)
 	defer cancel()
 	answers, errs := make([]*api.VolumeAnswer, len(keepers)), make([]error, len(keepers))
@@ -54,15 +50,15 @@ func (b *Orders) askKeepers(ctx context.Context, keepers []keeper, q api.VolumeR
 	return answers, errs
 }
 
-func (b *Orders) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest) (*api.VolumeAnswer, error) {
+func (b *Handlers) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest) (*api.VolumeAnswer, error) {
 	switch q.Node = k.node; {
 	case k.site != "":
 		out := &api.VolumeAnswer{}
-		return out, b.Cfg.Sites.Call(ctx, k.site, k.node, callSets, q, out)
+		return out, b.Sites.Call(ctx, k.site, k.node, callSets, q, out)
 	case k.node != b.Self:
 		return b.orderAt(ctx, q, nil)
 	}
-	d, err := b.DataOf(q.Service)
+	d, err := status.DataOf(b.Cluster.Snapshot(), q.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -70,10 +66,10 @@ func (b *Orders) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest) (
 }
 
 // AnswerOtherSites lets nodes of another site read the sets of services of which they keep a copy.
-func (b *Orders) AnswerOtherSites(s *site.Sites) {
-	site.Answer(s, desk.CallArchive, b.archiveForSite)
+func (b *Handlers) AnswerOtherSites(s *site.Sites) {
+	site.Answer(s, restorepoints.CallArchive, b.archiveForSite)
 	site.Answer(s, callSets, func(_ context.Context, from site.Caller, q api.VolumeRequest) (*api.VolumeAnswer, error) {
-		d, err := b.DataOf(q.Service)
+		d, err := status.DataOf(b.Cluster.Snapshot(), q.Service)
 		if err != nil {
 			return nil, err
 		}
@@ -85,7 +81,7 @@ func (b *Orders) AnswerOtherSites(s *site.Sites) {
 }
 
 // readSets lists the sets of this node or one page of a set's files, or reads a piece of a set. It needs no volume server.
-func readSets(q *api.VolumeRequest, d *report.Data) (*api.VolumeAnswer, error) {
+func readSets(q *api.VolumeRequest, d *status.Data) (*api.VolumeAnswer, error) {
 	out := &api.VolumeAnswer{Action: q.Action, Service: q.Service, InSync: d.InSync, Active: d.Active, Plan: q.Plan}
 	if q.Action == api.VolumeRead {
 		data, at, size, err := resync.ReadPiece(asideDir(d), q.Set, q.File, q.From)
@@ -123,7 +119,7 @@ func readSets(q *api.VolumeRequest, d *report.Data) (*api.VolumeAnswer, error) {
 }
 
 // summaryOf describes the set on this node that a request names.
-func summaryOf(r *api.VolumeRequest, d *report.Data) (*resync.Summary, error) {
+func summaryOf(r *api.VolumeRequest, d *status.Data) (*resync.Summary, error) {
 	s, err := resync.Summarize(asideDir(d), r.Set)
 	if errors.Is(err, resync.ErrNoSet) {
 		return nil, api.Errorf(api.CodeNotFound, "there is no set %s on %s; see hanode volume divergent list %s", r.Set, d.Self, r.Service)

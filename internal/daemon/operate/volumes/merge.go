@@ -14,11 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
@@ -34,26 +32,26 @@ const (
 )
 
 // mergeSet brings a set back into a volume. The active does that, wherever the set lies.
-func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress) (*api.VolumeAnswer, error) {
-	if err := b.HeldHere("volume divergent merge", r.Service); err != nil {
+func (b *Handlers) mergeSet(ctx context.Context, r *api.VolumeRequest, d *status.Data, p api.Progress) (*api.VolumeAnswer, error) {
+	if err := b.Commits.HeldHere("volume divergent merge", r.Service); err != nil {
 		return nil, err
 	}
 	what := fmt.Sprintf("merge of set %s into %s refused", r.Set, r.Service)
 	volume := cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
-	switch s := b.Cfg.Services.Service(r.Service); {
+	switch s := b.Local.Service(r.Service); {
 	case r.Volume == "" && len(d.Spec.Volumes) > 1:
 		return nil, api.Errorf(api.CodeUsage, "%s has several volumes, which are merged separately; specify one, for example %s/%s", r.Service, r.Service, d.Spec.Volumes[0].Name)
 	case isImage(&d.Spec, volume):
-		return nil, desk.Refused(what, "the volume has the image layout, so the set contains disk blocks instead of file operations",
+		return nil, commit.Refused(what, "the volume has the image layout, so the set contains disk blocks instead of file operations",
 			imageRemedy(&d.Spec, volume, b.totalsOf(ctx, r, d)))
 	case d.Active != "" && d.Active != d.Self && r.Via == "":
 		return b.orderOn(ctx, d.Active, *r, p)
 	case d.Active != d.Self || s == nil || !s.IsActive():
-		return nil, desk.Refused(what, r.Service+" is not active on this node, and only the active node can write to its volume", "run the command again on the node that hanode status shows as active")
+		return nil, commit.Refused(what, r.Service+" is not active on this node, and only the active node can write to its volume", "run the command again on the node that hanode status shows as active")
 	}
 	lock, err := lockDir(asideDir(d))
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		return nil, desk.Refused(what, "another merge into "+r.Service+" is in progress", "run the command again when it has finished")
+		return nil, commit.Refused(what, "another merge into "+r.Service+" is in progress", "run the command again when it has finished")
 	} else if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%s: %v", what, err)
 	}
@@ -68,9 +66,9 @@ func (b *Orders) mergeSet(ctx context.Context, r *api.VolumeRequest, d *report.D
 	case errors.As(err, new(bring.ChoiceError)):
 		return nil, api.Errorf(api.CodeUsage, "%v", err)
 	case errors.Is(err, bring.ErrRewind):
-		return nil, desk.Refused(what, bring.ErrRewind.Error(), restoreInstead)
+		return nil, commit.Refused(what, bring.ErrRewind.Error(), restoreInstead)
 	case errors.Is(err, bring.ErrNoData):
-		return nil, desk.Refused(what, bring.ErrNoData.Error(), restoreInstead)
+		return nil, commit.Refused(what, bring.ErrNoData.Error(), restoreInstead)
 	case errors.As(err, new(*api.Error)):
 		return nil, err
 	case err != nil:
@@ -99,7 +97,7 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 // findSet looks for the node that has a set, at any site.
-func (b *Orders) findSet(ctx context.Context, r *api.VolumeRequest, d *report.Data, cache string) (bring.Fetch, error) {
+func (b *Handlers) findSet(ctx context.Context, r *api.VolumeRequest, d *status.Data, cache string) (bring.Fetch, error) {
 	q := api.VolumeRequest{Order: r.Order, Action: api.VolumeRead, Service: r.Service, Set: r.Set, File: resync.ListingPart}
 	keepers := slices.DeleteFunc(b.keepersOf(d), func(k keeper) bool { return r.Node != "" && r.Node != k.node })
 	_, errs := b.askKeepers(ctx, keepers, q)
@@ -127,7 +125,7 @@ func (b *Orders) findSet(ctx context.Context, r *api.VolumeRequest, d *report.Da
 	}), nil
 }
 
-func (b *Orders) mergeHere(ctx context.Context, r *api.VolumeRequest, d *report.Data, fetch bring.Fetch, out *api.VolumeAnswer) (err error) {
+func (b *Handlers) mergeHere(ctx context.Context, r *api.VolumeRequest, d *status.Data, fetch bring.Fetch, out *api.VolumeAnswer) (err error) {
 	number := max(0, slices.IndexFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }))
 	name, choices := r.Service+"/"+d.Spec.Volumes[number].Name, cmp.Or(r.Merge, &api.MergeChoices{})
 	opt := bring.Options{Plan: r.Plan, Choices: merge.Choices{Policy: merge.Verdict(choices.Policy), Databases: choices.Databases, ByPath: map[string]merge.Verdict{}}}
@@ -160,9 +158,9 @@ func (b *Orders) mergeHere(ctx context.Context, r *api.VolumeRequest, d *report.
 
 // findFork tells a set where this copy's history parted from it. A set that does not know the time
 // of that gets the time of the grant with which our side began.
-func (b *Orders) findFork(d *report.Data, set *bring.Set) error {
+func (b *Handlers) findFork(d *status.Data, set *bring.Set) error {
 	backing := d.Spec.Volumes[0].Backing
-	data, err := b.Cfg.DataID(backing)
+	data, err := b.DataID(backing)
 	if err != nil {
 		return err
 	}
@@ -171,14 +169,12 @@ func (b *Orders) findFork(d *report.Data, set *bring.Set) error {
 		return err
 	}
 	if turn, found := set.Fork(st.History); found && set.Theirs.Quiet == 0 {
-		set.Theirs.Quiet = member.Ask(b.Member, func(c *decide.Core) int64 {
-			for _, x := range c.State().Decisions {
-				if x.Service == d.Spec.Name && x.EpochTo == turn.Epoch && x.EpochFrom < x.EpochTo {
-					return time.UnixMilli(x.At).Add(-clocksApart).UnixNano()
-				}
+		for _, x := range b.Cluster.Snapshot().State().Decisions {
+			if x.Service == d.Spec.Name && x.EpochTo == turn.Epoch && x.EpochFrom < x.EpochTo {
+				set.Theirs.Quiet = time.UnixMilli(x.At).Add(-clocksApart).UnixNano()
+				break
 			}
-			return 0
-		})
+		}
 	}
 	return nil
 }

@@ -6,13 +6,15 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // rebuild is a "volume resync" or "volume replace" of this node's replica, with the evidence for it.
 type rebuild struct {
-	*Orders
+	*Handlers
 	r       *api.VolumeRequest
 	what    string // as in "volume resync of db on b"
 	inv     loss.Inventory
@@ -21,8 +23,8 @@ type rebuild struct {
 	whyHeld string        // why this replica refuses to follow; "": it does not
 }
 
-func (b *Orders) examine(ctx context.Context, r *api.VolumeRequest, copies desk.Copies) *rebuild {
-	x := &rebuild{Orders: b, r: r, what: fmt.Sprintf("volume %s of %s on %s", r.Action, r.Service, b.Self), inv: b.Inventory(ctx, r.Service)}
+func (b *Handlers) examine(ctx context.Context, r *api.VolumeRequest, copies local.Copies) *rebuild {
+	x := &rebuild{Handlers: b, r: r, what: fmt.Sprintf("volume %s of %s on %s", r.Action, r.Service, b.Self), inv: b.Replicas.Inventory(ctx, r.Service)}
 	for i := range x.inv.Replicas {
 		if k := &x.inv.Replicas[i]; k.Node == b.Self {
 			x.own = *k
@@ -34,11 +36,11 @@ func (b *Orders) examine(ctx context.Context, r *api.VolumeRequest, copies desk.
 	if st, _, why := copies.Status(); why == "" {
 		x.whyHeld = st.Own.Why
 	}
-	if site := b.Cfg.Sites.RolledBack(r.Service); site != "" {
+	if site := b.Sites.RolledBack(r.Service); site != "" {
 		x.whyHeld = "the replica is kept unchanged because " + site + " was restored from a snapshot"
 	}
 	if x.whyHeld != "" {
-		x.distrustSource(b.Cfg.Sites.RolledBack(r.Service))
+		x.distrustSource(b.Sites.RolledBack(r.Service))
 	}
 	return x
 }
@@ -64,7 +66,7 @@ func (x *rebuild) distrustSource(rolledBack string) {
 func (x *rebuild) discards() bool { return slices.Contains(x.r.Discard, x.r.Service) }
 
 // resync decides what "volume resync" does. A replica with data to discard is released rather than marked.
-func (x *rebuild) resync(ctx context.Context, copies desk.Copies, out *api.VolumeAnswer) (do func() error, _ error) {
+func (x *rebuild) resync(ctx context.Context, copies local.Copies, out *api.VolumeAnswer) (do func() error, _ error) {
 	act := loss.Action{Kind: loss.Invalidate, Nodes: []string{x.Self}}
 	if x.active != nil {
 		act.Kind, act.Source, act.SaveDivergent = loss.Overwrite, x.active.Node, true
@@ -89,14 +91,14 @@ func (x *rebuild) resync(ctx context.Context, copies desk.Copies, out *api.Volum
 				return err
 			}
 		}
-		return x.Cfg.Sites.AcceptRollback(x.r.Service)
+		return x.Sites.AcceptRollback(x.r.Service)
 	}, nil
 }
 
 // mayDelete decides whether "volume replace" may delete this replica.
 func (x *rebuild) mayDelete(out *api.VolumeAnswer) error {
-	if x.Cfg.Sites.RolledBack(x.r.Service) != "" {
-		return desk.Refused(x.what+" refused", x.whyHeld, fmt.Sprintf("%s. To overwrite this replica instead: hanode volume resync %s --node %s --discard %[2]s", x.advice(), x.r.Service, x.Self))
+	if x.Sites.RolledBack(x.r.Service) != "" {
+		return commit.Refused(x.what+" refused", x.whyHeld, fmt.Sprintf("%s. To overwrite this replica instead: hanode volume resync %s --node %s --discard %[2]s", x.advice(), x.r.Service, x.Self))
 	}
 	return x.check(loss.Assess(x.inv, loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}), true, out)
 }
@@ -104,7 +106,7 @@ func (x *rebuild) mayDelete(out *api.VolumeAnswer) error {
 // check states the rule's answer, and refuses what would lose data that the command does not name.
 // needsActive also refuses to give up a usable replica while no active can rebuild it.
 func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAnswer) error {
-	guard := desk.Guard{What: x.what, Remedy: x.advice(), Answers: []loss.Answer{answer}}
+	guard := inventory.Guard{What: x.what, Remedy: x.advice(), Answers: []loss.Answer{answer}}
 	plan := guard.Fill(new(api.Plan), x.r.Order)
 	out.Risk, out.Discard, out.Warnings = &plan.Risk, plan.Discard, plan.Warnings
 	if !x.r.Plan { // a plan has it under "At risk"
@@ -122,7 +124,7 @@ func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAns
 // refuse refuses a command that --discard would permit. A plan only says so.
 func (x *rebuild) refuse(out *api.VolumeAnswer, why, do string) error {
 	if !x.r.Plan {
-		return desk.Refused(x.what+" refused", why, do)
+		return commit.Refused(x.what+" refused", why, do)
 	}
 	if len(out.Discard) == 0 {
 		out.Discard, out.Warnings = []string{x.r.Service}, []string{"this command will be refused: " + why + "; " + do}
@@ -140,7 +142,7 @@ func (x *rebuild) advice() string {
 	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
 	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
 		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
-	case x.HeldHere("", service) != nil && otherSiteAnswers:
+	case x.Commits.HeldHere("", service) != nil && otherSiteAnswers:
 		return fmt.Sprintf("to continue from this replica, run hanode site switchover %s --to %s --accept-loss", service, x.own.Site)
 	}
 	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"

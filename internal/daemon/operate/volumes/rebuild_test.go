@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -16,7 +14,7 @@ func TestASiteSwitchoverIsNotOfferedWhereItWouldUseAnotherReplica(t *testing.T) 
 		{Site: "paris", Node: "a", Reachable: true, HasData: true, Consistent: true, Following: true},
 		{Site: "lyon", Node: "c", Reachable: true, HasData: true, Consistent: true, Active: true},
 	}
-	x := &rebuild{Orders: New(&report.Reporter{Desk: &desk.Desk{Self: "b"}}), r: &api.VolumeRequest{Service: "db"}, inv: loss.Inventory{Replicas: replicas},
+	x := &rebuild{Handlers: &Handlers{Deps{Self: "b"}}, r: &api.VolumeRequest{Service: "db"}, inv: loss.Inventory{Replicas: replicas},
 		own: replicas[0], active: &replicas[2], whyHeld: "it has writes of its own"}
 	if got := x.advice(); !strings.Contains(got, "copy them from the volume's read-only mount on b") {
 		t.Error(got)

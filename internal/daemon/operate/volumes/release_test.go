@@ -10,8 +10,6 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/tree"
@@ -52,7 +50,7 @@ func TestAReleaseWaitsForTheEndOfTheVolumesServer(t *testing.T) {
 				t.Fatal(err)
 			}
 			told := 0
-			b := New(&report.Reporter{Desk: &desk.Desk{Cfg: desk.Config{DataID: func(string) (string, error) { return "c", nil }}, Log: slog.New(slog.DiscardHandler), Self: "a"}})
+			b := &Handlers{Deps{DataID: func(string) (string, error) { return "c", nil }, Log: slog.New(slog.DiscardHandler), Self: "a"}}
 			_, err = b.giveBack(t.Context(), file, "", &api.VolumeRequest{Service: "s", Volume: "v"}, at, func(s api.Step) {
 				told++
 				if err := end(); err != nil {

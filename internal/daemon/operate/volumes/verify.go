@@ -8,21 +8,21 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // verifyVolumes has copies compared with the active's, each by its own node: the one that is named, or one after the other. Nothing is changed.
-func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress, out *api.VolumeAnswer) error {
+func (b *Handlers) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *status.Data, p api.Progress, out *api.VolumeAnswer) error {
 	if d.Active == "" {
-		return desk.Refused("volume verify of "+r.Service+" refused", "the service is not active, so there is no reference replica to compare with", "hanode service start "+r.Service)
+		return commit.Refused("volume verify of "+r.Service+" refused", "the service is not active, so there is no reference replica to compare with", "hanode service start "+r.Service)
 	}
 	nodes := []string{r.Node}
 	if r.Node == "" {
 		nodes = slices.DeleteFunc(slices.Clone(d.Spec.Nodes), func(n string) bool { return n == d.Active })
 	}
 	if len(nodes) == 0 && slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Image() && (r.Volume == "" || r.Volume == v.Name) }) {
-		return desk.Refused("volume verify of "+r.Service+" refused", "this site has no other replica to compare with the active node", "hanode volume status "+r.Service)
+		return commit.Refused("volume verify of "+r.Service+" refused", "this site has no other replica to compare with the active node", "hanode volume status "+r.Service)
 	}
 	for _, name := range nodes {
 		if name == d.Self {
@@ -31,7 +31,7 @@ func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *rep
 			}
 			continue
 		}
-		c, err := b.Peer(name)
+		c, err := b.Peers.Peer(name)
 		if err != nil {
 			return api.Errorf(api.CodeUnreachable, "cannot verify the replica on %s: %v", name, err)
 		}
@@ -50,13 +50,13 @@ func (b *Orders) verifyVolumes(ctx context.Context, r *api.VolumeRequest, d *rep
 	return nil
 }
 
-func (b *Orders) verifyHere(ctx context.Context, r *api.VolumeRequest, d *report.Data, p api.Progress, out *api.VolumeAnswer) error {
-	s := b.Cfg.Services.Service(r.Service)
+func (b *Handlers) verifyHere(ctx context.Context, r *api.VolumeRequest, d *status.Data, p api.Progress, out *api.VolumeAnswer) error {
+	s := b.Local.Service(r.Service)
 	switch {
 	case s == nil || s.Copies() == nil:
 		return api.Errorf(api.CodeFailed, "%s is not a node of %s", d.Self, r.Service)
 	case d.Active == d.Self:
-		return desk.Refused("volume verify on "+d.Self+" refused", d.Self+" is the active node, and its replica is the reference for the others", "hanode volume verify "+r.Service)
+		return commit.Refused("volume verify on "+d.Self+" refused", d.Self+" is the active node, and its replica is the reference for the others", "hanode volume verify "+r.Service)
 	}
 	for i := range d.Spec.Volumes {
 		name := d.Spec.Volumes[i].Name

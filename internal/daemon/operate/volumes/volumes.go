@@ -10,16 +10,17 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/disks"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/peers"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // Volume looks at a service's volumes, or orders something about them.
-func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
 	if (r.Action == api.VolumeAdopt || r.Action == api.VolumeRelease) && r.Node != "" && r.Node != b.Self && r.Via == "" {
 		return b.orderAt(ctx, r, p)
 	}
@@ -29,7 +30,7 @@ func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	case api.VolumeRelease:
 		return b.releaseVolume(ctx, r, p)
 	}
-	d, err := b.DataOf(r.Service)
+	d, err := status.DataOf(b.Cluster.Snapshot(), r.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -55,26 +56,26 @@ func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
 	switch r.Action {
 	case api.VolumeStatus:
-		if b.HeldHere("", r.Service) != nil {
+		if b.Commits.HeldHere("", r.Service) != nil {
 			out.Text = append(out.Text, "another site owns "+r.Service+", so no replica here counts as in sync; see hanode site status")
 		}
 		b.volumeStatus(ctx, &r, &d, out)
 		return out, nil
 	case api.VolumeVerify:
-		if err := b.HeldHere("volume verify", r.Service); err != nil {
+		if err := b.Commits.HeldHere("volume verify", r.Service); err != nil {
 			return nil, err
 		}
 		return out, b.verifyVolumes(ctx, &r, &d, p, out)
 	}
-	s := b.Cfg.Services.Service(r.Service)
+	s := b.Local.Service(r.Service)
 	if s == nil || s.Copies() == nil {
 		return nil, api.Errorf(api.CodeFailed, "%s is not a node of %s", d.Self, r.Service)
 	}
 	if strings.HasPrefix(r.Action, api.VolumeDivergent) {
 		return out, b.divergentHere(ctx, &r, &d, s, out)
 	}
-	_, err = desk.Persist(ctx, p, func() (any, error) {
-		if d, err = b.DataOf(r.Service); err != nil {
+	_, err = commit.Persist(ctx, p, func() (any, error) {
+		if d, err = status.DataOf(b.Cluster.Snapshot(), r.Service); err != nil {
 			return nil, err
 		}
 		return nil, b.volumeOrder(ctx, &r, &d, s, out)
@@ -84,7 +85,7 @@ func (b *Orders) Volume(ctx context.Context, r api.VolumeRequest, p api.Progress
 
 // concerns refuses what makes no sense for the data of the service. Regions have copies that are shown and kept away like those of volumes; a copy that lacks something gets
 // all of them anew by itself.
-func concerns(r *api.VolumeRequest, d *report.Data) error {
+func concerns(r *api.VolumeRequest, d *status.Data) error {
 	switch copies := r.Action == api.VolumeStatus || r.Action == api.VolumeDisconnect || r.Action == api.VolumeConnect; {
 	case len(d.Spec.Volumes) > 0 || copies && len(d.Spec.Memories) > 0:
 		return nil
@@ -95,16 +96,16 @@ func concerns(r *api.VolumeRequest, d *report.Data) error {
 }
 
 // orderAt has another node carry an order out.
-func (b *Orders) orderAt(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+func (b *Handlers) orderAt(ctx context.Context, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
 	return b.orderOn(ctx, r.Node, r, p)
 }
 
-func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
-	c, err := b.Peer(node)
+func (b *Handlers) orderOn(ctx context.Context, node string, r api.VolumeRequest, p api.Progress) (*api.VolumeAnswer, error) {
+	c, err := b.Peers.Peer(node)
 	if err != nil {
 		if site := b.siteOfGuest(node); site != "" {
 			why, do := node+" is a node of site "+site, "run the command on "+node
-			if r.Action == api.VolumeVerify && b.HeldHere("", r.Service) == nil {
+			if r.Action == api.VolumeVerify && b.Commits.HeldHere("", r.Service) == nil {
 				why, do = why+", and only replicas at the site that owns the service can be verified", "omit --node; hanode site status shows the state of the remote replica"
 			}
 			return nil, api.Refusal("volume "+r.Action+" of "+r.Service+" refused", why, do)
@@ -116,19 +117,17 @@ func (b *Orders) orderOn(ctx context.Context, node string, r api.VolumeRequest, 
 }
 
 // siteOfGuest returns the site of a remote node, or "" if there is no remote node of that name.
-func (b *Orders) siteOfGuest(node string) string {
-	return member.Ask(b.Member, func(c *decide.Core) string {
-		for _, g := range c.State().Guests {
-			if g.Name == node {
-				return g.Site
-			}
+func (b *Handlers) siteOfGuest(node string) string {
+	for _, g := range b.Cluster.Snapshot().State().Guests {
+		if g.Name == node {
+			return g.Site
 		}
-		return ""
-	})
+	}
+	return ""
 }
 
-func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *report.Data, out *api.VolumeAnswer) {
-	if s := b.Cfg.Services.Service(r.Service); s != nil && s.Copies() != nil {
+func (b *Handlers) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *status.Data, out *api.VolumeAnswer) {
+	if s := b.Local.Service(r.Service); s != nil && s.Copies() != nil {
 		s.Copies().Refresh(ctx)
 		out.Nodes = append(out.Nodes, b.volumeNode(d, s.Copies()))
 	}
@@ -138,7 +137,7 @@ func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *repo
 	if !r.Local {
 		others = slices.DeleteFunc(slices.Clone(d.Spec.Nodes), func(name string) bool { return name == d.Self })
 	}
-	answers := desk.AskNodes(ctx, b.Desk, report.AskCopies, others, func(ctx context.Context, c *api.Client) (*api.VolumeAnswer, error) {
+	answers := peers.AskNodes(ctx, b.Peers, status.AskCopies, others, func(ctx context.Context, c *api.Client) (*api.VolumeAnswer, error) {
 		return api.CallVolume(ctx, c, q, nil)
 	})
 	for _, name := range others {
@@ -160,7 +159,7 @@ func (b *Orders) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *repo
 	}
 }
 
-func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
+func (b *Handlers) volumeNode(d *status.Data, v local.Copies) api.VolumeNode {
 	st, age, why := v.Status()
 	if why != "" { // what a server said that is no more
 		st.Role, st.Own.Resync, st.Replicas = "", nil, nil
@@ -168,7 +167,7 @@ func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
 	if st.Role == "active" && d.Active != "" && d.Active != d.Self { // it was asked before the service moved
 		st.Role = ""
 	}
-	n := api.VolumeNode{Node: d.Self, Role: st.Role, State: "unknown", Why: why, Position: report.PositionOf(st.Pos), Durable: st.Durable, Applied: st.Applied, Suspended: st.Suspended, Alone: st.Alone,
+	n := api.VolumeNode{Node: d.Self, Role: st.Role, State: "unknown", Why: why, Position: status.PositionOf(st.Pos), Durable: st.Durable, Applied: st.Applied, Suspended: st.Suspended, Alone: st.Alone,
 		SentBytes: st.SentBytes, WireBytes: st.WireBytes,
 		BehindMs: api.Ms(time.Duration(st.BehindMs) * time.Millisecond), HeldBackMs: api.Ms(time.Duration(st.HeldBackMs) * time.Millisecond)}
 	if v.Late() && why == "" {
@@ -180,7 +179,7 @@ func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
 	if st.Failed != "" && why == "" {
 		n.Why = strings.TrimPrefix(n.Why+": "+st.Failed, ": ")
 	}
-	n.Copy = b.CopyOf(d, &st, d.Self)
+	n.Copy = status.CopyOf(d, &st, d.Self)
 	n.State, n.Copy.Why = n.Copy.State, "" // it stands in n.Why
 	if n.State == "unknown" && st.Role == "standby" {
 		n.State = "behind"
@@ -191,7 +190,7 @@ func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
 	}
 	for i, x := range st.Volumes {
 		n.Volumes = append(n.Volumes, api.VolumeOne{Name: x.Name, Path: x.Path, Backing: x.Backing, Mode: x.Mode, Mounted: x.Mounted, Files: x.Files, FreeBytes: x.FreeBytes, FreeInodes: x.FreeInodes, Operations: x.Ops,
-			WriteBytes: x.WriteBytes, AckP50Us: x.AckP50Us, AckP99Us: x.AckP99Us, SetAside: x.Divergent, AckTimes: report.TookOf(x.Acks), Syncfs: x.NoSyncfs == "", NoSyncfs: x.NoSyncfs,
+			WriteBytes: x.WriteBytes, AckP50Us: x.AckP50Us, AckP99Us: x.AckP99Us, SetAside: x.Divergent, AckTimes: status.TookOf(x.Acks), Syncfs: x.NoSyncfs == "", NoSyncfs: x.NoSyncfs,
 			CachedWriters: x.CachedWriters})
 		n.Volumes[i].Layout, n.Volumes[i].Image = x.Layout, (*api.ImageSpace)(x.Image)
 		n.Volumes[i].RateBytes, n.Volumes[i].RateOperations = v.Rate(i)
@@ -210,7 +209,7 @@ func (b *Orders) volumeNode(d *report.Data, v desk.Copies) api.VolumeNode {
 const recordWait = 10 * time.Second
 
 // ordered carries an order on this node's copy out: first it is in the log, with who gave it and why, and then it is done. That it did not succeed is added.
-func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string, out *api.VolumeAnswer, do func() error) error {
+func (b *Handlers) ordered(ctx context.Context, r *api.VolumeRequest, what string, out *api.VolumeAnswer, do func() error) error {
 	record := func(id uint64, severity, text, outcome string) (state.Outcome, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordWait)
 		defer cancel()
@@ -218,7 +217,7 @@ func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string,
 		if id == 0 {
 			d.Kind, d.Service, d.To, d.OrderedBy, d.Reason, d.Sentence = "volume-"+r.Action, r.Service, b.Self, r.Who, r.Reason, text
 		}
-		return b.Commit(ctx, b.Signed(r.Order, &state.Command{Event: &state.Event{Kind: "volume-" + r.Action, Object: r.Service, Severity: severity, Text: text}, Decision: d}))
+		return b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{Event: &state.Event{Kind: "volume-" + r.Action, Object: r.Service, Severity: severity, Text: text}, Decision: d}))
 	}
 	by := ", requested by " + r.Who
 	if r.Reason != "" {
@@ -228,7 +227,7 @@ func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string,
 	if err != nil {
 		return err
 	}
-	out.Decision = desk.DecisionID(o.Decision)
+	out.Decision = api.DecisionID(o.Decision)
 	if err := do(); err != nil {
 		if _, e := record(o.Decision, "warn", fmt.Sprintf("%s: the operation failed: %v", what, err), "failed"); e != nil {
 			b.Log.Warn("cannot record that an operation failed, so the log shows it as done", "decision", out.Decision, "err", e)
@@ -238,17 +237,17 @@ func (b *Orders) ordered(ctx context.Context, r *api.VolumeRequest, what string,
 	return nil
 }
 
-func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *report.Data, s desk.Service, out *api.VolumeAnswer) error {
+func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *status.Data, s local.Service, out *api.VolumeAnswer) error {
 	name := r.Service
 	what := fmt.Sprintf("volume %s of %s on %s refused", r.Action, name, d.Self)
 	if d.Active == d.Self && s.IsActive() {
 		if !s.Copies().Leads() {
-			return desk.Refused(what, d.Self+" is the active node, but its volume is not available", "start the service from another replica first; hanode status shows the command")
+			return commit.Refused(what, d.Self+" is the active node, but its volume is not available", "start the service from another replica first; hanode status shows the command")
 		}
-		return desk.Refused(what, d.Self+" has the authoritative replica", "specify the other node with --node "+otherNode(d))
+		return commit.Refused(what, d.Self+" has the authoritative replica", "specify the other node with --node "+otherNode(d))
 	}
 	if r.Action == api.VolumeResync || r.Action == api.VolumeReplace {
-		k, _ := disks.Read(filepath.Join(b.Dir.Path, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
+		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
 		if err := spared(d, what, k.Off); err != nil {
 			return err
 		}
@@ -264,7 +263,7 @@ func (b *Orders) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *repor
 		here := s.Copies().Present()
 		if len(here) == 0 {
 			out.Text = append(out.Text, "the backing directories that are missing on "+d.Self+" are recreated and filled from the active node")
-			risk := desk.RiskOf()
+			risk := inventory.RiskOf()
 			out.Risk = &risk
 		} else {
 			out.Text = append(out.Text, "the replica on "+d.Self+" is deleted ("+strings.Join(here, ", ")+") and rebuilt from the active node")
@@ -295,20 +294,20 @@ const uncounted = 30 * time.Second
 
 // spared refuses an order that would take a copy which counts. One that was disconnected (off) soon does not: `hanode volume disconnect` and `hanode volume resync` are two lines
 // of one script.
-func spared(d *report.Data, what string, off bool) error {
+func spared(d *status.Data, what string, off bool) error {
 	if !d.SelfIn {
 		return nil
 	}
-	err := desk.Refused(what, "this replica is in sync, and the next failover may depend on it",
+	err := commit.Refused(what, "this replica is in sync, and the next failover may depend on it",
 		"disconnect the replica first (hanode volume disconnect "+d.Spec.Name+" --node "+d.Self+"), then run the command again")
 	if off {
-		return desk.Passing(err, "the active node to continue without the replica on "+d.Self, uncounted)
+		return commit.Passing(err, "the active node to continue without the replica on "+d.Self, uncounted)
 	}
 	return err
 }
 
 // otherNode names a node of the service beside this one.
-func otherNode(d *report.Data) string {
+func otherNode(d *status.Data) string {
 	for _, n := range d.Spec.Nodes {
 		if n != d.Self {
 			return n

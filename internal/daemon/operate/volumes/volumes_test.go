@@ -6,13 +6,14 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/desk"
-	"github.com/hanode/hanode/internal/daemon/operate/report"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/server"
 )
 
 // ended is the copies of a service whose volume server has ended.
-type ended struct{ desk.Copies }
+type ended struct{ local.Copies }
 
 func (ended) Status() (server.Status, time.Duration, string) {
 	return server.Status{Role: "active"}, 0, "the volume server is being started"
@@ -24,20 +25,20 @@ func (ended) Rate(int) (int64, int64) { return 0, 0 }
 
 // A volume server that has ended leads nothing, whatever it said last.
 func TestAVolumeServerThatHasEndedHasNoRole(t *testing.T) {
-	if n := (New(&report.Reporter{Desk: new(desk.Desk)})).volumeNode(&report.Data{Self: "b", Names: map[cluster.MemberNo]string{}}, ended{}); n.Role != "" || n.Why == "" {
+	if n := new(Handlers).volumeNode(&status.Data{Self: "b", Names: map[cluster.MemberNo]string{}}, ended{}); n.Role != "" || n.Why == "" {
 		t.Errorf("%+v", n)
 	}
 }
 
 // `hanode volume disconnect` answers before the log says that the copy does not count any more, and `hanode volume resync` is the next line of the script.
 func TestACopyThatWasJustDisconnectedIsWaitedFor(t *testing.T) {
-	d := report.Data{Self: "b", SelfIn: true}
+	d := status.Data{Self: "b", SelfIn: true}
 	told := 0
-	if _, err := desk.Persist(t.Context(), func(api.Step) { told++; d.SelfIn = false }, func() (any, error) { return nil, spared(&d, "resync", true) }); err != nil || told != 1 {
+	if _, err := commit.Persist(t.Context(), func(api.Step) { told++; d.SelfIn = false }, func() (any, error) { return nil, spared(&d, "resync", true) }); err != nil || told != 1 {
 		t.Errorf("disconnected: told %d times, %v", told, err)
 	}
 	d.SelfIn = true
-	if _, err := desk.Persist(t.Context(), func(api.Step) { t.Error("a copy that nobody has disconnected is waited for") }, func() (any, error) { return nil, spared(&d, "resync", false) }); err == nil {
+	if _, err := commit.Persist(t.Context(), func(api.Step) { t.Error("a copy that nobody has disconnected is waited for") }, func() (any, error) { return nil, spared(&d, "resync", false) }); err == nil {
 		t.Error("a copy that counts is taken")
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
@@ -162,7 +162,7 @@ func (b *bed) newMachine(name, host string) *machine {
 	b.must(os.Chmod(m.Root+"/state/ca.key", 0o600))
 	dir := &member.Dir{Path: m.Root + "/state"}
 	dir.Identity.Name = name
-	m.Env = specs.Environment(dir)
+	m.Env = preflight.Environment(dir.Identity.Name, dir.Path)
 	m.Env.Unit, m.Env.Startable, m.Env.Agent, m.Env.Disk = nil, nil, nil, nil
 	m.Env.LookupUser = func(name string) (uint32, uint32, error) {
 		if uid, ok := m.uids[name]; ok {

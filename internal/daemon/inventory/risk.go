@@ -1,0 +1,148 @@
+package inventory
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// RiskOf turns the rule's answers, one for each affected service, into the "At risk" of a plan.
+func RiskOf(answers ...loss.Answer) api.Risk {
+	risk := api.Risk{Verdict: api.RiskNothing}
+	var safe, unsafe []string
+	for _, a := range answers {
+		if a.Safe() {
+			safe = append(safe, a.WhySafe)
+			continue
+		}
+		unsafe = append(unsafe, a.Sentence)
+		risk.Operations += int64(a.Operations)
+		risk.Unknown = risk.Unknown || a.Verdict == loss.Unknown || a.Operations == 0
+		if risk.Verdict != api.RiskLost {
+			risk.Verdict = a.Verdict.String()
+		}
+	}
+	const mostListed = 3
+	switch {
+	case len(unsafe) > 0:
+		risk.Text = strings.Join(unsafe, ". Also ")
+	case len(safe) == 0:
+		risk.Text = "nothing, because no replica is affected"
+	case len(safe) > mostListed:
+		risk.Text = fmt.Sprintf("nothing, because the replicas of all %d services were checked", len(safe))
+	default:
+		risk.Text = "nothing, because " + strings.Join(safe, "; ")
+	}
+	return risk
+}
+
+// Guard decides whether a command that affects replicas may run.
+type Guard struct {
+	What    string        // the command, as in "removal of a"
+	Remedy  string        // how to get there without loss; the refusal adds the --discard flags
+	Answers []loss.Answer // one for each affected service
+
+	Remedies []string // further remedies, for single services
+	Command  string   // the command that takes --discard, if this one does not
+}
+
+// Assess asks the rule about one service, and adds its answer and the usual remedy to the guard.
+func (g *Guard) Assess(inv loss.Inventory, action loss.Action) loss.Answer {
+	a := loss.Assess(inv, action)
+	g.Answers = append(g.Answers, a)
+	if !a.Safe() && slices.ContainsFunc(inv.Replicas, func(r loss.Replica) bool { return !slices.Contains(action.Nodes, r.Node) }) {
+		g.Remedies = append(g.Remedies, remediesFor(&inv, &a)...)
+	} else if !a.Safe() {
+		g.Remedies = append(g.Remedies, fmt.Sprintf("add another node to %s (hanode spec edit) and wait until it is in sync", a.Service))
+	}
+	return a
+}
+
+// remediesFor says how the data at risk gets to a remaining replica.
+func remediesFor(inv *loss.Inventory, a *loss.Answer) (steps []string) {
+	var missing []string
+	for _, node := range a.Unexamined {
+		if !inv.Find(node).Reachable {
+			missing = append(missing, node)
+		}
+	}
+	if len(missing) > 0 {
+		steps = append(steps, "bring "+strings.Join(missing, " and ")+" back")
+	}
+	onlySets := len(a.Losses) > 0 && !slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Operations > 0 || l.OnlyConsistent || l.Unrelated })
+	active := slices.IndexFunc(inv.Replicas, func(r loss.Replica) bool { return r.Active })
+	switch {
+	case onlySets:
+	case active < 0:
+		steps = append(steps, fmt.Sprintf("start the service and let another replica catch up (hanode service start %s, then hanode wait %[1]s --for in-sync)", a.Service))
+	case slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Node != inv.Replicas[active].Node }):
+		steps = append(steps, "find out why a replica is not replicating from the active node (hanode volume status "+a.Service+", hanode site status)")
+	default:
+		steps = append(steps, fmt.Sprintf("let another replica catch up (hanode wait %s --for in-sync; in mode async, hanode service stop %[1]s)", a.Service))
+	}
+	if slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return len(l.Divergent) > 0 }) {
+		steps = append(steps, "merge or discard the divergent sets (hanode volume divergent list "+a.Service+")")
+	}
+	return steps
+}
+
+// undeclared are the answers that lose data, or may, of services that the command does not discard.
+func (g Guard) undeclared(o api.Order) []loss.Answer {
+	return slices.DeleteFunc(slices.Clone(g.Answers), func(a loss.Answer) bool { return a.Safe() || slices.Contains(o.Discard, a.Service) })
+}
+
+// Check refuses the command unless it loses nothing, or names every service at risk with --discard.
+// A plan is never refused: it shows the risk.
+func (g Guard) Check(o api.Order) error {
+	open := g.undeclared(o)
+	if o.Plan || len(open) == 0 {
+		return nil
+	}
+	return api.Refusal(g.What+" refused", "data is at risk: "+RiskOf(open...).Text, g.advice(open))
+}
+
+func (g Guard) advice(open []loss.Answer) string {
+	flags := ""
+	for _, a := range open {
+		flags += " --discard " + a.Service
+	}
+	discard := "repeat the command with" + flags
+	if g.Command != "" {
+		discard = "run " + g.Command + flags
+	}
+	var steps []string
+	for _, step := range append([]string{g.Remedy}, g.Remedies...) {
+		if step != "" && !slices.Contains(steps, step) {
+			steps = append(steps, step)
+		}
+	}
+	if len(steps) == 0 {
+		return "to discard this data, " + discard
+	}
+	return strings.Join(steps, "; ") + ". To discard this data instead, " + discard
+}
+
+// Fill sets the risk of a plan, and the services that the command must name with --discard.
+func (g Guard) Fill(p *api.Plan, o api.Order) *api.Plan {
+	p.Risk = RiskOf(g.Answers...)
+	for _, a := range g.Answers {
+		if !a.Safe() {
+			p.Discard = append(p.Discard, a.Service)
+		}
+	}
+	if open := g.undeclared(o); len(open) > 0 {
+		p.Warnings = append(p.Warnings, "this command will be refused: "+g.advice(open))
+	}
+	return p
+}
+
+// Discarded describes, for the decision log, the data that the command gives up; "" if there is none.
+func (g Guard) Discarded() string {
+	if risk := RiskOf(g.Answers...); risk.Verdict != api.RiskNothing {
+		return "; discarded: " + risk.Text
+	}
+	return ""
+}

@@ -1,8 +1,0 @@
-package specs
-
-import "time"
-
-func knownTimezone(name string) error {
-	_, err := time.LoadLocation(name)
-	return err
-}

@@ -1,0 +1,318 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/replication/server"
+)
+
+// setAside words what was set aside from this node's copy.
+func setAside(c *snapshot.Snapshot, d *Data, sets []server.Aside) (out api.List[api.SetAside]) {
+	if len(sets) == 0 {
+		return nil
+	}
+	for _, x := range sets {
+		acknowledged, unsynced := lossOf(d.Spec.Volumes, endedWithoutLoss(c.State(), d.Spec.Name, x.To.Epoch))
+		out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes, Acknowledged: acknowledged, NeverSynced: unsynced,
+			Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name})
+	}
+	return out
+}
+
+// lossOf reports whether programs may have been notified that divergent writes succeeded, and if so, whether it is certain that no fsync covered them.
+func lossOf(volumes []cluster.VolumeSpec, toInSyncReplica bool) (acknowledged, neverSynced bool) {
+	has := func(mode string) bool {
+		return slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Mode == mode })
+	}
+	if !toInSyncReplica || has("async") {
+		return true, false
+	}
+	early := has("sync-on-fsync")
+	return early, early
+}
+
+// endedWithoutLoss reports whether the log proves that an epoch was followed by a grant to an in-sync
+// replica. A forced grant is no such proof. Neither is a leap of the epoch, which marks a recovery or a
+// term of the other site. Any later grant that was forced or followed a power failure may also have dropped writes of that epoch.
+func endedWithoutLoss(s *state.State, service string, e cluster.Epoch) bool {
+	if slices.ContainsFunc(s.Decisions, func(d state.Decision) bool {
+		return d.Service == service && d.EpochTo > e && (d.Kind == "force" || d.CacheLost() || api.LegacyCacheLost(d.Lost))
+	}) {
+		return false
+	}
+	reachesBack := false // old decisions are dropped, so the first later grant on record may not be the next one
+	for i := range s.Decisions {
+		d := &s.Decisions[i]
+		if d.Service != service || d.EpochTo <= d.EpochFrom {
+			continue
+		}
+		if reachesBack = reachesBack || d.EpochFrom <= e; d.EpochTo > e {
+			return reachesBack && d.EpochTo-e < lock.ForkEpochs
+		}
+	}
+	return false
+}
+
+// leftBehind is the move of a service away from a member after which nobody had any more what that member alone had done in an epoch.
+func leftBehind(s *state.State, service, member string, e cluster.Epoch) *state.Decision {
+	for i := range s.Decisions {
+		if d := &s.Decisions[i]; d.Service == service && d.EpochTo > e && d.EpochTo > d.EpochFrom && d.From == member && d.To != member {
+			return d
+		}
+	}
+	return nil
+}
+
+// Data is what the log says of a service's data.
+type Data struct {
+	Spec    cluster.ServiceSpec
+	InSync  []string
+	Active  string
+	Self    string
+	SelfIn  bool
+	Epoch   cluster.Epoch
+	Stopped bool
+	Names   map[cluster.MemberNo]string
+}
+
+// DataOf returns what the log says about a service's data.
+func DataOf(c *snapshot.Snapshot, service string) (Data, error) {
+	if err := c.Err(); err != nil {
+		return Data{}, api.Errorf(api.CodeFailed, "%v", err)
+	}
+	st := c.State()
+	s := st.ServiceByName(service)
+	if s == nil || st.Compiled().Service(service) == nil {
+		return Data{}, api.Errorf(api.CodeNotFound, "there is no service named %s", service)
+	}
+	return describeData(c, st, s), nil
+}
+
+func describeData(c *snapshot.Snapshot, st *state.State, s *state.Service) Data {
+	d := Data{Spec: *st.Compiled().Service(s.Name), Epoch: s.Lock.Epoch, Stopped: s.Stopped, Self: st.MemberName(c.Self()), SelfIn: s.Lock.InSync.Has(c.Self()),
+		Names: map[cluster.MemberNo]string{}}
+	for i := range st.Members {
+		d.Names[st.Members[i].No] = st.Members[i].Name
+	}
+	d.InSync = inSyncNames(st, s)
+	if n := s.Lock.Holder.Node; n != 0 {
+		d.Active = st.MemberName(n)
+	}
+	return d
+}
+
+func inSyncNames(st *state.State, s *state.Service) (names []string) {
+	for _, n := range s.Lock.InSync.List() {
+		names = append(names, st.MemberName(n))
+	}
+	return names
+}
+
+// addInSync adds the in-sync set from the log, which every member has, whether or not it stores a replica.
+func addInSync(st *state.State, s *state.Service, out *api.Service) {
+	if !s.Lock.Data || out.State == api.StateAway {
+		return
+	}
+	out.InSync = inSyncNames(st, s)
+	if out.StandbyState == "ready" && slices.Contains(out.InSync, out.Standby) {
+		out.StandbyState = "in-sync"
+	}
+}
+
+// volumesOf fills in what this node knows of a service's copies.
+func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
+	d, err := DataOf(snap, out.Name)
+	if err != nil {
+		return
+	}
+	st, age, why := own.status, own.age, own.why
+	if age > 5*time.Second || why != "" {
+		out.Note = cmp.Or(out.Note, why)
+	}
+	out.Position = PositionOf(st.Pos)
+	out.Suspensions.Count = int(st.Suspended)
+	var copies []api.Copy
+	for _, name := range d.Spec.Nodes {
+		copies = append(copies, CopyOf(&d, &st, name))
+	}
+	for _, r := range st.Replicas {
+		out.LagBytes = max(out.LagBytes, r.LagBytes)
+	}
+	out.Regions = regionsOf(&st, copies, out.Active)
+	for i := range d.Spec.Volumes {
+		v := &d.Spec.Volumes[i]
+		one := api.Volume{Name: v.Name, Path: v.Path, Mode: v.Mode, Copies: copies}
+		if i < len(st.Volumes) && st.Volumes[i].Mode != "" {
+			one.Mode = st.Volumes[i].Mode // a change counts from the next grant on
+			if out.Active == d.Self {
+				one.AckTimes = TookOf(st.Volumes[i].Acks)
+			}
+		}
+		if i == 0 { // the volumes of a service share a journal, and the first has what was set aside
+			one.SetAside = setAside(snap, &d, st.Aside)
+		}
+		out.Volumes = append(out.Volumes, one)
+	}
+	if out.Standby == "" && out.Active != "" {
+		for _, c := range copies {
+			if c.Member != out.Active {
+				out.Standby, out.StandbyState = c.Member, c.State
+				break
+			}
+		}
+	}
+}
+
+// CopyOf words one copy: what the log says, and what the active's server sees or the own one does.
+func CopyOf(d *Data, st *server.Status, name string) api.Copy {
+	c := api.Copy{Member: name, State: "unknown", EtaMs: -1}
+	if name == d.Active || slices.Contains(d.InSync, name) {
+		c.State = "all"
+		return c
+	}
+	if name == d.Self {
+		c.Why = st.Failed
+	}
+	var r *cluster.Copy
+	for i := range st.Replicas {
+		if d.Names[st.Replicas[i].Member] == name {
+			r = &st.Replicas[i]
+		}
+	}
+	switch {
+	case name == d.Self && st.Own.Resync != nil:
+		r = &st.Own
+	case r == nil:
+		if st.Role == "active" {
+			c.State = "away"
+		}
+		return c
+	}
+	if name != d.Self {
+		c.Why = r.Why
+	}
+	if p := r.Resync; p != nil {
+		c.Why = ""
+		c.State, c.DoneBytes, c.TotalBytes, c.RateBytes = "resync", p.DoneBytes, p.TotalBytes, p.Rate
+		if p.Left > 0 {
+			c.EtaMs = api.Ms(p.Left)
+		}
+		return c
+	}
+	switch {
+	case !r.Connected:
+		c.State = "away"
+	case r.State == "resync":
+		c.State, c.Why = "resync", ""
+	default:
+		c.State, c.TotalBytes = "behind", r.LagBytes
+	}
+	return c
+}
+
+func PositionOf(p cluster.Position) api.Position {
+	return api.Position{Epoch: uint64(p.Epoch), Generation: uint64(p.Gen), Sequence: p.Seq}
+}
+
+// otherVolumes adds what only the other nodes know: the active of its followers, a follower of its resync, and each of what was set aside from its copy.
+func otherVolumes(st *api.Status, others map[string]*api.Status) {
+	self := st.Node
+	addLinksOfOthers(st, others)
+	for i := range st.Services {
+		s := &st.Services[i]
+		of := func(node string) *api.Service {
+			if o := others[node]; o != nil {
+				return o.Service(s.Name)
+			}
+			return nil
+		}
+		if o := of(s.Active); o != nil {
+			s.Names = o.Names
+		}
+		aside := map[string]api.List[api.SetAside]{}
+		gather := func(vs []api.Volume) {
+			for _, v := range vs {
+				aside[v.Name] = append(aside[v.Name], v.SetAside...)
+			}
+		}
+		gather(s.Volumes)
+		for _, name := range s.Nodes {
+			if o := of(name); o != nil && name != self {
+				gather(o.Volumes)
+			}
+		}
+		if o := of(s.Active); o != nil && s.Active != self && len(o.Volumes)+len(o.Regions) > 0 {
+			s.Volumes, s.Regions, s.Position, s.LagBytes, s.Suspensions = o.Volumes, o.Regions, o.Position, o.LagBytes, o.Suspensions
+			if s.Standby == "" && !slices.Contains(s.Nodes, self) { // only the service's nodes know of a standby that is catching up
+				s.Standby, s.StandbyState = o.Standby, o.StandbyState
+			}
+		}
+		if o := of(s.Active); o != nil && o.Epoch == s.Epoch {
+			s.LeaseRemainingMs = o.LeaseRemainingMs
+		}
+		for v := range s.Volumes {
+			s.Volumes[v].SetAside = aside[s.Volumes[v].Name]
+			for k := range s.Volumes[v].Copies {
+				c := &s.Volumes[v].Copies[k]
+				if c.State != "resync" || c.TotalBytes > 0 || c.Member == self {
+					continue
+				}
+				if o := of(c.Member); o != nil && v < len(o.Volumes) && k < len(o.Volumes[v].Copies) && o.Volumes[v].Copies[k].TotalBytes > 0 {
+					*c = o.Volumes[v].Copies[k]
+				}
+			}
+		}
+	}
+}
+
+// addLinksOfOthers adds the links that only the other nodes can see.
+func addLinksOfOthers(st *api.Status, others map[string]*api.Status) {
+	for name, other := range others {
+		reaches := map[string]api.List[api.Link]{}
+		for _, m := range other.Members {
+			if len(m.Links) > 0 {
+				reaches[m.Name] = m.Links
+			}
+		}
+		st.Member(name).Reaches = reaches
+	}
+}
+
+// TookOf words a histogram.
+func TookOf(t server.Times) (out []api.Took) {
+	for i, n := range t.Counts {
+		switch {
+		case n == 0:
+		case i == len(t.Counts)-1:
+			out = append(out, api.Took{Count: n})
+		default:
+			out = append(out, api.Took{BelowUs: 1 << i, Count: n})
+		}
+	}
+	return out
+}
+
+// regionsOf words the regions as this node's server has them. State is that of the copies that would take over.
+func regionsOf(st *server.Status, copies []api.Copy, active string) (out []api.Region) {
+	state := "no-standby"
+	for _, c := range copies {
+		if c.Member != active && (state == "no-standby" || c.State == "all") {
+			state = c.State
+		}
+	}
+	for _, r := range st.Regions {
+		one := api.Region{Name: r.Name, SizeBytes: r.Size, AgeMs: -1, State: state, LateMs: api.Ms(time.Duration(r.LateMs) * time.Millisecond)}
+		if r.Number > 0 {
+			one.AgeMs = api.Ms(time.Duration(r.AgeMs) * time.Millisecond)
+		}
+		out = append(out, one)
+	}
+	return out
+}

@@ -1,0 +1,26 @@
+package status
+
+import (
+	"testing"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
+)
+
+func TestAServiceWithAFullVolumeIsNotProtected(t *testing.T) {
+	st := &api.Status{Node: "b", Cluster: api.Cluster{Quorum: true},
+		Alarms:    []api.Alarm{{Code: "disk-full", Object: "db", Member: "a", AckedBy: "root"}},
+		Incidents: []api.Incident{{Title: "An earlier failover.", Affected: 1}}}
+	for _, name := range []string{"db", "web"} {
+		v := api.Service{Name: name, State: api.StateActive, Active: "a", StandbyState: "in-sync", Protection: api.Protected}
+		addFullVolume(&v, st.Alarms)
+		st.Services = append(st.Services, v)
+	}
+	if db := st.Service("db"); reached(db, api.WaitProtected) || !reached(db, api.WaitInSync) {
+		t.Errorf("db must be in sync but not protected: %s %v", db.Protection, db.ProtectionReasons)
+	}
+	const want = "db ran out of disk space. db is running, but writes are failing. web is serving clients."
+	if h := incident.Headline(st); h.Line() != want || h.Level != api.LevelCrit {
+		t.Errorf("the headline is %q, level %s", h.Line(), h.Level)
+	}
+}
