@@ -14,7 +14,7 @@ import (
 // its member is removed or replaced by a newer run, and with the mesh.
 type Conn struct {
 	*tls.Conn
-	raw     *net.TCPConn
+	raw     net.Conn
 	m       *Mesh
 	member  *member // nil: not a listed member
 	peer    Peer

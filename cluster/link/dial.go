@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // stagger is the time between the starts of attempts on different paths (as RFC 8305, for paths of a millisecond).
@@ -52,7 +53,7 @@ func (p *member) preferred() []*path {
 }
 
 // greeting makes a connection of a TCP connection on a path.
-type greeting func(ctx context.Context, raw *net.TCPConn, q *path) (*Conn, error)
+type greeting func(ctx context.Context, raw net.Conn, q *path) (*Conn, error)
 
 // target is one address of a path.
 type target struct {
@@ -67,7 +68,7 @@ type attempt struct {
 
 // dial returns a connection that is not registered yet.
 func (p *member) dial(ctx context.Context, ch Channel) (*Conn, error) {
-	return p.dialBy(ctx, ch, func(ctx context.Context, raw *net.TCPConn, q *path) (*Conn, error) {
+	return p.dialBy(ctx, ch, func(ctx context.Context, raw net.Conn, q *path) (*Conn, error) {
 		return p.introduce(ctx, raw, ch, q)
 	})
 }
@@ -139,11 +140,10 @@ func (p *member) dialPath(ctx context.Context, greet greeting, q target) (_ *Con
 		}
 	}()
 	d := net.Dialer{LocalAddr: p.m.dialFrom(q.own), KeepAliveConfig: keepAlive()}
-	nc, err := d.DialContext(ctx, "tcp", q.addr.String())
+	raw, err := sockets.DialTCP(ctx, d, q.addr.String())
 	if err != nil {
 		return nil, err
 	}
-	raw := nc.(*net.TCPConn)
 	if !e.track(raw) {
 		return nil, ErrClosed
 	}
@@ -161,7 +161,7 @@ func (p *member) dialPath(ctx context.Context, greet greeting, q target) (_ *Con
 }
 
 // introduce does TLS and the exchange of hellos.
-func (p *member) introduce(ctx context.Context, raw *net.TCPConn, ch Channel, q *path) (*Conn, error) {
+func (p *member) introduce(ctx context.Context, raw net.Conn, ch Channel, q *path) (*Conn, error) {
 	m := p.m
 	cfg := m.creds.Load().client.Clone()
 	cfg.NextProtos = []string{string(ch)}

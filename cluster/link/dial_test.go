@@ -36,7 +36,7 @@ func TestASilentLinkDelaysADialBy20Milliseconds(t *testing.T) {
 				silent := &path{remote: remote, up: c.firstUp}
 				p.paths.Store(&[]*path{silent, {remote: remote, up: c.secondUp}})
 				start := time.Now()
-				conn, err := p.dialBy(t.Context(), Raft, func(ctx context.Context, raw *net.TCPConn, q *path) (*Conn, error) {
+				conn, err := p.dialBy(t.Context(), Raft, func(ctx context.Context, raw net.Conn, q *path) (*Conn, error) {
 					if q == silent {
 						<-ctx.Done()
 						return nil, ctx.Err()

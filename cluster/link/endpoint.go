@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // tick is how often gaps are filled and paths are judged at most; with slow beats it is done less often, see maintain.
@@ -76,6 +77,9 @@ func Listen(cfg Config) (*Endpoint, error) {
 		}
 		e.socks = append(e.socks, s)
 		e.warnIfAbsent(addr.Addr())
+	}
+	if e.socks[0].simulated != nil {
+		return e, nil
 	}
 	var err error
 	if e.reader, err = newReader(e.socks); err != nil {
@@ -276,7 +280,7 @@ func (e *Endpoint) wakeUp() {
 // accept takes connections; each handshake has its own goroutine, bounded in number by address and in all.
 func (e *Endpoint) accept(ctx context.Context, s *socket) {
 	for {
-		c, err := s.tcp.AcceptTCP()
+		c, err := s.tcp.Accept()
 		switch {
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
@@ -311,8 +315,8 @@ func remoteIP(c net.Conn) netip.Addr {
 }
 
 // abort closes c with a reset: nothing of it stays in the kernel.
-func abort(c *net.TCPConn) {
-	c.SetLinger(0)
+func abort(c net.Conn) {
+	sockets.ResetOnClose(c)
 	c.Close()
 }
 
@@ -338,6 +342,12 @@ func (e *Endpoint) leave(ip netip.Addr) {
 
 // read takes the datagrams of all sockets.
 func (e *Endpoint) read(ctx context.Context, fail context.CancelCauseFunc) {
+	if e.reader == nil {
+		for _, s := range e.socks {
+			e.wg.Go(func() { s.simulated.Receive(func(b []byte, from netip.AddrPort) { e.datagram(s, b, from, e.now()) }) })
+		}
+		return
+	}
 	var complained cluster.Instant
 	err := e.reader.run(ctx, func(s *socket, b []byte, from *rawAddr) {
 		e.datagram(s, b, from.addrPort(), e.now())

@@ -19,7 +19,7 @@ import (
 //
 // Whoever takes one closes Conn, and calls Forget when the connection is over.
 type Raw struct {
-	Conn    *net.TCPConn
+	Conn    net.Conn
 	First   []byte            // what was read of an accepted connection already
 	Service cluster.ServiceNo // whose it is
 	Peer    cluster.NodeID    // who was dialled; zero for an accepted one, whose peer TLS will tell
@@ -95,7 +95,7 @@ func (o *overheard) handOver(m *Mesh, h *tls.ClientHelloInfo) (cluster.ServiceNo
 }
 
 // handTo gives a connection away.
-func (e *Endpoint) handTo(m *Mesh, raw *net.TCPConn, no cluster.ServiceNo, seen []byte) error {
+func (e *Endpoint) handTo(m *Mesh, raw net.Conn, no cluster.ServiceNo, seen []byte) error {
 	take := m.handOver.Load()
 	if take == nil {
 		return ErrClosed
@@ -118,7 +118,7 @@ func (m *Mesh) DialRaw(ctx context.Context, to cluster.NodeID, ch Channel, no cl
 	if p == nil {
 		return nil, fmt.Errorf("cannot open a replication connection to %v for service %d: %w", to, no, ErrUnknownPeer)
 	}
-	c, err := p.dialBy(ctx, ch, func(_ context.Context, raw *net.TCPConn, q *path) (*Conn, error) {
+	c, err := p.dialBy(ctx, ch, func(_ context.Context, raw net.Conn, q *path) (*Conn, error) {
 		return &Conn{raw: raw, m: m, path: q, channel: ch}, nil
 	})
 	if err != nil {

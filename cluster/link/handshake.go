@@ -63,7 +63,7 @@ func (m *Mesh) newCredentials(cert tls.Certificate) *credentials {
 }
 
 // serve does the handshake of one accepted connection and hands it to its channel.
-func (e *Endpoint) serve(ctx context.Context, raw *net.TCPConn) {
+func (e *Endpoint) serve(ctx context.Context, raw net.Conn) {
 	if !e.track(raw) {
 		return
 	}

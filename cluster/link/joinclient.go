@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // RunJoin is Join for a process that has no endpoint yet: it opens one on cfg for the time of the join, so that the members can
@@ -73,7 +74,7 @@ func (e *Endpoint) joinAt(ctx context.Context, t JoinTarget, r JoinRequest, addr
 	dctx, cancel := context.WithTimeout(ctx, e.limits.HandshakeTimeout)
 	defer cancel()
 	var d net.Dialer
-	raw, err := d.DialContext(dctx, "tcp", addr.String())
+	raw, err := sockets.DialTCP(dctx, d, addr.String())
 	if err != nil {
 		return a, nil, fmt.Errorf("%w; allow TCP port %d from this machine to the cluster. If the cluster's nodes are behind NAT, run hanode member set NAME --reached-at PUBLIC-IP there and create a new token", err, addr.Port())
 	}

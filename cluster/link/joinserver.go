@@ -54,7 +54,7 @@ func (m *Mesh) joins() *joinServer {
 }
 
 // serveJoin answers one joiner, within a time that each step bounds anew.
-func (m *Mesh) serveJoin(ctx context.Context, c *tls.Conn, raw *net.TCPConn) {
+func (m *Mesh) serveJoin(ctx context.Context, c *tls.Conn, raw net.Conn) {
 	from := netip.AddrPortFrom(remoteIP(raw), 0)
 	js := m.joins()
 	if js == nil {
@@ -81,7 +81,7 @@ func (m *Mesh) serveJoin(ctx context.Context, c *tls.Conn, raw *net.TCPConn) {
 	io.Copy(io.Discard, io.LimitReader(raw, maxJoin)) // until the joiner has closed: a reset could overtake the answer
 }
 
-func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *tls.Conn, raw *net.TCPConn, from netip.AddrPort) (joinReply, JoinRequest, error) {
+func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *tls.Conn, raw net.Conn, from netip.AddrPort) (joinReply, JoinRequest, error) {
 	now := m.e.now()
 	if wait := js.guesses.locked(from.Addr(), now); wait > 0 {
 		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, fmt.Sprintf("too many invalid tokens from %v; try again in %v", from.Addr(), wait.Round(time.Second))}

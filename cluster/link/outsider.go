@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // Outsider is somebody who is no member and has a certificate of the cluster: a remote operator.
@@ -72,7 +74,7 @@ func (o Outsider) Dial(ctx context.Context, addrs []netip.AddrPort, ch Channel) 
 func (o Outsider) dialAt(ctx context.Context, addr netip.AddrPort, ch Channel) (conn net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, outsideTime)
 	defer cancel()
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr.String())
+	raw, err := sockets.DialTCP(ctx, net.Dialer{}, addr.String())
 	if err != nil {
 		return nil, err
 	}

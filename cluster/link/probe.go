@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // A probe shows that a port answers: class 'P', magic 'h' 'n', version, 'q' or 'a', 16 bytes. The answer to question x is known
@@ -189,7 +191,7 @@ func (e *Endpoint) probeTCP(ctx context.Context, from []*socket, to netip.AddrPo
 
 func probeTCPFrom(ctx context.Context, s *socket, to netip.AddrPort, nonce []byte) error {
 	d := net.Dialer{LocalAddr: dialFrom(s.addr.Addr())}
-	c, err := d.DialContext(ctx, "tcp", to.String())
+	c, err := sockets.DialTCP(ctx, d, to.String())
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("%w; nothing is listening on that port, so check that the address is correct", err)

@@ -104,7 +104,11 @@ type quietConn struct {
 }
 
 // quiet returns c itself where its descriptor cannot be had, and under the race detector.
-func quiet(c *net.TCPConn) net.Conn {
+func quiet(conn net.Conn) net.Conn {
+	c, ok := conn.(*net.TCPConn)
+	if !ok {
+		return conn
+	}
 	raw, err := c.SyscallConn()
 	if err != nil || announced {
 		return c

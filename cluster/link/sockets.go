@@ -12,15 +12,19 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // socket is one local address: its TCP listener and its UDP socket.
 type socket struct {
 	addr netip.AddrPort // as bound
-	tcp  *net.TCPListener
+	tcp  net.Listener
 	udp  *os.File // not watched by the runtime, see reader
 	raw  syscall.RawConn
 	v6   bool // takes IPv6 socket addresses only
+
+	simulated sockets.Datagrams // replaces udp and raw; nil in production
 }
 
 // control runs f with the UDP socket's descriptor, which stays open meanwhile.
@@ -34,6 +38,9 @@ func (s *socket) control(f func(fd uintptr) error) error {
 
 // openSocket binds both protocols of addr. With port 0 it takes one that is free in both.
 func openSocket(addr netip.AddrPort) (*socket, error) {
+	if n := sockets.Simulated(); n != nil {
+		return openSimulated(n, addr)
+	}
 	for try := 0; ; try++ {
 		s, err := bindBoth(addr)
 		if err == nil || addr.Port() != 0 || try == 20 || !errors.Is(err, unix.EADDRINUSE) {
@@ -123,6 +130,10 @@ func beforeBind(network, _ string, c syscall.RawConn) error {
 
 func (s *socket) close() {
 	s.tcp.Close()
+	if s.simulated != nil {
+		s.simulated.Close()
+		return
+	}
 	s.udp.Close()
 }
 
@@ -145,10 +156,12 @@ type sender struct {
 	data  []byte
 	err   error
 	write func(fd uintptr) bool
+
+	simulated sockets.Datagrams
 }
 
 func newSender(s *socket, to netip.AddrPort) *sender {
-	w := &sender{raw: s.raw, to: s.rawSockaddr(to)}
+	w := &sender{raw: s.raw, to: s.rawSockaddr(to), simulated: s.simulated}
 	w.write = func(fd uintptr) bool {
 		w.err = sendRaw(fd, w.data, &w.to)
 		return true // also on EAGAIN: do not wait
@@ -158,10 +171,27 @@ func newSender(s *socket, to netip.AddrPort) *sender {
 
 // send is called under the member's sendMu.
 func (w *sender) send(b []byte) error {
+	if w.simulated != nil {
+		w.simulated.Send(b, w.to.addrPort())
+		return nil
+	}
 	w.data, w.err = b, nil
 	if err := w.raw.Write(w.write); err != nil {
 		return err
 	}
 	w.data = nil
 	return w.err
+}
+
+func openSimulated(n sockets.Network, addr netip.AddrPort) (*socket, error) {
+	tcp, err := n.Listen(addr.String())
+	if err != nil {
+		return nil, bindError("tcp", addr, err)
+	}
+	udp, err := n.ListenDatagrams(addr)
+	if err != nil {
+		tcp.Close()
+		return nil, bindError("udp", addr, err)
+	}
+	return &socket{addr: addr, tcp: tcp, simulated: udp}, nil
 }

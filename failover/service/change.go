@@ -113,6 +113,8 @@ func (s *Runner) exchangeProcesses(ctx context.Context, next *cluster.ServiceSpe
 	if err := s.procs.(*crew).exchange(ctx, sup); err != nil {
 		return err
 	}
-	s.reports.by.Store(sup)
+	if real, ok := sup.(*supervise.Supervisor); ok {
+		s.reports.by.Store(real)
+	}
 	return nil
 }

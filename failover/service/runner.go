@@ -53,6 +53,9 @@ type World struct {
 	Raise  func(k *alarm.Kind, object string, words ...any)
 	Clear  func(k *alarm.Kind, object string)
 
+	// Supervise replaces supervise.New in tests in simulated time. It is nil in production.
+	Supervise func(supervise.Config) Supervisor
+
 	run func(context.Context, launch.Program) error // runs the program of a hook; nil: launch.Succeed
 }
 
@@ -152,8 +155,11 @@ func New(c Config) (*Runner, error) {
 			s.Page.Close()
 			return nil, err
 		}
-		c.Supervisor, s.Units = sup, sup.Units()
-		s.reports.by.Store(sup)
+		c.Supervisor = sup
+		if real, ok := sup.(*supervise.Supervisor); ok {
+			s.Units = real.Units()
+			s.reports.by.Store(real)
+		}
 	}
 	s.procs = newCrew(c.Supervisor)
 	s.tendUnits() // before the first report of its health
@@ -173,10 +179,14 @@ func (s *Runner) Discard() {
 }
 
 // supervisor runs the processes of the service as one spec has them.
-func (s *Runner) supervisor(spec *cluster.ServiceSpec) (*supervise.Supervisor, error) {
+func (s *Runner) supervisor(spec *cluster.ServiceSpec) (Supervisor, error) {
 	output := func(process string, line []byte) { s.w.Output(s.Name, process, line) }
-	return supervise.New(supervise.Config{Service: spec.Name, Specs: spec.Processes, OnFailure: spec.OnFailure, Priority: func() int { return s.Spec().Priority }, Group: s.Group, Page: s.Page.File(),
-		Log: s.w.Log, Env: s.w.Env(spec), Hostname: spec.Hostname, Output: output, Events: s.onProcess})
+	cfg := supervise.Config{Service: spec.Name, Specs: spec.Processes, OnFailure: spec.OnFailure, Priority: func() int { return s.Spec().Priority }, Group: s.Group, Page: s.Page.File(),
+		Log: s.w.Log, Env: s.w.Env(spec), Hostname: spec.Hostname, Output: output, Events: s.onProcess}
+	if s.w.Supervise != nil {
+		return s.w.Supervise(cfg), nil
+	}
+	return supervise.New(cfg)
 }
 
 // WaitEnded waits until none of the service's processes is left.

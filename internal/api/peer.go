@@ -66,6 +66,9 @@ func Denied(why, do string) *Error {
 }
 
 func peerCredentials(c net.Conn) (*unix.Ucred, []uint32, error) {
+	if simulated, ok := c.(interface{ PeerCredentials() *unix.Ucred }); ok {
+		return simulated.PeerCredentials(), nil, nil
+	}
 	uc, ok := c.(*net.UnixConn)
 	if !ok {
 		return nil, nil, fmt.Errorf("%T is not a Unix socket", c)

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // Config is what a Server needs.
@@ -106,6 +108,9 @@ func (s *Server) ServeMembers(ctx context.Context, ln net.Listener, identify fun
 // listen makes the socket under another name first, so that nobody sees it before its mode is right, and so that a
 // socket left by a crash is replaced in one step. A socket that answers belongs to a daemon that lives.
 func (s *Server) listen() (net.Listener, error) {
+	if n := sockets.Simulated(); n != nil {
+		return n.Listen(s.cfg.Socket)
+	}
 	path := s.cfg.Socket
 	if path == "" {
 		return nil, errors.New("api: no socket path was given")

@@ -257,3 +257,10 @@ func readFrame(path string, at frame) ([]byte, error) {
 	}
 	return raw, nil
 }
+
+// LoadCodecs creates the shared compressor and decompressor now. A test calls it before it enters a testing/synctest
+// bubble, because their channels could not be used outside the bubble that created them.
+func LoadCodecs() {
+	compressor().EncodeAll([]byte{0}, nil)
+	decompressor()
+}

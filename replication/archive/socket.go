@@ -6,10 +6,16 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // Listen creates a Unix socket, in place of any earlier one. Its directory must be accessible only to root.
-func Listen(path string) (l *net.UnixListener, err error) {
+func Listen(path string) (_ net.Listener, err error) {
+	if n := sockets.Simulated(); n != nil {
+		return n.Listen(path)
+	}
+	var l *net.UnixListener
 	err = withShortPath(path, func(short string) error {
 		os.Remove(short) // if it stays, the next call reports why
 		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: short, Net: "unix"})
@@ -24,6 +30,9 @@ func Listen(path string) (l *net.UnixListener, err error) {
 
 // Dial connects to a socket that Listen has created.
 func Dial(ctx context.Context, path string) (c net.Conn, err error) {
+	if n := sockets.Simulated(); n != nil {
+		return n.Dial(ctx, net.Dialer{}, path)
+	}
 	err = withShortPath(path, func(short string) error {
 		c, err = new(net.Dialer).DialContext(ctx, "unix", short)
 		return err

@@ -116,7 +116,7 @@ func (c Client) Unmount(ctx context.Context, id string) ([]MountInfo, error) {
 // Mount is a mounted snapshot. Inode numbers are the volume's, so they are the same on every node.
 type Mount struct {
 	MountInfo
-	conn *net.UnixConn
+	conn halfCloser
 	done chan struct{}
 	err  error
 }
@@ -127,7 +127,7 @@ func (c Client) Mount(ctx context.Context, r MountRequest) (*Mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Mount{MountInfo: a.Mounts[0], conn: s.Conn.(*net.UnixConn), done: make(chan struct{})}
+	m := &Mount{MountInfo: a.Mounts[0], conn: s.Conn.(halfCloser), done: make(chan struct{})}
 	go func() {
 		defer close(m.done)
 		defer s.Close()
@@ -217,4 +217,9 @@ func (s *Snapshot) Read(first delta.Block, buf []byte) error {
 func (s *Snapshot) Extents(content uint64, within delta.Extent) ([]delta.Extent, error) {
 	a, err := s.conn.call(s.ctx, request{Kind: kindExtents, Block: delta.Block{Content: content}, Within: within})
 	return a.Extents, err
+}
+
+type halfCloser interface {
+	net.Conn
+	CloseWrite() error
 }

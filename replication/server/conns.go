@@ -48,7 +48,7 @@ type unanswered struct {
 // greeting is a handshake that is under way.
 type greeting struct {
 	from netip.Addr
-	raw  *socket.Conn
+	raw  net.Conn
 }
 
 // streamConn is a connection after TLS, which the daemon is told the end of.
@@ -58,8 +58,8 @@ type streamConn struct {
 	id    uint64
 	peer  cluster.MemberNo
 	ch    link.Channel
-	raw   *socket.Conn
-	eager *socket.Eager // on raw, below TLS
+	raw   net.Conn
+	eager net.Conn // on raw, below TLS
 	once  sync.Once
 }
 
@@ -78,6 +78,12 @@ func (c *conns) counts() (open int, done, refused uint64) {
 
 // take does the handshake of a passed connection on a goroutine of its own.
 func (c *conns) take(m message) {
+	if m.Conn != nil {
+		if raw, ok := c.h.passed.LoadAndDelete(m.Conn.Embedded); ok {
+			c.add(*m.Conn, raw.(net.Conn))
+			return
+		}
+	}
 	if m.Conn == nil || len(m.files) != 1 {
 		closeAll(m.files)
 		return
@@ -87,11 +93,16 @@ func (c *conns) take(m message) {
 		c.h.log.Debug("cannot use a connection passed by the daemon", "err", err)
 		return
 	}
+	c.add(*m.Conn, raw)
+}
+
+// add starts the handshake on a connection.
+func (c *conns) add(k Conn, raw net.Conn) {
 	c.mu.Lock()
 	if len(c.open) >= maxConns {
 		c.refused++
 		c.mu.Unlock()
-		c.over(*m.Conn, raw)
+		c.over(k, raw)
 		return
 	}
 	g := &greeting{raw: raw}
@@ -107,12 +118,12 @@ func (c *conns) take(m message) {
 	c.mu.Unlock()
 	c.h.wg.Go(func() {
 		begun := time.Now()
-		err := c.greet(*m.Conn, raw)
+		err := c.greet(k, raw)
 		c.mu.Lock()
-		if !m.Conn.Incoming && !m.Conn.ToHost {
-			delete(c.mute, m.Conn.Peer)
+		if !k.Incoming && !k.ToHost {
+			delete(c.mute, k.Peer)
 			if err != nil && time.Since(begun) > noAnswer {
-				c.mute[m.Conn.Peer] = unanswered{g.from, time.Now()}
+				c.mute[k.Peer] = unanswered{g.from, time.Now()}
 			}
 		}
 		c.handshakes = slices.DeleteFunc(c.handshakes, func(x *greeting) bool { return x == g })
@@ -123,8 +134,8 @@ func (c *conns) take(m message) {
 		}
 		c.mu.Unlock()
 		if err != nil {
-			c.h.log.Info("cannot establish a replication connection", "incoming", m.Conn.Incoming, "remote", raw.RemoteAddr(), "err", err)
-			c.over(*m.Conn, raw)
+			c.h.log.Info("cannot establish a replication connection", "incoming", k.Incoming, "remote", raw.RemoteAddr(), "err", err)
+			c.over(k, raw)
 		}
 	})
 }
@@ -166,7 +177,7 @@ func crowded(all []*greeting) (oldest int) {
 }
 
 // over closes a connection that came to nothing.
-func (c *conns) over(k Conn, raw *socket.Conn) {
+func (c *conns) over(k Conn, raw net.Conn) {
 	drop(raw)
 	if k.ID != 0 {
 		c.h.event(message{Kind: kindClosed, Conn: &Conn{ID: k.ID}})
@@ -174,10 +185,12 @@ func (c *conns) over(k Conn, raw *socket.Conn) {
 }
 
 // drop ends a connection without waiting for what was not sent.
-func drop(c *socket.Conn) {
-	c.Control(func(fd uintptr) {
-		unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
-	})
+func drop(c net.Conn) {
+	if s, ok := c.(*socket.Conn); ok {
+		s.Control(func(fd uintptr) {
+			unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+		})
+	}
 	c.Close()
 }
 
@@ -196,7 +209,7 @@ func tcpOf(f *os.File) (*socket.Conn, error) {
 	return socket.Take(raw) // who waits for an acknowledgement waits for microseconds
 }
 
-func (c *conns) greet(k Conn, raw *socket.Conn) error {
+func (c *conns) greet(k Conn, raw net.Conn) error {
 	ctx, cancel := context.WithTimeout(c.h.ctx, handshakeTimeout)
 	defer cancel()
 	in, err := c.clusterOf(k)
@@ -218,7 +231,10 @@ func (c *conns) greet(k Conn, raw *socket.Conn) error {
 		return err
 	}
 	var tc *tls.Conn
-	eager := socket.NewEager(raw)
+	eager := raw
+	if s, ok := raw.(*socket.Conn); ok {
+		eager = socket.NewEager(s)
+	}
 	if k.Incoming {
 		cfg.ClientAuth = tls.RequireAnyClientCert
 		cfg.NextProtos = []string{string(link.Stream), string(link.Memory)}

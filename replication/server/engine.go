@@ -148,6 +148,9 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		return ready, err
 	}
 	cfg := w.config(st, volumes)
+	if w.h.embedded {
+		cfg.Rest = time.Sleep
+	}
 	cfg.Intent, cfg.Suspect, cfg.Bounded = w.intent, suspect, w.copying.fetchBounded
 	if !ready.Made { // what is noted there is of a copy that was replaced
 		cfg.Complete = s.keptAge()
@@ -168,7 +171,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if err := w.mount(); err != nil {
 		return ready, err
 	}
-	if w.h.kernel == nil { // else nothing is mounted
+	if w.h.kernel == nil && !w.h.embedded { // else nothing is mounted
 		w.h.wg.Go(func() { w.watchMounts(run) })
 		w.h.wg.Go(func() { w.watchBackings(run) })
 	}
@@ -251,7 +254,9 @@ func (w *works) mount() error {
 		w.mounts = append(w.mounts, fs)
 		w.h.wg.Go(fs.Serve)
 	}
-	volume.Processors(len(w.mounts), 0)
+	if !w.h.embedded {
+		volume.Processors(len(w.mounts), 0)
+	}
 	return nil
 }
 

@@ -58,6 +58,9 @@ type host struct {
 
 	mu    sync.Mutex
 	facts cluster.Facts
+
+	embedded bool     // see Embed
+	passed   sync.Map // connections by Conn.Embedded
 }
 
 // Main is the process. It returns its exit status.

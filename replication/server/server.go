@@ -70,6 +70,8 @@ type Server struct {
 	gone    bool
 	leaving bool   // it was told to end, which may take its time
 	status  string // of the process, when it has ended
+
+	embedded *host // see Embed
 }
 
 // lastWords is how long a process that has ended is listened to.
@@ -392,9 +394,12 @@ func (s *Server) Fence(ctx context.Context, why string) error {
 }
 
 // Give hands a connection over. c is closed here in either case.
-func (s *Server) Give(c Conn, tcp *net.TCPConn) error {
+func (s *Server) Give(c Conn, tcp net.Conn) error {
+	if s.embedded != nil {
+		return s.giveEmbedded(c, tcp)
+	}
 	defer tcp.Close()
-	f, err := tcp.File()
+	f, err := tcp.(*net.TCPConn).File()
 	if err != nil {
 		return err
 	}

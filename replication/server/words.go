@@ -86,6 +86,7 @@ type Conn struct {
 	Peer     cluster.MemberNo `json:"peer,omitempty"`    // of a dialled one
 	ToHost   bool             `json:"to_host,omitempty"` // dialled as a guest: Peer is a member of Facts.Source
 	First    []byte           `json:"first,omitempty"`
+	Embedded uint64           `json:"embedded,omitempty"` // replaces the file descriptor, see Embed
 }
 
 // Times is how long things took, since the server started: Counts[i] of them less than 2^i µs, the last ones longer than that.

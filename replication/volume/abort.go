@@ -137,6 +137,9 @@ func (v *FS) abort(kill, unmount bool) ([]Holder, error) {
 	v.roleMu.Lock()
 	v.role.Store(&role{Role: fenced, epoch: v.role.Load().epoch, since: ^cluster.Epoch(0)})
 	v.roleMu.Unlock()
+	if simulated.Load() != nil {
+		return nil, v.server.Unmount()
+	}
 	v.place.leave(v.cfg.Mount)
 	m, unpin, err := pin(v.cfg.Mount)
 	if m == nil {

@@ -124,6 +124,9 @@ const longTime = 24 * time.Hour
 
 // New mounts the volume; it is answered by Serve, as a standby until SetRole says otherwise.
 func New(cfg Config) (*FS, error) {
+	if mount := simulated.Load(); mount != nil {
+		cfg.Kernel = *mount
+	}
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}

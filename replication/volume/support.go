@@ -2,6 +2,7 @@ package volume
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -9,6 +10,9 @@ import (
 
 // Mountable returns why this process cannot serve volumes, or nil. Opening the device loads the kernel's module.
 func Mountable() error {
+	if simulated.Load() != nil {
+		return nil
+	}
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("cannot open /dev/fuse: %w", err)
@@ -19,6 +23,9 @@ func Mountable() error {
 // DirectMappings reports whether the kernel can map descriptors that have direct I/O (see cached.go).
 // known is false if the kernel cannot be asked without a mount.
 func DirectMappings() (can, known bool) {
+	if simulated.Load() != nil {
+		return true, true
+	}
 	offered := offeredCapabilities()
 	return offered&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0, offered != 0
 }
@@ -33,4 +40,13 @@ func Syncfs() error {
 		return err
 	}
 	return loop.Close()
+}
+
+var simulated atomic.Pointer[func(fuse.RawFileSystem, string, *fuse.MountOptions) (Kernel, error)]
+
+// Simulate sets Config.Kernel for every volume and snapshot of the process until restore is called.
+// It is for tests in simulated time.
+func Simulate(mount func(fuse.RawFileSystem, string, *fuse.MountOptions) (Kernel, error)) (restore func()) {
+	simulated.Store(&mount)
+	return func() { simulated.Store(nil) }
 }

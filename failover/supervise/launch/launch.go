@@ -95,6 +95,9 @@ type step struct {
 // Start starts p and returns as soon as the exec step runs: within a millisecond, as a rule. Exec says when the program
 // itself runs.
 func Start(p Program) (*Running, error) {
+	if simulated.Load() != nil {
+		return nil, fmt.Errorf("cannot start %s in simulated time", p.Argv)
+	}
 	if len(p.Argv) == 0 || p.Argv[0] == "" {
 		return nil, errors.New("cannot start a program with an empty argument list")
 	}

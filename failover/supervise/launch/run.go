@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unicode"
@@ -64,6 +65,9 @@ const outputKept = 4 << 10
 // which it must have for itself, else by its process group. Output beyond outputKept is read
 // and dropped. A status other than 0 is not an error here.
 func Run(ctx context.Context, p Program) (Result, error) {
+	if run := simulated.Load(); run != nil {
+		return (*run)(ctx, p)
+	}
 	began := time.Now()
 	out, outW, err := os.Pipe()
 	if err != nil {
@@ -163,3 +167,11 @@ const goneLimit = 5 * time.Second
 
 // execLimit bounds the wait for an exec step that was frozen between fork and exec.
 const execLimit = time.Minute
+
+var simulated atomic.Pointer[func(context.Context, Program) (Result, error)]
+
+// Simulate replaces Run in the whole process until restore is called. It is for tests in simulated time.
+func Simulate(run func(context.Context, Program) (Result, error)) (restore func()) {
+	simulated.Store(&run)
+	return func() { simulated.Store(nil) }
+}

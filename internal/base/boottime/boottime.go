@@ -43,3 +43,6 @@ func ask() cluster.Instant {
 	}
 	return cluster.Instant(ts.Nano())
 }
+
+// Simulated reports whether Simulate has replaced the clock.
+func Simulated() bool { return simulated.Load() != nil }

@@ -234,3 +234,8 @@ func isCgroup2(dir string) error {
 	}
 	return nil
 }
+
+// Simulated returns a root whose groups are plain directories below dir, and are always empty. It is for tests.
+func Simulated(dir string) *Root {
+	return &Root{dir: dir, mark: filepath.Base(dir), report: Report{Mode: "cgroup2", Path: dir}}
+}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/boottime"
 )
 
 // Ticker rings at whole multiples of its interval on CLOCK_BOOTTIME, so that all tickers of a process, and the turns of its beats, ring together: the process
@@ -64,10 +65,19 @@ func rest(every time.Duration) time.Duration {
 type Alarm struct {
 	file *os.File
 	raw  syscall.RawConn
+
+	// In simulated time, a timer of the runtime replaces the kernel's.
+	timer  *time.Timer
+	closed chan struct{}
 }
 
 // NewAlarm makes one that is not set.
 func NewAlarm() (*Alarm, error) {
+	if boottime.Simulated() {
+		a := &Alarm{timer: time.NewTimer(time.Hour), closed: make(chan struct{})}
+		a.timer.Stop()
+		return a, nil
+	}
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a timer: timerfd_create: %w", err)
@@ -82,12 +92,24 @@ func NewAlarm() (*Alarm, error) {
 
 // Set makes it ring at an instant, or at once if that has passed, and not when it was set to before. It does not wait.
 func (a *Alarm) Set(at cluster.Instant) {
+	if a.timer != nil {
+		a.timer.Reset(at.Sub(Now()))
+		return
+	}
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(int64(at), 1))}
 	_ = a.raw.Control(func(fd uintptr) { _ = unix.TimerfdSettime(int(fd), unix.TFD_TIMER_ABSTIME, &spec, nil) }) // of a clock that is closed nobody waits
 }
 
 // Wait returns true when it has rung, and false when it is closed. A read that the scheduler is told of would wake up the runtime's monitor each time.
 func (a *Alarm) Wait() bool {
+	if a.timer != nil {
+		select {
+		case <-a.timer.C:
+			return true
+		case <-a.closed:
+			return false
+		}
+	}
 	var n int
 	var e unix.Errno
 	err := a.raw.Read(func(fd uintptr) bool {
@@ -101,4 +123,10 @@ func (a *Alarm) Wait() bool {
 }
 
 // Close ends Wait.
-func (a *Alarm) Close() { a.file.Close() }
+func (a *Alarm) Close() {
+	if a.timer != nil {
+		close(a.closed)
+		return
+	}
+	a.file.Close()
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 const (
@@ -165,11 +166,11 @@ func dial(ctx context.Context, a *state.Arbiter) (*lineConn, error) {
 		}
 		return nil
 	}
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", a.Addrs[0])
+	raw, err := sockets.DialTCP(ctx, net.Dialer{}, a.Addrs[0])
 	if err != nil {
 		return nil, err
 	}
-	_ = raw.(*net.TCPConn).SetLinger(0) // the kernel is not to deliver a question that was given up
+	sockets.ResetOnClose(raw) // the kernel is not to deliver a question that was given up
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		raw.Close()

@@ -253,7 +253,11 @@ func (k *archiveKeeper) supervise(ctx context.Context, cfg recorder.Config) erro
 	return nil
 }
 
-func (k *archiveKeeper) start(group *cgroup.Group) (control *os.File, exited <-chan error, kill func(), err error) {
+func (k *archiveKeeper) start(group *cgroup.Group) (control recorderControl, exited <-chan error, kill func(), err error) {
+	if k.EmbedRecorder != nil {
+		conn, exited := k.EmbedRecorder()
+		return conn, exited, func() { conn.Close() }, nil
+	}
 	theirs, control, err := os.Pipe()
 	if err != nil {
 		return nil, nil, nil, err
@@ -339,3 +343,9 @@ func (k *archiveKeeper) note(st *recorder.Status, err error) {
 
 // initialCopyWait is how long the first copy of a new archive may take without an alarm.
 const initialCopyWait = 24 * time.Hour
+
+// recorderControl carries the configuration to a recorder, which exits when it is closed.
+type recorderControl interface {
+	io.WriteCloser
+	SetWriteDeadline(time.Time) error
+}

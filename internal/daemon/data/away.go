@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/sockets"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -104,12 +105,12 @@ func (v *Copy) callHost() {
 }
 
 // dialAny connects to the first address that answers.
-func dialAny(ctx context.Context, addrs []string) (*net.TCPConn, error) {
+func dialAny(ctx context.Context, addrs []string) (net.Conn, error) {
 	err := errors.New("the address of the active node is unknown")
 	for _, a := range addrs {
 		var c net.Conn
-		if c, err = (&net.Dialer{Timeout: dialWait}).DialContext(ctx, "tcp", a); err == nil {
-			return c.(*net.TCPConn), nil
+		if c, err = sockets.DialTCP(ctx, net.Dialer{Timeout: dialWait}, a); err == nil {
+			return c, nil
 		}
 	}
 	return nil, err

@@ -11,6 +11,7 @@ package data
 import (
 	"context"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,6 +45,9 @@ type World struct {
 	IsStopped func(cluster.ServiceNo) bool
 	// IsLeaving says whether a planned move of a service to the other site has begun. It may be nil.
 	IsLeaving func(cluster.ServiceNo) bool
+
+	// EmbedRecorder runs a recorder in this process, for tests in simulated time. It is nil in production.
+	EmbedRecorder func() (control net.Conn, exited <-chan error)
 }
 
 // Member is this node's part in the cluster: a *member.Member.

@@ -83,6 +83,9 @@ type Config struct {
 	// Note is what this member knows to be wrong with itself, for the others to see, and whether it goes on right now; nil or "": nothing.
 	Note func() (what string, lasting bool)
 
+	// FirstLevel is the feature level with which this member creates a cluster. It is for tests; 0: the highest.
+	FirstLevel uint64
+
 	check func([]byte) error // what the leader takes into the log; nil: state.Check. For tests of what older versions took
 }
 

@@ -208,7 +208,7 @@ func (m *Member) found(ctx context.Context) error {
 		return errors.Join(err, o.Err())
 	}
 	if !exists {
-		if err := commit(&state.Command{Who: "init", Init: &state.Init{ClusterID: m.ident.ClusterID, Name: m.ident.Cluster, GossipKey: newGossipKey(), Level: state.FeatureLevel, Restored: first}}); err != nil {
+		if err := commit(&state.Command{Who: "init", Init: &state.Init{ClusterID: m.ident.ClusterID, Name: m.ident.Cluster, GossipKey: newGossipKey(), Level: cmp.Or(m.cfg.FirstLevel, state.FeatureLevel), Restored: first}}); err != nil {
 			return err
 		}
 	}

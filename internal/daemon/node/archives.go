@@ -9,7 +9,11 @@ import (
 )
 
 func (n *Node) keepArchives(ctx context.Context) error {
-	n.archives.Run(ctx, n.data(), n.root)
+	w := n.data()
+	if n.simulated() {
+		w.EmbedRecorder = n.cfg.Simulation.EmbedRecorder
+	}
+	n.archives.Run(ctx, w, n.root)
 	return nil
 }
 

@@ -16,6 +16,9 @@ const guardTime = 2 * time.Second
 
 // startGuard puts the guard on its post and keeps it there: one that dies is started again with all services.
 func (n *Node) startGuard() error {
+	if n.simulated() {
+		return nil
+	}
 	g, err := guard.Start(n.guardConfig())
 	if err != nil {
 		return err
@@ -84,6 +87,9 @@ func (n *Node) guardConfig() guard.Config {
 
 // guardAdd puts a service under the guard. Where there are no cgroups it cannot be, which is an alarm and not an error: the gate works.
 func (n *Node) guardAdd(s *hosted) error {
+	if n.simulated() {
+		return nil
+	}
 	if !s.Group.Cgroups() {
 		n.raise(alarm.NoGuard, s.Name)
 		return nil
@@ -125,7 +131,7 @@ func (n *Node) guardLook() {
 }
 
 func (n *Node) guardRemove(s *hosted) {
-	if !s.Group.Cgroups() {
+	if !s.Group.Cgroups() || n.simulated() {
 		return
 	}
 	n.unfollow(s)

@@ -55,6 +55,8 @@ type Config struct {
 	NoTracker bool
 	// Output receives what the services' processes print; nil: the log.
 	Output func(service, process string, line []byte)
+	// Simulation replaces the machine. It is nil in production.
+	Simulation *Simulation
 }
 
 // Node is a node's daemon. Its parts are split by who writes them.
@@ -89,8 +91,8 @@ type Node struct {
 type host struct {
 	rt    rt.Report
 	root  *cgroup.Root
-	gate  *gate.Gate
-	vips  *vip.Keeper
+	gate  Gate
+	vips  Addresses
 	guard atomic.Pointer[guard.Guard]
 	lease atomic.Int64 // the TTL when the shutdown began: the guard may need that long to exit
 
@@ -152,15 +154,36 @@ func New(cfg Config) (_ *Node, err error) {
 	}()
 	n.alerts = notify.New(notify.Config{Cluster: n.dir.Identity.Cluster, Node: n.dir.Identity.Name, Now: rt.Now, Log: cfg.Log, Exec: launch.Do, Broken: n.alertBroken, Folds: true})
 	n.incidents = n.openIncidents()
+	newMember := member.New
+	if sim := cfg.Simulation; sim != nil {
+		n.root, n.gate, n.vips, newMember = sim.Cgroups, sim.Gate, sim.Addresses, sim.NewMember
+		n.trackOnce.Do(func() {}) // no process can leave its cgroup
+	} else if err := n.openHost(); err != nil {
+		return nil, err
+	}
+	if n.m, err = newMember(member.Config{Dir: n.dir, Local: n, Version: cfg.Version, Log: n.log, OnAlarm: n.onRaftAlarm, Slow: member.FaultDisk(n.log), Lateness: n.late, OnRenewed: func(d time.Duration) { n.metrics.renew.Observe(d.Seconds()) },
+		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: func() bool { return n.gate.Form() != gate.NFT }}); err != nil {
+		return nil, err
+	}
+	n.openSites()
+	n.operator = n.newOperator()
+	n.metrics = newMetrics(n)
+	return n, nil
+}
+
+// openHost opens the cgroups, the gate and the addresses, and prepares real-time scheduling.
+func (n *Node) openHost() (err error) {
 	if n.root, err = cgroup.Open(cgroup.Options{Name: n.dir.Identity.Name}); err != nil {
-		return nil, err
+		return err
 	}
-	if n.gate, err = gate.Open(gate.Config{Form: cfg.GateForm, Name: n.dir.Identity.NodeID, Log: n.log}); err != nil {
-		return nil, fmt.Errorf("this node cannot run services safely: %w", err)
+	if n.gate, err = gate.Open(gate.Config{Form: n.cfg.GateForm, Name: n.dir.Identity.NodeID, Log: n.log}); err != nil {
+		return fmt.Errorf("this node cannot run services safely: %w", err)
 	}
-	if n.vips, err = vip.New(vip.Config{Log: n.log, StateDir: n.dir.Path, OnEvent: n.onVIP, MayServe: n.mayServe}); err != nil {
-		return nil, err
+	vips, err := vip.New(vip.Config{Log: n.log, StateDir: n.dir.Path, OnEvent: n.onVIP, MayServe: n.mayServe})
+	if err != nil {
+		return err
 	}
+	n.vips = vips
 	// Two threads at a time are enough for what a daemon does, and leave the other processors to the services, however much there is to compute. With one alone, a page of the
 	// Raft log that a hanging disk does not deliver, or a long answer to an operator, would stop the renewals of the leases as well; an idle daemon costs the same.
 	// Prepare lowers the number on a machine with one CPU.
@@ -172,14 +195,7 @@ func New(cfg Config) (_ *Node, err error) {
 	if n.rt.OOM != nil {
 		n.log.Info("cannot protect the daemon from the OOM killer", "err", n.rt.OOM)
 	}
-	if n.m, err = member.New(member.Config{Dir: n.dir, Local: n, Version: cfg.Version, Log: n.log, OnAlarm: n.onRaftAlarm, Slow: member.FaultDisk(n.log), Lateness: n.late, OnRenewed: func(d time.Duration) { n.metrics.renew.Observe(d.Seconds()) },
-		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: func() bool { return n.gate.Form() != gate.NFT }}); err != nil {
-		return nil, err
-	}
-	n.openSites()
-	n.operator = n.newOperator()
-	n.metrics = newMetrics(n)
-	return n, nil
+	return nil
 }
 
 // lateWindow is over what time the loop's lateness is counted.
@@ -201,6 +217,9 @@ const cleanTimeout = 20 * time.Second
 
 // clean stops what an earlier run left on this machine: its gate is shut since Open; now its guard, processes and addresses go.
 func (n *Node) clean(ctx context.Context) error {
+	if n.simulated() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, cleanTimeout)
 	defer cancel()
 	var earlier []string
@@ -241,13 +260,18 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	n.m.Mesh().HandOver(n.takeStream)
-	g.Go(func() error { return launch.KeepNursery(gctx, n.log) })
-	g.Go(func() error { return member.Notify(ctx, n.cfg.Socket, n.m) })
+	if !n.simulated() {
+		g.Go(func() error { return launch.KeepNursery(gctx, n.log) })
+		g.Go(func() error { return member.Notify(ctx, n.cfg.Socket, n.m) })
+		for _, part := range []func(context.Context) error{n.conns.Run, n.watchEscapes, n.watchOldCode, n.watchDeadMounts, n.hurry} {
+			g.Go(func() error { return part(gctx) })
+		}
+	}
 	for _, part := range []func(context.Context) error{
-		n.gate.Run, n.vips.Run, n.announcer, n.conns.Run, // addresses
-		n.reconcile, n.tendServices, n.lookAround, n.watchEscapes, n.watchOldCode, n.watchDeadMounts, // services
+		n.gate.Run, n.vips.Run, n.announcer, // addresses
+		n.reconcile, n.tendServices, n.lookAround, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
-		n.watchHealth, n.keepVerifying, n.examine, n.hurry, // this node itself
+		n.watchHealth, n.keepVerifying, n.examine, // this node itself
 		n.keepJobs,                                                            // drills and backups
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power

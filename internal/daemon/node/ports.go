@@ -42,7 +42,7 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 		s.Needs.SetTaken("") // it may have been another one
 		return true
 	})
-	if len(all) == 0 {
+	if len(all) == 0 || n.simulated() {
 		return false
 	}
 	found, err := conns.Listeners()

@@ -13,7 +13,6 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
-	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/dispatch"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -114,10 +113,10 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	})
 	specs := make([]cluster.ServiceSpec, len(want))
 	for i := range want {
-		specs[i] = want[i].spec
+		specs[i] = n.localSpec(want[i].spec)
 	}
 	n.archives.Set(specs)
-	if err := supervise.TellSystemd(ctx, n.root, specs); err != nil {
+	if err := n.tellSystemd(ctx, specs); err != nil {
 		errs = errors.Join(errs, err)
 	}
 	var known []vip.Address
@@ -214,7 +213,7 @@ func (n *Node) startService(w wanted) (err error) {
 	if err != nil {
 		return err
 	}
-	run, err := service.New(service.Config{No: w.no, Spec: w.spec, PausedChecks: w.paused, Incarnation: n.dir.Inc, Group: g, World: n.world()})
+	run, err := n.newRunner(service.Config{No: w.no, Spec: w.spec, PausedChecks: w.paused, Incarnation: n.dir.Inc, Group: g, World: n.world()})
 	if err != nil {
 		return err
 	}
@@ -230,7 +229,7 @@ func (n *Node) startService(w wanted) (err error) {
 		if err != nil {
 			return err
 		}
-		s.vol = data.New(data.Config{World: *n.data(), No: run.No, Service: run.Name, Spec: run.Spec, Group: group, Page: run.Page.File(), Programs: run})
+		s.vol = n.newReplica(data.Config{World: *n.data(), No: run.No, Service: run.Name, Spec: run.Spec, Group: group, Page: run.Page.File(), Programs: run})
 		run.UseData(s.vol)
 	}
 	if err := n.gate.SetVIPs(w.no, s.Addresses); err != nil {

@@ -19,6 +19,9 @@ const module = "github.com/hanode/hanode/"
 // lazyRegexp replaces a package of the standard library, so every package may import it.
 const lazyRegexp = "internal/base/lazyregexp"
 
+// sockets replaces the dialer and the listeners of package net, so every package may import it.
+const sockets = "internal/base/sockets"
+
 type pkg struct {
 	ImportPath string
 	Dir        string
@@ -208,6 +211,10 @@ var mayImport = map[string][]string{
 		"internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",
 		"internal/daemon/sandbox", "internal/sandbox/lab", "internal/daemon/membership", "internal/daemon/preflight"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
+
+	sockets:                    {},
+	"internal/test/operations": {},
+	"internal/test/bubble":     {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon"},
 }
 
 // room is the longest listed prefix of a package.
@@ -230,7 +237,7 @@ func TestImportsPointDownOnly(t *testing.T) {
 			continue
 		}
 		for _, i := range p.Imports {
-			if room(i) == "" || room(i) == r || i == lazyRegexp {
+			if room(i) == "" || room(i) == r || i == lazyRegexp || i == sockets {
 				continue
 			}
 			at := slices.IndexFunc(mayImport[r], func(ok string) bool {
