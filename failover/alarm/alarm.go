@@ -1,14 +1,16 @@
-// Package alarm declares the alarms: all that hanode ever calls somebody for is in one table (table.go), with its code, severity, text and remedy, and with what ends it.
+// Package alarm declares the alarms. One declaration has an alarm's code, severity, text and remedy, what clears it,
+// its part in an incident, and its entry in the manual. There is one file for each section of that page.
 //
-// It never raises an alarm, keeps none, and knows no clock. Whoever sees a cause raises the Kind that is declared for it, with the object that it is about and the
-// words that its text leaves open; the daemon keeps what stands (internal/daemon/node) and tells people (failover/notify).
+// The package raises and stores no alarms, and has no clock. The code that detects a cause raises its Kind. The daemon
+// tracks the active alarms (internal/daemon/node) and sends notifications (failover/notify).
 //
-// # How texts are filled
+// # Arguments
 //
-// {object} is the object. Each other name in braces stands for one more word. The caller gives these in the order in which Text, then Remedy name them first; a name that
-// comes again means the same word again. TestEachAlarmIsRaisedWithAllWordsOfItsText counts them at every call.
+// In a text, {object} is the object of the alarm. Every other name in braces is an argument. Callers pass the
+// arguments in the order in which they first appear in Text and then in Remedy. A test in internal/test/rules counts
+// them at every call, and rejects a call whose alarm it cannot identify.
 //
-// Codes are released: scripts, rules of monitoring and acknowledgements name them. A new alarm gets a new code, and an entry in reference.go.
+// Scripts, monitoring rules and acknowledgments refer to codes, so a released code never changes.
 package alarm
 
 import (
@@ -41,6 +43,16 @@ const (
 // OfService says whether the object begins with the name of a service.
 func (e Ending) OfService() bool { return e == WithService || e == WithCopy }
 
+// Part is the part that an alarm can play in an incident.
+type Part int
+
+const (
+	Unrelated   Part = iota // it is always listed and sent separately
+	Cause                   // a member or a site is unreachable
+	Outage                  // a service is down, or has failed over
+	Consequence             // it follows from an unreachable member or site, if there is one
+)
+
 // Kind is one alarm as it is declared.
 type Kind struct {
 	Code     string
@@ -49,9 +61,17 @@ type Kind struct {
 	Ends     Ending
 	Lasts    time.Duration // it is over when it was not raised again for this long; 0: it stands until it is ended
 	Stays    bool          // nobody sees its cause go: it stands until hanode ends, or what Ends names
+	Part     Part
 	Text     string
 	Remedy   string
-	do       string // takes the place of Remedy, as it is
+
+	// The entry in docs/reference/alarms.md. Its texts are Markdown, with links relative to that page.
+	Section Section
+	Meaning string
+	Action  string
+	Clears  string // when it clears, if Lasts and Stays do not say so
+
+	do string // takes the place of Remedy, as it is
 }
 
 // Alarm is one that was raised.
@@ -66,13 +86,6 @@ type Alarm struct {
 func (k *Kind) At(severity string) *Kind {
 	out := *k
 	out.Severity = severity
-	return &out
-}
-
-// Saying is the same alarm with a text that fits the case better.
-func (k *Kind) Saying(text string) *Kind {
-	out := *k
-	out.Text = text
 	return &out
 }
 

@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,6 +37,9 @@ func TestEachAlarmOfTheTableIsWhole(t *testing.T) {
 	for _, k := range All() {
 		if k.Code == "" || k.Severity == "" || k.Text == "" || k.Remedy == "" || strings.ContainsAny(k.Code, " _/") {
 			t.Errorf("%+v", k)
+		}
+		if k.Meaning == "" || k.Action == "" || !slices.Contains(Sections, k.Section) {
+			t.Errorf("%s needs a Section, a Meaning and an Action for the manual", k.Code)
 		}
 		for _, other := range All() {
 			if other.Code == k.Code && (other.Ends != k.Ends || other.Severity != k.Severity || other.Lasts != k.Lasts) {

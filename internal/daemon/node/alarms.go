@@ -205,7 +205,7 @@ func (n *Node) watchMembers() {
 		case spareVote:
 			look.raise(alarm.WitnessUnreachable, name)
 		case !quorum:
-			look.raise(alarm.WitnessLost.Saying("witness {object} is unreachable, and this node has no quorum"), name)
+			look.raise(alarm.WitnessAndQuorumLost, name)
 		default:
 			look.raise(alarm.WitnessLost, name)
 		}

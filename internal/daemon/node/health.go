@@ -122,7 +122,7 @@ func (n *Node) judgeLinks(links []link.LinkState, heard map[cluster.NodeID]bool,
 			if slices.ContainsFunc(links, func(other link.LinkState) bool { return other.Peer == l.Peer && other.Up }) {
 				n.raise(alarm.LinkDown, object, l.Local, l.Remote, l.Name)
 			} else {
-				n.raise(alarm.LinkDown.Saying("the link from {local} to {remote} is down, and only other members can reach {member}"), object, l.Local, l.Remote, l.Name)
+				n.raise(alarm.LastLinkDown, object, l.Local, l.Remote, l.Name)
 			}
 		}
 	}
