@@ -144,11 +144,3 @@ func (s *ServiceSpec) PersistentProcesses() []*ProcessSpec {
 	}
 	return out
 }
-
-// usesAgents reports whether the service has an OCF agent, or a kind of check that members below LevelMachines cannot run.
-func (s *ServiceSpec) usesAgents() bool {
-	return slices.ContainsFunc(s.Processes, func(p ProcessSpec) bool { return p.OCF != "" }) ||
-		slices.ContainsFunc(s.Checks, func(c CheckSpec) bool {
-			return slices.Contains([]string{"ocf", "mysql", "rpc", "plugin", "file", "disk", "raid"}, c.Kind)
-		})
-}

@@ -140,13 +140,3 @@ func (s *ServiceSpec) CleanupTime() time.Duration {
 	}
 	return d
 }
-
-// usesFencing reports whether the spec has a fence device or a watchdog.
-func (s *Spec) usesFencing() bool {
-	for _, n := range s.Nodes {
-		if n.Watchdog != "" {
-			return true
-		}
-	}
-	return len(s.FenceDevices) > 0
-}

@@ -1,7 +1,5 @@
 package cluster
 
-import "slices"
-
 // Limits of the network identity of a service.
 const (
 	MaxAlternates = 3   // alternate interfaces of one virtual IP
@@ -10,8 +8,3 @@ const (
 
 // HasRouting reports whether routes or rules move with the virtual IP.
 func (v VIPSpec) HasRouting() bool { return len(v.Routes)+len(v.Rules) > 0 }
-
-// usesIdentityKeys reports whether the service has a host name, routes, rules or alternate interfaces.
-func (s *ServiceSpec) usesIdentityKeys() bool {
-	return s.Hostname != "" || slices.ContainsFunc(slices.Concat(s.VIPs, s.FarVIPs), func(v VIPSpec) bool { return v.HasRouting() || len(v.Alternates) > 0 })
-}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"slices"
 	"time"
 )
 
@@ -100,7 +99,3 @@ func (s *ServiceSpec) WhyNoDrill() string {
 
 // OnlyInDrills reports whether the check never runs against the real service.
 func (c *CheckSpec) OnlyInDrills() bool { return len(c.From) == 1 && c.From[0] == FromDrill }
-
-func (s *ServiceSpec) usesJobs() bool {
-	return s.Drill != nil || len(s.Backups) > 0 || slices.ContainsFunc(s.Checks, func(c CheckSpec) bool { return slices.Contains(c.From, FromDrill) })
-}

@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -69,10 +68,6 @@ func DeriveMAC(clusterID, service string) MAC {
 func (v *VIPSpec) ExplicitMAC() MAC {
 	m, _ := ParseMAC(v.MAC)
 	return m
-}
-
-func (s *ServiceSpec) usesExplicitMAC() bool {
-	return slices.ContainsFunc(slices.Concat(s.VIPs, s.FarVIPs), func(v VIPSpec) bool { return !v.ExplicitMAC().IsZero() })
 }
 
 // MayShareLAN reports whether two VIPs can be in one broadcast domain: they are, unless both name an interface and the names differ.

@@ -42,13 +42,6 @@ func (s *ServiceSpec) VIPsAt(site string) (out []VIPSpec) {
 	return out
 }
 
-// UsesSites says whether the service has something that a version without sites would ignore.
-func (s *ServiceSpec) UsesSites() bool {
-	return len(s.Remotes) > 0 || len(s.DNS) > 0 ||
-		slices.ContainsFunc(s.VIPs, func(v VIPSpec) bool { return len(v.Sites) > 0 }) ||
-		slices.ContainsFunc(s.Hooks, HookSpec.OfSiteMove)
-}
-
 // OfSiteMove says whether the hook runs when the service has come from another site.
 func (h HookSpec) OfSiteMove() bool { return strings.HasSuffix(h.At, "-site") }
 

@@ -22,11 +22,3 @@ func TestEveryProfileCoversTheDriftOfTwoClocks(t *testing.T) {
 		}
 	}
 }
-
-func TestUltrafastAndFastDetectionNeedLevelFive(t *testing.T) {
-	for _, s := range []Spec{{Profile: Ultrafast}, {Services: []ServiceSpec{{Detection: "fast"}}}} {
-		if len(s.NeedsLevel(LevelSites)) != 1 || len(s.NeedsLevel(LevelMachines)) != 0 {
-			t.Errorf("%+v needs %v", s, s.NeedsLevel(LevelSites))
-		}
-	}
-}

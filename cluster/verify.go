@@ -27,11 +27,3 @@ type VerifySpec struct {
 func (v *VerifySpec) RunsOn(active bool) bool {
 	return v.On != "active" && v.On != "standby" || active == (v.On == "active")
 }
-
-// verifyNeeds lists the cluster-wide verification settings that an older member would ignore.
-func (s *Spec) verifyNeeds(have uint64) []LevelNeed {
-	if have >= LevelMachines || s.VerifyEvery == 0 && len(s.VerifyIgnore) == 0 && len(s.Verifies) == 0 {
-		return nil
-	}
-	return []LevelNeed{{What: "verify blocks, verify_every and verify_ignore", Level: LevelMachines}}
-}

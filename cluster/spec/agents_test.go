@@ -27,8 +27,8 @@ func TestAgentsThatCannotRunAreRefusedByName(t *testing.T) {
 func TestAgentsAndNewChecksNeedTheCurrentFeatureLevel(t *testing.T) {
 	for _, block := range []string{`process "p" { ocf = "heartbeat:apache" }`, `check "c" { plugin = ["/bin/true"] }`, `check "c" { disk = "/" }`} {
 		s := mustParse(t, "service \"s\" {\nnodes = [\"a\"]\n"+block+"\n}\n")
-		if len(s.NeedsLevel(cluster.LevelSites)) != 1 || s.NeedsLevel(cluster.LevelMachines) != nil {
-			t.Errorf("%s: %v", block, s.NeedsLevel(cluster.LevelSites))
+		if len(NeedsLevel(s, cluster.LevelSites)) != 1 || NeedsLevel(s, cluster.LevelMachines) != nil {
+			t.Errorf("%s: %v", block, NeedsLevel(s, cluster.LevelSites))
 		}
 	}
 }

@@ -11,7 +11,8 @@
 // and only through the functions that its caller hands in.
 //
 // One table of keys (keys.go) is the source of everything: what the parser accepts and its defaults,
-// which keys Diff compares and what class a change has, the JSON schema and the help text. A key that is in the table is
+// which keys Diff compares and what class a change has, the feature level that a spec needs (NeedsLevel), which
+// keys the blocks of a service share (CheckScopes), the JSON schema and the help text. A key that is in the table is
 // complete; a key that is not in it does not exist. A test compares the table with the fields of cluster.Spec.
 //
 // Callers must not use the spec that Parse returns together with diagnostics: it is nil then. Input is bounded

@@ -13,20 +13,20 @@ import (
 func dnsBlock() *Block {
 	type D = cluster.DNSSpec
 	return listed(&Block{
-		Name: "dns", Label: DomainLabel, Class: Live, Doc: "A DNS name whose A and AAAA records are updated to the virtual IPs of the active site.",
+		Name: "dns", Label: DomainLabel, Level: 4, Class: Live, Doc: "A DNS name whose A and AAAA records are updated to the virtual IPs of the active site.",
 		Keys: []Key{
 			{Name: "server", Type: String, Required: true, Class: Live, Example: `"10.0.0.2"`, syntax: nameServerSyntax,
 				Doc:   "Name server that accepts dynamic updates (RFC 2136) for the zone, as host or host:port.",
-				field: at(func(n *D) any { return &n.Server })},
+				Level: 4, Scope: PerBlock, field: at(func(n *D) any { return &n.Server })},
 			{Name: "key", Type: String, Required: true, Class: Live, Example: `"/etc/hanode/db.key"`, syntax: keyFileSyntax,
 				Doc:   "Path of the TSIG key file, in the format of tsig-keygen. The file must exist on every node.",
-				field: at(func(n *D) any { return &n.Key })},
+				Level: 4, Scope: PerBlock, field: at(func(n *D) any { return &n.Key })},
 			{Name: "ttl", Type: Duration, Default: 30 * time.Second, Min: 1000 * ms, Max: day, Class: Live,
 				Doc:   "Time to live of the records, rounded down to whole seconds.",
-				field: at(func(n *D) any { return &n.TTL })},
+				Level: 4, Scope: PerBlock, field: at(func(n *D) any { return &n.TTL })},
 			{Name: "read_back", Type: List, Class: Live, Example: `["10.0.0.3"]`, syntax: nameServerSyntax,
 				Doc:   "Other name servers that must return the updated records. Defaults to the servers in the zone's NS records.",
-				field: at(func(n *D) any { return &n.ReadBack })},
+				Level: 4, Scope: PerBlock, field: at(func(n *D) any { return &n.ReadBack })},
 		},
 	}, func(s *cluster.ServiceSpec) *[]D { return &s.DNS }, func(n *D) *string { return &n.Name })
 }

@@ -21,28 +21,28 @@ const (
 func fenceDeviceBlock() *Block {
 	type F = cluster.FenceDeviceSpec
 	return listed(&Block{
-		Name: "fence_device", Label: NameLabel, Class: Live, Doc: "A fence agent that can power off nodes, like a STONITH resource in Pacemaker. Services use it if they set `fence`.",
+		Name: "fence_device", Label: NameLabel, Level: 5, Class: Live, Doc: "A fence agent that can power off nodes, like a STONITH resource in Pacemaker. Services use it if they set `fence`.",
 		Keys: []Key{
 			{Name: "agent", Type: String, Required: true, Class: Live, Example: `"fence_ipmilan"`, Doc: "Name of a fence agent in /usr/sbin, or the absolute path of one.", syntax: fenceAgentSyntax,
-				field: at(func(f *F) any { return &f.Agent })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Agent })},
 			{Name: "nodes", Type: List, Required: true, Class: Live, Example: `["a"]`, Doc: "Nodes that the device can power off.", syntax: nameSyntax,
-				field: at(func(f *F) any { return &f.Nodes })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Nodes })},
 			{Name: "plugs", Type: List, Class: Live, Example: `["1"]`, Doc: "The outlet or virtual machine of each node, in the order of `nodes`. It is passed to the agent as `plug`.", syntax: lineSyntax,
-				field: at(func(f *F) any { return &f.Plugs })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Plugs })},
 			{Name: "params", Type: Map, Class: Live, Example: `{ ip = "10.0.9.1" }`, Doc: "Parameters of the agent, other than passwords.", syntax: lineSyntax,
-				field: at(func(f *F) any { return &f.Params })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Params })},
 			{Name: "secrets_file", Type: String, Class: Live, Example: `"/etc/hanode/ipmi.secrets"`, syntax: pathSyntax,
 				Doc:   "File with further parameters, such as passwords, as name=value lines. It must exist on the other nodes, and only root may have access to it.",
-				field: at(func(f *F) any { return &f.SecretsFile })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.SecretsFile })},
 			{Name: "level", Type: Int, Default: 1, Min: 1, Max: 9, Class: Live,
 				Doc:   "A node is fenced when all of its devices of one level report that it is off. Levels are tried in ascending order.",
-				field: at(func(f *F) any { return &f.Level })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Level })},
 			{Name: "action", Type: Word, Default: "off", Values: []string{"off", "reboot"}, Class: Live, Doc: "With off, a fenced node stays off. With reboot, it is powered on again after it was confirmed to be off.",
-				field: at(func(f *F) any { return &f.Action })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Action })},
 			{Name: "timeout", Type: Duration, Default: time.Minute, Min: 1000 * ms, Max: 600_000 * ms, Class: Live, Doc: "Time limit for each run of the agent.",
-				field: at(func(f *F) any { return &f.Timeout })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Timeout })},
 			{Name: "test_every", Type: Duration, Default: 10 * time.Minute, Min: 5000 * ms, Max: 7 * day, Class: Live, Doc: "Interval at which the other nodes test the device with a status query.",
-				field: at(func(f *F) any { return &f.TestEvery })},
+				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.TestEvery })},
 		},
 	}, func(s *cluster.Spec) *[]F { return &s.FenceDevices }, func(f *F) *string { return &f.Name })
 }
@@ -50,19 +50,19 @@ func fenceDeviceBlock() *Block {
 func diskBlock() *Block {
 	type D = cluster.DiskSpec
 	return listed(&Block{
-		Name: "disk", Label: NameLabel, Class: NeedsStop, Doc: "A file system on a shared disk, which is mounted only on the active node. It needs fence = \"required\".",
+		Name: "disk", Label: NameLabel, Level: 5, Class: NeedsStop, Doc: "A file system on a shared disk, which is mounted only on the active node. It needs fence = \"required\".",
 		Keys: []Key{
 			{Name: "device", Type: String, Required: true, Class: NeedsStop, Example: `"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e"`, syntax: deviceSyntax,
 				Doc:   "Block device, by a path that is the same on all nodes and after every reboot.",
-				field: at(func(d *D) any { return &d.Device })},
+				Level: 5, Scope: PerBlock, field: at(func(d *D) any { return &d.Device })},
 			{Name: "path", Type: String, Required: true, Class: NeedsStop, Example: `"/srv/shared"`, Doc: "Mount point, the same on all nodes.", syntax: mountSyntax,
-				field: at(func(d *D) any { return &d.Path })},
+				Level: 5, Scope: PerBlock, field: at(func(d *D) any { return &d.Path })},
 			{Name: "type", Type: Word, Default: "ext4", Values: []string{"ext4", "xfs", "btrfs", "ext3"}, Class: NeedsStop, Doc: "Type of the file system.",
-				field: at(func(d *D) any { return &d.Type })},
+				Level: 5, Scope: PerBlock, field: at(func(d *D) any { return &d.Type })},
 			{Name: "options", Type: List, Class: NeedsStop, Example: `["noatime"]`, Doc: "Mount options.", syntax: mountOptionSyntax,
-				field: at(func(d *D) any { return &d.Options })},
+				Level: 5, Scope: PerBlock, field: at(func(d *D) any { return &d.Options })},
 			{Name: "timeout", Type: Duration, Default: time.Minute, Min: 1000 * ms, Max: hour, Class: Live, Doc: "Time limit for mounting and for unmounting. A node that cannot unmount the disk in time is fenced.",
-				field: at(func(d *D) any { return &d.Timeout })},
+				Level: 5, Scope: PerBlock, field: at(func(d *D) any { return &d.Timeout })},
 		},
 	}, func(s *cluster.ServiceSpec) *[]D { return &s.Disks }, func(d *D) *string { return &d.Name })
 }
@@ -70,9 +70,9 @@ func diskBlock() *Block {
 func watchdogKeys() []Key {
 	return []Key{
 		{Name: "watchdog", Type: String, Class: Live, Example: `"/dev/watchdog"`, Doc: "Hardware watchdog that resets the node if its kernel or its daemon hangs. No failover depends on it.", syntax: deviceSyntax,
-			field: at(func(n *namedMember) any { return &n.Watchdog })},
+			Level: 5, Scope: PerBlock, field: at(func(n *namedMember) any { return &n.Watchdog })},
 		{Name: "watchdog_timeout", Type: Duration, Min: 5000 * ms, Max: 600_000 * ms, Class: Live, Example: `"30s"`, Only: &Cond{"watchdog", nil}, Doc: "Time after which the watchdog resets the node. Defaults to 1m.",
-			field: at(func(n *namedMember) any { return &n.WatchdogTimeout })},
+			Level: 5, Scope: PerBlock, field: at(func(n *namedMember) any { return &n.WatchdogTimeout })},
 	}
 }
 

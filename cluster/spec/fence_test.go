@@ -63,8 +63,8 @@ service "db" {
   }
   #more
 }`
-	if got := mustParse(t, good).NeedsLevel(cluster.LevelSites); len(got) != 2 {
-		t.Errorf("the device and the service must each need a newer feature level: %v", got)
+	if got := NeedsLevel(mustParse(t, good), cluster.LevelSites); len(got) != 3 {
+		t.Errorf("the device, the fence key and the disk must each need a newer feature level: %v", got)
 	}
 	if _, ds := Parse("x.hcl", []byte(strings.Replace(good, `"2"`, `"1"`, 1))); len(ds) != 1 {
 		t.Errorf("a duplicate plug must be reported once: %v", ds)

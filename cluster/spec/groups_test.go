@@ -47,7 +47,7 @@ func TestReferencesFormGroupsInStartOrder(t *testing.T) {
 		if group := s.Service("web").Group; group != x.group || order != x.order {
 			t.Errorf("%s: group %q starts %q, want %q and %q", name, group, order, x.group, x.order)
 		}
-		needs := slices.ContainsFunc(s.NeedsLevel(cluster.LevelSites), func(n cluster.LevelNeed) bool { return n.What == "groups" })
+		needs := slices.ContainsFunc(NeedsLevel(s, cluster.LevelSites), func(n LevelNeed) bool { return n.What == "groups" })
 		if needs != (x.group != "") {
 			t.Errorf("%s: needs a newer feature level: %v", name, needs)
 		}

@@ -17,25 +17,25 @@ import (
 func hostnameKey() Key {
 	return Key{Name: "hostname", Type: String, Class: NeedsStop, Example: `"files.example.org"`, syntax: hostnameSyntax,
 		Doc:   "Host name that the processes, hooks and checks of the service see on every node. The node's own name does not change. It cannot be used with systemd units.",
-		field: at(func(s *cluster.ServiceSpec) any { return &s.Hostname })}
+		Level: 5, Scope: PerBlock, field: at(func(s *cluster.ServiceSpec) any { return &s.Hostname })}
 }
 
 func alternatesKey() Key {
 	return Key{Name: "alternate_interfaces", Type: List, Class: Live, Example: `["eth1"]`, syntax: interfaceSyntax, Only: &Cond{Key: "interface"},
 		Doc:   "Other interfaces in the same network, in order of preference. While `interface` has no link, the address uses the first of these that has one. The service fails over only if none does.",
-		field: at(func(v *cluster.VIPSpec) any { return &v.Alternates })}
+		Level: 5, Scope: PerBlock, field: at(func(v *cluster.VIPSpec) any { return &v.Alternates })}
 }
 
 func routesKey() Key {
 	return Key{Name: "routes", Type: List, Class: Live, Example: `["192.168.8.0/24 via 10.0.0.1"]`, syntax: routeSyntax,
 		Doc:   "Routes that are added and removed with the address, each written as the arguments of `ip route add`. Supported are the types blackhole, unreachable, prohibit and throw, and the options via, dev, src, table, metric, mtu and onlink.",
-		field: at(func(v *cluster.VIPSpec) any { return &v.Routes })}
+		Level: 5, Scope: PerBlock, field: at(func(v *cluster.VIPSpec) any { return &v.Routes })}
 }
 
 func rulesKey() Key {
 	return Key{Name: "rules", Type: List, Class: Live, Example: `["priority 100 from 10.1.0.0/16 table 100"]`, syntax: ruleSyntax,
 		Doc:   "Policy routing rules that are added and removed with the address, each written as the arguments of `ip rule add`. A rule needs a priority, and one of table, blackhole, unreachable and prohibit. The selectors are not, from, to, iif, oif and fwmark.",
-		field: at(func(v *cluster.VIPSpec) any { return &v.Rules })}
+		Level: 5, Scope: PerBlock, field: at(func(v *cluster.VIPSpec) any { return &v.Rules })}
 }
 
 var hostnameRE = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*$`)

@@ -65,7 +65,7 @@ func TestIdentityKeysAreCheckedAgainstEachOther(t *testing.T) {
 		switch {
 		case c.want == "" && wrong != nil, c.want != "" && (wrong == nil || !strings.Contains(wrong[0].What, c.want)):
 			t.Errorf("got %v, want %q for\n%.300s", wrong, c.want, c.text)
-		case c.want == "" && len(s.NeedsLevel(cluster.LevelSites)) == 0:
+		case c.want == "" && len(NeedsLevel(s, cluster.LevelSites)) == 0:
 			t.Errorf("an older member would ignore the keys of\n%.300s", c.text)
 		}
 	}

@@ -17,7 +17,7 @@ const (
 func consoleURLKey() Key {
 	return Key{Name: "console_url", Type: String, Class: Live, Example: `"https://ops.example.org/hanode"`, syntax: consoleURLSyntax,
 		Doc:   "Address at which browsers reach the web console. If it is set, each alert links to its incident.",
-		field: at(func(s *cluster.Spec) any { return &s.ConsoleURL })}
+		Level: 5, Scope: PerBlock, field: at(func(s *cluster.Spec) any { return &s.ConsoleURL })}
 }
 
 // consoleURLSyntax accepts a URL to which a path can be appended, and removes its trailing slash.
@@ -47,4 +47,11 @@ func approverSyntax(s string) (string, *wrong) {
 		return "", &wrong{fmt.Sprintf("%q is not a valid user name", short(s)), "write the name as the web console shows it after the login"}
 	}
 	return s, nil
+}
+
+func approverLevel(user string) uint64 {
+	if cluster.IsEmailUser(user) {
+		return 5
+	}
+	return 0
 }

@@ -11,7 +11,7 @@ import (
 func TestAUserOfSingleSignOnCanBeAnApprover(t *testing.T) {
 	const text = "service \"db\" {\n  nodes = [\"a\", \"b\"]\n  approvers = [%q]\n}\n"
 	for name, needs := range map[string]int{"ann": 0, "ann@example.org": 1, "zoë_2bha@example.org": 1} {
-		if got := mustParse(t, fmt.Sprintf(text, name)).NeedsLevel(cluster.LevelSites); len(got) != needs {
+		if got := NeedsLevel(mustParse(t, fmt.Sprintf(text, name)), cluster.LevelSites); len(got) != needs {
 			t.Errorf("%s needs %+v", name, got)
 		}
 	}

@@ -46,6 +46,8 @@ func TestEveryKeyHasAnEffectOrIsReported(t *testing.T) {
 				t.Errorf("%s has no effect: no daemon code reads cluster.%s.%s. Implement it, or add it to NotYet", name, owner.Name(), path[len(path)-1].Name)
 			case k.Kind && b.kind != nil && !product.strings[`"`+k.Name+`"`]:
 				t.Errorf("%s has no effect: no daemon code distinguishes this kind", name)
+			default:
+				product.scopes.check(t, b, k, owner.PkgPath()+"."+owner.Name()+"."+path[len(path)-1].Name)
 			}
 		}
 	})
@@ -82,6 +84,7 @@ func compiledField(k *Key, block any) (reflect.Type, []reflect.StructField) {
 type productUse struct {
 	fields  map[string]bool // "HookSpec.Timeout"
 	strings map[string]bool // literals, with their quotes, in packages that read a Kind field
+	scopes  fieldReads
 }
 
 func (p productUse) reads(owner reflect.Type, path []reflect.StructField) bool {
@@ -94,8 +97,7 @@ func (p productUse) reads(owner reflect.Type, path []reflect.StructField) bool {
 	return true
 }
 
-// readProduct type-checks the packages of the daemon. It leaves out this package, which parses, compares and prints every key, and
-// the files that only decide which feature level a key needs.
+// readProduct type-checks the packages of the daemon. It leaves out this package, which parses, compares and prints every key.
 func readProduct(t *testing.T) productUse {
 	type pkg struct {
 		ImportPath, Dir, Export string
@@ -120,24 +122,24 @@ func readProduct(t *testing.T) productUse {
 			own = append(own, p)
 		}
 	}
-	use, fset := productUse{map[string]bool{}, map[string]bool{}}, token.NewFileSet()
+	use, fset := productUse{map[string]bool{}, map[string]bool{}, fieldReads{}}, token.NewFileSet()
 	config := types.Config{Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })}
 	for _, p := range own {
-		var files, counted []*ast.File
+		var files []*ast.File
 		for _, name := range p.GoFiles {
 			f, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if files = append(files, f); p.ImportPath != vocabulary || name != "level.go" && name != "privileges.go" {
-				counted = append(counted, f)
-			}
+			files = append(files, f)
 		}
-		info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{}}
+		info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{},
+			Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{}}
 		if _, err := config.Check(p.ImportPath, fset, files, info); err != nil {
 			t.Fatal(err)
 		}
-		use.add(counted, info, vocabulary)
+		use.add(files, info, vocabulary)
+		use.scopes.add(fset, files, info, p.ImportPath == vocabulary)
 	}
 	return use
 }

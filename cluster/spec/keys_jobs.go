@@ -14,11 +14,11 @@ import (
 func drillBlock() *Block {
 	type D = cluster.DrillSpec
 	return &Block{
-		Name: "drill", Class: Live, Doc: "A recovery test. A standby starts the service on a snapshot in a sandbox, runs its checks and keeps a report.",
+		Name: "drill", Level: 5, Class: Live, Doc: "A recovery test. A standby starts the service on a snapshot in a sandbox, runs its checks and keeps a report.",
 		Keys: append(jobKeys("drill", cluster.DefaultDrillTimeout, func(d *D) *cluster.JobSpec { return &d.JobSpec }),
 			Key{Name: "memory_max", Type: Size, Default: cluster.DefaultDrillMemory, Min: 128 << 20, Max: 1 << 50, Class: Live,
 				Doc:   "Memory limit of the whole sandbox. Files that the service writes outside its volumes count toward it.",
-				field: at(func(d *D) any { return &d.MemoryMax })}),
+				Level: 5, Scope: PerBlock, field: at(func(d *D) any { return &d.MemoryMax })}),
 		make: func(any) any { return new(D) },
 		put:  func(parent any, _ string, v any) { parent.(*cluster.ServiceSpec).Drill = v.(*D) },
 		each: func(parent any, f func(any)) {
@@ -32,19 +32,19 @@ func drillBlock() *Block {
 func backupBlock() *Block {
 	type B = cluster.BackupSpec
 	return listed(&Block{
-		Name: "backup", Label: NameLabel, Class: Live, Doc: "A backup program that runs on a standby, where it sees a read-only snapshot at the paths of the volumes.",
+		Name: "backup", Label: NameLabel, Level: 5, Class: Live, Doc: "A backup program that runs on a standby, where it sees a read-only snapshot at the paths of the volumes.",
 		Keys: slices.Concat(
 			[]Key{{Name: "exec", Type: Argv, Required: true, Class: Live, Example: `["/usr/bin/restic", "backup", "--host", "db", "/var/lib/app"]`,
 				Doc:   "Command that takes the backup. Exit status 0 means success.",
-				field: at(func(b *B) any { return &b.Exec })}},
+				Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &b.Exec })}},
 			jobKeys("backup", 12*time.Hour, func(b *B) *cluster.JobSpec { return &b.JobSpec }),
 			accountKeys(nil, func(b *B) *cluster.Account { return &b.Account }),
 			[]Key{
 				{Name: "env", Type: Map, Class: Live, Example: `{ RESTIC_REPOSITORY = "/mnt/backup" }`, Doc: "Additional environment variables.", syntax: textSyntax,
-					field: at(func(b *B) any { return &b.Env })},
+					Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &b.Env })},
 				{Name: "environment_file", Type: String, Class: Live, Example: `"/etc/restic.env"`, syntax: pathSyntax,
 					Doc:   "File of NAME=value lines that is read at each run. Use it for passwords. Variables in `env` take precedence.",
-					field: at(func(b *B) any { return &b.EnvFile })},
+					Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &b.EnvFile })},
 			}),
 	}, func(s *cluster.ServiceSpec) *[]B { return &s.Backups }, func(b *B) *string { return &b.Name })
 }
@@ -53,18 +53,18 @@ func backupBlock() *Block {
 func jobKeys[B any](job string, timeout time.Duration, of func(*B) *cluster.JobSpec) []Key {
 	return []Key{
 		{Name: "every", Type: Duration, Default: 24 * time.Hour, Max: 366 * day, Class: Live, Doc: "Interval between runs. With 0s, the " + job + " runs only on request.",
-			field: at(func(b *B) any { return &of(b).Every })},
+			Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &of(b).Every })},
 		{Name: "at", Type: String, Class: Live, Example: `"03:30"`, syntax: timeOfDaySyntax,
 			Doc:   "Time of day of a run. If `every` is a whole number of weeks, it can start with a day, as in Sun 03:30. Without this key, the first run starts immediately.",
-			field: at(func(b *B) any { return &of(b).At })},
+			Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &of(b).At })},
 		{Name: "timezone", Type: String, Class: Live, Example: `"Europe/Paris"`, Only: &Cond{"at", nil}, syntax: zoneSyntax,
 			Doc:   "Time zone of `at`. Defaults to that of the node. Set it if the nodes are in different time zones.",
-			field: at(func(b *B) any { return &of(b).Timezone })},
+			Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &of(b).Timezone })},
 		{Name: "timeout", Type: Duration, Default: timeout, Min: 1000 * ms, Max: 7 * day, Class: Live, Doc: "Time limit for one run.",
-			field: at(func(b *B) any { return &of(b).Timeout })},
+			Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &of(b).Timeout })},
 		{Name: "nodes", Type: List, Class: Live, Example: `["b"]`, syntax: nameSyntax,
 			Doc:   "Nodes that can run the " + job + ", at either site. Defaults to the service's nodes at the site where it is active.",
-			field: at(func(b *B) any { return &of(b).Nodes })},
+			Level: 5, Scope: PerBlock, field: at(func(b *B) any { return &of(b).Nodes })},
 	}
 }
 

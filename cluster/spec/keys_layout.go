@@ -5,13 +5,13 @@ import "github.com/hanode/hanode/cluster"
 func layoutKey() Key {
 	return Key{Name: "layout", Type: Word, Values: []string{"files", "image"}, Class: Refused, Example: `"image"`,
 		Doc:   "With files, which is the default, each file is replicated and stored separately. With image, the volume is an ext4 file system in one replicated image file. This is faster for many small files, but a failover can lose the changes that were not fsynced. It requires mode sync-on-fsync or async, and cannot be used with hot standbys, memory regions or a rewind block.",
-		field: at(func(v *cluster.VolumeSpec) any { return &v.Layout })}
+		Level: 5, Scope: PerBlock, field: at(func(v *cluster.VolumeSpec) any { return &v.Layout })}
 }
 
 func imageSizeKey() Key {
 	return Key{Name: "size", Type: Size, Required: true, Min: 64 << 20, Max: 1 << 43, Class: Live, Example: `"10GiB"`, Only: &Cond{"layout", []string{"image"}},
 		Doc:   "Size of the file system in the image, which has one inode per 8 KiB. The image is sparse, so it occupies only the space that is in use. It can grow while the service runs, but it cannot shrink.",
-		field: at(func(v *cluster.VolumeSpec) any { return &v.Size })}
+		Level: 5, Scope: PerBlock, field: at(func(v *cluster.VolumeSpec) any { return &v.Size })}
 }
 
 // omitDefaultLayout makes an explicit default compile to the same bytes as a missing key.

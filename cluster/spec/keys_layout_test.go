@@ -19,10 +19,10 @@ func TestOnlyTheImageLayoutNeedsAFeatureLevel(t *testing.T) {
 	with := func(keys string) *cluster.Spec {
 		return mustParse(t, fmt.Sprintf("service \"db\" {\nnodes = [\"a\", \"b\"]\nvolume \"data\" {\npath = \"/srv/data\"\nmode = \"sync-on-fsync\"\n%s\n}\n}\n", keys))
 	}
-	if explicit := with(`layout = "files"`); !reflect.DeepEqual(explicit, with("")) || explicit.NeedsLevel(cluster.LevelSites) != nil {
+	if explicit := with(`layout = "files"`); !reflect.DeepEqual(explicit, with("")) || NeedsLevel(explicit, cluster.LevelSites) != nil {
 		t.Errorf("the explicit default changes the compiled spec: %+v", explicit.Services[0].Volumes)
 	}
-	if s := with("layout = \"image\"\nsize = \"1GiB\""); len(s.NeedsLevel(cluster.LevelSites)) != 1 || s.NeedsLevel(cluster.LevelMachines) != nil {
-		t.Errorf("the image layout needs %v", s.NeedsLevel(cluster.LevelSites))
+	if s := with("layout = \"image\"\nsize = \"1GiB\""); len(NeedsLevel(s, cluster.LevelSites)) != 2 || NeedsLevel(s, cluster.LevelMachines) != nil {
+		t.Errorf("the image layout needs %v", NeedsLevel(s, cluster.LevelSites))
 	}
 }

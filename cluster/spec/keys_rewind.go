@@ -16,7 +16,7 @@ func rewindBlock() *Block {
 		R = cluster.RewindSpec
 	)
 	return &Block{
-		Name: "rewind", Class: Live, Doc: "Keeps an archive of the service's volumes, with a restore point for every second with writes. Removing the block deletes the archive.",
+		Name: "rewind", Level: 5, Class: Live, Doc: "Keeps an archive of the service's volumes, with a restore point for every second with writes. Removing the block deletes the archive.",
 		make: func(any) any { return new(R) },
 		put:  func(parent any, _ string, v any) { parent.(*S).Rewind = v.(*R) },
 		each: func(parent any, f func(any)) {
@@ -27,19 +27,19 @@ func rewindBlock() *Block {
 		Keys: []Key{
 			{Name: "keep", Type: Duration, Default: 24 * time.Hour, Max: 31 * day, Class: Live,
 				Doc:   "How long restore points are kept. Time during which the node is down does not count. With 0s, only the latest state is kept, for drills and backups.",
-				field: at(func(r *R) any { return &r.Keep })},
+				Level: 5, Scope: PerBlock, field: at(func(r *R) any { return &r.Keep })},
 			{Name: "max_size", Type: Size, Min: 1 << 20, Max: 1 << 50, Class: Live, Example: `"100GiB"`,
 				Doc:   "Maximum disk space for overwritten and deleted data, in addition to one copy of the volumes. Above it, the oldest restore points expire early. Defaults to a quarter of the file system.",
-				field: at(func(r *R) any { return &r.MaxSize })},
+				Level: 5, Scope: PerBlock, field: at(func(r *R) any { return &r.MaxSize })},
 			{Name: "min_free", Type: Size, Min: 1 << 20, Max: 1 << 50, Class: Live, Example: `"10GiB"`,
 				Doc:   "Disk space that the archive leaves free. Below it, the oldest restore points are deleted, and then recording stops. Defaults to a tenth of the file system.",
-				field: at(func(r *R) any { return &r.MinFree })},
+				Level: 5, Scope: PerBlock, field: at(func(r *R) any { return &r.MinFree })},
 			{Name: "nodes", Type: List, Class: Live, Example: `["b"]`, syntax: nameSyntax,
 				Doc:   "Nodes that keep an archive. Defaults to all nodes with a replica, at both sites. Removing a node deletes its archive.",
-				field: at(func(r *R) any { return &r.Nodes })},
+				Level: 5, Scope: PerBlock, field: at(func(r *R) any { return &r.Nodes })},
 			{Name: "dir", Type: String, Class: Live, Example: `"/srv/rewind/app"`, syntax: mountSyntax,
 				Doc:   "Directory of the archive on each node. Defaults to the backing directory of the first volume, with `.rewind` appended. Changing it deletes the archive.",
-				field: at(func(r *R) any { return &r.Dir })},
+				Level: 5, Scope: PerBlock, field: at(func(r *R) any { return &r.Dir })},
 		},
 	}
 }

@@ -10,13 +10,13 @@ import (
 func verifyEveryKey() Key {
 	return Key{Name: "verify_every", Type: Duration, Min: 10_000 * ms, Max: 366 * day, Class: Live, Example: `"24h"`,
 		Doc:   "Interval at which the cluster runs `hanode verify` and raises an alarm for each failure. Defaults to one week.",
-		field: at(func(s *cluster.Spec) any { return &s.VerifyEvery })}
+		Level: 5, Scope: PerBlock, field: at(func(s *cluster.Spec) any { return &s.VerifyEvery })}
 }
 
 func verifyIgnoreKey() Key {
 	return Key{Name: "verify_ignore", Type: List, Class: Live, Example: `["network.redundant"]`, syntax: textSyntax,
 		Doc:   "Checks that `hanode verify` reports as skipped, and that never refuse a move. Write CHECK@NAME to ignore a check only for one member or service.",
-		field: at(func(s *cluster.Spec) any { return &s.VerifyIgnore })}
+		Level: 5, Scope: PerBlock, field: at(func(s *cluster.Spec) any { return &s.VerifyIgnore })}
 }
 
 func verifyKeys() []Key {
@@ -24,20 +24,20 @@ func verifyKeys() []Key {
 	return append([]Key{
 		{Name: "exec", Type: Argv, Required: true, Class: Live, Example: `["/usr/bin/test", "-r", "/etc/app/license"]`,
 			Doc:   "Command to run. It must not change anything. Exit status 0 means ok, 77 means skipped, and any other status reports a problem.",
-			field: at(func(v *V) any { return &v.Exec })},
+			Level: 5, Scope: PerBlock, field: at(func(v *V) any { return &v.Exec })},
 		{Name: "timeout", Type: Duration, Default: 3 * time.Second, Min: ms, Max: int64(cluster.MaxVerifyTimeout), Class: Live,
 			Doc:   "Time limit for the command. A command that exceeds it is killed, and the check is skipped.",
-			field: at(func(v *V) any { return &v.Timeout })},
+			Level: 5, Scope: PerBlock, field: at(func(v *V) any { return &v.Timeout })},
 		{Name: "severity", Type: Word, Default: "fail", Values: []string{"fail", "warn"}, Class: Live, Doc: "Whether a problem is reported as a failure or as a warning.",
-			field: at(func(v *V) any { return &v.Severity })},
+			Level: 5, Scope: PerBlock, field: at(func(v *V) any { return &v.Severity })},
 		{Name: "remedy", Type: String, Class: Live, Example: `"install the license file"`, syntax: textSyntax, Doc: "What the report advises if the check finds a problem.",
-			field: at(func(v *V) any { return &v.Remedy })},
+			Level: 5, Scope: PerBlock, field: at(func(v *V) any { return &v.Remedy })},
 	}, accountKeys(nil, func(v *V) *cluster.Account { return &v.Account })...)
 }
 
 func clusterVerifyBlock() *Block {
 	type V = cluster.VerifySpec
-	return listed(&Block{Name: "verify", Label: NameLabel, Class: Live, Keys: verifyKeys(), Doc: "A user-defined check that `hanode verify` runs on every node."},
+	return listed(&Block{Name: "verify", Label: NameLabel, Level: 5, Class: Live, Keys: verifyKeys(), Doc: "A user-defined check that `hanode verify` runs on every node."},
 		func(s *cluster.Spec) *[]V { return &s.Verifies }, func(v *V) *string { return &v.Name })
 }
 
@@ -45,11 +45,11 @@ func serviceVerifyBlock() *Block {
 	type V = cluster.VerifySpec
 	keys := append(verifyKeys(),
 		Key{Name: "on", Type: Word, Default: "all", Values: []string{"all", "active", "standby"}, Class: Live, Doc: "Nodes of the service on which the check runs.",
-			field: at(func(v *V) any { return &v.On })},
+			Level: 5, Scope: PerBlock, field: at(func(v *V) any { return &v.On })},
 		Key{Name: "before_move", Type: Bool, Class: Live, Example: "true",
 			Doc:   "Also runs the check on the target of each planned move, and refuses the move if the check fails.",
-			field: at(func(v *V) any { return &v.BeforeMove })})
-	return listed(&Block{Name: "verify", Label: NameLabel, Class: Live, Keys: keys, Doc: "A user-defined check that `hanode verify` runs on the nodes of the service."},
+			Level: 5, Scope: PerBlock, field: at(func(v *V) any { return &v.BeforeMove })})
+	return listed(&Block{Name: "verify", Label: NameLabel, Level: 5, Class: Live, Keys: keys, Doc: "A user-defined check that `hanode verify` runs on the nodes of the service."},
 		func(s *cluster.ServiceSpec) *[]V { return &s.Verifies }, func(v *V) *string { return &v.Name })
 }
 

@@ -12,7 +12,7 @@ func TestVerifySettingsNeedTheCurrentLevel(t *testing.T) {
 	const block = "verify \"v\" {\n exec = [\"/bin/true\"]\n}\n"
 	for _, text := range []string{block, "cluster {\n verify_every = \"24h\"\n}\n", "cluster {\n verify_ignore = [\"host.load@a\"]\n}\n", "service \"db\" {\n nodes = [\"a\"]\n vip \"10.0.0.5/24\" {}\n" + block + "}\n"} {
 		s, diags := Parse("ha.hcl", []byte(text))
-		if s == nil || len(s.NeedsLevel(cluster.LevelMachines-1)) != 1 || len(s.NeedsLevel(cluster.LevelMachines)) != 0 {
+		if s == nil || len(NeedsLevel(s, cluster.LevelMachines-1)) != 1 || len(NeedsLevel(s, cluster.LevelMachines)) != 0 {
 			t.Errorf("%s: %v", text, diags)
 		}
 	}

@@ -31,6 +31,13 @@ func macSyntax(s string) (string, *wrong) {
 	return m.String(), nil
 }
 
+func macLevel(value string) uint64 {
+	if _, explicit := cluster.ParseMAC(value); explicit {
+		return 5
+	}
+	return 0
+}
+
 // macs refuses an explicit MAC that two services would use in one network. The services may be active on different nodes.
 func (d *decoder) macs(s *cluster.Spec) {
 	type use struct {

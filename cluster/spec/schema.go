@@ -124,6 +124,9 @@ func (b *Block) explain(k *Key) string {
 	if later := b.notYet(k); later != "" {
 		sentences = append(sentences, later)
 	}
+	if k.Scope == Uniform {
+		sentences = append(sentences, "All "+b.Name+" blocks of a service must have the same value.")
+	}
 	switch {
 	case k.Required && k.Only != nil:
 		sentences = append(sentences, "Required if "+k.Only.String()+", and not allowed otherwise.")

@@ -56,11 +56,19 @@ type Key struct {
 	Values   []string // the allowed words
 	Min, Max int64    // whole numbers as they are, durations in ns, sizes in bytes; Max 0: no bound
 	Class    Class
+	Level    uint64 // feature level of the first release that could run it
+	Scope    Scope
 	Kind     bool     // exactly one of the block's kind keys must stand in it
 	Only     *Cond    // the key means something only where this holds
 	NotWith  []string // keys beside which this key would do nothing
 	Example  string   // a value, as it is written in the file
 	Doc      string
+
+	valueLevel func(string) uint64 // replaces Level for a value, or for an element of a list; 0: it does not
+	feature    string              // what a refusal calls the key, if other keys can imply it
+	ungated    bool                // releases have accepted it below its Level, so it stays accepted; never set this on a new key
+
+	shared func(service any) any // with PerService: pointer to the value in effect
 
 	laterMin int64 // a lower bound that a later check enforces, with its own explanation
 
@@ -96,8 +104,11 @@ type Block struct {
 	Keys   []Key
 	Blocks []*Block
 	Doc    string
-	Always bool  // exists with its defaults where the file does not have it
-	Class  Class // of adding or removing one
+	Always bool   // exists with its defaults where the file does not have it
+	Class  Class  // of adding or removing one
+	Level  uint64 // feature level of the first release that could run it
+
+	levelIn func(parent any) (level uint64, what string) // a higher level that it needs in some parents
 
 	make     func(parent any) any               // a new one for parent, not yet in it
 	put      func(parent any, l string, v any)  // puts what make returned into parent

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/stream"
 )
 
@@ -76,7 +77,7 @@ func (w *works) slow(now time.Time, st *stream.Status) {
 			w.paces[r.Member] = t
 		}
 		age, lacks := w.lag.of(now, r.Member, r.Accepted)
-		to := slowTo(int64(lacks.bytes), t.pace(now, int64(w.lag.all.bytes-lacks.bytes), age), age, maxLag, w.start.Volumes[0].JournalSize/2)
+		to := slowTo(int64(lacks.bytes), t.pace(now, int64(w.lag.all.bytes-lacks.bytes), age), age, maxLag, cluster.SharedJournalSize(w.start.Volumes)/2)
 		if to > 0 && (*least == 0 || to < *least) {
 			*least = to
 		}

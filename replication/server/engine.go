@@ -88,6 +88,13 @@ func newWorks(h *host, s Start) (*works, error) {
 	return w, nil
 }
 
+// journalLimits describes the journal that the volumes share.
+func (s *Start) journalLimits() journal.Limits {
+	const unit = 64 << 10 // a segment can be a 16th of the size, and must consist of whole 4 KiB blocks
+	size := cluster.SharedJournalSize(s.Volumes) / unit * unit
+	return journal.Limits{Cluster: s.Data, Service: s.Service, Size: size, Bulk: s.bulk()}
+}
+
 // Open opens the copy and mounts it, as standby.
 func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	s := &w.start
@@ -103,7 +110,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if err := s.noteRemount(); err != nil {
 		return ready, err
 	}
-	w.journal, _, err = journal.Open(filepath.Join(first.Backing, "journal"), watchedDisk{w.state.FS, &w.disk}, journal.Limits{Cluster: s.Data, Service: s.Service, Size: first.JournalSize, Bulk: s.bulk()})
+	w.journal, _, err = journal.Open(filepath.Join(first.Backing, "journal"), watchedDisk{w.state.FS, &w.disk}, s.journalLimits())
 	if err != nil {
 		return ready, err
 	}

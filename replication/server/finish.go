@@ -52,7 +52,7 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 	case slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Name == "" }):
 		return errors.New("its journal may contain operations for a volume that was released")
 	}
-	j, _, err := journal.Open(filepath.Join(dir, "journal"), disk.OS{}, journal.Limits{Cluster: data, Service: service, Size: volumes[0].JournalSize, Bulk: s.bulk()})
+	j, _, err := journal.Open(filepath.Join(dir, "journal"), disk.OS{}, s.journalLimits())
 	if err != nil {
 		return err
 	}

@@ -144,10 +144,11 @@ func (k *archiveKeeper) config() (cfg recorder.Config, hosted bool) {
 	if !s.ArchivesOn(k.Dir.Identity.Name) {
 		return cfg, s != nil && slices.Contains(s.Nodes, k.Dir.Identity.Name)
 	}
-	r, first := s.Rewind, s.Volumes[0]
+	r := s.Rewind
 	return recorder.Config{Service: k.service, Dir: s.RewindDir(), Socket: Recorder(k.Dir, k.service).Socket, Feed: feedSocket(k.Dir, k.service), Mounts: k.path("snapshots"),
 		Boot: bootID(), Volumes: s.Volumes,
-		Limits: archive.Limits{Keep: r.Keep, MaxSize: r.MaxSize, MinFree: r.MinFree, Shared: disks.SharesFileSystem(s), Scrub: first.Scrub, ReadRate: first.ResyncRate}}, true
+		Limits: archive.Limits{Keep: r.Keep, MaxSize: r.MaxSize, MinFree: r.MinFree, Shared: disks.SharesFileSystem(s),
+			Scrub: cluster.ArchiveScrub(s.Volumes), ReadRate: cluster.SharedResyncRate(s.Volumes)}}, true
 }
 
 func (k *archiveKeeper) run(ctx context.Context) {

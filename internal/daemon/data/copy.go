@@ -140,15 +140,13 @@ func (v *Copy) wireFacts() cluster.Facts {
 	if f.Away {
 		f.Source = v.far.source
 	}
-	if vols := v.Spec().Volumes; len(vols) > 0 { // a service may have memory alone
-		f.ResyncRate = vols[0].ResyncRate
-	}
+	f.ResyncRate = cluster.SharedResyncRate(v.Spec().Volumes)
 	if v.Spec().DetectsFast() {
 		f.DiskHung = cluster.FastDiskHung
 	}
 	f.Archived = v.Spec().Rewind != nil
-	f.MaxLag, _ = mostLag(atWork(v.Spec(), v.terms))
-	f.Compress = slices.ContainsFunc(v.Spec().Volumes, func(d cluster.VolumeSpec) bool { return d.Compress })
+	f.MaxLag = cluster.SharedMaxLag(atWork(v.Spec(), v.terms))
+	f.Compress = cluster.SharedCompress(v.Spec().Volumes)
 	return f
 }
 
@@ -305,7 +303,8 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		k.NoteRemoved(start.Volumes, f.Holder.Member == f.Self.Member)
 		for i, vol := range start.Volumes {
 			k.Files = files
-			k.Had[vol.Name] = disks.Place{Path: vol.Path, Backing: vol.Backing, Number: uint8(i + 1), Journal: vol.JournalSize, Files: files, Disk: disks.DiskAt(vol.Backing)}
+			k.Had[vol.Name] = disks.Place{Path: vol.Path, Backing: vol.Backing, Number: uint8(i + 1),
+				Journal: cluster.SharedJournalSize(start.Volumes), Files: files, Disk: disks.DiskAt(vol.Backing)}
 		}
 		if start.Memory != nil {
 			k.Images = bootID()

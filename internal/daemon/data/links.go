@@ -172,7 +172,8 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	behind, late, room, far := "", "", "", ""
 	if st.Role == "active" {
 		v.mu.Lock()
-		lagged, counts := mostLag(atWork(v.Spec(), v.terms))
+		volumes := atWork(v.Spec(), v.terms)
+		lagged, counts := cluster.SharedMaxLag(volumes), canBeInSync(volumes)
 		for _, r := range st.Replicas {
 			if counts && !v.facts.InSync.Has(r.Member) {
 				behind = fmt.Sprintf("%s is not in sync: %s", v.name(r.Member), behindText(r))
@@ -219,18 +220,9 @@ func atWork(spec, terms *cluster.ServiceSpec) []cluster.VolumeSpec {
 	return out
 }
 
-// mostLag is the least max_lag of the volumes in mode async, 0 if there is none, and whether being in sync counts: a volume is in another mode, or there are regions alone.
-func mostLag(volumes []cluster.VolumeSpec) (most time.Duration, counts bool) {
-	counts = len(volumes) == 0
-	for i := range volumes {
-		switch v := &volumes[i]; {
-		case v.Mode != "async":
-			counts = true
-		case most == 0 || v.MaxLag < most:
-			most = v.MaxLag
-		}
-	}
-	return most, counts
+// canBeInSync reports whether a standby can be in sync: a volume is not asynchronous, or there are only regions.
+func canBeInSync(volumes []cluster.VolumeSpec) bool {
+	return len(volumes) == 0 || slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Mode != "async" })
 }
 
 // MemberName is a node of the service.

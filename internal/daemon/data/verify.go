@@ -60,7 +60,7 @@ func (v *Copy) tellVerify(over chan struct{}, volume string, p api.Progress) {
 	}
 }
 
-// scrubRate bounds what a scrub reads per second where the volume has no resync_rate of its own: a tenth or less of what a disk gives.
+// scrubRate bounds what a scrub reads per second where no volume sets resync_rate: a tenth or less of what a disk gives.
 const scrubRate = 16 << 20
 
 // scrub compares this copy with the active's from time to time, as the spec says. It returns when ctx ends.
@@ -85,7 +85,7 @@ func (v *Copy) scrub(ctx context.Context) {
 
 // scrubOne compares one volume if its time has come and this copy follows. A difference is an alarm: nothing is repaired unasked.
 func (v *Copy) scrubOne(ctx context.Context, vol *cluster.VolumeSpec) {
-	now, volume, every, rate := time.Now(), vol.Name, vol.Scrub, vol.ResyncRate
+	now, volume, every, rate := time.Now(), vol.Name, vol.Scrub, cluster.SharedResyncRate(v.Spec().Volumes)
 	last, known := v.remember().Scrubbed[volume]
 	if every <= 0 || known && now.Sub(last) < every || !v.follows() {
 		return

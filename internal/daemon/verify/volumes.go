@@ -103,10 +103,10 @@ var volumeChecks = []Check{
 		return warnIf(here < there/2, "volume %s can grow by %d MiB on the active node, but only by %d MiB here", spec.Name, there>>20, here>>20)
 	})},
 	{"volume.journal", "The journal holds ten minutes of writes at the current rate", "raise journal_size", Advisory, runningHere.where("and has a volume", hasVolumes), func(s *Subject) Result {
-		var size, rate int64
+		size, rate := cluster.SharedJournalSize(s.Service.Volumes), int64(0)
 		if active := s.active(); active.Here != nil {
 			for _, v := range s.Service.Volumes {
-				size, rate = max(size, v.JournalSize), rate+need(s, active.volume(v.Name).WriteRate)
+				rate += need(s, active.volume(v.Name).WriteRate)
 			}
 		}
 		return warnIf(rate*600 > size, "the journal holds about %v of writes, so a reboot of the standby causes a resync", time.Duration(size/max(rate, 1))*time.Second)

@@ -76,7 +76,6 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
 	problems, idle := notRun(next)
-	problems = append(problems, mixed(next)...)
 	attached := attachedSubnets()
 	c := b.Cluster.Snapshot()
 	if err := c.Err(); err != nil {
@@ -309,7 +308,8 @@ func notRun(s *cluster.Spec) (refused, idle []spec.Problem) {
 			needed = append(needed, l)
 		}
 	}
-	return spec.Unsupported(s, needed), spec.Unsupported(s, spared)
+	refused, idle = spec.CheckScopes(s)
+	return append(spec.Unsupported(s, needed), refused...), append(spec.Unsupported(s, spared), idle...)
 }
 
 // warningLine is a warning in one line of a plan.

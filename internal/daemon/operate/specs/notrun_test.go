@@ -20,6 +20,8 @@ func TestACheckThatNobodyWouldRunIsAWarning(t *testing.T) {
 		{"  check \"port\" {\n    tcp  = \"10.0.0.50:80\"\n    from = [\"active\", \"witness\"]\n  }\n", 0, 1},
 		{"  check \"port\" {\n    tcp  = \"10.0.0.50:80\"\n    from = [\"active\", \"standby\"]\n  }\n", 0, 0},
 		{"  process \"p\" {\n    ocf = \"heartbeat:pgsql\"\n  }\n", 0, 0},
+		{"vip \"10.0.0.5/24\" {}\nvip \"10.0.0.6/24\" { announce = \"ready\" }\n", 1, 0},
+		{"volume \"a\" { path = \"/srv/a\" }\nvolume \"b\" {\npath = \"/srv/b\"\njournal_size = \"2GiB\"\n}\n", 0, 1},
 	} {
 		s, ds := spec.Parse("new.hcl", text(x.block))
 		if len(ds) > 0 {

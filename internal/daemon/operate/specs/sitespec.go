@@ -255,7 +255,7 @@ func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
 		return nil, fmt.Errorf("the service conflicts with the spec of %s: %s: %s", in.site, ds[0].Where, ds[0].What)
 	}
 	// This node understands the text, but older nodes of this site would ignore parts of the compiled spec. A linked site has at least LevelSites.
-	if needs := next.NeedsLevel(max(in.level, cluster.LevelSites)); len(needs) > 0 {
+	if needs := spec.NeedsLevel(next, max(in.level, cluster.LevelSites)); len(needs) > 0 {
 		return nil, fmt.Errorf("service %s: %s require feature level %d, but site %s is at level %d. Upgrade its members, then run hanode upgrade finish there",
 			needs[0].Service, needs[0].What, needs[0].Level, in.site, in.level)
 	}

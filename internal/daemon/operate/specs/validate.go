@@ -125,26 +125,10 @@ func movedAddresses(now, next *cluster.Spec) (out []movedAddress) {
 	return out
 }
 
-// mixed refuses a service whose addresses are announced at different moments: it has one moment.
-func mixed(s *cluster.Spec) []spec.Problem {
-	var out []spec.Problem
-	for i := range s.Services {
-		v := s.Services[i].VIPs
-		for k := range v {
-			if v[k].Announce != v[0].Announce {
-				out = append(out, spec.Problem{Service: s.Services[i].Name, Where: "vip " + v[k].Prefix.String(), What: fmt.Sprintf("announce is %q here, but %q for the first virtual IP of the service", v[k].Announce, v[0].Announce),
-					Remedy: "use the same announce value for all virtual IPs of a service"})
-				break
-			}
-		}
-	}
-	return out
-}
-
 // tooNewForCluster refuses what a member of an older version would ignore.
 func (b *Handlers) tooNewForCluster(next *cluster.Spec) (out []spec.Problem) {
 	level := b.Cluster.Snapshot().State().FeatureLevel
-	for _, need := range next.NeedsLevel(level) {
+	for _, need := range spec.NeedsLevel(next, level) {
 		out = append(out, spec.Problem{Service: need.Service, Remedy: "upgrade all members, then run: hanode upgrade finish",
 			What: fmt.Sprintf("%s require feature level %d, but the cluster is at level %d", need.What, need.Level, level)})
 	}
