@@ -42,7 +42,7 @@ func (b *Committer) CommitOne(ctx context.Context, o api.Order, kind, step, sent
 
 // KnownMember refuses a name that no member bears.
 func (b *Committer) KnownMember(name string) error {
-	if !(b.Cluster.Snapshot().State().MemberByName(name) != nil) {
+	if b.Cluster.Snapshot().State().MemberByName(name) == nil {
 		return api.UnknownMember(name)
 	}
 	return nil

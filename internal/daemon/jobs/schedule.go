@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/sandbox"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/status"
 )
 
@@ -105,7 +106,7 @@ func (b *Runner) KeepJobs(ctx context.Context, cgroups *cgroup.Root, observe fun
 	close(b.started)
 	for ctx.Err() == nil {
 		if !b.tend(ctx, observe) {
-			b.News.Wait(ctx, b.hasJobs)
+			snapshot.IdleUnless(ctx, b.News, b.hasJobs)
 		}
 		select {
 		case <-ctx.Done():

@@ -18,11 +18,12 @@ import (
 
 // Services are what this node runs.
 type Services interface {
-	Service(name string) Service       // nil: this node does not run it
-	BeingMade(service string) bool     // it was taken down for a new spec, and comes again by itself
-	Unmade(service string) string      // why it cannot be made here; "": it can, or nobody has tried
-	Retry()                            // makes at once what could not be made
-	Serves(v *cluster.VolumeSpec) bool // where v is to be mounted, from where it is kept
+	Service(name string) Service         // nil: this node does not run it
+	BeingMade(service string) bool       // it was taken down for a new spec, and comes again by itself
+	Unmade(service string) string        // why it cannot be made here; "": it can, or nobody has tried
+	SetupError(cluster.ServiceNo) string // the same by number, without waiting for the event loop
+	Retry()                              // makes at once what could not be made
+	Serves(v *cluster.VolumeSpec) bool   // where v is to be mounted, from where it is kept
 }
 
 // Service is one of them.

@@ -72,3 +72,13 @@ func (m *Member) Observe(buffer []uptime.Sample) (samples []uptime.Sample, at in
 	})
 	return samples, at, quorum, err
 }
+
+// Stopped reports whether the loop has ended. Snapshots are empty from then on.
+func (m *Member) Stopped() bool {
+	select {
+	case <-m.loop.done:
+		return true
+	default:
+		return false
+	}
+}

@@ -125,14 +125,7 @@ func notRunning(sv *api.Service) string {
 }
 
 // unmadeWhy returns why a service cannot be set up here, or "".
-func (n *Node) unmadeWhy(name string) string {
-	n.mu.Lock()
-	none := len(n.unmade) == 0
-	n.mu.Unlock()
-	if none { // the status asks about every service, and need not wait for the loop each time
-		return ""
-	}
-	no := n.m.Snapshot().Tenant(name).No
+func (n *Node) unmadeWhy(no cluster.ServiceNo) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if err := n.unmade[no]; err != nil {

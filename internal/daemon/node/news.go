@@ -13,6 +13,8 @@ type news struct {
 	mu    sync.Mutex
 	ch    chan struct{}
 	index uint64
+
+	stopped func() bool // the member has stopped
 }
 
 func (w *news) applied(index uint64) {
@@ -37,7 +39,7 @@ func (w *news) Wait(ctx context.Context, yes func() bool) bool {
 		ch := w.ch
 		w.mu.Unlock()
 		if yes() {
-			return true
+			return !w.stopped()
 		}
 		select {
 		case <-ch:

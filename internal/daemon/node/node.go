@@ -165,6 +165,7 @@ func New(cfg Config) (_ *Node, err error) {
 		OnLate: n.onLate, Note: n.conscience.note, Realtime: n.rt.Realtime(), EBPF: func() bool { return n.gate.Form() != gate.NFT }}); err != nil {
 		return nil, err
 	}
+	n.news.stopped = n.m.Stopped
 	n.openSites()
 	n.operator = n.newOperator()
 	n.metrics = newMetrics(n)

@@ -49,8 +49,11 @@ func (n *Node) serveHealth(ctx context.Context) error {
 // running is the services of this node as the operator's side sees them.
 type running struct{ n *Node }
 
-func (r running) Unmade(service string) string { return r.n.unmadeWhy(service) }
-func (r running) Retry()                       { r.n.specChanged() }
+func (r running) Unmade(service string) string {
+	return r.SetupError(r.n.m.Snapshot().Tenant(service).No)
+}
+func (r running) SetupError(no cluster.ServiceNo) string { return r.n.unmadeWhy(no) }
+func (r running) Retry()                                 { r.n.specChanged() }
 
 func (r running) BeingMade(service string) bool {
 	r.n.mu.Lock()

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"reflect"
 	"slices"
+	"sync"
 
 	"github.com/hanode/hanode/cluster/state"
 )
@@ -22,12 +23,9 @@ func CopyState(st *state.State) *state.State {
 
 // unshare replaces the slices and pointers in the exported fields of v with copies.
 func unshare(v reflect.Value) {
-	if !v.CanSet() {
-		return
-	}
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
+		for _, i := range sharingFields(v.Type()) {
 			unshare(v.Field(i))
 		}
 	case reflect.Pointer:
@@ -47,4 +45,22 @@ func unshare(v reflect.Value) {
 			v.Set(own)
 		}
 	}
+}
+
+var sharingByType sync.Map
+
+// sharingFields lists the exported fields of a struct type that contain a slice or a pointer.
+func sharingFields(t reflect.Type) (fields []int) {
+	if known, ok := sharingByType.Load(t); ok {
+		return known.([]int)
+	}
+	for i := range t.NumField() {
+		f := t.Field(i)
+		kind := f.Type.Kind()
+		if f.IsExported() && (kind == reflect.Slice || kind == reflect.Pointer || kind == reflect.Struct && sharingFields(f.Type) != nil) {
+			fields = append(fields, i)
+		}
+	}
+	sharingByType.Store(t, fields)
+	return fields
 }

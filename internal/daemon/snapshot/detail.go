@@ -68,6 +68,7 @@ func (d *Detail) View() *plan.View {
 // Look returns the evaluation of a service, or false if the service does not exist or was not requested.
 func (d *Detail) Look(no cluster.ServiceNo) (decide.Look, bool) {
 	e, ok := d.services[no]
+	e.look.Outlook.Reasons = slices.Clone(e.look.Outlook.Reasons) // the status edits this list
 	return e.look, ok
 }
 

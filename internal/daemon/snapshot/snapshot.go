@@ -29,7 +29,8 @@ type Source interface {
 
 // News reports the progress of the log on this member.
 type News interface {
-	// Wait calls done now and after each log entry. It returns false if ctx ends before done returns true.
+	// Wait calls done now and after each log entry. It returns false if ctx ends first, or if the member
+	// has stopped, because done may then have judged an empty snapshot.
 	Wait(ctx context.Context, done func() bool) bool
 	// Reached reports whether the log has been applied up to an index.
 	Reached(index uint64) bool
@@ -120,4 +121,14 @@ func (s *Snapshot) peer(n cluster.MemberNo) peer {
 		return peer{age: plan.Never}
 	}
 	return s.peers[n]
+}
+
+// IdleUnless returns at once if busy returns true, and otherwise after the next log entry. It is for workers that
+// pause between their rounds. With News.Wait, they would have the state copied after every entry of a burst.
+func IdleUnless(ctx context.Context, news News, busy func() bool) {
+	calls := 0
+	news.Wait(ctx, func() bool {
+		calls++
+		return calls > 1 || busy()
+	})
 }

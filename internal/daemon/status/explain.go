@@ -28,7 +28,7 @@ func (b *Reporter) Explain(ctx context.Context, target string) (*api.Explanation
 		}
 	}
 	out := &api.Explanation{Target: memberToExplain(st, target)}
-	c := b.Cluster.DetailAll()
+	c := b.Cluster.Detail(out.Target)
 	gone := Forgotten(target, c.State())
 	found := b.explain(c, st, out)
 	tellAside(c.State(), out.Decision, st)

@@ -25,7 +25,7 @@ type Job struct {
 // retryAfter is how long a job waits after a run that was interrupted by accident.
 const retryAfter = time.Minute
 
-// Jobs returns the jobs of a service. It does no I/O, so it can run on the loop.
+// Jobs returns the jobs of a service. It does no I/O.
 func Jobs(st *state.State, v *state.Service, now time.Time) (out []Job) {
 	sv := st.Compiled().Service(v.Name)
 	if sv == nil {

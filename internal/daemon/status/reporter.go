@@ -2,6 +2,8 @@ package status
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -26,7 +28,9 @@ func (b *Reporter) Status(ctx context.Context, q api.StatusQuery) (*api.Status, 
 	}
 	in := b.gather(ctx, c, q.Local)
 	st, outages := in.compose()
-	if !q.Local {
+	if !q.Local && len(outages) > 0 {
+		// A service may have recovered while the peers were asked, and must then not be offered a forced start.
+		outages = outagesOf(b.Cluster.Detail(slices.Collect(maps.Keys(outages))...), st)
 		b.addLastResorts(ctx, st, in.sites, outages)
 	}
 	b.addIncidents(st, runsOf(c.Snapshot), in.peers)
@@ -63,7 +67,7 @@ func (b *Reporter) gather(ctx context.Context, c *snapshot.Detail, onlyLocal boo
 }
 
 func (b *Reporter) serviceHere(st *state.State, s *state.Service) serviceHere {
-	here := serviceHere{recreating: b.Local.BeingMade(s.Name), setupError: b.Local.Unmade(s.Name), lastMove: b.Moves.Last(st, s)}
+	here := serviceHere{recreating: b.Local.BeingMade(s.Name), setupError: b.Local.SetupError(s.No), lastMove: b.Moves.Last(st, s)}
 	if running := b.Local.Service(s.Name); running != nil {
 		report := running.Report(b.Self)
 		here.report = &report

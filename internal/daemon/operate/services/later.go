@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
 // What an operator wants of a service at a time, or for a time.
@@ -83,7 +84,7 @@ func (b *Handlers) avoid(ctx context.Context, r api.ServiceRequest, m moving, p 
 	c := b.Cluster.Snapshot()
 	s := c.State().ServiceByName(r.Service)
 	if s == nil {
-		return nil, api.NoService(r.Service)
+		return nil, cmp.Or(c.Err(), api.NoService(r.Service))
 	}
 	off := c.State().Avoids(s, time.Now().UnixMilli())
 	for _, n := range m.Nodes {
@@ -159,7 +160,7 @@ func (b *Handlers) arrange(ctx context.Context, r api.ServiceRequest, m moving) 
 func (b *Handlers) KeepAppointments(ctx context.Context) {
 	for ctx.Err() == nil {
 		var all []state.Appointment
-		b.News.Wait(ctx, func() bool {
+		snapshot.IdleUnless(ctx, b.News, func() bool {
 			all = b.appointments()
 			return len(all) > 0
 		})

@@ -10,13 +10,13 @@ import (
 
 // awaitRelease waits until no node may use the shared resources of a stopped service, because an operator will then consider its disks free.
 func (b *Handlers) awaitRelease(ctx context.Context, service string, p api.Progress) error {
-	var node string
+	node := "its last active node"
 	var limit time.Duration
 	released := func() bool {
 		c := b.Cluster.Snapshot()
 		s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
 		if s == nil || spec == nil || !s.Stopped || s.Lock.Unclean.Node == 0 {
-			return true
+			return c.Err() == nil
 		}
 		limit = spec.CleanupTime()
 		node = c.State().MemberName(s.Lock.Unclean.Node)

@@ -126,7 +126,15 @@ func renumbers(was, is *cluster.ServiceSpec, from int) bool {
 
 // announceMoves says where the running services go whose active node the next spec removes from their list.
 func (b *Handlers) announceMoves(next *cluster.Spec) (moves []plannedMove) {
-	c := b.Cluster.DetailAll()
+	var leaving []string
+	st := b.Cluster.Snapshot().State()
+	for i := range st.Services {
+		s := &st.Services[i]
+		if is := next.Service(s.Name); is != nil && !slices.Contains(is.Nodes, st.MemberName(s.Lock.Holder.Node)) {
+			leaving = append(leaving, s.Name)
+		}
+	}
+	c := b.Cluster.Detail(leaving...)
 	view := c.View()
 	for i := range c.State().Services {
 		s := &c.State().Services[i]
