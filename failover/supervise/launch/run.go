@@ -175,3 +175,6 @@ func Simulate(run func(context.Context, Program) (Result, error)) (restore func(
 	simulated.Store(&run)
 	return func() { simulated.Store(nil) }
 }
+
+// Simulated reports whether Simulate has replaced Run. Start fails then.
+func Simulated() bool { return simulated.Load() != nil }

@@ -19,6 +19,9 @@ import (
 // runChild runs a stage of the sandbox in a cgroup of its own, and returns when none of its processes is left. When ctx ends, the
 // child is asked to stop, and is killed after grace. The error is then the cause of ctx.
 func (b *Runner) runChild(ctx context.Context, r *run, stage string, input any, grace time.Duration) (*sandbox.Result, error) {
+	if launch.Simulated() {
+		return runSimulated(ctx, r, input)
+	}
 	parent, err := b.cgroups.Group("@job-" + r.id) // no service can have this name
 	if err != nil {
 		return nil, err
@@ -90,4 +93,12 @@ func (b *Runner) runChild(ctx context.Context, r *run, stage string, input any, 
 		err = fmt.Errorf("the process that runs the %s was killed", r.Kind)
 	}
 	return result, cmp.Or(cause, err)
+}
+
+// runSimulated replaces the child with a simulated program that is named after the kind of job.
+func runSimulated(ctx context.Context, r *run, input any) (*sandbox.Result, error) {
+	text, _ := json.Marshal(input)
+	exit, err := launch.Run(ctx, launch.Program{Argv: []string{string(r.Kind)}, Input: text})
+	_, _ = r.output.Write(exit.Output)
+	return &sandbox.Result{Passed: exit.Code == 0, Reason: fmt.Sprint("exit status ", exit.Code)}, cmp.Or(context.Cause(ctx), err)
 }

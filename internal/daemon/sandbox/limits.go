@@ -16,6 +16,7 @@ import (
 	godbus "github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/mounts"
 )
 
@@ -269,6 +270,9 @@ func removeCgroup(dir string) {
 
 // Sweep removes the cgroups of sandboxes whose owner was killed.
 func Sweep() {
+	if launch.Simulated() {
+		return
+	}
 	own, _ := cgroupsOf("self")
 	for _, dir := range []string{own[""], own["memory"], own["pids"], own["cpu"], nearestWithMemory(own[""])} {
 		parent, err := lockDir(dir, unix.LOCK_EX|unix.LOCK_NB)

@@ -36,6 +36,7 @@ import (
 	"github.com/hanode/hanode/internal/base/sockets"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/node"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/volume"
@@ -166,7 +167,7 @@ func (w *World) Arbiter(name string) (*Machine, string) {
 	w.Helper()
 	m := w.newMachine(name)
 	m.open = m.openArbiter
-	at := netip.AddrPortFrom(m.Addr, member.DefaultPort)
+	at := netip.AddrPortFrom(m.Addr, membership.DefaultPort)
 	token, err := arbiter.Add(m.StateDir, arbiter.Seat{Name: name, Listen: at, Expires: time.Now().Add(time.Hour)}, at.String())
 	w.Must(err)
 	m.Start()

@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/node"
 	"github.com/hanode/hanode/netid/vip"
 )
@@ -68,7 +69,7 @@ func (w *World) newMachine(name string) *Machine {
 	if m.open = m.openNode; roleOf(name) == cluster.RoleWitness {
 		m.open = m.openWitness
 	}
-	m.Client = api.Forward(name, func(ctx context.Context) (net.Conn, error) { return w.net.Dial(ctx, net.Dialer{}, m.socket()) })
+	m.Client = m.ClientAs(0)
 	w.machines = append(w.machines, m)
 	return m
 }
@@ -178,7 +179,7 @@ func (m *Machine) openWitness() (func(context.Context) error, error) {
 
 func (m *Machine) openArbiter() (func(context.Context) error, error) {
 	s := arbiter.NewServer(m.StateDir, m.log)
-	at := netip.AddrPortFrom(m.Addr, member.DefaultPort)
+	at := netip.AddrPortFrom(m.Addr, membership.DefaultPort)
 	endpoint, err := link.Listen(link.Config{Listen: []netip.AddrPort{at}, Log: m.log, Other: s.Accept})
 	return func(ctx context.Context) error {
 		defer s.Close()
@@ -221,4 +222,15 @@ func (m *Machine) Status() *api.Status {
 func (m *Machine) Service(name string) *api.Service {
 	m.w.Helper()
 	return cmp.Or(m.Status().Service(name), new(api.Service))
+}
+
+// ClientAs returns a client on the API socket for a user who is in no other group than their own.
+func (m *Machine) ClientAs(uid uint32) *api.Client {
+	return api.Forward(m.Name, func(ctx context.Context) (net.Conn, error) {
+		c, err := m.w.net.Dial(ctx, net.Dialer{}, m.socket())
+		if err == nil {
+			c.(*conn).uid = uid
+		}
+		return c, err
+	})
 }

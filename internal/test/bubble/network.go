@@ -164,6 +164,7 @@ type conn struct {
 	n     *network
 	local netip.AddrPort
 	peer  *conn
+	uid   uint32
 
 	ready    sync.Cond // on n.mu, which guards the rest
 	unread   [][]byte
@@ -254,8 +255,8 @@ func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 func (c *conn) LocalAddr() net.Addr              { return net.TCPAddrFromAddrPort(c.local) }
 func (c *conn) RemoteAddr() net.Addr             { return c.peer.LocalAddr() }
 
-// PeerCredentials makes every client of the API socket root.
-func (c *conn) PeerCredentials() *unix.Ucred { return new(unix.Ucred) }
+// PeerCredentials replaces SO_PEERCRED.
+func (c *conn) PeerCredentials() *unix.Ucred { return &unix.Ucred{Uid: c.peer.uid, Gid: c.peer.uid} }
 
 func (c *conn) ReadMsgUnix(b, _ []byte) (n, oobn, flags int, from *net.UnixAddr, err error) {
 	n, err = c.Read(b)

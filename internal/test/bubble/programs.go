@@ -30,7 +30,7 @@ func (w *World) locked(f func()) {
 type Call struct {
 	Context context.Context
 	Node    string
-	Name    string // the last word of its command line
+	Name    string // the last word of its command line, or "drill" or "backup"
 	Env     []string
 	Input   string
 }

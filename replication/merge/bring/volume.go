@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/merge"
 )
@@ -22,13 +23,14 @@ type volume struct {
 }
 
 // OpenMount opens the directory at which a volume is mounted, and refuses any other.
+// Nothing is mounted in simulated time, so such tests merge into the bare directory.
 func OpenMount(path string) (int, error) {
 	fd, err := unix.Open(path, dirFlags&^unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return -1, fmt.Errorf("cannot open %s: %w", path, err)
 	}
 	var fs unix.Statfs_t
-	if err := unix.Fstatfs(fd, &fs); err != nil || fs.Type != unix.FUSE_SUPER_MAGIC {
+	if err := unix.Fstatfs(fd, &fs); err != nil || fs.Type != unix.FUSE_SUPER_MAGIC && !boottime.Simulated() {
 		unix.Close(fd)
 		return -1, fmt.Errorf("the volume is not mounted at %s", path)
 	}

@@ -1,12 +1,14 @@
 package sites
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/sockets"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
 )
@@ -114,7 +116,7 @@ func (w *linkWatch) portOpen(node string, addrs []string) bool {
 	go func() {
 		open := false
 		for _, a := range addrs {
-			if c, err := net.DialTimeout("tcp", a, probeTimeout); err == nil {
+			if c, err := sockets.DialTCP(context.Background(), net.Dialer{Timeout: probeTimeout}, a); err == nil {
 				open = true
 				c.Close()
 				break
