@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // agentsVar names the agents that are tested with their real programs, separated by commas, or says all.
@@ -60,8 +61,12 @@ func (o *office) unpacks(pkg string) {
 
 func needAgents(t *testing.T, name string, programs ...string) {
 	t.Helper()
-	if wanted := strings.Split(os.Getenv(agentsVar), ","); wanted[0] != "all" && !slices.Contains(wanted, name) || os.Getenv("HANODE_DEBS") == "" {
+	wanted := strings.Split(os.Getenv(agentsVar), ",")
+	if wanted[0] == "" || os.Getenv("HANODE_DEBS") == "" {
 		t.Skip("takes some minutes: make test-agents")
+	}
+	if wanted[0] != "all" && !slices.Contains(wanted, name) {
+		t.Skip(tier.NotSelected)
 	}
 	for _, p := range programs {
 		if !isProgram(p) {

@@ -56,7 +56,9 @@ func TestAReleasedClusterGetsAnArchive(t *testing.T) {
 	servesAndWrites(nodeB, "mixed")
 	runs(nodeA, next)
 	runs(witnessHost, next)
-	o.tells(nodeA, "hanode apply --yes db.hcl", api.ExitUsage, "upgrade finish")
+	if _, exit := o.sh(nodeA, "bin/hanode rewind mark --help | grep -q 'rewind mark'"); exit != 0 { // the release has no archives
+		o.tells(nodeA, "hanode apply --yes db.hcl", api.ExitUsage, "upgrade finish")
+	}
 	servesAndWrites(nodeA, "upgraded")
 	runs(nodeB, old)
 	servesAndWrites(nodeB, "downgraded")

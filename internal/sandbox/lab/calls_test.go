@@ -13,6 +13,7 @@ type lines struct{ *testing.T }
 func (l lines) Write(b []byte) (int, error) { l.Logf("%s", b); return len(b), nil }
 
 func TestTenThousandCallsAreKeptWhateverDies(t *testing.T) {
+	onlyInLongSuite(t)
 	alongside(t)
 	dir := programs(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

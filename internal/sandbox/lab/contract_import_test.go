@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // playImport serves what a pair of keepalived has served: an address without the length of its network, a check, and a program that is told.
@@ -35,11 +37,11 @@ vrrp_instance OLD {
 		out, _ := p.shell(client, "timeout 1 bash -c '</dev/tcp/%s/9' 2>&1", address)
 		return strings.Contains(out, "refused") // by the host that has the address
 	}
-	p.until("the address of before answers", 10*time.Second, answers)
+	p.until("the address of before answers", tier.Timeout(10*time.Second), answers)
 	p.prints(nodeA, nil, "wait", "old", "--for", "protected", "--timeout", "20s") // b reports its readiness after its own check
 	p.prints(nodeA, []string{"old is active on b"}, "switchover", "old", "--yes")
-	p.until("the address answers from the other node", 10*time.Second, answers)
-	p.until("the program was told of both", 10*time.Second, func() bool {
+	p.until("the address answers from the other node", tier.Timeout(10*time.Second), answers)
+	p.until("the program was told of both", tier.Timeout(10*time.Second), func() bool {
 		return strings.Contains(p.read("told-a"), "INSTANCE OLD BACKUP") && strings.Contains(p.read("told-b"), "INSTANCE OLD MASTER")
 	})
 	p.restore("old")

@@ -2,6 +2,8 @@ package lab
 
 import (
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // playAvoid keeps the service off its active for a time: it leaves, and nothing brings it back.
@@ -18,7 +20,7 @@ func playAvoid(p *play) {
 
 // playAppointment arranges a switchover. The daemon that was told of it, and which is its target, is killed before the time comes.
 func playAppointment(p *play) {
-	at := time.Now().Add(3 * time.Second).Format("15:04:05")
+	at := time.Now().Add(tier.Timed(3*time.Second, 8*time.Second)).Format("15:04:05")
 	p.prints(p.standby, []string{"will be switched over to " + p.standby}, "switchover", serviceName, "--at", at, "--yes", "--reason", "new kernel")
 	p.prints(p.active, []string{"planned", "switchover to " + p.standby, "new kernel"}, "status")
 	p.killDaemon(p.standby)

@@ -92,7 +92,7 @@ func playHooks(p *play) {
 	p.applyWith("  on_failure {", hooks.String()+"\n  on_failure {")
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	p.must(p.host(p.active).Die(p.ctx))
-	p.servedBy(p.standby, p.begin, generous)
+	p.servedBy(p.standby, p.begin, takeoverTimeout())
 	on := "hooks-" + p.standby
 	var want string
 	for _, at := range []string{"before-failover", "before-announce", "after-announce", "before-start", "after-start", "after-failover"} {
@@ -143,7 +143,7 @@ func playPriority(p *play) {
 	p.serviceIs(p.active, "batch", "active", p.standby, 30*time.Second)
 	began := probe.Now()
 	p.must(p.host(p.active).Die(p.ctx))
-	p.servedBy(p.standby, began, generous)
+	p.servedBy(p.standby, began, takeoverTimeout())
 	p.serviceIs(p.standby, "batch", "failed", "", 30*time.Second)
 	p.until("it says why", 30*time.Second, func() bool {
 		return strings.Contains(p.prints(p.standby, nil, "explain", "batch"), p.standby+" has no spare capacity")

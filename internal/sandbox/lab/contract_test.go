@@ -173,7 +173,7 @@ func playRestore(p *play) {
 	p.until("the restored state", 30*time.Second, func() bool { return p.ask(nodeB).epoch() > epoch })
 	p.check(p.ask(nodeB).active() == "", "a restored service runs although nobody has said that its old active is off")
 	p.prints(nodeB, []string{"active on " + nodeB}, "service", "start", serviceName, "--yes")
-	p.servedBy(nodeB, p.begin, generous)
+	p.servedBy(nodeB, p.begin, takeoverTimeout())
 	p.check(p.ask(nodeB).epoch() > epoch+1<<32-1, "the epoch was %d and is %d", epoch, p.ask(nodeB).epoch())
 	// An old member that comes back has no part in it: it belongs to another cluster.
 	p.must(p.revive(p.ctx, nodeA))

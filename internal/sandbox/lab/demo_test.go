@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func fakeConfig(t *testing.T, faults ...string) Config {
 	t.Helper()
+	tier.Timing(t) // the verdicts of the demo and the benchmark are bounds on real time
 	self := testSelf(t)
 	if world.Privileged(self) != world.Full {
 		t.Skip("needs root: the kernel refuses new namespaces to this user")

@@ -207,6 +207,7 @@ func forecastOffice(t *testing.T, within time.Duration) *office {
 }
 
 func TestAForecastComesFromTheMeasuredStopsAndStarts(t *testing.T) {
+	onlyInLongSuite(t)
 	o := forecastOffice(t, 5*time.Minute)
 	o.addsService(slowWeb)
 	const switchover = "hanode switchover slow"

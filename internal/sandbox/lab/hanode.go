@@ -28,7 +28,7 @@ type product struct {
 	bed             *bed
 	hanode, witness string // binaries
 	profile         string
-	fastLease       string                     // replaces the lease of the profile fast; "": the profile's own
+	lease           time.Duration              // replaces the lease of the profile, unless it is 0
 	daemons         map[string]int             // pid of the daemon within its host
 	started         map[string]time.Time       // when it was started
 	slowDisks       bool                       // the Raft logs' disks can be made slow, by the file slowDisk(host)
@@ -245,8 +245,8 @@ func (p *product) spec() string {
 		max = 1000
 	}
 	lease := ""
-	if p.profile == "fast" && p.fastLease != "" {
-		lease = fmt.Sprintf("  lease         = %q\n", p.fastLease)
+	if p.lease != 0 {
+		lease = fmt.Sprintf("  lease         = %q\n", p.lease)
 	}
 	return p.ledger.spec(p.bed.self) + fmt.Sprintf(`cluster {
   profile       = %q

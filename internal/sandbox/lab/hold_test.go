@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // holdCommand is a client that holds one connection with the service and says when it ends: "idle" waits for an answer that it has not asked for,
@@ -96,7 +97,7 @@ func connections() []situation {
 			p.Logf("%s: %v after the death, %v after the service answered again: %s", how, at.Sub(died), at.Sub(died.Add(f.Outage)), why)
 			p.check(strings.Contains(why, "reset"), "the client hears %q, want a reset", why)
 			p.check(at.Sub(died) > f.Outage/2, "the %s client heard %v after the death: from the dead, not from who took over after %v", how, at.Sub(died), f.Outage)
-			p.check(at.Sub(died) < f.Outage+2*time.Second, "the %s client heard only after %v; the service answered after %v", how, at.Sub(died), f.Outage)
+			tier.AtMost(p, "the reset of the "+how+" client", at.Sub(died), f.Outage+2*time.Second)
 		}
 		p.until("the time line says so", 30*time.Second, func() bool {
 			out, err := p.command(p.ctx, p.standby, "explain", serviceName)

@@ -32,6 +32,7 @@ service "site" {
 
 // TestAHungNginxFailsOverWithoutItsStopTimeout logs the outage. It asserts only a generous bound, because it shares the machine.
 func TestAHungNginxFailsOverWithoutItsStopTimeout(t *testing.T) {
+	onlyInLongSuite(t)
 	if _, err := exec.LookPath("/usr/sbin/nginx"); err != nil {
 		t.Skip("needs nginx")
 	}

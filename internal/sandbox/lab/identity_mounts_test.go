@@ -133,12 +133,12 @@ func (c mountingClient) movesAllTo(node string) {
 
 // The servers are set up as the examples nfs and samba say.
 func TestIdentityOfFileServersKeepsMountsOpenFilesAndLocks(t *testing.T) {
+	o := identityOffice(t, "mounts")
 	for _, program := range []string{"qemu-system-x86_64", "busybox", "cc"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("needs " + program)
 		}
 	}
-	o := identityOffice(t, "mounts")
 	nfs, samba := examples.Find("nfs"), examples.Find("samba")
 	o.setsUp(nfs, "nfs-ganesha-vfs")
 	o.setsUp(samba, "samba")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // identityVar selects the scenarios of make test-identity: all, or some of gateway, cloud and mounts, separated by commas.
@@ -22,8 +23,12 @@ const identityWait = 3 * time.Minute
 // identityOffice starts two nodes and a witness for a scenario, or skips the test.
 func identityOffice(t *testing.T, scenario string) *office {
 	t.Helper()
-	if wanted := strings.Split(os.Getenv(identityVar), ","); os.Getenv("HANODE_DEBS") == "" || wanted[0] != "all" && !slices.Contains(wanted, scenario) {
+	wanted := strings.Split(os.Getenv(identityVar), ",")
+	if wanted[0] == "" || os.Getenv("HANODE_DEBS") == "" {
 		t.Skip("downloads packages and takes some minutes: make test-identity")
+	}
+	if wanted[0] != "all" && !slices.Contains(wanted, scenario) {
+		t.Skip(tier.NotSelected)
 	}
 	alongside(t)
 	bin := programs(t)

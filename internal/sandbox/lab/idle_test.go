@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestWhatAProcessTakesIsReadFromTheKernel(t *testing.T) {
@@ -15,7 +17,7 @@ func TestWhatAProcessTakesIsReadFromTheKernel(t *testing.T) {
 		t.Fatal(err)
 	}
 	var after usageOf
-	for end := time.Now().Add(10 * time.Second); after.cpu < before.cpu+0.05; { // this very loop is what it takes
+	for end := time.Now().Add(tier.Hang); after.cpu < before.cpu+0.05; { // this very loop is what it takes
 		if after, err = takenBy(dir); err != nil {
 			t.Fatal(err)
 		}

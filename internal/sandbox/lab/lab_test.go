@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/sandbox/demoapp"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -63,6 +64,7 @@ func testSelf(t *testing.T) []string {
 // hotBed is a bed with the service running on both nodes, its address at a, and probes that get answers.
 func hotBed(t *testing.T) (*bed, context.Context) {
 	t.Helper()
+	tier.Cluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	if world.Privileged(testSelf(t)) == world.Nothing {
@@ -122,7 +124,7 @@ func must(t *testing.T, err error) {
 // finding waits d and judges what happened since the fault.
 func (b *bed) finding(t *testing.T, ctx context.Context, w probe.Window, d time.Duration) probe.Finding {
 	t.Helper()
-	must(t, sleep(ctx, d))
+	must(t, sleep(ctx, tier.Timed(d, d+time.Second)))
 	must(t, b.settled(ctx, probe.Now()))
 	f := b.judge(w)
 	t.Logf("%+v", f)
@@ -139,9 +141,20 @@ func answeredSince(b *bed, since cluster.Instant) (n int) {
 	return n
 }
 
+// serving reports whether the client still gets answers at the end of a finding. Only the timing suite limits how old
+// the last answer may be. The other tiers wait for the next one.
+func (b *bed) serving(ctx context.Context, f probe.Finding) bool {
+	if f.Served() || tier.IsTiming() {
+		return f.Served()
+	}
+	_, err := b.coll.Await(ctx, client, probe.Now(), func(r probe.Record) bool { return r.Node == f.After })
+	return err == nil
+}
+
+// between checks that a period was noticed, and in the timing suite that it was measured accurately.
 func between(t *testing.T, what string, got, lo, hi time.Duration) {
 	t.Helper()
-	if got < lo || got > hi {
+	if (got > 0) != (lo > 0) || tier.IsTiming() && (got < lo || got > hi) {
 		t.Errorf("%s is %v, want %v to %v", what, got, lo, hi)
 	}
 }
@@ -154,7 +167,7 @@ func TestAnOutageOfKnownLengthIsMeasuredAsSuchAndADualActiveOneToo(t *testing.T)
 	must(t, sleep(ctx, 400*time.Millisecond))
 	b.move(t, ctx, "", nodeB)
 	f := b.finding(t, ctx, probe.Window{Fault: t0}, 300*time.Millisecond)
-	if !f.Moved || f.Before != nodeA || f.After != nodeB || !f.Served() {
+	if !f.Moved || f.Before != nodeA || f.After != nodeB || !b.serving(ctx, f) {
 		t.Errorf("the move from a to b was not seen: %+v", f)
 	}
 	between(t, "the outage", f.Outage, 400*time.Millisecond, 1200*time.Millisecond)
@@ -164,11 +177,11 @@ func TestAnOutageOfKnownLengthIsMeasuredAsSuchAndADualActiveOneToo(t *testing.T)
 	// The client that resolves sees only one of two actives; the pinned ones see both.
 	t1 := probe.Now()
 	must(t, b.world.Host(nodeA).AddAddr(ctx, "eth0", vipNet))
-	must(t, sleep(ctx, 500*time.Millisecond))
+	must(t, sleep(ctx, tier.Timed(500*time.Millisecond, 3*time.Second)))
 	must(t, b.world.Host(nodeA).DelAddr(ctx, "eth0", vipNet))
 	f = b.finding(t, ctx, probe.Window{Fault: t1}, 300*time.Millisecond)
 	between(t, "the time with two actives", f.Dual, 400*time.Millisecond, 1100*time.Millisecond)
-	if f.Moved || f.Gap > 500*time.Millisecond {
+	if f.Moved || tier.IsTiming() && f.Gap > 500*time.Millisecond {
 		t.Errorf("the resolving client was disturbed: %+v", f)
 	}
 }
@@ -246,7 +259,7 @@ func TestAHostFreezesThawsDiesAndComesBackWithItsDisk(t *testing.T) {
 	must(t, a.Thaw(ctx))
 	f := b.finding(t, ctx, probe.Window{Fault: t0}, 300*time.Millisecond)
 	between(t, "the gap of a frozen host", f.Gap, 200*time.Millisecond, 1200*time.Millisecond)
-	if !f.Served() || f.Moved {
+	if !b.serving(ctx, f) || f.Moved {
 		t.Errorf("the thawed host does not serve: %+v", f)
 	}
 
@@ -292,6 +305,7 @@ func TestAHostFreezesThawsDiesAndComesBackWithItsDisk(t *testing.T) {
 }
 
 func TestALabThatIsKilledLeavesNoProcessBehind(t *testing.T) {
+	tier.Cluster(t)
 	if world.Privileged(testSelf(t)) == world.Nothing {
 		t.Skip("needs root: the kernel refuses new namespaces to this user")
 	}
@@ -343,6 +357,11 @@ func TestALabThatIsKilledLeavesNoProcessBehind(t *testing.T) {
 
 // The lab is to run for whoever has cloned the tree and has no rights.
 func TestTheLabMeasuresForAUserWithoutRights(t *testing.T) {
+	tier.Cluster(t)
+	if os.Getenv("LAB_USER_HELPER") != "" {
+		measureWithoutRights(t)
+		return
+	}
 	if os.Getuid() != 0 {
 		t.Skip("needs root: to become the user nobody (as another user the other tests show the same)")
 	}
@@ -354,7 +373,7 @@ func TestTheLabMeasuresForAUserWithoutRights(t *testing.T) {
 	bin, err := os.ReadFile(testSelf(t)[0])
 	must(t, err)
 	must(t, os.WriteFile(exe, bin, 0o755))
-	cmd := exec.Command(exe, "-test.run", "^TestHelperUserWithoutRights$", "-test.v")
+	cmd := exec.Command(exe, "-test.run", "^"+t.Name()+"$", "-test.v")
 	cmd.Dir, cmd.Env = "/", append(os.Environ(), "LAB_USER_HELPER=1", "TMPDIR=/tmp", "HOME=/")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()
@@ -367,10 +386,7 @@ func TestTheLabMeasuresForAUserWithoutRights(t *testing.T) {
 	t.Logf("%s", out)
 }
 
-func TestHelperUserWithoutRights(t *testing.T) {
-	if os.Getenv("LAB_USER_HELPER") == "" {
-		t.Skip("only for TestTheLabMeasuresForAUserWithoutRights")
-	}
+func measureWithoutRights(t *testing.T) {
 	switch world.Privileged(testSelf(t)) {
 	case world.Full:
 		t.Fatal("uid 65534 is root?")
@@ -396,7 +412,7 @@ func TestHelperUserWithoutRights(t *testing.T) {
 	t1 := probe.Now()
 	must(t, b.settled(ctx, t1.Add(300*time.Millisecond)))
 	must(t, b.world.Host(nodeB).Thaw(ctx))
-	if f := b.finding(t, ctx, probe.Window{Fault: t1}, 300*time.Millisecond); !f.Served() || f.Gap < 250*time.Millisecond {
+	if f := b.finding(t, ctx, probe.Window{Fault: t1}, 300*time.Millisecond); !b.serving(ctx, f) || f.Gap < 250*time.Millisecond {
 		t.Errorf("frozen by SIGSTOP and continued: %+v", f)
 	}
 	must(t, b.world.Isolate(ctx, nodeB))

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 const (
@@ -76,6 +77,7 @@ func (e *eyes) look(s sight) {
 	e.listen()
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	limit := tier.Timed(mayBeSilent+300*time.Millisecond, 30*time.Second)
 	was := e.last[s.host]
 	e.last[s.host] = s
 	for _, x := range e.trials {
@@ -86,7 +88,7 @@ func (e *eyes) look(s sight) {
 			}
 			silent := time.Since(s.at)
 			silent = probe.Now().Sub(e.heard[sv.Name]) - silent // when it was asked
-			if good := sv.State == api.StateActive || sv.Protection == api.Protected; good && sv.State != api.StateStopped && silent > mayBeSilent+300*time.Millisecond {
+			if good := sv.State == api.StateActive || sv.Protection == api.Protected; good && sv.State != api.StateStopped && silent > limit {
 				if before := was.service(sv.Name); before == nil || before.State != api.StateActive && before.Protection != api.Protected {
 					continue // a node that was given it this moment has not spoken yet
 				}

@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/internal/sandbox/demoapp"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // lane is one service with a network of its own, so that what happens to it happens to nobody else.
@@ -355,7 +356,7 @@ func (f *field) repair(ctx context.Context) error {
 			}
 		}
 		_ = f.prod.signalDaemon(ctx, host, syscall.SIGKILL) // it may have ended
-		waiting, cancel := context.WithTimeout(ctx, 5*time.Second)
+		waiting, cancel := context.WithTimeout(ctx, tier.Timeout(5*time.Second))
 		_, _ = h.Wait(waiting, f.prod.daemons[host])
 		cancel()
 		errs = append(errs, f.prod.startDaemon(ctx, host))

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // both stands for both nodes.
@@ -85,7 +87,7 @@ func (x *trial) each(host string, sig syscall.Signal, word string) int {
 
 // killed ends the service's program, as somebody does who has mistaken it for another.
 func (x *trial) killed(host string) {
-	for end := time.Now().Add(5 * time.Second); x.program(host, syscall.SIGKILL) == 0; x.wait(50 * time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(5 * time.Second)); x.program(host, syscall.SIGKILL) == 0; x.wait(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			x.must(fmt.Errorf("the program does not run on %s", host))
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // mishapsVariable set to "all" plays the slow rows, too, and those that concern all services.
@@ -226,7 +227,7 @@ func (x *trial) shows(w screen) {
 	}
 	from := time.Now()
 	var lacks string
-	for end := from.Add(w.within); ; x.wait(100 * time.Millisecond) {
+	for end := from.Add(tier.Timed(w.within, max(w.within, time.Minute))); ; x.wait(100 * time.Millisecond) {
 		if lacks = x.lacks(w, from); lacks == "" {
 			break
 		}
@@ -279,7 +280,7 @@ func oneOf(wanted, word string) bool {
 
 // monitored asks as a plug-in for monitoring does.
 func (x *trial) monitored(protection string) {
-	for end := time.Now().Add(3 * time.Second); ; x.wait(200 * time.Millisecond) { // what is down may just be tried again
+	for end := time.Now().Add(tier.Timed(3*time.Second, 30*time.Second)); ; x.wait(200 * time.Millisecond) { // what is down may just be tried again
 		out, err := x.prod.command(x.ctx, x.prod.askable()[0], "status", "--nagios")
 		if err != nil {
 			out = []byte(err.Error())

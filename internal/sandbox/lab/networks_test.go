@@ -53,6 +53,7 @@ func (o *office) reaches(from, to, at string) {
 
 // Nodes, witness and second site are behind three NATs. The node of lyon has the same private address as a.
 func TestNodesWitnessAndSitesBehindNAT(t *testing.T) {
+	onlyInLongSuite(t)
 	alongside(t)
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("needs nft")
@@ -116,6 +117,7 @@ func (o *office) renumber(host, to string) {
 }
 
 func TestAClusterWithASecondSiteMovesToNewAddresses(t *testing.T) {
+	onlyInLongSuite(t)
 	o := twoOffices(t)
 	o.linksAndShares()
 	o.renumber(lyon, "10.0.0.14")

@@ -201,7 +201,7 @@ while began=$(date +%%s); [ $began -lt %d ]; do n=$((n+1))
   { echo 'begin;'; for i in $(seq 50); do echo "insert into t values ($n, $i, '$pad');"; done; echo "update total set n = $n; commit;"; } | %s >/dev/null
   echo $began $(date +%%s)
 done`, first+seconds, db.client)))
-			for _, offset := range rand.New(rand.NewPCG(uint64(first), 0)).Perm(int(seconds))[:points] {
+			for _, offset := range rand.New(rand.NewPCG(1, 0)).Perm(int(seconds))[:points] {
 				at := first + int64(offset)
 				var before [2]int // transactions that began, and that were acknowledged
 				for i, field := range log {

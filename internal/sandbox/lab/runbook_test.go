@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // TestTheRunbookIsRightWordForWord plays the guides and troubleshooting pages on bare hosts: it makes the fault, and then does what the page says, in its order. What
@@ -370,12 +372,12 @@ func console(r *reader) {
 	open := r.left[0]
 	r.left = r.left[1:]
 	r.types(machine, "export BROWSER=/bin/true XDG_RUNTIME_DIR=/run; (setsid "+open.line+" >web.log 2>&1 &)")
-	r.sees(machine, "cat web.log", "works once", 10*time.Second)
+	r.sees(machine, "cat web.log", "works once", tier.Timeout(10*time.Second))
 	order := r.looksIn(machine, "XDG_RUNTIME_DIR=/run hanode web login", "alice")
 	order("do=pause&service=web&for=1m")
-	r.sees(nodeB, "hanode events -n 30", "alice (web)", 10*time.Second)
+	r.sees(nodeB, "hanode events -n 30", "alice (web)", tier.Timeout(10*time.Second))
 	order("do=resume&service=web")
-	r.sees(nodeB, "hanode status", "PROTECTED", 10*time.Second)
+	r.sees(nodeB, "hanode status", "PROTECTED", tier.Timeout(10*time.Second))
 	r.types(machine, "kill $(pgrep -x -f '"+open.line+"')")
 
 	_, exit := r.sh(nodeA, "getent group hanode")
@@ -398,7 +400,7 @@ func (r *reader) looksIn(host, login, who string) (order func(form string)) {
 	url := strings.TrimSpace(r.types(host, login))
 	site, code, _ := strings.Cut(url, "/login?code=")
 	cookie := strings.TrimSpace(r.types(host, "curl -sS -D - -o /dev/null --noproxy '*' -d code="+code+" "+site+"/login | sed -n 's/^Set-Cookie: \\([^;]*\\).*/\\1/p'"))
-	page := r.sees(host, "curl -sS -L --noproxy '*' -H 'Cookie: "+cookie+"' "+site+"/", "PROTECTED", 10*time.Second)
+	page := r.sees(host, "curl -sS -L --noproxy '*' -H 'Cookie: "+cookie+"' "+site+"/", "PROTECTED", tier.Timeout(10*time.Second))
 	if !strings.Contains(page, "automatic failover to") || !strings.Contains(page, who) {
 		r.Errorf("%s sees\n%s", who, page)
 	}

@@ -45,6 +45,7 @@ func (p *play) factsOf(host string) []byte {
 // TestTheScreensOfTheDocumentAreThosePrinted lets every fault of the demonstration happen and, before it is healed, types on a node that is well what somebody
 // types who was paged. What is printed must be what docs/troubleshooting/reading-status.md and testdata/screens.md show, but for the numbers, and must say what the clients and the events say.
 func TestTheScreensOfTheDocumentAreThosePrinted(t *testing.T) {
+	onlyInLongSuite(t)
 	alongside(t)
 	s := &stage{t: t, dir: programs(t)}
 	defer s.close()
@@ -114,7 +115,7 @@ func (p *play) screens(f Fault) (shown string, facts []byte) {
 	if !f.Moves {
 		on = p.active
 	} else {
-		p.servedBy(p.standby, p.begin, generous)
+		p.servedBy(p.standby, p.begin, takeoverTimeout())
 	}
 	p.wait(f.Watch)
 	silent := ""

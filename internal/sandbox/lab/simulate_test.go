@@ -90,7 +90,7 @@ func openForSimulation(t *testing.T, volume bool, probeEvery time.Duration) (*pl
 		t.Skip("run by: make test-simulate")
 	}
 	p := openCluster(t, time.Hour, func(p *product) {
-		p.profile, p.fastLease, p.volume, p.bed.every = cmp.Or(os.Getenv("HANODE_SIMULATE_PROFILE"), "fast"), "", volume, probeEvery
+		p.profile, p.lease, p.volume, p.bed.every = cmp.Or(os.Getenv("HANODE_SIMULATE_PROFILE"), "fast"), 0, volume, probeEvery
 	})
 	p.start()
 	return p, runs
@@ -170,7 +170,7 @@ func TestSimulatePredictsTheOutage(t *testing.T) {
 	for range runs {
 		p.start()
 		p.must(p.host(p.active).Die(p.ctx))
-		p.servedBy(p.standby, p.begin, generous)
+		p.servedBy(p.standby, p.begin, takeoverTimeout())
 		outages = append(outages, p.view(p.begin, probe.Now()).Outage)
 		p.must(p.heal())
 	}

@@ -7,6 +7,7 @@ import (
 
 // A node that starts without quorum has not applied its log, and so does not know its guests yet.
 func TestASiteWithoutQuorumIsNotSaidToHaveEndedTheLink(t *testing.T) {
+	onlyInLongSuite(t)
 	o := twoOffices(t)
 	o.linksAndShares()
 	o.switchesOff(parisHosts...)

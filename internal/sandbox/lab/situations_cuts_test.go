@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // cuts are the rows c, d and g: the network fails between some of the members.
@@ -17,25 +18,25 @@ func cuts() []situation {
 			p.must(p.bed.world.Cut(p.ctx, nodeA, nodeB))
 			p.until("the witness leads", 30*time.Second, func() bool { return p.ask(p.active).Cluster.Leader == witnessHost })
 			p.orders(p.active)
-			p.wait(time.Second)
+			p.outlastLease()
 			p.undisturbed(p.begin)
 		}},
 		{name: "c: the nodes are cut from each other, the active leads", play: func(p *play) {
 			p.lead(p.active)
 			p.must(p.bed.world.Cut(p.ctx, nodeA, nodeB))
-			p.wait(time.Second)
+			p.outlastLease()
 			p.undisturbed(p.begin)
 		}},
 		{name: "c: the active is cut from the witness, which leads", play: func(p *play) {
 			p.lead(witnessHost)
 			p.must(p.bed.world.Cut(p.ctx, p.active, witnessHost))
-			p.wait(time.Second)
+			p.outlastLease()
 			p.orders(p.active) // by way of the standby
 			p.undisturbed(p.begin)
 		}},
 		{name: "c: the standby is cut from the witness", play: func(p *play) {
 			p.must(p.bed.world.Cut(p.ctx, p.standby, witnessHost))
-			p.wait(time.Second)
+			p.outlastLease()
 			p.undisturbed(p.begin)
 		}},
 		{name: "d: the active is isolated from all", moves: true, play: isolated},
@@ -106,10 +107,10 @@ func amongMembers(r world.Rule) []world.Rule {
 // orders checks that a member still gets something committed.
 func (p *play) orders(host string) {
 	p.Helper()
-	began := time.Now()
-	_, err := p.command(p.ctx, host, "pause", serviceName, "--for", "1m", "--yes", "--timeout", "5s")
+	began, timeout := time.Now(), tier.Timeout(5*time.Second).String()
+	_, err := p.command(p.ctx, host, "pause", serviceName, "--for", "1m", "--yes", "--timeout", timeout)
 	p.must(err)
-	_, err = p.command(p.ctx, host, "resume", serviceName, "--yes", "--timeout", "5s")
+	_, err = p.command(p.ctx, host, "resume", serviceName, "--yes", "--timeout", timeout)
 	p.must(err)
 	p.Logf("two orders committed in %v", time.Since(began))
 }
@@ -117,7 +118,7 @@ func (p *play) orders(host string) {
 func (p *play) oneWay(from, to string) {
 	p.Helper()
 	p.must(p.bed.world.OneWay(p.ctx, from, to))
-	p.wait(time.Second)
+	p.outlastLease()
 	p.undisturbed(p.begin)
 }
 
@@ -135,9 +136,8 @@ func isolated(p *play) {
 	cut := probe.Now()
 	p.takenOver(p.begin)
 	p.wait(2 * time.Second)
-	const lease = 250 * time.Millisecond
 	for _, c := range []string{pinnedOf(p.active), own, side} {
-		late := p.answers(c, p.active, cut.Add(lease))
+		late := p.answers(c, p.active, cut.Add(p.lease))
 		p.check(late == 0, "%s was answered %d times by %s after its lease had run out", c, late, p.active)
 		p.check(p.answers(c, p.active, p.begin) > 0, "%s was not answered after the cut at all: it shows nothing", c)
 	}
@@ -150,7 +150,7 @@ func isolated(p *play) {
 	}
 	// If the node returns with a newer Raft term, it gets the log only after an election, which starts within 1.2 s.
 	p.check(p.ask(p.active).active() != p.active, "%s says that it is still active", p.active)
-	p.until(p.active+" knows the new active node", 2*time.Second, func() bool { return p.ask(p.active).active() == p.standby })
+	p.until(p.active+" knows the new active node", tier.Timeout(2*time.Second), func() bool { return p.ask(p.active).active() == p.standby })
 }
 
 // flapping isolates whoever is active again and again: after two automatic failovers the service is held, and an operator gets it going.
@@ -178,7 +178,7 @@ func flapping(p *play) {
 		return len(st.Services) == 1 && st.Services[0].State == "held"
 	})
 	at := probe.Now()
-	p.wait(time.Second)
+	p.outlastLease()
 	p.unserved(at, probe.Now())
 	p.explained(p.standby, "failover limit reached (recent automatic failovers: 2)", "hanode service clear "+serviceName)
 	st := p.ask(p.standby)

@@ -42,7 +42,7 @@ func deaths() []situation {
 			p.lead(witnessHost)
 			p.must(p.signalDaemon(p.ctx, witnessHost, syscall.SIGSTOP))
 			p.until("another leader", 30*time.Second, func() bool { l := p.ask(p.active).Cluster.Leader; return l != "" && l != witnessHost })
-			p.wait(time.Second)
+			p.outlastLease()
 			p.undisturbed(p.begin)
 			p.must(p.signalDaemon(p.ctx, witnessHost, syscall.SIGCONT))
 		}},

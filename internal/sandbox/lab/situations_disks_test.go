@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // disks are the rows h and j: the disk of a Raft log hangs, or is full.
@@ -43,8 +44,8 @@ func disks() []situation {
 			p.servedBy(p.standby, p.begin, 30*time.Second)
 			f := p.view(p.begin, probe.Now())
 			p.Logf("handed over, with a gap of %v", f.Gap)
-			p.check(f.Gap <= still, "the gap of the handing over was %v", f.Gap)
-			ctx, cancel := context.WithTimeout(p.ctx, 20*time.Second)
+			tier.AtMost(p, "the handover", f.Gap, still)
+			ctx, cancel := context.WithTimeout(p.ctx, tier.Timeout(20*time.Second))
 			defer cancel()
 			_, err := p.host(p.active).Wait(ctx, p.daemons[p.active])
 			p.must(err) // the daemon has ended

@@ -32,7 +32,7 @@ func forced(p *play) {
 	p.must(p.revive(p.ctx, witnessHost))
 	p.until("a quorum again", 30*time.Second, func() bool { return p.ask(p.standby).Cluster.Quorum })
 	p.until("the alarm no-quorum is over", 30*time.Second, func() bool { return p.ask(p.standby).alarm("no-quorum") == "" })
-	p.wait(time.Second)
+	p.outlastLease()
 	p.unserved(dead.Add(300*time.Millisecond), probe.Now())
 
 	p.refused(p.standby, 3, "this causes split brain", force()...)
@@ -41,7 +41,7 @@ func forced(p *play) {
 	p.unserved(dead.Add(300*time.Millisecond), probe.Now())
 	at := probe.Now()
 	p.prints(p.standby, []string{"is now assigned to " + p.standby}, force("--accept-loss", "--yes", "--i-have-verified-off", p.active, "--reason", "seen by hand")...)
-	p.servedBy(p.standby, at, generous)
+	p.servedBy(p.standby, at, takeoverTimeout())
 	p.check(p.ask(p.standby).epoch() == p.epoch+1, "the epoch is %d, and was %d", p.ask(p.standby).epoch(), p.epoch)
 	p.explained(p.standby, "was forced to "+p.standby, p.active+" is powered off")
 

@@ -98,7 +98,7 @@ func clocks() []situation {
 		stopped := probe.Now()
 		p.takenOver(stopped)
 		p.wait(500 * time.Millisecond)
-		late := p.answers(pinnedOf(ahead), ahead, stopped.Add(250*time.Millisecond))
+		late := p.answers(pinnedOf(ahead), ahead, stopped.Add(p.lease))
 		p.check(late == 0, "%s answered %d times after its lease had run out", ahead, late)
 		p.goesOn(func() { p.must(p.signalDaemon(p.ctx, ahead, syscall.SIGCONT)) })
 		p.around = nil

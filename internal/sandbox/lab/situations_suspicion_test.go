@@ -8,13 +8,15 @@ import (
 
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // suspicions are the nodes that are not dead but late: they give their services away before a lease runs out, and nobody has to notice it for them.
 func suspicions() []situation {
 	return []situation{
 		{name: "i: the active is starved of the CPU again and again", moves: true, play: func(p *play) {
-			const stop, every = 100 * time.Millisecond, 200 * time.Millisecond // the lease is 250 ms
+			// Each stop spans two renewals, and the daemon reacts to five of them within 5 s.
+			stop, every := p.lease*2/5, min(p.lease*4/5, 700*time.Millisecond)
 			argv := append(append([]string(nil), p.bed.self...), starveCommand, fmt.Sprint(p.daemons[p.active]), stop.String(), every.String(), "20s")
 			pid, err := p.host(p.active).Spawn(p.ctx, world.Cmd{Argv: argv, Log: p.host(p.active).Log("starve")})
 			p.must(err)
@@ -26,7 +28,7 @@ func suspicions() []situation {
 		{name: "h: the disk of the active, which does not lead, hangs", moves: true, play: func(p *play) {
 			p.lead(witnessHost)
 			p.must(p.signalDaemon(p.ctx, p.standby, syscall.SIGSTOP)) // it was late once: that is over, and no reason to stay
-			p.wait(400 * time.Millisecond)
+			p.wait(p.lease * 8 / 5)
 			p.must(p.signalDaemon(p.ctx, p.standby, syscall.SIGCONT))
 			p.start()
 			p.hang(p.active)
@@ -42,7 +44,7 @@ func (p *play) gaveAway(why string) {
 	p.servedBy(p.standby, p.begin, 30*time.Second)
 	f := p.view(p.begin, probe.Now())
 	p.Logf("given away after %v, with a gap of %v", f.GapAt, f.Gap)
-	p.check(f.Gap <= still, "the gap was %v", f.Gap)
+	tier.AtMost(p, "the handover", f.Gap, still)
 	p.check(f.EpochAfter == p.epoch+1, "the epoch went from %d to %d: it was more than one move", p.epoch, f.EpochAfter)
 	_, sentence, err := p.explain(p.ctx, p.standby)
 	p.must(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
 	"github.com/hanode/hanode/internal/test/stall"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // TestSituations lets every situation of docs/protocol.md that needs no volume happen to one cluster of the real programs, one after the
@@ -25,7 +26,7 @@ import (
 // protected again. A cluster that one has spoiled is replaced for the next.
 func TestSituations(t *testing.T) {
 	alongside(t)
-	s := &stage{t: t, dir: programs(t)}
+	s := &stage{t: t, dir: programs(t), lease: tier.Timed(fastLease, tolerantLease)}
 	defer s.close()
 	for _, x := range situations() {
 		s.run(t, x)
@@ -53,13 +54,19 @@ func situations() []situation {
 // alongside is where each test begins that has a cluster of the real programs for itself. Two of them run at the same time, as they mostly wait.
 func alongside(t *testing.T) {
 	t.Helper()
+	tier.Cluster(t)
 	if world.Privileged(testSelf(t)) != world.Full {
 		t.Skip("needs root: hosts in namespaces, FUSE, real-time scheduling and the eBPF gate")
 	}
-	if testing.Short() {
-		t.Skip("takes a minute or more")
-	}
 	t.Parallel()
+}
+
+// onlyInLongSuite skips a test that is too slow for the cluster tier, or needs an idle machine.
+func onlyInLongSuite(t *testing.T) {
+	t.Helper()
+	if os.Getenv("HANODE_LONG") == "" {
+		t.Skip("runs in make suite NAME=long")
+	}
 }
 
 // built has the two programs of this tree, for all tests of this run. TestMain removes them.
@@ -90,6 +97,12 @@ func programs(t *testing.T) string {
 func openCluster(t *testing.T, within time.Duration, with func(*product)) *play {
 	t.Helper()
 	alongside(t)
+	return startCluster(t, within, with)
+}
+
+// startCluster is openCluster for any tier and any user.
+func startCluster(t *testing.T, within time.Duration, with func(*product)) *play {
+	t.Helper()
 	dir := programs(t)
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	t.Cleanup(cancel)
@@ -101,8 +114,11 @@ func openCluster(t *testing.T, within time.Duration, with func(*product)) *play 
 	})
 	err := s.openWith(ctx, func(p *product) {
 		p.hanode, p.witness = filepath.Join(dir, "hanode"), filepath.Join(dir, "witness")
-		p.fastLease = tolerantLease
+		p.lease = tolerantLease
 		with(p)
+		if p.profile != "fast" && p.lease == tolerantLease {
+			p.lease = 0
+		}
 	})
 	p := &play{T: t, ctx: ctx, product: s.prod, logs: map[string]int64{}}
 	t.Cleanup(func() {
@@ -121,7 +137,7 @@ type stage struct {
 	cur  *session
 	good bool
 
-	lease string // replaces the lease of the profile fast; "": the profile's own
+	lease time.Duration // replaces the lease of the profile fast; 0: the profile's own
 
 	opened time.Time // when cur was started
 	meter  *stall.Meter
@@ -147,7 +163,7 @@ func (s *stage) open(t *testing.T, ctx context.Context) {
 	s.cur = &session{cfg: Config{Self: testSelf(t), Profile: "fast", every: 10 * time.Millisecond}}
 	err := s.cur.openWith(ctx, func(p *product) {
 		p.hanode, p.witness, p.slowDisks = filepath.Join(s.dir, "hanode"), filepath.Join(s.dir, "witness"), true
-		p.fastLease = s.lease
+		p.lease = s.lease
 	})
 	if err != nil {
 		(&play{T: t, ctx: ctx, product: s.cur.prod}).showLogs()
@@ -274,13 +290,19 @@ func (p *play) view(from, to cluster.Instant) probe.Finding {
 	return probe.Analyse(w, p.bed.coll.Since(client, since), pinned...)
 }
 
-// generous is how long a takeover may take on a machine that is busy with other tests.
-const generous = 5 * time.Second
+// takeoverTimeout is how long a takeover may take.
+func takeoverTimeout() time.Duration { return tier.Timeout(5 * time.Second) }
+
+// outlastLease lets a fault last long enough to cause a failover if it were going to.
+func (p *play) outlastLease() {
+	p.Helper()
+	p.wait(max(time.Second, 2*p.lease))
+}
 
 // takenOver waits until the other node serves, and checks that it does so in a newer epoch and soon enough.
 func (p *play) takenOver(from cluster.Instant) {
 	p.Helper()
-	p.servedBy(p.standby, from, generous)
+	p.servedBy(p.standby, from, takeoverTimeout())
 	f := p.view(from, probe.Now())
 	p.Logf("outage %v, gap %v", f.Outage, f.Gap)
 	p.check(f.Moved && f.EpochAfter > p.epoch, "%s did not take over in a newer epoch than %d: %+v", p.standby, p.epoch, f)
@@ -307,9 +329,9 @@ func (p *play) undisturbed(from cluster.Instant) {
 	p.Helper()
 	f := p.view(from, probe.Now())
 	p.Logf("gap %v, %v after the fault (noise %v); attempts without an answer: %v", f.Gap, f.GapAt, f.Noise, f.Whys)
-	p.check(!f.Moved && f.After == p.active && f.Served(), "%s does not serve any more: %+v", p.active, f)
+	p.check(!f.Moved && f.After == p.active && p.bed.serving(p.ctx, f), "%s does not serve any more: %+v", p.active, f)
 	p.check(f.EpochAfter == p.epoch, "the epoch went from %d to %d though nothing had to change", p.epoch, f.EpochAfter)
-	p.check(f.Gap <= max(still, 2*f.Noise), "a gap of %v though nothing had to move (noise %v)", f.Gap, f.Noise)
+	tier.AtMost(p, "the longest gap without a move", f.Gap, max(still, 2*f.Noise))
 }
 
 // stillThere is undisturbed where a daemon was started meanwhile: on the few CPUs that all hosts of the lab share, that alone keeps the clients waiting.
@@ -317,7 +339,8 @@ func (p *play) stillThere(from cluster.Instant) {
 	p.Helper()
 	f := p.view(from, probe.Now())
 	p.Logf("gap %v, %v after the fault (noise %v); attempts without an answer: %v", f.Gap, f.GapAt, f.Noise, f.Whys)
-	p.check(!f.Moved && f.After == p.active && f.Served() && f.Gap < 3*time.Second, "%s does not serve on: %+v", p.active, f)
+	p.check(!f.Moved && f.After == p.active && p.bed.serving(p.ctx, f), "%s does not serve on: %+v", p.active, f)
+	tier.AtMost(p, "the longest gap while a daemon started", f.Gap, 3*time.Second)
 	p.check(f.EpochAfter == p.epoch, "the epoch went from %d to %d though nothing had to change", p.epoch, f.EpochAfter)
 }
 
@@ -375,7 +398,7 @@ func (p *play) explained(host string, words ...string) {
 	p.Helper()
 	var sentence string
 	lacks := func(w string) bool { return !strings.Contains(sentence, w) }
-	for end := time.Now().Add(2 * time.Second); ; p.wait(20 * time.Millisecond) { // a member may serve a moment before the log has told it why
+	for end := time.Now().Add(tier.Timeout(2 * time.Second)); ; p.wait(20 * time.Millisecond) { // a member may serve a moment before the log has told it why
 		var err error
 		_, sentence, err = p.explain(p.ctx, host)
 		p.must(err)
@@ -451,7 +474,7 @@ func (p *play) finish(x situation) {
 	if f.Stale != 0 {
 		p.T.Errorf("%d answers came from an epoch that had been succeeded", f.Stale)
 	}
-	p.check(f.Served(), "the service does not answer at the end: %+v", f)
+	p.check(p.bed.serving(p.ctx, f), "the service does not answer at the end: %+v", f)
 	want := p.active
 	if x.moves {
 		want = p.standby

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/test/stall"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // machineStall is the shortest pause of the whole machine that a daemon with the profile fast reacts to: a fifth of the lease. Repeated pauses of that length
@@ -19,7 +20,10 @@ const maxAttempts = 3
 
 // tolerantLease replaces the lease of the profile fast in tests that are not about timing. A pause of the machine of up to 400 ms then causes no election,
 // and one of up to 600 ms no failover. It is below a second so that screens show it in milliseconds, as the manual does.
-const tolerantLease = "990ms"
+const tolerantLease = 990 * time.Millisecond
+
+// fastLease is the lease of the profile fast.
+const fastLease = 250 * time.Millisecond
 
 // withTolerantLease adds tolerantLease to a spec from the manual that uses the profile fast.
 func withTolerantLease(spec string) string {
@@ -34,9 +38,13 @@ type stallExcuse struct {
 	used    atomic.Bool
 }
 
-// run plays a situation. If it fails on a cluster that has been through a measured stall of the machine, it is played again on a new cluster. In the last
-// attempt, every failure counts.
+// run plays a situation. Where time is measured, a situation that fails after a stall of the machine is played again
+// on a new cluster. In the last attempt, every failure counts.
 func (s *stage) run(t *testing.T, x situation) {
+	if !tier.IsTiming() {
+		t.Run(x.name, func(t *testing.T) { s.play(t, x) })
+		return
+	}
 	if s.meter == nil {
 		s.meter = stall.Start(t, stall.Options{Priority: 99}) // above the daemons, so that they cannot cause a stall
 	}
@@ -56,7 +64,7 @@ func (s *stage) run(t *testing.T, x situation) {
 // longestStall covers the whole life of the cluster, because a stall during one situation changes what the daemons do in the next.
 func (s *stage) longestStall() time.Duration {
 	longest := s.meter.Longest(s.opened)
-	if s.lease != "" && longest < 4*machineStall { // tolerantLease is four times as long
+	if s.lease == tolerantLease && longest < 4*machineStall { // tolerantLease is four times as long
 		return 0
 	}
 	return longest

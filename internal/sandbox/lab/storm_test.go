@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // TestAShortStormLosesNothing is the quick form of `make storm`, with one of each family of faults.
@@ -61,7 +62,7 @@ func TestPortersNoticeWhatTheShelfHasLost(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- serveShelf(ctx, at, dir) }()
 	p := &porters{target: at, file: filepath.Join(t.TempDir(), "porters"), lies: map[string]string{}, gone: map[string]bool{}}
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) { // until it listens
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(10 * time.Millisecond) { // until it listens
 		if _, err = askAll(at); err == nil {
 			break
 		} else if time.Now().After(end) {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 const (
@@ -80,6 +82,7 @@ service "talk" {
 
 // Clients of the example echo, which hands its connections over, do not notice planned moves: no reset, no line missing, and a wait that is reported.
 func TestConnectionsMoveAlive(t *testing.T) {
+	tier.Cluster(t)
 	echo := filepath.Join(t.TempDir(), "echo")
 	if out, err := exec.Command("go", "build", "-o", echo, "../../../replication/memory/examples/echo").CombinedOutput(); err != nil {
 		t.Fatalf("build the example: %v\n%s", err, out)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // ticker counts in a timed region, and says in a file with what it begins and where it is. It never asks for a checkpoint. Without "update" it does not say when it changes the region.
@@ -101,7 +103,7 @@ service %[1]q {
 		last = n
 	}
 	t.Logf("it goes on with %d after %d", begun, last)
-	if last-begun > 100 {
+	if begun == 0 || tier.IsTiming() && last-begun > 100 {
 		t.Errorf("it goes on with %d after %d: half a second is lost, and every = 100ms", begun, last)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // TestDisastersWithData plays the situations of docs/protocol.md that take more than one thing away, on one cluster with data.
@@ -37,8 +38,7 @@ func TestDisastersWithData(t *testing.T) {
 		at := probe.Now()
 		s.must(s.host(otherNode(s.active)).Die(s.ctx))
 		s.entered(100)
-		gap := s.tell(at)
-		s.check(gap < 5*time.Second, "the active took %v to go on alone", gap)
+		tier.AtMost(s, "continuing without the standby", s.tell(at), 5*time.Second)
 		s.must(s.revive(s.ctx, witnessHost))
 		s.must(s.revive(s.ctx, otherNode(s.active)))
 		s.must(s.await(s.ctx, ledgerName, "protected", 60*time.Second))

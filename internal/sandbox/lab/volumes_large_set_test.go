@@ -75,6 +75,7 @@ func (s *store) inspectSet(node, owner string, files int) string {
 }
 
 func TestADivergentSetOfAnySizeCanBeHandledFromEveryNode(t *testing.T) {
+	onlyInLongSuite(t)
 	const files = 20000
 	s, owner, other := divergedStore(t, files, "")
 	s.inspectSet(owner, owner, files)

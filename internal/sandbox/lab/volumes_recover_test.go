@@ -120,6 +120,7 @@ func (s *store) leavesBehind(lost, keep string) {
 // Commands on copies, on a running cluster: they are compared, one is damaged and found, compared from end to end and mended, and at the end both are plain
 // directories again.
 func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
+	onlyInLongSuite(t)
 	l := &ledger{mode: "sync", fsync: true, keys: "    scrub = \"3s\"\n"}
 	s := openStore(t, l)
 	standby := otherNode(s.active)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -43,7 +44,7 @@ func must[T any](v T, err error) T {
 //	PROGRAMS  a directory with hanode and witness; by default they are built from this tree
 //	OUT       a directory in which transcripts and logs are kept
 func TestRandomOperator(t *testing.T) {
-	if setting("SEED", "") == "" {
+	if os.Getenv("HANODE_OPERATOR_SEED") == "" {
 		t.Skip("set HANODE_OPERATOR_SEED, or run make test-operator")
 	}
 	cfg := Config{
@@ -61,9 +62,7 @@ func TestRandomOperator(t *testing.T) {
 // TestFixedSeeds is the short version. Most of its seeds begin with a situation that has once destroyed or stranded data.
 // The last two begin with healthy sites, so that status announces a failover and a site failover.
 func TestFixedSeeds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes two minutes")
-	}
+	tier.Cluster(t)
 	totals := runAndJudge(t, Config{Seeds: []uint64{60, 6, 2, 3, 1, 7, 8, 37, 3626, 2464}, Episodes: 1, Parallel: 4})
 	for _, claim := range []string{claimTakeover, claimSiteFailover, claimResync, claimRemedy, claimStatedLoss, claimNothingAtRisk, claimNotLast, claimCompleteStart, claimOnDisk} {
 		if totals[claim] == 0 {

@@ -17,6 +17,9 @@ const Variable = "HANODE_TIER"
 // Hang is how long a test waits for an event before it reports a hang.
 const Hang = 2 * time.Minute
 
+// NotSelected is the reason for skipping a scenario that the user did not ask for. Any other skip fails a suite.
+const NotSelected = "not selected"
+
 // IsGate reports whether the test runs in the gate.
 func IsGate() bool { return os.Getenv(Variable) == "" }
 

@@ -4,12 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The power cut scenarios prove nothing unless a cut loses exactly the data that was not synced.
 func TestPowerOffLosesThePageCache(t *testing.T) {
 	if !selected(t, "page-cache") {
-		t.Skip("not selected")
+		t.Skip(tier.NotSelected)
 	}
 	began := time.Now()
 	m := One(t, Config{})

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/admin/examples"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // TestPodmanWithCgroupControllers covers what machines in containers cannot: a cgroup v2 hierarchy with the memory and
 // pids controllers.
 func TestPodmanWithCgroupControllers(t *testing.T) {
 	if !selected(t, "podman") {
-		t.Skip("not selected")
+		t.Skip(tier.NotSelected)
 	}
 	program := filepath.Join(t.TempDir(), "hanode")
 	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "../../../cmd/hanode").CombinedOutput(); err != nil {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // scenarios run in this order. They share a cluster, and each leaves it protected.
@@ -190,7 +192,7 @@ var failover = regexp.MustCompile(`"kind": ?"failover"`)
 // TestUpgrade upgrades a cluster of the last release to the packages, under load.
 func TestUpgrade(t *testing.T) {
 	if !selected(t, "upgrade") {
-		t.Skip("not selected")
+		t.Skip(tier.NotSelected)
 	}
 	released := os.Getenv("HANODE_RELEASED")
 	if released == "" {

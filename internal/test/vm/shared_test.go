@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // sharedSpec has a writer that reports each file after it is on the disk, and a hook that reports each mount before anything is written.
@@ -116,7 +118,7 @@ func newerThan(t *testing.T, m *Machine) func(status) bool {
 // must read the state of a RAID array.
 func TestSharedDisk(t *testing.T) {
 	if !selected(t, "shared-disk") {
-		t.Skip("not selected")
+		t.Skip(tier.NotSelected)
 	}
 	faults, err := strconv.Atoi(cmp.Or(os.Getenv("HANODE_VMS_FAULTS"), "20"))
 	must(t, err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/internal/test/vm/agent"
 )
 
@@ -225,7 +226,7 @@ func cutUnderLoad(t *testing.T, c *cluster, ledgers []*ledger, victims []*Machin
 // The disks lose a part of what was not flushed. Every acknowledged sync must survive, and the replicas must be equal afterward.
 func TestVolumePowerCuts(t *testing.T) {
 	if !selected(t, "volume-power-cuts") {
-		t.Skip("not selected")
+		t.Skip(tier.NotSelected)
 	}
 	cuts, err := strconv.Atoi(cmp.Or(os.Getenv("HANODE_VMS_CUTS"), "4"))
 	must(t, err)

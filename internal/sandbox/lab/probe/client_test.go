@@ -7,11 +7,13 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/internal/sandbox/demoapp"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // serveDemo runs the service on a port of its own until the test ends.
@@ -33,7 +35,7 @@ func serveDemo(t *testing.T) netip.AddrPort {
 			t.Error(err)
 		}
 	})
-	for end := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
 		if c, err := net.Dial("tcp4", addr.String()); err == nil {
 			c.Close()
 			return addr
@@ -65,7 +67,7 @@ func collect(t *testing.T) (*Collector, string) {
 func TestTheClientsRecordsReachTheCollector(t *testing.T) {
 	addr := serveDemo(t)
 	coll, path := collect(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	probing, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -92,10 +94,25 @@ func TestTheClientsRecordsReachTheCollector(t *testing.T) {
 	}
 	stop()
 	wg.Wait()
+	received := coll.Since("c", 0) // more may still be on their way
 	coll.Forget(Now())
-	if left := coll.Since("c", 0); len(left) > 1 {
+	left := slices.DeleteFunc(coll.Since("c", 0), func(r Record) bool { return !slices.Contains(received, r) })
+	if len(left) > 1 {
 		t.Errorf("%d records were not forgotten", len(left))
 	}
+}
+
+// fiveRecords is a buffer that calls done when it holds five records.
+type fiveRecords struct {
+	bytes.Buffer
+	done func()
+}
+
+func (b *fiveRecords) Write(p []byte) (int, error) {
+	if b.Len()+len(p) >= headerLen+5*recordLen {
+		b.done()
+	}
+	return b.Buffer.Write(p)
 }
 
 func TestAClosedPortIsRefusedAndASilentOneTimesOut(t *testing.T) {
@@ -112,12 +129,13 @@ func TestAClosedPortIsRefusedAndASilentOneTimesOut(t *testing.T) {
 	refused := closed.Addr().(*net.TCPAddr).AddrPort()
 	closed.Close()
 	for _, tc := range []struct {
-		to   netip.AddrPort
-		want Why
-	}{{silent, Timeout}, {refused, Refused}} {
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		var buf bytes.Buffer
-		err := Fast{Target: tc.to, Timeout: 50 * time.Millisecond}.Run(ctx, "c", &buf)
+		to      netip.AddrPort
+		want    Why
+		timeout time.Duration
+	}{{silent, Timeout, 50 * time.Millisecond}, {refused, Refused, tier.Timeout(50 * time.Millisecond)}} {
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(200*time.Millisecond))
+		buf := fiveRecords{done: cancel}
+		err := Fast{Target: tc.to, Timeout: tc.timeout}.Run(ctx, "c", &buf)
 		cancel()
 		if err != nil || buf.Len() < headerLen+5*recordLen {
 			t.Fatalf("%v: %v, %d bytes", tc.to, err, buf.Len())
@@ -126,7 +144,7 @@ func TestAClosedPortIsRefusedAndASilentOneTimesOut(t *testing.T) {
 		if err != nil || r.Why != tc.want {
 			t.Errorf("%v: %+v, %v; want %v", tc.to, r, err, tc.want)
 		}
-		if took := r.End.Sub(r.Start); tc.want == Timeout && (took < 50*time.Millisecond || took > 150*time.Millisecond) {
+		if took := r.End.Sub(r.Start); tc.want == Timeout && (took < 50*time.Millisecond || tier.IsTiming() && took > 150*time.Millisecond) {
 			t.Errorf("timed out after %v, want 50 ms", took)
 		}
 	}
