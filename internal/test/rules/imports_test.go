@@ -194,6 +194,7 @@ var mayImport = map[string][]string{
 	"internal/test/seed":       {},
 	"internal/test/stall":      {},
 	"internal/test/tier":       {},
+	"internal/test/suites":     {"internal/test/tier"},
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
 	"internal/test/vm":         {"internal/test/nstest"},
 	"internal/test/model":      {},
