@@ -53,8 +53,8 @@ func verifyOffice(t *testing.T) *office {
 	return o
 }
 
-func onlyForVerify(t *testing.T) (services int) {
-	services, _ = strconv.Atoi(os.Getenv(verifyVar))
+func onlyForVerify(t *testing.T) int {
+	services, _ := strconv.Atoi(os.Getenv(verifyVar))
 	if services == 0 {
 		t.Skip("takes some minutes: make test-verify")
 	}
