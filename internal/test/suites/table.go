@@ -153,7 +153,7 @@ var table = []entry{
 	{suite, "long-guides", "7 min", "The guides for a stretched pair, running both sites, and five-minute timeouts", "", []step{
 		{env: "HANODE_LONG_GUIDES=1", packages: lab, run: "^TestGuide", timeout: "30m", flags: "-parallel 4"}}},
 	{suite, "converters", "10 min", "The converters on Debian's unit and keepalived files", debian + ", systemd", []step{
-		{env: debs + "HANODE_CONVERTERS=1", packages: "./internal/daemon/operate/specs ./cmd/hanode " + lab,
+		{env: debs + "HANODE_CONVERTERS=1", packages: "./internal/daemon/preflight ./cmd/hanode " + lab,
 			run: "^TestCorpus", timeout: "1h"}}},
 	{suite, "cibs", "5 min", "Import of every *.xml and *.res file in the directory CIBS",
 		"such files, for example cts/scheduler/xml from Pacemaker's source", []step{
@@ -173,7 +173,7 @@ var table = []entry{
 	{suite, "access", "5 min", "Single sign-on, login in WebKit, availability across restarts, and a unit's output",
 		"chromium, nginx, npm, systemd, webkit2gtk-driver, xvfb, xauth", []step{
 			{shell: `$MAKE "$OIDC"`},
-			{env: "HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$OIDC", packages: "./internal/daemon/operate/output " + lab,
+			{env: "HANODE_ACCESS=1 HANODE_OIDC_PROVIDER=$OIDC", packages: "./internal/daemon/output " + lab,
 				run:     "InARealJournal|SingleSignOnBehindNginx|InWebKit|AvailabilityAcrossRestarts",
 				timeout: "30m", flags: serial}}},
 
