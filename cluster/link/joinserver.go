@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // JoinHandler decides who may join.
@@ -84,7 +85,7 @@ func (m *Mesh) serveJoin(ctx context.Context, c *tls.Conn, raw net.Conn) {
 func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *tls.Conn, raw net.Conn, from netip.AddrPort) (joinReply, JoinRequest, error) {
 	now := m.e.now()
 	if wait := js.guesses.locked(from.Addr(), now); wait > 0 {
-		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, fmt.Sprintf("too many invalid tokens from %v; try again in %v", from.Addr(), wait.Round(time.Second))}
+		return joinReply{}, JoinRequest{}, &RefusedError{codeBusy, fmt.Sprintf("too many invalid tokens from %v; try again in %s", from.Addr(), human.Duration(wait.Round(time.Second)))}
 	}
 	select {
 	case js.slots <- struct{}{}:
@@ -101,7 +102,7 @@ func (m *Mesh) joinSteps(ctx context.Context, js *joinServer, h JoinHandler, c *
 		return joinReply{}, req, err
 	}
 	if skew := req.Clock.Sub(m.e.wall()); skew.Abs() > maxSkew {
-		return joinReply{}, req, fmt.Errorf("the clocks of %s and %s differ by %v; synchronize them with NTP, because certificates require a difference of at most %v", req.Name, m.self.Name, skew.Round(time.Second), maxSkew)
+		return joinReply{}, req, fmt.Errorf("the clocks of %s and %s differ by %s; synchronize them with NTP, because certificates require a difference of at most %s", req.Name, m.self.Name, human.Duration(skew.Round(time.Second)), human.Duration(maxSkew))
 	}
 	raw.SetDeadline(time.Now().Add(2*joinTimeout + 2*m.e.limits.ProbeTimeout))
 	actx, cancel := context.WithTimeout(ctx, joinTimeout)

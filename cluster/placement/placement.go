@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // The rules' numbers. Source: the protocol, section "Where the time goes", leader placement.
@@ -57,7 +58,7 @@ func Decide(now cluster.Instant, v View) (target, reason string) {
 	case v.Restless:
 		return "", why + "; postponed because an operation is in progress"
 	case now.Sub(v.Changed) < Calm:
-		return "", fmt.Sprintf("%s; postponed because the cluster has been stable for only %v", why, now.Sub(v.Changed).Round(time.Second))
+		return "", fmt.Sprintf("%s; postponed because the cluster has been stable for only %s", why, human.Duration(now.Sub(v.Changed).Round(time.Second)))
 	case v.Moved != 0 && now.Sub(v.Moved) < Pause:
 		return "", why + "; postponed because leadership was transferred less than a minute ago"
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/membership"
@@ -203,7 +204,7 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 		troubles = append(troubles, n.unreached(ctx)...)
 	}
 	if off := max(n.facts.Clock, -n.facts.Clock) - n.facts.ClockError; off > 500*time.Millisecond {
-		n.warnings = append(n.warnings, fmt.Sprintf("the clock on %s is off by %v: check its time synchronization (leases are not affected)", n.name, n.facts.Clock.Round(100*time.Millisecond)))
+		n.warnings = append(n.warnings, fmt.Sprintf("the clock on %s is off by %s: check its time synchronization (leases are not affected)", n.name, human.Duration(n.facts.Clock)))
 	}
 	if len(troubles) > 0 {
 		return n.refused(troubles...)
@@ -251,7 +252,7 @@ func (n *newcomer) planned() *api.Plan {
 	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + n.at.String(), Risk: api.NoReplicaAffected, Warnings: n.warnings}
 	add := func(text string) { p.Steps = append(p.Steps, api.Step{Text: text, Who: api.List[string]{n.ssh}}) }
 	if n.facts.Brings(n.place) {
-		add(fmt.Sprintf("upload %s %s (%d MiB)", ssh.Unit(n.place.Role), n.cargo.Version, n.cargo.Size>>20))
+		add(fmt.Sprintf("upload %s %s (%s)", ssh.Unit(n.place.Role), n.cargo.Version, human.Bytes(n.cargo.Size)))
 	}
 	if n.facts.Joined(n.place) == nil {
 		add("test the ports in both directions and join the cluster")

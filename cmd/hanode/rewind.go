@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 const whenHelp = `WHEN is a time such as 14:30:05 or "2026-03-01 14:30:05 +01:00", a duration such as "5m ago", a
@@ -187,7 +188,7 @@ keep their name, owner, permissions, times and extended attributes. Nothing is o
 			service, volume, _ := strings.Cut(args[0], "/")
 			r.PointQuery, r.Volume, r.Path = e.pointQuery(service, args[2]), volume, args[1]
 			_, err = rewindCall(ctx, e, api.OpRewindRestore, r, func(w io.Writer, done *api.Restored) {
-				what := fmt.Sprintf("%s (%s) as of %s", api.Counted(done.Files, "file"), ui.Size(done.Bytes), ui.PointText(done.Point, e.Screen()))
+				what := fmt.Sprintf("%s (%s) as of %s", api.Counted(done.Files, "file"), human.Bytes(done.Bytes), ui.PointText(done.Point, e.Screen()))
 				if r.Plan {
 					fmt.Fprintf(w, "This would restore %s.\n", what)
 				} else {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/sandbox"
 )
 
@@ -61,7 +63,7 @@ func runServiceTry(ctx context.Context, e *env, service string) error {
 			e.Say("%s", l)
 		}
 		if r.Ready {
-			fmt.Fprintf(w, "%s would start on %s: it was ready after %.0f ms\n", service, st.Node, r.TookMS)
+			fmt.Fprintf(w, "%s would start on %s: it was ready after %s\n", service, st.Node, human.Duration(time.Duration(r.TookMS*float64(time.Millisecond))))
 		}
 	}); err != nil || r.Ready {
 		return err

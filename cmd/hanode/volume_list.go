@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // listedVolume is one row of volume list.
@@ -86,9 +87,9 @@ func replicaState(c api.Copy) string {
 	case c.State == "all":
 		return "in sync"
 	case c.State == "resync" && c.TotalBytes > 0:
-		text := fmt.Sprintf("catching up (%s of %s", ui.Size(c.DoneBytes), ui.Size(c.TotalBytes))
+		text := fmt.Sprintf("catching up (%s of %s", human.Bytes(c.DoneBytes), human.Bytes(c.TotalBytes))
 		if c.RateBytes > 0 {
-			text += ", " + ui.Size(c.RateBytes) + "/s"
+			text += ", " + human.Bytes(c.RateBytes) + "/s"
 		}
 		if c.EtaMs > 0 {
 			text += ", about " + ui.Span(c.EtaMs.D()) + " left"
@@ -97,7 +98,7 @@ func replicaState(c api.Copy) string {
 	case c.State == "resync":
 		return "catching up"
 	case c.State == "behind" && c.TotalBytes > c.DoneBytes:
-		return "behind by " + ui.Size(c.TotalBytes-c.DoneBytes)
+		return "behind by " + human.Bytes(c.TotalBytes-c.DoneBytes)
 	}
 	return cmp.Or(c.State, "unknown")
 }

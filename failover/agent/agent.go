@@ -46,6 +46,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/rt"
 )
 
@@ -273,7 +274,7 @@ func timedOut(ctx context.Context, err error) bool {
 func explain(ctx context.Context, err error, output string, took time.Duration) string {
 	why := err.Error()
 	if timedOut(ctx, err) {
-		why = "no response within " + took.Round(time.Millisecond).String()
+		why = "no response within " + human.Duration(took)
 	}
 	if output != "" {
 		return why + ": " + output

@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // checksGroup is the cgroup of the exec checks within the service's. No process of a spec can have this name.
@@ -96,7 +97,7 @@ func groupOf(d *Deps, name string) (*cgroup.Group, error) {
 type starved struct{ took, waited time.Duration }
 
 func (s starved) Error() string {
-	return fmt.Sprintf("this node is overloaded: the check ran for %v and spent %v waiting for a CPU", s.took.Round(time.Millisecond), s.waited.Round(time.Millisecond))
+	return fmt.Sprintf("this node is overloaded: the check ran for %s and spent %s waiting for a CPU", human.Duration(s.took), human.Duration(s.waited))
 }
 
 // sweep removes the empty group of the exec checks.

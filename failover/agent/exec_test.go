@@ -139,7 +139,7 @@ const ample = 2 * time.Second
 func TestATimeoutKillsAProgramAndItsChildren(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pids")
 	r := Once(t.Context(), script(ample, fmt.Sprintf(family, file)), Deps{})
-	wantResult(t, r, false, "no response within 2s")
+	wantResult(t, r, false, "no response within 2 s")
 	gone(t, running(t, file))
 }
 
@@ -148,7 +148,7 @@ func TestATimeoutKillsSessionsOfTheirOwnByTheCgroupAndNothingStays(t *testing.T)
 	file := filepath.Join(t.TempDir(), "pids")
 	before := openFiles(t)
 	r := Once(t.Context(), script(ample, fmt.Sprintf(rebels, file)), Deps{Group: g})
-	wantResult(t, r, false, "no response within 2s")
+	wantResult(t, r, false, "no response within 2 s")
 	gone(t, running(t, file))
 	if n := openFiles(t); n != before {
 		t.Errorf("%d descriptors are open, %d before", n, before)
@@ -283,7 +283,7 @@ func TestAFrozenProgramIsKilledAtItsTimeout(t *testing.T) {
 	defer g.Thaw()
 	select {
 	case r := <-result:
-		wantResult(t, r, false, "no response within 2s")
+		wantResult(t, r, false, "no response within 2 s")
 	case <-time.After(time.Minute):
 		t.Fatal("a frozen program holds its check up")
 	}

@@ -100,7 +100,7 @@ func TestFileAndDiskChecks(t *testing.T) {
 		t.Fatal(err)
 	}
 	verdict(t, cluster.CheckSpec{Kind: "file", Target: path, MaxAge: time.Hour}, Deps{}, "failed", "max_age")
-	verdict(t, cluster.CheckSpec{Kind: "disk", Target: dir}, Deps{}, "ok", "MiB free")
+	verdict(t, cluster.CheckSpec{Kind: "disk", Target: dir}, Deps{}, "ok", "iB free")
 	verdict(t, cluster.CheckSpec{Kind: "disk", Target: dir, MinFree: 1 << 50}, Deps{}, "warning", "less than min_free")
 	verdict(t, cluster.CheckSpec{Kind: "disk", Target: path}, Deps{}, "not run", "neither")
 	verdict(t, cluster.CheckSpec{Kind: "disk", Target: dir + "/gone"}, Deps{}, "failed", "no such file")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // dialTCP succeeds if somebody accepts a connection. It is closed by a reset, so that it leaves no TIME-WAIT behind.
@@ -53,9 +54,9 @@ func heartbeat(spec *cluster.CheckSpec, d *Deps) (string, error) {
 	}
 	age := max(0, d.Now().Sub(last)).Round(time.Millisecond)
 	if age > spec.Timeout {
-		return "", fmt.Errorf("the last heartbeat from process %s was %v ago (timeout %v)", spec.Target, age, spec.Timeout)
+		return "", fmt.Errorf("the last heartbeat from process %s was %s ago (timeout %s)", spec.Target, human.Duration(age), human.Duration(spec.Timeout))
 	}
-	return fmt.Sprintf("the last heartbeat from process %s was %v ago", spec.Target, age), nil
+	return fmt.Sprintf("the last heartbeat from process %s was %s ago", spec.Target, human.Duration(age)), nil
 }
 
 func itself(c net.Conn) bool { return c.LocalAddr().String() == c.RemoteAddr().String() }

@@ -97,7 +97,7 @@ func TestTCPFailsAtItsTimeoutIfTheQueueIsFull(t *testing.T) {
 		defer c.Close()
 	}
 	r := once(t, "tcp", addr, 100*time.Millisecond)
-	wantResult(t, r, false, "no response within 100ms")
+	wantResult(t, r, false, "no response within 100 ms")
 }
 
 func TestAConnectionThatMeetsItselfIsNoSuccess(t *testing.T) {
@@ -175,8 +175,8 @@ func TestHTTPJudgesByTheStatus(t *testing.T) {
 		{"/here", "200 OK", true},
 		{"/away", "302 Found", true},
 		{"/loop", "more than 5 redirects", false},
-		{"/slow", "no response within 300ms", false},
-		{"/stalls", "no response within 300ms", false},
+		{"/slow", "no response within 300 ms", false},
+		{"/stalls", "no response within 300 ms", false},
 		{"/endless", "200 OK", true},
 	} {
 		timeout := 10 * time.Second

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Action is what is about to be done to a service.
@@ -74,7 +75,7 @@ func OfChange(h *History, next *cluster.ServiceSpec) Forecast {
 		return f
 	}
 	bound := map[Basis]string{Partial: "at least", Measured: "about"}[f.Basis]
-	return unknown(fmt.Sprintf("the new spec changes how the service starts. With the current spec it would be %s %s (D-%d)", bound, span(f.Outage), f.Decision))
+	return unknown(fmt.Sprintf("the new spec changes how the service starts. With the current spec it would be %s %s (D-%d)", bound, human.Duration(f.Outage), f.Decision))
 }
 
 // fromMove uses a planned move, which covers both the stop and the start.
@@ -91,11 +92,11 @@ func fromMove(m Move, spec *cluster.ServiceSpec) Forecast {
 	switch {
 	case !provesReadiness(spec):
 		f.Basis, f.Start = Partial, 0
-		f.Text = fmt.Sprintf("at least %s, measured at %s until the processes were started. %s", span(end), last, noCheck)
+		f.Text = fmt.Sprintf("at least %s, measured at %s until the processes were started. %s", human.Duration(end), last, noCheck)
 	case hasHook(spec, "before-stop"):
-		f.Text = fmt.Sprintf("about %s, measured at %s. This includes the before-stop hooks, during which clients may still be served", span(end), last)
+		f.Text = fmt.Sprintf("about %s, measured at %s. This includes the before-stop hooks, during which clients may still be served", human.Duration(end), last)
 	default:
-		f.Text = fmt.Sprintf("about %s, measured at %s", span(end), last)
+		f.Text = fmt.Sprintf("about %s, measured at %s", human.Duration(end), last)
 	}
 	return f
 }
@@ -110,14 +111,14 @@ func fromStart(m Move, spec *cluster.ServiceSpec) Forecast {
 	}
 	took := max(end-m.Granted, time.Millisecond) // the log has whole milliseconds
 	f := Forecast{Basis: Partial, Outage: took, Start: took, Decision: m.ID}
-	f.Text = fmt.Sprintf("at least %s, measured at the last start (D-%d). No measured stop is in the recent history", span(took), m.ID)
+	f.Text = fmt.Sprintf("at least %s, measured at the last start (D-%d). No measured stop is in the recent history", human.Duration(took), m.ID)
 	switch {
 	case !provesReadiness(spec):
 		f.Start, f.Text = 0, f.Text+". "+noCheck
 	case spec.Hot(): // the standby may have had to start first
 		return unknown("no switchover to the hot standby is in the recent history")
 	case m.Kind != "start" && m.Kind != "restart": // crash recovery is no bound for a clean start
-		return unknown(fmt.Sprintf("no switchover is in the recent history. The start after the last failure took %s (D-%d)", span(took), m.ID))
+		return unknown(fmt.Sprintf("no switchover is in the recent history. The start after the last failure took %s (D-%d)", human.Duration(took), m.ID))
 	}
 	return f
 }
@@ -133,27 +134,14 @@ func betweenSites(h *History, spec *cluster.ServiceSpec) Forecast {
 			return unknown(since.why)
 		case !provesReadiness(spec):
 			return Forecast{Basis: Partial, Outage: m.Ready, Stop: m.Stopped, Decision: m.ID,
-				Text: fmt.Sprintf("at least %s, measured at the last site switchover (D-%d) until the processes were started. %s", span(m.Ready), m.ID, noCheck)}
+				Text: fmt.Sprintf("at least %s, measured at the last site switchover (D-%d) until the processes were started. %s", human.Duration(m.Ready), m.ID, noCheck)}
 		}
 		return Forecast{Basis: Measured, Outage: m.Ready, Stop: m.Stopped, Decision: m.ID,
-			Text: fmt.Sprintf("about %s, measured at the last site switchover (D-%d). Clients that use a DNS name or a route also wait for that to change", span(m.Ready), m.ID)}
+			Text: fmt.Sprintf("about %s, measured at the last site switchover (D-%d). Clients that use a DNS name or a route also wait for that to change", human.Duration(m.Ready), m.ID)}
 	}
 	f := unknown("no site switchover has been measured yet")
 	if local := Of(h, spec.Name, Switchover); local.Basis == Measured {
-		f.Text += fmt.Sprintf(". A switchover within this site took %s (D-%d)", span(local.Outage), local.Decision)
+		f.Text += fmt.Sprintf(". A switchover within this site took %s (D-%d)", human.Duration(local.Outage), local.Decision)
 	}
 	return f
-}
-
-// span rounds a duration to the precision that one measurement justifies.
-func span(d time.Duration) string {
-	switch {
-	case d < 995*time.Millisecond:
-		return fmt.Sprintf("%d ms", max(d.Round(time.Millisecond).Milliseconds(), 1))
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	}
-	return fmt.Sprintf("%.0f min", d.Minutes())
 }

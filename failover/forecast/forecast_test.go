@@ -52,7 +52,7 @@ func TestAForecastIsAValidMeasurementOrUnknown(t *testing.T) {
 	}{
 		{name: "never started", specs: first(), text: "no start of the service has been measured"},
 		{name: "no spec", text: "not in the spec"},
-		{name: "only started", specs: first(), moves: []Move{started}, basis: Partial, outage: 3000 * ms, text: "at least 3.0 s, measured at the last start (D-2). No measured stop is in the recent history"},
+		{name: "only started", specs: first(), moves: []Move{started}, basis: Partial, outage: 3000 * ms, text: "at least 3 s, measured at the last start (D-2). No measured stop is in the recent history"},
 		{name: "switched over", specs: first(), moves: []Move{switched, started}, basis: Measured, outage: 4600 * ms, text: "about 4.6 s, measured at the last switchover (D-5)"},
 		{name: "a later failover", specs: first(), moves: []Move{failed, switched}, basis: Measured, outage: 4600 * ms},
 		{name: "only a failover", specs: first(), moves: []Move{failed}, text: "after the last failure took 40 s"},

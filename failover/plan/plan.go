@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Never is the age of a member that was not heard since the observer started.
@@ -300,10 +301,7 @@ func ageText(m *Member) string {
 	if m == nil || m.Age == Never {
 		return "since the leader started"
 	}
-	if m.Age < time.Second {
-		return fmt.Sprintf("for %d ms", m.Age.Milliseconds())
-	}
-	return fmt.Sprintf("for %v s", m.Age.Round(100*time.Millisecond).Seconds())
+	return "for " + human.Duration(m.Age)
 }
 
 // choose picks who is to take the service: the member that the Release names if it can; else the first that can, those
@@ -390,7 +388,7 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return why, 0
 	}
 	if wait := v.coldWait(s); m.No != h.Node && wait > 0 {
-		return fmt.Sprintf("%s is waiting up to %s for %s, the previous active node", name, wait.Round(time.Second), v.name(h.Node)), 0
+		return fmt.Sprintf("%s is waiting up to %s for %s, the previous active node", name, human.Duration(wait.Round(time.Second)), v.name(h.Node)), 0
 	}
 	rep, known := s.Reports[m.No]
 	rank := 100 - place
@@ -427,19 +425,9 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 // behind says how far a copy of the data is from being able to take over.
 func (v *View) behind(s *Service, m *Member) string {
 	if lag := s.Lag[m.No]; lag > 0 {
-		return fmt.Sprintf("%s is not in sync (its replica is %s behind)", m.Name, bytesText(lag))
+		return fmt.Sprintf("%s is not in sync (its replica is %s behind)", m.Name, human.Bytes(lag))
 	}
 	return m.Name + " is not in sync (its replica may be missing acknowledged writes)"
-}
-
-func bytesText(n int64) string {
-	switch {
-	case n >= 10<<20:
-		return fmt.Sprintf("%d MiB", n>>20)
-	case n >= 10<<10:
-		return fmt.Sprintf("%d KiB", n>>10)
-	}
-	return fmt.Sprintf("%d bytes", n)
 }
 
 // coldWait is how long to wait still for the previous active after a full outage: this member started only just now, and has never heard it

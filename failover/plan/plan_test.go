@@ -110,7 +110,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			v.Member(a).Age, v.Member(a).Own = Never, Never
 			v.Member(b).Inc, v.Group.Admitted[b].Inc = 2, 2
 			s.Lock.Data = true
-		}, 0, "", false, 0, "b is waiting up to 28s for a"},
+		}, 0, "", false, 0, "b is waiting up to 28 s for a"},
 		{"(m) but not for ever", b, func(v *View, s *Service) {
 			v.Up = time.Minute
 			v.Member(a).Age, v.Member(a).Own = Never, Never
@@ -135,7 +135,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			v.Member(a).Inc, v.Group.Admitted[a].Inc, v.Member(a).Deaf = 2, 2, true
 			v.Member(b).Inc, v.Group.Admitted[b].Inc = 2, 2
 			s.Reports = map[cluster.MemberNo]Report{a: {Ready: true}, b: {Ready: true}}
-		}, 0, "", false, 0, "b is waiting up to 3s for a"},
+		}, 0, "", false, 0, "b is waiting up to 3 s for a"},
 		{"(o) while voters change all of them are asked", b, func(v *View, s *Service) {
 			v.silent(a)
 			v.Group.Sets = append(v.Group.Sets, lock.VoterSet{C: 2, Set: cluster.SetOf(a, b, w, 4)})

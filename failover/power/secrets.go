@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
@@ -38,7 +39,7 @@ func readSecrets(path string) (map[string]string, error) {
 		return nil, fmt.Errorf("cannot read the secrets file: %w", err)
 	}
 	if len(text) > maxSecrets {
-		return nil, fmt.Errorf("the secrets file %s is larger than %d KiB", path, maxSecrets>>10)
+		return nil, fmt.Errorf("the secrets file %s is larger than %s", path, human.Bytes(maxSecrets))
 	}
 	secrets := map[string]string{}
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {

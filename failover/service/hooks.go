@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/supervise"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Hooks are programs of the operator at moments of the service's life. They run on the service's own goroutine, one after the other in file order, and
@@ -46,7 +46,7 @@ func (s *Runner) runHooks(ctx context.Context, at string, m *Move) error {
 		took := s.w.Now().Sub(began)
 		object := s.Name + "/" + h.Name
 		if err == nil {
-			s.AddStep(fmt.Sprintf("hook %s (%s)", h.Name, at), fmt.Sprintf("took %v", took.Round(time.Millisecond)))
+			s.AddStep(fmt.Sprintf("hook %s (%s)", h.Name, at), fmt.Sprintf("took %s", human.Duration(took)))
 			s.w.Log.Info("hook", "service", s.Name, "hook", h.Name, "at", at, "took", took)
 			s.w.Clear(alarm.HookFailed, object)
 			continue

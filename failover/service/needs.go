@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 const (
@@ -106,7 +107,7 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 	case d.checked.failed != "":
 		return d.checked.failed
 	case d.looked != 0 && now.Sub(d.looked) >= lookStale:
-		return fmt.Sprintf("checking its programs, users and directories has been blocked for %s; a file system or directory service is hung", now.Sub(d.looked).Round(time.Second))
+		return fmt.Sprintf("checking its programs, users and directories has been blocked for %s; a file system or directory service is hung", human.Duration(now.Sub(d.looked).Round(time.Second)))
 	}
 	return cmp.Or(d.cut, d.doubtForTakeover())
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Reasons why a service with two sites is not protected although its own site may be.
@@ -88,10 +90,10 @@ type ClockOffset struct {
 // Significant says that the clocks certainly differ by more than a second.
 func (c *ClockOffset) Significant() bool { return c.OffsetMs.D().Abs()-c.ErrorMs.D() > time.Second }
 
-// Text is "10m0s ahead of" or "3s behind".
+// Text is "10 min ahead of" or "3 s behind".
 func (c *ClockOffset) Text() string {
 	if d := c.OffsetMs.D().Round(time.Second); d < 0 {
-		return d.Abs().String() + " behind"
+		return human.Duration(d.Abs()) + " behind"
 	}
-	return c.OffsetMs.D().Round(time.Second).String() + " ahead of"
+	return human.Duration(c.OffsetMs.D().Round(time.Second)) + " ahead of"
 }

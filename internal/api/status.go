@@ -337,6 +337,7 @@ func HeldAfter(failovers int, within time.Duration) string {
 	return fmt.Sprintf("held: %s in %s", Counted(int64(failovers), "failover"), shortDuration(within))
 }
 
+// shortDuration is exact, and part of a released JSON value. Other text uses human.Duration.
 func shortDuration(d time.Duration) string {
 	switch {
 	case d >= time.Hour && d%time.Hour == 0:

@@ -193,7 +193,7 @@ func TestCheckSaysWhyTheServerWouldRefuse(t *testing.T) {
 		"is a CNAME": func(*Record) {},
 		"is not allowed to update www.example.org": func(r *Record) { r.Name = "www.example.org" },
 		"is not authoritative for the zone":        func(r *Record) { r.Name = "db.example.net" },
-		"s apart; TSIG allows at most 5m0s":        func(r *Record) { r.skew = -10 * time.Minute },
+		" apart; TSIG allows at most 5 min":        func(r *Record) { r.skew = -10 * time.Minute },
 		"connection refused":                       func(r *Record) { r.Server = "127.0.0.1:54" },
 		"no such file":                             func(r *Record) { r.Key += ".gone" },
 		"is not a key file":                        func(r *Record) { r.Key = z.dir },

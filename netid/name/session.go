@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 const (
@@ -87,9 +89,9 @@ func (s *session) badSignature(signature *dns.TSIG, now time.Time) error {
 	case dns.RcodeBadTime:
 		apart := "too far"
 		if theirs, err := strconv.ParseInt(signature.OtherData, 16, 64); err == nil {
-			apart = now.Sub(time.Unix(theirs, 0)).Abs().Round(10 * time.Second).String()
+			apart = human.Duration(now.Sub(time.Unix(theirs, 0)).Abs().Round(10 * time.Second))
 		}
-		return problem("enable time synchronization on both machines: timedatectl set-ntp true", "the clocks of this node and %s are %s apart; TSIG allows at most %v", s.server, apart, maxClockOff)
+		return problem("enable time synchronization on both machines: timedatectl set-ntp true", "the clocks of this node and %s are %s apart; TSIG allows at most %s", s.server, apart, human.Duration(maxClockOff))
 	case dns.RcodeBadKey:
 		return problem(sameKey, "%s does not recognize the key %s from %s", s.server, s.keyName(), s.Key)
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // space is what the archive knows about its disk space.
@@ -52,15 +54,6 @@ func (l Limits) Effective(total int64) (maxSize, minFree int64) {
 	return maxSize, minFree
 }
 
-// Size formats a number of bytes for a message.
-func Size(n int64) string {
-	value, unit := float64(n)/(1<<10), 0
-	for ; value >= 1024 && unit < 3; unit++ {
-		value /= 1024
-	}
-	return fmt.Sprintf("%.1f %ciB", value, "KMGT"[unit])
-}
-
 // watchSpace gives disk space back as soon as something else needs it, even while the feed is idle or hangs.
 func (a *Archive) watchSpace(ctx context.Context) {
 	tick := time.NewTicker(spaceEvery)
@@ -101,7 +94,7 @@ func (a *Archive) dropMirror() {
 		return
 	}
 	needs := a.st.MirrorBytes + a.st.MirrorBytes/4
-	if a.reset(fmt.Sprintf("less than min_free (%s) was free, and a volume is on the same file system", Size(a.space.minFree))) == nil {
+	if a.reset(fmt.Sprintf("less than min_free (%s) was free, and a volume is on the same file system", human.Bytes(a.space.minFree))) == nil {
 		a.space.needs, a.space.retry = needs, a.counted+mirrorRetry
 	}
 }
@@ -115,7 +108,9 @@ func (a *Archive) makeSpace(need int64) error {
 		return pause{err}
 	}
 	sp.maxSize, sp.minFree = a.cfg.Limits.Effective(total)
-	lowError := func() error { return fmt.Errorf("less than min_free (%s) is free in %s", Size(sp.minFree), a.cfg.Dir) }
+	lowError := func() error {
+		return fmt.Errorf("less than min_free (%s) is free in %s", human.Bytes(sp.minFree), a.cfg.Dir)
+	}
 	if sp.free = free; free < sp.minFree && a.closeSnapshots(lowError(), (*Snapshot).writable) {
 		return pause{lowError()} // their scratch space may be enough
 	}
@@ -137,11 +132,11 @@ func (a *Archive) makeSpace(need int64) error {
 			return pause{err}
 		}
 		if !due {
-			sp.short, sp.shortUntil = fmt.Sprintf("the archive has reached max_size (%s)", Size(sp.maxSize)), a.counted+shortLasts
+			sp.short, sp.shortUntil = fmt.Sprintf("the archive has reached max_size (%s)", human.Bytes(sp.maxSize)), a.counted+shortLasts
 			if !over && sp.free < sp.minFree {
-				sp.short = fmt.Sprintf("the free space in %s has fallen to min_free (%s)", a.cfg.Dir, Size(sp.minFree))
+				sp.short = fmt.Sprintf("the free space in %s has fallen to min_free (%s)", a.cfg.Dir, human.Bytes(sp.minFree))
 			} else if !over {
-				sp.short = fmt.Sprintf("recording %s would have taken the free space in %s below min_free (%s)", Size(need), a.cfg.Dir, Size(sp.minFree))
+				sp.short = fmt.Sprintf("recording %s would have taken the free space in %s below min_free (%s)", human.Bytes(need), a.cfg.Dir, human.Bytes(sp.minFree))
 			}
 		}
 		sp.free += f.Bytes // a file system may report the space only later
@@ -156,14 +151,14 @@ func (a *Archive) makeSpace(need int64) error {
 		sp.needs = 0
 	}
 	if missing := a.shortfall(need); missing > 0 && need > sp.needs {
-		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s) after recording the next %s", a.cfg.Dir, Size(missing), Size(sp.minFree), Size(need))}
+		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s) after recording the next %s", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree), human.Bytes(need))}
 	}
 	if missing := sp.minFree + max(need, sp.needs) - sp.free; missing > 0 {
-		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s)", a.cfg.Dir, Size(missing), Size(sp.minFree))}
+		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s)", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree))}
 	}
 	sp.needs, sp.retry = 0, 0
 	if a.historyBytes > sp.maxSize && len(a.snapshots) > 0 {
-		return pause{fmt.Errorf("the archive has reached max_size (%s), and an open snapshot needs its oldest restore point", Size(sp.maxSize))}
+		return pause{fmt.Errorf("the archive has reached max_size (%s), and an open snapshot needs its oldest restore point", human.Bytes(sp.maxSize))}
 	}
 	return nil
 }

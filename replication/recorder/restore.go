@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
@@ -48,11 +49,11 @@ func (p *process) restore(ctx context.Context, q request) (out archive.Restored,
 	if free, _, err := archive.Space(q.To); err != nil {
 		return out, Refusal(err.Error())
 	} else if c.needs > free {
-		return out, Refusal(fmt.Sprintf("the restore needs %s in %s, which is %s more than is free", archive.Size(c.needs), q.To, archive.Size(c.needs-free)))
+		return out, Refusal(fmt.Sprintf("the restore needs %s in %s, which is %s more than is free", human.Bytes(c.needs), q.To, human.Bytes(human.RoundUp(c.needs-free))))
 	}
 	if spare, err := s.Spare(); err == nil && c.needs > spare && sharesFileSystem(p.config(), q.To) {
 		return out, Refusal(fmt.Sprintf("the restored files would take the archive's file system %s below min_free, which would delete this restore point; "+
-			"free that much space, lower min_free, or restore to another file system", archive.Size(c.needs-spare)))
+			"free that much space, lower min_free, or restore to another file system", human.Bytes(human.RoundUp(c.needs-spare))))
 	}
 	if err := c.copyTo(ref, q.To, name); err != nil {
 		return out, fmt.Errorf("cannot create %s: %w", out.Path, err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/stream"
 )
@@ -111,22 +112,22 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 		if r.MaxLagMs == 0 || r.LagMs <= r.MaxLagMs && r.SlowsTo == 0 {
 			continue
 		}
-		span := func(ms int64) time.Duration { return (time.Duration(ms) * time.Millisecond).Round(time.Second) }
-		how := fmt.Sprintf("is %v behind (%d operations, %d KiB)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
+		lag := human.Duration((time.Duration(r.LagMs) * time.Millisecond).Round(time.Second))
+		how := fmt.Sprintf("is %s behind (%d operations, %s)", lag, r.LagOps, human.Bytes(r.LagBytes))
 		switch {
 		case r.State == insync.Resync.String():
-			how = fmt.Sprintf("has been catching up or resyncing for %v (until it finishes, a failover can at best use its earlier state)", span(r.LagMs))
+			how = fmt.Sprintf("has been catching up or resyncing for %s (until it finishes, a failover can at best use its earlier state)", lag)
 		case !r.Connected:
-			how = fmt.Sprintf("has been disconnected for %v (%d operations, %d KiB behind)", span(r.LagMs), r.LagOps, r.LagBytes>>10)
+			how = fmt.Sprintf("has been disconnected for %s (%d operations, %s behind)", lag, r.LagOps, human.Bytes(r.LagBytes))
 		}
 		if r.Why != "" {
 			how += ": " + r.Why
 		}
 		how += SlowLine(&r)
 		if r.SlowsTo > 0 {
-			how += fmt.Sprintf("; writes are throttled to %d KiB/s, half of the replication rate", r.SlowsTo>>10)
+			how += fmt.Sprintf("; writes are throttled to %s/s, half of the replication rate", human.Bytes(r.SlowsTo))
 		}
-		return fmt.Sprintf("%s %s; max_lag is %v", name(r.Member), how, time.Duration(r.MaxLagMs)*time.Millisecond)
+		return fmt.Sprintf("%s %s; max_lag is %s", name(r.Member), how, human.Duration(time.Duration(r.MaxLagMs)*time.Millisecond))
 	}
 	return ""
 }

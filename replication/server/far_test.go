@@ -50,7 +50,7 @@ func TestACopyThatDoesNotFollowGetsOlder(t *testing.T) {
 	if x := at(0, stream.Replica{Phase: insync.Absent.String()}); x.AgeMs != -1 {
 		t.Errorf("it was never seen, and is %d ms old", x.AgeMs)
 	}
-	if x := at(20*time.Second, stream.Replica{}); x.AgeMs != -1 || !strings.Contains(TooOld([]cluster.Copy{x}, name), "c has been disconnected for 20s") {
+	if x := at(20*time.Second, stream.Replica{}); x.AgeMs != -1 || !strings.Contains(TooOld([]cluster.Copy{x}, name), "c has been disconnected for 20 s") {
 		t.Errorf("never seen for too long: %q", TooOld([]cluster.Copy{x}, name))
 	}
 	if x := at(time.Minute, follows); x.AgeMs != 0 || TooOld([]cluster.Copy{x}, name) != "" {
@@ -118,7 +118,7 @@ func TestALineThatIsTooSlowIsToldInNumbers(t *testing.T) {
 		x = cluster.Copy{Member: 63, Connected: true, LagBytes: s * 3 << 20, LagMs: s * 750}
 		w.aged(time.Unix(1000+s, 0), &x, &stream.Replica{Member: 63, Connected: true, Phase: insync.AtTail.String()})
 	}
-	if got := TooOld([]cluster.Copy{x}, func(cluster.MemberNo) string { return "c" }); !strings.Contains(got, "writes 4096 KiB/s, but the link transfers 1024 KiB/s") {
+	if got := TooOld([]cluster.Copy{x}, func(cluster.MemberNo) string { return "c" }); !strings.Contains(got, "writes 4 MiB/s, but the link transfers 1 MiB/s") {
 		t.Error(got)
 	}
 }

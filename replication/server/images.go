@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/volume"
@@ -93,7 +94,7 @@ func (w *works) mountImages() (notes []string, _ error) {
 		case err != nil:
 			return nil, fmt.Errorf("cannot mount the image of volume %s: %w", name, err)
 		case mounted.Created:
-			notes = append(notes, fmt.Sprintf("image of volume %s created (%d MiB)", name, mounted.Size>>20))
+			notes = append(notes, fmt.Sprintf("image of volume %s created (%s)", name, human.Bytes(mounted.Size)))
 		case mounted.Checked != "":
 			w.h.log.Warn("checked the image of a volume", "volume", name, "result", mounted.Checked)
 			notes = append(notes, fmt.Sprintf("volume %s: %s", name, mounted.Checked))

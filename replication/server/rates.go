@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // ratesOver is the time over which the rates of writes and of a line are taken.
@@ -35,5 +36,5 @@ func SlowLine(c *cluster.Copy) string {
 	if !c.Connected || c.LineRate>>10 >= c.WriteRate>>10 {
 		return ""
 	}
-	return fmt.Sprintf("; the WAN link is too slow: the service writes %d KiB/s, but the link transfers %d KiB/s", c.WriteRate>>10, c.LineRate>>10)
+	return fmt.Sprintf("; the WAN link is too slow: the service writes %s/s, but the link transfers %s/s", human.Bytes(c.WriteRate), human.Bytes(c.LineRate))
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/resync"
 )
@@ -30,10 +31,10 @@ func (w *works) worded(err error) string {
 	return err.Error()
 }
 
-// counted is a number of bytes or inodes: of many bytes the MiB.
+// counted is a number of bytes or inodes. Small sizes are exact.
 func counted(n int64, of string) string {
 	if of == "bytes" && n >= 1<<20 {
-		return fmt.Sprintf("%d MiB", n>>20)
+		return human.Bytes(n)
 	}
 	return fmt.Sprintf("%d %s", n, of)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -89,8 +90,8 @@ func checkSpace(dir string) error {
 		return fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	if free := int64(fs.Bavail) * fs.Bsize; free < fewBytes {
-		return fmt.Errorf("the file system of %s has %d MiB free, but a volume needs %d MiB for its journal and metadata: free up space, or choose another directory with `backing =`",
-			dir, free>>20, fewBytes>>20)
+		return fmt.Errorf("the file system of %s has %s free, but a volume needs %s for its journal and metadata: free up space, or choose another directory with `backing =`",
+			dir, human.Bytes(free), human.Bytes(fewBytes))
 	}
 	if fs.Files > 0 && fs.Ffree < fewInodes {
 		return fmt.Errorf("the file system of %s has only %d free inodes: delete some files, or choose another directory with `backing =`", dir, fs.Ffree)
@@ -147,7 +148,7 @@ func (t *Tree) probe() error {
 	t.room.probe(fd)
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(t.rootfd, &fs); err == nil && int64(fs.Bavail)*fs.Bsize < t.opt.Low {
-		t.warnings = append(t.warnings, fmt.Sprintf("the file system of %s has only %d MiB free: writes will fail with ENOSPC when it is full", t.dir, int64(fs.Bavail)*fs.Bsize>>20))
+		t.warnings = append(t.warnings, fmt.Sprintf("the file system of %s has only %s free: writes will fail with ENOSPC when it is full", t.dir, human.Bytes(int64(fs.Bavail)*fs.Bsize)))
 	}
 	return nil
 }

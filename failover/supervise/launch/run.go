@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/drain"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Result is what a short command left.
@@ -115,7 +116,7 @@ func Run(ctx context.Context, p Program) (Result, error) {
 		waited = longestWait(r.Pid, p.Cgroup)
 		kill()
 		e = <-ended
-		err = fmt.Errorf("%s was killed after %v: %w", p.Argv[0], time.Since(began).Round(time.Millisecond), context.Cause(ctx))
+		err = fmt.Errorf("%s was killed after %s: %w", p.Argv[0], human.Duration(time.Since(began)), context.Cause(ctx))
 	}
 	if p.Cgroup != nil && !p.Lingers && mayLive(p.Cgroup) {
 		p.Cgroup.Kill() // what it left in the background is no part of a short command

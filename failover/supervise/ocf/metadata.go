@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/drain"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 const (
@@ -132,7 +133,7 @@ func runMetadata(ctx context.Context, agent string, parent *cgroup.Group) ([]byt
 	out.SetReadDeadline(time.Now())
 	text := <-read
 	if len(text) > maxMetadata {
-		return nil, fmt.Errorf("%s printed more than %d MiB of metadata", agent, maxMetadata>>20)
+		return nil, fmt.Errorf("%s printed more than %s of metadata", agent, human.Bytes(maxMetadata))
 	}
 	return text, res.Err()
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Flag selects this program among the arguments of exec-child.
@@ -51,7 +53,7 @@ func file(path string, maxAge time.Duration) (int, string) {
 		return Critical, err.Error()
 	}
 	age := max(0, time.Since(info.ModTime()))
-	text := fmt.Sprintf("%s was modified %v ago", path, age.Round(time.Second))
+	text := fmt.Sprintf("%s was modified %s ago", path, human.Duration(age.Round(time.Second)))
 	if maxAge > 0 && age > maxAge {
 		return Critical, fmt.Sprintf("%s (max_age = %v)", text, maxAge)
 	}
@@ -100,7 +102,7 @@ func fileSystem(dir string, minFree int64) (int, string) {
 		return Critical, "the file system of " + dir + " is read-only"
 	}
 	free := fs.Bavail * uint64(fs.Frsize)
-	text := fmt.Sprintf("%s has %d MiB free", dir, free>>20)
+	text := fmt.Sprintf("%s has %s free", dir, human.Bytes(free))
 	switch err := write(dir); {
 	case errors.Is(err, unix.EOPNOTSUPP):
 		text += " (writes were not tested: the file system has no unnamed files)"

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Place is what a machine is to become: a member of a cluster.
@@ -79,7 +81,7 @@ func (f *Facts) Fits(p Place) []Trouble {
 	}
 	f.room(p, say)
 	if off := max(f.Clock, -f.Clock) - f.ClockError; off > maxSkew {
-		say("run timedatectl set-ntp true on that machine", "the machine's clock is off by %v, so it would reject the certificates", f.Clock.Round(time.Second))
+		say("run timedatectl set-ntp true on that machine", "the machine's clock is off by %s, so it would reject the certificates", human.Duration(f.Clock.Round(time.Second)))
 	}
 	if have := f.Programs[unit]; have.Owner != "" && have.Version != p.Version && p.Package == "" {
 		say("provide a package of this version with --package FILE", "%s %s is installed from the package %s, but this node runs %s", unit, known(have.Version), have.Owner, p.Version)
@@ -138,7 +140,7 @@ func (f *Facts) room(p Place, say func(do, text string, args ...any)) {
 		case d.ReadsOnly:
 			say("remount the file system read-write", "%s is not writable", dir)
 		case d.Free < want:
-			say("free up disk space on that machine", "not enough disk space: %d MiB free in %s, %d MiB needed", d.Free>>20, dir, want>>20)
+			say("free up disk space on that machine", "not enough disk space: %s free in %s, %s needed", human.Bytes(d.Free), dir, human.Bytes(want))
 		case d.Inodes >= 0 && d.Inodes < fewInodes:
 			say("delete unneeded files on that machine", "not enough inodes: %d free in %s", d.Inodes, dir)
 		}

@@ -109,7 +109,7 @@ func TestWhatAMachineLacksIsSaidAllAtOnce(t *testing.T) {
 		change func(*Facts, *Place)
 		want   string // ; between several; "": nothing
 	}{
-		"everything":                     {func(f *Facts, _ *Place) { f.Systemd, f.Arch, f.Clock = false, "aarch64", -time.Hour }, "not running systemd;architecture is aarch64;clock is off by -1h0m0s"},
+		"everything":                     {func(f *Facts, _ *Place) { f.Systemd, f.Arch, f.Clock = false, "aarch64", -time.Hour }, "not running systemd;architecture is aarch64;clock is off by -60 min"},
 		"one disk for both":              {func(f *Facts, _ *Place) { f.Disks["/var/lib"] = Disk{Device: "sda1", Free: 300 << 20, Inodes: -1} }, "300 MiB free in /var/lib, 310 MiB needed"},
 		"no inodes":                      {func(f *Facts, _ *Place) { f.Disks["/var/lib"] = Disk{Device: "sdb", Free: 8 << 30} }, "not enough inodes: 0 free"},
 		"a disk that cannot be written":  {func(f *Facts, _ *Place) { f.Disks["/usr/bin"] = Disk{Device: "sdb", Free: 8 << 30, ReadsOnly: true} }, "/usr/bin is not writable"},

@@ -80,7 +80,7 @@ func (f *frame) summary() string {
 		}
 		facts, right = append(facts, quorum), f.st.At.In(f.Zone).Format("15:04:05 MST")
 	case f.st != nil:
-		facts = append(facts, f.paint(bad, "LAST KNOWN STATE, "+ui.Span(max(f.st.AgeMs.D().Truncate(time.Second), time.Second))+" old"))
+		facts = append(facts, f.paint(bad, "LAST KNOWN STATE, "+ui.Age(max(f.st.AgeMs.D(), time.Second))+" old"))
 	}
 	if f.m.cfg.ReadOnly || f.m.Role == string(api.RoleRead) {
 		facts = append(facts, "read-only")

@@ -148,7 +148,7 @@ func (p pen) phases(d *api.Decision) (lines []string) {
 		if took := m.OffsetMs - before; took > 0 && took >= total/50 {
 			start := min(int(before*axis/total), axis-1)
 			bar := strings.Repeat(" ", start) + strings.Repeat("#", max(1, int(m.OffsetMs*axis/total)-start))
-			lines = append(lines, cutEnd(fmt.Sprintf("%8s |%s| %s", ui.Span(took.D()), pad(bar, axis), ui.Clean(m.What)), p.Width))
+			lines = append(lines, cutEnd(fmt.Sprintf("%8s |%s| %s", ui.Span(ui.OneUnit(took.D())), pad(bar, axis), ui.Clean(m.What)), p.Width))
 		}
 		before = max(before, m.OffsetMs)
 	}
@@ -189,7 +189,7 @@ func spanOrDash(ms api.Millis) ui.Word {
 	if ms <= 0 {
 		return word("")
 	}
-	return word(ui.Span(ms.D()))
+	return word(ui.Span(ui.OneUnit(ms.D())))
 }
 
 func uptimePage(service string) *page {

@@ -85,7 +85,7 @@ func TestForceNeedsItsPhrasesAndAnUnchangedCluster(t *testing.T) {
 	d := start(t, local(t, baseless{f}))
 	d.choose("force")
 	d.press("tab", "right") // the default target is refused, so Tab leads to that choice
-	d.sees("At risk: 4.0 KiB in 3 acknowledged operations", `Type "db"`, `Type "a is off"`, "To: < b >")
+	d.sees("At risk: 4 KiB in 3 acknowledged operations", `Type "db"`, `Type "a is off"`, "To: < b >")
 	d.press("shift+tab", "shift+tab", "right", "enter")
 	d.sees(`Nothing was changed. Type "db" to confirm.`)
 	d.press("db", "tab", "a is on", "tab", "tab", "enter")

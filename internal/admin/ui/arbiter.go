@@ -24,7 +24,7 @@ func witnessArbiters(w io.Writer, list []api.WitnessArbiter, o Options) {
 	for _, a := range list {
 		asked := "-"
 		if a.HeardMs >= 0 {
-			asked = span(a.HeardMs.D()) + " ago"
+			asked = span(OneUnit(a.HeardMs.D())) + " ago"
 		}
 		rows = append(rows, []cell{c(clean(a.Name)), c(clean(a.State)), c(orDash(clean(strings.Join(a.Sites, ", ")))), c(asked)})
 	}

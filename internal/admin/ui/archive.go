@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // zoned writes a time with its zone, in a form that the rewind commands accept.
@@ -82,7 +83,7 @@ func archiveDetails(w io.Writer, a *api.Archive, o Options) {
 		}
 		line("snapshot", text)
 	}
-	line("space", fmt.Sprintf("mirror %s, history %s of %s, free %s (min_free %s)", size(a.MirrorBytes), size(a.HistoryBytes), size(a.MaxBytes), size(a.FreeBytes), size(a.MinFreeBytes)))
+	line("space", fmt.Sprintf("mirror %s, history %s of %s, free %s (min_free %s)", human.Bytes(a.MirrorBytes), human.Bytes(a.HistoryBytes), human.Bytes(a.MaxBytes), human.Bytes(a.FreeBytes), human.Bytes(a.MinFreeBytes)))
 }
 
 // OpenedSnapshot draws where a restore point was mounted.
@@ -118,7 +119,7 @@ func PathHistory(w io.Writer, h *api.PathHistory, o Options) {
 			then += " (diverged)"
 		}
 		if ch.SizeBytes >= 0 {
-			bytes = size(ch.SizeBytes)
+			bytes = human.Bytes(ch.SizeBytes)
 		}
 		rows = append(rows, []cell{c(o.zoned(ch.Before.Time)), c(clean(ch.Before.When)), c(bytes), c(then)})
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // asideSets lists what was set aside, or the files of one set beside what the volume has now.
@@ -19,7 +20,7 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 		cols := []column{{"NODE", 6}, {"SET", 24}, {"CREATED", 8}, {"OPERATIONS", 10}, {"LOST", 4}, {"FILES", 5}, {"SAVED", 0}}
 		var rows [][]cell
 		for _, s := range a.Sets {
-			kept := size(s.KeptBytes)
+			kept := human.Bytes(s.KeptBytes)
 			if s.Omitted > 0 {
 				kept += fmt.Sprintf(", %s omitted", count(int64(s.Omitted), "file"))
 			}
@@ -42,7 +43,7 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 			if n := len(f.Paths); n > 0 {
 				name = f.Volume + ":" + f.Paths[n-1]
 			}
-			rows = append(rows, []cell{c(clean(name)), c(clean(f.Kind)), c(f.Mode), c(size(f.SizeBytes)), c(clean(f.Now))})
+			rows = append(rows, []cell{c(clean(name)), c(clean(f.Kind)), c(f.Mode), c(human.Bytes(f.SizeBytes)), c(clean(f.Now))})
 		}
 		table(w, o, cols, rows)
 	}

@@ -57,7 +57,7 @@ func timeOrDash(m api.Millis) string {
 	if m <= 0 {
 		return "-"
 	}
-	return span(m.D())
+	return span(OneUnit(m.D()))
 }
 
 // dayMark is the character of a day in the bar. A day is marked as up only if it is unknown for less than a minute.

@@ -91,7 +91,7 @@ func memberTable(w io.Writer, members []api.Member, self string, stale bool, o O
 }
 
 func memberRow(m *api.Member, self string, stale bool) []cell {
-	heard := span(m.HeardMs.D().Truncate(time.Millisecond))
+	heard := span(OneUnit(m.HeardMs.D()).Truncate(time.Millisecond))
 	switch {
 	case stale:
 		heard = "-"
@@ -136,7 +136,7 @@ func links(m *api.Member) string {
 	}
 	text := fmt.Sprintf("%d/%d up", len(up), len(m.Links))
 	if len(up) > 0 && slices.Min(up) > 0 {
-		text += "  " + span(slices.Min(up).D())
+		text += "  " + span(slices.Min(up).D().Round(10*time.Microsecond))
 	}
 	return text
 }

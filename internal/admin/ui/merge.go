@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // merged lists the changes of a merge, and both versions of each collision. Paths are never cut:
@@ -15,7 +16,7 @@ func merged(w io.Writer, m *api.Merged, o Options) {
 		if v.Gone {
 			return "does not exist"
 		}
-		return size(v.SizeBytes) + ", changed " + o.clock(v.Changed.Time, toSecond)
+		return human.Bytes(v.SizeBytes) + ", changed " + o.clock(v.Changed.Time, toSecond)
 	}
 	const row = "%-7s  %-8s  %s\n"
 	if len(m.Changes) > 0 {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Plan draws what an order would do. command is the command that carries it out, without --base; "" when there is none.
@@ -82,7 +83,7 @@ func RiskText(r api.Risk) string {
 		}
 		return "nothing (0 bytes)."
 	}
-	t := fmt.Sprintf("%s in %s", size(r.Bytes), count(r.Operations, "acknowledged operation"))
+	t := fmt.Sprintf("%s in %s", human.Bytes(r.Bytes), count(r.Operations, "acknowledged operation"))
 	switch {
 	case r.Unknown && r.Bytes == 0 && r.Operations == 0:
 		t = "an unknown number of acknowledged writes"

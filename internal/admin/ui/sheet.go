@@ -188,10 +188,9 @@ func DecisionTitle(d *api.Decision) string { return decisionTitle(d) }
 // TimeLineTitle says what a time line counts.
 func TimeLineTitle(d *api.Decision) string { return timeLineTitle(d) }
 
-// Span, Age, Size and Clean are how figures and foreign text are shown.
+// Span, Age and Clean are how figures and foreign text are shown.
 func Span(d time.Duration) string { return span(d) }
 func Age(d time.Duration) string  { return age(d) }
-func Size(n int64) string         { return size(n) }
 func Clean(s string) string       { return clean(s) }
 
 // CleanLines is Clean for a text that has lines.

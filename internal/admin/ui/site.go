@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Sites draws the other sites and the copies between them.
@@ -77,7 +78,7 @@ func ResyncText(k *api.SiteCopy) string {
 		if p.EtaMs >= 0 {
 			left = "about " + span(p.EtaMs.D()) + " left"
 		}
-		text = fmt.Sprintf("%d %% of %s at %s/s, %s", p.Percent(), size(p.TotalBytes), size(p.RateBytes), left)
+		text = fmt.Sprintf("%d %% of %s at %s/s, %s", p.Percent(), human.Bytes(p.TotalBytes), human.Bytes(p.RateBytes), left)
 	}
 	if k.Unable == "" {
 		text += "; its previous state can still be promoted"
@@ -99,7 +100,7 @@ func siteLinks(w io.Writer, s *api.SiteStatus, o Options) {
 		}
 		heard := "-"
 		if l.HeardMs >= 0 {
-			heard = span(l.HeardMs.D()) + " ago"
+			heard = span(OneUnit(l.HeardMs.D())) + " ago"
 		}
 		rows = append(rows, []cell{c(clean(l.Site)), c(clean(l.Guest)), state, c(heard)})
 	}
@@ -126,7 +127,7 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 		if k.State != "follows" {
 			state.style = amber
 		}
-		lacks := fmt.Sprintf("%s in %s", size(k.LagBytes), count(k.LagOps, "operation"))
+		lacks := fmt.Sprintf("%s in %s", human.Bytes(k.LagBytes), count(k.LagOps, "operation"))
 		switch {
 		case k.LagKnown || k.State == "follows" && k.AgeMs >= 0:
 		case k.LagOps == 0:

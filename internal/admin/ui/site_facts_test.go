@@ -21,7 +21,7 @@ func TestSiteStatusShowsWhatIsMeasuredAndWhatIsUnknown(t *testing.T) {
 			{Node: "e", State: "behind", AgeMs: unknown},
 		}}, Options{})
 	got := strings.Join(strings.Fields(screen.String()), " ")
-	for _, want := range []string{"4 operations, written", "LOST: 73 earlier operations", "the clock on c is 10m0s ahead of the clock on a", "c: resync: 25 % of",
+	for _, want := range []string{"4 operations, written", "LOST: 73 earlier operations", "the clock on c is 10 min ahead of the clock on a", "c: resync: 25 % of",
 		"remaining time unknown; its previous state can still be promoted", "d: resync: progress and remaining time are unknown", "behind unknown unknown", "lyon c unreachable"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing:\n%s", want, &screen)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Status draws the whole cluster. Its last column is the product: what happens if one more thing is lost.
@@ -417,13 +418,13 @@ func copyText(cp api.Copy) string {
 	case cp.Why != "":
 		return cp.Member + ": " + clean(cp.Why)
 	case cp.State == "resync" && cp.TotalBytes > 0:
-		t := fmt.Sprintf("%s: %d %% of %s, %s/s", cp.Member, 100*cp.DoneBytes/cp.TotalBytes, size(cp.TotalBytes), size(cp.RateBytes))
+		t := fmt.Sprintf("%s: %d %% of %s, %s/s", cp.Member, 100*cp.DoneBytes/cp.TotalBytes, human.Bytes(cp.TotalBytes), human.Bytes(cp.RateBytes))
 		if cp.EtaMs >= 0 {
 			t += ", in sync in ~" + span(cp.EtaMs.D())
 		}
 		return t
 	case cp.State == "behind" && cp.TotalBytes > 0:
-		return fmt.Sprintf("%s: %s behind", cp.Member, size(cp.TotalBytes-cp.DoneBytes))
+		return fmt.Sprintf("%s: %s behind", cp.Member, human.Bytes(cp.TotalBytes-cp.DoneBytes))
 	}
 	return cp.Member + ": " + ReplicaState(cp.State)
 }

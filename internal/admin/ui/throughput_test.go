@@ -13,7 +13,7 @@ func TestVolumeStatusTellsTheThroughputOfTheActive(t *testing.T) {
 	a := &api.VolumeAnswer{Service: "db", Nodes: []api.VolumeNode{{Node: "a", Role: "active", State: "all", Volumes: []api.VolumeOne{v}}, {Node: "b", Role: "standby", State: "all", Volumes: []api.VolumeOne{v}}}}
 	var b bytes.Buffer
 	Volume(&b, a, Options{Width: 200})
-	if got := b.String(); !strings.Contains(got, "12 MiB/s in 340 operations/s  acknowledged in 64 us (p99 512 us)\n") || strings.Count(got, "/s in ") != 1 {
+	if got := b.String(); !strings.Contains(got, "12 MiB/s in 340 operations/s  acknowledged in 0.064 ms (p99 0.51 ms)\n") || strings.Count(got, "/s in ") != 1 {
 		t.Error(got)
 	}
 }

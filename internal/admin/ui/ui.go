@@ -20,6 +20,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Options say how to draw. The zero value draws 80 columns without colour, in UTC.
@@ -209,37 +210,30 @@ func short(s string, n int) string {
 	return string([]rune(s)[:n-1]) + "…"
 }
 
-// span says a duration to a person: "268 ms", "4.1 s", "12 min", "3 h", "2 d".
+// span shows a duration from the API, which reports an unknown one as negative.
 func span(d time.Duration) string {
-	switch {
-	case d < 0:
+	if d < 0 {
 		return "-"
-	case d == 0:
-		return "0 ms"
-	case d < time.Millisecond:
-		return fmt.Sprintf("%.1f ms", float64(d)/float64(time.Millisecond))
-	case d < 10*time.Millisecond && d%time.Millisecond >= 100*time.Microsecond:
-		return fmt.Sprintf("%.1f ms", float64(d)/float64(time.Millisecond))
-	case d < time.Second:
-		return fmt.Sprintf("%d ms", d.Round(time.Millisecond)/time.Millisecond)
-	case d < 10*time.Second && d%time.Second >= 50*time.Millisecond:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%d s", d/time.Second)
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", d/time.Hour)
 	}
-	return fmt.Sprintf("%d d", d/(24*time.Hour))
+	return human.Duration(d)
 }
 
-// age is span without fractions of a second.
+// OneUnit truncates a duration so that it is shown in a single unit, and fits a narrow column.
+func OneUnit(d time.Duration) time.Duration {
+	for _, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute} {
+		if d >= 2*unit {
+			return d.Truncate(unit)
+		}
+	}
+	return d
+}
+
+// age is span in one unit, and without fractions of a second.
 func age(d time.Duration) string {
 	if d < time.Second {
 		return "now"
 	}
-	return span(d.Truncate(time.Second))
+	return span(OneUnit(d).Truncate(time.Second))
 }
 
 // since is age as the end of a sentence about what has happened.
@@ -248,21 +242,6 @@ func since(d time.Duration) string {
 		return "just now"
 	}
 	return age(d) + " ago"
-}
-
-// size says bytes to a person.
-func size(n int64) string {
-	f, unit := float64(n), "B"
-	for _, u := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if f < 1024 {
-			break
-		}
-		f, unit = f/1024, u
-	}
-	if unit == "B" || f >= 10 {
-		return fmt.Sprintf("%.0f %s", f, unit)
-	}
-	return fmt.Sprintf("%.1f %s", f, unit)
 }
 
 var count = api.Counted

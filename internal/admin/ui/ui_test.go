@@ -359,11 +359,10 @@ func TestColourChangesNothingButColour(t *testing.T) {
 	}
 }
 
-func TestDurationsAreSaidAsPeopleDo(t *testing.T) {
-	for d, want := range map[time.Duration]string{200 * time.Microsecond: "0.2 ms", 4100 * time.Microsecond: "4.1 ms", 268 * time.Millisecond: "268 ms",
-		4100 * time.Millisecond: "4.1 s", 41 * time.Second: "41 s", 12 * time.Minute: "12 min", 3 * time.Hour: "3 h", 50 * time.Hour: "2 d", -1: "-",
-		999700 * time.Microsecond: "1000 ms", 2 * time.Second: "2 s"} {
-		if got := span(d); got != want {
+func TestANarrowColumnShowsOneUnitOrADash(t *testing.T) {
+	for d, want := range map[time.Duration]string{-1: "-", 4100 * time.Millisecond: "4.1 s", 119 * time.Second: "119 s",
+		150 * time.Second: "2 min", 185 * time.Minute: "3 h", 50 * time.Hour: "2 d"} {
+		if got := span(OneUnit(d)); got != want {
 			t.Errorf("%v: %q, want %q", d, got, want)
 		}
 	}

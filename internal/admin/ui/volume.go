@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // fewInodes is under how many they are shown: people look at the bytes.
@@ -44,29 +46,29 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 			wrap(w, o, label(""), n.Why)
 		}
 		if n.LagOperations > 0 || n.WaitingMs > 0 {
-			fmt.Fprintf(w, "%sa replica is behind by %s (%s); writes have waited %s for it\n", label(""), count(n.LagOperations, "operation"), size(n.LagBytes), span(n.WaitingMs.D()))
+			fmt.Fprintf(w, "%sa replica is behind by %s (%s); writes have waited %s for it\n", label(""), count(n.LagOperations, "operation"), human.Bytes(n.LagBytes), span(n.WaitingMs.D()))
 		}
 		if n.Role == "active" && n.SentBytes > 0 {
-			fmt.Fprintf(w, "%s%s to other replicas, %s on the wire\n", label("sent"), size(int64(n.SentBytes)), size(int64(n.WireBytes)))
+			fmt.Fprintf(w, "%s%s to other replicas, %s on the wire\n", label("sent"), human.Bytes(int64(n.SentBytes)), human.Bytes(int64(n.WireBytes)))
 		}
 		if n.BehindMs > 0 || n.HeldBackMs > 0 {
 			wrap(w, o, label(""), fmt.Sprintf("%s still to be applied to its files, which would delay a takeover by about %s. Writers have waited %s for this replica to apply operations",
 				count(int64(n.Position.Sequence-min(n.Applied, n.Position.Sequence)), "operation"), span(n.BehindMs.D()), span(n.HeldBackMs.D())))
 		}
 		for _, v := range n.Volumes {
-			fmt.Fprintf(w, "%s%s  %s  mode %s  %s free", label("volume"), clean(v.Name), clean(v.Path), v.Mode, size(v.FreeBytes))
+			fmt.Fprintf(w, "%s%s  %s  mode %s  %s free", label("volume"), clean(v.Name), clean(v.Path), v.Mode, human.Bytes(v.FreeBytes))
 			if v.FreeInodes != nil && *v.FreeInodes < fewInodes {
 				fmt.Fprintf(w, ", and %s", count(*v.FreeInodes, "inode"))
 			}
 			if n.Role != "standby" {
-				fmt.Fprintf(w, "  %s/s in %s/s", size(v.RateBytes), count(v.RateOperations, "operation"))
+				fmt.Fprintf(w, "  %s/s in %s/s", human.Bytes(v.RateBytes), count(v.RateOperations, "operation"))
 				if v.AckP99Us > 0 { // 0: no write has been measured
-					fmt.Fprintf(w, "  acknowledged in %.0f us (p99 %.0f us)", v.AckP50Us, v.AckP99Us)
+					fmt.Fprintf(w, "  acknowledged in %s (p99 %s)", span(time.Duration(v.AckP50Us*1e3)), span(time.Duration(v.AckP99Us*1e3)))
 				}
 			}
 			fmt.Fprintln(w)
 			if m := v.Image; m != nil {
-				fmt.Fprintf(w, "%simage of %s: %s used, %s and %s free\n", label(""), size(m.SizeBytes), size(m.UsedBytes), size(m.FreeBytes), count(m.FreeInodes, "inode"))
+				fmt.Fprintf(w, "%simage of %s: %s used, %s and %s free\n", label(""), human.Bytes(m.SizeBytes), human.Bytes(m.UsedBytes), human.Bytes(m.FreeBytes), count(m.FreeInodes, "inode"))
 			} else if v.Layout == "image" {
 				fmt.Fprintf(w, "%simage, not mounted on this node\n", label(""))
 			}
@@ -83,7 +85,7 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 		for _, r := range n.Regions {
 			what := "no complete checkpoint on this node"
 			if r.Checkpoint > 0 {
-				what = fmt.Sprintf("%s, checkpoint %d completed %s ago", size(r.SizeBytes), r.Checkpoint, span(r.AgeMs.D()))
+				what = fmt.Sprintf("%s, checkpoint %d completed %s ago", human.Bytes(r.SizeBytes), r.Checkpoint, span(r.AgeMs.D()))
 			}
 			fmt.Fprintf(w, "%s%s  mode %s  %s\n", label("region"), clean(r.Name), r.Mode, what)
 		}
@@ -92,7 +94,7 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 
 // verified is one copy that was compared, and what differs in it.
 func verified(w io.Writer, c *api.VerifiedCopy, o Options) {
-	fmt.Fprintf(w, "%s  %s  %s, %s in %s: %s\n", clean(c.Member), clean(c.Volume), count(c.Files, "file"), size(c.Bytes), span(c.TookMs.D()), verifyResult(c))
+	fmt.Fprintf(w, "%s  %s  %s, %s in %s: %s\n", clean(c.Member), clean(c.Volume), count(c.Files, "file"), human.Bytes(c.Bytes), span(c.TookMs.D()), verifyResult(c))
 	for _, d := range c.Differences {
 		wrap(w, o, label(""), fmt.Sprintf("%s: %s; active: %s; replica: %s", clean(d.Path), clean(d.What), clean(d.Active), clean(d.Here)))
 	}

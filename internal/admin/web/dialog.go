@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/action"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // button is an order on a page. Whoever may not give it sees why.
@@ -350,7 +351,7 @@ func (s *Server) launch(w http.ResponseWriter, v *view, one running, run func(co
 func wholeForm(w http.ResponseWriter, r *http.Request) bool {
 	err := r.ParseForm()
 	if err != nil {
-		http.Error(w, "The submitted form is incomplete or larger than "+ui.Size(maxForm)+".", http.StatusBadRequest)
+		http.Error(w, "The submitted form is incomplete or larger than "+human.Bytes(maxForm)+".", http.StatusBadRequest)
 	}
 	return err == nil
 }

@@ -33,7 +33,7 @@ func (v *view) incidentView(in *api.Incident) incidentView {
 		out.Word, out.Period = ui.Word{Text: "ended"}, v.Clock(in.Began)+", lasted "+ui.Span(in.Ended.Sub(in.Began.Time).Round(time.Second))
 	}
 	if in.Affected > 0 {
-		out.Outage = outageText(in.LongestOutageMs)
+		out.Outage = ui.OutageText(in.LongestOutageMs)
 	}
 	for _, text := range in.Actions {
 		out.Remedies = append(out.Remedies, v.Phrases(text))
@@ -42,13 +42,6 @@ func (v *view) incidentView(in *api.Incident) incidentView {
 		out.Ack = v.button("incident-ack", "incident", in.ID)
 	}
 	return out
-}
-
-func outageText(m api.Millis) string {
-	if m < 0 {
-		return "unknown"
-	}
-	return ui.Span(m.D())
 }
 
 // incidentViews returns the newest n incidents, of one service or of all.
@@ -144,7 +137,7 @@ func (s *Server) incident(w http.ResponseWriter, r *http.Request) {
 	v.Title, v.Facts = in.Title+" · "+v.Name, in
 	p := incidentPage{incidentView: v.incidentView(in), Folded: v.alarmsOf(in), ShowAll: v.With("rows", "all")}
 	for _, sv := range in.Services {
-		line := incidentLine{IncidentService: sv, Word: clientsWord(sv.Clients), Outage: outageText(sv.OutageMs)}
+		line := incidentLine{IncidentService: sv, Word: clientsWord(sv.Clients), Outage: ui.OutageText(sv.OutageMs)}
 		if !sv.Measured && sv.OutageMs >= 0 {
 			line.Outage = "about " + line.Outage
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // picture is a decision as lanes in time: one for the clients, and one for each member. Every moment is a point with its number in the table below.
@@ -448,20 +449,10 @@ func ticks(sc scale) (out []tick) {
 	}
 	for _, at := range times {
 		if x := round(sc.x(at)); !slices.ContainsFunc(out, func(t tick) bool { return math.Abs(t.X-x) < room-1 }) {
-			out = append(out, tick{x, tickText(at)})
+			out = append(out, tick{x, human.Duration(time.Duration(at * float64(time.Millisecond)))})
 		}
 	}
 	return out
-}
-
-func tickText(ms float64) string {
-	switch {
-	case ms >= 1e6:
-		return fmt.Sprintf("%.0f min", ms/60000)
-	case ms >= 999.5:
-		return fmt.Sprintf("%.4g s", ms/1000)
-	}
-	return fmt.Sprintf("%.3g ms", ms)
 }
 
 func round(x float64) float64 { return math.Round(x*10) / 10 }

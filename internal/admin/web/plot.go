@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // plotWords are the title of each measure, what it means, and why it may have no values.
@@ -186,9 +187,7 @@ func (m measure) text(value float32) string {
 	case value == unmeasured:
 		return "-"
 	case m == lagBytes:
-		return ui.Size(int64(value))
-	case value < 1:
-		return fmt.Sprintf("%.2g ms", value)
+		return human.Bytes(int64(value))
 	}
 	return ui.Span(time.Duration(float64(value) * float64(time.Millisecond)))
 }

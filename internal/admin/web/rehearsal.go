@@ -10,8 +10,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // rehearsal is what `hanode try --json` or `hanode service try --json` has printed. Both need
@@ -82,7 +82,7 @@ func (s *Server) rehearsal(w http.ResponseWriter, r *http.Request) {
 		}
 		if err != nil {
 			status = http.StatusBadRequest
-			p.Failed = &api.Error{What: "This file is not a test report", Why: err.Error(), Do: "Upload the output of one of the commands below. The size limit is " + ui.Size(api.MaxRequest) + "."}
+			p.Failed = &api.Error{What: "This file is not a test report", Why: err.Error(), Do: "Upload the output of one of the commands below. The size limit is " + human.Bytes(api.MaxRequest) + "."}
 		}
 	}
 	s.show(w, status, v, "rehearsal", p)

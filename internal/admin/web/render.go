@@ -17,6 +17,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 //go:embed static templates
@@ -86,7 +87,7 @@ var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"static": func(name string) string { return assetNames[name] },
 		"span":   func(m api.Millis) string { return ui.Span(m.D()) },
-		"size":   ui.Size, "counted": api.Counted,
+		"size":   human.Bytes[int64], "counted": api.Counted,
 		"lower":     strings.ToLower,
 		"join":      func(l []string) string { return strings.Join(l, ", ") },
 		"clean":     ui.Clean,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 const (
@@ -48,7 +49,7 @@ func (e *Event) TextAt(now time.Time) string {
 	if now.Sub(e.At) < lateAfter {
 		return e.Text
 	}
-	return fmt.Sprintf("%s (happened at %s, recorded %s later)", e.Text, e.At.UTC().Format("2006-01-02 15:04:05 MST"), Duration(now.Sub(e.At)))
+	return fmt.Sprintf("%s (happened at %s, recorded %s later)", e.Text, e.At.UTC().Format("2006-01-02 15:04:05 MST"), human.Duration(now.Sub(e.At)))
 }
 
 // Duplicates reports whether another node has just recorded the same. log is the end of the cluster's log, oldest first.
@@ -187,7 +188,7 @@ func (t *Tracker) recordBatch(batch []loggedAlarm, kind string, now time.Time) {
 	}
 	if kind == api.EventAlarmCleared {
 		e.At, e.Severity = now, alarm.Info
-		verb, detail = "cleared", " after "+Duration(max(0, now.Sub(a.Since)))
+		verb, detail = "cleared", " after "+human.Duration(max(0, now.Sub(a.Since)))
 	}
 	e.Text = subject + verb + detail
 	if len(batch) > 1 {

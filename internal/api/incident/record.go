@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // record is one node's record of an incident. Its exported fields are saved.
@@ -204,7 +205,7 @@ func (r *record) subject() string {
 }
 
 func (r *record) title() string {
-	lasted := " for " + Duration(max(0, r.Cleared.Sub(r.Began))) + "."
+	lasted := " for " + human.Duration(max(0, r.Cleared.Sub(r.Began))) + "."
 	if r.Interrupted || r.AtStart {
 		lasted = "."
 	}
@@ -342,14 +343,13 @@ func (r *record) summarize(in *api.Incident) {
 
 // Outage says for how long a service was down, and marks an estimate as one.
 func Outage(v api.IncidentService) string {
-	if v.OutageMs < 0 || v.Measured {
-		return Duration(v.OutageMs.D())
+	switch {
+	case v.OutageMs < 0:
+		return "unknown"
+	case v.Measured:
+		return human.Duration(v.OutageMs.D())
 	}
-	d := max(time.Second, v.OutageMs.D().Round(time.Second))
-	if d < 10*time.Second {
-		return fmt.Sprintf("about %d s", d/time.Second)
-	}
-	return "about " + Duration(d)
+	return "about " + human.Duration(max(time.Second, v.OutageMs.D().Round(time.Second)))
 }
 
 // milestones are the entries of the timeline that follow from the cause and the services.

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -52,7 +53,7 @@ func unfitDisk(backing string) string {
 		return fmt.Sprintf("the file system of %s is read-only", backing)
 	case tree.HasSnapshot(backing): // a repair may have filled the disk, and a promotion frees that space
 	case free < roomToGoOn:
-		return fmt.Sprintf("the disk holding %s is full: %d MiB free", backing, free>>20)
+		return fmt.Sprintf("the disk holding %s is full: %s free", backing, human.Bytes(free))
 	case fs.Files != 0 && fs.Ffree == 0:
 		return fmt.Sprintf("the disk holding %s is full: no free inodes", backing)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/server"
 )
@@ -185,7 +186,9 @@ type volumeServer interface {
 func (v *Copy) awaitReplica(ctx context.Context, srv volumeServer, to cluster.MemberNo, stall time.Duration, wanted func(left int64) bool) (last cluster.Position, _ error) {
 	stall += oneRecordTime(v.Spec())
 	ctx, giveUp := context.WithCancelCause(ctx)
-	stalled := time.AfterFunc(stall, func() { giveUp(fmt.Errorf("it has not acknowledged any data for %v", stall.Round(time.Second))) })
+	stalled := time.AfterFunc(stall, func() {
+		giveUp(fmt.Errorf("it has not acknowledged any data for %s", human.Duration(stall.Round(time.Second))))
+	})
 	var watching sync.WaitGroup
 	defer func() { giveUp(nil); watching.Wait(); stalled.Stop() }()
 	watching.Go(func() {

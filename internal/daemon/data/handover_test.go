@@ -54,7 +54,7 @@ func TestTheLastWritesAreAwaitedWhileTheReplicaAdvances(t *testing.T) {
 		err      string
 	}{
 		{"a move", true, 600, 600 * time.Second, ""},
-		{"a move that stalls", true, 100, 100*time.Second + handOverStall, "not acknowledged any data for 10s"},
+		{"a move that stalls", true, 100, 100*time.Second + handOverStall, "not acknowledged any data for 10 s"},
 		{"a stop", false, 600, 600 * time.Second, ""},
 		{"a stop that stalls", false, 100, 100*time.Second + lastWritesStall, ""},
 	} {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/server"
 )
@@ -66,7 +67,7 @@ func (v *Copy) growOnce(ctx context.Context) error {
 func fullImage(st *server.Status) string {
 	for _, x := range st.Volumes {
 		if m := x.Image; m != nil && (m.FreeBytes < 1<<20 || m.FreeInodes == 0) {
-			return fmt.Sprintf("the image of volume %s is full: %d KiB and %d inodes free", x.Name, m.FreeBytes>>10, m.FreeInodes)
+			return fmt.Sprintf("the image of volume %s is full: %s and %d inodes free", x.Name, human.Bytes(m.FreeBytes), m.FreeInodes)
 		}
 	}
 	return ""

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -42,19 +43,10 @@ func stepsOf(led *server.Led, volumes bool) (out []state.Step) {
 			continue
 		}
 		step(state.StepData, "region "+r.Name+" restored",
-			fmt.Sprintf("checkpoint %d (%d KiB), taken %s ago, and %s", r.Number, r.Size>>10, ago(r.AgeMs), api.Counted(int64(r.Records), "log record")))
+			fmt.Sprintf("checkpoint %d (%s), taken %s ago, and %s", r.Number, human.Bytes(r.Size), human.Duration(time.Duration(r.AgeMs)*time.Millisecond), api.Counted(int64(r.Records), "log record")))
 	}
 	for _, l := range led.Left {
 		step(state.StepOther, l, "")
 	}
 	return out
-}
-
-// ago words the age of an image.
-func ago(ms int64) string {
-	d := time.Duration(ms) * time.Millisecond
-	if d >= 10*time.Second {
-		d = d.Round(time.Second)
-	}
-	return d.String()
 }

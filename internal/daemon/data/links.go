@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/server"
 )
@@ -180,13 +181,13 @@ func (v *Copy) watchAlarms(st *server.Status) {
 				room = cmp.Or(room, r.Why)
 			}
 			if age := time.Duration(r.LagMs) * time.Millisecond; lagged > 0 && age > lagged {
-				late = fmt.Sprintf("%s is %v behind (%d KiB); max_lag is %v", v.name(r.Member), age.Round(time.Second), r.LagBytes>>10, lagged)
+				late = fmt.Sprintf("%s is %s behind (%s); max_lag is %s", v.name(r.Member), human.Duration(age.Round(time.Second)), human.Bytes(r.LagBytes), human.Duration(lagged))
 			}
 		}
 		far = server.TooOld(st.Remotes, v.name)
 		v.mu.Unlock()
 		if st.Slowed > 0 {
-			late = cmp.Or(late, "the standby is falling behind") + fmt.Sprintf("; writes are throttled to %d KiB/s, half of the replication rate, until the replica can catch up within max_lag", st.Slowed>>10)
+			late = cmp.Or(late, "the standby is falling behind") + fmt.Sprintf("; writes are throttled to %s/s, half of the replication rate, until the replica can catch up within max_lag", human.Bytes(st.Slowed))
 		}
 	}
 	v.set(behind != "", alarm.StandbyBehind.Do(roomRemedy(room)), behind)
@@ -195,7 +196,7 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	missed := ""
 	for _, r := range st.Regions {
 		if r.LateMs > 0 && st.Role == "active" {
-			missed = fmt.Sprintf("process %d has not checkpointed the timed region %s of %s for %v, so a failover would lose its changes since then", r.Owner, r.Name, v.Service, (time.Duration(r.LateMs) * time.Millisecond).Round(time.Second))
+			missed = fmt.Sprintf("process %d has not checkpointed the timed region %s of %s for %s, so a failover would lose its changes since then", r.Owner, r.Name, v.Service, human.Duration((time.Duration(r.LateMs) * time.Millisecond).Round(time.Second)))
 		}
 	}
 	v.set(missed != "", alarm.CheckpointLate, missed)
@@ -252,9 +253,9 @@ func behindText(r cluster.Copy) string {
 	case !r.Connected:
 		return "it is not connected"
 	case r.Resync != nil && r.Resync.TotalBytes > 0:
-		return fmt.Sprintf("%d %% of %d MiB compared", r.Resync.DoneBytes*100/r.Resync.TotalBytes, r.Resync.TotalBytes>>20)
+		return fmt.Sprintf("%d %% of %s compared", r.Resync.DoneBytes*100/r.Resync.TotalBytes, human.Bytes(r.Resync.TotalBytes))
 	case r.LagBytes > 0:
-		return fmt.Sprintf("%d KiB behind", r.LagBytes>>10)
+		return human.Bytes(r.LagBytes) + " behind"
 	case r.Good: // the volume server learns of a change in the in-sync set a moment after the log
 		return "the cluster has not confirmed that it has every acknowledged write"
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -31,7 +32,7 @@ func rewindSteps(led *server.Led) (out []state.Step) {
 	for _, r := range led.Rewinds {
 		step := state.Step{Kind: state.StepOther, What: fmt.Sprintf("rewind %d aborted, nothing was changed", r.Number), Detail: r.Why}
 		if r.Outcome == cluster.Rewound {
-			step.What, step.Detail = fmt.Sprintf("rewind %d completed", r.Number), fmt.Sprintf("%s, %d KiB", api.Counted(r.Files, "file"), (r.Bytes+1023)>>10)
+			step.What, step.Detail = fmt.Sprintf("rewind %d completed", r.Number), fmt.Sprintf("%s, %s", api.Counted(r.Files, "file"), human.Bytes(r.Bytes))
 		}
 		out = append(out, step)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/server"
 )
@@ -54,7 +55,7 @@ func (v *Copy) tellVerify(over chan struct{}, volume string, p api.Progress) {
 		}
 		st, _, _ := v.Status()
 		if c := st.Verify; c != nil {
-			p(api.Step{Text: fmt.Sprintf("%s on %s: %d files, %d of %d MiB compared, %d MiB/s", volume, v.Dir.Identity.Name, c.Files, c.DoneBytes>>20, c.TotalBytes>>20, c.Rate>>20),
+			p(api.Step{Text: fmt.Sprintf("%s on %s: %d files, %s of %s compared, %s/s", volume, v.Dir.Identity.Name, c.Files, human.Bytes(c.DoneBytes), human.Bytes(c.TotalBytes), human.Bytes(c.Rate)),
 				AtMs: api.Ms(time.Since(began))})
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/archive"
 )
 
@@ -60,7 +61,7 @@ func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary string,
 	maxSize, minFree := archive.Limits{MaxSize: sv.Rewind.MaxSize, MinFree: sv.Rewind.MinFree}.Effective(total)
 	if missing := needs + minFree - free; missing > 0 {
 		return refuse(fmt.Sprintf("%s is missing for the archive in %s: its mirror needs %s, min_free is %s, and %s is free",
-			archive.Size(missing), dir, archive.Size(needs), archive.Size(minFree), archive.Size(free)),
+			human.Bytes(human.RoundUp(missing)), dir, human.Bytes(needs), human.Bytes(minFree), human.Bytes(free)),
 			"free that much space, lower min_free, set dir to another file system, or limit nodes in the rewind block to other nodes")
 	}
 	return archiveNeeds(needs, ctx.Err() == nil, maxSize, free-minFree), nil
@@ -68,14 +69,14 @@ func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary string,
 
 // archiveNeeds describes the disk space of a new archive. A node without data may get any amount from another node.
 func archiveNeeds(measured int64, complete bool, maxSize, available int64) string {
-	mirror := archive.Size(measured) + " for its mirror"
+	mirror := human.Bytes(measured) + " for its mirror"
 	switch {
 	case !complete:
 		mirror = "more than " + mirror
 	case measured == 0:
 		mirror = "as much space as the volumes for its mirror (unknown, because this node has no data yet)"
 	}
-	return fmt.Sprintf("%s and up to %s for history; %s is free above min_free", mirror, archive.Size(min(maxSize, available-measured)), archive.Size(available))
+	return fmt.Sprintf("%s and up to %s for history; %s is free above min_free", mirror, human.Bytes(min(maxSize, available-measured)), human.Bytes(available))
 }
 
 func inside(path, dir string) bool {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/tree"
@@ -107,7 +108,7 @@ func BackingFit(backing string) []spec.Problem {
 	case fs.Type == unix.FUSE_SUPER_MAGIC:
 		return because(at+" is inside another volume or FUSE file system", "set backing to a directory on a local file system")
 	case free < roomForVolume:
-		return because(fmt.Sprintf("the file system of %s has %d MiB free, but a volume needs at least %d MiB", at, free>>20, roomForVolume>>20), "free up space there, or "+other)
+		return because(fmt.Sprintf("the file system of %s has %s free, but a volume needs at least %s", at, human.Bytes(free), human.Bytes(roomForVolume)), "free up space there, or "+other)
 	}
 	if at == backing {
 		if es, err := os.ReadDir(backing); err == nil && len(es) > 0 {

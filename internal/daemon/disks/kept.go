@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/replication/memory/store"
 )
@@ -187,7 +188,7 @@ func RoomForRegions(regions []cluster.MemorySpec) error {
 		need += 2*regions[i].Size + min(regions[i].Size, store.Spare)
 	}
 	if all := int64(fs.Blocks) * fs.Bsize; need > all {
-		return fmt.Errorf("the memory regions and their receive buffers need %d MiB, but %s has only %d MiB", need>>20, place, all>>20)
+		return fmt.Errorf("the memory regions and their receive buffers need %s, but %s has only %s", human.Bytes(need), place, human.Bytes(all))
 	}
 	return nil
 }

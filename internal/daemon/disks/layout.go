@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/image"
 )
 
@@ -23,7 +24,7 @@ func LayoutFit(service string, was, is *cluster.VolumeSpec) []spec.Problem {
 		return nil
 	}
 	if capacity, known := capacityAt(is.Backing); known && is.Size > capacity {
-		return because(fmt.Sprintf("an image of %s does not fit on the file system of %s, which has %d MiB in total", spec.FormatSize(is.Size), is.Backing, capacity>>20),
+		return because(fmt.Sprintf("an image of %s does not fit on the file system of %s, which has %s in total", spec.FormatSize(is.Size), is.Backing, human.Bytes(capacity)),
 			"choose a smaller size, or enlarge that file system")
 	}
 	if was != nil && !image.Privileged() {

@@ -29,9 +29,9 @@ func TestTheFastestProfileIsTheOneThatEveryMemberCanKeep(t *testing.T) {
 		{nil, "fastest", "profile ultrafast requires feature level 5"},
 		{func(f *membership.Fitness) { f.EBPF = false }, "fast", "eBPF"},
 		{func(f *membership.Fitness) { f.Realtime = false }, "normal", "real-time"},
-		{func(f *membership.Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14ms late"},
-		{func(f *membership.Fitness) { f.Lateness = 26 * time.Millisecond }, "normal", "26ms"},
-		{func(f *membership.Fitness) { f.Lateness = 400 * time.Millisecond }, "wan", "400ms"},
+		{func(f *membership.Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14 ms late"},
+		{func(f *membership.Fitness) { f.Lateness = 26 * time.Millisecond }, "normal", "26 ms"},
+		{func(f *membership.Fitness) { f.Lateness = 400 * time.Millisecond }, "wan", "400 ms"},
 		{func(f *membership.Fitness) { f.RTT = 40 * time.Millisecond }, "normal", "round-trip time to b"},
 		{func(f *membership.Fitness) { f.Fsync = 60 * time.Millisecond }, "normal", "disk of b"},
 	} {
@@ -110,10 +110,10 @@ func TestUltrafastIsSelectedOnlyOnEvidence(t *testing.T) {
 	for why, change := range map[string]func(*membership.Fitness){
 		"feature level 5":                   func(f *membership.Fitness) { f.Level-- },
 		"measured for an hour":              func(f *membership.Fitness) { f.Observed -= time.Second },
-		"heartbeats reached b up to 9ms":    func(f *membership.Fitness) { f.Stall = 9 * time.Millisecond },
-		"timers on b fire up to 5ms late":   func(f *membership.Fitness) { f.Lateness = 5 * time.Millisecond },
-		"the round-trip time to b is 5ms":   func(f *membership.Fitness) { f.RTT = 5 * time.Millisecond },
-		"the disk of b takes 9ms":           func(f *membership.Fitness) { f.Fsync = 9 * time.Millisecond },
+		"heartbeats reached b up to 9 ms":   func(f *membership.Fitness) { f.Stall = 9 * time.Millisecond },
+		"timers on b fire up to 5 ms late":  func(f *membership.Fitness) { f.Lateness = 5 * time.Millisecond },
+		"the round-trip time to b is 5 ms":  func(f *membership.Fitness) { f.RTT = 5 * time.Millisecond },
+		"the disk of b takes 9 ms":          func(f *membership.Fitness) { f.Fsync = 9 * time.Millisecond },
 		"is selected only after heartbeats": func(f *membership.Fitness) { *f = membership.Fitness{Name: "b", Level: f.Level} },
 	} {
 		if got, text := membership.Fastest(proven(change)); got != "fastest" || !strings.Contains(text, why) {

@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/gossip"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Health is what is known of a member's health. It is hearsay (see cluster/gossip): it goes into status, alarms, the choice of a leader and
@@ -71,7 +72,7 @@ func Unfit(t cluster.Timing, f Fitness) string {
 	case ebpf && f.Role == cluster.RoleNode && !f.EBPF:
 		return fmt.Sprintf("%s cannot use the eBPF gate, which profile %s requires; use profile fast or a slower one", f.Name, t.Profile)
 	case latenessPart*f.Lateness > t.TTL:
-		return fmt.Sprintf("timers on %s fire up to %v late (p99.9 over 5 minutes), but a lease of %v allows only %v", f.Name, f.Lateness.Round(100*time.Microsecond), t.TTL, t.TTL/latenessPart)
+		return fmt.Sprintf("timers on %s fire up to %s late (p99.9 over 5 minutes), but a lease of %s allows only %s", f.Name, human.Duration(f.Lateness), human.Duration(t.TTL), human.Duration(t.TTL/latenessPart))
 	case t.Short():
 		return stalled(t, f, stallToKeep)
 	}
@@ -83,7 +84,7 @@ func stalled(t cluster.Timing, f Fitness, percent time.Duration) string {
 	if f.Stall <= limit {
 		return ""
 	}
-	return fmt.Sprintf("heartbeats reached %s up to %v late in the last hour, but a lease of %v allows only %v", f.Name, f.Stall.Round(100*time.Microsecond), t.TTL, limit)
+	return fmt.Sprintf("heartbeats reached %s up to %s late in the last hour, but a lease of %s allows only %s", f.Name, human.Duration(f.Stall), human.Duration(t.TTL), human.Duration(limit))
 }
 
 // unproven says which evidence is missing before auto may select a short lease; "": none.
@@ -106,9 +107,9 @@ func slowFor(t cluster.Timing, f Fitness) string {
 	}
 	switch {
 	case rttPart*f.RTT > t.TTL:
-		return fmt.Sprintf("the round-trip time to %s is %v, but a lease of %v allows only %v", f.Name, f.RTT.Round(100*time.Microsecond), t.TTL, t.TTL/rttPart)
+		return fmt.Sprintf("the round-trip time to %s is %s, but a lease of %s allows only %s", f.Name, human.Duration(f.RTT), human.Duration(t.TTL), human.Duration(t.TTL/rttPart))
 	case fsyncPart*f.Fsync > t.TTL:
-		return fmt.Sprintf("the disk of %s takes %v (p99) to sync a log entry, but a lease of %v allows only %v", f.Name, f.Fsync.Round(100*time.Microsecond), t.TTL, t.TTL/fsyncPart)
+		return fmt.Sprintf("the disk of %s takes %s (p99) to sync a log entry, but a lease of %s allows only %s", f.Name, human.Duration(f.Fsync), human.Duration(t.TTL), human.Duration(t.TTL/fsyncPart))
 	}
 	return ""
 }

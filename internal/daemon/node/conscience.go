@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/membership"
@@ -70,7 +71,7 @@ func (c *conscience) note() (what string, lasting bool) {
 	if c.worst == 0 || time.Since(c.at) > accusePause {
 		return "", false
 	}
-	return fmt.Sprintf("the daemon missed a timer by %v", c.worst.Round(time.Millisecond)), false
+	return fmt.Sprintf("the daemon missed a timer by %s", human.Duration(c.worst)), false
 }
 
 // onDisk runs on the goroutine that watches the log's disk.
@@ -248,9 +249,9 @@ func (s *suspicion) disk(now cluster.Instant, stalled bool) {
 func (s *suspicion) note(now cluster.Instant) string {
 	switch {
 	case s.stalled != 0:
-		return fmt.Sprintf("writes to the Raft log have been stalled for %v", now.Sub(s.stalled).Round(100*time.Millisecond))
+		return fmt.Sprintf("writes to the Raft log have been stalled for %s", human.Duration(now.Sub(s.stalled)))
 	case s.often(now) >= lateTimes:
-		return fmt.Sprintf("the daemon keeps missing its timers, by up to %v", s.worst.Round(time.Millisecond))
+		return fmt.Sprintf("the daemon keeps missing its timers, by up to %s", human.Duration(s.worst))
 	}
 	return ""
 }

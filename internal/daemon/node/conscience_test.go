@@ -50,7 +50,7 @@ func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
 		return err == nil && st.Service("db").Active == "b" && st.Service("db").Epoch == 2
 	})
 	x, err := tr.b.operator.Reporter.Explain(ctx, "db")
-	if err != nil || !strings.Contains(x.Sentence, "a reported itself unhealthy: the daemon missed a timer by 400ms") {
+	if err != nil || !strings.Contains(x.Sentence, "a reported itself unhealthy: the daemon missed a timer by 400 ms") {
 		t.Errorf("explain says %q, %v", x.Sentence, err)
 	}
 	_ = tr.a.m.On(func(*decide.Core) { tr.a.onLate(300*time.Millisecond, 600*time.Millisecond) })

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/verify"
@@ -69,7 +70,7 @@ func (n *Node) forgetMembers(members []string) {
 // judge compares what one member says of itself with the bounds. Unless the member is reached directly, its time
 // arrives too late to show that its clock is wrong.
 func (n *Node) judge(name string, h membership.Health, direct bool) {
-	n.bound(alarm.SlowLog, name, h.FsyncP99 > slowFsync, h.FsyncP99 < slowFsync/2, h.FsyncP99.Round(time.Millisecond), slowFsync)
+	n.bound(alarm.SlowLog, name, h.FsyncP99 > slowFsync, h.FsyncP99 < slowFsync/2, human.Duration(h.FsyncP99), human.Duration(slowFsync))
 	full := verify.LowOnSpace(h.FreeDisk, h.FreeRatio) && h.FreeDisk > 0
 	severity := alarm.Warn
 	if h.FreeDisk < noDisk {
@@ -77,7 +78,7 @@ func (n *Node) judge(name string, h membership.Health, direct bool) {
 	}
 	n.bound(alarm.DiskSpace.At(severity), name, full, !full, h.FreeDisk>>20, h.FreeRatio)
 	off := h.ClockOffset.Abs()
-	n.bound(alarm.Clock, name, direct && off > clockOff, off < clockOff/2, n.dir.Identity.Name, h.ClockOffset.Round(time.Millisecond))
+	n.bound(alarm.Clock, name, direct && off > clockOff, off < clockOff/2, n.dir.Identity.Name, human.Duration(h.ClockOffset))
 	n.keeps(name, h)
 	n.judgeOldDaemon(name, h)
 	n.bound(alarm.Unwell, name, h.Degraded, !h.Degraded, h.Note)

@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/cgroup/lineage"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/netid/gate"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/memory/region"
@@ -73,7 +74,7 @@ func kernel() api.Feature {
 	if err := unix.Uname(&host); err != nil {
 		return unknown(Kernel, err)
 	}
-	return ok(Kernel, fmt.Sprintf("Linux %s on %s, %d KiB pages", unix.ByteSliceToString(host.Release[:]), unix.ByteSliceToString(host.Machine[:]), os.Getpagesize()>>10))
+	return ok(Kernel, fmt.Sprintf("Linux %s on %s, %s pages", unix.ByteSliceToString(host.Release[:]), unix.ByteSliceToString(host.Machine[:]), human.Bytes(os.Getpagesize())))
 }
 
 func gateOf(form gate.Form, err error) api.Feature {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
@@ -168,8 +169,8 @@ func (d *driver) try(ctx context.Context) *Result {
 // tooLate says how the time was spent, because starting the sandbox can take most of it on a busy node.
 func (d *driver) tooLate(ctx context.Context, waitingFor string, began time.Time) string {
 	end, _ := ctx.Deadline()
-	setup := (d.Deadline - end.Sub(began)).Round(100 * time.Millisecond)
-	why := fmt.Sprintf("it was not healthy within %v, of which starting the sandbox took %v: %s", d.Deadline, setup, waitingFor)
+	setup := d.Deadline - end.Sub(began)
+	why := fmt.Sprintf("it was not healthy within %s, of which starting the sandbox took %s: %s", human.Duration(d.Deadline), human.Duration(setup), waitingFor)
 	if !d.Try {
 		why += ". A drill has a low CPU weight; if it only needs more time, raise timeout in the drill block"
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Command is the hidden command of the hanode binary that leads to Main.
@@ -149,7 +150,7 @@ func Run(ctx context.Context, c Config, progress func(string)) (*Result, error) 
 	switch cause := context.Cause(ctx); {
 	case limits.outOfMemory():
 		r = cmp.Or(r, &Result{})
-		r.Passed, r.Reason = false, fmt.Sprintf("the sandbox exceeded its memory limit of %d MiB, and the kernel killed a process", c.MemoryMax>>20)
+		r.Passed, r.Reason = false, fmt.Sprintf("the sandbox exceeded its memory limit of %s, and the kernel killed a process", human.Bytes(c.MemoryMax))
 	case r != nil:
 	case errors.Is(cause, errNoAnswer):
 		r = &Result{Reason: fmt.Sprintf("the sandbox did not respond within %v", c.Timeout)}
@@ -193,7 +194,7 @@ func watchFreeSpace(ctx context.Context, c Config, cancel context.CancelCauseFun
 	for c.Scratch != "" && ctx.Err() == nil {
 		var fs unix.Statfs_t
 		if err := unix.Statfs(c.Scratch, &fs); err == nil && int64(fs.Bavail)*int64(fs.Bsize) < c.MinFree {
-			cancel(fmt.Errorf("less than %d MiB is free in %s", c.MinFree>>20, c.Scratch))
+			cancel(fmt.Errorf("less than %s is free in %s", human.Bytes(c.MinFree), c.Scratch))
 		}
 		<-tick.C
 	}

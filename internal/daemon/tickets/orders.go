@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Order says who wants a ticket changed. Its Decision is recorded if the change is accepted.
@@ -361,7 +361,7 @@ func (k *Keeper) declaredVote(ctx context.Context, views []*view, off bool) erro
 	case err != nil:
 		return refuse(fmt.Sprintf("if the arbiter is also powered off, use --i-have-verified-off=%s,arbiter", v.Other), "the arbiter must agree, but it is unreachable")
 	case a.Wait > 0:
-		return refuse("power off its nodes first, or restore the WAN link", "%s is still running: the arbiter last saw it %s ago", v.Other, a.Silent.Round(time.Millisecond))
+		return refuse("power off its nodes first, or restore the WAN link", "%s is still running: the arbiter last saw it %s ago", v.Other, human.Duration(a.Silent))
 	}
 	return refuse(seeStatus, "the arbiter has recorded a more recent move of %s than this site has", v.unit())
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // series returns the first two numbers of a kernel release.
@@ -62,7 +63,7 @@ var hostChecks = []Check{
 	}},
 	{"host.memory-available", "At least 5% of the memory is available", "stop other programs, or add memory", Advisory, eachNode, func(s *Subject) Result {
 		free := s.memory("MemAvailable")
-		return warnIf(free < s.memory("MemTotal")/20, "only %d MiB of memory are available", free>>20)
+		return warnIf(free < s.memory("MemTotal")/20, "only %s of memory are available", human.Bytes(free))
 	}},
 	{"host.memory-pressure", "Tasks wait for memory less than 5% of the time", "stop other programs, or add memory", Advisory, eachNode, func(s *Subject) Result {
 		stall := need(s, s.Node.Host.MemoryStall)
@@ -164,12 +165,12 @@ var parityChecks = []Check{
 	{"parity.memory", "Each standby has the memory that the active node uses", "add memory, or confirm that the service can run with less", Advisory, eachDeployment, func(s *Subject) Result {
 		there := need(s, s.active().Node.Host.Memory)
 		here, used := s.memory("MemTotal"), there["MemTotal"]-there["MemAvailable"]
-		return warnIf(here < used, "the node has %d MiB of memory, and the active node uses %d MiB", here>>20, used>>20)
+		return warnIf(here < used, "the node has %s of memory, and the active node uses %s", human.Bytes(here), human.Bytes(used))
 	}},
 	{"parity.memory-limits", "The memory_max values of a service fit into each node", "add memory, or lower memory_max", Advisory,
 		eachDeployment.where("with memory_max", func(s *Subject) bool { return memoryMax(s.Service) > 0 }), func(s *Subject) Result {
 			have, want := s.memory("MemTotal"), memoryMax(s.Service)
-			return warnIf(have < want, "the processes may use %d MiB, but the node has %d MiB", want>>20, have>>20)
+			return warnIf(have < want, "the processes may use %s, but the node has %s", human.Bytes(want), human.Bytes(have))
 		}},
 }
 

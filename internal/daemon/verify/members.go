@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Limits that the checks share with the daemon's alarms.
@@ -130,7 +131,7 @@ var memberChecks = []Check{
 	}},
 	{"member.log-latency", "The Raft log is synced within 10 ms (p99)", "move the state directory to a faster or less busy disk", Monitored, eachMember, func(s *Subject) Result {
 		if d := s.health().Fsync; d > 0 {
-			return warnIf(d > SlowFsync, "syncing the Raft log takes %v (p99), which delays failovers", d.Round(time.Millisecond))
+			return warnIf(d > SlowFsync, "syncing the Raft log takes %s (p99), which delays failovers", human.Duration(d))
 		}
 		return skip("the member has not measured its disk yet")
 	}},
@@ -139,7 +140,7 @@ var memberChecks = []Check{
 		if h.FreeBytes == 0 {
 			return skip("the member has not reported its free disk space")
 		}
-		return failIf(LowOnSpace(h.FreeBytes, h.FreePercent), "only %d MiB (%d%%) are free", h.FreeBytes>>20, h.FreePercent).onlyWarnIf(h.FreeBytes > 128<<20)
+		return failIf(LowOnSpace(h.FreeBytes, h.FreePercent), "only %s (%d%%) are free", human.Bytes(h.FreeBytes), h.FreePercent).onlyWarnIf(h.FreeBytes > 128<<20)
 	}},
 	{"member.log-store", "No Raft log is stalled, full or rolled back", "see hanode alarm list", Monitored, theCluster,
 		fromAlarms(fail, alarm.StoreStalled, alarm.StoreDiskFull, alarm.StoreHopeless, alarm.SetBack)},
@@ -180,7 +181,7 @@ var clockChecks = []Check{
 	}},
 	{"clock.offset", "The clocks of the members differ by less than 500 ms", "check time synchronization on both members", Monitored, eachMember, func(s *Subject) Result {
 		off := s.health().ClockOffset
-		return warnIf(off.Abs() > MaxClockOffset, "the clock differs from that of %s by %v", s.Status.Node, off.Round(time.Millisecond))
+		return warnIf(off.Abs() > MaxClockOffset, "the clock differs from that of %s by %s", s.Status.Node, human.Duration(off))
 	}},
 	{"clock.source", "The clock source does not depend on timer interrupts", "remove clocksource= from the kernel command line, or give the virtual machine a paravirtual clock", Advisory, eachNode, func(s *Subject) Result {
 		source := need(s, s.Node.Host.Kernel[ClockSource])

@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // links returns the node's links to each other reachable member, as the node itself sees them.
@@ -105,7 +106,7 @@ var networkChecks = []Check{
 					return skip("the round-trip time to %s has not been measured yet", m.Name)
 				}
 				lease := s.Status.Cluster.LeaseMs.D()
-				return warnIf(l.RTTMs.D() > lease/10, "a round trip to %s takes %v, and the lease is %v", m.Name, l.RTTMs.D().Round(time.Millisecond), lease)
+				return warnIf(l.RTTMs.D() > lease/10, "a round trip to %s takes %s, and the lease is %s", m.Name, human.Duration(l.RTTMs.D()), human.Duration(lease))
 			})
 		})
 	}},

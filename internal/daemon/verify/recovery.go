@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 var (
@@ -57,7 +58,7 @@ var recoveryChecks = []Check{
 		if a.LagMs < 0 {
 			return skip("the lag of the archive on %s is unknown", a.Node)
 		}
-		return warnIf(a.LagMs.D() > 5*time.Minute, "the archive on %s is behind by %v", a.Node, a.LagMs.D().Round(time.Second))
+		return warnIf(a.LagMs.D() > 5*time.Minute, "the archive on %s is behind by %s", a.Node, human.Duration(a.LagMs.D().Round(time.Second)))
 	})},
 	{"rewind.retention", "Disk space allows the archive to reach back as far as keep", "raise max_size, free up disk space, or lower keep", Advisory, archived, eachArchive(func(s *Subject, a *api.Archive) Result {
 		if a.Earliest.IsZero() {
@@ -65,7 +66,7 @@ var recoveryChecks = []Check{
 		}
 		covered, keep := s.Now.Sub(a.Earliest.Time), s.Service.Rewind.Keep
 		full := a.MaxBytes > 0 && a.HistoryBytes > a.MaxBytes/10*9 || a.FreeBytes < a.MinFreeBytes/10*11
-		return warnIf(full && covered < keep/10*9, "the archive on %s is almost full, and covers only %v of %v", a.Node, covered.Round(time.Minute), keep)
+		return warnIf(full && covered < keep/10*9, "the archive on %s is almost full, and covers only %s of %s", a.Node, human.Duration(covered.Round(time.Minute)), human.Duration(keep))
 	})},
 	{"backup.configured", "Data has a backup or a rewind archive", "add a backup or a rewind block, unless another tool backs up the volumes", Advisory, withVolumes, func(s *Subject) Result {
 		return warnIf(len(s.Service.Backups) == 0 && s.Service.Rewind == nil, "replicas are not a backup: a deleted or corrupted file is replicated immediately")

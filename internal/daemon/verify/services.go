@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 var (
@@ -85,7 +86,7 @@ var serviceChecks = []Check{
 					return skip("check %s has no successful result", c.Name)
 				}
 				limit := s.Service.Checks[at].Timeout
-				return warnIf(limit > 0 && c.TookMs.D() > limit/2, "check %s took %v of its %v, so a busy moment can fail it", c.Name, c.TookMs.D().Round(time.Millisecond), limit)
+				return warnIf(limit > 0 && c.TookMs.D() > limit/2, "check %s took %s of its %s, so a busy moment can fail it", c.Name, human.Duration(c.TookMs.D()), human.Duration(limit))
 			})
 		}},
 	{"service.start-timeout", "The last start took less than half of start_timeout", "raise start_timeout, because a start after a crash takes longer", Advisory, withProcess, func(s *Subject) Result {
@@ -97,7 +98,7 @@ var serviceChecks = []Check{
 			limit += p.StartTimeout
 		}
 		took := s.State.LastMove.ReadyMs.D() - max(s.State.LastMove.OutageMs.D(), 0)
-		return warnIf(took > limit/2, "the last start took %v, and start_timeout allows %v", took.Round(time.Second), limit)
+		return warnIf(took > limit/2, "the last start took %s, and start_timeout allows %s", human.Duration(took.Round(time.Second)), human.Duration(limit))
 	}},
 	{"service.restarts", "No process has been restarted three times", "find the cause in the service's log", Advisory, runningHere.where("and has a process", hasProcesses), func(s *Subject) Result {
 		if len(s.State.Processes) == 0 {

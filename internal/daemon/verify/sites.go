@@ -7,6 +7,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 var (
@@ -93,11 +94,11 @@ var siteChecks = []Check{
 		if loss := s.Service.MaxLoss; loss > 0 && (limit <= 0 || loss < limit) {
 			limit = loss
 		}
-		return warnIf(limit > 0 && k.AgeMs.D() > limit, "%s is behind by %v, and the limit is %v", k.Node, k.AgeMs.D().Round(time.Second), limit)
+		return warnIf(limit > 0 && k.AgeMs.D() > limit, "%s is behind by %s, and the limit is %s", k.Node, human.Duration(k.AgeMs.D().Round(time.Second)), human.Duration(limit))
 	})},
 	{"site.rate-limit", "max_rate is above the current write rate", "raise max_rate in the remote block", Advisory, startedAtTwo, eachRemoteReplica(func(s *Subject, k *api.SiteCopy) Result {
 		limit := s.Service.Remotes[0].MaxRate
-		return warnIf(limit > 0 && k.WriteRate > limit, "the service writes %d KiB/s, and max_rate is %d KiB/s", k.WriteRate>>10, limit>>10)
+		return warnIf(limit > 0 && k.WriteRate > limit, "the service writes %s/s, and max_rate is %s/s", human.Bytes(k.WriteRate), human.Bytes(limit))
 	})},
 	{"site.addresses", "Clients can find the service at both sites", "add a dns block, so that a name follows the service", Advisory, twoSites, func(s *Subject) Result {
 		differ := slices.ContainsFunc(slices.Concat(s.Service.VIPs, s.Service.FarVIPs), func(v cluster.VIPSpec) bool { return len(v.Sites) == 1 })

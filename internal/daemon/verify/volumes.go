@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 func hasRegions(s *Subject) bool { return len(s.Service.Memories) > 0 }
@@ -87,7 +88,7 @@ var volumeChecks = []Check{
 	})},
 	{"volume.free-space", "The backing file system has free space", "free up disk space on that node", Advisory, volumeNodes, eachFileSystem(func(fs FileSystem) Result {
 		percent := uint8(min(100, fs.Free/max(fs.Size/100, 1)))
-		return failIf(LowOnSpace(uint64(fs.Free), percent) || percent < 5, "%s has only %d MiB (%d%%) free", fs.Point, fs.Free>>20, percent).onlyWarnIf(fs.Free > 64<<20)
+		return failIf(LowOnSpace(uint64(fs.Free), percent) || percent < 5, "%s has only %s (%d%%) free", fs.Point, human.Bytes(fs.Free), percent).onlyWarnIf(fs.Free > 64<<20)
 	})},
 	{"volume.image-space", "Each image can fill up before its backing file system does", "free up disk space on that node, or enlarge the disk", Advisory, volumeNodes, eachVolume(func(s *Subject, spec *cluster.VolumeSpec, v *Volume) Result {
 		fs := need(s, v.FS)
@@ -95,12 +96,12 @@ var volumeChecks = []Check{
 			return pass
 		}
 		more := spec.Size - need(s, v.ImageBytes)
-		return warnIf(more > fs.Free, "the image of volume %s can take %d MiB more, but %s has only %d MiB free; the service fails on this node if that disk fills up", spec.Name, more>>20, fs.Point, fs.Free>>20)
+		return warnIf(more > fs.Free, "the image of volume %s can take %s more, but %s has only %s free; the service fails on this node if that disk fills up", spec.Name, human.Bytes(more), fs.Point, human.Bytes(fs.Free))
 	})},
 	{"volume.free-inodes", "The backing file system has free inodes", "remove unused files from that file system", Advisory, volumeNodes, eachFileSystem(inodesLow)},
 	{"volume.standby-space", "Each standby has at least half the free space of the active node", "enlarge the standby's disk, or free up space", Advisory, volumeNodes, eachVolume(func(s *Subject, spec *cluster.VolumeSpec, v *Volume) Result {
 		here, there := need(s, v.FS).Free, need(s, s.active().volume(spec.Name).FS).Free
-		return warnIf(here < there/2, "volume %s can grow by %d MiB on the active node, but only by %d MiB here", spec.Name, there>>20, here>>20)
+		return warnIf(here < there/2, "volume %s can grow by %s on the active node, but only by %s here", spec.Name, human.Bytes(there), human.Bytes(here))
 	})},
 	{"volume.journal", "The journal holds ten minutes of writes at the current rate", "raise journal_size", Advisory, runningHere.where("and has a volume", hasVolumes), func(s *Subject) Result {
 		size, rate := cluster.SharedJournalSize(s.Service.Volumes), int64(0)
@@ -133,7 +134,7 @@ var volumeChecks = []Check{
 			return skip("no node has reported the memory regions")
 		}
 		return each(s, s.State.Regions, func(r *api.Region) Result {
-			return worst(warnIf(r.AgeMs < 0, "region %s has no checkpoint", r.Name), warnIf(r.LateMs > 0, "the checkpoint of region %s is %v late", r.Name, r.LateMs.D().Round(time.Second)))
+			return worst(warnIf(r.AgeMs < 0, "region %s has no checkpoint", r.Name), warnIf(r.LateMs > 0, "the checkpoint of region %s is %s late", r.Name, human.Duration(r.LateMs.D().Round(time.Second))))
 		})
 	}},
 }

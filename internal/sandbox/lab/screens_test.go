@@ -259,7 +259,7 @@ func replaceScreens(t *testing.T, doc, title, shown string) string {
 }
 
 var (
-	numberRE  = regexp.MustCompile(`\d[\d.:]*( ?(ms|s|min|h|µs)\b)?`)
+	numberRE  = regexp.MustCompile(`(\d+ min )?\d[\d.:]*( ?(ms|s|min|h|µs)\b)?`)
 	spaceRE   = regexp.MustCompile(`\s+`)
 	nextRE    = regexp.MustCompile(`next:  hanode (events -f|explain \w+)`) // left out when an alarm stands, be it one of the machine
 	leaderRE  = regexp.MustCompile(`\(leader \w+\)`)

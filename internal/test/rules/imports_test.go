@@ -22,6 +22,9 @@ const lazyRegexp = "internal/base/lazyregexp"
 // sockets replaces the dialer and the listeners of package net, so every package may import it.
 const sockets = "internal/base/sockets"
 
+// humanUnits formats sizes and durations. It is pure, and every package may import it.
+const humanUnits = "internal/base/human"
+
 type pkg struct {
 	ImportPath string
 	Dir        string
@@ -90,6 +93,7 @@ var mayImport = map[string][]string{
 	"replication":        {"cluster", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
 	"replication/server": {"cluster", "cluster/link", "cluster/ticket", "replication", "failover/supervise", "internal/base/cgroup", "internal/base/page", "internal/base/pki", "internal/base/rt"},
 
+	humanUnits:                       {},
 	lazyRegexp:                       {},
 	"internal/base/pbwire":           {},
 	"internal/base/smallfile":        {},
@@ -238,7 +242,7 @@ func TestImportsPointDownOnly(t *testing.T) {
 			continue
 		}
 		for _, i := range p.Imports {
-			if room(i) == "" || room(i) == r || i == lazyRegexp || i == sockets {
+			if room(i) == "" || room(i) == r || i == lazyRegexp || i == sockets || i == humanUnits {
 				continue
 			}
 			at := slices.IndexFunc(mayImport[r], func(ok string) bool {
@@ -320,6 +324,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	for _, p := range packages(t) {
 		switch p.ImportPath {
 		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
+		case humanUnits:
 		default:
 			continue
 		}

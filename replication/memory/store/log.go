@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"unsafe"
+
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // LogSize is the room of a message log in bytes.
@@ -112,7 +114,7 @@ func (l *Log) Append(seq uint64, data []byte) error {
 			return err
 		}
 		if l.end+step(uint64(len(data)))+recordHead > LogSize {
-			return fmt.Errorf("%w (%d MiB): create a checkpoint to empty it", ErrLogFull, LogSize>>20)
+			return fmt.Errorf("%w (%s): create a checkpoint to empty it", ErrLogFull, human.Bytes(LogSize))
 		}
 	}
 	next := l.end + step(uint64(len(data)))

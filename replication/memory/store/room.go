@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/memory/image"
 )
 
@@ -75,8 +76,8 @@ func noRoom(path string, need uint64) error {
 	if err := unix.Statfs(mount, &fs); err != nil {
 		return fmt.Errorf("statfs %s: %w", mount, err)
 	}
-	return &NoRoom{need, fmt.Sprintf("%d MiB more is needed in %s, which has %d of %d MiB free: enlarge the file system (mount -o remount,size=… %s), delete other files in it, or reduce the size of the region in the spec",
-		(need+1<<20-1)>>20, mount, fs.Bavail*uint64(fs.Bsize)>>20, fs.Blocks*uint64(fs.Bsize)>>20, mount)}
+	return &NoRoom{need, fmt.Sprintf("%s more is needed in %s, which has %s of %s free: enlarge the file system (mount -o remount,size=… %s), delete other files in it, or reduce the size of the region in the spec",
+		human.Bytes(human.RoundUp(int64(need))), mount, human.Bytes(fs.Bavail*uint64(fs.Bsize)), human.Bytes(fs.Blocks*uint64(fs.Bsize)), mount)}
 }
 
 // mountOf is the root of the file system in which a directory lies.

@@ -18,7 +18,7 @@ func TestAShortLeaseWithoutEvidenceCausesAWarning(t *testing.T) {
 	}{
 		{"ultrafast", 0, 0, 0, "timer lateness has not been measured yet on a"},
 		{"ultrafast", ms, time.Minute, ms, "heartbeat delays have not been measured"},
-		{"ultrafast", ms, time.Hour, 30 * ms, "the disk of a takes 30ms"},
+		{"ultrafast", ms, time.Hour, 30 * ms, "the disk of a takes 30 ms"},
 		{"ultrafast", ms, time.Hour, ms, ""},
 		{"fastest", 0, 0, 0, "timer lateness"},
 		{"fastest", ms, 0, ms, ""},

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
@@ -126,7 +127,7 @@ const maxConfigFiles = 200
 // load returns a configuration file without its comment lines.
 func (a *app) load(path string, required bool) []string {
 	if a.read++; a.read > maxConfigFiles || a.content.Len() > maxFile {
-		a.err = fmt.Errorf("the configuration of %s has more than %d files or %d MiB", a.out.Kind, maxConfigFiles, maxFile>>20)
+		a.err = fmt.Errorf("the configuration of %s has more than %d files or %s", a.out.Kind, maxConfigFiles, human.Bytes(maxFile))
 		return nil
 	}
 	real := a.resolve(path)

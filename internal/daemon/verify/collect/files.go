@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
@@ -39,7 +40,7 @@ func readFile(path string) (string, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if len(b) > maxFile {
-		return "", fmt.Errorf("%s is larger than %d MiB", path, maxFile>>20)
+		return "", fmt.Errorf("%s is larger than %s", path, human.Bytes(maxFile))
 	}
 	return string(b), err
 }
