@@ -13,6 +13,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/hanode/hanode/internal/admin/action"
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
@@ -32,26 +33,12 @@ func tabs() []*page {
 // serviceOrders are the ways to sort the services. Ties are sorted by name.
 var serviceOrders = []struct {
 	name    string
-	compare func(st *api.Status, a, b *api.Service) int
+	compare func(a, b health.Row) int
 }{
-	{"problems first", func(st *api.Status, a, b *api.Service) int { return cmp.Compare(urgency(st, b), urgency(st, a)) }},
-	{"by name", func(*api.Status, *api.Service, *api.Service) int { return 0 }},
-	{"by active node", func(_ *api.Status, a, b *api.Service) int { return cmp.Compare(a.Active, b.Active) }},
-	{"by latest change", func(_ *api.Status, a, b *api.Service) int { return b.Since.Compare(a.Since.Time) }},
-}
-
-func urgency(st *api.Status, v *api.Service) int {
-	switch clients := incident.ClientsOf(st, v); {
-	case clients == api.ClientsDown:
-		return 4
-	case clients != api.ClientsNone && v.Protection == api.Down:
-		return 3
-	case clients != api.ClientsNone && v.Protection != api.Protected:
-		return 2
-	case !ui.Well(v):
-		return 1
-	}
-	return 0
+	{"problems first", func(a, b health.Row) int { return cmp.Compare(b.Rank, a.Rank) }},
+	{"by name", func(_, _ health.Row) int { return 0 }},
+	{"by active node", func(a, b health.Row) int { return cmp.Compare(a.Service.Active, b.Service.Active) }},
+	{"by latest change", func(a, b health.Row) int { return b.Service.Since.Compare(a.Service.Since.Time) }},
 }
 
 func clientsWord(c api.Clients) ui.Word {
@@ -66,22 +53,6 @@ func clientsWord(c api.Clients) ui.Word {
 	return word("unknown")
 }
 
-func protectionWord(st *api.Status, v *api.Service) ui.Word {
-	switch {
-	case st.Source == api.SourceLastKnown:
-		return word("unknown")
-	case v.State == api.StateStopped:
-		return word("")
-	case v.Protection == api.Protected && incident.ClientsOf(st, v) != api.ClientsServed:
-		return word(v.Protection)
-	case !v.PausedUntil.IsZero() && v.Protection == api.Degraded:
-		return ui.Word{Text: "paused", Tone: warn}
-	case v.Protection == api.Down:
-		return ui.Word{Text: "none", Tone: bad}
-	}
-	return ui.Word{Text: v.Protection, Tone: map[string]string{api.Protected: good, api.Degraded: warn}[v.Protection]}
-}
-
 func servicesPage() *page {
 	return &page{title: "Services", command: "status", draw: func(f *frame, p *page) content {
 		host := f.cutHost()
@@ -89,25 +60,20 @@ func servicesPage() *page {
 			{title: "SERVICE", least: 14, cut: cutMiddle}, {title: "CLIENTS"}, {title: "STATE", least: 10}, {title: "ACTIVE", least: 8, cut: host},
 			{title: "STANDBY", least: 11, cut: cutStandby(host)}, {title: "PROTECTION"}, {title: "SINCE", optional: true}, {title: "IF THE ACTIVE FAILS", optional: true},
 		}}
-		services := make([]*api.Service, len(f.st.Services))
-		for i := range services {
-			services[i] = &f.st.Services[i]
-		}
-		slices.SortFunc(services, func(a, b *api.Service) int {
-			return cmp.Or(serviceOrders[p.mode].compare(f.st, a, b), cmp.Compare(a.Name, b.Name))
+		services := health.Rows(f.st)
+		slices.SortFunc(services, func(a, b health.Row) int {
+			return cmp.Or(serviceOrders[p.mode].compare(a, b), health.CompareNames(a.Service.Name, b.Service.Name))
 		})
-		for _, v := range services {
+		for _, r := range services {
+			v := r.Service
 			w := ui.ServiceWords(f.st, v)
 			if v.Run == "everywhere" {
 				w.Active = word("everywhere")
 			} else if ui.StandbyState(f.st, v) == "ready" {
 				w.Standby = word(v.Standby)
 			}
-			if w.State.Tone == good { // the column CLIENTS has the evidence
-				w.State.Tone = plain
-			}
 			c.rows = append(c.rows, row{id: v.Name, hidden: v.Group + " " + strings.Join(v.ProtectionReasons, " "),
-				cells:  []ui.Word{w.Name, clientsWord(incident.ClientsOf(f.st, v)), w.State, w.Active, w.Standby, protectionWord(f.st, v), w.Since, w.Outlook},
+				cells:  []ui.Word{w.Name, clientsWord(r.Clients), w.State, w.Active, w.Standby, ui.InTone(r, r.Protection), w.Since, w.Outlook},
 				detail: func() []string { return f.serviceDetail(v) },
 				options: func() options {
 					o := f.serviceOptions(v)
@@ -220,9 +186,10 @@ func markKeys(f *frame, p *page, name string) []binding {
 }
 
 // bulkActions returns each action that fits some of the marked services, with the forms of those services.
-func bulkActions(st *api.Status, services []*api.Service, marked map[string]bool) (all [][]url.Values) {
+func bulkActions(st *api.Status, services []health.Row, marked map[string]bool) (all [][]url.Values) {
 	forms := map[string][]url.Values{}
-	for _, v := range services {
+	for _, r := range services {
+		v := r.Service
 		if marked[v.Name] {
 			for _, name := range ui.ServiceActions(st, v) {
 				forms[name] = append(forms[name], form(name, "service", v.Name))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 )
@@ -11,7 +12,7 @@ import (
 // ServingNodes returns the nodes of this site that are known to serve the clients of a service.
 func ServingNodes(s *api.Status, v *api.Service) []string {
 	switch {
-	case v.State == api.StateAway || incident.ClientsOf(s, v) != api.ClientsServed:
+	case !health.Of(s, v).ServedHere():
 		return nil
 	case v.Run != "everywhere":
 		return []string{v.Active}

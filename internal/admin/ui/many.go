@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -18,33 +19,28 @@ const (
 	manyWell    = 40
 )
 
-// well says whether there is nothing that a person has to do or to know about a service.
-func well(v *api.Service) bool {
-	sick := func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }
-	return v.State == api.StateActive && v.Protection == api.Protected && v.Operator == nil && v.PausedUntil.IsZero() && len(v.Avoids) == 0 && v.SwitchoverAt == nil && v.Note == "" && !slices.ContainsFunc(v.Checks, sick) &&
-		!recoveryNeedsAttention(v)
-}
-
 // foremost is the status of many services as a person reads it, and what is left out of it.
 func foremost(s *api.Status) (shown *api.Status, rest []api.Service) {
 	if len(s.Services) <= fewServices || s.Source == api.SourceLastKnown {
 		return s, nil
 	}
 	var sick, healthy []api.Service
-	for _, v := range s.Services {
-		if well(&v) {
+	out := *s
+	out.Services = nil
+	for _, r := range health.Rows(s) {
+		v := *r.Service
+		if r.Quiet() {
 			v.LastMove = nil
 			healthy = append(healthy, v)
 		} else {
 			sick = append(sick, v)
 		}
+		out.Services = append(out.Services, v)
 	}
-	out := *s
 	if len(healthy) > manyWell {
 		out.Services = sick
 		return &out, healthy
 	}
-	out.Services = append(sick, healthy...)
 	return &out, nil
 }
 
@@ -129,27 +125,27 @@ func someMembers(w io.Writer, s *api.Status, limit int, o Options) {
 // alike is a group of services with the same problem. The first one represents the others.
 type alike struct {
 	first *api.Service
+	rank  health.Rank
 	size  int
 }
 
 // groupServices returns the groups with the worst and rarest problem first, and the services that have none.
 func groupServices(s *api.Status) (groups []*alike, healthy []api.Service) {
 	byProblem := map[string]*alike{}
-	for i := range s.Services {
-		v := &s.Services[i]
-		if well(v) && s.Source != api.SourceLastKnown {
+	for _, r := range health.Rows(s) {
+		v := r.Service
+		if r.Quiet() {
 			healthy = append(healthy, *v)
 			continue
 		}
 		problem := problemOf(v)
 		if byProblem[problem] == nil {
-			byProblem[problem] = &alike{first: v}
+			byProblem[problem] = &alike{first: v, rank: r.Rank}
 			groups = append(groups, byProblem[problem])
 		}
 		byProblem[problem].size++
 	}
-	badness := func(g *alike) int { return slices.Index([]string{api.Degraded, api.Down}, g.first.Protection) }
-	slices.SortStableFunc(groups, func(a, b *alike) int { return cmp.Or(cmp.Compare(badness(b), badness(a)), cmp.Compare(a.size, b.size)) })
+	slices.SortStableFunc(groups, func(a, b *alike) int { return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(a.size, b.size)) })
 	return groups, healthy
 }
 

@@ -3,7 +3,6 @@ package ui
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,12 +20,6 @@ func recovery(w io.Writer, s *api.Status, v *api.Service, o Options) {
 		}
 		wrap(w, o, label(clean(j.Kind)), text)
 	}
-}
-
-// recoveryNeedsAttention reports whether a job fails or is overdue, or an archive does not record.
-func recoveryNeedsAttention(v *api.Service) bool {
-	return slices.ContainsFunc(v.Jobs, func(j api.Job) bool { return j.Failing || j.Overdue }) ||
-		slices.ContainsFunc(v.Archives, func(a api.Archive) bool { return a.State != api.ArchiveRecording })
 }
 
 func restorePoints(w io.Writer, now time.Time, archives []api.Archive, o Options) {

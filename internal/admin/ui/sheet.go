@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -155,8 +156,8 @@ func MoveOf(s *api.Status, v *api.Service) *Move {
 	return &Move{Title: strings.ToUpper(m.Kind) + " " + wayOf(m) + " " + since(s.At.Sub(m.At.Time)), Why: clean(m.Reason), Measured: measured(v)}
 }
 
-// Well says whether there is nothing that a person has to do or to know about a service.
-func Well(v *api.Service) bool { return well(v) }
+// InTone is a text in the tone of a service's row.
+func InTone(r health.Row, text string) Word { return Word{orDash(text), string(r.Tone)} }
 
 // WorstFirst sorts alarms.
 func WorstFirst(alarms []api.Alarm) []api.Alarm { return worstFirst(alarms) }

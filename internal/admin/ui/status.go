@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/base/human"
@@ -206,12 +207,10 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 	case outlook == api.OutlookFailover:
 		fate.style = green
 	}
-	state := cell{v.State, stateStyle(v.State)}
-	if v.State == api.StateAway {
-		state = c("away (" + clean(v.Site) + ")")
-	}
+	r := health.Of(s, v)
+	state := cell{clean(r.State), toneStyles[r.Tone]}
 	if s.Source == api.SourceLastKnown {
-		state, fate = c("was "+v.State), c("unknown")
+		fate = c("unknown")
 	}
 	return []cell{c(clean(v.Name)), state, c(active), c(standby), c(epoch), c(since), fate}
 }
@@ -232,15 +231,8 @@ func StandbyState(s *api.Status, v *api.Service) string {
 	return "not ready" // its replica is in sync, but the node cannot take over
 }
 
-func stateStyle(state string) style {
-	switch state {
-	case api.StateActive:
-		return green
-	case api.StateFailed, api.StateHeld, api.StateSuspended:
-		return red
-	}
-	return amber
-}
+// toneStyles are the colors of the tones.
+var toneStyles = map[health.Tone]style{health.Good: green, health.Warn: amber, health.Bad: red}
 
 // details tells, for each service, what a person must know beside its row. Nothing is told of a service that is well.
 func details(w io.Writer, s *api.Status, o Options) {

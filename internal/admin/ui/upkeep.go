@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -75,20 +76,24 @@ func Nagios(s *api.Status) (string, int) {
 	}
 	var said []string
 	serving := 0
-	for i := range s.Services {
-		v := &s.Services[i]
+	for _, r := range health.Rows(s) {
+		v := r.Service
 		if v.State == api.StateActive {
 			serving++
 		}
-		switch v.Protection {
-		case api.Protected:
+		switch {
+		case r.Rank < health.Degraded:
 			continue
-		case api.Degraded:
-			worse("WARNING", 1)
-		default:
+		case r.Tone == health.Bad:
 			worse("CRITICAL", 2)
+		default:
+			worse("WARNING", 1)
 		}
-		said = append(said, fmt.Sprintf("%s %s (%s)", clean(v.Name), clean(v.State), orDash(v.IfActiveFails)))
+		outlook := orDash(v.IfActiveFails)
+		if r.Protection == api.ProtectionUnknown {
+			outlook = "protection unknown"
+		}
+		said = append(said, fmt.Sprintf("%s %s (%s)", clean(v.Name), clean(r.State), outlook))
 	}
 	open := 0
 	for _, a := range s.Alarms {

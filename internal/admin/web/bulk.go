@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/admin/action"
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -109,12 +110,12 @@ func (s *Server) planBulk(w http.ResponseWriter, r *http.Request) {
 	var items []bulkItem
 	selected := matching(st, r.Form)
 	if !r.Form.Has("all") {
-		selected = slices.DeleteFunc(worstFirst(st), func(sv *api.Service) bool { return !slices.Contains(r.Form["service"], sv.Name) })
+		selected = slices.DeleteFunc(matching(st, nil), func(sv *api.Service) bool { return !slices.Contains(r.Form["service"], sv.Name) })
 	}
 	for _, sv := range selected {
 		items = append(items, itemOf(st, sv, do))
 	}
-	slices.SortFunc(items, func(a, b bulkItem) int { return compareNames(a.Service, b.Service) })
+	slices.SortFunc(items, func(a, b bulkItem) int { return health.CompareNames(a.Service, b.Service) })
 	planned := v.planItems(r.Context(), a, form, items)
 	for i, item := range items {
 		switch {

@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/internal/admin/action"
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 )
 
 // dataPage lists every service with data, and shows one in full: asking for that costs each node.
 type dataPage struct {
-	All     []*api.Service
+	All     []health.Row
 	Service *api.Service
 	Copies  []copyView
 	Failed  *api.Error
@@ -33,10 +34,10 @@ func (s *Server) data(w http.ResponseWriter, r *http.Request) {
 	v.Title = "Data · " + v.Name
 	var p dataPage
 	if st := v.Sight.Status; st != nil {
-		p.All = slices.DeleteFunc(worstFirst(st), func(sv *api.Service) bool { return len(sv.Volumes)+len(sv.Regions) == 0 })
+		p.All = slices.DeleteFunc(health.Rows(st), func(r health.Row) bool { return len(r.Service.Volumes)+len(r.Service.Regions) == 0 })
 	}
 	if len(p.All) > 0 {
-		sv := p.All[max(0, slices.IndexFunc(p.All, func(sv *api.Service) bool { return sv.Name == r.URL.Query().Get("service") }))]
+		sv := p.All[max(0, slices.IndexFunc(p.All, func(row health.Row) bool { return row.Service.Name == r.URL.Query().Get("service") }))].Service
 		a, err := ask(r.Context(), v.feed, "volumes of "+sv.Name, slowly/2, func(ctx context.Context, b api.Backend) (*api.VolumeAnswer, error) {
 			return api.CallVolume(ctx, b, api.VolumeRequest{Action: api.VolumeStatus, Service: sv.Name}, nil)
 		})

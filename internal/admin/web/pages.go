@@ -109,7 +109,8 @@ func (f *feed) line() clusterLine {
 	h := incident.Headline(at.Status)
 	l.Headline = ui.Word{Text: h.Line(), Tone: levelTone(h.Level)}
 	l.Incidents, l.Alarms = openProblems(at.Status)
-	if l.rank = max(protectionRank(at.Status.Cluster.Protection), ui.ToneRank(l.Headline.Tone)-1); l.Old {
+	protection := slices.Index([]string{api.Protected, api.Degraded, api.Down}, at.Status.Cluster.Protection)
+	if l.rank = max(protection, ui.ToneRank(l.Headline.Tone)-1); l.Old {
 		l.rank = 3
 	}
 	return l

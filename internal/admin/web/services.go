@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/api/incident"
 )
 
 // fewCards is how many items a page shows in full where it could have hundreds.
@@ -31,7 +31,8 @@ type place struct{ Node, What, Tone string }
 
 func (v *view) serviceView(sv *api.Service) serviceView {
 	st := v.Sight.Status
-	out := serviceView{Service: sv, Word: stateWord(st, sv), Notes: ui.Notes(st, sv, v.opts), Move: ui.MoveOf(st, sv), Buttons: v.serviceButtons(sv), Sites: v.siteOf(sv)}
+	r := health.Of(st, sv)
+	out := serviceView{Service: sv, Word: ui.InTone(r, r.Summary), Notes: ui.Notes(st, sv, v.opts), Move: ui.MoveOf(st, sv), Buttons: v.serviceButtons(sv), Sites: v.siteOf(sv)}
 	for _, node := range sv.Nodes {
 		role := ui.RoleOn(st, sv, node)
 		out.Nodes = append(out.Nodes, place{node, role.Text, role.Tone})
@@ -63,28 +64,29 @@ func (v *view) seldomButtons(sv *api.Service) (out []button) {
 
 // serviceHeadline says whether the clients of a service are served.
 func serviceHeadline(st *api.Status, sv *api.Service) ui.Word {
-	line := func(text, tone string) ui.Word { return ui.Word{Text: sv.Name + " " + text + ".", Tone: tone} }
-	switch clients, tone := incident.ClientsOf(st, sv), stateWord(st, sv).Tone; {
+	r := health.Of(st, sv)
+	line := func(text string) ui.Word { return ui.InTone(r, sv.Name+" "+text+".") }
+	switch clients := r.Clients; {
 	case sv.State == api.StateAway && st.Source != api.SourceLastKnown && sv.Protection == api.Down:
-		return line("is not running at either site", tone)
+		return line("is not running at either site")
 	case sv.State == api.StateAway && st.Source != api.SourceLastKnown:
-		return line("is owned by site "+sv.Site, tone)
+		return line("is owned by site " + sv.Site)
 	case clients == api.ClientsServed && len(ui.ServingNodes(st, sv)) > 0:
-		return line("is serving clients on "+strings.Join(ui.ServingNodes(st, sv), ", "), tone)
+		return line("is serving clients on " + strings.Join(ui.ServingNodes(st, sv), ", "))
 	case clients == api.ClientsServed:
-		return line("is serving clients", tone)
+		return line("is serving clients")
 	case clients == api.ClientsNone:
-		return line("is "+sv.State, "")
+		return line("is " + sv.State)
 	case clients == api.ClientsUnknown && !st.Cluster.Quorum && st.Source != api.SourceLastKnown:
-		return line("is down here because there is no quorum, but may be running on an unreachable node", "bad")
+		return line("is down here because there is no quorum, but may be running on an unreachable node")
 	case clients == api.ClientsUnknown:
-		return ui.Word{Text: "It is unknown whether " + sv.Name + " is serving clients.", Tone: tone}
+		return ui.InTone(r, "It is unknown whether "+sv.Name+" is serving clients.")
 	case !st.Cluster.Quorum:
-		return line("is down because the cluster has no quorum", "bad")
+		return line("is down because the cluster has no quorum")
 	case sv.State == api.StateStarting || sv.State == api.StateMoving:
-		return line("is "+sv.State+", and is not serving clients yet", "warn")
+		return line("is " + sv.State + ", and is not serving clients yet")
 	}
-	return line("is down", "bad")
+	return line("is down")
 }
 
 type servicePage struct {
@@ -142,7 +144,7 @@ func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	st, name := v.Sight.Status, sv.Name
 	v.Title = name + " · " + v.Name
 	p := servicePage{serviceView: v.serviceView(sv), Headline: serviceHeadline(st, sv), Processes: processLines(st, sv), Uptime: v.uptimeOf(name)}
-	if servedHere(st, sv) {
+	if health.Of(st, sv).ServedHere() {
 		p.Outlook = outlookWord(st, sv)
 	}
 	p.Picture = v.lastPicture(r.Context(), sv)

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/api/incident"
 )
 
 const (
@@ -53,17 +53,12 @@ type serviceRow struct {
 // serviceFilters are the values of the parameter "show".
 var serviceFilters = []struct {
 	key, text string
-	passes    func(*api.Status, *api.Service) bool
+	passes    func(health.Row) bool
 }{
-	{"", "All", func(*api.Status, *api.Service) bool { return true }},
-	{"down", "Not serving", func(st *api.Status, sv *api.Service) bool { return isDown(st, sv) }},
-	{"degraded", "Degraded", func(st *api.Status, sv *api.Service) bool { return sv.Protection == api.Degraded && !isDown(st, sv) }},
-	{"manual", "Paused, held or stopped", func(_ *api.Status, sv *api.Service) bool { return sv.Operator != nil }},
-}
-
-// servedHere reports whether a node of this site serves the service. Only then does its outlook apply.
-func servedHere(st *api.Status, sv *api.Service) bool {
-	return sv.State != api.StateAway && incident.ClientsOf(st, sv) == api.ClientsServed
+	{"", "All", func(health.Row) bool { return true }},
+	{"down", "Not serving", func(r health.Row) bool { return r.Rank >= health.InTransit }},
+	{"degraded", "Degraded", func(r health.Row) bool { return r.Rank == health.Degraded }},
+	{"manual", "Paused, held or stopped", func(r health.Row) bool { return r.Service.Operator != nil }},
 }
 
 // outlookWord is what happens to a served service if its active node fails. It is never red, so that it is not taken for an outage.
@@ -75,52 +70,31 @@ func outlookWord(st *api.Status, sv *api.Service) ui.Word {
 	return w
 }
 
-func isDown(st *api.Status, sv *api.Service) bool {
-	return sv.Protection == api.Down || incident.ClientsOf(st, sv) == api.ClientsDown
-}
-
 // matching returns the services that a query selects, the worst first. Every word of the search must occur in a service's
 // name, group, addresses, state or active node.
-func matching(st *api.Status, query url.Values) []*api.Service {
+func matching(st *api.Status, query url.Values) (out []*api.Service) {
 	terms := strings.Fields(strings.ToLower(query.Get("q")))
-	return slices.DeleteFunc(worstFirst(st), func(sv *api.Service) bool {
+	rows := slices.DeleteFunc(health.Rows(st), func(r health.Row) bool {
+		sv := r.Service
 		for _, f := range serviceFilters {
-			if f.key == query.Get("show") && !f.passes(st, sv) {
+			if f.key == query.Get("show") && !f.passes(r) {
 				return true
 			}
 		}
 		if len(terms) == 0 {
 			return false
 		}
-		text := words(sv.Name, sv.Group, sv.Active, strings.Join(sv.ServedBy, " "), stateWord(st, sv).Text)
+		text := words(sv.Name, sv.Group, sv.Active, strings.Join(sv.ServedBy, " "), r.Summary)
 		for _, id := range sv.Identity {
 			text += " " + id.Address
 		}
 		text = strings.ToLower(text)
 		return slices.ContainsFunc(terms, func(term string) bool { return !strings.Contains(text, term) })
 	})
-}
-
-// stateWord is the state of a service in one word. It is green only if clients are served and the service would survive a failure.
-func stateWord(st *api.Status, sv *api.Service) ui.Word {
-	state := ui.ServiceWords(st, sv).State
-	switch clients := incident.ClientsOf(st, sv); {
-	case st.Source == api.SourceLastKnown:
-		return state
-	case sv.State == api.StateAway:
-		return ui.Word{Text: state.Text, Tone: map[string]string{api.Degraded: "warn", api.Down: "bad"}[sv.Protection]}
-	case clients == api.ClientsServed && sv.Protection == api.Protected:
-		return ui.Word{Text: api.Protected, Tone: "good"}
-	case clients == api.ClientsServed:
-		return ui.Word{Text: api.Degraded, Tone: "warn"}
-	case clients == api.ClientsNone:
-		return ui.Word{Text: sv.State}
-	case clients == api.ClientsUnknown:
-		return ui.Word{Text: "unknown", Tone: "warn"}
-	case sv.State == api.StateFailed || sv.State == api.StateActive:
-		return ui.Word{Text: api.Down, Tone: "bad"}
+	for _, r := range rows {
+		out = append(out, r.Service)
 	}
-	return state
+	return out
 }
 
 func (v *view) serviceTable(st *api.Status, loss *ui.Loss) serviceTable {
@@ -159,7 +133,8 @@ func (v *view) serviceTable(st *api.Status, loss *ui.Loss) serviceTable {
 }
 
 func (v *view) serviceRow(st *api.Status, sv *api.Service, nodes []tableLink) serviceRow {
-	row := serviceRow{Service: sv, Word: stateWord(st, sv), Sites: v.siteOf(sv)}
+	r := health.Of(st, sv)
+	row := serviceRow{Service: sv, Word: ui.InTone(r, r.Summary), Sites: v.siteOf(sv)}
 	if len(sv.Identity) > 0 {
 		row.Address, _, _ = strings.Cut(sv.Identity[0].Address, "/")
 		if more := len(sv.Identity) - 1; more > 0 {
@@ -169,7 +144,7 @@ func (v *view) serviceRow(st *api.Status, sv *api.Service, nodes []tableLink) se
 	for _, node := range nodes {
 		row.Cells = append(row.Cells, ui.RoleOn(st, sv, node.Text))
 	}
-	if servedHere(st, sv) {
+	if r.ServedHere() {
 		row.Outlook = outlookWord(st, sv)
 	}
 	if st.Cluster.Quorum && !v.Sight.Old { // otherwise the headline says the same for every service
@@ -192,10 +167,10 @@ func remarkOn(st *api.Status, sv *api.Service, o ui.Options) string {
 	if sv.Note != "" {
 		return beginning(ui.Clean(sv.Note), longest)
 	}
-	switch {
+	switch r := health.Of(st, sv); {
 	case !sv.PausedUntil.IsZero():
 		return "paused until " + o.Clock(sv.PausedUntil.Time)
-	case sv.Protection == api.Protected && !ui.Well(sv) && sv.State == api.StateActive: // such as an overdue backup
+	case r.Rank == health.Notable && r.ServedHere(): // such as an overdue backup
 		for _, note := range ui.Notes(st, sv, o) {
 			if note.Label != "group" {
 				return beginning(words(note.Label, note.Text), longest)
@@ -233,7 +208,7 @@ func sortServices(all []*api.Service, by string, loss *ui.Loss, uptime map[strin
 	slices.SortStableFunc(all, func(a, b *api.Service) int {
 		switch {
 		case key == "name":
-			return compareNames(a.Name, b.Name)
+			return health.CompareNames(a.Name, b.Name)
 		case key == "availability":
 			return cmp.Compare(ratio(a), ratio(b))
 		case key == "" && loss != nil:
@@ -244,36 +219,4 @@ func sortServices(all []*api.Service, by string, loss *ui.Loss, uptime map[strin
 	if reverse {
 		slices.Reverse(all)
 	}
-}
-
-// compareNames orders names alphabetically, but web2 before web10.
-func compareNames(a, b string) int {
-	stemA, stemB := strings.TrimRight(a, "0123456789"), strings.TrimRight(b, "0123456789")
-	return cmp.Or(strings.Compare(stemA, stemB), cmp.Compare(number(a[len(stemA):]), number(b[len(stemB):])), strings.Compare(a, b))
-}
-
-func protectionRank(p string) int {
-	return slices.Index([]string{api.Protected, api.Degraded, api.Down}, p)
-}
-
-// worstFirst returns the services of st, beginning with those that need attention.
-func worstFirst(st *api.Status) []*api.Service {
-	out := make([]*api.Service, len(st.Services))
-	rank := make(map[*api.Service]int, len(out))
-	for i := range st.Services {
-		sv := &st.Services[i]
-		out[i], rank[sv] = sv, 2*protectionRank(sv.Protection)
-		switch {
-		case isDown(st, sv):
-			rank[sv] = 2 * protectionRank(api.Down)
-		case rank[sv] == 0 && (sv.State == api.StateStopped || sv.State == api.StateAway):
-			rank[sv] = -1
-		case !ui.Well(sv):
-			rank[sv]++
-		}
-	}
-	slices.SortFunc(out, func(a, b *api.Service) int {
-		return cmp.Or(cmp.Compare(rank[b], rank[a]), compareNames(a.Name, b.Name))
-	})
-	return out
 }

@@ -82,8 +82,8 @@ func lastActive(s *api.Status, v *api.Service) string {
 	return ""
 }
 
-// inTransit reports whether a service is expected to serve soon.
-func inTransit(v *api.Service) bool {
+// InTransit reports whether a service is expected to serve soon.
+func InTransit(v *api.Service) bool {
 	state := v.State
 	if state == api.StateAway {
 		state = v.OwnerState
@@ -94,7 +94,7 @@ func inTransit(v *api.Service) bool {
 // AwaitsItsTurn reports whether a member of a group is only waiting for an earlier member that is starting.
 func AwaitsItsTurn(s *api.Status, v *api.Service) bool {
 	first := awaited(s, v)
-	return first != nil && inTransit(first)
+	return first != nil && InTransit(first)
 }
 
 // awaited returns the earlier member of its group for which a service is waiting, or nil.
@@ -133,7 +133,7 @@ func tallyOf(s *api.Status) (t tally) {
 		case c == api.ClientsUnknown:
 			t.unknown = append(t.unknown, v.Name)
 			t.isolated = t.isolated || !s.Cluster.Quorum && v.State != api.StateAway && len(unreachableNodes(s, v)) > 0
-		case inTransit(v):
+		case InTransit(v):
 			t.starting = append(t.starting, v.Name)
 		default:
 			t.down = append(t.down, v.Name)

@@ -303,7 +303,7 @@ func (t *Tracker) observeServices(s *api.Status) {
 		case o.isOpen() && fine:
 			t.recover(k.latest, o, v, clients, now)
 		case o.isOpen():
-			if o.Clients = clients; v.Note != "" && !inTransit(v) && k.latest.Cause != api.CauseSite {
+			if o.Clients = clients; v.Note != "" && !InTransit(v) && k.latest.Cause != api.CauseSite {
 				o.Note = clip(v.Note)
 			}
 		case !fine:
@@ -360,7 +360,7 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 		since = cmp.Or(k.downSince, now)
 		r = t.serviceIncident(v.Name, node, since, now)
 		r.noteFailure(v.Name, node, since)
-		r.AtStart = !r.Confirmed && (v.Epoch == 0 || inTransit(v))
+		r.AtStart = !r.Confirmed && (v.Epoch == 0 || InTransit(v))
 	default:
 		return
 	}

@@ -113,11 +113,12 @@ var mayImport = map[string][]string{
 	"internal/daemon/platform":       {"cluster", "failover/supervise/unit", "netid/gate", "replication/image", "replication/memory/region", "replication/volume", "internal/api", "internal/base/cgroup"},
 	"internal/daemon/verify":         {"cluster", "failover/alarm", "internal/api"},
 	"internal/daemon/verify/collect": {"cluster", "netid/name", "replication/image", "internal/api", "internal/base/mounts", "internal/daemon/verify"},
-	"internal/admin/ui":              {"internal/api"},
+	"internal/admin/health":          {"internal/api"},
+	"internal/admin/ui":              {"internal/api", "internal/admin/health"},
 	"internal/admin/action":          {"internal/api"},
-	"internal/admin/terminal":        {"internal/api", "internal/admin/action", "internal/admin/ui"},
+	"internal/admin/terminal":        {"internal/api", "internal/admin/action", "internal/admin/health", "internal/admin/ui"},
 	"internal/admin/cli":             {"internal/api", "internal/admin/ui"},
-	"internal/admin/web":             {"internal/api", "internal/admin/action", "internal/admin/ui"},
+	"internal/admin/web":             {"internal/api", "internal/admin/action", "internal/admin/health", "internal/admin/ui"},
 	"internal/daemon/member": {"cluster", "failover/decide", "internal/base/boottime", "internal/base/pki", "internal/base/rt", "failover/uptime",
 		"internal/daemon/membership", "internal/daemon/snapshot"},
 	"internal/daemon/witness": {"cluster", "failover/decide", "internal/api", "internal/daemon/arbiter", "internal/admin/cli", "internal/base/logpipe",
@@ -213,7 +214,7 @@ var mayImport = map[string][]string{
 	"cmd/hanode": {"cluster", "replication/recorder", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli",
 		"internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node",
 		"internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile", "internal/daemon/platform", "internal/admin/action",
-		"internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",
+		"internal/admin/health", "internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",
 		"internal/daemon/sandbox", "internal/sandbox/lab", "internal/daemon/membership", "internal/daemon/preflight"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 
@@ -324,7 +325,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	for _, p := range packages(t) {
 		switch p.ImportPath {
 		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
-		case humanUnits:
+		case humanUnits, "internal/admin/health":
 		default:
 			continue
 		}
