@@ -18,9 +18,9 @@ NODE  SET    CREATED   OPERATIONS  LOST     FILES  SAVED
 a     7-1-x  03:07:21  3           unknown  2      4 KiB, 1 file omitted
 `, api.VolumeDiff: `
 7-1-x on a  03:07:21  3 operations
-FILE           KIND      MODE  SIZE     CURRENT VERSION
+FILE           KIND      MODE  SIZE   CURRENT VERSION
 data:d/ledger  file      0640  4 KiB  content differs: 4096 bytes then, 12 now
-2b             not here  0000  0 B      gone, as it was
+2b             not here  0000  0 B    gone, as it was
 `} {
 		var b strings.Builder
 		Volume(&b, &api.VolumeAnswer{Action: action, Service: "db", Sets: []api.AsideSet{set}}, opts())

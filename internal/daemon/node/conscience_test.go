@@ -29,7 +29,7 @@ func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
 	}
 	eventually(t, "the alarm stands", func() bool {
 		for _, a := range tr.a.standing() {
-			if a.Code == "late" && strings.Contains(a.Text, "400ms") {
+			if a.Code == "late" && strings.Contains(a.Text, "400 ms") {
 				return true
 			}
 		}

@@ -43,7 +43,7 @@ func TestANodeSuspectsItselfBeforeItsLeasesEnd(t *testing.T) {
 	if first < lateLasts || first > lateLasts+2*time.Second {
 		t.Errorf("late 5 times a second: it presses after %v", first)
 	}
-	if n := s.note(at(10 * time.Second)); !strings.Contains(n, "80ms") {
+	if n := s.note(at(10 * time.Second)); !strings.Contains(n, "80 ms") {
 		t.Errorf("note %q", n)
 	}
 	if s.presses(at(20*time.Second)) || s.note(at(20*time.Second)) != "" {
