@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/sandbox"
 	"github.com/hanode/hanode/replication/delta"
@@ -131,7 +132,7 @@ func (b *Runner) checkArchive(ctx context.Context, sv *cluster.ServiceSpec, late
 	case st.Why != "":
 		return fmt.Errorf("its archive of %s is not up to date: %s", sv.Name, st.Why)
 	case known:
-		return fmt.Errorf("its archive of %s is %v behind the active node", sv.Name, lag.Round(time.Second))
+		return fmt.Errorf("its archive of %s is %s behind the active node", sv.Name, human.Duration(lag.Round(time.Second)))
 	}
 	return fmt.Errorf("its replica of %s does not follow an active node", sv.Name)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/spec/handoff"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Unfenced is a command or dependency of a service that starts work which this node cannot fence, or a script that could not be examined.
@@ -188,7 +189,7 @@ func scriptReader(volumes []cluster.VolumeSpec) handoff.Scripts {
 			return "", "", nil
 		}
 		if st.Size() > handoff.MaxScript {
-			return "", "", fmt.Errorf("%s is larger than %d KiB", path, handoff.MaxScript>>10)
+			return "", "", fmt.Errorf("%s is larger than %s", path, human.Bytes(handoff.MaxScript))
 		}
 		text, err := io.ReadAll(io.LimitReader(f, handoff.MaxScript))
 		return string(text), path, err

@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/residue"
 	systemd "github.com/hanode/hanode/failover/supervise/unit"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/netid/vip"
 )
@@ -127,7 +128,7 @@ func digest(path string) (string, error) {
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > maxDigest {
-		return "", fmt.Errorf("%s is not a regular file, or is larger than %d MiB", path, maxDigest>>20)
+		return "", fmt.Errorf("%s is not a regular file, or is larger than %s", path, human.Bytes(maxDigest))
 	}
 	h := sha256.New()
 	if _, err := io.Copy(h, io.LimitReader(f, maxDigest)); err != nil {

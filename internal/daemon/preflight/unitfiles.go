@@ -15,6 +15,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
@@ -42,7 +43,7 @@ func readLimited(path string, limit int) ([]byte, error) {
 	case !st.Mode().IsRegular():
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	case st.Size() > int64(limit):
-		return nil, fmt.Errorf("%s is too large: the limit for a unit with its drop-ins, or for its environment files, is %d KiB", path, spec.MaxUnitBytes>>10)
+		return nil, fmt.Errorf("%s is too large: the limit for a unit with its drop-ins, or for its environment files, is %s", path, human.Bytes(spec.MaxUnitBytes))
 	}
 	return io.ReadAll(io.LimitReader(f, int64(limit)+1))
 }

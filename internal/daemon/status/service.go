@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/api/incident"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
@@ -172,7 +172,7 @@ func spentText(s *state.Service, spec *cluster.Spec) string {
 	if n := len(s.Moves) - spec.MaxFailovers; n >= 0 && n < len(s.Moves) {
 		until = " The limit resets automatically at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05 MST") + "."
 	}
-	return fmt.Sprintf("Failover limit reached (%d within %s). The service is running, but the next failure will leave it down.%s To reset it now, run hanode service clear %s", spec.MaxFailovers, incident.Duration(spec.FailoversWithin), until, s.Name)
+	return fmt.Sprintf("Failover limit reached (%d within %s). The service is running, but the next failure will leave it down.%s To reset it now, run hanode service clear %s", spec.MaxFailovers, human.Duration(spec.FailoversWithin), until, s.Name)
 }
 
 func witnessVotes(s *state.State) bool {

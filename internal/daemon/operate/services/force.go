@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -108,7 +109,7 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 			notes = slices.Insert(notes, 1, old+" is unreachable and may have more writes")
 		}
 		if logged.AgeMs > 0 {
-			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %v", r.To, logged.AgeMs.D().Round(time.Second)))
+			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %s", r.To, human.Duration(logged.AgeMs.D().Round(time.Second))))
 		}
 	}
 	if n := len(notes) - 1; plan.Risk.None() && len(plan.VerifiedOff) > 0 { // the danger comes first, not the word "nothing"

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/restorepoints"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/archive"
@@ -203,11 +204,11 @@ func checkUndoSpace(spec *cluster.RewindSpec, st *archive.Status, e *patch.Estim
 		return nil
 	}
 	if st.MaxBytes > 0 && e.History > st.MaxBytes {
-		return fmt.Errorf("the rewind could not be undone, because the archive would have to keep up to %s; raise max_size by %s", sizeText(e.History), sizeText(e.History-st.MaxBytes))
+		return fmt.Errorf("the rewind could not be undone, because the archive would have to keep up to %s; raise max_size by %s", human.Bytes(human.RoundUp(e.History)), human.Bytes(human.RoundUp(e.History-st.MaxBytes)))
 	}
 	// In the default directory, checkRewindSpace counts the archive with the first volume.
 	if missing := sum(e.Space) + e.Bytes + st.MinFreeBytes - st.FreeBytes - st.HistoryBytes; spec.Dir != "" && missing > 0 {
-		return fmt.Errorf("the rewind could not be undone, because %s is short of %s; free that much space, or lower min_free", spec.Dir, sizeText(missing))
+		return fmt.Errorf("the rewind could not be undone, because %s is short of %s; free that much space, or lower min_free", spec.Dir, human.Bytes(human.RoundUp(missing)))
 	}
 	return nil
 }
@@ -281,7 +282,7 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, service 
 	}
 	step(node, "bookmark the present state as %s", r.Undo)
 	step(node, "revert %s, recreate %d and remove %d", api.Counted(r.ChangedFiles, "file"), r.RecreatedFiles, r.RemovedFiles)
-	step(node, "write up to %s, using up to %s of disk space", sizeText(r.Bytes), sizeText(sum(r.SpaceBytes)))
+	step(node, "write up to %s, using up to %s of disk space", human.Bytes(human.RoundUp(r.Bytes)), human.Bytes(human.RoundUp(sum(r.SpaceBytes))))
 	if s.Stopped {
 		p.Warnings = append(p.Warnings, service+" is stopped, and stays stopped")
 	} else {
@@ -319,13 +320,13 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, service 
 func rewindOutage(restart forecast.Forecast, last *cluster.RewindResult) forecast.Forecast {
 	writing := "No rewind of this service has been measured yet"
 	if last.Outcome == cluster.Rewound && last.TookMs > 0 {
-		writing = fmt.Sprintf("The last rewind took %v for %s in %s", time.Duration(last.TookMs)*time.Millisecond, sizeText(last.Bytes), api.Counted(last.Files, "file"))
+		writing = fmt.Sprintf("The last rewind took %s for %s in %s", human.Duration(time.Duration(last.TookMs)*time.Millisecond), human.Bytes(last.Bytes), api.Counted(last.Files, "file"))
 	}
 	if restart.Basis == forecast.Unknown {
 		return forecast.Forecast{Text: restart.Text + ". " + writing}
 	}
 	return forecast.Forecast{Basis: forecast.Partial, Outage: restart.Outage, Decision: restart.Decision,
-		Text: fmt.Sprintf("at least %v to stop and start (D-%d), plus the time to write and any crash recovery. %s", restart.Outage.Round(time.Millisecond), restart.Decision, writing)}
+		Text: fmt.Sprintf("at least %s to stop and start (D-%d), plus the time to write and any crash recovery. %s", human.Duration(restart.Outage), restart.Decision, writing)}
 }
 
 // checkRewindSpace refuses a rewind that would take a reachable replica below min_free.
@@ -346,7 +347,7 @@ func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inv
 			reserve := cmp.Or(spec.Rewind.MinFree, d.SizeBytes/10)
 			if n := need[d.Device]; n > 0 && n+reserve > d.FreeBytes {
 				short = append(short, fmt.Sprintf("%s is short of %s for volume %s (%s free, %s needed, and min_free is %s)",
-					x.Node, sizeText(n+reserve-d.FreeBytes), spec.Volumes[i].Name, sizeText(d.FreeBytes), sizeText(n), sizeText(reserve)))
+					x.Node, human.Bytes(human.RoundUp(n+reserve-d.FreeBytes)), spec.Volumes[i].Name, human.Bytes(d.FreeBytes), human.Bytes(human.RoundUp(n)), human.Bytes(human.RoundUp(reserve))))
 			}
 			delete(need, d.Device)
 		}
@@ -362,17 +363,4 @@ func sum(all []int64) (n int64) {
 		n += x
 	}
 	return n
-}
-
-// sizeText rounds up, so that a missing amount is never understated.
-func sizeText(n int64) string {
-	for _, u := range []struct {
-		name  string
-		shift int
-	}{{"GiB", 30}, {"MiB", 20}, {"KiB", 10}} {
-		if n >= 10<<u.shift {
-			return fmt.Sprintf("%d %s", (n-1)>>u.shift+1, u.name)
-		}
-	}
-	return api.Counted(n, "byte")
 }

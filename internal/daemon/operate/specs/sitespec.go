@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
@@ -163,7 +164,7 @@ func (b *Handlers) tooSlow(ctx context.Context, next *cluster.Spec) (problems []
 			}
 			if written := b.writeRate(ctx, s.Name); written > r.MaxRate {
 				problems = append(problems, spec.Problem{Service: s.Name, Where: "remote " + strconv.Quote(r.Site),
-					What:   fmt.Sprintf("%s currently writes %d KiB/s, but max_rate allows only %d KiB/s, so the replication lag would keep growing", s.Name, written>>10, r.MaxRate>>10),
+					What:   fmt.Sprintf("%s currently writes %s/s, but max_rate allows only %s/s, so the replication lag would keep growing", s.Name, human.Bytes(written), human.Bytes(r.MaxRate)),
 					Remedy: `raise max_rate, or set compress = true or on_lag = "slow"; if this is a temporary burst, apply again afterward`})
 			}
 		}

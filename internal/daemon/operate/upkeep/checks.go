@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/status"
@@ -157,7 +158,7 @@ func (b *Handlers) runCheck(ctx context.Context, r api.CheckRequest, k cluster.C
 	} else if !res.OK {
 		verdict = "failed"
 	}
-	text := fmt.Sprintf("check %s/%s %s on %s after %v: %s", r.Service, r.Check, verdict, b.Self, res.Took.Round(100*time.Microsecond), res.Output)
+	text := fmt.Sprintf("check %s/%s %s on %s after %s: %s", r.Service, r.Check, verdict, b.Self, human.Duration(res.Took), res.Output)
 	if !res.OK {
 		return nil, &api.Error{Code: api.CodeFailed, What: text, Why: "this was a manual run, so it does not count toward the check's failures", Do: "hanode check list " + r.Service}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/replication/loss"
@@ -52,8 +53,8 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 		return nil, api.Refusal(what, fmt.Sprintf("the cluster has a quorum (%d of %d voters are reachable, %d are needed)", heard, total, needed),
 			"see hanode status. To promote a replica that is not in sync, run hanode force SERVICE --to NODE")
 	case lost < quorumLostFor:
-		return nil, api.Refusal(what, fmt.Sprintf("this node lost the quorum only %v ago. recover waits %v in case a member returns", lost.Round(time.Second), quorumLostFor),
-			fmt.Sprintf("wait %v, and try to bring the other members back in the meantime", (quorumLostFor-lost).Round(time.Second)))
+		return nil, api.Refusal(what, fmt.Sprintf("this node lost the quorum only %s ago. recover waits %s in case a member returns", human.Duration(lost.Round(time.Second)), human.Duration(quorumLostFor)),
+			fmt.Sprintf("wait %s, and try to bring the other members back in the meantime", human.Duration((quorumLostFor-lost).Round(time.Second))))
 	}
 	for i := range st.Members {
 		m := &st.Members[i]
@@ -93,8 +94,8 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 		services = append(services, s.Name+" ("+held+")")
 	}
 	plan := &api.Plan{Order: "recover: fork the cluster to " + r.Keep, VerifiedOff: others, OutageMs: api.Ms(-time.Millisecond),
-		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("this member's latest state is %v old. Services: %s. Anything that the other members wrote since then is saved as divergent writes. If one of them is still running, this causes split brain",
-			age.Round(time.Second), strings.Join(services, ", "))},
+		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("this member's latest state is %s old. Services: %s. Anything that the other members wrote since then is saved as divergent writes. If one of them is still running, this causes split brain",
+			human.Duration(age.Round(time.Second)), strings.Join(services, ", "))},
 		Steps: []api.Step{{N: 1, Of: 3, Text: "stop this daemon and its services"}, {N: 2, Of: 3, Text: "create a new cluster with only " + r.Keep + " and raise all epochs by 2^32"},
 			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " must join again"}}}
 	var risk api.Risk

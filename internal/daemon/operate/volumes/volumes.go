@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/inventory"
@@ -171,7 +172,7 @@ func (b *Handlers) volumeNode(d *status.Data, v local.Copies) api.VolumeNode {
 		SentBytes: st.SentBytes, WireBytes: st.WireBytes,
 		BehindMs: api.Ms(time.Duration(st.BehindMs) * time.Millisecond), HeldBackMs: api.Ms(time.Duration(st.HeldBackMs) * time.Millisecond)}
 	if v.Late() && why == "" {
-		n.Why = "its volume server has not responded for " + age.Round(100*time.Millisecond).String()
+		n.Why = "its volume server has not responded for " + human.Duration(age)
 	}
 	if st.Inconsistent != "" {
 		n.Why = st.Inconsistent
