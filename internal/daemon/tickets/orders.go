@@ -96,6 +96,9 @@ func (k *Keeper) step(ctx context.Context, parts []Part, from ticket.Phase, op t
 			if v.Phase != from {
 				return v.wrongPhase()
 			}
+			if op == ticket.Release && k.ranSinceGive(v) {
+				return errChanged
+			}
 			changes = append(changes, change{parts[i].Order, v, ticket.Command{Op: op, Word: ticket.Word{Heir: parts[i].Node}}})
 		}
 		if _, err = k.commit(ctx, changes...); !errors.Is(err, errChanged) {
@@ -136,8 +139,16 @@ func (k *Keeper) Give(ctx context.Context, orders ...Order) error {
 		case v.Phase != ticket.Leaving:
 			return v.wrongPhase()
 		}
+		k.stoppedIn.Store(o.Service, v.epoch)
 	}
 	return nil
+}
+
+// ranSinceGive reports whether a service was granted again after this node's Give had stopped it. The ticket was then
+// taken back and given up by another command, so what the caller knows about the heir is outdated (T2).
+func (k *Keeper) ranSinceGive(v *view) bool {
+	epoch, gave := k.stoppedIn.Load(v.name)
+	return gave && epoch != v.epoch
 }
 
 // TakeBack gives a planned move up before its Release, for the service's whole group. One that was given up already is no error.
