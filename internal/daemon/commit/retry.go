@@ -53,20 +53,44 @@ func Passes(err error) (passing, bool) {
 // Persist gives an order, and again while it is refused for what passes by itself: a node that could take the service has just been started, or the service is being made anew
 // for its new spec. `systemctl restart hanode && hanode switchover web` is what people write, and `hanode apply web.hcl && hanode switchover web`.
 func Persist[T any](ctx context.Context, p api.Progress, give func() (T, error)) (T, error) {
-	begin := time.Now()
+	return PersistOn(ctx, RealClock{}, p, give)
+}
+
+// PersistOn is Persist with the caller's clock.
+func PersistOn[T any](ctx context.Context, clock Clock, p api.Progress, give func() (T, error)) (T, error) {
+	begin := clock.Now()
 	for told := false; ; told = true {
 		out, err := give()
 		why, soon := Passes(err)
-		if !soon || time.Since(begin) > why.within {
+		if !soon || clock.Now().Sub(begin) > why.within {
 			return out, err
 		}
 		if !told && p != nil {
 			p(api.Step{Text: "waiting for " + why.what, State: "waiting"})
 		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, 20*time.Millisecond) != nil {
 			return out, err
 		}
+	}
+}
+
+// Clock is the time in which retries wait. The simulator has its own.
+type Clock interface {
+	Now() time.Time
+	// Sleep blocks for d, or returns the error of ctx.
+	Sleep(ctx context.Context, d time.Duration) error
+}
+
+// RealClock is the Clock of the Go runtime.
+type RealClock struct{}
+
+func (RealClock) Now() time.Time { return time.Now() }
+
+func (RealClock) Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/jobs"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/operate/members"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/operate/sites"
@@ -82,9 +83,10 @@ func New(cfg Config) *Backend {
 	b.Jobs = jobs.New(jobs.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
 		News: cfg.News, API: b, Commits: commits, Peers: others, Points: points, Member: cfg.Member})
 
+	mover := moves.New(self, cfg.Log, moves.Runtime{}, moveEnv{b.Reporter, commits, b.Replicas, &b.cfg})
 	b.Services = &services.Handlers{Deps: services.Deps{Self: self, Log: cfg.Log, Cluster: cfg.Member, News: cfg.News,
 		Local: cfg.Services, Moves: cfg.Moves, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points,
-		Reporter: b.Reporter, Verifier: b.Verifier, Member: cfg.Member, StartMove: cfg.Move}}
+		Reporter: b.Reporter, Verifier: b.Verifier, Mover: mover}}
 	b.volumes = &volumes.Handlers{Deps: volumes.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
 		Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Sites: cfg.Sites,
 		DataID: cfg.DataID}}
@@ -100,10 +102,10 @@ func New(cfg Config) *Backend {
 		Moves: cfg.Moves, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Reporter: b.Reporter,
 		Preflight: b.preflight, Verifier: b.Verifier, Services: b.Services, Volumes: b.volumes, Member: cfg.Member,
 		Mesh: cfg.Member.Mesh(), Sites: cfg.Sites}}
-	b.Sites = &sites.Handlers{Deps: sites.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
+	b.Sites = sites.New(sites.Deps{Self: self, StateDir: cfg.Dir.Path, Cluster: cfg.Member,
 		News: cfg.News, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
 		Reporter: b.Reporter, Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Sites: cfg.Sites,
-		Tickets: cfg.Tickets}}
+		Tickets: cfg.Tickets, Mover: mover})
 
 	b.handlers = b.bind()
 	b.Sites.AnswerOtherSites(cfg.Sites)

@@ -10,11 +10,11 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/status"
 )
 
@@ -79,7 +79,7 @@ func (b *Handlers) Approve(ctx context.Context, r api.ApproveRequest, p api.Prog
 	if err != nil || !r.Yes {
 		return out, err
 	}
-	return b.untilReady(ctx, r.Order, began, p, out)
+	return b.Mover.UntilReady(ctx, r.Order, began, p, out)
 }
 
 // word has an approver's word committed, and waits for what follows from a yes.
@@ -110,7 +110,7 @@ func (b *Handlers) word(ctx context.Context, o api.Order, service string, yes bo
 	if err := b.Reporter.UntilService(ctx, service, p, func(s *api.Service) bool { return cluster.Epoch(s.Epoch) > l.epoch && s.Active != "" }); err != nil {
 		return nil, commit.NotYet(err, out.Decision)
 	}
-	return b.moved(ctx, service, "", l.epoch, decide.OrderDone{}, began, startsWhile, p)
+	return b.Mover.AwaitArrival(ctx, moves.Arrival{Service: service, Before: l.epoch, Began: began, Starting: moves.BriefStart}, p)
 }
 
 // failoverLost is the order to fail over although the active cannot be asked: it is an approval, and the group takes over by the rules.

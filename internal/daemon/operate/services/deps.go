@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/delta"
@@ -25,6 +25,7 @@ type Deps struct {
 	News    snapshot.News
 	Local   local.Services
 	Moves   *status.Moves
+	Mover   *moves.Mover
 
 	Commits  committer
 	Peers    peerDirectory
@@ -32,9 +33,6 @@ type Deps struct {
 	Points   pointCatalog
 	Reporter reporter
 	Verifier moveVerifier
-	Member   localMember
-
-	StartMove func(context.Context, *decide.Order) (decide.OrderDone, error) // waits for the result
 }
 
 type committer interface {
@@ -76,8 +74,4 @@ type reporter interface {
 
 type moveVerifier interface {
 	VerifyMoves(ctx context.Context, o api.Order, what string, p api.Progress, moves ...inventory.Move) ([]string, error)
-}
-
-type localMember interface {
-	Commit(ctx context.Context, cmd *state.Command) (state.Outcome, error)
 }

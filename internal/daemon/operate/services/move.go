@@ -11,12 +11,12 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
@@ -65,13 +65,16 @@ func (b *Handlers) move(ctx context.Context, kind string, r api.MoveRequest, p a
 func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	began := time.Now()
 	m := b.moving(r.Service, r.To)
+	move := moves.Switchover{Kind: kind, Request: r, Service: m.No, From: m.Holder, Epoch: m.epoch, Fenced: m.fenced, Began: began}
 	switch {
 	case m.No == 0:
 		return nil, api.NoService(r.Service)
 	case r.To != "" && !slices.Contains(m.Nodes, r.To):
 		return nil, api.Errorf(api.CodeNotFound, "%s is not a node of %s; choose one of %s", r.To, r.Service, strings.Join(m.Nodes, ", "))
 	case m.Heard && !m.Here && !r.Plan && r.Via == "" && m.fenced:
-		return b.passOnToFenceable(ctx, m, kind, r, began, p)
+		return b.Mover.FollowFenced(ctx, move, p, func(ctx context.Context) (*api.Outcome, error) {
+			return b.passOn(ctx, m.Holder, kind, r, p)
+		})
 	case m.Heard && !m.Here && !r.Plan && r.Via == "":
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	case m.refusal != nil:
@@ -101,17 +104,7 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 	if _, err := b.verifyTarget(ctx, kind, r, m, p); err != nil {
 		return nil, err
 	}
-	if p != nil {
-		p(api.Step{N: 1, Of: 2, Text: "moving " + r.Service + " from " + m.Holder.Name + " to " + m.to.Name})
-	}
-	if m.fenced {
-		b.recordRequest(ctx, m, kind, r)
-	}
-	d, err := b.StartMove(ctx, &decide.Order{Service: m.No, To: m.to.Name, What: kind, By: r.Who, Reason: r.Reason})
-	if err != nil {
-		return nil, err
-	}
-	return b.moved(ctx, r.Service, m.to.Name, m.epoch, d, began, startsWhile, p)
+	return b.Mover.Switchover(ctx, move, m.to.Name, p)
 }
 
 // verifyTarget runs the checks of hanode verify that can refuse a move. A failover is not verified, because its active node is unhealthy.
@@ -142,115 +135,6 @@ func movePlan(kind, service, from, to, leader string, f forecast.Forecast) *api.
 	return p
 }
 
-// timeLine is how long a move that is done waits for its times to be in the log.
-const timeLine = 2 * time.Second
-
-// moved waits until the service is served by the node that it was given to (to; "": any), and its time line is in the log. One that ended elsewhere, or runs nowhere, is an error.
-// One that is still starting after the time starting is not.
-func (b *Handlers) moved(ctx context.Context, service, to string, before cluster.Epoch, d decide.OrderDone, began time.Time, starting time.Duration, p api.Progress) (*api.Outcome, error) {
-	out := &api.Outcome{Service: service, Epoch: uint64(d.Epoch), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}
-	var last *state.Decision
-	told := func() (yes bool) {
-		c := b.Cluster.Snapshot()
-		s := c.State().ServiceByName(service)
-		if s == nil || s.Lock.Epoch <= before {
-			return false
-		}
-		if sv := c.State().Compiled().Service(service); sv != nil {
-			out.NoVIP = len(sv.VIPs) == 0
-		}
-		if dec := c.State().Decision(s.LastMove); dec != nil {
-			one := *dec
-			last = &one
-			out.Decision, out.From, out.To, out.Epoch = api.DecisionID(dec.ID), dec.From, dec.To, uint64(dec.EpochTo)
-			out.OutageMs, out.ReadyMs = api.MillisOr(dec.OutageMs), api.MillisOr(dec.ReadyMs)
-			yes = dec.OutageMs != 0 || dec.Outcome != ""
-		}
-		return yes
-	}
-	wait, cancel := context.WithTimeout(ctx, timeLine)
-	defer cancel()
-	b.News.Wait(wait, told)
-	ended, err := b.Settled(ctx, service, starting, p)
-	if err != nil {
-		return nil, commit.NotYet(err, out.Decision)
-	}
-	if told(); ended.State == api.StateActive { // the time at which it became ready follows in a moment
-		wait, cancel := context.WithTimeout(ctx, timeLine)
-		defer cancel()
-		b.News.Wait(wait, func() bool { return told() && out.ReadyMs >= 0 })
-	} else if ended.State == api.StateStarting && ended.Active == out.To && out.ReadyMs >= 0 {
-		ended.State = api.StateActive // it became ready after the last look
-	}
-	out.TookMs = api.Ms(time.Since(began))
-	out.Next = []string{"hanode explain " + service}
-	switch to = cmp.Or(to, ended.Active); {
-	case ended.Active == to && ended.State == api.StateStarting:
-		out.Text = fmt.Sprintf("%s has moved to %s, epoch %d, and is still starting", service, out.To, out.Epoch)
-		out.Next = []string{"hanode wait " + service + " --for active"}
-	case ended.Active != to || ended.State != api.StateActive:
-		return nil, endedOtherwise(service, to, ended, last)
-	default:
-		out.Text = fmt.Sprintf("%s is active on %s, epoch %d", service, out.To, out.Epoch)
-	}
-	return out, nil
-}
-
-// endedOtherwise says of a move that was carried out why the service is not where it was to go.
-func endedOtherwise(service, to string, now *api.Service, last *state.Decision) error {
-	if to == "" {
-		return withoutActiveNode(service, now, last)
-	}
-	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not running on %s", service, to), Why: now.Note, Do: "hanode explain " + service}
-	if now.Active != "" && now.Active != to {
-		e.What = fmt.Sprintf("%s failed to start on %s and is now on %s", service, to, now.Active)
-	}
-	if last != nil && last.To != to {
-		e.Why, e.Decision = last.Sentence, api.DecisionID(last.ID)
-	}
-	return e
-}
-
-// withoutActiveNode explains a move without a chosen target, after which no node runs the service.
-func withoutActiveNode(service string, now *api.Service, last *state.Decision) error {
-	e := &api.Error{Code: api.CodeFailed, What: service + " is not running", Why: cmp.Or(now.Note, "it has no active node"), Do: "hanode explain " + service}
-	if last != nil {
-		e.Decision = api.DecisionID(last.ID)
-	}
-	if now.State == api.StateHeld {
-		e.Why, e.Do = "it has no active node, and has reached its failover limit", "check hanode status, then run hanode service clear "+service
-	}
-	return e
-}
-
-// startsWhile is how long the node that carries out a move waits for the start. The node that took the command waits longer: see untilReady.
-const startsWhile = 300 * time.Millisecond
-
-// Settled waits until a service runs, or has failed and stays so, or has been starting for a time; 0: for as long as it takes.
-func (b *Handlers) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
-	var out *api.Service
-	w := settling{vacancy: vacantLasts, starting: starting}
-	c := b.Cluster.Snapshot()
-	w.vacancy += 2 * c.State().Timing().TTL
-	s, spec := c.State().ServiceByName(service), c.State().Compiled().Service(service)
-	if s != nil && spec != nil && s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != c.Self() && !c.Alive(s.Lock.Holder.Node) {
-		w.vacancy += spec.ColdStartWait // the group waits for it
-	}
-	err := b.Reporter.UntilService(ctx, service, p, func(s *api.Service) bool {
-		out = s
-		return w.over(s, time.Now())
-	})
-	if err == nil && out == nil {
-		return nil, api.NoService(service) // it was deleted meanwhile
-	}
-	if err == nil && out.State == api.StateFailed && out.Note == "" { // its active knows why, and may be another node
-		if st, e := b.Reporter.Status(ctx, api.StatusQuery{}); e == nil && st.Service(service) != nil {
-			out = st.Service(service)
-		}
-	}
-	return out, err
-}
-
 // passOn asks the active to carry an order out.
 func (b *Handlers) passOn(ctx context.Context, m *state.Member, kind string, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	c := b.Peers.Forward(m)
@@ -271,7 +155,7 @@ func (b *Handlers) Switchover(ctx context.Context, r api.MoveRequest, p api.Prog
 	if err != nil {
 		return nil, err
 	}
-	return b.untilReady(ctx, r.Order, began, p, out)
+	return b.Mover.UntilReady(ctx, r.Order, began, p, out)
 }
 
 // Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
@@ -290,7 +174,7 @@ func (b *Handlers) Failover(ctx context.Context, r api.MoveRequest, p api.Progre
 	if err != nil {
 		return nil, err
 	}
-	return b.untilReady(ctx, r.Order, began, p, out)
+	return b.Mover.UntilReady(ctx, r.Order, began, p, out)
 }
 
 // Failback returns a service, or all, to the first node of its list.
@@ -337,7 +221,7 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 		}
 		return out, nil
 	}
-	out, err := b.untilReady(ctx, r.Order, began, p, moves...)
+	out, err := b.Mover.UntilReady(ctx, r.Order, began, p, moves...)
 	if err != nil {
 		return nil, err
 	}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/moves"
 )
 
 // maxRestartFirst bounds the restart that precedes a failover.
@@ -40,7 +40,7 @@ func (b *Handlers) failoverAfterRestart(ctx context.Context, r api.MoveRequest, 
 	case ctx.Err() != nil:
 		return nil, api.Errorf(api.CodeTimeout, "the restart of %s has not finished, and no failover was started; see hanode explain %s", r.Service, r.Service)
 	case now.Holder != nil && now.Name() != from: // on_failure was quicker
-		return b.moved(ctx, r.Service, "", m.epoch, decide.OrderDone{Epoch: now.epoch}, time.Now(), 0, p)
+		return b.Mover.AwaitArrival(ctx, moves.Arrival{Service: r.Service, Before: m.epoch, Epoch: now.epoch, Began: time.Now()}, p)
 	case err == nil:
 		out.Text = fmt.Sprintf("%s is healthy on %s after a restart, so it was not moved", r.Service, from)
 		return out, nil

@@ -62,7 +62,7 @@ func (b *Handlers) awaitAction(ctx context.Context, r api.ServiceRequest, out *a
 		out.Text, out.Next = r.Service+" is stopped on all nodes", []string{"hanode service start " + r.Service}
 	case api.ActionStart:
 		var now *api.Service
-		if now, err = b.Settled(ctx, r.Service, 0, p); err == nil {
+		if now, err = b.Mover.Settled(ctx, r.Service, 0, p); err == nil {
 			out.Text, out.To = fmt.Sprintf("%s is active on %s", r.Service, now.Active), now.Active
 			if now.Run == "everywhere" {
 				out.Text = r.Service + " is running on at least one node"
@@ -111,7 +111,7 @@ func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Prog
 	err = b.Reporter.UntilService(ctx, r.Service, p, func(st *api.Service) bool { return s.RestartsDone() > before || st.Active != self })
 	var now *api.Service
 	if err == nil {
-		now, err = b.Settled(ctx, r.Service, 0, p)
+		now, err = b.Mover.Settled(ctx, r.Service, 0, p)
 	}
 	out.Text, out.To = fmt.Sprintf("the processes of %s were restarted on %s", r.Service, self), self
 	if err == nil {

@@ -11,9 +11,11 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // A planned move that is requested at the site without the ticket runs at the holder. It has no time
@@ -45,17 +47,17 @@ type askedMove struct {
 
 func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	if m.r.AcceptLoss {
-		if old := m.survey(ctx).withoutAcceptLoss(m.s); len(old) > 0 {
+		if old := withoutAcceptLoss(m.survey(ctx), m.s); len(old) > 0 {
 			return nil, api.Refusal(m.what()+" refused", fmt.Sprintf("%s at %s runs an older version that does not support --accept-loss", strings.Join(old, " and "), m.s.Holder),
 				fmt.Sprintf("upgrade hanode there and repeat the command. Alternatively, stop hanode on all nodes of %s, then run hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
-	commit.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, subject(m.s))
+	commit.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, survey.Subject(m.s))
 	id := rand.Text()
 	var relaying sync.WaitGroup
 	relaying.Go(func() { m.relaySteps(ctx, id) })
-	var far farOutcome
+	var far moves.RemoteOutcome
 	err := peers.CallOne(ctx, m.Sites, m.s.Holder, callMove, farMove{m.verb, m.r, id}, &far)
 	cancel()
 	relaying.Wait()
@@ -64,7 +66,7 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " did not complete", Why: m.s.Holder + " owns the service and is unreachable",
 			Do: fmt.Sprintf("check hanode site status. If %s is lost, run hanode site failover %s --plan", m.s.Holder, m.s.Name)}
 	case err != nil:
-		return nil, siteRefusal(m.what(), err)
+		return nil, moves.SiteRefusal(m.what(), err)
 	case far.Err != nil:
 		return nil, far.Err
 	case far.Out.Decision != "":
@@ -74,9 +76,9 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 }
 
 // withoutAcceptLoss names the nodes of the other site that would ignore AcceptLoss. They report no lock.
-func (s survey) withoutAcceptLoss(sv *snapshot.Shared) (nodes []string) {
-	for _, node := range s.nodesAt(sv.Peer) {
-		if view := s.serviceOf(node, sv.Name); view.Name != "" && view.Lock == nil {
+func withoutAcceptLoss(s survey.Views, sv *snapshot.Shared) (nodes []string) {
+	for _, node := range s.NodesAt(sv.Peer) {
+		if view := s.ServiceOf(node, sv.Name); view.Name != "" && view.Lock == nil {
 			nodes = append(nodes, node)
 		}
 	}
@@ -104,13 +106,13 @@ func (m *siteMove) relaySteps(ctx context.Context, id string) {
 }
 
 // moveFor answers askHolder.
-func (b *Handlers) moveFor(ctx context.Context, from site.Caller, q farMove) (farOutcome, error) {
-	s, err := b.sharedWith(from, q.Request.Service)
+func (b *Handlers) moveFor(ctx context.Context, from site.Caller, q farMove) (moves.RemoteOutcome, error) {
+	s, err := b.mover.SharedWith(from.Site, q.Request.Service)
 	if err != nil {
-		return farOutcome{}, err
+		return moves.RemoteOutcome{}, err
 	}
 	if s.State == api.SiteAway {
-		return farOutcome{}, &site.Refused{Why: "neither site owns the service", Do: "hanode status shows the command that starts it"}
+		return moves.RemoteOutcome{}, &site.Refused{Why: "neither site owns the service", Do: "hanode status shows the command that starts it"}
 	}
 	m := siteMove{Handlers: b, verb: q.Verb, r: q.Request, s: s}
 	m.r.Who, m.r.Via = m.r.Who+" at "+from.Site, ""
@@ -126,7 +128,7 @@ func (b *Handlers) moveFor(ctx context.Context, from site.Caller, q farMove) (fa
 			asked.steps = append(asked.steps, s)
 		}
 	}
-	return farOutcomeOf(m.route(ctx))
+	return moves.RemoteOutcomeOf(m.route(ctx)), nil
 }
 
 // stepsFor answers relaySteps with the steps since its last call.

@@ -2,12 +2,10 @@ package sites
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
@@ -15,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
@@ -25,10 +24,10 @@ import (
 type Deps struct {
 	Self     string // the name of this node
 	StateDir string
-	Log      *slog.Logger
 	Cluster  snapshot.Source
 	News     snapshot.News
 	Local    local.Services
+	Mover    *moves.Mover
 
 	Commits  committer
 	Peers    peerDirectory
@@ -61,7 +60,6 @@ type replicaSurveyor interface {
 
 type reporter interface {
 	LastSiteMove(service string) string
-	Patience(service string) time.Duration
 	ServingHere() map[string]*api.Serving
 	SurveySitesWith(survey func(context.Context) *api.SiteStatus)
 }
@@ -72,7 +70,6 @@ type moveVerifier interface {
 
 type serviceHandlers interface {
 	History() *forecast.History
-	Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error)
 }
 
 type localMember interface {
@@ -93,13 +90,8 @@ type otherSites interface {
 }
 
 type ticketHolder interface {
+	moves.Tickets
 	ClaimAll(ctx context.Context, parts []tickets.Part) (uint64, error)
-	Give(ctx context.Context, orders ...tickets.Order) error
-	Release(ctx context.Context, o tickets.Order, heir string) (ticket.Word, error)
-	ReleaseAll(ctx context.Context, parts []tickets.Part) (words []ticket.Word, _ error)
 	Retire(ctx context.Context, o tickets.Order) error
 	Standing(service string) tickets.Standing
-	Take(ctx context.Context, o tickets.Order, node string, b tickets.Basis) (uint64, error)
-	TakeAll(ctx context.Context, parts []tickets.Part) (uint64, error)
-	TakeBack(ctx context.Context, o tickets.Order) error
 }

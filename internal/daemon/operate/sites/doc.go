@@ -2,14 +2,25 @@
 // failovers, and the status of both sites. Which site may serve is decided in cluster/ticket.
 package sites
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/hanode/hanode/internal/daemon/moves"
+)
 
 // Handlers has one method for each operation.
 type Handlers struct {
 	Deps
 
-	handing sync.Map // the names of the services that this node is moving to another site
-	links   linkWatch
-	setups  setupCache
-	asked   sync.Map // *askedMove by its id: the moves that another site has requested
+	mover  *moves.SiteMover
+	links  linkWatch
+	setups setupCache
+	asked  sync.Map // *askedMove by its id: the moves that another site has requested
+}
+
+// New starts nothing.
+func New(d Deps) *Handlers {
+	b := &Handlers{Deps: d}
+	b.mover = moves.NewSiteMover(d.Mover, moveEnv{d.Sites, d.Reporter, b}, d.Tickets)
+	return b
 }

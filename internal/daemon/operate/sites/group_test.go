@@ -7,12 +7,13 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // shopAtLyon is a group that paris owns. db and files have volumes, whose newest replicas are on different nodes.
-func shopAtLyon() ([]snapshot.Shared, survey) {
+func shopAtLyon() ([]snapshot.Shared, survey.Views) {
 	var shared []snapshot.Shared
-	all := survey{"c": {Site: "lyon"}, "d": {Site: "lyon"}}
+	all := survey.Views{"c": {Site: "lyon"}, "d": {Site: "lyon"}}
 	for _, name := range []string{"db", "files", "web"} {
 		s := snapshot.Shared{Spec: &cluster.ServiceSpec{Name: name}, Peer: "paris", SpareNodes: []string{"c", "d"}, SiteService: api.SiteService{Name: name, State: api.SiteAway,
 			Holder: "paris", Other: "lyon", Group: "shop", GroupMembers: []string{"db", "files", "web"}, Outlook: api.OutlookFailover}}
@@ -33,23 +34,25 @@ func shopAtLyon() ([]snapshot.Shared, survey) {
 
 func TestTheNodesOfAGroupRespectItsConstraints(t *testing.T) {
 	for name, x := range map[string]struct {
-		change func(u unit, all survey)
+		change func(u survey.Unit, all survey.Views)
 		want   string
 	}{
-		"the newest replicas": {func(unit, survey) {}, "d c c"},
-		"requires":            {func(u unit, _ survey) { u[2].Spec.Requires, u[1].Spec.Requires = []string{"db"}, []string{"db"} }, "d d d"},
-		"apart":               {func(u unit, _ survey) { u[2].Spec.Apart = []string{"files"} }, "d c d"},
-		"one node cannot run web": {func(u unit, all survey) {
-			u[2].Spec.Requires, all.copyOf("d", "web", "d").Unable = []string{"db"}, "no program"
+		"the newest replicas": {func(survey.Unit, survey.Views) {}, "d c c"},
+		"requires": {func(u survey.Unit, _ survey.Views) {
+			u[2].Spec.Requires, u[1].Spec.Requires = []string{"db"}, []string{"db"}
+		}, "d d d"},
+		"apart": {func(u survey.Unit, _ survey.Views) { u[2].Spec.Apart = []string{"files"} }, "d c d"},
+		"one node cannot run web": {func(u survey.Unit, all survey.Views) {
+			u[2].Spec.Requires, all.CopyOf("d", "web", "d").Unable = []string{"db"}, "no program"
 		}, "c c c"},
-		"no node can run web": {func(_ unit, all survey) {
-			all.copyOf("c", "web", "c").Unable, all.copyOf("d", "web", "d").Unable = "no program", "no program"
+		"no node can run web": {func(_ survey.Unit, all survey.Views) {
+			all.CopyOf("c", "web", "c").Unable, all.CopyOf("d", "web", "d").Unable = "no program", "no program"
 		}, "web cannot start there (c: no program; d: no program)"},
 	} {
 		shared, all := shopAtLyon()
-		u := unitOf(shared, &shared[0])
+		u := survey.UnitOf(shared, &shared[0])
 		x.change(u, all)
-		heirs, got := all.takers(u, always)
+		heirs, got := all.Takers(u, always)
 		for _, k := range heirs {
 			got = strings.TrimSpace(got + " " + k.Node)
 		}
@@ -64,13 +67,13 @@ func TestAGroupPromisesNoMoreThanItsWeakestMember(t *testing.T) {
 	views := []api.SiteService{shared[0].SiteService, shared[1].SiteService, shared[2].SiteService}
 	views[1].Outlook = api.OutlookManual
 	views[2].Remedy = &api.Remedy{Command: []string{"hanode", "site", "failover", "web"}}
-	all.joinGroups(shared, views)
+	joinGroups(all, shared, views)
 	if views[0].Outlook != api.OutlookManual || !views[2].Remedy.CanLoseData {
 		t.Errorf("db: %v; the remedy for web: %+v", views[0].Outlook, views[2].Remedy)
 	}
 
 	shared[2].Spec.Memories = []cluster.MemorySpec{{Name: "sessions"}}
-	loss := unitOf(shared, &shared[0]).loss([]api.Risk{noLoss, {Unknown: true, AgeMs: 2000, Text: "2 s"}, noLoss})
+	loss := survey.UnitOf(shared, &shared[0]).Loss([]api.Risk{survey.NoLoss, {Unknown: true, AgeMs: 2000, Text: "2 s"}, survey.NoLoss})
 	if loss.AgeMs != 2000 || !strings.Contains(loss.Text, "for files, 2 s; for web, the contents of memory regions") {
 		t.Errorf("%+v", loss)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 func (b *Handlers) heardBy(ctx context.Context, other string, began time.Time) string {
 	for {
 		asked := time.Now()
-		node, ago := b.surveyHere(ctx).lastHeard(other)
+		node, ago := lastHeard(b.surveyHere(ctx), other)
 		heard := asked.Add(-ago) // never later than the truth
 		if own := b.Sites.Visit(other).Heard; !own.IsZero() && (node == "" || own.After(heard)) {
 			node, heard = b.Self, own
@@ -48,7 +49,7 @@ func (b *Handlers) heardSince(other string, began time.Time) bool {
 }
 
 // lastHeard names the node that has most recently heard a site, on a connection of either direction.
-func (s survey) lastHeard(other string) (node string, ago time.Duration) {
+func lastHeard(s survey.Views, other string) (node string, ago time.Duration) {
 	for _, by := range slices.Sorted(maps.Keys(s)) {
 		note := func(heard api.Millis) {
 			if heard >= 0 && (node == "" || heard.D() < ago) {

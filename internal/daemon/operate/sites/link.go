@@ -3,7 +3,6 @@ package sites
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,7 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
-	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
@@ -51,15 +50,6 @@ func (b *Handlers) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Prog
 	return &api.Token{Token: t.String(), Role: pki.RoleWord(t.Role), Expires: api.At(t.Expires), Decision: api.DecisionID(decision)}, nil
 }
 
-// siteRefusal words what went wrong with an order about another site.
-func siteRefusal(what string, err error) error {
-	var r *site.Refused
-	if errors.As(err, &r) {
-		return api.Refusal(what+" refused", r.Why, r.Do)
-	}
-	return api.Refusal(what+" refused", err.Error(), "fix the cause and run the command again")
-}
-
 // SiteJoin links this cluster with the one that made the token.
 func (b *Handlers) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.mayLink(ctx, "join", r.Order); err != nil {
@@ -67,7 +57,7 @@ func (b *Handlers) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progre
 	}
 	host, err := b.Sites.Join(ctx, r.Token)
 	if err != nil {
-		return nil, siteRefusal("join", err)
+		return nil, moves.SiteRefusal("join", err)
 	}
 	own := b.Sites.Own()
 	out := &api.Outcome{Text: fmt.Sprintf("%s and %s are linked", own, host), OutageMs: api.NotKnown, ReadyMs: api.NotKnown,
@@ -122,11 +112,11 @@ func (b *Handlers) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Prog
 		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
 			Sentence: fmt.Sprintf("%s has only one site again because %s declared %s permanently lost", service, r.Who, r.Site)}
 		if err := b.Tickets.Retire(ctx, tickets.Order{Service: service, Who: r.Who, Reason: r.Reason, Decision: d}); err != nil {
-			return nil, siteRefusal(what, err)
+			return nil, moves.SiteRefusal(what, err)
 		}
 	}
 	if err := b.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
-		return nil, siteRefusal(what, err)
+		return nil, moves.SiteRefusal(what, err)
 	}
 	return &api.Outcome{Text: strings.Join(append([]string{text}, left...), ". "), OutageMs: api.NotKnown, ReadyMs: api.NotKnown, Next: []string{"hanode site status"}}, nil
 }
@@ -145,7 +135,7 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 	}
 	began := time.Now()
 	all := b.survey(ctx)
-	answer := all.nodesAt(r.Site)
+	answer := all.NodesAt(r.Site)
 	if r.GoneForGood && (len(answer) > 0 || b.heardSince(r.Site, began)) {
 		return nil, nil, api.Refusal(what+" refused", r.Site+" is still reachable", "run the command without --gone-for-good")
 	}
@@ -153,7 +143,7 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 		b.Commits.AwaitParted(ctx, func(s snapshot.Shared) bool { return s.Peer == r.Site })
 	}
 	for _, s := range b.sharedNow() {
-		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.serviceOf(node, s.Name).Name != "" })
+		stillThere := slices.ContainsFunc(answer, func(node string) bool { return all.ServiceOf(node, s.Name).Name != "" })
 		switch hasBlock := s.Remote.Site != ""; {
 		case s.Peer != r.Site:
 		case stillThere && !hasBlock:

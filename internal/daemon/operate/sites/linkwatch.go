@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/base/sockets"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // linkWatch keeps what this node has measured about the nodes of other sites.
@@ -143,4 +144,15 @@ func (b *Handlers) whySilent(v *site.Visit, node string) string {
 		}
 	}
 	return ""
+}
+
+func (b *Handlers) clockOf(site string) survey.SiteClock {
+	if site == b.Sites.Own() {
+		return survey.SiteClock{Known: true}
+	}
+	offset, within, known := b.ClockOffset(site)
+	if !known {
+		return survey.SiteClock{}
+	}
+	return survey.SiteClock{Known: true, Least: offset - within}
 }

@@ -12,8 +12,10 @@ import (
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
@@ -36,9 +38,9 @@ type declaration struct {
 	what  string
 	r     *api.SiteMoveRequest
 	s     *snapshot.Shared
-	unit  unit
+	unit  survey.Unit
 	p     api.Progress
-	all   survey
+	all   survey.Views
 	began time.Time // before the survey: an age that counts from here is never too small
 }
 
@@ -60,16 +62,16 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 		return nil, api.Errorf(api.CodeUsage, "--conceded-term can only be used with site claim for a single service")
 	}
 	shared := b.sharedNow()
-	for _, s := range unitOf(shared, &list[0]) {
+	for _, s := range survey.UnitOf(shared, &list[0]) {
 		if r.ConcededTerm != "" && conceded(s, r.ConcededTerm).Term == 0 {
-			return nil, api.Refusal("site claim of "+subject(s)+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
+			return nil, api.Refusal("site claim of "+survey.Subject(s)+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
 				fmt.Sprintf("run hanode site status at %s, and copy the command that it shows for %s", s.Peer, s.Name))
 		}
 	}
 	began := time.Now()
 	all := b.survey(ctx)
 	return eachShared(list, p, func(s *snapshot.Shared, p api.Progress) (*api.Outcome, error) {
-		return do(&declaration{Handlers: b, what: "site " + verb + " of " + subject(s), r: &r, s: s, unit: unitOf(shared, s), p: p, all: all, began: began}, ctx)
+		return do(&declaration{Handlers: b, what: "site " + verb + " of " + survey.Subject(s), r: &r, s: s, unit: survey.UnitOf(shared, s), p: p, all: all, began: began}, ctx)
 	})
 }
 
@@ -85,7 +87,7 @@ func conceded(s *snapshot.Shared, codes string) ticket.Concession {
 
 // silentParties are those whose word the person has to replace.
 func (d *declaration) silentParties() (parties []string) {
-	if len(d.all.nodesAt(d.s.Peer)) > 0 {
+	if len(d.all.NodesAt(d.s.Peer)) > 0 {
 		return nil
 	}
 	if d.r.ConcededTerm == "" {
@@ -130,11 +132,11 @@ func (d *declaration) lastHeard() (at time.Time, text string) {
 }
 
 func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
-	away := d.unit.in(api.SiteAway)
+	away := d.unit.In(api.SiteAway)
 	switch s := d.s; {
 	case len(away) > 0:
 		d.s = away[0]
-	case len(d.unit.in(api.SiteUnconfirmed)) > 0:
+	case len(d.unit.In(api.SiteUnconfirmed)) > 0:
 		return nil, api.Refusal(d.what+" refused", "this site was the last owner and is waiting for confirmation from "+s.Peer, "hanode site claim "+s.Unit()+" --plan")
 	default:
 		return alreadyAt(s, d.r.Plan), nil
@@ -145,9 +147,9 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		return nil, err
 	}
 	heard, heardText := d.lastHeard()
-	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.loss(risks), VerifiedOff: d.silentParties(),
+	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.Loss(risks), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText, "writes that only " + s.Peer + " has are saved there as divergent writes when it returns"},
-		Steps:    numbered(append([]api.Step{{Text: "take over " + subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, away.startSteps(heirs, "from the newest replica at this site")...))}
+		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest replica at this site")...))}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
@@ -155,7 +157,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	commit.TellStep(d.p, "potential data loss for %s: %s", subject(s), plan.Risk.Text)
+	commit.TellStep(d.p, "potential data loss for %s: %s", survey.Subject(s), plan.Risk.Text)
 	var parts []tickets.Part
 	for _, m := range d.unit {
 		i := slices.Index(away, m)
@@ -167,8 +169,8 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		}
 		p := d.part(m, "site-failover", m.Peer, m.Other, plan, basis)
 		p.Node, p.Decision.Lost = heirs[i].Node, risks[i].Text // the ticket keeper adds the memory regions
-		if hasVolumes(m) {
-			p.Decision.Values, p.Decision.Seen = possibleLossValue(risks[i]), []state.Seen{seenCopies(d.all.spares(m))}
+		if survey.HasVolumes(m) {
+			p.Decision.Values, p.Decision.Seen = survey.PossibleLossValue(risks[i]), []state.Seen{seenCopies(d.all.Spares(m))}
 		}
 		if !heard.IsZero() && basis.SiteOff {
 			p.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last heartbeat from " + s.Peer + " received", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared powered off", Who: d.r.Who}}
@@ -180,31 +182,31 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		return nil, err
 	}
 	for i, m := range away {
-		risks[i] = d.all.lossOf(m, heirs[i], d.began, d.clockOf(s.Peer))
+		risks[i] = d.all.LossOf(m, heirs[i], d.began, time.Now(), d.clockOf(s.Peer))
 	}
-	lost := away.loss(risks)
+	lost := away.Loss(risks)
 	out.Lost, out.Text = &lost, out.Text+". Potential data loss: "+lost.Text
 	return out, nil
 }
 
 // chooseHeirs returns the replica that each service starts from, and what its volumes may lose.
-func (d *declaration) chooseHeirs(away unit) (heirs []*api.SiteCopy, risks []api.Risk, _ error) {
+func (d *declaration) chooseHeirs(away survey.Unit) (heirs []*api.SiteCopy, risks []api.Risk, _ error) {
 	for _, s := range away {
-		for _, node := range d.all.nodesAt(s.Peer) {
-			if d.all.serviceOf(node, s.Name).State != api.SiteAway {
+		for _, node := range d.all.NodesAt(s.Peer) {
+			if d.all.ServiceOf(node, s.Name).State != api.SiteAway {
 				return nil, nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, node),
 					fmt.Sprintf("use hanode site switchover %s, which loses no data. If %s cannot run the service, add --accept-loss to that command. If it has no quorum, stop hanode on every node there and run this command again", s.Unit(), s.Peer))
 			}
 		}
 	}
-	heirs, whyNot := d.all.takers(away, always)
+	heirs, whyNot := d.all.Takers(away, always)
 	if heirs == nil {
 		return nil, nil, api.Refusal(d.what+" refused", "no node at this site can take over: "+whyNot, "fix the cause and run the command again; see hanode site status")
 	}
 	for i, s := range away {
 		heir := heirs[i]
-		risk := d.all.lossOf(s, heir, d.began, d.clockOf(s.Peer))
-		if better := newest(d.all.usableAt(s.Peer, s.Name)); !risk.None() && !d.r.AcceptLoss && better != nil && positionOf(better).Compare(positionOf(heir)) > 0 {
+		risk := d.all.LossOf(s, heir, d.began, time.Now(), d.clockOf(s.Peer))
+		if better := survey.Newest(d.all.UsableAt(s.Peer, s.Name)); !risk.None() && !d.r.AcceptLoss && better != nil && survey.PositionOf(better).Compare(survey.PositionOf(heir)) > 0 {
 			return nil, nil, api.Refusal(d.what+" refused", fmt.Sprintf("the replica on %s at %s has writes that are missing on %s", better.Node, s.Peer, heir.Node),
 				fmt.Sprintf("run this command on %s, or add --accept-loss", better.Node))
 		}
@@ -216,13 +218,9 @@ func (d *declaration) chooseHeirs(away unit) (heirs []*api.SiteCopy, risks []api
 // commit changes the tickets, and waits until the services run.
 func (d *declaration) commit(ctx context.Context, change func(context.Context, []tickets.Part) (uint64, error), parts []tickets.Part) (*api.Outcome, error) {
 	if _, err := change(ctx, parts); err != nil {
-		return nil, siteRefusal(d.what, err)
+		return nil, moves.SiteRefusal(d.what, err)
 	}
-	var decisions []*state.Decision
-	for _, p := range parts {
-		decisions = append(decisions, p.Decision)
-	}
-	return d.allArrived(ctx, d.s, decisions, d.began, d.p)
+	return d.mover.AwaitTaken(ctx, d.s, parts, d.began, d.p)
 }
 
 // seenCopies is the row of a decision that shows why one copy was chosen.
@@ -248,9 +246,9 @@ func (d *declaration) part(s *snapshot.Shared, kind, from, to string, plan *api.
 }
 
 func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
-	d.s = cmp.Or(append(slices.Concat(d.unit.in(api.SiteAway), d.unit.in(api.SiteUnconfirmed)), d.s)...)
+	d.s = cmp.Or(append(slices.Concat(d.unit.In(api.SiteAway), d.unit.In(api.SiteUnconfirmed)), d.s)...)
 	s := d.s
-	switch answer := d.all.nodesAt(s.Peer); {
+	switch answer := d.all.NodesAt(s.Peer); {
 	case s.State == api.SiteAway && d.r.ConcededTerm != "" && len(answer) == 0: // the release has not arrived
 		return d.failover(ctx)
 	case s.State == api.SiteAway && !d.r.All:
@@ -262,10 +260,10 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	}
 	_, heardText := d.lastHeard()
 	plan := &api.Plan{Order: d.what + " for " + s.Holder, OutageMs: api.NotKnown, VerifiedOff: d.silentParties(), Warnings: []string{heardText},
-		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, subject(s))},
-		Steps: numbered([]api.Step{{Text: "start " + subject(s) + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
+		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, survey.Subject(s))},
+		Steps: numbered([]api.Step{{Text: "start " + survey.Subject(s) + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
 	if d.r.ConcededTerm != "" {
-		plan.Risk = noLoss
+		plan.Risk = survey.NoLoss
 	}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
@@ -283,7 +281,7 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 
 // Candidates are the nodes here that would take services from a lost site, with the replication lag of each.
 func (b *Handlers) Candidates(ctx context.Context, services []string) (all []tickets.Candidate, whyNot string) {
-	var u unit
+	var u survey.Unit
 	shared := b.sharedNow()
 	for _, name := range services {
 		s := snapshot.SharedNamed(shared, name)
@@ -293,11 +291,11 @@ func (b *Handlers) Candidates(ctx context.Context, services []string) (all []tic
 		u = append(u, s)
 	}
 	asked := time.Now()
-	heirs, whyNot := b.surveyHere(ctx).takers(u, always)
+	heirs, whyNot := b.surveyHere(ctx).Takers(u, always)
 	for _, heir := range heirs {
-		loss := noLoss
+		loss := survey.NoLoss
 		if !heir.NoVolumes {
-			loss = possibleLoss(heir, asked, time.Now(), b.clockOf(u[0].Peer))
+			loss = survey.PossibleLoss(heir, asked, time.Now(), b.clockOf(u[0].Peer))
 		}
 		if loss.AgeMs < 0 {
 			return nil, loss.Text

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // peerFacts is what this node knows about the other parties of a service, in addition to the survey.
@@ -26,40 +27,40 @@ func (b *Handlers) peerFactsOf(sv *snapshot.Shared) peerFacts {
 	return f
 }
 
-// remedy is the command that starts a service, from the replicas of both sites; nil: it runs, it will
+// remedyFor is the command that starts a service, from the replicas of both sites; nil: it runs, it will
 // start automatically, or no reachable node has usable data. v is its outlook.
-func (s survey) remedy(sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
-	silent := len(s.nodesAt(sv.Peer)) == 0
-	by, ago := s.lastHeard(sv.Peer)
+func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+	silent := len(s.NodesAt(sv.Peer)) == 0
+	by, ago := lastHeard(s, sv.Peer)
 	switch {
 	case silent && by != "" && ago < peers.SilentAfter:
 		return nil
 	case silent && sv.State == api.SiteAway:
-		return s.failoverRemedy(sv, v, f, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
+		return failoverRemedy(s, sv, v, f, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
 	case v.Unheld:
 	case v.Serving == nil || v.Serving.Protection != api.Down:
 		return nil
 	case !v.Serving.Quorum:
-		return s.withoutQuorum(sv, v, f)
-	case s.serviceOf(v.Serving.Node, sv.Name).State == api.SiteUnconfirmed:
-		return s.whileUnconfirmed(sv, v, f)
+		return withoutQuorum(s, sv, v, f)
+	case s.ServiceOf(v.Serving.Node, sv.Name).State == api.SiteUnconfirmed:
+		return whileUnconfirmed(s, sv, v, f)
 	case v.Serving.Unblock != nil:
 		return v.Serving.Unblock
 	}
-	return s.withWarnings(sv, s.wayForward(sv))
+	return withWarnings(s, sv, wayForward(s, sv))
 }
 
 // withWarnings adds to a remedy which nodes have to be off, and names a newer replica that it cannot use.
-func (s survey) withWarnings(sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
+func withWarnings(s survey.Views, sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 	if r == nil {
 		return nil
 	}
 	if len(r.VerifyOff) > 0 {
 		r.Text = fmt.Sprintf("Make sure that %s is powered off. %s", strings.Join(r.VerifyOff, " and "), r.Text)
 	}
-	used := s.copyOf(r.Node, sv.Name, r.Node)
-	for _, k := range s.spares(sv) {
-		if used != nil && r.CanLoseData && k.Site != r.Site && k.State != "resync" && positionOf(&k).Compare(positionOf(used)) > 0 {
+	used := s.CopyOf(r.Node, sv.Name, r.Node)
+	for _, k := range s.Spares(sv) {
+		if used != nil && r.CanLoseData && k.Site != r.Site && k.State != "resync" && survey.PositionOf(&k).Compare(survey.PositionOf(used)) > 0 {
 			r.Text += fmt.Sprintf(" The replica on %s at %s is newer, but cannot take over now: see hanode site status.", k.Node, k.Site)
 			break
 		}
@@ -68,13 +69,13 @@ func (s survey) withWarnings(sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 }
 
 // whileUnconfirmed is the remedy for a holding site that waits for the other site's confirmation.
-func (s survey) whileUnconfirmed(sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
-	if !s.hasQuorum(sv.Other) {
+func whileUnconfirmed(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+	if !hasQuorum(s, sv.Other) {
 		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, f)
 		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has run the service in the meantime, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
 		return r
 	}
-	heir, _ := s.taker(sv, true)
+	heir, _ := s.Taker(sv, true)
 	if !f.rolledBack || heir == nil {
 		return nil
 	}
@@ -84,44 +85,44 @@ func (s survey) whileUnconfirmed(sv *snapshot.Shared, v *api.SiteService, f peer
 }
 
 // hasQuorum says whether a node of a site has answered and has not been without quorum for long.
-func (s survey) hasQuorum(site string) bool {
-	return slices.ContainsFunc(s.nodesAt(site), func(node string) bool { return s[node].NoQuorumMs.D() < peers.SilentAfter })
+func hasQuorum(s survey.Views, site string) bool {
+	return slices.ContainsFunc(s.NodesAt(site), func(node string) bool { return s[node].NoQuorumMs.D() < peers.SilentAfter })
 }
 
 // failoverRemedy takes a service from its holder. It is nil while an automatic takeover is expected.
-func (s survey) failoverRemedy(sv *snapshot.Shared, v *api.SiteService, f peerFacts, first string) *api.Remedy {
-	heir, _ := s.taker(sv, true)
+func failoverRemedy(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFacts, first string) *api.Remedy {
+	heir, _ := s.Taker(sv, true)
 	if heir == nil || v.Failover == "automatic" && v.NotAutomatic == "" {
 		return nil
 	}
 	r := declare("failover", sv, heir.Node, sv.Other, sv.Holder, f)
 	r.Text = fmt.Sprintf("%s Then start %s from the replica on %s. The newest writes may be lost: add --plan to see how many.", first, sv.Name, heir.Node)
 	if sv.Group != "" || sv.NoVolumes {
-		r.Text = fmt.Sprintf("%s Then start %s at %s. Add --plan to see the potential data loss.", first, subject(sv), sv.Other)
+		r.Text = fmt.Sprintf("%s Then start %s at %s. Add --plan to see the potential data loss.", first, survey.Subject(sv), sv.Other)
 	}
 	return r
 }
 
 // withoutQuorum chooses between the replicas of a holding site that has lost its quorum and those of the other site.
-func (s survey) withoutQuorum(sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
-	fed := slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool { return k.State == "follows" })
-	if fed || s.hasQuorum(sv.Holder) { // the nodes that answer are a minority, or the quorum was lost only now
+func withoutQuorum(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
+	fed := slices.ContainsFunc(s.Spares(sv), func(k api.SiteCopy) bool { return k.State == "follows" })
+	if fed || hasQuorum(s, sv.Holder) { // the nodes that answer are a minority, or the quorum was lost only now
 		return nil
 	}
 	var local *api.SiteCopy
-	for _, node := range s.nodesAt(sv.Holder) {
-		k := s.copyOf(node, sv.Name, node)
-		if k != nil && k.State != "resync" && k.State != "unknown" && (local == nil || positionOf(k).Compare(positionOf(local)) > 0) {
+	for _, node := range s.NodesAt(sv.Holder) {
+		k := s.CopyOf(node, sv.Name, node)
+		if k != nil && k.State != "resync" && k.State != "unknown" && (local == nil || survey.PositionOf(k).Compare(survey.PositionOf(local)) > 0) {
 			local = k
 		}
 	}
-	if heir, _ := s.taker(sv, true); heir != nil && (local == nil || positionOf(heir).Compare(positionOf(local)) >= 0) {
-		return s.failoverRemedy(sv, v, f, fmt.Sprintf("If the quorum at %s cannot be restored, power off all its nodes.", sv.Holder))
+	if heir, _ := s.Taker(sv, true); heir != nil && (local == nil || survey.PositionOf(heir).Compare(survey.PositionOf(local)) >= 0) {
+		return failoverRemedy(s, sv, v, f, fmt.Sprintf("If the quorum at %s cannot be restored, power off all its nodes.", sv.Holder))
 	}
 	if local == nil {
 		return nil
 	}
-	if there := s.serviceOf(local.Node, sv.Name).Serving; there != nil && there.Recover != nil {
+	if there := s.ServiceOf(local.Node, sv.Name).Serving; there != nil && there.Recover != nil {
 		r := *there.Recover
 		r.Text += fmt.Sprintf(" No reachable replica at %s is as recent as the one on %s.", sv.Other, local.Node)
 		return &r

@@ -6,29 +6,30 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // wayForward names the command that starts a service while both of its sites answer. It returns nil
 // if the service runs, will start without an operator, was stopped or held, or has no usable replica.
 // It also returns nil if a site is silent or the holder has no quorum: that takes a declaration.
-func (s survey) wayForward(sv *snapshot.Shared) *api.Remedy {
-	if len(s.nodesAt(sv.Peer)) == 0 {
+func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
+	if len(s.NodesAt(sv.Peer)) == 0 {
 		return nil
 	}
-	if s.unheld(sv) {
-		return s.takeUnheld(sv)
+	if s.Unheld(sv) {
+		return takeUnheld(s, sv)
 	}
-	holder, found := s.holderView(sv)
-	if !found || holder.State != api.SiteHere || holder.Lock.Resting || s.willServe(sv.Name, holder.Lock) {
+	holder, found := s.HolderView(sv)
+	if !found || holder.State != api.SiteHere || holder.Lock.Resting || willServe(s, sv.Name, holder.Lock) {
 		return nil
 	}
 	l := holder.Lock
-	remote, local := s.best(sv, s.usableSpares(sv)), newest(s.usableAt(sv.Holder, sv.Name))
-	lossless := remote != nil && s.complete(sv, remote)
+	remote, local := s.Best(sv, s.UsableSpares(sv)), survey.Newest(s.UsableAt(sv.Holder, sv.Name))
+	lossless := remote != nil && s.Complete(sv, remote)
 	mayForce := local != nil && (!l.LastActiveUp || l.LastActive == local.Node)
 	mayMove := remote != nil && (!l.Sticky || l.LastActiveUp || l.LastActive == "")
 	switch {
-	case mayForce && (!mayMove || !lossless && positionOf(local).Compare(positionOf(remote)) > 0):
+	case mayForce && (!mayMove || !lossless && survey.PositionOf(local).Compare(survey.PositionOf(remote)) > 0):
 		r := remedyOn(local, true, "force", sv.Name, "--to", local.Node, "--accept-loss")
 		if l.LastActive != "" && l.LastActive != local.Node {
 			r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+l.LastActive), []string{l.LastActive}
@@ -38,9 +39,9 @@ func (s survey) wayForward(sv *snapshot.Shared) *api.Remedy {
 		return remedyOn(remote, len(sv.Spec.Memories) > 0, "site", "switchover", sv.Name, "--to", sv.Other)
 	case mayMove:
 		r := remedyOn(remote, true, "site", "switchover", sv.Name, "--to", sv.Other, "--accept-loss")
-		knowsFlag := func(node string) bool { return s.serviceOf(node, sv.Name).Lock != nil }
-		if i := slices.IndexFunc(s.nodesAt(sv.Holder), knowsFlag); i >= 0 && !knowsFlag(remote.Node) { // it runs an older version
-			r.Node, r.Site = s.nodesAt(sv.Holder)[i], sv.Holder
+		knowsFlag := func(node string) bool { return s.ServiceOf(node, sv.Name).Lock != nil }
+		if i := slices.IndexFunc(s.NodesAt(sv.Holder), knowsFlag); i >= 0 && !knowsFlag(remote.Node) { // it runs an older version
+			r.Node, r.Site = s.NodesAt(sv.Holder)[i], sv.Holder
 		}
 		return r
 	}
@@ -49,25 +50,25 @@ func (s survey) wayForward(sv *snapshot.Shared) *api.Remedy {
 
 // willServe says whether the holding site serves, or will without an operator. A candidate that has
 // not reported its replica gets the benefit of the doubt.
-func (s survey) willServe(service string, l *api.SiteLock) bool {
+func willServe(s survey.Views, service string, l *api.SiteLock) bool {
 	return slices.ContainsFunc(l.Candidates, func(node string) bool {
-		k := s.copyOf(node, service, node)
+		k := s.CopyOf(node, service, node)
 		return k == nil || k.Unable == ""
 	})
 }
 
 // takeUnheld chooses the site that takes a service after a release that its heir has not taken.
 // Among equal replicas it completes the move.
-func (s survey) takeUnheld(sv *snapshot.Shared) *api.Remedy {
+func takeUnheld(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 	target, source := sv.Other, sv.Peer
 	if sv.Lock != nil && sv.Lock.Released {
 		target, source = source, target
 	}
-	k := s.best(sv, append(s.usableAt(target, sv.Name), s.usableAt(source, sv.Name)...))
+	k := s.Best(sv, append(s.UsableAt(target, sv.Name), s.UsableAt(source, sv.Name)...))
 	if k == nil {
 		return nil
 	}
-	return remedyOn(k, !s.complete(sv, k) || len(sv.Spec.Memories) > 0, "site", "failover", sv.Name)
+	return remedyOn(k, !s.Complete(sv, k) || len(sv.Spec.Memories) > 0, "site", "failover", sv.Name)
 }
 
 func remedyOn(k *api.SiteCopy, canLose bool, args ...string) *api.Remedy {

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // downService is db in term 1, which paris has released to lyon at operation 100. c does not answer.
@@ -27,7 +28,7 @@ func newDownService() *downService {
 func (x *downService) remedyAt(site string) string {
 	siteOf := map[string]string{"a": "paris", "b": "paris", "c": "lyon", "d": "lyon"}
 	views, nodes := map[string]api.SiteService{"paris": x.paris, "lyon": x.lyon}, map[string][]string{"paris": {"a", "b"}, "lyon": {"c", "d"}}
-	all := survey{}
+	all := survey.Views{}
 	for node, last := range x.last {
 		k := api.SiteCopy{Service: "db", Node: node, Site: siteOf[node], Position: api.Position{Sequence: last}}
 		if last == 0 {
@@ -36,7 +37,7 @@ func (x *downService) remedyAt(site string) string {
 		all[node] = &api.SiteStatus{Site: k.Site, Services: []api.SiteService{views[k.Site]}, Copies: []api.SiteCopy{k}}
 	}
 	sv := &snapshot.Shared{SiteService: views[site], Spec: &cluster.ServiceSpec{}, Peer: map[string]string{"paris": "lyon", "lyon": "paris"}[site], SpareNodes: nodes[views[site].Other]}
-	r := all.wayForward(sv)
+	r := wayForward(all, sv)
 	switch {
 	case r == nil:
 		return ""
@@ -88,14 +89,14 @@ func TestTheLossIsStatedAsASpanAndByTheClockOfTheLostSite(t *testing.T) {
 	asked := time.Date(2026, 3, 4, 12, 10, 0, 0, time.UTC)
 	k := &api.SiteCopy{From: "paris", AgeMs: api.Ms(2 * time.Second)}
 	const want = "at most the last 3.1s of writes. Writes that paris acknowledged after Mar 4 11:59:57.9 UTC (by that site's clock)"
-	r := possibleLoss(k, asked, asked.Add(time.Second), siteClock{known: true, least: -10 * time.Minute})
+	r := survey.PossibleLoss(k, asked, asked.Add(time.Second), survey.SiteClock{Known: true, Least: -10 * time.Minute})
 	if !strings.HasPrefix(r.Text, want) {
 		t.Errorf("got %q", r.Text)
 	}
-	if r := possibleLoss(k, asked, asked, siteClock{}); !strings.Contains(r.Text, "the other site's clock is unknown") {
+	if r := survey.PossibleLoss(k, asked, asked, survey.SiteClock{}); !strings.Contains(r.Text, "the other site's clock is unknown") {
 		t.Errorf("without a reading of that clock: %q", r.Text)
 	}
-	if r := withRegions(noLoss, &cluster.ServiceSpec{Memories: make([]cluster.MemorySpec, 1)}); r.None() || !strings.Contains(r.Text, "memory regions") {
+	if r := survey.WithRegions(survey.NoLoss, &cluster.ServiceSpec{Memories: make([]cluster.MemorySpec, 1)}); r.None() || !strings.Contains(r.Text, "memory regions") {
 		t.Errorf("with a memory region: %+v", r)
 	}
 }
@@ -106,7 +107,7 @@ func TestASiteIsHeardByAnyNodeInEitherDirection(t *testing.T) {
 		"paris calls d": {Links: []api.SiteLink{{Site: "paris", HeardMs: api.Ms(time.Second)}}},
 		"d calls paris": {Services: []api.SiteService{{Holder: "paris", Lock: &api.SiteLock{PeerHeardMs: api.Ms(time.Second)}}}},
 	} {
-		if node, ago := (survey{"c": silent, "d": neighbour}).lastHeard("paris"); node != "d" || ago != time.Second {
+		if node, ago := lastHeard(survey.Views{"c": silent, "d": neighbour}, "paris"); node != "d" || ago != time.Second {
 			t.Errorf("%s: heard by %q %v ago", what, node, ago)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // Users, groups and same_files have to be equal on the nodes of both sites. Each node adds its own
@@ -109,11 +110,11 @@ func (c *setupCache) keep(r *setupReading) {
 
 // compareSetup compares the nodes of a service at both sites. notCompared names a site from which
 // no node has reported its setup.
-func (s survey) compareSetup(sv *snapshot.Shared) (differences []spec.Problem, notCompared []string) {
+func compareSetup(s survey.Views, sv *snapshot.Shared) (differences []spec.Problem, notCompared []string) {
 	var facts []spec.Facts
 	reported := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(s)) {
-		if setup := s.serviceOf(node, sv.Name).Setup; setup != nil {
+		if setup := s.ServiceOf(node, sv.Name).Setup; setup != nil {
 			facts, reported[s[node].Site] = append(facts, spec.Facts{Node: node, Users: setup.Users, Files: setup.Files}), true
 		}
 	}
@@ -129,18 +130,18 @@ func (s survey) compareSetup(sv *snapshot.Shared) (differences []spec.Problem, n
 // programs and same_files again on all nodes. A service that does not run is never held back,
 // because the move may be the only way to start it.
 func (b *Handlers) checkSetup(ctx context.Context, what string, sv *snapshot.Shared, heir string, p api.Progress) error {
-	warning, err := b.surveyWith(ctx, api.SiteQuery{Fresh: true}).judgeSetup(what, sv, heir)
+	warning, err := judgeSetup(b.surveyWith(ctx, api.SiteQuery{Fresh: true}), what, sv, heir)
 	if warning != "" {
 		commit.TellStep(p, "warning: %s", warning)
 	}
 	return err
 }
 
-func (s survey) judgeSetup(what string, sv *snapshot.Shared, heir string) (warning string, _ error) {
-	differences, notCompared := s.compareSetup(sv)
+func judgeSetup(s survey.Views, what string, sv *snapshot.Shared, heir string) (warning string, _ error) {
+	differences, notCompared := compareSetup(s, sv)
 	var found []string
 	remedy := "install or create what is missing on " + heir
-	if setup := s.serviceOf(heir, sv.Name).Setup; setup != nil {
+	if setup := s.ServiceOf(heir, sv.Name).Setup; setup != nil {
 		for _, m := range setup.Missing {
 			found = append(found, "on "+heir+", "+m)
 		}
@@ -149,7 +150,7 @@ func (s survey) judgeSetup(what string, sv *snapshot.Shared, heir string) (warni
 		found, remedy = append(found, d.What), d.Remedy
 	}
 	why := fmt.Sprintf("%s might fail to start at %s: %s", sv.Name, sv.Other, strings.Join(found, "; "))
-	switch serving := s.servingOf(sv); {
+	switch serving := servingOf(s, sv); {
 	case len(found) > 0 && (serving == nil || serving.Protection != api.Down):
 		return "", api.Refusal(what+" refused", why, remedy+", then run the command again")
 	case len(found) > 0:

@@ -12,9 +12,11 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // sharedFor are the services that an order names. One member stands for each group.
@@ -73,7 +75,7 @@ func eachShared(all []snapshot.Shared, p api.Progress, do func(*snapshot.Shared,
 		}
 	}
 	if first := cmp.Or(errs...); first != nil {
-		return nil, &api.Error{Code: apiError(first).Code, What: strings.TrimSpace(errors.Join(errs...).Error() + "\n" + sum.Text), Do: "hanode site status"}
+		return nil, &api.Error{Code: moves.APIError(first).Code, What: strings.TrimSpace(errors.Join(errs...).Error() + "\n" + sum.Text), Do: "hanode site status"}
 	}
 	return sum, nil
 }
@@ -86,35 +88,18 @@ func addOutcome(sum, o *api.Outcome) {
 			sum.Decisions = append(sum.Decisions, o.Decision)
 		}
 		if o.Lost != nil {
-			lost := worseRisk(*cmp.Or(sum.Lost, new(api.Risk)), *o.Lost)
+			lost := survey.WorseRisk(*cmp.Or(sum.Lost, new(api.Risk)), *o.Lost)
 			sum.Lost = &lost
 		}
 	case p == nil:
 		sum.Plan = o.Plan
 	default:
-		p.Order, p.Risk = p.Order+"; "+o.Plan.Order, worseRisk(p.Risk, o.Plan.Risk)
+		p.Order, p.Risk = p.Order+"; "+o.Plan.Order, survey.WorseRisk(p.Risk, o.Plan.Risk)
 		p.Steps, p.Warnings = numbered(append(p.Steps, o.Plan.Steps...)), append(p.Warnings, o.Plan.Warnings...)
 		p.VerifiedOff = slices.Compact(slices.Sorted(slices.Values(append(p.VerifiedOff, o.Plan.VerifiedOff...))))
 		p.Forecasts = append(p.Forecasts, o.Plan.Forecasts...)
-		p.ExpectedMs, p.OutageMs = longerTime(p.ExpectedMs, o.Plan.ExpectedMs), longerTime(p.OutageMs, o.Plan.OutageMs)
+		p.ExpectedMs, p.OutageMs = survey.LongerTime(p.ExpectedMs, o.Plan.ExpectedMs), survey.LongerTime(p.OutageMs, o.Plan.OutageMs)
 	}
-}
-
-// longerTime is the longer of two times. A time that is not known is longer than any.
-func longerTime(a, b api.Millis) api.Millis {
-	if a < 0 || b < 0 {
-		return api.NotKnown
-	}
-	return max(a, b)
-}
-
-// worseRisk covers two risks.
-func worseRisk(a, b api.Risk) api.Risk {
-	if longerTime(a.AgeMs, b.AgeMs) == b.AgeMs {
-		a, b = b, a
-	}
-	a.Bytes, a.Operations, a.Unknown = a.Bytes+b.Bytes, a.Operations+b.Operations, a.Unknown || b.Unknown
-	return a
 }
 
 func numbered(steps []api.Step) []api.Step {
@@ -134,24 +119,6 @@ func timed(p api.Progress) api.Progress {
 	}
 }
 
-// apiError is an error as an operator gets it; nil stays nil.
-func apiError(err error) (e *api.Error) {
-	if err != nil && !errors.As(err, &e) {
-		e = &api.Error{Code: api.CodeFailed, What: err.Error()}
-	}
-	return e
-}
-
-// farOutcome is the end of an order that the other site has carried out.
-type farOutcome struct {
-	Out *api.Outcome
-	Err *api.Error
-}
-
-func farOutcomeOf(out *api.Outcome, err error) (farOutcome, error) {
-	return farOutcome{out, apiError(err)}, nil
-}
-
 // AnswerOtherSites registers what the nodes of other sites may ask this one.
 func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, peers.CallName, func(context.Context, site.Caller, any) (string, error) { return b.Self, b.Commits.NoQuorum() })
@@ -159,18 +126,14 @@ func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 	b.Reporter.SurveySitesWith(b.bothSites)
 	site.Answer(s, callStatus, b.viewFor)
 	site.Answer(s, callExpect, b.expect)
-	site.Answer(s, callTake, b.takeReleased)
-	site.Answer(s, callTakeGroup, b.takeGroup)
+	site.Answer(s, moves.CallTake, func(ctx context.Context, from site.Caller, q moves.Released) (moves.RemoteOutcome, error) {
+		return b.mover.Take(ctx, from.Site, q)
+	})
+	site.Answer(s, moves.CallTakeGroup, func(ctx context.Context, from site.Caller, q []moves.Released) (moves.RemoteOutcome, error) {
+		return b.mover.TakeGroup(ctx, from.Site, q)
+	})
 	site.Answer(s, callMove, b.moveFor)
 	site.Answer(s, callMoveSteps, b.stepsFor)
-}
-
-// sharedWith is a service that this site shares with the one that calls.
-func (b *Handlers) sharedWith(from site.Caller, service string) (*snapshot.Shared, error) {
-	if s := snapshot.SharedNamed(b.sharedNow(), service); s != nil && s.Peer == from.Site {
-		return s, nil
-	}
-	return nil, &site.Refused{Why: fmt.Sprintf("%s does not share the service %s with %s", b.Sites.Own(), service, from.Site), Do: "hanode site status"}
 }
 
 // sharedNow adds to SharedOf what this node knows of the tickets beside the log.

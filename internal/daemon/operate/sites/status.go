@@ -13,39 +13,12 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 	"github.com/hanode/hanode/replication/server"
 )
-
-// nodesAt names the nodes of a site that have answered.
-func (s survey) nodesAt(site string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(node string) bool { return s[node].Site != site })
-}
-
-// copyOf is what one node, by, says of a service's copy on a node; nil: nothing.
-func (s survey) copyOf(by, service, node string) *api.SiteCopy {
-	if view := s[by]; view != nil {
-		for i := range view.Copies {
-			if k := &view.Copies[i]; k.Service == service && k.Node == node {
-				return k
-			}
-		}
-	}
-	return nil
-}
-
-// serviceOf is what a node says of a service; it is empty if the node says nothing.
-func (s survey) serviceOf(node, name string) api.SiteService {
-	if view := s[node]; view != nil {
-		for _, sv := range view.Services {
-			if sv.Name == name {
-				return sv
-			}
-		}
-	}
-	return api.SiteService{}
-}
 
 // ownView is what this node knows without asking anybody.
 func (b *Handlers) ownView(ctx context.Context) *api.SiteStatus {
@@ -127,7 +100,7 @@ func (b *Handlers) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 
 // ownCopy is this node's copy of a service, and whether this node could take the service.
 func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) api.SiteCopy {
-	out := copyOn(s, own, b.Self)
+	out := survey.CopyOn(s, own, b.Self)
 	run := b.Local.Service(s.Name)
 	if run != nil && out.NoVolumes {
 		out.State, out.AgeMs, out.Unable = "follows", 0, cmp.Or(s.Barred, run.WhyUnready())
@@ -161,18 +134,18 @@ func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) 
 // fedCopies are the other site's copies as this node sees them, if it is the active.
 func (b *Handlers) fedCopies(ctx context.Context, s *snapshot.Shared, guests []state.Guest) (copies []api.SiteCopy) {
 	run := b.Local.Service(s.Name)
-	if run == nil || run.Copies() == nil || !run.IsActive() || !hasVolumes(s) {
+	if run == nil || run.Copies() == nil || !run.IsActive() || !survey.HasVolumes(s) {
 		return nil
 	}
 	run.Copies().Refresh(ctx)
 	st, _, _ := run.Copies().Status()
 	for _, r := range st.Remotes {
 		if i := slices.IndexFunc(guests, func(g state.Guest) bool { return g.No == r.Member }); i >= 0 {
-			k := copyOn(s, s.Peer, guests[i].Name)
+			k := survey.CopyOn(s, s.Peer, guests[i].Name)
 			k.AgeMs, k.LagBytes, k.LagOps = api.Ms(time.Duration(r.AgeMs)*time.Millisecond), r.LagBytes, r.LagOps
 			k.State, k.Why = copyState(r.Resync != nil || r.State == "resync", r.Connected, k.AgeMs), r.Why
 			k.WriteRate, k.LineRate = r.WriteRate, r.LineRate
-			if r.LagMs > nearEnough.Milliseconds() {
+			if r.LagMs > moves.NearEnough.Milliseconds() {
 				k.Why = strings.TrimPrefix(k.Why+server.SlowLine(&r), "; ")
 			}
 			copies = append(copies, k)
@@ -198,58 +171,12 @@ func copyState(partial, connected bool, age api.Millis) string {
 	return "follows"
 }
 
-// copyOn is a copy of which nothing is known yet.
-func copyOn(s *snapshot.Shared, site, node string) api.SiteCopy {
-	k := api.SiteCopy{Service: s.Name, From: s.Holder, Site: site, Node: node, State: "unknown", AgeMs: api.NotKnown, MaxLagMs: api.Ms(s.Remote.MaxLag)}
-	k.NoVolumes = s.NoVolumes
-	for _, v := range s.Spec.Volumes {
-		k.Paths = append(k.Paths, v.Path)
-	}
-	return k
-}
-
-// spares are the copies at the site that does not hold a service. A copy knows its age best, and
-// the active knows best what it lacks.
-func (s survey) spares(sv *snapshot.Shared) (copies []api.SiteCopy) {
-	active := s.activeOf(sv)
-	for _, node := range sv.SpareNodes {
-		k, own, fed := copyOn(sv, sv.Other, node), s.copyOf(node, sv.Name, node), s.copyOf(active, sv.Name, node)
-		k = *cmp.Or(own, fed, &k)
-		if fed != nil && fed.State != "away" {
-			k.LagBytes, k.LagOps, k.WriteRate, k.LineRate, k.Why = fed.LagBytes, fed.LagOps, fed.WriteRate, fed.LineRate, cmp.Or(fed.Why, k.Why)
-			if k.State == "follows" {
-				k.State = fed.State
-			}
-		}
-		if k.State == "follows" && k.AgeMs < 0 { // as older versions report it
-			k.State = "behind"
-		}
-		k.LagKnown = k.AgeMs >= 0 && (k.State == "follows" || k.State == "behind" && k.LagOps > 0)
-		if s[node] == nil {
-			k.Unable, k.Silent = "it is unreachable", true
-		} else if own == nil {
-			k.Unable = "its spec does not assign the service to it yet"
-		}
-		copies = append(copies, k)
-	}
-	return copies
-}
-
-// activeOf is the node that serves, at whichever site; "": none is known.
-func (s survey) activeOf(sv *snapshot.Shared) string {
-	active := sv.Active
-	for _, node := range s.nodesAt(sv.Holder) {
-		active = cmp.Or(active, s.serviceOf(node, sv.Name).Active)
-	}
-	return active
-}
-
 // servingOf is the best report from the site that holds a service: that of the active, or else that of a
 // node with quorum. It is nil if no node there has reported.
-func (s survey) servingOf(sv *snapshot.Shared) (best *api.Serving) {
-	active := s.activeOf(sv)
-	for _, node := range s.nodesAt(sv.Holder) {
-		r := s.serviceOf(node, sv.Name).Serving
+func servingOf(s survey.Views, sv *snapshot.Shared) (best *api.Serving) {
+	active := s.ActiveOf(sv)
+	for _, node := range s.NodesAt(sv.Holder) {
+		r := s.ServiceOf(node, sv.Name).Serving
 		if r != nil && (best == nil || r.Quorum && (!best.Quorum || node == active)) {
 			best = r
 		}
@@ -271,23 +198,23 @@ func (b *Handlers) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteSt
 func (b *Handlers) bothSites(ctx context.Context) *api.SiteStatus {
 	began := time.Now()
 	all := b.survey(ctx)
-	all.addAge(time.Since(began))
+	addAge(all, time.Since(began))
 	own := all[b.Self]
-	out := &api.SiteStatus{At: own.At, Node: b.Self, Site: own.Site, Links: own.Links, SetAside: all.setAside()}
+	out := &api.SiteStatus{At: own.At, Node: b.Self, Site: own.Site, Links: own.Links, SetAside: setAside(all)}
 	for i := range out.Links {
 		out.Links[i].Clock = b.links.clockOf(out.Links[i].Guest) // the survey has just measured it
 	}
 	shared := b.sharedNow()
 	for _, s := range shared {
-		out.Copies = append(out.Copies, all.spares(&s)...)
-		v := all.outlook(&s, time.Since(b.Sites.Visit(s.Peer).Heard))
-		v.Remedy = all.remedy(&s, &v, b.peerFactsOf(&s))
+		out.Copies = append(out.Copies, all.Spares(&s)...)
+		v := outlookOf(all, &s, time.Since(b.Sites.Visit(s.Peer).Heard))
+		v.Remedy = remedyFor(all, &s, &v, b.peerFactsOf(&s))
 		out.Services = append(out.Services, v)
-		if next := all.nextFor(&s); next != "" && !slices.Contains(out.Next, next) {
+		if next := nextFor(all, &s); next != "" && !slices.Contains(out.Next, next) {
 			out.Next = append(out.Next, next)
 		}
 	}
-	all.joinGroups(shared, out.Services)
+	joinGroups(all, shared, out.Services)
 	if len(out.SetAside) > 0 {
 		out.Next = append(out.Next, "hanode volume divergent list "+out.SetAside[0].Service)
 	}
@@ -298,7 +225,7 @@ func (b *Handlers) bothSites(ctx context.Context) *api.SiteStatus {
 }
 
 // addAge adds the duration of the survey to every age, so that none is understated when it is shown.
-func (s survey) addAge(took time.Duration) {
+func addAge(s survey.Views, took time.Duration) {
 	for _, view := range s {
 		for i := range view.Copies {
 			if k := &view.Copies[i]; k.AgeMs >= 0 && !k.NoVolumes {
@@ -308,7 +235,7 @@ func (s survey) addAge(took time.Duration) {
 	}
 }
 
-func (s survey) setAside() (sets []api.SiteAside) {
+func setAside(s survey.Views) (sets []api.SiteAside) {
 	for _, node := range slices.Sorted(maps.Keys(s)) {
 		for _, k := range s[node].Copies {
 			sets = append(sets, k.SetAside...)
@@ -317,26 +244,26 @@ func (s survey) setAside() (sets []api.SiteAside) {
 	return sets
 }
 
-// outlook says what the loss of the holding site would mean for a service. peerSilent is the time since the other site was last heard.
-func (s survey) outlook(sv *snapshot.Shared, peerSilent time.Duration) api.SiteService {
+// outlookOf says what the loss of the holding site would mean for a service. peerSilent is the time since the other site was last heard.
+func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) api.SiteService {
 	out := sv.SiteService
-	out.Active, out.Serving, out.Unheld = s.activeOf(sv), s.servingOf(sv), s.unheld(sv)
-	differences, notCompared := s.compareSetup(sv)
+	out.Active, out.Serving, out.Unheld = s.ActiveOf(sv), servingOf(s, sv), s.Unheld(sv)
+	differences, notCompared := compareSetup(s, sv)
 	for _, d := range differences {
 		out.Differences = append(out.Differences, d.What)
 	}
 	out.NotCompared = notCompared
-	heir, _ := s.taker(sv, true)
+	heir, _ := s.Taker(sv, true)
 	if heir != nil {
 		out.LossMs = heir.AgeMs
-		out.NotAutomatic = cmp.Or(s.serviceOf(heir.Node, sv.Name).NotAutomatic, s.serviceOf(out.Active, sv.Name).NotAutomatic)
+		out.NotAutomatic = cmp.Or(s.ServiceOf(heir.Node, sv.Name).NotAutomatic, s.ServiceOf(out.Active, sv.Name).NotAutomatic)
 	}
 	lag := out.LossMs.D()
-	if len(s.nodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
+	if len(s.NodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
 		lag -= min(lag, peerSilent)
 	}
 	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Unit(), sv.Other); {
-	case len(s.nodesAt(sv.Other)) == 0:
+	case len(s.NodesAt(sv.Other)) == 0:
 		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
 	case heir == nil:
 		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take over"
@@ -350,7 +277,7 @@ func (s survey) outlook(sv *snapshot.Shared, peerSilent time.Duration) api.SiteS
 	if out.NotAutomatic != "" && !slices.Contains(out.Notes, out.NotAutomatic) {
 		out.Notes = append(out.Notes, out.NotAutomatic)
 	}
-	if len(s.nodesAt(sv.Holder)) == 0 {
+	if len(s.NodesAt(sv.Holder)) == 0 {
 		out.Notes = append(out.Notes, sv.Holder+" is unreachable; either the site or the WAN link is down")
 	}
 	if out.Unheld {
@@ -362,70 +289,19 @@ func (s survey) outlook(sv *snapshot.Shared, peerSilent time.Duration) api.SiteS
 	return out
 }
 
-// catchingUp says that a copy which the active feeds is on its way to be whole.
-func (s survey) catchingUp(sv *snapshot.Shared) bool {
-	return slices.ContainsFunc(s.spares(sv), func(k api.SiteCopy) bool {
-		fed := s.copyOf(sv.Active, sv.Name, k.Node)
-		return fed != nil && fed.State != "away" && (fed.State == "resync" || k.State == "resync")
-	})
-}
-
-// unheld says that each site takes the other one for the holder.
-func (s survey) unheld(sv *snapshot.Shared) bool {
-	there := s.nodesAt(sv.Peer)
-	return sv.State == api.SiteAway && len(there) > 0 && !slices.ContainsFunc(there, func(node string) bool { return s.serviceOf(node, sv.Name).State != api.SiteAway })
-}
-
-// hasAll says that a node's copy equals the newest copy in sync. Each of those has to answer.
-func (s survey) hasAll(sv *snapshot.Shared, node string) bool {
-	var all []cluster.Position
-	for _, name := range sv.InSync {
-		here := s.copyOf(name, sv.Name, name)
-		if here == nil || here.Position.Sequence == 0 {
-			return false
-		}
-		all = append(all, positionOf(here))
-	}
-	there := s.copyOf(node, sv.Name, node)
-	return there != nil && len(all) > 0 && positionOf(there) == slices.MaxFunc(all, cluster.Position.Compare)
-}
-
-func (s survey) nextFor(sv *snapshot.Shared) string {
-	heir, _ := s.taker(sv, false)
-	switch silent := len(s.nodesAt(sv.Peer)) == 0; {
-	case silent && sv.State == api.SiteAway, s.unheld(sv):
+func nextFor(s survey.Views, sv *snapshot.Shared) string {
+	heir, _ := s.Taker(sv, false)
+	switch silent := len(s.NodesAt(sv.Peer)) == 0; {
+	case silent && sv.State == api.SiteAway, s.Unheld(sv):
 		return "hanode site failover " + sv.Unit() + " --plan"
 	case silent && sv.State == api.SiteUnconfirmed:
 		return "hanode site claim " + sv.Unit() + " --plan"
 	case silent && sv.Remote.Site == "":
 		return "hanode site remove " + sv.Peer + " --plan"
-	case !silent && heir != nil && sv.Holder != sv.Home && s.activeOf(sv) != "":
+	case !silent && heir != nil && sv.Holder != sv.Home && s.ActiveOf(sv) != "":
 		return "hanode site failback " + sv.Unit() + " --plan"
 	}
 	return ""
-}
-
-// taker chooses the copy whose node takes a service from its holder, or says why none can.
-// With newest it is the copy that lacks least. Otherwise it is the first one that follows.
-func (s survey) taker(sv *snapshot.Shared, newest bool) (heir *api.SiteCopy, whyNot string) {
-	var whys []string
-	for _, k := range s.spares(sv) {
-		switch fed := s.copyOf(sv.Active, sv.Name, k.Node); {
-		case k.Unable != "":
-			whys = append(whys, k.Node+": "+k.Unable)
-		case !newest && sv.Active != "" && k.State == "away":
-			whys = append(whys, k.Node+": "+cmp.Or(k.Why, "its replica is not replicating"))
-		case !newest && fed != nil && (fed.State == "away" || fed.State == "resync"):
-			whys = append(whys, k.Node+": "+cmp.Or(fed.Why, "its replica is still catching up"))
-		case heir == nil || newest && positionOf(&k).Compare(positionOf(heir)) > 0:
-			heir = &k
-		}
-	}
-	return heir, cmp.Or(strings.Join(whys, "; "), "none of its nodes is linked")
-}
-
-func positionOf(k *api.SiteCopy) cluster.Position {
-	return cluster.Position{Epoch: cluster.Epoch(k.Position.Epoch), Gen: cluster.Generation(k.Position.Generation), Seq: k.Position.Sequence}
 }
 
 // TellSiteAside adds to a site failover what the lost site has set aside since it returned.
@@ -433,7 +309,7 @@ func (b *Handlers) TellSiteAside(ctx context.Context, d *api.Decision) {
 	if d == nil || d.Kind != "site-failover" {
 		return
 	}
-	for _, a := range b.survey(ctx).setAside() {
+	for _, a := range setAside(b.survey(ctx)) {
 		if a.Service == d.Service && a.Site == d.From {
 			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s at %s: %s", d.SetAside, a.Node, a.Site, api.Counted(a.Operations, "operation")), "; ")
 			if a.LostOperations > 0 {

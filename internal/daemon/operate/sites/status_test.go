@@ -11,10 +11,11 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // seenFromLyon is db at paris with a replica on c, as lyon sees it. Each node has the user postgres.
-func seenFromLyon() (survey, *snapshot.Shared) {
+func seenFromLyon() (survey.Views, *snapshot.Shared) {
 	db := &snapshot.Shared{SiteService: api.SiteService{Name: "db", State: api.SiteAway, Holder: "paris", Other: "lyon", Failover: "manual"}, Peer: "paris", SpareNodes: []string{"c"},
 		Spec: &cluster.ServiceSpec{Name: "db", MaxLoss: 5 * time.Second, Processes: []cluster.ProcessSpec{{Name: "pg", User: "postgres"}}}}
 	view := func(site, node, state string) *api.SiteStatus {
@@ -22,7 +23,7 @@ func seenFromLyon() (survey, *snapshot.Shared) {
 			Services: []api.SiteService{{Name: "db", State: state, Setup: &api.NodeSetup{Users: map[string]string{"postgres": "101:101"}}}},
 			Copies:   []api.SiteCopy{{Service: "db", Site: site, Node: node, State: "away", AgeMs: api.Ms(time.Second), Position: api.Position{Epoch: 1, Sequence: 50}}}}
 	}
-	all := survey{"a": view("paris", "a", api.SiteHere), "c": view("lyon", "c", api.SiteAway)}
+	all := survey.Views{"a": view("paris", "a", api.SiteHere), "c": view("lyon", "c", api.SiteAway)}
 	all["a"].Services[0].Serving = &api.Serving{Node: "a", Quorum: true, State: api.StateActive, Protection: api.Protected}
 	return all, db
 }
@@ -35,7 +36,7 @@ func TestAReplicaFollowsOnlyWithAKnownAndSmallAge(t *testing.T) {
 	}
 	all, db := seenFromLyon()
 	all["c"].Copies[0].State, all["c"].Copies[0].AgeMs = "follows", api.NotKnown
-	if k := all.spares(db)[0]; k.State == "follows" || k.LagKnown {
+	if k := all.Spares(db)[0]; k.State == "follows" || k.LagKnown {
 		t.Errorf("a replica of an older version that waits for its neighbour: %+v", k)
 	}
 }
@@ -58,7 +59,7 @@ func TestTheOutlookPromisesNoTakeoverThatWouldBeRefused(t *testing.T) {
 		if x.silent > 0 {
 			delete(all, "a")
 		}
-		if v := all.outlook(db, x.silent); strings.Contains(v.IfLost, "automatic failover") != x.automatic {
+		if v := outlookOf(all, db, x.silent); strings.Contains(v.IfLost, "automatic failover") != x.automatic {
 			t.Errorf("%s: %s", x.name, v.IfLost)
 		}
 	}
@@ -66,38 +67,41 @@ func TestTheOutlookPromisesNoTakeoverThatWouldBeRefused(t *testing.T) {
 
 func TestTheRemedyWhenASiteIsUnreachableOrHasNoQuorum(t *testing.T) {
 	const failover = "hanode site failover db --i-have-verified-off=paris"
-	down := func(all survey) *api.Serving {
+	down := func(all survey.Views) *api.Serving {
 		s := all["a"].Services[0].Serving
 		s.State, s.Protection = api.StateFailed, api.Down
 		return s
 	}
-	noQuorum := func(all survey) {
+	noQuorum := func(all survey.Views) {
 		s := down(all)
 		s.Quorum, s.Recover, all["a"].NoQuorumMs = false, &api.Remedy{Command: []string{"hanode", "recover"}, Node: "a"}, api.Ms(time.Minute)
 	}
 	for _, x := range []struct {
 		name, node, want string
-		change           func(survey, *snapshot.Shared)
+		change           func(survey.Views, *snapshot.Shared)
 	}{
-		{"served", "", "", func(survey, *snapshot.Shared) {}},
-		{"the holder is off", "c", failover, func(all survey, _ *snapshot.Shared) { delete(all, "a") }},
-		{"a neighbour hears the holder", "", "", func(all survey, _ *snapshot.Shared) {
+		{"served", "", "", func(survey.Views, *snapshot.Shared) {}},
+		{"the holder is off", "c", failover, func(all survey.Views, _ *snapshot.Shared) { delete(all, "a") }},
+		{"a neighbour hears the holder", "", "", func(all survey.Views, _ *snapshot.Shared) {
 			delete(all, "a")
 			all["d"] = &api.SiteStatus{Site: "lyon", Links: []api.SiteLink{{Site: "paris", HeardMs: api.Ms(time.Second)}}}
 		}},
-		{"a takeover is expected", "", "", func(all survey, db *snapshot.Shared) { delete(all, "a"); db.Failover = "automatic" }},
-		{"the takeover was refused", "c", failover, func(all survey, db *snapshot.Shared) {
+		{"a takeover is expected", "", "", func(all survey.Views, db *snapshot.Shared) { delete(all, "a"); db.Failover = "automatic" }},
+		{"the takeover was refused", "c", failover, func(all survey.Views, db *snapshot.Shared) {
 			delete(all, "a")
 			db.Failover, all["c"].Services[0].NotAutomatic = "automatic", "max_loss"
 		}},
-		{"no usable replica", "", "", func(all survey, _ *snapshot.Shared) { delete(all, "a"); all["c"].Copies[0].Unable = "inconsistent" }},
-		{"the holder waits for an approval", "a", "hanode approve db", func(all survey, _ *snapshot.Shared) {
+		{"no usable replica", "", "", func(all survey.Views, _ *snapshot.Shared) {
+			delete(all, "a")
+			all["c"].Copies[0].Unable = "inconsistent"
+		}},
+		{"the holder waits for an approval", "a", "hanode approve db", func(all survey.Views, _ *snapshot.Shared) {
 			down(all).Unblock = &api.Remedy{Command: []string{"hanode", "approve", "db"}, Node: "a"}
 		}},
-		{"no quorum, equal replicas", "c", failover, func(all survey, _ *snapshot.Shared) { noQuorum(all) }},
-		{"no quorum, the holder has more", "a", "hanode recover", func(all survey, _ *snapshot.Shared) { noQuorum(all); all["a"].Copies[0].Position.Sequence++ }},
-		{"a minority answers", "", "", func(all survey, _ *snapshot.Shared) { noQuorum(all); all["c"].Copies[0].State = "follows" }},
-		{"unconfirmed, and the other site is off", "a", "hanode site claim db --i-have-verified-off=lyon", func(all survey, db *snapshot.Shared) {
+		{"no quorum, equal replicas", "c", failover, func(all survey.Views, _ *snapshot.Shared) { noQuorum(all) }},
+		{"no quorum, the holder has more", "a", "hanode recover", func(all survey.Views, _ *snapshot.Shared) { noQuorum(all); all["a"].Copies[0].Position.Sequence++ }},
+		{"a minority answers", "", "", func(all survey.Views, _ *snapshot.Shared) { noQuorum(all); all["c"].Copies[0].State = "follows" }},
+		{"unconfirmed, and the other site is off", "a", "hanode site claim db --i-have-verified-off=lyon", func(all survey.Views, db *snapshot.Shared) {
 			down(all)
 			delete(all, "c")
 			db.Peer, db.State, all["a"].Services[0].State = "lyon", api.SiteUnconfirmed, api.SiteUnconfirmed
@@ -105,8 +109,8 @@ func TestTheRemedyWhenASiteIsUnreachableOrHasNoQuorum(t *testing.T) {
 	} {
 		all, db := seenFromLyon()
 		x.change(all, db)
-		v := all.outlook(db, time.Minute)
-		switch r := all.remedy(db, &v, peerFacts{}); {
+		v := outlookOf(all, db, time.Minute)
+		switch r := remedyFor(all, db, &v, peerFacts{}); {
 		case r == nil && x.want == "":
 		case r == nil || r.Line() != x.want || r.Node != x.node:
 			t.Errorf("%s: %+v, want %q on %s", x.name, r, x.want, x.node)
@@ -117,11 +121,11 @@ func TestTheRemedyWhenASiteIsUnreachableOrHasNoQuorum(t *testing.T) {
 func TestAnUnconfirmedSiteGivesUpTheServiceOnlyIfItWasRolledBack(t *testing.T) {
 	all, db := seenFromLyon()
 	all["a"].Services[0].State, all["a"].Services[0].Serving.Protection = api.SiteUnconfirmed, api.Down
-	v := all.outlook(db, 0)
-	if r := all.remedy(db, &v, peerFacts{}); r != nil {
+	v := outlookOf(all, db, 0)
+	if r := remedyFor(all, db, &v, peerFacts{}); r != nil {
 		t.Errorf("while the confirmation is on its way: %+v", r)
 	}
-	if r := all.remedy(db, &v, peerFacts{rolledBack: true}); r == nil || r.Line() != "hanode site switchover db --to lyon --accept-loss" {
+	if r := remedyFor(all, db, &v, peerFacts{rolledBack: true}); r == nil || r.Line() != "hanode site switchover db --to lyon --accept-loss" {
 		t.Errorf("after a rollback: %+v", r)
 	}
 }
@@ -129,7 +133,7 @@ func TestAnUnconfirmedSiteGivesUpTheServiceOnlyIfItWasRolledBack(t *testing.T) {
 func TestARemedyNamesANewerReplicaThatItCannotUse(t *testing.T) {
 	all, db := seenFromLyon()
 	all["c"].Copies[0].Position.Sequence++
-	r := all.withWarnings(db, &api.Remedy{Node: "a", Site: "paris", CanLoseData: true, VerifyOff: []string{"b"}})
+	r := withWarnings(all, db, &api.Remedy{Node: "a", Site: "paris", CanLoseData: true, VerifyOff: []string{"b"}})
 	if !strings.Contains(r.Text, "on c at lyon is newer") || !strings.Contains(r.Text, "b is powered off") {
 		t.Error(r.Text)
 	}
@@ -151,7 +155,7 @@ func TestADifferenceBetweenTheSitesRefusesOnlyTheMoveOfARunningService(t *testin
 	} {
 		all, db := seenFromLyon()
 		x.change(&all["c"].Services[0], all["a"].Services[0].Serving)
-		if warning, err := all.judgeSetup("site switchover of db", db, "c"); (err != nil) != x.refused || (warning != "") != x.warns {
+		if warning, err := judgeSetup(all, "site switchover of db", db, "c"); (err != nil) != x.refused || (warning != "") != x.warns {
 			t.Errorf("%s: warning %q, error %v", x.name, warning, err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 const (
@@ -23,14 +24,12 @@ const (
 	surveyRecheck = 100 * time.Millisecond
 )
 
-// survey is what the nodes of this site and of the linked ones say of themselves, by their names.
-// A node that did not answer in time is missing.
-type survey map[string]*api.SiteStatus
+func (b *Handlers) survey(ctx context.Context) survey.Views {
+	return b.surveyWith(ctx, api.SiteQuery{})
+}
 
-func (b *Handlers) survey(ctx context.Context) survey { return b.surveyWith(ctx, api.SiteQuery{}) }
-
-func (b *Handlers) surveyWith(ctx context.Context, q api.SiteQuery) survey {
-	all := survey{}
+func (b *Handlers) surveyWith(ctx context.Context, q api.SiteQuery) survey.Views {
+	all := survey.Views{}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, v := range b.Sites.Visits() {
@@ -92,12 +91,12 @@ func stillAwaited(waited, sinceHeard, lastRoundTrip time.Duration) bool {
 }
 
 // surveyHere asks the nodes of this site only.
-func (b *Handlers) surveyHere(ctx context.Context) survey {
+func (b *Handlers) surveyHere(ctx context.Context) survey.Views {
 	return b.surveyHereWith(ctx, api.SiteQuery{})
 }
 
-func (b *Handlers) surveyHereWith(ctx context.Context, q api.SiteQuery) survey {
-	own, all := b.ownViewWith(ctx, q), survey{}
+func (b *Handlers) surveyHereWith(ctx context.Context, q api.SiteQuery) survey.Views {
+	own, all := b.ownViewWith(ctx, q), survey.Views{}
 	if len(own.Services) > 0 {
 		all = peers.AskNodes(ctx, b.Peers, surveyTime, b.Peers.OtherNames(), func(ctx context.Context, c *api.Client) (*api.SiteStatus, error) {
 			return api.OpSiteStatus.Get(ctx, c, api.SiteQuery{Local: true, Fresh: q.Fresh})

@@ -1,4 +1,4 @@
-package sites
+package moves
 
 import (
 	"testing"
@@ -7,6 +7,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // d serves at lyon, and b is to take the service at paris. Each look is 3 s after the one before.
@@ -39,7 +40,7 @@ func TestAMoveWaitsForTheSecondCopyWhileThatGains(t *testing.T) {
 		var w neighbourWait
 		for i, l := range looks {
 			l.a.Service, l.a.Node, l.b.Service, l.b.Node = "db", "a", "db", "b"
-			all := survey{"b": {Copies: []api.SiteCopy{l.b}}, "d": {Copies: []api.SiteCopy{l.b, {Service: "db", Node: "a", State: l.seen}}}}
+			all := survey.Views{"b": {Copies: []api.SiteCopy{l.b}}, "d": {Copies: []api.SiteCopy{l.b, {Service: "db", Node: "a", State: l.seen}}}}
 			if l.a.State != "" {
 				all["a"] = &api.SiteStatus{Copies: []api.SiteCopy{l.a}}
 			}

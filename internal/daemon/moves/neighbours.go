@@ -1,4 +1,4 @@
-package sites
+package moves
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 const (
@@ -19,23 +20,21 @@ const (
 // awaitNeighbours holds a planned move while a further copy at the other site catches up. The move
 // would break that copy's undo off. Its trees would then be compared as a whole, and the service
 // would be unprotected for as long.
-func (m *siteMove) awaitNeighbours(ctx context.Context, heir string, ordered time.Time) (waited bool, _ error) {
+func (m *SiteMove) awaitNeighbours(ctx context.Context, heir string) (waited bool, _ error) {
 	var w neighbourWait
-	for ; len(m.s.SpareNodes) > 1 && time.Since(ordered) < neighbourWaitLimit; waited = true {
-		if now := snapshot.SharedNamed(m.sharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
-			return waited, api.Refusal(m.what()+" refused", "the service moved away from "+m.s.Active+" while the command was waiting", "run the command again")
+	for ; len(m.s.SpareNodes) > 1 && m.since(m.began) < neighbourWaitLimit; waited = true {
+		if now := snapshot.SharedNamed(m.sites.SharedNow(), m.s.Name); waited && (now == nil || now.Active != m.s.Active) {
+			return waited, m.refuse("the service moved away from "+m.s.Active+" while the command was waiting", tryAgain)
 		}
-		node := w.awaited(m.survey(ctx), m.s, heir, time.Now())
+		node := w.awaited(m.sites.Survey(ctx), m.s, heir, m.clock.Now())
 		if node == "" {
 			break
 		}
 		if !waited {
 			commit.TellStep(m.p, "waiting for the replica on %s, so that %s has a standby after the move", node, m.s.Name)
 		}
-		select {
-		case <-time.After(neighbourLook):
-		case <-ctx.Done():
-			return waited, api.Refusal(m.what()+" did not complete", "the replica on "+node+" is still catching up", "run the command again")
+		if m.clock.Sleep(ctx, neighbourLook) != nil {
+			return waited, api.Refusal(m.what()+" did not complete", "the replica on "+node+" is still catching up", tryAgain)
 		}
 	}
 	return waited, nil
@@ -47,13 +46,13 @@ type neighbourWait struct {
 }
 
 // awaited takes a look, and names a node to wait for; "": there is none, or none that gains.
-func (w *neighbourWait) awaited(all survey, sv *snapshot.Shared, heir string, now time.Time) (node string) {
+func (w *neighbourWait) awaited(all survey.Views, sv *snapshot.Shared, heir string, now time.Time) (node string) {
 	if sv.Active == "" { // nobody feeds any copy
 		return ""
 	}
 	gains := w.gained.IsZero()
-	for _, k := range all.spares(sv) {
-		seen := all.copyOf(sv.Active, sv.Name, k.Node)
+	for _, k := range all.Spares(sv) {
+		seen := all.CopyOf(sv.Active, sv.Name, k.Node)
 		switch {
 		case k.Node == heir: // the others get their data from it, so their turn may not have come
 			gains = gains || k.State == "behind" && k.LineRate > k.WriteRate

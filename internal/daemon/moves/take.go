@@ -1,0 +1,178 @@
+package moves
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
+	"github.com/hanode/hanode/internal/daemon/tickets"
+)
+
+// These calls between sites are answered by Take and TakeGroup. The sites may run different versions, so the names
+// and the JSON encoding of Released and RemoteOutcome must not change.
+const (
+	CallTake      = "site-take"
+	CallTakeGroup = "site-take-group"
+)
+
+// Released is what the heir needs to take a service.
+type Released struct {
+	Word     ticket.Word
+	Decision state.Decision
+	Elapsed  time.Duration // on the decision's timeline
+	Running  bool          // the service was running, so this move measures its outage
+}
+
+// RemoteOutcome is the result of a command that ran for the other site.
+type RemoteOutcome struct {
+	Out *api.Outcome
+	Err *api.Error
+}
+
+// RemoteOutcomeOf prepares a result for the other site.
+func RemoteOutcomeOf(out *api.Outcome, err error) RemoteOutcome {
+	return RemoteOutcome{out, APIError(err)}
+}
+
+// APIError is an error as an operator gets it; nil stays nil.
+func APIError(err error) (e *api.Error) {
+	if err != nil && !errors.As(err, &e) {
+		e = &api.Error{Code: api.CodeFailed, What: err.Error()}
+	}
+	return e
+}
+
+// SharedWith returns a service that this site shares with the site from, and refuses any other.
+func (m *SiteMover) SharedWith(from, service string) (*snapshot.Shared, error) {
+	if s := snapshot.SharedNamed(m.sites.SharedNow(), service); s != nil && s.Peer == from {
+		return s, nil
+	}
+	why := fmt.Sprintf("%s does not share the service %s with %s", m.sites.Own(), service, from)
+	return nil, &site.Refused{Why: why, Do: seeStatus}
+}
+
+// Take starts a service that the site from has released to this node.
+func (m *SiteMover) Take(ctx context.Context, from string, q Released) (RemoteOutcome, error) {
+	zero, d := m.clock.Now().Add(-q.Elapsed), &q.Decision
+	if _, err := m.SharedWith(from, d.Service); err != nil {
+		return RemoteOutcome{}, err
+	}
+	if _, err := m.tickets.Take(ctx, m.takeOrder(d, zero), m.self, tickets.Basis{Released: &q.Word}); err != nil {
+		return RemoteOutcome{}, err
+	}
+	out, err := m.started(ctx, d, zero, nil)
+	if err == nil && q.Running {
+		m.noteOutage(ctx, d.Service, d.To, out.ReadyMs)
+	}
+	return RemoteOutcomeOf(out, err), nil
+}
+
+// TakeGroup starts the members of a group that the site from has released.
+func (m *SiteMover) TakeGroup(ctx context.Context, from string, takes []Released) (RemoteOutcome, error) {
+	if len(takes) == 0 {
+		return RemoteOutcome{}, &site.Refused{Why: "the request lists no services", Do: "run the same version at both sites"}
+	}
+	zero := m.clock.Now().Add(-takes[0].Elapsed)
+	var parts []tickets.Part
+	var s *snapshot.Shared
+	for _, q := range takes {
+		var err error
+		if s, err = m.SharedWith(from, q.Decision.Service); err != nil {
+			return RemoteOutcome{}, err
+		}
+		o := m.takeOrder(&q.Decision, zero)
+		parts = append(parts, tickets.Part{Order: o, Node: q.Word.Heir, Basis: tickets.Basis{Released: &q.Word}})
+	}
+	if _, err := m.tickets.TakeAll(ctx, parts); err != nil {
+		return RemoteOutcome{}, err
+	}
+	out, err := m.AwaitTaken(ctx, s, parts, zero, nil)
+	for _, q := range takes {
+		if err == nil && q.Running {
+			m.noteOutage(ctx, q.Decision.Service, q.Decision.To, out.ReadyMs)
+		}
+	}
+	return RemoteOutcomeOf(out, err), nil
+}
+
+// takeOrder continues the other site's decision at this site.
+func (m *SiteMover) takeOrder(d *state.Decision, zero time.Time) tickets.Order {
+	m.addStep(d, zero, "taken over by "+d.To)
+	return tickets.Order{Service: d.Service, Who: d.OrderedBy, Reason: d.Reason, Decision: d}
+}
+
+func (m *SiteMover) addStep(d *state.Decision, zero time.Time, what string) {
+	d.Steps = append(d.Steps, state.Step{Us: m.since(zero).Microseconds(), Kind: state.StepOther, What: what, Who: m.self})
+}
+
+// AwaitTaken waits until the services whose tickets this site has taken run. The outcome is that of s, or of its
+// group, and counts its times from zero.
+func (m *SiteMover) AwaitTaken(ctx context.Context, s *snapshot.Shared, parts []tickets.Part, zero time.Time,
+	p api.Progress) (out *api.Outcome, err error) {
+	var ids []string
+	for _, part := range parts {
+		if out, err = m.started(ctx, part.Decision, zero, p); err != nil {
+			return nil, err
+		}
+		ids = append(ids, out.Decision)
+	}
+	if s.Group != "" {
+		out.Service, out.Decisions, out.Decision, out.Epoch = s.Name, ids, m.sites.LastSiteMove(s.Name), 0
+		out.Text = fmt.Sprintf("%s is active at %s, ready after %v",
+			survey.Subject(s), out.To, out.ReadyMs.D().Round(time.Millisecond))
+		out.Next = []string{seeStatus, "hanode explain " + s.Name}
+	}
+	return out, nil
+}
+
+// started waits until a service that this site has taken runs.
+func (m *SiteMover) started(ctx context.Context, d *state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
+	commit.TellStep(p, "starting %s at %s", d.Service, d.To)
+	now, err := m.Settled(ctx, d.Service, 0, nil)
+	if err != nil {
+		return nil, err
+	}
+	if now.State != api.StateActive {
+		return nil, &api.Error{Code: api.CodeFailed, Why: now.Note,
+			What: fmt.Sprintf("%s has moved to %s but is not running there", d.Service, d.To),
+			Do: fmt.Sprintf("on %s, run hanode explain %s. To move the service back, run hanode site switchover %[2]s",
+				m.self, d.Service)}
+	}
+	took := api.Ms(m.since(zero))
+	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch,
+		OutageMs: api.NotKnown, ReadyMs: took, TookMs: took, Decision: m.sites.LastSiteMove(d.Service),
+		Text: fmt.Sprintf("%s is active on %s at %s, ready after %v",
+			d.Service, now.Active, d.To, took.D().Round(time.Millisecond)),
+		Next: []string{seeStatus, "hanode explain " + d.Service}}, nil
+}
+
+// noteOutage adds to the decision of a planned move how long the service was down. Both sites record it, for the
+// forecast of the next move.
+func (m *SiteMover) noteOutage(ctx context.Context, service, to string, outage api.Millis) {
+	var id uint64
+	for _, d := range slices.Backward(m.env.Snapshot().State().Decisions) {
+		planned := d.Kind == "site-switchover" || d.Kind == "site-failback"
+		if planned && d.Service == service && d.To == to && d.Outcome == "done" {
+			id = d.ID
+			break
+		}
+	}
+	if id == 0 || outage <= 0 {
+		return
+	}
+	ctx, cancel := m.clock.WithTimeout(ctx, time.Second)
+	defer cancel()
+	d := &state.Decision{ID: id, OutageMs: max(1, outage.D().Milliseconds())}
+	if _, err := m.env.Commit(ctx, &state.Command{Who: "policy", Decision: d}); err != nil {
+		m.log.Warn("cannot record the outage of a site switchover", "service", service, "err", err)
+	}
+}

@@ -1,0 +1,173 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/tickets"
+)
+
+// NoLoss is the risk of a move that loses no data.
+var NoLoss = api.Risk{Text: "nothing"}
+
+// SiteClock is how the wall clock of a site differs from this node's.
+type SiteClock struct {
+	Known bool
+	Least time.Duration // that clock minus this one is at least so much
+}
+
+// PossibleLoss is the most that a copy can lack now, as a span and by the clock of the site that wrote
+// it. Its age was read after asked.
+func PossibleLoss(k *api.SiteCopy, asked, now time.Time, source SiteClock) api.Risk {
+	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: api.NotKnown,
+		Text: fmt.Sprintf("the replication lag of %s is unknown, so any write made at %s may be missing", k.Node, k.From)}
+	if k.AgeMs < 0 {
+		return r
+	}
+	const unit = 100 * time.Millisecond
+	complete := asked.Add(-k.AgeMs.D() - time.Millisecond)
+	r.AgeMs = api.Ms(now.Sub(complete))
+	clock := "by that site's clock"
+	if !source.Known {
+		clock = "by this site's clock; the other site's clock is unknown and may differ"
+	}
+	r.Text = fmt.Sprintf("at most the last %.1fs of writes. Writes that %s acknowledged after %s (%s) may be missing",
+		(r.AgeMs.D() + unit - 1).Truncate(unit).Seconds(), k.From, complete.Add(source.Least).Format("Jan 2 15:04:05.0 MST"), clock)
+	return r
+}
+
+// PossibleLossValue is how a decision records the span of a loss.
+func PossibleLossValue(r api.Risk) map[string]string {
+	return map[string]string{"possible_loss_ms": fmt.Sprint(r.AgeMs.D().Milliseconds())}
+}
+
+// WithRegions adds the memory regions of a service to what its volumes may lose in a move between sites.
+func WithRegions(r api.Risk, s *cluster.ServiceSpec) api.Risk {
+	if len(s.Memories) > 0 {
+		r.Unknown, r.Text = true, tickets.LostWithRegions(r.Text)
+	}
+	return r
+}
+
+// WorseRisk covers two risks.
+func WorseRisk(a, b api.Risk) api.Risk {
+	if LongerTime(a.AgeMs, b.AgeMs) == b.AgeMs {
+		a, b = b, a
+	}
+	a.Bytes, a.Operations, a.Unknown = a.Bytes+b.Bytes, a.Operations+b.Operations, a.Unknown || b.Unknown
+	return a
+}
+
+// LongerTime is the longer of two times. A time that is not known is longer than any.
+func LongerTime(a, b api.Millis) api.Millis {
+	if a < 0 || b < 0 {
+		return api.NotKnown
+	}
+	return max(a, b)
+}
+
+// LossOf is what the volumes may lose if a replica that gets no further writes is promoted.
+func (s Views) LossOf(sv *snapshot.Shared, k *api.SiteCopy, asked, now time.Time, source SiteClock) api.Risk {
+	if s.Complete(sv, k) {
+		return NoLoss
+	}
+	return PossibleLoss(k, asked, now, source)
+}
+
+// Complete says that a replica is proven to have every acknowledged write: it equals the replicas in
+// sync of a service that does not run, or nobody has served since the release that it has reached.
+func (s Views) Complete(sv *snapshot.Shared, k *api.SiteCopy) bool {
+	if k.NoVolumes {
+		return true
+	}
+	if sv.State != api.SiteAway && sv.State != api.SiteUnconfirmed && sv.Active == "" && s.hasAll(sv, k.Node) {
+		return true
+	}
+	ended, ok := s.lastServedTerm(sv)
+	for node := range s {
+		if l := s.ServiceOf(node, sv.Name).Lock; ok && l != nil && l.Release != nil && l.Release.Term == ended {
+			return k.Position == l.Release.Last
+		}
+	}
+	return false
+}
+
+// hasAll says that a node's copy equals the newest copy in sync. Each of those has to answer.
+func (s Views) hasAll(sv *snapshot.Shared, node string) bool {
+	var all []cluster.Position
+	for _, name := range sv.InSync {
+		here := s.CopyOf(name, sv.Name, name)
+		if here == nil || here.Position.Sequence == 0 {
+			return false
+		}
+		all = append(all, PositionOf(here))
+	}
+	there := s.CopyOf(node, sv.Name, node)
+	return there != nil && len(all) > 0 && PositionOf(there) == slices.MaxFunc(all, cluster.Position.Compare)
+}
+
+// lastServedTerm returns a term after which no site has served. ok is false if that is not proven.
+func (s Views) lastServedTerm(sv *snapshot.Shared) (term uint64, ok bool) {
+	if holder, found := s.HolderView(sv); found {
+		return holder.Term - 1, holder.Lock.NeverServed && holder.State != api.SiteUnconfirmed
+	}
+	term = sv.Term
+	for _, node := range s.NodesAt(sv.Peer) {
+		view := s.ServiceOf(node, sv.Name)
+		term, ok = max(term, view.Term), ok || view.Lock != nil && view.Lock.Quorum
+	}
+	return term, ok && s.Unheld(sv)
+}
+
+// HolderView is the service as a node with quorum sees it at the site that holds it.
+func (s Views) HolderView(sv *snapshot.Shared) (view api.SiteService, found bool) {
+	if sv.State != api.SiteAway {
+		return sv.SiteService, sv.Lock != nil && sv.Lock.Quorum
+	}
+	for _, node := range s.NodesAt(sv.Peer) {
+		if view := s.ServiceOf(node, sv.Name); view.State != api.SiteAway && view.Lock != nil && view.Lock.Quorum {
+			return view, true
+		}
+	}
+	return view, false
+}
+
+// UsableSpares are the replicas that could take a service from its holder, the preferred one first.
+func (s Views) UsableSpares(sv *snapshot.Shared) (usable []*api.SiteCopy) {
+	for _, k := range s.Spares(sv) {
+		if k.Unable == "" {
+			usable = append(usable, &k)
+		}
+	}
+	return usable
+}
+
+// UsableAt are the replicas at a site whose nodes report that they could start a service.
+func (s Views) UsableAt(site, service string) (usable []*api.SiteCopy) {
+	for _, node := range s.NodesAt(site) {
+		if k := s.CopyOf(node, service, node); k != nil && k.Unable == "" {
+			usable = append(usable, k)
+		}
+	}
+	return usable
+}
+
+// Best is the first replica that is proven complete, or else the newest one; nil: there is none.
+func (s Views) Best(sv *snapshot.Shared, among []*api.SiteCopy) *api.SiteCopy {
+	if i := slices.IndexFunc(among, func(k *api.SiteCopy) bool { return s.Complete(sv, k) }); i >= 0 {
+		return among[i]
+	}
+	return Newest(among)
+}
+
+// Newest is the first of the replicas with the highest position; nil: there is none.
+func Newest(among []*api.SiteCopy) *api.SiteCopy {
+	if len(among) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(among, func(a, b *api.SiteCopy) int { return PositionOf(a).Compare(PositionOf(b)) })
+}
