@@ -29,15 +29,19 @@ func (w *world) build() {
 	if w.site != nil && !w.chance(5) {
 		size = sizes[0]
 	}
+	name, firstNode := "sim", 'a'
+	if w.site != nil {
+		name, firstNode = w.site.names()
+	}
 	for i := range size[0] + size[1] {
-		h := w.newHost(string(rune('a'+i)), cluster.RoleNode)
+		h := w.newHost(string(firstNode+rune(i)), cluster.RoleNode)
 		if i >= size[0] {
 			h.name, h.role = fmt.Sprintf("w%d", i-size[0]+1), cluster.RoleWitness
 		}
 		w.hosts = append(w.hosts, h)
 	}
 	w.growLinks()
-	w.enter(&state.Command{Init: &state.Init{ClusterID: "5e", Name: "sim", Level: state.FeatureLevel}})
+	w.enter(&state.Command{Init: &state.Init{ClusterID: "5e", Name: name, Level: state.FeatureLevel}})
 	w.enter(&state.Command{MemberAdd: &state.MemberAdd{Member: w.hosts[0].member()}}) // the founder needs no token
 	for i, h := range w.hosts[1:] {
 		hash := []byte{byte(i)}

@@ -92,7 +92,7 @@ func (w *world) count(h *host, cmd *state.Command, o state.Outcome, before *lock
 	case cmd.SpecApply != nil:
 		w.dataMade(st)
 	case cmd.Ticket != nil && w.site != nil:
-		w.site.ticketChanged(st.Service(o.Service), cmd.Ticket.Command)
+		w.site.ticketChanged(st.Service(o.Service), cmd)
 	case cmd.Remount != nil:
 		w.res.Remounts++
 	case cmd.Bump != nil:

@@ -36,6 +36,7 @@ type volume struct {
 	waits   cluster.MemberSet // caught up, and not in sync by the log yet
 	alone   cluster.Generation
 	highest cluster.Epoch // of the frames that it has taken
+	drained bool          // it accepts no writes, because its tenure is ending; only with two sites
 }
 
 // stream is the active's side of the connection to one follower.
@@ -118,7 +119,7 @@ func (v *volume) lead(e cluster.Epoch) {
 		return
 	}
 	w.checkAcked(v, "")
-	v.leads, v.acked = e, len(v.ops)
+	v.leads, v.acked, v.drained = e, len(v.ops), false
 	if a := w.acked(v.no); a.promoting == v {
 		a.promoting = nil
 	}

@@ -402,6 +402,7 @@ func (h *host) local(a decide.Action) {
 	if e, ok := a.(decide.Extend); w.o.Trace && !(ok && !e.First) {
 		w.log(h, "does %s", showAction(a))
 	}
+	h.showDaemon(a)
 	if h.fence(a) {
 		return
 	}
@@ -427,7 +428,7 @@ func (h *host) local(a decide.Action) {
 			err = errLocal
 		}
 		d = h.gate(a.Service).orderly(w.t, d)
-		h.later(d, func() { h.step(decide.Drained{Service: a.Service, Epoch: a.Epoch, Try: a.Try, Err: err}) })
+		h.later(d, func() { h.drain(decide.Drained{Service: a.Service, Epoch: a.Epoch, Try: a.Try, Err: err}) })
 	case decide.Restart, decide.Restore:
 		n := cluster.ServiceNo(0)
 		if r, ok := a.(decide.Restart); ok {

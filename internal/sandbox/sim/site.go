@@ -3,12 +3,15 @@ package sim
 import (
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
 )
 
-// site connects a world to a second site. Only the tests implement it, because it runs the daemon's ticket keeper.
+// site connects a world to a second site. Only the tests implement it, because it runs code of the daemon.
 type site interface {
+	// names returns the name of the site, and that of its first node. The other nodes get the next letters.
+	names() (site string, firstNode rune)
 	isCoarse() bool
 	hasData() bool
 	// declaredOff reports whether an operator has declared this site off, so that no member may start.
@@ -19,7 +22,7 @@ type site interface {
 	// serves is called whenever a gate opens or stays open.
 	serves(*host)
 	wrote()
-	ticketChanged(*state.Service, ticket.Command)
+	ticketChanged(*state.Service, *state.Command)
 	// transcript returns the world that keeps the transcript, and the name to use in it.
 	transcript(who string) (*world, string)
 }
@@ -28,6 +31,25 @@ type site interface {
 type siteDaemon interface {
 	stop()
 	noteChanges()
+	// observe is called with each action of the core that concerns the machine.
+	observe(decide.Action)
+	// drain ends the writes of a service that has stopped. It calls done when the other site needs nothing more.
+	drain(service cluster.ServiceNo, done func())
+}
+
+func (h *host) showDaemon(a decide.Action) {
+	if h.daemon != nil {
+		h.daemon.observe(a)
+	}
+}
+
+// drain reports that a service has stopped, after its last writes were sent to the other site.
+func (h *host) drain(result decide.Drained) {
+	if h.daemon == nil || result.Err != nil {
+		h.step(result)
+		return
+	}
+	h.daemon.drain(result.Service, func() { h.step(result) })
 }
 
 // coarseTick is the interval between timers in a coarse world.
@@ -62,9 +84,9 @@ func (h *host) heldOff(start func()) bool {
 	return true
 }
 
-// takesWrite reports whether the ticket lets a volume accept a write now, and records the write.
+// takesWrite reports whether a volume may accept a write now, and records the write.
 func (v *volume) takesWrite() bool {
-	if from := v.facts.HoldFrom; from != 0 && v.h.now() >= from {
+	if from := v.facts.HoldFrom; v.drained || from != 0 && v.h.now() >= from {
 		return false
 	}
 	if s := v.h.w.site; s != nil {

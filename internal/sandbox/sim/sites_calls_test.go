@@ -88,8 +88,12 @@ func (p *pair) travel(from, to *host, arrive func()) {
 	}
 }
 
-func (w *world) anyNode() *host {
-	return w.hosts[w.rng.IntN(len(w.specs.spec.Services[0].Nodes))]
+func (w *world) nodes() []*host { return w.hosts[:len(w.specs.spec.Services[0].Nodes)] }
+
+func (w *world) anyNode() *host { return w.hosts[w.rng.IntN(len(w.nodes()))] }
+
+func (w *world) nodeNamed(name string) *host {
+	return w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h.name == name })]
 }
 
 // ticket is the record as this host's log has it.
@@ -107,19 +111,19 @@ func (d *daemon) Connected(string) []string {
 }
 
 // call sends a request, and waits for the first reply. serve runs when the request arrives at to.
-func (d *daemon) call(ctx context.Context, to *host, serve func(reply func([]ticket.Answer))) (answers []ticket.Answer, err error) {
+func call[T any](ctx context.Context, d *daemon, to *host, serve func(reply func(T))) (none T, _ error) {
 	if err := d.err(ctx); err != nil {
-		return nil, err
+		return none, err
 	}
 	p, wake := d.h.w.place(), d.waker()
-	var got []ticket.Answer
+	var got T
 	p.travel(d.h, to, func() {
-		serve(func(a []ticket.Answer) {
+		serve(func(a T) {
 			p.travel(to, d.h, func() { got = a; wake() })
 		})
 	})
 	if err := d.block(ctx); err != nil {
-		return nil, err
+		return none, err
 	}
 	return got, nil
 }
@@ -135,9 +139,9 @@ func (d *daemon) AskSite(ctx context.Context, _, node string, questions []ticket
 	}
 	to := other.anyNode()
 	if node != "" {
-		to = other.hosts[slices.IndexFunc(other.hosts, func(o *host) bool { return o.name == node })]
+		to = other.nodeNamed(node)
 	}
-	return d.call(ctx, to, func(reply func([]ticket.Answer)) {
+	return call(ctx, d, to, func(reply func([]ticket.Answer)) {
 		to.call(func() {
 			there, _ := to.daemon.(*daemon)
 			there.run(func() {
@@ -156,7 +160,7 @@ func (d *daemon) Ask(ctx context.Context, id string, questions []ticket.Question
 	if q.Want == ticket.DeclaredVote && p.planted("declared-without-arbiter") {
 		return []ticket.Answer{{Yes: true}}, nil
 	}
-	return d.call(ctx, x.host, func(reply func([]ticket.Answer)) {
+	return call(ctx, d, x.host, func(reply func([]ticket.Answer)) {
 		if !x.up || x.id != id {
 			return
 		}

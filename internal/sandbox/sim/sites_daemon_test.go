@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
 
@@ -20,6 +21,7 @@ import (
 type daemon struct {
 	h       *host
 	keeper  *tickets.Keeper
+	mover   *moves.SiteMover
 	ctx     *timeout // ends when the daemon stops
 	stopped bool
 
@@ -28,6 +30,10 @@ type daemon struct {
 	changed chan struct{}
 	applied int // of the log, when changed was made
 
+	wan              wanReplica
+	ordered          map[uint64]func(decide.OrderDone) // the switchovers that wait for the core, by ID
+	freezesAtRelease bool
+
 	replicaUpTo int64  // the replica last offered for a takeover has all writes until then
 	proposed    func() // called when the pending declaration has been proposed
 }
@@ -35,6 +41,7 @@ type daemon struct {
 func (h *host) startDaemon() {
 	d := &daemon{h: h, ctx: &timeout{Context: context.Background(), w: h.w, deadline: math.MaxInt64}}
 	d.keeper = tickets.NewIn(d, tickets.Config{Log: slog.New(slog.DiscardHandler), Arbiter: d, Candidates: d.candidates})
+	d.startMover()
 	h.daemon = d
 	d.Go(func() { _ = d.keeper.Run(d.ctx) }) // Run returns no error
 }
@@ -96,6 +103,15 @@ func (d *daemon) Commit(ctx context.Context, cmd *state.Command) (state.Outcome,
 		accepted = d.checkLoss(cmd.Decision)
 		p.hush(h)
 	}
+	return d.propose(ctx, cmd, accepted)
+}
+
+// propose waits for the outcome of a command. accepted is called even if the caller has stopped waiting.
+func (d *daemon) propose(ctx context.Context, cmd *state.Command, accepted func()) (state.Outcome, error) {
+	if err := d.err(ctx); err != nil {
+		return state.Outcome{}, err
+	}
+	h := d.h
 	cmd.At = h.wall()
 	var out state.Outcome
 	var failed error

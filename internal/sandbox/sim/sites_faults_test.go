@@ -43,7 +43,7 @@ func (p *pair) nemesis() {
 	case 9: // a node that speaks for its site from an old log
 		w.anyNode().behind = w.t + int64(2*d)
 	}
-	if x.chance(3) {
+	if x.chance(3) || p.restless {
 		x.after(x.between(2*p.timeout, 10*p.timeout), p.nemesis)
 	} else {
 		x.after(x.between(0, 2*p.timeout), p.nemesis)
@@ -58,6 +58,18 @@ func (p *pair) stopArbiter(d time.Duration) {
 	p.third.log(nil, "FAULT: the arbiter is off for %v", d)
 	p.arbiter.up = false
 	p.third.after(d, p.startArbiter)
+}
+
+// cutLines separates two places permanently. 0 and 1 are the sites, and 2 is the arbiter.
+func (p *pair) cutLines(a, b int) {
+	for i := range parties {
+		for j := range parties {
+			if i/perSite == a && j/perSite == b {
+				p.lines[i][j].cut++
+				p.lines[j][i].cut++
+			}
+		}
+	}
 }
 
 // dyingLine cuts a site off, and lets the last answers to it arrive much later.

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -28,7 +27,7 @@ func addFrontEnd(s *cluster.Spec) {
 	s.Services = append(s.Services, front)
 }
 
-// parts are an operator's command for all members, with a node of this site or an heir.
+// parts are an operator's command for all members, with a node of this site.
 func (d *daemon) parts(node string, basis func(ticket.Record) tickets.Basis) (parts []tickets.Part) {
 	for _, s := range d.h.core.State().Services {
 		p := tickets.Part{Order: tickets.Order{Service: s.Name, Who: "operator"}, Node: node}
@@ -43,14 +42,6 @@ func (d *daemon) parts(node string, basis func(ticket.Record) tickets.Basis) (pa
 func released(r ticket.Record) tickets.Basis {
 	word := r.Word()
 	return tickets.Basis{Released: &word}
-}
-
-func (d *daemon) give(ctx context.Context) error {
-	var orders []tickets.Order
-	for _, p := range d.parts("", nil) {
-		orders = append(orders, p.Order)
-	}
-	return d.keeper.Give(ctx, orders...)
 }
 
 // anyService says whether f is true for a service of a site.
@@ -75,22 +66,12 @@ func TestAMemberThatJoinsDuringAWANOutageStopsBeforeTheTakeover(t *testing.T) {
 				return
 			}
 			paris := p.sites[0]
-			cutOff := func(from int) {
-				for i := range parties {
-					for j := range parties {
-						if i/perSite == 0 && j/perSite == from {
-							p.lines[i][j].cut++
-							p.lines[j][i].cut++
-						}
-					}
-				}
-			}
 			runTogether(all, int64(time.Minute))
-			cutOff(1)
+			p.cutLines(0, 1)
 			addFrontEnd(&paris.specs.spec)
 			paris.order(paris.leader(), paris.specCommand(paris.leader().core.State().Spec.N))
 			runTogether(all, int64(time.Minute+2*time.Second))
-			cutOff(2)
+			p.cutLines(0, 2)
 			runTogether(all, int64(3*time.Minute))
 			if p.sites[1].acting() != nil && paris.leader().core.State().ServiceByName(frontEnd).Lock.Epoch != 0 {
 				takeovers++

@@ -31,14 +31,10 @@ func (p *pair) operator() {
 	switch r := service.Lock.Ticket; {
 	case h.core.State().ArbiterID() != p.arbiter.id:
 		w.order(h, &state.Command{ArbiterSet: &state.Arbiter{ID: p.arbiter.id}})
-	case r.Phase == ticket.Leaving && x.chance(8):
+	case p.unattended:
+	case r.Phase == ticket.Leaving && x.chance(16): // the rollback of another command
 		d.command("take back", func(ctx context.Context) error { return k.TakeBack(ctx, byOperator) })
-	case r.Phase == ticket.Leaving:
-		d.command("release", func(ctx context.Context) error {
-			_, err := k.ReleaseAll(ctx, d.parts("a", nil))
-			return err
-		})
-	case r.Phase == ticket.Away && r.Heir != "" && x.chance(2): // or the heir completes the move
+	case r.Phase == ticket.Away && r.Heir != "" && x.chance(2): // a site failover of a service that no site owns
 		d.take(released)
 	case time.Duration(x.t)+commandWithin > x.o.Faults:
 	case x.chance(p.patience) && w.otherSite().off() && d.proposed == nil:
@@ -48,8 +44,10 @@ func (p *pair) operator() {
 			w.again(s.Name, "run")
 			w.again(s.Name, "clear")
 		}
-	case r.Phase == ticket.Here && x.chance(100):
-		d.command("give", d.give)
+	case r.Phase == ticket.Here && (x.chance(30) || p.restless && x.chance(3)):
+		d.siteSwitchover()
+	case r.Phase == ticket.Here && p.restless && x.chance(10):
+		d.switchover()
 	case r.Elsewhere() && x.chance(300): // with an answer of the other site that is out of date
 		d.take(released)
 	case r.Elsewhere() && x.chance(100):

@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/ticket"
 )
 
-// This file is the tickets.Scheduler of the simulator. Each goroutine of a Keeper is a coroutine. It runs
+// This file is the Scheduler for the packages tickets and moves. Each of their goroutines is a coroutine. It runs
 // only inside an event of the simulation, until it blocks, so the seed decides every interleaving.
 
 // task is a coroutine. It runs one function after another, because a new stack is expensive.
@@ -23,6 +23,7 @@ type task struct {
 	owner *daemon         // nil while it is idle
 	waits uint64          // counts the waits that have ended, so that a late wake-up is ignored
 	on    <-chan struct{} // the channel that it waits for
+	ctx   context.Context // of that wait
 }
 
 // timeout is a context that ends by simulated time. Only Err reports that.
@@ -54,6 +55,26 @@ func (d *daemon) WithTimeout(ctx context.Context, after time.Duration) (context.
 	}
 	c := &timeout{Context: ctx, w: w, deadline: min(d.h.real(d.h.now().Add(after)), deadlineOf(ctx))}
 	return c, func() { c.deadline = 0 }
+}
+
+// WithCancel returns a context whose cancellation ends the waits of other tasks.
+func (d *daemon) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
+	c := &timeout{Context: ctx, w: d.h.w, deadline: deadlineOf(ctx)}
+	return c, func() {
+		c.deadline = 0
+		for _, t := range d.tasks {
+			if t.ctx != nil && t.ctx.Err() != nil {
+				d.h.w.after(0, d.wakerOf(t))
+			}
+		}
+	}
+}
+
+func (d *daemon) Sleep(ctx context.Context, duration time.Duration) error {
+	sleeping, cancel := d.WithTimeout(ctx, duration)
+	defer cancel()
+	_ = d.Wait(sleeping, nil) // always an error
+	return d.err(ctx)
 }
 
 func (d *daemon) Wall() time.Time { return time.UnixMilli(d.h.wall()) }
@@ -161,7 +182,10 @@ func (d *daemon) block(ctx context.Context) error {
 	if w, at := d.h.w, deadlineOf(ctx); at != math.MaxInt64 {
 		w.after(time.Duration(at-w.t), d.waker())
 	}
-	d.current.yield(struct{}{})
+	t := d.current
+	t.ctx = ctx
+	t.yield(struct{}{})
+	t.ctx = nil
 	return d.err(ctx)
 }
 

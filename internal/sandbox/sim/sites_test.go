@@ -69,21 +69,34 @@ func TestTwoSitesNeverServeAtOnce(t *testing.T) {
 
 func TestTheSameSeedGivesTheSameEventsAtTwoSites(t *testing.T) {
 	for seed := uint64(1); seed <= 3; seed++ {
-		a, b := RunSites(Options{Seed: seed}), RunSites(Options{Seed: seed, Trace: true})
-		if a.Hash != b.Hash || a.Events != b.Events {
-			t.Errorf("seed %d: %d events with hash %016x, and %d with hash %016x", seed, a.Events, a.Hash, b.Events, b.Hash)
+		for _, run := range []func(Options) SitesResult{RunSites, runMoves} {
+			a, b := run(Options{Seed: seed}), run(Options{Seed: seed, Trace: true})
+			if a.Hash != b.Hash || a.Events != b.Events {
+				t.Errorf("seed %d: %d events with hash %016x, and %d with hash %016x", seed, a.Events, a.Hash, b.Events, b.Hash)
+			}
 		}
 	}
 }
+
+// sitePlantSeeds has a seed that shows each planted bug. If it no longer does, the test searches for another one.
+var sitePlantSeeds = map[string]uint64{"vote-does-not-wait": 173, "time-from-receipt": 149, "arbiter-forgets": 19,
+	"nonce-outlives-start": 25, "declared-without-arbiter": 14, "back-without-contact": 1, "ack-without-log": 2,
+	"manual-without-ack": 4}
 
 func TestThePlantedBugsOfTheTicketAreCaught(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	for _, plant := range SitePlants() {
 		t.Run(plant, func(t *testing.T) {
-			for seed := uint64(1); seed <= 5*seedsPerDay; seed++ {
+			shows := func(seed uint64) bool {
 				r := RunSites(Options{Seed: seed, Plant: plant, Calm: time.Millisecond})
-				if r.Err != nil && strings.Contains(r.Err.Error(), "I6") {
-					t.Logf("seed %d: %v", seed, r.Err)
+				return r.Err != nil && strings.Contains(r.Err.Error(), "I6")
+			}
+			if shows(sitePlantSeeds[plant]) {
+				return
+			}
+			for seed := uint64(1); seed <= 5*seedsPerDay; seed++ {
+				if shows(seed) {
+					t.Logf("record seed %d in sitePlantSeeds", seed)
 					return
 				}
 			}

@@ -34,6 +34,7 @@ type SitesResult struct {
 	Accepted     [ticket.Retire + 1]int // commands, by their Op
 	VotesRefused int                    // by the arbiter, to automatic takeovers
 	TooOld       int                    // replicas that were offered for a takeover although they exceed max_loss
+	Moves        MoveCounts
 	Hash         uint64
 	Simulated    time.Duration
 	Transcript   []string
@@ -49,12 +50,14 @@ type pair struct {
 	tasks   []*task // all that were made
 	idle    []*task
 
-	timeout   time.Duration // site_timeout
-	lease     time.Duration
-	coarse    bool
-	patience  int // an operator declares a dead site off at one look in so many
-	data      bool
-	automatic bool
+	timeout    time.Duration // site_timeout
+	lease      time.Duration
+	coarse     bool
+	patience   int // an operator declares a dead site off at one look in so many
+	data       bool
+	automatic  bool
+	restless   bool // the service has data, operators move it often, and faults are rarer
+	unattended bool // the test runs the commands about sites
 }
 
 // place is what a world has as one of a pair.
@@ -64,6 +67,7 @@ type place struct {
 	side      int
 	keptOff   int // operators who have declared it off, and whose commands are not proposed yet
 	lastWrite int64
+	released  release // the last one of this site
 }
 
 // RunSites simulates two sites and an arbiter for one seed. Each site fails as in Run. Whole sites,
@@ -71,13 +75,16 @@ type place struct {
 // declarations are true. No two gates of the service may ever be open at once.
 func RunSites(o Options) SitesResult {
 	o.Faults, o.Calm = cmp.Or(o.Faults, 8*time.Minute), cmp.Or(o.Calm, 2*time.Minute)
-	return playSites(o, func(p *pair, all [3]*world) {
-		p.build()
-		runTogether(all, int64(o.Faults))
-		p.heal()
-		runTogether(all, int64(o.Faults+o.Calm))
-		p.alive()
-	})
+	return playSites(o, (*pair).failAndHeal)
+}
+
+func (p *pair) failAndHeal(all [3]*world) {
+	o := p.third.o
+	p.build()
+	runTogether(all, int64(o.Faults))
+	p.heal()
+	runTogether(all, int64(o.Faults+o.Calm))
+	p.alive()
 }
 
 // playSites runs a script on two empty sites, and returns the first violation.
@@ -135,11 +142,11 @@ func (p *pair) build() {
 	x := p.third
 	p.timeout = []time.Duration{5, 5, 5, 8, 30}[x.rng.IntN(5)] * time.Second
 	p.lease = 600 * time.Millisecond
-	if p.coarse = x.o.Seed%fineEvery != 50; p.coarse {
+	if p.coarse = x.o.Seed%fineEvery != 50 || p.restless; p.coarse {
 		p.lease = x.between(5*time.Second, 10*time.Second).Round(time.Millisecond)
 	}
 	p.patience = []int{4, 20, 100}[x.rng.IntN(3)]
-	p.data, p.automatic = x.chance(20), !x.chance(8)
+	p.data, p.automatic = x.chance(20) || p.restless, !x.chance(8)
 	p.arbiter.host = x.newHost("x", cluster.RoleWitness)
 	if p.automatic || x.chance(2) {
 		p.newArbiter()
@@ -150,6 +157,9 @@ func (p *pair) build() {
 	}
 	x.after(5*time.Second, p.nemesis)
 	x.after(time.Second, p.operator)
+	if p.data {
+		x.after(time.Second, p.replicate)
+	}
 }
 
 // siteSpec makes the spec of a world that of one of two sites.
@@ -171,6 +181,17 @@ func (w *world) siteSpec() {
 	if p.grouped() {
 		addFrontEnd(s)
 	}
+	w.addRemoteNodes()
+}
+
+// addRemoteNodes registers the nodes that the other site can have. One that it does not have is never reachable.
+func (w *world) addRemoteNodes() {
+	other, first := w.otherSite().place().names()
+	for node := first; node < first+perSite; node++ {
+		hash, guest := []byte{0xff, byte(node)}, state.Guest{ID: cluster.NodeID{byte(node)}, Name: string(node)}
+		w.enter(&state.Command{TokenCreate: &state.Token{Hash: hash, Role: cluster.RoleGuest, Site: other, Until: 1 << 60}})
+		w.enter(&state.Command{GuestSet: &state.GuestSet{TokenHash: hash, Guest: guest}})
+	}
 }
 
 func (w *world) otherSite() *world { return w.place().sites[1-w.place().side] }
@@ -189,15 +210,6 @@ func (w *world) acting() *host {
 func (w *world) checkOneSite(h *host) {
 	if o := w.otherSite().acting(); o != nil {
 		w.fail("I6: %s serves at %s while %s serves at the other site", h.name, siteNames[w.place().side], o.name)
-	}
-}
-
-// ticketChanged counts a command. The data of a new term come from elsewhere, which is not simulated.
-func (w *world) ticketChanged(s *state.Service, c ticket.Command) {
-	w.place().res.Accepted[c.Op]++
-	if w.top[s.No].Ticket.Elsewhere() && s.Lock.Ticket.Holds() {
-		a := w.acked(s.No)
-		a.floor, a.ops = s.Lock.Epoch, nil
 	}
 }
 
@@ -225,9 +237,9 @@ func (p *pair) settled(service string) {
 	stopped, mayTakeOver := false, false
 	for i, w := range p.sites {
 		st := w.leader().core.State()
-		if at[i] = st.ServiceByName(service); at[i].Lock.Ticket.Holds() {
-			stopped = anyService(st, func(s *state.Service) bool { return s.Stopped })
-		} else { // a site takes over once a day, by the clock of any of its nodes (T15)
+		stopped = stopped || anyService(st, func(s *state.Service) bool { return s.Stopped }) // at either site
+		// A site takes over once a day, by the clock of any of its nodes (T15).
+		if at[i] = st.ServiceByName(service); !at[i].Lock.Ticket.Holds() {
 			seized := at[i].SiteMove.SeizedAt
 			mayTakeOver = seized == 0 || slices.ContainsFunc(w.hosts, func(h *host) bool {
 				return h.up && h.role == cluster.RoleNode && h.wall()-seized >= ticket.SeizeOnceIn.Milliseconds()
@@ -258,7 +270,7 @@ func (p *place) respec(h *host)    { p.w.respecSite(h) }
 func (p *place) started(h *host)   { h.startDaemon() }
 func (p *place) serves(h *host)    { p.w.checkOneSite(h) }
 
-func (p *place) ticketChanged(s *state.Service, c ticket.Command) { p.w.ticketChanged(s, c) }
+func (p *place) names() (string, rune) { return siteNames[p.side], 'a' + rune(p.side*perSite) }
 
 func (p *place) transcript(who string) (*world, string) {
 	if p.w == p.third {
