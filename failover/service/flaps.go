@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Flapping is a service that fails on each node to which it goes. Each of them has it for a moment only, and none would call it down.
@@ -69,5 +70,5 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 }
 
 func (f Flapping) String() string {
-	return fmt.Sprintf("it fails on every node (failovers since it last stayed ready for %d s: %d): %s", provesItself/time.Second, f.failovers, f.why)
+	return fmt.Sprintf("it fails on every node (failovers since it last stayed ready for %s: %d): %s", human.Duration(provesItself), f.failovers, f.why)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -201,7 +202,7 @@ func (m *SiteMove) watchHandOver(parent context.Context, heir string) (_ context
 			}
 			if left, running := replica.HandOverLeft(); running && left != reported {
 				advanced, reported = m.clock.Now(), left
-				commit.TellStep(m.p, "%s is stopped; sending its last writes to %s, %d KiB left", m.s.Name, heir, (left+1023)>>10)
+				commit.TellStep(m.p, "%s is stopped; sending its last writes to %s, %s left", m.s.Name, heir, human.Bytes(left))
 			}
 		}
 	})

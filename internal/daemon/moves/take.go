@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -127,8 +128,8 @@ func (m *SiteMover) AwaitTaken(ctx context.Context, s *snapshot.Shared, parts []
 	}
 	if s.Group != "" {
 		out.Service, out.Decisions, out.Decision, out.Epoch = s.Name, ids, m.sites.LastSiteMove(s.Name), 0
-		out.Text = fmt.Sprintf("%s is active at %s, ready after %v",
-			survey.Subject(s), out.To, out.ReadyMs.D().Round(time.Millisecond))
+		out.Text = fmt.Sprintf("%s is active at %s, ready after %s",
+			survey.Subject(s), out.To, human.Duration(out.ReadyMs.D()))
 		out.Next = []string{seeStatus, "hanode explain " + s.Name}
 	}
 	return out, nil
@@ -150,8 +151,8 @@ func (m *SiteMover) started(ctx context.Context, d *state.Decision, zero time.Ti
 	took := api.Ms(m.since(zero))
 	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch,
 		OutageMs: api.NotKnown, ReadyMs: took, TookMs: took, Decision: m.sites.LastSiteMove(d.Service),
-		Text: fmt.Sprintf("%s is active on %s at %s, ready after %v",
-			d.Service, now.Active, d.To, took.D().Round(time.Millisecond)),
+		Text: fmt.Sprintf("%s is active on %s at %s, ready after %s",
+			d.Service, now.Active, d.To, human.Duration(took.D())),
 		Next: []string{seeStatus, "hanode explain " + d.Service}}, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
@@ -123,10 +124,10 @@ func (d *declaration) lastHeard() (at time.Time, text string) {
 	at = d.Sites.Visit(d.s.Peer).Heard
 	text = fmt.Sprintf("%s has had no contact with %s since the daemon started", d.Self, d.s.Peer)
 	if !at.IsZero() {
-		text = fmt.Sprintf("%s last had contact with %s %v ago", d.Self, d.s.Peer, time.Since(at).Round(100*time.Millisecond))
+		text = fmt.Sprintf("%s last had contact with %s %s ago", d.Self, d.s.Peer, human.Duration(time.Since(at)))
 	}
 	if silent := d.Tickets.Standing(d.s.Name).HolderSilent; d.s.Arbitrated && d.s.State == api.SiteAway && silent >= 0 {
-		text += fmt.Sprintf("; the arbiter last had contact with it %v ago", silent.Round(100*time.Millisecond))
+		text += fmt.Sprintf("; the arbiter last had contact with it %s ago", human.Duration(silent))
 	}
 	return at, text
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/moves"
@@ -181,7 +182,7 @@ func (m *siteMove) plan(heir *moves.Heir, trip time.Duration) *api.Plan {
 		p.Steps = numbered([]api.Step{{Text: "make sure that " + s.Name + " is stopped at " + s.Holder, Who: here}, release, start})
 		return p
 	}
-	send := api.Step{Text: fmt.Sprintf("send the %d KiB that the replica is missing", (heir.LagBytes+1023)>>10), Who: here}
+	send := api.Step{Text: fmt.Sprintf("send the %s that the replica is missing", human.Bytes(heir.LagBytes)), Who: here}
 	last := api.Step{Text: "make the last write durable at " + s.Peer, Who: there}
 	behind, gain := heir.AgeMs < 0 || heir.AgeMs.D() > peers.SilentAfter, heir.LineRate-heir.WriteRate
 	if behind && gain > 0 {
