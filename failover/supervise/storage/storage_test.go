@@ -1,0 +1,44 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestChecksOfFilesAndDisks(t *testing.T) {
+	t.Chdir(t.TempDir())
+	yesterday := time.Now().Add(-24 * time.Hour)
+	if err := errors.Join(os.WriteFile("old", nil, 0o600), os.Chtimes("old", yesterday, yesterday)); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		args   string
+		status int
+		text   string
+	}{
+		{"file old 0", OK, "old was modified 24h"},
+		{"file old 3600000000000", Critical, "(max_age = 1h0m0s)"},
+		{"file . 3600000000000", OK, "was modified"},
+		{"file missing 0", Critical, "no such file"},
+		{"disk . 1", OK, "MiB free"},
+		{"disk . 9000000000000000000", Warning, "less than min_free"},
+		{"disk missing 0", Critical, "no such file"},
+		{"disk old 0", Unknown, "neither a directory nor a block device"},
+		{"disk . much", Unknown, "internal command"},
+		{"disk .", Unknown, "internal command"},
+	} {
+		var out strings.Builder
+		if status := Main(strings.Fields(c.args), &out); status != c.status || !strings.Contains(out.String(), c.text) {
+			t.Errorf("%s: got %d %q, want %d %q", c.args, status, &out, c.status, c.text)
+		}
+	}
+	if read(".", 0, make([]byte, 1)) == nil || read("missing", 0, nil) == nil || write("old") == nil {
+		t.Error("a failed read or write is not reported")
+	}
+	if files, _ := os.ReadDir("."); len(files) != 1 {
+		t.Errorf("the checks have left %v", files)
+	}
+}
