@@ -157,7 +157,7 @@ func status(ctx context.Context, socket, dataDir string) (*api.WitnessStatus, er
 
 // leave takes the witness's directory of one cluster away. The cluster is told by hanode member remove on a node, which needs no witness.
 func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcome, error) {
-	dirs, err := Dirs(o.DataDir)
+	dirs, err := allDirs(o.DataDir) // --wipe also deletes what an earlier leave has kept
 	if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
@@ -171,7 +171,7 @@ func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcom
 			return nil, api.Refusal("leave refused", err.Error(), "stop the witness, then run hanode-witness leave "+o.Cluster)
 		}
 		open.Close()
-		to := d + ".left-" + time.Now().UTC().Format("20060102T150405")
+		to := d + leftMark + time.Now().UTC().Format("20060102T150405")
 		if o.Wipe {
 			err = os.RemoveAll(d)
 		} else {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -159,9 +158,6 @@ func dirOf(dataDir, cluster string) (string, error) {
 		var id member.Identity
 		if err := member.ReadIdentity(d, &id); err != nil {
 			return "", api.Errorf(api.CodeFailed, "%v", err)
-		}
-		if strings.Contains(filepath.Base(d), ".left-") {
-			continue
 		}
 		served = append(served, id.Cluster+" ("+id.ClusterID+")")
 		if cluster == "" || cluster == id.Cluster || cluster == id.ClusterID {

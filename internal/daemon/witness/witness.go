@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -135,8 +136,19 @@ func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
 // lateWindow is over what time the lateness is counted.
 const lateWindow = 5 * time.Minute
 
-// Dirs lists the state directories in a witness's data directory.
+// leftMark is in the name of the state directory of a cluster that the witness has left.
+const leftMark = ".left-"
+
+func hasLeft(dir string) bool { return strings.Contains(filepath.Base(dir), leftMark) }
+
+// Dirs lists the state directories of the clusters that a witness serves.
 func Dirs(dataDir string) ([]string, error) {
+	dirs, err := allDirs(dataDir)
+	return slices.DeleteFunc(dirs, hasLeft), err
+}
+
+// allDirs includes the clusters that the witness has left.
+func allDirs(dataDir string) ([]string, error) {
 	ents, err := os.ReadDir(dataDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
