@@ -61,7 +61,9 @@ func TestATrialPassesOnlyIfTheServiceStaysHealthy(t *testing.T) {
 	const late = "it was not healthy within 5s, of which starting the sandbox took 0s: "
 	const advice = ". A drill has a low CPU weight; if it only needs more time, raise timeout in the drill block"
 	failCheck := func(f *fakeDaemon) { f.status.Services[0].Checks[0].State = "failed" }
-	failHook := func(f *fakeDaemon) { f.status.Alarms = []api.Alarm{{Code: alarm.HookFailed.Code, Text: "hook h failed"}} }
+	failHook := func(f *fakeDaemon) {
+		f.status.Alarms = []api.Alarm{{Code: alarm.HookFailed.Code, Text: "hook h failed"}}
+	}
 	for i, c := range []struct {
 		try    bool
 		change func(*fakeDaemon)
@@ -79,7 +81,9 @@ func TestATrialPassesOnlyIfTheServiceStaysHealthy(t *testing.T) {
 			f.status.Services = append(f.status.Services, api.Service{Name: "web", State: api.StateFailed, Note: "no port"})
 		}, "web: no port"},
 		{true, func(f *fakeDaemon) {
-			f.apply = func(string) *api.Error { return &api.Error{What: "refused", Problems: []api.Problem{{Text: "no such user"}}} }
+			f.apply = func(string) *api.Error {
+				return &api.Error{What: "refused", Problems: []api.Diagnostic{{Text: "no such user"}}}
+			}
 		}, "no such user"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,130 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/replication/archive"
+	"github.com/hanode/hanode/replication/recorder"
+)
+
+// runArchives gives the service a rewind block, and runs recorders until stop is called.
+func (r *rig) runArchives(record func(control io.Reader) error) (a *Archives, stop func()) {
+	r.spec.Rewind = new(cluster.RewindSpec)
+	r.v.EmbedRecorder = func() (net.Conn, <-chan error) {
+		ours, theirs := net.Pipe()
+		exited := make(chan error, 1)
+		go func() { exited <- errors.Join(record(theirs), theirs.Close()) }()
+		return ours, exited
+	}
+	a = NewArchives()
+	a.Set([]cluster.ServiceSpec{r.spec})
+	ctx, cancel := context.WithCancel(r.Context())
+	var running sync.WaitGroup
+	running.Go(func() { a.Run(ctx, &r.v.World, cgroup.Simulated(r.TempDir())) })
+	synctest.Wait()
+	return a, func() { cancel(); running.Wait() }
+}
+
+func TestAnArchiveIsDeletedOnlyIfItsServiceStaysWithoutIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		change    func(*cluster.ServiceSpec)
+		kept      bool
+		recorders int32
+	}{
+		"the service is removed":       {func(s *cluster.ServiceSpec) { s.Name, s.Rewind = "another", nil }, true, 0},
+		"the service leaves this node": {func(s *cluster.ServiceSpec) { s.Nodes = []string{"b"} }, true, 0},
+		"the retention changes":        {func(s *cluster.ServiceSpec) { s.Rewind.Keep = time.Hour }, true, 1},
+		"the block is removed":         {func(s *cluster.ServiceSpec) { s.Rewind = nil }, false, 0},
+		"another node archives":        {func(s *cluster.ServiceSpec) { s.Rewind.Nodes = []string{"b"} }, false, 0},
+		"the directory changes":        {func(s *cluster.ServiceSpec) { s.Rewind.Dir = s.RewindDir() + "2" }, false, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var recorders atomic.Int32
+			r := newRig(t)
+			a, stop := r.runArchives(func(control io.Reader) error {
+				recorders.Add(1)
+				defer recorders.Add(-1)
+				_, err := io.Copy(io.Discard, control)
+				return err
+			})
+			defer stop()
+			dir := r.spec.RewindDir()
+			r.must(os.Mkdir(dir, 0o700))
+			r.must(os.WriteFile(dir+"/format", []byte("hanode rewind archive 1\nservice db\n"), 0o600))
+
+			next := r.spec
+			next.Rewind = new(cluster.RewindSpec)
+			c.change(&next)
+			a.Set([]cluster.ServiceSpec{next})
+			synctest.Wait()
+			if kept, err := archive.CheckDir(dir, "db"); kept != c.kept || recorders.Load() != c.recorders {
+				t.Errorf("%s: the archive exists: %v (%v), with %d recorders", name, kept, err, recorders.Load())
+			}
+		})
+	}
+}
+
+func TestARecorderThatKeepsExitingIsRestartedAndReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var starts atomic.Int32
+		r := newRig(t)
+		a, stop := r.runArchives(func(io.Reader) error {
+			if starts.Add(1) > 20 {
+				panic("the recorder is restarted without a backoff")
+			}
+			return errors.New("bad disk")
+		})
+		defer stop()
+		r.pass(gapAlarmAfter - time.Second)
+		r.wantAlarm(nil, "")
+		r.pass(gapAlarmAfter)
+		r.wantAlarm(alarm.RewindGap, "bad disk")
+		for service, why := range map[string]string{"db": "bad disk", "web": recorder.ErrNotRunning.Error()} {
+			_, err := a.Status(service)
+			r.wantText(err, why)
+		}
+		a.Set(nil)
+		synctest.Wait()
+		r.wantAlarm(nil, "")
+	})
+}
+
+func TestAlarmsFollowTheStatusOfTheRecorder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		k := &archiveKeeper{World: &r.v.World, service: "db"}
+		for _, c := range []struct {
+			change func(*recorder.Status)
+			kind   *alarm.Kind
+			text   string
+		}{
+			{func(s *recorder.Status) { s.Phase = archive.Syncing }, nil, ""},
+			{func(s *recorder.Status) { s.Phase, s.Why = archive.Paused, "disk full" }, alarm.RewindGap, "disk full"},
+			{func(s *recorder.Status) { s.Stalled = gapAlarmAfter }, alarm.RewindGap, "cannot keep up"},
+			{func(s *recorder.Status) { s.Short = "only an hour" }, alarm.RewindShort, "only an hour"},
+			{func(s *recorder.Status) { s.Damaged = "bad checksum" }, alarm.RewindDamaged, "bad checksum"},
+		} {
+			var healthy recorder.Status
+			healthy.Phase = archive.Recording
+			changed := healthy
+			c.change(&changed)
+			time.Sleep(gapAlarmAfter)
+			k.note(&changed, nil)
+			r.wantAlarm(c.kind, c.text)
+			k.note(&healthy, nil)
+			r.wantAlarm(nil, "")
+		}
+	})
+}

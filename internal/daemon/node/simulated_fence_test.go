@@ -1,0 +1,159 @@
+package node_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/bubble"
+)
+
+// dbSpec is a service on a and b, with more blocks inside it and next to it.
+func dbSpec(inside, outside string) string {
+	return `cluster { profile = "normal" }
+service "db" {
+  nodes = ["a", "b"]
+  process "main" { start = ["/bin/true"] }
+` + inside + "\n}\n" + outside
+}
+
+func startDB(w *bubble.World, inside, outside string) (a, b, witness *bubble.Machine) {
+	all := w.Site("paris", "a", "b", "w")
+	all[0].Apply(dbSpec(inside, outside))
+	awaitProtected(w, all[0])
+	return all[0], all[1], all[2]
+}
+
+func awaitProtected(w *bubble.World, m *bubble.Machine) {
+	w.Helper()
+	w.Until("db is protected", func() bool { return m.Service("db").Protection == api.Protected })
+}
+
+func awaitActive(w *bubble.World, node string) {
+	w.Helper()
+	w.Until("db runs on "+node, func() bool { return w.RunsOn("db") == node })
+}
+
+func hasAlarm(m *bubble.Machine, k *alarm.Kind, text string) bool {
+	return slices.ContainsFunc(bubble.Do(m, api.OpStatus, api.StatusQuery{Local: true}).Alarms, func(a api.Alarm) bool {
+		return a.Code == k.Code && strings.Contains(a.Text, text)
+	})
+}
+
+func awaitAlarm(w *bubble.World, m *bubble.Machine, k *alarm.Kind, text string) {
+	w.Helper()
+	w.Until(m.Name+" raises "+k.Code+": "+text, func() bool { return hasAlarm(m, k, text) })
+}
+
+func awaitCleared(w *bubble.World, m *bubble.Machine, kinds ...*alarm.Kind) {
+	w.Helper()
+	for _, k := range kinds {
+		w.Until(m.Name+" clears "+k.Code, func() bool { return !hasAlarm(m, k, "") })
+	}
+}
+
+const fenceDevice = `fence_device "pdu" {
+  agent = "/bin/true"
+  nodes = ["a", "b"]
+  plugs = ["1", "2"]
+  action = "reboot"
+}`
+
+// powerSwitch is the fence agent for one machine.
+type powerSwitch struct{ broken, off, onAgain atomic.Bool }
+
+func newPowerSwitch(w *bubble.World, m *bubble.Machine) *powerSwitch {
+	p := new(powerSwitch)
+	w.OnProgram("/bin/true", func(c bubble.Call) (int, string) {
+		switch _, action, _ := strings.Cut(c.Input, "nodename="+m.Name+"\naction="); {
+		case action == "":
+		case p.broken.Load():
+			return 1, "login denied"
+		case action == "off\n":
+			p.off.Store(true)
+			m.PowerOff()
+		case action == "on\n":
+			p.onAgain.Store(true)
+		case p.off.Load():
+			return 2, ""
+		}
+		return 0, ""
+	})
+	return p
+}
+
+func TestAFailedCleanupKeepsTheServiceFromMoving(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a := w.Site("paris", "a", "b", "w")[0]
+		a.Stop()
+		ledger := filepath.Join(a.StateDir, "residue", "db.json")
+		w.Must(os.MkdirAll(filepath.Dir(ledger), 0o700))
+		w.Must(os.WriteFile(ledger, []byte("an unreadable list of mounted disks"), 0o600))
+		a.Start()
+		awaitAlarm(w, a, alarm.CleanupFailed, "release the resources manually")
+		w.Until("a is admitted", func() bool { c := a.Status().Cluster; return c.Quorum && c.NotAdmitted == "" })
+		a.Apply(dbSpec(`fence = "required"`, fenceDevice))
+		awaitActive(w, "a")
+		awaitProtected(w, a)
+
+		newPowerSwitch(w, a).broken.Store(true)
+		a.Break("db")
+		time.Sleep(30 * time.Second) // longer than two attempts to clean up
+		if w.RunsOn("db") == "b" {
+			w.Fatal("db runs on b, and a has not released its shared resources")
+		}
+		w.Must(os.Remove(ledger))
+		awaitActive(w, "b")
+		awaitCleared(w, a, alarm.CleanupFailed)
+	})
+}
+
+func TestAFailoverWaitsUntilTheFenceDeviceWorks(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, `fence = "required"`, fenceDevice)
+		power := newPowerSwitch(w, a)
+		power.broken.Store(true)
+		w.Isolate(a)
+		awaitAlarm(w, b, alarm.FenceFailed, "login denied")
+		if awaitAlarm(w, b, alarm.Down, "could not be powered off"); w.RunsOn("db") != "" {
+			w.Fatal("db runs although a is not powered off")
+		}
+		power.broken.Store(false)
+		awaitActive(w, "b")
+		w.Until("a is powered off and on", func() bool { return power.off.Load() && power.onAgain.Load() })
+		awaitCleared(w, b, alarm.FenceFailed, alarm.Down)
+	})
+}
+
+func TestAFenceDeviceThatControlsAnotherMachineIsReported(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, `fence = "required"`, fenceDevice)
+		power := newPowerSwitch(w, a)
+		power.off.Store(true)
+		b.Stop()
+		b.Start()
+		awaitAlarm(w, b, alarm.FenceTestFailed, "the address or plug is wrong")
+		power.off.Store(false)
+		awaitCleared(w, b, alarm.FenceTestFailed)
+	})
+}
+
+func TestANodeThatShutsDownWithoutAStandbyNeedsNoFencing(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, `fence = "required"`, fenceDevice)
+		power := newPowerSwitch(w, a)
+		b.Stop()
+		awaitAlarm(w, a, alarm.NodeSilent, "b")
+		a.Stop()
+		b.Start()
+		if awaitActive(w, "b"); power.off.Load() {
+			w.Error("a was powered off after a graceful shutdown")
+		}
+	})
+}
