@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -39,7 +40,7 @@ type suite struct {
 	out io.Writer
 }
 
-// test is a top-level test. Its exported fields are cached.
+// test is a top-level test, or a subtest of splitTests. Its exported fields are cached.
 type test struct {
 	Name    string
 	Passed  bool
@@ -202,14 +203,42 @@ func (s *suite) listTests(ctx context.Context, dir, program string) (tests []*te
 		return nil, errors.Join(fmt.Errorf("cannot list the tests of %s: %s", dir, r.output), err)
 	}
 	for _, name := range strings.Fields(r.output) {
-		tests = append(tests, &test{Name: name})
+		names := []string{name}
+		if slices.Contains(splitTests, name) {
+			// Only a run lists subtests. Without a temporary directory, each of them ends at once.
+			r, err := s.isolate(ctx, dir, 0, 5*tier.Hang, "/usr/bin/env", "TMPDIR=/dev/null", program, runFlag(name), "-test.v")
+			if err != nil {
+				return nil, err
+			}
+			names = leaves(r.output)
+		}
+		for _, name := range names {
+			tests = append(tests, &test{Name: name})
+		}
 	}
 	return tests, nil
 }
 
+// splitTests are long tests whose subtests are independent, and are selected one by one.
+var splitTests = []string{"TestOperations"}
+
+// leaves returns the tests without subtests from the output of a verbose run.
+func leaves(output string) (names []string) {
+	for line := range strings.Lines(output) {
+		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "=== RUN   "); ok {
+			names = append(slices.DeleteFunc(names, func(parent string) bool { return strings.HasPrefix(name, parent+"/") }), name)
+		}
+	}
+	return names
+}
+
+func runFlag(name string) string {
+	return "-test.run=^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
+}
+
 // runTest runs a test with the mutant that has a key, or with none for 0.
 func (s *suite) runTest(ctx context.Context, t *test, key uint64, limit time.Duration) (result, error) {
-	return s.isolate(ctx, t.dir, key, limit, t.program, "-test.run=^"+t.Name+"$", "-test.failfast")
+	return s.isolate(ctx, t.dir, key, limit, t.program, runFlag(t.Name), "-test.failfast")
 }
 
 func (s *suite) covering(m mutant) []*test {

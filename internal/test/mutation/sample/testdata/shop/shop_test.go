@@ -8,10 +8,13 @@ import (
 	"time"
 )
 
-func TestCheck(t *testing.T) {
-	if Check(-1) == nil || os.WriteFile("in-the-module", nil, 0o600) == nil {
-		t.Fail()
-	}
+func TestOperations(t *testing.T) {
+	t.Run("fails", (*testing.T).Fail)
+	t.Run("a (negative) price", func(t *testing.T) {
+		if Check(-1) == nil || os.WriteFile("in-the-module", nil, 0o600) == nil {
+			t.Fail()
+		}
+	})
 }
 
 // It leaves a process and a mount behind.
