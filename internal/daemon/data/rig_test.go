@@ -134,10 +134,17 @@ func (r *rig) wantText(got any, part string) {
 	}
 }
 
-// want checks the requests to the server since the last call.
+// want checks the requests to the server since the last call. It waits for a restart, which takes a moment.
 func (r *rig) want(requests string) {
 	r.Helper()
 	synctest.Wait()
+	for range 200 {
+		var restarting bool
+		r.set(func() { restarting = strings.HasSuffix(requests, "start") && !slices.Contains(r.requests, "start") })
+		if restarting {
+			r.pass(10 * time.Millisecond)
+		}
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if got := strings.Join(r.requests, " "); got != requests {

@@ -1,4 +1,4 @@
-package node_test
+package bubble_test
 
 import (
 	"os"
@@ -99,7 +99,9 @@ func TestAFailedCleanupKeepsTheServiceFromMoving(t *testing.T) {
 		awaitAlarm(w, a, alarm.CleanupFailed, "release the resources manually")
 		w.Until("a is admitted", func() bool { c := a.Status().Cluster; return c.Quorum && c.NotAdmitted == "" })
 		a.Apply(dbSpec(`fence = "required"`, fenceDevice))
-		awaitActive(w, "a")
+		if awaitProtected(w, a); w.RunsOn("db") != "a" { // a has only just started
+			bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "a"})
+		}
 		awaitProtected(w, a)
 
 		newPowerSwitch(w, a).broken.Store(true)
