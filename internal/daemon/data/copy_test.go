@@ -122,7 +122,7 @@ func TestAPromotionReportsItsFailureOrItsSteps(t *testing.T) {
 		})
 		steps, err := r.v.Lead(r.Context(), 3, func() bool { return true })
 		r.must(err)
-		for _, step := range []string{"rolled back", "rewind 1 completed", "checked", "2 operations replayed", "x is empty", "y restored", "12s ago", "too new"} {
+		for _, step := range []string{"rolled back", "rewind 1 completed", "checked", "2 operations replayed", "x is empty", "y restored", "taken 12", "too new"} {
 			r.wantText(steps, step)
 		}
 		if own := lastEvent[decide.OwnReplica](r); own.State != cluster.ReplicaClosed {

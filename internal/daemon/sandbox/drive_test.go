@@ -58,7 +58,7 @@ func (f *fakeDaemon) dial(context.Context) (net.Conn, error) {
 }
 
 func TestATrialPassesOnlyIfTheServiceStaysHealthy(t *testing.T) {
-	const late = "it was not healthy within 5s, of which starting the sandbox took 0s: "
+	const late = "it was not healthy within 5 s, of which starting the sandbox took 0 ms: "
 	const advice = ". A drill has a low CPU weight; if it only needs more time, raise timeout in the drill block"
 	failCheck := func(f *fakeDaemon) { f.status.Services[0].Checks[0].State = "failed" }
 	failHook := func(f *fakeDaemon) {
