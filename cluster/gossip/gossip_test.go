@@ -3,15 +3,14 @@ package gossip
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
-	mathrand "math/rand/v2"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"go.uber.org/goleak"
 )
 
 type member struct {
@@ -34,9 +33,7 @@ type world struct {
 func newWorld(t *testing.T, n int) *world {
 	w := &world{t: t, net: newMemNet(), key: bytes.Repeat([]byte{7}, 32)}
 	for i := 0; i < n; i++ {
-		var id cluster.NodeID
-		rand.Read(id[:])
-		w.ids = append(w.ids, id)
+		w.ids = append(w.ids, cluster.NodeID{0xab, byte(i)})
 	}
 	return w
 }
@@ -86,6 +83,14 @@ func within(t *testing.T, d time.Duration, what string, ok func() bool) {
 	}
 }
 
+// inFakeTime runs a test in a synctest bubble, which also fails if a goroutine is left behind.
+func inFakeTime(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // calls that are in flight time out
+		test(t)
+	})
+}
+
 func (m *member) sees(id cluster.NodeID) MemberHealth {
 	for _, h := range m.Members() {
 		if h.Node == id {
@@ -96,142 +101,150 @@ func (m *member) sees(id cluster.NodeID) MemberHealth {
 }
 
 func TestHealthReachesEveryMemberAndADeadOneIsMissed(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	w := newWorld(t, 3)
-	a, b, c := w.start(0), w.start(1), w.start(2)
-	defer func() { a.stop(); b.stop(); c.stop() }()
-	for _, m := range w.members {
-		for _, id := range w.ids {
-			if id != m.id {
-				within(t, 5*time.Second, "all see all", func() bool { return m.sees(id).Alive && m.sees(id).Health.Version == "v1" })
+	inFakeTime(t, func(t *testing.T) {
+		w := newWorld(t, 3)
+		a, b, c := w.start(0), w.start(1), w.start(2)
+		for _, m := range w.members {
+			for _, id := range w.ids {
+				if id != m.id {
+					within(t, 5*time.Second, "all see all", func() bool { return m.sees(id).Alive && m.sees(id).Health.Version == "v1" })
+				}
 			}
 		}
-	}
-	a.load.Store(42)
-	within(t, 2*time.Second, "the new load is known", func() bool { return b.sees(a.id).Health.Load == 42 && c.sees(a.id).Health.Load == 42 })
-	if h := b.sees(a.id); h.Age > 2*time.Second || h.Health.LinksUp != 2 {
-		t.Fatalf("%+v", h)
-	}
-	w.net.cut(a.id, true)
-	start := time.Now()
-	within(t, 3*time.Second, "a is missed", func() bool { return !b.sees(a.id).Alive && !c.sees(a.id).Alive })
-	t.Logf("silence to both noticing: %v", time.Since(start))
-	if !b.sees(c.id).Alive || !c.sees(b.id).Alive {
-		t.Fatal("b and c lost each other")
-	}
-	w.net.cut(a.id, false)
-	within(t, 8*time.Second, "a is back", func() bool { return b.sees(a.id).Alive && c.sees(a.id).Alive && a.sees(b.id).Alive })
+		a.load.Store(42)
+		within(t, 2*time.Second, "the new load is known", func() bool { return b.sees(a.id).Health.Load == 42 && c.sees(a.id).Health.Load == 42 })
+		if h := b.sees(a.id); h.Age > 2*time.Second || h.Health.LinksUp != 2 {
+			t.Fatalf("%+v", h)
+		}
+		w.net.cut(a.id, true)
+		start := time.Now()
+		within(t, 3*time.Second, "a is missed", func() bool { return !b.sees(a.id).Alive && !c.sees(a.id).Alive })
+		t.Logf("silence to both noticing: %v", time.Since(start))
+		if !b.sees(c.id).Alive || !c.sees(b.id).Alive {
+			t.Fatal("b and c lost each other")
+		}
+		w.net.cut(a.id, false)
+		within(t, 8*time.Second, "a is back", func() bool { return b.sees(a.id).Alive && c.sees(a.id).Alive && a.sees(b.id).Alive })
+	})
 }
 
 func TestTenPercentOfLostPacketsKillNobody(t *testing.T) {
-	w := newWorld(t, 3)
-	rng := mathrand.New(mathrand.NewPCG(1, 2))
-	w.net.drop = func(_, _ cluster.NodeID) bool { return rng.IntN(10) == 0 }
-	a, b, c := w.start(0), w.start(1), w.start(2)
-	for _, m := range w.members {
-		for _, id := range w.ids {
-			within(t, 8*time.Second, "all see all", func() bool { return id == m.id || m.sees(id).Alive })
-		}
-	}
-	end := time.After(2 * time.Second)
-	for {
-		select {
-		case h := <-a.change:
-			if !h.Alive {
-				t.Fatalf("a lost %v", h.Node)
+	inFakeTime(t, func(t *testing.T) {
+		w := newWorld(t, 3)
+		rng := rand.New(rand.NewPCG(1, 2))
+		w.net.drop = func(_, _ cluster.NodeID) bool { return rng.IntN(10) == 0 }
+		a, b, c := w.start(0), w.start(1), w.start(2)
+		for _, m := range w.members {
+			for _, id := range w.ids {
+				within(t, 8*time.Second, "all see all", func() bool { return id == m.id || m.sees(id).Alive })
 			}
-		case <-b.change:
-		case <-c.change:
-		case <-end:
-			return
 		}
-	}
+		end := time.After(2 * time.Second)
+		for {
+			select {
+			case h := <-a.change:
+				if !h.Alive {
+					t.Fatalf("a lost %v", h.Node)
+				}
+			case <-b.change:
+			case <-c.change:
+			case <-end:
+				return
+			}
+		}
+	})
 }
 
 func TestAMemberThatLeavesIsGoneAtOnceAndMayReturn(t *testing.T) {
-	w := newWorld(t, 2)
-	a, b := w.start(0), w.start(1)
-	within(t, 5*time.Second, "a sees b", func() bool { return a.sees(b.id).Alive })
-	b.stop()
-	within(t, 2*time.Second, "b is gone", func() bool { return !a.sees(b.id).Alive })
-	b = w.start(1)
-	within(t, 8*time.Second, "b is back", func() bool { return a.sees(b.id).Alive && b.sees(a.id).Alive })
+	inFakeTime(t, func(t *testing.T) {
+		w := newWorld(t, 2)
+		a, b := w.start(0), w.start(1)
+		within(t, 5*time.Second, "a sees b", func() bool { return a.sees(b.id).Alive })
+		b.stop()
+		within(t, 2*time.Second, "b is gone", func() bool { return !a.sees(b.id).Alive })
+		b = w.start(1)
+		within(t, 8*time.Second, "b is back", func() bool { return a.sees(b.id).Alive && b.sees(a.id).Alive })
+	})
 }
 
 func TestNothingIsSentInTheClearAndAStrangerIsNotHeard(t *testing.T) {
-	w := newWorld(t, 3)
-	var mu sync.Mutex
-	var sent [][]byte
-	between := map[[2]cluster.NodeID]int{}
-	w.net.tap = func(from, to cluster.NodeID, b []byte) {
+	inFakeTime(t, func(t *testing.T) {
+		w := newWorld(t, 3)
+		var mu sync.Mutex
+		var sent [][]byte
+		between := map[[2]cluster.NodeID]int{}
+		w.net.tap = func(from, to cluster.NodeID, b []byte) {
+			mu.Lock()
+			defer mu.Unlock()
+			sent = append(sent, bytes.Clone(b))
+			between[[2]cluster.NodeID{from, to}]++
+		}
+		a, b := w.start(0), w.start(1)
+		within(t, 5*time.Second, "a sees b", func() bool { return a.sees(b.id).Alive && b.sees(a.id).Alive })
+		x := w.start(2, func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{9}, 32)} })
+		y := newWorld(t, 0) // one with the key, but not in the others' list
+		y.net, y.key = w.net, w.key
+		y.ids = append(y.ids, cluster.NodeID{1, 2, 3})
+		stranger := y.start(0, func(c *Config) { c.Peers = func() []cluster.NodeID { return w.ids } })
+		within(t, 10*time.Second, "both strangers have called a again, so the first call has come to its end", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return min(between[[2]cluster.NodeID{x.id, a.id}], between[[2]cluster.NodeID{stranger.id, a.id}]) >= 2
+		})
+		if a.sees(x.id).Known || x.sees(a.id).Known {
+			t.Fatal("a member with another key was heard")
+		}
+		a.mu.Lock()
+		_, heard := a.members[stranger.id]
+		a.mu.Unlock()
+		if heard {
+			t.Fatal("a member that is not in the list was heard")
+		}
 		mu.Lock()
 		defer mu.Unlock()
-		sent = append(sent, bytes.Clone(b))
-		between[[2]cluster.NodeID{from, to}]++
-	}
-	a, b := w.start(0), w.start(1)
-	within(t, 5*time.Second, "a sees b", func() bool { return a.sees(b.id).Alive && b.sees(a.id).Alive })
-	x := w.start(2, func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{9}, 32)} })
-	y := newWorld(t, 0) // one with the key, but not in the others' list
-	y.net, y.key = w.net, w.key
-	y.ids = append(y.ids, cluster.NodeID{1, 2, 3})
-	stranger := y.start(0, func(c *Config) { c.Peers = func() []cluster.NodeID { return w.ids } })
-	within(t, 10*time.Second, "both strangers have called a again, so the first call has come to its end", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return min(between[[2]cluster.NodeID{x.id, a.id}], between[[2]cluster.NodeID{stranger.id, a.id}]) >= 2
+		for _, b := range sent {
+			if bytes.Contains(b, []byte("v1")) && bytes.Contains(b, []byte(a.id.String())) {
+				t.Fatal("a packet in the clear")
+			}
+			if len(b) > MaxPacket {
+				t.Fatalf("a packet of %d bytes", len(b))
+			}
+		}
+		if len(sent) == 0 {
+			t.Fatal("nothing was sent")
+		}
 	})
-	if a.sees(x.id).Known || x.sees(a.id).Known {
-		t.Fatal("a member with another key was heard")
-	}
-	a.mu.Lock()
-	_, heard := a.members[stranger.id]
-	a.mu.Unlock()
-	if heard {
-		t.Fatal("a member that is not in the list was heard")
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	for _, b := range sent {
-		if bytes.Contains(b, []byte("v1")) && bytes.Contains(b, []byte(a.id.String())) {
-			t.Fatal("a packet in the clear")
-		}
-		if len(b) > MaxPacket {
-			t.Fatalf("a packet of %d bytes", len(b))
-		}
-	}
-	if len(sent) == 0 {
-		t.Fatal("nothing was sent")
-	}
 }
 
 func TestKeysAreRotatedWithoutLosingAnybody(t *testing.T) {
-	w := newWorld(t, 2)
-	a, b := w.start(0), w.start(1)
-	within(t, 5*time.Second, "a sees b", func() bool { return a.sees(b.id).Alive && b.sees(a.id).Alive })
-	next := bytes.Repeat([]byte{8}, 32)
-	for _, step := range []func(*Gossip) error{
-		func(g *Gossip) error { return g.Add(next) },
-		func(g *Gossip) error { return g.Use(next) },
-		func(g *Gossip) error { return g.Drop(w.key) },
-	} {
-		for _, m := range w.members {
-			if err := step(m.Gossip); err != nil {
-				t.Fatal(err)
+	inFakeTime(t, func(t *testing.T) {
+		w := newWorld(t, 2)
+		a, b := w.start(0), w.start(1)
+		within(t, 5*time.Second, "a sees b", func() bool { return a.sees(b.id).Alive && b.sees(a.id).Alive })
+		next := bytes.Repeat([]byte{8}, 32)
+		for _, step := range []func(*Gossip) error{
+			func(g *Gossip) error { return g.Add(next) },
+			func(g *Gossip) error { return g.Use(next) },
+			func(g *Gossip) error { return g.Drop(w.key) },
+		} {
+			for _, m := range w.members {
+				if err := step(m.Gossip); err != nil {
+					t.Fatal(err)
+				}
 			}
+			a.load.Add(1)
+			within(t, 3*time.Second, "news with the new keys", func() bool { return b.sees(a.id).Health.Load == float64(a.load.Load()) })
 		}
-		a.load.Add(1)
-		within(t, 3*time.Second, "news with the new keys", func() bool { return b.sees(a.id).Health.Load == float64(a.load.Load()) })
-	}
-	if err := a.Drop(next); err == nil {
-		t.Fatal("the key in use was dropped")
-	}
-	if err := a.Add([]byte("short")); err == nil {
-		t.Fatal("a short key was taken")
-	}
-	if !a.sees(b.id).Alive {
-		t.Fatal("b was lost")
-	}
+		if err := a.Drop(next); err == nil {
+			t.Fatal("the key in use was dropped")
+		}
+		if err := a.Add([]byte("short")); err == nil {
+			t.Fatal("a short key was taken")
+		}
+		if !a.sees(b.id).Alive {
+			t.Fatal("b was lost")
+		}
+	})
 }
 
 func TestHealthSurvivesTheWireAndStaysShort(t *testing.T) {

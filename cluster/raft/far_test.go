@@ -106,34 +106,35 @@ func wan() (call, dial time.Duration) {
 }
 
 func TestMembersOnTwoContinentsAgree(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a-1", "b-2", "w-3")
-	for _, id := range []string{"a-1", "b-2", "w-3"} {
-		c.start(id, func(cfg *Config) {
-			cfg.Stream = far{stream: cfg.Stream.(*stream), rtt: 300 * time.Millisecond}
-			cfg.HeartbeatTimeout, cfg.Patience = 600*time.Millisecond, wan
+	inFakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a-1", "b-2", "w-3")
+		for _, id := range []string{"a-1", "b-2", "w-3"} {
+			c.start(id, func(cfg *Config) {
+				cfg.Stream = far{stream: cfg.Stream.(*stream), rtt: 300 * time.Millisecond}
+				cfg.HeartbeatTimeout, cfg.Patience = 600*time.Millisecond, wan
+			})
+		}
+		began := time.Now()
+		var a *member
+		within(t, 60*time.Second, "a command is committed", func() bool {
+			for _, m := range c.members {
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+				_, _, err := m.Apply(ctx, add(1))
+				cancel()
+				if err == nil {
+					a = m
+					return true
+				}
+			}
+			return false
 		})
-	}
-	began := time.Now()
-	var a *member
-	within(t, 60*time.Second, "a command is committed", func() bool {
-		for _, m := range c.members {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			_, _, err := m.Apply(ctx, add(1))
-			cancel()
-			if err == nil {
-				a = m
-				return true
+		t.Logf("the first after %v", time.Since(began))
+		for range 3 { // the leader stays
+			if _, _, err := a.Apply(short(t), add(1)); err != nil {
+				t.Fatal(err)
 			}
 		}
-		return false
 	})
-	t.Logf("the first after %v", time.Since(began))
-	for range 3 { // the leader stays
-		if _, _, err := a.Apply(short(t), add(1)); err != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 // heavy is a counter whose state takes a while to send.
@@ -149,20 +150,21 @@ func (h heavy) Snapshot() ([]byte, error) {
 func (h heavy) Restore(b []byte) error { return h.counter.Restore(b[:len(b)-weight]) }
 
 func TestANewMemberGetsTheStateOverASlowLine(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a-1")
-	slow := func(cfg *Config) {
-		cfg.Stream = far{stream: cfg.Stream.(*stream), rtt: 20 * time.Millisecond, rate: 1e6 / 8}
-		cfg.FSM = heavy{cfg.FSM.(*counter)}
-		cfg.SnapshotEvery, cfg.SnapshotThreshold, cfg.TrailingLogs = 10*time.Millisecond, 10, 2
-	}
-	a := c.start("a-1", slow)
-	c.leader()
-	c.commit(a, 30)
-	within(t, 20*time.Second, "a snapshot", func() bool { return a.Stats().Snapshot > 10 })
-	b := c.start("b-2", slow)
-	if _, err := a.AddNonvoter(short(t), "b-2", a.ConfigIndex()); err != nil {
-		t.Fatal(err)
-	}
-	within(t, 30*time.Second, "b has it all", func() bool { return b.fsm.value() == 30 })
+	inFakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a-1")
+		slow := func(cfg *Config) {
+			cfg.Stream = far{stream: cfg.Stream.(*stream), rtt: 20 * time.Millisecond, rate: 1e6 / 8}
+			cfg.FSM = heavy{cfg.FSM.(*counter)}
+			cfg.SnapshotEvery, cfg.SnapshotThreshold, cfg.TrailingLogs = 10*time.Millisecond, 10, 2
+		}
+		a := c.start("a-1", slow)
+		c.leader()
+		c.commit(a, 30)
+		within(t, 20*time.Second, "a snapshot", func() bool { return a.Stats().Snapshot > 10 })
+		b := c.start("b-2", slow)
+		if _, err := a.AddNonvoter(short(t), "b-2", a.ConfigIndex()); err != nil {
+			t.Fatal(err)
+		}
+		within(t, 30*time.Second, "b has it all", func() bool { return b.fsm.value() == 30 })
+	})
 }

@@ -4,29 +4,32 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
-	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/hanode/hanode/cluster/link/linktest"
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
-// network joins members of one test over loopback TCP. A cut is silent: what is written disappears, dials time out, and
+// network joins members of one test in memory. A cut is silent: what is written disappears, dials time out, and
 // a connection that lost something stays dead, as a TCP connection with a hole in it would.
 type network struct {
 	mu    sync.Mutex
-	addrs map[string]string
+	addrs map[string]*stream
 	cuts  map[[2]string]bool
 	late  sync.Map // member: the time.Duration that each of its writes takes to leave
 }
 
 func newNetwork() *network {
-	return &network{addrs: map[string]string{}, cuts: map[[2]string]bool{}}
+	return &network{addrs: map[string]*stream{}, cuts: map[[2]string]bool{}}
 }
 
 func (n *network) cut(a, b string, on bool) {
@@ -48,21 +51,29 @@ func (n *network) isCut(a, b string) bool {
 }
 
 type stream struct {
-	net.Listener
-	net  *network
-	self string
-	kind string
+	net      *network
+	self     string
+	kind     string
+	incoming chan net.Conn
+	open     context.Context
+	shut     context.CancelFunc
 }
 
 func (n *network) listen(t testing.TB, self, kind string) *stream {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := &stream{net: n, self: self, kind: kind, incoming: make(chan net.Conn)}
+	s.open, s.shut = context.WithCancel(context.Background())
+	t.Cleanup(s.shut)
 	n.mu.Lock()
-	n.addrs[kind+self] = l.Addr().String()
-	n.mu.Unlock()
-	return &stream{l, n, self, kind}
+	defer n.mu.Unlock()
+	n.addrs[kind+self] = s
+	return s
+}
+
+func (s *stream) Addr() net.Addr { return &net.UnixAddr{Name: s.self} }
+
+func (s *stream) Close() error {
+	s.shut()
+	return nil
 }
 
 func (s *stream) Dial(to hraft.ServerAddress, timeout time.Duration) (net.Conn, error) {
@@ -77,33 +88,29 @@ func (s *stream) dial(ctx context.Context, to string) (net.Conn, error) {
 		return nil, ctx.Err()
 	}
 	s.net.mu.Lock()
-	addr := s.net.addrs[s.kind+to]
+	peer := s.net.addrs[s.kind+to]
 	s.net.mu.Unlock()
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, err
+	if peer == nil || peer.open.Err() != nil {
+		return nil, syscall.ECONNREFUSED
 	}
-	if _, err := c.Write(append([]byte{byte(len(s.self))}, s.self...)); err != nil {
-		return nil, err
+	near, far := linktest.Pipe()
+	select {
+	case peer.incoming <- &lossy{Conn: far, net: s.net, from: to, to: s.self}:
+		return &lossy{Conn: near, net: s.net, from: s.self, to: to}, nil
+	case <-peer.open.Done():
+		return nil, syscall.ECONNREFUSED
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	return &lossy{Conn: c, net: s.net, from: s.self, to: to}, nil
 }
 
 func (s *stream) Accept() (net.Conn, error) {
-	c, err := s.Listener.Accept()
-	if err != nil {
-		return nil, err
+	select {
+	case c := <-s.incoming:
+		return c, nil
+	case <-s.open.Done():
+		return nil, net.ErrClosed
 	}
-	head := make([]byte, 1)
-	if _, err := c.Read(head); err != nil {
-		return nil, err
-	}
-	name := make([]byte, head[0])
-	if _, err := c.Read(name); err != nil {
-		return nil, err
-	}
-	return &lossy{Conn: c, net: s.net, from: s.self, to: string(name)}, nil
 }
 
 type lossy struct {
@@ -204,20 +211,10 @@ type cluster struct {
 
 const testCluster = "c0ffee"
 
-// quickDir is a member's directory, in memory if the machine allows it: a slow fsync stalls a member and moves the lead, and only member.slow is to do that.
-func quickDir(t testing.TB) string {
-	dir, err := os.MkdirTemp("/dev/shm", "hanode-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
-}
-
 func newCluster(t testing.TB, ids ...string) *cluster {
 	c := &cluster{t: t, net: newNetwork(), dirs: map[string]string{}, members: map[string]*member{}}
 	for i, id := range ids {
-		c.dirs[id] = quickDir(t)
+		c.dirs[id] = nstest.MemoryDir(t)
 		others := append(append([]string{}, ids[:i]...), ids[i+1:]...)
 		if err := Bootstrap(c.dirs[id], testCluster, id, others...); err != nil {
 			t.Fatal(err)
@@ -230,7 +227,7 @@ func newCluster(t testing.TB, ids ...string) *cluster {
 func (c *cluster) start(id string, change ...func(*Config)) *member {
 	c.t.Helper()
 	if c.dirs[id] == "" {
-		c.dirs[id] = quickDir(c.t)
+		c.dirs[id] = nstest.MemoryDir(c.t)
 	}
 	m := &member{id: id, fsm: &counter{}, alarms: make(chan Alarm, 16), fatal: make(chan error, 1), done: make(chan error, 1)}
 	m.cfg = Config{
@@ -308,26 +305,12 @@ func within(t testing.TB, d time.Duration, what string, ok func() bool) {
 	}
 }
 
-// quickly plays a scenario up to three times, until it takes at most this long: a busy machine is late at times, and a wait for a time-out is there each time.
-func quickly(t *testing.T, most time.Duration, scenario func(*testing.T) (took time.Duration)) {
-	t.Helper()
-	var all []time.Duration
-	for range 3 {
-		took := scenario(t)
-		if all = append(all, took); took <= most {
-			return
-		}
-	}
-	t.Fatalf("it took %v, want at most %v", all, most)
-}
-
-// TestMain lets more tests run at the same time than there are processors: they wait for time-outs.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "6"); err != nil {
-		panic(err)
-	}
-	os.Exit(m.Run())
+// inFakeTime runs a test in a synctest bubble, which also fails if a goroutine is left behind.
+func inFakeTime(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // calls that are in flight time out
+		test(t)
+	})
 }
 
 // leader waits for one among the named members (all if none) that has committed something in its term.

@@ -9,6 +9,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/cluster/link/linktest"
 )
 
 func TestRelayFramesComeBackAsTheyWere(t *testing.T) {
@@ -46,21 +48,18 @@ type neverEnding struct{}
 func (neverEnding) Read(b []byte) (int, error) { return len(b), nil }
 
 func TestAMemberThatIsSilentIsLeftBeforeAnythingIsSentToIt(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	r := NewRelay(func(ctx context.Context, _ string) (net.Conn, error) {
-		var d net.Dialer
-		return d.DialContext(ctx, "tcp", l.Addr().String())
-	}, 50*time.Millisecond)
-	defer r.Close()
-	start := time.Now()
-	_, err = r.call(context.Background(), "x", relayRequest{kind: relayPropose, data: []byte("x")})
-	if !errors.Is(err, errNotSent) || time.Since(start) > 2*time.Second {
-		t.Fatalf("after %v: %v", time.Since(start), err)
-	}
+	inFakeTime(t, func(t *testing.T) {
+		r := NewRelay(func(context.Context, string) (net.Conn, error) {
+			silent, _ := linktest.Pipe()
+			return silent, nil
+		}, 50*time.Millisecond)
+		defer r.Close()
+		start := time.Now()
+		_, err := r.call(context.Background(), "x", relayRequest{kind: relayPropose, data: []byte("x")})
+		if !errors.Is(err, errNotSent) || time.Since(start) > 100*time.Millisecond {
+			t.Fatalf("after %v: %v", time.Since(start), err)
+		}
+	})
 }
 
 func FuzzRelayFrames(f *testing.F) {

@@ -2,13 +2,11 @@ package raft
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 )
 
 func TestACommandIsAppliedOnceWhenTheLeaderChangesDuringItsCommit(t *testing.T) {
-	t.Parallel()
 	for name, fault := range map[string]func(c *cluster, on bool){
 		"the entry reached no other member": func(c *cluster, on bool) {
 			c.net.cut("a-1", "b-2", on)
@@ -25,19 +23,16 @@ func TestACommandIsAppliedOnceWhenTheLeaderChangesDuringItsCommit(t *testing.T) 
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, "a-1", "b-2", "w-3")
-			a, _, _ := c.three()
-			// On a busy machine, the next election can exceed settleLimit. The outcome is then unknown, which is correct, and the test tries again.
-			for attempt := uint64(0); ; attempt++ {
+			inFakeTime(t, func(t *testing.T) {
+				c := newCluster(t, "a-1", "b-2", "w-3")
+				a, _, _ := c.three()
 				c.leads("a-1")
 				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 				defer cancel()
-				n := uint64(1) << (8 * attempt)
 				fault(c, true)
 				done := make(chan error, 1)
 				go func() {
-					_, _, err := a.prop.ProposeSettled(ctx, add(n), []byte("nop"))
+					_, _, err := a.prop.ProposeSettled(ctx, add(1), []byte("nop"))
 					done <- err
 				}()
 				within(t, 20*time.Second, "a stepped down", func() bool { _, mine, _ := a.Leader(); return !mine })
@@ -45,19 +40,14 @@ func TestACommandIsAppliedOnceWhenTheLeaderChangesDuringItsCommit(t *testing.T) 
 					c.leader("b-2", "w-3")
 				}
 				fault(c, false)
-				err := <-done
-				if errors.As(err, new(ErrUnknownOutcome)) && attempt < 3 {
-					continue
-				}
-				if err != nil {
+				if err := <-done; err != nil {
 					t.Fatal(err)
 				}
 				within(t, 20*time.Second, "a has caught up", func() bool { return a.prop.catchUp(ctx, []byte("nop")) })
-				if times := a.fsm.value() / n; times != 1 {
+				if times := a.fsm.value(); times != 1 {
 					t.Fatalf("the command was applied %d times", times)
 				}
-				return
-			}
+			})
 		})
 	}
 }

@@ -11,126 +11,131 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestAMemberWhoseDiskHangsNeitherVotesNorDies(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a-1", "b-2", "w-3")
-	quick := func(cfg *Config) { cfg.StoreDeadline, cfg.StoreGiveUp = 200*time.Millisecond, time.Minute }
-	a, b, w := c.start("a-1", quick), c.start("b-2", quick), c.start("w-3", quick)
-	c.leads("a-1")
-	within(t, 20*time.Second, "all have the log", func() bool {
-		return b.Stats().LastIndex == a.Stats().LastIndex && w.Stats().LastIndex == a.Stats().LastIndex
-	})
-	w.slow.Store(int64(time.Hour))
-	c.net.isolate("a-1", "b-2", "w-3")
-	if err := b.Kick(); err != nil { // the new term alone makes w write
-		t.Fatal(err)
-	}
-	if al := <-w.alarms; al.Kind != AlarmStalled {
-		t.Fatalf("%+v", al)
-	}
-	select {
-	case <-w.last.gate.closed:
-	default:
-		t.Fatal("a stalled member can still be heard by the group")
-	}
-	for end := time.Now().Add(700 * time.Millisecond); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if _, mine, _ := b.Leader(); mine {
-			t.Fatal("b leads with the vote of a member that cannot write it down")
+	inFakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a-1", "b-2", "w-3")
+		quick := func(cfg *Config) { cfg.StoreDeadline, cfg.StoreGiveUp = 200*time.Millisecond, time.Minute }
+		a, b, w := c.start("a-1", quick), c.start("b-2", quick), c.start("w-3", quick)
+		c.leads("a-1")
+		within(t, 20*time.Second, "all have the log", func() bool {
+			return b.Stats().LastIndex == a.Stats().LastIndex && w.Stats().LastIndex == a.Stats().LastIndex
+		})
+		w.slow.Store(int64(time.Hour))
+		c.net.isolate("a-1", "b-2", "w-3")
+		if err := b.Kick(); err != nil { // the new term alone makes w write
+			t.Fatal(err)
 		}
-	}
-	if p, err := b.prop.Ask(short(t), "w-3"); err != nil || !p.Stalled {
-		t.Fatalf("w says %+v %v", p, err)
-	}
-	w.slow.Store(0)
-	c.leader("b-2", "w-3")
-	select {
-	case err := <-w.fatal:
-		t.Fatalf("slowness was taken for a failure: %v", err)
-	default:
-	}
+		if al := <-w.alarms; al.Kind != AlarmStalled {
+			t.Fatalf("%+v", al)
+		}
+		select {
+		case <-w.last.gate.closed:
+		default:
+			t.Fatal("a stalled member can still be heard by the group")
+		}
+		for end := time.Now().Add(700 * time.Millisecond); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+			if _, mine, _ := b.Leader(); mine {
+				t.Fatal("b leads with the vote of a member that cannot write it down")
+			}
+		}
+		if p, err := b.prop.Ask(short(t), "w-3"); err != nil || !p.Stalled {
+			t.Fatalf("w says %+v %v", p, err)
+		}
+		w.slow.Store(0)
+		c.leader("b-2", "w-3")
+		select {
+		case err := <-w.fatal:
+			t.Fatalf("slowness was taken for a failure: %v", err)
+		default:
+		}
+	})
 }
 
 func TestAFollowerWhoseDiskFailsStopsInOrder(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a-1", "b-2", "w-3")
-	_, b, w := c.three()
-	c.leads("a-1")
-	w.store.bolt.Close()
-	if err := b.Kick(); err != nil { // w must write the new term, on which hashicorp/raft panics if it fails
-		t.Fatal(err)
-	}
-	select {
-	case err := <-w.fatal:
-		t.Log(err)
-	case <-time.After(20 * time.Second):
-		t.Fatal("OnFatal was not called")
-	}
-	if err := <-w.done; err == nil {
-		t.Fatal("Run returned nil")
-	}
-	w.done <- nil
-	c.leader("a-1", "b-2")
+	inFakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a-1", "b-2", "w-3")
+		_, b, w := c.three()
+		c.leads("a-1")
+		w.store.bolt.Close()
+		if err := b.Kick(); err != nil { // w must write the new term, on which hashicorp/raft panics if it fails
+			t.Fatal(err)
+		}
+		select {
+		case err := <-w.fatal:
+			t.Log(err)
+		case <-time.After(20 * time.Second):
+			t.Fatal("OnFatal was not called")
+		}
+		if err := <-w.done; err == nil {
+			t.Fatal("Run returned nil")
+		}
+		w.done <- nil
+		c.leader("a-1", "b-2")
+	})
 }
 
 func TestAFullDiskCostsTheBallastFirstAndTheMemberOnlyThen(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: a small tmpfs is mounted")
-	}
-	t.Parallel()
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
-		t.Skip("needs root: mount a small tmpfs: " + err.Error())
-	}
-	t.Cleanup(func() {
-		if err := unix.Unmount(dir, 0); err != nil {
-			t.Errorf("unmount %s: %v", dir, err)
+	inFakeTime(t, func(t *testing.T) {
+		if os.Geteuid() != 0 {
+			t.Skip("needs root: a small tmpfs is mounted")
 		}
-	})
-	if err := Bootstrap(dir, testCluster, "a-1"); err != nil {
-		t.Fatal(err)
-	}
-	c := newCluster(t)
-	c.dirs["a-1"] = dir
-	a := c.start("a-1", func(cfg *Config) { cfg.Ballast = 512 << 10 })
-	c.leader()
-	if st, err := os.Stat(filepath.Join(dir, "ballast")); err != nil || st.Size() != 512<<10 {
-		t.Fatalf("ballast: %v %v", st, err)
-	}
-	write := func() error { _, _, err := a.Apply(short(t), make([]byte, 32<<10)); return err }
-	for i := 0; len(a.alarms) == 0; i++ {
-		if err := write(); err != nil || i > 100 {
-			t.Fatalf("write %d: %v", i, err)
+		dir := t.TempDir()
+		if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
+			t.Skip("needs root: mount a small tmpfs: " + err.Error())
 		}
-	}
-	if al := <-a.alarms; al.Kind != AlarmDiskFull {
-		t.Fatalf("%+v", al)
-	}
-	if err := write(); err != nil {
-		t.Fatalf("with the ballast gone there is room: %v", err)
-	}
-	for i := 0; write() == nil; i++ {
-		if i > 100 {
-			t.Fatal("the disk does not become full")
-		}
-	}
-	select {
-	case err := <-a.fatal:
-		if !errors.Is(err, syscall.ENOSPC) {
+		t.Cleanup(func() {
+			if err := unix.Unmount(dir, 0); err != nil {
+				t.Errorf("unmount %s: %v", dir, err)
+			}
+		})
+		if err := Bootstrap(dir, testCluster, "a-1"); err != nil {
 			t.Fatal(err)
 		}
-	case <-time.After(20 * time.Second):
-		t.Fatal("OnFatal was not called")
-	}
-	a.stop()
-	<-a.done
-	a.done <- nil
+		c := newCluster(t)
+		c.dirs["a-1"] = dir
+		a := c.start("a-1", func(cfg *Config) { cfg.Ballast = 512 << 10 })
+		c.leader()
+		if st, err := os.Stat(filepath.Join(dir, "ballast")); err != nil || st.Size() != 512<<10 {
+			t.Fatalf("ballast: %v %v", st, err)
+		}
+		write := func() error { _, _, err := a.Apply(short(t), make([]byte, 32<<10)); return err }
+		for i := 0; len(a.alarms) == 0; i++ {
+			if err := write(); err != nil || i > 100 {
+				t.Fatalf("write %d: %v", i, err)
+			}
+		}
+		if al := <-a.alarms; al.Kind != AlarmDiskFull {
+			t.Fatalf("%+v", al)
+		}
+		if err := write(); err != nil {
+			t.Fatalf("with the ballast gone there is room: %v", err)
+		}
+		for i := 0; write() == nil; i++ {
+			if i > 100 {
+				t.Fatal("the disk does not become full")
+			}
+		}
+		select {
+		case err := <-a.fatal:
+			if !errors.Is(err, syscall.ENOSPC) {
+				t.Fatal(err)
+			}
+		case <-time.After(20 * time.Second):
+			t.Fatal("OnFatal was not called")
+		}
+		a.stop()
+		<-a.done
+		a.done <- nil
+	})
 }
 
 func TestAVoteIsOneRecordAndAStaleTermNeverPairsWithAnOldCandidate(t *testing.T) {
 	t.Parallel()
-	st, err := newStore(filepath.Join(t.TempDir(), dbName), time.Second, nil, newBallast("", -1), nil)
+	st, err := newStore(filepath.Join(t.TempDir(), dbName), tier.Hang, nil, newBallast("", -1), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +162,7 @@ func TestAVoteIsOneRecordAndAStaleTermNeverPairsWithAnOldCandidate(t *testing.T)
 func TestALogEntryKeepsItsExtensionsAndLosesItsSeal(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), dbName)
-	st, err := newStore(path, time.Second, nil, newBallast("", -1), nil)
+	st, err := newStore(path, tier.Hang, nil, newBallast("", -1), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +196,7 @@ func TestAHealthyStoreIsNeverCalledDamaged(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var first, last uint64 = 1, 0
 	for round := 0; round < 8; round++ {
-		st, err := newStore(path, time.Second, nil, newBallast("", -1), nil)
+		st, err := newStore(path, tier.Hang, nil, newBallast("", -1), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // cuttable is a stream layer whose dialled connections can be cut behind the transport's back, as a link that goes down does.
@@ -43,7 +45,7 @@ func TestACallWhoseConnectionHadDiedIsRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := &cuttable{Listener: l}
-		one := hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: time.Second, Logger: newHCLog(slog.New(slog.DiscardHandler))})
+		one := hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: tier.Hang, Logger: newHCLog(slog.New(slog.DiscardHandler))})
 		tr := transport{pool: 3, NetworkTransport: one, snapshots: one}
 		t.Cleanup(func() { tr.Close() })
 		return s, tr
