@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 const ttl = 250 * time.Millisecond
@@ -24,7 +25,7 @@ func serving(t testing.TB, now cluster.Instant) *Holder {
 }
 
 func TestTheKthLatestIsThatOfASortedList(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		h := &Holder{Self: cluster.MemberNo(rapid.IntRange(1, 8).Draw(t, "self"))}
 		set := cluster.MemberSet(rapid.Uint64Range(0, 1<<8).Draw(t, "set")) &^ 1
 		var until []cluster.Instant
@@ -51,7 +52,7 @@ func TestTheKthLatestIsThatOfASortedList(t *testing.T) {
 }
 
 func TestTheOrderOfAcknowledgementsDoesNotMatter(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		now := cluster.Instant(time.Hour)
 		type ack struct {
 			v  cluster.MemberNo
@@ -227,7 +228,7 @@ func TestWhenAVoterMayPromise(t *testing.T) {
 }
 
 func TestAVoterNeverAcknowledgesWhatItPromised(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		v := &Voter{Open: true}
 		now := cluster.Instant(time.Hour)
 		promised := cluster.Epoch(0)

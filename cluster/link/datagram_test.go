@@ -3,7 +3,6 @@ package link
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"net/netip"
 	"testing"
 	"time"
@@ -11,10 +10,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 func TestTheWindowTakesEachNumberOnceAndNoneTooOld(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		var w window
 		var top uint64
 		seen := map[uint64]bool{}
@@ -212,7 +212,7 @@ func TestGuessesLockTheirSourceOutAndNoOther(t *testing.T) {
 		t.Errorf("the second time locked for %v", d)
 	}
 	for i := range 4 * guessSources {
-		g.wrong(netip.AddrFrom4([4]byte{11, byte(rand.N(256)), byte(i >> 8), byte(i)}), now)
+		g.wrong(netip.AddrFrom4([4]byte{11, byte(i * 151), byte(i >> 8), byte(i)}), now)
 	}
 	if len(g.by) > guessSources+1 {
 		t.Errorf("%d sources are kept", len(g.by))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // volumeServer is the TLS that a volume server does on a connection that it was given.
@@ -22,7 +23,7 @@ func (h *host) volumeServer(w *world, r link.Raw) (*tls.Conn, error) {
 		return err
 	}
 	c := tls.Server(&replayed{Conn: r.Conn, first: r.First}, cfg)
-	c.SetDeadline(time.Now().Add(3 * time.Second))
+	c.SetDeadline(time.Now().Add(tier.Timeout(3 * time.Second)))
 	return c, c.Handshake()
 }
 
@@ -44,13 +45,13 @@ func (r *replayed) Read(b []byte) (int, error) {
 func (h *host) asVolume(c net.Conn, protos ...string) (*tls.Conn, error) {
 	t := tls.Client(c, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{h.person.cert.TLS()}, InsecureSkipVerify: true,
 		ServerName: h.person.cert.Subject.ClusterID, NextProtos: protos})
-	t.SetDeadline(time.Now().Add(3 * time.Second))
+	t.SetDeadline(time.Now().Add(tier.Timeout(3 * time.Second)))
 	return t, t.Handshake()
 }
 
 func dialStream(t *testing.T, from, to *host, no cluster.ServiceNo, down func()) *link.Raw {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 	defer cancel()
 	r, err := from.DialRaw(ctx, to.person.id, link.Stream, no, down)
 	if err != nil {
@@ -148,7 +149,7 @@ func TestAVolumesConnectionIsGivenUpWhenItsPathFailsAndAnotherWorks(t *testing.T
 	rs[0][1].cut(true)
 	select {
 	case <-down:
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("nobody was told")
 	}
 	if again := dialStream(t, a, b, 7, func() {}); again.Conn.RemoteAddr().String() != rs[1][1].addr.String() {
@@ -165,7 +166,7 @@ func TestAVolumesConnectionsEndWithTheMembership(t *testing.T) {
 	a.SetPeers(nil)
 	select {
 	case <-down:
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("nobody was told")
 	}
 }

@@ -1,11 +1,11 @@
 package link_test
 
 import (
-	"crypto/rand"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // knock connects as p to h on a channel and says hello, byte by byte as the wire has it.
@@ -30,7 +31,7 @@ func knock(t *testing.T, h *host, p *person, ch string, hello string) (reply str
 		return "", err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(5 * time.Second))
+	c.SetDeadline(time.Now().Add(tier.Hang))
 	if _, err := c.Write([]byte(hello)); err != nil {
 		return "", err
 	}
@@ -154,8 +155,9 @@ func TestADialledAddressMustBeTheMemberItself(t *testing.T) {
 }
 
 func TestSlowAndFloodingClientsAreDisconnected(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
-	w.limits = link.Limits{HandshakeTimeout: 700 * time.Millisecond, HandshakesPerIP: 4}
+	w.limits = link.Limits{HandshakeTimeout: tier.Timed(700*time.Millisecond, 3*time.Second), HandshakesPerIP: 4}
 	a := w.start(w.person("a", cluster.RoleNode), oneLink)
 	b := w.start(w.person("b", cluster.RoleNode), []netip.AddrPort{netip.MustParseAddrPort("127.0.0.3:0")})
 	a.echo(link.Raft, nil)
@@ -177,14 +179,12 @@ func TestSlowAndFloodingClientsAreDisconnected(t *testing.T) {
 	within(t, 5*time.Second, "four of eight are closed unread", func() bool { return a.e.Counters().Flooded == 4 })
 	ask(t, dial(t, b, a, link.Raft), "others are served meanwhile")
 	for _, c := range slow {
-		c.SetReadDeadline(time.Now().Add(5 * time.Second))
+		c.SetReadDeadline(time.Now().Add(tier.Hang))
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Error("a silent connection stays open")
 		}
 	}
-	if took := time.Since(start); took > 3*time.Second {
-		t.Errorf("they were kept for %v", took)
-	}
+	tier.AtMost(t, "disconnecting silent clients", time.Since(start), 3*time.Second)
 	// One byte at a time is as slow.
 	c, err := tls.Dial("tcp", a.e.Addrs()[0].String(), &tls.Config{ServerName: w.ca.ClusterID, NextProtos: []string{"raft"},
 		InsecureSkipVerify: true, Certificates: []tls.Certificate{b.person.cert.TLS()}})
@@ -197,11 +197,12 @@ func TestSlowAndFloodingClientsAreDisconnected(t *testing.T) {
 		if _, err = c.Write([]byte{ch}); err != nil {
 			break
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(w.limits.HandshakeTimeout / 14)
 	}
-	if err == nil || time.Since(start) > 3*time.Second {
-		t.Errorf("a hello of one byte each 50 ms was read to its end: %v after %v", err, time.Since(start))
+	if err == nil {
+		t.Error("a hello that arrives one byte at a time was read to its end")
 	}
+	tier.AtMost(t, "disconnecting a slow client", time.Since(start), 3*time.Second)
 }
 
 func TestMalformedHellosAndDatagramsAreCountedAndHarmless(t *testing.T) {
@@ -225,7 +226,7 @@ func TestMalformedHellosAndDatagramsAreCountedAndHarmless(t *testing.T) {
 			defer c.Close()
 			c.Write([]byte(s))
 			c.CloseWrite()
-			c.SetDeadline(time.Now().Add(5 * time.Second))
+			c.SetDeadline(time.Now().Add(tier.Hang))
 			if got, err := io.ReadAll(c); len(got) > 0 || err != nil && strings.Contains(err.Error(), "timeout") {
 				t.Errorf("hello %.20q was answered: %q, %v", s, got, err)
 			}
@@ -240,8 +241,9 @@ func TestMalformedHellosAndDatagramsAreCountedAndHarmless(t *testing.T) {
 	}
 	defer raw.Close()
 	junk := make([]byte, 1500)
+	random := rand.NewChaCha8([32]byte{})
 	for n := range 400 {
-		rand.Read(junk)
+		random.Read(junk)
 		copy(junk, []string{"Lhn\x01", "Ghn\x01", "Phn\x01", "", "L"}[n%5])
 		raw.Write(junk[:n*1500/400])
 		if n%20 == 19 { // also empties the receiver's queue: a full one would drop the frame

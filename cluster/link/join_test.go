@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // office is the side of a cluster that lets members in: one token, as the replicated log would keep it.
@@ -86,7 +87,7 @@ func newcomer(name string, role cluster.Role) *person {
 
 func (w *world) join(tok pki.Token, r link.JoinRequest, listen []netip.AddrPort) (link.JoinAnswer, error) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(w.t.Context(), tier.Hang)
 	defer cancel()
 	return link.RunJoin(ctx, link.Config{Listen: listen, Wall: w.now, Limits: w.limits, Log: testLog(w.t, r.Name)}, target(tok, w.now), r)
 }
@@ -218,8 +219,9 @@ func TestGuessingTokensLocksTheSourceOut(t *testing.T) {
 }
 
 func TestAPortThatDoesNotAnswerIsNamedWithItsDirection(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
-	w.limits.ProbeTimeout = time.Second
+	w.limits.ProbeTimeout = 3 * time.Second
 	a := w.start(w.person("a", cluster.RoleNode), oneLink)
 	o := w.office(a, cluster.RoleNode, "")
 

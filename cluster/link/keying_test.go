@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func pair(t *testing.T, listen []netip.AddrPort) (*world, *host, *host) {
@@ -79,12 +80,11 @@ func TestARestartedMemberIsHeardAgainAtOnce(t *testing.T) {
 	}
 	slices.Sort(took)
 	t.Logf("restart to both directions: median %v, max %v", took[5], took[9])
-	if took[5] > 50*time.Millisecond {
-		t.Errorf("median %v, want 50 ms at most", took[5])
-	}
+	tier.AtMost(t, "the median reconnection", took[5], 50*time.Millisecond)
 }
 
 func TestANewRunReplacesAnOldOneThatFellSilent(t *testing.T) {
+	t.Parallel()
 	w, a, b := pair(t, oneLink)
 	rs := through(a, b)
 	keyedBoth(t, a, b)
@@ -186,8 +186,9 @@ func TestReplayedAndForgedDatagramsAreCountedAndDropped(t *testing.T) {
 }
 
 func TestKeysAreReplacedWithoutAGap(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
-	w.limits.KeyLife = 3 * time.Second
+	w.limits.KeyLife = 6 * time.Second
 	a := w.start(w.person("a", cluster.RoleNode), oneLink)
 	b := w.start(w.person("b", cluster.RoleNode), oneLink)
 	introduce(a, b)
@@ -196,7 +197,7 @@ func TestKeysAreReplacedWithoutAGap(t *testing.T) {
 	n := 0
 	// Beyond the life of the first key, and until two more are made.
 	for end := time.Now().Add(w.limits.KeyLife); time.Now().Before(end) || a.e.Counters().Keyings < before+2; n++ {
-		if time.Since(end) > 20*time.Second {
+		if time.Since(end) > tier.Hang {
 			t.Fatalf("%d keyings with keys that live for %v", a.e.Counters().Keyings-before, w.limits.KeyLife)
 		}
 		if err := a.Send(b.person.id, 1, []byte{byte(n)}); err != nil {

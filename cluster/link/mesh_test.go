@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestThreeMembersReachEachOtherOnEveryLink(t *testing.T) {
@@ -66,7 +67,8 @@ func TestThreeMembersReachEachOtherOnEveryLink(t *testing.T) {
 		}
 	}
 	for _, l := range a.Links() {
-		if l.RTT <= 0 || l.RTT > time.Second || l.Heard < 0 || l.Received == 0 {
+		tier.AtMost(t, "a round trip", l.RTT, time.Second)
+		if l.RTT <= 0 || l.Heard < 0 || l.Received == 0 {
 			t.Errorf("link %+v", l)
 		}
 	}
@@ -96,7 +98,7 @@ func TestAWitnessServesManyClustersOnOnePort(t *testing.T) {
 		t.Error("an empty identity was accepted")
 	}
 	wit2.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(2*time.Second))
 	defer cancel()
 	_, err := a2.Dial(ctx, p2.id, link.Raft)
 	if err == nil || !strings.Contains(err.Error(), "no member of cluster") {
@@ -153,7 +155,7 @@ func TestARemovedMemberLosesKeysAndConnections(t *testing.T) {
 	c := dial(t, a, b, link.Raft)
 	ask(t, c, "x")
 	b.SetPeers(nil)
-	c.SetReadDeadline(time.Now().Add(5 * time.Second))
+	c.SetReadDeadline(time.Now().Add(tier.Hang))
 	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the connection of a removed member lives: %v", err)
 	}
@@ -209,7 +211,7 @@ func TestAWitnessSpeaksToEachClusterFromItsOwnAddress(t *testing.T) {
 		if from != own {
 			t.Errorf("it spoke from %v, want %v", from, own)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("nothing came")
 	}
 }
@@ -231,7 +233,7 @@ func TestGossipReachesMembersByTheirIDs(t *testing.T) {
 		if s != "true true ping" {
 			t.Error(s)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("no gossip came")
 	}
 	if err := a.Gossip().Send(b.person.id, make([]byte, link.MaxGossip+1)); !errors.Is(err, link.ErrTooLong) {

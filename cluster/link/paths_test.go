@@ -8,18 +8,23 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // patientPair has two links, and gives an attempt on a dead one far more time than dial has: whoever waits for that one fails.
 func patientPair(t *testing.T) (a, b *host) {
 	t.Helper()
 	w := newWorld(t)
-	w.limits.HandshakeTimeout = time.Minute
+	w.limits.HandshakeTimeout = 2 * tier.Hang
 	return w.start(w.person("a", cluster.RoleNode), twoLinks), w.start(w.person("b", cluster.RoleNode), twoLinks)
 }
 
 func TestOneLostLinkChangesNothing(t *testing.T) {
+	t.Parallel()
 	a, b := patientPair(t)
+	for _, h := range []*host{a, b} {
+		h.SetBeat(tier.Timed(25*time.Millisecond, 500*time.Millisecond)) // a stall must not take the other link down
+	}
 	b.echo(link.Raft, nil)
 	rs := through(a, b)
 	keyedBoth(t, a, b)
@@ -54,7 +59,7 @@ func TestOneLostLinkChangesNothing(t *testing.T) {
 	within(t, 5*time.Second, "the link is down on both sides", func() bool { return a.up(b.person) == 1 && b.up(a.person) == 1 })
 	t.Logf("link down after %v", time.Since(cutAt))
 	for _, c := range conns { // those of the first link end, so that their users redial
-		c.SetReadDeadline(time.Now().Add(2 * time.Second))
+		c.SetReadDeadline(time.Now().Add(tier.Timeout(2 * time.Second)))
 		if _, err := c.Read(make([]byte, 1)); err == nil {
 			t.Error("data from nowhere")
 		} else if ne, ok := err.(net.Error); ok && ne.Timeout() {
@@ -105,9 +110,8 @@ func TestDialTakesTheFirstLinkThatAnswers(t *testing.T) {
 	defer cancel()
 	if _, err := a.Dial(ctx, b.person.id, link.Raft); err == nil {
 		t.Error("connected through nothing")
-	} else if time.Since(start) > 10*time.Second {
-		t.Error("took longer than its context")
 	}
+	tier.AtMost(t, "a dial whose context ends", time.Since(start), 10*time.Second)
 }
 
 func TestMembersWithDifferentNumbersOfLinksReachEachOther(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -182,8 +183,8 @@ func within(t testing.TB, d time.Duration, what string, ok func() bool) time.Dur
 	t.Helper()
 	start := time.Now()
 	for !ok() {
-		if time.Since(start) > d {
-			t.Fatalf("not within %v: %s", d, what)
+		if time.Since(start) > tier.Timeout(d) {
+			t.Fatalf("not within %v: %s", tier.Timeout(d), what)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -222,7 +223,7 @@ func (h *host) receive() link.Datagram {
 	select {
 	case d := <-h.got:
 		return d
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		h.t.Fatalf("%s received nothing", h.person.name)
 		return link.Datagram{}
 	}
@@ -254,7 +255,7 @@ func (h *host) echo(ch link.Channel, allow func(link.Peer) bool) {
 
 func ask(t testing.TB, c net.Conn, text string) {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(5 * time.Second))
+	c.SetDeadline(time.Now().Add(tier.Hang))
 	defer c.SetDeadline(time.Time{})
 	if _, err := c.Write([]byte(text)); err != nil {
 		t.Fatalf("write: %v", err)
@@ -274,7 +275,7 @@ func ask(t testing.TB, c net.Conn, text string) {
 
 func dial(t testing.TB, from, to *host, ch link.Channel) net.Conn {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 	defer cancel()
 	c, err := from.Dial(ctx, to.person.id, ch)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 const ttl = 250 * time.Millisecond
@@ -219,7 +220,7 @@ func TestAVoterSetIsSettledOnlyWhenNobodyCountsUnderTheOldOne(t *testing.T) {
 
 // Whatever is proposed, epochs and generations never fall, one epoch has one holder, and Boots are those of the set, in order.
 func TestNothingEverGoesBack(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		s, g := world()
 		holder := map[cluster.Epoch]Holder{s.Epoch: s.Holder}
 		n := func(what string, lo, hi int) int { return rapid.IntRange(lo, hi).Draw(t, what) }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -60,7 +61,7 @@ func TestTheLeadGoesWhereADeathCostsLeast(t *testing.T) {
 // Whatever the view: the target is another usable voter, an active is never chosen, and after the move there is no wish
 // to move again, so the lead does not wander.
 func TestTheLeadNeverWanders(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		dur := rapid.SampledFrom([]time.Duration{0, 1, 9e6, 10e6, 11e6, 19e6, 21e6, 1e9})
 		v := View{Leader: "a", Changed: at(0)}
 		for _, id := range []string{"a", "b", "c", "w", "x"} {

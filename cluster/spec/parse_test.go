@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func validFile(t testing.TB, name string) []byte {
@@ -275,9 +276,7 @@ func TestSpecsThatWouldExhaustTheParserAreRefusedBeforeIt(t *testing.T) {
 		if got := Format([]byte(src)); string(got) != src && name != "long" {
 			t.Errorf("%s: formatted", name)
 		}
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("%s: took %v", name, took)
-		}
+		tier.AtMost(t, name, time.Since(began), 5*time.Second)
 	}
 }
 

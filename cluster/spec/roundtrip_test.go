@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 // specs draws compiled specs by the table: every key of every block, with any value that the table allows.
@@ -333,7 +334,7 @@ func anyApart(all []cluster.ServiceSpec) bool {
 }
 
 func TestWhatRenderWritesParsesToTheSameSpec(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		s := specs().Draw(t, "spec")
 		rendered := Render(s)
 		back, ds := Parse("x.hcl", rendered)

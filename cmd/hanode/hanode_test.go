@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/daemon/witness"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // world is one machine with a fake daemon; in is what a person types.
@@ -70,7 +71,7 @@ func (o operator) Switchover(ctx context.Context, r api.MoveRequest, p api.Progr
 
 func (w *world) run(args ...string) result {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(w.t.Context(), tier.Hang)
 	defer cancel()
 	var out, errOut bytes.Buffer
 	status := run(ctx, w.env(strings.NewReader(w.in), &out, &errOut), args)

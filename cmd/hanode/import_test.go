@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 const (
@@ -186,8 +187,9 @@ func TestImportLimitsApplyBeforeTheInputIsRead(t *testing.T) {
 	}
 }
 
-// Processor time, unlike elapsed time, does not depend on the load of the machine. A quadratic report takes about 200 times as long.
+// A quadratic report takes about 200 times as long.
 func TestTheReportOfAnImportTakesLinearTime(t *testing.T) {
+	tier.Timing(t)
 	w := newWorld(t)
 	used := func() time.Duration {
 		var u syscall.Rusage

@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/web"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The dummy operation consists of one entry, one handler and its command.
@@ -151,7 +152,7 @@ func TestANewOperationNeedsOneEntryAndOneHandler(t *testing.T) {
 				if got != "paper by alice (remote)" {
 					t.Errorf("%s: the handler got %q", what, got)
 				}
-			case <-time.After(10 * time.Second):
+			case <-time.After(tier.Hang):
 				t.Fatalf("%s: the handler did not run", what)
 			}
 		}

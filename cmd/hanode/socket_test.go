@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // TestTheCommandsSpeakToARealSocket runs the commands as users do: against a daemon's socket that --socket names.
@@ -47,7 +48,7 @@ func TestTheCommandsSpeakToARealSocket(t *testing.T) {
 		status := run(t.Context(), e, append(args, "--socket", sock))
 		return result{status, out.String(), errOut.String()}
 	}
-	for deadline := time.Now().Add(time.Minute); command("leader").status != 0; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); command("leader").status != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the server does not answer")
 		}
@@ -62,7 +63,7 @@ func TestTheCommandsSpeakToARealSocket(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	fake.Hang = make(chan struct{})
-	if r := command("switchover", "db", "--timeout", "50ms"); r.status != 5 || !strings.Contains(r.errOut, "may still complete") {
+	if r := command("switchover", "db", "--timeout", "3s"); r.status != 5 || !strings.Contains(r.errOut, "may still complete") {
 		t.Errorf("%+v", r)
 	}
 	var out bytes.Buffer

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func script(timeout time.Duration, text string) cluster.CheckSpec {
@@ -45,7 +46,7 @@ func group(t *testing.T) *cgroup.Group {
 			t.Fatal(err)
 		}
 		self.Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		if err := self.WaitEmpty(ctx); err != nil {
 			t.Error(err)
@@ -71,10 +72,10 @@ func TestAProgramIsJudgedByItsExitStatus(t *testing.T) {
 		{`echo "$HANODE_CHECK $HANODE_ROLE $HANODE_SERVICE $HOME_OF_DAEMON"`, "c standby db", true},
 		{"yes | head -c 10000000", "y", true},
 	} {
-		r := Once(t.Context(), script(5*time.Second, c.script), Deps{Role: func() string { return "standby" }, Env: []string{"HANODE_SERVICE=db"}})
+		r := Once(t.Context(), script(tier.Hang, c.script), Deps{Role: func() string { return "standby" }, Env: []string{"HANODE_SERVICE=db"}})
 		wantResult(t, r, c.ok, c.says)
 	}
-	missing := script(time.Second, "")
+	missing := script(tier.Hang, "")
 	missing.Argv = []string{"/nonexistent/check"}
 	wantResult(t, Once(t.Context(), missing, Deps{}), false, "/nonexistent/check: no such file")
 }
@@ -89,7 +90,7 @@ func TestAProgramDoesNotInheritWhatTheDaemonIs(t *testing.T) {
 	}
 	defer os.WriteFile("/proc/self/oom_score_adj", old, 0)
 	t.Setenv("SECRET", "of the daemon")
-	r := Once(t.Context(), script(5*time.Second, `echo $(cat /proc/self/oom_score_adj) $SECRET $(pwd)`), Deps{})
+	r := Once(t.Context(), script(tier.Hang, `echo $(cat /proc/self/oom_score_adj) $SECRET $(pwd)`), Deps{})
 	if os.Geteuid() != 0 && strings.HasPrefix(r.Output, "7") {
 		t.Skip("needs root: lowers the OOM score")
 	}
@@ -99,7 +100,7 @@ func TestAProgramDoesNotInheritWhatTheDaemonIs(t *testing.T) {
 // running waits until the script has written the numbers of its processes.
 func running(t *testing.T, file string) []int {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		b, _ := os.ReadFile(file)
 		if f := strings.Fields(string(b)); len(f) == 2 {
 			a, _ := strconv.Atoi(f[0])
@@ -113,7 +114,7 @@ func running(t *testing.T, file string) []int {
 
 func gone(t *testing.T, pids []int) {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
 		alive := 0
 		for _, pid := range pids {
 			b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -134,12 +135,13 @@ const family = `sleep 1000 & echo $$ $! >%s; wait`
 const rebels = `setsid sleep 1000 & echo $$ $! >%s; wait`
 
 // ample is a time-out of which the start of a script takes a small part, also on a busy machine.
-const ample = 2 * time.Second
+const ample = 4 * time.Second
 
 func TestATimeoutKillsAProgramAndItsChildren(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "pids")
 	r := Once(t.Context(), script(ample, fmt.Sprintf(family, file)), Deps{})
-	wantResult(t, r, false, "no response within 2 s")
+	wantResult(t, r, false, "no response within 4 s")
 	gone(t, running(t, file))
 }
 
@@ -148,7 +150,7 @@ func TestATimeoutKillsSessionsOfTheirOwnByTheCgroupAndNothingStays(t *testing.T)
 	file := filepath.Join(t.TempDir(), "pids")
 	before := openFiles(t)
 	r := Once(t.Context(), script(ample, fmt.Sprintf(rebels, file)), Deps{Group: g})
-	wantResult(t, r, false, "no response within 2 s")
+	wantResult(t, r, false, "no response within 4 s")
 	gone(t, running(t, file))
 	if n := openFiles(t); n != before {
 		t.Errorf("%d descriptors are open, %d before", n, before)
@@ -159,7 +161,7 @@ func TestWhatAProgramLeavesInTheBackgroundEndsWithIt(t *testing.T) {
 	g := group(t)
 	file := filepath.Join(t.TempDir(), "pids")
 	text := fmt.Sprintf(`setsid sleep 1000 >/dev/null 2>&1 & echo $$ $! >%s; echo done`, file)
-	wantResult(t, Once(t.Context(), script(5*time.Second, text), Deps{Group: g}), true, "done")
+	wantResult(t, Once(t.Context(), script(tier.Hang, text), Deps{Group: g}), true, "done")
 	gone(t, running(t, file))
 }
 
@@ -167,9 +169,9 @@ func TestAKillOfTheServiceReachesItsChecksAndTheNextRunWorks(t *testing.T) {
 	g := group(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "pids")
-	s := script(20*time.Second, fmt.Sprintf("[ -e %s/ok ] && exit 0; ", dir)+fmt.Sprintf(rebels, file))
+	s := script(tier.Hang, fmt.Sprintf("[ -e %s/ok ] && exit 0; ", dir)+fmt.Sprintf(rebels, file))
 	s.Every, s.Failures = 10*time.Millisecond, 1
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	var mu sync.Mutex
 	var news []Status
@@ -218,7 +220,7 @@ func TestAKillOfTheServiceReachesItsChecksAndTheNextRunWorks(t *testing.T) {
 func TestACheckThatWasKilledWithItsServiceIsNotStartedAgainAtOnce(t *testing.T) {
 	g := group(t)
 	file := filepath.Join(t.TempDir(), "pids")
-	s := script(5*time.Second, fmt.Sprintf("echo $$ >> %s; exec sleep 1000", file))
+	s := script(tier.Hang, fmt.Sprintf("echo $$ >> %s; exec sleep 1000", file))
 	d := Deps{Group: g, place: &place{again: true}}.filled()
 	ended := make(chan error, 1)
 	go func() {
@@ -227,7 +229,7 @@ func TestACheckThatWasKilledWithItsServiceIsNotStartedAgainAtOnce(t *testing.T) 
 		_, err := runExec(ctx, &s, &d)
 		ended <- err
 	}()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
 		if b, _ := os.ReadFile(file); strings.HasSuffix(string(b), "\n") {
 			break
 		}
@@ -258,7 +260,7 @@ func TestTheEndOfRunKillsTheProgramsUnderWay(t *testing.T) {
 	cancel()
 	select {
 	case <-done:
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("Run does not end")
 	}
 	for _, pid := range pids[:1] {
@@ -270,6 +272,7 @@ func TestTheEndOfRunKillsTheProgramsUnderWay(t *testing.T) {
 }
 
 func TestAFrozenProgramIsKilledAtItsTimeout(t *testing.T) {
+	t.Parallel()
 	g := group(t)
 	file := filepath.Join(t.TempDir(), "pids")
 	result := make(chan Result, 1)
@@ -283,14 +286,15 @@ func TestAFrozenProgramIsKilledAtItsTimeout(t *testing.T) {
 	defer g.Thaw()
 	select {
 	case r := <-result:
-		wantResult(t, r, false, "no response within 2 s")
-	case <-time.After(time.Minute):
+		wantResult(t, r, false, "no response within 4 s")
+	case <-time.After(tier.Hang):
 		t.Fatal("a frozen program holds its check up")
 	}
 	gone(t, pids)
 }
 
 func TestACheckThatFoundNoProcessorSaysSo(t *testing.T) {
+	tier.Timing(t) // it saturates a CPU, and then needs an idle one
 	g := group(t)
 	// Its own processes keep each other from one processor: for the check itself that is the same as a busy node.
 	busy := `taskset -pc 0 $$ >/dev/null; for i in 1 2 3 4 5 6 7 8; do (while :; do :; done) & done; while :; do :; done`
@@ -299,7 +303,7 @@ func TestACheckThatFoundNoProcessorSaysSo(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	// The start of one that sleeps may wait for a processor, too: its time is long beside that.
-	r = Once(t.Context(), script(2*time.Second, "exec sleep 1000"), Deps{Group: g})
+	r = Once(t.Context(), script(ample, "exec sleep 1000"), Deps{Group: g})
 	if r.OK || r.Starved || !strings.Contains(r.Output, "no response within") {
 		t.Errorf("one that sleeps: %+v", r)
 	}

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 const second = cluster.Instant(time.Second)
@@ -127,7 +128,7 @@ func TestResetForgetsEverything(t *testing.T) {
 
 // The judge against the rule in its simplest form, over any sequence of results after a first success.
 func TestTheJudgeKeepsTheRule(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		s := spec3()
 		s.Failures = rapid.IntRange(1, 5).Draw(t, "failures")
 		if rapid.Bool().Draw(t, "by time") {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // verdict runs a check once, and expects "ok", "warning", "failed" or "not run" with some words in the output.
@@ -19,7 +20,7 @@ func verdict(t *testing.T, k cluster.CheckSpec, d Deps, want, says string) {
 	t.Helper()
 	k.Name, k.Every, k.Failures = "c", time.Second, 1
 	if k.Timeout == 0 {
-		k.Timeout = 30 * time.Second
+		k.Timeout = tier.Hang
 	}
 	r, got := Once(t.Context(), k, d), "failed"
 	switch {
@@ -183,7 +184,7 @@ func TestMySQLCheckAgainstMariaDB(t *testing.T) {
 	check := func(user, passwordFile string) cluster.CheckSpec {
 		return cluster.CheckSpec{Kind: "mysql", Target: user + "@unix(" + dir + "/s)/", PasswordFile: passwordFile}
 	}
-	for end := time.Now().Add(time.Minute); !once(t, "mysql", check("root", "").Target, 10*time.Second).OK && time.Now().Before(end); {
+	for end := time.Now().Add(tier.Hang); !once(t, "mysql", check("root", "").Target, 10*time.Second).OK && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
 	}
 	verdict(t, check("root", ""), Deps{}, "ok", "MariaDB") // socket authentication

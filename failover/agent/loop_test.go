@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // bench runs loops with a fake check on a fake clock (within a synctest bubble).
@@ -227,7 +228,7 @@ func TestTheEndOfRunIsNoFailure(t *testing.T) {
 }
 
 func TestOnChangeIsCalledByOneAtATime(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	var specs []cluster.CheckSpec
 	for i := range 20 {

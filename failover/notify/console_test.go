@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // pseudoTerminal returns the screen and the device of a new terminal.
@@ -42,7 +43,7 @@ func TestAConsoleShowsTheAlarmWithoutControlCharacters(t *testing.T) {
 	if len(trials) != 1 || trials[0].Err != nil {
 		t.Fatalf("%+v", trials)
 	}
-	_ = screen.SetReadDeadline(time.Now().Add(30 * time.Second))
+	_ = screen.SetReadDeadline(time.Now().Add(tier.Hang))
 	shown, err := bufio.NewReader(screen).ReadString(';')
 	if want := "hanode on a: crit held db: db is [2J held;"; err != nil || !strings.HasSuffix(shown, want) {
 		t.Errorf("the console shows %q (%v), want %q", shown, err, want)

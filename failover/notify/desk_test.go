@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 const sec = cluster.Instant(time.Second)
@@ -277,7 +278,7 @@ func TestAnAlertThatIsRemovedIsForgotten(t *testing.T) {
 
 // Whatever happens, once all is quiet and calls succeed, each alert has been told what is true, and nothing of what is over is kept.
 func TestInTheEndEverybodyKnowsWhatIsTrue(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		d := Desk{}
 		d.Set([]alert{on("", "page", "crit", time.Minute), on("", "mail", "warn", 0), on("db", "dba", "info", time.Hour)})
 		knows := map[string]int{} // alert and alarm: rank told last

@@ -21,6 +21,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The test binary is its own exec step.
@@ -202,7 +203,7 @@ func TestAProgramReadsTheAlarmFromStdinAndEnvironment(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("nobody was told")
 	}
 	cancel()

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/mounts"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The test binary is its own exec step.
@@ -139,7 +140,7 @@ func TestTheRecordOutlivesAStartThatCannotBeKilled(t *testing.T) {
 	start, err := launch.Start(launch.Program{Argv: []string{"/bin/sleep", "60"}, Cgroup: own})
 	b.must(err)
 	defer start.Signal(syscall.SIGKILL)
-	b.must(start.Exec(time.Minute))
+	b.must(start.Exec(tier.Hang))
 
 	l.Release("db")
 	select {
@@ -147,7 +148,7 @@ func TestTheRecordOutlivesAStartThatCannotBeKilled(t *testing.T) {
 		if !strings.Contains(err.Error(), "has not exited") {
 			t.Errorf("got %v", err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(tier.Hang):
 		t.Fatal("the cleanup counts as finished")
 	}
 	stopped, cancel := context.WithCancel(t.Context())

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -14,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // promoted notes in which epochs processes are promoted.
@@ -110,24 +112,26 @@ func (*obedient) Kill(context.Context) error { return nil }
 func (*obedient) Thaw() error { return nil }
 
 func TestAGateThatDoesNotShutKeepsTheReleaseBackUntilItsDeadline(t *testing.T) {
-	var told []decide.Shut
-	s := bare(t, new(obedient), func(e decide.Event) {
-		if e, ok := e.(decide.Shut); ok {
-			told = append(told, e)
+	synctest.Test(t, func(t *testing.T) {
+		var told []decide.Shut
+		s := bare(t, new(obedient), func(e decide.Event) {
+			if e, ok := e.(decide.Shut); ok {
+				told = append(told, e)
+			}
+		})
+		began := time.Now()
+		s.w.Now = func() cluster.Instant { return cluster.Instant(time.Since(began)) }
+		s.w.OnLoop, s.w.IsStopped = func(func()) {}, func(cluster.ServiceNo) bool { return false }
+		open := errors.New("nft: no memory")
+		const lease = 50 * time.Millisecond
+		s.endTenure(t.Context(), orderClose{epoch: 1, planned: true, gate: open, passes: cluster.Instant(lease)})
+		if len(told) != 2 || !errors.Is(told[0].Err, open) || told[1].Err != nil {
+			t.Fatalf("%+v", told)
+		}
+		if took := time.Since(began); took < lease {
+			t.Errorf("everything was said to be shut after %v, and the gate was open for %v", took, lease)
 		}
 	})
-	began := time.Now()
-	s.w.Now = func() cluster.Instant { return cluster.Instant(time.Since(began)) }
-	s.w.OnLoop, s.w.IsStopped = func(func()) {}, func(cluster.ServiceNo) bool { return false }
-	open := errors.New("nft: no memory")
-	const lease = 50 * time.Millisecond
-	s.endTenure(t.Context(), orderClose{epoch: 1, planned: true, gate: open, passes: cluster.Instant(lease)})
-	if len(told) != 2 || !errors.Is(told[0].Err, open) || told[1].Err != nil {
-		t.Fatalf("%+v", told)
-	}
-	if took := time.Since(began); took < lease {
-		t.Errorf("everything was said to be shut after %v, and the gate was open for %v", took, lease)
-	}
 }
 
 // The plan and the deed ask one table.
@@ -202,7 +206,7 @@ func TestAServiceThatWaitsForItsDataIsStoppedAtOnceAndWaitsAgainWhenThatIsGivenU
 		}
 		select {
 		case <-done:
-		case <-time.After(10 * time.Second):
+		case <-time.After(tier.Hang):
 			t.Fatal("the order stands in line for as long as the data are waited for")
 		}
 		s.carryOut(t.Context(), <-s.orders)

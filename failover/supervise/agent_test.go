@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // testAgent starts a daemon in a session of its own. A file with the name of an action replaces that action.
@@ -79,7 +80,7 @@ func TestAnAgentIsRestartedWhenItsDaemonDies(t *testing.T) {
 		t.Error(e.Reason)
 	}
 	a.event(Ready, 2)
-	if err := a.Stop(within(t, time.Minute)); err != nil {
+	if err := a.Stop(within(t, tier.Hang)); err != nil {
 		t.Fatal(err)
 	}
 	a.wantActions("probe start stop probe start stop")
@@ -95,7 +96,7 @@ func TestADaemonThatDiesDuringASuccessfulMonitorIsNoticed(t *testing.T) {
 func TestAKillRunsNoActionAndEndsEverything(t *testing.T) {
 	a := newAgentWorld(t, "persistent", 1, nil)
 	a.start(Active)
-	if err := errors.Join(a.Kill(within(t, time.Minute)), a.Stop(within(t, time.Minute))); err != nil {
+	if err := errors.Join(a.Kill(within(t, tier.Hang)), a.Stop(within(t, tier.Hang))); err != nil {
 		t.Fatal(err)
 	}
 	if lives, _ := a.group.Lives(); lives {
@@ -131,7 +132,7 @@ func TestTheExitCodeOfAStartDecidesTheRecovery(t *testing.T) {
 	} {
 		a := newAgentWorld(t, "processes", 1, nil)
 		a.replace("start", c.start)
-		err := a.Start(within(t, time.Minute), Active, 7)
+		err := a.Start(within(t, tier.Hang), Active, 7)
 		e, _ := a.event(GaveUp, 1)
 		if !strings.Contains(e.Reason, c.why) || e.Then != c.then || Then(err, "failover") != c.then || a.count(Restarting) != c.restarts {
 			t.Errorf("%s: %q, then %s, %d restarts, %v", c.start, e.Reason, e.Then, a.count(Restarting), err)
@@ -141,15 +142,15 @@ func TestTheExitCodeOfAStartDecidesTheRecovery(t *testing.T) {
 
 func TestActionsThatHangAreKilled(t *testing.T) {
 	a := newAgentWorld(t, "processes", 0, func(p *cluster.ProcessSpec, _ *Config) {
-		p.MonitorEvery, p.MonitorTimeout, p.StopTimeout = 50*time.Millisecond, 2*time.Second, 100*time.Millisecond
+		p.MonitorEvery, p.MonitorTimeout, p.StopTimeout = 50*time.Millisecond, 4*time.Second, 100*time.Millisecond
 	})
 	a.start(Active)
 	a.replace("stop", "sleep 1000")
 	a.replace("monitor", "setsid sleep 1000 & sleep 1000")
-	if e, _ := a.event(GaveUp, 1); !strings.Contains(e.Reason, "test:x monitor timed out after 2s") {
+	if e, _ := a.event(GaveUp, 1); !strings.Contains(e.Reason, "test:x monitor timed out after 4s") {
 		t.Error(e.Reason)
 	}
-	if err := a.Stop(within(t, time.Minute)); err != nil { // the kill has stopped it
+	if err := a.Stop(within(t, tier.Hang)); err != nil { // the kill has stopped it
 		t.Error(err)
 	}
 	if lives, _ := a.group.Lives(); lives {
@@ -162,12 +163,12 @@ func TestAPersistentAgentMustConfirmItsStop(t *testing.T) {
 	a.start(Active)
 	a.replace("monitor", "exit 0")
 	for range 2 {
-		if err := a.Stop(within(t, time.Minute)); !errors.Is(err, ErrNotStopped) {
+		if err := a.Stop(within(t, tier.Hang)); !errors.Is(err, ErrNotStopped) {
 			t.Fatalf("the resource is still running, but Stop returned %v", err)
 		}
 	}
 	a.replace("monitor", "")
-	if err := a.Stop(within(t, time.Minute)); err != nil {
+	if err := a.Stop(within(t, tier.Hang)); err != nil {
 		t.Error(err)
 	}
 	a.wantActions("probe start stop probe stop probe stop probe")
@@ -176,7 +177,7 @@ func TestAPersistentAgentMustConfirmItsStop(t *testing.T) {
 func TestAResourceThatRunsOutsideTheCgroupIsNotAdopted(t *testing.T) {
 	a := newAgentWorld(t, "processes", 0, nil)
 	a.replace("monitor", "exit 0")
-	if err := a.Start(within(t, time.Minute), Active, 7); err == nil || !strings.Contains(err.Error(), "already running outside") {
+	if err := a.Start(within(t, tier.Hang), Active, 7); err == nil || !strings.Contains(err.Error(), "already running outside") {
 		t.Error(err)
 	}
 	a.wantActions("probe stop probe stop")

@@ -4,7 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // podman run --cgroups=split moves itself into a cgroup below its own, and creates one more for each container.
@@ -17,10 +18,10 @@ func TestCgroupsThatAProgramCreatesAreRemovedWhenItIsKilled(t *testing.T) {
 	}
 	w.start(Active)
 	w.line("podman: moved")
-	if err := w.Freeze(within(t, 10*time.Second)); err != nil {
+	if err := w.Freeze(within(t, tier.Hang)); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Kill(within(t, 10*time.Second)); err != nil {
+	if err := w.Kill(within(t, tier.Hang)); err != nil {
 		t.Fatal(err)
 	}
 	w.event(Stopped, 1)

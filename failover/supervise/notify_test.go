@@ -5,7 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // With BARRIER=1 the sender hands over the end of a pipe and waits until it is closed, as systemd-notify does after each
@@ -25,7 +26,7 @@ s.send(b"READY=1")
 time.sleep(1000)'`)
 	spec.Ready = "notify"
 	w := newWorld(t, nil, spec)
-	if err := w.Start(within(t, 15*time.Second), Active, 1); err != nil {
+	if err := w.Start(within(t, tier.Hang), Active, 1); err != nil {
 		t.Fatal(err)
 	}
 	if got := w.line("n: barrier "); got != "n: barrier closed" {

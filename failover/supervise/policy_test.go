@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 func TestRestartDecisions(t *testing.T) {
@@ -42,7 +43,7 @@ func TestRestartDecisions(t *testing.T) {
 }
 
 func TestThereAreNeverMoreRestartsWithinTheWindowThanAllowed(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		rule := cluster.OnFailure{
 			Restarts: rapid.IntRange(0, 5).Draw(t, "restarts"),
 			Within:   time.Duration(rapid.IntRange(1, 100).Draw(t, "within")) * time.Second,

@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // allTurns takes every turn, so that whatever is to start has to wait, and returns what gives them back.
@@ -46,9 +47,10 @@ func TestAProcessWaitsForItsTurnAndCanBeStoppedMeanwhile(t *testing.T) {
 	if err := w.Stop(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-ended; err == nil || time.Since(began) > time.Second {
-		t.Errorf("the start ended after %v with %v", time.Since(began), err)
+	if err := <-ended; err == nil {
+		t.Error("the start succeeded although it was stopped")
 	}
+	tier.AtMost(t, "ending the start", time.Since(began), time.Second)
 	ended = begin()
 	if w.count(Started) != 0 {
 		t.Error("it did not wait")
@@ -138,7 +140,7 @@ func TestAProcessOfAServiceThatRunsEverywhereIsRestartedWithoutALease(t *testing
 		c.Page = pg.File()
 		c.OnFailure = cluster.OnFailure{Restarts: 5, Within: time.Minute, Backoff: time.Millisecond}
 	}, sh("exporter", forever))
-	if err := w.Start(within(t, 10*time.Second), Active, 0); err != nil {
+	if err := w.Start(within(t, tier.Hang), Active, 0); err != nil {
 		t.Fatal(err)
 	}
 	w.kill9(0)

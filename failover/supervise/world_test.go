@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The test binary is its own exec step, and a program that asks for role signals.
@@ -135,7 +136,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 
 func (w *world) start(role string) {
 	w.t.Helper()
-	if err := w.Start(within(w.t, 10*time.Second), role, 7); err != nil {
+	if err := w.Start(within(w.t, tier.Hang), role, 7); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -205,7 +206,7 @@ func (w *world) count(kind EventKind) int {
 
 func eventually[T any](t *testing.T, what string, f func() (T, bool)) T {
 	t.Helper()
-	deadline := time.Now().Add(8 * time.Second)
+	deadline := time.Now().Add(tier.Hang)
 	for {
 		v, ok := f()
 		if ok {
@@ -219,7 +220,7 @@ func eventually[T any](t *testing.T, what string, f func() (T, bool)) T {
 }
 
 func sh(name, script string) cluster.ProcessSpec {
-	return cluster.ProcessSpec{Name: name, Start: []string{"/bin/sh", "-c", script}, Ready: "started", StopTimeout: 5 * time.Second, StartTimeout: 5 * time.Second}
+	return cluster.ProcessSpec{Name: name, Start: []string{"/bin/sh", "-c", script}, Ready: "started", StopTimeout: tier.Hang, StartTimeout: tier.Hang}
 }
 
 const forever = "while :; do sleep 100 & wait $!; done"

@@ -22,6 +22,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -61,7 +62,7 @@ func serveFor(t *testing.T, b api.Backend, patience time.Duration) string {
 		}
 		os.RemoveAll(dir)
 	})
-	for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
 		if _, err := os.Stat(sock); err == nil {
 			return sock
 		}
@@ -224,7 +225,7 @@ func raw(t *testing.T, sock, request string) (*http.Response, string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(tier.Hang))
 	go func() { _, _ = io.WriteString(c, request) }()
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
@@ -327,7 +328,7 @@ func TestAReaderThatStopsReadingIsGivenUp(t *testing.T) {
 		if err == nil {
 			t.Error("the stream ended as if all was read")
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Error("the reader was not given up")
 	}
 	if _, err := client(t, sock).Status(t.Context(), api.StatusQuery{}); err != nil {
@@ -425,7 +426,7 @@ func TestASocketLeftByACrashIsReplaced(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	c := client(t, sock)
-	for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
 		if _, err := c.Version(ctx); err == nil {
 			break
 		} else if time.Now().After(deadline) {

@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/net/bpf"
 	"pgregory.net/rapid"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 var (
@@ -73,7 +75,7 @@ func TestBadAddressesAreRefused(t *testing.T) {
 }
 
 func TestNoFrameMakesClaimPanic(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		frames, _ := Announce(mac, ip)
 		b := frames[0][:rapid.IntRange(0, len(frames[0])).Draw(rt, "length")]
 		for range rapid.IntRange(0, 3).Draw(rt, "changes") {

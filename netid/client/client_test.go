@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // page stands for a node whose epoch the test sets. The lab tests the client with real daemons.
@@ -31,14 +33,14 @@ func TestAClientLeavesASiteThatWasReplacedAndNeverReturns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	conn, err := c.DialContext(ctx, "tcp", first)
 	if err != nil {
 		t.Fatal(err)
 	}
 	lyon.Store(1<<40 + 8)
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	_ = conn.SetDeadline(time.Now().Add(tier.Hang))
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, ErrMoved) {
 		t.Fatalf("the connection to the old site: %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestDestroyEndsEveryConnectionOfTheVIPsAndNoOther(t *testing.T) {
@@ -42,28 +43,28 @@ func TestDestroyEndsEveryConnectionOfTheVIPsAndNoOther(t *testing.T) {
 		return err
 	})
 	for _, p := range []struct{ client, server net.Conn }{{client4, server4}, {client6, server6}} {
-		_ = p.server.SetReadDeadline(time.Now().Add(time.Second))
+		_ = p.server.SetReadDeadline(time.Now().Add(tier.Timeout(time.Second)))
 		if _, err := p.server.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNABORTED) {
 			t.Errorf("%v: the server reads %v, want ECONNABORTED", p.server.LocalAddr(), err)
 		}
-		_ = p.client.SetReadDeadline(time.Now().Add(time.Second))
+		_ = p.client.SetReadDeadline(time.Now().Add(tier.Timeout(time.Second)))
 		if _, err := p.client.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
 			t.Errorf("%v: the client reads %v, want ECONNRESET", p.server.LocalAddr(), err)
 		}
 	}
-	_ = udp.SetReadDeadline(time.Now().Add(time.Second))
+	_ = udp.SetReadDeadline(time.Now().Add(tier.Timeout(time.Second)))
 	if _, err := udp.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNABORTED) {
 		t.Errorf("the connected UDP socket reads %v, want ECONNABORTED", err)
 	}
 	if _, err := otherClient.Write([]byte("x")); err != nil {
 		t.Error(err)
 	}
-	_ = otherServer.SetReadDeadline(time.Now().Add(time.Second))
+	_ = otherServer.SetReadDeadline(time.Now().Add(tier.Timeout(time.Second)))
 	if _, err := io.ReadFull(otherServer, make([]byte, 1)); err != nil {
 		t.Errorf("a connection to another address of the host: %v", err)
 	}
 	w.client.MustDo(func() error { // the listener has to be alive
-		again, err := net.DialTimeout("tcp", only.Addr().String(), time.Second)
+		again, err := net.DialTimeout("tcp", only.Addr().String(), tier.Hang)
 		if err == nil {
 			again.Close()
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/stall"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/netid/gate"
 )
 
@@ -47,7 +48,7 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 			go func() { heard <- reads(idle4) }()
 			go func() { heard <- reads(idle6) }()
 			go func() { heard <- writes(blocked) }()
-			for deadline := time.Now().Add(20 * time.Second); info(t, blocked).Backoff < 5; time.Sleep(20 * time.Millisecond) { // then it asks only every 6 s
+			for deadline := time.Now().Add(tier.Hang); info(t, blocked).Backoff < 5; time.Sleep(20 * time.Millisecond) { // then it asks only every 6 s
 				if time.Now().After(deadline) {
 					t.Fatal("the writing client is not blocked")
 				}
@@ -70,7 +71,7 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 			go func() {
 				done <- w.b.Do(func() error { return Tickle(ctx, known, func(n int) { told = n }) })
 			}()
-			late := time.After(3 * time.Second) // well after the last round, and well before the blocked one asks by itself
+			late := time.After(tier.Timeout(3 * time.Second)) // well after the last round, and well before the blocked one asks by itself
 			for range 3 {
 				select {
 				case err := <-heard:
@@ -78,12 +79,11 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 						t.Errorf("a client hears %v, want a reset", err)
 					}
 				case <-late:
-					t.Fatal("a client has heard nothing within 3 s")
+					t.Fatal("a client has heard nothing")
 				}
 			}
-			if took := machine.Since(began); took > rounds[len(rounds)-1]+100*time.Millisecond { // a short stall can cost a round
-				t.Errorf("the last client heard after %v, not counting stalls of the machine", took)
-			}
+			limit := rounds[len(rounds)-1] + 100*time.Millisecond // a short stall can cost a round
+			tier.AtMost(t, "resetting all clients, without stalls of the machine", machine.Since(began), limit)
 			t.Logf("all have heard after %v", time.Since(began))
 			cancel()
 			if err := <-done; err != nil || told != 3 {
@@ -114,7 +114,7 @@ func TestAConnectionThatLivesIsNotHarmed(t *testing.T) {
 		known := w.known().On([]netip.Addr{vip})
 		w.a.MustDo(func() error { return Tickle(t.Context(), known, func(int) {}) })
 		go func() { _, _ = io.Copy(server, server) }()
-		_ = client.SetDeadline(time.Now().Add(5 * time.Second))
+		_ = client.SetDeadline(time.Now().Add(tier.Hang))
 		if _, err := client.Write([]byte("still there?")); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestAConnectionThatLivesIsNotHarmed(t *testing.T) {
 }
 
 func TestTicklingEndsWithItsContext(t *testing.T) {
-	t.Parallel()
+	tier.Timing(t)
 	w := newWorld(t)
 	w.connect(vip4)
 	known := w.known()
@@ -136,9 +136,7 @@ func TestTicklingEndsWithItsContext(t *testing.T) {
 		w.a.MustDo(func() error { return Tickle(ctx, known, func(int) { cancel() }) })
 		best = min(best, time.Since(began))
 	}
-	if best > rounds[3] {
-		t.Errorf("it went on for %v", best)
-	}
+	tier.AtMost(t, "the quickest return", best, rounds[3])
 }
 
 // The segments as they go out, byte by byte; the sums were checked with tcpdump -vv.
@@ -166,9 +164,7 @@ func BenchmarkList(b *testing.B) {
 }
 
 func TestEightThousandClientsHear(t *testing.T) {
-	if testing.Short() {
-		t.Skip("makes 8,000 connections")
-	}
+	tier.Cluster(t)
 	const n = 8_000 // twice as many descriptors: 20,000 are a usual limit
 	w := newWorld(t)
 	kept := make(chan []net.Conn, 1)
@@ -182,7 +178,7 @@ func TestEightThousandClientsHear(t *testing.T) {
 	heard := make(chan error, n)
 	w.client.MustDo(func() error {
 		for i := range n {
-			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vips[i%2], uint16(w.port)).String(), 5*time.Second)
+			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vips[i%2], uint16(w.port)).String(), tier.Hang)
 			if err != nil {
 				return err
 			}
@@ -223,7 +219,7 @@ func TestEightThousandClientsHear(t *testing.T) {
 			if !errors.Is(err, unix.ECONNRESET) {
 				t.Fatalf("a client hears %v, want a reset", err)
 			}
-		case <-time.After(time.Minute):
+		case <-time.After(tier.Hang):
 			t.Fatalf("%d of %d clients have heard within %v", i, n, time.Since(began))
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"net"
 	"net/netip"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var (
@@ -63,7 +63,7 @@ func (w *world) listen(at *nstest.NS, addr string, accepted chan net.Conn) (l ne
 func (w *world) connect(vip netip.Addr) (client, server *net.TCPConn) {
 	w.t.Helper()
 	w.client.MustDo(func() error {
-		c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vip, uint16(w.port)).String(), 5*time.Second)
+		c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vip, uint16(w.port)).String(), tier.Hang)
 		if err == nil {
 			client = c.(*net.TCPConn)
 		}

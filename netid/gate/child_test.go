@@ -18,6 +18,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The daemon of these tests is the test binary itself, started again with this variable.
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	flag.Parse()
-	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
+	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue && !tier.IsTiming() {
 		_ = f.Value.Set("6") // these tests wait for deadlines and for the kernel, not for a processor
 	}
 	os.Exit(m.Run())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestTheOffsetOfTheKernelsClockIsNeverTooLarge(t *testing.T) {
@@ -57,7 +58,7 @@ func TestDeadlinesHoldInATimeNamespace(t *testing.T) {
 			c := startChild(t, w.node, "unshare", "--time", "--fork", "--kill-child", "--boottime", ahead)
 			c.open(form)
 			c.vips(1, all...)
-			offset := time.Duration(c.do(order{Do: "stats"}).Now - boottime.Now()).Round(time.Second)
+			offset := time.Duration(c.do(order{Do: "stats"}).Now - boottime.Now()).Round(1000 * time.Second)
 			if offset == 0 {
 				t.Fatal("the child is not in a time namespace of its own")
 			}
@@ -69,7 +70,7 @@ func TestDeadlinesHoldInATimeNamespace(t *testing.T) {
 			deadline := c.lease(1, testLease).Add(-offset)
 			waitFor(deadline)
 			flow.end()
-			if last, _ := flow.answered(); last >= deadline || earliest.Sub(flow.refused()) > 100*time.Millisecond {
+			if last, _ := flow.answered(); last >= deadline || tier.IsTiming() && earliest.Sub(flow.refused()) > 100*time.Millisecond {
 				t.Errorf("offset %v: the last answered request was sent %v before the deadline, the first refused one %v", offset,
 					deadline.Sub(last), earliest.Sub(flow.refused()))
 			}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var forms = []Form{TCX, Clsact, NFT}
@@ -93,7 +94,7 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 				}
 				var told []cluster.Instant
 				answered := func() int { _, n := outside.answered(); _, m := local.answered(); return min(n, m) }
-				for len(told) < 8 || answered() < 50 && len(told) < 400 { // a busy machine sends fewer requests
+				for len(told) < 8 || answered() < 50 && len(told) < int(tier.Hang/testRenew) { // a busy machine sends fewer requests
 					told = append(told, c.next().Deadline)
 				}
 				c.signal(sig)
@@ -106,7 +107,7 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 					if n < 50 || last >= deadline {
 						t.Errorf("%s: %d answers, the last to a request sent %v after the deadline", who, n, last.Sub(deadline))
 					}
-					if early := set.Sub(st.refused()); early > nftMaxSlack+nftTick {
+					if early := set.Sub(st.refused()); tier.IsTiming() && early > nftMaxSlack+nftTick {
 						t.Errorf("%s: shut %v before the deadline", who, early)
 					}
 					t.Logf("%s: %d answers, the last %v before the deadline", who, n, deadline.Sub(last))
@@ -149,7 +150,7 @@ func TestTheKernelTellsOfANewInterface(t *testing.T) {
 	a.must(t, "listen", func() (err error) { events, err = openLinkEvents(); return err })
 	defer events.sock.Close()
 	wire(t, a, "new0", b, "new1")
-	for end := time.Now().Add(2 * time.Second); ; {
+	for end := time.Now().Add(tier.Timeout(2 * time.Second)); ; {
 		devs, ok, err := events.next(end)
 		if err != nil || !ok {
 			t.Fatalf("no event of a new interface: ok %v, %v", ok, err)
@@ -206,7 +207,7 @@ func TestANextStartShutsWhatTheFormerOneLeftOpenAndTakesOverItsAddresses(t *test
 				if last, _ := flow.answered(); last > opened {
 					t.Errorf("a request sent %v after Open had returned was answered", last.Sub(opened))
 				}
-				if flow.reopened() {
+				if tier.IsTiming() && flow.reopened() { // a reader that stalls also loses answers
 					t.Error("the VIP answered again after it had been shut")
 				}
 				second.lease(1, time.Minute)

@@ -236,7 +236,7 @@ func (w world) mustAnswer(t testing.TB, want bool, when string) {
 	ways := w.ways(t)
 	results := make(chan result, len(ways))
 	for way, try := range ways {
-		go func() { results <- result{way, try() || want && retry(try)} }()
+		go func() { results <- result{way, try() || want && poll(try)} }()
 	}
 	for range ways {
 		if r := <-results; r.got != want {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // How long to wait for an answer: one that comes is there in well under a millisecond unless the machine is loaded, one
@@ -85,9 +86,9 @@ func (s space) ping(t testing.TB, to netip.Addr) bool {
 	}
 }
 
-// retry gives a busy machine more time.
-func retry(try func() bool) bool {
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
+// poll sends probes until one is answered.
+func poll(try func() bool) bool {
+	for end := time.Now().Add(tier.Hang); time.Now().Before(end); {
 		if try() {
 			return true
 		}
@@ -98,7 +99,7 @@ func retry(try func() bool) bool {
 // reaches is ping for when an answer is expected.
 func (s space) reaches(t testing.TB, to netip.Addr) bool {
 	t.Helper()
-	return retry(func() bool { return s.ping(t, to) })
+	return poll(func() bool { return s.ping(t, to) })
 }
 
 // stream pings every millisecond and keeps when each answered request was sent.
@@ -211,9 +212,9 @@ func waitFor(at cluster.Instant) {
 
 func eventually(t testing.TB, limit time.Duration, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(limit); !ok(); {
+	for end := time.Now().Add(tier.Timeout(limit)); !ok(); {
 		if time.Now().After(end) {
-			t.Fatalf("%s: not within %v", what, limit)
+			t.Fatalf("%s: not within %v", what, tier.Timeout(limit))
 		}
 		time.Sleep(2 * time.Millisecond)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/sandbox/daemons"
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // testZone is example.org at a real named, in a network namespace of its own.
@@ -34,7 +35,7 @@ func serveZone(t *testing.T, records ...string) testZone {
 	z := testZone{t, nstest.New(t), t.TempDir()}
 	z.ns.Addr("lo", "10.53.0.2/32")
 	z.start(daemons.Named(z.dir, "127.0.0.1", records...))
-	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(20 * time.Millisecond) {
 		s, err := z.record(0).openPrimary(t.Context())
 		if err == nil {
 			_, _, err = s.readZone()
@@ -150,7 +151,7 @@ func TestCachesKeepTheOldAddressForItsOwnTTL(t *testing.T) {
 
 func TestANameIsNotDoneUntilEveryServerGivesIt(t *testing.T) {
 	z := serveZone(t, "@ NS ns2", "ns2 A 10.53.0.2", "db A 10.1.0.50")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	var last State
 	var started time.Time
@@ -169,7 +170,7 @@ func TestANameIsNotDoneUntilEveryServerGivesIt(t *testing.T) {
 	z.start(daemons.Named(t.TempDir(), "10.53.0.3", "db A 10.1.0.50")) // it never transfers
 	stale := z.record(1, "10.2.0.50")
 	stale.ReadBack = []string{"10.53.0.3:53"}
-	ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel = context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	stale.Keep(ctx, func(s State) {
 		if last = s; s.Problem == nil || strings.Contains(s.Problem.What, "still returns") {

@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/net/bpf"
 	"pgregory.net/rapid"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 var (
@@ -113,7 +115,7 @@ func TestBadAddressesAreRefused(t *testing.T) {
 }
 
 func TestNoFrameMakesClaimPanic(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		f, _ := Announce(mac, ip, false)
 		b := f[:rapid.IntRange(0, len(f)).Draw(rt, "length")]
 		for range rapid.IntRange(0, 3).Draw(rt, "changes") {

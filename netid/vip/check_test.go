@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestCheckSaysWhatIsWrongWithAVIPOnThisNode(t *testing.T) {
@@ -143,9 +144,7 @@ func TestHundredsOfAddressesAreAskedForAtTheSameTime(t *testing.T) {
 	var errs []error
 	began := time.Now()
 	ns[0].MustDo(func() error { errs = Check(addrs); return nil })
-	if took := time.Since(began); took > 4*time.Second { // one after the other, in 32 lines, they would take twice that
-		t.Errorf("it took %v", took)
-	}
+	tier.AtMost(t, "the check", time.Since(began), 4*time.Second) // one after the other, in 32 lines, they would take twice that
 	if len(errs) != 2 || !strings.Contains(errs[0].Error(), "10.1.0.18/16 is in use") || !strings.Contains(errs[1].Error(), "10.1.2.200/16 is in use") {
 		t.Errorf("two of them are in use: %v", errs)
 	}

@@ -2,7 +2,6 @@ package vip
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 func TestReconcile(t *testing.T) {
@@ -67,7 +67,7 @@ func TestReconcile(t *testing.T) {
 // Whatever is there and whatever is wanted: carrying out the changes leads to a state that needs none, has every wanted
 // address once and nothing else of ours, and has every address that is not ours untouched.
 func TestReconcileReachesWhatIsWantedInOneStepAndTouchesNothingElse(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		marks := rapid.Bool().Draw(rt, "the kernel keeps marks")
 		protos := []uint8{0}
 		if marks {
@@ -178,7 +178,7 @@ func TestTheListOfVIPsSurvivesAndDamageIsNoticed(t *testing.T) {
 	whole, _ := os.ReadFile(path)
 	for i := range whole {
 		bad := slices.Clone(whole)
-		bad[i] ^= 1 << rand.IntN(8)
+		bad[i] ^= 1 << (i % 8)
 		os.WriteFile(path, bad, 0o600)
 		if got, err := readList(dir); err == nil {
 			t.Fatalf("byte %d changed: read %v without an error", i, got)
@@ -191,7 +191,7 @@ func TestTheListOfVIPsSurvivesAndDamageIsNoticed(t *testing.T) {
 }
 
 func TestTheKernelsMessagesCannotMakeUsPanic(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) { parseAddr(rapid.SliceOfN(rapid.Byte(), 0, 200).Draw(rt, "bytes")) })
+	seed.Check(t, func(rt *rapid.T) { parseAddr(rapid.SliceOfN(rapid.Byte(), 0, 200).Draw(rt, "bytes")) })
 }
 
 func TestTheSameTroubleIsToldOnceInAWhile(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // host is a node of a test: a network namespace with a Keeper.
@@ -93,7 +94,7 @@ func (h *host) start() (stop func()) {
 			if err != nil {
 				h.t.Errorf("Run: %v", err)
 			}
-		case <-time.After(time.Minute):
+		case <-time.After(tier.Hang):
 			h.t.Error("Run did not end")
 		}
 	}
@@ -145,10 +146,10 @@ func until(t testing.TB, what string, cond func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()
 	for !cond() {
-		if time.Since(began) > 5*time.Second {
-			t.Fatalf("waited 5 s in vain: %s", what)
+		if time.Since(began) > tier.Timeout(5*time.Second) {
+			t.Fatalf("timed out: %s", what)
 		}
-		time.Sleep(50 * time.Microsecond)
+		time.Sleep(500 * time.Microsecond)
 	}
 	return time.Since(began)
 }
@@ -208,14 +209,14 @@ func serve(t testing.TB, ns *nstest.NS, name string) {
 }
 
 // ask connects from a namespace and returns who answered; "" for nobody.
-func ask(ns *nstest.NS, ip string) (who string) {
+func ask(ns *nstest.NS, ip string, timeout time.Duration) (who string) {
 	_ = ns.Do(func() error {
-		c, err := net.DialTimeout("tcp", net.JoinHostPort(ip, "7"), 500*time.Millisecond)
+		c, err := net.DialTimeout("tcp", net.JoinHostPort(ip, "7"), timeout)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(500 * time.Millisecond))
+		c.SetDeadline(time.Now().Add(timeout))
 		b := make([]byte, 16)
 		n, _ := c.Read(b)
 		who = string(b[:n])

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/netid/arp"
 	"github.com/hanode/hanode/netid/ndp"
 )
@@ -54,7 +55,7 @@ func TestAVirtualMACMovesWithItsVIPAndTheNeighbourKeepsItsEntry(t *testing.T) {
 				took := to.claim()
 				until(t, "the switch learns the new port", func() bool { return learned(t, sw, v.mac) == port })
 				switched := time.Since(began)
-				if got := ask(client, v.ip); got != who {
+				if got := ask(client, v.ip, tier.Timeout(500*time.Millisecond)); got != who {
 					t.Fatalf("move %d: %q answered on the VIP, want %s", i, got, who)
 				}
 				if got := neighbour(t, client, v.ip); got != v.mac {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestAVIPMovesBetweenTwoHostsAndTheNeighbourFollowsWithinMilliseconds(t *testing.T) {
@@ -21,7 +22,7 @@ func TestAVIPMovesBetweenTwoHostsAndTheNeighbourFollowsWithinMilliseconds(t *tes
 			serve(t, ns[0], "a")
 			serve(t, ns[1], "b")
 			took := a.claim()
-			if who := ask(client, v.ip); who != "a" {
+			if who := ask(client, v.ip, tier.Timeout(500*time.Millisecond)); who != "a" {
 				t.Fatalf("%q answered on the VIP, want a", who)
 			}
 			t.Logf("first claim took %v", took)
@@ -33,13 +34,11 @@ func TestAVIPMovesBetweenTwoHostsAndTheNeighbourFollowsWithinMilliseconds(t *tes
 				from.drop()
 				claim := to.claim()
 				switched := until(t, "the neighbour's table follows", func() bool { return neighbour(t, client, v.ip) == mac })
-				if got := ask(client, v.ip); got != who {
+				if got := ask(client, v.ip, tier.Timeout(500*time.Millisecond)); got != who {
 					t.Fatalf("%q answered on the VIP, want %s", got, who)
 				}
 				t.Logf("move %d: Claim %v, neighbour %v later", i, claim, switched)
-				if switched > 200*time.Millisecond {
-					t.Errorf("the neighbour took %v to follow", switched)
-				}
+				tier.AtMost(t, "updating the neighbor's table", switched, 200*time.Millisecond)
 			}
 		})
 	}

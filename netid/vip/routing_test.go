@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // ip runs a script of ip commands in a namespace.
@@ -38,7 +39,7 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); !cond(); <-tick.C {
+	for end := time.Now().Add(tier.Hang); !cond(); <-tick.C {
 		if time.Now().After(end) {
 			t.Fatalf("timed out waiting until %s", what)
 		}
@@ -177,7 +178,7 @@ func TestAVIPUsesItsAlternateInterfaceWhileTheFirstHasNoLink(t *testing.T) {
 			answers := func(onAlternate bool) {
 				t.Helper()
 				eventually(t, "the VIP answers on the expected interface", func() bool {
-					return (h.k.OnAlternate(svc) != "") == onAlternate && ask(ns[1], v.Prefix.Addr().String()) == "a"
+					return (h.k.OnAlternate(svc) != "") == onAlternate && ask(ns[1], v.Prefix.Addr().String(), 500*time.Millisecond) == "a"
 				})
 				if _, err := h.k.Reach(svc); err != nil {
 					t.Fatal(err)

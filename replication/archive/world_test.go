@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/journal"
@@ -166,7 +167,7 @@ func (w *world) follow() (err error) {
 	for range 3 {
 		if err = nil; w.session == nil {
 			s := &session{a: w.a, feed: w.feed}
-			s.ctx, w.cancel = context.WithTimeout(w.Context(), time.Minute)
+			s.ctx, w.cancel = context.WithTimeout(w.Context(), tier.Hang)
 			w.session, err = s, s.begin()
 		}
 		if err == nil {

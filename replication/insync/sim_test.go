@@ -10,11 +10,12 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var (
 	oneSeed = flag.Uint64("seed", 0, "replay one seed of TestSimulation")
-	seeds   = flag.Int("seeds", 5000, "how many seeds TestSimulation runs")
+	seeds   = flag.Int("seeds", tier.Size(2000, 5000), "how many seeds TestSimulation runs")
 )
 
 // A simulated world: nodes with disks, processes that use the cores as stream does, connections that keep their order and break at any

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/faultfs"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -250,10 +251,7 @@ func (s *scene) find(fs *faultfs.FS) error {
 }
 
 func TestWhateverFailsThePromisesHold(t *testing.T) {
-	seeds := uint64(4)
-	if testing.Short() {
-		seeds = 1
-	}
+	seeds := tier.Size[uint64](1, 4)
 	for _, how := range []string{"power cut", "EIO, then killed", "EIO, then a power cut", "ENOSPC, then a power cut", "killed"} {
 		t.Run(how, func(t *testing.T) {
 			points, refused := 0, 0

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
@@ -128,7 +129,7 @@ func (w *anyOrder) end(n *ordered) {
 	case <-n.writes:
 		n.app.Close()
 		n.writes = nil
-	case <-time.After(10 * time.Second):
+	case <-time.After(tier.Hang):
 		w.t.Fatalf("the application of %d waits for ever\n%s", n.run.Member, strings.Join(w.story, "\n"))
 	}
 }
@@ -357,7 +358,7 @@ func (w *anyOrder) play() {
 }
 
 func TestNoOrderOfEventsLosesACheckpointOrKeepsItWaiting(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range tier.Size[uint64](2, 6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := &anyOrder{t: t, r: rand.New(rand.NewPCG(seed, 1)), acked: map[cluster.Epoch]uint64{}, begins: map[cluster.Epoch]uint64{}}
 			defer func() {

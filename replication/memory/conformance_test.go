@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/memory/store"
@@ -110,14 +111,7 @@ func TestMain(m *testing.M) {
 func (d *driver) try(format string, args ...any) (value string, status int) {
 	d.t.Helper()
 	line := fmt.Sprintf(format, args...)
-	begun := time.Now()
-	hangs := time.AfterFunc(2*time.Minute, func() { d.cmd.Process.Kill() })
-	defer func() {
-		hangs.Stop()
-		if took := time.Since(begun); took > time.Second {
-			d.t.Logf("%s took %v", line, took)
-		}
-	}()
+	defer time.AfterFunc(tier.Hang, func() { d.cmd.Process.Kill() }).Stop()
 	if _, err := fmt.Fprintln(d.in, line); err != nil {
 		d.t.Fatalf("%s: %v", line, err)
 	}
@@ -149,9 +143,14 @@ func (d *driver) refused(says, format string, args ...any) {
 }
 
 func TestEveryLibraryDoesTheSame(t *testing.T) {
-	for _, language := range []string{"go", "c", "python"} {
+	for l, language := range []string{"go", "c", "python"} {
 		for i, tracking := range []string{"auto", "kernel", "declared", "compare"} {
-			t.Run(language+"/"+tracking, func(t *testing.T) { conform(t, language, i) })
+			t.Run(language+"/"+tracking, func(t *testing.T) {
+				if i != []int{0, 3, 2}[l] { // the gate runs each language with one kind of tracking
+					tier.Cluster(t)
+				}
+				conform(t, language, i)
+			})
 		}
 	}
 }
@@ -289,7 +288,7 @@ func byItself(t *testing.T, act, hot *driver, a *member, tracking int) {
 		d.do("65536", "open rare 65536 1 0 %d", tracking)
 	}
 	most := 0
-	for try := 0; try < 20 && most < 5; try++ { // a machine that stalls shows fewer, never more
+	for try := 0; try < tier.Timed(20, 1) && most < 5; try++ { // a machine that stalls shows fewer, never more
 		changed := make(chan string)
 		go func() {
 			last, _ := act.try("change ticks 150")
@@ -311,15 +310,13 @@ func byItself(t *testing.T, act, hot *driver, a *member, tracking int) {
 		})
 		most = max(most, len(images))
 	}
-	if most < 5 {
+	if tier.IsTiming() && most < 5 {
 		t.Errorf("the standby saw at most %d images in 150 ms, one is due every 5 ms", most)
 	}
 	act.do("*", "change rare 0")
 	begun := time.Now()
-	a.Save(10 * time.Second)
-	if took := time.Since(begun); took > 5*time.Second {
-		t.Errorf("the last checkpoint before a move took %v", took)
-	}
+	a.Save(tier.Hang)
+	tier.AtMost(t, "the last checkpoint before a move", time.Since(begun), 5*time.Second)
 	within(t, "the standby has what was written before the move", func() bool { v, _ := hot.try("both rare"); return v == "1 1" })
 	for _, d := range []*driver{act, hot} {
 		d.do("", "release ticks")
@@ -558,7 +555,7 @@ func (d *goDriver) do(w []string) (v string, err error) {
 		role, e := d.app.Role()
 		return fmt.Sprintf("%d %d", role, e), nil
 	case "active":
-		c, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		c, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		_, err = d.app.WaitActive(c)
 	case "mayact":

@@ -21,6 +21,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/seed"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
@@ -31,9 +33,8 @@ import (
 // Random kills of application, server and node, with real processes and SIGKILL. After each one: no region is torn, no two regions are of different checkpoints, and nothing that
 // a checkpoint acknowledged is missing.
 var (
-	crashSeed  = flag.Uint64("crash.seed", 1, "seed of the random kills")
-	crashKills = flag.Int("crash.kills", 200, "number of random kills")
-	crashTime  = flag.Duration("crash.time", 60*time.Second, "after this time no more kills are begun, beyond the first 50; 0: no bound")
+	crashSeed  = flag.Uint64("crash.seed", 0, "seed of the random kills; 0: see HANODE_SEED")
+	crashKills = flag.Int("crash.kills", tier.Size(20, 200), "number of random kills")
 )
 
 // child is a process of the test: this binary, in another role.
@@ -124,7 +125,8 @@ type crashWorld struct {
 }
 
 func TestNoImageIsTornStaleOrMixedAfterRandomKills(t *testing.T) {
-	w := &crashWorld{t: t, rng: rand.New(rand.NewPCG(*crashSeed, 7)), active: 1}
+	seed := seed.Choose(t, *crashSeed)
+	w := &crashWorld{t: t, rng: rand.New(rand.NewPCG(seed, 7)), active: 1}
 	for i := 1; i <= 2; i++ {
 		w.dirs[i] = tmp(t)
 		w.startServer(i)
@@ -143,9 +145,7 @@ func TestNoImageIsTornStaleOrMixedAfterRandomKills(t *testing.T) {
 	w.bringUp(2)
 	w.startApp(1)
 	w.startApp(2)
-	const minKills = 50 // however slow the machine is
-	begun, kills := time.Now(), 0
-	for ; kills < *crashKills && (kills < minKills || *crashTime == 0 || time.Since(begun) < *crashTime) && !t.Failed(); kills++ {
+	for kills := range *crashKills {
 		w.progress()
 		for range w.rng.IntN(3) {
 			w.bump(1 + w.rng.IntN(2))
@@ -162,10 +162,10 @@ func TestNoImageIsTornStaleOrMixedAfterRandomKills(t *testing.T) {
 			w.killStandbyServer()
 		}
 		if t.Failed() {
-			t.Fatalf("after kill %d; to see it again: go test ./replication/memory -run RandomKills -crash.seed %d -crash.kills %d -crash.time 0", kills+1, *crashSeed, kills+1)
+			t.Fatalf("after kill %d; to see it again: go test ./replication/memory -run RandomKills -crash.seed %d -crash.kills %d", kills+1, seed, kills+1)
 		}
 	}
-	t.Logf("%d kills, %d restarts and takeovers looked at, %d checkpoints acknowledged", kills, w.checks, w.acked)
+	t.Logf("%d kills, %d restarts and takeovers looked at, %d checkpoints acknowledged", *crashKills, w.checks, w.acked)
 }
 
 func (w *crashWorld) startServer(i int) {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/examples/calls"
 )
@@ -240,7 +241,7 @@ func TestTheCallServerDropsNoCall(t *testing.T) {
 	t.Cleanup(func() { stop(); <-ended })
 	heard := func(n int) (all calls.Account) {
 		t.Helper()
-		for end := time.Now().Add(2 * time.Minute); all.Answers <= n || all.Calls != p.Calls; time.Sleep(time.Millisecond) { // as quickly as the machine is
+		for end := time.Now().Add(tier.Hang); all.Answers <= n || all.Calls != p.Calls; time.Sleep(time.Millisecond) { // as quickly as the machine is
 			if all.Add(p.Account()); len(all.Dropped)+len(all.Back) > 0 {
 				t.Fatalf("dropped %v, forgotten %v", all.Dropped, all.Back)
 			}

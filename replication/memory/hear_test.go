@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory/region"
 )
 
@@ -32,7 +33,7 @@ func TestAnApplicationIsHeardWhileItsCheckpointIsUnderWay(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(tier.Hang):
 			t.Fatal("a heartbeat is not answered while a checkpoint waits for the standby")
 		}
 		b.files.Store(1 << 40)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory/region"
 )
 
@@ -51,6 +52,7 @@ func TestRecordsKeepTheirOrderThroughTheMailboxAndTheSocket(t *testing.T) {
 }
 
 func TestNobodyPollsForAnIdleRegion(t *testing.T) {
+	tier.Timing(t)
 	_, a, _ := pair(t)
 	r := open(t, dial(t, a), "calls", region.Options{Size: 4096})
 	for i := range uint64(200) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/image"
 	"github.com/hanode/hanode/replication/memory/region"
@@ -480,7 +481,7 @@ func TestTimedCheckpointsNeverShowHalfAnUpdate(t *testing.T) {
 		}
 	}})
 	begun := time.Now()
-	for i := uint64(1); time.Since(begun) < 400*time.Millisecond || images.Load() < 5 && time.Since(begun) < 20*time.Second; i++ {
+	for i := uint64(1); images.Load() < tier.Size[int64](10, 80) && time.Since(begun) < tier.Hang; i++ {
 		r.Update(func(b []byte) {
 			for off := 0; off < len(b); off += 4096 {
 				binary.LittleEndian.PutUint64(b[off:], i)

@@ -5,7 +5,8 @@ import (
 	"os/exec"
 	"strconv"
 	"testing"
-	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // brokenOff has a checkpoint broken off at each line that the library executes, by a signal whose handler raises an exception, and by one that asks for a checkpoint itself. The one that
@@ -89,7 +90,7 @@ func TestATimedRegionInPythonWithManyOpenFiles(t *testing.T) {
 		t.Skip("no python3 on this machine")
 	}
 	_, a, _ := pair(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	if out, err := exec.CommandContext(ctx, python, "-B", "-c", manyFiles, a.sock).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
@@ -105,7 +106,7 @@ func TestACheckpointInPythonThatIsBrokenOffLosesNothing(t *testing.T) {
 		for tracking := 1; tracking <= 3; tracking++ {
 			t.Run(name+strconv.Itoa(tracking), func(t *testing.T) {
 				_, a, _ := pair(t)
-				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 				defer cancel()
 				out, err := exec.CommandContext(ctx, python, "-B", "-c", brokenOff, a.sock, name, strconv.Itoa(tracking)).CombinedOutput()
 				if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/stall"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
 	"github.com/hanode/hanode/replication/memory/wire"
@@ -45,8 +46,8 @@ func answer(t *testing.T, answered chan error, what string) {
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-	case <-time.After(10 * time.Second):
-		t.Fatalf("%s: not answered within 10 s", what)
+	case <-time.After(tier.Hang):
+		t.Fatalf("%s: not answered", what)
 	}
 }
 
@@ -127,9 +128,7 @@ func TestAnApplicationThatDoesNotLookHoldsNoCheckpointUp(t *testing.T) {
 		}
 		longest = max(longest, time.Since(begun))
 	}
-	if longest > 700*time.Millisecond {
-		t.Errorf("a checkpoint took %v", longest)
-	}
+	tier.AtMost(t, "the slowest checkpoint", longest, 700*time.Millisecond)
 	if role, _ := hot.Role(); role != region.Standby {
 		t.Errorf("the application that did not look is %v", role)
 	}
@@ -138,6 +137,7 @@ func TestAnApplicationThatDoesNotLookHoldsNoCheckpointUp(t *testing.T) {
 }
 
 func TestTheEndOfATenureDoesNotWaitForApplications(t *testing.T) {
+	tier.Timing(t)
 	_, a, _ := pair(t)
 	c := raw(t, a)
 	say(t, c, wire.AppendApp(nil, &wire.App{Kind: wire.Hello, ID: 1, Value: wire.Version}))
@@ -149,9 +149,7 @@ func TestTheEndOfATenureDoesNotWaitForApplications(t *testing.T) {
 	}
 	begun := time.Now()
 	a.Fence()
-	if took := time.Since(begun); took > 500*time.Millisecond {
-		t.Errorf("it took %v", took)
-	}
+	tier.AtMost(t, "Fence", time.Since(begun), 500*time.Millisecond)
 }
 
 func TestWhatTheLogSaysIsTakenWithoutWaitingForApplications(t *testing.T) {
@@ -165,7 +163,7 @@ func TestWhatTheLogSaysIsTakenWithoutWaitingForApplications(t *testing.T) {
 	}
 	b.end(t)
 	const n = 5000 // more answers than a socket takes that nobody reads
-	_ = c.SetWriteDeadline(time.Now().Add(time.Minute))
+	_ = c.SetWriteDeadline(time.Now().Add(tier.Hang))
 	for i := range uint64(n) {
 		if _, err := c.Write(wire.AppendApp(nil, &wire.App{Kind: wire.Append, ID: 3 + i, Region: m.Region, Body: []byte("x")})); err != nil {
 			t.Fatal(err)
@@ -178,9 +176,7 @@ func TestWhatTheLogSaysIsTakenWithoutWaitingForApplications(t *testing.T) {
 	l.inSync = cluster.SetOf(a.no)
 	l.tell(a)
 	a.GoAlone()
-	if took := machine.Since(begun); took > 50*time.Millisecond { // the time that a Fence has
-		t.Errorf("a Degrade took %v: a Fence would have waited behind it", took)
-	}
+	tier.AtMost(t, "a Degrade", machine.Since(begun), 50*time.Millisecond) // the time that a Fence has
 }
 
 // dead is a connection into which nothing can be written from some moment on, as to a host that has died.
@@ -223,9 +219,7 @@ func TestTheServerTellsOfAMemberWhoseConnectionHangs(t *testing.T) {
 	within(t, "the member is said to have stalled", func() bool {
 		begun := time.Now()
 		st := a.Status()
-		if took := time.Since(begun); took > time.Second {
-			t.Fatalf("the status took %v", took)
-		}
+		tier.AtMost(t, "the status", time.Since(begun), time.Second)
 		return len(st.Peers) == 1 && st.Peers[0].WaitingMs > 20 && st.Regions[0].Name == "calls"
 	})
 	answered := unanswered(t, h, "without the member")
@@ -275,7 +269,7 @@ func TestAPlannedMoveTakesWhatTimedRegionsHaveSinceTheirLastCheckpoint(t *testin
 			}()
 		}
 		put(r, 0, 9)
-		a.Save(10 * time.Second)
+		a.Save(tier.Hang)
 		l.lead(t, b, a)
 		if got := get(open(t, dial(t, b), "ticks", region.Options{Size: 4096}), 0); got != 9 {
 			t.Errorf("points %v: the new active has %d", points, got)
@@ -307,9 +301,7 @@ func TestAnApplicationThatReadsNoAnswersHoldsNoOtherUpForLong(t *testing.T) {
 		if err := r.Checkpoint(); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(begun); took > 5*time.Second {
-			t.Fatalf("another application's checkpoint took %v", took)
-		}
+		tier.AtMost(t, "another application's checkpoint", time.Since(begun), 5*time.Second)
 		return a.Status().Regions[0].Owner == 0
 	})
 }
@@ -352,8 +344,8 @@ func TestWhatIsHeldWhenAnotherLeadsIsAnswered(t *testing.T) {
 		if !errors.Is(err, region.ErrFenced) {
 			t.Errorf("the fenced application hears %v", err)
 		}
-	case <-time.After(10 * time.Second):
-		t.Error("not answered within 10 s")
+	case <-time.After(tier.Hang):
+		t.Error("not answered")
 	}
 }
 

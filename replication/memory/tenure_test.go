@@ -17,16 +17,19 @@ func TestACheckpointAtABumpIsTaken(t *testing.T) {
 	r := open(t, app, "calls", region.Options{Size: 1 << 20})
 	for i := range 4 {
 		l.epoch++
+		told := make(chan struct{})
+		tell := func() { l.tell(a, b); close(told) }
 		if i%2 == 0 {
-			l.tell(a, b)
+			tell()
 		} else {
 			a.page.Set(l.epoch, 1<<62, page.Active)
-			time.AfterFunc(5*time.Millisecond, func() { l.tell(a, b) })
+			time.AfterFunc(5*time.Millisecond, tell)
 		}
 		put(r, 0, uint64(i+1))
 		if err := r.Checkpoint(); err != nil {
 			t.Errorf("epoch %d: %v", l.epoch, err)
 		}
+		<-told
 		a.page.Set(l.epoch, 1<<62, page.Active)
 	}
 }

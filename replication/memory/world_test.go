@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
@@ -90,7 +91,7 @@ func (m *member) end(t testing.TB) {
 			t.Error(err)
 		}
 		m.done <- nil
-	case <-time.After(10 * time.Second):
+	case <-time.After(tier.Hang):
 		t.Error("the server does not end")
 	}
 	m.page.Close()
@@ -199,9 +200,9 @@ func (l *log) inSyncNow(t testing.TB, a, b *member) {
 
 func within(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within 20 s: %s", what)
+			t.Fatalf("timed out: %s", what)
 		}
 	}
 }
@@ -232,7 +233,7 @@ func put(r *region.Region, off int, v uint64) {
 func get(r *region.Region, off int) uint64 { return binary.LittleEndian.Uint64(r.Bytes()[off:]) }
 
 func ctx(t testing.TB) context.Context {
-	c, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	c, cancel := context.WithTimeout(context.Background(), tier.Hang)
 	t.Cleanup(cancel)
 	return c
 }

@@ -12,12 +12,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/tree"
 )
 
 var (
-	seeds = flag.Int("seeds", 40, "how many random histories")
+	seeds = flag.Int("seeds", tier.Size(15, 40), "how many random histories")
 	seed  = flag.Uint64("seed", 0, "one random history only")
 )
 
@@ -394,7 +395,8 @@ func (h *history) compare() error {
 func TestWhateverTheSourceDoesMeanwhileTheFollowerBecomesEqual(t *testing.T) {
 	disk := scratch(t)
 	rounds, byID := 0, int64(0)
-	for s := range uint64(*seeds) {
+	// Whether an inode moves past the walk also depends on the scheduler, so the test continues until one has.
+	for s := uint64(0); s < uint64(*seeds) || s < 1000 && (byID == 0 || rounds == 0); s++ {
 		if *seed != 0 && s != *seed && s > 0 {
 			continue
 		}

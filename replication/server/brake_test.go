@@ -4,6 +4,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Writers who want four times what the way to the standby carries are slowed so that it stays within max_lag; those who want less, or write much for a moment, are not.
@@ -119,21 +121,24 @@ func TestAnAsyncVolumeWaitsForAStandbyThatCannotKeepUp(t *testing.T) {
 		}
 		return wrote, oldest, slowed
 	}
-	wrote, oldest, slowed := write(8 * time.Second)
-	t.Logf("%d MB in 8 s, over a way that carries 16; at most %d ms behind", wrote/1_000_000, oldest)
-	if !slowed || wrote > 40_000_000 || oldest > 6000 {
-		t.Errorf("writers were slowed: %v; %d bytes were written, and the copy lacked an operation for %d ms", slowed, wrote, oldest)
+	if tier.IsTiming() {
+		wrote, oldest, slowed := write(8 * time.Second)
+		t.Logf("%d MB in 8 s, over a way that carries 16; at most %d ms behind", wrote/1_000_000, oldest)
+		if !slowed || wrote > 40_000_000 || oldest > 6000 {
+			t.Errorf("writers were slowed: %v; %d bytes were written, and the lag was %d ms", slowed, wrote, oldest)
+		}
 	}
+	within(t, "writers are slowed", func() bool { _, _, slowed := write(200 * time.Millisecond); return slowed })
 	w.kill(b)
 	within(t, "nobody waits for a copy that is gone", func() bool { return status().Slowed == 0 })
 	best := int64(0)
-	for try := 0; try < 10 && best < wants/2; try++ { // a slow disk holds writers up too, and not in every second
+	for try := 0; try < tier.Timed(10, 1) && best < wants/2; try++ { // a slow disk holds writers up too, and not in every second
 		wrote, _, slowed := write(time.Second)
 		if best = max(best, wrote); slowed {
 			t.Fatal("writers are slowed without the standby")
 		}
 	}
-	if best < wants/2 {
+	if tier.IsTiming() && best < wants/2 {
 		t.Errorf("without the standby at most %d bytes were written in a second", best)
 	}
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"bytes"
-	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -13,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 var bulkScale = flag.Int("bulk-scale", 0, "divides the sizes of the bulk path in the crash tests; at 4096, nearly every write is detached")
@@ -106,7 +107,7 @@ func (s *streamer) require(t *testing.T, n *crashNode, blocks int) {
 
 // Both servers are killed, or lose power, while a program streams. Each replica must have what was promised before it has seen the other one.
 func TestStreamsSurviveKillsAndPowerCuts(t *testing.T) {
-	seed := cmp.Or(*crashSeed, 1)
+	seed := seed.Choose(t, *crashSeed)
 	for _, mode := range []string{"sync", "sync-on-fsync"} {
 		t.Run(mode, func(t *testing.T) {
 			w := newCrashWorld(t, seed, mode)

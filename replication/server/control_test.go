@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // twin is a data path without data: it remembers what it was told.
@@ -168,16 +169,16 @@ func authority(t *testing.T) *pki.Authority {
 }
 
 func soon(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 func within(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("not within 10 s: " + what)
+			t.Fatal("timed out: " + what)
 		}
 	}
 }
@@ -289,7 +290,7 @@ func TestACopyThatDoesNotAnswerIsToldFromOneThatRefusesOrIsAway(t *testing.T) {
 		if err := k.s.Give(Conn{ID: 1, Peer: 2}, d); err != nil {
 			t.Fatal(err)
 		}
-		acc.SetReadDeadline(time.Now().Add(time.Minute))
+		acc.SetReadDeadline(time.Now().Add(tier.Hang))
 		if _, err := acc.Read(make([]byte, 1)); err != nil { // the silence counts from the handshake's first word on
 			t.Fatal(err)
 		}

@@ -26,14 +26,16 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/seed"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/recorder"
 )
 
 var (
-	kills     = flag.Int("kills", 8, "how many times TestCrashThroughTheMount kills something, in each mode a part")
-	crashSeed = flag.Uint64("crash-seed", 0, "seed of TestCrashThroughTheMount; 0: a new one")
-	crashTime = flag.Duration("crash-time", 0, "end TestCrashThroughTheMount after this long, whatever is left; 0: never")
+	kills     = flag.Int("kills", tier.Size(4, 8), "how many times TestCrashThroughTheMount kills something, in each mode a part")
+	crashSeed = flag.Uint64("crash-seed", 0, "seed of the crash tests; 0: see HANODE_SEED")
 )
 
 func TestMain(m *testing.M) {
@@ -59,6 +61,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	nstest.PrivateMounts()
 	os.Exit(m.Run())
 }
 
@@ -102,21 +105,22 @@ func (t *tail) String() string {
 type crashWorld struct {
 	bulkScale int
 
-	t     *testing.T
-	r     *rand.Rand
-	mode  string
-	ca    string
-	board *board
-	path  string                    // of the board
-	way   int64                     // bytes/s that a connection carries; 0: what it can
-	lag   time.Duration             // max_lag
-	idle  bool                      // no clients
-	terms func(*cluster.VolumeSpec) // further keys of the volume; may be nil
-	more  func(*crashNode, *Start)  // what else a volume server is started with; may be nil
-	wait  time.Duration
-	led   Led // the last promotion
-	nodes [3]*crashNode
-	signs *pki.Authority
+	t        *testing.T
+	r        *rand.Rand
+	mode     string
+	ca       string
+	board    *board
+	path     string                    // of the board
+	way      int64                     // bytes/s that a connection carries; 0: what it can
+	lag      time.Duration             // max_lag
+	idle     bool                      // no clients
+	terms    func(*cluster.VolumeSpec) // further keys of the volume; may be nil
+	more     func(*crashNode, *Start)  // what else a volume server is started with; may be nil
+	wait     time.Duration
+	diskHung time.Duration // Facts.DiskHung
+	led      Led           // the last promotion
+	nodes    [3]*crashNode
+	signs    *pki.Authority
 
 	mu     sync.Mutex
 	moved  chan struct{} // closed and replaced at each change
@@ -144,7 +148,7 @@ func (w *crashWorld) changed() {
 
 func (w *crashWorld) await(what string, ok func() bool) {
 	w.t.Helper()
-	late := time.After(max(w.wait, time.Minute))
+	late := time.After(max(w.wait, tier.Hang))
 	tick := time.NewTicker(2 * time.Millisecond) // the board tells nobody
 	defer tick.Stop()
 	for {
@@ -182,6 +186,7 @@ func (w *crashWorld) facts() cluster.Facts {
 		f.Peers = append(f.Peers, cluster.Peer{Run: cluster.Run{Member: n.no, Inc: 1}, ID: n.id, Name: n.name})
 	}
 	f.Rewind, f.Forced = w.rewind.Pending(), w.svc.Forced
+	f.DiskHung = w.diskHung
 	w.site.addFacts(&f)
 	return f
 }
@@ -357,7 +362,7 @@ func (w *crashWorld) employ(n *crashNode) {
 func (w *crashWorld) dismiss() {
 	set(&w.board.Stop, 1)
 	for _, c := range w.clients {
-		timer := time.AfterFunc(20*time.Second, func() {
+		timer := time.AfterFunc(tier.Hang, func() {
 			w.mu.Lock()
 			w.failed = append(w.failed, "a client hangs on a mount whose server is gone")
 			w.mu.Unlock()
@@ -424,6 +429,7 @@ func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
 	}
 	ca := authority(t)
 	w := &crashWorld{t: t, r: rand.New(rand.NewPCG(seed, 5)), mode: mode, ca: ca.ClusterID, signs: ca, moved: make(chan struct{}), path: filepath.Join(t.TempDir(), "board")}
+	w.diskHung = tier.Hang // other tests can stall the machine's disk
 	var err error
 	if w.board, err = openBoard(w.path); err != nil {
 		t.Fatal(err)
@@ -470,17 +476,14 @@ func mutable(dir string) {
 // Processes append, rename, punch holes, store through mappings and sync on the mount of the active, while volume servers are killed: whoever is
 // promoted has every acknowledged operation, and a tree that is a prefix of what was done.
 func TestCrashThroughTheMount(t *testing.T) {
-	seed := *crashSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	seed := seed.Choose(t, *crashSeed)
 	for i, mode := range []string{"sync", "sync-on-fsync"} {
 		n := (*kills + 3) / 4
 		if mode == "sync" {
 			n = *kills - n
 		}
 		t.Run(mode, func(t *testing.T) {
-			t.Logf("seed: go test ./replication/server -run CrashThroughTheMount/%s$ -crash-seed=%d -kills=%d -crash-time=0", mode, seed, *kills)
+			t.Logf("seed: go test ./replication/server -run CrashThroughTheMount/%s$ -crash-seed=%d -kills=%d", mode, seed, *kills)
 			crashThroughTheMount(t, seed+uint64(i), mode, n)
 		})
 	}
@@ -498,7 +501,7 @@ func (w *crashWorld) crash(n int) {
 	began, killed, total := time.Now(), map[string]int{}, 0
 	count := func(what string) { killed[what]++; total++ }
 	bumps := 0
-	for total < n && (*crashTime == 0 || time.Since(began) < *crashTime/2) {
+	for total < n {
 		w.busy()
 		for range w.r.IntN(4) {
 			bumps++

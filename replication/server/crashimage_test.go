@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/mounts"
+	"github.com/hanode/hanode/internal/test/seed"
 	"github.com/hanode/hanode/replication/image"
 )
 
@@ -190,10 +190,7 @@ func newImageWorld(t *testing.T, seed uint64, prepare ...func(*crashWorld)) *cra
 // The faults are those of TestCrashThroughTheMount. They begin while the image is being created.
 func TestCrashThroughTheMountWithAnImage(t *testing.T) {
 	t.Parallel()
-	seed := *crashSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	seed := seed.Choose(t, *crashSeed)
 	t.Logf("seed: go test ./replication/server -run CrashThroughTheMountWithAnImage -crash-seed=%d -kills=%d", seed, *kills)
 	w := newImageWorld(t, seed)
 	var left []string
@@ -203,7 +200,7 @@ func TestCrashThroughTheMountWithAnImage(t *testing.T) {
 		left = append(left, filepath.Ext(strings.Join(names, "")))
 	}
 	t.Logf("interrupted first promotions left %q", left)
-	w.crash(max(*kills-6, 1)) // make test has little time: two by default
+	w.crash(max(*kills-6, 1))
 	w.noLoopIsLeft()
 }
 

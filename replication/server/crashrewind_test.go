@@ -19,13 +19,15 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/seed"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
 )
 
-var rewindKills = flag.Int("rewind-kills", 0, "how many rewinds TestInterruptedRewinds interrupts; 0: one in each mode, from a fixed seed")
+var rewindKills = flag.Int("rewind-kills", 0, "how many rewinds TestInterruptedRewinds interrupts; 0: one in each mode")
 
 // rewindWorld is a crashWorld whose nodes have disks that can lose power. Only a keeps an archive.
 type rewindWorld struct {
@@ -100,7 +102,7 @@ func (r *rewindWorld) must(err error) {
 func (r *rewindWorld) eventually(what string, ok func() bool) {
 	r.t.Helper()
 	for began := time.Now(); !ok(); time.Sleep(min(10*time.Millisecond+time.Since(began)/4, 200*time.Millisecond)) {
-		if time.Since(began) > 2*time.Minute {
+		if time.Since(began) > tier.Hang {
 			r.must(fmt.Errorf("not in time: %s\na: %+v\nb: %+v", what, r.statusOf(r.a), r.statusOf(r.b)))
 		}
 	}
@@ -332,10 +334,7 @@ func (r *rewindWorld) round() {
 }
 
 func rewindSeed(t *testing.T) uint64 {
-	seed := cmp.Or(*crashSeed, 1)
-	if *crashSeed == 0 && *rewindKills > 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	seed := seed.Choose(t, *crashSeed)
 	t.Logf("to repeat: make test-crash-rewind KILLS=%d SEED=%d", *rewindKills, seed)
 	return seed
 }
@@ -344,6 +343,9 @@ func rewindSeed(t *testing.T) uint64 {
 func TestInterruptedRewinds(t *testing.T) {
 	modes := []string{"sync", "sync-on-fsync", "async"}
 	seed, worlds := rewindSeed(t), len(modes)*min(1+*rewindKills/30, 2)
+	if tier.IsGate() && *rewindKills == 0 {
+		worlds = 1
+	}
 	for i := range worlds {
 		mode := modes[i%len(modes)]
 		t.Run(mode, func(t *testing.T) {

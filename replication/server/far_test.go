@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/stream"
 )
@@ -105,7 +106,7 @@ func TestTheAgeOfACopyOutlivesARestart(t *testing.T) {
 		t.Error("known by a clock that was set back")
 	}
 	note("another", time.Duration(now)+time.Minute)
-	if age := -time.Duration(s.keptAge()); age < 30*time.Second || age > 61*time.Second {
+	if age := -time.Duration(s.keptAge()); age < 30*time.Second || age > time.Minute+tier.Timeout(time.Second) {
 		t.Errorf("after a reboot: %v old", age)
 	}
 }

@@ -2,13 +2,15 @@ package server
 
 import (
 	"context"
-	"math/rand"
+	"math/rand/v2"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Reads past the kernel's cache come in every size: the buffers of all sizes would take a GiB together.
@@ -24,12 +26,13 @@ func TestReadsOfEverySizeDoNotFillTheMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	var all sync.WaitGroup
-	for range 8 {
+	for reader := range uint64(8) {
+		random := rand.New(rand.NewPCG(1, reader))
 		all.Go(func() {
 			b := make([]byte, 1<<20)
 			for range 300 {
-				n := 1 + rand.Intn(len(b))
-				if _, err := f.ReadAt(b[:n], rand.Int63n(size-int64(n))); err != nil {
+				n := 1 + random.IntN(len(b))
+				if _, err := f.ReadAt(b[:n], random.Int64N(size-int64(n))); err != nil {
 					t.Error(err)
 					return
 				}
@@ -51,7 +54,7 @@ func TestTheBoundOfTheHeapFollowsWhatIsInUse(t *testing.T) {
 	go func() { defer close(ended); boundHeap(ctx, least, time.Millisecond) }()
 	defer func() { stop(); <-ended; debug.SetMemoryLimit(before) }()
 	used := make([]byte, 2*least)
-	for end := time.Now().Add(20 * time.Second); debug.SetMemoryLimit(-1) < 4*least; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); debug.SetMemoryLimit(-1) < 4*least; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("with %d MiB in use the limit is %d MiB", len(used)>>20, debug.SetMemoryLimit(-1)>>20)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/resync"
 )
@@ -78,7 +79,7 @@ func (w *crashWorld) awaitFailure(n *crashNode, text string) {
 	w.t.Helper()
 	select {
 	case <-n.srv.Done():
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		w.t.Fatalf("the server of %s continues:\n%s", n.name, &n.log)
 	}
 	w.kill(n)

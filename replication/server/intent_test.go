@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/test/faultfs"
+	"github.com/hanode/hanode/internal/test/seed"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
@@ -325,7 +325,7 @@ func (g *powerRig) survive(f powerFailure) (small bool) {
 
 // After each kind of power failure the replicas are equal, and have all synced data. Only a replica in doubt compares all content.
 func TestResyncAfterAPowerFailure(t *testing.T) {
-	g := newTableRig(t, newCrashWorld(t, cmp.Or(*crashSeed, 1), "sync-on-fsync"))
+	g := newTableRig(t, newCrashWorld(t, seed.Choose(t, *crashSeed), "sync-on-fsync"))
 	failures, small := powerFailures, 0
 	if *powerCuts == 0 {
 		failures = failures[:3]
@@ -344,7 +344,7 @@ func TestRandomPowerCuts(t *testing.T) {
 	if *powerCuts == 0 {
 		t.Skip("run by make test-crash-power")
 	}
-	seed := cmp.Or(*crashSeed, uint64(time.Now().UnixNano()))
+	seed := seed.Choose(t, *crashSeed)
 	for _, mode := range []string{"sync", "sync-on-fsync"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Logf("seed: make test-crash-power KILLS=%d SEED=%d", *powerCuts, seed)
@@ -366,7 +366,7 @@ func TestFailbackAfterAPowerFailure(t *testing.T) {
 	if *powerCuts == 0 {
 		t.Skip("run by make test-crash-power")
 	}
-	paris, lyon, line := newSites(t, cmp.Or(*crashSeed, 1))
+	paris, lyon, line := newSites(t, seed.Choose(t, *crashSeed))
 	lyon.idle = true
 	g := newTableRig(t, paris)
 	a, b, c := paris.nodes[1], paris.nodes[2], lyon.nodes[1]

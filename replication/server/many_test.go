@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // manyFiles is how many files the tests here make; HANODE_FILES=1000000 measures a million.
@@ -72,6 +74,7 @@ func (p *pairOf) turn(files int) {
 
 // A promotion looks at no file: with very many it takes no longer than with ten.
 func TestAPromotionDoesNotDependOnTheNumberOfFiles(t *testing.T) {
+	tier.Timing(t)
 	n := manyFiles(6000)
 	var few, many pairOf
 	for _, p := range []*pairOf{&few, &many} {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // umount -a, a clean-up script, a unit that stops a mount: the volume is there again before anybody has to know.
@@ -49,7 +51,7 @@ func TestAVolumeServerWhosePathLeadsElsewhereEnds(t *testing.T) {
 	defer unix.Unmount(b.base+"/mnt", unix.MNT_DETACH)
 	select {
 	case <-b.srv.Done():
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatalf("it goes on, and nobody reaches its volume:\n%s", &b.log)
 	}
 	within(t, "it has said why", func() bool { return strings.Contains(b.log.String(), "another is mounted there instead; unmount it") })
@@ -63,7 +65,7 @@ func TestAnIdleServerNoticesThatItsFileSystemHasFailed(t *testing.T) {
 	}
 	select {
 	case <-g.standby.srv.Done():
-	case <-time.After(30 * time.Second):
+	case <-time.After(tier.Hang):
 		t.Fatalf("the standby keeps running:\n%s", &g.standby.log)
 	}
 	within(t, "the active node reports its disk", func() bool {

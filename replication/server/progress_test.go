@@ -62,6 +62,7 @@ func TestAnOversizedAnswerIsAnErrorAndNotATimeout(t *testing.T) {
 }
 
 func TestAStartEndsOnlyIfTheProcessDoesNotWork(t *testing.T) {
+	t.Parallel()
 	opening := func(script string, limit time.Duration) (context.Context, *atomic.Uint64) {
 		cmd := exec.Command("sh", "-c", script)
 		if err := cmd.Start(); err != nil {

@@ -17,11 +17,13 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/faultfs"
+	"github.com/hanode/hanode/internal/test/seed"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
-var repairLosses = flag.Int("repair-losses", 2, "how often TestTheSourceIsLostDuringARepair loses the source, for a resync and for an undo each")
+var repairLosses = flag.Int("repair-losses", tier.Size(1, 2), "how often TestTheSourceIsLostDuringARepair loses the source, for a resync and for an undo each")
 
 // script changes a volume one system call at a time, and remembers every state that it went through.
 type script struct {
@@ -282,7 +284,7 @@ func (g *repairRig) failOver(interrupt bool) (rolledBack bool) {
 // The source is lost at a random moment of a resync or an undo. Before that the connection breaks
 // and the replica crashes, and it may crash again during its promotion.
 func TestTheSourceIsLostDuringARepair(t *testing.T) {
-	first := cmp.Or(*crashSeed, 1)
+	first := seed.Choose(t, *crashSeed)
 	for _, kind := range []string{"resync", "undo"} {
 		runs, rollbacks := 0, 0
 		for seed := first; seed < first+uint64(*repairLosses); seed++ {

@@ -38,6 +38,7 @@ func withoutSpace(t *testing.T) (g *repairRig, old string, free func()) {
 	g.serving.spread()
 	g.serving.mu.Unlock()
 	g.serving.scribble(g.source, "table", 0, 16<<20)
+	g.orderResync() // streamed, the table could fill journal segments, whose space the next resync would free
 	g.line.down.Store(false)
 	g.awaitCaughtUp()
 	g.line.down.Store(true)
@@ -55,6 +56,7 @@ func withoutSpace(t *testing.T) (g *repairRig, old string, free func()) {
 
 func TestARepairWithoutSpace(t *testing.T) {
 	t.Run("stays promotable on a full disk", func(t *testing.T) {
+		t.Parallel()
 		g, old, free := withoutSpace(t)
 		g.serving.kill(g.source)
 		within(t, "the replica is disconnected", func() bool { return g.status().Own.State == "standby" })
@@ -66,11 +68,13 @@ func TestARepairWithoutSpace(t *testing.T) {
 		}
 	})
 	t.Run("continues when there is space", func(t *testing.T) {
+		t.Parallel()
 		g, _, free := withoutSpace(t)
 		free()
 		g.awaitCaughtUp()
 	})
 	t.Run("continues unpreserved when it is allowed to", func(t *testing.T) {
+		t.Parallel()
 		g, _, _ := withoutSpace(t)
 		_, err := g.replica.srv.Order(t.Context(), Order{What: OrderAllowUnpreserved})
 		noErr(t, err)

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/faultfs"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 var lostOperations = []struct{ name, synced, unsynced, check string }{
@@ -167,7 +167,7 @@ func namesBelow(t *testing.T, dir string) string {
 
 // The backing file system commits at a random point. The volume must have had the recovered names at or after its last sync.
 func TestNamesAfterAPowerFailureAreFromOneInstant(t *testing.T) {
-	g := newPowerRig(t, newCrashWorld(t, cmp.Or(*crashSeed, 1), "sync-on-fsync"), 512<<20)
+	g := newPowerRig(t, newCrashWorld(t, seed.Choose(t, *crashSeed), "sync-on-fsync"), 512<<20)
 	g.writeBack = 0
 	for round := range max(3, *powerCuts/2) {
 		dir := g.active.base + "/mnt/misc"

@@ -26,11 +26,12 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/sandbox/sim"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/server"
 )
 
 var (
-	seamSeeds  = flag.Int("seam-seeds", 20, "how many seeds TestDecidingAndDataTogether runs")
+	seamSeeds  = flag.Int("seam-seeds", tier.Size(8, 20), "how many seeds TestDecidingAndDataTogether runs")
 	seamFirst  = flag.Bool("seam-stop", false, "stop at the first violation")
 	seamIgnore = flag.String("seam-ignore", "", "a kind of violation to ignore, to see what else a planted bug leads to")
 	seamSeed   = flag.Uint64("seam-seed", 0, "run this seed only")

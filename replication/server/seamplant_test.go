@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/internal/test/mutation"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // These two bugs compare epochs where they should ask for the tenure, and so take a Bump for its end. Only the
 // core and the data path together show them. "make test-mutations" plants the other bugs too.
 func TestFaultsBetweenDecidingAndDataAreFound(t *testing.T) {
+	tier.Cluster(t) // it builds this package twice
 	mayMount(t)
 	all, err := mutation.All("../..")
 	if err != nil {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/seed"
 	"github.com/hanode/hanode/replication/resync"
 )
 
@@ -104,7 +104,7 @@ func TestFailbackSendsWhatWasWritten(t *testing.T) {
 // The service moves between two sites, by plan and by the death of a site, while clients work and
 // returning servers are killed. A planned move loses nothing, and all four copies become equal.
 func TestCrashThroughTheMountAtTwoSites(t *testing.T) {
-	seed := cmp.Or(*crashSeed, uint64(time.Now().UnixNano()))
+	seed := seed.Choose(t, *crashSeed)
 	t.Logf("seed: go test ./replication/server -run AtTwoSites -crash-seed=%d -kills=%d", seed, *kills)
 	here, there, line := newSites(t, seed)
 	r, active := rand.New(rand.NewPCG(seed, 9)), here.nodes[1]

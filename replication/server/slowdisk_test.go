@@ -105,6 +105,7 @@ func TestCuttingOffALargeFileIsNoHangingDiskAtFirst(t *testing.T) {
 	w := newCrashWorld(t, 1, "sync")
 	a, second := w.nodes[1], t.TempDir()
 	w.kill(a, w.nodes[2])
+	w.diskHung = 0 // the default
 	w.idle, w.more = true, func(_ *crashNode, s *Start) {
 		first := &s.Volumes[0]
 		first.Backing += "-new"

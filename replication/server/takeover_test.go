@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // pair of volume servers without clients.
@@ -254,7 +255,7 @@ func TestVolumesAreDrainedWhileManyWriteToOneFile(t *testing.T) {
 	for round := range 5 {
 		from := wrote.Load()
 		within(t, "all write", func() bool { return wrote.Load() > from+100 })
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(5*time.Second))
 		err := a.srv.Drain(ctx)
 		cancel()
 		if err != nil {

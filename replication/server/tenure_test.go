@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory/region"
 )
 
@@ -195,7 +196,7 @@ func TestACopyThatLeadsNothingIsDrainedAtOnce(t *testing.T) {
 	if err == nil || !led.Spent {
 		t.Errorf("a second process leads in the same tenure, or does not say that it needs another one: %+v, %v", led, err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(5*time.Second))
 	defer cancel()
 	if err := a.srv.Drain(ctx); err != nil {
 		t.Error(err)
@@ -231,7 +232,7 @@ func TestSilentConnectionsKeepNoMemberOut(t *testing.T) {
 	give(a.s, Conn{ID: 42, Peer: 2}, d)
 	select {
 	case <-b.twin.peers:
-	case <-time.After(handshakeTimeout / 2):
+	case <-time.After(tier.Timeout(handshakeTimeout / 2)):
 		t.Error("the other node's connection finds no place")
 	}
 }

@@ -42,6 +42,7 @@ func (t *memTree) fits(most int) error {
 }
 
 func TestACopyWithoutRoomFollowsAgainWhenTheActiveHasDeletedWhatDidNotFit(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 2)
 	b := g.nodes[1]
 	b.stop()
@@ -52,6 +53,7 @@ func TestACopyWithoutRoomFollowsAgainWhenTheActiveHasDeletedWhatDidNotFit(t *tes
 	a := g.lead(1)
 	g.awaitInSync(1, 2)
 	before := small.tries.Load()
+	began := time.Now()
 	if err := g.nodes[0].write(1, 7, 0, strings.Repeat("x", 2000)); err != nil {
 		t.Fatal(err)
 	}
@@ -63,8 +65,8 @@ func TestACopyWithoutRoomFollowsAgainWhenTheActiveHasDeletedWhatDidNotFit(t *tes
 		t.Fatal("a copy that lacks something is in sync")
 	}
 	time.Sleep(time.Second)
-	if n := small.tries.Load() - before; n > 2 {
-		t.Errorf("%d comparisons within a second", n)
+	if n, took := small.tries.Load()-before, time.Since(began); float64(n) > 1+took.Seconds() {
+		t.Errorf("%d comparisons in %v", n, took)
 	}
 	op := replication.Op{Kind: replication.Forget, ID: 7}
 	seq, err := a.Log(1).Submit(&op)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 )
@@ -48,6 +49,7 @@ func (g *group) writeMany(ops int) {
 }
 
 func TestAPromotionDoesNotWaitLongForWhatASlowStandbyHasNotApplied(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []insync.Mode{insync.Sync, insync.SyncOnFsync} {
 		g := newGroup(t, 2, mode)
 		g.lead(1)
@@ -71,6 +73,7 @@ func TestAPromotionDoesNotWaitLongForWhatASlowStandbyHasNotApplied(t *testing.T)
 }
 
 func TestACopyIsNotInSyncBeforeItsFilesAreNear(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 2)
 	g.lead(1)
 	g.awaitInSync(1, 2)
@@ -87,6 +90,7 @@ func TestACopyIsNotInSyncBeforeItsFilesAreNear(t *testing.T) {
 
 // A promotion comes while the standby accepts nothing.
 func TestWhatIsHeldBackDoesNotHoldAPromotionUp(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 2)
 	g.lead(1)
 	g.awaitInSync(1, 2)
@@ -116,20 +120,20 @@ func TestAStandbyAnswersInTheModeOfItsSource(t *testing.T) {
 	n.start()
 	eventually(t, "it follows", func() bool { return n.s.Status().Source == 1 && g.nodes[0].write(1, 10, 0, "x") == nil })
 	g.sameTrees(1, 2)
-	n.slowDown(5 * time.Second)
+	n.tree.mu.Lock() // the standby applies nothing
+	defer n.tree.mu.Unlock()
 	began := time.Now()
 	for range 8 { // each would wait for a beat, if not for the applier
 		if err := g.nodes[0].write(1, 10, 0, "y"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("8 writes took %v: the standby has answered when it had applied them, or with its next beat", took)
-	}
+	tier.AtMost(t, "writing 8 times", time.Since(began), 4*time.Second)
 }
 
 // Where nobody waits for it, a slow standby is held to what its journal takes. One that journalled on found it full, and ended as if its disk had failed.
 func TestASlowStandbyThatNobodyWaitsForDoesNotFillItsJournal(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 2, insync.Async)
 	g.lead(1)
 	n := g.nodes[1]

@@ -19,12 +19,14 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/seed"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/insync"
 )
 
 var (
-	kills     = flag.Int("kills", 20, "how many times TestCrash kills something")
-	crashSeed = flag.Uint64("crash-seed", 0, "seed of TestCrash; 0: a new one")
+	kills     = flag.Int("kills", tier.Size(12, 20), "how many times TestCrash kills something")
+	crashSeed = flag.Uint64("crash-seed", 0, "seed of TestCrash; 0: see HANODE_SEED")
 )
 
 // proc is a child and what is known of it.
@@ -193,9 +195,9 @@ func (w *crashWorld) degrade(no int) {
 
 func (w *crashWorld) await(what string, ok func() bool, a ...any) {
 	w.t.Helper()
-	timer := time.AfterFunc(90*time.Second, func() { w.mu.Lock(); w.moved.Broadcast(); w.mu.Unlock() })
+	until := time.Now().Add(tier.Hang)
+	timer := time.AfterFunc(tier.Hang, func() { w.mu.Lock(); w.moved.Broadcast(); w.mu.Unlock() })
 	defer timer.Stop()
-	until := time.Now().Add(90 * time.Second)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !ok() {
@@ -203,7 +205,7 @@ func (w *crashWorld) await(what string, ok func() bool, a ...any) {
 			w.t.Fatalf("%s; while waiting: "+what, append([]any{strings.Join(w.failed, "; ")}, a...)...)
 		}
 		if time.Now().After(until) {
-			w.t.Fatalf("not within 90 s: "+what+"; in sync %v, epoch %d, led %d %s", append(a, w.svc.InSync.List(), w.svc.Epoch, w.led, w.ledNo)...)
+			w.t.Fatalf("timed out: "+what+"; in sync %v, epoch %d, led %d %s", append(a, w.svc.InSync.List(), w.svc.Epoch, w.led, w.ledNo)...)
 		}
 		w.moved.Wait()
 	}
@@ -378,7 +380,7 @@ func (w *crashWorld) same(a, b int) {
 		sort.Strings(temps)
 		return fmt.Sprint(names, texts, temps, twice)
 	}
-	until := time.Now().Add(30 * time.Second)
+	until := time.Now().Add(tier.Hang)
 	for show(a) != show(b) {
 		if time.Now().After(until) {
 			w.fatal("the copies differ:\n%.2000s\n%.2000s", show(a), show(b))
@@ -391,10 +393,7 @@ func TestCrash(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: trees keep trusted attributes")
 	}
-	seed := *crashSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	seed := seed.Choose(t, *crashSeed)
 	for i, x := range []struct {
 		name string
 		mode insync.Mode

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
@@ -143,7 +144,7 @@ func childMain(dir string) error {
 			c.s.SetFacts(o.Facts)
 		case "conn":
 			go func() {
-				if conn, err := net.DialTimeout("tcp", o.Addr, time.Second); err == nil {
+				if conn, err := net.DialTimeout("tcp", o.Addr, tier.Hang); err == nil {
 					c.s.AddConn(0, conn)
 				}
 			}()

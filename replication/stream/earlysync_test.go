@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal/disk"
@@ -134,7 +135,8 @@ func TestAWriteThatCarriesASyncDoesNotWaitForAnEarlierOne(t *testing.T) {
 	commit()
 	eventually(t, "the standby is syncing", func() bool { return d.waiting.Load() > 0 })
 	commit() // if it needs a heartbeat, the next ones wait for a whole interval
-	if took := min(commit(), commit()); took > beatEvery/2 || !g.inSync().Has(2) {
-		t.Errorf("a write took %v, and the in-sync set is %v", took, g.inSync())
+	tier.AtMost(t, "a write", min(commit(), commit()), beatEvery/2)
+	if !g.inSync().Has(2) {
+		t.Errorf("the in-sync set is %v", g.inSync())
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // beatAfterData sends a heartbeat in the same packet as each data frame.
@@ -38,7 +40,8 @@ func TestAHeartbeatDoesNotDelayAnAcknowledgment(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if took := time.Since(began); took > writes*beatEvery/2 || !g.inSync().Has(2) {
-		t.Errorf("%d writes took %v, and the in-sync set is %v", writes, took, g.inSync())
+	tier.AtMost(t, "writing", time.Since(began), writes*beatEvery/2)
+	if !g.inSync().Has(2) {
+		t.Errorf("the in-sync set is %v", g.inSync())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory/socket"
 )
 
@@ -92,9 +93,7 @@ func TestADegradeFreesAWriterThatReads(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if took := time.Since(began); took > deadConn/2 {
-		t.Errorf("they were free after %v", took)
-	}
+	tier.AtMost(t, "freeing the writers", time.Since(began), deadConn/2)
 }
 
 // A follower without which the active goes on anyway is not read by who waits: he would be let go without its word, and would end its connection.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
@@ -22,7 +23,7 @@ func (g *group) forceTo(no cluster.MemberNo) {
 	g.snapshot()
 	g.mu.Unlock()
 	g.spread()
-	ctx, cancel := context.WithTimeout(g.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(g.t.Context(), tier.Hang)
 	defer cancel()
 	if _, err := g.nodes[no-1].s.Lead(ctx, g.grant); r != lock.Accepted || err != nil {
 		g.t.Fatalf("node %d is not forced: %v, %v", no, r, err)

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/tree"
@@ -82,6 +83,7 @@ func (noTree) Apply(*replication.Op) (tree.Applied, error) { return tree.Applied
 
 // TestHowLongAnAcceptanceTakes measures with HANODE_FIGURES=1 (go test ./replication/stream -run Acceptance -v): both sides in one process, TLS over loopback.
 func TestHowLongAnAcceptanceTakes(t *testing.T) {
+	tier.Timing(t)
 	n := 300
 	if os.Getenv("HANODE_FIGURES") != "" {
 		n = 8000

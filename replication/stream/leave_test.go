@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
@@ -52,39 +53,30 @@ func TestWritersGoOnAtOnceWhenTheStandbysDiskTakesNothingMore(t *testing.T) {
 		"its journal's disk fails": {journal: unix.EIO},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fail := func() (*group, time.Duration) {
-				g := newGroup(t, 2)
-				a, b := g.nodes[0], g.nodes[1]
-				b.stop()
-				var bad atomic.Pointer[error]
-				b.disk = badDisk{err: &bad}
-				b.start()
-				g.lead(1)
-				g.awaitInSync(1, 2)
-				if c.journal != nil {
-					bad.Store(&c.journal)
-				}
-				b.tree.mu.Lock()
-				b.tree.fail = c.files
-				b.tree.mu.Unlock()
-				defer time.AfterFunc(5*time.Second, func() { g.degrade(2) }).Stop() // else the writer would wait for ever
-				longest := time.Duration(0)
-				for i := int64(0); g.inSync().Has(2); i++ {
-					began := time.Now()
-					if err := a.write(1, 5, i%4096, "x"); err != nil {
-						t.Fatal(err)
-					}
-					longest = max(longest, time.Since(began))
-				}
-				return g, longest
+			g := newGroup(t, 2)
+			a, b := g.nodes[0], g.nodes[1]
+			b.stop()
+			var bad atomic.Pointer[error]
+			b.disk = badDisk{err: &bad}
+			b.start()
+			g.lead(1)
+			g.awaitInSync(1, 2)
+			if c.journal != nil {
+				bad.Store(&c.journal)
 			}
-			g, longest := fail()
-			for try := 1; longest > time.Second; try++ { // a writer waits for the active's fsync too, which is slow at times
-				if try == 3 {
-					t.Fatalf("a writer has waited for %v, and for more than a second in each of %d tries", longest, try)
+			b.tree.mu.Lock()
+			b.tree.fail = c.files
+			b.tree.mu.Unlock()
+			defer time.AfterFunc(tier.Hang, func() { g.degrade(2) }).Stop() // else the writer would wait for ever
+			longest := time.Duration(0)
+			for i := int64(0); g.inSync().Has(2); i++ {
+				began := time.Now()
+				if err := a.write(1, 5, i%4096, "x"); err != nil {
+					t.Fatal(err)
 				}
-				g, longest = fail()
+				longest = max(longest, time.Since(began))
 			}
+			tier.AtMost(t, "the slowest write", longest, time.Second)
 			why := errors.Join(c.files, c.journal).Error()
 			g.mu.Lock()
 			defer g.mu.Unlock()

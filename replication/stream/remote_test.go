@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 )
@@ -287,9 +288,7 @@ func TestALineThatTakesNothingHoldsNoWriter(t *testing.T) {
 				}
 				worst = max(worst, time.Since(at))
 			}
-			if worst > deadConn/2 { // a writer that met the line would wait until the connection is given up
-				t.Errorf("a writer has waited for %v", worst)
-			}
+			tier.AtMost(t, "the slowest write", worst, deadConn/2) // a writer that met the line would wait until the connection is given up
 			line.stall.Store(false)
 			g.sameTrees(1, 3) // from the journal, or by a comparison
 		})
@@ -361,6 +360,7 @@ func TestAFrameMayTakeLongerThanAConnectionLivesWithoutAWord(t *testing.T) {
 
 // The same writers with and without a copy at another site, by turns, so that whatever else the machine does meets both.
 func TestWritersDoNotNoticeACopyAtAnotherSite(t *testing.T) {
+	tier.Timing(t)
 	for _, mode := range []insync.Mode{insync.Sync, insync.SyncOnFsync} {
 		g := withRemote(t, &slowLine{delay: 25 * time.Millisecond, rate: 8 << 20}, 3, mode)
 		g.pipe = tlsPair(t)

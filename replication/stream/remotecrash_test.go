@@ -3,6 +3,8 @@ package stream
 import (
 	"net"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // far is the copy at another site in the crash test; 3 is the witness.
@@ -21,7 +23,7 @@ func (l *slowLine) before(addr string) string {
 			if err != nil {
 				return
 			}
-			b, err := net.DialTimeout("tcp", addr, time.Second)
+			b, err := net.DialTimeout("tcp", addr, tier.Hang)
 			if err != nil {
 				a.Close() // that process has been killed, and the next one has another address
 				return

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 )
@@ -83,7 +84,7 @@ func TestWhatWasAcceptedWithoutAWordIsAcknowledgedSoon(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 		if _, err := g.nodes[0].s.Drain(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -91,9 +92,7 @@ func TestWhatWasAcceptedWithoutAWordIsAcknowledgedSoon(t *testing.T) {
 		g.nodes[0].s.Undrain()
 		least = min(least, time.Since(began))
 	}
-	if least > beatEvery/2 {
-		t.Errorf("it took %v at least: only the next beat brought the acknowledgement", least)
-	}
+	tier.AtMost(t, "the quickest drain", least, beatEvery/2)
 }
 
 // A piece of a resync fills the connection, to a copy that has died or over a slow line; a writer of the service comes behind it.

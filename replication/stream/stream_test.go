@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 )
@@ -279,7 +280,7 @@ func TestDrainEndsAlsoWhereNobodyWaitsForAStandby(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(10*time.Second))
 		if _, err := n.s.Drain(ctx); err != nil {
 			t.Errorf("%v: %v", mode, err)
 		}
@@ -407,6 +408,7 @@ func TestAHistoryOfVeryManyTurnsKeepsNobodyAway(t *testing.T) {
 
 // A copy that was away for more turns than are remembered has nothing in common with the others. It is made anew, and what its journal still has is set aside.
 func TestACopyThatIsOlderThanTheHistoryIsMadeAnew(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 2)
 	a, b := g.nodes[0], g.nodes[1]
 	g.lead(1)

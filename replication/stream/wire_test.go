@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 )
@@ -67,7 +68,7 @@ func evil(t *testing.T, g *group, change func(*hello)) (net.Conn, hello) {
 // readAll returns what the other side says until it closes the connection: the refusal, if there was one.
 func readAll(t *testing.T, c net.Conn) (why string, closed bool) {
 	t.Helper()
-	c.SetReadDeadline(time.Now().Add(10 * time.Second))
+	c.SetReadDeadline(time.Now().Add(tier.Timeout(10 * time.Second)))
 	var b [frameHead]byte
 	for {
 		h, err := readHead(c, &b)
@@ -249,9 +250,7 @@ func TestAStandbyThatDoesNotReadHoldsNobodyBackWhoDoesNotWaitForIt(t *testing.T)
 			t.Fatal(err)
 		}
 	}
-	if took := time.Since(began); took > deadConn-2*time.Second {
-		t.Errorf("4 MB took %v", took)
-	}
+	tier.AtMost(t, "writing 4 MB", time.Since(began), deadConn-2*time.Second)
 }
 
 func TestADegradeFreesTheWritersOfAStandbyThatDoesNotRead(t *testing.T) {
@@ -284,9 +283,7 @@ func TestADegradeFreesTheWritersOfAStandbyThatDoesNotRead(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if took := time.Since(began); took > deadConn-3*time.Second {
-		t.Errorf("they were free after %v", took)
-	}
+	tier.AtMost(t, "freeing the writers", time.Since(began), deadConn-3*time.Second)
 }
 
 // The witness is lost, then the standby dies: the active goes on alone, although its flusher hangs in the connection to the dead one.
@@ -327,9 +324,7 @@ func TestGoingAloneFreesTheWritersOfADeadStandby(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if took := time.Since(began); took > deadConn-5*time.Second {
-		t.Errorf("they were free after %v", took)
-	}
+	tier.AtMost(t, "freeing the writers", time.Since(began), deadConn-5*time.Second)
 }
 
 func TestAStandbyThatAcknowledgesWhatItWasNotSentIsDropped(t *testing.T) {

@@ -20,6 +20,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
@@ -188,7 +190,7 @@ func newGroup(t *testing.T, copies int, modes ...insync.Mode) *group {
 	g := &group{t: t, cut: map[[2]cluster.MemberNo]bool{}, conns: map[net.Conn][2]cluster.MemberNo{}, pipe: tcpPair}
 	set := cluster.SetOf(cluster.MemberNo(copies + 1))
 	for i := range copies {
-		n := &node{t: t, g: g, no: cluster.MemberNo(i + 1), dir: t.TempDir(), tree: newMemTree(), modes: modes, disk: disk.OS{}}
+		n := &node{t: t, g: g, no: cluster.MemberNo(i + 1), dir: nstest.MemoryDir(t), tree: newMemTree(), modes: modes, disk: disk.OS{}}
 		g.nodes = append(g.nodes, n)
 		set = set.With(n.no)
 		g.grp.Join(n.no, 1, cluster.BootID{1})
@@ -270,7 +272,7 @@ func (g *group) lead(no cluster.MemberNo) *Stream {
 	}
 	g.spread()
 	n := g.nodes[no-1]
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 	defer cancel()
 	if _, err := n.s.Lead(ctx, g.svc.Epoch); err != nil {
 		g.t.Fatalf("node %d does not lead: %v", no, err)
@@ -352,7 +354,7 @@ func (n *node) stop() {
 	n.cancel()
 	select {
 	case <-n.done:
-	case <-time.After(60 * time.Second):
+	case <-time.After(tier.Hang):
 		b := make([]byte, 1<<20)
 		n.t.Errorf("the stream does not end:\n%s", b[:runtime.Stack(b, true)])
 		return
@@ -426,10 +428,10 @@ func (g *group) cutBetween(a, b cluster.MemberNo, cut bool) {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(60 * time.Second)
+	deadline := time.Now().Add(tier.Hang)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
+			t.Fatalf("timed out: %s", what)
 		}
 		time.Sleep(2 * time.Millisecond)
 	}

@@ -12,10 +12,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 )
 
-var lostTails = flag.Int("lost-tails", 1500, "how many histories TestReplayOfAJournalThatLostItsEnd tries")
+var lostTails = flag.Int("lost-tails", tier.Size(300, 1500), "how many histories TestReplayOfAJournalThatLostItsEnd tries")
 
 // randomHistory prefers operations on names, so that they often use a name again.
 func (w *world) randomHistory(r *rand.Rand, length int) {

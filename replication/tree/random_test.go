@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/hanode/hanode/internal/test/seed"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -18,7 +19,7 @@ func TestLongSequencesAreRedone(t *testing.T) {
 	disk := mountTmpfs(t)
 	tr := newTree(t, filepath.Join(disk, "v"))
 	defer tr.Close()
-	rapid.Check(t, func(r *rapid.T) {
+	seed.Check(t, func(r *rapid.T) {
 		w := &world{t: r, tr: tr}
 		m := newModel()
 		next := FileID(2)

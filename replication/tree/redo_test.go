@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -245,9 +246,9 @@ func TestRedoFromAnyLaterStateGivesTheSameTree(t *testing.T) {
 		defer w.tr.Close()
 		rnd := rand.New(rand.NewPCG(*redoSeed, 7))
 		// So many of a hundred sequences of two operations, and of two thousand of three, are taken here; the seed says which.
-		part := 12
+		part := tier.Size(3, 12)
 		if strings.HasSuffix(t.Name(), "ext4") {
-			part = 5
+			part = tier.Size(1, 5)
 		}
 		if *allSequences {
 			part = 2000
@@ -280,7 +281,7 @@ func TestRedoFromAnyLaterStateGivesTheSameTree(t *testing.T) {
 					return
 				}
 				for _, op := range m.candidates(next, int64(100+depth)*1e9) {
-					if depth == 2 && rnd.IntN(2000) >= part/10+1 && !*allSequences {
+					if depth == 2 && rnd.IntN(tier.Size(8000, 2000)) >= part/10+1 && !*allSequences {
 						continue
 					}
 					c := m.clone()

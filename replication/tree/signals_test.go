@@ -5,9 +5,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The kernel ends a list of names early when a signal is pending, perhaps after "." alone, and the Go runtime sends signals to itself all the time.
@@ -34,7 +35,7 @@ func TestADirectoryIsEmptiedWhateverSignalsCome(t *testing.T) {
 	fd, err := unix.Open(disk, unix.O_RDONLY|unix.O_DIRECTORY, 0)
 	must(t, err)
 	defer unix.Close(fd)
-	for round, end := 0, time.Now().Add(time.Second/2); round < 200 || time.Now().Before(end); round++ {
+	for range tier.Size(200, 5000) {
 		must(t, os.Mkdir(dir, 0o700))
 		must(t, os.WriteFile(filepath.Join(dir, "a"), nil, 0o600))
 		if err := tr.removeAll(fd, "d"); err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/volume"
 )
 
@@ -67,7 +68,7 @@ func TestWhoWatchesTheDiskIsToldOfOperationsOnLargeFiles(t *testing.T) {
 		sh(t, m.dir, "dd if=/dev/zero of=$D/f bs=1M count=8 2>/dev/null")
 		sh(t, m.dir, "cd $D; "+script)
 		// The kernel tells of the last close after the program has ended.
-		for end := time.Now().Add(time.Minute); large.Load() < want && time.Now().Before(end); {
+		for end := time.Now().Add(tier.Hang); large.Load() < want && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
 		if got := large.Load(); got != want {

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/volume"
 )
 
@@ -28,7 +29,7 @@ func TestManyAsynchronousWritesBesideAReaderEnd(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(tier.Hang):
 		t.Error("writes and reads wait for each other")
 		m.Abort(true) // the client's requests end
 		<-done
@@ -71,7 +72,7 @@ func init() {
 		cbs := make([]iocb, crowd)
 		list := make([]*iocb, crowd)
 		events := make([]ioEvent, crowd)
-		for round, deadline := 0, time.Now().Add(400*time.Millisecond); round < 5 || time.Now().Before(deadline); round++ {
+		for range tier.Size(5, 50) {
 			for i := range cbs {
 				cbs[i] = iocb{op: 1, fd: uint32(w.Fd()), buf: uint64(uintptr(unsafe.Pointer(&buf[0]))), length: 4096, off: int64(i) * 4096}
 				list[i] = &cbs[i]

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/volume"
 	"github.com/hanode/hanode/replication/volume/voltest"
@@ -259,7 +260,7 @@ func TestAbortSparesWhoeverUsesWhatWasMountedMeanwhile(t *testing.T) {
 	if err := other.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for range 50 {
+	for range tier.Size(15, 50) {
 		m := mount(t, accept(), volume.Active)
 		if holders, err := m.Abort(true); err != nil || len(holders) > 0 {
 			t.Errorf("nobody holds anything of the volume, but %+v was found: %v", holders, err)
@@ -414,7 +415,7 @@ func soon(t *testing.T, what string, done chan error) {
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Errorf("%s has not ended", what)
 	}
 }

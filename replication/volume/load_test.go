@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/volume"
 	"github.com/hanode/hanode/replication/volume/voltest"
@@ -281,7 +282,7 @@ func TestParallelWritesAreAppliedInTheOrderOfSubmit(t *testing.T) {
 // keeps a thousand descriptors; HANODE_OPENS=1000000 makes it two million handles of a million files.
 func TestVeryManyOpenFilesDoNotBreakAVolume(t *testing.T) {
 	const each = 9000 // a process may have 20,000 descriptors here
-	n := each
+	n := tier.Size(2500, each)
 	if s := os.Getenv("HANODE_OPENS"); s != "" {
 		n, _ = strconv.Atoi(s)
 	}

@@ -18,6 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/tree"
 	"github.com/hanode/hanode/replication/volume"
 	"github.com/hanode/hanode/replication/volume/voltest"
@@ -38,6 +40,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	nstest.PrivateMounts()
 	syscall.Umask(0)
 	os.Exit(m.Run())
 }
@@ -243,9 +246,9 @@ func clip(b []byte) string {
 // eventually waits for a condition.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within 10 s: %s", what)
+			t.Fatalf("timed out: %s", what)
 		}
 	}
 }

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // A version of Go that makes its threads in another order shows here. The monitor naps between its looks, and other threads wait on a futex.
 func TestTheSecondThreadIsTheRuntimesMonitor(t *testing.T) {
 	path, naps := fmt.Sprintf("/proc/self/task/%s/syscall", threads()[1]), 0
-	for end := time.Now().Add(time.Minute); naps < 1000; {
+	for end := time.Now().Add(tier.Hang); naps < 1000; {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Skip("system calls cannot be looked at here:", err)
@@ -23,7 +25,7 @@ func TestTheSecondThreadIsTheRuntimesMonitor(t *testing.T) {
 			naps++
 		}
 		if time.Now().After(end) {
-			t.Fatalf("it was seen to nap %d times in a minute", naps)
+			t.Fatalf("it was seen to nap %d times", naps)
 		}
 	}
 }

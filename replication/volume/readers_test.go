@@ -17,15 +17,20 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/hanode/hanode/internal/test/seed"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/volume"
 	"github.com/hanode/hanode/replication/volume/voltest"
 )
 
 // slowLog takes as long for an operation as a standby may.
-type slowLog struct{ voltest.Accept }
+type slowLog struct {
+	voltest.Accept
+	calls atomic.Int64
+}
 
 func (l *slowLog) Wait(volume.Ticket) error {
-	time.Sleep(time.Duration(rand.Intn(300)) * time.Microsecond)
+	time.Sleep(time.Duration(l.calls.Add(1)*113%300) * time.Microsecond)
 	return nil
 }
 
@@ -35,7 +40,7 @@ func TestWhoReadsBesideADirectWriterGetsWhatWasWrittenLast(t *testing.T) {
 	for _, reader := range []string{"read", "map"} {
 		for _, first := range []string{"reader", "writer"} {
 			t.Run(reader+", "+first+" first", func(t *testing.T) {
-				run(t, "aiowriter", m.dir, reader, first, strconv.FormatInt(time.Now().UnixNano(), 10))
+				run(t, "aiowriter", m.dir, reader, first, fmt.Sprint(seed.Choose(t, 0)))
 			})
 		}
 	}
@@ -144,13 +149,12 @@ func init() {
 				return err
 			}
 		}
-		deadline := time.Now().Add(250 * time.Millisecond)
 		var wg sync.WaitGroup
 		var failed error
 		var stop atomic.Bool
 		wg.Go(func() {
 			defer stop.Store(true)
-			for n := 0; n < minWrites || time.Now().Before(deadline); n++ {
+			for range 2 * writesPerRun {
 				if a[1] == "each line" {
 					w.Close()
 					if w, failed = os.OpenFile(path, flags, 0); failed != nil {
@@ -180,10 +184,10 @@ func init() {
 	}
 }
 
-// minWrites is how often a loop that runs for a fixed time writes at least, however slow the machine is.
-const minWrites = 200
+// writesPerRun is how often a client writes next to a reader.
+var writesPerRun = tier.Size[uint64](200, 1000)
 
-// writeNumbers writes for a moment, and looks after each write at what a reader gets.
+// writeNumbers writes numbers, and looks after each write at what a reader gets.
 func writeNumbers(w *os.File, rnd *rand.Rand, look func(int) (uint64, error), what string) error {
 	var ctx uintptr
 	if _, _, e := syscall.Syscall(syscall.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&ctx)), 0); e != 0 {
@@ -194,9 +198,9 @@ func writeNumbers(w *os.File, rnd *rand.Rand, look func(int) (uint64, error), wh
 	if err != nil {
 		return err
 	}
-	old, deadline := 0, time.Now().Add(400*time.Millisecond)
+	old := 0
 	number := uint64(0)
-	for number < minWrites || time.Now().Before(deadline) {
+	for number < writesPerRun {
 		number++
 		page := rnd.Intn(aioPages)
 		binary.LittleEndian.PutUint64(buf, number)

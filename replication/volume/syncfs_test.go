@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/mounts"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/tree"
 	"github.com/hanode/hanode/replication/volume"
 	"github.com/hanode/hanode/replication/volume/voltest"
@@ -54,7 +55,7 @@ func finishes(t *testing.T, what string, cmd *exec.Cmd) error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatalf("%s does not return", what)
 		return nil
 	}

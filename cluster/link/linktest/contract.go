@@ -15,6 +15,9 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 )
 
+// hang is how long a test waits for an event before it reports a hang.
+const hang = 2 * time.Minute
+
 // Contract is the suite for every Mesh. start makes one mesh for each name, known to each other; it ends them with
 // t.Cleanup.
 func Contract(t *testing.T, start func(t *testing.T, names ...string) []Mesh) {
@@ -42,7 +45,7 @@ func Contract(t *testing.T, start func(t *testing.T, names ...string) []Mesh) {
 // Wait waits for a condition, ten seconds at most.
 func Wait(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(hang); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("not within 10 s: %s", what)
 		}
@@ -61,7 +64,7 @@ func ready(t testing.TB, a, b Mesh) {
 
 func dial(t testing.TB, from, to Mesh, ch link.Channel) net.Conn {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	defer cancel()
 	c, err := from.Dial(ctx, to.Self().ID, ch)
 	if err != nil {
@@ -110,7 +113,7 @@ func datagramsArriveOnce(t *testing.T, a, b Mesh) {
 				t.Fatalf("datagram %d is %+v", i, d)
 			}
 			last = d.Seq
-		case <-time.After(5 * time.Second):
+		case <-time.After(hang):
 			t.Fatalf("datagram %d did not come", i)
 		}
 	}
@@ -118,7 +121,7 @@ func datagramsArriveOnce(t *testing.T, a, b Mesh) {
 	if len(got) > 0 {
 		t.Errorf("%d came twice", len(got))
 	}
-	if l := b.Links()[0]; l.Peer != a.Self().ID || l.Heard < 0 || l.Heard > 5*time.Second {
+	if l := b.Links()[0]; l.Peer != a.Self().ID || l.Heard < 0 || l.Heard > hang {
 		t.Errorf("link %+v", l)
 	}
 }
@@ -180,7 +183,7 @@ func connectionsCarry(t *testing.T, a, b Mesh) {
 func bothWriteFirst(t *testing.T, a, b Mesh) {
 	ca, cb := joined(t, a, b, link.Memory)
 	for _, c := range []net.Conn{ca, cb} {
-		c.SetDeadline(time.Now().Add(5 * time.Second))
+		c.SetDeadline(time.Now().Add(hang))
 		if _, err := c.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
@@ -239,7 +242,7 @@ func removedPeers(t *testing.T, a, b Mesh) {
 	ca, cb := joined(t, a, b, link.Raft)
 	b.SetPeers(nil)
 	for what, c := range map[string]net.Conn{"a's end": ca, "b's end": cb} {
-		c.SetReadDeadline(time.Now().Add(5 * time.Second))
+		c.SetReadDeadline(time.Now().Add(hang))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s lives: %v", what, err)
 		}
@@ -275,10 +278,10 @@ func closingEnds(t *testing.T, a, b Mesh) {
 		if !errors.Is(err, net.ErrClosed) {
 			t.Errorf("accept: %v", err)
 		}
-	case <-time.After(5 * time.Second):
+	case <-time.After(hang):
 		t.Error("Accept did not return")
 	}
-	ca.SetReadDeadline(time.Now().Add(5 * time.Second))
+	ca.SetReadDeadline(time.Now().Add(hang))
 	if _, err := ca.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the other end lives: %v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -88,7 +89,7 @@ func TestStartTellsTheDifferenceBetweenRunningAndNot(t *testing.T) {
 			t.Errorf("%s: the step itself did not start: %v", want, err)
 			continue
 		}
-		err = r.Exec(5 * time.Second)
+		err = r.Exec(tier.Hang)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
@@ -100,7 +101,7 @@ func TestStartTellsTheDifferenceBetweenRunningAndNot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Exec(5 * time.Second); err != nil {
+	if err := r.Exec(tier.Hang); err != nil {
 		t.Error(err)
 	}
 	if ps, err := r.Wait(); err != nil || !ps.Success() {
@@ -115,6 +116,7 @@ func TestStartTellsTheDifferenceBetweenRunningAndNot(t *testing.T) {
 }
 
 func TestTheExecStepIsQuick(t *testing.T) {
+	tier.Timing(t)
 	best := time.Hour
 	for range 5 {
 		began := time.Now()
@@ -123,7 +125,7 @@ func TestTheExecStepIsQuick(t *testing.T) {
 			t.Fatal(err)
 		}
 		started := time.Since(began)
-		if err := r.Exec(5 * time.Second); err != nil {
+		if err := r.Exec(tier.Hang); err != nil {
 			t.Fatal(err)
 		}
 		if d := time.Since(began); d < best {
@@ -132,9 +134,7 @@ func TestTheExecStepIsQuick(t *testing.T) {
 		}
 		r.Wait()
 	}
-	if best > 200*time.Millisecond {
-		t.Errorf("%v", best)
-	}
+	tier.AtMost(t, "the quickest start", best, 200*time.Millisecond)
 }
 
 func TestAProgramOfARealtimeDaemonIsNotRealtime(t *testing.T) {
@@ -157,15 +157,24 @@ func TestAProgramOfARealtimeDaemonIsNotRealtime(t *testing.T) {
 }
 
 func TestRunKillsItsProcessGroupAtTheEndOfItsTime(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
-	res, err := Run(ctx, program("/bin/sh", "-c", "sleep 1000 & echo $!; wait"))
+	started := t.TempDir() + "/started"
+	go func() {
+		defer cancel()
+		for _, err := os.Stat(started); err != nil && ctx.Err() == nil; _, err = os.Stat(started) {
+			time.Sleep(time.Millisecond)
+		}
+	}()
+	res, err := Run(ctx, program("/bin/sh", "-c", "sleep 1000 & echo $!; : >"+started+"; wait"))
 	if err == nil || !strings.Contains(err.Error(), "was killed after") {
 		t.Fatalf("%v", err)
 	}
 	var child int
-	fmt.Sscan(Line(res.Output, 100), &child)
-	for deadline := time.Now().Add(time.Minute); child > 1 && unix.Kill(child, 0) == nil; time.Sleep(time.Millisecond) {
+	if _, err := fmt.Sscan(Line(res.Output, 100), &child); err != nil {
+		t.Fatal(err)
+	}
+	for deadline := time.Now().Add(tier.Hang); child > 1 && unix.Kill(child, 0) == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the child lives")
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // nursed gives this process a nursery for the time of a test.
@@ -137,7 +138,7 @@ func TestAProgramThatIsBornIntoAFrozenServiceKeepsNobodyWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	if res, err := Run(ctx, program("true")); err != nil || res.Code != 0 {
 		t.Errorf("another program: %+v, %v", res, err)
@@ -159,7 +160,7 @@ func TestProgramsOutliveTheNurseryAndTheNextOnesStartWithoutIt(t *testing.T) {
 	p := program("sleep", "1000")
 	p.Cgroup = sub(t, g, "old")
 	old, err := Start(p)
-	if err != nil || old.Exec(5*time.Second) != nil {
+	if err != nil || old.Exec(tier.Hang) != nil {
 		t.Fatal(err)
 	}
 	n.conn.Close()
@@ -233,7 +234,7 @@ func TestTheEndOfANurseryIsSeenThoughAProgramFrozeAtItsBirth(t *testing.T) {
 	}
 	select {
 	case <-n.gone:
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Error("nobody has noticed it")
 	}
 	if err := g.Thaw(); err != nil {
@@ -249,7 +250,7 @@ func TestANurseryThatHasEndedIsStartedAnew(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- keepNursery(ctx, slog.New(slog.DiscardHandler), 100*time.Millisecond) }()
 	next := func(last *nursery) *nursery {
-		for end := time.Now().Add(8 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(tier.Hang); time.Now().Before(end); time.Sleep(time.Millisecond) {
 			if n := present.Load(); n != nil && n != last {
 				return n
 			}
@@ -330,7 +331,7 @@ func TestAProgramSurvivesItsBirthWhereOthersWereKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Exec(time.Second * 10); err != nil {
+	if err := r.Exec(tier.Hang); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Wait(); err != nil {
@@ -340,7 +341,7 @@ func TestAProgramSurvivesItsBirthWhereOthersWereKilled(t *testing.T) {
 	if r, err = Start(left); err != nil { // somebody is still there: the exec step joins them
 		t.Fatal(err)
 	}
-	err = r.Exec(time.Second * 10)
+	err = r.Exec(tier.Hang)
 	if s, waitErr := r.Wait(); err != nil || waitErr != nil || !s.Success() {
 		t.Errorf("beside what the previous program has left: %v, %v, %v", s, err, waitErr)
 	}

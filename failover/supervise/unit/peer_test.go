@@ -22,6 +22,7 @@ import (
 	godbus "github.com/godbus/dbus/v5"
 
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var claim = Claim{Unit: "db.service", Service: "db", Slice: "hanode-a-db-db.slice", Self: "/usr/bin/hanode"}
@@ -127,7 +128,7 @@ func (p *peer) until(what string, cond func() bool) {
 
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !cond(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); !cond(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting until " + what)
 		}

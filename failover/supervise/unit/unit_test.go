@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // async runs f in the background. The result waits for it.
@@ -18,7 +19,7 @@ func async[T any](t *testing.T, f func() T) func() T {
 		t.Helper()
 		select {
 		case v = <-done:
-		case <-time.After(20 * time.Second):
+		case <-time.After(tier.Hang):
 			t.Fatal("the call does not return")
 		}
 		return v
@@ -81,7 +82,7 @@ func TestARequestThatIsCutOffIsRepeated(t *testing.T) {
 
 func TestStartWaitsForABusySystemd(t *testing.T) {
 	p, u := ready(t)
-	replace(t, &answerTime, 200*time.Millisecond)
+	replace(t, &answerTime, 2*time.Second)
 	p.mu.Lock()
 	result := async(t, u.Start)
 	for range 2 { // outlast the first request of Start

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 func TestADiffShowsWhatChangedWithItsPlace(t *testing.T) {
@@ -39,7 +41,7 @@ func TestADiffShowsWhatChangedWithItsPlace(t *testing.T) {
 }
 
 func TestTheEditsTurnOneTextIntoTheOther(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		word := rapid.SampledFrom([]string{"a", "b", "c"})
 		a, b := rapid.SliceOf(word).Draw(t, "a"), rapid.SliceOf(word).Draw(t, "b")
 		var got []string

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // submit posts a form, and returns the address of the action that it has started.
@@ -29,7 +30,7 @@ func (c *console) submit(t *testing.T, path, form string) string {
 // await polls a page until it passes.
 func (c *console) await(t *testing.T, path string, passes func(string) bool) string {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(5 * time.Millisecond) {
 		if _, page := c.get(t, path); passes(page) {
 			return page
 		} else if time.Now().After(end) {

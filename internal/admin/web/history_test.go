@@ -10,10 +10,11 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 func TestAColumnKeepsItsWorstValueAndNothingOfAnEarlierRound(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		var r ring
 		want, now := map[int64]float32{}, int64(1000)
 		for range 200 {

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/api/incident"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 const (
@@ -199,7 +200,7 @@ func TestOnlyChangesAreSentToTheBrowser(t *testing.T) {
 	stream := bufio.NewReader(resp.Body)
 	var chunks []string
 	until := func(text string) (received int) {
-		for end := time.Now().Add(time.Minute); !strings.Contains(strings.Join(chunks, ""), text); {
+		for end := time.Now().Add(tier.Hang); !strings.Contains(strings.Join(chunks, ""), text); {
 			line, err := stream.ReadString('\n')
 			if err != nil || time.Now().After(end) {
 				t.Fatalf("the page does not get %q: %v", text, err)

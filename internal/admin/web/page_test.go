@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/test/browser"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The lab's recordings of the manual's faults are shown with the words of hanode status and explain.
@@ -56,7 +57,7 @@ func TestKeysOpenPagesAndDialogsUntilTheyAreSwitchedOff(t *testing.T) {
 	p := browser.Start(t).Open(t, "")
 	c.login(p)
 	p.Visit(c.url + "/c/lab/")
-	for end := time.Now().Add(time.Minute); p.Text("#box h1") == "" && time.Now().Before(end); time.Sleep(time.Second / 2) {
+	for end := time.Now().Add(tier.Hang); p.Text("#box h1") == "" && time.Now().Before(end); time.Sleep(time.Second / 2) {
 		p.Key("P") // a page that is old for a moment takes no key
 	}
 	p.Sees("#box h1", "Pause db")

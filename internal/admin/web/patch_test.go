@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 // applyPatch does what console.js does with a patch.
@@ -28,7 +30,7 @@ func applyPatch(t rapid.TB, before []string, patch []byte) (after []string) {
 
 func TestAPatchTurnsAnyPageIntoAnyOther(t *testing.T) {
 	part := rapid.SampledFrom([]string{"\n", "\r", "<tr>", "</tr>", "<td>é…</td>", "><", "a", "b", strings.Repeat("x", minChunk), "\nevent: gone\n"})
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		var sent, received []string
 		for range 3 {
 			page := strings.Join(rapid.SliceOfN(part, 0, 60).Draw(t, "page"), "")

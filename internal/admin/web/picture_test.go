@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 // overlaps looks for numbers that cover each other, and for what lies outside the drawing.
@@ -128,7 +129,7 @@ func TestAServiceThatNeverBecameReadyIsNotDrawnAsServed(t *testing.T) {
 
 func TestAnyTimeLineFindsRoom(t *testing.T) {
 	kinds := []string{"", api.MomentHeard, api.MomentShut, api.MomentGrant, api.MomentAddress, api.MomentReady}
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		d := api.Decision{From: "a", To: "b", WhyNot: []api.WhyNot{{Answer: "lease 250 ms"}}}
 		var at time.Duration
 		for range rapid.IntRange(1, 60).Draw(t, "moments") {

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/test/browser"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // archived is a cluster whose database has restore points for the last six hours. It reports the actions that it receives.
@@ -126,7 +127,7 @@ func TestARestorePointIsChosenByMouseOrKeyboard(t *testing.T) {
 			if got != want {
 				t.Errorf("the cluster received %q, want %q", got, want)
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(tier.Hang):
 			t.Fatalf("the cluster did not receive %q", want)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/test/browser"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // replay is a cluster as it answered at one moment of docs/troubleshooting/reading-status.md; see the lab's test of that document.
@@ -113,7 +114,7 @@ func run(t *testing.T, cfg Config, role string) *console {
 	c := &console{Server: s, url: "http://" + ln.Addr().String()}
 	_, code, _ := strings.Cut(s.Code(Visitor{User: "alice", Role: role, How: "Logged in from a shell on a"}), "code=")
 	c.cookie = s.sessions.enter(code)
-	for end := time.Now().Add(5 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(tier.Hang); ; time.Sleep(5 * time.Millisecond) {
 		ready := true
 		for _, f := range s.feeds {
 			at := f.glance()

@@ -10,6 +10,9 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
+// hang is how long a test waits for an event before it reports a hang.
+const hang = 2 * time.Minute
+
 // Suite is what every Backend does. make returns a cluster with one service, db, that is active on a, in sync on b, and
 // may run nowhere else; each call a new one.
 func Suite(t *testing.T, make func(t *testing.T) api.Backend) {
@@ -33,7 +36,7 @@ func Suite(t *testing.T, make func(t *testing.T) api.Backend) {
 		{"everything that can be read answers", readsAnswer},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), hang)
 			defer cancel()
 			c.run(t, ctx, make(t))
 		})

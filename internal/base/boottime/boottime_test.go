@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestItIsTheClockThatTheKernelTells(t *testing.T) {
@@ -36,6 +37,7 @@ func TestAmd64NeedsNoSystemCall(t *testing.T) {
 
 // The call of the vDSO is worth its assembler only as long as it is much cheaper than the system call.
 func TestReadingTheClockCostsLessThanASystemCall(t *testing.T) {
+	tier.Timing(t)
 	source, _ := os.ReadFile("/sys/devices/system/clocksource/clocksource0/current_clocksource")
 	if s := strings.TrimSpace(string(source)); function == 0 || s != "tsc" && s != "kvm-clock" {
 		t.Skipf("the kernel itself reads its clock %q by a system call", s)
@@ -100,11 +102,6 @@ func TestItMayBeInterruptedAnywhere(t *testing.T) {
 		}
 	})
 	wg.Go(func() {
-		for !stop.Load() {
-			runtime.GC() // shrinks stacks
-		}
-	})
-	wg.Go(func() {
 		pid := unix.Getpid()
 		for !stop.Load() {
 			unix.Kill(pid, unix.SIGURG) // as the scheduler's own
@@ -112,11 +109,9 @@ func TestItMayBeInterruptedAnywhere(t *testing.T) {
 			time.Sleep(50 * time.Microsecond)
 		}
 	})
-	length := 3 * time.Second
-	if testing.Short() {
-		length = 300 * time.Millisecond
+	for range tier.Size(3, 30) {
+		runtime.GC() // shrinks stacks
 	}
-	time.Sleep(length)
 	stop.Store(true)
 	wg.Wait()
 }

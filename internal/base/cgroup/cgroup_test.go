@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func testRoot(t *testing.T, processes bool) *Root {
@@ -34,7 +36,7 @@ func testRoot(t *testing.T, processes bool) *Root {
 			t.Fatal(err)
 		}
 		g.Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		if err := g.WaitEmpty(ctx); err != nil {
 			t.Error(err)
@@ -133,7 +135,7 @@ func TestAllProcessesOfAGroupAreFrozenThawedAndKilled(t *testing.T) {
 			if err := svc.Freeze(); err != nil {
 				t.Fatal(err)
 			}
-			if err := svc.WaitFrozen(within(t, 5*time.Second)); err != nil {
+			if err := svc.WaitFrozen(within(t, tier.Hang)); err != nil {
 				t.Fatal(err)
 			}
 			if err := svc.Thaw(); err != nil {
@@ -148,7 +150,7 @@ func TestAllProcessesOfAGroupAreFrozenThawedAndKilled(t *testing.T) {
 			if err := svc.Kill(); err != nil {
 				t.Fatal(err)
 			}
-			if err := svc.WaitEmpty(within(t, 5*time.Second)); err != nil {
+			if err := svc.WaitEmpty(within(t, tier.Hang)); err != nil {
 				t.Fatal(err)
 			}
 			t.Logf("kill to empty: %v", time.Since(began))
@@ -283,7 +285,7 @@ func TestWithoutAVisibleMountAnOwnOneIsMade(t *testing.T) {
 	if err := self.Kill(); err != nil {
 		t.Error(err)
 	}
-	if err := self.WaitEmpty(within(t, 5*time.Second)); err != nil {
+	if err := self.WaitEmpty(within(t, tier.Hang)); err != nil {
 		t.Error(err)
 	}
 	g.Close()
@@ -350,7 +352,7 @@ func TestAForkingProcessDoesNotEscape(t *testing.T) {
 	if err := g.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.WaitEmpty(within(t, 5*time.Second)); err != nil {
+	if err := g.WaitEmpty(within(t, tier.Hang)); err != nil {
 		t.Error(err)
 	}
 	cmd.Wait()
@@ -427,14 +429,12 @@ func TestAProcessCanBeStartedInAFrozenServiceAndFreezesWhenItJoins(t *testing.T)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("the start took %v", took)
-	}
+	tier.AtMost(t, "the start", time.Since(began), 2*time.Second)
 	lines := bufio.NewScanner(out)
 	if lines.Scan(); lines.Text() != "born" {
 		t.Errorf("%q", lines.Text())
 	}
-	for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
 		populated, _, _ := eventsOf(g.run)
 		if _, frozen, _ := svc.State(); frozen && populated {
 			break

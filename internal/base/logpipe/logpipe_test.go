@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 type hanging struct {
@@ -75,7 +77,7 @@ func TestAClosedPipeDoesNotEndTheDaemon(t *testing.T) {
 			io.WriteString(p, "a line\n")
 			time.Sleep(time.Millisecond)
 		}
-		p.Close(time.Second)
+		p.Close(tier.Hang)
 		os.Stdout.WriteString("alive\n")
 		if out, err := exec.Command("/bin/sh", "-c", "grep SigIgn /proc/self/status").Output(); err == nil {
 			os.Stdout.Write(out)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func pair(t *testing.T) (*Writer, *Reader) {
@@ -196,9 +197,7 @@ func TestMayActIsQuickAndAllocatesNothing(t *testing.T) {
 		}
 		best = min(best, time.Since(began)/n)
 	}
-	if best > 250*time.Nanosecond {
-		t.Errorf("MayAct takes %v, 250 ns allowed", best)
-	}
+	tier.AtMost(t, "MayAct", best, 250*time.Nanosecond)
 	t.Logf("MayAct: at most %v", best+1)
 }
 

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 type inner struct {
@@ -45,7 +47,7 @@ func TestEncodingIsThatOfProtocolBuffers(t *testing.T) {
 }
 
 func TestWhatIsWrittenIsReadAgain(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		in := func(l string) inner {
 			return inner{rapid.Uint64().Draw(t, l+"a"), rapid.String().Draw(t, l+"b")}
 		}

@@ -3,6 +3,8 @@ package rt
 import (
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestAnAlarmRingsWhenItWasSetToLast(t *testing.T) {
@@ -26,7 +28,7 @@ func TestAnAlarmRingsWhenItWasSetToLast(t *testing.T) {
 			if late := Now().Sub(due); late < 0 {
 				t.Errorf("it rang %v too early", -late)
 			}
-		case <-time.After(time.Minute):
+		case <-time.After(tier.Hang):
 			t.Fatalf("set to %v from now it did not ring", d)
 		}
 	}
@@ -37,7 +39,7 @@ func TestAnAlarmRingsWhenItWasSetToLast(t *testing.T) {
 		if ok {
 			t.Error("it rang when it was closed")
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("closing it does not end the wait")
 	}
 	a.Set(Now()) // does no harm

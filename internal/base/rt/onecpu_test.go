@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // spinAsTheSweeperDoes prints the mean CPU time that it takes to wait, in a busy loop, for a goroutine whose thread has given up the CPU.
@@ -46,6 +48,7 @@ func spinAsTheSweeperDoes() {
 }
 
 func TestABusyWaitOfTheRuntimeDoesNotStallASingleCPU(t *testing.T) {
+	tier.Timing(t)         // it spins at real-time priority, which would stall other tests
 	runtime.LockOSThread() // the thread exits with the test, and its affinity with it
 	var cpus unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &cpus); err != nil {

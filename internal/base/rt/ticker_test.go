@@ -3,6 +3,8 @@ package rt
 import (
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestTickersRingTogether(t *testing.T) {
@@ -16,17 +18,15 @@ func TestTickersRingTogether(t *testing.T) {
 		case <-b.C:
 			b.Next()
 			best = min(best, time.Duration(Now())%every)
-		case <-time.After(time.Minute):
+		case <-time.After(tier.Hang):
 			t.Fatal("it does not ring")
 		}
 		select {
 		case <-a.C:
 			a.Next()
-		case <-time.After(time.Minute):
+		case <-time.After(tier.Hang):
 			t.Fatal("the other one does not ring")
 		}
 	}
-	if best > every/4 {
-		t.Errorf("they ring %v after a multiple of %v, at best", best, every)
-	}
+	tier.AtMost(t, "the most punctual tick", best, every/4)
 }

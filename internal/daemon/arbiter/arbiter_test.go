@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var testSites = []string{"lyon", "paris"}
@@ -124,7 +125,7 @@ func TestNoAnswerLeavesThatIsNotOnTheDisk(t *testing.T) {
 
 func TestATokenWorksOnceAndOnlyAtItsArbiter(t *testing.T) {
 	p := openThirdPlace(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	token := p.invite("shop", time.Hour)
 	p.fails(Probe(ctx, token), "no sites have joined")

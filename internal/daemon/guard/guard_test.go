@@ -16,21 +16,21 @@ import (
 
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/netid/vip"
 )
 
 func TestTheProcessesOfADeadOrHungDaemonAreFrozenAt84PercentAndKilledAtTheDeadline(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name string
 		sig  syscall.Signal
 	}{{"SIGKILL", syscall.SIGKILL}, {"SIGSTOP", syscall.SIGSTOP}} {
 		t.Run(c.name, func(t *testing.T) {
-			for range 8 { // a busy machine is late now and then, but not each time
-				if freezeLate, killLate := loseDaemon(t, c.sig); t.Failed() || freezeLate <= 39*time.Millisecond && killLate <= 60*time.Millisecond {
-					return
-				}
-			}
-			t.Error("too late, each time")
+			t.Parallel()
+			freezeLate, killLate := loseDaemon(t, c.sig)
+			tier.AtMost(t, "the freeze", freezeLate, 39*time.Millisecond)
+			tier.AtMost(t, "the kill", killLate, 60*time.Millisecond)
 		})
 	}
 }
@@ -60,7 +60,7 @@ func loseDaemon(t *testing.T, sig syscall.Signal) (freezeLate, killLate time.Dur
 		}
 		d.cmd.Process.Kill()
 	}
-	if !d.guardIsGone(3 * time.Second) {
+	if !d.guardIsGone(tier.Timeout(3 * time.Second)) {
 		t.Fatal("the guard of a dead daemon stays for ever")
 	}
 	if sig == syscall.SIGKILL {
@@ -74,6 +74,7 @@ func loseDaemon(t *testing.T, sig syscall.Signal) (freezeLate, killLate time.Dur
 }
 
 func TestTheGuardIsRealtimeAndCannotBeAskedToLeave(t *testing.T) {
+	t.Parallel()
 	d := startDaemon(t)
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
 		unix.PidfdSendSignal(d.pidfd, sig, nil, 0)
@@ -100,7 +101,7 @@ func TestTheKillComesWithinAMillisecondOfTheDeadline(t *testing.T) {
 	l := startLocal(t)
 	l.add(t)
 	best := time.Hour
-	for n := 0; n < 4 || n < 40 && best > time.Millisecond; n++ { // a busy machine only adds time
+	for n := 0; n < 4 || tier.IsTiming() && n < 40 && best > time.Millisecond; n++ { // a busy machine only adds time
 		l.run(t)
 		l.page.Set(1, rt.Now().Add(60*time.Millisecond), page.Active)
 		l.Look()
@@ -117,8 +118,8 @@ func TestTheKillComesWithinAMillisecondOfTheDeadline(t *testing.T) {
 		})
 	}
 	t.Logf("late by %v at best", best)
-	if best > time.Millisecond && !strings.Contains(l.refused, "real-time") {
-		t.Errorf("late by %v", best)
+	if !strings.Contains(l.refused, "real-time") {
+		tier.AtMost(t, "the quickest kill", best, time.Millisecond)
 	}
 }
 
@@ -139,9 +140,7 @@ func TestAGuardThatIsToldLooksAtOnce(t *testing.T) {
 		l.Look()
 		until(t, "empty", func() bool { p, _, _ := l.group.State(); return !p })
 	}
-	if best > 20*time.Millisecond {
-		t.Errorf("killed %v after it was told, the best of 4", best)
-	}
+	tier.AtMost(t, "the quickest kill", best, 20*time.Millisecond)
 }
 
 func TestALateRenewalThawsAndNothingIsKilled(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup/lineage"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // sleeperVia starts a program in the first group, moves it to the last one, and returns when it is there.
@@ -73,7 +74,7 @@ func TestGuardKillsAProcessThatLeftUnnoticed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 			defer cancel()
 			for _, err := range []error{tracker.Watch(l.group.ID()), l.UseTracker(ctx, tracker), l.Follow(ctx, 7, l.group)} {
 				if err != nil {

@@ -10,10 +10,12 @@ import (
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/test/stall"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Lateness is a promise about the worst case, so every round must keep the bound.
 func TestTheGuardIsNeverLaterThanTheMachine(t *testing.T) {
+	tier.Timing(t)
 	const (
 		rounds = 20
 		ttl    = 150 * time.Millisecond
@@ -59,7 +61,7 @@ func TestTheGuardIsNeverLaterThanTheMachine(t *testing.T) {
 					check(e, deadline)
 					killed = true
 				}
-			case <-time.After(30 * time.Second):
+			case <-time.After(tier.Hang):
 				t.Fatal("the guard did not kill the service")
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 const ms = time.Millisecond
@@ -95,7 +96,7 @@ func TestARestfulGuardWakesBeforeTheFreeze(t *testing.T) {
 // Whatever the page says and whenever the guard looks: if it looks when it said it would, nobody whose last deadline has
 // passed was not killed, and nobody is killed before.
 func TestNobodyOutlivesADeadlineAndNobodyDiesBefore(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		var w watch
 		now, wake := cluster.Instant(1e9), cluster.Instant(1e9)
 		snap := page.Snapshot{Epoch: 1, TTL: 250 * ms}

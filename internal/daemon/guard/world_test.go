@@ -22,6 +22,7 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/netid/vip"
 )
 
@@ -47,7 +48,7 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	testTTL   = 1500 * time.Millisecond // a lease that a busy machine keeps
+	testTTL   = 3 * time.Second // a lease that a busy machine keeps
 	testRenew = 50 * time.Millisecond
 )
 
@@ -140,7 +141,7 @@ func startDaemon(t *testing.T) *daemon {
 			t.Fatal(err)
 		}
 		self.Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		if err := errors.Join(self.WaitEmpty(ctx), self.Remove()); err != nil {
 			t.Error(err)
@@ -200,7 +201,7 @@ func startDaemon(t *testing.T) *daemon {
 // until polls without sleeping long and says when the condition was first seen.
 func until(t *testing.T, what string, f func() bool) int64 {
 	t.Helper()
-	give := time.Now().Add(5 * time.Second)
+	give := time.Now().Add(tier.Hang)
 	for !f() {
 		if time.Now().After(give) {
 			t.Fatalf("waited in vain: %s", what)
@@ -273,7 +274,7 @@ func startLocalWith(t *testing.T, o cgroup.Options) *local {
 	}
 	t.Cleanup(func() {
 		l.page.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		if err := l.Close(ctx); err != nil {
 			t.Error(err)
@@ -337,7 +338,7 @@ func (l *local) run(t *testing.T) {
 
 func (l *local) next(t *testing.T, what Done) Event {
 	t.Helper()
-	give := time.After(5 * time.Second)
+	give := time.After(tier.Hang)
 	for {
 		select {
 		case e := <-l.said:

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The power of a and w returns after b has gone on alone.
@@ -33,7 +35,7 @@ func TestMembersThatAForkLeftBehindFormNoClusterOfTheirOwn(t *testing.T) {
 			if !errors.Is(err, ErrRemoved) {
 				t.Errorf("%s ends with %v", h.name, err)
 			}
-		case <-time.After(time.Minute):
+		case <-time.After(tier.Hang):
 			t.Errorf("%s goes on", h.name)
 		}
 	}

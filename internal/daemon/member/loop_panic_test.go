@@ -6,9 +6,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // A daemon that exits is restarted. One that hangs stays unreachable until an operator kills it.
@@ -19,7 +19,7 @@ func TestAPanicOnTheLoopEndsTheProcess(t *testing.T) {
 		return
 	}
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	child := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), inChild+"=1", "TMPDIR="+t.TempDir())

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -21,16 +20,9 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
-
-// TestMain lets more tests run at the same time than there are processors: they wait for leases and time-outs.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "6"); err != nil {
-		panic(err)
-	}
-	os.Exit(m.Run())
-}
 
 // host is one member under test; its Local says yes to everything at once.
 type host struct {
@@ -123,7 +115,7 @@ func (h *host) stop() {
 		if err != nil {
 			h.t.Errorf("%s ended: %v", h.name, err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(tier.Hang):
 		h.t.Errorf("%s does not end", h.name)
 	}
 	h.cancel = nil
@@ -133,13 +125,10 @@ func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	began := time.Now()
 	for !f() {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("within a minute: not %s", what)
+		if time.Since(began) > tier.Hang {
+			t.Fatalf("timed out waiting until %s", what)
 		}
 		time.Sleep(2 * time.Millisecond)
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Logf("%s: only after %v", what, took)
 	}
 }
 
@@ -149,7 +138,7 @@ func (h *host) joined() (ok bool) {
 }
 
 func newHost(t *testing.T, name string) *host {
-	h := &host{t: t, name: name, dir: filepath.Join(t.TempDir(), name)}
+	h := &host{t: t, name: name, dir: filepath.Join(nstest.MemoryDir(t), name)}
 	t.Cleanup(h.stop)
 	return h
 }
@@ -180,7 +169,7 @@ func trio(t *testing.T, change ...func(*host)) (a, b, w *host) {
 		if h == w {
 			role = cluster.RoleWitness
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		tok, _, err := a.m.MakeToken(ctx, membership.Invitation{Role: role, Name: h.name, TTL: time.Minute, Who: "test"})
 		if err != nil {
 			t.Fatal(err)
@@ -228,7 +217,7 @@ func (h *host) apply(t *testing.T, spec *cluster.Spec) {
 		t.Fatal(err)
 	}
 	eventually(t, "the first spec is in force", func() bool { // a slow disk may cost the leader its lead
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		o, err := h.m.Commit(ctx, &state.Command{Who: "test", SpecApply: &state.SpecApply{Source: b, Compiled: b}})
 		if err := errors.Join(err, o.Err()); err != nil {
@@ -239,7 +228,7 @@ func (h *host) apply(t *testing.T, spec *cluster.Spec) {
 }
 
 // webSpec has a lease that a busy machine keeps.
-var webSpec = &cluster.Spec{Profile: "wan", MaxFailovers: 3, FailoversWithin: 10 * time.Minute, Services: []cluster.ServiceSpec{{
+var webSpec = &cluster.Spec{Profile: "wan", Lease: 3 * time.Second, MaxFailovers: 3, FailoversWithin: 10 * time.Minute, Services: []cluster.ServiceSpec{{
 	Name: "web", Nodes: []string{"a", "b"}, Run: "active", Failover: "automatic", Failback: "manual", WitnessLost: "protect"}}}
 
 func TestTheStandbyTakesOverWhenTheActiveDies(t *testing.T) {
@@ -306,9 +295,7 @@ func TestASwitchoverMovesTheServiceWithinMilliseconds(t *testing.T) {
 	if a.active() != 0 {
 		t.Error("both are active")
 	}
-	if took > 2*time.Second {
-		t.Errorf("the switchover took %v", took)
-	}
+	tier.AtMost(t, "the switchover", took, 2*time.Second)
 }
 
 func TestMembersHearOfEachOthersHealth(t *testing.T) {
@@ -326,7 +313,7 @@ func TestMembersHearOfEachOthersHealth(t *testing.T) {
 		})
 	}
 	for _, one := range b.m.Health() {
-		if one.ClockOffset.Abs() > 2*time.Second {
+		if one.ClockOffset.Abs() > tier.Timeout(2*time.Second) {
 			t.Errorf("the clock of member %d is said to be off by %v on the same machine", one.Member, one.ClockOffset)
 		}
 	}
@@ -437,7 +424,7 @@ func TestAMemberThatWasOffWhenItWasRemovedIsToldSo(t *testing.T) {
 	t.Parallel()
 	a, _, w := trio(t)
 	w.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberRemove: &state.MemberRemove{Name: "w"}})
 	if err := errors.Join(err, o.Err()); err != nil {
@@ -450,7 +437,7 @@ func TestAMemberThatWasOffWhenItWasRemovedIsToldSo(t *testing.T) {
 		if !errors.Is(err, ErrRemoved) {
 			t.Errorf("it ended with %v", err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(tier.Hang):
 		t.Fatal("it goes on for ever")
 	}
 	d, err := OpenDir(w.dir)
@@ -477,7 +464,7 @@ func TestAMemberListensWhereTheLogSaysFromItsNextStartOn(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 		o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberSet: &state.MemberSet{Name: "b", Addrs: addrs}})
 		cancel()
 		if err := errors.Join(err, o.Err()); err != nil {

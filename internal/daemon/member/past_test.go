@@ -12,12 +12,13 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // copied is a copy of a member's state directory as it is while the member runs: with the present run's incarnation. It returns what sets the member back to it.
 func (h *host) copied() (setBack func()) {
 	h.t.Helper()
-	kept := filepath.Join(h.t.TempDir(), "copy")
+	kept := filepath.Join(filepath.Dir(h.dir), "copy")
 	inc := uint64(h.m.cfg.Dir.Inc)
 	h.stop()
 	if err := errors.Join(exec.Command("cp", "-a", h.dir, kept).Run(), writeIncarnation(kept, inc+1)); err != nil {
@@ -52,7 +53,7 @@ func (h *host) endsAsSetBack() {
 		if !errors.Is(err, ErrSetBack) || !strings.Contains(err.Error(), "hanode member replace "+h.name) {
 			h.t.Errorf("%s ends with %v", h.name, err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		h.t.Fatalf("%s goes on; admitted: %v", h.name, h.joined())
 	}
 	h.cancel = nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The other voter of a's group does not exist: whoever starts a has to get an answer, or could never start the other one.
@@ -48,7 +49,7 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 		t.Helper()
 		b := make([]byte, 4096)
 		for {
-			if err := l.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
+			if err := l.SetReadDeadline(time.Now().Add(tier.Hang)); err != nil {
 				t.Fatal(err)
 			}
 			n, err := l.Read(b)

@@ -11,13 +11,14 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestTheLeadingActiveGivesUpItsVoteAndKeepsServing(t *testing.T) {
 	a, b, w := trio(t)
 	a.apply(t, webSpec)
 	eventually(t, "a serves", func() bool { return a.active() != 0 })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 
 	d := newHost(t, "d")

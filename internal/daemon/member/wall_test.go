@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Row k of the protocol's situations: no role and no lease depends on the wall clock, and who is connected stays so.
@@ -15,10 +16,11 @@ func TestAJumpOfAWallClockByTenYearsChangesNoRoleAndKeepsNobodyOut(t *testing.T)
 	a, b, w := trio(t)
 	a.apply(t, webSpec)
 	eventually(t, "a active", func() bool { return a.active() == 1 })
+	began := time.Now()
 	const years = 10 * 365 * 24 * time.Hour
 	commit := func(h *host, what string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		if _, err := h.m.Commit(ctx, &state.Command{Who: "test", Nop: &state.Nop{}}); err != nil {
 			t.Errorf("%s: %v", what, err)
@@ -39,7 +41,7 @@ func TestAJumpOfAWallClockByTenYearsChangesNoRoleAndKeepsNobodyOut(t *testing.T)
 			return right == 3
 		})
 		jump.h.skew.Store(int64(jump.by))
-		if now, ok := jump.h.m.AgreedTime(); ok && time.Since(now).Abs() > time.Hour { // a certificate made by that time is accepted by nobody
+		if now, ok := jump.h.m.AgreedTime(); ok && now.Sub(began).Abs() > time.Hour { // a certificate made by that time is accepted by nobody
 			t.Errorf("the clock of %s jumped by %v, and it believes that most clocks say %v", jump.what, jump.by, now)
 		}
 		for end := time.Now().Add(400 * time.Millisecond); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
@@ -69,11 +71,10 @@ func TestAJumpOfAWallClockByTenYearsChangesNoRoleAndKeepsNobodyOut(t *testing.T)
 // A time that was measured a while ago would be taken for that of a clock that is behind.
 func TestWhatAMemberTellsOfItsWallClockIsOfThisMoment(t *testing.T) {
 	t.Parallel()
-	a, _, _ := trio(t)
+	a := single(t)
 	first := a.m.health.measure().Wall
-	for end := time.Now().Add(healthEvery / 4); a.m.health.measure().Wall == first; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the clock that is told stands still")
-		}
+	a.skew.Store(int64(time.Second))
+	if moved := a.m.health.measure().Wall - first; moved < 1000 {
+		t.Fatalf("the clock has moved by a second, and the reported time by %d ms", moved)
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Every order on a copy is in the log, with who gave it and why, also one that did not succeed.
 func TestOrdersOnVolumesAreInTheLog(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	b := tr.a.operator
 	dir := tr.dir + "/files"

@@ -11,18 +11,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
 	"github.com/hanode/hanode/internal/daemon/operate"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func orderOf(who string) api.Order { return api.Order{Who: who} }
 
 func TestTheDaemonAnswersAsEveryBackendMust(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	b := tr.a.operator
@@ -60,7 +60,7 @@ func wantRefusal(t *testing.T, err error, code api.Code, word string) {
 
 func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	b := tr.a.operator
 	apply := func(text string) error {
@@ -70,7 +70,7 @@ func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T)
 	wantRefusal(t, apply(strings.Replace(hot, "/bin/sleep", "/no/such/program", 1)), api.CodeInvalid, "b: service \"db\"")
 	err := apply(strings.Replace(hot, "  process", "  vip \"10.9.8.7/24\" {}\n\n  process", 1))
 	wantRefusal(t, err, api.CodeInvalid, "10.9.8.0/24")
-	if ps := api.AsError(err).Problems; len(ps) != 2 || ps[0].Line != 8 || !strings.Contains(ps[0].Source, `vip "10.9.8.7/24"`) || ps[0].Node == ps[1].Node {
+	if ps := api.AsError(err).Problems; len(ps) != 2 || ps[0].Line != 9 || !strings.Contains(ps[0].Source, `vip "10.9.8.7/24"`) || ps[0].Node == ps[1].Node {
 		t.Errorf("want one problem of each node, with its line: %+v", ps)
 	}
 	wantRefusal(t, apply(strings.Replace(hot, "  process", "  vip \"10.9.8.7/24\" {\n    interface = \"eth77\"\n  }\n\n  process", 1)), api.CodeInvalid, "eth77")
@@ -92,7 +92,7 @@ func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T)
 
 func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	a, b := tr.a.operator, tr.b.operator
@@ -162,7 +162,7 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 	if err != nil || len(m) != 2 {
 		t.Fatalf("%d members after the witness was removed, %v", len(m), err)
 	}
-	out, err := api.OpApply.Call(ctx, a, api.ApplyRequest{Order: orderOf("test"), File: "none.hcl", Text: "cluster {\n  profile = \"normal\"\n}\n", Remove: api.List[string]{"db"}}, nil)
+	out, err := api.OpApply.Call(ctx, a, api.ApplyRequest{Order: orderOf("test"), File: "none.hcl", Text: longLease, Remove: api.List[string]{"db"}}, nil)
 	if err != nil || out.Spec != 2 {
 		t.Fatalf("delete the service: %+v, %v", out, err)
 	}
@@ -170,7 +170,7 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 
 func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	if _, err := tr.a.operator.Services.Switchover(ctx, api.MoveRequest{Order: orderOf("test"), Service: "db", To: "b"}, nil); err != nil {
@@ -182,8 +182,8 @@ func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 	defer hc.CloseIdleConnections()
 	var text string
 	want := []string{`hanode_service_role{role="active",service="db"} 1`, `hanode_service_role{role="standby",service="db"} 0`, `hanode_service_epoch{service="db"} 2`,
-		`hanode_service_moves_total{kind="switchover",service="db"} 1`, `hanode_member_up{member="w",role="witness"} 1`, "hanode_quorum 1", "hanode_lease_seconds 0.6",
-		`hanode_lease_remaining_seconds{service="db"} 0.`, `hanode_info{cluster="test",node="b",profile="normal",version="test"} 1`}
+		`hanode_service_moves_total{kind="switchover",service="db"} 1`, `hanode_member_up{member="w",role="witness"} 1`, "hanode_quorum 1", "hanode_lease_seconds 3",
+		`hanode_lease_remaining_seconds{service="db"} 2.`, `hanode_info{cluster="test",node="b",profile="wan",version="test"} 1`}
 	eventually(t, "all figures", func() bool {
 		res, err := hc.Get("http://hanode/metrics")
 		if err != nil {
@@ -219,7 +219,7 @@ func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 // The others send to the new addresses at once, and the member listens there from its next start on.
 func TestAMemberThatRunsStaysWithinReach(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	old := tr.b.m.Mesh().Self().Addrs[0].String()
 	other := strings.Replace(old, "127.0.9.2:", "127.0.9.22:", 1)

@@ -14,12 +14,14 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/stall"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // oneProcess is a spec with one process, which tells a file what becomes of it, and a lease that a busy machine keeps.
 func oneProcess(nodes, more, file, arg, stops string) string {
 	return `cluster {
   profile = "wan"
+  lease   = "3s"
 }
 
 service "db" {
@@ -40,6 +42,9 @@ func said(file string) string {
 
 func (tr *trio) apply(ctx context.Context, text string) {
 	tr.t.Helper()
+	if !strings.Contains(text, "cluster {") {
+		text = longLease + text
+	}
 	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
 		var e *api.Error
 		errors.As(err, &e)
@@ -55,6 +60,9 @@ func epochOf(n *Node) (e cluster.Epoch) {
 // watchLoop fails the test if the node's loop, which renews the leases, is blocked for long enough to
 // end a lease of profile fast. The tests themselves use a long lease, which a busy machine keeps.
 func watchLoop(t *testing.T, n *Node) {
+	if !tier.IsTiming() {
+		return
+	}
 	const bound = 150 * time.Millisecond
 	machine, done := stall.Start(t, stall.Options{}), make(chan struct{})
 	t.Cleanup(func() { <-done })
@@ -65,9 +73,7 @@ func watchLoop(t *testing.T, n *Node) {
 			if n.m.On(func(*decide.Core) {}) != nil {
 				return // the daemon has stopped
 			}
-			if took := machine.Since(asked); took > bound {
-				t.Errorf("the loop was blocked for %v, not counting stalls of the machine", took)
-			}
+			tier.AtMost(t, "a turn of the loop, without stalls of the machine", machine.Since(asked), bound)
 		}
 	}()
 }
@@ -75,7 +81,7 @@ func watchLoop(t *testing.T, n *Node) {
 func TestAProcessHasItsWholeStopTimeoutWhenItsSpecChangesAndWhenTheDaemonEnds(t *testing.T) {
 	tr, _ := newAlone(t)
 	watchLoop(t, tr.a)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	file := filepath.Join(t.TempDir(), "said")
 	tr.apply(ctx, oneProcess(`"a"`, "", file, "one", "sleep 2"))
@@ -101,7 +107,7 @@ func TestAProcessHasItsWholeStopTimeoutWhenItsSpecChangesAndWhenTheDaemonEnds(t 
 
 func TestASwitchoverRightAfterAChangeOfTheProcessIsCarriedOut(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	file := filepath.Join(t.TempDir(), "said")
 	mayEnd := "while [ ! -e " + file + ".go ]; do sleep 0.02; done"
@@ -149,11 +155,12 @@ func TestFiveChangesOfAServiceWithAVolumeAreNoFailovers(t *testing.T) {
 	})
 	tr, _ := newAlone(t)
 	watchLoop(t, tr.a)
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	spec := func(word, journal string) string {
 		return `cluster {
   profile = "wan"
+  lease   = "3s"
 }
 
 service "db" {

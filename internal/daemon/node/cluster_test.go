@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -21,8 +22,11 @@ import (
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/guard"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -53,9 +57,9 @@ func TestMain(m *testing.M) {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Env = append(os.Environ(), inNamespace+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Unshareflags: syscall.CLONE_NEWNS}
 	var exit *exec.ExitError
-	switch err := cmd.Run(); {
+	switch err := runWithOwnCgroups(cmd); {
 	case errors.As(err, &exit):
 		os.Exit(max(exit.ExitCode(), 1))
 	case errors.Is(err, os.ErrPermission):
@@ -64,6 +68,28 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+// runWithOwnCgroups gives the nodes of a test process a parent cgroup of their own. A node kills what it finds
+// in the cgroup with its name, and other test processes also have nodes named a and b.
+func runWithOwnCgroups(cmd *exec.Cmd) error {
+	root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprint("node-test-", os.Getpid())})
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if !strings.HasPrefix(root.Path(), "/sys/") { // no cgroups, or none that another process can reach
+		return cmd.Run()
+	}
+	all, err := root.Self()
+	if err != nil {
+		return err
+	}
+	cmd.Env = append(cmd.Env, "HANODE_CGROUP="+root.Path())
+	err = cmd.Run()
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+	defer cancel()
+	return errors.Join(err, all.Kill(), all.WaitEmpty(ctx), all.Remove())
 }
 
 func needNamespace(t *testing.T) {
@@ -126,7 +152,7 @@ func awaitEnd(t *testing.T, name string, done <-chan error) {
 		if err != nil {
 			t.Errorf("%s ended: %v", name, err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(tier.Hang):
 		stacks := make([]byte, 1<<20)
 		t.Errorf("%s does not end\n%s", name, stacks[:runtime.Stack(stacks, true)])
 	}
@@ -134,9 +160,9 @@ func awaitEnd(t *testing.T, name string, done <-chan error) {
 
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !f(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(tier.Hang); !f(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("within a minute: not %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -154,7 +180,7 @@ func (tr *trio) token(ctx context.Context, role string) string {
 func newAlone(t *testing.T) (tr *trio, addr func(i int) string) {
 	t.Helper()
 	needNamespace(t)
-	tr = &trio{t: t, dir: t.TempDir()}
+	tr = &trio{t: t, dir: nstest.MemoryDir(t)}
 	l, err := net.Listen("tcp", "127.0.9.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +197,7 @@ func newAlone(t *testing.T) (tr *trio, addr func(i int) string) {
 // newTrio makes a cluster from nothing; its node names are a and b, its witness is w.
 func newTrio(t *testing.T) *trio {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr, addr := newAlone(t)
 	if _, err := Join(ctx, api.JoinOptions{DataDir: tr.data("b"), Token: tr.token(ctx, "node"), Name: "b", Advertise: addr(2)}, nil); err != nil {
@@ -209,9 +235,13 @@ func votes(n *Node) (total int) {
 	return total
 }
 
+// longLease is a cluster block with a lease that a busy machine keeps.
+const longLease = "cluster {\n  profile = \"wan\"\n  lease = \"3s\"\n}\n"
+
 // hot is a service that runs on both nodes and needs no address.
 const hot = `cluster {
-  profile = "normal"
+  profile = "wan"
+  lease   = "3s"
 }
 
 service "db" {

@@ -3,16 +3,16 @@ package node
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Whoever looked between the two deadlines has told its callers that it is over.
 func TestADeadlineThatIsWrittenAfterTheLastHasPassedEndsTheTenure(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	began := func() (n *Node, s *hosted) {

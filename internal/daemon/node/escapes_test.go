@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // noTracker is the variable that makes the nodes of a test work without eBPF tracing.
@@ -34,7 +34,7 @@ func newEscapee(t *testing.T) *escapee {
 	e := &escapee{t: t, path: filepath.Join(t.TempDir(), "escape")}
 	e.outside, _ = root.Self()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
 		defer cancel()
 		_, _, _ = e.outside.Kill(), e.outside.WaitEmpty(ctx), e.outside.Remove()
 		root.Close()
@@ -53,7 +53,7 @@ func (e *escapee) runs(node, scope string) bool {
 
 func (tr *trio) applyText(text string) {
 	tr.t.Helper()
-	if _, err := tr.a.operator.Specs.Apply(tr.t.Context(), api.ApplyRequest{Order: api.Order{Who: "test"}, File: "test.hcl", Text: "cluster {\n  profile = \"wan\"\n}\n" + text}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(tr.t.Context(), api.ApplyRequest{Order: api.Order{Who: "test"}, File: "test.hcl", Text: longLease + text}, nil); err != nil {
 		tr.t.Fatal(err)
 	}
 }

@@ -3,16 +3,16 @@ package node
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // The node that serves has heard the first beat of a run that has just begun: it says that it has heard nobody yet.
 func TestOrdersWaitForAStandbyThatHasJustBeenStarted(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	from, to := tr.a, tr.b

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestOneVoteProtectsNothing(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	a := tr.a.operator
 	tok, err := api.OpTokenCreate.Get(ctx, a, api.TokenRequest{Order: api.Order{Who: "alice", Reason: "a new machine"}, Role: "witness"}) // waits until the log has admitted a
@@ -61,7 +61,7 @@ func TestWhatIsTypedWrongIsNotRefusedForSafety(t *testing.T) {
 
 func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	a := tr.a.operator
@@ -111,7 +111,7 @@ func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
 // A service that crashes is starting, over and over; this one stays so, because its check never succeeds.
 func TestOfAServiceThatDoesNotGetReadyStatusDoesNotSayTwoThings(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	text := strings.Replace(strings.TrimSuffix(hot, "}\n"), "    standby = \"hot\"\n", "", 1) + "\n  check \"never\" {\n    exec = [\"/bin/false\"]\n  }\n}\n"
 	a := tr.a.operator

@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestPlansSayWhatWouldHappen(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.apply(ctx, hot+"service \"solo\" {\n  nodes = [\"a\"]"+sleeps)
 	tr.settled(ctx)
@@ -48,7 +48,7 @@ func TestPlansSayWhatWouldHappen(t *testing.T) {
 
 func TestARestartWaitsForTheChecks(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	ready := filepath.Join(t.TempDir(), "ready")
 	tr.apply(ctx, `service "db" {

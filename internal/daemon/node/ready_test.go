@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // plugIn gives the test's network an interface in 10.80.0.0/24, with a carrier.
@@ -72,7 +72,7 @@ const sleeps = `
 
 func TestAMissingNetworkStopsTheServiceOfThatNetworkAloneUntilItIsBack(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	unplug := plugIn(t)
 	web := "service \"web\" {\n  nodes = [\"a\"]\n  vip \"10.80.0.50/24\" {}" + sleeps
@@ -95,7 +95,7 @@ func TestAMissingNetworkStopsTheServiceOfThatNetworkAloneUntilItIsBack(t *testin
 
 func TestAStandbyWithoutTheProgramIsNotReadyAndSaysSoEverywhere(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	app := filepath.Join(t.TempDir(), "app")
 	if err := os.WriteFile(app, []byte("#!/bin/sh\nexec sleep 1000\n"), 0o755); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // What the released version left behind when its machine lost its power: see testdata/released.sh, which made it.
@@ -59,7 +60,7 @@ func TestTheStoresOfTheReleasedVersionAreOpenedWhole(t *testing.T) {
 	}
 	longOff(t, at+"/state")
 
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	n, end := runs(t, at, "state")
 	// The volume is mounted before the node is promoted, and a read during the promotion can fail with EIO.

@@ -7,18 +7,20 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // withVolume is a service that has its data on a and b.
 const withVolume = `cluster {
-  profile = "normal"
+  profile = "wan"
+  lease   = "3s"
 }
 
 service "db" {
@@ -79,9 +81,9 @@ func isVolume(path string) bool {
 func TestARestoredClusterServesTheVolumesThatAreOnItsMachine(t *testing.T) {
 	needNamespace(t)
 	addr := func(i int) string { return fmt.Sprintf("127.0.9.%d:7420", i) }
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
-	dir, at := t.TempDir(), placeForVolume(t)
+	dir, at := nstest.MemoryDir(t), placeForVolume(t)
 	if _, err := Init(ctx, api.InitOptions{DataDir: filepath.Join(dir, "old"), Name: "keeper", Cluster: "shop", Advertise: addr(4)}, nil); err != nil {
 		t.Fatal(err)
 	}

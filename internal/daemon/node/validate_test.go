@@ -4,14 +4,14 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestAnAddressGoesToAnotherServiceOnlyWhenItsOwnerIsStopped(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	const vip = "  vip \"10.9.0.8/24\" {\n    interface = \"lo\"\n  }\n"
 	spec := func(web, db string) string {

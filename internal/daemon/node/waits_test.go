@@ -12,14 +12,16 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // A directory stands where the volume is to be that cannot be opened, as after a machine was given away, restored or damaged.
 func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing.T) {
 	needNamespace(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
-	dir, at := t.TempDir(), placeForVolume(t)
+	dir, at := nstest.MemoryDir(t), placeForVolume(t)
 	if _, err := Init(ctx, api.InitOptions{DataDir: filepath.Join(dir, "one"), Name: "one", Cluster: "shop", Advertise: "127.0.9.5:7420"}, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +35,7 @@ func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing
 		return err == nil
 	})
 	order := func(action string) error {
-		within, cancel := context.WithTimeout(ctx, 15*time.Second)
+		within, cancel := context.WithTimeout(ctx, tier.Timeout(15*time.Second))
 		defer cancel()
 		_, err := n.operator.Services.Service(within, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: action}, nil)
 		if within.Err() != nil {
@@ -52,7 +54,7 @@ func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing
 
 func TestANodeThatLeavesGivesItsServicesAwayFirst(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	tr.protected(ctx)
 	from, to := tr.a, tr.b

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestWhoeverAsksAWitnessThatHangsIsToldSo(t *testing.T) {
@@ -29,7 +30,7 @@ func TestWhoeverAsksAWitnessThatHangsIsToldSo(t *testing.T) {
 		if api.AsError(err).Code != api.CodeUnreachable {
 			t.Errorf("it says %v", err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(tier.Hang):
 		t.Fatal("it waits for an answer without an end")
 	}
 }

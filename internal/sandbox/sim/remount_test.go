@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 )
 
 func TestNoGrantGoesToARemountedReplicaWhileAnotherIsIntact(t *testing.T) {
@@ -32,16 +31,8 @@ func TestNoGrantGoesToARemountedReplicaWhileAnotherIsIntact(t *testing.T) {
 
 func TestThePlantedBugsOfRemountsAreCaught(t *testing.T) {
 	for _, plant := range []string{"remount-unreported", "grant-before-open"} {
-		var caught atomic.Bool
-		each(1, usualSeeds, func(seed uint64) bool {
-			if err := Run(Options{Seed: seed, Remounts: true, Plant: plant, Calm: time.Millisecond}).Err; err != nil && strings.Contains(err.Error(), "I2") {
-				t.Logf("%s, seed %d: %s", plant, seed, firstLine(err))
-				caught.Store(true)
-			}
-			return caught.Load()
+		t.Run(plant, func(t *testing.T) {
+			mustBreak(t, "I2", Options{Seed: recordedSeeds[plant], Remounts: true, Plant: plant})
 		})
-		if !caught.Load() {
-			t.Errorf("%s lost no acknowledged write", plant)
-		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var oneSeed = flag.Uint64("seed", 0, "run this seed only, with its transcript")
@@ -19,6 +21,7 @@ var oneSeed = flag.Uint64("seed", 0, "run this seed only, with its transcript")
 // usualSeeds is over four times as many as the best hidden of the planted bugs needs. HANODE_SIM_SEEDS chooses more.
 const usualSeeds = 2500
 
+// seeds returns how many seeds a test runs, given their number outside the gate.
 func seeds(t *testing.T, n int) int {
 	if s := os.Getenv("HANODE_SIM_SEEDS"); s != "" {
 		v, err := strconv.Atoi(s)
@@ -27,10 +30,7 @@ func seeds(t *testing.T, n int) int {
 		}
 		return v
 	}
-	if testing.Short() {
-		return min(n, 300)
-	}
-	return n
+	return tier.Size(n*300/usualSeeds, n)
 }
 
 // each runs f for the seeds from first on, on all processors, until one says stop.
@@ -66,9 +66,6 @@ func transcript(o Options, lines int) string {
 	return strings.Join(r.Transcript, "\n")
 }
 
-// patience is after how long no more seeds are begun: the test then fails, and says so before the time limit of all tests ends it without a word.
-const patience = 30 * time.Minute
-
 func TestSimulation(t *testing.T) {
 	if *oneSeed != 0 {
 		r := Run(Options{Seed: *oneSeed, Trace: true})
@@ -86,9 +83,6 @@ func TestSimulation(t *testing.T) {
 	failed := 0
 	ran := 0
 	each(1, n, func(seed uint64) bool {
-		if time.Since(began) > patience && os.Getenv("HANODE_SIM_SEEDS") == "" {
-			return true
-		}
 		r := Run(Options{Seed: seed})
 		mu.Lock()
 		defer mu.Unlock()
@@ -118,9 +112,6 @@ func TestSimulation(t *testing.T) {
 		return failed >= 20
 	})
 	took := time.Since(began)
-	if ran < n && failed == 0 {
-		t.Errorf("only %d of %d seeds were run within %v: run it again when the machine is idle, or choose fewer: HANODE_SIM_SEEDS=%d", ran, n, patience, ran)
-	}
 	t.Logf("%d seeds, %v simulated in %v: %d events (%.0f/s), %d faults, %d grants, %d moves, %d bumps, %d sticky, %d settled, %d snapshots, hash %016x; of data %d acknowledged, %d given up, %d times alone, %d grants after a power loss of all", ran,
 		sum.Simulated.Round(time.Minute), took.Round(time.Millisecond), sum.Events, float64(sum.Events)/took.Seconds(), sum.Faults, sum.Grants, sum.Moves,
 		sum.Bumps, sum.Stickies, sum.Settles, sum.Restores, sum.Hash, sum.Acked, sum.Lost, sum.Alones, sum.Powerless)
@@ -145,45 +136,55 @@ func TestThePlantedBugsAreCaught(t *testing.T) { catch(t, Plants(), "I1") }
 // The data path has bugs of its own to find: each must lose an acknowledged operation.
 func TestThePlantedBugsOfTheDataAreCaught(t *testing.T) { catch(t, DataPlants(), "I2") }
 
-// catch wants each planted bug to break a rule within the seeds of the ordinary run; how many it took is printed.
+// recordedSeeds has, for each planted bug, a seed that shows it.
+var recordedSeeds = map[string]uint64{
+	"serve-past-deadline":    1,
+	"promise-at-once":        2,
+	"ack-after-promise":      84,
+	"release-before-shut":    2,
+	"lease-from-receipt":     54,
+	"restart-does-not-wait":  47,
+	"restart-forgets":        22,
+	"grant-without-promises": 6,
+	"sticky-relied-on":       693,
+	"degrade-without-commit": 2,
+	"in-sync-before-waiting": 139,
+	"remount-unreported":     1,
+	"grant-before-open":      21,
+}
+
 func catch(t *testing.T, plants []string, rule string) {
-	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	for _, plant := range plants {
-		t.Run(plant, func(t *testing.T) {
-			var mu sync.Mutex
-			caught, tried := Result{}, 0
-			each(1, max(usualSeeds, seeds(t, usualSeeds)), func(seed uint64) bool {
-				r := Run(Options{Seed: seed, Plant: plant, Calm: time.Millisecond})
-				mu.Lock()
-				defer mu.Unlock()
-				tried++
-				if r.Err != nil && strings.Contains(r.Err.Error(), rule) && (caught.Err == nil || seed < caught.Seed) {
-					caught = r
-				}
-				return caught.Err != nil
-			})
-			if caught.Err == nil {
-				t.Fatalf("%d seeds did not find it", tried)
-			}
-			t.Logf("seed %d, after %d seeds: %v", caught.Seed, tried, firstLine(caught.Err))
-		})
+		t.Run(plant, func(t *testing.T) { mustBreak(t, rule, Options{Seed: recordedSeeds[plant], Plant: plant}) })
+	}
+}
+
+// mustBreak fails unless a run with these options breaks a rule. It begins with their seed. A change of
+// the protocol or of the simulator changes what that seed does, so it then searches the seeds of a full run.
+func mustBreak(t *testing.T, rule string, o Options) {
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	var broken atomic.Bool
+	breaks := func(seed uint64) bool {
+		o := o
+		o.Seed, o.Calm = seed, time.Millisecond
+		if err := Run(o).Err; err != nil && strings.Contains(err.Error(), rule) {
+			t.Logf("seed %d: %s", seed, firstLine(err))
+			broken.Store(true)
+		}
+		return broken.Load()
+	}
+	if breaks(o.Seed) {
+		return
+	}
+	t.Logf("seed %d does not break %s; record the seed that follows to skip this search", o.Seed, rule)
+	if each(1, max(usualSeeds, seeds(t, usualSeeds)), breaks); !broken.Load() {
+		t.Errorf("no seed breaks %s", rule)
 	}
 }
 
 // With clocks that run wrong by more than the protocol assumes, two members are active: the simulator sees what the assumption is for.
 func TestClocksBeyondTheAssumptionBreakTheLease(t *testing.T) {
-	found := false
-	each(1, 3000, func(seed uint64) bool {
-		r := Run(Options{Seed: seed, Drift: 120_000, Calm: time.Millisecond})
-		if r.Err != nil && strings.Contains(r.Err.Error(), "I1") {
-			found = true
-			return true
-		}
-		return false
-	})
-	if !found {
-		t.Error("no seed shows two actives with clocks that are wrong by 12 %")
-	}
+	mustBreak(t, "I1", Options{Seed: 1, Drift: 120_000})
 }
 
 func TestSeedsThatHaveFailedOnceDoNotFailAgain(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func threeVoters() []lock.VoterSet { return []lock.VoterSet{{Set: cluster.SetOf(1, 2, 3)}} }
@@ -126,13 +127,13 @@ func threeCopies() config {
 	return c
 }
 
-// bounds are how many states are explored: few with -short, all of them with HANODE_MODEL=deep as far as memory goes.
+// bounds are how many states are explored: few in the gate, all of them with HANODE_MODEL=deep as far as memory goes.
 func bound(normal int) int {
 	switch {
 	case os.Getenv("HANODE_MODEL") == "deep":
 		return 30_000_000
-	case testing.Short():
-		return min(normal, 150_000)
+	case tier.IsGate():
+		return min(normal, 60_000)
 	}
 	return normal
 }

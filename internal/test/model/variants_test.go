@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lease"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Rules that are not broken here, and why:
@@ -120,13 +121,10 @@ func table(t *testing.T, vs []variant) {
 			c := v.in()
 			c.code = product()
 			v.do(&c)
-			c.most = 4_000_000
-			if testing.Short() {
-				c.most = 200_000
-			}
+			c.most = tier.Size(60_000, 4_000_000)
 			r := explore(&c)
-			if r.broken == "" && testing.Short() {
-				t.Skip("not caught within the states that -short explores")
+			if r.broken == "" && tier.IsGate() {
+				t.Skip("not caught within the states that the gate explores; runs in make test-cluster")
 			}
 			if r.broken == "" {
 				t.Fatalf("not caught: %v", r)
@@ -138,7 +136,7 @@ func table(t *testing.T, vs []variant) {
 			for i, l := range r.trace {
 				t.Logf("%2d %s", i+1, l)
 			}
-			if testing.Short() {
+			if tier.IsGate() {
 				return
 			}
 			if holds(v.in) >= r.depth {

@@ -6,7 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestHostsOnASwitchReachEachOther(t *testing.T) {
@@ -21,7 +22,7 @@ func TestHostsOnASwitchReachEachOther(t *testing.T) {
 		b.MustDo(func() (err error) { l, err = net.Listen("tcp", addr); return err })
 		t.Cleanup(func() { l.Close() })
 		a.MustDo(func() error {
-			c, err := net.DialTimeout("tcp", l.Addr().String(), 5*time.Second)
+			c, err := net.DialTimeout("tcp", l.Addr().String(), tier.Hang)
 			if err == nil {
 				c.Close()
 			}

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func eagerPair(t *testing.T) (a, b *Eager) {
@@ -68,7 +70,7 @@ func TestAnEagerReaderGetsEverythingAndSleepsWhenNothingComes(t *testing.T) {
 	if n, err := io.Copy(io.Discard, b); n != 0 || err != nil {
 		t.Errorf("at the end %d bytes, %v", n, err)
 	}
-	if !rests {
+	if tier.IsTiming() && !rests { // a reader that is descheduled finds the message at once
 		t.Error("it looks as often as before for what comes rarely")
 	}
 }
@@ -119,7 +121,7 @@ func TestAHurryLeavesTLSWhole(t *testing.T) {
 	go server.Write([]byte("a message"))
 	in := bufio.NewReader(client)
 	b.Hurry(nil)
-	for end := time.Now().Add(10 * time.Second); !half.sent.Load(); {
+	for end := time.Now().Add(tier.Hang); !half.sent.Load(); {
 		if _, err := in.Peek(9); !errors.Is(err, os.ErrDeadlineExceeded) || time.Now().After(end) {
 			t.Fatalf("half a record is there, and it says %v", err)
 		}

@@ -3,18 +3,20 @@ package socket
 import (
 	"bytes"
 	"io"
-	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/seed"
 )
 
 func TestWhatIsGatheredGoesAtOnceAndWhole(t *testing.T) {
 	a, b := eagerPair(t)
 	var sent bytes.Buffer
+	random := seed.Rand(t)
 	write := func(n int) {
 		p := make([]byte, n)
 		for i := range p {
-			p[i] = byte(rand.Uint32())
+			p[i] = byte(random.Uint32())
 		}
 		if k, err := a.Write(p); k != n || err != nil {
 			t.Errorf("%d of %d bytes: %v", k, n, err)

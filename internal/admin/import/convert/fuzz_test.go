@@ -2,6 +2,7 @@ package convert
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // FuzzKeepalived looks for files that become a spec which is not valid.
@@ -91,8 +93,9 @@ func TestFilesThatWereEditedBadlyBecomeAValidSpec(t *testing.T) {
 	for n := range 150 {
 		began := time.Now()
 		a, b := some(), some()
-		if converts(t, a, b); t.Failed() || time.Since(began) > 5*time.Second {
+		if converts(t, a, b); t.Failed() {
 			t.Fatalf("file %d of -seed=%d, after %v:\n%s\n--- and\n%s", n, *seed, time.Since(began), a, b)
 		}
+		tier.AtMost(t, fmt.Sprint("file ", n), time.Since(began), 5*time.Second)
 	}
 }

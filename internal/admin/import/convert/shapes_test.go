@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew; read the difference before you commit it")
@@ -147,8 +148,6 @@ func TestAVeryLargeSetUpIsConvertedQuickly(t *testing.T) {
 		if !slices.ContainsFunc(r.Told, func(x Told) bool { return x.Kind == Missing }) {
 			t.Errorf("%s: all of it is carried, into %d bytes", name, len(r.Spec))
 		}
-		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("%s took %v", name, took)
-		}
+		tier.AtMost(t, name, time.Since(began), 10*time.Second)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf16"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // shape writes a tree in one line: a block is its words and what it holds in brackets.
@@ -159,8 +161,6 @@ func TestTheSizeOfWhatIsReadIsBounded(t *testing.T) {
 		if _, said := read(text, Options{}); len(said) == 0 {
 			t.Errorf("%s: nothing was said", name)
 		}
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("%s took %v", name, took)
-		}
+		tier.AtMost(t, name, time.Since(began), 5*time.Second)
 	}
 }

@@ -142,7 +142,7 @@ const day = 24 * time.Hour
 
 func runCommand(ctx context.Context, c Command) (verify.Exit, error) {
 	cmd := exec.CommandContext(ctx, c.Argv[0], c.Argv[1:]...)
-	cmd.Env, cmd.Dir, cmd.WaitDelay = append([]string{"PATH=/usr/bin:/bin"}, c.Env...), c.Dir, time.Second
+	cmd.Env, cmd.Dir, cmd.WaitDelay = append([]string{"PATH=/usr/bin:/bin"}, c.Env...), c.Dir, 10*time.Second
 	out, err := cmd.CombinedOutput()
 	if errors.As(err, new(*exec.ExitError)) {
 		err = nil

@@ -105,7 +105,7 @@ func TestAHungFileSystemSkipsItsChecksAndDelaysNothing(t *testing.T) {
 	hung := make(chan struct{})
 	defer close(hung)
 	b.b.Statfs = func(string, *unix.Statfs_t) error { <-hung; return unix.EIO }
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // always expires
 	defer cancel()
 	b.f.Nodes[1] = b.b.Collect(ctx, Request{Spec: b.f.Spec, Services: []Service{b.b.services}})
 	r := verify.Evaluate(b.f)
