@@ -121,18 +121,24 @@ func (r *wanReplica) observe(a decide.Action) {
 	}
 }
 
-// drain waits for the target of a handover. Without one, it waits for the connected replicas if the ticket is leaving.
+// drain sometimes lets the WAN link fail at the worst moment: before the last writes of a service that stops.
 func (d *daemon) drain(service cluster.ServiceNo, done func()) {
-	h, r := d.h, &d.wan
-	v, o, began := h.sharedVolume(), r.handOver, h.w.t
-	if !h.w.place().data || service != v.no {
+	switch w, p := d.h.w, d.h.w.place(); {
+	case !p.data || service != d.h.sharedVolume().no:
 		done()
-		return
+	case p.restless && !w.healed && w.chance(5):
+		p.spoil(endsAt(0), endsAt(1), w.between(0, 3*wanStall))
+		d.later(time.Second, func() { d.wan.sendLastWrites(done) })
+	default:
+		d.wan.sendLastWrites(done)
 	}
+}
+
+// sendLastWrites waits for the target of a handover, or else for the connected replicas if the ticket is leaving.
+func (r *wanReplica) sendLastWrites(done func()) {
+	h := r.d.h
+	v, o, began := h.sharedVolume(), r.handOver, h.w.t
 	v.drained = true
-	if h.w.place().restless && !h.w.healed && h.w.chance(5) { // the worst moment for the WAN link to fail
-		h.w.place().spoil(endsAt(0), endsAt(1), h.w.between(0, 2*wanStall))
-	}
 	awaited := func(to *host) bool {
 		f := r.confirmed[to.name]
 		if o != nil {
