@@ -132,7 +132,9 @@ func (d *daemon) propose(ctx context.Context, cmd *state.Command, accepted func(
 // finds nothing, so that a vote comes late or is not used.
 func (d *daemon) candidates(ctx context.Context, services []string) (_ []tickets.Candidate, whyNot string) {
 	w := d.h.w
-	if w.chance(3) {
+	if hook := w.place().onSearch; hook != nil {
+		hook()
+	} else if w.chance(3) {
 		search, cancel := d.WithTimeout(ctx, w.between(0, 3*time.Second))
 		defer cancel()
 		_ = d.Wait(search, nil) // always the timeout

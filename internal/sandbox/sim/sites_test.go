@@ -67,6 +67,39 @@ func TestTwoSitesNeverServeAtOnce(t *testing.T) {
 	}
 }
 
+// Random faults reach this about once in a simulated day. Only the arbiter's refusal prevents split brain here.
+func TestASiteThatReachesTheArbiterJustBeforeTheVoteKeepsTheService(t *testing.T) {
+	refused := 0
+	for seed := uint64(1); seed <= 12; seed++ {
+		r := playSites(Options{Seed: seed}, func(p *pair, all [3]*world) {
+			for _, w := range all {
+				w.healed = true // no random faults or commands
+			}
+			p.build()
+			runTogether(all, int64(time.Minute))
+			p.cutLines(0, 1)
+			p.cutLines(0, 2)
+			p.onSearch = func() {
+				x := &p.arbiter
+				if p.res.VotesRefused == 0 { // a delayed heartbeat of paris arrives
+					x.register.Answer(x.now(), ticket.Question{Want: ticket.Ack, Holds: true, Word: x.register.Kept.Word, Time: p.timeout})
+					return
+				}
+				p.calmLines() // paris reaches the arbiter again, and lyon is isolated
+				p.cutLines(1, 0)
+				p.cutLines(1, 2)
+			}
+			runTogether(all, int64(3*time.Minute))
+		})
+		if refused += r.VotesRefused; r.Err != nil {
+			t.Errorf("seed %d: %v", seed, r.Err)
+		}
+	}
+	if refused < 3 {
+		t.Errorf("the arbiter refused only %d votes", refused)
+	}
+}
+
 func TestTheSameSeedGivesTheSameEventsAtTwoSites(t *testing.T) {
 	for seed := uint64(1); seed <= 3; seed++ {
 		for _, run := range []func(Options) SitesResult{RunSites, runMoves} {

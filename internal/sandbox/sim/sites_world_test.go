@@ -58,6 +58,8 @@ type pair struct {
 	automatic  bool
 	restless   bool // the service has data, operators move it often, and faults are rarer
 	unattended bool // the test runs the commands about sites
+
+	onSearch func() // runs while a node looks for a replica to take over with; may be nil
 }
 
 // place is what a world has as one of a pair.
