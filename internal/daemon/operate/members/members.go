@@ -234,7 +234,7 @@ func (b *Handlers) makeToken(ctx context.Context, r api.TokenRequest) (*api.Toke
 	}
 	t, decision, err := b.Member.MakeToken(ctx, membership.Invitation{Role: role, Name: r.Replace, Replace: r.Replace, TTL: ttl, Who: r.Who, Reason: r.Reason})
 	if err != nil {
-		return nil, api.Errorf(api.CodeFailed, "%v", err)
+		return nil, cmp.Or[error](b.Commits.NoQuorum(), api.Errorf(api.CodeFailed, "%v", err))
 	}
 	return &api.Token{Token: t.String(), Role: r.Role, Expires: api.At(t.Expires), Replace: r.Replace, Decision: api.DecisionID(decision)}, nil
 }

@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -52,7 +53,7 @@ func (b *Handlers) OperatorCreate(ctx context.Context, r api.OperatorRequest, p 
 	}
 	pass, err := commit.Persist(ctx, p, func() (*membership.Pass, error) { return b.Member.MakePass(ctx, r.Name, r.Role, r.Who) })
 	if err != nil {
-		return nil, api.Refusal("cannot create a credential for "+r.Name, err.Error(), "hanode status")
+		return nil, cmp.Or[error](b.Commits.NoQuorum(), api.Refusal("cannot create a credential for "+r.Name, err.Error(), "hanode status"))
 	}
 	return &api.Pass{Name: r.Name, Role: r.Role, Until: api.At(pass.Until), File: string(pass.Encode())}, nil
 }

@@ -45,7 +45,7 @@ func (b *Handlers) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Prog
 	ttl := cmp.Or(r.TTLMs.D(), 10*time.Minute)
 	t, decision, err := b.Member.MakeToken(ctx, membership.Invitation{Role: cluster.RoleGuest, Site: r.Site, TTL: ttl, Who: r.Who, Reason: r.Reason})
 	if err != nil {
-		return nil, api.Errorf(api.CodeFailed, "%v", err)
+		return nil, cmp.Or[error](b.Commits.NoQuorum(), api.Errorf(api.CodeFailed, "%v", err))
 	}
 	return &api.Token{Token: t.String(), Role: pki.RoleWord(t.Role), Expires: api.At(t.Expires), Decision: api.DecisionID(decision)}, nil
 }
@@ -53,6 +53,9 @@ func (b *Handlers) SiteInvite(ctx context.Context, r api.SiteRequest, _ api.Prog
 // SiteJoin links this cluster with the one that made the token.
 func (b *Handlers) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.mayLink(ctx, "join", r.Order); err != nil {
+		return nil, err
+	}
+	if err := b.proveQuorum(ctx); err != nil {
 		return nil, err
 	}
 	host, err := b.Sites.Join(ctx, r.Token)
@@ -106,6 +109,9 @@ func (b *Handlers) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Prog
 			plan.Risk.Text += fmt.Sprintf(". However, if %s comes back before it is wiped, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
 		}
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
+	}
+	if err := b.proveQuorum(ctx); err != nil {
+		return nil, err
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+guard.Discarded(), "; ")
 	for _, service := range ending {
@@ -170,4 +176,11 @@ func (b *Handlers) knownSite(name string) error {
 		return api.Errorf(api.CodeNotFound, "site %s is not linked to this site; hanode site status lists the linked sites", name)
 	}
 	return nil
+}
+
+// proveQuorum commits an empty command. An operation calls it before it changes another site or uses up a token,
+// because it could not complete its own half without a quorum.
+func (b *Handlers) proveQuorum(ctx context.Context) error {
+	_, err := b.Commits.Commit(ctx, &state.Command{Nop: &state.Nop{}})
+	return err
 }
