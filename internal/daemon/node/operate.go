@@ -18,6 +18,7 @@ import (
 
 func (n *Node) newOperator() *operate.Backend {
 	return operate.New(operate.Config{Member: n.m, Dir: n.dir, Version: n.cfg.Version, Log: n.log, Services: running{n}, News: &n.news, Moves: n.moves, Alerts: n.alerts, Alarms: n.standing, DataID: n.data().ID, Sites: n.sites, Archives: n.archives, Tickets: n.tickets,
+		LocalSpec:  n.localSpec,
 		Incidents:  n.incidents,
 		Group:      n.cfg.Group,
 		NoCgroups:  n.root.Report().NoCgroups,

@@ -44,4 +44,6 @@ type Config struct {
 	AgentGroup func() *cgroup.Group                                                       // for OCF actions that belong to no service
 
 	Untracked func() error // why this node cannot follow processes that leave their cgroup; may be nil
+
+	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // see node.Simulation; may be nil
 }

@@ -89,7 +89,7 @@ func New(cfg Config) *Backend {
 		Reporter: b.Reporter, Verifier: b.Verifier, Mover: mover}}
 	b.volumes = &volumes.Handlers{Deps: volumes.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
 		Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Sites: cfg.Sites,
-		DataID: cfg.DataID}}
+		DataID: cfg.DataID, LocalSpec: cfg.LocalSpec}}
 	b.upkeep = &upkeep.Handlers{Deps: upkeep.Deps{Self: self, Release: cfg.Version, Log: cfg.Log, Authority: cfg.Dir.CA,
 		Cluster: cfg.Member, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
 		Reporter: b.Reporter, Member: cfg.Member, Mesh: cfg.Member.Mesh(), Raft: cfg.Member.Group(), Sites: cfg.Sites,

@@ -45,7 +45,7 @@ import (
 var daemonLog = flag.Bool("daemon-log", false, "print the logs of the simulated daemons")
 
 // Patience is how much simulated time Until waits.
-const Patience = 2 * time.Minute
+const Patience = 90 * time.Second
 
 // World is a set of machines on one network.
 type World struct {

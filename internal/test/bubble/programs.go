@@ -28,7 +28,7 @@ func (w *World) locked(f func()) {
 
 // Call is one run of a short program, such as a check, a hook, an alert or a fence agent.
 type Call struct {
-	Context context.Context
+	Context context.Context `json:"-"`
 	Node    string
 	Name    string // the last word of its command line, or "drill" or "backup"
 	Env     []string

@@ -29,6 +29,8 @@ type Deps struct {
 	Sites    otherSites
 
 	DataID func(backing string) (string, error) // the cluster ID that a replica carries
+
+	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // see node.Simulation; may be nil
 }
 
 type committer interface {

@@ -58,7 +58,7 @@ func (b *Handlers) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest)
 	case k.node != b.Self:
 		return b.orderAt(ctx, q, nil)
 	}
-	d, err := status.DataOf(b.Cluster.Snapshot(), q.Service)
+	d, err := b.dataOf(q.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (b *Handlers) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest)
 func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, restorepoints.CallArchive, b.archiveForSite)
 	site.Answer(s, callSets, func(_ context.Context, from site.Caller, q api.VolumeRequest) (*api.VolumeAnswer, error) {
-		d, err := status.DataOf(b.Cluster.Snapshot(), q.Service)
+		d, err := b.dataOf(q.Service)
 		if err != nil {
 			return nil, err
 		}

@@ -31,7 +31,7 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 	case api.VolumeRelease:
 		return b.releaseVolume(ctx, r, p)
 	}
-	d, err := status.DataOf(b.Cluster.Snapshot(), r.Service)
+	d, err := b.dataOf(r.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 		return out, b.divergentHere(ctx, &r, &d, s, out)
 	}
 	_, err = commit.Persist(ctx, p, func() (any, error) {
-		if d, err = status.DataOf(b.Cluster.Snapshot(), r.Service); err != nil {
+		if d, err = b.dataOf(r.Service); err != nil {
 			return nil, err
 		}
 		return nil, b.volumeOrder(ctx, &r, &d, s, out)
@@ -315,4 +315,12 @@ func otherNode(d *status.Data) string {
 		}
 	}
 	return "NAME"
+}
+
+func (b *Handlers) dataOf(service string) (status.Data, error) {
+	d, err := status.DataOf(b.Cluster.Snapshot(), service)
+	if b.LocalSpec != nil {
+		d.Spec = b.LocalSpec(d.Spec)
+	}
+	return d, err
 }
