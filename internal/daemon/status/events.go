@@ -13,6 +13,11 @@ import (
 
 // Events calls yield for each event that the log keeps, and then for new ones.
 func (b *Reporter) Events(ctx context.Context, q api.EventQuery, yield func(api.Event) error) error {
+	if q.Follow && !q.Until.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, q.Until.Time)
+		defer cancel()
+	}
 	var after uint64
 	for {
 		var batch []state.Event

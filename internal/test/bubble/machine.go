@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -235,19 +233,4 @@ func (m *Machine) ClientAs(uid uint32) *api.Client {
 		}
 		return c, err
 	})
-}
-
-// Metrics returns what Prometheus would read from this node.
-func (m *Machine) Metrics() string {
-	m.w.Helper()
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return m.w.net.Dial(ctx, net.Dialer{}, m.socket())
-		}}}
-	response, err := client.Get("http://hanode/metrics")
-	m.w.Must(err)
-	defer response.Body.Close()
-	page, err := io.ReadAll(response.Body)
-	m.w.Must(err)
-	return string(page)
 }

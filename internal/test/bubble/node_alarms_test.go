@@ -3,7 +3,6 @@ package bubble_test
 import (
 	"context"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"

@@ -140,6 +140,7 @@ func TestEventsCanBeFollowed(t *testing.T) {
 		time.AfterFunc(time.Second, func() { bubble.Try(e.b, api.OpPause, api.PauseRequest{Service: "db"}) })
 		q := api.EventQuery{Since: api.At(time.Now()), Until: api.At(time.Now().Add(2 * time.Second)), Follow: true}
 		got, err := events(e.Context(), e.a.Client, q)
+		e.equal("the time since the end of the query", time.Since(q.Until.Time).Round(time.Second), time.Duration(0))
 		e.check("the events", got, err, want{"text~pause", "!kind=granted"})
 		got, err = events(e.Context(), e.a.Client, api.EventQuery{Limit: 2})
 		e.Must(err)
