@@ -1,14 +1,3 @@
-// Package decide is what a member decides: everything between what it hears and what it does.
-//
-// It joins the pure parts: the replicated state machine (cluster/state), the lease (cluster/lease) and the plans (failover/plan). Step and
-// Apply take the time and an event and answer actions; there is no clock, socket, goroutine, lock or random number here, so that the simulator
-// (internal/sandbox/sim) drives the very code that runs in the field, and any failure can be replayed.
-//
-// What makes it safe is in cluster/lock and cluster/lease; this package keeps their conditions: a tenure's gates are shut (Close, answered
-// by Shut) before its Release is sent; nothing is served on a Grant before the first acknowledgement; a holder that has stopped renewing never begins
-// again without a Grant; a restarted member says nothing of leases before the log has admitted its run.
-//
-// Callers run all of it on one goroutine, carry the actions out in order, and pass on every frame, applied command and answer.
 package decide
 
 import (

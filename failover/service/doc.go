@@ -12,4 +12,18 @@
 //
 // The caller makes a Runner with New, gives it its data with UseData, and calls Run; the loop calls the methods of tenure.go. What a service needs of its node stands in
 // World.
+//
+// # Files
+//
+//   - tenure.go. Beginning, extending and ending a tenure, on the loop.
+//   - orders.go. The queue of operations and its goroutine.
+//   - start.go, stop.go. Starting, promoting, stopping, freezing and killing processes. failover/supervise/stop.go
+//     enforces stop_timeout.
+//   - change.go, crew.go. Applying a changed spec: in place, by replacing the processes, or by recreating the
+//     service.
+//   - addresses.go, data.go, hooks.go. Claiming addresses, promoting and fencing volumes, and running hooks.
+//   - checks.go, heartbeat.go, needs.go. Checks, application heartbeats and missing prerequisites.
+//   - serving.go, arrival.go. Whether clients may be sent here, and whether the service has just arrived from the
+//     other site.
+//   - health.go, flaps.go, timeline.go. Reporting to the core, the status and the log.
 package service
