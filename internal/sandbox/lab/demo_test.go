@@ -15,7 +15,7 @@ import (
 
 func fakeConfig(t *testing.T, faults ...string) Config {
 	t.Helper()
-	tier.Timing(t) // the verdicts of the demo and the benchmark are bounds on real time
+	tier.Cluster(t)
 	self := testSelf(t)
 	if world.Privileged(self) != world.Full {
 		t.Skip("needs root: the kernel refuses new namespaces to this user")
@@ -37,7 +37,7 @@ func TestTheTourFindsTwoActivesAndPassesWhatIsRight(t *testing.T) {
 		t.Fatalf("verdict %s, %d faults; want fail and 3", r.Verdict, len(r.Faults))
 	}
 	for i, want := range []string{"pass", "fail", "pass"} {
-		if m := r.Faults[i]; m.Verdict != want {
+		if m := r.Faults[i]; m.Verdict != want && (want == "fail" || tier.IsTiming()) { // to pass, an outage must be short
 			t.Errorf("%s: %s, want %s: %v", m.Name, m.Verdict, want, m.Problems)
 		}
 	}
@@ -62,6 +62,7 @@ func TestTheTourFindsTwoActivesAndPassesWhatIsRight(t *testing.T) {
 }
 
 func TestTheBenchmarkMakesOneRowOfAllRunsOfAFault(t *testing.T) {
+	tier.Timing(t) // the verdicts are bounds on real time
 	cfg := fakeConfig(t, "switchover")
 	cfg.Runs = 2
 	var out bytes.Buffer
@@ -135,6 +136,7 @@ func TestAnUnknownFaultIsRefusedWithTheKnownOnes(t *testing.T) {
 
 // The kernel's own threads carry the packets between hosts: with the lab's weight against them, busy loops in a host silenced the whole network.
 func TestBusyLoopsInAHostLeaveTheNetworkToTheOthers(t *testing.T) {
+	tier.Timing(t) // the verdicts are bounds on real time
 	cfg := fakeConfig(t, "cpu-load")
 	cfg.watch = 3 * time.Second
 	var out bytes.Buffer

@@ -83,7 +83,7 @@ func (p *play) excused(failure string) bool {
 
 func (p *play) skipIfExcused() {
 	if p.stalls != nil && p.stalls.used.Load() {
-		p.Skip("inconclusive because the machine stalled; the situation is played again")
+		p.Skip(tier.Replayed)
 	}
 }
 

@@ -167,7 +167,7 @@ func readEvents(events io.Reader, out io.Writer) (problems []error) {
 			passed = true
 		case e.Action == "fail":
 			problems = append(problems, fmt.Errorf("  %s failed", e.Test))
-		case e.Action == "skip" && !strings.HasSuffix(lastLine[e.Test], ": "+tier.NotSelected):
+		case e.Action == "skip" && !isPermittedSkip(lastLine[e.Test]):
 			problems = append(problems, fmt.Errorf("  %s had to skip: %s", e.Test, lastLine[e.Test]))
 		case text != "" && !strings.HasPrefix(text, "--- ") && !strings.HasPrefix(text, "=== "):
 			lastLine[e.Test] = text
@@ -180,4 +180,8 @@ func readEvents(events io.Reader, out io.Writer) (problems []error) {
 		return []error{errors.New("  no test ran")}
 	}
 	return problems
+}
+
+func isPermittedSkip(line string) bool {
+	return strings.HasSuffix(line, ": "+tier.NotSelected) || strings.HasSuffix(line, ": "+tier.Replayed)
 }

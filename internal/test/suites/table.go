@@ -41,6 +41,7 @@ var table = []entry{
 	{suite, "long", "7 min", "The slowest tests of real daemons", "nginx, nftables", []step{
 		{env: "HANODE_LONG=1", packages: lab, timeout: "45m", run: "CopiesAreVerified|TenThousandCalls|AForecastComes|" +
 			"MovesToNewAddresses|SitesBehindNAT|SetOfAnySize|SiteWithoutQuorum|ScreensOfTheDocument|HungNginx"}}},
+	{suite, "random", "10 min", "The package tests of make test with a random seed", "", []step{{shell: "$MAKE test-units"}}},
 	{suite, "mutants", "30 min", "The share of sampled mutants that make test kills", "cgroup v2", []step{
 		{shell: fixedSeed + `HANODE_TIER= MAKEFLAGS= $GO run ./internal/test/mutation/sample -seed ${SEED:-1} -n ${N:-100} ` +
 			`-packages "$PACKAGES" -id "$MUTANT"`}}},

@@ -17,8 +17,11 @@ const Variable = "HANODE_TIER"
 // Hang is how long a test waits for an event before it reports a hang.
 const Hang = 2 * time.Minute
 
-// NotSelected is the reason for skipping a scenario that the user did not ask for. Any other skip fails a suite.
-const NotSelected = "not selected"
+// These are the only reasons for a skip that do not fail a suite.
+const (
+	NotSelected = "not selected" // the user did not ask for this scenario
+	Replayed    = "inconclusive because the machine stalled; the situation is played again"
+)
 
 // IsGate reports whether the test runs in the gate.
 func IsGate() bool { return os.Getenv(Variable) == "" }

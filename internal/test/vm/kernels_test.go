@@ -57,7 +57,7 @@ func TestKernels(t *testing.T) {
 			for _, s := range kernelSuites {
 				name := filepath.Base(s.pkg)
 				t.Run(name, func(t *testing.T) {
-					out, err := m.Try(20*time.Minute, "PATH=$PATH:/mnt LD_LIBRARY_PATH=/mnt /mnt/"+name+".test -test.v -test.parallel 2 -test.skip '"+skip+"' -test.run '"+s.run+"'")
+					out, err := m.Try(20*time.Minute, "HANODE_TIER=cluster PATH=$PATH:/mnt LD_LIBRARY_PATH=/mnt /mnt/"+name+".test -test.v -test.parallel 2 -test.skip '"+skip+"' -test.run '"+s.run+"'")
 					must(t, err)
 					if !strings.Contains(out, "--- PASS") {
 						t.Fatalf("no test has run:\n%s", out)
