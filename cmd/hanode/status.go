@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hanode/hanode/internal/admin/cli"
-	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
@@ -118,7 +117,7 @@ func statusOnce(ctx context.Context, e *env, b api.Backend, o statusOptions) err
 	if !s.Cluster.Quorum && !o.local {
 		return &cli.Quiet{Status: api.ExitUnreachable}
 	}
-	if v := s.Service(o.service); v != nil && (health.Of(s, v).Rank == health.Down || v.State == api.StateStopped) {
+	if v := s.Service(o.service); v != nil && (v.Protection == api.Down || v.State == api.StateStopped) {
 		return &cli.Quiet{Status: api.ExitFailed}
 	}
 	return nil

@@ -112,7 +112,7 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 		if r.MaxLagMs == 0 || r.LagMs <= r.MaxLagMs && r.SlowsTo == 0 {
 			continue
 		}
-		lag := human.Duration((time.Duration(r.LagMs) * time.Millisecond).Round(time.Second))
+		lag := human.Duration(time.Duration(r.LagMs) * time.Millisecond)
 		how := fmt.Sprintf("is %s behind (%d operations, %s)", lag, r.LagOps, human.Bytes(r.LagBytes))
 		switch {
 		case r.State == insync.Resync.String():
@@ -127,7 +127,7 @@ func TooOld(remotes []cluster.Copy, name func(cluster.MemberNo) string) string {
 		if r.SlowsTo > 0 {
 			how += fmt.Sprintf("; writes are throttled to %s/s, half of the replication rate", human.Bytes(r.SlowsTo))
 		}
-		return fmt.Sprintf("%s %s; max_lag is %s", name(r.Member), how, human.Duration(time.Duration(r.MaxLagMs)*time.Millisecond))
+		return fmt.Sprintf("%s %s; max_lag is %s", name(r.Member), how, cluster.FormatDuration(time.Duration(r.MaxLagMs)*time.Millisecond))
 	}
 	return ""
 }

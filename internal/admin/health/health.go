@@ -103,6 +103,8 @@ func (r Row) severity() (Rank, Tone) {
 
 func (r Row) protection() string {
 	switch v := r.Service; {
+	case v.Protection == "" || v.Protection == api.ProtectionUnknown:
+		return unknown
 	case r.Rank == Down:
 		return "none"
 	case v.State == api.StateStopped:

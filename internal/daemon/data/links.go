@@ -181,7 +181,7 @@ func (v *Copy) watchAlarms(st *server.Status) {
 				room = cmp.Or(room, r.Why)
 			}
 			if age := time.Duration(r.LagMs) * time.Millisecond; lagged > 0 && age > lagged {
-				late = fmt.Sprintf("%s is %s behind (%s); max_lag is %s", v.name(r.Member), human.Duration(age.Round(time.Second)), human.Bytes(r.LagBytes), human.Duration(lagged))
+				late = fmt.Sprintf("%s is %s behind (%s); max_lag is %s", v.name(r.Member), human.Duration(age), human.Bytes(r.LagBytes), cluster.FormatDuration(lagged))
 			}
 		}
 		far = server.TooOld(st.Remotes, v.name)
@@ -196,7 +196,7 @@ func (v *Copy) watchAlarms(st *server.Status) {
 	missed := ""
 	for _, r := range st.Regions {
 		if r.LateMs > 0 && st.Role == "active" {
-			missed = fmt.Sprintf("process %d has not checkpointed the timed region %s of %s for %s, so a failover would lose its changes since then", r.Owner, r.Name, v.Service, human.Duration((time.Duration(r.LateMs) * time.Millisecond).Round(time.Second)))
+			missed = fmt.Sprintf("process %d has not checkpointed the timed region %s of %s for %s, so a failover would lose its changes since then", r.Owner, r.Name, v.Service, human.Duration(time.Duration(r.LateMs)*time.Millisecond))
 		}
 	}
 	v.set(missed != "", alarm.CheckpointLate, missed)

@@ -98,7 +98,7 @@ var serviceChecks = []Check{
 			limit += p.StartTimeout
 		}
 		took := s.State.LastMove.ReadyMs.D() - max(s.State.LastMove.OutageMs.D(), 0)
-		return warnIf(took > limit/2, "the last start took %s, and start_timeout allows %s", human.Duration(took.Round(time.Second)), human.Duration(limit))
+		return warnIf(took > limit/2, "the last start took %s, and start_timeout allows %s", human.Duration(took), human.Duration(limit))
 	}},
 	{"service.restarts", "No process has been restarted three times", "find the cause in the service's log", Advisory, runningHere.where("and has a process", hasProcesses), func(s *Subject) Result {
 		if len(s.State.Processes) == 0 {

@@ -2,7 +2,6 @@ package verify
 
 import (
 	"slices"
-	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
@@ -94,7 +93,7 @@ var siteChecks = []Check{
 		if loss := s.Service.MaxLoss; loss > 0 && (limit <= 0 || loss < limit) {
 			limit = loss
 		}
-		return warnIf(limit > 0 && k.AgeMs.D() > limit, "%s is behind by %s, and the limit is %s", k.Node, human.Duration(k.AgeMs.D().Round(time.Second)), human.Duration(limit))
+		return warnIf(limit > 0 && k.AgeMs.D() > limit, "%s is behind by %s, and the limit is %s", k.Node, human.Duration(k.AgeMs.D()), human.Duration(limit))
 	})},
 	{"site.rate-limit", "max_rate is above the current write rate", "raise max_rate in the remote block", Advisory, startedAtTwo, eachRemoteReplica(func(s *Subject, k *api.SiteCopy) Result {
 		limit := s.Service.Remotes[0].MaxRate

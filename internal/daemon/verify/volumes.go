@@ -134,7 +134,7 @@ var volumeChecks = []Check{
 			return skip("no node has reported the memory regions")
 		}
 		return each(s, s.State.Regions, func(r *api.Region) Result {
-			return worst(warnIf(r.AgeMs < 0, "region %s has no checkpoint", r.Name), warnIf(r.LateMs > 0, "the checkpoint of region %s is %s late", r.Name, human.Duration(r.LateMs.D().Round(time.Second))))
+			return worst(warnIf(r.AgeMs < 0, "region %s has no checkpoint", r.Name), warnIf(r.LateMs > 0, "the checkpoint of region %s is %s late", r.Name, human.Duration(r.LateMs.D())))
 		})
 	}},
 }

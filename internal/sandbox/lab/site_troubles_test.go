@@ -92,7 +92,7 @@ func (o *office) slowLine() {
 	o.types(nodeA, "for i in $(seq 600); do head -c 100000 /dev/urandom >> /srv/db/big; sleep 0.1; done > /dev/null 2>&1 < /dev/null &")
 	o.Log(o.sees(nodeA, "hanode site status | tr -s '[:space:]' ' '", "the WAN link is too slow", siteWait))
 	o.tells(nodeA, "hanode site switchover db", api.ExitRefused, "iB/s, but the link transfers")
-	o.tells(nodeB, changedSpec("s/128KiB/100KiB/"), api.ExitUsage, "max_rate allows only 100 KiB/s")
+	o.tells(nodeB, changedSpec("s/128KiB/100KiB/"), api.ExitUsage, "max_rate allows only 100KiB/s")
 	o.servedAt(nodeA, "first")
 }
 

@@ -220,13 +220,12 @@ var mayImport = map[string][]string{
 	"cmd/hanode": {"cluster", "replication/recorder", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli",
 		"internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node",
 		"internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile", "internal/daemon/platform", "internal/admin/action",
-		"internal/admin/health", "internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",
+		"internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",
 		"internal/daemon/sandbox", "internal/sandbox/lab", "internal/daemon/membership", "internal/daemon/preflight"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 
-	sockets:                    {},
-	"internal/test/operations": {},
-	"internal/test/bubble":     {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon"},
+	sockets:                {},
+	"internal/test/bubble": {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon"},
 }
 
 // room is the longest listed prefix of a package.

@@ -109,7 +109,7 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 			notes = slices.Insert(notes, 1, old+" is unreachable and may have more writes")
 		}
 		if logged.AgeMs > 0 {
-			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %s", r.To, human.Duration(logged.AgeMs.D().Round(time.Second))))
+			notes = slices.Insert(notes, 1, fmt.Sprintf("%s has been out of sync for up to %s", r.To, human.Duration(logged.AgeMs.D())))
 		}
 	}
 	if n := len(notes) - 1; plan.Risk.None() && len(plan.VerifiedOff) > 0 { // the danger comes first, not the word "nothing"

@@ -53,7 +53,7 @@ func TestARewindThatWouldExpireItsUndoIsRefused(t *testing.T) {
 		want   string
 	}{
 		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 100 * mib}, ""},
-		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 60 * mib}, "raise max_size by 40 MiB"},
+		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 60 * mib}, "raise max_size by 40MiB"},
 		{cluster.RewindSpec{}, archive.Status{MaxBytes: 60 * mib}, ""},
 		{cluster.RewindSpec{Keep: time.Hour, Dir: "/r"}, archive.Status{MaxBytes: 100 * mib, FreeBytes: 50 * mib, HistoryBytes: 30 * mib, MinFreeBytes: 10 * mib}, "/r is short of 30 MiB"},
 	} {

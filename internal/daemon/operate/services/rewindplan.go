@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
@@ -204,7 +205,7 @@ func checkUndoSpace(spec *cluster.RewindSpec, st *archive.Status, e *patch.Estim
 		return nil
 	}
 	if st.MaxBytes > 0 && e.History > st.MaxBytes {
-		return fmt.Errorf("the rewind could not be undone, because the archive would have to keep up to %s; raise max_size by %s", human.Bytes(human.RoundUp(e.History)), human.Bytes(human.RoundUp(e.History-st.MaxBytes)))
+		return fmt.Errorf("the rewind could not be undone, because the archive would have to keep up to %s; raise max_size by %s", human.Bytes(human.RoundUp(e.History)), inWholeMiB(e.History-st.MaxBytes))
 	}
 	// In the default directory, checkRewindSpace counts the archive with the first volume.
 	if missing := sum(e.Space) + e.Bytes + st.MinFreeBytes - st.FreeBytes - st.HistoryBytes; spec.Dir != "" && missing > 0 {
@@ -364,3 +365,6 @@ func sum(all []int64) (n int64) {
 	}
 	return n
 }
+
+// inWholeMiB rounds a size up, and writes it in the syntax of the spec, which has no fractions.
+func inWholeMiB(n int64) string { return spec.FormatSize((n + 1<<20 - 1) >> 20 << 20) }

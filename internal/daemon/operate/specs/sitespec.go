@@ -164,7 +164,7 @@ func (b *Handlers) tooSlow(ctx context.Context, next *cluster.Spec) (problems []
 			}
 			if written := b.writeRate(ctx, s.Name); written > r.MaxRate {
 				problems = append(problems, spec.Problem{Service: s.Name, Where: "remote " + strconv.Quote(r.Site),
-					What:   fmt.Sprintf("%s currently writes %s/s, but max_rate allows only %s/s, so the replication lag would keep growing", s.Name, human.Bytes(written), human.Bytes(r.MaxRate)),
+					What:   fmt.Sprintf("%s currently writes %s/s, but max_rate allows only %s/s, so the replication lag would keep growing", s.Name, human.Bytes(human.RoundUp(written)), spec.FormatSize(r.MaxRate)),
 					Remedy: `raise max_rate, or set compress = true or on_lag = "slow"; if this is a temporary burst, apply again afterward`})
 			}
 		}
