@@ -275,7 +275,7 @@ func agreedOffset(offsets []time.Duration, members int) (time.Duration, error) {
 	case members > 0 && 2*most > members:
 		return offsets[first+most/2], nil
 	case members == 0 || len(offsets) < members:
-		return 0, membership.FewClocks{len(offsets), members}
+		return 0, membership.FewClocks{Told: len(offsets), Members: members}
 	}
 	return 0, errClocksDiffer
 }

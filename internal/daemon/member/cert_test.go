@@ -114,11 +114,11 @@ func TestMostClocksSayWhenACertificateIsRenewed(t *testing.T) {
 		{[]time.Duration{0, 400 * day, 400*day + time.Second}, 3, 400*day + time.Second, nil}, // its own clock is the wrong one
 		{[]time.Duration{0, 400 * day, time.Second}, 3, time.Second, nil},
 		{[]time.Duration{0, 400 * day}, 2, 0, errClocksDiffer},
-		{[]time.Duration{0, 400 * day}, 3, 0, membership.FewClocks{2, 3}}, // the third will tell which is right
+		{[]time.Duration{0, 400 * day}, 3, 0, membership.FewClocks{Told: 2, Members: 3}}, // the third will tell which is right
 		{[]time.Duration{0, 400 * day, 800 * day}, 3, 0, errClocksDiffer},
-		{[]time.Duration{0}, 3, 0, membership.FewClocks{1, 3}},
+		{[]time.Duration{0}, 3, 0, membership.FewClocks{Told: 1, Members: 3}},
 		{[]time.Duration{0, time.Minute}, 3, time.Minute, nil},
-		{[]time.Duration{0}, 0, 0, membership.FewClocks{1, 0}}, // it has just been started, and its own clock may be the wrong one
+		{[]time.Duration{0}, 0, 0, membership.FewClocks{Told: 1, Members: 0}}, // it has just been started, and its own clock may be the wrong one
 	} {
 		if got, why := agreedOffset(tc.offsets, tc.members); got != tc.want || why != tc.why {
 			t.Errorf("%v of %d members: %v, %v; want %v, %v", tc.offsets, tc.members, got, why, tc.want, tc.why)
