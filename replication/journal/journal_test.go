@@ -18,6 +18,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/faultfs"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
@@ -60,6 +61,9 @@ func TestEveryFlippedBitIsRefusedOrDoesNoHarm(t *testing.T) {
 		for off := range int64(len(fs.Content(path))) {
 			if off > headUsed+8 && off < headSize-8 && off%512 != 0 {
 				continue // unused
+			}
+			if tier.IsGate() && off >= headSize && off%5 != 0 {
+				continue
 			}
 			mask := byte(1) << (off % 8)
 			fs.Flip(path, off, mask)

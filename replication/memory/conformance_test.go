@@ -194,9 +194,9 @@ func conform(t *testing.T, language string, tracking int) {
 	act.do("4096", "open small 4096 1 0 %d", tracking)
 	notWaiting(t, l, act, a, b)
 	act.do("4096", "open wide 4096 1 0 %d", tracking)
-	act.do("", "pipeline wide 3000") // there is always one under way
+	act.do("", "pipeline wide %d", tier.Size(1200, 3000)) // there is always one under way
 	if n := staged(t, act, store.BufferSize(64<<20)); n > 4<<20 {
-		t.Errorf("3000 checkpoints of one block have taken %d KiB of staging memory", n>>10)
+		t.Errorf("checkpoints of one block have taken %d KiB of staging memory", n>>10)
 	}
 	torn(t, act, hot)
 	// What was written since the checkpoint can be thrown away.

@@ -210,6 +210,7 @@ func TestTheSequencerGivesNoNumberTwice(t *testing.T) {
 }
 
 func TestSessionsAreThereAfterTheMachineHasDied(t *testing.T) {
+	tier.Cluster(t)
 	l, a, b := examples(t)
 	bin, here, there := program(t, "sessions"), freePort(t), freePort(t)
 	on(t, a, bin, here)

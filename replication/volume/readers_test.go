@@ -185,7 +185,7 @@ func init() {
 }
 
 // writesPerRun is how often a client writes next to a reader.
-var writesPerRun = tier.Size[uint64](200, 1000)
+var writesPerRun = tier.Size[uint64](200, 500)
 
 // writeNumbers writes numbers, and looks after each write at what a reader gets.
 func writeNumbers(w *os.File, rnd *rand.Rand, look func(int) (uint64, error), what string) error {

@@ -16,6 +16,7 @@ import (
 
 // The lab's recordings of the manual's faults are shown with the words of hanode status and explain.
 func TestEachScreenOfTheManualHasItsPage(t *testing.T) {
+	tier.Cluster(t)
 	files, err := filepath.Glob("testdata/screens/*.json")
 	if err != nil || len(files) < 10 {
 		t.Fatalf("%d screens, %v", len(files), err)

@@ -144,4 +144,6 @@ func (c *console) request(t *testing.T, method, path, body string) *http.Request
 func (c *console) login(p *browser.Tab) {
 	p.Helper()
 	p.Do("Network.setCookie", browser.Object{"name": cookieName, "value": c.cookie, "url": c.url, "path": "/", "secure": true, "httpOnly": true})
+	// After a stall of 2.5 s, the page would show a banner, which moves or hides what a test is about to click.
+	p.Do("Page.addScriptToEvaluateOnNewDocument", browser.Object{"source": "Date.now = () => 0"})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -50,7 +51,7 @@ func TestAUnitIsFollowedInARealJournal(t *testing.T) {
 	follow := func(want ...string) {
 		t.Helper()
 		var got []string
-		for end := time.Now().Add(30 * time.Second); len(got) < len(want) && time.Now().Before(end); {
+		for end := time.Now().Add(tier.Hang); len(got) < len(want) && time.Now().Before(end); {
 			s, err := readJournal(t.Context(), "db.service", "main", cursor, 10)
 			if err != nil {
 				t.Fatal(err)

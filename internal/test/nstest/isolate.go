@@ -31,13 +31,15 @@ func PrivateMounts() {
 
 // MemoryDir is t.TempDir in memory, if the machine has enough. On a disk, other tests can delay an fsync by seconds.
 func MemoryDir(t testing.TB) string {
+	// The first call of TempDir decides when all of its directories are removed: after what the caller starts next.
+	onDisk := t.TempDir()
 	var fs unix.Statfs_t
 	if unix.Statfs("/dev/shm", &fs) != nil || fs.Bavail*uint64(fs.Bsize) < 1<<30 {
-		return t.TempDir()
+		return onDisk
 	}
 	dir, err := os.MkdirTemp("/dev/shm", "hanode-test-")
 	if err != nil {
-		return t.TempDir()
+		return onDisk
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir

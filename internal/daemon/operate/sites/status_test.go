@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/survey"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // seenFromLyon is db at paris with a replica on c, as lyon sees it. Each node has the user postgres.
@@ -216,7 +217,7 @@ func TestAProbeFindsAPortThatAcceptsConnectionsAndSendsNothing(t *testing.T) {
 	if w.portOpen("c", addrs) {
 		t.Error("the port counts as open before the probe has ended")
 	}
-	for end := time.Now().Add(probeEvery); !w.portOpen("c", addrs); runtime.Gosched() {
+	for end := time.Now().Add(tier.Timeout(probeEvery)); !w.portOpen("c", addrs); runtime.Gosched() {
 		if time.Now().After(end) {
 			t.Fatal("the probe did not find the port")
 		}
