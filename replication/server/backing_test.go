@@ -13,6 +13,9 @@ import (
 
 // The journal stands beside the first volume. When the disk of another one was lost, what the journal says of its end says nothing of the files.
 func TestACopyOfWhichAVolumeWasMadeAnewIsCompared(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: trees keep trusted attributes")
+	}
 	for _, served := range []bool{true, false} {
 		dir := t.TempDir()
 		s := Start{Data: "c", Service: "s", Make: true, Volumes: []cluster.VolumeSpec{{Name: "a", Backing: dir + "/a"}, {Name: "b", Backing: dir + "/b"}}}
@@ -40,6 +43,9 @@ func TestACopyOfWhichAVolumeWasMadeAnewIsCompared(t *testing.T) {
 
 // A volume server that is killed while it makes the journal of a new service has not lost anything: the next one may lead.
 func TestANewCopyIsWholeWhereverItsMakingEnds(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: trees keep trusted attributes")
+	}
 	dir := t.TempDir() + "/a"
 	s := Start{Data: "c", Service: "s", Make: true, Volumes: []cluster.VolumeSpec{{Name: "a", Backing: dir}}}
 	for _, lost := range []string{"", "/header"} { // the last that is made

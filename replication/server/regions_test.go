@@ -139,6 +139,9 @@ func TestImagesThatAreGoneKeepAMemberFromTakingOver(t *testing.T) {
 }
 
 func TestNoVolumeIsWritableWhereTheRegionsRefuse(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: trees keep trusted attributes")
+	}
 	start := memoryOnly(t)
 	start.Memory.Had = true
 	dir := t.TempDir()

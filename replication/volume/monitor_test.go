@@ -32,6 +32,9 @@ func TestTheSecondThreadIsTheRuntimesMonitor(t *testing.T) {
 
 // A thread that the calmed monitor makes inherits its late timers.
 func TestThreadsOfTheCalmedMonitorGetOrdinaryTimers(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: sets the timer slack of another thread")
+	}
 	before := runtime.GOMAXPROCS(0)
 	defer runtime.GOMAXPROCS(before)
 	runtime.LockOSThread()

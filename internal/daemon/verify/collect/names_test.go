@@ -2,6 +2,7 @@ package collect
 
 import (
 	"net"
+	"os"
 	"time"
 
 	"github.com/miekg/dns"
@@ -18,6 +19,9 @@ func tsigKey(secret string) string {
 
 // withName gives the service a DNS name, on a name server that accepts only correctly signed requests.
 func withName(b *bed) {
+	if os.Geteuid() == 65534 {
+		b.Skip("a key that belongs to the user nobody counts as readable by all users")
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	b.must(err)
 	soa, err := dns.NewRR("example.org. 60 IN SOA ns.example.org. admin.example.org. 1 60 60 60 60")
