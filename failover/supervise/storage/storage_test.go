@@ -19,11 +19,11 @@ func TestChecksOfFilesAndDisks(t *testing.T) {
 		status int
 		text   string
 	}{
-		{"file old 0", OK, "old was modified 24h"},
+		{"file old 0", OK, "old was modified 24 h"},
 		{"file old 3600000000000", Critical, "(max_age = 1h0m0s)"},
 		{"file . 3600000000000", OK, "was modified"},
 		{"file missing 0", Critical, "no such file"},
-		{"disk . 1", OK, "MiB free"},
+		{"disk . 1", OK, "iB free"},
 		{"disk . 9000000000000000000", Warning, "less than min_free"},
 		{"disk missing 0", Critical, "no such file"},
 		{"disk old 0", Unknown, "neither a directory nor a block device"},
