@@ -16,10 +16,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/mutation/probe"
 	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
@@ -77,6 +79,11 @@ func wantText(t *testing.T, got any, parts ...string) {
 // runStage runs an exported stage as the daemon does, and returns its steps and its stderr too.
 func runStage(t *testing.T, stage string, input any) (_ *Result, output string, _ error) {
 	nstest.NeedRoot(t)
+	if c, ok := input.(Config); ok && len(c.Services) > 0 && unix.Access(probe.Dir, unix.F_OK) == nil { // sampled mutants apply inside too
+		c.Services[0].Volumes = append(c.Services[0].Volumes, cluster.VolumeSpec{Path: probe.Dir})
+		c.Volumes = append(c.Volumes, Volume{Path: probe.Dir, Source: probe.Dir})
+		input = c
+	}
 	theirs, ours, err := os.Pipe()
 	must(t, err)
 	defer ours.Close()

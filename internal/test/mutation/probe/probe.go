@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// Name is the file in the test's private /tmp. It has a byte for each slot, and then the key of the active mutant.
-	Name = ".hanode-mutant"
+	// Dir exists only in the private /tmp of a measured test. A test that replaces /tmp can mount it there.
+	Dir = "/tmp/.hanode-mutant"
+	// File has a byte for each slot, and then the key of the active mutant.
+	File = Dir + "/table"
 	// Slots is the size of the coverage table. If two mutants share a slot, a few more tests are run for them.
 	Slots = 1 << 22
 )
@@ -20,7 +22,7 @@ const (
 var reached, active = attach()
 
 func attach() (*[Slots]byte, uint64) {
-	fd, err := syscall.Open("/tmp/"+Name, syscall.O_RDWR|syscall.O_CLOEXEC, 0)
+	fd, err := syscall.Open(File, syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, 0
 	}

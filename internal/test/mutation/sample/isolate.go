@@ -82,7 +82,10 @@ func (s *suite) isolate(ctx context.Context, dir string, key uint64, limit time.
 	for _, d := range []string{s.root, s.work, s.goDir.GOROOT, s.goDir.GOMODCACHE, s.goDir.GOCACHE} {
 		j.Binds = append(j.Binds, bind{d, d, d == s.goDir.GOCACHE}) // it may be below a scratch directory
 	}
-	table, err := os.Create(filepath.Join(scratch, "tmp", probe.Name))
+	if err := os.Mkdir(scratch+probe.Dir, 0o755); err != nil {
+		return result{}, err
+	}
+	table, err := os.Create(scratch + probe.File)
 	if err != nil {
 		return result{}, err
 	}

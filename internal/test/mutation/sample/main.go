@@ -22,7 +22,7 @@
 //
 // All mutants are compiled in at once through the Go overlay, each behind a switch (package probe).
 // So every mutant compiles, and none needs a build of its own. Child processes, and programs that a
-// test builds, have the same switches, unless they replace /tmp.
+// test builds, have the same switches, as long as they see probe.Dir.
 //
 // Each gate test first runs alone without a mutant, which shows the mutants that it reaches. This
 // coverage map is cached until the test's program changes. For each mutant, those tests then run,
