@@ -75,10 +75,9 @@ type Replica interface {
 
 // Tickets changes which site owns a service. See tickets.Keeper.
 type Tickets interface {
-	Give(context.Context, ...tickets.Order) error
-	TakeBack(context.Context, tickets.Order) error
-	Release(ctx context.Context, o tickets.Order, heir string) (ticket.Word, error)
-	ReleaseAll(context.Context, []tickets.Part) ([]ticket.Word, error)
+	Give(context.Context, ...tickets.Order) (*tickets.Move, error)
+	TakeBack(context.Context, *tickets.Move, tickets.Order) error
+	Release(context.Context, *tickets.Move, ...tickets.Part) ([]ticket.Word, error)
 	Take(ctx context.Context, o tickets.Order, node string, b tickets.Basis) (uint64, error)
 	TakeAll(context.Context, []tickets.Part) (uint64, error)
 }

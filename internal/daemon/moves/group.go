@@ -111,8 +111,8 @@ func (m *SiteMove) releaseGroup(ctx context.Context, patience time.Duration) (ta
 	}
 	stopping, cancel := m.clock.WithTimeout(ctx, patience)
 	defer cancel()
-	err := m.tickets.Give(stopping, orders...)
-	if err != nil && stopping.Err() == nil {
+	given, err := m.tickets.Give(stopping, orders...)
+	if err != nil && (given == nil || stopping.Err() == nil) {
 		return nil, lost, SiteRefusal(m.what(), err)
 	}
 	var has []handed
@@ -127,10 +127,10 @@ func (m *SiteMove) releaseGroup(ctx context.Context, patience time.Duration) (ta
 	}
 	var words []ticket.Word
 	if err == nil {
-		words, err = m.tickets.ReleaseAll(ctx, parts)
+		words, err = m.tickets.Release(ctx, given, parts...)
 	}
 	if err != nil {
-		return nil, lost, m.takeBack(ctx, began, err)
+		return nil, lost, m.takeBack(ctx, given, began, err)
 	}
 	for i, word := range words {
 		take := m.released(word, *orders[i].Decision, began)

@@ -216,20 +216,21 @@ func (m *SiteMove) watchHandOver(parent context.Context, heir string) (_ context
 func (m *SiteMove) release(ctx context.Context, heir string, complete completion) (_ *Released, lost api.Risk, _ error) {
 	s, o, began := m.s, m.order(m.s), m.clock.Now()
 	commit.TellStep(m.p, "stopping %s at %s", s.Name, s.Holder)
-	if err := m.tickets.Give(ctx, o); err != nil {
+	given, err := m.tickets.Give(ctx, o)
+	if err != nil {
 		_, _ = complete(ctx) // ends the handover
 		return nil, lost, SiteRefusal(m.what(), err)
 	}
 	has, err := complete(ctx)
-	var word ticket.Word
+	var words []ticket.Word
 	if err == nil {
 		o.Decision = m.decision(s, heir, has, began)
-		word, err = m.tickets.Release(ctx, o, heir)
+		words, err = m.tickets.Release(ctx, given, tickets.Part{Order: o, Node: heir})
 	}
 	if err != nil {
-		return nil, lost, m.takeBack(ctx, began, err)
+		return nil, lost, m.takeBack(ctx, given, began, err)
 	}
-	take := m.released(word, *o.Decision, began)
+	take := m.released(words[0], *o.Decision, began)
 	return &take, survey.WithRegions(has.risk, s.Spec), nil
 }
 
@@ -264,12 +265,15 @@ func (m *SiteMove) released(word ticket.Word, d state.Decision, began time.Time)
 }
 
 // takeBack cancels a move that has failed before its release, and returns the error for the operator.
-func (m *SiteMove) takeBack(ctx context.Context, began time.Time, cause error) error {
+func (m *SiteMove) takeBack(ctx context.Context, given *tickets.Move, began time.Time, cause error) error {
 	s, o, d := m.s, m.order(m.Unit[0]), m.stopped(m.Unit[0], began)
 	d.Outcome, d.Lost, o.Decision = "restored", "nothing", d
 	d.Sentence = fmt.Sprintf("%s stays at %s, because the move that %s requested to %s failed: %v",
 		survey.Subject(s), s.Holder, m.r.Who, s.Peer, cause)
-	if back := m.tickets.TakeBack(ctx, o); back != nil {
+	switch back := m.tickets.TakeBack(ctx, given, o); {
+	case errors.Is(back, tickets.ErrSuperseded):
+		return SiteRefusal(m.what(), back)
+	case back != nil:
 		return &api.Error{Code: api.CodeFailed, What: m.what() + " failed partway through",
 			Why: fmt.Sprintf("%v; the rollback also failed: %v", cause, back),
 			Do: "one of the sites should start the service automatically. " +

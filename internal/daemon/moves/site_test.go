@@ -149,24 +149,24 @@ func (s *fakeSite) change(ctx context.Context, call string, tickets int, from, t
 	return err
 }
 
-func (s *fakeSite) Give(ctx context.Context, orders ...tickets.Order) error {
+func (s *fakeSite) Give(ctx context.Context, orders ...tickets.Order) (*tickets.Move, error) {
 	if err := s.change(ctx, "Give", len(orders), ticket.Here, ticket.Leaving); err != nil {
-		return err
+		return nil, err
 	}
 	if s.running || s.lateWrite {
 		if s.written++; !s.lateWrite && s.call(ctx, "last write") == nil {
 			s.received = s.written
 		}
 	}
-	return Runtime{}.Sleep(ctx, s.stopTime)
+	return new(tickets.Move), Runtime{}.Sleep(ctx, s.stopTime)
 }
 
-func (s *fakeSite) TakeBack(ctx context.Context, _ tickets.Order) error {
+func (s *fakeSite) TakeBack(ctx context.Context, _ *tickets.Move, _ tickets.Order) error {
 	return s.change(ctx, "TakeBack", len(s.services), ticket.Leaving, ticket.Here)
 }
 
-func (s *fakeSite) ReleaseAll(ctx context.Context, parts []tickets.Part) (words []ticket.Word, _ error) {
-	if err := s.change(ctx, "ReleaseAll", len(parts), ticket.Leaving, ticket.Released); err != nil {
+func (s *fakeSite) Release(ctx context.Context, _ *tickets.Move, parts ...tickets.Part) (words []ticket.Word, _ error) {
+	if err := s.change(ctx, "Release", len(parts), ticket.Leaving, ticket.Released); err != nil {
 		return nil, err
 	}
 	for _, p := range parts {
@@ -190,11 +190,6 @@ func (s *fakeSite) TakeAll(ctx context.Context, parts []tickets.Part) (uint64, e
 		}
 	}
 	return 1, nil
-}
-
-func (s *fakeSite) Release(ctx context.Context, o tickets.Order, heir string) (ticket.Word, error) {
-	_, err := s.ReleaseAll(ctx, []tickets.Part{{Order: o, Node: heir}})
-	return ticket.Word{Heir: heir}, err
 }
 
 func (s *fakeSite) Take(ctx context.Context, o tickets.Order, node string, b tickets.Basis) (uint64, error) {
@@ -234,7 +229,7 @@ func TestASiteSwitchoverCompletesOrRollsBackWhicheverCallFails(t *testing.T) {
 				want, phases[0] = "error: site switchover of .* refused", ticket.Here
 			case f.anyFailed("TakeBack"):
 				want, phases[0] = "error: .* failed partway through", ticket.Leaving
-			case f.anyFailed("last write", "ReleaseAll"):
+			case f.anyFailed("last write", "Release"):
 				want, phases[0] = "error: .* failed, and paris keeps the service", ticket.Here
 			case f.anyFailed("Call", "TakeAll", "reply"):
 				want, phases = "error: .* was released to lyon, which has not confirmed", append(phases, ticket.Released)

@@ -45,8 +45,6 @@ type Keeper struct {
 	env   Env
 	tasks group
 
-	stoppedIn sync.Map // by service: the cluster.Epoch at the end of this node's last Give
-
 	mu        sync.Mutex
 	takeovers map[string]*takeover // by service
 }

@@ -30,8 +30,9 @@ type Basis struct {
 
 var errChanged = refuse(seeStatus+", then run the command again", "the ticket changed while the command was running")
 
-// commit commits changes in one log entry, and waits until this node's log has come so far. It returns the new view of the first.
-func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, err error) {
+// commit commits changes in one log entry, and waits until this node's log has come so far.
+// It returns the new view of the first, and the index of the entry.
+func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, index uint64, err error) {
 	var parts []state.TicketPart
 	for _, c := range changes {
 		c.Rev, c.By = c.on.Rev, c.on.agent.Self
@@ -47,13 +48,13 @@ func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, err er
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("the cluster log at this site has not confirmed the ticket change for %s, but it may still take effect (%s): %w", o.Service, seeStatus, err)
+		return nil, 0, fmt.Errorf("the cluster log at this site has not confirmed the ticket change for %s, but it may still take effect (%s): %w", o.Service, seeStatus, err)
 	case out.Result == lock.Conflict:
-		return nil, errChanged
+		return nil, 0, errChanged
 	case out.Err() != nil:
-		return nil, refuse("check hanode status", "the node chosen for %s was rejected: %v", changes[0].on.unit(), out.Err())
+		return nil, 0, refuse("check hanode status", "the node chosen for %s was rejected: %v", changes[0].on.unit(), out.Err())
 	}
-	return v, nil
+	return v, out.Index, nil
 }
 
 // RegionsStay is part of every statement of loss about a service with memory regions.
@@ -84,30 +85,6 @@ func LostWithRegions(volumes string) string {
 	return RegionsStay + ". On volumes: " + volumes
 }
 
-// step commits op for tickets in the phase from. A change of the mode may get in between.
-func (k *Keeper) step(ctx context.Context, parts []Part, from ticket.Phase, op ticket.Op) error {
-	for range 5 * len(parts) {
-		views, err := k.lookAll(parts)
-		if err != nil {
-			return err
-		}
-		var changes []change
-		for i, v := range views {
-			if v.Phase != from {
-				return v.wrongPhase()
-			}
-			if op == ticket.Release && k.ranSinceGive(v) {
-				return errChanged
-			}
-			changes = append(changes, change{parts[i].Order, v, ticket.Command{Op: op, Word: ticket.Word{Heir: parts[i].Node}}})
-		}
-		if _, err = k.commit(ctx, changes...); !errors.Is(err, errChanged) {
-			return err
-		}
-	}
-	return errChanged
-}
-
 func (v *view) wrongPhase() error {
 	switch v.Phase {
 	case ticket.Here:
@@ -118,67 +95,6 @@ func (v *view) wrongPhase() error {
 		return refuse(seeStatus, "%s has never reported its ticket for %s to this site", v.Other, v.name)
 	}
 	return refuse(seeStatus, "%s is at %s", v.name, v.Other)
-}
-
-// Give begins a planned move of a service, or of all members of a group. It returns when everything is shut here.
-func (k *Keeper) Give(ctx context.Context, orders ...Order) error {
-	var parts []Part
-	for _, o := range orders {
-		parts = append(parts, Part{Order: o})
-	}
-	if err := k.step(ctx, parts, ticket.Here, ticket.Give); err != nil {
-		return err
-	}
-	for _, o := range orders {
-		v, err := k.await(ctx, o.Service, func(v *view) bool { return v.Phase != ticket.Leaving || v.active == "" })
-		switch {
-		case err != nil:
-			return fmt.Errorf("%s has not stopped at this site yet: %w", o.Service, err)
-		case v.Phase == ticket.Here:
-			return refuse("see hanode explain "+o.Service, "%s remains at this site: %s", v.unit(), v.move.Reason)
-		case v.Phase != ticket.Leaving:
-			return v.wrongPhase()
-		}
-		k.stoppedIn.Store(o.Service, v.epoch)
-	}
-	return nil
-}
-
-// ranSinceGive reports whether a service was granted again after this node's Give had stopped it. The ticket was then
-// taken back and given up by another command, so what the caller knows about the heir is outdated (T2).
-func (k *Keeper) ranSinceGive(v *view) bool {
-	epoch, gave := k.stoppedIn.Load(v.name)
-	return gave && epoch != v.epoch
-}
-
-// TakeBack gives a planned move up before its Release, for the service's whole group. One that was given up already is no error.
-func (k *Keeper) TakeBack(ctx context.Context, o Order) error {
-	err := k.step(ctx, []Part{{Order: o}}, ticket.Leaving, ticket.TakeBack)
-	if v, _ := k.look(o.Service); v != nil && v.Phase == ticket.Here {
-		return nil
-	}
-	return err
-}
-
-// Release ends this site's term after Give. heir is the node of the other site that has all data.
-func (k *Keeper) Release(ctx context.Context, o Order, heir string) (ticket.Word, error) {
-	words, err := k.ReleaseAll(ctx, []Part{{Order: o, Node: heir}})
-	if err != nil {
-		return ticket.Word{}, err
-	}
-	return words[0], nil
-}
-
-// ReleaseAll is Release for the members of a group. The Node of each part is its heir.
-func (k *Keeper) ReleaseAll(ctx context.Context, parts []Part) (words []ticket.Word, _ error) {
-	if err := k.step(ctx, parts, ticket.Leaving, ticket.Release); err != nil {
-		return nil, err
-	}
-	views, err := k.lookAll(parts)
-	for _, v := range views {
-		words = append(words, v.Word())
-	}
-	return words, err
 }
 
 // Take begins a term at this site with the copy of a node, and returns the number of its decision.
@@ -220,7 +136,7 @@ func (k *Keeper) TakeAll(ctx context.Context, parts []Part) (uint64, error) {
 	for i, p := range parts {
 		changes = append(changes, change{p.Order, views[i], ticket.Command{Op: ticket.Inherit, Word: *p.Basis.Released, Node: k.runOf(p.Node)}})
 	}
-	_, err = k.commit(ctx, changes...)
+	_, _, err = k.commit(ctx, changes...)
 	if views, _ := k.lookAll(parts); views != nil && inherited(parts, views) {
 		return views[0].move.Decision, nil
 	}
@@ -344,7 +260,7 @@ func (k *Keeper) declare(ctx context.Context, parts []Part, views []*view) (uint
 			return 0, err
 		}
 	}
-	v, err := k.commit(ctx, changes...)
+	v, _, err := k.commit(ctx, changes...)
 	if err != nil {
 		return 0, err
 	}

@@ -61,10 +61,10 @@ func TestOperationsAreRefusedInTheWrongPhase(t *testing.T) {
 		k, ctx, db := l.keeper, t.Context(), orderFor("db")
 		for service, why := range map[string]string{"db": "db is at paris", "web": "web is not replicated between sites"} {
 			o := orderFor(service)
-			wantRefusal(t, k.Give(ctx, o), why)
-			wantRefusal(t, k.TakeBack(ctx, o), why)
+			wantRefusal(t, errorOf(k.Give(ctx, o)), why)
+			wantRefusal(t, k.TakeBack(ctx, new(Move), o), why)
 			wantRefusal(t, k.Retire(ctx, o), why)
-			wantRefusal(t, errorOf(k.Release(ctx, o, "a")), why)
+			wantRefusal(t, errorOf(k.Release(ctx, new(Move), Part{Order: o, Node: "a"})), why)
 			wantRefusal(t, errorOf(k.Claim(ctx, o, Basis{SiteOff: true})), why)
 		}
 		wantRefusal(t, errorOf(k.Take(ctx, orderFor("web"), "c", Basis{})), "not replicated")
@@ -77,7 +77,7 @@ func TestOperationsAreRefusedInTheWrongPhase(t *testing.T) {
 
 		l.inherit()
 		wantRefusal(t, errorOf(k.Take(ctx, db, "c", Basis{SiteOff: true})), "db is at this site")
-		wantRefusal(t, errorOf(k.Release(ctx, db, "a")), "no site switchover is in progress")
+		wantRefusal(t, errorOf(k.Release(ctx, new(Move), Part{Order: db, Node: "a"})), "no site switchover is in progress")
 		wantRefusal(t, errorOf(k.Claim(ctx, db, Basis{})), "paris may still be running db")
 		wantRefusal(t, k.Retire(ctx, db), "cannot confirm that it owns the ticket")
 		if waits := k.Standing("db").Waits; !strings.Contains(waits, "while this site was down") {
@@ -110,7 +110,7 @@ func TestAnOperationFailsIfTheLogDoesNotAcceptIt(t *testing.T) {
 			"was rejected":          {Env: l, outcome: state.Outcome{Result: lock.IsSticky}},
 		} {
 			k := NewIn(log, l.keeper.cfg)
-			wantRefusal(t, k.Give(t.Context(), orderFor("db")), why)
+			wantRefusal(t, errorOf(k.Give(t.Context(), orderFor("db"))), why)
 			wantRefusal(t, errorOf(k.Claim(t.Context(), orderFor("db"), Basis{SiteOff: true})), why)
 		}
 	})

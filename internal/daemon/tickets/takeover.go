@@ -130,7 +130,7 @@ func (k *Keeper) seize(ctx context.Context, due *view) error {
 	}
 	changes, err := k.takeover(ctx, views, vote.Silent)
 	if err == nil {
-		_, err = k.commit(ctx, changes...)
+		_, _, err = k.commit(ctx, changes...)
 	}
 	return err
 }

@@ -25,6 +25,7 @@ type view struct {
 	arbiter string // the id of the arbiter that this site has joined
 	unable  string // why this node would not take over automatically
 	epoch   cluster.Epoch
+	givenAt uint64 // see giveIndex
 	unused  bool   // no node was granted the service since the ticket arrived
 	resting string // completes "the service is", such as "stopped"; "": it may fail over
 }
@@ -74,7 +75,7 @@ func (k *Keeper) viewOf(c *decide.Core, service string) *view {
 	if n := s.Lock.Holder.Node; n != 0 {
 		v.active = st.MemberName(n)
 	}
-	v.resting = k.resting(s)
+	v.resting, v.givenAt = k.resting(s), giveIndex(st, s)
 	for _, m := range st.GroupOf(s) {
 		if how := k.resting(m); v.resting == "" && how != "" {
 			v.resting = fmt.Sprintf("in a group with %s, which is %s", m.Name, how)

@@ -354,20 +354,24 @@ func (w *world) learn(f, from *host, upto int) {
 		return
 	}
 	if upto-f.raft.applied > 12 && w.mishap(4) {
-		st, err := state.Restore(from.core.State().Snapshot())
-		if err != nil {
-			w.fail("restore: %v", err)
-		}
-		w.res.Restores++
-		f.raft.applied = from.raft.applied
-		f.raft.stored = max(f.raft.stored, f.raft.applied)
-		w.log(f, "gets a snapshot of index %d", f.raft.applied)
-		f.carry(f.core.Restore(f.now(), st))
-		f.again()
+		w.installSnapshot(f, from)
 		return
 	}
 	f.raft.stored = max(f.raft.stored, upto)
 	w.apply(f, upto)
+}
+
+func (w *world) installSnapshot(f, from *host) {
+	st, err := state.Restore(from.core.State().Snapshot())
+	if err != nil {
+		w.fail("restore: %v", err)
+	}
+	w.res.Restores++
+	f.raft.applied = from.raft.applied
+	f.raft.stored = max(f.raft.stored, f.raft.applied)
+	w.log(f, "gets a snapshot of index %d", f.raft.applied)
+	f.carry(f.core.Restore(f.now(), st))
+	f.again()
 }
 
 // decode reads an entry. A coarse world reads each one only once.

@@ -30,9 +30,9 @@ type daemon struct {
 	changed chan struct{}
 	applied int // of the log, when changed was made
 
-	wan              wanReplica
-	ordered          map[uint64]func(decide.OrderDone) // the switchovers that wait for the core, by ID
-	freezesAtRelease bool
+	wan       wanReplica
+	ordered   map[uint64]func(decide.OrderDone) // the switchovers that wait for the core, by ID
+	freezesAt freezePoint
 
 	replicaUpTo int64  // the replica last offered for a takeover has all writes until then
 	proposed    func() // called when the pending declaration has been proposed

@@ -155,8 +155,11 @@ func (r *wanReplica) sendLastWrites(done func()) {
 		}
 		if o != nil {
 			o.last, o.complete = v.last(), !behind && v.drained && r.Leads() && v.facts.Grant == o.grant
+			if o.complete && r.d.freezesAt == afterHandover {
+				h.pause(time.Hour)
+			}
 		}
-		done()
+		h.call(done)
 	}
 	poll()
 }

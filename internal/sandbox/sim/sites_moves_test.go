@@ -12,13 +12,11 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/survey"
-	"github.com/hanode/hanode/internal/daemon/tickets"
 	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -69,81 +67,10 @@ func TestASiteSwitchoverLosesNoAcknowledgedWrite(t *testing.T) {
 	}
 }
 
-// The site takes the ticket back from the frozen move, and serves again. The move resumes when a second command has
-// stopped the service. What it knows about the heir is outdated then.
-func TestAMoveThatWasFrozenDoesNotReleaseTheTicketOfALaterOne(t *testing.T) {
-	resumed := 0
-	for seed := uint64(1); seed <= 9; seed++ {
-		r := playSites(Options{Seed: seed}, func(p *pair, all [3]*world) {
-			for _, w := range all {
-				w.healed = true // no random faults or commands
-			}
-			p.restless, p.unattended = true, true
-			p.build()
-			paris := p.sites[0]
-			run := func(d time.Duration) { runTogether(all, paris.t+int64(d)) }
-			run(30 * time.Second)
-			first := paris.acting().daemon.(*daemon)
-			first.freezesAtRelease = true
-			first.siteSwitchover()
-			run(80 * time.Second)
-			if !first.h.paused || paris.acting() == nil {
-				return
-			}
-			p.cutLines(0, 1)
-			run(3 * time.Second)
-			second := paris.acting().daemon.(*daemon)
-			second.command("give", func(ctx context.Context) error {
-				var orders []tickets.Order
-				for _, part := range second.parts("", nil) {
-					orders = append(orders, part.Order)
-				}
-				err := second.keeper.Give(ctx, orders...)
-				if err == nil {
-					resumed++
-					paris.after(0, first.h.resume)
-				}
-				return err
-			})
-			run(30 * time.Second)
-		})
-		if r.Err != nil {
-			t.Errorf("seed %d: %v", seed, r.Err)
-		}
-	}
-	if resumed < 3 {
-		t.Errorf("the first move resumed during the second one in only %d seeds", resumed)
-	}
-}
-
 func (d *daemon) startMover() {
 	env := &moveEnv{daemon: d}
 	d.wan, d.ordered = wanReplica{d: d, confirmed: map[string]wanFrame{}}, map[uint64]func(decide.OrderDone){}
 	d.mover = moves.NewSiteMover(moves.New(d.h.name, slog.New(slog.DiscardHandler), env, env), env, stallingTickets{d.keeper, d})
-}
-
-// stallingTickets freezes the daemon just before a release, if a test asks for that.
-type stallingTickets struct {
-	*tickets.Keeper
-	d *daemon
-}
-
-func (s stallingTickets) stall() {
-	if d := s.d; d.freezesAtRelease {
-		d.h.pause(time.Hour)
-		d.h.call(d.waker())
-		_ = d.block(d.ctx) // the release reports a crash
-	}
-}
-
-func (s stallingTickets) Release(ctx context.Context, o tickets.Order, heir string) (ticket.Word, error) {
-	s.stall()
-	return s.Keeper.Release(ctx, o, heir)
-}
-
-func (s stallingTickets) ReleaseAll(ctx context.Context, parts []tickets.Part) ([]ticket.Word, error) {
-	s.stall()
-	return s.Keeper.ReleaseAll(ctx, parts)
 }
 
 // count records the result of a workflow, and returns its error.

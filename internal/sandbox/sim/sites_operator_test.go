@@ -27,13 +27,16 @@ func (p *pair) operator() {
 		return
 	}
 	service, d := h.core.State().ServiceByName(shared), h.daemon.(*daemon)
-	k := d.keeper
 	switch r := service.Lock.Ticket; {
 	case h.core.State().ArbiterID() != p.arbiter.id:
 		w.order(h, &state.Command{ArbiterSet: &state.Arbiter{ID: p.arbiter.id}})
 	case p.unattended:
-	case r.Phase == ticket.Leaving && x.chance(16): // the rollback of another command
-		d.command("take back", func(ctx context.Context) error { return k.TakeBack(ctx, byOperator) })
+	case r.Phase == ticket.Leaving && x.chance(16): // the site cancels the move
+		d.command("take back", func(ctx context.Context) error {
+			back := &state.Ticket{Service: shared, Command: ticket.Command{Op: ticket.TakeBack, Rev: r.Rev}}
+			_, err := d.Commit(ctx, &state.Command{Who: byOperator.Who, Ticket: back})
+			return err
+		})
 	case r.Phase == ticket.Away && r.Heir != "" && x.chance(2): // a site failover of a service that no site owns
 		d.take(released)
 	case time.Duration(x.t)+commandWithin > x.o.Faults:
