@@ -3,6 +3,7 @@ package bubble_test
 import (
 	"context"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
