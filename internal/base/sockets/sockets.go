@@ -54,3 +54,11 @@ func ResetOnClose(c net.Conn) {
 		_ = tcp.SetLinger(0) // fails only if it is closed already
 	}
 }
+
+// ListenTCP listens on an address.
+func ListenTCP(address string) (net.Listener, error) {
+	if n := Simulated(); n != nil {
+		return n.Listen(address)
+	}
+	return net.Listen("tcp", address)
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // What load balancers and monitoring ask from outside: read-only, without a login, only where --health says so.
@@ -95,7 +96,7 @@ func ServeHTTP(ctx context.Context, flag, addr string, h http.Handler) error {
 	if addr == "" {
 		return nil
 	}
-	l, err := net.Listen("tcp", addr)
+	l, err := sockets.ListenTCP(addr)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", flag, addr, err)
 	}

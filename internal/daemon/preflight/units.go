@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -101,6 +102,9 @@ func resolved(path string) string {
 
 // besideSystemd warns of the processes of a spec whose programs systemd starts, too.
 func (m machine) besideSystemd(s *cluster.Spec, self string) []api.Obstacle {
+	if launch.Simulated() {
+		return nil // the units of the machine that runs the test do not count
+	}
 	var out []api.Obstacle
 	var busy []unit
 	for i := range s.Services {

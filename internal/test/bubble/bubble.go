@@ -231,3 +231,15 @@ func Do[R, A any](m *Machine, op api.Op[R, A], request R) A {
 	}
 	return answer
 }
+
+// Restore creates a cluster on a new machine from the file that api.OpBackup has produced, and starts its daemon.
+func (w *World) Restore(name, backup string) (*Machine, *api.RestoreResult) {
+	w.Helper()
+	m := w.newMachine(name)
+	var o api.RestoreOptions
+	o.File, o.DataDir, o.Name, o.Advertise = backup, m.StateDir, name, m.Addr.String()
+	result, err := node.Restore(m.context(), o, nil)
+	w.Must(err)
+	m.Start()
+	return m, result
+}

@@ -156,7 +156,7 @@ func (m *Machine) openNode() (func(context.Context) error, error) {
 	if err := os.MkdirAll(cgroups, 0o700); err != nil {
 		return nil, err
 	}
-	n, err := node.New(node.Config{DataDir: m.StateDir, Socket: m.socket(), Version: m.Version, Log: m.log,
+	n, err := node.New(node.Config{DataDir: m.StateDir, Socket: m.socket(), Health: m.healthAddress(), Version: m.Version, Log: m.log,
 		Simulation: &node.Simulation{Cgroups: cgroup.Simulated(cgroups), Gate: packetGate{m}, Addresses: addresses{m},
 			NewMember: m.newMember, NewRunner: m.newRunner, NewReplica: m.newReplica,
 			EmbedRecorder: m.embedRecorder, LocalSpec: m.localSpec}})

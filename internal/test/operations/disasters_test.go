@@ -1,6 +1,9 @@
 package operations
 
 import (
+	"bytes"
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -118,5 +121,36 @@ func TestADestroyedSiteCanBeRemoved(t *testing.T) {
 		expect(e, e.a, api.OpSiteRemove, request)
 		e.awaitSites(e.a, "!services.name=db", "!links.site=lyon")
 		e.awaitStatus(e.a, "services[db].protection=protected")
+	})
+}
+
+func TestASiteSwitchoverIsUndoneIfTheLastWriteCannotBeSent(t *testing.T) {
+	flush := []string{withVolume, `hook "flush" {`, `at = "before-stop"`, `exec = ["/bin/true", "flush"]`, "}"}
+	scenario(t, steps{linked, shared(flush...)}, func(e *env) {
+		e.OnProgram("flush", func(bubble.Call) (int, string) {
+			e.OnProgram("flush", nil)
+			e.Isolate(e.x)
+			return 0, fmt.Sprint(e.a.WriteFile(dataFile, "last"))
+		})
+		expect(e, e.a, api.OpSiteSwitchover, siteMove, fails(api.CodeFailed, "may be missing the latest writes")...)
+		e.Heal()
+		e.awaitStatus(e.a, "services[db].site=paris", "services[db].protection=protected")
+		e.awaitFile(e.x, "last")
+		e.check("the starts", e.Calls("start"), nil, want{"!Node=x"})
+	})
+}
+
+func TestABackupRestoresTheClusterWithItsServicesStopped(t *testing.T) {
+	scenario(t, steps{db()}, func(e *env) {
+		var backup bytes.Buffer
+		e.Must(api.OpBackup.Call(e.Context(), e.a.Client, &backup))
+		e.Must(os.WriteFile(e.Dir+"/backup", backup.Bytes(), 0o600))
+		old := e.a.Status().Cluster.ID
+		e.Kill(e.paris...)
+		a, result := e.Restore("a", e.Dir+"/backup")
+		e.check("the restore", result, nil, want{"stopped=db", "spec_version=1"})
+		e.awaitStatus(a, "cluster.quorum=true", "!cluster.id="+old, "!members.name=b", "services[db].state=stopped")
+		expect(e, a, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionStart})
+		e.equal("the node", e.RunsOn("db"), "a")
 	})
 }

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -237,4 +238,27 @@ func (e *env) checkMetrics(m *bubble.Machine, lines ...string) {
 			e.Errorf("the metrics of %s do not have %s", m.Name, line)
 		}
 	}
+}
+
+func TestLoadBalancersFindOnlyTheNodeThatMayServe(t *testing.T) {
+	scenario(t, steps{db(withVIP)}, func(e *env) {
+		page := func(m *bubble.Machine, path string, status int, text string) {
+			e.Helper()
+			if got, body := m.Health(path); got != status || !strings.Contains(body, text) {
+				e.Errorf("%s on %s: got %d %q, want %d with %q", path, m.Name, got, body, status, text)
+			}
+		}
+		page(e.a, "/service/db/active", http.StatusOK, "active")
+		page(e.b, "/service/db/active", http.StatusServiceUnavailable, "not active")
+		page(e.a, "/service/db/standby", http.StatusServiceUnavailable, "not standby")
+		page(e.b, "/service/db/standby", http.StatusOK, "standby")
+		page(e.a, "/service/nope/active", http.StatusNotFound, "no such service")
+		page(e.a, "/service/db/serving", http.StatusOK, address)
+		page(e.a, "/status", http.StatusOK, `"name":"paris"`)
+		page(e.a, "/metrics", http.StatusOK, "hanode_quorum 1")
+		e.Isolate(e.a)
+		page(e.b, "/service/db/serving?known=0", http.StatusOK, `"epoch":2`) // waits for the takeover
+		page(e.a, "/service/db/serving", http.StatusOK, `"epoch":0`)
+		page(e.a, "/service/db/active", http.StatusServiceUnavailable, "not active")
+	})
 }
