@@ -45,5 +45,5 @@ type Config struct {
 
 	Untracked func() error // why this node cannot follow processes that leave their cgroup; may be nil
 
-	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // see node.Simulation; may be nil
+	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // redirects directories in simulated time; may be nil
 }

@@ -68,7 +68,9 @@ func Run(t *testing.T, f func(*World)) {
 	t.Helper()
 	dir := scratchDir(t)
 	archive.LoadCodecs()
+	var skipped bool
 	synctest.Test(t, func(t *testing.T) {
+		defer func() { skipped = t.Skipped() }()
 		w := &World{T: t, Dir: filepath.Join(dir, "srv"), net: newNetwork(), supervisors: map[*supervisor]bool{},
 			mounts: map[string]*mount{}, programs: map[string]func(Call) (int, string){}}
 		w.Must(os.Mkdir(w.Dir, 0o755))
@@ -88,6 +90,9 @@ func Run(t *testing.T, f func(*World)) {
 		}()
 		f(w)
 	})
+	if skipped {
+		t.SkipNow() // synctest.Test would report a pass
+	}
 }
 
 // scratchDir prefers memory, because the daemons call fsync often.

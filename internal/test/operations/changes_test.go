@@ -170,7 +170,7 @@ func TestARemoteOperatorHasItsRoleUntilItIsRemoved(t *testing.T) {
 
 func TestAScheduledDrillRunsOnTheStandby(t *testing.T) {
 	scenario(t, steps{db(withCheck, `drill { every = "1h" }`)}, func(e *env) {
-		e.awaitStatus(e.a, "services[db].jobs.last_success.node=b", "services[db].jobs.last_success.by=", "services[db].jobs.next~T01:0")
+		e.awaitStatus(e.a, "services[db].jobs.last_success.node=b", "services[db].jobs.last_success.by=", "services[db].jobs.next~2000-01-01T01:0")
 		e.equal("drills", len(e.Calls("drill")), 1)
 	})
 }

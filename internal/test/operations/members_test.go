@@ -25,7 +25,7 @@ var memberRows = map[string]row{
 		request: api.TokenRequest{Role: "node", TTLMs: hour},
 		refusals: []refusal{{api.TokenRequest{Role: "nope", TTLMs: hour}, misuse("nope")},
 			{api.TokenRequest{Role: "node", TTLMs: hour, Replace: "nope"}, fails(api.CodeFailed, "no member named nope")}},
-		success: want{"role=node", "expires~T01:00"},
+		success: want{"role=node", "expires~2000-01-01T01:00"},
 		effect:  hasToken,
 		then: func(e *env) {
 			e.Join("c", e.answer.(*api.Token).Token)

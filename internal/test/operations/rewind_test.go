@@ -70,7 +70,7 @@ var rewindRows = map[string]row{
 		given:    steps{recorded},
 		request:  api.OpenRequest{PointQuery: atBookmark},
 		refusals: []refusal{{api.OpenRequest{PointQuery: atNothing}, notFound("nope")}},
-		success:  want{"point.bookmark=good", "writable=false", "until~T04:00"},
+		success:  want{"point.bookmark=good", "writable=false", "until~2000-01-01T04:00"},
 		effect:   shows(api.OpRewindList, archivesOfDB, "nodes[a].snapshots.id~"),
 		then: func(e *env) {
 			e.equal("the file in the snapshot", read(e.a, e.answer.(*api.OpenSnapshot).Paths["data"]+"/file"), "good")

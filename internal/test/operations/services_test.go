@@ -141,7 +141,7 @@ var serviceRows = map[string]row{
 		refusals: []refusal{{api.ServiceRequest{Service: "db", Node: "w"}, notFound("w is not a node of db")}},
 		plan:     want{"plan.order~keep db off a until"},
 		success:  want{"text~avoid a until"},
-		effect:   inStatus("services[db].avoids[a].by=root", "services[db].avoids[a].until~T01:00"),
+		effect:   inStatus("services[db].avoids[a].by=root", "services[db].avoids[a].until~2000-01-01T01:00"),
 		then:     func(e *env) { e.awaitRunning("db", "b") },
 		noQuorum: refused("cannot move"),
 	},
@@ -183,7 +183,7 @@ var serviceRows = map[string]row{
 		refusals: []refusal{{api.PauseRequest{Service: "nope"}, noService}, {api.PauseRequest{Order: stale, All: true}, moved}},
 		plan:     want{"plan.order~pause db"},
 		success:  want{"text~paused for db"},
-		effect:   inStatus("services[db].paused_until~T02:00", "services[db].protection_reasons=paused"),
+		effect:   inStatus("services[db].paused_until~2000-01-01T02:00", "services[db].protection_reasons=paused"),
 		noQuorum: needsQuorum,
 	},
 	"resume": {

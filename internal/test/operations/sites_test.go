@@ -77,7 +77,7 @@ var siteRows = map[string]row{
 		given:    steps{paris},
 		request:  api.SiteRequest{Site: "lyon", TTLMs: hour},
 		refusals: []refusal{{api.SiteRequest{Site: "paris", TTLMs: hour}, refused("this site is named paris")}},
-		success:  want{"expires~T01:00"},
+		success:  want{"expires~2000-01-01T01:00"},
 		effect:   hasToken,
 		then: func(e *env) {
 			e.x = e.Site("lyon", "x")[0]

@@ -64,7 +64,7 @@ var upkeepRows = map[string]row{
 		refusals: unknownCheck,
 		plan:     want{"plan.order~ping"},
 		success:  want{"text~paused"},
-		effect:   shows(api.OpChecks, api.None{}, "[ping].paused_by=root", "[ping].paused_until~T01:00"),
+		effect:   shows(api.OpChecks, api.None{}, "[ping].paused_by=root", "[ping].paused_until~2000-01-01T01:00"),
 		then: func(e *env) {
 			e.failOn("a", "ping", "timeout")
 			time.Sleep(10 * time.Second)

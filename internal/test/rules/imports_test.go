@@ -224,8 +224,9 @@ var mayImport = map[string][]string{
 		"internal/daemon/sandbox", "internal/sandbox/lab", "internal/daemon/membership", "internal/daemon/preflight"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},
 
-	sockets:                {},
-	"internal/test/bubble": {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon"},
+	sockets:                    {},
+	"internal/test/operations": {},
+	"internal/test/bubble":     {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon"},
 }
 
 // room is the longest listed prefix of a package.

@@ -30,7 +30,7 @@ type Deps struct {
 
 	DataID func(backing string) (string, error) // the cluster ID that a replica carries
 
-	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // see node.Simulation; may be nil
+	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // redirects directories in simulated time; may be nil
 }
 
 type committer interface {
