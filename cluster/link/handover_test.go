@@ -51,7 +51,7 @@ func (h *host) asVolume(c net.Conn, protos ...string) (*tls.Conn, error) {
 
 func dialStream(t *testing.T, from, to *host, no cluster.ServiceNo, down func()) *link.Raw {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(5*time.Second))
 	defer cancel()
 	r, err := from.DialRaw(ctx, to.person.id, link.Stream, no, down)
 	if err != nil {

@@ -31,7 +31,7 @@ func knock(t *testing.T, h *host, p *person, ch string, hello string) (reply str
 		return "", err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(tier.Hang))
+	c.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	if _, err := c.Write([]byte(hello)); err != nil {
 		return "", err
 	}
@@ -179,7 +179,7 @@ func TestSlowAndFloodingClientsAreDisconnected(t *testing.T) {
 	within(t, 5*time.Second, "four of eight are closed unread", func() bool { return a.e.Counters().Flooded == 4 })
 	ask(t, dial(t, b, a, link.Raft), "others are served meanwhile")
 	for _, c := range slow {
-		c.SetReadDeadline(time.Now().Add(tier.Hang))
+		c.SetReadDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Error("a silent connection stays open")
 		}
@@ -226,7 +226,7 @@ func TestMalformedHellosAndDatagramsAreCountedAndHarmless(t *testing.T) {
 			defer c.Close()
 			c.Write([]byte(s))
 			c.CloseWrite()
-			c.SetDeadline(time.Now().Add(tier.Hang))
+			c.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 			if got, err := io.ReadAll(c); len(got) > 0 || err != nil && strings.Contains(err.Error(), "timeout") {
 				t.Errorf("hello %.20q was answered: %q, %v", s, got, err)
 			}

@@ -87,7 +87,7 @@ func newcomer(name string, role cluster.Role) *person {
 
 func (w *world) join(tok pki.Token, r link.JoinRequest, listen []netip.AddrPort) (link.JoinAnswer, error) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(w.t.Context(), tier.Timeout(10*time.Second))
 	defer cancel()
 	return link.RunJoin(ctx, link.Config{Listen: listen, Wall: w.now, Limits: w.limits, Log: testLog(w.t, r.Name)}, target(tok, w.now), r)
 }

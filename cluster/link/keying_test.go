@@ -197,7 +197,7 @@ func TestKeysAreReplacedWithoutAGap(t *testing.T) {
 	n := 0
 	// Beyond the life of the first key, and until two more are made.
 	for end := time.Now().Add(w.limits.KeyLife); time.Now().Before(end) || a.e.Counters().Keyings < before+2; n++ {
-		if time.Since(end) > tier.Hang {
+		if time.Since(end) > tier.Timeout(20*time.Second) {
 			t.Fatalf("%d keyings with keys that live for %v", a.e.Counters().Keyings-before, w.limits.KeyLife)
 		}
 		if err := a.Send(b.person.id, 1, []byte{byte(n)}); err != nil {

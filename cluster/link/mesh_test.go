@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -155,8 +156,8 @@ func TestARemovedMemberLosesKeysAndConnections(t *testing.T) {
 	c := dial(t, a, b, link.Raft)
 	ask(t, c, "x")
 	b.SetPeers(nil)
-	c.SetReadDeadline(time.Now().Add(tier.Hang))
-	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) {
+	c.SetReadDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
+	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the connection of a removed member lives: %v", err)
 	}
 	before := b.e.Counters().DatagramsNoKey

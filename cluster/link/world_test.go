@@ -255,7 +255,7 @@ func (h *host) echo(ch link.Channel, allow func(link.Peer) bool) {
 
 func ask(t testing.TB, c net.Conn, text string) {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(tier.Hang))
+	c.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	defer c.SetDeadline(time.Time{})
 	if _, err := c.Write([]byte(text)); err != nil {
 		t.Fatalf("write: %v", err)
@@ -275,7 +275,7 @@ func ask(t testing.TB, c net.Conn, text string) {
 
 func dial(t testing.TB, from, to *host, ch link.Channel) net.Conn {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(5*time.Second))
 	defer cancel()
 	c, err := from.Dial(ctx, to.person.id, ch)
 	if err != nil {

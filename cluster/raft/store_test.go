@@ -135,7 +135,7 @@ func TestAFullDiskCostsTheBallastFirstAndTheMemberOnlyThen(t *testing.T) {
 
 func TestAVoteIsOneRecordAndAStaleTermNeverPairsWithAnOldCandidate(t *testing.T) {
 	t.Parallel()
-	st, err := newStore(filepath.Join(t.TempDir(), dbName), tier.Hang, nil, newBallast("", -1), nil)
+	st, err := newStore(filepath.Join(t.TempDir(), dbName), tier.Timeout(time.Second), nil, newBallast("", -1), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func TestAVoteIsOneRecordAndAStaleTermNeverPairsWithAnOldCandidate(t *testing.T)
 func TestALogEntryKeepsItsExtensionsAndLosesItsSeal(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), dbName)
-	st, err := newStore(path, tier.Hang, nil, newBallast("", -1), nil)
+	st, err := newStore(path, tier.Timeout(time.Second), nil, newBallast("", -1), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +196,7 @@ func TestAHealthyStoreIsNeverCalledDamaged(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var first, last uint64 = 1, 0
 	for round := 0; round < 8; round++ {
-		st, err := newStore(path, tier.Hang, nil, newBallast("", -1), nil)
+		st, err := newStore(path, tier.Timeout(time.Second), nil, newBallast("", -1), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

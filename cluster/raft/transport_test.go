@@ -45,7 +45,7 @@ func TestACallWhoseConnectionHadDiedIsRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := &cuttable{Listener: l}
-		one := hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: tier.Hang, Logger: newHCLog(slog.New(slog.DiscardHandler))})
+		one := hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: tier.Timeout(time.Second), Logger: newHCLog(slog.New(slog.DiscardHandler))})
 		tr := transport{pool: 3, NetworkTransport: one, snapshots: one}
 		t.Cleanup(func() { tr.Close() })
 		return s, tr

@@ -71,7 +71,7 @@ func (o operator) Switchover(ctx context.Context, r api.MoveRequest, p api.Progr
 
 func (w *world) run(args ...string) result {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(w.t.Context(), tier.Timeout(20*time.Second))
 	defer cancel()
 	var out, errOut bytes.Buffer
 	status := run(ctx, w.env(strings.NewReader(w.in), &out, &errOut), args)

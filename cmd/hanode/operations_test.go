@@ -152,7 +152,7 @@ func TestANewOperationNeedsOneEntryAndOneHandler(t *testing.T) {
 				if got != "paper by alice (remote)" {
 					t.Errorf("%s: the handler got %q", what, got)
 				}
-			case <-time.After(tier.Hang):
+			case <-time.After(tier.Timeout(10 * time.Second)):
 				t.Fatalf("%s: the handler did not run", what)
 			}
 		}

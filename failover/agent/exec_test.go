@@ -46,7 +46,7 @@ func group(t *testing.T) *cgroup.Group {
 			t.Fatal(err)
 		}
 		self.Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(5*time.Second))
 		defer cancel()
 		if err := self.WaitEmpty(ctx); err != nil {
 			t.Error(err)
@@ -72,10 +72,10 @@ func TestAProgramIsJudgedByItsExitStatus(t *testing.T) {
 		{`echo "$HANODE_CHECK $HANODE_ROLE $HANODE_SERVICE $HOME_OF_DAEMON"`, "c standby db", true},
 		{"yes | head -c 10000000", "y", true},
 	} {
-		r := Once(t.Context(), script(tier.Hang, c.script), Deps{Role: func() string { return "standby" }, Env: []string{"HANODE_SERVICE=db"}})
+		r := Once(t.Context(), script(tier.Timeout(5*time.Second), c.script), Deps{Role: func() string { return "standby" }, Env: []string{"HANODE_SERVICE=db"}})
 		wantResult(t, r, c.ok, c.says)
 	}
-	missing := script(tier.Hang, "")
+	missing := script(tier.Timeout(time.Second), "")
 	missing.Argv = []string{"/nonexistent/check"}
 	wantResult(t, Once(t.Context(), missing, Deps{}), false, "/nonexistent/check: no such file")
 }
@@ -90,7 +90,7 @@ func TestAProgramDoesNotInheritWhatTheDaemonIs(t *testing.T) {
 	}
 	defer os.WriteFile("/proc/self/oom_score_adj", old, 0)
 	t.Setenv("SECRET", "of the daemon")
-	r := Once(t.Context(), script(tier.Hang, `echo $(cat /proc/self/oom_score_adj) $SECRET $(pwd)`), Deps{})
+	r := Once(t.Context(), script(tier.Timeout(5*time.Second), `echo $(cat /proc/self/oom_score_adj) $SECRET $(pwd)`), Deps{})
 	if os.Geteuid() != 0 && strings.HasPrefix(r.Output, "7") {
 		t.Skip("needs root: lowers the OOM score")
 	}
@@ -100,7 +100,7 @@ func TestAProgramDoesNotInheritWhatTheDaemonIs(t *testing.T) {
 // running waits until the script has written the numbers of its processes.
 func running(t *testing.T, file string) []int {
 	t.Helper()
-	for end := time.Now().Add(tier.Hang); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(5 * time.Second)); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		b, _ := os.ReadFile(file)
 		if f := strings.Fields(string(b)); len(f) == 2 {
 			a, _ := strconv.Atoi(f[0])
@@ -114,7 +114,7 @@ func running(t *testing.T, file string) []int {
 
 func gone(t *testing.T, pids []int) {
 	t.Helper()
-	for end := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(time.Millisecond) {
 		alive := 0
 		for _, pid := range pids {
 			b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -161,7 +161,7 @@ func TestWhatAProgramLeavesInTheBackgroundEndsWithIt(t *testing.T) {
 	g := group(t)
 	file := filepath.Join(t.TempDir(), "pids")
 	text := fmt.Sprintf(`setsid sleep 1000 >/dev/null 2>&1 & echo $$ $! >%s; echo done`, file)
-	wantResult(t, Once(t.Context(), script(tier.Hang, text), Deps{Group: g}), true, "done")
+	wantResult(t, Once(t.Context(), script(tier.Timeout(5*time.Second), text), Deps{Group: g}), true, "done")
 	gone(t, running(t, file))
 }
 
@@ -169,9 +169,9 @@ func TestAKillOfTheServiceReachesItsChecksAndTheNextRunWorks(t *testing.T) {
 	g := group(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "pids")
-	s := script(tier.Hang, fmt.Sprintf("[ -e %s/ok ] && exit 0; ", dir)+fmt.Sprintf(rebels, file))
+	s := script(tier.Timeout(20*time.Second), fmt.Sprintf("[ -e %s/ok ] && exit 0; ", dir)+fmt.Sprintf(rebels, file))
 	s.Every, s.Failures = 10*time.Millisecond, 1
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(10*time.Second))
 	defer cancel()
 	var mu sync.Mutex
 	var news []Status
@@ -220,7 +220,7 @@ func TestAKillOfTheServiceReachesItsChecksAndTheNextRunWorks(t *testing.T) {
 func TestACheckThatWasKilledWithItsServiceIsNotStartedAgainAtOnce(t *testing.T) {
 	g := group(t)
 	file := filepath.Join(t.TempDir(), "pids")
-	s := script(tier.Hang, fmt.Sprintf("echo $$ >> %s; exec sleep 1000", file))
+	s := script(tier.Timeout(5*time.Second), fmt.Sprintf("echo $$ >> %s; exec sleep 1000", file))
 	d := Deps{Group: g, place: &place{again: true}}.filled()
 	ended := make(chan error, 1)
 	go func() {

@@ -20,7 +20,7 @@ func verdict(t *testing.T, k cluster.CheckSpec, d Deps, want, says string) {
 	t.Helper()
 	k.Name, k.Every, k.Failures = "c", time.Second, 1
 	if k.Timeout == 0 {
-		k.Timeout = tier.Hang
+		k.Timeout = tier.Timeout(30 * time.Second)
 	}
 	r, got := Once(t.Context(), k, d), "failed"
 	switch {

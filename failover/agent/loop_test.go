@@ -228,7 +228,7 @@ func TestTheEndOfRunIsNoFailure(t *testing.T) {
 }
 
 func TestOnChangeIsCalledByOneAtATime(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(10*time.Second))
 	defer cancel()
 	var specs []cluster.CheckSpec
 	for i := range 20 {

@@ -61,7 +61,7 @@ func TestTCPSucceedsIfSomebodyAcceptsAndLeavesNoTimeWait(t *testing.T) {
 		}
 		got <- err
 	}()
-	wantResult(t, once(t, "tcp", l.Addr().String(), tier.Hang), true, "connected to "+l.Addr().String())
+	wantResult(t, once(t, "tcp", l.Addr().String(), tier.Timeout(time.Second)), true, "connected to "+l.Addr().String())
 	if err := <-got; !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the server saw %v, want a reset", err)
 	}
@@ -70,7 +70,7 @@ func TestTCPSucceedsIfSomebodyAcceptsAndLeavesNoTimeWait(t *testing.T) {
 func TestTCPFailsAtOnceIfNobodyListens(t *testing.T) {
 	l := listen(t)
 	l.Close()
-	r := once(t, "tcp", l.Addr().String(), tier.Hang)
+	r := once(t, "tcp", l.Addr().String(), tier.Timeout(5*time.Second))
 	wantResult(t, r, false, "connection refused")
 	tier.AtMost(t, "the refusal", r.Took, time.Second)
 }
@@ -179,7 +179,7 @@ func TestHTTPJudgesByTheStatus(t *testing.T) {
 		{"/stalls", "no response within 300 ms", false},
 		{"/endless", "200 OK", true},
 	} {
-		timeout := tier.Hang
+		timeout := tier.Timeout(10 * time.Second)
 		if strings.HasPrefix(c.says, "no response") {
 			timeout = 300 * time.Millisecond
 		}
@@ -190,7 +190,7 @@ func TestHTTPJudgesByTheStatus(t *testing.T) {
 		}
 	}
 	_, port, _ := net.SplitHostPort(s.Listener.Addr().String())
-	wantResult(t, once(t, "http", "http://0.0.0.0:"+port+"/empty", tier.Hang), true, "204") // no proxy is used for loopback addresses anyway
+	wantResult(t, once(t, "http", "http://0.0.0.0:"+port+"/empty", tier.Timeout(time.Second)), true, "204") // no proxy is used for loopback addresses anyway
 	if elsewhere.Load() != 0 {
 		t.Error("a redirect to another host was followed")
 	}
@@ -203,7 +203,7 @@ func TestHTTPSOnThisHostNeedsNoNameInTheCertificate(t *testing.T) {
 	s := httptest.NewTLSServer(http.NotFoundHandler())
 	s.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "tls") })
 	defer s.Close()
-	wantResult(t, once(t, "http", s.URL, tier.Hang), true, "200 OK: tls")
+	wantResult(t, once(t, "http", s.URL, tier.Timeout(2*time.Second)), true, "200 OK: tls")
 	for host, want := range map[string]bool{"127.0.0.1": true, "::1": true, "localhost": true, "10.0.0.1": false, "localhost.example.org": false, "127.0.0.1.example.org": false} {
 		if loopback(host) != want {
 			t.Errorf("%s: loopback = %v", host, !want)
@@ -214,7 +214,7 @@ func TestHTTPSOnThisHostNeedsNoNameInTheCertificate(t *testing.T) {
 func TestThePasswordOfAURLIsNotShown(t *testing.T) {
 	l := listen(t)
 	l.Close()
-	r := once(t, "http", "http://monitor:secret@"+l.Addr().String()+"/", tier.Hang)
+	r := once(t, "http", "http://monitor:secret@"+l.Addr().String()+"/", tier.Timeout(time.Second))
 	wantResult(t, r, false, "connection refused")
 	if strings.Contains(r.Output, "secret") {
 		t.Error(r.Output)
@@ -222,7 +222,7 @@ func TestThePasswordOfAURLIsNotShown(t *testing.T) {
 }
 
 func TestOnceRefusesWhatItCannotRun(t *testing.T) {
-	wantResult(t, once(t, "ldap", "127.0.0.1:25", tier.Hang), false, "ldap checks are not supported")
+	wantResult(t, once(t, "ldap", "127.0.0.1:25", tier.Timeout(time.Second)), false, "ldap checks are not supported")
 }
 
 func TestALineIsOneBoundedHarmlessLine(t *testing.T) {
@@ -247,7 +247,7 @@ func TestAServiceIsSeenToComeUpAndGoDown(t *testing.T) {
 	s := spec3()
 	s.Target, s.Every, s.Failures = addr, 40*time.Millisecond, 2
 	s.Timeout = tier.Hang
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(10*time.Second))
 	defer cancel()
 	states := make(chan Status, 100)
 	done := make(chan error, 1)

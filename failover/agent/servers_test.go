@@ -21,8 +21,8 @@ func TestPingSucceedsIfTheAddressAnswers(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: an echo request is sent by a raw socket")
 	}
-	wantResult(t, once(t, "ping", "127.0.0.1", tier.Hang), true, "reply from 127.0.0.1")
-	wantResult(t, once(t, "ping", "::1", tier.Hang), true, "reply from ::1")
+	wantResult(t, once(t, "ping", "127.0.0.1", tier.Timeout(time.Second)), true, "reply from 127.0.0.1")
+	wantResult(t, once(t, "ping", "::1", tier.Timeout(time.Second)), true, "reply from ::1")
 	wantResult(t, once(t, "ping", "no..name", tier.Hang), false, "")
 }
 
@@ -45,9 +45,9 @@ func TestDNSSucceedsIfTheServerAnswersForTheName(t *testing.T) {
 	go srv.ActivateAndServe()
 	defer srv.Shutdown()
 	at := "@" + pc.LocalAddr().String()
-	wantResult(t, once(t, "dns", "example.org"+at, tier.Hang), true, "resolved example.org")
-	wantResult(t, once(t, "dns", "broken.org"+at, tier.Hang), false, "SERVFAIL")
-	wantResult(t, once(t, "dns", "slow.org"+at, tier.Hang), true, "resolved slow.org") // the library's own limit is 2 s
+	wantResult(t, once(t, "dns", "example.org"+at, tier.Timeout(time.Second)), true, "resolved example.org")
+	wantResult(t, once(t, "dns", "broken.org"+at, tier.Timeout(time.Second)), false, "SERVFAIL")
+	wantResult(t, once(t, "dns", "slow.org"+at, tier.Timeout(10*time.Second)), true, "resolved slow.org") // the library's own limit is 2 s
 	wantResult(t, once(t, "dns", "example.org@127.0.0.1:1", 300*time.Millisecond), false, "")
 }
 
@@ -69,12 +69,12 @@ func TestSMTPSucceedsIfTheServerGreets(t *testing.T) {
 		}
 	}()
 	greeting <- "220 mx.example.org ESMTP"
-	wantResult(t, once(t, "smtp", l.Addr().String(), tier.Hang), true, "mx.example.org")
+	wantResult(t, once(t, "smtp", l.Addr().String(), tier.Timeout(time.Second)), true, "mx.example.org")
 	if said := <-quit; said != "QUIT" {
 		t.Errorf("it left with %q", said)
 	}
 	greeting <- "421 too busy"
-	wantResult(t, once(t, "smtp", l.Addr().String(), tier.Hang), false, "too busy")
+	wantResult(t, once(t, "smtp", l.Addr().String(), tier.Timeout(time.Second)), false, "too busy")
 }
 
 // A real PostgreSQL with the rules for local connections that distributions install: only the user postgres of the machine is the user postgres there.
@@ -100,11 +100,11 @@ func TestPostgresSucceedsIfTheServerAnswersAQuery(t *testing.T) {
 	}
 	run("initdb -D " + dir + "/data --auth-local=peer --auth-host=reject >/dev/null")
 	target := "host=" + dir + " user=postgres"
-	wantResult(t, once(t, "postgres", target, tier.Hang), false, "")
+	wantResult(t, once(t, "postgres", target, tier.Timeout(time.Second)), false, "")
 	run("pg_ctl -w -D " + dir + "/data -o \"-k " + dir + " -c listen_addresses=''\" -l " + dir + "/log start >/dev/null")
 	defer run("pg_ctl -w -m immediate -D " + dir + "/data stop >/dev/null")
-	wantResult(t, once(t, "postgres", target, tier.Hang), true, "is responding")
-	wantResult(t, once(t, "postgres", target+" dbname=nothing", tier.Hang), false, "does not exist")
+	wantResult(t, once(t, "postgres", target, tier.Timeout(5*time.Second)), true, "is responding")
+	wantResult(t, once(t, "postgres", target+" dbname=nothing", tier.Timeout(5*time.Second)), false, "does not exist")
 	if os.Geteuid() != 0 {
 		t.Error("this process is not root any more")
 	}

@@ -43,7 +43,7 @@ func TestAConsoleShowsTheAlarmWithoutControlCharacters(t *testing.T) {
 	if len(trials) != 1 || trials[0].Err != nil {
 		t.Fatalf("%+v", trials)
 	}
-	_ = screen.SetReadDeadline(time.Now().Add(tier.Hang))
+	_ = screen.SetReadDeadline(time.Now().Add(tier.Timeout(30 * time.Second)))
 	shown, err := bufio.NewReader(screen).ReadString(';')
 	if want := "hanode on a: crit held db: db is [2J held;"; err != nil || !strings.HasSuffix(shown, want) {
 		t.Errorf("the console shows %q (%v), want %q", shown, err, want)

@@ -22,7 +22,7 @@ import (
 func told(t *testing.T, kind, target string) error {
 	t.Helper()
 	n := New(Config{Cluster: "shop", Node: "a"})
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(5*time.Second))
 	defer cancel()
 	return n.tell(ctx, &Job{Alert: "page", Spec: cluster.AlertSpec{Name: "page", Kind: kind, Target: target}, State: Raised,
 		Alarm: Alarm{Alarm: alarm.Alarm{Code: "held", Object: "db", Severity: "crit", Text: "db is held", Remedy: "hanode service clear db"}, Since: time.Now()}})
@@ -89,7 +89,7 @@ func TestASyslogGetsOneLineWithItsPriority(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := make([]byte, 2000)
-	pc.SetReadDeadline(time.Now().Add(tier.Hang))
+	pc.SetReadDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	n, _, err := pc.ReadFrom(b)
 	line := string(b[:n])
 	if err != nil || !strings.HasPrefix(line, "<26>1 2") || !strings.Contains(line, " hanode ") || !strings.Contains(line, " held - crit held db: db is held; do: hanode service clear db") {
@@ -161,7 +161,7 @@ func TestMailGoesToTheMachinesOwnServer(t *testing.T) {
 		}
 	}()
 	m := Message{State: Raised, Code: "held", Severity: "crit", Object: "db", Text: "db is held", Remedy: "hanode service clear db", Cluster: "shop", Node: "a"}
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(5*time.Second))
 	defer cancel()
 	if err := send(ctx, l.Addr().String(), "oncall@example.org", &m); err != nil {
 		t.Fatal(err)

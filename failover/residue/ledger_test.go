@@ -148,7 +148,7 @@ func TestTheRecordOutlivesAStartThatCannotBeKilled(t *testing.T) {
 		if !strings.Contains(err.Error(), "has not exited") {
 			t.Errorf("got %v", err)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(30 * time.Second)):
 		t.Fatal("the cleanup counts as finished")
 	}
 	stopped, cancel := context.WithCancel(t.Context())

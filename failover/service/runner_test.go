@@ -206,7 +206,7 @@ func TestAServiceThatWaitsForItsDataIsStoppedAtOnceAndWaitsAgainWhenThatIsGivenU
 		}
 		select {
 		case <-done:
-		case <-time.After(tier.Hang):
+		case <-time.After(tier.Timeout(10 * time.Second)):
 			t.Fatal("the order stands in line for as long as the data are waited for")
 		}
 		s.carryOut(t.Context(), <-s.orders)

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/test/tier"
 )
@@ -18,10 +19,10 @@ func TestCgroupsThatAProgramCreatesAreRemovedWhenItIsKilled(t *testing.T) {
 	}
 	w.start(Active)
 	w.line("podman: moved")
-	if err := w.Freeze(within(t, tier.Hang)); err != nil {
+	if err := w.Freeze(within(t, tier.Timeout(10*time.Second))); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Kill(within(t, tier.Hang)); err != nil {
+	if err := w.Kill(within(t, tier.Timeout(10*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	w.event(Stopped, 1)

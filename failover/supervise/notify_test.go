@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/test/tier"
 )
@@ -26,7 +27,7 @@ s.send(b"READY=1")
 time.sleep(1000)'`)
 	spec.Ready = "notify"
 	w := newWorld(t, nil, spec)
-	if err := w.Start(within(t, tier.Hang), Active, 1); err != nil {
+	if err := w.Start(within(t, tier.Timeout(15*time.Second)), Active, 1); err != nil {
 		t.Fatal(err)
 	}
 	if got := w.line("n: barrier "); got != "n: barrier closed" {

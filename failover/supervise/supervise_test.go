@@ -36,7 +36,7 @@ func TestProcessesStartInOrderAndStopInReverse(t *testing.T) {
 	if n := w.count(Started); n != 3 {
 		t.Errorf("%d starts", n)
 	}
-	if err := w.Stop(within(t, tier.Hang)); err != nil {
+	if err := w.Stop(within(t, tier.Timeout(10*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	w.event(Stopped, 3)
@@ -140,11 +140,11 @@ func TestKillEndsEverybodyAtOnceAlsoFrozen(t *testing.T) {
 	w := newWorld(t, func(c *Config) { c.OnFailure.Restarts = 5 },
 		sh("a", `trap '' TERM; setsid sleep 1000 & `+forever), sh("b", forever))
 	w.start(Active)
-	if err := w.Freeze(within(t, tier.Hang)); err != nil {
+	if err := w.Freeze(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	if err := w.Kill(within(t, tier.Hang)); err != nil {
+	if err := w.Kill(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("kill of a frozen service: %v", time.Since(began))
@@ -178,19 +178,19 @@ func TestAStartInAFrozenServiceHangsNobodyAndAKillEndsIt(t *testing.T) {
 	if !w.group.Cgroups() {
 		t.Skip("needs cgroups: only they freeze what is not there yet")
 	}
-	if err := w.Start(within(t, tier.Hang), Standby, 1); err != nil { // nothing is hot; Run has begun
+	if err := w.Start(within(t, tier.Timeout(5*time.Second)), Standby, 1); err != nil { // nothing is hot; Run has begun
 		t.Fatal(err)
 	}
 	if err := w.group.Freeze(); err != nil {
 		t.Fatal(err)
 	}
 	result := make(chan error, 1)
-	go func() { result <- w.Start(within(t, tier.Hang), Active, 7) }()
+	go func() { result <- w.Start(within(t, tier.Timeout(20*time.Second)), Active, 7) }()
 	eventually(t, "starting", func() (int, bool) { return 0, w.Processes()[0].State == "starting" })
-	if _, err := launch.Run(within(t, tier.Hang), launch.Program{Argv: []string{"true"}}); err != nil {
+	if _, err := launch.Run(within(t, tier.Timeout(5*time.Second)), launch.Program{Argv: []string{"true"}}); err != nil {
 		t.Errorf("nothing else can be started meanwhile: %v", err)
 	}
-	if err := w.Kill(within(t, tier.Hang)); err != nil {
+	if err := w.Kill(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Error(err)
 	}
 	if err := <-result; err == nil || !strings.Contains(err.Error(), "killed before it became ready") {
@@ -208,9 +208,9 @@ func TestAKillOvertakesAStart(t *testing.T) {
 	slow.Ready, slow.StartTimeout = "notify", time.Minute
 	w := newWorld(t, nil, slow, sh("second", forever))
 	result := make(chan error, 1)
-	go func() { result <- w.Start(within(t, tier.Hang), Active, 7) }()
+	go func() { result <- w.Start(within(t, tier.Timeout(20*time.Second)), Active, 7) }()
 	w.event(Started, 1)
-	if err := w.Kill(within(t, tier.Hang)); err != nil {
+	if err := w.Kill(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-result; err == nil || !strings.Contains(err.Error(), "killed before it became ready") {
@@ -228,7 +228,7 @@ func TestAProcessThatIgnoresItsStopSignalIsKilled(t *testing.T) {
 	w.start(Active)
 	w.line("ready")
 	began := time.Now()
-	if err := w.Stop(within(t, tier.Hang)); err != nil {
+	if err := w.Stop(within(t, tier.Timeout(10*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took < spec.StopTimeout {
@@ -243,7 +243,7 @@ func TestAProcessThatIgnoresItsStopSignalIsKilled(t *testing.T) {
 
 func TestTheEndOfTheContextEndsTheWaitingForAStop(t *testing.T) {
 	spec := sh("stubborn", `trap '' TERM; echo ready; `+forever)
-	spec.StopTimeout = time.Minute
+	spec.StopTimeout = 24 * time.Hour // the test hangs if Stop waits for it
 	w := newWorld(t, nil, spec)
 	w.start(Active)
 	w.line("ready")
@@ -266,7 +266,7 @@ func TestAStopCommandAndAnotherSignal(t *testing.T) {
 	w.start(Active)
 	w.line("sig: ready")
 	w.line("broken: up")
-	if err := w.Stop(within(t, tier.Hang)); err != nil {
+	if err := w.Stop(within(t, tier.Timeout(10*time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	w.line("cmd: stopping cmd")
@@ -306,7 +306,7 @@ func TestWhatCannotBeStartedSaysWhyAndIsGivenUpAtOnce(t *testing.T) {
 	spec := sh("x", "true")
 	spec.Dir = "/nonexistent"
 	w := newWorld(t, func(c *Config) { c.OnFailure.Restarts = 5 }, spec)
-	err := w.Start(within(t, tier.Hang), Active, 1)
+	err := w.Start(within(t, tier.Timeout(5*time.Second)), Active, 1)
 	if err == nil || !strings.Contains(err.Error(), "/nonexistent") || !strings.Contains(err.Error(), "process x") {
 		t.Errorf("got %v", err)
 	}
@@ -351,7 +351,7 @@ time.sleep(1000)'`)
 	spec.Env = map[string]string{"GO": t.TempDir() + "/go"}
 	w := newWorld(t, nil, spec, sh("after", forever))
 	result := make(chan error, 1)
-	go func() { result <- w.Start(within(t, tier.Hang), Active, 1) }()
+	go func() { result <- w.Start(within(t, tier.Timeout(10*time.Second)), Active, 1) }()
 	sock := strings.TrimPrefix(w.line("n: socket "), "n: socket ")
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM, 0)
 	if err != nil {
@@ -384,7 +384,7 @@ func TestAProcessThatNeverBecomesReadyIsAFailure(t *testing.T) {
 	spec := sh("n", forever)
 	spec.Ready, spec.StartTimeout = "notify", 60*time.Millisecond
 	w := newWorld(t, nil, spec)
-	err := w.Start(within(t, tier.Hang), Active, 1)
+	err := w.Start(within(t, tier.Timeout(5*time.Second)), Active, 1)
 	if err == nil || !strings.Contains(err.Error(), "READY=1 within start_timeout = 60ms") {
 		t.Errorf("got %v", err)
 	}
@@ -451,7 +451,7 @@ func TestAPromotionStartsColdOnesAndSparesThoseThatDidNotAsk(t *testing.T) {
 		t.Errorf("a cold process runs on the standby: %+v", p)
 	}
 	before := w.Processes()
-	if err := w.Start(within(t, tier.Hang), Active, 9); err != nil {
+	if err := w.Start(within(t, tier.Timeout(5*time.Second)), Active, 9); err != nil {
 		t.Fatal(err)
 	}
 	w.line("cmd: promoted as active in 9")
@@ -462,7 +462,7 @@ func TestAPromotionStartsColdOnesAndSparesThoseThatDidNotAsk(t *testing.T) {
 			t.Errorf("%+v, before %+v", after[i], before[i])
 		}
 	}
-	if err := w.Demote(within(t, tier.Hang), 9); err != nil {
+	if err := w.Demote(within(t, tier.Timeout(5*time.Second)), 9); err != nil {
 		t.Fatal(err)
 	}
 	states := w.Processes()
@@ -483,7 +483,7 @@ func TestAFailingPromoteCommandIsAnError(t *testing.T) {
 	p.Standby, p.Promote = "hot", []string{"/bin/sh", "-c", "echo no primary; exit 4"}
 	w := newWorld(t, nil, p)
 	w.start(Standby)
-	err := w.Start(within(t, tier.Hang), Active, 2)
+	err := w.Start(within(t, tier.Timeout(5*time.Second)), Active, 2)
 	if err == nil || !strings.Contains(err.Error(), "status 4: no primary") {
 		t.Errorf("got %v", err)
 	}
@@ -538,10 +538,10 @@ func TestAnEarlierIncarnationIsKilled(t *testing.T) {
 		t.Fatal(root, err)
 	}
 	defer root.Close()
-	if err := w.Freeze(within(t, tier.Hang)); err != nil {
+	if err := w.Freeze(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Fatal(err)
 	}
-	if err := CleanPrevious(within(t, tier.Hang), root, "/sys/fs/cgroup/unified/hanode-gone", w.root.Path()); err != nil {
+	if err := CleanPrevious(within(t, tier.Timeout(5*time.Second)), root, "/sys/fs/cgroup/unified/hanode-gone", w.root.Path()); err != nil {
 		t.Fatal(err)
 	}
 	w.event(Exited, 1)

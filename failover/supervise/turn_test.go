@@ -140,7 +140,7 @@ func TestAProcessOfAServiceThatRunsEverywhereIsRestartedWithoutALease(t *testing
 		c.Page = pg.File()
 		c.OnFailure = cluster.OnFailure{Restarts: 5, Within: time.Minute, Backoff: time.Millisecond}
 	}, sh("exporter", forever))
-	if err := w.Start(within(t, tier.Hang), Active, 0); err != nil {
+	if err := w.Start(within(t, tier.Timeout(10*time.Second)), Active, 0); err != nil {
 		t.Fatal(err)
 	}
 	w.kill9(0)

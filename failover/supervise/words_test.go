@@ -31,13 +31,13 @@ func TestTheLastWordsAreThoseOfTheRunThatEndedHoweverLateTheyAreRead(t *testing.
 		}
 	}, sh("app", `test -e `+first+` || { touch `+first+`; echo all is well; exit 1; }; echo reading app.conf; echo cannot read app.conf >&2; exit 3`))
 	t.Cleanup(end)
-	_ = w.Start(within(t, tier.Hang), Active, cluster.Epoch(7))
+	_ = w.Start(within(t, tier.Timeout(10*time.Second)), Active, cluster.Epoch(7))
 	again, _ := w.event(Restarting, 1)
-	if got := again.Words.Last(tier.Hang); got != "all is well" {
+	if got := again.Words.Last(tier.Timeout(10 * time.Second)); got != "all is well" {
 		t.Errorf("the words of the first run are %q", got)
 	}
 	e, _ := w.event(GaveUp, 1)
-	if got := e.Words.Last(tier.Hang); got != "cannot read app.conf" {
+	if got := e.Words.Last(tier.Timeout(10 * time.Second)); got != "cannot read app.conf" {
 		t.Errorf("the words of the second run are %q", got)
 	}
 }

@@ -136,7 +136,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 
 func (w *world) start(role string) {
 	w.t.Helper()
-	if err := w.Start(within(w.t, tier.Hang), role, 7); err != nil {
+	if err := w.Start(within(w.t, tier.Timeout(10*time.Second)), role, 7); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -206,7 +206,7 @@ func (w *world) count(kind EventKind) int {
 
 func eventually[T any](t *testing.T, what string, f func() (T, bool)) T {
 	t.Helper()
-	deadline := time.Now().Add(tier.Hang)
+	deadline := time.Now().Add(tier.Timeout(8 * time.Second))
 	for {
 		v, ok := f()
 		if ok {

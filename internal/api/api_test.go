@@ -62,7 +62,7 @@ func serveFor(t *testing.T, b api.Backend, patience time.Duration) string {
 		}
 		os.RemoveAll(dir)
 	})
-	for deadline := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(time.Millisecond) {
 		if _, err := os.Stat(sock); err == nil {
 			return sock
 		}
@@ -225,7 +225,7 @@ func raw(t *testing.T, sock, request string) (*http.Response, string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(tier.Hang))
+	_ = c.SetDeadline(time.Now().Add(tier.Timeout(10 * time.Second)))
 	go func() { _, _ = io.WriteString(c, request) }()
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
@@ -426,7 +426,7 @@ func TestASocketLeftByACrashIsReplaced(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	c := client(t, sock)
-	for deadline := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(time.Millisecond) {
 		if _, err := c.Version(ctx); err == nil {
 			break
 		} else if time.Now().After(deadline) {

@@ -64,7 +64,7 @@ func TestDestroyEndsEveryConnectionOfTheVIPsAndNoOther(t *testing.T) {
 		t.Errorf("a connection to another address of the host: %v", err)
 	}
 	w.client.MustDo(func() error { // the listener has to be alive
-		again, err := net.DialTimeout("tcp", only.Addr().String(), tier.Hang)
+		again, err := net.DialTimeout("tcp", only.Addr().String(), tier.Timeout(time.Second))
 		if err == nil {
 			again.Close()
 		}

@@ -48,7 +48,7 @@ func TestClientsHearOfATakeoverAtOnceThroughEachFormOfTheGate(t *testing.T) {
 			go func() { heard <- reads(idle4) }()
 			go func() { heard <- reads(idle6) }()
 			go func() { heard <- writes(blocked) }()
-			for deadline := time.Now().Add(tier.Hang); info(t, blocked).Backoff < 5; time.Sleep(20 * time.Millisecond) { // then it asks only every 6 s
+			for deadline := time.Now().Add(tier.Timeout(20 * time.Second)); info(t, blocked).Backoff < 5; time.Sleep(20 * time.Millisecond) { // then it asks only every 6 s
 				if time.Now().After(deadline) {
 					t.Fatal("the writing client is not blocked")
 				}
@@ -114,7 +114,7 @@ func TestAConnectionThatLivesIsNotHarmed(t *testing.T) {
 		known := w.known().On([]netip.Addr{vip})
 		w.a.MustDo(func() error { return Tickle(t.Context(), known, func(int) {}) })
 		go func() { _, _ = io.Copy(server, server) }()
-		_ = client.SetDeadline(time.Now().Add(tier.Hang))
+		_ = client.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 		if _, err := client.Write([]byte("still there?")); err != nil {
 			t.Fatal(err)
 		}
@@ -178,7 +178,7 @@ func TestEightThousandClientsHear(t *testing.T) {
 	heard := make(chan error, n)
 	w.client.MustDo(func() error {
 		for i := range n {
-			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vips[i%2], uint16(w.port)).String(), tier.Hang)
+			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vips[i%2], uint16(w.port)).String(), tier.Timeout(5*time.Second))
 			if err != nil {
 				return err
 			}

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -63,7 +64,7 @@ func (w *world) listen(at *nstest.NS, addr string, accepted chan net.Conn) (l ne
 func (w *world) connect(vip netip.Addr) (client, server *net.TCPConn) {
 	w.t.Helper()
 	w.client.MustDo(func() error {
-		c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vip, uint16(w.port)).String(), tier.Hang)
+		c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vip, uint16(w.port)).String(), tier.Timeout(5*time.Second))
 		if err == nil {
 			client = c.(*net.TCPConn)
 		}

@@ -88,7 +88,7 @@ func (s space) ping(t testing.TB, to netip.Addr) bool {
 
 // poll sends probes until one is answered.
 func poll(try func() bool) bool {
-	for end := time.Now().Add(tier.Hang); time.Now().Before(end); {
+	for end := time.Now().Add(tier.Timeout(5 * time.Second)); time.Now().Before(end); {
 		if try() {
 			return true
 		}

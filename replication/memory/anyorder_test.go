@@ -129,7 +129,7 @@ func (w *anyOrder) end(n *ordered) {
 	case <-n.writes:
 		n.app.Close()
 		n.writes = nil
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(10 * time.Second)):
 		w.t.Fatalf("the application of %d waits for ever\n%s", n.run.Member, strings.Join(w.story, "\n"))
 	}
 }

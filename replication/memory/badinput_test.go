@@ -83,7 +83,7 @@ func raw(t *testing.T, m *member) *net.UnixConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(tier.Hang))
+	c.SetDeadline(time.Now().Add(tier.Timeout(10 * time.Second)))
 	return c
 }
 

@@ -315,7 +315,7 @@ func byItself(t *testing.T, act, hot *driver, a *member, tracking int) {
 	}
 	act.do("*", "change rare 0")
 	begun := time.Now()
-	a.Save(tier.Hang)
+	a.Save(tier.Timeout(10 * time.Second))
 	tier.AtMost(t, "the last checkpoint before a move", time.Since(begun), 5*time.Second)
 	within(t, "the standby has what was written before the move", func() bool { v, _ := hot.try("both rare"); return v == "1 1" })
 	for _, d := range []*driver{act, hot} {
@@ -555,7 +555,7 @@ func (d *goDriver) do(w []string) (v string, err error) {
 		role, e := d.app.Role()
 		return fmt.Sprintf("%d %d", role, e), nil
 	case "active":
-		c, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		c, cancel := context.WithTimeout(context.Background(), tier.Timeout(10*time.Second))
 		defer cancel()
 		_, err = d.app.WaitActive(c)
 	case "mayact":

@@ -33,7 +33,7 @@ func TestAnApplicationIsHeardWhileItsCheckpointIsUnderWay(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-		case <-time.After(tier.Hang):
+		case <-time.After(tier.Timeout(10 * time.Second)):
 			t.Fatal("a heartbeat is not answered while a checkpoint waits for the standby")
 		}
 		b.files.Store(1 << 40)

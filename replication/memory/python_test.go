@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/test/tier"
 )
@@ -90,7 +91,7 @@ func TestATimedRegionInPythonWithManyOpenFiles(t *testing.T) {
 		t.Skip("no python3 on this machine")
 	}
 	_, a, _ := pair(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
 	defer cancel()
 	if out, err := exec.CommandContext(ctx, python, "-B", "-c", manyFiles, a.sock).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
@@ -106,7 +107,7 @@ func TestACheckpointInPythonThatIsBrokenOffLosesNothing(t *testing.T) {
 		for tracking := 1; tracking <= 3; tracking++ {
 			t.Run(name+strconv.Itoa(tracking), func(t *testing.T) {
 				_, a, _ := pair(t)
-				ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+				ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
 				defer cancel()
 				out, err := exec.CommandContext(ctx, python, "-B", "-c", brokenOff, a.sock, name, strconv.Itoa(tracking)).CombinedOutput()
 				if err != nil {

@@ -46,7 +46,7 @@ func answer(t *testing.T, answered chan error, what string) {
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(10 * time.Second)):
 		t.Fatalf("%s: not answered", what)
 	}
 }
@@ -269,7 +269,7 @@ func TestAPlannedMoveTakesWhatTimedRegionsHaveSinceTheirLastCheckpoint(t *testin
 			}()
 		}
 		put(r, 0, 9)
-		a.Save(tier.Hang)
+		a.Save(tier.Timeout(10 * time.Second))
 		l.lead(t, b, a)
 		if got := get(open(t, dial(t, b), "ticks", region.Options{Size: 4096}), 0); got != 9 {
 			t.Errorf("points %v: the new active has %d", points, got)
@@ -344,7 +344,7 @@ func TestWhatIsHeldWhenAnotherLeadsIsAnswered(t *testing.T) {
 		if !errors.Is(err, region.ErrFenced) {
 			t.Errorf("the fenced application hears %v", err)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(10 * time.Second)):
 		t.Error("not answered")
 	}
 }

@@ -91,7 +91,7 @@ func (m *member) end(t testing.TB) {
 			t.Error(err)
 		}
 		m.done <- nil
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(10 * time.Second)):
 		t.Error("the server does not end")
 	}
 	m.page.Close()
@@ -200,7 +200,7 @@ func (l *log) inSyncNow(t testing.TB, a, b *member) {
 
 func within(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(tier.Hang); !ok(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Timeout(20 * time.Second)); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out: %s", what)
 		}
@@ -233,7 +233,7 @@ func put(r *region.Region, off int, v uint64) {
 func get(r *region.Region, off int) uint64 { return binary.LittleEndian.Uint64(r.Bytes()[off:]) }
 
 func ctx(t testing.TB) context.Context {
-	c, cancel := context.WithTimeout(context.Background(), tier.Hang)
+	c, cancel := context.WithTimeout(context.Background(), tier.Timeout(20*time.Second))
 	t.Cleanup(cancel)
 	return c
 }

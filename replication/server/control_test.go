@@ -169,7 +169,7 @@ func authority(t *testing.T) *pki.Authority {
 }
 
 func soon(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+	ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(10*time.Second))
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -362,7 +362,7 @@ func (w *crashWorld) employ(n *crashNode) {
 func (w *crashWorld) dismiss() {
 	set(&w.board.Stop, 1)
 	for _, c := range w.clients {
-		timer := time.AfterFunc(tier.Hang, func() {
+		timer := time.AfterFunc(tier.Timeout(20*time.Second), func() {
 			w.mu.Lock()
 			w.failed = append(w.failed, "a client hangs on a mount whose server is gone")
 			w.mu.Unlock()

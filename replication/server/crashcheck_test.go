@@ -298,7 +298,7 @@ func (w *crashWorld) alike(active, standby *crashNode) {
 		return out.String()
 	}
 	want, have := look(active), ""
-	for end := time.Now().Add(tier.Hang); ; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(20 * time.Second)); ; time.Sleep(5 * time.Millisecond) {
 		if have = look(standby); have == want {
 			return
 		}

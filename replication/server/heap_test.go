@@ -54,7 +54,7 @@ func TestTheBoundOfTheHeapFollowsWhatIsInUse(t *testing.T) {
 	go func() { defer close(ended); boundHeap(ctx, least, time.Millisecond) }()
 	defer func() { stop(); <-ended; debug.SetMemoryLimit(before) }()
 	used := make([]byte, 2*least)
-	for end := time.Now().Add(tier.Hang); debug.SetMemoryLimit(-1) < 4*least; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(20 * time.Second)); debug.SetMemoryLimit(-1) < 4*least; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("with %d MiB in use the limit is %d MiB", len(used)>>20, debug.SetMemoryLimit(-1)>>20)
 		}

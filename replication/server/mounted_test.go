@@ -65,7 +65,7 @@ func TestAnIdleServerNoticesThatItsFileSystemHasFailed(t *testing.T) {
 	}
 	select {
 	case <-g.standby.srv.Done():
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(30 * time.Second)):
 		t.Fatalf("the standby keeps running:\n%s", &g.standby.log)
 	}
 	within(t, "the active node reports its disk", func() bool {

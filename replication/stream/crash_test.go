@@ -196,7 +196,7 @@ func (w *crashWorld) degrade(no int) {
 func (w *crashWorld) await(what string, ok func() bool, a ...any) {
 	w.t.Helper()
 	until := time.Now().Add(tier.Hang)
-	timer := time.AfterFunc(tier.Hang, func() { w.mu.Lock(); w.moved.Broadcast(); w.mu.Unlock() })
+	timer := time.AfterFunc(tier.Timeout(90*time.Second), func() { w.mu.Lock(); w.moved.Broadcast(); w.mu.Unlock() })
 	defer timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -380,7 +380,7 @@ func (w *crashWorld) same(a, b int) {
 		sort.Strings(temps)
 		return fmt.Sprint(names, texts, temps, twice)
 	}
-	until := time.Now().Add(tier.Hang)
+	until := time.Now().Add(tier.Timeout(30 * time.Second))
 	for show(a) != show(b) {
 		if time.Now().After(until) {
 			w.fatal("the copies differ:\n%.2000s\n%.2000s", show(a), show(b))

@@ -144,7 +144,7 @@ func childMain(dir string) error {
 			c.s.SetFacts(o.Facts)
 		case "conn":
 			go func() {
-				if conn, err := net.DialTimeout("tcp", o.Addr, tier.Hang); err == nil {
+				if conn, err := net.DialTimeout("tcp", o.Addr, tier.Timeout(time.Second)); err == nil {
 					c.s.AddConn(0, conn)
 				}
 			}()

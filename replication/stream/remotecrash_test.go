@@ -23,7 +23,7 @@ func (l *slowLine) before(addr string) string {
 			if err != nil {
 				return
 			}
-			b, err := net.DialTimeout("tcp", addr, tier.Hang)
+			b, err := net.DialTimeout("tcp", addr, tier.Timeout(time.Second))
 			if err != nil {
 				a.Close() // that process has been killed, and the next one has another address
 				return

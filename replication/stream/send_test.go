@@ -84,7 +84,7 @@ func TestWhatWasAcceptedWithoutAWordIsAcknowledgedSoon(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(10*time.Second))
 		if _, err := g.nodes[0].s.Drain(ctx); err != nil {
 			t.Fatal(err)
 		}

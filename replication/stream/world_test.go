@@ -354,7 +354,7 @@ func (n *node) stop() {
 	n.cancel()
 	select {
 	case <-n.done:
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(60 * time.Second)):
 		b := make([]byte, 1<<20)
 		n.t.Errorf("the stream does not end:\n%s", b[:runtime.Stack(b, true)])
 		return
@@ -428,7 +428,7 @@ func (g *group) cutBetween(a, b cluster.MemberNo, cut bool) {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(tier.Hang)
+	deadline := time.Now().Add(tier.Timeout(60 * time.Second))
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out: %s", what)

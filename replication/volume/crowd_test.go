@@ -29,7 +29,7 @@ func TestManyAsynchronousWritesBesideAReaderEnd(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(20 * time.Second)):
 		t.Error("writes and reads wait for each other")
 		m.Abort(true) // the client's requests end
 		<-done

@@ -42,12 +42,12 @@ func Contract(t *testing.T, start func(t *testing.T, names ...string) []Mesh) {
 	}
 }
 
-// Wait waits for a condition, ten seconds at most.
+// Wait waits for a condition, and reports a hang if it is not met.
 func Wait(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(hang); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within 10 s: %s", what)
+			t.Fatalf("not within %v: %s", hang, what)
 		}
 	}
 }

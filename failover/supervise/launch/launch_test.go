@@ -89,7 +89,7 @@ func TestStartTellsTheDifferenceBetweenRunningAndNot(t *testing.T) {
 			t.Errorf("%s: the step itself did not start: %v", want, err)
 			continue
 		}
-		err = r.Exec(tier.Hang)
+		err = r.Exec(tier.Timeout(5 * time.Second))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
@@ -101,7 +101,7 @@ func TestStartTellsTheDifferenceBetweenRunningAndNot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Exec(tier.Hang); err != nil {
+	if err := r.Exec(tier.Timeout(5 * time.Second)); err != nil {
 		t.Error(err)
 	}
 	if ps, err := r.Wait(); err != nil || !ps.Success() {
@@ -125,7 +125,7 @@ func TestTheExecStepIsQuick(t *testing.T) {
 			t.Fatal(err)
 		}
 		started := time.Since(began)
-		if err := r.Exec(tier.Hang); err != nil {
+		if err := r.Exec(tier.Timeout(5 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		if d := time.Since(began); d < best {
@@ -157,7 +157,7 @@ func TestAProgramOfARealtimeDaemonIsNotRealtime(t *testing.T) {
 }
 
 func TestRunKillsItsProcessGroupAtTheEndOfItsTime(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(100*time.Millisecond))
 	defer cancel()
 	started := t.TempDir() + "/started"
 	go func() {

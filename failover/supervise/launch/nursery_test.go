@@ -138,7 +138,7 @@ func TestAProgramThatIsBornIntoAFrozenServiceKeepsNobodyWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(5*time.Second))
 	defer cancel()
 	if res, err := Run(ctx, program("true")); err != nil || res.Code != 0 {
 		t.Errorf("another program: %+v, %v", res, err)
@@ -160,7 +160,7 @@ func TestProgramsOutliveTheNurseryAndTheNextOnesStartWithoutIt(t *testing.T) {
 	p := program("sleep", "1000")
 	p.Cgroup = sub(t, g, "old")
 	old, err := Start(p)
-	if err != nil || old.Exec(tier.Hang) != nil {
+	if err != nil || old.Exec(tier.Timeout(5*time.Second)) != nil {
 		t.Fatal(err)
 	}
 	n.conn.Close()
@@ -250,7 +250,7 @@ func TestANurseryThatHasEndedIsStartedAnew(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- keepNursery(ctx, slog.New(slog.DiscardHandler), 100*time.Millisecond) }()
 	next := func(last *nursery) *nursery {
-		for end := time.Now().Add(tier.Hang); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(tier.Timeout(8 * time.Second)); time.Now().Before(end); time.Sleep(time.Millisecond) {
 			if n := present.Load(); n != nil && n != last {
 				return n
 			}

@@ -53,7 +53,7 @@ func TestAReplacedExecutableIsFound(t *testing.T) {
 		t.Fatalf("before the upgrade: %+v", f)
 	}
 	install()
-	for deadline := time.Now().Add(tier.Hang); Find(pids) != (Finding{cmd.Process.Pid, program}); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Timeout(30 * time.Second)); Find(pids) != (Finding{cmd.Process.Pid, program}); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) { // Start returns before the program is mapped
 			t.Fatalf("after the upgrade: %+v", Find(pids))
 		}

@@ -128,7 +128,7 @@ func (p *peer) until(what string, cond func() bool) {
 
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(tier.Hang); !cond(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(tier.Timeout(30 * time.Second)); !cond(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting until " + what)
 		}

@@ -19,7 +19,7 @@ func async[T any](t *testing.T, f func() T) func() T {
 		t.Helper()
 		select {
 		case v = <-done:
-		case <-time.After(tier.Hang):
+		case <-time.After(tier.Timeout(20 * time.Second)):
 			t.Fatal("the call does not return")
 		}
 		return v

@@ -127,7 +127,7 @@ func TestARestorePointIsChosenByMouseOrKeyboard(t *testing.T) {
 			if got != want {
 				t.Errorf("the cluster received %q, want %q", got, want)
 			}
-		case <-time.After(tier.Hang):
+		case <-time.After(tier.Timeout(30 * time.Second)):
 			t.Fatalf("the cluster did not receive %q", want)
 		}
 	}

@@ -114,7 +114,7 @@ func run(t *testing.T, cfg Config, role string) *console {
 	c := &console{Server: s, url: "http://" + ln.Addr().String()}
 	_, code, _ := strings.Cut(s.Code(Visitor{User: "alice", Role: role, How: "Logged in from a shell on a"}), "code=")
 	c.cookie = s.sessions.enter(code)
-	for end := time.Now().Add(tier.Hang); ; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(5 * time.Millisecond) {
 		ready := true
 		for _, f := range s.feeds {
 			at := f.glance()

@@ -249,7 +249,7 @@ func TestAnOrderIsPlannedGivenWithItsBaseAndFollowed(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
-		for stop := time.Now().Add(tier.Hang); ; time.Sleep(5 * time.Millisecond) {
+		for stop := time.Now().Add(tier.Timeout(10 * time.Second)); ; time.Sleep(5 * time.Millisecond) {
 			if _, body := c.get(t, resp.Header.Get("Location")); !strings.Contains(body, "data-running") || time.Now().After(stop) {
 				return body
 			}
@@ -375,7 +375,7 @@ func TestTheFirstScreenIsSmallAndTheLogIsBounded(t *testing.T) {
 	}
 	t.Logf("the first screen has %d bytes, of which the page %d", size, len(now))
 	var log string
-	for end := time.Now().Add(tier.Hang); !strings.Contains(log, "event 10499 of many") && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(10 * time.Second)); !strings.Contains(log, "event 10499 of many") && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		_, log = c.get(t, "/c/lab/log")
 	}
 	if n := strings.Count(log, "of many"); n != logPage || !strings.Contains(log, "before=") {

@@ -36,7 +36,7 @@ func testRoot(t *testing.T, processes bool) *Root {
 			t.Fatal(err)
 		}
 		g.Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(5*time.Second))
 		defer cancel()
 		if err := g.WaitEmpty(ctx); err != nil {
 			t.Error(err)
@@ -135,7 +135,7 @@ func TestAllProcessesOfAGroupAreFrozenThawedAndKilled(t *testing.T) {
 			if err := svc.Freeze(); err != nil {
 				t.Fatal(err)
 			}
-			if err := svc.WaitFrozen(within(t, tier.Hang)); err != nil {
+			if err := svc.WaitFrozen(within(t, tier.Timeout(5*time.Second))); err != nil {
 				t.Fatal(err)
 			}
 			if err := svc.Thaw(); err != nil {
@@ -150,7 +150,7 @@ func TestAllProcessesOfAGroupAreFrozenThawedAndKilled(t *testing.T) {
 			if err := svc.Kill(); err != nil {
 				t.Fatal(err)
 			}
-			if err := svc.WaitEmpty(within(t, tier.Hang)); err != nil {
+			if err := svc.WaitEmpty(within(t, tier.Timeout(5*time.Second))); err != nil {
 				t.Fatal(err)
 			}
 			t.Logf("kill to empty: %v", time.Since(began))
@@ -285,7 +285,7 @@ func TestWithoutAVisibleMountAnOwnOneIsMade(t *testing.T) {
 	if err := self.Kill(); err != nil {
 		t.Error(err)
 	}
-	if err := self.WaitEmpty(within(t, tier.Hang)); err != nil {
+	if err := self.WaitEmpty(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Error(err)
 	}
 	g.Close()
@@ -352,7 +352,7 @@ func TestAForkingProcessDoesNotEscape(t *testing.T) {
 	if err := g.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.WaitEmpty(within(t, tier.Hang)); err != nil {
+	if err := g.WaitEmpty(within(t, tier.Timeout(5*time.Second))); err != nil {
 		t.Error(err)
 	}
 	cmd.Wait()
@@ -434,7 +434,7 @@ func TestAProcessCanBeStartedInAFrozenServiceAndFreezesWhenItJoins(t *testing.T)
 	if lines.Scan(); lines.Text() != "born" {
 		t.Errorf("%q", lines.Text())
 	}
-	for deadline := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(time.Millisecond) {
 		populated, _, _ := eventsOf(g.run)
 		if _, frozen, _ := svc.State(); frozen && populated {
 			break

@@ -87,7 +87,7 @@ func lives(pid int) bool {
 
 func awaitExit(t *testing.T, pid int) {
 	t.Helper()
-	for ctx := within(t, tier.Hang); lives(pid); time.Sleep(time.Millisecond) {
+	for ctx := within(t, tier.Timeout(20*time.Second)); lives(pid); time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
 			t.Fatalf("pid %d still runs in %s", pid, cgroupOf(pid))
 		}
@@ -137,7 +137,7 @@ func TestProcessesThatLeaveTheirGroupAreFenced(t *testing.T) {
 		if err := w.svc.Freeze(); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.svc.WaitFrozen(within(t, tier.Hang)); err != nil {
+		if err := w.svc.WaitFrozen(within(t, tier.Timeout(20*time.Second))); err != nil {
 			t.Fatal(err)
 		}
 		if _, frozen, _ := eventsOf(scope); !frozen || !lives(pid) || !strings.HasSuffix(cgroupOf(pid), ".scope") {
@@ -270,7 +270,7 @@ func TestKillWithoutCgroupKill(t *testing.T) {
 		if err := kill(); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if err := w.svc.WaitEmpty(within(t, tier.Hang)); err != nil {
+		if err := w.svc.WaitEmpty(within(t, tier.Timeout(20*time.Second))); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if _, frozen, _ := eventsOf(w.p.Path()); frozen {

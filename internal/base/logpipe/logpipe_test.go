@@ -77,7 +77,7 @@ func TestAClosedPipeDoesNotEndTheDaemon(t *testing.T) {
 			io.WriteString(p, "a line\n")
 			time.Sleep(time.Millisecond)
 		}
-		p.Close(tier.Hang)
+		p.Close(tier.Timeout(time.Second))
 		os.Stdout.WriteString("alive\n")
 		if out, err := exec.Command("/bin/sh", "-c", "grep SigIgn /proc/self/status").Output(); err == nil {
 			os.Stdout.Write(out)

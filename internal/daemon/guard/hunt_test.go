@@ -74,7 +74,7 @@ func TestGuardKillsAProcessThatLeftUnnoticed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+			ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(20*time.Second))
 			defer cancel()
 			for _, err := range []error{tracker.Watch(l.group.ID()), l.UseTracker(ctx, tracker), l.Follow(ctx, 7, l.group)} {
 				if err != nil {

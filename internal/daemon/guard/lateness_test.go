@@ -61,7 +61,7 @@ func TestTheGuardIsNeverLaterThanTheMachine(t *testing.T) {
 					check(e, deadline)
 					killed = true
 				}
-			case <-time.After(tier.Hang):
+			case <-time.After(tier.Timeout(30 * time.Second)):
 				t.Fatal("the guard did not kill the service")
 			}
 		}

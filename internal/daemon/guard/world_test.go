@@ -141,7 +141,7 @@ func startDaemon(t *testing.T) *daemon {
 			t.Fatal(err)
 		}
 		self.Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(5*time.Second))
 		defer cancel()
 		if err := errors.Join(self.WaitEmpty(ctx), self.Remove()); err != nil {
 			t.Error(err)
@@ -201,7 +201,7 @@ func startDaemon(t *testing.T) *daemon {
 // until polls without sleeping long and says when the condition was first seen.
 func until(t *testing.T, what string, f func() bool) int64 {
 	t.Helper()
-	give := time.Now().Add(tier.Hang)
+	give := time.Now().Add(tier.Timeout(5 * time.Second))
 	for !f() {
 		if time.Now().After(give) {
 			t.Fatalf("waited in vain: %s", what)
@@ -274,7 +274,7 @@ func startLocalWith(t *testing.T, o cgroup.Options) *local {
 	}
 	t.Cleanup(func() {
 		l.page.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(5*time.Second))
 		defer cancel()
 		if err := l.Close(ctx); err != nil {
 			t.Error(err)
@@ -338,7 +338,7 @@ func (l *local) run(t *testing.T) {
 
 func (l *local) next(t *testing.T, what Done) Event {
 	t.Helper()
-	give := time.After(tier.Hang)
+	give := time.After(tier.Timeout(5 * time.Second))
 	for {
 		select {
 		case e := <-l.said:

@@ -115,7 +115,7 @@ func (h *host) stop() {
 		if err != nil {
 			h.t.Errorf("%s ended: %v", h.name, err)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(30 * time.Second)):
 		h.t.Errorf("%s does not end", h.name)
 	}
 	h.cancel = nil
@@ -169,7 +169,7 @@ func trio(t *testing.T, change ...func(*host)) (a, b, w *host) {
 		if h == w {
 			role = cluster.RoleWitness
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(30*time.Second))
 		tok, _, err := a.m.MakeToken(ctx, membership.Invitation{Role: role, Name: h.name, TTL: time.Minute, Who: "test"})
 		if err != nil {
 			t.Fatal(err)
@@ -217,7 +217,7 @@ func (h *host) apply(t *testing.T, spec *cluster.Spec) {
 		t.Fatal(err)
 	}
 	eventually(t, "the first spec is in force", func() bool { // a slow disk may cost the leader its lead
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(30*time.Second))
 		defer cancel()
 		o, err := h.m.Commit(ctx, &state.Command{Who: "test", SpecApply: &state.SpecApply{Source: b, Compiled: b}})
 		if err := errors.Join(err, o.Err()); err != nil {
@@ -424,7 +424,7 @@ func TestAMemberThatWasOffWhenItWasRemovedIsToldSo(t *testing.T) {
 	t.Parallel()
 	a, _, w := trio(t)
 	w.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
 	defer cancel()
 	o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberRemove: &state.MemberRemove{Name: "w"}})
 	if err := errors.Join(err, o.Err()); err != nil {
@@ -437,7 +437,7 @@ func TestAMemberThatWasOffWhenItWasRemovedIsToldSo(t *testing.T) {
 		if !errors.Is(err, ErrRemoved) {
 			t.Errorf("it ended with %v", err)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(30 * time.Second)):
 		t.Fatal("it goes on for ever")
 	}
 	d, err := OpenDir(w.dir)
@@ -464,7 +464,7 @@ func TestAMemberListensWhereTheLogSaysFromItsNextStartOn(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+		ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
 		o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberSet: &state.MemberSet{Name: "b", Addrs: addrs}})
 		cancel()
 		if err := errors.Join(err, o.Err()); err != nil {

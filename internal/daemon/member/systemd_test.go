@@ -49,7 +49,7 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 		t.Helper()
 		b := make([]byte, 4096)
 		for {
-			if err := l.SetReadDeadline(time.Now().Add(tier.Hang)); err != nil {
+			if err := l.SetReadDeadline(time.Now().Add(tier.Timeout(20 * time.Second))); err != nil {
 				t.Fatal(err)
 			}
 			n, err := l.Read(b)

@@ -20,7 +20,7 @@ func TestAJumpOfAWallClockByTenYearsChangesNoRoleAndKeepsNobodyOut(t *testing.T)
 	const years = 10 * 365 * 24 * time.Hour
 	commit := func(h *host, what string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(30*time.Second))
 		defer cancel()
 		if _, err := h.m.Commit(ctx, &state.Command{Who: "test", Nop: &state.Nop{}}); err != nil {
 			t.Errorf("%s: %v", what, err)

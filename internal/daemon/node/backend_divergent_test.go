@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/tier"
@@ -13,7 +14,7 @@ import (
 // Every order on a copy is in the log, with who gave it and why, also one that did not succeed.
 func TestOrdersOnVolumesAreInTheLog(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	b := tr.a.operator
 	dir := tr.dir + "/files"

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
@@ -22,7 +23,7 @@ func orderOf(who string) api.Order { return api.Order{Who: who} }
 
 func TestTheDaemonAnswersAsEveryBackendMust(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(100*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	b := tr.a.operator
@@ -60,7 +61,7 @@ func wantRefusal(t *testing.T, err error, code api.Code, word string) {
 
 func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	b := tr.a.operator
 	apply := func(text string) error {
@@ -92,7 +93,7 @@ func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T)
 
 func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	a, b := tr.a.operator, tr.b.operator
@@ -170,7 +171,7 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 
 func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	if _, err := tr.a.operator.Services.Switchover(ctx, api.MoveRequest{Order: orderOf("test"), Service: "db", To: "b"}, nil); err != nil {
@@ -219,7 +220,7 @@ func TestTheFiguresForPrometheusSayWhatIsGoingOn(t *testing.T) {
 // The others send to the new addresses at once, and the member listens there from its next start on.
 func TestAMemberThatRunsStaysWithinReach(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
 	defer cancel()
 	old := tr.b.m.Mesh().Self().Addrs[0].String()
 	other := strings.Replace(old, "127.0.9.2:", "127.0.9.22:", 1)

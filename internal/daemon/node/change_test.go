@@ -81,7 +81,7 @@ func watchLoop(t *testing.T, n *Node) {
 func TestAProcessHasItsWholeStopTimeoutWhenItsSpecChangesAndWhenTheDaemonEnds(t *testing.T) {
 	tr, _ := newAlone(t)
 	watchLoop(t, tr.a)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(50*time.Second))
 	defer cancel()
 	file := filepath.Join(t.TempDir(), "said")
 	tr.apply(ctx, oneProcess(`"a"`, "", file, "one", "sleep 2"))
@@ -107,7 +107,7 @@ func TestAProcessHasItsWholeStopTimeoutWhenItsSpecChangesAndWhenTheDaemonEnds(t 
 
 func TestASwitchoverRightAfterAChangeOfTheProcessIsCarriedOut(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(50*time.Second))
 	defer cancel()
 	file := filepath.Join(t.TempDir(), "said")
 	mayEnd := "while [ ! -e " + file + ".go ]; do sleep 0.02; done"
@@ -155,7 +155,7 @@ func TestFiveChangesOfAServiceWithAVolumeAreNoFailovers(t *testing.T) {
 	})
 	tr, _ := newAlone(t)
 	watchLoop(t, tr.a)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(100*time.Second))
 	defer cancel()
 	spec := func(word, journal string) string {
 		return `cluster {

@@ -152,7 +152,7 @@ func awaitEnd(t *testing.T, name string, done <-chan error) {
 		if err != nil {
 			t.Errorf("%s ended: %v", name, err)
 		}
-	case <-time.After(tier.Hang):
+	case <-time.After(tier.Timeout(30 * time.Second)):
 		stacks := make([]byte, 1<<20)
 		t.Errorf("%s does not end\n%s", name, stacks[:runtime.Stack(stacks, true)])
 	}
@@ -197,7 +197,7 @@ func newAlone(t *testing.T) (tr *trio, addr func(i int) string) {
 // newTrio makes a cluster from nothing; its node names are a and b, its witness is w.
 func newTrio(t *testing.T) *trio {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
 	defer cancel()
 	tr, addr := newAlone(t)
 	if _, err := Join(ctx, api.JoinOptions{DataDir: tr.data("b"), Token: tr.token(ctx, "node"), Name: "b", Advertise: addr(2)}, nil); err != nil {

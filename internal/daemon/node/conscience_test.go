@@ -15,7 +15,7 @@ import (
 
 func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	eventually(t, "a knows that b is well", func() bool {

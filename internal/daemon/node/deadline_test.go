@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/page"
@@ -12,7 +13,7 @@ import (
 // Whoever looked between the two deadlines has told its callers that it is over.
 func TestADeadlineThatIsWrittenAfterTheLastHasPassedEndsTheTenure(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	began := func() (n *Node, s *hosted) {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
@@ -34,7 +35,7 @@ func newEscapee(t *testing.T) *escapee {
 	e := &escapee{t: t, path: filepath.Join(t.TempDir(), "escape")}
 	e.outside, _ = root.Self()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Hang)
+		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(10*time.Second))
 		defer cancel()
 		_, _, _ = e.outside.Kill(), e.outside.WaitEmpty(ctx), e.outside.Remove()
 		root.Close()

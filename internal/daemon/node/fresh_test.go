@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
@@ -12,7 +13,7 @@ import (
 // The node that serves has heard the first beat of a run that has just begun: it says that it has heard nobody yet.
 func TestOrdersWaitForAStandbyThatHasJustBeenStarted(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	from, to := tr.a, tr.b

@@ -24,7 +24,7 @@ service "web" {
 // What requires another service can go only where that one is: it must follow before the daemon ends.
 func TestADaemonThatEndsHandsOverWhatRequiresOneAnother(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: orderOf("test"), File: "pair.hcl", Text: pair}, nil); err != nil {
 		t.Fatal(err)

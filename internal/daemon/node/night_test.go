@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
@@ -14,7 +15,7 @@ import (
 
 func TestOneVoteProtectsNothing(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	a := tr.a.operator
 	tok, err := api.OpTokenCreate.Get(ctx, a, api.TokenRequest{Order: api.Order{Who: "alice", Reason: "a new machine"}, Role: "witness"}) // waits until the log has admitted a
@@ -61,7 +62,7 @@ func TestWhatIsTypedWrongIsNotRefusedForSafety(t *testing.T) {
 
 func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	a := tr.a.operator
@@ -111,7 +112,7 @@ func TestAPlanShowsWhatAnOrderWillDoAndDoesNothing(t *testing.T) {
 // A service that crashes is starting, over and over; this one stays so, because its check never succeeds.
 func TestOfAServiceThatDoesNotGetReadyStatusDoesNotSayTwoThings(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	text := strings.Replace(strings.TrimSuffix(hot, "}\n"), "    standby = \"hot\"\n", "", 1) + "\n  check \"never\" {\n    exec = [\"/bin/false\"]\n  }\n}\n"
 	a := tr.a.operator

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/tier"
@@ -13,7 +14,7 @@ import (
 
 func TestPlansSayWhatWouldHappen(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.apply(ctx, hot+"service \"solo\" {\n  nodes = [\"a\"]"+sleeps)
 	tr.settled(ctx)
@@ -48,7 +49,7 @@ func TestPlansSayWhatWouldHappen(t *testing.T) {
 
 func TestARestartWaitsForTheChecks(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(50*time.Second))
 	defer cancel()
 	ready := filepath.Join(t.TempDir(), "ready")
 	tr.apply(ctx, `service "db" {

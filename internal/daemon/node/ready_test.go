@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -72,7 +73,7 @@ const sleeps = `
 
 func TestAMissingNetworkStopsTheServiceOfThatNetworkAloneUntilItIsBack(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(50*time.Second))
 	defer cancel()
 	unplug := plugIn(t)
 	web := "service \"web\" {\n  nodes = [\"a\"]\n  vip \"10.80.0.50/24\" {}" + sleeps
@@ -95,7 +96,7 @@ func TestAMissingNetworkStopsTheServiceOfThatNetworkAloneUntilItIsBack(t *testin
 
 func TestAStandbyWithoutTheProgramIsNotReadyAndSaysSoEverywhere(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(50*time.Second))
 	defer cancel()
 	app := filepath.Join(t.TempDir(), "app")
 	if err := os.WriteFile(app, []byte("#!/bin/sh\nexec sleep 1000\n"), 0o755); err != nil {

@@ -60,7 +60,7 @@ func TestTheStoresOfTheReleasedVersionAreOpenedWhole(t *testing.T) {
 	}
 	longOff(t, at+"/state")
 
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(90*time.Second))
 	defer cancel()
 	n, end := runs(t, at, "state")
 	// The volume is mounted before the node is promoted, and a read during the promotion can fail with EIO.

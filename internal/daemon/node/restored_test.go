@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -81,7 +82,7 @@ func isVolume(path string) bool {
 func TestARestoredClusterServesTheVolumesThatAreOnItsMachine(t *testing.T) {
 	needNamespace(t)
 	addr := func(i int) string { return fmt.Sprintf("127.0.9.%d:7420", i) }
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	dir, at := nstest.MemoryDir(t), placeForVolume(t)
 	if _, err := Init(ctx, api.InitOptions{DataDir: filepath.Join(dir, "old"), Name: "keeper", Cluster: "shop", Advertise: addr(4)}, nil); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/tier"
@@ -11,7 +12,7 @@ import (
 
 func TestAnAddressGoesToAnotherServiceOnlyWhenItsOwnerIsStopped(t *testing.T) {
 	tr, _ := newAlone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(40*time.Second))
 	defer cancel()
 	const vip = "  vip \"10.9.0.8/24\" {\n    interface = \"lo\"\n  }\n"
 	spec := func(web, db string) string {

@@ -19,7 +19,7 @@ import (
 // A directory stands where the volume is to be that cannot be opened, as after a machine was given away, restored or damaged.
 func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing.T) {
 	needNamespace(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	dir, at := nstest.MemoryDir(t), placeForVolume(t)
 	if _, err := Init(ctx, api.InitOptions{DataDir: filepath.Join(dir, "one"), Name: "one", Cluster: "shop", Advertise: "127.0.9.5:7420"}, nil); err != nil {
@@ -54,7 +54,7 @@ func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing
 
 func TestANodeThatLeavesGivesItsServicesAwayFirst(t *testing.T) {
 	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
 	defer cancel()
 	tr.protected(ctx)
 	from, to := tr.a, tr.b

@@ -26,7 +26,7 @@ func start(t *testing.T, s *Service) (addr string, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
-	for end := time.Now().Add(tier.Hang); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(time.Millisecond) {
 		if _, err := os.Stat(s.PIDFile); err == nil {
 			break
 		} else if time.Now().After(end) {
@@ -77,7 +77,7 @@ func TestALineWithoutAnEndIsNotKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(tier.Hang))
+	_ = c.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	_, _ = c.Write([]byte(strings.Repeat("x", 2*maxLine))) // may be cut off half-way
 	if b, err := bufio.NewReader(c).ReadByte(); err == nil {
 		t.Errorf("answered with %q", b)

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/test/tier"
 )
@@ -22,7 +23,7 @@ func TestHostsOnASwitchReachEachOther(t *testing.T) {
 		b.MustDo(func() (err error) { l, err = net.Listen("tcp", addr); return err })
 		t.Cleanup(func() { l.Close() })
 		a.MustDo(func() error {
-			c, err := net.DialTimeout("tcp", l.Addr().String(), tier.Hang)
+			c, err := net.DialTimeout("tcp", l.Addr().String(), tier.Timeout(5*time.Second))
 			if err == nil {
 				c.Close()
 			}

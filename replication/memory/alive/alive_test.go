@@ -53,7 +53,7 @@ func (w *world) connect(l net.Listener, vip string) (client, server *net.TCPConn
 	w.t.Helper()
 	at := netip.AddrPortFrom(netip.MustParsePrefix(vip).Addr(), uint16(l.Addr().(*net.TCPAddr).Port))
 	w.client.MustDo(func() error {
-		c, err := net.DialTimeout("tcp", at.String(), tier.Hang)
+		c, err := net.DialTimeout("tcp", at.String(), tier.Timeout(5*time.Second))
 		if err == nil {
 			client = c.(*net.TCPConn)
 		}
@@ -157,7 +157,7 @@ func TestAConnectionMovesWithAllThatIsUnderWay(t *testing.T) {
 				errs <- err
 			}()
 			for _, c := range []*net.TCPConn{client, moved} {
-				_ = c.SetDeadline(time.Now().Add(tier.Hang))
+				_ = c.SetDeadline(time.Now().Add(tier.Timeout(10 * time.Second)))
 			}
 			rest := make([]byte, len(up)-len(read))
 			if _, err := io.ReadFull(moved, rest); err != nil || !bytes.Equal(slices.Concat(read, rest), up) {
@@ -187,7 +187,7 @@ func TestWhatTheClientReadsJustBeforeTheStopWasSent(t *testing.T) {
 	check(t, client.SetReadBuffer(32<<10))
 	down := pattern(2_000_000)
 	const least = 200_000
-	check(t, server.SetWriteDeadline(time.Now().Add(tier.Hang)))
+	check(t, server.SetWriteDeadline(time.Now().Add(tier.Timeout(10*time.Second))))
 	check(t, second(server.Write(down[:least])))
 	check(t, server.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
 	if _, err := server.Write(down[least:]); err == nil {
@@ -196,7 +196,7 @@ func TestWhatTheClientReadsJustBeforeTheStopWasSent(t *testing.T) {
 	var s *Stopped
 	w.a.MustDo(func() (err error) { s, err = hush(server); return err })
 	got := make([]byte, 100_000) // more than it had room for
-	check(t, client.SetReadDeadline(time.Now().Add(tier.Hang)))
+	check(t, client.SetReadDeadline(time.Now().Add(tier.Timeout(5*time.Second))))
 	if n, err := io.ReadFull(client, got); err != nil || !bytes.Equal(got, down[:n]) {
 		t.Errorf("the client read %d bytes, which must be what was sent: %v", n, err)
 	}
@@ -234,7 +234,7 @@ func TestADialogueGoesOnThroughAMove(t *testing.T) {
 			default:
 			}
 			began := time.Now()
-			_ = client.SetDeadline(began.Add(tier.Hang))
+			_ = client.SetDeadline(began.Add(tier.Timeout(5 * time.Second)))
 			want := fmt.Sprintln("question", n)
 			_, err := io.WriteString(client, want)
 			if err == nil {
@@ -282,7 +282,7 @@ func TestAMoveThatDoesNotTakePlace(t *testing.T) {
 	s := w.stop(server)
 	check(t, second(client.Write([]byte("are you there?"))))
 	again := w.goOn(w.a, s)
-	_ = again.SetDeadline(time.Now().Add(tier.Hang))
+	_ = again.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	check(t, second(io.ReadFull(again, make([]byte, 14))))
 }
 
@@ -298,7 +298,7 @@ func TestWhatCannotMoveGoesOnAsItWas(t *testing.T) {
 		t.Error("a connection that the client has closed was stopped")
 	}
 	check(t, second(server.Write([]byte("bye"))))
-	_ = client.SetDeadline(time.Now().Add(tier.Hang))
+	_ = client.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	check(t, second(io.ReadFull(client, make([]byte, 3))))
 }
 
@@ -346,7 +346,7 @@ func TestSeveralMoveInOnePieceOfMemory(t *testing.T) {
 	for i, s := range moved {
 		check(t, stopped[i].Discard())
 		c := w.goOn(w.b, s)
-		_ = clients[i].SetDeadline(time.Now().Add(tier.Hang))
+		_ = clients[i].SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 		check(t, second(fmt.Fprint(c, i)))
 		b := make([]byte, 1)
 		if _, err := io.ReadFull(clients[i], b); err != nil || string(b) != fmt.Sprint(i) {
@@ -377,7 +377,7 @@ func TestAConnectionThatIsRestoredLateIsNotReset(t *testing.T) {
 	s := w.restore(old.State())
 	check(t, release())
 	moved := w.goOn(w.b, s)
-	_ = moved.SetDeadline(time.Now().Add(tier.Hang))
+	_ = moved.SetDeadline(time.Now().Add(tier.Timeout(5 * time.Second)))
 	check(t, second(io.ReadFull(moved, make([]byte, 5))))
 	w.connect(there, vips["IPv4"]) // and new ones are taken again
 }

@@ -121,7 +121,7 @@ func TestAHurryLeavesTLSWhole(t *testing.T) {
 	go server.Write([]byte("a message"))
 	in := bufio.NewReader(client)
 	b.Hurry(nil)
-	for end := time.Now().Add(tier.Hang); !half.sent.Load(); {
+	for end := time.Now().Add(tier.Timeout(10 * time.Second)); !half.sent.Load(); {
 		if _, err := in.Peek(9); !errors.Is(err, os.ErrDeadlineExceeded) || time.Now().After(end) {
 			t.Fatalf("half a record is there, and it says %v", err)
 		}
