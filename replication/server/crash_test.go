@@ -429,7 +429,7 @@ func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
 	}
 	ca := authority(t)
 	w := &crashWorld{t: t, r: rand.New(rand.NewPCG(seed, 5)), mode: mode, ca: ca.ClusterID, signs: ca, moved: make(chan struct{}), path: filepath.Join(t.TempDir(), "board")}
-	w.diskHung = tier.Hang // other tests can stall the machine's disk
+	w.diskHung = tier.Timed(0, tier.Hang) // other tests can stall the machine's disk
 	var err error
 	if w.board, err = openBoard(w.path); err != nil {
 		t.Fatal(err)

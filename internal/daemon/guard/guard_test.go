@@ -44,7 +44,14 @@ func loseDaemon(t *testing.T, sig syscall.Signal) (freezeLate, killLate time.Dur
 	if err := d.cmd.Process.Signal(sig); err != nil {
 		t.Fatal(err)
 	}
-	frozen := until(t, "frozen", func() bool { p, f, _ := d.group.State(); return f || !p })
+	var populated bool
+	frozen := until(t, "frozen", func() (done bool) {
+		populated, done, _ = d.group.State()
+		return done || !populated
+	})
+	if !populated && !tier.IsGate() { // a busy machine can miss the half second between the two
+		t.Error("the processes were killed without being frozen first")
+	}
 	killed := until(t, "killed", func() bool { p, _, _ := d.group.State(); return !p })
 	deadline := int64(d.page.Load().Deadline)
 	late := func(at, want int64) time.Duration { return time.Duration(at - want) }

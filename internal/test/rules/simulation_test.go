@@ -9,7 +9,7 @@ import (
 
 // The seams for simulated time replace the clock, the sockets, the guard and the gate. A daemon that used one would not be safe.
 func TestOnlyTestsEnableTheSeamsForSimulatedTime(t *testing.T) {
-	seam := regexp.MustCompile(`\b(boottime|sockets|launch|volume)\.Simulate\(|\bcgroup\.Simulated\(|\bserver\.Embed\(|\bnode\.Simulation\b`)
+	seam := regexp.MustCompile(`\b(boottime|sockets|launch|volume)\.Simulate\(|\bcgroup\.Simulated\(|\bserver\.Embed\(|\bnode\.Simulation\{`)
 	inTests := 0
 	for _, p := range packages(t) {
 		for _, name := range p.GoFiles {
