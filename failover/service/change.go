@@ -51,7 +51,7 @@ func (s *Runner) ChangeSpec(next cluster.ServiceSpec) error {
 		return nil
 	}
 	for i := range next.Processes { // while the old ones run
-		if err := supervise.Check(&next.Processes[i], s.Group); err != nil {
+		if err := supervise.Check(&next.Processes[i], s.Group); err != nil && s.w.Supervise == nil {
 			return err
 		}
 	}
