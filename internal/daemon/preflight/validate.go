@@ -23,14 +23,11 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 	crowded := append(crowd(next, b.Self), b.TooManyForOlder(next)...) // who asks may be the older one
 	all := slices.Clone(next.Services)
 	next.Services = slices.DeleteFunc(next.Services, func(s cluster.ServiceSpec) bool { return !slices.Contains(r.Services, s.Name) })
-	var now *cluster.Spec
-	var macs map[netip.Prefix]cluster.MAC
-	var level uint64
 	c := b.Cluster.Snapshot()
 	if err := c.Err(); err != nil {
 		return nil, err
 	}
-	now, macs, level = c.State().Compiled(), macsAfter(c.State(), next), c.State().FeatureLevel
+	now, macs, level := c.State().Compiled(), macsAfter(c.State(), next), c.State().FeatureLevel
 	env := b.environment()
 	agents := make(chan agentReport, 1) // agents and address probes both take time, and ValidateTime covers both
 	go func() { agents <- validateAgents(ctx, next, now, env.Name, b.whyUntracked, b.agentGroup()) }()

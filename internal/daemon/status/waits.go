@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -22,10 +21,7 @@ const settleSlack = 15 * time.Second
 
 // Patience is how long an order waits for a service.
 func (b *Reporter) Patience(service string) time.Duration {
-	var spec *cluster.ServiceSpec
-	if all := b.Cluster.Snapshot().State().Compiled(); all != nil {
-		spec = all.Service(service)
-	}
+	spec := b.Cluster.Snapshot().State().Compiled().Service(service)
 	return decide.Patience(spec, true) + settleSlack
 }
 

@@ -17,10 +17,9 @@ import (
 // History collects what forecasts are made from. It comes from the replicated log, so every node has the same.
 func (b *Handlers) History() *forecast.History {
 	h := &forecast.History{Moves: map[string][]forecast.Move{}, Failures: map[string][]int64{}}
-	var versions []state.SpecVersion
 	applied := map[int64]uint64{}
 	s := b.Cluster.Snapshot().State()
-	versions = append(slices.Clone(s.Specs), s.Spec)
+	versions := append(slices.Clone(s.Specs), s.Spec)
 	for i := len(s.Decisions) - 1; i >= 0; i-- {
 		if d := &s.Decisions[i]; d.Kind == "apply" {
 			applied[d.At] = d.ID

@@ -7,7 +7,6 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
 )
@@ -17,12 +16,10 @@ const maxBundled = 50
 
 // DebugBundle writes what is needed to look into a problem elsewhere.
 func (b *Handlers) DebugBundle(ctx context.Context, w io.Writer) error {
-	var st []byte
-	var events []state.Event
 	decisions := b.Reporter.Newest(maxBundled)
 	c := b.Cluster.Snapshot()
-	events = append(events, c.State().Events...)
-	st = c.State().Redacted().Snapshot()
+	events := c.State().Events
+	st := c.State().Redacted().Snapshot()
 	status, err := b.Reporter.Status(ctx, api.StatusQuery{})
 	if err != nil {
 		return err
@@ -49,12 +46,11 @@ func (b *Handlers) Backup(_ context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	var st *state.State
 	c := b.Cluster.Snapshot()
 	if err := c.Err(); err != nil {
 		return api.Errorf(api.CodeFailed, "%v", err)
 	}
-	st = c.State().Redacted()
+	st := c.State().Redacted()
 	bw := api.NewBundle(w, "hanode-backup-"+st.Name, time.Now())
 	return errors.Join(bw.AddJSON("backup.json", map[string]any{"format": backupFormat, "cluster": st.Name, "cluster_id": st.ClusterID, "fork_count": st.ForkCount, "node": b.Self,
 		"at": api.At(time.Now()), "version": b.Release, "feature_level": st.FeatureLevel, "spec_version": st.Spec.N}),

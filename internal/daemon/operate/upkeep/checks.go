@@ -22,13 +22,12 @@ const askTime = 3 * time.Second
 
 // Checks asks every node that is heard what its checks say.
 func (b *Handlers) Checks(ctx context.Context) ([]api.CheckLine, error) {
-	var spec *cluster.Spec
 	pauses := map[string][]state.CheckPause{}
 	c := b.Cluster.Snapshot()
 	if err := c.Err(); err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
 	}
-	spec = c.State().Compiled()
+	spec := c.State().Compiled()
 	for _, s := range c.State().Services {
 		pauses[s.Name] = slices.Clone(s.Paused)
 	}

@@ -29,8 +29,7 @@ func (b *Handlers) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progre
 		}
 		return &api.Outcome{Plan: b.Commits.Based(pl)}, nil
 	}
-	var have []state.GossipKey
-	have = slices.Clone(b.Cluster.Snapshot().State().GossipKeys)
+	have := slices.Clone(b.Cluster.Snapshot().State().GossipKeys)
 	if len(have) > 1 { // an earlier change was left half-way: what is in use stays
 		if _, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{KeyChange: &state.KeyChange{Step: state.KeyDrop, Key: have[0].Key}})); err != nil {
 			return nil, err
