@@ -3,6 +3,7 @@ package operations
 import (
 	"os"
 	"path/filepath"
+	"testing"
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
@@ -237,4 +238,14 @@ var volumeRows = map[string]row{
 func moveSetToA(e *env) {
 	const sets = "$DIR/.hanode-db/divergent"
 	e.Must(os.CopyFS(e.a.Path(sets), os.DirFS(e.b.Path(sets))))
+}
+
+func TestADisconnectedReplicaCanBeConnectedAfterItsPromotion(t *testing.T) {
+	scenario(t, steps{standbyOnA, disconnectA, killB}, func(e *env) {
+		bubble.Do(e.a, api.OpForce, forceToA(e))
+		e.awaitRunning("db", "a")
+		e.b.Start()
+		bubble.Do(e.a, api.OpVolume, api.VolumeRequest{Action: api.VolumeConnect, Service: "db", Node: "a"})
+		e.awaitStatus(e.a, "services[db].active=a", "services[db].protection=protected")
+	})
 }

@@ -241,14 +241,15 @@ func (b *Handlers) ordered(ctx context.Context, r *api.VolumeRequest, what strin
 func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *status.Data, s local.Service, out *api.VolumeAnswer) error {
 	name := r.Service
 	what := fmt.Sprintf("volume %s of %s on %s refused", r.Action, name, d.Self)
-	if d.Active == d.Self && s.IsActive() {
+	k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
+	reconnects := r.Action == api.VolumeConnect && k.Off                   // a disconnected replica can have been promoted
+	if d.Active == d.Self && s.IsActive() && !reconnects {
 		if !s.Copies().Leads() {
 			return commit.Refused(what, d.Self+" is the active node, but its volume is not available", "start the service from another replica first; hanode status shows the command")
 		}
 		return commit.Refused(what, d.Self+" has the authoritative replica", "specify the other node with --node "+otherNode(d))
 	}
 	if r.Action == api.VolumeResync || r.Action == api.VolumeReplace {
-		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
 		if err := spared(d, what, k.Off); err != nil {
 			return err
 		}
