@@ -5,10 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
@@ -113,5 +115,35 @@ func TestStatusDoesNotWaitForASurveyThatHangs(t *testing.T) {
 	}
 	if st, _ := c.current(time.Now().Add(time.Minute)); st != nil {
 		t.Error("a survey that is a minute old counts as evidence")
+	}
+}
+
+// oneShared is a cluster that shares one service with a site that is reachable.
+type oneShared struct {
+	snapshot.Source
+	service api.SiteService
+}
+
+func (o oneShared) Shared() []snapshot.Shared { return []snapshot.Shared{{SiteService: o.service}} }
+func (oneShared) Visit(string) site.Visit     { return site.Visit{Heard: time.Now(), Told: new(site.Told)} }
+
+func TestASurveyFromBeforeASiteMoveIsNoEvidence(t *testing.T) {
+	for _, c := range []struct {
+		holder string
+		term   uint64
+		used   bool
+	}{{"paris", 3, true}, {"paris", 1, false}, {"lyon", 3, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			now := oneShared{service: api.SiteService{Name: "db", Holder: "paris", Term: 3}}
+			r := &Reporter{Deps: Deps{Cluster: now, Sites: now}}
+			r.SurveySitesWith(func(context.Context) *api.SiteStatus {
+				return &api.SiteStatus{Services: []api.SiteService{{Name: "db", Holder: c.holder, Term: c.term}},
+					Copies: []api.SiteCopy{{Service: "db"}}}
+			})
+			r.surveys.refresh(t.Context())
+			if e := r.sitesOf()["db"]; (e.service != nil) != c.used || (len(e.replicas) > 0) != c.used {
+				t.Errorf("survey of %s in term %d: %+v", c.holder, c.term, e)
+			}
+		})
 	}
 }

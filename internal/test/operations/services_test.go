@@ -77,6 +77,8 @@ var serviceRows = map[string]row{
 			{api.ForceRequest{Service: "db", To: "nope"}, misuse("nope")},
 			{func(e *env) any { r := forceToA(e); r.AcceptLoss = false; return r }, refused("--accept-loss")},
 			{func(e *env) any { r := forceToA(e); r.VerifiedOff = nil; return r }, refused("not confirmed that b is powered off")},
+			{func(e *env) any { r := forceToA(e); r.VerifiedOff = []string{"w"}; return r }, refused("not confirmed that b is powered off")},
+			{func(e *env) any { r := forceToA(e); r.Base = 1; return r }, fails(api.CodeMoved)},
 		},
 		plan:     want{"plan.order=forced failover of db, b to a", "plan.verified_off=b", "plan.risk.unknown=true"},
 		success:  want{"to=a", "decision~D-"},

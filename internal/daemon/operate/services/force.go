@@ -25,6 +25,11 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	if err := b.Commits.HeldHere("force", r.Service); err != nil {
 		return nil, err
 	}
+	if r.Base != 0 {
+		if err := b.Commits.CheckBaseOf(ctx, r.Order, r.Service); err != nil {
+			return nil, err
+		}
+	}
 	what := fmt.Sprintf("forced failover of %s to %s refused", r.Service, r.To)
 	c := b.Cluster.Detail(r.Service)
 	s, to := c.State().ServiceByName(r.Service), c.State().MemberByName(r.To)
