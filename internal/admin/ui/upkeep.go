@@ -92,6 +92,8 @@ func Nagios(s *api.Status) (string, int) {
 		outlook := orDash(v.IfActiveFails)
 		if r.Protection == api.ProtectionUnknown {
 			outlook = "protection unknown"
+		} else if outlook == "-" && len(v.ProtectionReasons) > 0 {
+			outlook = clean(strings.Join(v.ProtectionReasons, ", "))
 		}
 		said = append(said, fmt.Sprintf("%s %s (%s)", clean(v.Name), clean(r.State), outlook))
 	}
