@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -176,17 +176,15 @@ func (tr *trio) token(ctx context.Context, role string) string {
 	return tok.Token
 }
 
+var clustersMade atomic.Int32
+
 // newAlone makes a cluster of one node, a; addr is where the others may listen, b on 2 and w on 3.
 func newAlone(t *testing.T) (tr *trio, addr func(i int) string) {
 	t.Helper()
 	needNamespace(t)
 	tr = &trio{t: t, dir: nstest.MemoryDir(t)}
-	l, err := net.Listen("tcp", "127.0.9.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr = func(i int) string { return fmt.Sprintf("127.0.9.%d:%d", i, l.Addr().(*net.TCPAddr).Port) }
-	l.Close()
+	port := 20000 + clustersMade.Add(1) // below the ports that the kernel gives to outgoing connections
+	addr = func(i int) string { return fmt.Sprintf("127.0.9.%d:%d", i, port) }
 	if _, err := Init(t.Context(), api.InitOptions{DataDir: tr.data("a"), Name: "a", Cluster: "test", Advertise: addr(1)}, nil); err != nil {
 		t.Fatal(err)
 	}
