@@ -17,7 +17,7 @@ import (
 func TestAReleasedClusterGetsAnArchive(t *testing.T) {
 	old := os.Getenv("HANODE_RELEASED")
 	if old == "" {
-		t.Skip("run by: make test-machines")
+		t.Skip("run by: make suite NAME=upgrade")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)

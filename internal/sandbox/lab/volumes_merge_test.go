@@ -41,6 +41,9 @@ func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
 		return err == nil
 	})
 	s.must(s.await(s.ctx, ledgerName, "active", time.Minute))
+	if released != "" { // 5eec390 reports a service as active before its volume is mounted
+		s.sh(now, `timeout 60 sh -c 'until true >> %s/notes; do sleep 0.1; done'`, ledgerPath)
+	}
 	inVolume(now, "echo ours >> notes; echo ours > offer")
 	s.must(s.revive(s.ctx, old))
 	s.must(s.await(s.ctx, ledgerName, "protected", 90*time.Second))

@@ -51,10 +51,11 @@ var table = []entry{
 	// Compatibility
 	{suite, "upgrade", "30 min", "Rolling upgrades and mixed clusters with every release", history + ", " + containers,
 		slices.Concat(resyncUpgrade, []step{
-			withRelease("5eec390", "AReleasedCluster"),
+			// GetsAnArchive and OfAnEarlierRelease set up their cluster with init --start, which 5eec390 lacks.
+			withRelease("5eec390", "AReleasedClusterIsUpgraded"),
 			withRelease("34251dde", "AReleasedCluster"),
 			withRelease("b047245f", "AReleasedCluster"),
-			withRelease("5eec390/hanode", "BothSidesWroteIsMergedAs|OfAnEarlierRelease"),
+			withRelease("5eec390/hanode", "BothSidesWroteIsMergedAs"),
 			withRelease("34251dde/hanode", "BothSidesWroteIsMergedAs|OfAnEarlierRelease|DuringAnUpgrade"),
 			withRelease("b047245f/hanode", "BothSidesWroteIsMergedAs|DuringAnUpgrade"),
 		}, memoryUpgrade)},
@@ -186,7 +187,7 @@ var table = []entry{
 		{env: "HANODE_MACHINES=1", packages: machine, skip: "^Test(Ansible|SixPrograms)", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_SUITE=trixie", packages: machine, run: "Systemd", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_RELEASED=$PWD/bin/" + release, packages: lab,
-			run: "TestTheFirstHour|TestAReleasedCluster", timeout: "1h"}}},
+			run: "TestTheFirstHour|TestAReleasedClusterIsUpgraded", timeout: "1h"}}},
 	{suite, "ansible", "10 min", "The Ansible role against containers", containers + ", ansible-core", []step{
 		{env: "HANODE_MACHINES=1 HANODE_ANSIBLE=1", packages: machine, run: "Ansible", timeout: "1h"}}},
 	{suite, "vms", "90 min", "Power cuts, reboots, disks and networks on virtual machines", qemu, []step{
