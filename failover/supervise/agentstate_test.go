@@ -1,0 +1,51 @@
+package supervise
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
+)
+
+func monitorOften(p *cluster.ProcessSpec, _ *Config) { p.MonitorEvery = 20 * time.Millisecond }
+
+func TestAFailedMonitorIsReportedBeforeTheStopActionEnds(t *testing.T) {
+	a := newAgentWorld(t, "processes", 0, func(p *cluster.ProcessSpec, c *Config) {
+		monitorOften(p, c)
+		p.StopTimeout = time.Hour
+	})
+	a.start(Active)
+	a.replace("stop", "exec sleep 1000")
+	a.replace("monitor", "exit 1")
+	e, _ := a.event(Failed, 1)
+	if !strings.Contains(e.Reason, "test:x monitor returned 1") {
+		t.Errorf("the reason is %q", e.Reason)
+	}
+	if p := a.Processes()[0]; p.State != "stopping" || p.Status != e.Reason {
+		t.Errorf("during the stop action, the process is %+v", p)
+	}
+}
+
+func TestADegradedResourceKeepsRunningAndShowsItsStatus(t *testing.T) {
+	a := newAgentWorld(t, "processes", 0, monitorOften)
+	a.start(Active)
+	a.replace("monitor", "exit 190")
+	eventually(t, "the degraded status", func() (any, bool) {
+		return nil, strings.Contains(a.Processes()[0].Status, "monitor returned 190")
+	})
+	a.replace("monitor", "")
+	eventually(t, "an empty status", func() (any, bool) { return nil, a.Processes()[0].Status == "" })
+	a.wantActions("probe start")
+}
+
+func TestAKillEndsTheMonitoringOfAResourceWithoutProcesses(t *testing.T) {
+	a := newAgentWorld(t, "persistent", 0, nil)
+	a.replace("start", "echo 'exit 0' > monitor; exit 0")
+	a.start(Active)
+	if err := a.Kill(within(t, tier.Hang)); err != nil { // the next monitor is due in an hour
+		t.Fatal(err)
+	}
+	a.wantActions("probe start")
+}
