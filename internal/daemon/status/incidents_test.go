@@ -1,0 +1,23 @@
+package status
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+func TestTheStatusListsAnIncidentOfOtherNodesOnce(t *testing.T) {
+	recordedBy := func(node string) *api.Status {
+		in := api.Incident{ID: "i1", Object: "d", Began: api.At(time.Unix(1000, 0)), RecordedBy: []string{node}}
+		return &api.Status{Incidents: []api.Incident{in}}
+	}
+	st := &api.Status{Node: "a"}
+	new(Reporter).addIncidents(st, nil, map[string]*api.Status{"b": recordedBy("b"), "c": recordedBy("c")})
+	if len(st.Incidents) != 1 || st.Incidents[0].ID != "i1" || len(st.Incidents[0].RecordedBy) != 2 {
+		t.Errorf("got %+v, want i1 as recorded by b and c", st.Incidents)
+	}
+	if st.Headline == nil {
+		t.Error("the status has no headline")
+	}
+}
