@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/replication/loss"
 )
 
-type oldArchive struct{ pointCatalog }
+type oldArchive struct{}
 
 func (oldArchive) Archives(context.Context, string) (*api.Archives, error) {
 	return &api.Archives{Nodes: []api.Archive{{Node: "a", State: "recording", Earliest: api.At(time.Unix(1, 0))}}}, nil
