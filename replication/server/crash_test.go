@@ -122,6 +122,8 @@ type crashWorld struct {
 	nodes    [3]*crashNode
 	signs    *pki.Authority
 
+	keepInSync atomic.Bool // the log commits no Degrade that a server requests
+
 	mu     sync.Mutex
 	moved  chan struct{} // closed and replaced at each change
 	svc    lock.Service
@@ -246,7 +248,7 @@ func (w *crashWorld) events(n *crashNode) Events {
 			}
 		},
 		Replica: func(r cluster.Copy) {
-			if r.Member != n.no && r.Failed != "" {
+			if r.Member != n.no && r.Failed != "" && !w.keepInSync.Load() {
 				w.degrade(r.Member)
 			}
 		},

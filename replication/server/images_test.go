@@ -288,6 +288,7 @@ func TestADivergentSetCopiesAnImageOnlyIfItMayHaveSyncedWrites(t *testing.T) {
 	t.Parallel()
 	for _, forced := range []bool{false, true} {
 		w, a, b := quietImage(t)
+		w.keepInSync.Store(true) // a must die before it can continue without b
 		w.kill(b)
 		if forced {
 			w.degrade(b.no)
@@ -304,6 +305,7 @@ func TestADivergentSetCopiesAnImageOnlyIfItMayHaveSyncedWrites(t *testing.T) {
 		w.start(b)
 		w.mayForce = forced
 		w.promote(b, false)
+		w.keepInSync.Store(false)
 		w.start(a)
 		w.awaitInSync()
 		sets, err := resync.Summaries(a.base + "/back/divergent")
