@@ -102,7 +102,10 @@ func settled(e *env) {
 
 // do is a step that runs an operation on a.
 func do[R, A any](op api.Op[R, A], request R) step {
-	return func(e *env) { bubble.Do(e.a, op, request) }
+	return func(e *env) {
+		bubble.Do(e.a, op, request)
+		time.Sleep(20 * time.Millisecond) // the other members apply the result a moment later
+	}
 }
 
 // until is a step that waits for a status on a.

@@ -134,6 +134,7 @@ var rewindRows = map[string]row{
 	},
 	"drill list": {
 		given: steps{db(withDrill, withCheck), do(api.OpDrillRun, drillOnA), func(e *env) {
+			e.awaitStatus(e.b, "services[db].jobs.last_success.node=a") // until then, b would leave the drill to a
 			e.failOn("b", "drill", "corrupt index")
 			expect(e, e.a, api.OpDrillRun, api.DrillRequest{JobRequest: api.JobRequest{Service: "db"}}, fails(api.CodeFailed, "failed on b")...)
 		}, until("services[db].jobs.failing=true", "alarms.code="+alarm.JobFailed.Code)},
