@@ -92,7 +92,9 @@ func running(blocks ...string) step {
 func settled(e *env) {
 	e.Helper()
 	e.Until("all services are settled", func() bool {
-		return !slices.ContainsFunc(e.a.Status().Services, func(s api.Service) bool {
+		st := e.a.Status()
+		current := st.Cluster.Quorum && st.Cluster.NotAdmitted == "" // a daemon that has just started lists no services
+		return current && !slices.ContainsFunc(st.Services, func(s api.Service) bool {
 			standby := s.StandbyState == "ready" || s.StandbyState == "in-sync" || len(s.Nodes) == 1 || s.Run == "everywhere"
 			return s.State != api.StateAway && (s.State != api.StateActive || !standby)
 		})
