@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/hanode/hanode/cluster/link/linktest"
+	"github.com/hanode/hanode/internal/test/faketime"
 	"github.com/hanode/hanode/internal/test/nstest"
 )
 
@@ -307,7 +307,7 @@ func within(t testing.TB, d time.Duration, what string, ok func() bool) {
 
 // inFakeTime runs a test in a synctest bubble, which also fails if a goroutine is left behind.
 func inFakeTime(t *testing.T, test func(*testing.T)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // calls that are in flight time out
 		test(t)
 	})

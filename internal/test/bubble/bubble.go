@@ -22,7 +22,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +37,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/node"
+	"github.com/hanode/hanode/internal/test/faketime"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/volume"
 )
@@ -69,7 +69,7 @@ func Run(t *testing.T, f func(*World)) {
 	dir := scratchDir(t)
 	archive.LoadCodecs()
 	var skipped bool
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		defer func() { skipped = t.Skipped() }()
 		w := &World{T: t, Dir: filepath.Join(dir, "srv"), net: newNetwork(), supervisors: map[*supervisor]bool{},
 			mounts: map[string]*mount{}, programs: map[string]func(Call) (int, string){}}

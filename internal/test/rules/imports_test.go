@@ -205,6 +205,7 @@ var mayImport = map[string][]string{
 	"internal/test/seed":       {},
 	"internal/test/stall":      {},
 	"internal/test/tier":       {},
+	"internal/test/faketime":   {},
 	"internal/test/suites":     {"internal/test/tier"},
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
 	"internal/test/vm":         {"internal/test/nstest"},
@@ -226,7 +227,7 @@ var mayImport = map[string][]string{
 
 	sockets:                    {},
 	"internal/test/operations": {},
-	"internal/test/bubble":     {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon"},
+	"internal/test/bubble":     {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon", "internal/test/faketime"},
 }
 
 // room is the longest listed prefix of a package.
