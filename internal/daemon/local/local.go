@@ -19,7 +19,7 @@ import (
 // Services are what this node runs.
 type Services interface {
 	Service(name string) Service         // nil: this node does not run it
-	BeingMade(service string) bool       // it was taken down for a new spec, and comes again by itself
+	BeingMade(service string) bool       // it is being recreated for a new spec
 	Unmade(service string) string        // why it cannot be made here; "": it can, or nobody has tried
 	SetupError(cluster.ServiceNo) string // the same by number, without waiting for the event loop
 	Retry()                              // makes at once what could not be made

@@ -15,7 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/base/pki"
 )
 
-// Pass is what a remote operator keeps in a file: a certificate with its key, and where the nodes are. Whoever has it is that operator.
+// Pass is what a remote operator keeps in a file: a certificate with its key, and where the nodes are. Anyone who has it can act as that operator.
 type Pass struct {
 	Cluster   string    `json:"cluster"`
 	ClusterID string    `json:"cluster_id"`

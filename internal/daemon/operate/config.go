@@ -37,7 +37,7 @@ type Config struct {
 	Group     string // of the operators
 
 	Move   func(context.Context, *decide.Order) (decide.OrderDone, error) // gives a planned move to the core, and waits for what comes of it
-	End    func(anew bool)                                                // ends the daemon in good order; anew: and starts it again
+	End    func(restart bool)                                             // stops the daemon gracefully
 	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet
 
 	ProbeFence func(ctx context.Context, d *cluster.FenceDeviceSpec, target string) error // queries a node's power status

@@ -14,7 +14,7 @@ import (
 	"github.com/hanode/hanode/netid/vip"
 )
 
-// Validate says what stands in the way of running the named services of a spec on this node.
+// Validate reports what would prevent this node from running the named services of a spec.
 func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Validation, error) {
 	next, err := cluster.DecodeSpec(r.Compiled)
 	if err != nil {

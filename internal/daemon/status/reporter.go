@@ -110,7 +110,7 @@ func (b *Reporter) Leader(context.Context) (*api.Leadership, error) {
 // AskCopies bounds how long one node waits for another one's word on its copies.
 const AskCopies = 700 * time.Millisecond
 
-// StatusOf is what another node knows by itself; nil: it does not answer in time.
+// StatusOf returns the local status of another node, or nil if it does not answer in time.
 func (b *Reporter) StatusOf(ctx context.Context, node string) *api.Status {
 	return peers.AskNodes(ctx, b.Peers, AskCopies, []string{node}, Knows)[node]
 }

@@ -1,4 +1,4 @@
-// Sample measures the gate: it plants bugs mechanically, and counts how many the tests find.
+// Command sample measures the gate: it plants bugs mechanically, and counts how many the tests find.
 // It needs root and cgroup v2, and runs in the root directory of the module:
 //
 //	go run ./internal/test/mutation/sample -seed 7
