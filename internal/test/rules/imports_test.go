@@ -206,6 +206,7 @@ var mayImport = map[string][]string{
 	"internal/test/stall":      {},
 	"internal/test/tier":       {},
 	"internal/test/faketime":   {},
+	"internal/test/sysfault":   {},
 	"internal/test/suites":     {"internal/test/tier"},
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
 	"internal/test/vm":         {"internal/test/nstest"},
