@@ -31,6 +31,7 @@ type suite struct {
 	workers           int
 	hang, budget      time.Duration
 	verbose           bool
+	survey            *survey // nil for a measurement
 
 	env   []string // of the go command and the tests
 	goDir struct{ GOCACHE, GOMODCACHE, GOROOT string }
@@ -42,12 +43,13 @@ type suite struct {
 
 // test is a top-level test, or a subtest of splitTests. Its exported fields are cached.
 type test struct {
-	Name    string
-	Passed  bool
-	Took    time.Duration
-	Reached []uint64 // slots, sorted
+	Name      string
+	Passed    bool
+	Took, CPU time.Duration
+	Reached   []uint64 // slots, sorted
 
 	dir, program string
+	version      uint64 // in a survey: of its source
 }
 
 func (t *test) String() string { return t.dir + " " + t.Name }
@@ -171,18 +173,24 @@ func (s *suite) addPackage(ctx context.Context, dir string, digest []byte) error
 	}
 	cached := filepath.Join(s.cache, fmt.Sprintf("%x.json", sha256.Sum256(append(code, digest...))))
 	var tests []*test
-	if text, err := os.ReadFile(cached); err != nil || json.Unmarshal(text, &tests) != nil {
-		if tests, err = s.listTests(ctx, dir, program); err != nil {
-			return err
-		}
+	if s.survey != nil {
+		tests, err = s.surveyTests(ctx, dir, program)
+	} else if text, missing := os.ReadFile(cached); missing != nil || json.Unmarshal(text, &tests) != nil {
+		tests, err = s.listTests(ctx, dir, program)
+	}
+	if err != nil {
+		return err
 	}
 	if err := parallel(ctx, s.workers, tests, func(ctx context.Context, t *test) error {
 		if t.dir, t.program = dir, program; t.Passed {
 			return nil
 		}
 		r, err := s.runTest(ctx, t, 0, 5*tier.Hang)
-		if t.Passed, t.Took, t.Reached = r.passed, r.took, r.reached; err == nil && !r.passed {
+		if t.Passed, t.Took, t.CPU, t.Reached = r.passed, r.took, r.cpu, r.reached; err == nil && !r.passed {
 			s.printf("warning: %v is not used, because it fails without a mutant:\n%.1500s", t, r.output)
+		}
+		if err == nil && s.survey != nil {
+			return writeJSON(s.surveyFile(t), t)
 		}
 		return err
 	}); err != nil {
@@ -194,11 +202,14 @@ func (s *suite) addPackage(ctx context.Context, dir string, digest []byte) error
 		}
 	}
 	s.printf("mapped %d tests of %s in %v", len(tests), dir, time.Since(began).Round(time.Second))
+	if s.survey != nil {
+		return nil
+	}
 	return writeJSON(cached, tests)
 }
 
 func (s *suite) listTests(ctx context.Context, dir, program string) (tests []*test, _ error) {
-	r, err := s.isolate(ctx, dir, 0, tier.Hang, program, "-test.list=^(Test|Fuzz|Example)")
+	r, err := s.isolate(ctx, dir, 0, limits{wall: tier.Hang}, program, "-test.list=^(Test|Fuzz|Example)")
 	if err != nil || !r.passed {
 		return nil, errors.Join(fmt.Errorf("cannot list the tests of %s: %s", dir, r.output), err)
 	}
@@ -206,7 +217,7 @@ func (s *suite) listTests(ctx context.Context, dir, program string) (tests []*te
 		names := []string{name}
 		if slices.Contains(splitTests, name) {
 			// Only a run lists subtests. Without a temporary directory, each of them ends at once.
-			r, err := s.isolate(ctx, dir, 0, 5*tier.Hang, "/usr/bin/env", "TMPDIR=/dev/null", program, runFlag(name), "-test.v")
+			r, err := s.isolate(ctx, dir, 0, limits{wall: 5 * tier.Hang}, "/usr/bin/env", "TMPDIR=/dev/null", program, runFlag(name), "-test.v")
 			if err != nil {
 				return nil, err
 			}
@@ -232,13 +243,14 @@ func leaves(output string) (names []string) {
 	return names
 }
 
-func runFlag(name string) string {
-	return "-test.run=^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
+func runFlag(names ...string) string {
+	separators := strings.NewReplacer("/", "$/^", " ", "$|^")
+	return "-test.run=^" + separators.Replace(regexp.QuoteMeta(strings.Join(names, " "))) + "$"
 }
 
 // runTest runs a test with the mutant that has a key, or with none for 0.
 func (s *suite) runTest(ctx context.Context, t *test, key uint64, limit time.Duration) (result, error) {
-	return s.isolate(ctx, t.dir, key, limit, t.program, runFlag(t.Name), "-test.failfast")
+	return s.isolate(ctx, t.dir, key, limits{wall: limit}, t.program, runFlag(t.Name), "-test.failfast")
 }
 
 func (s *suite) covering(m mutant) []*test {

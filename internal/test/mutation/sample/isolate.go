@@ -43,7 +43,10 @@ type job struct {
 	Argv  []string
 	Dir   string
 	Binds []bind
+	CPU   uint64 // seconds for each process; 0: unlimited
 }
+
+type limits struct{ wall, cpu time.Duration }
 
 type bind struct {
 	From, To string
@@ -51,10 +54,10 @@ type bind struct {
 }
 
 type result struct {
-	passed  bool
-	took    time.Duration
-	output  string
-	reached []uint64
+	passed    bool
+	took, cpu time.Duration
+	output    string
+	reached   []uint64
 }
 
 // head keeps the beginning of the output.
@@ -66,13 +69,13 @@ func (h *head) Write(b []byte) (int, error) {
 }
 
 // isolate runs a program in a directory of the module. A failure of the program is not an error.
-func (s *suite) isolate(ctx context.Context, dir string, key uint64, limit time.Duration, argv ...string) (result, error) {
+func (s *suite) isolate(ctx context.Context, dir string, key uint64, limit limits, argv ...string) (result, error) {
 	scratch, err := os.MkdirTemp(s.work, "mutant-")
 	if err != nil {
 		return result{}, err
 	}
 	defer os.RemoveAll(scratch)
-	j := job{Argv: argv, Dir: filepath.Join(s.root, dir)}
+	j := job{Argv: argv, Dir: filepath.Join(s.root, dir), CPU: uint64(limit.cpu.Round(time.Second).Seconds())}
 	for _, d := range scratchDirs {
 		if err := cmp.Or(os.MkdirAll(scratch+d, 0o755), unix.Chmod(scratch+d, 0o1777)); err != nil {
 			return result{}, err
@@ -94,7 +97,7 @@ func (s *suite) isolate(ctx context.Context, dir string, key uint64, limit time.
 	if err := cmp.Or(err, table.Chmod(0o666)); err != nil {
 		return result{}, err
 	}
-	r, err := s.runJob(ctx, j, filepath.Base(scratch), limit)
+	r, err := s.runJob(ctx, j, filepath.Base(scratch), limit.wall)
 	if err != nil || key != 0 {
 		return r, err
 	}
@@ -153,7 +156,8 @@ func (s *suite) runJob(ctx context.Context, j job, name string, limit time.Durat
 	if cmd.ProcessState.ExitCode() == initFailed {
 		return result{}, fmt.Errorf("cannot isolate a test: %s", out.text)
 	}
-	return result{passed: cmd.ProcessState.Success(), took: time.Since(began), output: string(out.text)}, ctx.Err()
+	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	return result{passed: cmd.ProcessState.Success(), took: time.Since(began), cpu: cpu, output: string(out.text)}, ctx.Err()
 }
 
 // runAsInit does not return if runJob has started this process.
@@ -173,6 +177,9 @@ func runAsInit() {
 	check(mountKernel())
 	check(netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}))
 	check(unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxData, Max: maxData}))
+	if j.CPU > 0 {
+		check(unix.Setrlimit(unix.RLIMIT_CPU, &unix.Rlimit{Cur: j.CPU, Max: j.CPU}))
+	}
 	child, err := syscall.ForkExec(j.Argv[0], j.Argv, &syscall.ProcAttr{Dir: j.Dir, Env: os.Environ(), Files: []uintptr{0, 1, 2}})
 	check(err)
 	for { // init also reaps the orphans

@@ -2,7 +2,7 @@
 // It needs root and cgroup v2, and runs in the root directory of the module:
 //
 //	go run ./internal/test/mutation/sample -seed 7
-//	go run ./internal/test/mutation/sample -packages failover/service -tests ./failover/service
+//	go run ./internal/test/mutation/sample -survey -packages failover/service -tests ./failover/service
 //	go run ./internal/test/mutation/sample -id 1f0c9a7be2
 //
 // # Mutants
@@ -47,6 +47,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -91,7 +92,14 @@ func run() error {
 	uncovered := flag.Bool("uncovered", false, "only list all mutants that no test reaches")
 	flag.IntVar(&s.workers, "j", 2*runtime.NumCPU(), "number of tests that run in parallel")
 	flag.DurationVar(&s.budget, "budget", 0, "count a mutant as a survivor after this time (default: run all its tests)")
-	flag.Parse()
+	quick := &survey{only: regexp.MustCompile("")}
+	surveying := flag.Bool("survey", false, "list all mutants that need a test, using unconfirmed and earlier results")
+	flag.TextVar(quick.only, "run", quick.only, "with -survey: use only the tests that match this `pattern`")
+	flag.BoolVar(&quick.fresh, "fresh", false, "with -survey: run tests again although their files have not changed")
+	flag.DurationVar(&quick.cpu, "cpu", 500*time.Millisecond, "with -survey: CPU time for each mutant's expensive tests")
+	if flag.Parse(); *surveying {
+		s.survey = quick
+	}
 	if os.Geteuid() != 0 {
 		return errors.New("this suite needs root, because it runs each test in namespaces of its own")
 	}
@@ -122,6 +130,9 @@ func run() error {
 	defer stop()
 	if err := s.prepare(ctx, sources, mutants, list(*tests)); err != nil {
 		return err
+	}
+	if *surveying {
+		return s.runSurvey(ctx, mutants)
 	}
 	if s.reportCoverage(mutants, *uncovered); *uncovered {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -100,4 +101,15 @@ func TestVerdicts(t *testing.T) {
 		t.Error("an equivalent mutant counts as killed")
 	}
 	t.Log(out.String())
+
+	out.Reset()
+	s.tests, s.survey = nil, &survey{only: regexp.MustCompile(""), cpu: time.Minute}
+	s.hang = time.Minute // a survey does not confirm a hang
+	must(t, s.prepare(t.Context(), sources, mutants, []string{"./..."}))
+	must(t, s.runSurvey(t.Context(), mutants))
+	for _, m := range mutants {
+		if v := verdict(want[m.line][1]); strings.Contains(out.String(), m.id()) == (v == killed || v == hung) {
+			t.Errorf("%v is %s, but the survey lists:\n%s", m, v, &out)
+		}
+	}
 }
