@@ -133,6 +133,8 @@ var mayImport = map[string][]string{
 		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/survey", "internal/daemon/tickets"},
 	"internal/daemon/commit": {"cluster", "failover/decide", "failover/plan", "internal/api", "internal/daemon/membership", "internal/daemon/peers",
 		"internal/daemon/snapshot"},
+	"internal/daemon/daemontest": {"cluster", "failover/decide", "internal/api", "internal/daemon/commit", "internal/daemon/peers",
+		"internal/daemon/snapshot"},
 	"internal/daemon/peers": {"cluster", "internal/api", "internal/daemon/snapshot"},
 	"internal/daemon/inventory": {"cluster", "internal/api", "internal/daemon/commit", "internal/daemon/local", "internal/daemon/membership",
 		"internal/daemon/peers", "internal/daemon/site", "internal/daemon/snapshot", "replication/loss"},
