@@ -250,7 +250,7 @@ func (c *Cluster) setDown(names []string, down bool) {
 }
 
 // SetReport changes what a node reports about a service, which is by default that it is ready and healthy.
-// For this member, only Ready, Unhealthy, FenceDoubt and Serving have an effect. nil restores the default.
+// For this member, only Ready, Unhealthy, FenceDoubt, Replica and Serving have an effect. nil restores the default.
 func (c *Cluster) SetReport(service, node string, change func(*decide.Report)) {
 	c.Edit(func(*state.State) { c.reports[[2]string{service, node}] = change })
 }

@@ -15,8 +15,9 @@ import (
 
 // Node is an api.Daemon whose operations the test answers. Set its fields while no request is running.
 type Node struct {
-	Ops      api.Handlers // an operation without a handler is reported as not supported
-	OnStatus func(context.Context, api.StatusQuery) (*api.Status, error)
+	Ops       api.Handlers // an operation without a handler is reported as not supported
+	OnStatus  func(context.Context, api.StatusQuery) (*api.Status, error)
+	Installed string // the version that awaits a restart
 
 	name     string
 	listener *pipeListener
@@ -50,7 +51,7 @@ func (n *Node) Handlers() api.Handlers { return n.Ops }
 
 // Version implements api.Backend.
 func (n *Node) Version(context.Context) (*api.Version, error) {
-	return &api.Version{Version: Version, FeatureLevel: state.FeatureLevel, Node: n.name}, nil
+	return &api.Version{Version: Version, FeatureLevel: state.FeatureLevel, Node: n.name, Installed: n.Installed}, nil
 }
 
 // Status implements api.Backend. It fails unless OnStatus is set.

@@ -77,12 +77,15 @@ func (c *Cluster) Core() (*decide.Core, error) {
 	}
 	core := decide.New(decide.Config{ID: c.self.ID, Role: c.self.Role, Inc: 1, Boot: cluster.BootID{1}, Version: Version}, started, st)
 	core.Restore(started, st)
+	if m := st.MemberByName(c.leader); m != nil {
+		core.Step(started, wall(), decide.Leadership{Leader: m.No})
+	}
 	c.heartbeats(core, started, nil)
 	c.heartbeats(core, now.Add(-DownFor), nil)
 	c.heartbeats(core, now, c.down)
 	_, _, _, quorum := core.Quorum()
-	if m := st.MemberByName(c.leader); m != nil && quorum {
-		core.Step(now, wall(), decide.Leadership{Leader: m.No})
+	if !quorum {
+		core.Step(now, wall(), decide.Leadership{})
 	}
 
 	var leases []decide.Lease
@@ -97,6 +100,7 @@ func (c *Cluster) Core() (*decide.Core, error) {
 		st.Services[i].Lock.Holder = s.Lock.Holder
 		r := c.report(&s, &c.self)
 		core.Step(now, wall(), decide.Health{Service: s.No, Ready: r.Ready, Unhealthy: r.Unhealthy, FenceDoubt: r.FenceDoubt})
+		core.Step(now, wall(), decide.OwnReplica{Service: s.No, Seq: 1, State: r.Replica})
 	}
 	for _, m := range st.Members {
 		if !c.down[m.Name] {
