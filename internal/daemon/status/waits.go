@@ -154,7 +154,10 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 		if sv.Remote != nil && sv.Remote.State != api.RemoteInSync {
 			sv.Note = cmp.Or(sv.Note, sv.Remote.Text)
 		}
-		return nil, api.Errorf(api.CodeTimeout, "%s; %s", last, sv.Note)
+		if !strings.HasSuffix(last, sv.Note) {
+			last += "; " + sv.Note
+		}
+		return nil, api.Errorf(api.CodeTimeout, "%s", last)
 	}
 	if err != nil {
 		return nil, err
