@@ -92,6 +92,9 @@ func (b *Handlers) CertRenew(ctx context.Context, r api.CertRequest, p api.Progr
 	}
 	b.News.Wait(ctx, func() bool { _, late := waiting(); return len(late) == 0 })
 	away, late := waiting()
+	if err := b.Cluster.Snapshot().Err(); err != nil { // an empty snapshot lists no member as late
+		return nil, &api.Error{Code: api.CodeFailed, What: "the renewal was requested, but its result is unknown", Why: err.Error(), Do: "hanode cert status"}
+	}
 	if len(late) > 0 {
 		return nil, &api.Error{Code: api.CodeTimeout, What: "certificates not renewed yet: " + strings.Join(late, ", "), Why: "each member checks every 10 seconds, and logs the reason if it cannot renew its certificate", Do: "hanode cert status"}
 	}
