@@ -192,6 +192,8 @@ func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress
 		plan.Steps[len(plan.Steps)-1].Text = "remove " + name + " from the cluster and stop its daemon"
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
+	self := b.Cluster.Snapshot().State().MemberByName(name)
+	wasDrained := self != nil && self.Drained
 	if len(leaving) > 0 {
 		drain := of
 		drain.SkipVerify = true // it has been done above
@@ -202,7 +204,7 @@ func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress
 		out, err = b.MemberRemove(ctx, of, p)
 	}
 	if err != nil {
-		if len(leaving) > 0 {
+		if len(leaving) > 0 && !wasDrained {
 			_, _ = b.Undrain(context.WithoutCancel(ctx), of, nil) // it stays, and may have services again
 		}
 		return nil, err
