@@ -18,9 +18,12 @@ import (
 // maxEntry bounds one entry in journalctl's JSON output. journalctl omits messages of more than 4096 bytes.
 const maxEntry = 256 << 10
 
+// journalctl is the program that reads the journal. Tests replace it.
+var journalctl = "journalctl"
+
 // readJournal returns the latest output of a systemd unit, which writes to the journal instead of the daemon.
 func readJournal(ctx context.Context, unit, process string, cursor int64, limit int) (selection, error) {
-	argv := []string{"journalctl", "--quiet", "--no-pager", "--output=json", "--output-fields=MESSAGE", "--unit=" + unit, "--lines=" + strconv.Itoa(limit+1)}
+	argv := []string{journalctl, "--quiet", "--no-pager", "--output=json", "--output-fields=MESSAGE", "--unit=" + unit, "--lines=" + strconv.Itoa(limit+1)}
 	read, write, err := os.Pipe()
 	if err != nil {
 		return selection{}, err

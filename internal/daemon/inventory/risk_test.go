@@ -1,0 +1,68 @@
+package inventory
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+func TestTheWorstAnswerDecidesTheRisk(t *testing.T) {
+	safe := loss.Answer{Verdict: loss.Nothing, WhySafe: "b has it"}
+	lost, unknown := loss.Answer{Verdict: loss.Lost, Operations: 3, Sentence: "three"}, loss.Answer{Sentence: "maybe"}
+	expect(t, show(RiskOf()), "no replica is affected Verdict:nothing")
+	expect(t, show(RiskOf(safe)), "{Text:nothing, because b has it Verdict:nothing}")
+	expect(t, show(RiskOf(safe, safe, safe, safe)), "all 4 services were checked")
+	expect(t, show(RiskOf(safe, lost, unknown)), "{Operations:3 Unknown:true Text:three. Also maybe Verdict:lost}")
+}
+
+func TestARefusalSaysHowToKeepTheData(t *testing.T) {
+	withSet := replica("a", 9)
+	withSet.Divergent = []loss.DivergentSet{{Name: "s1", Operations: 2, Last: cluster.Position{Epoch: 7, Seq: 2}}}
+	unrelated := active("b", 5)
+	unrelated.Origin = "other"
+	for want, replicas := range map[string][]loss.Replica{
+		"add another node to db":          {replica("a", 9)},
+		"bring b back; start the service": {replica("a", 9), {Node: "b"}},
+		"start the service":               {replica("a", 9), replica("b", 5)},
+		"let another replica catch up":    {active("a", 9), replica("b", 5)},
+		"find out why a replica":          {replica("a", 9), unrelated},
+		"merge or discard":                {withSet, replica("b", 9)},
+	} {
+		g := Guard{What: "removal"}
+		g.Assess(loss.Inventory{Service: "db", Replicas: replicas}, loss.Action{Kind: loss.Remove, Nodes: []string{"a"}})
+		expect(t, daemontest.Result(nil, g.Check(api.Order{})), "error(refused) removal refused", "do: "+want, "instead, repeat the command with --discard db")
+	}
+}
+
+func TestOnlyADeclaredLossIsAccepted(t *testing.T) {
+	g := Guard{Command: "hanode wipe", Answers: []loss.Answer{{Service: "web", Verdict: loss.Nothing}, {Service: "db", Sentence: "all"}}}
+	declared := api.Order{Discard: []string{"db"}}
+	if err := errors.Join(g.Check(declared), g.Check(api.Order{Plan: true})); err != nil {
+		t.Error(err)
+	}
+	expect(t, show(g.Fill(new(api.Plan), api.Order{})), "will be refused: to discard this data, run hanode wipe --discard db] Discard:[db]")
+	expect(t, show(g.Fill(new(api.Plan), declared), g.Discarded()), "!Warnings:", "; discarded: all")
+}
+
+func TestAPromotionNamesANewerReplica(t *testing.T) {
+	inv := loss.Inventory{Service: "db", Replicas: []loss.Replica{replica("a", 5), replica("b", 9)}}
+	if p := PromotionOf(inv, "a"); p.Operations != 4 || p.Target.Position.Seq != 5 || p.Newer == nil || p.Newer.Node != "b" {
+		t.Errorf("a: %+v", p)
+	}
+	if p := PromotionOf(inv, "b"); !p.Safe() || p.Newer != nil {
+		t.Errorf("b: %+v", p)
+	}
+}
+
+func TestARestoreNeverClaimsThatDataIsSafe(t *testing.T) {
+	when := daemontest.Cases(t, newRig, func(r *rig) string { return show(RestoreRisk(r.State(), "a")) })
+	when("two sites", nil, "Verdict:unknown", "[the replica of db on x at lyon may be newer")
+	when("away", func(r *rig) { r.MoveAway("db") }, "Verdict:unknown} []")
+	when("one node", func(r *rig) { r.ApplySpec(strings.Replace(daemontest.DB, `, "b"`, "", 1)) }, "the data on a was not examined")
+	when("no data", func(r *rig) { r.ApplySpec(daemontest.Web) }, "Verdict:nothing")
+}
