@@ -98,12 +98,23 @@ func links(from, to string) api.List[api.Link] {
 		{From: "10.1.0." + from + ":7400", Address: "10.1.0." + to + ":7400", State: "up", RTTMs: api.Ms(time.Millisecond)}}
 }
 
-func newBed(t *testing.T) *bed {
-	dir, err := os.MkdirTemp("", "verify-") // the name of a subtest can contain #, which begins a comment
+// emptyBed has only a directory that all users can enter. It is in memory if programs can be run from there, because
+// creating the files of all beds on a disk takes most of the time of these tests.
+func emptyBed(t *testing.T) *bed {
+	parent, fs := "/dev/shm", new(unix.Statfs_t)
+	if unix.Statfs(parent, fs) != nil || fs.Flags&unix.ST_NOEXEC != 0 || unix.Access(parent, unix.W_OK) != nil {
+		parent = ""
+	}
+	dir, err := os.MkdirTemp(parent, "verify-") // the name of a subtest can contain #, which begins a comment
 	b := &bed{T: t, dir: dir}
 	b.must(err)
 	t.Cleanup(func() { b.remove("") })
-	b.must(os.Chmod(b.dir, 0o755))
+	b.chmod("", 0o755)
+	return b
+}
+
+func newBed(t *testing.T) *bed {
+	b := emptyBed(t)
 	now := time.Now()
 	sp := &cluster.Spec{Alerts: []cluster.AlertSpec{{Name: "mail", Kind: "syslog"}}, Services: []cluster.ServiceSpec{{
 		Name: "db", Nodes: []string{"a", "b"}, Run: "active", AloneAck: "disk", OnFailure: cluster.OnFailure{Then: "failover"}, Load: 40, Approvers: []string{"app"},

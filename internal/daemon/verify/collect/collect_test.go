@@ -3,10 +3,12 @@ package collect
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -102,12 +104,14 @@ func TestMissingAndMalformedKernelFilesAreSkipped(t *testing.T) {
 func TestAHungFileSystemSkipsItsChecksAndDelaysNothing(t *testing.T) {
 	b := newBed(t)
 	b.report()
-	hung := make(chan struct{})
-	defer close(hung)
-	b.b.Statfs = func(string, *unix.Statfs_t) error { <-hung; return unix.EIO }
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // always expires
-	defer cancel()
-	b.f.Nodes[1] = b.b.Collect(ctx, Request{Spec: b.f.Spec, Services: []Service{b.b.services}})
+	synctest.Test(t, func(t *testing.T) {
+		hung := make(chan struct{})
+		defer close(hung)
+		b.b.Statfs = func(string, *unix.Statfs_t) error { <-hung; return unix.EIO }
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // always expires
+		defer cancel()
+		b.f.Nodes[1] = b.b.Collect(ctx, Request{Spec: b.f.Spec, Services: []Service{b.b.services}})
+	})
 	r := verify.Evaluate(b.f)
 	for _, id := range []string{"volume.writable", "host.state-inodes"} {
 		if c := b.result(r, id); !skippedOn(c, "b", "took too long") {
@@ -271,4 +275,57 @@ func TestAReportHasNoDigestOfSecretsAndNoControlCharacters(t *testing.T) {
 	if b.result(r, "program.same-environment").State != warn || strings.Contains(string(text), digest("PASSWORD=hunter2")) || !strings.Contains(string(text), " [2Jgone") || strings.Contains(string(text), `\u001b`) {
 		t.Errorf("%+v", slices.Concat(r.Findings(fail), r.Findings(warn)))
 	}
+}
+
+func TestHungCollectorsAreLimitedUntilTheyReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, hung := new(Machine), make(chan int)
+		collect := func(limit time.Duration, f func() int) error {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			_, err := bounded(ctx, m, f)
+			return err
+		}
+		forbidden := func() int { t.Error("another collector was started"); return 0 }
+		if err := collect(0, forbidden); err != errTimeout {
+			t.Errorf("after the deadline: %v", err)
+		}
+		for range maxRunning {
+			if err := collect(time.Second, func() int { return <-hung }); err != errTimeout {
+				t.Errorf("a hung collector: %v", err)
+			}
+		}
+		if err := collect(time.Second, forbidden); err != errTimeout {
+			t.Errorf("beyond the limit: %v", err)
+		}
+		defer close(hung)
+		hung <- 0
+		synctest.Wait()
+		if err := collect(time.Second, func() int { panic("bad file") }); err == nil || err.Error() != "a collector failed: bad file" {
+			t.Errorf("a collector that panics: %v", err)
+		}
+	})
+}
+
+func TestEveryUserCheckRunsAlthoughOnlySomeRunAtOnce(t *testing.T) {
+	c := nodeWith(t)
+	for i := range commandsAtOnce + 1 {
+		c.Spec.Verifies = append(c.Spec.Verifies, cluster.VerifySpec{Name: fmt.Sprint(i), Exec: []string{"x"}, Timeout: time.Minute})
+	}
+	c.Run = func(context.Context, Command) (verify.Exit, error) {
+		time.Sleep(time.Second)
+		return verify.Exit{Output: "fine"}, nil
+	}
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		got := c.Collect(t.Context(), c.Request).User
+		if len(got) != commandsAtOnce+1 || got["0"].Value.Output != "fine" || time.Since(began) != 2*time.Second {
+			t.Errorf("after %v: %v", time.Since(began), got)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if got := c.Collect(ctx, c.Request).User["0"]; got.Why != errTimeout.Error() {
+			t.Errorf("after the deadline: %+v", got)
+		}
+	})
 }
