@@ -4,12 +4,15 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,12 +21,14 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // fakeDaemon answers the three requests of a driver.
 type fakeDaemon struct {
-	status api.Status
-	apply  func(spec string) *api.Error
+	status  api.Status
+	apply   func(spec string) *api.Error
+	unready atomic.Int32 // how many more statuses have no quorum
 }
 
 func (f *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -31,7 +36,7 @@ func (f *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch body, _ := io.ReadAll(r.Body); r.URL.Path {
 	case api.OpStatus.Path():
 		status := f.status
-		status.Cluster.Quorum = true
+		status.Cluster.Quorum = f.unready.Add(-1) < 0
 		answer = status
 	case api.OpExplain.Path():
 		answer = api.Explanation{Decision: &api.Decision{Kind: "stop", Sentence: "db was stopped by its on_failure policy: p exited"}}
@@ -138,4 +143,82 @@ func TestThePlanLeavesOutWhatReachesOtherMachines(t *testing.T) {
 	if got := DataDirs(services); !slices.Equal(got, []string{services[0].Volumes[0].Backing, services[0].RewindDir()}) {
 		t.Errorf("the hidden directories are %q", got)
 	}
+}
+
+func TestOnlyATryKeepsACheckThatIgnoresFailures(t *testing.T) {
+	services := parse(t, scriptSpec("true", "check \"c\" {\ntcp = \"127.0.0.1:80\"\non_failure { then = \"ignore\" }\n}")).Services
+	for _, try := range []bool{true, false} {
+		p, _, err := newPlan(Config{Node: "n", Services: services, Try: try})
+		must(t, err)
+		if got := parse(t, string(p.Spec)).Services[0].Checks[0].OnFailure; (got != nil) != try {
+			t.Errorf("try: %v, policy: %+v", try, got)
+		}
+	}
+	_, _, err := newPlan(Config{Node: "no name", Services: services})
+	wantText(t, err, "no name")
+}
+
+func TestTheDirectoryOfAFilesystemAgentIsHidden(t *testing.T) {
+	p := cluster.ProcessSpec{OCF: "heartbeat:Filesystem", Params: map[string]string{"directory": "/san"}}
+	wantText(t, DataDirs([]cluster.ServiceSpec{{Processes: []cluster.ProcessSpec{p}}}), "[/san]")
+}
+
+func TestATimeoutDoesNotHideWhyAStepFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		failures := []string{"", "first", "second", "canceled"}
+		wantText(t, until(ctx, func() error {
+			if failures = failures[1:]; len(failures) == 1 {
+				cancel()
+			}
+			return errors.New(failures[0])
+		}), "second")
+	})
+}
+
+func TestTheDriverSaysWhatDidNotStart(t *testing.T) {
+	onScratchMachine(t, func() {
+		var steps []string
+		wantFailure := func(parts ...string) {
+			t.Helper()
+			_, err := drive(func(step string) { steps = append(steps, step) })
+			wantText(t, err, parts...)
+		}
+		mount(t, "tmpfs", cgroupRoot, "tmpfs", 0)
+		wantFailure("only inside a sandbox")
+		write(t, planFile, "{")
+		wantFailure("unexpected end of JSON")
+		writePlan(t, plan{Systemd: "/systemd"})
+		wantFailure("systemd did not start")
+		wantText(t, steps, "starting systemd")
+
+		writePlan(t, plan{Deadline: tier.Hang})
+		script(t, binary, "echo $1 failed; exit 1")
+		wantFailure("hanode did not start", "init failed")
+		script(t, binary, "rm $0")
+		wantFailure("fork/exec")
+		script(t, binary, "echo no disk >&2")
+		write(t, cgroupRoot+"/cgroup.subtree_control", "")
+		d := &driver{plan: new(plan), client: api.Dial("/no/socket"), output: &Tail{Max: 1}, log: &Tail{Max: 1}, exited: make(chan struct{})}
+		wantText(t, d.startDaemon(t.Context()), "last log output: no disk")
+		<-d.exited
+		wantText(t, read(cgroupRoot+"/cgroup.subtree_control"), "+memory")
+
+		f := new(fakeDaemon)
+		f.unready.Store(1)
+		script(t, binary, "test $1 = init || exec sleep 1000")
+		d.client, d.exited = api.Forward("a", f.dial), make(chan struct{})
+		if must(t, d.startDaemon(t.Context())); f.unready.Load() >= 0 {
+			t.Error("the driver did not wait for the quorum")
+		}
+
+		script(t, "/usr/local/bin/journalctl", "echo journal of $5")
+		d.Units = []string{"db.service"}
+		wantText(t, d.lastOutput(), "journal of --unit=db.service")
+
+		must(t, os.Remove(cgroupRoot+"/services"))
+		write(t, cgroupRoot+"/services", "")
+		wantFailure("not a directory")
+	})
 }

@@ -31,6 +31,12 @@ const (
 
 var errNoMemoryLimit = errors.New("the cgroup memory controller is not available")
 
+// Tests replace these, because their machine may lack the controllers or the capability.
+var (
+	mkdirCgroup = os.Mkdir
+	setrlimit   = unix.Setrlimit
+)
+
 // limits are the cgroups of one sandbox. Each one that it created is locked with flock, which tells Sweep that it is in use.
 type limits struct {
 	created []*os.File
@@ -63,7 +69,7 @@ func (l *limits) apply(ctx context.Context, pid int, memoryMax int64, weight int
 		return err
 	}
 	payload := filepath.Join(group, "payload")
-	if err := errors.Join(os.Mkdir(payload, 0o755), writeControl(payload, "cgroup.procs", strconv.Itoa(pid))); err != nil {
+	if err := errors.Join(mkdirCgroup(payload, 0o755), writeControl(payload, "cgroup.procs", strconv.Itoa(pid))); err != nil {
 		return fmt.Errorf("cannot move the sandbox into its cgroup: %w", err)
 	}
 	setOptional(group, "cgroup.subtree_control", "+memory", "cgroup.subtree_control", "+pids") // for the limits of the service itself
@@ -106,7 +112,7 @@ func raiseLimits() {
 		if limit.Max = most; resource == unix.RLIMIT_NICE { // for Nice= of a unit, which counts only within the sandbox's CPU weight
 			limit.Cur = most
 		}
-		_ = unix.Setrlimit(resource, &limit)
+		_ = setrlimit(resource, &limit)
 	}
 }
 
@@ -193,7 +199,7 @@ func (l *limits) create(dir string) error {
 	parent, err := lockDir(filepath.Dir(dir), unix.LOCK_SH)
 	if err == nil {
 		defer parent.Close()
-		err = os.Mkdir(dir, 0o755)
+		err = mkdirCgroup(dir, 0o755)
 	}
 	var f *os.File
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -34,6 +35,12 @@ func TestMain(m *testing.M) {
 	case launch.Subcommand:
 		fmt.Fprintln(os.Stderr, supervise.ExecChild(os.Args[2:]))
 		os.Exit(127)
+	case "own-thread": // prints whether onOwnThread uses the main thread when that is the only free one
+		runtime.GOMAXPROCS(1)
+		runtime.UnlockOSThread()
+		thread := make(chan int)
+		onOwnThread(func() { thread <- unix.Gettid() })
+		fmt.Print(<-thread == os.Getpid())
 	case "init":
 	case "run":
 		if os.Args[0] == binary {
@@ -76,13 +83,20 @@ func wantText(t *testing.T, got any, parts ...string) {
 	}
 }
 
+// withProbe makes the directory of package probe visible inside the sandbox, if it exists.
+func withProbe(c Config) Config {
+	if len(c.Services) > 0 && unix.Access(probe.Dir, unix.F_OK) == nil {
+		c.Services[0].Volumes = append(c.Services[0].Volumes, cluster.VolumeSpec{Path: probe.Dir})
+		c.Volumes = append(c.Volumes, Volume{Path: probe.Dir, Source: probe.Dir})
+	}
+	return c
+}
+
 // runStage runs an exported stage as the daemon does, and returns its steps and its stderr too.
 func runStage(t *testing.T, stage string, input any) (_ *Result, output string, _ error) {
 	nstest.NeedRoot(t)
-	if c, ok := input.(Config); ok && len(c.Services) > 0 && unix.Access(probe.Dir, unix.F_OK) == nil { // sampled mutants apply inside too
-		c.Services[0].Volumes = append(c.Services[0].Volumes, cluster.VolumeSpec{Path: probe.Dir})
-		c.Volumes = append(c.Volumes, Volume{Path: probe.Dir, Source: probe.Dir})
-		input = c
+	if c, ok := input.(Config); ok {
+		input = withProbe(c)
 	}
 	theirs, ours, err := os.Pipe()
 	must(t, err)
@@ -132,6 +146,7 @@ func TestASandboxSeesTheMachineAndChangesOnlyItsOwnVolumes(t *testing.T) {
 		grep -h '^0::' /proc/self/cgroup /proc/1/cgroup
 		grep Seccomp: /proc/self/status
 		cut -d, -f1 /proc/mounts | cut -d' ' -f2-
+		test -e /proc/$$/fd/3 || echo no descriptor is inherited
 		test -c /dev/null && echo done`
 	var volumes string
 	for _, name := range []string{"cow", "direct", "empty"} {
@@ -149,7 +164,8 @@ func TestASandboxSeesTheMachineAndChangesOnlyItsOwnVolumes(t *testing.T) {
 		"cow mode 750", "/tmp mode 1777", "/dev/shm mode 1777",
 		"devices fd full null ptmx pts random shm stderr stdin stdout tty urandom zero .",
 		"eth7 ", "sandbox0 ", "are 0x1003", "192.0.2.1/24", memberAddress, binary+" sandbox init", "0::/driver\n0::/init.scope\n", "Seccomp:\t2",
-		"/proc/sys proc ro", "/proc/sys/net proc rw", "/sys sysfs ro", "/run tmpfs rw", "/dev tmpfs rw", "/dev/pts devpts rw", "done")
+		"/proc/sys proc ro", "/proc/sys/net proc rw", "/sys sysfs ro", "/run tmpfs rw", "/dev tmpfs rw", "/dev/pts devpts rw", "done",
+		"no descriptor is inherited")
 	for name, want := range map[string]string{"plain": "plain", "hidden": "hidden", "snapshot": "snapshot", "empty": "empty", "live": "changed"} {
 		if got, _ := os.ReadFile(filepath.Join(dir, name, "file")); string(got) != want {
 			t.Errorf("the machine's file in %s has %q, want %q", name, got, want)
@@ -239,6 +255,9 @@ func TestTheCgroupsOfASandboxLastUntilItsOwnerRemovesThem(t *testing.T) {
 func TestMessagesAndOutputAreReadToTheirEnd(t *testing.T) {
 	if _, err := ReadMessages(strings.NewReader(`{"Step":"one"}`), nil); err != io.EOF {
 		t.Errorf("a stream without a result returns %v", err)
+	}
+	if _, err := ReadMessages(strings.NewReader(`{"Result":{"Reason":"`+strings.Repeat("x", OutputLines*maxLine)+`"}}`), nil); err != nil {
+		t.Errorf("a result of the size of a full report returns %v", err)
 	}
 	_, err := ReadMessages(strings.NewReader("panic"), nil)
 	wantText(t, err, "cannot read the report")
