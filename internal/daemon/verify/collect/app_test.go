@@ -71,7 +71,7 @@ func TestTheConfigurationsOfServersAreRead(t *testing.T) {
 	const named = `options { directory "@/z"; }; include "more"; /* zone "x" {
 		file "/x/x"; allow-update { any; }; };
 		*/ zone "a" { file "a b/a"; allow-update { key k; }; }; // zone "y" {
-		zone "b" { allow-update { none; }; file "b/b"; }; zone "s" { file "s/s"; };`
+		zone "b" { file "b/b"; allow-update { none; }; }; zone "s" { file "s/s"; };`
 	wantApps(t, verify.Exit{Code: 1, Output: "[NOTICE] version\nbad line"}, [][]string{
 		{"nginx -c main", "Settings?relative to its prefix"},
 		{"nginx -g daemon=off;", "Settings=map[daemon:off] | Binds=[10.0.0.1]",

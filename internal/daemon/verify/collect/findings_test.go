@@ -77,12 +77,14 @@ func TestUnrelatedFaultsAreAllReported(t *testing.T) {
 	b.f.Decisions.Value = []api.Decision{{Kind: "start"}, {Kind: "stop"}, {Kind: "start"}}
 	b.f.Sites.Value.Copies[0].AgeMs, b.f.Arbiter.Value.Sites[1].Problem = api.Ms(time.Minute), "no response"
 	b.f.Status.Alarms = []api.Alarm{{Code: "disk-failed", Object: "web"}, {Code: "divergent", Object: "db", Text: "3 files"}}
+	b.f.Status.Members[2].State = api.MemberSilent
 	b.put(b.b, eth1+"mtu", "9000")
 	mounted("ext4", "ro")(b)
 	b.report()
 	b.wantFindings("fence.tested", "b cannot power off a", "member.feature-level", "level 4", "member.certificates", "of b",
 		"alert.failover-rate", "", "site.lag", "the limit is 10 s", "site.arbiter", "lyon: no response", "volume.disk-healthy", "",
-		"volume.no-divergence", "3 files", "network.mtu-match", "the MTU of eth1 is 9000, but a uses 1500", "volume.writable", "read-only")
+		"volume.no-divergence", "3 files", "network.mtu-match", "the MTU of eth1 is 9000, but a uses 1500", "volume.writable", "read-only",
+		"member.reachable", "w is unreachable")
 }
 
 func TestMTUsAreComparedOnlyWithinASubnet(t *testing.T) {
