@@ -41,6 +41,8 @@ echo '<resource-agent><parameters><parameter name="code"/></parameters><actions>
 		{agent, "", `params = { code = "5" }`, "test:x validate-all returned 5 (not installed): no config", ""},
 		{agent, volume, `params = { code = "5" }`, "", "no config"},
 		{agent, "", "params = { code = \"0\" }\nstop_timeout = \"5s\"", "", "advises at least 30s"},
+		{strings.Replace(agent, `<action name="start"/>`, "", 1), "", "", "does not list the start action", ""},
+		{"[ $1 = validate-all ] && kill -9 $$\n" + agent, "", "", "", "the parameters were not validated"},
 		{"echo '<resource'", "", "", "test:x has invalid metadata", ""},
 		{"crm_mon -1", "", "", "cannot run test:x: it calls Pacemaker's crm_mon", ""},
 		{agent + "\n[ -z \"$x\" ] || runuser - app", "", `params = { code = "0" }`, "calls runuser", ""},
@@ -60,6 +62,22 @@ echo '<resource-agent><parameters><parameter name="code"/></parameters><actions>
 		if r := validateAgents(t.Context(), s, s, "a", untracked, nil); r.problems != nil {
 			t.Errorf("an unchanged agent blocks other changes: %+v", r)
 		}
+	}
+}
+
+func TestEveryAgentIsValidatedAlthoughOnlySomeRunAtOnce(t *testing.T) {
+	root, blocks := t.TempDir(), ""
+	t.Setenv("OCF_ROOT", root)
+	must(t, os.MkdirAll(root+"/resource.d/test", 0o755))
+	must(t, os.WriteFile(root+"/resource.d/test/x", []byte(`#!/bin/sh
+[ $1 = validate-all ] && exit 6
+echo '<resource-agent><actions><action name="monitor"/><action name="validate-all"/></actions></resource-agent>'`), 0o755))
+	for i := range agentsAtOnce + 1 {
+		blocks += fmt.Sprintf("check \"c%d\" { ocf = \"test:x\" }\n", i)
+	}
+	r := validateAgents(t.Context(), serviceWith(t, blocks), nil, "a", func() error { return nil }, nil)
+	if len(r.problems)+len(r.warnings) != agentsAtOnce+1 { // an agent that times out causes a warning
+		t.Errorf("%+v", r)
 	}
 }
 

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/daemontest"
 )
 
 // lostPeers knows that b is unreachable. Connections to any other node fail.
@@ -41,4 +44,28 @@ func TestAFenceCheckThatDidNotRunDoesNotPass(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestEightFenceDevicesAreTestedAtOnceByEachFencer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, c := newChecker(t, "")
+		b.ProbeFence = func(context.Context, *cluster.FenceDeviceSpec, string) error { time.Sleep(time.Second); return nil }
+		requests := daemontest.Answer(c.Node("b"), api.OpFenceProbe, new(api.FenceProbe), nil)
+		s := specOf(cluster.ServiceSpec{Nodes: []string{"a", "b"}, Fence: cluster.FenceRequired})
+		s.FenceDevices = slices.Repeat([]cluster.FenceDeviceSpec{{Nodes: []string{"a", "b"}}}, 9)
+		began := time.Now()
+		b.RunFenceChecks(t.Context(), FenceChecks(s))
+		synctest.Wait()
+		if took, open := time.Since(began), c.Node("b").OpenConnections(); took != 2*time.Second || len(requests()) != 9 || open != 0 {
+			t.Errorf("%d requests took %v, and left %d connections", len(requests()), took, open)
+		}
+	})
+}
+
+func TestACanceledOrMalformedProbeDoesNotBlameTheDevice(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	b := &Checker{Deps{ProbeFence: func(context.Context, *cluster.FenceDeviceSpec, string) error { return errors.New("killed") }}}
+	wantText(t, errorOf(b.FenceProbe(ctx, api.FenceProbeRequest{Device: []byte("{}")})), "context canceled")
+	wantText(t, errorOf(b.FenceProbe(ctx, api.FenceProbeRequest{Device: []byte("{")})), "cannot read the fence device")
 }

@@ -27,6 +27,7 @@ func TestWorkOutsideTheCgroupIsRefusedOrAnnounced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	must(t, os.WriteFile(dir+"/plain.sh", []byte("docker run app\n"), 0o644))
 	if err := unix.Mkfifo(dir+"/fifo", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -50,24 +51,26 @@ func TestWorkOutsideTheCgroupIsRefusedOrAnnounced(t *testing.T) {
 		untracked        error
 		refused, warned  string
 	}{
-		"docker":                 {service: docker, refused: "podman and --cgroups=disabled"},
-		"docker, accepted":       {service: process(cluster.ProcessSpec{Start: docker.Processes[0].Start, AllowUnfenced: true})},
-		"docker, in force":       {service: docker, inForce: docker, warned: "not be shown as PROTECTED"},
-		"docker, newly":          {service: docker, inForce: start("/bin/true"), refused: "allow_unfenced"},
-		"docker, everywhere":     {service: everywhere},
-		"a unit with a script":   {service: process(cluster.ProcessSpec{Systemd: "box.service"}), refused: "start.sh, line 3"},
-		"a script on a volume":   {service: onVolume},
-		"a huge script":          {service: start(dir + "/huge.sh"), warned: "larger than 256 KiB"},
-		"a binary":               {service: start(dir + "/binary")},
-		"a pipe":                 {service: start("/bin/sh", dir+"/fifo")},
-		"su":                     {service: start("/bin/su", "-", "app", "-c", "true")},
-		"su on an old kernel":    {service: start("/bin/su", "-", "app", "-c", "true"), untracked: errors.New("old"), refused: "user ="},
-		"a Perl script":          {service: start(dir + "/start.pl"), warned: "start.pl, line 2"},
-		"a check":                {service: check(false), warned: "not be shown as PROTECTED"},
-		"a check, accepted":      {service: check(true)},
-		"a hook":                 {service: hook("after-start", false), warned: "systemd = "},
-		"a hook, accepted":       {service: hook("after-start", true)},
-		"a hook after the lease": {service: hook("after-stop", false)},
+		"docker":                     {service: docker, refused: "podman and --cgroups=disabled"},
+		"docker, accepted":           {service: process(cluster.ProcessSpec{Start: docker.Processes[0].Start, AllowUnfenced: true})},
+		"docker, in force":           {service: docker, inForce: docker, warned: "not be shown as PROTECTED"},
+		"docker, newly":              {service: docker, inForce: start("/bin/true"), refused: "allow_unfenced"},
+		"docker, to promote":         {service: process(cluster.ProcessSpec{Promote: docker.Processes[0].Start}), refused: "promote"},
+		"a script without the x bit": {service: start("/bin/sh", dir+"/plain.sh"), refused: "plain.sh, line 1"},
+		"docker, everywhere":         {service: everywhere},
+		"a unit with a script":       {service: process(cluster.ProcessSpec{Systemd: "box.service"}), refused: "start.sh, line 3"},
+		"a script on a volume":       {service: onVolume},
+		"a huge script":              {service: start(dir + "/huge.sh"), warned: "larger than 256 KiB"},
+		"a binary":                   {service: start(dir + "/binary")},
+		"a pipe":                     {service: start("/bin/sh", dir+"/fifo")},
+		"su":                         {service: start("/bin/su", "-", "app", "-c", "true")},
+		"su on an old kernel":        {service: start("/bin/su", "-", "app", "-c", "true"), untracked: errors.New("old"), refused: "user ="},
+		"a Perl script":              {service: start(dir + "/start.pl"), warned: "start.pl, line 2"},
+		"a check":                    {service: check(false), warned: "not be shown as PROTECTED"},
+		"a check, accepted":          {service: check(true)},
+		"a hook":                     {service: hook("after-start", false), warned: "systemd = "},
+		"a hook, accepted":           {service: hook("after-start", true)},
+		"a hook after the lease":     {service: hook("after-stop", false)},
 	} {
 		c.service.Name, c.service.Nodes, c.inForce.Name = "db", []string{"a"}, "db"
 		next := []cluster.ServiceSpec{c.service}

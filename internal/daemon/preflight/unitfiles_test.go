@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -70,4 +71,24 @@ func TestUnitFilesThatCannotBeUsedAreRefused(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, err, want)
 		}
 	}
+}
+
+// useUnits replaces the units of this machine until the end of the test.
+func useUnits(t *testing.T, files map[string]string) {
+	real := thisMachine
+	t.Cleanup(func() { thisMachine = real })
+	thisMachine = unitTree(t, files)
+	thisMachine.run = filepath.Join(thisMachine.units[0], "../run")
+}
+
+func TestAUnitRunsWithoutSystemdOnlyIfItsCommandIsKnown(t *testing.T) {
+	useUnits(t, map[string]string{"lib/app.service": daemonUnit, "lib/odd.service": "[Service]\nExecStart=bin/relative\n",
+		"lib/loop.service": daemonUnit, "lib/loop.service.d": "-> loop.service.d",
+		"lib/db-main@.service": daemonUnit, "lib/db-@.service.d/a.conf": "[Service]\nExecStart=\nExecStart=/bin/other\n"})
+	wantText(t, fmt.Sprint(FromUnit("app")), `["/bin/daemon"]`)
+	wantText(t, errorOf(FromUnit("odd")), "cannot run without systemd")
+	wantText(t, errorOf(FromUnit("none")), "there is no unit")
+	wantText(t, errorOf(thisMachine.text("loop.service")), "cannot read the drop-ins")
+	wantText(t, UnitCommand("db-main@1.service"), "[/bin/other]")
+	wantText(t, UnitCommand("none.service"), "")
 }

@@ -57,3 +57,16 @@ func TestPodmanWithOtherArgumentsIsAnotherProgram(t *testing.T) {
 		t.Error("the arguments of podman must count")
 	}
 }
+
+func TestRivalUnitsAreListedByNameWithTheirState(t *testing.T) {
+	files := map[string]string{"lib/u@.service": daemonUnit}
+	for _, instance := range "bcdefghijk" {
+		files["etc/multi-user.target.wants/u@"+string(instance)+".service"] = ""
+	}
+	files["run/u@a.service/cgroup.events"], files["run/u@b.service/cgroup.events"] = "populated 1", "populated 1"
+	useUnits(t, files)
+	got := StartedBySystemd(serviceWith(t, `process "p" { start = ["/bin/daemon"] }`).Services, "a")
+	for i, want := range []string{"u@a.service runs", "u@b.service is enabled and running", "u@c.service is enabled and will start"} {
+		wantText(t, got[i], want)
+	}
+}

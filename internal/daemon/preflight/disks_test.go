@@ -1,0 +1,104 @@
+package preflight
+
+import (
+	"encoding/json"
+	"os"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/internal/daemon/disks"
+)
+
+// withVolumes returns a service whose volumes have empty directories.
+func withVolumes(t *testing.T, service string, volumes ...string) cluster.ServiceSpec {
+	sv := cluster.ServiceSpec{Name: service, Nodes: []string{"a", "b"}}
+	for _, name := range volumes {
+		sv.Volumes = append(sv.Volumes, cluster.VolumeSpec{Name: name, Path: t.TempDir(), Backing: t.TempDir()})
+	}
+	return sv
+}
+
+func TestFilesAtAMountPointCanBeAdoptedOnlyWhereTheDataBegins(t *testing.T) {
+	const adopt, empty = "to keep these files", "receives the initial data"
+	for _, c := range []struct{ service, volume, active, want string }{
+		{"new", "data", "b", adopt}, {"web", "data", "a", adopt}, {"web", "data", "b", empty},
+		{"db", "data", "b", adopt}, {"db", "more", "b", empty}, {"db", "served", "a", ""},
+	} {
+		b, members := newChecker(t, daemontest.DB+daemontest.Web)
+		members.Grant("db", c.active)
+		members.Grant("web", c.active)
+		sv := withVolumes(t, c.service, c.volume)
+		sv.Volumes[0].Backing = os.DevNull + "/backing" // which spares the probe of its file system
+		must(t, os.Mkdir(sv.Volumes[0].Path+"/files", 0o755))
+		wantText(t, b.mountable(&sv, &sv.Volumes[0]), c.want)
+	}
+}
+
+func TestAnAddedVolumeMustNotLoseTheFilesOfThisNode(t *testing.T) {
+	remote := []cluster.RemoteSpec{{Site: "lyon"}}
+	for _, c := range []struct {
+		had          disks.Place
+		header       bool
+		remotes      []cluster.RemoteSpec
+		active, want string
+	}{
+		{disks.Place{}, false, remote, "a", ""},
+		{disks.Place{Disk: "another"}, false, nil, "a", "a different file system is mounted"},
+		{disks.Place{Adopted: true}, true, nil, "a", ""},
+		{disks.Place{Adopted: true}, true, nil, "b", "its files were adopted on a"},
+		{disks.Place{Latest: true}, true, nil, "b", "--to a first, or run hanode volume release db/more"},
+		{disks.Place{Latest: true}, true, remote, "a", "replication lag of the second site"},
+	} {
+		b, members := newChecker(t, daemontest.DB)
+		members.Grant("db", c.active)
+		sv := withVolumes(t, "db", "data", "more")
+		if sv.Remotes, c.had.Backing = c.remotes, sv.Volumes[1].Backing; c.header {
+			must(t, os.Mkdir(c.had.Backing+"/header", 0o700))
+		}
+		record, err := json.Marshal(disks.Kept{Had: map[string]disks.Place{"more": c.had}})
+		must(t, err)
+		must(t, os.Mkdir(b.StateDir+"/volumes", 0o700))
+		must(t, os.WriteFile(b.StateDir+"/volumes/db.json", record, 0o600))
+		wantText(t, b.unfit(specOf(sv), "a"), c.want)
+		wantText(t, b.unfit(specOf(sv), "c"), "")
+	}
+}
+
+func TestARecreatedServiceMustNotStartOnANodeWithoutItsFiles(t *testing.T) {
+	b, c := newChecker(t, "")
+	c.Edit(func(st *state.State) { st.Gone = []state.Service{{Name: "db", Files: 2}} })
+	wantText(t, b.unfit(specOf(withVolumes(t, "db", "data")), "a"), "had volumes before, but not on this node")
+	wantText(t, b.unfit(specOf(withVolumes(t, "web", "data")), "a"), "")
+}
+
+func TestOnlyANewImageMustFitOnItsDisk(t *testing.T) {
+	b, _ := newChecker(t, "service \"db\" {\nnodes = [\"a\"]\nvolume \"data\" {\npath = \"/srv/db\"\nmode = \"async\"\nlayout = \"image\"\nsize = \"1GiB\"\n}\n}")
+	for name, want := range map[string]string{"data": "", "more": "does not fit"} {
+		sv := withVolumes(t, "db", name)
+		v := &sv.Volumes[0]
+		v.Layout, v.Size = "image", 1<<60
+		b.Cluster.Snapshot().State().Compiled().Services[0].Volumes[0].Size = v.Size // more than the parser accepts
+		wantText(t, b.unfitLayouts(&sv), want)
+	}
+}
+
+func TestChangesOfAnArchiveAreAnnounced(t *testing.T) {
+	b, _ := newChecker(t, "")
+	plain := withVolumes(t, "db", "data")
+	archived := plain
+	archived.Rewind = &cluster.RewindSpec{MinFree: 1}
+	for want, change := range map[string][2]cluster.ServiceSpec{
+		"": {archived, archived}, ".rewind needs": {plain, archived}, "deletes the archive": {archived, plain},
+	} {
+		out := &api.Validation{Node: "a"}
+		b.checkArchives(out, specOf(change[0]), specOf(change[1]))
+		wantText(t, out.Warnings, want)
+		wantText(t, out.Problems, "")
+	}
+	archived.Disks = []cluster.DiskSpec{{Name: "san"}}
+	wantText(t, disksOutsideRewind(specOf(archived), specOf(plain), "a"), "contain only volumes")
+	wantText(t, disksOutsideRewind(specOf(archived), specOf(archived), "a"), "")
+}
