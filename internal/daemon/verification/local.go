@@ -86,13 +86,13 @@ func (v *Verifier) VerifyFacts(ctx context.Context, r api.VerifyFactsRequest) (j
 }
 
 // AnswerOtherSites gives a linked site the facts about the services that it shares with this one.
-func (v *Verifier) AnswerOtherSites(s *site.Sites) {
-	site.Answer(s, callFacts, func(ctx context.Context, from site.Caller, r api.VerifyFactsRequest) (*verify.Node, error) {
-		sp := v.spec()
-		r.Services = slices.DeleteFunc(r.Services, func(name string) bool { return sp.Service(name).OtherSite() != from.Site })
-		if len(r.Services) == 0 {
-			return nil, &site.Refused{Why: "the sites do not share that service"}
-		}
-		return v.collect(ctx, r), nil
-	})
+func (v *Verifier) AnswerOtherSites(s *site.Sites) { site.Answer(s, callFacts, v.factsForSite) }
+
+func (v *Verifier) factsForSite(ctx context.Context, from site.Caller, r api.VerifyFactsRequest) (*verify.Node, error) {
+	sp := v.spec()
+	r.Services = slices.DeleteFunc(r.Services, func(name string) bool { return sp.Service(name).OtherSite() != from.Site })
+	if len(r.Services) == 0 {
+		return nil, &site.Refused{Why: "the sites do not share that service"}
+	}
+	return v.collect(ctx, r), nil
 }
