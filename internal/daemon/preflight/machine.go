@@ -122,7 +122,7 @@ const maxDigest = 16 << 20
 
 // digest is the SHA-256 of a file.
 func digest(path string) (string, error) {
-	f, err := os.Open(path)
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // opening a FIFO must not block
 	if err != nil {
 		return "", err
 	}

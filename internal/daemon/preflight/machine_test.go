@@ -48,6 +48,8 @@ func TestTheEnvironmentSaysWhyAFileCannotBeUsed(t *testing.T) {
 	wantText(t, env.Timezone("Mars/Olympus"), "Mars/Olympus")
 	wantText(t, WithDiskTypes(env).Disk("db", &cluster.DiskSpec{Device: plain}), "not a block device")
 	wantText(t, errorOf(env.File(dir)), "not a regular file")
+	must(t, unix.Mkfifo(dir+"/fifo", 0o600))
+	wantText(t, errorOf(env.File(dir+"/fifo")), "not a regular file")
 	wantText(t, fmt.Sprint(env.File(plain)), "ba7816bf8f01cfea414140de5dae2223")
 }
 
