@@ -27,7 +27,8 @@ type rig struct {
 }
 
 func newRig(t *testing.T) *rig {
-	return &rig{daemontest.New(t, daemontest.Config{Spec: daemontest.TwoSiteDB, Guests: "x"}), api.Order{Who: "alice", Reason: "repair"}}
+	return &rig{daemontest.New(t, daemontest.Config{Spec: daemontest.TwoSiteDB, Guests: "x"}),
+		api.Order{Who: "alice", Reason: "repair"}}
 }
 
 func TestACommandIsCommittedOnlyWithAQuorumAndACurrentPlan(t *testing.T) {
@@ -36,12 +37,15 @@ func TestACommandIsCommittedOnlyWithAQuorumAndACurrentPlan(t *testing.T) {
 		got := result(r.Commits.CommitOne(context.Background(), r.order, "drain", "drain b", "b was drained", "done", cmd))
 		return got + " log:" + daemontest.Show(r.Commands())
 	})
-	when("current plan", func(r *rig) { r.order.Base = r.Commits.Based(new(api.Plan)).Base }, "Decision:D-1 Text:done", "Who:alice Reason:repair")
+	when("current plan", func(r *rig) { r.order.Base = r.Commits.Based(new(api.Plan)).Base },
+		"Decision:D-1 Text:done", "Who:alice Reason:repair")
 	when("stale plan", func(r *rig) { r.order.Base = 1 }, "error(moved)", "log:[]")
 	when("plan", func(r *rig) { r.order.Plan = true }, "Order:drain b Base:", "ExpectedMs:-1ms", "log:[]")
 	when("plan without quorum", func(r *rig) { r.order.Plan = true; r.Down("b", "w") }, "error(no-quorum)")
-	when("no quorum", func(r *rig) { r.Down("b", "w") }, "error(no-quorum)", "only 1 of 3 voters", "(unreachable: b and w)", "recover --keep a")
-	when("not admitted", func(r *rig) { r.Edit(func(st *state.State) { st.Group.Admitted[1].Inc = 0 }) }, "error(no-quorum) command refused", "log:[]")
+	when("no quorum", func(r *rig) { r.Down("b", "w") },
+		"error(no-quorum)", "only 1 of 3 voters", "(unreachable: b and w)", "recover --keep a")
+	when("not admitted", func(r *rig) { r.Edit(func(st *state.State) { st.Group.Admitted[1].Inc = 0 }) },
+		"error(no-quorum) command refused", "log:[]")
 	when("no leader", func(r *rig) { r.FailCommit(1, context.DeadlineExceeded) }, "error(no-quorum) no leader accepted")
 	when("log fails", func(r *rig) { r.FailCommit(1, io.EOF) }, "error(no-quorum) EOF")
 	when("log refuses", func(r *rig) { r.RefuseCommit(1, "too late") }, "error(refused) refused: too late")

@@ -3,12 +3,12 @@ package daemontest
 import (
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode"
 
 	"github.com/hanode/hanode/internal/api"
 )
@@ -39,11 +39,7 @@ func Expect(t testing.TB, text string, phrases ...string) {
 	var unmet []string
 	for _, p := range phrases {
 		phrase, absent := strings.CutPrefix(p, "!")
-		pattern := regexp.QuoteMeta(phrase)
-		if startsWithWord.MatchString(phrase) {
-			pattern = `\b` + pattern
-		}
-		if regexp.MustCompile(pattern).MatchString(text) == absent {
+		if containsPhrase(text, phrase) == absent {
 			unmet = append(unmet, p)
 		}
 	}
@@ -52,7 +48,15 @@ func Expect(t testing.TB, text string, phrases ...string) {
 	}
 }
 
-var startsWithWord = regexp.MustCompile(`^\w`)
+func containsPhrase(text, phrase string) bool {
+	inWord := func(i int) bool { return i >= 0 && unicode.In(rune(text[i]), unicode.Letter, unicode.Digit) }
+	for i := range text {
+		if strings.HasPrefix(text[i:], phrase) && (!inWord(i) || !inWord(i-1)) {
+			return true
+		}
+	}
+	return phrase == ""
+}
 
 // Result is Show for the results of a call. An error appears as "error(CODE) text".
 func Result(value any, err error) string {

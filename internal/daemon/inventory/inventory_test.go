@@ -120,7 +120,8 @@ func TestOnlyAReplicaThatReportsItsStateIsReachable(t *testing.T) {
 	when("lost", func(r *rig) { r.Down("b") }, onlyLogged)
 	when("damaged answer", func(r *rig) { r.standby(damaged) }, onlyLogged)
 	when("older version fails", func(r *rig) { r.standby(new(api.SiteStatus)) }, onlyLogged)
-	when("older version", older(api.VolumeNode{Node: "b", Role: "standby", Position: api.Position{Sequence: 4}}), "Seq:4", "Following:true InSync:true")
+	when("older version", older(api.VolumeNode{Node: "b", Role: "standby", Position: api.Position{Sequence: 4}}), "Seq:4",
+		"Following:true InSync:true")
 	when("older version without the service", older(), "not set up", "!Reachable:")
 	when("older version that is fenced", older(api.VolumeNode{Role: "fenced"}), "not ready", "!Reachable:")
 
@@ -147,7 +148,8 @@ func TestOnlyAReplicaThatReportsItsStateIsReachable(t *testing.T) {
 func TestALocalInventoryDoesNotAskTheOtherSite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRig(t).surveyor
-		expect(t, show(s.LocalInventory(t.Context(), "db")), "Node:a Reachable:true", "Node:b Reachable:true", "{Site:lyon Node:x}")
+		expect(t, show(s.LocalInventory(t.Context(), "db")), "Node:a Reachable:true", "Node:b Reachable:true",
+			"{Site:lyon Node:x}")
 		expect(t, show(s.ServicesWithReplica(func(r loss.Replica) bool { return r.Node == "b" })), "[db]")
 	})
 }
@@ -163,8 +165,10 @@ func TestAnInventoryWaitsOnlyForAServiceThatIsStarting(t *testing.T) {
 
 func TestRiskOfAMoveAndOfAStop(t *testing.T) {
 	when := daemontest.Cases(t, newRig, func(r *rig) string {
-		return show(r.surveyor.MoveRisk(r.ctx, Move{"db", "a", "b"}, Move{"web", "a", "b"}), r.surveyor.StopWarnings(r.ctx, "db", "web"))
+		return show(r.surveyor.MoveRisk(r.ctx, Move{"db", "a", "b"}, Move{"web", "a", "b"}),
+			r.surveyor.StopWarnings(r.ctx, "db", "web"))
 	})
 	when("in sync", nil, "Verdict:nothing} []")
-	when("behind", func(r *rig) { r.remote = viewOf(5, false); r.standby(r.remote) }, "Operations:4", "Verdict:lost", "a may remain the only node")
+	when("behind", func(r *rig) { r.remote = viewOf(5, false); r.standby(r.remote) },
+		"Operations:4", "Verdict:lost", "a may remain the only node")
 }

@@ -35,7 +35,8 @@ func TestARefusalSaysHowToKeepTheData(t *testing.T) {
 	} {
 		g := Guard{What: "removal"}
 		g.Assess(loss.Inventory{Service: "db", Replicas: replicas}, loss.Action{Kind: loss.Remove, Nodes: []string{"a"}})
-		expect(t, daemontest.Result(nil, g.Check(api.Order{})), "error(refused) removal refused", "do: "+want, "instead, repeat the command with --discard db")
+		expect(t, daemontest.Result(nil, g.Check(api.Order{})), "error(refused) removal refused", "do: "+want,
+			"instead, repeat the command with --discard db")
 	}
 }
 
@@ -45,7 +46,8 @@ func TestOnlyADeclaredLossIsAccepted(t *testing.T) {
 	if err := errors.Join(g.Check(declared), g.Check(api.Order{Plan: true})); err != nil {
 		t.Error(err)
 	}
-	expect(t, show(g.Fill(new(api.Plan), api.Order{})), "will be refused: to discard this data, run hanode wipe --discard db] Discard:[db]")
+	expect(t, show(g.Fill(new(api.Plan), api.Order{})),
+		"will be refused: to discard this data, run hanode wipe --discard db] Discard:[db]")
 	expect(t, show(g.Fill(new(api.Plan), declared), g.Discarded()), "!Warnings:", "; discarded: all")
 }
 
@@ -63,6 +65,7 @@ func TestARestoreNeverClaimsThatDataIsSafe(t *testing.T) {
 	when := daemontest.Cases(t, newRig, func(r *rig) string { return show(RestoreRisk(r.State(), "a")) })
 	when("two sites", nil, "Verdict:unknown", "[the replica of db on x at lyon may be newer")
 	when("away", func(r *rig) { r.MoveAway("db") }, "Verdict:unknown} []")
-	when("one node", func(r *rig) { r.ApplySpec(strings.Replace(daemontest.DB, `, "b"`, "", 1)) }, "the data on a was not examined")
+	when("one node", func(r *rig) { r.ApplySpec(strings.Replace(daemontest.DB, `, "b"`, "", 1)) },
+		"the data on a was not examined")
 	when("no data", func(r *rig) { r.ApplySpec(daemontest.Web) }, "Verdict:nothing")
 }

@@ -61,9 +61,11 @@ func TestOutputOfAllNodesIsMergedByTime(t *testing.T) {
 	})
 	when("all", nil, "[earlier one two] []", "b:7] open: 0")
 	when("one node", func(r *rig) { r.query.Node, r.query.Process = "a", "main" }, "[one two] []")
-	when("too fast", func(r *rig) { r.query.Lines, r.query.After = 1, map[string]int64{"a": 1} }, "[earlier two]", "lines from a were skipped")
+	when("too fast", func(r *rig) { r.query.Lines, r.query.After = 1, map[string]int64{"a": 1} },
+		"[earlier two]", "lines from a were skipped")
 	when("too large", func(r *rig) { r.answer(nil, strings.Repeat("x", api.MaxLine*3/4)) }, "[one two] []")
-	when("node lost", func(r *rig) { r.Down("b"); r.query.After = map[string]int64{"b": 3} }, "[one two] [{Node:b Why:b is unreachable}]", "b:3]")
+	when("node lost", func(r *rig) { r.Down("b"); r.query.After = map[string]int64{"b": 3} },
+		"[one two] [{Node:b Why:b is unreachable}]", "b:3]")
 	when("older version", func(r *rig) { clear(r.Node("b").Ops) }, "b may run an older version")
 	when("node fails", func(r *rig) { r.answer(io.EOF) }, "b did not return its output (EOF)")
 	when("unknown service", func(r *rig) { r.query.Service = "web" }, "error(not-found) there is no service")
@@ -90,6 +92,7 @@ func TestOutputOfAUnitComesFromTheJournal(t *testing.T) {
 	})
 	fakeJournalctl(t, `echo '{"__REALTIME_TIMESTAMP":"5","MESSAGE":"journal"}'`)
 	when("entry", nil, "[journal one two] []", "a/unit:5")
+	when("only the newest", func(r *rig) { r.query.Lines = 2 }, "[one two] []")
 	fakeJournalctl(t, "exit 3")
 	when("failure", nil, "[one two]", "a cannot read the journal of db.service: journalctl failed")
 }

@@ -85,7 +85,8 @@ func (s lyon) Call(_ context.Context, _, node, kind string, _, reply any) error 
 }
 
 func TestARequestGoesToOneNodeOfTheOtherSite(t *testing.T) {
-	for failing, want := range map[string]string{"": "merge on x", peers.CallName: "error(failed) EOF", "merge": "error(failed) EOF"} {
+	for failing, want := range map[string]string{"": "merge on x", peers.CallName: "error(failed) EOF",
+		"merge": "error(failed) EOF"} {
 		var reply string
 		err := peers.CallOne(t.Context(), lyon{failing}, "lyon", "merge", nil, &reply)
 		expect(t, result(reply, err), want)

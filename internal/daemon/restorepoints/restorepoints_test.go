@@ -57,8 +57,10 @@ func TestArchivesOfBothSitesAreListed(t *testing.T) {
 		return daemontest.Show(got, "open:", r.Node("b").OpenConnections())
 	})
 	when("all answer", nil, "{Node:a State:unknown Why:it crashed", "{Node:b Ranges:", "{Node:x Site:lyon}]", "open: 0")
-	when("none answers", func(r *rig) { r.Down("b"); r.siteErr = io.EOF }, "State:unknown Why:b is unreachable", "State:unknown Why:EOF")
-	when("old spec on b", func(r *rig) { daemontest.Answer(r.Node("b"), api.OpRewindList, new(api.Archives), nil) }, "b does not have the current spec")
+	when("none answers", func(r *rig) { r.Down("b"); r.siteErr = io.EOF },
+		"State:unknown Why:b is unreachable", "State:unknown Why:EOF")
+	when("old spec on b", func(r *rig) { daemontest.Answer(r.Node("b"), api.OpRewindList, new(api.Archives), nil) },
+		"b does not have the current spec")
 	when("no rewind block", func(r *rig) { r.ApplySpec(daemontest.DB) }, "error(not-found)", "its spec has no rewind block")
 	when("no volume", func(r *rig) { r.ApplySpec(daemontest.Service("db")) }, "error(not-found)", "it has no volumes")
 }
@@ -73,7 +75,8 @@ func TestAMissingRestorePointListsThoseOfAllNodes(t *testing.T) {
 	resolve("25:61 ?", "")("invalid time", nil, "error(usage)", "hanode rewind list db")
 	when := resolve("now", "UTC")
 	when("no recorder", nil, "error(unreachable)", "on a are unknown (it crashed); b has 1 earlier range, 1970-01-01 01:00", "x has none", "!05:00:00")
-	when("no archive here", func(r *rig) { r.ApplySpec(daemontest.Service("db", volume, `rewind { nodes = ["b"] }`)) }, "error(not-found) a keeps no archive")
+	when("no archive here", func(r *rig) { r.ApplySpec(daemontest.Service("db", volume, `rewind { nodes = ["b"] }`)) },
+		"error(not-found) a keeps no archive")
 	expect(t, result(nil, newRig(t).catalog.RecorderError(t.Context(), api.PointQuery{}, io.EOF)), "error(failed) EOF")
 }
 

@@ -27,7 +27,8 @@ func TestWhatTheLogSaysAboutAServiceWithTwoSites(t *testing.T) {
 	})
 	edit := func(change func(*state.Service)) func(rig) { return func(c rig) { c.EditService("db", change) } }
 	phase := func(p ticket.Phase) func(rig) { return edit(func(s *state.Service) { s.Lock.Ticket.Phase = p }) }
-	when("here", nil, "State:here Holder:paris Home:paris Other:lyon Active:a Failover:manual", "Remote:{Site:lyon", "SpareNodes:[y x] InSync:[a b]",
+	when("here", nil, "State:here Holder:paris Home:paris Other:lyon Active:a Failover:manual", "Remote:{Site:lyon",
+		"SpareNodes:[y x] InSync:[a b]",
 		"Candidates:[a b] LastActive:a LastActiveUp:true", "!Barred:", "!Release:")
 	when("automatic", edit(func(s *state.Service) { s.Lock.Ticket.Mode = ticket.Automatic }), "Failover:automatic")
 	when("standby behind", func(c rig) { c.SetInSync("db", "a") }, "Candidates:[a]")
@@ -35,10 +36,16 @@ func TestWhatTheLogSaysAboutAServiceWithTwoSites(t *testing.T) {
 		c.ApplySpec(daemontest.Service("db", `remote "lyon" { nodes = ["x"] }`))
 		c.SetInSync("db")
 	}, "NoVolumes:true", "Candidates:[a b]")
-	when("active node lost", func(c rig) { c.Grant("db", "b"); c.Down("b") }, "Candidates:[a] LastActive:b", "!Active:", "!LastActiveUp:")
+	when("active node lost", func(c rig) { c.Grant("db", "b"); c.Down("b") },
+		"Candidates:[a] LastActive:b", "!Active:", "!LastActiveUp:")
+	when("released before", func(c rig) {
+		values := map[string]string{"released_at": "term 2, epoch 3, generation 4, operation 5"}
+		c.Apply(&state.Command{Decision: &state.Decision{Service: "db", Values: values}})
+	}, "Release:{Term:2 Last:{Epoch:3 Generation:4 Sequence:5}}")
 	when("leaving", phase(ticket.Leaving), "State:moving")
 	when("away", func(c rig) { c.MoveAway("db") }, "State:away Holder:lyon", "SpareNodes:[a b]", "ConcededTerm:", "!Barred:")
-	when("away without quorum", func(c rig) { c.MoveAway("db"); c.Down("b", "w") }, "Barred:its site has no quorum", "!ConcededTerm:")
+	when("away without quorum", func(c rig) { c.MoveAway("db"); c.Down("b", "w") },
+		"Barred:its site has no quorum", "!ConcededTerm:")
 	when("owner unknown", phase(ticket.Blank), "Barred:its site does not know yet")
 	when("taken over", phase(ticket.Away), "Barred:a was the last active node")
 	when("drained", func(c rig) { c.EditMember("a", func(m *state.Member) { m.Drained = true }) }, "Barred:it is drained")

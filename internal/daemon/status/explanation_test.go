@@ -28,7 +28,8 @@ func TestExplainFindsItsTarget(t *testing.T) {
 		r.reporter.Moves.Applied(r.State(), 1)
 		r.decide(state.Decision{})
 		r.decide(state.Decision{Sentence: "the newest", Outcome: "restored", Values: map[string]string{"possible_loss_ms": "1500"},
-			Seen: []state.Seen{{What: "health", Answers: map[string]string{"w": "ok", "b": "bad"}}, {What: "sync", Answers: map[string]string{"a": "yes"}}}})
+			Seen: []state.Seen{{What: "health", Answers: map[string]string{"w": "ok", "b": "bad"}},
+				{What: "sync", Answers: map[string]string{"a": "yes"}}}})
 		r.Edit(func(st *state.State) { st.Decisions = st.Decisions[2:] })
 		r.raise("hot", "db", "too hot")
 		r.ApplySpec(daemontest.Service("db", `group = "shop"`) + daemontest.Service("web", `group = "shop"`))
@@ -44,14 +45,17 @@ func TestExplainFindsItsTarget(t *testing.T) {
 		} {
 			expect(t, r.explain(target), want)
 		}
-		expect(t, r.explain("D-3"), "Failed:restored", "PossibleLossMs:1.5s", "Members:[a b w] Rows:[{What:health Values:[- bad ok]} {What:sync Values:[yes - -]}]")
+		expect(t, r.explain("D-3"), "Failed:restored", "PossibleLossMs:1.5s",
+			"Members:[a b w] Rows:[{What:health Values:[- bad ok]} {What:sync Values:[yes - -]}]")
 	})
 }
 
 func TestExplainSaysWhyAServiceIsAsItIs(t *testing.T) {
 	when := daemontest.Cases(t, newSiteRig, func(r *rig) string { return r.explain("db") + " site move: " + r.reporter.LastSiteMove("db") })
-	when("moved", func(r *rig) { r.recordMove(state.Decision{Sentence: "b failed"}) }, "service Sentence:b failed Decision:{ID:D-1", "!site move: D")
-	when("moved long ago", func(r *rig) { r.edit(func(s *state.Service) { s.LastMove = 9 }) }, "D-9, which is no longer in the history")
+	when("moved", func(r *rig) { r.recordMove(state.Decision{Sentence: "b failed"}) },
+		"service Sentence:b failed Decision:{ID:D-1", "!site move: D")
+	when("moved long ago", func(r *rig) { r.edit(func(s *state.Service) { s.LastMove = 9 }) },
+		"D-9, which is no longer in the history")
 	when("divergent writes", func(r *rig) {
 		r.recordMove(state.Decision{From: "a", To: "b", EpochFrom: 1, EpochTo: 2})
 		r.here = &localService{copies: localCopies{status: server.Status{Aside: []server.Aside{{To: cluster.Position{Epoch: 1}, Operations: 2}}}}}
@@ -60,7 +64,8 @@ func TestExplainSaysWhyAServiceIsAsItIs(t *testing.T) {
 	when("stopped", func(r *rig) { r.desire("stop") }, "Sentence:the service was stopped on request")
 	when("fails everywhere", (*rig).flap, "Sentence:db is down: ")
 	when("no quorum", func(r *rig) { r.Down("b", "w") }, "Sentence:this node has no quorum")
-	when("held", func(r *rig) { r.loseActive(); r.desire("hold") }, "Now:No reachable node is serving db. Reset the failover limit")
+	when("held", func(r *rig) { r.loseActive(); r.desire("hold") },
+		"Now:No reachable node is serving db. Reset the failover limit")
 	when("standby lost", func(r *rig) { r.Down("b") }, "Now:db is active on a. If that node fails: DOWN until a returns (b is unreachable) Next")
 	when("standby drained", func(r *rig) { r.drain("b") }, "(b is drained)")
 	when("standby not ready", func(r *rig) { r.unready("b") }, "(b is not ready)")

@@ -30,7 +30,8 @@ func TestTheRemedyForAServiceThatIsDown(t *testing.T) {
 	when("manual", func(r *rig) { r.spec(volume, `failover = "manual"`) }, "[hanode failover db]")
 	when("approval", func(r *rig) { r.spec(volume, `approvers = ["operator"]`) }, "[hanode approve db]")
 	when("drained", func(r *rig) { r.drain("a") }, "[hanode member undrain a]")
-	when("avoided", func(r *rig) { r.edit(func(s *state.Service) { s.Avoids = []state.Avoid{{Node: "a"}} }) }, "[hanode service avoid db --clear]")
+	when("avoided", func(r *rig) { r.edit(func(s *state.Service) { s.Avoids = []state.Avoid{{Node: "a"}} }) },
+		"[hanode service avoid db --clear]")
 	when("fencing failed", func(r *rig) {
 		r.ApplySpec(daemontest.FencedDB)
 		r.EditMember("b", func(m *state.Member) { m.Fencing.Failures = 1 })
@@ -39,8 +40,10 @@ func TestTheRemedyForAServiceThatIsDown(t *testing.T) {
 	when("standby behind", (*rig).loseOnlyInSyncReplica, "[hanode force db --to a --accept-loss --i-have-verified-off=b]",
 		"Acknowledged writes may be lost", "CanLoseData:true", "!Site:")
 	when("replicas answer too slowly", func(r *rig) { r.loseOnlyInSyncReplica(); r.slow = 2 * remedyWait }, "nil")
-	when("pinned without data", func(r *rig) { r.spec(); r.edit(func(s *state.Service) { s.Lock.Sticky = true }) }, "Start db on a.", "!CanLoseData")
-	when("no quorum", func(r *rig) { r.loseOnlyInSyncReplica(); r.Down("w") }, "[hanode recover --keep a --i-have-verified-off=b,w]")
+	when("pinned without data", func(r *rig) { r.spec(); r.edit(func(s *state.Service) { s.Lock.Sticky = true }) },
+		"Start db on a.", "!CanLoseData")
+	when("no quorum", func(r *rig) { r.loseOnlyInSyncReplica(); r.Down("w") },
+		"[hanode recover --keep a --i-have-verified-off=b,w]")
 }
 
 func TestEveryOneOfManyServicesGetsALastResort(t *testing.T) {

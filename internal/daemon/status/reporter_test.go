@@ -35,7 +35,8 @@ func TestQuorumAndAdmissionOfTheCluster(t *testing.T) {
 	pending := func(r *rig) { r.Edit(func(st *state.State) { st.Group.Admitted[1].Inc = 0 }) }
 	when("not admitted", func(r *rig) { pending(r); r.SetLeader("b") }, "a can open a TCP connection to b at 192.0.2.2:7400")
 	when("not admitted without a leader", func(r *rig) { pending(r); r.SetLeader("") }, "No leader is known yet")
-	when("one-way link", func(r *rig) { pending(r); r.links[0].Up = false }, "heartbeats from b at 192.0.2.2:7400, but cannot connect")
+	when("one-way link", func(r *rig) { pending(r); r.links[0].Up = false },
+		"heartbeats from b at 192.0.2.2:7400, but cannot connect")
 	when("refused", func(r *rig) { pending(r); r.raise(alarm.NotAdmitted.Code, "", "") }, "The cluster refused this node")
 }
 
@@ -44,13 +45,15 @@ func TestStateOfAMember(t *testing.T) {
 		all, err := r.reporter.Members(r.t.Context())
 		return result(all[1], err)
 	})
-	when("up", nil, "Name:b Role:node Site:paris State:up Vote:true", "Advertise:192.0.2.2:7400", "Links:[{Address:192.0.2.2:7400", "State:up}]", "!Operator:")
+	when("up", nil, "Name:b Role:node Site:paris State:up Vote:true", "Advertise:192.0.2.2:7400",
+		"Links:[{Address:192.0.2.2:7400", "State:up}]", "!Operator:")
 	when("down", func(r *rig) { r.Down("b"); r.links[0].Up = false }, "State:silent", "HeardMs:1m0s", "State:down}]")
 	when("drained", func(r *rig) { r.drain("b") }, "State:drained Vote", "Operator:{State:drained}")
 	when("draining", func(r *rig) { r.drain("b"); r.Grant("db", "b") }, "State:draining")
 	when("joining", func(r *rig) { r.SetVoters("a") }, "State:joining", "!Vote:")
 	when("removed", func(r *rig) { r.EditMember("b", func(m *state.Member) { m.Removed = true }) }, "Name:w")
-	when("clock", func(r *rig) { r.health = []membership.Health{{Member: 2, Known: true, ClockOffset: time.Second}} }, "ClockOffsetMs:1s")
+	when("clock", func(r *rig) { r.health = []membership.Health{{Member: 2, Known: true, ClockOffset: time.Second}} },
+		"ClockOffsetMs:1s")
 	when("its own links", func(r *rig) {
 		r.answer(api.Status{Members: []api.Member{{Name: "b"}, {Name: "w", Links: []api.Link{{State: "down"}}}}})
 	}, "Reaches:[w:[{State:down}]]")
@@ -71,7 +74,8 @@ func TestALocalStatusAsksNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSiteRig(t)
 		requests := daemontest.Answer(r.Node("b"), api.OpStatus, &api.Status{Node: "b"}, nil)
-		expect(t, result(r.reporter.Status(t.Context(), api.StatusQuery{Local: true})), "Source:local", api.ReasonRemoteUnknown, "Headline:")
+		expect(t, result(r.reporter.Status(t.Context(), api.StatusQuery{Local: true})), "Source:local",
+			api.ReasonRemoteUnknown, "Headline:")
 		synctest.Wait()
 		if len(requests()) > 0 || r.surveys.Load() > 0 {
 			t.Errorf("%d requests and %d surveys", len(requests()), r.surveys.Load())
@@ -84,6 +88,7 @@ func TestAStoppedDaemonReportsAnErrorInsteadOfAnEmptyCluster(t *testing.T) {
 	r, ctx := newRig(t), t.Context()
 	b := r.reporter
 	expect(t, result(b.Leader(ctx)), "{Leader:a Term:7}")
+	expect(t, result(DataOf(r.Snapshot(), "db")), "InSync:[a b] Active:a")
 	expect(t, result(DataOf(r.Snapshot(), "web")), "error(not-found)")
 	r.Stop(io.EOF)
 	for _, got := range []string{result(b.Leader(ctx)), result(b.Alarms(ctx)), result(b.Members(ctx)), result(b.Explain(ctx, "")),
@@ -106,7 +111,8 @@ func TestEventsAreListedAndFollowed(t *testing.T) {
 		r.Apply(&state.Command{Event: &state.Event{Object: "db", Text: "two "}, Decision: &state.Decision{Kind: "first"}})
 		expect(t, list(api.EventQuery{Service: "db"}), "[one two D-1]")
 		time.AfterFunc(time.Second, func() { record("three"); record("four") })
-		expect(t, list(api.EventQuery{Limit: 1, Follow: true, Until: api.At(time.Now().Add(time.Minute))}), "[two D-1 three four]")
+		expect(t, list(api.EventQuery{Limit: 1, Follow: true, Until: api.At(time.Now().Add(time.Minute))}),
+			"[two D-1 three four]")
 		if err := r.reporter.Events(t.Context(), api.EventQuery{Follow: true}, func(api.Event) error { return io.EOF }); err != io.EOF {
 			t.Errorf("after the client has gone: %v", err)
 		}
@@ -114,6 +120,16 @@ func TestEventsAreListedAndFollowed(t *testing.T) {
 		expect(t, result(r.reporter.Decisions(t.Context(), 0)), "first", "second")
 		expect(t, result(r.reporter.Decisions(t.Context(), 1)), "!first", "second")
 	})
+}
+
+func TestTheLastMoveOfADeletedServiceIsNotSaved(t *testing.T) {
+	r, dir := newRig(t), t.TempDir()
+	r.reporter.Moves = OpenMoves(dir)
+	r.recordMove(state.Decision{Sentence: "b failed"})
+	r.reporter.Moves.Applied(r.State(), 1)
+	r.ApplySpec(daemontest.Web)
+	expect(t, result(nil, r.reporter.SaveMoves()))
+	expect(t, show(OpenMoves(dir).ByID(1)), "nil")
 }
 
 func TestAFailedSaveOfTheLastMovesIsRepeated(t *testing.T) {

@@ -2,6 +2,7 @@ package status
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,8 +20,10 @@ import (
 func TestStateAndProtectionOfAService(t *testing.T) {
 	when := daemontest.Cases(t, newRig, (*rig).showDB)
 	when("healthy", nil, "State:active", "Protection:protected IfActiveFails:automatic failover to b",
-		"Active:a Standby:b StandbyState:in-sync", "LeaseRemainingMs:", "InSync:[a b]", "!Note:", "!Operator:", "!Remedy:", "!Site:", "!Archives:")
-	when("active elsewhere", func(r *rig) { r.Grant("db", "b") }, "Protection:protected", "Active:b Standby:a", "!LeaseRemainingMs:")
+		"Active:a Standby:b StandbyState:in-sync", "LeaseRemainingMs:", "InSync:[a b]", "!Note:", "!Operator:", "!Remedy:",
+		"!Site:", "!Archives:")
+	when("active elsewhere", func(r *rig) { r.Grant("db", "b") },
+		"Protection:protected", "Active:b Standby:a", "!LeaseRemainingMs:")
 	when("no data", func(r *rig) { r.spec() }, "Protection:protected", "StandbyState:ready", "!InSync:")
 	when("never started", (*rig).neverStarted, "State:starting", "Protection:down", "IfActiveFails:-", "!Active:")
 	when("starting", func(r *rig) { r.unready("a") }, "State:starting", "Protection:degraded IfActiveFails", "not ready on a yet")
@@ -31,14 +34,21 @@ func TestStateAndProtectionOfAService(t *testing.T) {
 		r.desire("stop")
 		r.SetReport("db", "a", func(p *decide.Report) { p.Serving = true })
 	}, "State:stopping", "has not stopped on a yet")
-	when("paused", func(r *rig) { r.desire("pause") }, "ProtectionReasons:[paused]", "Operator:{State:paused By:alice Until:2000-01-01 01:00:00}")
-	when("held", func(r *rig) { r.loseActive(); r.desire("hold") }, "Name:db State:held", "Protection:down", "Operator:{State:held")
-	when("active node lost", (*rig).loseActive, "State:failed", "Protection:down", "automatic failover to a", "!Active:", "!Remedy:")
-	when("lease lost", func(r *rig) { r.SetReport("db", "a", func(p *decide.Report) { p.Serving = false }) }, "DOWN: no active node")
+	when("paused", func(r *rig) { r.desire("pause") }, "ProtectionReasons:[paused]",
+		"Operator:{State:paused By:alice Until:2000-01-01 01:00:00}")
+	when("held", func(r *rig) { r.loseActive(); r.desire("hold") },
+		"Name:db State:held", "Protection:down", "Operator:{State:held")
+	when("active node lost", (*rig).loseActive, "State:failed", "Protection:down", "automatic failover to a", "!Active:",
+		"!Remedy:")
+	when("lease lost", func(r *rig) { r.SetReport("db", "a", func(p *decide.Report) { p.Serving = false }) },
+		"DOWN: no active node")
 	when("standby lost", func(r *rig) { r.Down("b") }, "Protection:degraded", "DOWN until a returns", "!Standby:")
 	when("standby behind", func(r *rig) { r.SetInSync("db", "a") }, "Protection:degraded ProtectionReasons:[standby-behind]")
-	when("standby not ready", func(r *rig) { r.unready("b") }, "Protection:degraded", "StandbyState:down", "the standby on b is not ready")
-	when("two nodes vote", func(r *rig) { r.SetVoters("a", "b") }, "ProtectionReasons:[one-vote] IfActiveFails:DOWN until a returns")
+	when("standby not ready", func(r *rig) { r.unready("b") },
+		"Protection:degraded", "StandbyState:down", "the standby on b is not ready")
+	when("two nodes vote", func(r *rig) { r.SetVoters("a", "b") },
+		"ProtectionReasons:[one-vote] IfActiveFails:DOWN until a returns")
+	when("two voters while paused", func(r *rig) { r.SetVoters("a", "b"); r.desire("pause") }, "DOWN until a returns")
 	when("pinned without a voting witness", func(r *rig) {
 		r.SetVoters("a", "b")
 		r.edit(func(s *state.Service) { s.Lock.Sticky = true })
@@ -62,7 +72,8 @@ func TestStateAndProtectionOfAService(t *testing.T) {
 	when("fence device untested", func(r *rig) { r.ApplySpec(daemontest.FencedDB) }, "Protection:degraded", "Note:", "pdu")
 	when("standby failed verification", func(r *rig) { r.failures = []api.VerifyFinding{{Service: "db", Member: "b"}} },
 		"Protection:degraded", api.ReasonVerifyFailed, "failover to b may fail")
-	when("volume full", func(r *rig) { r.raise(alarm.DiskFull.Code, "db", "full") }, "Protection:degraded ProtectionReasons:[disk-full]")
+	when("volume full", func(r *rig) { r.raise(alarm.DiskFull.Code, "db", "full") },
+		"Protection:degraded ProtectionReasons:[disk-full]")
 }
 
 // flap records that db has failed to start on both nodes.
@@ -89,8 +100,10 @@ func TestDetailsOfAService(t *testing.T) {
 		})
 	}, "Avoids:[{Node:b}] SwitchoverAt:{To:b}")
 	report := local.Report{Processes: []api.Process{{Name: "main"}}, Listens: []string{":80"}, Down: "port in use"}
-	when("local report", func(r *rig) { r.here = &localService{report: report} }, "Processes:[{Name:main}] Listens:[:80]", "Note:port in use")
-	when("local report while starting", func(r *rig) { r.here = &localService{report: report}; r.unready("a") }, "Note:port in use")
+	when("local report", func(r *rig) { r.here = &localService{report: report} },
+		"Processes:[{Name:main}] Listens:[:80]", "Note:port in use")
+	when("local report while starting", func(r *rig) { r.here = &localService{report: report}; r.unready("a") },
+		"Note:port in use")
 	when("local report of a standby", func(r *rig) { r.here = &localService{report: report}; r.Grant("db", "b") },
 		"Processes:", "!Listens:", "!Note:")
 	when("new spec", func(r *rig) { r.recreating = true }, "restarted on a to apply a spec change")
@@ -104,7 +117,8 @@ func TestDetailsOfAService(t *testing.T) {
 		r.spec(volume, "rewind {}")
 		r.answer(api.Status{Services: []api.Service{{Name: "db", Archives: []api.Archive{{Node: "b", State: "full"}}}}})
 	}, "Archives:[{Node:a State:recording} {Node:b State:full}]")
-	when("archive of a lost node", func(r *rig) { r.spec(volume, "rewind {}"); r.Down("b") }, "{Node:b State:unknown Why:b did not respond")
+	when("archive of a lost node", func(r *rig) { r.spec(volume, "rewind {}"); r.Down("b") },
+		"{Node:b State:unknown Why:b did not respond")
 }
 
 func TestAServiceThatRunsEverywhere(t *testing.T) {
@@ -115,16 +129,19 @@ func TestAServiceThatRunsEverywhere(t *testing.T) {
 		return r
 	}, (*rig).showDB)
 	exclude := func(r *rig) { r.edit(func(s *state.Service) { s.Side.Excluded = cluster.SetOf(1) }) }
-	when("healthy", nil, "State:active", "Protection:protected IfActiveFails:other nodes keep serving", "ServedBy:[a b]", "!Note:")
+	when("healthy", nil, "State:active", "Protection:protected IfActiveFails:other nodes keep serving", "ServedBy:[a b]",
+		"!Note:")
 	when("stopped", func(r *rig) { r.desire("stop") }, "Protection:protected IfActiveFails:-", "Operator:{State:stopped")
 	when("one node lost", func(r *rig) { r.Down("b") }, "Protection:degraded", "DOWN until a returns", "Note:b is unreachable")
 	when("third node missing", func(r *rig) { r.ApplySpec("service \"db\" {\nnodes = [\"a\", \"b\", \"c\"]\nrun = \"everywhere\"\n}") },
 		"Protection:degraded", "other nodes keep serving", "c has not joined")
-	when("starting", func(r *rig) { r.unready("a"); r.unhealthy("b") }, "State:starting", "DOWN: no active node", "a is starting; b is unhealthy")
+	when("starting", func(r *rig) { r.unready("a"); r.unhealthy("b") },
+		"State:starting", "DOWN: no active node", "a is starting; b is unhealthy")
 	when("failed", func(r *rig) { r.unhealthy("a"); r.unhealthy("b") }, "State:failed", "Protection:down", "!Remedy:")
 	when("only an excluded node is left", func(r *rig) { exclude(r); r.Down("b") },
 		"DOWN until b returns", "a is excluded until it can reach b", "clear db --discard db")
-	when("partition", func(r *rig) { exclude(r); r.partition() }, "Protection:degraded", "IfActiveFails:unknown", "run hanode status on b")
+	when("partition", func(r *rig) { exclude(r); r.partition() },
+		"Protection:degraded", "IfActiveFails:unknown", "run hanode status on b")
 }
 
 func TestReplicasOfAService(t *testing.T) {
@@ -136,7 +153,8 @@ func TestReplicasOfAService(t *testing.T) {
 			Regions: []memory.Region{{Name: "new"}, {Name: "old", Number: 1, AgeMs: 3}}})
 	}, "Position:{Sequence:9}", "Mode:async", "{Member:b State:all", "SetAside:[{Member:a Set:s1 Acknowledged:true",
 		"AckTimes:[{BelowUs:2 Count:5} {Count:2}]", "Regions:[{Name:new AgeMs:-1ns State:all} {Name:old AgeMs:3ms State:all}]")
-	when("no volume server", func(r *rig) { r.here = &localService{copies: localCopies{why: "it crashed"}} }, "Note:it crashed", "Mode:sync")
+	when("no volume server", func(r *rig) { r.here = &localService{copies: localCopies{why: "it crashed"}} },
+		"Note:it crashed", "Mode:sync")
 	standby := func(seen ...cluster.Copy) func(*rig) {
 		return func(r *rig) {
 			r.SetInSync("db", "a")
@@ -146,8 +164,10 @@ func TestReplicasOfAService(t *testing.T) {
 	progress := &cluster.Resync{DoneBytes: 1, TotalBytes: 4, Left: time.Second}
 	when("never connected", standby(), "Standby:b StandbyState:away", "{Name:r AgeMs:-1ns State:away}")
 	when("disconnected", standby(cluster.Copy{Member: 2, Why: "reset"}), "{Member:b State:away EtaMs:-1ns Why:reset}")
-	when("behind", standby(cluster.Copy{Member: 2, Connected: true, LagBytes: 7}), "LagBytes:7", "{Member:b State:behind TotalBytes:7")
-	when("resync", standby(cluster.Copy{Member: 2, Resync: progress}), "{Member:b State:resync DoneBytes:1 TotalBytes:4 EtaMs:1s}")
+	when("behind", standby(cluster.Copy{Member: 2, Connected: true, LagBytes: 7}), "LagBytes:7",
+		"{Member:b State:behind TotalBytes:7")
+	when("resync", standby(cluster.Copy{Member: 2, Resync: progress}),
+		"{Member:b State:resync DoneBytes:1 TotalBytes:4 EtaMs:1s}")
 	when("resync that only the standby can measure", func(r *rig) {
 		standby(cluster.Copy{Member: 2, Connected: true, State: "resync"})(r)
 		r.answer(api.Status{Services: []api.Service{{Name: "db", Volumes: []api.Volume{{Name: "data", SetAside: []api.SetAside{{Set: "s2"}},
@@ -157,6 +177,10 @@ func TestReplicasOfAService(t *testing.T) {
 		return func(r *rig) { r.Grant("db", "b"); r.SetInSync("db", "b"); own(r, st) }
 	}
 	when("own resync", behind(server.Status{Own: cluster.Copy{Resync: progress}}), "{Member:a State:resync DoneBytes:1")
+	when("region of a single node", func(r *rig) {
+		r.ApplySpec(strings.Replace(daemontest.DB, `, "b"`, "", 1))
+		standby()(r)
+	}, "State:no-standby")
 	when("own failure", behind(server.Status{Failed: "EIO"}), "{Member:a State:unknown EtaMs:-1ns Why:EIO}")
 	when("report of the active node", func(r *rig) {
 		r.Grant("db", "b")
@@ -167,7 +191,8 @@ func TestReplicasOfAService(t *testing.T) {
 
 func TestScheduleOfAJob(t *testing.T) {
 	backup := func(r *rig, lines string) {
-		r.spec(volume, "rewind {}", `remote "lyon" { nodes = ["x"] }`, "backup \"daily\" {\nexec = [\"/bin/true\"]\nevery = \"24h\"\n"+lines+"\n}")
+		r.spec(volume, "rewind {}", `remote "lyon" { nodes = ["x"] }`,
+			"backup \"daily\" {\nexec = [\"/bin/true\"]\nevery = \"24h\"\n"+lines+"\n}")
 	}
 	when := daemontest.Cases(t, func(t *testing.T) *rig {
 		r := newSiteRig(t)
@@ -183,7 +208,8 @@ func TestScheduleOfAJob(t *testing.T) {
 	when("new", nil, "Kind:backup Name:daily", "Next:", "!Overdue:", "!Elsewhere:", "!Last:")
 	when("failed", ran(state.JobRun{Result: "failed"}), "Next:2000-01-02 00:00:00", "Result:failed")
 	when("interrupted", ran(state.JobRun{Result: "interrupted", Retry: true}), "Next:2000-01-01 00:01:00")
-	when("running", func(r *rig) { r.edit(func(s *state.Service) { s.Jobs[0].Running = &state.JobRun{} }) }, "Running:{Result:running}")
+	when("running", func(r *rig) { r.edit(func(s *state.Service) { s.Jobs[0].Running = &state.JobRun{} }) },
+		"Running:{Result:running}")
 	when("overdue", func(*rig) { time.Sleep(100 * time.Hour) }, "Overdue:true")
 	when("just moved to this site", func(r *rig) {
 		time.Sleep(100 * time.Hour)

@@ -14,9 +14,11 @@ import (
 func TestAServiceWithTwoSites(t *testing.T) {
 	when := daemontest.Cases(t, newSiteRig, func(r *rig) string { st := r.status(); return show(st.Services, st.Cluster.UnreachableSites) })
 	when("here", nil, "Protection:protected", "Site:paris", "x at lyon is at most 100ms behind.}", "!{Name:lyon")
-	when("lyon unreachable", func(r *rig) { r.siteDown = true }, "Protection:degraded", "LocalProtection:protected", "[{Name:lyon LastSeen:")
+	when("lyon unreachable", func(r *rig) { r.siteDown = true },
+		"Protection:degraded", "LocalProtection:protected", "[{Name:lyon LastSeen:")
 	when("stopped", func(r *rig) { r.desire("stop"); r.siteDown = true }, "Protection:protected", "!Remote:")
-	when("leaving", func(r *rig) { r.edit(func(s *state.Service) { s.Lock.Ticket.Phase = ticket.Leaving }) }, "State:moving", "moving to site lyon")
+	when("leaving", func(r *rig) { r.edit(func(s *state.Service) { s.Lock.Ticket.Phase = ticket.Leaving }) },
+		"State:moving", "moving to site lyon")
 	when("arrived", (*rig).arrive, "Reason:lyon handed db over")
 	when("ticket unconfirmed", func(r *rig) { r.loseActive(); r.ticketWait = "waiting for lyon" }, "Note:waiting for lyon")
 	when("lyon can take over", func(r *rig) {
@@ -24,16 +26,19 @@ func TestAServiceWithTwoSites(t *testing.T) {
 		r.survey.Services[0].Remedy = &api.Remedy{Node: "x"}
 	}, "Remedy:{Node:x}")
 	when("lyon may have a newer replica", (*rig).loseOnlyInSyncReplica, "Protection:down", "!Remedy:")
-	when("lyon cannot take over", func(r *rig) { r.loseOnlyInSyncReplica(); r.siteDown = true }, "hanode force", "lyon cannot take over now")
+	when("lyon cannot take over", func(r *rig) { r.loseOnlyInSyncReplica(); r.siteDown = true },
+		"hanode force", "lyon cannot take over now")
 
 	when("away", (*rig).away, "State:away", "Protection:protected", "Site:lyon", "OwnerState:active", "!Note:", "!InSync:")
-	when("away and unreachable", func(r *rig) { r.away(); r.siteDown = true }, "Note:Site lyon is unreachable", "[site-silent", "!OwnerState:")
+	when("away and unreachable", func(r *rig) { r.away(); r.siteDown = true },
+		"Note:Site lyon is unreachable", "[site-silent", "!OwnerState:")
 	when("away and not accepted", func(r *rig) { r.away(); r.heldThere = false }, "lyon has not taken ownership")
 	there := func(s api.Serving) func(*rig) { return func(r *rig) { r.away(); r.survey.Services[0].Serving = &s } }
 	when("away without a report", there(api.Serving{}), "lyon has not reported whether it serves db")
 	when("away and degraded", there(api.Serving{Node: "x", State: "active", Protection: api.Degraded, Reasons: []string{"paused"}}),
 		"[site-degraded]", "x at lyon reports: active, paused")
-	when("away and stopped", there(api.Serving{State: api.StateStopped, Protection: api.Protected}), "stopped at lyon", "!Remote:")
+	when("away and stopped", there(api.Serving{State: api.StateStopped, Protection: api.Protected}), "stopped at lyon",
+		"!Remote:")
 }
 
 // arrive records a site switchover to this site, and the start that followed it.
@@ -62,10 +67,13 @@ func TestARemoteReplicaSaysWhyItCannotTakeOver(t *testing.T) {
 
 func TestWhatASiteReportsToTheOtherOne(t *testing.T) {
 	when := daemontest.Cases(t, newSiteRig, func(r *rig) string { return show(r.reporter.ServingHere()) })
-	when("healthy", func(r *rig) { r.ApplySpec(daemontest.TwoSiteDB + daemontest.Web) }, "[db:{Node:a Quorum:true State:active Protection:protected}]")
+	when("healthy", func(r *rig) { r.ApplySpec(daemontest.TwoSiteDB + daemontest.Web) },
+		"[db:{Node:a Quorum:true State:active Protection:protected}]")
 	when("away", (*rig).away, "[]")
-	when("held", func(r *rig) { r.loseActive(); r.desire("hold") }, "Unblock:{Command:[hanode service clear db] Node:a Site:paris", "!Recover:")
-	when("no quorum", func(r *rig) { r.Down("b", "w") }, "Recover:{Command:[hanode recover --keep a", "Site:paris", "!Quorum:true")
+	when("held", func(r *rig) { r.loseActive(); r.desire("hold") },
+		"Unblock:{Command:[hanode service clear db] Node:a Site:paris", "!Recover:")
+	when("no quorum", func(r *rig) { r.Down("b", "w") },
+		"Recover:{Command:[hanode recover --keep a", "Site:paris", "!Quorum:true")
 }
 
 func TestSitesAreSurveyedMoreOftenWhileAServiceIsDown(t *testing.T) {

@@ -31,22 +31,26 @@ func TestWaitReturnsWhenItsGoalIsReached(t *testing.T) {
 		time.AfterFunc(110*time.Millisecond, func() { r.SetInSync("db", "a", "b") })
 	}, "[db is active, degraded [standby-behind]] {Text:db is protected on a")
 	when("unknown service", func(r *rig) { r.ApplySpec(daemontest.Web) }, "error(not-found)")
-	when("log not read yet", func(r *rig) { r.Edit(func(st *state.State) { *st = state.State{} }) }, "error(timeout) db is not known on this node yet")
+	when("log not read yet", func(r *rig) { r.Edit(func(st *state.State) { *st = state.State{} }) },
+		"error(timeout) db is not known on this node yet")
 
 	daemontest.Cases(t, newRig, waitFor("db", "happy"))("unknown goal", nil, "error(usage) cannot wait")
 	daemontest.Cases(t, newRig, waitFor("db", api.WaitRemoteInSync))("one site", nil, "error(usage) db has no second site")
-	daemontest.Cases(t, newSiteRig, waitFor("db", api.WaitRemoteInSync))("remote", nil, "[] {Text:The replica on x at lyon is at most")
+	daemontest.Cases(t, newSiteRig, waitFor("db", api.WaitRemoteInSync))("remote", nil,
+		"[] {Text:The replica on x at lyon is at most")
 
 	when = daemontest.Cases(t, newSiteRig, waitFor("db", api.WaitProtected))
 	when("away", (*rig).away, "db is protected at lyon")
 	when("lyon unreachable", func(r *rig) { r.siteDown = true }, "error(timeout)", "; lyon is unreachable")
-	when("daemon stops during the survey", func(r *rig) { time.AfterFunc(time.Millisecond, func() { r.Stop(io.EOF) }) }, "[] error(failed) EOF")
+	when("daemon stops during the survey", func(r *rig) { time.AfterFunc(time.Millisecond, func() { r.Stop(io.EOF) }) },
+		"[] error(failed) EOF")
 }
 
 func TestAWaitThatTimesOutGivesTheReasonOnce(t *testing.T) {
 	when := daemontest.Cases(t, newRig, waitFor("db", api.WaitProtected))
 	when("no note", func(r *rig) { r.desire("pause") }, "error(timeout) db is active, degraded [paused]$")
-	when("active", func(r *rig) { r.unready("b") }, "error(timeout) db is active, degraded: the standby on b is not ready", "!; the standby")
+	when("active", func(r *rig) { r.unready("b") }, "error(timeout) db is active, degraded: the standby on b is not ready",
+		"!; the standby")
 	when("starting", func(r *rig) { r.unready("a") }, "error(timeout) db is starting, degraded; the service is not ready on a yet$")
 }
 
@@ -65,7 +69,8 @@ func TestAnOperationThatDoesNotFinishSaysWhy(t *testing.T) {
 		r := newRig(t)
 		r.raise("hot", "db", "too hot")
 		r.raise("cold", "web", "too cold")
-		err := r.reporter.Until(t.Context(), 50*time.Millisecond, nil, func(*api.Status) (bool, string) { return false, "db is moving" })
+		err := r.reporter.Until(t.Context(), 50*time.Millisecond, nil,
+			func(*api.Status) (bool, string) { return false, "db is moving" })
 		expect(t, result(nil, err), "error(timeout) the operation did not finish within 50ms: db is moving; on a: too hot (do:")
 	})
 }

@@ -15,7 +15,8 @@ var show, expect = daemontest.Show, daemontest.Expect
 // sharedService runs on a at paris, and has replicas on x and y at lyon.
 func sharedService(name string) *snapshot.Shared {
 	return &snapshot.Shared{SiteService: api.SiteService{Name: name, State: api.SiteHere, Holder: "paris", Other: "lyon", Active: "a", Term: 2},
-		Peer: "lyon", SpareNodes: []string{"x", "y"}, InSync: []string{"a"}, Spec: &cluster.ServiceSpec{Volumes: make([]cluster.VolumeSpec, 1)}}
+		Peer: "lyon", SpareNodes: []string{"x", "y"}, InSync: []string{"a"},
+		Spec: &cluster.ServiceSpec{Volumes: make([]cluster.VolumeSpec, 1)}}
 }
 
 // viewsOf has a and y at sequence 9, and x at 5.
@@ -64,7 +65,8 @@ func TestAReplicaLosesNothingOnlyWithProof(t *testing.T) {
 func TestTheLossGrowsWithTheTimeSinceTheSurvey(t *testing.T) {
 	asked := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	k, now := &api.SiteCopy{AgeMs: api.Ms(time.Second)}, asked.Add(2*time.Second)
-	expect(t, PossibleLoss(k, asked, now, SiteClock{true, time.Hour}).Text, "the last 3.1s", "12:59:58.9 UTC (by that site's clock)")
+	expect(t, PossibleLoss(k, asked, now, SiteClock{true, time.Hour}).Text, "the last 3.1s",
+		"12:59:58.9 UTC (by that site's clock)")
 	expect(t, PossibleLoss(k, asked, now, SiteClock{}).Text, "11:59:58.9 UTC (by this site's clock")
 	k.AgeMs = api.NotKnown
 	expect(t, PossibleLoss(k, asked, now, SiteClock{}).Text, "any write")

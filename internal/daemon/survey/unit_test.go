@@ -57,7 +57,8 @@ func TestTheNodesOfAGroupRespectItsConstraints(t *testing.T) {
 func TestTheLossOfAGroupCoversEachService(t *testing.T) {
 	db, web := shop()
 	u := Unit{db, web}
-	small, large := api.Risk{Bytes: 1, AgeMs: api.Ms(time.Second), Text: "little"}, api.Risk{Bytes: 2, AgeMs: api.Ms(time.Minute), Text: "much"}
+	small, large := api.Risk{Bytes: 1, AgeMs: api.Ms(time.Second), Text: "little"},
+		api.Risk{Bytes: 2, AgeMs: api.Ms(time.Minute), Text: "much"}
 	expect(t, show(u.Loss([]api.Risk{NoLoss, NoLoss})), "{Text:nothing}")
 	expect(t, show(u.Loss([]api.Risk{NoLoss, small})), "Text:for web, little}")
 	expect(t, show(u.Loss([]api.Risk{small, large})), "Bytes:3 AgeMs:1m0s Text:for db, little; for web, much. Each service replicates separately")

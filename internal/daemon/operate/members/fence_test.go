@@ -27,7 +27,8 @@ func TestFenceStatusShowsTheRecordedTests(t *testing.T) {
 	when := daemontest.Cases(t, newFencedRig, func(r *rig) string {
 		return r.done(r.h.FenceTest(r.ctx, api.FenceRequest{Order: r.order, Node: "b"}, nil)) + " status:" + result(r.h.FenceStatus(r.ctx))
 	})
-	when("passes", nil, "1 fence test passed", "calls:[Probe(b)]", "From:b State:untested}]} {Node:b Unclean:[db]", "From:a State:passed", "!Node:w")
+	when("passes", nil, "1 fence test passed", "calls:[Probe(b)]", "From:b State:untested}]} {Node:b Unclean:[db]",
+		"From:a State:passed", "!Node:w")
 	when("fails", func(r *rig) { r.probe = func(k *preflight.FenceCheck) { k.Failure = "bad login" } },
 		"error(failed) 1 of 1 fence tests did not pass: pdu failed on a: bad login", "From:a State:failed")
 	when("not run", func(r *rig) { r.probe = func(k *preflight.FenceCheck) { k.NotAsked = errInjected } },

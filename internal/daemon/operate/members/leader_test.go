@@ -18,7 +18,8 @@ func TestTransferringTheLeadership(t *testing.T) {
 		})
 	}
 	when := transfer("b")
-	when("from this node", func(r *rig) { r.statuses[0].Cluster.Leader = "b" }, "b is now the leader", "TransferTo(b", "made the leader by alice")
+	when("from this node", func(r *rig) { r.statuses[0].Cluster.Leader = "b" },
+		"b is now the leader", "TransferTo(b", "made the leader by alice")
 	when("not elected", nil, "error(timeout) waiting for b", nothingLogged)
 	when("Raft fails", failing("TransferTo"), "error(failed) injected", nothingLogged)
 	when("plan", dryRun, "leader, a to b", noEffect)
@@ -30,6 +31,7 @@ func TestTransferringTheLeadership(t *testing.T) {
 	when("already", nil, "a is already the leader", noEffect)
 	when("from b", func(r *rig) { r.SetLeader("b") }, "b did it", noEffect, "open: 0")
 	when("forwarded before", func(r *rig) { r.SetLeader("b"); r.order.Via = "b" }, "error(failed) the leader has just changed")
-	when("from the witness", func(r *rig) { r.SetLeader("w"); r.statuses[0].Cluster.Leader = "a" }, "a is now the leader", "calls:[Kick()]")
+	when("from the witness", func(r *rig) { r.SetLeader("w"); r.statuses[0].Cluster.Leader = "a" },
+		"a is now the leader", "calls:[Kick()]")
 	when("election fails", func(r *rig) { r.SetLeader("w"); r.fail = "Kick" }, "error(failed) injected", nothingLogged)
 }

@@ -19,7 +19,8 @@ func refusesToLoseB(when func(string, func(*rig), ...string)) {
 	when("active", func(r *rig) { r.Grant("db", "b") }, "error(refused)", "hanode member drain b", noEffect)
 	when("active and lost", func(r *rig) { r.Grant("db", "b"); r.Down("b") }, "error(refused)", "wait for the failover", noEffect)
 	when("active and not fenced", unfenced, "error(refused)", "has active services. b may still use", noEffect)
-	when("stopped and not fenced", func(r *rig) { unfenced(r); stopDB(r) }, "error(refused)", "refused: b may still use", noEffect)
+	when("stopped and not fenced", func(r *rig) { unfenced(r); stopDB(r) },
+		"error(refused)", "refused: b may still use", noEffect)
 	when("newest replica", func(r *rig) { r.behind = "a" }, "error(refused)", "data is at risk", "--discard db", noEffect)
 	when("plan with a loss", func(r *rig) { r.behind = "a"; dryRun(r) }, "Discard:[db]", "will be refused", noEffect)
 }
@@ -29,10 +30,12 @@ func TestRemovingAMember(t *testing.T) {
 		return r.done(r.h.MemberRemove(r.ctx, api.MemberRequest{Order: r.order, Name: "b"}, nil))
 	})
 	refusesToLoseB(when)
-	when("standby", nil, "b was removed. Note: without b, the cluster has only 2 voters", "refers to b (service db).", "MemberRemove:{Name:b}", "!only in-sync")
+	when("standby", nil, "b was removed. Note: without b, the cluster has only 2 voters", "refers to b (service db).",
+		"MemberRemove:{Name:b}", "!only in-sync")
 	when("node block", func(r *rig) { r.ApplySpec(`node "b" { capacity = 1 }`) }, "refers to b (a node block)")
 	when("discard", func(r *rig) { r.behind, r.order.Discard = "a", []string{"db"} }, "by alice; discarded:", "MemberRemove:")
-	when("only in-sync replica", func(r *rig) { stopDB(r); r.SetInSync("db", "b") }, "b is the only in-sync replica of db", "hanode force db --to a")
+	when("only in-sync replica", func(r *rig) { stopDB(r); r.SetInSync("db", "b") },
+		"b is the only in-sync replica of db", "hanode force db --to a")
 }
 
 func TestReplacingAMember(t *testing.T) {
@@ -51,7 +54,8 @@ func TestCreatingAToken(t *testing.T) {
 	create(api.TokenRequest{Role: "witness", TTLMs: api.Ms(time.Hour)})("witness", nil, "MakeToken({Role:witness TTL:1h0m0s})")
 	create(api.TokenRequest{Role: "king"})("unknown role", nil, "error(usage)", noEffect)
 	when := create(api.TokenRequest{Role: "node", Replace: "b"})
-	when("replaces the newest replica", func(r *rig) { r.behind = "a" }, "error(refused)", "run hanode member replace b --discard db", noEffect)
+	when("replaces the newest replica", func(r *rig) { r.behind = "a" },
+		"error(refused)", "run hanode member replace b --discard db", noEffect)
 	when("no quorum", func(r *rig) { noQuorum(r); r.fail = "MakeToken" }, "error(no-quorum)")
 }
 
@@ -90,7 +94,8 @@ func TestDrainingANode(t *testing.T) {
 	drain("w", false)("witness", nil, "error(usage) w is a witness", noEffect)
 	when := drain("a", false)
 	when("active", nil, "a is drained", "MemberSet:{Name:a Drain:true}", "!Desire(")
-	when("plan", dryRun, "N:1 Of:2 Text:move db to b", "Risk:{Text:[{Service:db From:a To:b}]}", "unverified", "!same time", nothingLogged)
+	when("plan", dryRun, "N:1 Of:2 Text:move db to b", "Risk:{Text:[{Service:db From:a To:b}]}", "unverified",
+		"!same time", nothingLogged)
 	when("plan on a node that is starting", func(r *rig) { stopDB(r); dryRun(r); notAdmitted(r) }, "error(no-quorum)")
 	when("no standby", noStandby, "error(refused)", "no other node can take db", noEffect)
 	when("standby just started", func(r *rig) {

@@ -12,8 +12,10 @@ func TestOnlyAnActiveAlarmCanBeAcknowledged(t *testing.T) {
 	when := daemontest.Cases(t, newRig, func(r *rig) string {
 		return r.done(r.h.AckAlarm(r.ctx, api.AckRequest{Order: r.order, Code: "hot", Object: "db"}, nil))
 	})
-	when("active", func(r *rig) { r.status.Alarms = []api.Alarm{{Code: "hot", Object: "db"}} }, "AckAlarm:{Code:hot Object:db Who:alice")
-	when("other object", func(r *rig) { r.status.Alarms = []api.Alarm{{Code: "hot", Object: "web"}} }, "error(not-found)", noEffect)
+	when("active", func(r *rig) { r.status.Alarms = []api.Alarm{{Code: "hot", Object: "db"}} },
+		"AckAlarm:{Code:hot Object:db Who:alice")
+	when("other object", func(r *rig) { r.status.Alarms = []api.Alarm{{Code: "hot", Object: "web"}} },
+		"error(not-found)", noEffect)
 	when("no status", failing, "error(failed) injected", noEffect)
 }
 
@@ -26,7 +28,8 @@ func TestAnIncidentNeedsItsIDUnlessItIsTheOnlyOne(t *testing.T) {
 	ack("I-7")("stale plan", func(r *rig) { r.order.Base = 1 }, "alice acknowledged incident I-7")
 	when := ack("")
 	when("none", nil, "error(not-found)", noEffect)
-	when("one", func(r *rig) { r.status.Incidents = []api.Incident{{ID: "I-1", AckedBy: "bob"}, {ID: "I-2"}} }, "alice acknowledged incident I-2")
+	when("one", func(r *rig) { r.status.Incidents = []api.Incident{{ID: "I-1", AckedBy: "bob"}, {ID: "I-2"}} },
+		"alice acknowledged incident I-2")
 	when("two", func(r *rig) { r.status.Incidents = make([]api.Incident, 2) }, "error(usage) 2 incidents", noEffect)
 	when("no status", failing, "error(failed) injected", noEffect)
 }

@@ -25,7 +25,8 @@ func TestAKeyIsRotatedInThreeSteps(t *testing.T) {
 	halfDone := func(r *rig) {
 		r.Apply(&state.Command{KeyChange: &state.KeyChange{Step: state.KeyAdd, Key: bytes.Repeat([]byte{1}, 32)}})
 	}
-	when("normal", nil, "Decision:D-1", "TookMs:"+(2*membership.KeysFollow).String(), "[Wait(1) Wait(2)] steps: [add use drop] keys: 1 changed: true")
+	when("normal", nil, "Decision:D-1", "TookMs:"+(2*membership.KeysFollow).String(),
+		"[Wait(1) Wait(2)] steps: [add use drop] keys: 1 changed: true")
 	when("plan", dryRun, "accept the new key (fixed wait)", "!old key (fixed wait)", "steps: []")
 	when("stale plan", func(r *rig) { r.order.Base = 1 }, "error(moved)", "steps: []")
 	when("after an incomplete rotation", halfDone, "steps: [drop add use drop] keys: 1 changed: true")

@@ -40,7 +40,8 @@ func TestRecoverForksOnlyAClusterWhoseOtherMembersAreOff(t *testing.T) {
 	keep("a", "b", "w", "z")("unknown member", nil, "error(usage) z is not one of the other members (b, w)", noEffect)
 
 	when := keep("a", "b", "w")
-	when("confirmed", nil, "cluster f00d. Note: recover breaks the link with lyon", "!there. Note:", "!At risk", "calls:[Recover([b w] alice) End(true)]",
+	when("confirmed", nil, "cluster f00d. Note: recover breaks the link with lyon", "!there. Note:", "!At risk",
+		"calls:[Recover([b w] alice) End(true)]",
 		"hanode join --token TOKEN --name b", "hanode-witness join --token TOKEN --name w")
 	when("plan", dryRun, "AgeMs:1h0m0s", "db (last active on a, in sync here)", noEffect)
 	when("plan with a service away", func(r *rig) { dryRun(r); r.MoveAway("db") }, "db (owned by site lyon)")
@@ -55,7 +56,8 @@ func TestRecoverForksOnlyAClusterWhoseOtherMembersAreOff(t *testing.T) {
 		"error(refused)", "b is still reachable", noEffect)
 	when("quorum", func(r *rig) { r.Up("w") }, "error(refused)", "has a quorum (2 of 3", noEffect)
 	when("too early", func(r *rig) { r.h.Cluster = justIsolated{r.Cluster} }, "error(refused)", "wait 59 s", noEffect)
-	when("removed", func(r *rig) { r.EditMember("a", func(m *state.Member) { m.Removed = true }) }, "error(refused)", "does not list it", noEffect)
+	when("removed", func(r *rig) { r.EditMember("a", func(m *state.Member) { m.Removed = true }) },
+		"error(refused)", "does not list it", noEffect)
 	when("unreadable log", failing, "error(failed) cannot read the Raft log", noEffect)
 	when("daemon stopped", stopped, "error(failed) injected", noEffect)
 	when("disk full", func(r *rig) {

@@ -25,7 +25,6 @@ var (
 type rig struct {
 	*daemontest.Cluster
 	local.Services
-	t     *testing.T
 	ctx   context.Context
 	h     *Handlers
 	order api.Order
@@ -42,7 +41,7 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	c := daemontest.New(t, daemontest.Config{Spec: daemontest.TwoSiteDB, Guests: "x y"})
 	c.Grant("db", "a")
-	r := &rig{Cluster: c, t: t, ctx: t.Context(), order: api.Order{Who: "alice"}}
+	r := &rig{Cluster: c, ctx: t.Context(), order: api.Order{Who: "alice"}}
 	r.h = &Handlers{Deps{Self: "a", Release: daemontest.Version, Cluster: c, Local: r, Commits: c.Commits, Peers: c.Peers,
 		Replicas: r, Reporter: r, Member: r, Mesh: r, Raft: r, Sites: r, Alerts: r,
 		ActiveAlarms:    func() []notify.Standing { return nil },

@@ -33,7 +33,8 @@ func TestTheFeatureLevelRisesOnlyIfAllMembersSupportIt(t *testing.T) {
 	when("current", nil, "already at feature level", noEffect)
 	when("old member", oldB, "error(refused)", "b runs 0.9", noEffect)
 	when("old level", oldLevel, fmt.Sprintf("Level:{Level:%d}", state.FeatureLevel))
-	when("plan", func(r *rig) { r.ApplySpec(`node "b" { vote = false }`); oldLevel(r); dryRun(r) }, "Warnings:[The spec has vote = false for b", noEffect)
+	when("plan", func(r *rig) { r.ApplySpec(`node "b" { vote = false }`); oldLevel(r); dryRun(r) },
+		"Warnings:[The spec has vote = false for b", noEffect)
 	when("no quorum", func(r *rig) { oldLevel(r); noQuorum(r) }, "error(no-quorum)")
 	when("daemon stopped", stopped, "error(failed)")
 }
