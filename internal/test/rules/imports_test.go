@@ -231,6 +231,8 @@ var mayImport = map[string][]string{
 	sockets:                    {},
 	"internal/test/operations": {},
 	"internal/test/bubble":     {"cluster", "failover", "netid", "replication", "internal/api", "internal/base", "internal/daemon", "internal/test/faketime"},
+
+	"internal/test/handlertest": {"cluster", "failover/decide", "replication", "internal/api", "internal/daemon"},
 }
 
 // room is the longest listed prefix of a package.
