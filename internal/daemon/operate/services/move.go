@@ -185,7 +185,7 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 	for i := range c.State().Services {
 		s := &c.State().Services[i]
 		sp := c.State().Compiled().Service(s.Name)
-		if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || sp.Run == "everywhere" || r.All && (s.Stopped || s.Lock.Ticket.Elsewhere()) {
+		if sp == nil || !r.All && s.Name != r.Service || len(sp.Nodes) == 0 || r.All && (sp.Run == "everywhere" || s.Stopped || s.Lock.Ticket.Elsewhere()) {
 			continue
 		}
 		if !r.All || c.State().MemberName(s.Lock.Holder.Node) != sp.Nodes[0] {
@@ -208,6 +208,7 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 			return nil, err
 		}
 		moves = append(moves, o)
+		r.Base = 0 // it was checked, and the first move changes it
 	}
 	if r.Plan {
 		out := joinPlans(moves)
@@ -240,6 +241,11 @@ func joinPlans(moves []*api.Outcome) *api.Outcome {
 	all := &api.Plan{Order: fmt.Sprintf("failback of %d services", len(moves)), Base: moves[0].Plan.Base, ExpectedMs: api.NotKnown}
 	for i, o := range moves {
 		all.Steps = append(all.Steps, api.Step{N: i + 1, Of: len(moves), Text: o.Plan.Order, TookMs: o.Plan.ExpectedMs})
+		for _, w := range o.Plan.Warnings {
+			if !slices.Contains(all.Warnings, w) {
+				all.Warnings = append(all.Warnings, w)
+			}
+		}
 		for _, f := range o.Plan.Forecasts {
 			all.AddForecast(f)
 		}
