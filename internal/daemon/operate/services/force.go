@@ -69,6 +69,10 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	if !cmd.Off {
 		return nil, api.Refusal(what, "you have not confirmed that "+old+" is powered off", "make sure that it is powered off, then confirm this at the prompt or with --accept-loss and --i-have-verified-off")
 	}
+	if riskHasGrown(r.Loses, plan.Risk) {
+		return nil, &api.Error{Code: api.CodeMoved, What: what, Do: "review the plan again with --plan",
+			Why: "the potential data loss has grown since the plan was made: " + plan.Risk.Text}
+	}
 	lost, sentence := "writes that only "+old+" has", fmt.Sprintf("%s was forced to %s after %s confirmed that %s is powered off", r.Service, r.To, r.Who, old)
 	if old == r.To || old == "" {
 		lost, sentence = "writes that are missing on "+r.To, fmt.Sprintf("%s runs %s from its own replica; %s accepted the loss of any missing writes", r.To, r.Service, r.Who)
@@ -88,6 +92,12 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	}
 	return &api.Outcome{Service: r.Service, From: old, To: r.To, Epoch: uint64(out.Epoch), Decision: api.DecisionID(out.Decision), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
 		Text: text, Next: next}, nil
+}
+
+// riskHasGrown reports whether more is at risk than the operator has accepted. A request without a risk accepts any.
+// The age does not count, because it grows while the operator reads the plan.
+func riskHasGrown(accepted, now api.Risk) bool {
+	return accepted != (api.Risk{}) && (now.Operations > accepted.Operations || now.Unknown && !accepted.Unknown)
 }
 
 // forcePlan states what a forced grant loses, and names a newer replica. old is the node that holds the
