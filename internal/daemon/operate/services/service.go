@@ -83,6 +83,11 @@ func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Prog
 	case t.Everywhere && t.Stopped:
 		return nil, api.Refusal("restart of "+r.Service+" refused", "the service is stopped", "hanode service start "+r.Service)
 	case t.Everywhere:
+		if r.Via == "" { // only once, because the restarts can change the base
+			if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
+				return nil, err
+			}
+		}
 		return b.restartEverywhere(ctx, r, p)
 	case t.Stopped || !t.Heard:
 		return nil, api.Refusal("restart of "+r.Service+" refused", "the service has no active node, or its active node is unreachable", "hanode explain "+r.Service)
