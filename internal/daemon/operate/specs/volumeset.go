@@ -27,7 +27,7 @@ func whyVolumesCannotChange(was, is *cluster.ServiceSpec, level uint64) error {
 	switch {
 	case level < cluster.LevelMachines:
 		return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change from %s to %s at feature level %d", is.Name, strings.Join(before, ", "), strings.Join(after, ", "), level),
-			"upgrade all members, and raise the feature level with hanode upgrade --finish")
+			"upgrade all members, and raise the feature level with hanode upgrade finish")
 	case before[0] != after[0]:
 		return api.Refusal("apply refused", fmt.Sprintf("volume %s must remain the first volume of service %s, because its backing directory contains the journal of all volumes", before[0], is.Name),
 			"keep that block first; the volume may be empty. To do without it, stop the service, remove and release all its volumes, and adopt the others again")
