@@ -68,16 +68,18 @@ func (b *Handlers) askKeeper(ctx context.Context, k keeper, q api.VolumeRequest)
 // AnswerOtherSites lets nodes of another site read the sets of services of which they keep a copy.
 func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, restorepoints.CallArchive, b.archiveForSite)
-	site.Answer(s, callSets, func(_ context.Context, from site.Caller, q api.VolumeRequest) (*api.VolumeAnswer, error) {
-		d, err := b.dataOf(q.Service)
-		if err != nil {
-			return nil, err
-		}
-		if len(d.Spec.Volumes) == 0 || d.Spec.RemoteOf(from.Node, from.Site) == nil {
-			return nil, api.Errorf(api.CodeNotFound, "%s has no replica of %s", from.Node, q.Service)
-		}
-		return readSets(&q, &d)
-	})
+	site.Answer(s, callSets, b.setsForSite)
+}
+
+func (b *Handlers) setsForSite(_ context.Context, from site.Caller, q api.VolumeRequest) (*api.VolumeAnswer, error) {
+	d, err := b.dataOf(q.Service)
+	if err != nil {
+		return nil, err
+	}
+	if len(d.Spec.Volumes) == 0 || d.Spec.RemoteOf(from.Node, from.Site) == nil {
+		return nil, api.Errorf(api.CodeNotFound, "%s has no replica of %s", from.Node, q.Service)
+	}
+	return readSets(&q, &d)
 }
 
 // readSets lists the sets of this node or one page of a set's files, or reads a piece of a set. It needs no volume server.
