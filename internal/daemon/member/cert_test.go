@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/socketstest"
 )
 
 const day = 24 * time.Hour
@@ -56,49 +57,50 @@ func heardBy(t *testing.T, what string, h, other *host) {
 }
 
 func TestCertificatesAreRenewedByThemselvesAndAnExpiryTakesNobodyFromTheOthers(t *testing.T) {
-	t.Parallel()
-	a, b, w := trio(t)
-	a.apply(t, webSpec)
-	eventually(t, "a active", func() bool { return a.active() == 1 })
-	heardBy(t, "w hears b", w, b)
-	pass := func(d time.Duration) {
-		for _, h := range []*host{a, b, w} {
-			h.skew.Add(int64(d))
+	socketstest.Run(t, func(t *testing.T) {
+		a, b, w := trio(t)
+		a.apply(t, webSpec)
+		eventually(t, "a active", func() bool { return a.active() == 1 })
+		heardBy(t, "w hears b", w, b)
+		pass := func(d time.Duration) {
+			for _, h := range []*host{a, b, w} {
+				h.skew.Add(int64(d))
+			}
 		}
-	}
 
-	pass(59 * day)
-	ctx := context.Background()
-	first := a.serial("w")
-	eventually(t, "the clocks agree", func() bool { _, ok := w.m.AgreedTime(); return ok })
-	if err := w.m.lookAtCert(ctx); err != nil || a.serial("w") != first {
-		t.Fatalf("renewed before two thirds of its life were over: %v", err)
-	}
-	pass(2 * day)
-	renewed(t, a, a, b, w) // the witness cannot sign: a node does
+		pass(59 * day)
+		ctx := context.Background()
+		first := a.serial("w")
+		eventually(t, "the clocks agree", func() bool { _, ok := w.m.AgreedTime(); return ok })
+		if err := w.m.lookAtCert(ctx); err != nil || a.serial("w") != first {
+			t.Fatalf("renewed before two thirds of its life were over: %v", err)
+		}
+		pass(2 * day)
+		renewed(t, a, a, b, w) // the witness cannot sign: a node does
 
-	// A node that was off for a year comes back with a certificate that has expired long ago.
-	b.stop()
-	pass(365 * day)
-	renewed(t, a, a, w)
-	b.start()
-	heardBy(t, "b is back after a year", a, b)
-	renewed(t, a, b)
-	if a.active() != 1 {
-		t.Errorf("a is active in epoch %d: a renewal or an expiry has touched the lease: %v", a.active(), a.log)
-	}
+		// A node that was off for a year comes back with a certificate that has expired long ago.
+		b.stop()
+		pass(365 * day)
+		renewed(t, a, a, w)
+		b.start()
+		heardBy(t, "b is back after a year", a, b)
+		renewed(t, a, b)
+		if a.active() != 1 {
+			t.Errorf("a is active in epoch %d: a renewal or an expiry has touched the lease: %v", a.active(), a.log)
+		}
 
-	// And so does a cluster that was off as a whole.
-	for _, h := range []*host{a, b, w} {
-		h.stop()
-	}
-	pass(365 * day)
-	for _, h := range []*host{a, b, w} {
-		h.start()
-	}
-	heardBy(t, "a hears b after another year", a, b)
-	heardBy(t, "w hears a after another year", w, a)
-	renewed(t, a, a, b, w)
+		// And so does a cluster that was off as a whole.
+		for _, h := range []*host{a, b, w} {
+			h.stop()
+		}
+		pass(365 * day)
+		for _, h := range []*host{a, b, w} {
+			h.start()
+		}
+		heardBy(t, "a hears b after another year", a, b)
+		heardBy(t, "w hears a after another year", w, a)
+		renewed(t, a, a, b, w)
+	})
 }
 
 // One clock that is wrong by years neither uses up a certificate nor makes one that nobody accepts.

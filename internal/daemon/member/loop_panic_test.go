@@ -15,7 +15,7 @@ import (
 func TestAPanicOnTheLoopEndsTheProcess(t *testing.T) {
 	const inChild = "HANODE_TEST_PANIC"
 	if os.Getenv(inChild) != "" {
-		_ = single(t).m.On(func(*decide.Core) { panic("planted on the loop") })
+		_ = idle(t).m.On(func(*decide.Core) { panic("planted on the loop") })
 		return
 	}
 	t.Parallel()

@@ -4,269 +4,69 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/daemon/membership"
-	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/socketstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
-// host is one member under test; its Local says yes to everything at once.
-type host struct {
-	t      *testing.T
-	dir    string
-	name   string
-	m      *Member
-	cancel context.CancelFunc
-	done   chan error
-	skew   atomic.Int64 // of its wall clock, ns
-	lax    bool         // as leader it takes every command into the log, as older versions did
-
-	mu       sync.Mutex
-	deadline cluster.Instant
-	serving  cluster.Epoch
-	log      []string
-	answered []uint64 // orders, in the order of their answers
-}
-
-func (h *host) Do(a decide.Action) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch a := a.(type) {
-	case decide.Extend:
-		h.serving, h.deadline = a.Epoch, a.Deadline
-		if a.First {
-			h.log = append(h.log, fmt.Sprintf("open %d", a.Epoch))
-		}
-	case decide.Lower:
-		h.deadline = a.Deadline
-		h.m.StepNow(decide.Lowered{Service: a.Service, Epoch: a.Epoch})
-	case decide.Close:
-		h.serving, h.deadline = 0, 0
-		h.log = append(h.log, fmt.Sprintf("close %d: %s", a.Epoch, a.Why))
-		h.m.StepNow(decide.Shut{Service: a.Service, Epoch: a.Epoch})
-	case decide.OrderDone:
-		h.answered = append(h.answered, a.ID)
-	case decide.Prepare:
-		h.m.StepNow(decide.Drained{Service: a.Service, Epoch: a.Epoch, Try: a.Try})
-	}
-}
-
-func (h *host) Applied(uint64, *state.Command, state.Outcome) {}
-
-func (h *host) active() cluster.Epoch {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.serving != 0 && boottime.Now() < h.deadline {
-		return h.serving
-	}
-	return 0
-}
-
-func (h *host) start() {
-	h.t.Helper()
-	d, err := OpenDir(h.dir)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	log := slog.New(slog.DiscardHandler)
-	if os.Getenv("HANODE_TEST_LOG") != "" {
-		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("member", h.name)
-	}
-	cfg := Config{Dir: d, Local: h, Log: log, Version: "test", Ballast: -1, Wall: func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }}
-	if h.lax {
-		cfg.check = func([]byte) error { return nil }
-	}
-	h.m, err = New(cfg)
-	if err != nil {
-		d.Close()
-		h.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	h.cancel, h.done = cancel, make(chan error, 1)
-	go func() {
-		err := h.m.Run(ctx)
-		d.Close()
-		h.done <- err
-	}()
-}
-
-func (h *host) stop() {
-	h.t.Helper()
-	if h.cancel == nil {
-		return
-	}
-	h.cancel()
-	select {
-	case err := <-h.done:
-		if err != nil {
-			h.t.Errorf("%s ended: %v", h.name, err)
-		}
-	case <-time.After(tier.Timeout(30 * time.Second)):
-		h.t.Errorf("%s does not end", h.name)
-	}
-	h.cancel = nil
-}
-
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	began := time.Now()
-	for !f() {
-		if time.Since(began) > tier.Hang {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
-}
-
-func (h *host) joined() (ok bool) {
-	_ = h.m.On(func(c *decide.Core) { ok = c.Joined() })
-	return ok
-}
-
-func newHost(t *testing.T, name string) *host {
-	h := &host{t: t, name: name, dir: filepath.Join(nstest.MemoryDir(t), name)}
-	t.Cleanup(h.stop)
-	return h
-}
-
-// single is a cluster of one node.
-func single(t *testing.T, change ...func(*host)) *host {
-	t.Helper()
-	a := newHost(t, "a")
-	for _, f := range change {
-		f(a)
-	}
-	if _, err := Init(InitOptions{Dir: a.dir, Name: "a", Cluster: "test", Site: "default", Advertise: fmt.Sprintf("127.0.7.1:%d", freePort(t))}); err != nil {
-		t.Fatal(err)
-	}
-	a.start()
-	eventually(t, "a is admitted", a.joined)
-	return a
-}
-
-// trio is two nodes and a witness on three loopback addresses.
-func trio(t *testing.T, change ...func(*host)) (a, b, w *host) {
-	t.Helper()
-	a, b, w = single(t, change...), newHost(t, "b"), newHost(t, "w")
-	_, port, _ := net.SplitHostPort(a.m.ident.Advertise[0])
-	addr := func(i int) string { return fmt.Sprintf("127.0.7.%d:%s", i, port) }
-	for i, h := range []*host{b, w} {
-		role := cluster.RoleNode
-		if h == w {
-			role = cluster.RoleWitness
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(30*time.Second))
-		tok, _, err := a.m.MakeToken(ctx, membership.Invitation{Role: role, Name: h.name, TTL: time.Minute, Who: "test"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := Join(ctx, JoinOptions{Dir: h.dir, Token: tok.String(), Name: h.name, Role: role, Advertise: addr(i + 2)}); err != nil {
-			t.Fatal(err)
-		}
-		cancel()
-		h.start()
-	}
-	eventually(t, "three votes", func() bool {
-		n := 0
-		_ = a.m.On(func(c *decide.Core) {
-			if g := &c.State().Group; len(g.Sets) == 1 {
-				n = g.Sets[0].Set.Len()
-			}
-		})
-		return n == 3
-	})
-	return a, b, w
-}
-
-var portsGiven atomic.Int64
-
-// freePort gives no port twice, and none that the kernel may give to a connection while a member does not listen: those begin at 32768.
-func freePort(t *testing.T) int {
-	t.Helper()
-	var err error
-	for range 100 {
-		port := 20000 + (100*os.Getpid()+int(portsGiven.Add(1)))%10000
-		var l net.Listener
-		if l, err = net.Listen("tcp", fmt.Sprintf("127.0.7.1:%d", port)); err == nil {
-			l.Close()
-			return port
-		}
-	}
-	t.Fatal(err)
-	return 0
-}
-
-func (h *host) apply(t *testing.T, spec *cluster.Spec) {
-	t.Helper()
-	b, err := spec.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the first spec is in force", func() bool { // a slow disk may cost the leader its lead
-		ctx, cancel := context.WithTimeout(context.Background(), tier.Timeout(30*time.Second))
-		defer cancel()
-		o, err := h.m.Commit(ctx, &state.Command{Who: "test", SpecApply: &state.SpecApply{Source: b, Compiled: b}})
-		if err := errors.Join(err, o.Err()); err != nil {
-			t.Log(err)
-		}
-		return o.Version == 1
-	})
-}
-
-// webSpec has a lease that a busy machine keeps.
-var webSpec = &cluster.Spec{Profile: "wan", Lease: 3 * time.Second, MaxFailovers: 3, FailoversWithin: 10 * time.Minute, Services: []cluster.ServiceSpec{{
-	Name: "web", Nodes: []string{"a", "b"}, Run: "active", Failover: "automatic", Failback: "manual", WitnessLost: "protect"}}}
-
 func TestTheStandbyTakesOverWhenTheActiveDies(t *testing.T) {
-	t.Parallel()
-	a, b, _ := trio(t)
-	a.apply(t, webSpec)
-	eventually(t, "a active", func() bool { return a.active() != 0 })
-	began := time.Now()
-	a.stop()
-	eventually(t, "b active", func() bool { return b.active() == 2 })
-	t.Logf("b active %v after the end of a", time.Since(began))
-	var d state.Decision // a copy, because the state may only be read on the loop
-	eventually(t, "the decision is in the log", func() bool {
-		_ = b.m.On(func(c *decide.Core) {
-			if last := c.State().Decision(c.State().Services[0].LastMove); last != nil {
-				d = *last
-			}
+	socketstest.Run(t, func(t *testing.T) {
+		a, b, _ := trio(t)
+		a.apply(t, webSpec)
+		eventually(t, "a active", func() bool { return a.active() != 0 })
+		began := time.Now()
+		a.stop()
+		eventually(t, "b active", func() bool { return b.active() == 2 })
+		t.Logf("b active %v after the end of a", time.Since(began))
+		var d state.Decision // a copy, because the state may only be read on the loop
+		eventually(t, "the decision is in the log", func() bool {
+			_ = b.m.On(func(c *decide.Core) {
+				if last := c.State().Decision(c.State().Services[0].LastMove); last != nil {
+					d = *last
+				}
+			})
+			return d.EpochTo == 2 && len(d.Steps) > 1
 		})
-		return d.EpochTo == 2 && len(d.Steps) > 1
-	})
-	if d.Kind != "failover" || !strings.Contains(d.Sentence, "b took over because a") {
-		t.Errorf("the decision: %+v", d)
-	}
-	a.start()
-	eventually(t, "a follows again", func() bool {
-		ok := false
-		_ = a.m.On(func(c *decide.Core) {
-			ok = c.Joined() && len(c.State().Services) == 1 && c.State().Services[0].Lock.Epoch == 2
+		if d.Kind != "failover" || !strings.Contains(d.Sentence, "b took over because a") {
+			t.Errorf("the decision: %+v", d)
+		}
+		a.start()
+		eventually(t, "a follows again", func() bool {
+			ok := false
+			_ = a.m.On(func(c *decide.Core) {
+				ok = c.Joined() && len(c.State().Services) == 1 && c.State().Services[0].Lock.Epoch == 2
+			})
+			return ok
 		})
-		return ok
+		if a.active() != 0 || b.active() != 2 {
+			t.Errorf("after the return of a: a %d, b %d", a.active(), b.active())
+		}
 	})
-	if a.active() != 0 || b.active() != 2 {
-		t.Errorf("after the return of a: a %d, b %d", a.active(), b.active())
-	}
+}
+
+func TestASwitchoverDoesNotWaitForTheLease(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		if took := switchOver(t); took > 100*time.Millisecond {
+			t.Errorf("the switchover took %v", took)
+		}
+	})
 }
 
 func TestASwitchoverMovesTheServiceWithinMilliseconds(t *testing.T) {
-	t.Parallel()
+	tier.Cluster(t)
+	tier.AtMost(t, "the switchover", switchOver(t), 2*time.Second)
+}
+
+func switchOver(t *testing.T) time.Duration {
 	a, b, _ := trio(t)
 	a.apply(t, webSpec)
 	eventually(t, "a active", func() bool { return a.active() != 0 })
@@ -295,37 +95,38 @@ func TestASwitchoverMovesTheServiceWithinMilliseconds(t *testing.T) {
 	if a.active() != 0 {
 		t.Error("both are active")
 	}
-	tier.AtMost(t, "the switchover", took, 2*time.Second)
+	return took
 }
 
 func TestMembersHearOfEachOthersHealth(t *testing.T) {
-	t.Parallel()
-	a, b, w := trio(t)
-	for _, h := range []*host{a, b, w} {
-		eventually(t, h.name+" knows the health of three members", func() bool {
-			known := 0
-			for _, one := range h.m.Health() {
-				if one.Known && one.Alive && one.Version == "test" && one.FreeDisk > 0 {
-					known++
+	socketstest.Run(t, func(t *testing.T) {
+		a, b, w := trio(t)
+		for _, h := range []*host{a, b, w} {
+			eventually(t, h.name+" knows the health of three members", func() bool {
+				known := 0
+				for _, one := range h.m.Health() {
+					if one.Known && one.Alive && one.Version == "test" && one.FreeDisk > 0 {
+						known++
+					}
+				}
+				return known == 3
+			})
+		}
+		for _, one := range b.m.Health() {
+			if one.ClockOffset.Abs() > 2*time.Second {
+				t.Errorf("the clock of member %d is said to be off by %v on the same machine", one.Member, one.ClockOffset)
+			}
+		}
+		if err := a.m.On(func(c *decide.Core) {
+			for no, want := range map[cluster.MemberNo]string{1: "a", 2: "b", 3: "w"} {
+				if got := c.State().MemberName(no); got != want {
+					t.Errorf("member %d is %s, want %s", no, got, want)
 				}
 			}
-			return known == 3
-		})
-	}
-	for _, one := range b.m.Health() {
-		if one.ClockOffset.Abs() > tier.Timeout(2*time.Second) {
-			t.Errorf("the clock of member %d is said to be off by %v on the same machine", one.Member, one.ClockOffset)
+		}); err != nil {
+			t.Error(err)
 		}
-	}
-	if err := a.m.On(func(c *decide.Core) {
-		for no, want := range map[cluster.MemberNo]string{1: "a", 2: "b", 3: "w"} {
-			if got := c.State().MemberName(no); got != want {
-				t.Errorf("member %d is %s, want %s", no, got, want)
-			}
-		}
-	}); err != nil {
-		t.Error(err)
-	}
+	})
 }
 
 func TestTheClockOfAMemberIsJudgedByTheQuickestOfItsNews(t *testing.T) {
@@ -363,135 +164,137 @@ func TestTheClockOfAMemberIsJudgedByTheQuickestOfItsNews(t *testing.T) {
 }
 
 func TestEventsOfOneGoroutineReachTheCoreInTheirOrder(t *testing.T) {
-	h := &host{t: t, name: "a", dir: filepath.Join(t.TempDir(), "a")}
-	t.Cleanup(h.stop)
-	if _, err := Init(InitOptions{Dir: h.dir, Name: "a", Cluster: "test", Site: "default", Advertise: fmt.Sprintf("127.0.7.9:%d", freePort(t))}); err != nil {
-		t.Fatal(err)
-	}
-	h.start()
-	const most = 500
-	for id := uint64(1); id <= most; id++ {
-		h.m.Step(&decide.Order{ID: id, Service: 77}) // there is no such service: each is answered at once
-	}
-	eventually(t, "all are answered", func() bool {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return len(h.answered) == most
+	socketstest.Run(t, func(t *testing.T) {
+		h := single(t)
+		const most = 500
+		for id := uint64(1); id <= most; id++ {
+			h.m.Step(&decide.Order{ID: id, Service: 77}) // there is no such service: each is answered at once
+		}
+		eventually(t, "all are answered", func() bool {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return len(h.answered) == most
+		})
+		if !slices.IsSorted(h.answered) {
+			t.Errorf("answered out of order: %v", h.answered)
+		}
 	})
-	if !slices.IsSorted(h.answered) {
-		t.Errorf("answered out of order: %v", h.answered)
-	}
 }
 
 // Whoever applies the command ends. The last of three may never hear that it is committed, and then has no majority to go on with.
 func TestADaemonEndsAtACommandOfTheLogThatItDoesNotKnow(t *testing.T) {
-	t.Parallel()
-	a, b, w := trio(t, func(h *host) { h.lax = true })
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	_, _, _ = b.m.proposer.Propose(ctx, []byte{0xfa, 0x7f, 0x01, 0x00}) // field 2047; whoever answers has halted
-	ends := func(h *host, err error) {
-		if err != nil && !strings.Contains(err.Error(), "upgrade hanode on this member") {
-			t.Errorf("%s ended with %v", h.name, err)
+	socketstest.Run(t, func(t *testing.T) {
+		a, b, w := trio(t, func(h *host) { h.lax = true })
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		_, _, _ = b.m.proposer.Propose(ctx, []byte{0xfa, 0x7f, 0x01, 0x00}) // field 2047; whoever answers has halted
+		ends := func(h *host, err error) {
+			if err != nil && !strings.Contains(err.Error(), "upgrade hanode on this member") {
+				t.Errorf("%s ended with %v", h.name, err)
+			}
+			h.cancel = nil
 		}
-		h.cancel = nil
-	}
-	ended := 0
-	eventually(t, "a majority has ended", func() bool {
-		for _, h := range []*host{a, b, w} {
-			select {
-			case err := <-h.done:
-				if err == nil {
-					t.Errorf("%s ended without a word", h.name)
+		ended := 0
+		eventually(t, "a majority has ended", func() bool {
+			for _, h := range []*host{a, b, w} {
+				select {
+				case err := <-h.done:
+					if err == nil {
+						t.Errorf("%s ended without a word", h.name)
+					}
+					ends(h, err)
+					ended++
+				default:
 				}
-				ends(h, err)
-				ended++
-			default:
+			}
+			return ended >= 2
+		})
+		for _, h := range []*host{a, b, w} {
+			if h.cancel != nil {
+				h.cancel()
+				ends(h, <-h.done)
 			}
 		}
-		return ended >= 2
 	})
-	for _, h := range []*host{a, b, w} {
-		if h.cancel != nil {
-			h.cancel()
-			ends(h, <-h.done)
-		}
-	}
 }
 
 // The others do not talk to whom they have removed. Whoever was off at that time, and never reads of it in the log, is told when it calls.
 func TestAMemberThatWasOffWhenItWasRemovedIsToldSo(t *testing.T) {
-	t.Parallel()
-	a, _, w := trio(t)
-	w.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
-	defer cancel()
-	o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberRemove: &state.MemberRemove{Name: "w"}})
-	if err := errors.Join(err, o.Err()); err != nil {
-		t.Fatal(err)
-	}
-	w.start()
-	select {
-	case err := <-w.done:
-		w.cancel = nil
-		if !errors.Is(err, ErrRemoved) {
-			t.Errorf("it ended with %v", err)
+	socketstest.Run(t, func(t *testing.T) {
+		a, _, w := trio(t)
+		w.stop()
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberRemove: &state.MemberRemove{Name: "w"}})
+		if err := errors.Join(err, o.Err()); err != nil {
+			t.Fatal(err)
 		}
-	case <-time.After(tier.Timeout(30 * time.Second)):
-		t.Fatal("it goes on for ever")
-	}
-	d, err := OpenDir(w.dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	if _, err := New(Config{Dir: d, Local: w, Version: "test", Ballast: -1}); !errors.Is(err, ErrRemoved) {
-		t.Errorf("it may begin again: %v", err)
-	}
+		w.start()
+		select {
+		case err := <-w.done:
+			w.cancel = nil
+			if !errors.Is(err, ErrRemoved) {
+				t.Errorf("it ended with %v", err)
+			}
+		case <-time.After(30 * time.Second):
+			t.Fatal("it goes on for ever")
+		}
+		d, err := OpenDir(w.dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer d.Close()
+		if _, err := New(Config{Dir: d, Local: w, Version: "test", Ballast: -1}); !errors.Is(err, ErrRemoved) {
+			t.Errorf("it may begin again: %v", err)
+		}
+	})
 }
 
 // An operator moves a member to another address in two steps, with a restart after each.
 func TestAMemberListensWhereTheLogSaysFromItsNextStartOn(t *testing.T) {
-	t.Parallel()
-	a, b, _ := trio(t)
-	old := b.m.ident.Advertise[0]
-	_, port, _ := net.SplitHostPort(old)
-	other, third := net.JoinHostPort("127.0.7.22", port), net.JoinHostPort("127.0.7.23", port)
-	for _, addrs := range [][]string{{old, other}, {other}, {third}} {
-		if addrs[0] == third { // its machine has moved: somebody has told it by hand
-			b.stop()
-			if err := (&Dir{Path: b.dir}).SaveAddrs(membership.Location{Addrs: addrs}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(30*time.Second))
-		o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberSet: &state.MemberSet{Name: "b", Addrs: addrs}})
-		cancel()
-		if err := errors.Join(err, o.Err()); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, fmt.Sprintf("b knows that it is to listen at %v", addrs), func() bool {
-			var ident Identity
-			return ReadIdentity(b.dir, &ident) == nil && slices.Equal(ident.Advertise, addrs)
-		})
-		b.stop()
-		b.start()
-		eventually(t, fmt.Sprintf("a reaches b at %v", addrs), func() bool {
-			up := 0
-			for _, l := range a.m.Mesh().Links() {
-				if l.Name == "b" && l.Up && slices.Contains(addrs, l.Remote.String()) {
-					up++
+	socketstest.Run(t, func(t *testing.T) {
+		a, b, _ := trio(t)
+		old := b.m.ident.Advertise[0]
+		_, port, _ := net.SplitHostPort(old)
+		other, third := net.JoinHostPort("127.0.7.22", port), net.JoinHostPort("127.0.7.23", port)
+		for _, addrs := range [][]string{{old, other}, {other}, {third}} {
+			if addrs[0] == third { // its machine has moved: somebody has told it by hand
+				b.stop()
+				if err := (&Dir{Path: b.dir}).SaveAddrs(membership.Location{Addrs: addrs}); err != nil {
+					t.Fatal(err)
 				}
 			}
-			return up == len(addrs)
-		})
-	}
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			o, err := a.m.Commit(ctx, &state.Command{Who: "test", MemberSet: &state.MemberSet{Name: "b", Addrs: addrs}})
+			cancel()
+			if err := errors.Join(err, o.Err()); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, fmt.Sprintf("b knows that it is to listen at %v", addrs), func() bool {
+				var ident Identity
+				return ReadIdentity(b.dir, &ident) == nil && slices.Equal(ident.Advertise, addrs)
+			})
+			b.stop()
+			b.start()
+			eventually(t, fmt.Sprintf("a reaches b at %v", addrs), func() bool {
+				up := 0
+				for _, l := range a.m.Mesh().Links() {
+					if l.Name == "b" && l.Up && slices.Contains(addrs, l.Remote.String()) {
+						up++
+					}
+				}
+				return up == len(addrs)
+			})
+		}
+	})
 }
 
 // The outcome of a step is not known where the disk of the log is slow, and the founding begins anew.
 func TestAFoundingGoesOnWhereItWasBrokenOff(t *testing.T) {
-	a := single(t)
-	if err := a.m.found(t.Context()); err != nil {
-		t.Errorf("a cluster that is there already keeps its founder from going on: %v", err)
-	}
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t)
+		if err := a.m.found(t.Context()); err != nil {
+			t.Errorf("a cluster that is there already keeps its founder from going on: %v", err)
+		}
+	})
 }

@@ -8,28 +8,30 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/cluster/raft"
+	"github.com/hanode/hanode/internal/test/socketstest"
 )
 
 // The member list is saved by goroutines that may be scheduled at any time, even after Run has returned.
 func TestAStoppedMemberHasFinishedWriting(t *testing.T) {
-	t.Parallel()
-	a := single(t)
-	m := a.m
-	m.unsaved.Store(&roster{peers: []Peer{{Name: "b"}}})
-	a.stop()
-	if m.unsaved.Load() != nil {
-		t.Error("the member stopped without saving its member list")
-	}
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t)
+		m := a.m
+		m.unsaved.Store(&roster{peers: []Peer{{Name: "b"}}})
+		a.stop()
+		if m.unsaved.Load() != nil {
+			t.Error("the member stopped without saving its member list")
+		}
 
-	file := filepath.Join(a.dir, "peers.json")
-	if err := os.Remove(file); err != nil {
-		t.Fatal(err)
-	}
-	m.savePeers()
-	m.savePast()
-	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a stopped member wrote to its state directory: %v", err)
-	}
+		file := filepath.Join(a.dir, "peers.json")
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+		m.savePeers()
+		m.savePast()
+		if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("a stopped member wrote to its state directory: %v", err)
+		}
+	})
 }
 
 func TestAMemberDoesNotWaitLongForAHungDisk(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/test/socketstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -21,7 +21,7 @@ func (h *host) copied() (setBack func()) {
 	kept := filepath.Join(filepath.Dir(h.dir), "copy")
 	inc := uint64(h.m.cfg.Dir.Inc)
 	h.stop()
-	if err := errors.Join(exec.Command("cp", "-a", h.dir, kept).Run(), writeIncarnation(kept, inc+1)); err != nil {
+	if err := errors.Join(copyDir(h.dir, kept), writeIncarnation(kept, inc+1)); err != nil {
 		h.t.Fatal(err)
 	}
 	h.start()
@@ -68,42 +68,44 @@ func (h *host) endsAsSetBack() {
 }
 
 func TestAWitnessThatWasSetBackIsNotAdmitted(t *testing.T) {
-	t.Parallel()
-	a, _, w := trio(t)
-	setBack := w.copied()
-	a.degrade(20)
-	setBack()
-	w.start()
-	w.endsAsSetBack()
+	socketstest.Run(t, func(t *testing.T) {
+		a, _, w := trio(t)
+		setBack := w.copied()
+		a.degrade(20)
+		setBack()
+		w.start()
+		w.endsAsSetBack()
+	})
 }
 
 // Only a has what was committed with the witness' vote while b was off, and a is off when the two others return.
 func TestWhatWasCommittedIsNotForgottenWithAMemberThatWasSetBack(t *testing.T) {
-	t.Parallel()
-	a, b, w := trio(t)
-	setBack := w.copied()
-	a.degrade(2)
-	eventually(t, "b knows how far the log of w is", func() bool {
-		return b.m.group.Held()[w.m.serverID] > 0 && b.m.group.Held()[w.m.serverID]+1 >= b.m.group.Position().Applied
-	})
-	b.stop()
-	a.degrade(20)
-	a.stop()
-	setBack()
-	b.start()
-	w.start()
-	w.endsAsSetBack()
-	a.start()
-	eventually(t, "a and b are a cluster again", func() bool { return a.joined() && b.joined() })
-	eventually(t, "b has all that was committed", func() bool {
-		texts := map[string]bool{}
-		_ = b.m.On(func(c *decide.Core) {
-			for _, e := range c.State().Events {
-				if e.Kind == "degraded" {
-					texts[e.Text] = true
-				}
-			}
+	socketstest.Run(t, func(t *testing.T) {
+		a, b, w := trio(t)
+		setBack := w.copied()
+		a.degrade(2)
+		eventually(t, "b knows how far the log of w is", func() bool {
+			return b.m.group.Held()[w.m.serverID] > 0 && b.m.group.Held()[w.m.serverID]+1 >= b.m.group.Position().Applied
 		})
-		return len(texts) == 22
+		b.stop()
+		a.degrade(20)
+		a.stop()
+		setBack()
+		b.start()
+		w.start()
+		w.endsAsSetBack()
+		a.start()
+		eventually(t, "a and b are a cluster again", func() bool { return a.joined() && b.joined() })
+		eventually(t, "b has all that was committed", func() bool {
+			texts := map[string]bool{}
+			_ = b.m.On(func(c *decide.Core) {
+				for _, e := range c.State().Events {
+					if e.Kind == "degraded" {
+						texts[e.Text] = true
+					}
+				}
+			})
+			return len(texts) == 22
+		})
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/socketstest"
 )
 
 func fit(change func(*membership.Fitness)) []membership.Fitness {
@@ -141,17 +142,19 @@ func TestUltrafastIsLeftAtTheFirstContraryEvidence(t *testing.T) {
 }
 
 func TestUltrafastIsLeftWhileAMoveIsPending(t *testing.T) {
-	a := single(t) // it has no real-time scheduling
-	a.apply(t, &cluster.Spec{Profile: "auto"})
-	if o, err := a.m.Commit(t.Context(), &state.Command{Pin: &state.Pin{Profile: cluster.Ultrafast}}); err != nil || o.Err() != nil {
-		t.Fatal(err, o.Err())
-	}
-	p := place{m: a.m}
-	p.view.Restless = true
-	p.pinProfile(t.Context())
-	if got := Ask(a.m, func(c *decide.Core) string { return c.State().Pinned }); got == cluster.Ultrafast {
-		t.Error("the profile is still ultrafast")
-	}
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t) // it has no real-time scheduling
+		a.apply(t, &cluster.Spec{Profile: "auto"})
+		if o, err := a.m.Commit(t.Context(), &state.Command{Pin: &state.Pin{Profile: cluster.Ultrafast}}); err != nil || o.Err() != nil {
+			t.Fatal(err, o.Err())
+		}
+		p := place{m: a.m}
+		p.view.Restless = true
+		p.pinProfile(t.Context())
+		if got := Ask(a.m, func(c *decide.Core) string { return c.State().Pinned }); got == cluster.Ultrafast {
+			t.Error("the profile is still ultrafast")
+		}
+	})
 }
 
 func TestTheRemedyForUltrafastIsAnotherProfile(t *testing.T) {

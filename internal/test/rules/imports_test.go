@@ -212,6 +212,8 @@ var mayImport = map[string][]string{
 	"internal/test/suites":     {"internal/test/tier"},
 	"internal/test/machine":    {"internal/base/cgroup", "internal/test/nstest"},
 	"internal/test/vm":         {"internal/test/nstest"},
+
+	"internal/test/socketstest": {"cluster", "internal/base/boottime", "internal/test/faketime"},
 	"internal/test/model":      {},
 	"internal/test/mutation":   {"internal/base/cgroup", "internal/base/mounts", "internal/test/tier"},
 	"internal/test/faultfs":    {"replication/journal/disk"},
