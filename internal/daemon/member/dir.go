@@ -300,7 +300,8 @@ func (d *Dir) markRemoved() error {
 	return pki.WriteSecret(filepath.Join(d.Path, removedFile), []byte("removed by a command in the cluster log\n"))
 }
 
-func (d *Dir) wasRemoved() bool {
+// WasRemoved reports whether this member has recorded its removal from the cluster.
+func (d *Dir) WasRemoved() bool {
 	_, err := os.Stat(filepath.Join(d.Path, removedFile))
 	return err == nil
 }

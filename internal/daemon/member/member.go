@@ -139,7 +139,7 @@ type Member struct {
 
 // New opens the log and the port, and starts nothing.
 func New(cfg Config) (*Member, error) {
-	if cfg.Dir.wasRemoved() {
+	if cfg.Dir.WasRemoved() {
 		return nil, cfg.Dir.removed()
 	}
 	if err := cfg.Dir.wasSetBack(); err != nil {

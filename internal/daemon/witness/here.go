@@ -170,6 +170,11 @@ func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcom
 		if err != nil {
 			return nil, api.Refusal("leave refused", err.Error(), "stop the witness, then run hanode-witness leave "+o.Cluster)
 		}
+		out := &api.Outcome{Text: fmt.Sprintf("%s no longer votes in %s. The cluster has already removed it.", id.Name, id.Cluster)}
+		if !open.WasRemoved() { // it may have been removed while it was stopped
+			out.Text = fmt.Sprintf("%s no longer votes in %s. If the cluster has not removed or replaced it yet, run hanode member remove %[1]s on a node.", id.Name, id.Cluster)
+			out.Next = []string{"hanode member remove " + id.Name}
+		}
 		open.Close()
 		to := d + leftMark + time.Now().UTC().Format("20060102T150405")
 		if o.Wipe {
@@ -180,7 +185,7 @@ func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcom
 		if err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
 		}
-		return &api.Outcome{Text: fmt.Sprintf("%s no longer votes in %s; to complete the removal, run hanode member remove %s on a node", id.Name, id.Cluster, id.Name), Next: []string{"hanode member remove " + id.Name}}, nil
+		return out, nil
 	}
 	return nil, api.Errorf(api.CodeUsage, "this witness is not a member of cluster %q: see hanode-witness list", o.Cluster)
 }
