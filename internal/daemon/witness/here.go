@@ -42,6 +42,10 @@ func run(ctx context.Context, o api.RunOptions) error {
 	if err != nil {
 		return api.Errorf(api.CodeFailed, "%v", err)
 	}
+	return runWithSocket(ctx, w, o)
+}
+
+func runWithSocket(ctx context.Context, w *Witness, o api.RunOptions) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return w.Run(gctx) })
 	g.Go(func() error { return serve(gctx, w, o) })

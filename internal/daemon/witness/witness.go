@@ -83,15 +83,21 @@ type Witness struct {
 
 // New makes the process punctual and opens the port for all clusters in the data directory.
 func New(dataDir, version string, log *slog.Logger) (*Witness, error) {
-	w := &Witness{dataDir: dataDir, version: version, log: log, served: map[string]*Served{}, late: rt.NewHistogram(lateWindow)}
 	// One thread at a time is plenty for a voter, and spares the machine the waking up of others that would find nothing to do. A write to the disk
 	// does not hold it: the runtime hands the work on within some 40 µs.
 	runtime.GOMAXPROCS(1)
 	o := rt.Daemon()
 	o.GCPercent = 50 // small before quick: a witness has next to no garbage
-	if w.rt = rt.Enter(o); w.rt.Err() != nil {
-		log.Warn("cannot apply all real-time settings; heartbeats may be delayed under load", "err", w.rt.Err())
+	report := rt.Enter(o)
+	if report.Err() != nil {
+		log.Warn("cannot apply all real-time settings; heartbeats may be delayed under load", "err", report.Err())
 	}
+	return listen(dataDir, version, log, report)
+}
+
+// listen is the part of New that does not change the process.
+func listen(dataDir, version string, log *slog.Logger, report rt.Report) (*Witness, error) {
+	w := &Witness{dataDir: dataDir, version: version, log: log, rt: report, served: map[string]*Served{}, late: rt.NewHistogram(lateWindow)}
 	dirs, err := Dirs(dataDir)
 	if err != nil {
 		return nil, err
@@ -239,12 +245,12 @@ func (w *Witness) serve(ctx context.Context, s *Served) error {
 	}
 	defer d.Close()
 	log := w.log.With("cluster", d.Identity.Cluster)
+	// Only a node can be granted a service, so a witness never has to answer a Close.
 	m, err := member.New(member.Config{Dir: d, Local: member.Nothing{}, Endpoint: w.ep, Version: w.version, Log: log, Ballast: ballast, Slow: member.FaultDisk(log),
 		Lateness: w.late, Realtime: w.rt.Realtime()})
 	if err != nil {
 		return err
 	}
-	m.SetLocal(member.Nothing{Step: m.StepNow})
 	w.mu.Lock()
 	s.Identity, s.Member, s.State = d.Identity, m, "up"
 	w.mu.Unlock()
