@@ -130,7 +130,8 @@ func (d *Dir) recover(o *RecoverOrder) error {
 
 // stage makes the new cluster's authority, and this member's identity under it, once.
 func (d *Dir) stage(o *RecoverOrder, ident *Identity, id cluster.NodeID, into string) error {
-	if have, err := pki.LoadIdentity(into); err == nil && have.Subject.ClusterID == o.ClusterID {
+	_, noCA := pki.LoadAuthority(into, o.ClusterID)
+	if have, err := pki.LoadIdentity(into); err == nil && noCA == nil && have.Subject.ClusterID == o.ClusterID {
 		return nil
 	}
 	if err := os.MkdirAll(into, 0o700); err != nil {
