@@ -70,6 +70,10 @@ func readBackup(file string) (*backup, error) {
 		}
 		files[path.Base(h.Name)] = b
 	}
+	// gzip reports a wrong checksum only after the end of the archive. ErrHeader means that padding follows.
+	if _, err := io.Copy(io.Discard, io.LimitReader(z, maxBackupFile)); err != nil && !errors.Is(err, gzip.ErrHeader) {
+		return nil, bad(err)
+	}
 	out := new(backup)
 	for _, need := range []string{"backup.json", "state.pb", pki.CAKeyFile, pki.CAFile} {
 		if files[need] == nil {
