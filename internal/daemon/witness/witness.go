@@ -239,6 +239,11 @@ func (w *Witness) take(g *errgroup.Group, ctx context.Context, dir string) {
 }
 
 func (w *Witness) serve(ctx context.Context, s *Served) error {
+	id := member.Identity{ClusterID: filepath.Base(s.Dir)}
+	_ = member.ReadIdentity(s.Dir, &id) // the status names a cluster that fails to start, and OpenDir reports the error
+	w.mu.Lock()
+	s.Identity = id
+	w.mu.Unlock()
 	d, err := member.OpenDir(s.Dir)
 	if err != nil {
 		return err
