@@ -2,9 +2,18 @@ package member
 
 import (
 	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/membership"
@@ -126,4 +135,97 @@ func TestMostClocksSayWhenACertificateIsRenewed(t *testing.T) {
 			t.Errorf("%v of %d members: %v, %v; want %v, %v", tc.offsets, tc.members, got, why, tc.want, tc.why)
 		}
 	}
+}
+
+func TestACertificateIsAcceptedByAnyOfThreeClocks(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		a := idle(t)
+		verify := func(issued time.Duration) error {
+			r := a.request(pki.Token{Role: cluster.RoleNode}, "b")
+			cert, err := a.m.Dir().CA.Sign(r.CSR, pki.Subject{ClusterID: a.m.ident.ClusterID, Role: r.Role, Name: "b", ID: r.ID}, time.Now().Add(issued))
+			must(t, err)
+			return errOf(a.m.verify([]*x509.Certificate{cert}))
+		}
+		a.skew.Store(int64(200 * day))
+		a.feed(state.Command{At: state.Millis(time.Now().Add(400 * day)), Nop: &state.Nop{}}, state.Command{Nop: &state.Nop{}})
+		must(t, verify(0), verify(200*day), verify(400*day))
+		wantFailure(t, verify(100*day), "the time on this machine is 2000-07-19")
+		wantFailure(t, errOf(a.m.verify([]*x509.Certificate{idle(t).m.Dir().PKI.Cert})), "not issued by this cluster's CA")
+	})
+}
+
+func TestARequestedRenewalIsRetriedUntilItIsOnDisk(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t)
+		old, obstacle := a.serial("a"), a.dir+"/node.key.next"
+		must(t, obstruct(obstacle))
+		a.commit(state.Command{MemberSet: &state.MemberSet{Name: "a", Renew: true}})
+		time.Sleep(2 * certEvery)
+		expect(t, "warnings and serial", values(a.logged("cannot renew"), a.serial("a")), values(1, old))
+		must(t, os.RemoveAll(obstacle))
+		eventually(t, "the certificate is renewed", func() bool { return a.serial("a") != old })
+		wantFailure(t, idle(t).listed().admitted().m.lookAtCert(t.Context()), noLeader)
+	})
+}
+
+func TestAWitnessKeepsItsCertificateUnlessItGetsAValidOne(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t)
+		w, ca := a.enroll("w"), a.m.Dir().CA
+		a.stop()
+		withoutCA(a) // the test answers in its place
+		a.start()
+		w.start()
+		heardBy(t, "w reaches a", w, a)
+		old := w.m.identity.Load()
+		wantFailure(t, w.m.renewCert(t.Context(), time.Now()), "a: ")
+		l := a.m.Mesh().Listener(link.Renew, nil)
+		for want, answer := range map[string]*renewal{
+			"timeout":               nil,
+			"a: the disk is full":   {Error: "the disk is full"},
+			"cannot parse":          {Cert: []byte("junk")},
+			"match the private key": {Cert: ca.Cert.Raw},
+		} {
+			var closed atomic.Bool
+			go func() {
+				if c, err := l.Accept(); err == nil {
+					if answer != nil {
+						json.NewEncoder(c).Encode(answer)
+					}
+					closed.Store(errOf(io.ReadAll(c)) == nil)
+				}
+			}()
+			wantFailure(t, w.m.renewCert(t.Context(), time.Now()), want)
+			eventually(t, "the connection is closed", closed.Load)
+		}
+		expect(t, "the certificate is unchanged", w.m.identity.Load() == old, true)
+	})
+}
+
+func TestANodeExplainsWhyItDoesNotRenewACertificate(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t)
+		w := a.add("w")
+		eventually(t, "the clocks agree", func() bool { _, ok := a.m.AgreedTime(); return ok })
+		refused := func(request, want string) {
+			t.Helper()
+			c, err := w.m.Dial(t.Context(), a.m.id, link.Renew)
+			must(t, err)
+			defer c.Close()
+			must(t, c.SetDeadline(time.Now().Add(2*renewTime)), errOf(io.WriteString(c, request)))
+			answer, err := io.ReadAll(c)
+			must(t, err)
+			wantFailure(t, errors.New(string(answer)), want)
+		}
+		refused("junk", "cannot read the request")
+		refused("{}", "invalid certificate request")
+		silent, err := w.m.Dial(t.Context(), a.m.id, link.Renew)
+		must(t, err)
+		began := time.Now()
+		must(t, silent.SetDeadline(began.Add(2*renewTime)))
+		io.Copy(io.Discard, silent)
+		expect(t, "a silent caller is disconnected after", time.Since(began), renewTime)
+		a.skew.Store(int64(day))
+		refused("{}", "clocks do not agree")
+	})
 }

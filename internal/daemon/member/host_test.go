@@ -431,3 +431,9 @@ func copyDir(from, to string) error {
 		return os.Chmod(path, 0o600)
 	}))
 }
+
+func specCommand(t *testing.T, spec *cluster.Spec) state.Command {
+	b, err := spec.Encode()
+	must(t, err)
+	return state.Command{SpecApply: &state.SpecApply{Source: b, Compiled: b}}
+}

@@ -229,6 +229,7 @@ func TestAMemberThatWasOffWhenItWasRemovedIsToldSo(t *testing.T) {
 		if err := errors.Join(err, o.Err()); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(removedStays + time.Second) // until then, it could still get the log
 		w.start()
 		select {
 		case err := <-w.done:

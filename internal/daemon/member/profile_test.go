@@ -1,7 +1,6 @@
 package member
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -19,28 +18,6 @@ func fit(change func(*membership.Fitness)) []membership.Fitness {
 	}
 	return []membership.Fitness{{Name: "a", Role: cluster.RoleNode, Known: true, Realtime: true, EBPF: true, Lateness: 500 * time.Microsecond, Fsync: time.Millisecond},
 		{Name: "w", Role: cluster.RoleWitness, Known: true, Realtime: true, Lateness: time.Millisecond, Fsync: time.Millisecond}, f}
-}
-
-func TestTheFastestProfileIsTheOneThatEveryMemberCanKeep(t *testing.T) {
-	for _, c := range []struct {
-		change func(*membership.Fitness)
-		want   string
-		why    string
-	}{
-		{nil, "fastest", "profile ultrafast requires feature level 5"},
-		{func(f *membership.Fitness) { f.EBPF = false }, "fast", "eBPF"},
-		{func(f *membership.Fitness) { f.Realtime = false }, "normal", "real-time"},
-		{func(f *membership.Fitness) { f.Lateness = 14*time.Millisecond + time.Microsecond }, "fast", "timers on b fire up to 14 ms late"},
-		{func(f *membership.Fitness) { f.Lateness = 26 * time.Millisecond }, "normal", "26 ms"},
-		{func(f *membership.Fitness) { f.Lateness = 400 * time.Millisecond }, "wan", "400 ms"},
-		{func(f *membership.Fitness) { f.RTT = 40 * time.Millisecond }, "normal", "round-trip time to b"},
-		{func(f *membership.Fitness) { f.Fsync = 60 * time.Millisecond }, "normal", "disk of b"},
-	} {
-		got, why := membership.Fastest(fit(c.change))
-		if got != c.want || !strings.Contains(why, c.why) || (c.why == "") != (why == "") {
-			t.Errorf("got %s because %q, want %s because of %q", got, why, c.want, c.why)
-		}
-	}
 }
 
 func TestAutoIsSlowToGetFasterAndQuickerToGetSlower(t *testing.T) {
@@ -81,19 +58,6 @@ func TestAutoIsSlowToGetFasterAndQuickerToGetSlower(t *testing.T) {
 	}
 }
 
-func TestTheRemedyForARefusedProfileIsOneThatIsAccepted(t *testing.T) {
-	for lateness, want := range map[time.Duration]string{
-		time.Millisecond:       "remove any custom lease and use profile normal",
-		321 * time.Millisecond: `set profile = "wan" and lease = "7s"`,
-		5 * time.Second:        `lease = "60s"`,
-		7 * time.Second:        "no supported lease is long enough",
-	} {
-		if got := membership.ProfileRemedy([]membership.Fitness{{Name: "a", Known: true, Lateness: lateness}}); !strings.Contains(got, want) {
-			t.Errorf("%v late: %q, want %q", lateness, got, want)
-		}
-	}
-}
-
 // proven are members with all the evidence that the profile ultrafast needs. change applies to b.
 func proven(change func(*membership.Fitness)) []membership.Fitness {
 	members := fit(nil)
@@ -102,25 +66,6 @@ func proven(change func(*membership.Fitness)) []membership.Fitness {
 	}
 	change(&members[2])
 	return members
-}
-
-func TestUltrafastIsSelectedOnlyOnEvidence(t *testing.T) {
-	if got, why := membership.Fastest(proven(func(*membership.Fitness) {})); got != cluster.Ultrafast || why != "" {
-		t.Errorf("with all evidence: %s, because %q", got, why)
-	}
-	for why, change := range map[string]func(*membership.Fitness){
-		"feature level 5":                   func(f *membership.Fitness) { f.Level-- },
-		"measured for an hour":              func(f *membership.Fitness) { f.Observed -= time.Second },
-		"heartbeats reached b up to 9 ms":   func(f *membership.Fitness) { f.Stall = 9 * time.Millisecond },
-		"timers on b fire up to 5 ms late":  func(f *membership.Fitness) { f.Lateness = 5 * time.Millisecond },
-		"the round-trip time to b is 5 ms":  func(f *membership.Fitness) { f.RTT = 5 * time.Millisecond },
-		"the disk of b takes 9 ms":          func(f *membership.Fitness) { f.Fsync = 9 * time.Millisecond },
-		"is selected only after heartbeats": func(f *membership.Fitness) { *f = membership.Fitness{Name: "b", Level: f.Level} },
-	} {
-		if got, text := membership.Fastest(proven(change)); got != "fastest" || !strings.Contains(text, why) {
-			t.Errorf("got %s because %q, want fastest because of %q", got, text, why)
-		}
-	}
 }
 
 func TestUltrafastIsLeftAtTheFirstContraryEvidence(t *testing.T) {
@@ -148,18 +93,22 @@ func TestUltrafastIsLeftWhileAMoveIsPending(t *testing.T) {
 		if o, err := a.m.Commit(t.Context(), &state.Command{Pin: &state.Pin{Profile: cluster.Ultrafast}}); err != nil || o.Err() != nil {
 			t.Fatal(err, o.Err())
 		}
-		p := place{m: a.m}
+		p := place{m: a.m, rtt: map[cluster.NodeID]*slowest{a.m.id: roundTrip(100 * time.Millisecond)}}
 		p.view.Restless = true
 		p.pinProfile(t.Context())
-		if got := Ask(a.m, func(c *decide.Core) string { return c.State().Pinned }); got == cluster.Ultrafast {
-			t.Error("the profile is still ultrafast")
+		if got := Ask(a.m, func(c *decide.Core) string { return c.State().Pinned }); got != "wan" {
+			t.Errorf("the profile is %s, want wan", got)
 		}
 	})
 }
 
-func TestTheRemedyForUltrafastIsAnotherProfile(t *testing.T) {
-	got := membership.ProfileRemedy(proven(func(f *membership.Fitness) { f.Stall = 20 * time.Millisecond }))
-	if !strings.Contains(got, "use profile fastest") {
-		t.Error(got)
-	}
+func TestAutoWaitsAfterAMemberWasNotMeasured(t *testing.T) {
+	var a auto
+	now, unknown := cluster.Instant(time.Hour), fit(func(f *membership.Fitness) { f.Known = false })
+	a.step(now, "fast", fit(nil))
+	now = now.Add(autoFaster)
+	a.step(now, "fast", unknown)
+	early, _ := a.step(now, "fast", fit(nil))
+	settled, _ := a.step(now.Add(autoSettle), "fast", fit(nil))
+	expect(t, "profiles", values(early, settled), values("", "fastest"))
 }

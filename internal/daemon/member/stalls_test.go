@@ -46,4 +46,7 @@ func TestStallsAreMeasuredFromHeartbeats(t *testing.T) {
 	expect("59 minutes after one stall", 20*ms)
 	beats(8*ms, 6*time.Minute)
 	expect("65 minutes after it", 0)
+	if beats(100*ms, time.Second); expect("after a return to slow heartbeats", 0) != 0 {
+		t.Error("the observation continues with slow heartbeats")
+	}
 }

@@ -5,13 +5,18 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/socketstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -67,11 +72,11 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 	}
 	heard("STATUS=Waiting for a quorum", "READY=1")
 	heard("WATCHDOG=1", "READY=1")
-	api, err := net.Listen("unix", socket)
+	listener, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer api.Close()
+	defer listener.Close()
 	heard("READY=1", "")
 	heard("WATCHDOG=1", "")
 	cancel()
@@ -79,4 +84,37 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestTheWatchdogIsFedOnlyWhileEveryLoopRuns(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		socket := nstest.MemoryDir(t) + "/n"
+		fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+		must(t, err, syscall.Bind(fd, &syscall.SockaddrUnix{Name: socket}))
+		defer syscall.Close(fd)
+		t.Setenv("NOTIFY_SOCKET", socket)
+		t.Setenv("WATCHDOG_USEC", "300000")
+		t.Setenv("WATCHDOG_PID", "")
+		within := func(d time.Duration) (messages []string) {
+			time.Sleep(d)
+			for b := make([]byte, 256); ; {
+				n, err := syscall.Read(fd, b)
+				if err != nil {
+					return messages
+				}
+				messages = append(messages, string(b[:n]))
+			}
+		}
+		var current atomic.Pointer[Member]
+		current.Store(idle(t).listed().admitted().m)
+		go NotifyOf(t.Context(), "", func() []*Member { return []*Member{current.Load()} })
+		expect(t, "at the start", within(time.Millisecond), "[STATUS=starting READY=1 STATUS=Participating in the cluster WATCHDOG=1]")
+		expect(t, "within the timeout", within(300*time.Millisecond), "[WATCHDOG=1 WATCHDOG=1 WATCHDOG=1]")
+		hung := &Member{loop: &loop{done: make(chan struct{})}}
+		defer close(hung.loop.done)
+		current.Store(hung)
+		expect(t, "a hung loop feeds the watchdog", slices.Contains(within(500*time.Millisecond), "WATCHDOG=1"), false)
+		Stopping(2 * time.Second)
+		expect(t, "at the end", within(0), "[EXTEND_TIMEOUT_USEC=2000000]")
+	})
 }

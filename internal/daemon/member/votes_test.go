@@ -53,3 +53,12 @@ func TestTheLeadingActiveGivesUpItsVoteAndKeepsServing(t *testing.T) {
 		eventually(t, "b takes over with the vote of d", func() bool { return b.active() > epoch })
 	})
 }
+
+func TestVotesAreDecidedByWhoIsAdmittedAndReachable(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		a := idle(t).listed("b", "w").admitted()
+		a.receive(3, &decide.Beat{})
+		v := Ask(a.m, voteViewOf)
+		expect(t, "admitted and reachable", values(v.admitted.List(), v.reachable.List()), "[[1] [1 3]]")
+	})
+}
