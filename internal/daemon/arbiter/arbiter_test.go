@@ -16,6 +16,8 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/base/sockets"
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -29,8 +31,12 @@ type thirdPlace struct {
 }
 
 func openThirdPlace(t *testing.T) thirdPlace {
-	p := thirdPlace{T: t, Server: NewServer(t.TempDir(), slog.New(slog.DiscardHandler))}
-	port, err := link.Listen(link.Config{Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}, Other: p.Accept,
+	p := thirdPlace{T: t, Server: NewServer(nstest.MemoryDir(t), slog.New(slog.DiscardHandler))}
+	at := netip.MustParseAddrPort("127.0.0.1:0")
+	if sockets.Simulated() != nil {
+		at = netip.MustParseAddrPort("127.0.0.1:7400")
+	}
+	port, err := link.Listen(link.Config{Listen: []netip.AddrPort{at}, Other: p.Accept,
 		Limits: link.Limits{HandshakeTimeout: time.Minute, HandshakesPerIP: 100}})
 	p.must(err)
 	p.at = port.Addrs()[0]
@@ -160,3 +166,5 @@ func TestOverlappingCallsGetTheirOwnAnswers(t *testing.T) {
 	}
 	asking.Wait()
 }
+
+func errOf[T any](_ T, err error) error { return err }

@@ -1,12 +1,16 @@
 package witness
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +22,8 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -32,11 +38,16 @@ func TestMain(m *testing.M) {
 }
 
 // machine is a witness's machine, used through the command line. Its files are in the working directory.
-type machine struct{ *testing.T }
+type machine struct {
+	*testing.T
+	funcs  Funcs
+	stdin  io.Reader
+	stdout io.Writer // nil: it is returned together with stderr
+}
 
 func newMachine(t *testing.T) machine {
-	t.Chdir(t.TempDir())
-	return machine{t}
+	t.Chdir(nstest.MemoryDir(t))
+	return machine{T: t, funcs: Here(), stdin: strings.NewReader("")}
 }
 
 // address is on the loopback interface, and differs from those of other test processes.
@@ -54,9 +65,12 @@ func (m machine) must(err error) {
 
 func (m machine) call(line string) (int, string) {
 	var out strings.Builder
-	e := &cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, Now: time.Now, Zone: time.UTC,
+	e := &cli.Env{Stdin: m.stdin, Stdout: cmp.Or[io.Writer](m.stdout, &out), Stderr: &out, Now: time.Now, Zone: time.UTC,
 		Getenv: func(name string) string { return map[string]string{"HANODE_SOCKET": "status.sock"}[name] }}
-	status := cli.Execute(m.Context(), e, Whole(e, Here()), strings.Fields(line+" --data state"))
+	if !strings.HasPrefix(line, "version") {
+		line += " --data state"
+	}
+	status := cli.Execute(m.Context(), e, Whole(e, m.funcs), strings.Fields(line))
 	return status, strings.Join(strings.Fields(out.String()), " ")
 }
 
@@ -91,20 +105,24 @@ func (m machine) daemon() *exec.Cmd {
 
 // invite runs a cluster of one member, and returns a token for a witness.
 func (m machine) invite(name string, n int) string {
-	dir := m.TempDir() + "/a"
+	_, token := m.found(name, n)
+	return token
+}
+
+func (m machine) found(name string, n int) (*member.Member, string) {
+	dir := nstest.MemoryDir(m) + "/a"
 	_, err := member.Init(member.InitOptions{Dir: dir, Name: "a", Cluster: name, Site: "default", Advertise: address(n)})
 	m.must(err)
 	d, err := member.OpenDir(dir)
 	m.must(err)
 	a, err := member.New(member.Config{Dir: d, Local: member.Nothing{}, Version: "test", Log: slog.New(slog.DiscardHandler), Ballast: -1})
 	m.must(err)
-	a.SetLocal(member.Nothing{Step: a.StepNow})
 	var running sync.WaitGroup
 	running.Go(func() { a.Run(m.Context()); d.Close() })
 	m.Cleanup(running.Wait)
 	token, _, err := a.MakeToken(m.Context(), membership.Invitation{Role: cluster.RoleWitness, TTL: time.Hour, Who: "test"})
 	m.must(err)
-	return token.String()
+	return a, token.String()
 }
 
 func joinLine(token string, n int) string {
@@ -147,7 +165,7 @@ func TestAWitnessServesSeveralClustersAndAnArbiter(t *testing.T) {
 	m.must(daemon.Process.Signal(syscall.SIGTERM))
 	m.must(daemon.Wait())
 
-	m.want("readdress --cluster shop w=192.0.2.9 a="+address(1), 0, "a stays at", "w moves from", "is not assigned to this machine", "systemctl start")
+	m.want("readdress --cluster shop w=192.0.2.9 a="+address(1), 0, "a stays at", "w moves from", "192.0.2.9 is not assigned to this machine", "systemctl start")
 	m.want("readdress --cluster shop nobody=192.0.2.8", api.ExitUsage, "nobody")
 	m.want("arbiter add east --advertise "+address(3), api.ExitRefused, "east")
 	m.want("arbiter remove east", api.ExitUsage, "--yes")
@@ -157,8 +175,11 @@ func TestAWitnessServesSeveralClustersAndAnArbiter(t *testing.T) {
 
 func TestAWitnessDoesNotServeAClusterThatItHasLeft(t *testing.T) {
 	m := newMachine(t)
-	m.want(joinLine(m.invite("shop", 1), 0), 0, "cluster shop")
-	m.want("leave shop --yes", 0, "w no longer votes in shop")
+	m.stateOf("shop", 0)
+	m.want("leave shop --yes", 0, "w no longer votes in shop", "next: hanode member remove w")
+	if dir, err := filepath.Abs("state"); err != nil || len(sysfault.OpenFiles(dir)) > 0 {
+		t.Errorf("leave keeps %v open (%v)", sysfault.OpenFiles(dir), err)
+	}
 	m.want("list --json", 0, `"clusters":[]`)
 	if out, err := m.daemon().CombinedOutput(); err == nil || !strings.Contains(string(out), "no cluster found") {
 		t.Errorf("the daemon exits with %v: %s", err, out)
@@ -191,4 +212,41 @@ func TestMistakesAreUsageErrors(t *testing.T) {
 	for _, line := range []string{"status", "list", "leave shop --yes", "readdress a=192.0.2.1"} {
 		m.want(line, api.ExitFailed, "cannot read the witness's state directory")
 	}
+}
+
+// stateOf creates the state directory of a member w without joining a cluster.
+func (m machine) stateOf(name string, n int) (dir string) {
+	_, err := member.Init(member.InitOptions{Dir: "state/" + name, Name: "w", Cluster: name, Advertise: address(n)})
+	m.must(err)
+	return "state/" + name
+}
+
+func (m machine) fails(err error, text string) {
+	m.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		m.Errorf("got %v, want an error with %q", err, text)
+	}
+}
+
+// wantFault runs a command while system calls fail.
+func (m machine) wantFault(calls, line string) {
+	m.Helper()
+	m.fails(sysfault.Fail(m, calls, func() error {
+		if status, out := m.call(line); status != 0 {
+			return errors.New(out)
+		}
+		return nil
+	}), sysfault.Err.Error())
+}
+
+func TestADaemonThatFailsKeepsItsExitStatusWithoutAReaderOfItsLog(t *testing.T) {
+	m := newMachine(t)
+	m.want("arbiter add east --advertise "+address(7), 0, "token")
+	m.must(os.MkdirAll("status.sock/obstacle", 0o700))
+	reader, writer, err := os.Pipe()
+	m.must(errors.Join(err, reader.Close()))
+	defer writer.Close()
+	daemon := m.daemon()
+	daemon.Stderr = writer
+	m.fails(daemon.Run(), fmt.Sprint("exit status ", api.ExitFailed))
 }
