@@ -63,7 +63,7 @@ func (m machine) reports(w *Witness, want string) {
 		if strings.HasPrefix(got, want) {
 			return
 		}
-		if time.Since(began) > time.Minute {
+		if time.Since(began) > tier.Hang {
 			m.Fatalf("the status is %q, want %q", got, want)
 		}
 	}

@@ -214,6 +214,7 @@ var mayImport = map[string][]string{
 	"internal/test/vm":         {"internal/test/nstest"},
 
 	"internal/test/socketstest": {"cluster", "internal/base/boottime", "internal/test/faketime"},
+
 	"internal/test/model":      {},
 	"internal/test/mutation":   {"internal/base/cgroup", "internal/base/mounts", "internal/test/tier"},
 	"internal/test/faultfs":    {"replication/journal/disk"},
