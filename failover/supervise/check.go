@@ -11,7 +11,6 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/ocf"
-	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/cgroup"
 )
 
@@ -32,7 +31,7 @@ func Check(spec *cluster.ProcessSpec, group *cgroup.Group) error {
 			bad("ocf = %q cannot be combined with standby = \"hot\" or ready = \"notify\"", spec.OCF)
 		}
 	case spec.Systemd != "":
-		if err := unit.Usable(); err != nil {
+		if err := unitsUsable(); err != nil {
 			bad("cannot use systemd = %q: %w; use start = [argv] instead", spec.Systemd, err)
 		}
 		if spec.Standby == "hot" {

@@ -23,8 +23,8 @@ type notifySocket struct {
 	conn *net.UnixConn
 }
 
-// notifyDir is the daemon's runtime directory, which everybody may enter and only root may write to.
-const notifyDir = "/run/hanode"
+// notifyDir is the daemon's runtime directory, which everybody may enter and only root may write to. Tests replace it.
+var notifyDir = "/run/hanode"
 
 func listenNotify() (*notifySocket, error) {
 	var b [16]byte

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
-	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
 )
@@ -31,7 +30,7 @@ type proc struct {
 	s     *Supervisor
 	spec  cluster.ProcessSpec
 	group *cgroup.Group
-	unit  *unit.Unit // that systemd runs for it; nil: it is a program of ours
+	unit  systemdUnit // that systemd runs for it; nil: it is a program of ours
 	inbox chan func()
 	quit  chan struct{}  // closed when the loop has returned
 	wg    sync.WaitGroup // goroutines that post to the inbox
@@ -70,8 +69,8 @@ type proc struct {
 // run is one life of the program.
 type run struct {
 	*launch.Running
-	unit    *unit.Unit // instead; then only the Pid of Running is of use
-	agent   *agentRun  // instead; then Running is empty
+	unit    systemdUnit // instead; then only the Pid of Running is of use
+	agent   *agentRun   // instead; then Running is empty
 	started cluster.Instant
 	execErr error
 	ready   bool

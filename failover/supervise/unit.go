@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -18,6 +19,29 @@ import (
 )
 
 // A process that is a unit of systemd goes through the same states as a program of ours. Package unit starts, stops and watches it; its slice is what is frozen and killed.
+
+// systemdUnit is what the supervisor uses of a *unit.Unit.
+type systemdUnit interface {
+	Allow(page string) error
+	Forbid() error
+	Start() error
+	Wait(down func(), up func(pid int)) unit.End
+	Stop(context.Context) error
+	Terminate() error
+	Main() int
+	Run() string
+	Keep(context.Context, *slog.Logger)
+	Fault() unit.Fault
+	Excuses(lastOK cluster.Instant) bool
+}
+
+// Tests replace these.
+var (
+	unitsUsable = unit.Usable
+	claimUnits  = unit.Tell
+	takeUnit    = unit.Take
+	openSlice   = cgroup.Slice
+)
 
 // takeTime bounds how long systemd may take to make a unit ours.
 const takeTime = 10 * time.Second
@@ -40,7 +64,7 @@ func TellSystemd(ctx context.Context, node *cgroup.Root, services []cluster.Serv
 			}
 		}
 	}
-	return unit.Tell(ctx, g.SliceName(), claims)
+	return claimUnits(ctx, g.SliceName(), claims)
 }
 
 // takeUnits makes the units of the service ours.
@@ -58,14 +82,14 @@ func (s *Supervisor) takeUnits() error {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), takeTime)
 		defer cancel()
-		u, err := unit.Take(ctx, unit.Claim{Unit: p.spec.Systemd, Service: s.cfg.Service, Slice: s.cfg.Group.SliceName(p.spec.Name), Self: self},
+		u, err := takeUnit(ctx, unit.Claim{Unit: p.spec.Systemd, Service: s.cfg.Service, Slice: s.cfg.Group.SliceName(p.spec.Name), Self: self},
 			unit.Limits{Start: p.startTimeout(), Stop: p.stopTimeout()})
 		if err != nil {
 			return fmt.Errorf("process %s: %w", p.spec.Name, err)
 		}
 		p.unit, p.group = u, u.Group
 	}
-	g, err := cgroup.Slice(s.cfg.Group.SliceName())
+	g, err := openSlice(s.cfg.Group.SliceName())
 	s.units = g
 	return err
 }
@@ -111,7 +135,7 @@ func (p *proc) launchUnit() (*run, error) {
 		page = fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), p.s.cfg.Page.Fd())
 	}
 	if err := p.unit.Allow(page); err != nil {
-		return nil, fmt.Errorf("cannot permit %s to start: %w", p.unit.Unit, err)
+		return nil, fmt.Errorf("cannot permit %s to start: %w", p.spec.Systemd, err)
 	}
 	return &run{Running: new(launch.Running), unit: p.unit, started: rt.Now(), role: p.role, words: NewWords()}, nil
 }
@@ -161,7 +185,7 @@ func (p *proc) unitInterrupted() {
 func (p *proc) unitResumed(r *run, pid int) {
 	r.Pid = pid
 	if p.want {
-		p.s.log.Info("a unit was restarted outside hanode", "process", p.spec.Name, "unit", p.unit.Unit)
+		p.s.log.Info("a unit was restarted outside hanode", "process", p.spec.Name, "unit", p.spec.Systemd)
 		p.show(func(v *ProcessState) {
 			v.State, v.PID, v.Since, v.Status, v.Interrupted = "running", pid, rt.Now(), "", false
 		})
@@ -221,7 +245,7 @@ func (s *Supervisor) UnitFaults() map[string]unit.Fault {
 	out := map[string]unit.Fault{}
 	for _, p := range s.procs {
 		if p.unit != nil {
-			out[p.unit.Unit] = p.unit.Fault()
+			out[p.spec.Systemd] = p.unit.Fault()
 		}
 	}
 	return out
