@@ -203,6 +203,7 @@ var mayImport = map[string][]string{
 	"internal/test/beside":     {},
 	"internal/test/browser":    {},
 	"internal/sandbox/daemons": {"contrib/routes"},
+	"internal/test/leaktest":   {"internal/test/tier"},
 	"internal/test/nstest":     {},
 	"internal/test/seed":       {},
 	"internal/test/stall":      {},
