@@ -123,7 +123,10 @@ func openNursery() (*nursery, error) {
 	// Through the exec step, which takes off what the daemon has. It stays in the daemon's own cgroup, as whoever bears into others must (see internal/base/cgroup).
 	r, err := Start(Program{Argv: []string{self, Subcommand, stay}, Env: []string{"PATH=" + DefaultPath}, Stderr: os.Stderr, Files: []*os.File{theirs}})
 	if err == nil {
-		err = r.Exec(execLimit)
+		if err = r.Exec(execLimit); err != nil {
+			_ = r.Signal(syscall.SIGKILL) // it may be hanging
+			_, _ = r.Wait()
+		}
 	}
 	if err != nil {
 		conn.Close()
