@@ -123,6 +123,7 @@ func sub(t *testing.T, g *cgroup.Group, name string) *cgroup.Group {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { s.Close() })
 	return s
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/test/leaktest"
 )
 
 // The test binary is its own exec step.
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 // install makes script the agent test:x.
 func install(t *testing.T, script string) Resource {
 	t.Helper()
+	leaktest.Check(t)
 	root := t.TempDir()
 	t.Setenv("OCF_ROOT", root)
 	dir := filepath.Join(root, "resource.d", "test")
@@ -215,6 +217,7 @@ func TestADaemonThatAnAuxiliaryActionStartsIsKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer parent.Close()
 	r := install(t, `setsid sh -c 'echo $$ >"$OCF_ROOT/pid"; exec sleep 60' </dev/null >/dev/null 2>&1 &
 until test -s "$OCF_ROOT/pid"; do sleep 0.01; done; exit 7`)
 	for name, run := range map[string]func(){

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -68,5 +69,19 @@ func BenchmarkFind(b *testing.B) {
 	defer func() { cmd.Process.Kill(); cmd.Wait() }()
 	for b.Loop() {
 		Find([]int{cmd.Process.Pid})
+	}
+}
+
+func TestFindLeavesNoFileOpen(t *testing.T) {
+	leaktest.Check(t)
+	Find([]int{os.Getpid()})
+}
+
+func TestTheStampChangesWhenSoftwareIsInstalled(t *testing.T) {
+	defer func(paths []string) { upgraded = paths }(upgraded)
+	upgraded = []string{t.TempDir() + "/status"}
+	before := Stamp()
+	if err := os.WriteFile(upgraded[0], nil, 0o600); err != nil || Stamp() == before {
+		t.Errorf("the stamp is still %d: %v", before, err)
 	}
 }

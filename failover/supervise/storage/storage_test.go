@@ -6,6 +6,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/leaktest"
+	"github.com/hanode/hanode/internal/test/sysfault"
 )
 
 func TestChecksOfFilesAndDisks(t *testing.T) {
@@ -40,5 +45,38 @@ func TestChecksOfFilesAndDisks(t *testing.T) {
 	}
 	if files, _ := os.ReadDir("."); len(files) != 1 {
 		t.Errorf("the checks have left %v", files)
+	}
+}
+
+// check returns the output of a check as an error if its status is not OK.
+func check(args ...string) error {
+	var out strings.Builder
+	if Main(args, &out) != OK {
+		return errors.New(out.String())
+	}
+	return nil
+}
+
+func TestEachIOErrorFailsTheCheck(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/f", []byte("x"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	leaktest.Check(t)
+	for kind, path := range map[string]string{"file": dir + "/f", "disk": dir} {
+		sysfault.Sweep{}.Run(t, func(attempt sysfault.Attempt) { attempt(func() error { return check(kind, path, "0") }) })
+	}
+	if err := sysfault.FailWith(t, "^open", unix.EOPNOTSUPP, func() error { return check("disk", dir, "0") }); err != nil {
+		t.Errorf("a file system without unnamed files: %v", err)
+	}
+}
+
+func TestAnUnreadableBlockDeviceIsCritical(t *testing.T) {
+	device := t.TempDir() + "/disk"
+	if err := unix.Mknod(device, unix.S_IFBLK|0o600, 0); err != nil { // no driver has the number 0
+		t.Skip("needs root: ", err)
+	}
+	if status, text := disk(device, 0); status != Critical || !strings.Contains(text, "cannot read the first block") {
+		t.Errorf("got %d %q", status, text)
 	}
 }
