@@ -5,6 +5,10 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 func TestOnlyAServiceUnitCanBeAProcess(t *testing.T) {
@@ -26,4 +30,28 @@ func TestAUnitOutsideItsSliceMayNotStart(t *testing.T) {
 			t.Errorf("%q: got %v, want %q", args, err, why)
 		}
 	}
+}
+
+func TestAUnitMayStartOnlyWithPermissionAndAValidLease(t *testing.T) {
+	_, u := ready(t)
+	replace(t, &ownCgroup, t.TempDir()+"/cgroup")
+	must(t, os.WriteFile(ownCgroup, []byte("0::/"+claim.Slice+"/db.service\n"), 0o600))
+	lease := func(left time.Duration) string {
+		w, err := page.Create("db")
+		must(t, err)
+		t.Cleanup(func() { w.Close() })
+		w.Set(7, rt.Now().Add(left), page.Active)
+		return fmt.Sprint("/proc/self/fd/", w.File().Fd())
+	}
+	args := []string{leaveOf(u.Unit), "db", claim.Slice}
+	for _, path := range []string{lease(0), ownCgroup + ".missing", os.DevNull} {
+		must(t, u.Allow(path))
+		wantError(t, MayStart(args), "service db, which is not active")
+	}
+	for _, path := range []string{lease(time.Hour), ""} {
+		must(t, u.Allow(path))
+		must(t, MayStart(args))
+	}
+	must(t, u.Forbid())
+	wantError(t, MayStart(args), "service db, which is not active")
 }

@@ -1,6 +1,7 @@
 package unit
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -22,4 +23,22 @@ func TestUnitThatOutlivesItsProcessGetsTheRemedyForItsType(t *testing.T) {
 	if got := (State{Kind: "forking"}).outlivesProcess("app.service"); got != nil {
 		t.Errorf("a forking unit is refused: %v", got)
 	}
+}
+
+func TestAUnitThatCanStartOrEscapeOnItsOwnIsRefused(t *testing.T) {
+	p := newPeer(t)
+	p.set("db.socket", props{"UnitFileState": "enabled"})
+	for remedy, values := range map[string]props{
+		"^systemctl disable db$":              {"UnitFileState": "generated", "WantedBy": []string{"multi-user.target"}},
+		`disable pg, and set .*"pg.service"`:  {"UnitFileState": "enabled", "Id": "pg.service"},
+		"^systemctl disable --now db.socket$": {"TriggeredBy": []string{"db.timer", "db.socket"}},
+		"set PAMName= to an empty value":      {"PAMName": "login"},
+	} {
+		p.set(claim.Unit, values)
+		if got := Obstacles(claim.Unit); len(got) != 1 || !regexp.MustCompile(remedy).MatchString(got[0].Remedy) {
+			t.Errorf("%v: got %v, want %s", values, got, remedy)
+		}
+	}
+	p.set(claim.Unit, props{"LoadState": "not-found"})
+	wantError(t, Exists(claim.Unit), "not-found")
 }

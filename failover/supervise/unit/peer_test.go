@@ -4,24 +4,30 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/dbus"
 	godbus "github.com/godbus/dbus/v5"
 
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -29,13 +35,13 @@ var claim = Claim{Unit: "db.service", Service: "db", Slice: "hanode-a-db-db.slic
 
 const nodeSlice = "hanode-a.slice"
 
-// peer answers on a socket as systemd does, for the unit of claim, whose main process is a real one. Like systemd, it reads the drop-in only at a reload.
+// peer answers over D-Bus as systemd does, for the unit of claim, whose main process is a real one. Like systemd, it reads the drop-in only at a reload.
 // The tests of internal/test/machine check the same behaviour against systemd itself.
 type peer struct {
 	t     *testing.T
 	group *cgroup.Group // stands for the slice
 
-	mu    sync.Mutex // held while the peer hangs
+	mu    sync.Mutex
 	conns []net.Conn
 
 	loaded         string // the text of the drop-in at the last reload
@@ -47,6 +53,11 @@ type peer struct {
 	beforeStart    func()
 	after          map[string][]string
 	daemonJob      uint32
+	noMain         bool             // a start creates no real process
+	overrides      map[string]props // by unit; the manager is "systemd1"
+	refuse, ignore string           // methods that get an error, or no reply
+	onRequest      func(method string)
+	requests       []string // their methods
 
 	active, cgroup string
 	result         string
@@ -71,22 +82,26 @@ func must(t *testing.T, err error) {
 }
 
 func newPeer(t *testing.T) *peer {
-	root, err := cgroup.Open(cgroup.Options{Name: fmt.Sprintf("unit-%d", os.Getpid()), Processes: true})
+	leaktest.Check(t)
+	p := &peer{t: t, active: "inactive", result: "success", after: map[string][]string{}, overrides: map[string]props{}}
+	var err error
+	p.group, err = cgroup.Simulated(t.TempDir()).Group("db")
 	must(t, err)
-	p := &peer{t: t, active: "inactive", result: "success", after: map[string][]string{}}
-	p.group, err = root.Group("db")
-	must(t, err)
-	l, err := net.Listen("unix", fmt.Sprintf("@hanode-unit-test-%d", os.Getpid()))
-	must(t, err)
+	must(t, p.group.Close())
 	replace(t, &runtimeUnits, t.TempDir())
 	replace(t, &leaves, t.TempDir())
 	replace(t, &reloadPause, 0)
+	replace(t, &answerTime, tier.Hang)
 	replace(t, &verifyEvery, 10*time.Millisecond)
 	replace(t, &verifySoon, 10*time.Millisecond)
+	replace(t, &systemd, bus{mu: newLock()})
+	replace(t, &config.mu, newLock())
 	replace(t, &openSlice, func(string) (*cgroup.Group, error) { return p.group, nil })
 	replace(t, &connect, func(ctx context.Context) (*dbus.Conn, error) {
 		return dbus.NewConnection(func() (*godbus.Conn, error) {
-			c, err := godbus.Dial("unix:abstract="+l.Addr().String()[1:], godbus.WithContext(ctx))
+			client, server := net.Pipe()
+			go p.serve(server)
+			c, err := godbus.NewConn(client, godbus.WithContext(ctx))
 			if err != nil {
 				return nil, err
 			}
@@ -95,23 +110,49 @@ func newPeer(t *testing.T) *peer {
 	})
 	seen.Store(true)
 	config.reloaded, config.failure = time.Time{}, nil
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go p.serve(c)
-		}
-	}()
 	t.Cleanup(func() {
-		l.Close()
 		p.do(func() { p.reexec(); p.kill() })
-		systemd.conn = nil
 		lastActive.Clear()
 	})
 	return p
 }
+
+// simulate runs f in simulated time, with a unit that is ready to start. The unit has no main process.
+func simulate(t *testing.T, f func(*testing.T, *peer, *Unit)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(boottime.Simulate(func() cluster.Instant { return cluster.Instant(time.Now().UnixNano()) }))
+		answer, pause, every, soon := answerTime, reloadPause, verifyEvery, verifySoon
+		p, u := ready(t)
+		answerTime, reloadPause, verifyEvery, verifySoon = answer, pause, every, soon
+		p.do(func() { p.noMain, p.requests = true, nil })
+		f(t, p, u)
+	})
+}
+
+// props are D-Bus properties of a unit.
+type props = map[string]any
+
+// refused is the text of the error for peer.refuse.
+const refused = "access denied"
+
+func (p *peer) set(name string, values props) { p.do(func() { p.overrides[name] = values }) }
+
+// count returns how many requests have begun with prefix.
+func (p *peer) count(prefix string) (n int) {
+	p.do(func() { n = strings.Count("\n"+strings.Join(p.requests, "\n"), "\n"+prefix) })
+	return n
+}
+
+// populate sets whether the slice has processes.
+func (p *peer) populate(n int) {
+	path := p.group.Path() + "/cgroup.events"
+	if err := errors.Join(os.WriteFile(path+"~", fmt.Append(nil, "populated ", n), 0o600), os.Rename(path+"~", path)); err != nil {
+		p.t.Error(err)
+	}
+}
+
+// stray makes the unit run outside its slice.
+func (p *peer) stray() { p.active, p.cgroup = "active", "/system.slice/"+claim.Unit }
 
 // do changes or reads the peer between two requests.
 func (p *peer) do(f func()) {
@@ -172,7 +213,7 @@ func keep(t *testing.T, u *Unit) {
 func (p *peer) serve(c net.Conn) {
 	defer c.Close()
 	in := bufio.NewReader(c)
-	for _, answer := range []string{"REJECTED EXTERNAL\r\n", "OK 0123456789abcdef0123456789abcdef\r\n", "ERROR\r\n", ""} {
+	for _, answer := range []string{"REJECTED EXTERNAL\r\n", "OK 0123456789abcdef0123456789abcdef\r\n", ""} {
 		if _, err := in.ReadString('\n'); err != nil {
 			return
 		}
@@ -185,7 +226,14 @@ func (p *peer) serve(c net.Conn) {
 			return
 		}
 		p.do(func() {
-			body, refusal := p.answer(call)
+			method := call.Headers[godbus.FieldMember].Value().(string)
+			if p.requests = append(p.requests, method); p.onRequest != nil {
+				p.onRequest(method)
+			}
+			if method == p.ignore || !slices.Contains(p.conns, c) {
+				return
+			}
+			body, refusal := p.answer(method, call)
 			headers := map[godbus.HeaderField]any{godbus.FieldReplySerial: call.Serial()}
 			if refusal != "" {
 				headers[godbus.FieldErrorName] = "org.freedesktop.DBus.Error.Failed"
@@ -215,11 +263,12 @@ func jobPath(id uint32) godbus.ObjectPath {
 	return godbus.ObjectPath(fmt.Sprint("/org/freedesktop/systemd1/job/", id))
 }
 
-func (p *peer) answer(call *godbus.Message) (body []any, refusal string) {
-	method := call.Headers[godbus.FieldMember].Value().(string)
+func (p *peer) answer(method string, call *godbus.Message) (body []any, refusal string) {
 	name := filepath.Base(string(call.Headers[godbus.FieldPath].Value().(godbus.ObjectPath)))
 	name = strings.NewReplacer("_2e", ".", "_2d", "-").Replace(name)
 	switch method {
+	case p.refuse:
+		return nil, refused
 	case "GetAll":
 		if name == claim.Unit {
 			p.looks++
@@ -308,6 +357,7 @@ func (p *peer) properties(name string) map[string]godbus.Variant {
 			all["ExecCondition"] = []command{{Path: argv[0], Argv: argv}}
 		}
 	}
+	maps.Copy(all, p.overrides[name])
 	out := map[string]godbus.Variant{}
 	for key, v := range all {
 		out[key] = godbus.MakeVariant(v)
@@ -323,11 +373,13 @@ func (p *peer) start() {
 	p.starts++
 	p.lastJob++
 	p.job, p.stopping, p.active, p.cgroup = p.lastJob, false, "activating", "/"+p.slice()+"/"+claim.Unit
-	p.main = exec.Command("sleep", "300")
-	p.main.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if p.slice() == claim.Slice {
-		p.main.Env = p.group.Env()
+		p.populate(1)
 	}
+	if p.noMain {
+		return
+	}
+	p.main = exec.Command("sleep", "300")
 	if err := p.main.Start(); err != nil {
 		p.t.Error(err)
 	}
@@ -355,6 +407,7 @@ func (p *peer) announce(job uint32) {
 }
 
 func (p *peer) kill() {
+	p.populate(0)
 	if p.main != nil {
 		p.main.Process.Kill()
 		p.main.Wait()

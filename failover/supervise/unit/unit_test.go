@@ -80,20 +80,6 @@ func TestARequestThatIsCutOffIsRepeated(t *testing.T) {
 	must(t, result())
 }
 
-func TestStartWaitsForABusySystemd(t *testing.T) {
-	p, u := ready(t)
-	replace(t, &answerTime, 2*time.Second)
-	p.mu.Lock()
-	result := async(t, u.Start)
-	for range 2 { // outlast the first request of Start
-		if _, err := Look(t.Context(), claim.Unit); !errors.Is(err, ErrNoAnswer) {
-			t.Errorf("got %v, want ErrNoAnswer", err)
-		}
-	}
-	p.mu.Unlock()
-	must(t, result())
-}
-
 func TestForbidInterruptsAStart(t *testing.T) {
 	p, u := ready(t)
 	p.do(func() { p.slow = true })
@@ -123,16 +109,6 @@ func TestASlowRestartIsNotAnEnd(t *testing.T) {
 	p.do(p.crash)
 	if e := end(); e.Reason != "" || e.Hint != "" {
 		t.Errorf("a crash is reported as %+v", e)
-	}
-}
-
-func TestARestartThatNeverFinishesIsAnEnd(t *testing.T) {
-	p, u := ready(t)
-	must(t, u.Start())
-	u.limits = Limits{Start: time.Second}
-	p.do(p.restartSlowly)
-	if e := async(t, func() End { return u.Wait(func() {}, func(int) {}) })(); !strings.Contains(e.Reason, "stop_timeout + start_timeout") {
-		t.Errorf("%+v", e)
 	}
 }
 
@@ -200,9 +176,8 @@ func TestTheCheckToleratesAReloadAndABusySystemd(t *testing.T) {
 	whileBusy := func(before func()) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		before()
+		p.do(func() { before(); p.ignore = "GetAll" })
+		defer p.do(func() { p.ignore = "" })
 		_, err := IsActive(ctx, claim.Unit)
 		return err
 	}
@@ -217,4 +192,10 @@ func TestTheCheckToleratesAReloadAndABusySystemd(t *testing.T) {
 	must(t, err)
 	must(t, whileBusy(func() {}))
 	wantError(t, whileBusy(p.kill), "has exited")
+	p.set(claim.Unit, props{"LoadState": "masked"})
+	_, err = IsActive(t.Context(), claim.Unit)
+	wantError(t, err, "is masked")
+	if err := whileBusy(func() {}); !errors.Is(err, ErrNoAnswer) {
+		t.Errorf("the old main process is not forgotten: %v", err)
+	}
 }

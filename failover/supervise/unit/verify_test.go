@@ -66,7 +66,7 @@ func TestStartRestoresARevertedDropIn(t *testing.T) {
 	p, u := ready(t)
 	p.do(p.revert)
 	must(t, u.Start())
-	if !u.Group.Has(u.Main()) {
+	if inSlice, _ := u.Group.Lives(); !inSlice || u.Main() == 0 {
 		t.Error("the unit runs outside its slice")
 	}
 }
