@@ -18,6 +18,7 @@ import (
 
 // testAgent starts a daemon in a session of its own. A file with the name of an action replaces that action.
 const testAgent = `#!/bin/sh
+[ $1 != meta-data ] || exec echo '<resource-agent><actions><action name="monitor" timeout="77"/></actions></resource-agent>'
 cd "$OCF_RESKEY_dir"
 [ "$1$OCF_RESKEY_CRM_meta_interval" = monitor0 ] && action=probe || action=$1
 [ $action = monitor ] || printf '%s ' $action >> actions

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -48,4 +49,47 @@ func TestAKillEndsTheMonitoringOfAResourceWithoutProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.wantActions("probe start")
+}
+
+func TestAFailedStopActionIsLoggedAndFollowedByAKill(t *testing.T) {
+	a := newAgentWorld(t, "processes", 0, nil)
+	a.start(Active)
+	if freeTurns() != startsAtOnce {
+		t.Error("the start slot is still taken")
+	}
+	a.replace("stop", "echo device busy; exit 1")
+	must(t, a.Stop(t.Context()))
+	a.line("p: device busy")
+	if e, _ := a.event(StopKilled, 1); !strings.Contains(e.Reason, "killed because test:x stop returned 1") {
+		t.Errorf("the reason is %q", e.Reason)
+	}
+}
+
+func TestACanceledStopInterruptsTheStopAction(t *testing.T) {
+	a := newAgentWorld(t, "persistent", 0, nil)
+	a.start(Active)
+	a.replace("stop", "echo stopping; exec sleep 1000")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	stop := async(func() error { return a.Stop(ctx) })
+	a.line("p: stopping")
+	cancel()
+	wantError(t, <-stop, "stop was interrupted")
+}
+
+func TestNoActionRunsAfterAKillThatTheActorHasNotSeenYet(t *testing.T) {
+	a := newAgentWorld(t, "processes", 0, monitorOften)
+	a.start(Active)
+	a.killGen.Store(a.gen.Add(1)) // as Kill begins
+	a.event(Stopped, 1)
+	a.wantActions("probe start")
+}
+
+func TestMissingMonitorTimesComeFromTheMetadata(t *testing.T) {
+	a := newAgentWorld(t, "processes", 0, func(p *cluster.ProcessSpec, _ *Config) {
+		p.MonitorEvery, p.MonitorTimeout = 20*time.Millisecond, 0
+	})
+	a.replace("monitor", "echo timeout $OCF_RESKEY_CRM_meta_timeout")
+	a.start(Active)
+	a.line("p: timeout 77000")
 }

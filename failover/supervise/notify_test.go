@@ -1,12 +1,19 @@
 package supervise
 
 import (
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/leaktest"
+	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -39,15 +46,17 @@ time.sleep(1000)'`)
 }
 
 func TestSocketsOfKilledDaemonsAreRemoved(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root for /run/hanode")
-	}
+	leaktest.Check(t)
+	privateNotifyDir(t)
+	live, err := listenNotify()
+	must(t, err)
+	defer live.close()
 	old, err := listenNotify()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(old.name, notifyDir) {
-		t.Skip("this machine takes no sockets in " + notifyDir)
+		t.Fatal("the socket is " + old.name)
 	}
 	old.conn.Close() // its file stays, as after SIGKILL
 	next, err := listenNotify()
@@ -58,7 +67,59 @@ func TestSocketsOfKilledDaemonsAreRemoved(t *testing.T) {
 	if _, err := os.Lstat(old.name); !os.IsNotExist(err) {
 		t.Errorf("%s: %v", filepath.Base(old.name), err)
 	}
-	if _, err := os.Lstat(next.name); err != nil {
+	if _, err := os.Lstat(live.name); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestTheNotifySocketIsAbstractIfItCannotBeAFile(t *testing.T) {
+	leaktest.Check(t)
+	privateNotifyDir(t)
+	listen := func() error {
+		n, err := listenNotify()
+		if err != nil {
+			return err
+		}
+		defer n.close()
+		if n.name[0] != '@' {
+			t.Errorf("the socket is %s", n.name)
+		}
+		return nil
+	}
+	must(t, sysfault.Fail(t, "^chmod", listen))
+	for _, notifyDir = range []string{os.DevNull, t.TempDir() + "/" + strings.Repeat("long", 30)} {
+		must(t, listen())
+	}
+}
+
+// barrier sends a message with a descriptor, and waits until the supervisor has closed that.
+func barrier(socket, message string) error {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	err = unix.Sendmsg(fd, []byte(message), unix.UnixRights(int(w.Fd())), &unix.SockaddrUnix{Name: socket}, 0)
+	return errors.Join(err, w.Close(), r.SetReadDeadline(time.Now().Add(tier.Hang)), errorOf(io.ReadAll(r)))
+}
+
+func TestAProcessThatAsksForRoleSignalsAfterItsPromotionIsSignaled(t *testing.T) {
+	self, _ := os.Executable()
+	spec := hot(`trap 'echo promoted' USR1; trap '"$0" notify ` + signalsEnv + `=1' HUP; echo $NOTIFY_SOCKET; ` + forever)
+	spec.Start = append(spec.Start, self)
+	w := newWorld(t, nil, spec)
+	w.start(Standby)
+	must(t, barrier(strings.TrimPrefix(w.line("notify-"), "p: "), "STATUS=from outside"))
+	w.start(Active)
+	p := w.Processes()[0]
+	if p.Status != "" || p.PID <= 1 {
+		t.Fatalf("the process is %+v", p)
+	}
+	must(t, syscall.Kill(p.PID, syscall.SIGHUP))
+	w.line("p: promoted")
 }

@@ -6,7 +6,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 func TestAProgramThatPrintsWithoutEndIsCutShortAndEachLineIsCounted(t *testing.T) {
@@ -65,4 +70,23 @@ func TestLastWordsAreHandedOnAlthoughTheReaderComesLate(t *testing.T) {
 	if len(got) != 1 || got[0] != "bind: address in use" {
 		t.Errorf("%q", got)
 	}
+}
+
+func TestAFloodIsThrottledAndReportedWhenOutputResumes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer boottime.Simulate(func() cluster.Instant { return cluster.Instant(time.Now().UnixNano()) })()
+		path := t.TempDir() + "/output"
+		must(t, os.WriteFile(path, bytes.Repeat([]byte("\n"), maxLinesAtOnce+floodReads*maxLine), 0o600))
+		f, err := os.Open(path)
+		must(t, err)
+		var last string
+		emit, began := func(b []byte) { last = string(b) }, time.Now()
+		if readLines(f, emit); time.Since(began) != floodPause || !strings.HasPrefix(last, "(65536 lines suppressed") {
+			t.Errorf("after %v, the last line is %q", time.Since(began), last)
+		}
+		b := lineBudget{at: rt.Now(), leftOut: 5, emit: emit}
+		if b.take(rt.Now()) || !b.take(rt.Now().Add(time.Second)) || !strings.HasPrefix(last, "(5 lines suppressed") {
+			t.Errorf("after a second, the last line is %q", last)
+		}
+	})
 }

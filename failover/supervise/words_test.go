@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -52,4 +53,14 @@ func TestWordsAreWaitedForNoLongerThanTold(t *testing.T) {
 	if got := (*Words)(nil).Last(time.Hour); got != "" {
 		t.Errorf("of a program that never ran: %q", got)
 	}
+}
+
+func TestTheLastLineIsAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := NewWords()
+		time.AfterFunc(time.Second, func() { w.Note([]byte("late")); w.End() })
+		if now, later := w.Last(0), w.Last(time.Minute); now != "" || later != "late" {
+			t.Errorf("got %q, and then %q", now, later)
+		}
+	})
 }

@@ -2,9 +2,11 @@ package supervise
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +17,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -25,6 +28,9 @@ func TestMain(m *testing.M) {
 		case launch.Subcommand:
 			fmt.Fprintln(os.Stderr, ExecChild(os.Args[2:]))
 			os.Exit(127)
+		case "notify":
+			fmt.Println(barrier(os.Getenv("NOTIFY_SOCKET"), os.Args[2]))
+			return
 		case "be-hot":
 			beHot()
 			return
@@ -61,6 +67,8 @@ func newWorld(t *testing.T, change func(*Config), specs ...cluster.ProcessSpec) 
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: makes cgroups")
 	}
+	checkResources(t)
+	privateNotifyDir(t)
 	w := &world{t: t}
 	var err error
 	w.root, err = cgroup.Open(cgroup.Options{Name: fmt.Sprintf("test-%d-%d", os.Getpid(), rt.Now()%1e9), Processes: os.Getenv("HANODE_TEST_PROCESSES") != ""})
@@ -99,6 +107,9 @@ func newWorld(t *testing.T, change func(*Config), specs ...cluster.ProcessSpec) 
 		if err := w.end(); err != nil {
 			t.Error(err)
 		}
+		if left, _ := filepath.Glob(w.group.SubPath("*/cgroup.procs")); len(left) > 0 {
+			t.Errorf("cgroups are left: %v", left)
+		}
 		if populated, _, err := w.group.State(); populated || err != nil {
 			t.Errorf("something is left: %v", err)
 		}
@@ -125,6 +136,56 @@ func newWorld(t *testing.T, change func(*Config), specs ...cluster.ProcessSpec) 
 		}
 	})
 	return w
+}
+
+// checkResources requires that a test leaves no open file and no start slot behind.
+func checkResources(t *testing.T) {
+	leaktest.Check(t)
+	t.Cleanup(func() {
+		eventually(t, "all start slots", func() (any, bool) { return nil, freeTurns() == startsAtOnce })
+	})
+}
+
+func freeTurns() int {
+	turns.mu.Lock()
+	defer turns.mu.Unlock()
+	return turns.free
+}
+
+// privateNotifyDir gives a test its own directory for notify sockets, which must be empty in the end.
+func privateNotifyDir(t *testing.T) {
+	dir, err := os.MkdirTemp("/tmp", "notify") // t.TempDir can be too long for a socket address
+	must(t, err)
+	replace(t, &notifyDir, dir)
+	t.Cleanup(func() { must(t, errors.Join(os.Remove(dir), os.RemoveAll(dir))) })
+}
+
+func replace[T any](t *testing.T, variable *T, value T) {
+	old := *variable
+	*variable = value
+	t.Cleanup(func() { *variable = old })
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("got %v, want an error with %q", err, text)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func async(f func() error) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- f() }()
+	return result
 }
 
 // within is a context for one call.
@@ -207,7 +268,7 @@ func (w *world) count(kind EventKind) int {
 func eventually[T any](t *testing.T, what string, f func() (T, bool)) T {
 	t.Helper()
 	deadline := time.Now().Add(tier.Timeout(8 * time.Second))
-	for {
+	for pause := 500 * time.Microsecond; ; pause = min(pause*5/4, 50*time.Millisecond) {
 		v, ok := f()
 		if ok {
 			return v
@@ -215,7 +276,7 @@ func eventually[T any](t *testing.T, what string, f func() (T, bool)) T {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain for %s", what)
 		}
-		time.Sleep(500 * time.Microsecond)
+		time.Sleep(pause)
 	}
 }
 
