@@ -59,9 +59,9 @@ type proc struct {
 	promoting []chan error // who waits for the promote command, which waits for ready
 	commands  int          // stop and promote commands that run
 	killedBy  string
-	queued    bool // for a turn to begin
-	called    bool // it has one
-	waited    bool // since the order to start
+	queued    *ticket // for a turn to begin
+	called    bool    // it has one
+	waited    bool    // since the order to start
 
 	notStopped error // the last stop action of its agent failed; see ErrNotStopped
 }
@@ -144,6 +144,9 @@ func (p *proc) loop(stop <-chan struct{}) {
 			p.cancelTimers()
 			p.abortAgent()
 			p.unwant("the supervisor is shutting down")
+			if p.queued != nil { // its turn may already be in the inbox
+				turns.leave(p.queued)
+			}
 			return
 		}
 	}

@@ -77,20 +77,17 @@ func (p *proc) myTurn() bool {
 		p.called = false
 		return true
 	}
-	if !p.queued {
+	if p.queued == nil {
 		t := turns.take(p.s.cfg.Priority())
 		if t == nil {
 			return true
 		}
-		p.queued, p.waited = true, true
+		p.queued, p.waited = t, true
 		p.wg.Go(func() {
 			select {
 			case <-t.turn:
-				if !p.post(p.call) {
-					turns.giveBack()
-				}
+				p.post(p.call)
 			case <-p.quit:
-				turns.leave(t)
 			}
 		})
 	}
@@ -101,7 +98,7 @@ func (p *proc) myTurn() bool {
 
 // call has a process begin that had to wait, if that is still wanted.
 func (p *proc) call() {
-	p.queued, p.called = false, true
+	p.queued, p.called = nil, true
 	if p.want && p.run == nil && p.restartAt != nil && p.timers.restart == nil {
 		p.spawn()
 	}

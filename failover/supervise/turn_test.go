@@ -4,9 +4,11 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/test/tier"
@@ -145,4 +147,40 @@ func TestAProcessOfAServiceThatRunsEverywhereIsRestartedWithoutALease(t *testing
 	}
 	w.kill9(0)
 	w.event(Started, 2)
+}
+
+func TestAStartSlotIsReturnedIfTheProcessNoLongerNeedsIt(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *simulation, u *fakeUnit) {
+		s.serve()
+		u.exited <- unit.End{}
+		s.expect("restarting", Exited, Restarting)
+		must(t, s.Stop(t.Context())) // the canceled back-off must not hold up the next start
+		for _, wanted := range []bool{false, true} {
+			giveBack := allTurns(t)
+			if s.begin(s.activate); !wanted {
+				must(t, s.Stop(t.Context()))
+			}
+			giveBack()
+			if synctest.Wait(); u.allowed.Load() != wanted || (freeTurns() < startsAtOnce) != wanted {
+				t.Fatalf("wanted: %v, started: %v, free slots: %d", wanted, u.allowed.Load(), freeTurns())
+			}
+		}
+	})
+}
+
+func TestAStartSlotThatIsGrantedDuringShutdownIsNotLost(t *testing.T) {
+	s := idle(t, sh("p", ""))
+	synctest.Test(t, func(t *testing.T) {
+		stop := make(chan struct{})
+		close(stop)
+		for range 20 { // the actor may see either the slot or the shutdown first
+			p, giveBack := newProc(s, s.cfg.Specs[0]), allTurns(t)
+			p.myTurn()
+			giveBack()
+			synctest.Wait()
+			if p.loop(stop); freeTurns() != startsAtOnce {
+				t.Fatalf("%d slots are free", freeTurns())
+			}
+		}
+	})
 }
