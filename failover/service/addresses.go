@@ -26,7 +26,8 @@ func (s *Runner) claimAddresses(ctx context.Context, m *Move) error {
 	if len(s.Addresses) == 0 {
 		return nil
 	}
-	if err := s.runHooks(ctx, "before-announce", m); err != nil {
+	err := s.runHooks(ctx, "before-announce", m)
+	if s.vetoed = err != nil; s.vetoed {
 		s.noteFailure(err.Error(), s.Spec().OnFailure.Then)
 		s.RecordSteps()
 		return err

@@ -155,20 +155,23 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 			return
 		}
 	}
-	if !s.acquireShared(ctx) {
+	if s.vetoed && !s.claimIfMissing(ctx) || !s.acquireShared(ctx) {
 		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {
 		s.noteFailure(err.Error(), s.Spec().OnFailure.Then)
 		return
 	}
-	defer s.runHooks(ctx, "after-start", nil)
 	s.halted.Store(false)
 	err := s.unlessStopped(ctx, func(ctx context.Context) error {
 		return s.procs.Start(ctx, supervise.Active, cluster.Epoch(s.epoch.Load()))
 	})
 	if err != nil && !errors.Is(err, context.Canceled) {
 		s.noteFailure("cannot restart the processes after an aborted move: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
+	}
+	s.runHooks(ctx, "after-start", nil)
+	if err == nil && s.WhyUnwell() == "" { // the move may have interrupted an earlier start
+		s.noteStartedAgain(supervise.Active)
 	}
 }
 
@@ -180,7 +183,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 	if s.data != nil && role == supervise.Active && !s.data.Leads() && !(s.leadData(ctx, cluster.Epoch(s.epoch.Load())) && s.claimIfMissing(ctx)) {
 		return
 	}
-	if role == supervise.Active && !s.acquireShared(ctx) {
+	if role == supervise.Active && (s.vetoed && !s.claimIfMissing(ctx) || !s.acquireShared(ctx)) {
 		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {
@@ -195,6 +198,11 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 		return
 	}
 	s.runHooks(ctx, "after-start", nil)
+	s.noteStartedAgain(role)
+}
+
+// noteStartedAgain reports that the processes run after a restart or an aborted move.
+func (s *Runner) noteStartedAgain(role string) {
 	s.noteUp()
 	s.wakeChecks()
 	if len(s.Spec().Checks) == 0 {
