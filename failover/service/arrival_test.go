@@ -1,8 +1,10 @@
 package service
 
 import (
+	"net/netip"
 	"testing"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 )
 
@@ -26,5 +28,15 @@ func TestAServiceHasArrivedUntilItWasReadyOnce(t *testing.T) {
 	}
 	if HasArrived([]state.Decision{{ID: 1}}, "db", 1) {
 		t.Error("the first start at the first site is a move")
+	}
+}
+
+func TestSiteHooksGetTheSitesOwnAddressFirst(t *testing.T) {
+	got := addressWords([]cluster.VIPSpec{
+		{Prefix: netip.MustParsePrefix("192.0.2.1/24")},
+		{Prefix: netip.MustParsePrefix("192.0.2.2/24"), Sites: []string{"lyon"}},
+	})
+	if got != "192.0.2.2 192.0.2.1" {
+		t.Errorf("the addresses are %q", got)
 	}
 }

@@ -1,7 +1,10 @@
 package service
 
 import (
+	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,4 +46,63 @@ func TestAnOrderToShutAServiceThatIsBeingEndedIsAnsweredWhenNothingOfItActsAnyMo
 			t.Errorf("everything was said to be shut after %v, and the gate was open for 10 s", took)
 		}
 	})
+}
+
+func TestAGateThatStaysOpenAtShutdownRaisesAnAlarm(t *testing.T) {
+	withRig(t, "vip", func(r *rig) {
+		r.inject("close-gate", errInjected)
+		r.ShutForGood()
+		r.wantAlarm(alarm.Gate, true)
+	})
+}
+
+func TestAQueuedCloseWaitsForAnOpenGateAtShutdown(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.exit()
+		r.trace()
+		r.orders <- orderClose{gate: errInjected, passes: r.lease().Deadline}
+		go r.retire(nil)
+		r.want("NOT-SHUT")
+		time.Sleep(rigLease)
+		r.want("SHUT")
+	})
+}
+
+func TestAStopThatAFullQueueRefusesDoesNotBlockLaterStarts(t *testing.T) {
+	withRig(t, "after-start", func(r *rig) {
+		r.inject("after-start", errHangs)
+		r.promote()
+		r.trace()
+		for range cap(r.orders) {
+			r.OrderStandby()
+		}
+		if r.OrderRest() != nil {
+			r.t.Error("a full queue accepts an operation")
+		}
+		time.Sleep(2 * time.Second)
+		r.OrderRestart(decide.Restart{})
+		r.want("stop start-active after-start")
+	})
+}
+
+func TestTheStopTimeIncludesStopHooksAndTheCleanupOfDisks(t *testing.T) {
+	for features, want := range map[string]time.Duration{"after-start": 5, "before-stop after-stop": 7, "disk": 15} {
+		withRig(t, features, func(r *rig) {
+			if got := r.StopTime(); got != want*time.Second {
+				r.t.Errorf("%s: the stop time is %v", features, got)
+			}
+		})
+	}
+}
+
+func TestTheProcessesOfAServiceIncludeItsUnits(t *testing.T) {
+	s := &Runner{Group: simulatedGroup(t), Units: simulatedGroup(t)}
+	if ids := s.CgroupIDs(); !ids[s.Group.ID()] || !ids[s.Units.ID()] {
+		t.Errorf("the cgroups are %v", ids)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	must(t, s.WaitEnded(ctx))
+	must(t, os.WriteFile(filepath.Join(s.Units.Path(), "cgroup.events"), []byte("populated 1\nfrozen 0\n"), 0o600))
+	wantError(t, s.WaitEnded(ctx), "did not exit")
 }

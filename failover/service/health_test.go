@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -150,4 +151,44 @@ func TestARestartedProcessIsReadyOnlyWhenItsCheckPassesAgain(t *testing.T) {
 	if s.onCheck(passed); !told.Ready {
 		t.Errorf("after the check has passed: %+v", told)
 	}
+}
+
+func TestOnlyUnrequestedRestartsAddUpToAnOutage(t *testing.T) {
+	for ordered, want := range map[bool]string{true: "", false: "check c failed"} {
+		withRig(t, "", func(r *rig) {
+			r.serve()
+			for range 4 {
+				r.OrderRestart(decide.Restart{Why: "check c failed", Ordered: ordered})
+				time.Sleep(2 * time.Second)
+			}
+			if r.WhyDown() != want {
+				r.t.Errorf("requested %v: the cause is %q, want %q", ordered, r.WhyDown(), want)
+			}
+		})
+	}
+}
+
+func TestAHotStandbyStaysReadyAfterOneRestart(t *testing.T) {
+	withRig(t, "hot", func(r *rig) {
+		r.onProcess(supervise.Event{Kind: supervise.Restarting, Role: supervise.Standby})
+		for range 3 {
+			r.Tend(r.w.Now())
+			r.wantHealth("ready")
+			time.Sleep(shakyLasts)
+		}
+	})
+}
+
+func TestTheLogHasExitCodesAndFailedStops(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.serve()
+		var log strings.Builder
+		r.w.Log = slog.New(slog.NewTextHandler(&log, nil))
+		r.onProcess(supervise.Event{Kind: supervise.Exited, Pid: 42, Code: 3})
+		r.inject("stop", errInjected)
+		<-r.OrderRest()
+		if got := log.String(); !strings.Contains(got, "pid=42 code=3") || !strings.Contains(got, "cannot stop the processes") {
+			r.t.Errorf("the log is %s", got)
+		}
+	})
 }

@@ -45,6 +45,16 @@ func TestOnlyAFailoverOfAHungServiceShortensTheStop(t *testing.T) {
 	}
 }
 
+func TestAHungServiceThatCannotBeStoppedIsNotHandedOver(t *testing.T) {
+	withRig(t, "check", func(r *rig) {
+		r.serve()
+		r.onCheck(agent.Status{Name: "c", State: agent.StateFailed, Hung: true})
+		r.inject("stop-hung", errInjected)
+		r.OrderPrepare(decide.Prepare{Epoch: 1})
+		r.want("stop-hung NOT-DRAINED")
+	})
+}
+
 func TestFastDetectionAlsoShortensTheStopBeforeARestart(t *testing.T) {
 	for _, c := range []struct {
 		detection        string

@@ -206,6 +206,7 @@ func TestATenureIsReleasedOnlyWhenNothingCanAct(t *testing.T) {
 		{"disk", "", true, "freeze SHUT kill thaw after-stop unmount guard unmount"},
 		{"", "freeze", true, "freeze kill SHUT kill thaw after-stop guard"},
 		{"data", "freeze kill", true, "freeze kill NOT-SHUT kill"},
+		{"", "freeze kill", true, "freeze kill NOT-SHUT kill"},
 		{"", "kill", true, "freeze SHUT kill thaw after-stop guard"},
 		{"hot", "", true, "freeze SHUT guard thaw demote after-stop"},
 		{"hot", "demote", true, "freeze SHUT guard thaw demote kill thaw after-stop guard start-standby"},

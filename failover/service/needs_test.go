@@ -3,6 +3,7 @@ package service
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
@@ -46,4 +47,43 @@ func TestFastDetectionReportsALostLinkSooner(t *testing.T) {
 			t.Errorf("fast %v: %q", fast, why)
 		}
 	}
+}
+
+func TestALostOrRestoredLinkCountsOnlyWhenItLasts(t *testing.T) {
+	var d Needs
+	for i, c := range []struct{ seen, cutOff, forTakeover string }{ // one per second
+		{"down", "", "down"}, {"down", "", "down"}, {"down", "down", "down"},
+		{"", "", "down"}, {"", "", "down"}, {"", "", ""},
+	} {
+		now := cluster.Instant(0).Add(time.Hour + time.Duration(i)*time.Second)
+		d.SetNetwork(now, true, c.seen)
+		if why, _ := d.CutOff(now); why != c.cutOff || d.ForTakeover(now) != c.forTakeover {
+			t.Errorf("after %d s: got %q and %q, want %+v", i, why, d.ForTakeover(now), c)
+		}
+	}
+}
+
+func TestTheSpecDecidesHowSoonALostLinkIsAnOutage(t *testing.T) {
+	withRig(t, "fast", func(r *rig) {
+		r.serve()
+		r.Needs.SetNetwork(r.w.Now(), true, "no carrier")
+		if time.Sleep(cluster.FastLinkLost); r.WhyDown() != "no carrier" {
+			r.t.Errorf("with fast detection, the cause is %q", r.WhyDown())
+		}
+		if r.change(func(s *cluster.ServiceSpec) { s.Detection = "" }); r.WhyDown() != "" {
+			r.t.Errorf("with normal detection, the cause is %q", r.WhyDown())
+		}
+	})
+}
+
+func TestAFullDiskIsReportedToTheCore(t *testing.T) {
+	withRig(t, "data", func(r *rig) {
+		r.serve()
+		for _, c := range []struct{ seen, leave string }{{"full", ""}, {"full", "full"}, {"", ""}} {
+			if r.NoteFull(c.seen); r.health.Leave != c.leave {
+				r.t.Errorf("%+v: the health is %+v", c, r.health)
+			}
+			time.Sleep(fullLasts)
+		}
+	})
 }

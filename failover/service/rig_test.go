@@ -25,8 +25,10 @@ import (
 // rig runs a real Runner in fake time, and records what it does to its node. Any call can be made to fail or hang.
 type rig struct {
 	*Runner
-	t    *testing.T
-	exit func() error
+	t       *testing.T
+	exit    func() error
+	config  Config
+	hasData bool
 
 	stopped, barred, running, leads atomic.Bool
 
@@ -35,7 +37,8 @@ type rig struct {
 	faults   map[string]error
 	alarms   map[string]bool
 	health   decide.Health
-	recorded []string // steps and events
+	recorded []string       // steps and events
+	decision state.Decision // the last one
 	move     *Move
 	hookEnv  []string
 }
@@ -50,23 +53,74 @@ var (
 // withRig runs a service with one process. features lists what else it has, including the moments of its hooks.
 func withRig(t *testing.T, features string, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, faults: map[string]error{}, alarms: map[string]bool{}}
-		var err error
-		if r.Runner, err = New(Config{No: 1, Spec: rigSpec(features), Supervisor: rigProcesses{r}, World: r.world()}); err != nil {
-			t.Fatal(err)
-		}
-		defer r.Page.Close()
-		if strings.Contains(features, "data") {
-			r.UseData(rigData{r})
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error)
-		go func() { done <- r.Run(ctx) }()
-		r.exit = sync.OnceValue(func() error { cancel(); return <-done })
-		defer r.exit()
+		r := newRig(t, features)
+		r.start()
 		synctest.Wait()
 		test(r)
 	})
+}
+
+// newRig prepares a configuration, which the caller may change before start.
+func newRig(t *testing.T, features string) *rig {
+	r := &rig{t: t, faults: map[string]error{}, alarms: map[string]bool{}, hasData: strings.Contains(features, "data")}
+	r.config = Config{No: 1, Spec: rigSpec(features), World: r.world()}
+	if strings.Contains(features, "check") {
+		t.Cleanup(launch.Simulate(r.probe))
+	}
+	if strings.Contains(features, "cgroup") {
+		r.config.Group = simulatedGroup(t)
+	}
+	return r
+}
+
+func (r *rig) start() {
+	var err error
+	r.Runner, err = New(r.config)
+	must(r.t, err)
+	if r.hasData {
+		r.UseData(rigData{r})
+	}
+	ctx, cancel := context.WithCancel(r.t.Context())
+	done := make(chan error, 1)
+	go func() { done <- r.Run(ctx) }()
+	r.exit = sync.OnceValue(func() error { cancel(); return <-done })
+	r.t.Cleanup(func() { r.exit(); r.Page.Close() })
+}
+
+// probe replaces the program of the check. It stays out of the trace.
+func (r *rig) probe(context.Context, launch.Program) (_ launch.Result, err error) {
+	r.locked(func() { err = r.faults["probe"] })
+	return launch.Result{}, err
+}
+
+// change applies a modified copy of the latest spec.
+func (r *rig) change(modify func(*cluster.ServiceSpec)) {
+	r.t.Helper()
+	next := *r.LatestSpec()
+	next.Processes, next.Checks, next.Hooks = slices.Clone(next.Processes), slices.Clone(next.Checks), slices.Clone(next.Hooks)
+	modify(&next)
+	must(r.t, r.ChangeSpec(next))
+}
+
+func simulatedGroup(t *testing.T) *cgroup.Group {
+	g, err := cgroup.Simulated(t.TempDir()).Group("db")
+	must(t, err)
+	t.Cleanup(func() { g.Close() })
+	return g
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantError(t *testing.T, err error, phrase string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), phrase) {
+		t.Errorf("the error is %v, want %q", err, phrase)
+	}
 }
 
 func rigSpec(features string) cluster.ServiceSpec {
@@ -74,7 +128,12 @@ func rigSpec(features string) cluster.ServiceSpec {
 		Processes: []cluster.ProcessSpec{{Name: "p", StartTimeout: 10 * time.Second}}}
 	for _, f := range strings.Fields(features) {
 		switch f {
-		case "data":
+		case "data", "cgroup":
+		case "fast":
+			s.Detection = f
+		case "check":
+			s.Checks = []cluster.CheckSpec{{Name: "c", Kind: "exec", Argv: []string{"probe"}, From: []string{"active"},
+				Every: time.Second, Timeout: time.Second, Failures: 1}}
 		case "hot":
 			s.Processes[0].Standby = f
 		case "everywhere":
@@ -101,6 +160,8 @@ func (r *rig) world() World {
 	return World{Node: "a", Log: slog.New(slog.DiscardHandler), Step: r.step, StepNow: r.step,
 		Gate: rigHost{r}, Addresses: rigHost{r}, Residue: rigHost{r},
 		Now:         func() cluster.Instant { return cluster.Instant(time.Since(began)) },
+		Env:         func(*cluster.ServiceSpec) []string { return nil },
+		Supervise:   func(supervise.Config) Supervisor { return rigProcesses{r} },
 		OnLoop:      func(f func()) { f() },
 		Look:        func() { r.call("guard") },
 		Sever:       func([]netip.Addr) (int, error) { return 0, r.call("sever") },
@@ -113,6 +174,7 @@ func (r *rig) world() World {
 		Clear:       func(k *alarm.Kind, _ string) { r.locked(func() { delete(r.alarms, k.Code) }) },
 		Event:       func(e state.Event) { r.locked(func() { r.recorded = append(r.recorded, e.Text) }) },
 		Record: func(_ string, d state.Decision) {
+			r.locked(func() { r.decision = d })
 			for _, s := range d.Steps {
 				r.locked(func() { r.recorded = append(r.recorded, s.What) })
 			}
@@ -140,7 +202,7 @@ func (r *rig) slowCall(ctx context.Context, name string) error {
 		return err
 	}
 	<-ctx.Done()
-	return ctx.Err()
+	return errors.New("interrupted")
 }
 
 // step records the replies to the core in capitals.

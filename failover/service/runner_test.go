@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -218,5 +220,25 @@ func TestAServiceThatWaitsForItsDataIsStoppedAtOnceAndWaitsAgainWhenThatIsGivenU
 	during(func() { s.resumeTenure(t.Context(), orderRestore{epoch: 1}) })
 	if why := s.WhyUnwell(); why != "" {
 		t.Errorf("what was broken off counts as a failure: %s", why)
+	}
+}
+
+func TestARunnerThatNeverRunsLeavesNoPageMapped(t *testing.T) {
+	config := newRig(t, "cgroup").config
+	config.Spec.Name, config.Incarnation, config.Supervise = "unused", 7, nil
+	create := func() error { _, err := New(config); return err }
+	wantError(t, sysfault.Fail(t, "memfd", create), "cannot create the deadline page")
+	wantError(t, create(), "start is missing")
+
+	config.Spec.Processes = nil
+	s, err := New(config)
+	must(t, err)
+	if p := s.Page.Last(); p.Incarnation != 7 || p.State != page.Standby {
+		t.Errorf("the initial page is %+v", p)
+	}
+	must(t, os.WriteFile(config.Group.SubPath("cgroup.freeze"), nil, 0o600))
+	s.Discard()
+	if mapped, err := os.ReadFile("/proc/self/maps"); err != nil || strings.Contains(string(mapped), "hanode-unused") {
+		t.Errorf("the page is still mapped: %v", err)
 	}
 }

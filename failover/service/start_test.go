@@ -2,7 +2,9 @@ package service
 
 import (
 	"testing"
+	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 )
 
@@ -38,5 +40,58 @@ func TestAFailedBeforeAnnounceHookIsRetriedBeforeTheProcessesStart(t *testing.T)
 		r.OrderRestart(decide.Restart{Ordered: true})
 		r.want("stop before-announce claim-vip reset-clients start-active")
 		r.wantHealth("ready")
+	})
+}
+
+func TestNothingIsStartedIfAStopIsAlreadyQueued(t *testing.T) {
+	withRig(t, "before-start may-fail after-start", func(r *rig) {
+		r.inject("before-start", errHangs)
+		r.promote()
+		r.trace()
+		r.OrderPrepare(decide.Prepare{Epoch: 1})
+		time.Sleep(time.Second)
+		r.want("stop DRAINED")
+	})
+}
+
+func TestAnInterruptedStartDoesNotCountAsASuccess(t *testing.T) {
+	withRig(t, "after-start", func(r *rig) {
+		r.inject("start-active", errHangs)
+		r.promote()
+		r.trace()
+		r.OrderPrepare(decide.Prepare{Epoch: 1})
+		r.want("stop DRAINED")
+	})
+}
+
+func TestAServiceThatReturnsAfterAMoveIsSupervisedAgain(t *testing.T) {
+	for _, sawBegin := range []bool{true, false} {
+		withRig(t, "before-stop", func(r *rig) {
+			r.serve()
+			r.OrderPrepare(decide.Prepare{Epoch: 1})
+			r.trace()
+			r.CloseTenure(decide.Close{Epoch: 1, Planned: true})
+			if r.trace(); sawBegin {
+				r.OrderPrepare(decide.Prepare{Epoch: 1}) // it is too late, and must not affect the next tenure
+				r.trace()
+				r.BeginTenure(decide.Begin{Epoch: 2})
+			}
+			lease := r.lease()
+			lease.Epoch = 2
+			r.Extend(lease)
+			r.trace()
+			r.OrderRestart(decide.Restart{Ordered: true})
+			r.want("before-stop stop start-active")
+		})
+	}
+}
+
+// mount(8) may leave a helper in the service's cgroup.
+func TestAServiceWithOnlyADiskIsFrozenBeforeItsRelease(t *testing.T) {
+	withRig(t, "disk", func(r *rig) {
+		r.change(func(s *cluster.ServiceSpec) { s.Processes = nil })
+		r.serve()
+		r.CloseTenure(decide.Close{Epoch: 1})
+		r.want("guard freeze SHUT kill thaw unmount guard unmount")
 	})
 }

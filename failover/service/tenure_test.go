@@ -66,3 +66,19 @@ func TestChecksDoNotJudgeATenureThatTheRunnerHasNotBegun(t *testing.T) {
 		t.Errorf("a check failed after the service had been ready, but it is reported as %+v", told)
 	}
 }
+
+func TestTheOutageIncludesTheTimeBeforeTheGrantOfTheSameTenure(t *testing.T) {
+	for epoch, want := range map[cluster.Epoch]int64{1: 5000, 4: 1} {
+		withRig(t, "", func(r *rig) {
+			r.BeginTenure(decide.Begin{Epoch: 1, Since: 3 * time.Second})
+			time.Sleep(2 * time.Second)
+			lease := r.lease()
+			lease.Epoch, lease.Grant = epoch, epoch
+			r.Extend(lease)
+			r.wantHealth("ready")
+			if grant, _ := r.Serving(); grant != epoch || r.decision.OutageMs != want || r.Page.Last().TTL != rigLease {
+				r.t.Errorf("epoch %d: grant %d, outage %d ms, page %+v", epoch, grant, r.decision.OutageMs, r.Page.Last())
+			}
+		})
+	}
+}
