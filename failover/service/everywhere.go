@@ -52,6 +52,12 @@ func (s *Runner) retryEverywhere() {
 // awaitsChecks reports whether only its checks can show that the service is up. Other services are placed by that result.
 func (s *Runner) awaitsChecks() bool { return s.RunsEverywhere() && len(s.Spec().Checks) > 0 }
 
+// keepsRunning reports whether a request to start the service finds it running. The results of its checks must be kept
+// then, because a check reports only changes.
+func (s *Runner) keepsRunning() bool {
+	return s.awaitsChecks() && !s.halted.Load() && !s.w.IsStopped(s.No) && !s.isBarred() && len(s.procs.Processes()) > 0 && s.allRunning()
+}
+
 func (s *Runner) isBarred() bool { return s.Spec().StopsOnPartition() && s.w.Barred(s.No) != "" }
 
 // OrderKill kills the processes of a service that a partition bars from this node. It runs on the loop.

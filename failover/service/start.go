@@ -74,7 +74,7 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 
 // startStandby starts what runs on a standby too.
 func (s *Runner) startStandby(ctx context.Context) {
-	if s.active.Load() {
+	if s.active.Load() || s.keepsRunning() {
 		return
 	}
 	s.becomeStandby()
