@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -104,4 +105,32 @@ func TestANodeThatIsBehindDoesNotTakeNewsBack(t *testing.T) {
 	if got := g.lastTold().Spec; got != 2 {
 		t.Errorf("the guest believes in version %d", got)
 	}
+}
+
+func TestACallFailsIfItsTypesDoNotMatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, _ := pipedGuest(t, map[string]Handler{"a": echoLate})
+		wantText(t, g.call(t.Context(), "a", "ask", make(chan int), nil), "unsupported type")
+		wantText(t, g.call(t.Context(), "a", "ask", 0, new(string)), "cannot unmarshal")
+		wantText(t, g.call(t.Context(), "a", "ask", "soon", nil), "cannot unmarshal")
+	})
+}
+
+func TestAHostLimitsPendingCallsAndDropsAGuestThatDoesNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := NewHost(nil, slog.Default())
+		h.Handle("ask", echoLate)
+		here, there := net.Pipe()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { h.answerCalls(t.Context(), &wg, there, Caller{}) })
+		q := question{ID: 1, Kind: "ask", Body: valueOf(json.Marshal(time.Hour)), Within: time.Hour}
+		for range maxCalls + 1 {
+			must(t, send(here, q))
+		}
+		wantText(t, nextAnswer(t, here).Error, "already pending")
+		must(t, send(here, q))
+		pass(deadAfter)
+		want(t, "the connection", receive(here, new(answer)), io.EOF)
+	})
 }

@@ -25,7 +25,8 @@ type Host struct {
 	m   *member.Member
 	log *slog.Logger
 
-	protected func(site string, seen logMark) []string // Sites.protectedFrom
+	commit    func(context.Context, *state.Command) (state.Outcome, error) // Member.Commit
+	protected func(site string, seen logMark) []string                     // Sites.protectedFrom
 
 	applied atomic.Pointer[logMark] // the last entry that the log applied here
 	logged  signal                  // the log has moved
@@ -41,7 +42,7 @@ type Host struct {
 
 // NewHost makes the host's side of a node. It starts nothing.
 func NewHost(m *member.Member, log *slog.Logger) *Host {
-	h := &Host{m: m, log: log, handlers: map[string]Handler{}, heard: map[cluster.NodeID]time.Time{}, protected: func(string, logMark) []string { return nil }}
+	h := &Host{m: m, log: log, commit: m.Commit, handlers: map[string]Handler{}, heard: map[cluster.NodeID]time.Time{}, protected: func(string, logMark) []string { return nil }}
 	h.applied.Store(new(logMark))
 	return h
 }
@@ -204,7 +205,7 @@ func (h *Host) admit(ctx context.Context, p link.Peer, q *question) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, deadAfter/2)
 	defer cancel()
-	o, err := h.m.Commit(ctx, &state.Command{Who: "policy", GuestSet: &state.GuestSet{Guest: state.Guest{ID: p.ID, Inc: q.Inc, Version: q.Version, Level: q.Level}}})
+	o, err := h.commit(ctx, &state.Command{Who: "policy", GuestSet: &state.GuestSet{Guest: state.Guest{ID: p.ID, Inc: q.Inc, Version: q.Version, Level: q.Level}}})
 	if err := errors.Join(err, o.Err()); err != nil {
 		return err
 	}
@@ -291,9 +292,9 @@ func (s *Sites) Fresh(ctx context.Context, site string) (*Told, error) {
 }
 
 func (h *Host) freshTold(ctx context.Context, from Caller, _ any) (*Told, error) {
-	o, err := h.m.Commit(ctx, &state.Command{Nop: &state.Nop{}})
+	o, err := h.commit(ctx, &state.Command{Nop: &state.Nop{}})
 	if err == nil { // a follower learns of a Nop's commit with the next entry
-		_, err = h.m.Commit(ctx, &state.Command{Nop: &state.Nop{}})
+		_, err = h.commit(ctx, &state.Command{Nop: &state.Nop{}})
 	}
 	for ; err == nil; err = ctx.Err() {
 		logged := h.logged.next()

@@ -240,7 +240,7 @@ func (s *Sites) dismiss(ctx context.Context, site, node, who, reason string) err
 			continue
 		}
 		// The log refuses this only if the guest is gone already.
-		if _, err := s.m.Commit(ctx, &state.Command{Who: who, Reason: reason, GuestSet: &state.GuestSet{Guest: state.Guest{ID: g.ID}, Remove: true},
+		if _, err := s.commit(ctx, &state.Command{Who: who, Reason: reason, GuestSet: &state.GuestSet{Guest: state.Guest{ID: g.ID}, Remove: true},
 			Decision: &state.Decision{Kind: "site", OrderedBy: who, Reason: reason, Outcome: "done", Sentence: fmt.Sprintf("remote node %s of site %s was removed by %s", g.Name, site, who)}}); err != nil {
 			return err
 		}

@@ -4,6 +4,9 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/sysfault"
 )
 
 // guestOfParis has heard entry 40 of the log of a site that holds db.
@@ -36,7 +39,7 @@ func TestARollbackIsRememberedUntilItIsAccepted(t *testing.T) {
 		"the clock was restored, too": func(_ *Sites, g *Guest) { g.hear("a", nil, toldAt(45, 500)) },
 		"a call comes first":          func(s *Sites, _ *Guest) { s.protectedFrom("paris", logMark{31, 2000}) },
 	} {
-		dir := t.TempDir()
+		dir := nstest.MemoryDir(t)
 		s, g := guestOfParis(t, dir)
 		reveal(s, g)
 		grown := toldAt(90, 3000)
@@ -49,12 +52,18 @@ func TestARollbackIsRememberedUntilItIsAccepted(t *testing.T) {
 		if s, _ = guestOfParis(t, dir); s.RolledBack("db") != "paris" {
 			t.Errorf("%s: a restart forgets the rollback", what)
 		}
-		if err := s.AcceptRollback("db"); err != nil {
-			t.Fatal(err)
-		}
+		accept := func() error { return s.AcceptRollback("db") }
+		wantText(t, sysfault.Fail(t, "^rename", accept), sysfault.Err.Error())
+		must(t, accept())
 		s, _ = guestOfParis(t, dir)
 		if _, follows := s.Source("db"); !follows {
 			t.Errorf("%s: db stays protected after the release", what)
 		}
 	}
+}
+
+func TestASecondRollbackListsEachServiceOnce(t *testing.T) {
+	s, g := guestOfParis(t, nstest.MemoryDir(t))
+	g.rollback.Services = []string{"db", "web"}
+	want(t, "protected services", s.protectedFrom("paris", logMark{31, 2000}), "[db web]")
 }

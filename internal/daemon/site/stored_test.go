@@ -15,6 +15,9 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/sysfault"
 )
 
 func valueOf[T any](v T, err error) T {
@@ -33,8 +36,8 @@ func remoteIdentity() (*pki.Authority, *pki.Identity) {
 }
 
 func storedLink(t *testing.T, id *pki.Identity) Config {
-	c := Config{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler), Now: time.Now}
-	if err := create(c.Dir, id, &member.Hosted{Site: "lyon"}); err != nil {
+	c := Config{Dir: nstest.MemoryDir(t), Log: slog.New(slog.DiscardHandler), Now: time.Now}
+	if err := create(c.Dir, id, &member.Hosted{Site: "lyon", Nodes: []Node{{Name: "x"}, {Name: "y"}}}); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -91,7 +94,13 @@ func TestTheCertificateForTheOtherSiteIsRenewedWhenItIsDue(t *testing.T) {
 				t.Error("a certificate that is not for the new key is accepted")
 			}
 		}
-		go reply(func(request []byte) []byte { return valueOf(ca.Sign(request, id.Subject, time.Now())).Raw })
+		renew := func() error { return g.renew(t.Context()) }
+		go func() { line.deliver(answer{ID: (<-line.out).ID, Error: "no quorum"}) }()
+		wantText(t, renew(), "no quorum")
+		sign := func(request []byte) []byte { return valueOf(ca.Sign(request, id.Subject, time.Now())).Raw }
+		go reply(sign)
+		wantText(t, sysfault.Fail(t, "^write", renew), sysfault.Err.Error())
+		go reply(sign)
 		for _, renewed := range []bool{false, true} {
 			ctx, cancel := context.WithTimeout(t.Context(), 70*time.Second)
 			g.keepCertificate(ctx)
@@ -101,4 +110,29 @@ func TestTheCertificateForTheOtherSiteIsRenewedWhenItIsDue(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestALinkDoesNotOpenUnlessItsStartIsCounted(t *testing.T) {
+	_, id := remoteIdentity()
+	c := storedLink(t, id)
+	wantText(t, sysfault.Fail(t, "^write", func() error { return errOf(Open(c)) }), sysfault.Err.Error())
+	want(t, "incarnation", valueOf(Open(c)).run(), 1)
+}
+
+func TestReaddressChangesOnlyTheNamedNodes(t *testing.T) {
+	_, id := remoteIdentity()
+	dir := nstest.MemoryDir(t)
+	must(t, os.Symlink(storedLink(t, id).Dir, dir+"/lyon"))
+	move := func(site, node string) error {
+		return errOf(Readdress(dir, site, map[string]membership.Location{node: {Addrs: []string{address(9)}}}))
+	}
+	wantText(t, move("nice", "x"), "not linked")
+	wantText(t, move("lyon", "z"), "no node z")
+	for _, call := range []string{"^read ", "^rename"} {
+		wantText(t, sysfault.Fail(t, call, func() error { return move("lyon", "x") }), sysfault.Err.Error())
+	}
+	must(t, move("lyon", "y"))
+	now := valueOf(Readdress(dir, "lyon", nil))
+	want(t, "x", now[0].To.Addrs, "[]")
+	want(t, "y", now[1].To.Addrs, []string{address(9)})
 }
