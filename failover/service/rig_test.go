@@ -250,6 +250,8 @@ func (r *rig) want(calls string) {
 func (r *rig) wantHealth(want string) {
 	r.t.Helper()
 	synctest.Wait()
+	r.lock.Lock()
+	defer r.lock.Unlock()
 	got := "unready"
 	if r.health.Ready {
 		got = "ready"
@@ -263,7 +265,10 @@ func (r *rig) wantHealth(want string) {
 
 func (r *rig) wantAlarm(k *alarm.Kind, active bool) {
 	r.t.Helper()
-	if synctest.Wait(); r.alarms[k.Code] != active {
+	synctest.Wait()
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	if r.alarms[k.Code] != active {
 		r.t.Errorf("the alarms are %v, want %s to be %v", r.alarms, k.Code, active)
 	}
 }
@@ -271,6 +276,8 @@ func (r *rig) wantAlarm(k *alarm.Kind, active bool) {
 func (r *rig) wantRecorded(texts ...string) {
 	r.t.Helper()
 	synctest.Wait()
+	r.lock.Lock()
+	defer r.lock.Unlock()
 	for _, text := range texts {
 		if !slices.ContainsFunc(r.recorded, func(s string) bool { return strings.Contains(s, text) }) {
 			r.t.Errorf("the log has no %q in %q", text, r.recorded)
