@@ -262,7 +262,9 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	k, err := v.keep(func(k *disks.Kept) {
 		k.Mounts = paths
-		v.setOff(k.Off)
+		if v.setOff(k.Off); k.Off { // the setting survives a restart of the daemon, but its alarm does not
+			v.Raise(alarm.Disconnected, v.Service, v.Dir.Identity.Name)
+		}
 	})
 	if err != nil {
 		return nil, err

@@ -264,10 +264,14 @@ func behindText(r cluster.Copy) string {
 
 // Disconnect keeps this copy away from the others, or lets it follow again; it survives restarts.
 func (v *Copy) Disconnect(off bool) error {
+	v.mu.Lock()
+	was := v.off
+	v.mu.Unlock()
 	if _, err := v.keep(func(k *disks.Kept) {
 		k.Off = off
 		v.setOff(off)
 	}); err != nil {
+		v.setOff(was)
 		return err
 	}
 	v.mu.Lock()
