@@ -2,6 +2,7 @@ package data
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/memory"
@@ -120,7 +122,7 @@ func TestAPromotionReportsItsFailureOrItsSteps(t *testing.T) {
 				Rewinds: []cluster.RewindResult{{Number: 1, Outcome: cluster.Rewound}},
 				Regions: []memory.Region{{Name: "x"}, {Name: "y", Number: 1, AgeMs: 12345}}}
 		})
-		steps, err := r.v.Lead(r.Context(), 3, func() bool { return true })
+		steps, err := r.v.Lead(context.Background(), 3, func() bool { return true })
 		r.must(err)
 		for _, step := range []string{"rolled back", "rewind 1 completed", "checked", "2 operations replayed", "x is empty", "y restored", "taken 12", "too new"} {
 			r.wantText(steps, step)
@@ -164,6 +166,12 @@ func TestOnlyAnUnrequestedExitOfTheActiveServerAsksForANewGrant(t *testing.T) {
 func TestEventsOfTheServerReachTheCoreAndTheAlarms(t *testing.T) {
 	withRig(t, func(r *rig) {
 		on := r.launched.Events
+		on.Replica(cluster.Copy{Why: "too slow"})
+		r.wantText(lastEvent[decide.Replica](r), "too slow")
+		on.CaughtUp(cluster.CaughtUp{})
+		r.equal("service that has caught up", lastEvent[decide.CaughtUp](r).Service, 1)
+		on.Said(server.Said{Pid: 7, Healthy: true})
+		r.equal("heartbeat", r.heartbeat, service.Report{PID: 7, Healthy: true})
 		on.Higher(9)
 		r.wantText(lastEvent[decide.HigherEpoch](r), "Epoch:9")
 		on.Rewound(cluster.RewindResult{Why: "too late"})
@@ -290,6 +298,7 @@ func TestAScrubRunsAtItsIntervalAndReportsDifferences(t *testing.T) {
 		r.want("") // a new replica has just been compared
 		r.pass(time.Minute)
 		r.want(server.OrderVerify)
+		r.wantText(r.args, fmt.Sprint(scrubRate))
 		r.wantAlarm(alarm.CopiesDiffer, "table")
 		r.set(func() { r.result = server.Verified{} })
 		r.pass(2 * time.Minute)
@@ -321,7 +330,7 @@ func TestAResyncReturnsWhenItHasBegun(t *testing.T) {
 		withRig(t, func(r *rig) {
 			r.report(c.status)
 			r.inject("distrust", c.fault)
-			r.wantText(r.v.CompareAnew(r.Context()), c.err)
+			r.wantText(r.v.CompareAnew(context.Background()), c.err)
 			r.want(c.requests)
 		})
 	}

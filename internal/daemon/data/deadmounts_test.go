@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"os"
 	"os/exec"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/mounts"
+	"github.com/hanode/hanode/internal/test/nstest"
+	"github.com/hanode/hanode/internal/test/sysfault"
 )
 
 func TestAMountThatOnlyAContainerStillHoldsIsDead(t *testing.T) {
@@ -56,5 +59,27 @@ func TestAMountThatOnlyAContainerStillHoldsIsDead(t *testing.T) {
 	container.Wait()
 	if got := find(); len(got) != 0 {
 		t.Errorf("the container has exited: %+v", got)
+	}
+}
+
+func TestTheSearchForDeadMountsReportsErrors(t *testing.T) {
+	dir := t.TempDir()
+	sysfault.Sweep{Skip: `^(open|readlink) /proc/\d|^read |^readdir`}.Run(t, func(attempt sysfault.Attempt) {
+		d := NewDeadMounts(dir)
+		d.devices = map[string]string{"gone": "db"}
+		attempt(func() error { return errOf(d.Find(nil)) })
+	})
+}
+
+func TestOtherNamespacesAreNotSearchedWhileAVolumeIsMounted(t *testing.T) {
+	nstest.NeedRoot(t)
+	d, at := NewDeadMounts(t.TempDir()), t.TempDir()
+	deadVolume(t, at)
+	for range 2 {
+		var err error
+		calls := sysfault.Trace(t, func() { _, err = d.Find(map[string]string{at: "db"}) })
+		if err != nil || slices.Contains(calls, "open /proc") {
+			t.Errorf("the calls are %q: %v", calls, err)
+		}
 	}
 }

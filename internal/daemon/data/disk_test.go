@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/test/faultfs"
+	"github.com/hanode/hanode/internal/test/sysfault"
 )
 
 func TestAStandbySaysWhatIsWrongWithTheDiskOfItsCopy(t *testing.T) {
@@ -50,4 +51,11 @@ func TestAFileSystemThatHasShutDownIsUnfit(t *testing.T) {
 	if why := unfitDisk(disk.Dir); !strings.Contains(why, unix.EIO.Error()) {
 		t.Errorf("got %q", why)
 	}
+}
+
+func TestCheckingADiskLeavesNoFileOpen(t *testing.T) {
+	r := newRig(t)
+	dir := r.writeHeader("5e")
+	r.wantFault("^statfs", func() error { return errors.New(unfitDisk(dir)) })
+	r.equal("open files", sysfault.OpenFiles(dir), "[]")
 }

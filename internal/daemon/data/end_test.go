@@ -3,6 +3,7 @@ package data
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestAnAlarmOfTheDataSaysWhatHappened(t *testing.T) {
@@ -16,5 +17,29 @@ func TestAnAlarmOfTheDataSaysWhatHappened(t *testing.T) {
 		if !strings.Contains(text, want[0]) || !strings.Contains(remedy, want[1]) || want[1] == "" && remedy != "" {
 			t.Errorf("%q: %q, %q", cause, text, remedy)
 		}
+	}
+}
+
+func TestAServerThatSurvivesItsKillIsNeitherFencedNorReplaced(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.set(func() { r.exitTakes = time.Minute })
+		r.inject("fence", "stuck")
+		r.wantText(r.v.Fence(r.within(time.Second), "a move"), "stuck")
+		r.wantText(r.v.Gone(r.within(10*time.Second)), "has not exited")
+		r.wantText(r.v.Replace(r.Context(), nil), "did not exit")
+	})
+}
+
+func TestShutdownKillsAServerThatFailsAndWaitsForTheProgramsOfTheActiveNode(t *testing.T) {
+	for _, active := range []bool{false, true} {
+		withRig(t, func(r *rig) {
+			if active {
+				r.must(r.lead())
+			}
+			r.inject("stop", "stuck")
+			r.inject("fence", "stuck")
+			r.equal("killed promptly", timed(r.exit) < time.Second, true)
+			r.equal("waited for the programs", r.awaited, active)
+		})
 	}
 }

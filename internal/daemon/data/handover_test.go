@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,4 +78,42 @@ func TestTheLastWritesAreAwaitedWhileTheReplicaAdvances(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAConfirmedHandoverIsVoidedByANewTenureOrAnotherHandover(t *testing.T) {
+	regranted := heldBy(2)
+	regranted.Grant++
+	for _, c := range []struct {
+		then func(*Copy)
+		want string
+	}{
+		{func(v *Copy) { v.SetFacts(heldBy(0)) }, "<nil>"},
+		{func(v *Copy) { v.SetFacts(regranted) }, "may be missing"},
+		{func(v *Copy) { v.HandTo("far") }, "may be missing"},
+	} {
+		withRig(t, func(r *rig) {
+			r.must(r.lead())
+			done := r.v.HandTo("far")
+			r.must(r.v.Drain(r.Context()))
+			c.then(r.v)
+			r.wantText(errOf(done()), c.want)
+		})
+	}
+}
+
+func TestAnAbandonedHandoverEndsTheDrain(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.must(r.lead())
+		r.want("lead")
+		r.set(func() { r.status.Remotes = []cluster.Copy{{Member: 9, Connected: true, Good: true, LagBytes: 512}} })
+		r.must(r.v.Near(r.within(time.Millisecond), "far", time.Second)) // before the next poll
+		r.inject(server.OrderHandTo, hangs)
+		done, drained := r.v.HandTo("far"), make(chan error)
+		go func() { drained <- r.v.Drain(r.Context()) }()
+		r.pass(progressEvery)
+		r.equal("bytes left", fmt.Sprint(r.v.HandOverLeft()), "512 true")
+		r.wantText(errOf(done()), "may be missing")
+		r.equal("rest of the drain", timed(func() { r.must(<-drained) }), progressEvery)
+		r.equal("bytes left", fmt.Sprint(r.v.HandOverLeft()), "0 false")
+	})
 }

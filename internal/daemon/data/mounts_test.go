@@ -11,17 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 // deadVolume leaves a mount whose server has ended.
-func deadVolume(t *testing.T, at string) {
+func deadVolume(t *testing.T, at string) { deadMount(t, "fuse.hanode", at) }
+
+func deadMount(t *testing.T, fsType, at string) {
 	t.Helper()
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
 		t.Skipf("needs /dev/fuse: %v", err)
 	}
 	opts := "fd=3,rootmode=40000,user_id=0,group_id=0"
-	cmd := exec.Command("mount", "-i", "-t", "fuse.hanode", "-o", opts, "hanode:db/data", at)
+	cmd := exec.Command("mount", "-i", "-t", fsType, "-o", opts, "hanode:db/data", at)
 	cmd.ExtraFiles = []*os.File{fuse}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("mount: %v: %s", err, out)
@@ -75,4 +78,26 @@ func TestAMemberThatIsGoneLeavesNoDeadMountBehind(t *testing.T) {
 	if err := os.Remove(at); err != nil {
 		t.Errorf("its mount point is no ordinary directory: %v", err)
 	}
+}
+
+func TestAReplicaRemovesItsMountAtShutdown(t *testing.T) {
+	nstest.NeedRoot(t)
+	at := t.TempDir()
+	deadVolume(t, at)
+	withRig(t, func(r *rig) { r.set(func() { r.spec.Volumes[0].Path = at }) })
+	if _, err := os.ReadDir(at); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestTheDaemonRemovesTheMountsOfItsPreviousRun(t *testing.T) {
+	nstest.NeedRoot(t)
+	r, at := newRig(t), t.TempDir()
+	deadVolume(t, at)
+	r.must(errOf(r.v.keep(func(k *disks.Kept) { k.Mounts = []string{at} })))
+	r.must(os.WriteFile(filepath.Join(notes(r.v.Dir.Path), "damaged.json"), nil, 0o600))
+	clean := func() error { return CleanMounts(r.v.Dir.Path, r.v.Log) }
+	r.wantFault("^umount", clean)
+	r.must(clean())
+	r.must(errOf(os.ReadDir(at)))
 }

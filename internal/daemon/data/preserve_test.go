@@ -1,7 +1,9 @@
 package data
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -46,4 +48,22 @@ func TestAPromotionEndsOnlyWithoutProgress(t *testing.T) {
 	if !stall.stalled(now.Add(leadWait+time.Second), &st) {
 		t.Error("a rollback that hangs was not ended")
 	}
+}
+
+func TestARepairGivesUpItsRollbackOnlyAfterTheGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.status = server.Status{RepairWaits: "nothing is free", Volumes: make([]server.Volume, 1)}
+		r.v.Inventory = func(context.Context, string) loss.Inventory {
+			time.Sleep(2 * time.Second)
+			return loss.Inventory{Replicas: []loss.Replica{{Node: "a"},
+				{Node: "b", Reachable: true, HasData: true, Consistent: true, Following: true, NoHistory: true}}}
+		}
+		r.run()
+		r.pass(spaceGrace)
+		r.want("")
+		r.pass(spaceCheck)
+		r.want(server.OrderAllowUnpreserved)
+		r.equal("wait for the next inventory at shutdown", timed(r.exit), 2*time.Second)
+	})
 }

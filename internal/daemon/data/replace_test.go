@@ -1,17 +1,21 @@
 package data
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -101,4 +105,46 @@ func TestAFullDiskOfTheActiveIsNamedWithItsNumbers(t *testing.T) {
 	if st.Role = "standby"; fullDisk(st) != "" {
 		t.Error("the standby's full disk is told as a copy that cannot be kept")
 	}
+}
+
+func TestAReplicaLosesItsHeaderBeforeItsData(t *testing.T) {
+	r := newRig(t)
+	sysfault.Sweep{Skip: "^unlink"}.Run(t, func(attempt sysfault.Attempt) {
+		dir := r.writeHeader("5e")
+		r.must(os.Mkdir(dir+"/tree", 0o700))
+		if failed := attempt(func() error { return deleteCopy(dir) }); exists(dir+"/header") && !exists(dir+"/tree") {
+			t.Errorf("after a failure of %q, an empty replica looks complete", failed)
+		}
+		r.equal("open files", sysfault.OpenFiles(dir), "[]")
+	})
+}
+
+func TestReplaceDeletesOnlyAnUnusedReplicaOfThisVolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.v.SetFacts(heldBy(2, 2))
+		replace := func() error { return r.v.Replace(context.Background(), r.v.Present()) }
+		r.writeHeader("foreign")
+		r.wantText(replace(), "foreign")
+		dir := r.writeHeader("5e")
+		r.stopped = errors.New("stopped")
+		r.wantText(replace(), "stopped")
+		r.stopped = nil
+		r.wantText(sysfault.Fail(t, "^flock", replace), "is in use")
+		r.equal("the header exists", exists(dir+"/header"), true)
+
+		r.wantFault("^unlink .*"+deletingName, replace)
+		r.equal("left for the next attempt", r.v.Present(), []string{dir})
+		r.wantFault("^rename .*db.json", replace)
+		r.wantText(replace(), "has not been rebuilt") // no server starts
+	})
+}
+
+func TestReplaceWaitsUntilTheResyncHasSettled(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.writeHeader("5e")
+		r.report(server.Status{Own: cluster.Copy{Resync: new(cluster.Resync)}})
+		took := timed(func() { r.must(r.v.Replace(context.Background(), r.v.Present())) })
+		r.equal("the wait is long enough", took > settledFor, true)
+	})
 }

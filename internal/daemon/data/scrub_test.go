@@ -3,6 +3,8 @@ package data
 import (
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
@@ -22,4 +24,14 @@ func TestAScrubThatCouldNotCompareAnImageClearsNoAlarm(t *testing.T) {
 			t.Errorf("layout %q with %d changing files: cleared is %v", c.layout, c.undecided, cleared)
 		}
 	}
+}
+
+func TestAScrubIntervalBelowAMinuteIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.spec.Volumes[0].Scrub, r.status.Own = 2*time.Second, cluster.Copy{State: "following", Good: true}
+		r.run()
+		r.pass(4 * time.Second)
+		r.want(server.OrderVerify)
+	})
 }
