@@ -277,7 +277,7 @@ func (n *Node) watchCerts() {
 func certAlarm(c api.Cert) (severity, state string) {
 	left := c.LeftMs.D()
 	days := int(left / (24 * time.Hour))
-	state = fmt.Sprintf("expires in %d days and has not been renewed", days)
+	state = fmt.Sprintf("expires in %s and has not been renewed", api.Counted(int64(days), "day"))
 	switch {
 	case left <= 0:
 		return alarm.Crit, "has expired. Existing members still accept it, but new members cannot join through it"

@@ -32,7 +32,7 @@ func TestTheCertificateAlarmEscalatesTowardsExpiry(t *testing.T) {
 		{29*day - time.Second, alarm.Info, "in 28 days"},
 		{7 * day, alarm.Info, "in 7 days"},
 		{7*day - time.Second, alarm.Warn, "in 6 days"},
-		{day, alarm.Warn, "in 1 day"},
+		{day, alarm.Warn, "in 1 day and"},
 		{day - time.Second, alarm.Crit, "within a day"},
 		{0, alarm.Crit, "has expired"},
 	} {
