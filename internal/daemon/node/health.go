@@ -101,7 +101,7 @@ func (n *Node) keeps(name string, h membership.Health) {
 // judgeLinks raises an alarm for a path that is down for long although its member is heard: no move follows, but the next failure may find no
 // other path.
 func (n *Node) judgeLinks(links []link.LinkState, heard map[cluster.NodeID]bool, since map[string]time.Time) {
-	seen := map[string]bool{}
+	seen, look := map[string]bool{}, n.look()
 	uneven := unevenLinks(links)
 	for _, l := range links {
 		object := fmt.Sprintf("%s %s", l.Name, l.Remote)
@@ -109,6 +109,7 @@ func (n *Node) judgeLinks(links []link.LinkState, heard map[cluster.NodeID]bool,
 			object += fmt.Sprintf(" from %s", l.Local)
 		}
 		seen[object] = true
+		look.keep(alarm.LinkDown, object)
 		if l.Up || !heard[l.Peer] || uneven[l.Peer] && l.Heard < 0 {
 			delete(since, object)
 			if l.Up {
@@ -130,9 +131,9 @@ func (n *Node) judgeLinks(links []link.LinkState, heard map[cluster.NodeID]bool,
 	for object := range since {
 		if !seen[object] {
 			delete(since, object)
-			n.clear(alarm.LinkDown, object)
 		}
 	}
+	look.clearOthers(alarm.LinkDown)
 }
 
 // unevenLinks are the members with another number of addresses than this one. Each address is tried with each then, and some of these paths may never have

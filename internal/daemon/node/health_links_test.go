@@ -3,7 +3,9 @@ package node
 import (
 	"log/slog"
 	"net/netip"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -44,4 +46,33 @@ func TestAPathThatNeverWasIsMissedByNobodyAndOneThatWentIs(t *testing.T) {
 	if long(); len(n.standing()) != 1 || n.standing()[0].Object != "w 10.0.0.3:7400 from 192.168.9.1:7400" {
 		t.Errorf("a way to the witness that worked is gone, and there stands %+v", n.standing())
 	}
+}
+
+func TestTheAlarmOfALinkEndsWhenTheLinkIsRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, since, b := alarmOnlyNode(), map[string]time.Time{}, cluster.NodeID{2}
+		down := []link.LinkState{{Peer: b, Name: "b"}}
+		for _, step := range []struct {
+			name      string
+			links     []link.LinkState
+			reachable bool
+			alarms    int
+		}{
+			{"just down", down, true, 0},
+			{"up again", []link.LinkState{{Peer: b, Name: "b", Up: true}}, true, 0},
+			{"just down again", down, true, 0},
+			{"still down", down, true, 1},
+			{"removed", nil, true, 0},
+			{"added again", down, true, 0},
+			{"still down", down, true, 1},
+			{"the member has stopped", down, false, 1},
+			{"the member is removed", nil, false, 0},
+		} {
+			n.judgeLinks(step.links, map[cluster.NodeID]bool{b: step.reachable}, since)
+			if got := n.standing(); len(got) != step.alarms || len(got) > 0 && !strings.Contains(got[0].Text, "only other members") {
+				t.Errorf("%s: the alarms are %+v", step.name, got)
+			}
+			time.Sleep(linkDown)
+		}
+	})
 }
