@@ -236,6 +236,7 @@ func (n *Node) startService(w wanted) (err error) {
 		return err
 	}
 	if err := n.guardAdd(s); err != nil {
+		n.guardRemove(s) // the guard may have registered it, and would refuse the next attempt
 		return err
 	}
 	n.lookAt(s)
