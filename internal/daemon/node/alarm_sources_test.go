@@ -65,7 +65,7 @@ func TestMetricsOfJobsAndRegionsLeaveOutWhatIsUnknown(t *testing.T) {
 	for i := range db.Jobs {
 		db.Jobs[i].Name = fmt.Sprint(i)
 	}
-	db.Jobs[0].Elsewhere, db.Jobs[1].Overdue = true, true
+	db.Jobs[0].Elsewhere, db.Jobs[1].Overdue, db.Jobs[2].Failing = true, true, true
 	db.Jobs[2].LastSuccess.Started, db.Jobs[2].LastSuccess.Ended = api.At(time.Unix(100, 0)), api.At(time.Unix(107, 0))
 	db.Regions[0].Name, db.Regions[0].AgeMs = "a", -1
 	db.Regions[1].Name, db.Regions[1].State, db.Regions[1].SizeBytes, db.Regions[1].AgeMs = "b", "all", 64, api.Ms(2*time.Second)
@@ -83,7 +83,7 @@ func TestMetricsOfJobsAndRegionsLeaveOutWhatIsUnknown(t *testing.T) {
 			got[name] = append(got[name], m.Gauge.GetValue())
 		}
 	}
-	want := map[string][]float64{"job_running": {0, 0}, "job_overdue": {1, 0}, "job_failed": {0},
+	want := map[string][]float64{"job_running": {0, 0}, "job_overdue": {1, 0}, "job_failed": {1},
 		"job_last_success_timestamp_seconds": {100}, "job_last_success_duration_seconds": {7},
 		"region_protected": {0, 1}, "region_bytes": {0, 64}, "region_age_seconds": {2}}
 	if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
-	"github.com/hanode/hanode/internal/daemon/operate"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -88,84 +87,6 @@ func TestApplyAsksEveryNodeConcernedAndChangesNothingWhenOneCannot(t *testing.T)
 	}
 	if err := apply(strings.Replace(strings.Replace(hot, "  process", "  same_files = [\""+file+"\"]\n\n  process", 1), `["a", "b"]`, `["a", "c"]`, 1)); err == nil {
 		t.Fatal("a node that has not joined was taken")
-	}
-}
-
-func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
-	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
-	defer cancel()
-	tr.protected(ctx)
-	a, b := tr.a.operator, tr.b.operator
-	state := func() *api.Service {
-		st, err := b.Status(ctx, api.StatusQuery{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return st.Service("db")
-	}
-	service := func(by *operate.Backend, action string) *api.Outcome {
-		t.Helper()
-		out, err := api.OpService.Call(ctx, by, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: action}, nil)
-		if err != nil || out.Decision == "" {
-			t.Fatalf("%s: %+v, %v", action, out, err)
-		}
-		return out
-	}
-	service(b, api.ActionStop)
-	if s := state(); s.State != api.StateStopped || s.Active != "" {
-		t.Fatalf("after stop: %+v", s)
-	}
-	if s := tr.a.list()[0]; s.IsActive() {
-		t.Error("stop has returned, and the service is active on a")
-	}
-	service(b, api.ActionStart)
-	if s := state(); s.State != api.StateActive {
-		t.Fatalf("after start: %+v", s)
-	}
-	tr.settled(ctx)
-	if _, err := api.OpFailback.Call(ctx, b, api.MoveRequest{Order: orderOf("test"), All: true}, nil); err != nil {
-		t.Fatal(err)
-	}
-	tr.settled(ctx)
-	before := tr.a.list()[0].Processes()[0].PID
-	service(b, api.ActionRestart) // passed on to a
-	if after := tr.a.list()[0].Processes()[0]; after.PID == before || after.State != "running" {
-		t.Errorf("after the restart the process is %+v, and was pid %d", after, before)
-	}
-	service(a, api.ActionClear)
-
-	tr.settled(ctx)
-	if _, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "a"}, nil); err != nil {
-		t.Fatal(err)
-	}
-	if s := state(); s.Active != "b" {
-		t.Fatalf("a is drained, and db is active on %q", s.Active)
-	}
-	_, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "b"}, nil)
-	wantRefusal(t, err, api.CodeRefused, "no other node can take db")
-	_, err = api.OpMemberRemove.Call(ctx, a, api.MemberRequest{Order: orderOf("test"), Name: "b"}, nil)
-	wantRefusal(t, err, api.CodeRefused, "active services")
-	if _, err := api.OpUndrain.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "a"}, nil); err != nil {
-		t.Fatal(err)
-	}
-	for _, to := range []string{"b", "a", "w", "b"} { // asked of a, whoever leads
-		if out, err := api.OpTransferLeader.Call(ctx, a, api.LeaderRequest{Order: orderOf("test"), To: to}, nil); err != nil {
-			t.Fatalf("leader to %s: %v", to, err)
-		} else if l, err := api.OpLeader.Get(ctx, a, api.None{}); err != nil || l.Leader != to {
-			t.Fatalf("leader to %s: %+v, and %+v leads, %v", to, out, l, err)
-		}
-	}
-	if _, err := api.OpMemberRemove.Call(ctx, b, api.MemberRequest{Order: orderOf("test"), Name: "w"}, nil); err != nil {
-		t.Fatal(err)
-	}
-	m, err := api.OpMembers.Get(ctx, b, api.None{})
-	if err != nil || len(m) != 2 {
-		t.Fatalf("%d members after the witness was removed, %v", len(m), err)
-	}
-	out, err := api.OpApply.Call(ctx, a, api.ApplyRequest{Order: orderOf("test"), File: "none.hcl", Text: longLease, Remove: api.List[string]{"db"}}, nil)
-	if err != nil || out.Spec != 2 {
-		t.Fatalf("delete the service: %+v, %v", out, err)
 	}
 }
 

@@ -44,6 +44,8 @@ func TestMain(m *testing.M) {
 				os.Exit(1)
 			}
 			return
+		case listenSubcommand:
+			listenUntilKilled(os.Args[2])
 		case server.Subcommand:
 			os.Exit(server.Main(os.Args[2:]))
 		case launch.Subcommand:

@@ -1,61 +1,37 @@
 package node
 
 import (
-	"context"
-	"slices"
-	"strings"
+	"fmt"
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/failover/decide"
-	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/membership"
-	"github.com/hanode/hanode/internal/test/tier"
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/raft"
 )
 
-func TestANodeThatWasLateSaysSoAndGivesAwayInCalmWhatItHadThen(t *testing.T) {
-	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
-	defer cancel()
-	tr.protected(ctx)
-	eventually(t, "a knows that b is well", func() bool {
-		return slices.ContainsFunc(tr.a.m.Health(), func(h membership.Health) bool { return h.Member == 2 && h.Known && !h.Degraded })
+func TestLatenessAccusesTheActiveServicesAfterACalmPeriod(t *testing.T) {
+	withMember(t, func(r *rig, n *Node) {
+		c := &n.conscience
+		note := func() string { return fmt.Sprintln(c.note()) }
+		r.activate(r.host(cluster.ServiceSpec{Name: "db"}))
+		r.host(cluster.ServiceSpec{Name: "standby"})
+		n.onLate(500*time.Millisecond, time.Second)
+		r.equal("the note after half a lease", note(), " false\n")
+		n.onLate(900*time.Millisecond, time.Second)
+		n.onLate(600*time.Millisecond, time.Second)
+		r.contains(note(), "missed a timer by 900 ms false")
+		r.equal("services to move at once", c.due(time.Now()), "map[]")
+		r.equal("services to move later", c.due(time.Now().Add(accuseCalm)), "map[1:1]")
+		r.equal("another tenure is moved", n.giveAway(n.ctx, 1, 2, false), false)
+
+		c.given(time.Now())
+		n.onLate(600*time.Millisecond, time.Second)
+		n.onLate(600*time.Millisecond, time.Second)
+		r.contains(note(), "keeps missing its timers", "true")
+		r.equal("services to move during the pause", c.due(time.Now().Add(accuseCalm)), "map[]")
+		n.onRaftAlarm(raft.Alarm{Kind: raft.AlarmStalled})
+		r.contains(note(), "stalled")
+		n.onRaftAlarm(raft.Alarm{Kind: raft.AlarmRecovered})
+		r.contains(note(), "keeps missing its timers")
 	})
-	c := &tr.a.conscience
-	if err := tr.a.m.On(func(*decide.Core) { tr.a.onLate(400*time.Millisecond, 600*time.Millisecond) }); err != nil {
-		t.Fatal(err)
-	}
-	if got := c.due(time.Now()); got != nil {
-		t.Fatalf("%v is to be given away before there is calm", got)
-	}
-	eventually(t, "the alarm stands", func() bool {
-		for _, a := range tr.a.standing() {
-			if a.Code == "late" && strings.Contains(a.Text, "400 ms") {
-				return true
-			}
-		}
-		return false
-	})
-	due := c.due(time.Now().Add(accuseCalm))
-	if len(due) != 1 {
-		t.Fatalf("%v is to be given away, want one service", due)
-	}
-	for no, epoch := range due {
-		tr.a.giveAway(ctx, no, epoch+1, false) // another tenure: not accused
-		if tr.a.giveAway(ctx, no, epoch, false) {
-			c.given(time.Now())
-		}
-	}
-	eventually(t, "b is active in epoch 2", func() bool {
-		st, err := tr.b.operator.Status(ctx, api.StatusQuery{})
-		return err == nil && st.Service("db").Active == "b" && st.Service("db").Epoch == 2
-	})
-	x, err := tr.b.operator.Reporter.Explain(ctx, "db")
-	if err != nil || !strings.Contains(x.Sentence, "a reported itself unhealthy: the daemon missed a timer by 400 ms") {
-		t.Errorf("explain says %q, %v", x.Sentence, err)
-	}
-	_ = tr.a.m.On(func(*decide.Core) { tr.a.onLate(300*time.Millisecond, 600*time.Millisecond) })
-	if got := c.due(time.Now().Add(accuseCalm)); got != nil {
-		t.Errorf("%v is to be given away a second time within %v", got, accusePause)
-	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -52,10 +53,10 @@ func (n *Node) startGuard() error {
 
 // watchGuard ends a guard that hangs, so that another one takes its place. Nobody else would notice it before it is needed.
 func (n *Node) watchGuard() error {
-	silent := 0
-	rt.Every(n.ctx, guardTime, func() {
+	silent, every := 0, cmp.Or(n.pingGuardEvery, guardTime)
+	rt.Every(n.ctx, every, func() {
 		g := n.guard.Load()
-		ctx, cancel := context.WithTimeout(n.ctx, guardTime)
+		ctx, cancel := context.WithTimeout(n.ctx, every)
 		if g.Answers(ctx) || n.ctx.Err() != nil {
 			silent = 0
 		} else {

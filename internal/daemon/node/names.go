@@ -28,7 +28,7 @@ func (n *Node) keepNames(ctx context.Context, s *hosted) {
 		keeping, stop := context.WithCancel(ctx)
 		var keepers sync.WaitGroup
 		for _, r := range records {
-			keepers.Go(func() { n.keepName(keeping, s, r) })
+			keepers.Go(func() { n.keepName(keeping, s, r.Name, r.Keep) })
 		}
 		for ctx.Err() == nil && reflect.DeepEqual(records, recordsOf(s.Spec(), grant)) {
 			select {
@@ -53,11 +53,11 @@ func recordsOf(spec *cluster.ServiceSpec, grant cluster.Epoch) (out []name.Recor
 }
 
 // keepName tells status and the alarms what becomes of one name. The decision of the move gets its
-// first lasting failure and its first success.
-func (n *Node) keepName(ctx context.Context, s *hosted, r name.Record) {
-	object := s.Name + "/" + r.Name
+// first lasting failure and its first success. keep is name.Record.Keep.
+func (n *Node) keepName(ctx context.Context, s *hosted, dnsName string, keep func(context.Context, func(name.State))) {
+	object := s.Name + "/" + dnsName
 	defer n.clear(alarm.DNSLate, object)
-	defer s.names.Delete(r.Name)
+	defer s.names.Delete(dnsName)
 	var wrongSince time.Time
 	var toldLate, toldDone bool
 	tell := func(told *bool, state name.State) {
@@ -68,8 +68,8 @@ func (n *Node) keepName(ctx context.Context, s *hosted, r name.Record) {
 			s.RecordSteps()
 		}
 	}
-	r.Keep(ctx, func(state name.State) {
-		s.names.Store(r.Name, state)
+	keep(ctx, func(state name.State) {
+		s.names.Store(dnsName, state)
 		switch {
 		case state.Problem == nil:
 			wrongSince = time.Time{}

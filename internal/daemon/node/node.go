@@ -99,6 +99,9 @@ type host struct {
 	escapes   escapes
 	trackOnce sync.Once
 	untracked error // see whyUntracked
+
+	pingGuardEvery time.Duration // for tests; 0: guardTime
+	openWatchdog   func(path string, timeout time.Duration) (device watchdogDevice, actual time.Duration, err error)
 }
 
 // life is from when and until when the daemon runs. Run writes it.
@@ -139,6 +142,7 @@ func New(cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Log, signals: newSignals(), roster: newRoster(), orders: orders{wait: map[uint64]chan decide.OrderDone{}}, news: news{ch: make(chan struct{})}}
 	n.late = rt.NewHistogram(lateWindow)
 	n.begun = rt.Now()
+	n.openWatchdog = openWatchdog
 	if err := checkMetrics(cfg.Metrics); err != nil {
 		return nil, err
 	}

@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -92,40 +90,4 @@ func TestAMissingNetworkStopsTheServiceOfThatNetworkAloneUntilItIsBack(t *testin
 	eventually(t, "the alarms are over", func() bool {
 		return tr.alarm(alarm.Unreachable.Code, "web").Code == ""
 	})
-}
-
-func TestAStandbyWithoutTheProgramIsNotReadyAndSaysSoEverywhere(t *testing.T) {
-	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(50*time.Second))
-	defer cancel()
-	app := filepath.Join(t.TempDir(), "app")
-	if err := os.WriteFile(app, []byte("#!/bin/sh\nexec sleep 1000\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	tr.apply(ctx, "service \"db\" {\n  nodes = [\"a\", \"b\"]\n  process \"p\" {\n    start = [\""+app+"\"]\n    ready = \"started\"\n  }\n}\n")
-	tr.settled(ctx)
-	look := func() {
-		for _, s := range tr.b.list() {
-			tr.b.lookAt(s)
-			s.TellHealth()
-		}
-	}
-	if err := os.Rename(app, app+".away"); err != nil {
-		t.Fatal(err)
-	}
-	look()
-	eventually(t, "b is no standby", func() bool { sv := tr.service("db"); return sv.Standby == "" && sv.Protection == api.Degraded })
-	_, err := tr.a.operator.Services.Switchover(ctx, api.MoveRequest{Order: api.Order{Who: "test"}, Service: "db", To: "b"}, nil)
-	if e := api.AsError(err); err == nil || e.Code != api.CodeRefused {
-		t.Errorf("a switchover to it: %v", err)
-	}
-	eventually(t, "a tells what b lacks", func() bool {
-		a := tr.alarm(alarm.NotReady.Code, "db")
-		return a.Member == "b" && strings.Contains(a.Text, app)
-	})
-	if err := os.Rename(app+".away", app); err != nil {
-		t.Fatal(err)
-	}
-	look()
-	tr.settled(ctx)
 }

@@ -51,30 +51,3 @@ func TestOrdersAreAnsweredWhileAStrangeDirectoryStandsInAVolumesPlace(t *testing
 		t.Errorf("start: %v, which does not name %s", err, strange)
 	}
 }
-
-func TestANodeThatLeavesGivesItsServicesAwayFirst(t *testing.T) {
-	tr := newTrio(t)
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(60*time.Second))
-	defer cancel()
-	tr.protected(ctx)
-	from, to := tr.a, tr.b
-	if tr.b.byNo(1).IsActive() {
-		from, to = tr.b, tr.a
-	}
-	out, err := from.operator.Members.Leave(ctx, api.LeaveRequest{Order: api.Order{Who: "test", Plan: true}}, nil)
-	if err != nil || len(out.Plan.Steps) != 2 || !from.byNo(1).IsActive() {
-		t.Errorf("the plan: %+v, %v", out, err)
-	}
-	if _, err := from.operator.Members.Leave(ctx, api.LeaveRequest{Order: orderOf("test")}, nil); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the other node serves, and is the only one", func() bool {
-		st, err := to.operator.Status(ctx, api.StatusQuery{Local: true})
-		return err == nil && st.Service("db").Active == to.dir.Identity.Name && st.Member(from.dir.Identity.Name) == nil
-	})
-	t.Cleanup(func() { // before the daemons end
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		_, _ = to.operator.Services.Service(ctx, api.ServiceRequest{Order: orderOf("test"), Service: "db", Action: api.ActionStop}, nil)
-	})
-}

@@ -18,8 +18,22 @@ import (
 
 // watchdog is the node's watchdog and the settings with which it was opened.
 type watchdog struct {
-	device *power.Watchdog
+	device watchdogDevice
 	spec   cluster.NodeSpec
+}
+
+// watchdogDevice is what a node uses of a power.Watchdog.
+type watchdogDevice interface {
+	Feed() error
+	Stop() error
+}
+
+func openWatchdog(path string, timeout time.Duration) (watchdogDevice, time.Duration, error) {
+	w, err := power.OpenWatchdog(path, timeout)
+	if err != nil {
+		return nil, 0, err
+	}
+	return w, w.Timeout, nil
 }
 
 // feedWatchdog feeds the watchdog each second in which the event loop responds. It stops the watchdog when the daemon exits gracefully.
@@ -70,10 +84,11 @@ func (n *Node) tendWatchdog(w *watchdog, want cluster.NodeSpec) (err error) {
 		return err
 	}
 	if w.device == nil {
-		if w.device, err = power.OpenWatchdog(want.Watchdog, cmp.Or(want.WatchdogTimeout, cluster.DefaultWatchdogTimeout)); err != nil {
+		timeout := cmp.Or(want.WatchdogTimeout, cluster.DefaultWatchdogTimeout)
+		if w.device, timeout, err = n.openWatchdog(want.Watchdog, timeout); err != nil {
 			return err
 		}
-		n.log.Info("watchdog started", "device", want.Watchdog, "timeout", w.device.Timeout)
+		n.log.Info("watchdog started", "device", want.Watchdog, "timeout", timeout)
 	}
 	return w.device.Feed()
 }

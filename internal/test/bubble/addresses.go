@@ -24,6 +24,9 @@ func (m *Machine) Answers(ip string) bool {
 // SetClientLink connects or disconnects the interface of the virtual IPs. The cluster's links are not affected.
 func (m *Machine) SetClientLink(up bool) { m.w.locked(func() { m.linkDown = !up }) }
 
+// SetGateDoubt sets what is wrong with the packet gate. "" repairs it.
+func (m *Machine) SetGateDoubt(why string) { m.w.locked(func() { m.gateDoubt = why }) }
+
 // packetGate implements node.Gate.
 type packetGate struct{ m *Machine }
 
@@ -42,12 +45,16 @@ func (g packetGate) Refresh(no cluster.ServiceNo, deadline cluster.Instant) erro
 	return nil
 }
 
+func (g packetGate) Doubt() (why string) {
+	g.m.w.locked(func() { why = g.m.gateDoubt })
+	return why
+}
+
 func (g packetGate) Close(no cluster.ServiceNo) error            { return g.Refresh(no, 0) }
 func (packetGate) SetVIPs(cluster.ServiceNo, []netip.Addr) error { return nil }
 func (packetGate) ForgetStrangers() ([]netip.Addr, error)        { return nil, nil }
 func (packetGate) Form() gate.Form                               { return gate.TCX }
 func (packetGate) Stats() map[string]uint64                      { return nil }
-func (packetGate) Doubt() string                                 { return "" }
 func (packetGate) Shutdown() error                               { return nil }
 
 // addresses implements node.Addresses.

@@ -3,6 +3,7 @@ package bubble
 import (
 	"testing"
 
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -46,5 +47,23 @@ func TestFilesSurviveTheLossOfTheActiveNode(t *testing.T) {
 			got, _ := a.ReadFile("$DIR/db/file")
 			return got == "two"
 		})
+	})
+}
+
+// The first heartbeat of a daemon says that it has not reached any member yet.
+func TestOrdersWaitForAStandbyThatHasJustBeenStarted(t *testing.T) {
+	Run(t, func(w *World) {
+		a, b := startService(w, "")
+		firstHeartbeat := func() {
+			w.Must(a.member.On(func(c *decide.Core) {
+				a.member.StepNow(decide.Received{From: c.State().MemberByName("b").No, Frame: &decide.Beat{Inc: b.member.Dir().Inc + 1}})
+			}))
+		}
+		firstHeartbeat()
+		if plan := Do(a, api.OpDrain, api.MemberRequest{Order: api.Order{Plan: true}, Name: "a"}).Plan; len(plan.Warnings) > 0 {
+			w.Errorf("the plan of a drain: %+v", plan)
+		}
+		firstHeartbeat()
+		Do(b, api.OpSwitchover, api.MoveRequest{Service: "db"})
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing/synctest"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
@@ -39,6 +40,7 @@ type Machine struct {
 
 	// The current run of the daemon.
 	member              *member.Member
+	onLate              func(late, ttl time.Duration)
 	power               context.Context // ends at PowerOff
 	powerOff, terminate context.CancelFunc
 	exited              chan struct{}
@@ -46,6 +48,7 @@ type Machine struct {
 
 	// The fakes, under w.mu.
 	broken    map[string]bool // by service
+	gateDoubt string
 	linkDown  bool
 	addresses []vip.Address
 	claimed   map[cluster.ServiceNo]bool
@@ -142,8 +145,17 @@ func (m *Machine) AwaitExit() error {
 	return m.err
 }
 
+// MissTimer reports to a node that its event loop was late by a part of the lease, which cannot happen in simulated time.
+func (m *Machine) MissTimer(percent int) {
+	m.w.Must(m.member.On(func(c *decide.Core) {
+		ttl := c.State().Timing().TTL
+		m.onLate(ttl*time.Duration(percent)/100, ttl)
+	}))
+}
+
 func (m *Machine) newMember(c member.Config) (_ *member.Member, err error) {
 	c.Ballast, c.FirstLevel = -1, m.w.Level
+	m.onLate = c.OnLate
 	m.member, err = member.New(c)
 	return m.member, err
 }

@@ -145,13 +145,14 @@ func twoSites(w *bubble.World, blocks string) (a, x *bubble.Machine) {
 
 func TestMetricsOfVolumesArchivesAndSites(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
-		a, x := twoSites(w, withVolume+"rewind {}")
+		a, x := twoSites(w, withVolume+"rewind {}\n"+`drill { every = "0s" }`)
 		w.Must(a.WriteFile("$DIR/db/file", "12345"))
 		time.Sleep(20 * time.Second)
 		wantMetrics(w, a, `site_holds{service="db"} 1`, `volume_in_sync{member="a",service="db"} 1`, "volume_position{",
 			`volume_written_bytes_total{service="db",volume="data"} 5`, `volume_lag_bytes{member="x",service="db"} 0`,
 			"stream_sent_bytes_total{", "stream_wire_bytes_total{", `rewind_recording{service="db"} 1`, "rewind_lag_seconds{",
-			"rewind_earliest_timestamp_seconds{", "rewind_mirror_bytes{", "rewind_history_bytes{", "rewind_history_limit_bytes{")
+			"rewind_earliest_timestamp_seconds{", "rewind_mirror_bytes{", "rewind_history_bytes{", "rewind_history_limit_bytes{",
+			"job_running{")
 		wantMetrics(w, x, `site_holds{service="db"} 0`, "site_copy_age_seconds{", "!service_protected")
 	})
 }
@@ -159,6 +160,9 @@ func TestMetricsOfVolumesArchivesAndSites(t *testing.T) {
 func TestBothSitesReportALostWANLink(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		a, x := twoSites(w, "")
+		if time.Sleep(5 * time.Second); hasAlarm(a, alarm.SiteSilent, "") || hasAlarm(a, alarm.SiteManual, "") {
+			w.Error("healthy sites raise an alarm")
+		}
 		w.Isolate(x)
 		awaitAlarm(w, a, alarm.SiteSilent, "lyon")
 		awaitAlarm(w, x, alarm.SiteLost, "paris owns it and is unreachable")
@@ -230,5 +234,55 @@ func TestSetupCommandsRefuseMistakes(t *testing.T) {
 		if _, err := os.Stat(a.StateDir); err == nil {
 			w.Error("the state directory still exists")
 		}
+	})
+}
+
+func TestALostWitnessIsOnlyAWarningWhileAVoteIsSpare(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		all := w.Site("paris", "a", "b", "w1", "w2", "w3")
+		w.Kill(all[4])
+		awaitAlarm(w, all[0], alarm.WitnessUnreachable, "w3")
+	})
+}
+
+func TestASiteReportsASpecThatItCannotCopy(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, x := twoSites(w, "")
+		w.Isolate(x)
+		awaitAlarm(w, a, alarm.SiteSilent, "lyon")
+		x.Break("web") // two running services with one name would count as a split brain
+		withoutWeb := bubble.Do(x, api.OpSpec, 0).Text
+		x.Apply(withoutWeb + "\n" + `service "web" { nodes = ["x"] }`)
+		a.Apply(bubble.Do(a, api.OpSpec, 0).Text + "\nservice \"web\" {\n nodes = [\"a\"]\n" + withLyon + "}")
+		w.Heal()
+		awaitAlarm(w, x, alarm.SiteSpec, "web")
+		bubble.Do(x, api.OpApply, api.ApplyRequest{File: "test.hcl", Text: withoutWeb, Remove: []string{"web"}})
+		awaitCleared(w, x, alarm.SiteSpec)
+	})
+}
+
+func TestAServiceAtItsFailoverLimitRaisesHeld(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, "", "")
+		a.Apply(strings.Replace(dbSpec("", ""), `profile = "normal"`, "\n profile = \"normal\"\n max_failovers = 1\n", 1))
+		w.Kill(a)
+		awaitActive(w, "b")
+		a.Start()
+		time.Sleep(10 * time.Second)
+		w.Kill(b)
+		awaitAlarm(w, a, alarm.Held, "db")
+	})
+}
+
+func TestALostArbiterMakesSiteFailoverManual(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, _ := twoSites(w, "")
+		arbiter, token := w.Arbiter("arbiter")
+		bubble.Do(a, api.OpArbiterJoin, api.SiteRequest{Token: token})
+		time.Sleep(5 * time.Second)
+		a.Apply(strings.Replace(dbSpec(withLyon+"site_failover = \"automatic\"\n max_loss = \"1m\"", ""), `, "b"`, "", 1))
+		time.Sleep(5 * time.Second)
+		w.Kill(arbiter)
+		awaitAlarm(w, a, alarm.SiteManual, "arbiter")
 	})
 }

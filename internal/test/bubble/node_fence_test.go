@@ -159,3 +159,47 @@ func TestANodeThatShutsDownWithoutAStandbyNeedsNoFencing(t *testing.T) {
 		}
 	})
 }
+
+func TestAFenceDeviceIsTestedAtItsIntervalAndNeverTwiceAtOnce(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		every := func(interval string) string {
+			return strings.Replace(fenceDevice, "}", `test_every = "`+interval+"\"\n}", 1)
+		}
+		a, b, _ := startDB(w, `fence = "required"`, every("5s"))
+		var tests, running, seconds, code atomic.Int32
+		w.OnProgram("/bin/true", func(c bubble.Call) (int, string) {
+			if !strings.Contains(c.Input, "nodename=a\n") {
+				return 0, ""
+			}
+			if tests.Add(1); running.Add(1) > 1 {
+				w.Error("two tests of one plug overlap")
+			}
+			defer running.Add(-1)
+			time.Sleep(time.Duration(seconds.Load()) * time.Second)
+			return int(code.Load()), "login denied"
+		})
+		if time.Sleep(25 * time.Second); tests.Load() < 4 || tests.Load() > 6 {
+			w.Errorf("%d tests in 25 s", tests.Load())
+		}
+		seconds.Store(7)
+		time.Sleep(13 * time.Second)
+		seconds.Store(0)
+		code.Store(1)
+		awaitAlarm(w, b, alarm.FenceTestFailed, "login denied")
+		for _, x := range bubble.Do(a, api.OpAlarms, api.None{}) {
+			if x.Code == alarm.FenceTestFailed.Code && x.Severity != alarm.Crit {
+				w.Errorf("a failover depends on the device, but the alarm is %+v", x)
+			}
+		}
+	})
+}
+
+func TestAFailedAttemptAtOptionalFencingIsReported(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, `fence = "try"`, fenceDevice)
+		newPowerSwitch(w, a).broken.Store(true)
+		w.Kill(a)
+		awaitActive(w, "b")
+		awaitAlarm(w, b, alarm.FenceTryFailed, "login denied")
+	})
+}
