@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -140,5 +141,40 @@ func TestGuardEnforcesADeadlineThatPassesDuringAScan(t *testing.T) {
 	p.Set(1, 0, page.Standby)
 	if n := testing.AllocsPerRun(5, func() { k.act(rt.Now()) }); n != 0 {
 		t.Errorf("%v allocations in a round with a scan", n)
+	}
+}
+
+func TestGuardHuntsUntilNothingIsFoundAndReportsItOnce(t *testing.T) {
+	l, b := startLocal(t), newBench(t)
+	tracker, err := lineage.Open()
+	if err != nil {
+		t.Skip(err)
+	}
+	defer tracker.Close()
+	var fds []int
+	for _, f := range must(tracker.Files()) {
+		defer f.Close()
+		fds = append(fds, int(f.Fd()))
+	}
+	if err := errors.Join(tracker.Watch(l.group.ID()), tracker.SetHandled(l.group.ID(), 99)); err != nil {
+		t.Fatal(err)
+	}
+	b.hunter = lineage.NewHunter(fds)
+	b.services = []service{{no: 7, chase: chase{id: l.group.ID()}, watch: watch{killed: true, deadline: benchDeadline}}}
+	s := &b.services[0]
+	for _, after := range []time.Duration{ms, time.Second, time.Second + giveUpAfter} {
+		sleeperVia(t, l.group, l.group)
+		s.wanted = true
+		if again := b.hunt(benchDeadline.Add(after)); again != (after < giveUpAfter) {
+			t.Errorf("after %v, another round follows: %v", after, again)
+		}
+		until(t, "the kill", isEmpty(l.group))
+	}
+	if got := b.answers(); len(got) != 1 || Done(got[0].seq) != Hunted || time.Duration(got[0].late) != ms {
+		t.Errorf("the events are %+v", got)
+	}
+	s.clean = true
+	if b.mustHunt(s, action{kill: true}) || !b.mustHunt(s, action{kill: true, first: true}) {
+		t.Error("after an empty scan, only a new deadline needs another one")
 	}
 }
