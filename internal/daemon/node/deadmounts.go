@@ -7,7 +7,6 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/service"
-	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/data"
 )
@@ -30,24 +29,20 @@ func (n *Node) watchDeadMounts(ctx context.Context) error {
 			n.log.Warn("cannot check for dead mounts in containers", "err", err)
 			return
 		}
-		n.raiseDeadMounts(dead)
+		look := n.look()
+		for name, found := range dead {
+			var holders []string
+			for _, m := range found[:min(len(found), maxDeadMounts)] {
+				holders = append(holders, fmt.Sprintf("%q (PID %d) at %q", m.Process, m.PID, m.Point))
+			}
+			if more := len(found) - maxDeadMounts; more > 0 {
+				holders = append(holders, fmt.Sprintf("and %d more", more))
+			}
+			if n.byName(name) != nil {
+				look.raise(alarm.DeadMount, name, n.dir.Identity.Name, strings.Join(holders, ", "))
+			}
+		}
+		look.clearOthers(alarm.DeadMount)
 	})
 	return nil
-}
-
-func (n *Node) raiseDeadMounts(dead map[string][]mounts.Foreign) {
-	look := n.look()
-	for name, found := range dead {
-		var holders []string
-		for _, m := range found[:min(len(found), maxDeadMounts)] {
-			holders = append(holders, fmt.Sprintf("%q (PID %d) at %q", m.Process, m.PID, m.Point))
-		}
-		if more := len(found) - maxDeadMounts; more > 0 {
-			holders = append(holders, fmt.Sprintf("and %d more", more))
-		}
-		if n.byName(name) != nil {
-			look.raise(alarm.DeadMount, name, n.dir.Identity.Name, strings.Join(holders, ", "))
-		}
-	}
-	look.clearOthers(alarm.DeadMount)
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +17,6 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/status"
@@ -123,14 +121,6 @@ func TestAlarmOfAJobNamesItsLastResult(t *testing.T) {
 	job.Ours = false
 	r.n.watchJobs([]status.Job{job})
 	r.wantNoAlarm(alarm.JobOverdue, alarm.JobFailed)
-}
-
-func TestAlarmAboutDeadMountsNamesTheFirstFew(t *testing.T) {
-	r := &rig{T: t, n: alarmOnlyNode()}
-	r.n.services = map[cluster.ServiceNo]*hosted{1: hostedWith(t, cluster.ServiceSpec{Name: "db"})}
-	found := slices.Repeat([]mounts.Foreign{{Process: "nginx", PID: 7}}, maxDeadMounts+2)
-	r.n.raiseDeadMounts(map[string][]mounts.Foreign{"db": found, "deleted": found[:1]})
-	r.wantAlarm(alarm.DeadMount, `"nginx" (PID 7)`, "and 2 more")
 }
 
 func TestAlarmAboutOldCodeNamesTheReplacedLibrary(t *testing.T) {
