@@ -16,7 +16,6 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/replication"
-	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
@@ -38,8 +37,8 @@ type works struct {
 	trees   []*tree.Tree
 	stream  *stream.Stream
 	mounts  []*volume.FS
-	images  []*image.Image // by volume; nil for the default layout
-	ended   chan struct{}  // closed when the stream's Run has returned
+	images  []diskImage   // by volume; nil for the default layout
+	ended   chan struct{} // closed when the stream's Run has returned
 	halt    context.CancelFunc
 
 	copying   copying

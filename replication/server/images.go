@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/volume"
@@ -26,9 +27,20 @@ const OrderGrow = "grow"
 // imageHelper is the argument after Subcommand that starts the helper process of an image. No service can have this name.
 const imageHelper = "--image"
 
+// diskImage is an *image.Image, which tests replace because it needs a loop device.
+type diskImage interface {
+	Mount() (image.Mounted, error)
+	Check() (covers bool, err error)
+	Usage() *image.Usage
+	Grow(size int64) error
+	Freeze(ctx context.Context) error
+	Thaw(failed func(error))
+	Abort(abortVolume func()) (mounts.Mount, error)
+}
+
 // newImages returns one entry for each volume, which is nil for the default layout.
-func newImages(volumes []cluster.VolumeSpec) []*image.Image {
-	images := make([]*image.Image, len(volumes))
+func newImages(volumes []cluster.VolumeSpec) []diskImage {
+	images := make([]diskImage, len(volumes))
 	for i, v := range volumes {
 		if v.Image() {
 			images[i] = image.New(image.Config{Path: v.Path, Size: v.Size, Suid: v.Suid, Dev: v.Dev}, "/proc/self/exe", Subcommand, imageHelper)

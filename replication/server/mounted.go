@@ -16,6 +16,9 @@ const lookAgain = 100 * time.Millisecond
 // endWithin is what a run of a copy that nobody reaches has for its end in good order.
 const endWithin = 5 * time.Second
 
+// exitProcess is replaced by tests that run a volume server in their own process.
+var exitProcess = os.Exit
+
 // watchMounts keeps the volumes where their paths are. The kernel tells of each change in the list of mounts.
 func (w *works) watchMounts(ctx context.Context) {
 	list, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0) // not by os: the runtime would take the news away
@@ -109,6 +112,6 @@ func (w *works) unreachable(why error) {
 	if led {
 		w.h.event(message{Kind: kindFailed, Text: why.Error()})
 	}
-	time.AfterFunc(endWithin, func() { os.Exit(1) }) // the kernel ends then what could not be aborted
+	time.AfterFunc(endWithin, func() { exitProcess(1) }) // the kernel ends then what could not be aborted
 	w.h.wire.close()
 }
