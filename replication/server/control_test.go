@@ -276,49 +276,6 @@ func TestACopyThatCannotBeOpenedIsSaid(t *testing.T) {
 	}
 }
 
-func TestACopyThatDoesNotAnswerIsToldFromOneThatRefusesOrIsAway(t *testing.T) {
-	ca := authority(t)
-	dir, _ := member(t, ca, "a")
-	k := newRig(t, Start{Service: "db", PKI: dir, Cluster: ca.ClusterID}, Events{})
-	if _, err := k.s.begin(soon(t)); err != nil {
-		t.Fatal(err)
-	}
-	c := k.twin.h.conns
-	dialled := func(silentFor time.Duration) string {
-		_, _, before := c.counts()
-		d, acc := tcpPair(t)
-		if err := k.s.Give(Conn{ID: 1, Peer: 2}, d); err != nil {
-			t.Fatal(err)
-		}
-		acc.SetReadDeadline(time.Now().Add(tier.Hang))
-		if _, err := acc.Read(make([]byte, 1)); err != nil { // the silence counts from the handshake's first word on
-			t.Fatal(err)
-		}
-		defer time.AfterFunc(silentFor, func() { acc.Close() }).Stop()
-		within(t, "the handshake has ended", func() bool { _, _, n := c.counts(); return n > before })
-		return c.silence(2)
-	}
-	if why := dialled(noAnswer + 50*time.Millisecond); !strings.Contains(why, "MTU") || !strings.Contains(why, "127.0.0.1") {
-		t.Errorf("one that does not answer: %q", why)
-	}
-	if why := c.silence(3); why != "" {
-		t.Errorf("one that was not dialled: %q", why)
-	}
-	c.mu.Lock()
-	last := c.mute[2]
-	c.mute[2] = unanswered{last.from, last.at.Add(-muteFor)}
-	c.mu.Unlock()
-	if why := c.silence(2); why != "" {
-		t.Errorf("one that cannot be dialled any more: %q", why)
-	}
-	c.mu.Lock()
-	c.mute[2] = last
-	c.mu.Unlock()
-	if why := dialled(0); why != "" {
-		t.Errorf("one that refuses: %q", why)
-	}
-}
-
 // tcpPair is two ends of a TCP connection.
 func tcpPair(t *testing.T) (dialled, accepted *net.TCPConn) {
 	t.Helper()

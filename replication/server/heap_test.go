@@ -1,16 +1,14 @@
 package server
 
 import (
-	"context"
 	"math/rand/v2"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // Reads past the kernel's cache come in every size: the buffers of all sizes would take a GiB together.
@@ -45,19 +43,27 @@ func TestReadsOfEverySizeDoNotFillTheMemory(t *testing.T) {
 	}
 }
 
-// A process that really needs more than the usual bound gets it: else the collector would do nothing else.
-func TestTheBoundOfTheHeapFollowsWhatIsInUse(t *testing.T) {
-	const least = 64 << 20
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	before := debug.SetMemoryLimit(-1)
-	go func() { defer close(ended); boundHeap(ctx, least, time.Millisecond) }()
-	defer func() { stop(); <-ended; debug.SetMemoryLimit(before) }()
-	used := make([]byte, 2*least)
-	for end := time.Now().Add(tier.Timeout(20 * time.Second)); debug.SetMemoryLimit(-1) < 4*least; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("with %d MiB in use the limit is %d MiB", len(used)>>20, debug.SetMemoryLimit(-1)>>20)
+// A process that needs more than the usual limit gets it, or the garbage collector would use all its time.
+func TestTheHeapLimitFollowsLiveMemoryAndIgnoresPools(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	synctest.Test(t, func(t *testing.T) {
+		const size = 16 << 20
+		var pool sync.Pool
+		debug.FreeOSMemory()
+		debug.FreeOSMemory()
+		used := make([]byte, size)
+		pool.Put(new([size]byte))
+		live := runtimeBytes("/gc/heap/live") + size
+		least := runtimeBytes("/memory/classes/total") - runtimeBytes("/memory/classes/heap/released") + size/2
+		go boundHeap(t.Context(), least, time.Second)
+		synctest.Wait()
+		wantEqual(t, "the first limit", debug.SetMemoryLimit(-1), least)
+		pass(time.Second)
+		if got, want := debug.SetMemoryLimit(-1), max(least, least/2+2*live); got < want-size/4 || got > want+size/4 {
+			t.Errorf("with %d bytes in use, the limit is %d, want about %d", live, got, want)
 		}
-	}
-	runtime.KeepAlive(used)
+		wantEqual(t, "the pooled buffer", pool.Get(), nil)
+		runtime.KeepAlive(used)
+	})
 }
