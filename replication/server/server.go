@@ -301,9 +301,13 @@ func (s *Server) next() (m message, ok bool) {
 func (s *Server) post(m message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.gone || len(s.queue) >= maxQueue {
+	if s.gone {
 		closeAll(m.files)
 		return ErrGone
+	}
+	if len(s.queue) >= maxQueue { // not ErrGone, which Fence takes for a success
+		closeAll(m.files)
+		return errors.New("the volume server is not reading its requests")
 	}
 	s.queue = append(s.queue, m)
 	s.nudge()
