@@ -2,44 +2,41 @@ package server
 
 import (
 	"context"
-	"errors"
 	"sync"
 )
 
-// drains lets Undrain end the drains that are still running. Otherwise a slow flush of an image could finish
-// after the move was aborted, and its drain would block the service.
+// drains lets an undrain request end all earlier drains, including one whose goroutine has not run yet.
+// Otherwise that drain could take effect after the move was aborted, and would block the service.
 type drains struct {
-	running sync.Mutex
-	mu      sync.Mutex
-	aborted context.Context
-	abort   context.CancelFunc
+	running sync.Mutex // one at a time
+	pending sync.WaitGroup
+
+	// Only the control loop uses these.
+	ctx    context.Context
+	cancel context.CancelFunc
 }
 
-var errUndrained = errors.New("the move was aborted")
-
-// begin waits for the previous drain. The context ends with the next cancel.
-func (d *drains) begin(ctx context.Context) (_ context.Context, end func()) {
-	d.mu.Lock()
-	if d.aborted == nil {
-		d.aborted, d.abort = context.WithCancel(context.Background())
+func (h *host) drain(m message) {
+	d := &h.drains
+	if d.cancel == nil {
+		d.ctx, d.cancel = context.WithCancel(h.ctx)
 	}
-	aborted := d.aborted
-	d.mu.Unlock()
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(aborted, func() { cancel(errUndrained) })
-	d.running.Lock()
-	return ctx, func() { stop(); cancel(nil); d.running.Unlock() }
+	ctx := d.ctx
+	d.pending.Add(1)
+	h.async(m, func(context.Context) (message, error) {
+		defer d.pending.Done()
+		d.running.Lock()
+		defer d.running.Unlock()
+		return message{}, h.eng.Drain(ctx)
+	})
 }
 
-// cancel ends the running drain, and then calls undo.
-func (d *drains) cancel(undo func()) {
-	d.mu.Lock()
-	if d.aborted != nil {
-		d.abort()
-		d.aborted = nil
+func (h *host) undrain() {
+	d := &h.drains
+	if d.cancel != nil {
+		d.cancel()
+		d.cancel = nil
 	}
-	d.mu.Unlock()
-	d.running.Lock()
-	defer d.running.Unlock()
-	undo()
+	d.pending.Wait()
+	h.eng.Undrain()
 }

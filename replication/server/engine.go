@@ -46,7 +46,6 @@ type works struct {
 	asides    asides
 	feed      feed
 	promotion promotion
-	drains    drains
 	disk      calls // on the journal and the trees
 
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
@@ -384,8 +383,6 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 
 // Drain flushes the images while the stream still accepts operations, and then drains the stream.
 func (w *works) Drain(ctx context.Context) error {
-	ctx, end := w.drains.begin(ctx)
-	defer end()
 	if err := w.freezeImages(ctx); err != nil {
 		return err
 	}
@@ -394,10 +391,8 @@ func (w *works) Drain(ctx context.Context) error {
 }
 
 func (w *works) Undrain() {
-	w.drains.cancel(func() {
-		w.stream.Undrain()
-		w.thawImages()
-	})
+	w.stream.Undrain()
+	w.thawImages()
 }
 
 func (w *works) GoAlone() { w.stream.GoAlone() }

@@ -56,6 +56,8 @@ type host struct {
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
+	drains drains
+
 	mu    sync.Mutex
 	facts cluster.Facts
 
@@ -149,9 +151,9 @@ func (h *host) handle(m message) (done bool) {
 			return message{Led: &led}, err
 		})
 	case kindDrain:
-		h.async(m, func(ctx context.Context) (message, error) { return message{}, h.eng.Drain(ctx) })
+		h.drain(m)
 	case kindUndrain:
-		h.eng.Undrain()
+		h.undrain()
 	case kindAlone:
 		h.eng.GoAlone()
 	case kindFence:
