@@ -92,7 +92,7 @@ func (w *works) divergent(ctx context.Context, o Order) (json.RawMessage, error)
 			return nil, fmt.Errorf("the destination %q is not an absolute path", d.To)
 		}
 		for i := range w.start.Volumes { // a process that uses its own mount waits for itself
-			if p := w.start.Volumes[i].Path; d.To == p || strings.HasPrefix(d.To, p+"/") {
+			if p := w.start.Volumes[i].Path; strings.HasPrefix(d.To, p+"/") || strings.HasPrefix(filepath.Clean(d.To)+"/", p+"/") {
 				return nil, fmt.Errorf("%s is inside the volume: restore to a directory outside it, check the file, and then copy it into the volume", d.To)
 			}
 		}
