@@ -35,7 +35,7 @@ func sectorsWritten(t *testing.T, dir string) int64 {
 // A stalled machine sends some writes through the journal, so the best of a few rounds counts. Without the bulk path, each round writes twice the data.
 func TestLargeWritesReachEachDiskOnce(t *testing.T) {
 	const size = 16 << 20
-	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 512<<20)
+	g := newPowerRig(t, newStoppedWorld(t, 1, "sync-on-fsync"), 512<<20)
 	best := map[*crashNode]float64{g.active: 9, g.standby: 9}
 	for round := 0; round < 8 && max(best[g.active], best[g.standby]) > 1.2; round++ {
 		before := map[*crashNode]int64{}
@@ -110,7 +110,7 @@ func TestStreamsSurviveKillsAndPowerCuts(t *testing.T) {
 	seed := seed.Choose(t, *crashSeed)
 	for _, mode := range []string{"sync", "sync-on-fsync"} {
 		t.Run(mode, func(t *testing.T) {
-			w := newCrashWorld(t, seed, mode)
+			w := newStoppedWorld(t, seed, mode)
 			w.bulkScale = 32
 			g, detached := newPowerRig(t, w, 512<<20), 0
 			for round := 0; round < max(2, *powerCuts) || detached == 0 && round < 20; round++ { // a stalled machine discards nothing

@@ -420,7 +420,7 @@ func (w *crashWorld) awaitInSync() {
 	w.await("both are in sync", func() bool { return w.svc.InSync == cluster.SetOf(1, 2) })
 }
 
-func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
+func newStoppedWorld(t *testing.T, seed uint64, mode string) *crashWorld {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: mounts")
 	}
@@ -458,8 +458,6 @@ func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
 			n.page.Close()
 		}
 	})
-	w.start(w.nodes[1])
-	w.start(w.nodes[2])
 	return w
 }
 
@@ -478,6 +476,7 @@ func mutable(dir string) {
 // Processes append, rename, punch holes, store through mappings and sync on the mount of the active, while volume servers are killed: whoever is
 // promoted has every acknowledged operation, and a tree that is a prefix of what was done.
 func TestCrashThroughTheMount(t *testing.T) {
+	mostlyWaits(t)
 	seed := seed.Choose(t, *crashSeed)
 	for i, mode := range []string{"sync", "sync-on-fsync"} {
 		n := (*kills + 3) / 4

@@ -175,10 +175,9 @@ func newImageWorld(t *testing.T, seed uint64, prepare ...func(*crashWorld)) *cra
 	if err := image.Supported(); err != nil {
 		t.Skip(err)
 	}
-	w := newCrashWorld(t, seed, "sync-on-fsync")
+	w := newStoppedWorld(t, seed, "sync-on-fsync")
 	w.terms = func(v *cluster.VolumeSpec) { v.Layout, v.Size = "image", 128<<20 }
 	set(&w.board.Image, 1)
-	w.kill(w.nodes[1], w.nodes[2])
 	for _, f := range prepare {
 		f(w)
 	}

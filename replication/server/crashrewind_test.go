@@ -341,6 +341,7 @@ func rewindSeed(t *testing.T) uint64 {
 
 // Volume servers are killed, and disks lose power, at random instants of a rewind. The next active node has the old state or the wanted one.
 func TestInterruptedRewinds(t *testing.T) {
+	mostlyWaits(t)
 	modes := []string{"sync", "sync-on-fsync", "async"}
 	seed, worlds := rewindSeed(t), len(modes)*min(1+*rewindKills/30, 2)
 	if tier.IsGate() && *rewindKills == 0 {
@@ -352,7 +353,7 @@ func TestInterruptedRewinds(t *testing.T) {
 			if *rewindKills > 0 {
 				t.Parallel() // a round mostly waits for processes and mounts
 			}
-			r := newRewindWorld(t, newCrashWorld(t, seed+uint64(i), mode))
+			r := newRewindWorld(t, newStoppedWorld(t, seed+uint64(i), mode))
 			began, rounds := time.Now(), max(1, (*rewindKills+worlds-1-i)/worlds)
 			for n := 1; n <= rounds; n++ {
 				if r.round(); n%5 == 0 || n == rounds {

@@ -3,12 +3,14 @@ package server
 import (
 	"net"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // connect gives both an end of a connection, as their daemons do. It leads through this process: what a killed process has handed to its kernel would arrive
@@ -129,4 +131,20 @@ func (w *crashWorld) isolate(active, standby *crashNode) {
 	srv.Wait()
 	w.unmountLeft(active)
 	w.start(active)
+}
+
+// newCrashWorld has two running standbys. A test that configures its servers first uses newStoppedWorld.
+func newCrashWorld(t *testing.T, seed uint64, mode string) *crashWorld {
+	w := newStoppedWorld(t, seed, mode)
+	w.start(w.nodes[1])
+	w.start(w.nodes[2])
+	return w
+}
+
+// mostlyWaits runs a test in parallel unless time bounds are enforced. The test must not lock a replica in this
+// process, because a child that another test is starting would keep the lock for a moment.
+func mostlyWaits(t *testing.T) {
+	if !tier.IsTiming() {
+		t.Parallel()
+	}
 }

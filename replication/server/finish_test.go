@@ -11,7 +11,7 @@ import (
 
 // A release can fail after Finish, or concern only one of the volumes. The replica may then be used again.
 func TestFinishDoesNotHideAPowerFailure(t *testing.T) {
-	g := newTableRig(t, newCrashWorld(t, 1, "sync-on-fsync"))
+	g := newTableRig(t, newStoppedWorld(t, 1, "sync-on-fsync"))
 	finish := func(n *crashNode) journal.State {
 		volumes := []cluster.VolumeSpec{{Name: "data", Path: n.base + "/mnt", Backing: g.backing(n), JournalSize: 32 << 20}}
 		noErr(t, Finish(t.Context(), g.ca, "db", fmt.Sprint("boot", n.boot), volumes, nil))

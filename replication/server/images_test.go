@@ -94,6 +94,8 @@ func (w *crashWorld) awaitFailure(n *crashNode, text string) {
 func TestAPlannedMoveOfAnImageKeepsUnsyncedWrites(t *testing.T) {
 	t.Parallel()
 	w, a, b := quietImage(t, func(w *crashWorld) {
+		w.start(w.nodes[1]) // creates the replica
+		w.kill(w.nodes[1])
 		root := w.nodes[1].base + "/back/tree"
 		mustDo(t, os.Chown(root, 1234, 567), os.Chmod(root, 0o750))
 	})

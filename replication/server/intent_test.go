@@ -325,7 +325,7 @@ func (g *powerRig) survive(f powerFailure) (small bool) {
 
 // After each kind of power failure the replicas are equal, and have all synced data. Only a replica in doubt compares all content.
 func TestResyncAfterAPowerFailure(t *testing.T) {
-	g := newTableRig(t, newCrashWorld(t, seed.Choose(t, *crashSeed), "sync-on-fsync"))
+	g := newTableRig(t, newStoppedWorld(t, seed.Choose(t, *crashSeed), "sync-on-fsync"))
 	failures, small := powerFailures, 0
 	if *powerCuts == 0 {
 		failures = failures[:3]
@@ -348,7 +348,7 @@ func TestRandomPowerCuts(t *testing.T) {
 	for _, mode := range []string{"sync", "sync-on-fsync"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Logf("seed: make test-crash-power KILLS=%d SEED=%d", *powerCuts, seed)
-			g, small := newTableRig(t, newCrashWorld(t, seed, mode)), 0
+			g, small := newTableRig(t, newStoppedWorld(t, seed, mode)), 0
 			for range *powerCuts {
 				g.checkpoint, g.writeBack = []time.Duration{3 * time.Millisecond, 30 * time.Millisecond, time.Hour}[g.r.IntN(3)], []float64{0, 0.5, 1, 1}[g.r.IntN(4)]
 				if g.survive(powerFailures[g.r.IntN(len(powerFailures))]) {

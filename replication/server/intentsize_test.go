@@ -26,7 +26,7 @@ func TestRecoveryOfALargeVolume(t *testing.T) {
 	if free := procValue(t, "/proc/meminfo", "MemAvailable") >> 20; free < 8 {
 		t.Fatalf("the disk images need 8 GiB of memory, but only %d GiB are available", free)
 	}
-	w := newCrashWorld(t, 1, "sync-on-fsync")
+	w := newStoppedWorld(t, 1, "sync-on-fsync")
 	w.terms = func(v *cluster.VolumeSpec) { v.JournalSize = 256 << 20 }
 	g := newPowerRig(t, w, 64<<30)
 	g.checkpoint = 0 // the default

@@ -19,7 +19,8 @@ func (g *powerRig) promoteUnclean() {
 
 // A replica that never lost power must get the writes that its source's journal has lost.
 func TestSourceIsPromotedAfterAPowerFailure(t *testing.T) {
-	g := newTableRig(t, newCrashWorld(t, 1, "sync-on-fsync"))
+	mostlyWaits(t)
+	g := newTableRig(t, newStoppedWorld(t, 1, "sync-on-fsync"))
 	g.survive(powerFailure{"the only running node", "bounded", (*powerRig).promoteUnclean})
 	if *powerCuts == 0 {
 		return

@@ -8,6 +8,7 @@ import (
 
 // The nodes restart one at a time, as in a rolling upgrade. They keep their journals, which differ in size meanwhile.
 func TestASecondVolumeEnlargesAnExistingJournal(t *testing.T) {
+	mostlyWaits(t)
 	const size, segment = 144<<20 + 1000, 9 << 20 // a segment is a 16th of the size, in whole blocks
 	w := newChangingWorld(t)
 	w.change(w.a, "logs")

@@ -12,6 +12,7 @@ import (
 // The active is killed while SQLite commits in WAL mode. The standby must have every acknowledged
 // transaction, also with the open modes of kernels before 6.6 on either side.
 func TestSQLiteInWALModeSurvivesAFailover(t *testing.T) {
+	mostlyWaits(t)
 	if _, err := exec.LookPath("sqlite3"); err != nil {
 		t.Skip("needs sqlite3")
 	}
@@ -24,10 +25,9 @@ func TestSQLiteInWALModeSurvivesAFailover(t *testing.T) {
 		{"from an old kernel", "sync", [3]bool{1: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newCrashWorld(t, 1, c.mode)
+			w := newStoppedWorld(t, 1, c.mode)
 			w.idle, w.more = true, func(n *crashNode, s *Start) { s.CachedWriters = c.cached[n.no] }
 			a, b := w.nodes[1], w.nodes[2]
-			w.kill(a, b)
 			for _, n := range []*crashNode{a, b} {
 				if w.start(n); c.cached[n.no] && !w.statusOf(n).Volumes[0].CachedWriters {
 					t.Fatalf("%s does not report cached writers", n.name)

@@ -58,7 +58,7 @@ func TestAVolumeServerWhosePathLeadsElsewhereEnds(t *testing.T) {
 }
 
 func TestAnIdleServerNoticesThatItsFileSystemHasFailed(t *testing.T) {
-	g := newPowerRig(t, newCrashWorld(t, 1, "sync"), 256<<20)
+	g := newPowerRig(t, newStoppedWorld(t, 1, "sync"), 256<<20)
 	g.settle()
 	for _, d := range g.disks {
 		d.Cut(func(string) bool { return false }, false)

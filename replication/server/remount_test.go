@@ -8,7 +8,7 @@ import (
 
 // newRigWithDiscardedWrites returns once both journals have discarded the data of unsynced large writes. Small writes to "note" lie between them.
 func newRigWithDiscardedWrites(t *testing.T) *powerRig {
-	w := newCrashWorld(t, 1, "sync")
+	w := newStoppedWorld(t, 1, "sync")
 	w.bulkScale = 32
 	g := newPowerRig(t, w, 512<<20)
 	g.commit()
@@ -44,6 +44,7 @@ func TestACleanRebootKeepsUnsyncedWrites(t *testing.T) {
 
 // A file system that fails and is mounted again loses its page cache, although the host keeps its boot ID.
 func TestARemountedFileSystemCountsAsAPowerFailure(t *testing.T) {
+	mostlyWaits(t)
 	t.Run("the files have lost large writes", func(t *testing.T) {
 		g := newRigWithDiscardedWrites(t)
 		g.kill(g.standby)
@@ -61,7 +62,7 @@ func TestARemountedFileSystemCountsAsAPowerFailure(t *testing.T) {
 		g.rejoin()
 	})
 	t.Run("the journal has lost writes", func(t *testing.T) {
-		g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 512<<20)
+		g := newPowerRig(t, newStoppedWorld(t, 1, "sync-on-fsync"), 512<<20)
 		g.scribble(g.active, "table", 0, 1000)
 		g.restart(func() {})
 		g.commit()

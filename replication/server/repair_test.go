@@ -284,6 +284,7 @@ func (g *repairRig) failOver(interrupt bool) (rolledBack bool) {
 // The source is lost at a random moment of a resync or an undo. Before that the connection breaks
 // and the replica crashes, and it may crash again during its promotion.
 func TestTheSourceIsLostDuringARepair(t *testing.T) {
+	mostlyWaits(t)
 	first := seed.Choose(t, *crashSeed)
 	for _, kind := range []string{"resync", "undo"} {
 		runs, rollbacks := 0, 0

@@ -55,6 +55,7 @@ func withoutSpace(t *testing.T) (g *repairRig, old string, free func()) {
 }
 
 func TestARepairWithoutSpace(t *testing.T) {
+	mostlyWaits(t)
 	t.Run("stays promotable on a full disk", func(t *testing.T) {
 		t.Parallel()
 		g, old, free := withoutSpace(t)
@@ -85,6 +86,7 @@ func TestARepairWithoutSpace(t *testing.T) {
 // The replica gives up applying its journal after some seconds. It must not begin a resync that
 // destroys a state which only needs space in order to be served.
 func TestAFullDiskDoesNotMakeARemoteReplicaInconsistent(t *testing.T) {
+	mostlyWaits(t)
 	g := newRepairRig(t, 1, false)
 	g.line.down.Store(false)
 	g.awaitCaughtUp()

@@ -45,7 +45,7 @@ func shellIn(t *testing.T, dir, script string) {
 
 // Both nodes lose power after operations that have reached only the files. Every way to replay the journal must keep them.
 func TestAReplayKeepsTheNamesOfLostOperations(t *testing.T) {
-	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 256<<20)
+	g := newPowerRig(t, newStoppedWorld(t, 1, "sync-on-fsync"), 256<<20)
 	for _, recovery := range []struct {
 		name string
 		run  func()
@@ -96,7 +96,8 @@ func (g *powerRig) replayed(n *crashNode) string {
 }
 
 func TestWithoutAMarkerARenameIsSyncedFirst(t *testing.T) {
-	g := newPowerRig(t, newCrashWorld(t, 1, "sync-on-fsync"), 256<<20)
+	mostlyWaits(t)
+	g := newPowerRig(t, newStoppedWorld(t, 1, "sync-on-fsync"), 256<<20)
 	const immutable = 0x10 // FS_IMMUTABLE_FL, so that the marker cannot be created
 	flagLimbo := func(flags int) {
 		for _, n := range g.nodes[1:] {
@@ -118,7 +119,8 @@ func TestWithoutAMarkerARenameIsSyncedFirst(t *testing.T) {
 
 // The program deletes the old file only after it has synced the new one, but its sync does not reach this replica.
 func TestAnAsynchronousReplicaKeepsTheOrderOfSyncs(t *testing.T) {
-	g := newPowerRig(t, newCrashWorld(t, 1, "async"), 256<<20)
+	mostlyWaits(t)
+	g := newPowerRig(t, newStoppedWorld(t, 1, "async"), 256<<20)
 	shellIn(t, g.active.base+"/mnt", "echo data >old")
 	g.settle()
 	noErr(t, syncFileSystem(g.backing(g.standby)))
@@ -131,6 +133,7 @@ func TestAnAsynchronousReplicaKeepsTheOrderOfSyncs(t *testing.T) {
 }
 
 func TestARemoteReplicaKeepsTheOrderOfSyncs(t *testing.T) {
+	mostlyWaits(t)
 	paris, lyon, _ := newSites(t, 1)
 	paris.idle, lyon.idle = true, true
 	active, remote := paris.nodes[1], lyon.nodes[1]
@@ -167,7 +170,8 @@ func namesBelow(t *testing.T, dir string) string {
 
 // The backing file system commits at a random point. The volume must have had the recovered names at or after its last sync.
 func TestNamesAfterAPowerFailureAreFromOneInstant(t *testing.T) {
-	g := newPowerRig(t, newCrashWorld(t, seed.Choose(t, *crashSeed), "sync-on-fsync"), 512<<20)
+	mostlyWaits(t)
+	g := newPowerRig(t, newStoppedWorld(t, seed.Choose(t, *crashSeed), "sync-on-fsync"), 512<<20)
 	g.writeBack = 0
 	for round := range max(3, *powerCuts/2) {
 		dir := g.active.base + "/mnt/misc"

@@ -104,6 +104,7 @@ func TestFailbackSendsWhatWasWritten(t *testing.T) {
 // The service moves between two sites, by plan and by the death of a site, while clients work and
 // returning servers are killed. A planned move loses nothing, and all four copies become equal.
 func TestCrashThroughTheMountAtTwoSites(t *testing.T) {
+	mostlyWaits(t)
 	seed := seed.Choose(t, *crashSeed)
 	t.Logf("seed: go test ./replication/server -run AtTwoSites -crash-seed=%d -kills=%d", seed, *kills)
 	here, there, line := newSites(t, seed)
@@ -209,6 +210,7 @@ func TestWritesWaitFromAnInstantOnUntilItIsMoved(t *testing.T) {
 
 // The first site is built anew on empty disks, and counts its epochs from 1 again.
 func TestACopyDoesNotFollowDataThatBeganElsewhere(t *testing.T) {
+	mostlyWaits(t)
 	paris, lyon, _ := newSites(t, 1)
 	paris.idle = true
 	a, c := paris.nodes[1], lyon.nodes[1]

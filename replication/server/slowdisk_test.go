@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 func TestTheOldestCallOnTheDiskIsTheOneThatCounts(t *testing.T) {
@@ -102,13 +103,13 @@ func freezable(t *testing.T) (dir string, freeze func()) {
 func TestCuttingOffALargeFileIsNoHangingDiskAtFirst(t *testing.T) {
 	const size, more = 200 << 20, 2 * time.Second
 	disk, freeze := freezable(t)
-	w := newCrashWorld(t, 1, "sync")
+	w := newStoppedWorld(t, 1, "sync")
 	a, second := w.nodes[1], t.TempDir()
-	w.kill(a, w.nodes[2])
-	w.diskHung = 0 // the default
+	inMemory := nstest.MemoryDir(t) // a stall of the machine's disk would be reported first
+	w.diskHung = 0                  // the default
 	w.idle, w.more = true, func(_ *crashNode, s *Start) {
 		first := &s.Volumes[0]
-		first.Backing += "-new"
+		first.Backing = inMemory + "/back"
 		s.Volumes = append(s.Volumes, cluster.VolumeSpec{Name: "large", Path: second, Backing: disk + "/back", Mode: first.Mode, JournalSize: first.JournalSize})
 	}
 	w.start(a)

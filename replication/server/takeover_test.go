@@ -210,6 +210,7 @@ func TestCompressionBeginsAndEndsWhileTheServiceRuns(t *testing.T) {
 
 // A volume is mounted nosuid and nodev, unless its spec says otherwise.
 func TestSuidAndDevAreAsTheSpecSays(t *testing.T) {
+	mostlyWaits(t)
 	w, _, b := quietWorld(t)
 	for _, c := range []cluster.VolumeSpec{{}, {Suid: true}, {Dev: true}, {Suid: true, Dev: true}} {
 		w.kill(b)

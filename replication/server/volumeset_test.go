@@ -105,6 +105,7 @@ func (w *changingWorld) adopt(n *crashNode, name string) {
 }
 
 func TestVolumesAreAddedAndRemoved(t *testing.T) {
+	mostlyWaits(t)
 	w := newChangingWorld(t)
 	a, b := w.a, w.b
 	w.adopt(a, "logs")
@@ -145,6 +146,7 @@ func TestVolumesAreAddedAndRemoved(t *testing.T) {
 }
 
 func TestAdoptedFilesSurviveAPromotionWithoutThem(t *testing.T) {
+	mostlyWaits(t)
 	w := newChangingWorld(t)
 	w.adopt(w.a, "logs")
 	w.change(w.a, "logs")
