@@ -14,7 +14,7 @@ func TestSyncfsReturnsOnlyWhenTheStandbyHasTheFile(t *testing.T) {
 		t.Skipf("syncfs does not reach a volume here: %s", why) // package volume tests that it does where it can
 	}
 	standby := b.srv.Pid()
-	syscall.Kill(standby, syscall.SIGSTOP)
+	b.suspend(t)
 	defer syscall.Kill(standby, syscall.SIGCONT)
 	if err := os.WriteFile(a.base+"/mnt/f", []byte("synced"), 0o600); err != nil {
 		t.Fatal(err)

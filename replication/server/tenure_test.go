@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/internal/base/page"
@@ -138,7 +140,7 @@ func TestWhatIsInFlightAtABumpIsCarriedOutOnBothCopies(t *testing.T) {
 	if err := os.WriteFile(a.base+"/mnt/f", []byte("f"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	syscall.Kill(b.srv.Pid(), syscall.SIGSTOP) // a standby that answers a little late
+	b.suspend(t) // a standby that answers a little late
 	removed := make(chan error, 1)
 	go func() { removed <- os.Remove(a.base + "/mnt/f") }()
 	within(t, "it is on its way", func() bool {
@@ -235,4 +237,10 @@ func TestSilentConnectionsKeepNoMemberOut(t *testing.T) {
 	case <-time.After(tier.Timeout(handshakeTimeout / 2)):
 		t.Error("the other node's connection finds no place")
 	}
+}
+
+// suspend returns when the volume server has stopped. After the signal alone, its threads can run for a while.
+func (n *crashNode) suspend(t *testing.T) {
+	noErr(t, syscall.Kill(n.srv.Pid(), syscall.SIGSTOP))
+	noErr(t, unix.Waitid(unix.P_PID, n.srv.Pid(), new(unix.Siginfo), unix.WSTOPPED|unix.WNOWAIT, nil))
 }
