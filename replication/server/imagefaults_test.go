@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
@@ -40,9 +39,9 @@ func (m *fakeImage) Thaw(failed func(error)) {
 	}
 }
 
-func (m *fakeImage) Abort(abortVolume func()) (mounts.Mount, error) {
+func (m *fakeImage) Abort(abortVolume func()) ([]volume.Holder, error) {
 	abortVolume()
-	return mounts.Mount{}, m.errs["Abort"]
+	return nil, m.errs["Abort"]
 }
 
 func (m *fakeImage) fail(method string) { m.errs = map[string]error{method: errInjected} }

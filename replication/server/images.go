@@ -13,7 +13,6 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/base/human"
-	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/volume"
@@ -27,7 +26,7 @@ const OrderGrow = "grow"
 // imageHelper is the argument after Subcommand that starts the helper process of an image. No service can have this name.
 const imageHelper = "--image"
 
-// diskImage is an *image.Image, which tests replace because it needs a loop device.
+// diskImage is a loopImage, which tests replace because it needs a loop device.
 type diskImage interface {
 	Mount() (image.Mounted, error)
 	Check() (covers bool, err error)
@@ -35,7 +34,18 @@ type diskImage interface {
 	Grow(size int64) error
 	Freeze(ctx context.Context) error
 	Thaw(failed func(error))
-	Abort(abortVolume func()) (mounts.Mount, error)
+	Abort(abortVolume func()) ([]volume.Holder, error)
+}
+
+type loopImage struct{ *image.Image }
+
+// Abort also kills the processes that use the image, and returns them.
+func (m loopImage) Abort(abortVolume func()) (holders []volume.Holder, _ error) {
+	mount, err := m.Image.Abort(abortVolume)
+	if mount.ID != 0 {
+		holders = volume.KillHolders(mount)
+	}
+	return holders, err
 }
 
 // newImages returns one entry for each volume, which is nil for the default layout.
@@ -43,7 +53,7 @@ func newImages(volumes []cluster.VolumeSpec) []diskImage {
 	images := make([]diskImage, len(volumes))
 	for i, v := range volumes {
 		if v.Image() {
-			images[i] = image.New(image.Config{Path: v.Path, Size: v.Size, Suid: v.Suid, Dev: v.Dev}, "/proc/self/exe", Subcommand, imageHelper)
+			images[i] = loopImage{image.New(image.Config{Path: v.Path, Size: v.Size, Suid: v.Suid, Dev: v.Dev}, "/proc/self/exe", Subcommand, imageHelper)}
 		}
 	}
 	return images
@@ -182,11 +192,9 @@ func (w *works) abortMount(i int) (err error) {
 		abort()
 		return err
 	}
-	mount, imageErr := w.images[i].Abort(abort)
-	if mount.ID != 0 {
-		for _, h := range volume.KillHolders(mount) {
-			w.h.log.Warn("a process is still using an aborted mount", "volume", w.start.Volumes[i].Name, "pid", h.PID, "name", h.Name, "what", h.What, "killed", h.Gone)
-		}
+	holders, imageErr := w.images[i].Abort(abort)
+	for _, h := range holders {
+		w.h.log.Warn("a process is still using an aborted mount", "volume", w.start.Volumes[i].Name, "pid", h.PID, "name", h.Name, "what", h.What, "killed", h.Gone)
 	}
 	return errors.Join(err, imageErr)
 }
