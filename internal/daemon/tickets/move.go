@@ -10,8 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/ticket"
 )
 
-// Move identifies a planned move by its Give. A command may release or take back only its own move (T2), because the
-// service may have accepted writes between two moves.
+// Move is the ticket.Move of a service, or of each member of a group.
 type Move struct {
 	index uint64            // of the Give in the log
 	revs  map[string]uint64 // by service: the revision of the ticket after the Give
@@ -20,17 +19,15 @@ type Move struct {
 // ErrSuperseded means that a ticket is leaving, but not in the caller's move.
 var ErrSuperseded = refuse(seeStatus, "the move was canceled, and another command is now moving the service")
 
-// check returns nil if the ticket is still leaving in this move. It relies only on replicated state, because a node
-// that catches up from a snapshot does not see the entries in between.
+// check returns nil if the ticket is still leaving in this move.
 func (m *Move) check(v *view) error {
-	if v.Phase != ticket.Leaving {
-		return v.wrongPhase()
-	}
-	// A TakeBack and a new Give add two revisions. Changes of the mode can do the same, so the index decides then.
-	if v.Rev >= m.revs[v.name]+2 && v.givenAt != m.index {
+	switch {
+	case v.LeavesIn(ticket.Move{Index: m.index, Rev: m.revs[v.name]}, v.givenAt):
+		return nil
+	case v.Phase == ticket.Leaving:
 		return ErrSuperseded
 	}
-	return nil
+	return v.wrongPhase()
 }
 
 // giveIndex returns the log index of the Give of a leaving ticket, or 0 if its event is no longer retained.
