@@ -96,8 +96,10 @@ func (o *outage) recovery() string {
 	return o.Name + " is serving clients again, on " + o.To + "."
 }
 
-// reopen starts another period of downtime.
+// reopen starts another period of downtime. It cannot overlap the previous one, although the decisions of a crash loop
+// may all count from the first failure.
 func (o *outage) reopen(since time.Time) {
+	since = slices.MaxFunc([]time.Time{since, o.Since, o.Until}, time.Time.Compare)
 	o.Relapses++
 	o.Earlier += max(0, o.Until.Sub(o.Since))
 	o.Estimated = o.Estimated || !o.Measured

@@ -192,6 +192,18 @@ func TestACrashLoopIsOneIncident(t *testing.T) {
 		"40s s1 failed on a. 40.1s s1 is serving clients again, on b.")
 }
 
+func TestOverlappingFailoversCountTheirDowntimeOnce(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	zero := w.now
+	for i, to := range []string{"b", "a", "b"} {
+		w.now = w.now.Add(3 * time.Second)
+		id := fmt.Sprint("D-", i)
+		w.Moved(Move{Service: "s1", From: "a", To: to, Reason: ServiceFailed, Decision: id, Zero: zero}, w.now)
+		w.Ready(id, w.now.Sub(zero), w.now)
+	}
+	equal(t, "outage", w.only().LongestOutageMs.D(), 9*time.Second)
+}
+
 func TestAFailureOnAnotherNodeAfterARecoveryIsANewIncident(t *testing.T) {
 	w := newWorld(t, "b", 1)
 	for _, to := range []string{"b", "a"} {
