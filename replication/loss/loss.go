@@ -57,6 +57,9 @@ type Replica struct {
 	// proves nothing about replicas at the other site.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	Holder      bool `json:"holder,omitempty"` // the log names it as the last active; never used as evidence
+	// WaitsFor lists the replicas for which the active node of a pinned service still waits. It can stop waiting
+	// without a log entry, so this is evidence only for a planned move, which that node checks again.
+	WaitsFor []string `json:"waits_for,omitempty"`
 
 	Divergent []DivergentSet `json:"divergent,omitempty"`
 

@@ -153,9 +153,15 @@ func (b *Surveyor) OwnReplica(ctx context.Context, service string) loss.Replica 
 		return r
 	}
 	r.InSync, r.Holder, r.Unconfirmed = logged.InSync, logged.Holder, logged.Unconfirmed
+	f, _ := c.Facts(c.State().ServiceByName(service).No)
 	// A reboot drops what was not fsynced, and another in-sync replica may still have that.
-	if f, ok := c.Facts(c.State().ServiceByName(service).No); ok && f.Rebooted && f.InSync.Len() > 1 {
+	if f.Rebooted && f.InSync.Len() > 1 {
 		r.InSync = false
+	}
+	if r.Active && r.InSync && f.Sticky && f.Alone == 0 {
+		for _, n := range f.InSync.List() {
+			r.WaitsFor = append(r.WaitsFor, c.State().MemberName(n))
+		}
 	}
 	return r
 }

@@ -28,6 +28,11 @@ func (b *Surveyor) MoveRisk(ctx context.Context, moves ...Move) api.Risk {
 		inv.Replicas = slices.DeleteFunc(inv.Replicas, func(r loss.Replica) bool {
 			return r.Node != m.From && r.Node != m.To && (m.To != "" || r.Site != own)
 		})
+		for _, node := range inv.Find(m.From).WaitsFor {
+			if r := inv.Find(node); r != nil && r.Following {
+				r.InSync = true
+			}
+		}
 		answers = append(answers, loss.Assess(inv, loss.Action{Kind: loss.Delete, Nodes: []string{m.From}}))
 	}
 	return RiskOf(answers...)

@@ -177,7 +177,10 @@ func servingOf(s survey.Views, sv *snapshot.Shared) (best *api.Serving) {
 	active := s.ActiveOf(sv)
 	for _, node := range s.NodesAt(sv.Holder) {
 		r := s.ServiceOf(node, sv.Name).Serving
-		if r != nil && (best == nil || r.Quorum && (!best.Quorum || node == active)) {
+		if r != nil && node == active && (r.Quorum || r.State == api.StateActive) { // a pinned service needs no quorum
+			return r
+		}
+		if r != nil && (best == nil || r.Quorum && !best.Quorum) {
 			best = r
 		}
 	}
