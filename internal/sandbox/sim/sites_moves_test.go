@@ -18,7 +18,6 @@ import (
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/survey"
 	"github.com/hanode/hanode/internal/test/tier"
-	"github.com/hanode/hanode/replication/loss"
 )
 
 // MoveCounts counts the workflows of the package moves by their results.
@@ -28,17 +27,25 @@ type MoveCounts map[string]int
 const acceptsLoss = "the loss is accepted"
 
 // runMoves is RunSites for a service with data, which operators move every few seconds.
-func runMoves(o Options) SitesResult {
+func runMoves(o Options) SitesResult { return runMovesWith(o, func(*pair) {}) }
+
+func runMovesWith(o Options, start func(*pair)) SitesResult {
 	o.Faults, o.Calm = 4*time.Minute, 2*time.Minute
 	return playSites(o, func(p *pair, all [3]*world) {
 		p.restless = true
+		start(p)
 		p.failAndHeal(all)
 	})
 }
 
 func TestASiteSwitchoverLosesNoAcknowledgedWrite(t *testing.T) {
+	checkMoves(t, tier.Size(30, 300), runMoves, "switchover", "site switchover", "group switchover")
+}
+
+// checkMoves runs a number of seeds. Each kind of workflow must both succeed and fail.
+func checkMoves(t *testing.T, seeds int, run func(Options) SitesResult, kinds ...string) {
 	if *oneSeed != 0 {
-		r := runMoves(Options{Seed: *oneSeed, Trace: true})
+		r := run(Options{Seed: *oneSeed, Trace: true})
 		fmt.Println(strings.Join(r.Transcript, "\n"))
 		if r.Err != nil {
 			t.Fatal(r.Err)
@@ -47,8 +54,8 @@ func TestASiteSwitchoverLosesNoAcknowledgedWrite(t *testing.T) {
 	}
 	var mu sync.Mutex
 	sum := MoveCounts{}
-	each(1, tier.Size(30, 300), func(seed uint64) bool {
-		r := runMoves(Options{Seed: seed})
+	each(1, seeds, func(seed uint64) bool {
+		r := run(Options{Seed: seed})
 		mu.Lock()
 		defer mu.Unlock()
 		for result, n := range r.Moves {
@@ -60,7 +67,7 @@ func TestASiteSwitchoverLosesNoAcknowledgedWrite(t *testing.T) {
 		return false
 	})
 	t.Log(sum)
-	for _, kind := range []string{"switchover", "site switchover", "group switchover"} {
+	for _, kind := range kinds {
 		if sum[kind+" done"] == 0 || sum[kind+" failed"] == 0 {
 			t.Errorf("a %s never succeeded, or never failed", kind)
 		}
@@ -224,10 +231,6 @@ func (e *moveEnv) Status(ctx context.Context, _ api.StatusQuery) (*api.Status, e
 		st.Services = append(st.Services, out)
 	}
 	return st, nil
-}
-
-func (e *moveEnv) Inventory(context.Context, string) loss.Inventory {
-	panic("only a rewind needs an inventory, and simulated volumes have no archive")
 }
 
 func (e *moveEnv) Own() string                { return siteNames[e.h.w.place().side] }
