@@ -37,6 +37,12 @@ func (s *Service) Vacate(g *Group, c Vacate, removed bool) Result {
 	return Accepted
 }
 
+// VacatedBy reports whether a Vacate has ended exactly the epoch that node held in an earlier state of the lock.
+// No other tenure can then have accepted a write since that state (T2).
+func (s *Service) VacatedBy(node cluster.MemberNo, earlier *Service) bool {
+	return node != 0 && earlier.Holder.Node == node && s.Holder.Node == 0 && s.Epoch == earlier.Epoch+1
+}
+
 // ChangeTicket applies c. A term that comes from elsewhere begins with the copy of c.Node (T3).
 func (s *Service) ChangeTicket(g *Group, c ticket.Command) Result {
 	for _, run := range []ticket.Run{c.By, c.Node} {

@@ -54,7 +54,7 @@ func (m *Mover) AwaitArrival(ctx context.Context, a Arrival, p api.Progress) (*a
 	out.TookMs = api.Ms(m.since(a.Began))
 	out.Next = []string{"hanode explain " + a.Service}
 	switch to := cmp.Or(a.To, ended.Active); {
-	case ended.Active == to && ended.State == api.StateStarting:
+	case to != "" && ended.Active == to && ended.State == api.StateStarting:
 		out.Text = fmt.Sprintf("%s has moved to %s, epoch %d, and is still starting", a.Service, out.To, out.Epoch)
 		out.Next = []string{"hanode wait " + a.Service + " --for active"}
 	case ended.Active != to || ended.State != api.StateActive:

@@ -129,7 +129,7 @@ type fakeEnv struct {
 }
 
 func newEnv(t *testing.T, f *faults, self string) *fakeEnv {
-	e := &fakeEnv{faults: f, core: decide.New(decide.Config{}, 1, new(state.State)), startsIn: startTime,
+	e := &fakeEnv{faults: f, core: decide.New(decide.Config{ID: cluster.NodeID{1}}, 1, new(state.State)), startsIn: startTime,
 		after: api.Service{Name: "db", State: api.StateActive, Active: "b"}}
 	e.mover = New(self, slog.New(slog.DiscardHandler), Runtime{}, e)
 	db := cluster.ServiceSpec{Name: "db", Run: "active", Nodes: []string{"a"}}

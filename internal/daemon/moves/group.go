@@ -58,7 +58,8 @@ func (m *SiteMove) groupHeirs(all survey.Views, asked time.Time, within time.Dur
 	heirs = make([]*Heir, len(m.Unit))
 	for i, s := range m.Unit {
 		switch k := copies[i]; {
-		case s.Active != "" && (k.State == "follows" || m.r.Plan && k.State == "behind"):
+		case s.Active != "" && k.State == "follows" && !hasBacklog(k),
+			s.Active != "" && m.r.Plan && (k.State == "follows" || k.State == "behind"):
 			heirs[i] = &Heir{SiteCopy: k, Live: true, Risk: survey.NoLoss}
 		case !unfed(s):
 			err := m.refuse(fmt.Sprintf("the replica of %s on %s has not caught up", s.Name, k.Node), tryWhenIdle)

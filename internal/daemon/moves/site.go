@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
@@ -161,14 +162,12 @@ func (m *SiteMove) bringNear(ctx context.Context, heir *Heir) (completion, error
 	}
 	commit.TellStep(m.p, "waiting for the replica of %s on %s to catch up", m.s.Name, heir.Node)
 	for {
-		turn, cancel := m.clock.WithTimeout(ctx, takerWithin)
-		err := replica.Near(turn, heir.Node, NearEnough)
-		cancel()
+		err := m.awaitNear(ctx, replica, heir.Node)
 		if err == nil {
 			break
 		}
 		// The wait continues only while the lag shrinks.
-		k := survey.Views{m.self: m.sites.OwnView(ctx)}.CopyOf(m.self, m.s.Name, heir.Node)
+		k := m.fedCopy(ctx, heir.Node)
 		if k == nil || k.LineRate <= k.WriteRate || ctx.Err() != nil {
 			do := "run the command again when hanode site status shows that the replica has caught up"
 			if k != nil && k.State == "behind" && k.LineRate < k.WriteRate {
@@ -178,12 +177,52 @@ func (m *SiteMove) bringNear(ctx context.Context, heir *Heir) (completion, error
 		}
 		commit.TellStep(m.p, "%v", err)
 	}
+	self, before := m.lockNow()
 	done := replica.HandTo(heir.Node)
-	return func(context.Context) (handed, error) {
+	return func(ctx context.Context) (handed, error) {
 		last, err := done()
+		if _, after := m.lockNow(); err == nil && !after.VacatedBy(self, &before) {
+			return m.compareAgain(ctx, heir.Node) // another tenure may have followed the one that was handed over
+		}
 		return handed{last: last, risk: survey.NoLoss}, err
 	}, nil
 }
+
+// lockNow returns this node's number and the service's lock. Both are zero if the service is unknown.
+func (m *SiteMove) lockNow() (cluster.MemberNo, lock.Service) {
+	now := m.env.Snapshot()
+	if s := now.State().ServiceByName(m.s.Name); s != nil {
+		return now.Self(), s.Lock
+	}
+	return 0, lock.Service{}
+}
+
+// awaitNear waits for at most takerWithin until a remote replica is recent and has no backlog.
+func (m *SiteMove) awaitNear(ctx context.Context, replica Replica, node string) error {
+	ctx, cancel := m.clock.WithTimeout(ctx, takerWithin)
+	defer cancel()
+	for began := m.clock.Now(); ; {
+		if err := replica.Near(ctx, node, NearEnough); err != nil {
+			return err
+		}
+		k := m.fedCopy(ctx, node)
+		if k == nil || !hasBacklog(k) {
+			return nil
+		}
+		if m.clock.Sleep(ctx, NearEnough/5) != nil || m.since(began) >= takerWithin {
+			return fmt.Errorf("the replica on %s is %s behind", node, human.Bytes(k.LagBytes))
+		}
+	}
+}
+
+// fedCopy returns a remote replica as this node sees it, or nil.
+func (m *SiteMove) fedCopy(ctx context.Context, node string) *api.SiteCopy {
+	return survey.Views{m.self: m.sites.OwnView(ctx)}.CopyOf(m.self, m.s.Name, node)
+}
+
+// hasBacklog reports whether a replica is missing more than the link has transferred in two seconds. Just after a burst
+// of writes, its age does not show that yet. The measured rate of an idle link says nothing, so a small amount is allowed.
+func hasBacklog(k *api.SiteCopy) bool { return k.LagBytes > max(1<<20, 2*k.LineRate) }
 
 // watchHandOver reports the progress of the last writes. The context ends when nothing has advanced
 // for twice as long as the service may take to stop.

@@ -38,6 +38,8 @@ type twoSites struct {
 	stopTime   time.Duration
 	left       func() int64        // bytes of the handover
 	adjustView func(*api.SiteCopy) // of a replica at lyon
+
+	adjustShared func(*snapshot.Shared)
 }
 
 // fakeSite is one site's Sites, Tickets and Replica.
@@ -50,13 +52,14 @@ type fakeSite struct {
 
 func newTwoSites(t *testing.T, f *faults, running bool, services ...string) *twoSites {
 	w := &twoSites{faults: f, t: t, services: services, running: running, phase: ticket.Here, written: 10, received: 10,
-		left: func() int64 { return 0 }, adjustView: func(*api.SiteCopy) {}}
+		left: func() int64 { return 0 }, adjustView: func(*api.SiteCopy) {}, adjustShared: func(*snapshot.Shared) {}}
 	add := func(name, peer, node string) *fakeSite {
 		s := &fakeSite{twoSites: w, env: newEnv(t, f, node), name: name, peer: peer}
 		s.mover, s.env.after.Active = NewSiteMover(s.env.mover, s, s), node
 		return s
 	}
 	w.paris, w.lyon = add("paris", "lyon", "a"), add("lyon", "paris", "c")
+	w.paris.env.update(func(st *state.State) { st.Services[0].Lock.Holder.Node = 1 })
 	return w
 }
 
@@ -90,6 +93,7 @@ func (s *fakeSite) SharedNow() (all []snapshot.Shared) {
 		}
 		all = append(all, snapshot.Shared{SiteService: v, Peer: s.peer, SpareNodes: []string{"c", "d"}, InSync: []string{"a"},
 			Spec: &cluster.ServiceSpec{Name: name, Volumes: []cluster.VolumeSpec{{Name: "data"}}}})
+		s.adjustShared(&all[len(all)-1])
 	}
 	return all
 }
@@ -153,6 +157,10 @@ func (s *fakeSite) Give(ctx context.Context, orders ...tickets.Order) (*tickets.
 	if err := s.change(ctx, "Give", len(orders), ticket.Here, ticket.Leaving); err != nil {
 		return nil, err
 	}
+	s.env.update(func(st *state.State) {
+		l := &st.Services[0].Lock
+		l.Epoch, l.Holder.Node = l.Epoch+1, 0
+	})
 	if s.running || s.lateWrite {
 		if s.written++; !s.lateWrite && s.call(ctx, "last write") == nil {
 			s.received = s.written
@@ -287,6 +295,8 @@ func TestASiteSwitchoverWaitsOnlyForReplicasThatAdvance(t *testing.T) {
 		service, group string // the results; "": not tested
 	}{
 		"gaining":        {"cd", api.SiteCopy{State: "behind", LineRate: 9, WriteRate: 1}, time.Minute, done, done},
+		"after a burst":  {"cd", api.SiteCopy{State: "follows", LagBytes: 30 << 20, LineRate: 2 << 20}, 10 * time.Second, done, done},
+		"endless burst":  {"cd", api.SiteCopy{State: "follows", LagBytes: 30 << 20}, time.Minute, "error: .*30 MiB behind", "error: .*not caught up"},
 		"losing":         {"cd", api.SiteCopy{State: "behind", LineRate: 1, WriteRate: 9}, time.Minute, "error: .*max_rate", "error: .*max_rate"},
 		"long resync":    {"cd", api.SiteCopy{State: "resync", Fed: true, LineRate: 9}, 2 * resyncStall, done, done},
 		"stalled resync": {"cd", api.SiteCopy{State: "resync"}, 2 * resyncStall, "error: .*catching up", "error: .*catching up"},

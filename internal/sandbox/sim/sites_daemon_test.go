@@ -33,6 +33,7 @@ type daemon struct {
 	wan       wanReplica
 	ordered   map[uint64]func(decide.OrderDone) // the switchovers that wait for the core, by ID
 	freezesAt freezePoint
+	lateGive  *tickets.Move // see stallingTickets.Give
 
 	replicaUpTo int64  // the replica last offered for a takeover has all writes until then
 	proposed    func() // called when the pending declaration has been proposed

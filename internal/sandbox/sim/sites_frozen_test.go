@@ -16,6 +16,7 @@ type freezePoint int
 const (
 	afterHandover freezePoint = iota + 1 // the heir has the last write, and the log has no Vacate yet
 	beforeRelease
+	beforeGive // the handover has begun, and only the command stalls
 )
 
 func TestAMoveThatWasFrozenDoesNotReleaseTheTicketOfALaterOne(t *testing.T) {
@@ -33,21 +34,8 @@ func TestAMoveThatWasFrozenDoesNotCancelALaterOne(t *testing.T) {
 func resumeDuringALaterMove(t *testing.T, at freezePoint, forbidden ticket.Op) {
 	resumed := 0
 	for seed := uint64(1); seed <= 12; seed++ {
-		r := playSites(Options{Seed: seed}, func(p *pair, all [3]*world) {
-			for _, w := range all {
-				w.healed = true // no random faults or commands
-			}
-			p.restless, p.unattended = true, true
-			p.build()
+		playCalmSites(t, seed, func(p *pair, run func(time.Duration), until func(func() bool) bool) {
 			paris := p.sites[0]
-			run := func(d time.Duration) { runTogether(all, paris.t+int64(d)) }
-			until := func(done func() bool) bool {
-				for i := 0; i < 800 && !done(); i++ {
-					run(100 * time.Millisecond)
-				}
-				return done()
-			}
-			run(30 * time.Second)
 			first := paris.acting().daemon.(*daemon)
 			first.freezesAt = at
 			first.siteSwitchover()
@@ -71,10 +59,7 @@ func resumeDuringALaterMove(t *testing.T, at freezePoint, forbidden ticket.Op) {
 			}
 			resumed++
 			before := p.res.Accepted[forbidden]
-			first.h.inbox, first.h.behind = nil, math.MaxInt64
-			first.h.resume()
-			paris.installSnapshot(first.h, second.h)
-			first.h.behind = 0
+			first.resumeFromSnapshotOf(second)
 			failed := until(func() bool { return p.res.Moves["site switchover failed"]+p.res.Moves["group switchover failed"] > 0 })
 			if p.res.Accepted[forbidden] != before {
 				t.Errorf("seed %d: the first move has ended the second one", seed)
@@ -83,19 +68,101 @@ func resumeDuringALaterMove(t *testing.T, at freezePoint, forbidden ticket.Op) {
 			}
 			run(30 * time.Second)
 		})
-		if r.Err != nil {
-			t.Errorf("seed %d: %v", seed, r.Err)
-		}
 	}
 	if resumed < 3 {
 		t.Errorf("the first move resumed during the second one in only %d seeds", resumed)
 	}
 }
 
-// stallingTickets freezes the daemon just before a release, if a test asks for that.
+// A switchover within the site completes the handover of a move that has stalled before its Give. The first node
+// freezes, and catches up from a snapshot in which the lock is vacant, so it never sees that another node has served.
+func TestAMoveDoesNotRelyOnTheHandoverOfAnEarlierTenure(t *testing.T) {
+	resumed := 0
+	for seed := uint64(1); seed <= 12; seed++ {
+		playCalmSites(t, seed, func(p *pair, run func(time.Duration), until func(func() bool) bool) {
+			paris := p.sites[0]
+			first := paris.acting().daemon.(*daemon)
+			first.freezesAt = beforeGive
+			first.siteSwitchover()
+			if !until(func() bool { return first.freezesAt == afterHandover }) || first.wan.handOver == nil { // a group
+				return
+			}
+			until(func() bool {
+				if !first.h.paused {
+					first.switchover()
+				}
+				return first.h.paused
+			})
+			if !until(func() bool { return paris.acting() != nil && paris.acting() != first.h }) {
+				return
+			}
+			p.cutLines(0, 1)
+			run(3 * time.Second)
+			second := paris.acting().daemon.(*daemon)
+			second.command("give", func(ctx context.Context) (err error) {
+				first.lateGive, err = second.keeper.Give(ctx, byOperator)
+				return err
+			})
+			if !until(func() bool { return first.lateGive != nil }) {
+				return
+			}
+			resumed++
+			first.resumeFromSnapshotOf(second)
+			run(30 * time.Second)
+		})
+	}
+	if resumed < 3 {
+		t.Errorf("the move resumed in only %d seeds", resumed)
+	}
+}
+
+// playCalmSites runs a script on two sites without random faults or commands, once paris serves.
+func playCalmSites(t *testing.T, seed uint64, script func(p *pair, run func(time.Duration), until func(func() bool) bool)) {
+	r := playSites(Options{Seed: seed}, func(p *pair, all [3]*world) {
+		for _, w := range all {
+			w.healed = true
+		}
+		p.restless, p.unattended = true, true
+		p.build()
+		run := func(d time.Duration) { runTogether(all, p.sites[0].t+int64(d)) }
+		run(30 * time.Second)
+		script(p, run, func(done func() bool) bool {
+			for i := 0; i < 800 && !done(); i++ {
+				run(100 * time.Millisecond)
+			}
+			return done()
+		})
+	})
+	if r.Err != nil {
+		t.Errorf("seed %d: %v", seed, r.Err)
+	}
+}
+
+func (d *daemon) resumeFromSnapshotOf(other *daemon) {
+	d.h.inbox, d.h.behind = nil, math.MaxInt64
+	d.h.resume()
+	d.h.w.installSnapshot(d.h, other.h)
+	d.h.behind = 0
+}
+
+// stallingTickets delays a step of a move, if a test asks for that.
 type stallingTickets struct {
 	*tickets.Keeper
 	d *daemon
+}
+
+// Give can stand for a proposal that reaches the log late. The test then commits it on another node.
+func (s stallingTickets) Give(ctx context.Context, orders ...tickets.Order) (*tickets.Move, error) {
+	d := s.d
+	if d.freezesAt != beforeGive {
+		return s.Keeper.Give(ctx, orders...)
+	}
+	for d.freezesAt = afterHandover; d.lateGive == nil || d.h.ticket().Phase != ticket.Leaving; {
+		if err := d.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return nil, err
+		}
+	}
+	return d.lateGive, nil
 }
 
 func (s stallingTickets) Release(ctx context.Context, m *tickets.Move, parts ...tickets.Part) ([]ticket.Word, error) {
