@@ -16,7 +16,7 @@ import (
 
 func start(t *testing.T, s *Service) (addr string, stop func()) {
 	t.Helper()
-	ln, err := net.Listen("tcp4", "127.0.0.1:0")
+	ln, err := net.Listen("tcp4", "127.0.80.1:0") // an address of its own, so that no other test takes the port
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ import (
 // serveDemo runs the service on a port of its own until the test ends.
 func serveDemo(t *testing.T) netip.AddrPort {
 	t.Helper()
-	ln, err := net.Listen("tcp4", "127.0.0.1:0")
+	ln, err := net.Listen("tcp4", "127.0.80.2:0") // an address of its own, so that no other test takes the port
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestAClosedPortIsRefusedAndASilentOneTimesOut(t *testing.T) {
 	}
 	silent := ln.Addr().(*net.TCPAddr).AddrPort()
 	defer ln.Close()
-	closed, err := net.Listen("tcp4", "127.0.0.1:0")
+	closed, err := net.Listen("tcp4", "127.0.80.3:0")
 	if err != nil {
 		t.Fatal(err)
 	}
