@@ -37,10 +37,11 @@ func (s *Service) Vacate(g *Group, c Vacate, removed bool) Result {
 	return Accepted
 }
 
-// VacatedBy reports whether a Vacate has ended exactly the epoch that node held in an earlier state of the lock.
-// No other tenure can then have accepted a write since that state (T2).
+// VacatedBy reports whether a Vacate has ended the tenure that node had in an earlier state of the lock, with no other
+// tenure in between (T2). A Grant and a Vacate each raise both the epoch and the generation.
 func (s *Service) VacatedBy(node cluster.MemberNo, earlier *Service) bool {
-	return node != 0 && earlier.Holder.Node == node && s.Holder.Node == 0 && s.Epoch == earlier.Epoch+1
+	noGrant := s.Epoch == earlier.Epoch+1 || s.Gen == earlier.Gen+1
+	return node != 0 && earlier.Holder.Node == node && s.Holder.Node == 0 && noGrant
 }
 
 // ChangeTicket applies c. A term that comes from elsewhere begins with the copy of c.Node (T3).
