@@ -70,8 +70,9 @@ func readBackup(file string) (*backup, error) {
 		}
 		files[path.Base(h.Name)] = b
 	}
-	// gzip reports a wrong checksum only after the end of the archive. ErrHeader means that padding follows.
-	if _, err := io.Copy(io.Discard, io.LimitReader(z, maxBackupFile)); err != nil && !errors.Is(err, gzip.ErrHeader) {
+	// gzip reports a wrong checksum only after the end of the archive.
+	z.Multistream(false) // padding may follow
+	if _, err := io.Copy(io.Discard, io.LimitReader(z, maxBackupFile)); err != nil {
 		return nil, bad(err)
 	}
 	out := new(backup)

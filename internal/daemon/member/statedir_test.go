@@ -124,7 +124,7 @@ func TestADamagedBackupIsNotRestored(t *testing.T) {
 	wantFailure(t, restore(flipped), "invalid checksum")
 	wantFailure(t, restore(pack(pki.CAKeyFile, "junk")), o.File)
 	wantFailure(t, restore(pack("backup.json", `{"format":2}`)), "has format 2")
-	if err := restore(append(whole, make([]byte, 512)...)); err != nil { // padded to a block
+	if err := restore(append(whole, '\n')); err != nil {
 		t.Fatal(err)
 	}
 	wantFailure(t, restore(whole), "already the state directory")
