@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
@@ -93,7 +92,6 @@ func TestOrdersReturnWhenTheyAreCarriedOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, to := range []string{"b", "a", "w", "b"} { // asked of a, whoever leads
-			time.Sleep(400 * time.Millisecond) // a node can replace a witness as the leader only if it has the last log entry
 			if out, err := api.OpTransferLeader.Call(ctx, a, api.LeaderRequest{To: to}, nil); err != nil {
 				t.Fatalf("leader to %s: %v", to, err)
 			} else if l, err := api.OpLeader.Get(ctx, a, api.None{}); err != nil || l.Leader != to {

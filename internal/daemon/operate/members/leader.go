@@ -43,6 +43,7 @@ func (b *Handlers) TransferLeader(ctx context.Context, r api.LeaderRequest, p ap
 		if err := b.Raft.Kick(); err != nil {
 			return nil, api.Errorf(api.CodeFailed, "%v", err)
 		}
+		return b.led(ctx, r, p, true)
 	case r.Via != "":
 		return nil, api.Errorf(api.CodeFailed, "the leader has just changed; check hanode leader and try again")
 	default:
@@ -53,15 +54,24 @@ func (b *Handlers) TransferLeader(ctx context.Context, r api.LeaderRequest, p ap
 		defer c.Close()
 		return api.OpTransferLeader.Call(ctx, c, r, p)
 	}
-	return b.led(ctx, r, p)
+	return b.led(ctx, r, p, false)
 }
 
 // leadsWithin is how long a member that is to lead may need for it: some elections of the slowest profile.
 const leadsWithin = 20 * time.Second
 
-// led waits until the member leads, and records who ordered it.
-func (b *Handlers) led(ctx context.Context, r api.LeaderRequest, p api.Progress) (*api.Outcome, error) {
+// electAgainAfter is the pause between this node's elections against a witness.
+const electAgainAfter = 2 * time.Second
+
+// led waits until the member leads, and records who ordered it. If this node is a candidate, it loses an election
+// while it is missing the last log entry, and then starts another one.
+func (b *Handlers) led(ctx context.Context, r api.LeaderRequest, p api.Progress, candidate bool) (*api.Outcome, error) {
+	elected := time.Now()
 	if err := b.Reporter.Until(ctx, leadsWithin, p, func(st *api.Status) (bool, string) {
+		if leader := st.Cluster.Leader; candidate && leader != "" && leader != r.To && time.Since(elected) >= electAgainAfter {
+			elected = time.Now()
+			_ = b.Raft.Kick() // the timeout reports a lasting failure
+		}
 		return st.Cluster.Leader == r.To, "waiting for " + r.To + " to become the leader"
 	}); err != nil {
 		return nil, err

@@ -33,5 +33,12 @@ func TestTransferringTheLeadership(t *testing.T) {
 	when("forwarded before", func(r *rig) { r.SetLeader("b"); r.order.Via = "b" }, "error(failed) the leader has just changed")
 	when("from the witness", func(r *rig) { r.SetLeader("w"); r.statuses[0].Cluster.Leader = "a" },
 		"a is now the leader", "calls:[Kick()]")
+	when("first election is lost", func(r *rig) {
+		r.SetLeader("w")
+		r.statuses = make([]api.Status, 5)
+		for i, leader := range []string{"w", "", "w", "w", "a"} {
+			r.statuses[i].Cluster.Leader = leader
+		}
+	}, "a is now the leader", "calls:[Kick() Kick()]")
 	when("election fails", func(r *rig) { r.SetLeader("w"); r.fail = "Kick" }, "error(failed) injected", nothingLogged)
 }

@@ -114,6 +114,7 @@ func (r *rig) Until(_ context.Context, _ time.Duration, _ api.Progress, look fun
 		if done, last = look(&st); done {
 			return nil
 		}
+		time.Sleep(time.Second)
 	}
 	return api.Errorf(api.CodeTimeout, "%s", last)
 }
