@@ -30,7 +30,7 @@ func TestAProcessIsKilledExactlyAtItsStopLimit(t *testing.T) {
 			if s.expect("stopping"); !u.terminated.Load() {
 				t.Error("systemd has failed, and the process got no signal")
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			s.expect("stopping", StopKilled)
 			u.expect("cgroup.kill", "1")
 			u.exited <- unit.End{}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"reflect"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -79,7 +80,7 @@ func (b *testbed) failingRecorder(status recorder.Status, n int32) (stop func())
 	answer := func(c net.Conn) {
 		defer open.Add(-1)
 		defer c.Close()
-		for in, out := gob.NewDecoder(c), gob.NewEncoder(c); in.Decode(nil) == nil; {
+		for in, out := gob.NewDecoder(c), gob.NewEncoder(c); in.DecodeValue(reflect.Value{}) == nil; {
 			response := struct {
 				Status recorder.Status
 				Err    string
