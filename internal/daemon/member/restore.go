@@ -52,6 +52,7 @@ func readBackup(file string) (*backup, error) {
 	if err != nil {
 		return nil, bad(err)
 	}
+	z.Multistream(false) // padding may follow
 	files := map[string][]byte{}
 	for t := tar.NewReader(z); ; {
 		h, err := t.Next()
@@ -71,7 +72,6 @@ func readBackup(file string) (*backup, error) {
 		files[path.Base(h.Name)] = b
 	}
 	// gzip reports a wrong checksum only after the end of the archive.
-	z.Multistream(false) // padding may follow
 	if _, err := io.Copy(io.Discard, io.LimitReader(z, maxBackupFile)); err != nil {
 		return nil, bad(err)
 	}
