@@ -108,6 +108,16 @@ func TestAForkServerThatCannotStartLeavesNoZombie(t *testing.T) {
 	wantError(t, errorOf(openNursery()), "cannot start the fork server")
 }
 
+func TestAForkServerThatHangsDuringItsStartIsKilled(t *testing.T) {
+	r, err := Start(program("sleep", "3600"))
+	must(t, err)
+	watchdog := time.AfterFunc(tier.Hang, func() { r.Signal(syscall.SIGKILL) })
+	wantError(t, r.execOrReap(-time.Second), "did not execute its program")
+	if !watchdog.Stop() || !errors.Is(r.Signal(0), os.ErrProcessDone) {
+		t.Error("the process was left running")
+	}
+}
+
 func TestOnlyTheForkServerItselfIsRealtime(t *testing.T) {
 	n := nursed(t)
 	r, err := Run(t.Context(), program("cut", "-d ", "-f41", "/proc/self/stat"))

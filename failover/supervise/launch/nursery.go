@@ -106,6 +106,16 @@ func keepNursery(ctx context.Context, log *slog.Logger, pause time.Duration) err
 	return nil
 }
 
+// execOrReap is Exec, but leaves no process behind after an error.
+func (r *Running) execOrReap(limit time.Duration) error {
+	err := r.Exec(limit)
+	if err != nil {
+		_ = r.Signal(syscall.SIGKILL) // it may be hanging
+		_, _ = r.Wait()
+	}
+	return err
+}
+
 func openNursery() (*nursery, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -123,10 +133,7 @@ func openNursery() (*nursery, error) {
 	// Through the exec step, which takes off what the daemon has. It stays in the daemon's own cgroup, as whoever bears into others must (see internal/base/cgroup).
 	r, err := Start(Program{Argv: []string{self, Subcommand, stay}, Env: []string{"PATH=" + DefaultPath}, Stderr: os.Stderr, Files: []*os.File{theirs}})
 	if err == nil {
-		if err = r.Exec(execLimit); err != nil {
-			_ = r.Signal(syscall.SIGKILL) // it may be hanging
-			_, _ = r.Wait()
-		}
+		err = r.execOrReap(execLimit)
 	}
 	if err != nil {
 		conn.Close()

@@ -15,6 +15,7 @@ import (
 
 // Node is an api.Daemon whose operations the test answers. Set its fields while no request is running.
 type Node struct {
+	Denial    error        // if set, the server refuses every request with an HTTP error
 	Ops       api.Handlers // an operation without a handler is reported as not supported
 	OnStatus  func(context.Context, api.StatusQuery) (*api.Status, error)
 	Installed string // the version that awaits a restart
@@ -110,7 +111,7 @@ func (c *Cluster) listen(n *Node) (*pipeListener, error) {
 	}
 	n.listener = &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	c.servers.Go(func() {
-		caller := func(context.Context, net.Conn) (api.Caller, error) { return api.Caller{Member: c.self.Name}, nil }
+		caller := func(context.Context, net.Conn) (api.Caller, error) { return api.Caller{Member: c.self.Name}, n.Denial }
 		if err := server.ServeMembers(c.ctx, n.listener, caller); err != nil {
 			c.t.Errorf("server of %s: %v", n.name, err)
 		}

@@ -30,6 +30,7 @@ func TestTransferringTheLeadership(t *testing.T) {
 	when = transfer("a")
 	when("already", nil, "a is already the leader", noEffect)
 	when("from b", func(r *rig) { r.SetLeader("b") }, "b did it", noEffect, "open: 0")
+	when("b denies access", func(r *rig) { r.SetLeader("b"); r.Node("b").Denial = errInjected }, "error(denied)", "open: 0")
 	when("forwarded before", func(r *rig) { r.SetLeader("b"); r.order.Via = "b" }, "error(failed) the leader has just changed")
 	when("from the witness", func(r *rig) { r.SetLeader("w"); r.statuses[0].Cluster.Leader = "a" },
 		"a is now the leader", "calls:[Kick()]")
