@@ -227,8 +227,12 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 		return nil, err
 	}
 	out.Decisions = nil
-	for _, o := range moves {
-		out.Decisions = append(out.Decisions, o.Decision)
+	var names []string
+	for i, o := range moves {
+		out.Decisions, names = append(out.Decisions, o.Decision), append(names, homes[i].service)
+	}
+	if len(moves) > 1 { // the text, decision and times of out describe the last move
+		out.Text, out.Next = "failed back "+commit.ServiceList(names)+". "+out.Text, []string{"hanode status"}
 	}
 	return out, nil
 }

@@ -67,6 +67,7 @@ func TestFailback(t *testing.T) {
 	all, planAll := api.MoveRequest{Order: Alice, All: true}, api.MoveRequest{Order: Plan, All: true}
 	try("one", moveTo(Alice, ""), `call=move db to b failback | !call~web | Decisions`)
 	try("all", all, `call~move db > call~move web | Decisions > Decisions`)
+	try("summary", all, `Text~failed back db*web. web is active on b`)
 	try("nothing to do", all, `Text~already on its preferred node`, onB, Stopped("web"))
 	try("forwarded", moveTo(Alice, ""), `b.To=a`, db(), onB, Peer("b", api.OpFailback, &api.Outcome{}))
 	try("unknown service", api.MoveRequest{Service: "nope"}, `not-found`)
