@@ -53,6 +53,8 @@ func runForce(ctx context.Context, e *env, service string, o forceOptions) error
 		do:     send(e, api.OpForce, req),
 		accept: func(p *api.Plan) { req.Loses = p.Risk },
 		words:  func(p *api.Plan) []string { return declareOff(p, &req.VerifiedOff) }}
+	// The state keeps changing during an outage. The daemon checks the accepted loss and the node that is off instead.
+	ord.explicitBase = true
 	if o.plan || o.acceptLoss && !o.yes {
 		return e.carryOut(ctx, ord)
 	}

@@ -62,7 +62,8 @@ func TestForceAsksForWhatMustBeVerifiedOff(t *testing.T) {
 	if status := run(t.Context(), e, []string{"force", "db", "--to", "b", "--accept-loss"}); status != 0 {
 		t.Fatalf("exit %d\n%s", status, errOut.String())
 	}
-	if len(got.VerifiedOff) != 1 || got.VerifiedOff[0] != "a" || got.Loses.Bytes != 7 || !got.AcceptLoss || got.Base == 0 {
+	if len(got.VerifiedOff) != 1 || got.VerifiedOff[0] != "a" || got.Loses.Bytes != 7 || !got.AcceptLoss || got.Base != 0 {
 		t.Errorf("ordered %+v", got)
 	}
+	w.want(3, "", "since the plan", "force", "db", "--to", "a", "--accept-loss", "--yes", "--base", "1")
 }

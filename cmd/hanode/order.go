@@ -98,6 +98,8 @@ type order struct {
 	do      request
 	accept  func(*api.Plan) // told which plan was agreed to
 	next    []string        // where the daemon says nothing
+
+	explicitBase bool // only --base sets the base; confirming the plan at the prompt does not
 }
 
 // request is an operation with its arguments.
@@ -161,7 +163,7 @@ func (e *env) carryOut(ctx context.Context, o order) error {
 		if err != nil {
 			return err
 		}
-		if req.Base == 0 {
+		if req.Base == 0 && !o.explicitBase {
 			req.Base = base
 		}
 	}

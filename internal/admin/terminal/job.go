@@ -124,7 +124,8 @@ func (t *task) base() uint64 {
 	return t.plan.Plan.Base
 }
 
-// guardsByEvent reports whether the console has to detect a change since the plan. Plans of force and of volumes have no base.
+// guardsByEvent reports whether the console has to detect a change since the plan.
+// Plans of volumes have no base, nor do plans of force from older daemons.
 func (j *job) guardsByEvent(t task) bool {
 	return t.base() == 0 && j.action.Confirmation(t.form).Level > api.ConfirmNone
 }

@@ -252,7 +252,7 @@ func (v *view) refusal(d action.Action, form, sent url.Values) *api.Error {
 			return api.Refusal("nothing was changed", fmt.Sprintf("you must type %q to confirm", want), "")
 		}
 	}
-	// Plans of force and of volumes name no state for the cluster to compare.
+	// Plans of volumes have no base, nor do plans of force from older daemons.
 	if sent.Has("seen") && number(sent.Get("seen")) != v.feed.lastEvent() {
 		return v.worldMoved()
 	}

@@ -87,6 +87,7 @@ func TestForce(t *testing.T) {
 	try("plan", to(Plan, "a"), `Plan.Risk.Text~out of sync for up to*b is unreachable and may have more*split brain`,
 		behind, Decided(state.Decision{Service: "db", Kind: "degrade"}), Sleep(time.Minute))
 	try("other site", r, `refused~lyon owns`, atLyon)
+	try("base of the plan", to(Plan, "a"), `Plan.Base`, bLost)
 	try("stale plan", to(Stale, "a", "b"), `moved`, bLost)
 	try("unknown node", to(Alice, "nope"), `usage~does not exist`)
 	try("healthy active node", r, `refused~no need to force`, onB)

@@ -61,7 +61,7 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	risk := forceRisk(c.State(), s, to.No, time.Now())
 	plan := forcePlan(&r, old, risk, b.Replicas.Inventory(ctx, r.Service))
 	if r.Plan {
-		return &api.Outcome{Service: r.Service, Plan: plan}, nil
+		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	}
 	if cmd.Off && !r.AcceptLoss {
 		return nil, api.Refusal(what, "the potential data loss was not accepted", "hanode force "+r.Service+" --to "+r.To+" --accept-loss")
