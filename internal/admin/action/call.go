@@ -130,9 +130,12 @@ func (c Call) siteMove() api.SiteMoveRequest {
 	return api.SiteMoveRequest{Order: c.Order, Service: c.Get("service"), VerifiedOff: c.Values["off"]}
 }
 
-// risk is the loss that the operator was shown.
+// risk is the loss that the operator was shown. A form without a valid one accepts no loss.
+// The result is never the zero Risk, with which the daemon accepts any loss.
 func (c Call) risk() (r api.Risk) {
-	_ = json.Unmarshal([]byte(c.Get("risk")), &r) // without it no loss is accepted
+	if err := json.Unmarshal([]byte(c.Get("risk")), &r); err != nil || r == (api.Risk{}) {
+		return api.Risk{Text: api.RiskNothing}
+	}
 	return r
 }
 
