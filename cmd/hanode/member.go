@@ -95,13 +95,13 @@ once, use "hanode member readdress".`)
 
 func memberReplaceCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "replace", what: "replace", timeout: 10 * time.Minute, which: api.OpMemberReplace}
-	cmd := o.cmd(e, "Replace a lost member", `Replaces a member whose disk is lost. With --by, the replacement is a member that has already
-joined. Otherwise the command prints a join token, and the replacement takes effect once the new
-member has joined and caught up.
+	cmd := o.cmd(e, "Replace a lost member", `Replaces a member whose disk is lost. The command prints a join token, and the replacement takes
+effect once the new member has joined under the same name and caught up. To use an existing member
+instead, update the node lists in the spec, then run "hanode member remove".
 
 The command is refused (exit status 3) if the old member may have data that no other replica has,
 unless --discard names the service.`)
-	cmd.Flags().StringVar(&o.req.By, "by", "", "existing `MEMBER` that replaces it")
+	cmd.Flags().StringVar(&o.req.By, "by", "", "kept for compatibility; any `MEMBER` other than NAME is refused")
 	o.registerRemoval(cmd)
 	return cmd
 }

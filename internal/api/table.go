@@ -120,7 +120,7 @@ var (
 	OpMemberSet = Define[MemberRequest, *Outcome](Operation{Name: "member set", Route: "POST /v1/members/set", Role: RoleOperate,
 		Summary: "Changes the address and links of a member."})
 	OpMemberReplace = Define[MemberRequest, *Outcome](Operation{Name: "member replace", Route: "POST /v1/members/replace", Role: RoleAdmin, Confirm: ConfirmRequired,
-		Summary: "Replaces a member with the member `by`, or returns a token for its replacement."})
+		Summary: "Returns a token with which a new member replaces the member of the same name."})
 	OpMemberRemove = Define[MemberRequest, *Outcome](Operation{Name: "member remove", Route: "POST /v1/members/remove", Role: RoleAdmin, Confirm: ConfirmTyped,
 		Summary: "Permanently removes a member and revokes its certificate."},
 		func(r MemberRequest) []string { return []string{r.Name} })

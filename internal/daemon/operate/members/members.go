@@ -128,6 +128,12 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
 func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
+	if r.By != "" && r.By != r.Name {
+		return nil, &api.Error{Code: api.CodeUsage, What: "cannot replace " + r.Name + " with " + r.By,
+			Why: "a replacement must join under the name of the old member",
+			Do: fmt.Sprintf("omit --by to get a join token. To use %s instead, update the services' node lists with hanode spec edit, "+
+				"then run hanode member remove %s", r.By, r.Name)}
+	}
 	if err := b.canLose("replacement", r.Name, false); err != nil {
 		return nil, err
 	}

@@ -140,3 +140,11 @@ func TestRemoteOperators(t *testing.T) {
 	}, "[{Name:bob Role:read}]")
 	when("daemon stopped", stopped, "error(failed)")
 }
+
+func TestAMemberCannotBeReplacedByAnother(t *testing.T) {
+	when := daemontest.Cases(t, newRig, func(r *rig) string {
+		return r.done(r.h.MemberReplace(r.ctx, api.MemberRequest{Order: r.order, Name: "b", By: "a"}, nil))
+	})
+	when("command", func(*rig) {}, "error(usage)", "hanode member remove b", noEffect)
+	when("plan", dryRun, "error(usage)")
+}
