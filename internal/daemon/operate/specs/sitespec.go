@@ -196,13 +196,16 @@ func (b *Handlers) writeRate(ctx context.Context, service string) (bytes int64) 
 
 // checkBlocks answers checkThere.
 func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []site.Block) (out blockCheck, _ error) {
+	if len(blocks) == 0 {
+		return out, nil
+	}
 	in := b.inForce()
 	text, names, err := in.withBlocks(from.Site, blocks)
 	var next *cluster.Spec
 	if err == nil {
 		next, err = in.parseCopy(text)
 	}
-	if err != nil && len(blocks) > 0 {
+	if err != nil {
 		out.Problems = []spec.Problem{{Service: blocks[0].Service, Where: "remote " + strconv.Quote(in.site), What: err.Error(), Remedy: "change this service, or the spec of " + in.site}}
 		return out, nil
 	}

@@ -90,6 +90,13 @@ func TestCheckingTheBlockOfTheOtherSite(t *testing.T) {
 			{Where: "vip", What: "no subnet"}}}))
 }
 
+func TestCheckingNoBlocksAgainstASpecThatDoesNotParse(t *testing.T) {
+	try := query(t, func(b *Handlers, ctx context.Context, blocks []site.Block) (blockCheck, error) {
+		return b.checkBlocks(ctx, site.Caller{Site: "lyon"}, blocks)
+	})
+	try("no blocks", nil, `!Problems`, Spec(db()), Edit(func(st *state.State) { st.Spec.Source = []byte("{") }))
+}
+
 // copying runs CopySpecs for a time. Its reports are noted as "report".
 func copying(t *testing.T, common ...Step) Case[time.Duration] {
 	return Suite(t, paris, func(e *Env, d time.Duration) (any, error) {
