@@ -99,11 +99,11 @@ func choose(v View, leader *Member) (string, string) {
 	}
 	switch {
 	case witness != nil:
-		return witness.ServerID, fmt.Sprintf("%s is a witness with low commit latency (%v)", witness.ServerID, witness.CommitP99)
+		return witness.ServerID, fmt.Sprintf("%s is a witness with low commit latency (%s)", witness.ServerID, human.Duration(witness.CommitP99))
 	case standby != nil && standby == leader:
 		return v.Leader, "the leader has no active services, and no witness has low commit latency"
 	case standby != nil && leader.Role == cluster.RoleWitness:
-		return standby.ServerID, fmt.Sprintf("the leader is a witness with high commit latency (%v), and %s has no active services", leader.CommitP99, standby.ServerID)
+		return standby.ServerID, fmt.Sprintf("the leader is a witness with high commit latency (%s), and %s has no active services", human.Duration(leader.CommitP99), standby.ServerID)
 	case standby != nil:
 		return standby.ServerID, fmt.Sprintf("the leader %s has active services, and %s has none", v.Leader, standby.ServerID)
 	}

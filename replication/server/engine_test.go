@@ -219,7 +219,7 @@ func TestTheDiskTimeoutOfTheSpecApplies(t *testing.T) {
 		a := b.active()
 		b.must(a.disk.during(func() error {
 			pass(400 * time.Millisecond)
-			wantText(b, a.sent.text(kindFailed), "has not responded for 300ms")
+			wantText(b, a.sent.text(kindFailed), "has not responded for 300 ms")
 			pass(diskHung)
 			wantText(b, a.Status().Failed, "has not responded")
 			return nil

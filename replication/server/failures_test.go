@@ -76,11 +76,11 @@ func TestAHungDiskRaisesAnAlarmAndThenFailsTheActive(t *testing.T) {
 		go w.watchDisk(t.Context())
 		noErr(t, w.disk.during(func() error {
 			time.Sleep(diskSlow)
-			wantEvents("disk-slow: " + text + "200ms")
+			wantEvents("disk-slow: " + text + "200 ms")
 			time.Sleep(diskHung - diskSlow)
-			wantEvents("failed: " + text + "2s")
+			wantEvents("failed: " + text + "2 s")
 			time.Sleep(diskHung)
-			wantEvents("failed: " + text + "4s")
+			wantEvents("failed: " + text + "4 s")
 			w.tenure.Store(nil) // a standby has nothing to fail over
 			time.Sleep(diskHung)
 			wantEvents()

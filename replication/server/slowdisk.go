@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
@@ -100,7 +101,7 @@ func (w *works) unanswered(d time.Duration) string {
 	for _, v := range w.start.Volumes {
 		dirs = append(dirs, v.Backing)
 	}
-	return fmt.Sprintf("the disk holding %s has not responded for %v", strings.Join(dirs, " or "), d)
+	return fmt.Sprintf("the disk holding %s has not responded for %s", strings.Join(dirs, " or "), human.Duration(d))
 }
 
 // slowness is the state of the alarm disk-slow: the time that is left until it ends.

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
@@ -161,7 +162,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 		if loss > v.spec.MaxLoss {
 			return nil, fmt.Errorf("the replica of %s on %s may be missing %s of writes, which exceeds max_loss (%s)", v.name, node, loss, v.spec.MaxLoss)
 		}
-		because := fmt.Sprintf("the arbiter had no contact with %s for %s", v.Other, silent.Round(unit))
+		because := fmt.Sprintf("the arbiter had no contact with %s for %s", v.Other, human.Duration(silent))
 		replicated := len(v.spec.Volumes) > 0 || loss > 0
 		if replicated {
 			because += fmt.Sprintf(", and the replica on %s was within max_loss (%s)", node, v.spec.MaxLoss)

@@ -110,7 +110,8 @@ var volumeChecks = []Check{
 				rate += need(s, active.volume(v.Name).WriteRate)
 			}
 		}
-		return warnIf(rate*600 > size, "the journal holds about %v of writes, so a reboot of the standby causes a resync", time.Duration(size/max(rate, 1))*time.Second)
+		return warnIf(rate*600 > size, "the journal holds about %s of writes, so a reboot of the standby causes a resync",
+			human.Duration(time.Duration(size/max(rate, 1))*time.Second))
 	}},
 	{"volume.backing-private", "Only root can reach the backing directory", "run chmod 700 on it", Advisory, volumeNodes, eachVolume(func(s *Subject, spec *cluster.VolumeSpec, v *Volume) Result {
 		return warnIf(need(s, v.Mode)&0o077 != 0, "%s has mode %04o, so other users can bypass replication", spec.Backing, v.Mode.Value)
