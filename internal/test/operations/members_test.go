@@ -74,7 +74,7 @@ var memberRows = map[string]row{
 		success:  want{"text~drained"},
 		effect:   inStatus("members[a].state=drained"),
 		then:     until("services[db].active=b", "members[a].operator_state.by=root", "services[db].standby="),
-		noQuorum: refused("no other node can take db"),
+		noQuorum: needsQuorum,
 	},
 	"member undrain": {
 		given:    steps{db(), do(api.OpDrain, api.MemberRequest{Name: "b"})},

@@ -39,7 +39,7 @@ var serviceRows = map[string]row{
 		success:  want{"spec_version=2"},
 		effect:   inStatus("cluster.spec_version=2", "services.name=web"),
 		then:     func(e *env) { e.awaitRunning("web", "b"); e.equal("stops", len(e.Calls("stop")), 0) },
-		noQuorum: append(fails(api.CodeInvalid), "error.problems[b].text~b is unreachable"),
+		noQuorum: needsQuorum,
 	},
 	"switchover": {
 		given:   steps{db(withVIP)},
@@ -50,7 +50,7 @@ var serviceRows = map[string]row{
 		success:  want{"from=a", "to=b", "epoch=2", "decision~D-"},
 		effect:   func(e *env) bool { return e.RunsOn("db") == "b" && e.b.Answers(address) && !e.a.Answers(address) },
 		then:     func(e *env) { e.equal("graceful stops", len(e.Calls("stop")), 1) },
-		noQuorum: refused("no other node can take over"),
+		noQuorum: needsQuorum,
 	},
 	"failover": {
 		given:    steps{running(block("db", "b a", manual)), killB},
@@ -68,7 +68,7 @@ var serviceRows = map[string]row{
 		plan:     want{"plan.order~b to a"},
 		success:  want{"from=b", "to=a", "epoch=3"},
 		effect:   runsOn("a"),
-		noQuorum: refused("majority"),
+		noQuorum: needsQuorum,
 	},
 	"force": {
 		given:   steps{lostWrites},
@@ -145,7 +145,7 @@ var serviceRows = map[string]row{
 		success:  want{"text~avoid a until"},
 		effect:   inStatus("services[db].avoids[a].by=root", "services[db].avoids[a].until~2000-01-01T01:00"),
 		then:     func(e *env) { e.awaitRunning("db", "b") },
-		noQuorum: refused("cannot move"),
+		noQuorum: needsQuorum,
 	},
 	"service:allow": {
 		given:    steps{db(), do(api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionAvoid, Node: "b"})},

@@ -167,7 +167,7 @@ var siteRows = map[string]row{
 		plan:     want{"plan.steps.text~judge"},
 		success:  want{"text~judge"},
 		effect:   func(e *env) bool { return e.a.State().Arbiter != nil && e.x.State().Arbiter != nil },
-		noQuorum: refused("1 of 3 voters"),
+		noQuorum: needsQuorum,
 	},
 	"site arbiter remove": {
 		given:    steps{linked, arbitrated},
@@ -175,6 +175,6 @@ var siteRows = map[string]row{
 		plan:     want{"plan.order~arbiter"},
 		success:  want{"text~arbiter"},
 		effect:   func(e *env) bool { return e.a.State().Arbiter == nil && e.x.State().Arbiter == nil },
-		noQuorum: refused("1 of 3 voters"),
+		noQuorum: needsQuorum,
 	},
 }

@@ -29,6 +29,9 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	if err != nil {
 		return nil, err
 	}
+	if err := b.Commits.NoQuorum(); err != nil {
+		return nil, err
+	}
 	stuck := stuck(leaving)
 	if len(stuck) > 0 && !r.AllowDown {
 		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+commit.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)

@@ -99,6 +99,9 @@ func (b *Handlers) avoid(ctx context.Context, r api.ServiceRequest, m moving, p 
 	case len(left) == 0:
 		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "no node would be left to run it", "to stop it instead, run hanode service stop "+r.Service)
 	case there && m.refusal != nil:
+		if err := b.Commits.NoQuorum(); err != nil {
+			return nil, err
+		}
 		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active on that node and cannot move: "+m.refusal.Why, m.refusal.Do)
 	}
 	until, where := int64(0), r.Node

@@ -59,6 +59,9 @@ func (b *Handlers) move(ctx context.Context, kind string, r api.MoveRequest, p a
 		}
 	}
 	out, err := commit.Persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
+	if errors.As(err, new(*plan.Refusal)) {
+		err = cmp.Or(b.Commits.NoQuorum(), err)
+	}
 	return out, moveError(err, r.Service)
 }
 

@@ -77,6 +77,9 @@ func (b *Handlers) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Pro
 	case len(all) < 2:
 		return nil, api.Refusal(refused, "this site is not linked to another site", "link the sites first: hanode site invite SITE")
 	}
+	if err := b.Commits.NoQuorum(); err != nil {
+		return nil, err
+	}
 	if err := b.tellArbiter(ctx, arbiterOrder{Arbiter: state.Arbiter{ID: next.ID}, Check: true}); err != nil {
 		return nil, api.Refusal(refused, err.Error(), "run the command again when hanode site status shows that all sites are reachable")
 	}
@@ -99,6 +102,9 @@ func (b *Handlers) ArbiterJoin(ctx context.Context, r api.SiteRequest, _ api.Pro
 // ArbiterRemove needs all sites, because a ticket leaves its arbiter only with the other site's word.
 func (b *Handlers) ArbiterRemove(ctx context.Context, r api.SiteRequest, _ api.Progress) (*api.Outcome, error) {
 	if err := b.mayLink(ctx, "arbiter remove", r.Order); err != nil {
+		return nil, err
+	}
+	if err := b.Commits.NoQuorum(); err != nil {
 		return nil, err
 	}
 	if err := b.tellArbiter(ctx, arbiterOrder{Check: true}); err != nil {

@@ -94,6 +94,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	var warnings []spec.Problem
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
+		if err := b.Commits.NoQuorum(); err != nil && len(problems) > 0 { // unreachable nodes do not make the spec invalid
+			return nil, err
+		}
 		refused, warned := unkept(next, now, b.Member.Fitness())
 		problems, warnings = append(refused, problems...), slices.Concat(warned, idle, warnings)
 	}

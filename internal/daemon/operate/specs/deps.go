@@ -45,6 +45,7 @@ type Deps struct {
 type committer interface {
 	AwaitParted(ctx context.Context, some func(snapshot.Shared) bool)
 	Based(p *api.Plan) *api.Plan
+	NoQuorum() error
 	CheckBase(ctx context.Context, o api.Order) error
 	Commit(ctx context.Context, cmd *state.Command) (state.Outcome, error)
 	HeldHere(order, service string) error
