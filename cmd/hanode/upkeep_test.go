@@ -67,9 +67,9 @@ func TestMonitoringGetsOneLineAndAStatus(t *testing.T) {
 	w := newWorld(t)
 	w.want(0, "HANODE OK - shop: all services are protected (1 of 1 active) | votes=3;;;0;3 services=1;;;0;1 alarms=0\n", "", "status", "--nagios")
 	w.Do(func(s *api.Status) {
-		s.Services[0].Protection, s.Services[0].IfActiveFails = api.Degraded, "DOWN until b returns"
+		s.Services[0].Protection, s.Services[0].IfActiveFails = api.Degraded, "DOWN until a returns"
 	})
-	w.want(1, "HANODE WARNING - shop: db active (DOWN until b returns)", "", "status", "--nagios")
+	w.want(1, "HANODE WARNING - shop: db active (if a fails: DOWN until a returns)", "", "status", "--nagios")
 	w.Do(func(s *api.Status) { s.Cluster.Quorum = false })
 	w.want(2, "HANODE CRITICAL - shop: no quorum", "", "status", "--nagios")
 	w.dead = unreachable()

@@ -15,3 +15,17 @@ func TestNagiosSaysWhyAServiceAtTheOtherSiteIsDegraded(t *testing.T) {
 		t.Errorf("exit status %d: %s", code, line)
 	}
 }
+
+func TestNagiosDistinguishesAForecastFromAnOutage(t *testing.T) {
+	for want, v := range map[string]api.Service{
+		"db active (if a fails: DOWN until a returns)":      {State: api.StateActive, Active: "a", Protection: api.Degraded},
+		"db active (if a node fails: DOWN until a returns)": {State: api.StateActive, Run: "everywhere", Protection: api.Degraded},
+		"db failed (DOWN until a returns)":                  {State: api.StateFailed, Protection: api.Down},
+	} {
+		v.Name, v.IfActiveFails = "db", api.DownUntil("a")
+		s := &api.Status{Source: api.SourceLive, Cluster: api.Cluster{Quorum: true}, Services: []api.Service{v}}
+		if line, _ := Nagios(s); !strings.Contains(line, want) {
+			t.Errorf("%q does not contain %q", line, want)
+		}
+	}
+}

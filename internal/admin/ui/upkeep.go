@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -94,6 +95,8 @@ func Nagios(s *api.Status) (string, int) {
 			outlook = "protection unknown"
 		} else if outlook == "-" && len(v.ProtectionReasons) > 0 {
 			outlook = clean(strings.Join(v.ProtectionReasons, ", "))
+		} else if outlook != "-" && v.Protection != api.Down { // a forecast, not the present state
+			outlook = "if " + cmp.Or(clean(v.Active), "a node") + " fails: " + outlook
 		}
 		said = append(said, fmt.Sprintf("%s %s (%s)", clean(v.Name), clean(r.State), outlook))
 	}
