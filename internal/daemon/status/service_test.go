@@ -227,3 +227,12 @@ func TestATimeZoneIsLoadedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestAServiceAtTheOtherSiteKeepsItsGroupAndJobs(t *testing.T) {
+	when := daemontest.Cases(t, newSiteRig, (*rig).showDB)
+	away := func(line string) func(*rig) {
+		return func(r *rig) { r.spec(volume, `remote "lyon" { nodes = ["x"] }`, line); r.away() }
+	}
+	when("group", away(`group = "shop"`), "State:away", "Group:shop", "GroupMembers:[db]")
+	when("drill", away("rewind {}\n"+`drill { every = "24h" }`), "State:away", "Kind:drill", "Elsewhere:true")
+}

@@ -47,7 +47,9 @@ func siteOfService(st *state.State, s *state.Service, out *api.Service) {
 	out.Site = membership.SiteOf(st)
 	switch {
 	case t.Elsewhere():
-		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator, Protection: api.Degraded, Outlook: api.OutlookNone, IfActiveFails: "-"}
+		*out = api.Service{Name: out.Name, State: api.StateAway, Site: t.Other, Run: out.Run, Nodes: out.Nodes, Operator: out.Operator,
+			Group: out.Group, GroupMembers: out.GroupMembers, Jobs: out.Jobs,
+			Protection: api.Degraded, Outlook: api.OutlookNone, IfActiveFails: "-"}
 	case t.Phase == ticket.Leaving:
 		out.State, out.Note = api.StateMoving, "the service is moving to site "+t.Other
 	case out.LastMove != nil:
