@@ -167,6 +167,9 @@ func (t *Tracker) causeOfReplicaAlarm(a *Alarm, k *known, now time.Time) *record
 		case api.CauseNode:
 			return !betweenSites && slices.Contains(k.partners, x)
 		case api.CausePartition:
+			if !r.Confirmed && cmp.Or(t.recent(api.CauseNode, x, now, blip), t.recent(api.CauseNode, y, now, blip)) != nil {
+				return false // the links of a returning node do not all come up at once
+			}
 			return !betweenSites && slices.Contains(k.partners, x) && slices.Contains(k.partners, y)
 		}
 		return false

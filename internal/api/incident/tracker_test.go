@@ -442,6 +442,18 @@ func TestDivergentWritesAreNotBlamedOnAFaultBeforeARestart(t *testing.T) {
 	equal(t, "alarms of the partition", len(w.only().Alarms), 0)
 }
 
+func TestANodeThatReconnectsLinkByLinkIsNoPartition(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	w.nodeDies()
+	w.regain("a")
+	w.status.Cluster.Partitions = [][2]string{{"a", "b"}}
+	w.raise(alarm.Divergent, "s1", make([]any, len(alarm.Divergent.Words()))...)
+	w.pass(2 * time.Second)
+	equal(t, "cause", w.only().Cause, api.CauseNode)
+	w.pass(10 * time.Second)
+	equal(t, "cause if the link stays down", w.all()[0].Cause, api.CausePartition)
+}
+
 func TestARemovedNodeHasNotReturned(t *testing.T) {
 	w := newWorld(t, "b", 2)
 	w.nodeDies()

@@ -42,9 +42,13 @@ func runsOf(c *snapshot.Snapshot) map[string]uint64 {
 }
 
 // partitionsOf lists the pairs of reachable members that cannot reach each other. Witnesses do not need each other.
+// A member that has just started is left out, because its first heartbeats report no contact with anyone.
 func partitionsOf(view *plan.View) (out [][2]string) {
 	for _, m := range view.Members {
 		for _, other := range view.Members {
+			if m.Fresh || other.Fresh {
+				continue
+			}
 			if other.No > m.No && m.Cut.Has(other.No) && !view.Silent(m.No) && !view.Silent(other.No) && (m.Role == cluster.RoleNode || other.Role == cluster.RoleNode) {
 				out = append(out, [2]string{m.Name, other.Name})
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/membership"
@@ -22,6 +23,7 @@ func TestQuorumAndAdmissionOfTheCluster(t *testing.T) {
 	when("healthy", nil, "live {Name:paris", "Protection:protected Quorum:true Votes:{Heard:3 Total:3 Needed:2} Leader:a",
 		"!NotAdmitted:", "!Awaiting:", "!MissingAddresses:", "!Partitions:")
 	when("two voters", func(r *rig) { r.desire("stop"); r.SetVoters("a", "b") }, "Protection:degraded")
+	when("first heartbeat after a restart", func(r *rig) { r.Step(decide.Received{From: 2, Frame: &decide.Beat{Inc: 2}}) }, "!Partitions:")
 	when("partition", (*rig).partition, "Partitions:[[a b]]")
 	when("no quorum", func(r *rig) { r.Down("b", "w") }, "local {", "Protection:down", "Awaiting:b or w (2 of 3 votes needed)",
 		"MissingAddresses:[192.0.2.1]", "QuorumLostAt:1999-12-31 23:59:00", "!Leader:")
