@@ -78,6 +78,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	for i := range st.Services {
 		v := &st.Services[i]
 		addFullVolume(v, st.Alarms)
+		addDisconnectedActive(v, st.Alarms)
 		if e := in.sites[v.Name]; e != nil && v.Site == e.shared.Holder {
 			e.cover(v)
 		} else if v.Site != "" && v.State != api.StateStopped && v.Protection == api.Protected { // it has just changed sites
