@@ -97,3 +97,7 @@ func (c *ClockOffset) Text() string {
 	}
 	return human.Duration(c.OffsetMs.D().Round(time.Second)) + " ahead of"
 }
+
+// Inconclusive reports whether the service is down only as far as a node without a quorum can see.
+// It may still be running on a node that the reporting node cannot reach.
+func (s *Serving) Inconclusive() bool { return s != nil && s.Protection == Down && !s.Quorum }

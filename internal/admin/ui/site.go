@@ -59,7 +59,11 @@ func siteServices(w io.Writer, s *api.SiteStatus, o Options) {
 // SiteFindings are the sentences about a service that is down or may not start at its other site.
 func SiteFindings(v *api.SiteService) (found []string) {
 	if s := v.Serving; s != nil && s.Protection == api.Down && !slices.Contains(v.Notes, s.Note) {
-		found = append(found, "DOWN at "+v.Holder+": "+cmp.Or(s.Note, s.State))
+		verdict := "DOWN at "
+		if s.Inconclusive() {
+			verdict = "possibly DOWN at "
+		}
+		found = append(found, verdict+v.Holder+": "+cmp.Or(s.Note, s.State))
 	}
 	for _, d := range v.Differences {
 		found = append(found, "the service might fail to start at "+v.Other+": "+d)

@@ -57,7 +57,9 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		out.Sites[0].State = ui.Word{Text: sv.State, Tone: "warn"}
 	}
 	out.Notes = slices.Concat(sv.Notes, ui.SiteFindings(&sv))
-	if sv.Unheld || sv.Serving != nil && sv.Serving.Protection == api.Down {
+	if sv.Serving.Inconclusive() {
+		out.Sites[0].State = ui.Word{Text: "may not be running " + sv.Name, Tone: "bad"}
+	} else if sv.Unheld || sv.Serving != nil && sv.Serving.Protection == api.Down {
 		out.Sites[0].State = ui.Word{Text: "is not running " + sv.Name, Tone: "bad"}
 	}
 	if sv.LossMs >= 0 {

@@ -29,7 +29,7 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 
 func clientsAtOtherSite(v *api.Service) api.Clients {
 	switch {
-	case v.Protection == api.Down:
+	case v.Protection == api.Down && !slices.Contains(v.ProtectionReasons, api.ReasonSiteSilent):
 		return api.ClientsDown
 	case v.OwnerState == "":
 		return api.ClientsUnknown

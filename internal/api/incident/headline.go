@@ -113,7 +113,7 @@ func (r *reading) notAdmitted() *api.Headline {
 // faults names all faults that persist. The first one determines the cause and the action.
 func (r *reading) faults() *api.Headline {
 	var h *api.Headline
-	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.fullVolumes, r.lostWitnesses, r.partition} {
+	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.ownerWithoutQuorum, r.fullVolumes, r.lostWitnesses, r.partition} {
 		switch next := find(); {
 		case next == nil:
 		case h == nil:
@@ -236,6 +236,18 @@ func (r *reading) failedServices() *api.Headline {
 		h.Detail = first.Name + ": " + period(clip(first.Note))
 	}
 	return h
+}
+
+// ownerWithoutQuorum covers the services at another site of which only a minority is reachable.
+func (r *reading) ownerWithoutQuorum() *api.Headline {
+	for _, name := range r.unknown {
+		if v := r.Service(name); v.State == api.StateAway && v.Protection == api.Down {
+			return &api.Headline{Level: api.LevelCrit, Cause: api.CauseService, Object: name,
+				Title: "No reachable node at site " + v.Site + " has a quorum.", Detail: name + ": " + period(clip(v.Note)),
+				Action: "Run hanode status on each node at " + v.Site + "."}
+		}
+	}
+	return nil
 }
 
 func (r *reading) fullVolumes() *api.Headline {

@@ -86,7 +86,7 @@ func (e *bothSites) judgeHolder(v *api.Service) {
 		v.Protection, v.ProtectionReasons, v.Note = protection, []string{reason}, note
 	}
 	there := e.serving()
-	if !e.silent && e.heldThere {
+	if !e.silent && e.heldThere && !there.Inconclusive() {
 		v.OwnerState = there.State
 	}
 	switch {
@@ -95,7 +95,11 @@ func (e *bothSites) judgeHolder(v *api.Service) {
 	case e.service != nil && e.service.Unheld && !e.heldThere:
 		set(api.Down, api.ReasonSiteDown, "Neither site owns the service.")
 	case there.Protection == api.Down:
-		set(api.Down, api.ReasonSiteDown, strings.TrimSuffix(fmt.Sprintf("%s at %s reports: %s", there.Node, v.Site, cmp.Or(there.Note, there.State)), "."))
+		reason := api.ReasonSiteDown
+		if there.Inconclusive() { // as on the reporting node, this is critical but clients may still be served
+			reason = api.ReasonSiteSilent
+		}
+		set(api.Down, reason, strings.TrimSuffix(fmt.Sprintf("%s at %s reports: %s", there.Node, v.Site, cmp.Or(there.Note, there.State)), "."))
 	case !e.heldThere:
 		set(api.Degraded, api.ReasonSiteSilent, "Site "+v.Site+" has not taken ownership of the service. See hanode site status.")
 	case there.Protection == "":

@@ -37,6 +37,10 @@ func TestAServiceWithTwoSites(t *testing.T) {
 	when("away without a report", there(api.Serving{}), "lyon has not reported whether it serves db")
 	when("away and degraded", there(api.Serving{Node: "x", State: "active", Protection: api.Degraded, Reasons: []string{"paused"}}),
 		"[site-degraded]", "x at lyon reports: active, paused")
+	when("away and down", there(api.Serving{Node: "x", Quorum: true, State: api.StateFailed, Protection: api.Down}),
+		"[site-down]", "OwnerState:failed")
+	when("away without a quorum", there(api.Serving{Node: "x", State: api.StateFailed, Protection: api.Down}),
+		"Protection:down", "[site-silent]", "!OwnerState:")
 	when("away and stopped", there(api.Serving{State: api.StateStopped, Protection: api.Protected}), "stopped at lyon",
 		"!Remote:")
 }
@@ -91,5 +95,17 @@ func TestSitesAreSurveyedMoreOftenWhileAServiceIsDown(t *testing.T) {
 		watch(2)
 		r.survey.Services[0].Unheld = true
 		watch(3)
+	})
+}
+
+func TestANodeWithoutAQuorumCannotProveAnOutageToTheOtherSite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		owner, other := newSiteRig(t), newSiteRig(t)
+		owner.Grant("db", "b")
+		owner.edit(func(s *state.Service) { s.Lock.Sticky = true })
+		owner.Down("b", "w")
+		other.away()
+		other.survey.Services[0].Serving = owner.reporter.ServingHere()["db"]
+		expect(t, show(other.status().Headline), "Level:crit", "unknown whether db is serving", "pinned to b", "!failed")
 	})
 }
