@@ -27,7 +27,7 @@ func (s *Runner) claimAddresses(ctx context.Context, m *Move) error {
 		return nil
 	}
 	err := s.runHooks(ctx, "before-announce", m)
-	if s.vetoed = err != nil; s.vetoed {
+	if s.unclaimed = err != nil; s.unclaimed {
 		s.noteFailure(err.Error(), s.Spec().OnFailure.Then)
 		s.RecordSteps()
 		return err
@@ -36,7 +36,7 @@ func (s *Runner) claimAddresses(ctx context.Context, m *Move) error {
 	for p, dev := range on {
 		s.AddStepOf(state.StepAddress, fmt.Sprintf("%s on %s, announced", p.Addr(), dev), "")
 	}
-	if err != nil {
+	if s.unclaimed = err != nil; s.unclaimed {
 		s.noteFailure("cannot assign the virtual IPs: "+err.Error(), "failover")
 		return err
 	}

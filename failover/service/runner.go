@@ -107,7 +107,7 @@ type course struct {
 	arrival   []string      // see arrivalEnv; nil once the hooks after-site have run
 	hooksRan  atomic.Bool   // a hook has run in the service's cgroup, and may have left processes there
 	marking   sync.Mutex    // held while a bookmark is set
-	vetoed    bool          // a before-announce hook has failed, so the addresses were not requested
+	unclaimed bool          // the last attempt to assign the addresses failed, or its before-announce hook did
 	prepared  bool          // prepare has begun, and neither the end nor restore has followed
 }
 

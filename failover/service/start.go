@@ -155,7 +155,7 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 			return
 		}
 	}
-	if s.vetoed && !s.claimIfMissing(ctx) || !s.acquireShared(ctx) {
+	if s.unclaimed && !s.claimIfMissing(ctx) || !s.acquireShared(ctx) {
 		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {
@@ -183,7 +183,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 	if s.data != nil && role == supervise.Active && !s.data.Leads() && !(s.leadData(ctx, cluster.Epoch(s.epoch.Load())) && s.claimIfMissing(ctx)) {
 		return
 	}
-	if role == supervise.Active && (s.vetoed && !s.claimIfMissing(ctx) || !s.acquireShared(ctx)) {
+	if role == supervise.Active && (s.unclaimed && !s.claimIfMissing(ctx) || !s.acquireShared(ctx)) {
 		return
 	}
 	if err := s.runHooks(ctx, "before-start", nil); err != nil {

@@ -95,3 +95,18 @@ func TestAServiceWithOnlyADiskIsFrozenBeforeItsRelease(t *testing.T) {
 		r.want("guard freeze SHUT kill thaw unmount guard unmount")
 	})
 }
+
+func TestARestartRetriesAFailedAddressAssignment(t *testing.T) {
+	withRig(t, "vip", func(r *rig) {
+		r.inject("claim-vip", errInjected)
+		r.promote()
+		r.trace()
+		r.OrderRestart(decide.Restart{Ordered: true})
+		r.want("stop claim-vip")
+		r.wantHealth("failed failover")
+		r.inject("claim-vip", nil)
+		r.OrderRestart(decide.Restart{Ordered: true})
+		r.want("stop claim-vip reset-clients start-active")
+		r.wantHealth("ready")
+	})
+}
