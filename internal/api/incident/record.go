@@ -81,6 +81,7 @@ type outage struct {
 	Zero         time.Time     `json:",omitzero"`  // what the times of Decision count from
 	Measured     bool          `json:",omitempty"` // Since and Until both come from Decision
 	Estimated    bool          `json:",omitempty"` // Earlier includes an estimate
+	Brief        bool          `json:",omitempty"` // it was not serving shortly after Until, so it may not have served at all
 	Unknown      bool          `json:",omitempty"`
 }
 
@@ -90,7 +91,12 @@ func (o *outage) lastFailedOn() string { return cmp.Or(o.FailedOn, o.From) }
 
 // recovery is the entry of the timeline for the end of the latest period of downtime.
 func (o *outage) recovery() string {
-	if o.To == "" {
+	switch {
+	case o.Brief && o.To == "":
+		return o.Name + " was started."
+	case o.Brief:
+		return o.Name + " was started on " + o.To + "."
+	case o.To == "":
 		return o.Name + " is serving clients again."
 	}
 	return o.Name + " is serving clients again, on " + o.To + "."
@@ -101,6 +107,7 @@ func (o *outage) recovery() string {
 func (o *outage) reopen(since time.Time) {
 	since = slices.MaxFunc([]time.Time{since, o.Since, o.Until}, time.Time.Compare)
 	o.Relapses++
+	o.Brief = false
 	o.Earlier += max(0, o.Until.Sub(o.Since))
 	o.Estimated = o.Estimated || !o.Measured
 	o.Since, o.Until, o.Zero, o.Measured, o.Clients = since, time.Time{}, time.Time{}, false, api.ClientsDown

@@ -298,6 +298,10 @@ func (t *Tracker) observeServices(s *api.Status) {
 		} else if k.unserved.IsZero() {
 			k.unserved = now.Add(-min(now.Sub(t.observed), downAfter) / 2) // between this sample and the previous one
 		}
+		if o != nil && !o.isOpen() && now.Sub(o.Until) < blip { // without checks, even a program that exits at once is ready for a moment
+			brief := clients != api.ClientsServed
+			o.Brief, t.changed = brief, t.changed || brief != o.Brief
+		}
 		switch {
 		case o != nil && v.State != api.StateAway && (v.Epoch < o.Epoch || now.Before(o.Until)): // a later move is known already
 		case o.isOpen() && fine:
@@ -398,6 +402,7 @@ func (t *Tracker) affect(r *record, service, from string, since, now time.Time) 
 		r.Services, r.byService[service] = append(r.Services, o), o
 	case !o.isOpen():
 		if o.Clients == api.ClientsServed && len(r.Services) <= maxNames { // the milestones have only the latest recovery
+			o.Brief = o.Brief || since.Sub(o.Until) < blip
 			r.note(o.Until, o.recovery())
 		}
 		o.reopen(since)

@@ -471,3 +471,22 @@ func TestASurvivorDoesNotLeaveTheAnnouncementToAnOlderVersion(t *testing.T) {
 	w.pass(4 * time.Second)
 	equal(t, "sent", w.codes(), "node-silent")
 }
+
+// Without checks, a program that exits at once is ready for a moment on each node.
+func TestAStartThatDoesNotLastIsNoRecovery(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	v := &w.status.Services[0]
+	w.move(v, ServiceFailed, "b", time.Millisecond)
+	w.now = w.now.Add(time.Second) // it fails between two samples
+	for _, to := range []string{"a", "b"} {
+		w.move(v, ServiceFailed, to, time.Millisecond)
+		v.State = api.StateStarting
+		w.pass(8 * time.Second)
+		timeline := fmt.Sprint(w.only().Timeline)
+		contains(t, timeline, "s1 was started on "+to+".")
+		equal(t, "recoveries", strings.Count(timeline, "serving clients"), 0)
+	}
+	w.move(v, ServiceFailed, "a", time.Millisecond)
+	w.pass(8 * time.Second)
+	equal(t, "recoveries after a start that lasts", strings.Count(fmt.Sprint(w.only().Timeline), "serving clients"), 1)
+}
