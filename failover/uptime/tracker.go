@@ -1,5 +1,7 @@
 package uptime
 
+import "cmp"
+
 // Sample is what a node knows about one service at one moment.
 type Sample struct {
 	Service string
@@ -22,12 +24,13 @@ type Sample struct {
 const Interval = 250
 
 const (
-	maxPause   = 3000      // a longer time between two observations is unknown
-	catchUp    = 3000      // after a gap, a node's information may be out of date for this long
-	maxStartup = 60_000    // a requested start that takes longer is an outage
-	moveSlack  = 1000      // the most by which observations overstate the outage of a move
-	forgetDays = 7         // how long the history of a deleted service is kept
-	tidyEvery  = 3_600_000 // how often old periods are dropped
+	maxPause     = 3000      // a longer time between two observations is unknown
+	catchUp      = 3000      // after a gap, a node's information may be out of date for this long
+	maxStartup   = 60_000    // a requested start that takes longer is an outage
+	startedAfter = 1000      // a requested start has succeeded once the service has been up for this long
+	moveSlack    = 1000      // the most by which observations overstate the outage of a move
+	forgetDays   = 7         // how long the history of a deleted service is kept
+	tidyEvery    = 3_600_000 // how often old periods are dropped
 )
 
 // track is the history of a service, and what is needed to continue it.
@@ -36,9 +39,17 @@ type track struct {
 	last Sample // the latest one that was recorded
 	at   int64  // up to when it was recorded; 0: nothing has been observed yet
 
+	start *startup
 	idle  *idleSpell
 	moved *Period // the outage of the latest move, until its measured length is known
 	move  uint64  // the latest move before the current outage
+}
+
+// startup is a requested start that has neither succeeded nor failed yet.
+type startup struct {
+	from         int64
+	before, move uint64 // the latest move before it, and its own
+	ready, up    int64  // when it was first seen to be ready in the log, and to be up; 0: not yet
 }
 
 // idleSpell is a time without a quorum in which the service was not served in the epoch that this node knew.
@@ -76,7 +87,7 @@ func (t *Tracker) Observe(now int64, samples []Sample, complete bool) {
 		case k.at == 0 && continuous && t.complete && len(k.Timeline) == 0: // it has just been created
 			k.at, k.last = now, Sample{State: Stopped}
 		case k.at == 0 || !continuous || now-k.at > maxStartup+maxPause:
-			k.at, k.last, k.idle, k.moved, t.lastGap = now, Sample{}, nil, nil, now
+			k.at, k.last, k.start, k.idle, k.moved, t.lastGap = now, Sample{}, nil, nil, nil, now
 		}
 		if s.State == Unknown && !s.Elsewhere {
 			t.lastGap = now
@@ -101,10 +112,11 @@ func (t *Tracker) Observe(now int64, samples []Sample, complete bool) {
 
 func (k *track) observe(now int64, s Sample) {
 	was, until := k.last, now
+	k.followStart(now, s)
 	switch {
 	case s.State == Up:
 		until = max(k.at, now-s.Age)
-	case s.State == Down && was.State == Stopped && !s.Failed && now-k.at < maxStartup:
+	case s.State == Down && was.State == Stopped && k.start != nil:
 		return // a start that succeeds is not an outage
 	case s.State == Down && was.State == Unknown && now-k.at < catchUp:
 		return
@@ -124,6 +136,38 @@ func (k *track) observe(now int64, s Sample) {
 		k.moved = nil
 	}
 	k.last, k.at = s, until
+}
+
+// followStart ends a requested start once its result is known, and turns a failed one into downtime.
+func (k *track) followStart(now int64, s Sample) {
+	if k.start == nil && k.last.State == Stopped && s.State != Stopped {
+		k.start = &startup{from: k.at, before: k.last.Move, move: k.last.Move}
+	}
+	st := k.start
+	if st == nil {
+		return
+	}
+	if st.move == st.before {
+		st.move = s.Move
+	}
+	if s.Move != st.before && s.Ready != 0 {
+		st.ready = cmp.Or(st.ready, now)
+	}
+	if s.State == Up {
+		st.up = cmp.Or(st.up, now)
+	}
+	// The samples can miss the report of a failure. The log still shows that the service has moved, or that it had been ready.
+	// While it has never been up, the heartbeat that says so may still arrive.
+	moved, exited := s.Move != st.move, st.ready != 0 && now-st.ready >= catchUp
+	failed := s.Failed || moved && st.up == 0 || !moved && exited && st.up != 0 || now-st.from >= maxStartup
+	switch {
+	case s.State == Down && failed, s.State == Stopped && exited && st.up == 0:
+		k.change(st.from, k.at, Stopped, Down)
+		k.change(k.at, now, Unknown, Down)
+		k.start = nil
+	case s.State == Stopped, s.State == Unknown, moved, s.State == Up && now-st.up >= startedAfter:
+		k.start = nil
+	}
 }
 
 // between is the state of the time between two samples. In doubt, it is not Up.

@@ -51,6 +51,7 @@ func TestWhatCountsAsDowntime(t *testing.T) {
 		"a measurement does not hide earlier failures": {[]step{{down, 5000}, {measured(30), 1000}}, 5250, 0, 0, 1},
 		"a stop and a start are not an outage":         {[]step{{stopped, 2000}, {down, 5000}, {measured(5000), 1000}}, 0, 7250, 0, 0},
 		"a start that fails is an outage":              {[]step{{stopped, 1000}, {down, 1000}, {with(down, func(s *Sample) { s.Failed = true }), 1000}, {onA, 1000}}, 2250, 1000, 0, 1},
+		"a late heartbeat does not fail a start":       {[]step{{stopped, 1000}, {with(down, func(s *Sample) { s.Ready = 5 }), 9000}, {onA, 1000}}, 0, 10_250, 0, 0},
 		"a start that hangs is an outage":              {[]step{{stopped, 1000}, {down, 70_000}, {onA, 1000}}, 70_250, 1000, 0, 1},
 		"time without a quorum is unknown":             {[]step{{Sample{}, 5000}, {onA, 1000}}, 0, 0, 5250, 0},
 		"a node that is catching up records no outage": {[]step{{Sample{}, 5000}, {down, 2000}, {onB, 1000}}, 0, 0, 7250, 0},
@@ -126,6 +127,35 @@ func TestAFailoverCountsAlthoughAnotherMemberHadALaterHeartbeat(t *testing.T) {
 		w.sees(onB, 1000)
 		if got := w.Timeline("db").Sum(0, lastTime); got != want {
 			t.Errorf("reachable only by others for %d ms: %+v", indirect, got)
+		}
+	}
+}
+
+// A node may report a failure so briefly that no sample has it.
+func TestAFailedStartIsAnOutageEvenIfTheSamplesMissTheFailure(t *testing.T) {
+	moved := with(down, func(s *Sample) { s.Move = 2 })
+	exited := with(down, func(s *Sample) { s.Ready = 5 })
+	failed := with(down, func(s *Sample) { s.Failed = true })
+	for name, c := range map[string]struct {
+		up      int64 // how long the service is up after its start
+		then    Sample
+		stopped int64
+	}{
+		"it fails over":               {0, moved, 750},
+		"it exits once it is ready":   {0, exited, 750},
+		"it is up for a moment":       {250, exited, 750},
+		"it fails after a good start": {10_000, failed, 3000},
+		"it is switched over at once": {250, moved, 3000},
+		"it is stopped as it starts":  {0, down, 11_000},
+	} {
+		w := new(watcher)
+		w.sees(stopped, 1000)
+		w.sees(down, 2000)
+		w.sees(onA, c.up)
+		w.sees(c.then, 8000)
+		w.sees(stopped, Interval)
+		if got := w.Timeline("db").Sum(0, lastTime); got.Stopped != c.stopped {
+			t.Errorf("%s: %+v, want %d stopped", name, got, c.stopped)
 		}
 	}
 }
