@@ -110,3 +110,12 @@ func TestARestartRetriesAFailedAddressAssignment(t *testing.T) {
 		r.wantHealth("ready")
 	})
 }
+
+// The core keeps this report until the next runner has started the service.
+func TestAServiceIsNotReadyOnceItStopsToBeRecreated(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.serve()
+		<-r.OrderRest()
+		r.wantHealth("unready")
+	})
+}

@@ -95,6 +95,8 @@ func (s *Runner) restUnderLease(ctx context.Context) {
 		return
 	}
 	s.rested.Store(int64(s.w.Now()))
+	s.cycling.Store(true) // until this runner ends
+	s.TellHealth()
 	if err := s.stopProcesses(ctx); err != nil {
 		s.w.Log.Warn("cannot stop the processes", "service", s.Name, "err", err)
 	}
