@@ -68,6 +68,7 @@ type Copies interface {
 
 // Report is the state of a service on this node.
 type Report struct {
+	Spec      *cluster.ServiceSpec // the one in use, which may be older than the cluster's
 	Processes []api.Process
 	Checks    []api.Check
 	Names     []api.DNSName

@@ -71,6 +71,7 @@ func (b *Reporter) serviceHere(st *state.State, s *state.Service) serviceHere {
 	if running := b.Local.Service(s.Name); running != nil {
 		report := running.Report(b.Self)
 		here.report = &report
+		here.recreating = here.recreating || needsRestart(report.Spec, st.Compiled().Service(s.Name))
 		if replicas := running.Copies(); replicas != nil {
 			here.replica = new(replicaReport)
 			here.replica.status, here.replica.age, here.replica.why = replicas.Status()

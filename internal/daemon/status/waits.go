@@ -148,7 +148,13 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 		if r.For == api.WaitRemoteInSync && sv.Site == "" && !b.hasRemote(r.Service) {
 			return false, "", api.Errorf(api.CodeUsage, "%s has no second site; add a remote block, or use --for %s", r.Service, api.WaitProtected)
 		}
-		return reached(&sv, r.For) && (sv.Site != "" || !both || !b.hasRemote(r.Service)), now, nil
+		if !reached(&sv, r.For) || sv.Site == "" && both && b.hasRemote(r.Service) {
+			return false, now, nil
+		}
+		if node := b.restartingNode(ctx, &sv, r.For, st.Cluster.SpecVersion); node != "" {
+			return false, r.Service + " is not running with the current spec on " + node + " yet", nil
+		}
+		return true, now, nil
 	})
 	if errors.Is(err, errNotThere) {
 		if sv.Remote != nil && sv.Remote.State != api.RemoteInSync {
