@@ -77,11 +77,13 @@ func (n *Node) feedWatchdog(ctx context.Context) error {
 
 func (n *Node) tendWatchdog(w *watchdog, want cluster.NodeSpec) (err error) {
 	if w.device != nil && w.spec != want {
-		err, w.device = w.device.Stop(), nil
+		if err, w.device = w.device.Stop(), nil; err != nil {
+			return err // the next call opens the new device
+		}
 		n.log.Info("watchdog stopped", "device", w.spec.Watchdog)
 	}
 	if w.spec = want; want.Watchdog == "" {
-		return err
+		return nil
 	}
 	if w.device == nil {
 		timeout := cmp.Or(want.WatchdogTimeout, cluster.DefaultWatchdogTimeout)

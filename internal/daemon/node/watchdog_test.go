@@ -53,6 +53,20 @@ func TestWatchdogOfThePreviousRunIsFedUntilTheSpecIsKnown(t *testing.T) {
 	})
 }
 
+func TestAFailureToStopTheReplacedWatchdogIsReported(t *testing.T) {
+	withMember(t, func(r *rig, n *Node) {
+		n.openWatchdog = r.openWatchdog
+		var w watchdog
+		r.must(n.tendWatchdog(&w, cluster.NodeSpec{Watchdog: "old"}))
+		r.fail("watchdog.Stop")
+		if n.tendWatchdog(&w, cluster.NodeSpec{Watchdog: "new"}) == nil {
+			r.Errorf("the old device is still running, but there is no error")
+		}
+		r.must(n.tendWatchdog(&w, cluster.NodeSpec{Watchdog: "new"}))
+		r.equal("attempts to open", r.took("open new"), 1)
+	})
+}
+
 func TestWatchdogMustBeADevice(t *testing.T) {
 	if device, _, err := openWatchdog(t.TempDir(), time.Minute); device != nil || err == nil {
 		t.Errorf("got %v, %v", device, err)
